@@ -77,7 +77,7 @@ const struct reply_err *cold_prepare(struct cold_key *key, enum cold_use use) {
     if (use == COLD_WRITE && engine_room_bytes(key->engine, COLD_OVERDRAFT_BYTES) == 0)
         return REPLY_ERR_OOM;
     const struct reply_err *error = cold_read(key, use, &copy);
-    if (copy != NULL && tier->ops->note_hit(tier, key->entry, use == COLD_READ))
+    if (copy != NULL && tier->ops->note_hit(tier, key->entry, use))
         cold_promote(key);
     return error;
 }

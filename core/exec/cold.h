@@ -20,6 +20,13 @@
 #include "core/exec/exec.h"
 #include "core/keyspace/keyspace_tier.h"
 
+enum cold_use {
+    COLD_READ,
+    COLD_WRITE,  /* fails if there is no memory for a promotion */
+    COLD_REPLAY, /* a command from the AOF or the primary, for which no limit applies */
+    COLD_INDEX,  /* a read of a document by a search index or a query */
+};
+
 /* Calls from the engine up into the tier. */
 struct cold_tier_ops {
     /* Outputs the tier's copy of a value, with the stub's present metadata, and returns NULL; or returns the error.
@@ -31,7 +38,7 @@ struct cold_tier_ops {
     /* Tells the tier that no copy is borrowed any more. */
     void (*trim)(struct cold_tier *tier);
     /* Counts a use of the value by a command. Returns true if the value should return to RAM. */
-    bool (*note_hit)(struct cold_tier *tier, const struct entry *stub, bool is_read);
+    bool (*note_hit)(struct cold_tier *tier, const struct entry *stub, enum cold_use use);
     /* Keeps a record from being overwritten, or undoes one such call. Any thread. */
     void (*pin)(struct cold_tier *tier, uint64_t location, bool is_pinned);
     /* Two databases are about to be swapped. */
@@ -51,12 +58,6 @@ struct cold_key {
     struct keyspace *ks;
     uint64_t hash;
     struct entry *entry;
-};
-
-enum cold_use {
-    COLD_READ,
-    COLD_WRITE,  /* fails if there is no memory for a promotion */
-    COLD_REPLAY, /* a command from the AOF or the primary, for which no limit applies */
 };
 
 /* False if this call can run on stubs. */

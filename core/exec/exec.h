@@ -228,7 +228,7 @@ struct engine_index_ops {
     void (*on_db_replaced)(struct search_catalog *catalog); /* database 0 was flushed or swapped */
     /* A key of database 0 has been evicted. Its documents are freed now, or become garbage. */
     void (*on_evicted)(struct search_catalog *catalog, struct bytes key, uint64_t hash);
-    /* True if an entry of database 0 is a document with the prefix of some index. Its value must stay in RAM. */
+    /* True if an entry of database 0 is a document with the prefix of some index. Its value leaves RAM last. */
     bool (*may_index)(struct search_catalog *catalog, const struct entry *e);
     void (*drop_all)(struct exec *x); /* drops all indexes, with effects; every shard must call it */
     void (*free_step)(struct search_catalog *catalog, struct budget *budget);

@@ -134,15 +134,13 @@ void tier_deinit(struct shard *shard) {
 /* The requests share one slice, as the turns of connections do (turn.h). */
 void tier__run_completions(struct tier *tier) {
     struct shard *shard = tier->shard;
-    if (link_is_empty(&tier->read.done) && link_is_empty(&tier->read.held) &&
+    if (link_is_empty(&tier->read.done) && link_is_empty(&tier->fetch.held) &&
         link_is_empty(&tier->fetch.postponed))
         return;
     uint64_t begun = tier->fetch.slice_ticks = shard->ticks = cycles_now();
-    do {
-        if (link_is_empty(&tier->read.done) && !link_is_empty(&tier->read.held) &&
-            tier_spill__admit_write(tier))
-            tier_read__release(tier);
-    } while (tier_read__complete(tier) && !turn_is_slice_over(shard, begun, shard->ticks));
+    while ((tier_fetch__release(tier) || tier_read__complete(tier)) &&
+           !turn_is_slice_over(shard, begun, shard->ticks)) {
+    }
     while (tier_fetch__resume(tier) && !turn_is_slice_over(shard, begun, shard->ticks)) {
     }
     tier->fetch.slice_ticks = 0;
@@ -162,7 +160,7 @@ void tier__run_background(struct tier *tier) {
     tier_write__submit(tier);
     if (link_is_empty(&tier->read.done)) /* or finished reads could pile up */
         tier_read__submit(tier);
-    if (!link_is_empty(&tier->read.held))
+    if (!link_is_empty(&tier->fetch.held))
         tier_spill__await_room(tier);
 }
 
@@ -239,7 +237,8 @@ void tier_stop(struct shard *shard) {
 bool tier_is_drained(const struct shard *shard) {
     const struct tier *tier = shard->tier;
     return tier == NULL || (tier->write.in_flight == 0 && link_is_empty(&tier->read.in_flight) &&
-                            !tier_read__has_work(tier) && link_is_empty(&tier->fetch.postponed));
+                            !tier_read__has_work(tier) && link_is_empty(&tier->fetch.held) &&
+                            link_is_empty(&tier->fetch.postponed));
 }
 
 /* A simulated server cannot exit, and its stalls end. */

@@ -10,7 +10,9 @@
  *   I1  The location of a value in the table is pinned, so it cannot come to mean another record.
  *   I2  Beyond FETCH_FREE_BYTES, the records of a fetch and the decoded values of a shard count in large_read_bytes.
  *       Fetching stops at half the limit of that sum. Commands fail at the limit, or at half of it if they would have
- *       to block for the rest. */
+ *       to block for the rest.
+ *   I3  Such *oversized* fetches of a shard read one after the other, so a pipeline of them needs the memory of one.
+ *       The first waits only for the device and for spills, and never for a lock, so this cannot deadlock. */
 #include "shards/tier/tier_fetch.h"
 
 #include "core/base/keyhash.h"
@@ -26,7 +28,7 @@ enum {
     FETCH_OVERHEAD_BYTES = 1024, /* of a record in memory: its structs, and the rest of its sectors */
     FETCH_LIMIT_DIVISOR = 4,     /* the limit of I2 is this fraction of maxmemory */
     FETCH_LIMIT_BYTES_MIN = 16 << 20,
-    FETCH_SMALL_COUNT = 16,           /* a fetch with more reads uses TIER_QUEUE_LARGE */
+    FETCH_SMALL_COUNT = 16,           /* a fetch with more reads uses a queue for large requests */
     FETCH_BYTES_PER_RECENT = 8 << 10, /* of maxmemory */
     FETCH_RECENT_MIN = 256,
     FETCH_RECENT_MAX = 1 << 20,
@@ -45,7 +47,10 @@ struct fetched_value {
 
 struct tier_fetch {
     struct link values;
-    struct link in_postponed;
+    struct link in_queue; /* in fetch.postponed or fetch.held */
+    struct link in_oversized;
+    const struct request *request;
+    bool is_partial;  /* a limit has ended the search for its cold values */
     unsigned pending; /* reads that have not ended */
     size_t bytes, large_bytes;
     void (*on_done)(struct shard *shard, void *ctx);
@@ -56,6 +61,8 @@ void tier_fetch__init(struct tier *tier) {
     hashtable_init(&tier->fetch.values);
     link_init_head(&tier->fetch.decoded);
     link_init_head(&tier->fetch.postponed);
+    link_init_head(&tier->fetch.held);
+    link_init_head(&tier->fetch.oversized);
 }
 
 void tier_fetch__deinit(struct tier *tier) {
@@ -195,22 +202,21 @@ ATTR_LINK_INLINE bool tier_fetch_is_needed(struct shard *shard, const struct req
 
 /* ---- fetching ---- */
 
-static void fetch_on_read(struct tier *tier, void *ctx) {
-    struct tier_fetch *fetch = ctx;
-    if (--fetch->pending != 0)
-        return;
-    fetch->on_done(tier->shard, fetch->ctx);
-    key_locks_run_ready(tier->shard, &tier->shard->locks);
+/* True if an older oversized fetch must end first (I3). */
+static bool fetch_is_behind(const struct tier *tier, const struct tier_fetch *fetch) {
+    return link_is_linked(&fetch->in_oversized) && tier->fetch.oversized.next != &fetch->in_oversized;
 }
 
 static bool fetch_add(struct tier *tier, uint64_t location, void *ctx) {
     struct tier_fetch *fetch = ctx;
     bool is_large = fetch->bytes > FETCH_FREE_BYTES;
-    if (is_large && fetch_is_at_limit(tier, 2)) /* I2 */
+    if (is_large && !link_is_linked(&fetch->in_oversized))
+        link_push_back(&tier->fetch.oversized, &fetch->in_oversized);
+    if (is_large && (fetch_is_behind(tier, fetch) || fetch_is_at_limit(tier, 2))) /* I2 */
         return true;
     struct fetched_value *value = value_get(tier, location);
     if (value->read != NULL)
-        return false; /* the request names the key twice */
+        return false; /* the request names the key twice, or an earlier search has found it */
     size_t bytes = tier_location_bytes(location) + FETCH_OVERHEAD_BYTES;
     fetch->bytes += bytes;
     if (is_large) {
@@ -223,36 +229,80 @@ static bool fetch_add(struct tier *tier, uint64_t location, void *ctx) {
     return false;
 }
 
+/* True if the request may promote its values or lend copies of them. */
+static bool fetch_keeps_values(const struct request *r) {
+    return request_may_write(r) || r->command->scope == SCOPE_LEND || r->multi != NULL;
+}
+
+static void fetch_on_read(struct tier *tier, void *ctx);
+
+/* Starts to read the values that the fetch lacks, as far as the limits allow. None of its reads may be running. */
+static void fetch_advance(struct tier *tier, struct tier_fetch *fetch) {
+    static const enum tier_queue queues[2][2] = {{TIER_QUEUE_SMALL, TIER_QUEUE_LARGE},
+                                                 {TIER_QUEUE_SMALL_WRITES, TIER_QUEUE_LARGE_WRITES}};
+    fetch->is_partial = fetch_search(tier->shard, fetch->request, fetch_add, fetch);
+    if (fetch_is_behind(tier, fetch))
+        return;
+    enum tier_queue queue = queues[fetch_keeps_values(fetch->request)][fetch->pending > FETCH_SMALL_COUNT];
+    LINK_FOR_EACH (struct fetched_value, value, &fetch->values, in_fetch)
+        if (!value->read->is_done)
+            tier_read__start(value->read, queue, fetch_on_read, fetch);
+}
+
+/* The next oversized fetch begins afterwards, when this one has usually freed its memory (I3). */
+static void fetch_complete(struct tier *tier, struct tier_fetch *fetch) {
+    struct tier_fetch *next = NULL;
+    if (link_is_linked(&fetch->in_oversized)) {
+        next = LINK_NEXT(struct tier_fetch, fetch, &tier->fetch.oversized, in_oversized);
+        link_remove(&fetch->in_oversized);
+    }
+    fetch->on_done(tier->shard, fetch->ctx);
+    key_locks_run_ready(tier->shard, &tier->shard->locks);
+    if (next != NULL)
+        fetch_advance(tier, next);
+}
+
+static void fetch_on_read(struct tier *tier, void *ctx) {
+    struct tier_fetch *fetch = ctx;
+    if (--fetch->pending == 0 && fetch->is_partial)
+        fetch_advance(tier, fetch); /* another shard may have freed memory */
+    if (fetch->pending != 0)
+        return;
+    if (fetch_keeps_values(fetch->request))
+        link_push_back(&tier->fetch.held, &fetch->in_queue);
+    else
+        fetch_complete(tier, fetch);
+}
+
 struct tier_fetch *tier_fetch_begin(struct shard *shard, const struct request *request,
                                     void (*on_done)(struct shard *shard, void *ctx), void *ctx) {
     struct tier_fetch *fetch = mem_alloc_uncounted(sizeof *fetch);
-    *fetch = (struct tier_fetch){.on_done = on_done, .ctx = ctx};
+    *fetch = (struct tier_fetch){.request = request, .on_done = on_done, .ctx = ctx};
     link_init_head(&fetch->values);
-    (void)fetch_search(shard, request, fetch_add, fetch);
-    bool keeps_values =
-        request_may_write(request) || request->command->scope == SCOPE_LEND || request->multi != NULL;
-    enum tier_queue queue = fetch->pending > FETCH_SMALL_COUNT ? TIER_QUEUE_LARGE
-                            : keeps_values                     ? TIER_QUEUE_WRITES
-                                                               : TIER_QUEUE_SMALL;
-    LINK_FOR_EACH (struct fetched_value, value, &fetch->values, in_fetch)
-        tier_read__start(value->read, queue, fetch_on_read, fetch);
+    fetch_advance(shard->tier, fetch);
     if (fetch->pending != 0)
         return fetch;
     uint64_t begun = shard->tier->fetch.slice_ticks;
     if (begun != 0 && turn_is_slice_over(shard, begun, shard->ticks)) {
-        fetch->pending = 1;
-        link_push_back(&shard->tier->fetch.postponed, &fetch->in_postponed);
+        link_push_back(&shard->tier->fetch.postponed, &fetch->in_queue);
         return fetch;
     }
     mem_free(fetch);
     return NULL;
 }
 
+bool tier_fetch__release(struct tier *tier) {
+    if (link_is_empty(&tier->fetch.held) || !tier_spill__admit_write(tier))
+        return false;
+    fetch_complete(tier, LINK_POP(struct tier_fetch, &tier->fetch.held, in_queue));
+    return true;
+}
+
 bool tier_fetch__resume(struct tier *tier) {
-    struct tier_fetch *fetch = LINK_POP(struct tier_fetch, &tier->fetch.postponed, in_postponed);
+    struct tier_fetch *fetch = LINK_POP(struct tier_fetch, &tier->fetch.postponed, in_queue);
     if (fetch == NULL)
         return false;
-    fetch_on_read(tier, fetch);
+    fetch_complete(tier, fetch);
     return true;
 }
 
@@ -349,11 +399,13 @@ static bool fetch_note_recent(struct tier *tier, uint64_t location) {
     return *slot == before;
 }
 
-static bool ops_note_hit(struct cold_tier *cold, const struct entry *stub, bool is_read) {
+static bool ops_note_hit(struct cold_tier *cold, const struct entry *stub, enum cold_use use) {
     struct tier *tier = tier_of(cold);
-    bool is_promoted = tier_spill__may_promote(tier, fetch_note_recent(tier, entry_location(stub)));
+    bool is_wanted = fetch_note_recent(tier, entry_location(stub)) ||
+                     (use == COLD_INDEX && tier_spill__keeps_documents(tier));
+    bool is_promoted = tier_spill__may_promote(tier, is_wanted);
     tier->counters.hits++;
-    tier->counters.read_hits += is_read;
+    tier->counters.read_hits += use == COLD_READ;
     tier->counters.promotions += is_promoted;
     return is_promoted;
 }

@@ -13,7 +13,8 @@ struct tier_fetch;
 bool tier_fetch_is_needed(struct shard *shard, const struct request *request);
 
 /* Starts to read those values. Returns NULL if there are none. Otherwise it gives the fetch, and the shard's event loop
- * calls on_done when all reads have ended, with or without success, and then key_locks_run_ready.
+ * calls on_done when all reads have ended, with or without success, and then key_locks_run_ready. The request is
+ * borrowed until then.
  *
  * A whole pipeline may have queued up behind one read. So that it does not run all at once, a request without cold
  * values also gets a fetch when those before it have used up a slice (turn.h). That fetch is *postponed*. */
@@ -29,6 +30,9 @@ extern const struct cold_tier_ops tier_fetch__ops;
 
 void tier_fetch__init(struct tier *tier);
 void tier_fetch__deinit(struct tier *tier);
+
+/* Completes the oldest fetch that waits for memory. Returns false if there is none, or if it must wait longer. */
+bool tier_fetch__release(struct tier *tier);
 
 /* Completes the oldest postponed fetch. Returns false if there is none. */
 bool tier_fetch__resume(struct tier *tier);

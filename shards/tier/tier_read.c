@@ -25,7 +25,6 @@ void tier_read__init(struct tier *tier) {
         link_init_head(&tier->read.queues[i]);
     link_init_head(&tier->read.in_flight);
     link_init_head(&tier->read.done);
-    link_init_head(&tier->read.held);
     tier->read.latencies = histogram_new(READ_LATENCY_PRECISION);
 }
 
@@ -59,8 +58,7 @@ static void read_finish(struct tier_read *read, enum err result) {
     read->is_done = true;
     read->result = result;
     if (read->on_done != NULL)
-        link_push_back(read->queue == TIER_QUEUE_WRITES ? &read->tier->read.held : &read->tier->read.done,
-                       &read->link);
+        link_push_back(&read->tier->read.done, &read->link);
 }
 
 static enum err read_verify(struct tier_read *read) {
@@ -151,18 +149,17 @@ void tier_read__start(struct tier_read *read, enum tier_queue queue,
                       void (*on_done)(struct tier *tier, void *ctx), void *ctx) {
     read->on_done = on_done;
     read->ctx = ctx;
-    read->queue = queue;
     link_push_back(&read->tier->read.queues[queue], &read->link);
 }
 
 static bool read_is_due(const struct tier *tier, enum tier_queue queue) {
     return !link_is_empty(&tier->read.queues[queue]) &&
-           (queue != TIER_QUEUE_WRITES || link_is_empty(&tier->read.held));
+           (queue < TIER_QUEUE_SMALL_WRITES || link_is_empty(&tier->fetch.held));
 }
 
 static bool read_can_submit(const struct tier *tier) {
     return (read_is_due(tier, TIER_QUEUE_SMALL) || read_is_due(tier, TIER_QUEUE_LARGE) ||
-            read_is_due(tier, TIER_QUEUE_WRITES)) &&
+            read_is_due(tier, TIER_QUEUE_SMALL_WRITES) || read_is_due(tier, TIER_QUEUE_LARGE_WRITES)) &&
            (tier->read.in_flight_bytes < READ_IN_FLIGHT_BYTES_MAX || tier->is_stalled); /* I2 */
 }
 
@@ -183,11 +180,6 @@ void tier_read__submit(struct tier *tier) {
         link_push_back(&tier->read.in_flight, &read->in_flight);
         io_file_submit(tier->shard->io, &read->op);
     }
-}
-
-void tier_read__release(struct tier *tier) {
-    struct tier_read *read = LINK_POP(struct tier_read, &tier->read.held, link);
-    link_push_back(&tier->read.done, &read->link);
 }
 
 bool tier_read__complete(struct tier *tier) {

@@ -19,12 +19,11 @@ struct tier_read {
     struct tier *tier;
     void (*on_done)(struct tier *tier, void *ctx);
     void *ctx;
-    struct link link;      /* in a queue, in read.held or in read.done */
+    struct link link;      /* in a queue or in read.done */
     struct link in_flight; /* linked while the kernel has the buffer */
     struct io_file_op op;
     char *buffer;
     int64_t started_ns;
-    enum tier_queue queue;
     unsigned tries;
     bool is_abandoned; /* the read is freed when the kernel returns the buffer */
 };
@@ -48,9 +47,6 @@ void tier_read__now(struct tier_read *read);
 /* Submits queued reads, as far as the limit allows. While the device is stalled, it ends all reads with ERR_STALLED
  * instead. On the shard's own thread. */
 void tier_read__submit(struct tier *tier);
-
-/* Passes the first read of read.held, which must not be empty, on to tier_read__complete. */
-void tier_read__release(struct tier *tier);
 
 /* Calls on_done for one read that has ended. Returns false if there is none. Only between two commands. */
 bool tier_read__complete(struct tier *tier);

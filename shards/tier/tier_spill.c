@@ -9,9 +9,9 @@
  *       twentieth of the memory to the hottest values when stubs fill the rest.
  *   I2  While a shard can spill, or will be able to once the disk has caught up, no shard evicts. If memory then grows
  *       beyond the margin of eviction.c, the gate holds back all writes, including those from a primary.
- *   I3  The documents of indexes count as movable but stay in RAM, so I1 does not bound their samples. indexed_left
- *       does. It is raised while memory has room, and by each value that may move, in proportion to its size. At 0,
- *       the shard only looks for such a value once per tick. */
+ *   I3  The documents of indexes move last, because a query blocks its shard while it reads one. The search for victims
+ *       passes over indexed_left of them, and then takes them too. That number is raised while memory has room, and
+ *       by each other value that may move, in proportion to its size. */
 #include "shards/tier/tier_spill.h"
 
 #include "core/base/time_units.h"
@@ -75,6 +75,10 @@ static void spill_allow_indexed(struct tier *tier, size_t samples) { /* I3 */
     tier->spill.indexed_left = MAX_OF(tier->spill.indexed_left, samples);
 }
 
+bool tier_spill__keeps_documents(const struct tier *tier) {
+    return tier->spill.indexed_left != 0 && tier->cold.keyspace.on_movable == NULL;
+}
+
 static bool spill_is_wanted(void *ctx, int db, const struct entry *e) {
     const struct spill_search *search = ctx;
     if (entry_is_stub(e) || !keyspace_tier_is_movable(&search->tier->cold.keyspace, e))
@@ -85,7 +89,7 @@ static bool spill_is_wanted(void *ctx, int db, const struct entry *e) {
         search->tier->spill.indexed_left -= search->tier->spill.indexed_left != 0;
     else
         spill_allow_indexed(search->tier, entry_bytes(e) / SPILL_BYTES_PER_KEY);
-    return !is_indexed;
+    return !is_indexed || !tier_spill__keeps_documents(search->tier);
 }
 
 /* A spill has no effect to order, so the shard lock does not matter. A task may point into the value of a locked
@@ -115,7 +119,6 @@ static void spill_search_init(struct spill_search *search, struct tier *tier, st
 
 static bool spill_has_victims(const struct tier *tier, const struct engine *engine) {
     return engine->totals.movable_bytes > engine->totals.count * SPILL_BYTES_PER_KEY && /* I1 */
-           (engine->indexes.count == 0 || tier->spill.indexed_left != 0) &&
            tier->spill.refused_count < SPILL_REFUSED_MAX;
 }
 
@@ -125,12 +128,9 @@ static struct evict_victim spill_peek(struct tier *tier, struct spill_search *se
 }
 
 void tier_spill__tick(struct tier *tier) {
-    struct spill_search search;
     evict_pool_advance(&tier->spill.pool, &tier->shard->engine.evict, EVICT_POOL_MAX);
     tier->spill.refused_count = 0;
     tier_encoder_deinit(&tier->spill.encoder);
-    if (tier->shard->engine.indexes.count != 0 && tier->spill.indexed_left == 0 && !tier->is_paused)
-        (void)spill_peek(tier, &search);
 }
 
 /* ---- spilling ---- */
@@ -188,7 +188,7 @@ const struct eviction_spill_ops tier_spill__ops = {spill_is_possible, spill_offe
                                                    spill_stored_bytes};
 
 /* The total is only peeked at, because a command is running. */
-bool tier_spill__may_promote(struct tier *tier, bool is_repeated) {
+bool tier_spill__may_promote(struct tier *tier, bool is_wanted) {
     struct shard *shard = tier->shard;
     uint64_t limit = config_memory(shard->engine.config)->maxmemory, margin = limit / SPILL_MARGIN_DIVISOR;
     uint64_t total = eviction_published_bytes(shard->server) +
@@ -196,7 +196,7 @@ bool tier_spill__may_promote(struct tier *tier, bool is_repeated) {
     if (tier->cold.keyspace.on_movable != NULL)
         return false;
     return limit == 0 || total + margin < limit ||
-           (is_repeated && total < limit + margin / 2 && !spill_is_broken(tier) &&
+           (is_wanted && total < limit + margin / 2 && !spill_is_broken(tier) &&
             !tier_write__is_over_limit(tier));
 }
 
@@ -302,15 +302,18 @@ static bool spill_lacks_room(struct shard *shard) {
     return eviction_is_far_behind(shard) && eviction_is_allowed(shard) && eviction_is_possible(shard);
 }
 
-/* Unless the disk is what they wait for, writes still trickle, because they may have locked all that could spill. */
+/* While nothing spills or waits for the disk, writes still trickle, because they may have locked all that could spill. */
 bool tier_spill__admit_write(struct tier *tier) {
     if (!spill_lacks_room(tier->shard))
         return true;
     int64_t now_ns = io_now_ns(tier->shard->io);
-    if (spill_verdict(tier) == SPILL_WAIT || now_ns - tier->spill.admitted_ns < SPILL_TRICKLE_MS * NS_PER_MS)
+    bool has_progress =
+        spill_verdict(tier) == SPILL_WAIT || tier->counters.spills != tier->spill.progress_spills;
+    if (!has_progress && now_ns - tier->spill.progress_ns < SPILL_TRICKLE_MS * NS_PER_MS)
         return false;
-    tier->spill.admitted_ns = now_ns;
-    return true;
+    tier->spill.progress_ns = now_ns;
+    tier->spill.progress_spills = tier->counters.spills;
+    return !has_progress;
 }
 
 void tier_spill__await_room(struct tier *tier) {

@@ -26,8 +26,11 @@ void tier_spill__tick(struct tier *tier);
 /* True if loading must pause until more values have left RAM. */
 bool tier_spill__is_behind_load(struct tier *tier);
 
-/* True if a value that is being read should return to RAM. `is_repeated`: it was also read a short time ago. */
-bool tier_spill__may_promote(struct tier *tier, bool is_repeated);
+/* True if a value that is being read should return to RAM. `is_wanted`: it is worth spilling another one for it. */
+bool tier_spill__may_promote(struct tier *tier, bool is_wanted);
+
+/* True while the documents of indexes stay in RAM, because other values can make room. */
+bool tier_spill__keeps_documents(const struct tier *tier);
 
 /* For flash-spill-all: keyspace_tier.on_movable, and the function that spills the keys that it has recorded. */
 void tier_spill__note_change(struct keyspace_tier *observer, const struct keyspace *ks,

@@ -16,7 +16,13 @@ enum tier_stream_id { TIER_STREAM_NEW, TIER_STREAM_SURVIVORS, TIER_STREAM_COUNT 
 
 /* Reads of the queues take turns, so that a large request does not hold up the small ones. Those for requests that
  * may write or lend have their own, because they may have to wait for memory (tier_spill__admit_write). */
-enum tier_queue { TIER_QUEUE_SMALL, TIER_QUEUE_LARGE, TIER_QUEUE_WRITES, TIER_QUEUE_COUNT };
+enum tier_queue {
+    TIER_QUEUE_SMALL,
+    TIER_QUEUE_LARGE,
+    TIER_QUEUE_SMALL_WRITES,
+    TIER_QUEUE_LARGE_WRITES,
+    TIER_QUEUE_COUNT,
+};
 
 struct tier_stream {
     struct tier_region *region; /* the region that is being filled, or NULL */
@@ -63,7 +69,6 @@ struct tier {
         struct link queues[TIER_QUEUE_COUNT];
         struct link in_flight;
         struct link done; /* reads whose on_done is due */
-        struct link held; /* reads of TIER_QUEUE_WRITES that have ended, and wait for tier_read__release */
         unsigned turn;    /* the queue that was served last */
         size_t in_flight_bytes;
         atomic_uint blocking_edges;  /* beginnings and ends of blocking reads; odd during one */
@@ -78,16 +83,20 @@ struct tier {
         size_t recent_count;
         uint64_t slice_ticks;  /* when the running tier__run_completions began; else 0 */
         struct link postponed; /* fetches without reads, which wait for the next slice */
+        struct link held;      /* fetches of writes that have read everything, and wait for memory */
+        struct link oversized; /* fetches above the free amount; only the first one reads */
     } fetch;
 
     struct { /* tier_spill.c */
         struct tier_encoder encoder;
         struct evict_pool pool;
-        size_t indexed_left;    /* how many more documents of indexes the search for victims may sample */
+        size_t indexed_left;    /* how many more documents of indexes the search for victims passes over */
         unsigned refused_count; /* victims in a row that did not fit into a record */
         unsigned published_verdict;
-        int64_t admitted_ns; /* when tier_spill__admit_write last let a write pass without room */
-        bool holds_gate;     /* this shard has closed GATE_BACKPRESSURE */
+        int64_t
+            progress_ns; /* when tier_spill__admit_write last saw progress, or let a write pass without room */
+        uint64_t progress_spills; /* counters.spills at that time */
+        bool holds_gate;          /* this shard has closed GATE_BACKPRESSURE */
         struct DYNARRAY(struct tier_changed_key) changed;
     } spill;
 

@@ -153,25 +153,25 @@ static bool search_catalog_is_document(const struct entry *e) {
     return entry_type(e) == VALUE_HASH || entry_type(e) == VALUE_JSON;
 }
 
-/* The tier does not move the documents of an index, but a key may have been cold before the index was defined. If its
- * value cannot be read, the result has the stub, which the index counts as a failure. */
+/* If the value is on flash and cannot be read, the result has the stub, which the index counts as a failure. */
 struct search_document search_catalog__find_document(struct engine *engine, struct bytes key, uint64_t hash) {
     struct keyspace *ks = engine_find_db(engine, 0);
     struct entry *e = ks != NULL ? keyspace_find(ks, key, hash) : NULL;
-    if (e != NULL && entry_is_stub(e) && search_catalog_is_document(e)) {
+    bool is_cold = e != NULL && entry_is_stub(e) && search_catalog_is_document(e);
+    if (is_cold) {
         struct cold_key cold = {engine, ks, hash, e};
         engine->tier->ops->trim(engine->tier);
-        if (cold_read(&cold, COLD_READ, &e) == NULL && e != NULL)
-            cold_promote(&cold);
-        e = cold.entry;
+        if (cold_prepare(&cold, COLD_INDEX) != NULL || !entry_is_stub(cold.entry) ||
+            cold_read(&cold, COLD_INDEX, &e) != NULL)
+            e = cold.entry;
     }
-    return (struct search_document){e, exec_local_ms(engine)};
+    return (struct search_document){e, exec_local_ms(engine), is_cold ? BUDGET_ALLOWANCE : 0};
 }
 
 struct search_document search_catalog_find_document(void *engine, struct bytes key) {
     struct search_document document = search_catalog__find_document(
         engine, key, keyhash_hash(key, ((const struct engine *)engine)->hash_seed));
-    if (document.entry != NULL && entry_is_stub(document.entry))
+    if (document.entry != NULL && (entry_is_stub(document.entry) || cold_is_lost(document.entry)))
         document.entry = NULL;
     return document;
 }
@@ -195,7 +195,7 @@ void search_catalog__visit_handles(struct search_catalog *catalog, struct bytes 
     }
 }
 
-/* Only the hashes of the prefixes are compared. A collision merely keeps a value in RAM. */
+/* Only the hashes of the prefixes are compared. A collision merely keeps a value in RAM longer. */
 bool search_catalog__may_index(struct search_catalog *catalog, const struct entry *e) {
     struct bytes key = entry_key(e);
     for (size_t i = 0; search_catalog_is_document(e) && i < catalog->prefix_lengths.count; i++) {

@@ -232,7 +232,7 @@ static void read_change(struct search_change *change, const struct search_catalo
     struct engine *engine = handle->catalog->engine;
     struct bytes key = search_change_key(change);
     struct search_document document = search_catalog__find_document(engine, key, change->node.hash);
-    budget_charge(budget, SEARCH_KEY_WORK);
+    budget_charge(budget, SEARCH_KEY_WORK + document.read_work);
     if (document.entry == NULL && ops != NULL && ops->may_be_lent(engine->ops.ctx, change->node.hash)) {
         link_remove(&change->in_queue);
         link_push_back(&handle->changes.lent, &change->in_queue);

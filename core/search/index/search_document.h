@@ -9,6 +9,7 @@
 struct search_document {
     const struct entry *entry; /* a hash or JSON */
     int64_t now_ms;            /* hash fields that have expired by then are absent */
+    int64_t read_work;         /* the work (budget.h) of having read the value from flash; else 0 */
 };
 
 /* How much a document may add to one index, counting the copy of its values that an update needs. The bytes are

@@ -53,6 +53,7 @@ struct search_part {
     enum search_list_kind list_kind; /* the list that `match` fills */
     bool is_prepared;
     bool has_late_columns;
+    bool has_unreadable; /* a document could not be read from flash, so the query fails */
     struct DYNARRAY(struct pending) pending;
     int64_t load_work;    /* the average work of loading a pending row, in the last step that had any */
     int64_t excerpt_work; /* the sum for all pending rows */
@@ -165,24 +166,30 @@ static void forget_document(struct search_part *part) {
         arena_clear(&part->scratch);
 }
 
-static struct search_loader *open_document(struct search_part *part) {
-    if (part->loader.document.entry == NULL) {
+/* Sets part->loader.document. Returns false if the document is unreadable, which fails the step. */
+static bool open_document(struct search_part *part) {
+    if (part->loader.document.entry == NULL && !part->has_unreadable) {
         part->loader.document =
             part->options.find(part->options.ctx, search_index_key(part->options.index, part->hit.number));
-        must(part->loader.document.entry != NULL);
+        part->has_unreadable = part->loader.document.entry == NULL;
         part->loader.path_steps = 0;
-        spend(part, FIND_WORK);
+        spend(part, FIND_WORK + part->loader.document.read_work);
     }
-    return &part->loader;
+    return !part->has_unreadable;
 }
 
 static bool check_paths(const struct search_part *part, struct buf *why) {
+    if (part->has_unreadable)
+        return search_fail(why,
+                           "IOERR a document cannot be read from the flash file. Check the server's log");
     return !part->loader.is_over_limit || search_fail(why, SEARCH_PATHS_ERROR);
 }
 
 static struct search_value read_field(struct search_part *part, const struct search_source *source) {
     double number;
-    struct search_value value = search_document_get(open_document(part), source->identifier, source->path,
+    if (!open_document(part))
+        return (struct search_value){.kind = SEARCH_VALUE_ABSENT};
+    struct search_value value = search_document_get(&part->loader, source->identifier, source->path,
                                                     source->form, &part->scratch, part->rows->pool.budget);
     bool is_number = source->kind == SEARCH_SOURCE_NUMBER && search_value_to_number(value, &number);
     return is_number ? search_value_of_number(number) : value;
@@ -238,7 +245,9 @@ static bool is_shown(const struct search_plan *plan, struct bytes name) {
 /* Reads the fields of a hash that are not shown as properties, in the form of SEARCH_SOURCE_CONTENT. As in Redis, it
  * leaves out the SCORE_FIELD. Stops at the memory limit, which the caller checks. */
 static struct search_value read_content(struct search_part *part) {
-    struct search_document document = open_document(part)->document;
+    if (!open_document(part))
+        return (struct search_value){.kind = SEARCH_VALUE_ABSENT};
+    struct search_document document = part->loader.document;
     struct bytes score_field = search_index_schema(part->options.index)->score_field.identifier;
     struct resp_out out;
     struct hash_item item;
@@ -303,8 +312,8 @@ ATTR_HOT_INLINE struct search_value read_column(struct search_part *part,
 static void add_pending(struct search_part *part, struct search_row *row) {
     struct pending pending = {row, part->hit.number, 0};
     if (has_styles(part)) {
-        pending.excerpt_work =
-            search_match_words_work(part->match, entry_bytes(open_document(part)->document.entry));
+        pending.excerpt_work = search_match_words_work(
+            part->match, open_document(part) ? entry_bytes(part->loader.document.entry) : 0);
         part->excerpt_work += pending.excerpt_work;
     }
     if (row->mark != 0) { /* the row has displaced a pending row, and takes its place */

@@ -32,7 +32,8 @@ struct search_part_options {
     int argc;
     struct search_index *index; /* borrowed until the part is freed */
     struct search_key_filter filter;
-    /* Returns what an indexed key holds, without side effects such as expiry. */
+    /* Returns what an indexed key holds, without side effects such as expiry. The entry is valid until the next
+     * call or the end of the step. It is NULL if the value cannot be read from flash. */
     struct search_document (*find)(void *ctx, struct bytes key);
     void *ctx;
     struct search_limits limits;

@@ -124,6 +124,19 @@ def test_an_index_reports_an_unreadable_document(start):
     assert client.pipeline(f"DEL {BAD}", f"HSET {BAD} n 2", "FT.SEARCH index * LIMIT 0 0") == [1, 1, [2]]
 
 
+@pytest.mark.parametrize("policy", ["noeviction", "allkeys-lru"])
+def test_a_query_fails_if_it_needs_an_unreadable_document(start, policy):
+    server, client = start({"maxmemory-policy": policy})
+    client.pipeline("FT.CREATE index SCHEMA n NUMERIC", *[("HSET", key, "n", 1, "f", value(key)) for key in (BAD, NEAR)])
+    assert client.do("FT.SEARCH index * LIMIT 0 0") == [2]
+    wait_until_cold(client)
+    damage(server, BAD)
+    assert is_ioerr(client.do("FT.SEARCH index *"))
+    if policy == "noeviction":
+        assert is_ioerr(client.do("FT.AGGREGATE index * LOAD 1 @f")) and client("DEL", BAD) == 1
+    wait_until(lambda: client.do("FT.SEARCH index * RETURN 1 f") == [1, NEAR.encode(), [b"f", value(NEAR)]])
+
+
 @pytest.mark.parametrize("harm", ["zeroed", "swapped", "truncated"])
 def test_a_ruined_file_fails_the_server_until_it_is_readable_again(start, harm):
     server, client = start()
@@ -297,7 +310,7 @@ def test_a_hung_read_fails_but_evicts_nothing(start):
     store(client, BAD)
     fail(client, "read", "hang")
     assert client("GET", BAD) == "IOERR the flash device is not responding"
-    assert info(client, "health_status") == "flash-stalled" and client("SHUTDOWN", "SAVE").code == "ERR"
+    assert info(client, "health_status") == "flash-stalled" and client("SHUTDOWN", "SAVE").code == client("SHUTDOWN").code == "ERR"
     fail(client, "read", "off")
     wait_until(lambda: client("PING") == "PONG" and client("GET", BAD) == value(BAD))
 

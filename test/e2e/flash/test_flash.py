@@ -7,10 +7,11 @@ import shutil
 
 import pytest
 
-from support.cluster import Node, meet, wait_for_agreement
+from support.cluster import Node, create_cluster, meet, wait_for_agreement
 from support.failpoints import failpoint_program
 from support.resp import Error, info_dict
 from support.server import REDIS
+from support.slot_migration import stored_keys, wait_for_state
 from support.wait import wait_for_info, wait_until
 
 MB = 1 << 20
@@ -212,10 +213,41 @@ def test_slots_migrate_with_their_cold_values(flash_dir, new_server):
     assert stat(target, "flash_keys") > KEYS / 2 and stat(source, "flash_promotions") == 0
 
 
-def test_indexed_documents_stay_in_ram(start):
-    client = start(ALL_COLD).client()
-    client.pipeline(*(("HSET", f"{prefix}:{i}", "n", i) for i in range(20) for prefix in ("doc", "other")))
-    wait_for_info(client, "flash", "flash_keys", 40)
-    client.do("FT.CREATE i PREFIX 1 doc: SCHEMA n NUMERIC")
-    wait_until(lambda: client("FT.SEARCH", "i", "@n:[7 7]") == [1, b"doc:7", [b"n", b"7"]])
+@pytest.mark.slow
+@pytest.mark.axes("side", "is_killed")
+@pytest.mark.parametrize("side", [0, 1], ids=["source", "target"])
+@pytest.mark.parametrize("is_killed", [False, True], ids=["handover", "kill"])
+def test_a_failover_while_cold_slots_migrate_loses_nothing(new_server, side, is_killed):
+    """The source's device hangs until the failover is over, so that the migration is under way."""
+    nodes = create_cluster(new_server, [failpoint_program()] * 2, 2, tier=SMALL, args={
+        "repl-backlog-size": "256kb", "enable-debug-command": "yes", "disk-stall-timeout": 0,
+        "cluster-node-timeout": 600000, "cluster-manual-failover-timeout": 600000})
+    keys, (source, target), successor = [f"{{b}}{i}" for i in range(KEYS // 2)], nodes[:2], nodes[side + 2]
+    write(source.client, keys)
+    assert source.client.pipeline("WAIT 1 0", "DEBUG FAILPOINT direct_read hang") == [1, "OK"]
+    assert not isinstance(target("CLUSTER", "MIGRATION", "IMPORT", 0, 4000), Error)
+    wait_for_state(source, "send-bulk-and-stream")
+    if is_killed:
+        nodes[side].server.kill()
+    assert successor("CLUSTER", "FAILOVER", *["TAKEOVER"] * is_killed) == "OK"
+    wait_until(successor.is_primary)
+    if source.server.is_alive():
+        source("DEBUG", "FAILPOINT", "direct_read", "off")
+    nodes[side] = successor
+    source, target = nodes[:2]
+    wait_until(lambda: target("CLUSTER", "MIGRATION", "IMPORT", 0, 4000) and target("DBSIZE") == len(keys))
+    check(target, keys)
+    wait_until(lambda: stored_keys(source) == stat(source, "flash_keys") == 0)
+
+
+def test_indexed_documents_return_to_ram_and_stay_while_other_values_can_move(start):
+    client = start(SMALL).client()
+    client.pipeline(*(("HSET", f"doc:{i}", "n", i, "v", value_of(i)[:500]) for i in range(20)), "CONFIG SET maxmemory 1")
     wait_for_info(client, "flash", "flash_keys", 20)
+    client("CONFIG", "SET", "maxmemory", SMALL["maxmemory"])
+    write(client, range(1000))
+    client.do("FT.CREATE i PREFIX 1 doc: SCHEMA n NUMERIC")
+    wait_until(lambda: client.do("FT.SEARCH i * LIMIT 0 20")[0] == stat(client, "flash_promotions") == 20)
+    write(client, range(1000, 2000))
+    hits = stat(client, "flash_hits")
+    assert client.do("FT.SEARCH i * LIMIT 0 20")[0] == 20 and stat(client, "flash_hits") == hits

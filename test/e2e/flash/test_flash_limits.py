@@ -61,6 +61,7 @@ def test_large_values_spill_from_among_many_indexed_documents(start):
     client.do("FT.CREATE i PREFIX 1 doc SCHEMA n NUMERIC")
     run(client, (("HSET", f"doc{i}", "n", i, "v", NOISE[:200]) for i in range(15_000)), depth=1000)
     run(client, (("SET", i, NOISE) for i in range(200)), depth=5)
+    assert int(info_dict(client("INFO", "flash"))["flash_keys"]) <= 200
 
 
 def test_a_pipeline_of_writes_to_cold_values_waits_for_the_disk(start):
@@ -68,6 +69,15 @@ def test_a_pipeline_of_writes_to_cold_values_waits_for_the_disk(start):
     run(client, (("SET", i, NOISE) for i in range(300)), depth=5)
     client.do("DEBUG FAILPOINT direct_write delay=5")
     run(client, (("RENAME", i, f"new{i}") for i in range(300)), depth=300)
+
+
+def test_a_pipeline_of_transactions_on_many_cold_values_waits_for_the_disk(start):
+    client = start({"maxmemory": "8mb", "enable-debug-command": "yes", "client-turn-us": 1_000_000}, shards=1, program=failpoint_program())
+    run(client, (("SET", i, NOISE) for i in range(340)), depth=5)
+    client.do("DEBUG FAILPOINT direct_write delay=5")
+    replies = client.pipeline(*(command for first in range(0, 340, 17)
+                                for command in ("MULTI", *(f"SETBIT {first + i} 0 1" for i in range(17)), "EXEC")))
+    assert {reply for results in replies[18::19] for reply in results} <= {0, 1}
 
 
 def test_copies_that_are_lent_to_many_readers_do_not_pile_up(new_server):
@@ -91,8 +101,34 @@ def test_unread_replies_close_their_client_and_evict_nothing(new_server, is_tran
     assert (stat(client, "evicted_keys"), client("DBSIZE")) == (0, 800)
 
 
-def test_a_command_with_too_many_cold_values_fails_without_blocking_its_shard(start):
-    client = start({"maxmemory": "4mb"}, shards=1)
-    run(client, (("SET", i, NOISE[:1000]) for i in range(12_000)), depth=200)
-    assert "Use fewer keys" in str(client("MGET", *range(12_000)))[:200]
+@pytest.mark.parametrize("shards", [1, 2])
+def test_a_command_with_too_many_cold_values_fails_without_blocking_its_shard(start, shards):
+    client = start({"maxmemory": "4mb"}, shards=shards)
+    run(client, (("SET", i, NOISE) for i in range(300)), depth=5)
+    assert "Use fewer keys" in str(client("MGET", *range(300)))[:200]
     assert info_dict(client("INFO", "flash"))["flash_blocking_reads"] == "0"
+
+
+def test_large_reads_in_a_pipeline_neither_fail_nor_block(start):
+    client = start({"maxmemory": "4mb"}, shards=1)
+    run(client, (("SET", i, NOISE) for i in range(300)), depth=5)
+    run(client, (("MGET", *range(i, i + 50)) for i in range(0, 300, 50)))
+    assert info_dict(client("INFO", "flash"))["flash_blocking_reads"] == "0"
+
+
+@pytest.mark.parametrize("policy", ["allkeys-lru", "noeviction"])
+def test_an_index_over_more_documents_than_fit_into_ram_costs_no_key(new_server, flash_dir, policy):
+    server = new_server(shards=2, args=flash_dir() | {"flash-size": "64mb", "maxmemory": "6mb", "maxmemory-policy": policy})
+    client = server.client()
+    run(client, (("SET", i, NOISE[:200]) for i in range(100)))
+    run(client, (("HSET", f"doc{i}", "n", i, "m", 1, "v", NOISE[:20_000]) for i in range(700)), depth=10)
+    client.do("FT.CREATE i PREFIX 1 doc SCHEMA n NUMERIC")
+    for is_rebuilt in False, True:
+        if is_rebuilt:
+            assert server.terminate() == 0
+            client = server.start().client()
+        wait_until(lambda: not isinstance(client.do("FT.SEARCH i * LIMIT 0 0"), Error))
+        assert client.do("FT.AGGREGATE i * TIMEOUT 0 LOAD 1 @m GROUPBY 0 REDUCE SUM 1 @m AS sum") == [1, [b"sum", b"700"]]
+        run(client, (("HSET", f"doc{i}", "n", -i) for i in range(400)), depth=10)
+        assert client("FT.SEARCH", "i", "@n:[-7 -7]", "RETURN", 1, "v") == [1, b"doc7", [b"v", NOISE[:20_000]]]
+        assert client("DBSIZE") == 800

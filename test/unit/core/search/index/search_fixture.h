@@ -50,7 +50,7 @@ static inline int64_t update(struct fixture *f, unsigned id, const struct entry 
     /* The update pauses wherever it can. */
     struct budget budget = budget_fixed(1);
     bool is_done = search_index_update(f->index, key, keyhash_hash(key, SEED),
-                                       (struct search_document){entry, f->now_ms}, &budget);
+                                       (struct search_document){entry, f->now_ms, 0}, &budget);
     while (!is_done) {
         struct budget step = budget_fixed(1);
         is_done = search_index_continue_update(f->index, &step);
