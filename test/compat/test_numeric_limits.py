@@ -60,14 +60,16 @@ def cases():
 
 
 def run_cases(server, table):
+    """A command that sets a TTL runs in one transaction with its digest, so that the key cannot expire in between."""
     commands, asked = [], []
     for before, template, number in table:
-        commands += ["FLUSHALL", *before]
-        asked.append(len(commands))
-        commands += [tuple(word.replace("N", str(number)) if word.strip("(-+#iu15").startswith("N") else word for word in template.split()),
-                     "DEBUG DIGEST-VALUE k"]
+        command = tuple(word.replace("N", str(number)) if word.strip("(-+#iu15").startswith("N") else word for word in template.split())
+        has_ttl = command[0] in ("SET", "SETEX", "PSETEX", "GETEX", "EXPIRE", "PEXPIRE")
+        commands += ["FLUSHALL", *before, *["MULTI"] * has_ttl, command, "DEBUG DIGEST-VALUE k", *["EXEC"] * has_ttl]
+        asked.append((command, has_ttl, len(commands)))
     replies = server.client(timeout=60).pipeline(*commands)
-    return [f"{quote(commands[i])}: {without_idle_times(commands[i], replies[i:i + 2])}" for i in asked]
+    return [f"{quote(command)}: {without_idle_times(command, replies[end - 1] if has_ttl else replies[end - 2:end])}"
+            for command, has_ttl, end in asked]
 
 
 @pytest.mark.parametrize("shards", [1, 3])

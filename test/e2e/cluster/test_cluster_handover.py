@@ -67,9 +67,9 @@ def test_a_primary_that_cannot_hand_over_does_not_wait(new_server, obstacle):
 @pytest.mark.parametrize("setting, options", [(("save", "3600 1"), ()), (("shutdown-on-sigterm", "save"), ("SAVE",)), (("save", ""), ("SAVE",))],
                          ids=["save-points", "save-on-sigterm", "shutdown-save"])
 def test_a_replica_without_persistence_does_not_empty_a_cluster_that_is_restarted(new_server, setting, options):
-    nodes = primary, replica = create(new_server, 1, 1, save="")
+    nodes = primary, replica = create(new_server, 1, 1, save="", **{"shutdown-on-sigterm": "nosave"})  # or a flash tier would keep the data
     wait_until(lambda: primary.info("cluster_failover_refusal").startswith("1 of the other primaries"))
-    assert primary("CONFIG", "SET", *setting) == "OK"
+    assert primary("CONFIG", "SET", "shutdown-on-sigterm", "default") == primary("CONFIG", "SET", *setting) == "OK"
     primary.client.send("SHUTDOWN", *options)
     assert primary.server.wait_for_exit() == replica.server.terminate() == 0
     for node in nodes:

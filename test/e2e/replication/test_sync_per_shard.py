@@ -224,10 +224,11 @@ def test_a_replica_that_dies_or_hangs_does_not_stop_the_one_that_shares_its_snap
 
 
 def test_a_stuck_replica_never_holds_up_writes_and_the_next_sync_uses_a_file(node):
-    primary, replica = new_primary(node, shards=1, keys=40000, snapshot_buffer_limit="4mb"), node()
+    """The overwritten values must be in RAM to fill the snapshot's buffer."""
+    primary, replica = new_primary(node, shards=1, keys=15000, snapshot_buffer_limit="1mb", flash_spill_all="no"), node()
     begin_slow_sync(primary, replica)
     suspend(replica.server.process)
-    assert primary("EVAL", "for i = 0, 39999 do redis.call('SET', 'key:' .. i, i) end", 0) is None
+    assert primary("EVAL", "for i = 0, 14999 do redis.call('SET', 'key:' .. i, i) end", 0) is None
     wait_until(lambda: "the next attempt uses a file" in primary.server.log())
     replica.server.process.send_signal(signal.SIGCONT)
     finish_sync(primary, replica)

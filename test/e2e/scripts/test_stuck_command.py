@@ -109,7 +109,7 @@ def test_sigterm_ends_a_stuck_server_only_if_nothing_has_to_be_saved(new_server,
     runner.send("DEBUG", "SLEEP", 1000)
     await_stuck(server)
     server.process.send_signal(signal.SIGTERM)
-    if save:
+    if save or server.flash_dir:  # a flash tier saves its keys
         wait_until(lambda: "Received SIGTERM" in server.log_since_start())
         late = server.client()
         assert [late("PING"), late("PING")] == [BUSY, BUSY]

@@ -283,7 +283,8 @@ def test_eviction_frees_index_memory(new_server):
 
 
 def test_results_evict_few_keys(new_server):
-    client = new_server(shards=2, args={"maxmemory-policy": "allkeys-lru", "search-timeout": 0}).client()
+    """The limits are taken from the size of the documents, so these begin in RAM."""
+    client = new_server(shards=2, args={"maxmemory-policy": "allkeys-lru", "search-timeout": 0, "flash-spill-all": "no"}).client()
     run(client, CREATE, *(("HSET", f"doc:{i}", "n", i, "data", "x" * 20000) for i in range(500)))
     used, load = int(info(client, "used_memory")), "FT.AGGREGATE idx '@n:[0 {}]' LOAD * WITHCURSOR COUNT 1"
     run(client, f"CONFIG SET maxmemory {used + 500_000}")
@@ -297,6 +298,7 @@ def test_a_full_server_rebuilds_its_index(new_server):
     client = new_server(shards=2, args=DEBUG | {"search-timeout": 0}).client()
     run(client, CREATE)
     add_texts(client, range(1500))
+    run(client, "FT.SEARCH idx * LIMIT 0 0")  # waits for the index, so that used_memory includes it
     limit = int(info(client, "used_memory")) * 9 // 10
     assert run(client, f"CONFIG SET maxmemory {limit}", "SAVE", "DEBUG RELOAD NOSAVE", "FT.SEARCH idx * LIMIT 0 0")[-1] == [1500]
 

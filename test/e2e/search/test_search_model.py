@@ -218,10 +218,10 @@ def test_evicted_keys_leave_the_results(new_server, seed, long, shards):
     rng = random.Random(seed)
     [client] = start(rng, [new_server(shards=shards, args=ARGS | {"maxmemory-policy": "allkeys-random"})])
     for _ in range(math.ceil(long)):
-        run(client, [("SETRANGE", f"filler:{i}", 50000, "x") for i in range(60)])
+        run(client, [("SET", f"filler:{i:50000}", "x") for i in range(60)])  # names stay in RAM even with a flash tier
         before = len(client("KEYS", "doc:*"))
         client("CONFIG", "SET", "maxmemory", int(info_dict(client("INFO", "memory"))["used_memory"]))
-        wait_until(lambda: client("SETRANGE", f"filler:{rng.random()}", 50000, "x") and len(client("KEYS", "doc:*")) <= 0.8 * before)
+        wait_until(lambda: client("SET", f"filler:{rng.random():50000}", "x") and len(client("KEYS", "doc:*")) <= 0.8 * before)
         change(rng, [client], 50)
         client("CONFIG", "SET", "maxmemory", 0)
         compare(rng, [client])

@@ -161,7 +161,8 @@ def test_a_query_continues_after_a_busy_script(node, admin):
     slow, script = start_slow(admin, node.client()), node.client()
     admin("CONFIG", "SET", "busy-reply-threshold", 1)
     script.send("EVAL", "while true do redis.call(unpack(ARGV)) end", 0, *COUNT)
-    wait_until(lambda: "BUSY" in admin(*COUNT))
+    wait_until(lambda: "BUSY" in admin("PING"))  # a query could begin before the script, and would then wait for it
+    assert "BUSY" in admin(*COUNT)
     assert admin("SCRIPT", "KILL") == "OK" and isinstance(script.reply(), Error)
     assert finish_slow(admin, slow) == 10
 

@@ -105,7 +105,7 @@ def test_aof_replication_and_script_rollback(new_server, seed):
 
 
 def test_lazy_free_and_eviction_return_all_accounted_memory(new_server, seed):
-    client = new_server(shards=2, args=DEBUG).client()
+    client = new_server(shards=2, args=DEBUG | {"flash-spill-all": "no"}).client()  # the values must begin in RAM
     for how in ("UNLINK", "evict"):
         samples = fill(client, seed)
         change(client, samples)
