@@ -7,7 +7,7 @@ import pytest
 
 from random_commands import PATHS, episode
 from random_replies import CHUNK_STEPS, run_steps
-from script import is_close
+from script import extension, is_close
 from support.resp import quote
 
 EPISODES = 8
@@ -58,7 +58,11 @@ def reproducer(ours, theirs, steps, resp, module):
 
 def summary(server, steps, resp, module):
     """All texts, and an even sample of the inexact numbers."""
-    results = [result for _, chunk in run_steps(server, steps, resp, module) for result in chunk]
+    results, known = [], extension(module, "RECORDED_DIFFERENCES", {})
+    for commands, chunk in run_steps(server, steps, resp, module):
+        for i, (_, args) in enumerate(commands if known else ()):
+            chunk[i] = known.get((quote(args), chunk[i][0]), chunk[i][0]), chunk[i][1]
+        results += chunk
     numbers = [number for _, numbers in results for number in numbers]
     return "\n".join(text for text, _ in results), numbers[::1 + len(numbers) // RECORDED_NUMBERS_MAX]
 

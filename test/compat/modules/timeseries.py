@@ -19,6 +19,9 @@ MODES = {
     "default_info": lambda reply: info(reply, (*LAYOUT_FIELDS, "duplicatePolicy")),
 }
 
+# Redis 8.8 also counts the samples at 154 and 156, which have fallen behind the retention.
+RECORDED_DIFFERENCES = {("TS.DEL n0 150 254", repr(b":7\r\n")): repr(b":9\r\n")}
+
 
 def adjust_metadata(name, info, doc):
     """Redis checks permissions in its handlers and not by the flags of keys, and nests the arguments differently."""
