@@ -21,5 +21,6 @@ struct warm_save_options {
 };
 
 /* Saves the data set, which must be complete, and logs the outcome. Requires a tier, and that the snapshot and the AOF
- * no longer change. If neither of them has the data, it tries until it succeeds. With is_forced, it returns false instead. */
+ * no longer change. If neither of them has the data, it tries until it succeeds.
+ * With is_forced, it returns false instead. */
 bool warm_save(struct server *server, const struct warm_save_options *options);

@@ -50,8 +50,9 @@ struct tier_fetch {
     struct link in_queue; /* in fetch.postponed or fetch.held */
     struct link in_oversized;
     const struct request *request;
-    bool is_partial;  /* a limit has ended the search for its cold values */
-    unsigned pending; /* reads that have not ended */
+    bool is_partial;     /* a limit has ended the search for its cold values */
+    unsigned pending;    /* reads that have not ended */
+    unsigned admissions; /* by tier_spill__admit_write, still needed: one per value, up to a limit */
     size_t bytes, large_bytes;
     void (*on_done)(struct shard *shard, void *ctx);
     void *ctx;
@@ -226,6 +227,7 @@ static bool fetch_add(struct tier *tier, uint64_t location, void *ctx) {
     link_push_back(&fetch->values, &value->in_fetch);
     value->read = tier_read__new(tier, location);
     fetch->pending++;
+    fetch->admissions += fetch->admissions < FETCH_SMALL_COUNT;
     return false;
 }
 
@@ -294,7 +296,11 @@ struct tier_fetch *tier_fetch_begin(struct shard *shard, const struct request *r
 bool tier_fetch__release(struct tier *tier) {
     if (link_is_empty(&tier->fetch.held) || !tier_spill__admit_write(tier))
         return false;
-    fetch_complete(tier, LINK_POP(struct tier_fetch, &tier->fetch.held, in_queue));
+    struct tier_fetch *fetch = LINK_FIRST(struct tier_fetch, &tier->fetch.held, in_queue);
+    if (--fetch->admissions == 0) {
+        link_remove(&fetch->in_queue);
+        fetch_complete(tier, fetch);
+    }
     return true;
 }
 

@@ -31,7 +31,7 @@ extern const struct cold_tier_ops tier_fetch__ops;
 void tier_fetch__init(struct tier *tier);
 void tier_fetch__deinit(struct tier *tier);
 
-/* Completes the oldest fetch that waits for memory. Returns false if there is none, or if it must wait longer. */
+/* Advances the oldest fetch that waits for memory. Returns false if there is none, or if it must wait longer. */
 bool tier_fetch__release(struct tier *tier);
 
 /* Completes the oldest postponed fetch. Returns false if there is none. */

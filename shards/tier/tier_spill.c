@@ -302,7 +302,7 @@ static bool spill_lacks_room(struct shard *shard) {
     return eviction_is_far_behind(shard) && eviction_is_allowed(shard) && eviction_is_possible(shard);
 }
 
-/* While nothing spills or waits for the disk, writes still trickle, because they may have locked all that could spill. */
+/* While nothing spills or waits for the disk, writes still trickle: they may have locked all that could spill. */
 bool tier_spill__admit_write(struct tier *tier) {
     if (!spill_lacks_room(tier->shard))
         return true;

@@ -10,7 +10,7 @@ extern const struct eviction_spill_ops tier_spill__ops;
  * loop iteration. */
 void tier_spill__run(struct tier *tier);
 
-/* True if a write whose cold value has been read may go on now. Such writes have passed the gate long ago, and a
+/* True if a write whose cold values have been read may go on now. Such writes have passed the gate long ago, and a
  * pipeline of them would promote values faster than others spill. */
 bool tier_spill__admit_write(struct tier *tier);
 

@@ -5,9 +5,10 @@ By default the seeds are fixed, so that Redis's results can be recorded. With BA
 
 import pytest
 
+from extension import extension
 from random_commands import PATHS, episode
 from random_replies import CHUNK_STEPS, run_steps
-from script import extension, is_close
+from script import is_close
 from support.resp import quote
 
 EPISODES = 8

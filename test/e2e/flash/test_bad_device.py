@@ -303,6 +303,8 @@ def test_a_cache_goes_on_without_its_device(start):
     fail(client, "write", "erofs")
     assert all(client("SET", key, value(key, 8000)) == "OK" for key in range(700))
     assert int(info(client, "flash_dropped")) > 0 and int(info(client, "used_memory")) < 5 << 20
+    fail(client, "write", "off")
+    wait_for_health(client, "ok")
 
 
 def test_a_hung_read_fails_but_evicts_nothing(start):

@@ -125,7 +125,8 @@ def test_reading_once_writes_nothing_and_reading_again_promotes(start):
     client = start(SMALL).client()
     write(client, range(KEYS))
     spills = stat(client, "flash_spills")
-    check(client, range(KEYS // 2))
+    for batch in batches(range(KEYS // 2), 5):  # the buffers of large replies would make values spill
+        check(client, batch)
     assert stat(client, "flash_spills") - spills < KEYS / 20
     wait_until(lambda: stat(client, "flash_hits") == (check(client, range(10)), stat(client, "flash_hits"))[1])
 
@@ -235,7 +236,7 @@ def test_a_failover_while_cold_slots_migrate_loses_nothing(new_server, side, is_
         source("DEBUG", "FAILPOINT", "direct_read", "off")
     nodes[side] = successor
     source, target = nodes[:2]
-    wait_until(lambda: target("CLUSTER", "MIGRATION", "IMPORT", 0, 4000) and target("DBSIZE") == len(keys))
+    wait_until(lambda: target("CLUSTER", "MIGRATION", "IMPORT", 0, 4000) and not isinstance(target("EXISTS", keys[0]), Error))
     check(target, keys)
     wait_until(lambda: stored_keys(source) == stat(source, "flash_keys") == 0)
 

@@ -117,7 +117,7 @@ def test_large_reads_in_a_pipeline_neither_fail_nor_block(start):
 
 
 @pytest.mark.parametrize("policy", ["allkeys-lru", "noeviction"])
-def test_an_index_over_more_documents_than_fit_into_ram_costs_no_key(new_server, flash_dir, policy):
+def test_an_index_over_more_documents_than_fit_into_ram_costs_no_key(flash_dir, new_server, policy):
     server = new_server(shards=2, args=flash_dir() | {"flash-size": "64mb", "maxmemory": "6mb", "maxmemory-policy": policy})
     client = server.client()
     run(client, (("SET", i, NOISE[:200]) for i in range(100)))

@@ -1,6 +1,7 @@
 """What happens around a request that waits for the flash device."""
 
 import random
+import re
 
 import pytest
 
@@ -36,7 +37,8 @@ def cold(new_server, shards):
 def start_slow_append(server):
     admin, writer = server.client(), server.client()
     assert admin("DEBUG", "FAILPOINT", "direct_read", "delay=100", 1) == "OK"
-    send_and_confirm(admin, writer, "APPEND", "{a}s", "w")
+    writer.send("APPEND", "{a}s", "w")
+    wait_until(lambda: re.search(rb" cmd=append .* tot-cmds=1 ", admin("CLIENT", "LIST")))  # routed, and not held by the gate
     return admin, writer
 
 

@@ -295,7 +295,8 @@ def test_more_shards_collect_a_file_with_few_free_regions(new_server):
     assert has(client, keys=range(len(keys) + 500))
 
 
-@pytest.mark.parametrize("args", [{}, AOF, {"save": "3600 1"}, {"min-replicas-to-ack": 1}], ids=["none", "aof", "save", "acks"])
+@pytest.mark.parametrize("args", [{}, AOF, {"save": "3600 1"}, {"min-replicas-to-ack": 1, "min-replicas-ack-timeout": 20000}],
+                         ids=["none", "aof", "save", "acks"])
 def test_both_roles_resynchronize_partially(new_server, args):
     primary = new_server(shards=2, args=ARGS | args)
     replica = new_server(shards=2, args=ARGS | args | {"replicaof": ["127.0.0.1", primary.port]})
