@@ -14,7 +14,7 @@
  * The masks of shift-and are expensive for a class, so backtracking first gets as much work as they would take.
  *
  * No linear algorithm is known for a longer segment with '?' or a class, so there the matcher goes on backtracking.
- * glob_is_linear recognizes such patterns.
+ * glob_is_linear recognizes such patterns. It also goes on with GLOB_UTF8, where a '?' has no fixed length.
  *
  * These edge cases match Redis:
  *   - a match that needs more than GLOB_STARS_MAX stars fails;
@@ -257,6 +257,15 @@ static size_t skip_stars(struct bytes pattern, size_t at, struct budget *budget)
     return end;
 }
 
+/* Counts text[at] and the UTF-8 continuation bytes after it. */
+static size_t character_bytes(struct bytes text, size_t at) {
+    enum { CHARACTER_BYTES_MAX = 4 };
+    size_t len = 1;
+    while (len < MIN_OF(text.len - at, CHARACTER_BYTES_MAX) && ((uint8_t)text.ptr[at + len] & 0xc0) == 0x80)
+        len++;
+    return len;
+}
+
 bool glob_match_spending(struct bytes pattern, struct bytes text, enum glob_flags flags,
                          struct budget *budget) {
     const bool nocase = flags == GLOB_NOCASE;
@@ -282,15 +291,15 @@ bool glob_match_spending(struct bytes pattern, struct bytes text, enum glob_flag
         if (!budget_spend(budget, (int64_t)(next - at)))
             return false;
         if (is_match) {
+            done += UNLIKELY(flags == GLOB_UTF8) && pattern.ptr[at] == '?' ? character_bytes(text, done) : 1;
             at = next;
-            done++;
             continue;
         }
         if (retry.at == SIZE_MAX)
             return false;
         at = retry.at;
         retry.done++;
-        if (!budget_spend(&retry.backtracking, (int64_t)(next - at)) &&
+        if (!budget_spend(&retry.backtracking, (int64_t)(next - at)) && flags != GLOB_UTF8 &&
             !skip_to_segment(pattern, text, nocase, &retry, budget))
             return false;
         done = retry.done;

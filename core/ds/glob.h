@@ -19,7 +19,8 @@ enum {
     GLOB_SEGMENT_MAX = 256, /* see glob_is_linear; a multiple of 64, which two error messages name */
 };
 
-enum glob_flags { GLOB_CASE = 0, GLOB_NOCASE = 1 };
+/* GLOB_UTF8 is like GLOB_CASE, but '?' also takes the continuation bytes of a character. A match is then not linear. */
+enum glob_flags { GLOB_CASE = 0, GLOB_NOCASE = 1, GLOB_UTF8 = 2 };
 
 /* True if all of `text` matches all of `pattern`. */
 bool glob_match(struct bytes pattern, struct bytes text, enum glob_flags flags);

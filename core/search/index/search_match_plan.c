@@ -125,7 +125,10 @@ bool search_match__is_expansion(struct search_match *match, const struct search_
                search_text_is_near(leaf->text, search_term_text(term), leaf->edits);
     uint64_t steps = (uint64_t)(match->work_max - match->work) / GLOB_STEP_WORK + 1;
     uint64_t steps_left = steps;
-    bool is_match = glob_match_within(leaf->text, search_term_text(term), GLOB_CASE, &steps_left);
+    /* As in RediSearch, '?' is one character of a word, but one byte of a tag. */
+    bool is_utf8 = leaf->terms == &match->index->words && memchr(leaf->text.ptr, '?', leaf->text.len) != NULL;
+    bool is_match =
+        glob_match_within(leaf->text, search_term_text(term), is_utf8 ? GLOB_UTF8 : GLOB_CASE, &steps_left);
     return search_match__spend(match, (int64_t)(steps - steps_left) * GLOB_STEP_WORK) && is_match;
 }
 

@@ -138,3 +138,11 @@ def test_later_dialects_show_all_matches_and_compute_with_the_first(new_server, 
         assert client(*f"FT.{command}".split()) == reply, command
     run(client, [("JSON.SET", "a", "$.e", '["' + "x" * 50000 + '"]')])
     assert "SEARCH_LIMIT_OVER" in client("FT.SEARCH", "i", "*", "RETURN", 1, "$.e[" + "0," * 200 + "0]")
+
+
+def test_a_question_mark_is_a_character_of_a_word_and_a_byte_of_a_tag(client, ask):
+    """Observed with RediSearch 8.0.2, for "café"."""
+    run(client, ["FT.CREATE i SCHEMA t TEXT g TAG", "HSET a t café g café", "HSET b t 日本", f"HSET c t {'я' * 400}xяz"])
+    for query, keys in {"w'caf?'": [b"a"], "w'caf??'": [], "@g:{w'caf?'}": [], "@g:{w'caf??'}": [b"a"],
+                        "w'??'": [b"b"], "w'*?本'": [b"b"], "w'*??本'": [], "w'*x?z'": [b"c"]}.items():
+        assert ask(f"FT.SEARCH i {query} NOCONTENT DIALECT 2")[1:] == keys, query
