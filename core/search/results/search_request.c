@@ -48,8 +48,11 @@ static bool check_clause_count(struct parser *parser) {
 }
 
 static struct search_clause *sort_clause(struct parser *parser) {
-    if (parser->sort == NULL)
-        parser->sort = add_clause(parser, SEARCH_CLAUSE_SORT);
+    if (parser->sort != NULL)
+        return parser->sort;
+    parser->sort = add_clause(parser, SEARCH_CLAUSE_SORT);
+    if (parser->command != SEARCH_COMMAND_AGGREGATE)
+        parser->sort->count = MIN_OF(SEARCH_DEFAULT_LIMIT, parser->limits->search_rows_max);
     return parser->sort;
 }
 
@@ -360,7 +363,7 @@ bool search_request_parse(const struct search_part_options *options, struct aren
     else if (!begin_hybrid(&parser))
         return false;
     if (is_search)
-        sort_clause(&parser)->count = MIN_OF(SEARCH_DEFAULT_LIMIT, options->limits.search_rows_max);
+        sort_clause(&parser);
     while (parser.args.count != 0)
         if (!parse_option(&parser, options->argv + QUERY_AT) || !check_clause_count(&parser))
             return false;

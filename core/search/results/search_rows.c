@@ -264,11 +264,11 @@ static enum search_progress end_stage(struct search_rows *rows, struct buf *why)
     if (plan->stages[rows->sink].sets_total)
         rows->total = rows->output.count;
     if (rows->sink == plan->stage_count - 1) {
-        if (plan->command != SEARCH_COMMAND_AGGREGATE ||
-            rows->output.count <= rows->limits.aggregate_rows_max)
+        uint64_t rows_max = plan->command == SEARCH_COMMAND_AGGREGATE ? rows->limits.aggregate_rows_max
+                                                                      : rows->limits.search_rows_max;
+        if (plan->command == SEARCH_COMMAND_TAGVALS || rows->output.count <= rows_max)
             return SEARCH_DONE;
-        search_fail(why, "SEARCH_LIMIT_OVER The result exceeds maximum of %" PRIu64 " rows",
-                    rows->limits.aggregate_rows_max);
+        search_fail(why, "SEARCH_LIMIT_OVER The result exceeds maximum of %" PRIu64 " rows", rows_max);
         return SEARCH_FAILED;
     }
     rows->input = rows->output;

@@ -143,3 +143,13 @@ def test_hidden_keys_change_neither_the_result_nor_its_profile(new_server, seed)
     before = run(admin, *results) + run(user, *plans)
     run(admin, *(random_document(rng, f"hr:{n}") for n in range(80)))
     assert without_times(run(user, *results, *plans)) == without_times(before)
+
+
+def test_no_option_returns_more_rows_than_the_directive_allows(new_server):
+    client = new_server(args={**ARGS, "search-max-search-results": 3}).client()
+    run(client, "FT.CREATE i SCHEMA t TEXT v VECTOR FLAT 6 TYPE FLOAT32 DIM 1 DISTANCE_METRIC L2", *(f"HSET {n} t tea" for n in range(5)))
+    query = (*"FT.HYBRID i SEARCH tea VSIM @v $q".split(), *PARAMS)
+    for options in "", "SORTBY 1 @t":
+        assert len(rows_of(client(*query, *options.split()))) == 3
+    for options in "NOSORT", "SORTBY 1 @t MAX 4", "LIMIT 0 4":
+        assert "exceeds maximum of 3" in client(*query, *options.split())
