@@ -97,9 +97,10 @@ static struct bytes tag_of_boolean(const struct json_value *value) {
 static struct search_value text_of_matches(struct search_reader *reader, const struct json_matches *matches,
                                            struct arena *arena) {
     struct buf text = {0};
-    struct json_writer writer = {.out = &text,
-                                 .len_max = MIN_OF(reader->path_steps_max - reader->path_steps, INT32_MAX)};
-    reader->is_over_limit = !json_write_matches(&writer, matches) || text.len > writer.len_max;
+    size_t steps_left = MIN_OF(reader->path_steps_max - reader->path_steps, INT32_MAX);
+    struct json_writer writer = {.out = &text, .len_max = MIN_OF(steps_left, reader->matches_bytes_max)};
+    bool is_complete = json_write_matches(&writer, matches);
+    reader->is_over_limit = text.len > steps_left || (!is_complete && text.len <= reader->matches_bytes_max);
     struct bytes copy = reader->is_over_limit ? BYTES_LIT("") : arena_copy(arena, buf_bytes(&text));
     reader->path_steps += copy.len;
     buf_deinit(&text);
@@ -150,8 +151,10 @@ static struct search_value get(struct search_reader *reader, struct search_docum
 struct search_value search_document_get(struct search_loader *loader, struct bytes identifier,
                                         struct json_path *path, enum search_json_form form,
                                         struct arena *arena, struct budget *budget) {
-    struct search_reader reader = {
-        .work = FIELD_WORK, .path_steps = loader->path_steps, .is_over_limit = loader->is_over_limit};
+    struct search_reader reader = {.work = FIELD_WORK,
+                                   .path_steps = loader->path_steps,
+                                   .matches_bytes_max = loader->bytes_max,
+                                   .is_over_limit = loader->is_over_limit};
     struct search_value value =
         get(&reader, loader->document, &(struct search_field){.identifier = identifier, .path = path}, form,
             arena);

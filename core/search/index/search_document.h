@@ -26,6 +26,8 @@ struct search_growth_limit {
  * one limit on their steps, which grows with the size of the document. */
 struct search_loader {
     struct search_document document;
+    size_t
+        bytes_max; /* a value of all matches that is longer may be incomplete, so the caller must refuse it */
     uint64_t path_steps; /* spent on this document; the caller zeroes it for the next */
     bool is_over_limit;  /* the limit was hit, so values may be wrongly absent; it stays set */
 };

@@ -143,5 +143,5 @@ void search_match_open_words(struct search_match *match, uint32_t number, struct
 struct search_matched_word search_match_find_word(struct search_match *match, unsigned field,
                                                   struct bytes word, struct budget *budget);
 
-/* Estimates the work of search_match_find_word for all words of a text. */
-int64_t search_match_words_work(const struct search_match *match, size_t text_bytes);
+/* Estimates the work of search_match_find_word for one word. */
+int64_t search_match_word_work(const struct search_match *match);

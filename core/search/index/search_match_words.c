@@ -6,11 +6,11 @@
  * field, even if the leaf is part of a phrase or names one field. */
 #include "core/search/index/search_match_internal.h"
 
-enum { WORD_LOOKUP_WORK = 150, PATTERN_WORD_WORK = 100, WORD_LOOKUP_WORK_MAX = 1000, USUAL_WORD_BYTES = 6 };
+enum { WORD_LOOKUP_WORK = 150, PATTERN_WORD_WORK = 100, WORD_LOOKUP_WORK_MAX = 1000 };
 
-int64_t search_match_words_work(const struct search_match *match, size_t text_bytes) {
-    int64_t pattern_work = match->patterns != NULL ? (int64_t)match->clause_count * PATTERN_WORD_WORK : 0;
-    return (int64_t)(text_bytes / USUAL_WORD_BYTES) * (WORD_LOOKUP_WORK + pattern_work);
+int64_t search_match_word_work(const struct search_match *match) {
+    int64_t clause_work = match->patterns != NULL ? PATTERN_WORD_WORK : SEARCH_CLAUSE_WORK;
+    return WORD_LOOKUP_WORK + match->clause_count * clause_work;
 }
 
 void search_match_open_words(struct search_match *match, uint32_t number, struct budget *budget) {

@@ -27,6 +27,7 @@ struct search_reader {
     int64_t field_due_ms; /* when a hash field that was read expires; INT64_MAX: never */
     int64_t work;         /* estimated nanoseconds, which the caller charges to its budget */
     uint64_t path_steps, path_steps_max; /* the steps of JSON paths on this document, and their limit */
+    size_t matches_bytes_max;            /* for a query: search_loader.bytes_max */
     bool is_over_limit;                  /* the JSON paths have exceeded path_steps_max */
     struct search_growth_limit growth;
     size_t charged_bytes; /* this document's part of *growth.used_bytes */

@@ -36,6 +36,10 @@ enum { PENDING_UNRESERVED = 16, FIRST_LOAD_WORK = 4000 };
  * need this much work for it. */
 enum { PENDING_EXCERPT_WORK_MAX = 500 * 1000 };
 
+/* The limit for all excerpts of one document, which cannot pause. The memory limit does not bound that work, because a
+ * summary drops most of what it has read and written. */
+enum { EXCERPT_WORK_MIN = 20 * 1000 * 1000, EXCERPT_WORK_PER_BYTE = 200 };
+
 struct pending {
     struct search_row *row;
     uint32_t number; /* of the row's document */
@@ -54,6 +58,7 @@ struct search_part {
     bool is_prepared;
     bool has_late_columns;
     bool has_unreadable; /* a document could not be read from flash, so the query fails */
+    unsigned excerpt_column_count;
     struct DYNARRAY(struct pending) pending;
     int64_t load_work;    /* the average work of loading a pending row, in the last step that had any */
     int64_t excerpt_work; /* the sum for all pending rows */
@@ -63,9 +68,11 @@ struct search_part {
     struct search_loader loader; /* has a NULL entry until a column needs the key */
     struct arena scratch;
     struct buf excerpt; /* the field that has been highlighted or summarized last */
-    bool is_excerpt_too_large;
-    struct buf list;                           /* the content of a hash */
-    struct DYNARRAY(struct search_value) tags; /* the items of a SEARCH_SOURCE_TAGS column */
+    struct budget excerpt_budget;
+    bool is_excerpt_too_large, is_excerpt_too_slow;
+    struct DYNARRAY(struct search_name) identifiers; /* of the schema's fields; see find_reading_field */
+    struct buf list;                                 /* the content of a hash */
+    struct DYNARRAY(struct search_value) tags;       /* the items of a SEARCH_SOURCE_TAGS column */
 };
 
 static bool is_late(const struct search_source *source) {
@@ -86,8 +93,11 @@ struct search_part *search_part_new(const struct search_part_options *options, s
     part->batch = search_batch_new(part->rows, &part->input, options->index);
     part->sources = part->input.sources.items;
     part->width = (unsigned)part->input.sources.count;
-    for (unsigned i = 0; i < part->width; i++)
+    for (unsigned i = 0; i < part->width; i++) {
         part->has_late_columns |= is_late(&part->sources[i]);
+        part->excerpt_column_count += part->sources[i].kind == SEARCH_SOURCE_EXCERPT;
+    }
+    part->loader.bytes_max = options->limits.bytes_max;
     return part;
 }
 
@@ -99,6 +109,7 @@ void search_part_free(struct search_part *part) {
     search_plan_input_deinit(&part->input);
     DYNARRAY_DEINIT(&part->pending);
     DYNARRAY_DEINIT(&part->tags);
+    DYNARRAY_DEINIT(&part->identifiers);
     buf_deinit(&part->list);
     buf_deinit(&part->excerpt);
     arena_deinit(&part->scratch);
@@ -137,7 +148,7 @@ static size_t current_row_bytes(const struct search_part *part) {
 size_t search_part_bytes(const struct search_part *part) {
     return sizeof *part + part->input.arena.bytes + part->input.sources.capacity * sizeof *part->sources +
            part->pending.capacity * sizeof *part->pending.items + search_match_bytes(part->match) +
-           current_row_bytes(part);
+           part->identifiers.capacity * sizeof *part->identifiers.items + current_row_bytes(part);
 }
 
 struct search_match *search_part_match(struct search_part *part) {
@@ -204,18 +215,24 @@ static struct bytes apply_style(struct search_part *part, const struct search_fi
                                 struct bytes text) {
     const struct search_schema *schema = search_index_schema(part->options.index);
     const struct search_styles *styles = &part->input.styles;
+    size_t memory_max = MIN_OF(part->options.limits.bytes_max, UINT32_MAX);
+    size_t allowance = (size_t)MAX_OF(budget_allowance(&part->excerpt_budget), 0);
     struct search_excerpt_options options = {
         .match = part->match,
         .schema = schema,
         .field = field,
         .style = field != NULL ? styles->fields[field - schema->fields] : styles->others,
-        .bytes_max = MIN_OF(part->options.limits.bytes_max, UINT32_MAX),
+        .bytes_max = MIN_OF(memory_max, allowance), /* a written byte is one unit of work */
         .budget = part->rows->pool.budget,
     };
-    if (search_style_is_plain(options.style) || part->is_excerpt_too_large)
+    if (search_style_is_plain(options.style) || part->is_excerpt_too_large || part->is_excerpt_too_slow)
         return text;
-    part->is_excerpt_too_large =
-        text.len > UINT32_MAX || !search_excerpt_write(&options, text, &part->excerpt);
+    int64_t work_before = budget_spent(options.budget);
+    if (allowance == 0 || text.len > UINT32_MAX || !search_excerpt_write(&options, text, &part->excerpt)) {
+        part->is_excerpt_too_slow = allowance < memory_max;
+        part->is_excerpt_too_large = !part->is_excerpt_too_slow;
+    }
+    budget_charge(&part->excerpt_budget, budget_spent(options.budget) - work_before);
     return part->excerpt.len != 0 ? buf_bytes(&part->excerpt) : BYTES_LIT("");
 }
 
@@ -227,15 +244,29 @@ static struct search_value read_excerpt(struct search_part *part, const struct s
     return search_value_of_string(apply_style(part, field, bytes_of(value.text, value.len)));
 }
 
+static void sort_identifiers(struct search_part *part, const struct search_schema *schema) {
+    DYNARRAY_RESERVE(&part->identifiers, schema->field_count);
+    struct search_name *names = part->identifiers.items;
+    for (size_t i = 0, at; i < schema->field_count; i++) {
+        struct search_name name = {schema->fields[i].identifier, i};
+        if (!search_plan_find_name(names, part->identifiers.count, name.text, &at))
+            memmove(names + at + 1, names + at, (part->identifiers.count++ - at) * sizeof name);
+        else if (schema->fields[names[at].nth].kind == SEARCH_TEXT)
+            continue;
+        names[at] = name;
+    }
+    spend(part, schema->field_count * FIND_WORK);
+}
+
 /* The field of the schema that reads this field of a hash, preferring one of the type TEXT; NULL if there is none. */
 static const struct search_field *find_reading_field(struct search_part *part, struct bytes identifier) {
     const struct search_schema *schema = search_index_schema(part->options.index);
-    const struct search_field *found = NULL;
-    spend(part, schema->field_count * COLUMN_WORK);
-    for (unsigned i = 0; i < schema->field_count && (found == NULL || found->kind != SEARCH_TEXT); i++)
-        if (bytes_equal(schema->fields[i].identifier, identifier))
-            found = &schema->fields[i];
-    return found;
+    size_t at;
+    if (part->identifiers.count == 0)
+        sort_identifiers(part, schema);
+    spend(part, FIELD_WORK);
+    bool is_found = search_plan_find_name(part->identifiers.items, part->identifiers.count, identifier, &at);
+    return is_found ? &schema->fields[part->identifiers.items[at].nth] : NULL;
 }
 
 static bool is_shown(const struct search_plan *plan, struct bytes name) {
@@ -309,11 +340,23 @@ ATTR_HOT_INLINE struct search_value read_column(struct search_part *part,
 
 /* ---- pending rows ---- */
 
+static size_t document_bytes(struct search_part *part) {
+    return open_document(part) ? entry_bytes(part->loader.document.entry) : 0;
+}
+
+/* Assumes that each word of the current hit gets tags, and that each column reads the whole document. */
+static int64_t estimate_excerpts(struct search_part *part) {
+    enum { USUAL_WORD_BYTES = 6 };
+    size_t words = document_bytes(part) / USUAL_WORD_BYTES;
+    double word_work = (double)search_match_word_work(part->match) + (double)part->input.styles.markup_bytes;
+    return (int64_t)fmin((double)words * word_work * MAX_OF(part->excerpt_column_count, 1),
+                         PENDING_EXCERPT_WORK_MAX);
+}
+
 static void add_pending(struct search_part *part, struct search_row *row) {
     struct pending pending = {row, part->hit.number, 0};
     if (has_styles(part)) {
-        pending.excerpt_work = search_match_words_work(
-            part->match, open_document(part) ? entry_bytes(part->loader.document.entry) : 0);
+        pending.excerpt_work = estimate_excerpts(part);
         part->excerpt_work += pending.excerpt_work;
     }
     if (row->mark != 0) { /* the row has displaced a pending row, and takes its place */
@@ -332,14 +375,21 @@ static bool load_row(struct search_part *part, struct pending pending, struct bu
     part->hit.number = pending.number;
     dcheck(pending.row->mark != 0); /* I1 */
     pending.row->mark = 0;          /* I1 */
-    if (has_styles(part))
+    if (has_styles(part)) {
+        size_t bytes = document_bytes(part);
+        part->excerpt_budget = budget_fixed(EXCERPT_WORK_MIN + EXCERPT_WORK_PER_BYTE * (int64_t)bytes);
         search_match_open_words(part->match, pending.number, part->rows->pool.budget);
+    }
     for (unsigned i = 0; i < part->width; i++) {
         if (!is_late(&part->sources[i]))
             continue;
         struct search_value value = read_column(part, &part->sources[i]);
         if (value.kind == SEARCH_VALUE_ABSENT && part->sources[i].fallback != 0)
             value = read_column(part, &part->sources[part->sources[i].fallback]);
+        if (part->is_excerpt_too_slow)
+            return search_fail(
+                why, "SEARCH_LIMIT_OVER HIGHLIGHT and SUMMARIZE take too much work for one document; "
+                     "use shorter tags or fewer fields");
         size_t bytes = part->is_excerpt_too_large ? SIZE_MAX : current_row_bytes(part) + value.len;
         if (!search_rows__check_bytes(part->rows, bytes, why))
             return false;

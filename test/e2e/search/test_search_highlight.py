@@ -71,3 +71,33 @@ def test_a_summary_in_a_cluster_uses_the_documents_of_all_nodes(new_server):
     run(last.client, [f"HSET {{a}}{i} t tea" for i in range(50)])
     for asked in nodes:
         assert asked("FT.SEARCH", "i", "tea milk", *"SUMMARIZE FRAGS 1 LEN 0 HIGHLIGHT SORTBY t".split()) == [1, b"{b}k", [b"t", b"<b>milk</b>... "]]
+
+
+def test_the_work_that_a_summary_drops_is_limited(node):
+    client, names = node.client(), [f"a{i}" for i in range(200)]
+    run(client, [("HSET", "k", "body", "tea " * 500, "wide", " " * 50_000),
+                 "FT.CREATE many SCHEMA " + " ".join(f"wide AS {name} TAG NOINDEX" for name in names)])
+    for query in [("i", "tea", "SUMMARIZE", "HIGHLIGHT", "TAGS", " " * 100_000, ""),
+                  ("many", "*", "SUMMARIZE", "LEN", 50_000, "RETURN", len(names), *names)]:
+        assert "too much work for one document" in client("FT.SEARCH", *query)
+
+
+def test_the_timeout_is_checked_between_documents_with_long_tags(new_server):
+    """Only the last document exceeds a limit, so any other error means that all were highlighted in one step."""
+    client = new_server(shards=1, args={"search-max-query-memory": "20mb"}).client()
+    run(client, ["FT.CREATE i SCHEMA t TEXT"])
+    for key, words in enumerate([50] * 7 + [300]):
+        run(client, [("HSET", key, "t", "tea " * words), "FT.SEARCH i tea TIMEOUT 0"])
+    assert client(*"FT.SEARCH i tea TIMEOUT 2 SUMMARIZE HIGHLIGHT TAGS".split(), " " * 100_000, "").code == "SEARCH_TIMEOUT"
+
+
+def test_a_wide_schema_does_not_multiply_the_work_for_a_wide_hash(node):
+    def loading_ms(index):
+        profile = client.do(f"FT.PROFILE {index} SEARCH QUERY * HIGHLIGHT")[1]
+        return float(profile[1][0][-1][-1][3])
+
+    client = node.client()
+    run(client, ["FT.CREATE wide SCHEMA " + " ".join(f"a{i:05} TAG" for i in range(1000)),
+                 "HSET k " + " ".join(f"b{i:05} 1" for i in range(5000))])
+    narrow_ms = min(loading_ms("i") for _ in range(3))
+    assert any(loading_ms("wide") < 8 * narrow_ms for _ in range(30))

@@ -6,6 +6,7 @@ import pytest
 
 from support.cluster import create_cluster
 from support.data_types import run
+from support.memory import growth_below
 from support.replication import DEBUG, RawReplica, info, start_replica
 from support.resp import Error, encode, info_dict
 from support.server import program_under_test
@@ -314,3 +315,11 @@ def test_a_cluster_node_gives_the_whole_result_or_none(new_server):
     wait_until(lambda: "CLUSTERDOWN" in primary(*COUNT))
     primary("CONFIG", "SET", "cluster-allow-reads-when-down", "yes")
     assert primary(*COUNT).startswith(f"CLUSTERDOWN Hash slot {slot} is not served")
+
+
+def test_all_matches_of_a_path_are_written_only_up_to_the_memory_limit(new_server):
+    server = new_server(shards=1, args=ARGS | {"search-max-query-memory": "1mb"})
+    client = server.client()
+    run(client, ["FT.CREATE j ON JSON SCHEMA $.n NUMERIC", ("JSON.SET", "k", "$", f'["{"x" * 4_000_000}"]')])
+    with growth_below(server, 50 << 20):
+        assert client.do(f"FT.SEARCH j * DIALECT 3 RETURN 1 $[0{',0' * 14}]").code == "SEARCH_OOM"
