@@ -39,6 +39,7 @@ struct definitions {
     struct search_state seen_state;
     uint64_t seen_members;
     unsigned seen_resets;
+    bool was_outside; /* the node has been outside a cluster since it has last forgotten its revision */
 };
 
 static int64_t loop_ms(const struct shard *shard) {
@@ -89,6 +90,7 @@ void definitions_start(struct shard *shard, const struct request *request) {
                                            .user = *client->user,
                                            .flags = conn->is_internal ? DEFINITIONS_HAS_NO_USER : 0,
                                            .out = &deferred->out,
+                                           .conn = conn,
                                            .queue = is_change ? &shard->definitions->changes : NULL,
                                            .on_end = on_client_job_end};
     definitions_job_start(shard, &client->job);
@@ -177,14 +179,21 @@ static void on_sync_end(struct shard *shard, ATTR_UNUSED struct definitions_job 
     d->sync_pause_ms = MIN_OF(2 * d->sync_pause_ms, pause_ms_max);
 }
 
-/* After CLUSTER RESET the node may join another cluster, where its revision must not win. */
+static bool is_outside_cluster(const struct cluster_view *view) {
+    return view->node_count == 1 && !view->nodes[CLUSTER_VIEW_MYSELF].has_slots;
+}
+
+/* A node that is new, or has been reset, may join a cluster and get slots at once. Its revision must not win there. */
 static void forget_revision(struct shard *shard) {
     struct bytes note[] = {BYTES_LIT("FT.ALIASDEL"), BYTES_LIT(SEARCH_NOTE_REVISION "0")};
     const struct cluster_view *view = slots_view(shard);
     unsigned resets = view->reset_count;
+    bool is_outside = is_outside_cluster(view);
     if (search_definitions_state(&shard->engine).revision == 0 || view->primary != CLUSTER_VIEW_NONE ||
-        (!shard->engine.is_replica && search_indexing_try_send(shard, COUNT_OF(note), note)))
+        (!shard->engine.is_replica && search_indexing_try_send(shard, COUNT_OF(note), note))) {
         shard->definitions->seen_resets = resets;
+        shard->definitions->was_outside = is_outside;
+    }
 }
 
 void definitions_tick(struct shard *shard) {
@@ -194,7 +203,9 @@ void definitions_tick(struct shard *shard) {
         return;
     const struct cluster_view *view = slots_view(shard);
     struct search_state state = search_definitions_state(&shard->engine);
-    if (view->reset_count != d->seen_resets) {
+    d->was_outside =
+        is_outside_cluster(view) || (d->was_outside && !view->nodes[CLUSTER_VIEW_MYSELF].has_slots);
+    if (view->reset_count != d->seen_resets || d->was_outside) {
         forget_revision(shard);
         return;
     }

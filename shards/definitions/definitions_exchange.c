@@ -8,6 +8,7 @@
 enum {
     REPLY_BYTES_MAX = 2 * SEARCH_DEFINITIONS_BYTES_MAX, /* more than any image */
     SLOTLESS_SILENCE_MS = 1000, /* how long a job waits for a silent node that it does not need */
+    RUNNING_CALLS_MAX = 8,      /* per shard, node and pool */
 };
 
 static void on_member_end(ATTR_UNUSED struct shard *shard, struct node_call *call) {
@@ -52,6 +53,7 @@ void definitions_exchange_refresh(struct definitions_exchange *exchange) {
                                         .call = {.node = view->nodes[i],
                                                  .reply_bytes_max = REPLY_BYTES_MAX,
                                                  .silence_ms = is_needed ? 0 : SLOTLESS_SILENCE_MS,
+                                                 .running_max = RUNNING_CALLS_MAX,
                                                  .on_end = on_member_end,
                                                  .status = NODE_CALL_UNREACHABLE}};
     }

@@ -11,6 +11,9 @@
  * polls again, and its next check may fail with "Index already exists". A step that meets a passing condition also
  * returns to the poll. The job gives up when the newest state has stayed the same for too many polls.
  *
+ * A job is *blocked* if it must poll again for any reason but a disagreement, such as a pause or a slot migration.
+ * Other jobs then overtake it, and their changes do not prolong its wait.
+ *
  *   I1  A change starts from the newest state of a majority of the primaries with slots, and succeeds only when such a
  *       majority has it. So it includes every earlier change that has succeeded.
  *   I2  A job acts only while all primaries with slots that it reaches name the same leader.
@@ -20,10 +23,13 @@
  *       the first deletion until after the last. Copying definitions never deletes a key. */
 #include "shards/definitions/definitions_job.h"
 
+#include "core/base/keyhash.h"
 #include "core/base/min_max.h"
+#include "core/command/command_names.h"
 #include "core/search/catalog/cmd_ft_info.h"
 #include "core/search/schema/search_args.h"
 #include "shards/gate/gate.h"
+#include "shards/request/deferred.h"
 #include "shards/runtime/server.h"
 #include "shards/slots/slots.h"
 
@@ -193,12 +199,19 @@ static void end_job(struct definitions_job *job) {
 
 /* Polls again if job->why is a passing condition, and otherwise ends the job. */
 static void retry_or_end(struct definitions_job *job) {
-    if (search_starts_with(buf_bytes(&job->why), BYTES_LIT("TRYAGAIN")) &&
-        ++job->stalls <= (job->out != NULL ? STALLS_MAX : STALLS_SHORT) &&
-        !atomic_load(&job->exchange.shard->server->is_stopping))
-        poll_in_turn(job);
-    else
+    bool is_blocked = !bytes_equal(buf_bytes(&job->why), BYTES_LIT(DEFINITIONS_ERROR_CHANGING));
+    job->stalls++;
+    job->blocks += is_blocked;
+    if (!search_starts_with(buf_bytes(&job->why), BYTES_LIT("TRYAGAIN")) ||
+        job->stalls > (job->out != NULL ? STALLS_MAX : STALLS_SHORT) ||
+        atomic_load(&job->exchange.shard->server->is_stopping)) {
         end_job(job);
+    } else if (is_blocked && job->out != NULL) {
+        leave_queue(job);
+        begin_step(job, POLL);
+    } else {
+        poll_in_turn(job);
+    }
 }
 
 static void stop_for(struct definitions_job *job, const char *error) {
@@ -229,7 +242,7 @@ static void read_poll(struct definitions_job *job) {
             newest = m->report.state;
     }
     if (search_state_compare(newest, job->newest) > 0 && !job->is_committed)
-        job->stalls = 0;
+        job->stalls = job->blocks;
     job->newest = newest;
 }
 
@@ -260,11 +273,19 @@ static void confirm(struct definitions_job *job) {
     }
 }
 
+/* Like a paused command, a blocked job ends with its client, which may write new keys after it has given up. */
+static bool is_given_up(const struct definitions_job *job) {
+    return job->blocks != 0 && !job->has_purged && !job->is_committed && job->conn != NULL &&
+           atomic_load(&job->conn->is_abandoned);
+}
+
 static void on_polled(struct definitions_job *job) {
     read_poll(job);
     const struct definitions_member *missing = job->kind != DEFINITIONS_JOB_SYNC ? find_missing(job) : NULL;
     bool is_unequal = find_member(job, needs_copy) != NULL;
-    if (job->exchange.leader == 0)
+    if (is_given_up(job))
+        stop_for(job, DEFERRED_ERROR_ABANDONED);
+    else if (job->exchange.leader == 0)
         stop_for(job, "CLUSTERDOWN No working primary has slots");
     else if (find_member(job, disagrees) != NULL) /* I2 */
         wait_for_agreement(job);
@@ -444,8 +465,10 @@ static void put_command(const struct definitions_job *job, ATTR_UNUSED const str
 static void put_count(const struct definitions_job *job, ATTR_UNUSED const struct definitions_member *m,
                       struct resp_out *out) {
     static const char *const options[] = {"*", "LIMIT", "0", "0", "TIMEOUT", "0"};
+    const struct command_names *names = job->exchange.shard->engine.names;
+    struct bytes name = BYTES_LIT("ft.search");
     resp_array(out, 2 + COUNT_OF(options));
-    resp_bulk(out, BYTES_LIT("FT.SEARCH"));
+    resp_bulk(out, names != NULL ? command_names_current(names, command_find_name(name)) : name);
     resp_bulk(out, job->argv[1]);
     for (size_t i = 0; i < COUNT_OF(options); i++)
         resp_bulk(out, bytes_cstr(options[i]));
@@ -474,6 +497,8 @@ static void begin_step(struct definitions_job *job, enum step_id id) {
         if (!job->step->asks(job, m))
             continue;
         job->step->put_request(job, m, &(struct resp_out){.buf = &m->call.request, .proto = 2});
+        m->call.user = (uint32_t)keyhash_hash(job->user, 0);
+        m->call.pool = id == PURGE || id == COUNT ? NODE_CALL_POOL_DOCUMENTS : NODE_CALL_POOL_DEFINITIONS;
         definitions_exchange_ask(m, id == POLL ? job->stalls * STALL_DELAY_MS : 0);
     }
     if (job->exchange.pending == 0)

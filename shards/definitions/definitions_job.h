@@ -22,8 +22,9 @@ struct definitions_job {
     uint64_t subject; /* if not 0: the job fails unless argv[1] names an index with this hash */
     struct resp_out
         *out; /* receives the reply if the job succeeds; NULL without a client, which shortens all waits */
-    /* Jobs with the same queue run one at a time, except while they delete keys. That only saves retries. May be
-     * NULL. */
+    const struct conn *conn; /* the client; NULL exactly if `out` is */
+    /* Jobs with the same queue run one at a time, except while a client's job deletes keys or is blocked. That only
+     * saves retries. May be NULL. */
     struct link *queue;
     /* Called once, and never inside definitions_job_start. `error` is empty after success. It may free the job. */
     void (*on_end)(struct shard *shard, struct definitions_job *job, struct bytes error);
@@ -34,7 +35,8 @@ struct definitions_job {
     const struct definitions_step *step;
     struct search_state newest; /* the winning state among the primaries with slots, at the last poll */
     bool is_newest_certain;     /* no such primary has failed to answer */
-    unsigned stalls;            /* polls since `newest` has changed */
+    unsigned stalls;            /* polls since `newest` has changed, plus earlier `blocks` */
+    unsigned blocks;            /* how often the job was blocked */
     uint64_t revision;          /* of the change */
     bool has_purged;            /* keys may have been deleted */
     bool is_purge_complete;     /* on every primary, in the last attempt */

@@ -32,12 +32,13 @@ enum {
     SHOWN_ERROR_BYTES = 200,
 };
 
-/* One address to which the shard has connections. */
+/* The shard's connections of one pool to one address. */
 struct node_peer {
     struct link link;
     char ip[CLUSTER_VIEW_IP_BYTES];
     int port;
     bool is_tls;
+    enum node_call_pool pool;
     struct link idle, busy; /* struct node_socket, the most recently used last */
     unsigned busy_count;
     struct link waiting; /* struct node_call, held back by its running_max; oldest first */
@@ -216,15 +217,18 @@ void node_call_put_failure(const struct node_call *call, struct buf *why) {
 
 /* ---- sending ---- */
 
-static struct node_peer *open_peer(const struct shard *shard, const struct cluster_view_node *node) {
+static struct node_peer *open_peer(const struct shard *shard, const struct node_call *call) {
+    const struct cluster_view_node *node = &call->node;
     const struct config *config = shard->engine.config;
     bool is_tls = config_tls(config)->tls_cluster || config_tls(config)->tls_replication;
     int port = is_tls ? node->tls_port : node->port;
     LINK_FOR_EACH (struct node_peer, known, &shard->node_calls->peers, link)
-        if (known->port == port && known->is_tls == is_tls && strcmp(known->ip, node->ip) == 0)
+        if (known->pool == call->pool && known->port == port && known->is_tls == is_tls &&
+            strcmp(known->ip, node->ip) == 0)
             return known;
     struct node_peer *peer = mem_alloc(sizeof *peer);
-    *peer = (struct node_peer){.port = port, .is_tls = is_tls, .probe.node = *node};
+    *peer = (struct node_peer){
+        .port = port, .is_tls = is_tls, .pool = call->pool, .probe = {.node = *node, .pool = call->pool}};
     memcpy(peer->ip, node->ip, sizeof peer->ip);
     link_init_head(&peer->idle);
     link_init_head(&peer->busy);
@@ -300,7 +304,7 @@ static void send_waiting(struct shard *shard, struct node_peer *peer) {
 }
 
 static void send_or_queue(struct shard *shard, struct node_call *call, int64_t at_ms) {
-    struct node_peer *peer = open_peer(shard, &call->node);
+    struct node_peer *peer = open_peer(shard, call);
     if (call->running_max == 0) {
         send_call(shard, peer, call);
         return;

@@ -23,6 +23,14 @@ enum node_call_status {
     NODE_CALL_UNWANTED,    /* is_wanted has returned false */
 };
 
+/* Each pool has its own connections, so a call never waits for its turn behind calls of another pool. A command that
+ * makes calls itself must not share their pool, or it could hold the connection that they wait for. */
+enum node_call_pool {
+    NODE_CALL_POOL_DEFAULT,
+    NODE_CALL_POOL_DEFINITIONS,
+    NODE_CALL_POOL_DOCUMENTS, /* deleting or counting all documents of an index */
+};
+
 /* Zero it, and fill in the first group of fields. */
 struct node_call {
     struct cluster_view_node node;
@@ -30,10 +38,11 @@ struct node_call {
     size_t reply_bytes_max;
     size_t
         reserved_bytes_max; /* a bulk string up to this size gets its memory at once, so growth never copies it */
-    /* If not 0, the call waits for its turn while the shard has this many running calls to the node. Half of them
+    /* If not 0, the call waits for its turn while its pool has this many running calls to the node. Half of them
      * are kept for users that have none, so that one user's slow calls do not delay the others. */
     unsigned running_max;
     uint32_t user;
+    enum node_call_pool pool;
     bool ignores_maxclients; /* of this node; only for a caller that has one call at a time */
     int64_t delay_ms;        /* before the command is sent */
     /* How long the node may leave a PING unanswered. 0, or more than cluster-node-timeout, means that timeout. A node

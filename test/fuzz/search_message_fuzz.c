@@ -1,7 +1,8 @@
-/* Fuzz target: the inquiries and answers that nodes exchange for a query.
+/* Fuzz target: the inquiries and answers that nodes exchange for a query, and the terms and reports about definitions.
  *
  * An input is refused, or can be packed again to a message of the same length. An accepted answer refers no slot
  * twice, and none that was not asked about. */
+#include "shards/definitions/definitions_wire.h"
 #include "shards/search/search_message.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
@@ -23,6 +24,23 @@ static void check_referrals(struct bytes referrals) {
     must(!reader.has_failed);
 }
 
+static void check_definitions(struct bytes message) {
+    struct buf reply = {0}, copy = {0};
+    struct resp_out out = {.buf = &copy, .proto = 2};
+    struct definitions_terms terms;
+    struct definitions_report report;
+    struct bytes payload;
+    (void)definitions_read_report(message, &report, &payload);
+    resp_bulk(&(struct resp_out){.buf = &reply, .proto = 2}, message);
+    if (definitions_read_terms(message, &terms))
+        definitions_put_terms(&out, &terms);
+    else if (definitions_read_report(buf_bytes(&reply), &report, &payload))
+        definitions_put_report(&out, &report, payload);
+    must(copy.len == 0 || bytes_equal(buf_bytes(&copy), buf_bytes(&reply)));
+    buf_deinit(&reply);
+    buf_deinit(&copy);
+}
+
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size) {
     struct bytes message = bytes_of((const char *)data, size);
     struct buf asked = {0}, copy = {0};
@@ -39,6 +57,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size) {
         must(copy.len == size);
         check_referrals(answer.referrals);
     }
+    check_definitions(message);
     buf_deinit(&asked);
     buf_deinit(&copy);
     return 0;

@@ -129,7 +129,8 @@ def test_skipped_keys_are_not_deleted_after_a_scan(new_server, event):
     server = new_server(shards=3, args={"enable-debug-command": "yes"})
     client = server.client()
     run(client, "HSET old t a", "FT.CREATE idx SKIPINITIALSCAN SCHEMA t TAG", "FT.CREATE brief TEMPORARY 1 SKIPINITIALSCAN SCHEMA t TAG", *event)
-    assert all("KEEPDOCS" in reply for reply in client.pipeline("FT.DROPINDEX idx DD", "FT.DROP idx"))
+    replies = client.pipeline("FT.DROPINDEX idx DD", "FT.DROP idx")
+    assert all("KEEPDOCS" in reply for reply in replies), (replies, client.pipeline("DBSIZE", "FT._LIST"))
     wait_until(lambda: client("FT._LIST") == ["idx"])
     assert client.pipeline("DBSIZE", "FT.ALTER idx SCHEMA ADD n TAG", "FT.DROPINDEX idx DD", "DBSIZE") == [1, "OK", "OK", 0]
 

@@ -2,6 +2,7 @@
 to the primaries that it reaches, and repairs nothing."""
 
 import random
+import select
 import signal
 import socket
 import struct
@@ -166,6 +167,55 @@ def test_flushes_and_nodes_that_join(new_server):
     assert a("DBSIZE") == 1
 
 
+def test_the_history_of_a_new_node_does_not_drop_the_indexes(new_server):
+    """The node gets slots before the cluster has replaced its definitions."""
+    new, (old,) = Node(new_server), create_cluster(new_server, 1)
+    run(old.client, "DEBUG PAUSE-CRON 1", CREATE)
+    run(new.client, "MULTI", create("trial"), "FLUSHALL", "EXEC")
+    wait_until(lambda: b"ft.aliasdel" in new("INFO", "commandstats"))  # the next tick resets the revision
+    meet([old, new])
+    wait_for_agreement([old, new])
+    run(new.client, "CLUSTER MIGRATION IMPORT 0 100")
+    wait_for_state(new, "completed")
+    run(old.client, "DEBUG PAUSE-CRON 0", create("later"))
+    assert names([old, new]) == [["idx", "later"]] * 2
+
+
+def test_a_blocked_drop_delays_nobody_and_ends_with_its_client(new_server):
+    a, b = create_cluster(new_server, 2, shards=1)
+    run(a.client, CREATE, "HSET doc:{b} t a", f"CLUSTER SETSLOT 1 MIGRATING {b.id}")
+
+    def start_drop():
+        client = a.server.client()
+        client.send_raw(encode("FT.DROPINDEX", "idx", "DD"))
+        wait_until(lambda: b"ft.dropindex" in a("CLIENT", "LIST"))
+        return client
+
+    with start_drop() as gone:
+        run(a.client, create("other"))
+        gone.sock.shutdown(socket.SHUT_WR)
+        assert "closed its connection" in gone.reply()
+    with start_drop() as waiting:  # other changes do not prolong the wait
+        wait_until(lambda: run(b.client, "FT.ALIASUPDATE x other") and select.select([waiting.sock], [], [], 0.1)[0])
+        assert waiting.reply().code == "TRYAGAIN" and a("DBSIZE") == 1
+
+
+@pytest.mark.parametrize("args", [{}, {"rename-command": ["FT.SEARCH", "FIND"]}], ids=["plain", "renamed"])
+def test_many_clients_ask_for_info_while_a_slot_arrives(new_server, args):
+    """The node calls itself to count the documents, and that query is referred back to it."""
+    nodes = a, b = create_cluster(new_server, 2, shards=1, args={"maxclients": 200} | args)
+    fill(nodes)
+    run(b.client, CREATE, f"CLUSTER SETSLOT 1 IMPORTING {a.id}")
+    run(a.client, f"CLUSTER SETSLOT 1 MIGRATING {b.id}")
+    clients = [b.server.client() for _ in range(40)]
+    suspend(b.server.process)
+    for client in clients:
+        client.send("FT.INFO", "idx")
+    b.server.process.send_signal(signal.SIGCONT)
+    assert {as_dict(client.reply())["num_docs"] for client in clients} == {30}
+    assert int(info(a, "connected_clients")) < 25
+
+
 def test_a_refusal_by_one_node_changes_nothing(new_server):
     nodes = a, b, replica = create_cluster(new_server, 2, 1)
     fill([a, b])
@@ -248,6 +298,24 @@ def test_a_silent_primary_is_left_out(new_server):
     finally:
         silent.server.process.send_signal(signal.SIGCONT)
     wait_for_names(nodes, "idx")
+
+
+def test_replies_are_true_while_connections_break(new_server, tiered):
+    nodes = leader, other = by_id(create_cluster(new_server, 2))
+    rng, replies = random.Random(1), {}
+
+    def count_unconfirmed():
+        other.client.send(*create(name := f"i{len(replies)}").split())
+        for _ in range(rng.randrange(2 << rng.randrange(6))):
+            leader("PING")
+        leader("CLIENT", "KILL", "TYPE", "normal")
+        replies[name] = other.client.reply().split()[0]
+        return list(replies.values()).count("UNCONFIRMED")
+
+    wait_until(lambda: max(count_unconfirmed() for _ in range(10)) >= tiered(1, 10))
+    wait_until(lambda: other.client.do(CREATE) == "OK")
+    first, second = names(nodes)
+    assert first == second and all((name in first) == (code == "OK") for name, code in replies.items() if code != "UNCONFIRMED")
 
 
 def test_hostile_messages(new_server, tiered):
