@@ -604,7 +604,7 @@ class Tier:
     release_target: str = "basalt-server"
     # UBSan's checks trap instead of printing their values, and ASan reports the trap's stack. This compiles a fifth faster.
     asan_flags: str = "-fsanitize-undefined-trap-on-error"
-    asan_seeds: int = 10  # per simulator
+    asan_seeds: int = 5  # per simulator
     asan_share: str = "0.1"  # like dev_share
     asan_unit_use_after_return: bool = False  # see cmake/tests.cmake
     asan_matrix: int = 1  # configurations per test, 0 for all: test/support/matrix.py

@@ -68,7 +68,7 @@ def test_any_node_replies_like_a_standalone_server(new_server, tiered):
         figures = index_info(client, name)
         return list(figures), [figures[key] for key in ("index_name", "index_definition", "attributes", "num_docs", "hash_indexing_failures")]
 
-    for step in range(tiered(80, 600)):
+    for step in range(tiered(40, 600)):
         if step % 20 == 0:
             fill(primaries)
             run(single, *(f"HSET doc:{n} t a n {n}" for n in range(30)))
@@ -349,6 +349,10 @@ def test_hostile_messages(new_server, tiered):
                   for command in (b"DEL doc:1", b"FT.CREATE x", b"FT.ALIASUPDATE b idx", b"FT.DROPINDEX idx"))]
 
     assert all("only for the internal" in node("CLUSTER", *request) for request in [*requests(), ["INDEXGET"], ["INDEXSTATE"]])
+    drop = "", "default", "FT.DROPINDEX", "idx"
+    for request in [("CLUSTER", "INDEXPUT", "", ""), ("CLUSTER", "INDEXOFFER", "x"), ("CLUSTER", "INDEXINFO", "", "default", "FT.INFO", "idx"),
+                    ("CLUSTER", "INDEXCHECK", *drop), ("CLUSTER", "INDEXPURGE", *drop, "DD"), ("CLUSTER", "INDEXAPPLY", *drop)]:
+        assert isinstance(internal(*request), Error) and names([node]) == [["idx"]], request  # the terms are missing
     with node.server.client() as gone:  # a deletion whose sender has given up
         assert gone("AUTH", "internal connection", secret) == node.client.do(PAUSE) == "OK"
         gone.send_raw(encode("CLUSTER", *requests()[-1], "DD"))

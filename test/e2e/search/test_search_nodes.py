@@ -254,7 +254,7 @@ def test_permissions_and_limits_apply_on_every_node(new_server, seed):
         node("CONFIG", "SET", "search-max-query-memory", "1mb")
         assert origin(*large).startswith("SEARCH_OOM")
         node("CONFIG", "SET", "search-max-query-memory", "256mb")
-    assert origin(*large)[0] > 3000
+    assert origin(*COUNT)[0] > 3000
 
 
 def test_slow_queries_of_one_user_leave_connections_for_another(new_server):

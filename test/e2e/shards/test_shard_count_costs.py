@@ -59,6 +59,7 @@ def test_pipeline_and_mget(sharded, first):
     assert messages(first, lambda: first("MGET", *keys)) == 2 * owners
 
 
+@pytest.mark.axes("command")
 @pytest.mark.parametrize("command", ["MGET", "EXISTS"])
 def test_the_first_fan_out_of_a_connection_wakes_no_owner(new_server, command):
     """Clients that connect for each request would otherwise pay a wake-up per key. INFO wakes shards too."""

@@ -1,5 +1,7 @@
 """What rows of core/types/types.def expand to, for rows that no build has."""
 
+import bisect
+import functools
 import shutil
 import subprocess
 
@@ -43,5 +45,6 @@ def test_the_category_of_a_module_type(tmp_path, category, printed):
 ])  # fmt: skip
 def test_one_row_too_many_does_not_compile(tmp_path, header, count, limit, message):
     source = f'#include "{header}"\n_Static_assert({count} != {limit + 1}, "one too many");'
-    messages = (compile_with_rows(tmp_path, source, ["WITH_CATEGORY"] * rows, "-fsyntax-only") for rows in range(limit))
-    assert "one too many" in (first := next(filter(None, messages))) and message in first
+    errors = functools.cache(lambda rows: compile_with_rows(tmp_path, source, ["WITH_CATEGORY"] * rows, "-fsyntax-only"))
+    first = errors(bisect.bisect_left(range(limit), True, key=lambda rows: bool(errors(rows))))
+    assert "one too many" in first and message in first
