@@ -30,6 +30,7 @@ enum {
     FETCH_LIMIT_BYTES_MIN = 16 << 20,
     FETCH_SMALL_COUNT = 16,           /* a fetch with more reads uses a queue for large requests */
     FETCH_BYTES_PER_RECENT = 8 << 10, /* of maxmemory */
+    FETCH_RECENT_KEPT_ONE_IN = 8,
     FETCH_RECENT_MIN = 256,
     FETCH_RECENT_MAX = 1 << 20,
 };
@@ -389,7 +390,8 @@ static void ops_trim(struct cold_tier *cold) {
         tier_fetch__drop_copies(tier_of(cold));
 }
 
-/* Records a read, and returns true if the location was read a short time ago. */
+/* Records a read, and returns true if the location was read a short time ago. An earlier read sometimes keeps its
+ * place. Otherwise two values that share a place and are read in turn would never be promoted. */
 static bool fetch_note_recent(struct tier *tier, uint64_t location) {
     const struct engine *engine = &tier->shard->engine;
     uint64_t count = config_memory(engine->config)->maxmemory / FETCH_BYTES_PER_RECENT / engine->shard_count;
@@ -401,8 +403,9 @@ static bool fetch_note_recent(struct tier *tier, uint64_t location) {
     }
     uint64_t hash = tier_location_hash(tier_location_hash(location));
     uint16_t *slot = &tier->fetch.recent[(hash >> 32) * count >> 32], before = *slot;
-    *slot = (uint16_t)(hash | 1);
-    return *slot == before;
+    if (before == 0 || rng_next(&tier->shard->engine.rng) % FETCH_RECENT_KEPT_ONE_IN != 0)
+        *slot = (uint16_t)(hash | 1);
+    return before == (uint16_t)(hash | 1);
 }
 
 static bool ops_note_hit(struct cold_tier *cold, const struct entry *stub, enum cold_use use) {

@@ -2,6 +2,7 @@
 other suites, which also run with every value on flash."""
 
 import hashlib
+import itertools
 import random
 import shutil
 
@@ -128,7 +129,9 @@ def test_reading_once_writes_nothing_and_reading_again_promotes(start):
     for batch in batches(range(KEYS // 2), 5):  # the buffers of large replies would make values spill
         check(client, batch)
     assert stat(client, "flash_spills") - spills < KEYS / 20
-    wait_until(lambda: stat(client, "flash_hits") == (check(client, range(10)), stat(client, "flash_hits"))[1])
+    for batch in batches(range(KEYS // 2), 10):  # in some, two keys share a place in the table of recent reads
+        hits = (check(client, batch) or stat(client, "flash_hits") for _ in range(2000))
+        assert any(before == after for before, after in itertools.pairwise(hits)), batch
 
 
 def test_values_are_compressed_where_that_pays(start):
