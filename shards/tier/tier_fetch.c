@@ -400,10 +400,11 @@ static bool fetch_note_recent(struct tier *tier, uint64_t location) {
         mem_free(tier->fetch.recent);
         tier->fetch.recent = mem_zalloc(count * sizeof *tier->fetch.recent);
         tier->fetch.recent_count = count;
+        rng_init(&tier->fetch.recent_rng, count);
     }
     uint64_t hash = tier_location_hash(tier_location_hash(location));
     uint16_t *slot = &tier->fetch.recent[(hash >> 32) * count >> 32], before = *slot;
-    if (before == 0 || rng_next(&tier->shard->engine.rng) % FETCH_RECENT_KEPT_ONE_IN != 0)
+    if (before == 0 || rng_next(&tier->fetch.recent_rng) % FETCH_RECENT_KEPT_ONE_IN != 0)
         *slot = (uint16_t)(hash | 1);
     return before == (uint16_t)(hash | 1);
 }

@@ -81,6 +81,7 @@ struct tier {
         size_t decoded_bytes;
         uint16_t *recent; /* fingerprints of recently read locations */
         size_t recent_count;
+        struct rng recent_rng; /* not the engine's, whose numbers a retried script must draw again */
         uint64_t slice_ticks;  /* when the running tier__run_completions began; else 0 */
         struct link postponed; /* fetches without reads, which wait for the next slice */
         struct link held;      /* fetches of writes that have read everything, and wait for memory */
