@@ -675,6 +675,7 @@ static void run_start(struct exec *x, struct search_run *run) {
         .timeout_ms = config_search(config)->search_timeout,
         .default_dialect = (unsigned)config_search(config)->search_default_dialect,
     };
+    /* CLUSTER QUERY is the only internal command that starts a query. */
     bool is_valid = !(x->command->flags & CMD_INTERNAL) || run_read_inquiry(run);
     run_leave_handler(x, run, !is_valid || run_proceed(shard, run, run_begin(shard, run)));
 }
