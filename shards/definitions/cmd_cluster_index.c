@@ -224,11 +224,9 @@ static bool serve_check(struct exec *x, const struct definitions_terms *terms, s
         return search_fail(why, DEFINITIONS_ERROR_IN_USE);
     if (!run_step(x, &how, why))
         return false;
-    if (how.skips_keys && !is_cluster_replica(x->host) &&
-        is_moving_keys(x->host)) /* keys in transit have no mark */
-        return search_fail(why,
-                           "TRYAGAIN An index with SKIPINITIALSCAN cannot be created while slots are moving");
-    reply_report(x, find_subject(x), how.deletes_keys ? DEFINITIONS_DELETES_KEYS : 0, BYTES_LIT(""));
+    uint64_t flags = (how.deletes_keys ? DEFINITIONS_DELETES_KEYS : 0) |
+                     (how.changes_marks ? DEFINITIONS_CHANGES_MARKS : 0);
+    reply_report(x, find_subject(x), flags, BYTES_LIT(""));
     return true;
 }
 

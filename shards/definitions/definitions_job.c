@@ -23,7 +23,9 @@
  *   I5  An index is dropped with its keys only after all primaries have deleted theirs, with no slot moving from before
  *       the first deletion until after the last. Copying definitions never deletes a key.
  *   I6  Revisions that are not shared (search_definitions.h) decide no conflict, because a node that joins may have
- *       counted more changes than its cluster. Such indexes replace others only if all primaries with slots reply. */
+ *       counted more changes than its cluster. Such indexes replace others only if all primaries with slots reply.
+ *   I7  A change that affects skip marks succeeds only if all primaries with slots take part, and no slot moves from
+ *       its check until they all have it. */
 #include "shards/definitions/definitions_job.h"
 
 #include "core/base/keyhash.h"
@@ -175,6 +177,15 @@ static bool are_slots_settled(const struct definitions_job *job) {
            sum == definitions_sum_slots(slots_view(job->exchange.shard), true);
 }
 
+/* A hash of which primaries have which slots, by the latest reports. Never 0. */
+static uint64_t hash_owners(const struct definitions_job *job) {
+    uint64_t sum = 0;
+    DEFINITIONS_EACH(m, &job->exchange) {
+        sum += is_owner(job, m) && m->takes_part ? (m->report.node | 1) * m->report.slots : 0;
+    }
+    return sum | 1;
+}
+
 /* ---- ending and waiting ---- */
 
 static void leave_queue(struct definitions_job *job) {
@@ -315,6 +326,10 @@ static void confirm(struct definitions_job *job) {
         stop_for(job, "the primaries have changed meanwhile");
     } else if (find_member(job, job->stalls < STALLS_SHORT ? lacks_change : is_late_primary) != NULL) {
         wait_for_agreement(job);
+    } else if (job->checked_owners != 0 &&
+               (job->checked_owners != hash_owners(job) || !are_slots_settled(job))) { /* I7 */
+        stop_for(job, "slots may have moved meanwhile, so indexes with SKIPINITIALSCAN may include older "
+                      "keys; drop those without DD and create them again");
     } else {
         if (job->out != NULL)
             resp_ok(job->out);
@@ -421,13 +436,22 @@ static void purge(struct definitions_job *job) {
     begin_step(job, PURGE);
 }
 
+static bool reports_changed_marks(ATTR_UNUSED const struct definitions_job *job,
+                                  const struct definitions_member *m) {
+    return m->takes_part && (m->report.flags & DEFINITIONS_CHANGES_MARKS);
+}
+
 static void on_checked(struct definitions_job *job) {
     bool deletes_keys = (job->exchange.members->report.flags & DEFINITIONS_DELETES_KEYS) != 0;
+    bool changes_marks = find_member(job, reports_changed_marks) != NULL;
+    job->checked_owners = changes_marks ? hash_owners(job) : 0; /* I7 */
     const struct definitions_member *absent = find_member(job, is_absent_owner);
-    if (deletes_keys && absent != NULL)
+    if ((deletes_keys || changes_marks) && absent != NULL)
         stop_for_member(job, absent);
     else if (deletes_keys && !are_slots_settled(job))
         stop_for(job, DEFINITIONS_ERROR_MOVING);
+    else if (changes_marks && !are_slots_settled(job))
+        stop_for(job, "TRYAGAIN Indexes with SKIPINITIALSCAN cannot change while slots are moving");
     else if (deletes_keys && find_member(job, needs_purge) != NULL)
         purge(job);
     else

@@ -45,8 +45,10 @@ struct definitions_job {
     bool has_count;             /* `documents` is set */
     uint64_t documents;         /* as counted by a query */
     uint64_t commit_leader;
-    struct buf image; /* to be copied to the nodes that differ */
-    struct buf why;   /* why the job has failed, or is waiting */
+    uint64_t
+        checked_owners; /* a hash of who had which slots at the check; 0 if the change allows them to move */
+    struct buf image;   /* to be copied to the nodes that differ */
+    struct buf why;     /* why the job has failed, or is waiting */
 };
 
 void definitions_job_start(struct shard *shard, struct definitions_job *job);

@@ -32,8 +32,9 @@ enum definitions_flag {
     /* In a report. */
     DEFINITIONS_IS_REPLICA = 1 << 2,
     DEFINITIONS_IS_WRITABLE = 1 << 3,
-    DEFINITIONS_IS_MOVING = 1 << 4,    /* some keys may be on this node and another, or on their way */
-    DEFINITIONS_DELETES_KEYS = 1 << 5, /* the checked command does */
+    DEFINITIONS_IS_MOVING = 1 << 4,     /* some keys may be on this node and another, or on their way */
+    DEFINITIONS_DELETES_KEYS = 1 << 5,  /* the checked command does */
+    DEFINITIONS_CHANGES_MARKS = 1 << 6, /* see search_define.changes_marks */
 };
 
 /* The *terms* of a request: what its sender expects of the node. */

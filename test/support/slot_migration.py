@@ -45,6 +45,10 @@ class Gate:
         self.port = self.listener.getsockname()[1]
         threading.Thread(target=self.accept, daemon=True).start()
 
+    def announce_to(self, other):
+        self.node("CONFIG", "SET", "cluster-announce-port", self.port)
+        wait_until(lambda: f":{self.port}@" in other.nodes()[self.node.id].address)
+
     def accept(self):
         with contextlib.suppress(OSError), self.listener:
             while True:
@@ -79,8 +83,7 @@ def start_until():
     def run(source, dest, marker, slots=SLOTS, replicas=()):
         gates.append(gate := Gate(source, marker))
         assert set(source.client.pipeline(*[("SET", key, 1) for key in KEYS])) == {"OK"}
-        source("CONFIG", "SET", "cluster-announce-port", gate.port)
-        wait_until(lambda: f":{gate.port}@" in dest.nodes()[source.id].address)
+        gate.announce_to(dest)
         for replica in replicas:
             wait_until(lambda: replica.follows(gate))
         start(dest, slots)

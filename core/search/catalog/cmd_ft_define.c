@@ -175,7 +175,7 @@ static bool create(struct exec *x, struct search_define *how, struct buf *why) {
     if (schema == NULL)
         return skip_if_replayed(x, old, why);
     bool is_allowed = check_definition(x, schema, may_take_name(x, x->argv[1]), why);
-    how->skips_keys = (schema->flags & SEARCH_SKIPINITIALSCAN) != 0;
+    how->changes_marks = (schema->flags & SEARCH_SKIPINITIALSCAN) != 0;
     if (!is_allowed || how->step == SEARCH_DEFINE_CHECK) {
         search_schema_free(schema);
         return is_allowed;
@@ -256,6 +256,16 @@ static void propagate_added_fields(struct exec *x, int kept_count, const struct 
     arena_deinit(&arena);
 }
 
+/* True if a skip mark that names this index also stands for a newer index. */
+static bool is_mark_shared(const struct engine *engine, const struct search_definition *definition) {
+    if (definition->handle->written == NULL)
+        return false;
+    while ((definition = search_definitions_next(engine, definition)) != NULL)
+        if (definition->handle->written != NULL)
+            return true;
+    return false;
+}
+
 static bool alter(struct exec *x, struct search_define *how, struct buf *why) {
     struct search_args args = {x->argv + 2, x->argc - 2, why};
     struct search_definition *definition = resolve(x, x->argv[1], why);
@@ -282,6 +292,7 @@ static bool alter(struct exec *x, struct search_define *how, struct buf *why) {
     if (schema == NULL)
         return skip_if_replayed(x, definition, why);
     if (how->step == SEARCH_DEFINE_CHECK) {
+        how->changes_marks = is_mark_shared(x->engine, definition);
         search_schema_free(schema);
         return true;
     }
@@ -356,8 +367,10 @@ static bool drop(struct exec *x, struct search_define *how, struct buf *why) {
     }
     how->deletes_keys =
         deletes && (!exec_is_replay(x) || search_definitions_spares_skipped(definition)); /* I6 */
-    if (how->step == SEARCH_DEFINE_CHECK)
+    if (how->step == SEARCH_DEFINE_CHECK) {
+        how->changes_marks = is_mark_shared(x->engine, definition);
         return true;
+    }
     deletes = how->deletes_keys && how->step != SEARCH_DEFINE_APPLY;
     if (!deletes || installment == NULL || installment->is_last) {
         if (how->step != SEARCH_DEFINE_PURGE)

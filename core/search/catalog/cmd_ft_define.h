@@ -14,11 +14,12 @@ enum search_define_step {
 
 struct search_define {
     enum search_define_step step;
-    bool
-        is_expiry; /* the drop is the expiry of a TEMPORARY index, which no use may stop once keys are deleted */
-    bool deletes_keys; /* the result of SEARCH_DEFINE_CHECK: the command needs SEARCH_DEFINE_PURGE */
-    bool
-        skips_keys; /* the result of SEARCH_DEFINE_CHECK: the command creates an index with SKIPINITIALSCAN */
+    /* The drop is the expiry of a TEMPORARY index, which no use may stop once keys are deleted. */
+    bool is_expiry;
+
+    /* The results of SEARCH_DEFINE_CHECK. */
+    bool deletes_keys;  /* the command needs SEARCH_DEFINE_PURGE */
+    bool changes_marks; /* a key in transit would arrive with the wrong skip mark, or without one (ADR 237) */
 };
 
 /* True for FT.CREATE, FT.ALTER, the drops and the alias commands. */

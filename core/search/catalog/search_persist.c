@@ -158,6 +158,7 @@ struct adoption {
     struct buf *why;
     bool are_keys_newer, has_failed;
     size_t index_count, alias_count, bytes;
+    uint64_t skipping_id; /* of the previous index with SKIPINITIALSCAN; UINT64_MAX if that is not kept */
 };
 
 static void refuse_adoption(void *ctx, struct bytes name, struct bytes why) {
@@ -166,6 +167,17 @@ static void refuse_adoption(void *ctx, struct bytes name, struct bytes why) {
         search_fail(a->why, "ERR The index '%.*s' of another node cannot be defined: %.*s",
                     SEARCH_SHOWN(name), (int)why.len, why.ptr);
     a->has_failed = true;
+}
+
+/* Skip marks need the indexes with SKIPINITIALSCAN in the same order on all nodes. An equal one that is out of order
+ * has been dropped and created again. */
+static bool may_keep(struct adoption *a, const struct search_schema *schema,
+                     const struct search_definition *equal) {
+    if (!(schema->flags & SEARCH_SKIPINITIALSCAN))
+        return equal != NULL;
+    bool is_in_order = equal != NULL && equal->handle->id > a->skipping_id;
+    a->skipping_id = is_in_order ? equal->handle->id : UINT64_MAX;
+    return is_in_order;
 }
 
 static void mark_common(void *ctx, const struct search_rdb_index *index) {
@@ -177,7 +189,8 @@ static void mark_common(void *ctx, const struct search_rdb_index *index) {
     a->alias_count += index->alias_count;
     bool fits = ++a->index_count <= SEARCH_INDEXES_MAX && a->alias_count <= SEARCH_ALIASES_MAX &&
                 a->bytes <= SEARCH_DEFINITIONS_BYTES_MAX;
-    if (definition != NULL && definition->hash == measure.hash)
+    if (may_keep(a, index->schema,
+                 definition != NULL && definition->hash == measure.hash ? definition : NULL))
         definition->is_kept = true;
     for (size_t i = 0; i < index->alias_count; i++) {
         struct search_alias *alias = search_definitions_find_alias(a->x->engine, index->aliases[i]);

@@ -215,12 +215,17 @@ def test_a_node_that_is_joining_denies_no_index(new_server, command, wanted):
     assert new.client.do("FT.SEARCH other *").code == "SEARCH_INDEX_NOT_FOUND"
 
 
-def test_skipped_keys_outlast_a_drop_even_on_a_primary_that_was_down(new_server):
-    nodes = create_cluster(new_server, 3, args=AOF)
+@pytest.mark.parametrize("old_names", [["other"], ["idx", "other"]], ids=["created", "created again"])
+def test_skipped_keys_outlast_a_drop_even_on_a_primary_that_returns_with_old_data(new_server, old_names):
+    nodes, skipping = create_cluster(new_server, 3, args={"save": ""}), "FT.CREATE {} SKIPINITIALSCAN SCHEMA t TAG".format
     leader, _, late = by_id(nodes)
+    run(leader.client, *map(skipping, old_names))
     fill(nodes)
+    run(late.client, "SAVE")
+    leader("FT.DROPINDEX", "idx")
+    run(leader.client, skipping("idx"))
     late.server.kill()
-    run(leader.client, "FT.CREATE idx SKIPINITIALSCAN SCHEMA t TAG")
+    assert leader.client.do(skipping("missed")).startswith("CLUSTERDOWN")
     late.start()
     wait_until(lambda: late.client.do("FT.SEARCH idx * LIMIT 0 0") == [0])
     fill(nodes, 10)

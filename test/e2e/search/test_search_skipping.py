@@ -11,7 +11,7 @@ from support.cluster_twin import slot_of
 from support.flash import SPILL_ALL
 from support.replication import DEBUG, info, wait_for_replicas
 from support.search_catalog import run
-from support.slot_migration import move_atomically, move_keys, start_until, wait_for_state  # noqa: F401
+from support.slot_migration import Gate, move_atomically, move_keys, start_until, wait_for_state  # noqa: F401
 from support.wait import wait_for_info, wait_until
 
 OLD, MIDDLE, NEW = ({f"{{b}}{age}{n}".encode() for n in range(10)} for age in ("old", "middle", "new"))
@@ -145,6 +145,35 @@ def test_an_index_is_not_created_while_keys_are_in_transit(new_server, start_unt
     wait_for_agreement(nodes)
     wait_until(lambda: first == "OK" or source.client.do(create) == "OK")
     assert source.client.do("FT.SEARCH i *") == [0] and first.code == "TRYAGAIN"
+
+
+@pytest.mark.parametrize("change", ["FT.DROPINDEX first", "FT.ALTER first SCHEMA ADD n TAG"])
+def test_an_index_stays_while_keys_in_transit_have_its_mark(new_server, start_until, change):
+    source, dest = nodes = create_cluster(new_server, 2)
+    define(source.client)
+    gate = start_until(source, dest, "RESTORE")
+    refused, dropped = source.client.pipeline(change, "FT.DROPINDEX all")
+    gate.opened.set()
+    wait_for_state(dest, "completed")
+    wait_for_agreement(nodes)
+    assert source.client.do("FT.SEARCH second * LIMIT 0 0") == [len(NEW)] and (refused.code, dropped) == ("TRYAGAIN", "OK")
+
+
+def test_a_move_between_the_check_and_the_creation_is_reported(new_server):
+    """The leader already has the index when the key arrives from a node that lacks it."""
+    nodes = create_cluster(new_server, 2)
+    leader, source = sorted(nodes, key=lambda node: node.id)
+    key = "b" if source is nodes[0] else "a"
+    run(source.client, "DEBUG PAUSE-CRON 1", ("HSET", key, "t", "a"))
+    gate, client = Gate(source, "INDEXAPPLY"), leader.server.client()
+    gate.announce_to(leader)
+    run(client, "DEBUG PAUSE-CRON 1")
+    client.send(*"FT.CREATE i SKIPINITIALSCAN SCHEMA t TAG".split())
+    wait_until(gate.reached.is_set)
+    move_keys(source, leader, slot_of(key))
+    gate.opened.set()
+    assert "may include older keys" in client.reply()
+    gate.listener.shutdown(socket.SHUT_RDWR)
 
 
 def test_a_key_stays_if_its_mark_may_not_have_arrived(new_server):
