@@ -19,6 +19,7 @@
 #include "core/os/process.h"
 #include "net/tls_context.h"
 #include "shards/admin/info.h"
+#include "shards/backup/backup.h"
 #include "shards/control/shutdown.h"
 #include "shards/control/version.h"
 #include "shards/durability/aof_rewrite.h"

@@ -1,7 +1,5 @@
 /* server_hooks.c: connects the features to the callbacks of the runtime (hooks.h) and of connections (conn_host). */
 #include "shards/server/server_hooks.h"
-#include "shards/acl/acl_enforce.h"
-#include "shards/commit/command/commit_command.h"
 
 #include "core/base/bytes.h"
 #include "core/ds/hashtable.h"
@@ -10,6 +8,7 @@
 #include "shards/blocking/wait_queue.h"
 #include "shards/clients/accept.h"
 #include "shards/clients/protocol_abuse.h"
+#include "shards/commit/command/commit_command.h"
 #include "shards/control/live_config.h"
 #include "shards/definitions/definitions.h"
 #include "shards/durability/aof.h"
@@ -17,6 +16,7 @@
 #include "shards/memory/client_eviction.h"
 #include "shards/memory/eviction.h"
 #include "shards/memory/output_limit.h"
+#include "shards/migration/migration.h"
 #include "shards/pubsub/publish_txn.h"
 #include "shards/pubsub/pubsub.h"
 #include "shards/pubsub/tracking.h"

@@ -5,6 +5,7 @@
  * resync. The senders hold their own references to the rounds of the gap, so they may outlive their session. */
 #pragma once
 
+#include <stdbool.h>
 #include <stdint.h>
 
 struct io_file_op;

@@ -116,7 +116,7 @@ static struct buf run(struct world world, enum search_command command, const cha
                                           .argc = 2 + split(text, words + 2),
                                           .find = find,
                                           .ctx = &world,
-                                          .limits = {1000, 10000, 16 << 20, 0, 2},
+                                          .limits = {1000, 10000, 16 << 20, .default_dialect = 2},
                                           .is_alone = true};
     struct search_rows *rows = NULL, *node = NULL;
     world_init(&world);
