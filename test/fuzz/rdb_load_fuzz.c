@@ -1,10 +1,14 @@
 /* Fuzz target: an RDB file with an untrusted index. Loading it with the index and as a stream, which ignores the index,
- * must give the same verdict, checksum, items and keys. */
+ * must give the same verdict, checksum, items and keys. The file is also verified without engines, as a replica does,
+ * and loaded as under `load-error-behavior skip`; both must accept a file that loads. */
+#include "core/config/sections/clients.h"
 #include "persist/rdb/rdb_load.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 
-enum { ENGINES = 2 };
+enum { ENGINES = 2, BITMAP_BYTES_MAX = 1 << 17 };
+
+enum mode { MODE_INDEXED, MODE_STREAM, MODE_VERIFY, MODE_SKIP };
 
 struct outcome {
     struct bytes file;
@@ -28,22 +32,31 @@ static bool on_item(void *ctx, enum rdb_item item, struct rdb_file_reader *f) {
 }
 
 static void add_entry(void *ctx, struct entry *e, uint64_t hash) {
-    *(uint64_t *)ctx += hash ^ (uint64_t)entry_expire_ms(e) ^ entry_type(e);
+    *(uint64_t *)ctx +=
+        hash ^ (uint64_t)entry_expire_ms(e) ^ entry_type(e) ^ (uint64_t)entry_is_blessed(e) << 8;
 }
 
-static void load(const struct config *config, bool is_stream, struct outcome *o) {
+static bool is_location_valid(ATTR_UNUSED const struct rdb_stub_check *check, uint64_t location) {
+    return location != 0;
+}
+
+static void load(const struct config *config, enum mode mode, struct outcome *o) {
+    static const struct rdb_stub_check stubs = {is_location_valid};
     struct engine engines[ENGINES], *pointers[ENGINES];
     for (unsigned k = 0; k < ENGINES; k++)
         engine_init(pointers[k] = &engines[k], config, 1, k, ENGINES, NULL);
-    struct rdb_loader *loader = rdb_load_new(&(struct rdb_load_options){.source = {read_bytes, o},
-                                                                        .is_stream = is_stream,
-                                                                        .bytes = o->file.len,
-                                                                        .config = config,
-                                                                        .engines = pointers,
-                                                                        .engine_count = ENGINES,
-                                                                        .thread_count = 1,
-                                                                        .ctx = o,
-                                                                        .on_item = on_item});
+    struct rdb_loader *loader =
+        rdb_load_new(&(struct rdb_load_options){.source = {read_bytes, o},
+                                                .is_stream = mode == MODE_STREAM,
+                                                .bytes = o->file.len,
+                                                .config = config,
+                                                .engines = mode == MODE_VERIFY ? NULL : pointers,
+                                                .engine_count = ENGINES,
+                                                .thread_count = 1,
+                                                .skips_unloadable = mode == MODE_SKIP,
+                                                .stubs = &stubs,
+                                                .ctx = o,
+                                                .on_item = on_item});
     rdb_load_run(loader, 0);
     o->result = *rdb_load_result(loader);
     rdb_load_free(loader);
@@ -54,20 +67,28 @@ static void load(const struct config *config, bool is_stream, struct outcome *o)
             for (uint64_t at = ks ? 0 : KEYSPACE_POSITION_END; at != KEYSPACE_POSITION_END;)
                 at = keyspace_scan(ks, at, 256, (struct keyspace_visitor){add_entry, &o->keys});
         }
+        o->keys += engines[k].skip_marks.len;
         engine_deinit(&engines[k]);
     }
 }
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size) {
     struct config config;
-    struct outcome indexed = {.file = bytes_of(data, size)}, plain = indexed;
+    struct outcome indexed = {.file = bytes_of(data, size)}, plain = indexed, verified = indexed,
+                   skipping = indexed;
     config_init_defaults(&config);
-    load(&config, false, &indexed);
-    load(&config, true, &plain);
+    config_clients_mut(&config)->proto_max_bulk_len = BITMAP_BYTES_MAX;
+    load(&config, MODE_INDEXED, &indexed);
+    load(&config, MODE_STREAM, &plain);
+    load(&config, MODE_VERIFY, &verified);
+    load(&config, MODE_SKIP, &skipping);
     config_deinit(&config);
     must(indexed.result.error == plain.result.error);
     if (plain.result.error != ERR_OK)
         return 0;
+    must(skipping.result.error == ERR_OK);
+    must(skipping.keys == plain.keys);
+    must(verified.result.error == ERR_OK || plain.result.expired != 0); /* a load ignores expired values */
     must(indexed.items == plain.items);
     must(indexed.keys == plain.keys);
     must(indexed.result.keys == plain.result.keys);
