@@ -32,6 +32,7 @@ RUNS = {
     "disks_shards": f"compare/disks.py {REDIS_ONLY} --shards 1 16 64 --disk local --disk 4000 --rounds 3 --seconds 1",
     "latency": f"compare/latency.py {ALL}",
     "noisy_neighbour": f"compare/noisy_neighbour.py {REDIS_ONLY}",
+    "tenants": f"compare/tenants.py {REDIS_ONLY}",
     "suite": f"suite/suite.py {{suite}} {ALL} --seconds 0.3 --state {{state}}",
     "everysec": f"compare/compare.py everysec {ALL}",
     "scripts": f"compare/compare.py scripts {ALL}",
