@@ -306,6 +306,7 @@ static void stop_begin(struct shard *shard, struct stop *stop) {
     } else if (!shutdown_must_save(server, stop->options)) {
         if (stop->options & CONFIG_SHUTDOWN_NOSAVE)
             atomic_store(&server->shutdown->is_nosave, true);
+        atomic_store(&server->shutdown->needs_keys_file, stop_depends_on_keys_file(server, stop));
         server_stop(server); /* first, so that the caller is not resumed */
         if (stop->caller)    /* an empty reply completes the request; the client only sees the close */
             deferred_reply(shard, stop->caller);

@@ -31,6 +31,7 @@ struct shutdown {
     atomic_bool has_nosave_request; /* a shard has admitted SHUTDOWN NOSAVE; the watchdog clears it */
     atomic_bool is_nosave;          /* the server is stopping because of a request with NOSAVE */
     atomic_bool is_forced;          /* the server is stopping because of a request with FORCE */
+    atomic_bool needs_keys_file;    /* it is stopping, and only the keys file will have the data */
     struct link stops;              /* shard 0: the requests that wait for every shard to respond */
     pthread_t signal_thread;
     struct stop *draining;     /* shard 0: the requests that wait for replicas or the AOF, oldest first */

@@ -61,6 +61,20 @@ static bool is_exit_wanted(const struct watchdog *watchdog) {
            shutdown_may_exit_on_signal(server, number);
 }
 
+/* Ends a stopping server whose disk is stalled, unless waiting can still save its data. */
+static void end_if_stalled(struct watchdog *watchdog) {
+    struct server *server = watchdog->server;
+    bool is_stalled = disk_stall_is_any(server);
+    if (tier_health_get(server).is_blocked ||
+        (is_stalled && !atomic_load(&server->shutdown->needs_keys_file)))
+        shutdown_exit_stalled(server);
+    if (is_stalled && !watchdog->has_logged_stall)
+        logger_log(&server->logger, LOGLEVEL_WARNING,
+                   "The shutdown waits for the stalled file operation, because it has yet to save the flash "
+                   "tier's keys. Repair the disk, or give up the unsaved data with SIGKILL");
+    watchdog->has_logged_stall = is_stalled;
+}
+
 void watchdog_sample(void *ctx) {
     struct watchdog *watchdog = ctx;
     struct server *server = watchdog->server;
@@ -77,8 +91,8 @@ void watchdog_sample(void *ctx) {
         note_stuck(server, i, watchdog->silent_samples[i] >= stuck_samples);
     if (silence >= stuck_samples && is_exit_wanted(watchdog))
         shutdown_exit_now(server);
-    if (watchdog->was_stopping && (disk_stall_is_any(server) || tier_health_get(server).is_blocked)) /* I3 */
-        shutdown_exit_stalled(server);
+    if (watchdog->was_stopping) /* I3 */
+        end_if_stalled(watchdog);
     watchdog->was_stopping = atomic_load(&server->is_stopping);
     if (watchdog->silent_samples[0] >= stuck_samples)
         stand_in_serve(&watchdog->stand_in, server);

@@ -9,8 +9,9 @@
  *   - takes new connections itself if shard 0, which accepts them, is stuck (stand_in.h).
  *
  * A shard that waits for the disk is not stuck; see disk_stall.h. But a server that is stopping has nothing left to
- * save, so the watchdog ends it if a file operation is stalled. A blocking read from flash is part of its command, so
- * it does leave the shard stuck. */
+ * save, so the watchdog ends it if a file operation is stalled. The exception is a server that has yet to save the only
+ * copy of its data in the keys file. A blocking read from flash is part of its command, so it does leave the shard
+ * stuck. */
 #pragma once
 
 #include "core/base/shard_set.h"
@@ -25,6 +26,7 @@ struct watchdog {
     int64_t silent_samples[SHARDS_MAX]; /* samples since each shard's heartbeat last changed */
     int64_t request_samples;            /* samples since a SHUTDOWN NOSAVE that may be waiting; 0: none */
     bool was_stopping;                  /* server->is_stopping at the last sample */
+    bool has_logged_stall;              /* the log says that the shutdown waits for a stalled operation */
     struct stand_in stand_in;
 };
 

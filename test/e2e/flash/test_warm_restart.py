@@ -269,6 +269,24 @@ def test_a_backup_whose_disk_hangs_costs_no_data(new_server, point, save):
     assert client("BACKUP", "START") == "OK"
 
 
+@pytest.mark.parametrize("point, option", [("snapshot_write", "NOW"), ("snapshot_fsync", "NOW"), ("snapshot_write", "FORCE")])
+def test_a_hanging_bgsave_costs_no_data_without_force(new_server, point, option):
+    server, client = filled(new_server, program=failpoint_program())
+    client.pipeline(f"DEBUG FAILPOINT {point} hang", "BGSAVE")
+    wait_until(lambda: hits(client, point) > 0)
+    write(client, 1)
+    assert client("CONFIG", "SET", "disk-stall-timeout", 1000) == "OK"
+    (operator := server.client()).send("SHUTDOWN", option)
+    wait_until(lambda: "for the stalled file operation" in server.log())
+    if option == "FORCE":
+        assert server.wait_for_exit() == 1
+        return
+    assert "The shutdown waits" in server.log()
+    client.send("DEBUG", "FAILPOINT", point, "off")
+    assert server.wait_for_exit() == 0 and has(start(server), 1)
+    operator.close()
+
+
 @pytest.mark.parametrize("args", [{}, AOF], ids=["none", "aof"])
 def test_a_restart_repairs_unreadable_values_if_it_can(new_server, args):
     server, _ = filled(new_server, args)
