@@ -1,6 +1,8 @@
 /* runtime_file.c: a replaced file has another inode, and one written in place has another modification time. */
 #include "core/os/runtime_file.h"
 
+#include "core/base/keyhash.h"
+
 #include <stdio.h>
 #include <unistd.h>
 
@@ -17,6 +19,15 @@ void runtime_file_adopt(struct runtime_file *file, const char *path) {
 bool runtime_file_is_same(const struct stat *a, const struct stat *b) {
     return a->st_dev == b->st_dev && a->st_ino == b->st_ino && a->st_mtim.tv_sec == b->st_mtim.tv_sec &&
            a->st_mtim.tv_nsec == b->st_mtim.tv_nsec;
+}
+
+uint64_t runtime_file_hash(uint64_t hash, const char *path) {
+    struct stat s;
+    if (stat(path, &s) != 0)
+        return hash;
+    uint64_t fields[] = {s.st_ino, (uint64_t)s.st_size, (uint64_t)s.st_mtim.tv_sec,
+                         (uint64_t)s.st_mtim.tv_nsec};
+    return keyhash_hash(bytes_of(fields, sizeof fields), hash);
 }
 
 void runtime_file_remove(const struct runtime_file *file) {

@@ -7,6 +7,7 @@
 #pragma once
 
 #include <stdbool.h>
+#include <stdint.h>
 #include <sys/stat.h>
 
 /* All zeros: no file. */
@@ -23,3 +24,8 @@ void runtime_file_remove(const struct runtime_file *file);
 
 /* True if two results of stat describe the same file, and it was not written between them. */
 bool runtime_file_is_same(const struct stat *a, const struct stat *b);
+
+/* Adds a file's inode, size and modification time to `hash`, so that a later process can tell the file from a copy.
+ * A missing file leaves the hash as it is. The device and the time of the last status change are left out, because a
+ * new container may mount the volume elsewhere and change its owner. */
+uint64_t runtime_file_hash(uint64_t hash, const char *path);

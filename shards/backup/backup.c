@@ -14,11 +14,13 @@
 #include "shards/backup/backup.h"
 
 #include "cluster/replication/repl_stream.h"
+#include "core/base/keyhash.h"
 #include "core/base/mem.h"
 #include "core/base/time_units.h"
 #include "core/config/sections/aof.h"
 #include "core/config/sections/process.h"
 #include "core/config/sections/replication.h"
+#include "core/config/sections/snapshots.h"
 #include "core/io/io_worker.h"
 #include "core/os/workdir.h"
 #include "shards/durability/disk_stall.h"
@@ -36,7 +38,15 @@
 /* How much of the stream one step takes. A piece has up to 1 MiB. */
 enum { STEP_BYTES_MIN = 64 << 10, STEP_PIECES_MAX = 4 };
 
-enum backup_step { STEP_NONE, STEP_OPEN, STEP_END_BASE, STEP_APPEND, STEP_SEAL, STEP_REMOVE };
+enum backup_step {
+    STEP_NONE,
+    STEP_OPEN,
+    STEP_END_BASE,
+    STEP_APPEND,
+    STEP_SEAL,
+    STEP_REMOVE,
+    STEP_REMOVE_EARLIER
+};
 
 struct backup_job {
     struct background_io io;
@@ -46,7 +56,7 @@ struct backup_job {
     char dir[PATH_MAX];           /* the directive; empty on a simulated disk */
     char dirname[PATH_MAX / 2];   /* backupdirname */
     char name[PATH_MAX / 2];      /* appendfilename */
-    char path[2 * PATH_MAX];      /* of the backup's directory; set by STEP_OPEN */
+    char path[2 * PATH_MAX];      /* of the backup's directory; set by the first step */
     struct repl_export *source;   /* NULL before STEP_OPEN has ended, and after the seal */
     struct snapshot_frame *frame; /* for STEP_END_BASE */
     size_t new_bytes;             /* added to files.stream since the last STEP_APPEND */
@@ -61,6 +71,7 @@ struct backup {
     struct link removers;    /* struct deferred: callers of ABORT and CLEANUP */
     uint64_t number;         /* of the last job */
     int64_t sealed_ms;       /* by repl_now_ms */
+    bool has_cleanup;        /* a CLEANUP waits for a job with STEP_REMOVE_EARLIER to begin */
     bool is_abandoned;       /* I4 */
 };
 
@@ -108,12 +119,16 @@ const char *backup__find_obstacle(const struct shard *shard) {
     return NULL;
 }
 
-void backup__start(struct shard *shard, struct deferred *caller) {
+static struct backup *get_backup(struct shard *shard) {
     if (shard->backup == NULL) {
         shard->backup = mem_zalloc(sizeof *shard->backup);
         link_init_head(&shard->backup->removers);
     }
-    shard->backup->status =
+    return shard->backup;
+}
+
+void backup__start(struct shard *shard, struct deferred *caller) {
+    get_backup(shard)->status =
         (struct backup_status){.state = BACKUP_PENDING, .start_s = shard->engine.now_ms / MS_PER_S};
     shard->backup->caller = caller;
     repl_wake(shard);
@@ -150,14 +165,22 @@ void backup__discard(struct shard *shard, const char *error, struct deferred *ca
     repl_wake(shard);
 }
 
+void backup__clean_up(struct shard *shard, struct deferred *caller) {
+    get_backup(shard)->has_cleanup = true;
+    backup__discard(shard, NULL, NULL);
+    if (caller != NULL)
+        link_push_back(&shard->backup->removers, &caller->link);
+    repl_wake(shard);
+}
+
 /* ---- steps ---- */
 
-static void open_files(struct backup_job *job) {
+static void begin_files(struct backup_job *job, void (*first_call)(struct backup_files *)) {
     char dir[PATH_MAX] = ".";
     enum err e = job->dir[0] != '\0' ? workdir_resolve(job->dir, dir) : ERR_OK;
     snprintf(job->path, sizeof job->path, "%s/%s", dir, job->dirname);
     if (e == ERR_OK)
-        backup_files_open(&job->files);
+        first_call(&job->files);
     else
         snprintf(job->files.error, sizeof job->files.error, "cannot use %.300s: %s", dir, err_explain(e));
 }
@@ -165,11 +188,12 @@ static void open_files(struct backup_job *job) {
 static void perform_step(void *ctx) {
     struct backup_job *job = ctx;
     switch (atomic_load(&job->step)) {
-    case STEP_OPEN: open_files(job); break;
+    case STEP_OPEN: begin_files(job, backup_files_open); break;
     case STEP_END_BASE: backup_files_end_base(&job->files, job->frame); break;
     case STEP_APPEND: backup_files_append(&job->files); break;
     case STEP_SEAL: backup_files_seal(&job->files); break;
     case STEP_REMOVE: backup_files_remove(&job->files); break;
+    case STEP_REMOVE_EARLIER: begin_files(job, backup_files_remove_earlier); break;
     case STEP_NONE: break;
     }
 }
@@ -186,8 +210,9 @@ static void on_removed(struct shard *shard, struct backup *backup) {
     const char *error = backup->job->files.error;
     if (error[0] != '\0')
         logger_log_detail(&shard->server->logger, LOGLEVEL_WARNING, error, "Files of a backup are left");
-    LINK_POP_EACH (struct deferred, caller, &backup->removers, link)
-        answer(shard, &caller, error);
+    if (error[0] != '\0' || !backup->has_cleanup)
+        LINK_POP_EACH (struct deferred, caller, &backup->removers, link)
+            answer(shard, &caller, error);
     mem_free(backup->job);
     backup->job = NULL;
 }
@@ -209,7 +234,7 @@ static void on_step_done(struct shard *shard, struct background_io *io) {
     repl_wake(shard);
     if (backup->is_abandoned) /* I4 */
         return;
-    if (step == STEP_REMOVE) {
+    if (step == STEP_REMOVE || step == STEP_REMOVE_EARLIER) {
         on_removed(shard, backup);
     } else if (job->is_discarded) {
         return;
@@ -247,9 +272,16 @@ static void begin_job(struct shard *shard, struct backup *backup) {
     snprintf(job->name, sizeof job->name, "%s", config_aof(server->config)->appendfilename);
     job->files.location = (struct manifest_location){server->fs, job->path, job->name};
     job->worker = server->background_workers[BACKGROUND_BACKUP];
-    job->files.number = ++backup->number;
+    job->files.server_id = keyhash_hash(bytes_cstr(config_snapshots(server->config)->dbfilename), 0);
     job->files.names = server->names;
     job->apply_errors = count_skipped(server);
+    if (backup->has_cleanup) {
+        backup->has_cleanup = false;
+        job->is_discarded = true;
+        submit(shard, job, STEP_REMOVE_EARLIER);
+        return;
+    }
+    job->files.number = ++backup->number;
     submit(shard, job, STEP_OPEN);
 }
 
@@ -308,7 +340,7 @@ void backup_run(struct shard *shard) {
     struct backup *backup = shard->backup;
     struct backup_job *job = backup->job;
     if (job == NULL) {
-        if (backup->status.state == BACKUP_PENDING) /* I3 */
+        if (backup->status.state == BACKUP_PENDING || backup->has_cleanup) /* I3 */
             begin_job(shard, backup);
         return;
     }
@@ -336,7 +368,7 @@ void backup_run(struct shard *shard) {
 
 static bool is_settled(const struct backup *backup) {
     return backup->status.state == BACKUP_SEALED ||
-           (backup->job == NULL && backup->status.state != BACKUP_PENDING);
+           (backup->job == NULL && backup->status.state != BACKUP_PENDING && !backup->has_cleanup);
 }
 
 static bool has_slow_step(const struct shard *shard) {

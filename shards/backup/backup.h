@@ -4,7 +4,7 @@
  *                        '-------------'----------------'--ABORT, an error--> failed --CLEANUP--> idle
  *
  * START is also valid in the state `failed`. A command only records what is wanted, and backup_run does the work.
- * shard->backup is NULL except on shard 0 after the first START. The caller holds shard 0's baton. */
+ * shard->backup is NULL except on shard 0 after START or CLEANUP. The caller holds shard 0's baton. */
 #pragma once
 
 #include "core/base/link.h"
@@ -66,6 +66,10 @@ void backup__seal(struct shard *shard, struct deferred *caller);
 
 /* Deletes the files. The state becomes `failed` or, if `error` is NULL, `idle`. Requires an earlier backup__start. */
 void backup__discard(struct shard *shard, const char *error, struct deferred *caller);
+
+/* Like backup__discard without an error, and then deletes what an earlier run of the server has left. Requires that no
+ * backup is in progress, and that the server is not stopping. */
+void backup__clean_up(struct shard *shard, struct deferred *caller);
 
 /* The absolute path of a file. Requires the state `incrementing` or `sealed`, and is valid while that lasts. */
 const char *backup__path(const struct shard *shard, enum backup_file file);

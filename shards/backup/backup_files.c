@@ -6,7 +6,8 @@
  *       locked therefore shows an interrupted backup, and not a sealed one or that of another running server.
  *   I3  Only commands that the loader accepts are written.
  *   I4  A backup deletes only the files that it has written. All backups use the same names, so a name may by then
- *       belong to one that an operator has fetched for a restore. */
+ *       belong to one that an operator has fetched for a restore. After a restart, the manifest's *origin* line tells
+ *       the files from their copies. */
 #include "shards/backup/backup_files.h"
 
 #include "core/io/io_fs_at.h"
@@ -220,6 +221,14 @@ static bool backup_sync(struct backup_files *files, enum backup_file file, uint6
                                                      sizeof files->error) == ERR_OK);
 }
 
+/* Appends a comment line that identifies this server and the two data files (I4). */
+static void backup_put_origin(const struct backup_files *files, struct buf *text) {
+    uint64_t hash = files->server_id;
+    for (unsigned i = 0; i < BACKUP_FILE_MANIFEST && io_fs_is_real(files->location.fs); i++)
+        hash = runtime_file_hash(hash, files->paths[i]);
+    buf_printf(text, "# basalt-origin %016" PRIx64 "\n", hash);
+}
+
 void backup_files_seal(struct backup_files *files) {
     struct io_fs *fs = files->location.fs;
     struct atomic_file manifest = {
@@ -232,6 +241,7 @@ void backup_files_seal(struct backup_files *files) {
     redis_files_put_line(&text, files->paths[BACKUP_FILE_BASE], files->number, 'b', files->base_bytes);
     redis_files_put_line(&text, files->paths[BACKUP_FILE_INCREMENT], files->number, 'i',
                          files->increment_bytes);
+    backup_put_origin(files, &text);
     enum err e = io_fs_sync_dir(fs, files->location.dir);
     if (e == ERR_OK)
         e = atomic_file_sync_parent(fs, files->location.dir);
@@ -252,4 +262,30 @@ void backup_files_remove(struct backup_files *files) {
     if (is_ok)
         (void)backup_unlink_own(files, BACKUP_FILE_MANIFEST, files->unsealed);
     backup_close(files);
+}
+
+static bool backup_has_own_manifest(const struct backup_files *files) {
+    struct buf text = {0}, origin = {0};
+    backup_put_origin(files, &origin);
+    bool is_own = redis_files_read_manifest(&files->location, &text) == ERR_OK && text.len != 0 &&
+                  memmem(text.ptr, text.len, origin.ptr, origin.len) != NULL;
+    buf_deinit(&text);
+    buf_deinit(&origin);
+    return is_own;
+}
+
+void backup_files_remove_earlier(struct backup_files *files) {
+    struct backup_survey survey = {.name = files->location.name};
+    if (io_fs_list(files->location.fs, files->location.dir, backup_on_name, &survey) != ERR_OK ||
+        !backup_set_paths(files, survey.number))
+        return;
+    if (backup_has_own_manifest(files)) {
+        if (backup_unlink(files, files->paths[BACKUP_FILE_MANIFEST])) /* I1 */
+            (void)backup_unlink_data(files);
+    } else if (survey.has_unsealed) {
+        if (backup_claim(files, &survey) == ERR_OK && backup_unlink_data(files)) /* I2 */
+            (void)backup_unlink(files, files->unsealed);
+        if (files->is_owner)
+            io_fs_close(files->location.fs, files->fds[BACKUP_FILE_MANIFEST]);
+    }
 }

@@ -23,11 +23,12 @@ enum backup_file { BACKUP_FILE_BASE, BACKUP_FILE_INCREMENT, BACKUP_FILE_MANIFEST
 
 enum { BACKUP_ERROR_SIZE = 512 };
 
-/* The caller sets the first three fields and zeroes the others. */
+/* The caller sets the first four fields and zeroes the others. */
 struct backup_files {
     struct manifest_location location; /* the strings are borrowed */
     uint64_t number;                   /* N; not 0 */
     const struct command_names *names; /* the new names that the stream may use; borrowed; may be NULL */
+    uint64_t server_id; /* outlasts restarts, and differs between servers that share a directory */
 
     struct buf stream;             /* the caller appends to it, and may cut the stream at any byte */
     char error[BACKUP_ERROR_SIZE]; /* one line; empty: no step has failed */
@@ -60,3 +61,7 @@ void backup_files_seal(struct backup_files *files);
 /* Deletes the files, sealed or not, and releases everything. A file that another program has put in their place stays.
  * Valid in any state. Clears `error` unless it fails. */
 void backup_files_remove(struct backup_files *files);
+
+/* Deletes a backup that an earlier run of this server has sealed, or that a crash has interrupted. Other files stay,
+ * which is no error. The only call on `files`. */
+void backup_files_remove_earlier(struct backup_files *files);

@@ -47,12 +47,10 @@ void cmd_backup_abort(struct exec *x) {
 void cmd_backup_cleanup(struct exec *x) {
     if (backup_is_in_progress(server_of(x)))
         resp_errorf(x->out, "ERR Backup is in progress");
-    else if (backup_status(server_of(x))->state == BACKUP_IDLE)
-        resp_ok(x->out);
     else if (atomic_load(&server_of(x)->is_stopping))
         resp_errorf(x->out, "ERR the server is shutting down");
     else
-        backup__discard(x->host, NULL, reply_later(x));
+        backup__clean_up(x->host, reply_later(x));
 }
 
 void cmd_backup_status(struct exec *x) {

@@ -22,6 +22,7 @@
 
 #include <errno.h>
 #include <fcntl.h>
+#include <fnmatch.h>
 #include <inttypes.h>
 #include <stdio.h>
 #include <sys/stat.h>
@@ -108,6 +109,32 @@ const char *recovery__preload_path(const struct recovery *r) {
     return config_aof(r->config)->preload_file + PRELOAD_PREFIX_CHARS;
 }
 
+/* Returns false and fills `why` if the name of a single file shows that other files have more of its data. A base
+ * without a manifest only gets a warning: it is a whole snapshot, and all there is of a backup before its seal. */
+static bool preload_check_single(const struct recovery *r, char *why, size_t why_size) {
+    const char *path = recovery__preload_path(r), *name = strrchr(path, '/');
+    bool is_increment = fnmatch("*.[0-9]*.incr.aof", name, 0) == 0;
+    if (!is_increment && fnmatch("*.[0-9]*.base.???", name, 0) != 0)
+        return true;
+    char manifest[MANIFEST_PATH_MAX];
+    struct stat found;
+    const char *number = memrchr(name, '.', strlen(name) - strlen(".incr.aof"));
+    snprintf(manifest, sizeof manifest, "%.*s.manifest", (int)(number - path), path);
+    if (is_increment || stat(manifest, &found) == 0) {
+        snprintf(
+            why, why_size,
+            "it is only one part of a backup or an AOF. Use aof:%.300s. To load this part alone, copy it "
+            "to a name such as part%s",
+            manifest, strrchr(name, '.'));
+        return false;
+    }
+    logger_log(&r->server->logger, LOGLEVEL_WARNING,
+               "%s is only the base of a backup or an AOF, and lacks the writes after it. To get those too, "
+               "preload the manifest",
+               path);
+    return true;
+}
+
 enum err recovery__preload_list(const struct recovery *r, struct redis_files *files_out, char *why,
                                 size_t why_size) {
     const char *path = recovery__preload_path(r), *slash = strrchr(path, '/'), *dot = strrchr(slash, '.');
@@ -120,7 +147,7 @@ enum err recovery__preload_list(const struct recovery *r, struct redis_files *fi
     if (is_rdb || strcmp(dot, ".manifest") != 0) {
         redis_files_single(path, files_out);
         files_out->kind = is_rdb ? REDIS_FILES_SNAPSHOT : REDIS_FILES_SINGLE;
-        return ERR_OK;
+        return preload_check_single(r, why, why_size) ? ERR_OK : ERR_CORRUPT;
     }
     char dir[MANIFEST_PATH_MAX], name[MANIFEST_PATH_MAX];
     struct manifest_location location = {r->location.fs, dir, name};

@@ -16,6 +16,7 @@
 #include "core/config/sections/basalt.h"
 #include "core/config/sections/snapshots.h"
 #include "core/os/address_space.h"
+#include "core/os/runtime_file.h"
 #include "persist/aof/manifest.h"
 #include "shards/durability/aof_state.h"
 #include "shards/durability/disk_stall.h"
@@ -40,17 +41,6 @@ enum {
 
 /* ---- the context (I2) ---- */
 
-/* A missing file leaves the hash as it is. The device and the time of the last status change are left out, because a
- * new container may mount the volume elsewhere and change its owner. */
-static uint64_t warm_hash_file(uint64_t hash, const char *path) {
-    struct stat s;
-    if (stat(path, &s) != 0)
-        return hash;
-    uint64_t fields[] = {s.st_ino, (uint64_t)s.st_size, (uint64_t)s.st_mtim.tv_sec,
-                         (uint64_t)s.st_mtim.tv_nsec};
-    return keyhash_hash(bytes_of(fields, sizeof fields), hash);
-}
-
 /* An unreadable manifest gives a hash that no other call repeats. */
 static uint64_t warm_hash_aof(uint64_t hash, const struct manifest_location *location) {
     char path[MANIFEST_PATH_MAX], why[1];
@@ -60,11 +50,11 @@ static uint64_t warm_hash_aof(uint64_t hash, const struct manifest_location *loc
         return server_random();
     }
     manifest_base_path(location, manifest.base.number, path);
-    hash = warm_hash_file(hash, path);
+    hash = runtime_file_hash(hash, path);
     for (size_t i = 0; i < manifest.count; i++)
         for (unsigned k = 0; k < manifest.generations[i].shard_count; k++) {
             manifest_segment_path(location, &manifest.generations[i], k, path);
-            hash = warm_hash_file(hash + manifest.generations[i].segments[k].id, path);
+            hash = runtime_file_hash(hash + manifest.generations[i].segments[k].id, path);
         }
     manifest_deinit(&manifest);
     return hash;
@@ -79,7 +69,7 @@ struct tier_restart_context warm_context(const struct server *server, const char
     if (!config_aof(config)->appendonly) {
         const char *name = config_snapshots(config)->dbfilename;
         return (struct tier_restart_context){keyhash_hash(bytes_cstr(name), settings),
-                                             warm_hash_file(0, name)};
+                                             runtime_file_hash(0, name)};
     }
     struct manifest_location location = {server->fs, config_aof(config)->appenddirname,
                                          config_aof(config)->appendfilename};

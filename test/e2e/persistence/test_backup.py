@@ -98,7 +98,8 @@ def test_transactions_scripts_and_permissions(new_server):
     queued = [("SET", "a", 1), ("BACKUP", "START"), ("BACKUP", "ABORT"), ("BACKUP", "CLEANUP"), ("BACKUP", "START"), ("SET", "b", 2)]
     assert client.pipeline(("MULTI",), *queued, ("EXEC",))[-1] == ["OK"] * 6
     wait_for_state(client, "incrementing")
-    assert new_server(args={"preload-file": f"rdb:{listed(client)[0]}"}).client()("MGET", "a", "b") == [b"1", b"2"]
+    restored = new_server(args={"preload-file": f"rdb:{listed(client)[0]}"})
+    assert restored.client()("MGET", "a", "b") == [b"1", b"2"] and "lacks the writes after it" in restored.log()
     assert is_error(client.pipeline(("MULTI",), ("BACKUP", "SEAL"), ("EXEC",))[-1][0], "outside MULTI")
     assert client.pipeline(("MULTI",), ("BACKUP", "ABORT"), ("BACKUP", "START"), ("EXEC",))[-1] == ["OK", "OK"]
     wait_for_state(client, "incrementing")
@@ -264,6 +265,22 @@ def test_only_a_sealed_backup_outlives_its_server(new_server):
     assert is_error(server.start().client()("BACKUP", "START"), "not empty") and len(files_of(server)) == 3
 
 
+def test_cleanup_after_a_restart_deletes_only_the_servers_own_backup(new_server, tmp_path):
+    """Otherwise one restart between SEAL and CLEANUP would make all later backups fail."""
+    client = (server := new_server(shards=1)).client()
+    neighbour = new_server(shards=1, args={"dir": server.data_dir, "dbfilename": "other.rdb"}).client()
+    for is_sealed in (False, True):
+        start(client)
+        assert not is_sealed or client("BACKUP", "SEAL") == "OK"
+        assert neighbour("BACKUP", "CLEANUP") == "OK" and len(files_of(server)) == 3
+        copy = shutil.copytree(server.data_dir / "backupdir", tmp_path / str(is_sealed))
+        server.kill()
+        client = server.start().client()
+        assert client.pipeline(*["BACKUP START"] * is_sealed, "BACKUP CLEANUP")[-1] == "OK" and files_of(server) == []
+    copy.rename(server.data_dir / "backupdir")
+    assert client("BACKUP", "CLEANUP") == "OK" and len(files_of(server)) == 3
+
+
 def test_files_are_exchanged_with_redis(new_server):
     """Redis loads a backup as its AOF. Its own AOF then gets the manifest of a backup of 8.10, which has replication offsets."""
     name = {"appendfilename": "my file.aof"}
@@ -281,7 +298,8 @@ def test_files_are_exchanged_with_redis(new_server):
     manifest.write_text(manifest.read_text().replace("type i", "type i startoffset 7 endoffset 90"))
     restored = new_server(shards=2, args=preload).client()
     assert restored("LRANGE", "list", 0, -1) == [b"a", b"b", b"c"] and restored("DBSIZE") == 11
-    assert new_server(args={"preload-file": f"aof:{next(manifest.parent.glob('*.2.incr.aof'))}"}).client()("LRANGE", "list", 0, -1) == [b"c"]
+    part = shutil.copy(next(manifest.parent.glob("*.2.incr.aof")), manifest.parent / "part.aof")
+    assert new_server(args={"preload-file": f"aof:{part}"}).client()("LRANGE", "list", 0, -1) == [b"c"]
 
 
 @APPENDONLY
@@ -334,7 +352,8 @@ def test_a_bad_preload_stops_the_start_and_changes_nothing(new_server, tmp_path)
     (first_line := tmp_path / "cut.manifest").write_text((tmp_path / MANIFEST).read_text().splitlines(keepends=True)[0])
     (unsealed := tmp_path / f"{MANIFEST}.unsealed").touch()
     for value, error in ((f"aof:{first_line}", "Copy them again"), (f"aof:{unsealed}", "never sealed"),
-                         (truncated, "Copy them again"), (f"rdb:{empty}", "preload-file cannot be loaded"), ("aof:/missing/a.manifest", "No such file"),
+                         (f"rdb:{next(tmp_path.glob('*.base.rdb'))}", f"Use {truncated}."), (f"aof:{shutil.copy(empty, server.data_dir)}", "only one part"),
+                         (truncated, "Copy them again"), (f"rdb:{shutil.copy(empty, tmp_path / 'a.rdb')}", "preload-file cannot be loaded"), ("aof:/missing/a.manifest", "No such file"),
                          (f"aof:{segments / MANIFEST}", "copy it to appenddirname"), ("rdb:dump.rdb", "an absolute path"), ("aof:/a.b/c", "name a file")):
         with pytest.raises(ServerDied):
             server.start(args={"preload-file": value})
