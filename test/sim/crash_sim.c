@@ -39,6 +39,8 @@ static void add_workloads(struct harness *h) {
         harness_add_workload(h, &workload_series, 500);
     if (only ? strcmp(workload_search.name, only) == 0 : h->seed % SEARCH_EVERY == 2)
         harness_add_workload(h, &workload_search, 500);
+    if (only ? strcmp(workload_members.name, only) == 0 : seeds_has_members(h->seed))
+        harness_add_workload(h, &workload_members, 500);
     unsigned wanted = only ? 0 : 1 + (unsigned)rng_below(&h->rng, 4);
     for (unsigned i = 0; i < wanted; i++) {
         const struct workload *workload = harness_workloads[rng_below(&h->rng, count)];

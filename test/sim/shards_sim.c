@@ -54,6 +54,23 @@ static bool has_vectors(uint64_t seed) {
     return seed % SHARDS_VECTORS_ONE_IN == 10 || seed % SHARDS_VECTORS_ONE_IN == 13;
 }
 
+static void add_random_workloads(struct harness *h) {
+    unsigned count = 0;
+    while (harness_workloads[count])
+        count++;
+    unsigned wanted = 1 + (unsigned)rng_below(&h->rng, 3);
+    for (unsigned i = 0; i < wanted; i++) {
+        const struct workload *workload = harness_workloads[rng_below(&h->rng, count)];
+        bool is_duplicate = false;
+        for (unsigned k = 0; k < h->workload_count; k++)
+            is_duplicate = is_duplicate || h->workloads[k] == workload;
+        if (!is_duplicate)
+            harness_add_workload(h, workload, 10 + (unsigned)rng_below(&h->rng, 60));
+    }
+    if (h->workload_count == 0)
+        harness_add_workload(h, harness_workloads[0], 40);
+}
+
 /* Returns false if the workloads must run alone. */
 static bool add_workloads(struct harness *h) {
     if (h->options.is_cluster) {
@@ -63,6 +80,10 @@ static bool add_workloads(struct harness *h) {
     if (is_acked(h->seed)) {
         h->step_ns_max = SHARDS_ACKED_STEP_NS; /* a replica reconnects after a second */
         harness_add_workload(h, &workload_acked, 30);
+        return false;
+    }
+    if (seeds_has_members(h->seed)) {
+        harness_add_workload(h, &workload_members, 30);
         return false;
     }
     if (has_vectors(h->seed))
@@ -96,9 +117,6 @@ static bool add_workloads(struct harness *h) {
         harness_add_workload(h, &workload_registers, 10);
         return true;
     }
-    unsigned count = 0;
-    while (harness_workloads[count])
-        count++;
     if (h->seed % 10 == 9) {
         harness_add_workload(h, &workload_cache, 40);
         return true;
@@ -112,17 +130,7 @@ static bool add_workloads(struct harness *h) {
         harness_add_workload(h, &workload_registers, 60);
         return true;
     }
-    unsigned wanted = 1 + (unsigned)rng_below(&h->rng, 3);
-    for (unsigned i = 0; i < wanted; i++) {
-        const struct workload *workload = harness_workloads[rng_below(&h->rng, count)];
-        bool is_duplicate = false;
-        for (unsigned k = 0; k < h->workload_count; k++)
-            is_duplicate = is_duplicate || h->workloads[k] == workload;
-        if (!is_duplicate)
-            harness_add_workload(h, workload, 10 + (unsigned)rng_below(&h->rng, 60));
-    }
-    if (h->workload_count == 0)
-        harness_add_workload(h, harness_workloads[0], 40);
+    add_random_workloads(h);
     return true;
 }
 
@@ -159,7 +167,7 @@ static void begin_usual_run(struct harness *h, struct rng *rng) {
     bool may_add_noise = !is_admin && !has_readers && add_workloads(h);
     if (has_readers)
         add_reader_workloads(h);
-    if (seed % SHARDS_REPLICA_ONE_IN == 0)
+    if (seed % SHARDS_REPLICA_ONE_IN == 0 || h->workloads[0] == &workload_members)
         add_replica(h, !is_admin && !is_acked(seed));
     if (is_admin)
         add_admin_workload(h);

@@ -252,7 +252,7 @@ static void harness_add_entry(void *ctx, struct entry *entry, uint64_t hash) {
     bool is_string = entry_type(e) == VALUE_STRING;
     if (!is_string)
         digest = content_digest(e);
-    s->sum += harness_hash(harness_hash(s->db + 1, entry_key(e)),
+    s->sum += harness_hash(harness_hash(2 * s->db + 1 + entry_is_blessed(entry), entry_key(e)),
                            is_string ? str_view(e, scratch) : bytes_of(digest.of, sizeof digest.of));
     entry_free(copy);
 }

@@ -105,7 +105,7 @@ extern const struct workload *const harness_workloads[];
 extern const struct workload workload_registers, workload_causal, workload_replica, workload_cache,
     workload_slots, workload_counters, workload_queues, workload_channels, workload_moves, workload_receivers,
     workload_events, workload_pause, workload_priority, workload_acked, workload_walks, workload_vectors,
-    workload_series, workload_series_with_replica, workload_search;
+    workload_series, workload_series_with_replica, workload_search, workload_members;
 
 /* Adds the workload `flash`, as the first one of a server with a tier. Returns false if it must run alone, because the
  * seed has chosen heavy faults or an eviction policy. */
@@ -181,7 +181,7 @@ int64_t harness_number(const struct harness *harness, const char *key, int64_t m
 /* The same on the replica: 0 if there is none, and INT64_MAX if it may be lent. */
 int64_t harness_replica_number(const struct harness *harness, const char *key);
 
-/* Order-independent hash of all keys without a TTL, with their values and databases. */
+/* Order-independent hash of all keys without a TTL, with their values, databases and BLESS marks. */
 uint64_t harness_digest(const struct harness *harness);
 
 /* Frees the clients and the simulator; the node must be closed or killed. */

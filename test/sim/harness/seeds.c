@@ -38,6 +38,11 @@ enum seeds_tier seeds_tier_of(uint64_t seed) {
     return strcmp(name, "usual") == 0 ? SEEDS_TIER_USUAL : SEEDS_TIER_FLASH;
 }
 
+bool seeds_has_members(uint64_t seed) {
+    enum { PERIOD = 13 }; /* the simulators choose nothing else by this modulus */
+    return seed % PERIOD == 4 && seeds_injected == INJECTED_NOTHING;
+}
+
 static void seeds_child(struct seeds_progress *progress, uint64_t end, const struct seeds_options *options) {
     while (progress->seed < end) {
         alarm(SEEDS_ALARM_S);

@@ -26,3 +26,7 @@ enum seeds_tier {
 /* Whether a seed runs with a flash tier. SIM_TIER=none, usual or flash decides that for all seeds. Without it, no seed
  * has a tier while a bug is injected. */
 enum seeds_tier seeds_tier_of(uint64_t seed);
+
+/* Whether a seed runs the workload `members`. None does while a bug is injected, so that the seeds in
+ * cmake/tests.cmake keep their runs. */
+bool seeds_has_members(uint64_t seed);
