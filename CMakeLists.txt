@@ -104,7 +104,7 @@ set(replication shards/replication/history shards/replication/role)
 add_layer(shards/scripting    USES ${feature} ${script_store} shards/pubsub shards/memory ${durability} shards/acl
                                    shards/txn)
 add_layer(shards/migration    USES ${feature} ${script_store} shards/memory ${durability} shards/replication/primary
-                                   shards/txn shards/acl)
+                                   shards/txn shards/acl shards/recovery)
 add_layer(shards/backup       USES ${feature} ${durability} shards/recovery shards/replication/history
                                    shards/replication/primary)
 add_layer(shards/definitions  USES ${feature} shards/memory shards/acl shards/search shards/migration)

@@ -211,6 +211,8 @@ struct engine_ops {
     const struct search_catalog_ops *search;
     /* A search index from a file or the primary could not be created, because of the error `why`. May be NULL. */
     void (*on_index_skipped)(void *ctx, struct bytes name, struct bytes why);
+    /* See exec_note_ambiguous. May be NULL. */
+    void (*on_ambiguous_write)(void *ctx, struct bytes key, const char *why);
 };
 
 /* What the layers below core/search know of the search indexes. All zero until the first is defined. */
@@ -439,6 +441,18 @@ static inline bool exec_is_replay(const struct exec *x) {
  * sent. */
 static inline bool exec_is_basalt_effect(const struct exec *x) {
     return x->is_own_effect || x->is_streamed;
+}
+
+/* True if the command is replayed, and Redis may have propagated it. */
+static inline bool exec_may_replay_redis(const struct exec *x) {
+    return exec_is_replay(x) && !exec_is_basalt_effect(x);
+}
+
+/* Reports a replayed write to `key` that Redis 8.12 may have applied differently, in a way that its stream does not
+ * show. Failing instead would stop the replicas of all servers that agree with Basalt. `why` is for the log. */
+static inline void exec_note_ambiguous(const struct exec *x, struct bytes key, const char *why) {
+    if (x->engine->ops.on_ambiguous_write != NULL)
+        x->engine->ops.on_ambiguous_write(x->engine->ops.ctx, key, why);
 }
 
 /* The size to which the command may grow a string: proto-max-bulk-len. A replayed command may reach at least

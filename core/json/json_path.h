@@ -74,6 +74,7 @@ struct json_matches {
     uint64_t count_max;    /* the most matches allowed */
     struct json_match *at; /* the `count` matches; valid until the next search */
     size_t count;
+    bool has_missing_name; /* outside its filters, the path has named a member that some object lacks */
     /* private */
     struct DYNARRAY(struct json_match) list;
     struct DYNARRAY(struct json_stored_step) steps;

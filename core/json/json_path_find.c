@@ -48,6 +48,7 @@ struct run {
 /* Receives the values of a query. */
 struct sink {
     struct run *run;
+    bool has_missing_name;
     bool (*put)(struct sink *sink, struct trail *trail);
     uint32_t end; /* the path segment before which the query stops; 0: after the last */
     int64_t count;
@@ -120,9 +121,12 @@ static bool select_items(struct sink *sink, const struct json_part *selector, ui
                    ? 2
                    : json_value_find_steps(v, selector->kind == PART_NAME ? selector->name.len : 0)))
         return false;
-    if (selector->kind == PART_NAME)
-        return is_array || !json_value_find_name(v, selector->name, &it) ||
-               visit_item(sink, next, trail, &it);
+    if (selector->kind == PART_NAME) {
+        if (!is_array && json_value_find_name(v, selector->name, &it))
+            return visit_item(sink, next, trail, &it);
+        sink->has_missing_name |= !is_array;
+        return true;
+    }
     if (selector->kind == PART_SLICE)
         return !is_array || select_slice(sink, selector, next, trail);
     if (selector->kind == PART_INDEX) {
@@ -372,6 +376,7 @@ bool json_path_find(struct json_path *path, const struct json_value *root, struc
     (void)visit(&sink, path->is_root ? 0 : part_of(&run, 0)->first, &(struct trail){.value = root});
     matches->at = matches->list.items;
     matches->count = (size_t)sink.count;
+    matches->has_missing_name = sink.has_missing_name;
     return matches->steps_left != 0;
 }
 

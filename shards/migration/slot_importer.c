@@ -21,6 +21,7 @@
 #include "shards/gate/gate.h"
 #include "shards/memory/eviction.h"
 #include "shards/migration/slot_internal.h"
+#include "shards/recovery/loading.h"
 #include "shards/request/reply.h"
 #include "shards/request/scatter_gather.h"
 #include "shards/suspend/writer_hold.h"
@@ -139,6 +140,7 @@ static bool route_one(struct shard *shard, struct slot_importer *importer, struc
         repl_names_resolve(&shard->engine,
                            importer->import.is_from_basalt ? REPL_NAMES_PEER_OTHER : REPL_NAMES_PEER_STOCK,
                            request);
+    loading_note_writer(shard->server->loading, importer->import.is_from_basalt, 0);
     bool must_run = slot_import_must_run(&importer->import, request);
     if (!must_run) {
         note_count(shard, importer, request);

@@ -110,3 +110,27 @@ void loading_note_skipped_index(void *shard, struct bytes name, struct bytes why
     buf_deinit(&text);
     atomic_fetch_add(&server->loading->skipped_indexes, 1);
 }
+
+void loading_note_writer(struct loading *loading, bool is_basalt, unsigned rdb_version) {
+    bool is_8_12 = rdb_version > RDB_VERSION_8_10 && rdb_version < RDB_VERSION_VALKEY;
+    atomic_store_explicit(&loading->may_replay_8_12, !is_basalt && (is_8_12 || rdb_version == 0),
+                          memory_order_relaxed);
+}
+
+void loading_note_ambiguous_write(void *shard, struct bytes key, const char *why) {
+    enum { ALL_LOGGED_MAX = 16 }; /* after these, only when the count has doubled */
+    struct server *server = ((const struct shard *)shard)->server;
+    if (!atomic_load(&server->loading->may_replay_8_12))
+        return;
+    uint64_t count = atomic_fetch_add(&server->loading->ambiguous_writes, 1) + 1;
+    if (count > ALL_LOGGED_MAX && (count & (count - 1)) != 0)
+        return;
+    struct buf text = {0};
+    buf_printf(&text, "%s (key '", why);
+    rdb_file_put_name(&text, key);
+    BUF_PUT_LIT(&text, "')\0");
+    logger_log_detail(&server->logger, LOGLEVEL_WARNING, text.ptr,
+                      "A replayed write may have another result here; to be sure of the data, move a "
+                      "snapshot. If its source is Redis 8.12 or later");
+    buf_deinit(&text);
+}

@@ -24,13 +24,15 @@ struct loading_thread {
 struct loading {
     atomic_uint_fast64_t total_bytes; /* size of the files found so far */
     atomic_uint_fast64_t loaded_bytes;
-    int64_t started_ms;                   /* Unix time; owned by shard 0 */
-    atomic_uint arrived;                  /* threads that wait in loading_barrier */
-    atomic_uint cycle;                    /* how often all threads have passed loading_barrier */
-    uint64_t rdb_keys_loaded;             /* from the last RDB file */
-    uint64_t rdb_keys_expired;            /* in the last RDB file */
-    atomic_uint_fast64_t skipped;         /* keys, libraries and commands that the last load has left out */
-    atomic_uint_fast64_t skipped_indexes; /* search indexes left out since the server started */
+    int64_t started_ms;                    /* Unix time; owned by shard 0 */
+    atomic_uint arrived;                   /* threads that wait in loading_barrier */
+    atomic_uint cycle;                     /* how often all threads have passed loading_barrier */
+    uint64_t rdb_keys_loaded;              /* from the last RDB file */
+    uint64_t rdb_keys_expired;             /* in the last RDB file */
+    atomic_uint_fast64_t skipped;          /* keys, libraries and commands that the last load has left out */
+    atomic_uint_fast64_t skipped_indexes;  /* search indexes left out since the server started */
+    atomic_uint_fast64_t ambiguous_writes; /* since the server started */
+    atomic_bool may_replay_8_12;           /* see loading_note_writer */
     /* The position in a replication stream that was found in dbfilename, or in a replica's AOF. Shard 0. */
     char repl_id[RUN_ID_CHARS + 1]; /* empty: none */
     bool has_repl_offset;
@@ -60,3 +62,10 @@ void loading_log_index(struct server *server, const struct rdb_load_result *resu
 
 /* engine_ops.on_index_skipped: logs and counts it. Any thread. */
 void loading_note_skipped_index(void *shard, struct bytes name, struct bytes why);
+
+/* Records who has written the commands that are replayed next, from an AOF, a primary or the source of a slot
+ * migration. `rdb_version` is that of the snapshot before them, or 0 if there is none. Any thread. */
+void loading_note_writer(struct loading *loading, bool is_basalt, unsigned rdb_version);
+
+/* engine_ops.on_ambiguous_write: counts it and logs some, unless the writer cannot be Redis 8.12. Any thread. */
+void loading_note_ambiguous_write(void *shard, struct bytes key, const char *why);

@@ -24,6 +24,11 @@ static void temporary_on_index_skipped(void *ctx, struct bytes name, struct byte
     loading_note_skipped_index(t->server->shards[0], name, why);
 }
 
+static void temporary_on_ambiguous_write(void *ctx, struct bytes key, const char *why) {
+    const struct temporary_engine *t = ctx;
+    loading_note_ambiguous_write(t->server->shards[0], key, why);
+}
+
 /* Returns engine k for `placement`: the shard's own if that is the server's placement, and otherwise a temporary
  * one. */
 static struct engine *recovery_engine(struct recovery *r, unsigned k, struct placement placement) {
@@ -38,8 +43,10 @@ static struct engine *recovery_engine(struct recovery *r, unsigned k, struct pla
     e->tier = server->shards[k % r->threads]->engine.tier;
     engine_set_clock(e, server->shards[0]->engine.now_us);
     e->functions = server->functions;
-    e->ops = (struct engine_ops){
-        .ctx = t, .on_changed = temporary_on_changed, .on_index_skipped = temporary_on_index_skipped};
+    e->ops = (struct engine_ops){.ctx = t,
+                                 .on_changed = temporary_on_changed,
+                                 .on_index_skipped = temporary_on_index_skipped,
+                                 .on_ambiguous_write = temporary_on_ambiguous_write};
     return e;
 }
 

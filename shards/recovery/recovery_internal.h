@@ -93,6 +93,7 @@ struct recovery {
     bool is_aof;                   /* loading the AOF rather than dbfilename */
     const char *what;              /* subject of error messages */
     struct recovery_rdb *rdb;      /* NULL: there is none, or it has been loaded */
+    unsigned rdb_version;          /* 0: there is no RDB data */
     uint64_t rdb_end;              /* end offset of the RDB data; AOF commands may follow */
     struct recovery_redis *redis;  /* NULL: no Redis files to import */
     unsigned initial_engine_count; /* engines to load the RDB or Redis files into; 0 afterwards */

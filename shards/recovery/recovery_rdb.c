@@ -279,6 +279,7 @@ void recovery__rdb_verify(struct recovery *r) {
     struct server *server = r->server;
     const struct rdb_load_result *result = rdb_load_result(rdb->loader);
     recovery__note_unloadable(r, rdb->path, result);
+    r->rdb_version = result->version;
     r->rdb_end = result->end;
     if (result->error == ERR_OK && rdb->compressed != NULL)
         r->rdb_end = rdb_compressed_end(rdb->compressed, result->end);

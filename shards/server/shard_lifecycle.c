@@ -122,6 +122,7 @@ struct shard *shard_new(struct server *server, unsigned index) {
         .is_shard_only = shard_is_shard_only,
         .is_other_shard = shard_is_other_shard,
         .on_index_skipped = loading_note_skipped_index,
+        .on_ambiguous_write = loading_note_ambiguous_write,
         .on_corrupt_payload = shard_on_corrupt_payload,
         .may_replay_differ = shard_may_replay_differ,
         .room_bytes = shard_room_bytes,

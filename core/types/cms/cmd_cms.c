@@ -94,6 +94,8 @@ void cmd_cms_incrby(struct exec *x) {
     for (int i = 3; i < x->argc; i += 2) {
         if (x->argc > 4)
             (void)num_parse_int(x->argv[i], &increment);
+        if (exec_may_replay_redis(x) && cms_would_saturate(c.object, x->argv[i - 1], increment))
+            exec_note_ambiguous(x, c.kv.key, "it ignores an increment that overflows a count-min counter");
         int64_t count = cms_add(c.object, x->argv[i - 1], increment);
         if (count < 0)
             cmd_sketch_reply_item_error(x, increment < 0 ? REPLY_ERR_CMS_INCRBY_UNDERFLOW

@@ -82,10 +82,18 @@ static bool can_add(const struct cms *s, struct bytes item, int64_t increment) {
     return s->total + (uint64_t)increment <= INT64_MAX;
 }
 
+static bool may_saturate(const struct cms *s, int64_t increment) {
+    return s->cell_bytes == CMS_CELL_BYTES_DEFAULT && increment >= 0;
+}
+
+bool cms_would_saturate(const struct cms *s, struct bytes item, int64_t increment) {
+    return may_saturate(s, increment) && !can_add(s, item, increment);
+}
+
 int64_t cms_add(struct cms *s, struct bytes item, int64_t increment) {
     struct sketch_array counters = sketch_array(&s->sketch, 0);
     uint64_t max = cell_max(s), least = max, width = cms_width(s);
-    bool saturates = s->cell_bytes == CMS_CELL_BYTES_DEFAULT && increment >= 0;
+    bool saturates = may_saturate(s, increment);
     if (!saturates && !can_add(s, item, increment))
         return -1;
     for (uint32_t row = 0; row < s->sketch.depth; row++) {

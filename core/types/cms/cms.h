@@ -31,6 +31,9 @@ uint64_t cms_query(const struct cms *s, struct bytes item);
  * exception from Redis 8.8: rising counters of the default size stop at UINT32_MAX. */
 int64_t cms_add(struct cms *s, struct bytes item, int64_t increment);
 
+/* True if cms_add would apply an increment that Redis 8.12 refuses as an overflow. */
+bool cms_would_saturate(const struct cms *s, struct bytes item, int64_t increment);
+
 /* False if a loaded sketch has a counter above INT64_MAX. */
 bool cms_has_valid_counters(const struct cms *s);
 

@@ -153,6 +153,9 @@ bool json_change_find(struct json_change *change) ATTR_MUST_USE;
  * Redis 8.12 has created its path, and ignoring the write would lose data. This fails in that case. */
 bool json_change_check_replay(const struct json_change *change) ATTR_MUST_USE;
 
+/* For a command that can create its path in Redis 8.12: reports a replayed write whose path is missing anywhere. */
+void json_change_note_missing(const struct json_change *change);
+
 /* Chooses the matches of these kinds (JSON_KIND). */
 void json_change_choose(struct json_change *change, unsigned kinds, unsigned flags);
 

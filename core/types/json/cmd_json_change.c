@@ -42,8 +42,14 @@ bool json_change_find(struct json_change *change) {
 
 bool json_change_check_replay(const struct json_change *change) {
     struct exec *x = change->call.x;
-    return change->call.matches.count != 0 || change->is_new || !exec_is_replay(x) ||
-           exec_is_basalt_effect(x) || json_reply_error(x, REPLY_ERR_JSON_DEEP_PATH);
+    return change->call.matches.count != 0 || change->is_new || !exec_may_replay_redis(x) ||
+           json_reply_error(x, REPLY_ERR_JSON_DEEP_PATH);
+}
+
+void json_change_note_missing(const struct json_change *change) {
+    if (change->call.matches.has_missing_name && exec_may_replay_redis(change->call.x))
+        exec_note_ambiguous(change->call.x, change->call.kv.key,
+                            "with json-auto-create-deep-paths, it creates a path that stays missing here");
 }
 
 void json_change_place(const struct json_change *change, size_t nth, struct json_place *place_out) {

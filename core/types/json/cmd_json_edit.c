@@ -166,6 +166,8 @@ static void run_edit(struct exec *x, struct edit *e, bool is_ok) {
             e->change.operand_count = 1;
         }
         edit_matches(e);
+        if (e->value_count != 0) /* commands without an operand never create a path */
+            json_change_note_missing(&e->change);
         free_docs(e->results, count);
         mem_free(e->parents);
     }

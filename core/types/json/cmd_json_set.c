@@ -142,6 +142,8 @@ static void set_key(struct json_change *change, const struct set_options *option
     if (json_arg_value(x, 3, options->floats, &value) &&
         choose_places(change, options, is_merge ? 0 : JSON_CHANGE_OUTERMOST) &&
         (options->is_xx || json_change_check_replay(change)) && value_fits(change, &value, is_merge)) {
+        if (!options->is_xx)
+            json_change_note_missing(change);
         if (change->count == 0 && !change->is_new) {
             resp_null(x->out);
         } else {
@@ -226,6 +228,7 @@ static void apply_triple(struct exec *x, struct triple *t) {
         call->doc = json_doc_of(call->kv.entry, call->doc.seed);
     uint64_t dirty = *effect_dirty_counter(&call->kv);
     size_t kept = 0;
+    json_change_note_missing(change);
     for (size_t i = 0; !call->path.is_root && i < change->count; i++) {
         json_change_place(change, i, &place);
         if (can_still_set(change, &place)) {

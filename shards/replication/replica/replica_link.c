@@ -29,6 +29,7 @@
 #include "shards/gate/gate.h"
 #include "shards/health/health.h"
 #include "shards/memory/eviction.h"
+#include "shards/recovery/loading.h"
 #include "shards/replication/history/repl_history.h"
 #include "shards/replication/history/repl_wake.h"
 #include "shards/replication/replica/replica_apply.h"
@@ -536,6 +537,7 @@ static void handle_event(struct shard *shard, enum repl_event event) {
         }
         memcpy(server->repl.history->id, h->id, sizeof h->id);
         replica_set_buffer(replica, REPLICA_BUFFER_SMALL);
+        loading_note_writer(server->loading, h->is_basalt, 0);
         begin_stream(shard, "Partial resynchronization");
         break;
     case REPL_EVENT_FULL_SYNC:

@@ -673,6 +673,7 @@ static void adopt_history(struct server *server, const struct replica_load *load
     const struct repl_handshake *h = &server->repl.replica->handshake;
     replica_load_adopt_history(server, h->id, h->offset, (int)load->stream_db);
     tier_health_note_full_sync(server);
+    loading_note_writer(server->loading, h->is_basalt, rdb_load_result(load->loader)->version);
     if (!h->is_basalt)
         repl_version_inherit(&server->repl.history->versions, rdb_load_result(load->loader)->version);
     server->loading->rdb_keys_loaded = rdb_load_result(load->loader)->keys;

@@ -192,6 +192,26 @@ def test_a_json_write_that_cannot_be_applied_stops_the_replica(new_server):
             assert ("json-auto-create-deep-paths" if write in deep else "invalid path") in info(client, "master_link_error")
 
 
+@pytest.mark.parametrize("way, version", [("stream", 17), ("stream", 15), ("aof", 17), ("aof", 15), ("aof", None)])
+def test_a_write_that_8_12_may_have_applied_differently_is_reported(new_server, tmp_path, way, version):
+    """It may create the missing JSON members, and it ignores an increment that overflows. Redis 8.10 does neither."""
+    certain = ['JSON.SET j $ {"a":{"n":1,"l":[],"s":""},"b":{}}', "JSON.MSET j $.a.new 1", "JSON.SET j $.*.n 1 XX", "JSON.SET j $[?(@.n==1)].n 2",
+               "JSON.DEL j $.*.new", "CMS.INITBYDIM c 1 1", f"CMS.INCRBY c x {2**32 - 2}"]
+    ambiguous = ["JSON.MSET j $.x.y 1", "JSON.SET j $.*.n 1", "JSON.MERGE j $..n 2", "JSON.NUMINCRBY j $.*.n 1", "JSON.ARRAPPEND j $.*.l 1",
+                 "JSON.ARRINSERT j $.*.l 0 1", 'JSON.STRAPPEND j $.*.s "x"', "CMS.INCRBY c x 2"]
+    if way == "aof":
+        commands = b"".join(encode(*write.split()) for write in certain + ambiguous)
+        (tmp_path / "appendonly.aof").write_bytes((rdb_file(version) if version else b"") + commands)
+    server = new_server(data_dir=tmp_path, shards=2, args={"appendonly": "yes" if way == "aof" else "no"})
+    if way == "stream":
+        with closing(FakePrimary()) as fake:
+            follow(server, fake, rdb_file(version))
+            fake.apply(*certain, *ambiguous)
+    (client := server.client()).pipeline("REPLICAOF NO ONE", *ambiguous)  # the writes of clients do not count
+    count = 0 if version == 15 else len(ambiguous)
+    assert server.log().count("may have another result") == count == int(info(client, "ambiguous_writes"))
+
+
 def test_clients_cannot_send_the_internal_commands(client):
     for reply in client.pipeline("BITCONVERT k", "BITROAROP NOT k l"):
         assert "accepted only from a primary" in reply
