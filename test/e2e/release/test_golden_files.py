@@ -5,14 +5,19 @@ its writer held in memory.
 """
 
 import hashlib
+import itertools
+import os
 import re
 import shutil
+from contextlib import closing
 from pathlib import Path
 
 import pytest
 
-from support import sample_data, sentinel
+from support import data_types, sample_data, sentinel
 from support.cluster import create_cluster
+from support.fake_primary import FakePrimary
+from support.rdb_bytes import rdb_file
 from support.resp import Error, info_dict
 from support.server import Server, free_port, tool
 from support.wait import wait_for_info, wait_until
@@ -22,6 +27,9 @@ SETS = pytest.mark.parametrize("files", sorted(GOLDEN.glob("[0-9]*")), ids=lambd
 SETS_SINCE_0_2 = pytest.mark.parametrize("files", sorted(path.parent for path in GOLDEN.glob("*/backupdir")), ids=lambda path: path.name)
 SHARDS = pytest.mark.parametrize("shards", [1, 4, 16])
 DEBUG = {"enable-debug-command": "yes"}
+ALWAYS = {"appendonly": "yes", "appendfsync": "always"}
+GROUP = ALWAYS | {"min-replicas-to-ack": 1}
+JOURNAL_BYTES = 8 << 20
 
 # For each type of Redis's modules: the commands that write the key %k, and those that read it.
 MODULE_TYPES = {
@@ -45,6 +53,10 @@ TYPES_OF_0_2 = {
                        ["SCARD %k", "SPEXPIRETIME %k MEMBERS 3 a b c"]) for size, member in (("small", "d"), ("large", "d" * 100))},
     "blessed": (["MSET %k 1 %k:not 2", "BLESS SET %k NO-EVICT", "BLESS SET %k:not NO-EVICT", "BLESS CLEAR %k:not NO-EVICT"],
                 ["BLESS GET %k", "BLESS GET %k:not"]),
+    "set:added": (["SADDEX %k PXAT 9000000000000 MEMBERS 2 a b", "COPY %k %k:copy"], ["SPEXPIRETIME %k:copy MEMBERS 2 a b"]),
+    "cms:small": (["CMS.INITBYDIM %k 16 3 CELL_SIZE 1", "CMS.INCRBY %k a 250 a -3 a 9"], ["CMS.QUERY %k a", "CMS.INFO %k"]),
+    "zmove": (["ZADD %k 1 a 2 b 3 c 4 d", "ZMOVE %k {%k}to MIN", "BZMOVE %k {%k}to MAX 0", "ZMOVEMEMBER %k {%k}to MEMBERS 1 b"],
+              ["ZRANGE %k 0 -1", "ZRANGE {%k}to 0 -1"]),
 }
 
 
@@ -76,6 +88,23 @@ def describe_types(client):
     types = MODULE_TYPES | (TYPES_OF_0_2 if client("EXISTS", "saved:suggestions") else {})
     commands = [read.replace("%k", f"{name}:{kind}") for name in ("saved", "logged") for kind, (_, reads) in types.items() for read in reads]
     return [f"{command} {run(*command.split())!r}" for command in commands]
+
+
+def describe_indexed(client):
+    """All keys, and those of each index."""
+    def found(name):
+        return sorted(client("FT.SEARCH", name, "*", "NOCONTENT", "TIMEOUT", 0)[1:])
+
+    return [repr(sorted(client("KEYS", "*"))), *(f"{name} {found(name)}" for name in sorted(client("FT._LIST")))]
+
+
+def describe_crashed(client):
+    return [*describe_indexed(client), repr(client("GET", "last"))]
+
+
+def describe_member(client):
+    """The node's identity, the term that it has promised, and its data."""
+    return [*info_dict(client("INFO", "replication"))["acceptor"].split("-")[:2], str(client("DBSIZE"))]
 
 
 def describe_users(client):
@@ -141,6 +170,24 @@ def test_search_indexes_and_module_types_load(new_server, files, shards, name, d
 def test_the_backup_loads(new_server, files, shards):
     server = new_server(shards=shards, args={"preload-file": f"aof:{files}/backupdir/appendonly.aof.manifest"})
     assert describe_types(server.client()) == expected(files / "backupdir")
+
+
+@SETS_SINCE_0_2
+@SHARDS
+@pytest.mark.parametrize("name, describe", [("skipping", describe_indexed), ("crashed", describe_crashed)])
+def test_skip_marks_and_the_commit_journal_load(new_server, files, shards, name, describe):
+    server = new_server(start=False, shards=shards, args={"appendonly": "yes", "appenddirname": name})
+    shutil.copytree(files / name, server.data_dir / name)
+    for journal in server.data_dir.glob("crashed/*.journal"):
+        os.truncate(journal, JOURNAL_BYTES)
+    assert describe(server.start().client()) == expected(files / name)
+
+
+@SETS_SINCE_0_2
+def test_the_group_state_loads(new_server, files):
+    server = new_server(start=False, args=GROUP | {"replicaof": ["127.0.0.1", 1]})
+    shutil.copytree(files / "member", server.data_dir, dirs_exist_ok=True)
+    assert describe_member(server.start().client()) == expected(files / "member")
 
 
 @SETS_SINCE_0_2
@@ -247,6 +294,65 @@ def write_search(start, files):
     keep(server.data_dir / "search", files, description)
 
 
+def write_skipping(start, files):
+    """The AOF of a cluster node. Its base and its segments each have a skip mark and a revision of the definitions."""
+    node, source = create_cluster(start, 2, args={"appendonly": "yes", "appenddirname": "skipping"})
+    assert node("HSET", "{b}saved", "t", "x") == source("HSET", "{a}moved", "t", "x") == 1
+    data_types.run(node.client, ["FT.CREATE saved SKIPINITIALSCAN SCHEMA t TAG", "HSET {b}between t x", "BGREWRITEAOF"])
+    wait_for_info(node.client, "persistence", "aof_rewrite_in_progress", 0)
+    data_types.run(node.client, ["FT.CREATE logged SKIPINITIALSCAN SCHEMA t TAG", "HSET {b}new t x"])
+    slot = node("CLUSTER", "KEYSLOT", "a")
+    assert node("CLUSTER", "SETSLOT", slot, "IMPORTING", source.id) == source("CLUSTER", "SETSLOT", slot, "MIGRATING", node.id) == "OK"
+    assert source("MIGRATE", "127.0.0.1", node.port, "{a}moved", 0, 60000) == "OK"
+    assert node("CLUSTER", "SETSLOT", slot, "NODE", node.id) == source("CLUSTER", "SETSLOT", slot, "NODE", node.id) == "OK"
+    description = describe_indexed(node.client)
+    assert node.server.terminate() == 0
+    keep(node.server.data_dir / "skipping", files, description)
+
+
+def write_crashed(start, files):
+    """An AOF after a power cut: only the commit journal has the last write. It also has the note that makes an index scan."""
+    server = start(shards=2, args=ALWAYS | {"appenddirname": "crashed"})
+    client, directory = server.client(), server.data_dir / "crashed"
+    with closing(FakePrimary()) as fake:
+        client("REPLICAOF", "127.0.0.1", fake.port)
+        fake.accept()
+        fake.send_rdb(rdb_file(10))
+        fake.apply()
+        wait_until(lambda: (info := info_dict(client("INFO")))["aof_rewrite_in_progress"] == info["aof_rewrite_scheduled"] == "0")
+        fake.apply("HSET old t x", "FT.CREATE scanned SKIPINITIALSCAN SCHEMA t TAG", "FT.ALIASDEL basalt-note:scan:scanned")
+    assert client("REPLICAOF", "NO", "ONE") == "OK"
+    writers = [server.client() for _ in range(16)]  # a lone one does not use the journal
+    (journal,) = directory.glob("*.journal")
+    for number in itertools.count():
+        for i, writer in enumerate(writers):
+            writer.send("SET", "last", f"<{number}.{i}>")
+        assert all(writer.reply() == "OK" for writer in writers)
+        if (last := client("GET", "last")) in journal.read_bytes():
+            break
+    description = describe_crashed(client)
+    server.kill()
+    for segment in directory.glob("*.seg"):
+        segment.write_bytes(segment.read_bytes().partition(last)[0])
+    assert journal.stat().st_size == JOURNAL_BYTES
+    journal.write_bytes(journal.read_bytes().rstrip(b"\0"))  # the test appends the zeros again
+    keep(directory, files, description)
+
+
+def write_member(start, files):
+    """The state file and the AOF, with its checkpoint, of a replica under min-replicas-to-ack."""
+    primary, replica = create_cluster(start, 1, 1, args=GROUP)
+    server = replica.server
+    wait_until(lambda: primary("SET", "key", 1) == "OK" and (server.data_dir / "appendonlydir/.appendonly.aof.checkpoint").exists())
+    wait_until(lambda: replica("DBSIZE") == 1)
+    description = describe_member(server.client())
+    assert server.terminate() == 0
+    shutil.copytree(server.data_dir / "appendonlydir", server.data_dir / "member/appendonlydir")
+    state = (server.data_dir / "group-dump.rdb.state").read_text()
+    (server.data_dir / "member/group-dump.rdb.state").write_text(re.sub(r":\d+", ":1", state))  # no port of another test
+    keep(server.data_dir / "member", files, description)
+
+
 def write_types(start, files):
     """An AOF and a backup. Each has every type in its base, and in the writes after that."""
     server = start(shards=2, args={"appendonly": "yes", "appenddirname": "types"})
@@ -313,6 +419,9 @@ def main():
     try:
         write_data(start, files)
         write_search(start, files)
+        write_skipping(start, files)
+        write_crashed(start, files)
+        write_member(start, files)
         write_types(start, files)
         write_users(start, files)
         write_cluster(start, files)
