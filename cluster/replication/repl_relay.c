@@ -145,6 +145,10 @@ bool repl_relay_needs_8_12(const struct command *command, int argc, const struct
             checks_for_8_12[command->id](argc, argv));
 }
 
+bool repl_relay_removes_8_12(const struct command *command) {
+    return command->id == COMMAND_BLESS_CLEAR || command->id == COMMAND_SPERSIST;
+}
+
 bool repl_relay_is_store(const struct command *command) {
     return command->id == COMMAND_BITOP || command->id == COMMAND_ZUNIONSTORE ||
            command->id == COMMAND_ZINTERSTORE;

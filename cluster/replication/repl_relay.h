@@ -19,3 +19,6 @@ bool repl_relay_needs_8_12(const struct command *command, int argc, const struct
 
 /* False if repl_relay_needs_8_12 is false for all calls of the command. */
 bool repl_relay_may_need_8_12(const struct command *command);
+
+/* True if the command only removes a feature of Redis 8.12, so it has no effect on data that older servers can load. */
+bool repl_relay_removes_8_12(const struct command *command);

@@ -138,3 +138,22 @@ void buf_clear(struct buf *b, size_t keep_bytes) {
     if (b->cap > keep_bytes)
         buf_deinit(b);
 }
+
+void buf_put_quoted(struct buf *b, struct bytes text) {
+    static const char plain[] = "\n\r\t\a\b\\\"";
+    static const char letter[] = "nrtab\\\"";
+    buf_put_char(b, '"');
+    for (size_t i = 0; i < text.len; i++) {
+        unsigned char c = (unsigned char)text.ptr[i];
+        const char *at = c ? memchr(plain, c, sizeof plain - 1) : NULL;
+        if (at) {
+            buf_put_char(b, '\\');
+            buf_put_char(b, letter[at - plain]);
+        } else if (c >= ' ' && c <= '~') {
+            buf_put_char(b, (char)c);
+        } else {
+            buf_printf(b, "\\x%02x", (unsigned)c);
+        }
+    }
+    buf_put_char(b, '"');
+}

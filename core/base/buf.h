@@ -76,6 +76,10 @@ static inline void buf_put_char(struct buf *b, char c) {
 
 #define BUF_PUT_LIT(b, text) buf_put((b), (text), sizeof(text) - 1)
 
+/* Appends `text` between double quotes, as MONITOR shows it and as a configuration file takes it. The result is
+ * printable ASCII: quotes, backslashes and all other bytes are escaped as in C. */
+void buf_put_quoted(struct buf *b, struct bytes text);
+
 /* Appends formatted text. A NUL follows it in the block, but is not counted in `len`. */
 void buf_printf(struct buf *b, const char *format, ...) ATTR_PRINTF(2, 3);
 void buf_vprintf(struct buf *b, const char *format, va_list args) ATTR_PRINTF(2, 0);

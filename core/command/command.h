@@ -124,6 +124,8 @@ enum command_trait {
     TRAIT_RUNS_IN_INSTALLMENTS = 1 << 27, /* SCOPE_ALL; see struct exec_installment */
     /* Uses only the metadata of its keys, or replaces their values; see cold_needs_values. */
     TRAIT_IGNORES_VALUES = 1 << 28,
+    TRAIT_ASKS_PERMISSION =
+        1 << 29, /* the handler calls engine_ops.may_call, so its request must keep its user */
 };
 
 /* Where the arguments begin that logs and MONITOR must hide. */

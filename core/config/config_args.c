@@ -48,7 +48,7 @@ static struct modes options_to_lines(int argc, char *const argv[], int first, st
             continue;
         }
         if (awaits_value || !begins_directive(argv[i])) {
-            config__put_quoted(lines_out, bytes_cstr(argv[i]));
+            buf_put_quoted(lines_out, bytes_cstr(argv[i]));
             buf_put_char(lines_out, ' ');
             awaits_value = false;
             continue;

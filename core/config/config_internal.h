@@ -30,9 +30,6 @@ void config__tokens_split_spaces(struct bytes text, struct config__tokens *token
 
 void config__tokens_deinit(struct config__tokens *tokens);
 
-/* Appends `text` quoted and escaped; the inverse of config__tokens_split_quoted. */
-void config__put_quoted(struct buf *out, struct bytes text);
-
 /* Appends a number of bytes with the largest unit that divides it: 100mb, 1536kb, 7. */
 void config__put_memory(struct buf *out, uint64_t bytes);
 

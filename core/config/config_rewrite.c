@@ -142,7 +142,7 @@ static void put_value(const struct config *cfg, unsigned id, struct buf *out) {
     if (is_list || is_word)
         buf_put_bytes(out, buf_bytes(&text));
     else
-        config__put_quoted(out, buf_bytes(&text));
+        buf_put_quoted(out, buf_bytes(&text));
     buf_deinit(&text);
 }
 
@@ -200,7 +200,7 @@ static void put_list(struct rewrite *rewrite, unsigned owner, const struct confi
         if (text->len != 0)
             buf_put_char(text, ' ');
         if (word.len == 0 || strpbrk(word.ptr, " \t\r\n\v\f\"'\\"))
-            config__put_quoted(text, word);
+            buf_put_quoted(text, word);
         else
             buf_put_bytes(text, word);
     }

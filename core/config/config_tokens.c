@@ -105,24 +105,6 @@ void config__tokens_split_spaces(struct bytes text, struct config__tokens *token
         }
 }
 
-void config__put_quoted(struct buf *out, struct bytes text) {
-    static const char letters[] = "nrtba", bytes[] = "\n\r\t\b\a";
-    buf_put_char(out, '"');
-    for (size_t i = 0; i < text.len; i++) {
-        char c = text.ptr[i];
-        const char *special = c ? memchr(bytes, c, sizeof(bytes) - 1) : NULL;
-        if (c == '"' || c == '\\')
-            buf_printf(out, "\\%c", c);
-        else if (special)
-            buf_printf(out, "\\%c", letters[special - bytes]);
-        else if (c >= ' ' && c <= '~')
-            buf_put_char(out, c);
-        else
-            buf_printf(out, "\\x%02x", (unsigned)(unsigned char)c);
-    }
-    buf_put_char(out, '"');
-}
-
 void config__put_memory(struct buf *out, uint64_t bytes) {
     static const char *const units[] = {"", "kb", "mb", "gb"};
     size_t unit = 0;

@@ -202,6 +202,8 @@ struct engine_ops {
     void (*on_effect)(void *ctx, const struct effect *effect);
     /* Decides whether the command may open a key that it does not name; see key_links_try. If NULL, it always may. */
     enum exec_reach (*reach_key)(void *ctx, struct exec *x, struct bytes key, bool is_write);
+    /* True if the client of the running command has the permission for this other call. If NULL, it has. */
+    bool (*may_call)(void *ctx, int db, int argc, const struct bytes *argv);
     /* Learns of linked keys; see struct keyspace_link_observer. Each keyspace copies this pointer when it is created,
      * so set it before the first key is stored. */
     void (*on_link)(void *ctx, struct bytes key, struct bytes other);

@@ -8,7 +8,7 @@
  *       HDEL deletes the key. */
 #include "core/exec/field_expiry.h"
 
-enum { FIELD_EXPIRY_STEP = 64 };
+enum { FIELD_EXPIRY_STEP = 64, FIELD_PURGE_STEP = 4096, FIELD_PURGE_WORK = 100 };
 
 bool field_expiry_reader_may_delete(const struct key_view *kv) {
     return kv->lent == NULL && !kv->x->is_lazy_expiry_paused && !kv->x->engine->is_replica;
@@ -52,17 +52,27 @@ static void collect_expired(void *ctx, const struct hash_item *item) {
     add_expired(visit->expiry, visit->kv, item->field, FIELD_EXPIRY_STEP);
 }
 
-/* Removes up to about `max` expired fields, and adds them to `expiry`. Returns false if there are none. */
-static bool remove_expired(struct key_view *kv, size_t max, struct field_expiry *expiry) {
-    struct expiry_visit visit = {expiry, kv};
-    (void)hash_remove_expired(kv->entry, kv->x->engine->now_ms, max,
-                              (struct hash_visitor){collect_expired, &visit});
-    return expiry->event.count > 0;
+/* Removes all expired fields of `e`, unless the command is stopped first. */
+static void remove_in_steps(struct exec *x, struct entry *e, struct hash_visitor visitor) {
+    bool is_done;
+    do
+        is_done = hash_remove_expired(e, exec_local_ms(x->engine), FIELD_PURGE_STEP, visitor);
+    while (!is_done && exec_spend(x, FIELD_PURGE_STEP * FIELD_PURGE_WORK));
+}
+
+static void ignore_expired(ATTR_UNUSED void *ctx, ATTR_UNUSED const struct hash_item *item) {
+}
+
+void field_expiry_purge_copy(struct exec *x, struct entry *copy) {
+    remove_in_steps(x, copy, (struct hash_visitor){ignore_expired, NULL});
 }
 
 void field_expiry_purge(struct key_view *kv) {
     struct field_expiry expired = {0};
-    if (exec_is_replay(kv->x) || !remove_expired(kv, SIZE_MAX, &expired))
+    struct expiry_visit visit = {&expired, kv};
+    if (!exec_is_replay(kv->x))
+        remove_in_steps(kv->x, kv->entry, (struct hash_visitor){collect_expired, &visit});
+    if (expired.event.count == 0)
         return;
     key_swap(kv, kv->entry);
     field_expiry_end(&expired, kv);
@@ -75,7 +85,10 @@ void field_expiry_purge(struct key_view *kv) {
 bool field_expiry_step(struct exec *x, int db, struct entry *e, uint64_t hash) {
     struct key_view kv = {.x = x, .key = entry_key(e), .hash = hash, .db = db, .entry = e};
     struct field_expiry expired = {0};
-    if (!remove_expired(&kv, effect_batch_min(FIELD_EXPIRY_STEP, kv.key.len), &expired))
+    struct expiry_visit visit = {&expired, &kv};
+    (void)hash_remove_expired(e, x->engine->now_ms, effect_batch_min(FIELD_EXPIRY_STEP, kv.key.len),
+                              (struct hash_visitor){collect_expired, &visit});
+    if (expired.event.count == 0)
         return false;
     field_expiry_end(&expired, &kv);
     if (hash_count(e) > 0)

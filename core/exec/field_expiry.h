@@ -34,8 +34,12 @@ void field_expiry_add(struct field_expiry *expiry, struct key_view *kv, struct b
  * fields. The caller deletes the key if the hash is empty. */
 void field_expiry_end(struct field_expiry *expiry, struct key_view *kv);
 
-/* Removes all expired fields of an open hash, publishes the events, and deletes the key if no field is left. */
+/* Removes all expired fields of an open hash, publishes the events, and deletes the key if no field is left.
+ * It calls exec_spend, so check exec_is_stopped afterwards. What a stopped call has removed stays removed. */
 void field_expiry_purge(struct key_view *kv);
+
+/* Like field_expiry_purge, for a private copy of a hash, which has no effects or events and may become empty. */
+void field_expiry_purge_copy(struct exec *x, struct entry *copy);
 
 /* One step of active expiry: removes a few dozen expired fields from `e`, an entry in database `db`, with effect and
  * events. Returns true if the hash is now empty; the caller must then delete the entry. */

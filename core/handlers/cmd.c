@@ -244,6 +244,33 @@ bool cmd_str_swap(struct key_view *kv, struct entry *updated) {
     return true;
 }
 
+/* Long padding is written only once the entry is stored, so that the keyspace is intact when the command checks in. */
+char *cmd_str_extend(struct key_view *kv, size_t len) {
+    enum { STEP_BYTES = 1 << 20, BYTES_PER_NS = 4 };
+    bool exists = kv->entry != NULL;
+    struct entry *old = exists ? kv->entry : entry_new_str(kv->key, BYTES_NONE, ENTRY_NO_EXPIRE);
+    size_t done = str_len(old);
+    struct entry *e = len > done + STEP_BYTES ? str_reserve(old, len) : old;
+    char *text = e != NULL ? str_extend(&e, MIN_OF(len, done + STEP_BYTES), &done) : NULL;
+    if (text == NULL) {
+        if (!exists)
+            entry_free(old);
+        cmd_reply_no_memory(kv->x);
+        return NULL;
+    }
+    if (exists)
+        key_swap(kv, e);
+    else
+        key_put(kv, e);
+    while (done < len) {
+        exec_spend_unstoppable(kv->x, STEP_BYTES / BYTES_PER_NS);
+        text = str_extend(&e, MIN_OF(len, done + STEP_BYTES), &done);
+        must(text != NULL);
+        key_swap(kv, e);
+    }
+    return text;
+}
+
 bool cmd_str_fits(struct exec *x, uint64_t offset, uint64_t len) {
     uint64_t max = exec_string_bytes_max(x);
     if (LIKELY(offset <= max && len <= max - offset))

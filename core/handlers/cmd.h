@@ -129,6 +129,10 @@ bool cmd_str_swap(struct key_view *kv, struct entry *updated) ATTR_MUST_USE;
 /* Checks that a string of offset + len bytes is within proto-max-bulk-len. */
 bool cmd_str_fits(struct exec *x, uint64_t offset, uint64_t len) ATTR_MUST_USE;
 
+/* Pads a string that is open for writing with zeros to at least `len` bytes, and creates it if it is missing. Returns
+ * its bytes as str_extend does, or NULL after replying with the OOM error. Long padding can make the command busy. */
+char *cmd_str_extend(struct key_view *kv, size_t len);
+
 /* Returns the key's expire time in Unix milliseconds, or ENTRY_NO_EXPIRE if it has none or does not exist. */
 static inline int64_t cmd_expire_ms(const struct key_view *kv) {
     return kv->entry == NULL ? ENTRY_NO_EXPIRE : entry_expire_ms(kv->entry);

@@ -133,6 +133,25 @@ static struct entry *str_move_out(struct entry *e, size_t len) {
     return str_replace_blob(e, blob, text.len);
 }
 
+struct entry *str_reserve(struct entry *e, size_t len) {
+    struct blob *blob = str_blob(e);
+    if (!blob || blob_is_shared(blob) ||
+        (entry__big(e).cap < len && cow_is_frozen(&blob->cow))) { /* I4, I5 */
+        e = str_move_out(e, len);
+        if (!e)
+            return NULL;
+    }
+    struct entry_big big = entry__big(e);
+    if (big.cap < len) {
+        big.blob = blob_try_resize(big.blob, str_grow_ahead(len)); /* I2 */
+        if (!big.blob)
+            return NULL;
+        big.cap = blob_capacity(big.blob);
+        entry__put_big(e, big);
+    }
+    return e;
+}
+
 /* Converts the value to raw bytes and zero-pads it to `len`. May move e. Returns NULL, changing nothing, when out of
  * memory. */
 static struct entry *str_grow(struct entry *e, size_t len) {
@@ -153,20 +172,10 @@ static struct entry *str_grow(struct entry *e, size_t len) {
         return e;
     }
 
-    struct blob *blob = str_blob(e);
-    if (!blob || blob_is_shared(blob) ||
-        (entry__big(e).cap < len && cow_is_frozen(&blob->cow))) { /* I4, I5 */
-        e = str_move_out(e, len);
-        if (!e)
-            return NULL;
-    }
+    e = str_reserve(e, len);
+    if (!e)
+        return NULL;
     struct entry_big big = entry__big(e);
-    if (big.cap < len) {
-        big.blob = blob_try_resize(big.blob, str_grow_ahead(len)); /* I2 */
-        if (!big.blob)
-            return NULL;
-        big.cap = blob_capacity(big.blob);
-    }
     memset(big.blob->data + big.len, 0, len - big.len);
     big.len = len;
     entry__put_big(e, big);
@@ -184,19 +193,6 @@ struct entry *str_append(struct entry *e, struct bytes tail) {
     e = str_grow(e, len + tail.len);
     if (e && tail.len > 0)
         memcpy(str_text(e) + len, tail.ptr, tail.len);
-    return e;
-}
-
-struct entry *str_set_range(struct entry *e, size_t offset, struct bytes patch) {
-    if (patch.len == 0)
-        return e;
-    size_t len = str_len(e);
-    size_t end = offset + patch.len;
-    e = str_grow(e, MAX_OF(end, len));
-    if (!e)
-        return NULL;
-    str_prepare_write(e, offset, patch.len);
-    memcpy(str_text(e) + offset, patch.ptr, patch.len);
     return e;
 }
 

@@ -32,9 +32,9 @@ struct entry *str_set_int(struct entry *e, int64_t value) ATTR_MUST_USE;
 /* APPEND. `tail` must not point into e. */
 struct entry *str_append(struct entry *e, struct bytes tail) ATTR_MUST_USE;
 
-/* SETRANGE: writes `patch` at `offset`, zero-padding as needed. An empty patch changes nothing. `patch` must not point
- * into e. */
-struct entry *str_set_range(struct entry *e, size_t offset, struct bytes patch) ATTR_MUST_USE;
+/* Gives the value a block of its own with room for `len` bytes, which is at least its length. Growing it up to that
+ * length then neither fails nor moves the entry. */
+struct entry *str_reserve(struct entry *e, size_t len) ATTR_MUST_USE;
 
 /* Returns the value as writable bytes, zero-padded to at least `min_len`, for bit operations. Updates *e and sets
  * *len_out to the length. When out of memory, returns NULL and leaves the entry unchanged. */

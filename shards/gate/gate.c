@@ -389,14 +389,24 @@ void gate_set_reader_levels(struct server *server, unsigned levels) {
 
 bool gate_refuses_for_readers(const struct shard *shard, const struct command *command, int argc,
                               const struct bytes *argv, struct buf *error) {
-    if (LIKELY(!repl_relay_needs_8_12(command, argc, argv)) ||
-        !(atomic_load(&shard->server->gate->reader_levels) & repl_level_excluded_by(REPL_LEVEL_REDIS_8_12)))
+    if (LIKELY(!repl_relay_needs_8_12(command, argc, argv)))
+        return false;
+    const char *detail = command->repl_level == REPL_LEVEL_REDIS_8_12 ? "" : " with these arguments";
+    if (config_replication(shard->engine.config)->repl_feature_level == REPL_FEATURE_LEVEL_8_8 &&
+        !repl_relay_removes_8_12(command)) {
+        buf_printf(error,
+                   "ERR repl-feature-level does not allow '%s'%s; set it to auto once no older server needs "
+                   "the data",
+                   command->fullname, detail);
+        return true;
+    }
+    if (!(atomic_load(&shard->server->gate->reader_levels) & repl_level_excluded_by(REPL_LEVEL_REDIS_8_12)))
         return false;
     buf_printf(
         error,
         "ERR a replica or the destination of a slot migration cannot apply '%s'%s; upgrade it to Basalt "
         "0.2, or set repl-redis8-version if it is Redis 8.12",
-        command->fullname, command->repl_level == REPL_LEVEL_REDIS_8_12 ? "" : " with these arguments");
+        command->fullname, detail);
     return true;
 }
 

@@ -168,13 +168,15 @@ static void add_exec_keys(const struct shard *shard, struct plan_needs *needs, c
         needs->owner = keys->items[0].owner;
 }
 
-/* True if the commands of an EXEC need no permission check when they run: each is allowed now, and none calls others.
- * Only then can the EXEC be split, because shards get a new ACL at different times and its parts could disagree. */
+/* True if the commands of an EXEC need no permission check when they run: each is allowed now, and none calls others
+ * or asks for more. Only then can the EXEC be split, because shards get a new ACL at different times and its parts
+ * could disagree. */
 static bool is_allowed_in_advance(const struct shard *shard, const struct request *r) {
     for (unsigned i = 0; r->user != 0 && i < r->multi->count; i++) {
         const struct multi_batch_item *item = &r->multi->items[i];
         struct acl_request request = {ACL_CONTEXT_EXEC, item->command, item->argc, item->argv, r->multi->db};
-        if (item->command->group == GROUP_SCRIPTING || !acl_enforce_is_allowed(shard, r->user, &request))
+        if (item->command->group == GROUP_SCRIPTING || command_has(item->command, TRAIT_ASKS_PERMISSION) ||
+            !acl_enforce_is_allowed(shard, r->user, &request))
             return false;
     }
     return true;

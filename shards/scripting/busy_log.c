@@ -9,7 +9,6 @@
 #include "core/config/sections/process.h"
 #include "core/script/script_vm.h"
 #include "shards/runtime/server.h"
-#include "shards/stats/monitor.h"
 
 #include <inttypes.h>
 
@@ -27,9 +26,9 @@ static void busy_log_identity(struct shard *shard, uint64_t conn_id) {
         return;
     struct buf text = {0};
     buf_printf(&text, "id=%" PRIu64 " addr=%s name=", conn->id, conn->addr);
-    monitor_put_quoted(&text, bytes_cstr(conn->labels.name ? conn->labels.name : ""));
+    buf_put_quoted(&text, bytes_cstr(conn->labels.name ? conn->labels.name : ""));
     buf_printf(&text, " user=");
-    monitor_put_quoted(&text, bytes_cstr(conn->user->name));
+    buf_put_quoted(&text, bytes_cstr(conn->user->name));
     logger_log(&shard->server->logger, LOGLEVEL_WARNING, "The client of the slow script or command is: %.*s",
                (int)text.len, buf_bytes(&text).ptr);
     buf_deinit(&text);

@@ -29,7 +29,6 @@
 #include "shards/runtime/server.h"
 #include "shards/search/search_shared.h"
 #include "shards/slots/slots.h"
-#include "shards/stats/monitor.h"
 #include "shards/suspend/busy.h"
 #include "shards/suspend/writer_hold.h"
 
@@ -75,7 +74,7 @@ static void log_displaced(void *ctx, const struct search_schema *schema) {
     const struct bytes *arguments = search_describe_arguments(schema, &arena, &count);
     for (int i = 0; i < count; i++) {
         buf_put_char(&text, ' ');
-        monitor_put_quoted(&text, bytes_of(arguments[i].ptr, MIN_OF(arguments[i].len, LOGGED_ARGUMENT_MAX)));
+        buf_put_quoted(&text, bytes_of(arguments[i].ptr, MIN_OF(arguments[i].len, LOGGED_ARGUMENT_MAX)));
     }
     logger_log(&shard->server->logger, LOGLEVEL_WARNING,
                "A search index of this node is dropped, because the cluster's definitions differ. Its keys "

@@ -65,6 +65,12 @@ static bool shard_may_replay_differ(void *ctx, const struct exec *x) {
     return may_differ;
 }
 
+static bool shard_may_call(void *ctx, int db, int argc, const struct bytes *argv) {
+    const struct shard *shard = ctx;
+    struct acl_request request = {ACL_CONTEXT_TOPLEVEL, command_find(argc, argv), argc, argv, db};
+    return acl_enforce_is_allowed(shard, shard->current->user, &request);
+}
+
 static uint64_t shard_room_bytes(void *ctx, uint64_t overdraft_bytes) {
     struct shard *shard = ctx;
     uint64_t bytes = eviction_room_bytes(shard, overdraft_bytes);
@@ -129,6 +135,7 @@ struct shard *shard_new(struct server *server, unsigned index) {
         .note_expire = shard_note_expire,
         .on_check_in = script_busy_check_command,
         .on_check_out = script_busy_end_command,
+        .may_call = shard_may_call,
         .reach_key = nested_reach_key,
         .run_query = search_run_keys,
         .on_link = linked_keys_note,

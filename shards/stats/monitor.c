@@ -54,25 +54,6 @@ void monitor_set_enabled(struct conn *conn, bool is_on) {
 
 /* ---- formatting ---- */
 
-void monitor_put_quoted(struct buf *line, struct bytes text) {
-    static const char plain[] = "\n\r\t\a\b\\\"";
-    static const char letter[] = "nrtab\\\"";
-    buf_put_char(line, '"');
-    for (size_t i = 0; i < text.len; i++) {
-        unsigned char c = (unsigned char)text.ptr[i];
-        const char *at = c ? memchr(plain, c, sizeof plain - 1) : NULL;
-        if (at) {
-            buf_put_char(line, '\\');
-            buf_put_char(line, letter[at - plain]);
-        } else if (c >= ' ' && c <= '~') {
-            buf_put_char(line, (char)c);
-        } else {
-            buf_printf(line, "\\x%02x", (unsigned)c);
-        }
-    }
-    buf_put_char(line, '"');
-}
-
 static void monitor_put_origin(struct buf *line, const struct conn *conn) {
     int len = (int)strlen(conn->addr);
     if (conn->is_unix)
@@ -101,7 +82,7 @@ static void monitor_put_line(struct shard *shard, const struct conn *conn, int d
         buf_printf(line, "[%d lua]", db);
     for (int i = 0; i < argc; i++) {
         buf_put_char(line, ' ');
-        monitor_put_quoted(line, i < shown ? argv[i] : BYTES_LIT(REDACT_TEXT));
+        buf_put_quoted(line, i < shown ? argv[i] : BYTES_LIT(REDACT_TEXT));
     }
     BUF_PUT_LIT(line, "\r\n");
 }

@@ -42,6 +42,3 @@ void monitor_feed_script_call(struct shard *shard, int db, const struct command 
 
 /* Sends the buffered lines to all monitors. */
 void monitor_flush(struct shard *shard);
-
-/* Appends the text between quotes, bytes outside ASCII as \xHH. */
-void monitor_put_quoted(struct buf *line, struct bytes text);

@@ -63,16 +63,14 @@ static bool try_sample(struct exec *x, const struct entry *e, struct cmd_fields_
     return !reply.has_expired;
 }
 
-static void drop_item(void *ctx, const struct hash_item *item) {
-    (void)ctx, (void)item;
-}
-
 void cmd_fields_reply_sample(struct key_view *kv, struct cmd_fields_sample sample) {
     struct exec *x = kv->x;
     if (kv->entry != NULL && field_expiry_is_past(x, entry_field_expire_ms(kv->entry)) &&
         field_expiry_reader_may_delete(kv)) {
         key_edit(kv);
         field_expiry_purge(kv);
+        if (exec_is_stopped(x))
+            return;
     }
     /* Drawing a large sample again would cost more than the copy. */
     int attempts = sample.count > SAMPLE_BATCH || sample.count < -SAMPLE_BATCH ? 1 : SAMPLE_ATTEMPTS;
@@ -80,8 +78,10 @@ void cmd_fields_reply_sample(struct key_view *kv, struct cmd_fields_sample sampl
         if (try_sample(x, kv->entry, sample))
             return;
     struct entry *copy = entry_dup(kv->entry, kv->key);
-    (void)hash_remove_expired(copy, exec_local_ms(x->engine), SIZE_MAX,
-                              (struct hash_visitor){drop_item, NULL});
-    must(try_sample(x, copy, sample));
+    if (!cmd_require(x, copy != NULL, REPLY_ERR_OOM))
+        return;
+    field_expiry_purge_copy(x, copy);
+    if (!exec_is_stopped(x))
+        must(try_sample(x, copy, sample));
     entry_free(copy);
 }

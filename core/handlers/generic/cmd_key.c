@@ -173,6 +173,15 @@ void cmd_renamenx(struct exec *x) {
 
 enum { COPY_DB = OPT_OWN, COPY_REPLACE = OPT_OWN << 1 };
 
+/* True if the open key may carry the mark of BLESS after this command. Otherwise a user who can read one blessed key
+ * could fill the memory with copies that are never evicted. */
+static bool may_be_blessed(const struct key_view *kv) {
+    const struct engine_ops *ops = &kv->x->engine->ops;
+    struct bytes argv[] = {BYTES_LIT("BLESS"), BYTES_LIT("SET"), kv->key, BYTES_LIT("NO-EVICT")};
+    return (kv->entry != NULL && entry_is_blessed(kv->entry)) || exec_is_replay(kv->x) ||
+           ops->may_call == NULL || ops->may_call(ops->ctx, kv->db, COUNT_OF(argv), argv);
+}
+
 /* COPY source destination [DB destination-db] [REPLACE] */
 void cmd_copy(struct exec *x) {
     static const struct opt options[] = {
@@ -203,9 +212,11 @@ void cmd_copy(struct exec *x) {
         return;
     }
     size_t bytes = entry_bytes(from.entry);
-    /* Redis cannot copy most module types, so their copies are propagated as the full value. */
-    bool is_module = data_type_get(entry_type(from.entry))->module != NULL;
-    if (!cmd_memory_may_resize(&to, bytes) || !cmd_memory_probe_store(&to, bytes, is_module ? bytes : 0))
+    bool keeps_mark = !entry_is_blessed(from.entry) || may_be_blessed(&to);
+    /* A replayed COPY would copy the mark, and Redis cannot copy most module types. */
+    bool propagates_value = !keeps_mark || data_type_get(entry_type(from.entry))->module != NULL;
+    if (!cmd_memory_may_resize(&to, bytes) ||
+        !cmd_memory_probe_store(&to, bytes, propagates_value ? bytes : 0))
         return;
     struct entry *e = entry_dup(from.entry, x->argv[2]);
     if (e == NULL) {
@@ -213,9 +224,11 @@ void cmd_copy(struct exec *x) {
         return;
     }
     key_links_clear(e);
+    if (!keeps_mark)
+        entry_set_blessed(e, false);
     bool has_new_mark = adopt_mark(&to, e);
     enum key_overwrite overwrite = key_put_as_new(&to, e);
-    if (is_module || !effect_try_put_command(&to))
+    if (propagates_value || !effect_try_put_command(&to))
         effect_value(&to, has_new_mark);
     exec_event(&to, EVENT_GENERIC, "copy_to");
     key_publish_overwrite(&to, overwrite);

@@ -169,6 +169,8 @@ void cmd_spop(struct exec *x) {
         return;
     if (exists && count > 0 && field_expiry_is_past(x, entry_field_expire_ms(kv.entry))) {
         field_expiry_purge(&kv);
+        if (exec_is_stopped(x))
+            return;
         exists = kv.entry != NULL;
     }
     if (!exists && !has_count)

@@ -29,7 +29,6 @@ bool cmd_bit_offset(struct exec *x, int i, unsigned width, uint64_t *offset_out)
 
 char *cmd_bit_open(struct key_view *kv, struct bytes key, struct exec *x, uint64_t last_bit, bool *grew_out) {
     size_t need = (size_t)(last_bit / 8) + 1;
-    size_t len;
     *grew_out = false;
     bool exists = key_open_write(x, key, kv);
     if (!key_check_type(kv, VALUE_STRING))
@@ -37,21 +36,8 @@ char *cmd_bit_open(struct key_view *kv, struct bytes key, struct exec *x, uint64
     size_t old_len = exists ? str_len(kv->entry) : 0;
     if (need > old_len && !cmd_memory_may_resize(kv, need))
         return NULL;
-    struct entry *e = exists ? kv->entry : entry_new_str(key, BYTES_NONE, ENTRY_NO_EXPIRE);
-    char *bits = str_extend(&e, need, &len);
-    if (bits == NULL) {
-        if (!exists)
-            entry_free(e);
-        else
-            key_swap(kv, e);
-        cmd_reply_no_memory(x);
-        return NULL;
-    }
-    if (exists)
-        key_swap(kv, e);
-    else
-        key_put(kv, e);
-    *grew_out = !exists || len != old_len;
+    char *bits = cmd_str_extend(kv, need);
+    *grew_out = bits != NULL && need > old_len;
     return bits;
 }
 

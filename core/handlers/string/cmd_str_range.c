@@ -53,18 +53,11 @@ void cmd_setrange(struct exec *x) {
     /* Only the padding is compared with maxmemory. The client has sent the patch, as it sends the value of a SET. */
     if (!cmd_str_fits(x, (uint64_t)offset, patch.len) || !cmd_memory_may_resize(&kv, (uint64_t)offset))
         return;
-    struct entry *e = exists ? kv.entry : entry_new_str(kv.key, BYTES_NONE, ENTRY_NO_EXPIRE);
-    struct entry *changed = str_set_range(e, (size_t)offset, patch);
-    if (!exists && changed != NULL)
-        key_put(&kv, changed);
-    else if (!exists)
-        entry_free(e);
-    if (changed == NULL) {
-        cmd_reply_no_memory(x);
+    char *text = cmd_str_extend(&kv, (size_t)offset + patch.len);
+    if (text == NULL)
         return;
-    }
-    if (exists)
-        key_swap(&kv, changed);
+    str_prepare_write(kv.entry, (size_t)offset, patch.len);
+    memcpy(text + offset, patch.ptr, patch.len);
     resp_int(x->out, (int64_t)str_len(kv.entry));
     effect_put_verbatim(&kv);
     exec_event(&kv, EVENT_STRING, "setrange");

@@ -187,6 +187,36 @@ def test_an_older_replica_stops_the_write_or_is_refused(new_server, options):
     assert client("PING") and "If it cannot load" not in server.log()
 
 
+def test_a_pinned_level_lets_a_disconnected_older_replica_return(new_server):
+    server = new_server(shards=2, args=ARGS)
+    client = server.client()
+    payload = client.pipeline("SET k v", bless("k"), "SADDEX s EX 99 MEMBERS 1 a", "DUMP s")[-1]
+    assert client.pipeline("CONFIG SET repl-feature-level 8.8", "BLESS CLEAR k NO-EVICT", "SPERSIST s MEMBERS 1 a") == ["OK", 1, [1]]
+    (old := RawReplica(server, options=("capa", "basalt"))).close()
+    wait_until(lambda: client.pipeline("BLESS CLEAR k NO-EVICT", "SPERSIST s MEMBERS 1 a") == [0, [-1]])
+    for write in bless("k"), ("SEXPIRE", "s", 99, "MEMBERS", 1, "a"), ("RESTORE", "t", 0, payload), ("CMS.INITBYDIM", "c", 9, 9, "CELL_SIZE", 1):
+        replies = client.pipeline(write, ("EVAL", "return redis.call(unpack(ARGV))", 0, *write), "MULTI", write, "EXEC")
+        assert all("repl-feature-level does not allow" in replies[i] for i in (0, 1, 3))
+    assert "CONTINUE" in RawReplica(server, old.replid, old.offset + 1, ("capa", "basalt")).reply
+    assert RawReplica(server, options=("capa", "basalt")).rdb
+
+
+@pytest.mark.parametrize("shards", [1, 4])
+def test_copy_adds_a_mark_only_for_a_user_who_may_bless_the_destination(new_server, shards):
+    server = new_server(shards=shards, args=ARGS | {"appendonly": "yes"})
+    admin, tenant, replica = server.client(), server.client(), new_server(args=ARGS | {"repl-feature-level": "8.8"}).client()
+    replica("REPLICAOF", "127.0.0.1", server.port)
+    wait_for_info(replica, "replication", "master_link_status", "up")
+    admin.pipeline("MSET k v kept v", bless("k"), bless("kept"), "ACL SETUSER u on nopass ~* +@all -bless (+bless ~own)")
+    assert tenant.pipeline("AUTH u any", "COPY k own", "COPY k kept REPLACE") == ["OK", 1, 1]
+    for tag in "{k}", "{a}", "{b}", "{c}":
+        tenant.pipeline(f"COPY k {tag}1", ("EVAL", f"redis.call('COPY', 'k', '{tag}2')", 0),
+                        "MULTI", f"COPY k {tag}3", "GET a", "GET b", "EXEC", "MULTI", f"COPY k {tag}4", "KEYS *", "EXEC")
+    wait_until(lambda: replica("DBSIZE") == 19)
+    assert blessed(admin) == blessed(replica) == ["k", "kept", "own"]
+    assert admin("DEBUG", "LOADAOF") == "OK" and blessed(admin) == ["k", "kept", "own"]
+
+
 def test_exec_checks_for_older_replicas_again(new_server):
     server = new_server(args=ARGS)
     client, other = server.client(), server.client()
@@ -237,10 +267,12 @@ def test_the_script_of_the_migration_guide_leaves_a_snapshot_for_older_servers(n
 def test_both_kinds_of_migration_keep_the_mark(new_server, start_until):
     source, dest = create_cluster(new_server, 2)
     source.client.pipeline("RPUSH {b}list a", bless("{b}list"), "MSET {c}1 v {c}2 v {c}3 v", bless("{c}1"), bless("{c}3"))
+    assert dest("CONFIG", "SET", "repl-feature-level", "8.8") == "OK"  # it limits only clients
     gate = start_until(source, dest, "SNAPSHOT-EOF")
     assert source(*bless(KEYS[0])) == 1
     gate.opened.set()
     wait_for_state(dest, "completed")
+    dest("CONFIG", "SET", "repl-feature-level", "auto")
     assert dest("CLUSTER", "SETSLOT", dest("CLUSTER", "KEYSLOT", "c"), "IMPORTING", source.id) == "OK"
     dest.client.pipeline("ASKING", "SET {c}3 other")
     assert "BUSYKEY" in source("MIGRATE", "127.0.0.1", dest.server.port, "", 0, 30000, "KEYS", "{c}1", "{c}2", "{c}3")

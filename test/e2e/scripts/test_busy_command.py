@@ -312,6 +312,9 @@ MULTIPLYING = {
     "command|list": ([], ("COMMAND", "LIST", "FILTERBY", "PATTERN", "[%s]" % ("x" * 200000))),
     "zintercard": ([("SADD", "s", "x" * 1000000), ("ZADD", "z", 1, "x" * 1000000)], ("ZINTERCARD", 20000, *["s", "z"] * 10000)),
     "zdiff": (["ZADD z " + " ".join(f"1 {i}" for i in range(200)), ("SADD", "s", "x" * 1000000)], ("ZDIFF", 20001, "s", *["z"] * 20000)),
+    "setrange": (["SET s 1"], ("SETRANGE", "s", 500_000_000, "x")),
+    "setbit": (["DEL s"], ("SETBIT", "s", 4_000_000_000, 1)),
+    "bitfield": (["DEL s"], ("BITFIELD", "s", "SET", "u8", 4_000_000_000, 1)),
     "xread": ([*FULL_NODE, ("XDEL", "s", *range(2, 1001))], ("XREAD", "STREAMS", *["s"] * 10000, *["1-0"] * 10000)),
     "xdel": (FULL_NODE, ("XDEL", "s", *MISSING_IDS)),
     "xdelex": (FULL_NODE, ("XDELEX", "s", "IDS", len(MISSING_IDS), *MISSING_IDS)),
@@ -342,6 +345,12 @@ def test_one_long_path_or_pattern_or_merge_can_be_killed(new_server, name):
     before = runner.pipeline(*setup, "DUMP s")[-1]
     wait_until(lambda: runner.send(*command) or kill_while_running(runner, other) == KILLED)
     assert runner("DUMP", "s") == before
+
+
+def test_long_padding_has_only_zeros(client):
+    for key, head in ("new", b""), ("number", b"12"), ("long", b"x" * 5000):
+        client.pipeline(("SET", "freed", b"y" * 3_000_000), "DEL freed", *[("SET", key, head)] * bool(head))
+        assert client.pipeline(("SETRANGE", key, 3_000_000, "z"), ("GET", key)) == [3_000_001, head.ljust(3_000_000, b"\0") + b"z"]
 
 
 def kill_while_running(runner, other, replies=None):

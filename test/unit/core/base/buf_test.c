@@ -1,4 +1,4 @@
-/* Tests buf_printf against the C library. */
+/* Tests buf_printf against the C library, and buf_put_quoted. */
 #include "core/base/buf.h"
 
 #include <criterion/criterion.h>
@@ -35,4 +35,25 @@ Test(buf, the_arguments_continue_after_another_conversion) {
     check("%lu %lx %lld %d", 1UL, 255UL, -3LL, 4);
     check("%zu %zd %.10f %.2s %.3g", (size_t)1, (ssize_t)-2, 0.1, "abc", 1234.5);
     check("%d %200s %d", 1, "wider than the first attempt", 2);
+}
+
+Test(buf, text_is_quoted_so_that_a_line_stays_a_line) {
+    static const struct {
+        struct bytes text;
+        const char *shown;
+    } rows[] = {
+        {{"", 0}, "\"\""},
+        {{"key:1 ~", 7}, "\"key:1 ~\""},
+        {{"a\"b\\", 4}, "\"a\\\"b\\\\\""},
+        {{"\n\r\t\a\b", 5}, "\"\\n\\r\\t\\a\\b\""},
+        {{"\0\x1f\x7f\xff", 4}, "\"\\x00\\x1f\\x7f\\xff\""},
+    };
+    for (size_t i = 0; i < COUNT_OF(rows); i++) {
+        struct buf line;
+        buf_init(&line);
+        buf_put_quoted(&line, rows[i].text);
+        cr_assert(bytes_equal(buf_bytes(&line), bytes_cstr(rows[i].shown)), "%.*s, not %s", (int)line.len,
+                  line.ptr, rows[i].shown);
+        buf_deinit(&line);
+    }
 }

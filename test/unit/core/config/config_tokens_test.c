@@ -70,7 +70,7 @@ Test(config_tokens, quoting_round_trips_any_bytes) {
             text[i] = (char)rng_next(&rng);
         struct buf quoted;
         buf_init(&quoted);
-        config__put_quoted(&quoted, bytes_of(text, len));
+        buf_put_quoted(&quoted, bytes_of(text, len));
         struct config__tokens words;
         cr_assert(config__tokens_split_quoted(buf_bytes(&quoted), &words), "round %d of seed 42", round);
         cr_assert_eq(words.count, 1);

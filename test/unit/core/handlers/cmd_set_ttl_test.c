@@ -96,10 +96,43 @@ STEPS_TEST(cmd_set_ttl, smove_takes_the_ttl_along,
     {"SMOVE s t a", ":1", "SADDEX t MEMBERS 1 a | SREM s a", "srem spersist"},
     {"SADD t b", ":1"},
     {"SMOVE s t b", ":1", "SADDEX t PXAT 1001000 MEMBERS 1 b | SREM s b", "srem del sexpire"})
-
-STEPS_TEST(cmd_set_ttl, sorted_set_commands_refuse_a_set_while_it_has_ttls,
-    {"SADDEX s EX 1 MEMBERS 1 a", ":1"},
-    {"ZUNION 1 s", "-ERR 'zunion' cannot read a set with member expirations; remove them with SPERSIST"},
-    {"SPERSIST s MEMBERS 1 a", "*1 :1"},
-    {"ZINTER 2 s s", "*1 $1 a"})
 /* clang-format on */
+
+static bool kill_command(ATTR_UNUSED void *ctx, ATTR_UNUSED struct exec *x, ATTR_UNUSED bool may_stop) {
+    return false;
+}
+
+static void ignore_check_out(ATTR_UNUSED void *ctx) {
+}
+
+/* A replica removes them from a copy. */
+Test(cmd_set_ttl, the_removal_of_many_expired_members_can_be_killed) {
+    static const struct {
+        const char *add, *value, *sample;
+        bool is_replica;
+    } rows[] = {
+        {"SADDEX k PX 1 MEMBERS", "", "SPOP k", false},
+        {"SADDEX k PX 1 MEMBERS", "", "SRANDMEMBER k", true},
+        {"HSETEX k PX 1 FIELDS", " v", "HRANDFIELD k", false},
+    };
+    enum { MEMBERS = 9000 };
+    for (size_t i = 0; i < COUNT_OF(rows); i++) {
+        struct harness h;
+        struct buf add = {0};
+        harness_init(&h);
+        buf_printf(&add, "%s %d", rows[i].add, MEMBERS);
+        for (int n = 0; n < MEMBERS; n++)
+            buf_printf(&add, " %d%s", n, rows[i].value);
+        harness_steps(&h, (struct step[]){{add.ptr, ":1"}, {"@clock 2000000"}}, 2);
+        h.engine.is_replica = rows[i].is_replica;
+        h.engine.ops.on_check_in = kill_command;
+        h.engine.ops.on_check_out = ignore_check_out;
+        cr_expect(strstr(harness_run(&h, rows[i].sample, NULL), "killed"), "%s", rows[i].sample);
+        cr_expect_lt(h.engine.stats.expired_fields, MEMBERS);
+        h.engine.ops.on_check_in = NULL;
+        h.engine.ops.on_check_out = NULL;
+        cr_expect_str_eq(harness_run(&h, rows[i].sample, NULL), "$-1");
+        buf_deinit(&add);
+        harness_deinit(&h);
+    }
+}

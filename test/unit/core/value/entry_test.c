@@ -166,7 +166,9 @@ static struct entry *random_change(struct entry *e, struct model *model, struct 
             if (offset + len > model->len)
                 model->len = offset + len;
         }
-        return str_set_range(e, offset, bytes_of(room, len));
+        if (len != 0)
+            memcpy(str_mutable(&e, offset + len, &(size_t){0}) + offset, room, len);
+        return e;
     }
     case 4: {
         size_t min_len = rng_below(rng, 6000);
@@ -226,7 +228,7 @@ Test(entry, allocation_failure_leaves_entry_unchanged) {
         mem_fail_nth(1);
         cr_assert_null(str_append(e, large));
         mem_fail_nth(1);
-        cr_assert_null(str_set_range(e, 9000, BYTES_LIT("y")));
+        cr_assert_null(str_reserve(e, 9000));
         mem_fail_nth(1);
         cr_assert_null(str_mutable(&e, 9000, &len));
         cr_assert_eq(len, was.len);
