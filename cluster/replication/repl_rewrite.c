@@ -110,6 +110,16 @@ static void put_hsetex(const struct rewrite *r, int argc, const struct bytes *ar
     mem_free(copy);
 }
 
+/* True if the effect may become `count` commands, each of which repeats the key name. The alternative is one command
+ * of the level `compact`. Far more is tolerated if that command would cost a replica a full sync. */
+static bool may_repeat_key(const struct rewrite *r, size_t count, enum repl_level compact) {
+    enum { SHORT_KEY_BYTES = 128, TOLERATED_KEY_BYTES = 1024, TOLERATED_TOTAL_BYTES = 1 << 20 };
+    size_t len = r->effect->key.len;
+    return len <= SHORT_KEY_BYTES || count == 1 ||
+           (r->log->oldest_reader < compact &&
+            (len <= TOLERATED_KEY_BYTES || count <= TOLERATED_TOTAL_BYTES / len));
+}
+
 static void put_field(const struct rewrite *r, const struct hash_item *item) {
     char time[NUM_INT_TEXT_MAX];
     if (item->expire_ms == HASH_NO_EXPIRE) {
@@ -137,7 +147,7 @@ static void rewrite_hpersist(const struct rewrite *r) {
     mem_free(argv);
 }
 
-/* HSETEX key KEEPTTL|PXAT ms FIELDS count field value ... KEEPTTL becomes the current state of each field. */
+/* HSETEX key KEEPTTL|PXAT ms FIELDS count field value ... KEEPTTL becomes the current TTL of each field. */
 static void rewrite_hsetex(const struct rewrite *r) {
     const struct effect *effect = r->effect;
     struct hash_item item;
@@ -145,9 +155,18 @@ static void rewrite_hsetex(const struct rewrite *r) {
         put_hsetex(r, effect->argc, effect->argv);
         return;
     }
-    for (int i = 5; i < effect->argc; i += 2)
-        if (hash_find(effect->entry, effect->argv[i], &item))
-            put_field(r, &item);
+    enum repl_level level = command_get(COMMAND_HSETEX)->repl_level;
+    if (!may_repeat_key(r, (size_t)(effect->argc - 5) / 2, level)) {
+        put_unchanged(r, level);
+        return;
+    }
+    for (int i = 5; i < effect->argc; i += 2) {
+        if (!hash_find(effect->entry, effect->argv[i], &item))
+            continue;
+        item.value =
+            effect->argv[i + 1]; /* a repeated field must not repeat its last value, which may be long */
+        put_field(r, &item);
+    }
 }
 
 /* ---- whole values ---- */
@@ -172,7 +191,8 @@ static void put_value(const struct rewrite *r) {
     const struct entry *e = r->effect->entry;
     char time[NUM_INT_TEXT_MAX];
     struct bytes expire_ms = bytes_of(time, num_from_int(time, entry_has_expire(e) ? entry_expire_ms(e) : 0));
-    if (entry_type(e) == VALUE_HASH && hash_has_ttls(e)) {
+    bool has_field_ttls = entry_type(e) == VALUE_HASH && hash_has_ttls(e);
+    if (has_field_ttls && may_repeat_key(r, hash_count(e), REPL_LEVEL_REDIS_8_0)) {
         put_hash(r, expire_ms);
         return;
     }
@@ -180,7 +200,9 @@ static void put_value(const struct rewrite *r) {
     rdb_dump(e, RDB_TARGET_REPLICA, true, &dump);
     unsigned version = rdb_dump_version(buf_bytes(&dump));
     enum repl_level level = repl_types_level(r->engine->config, entry_type(e));
-    if (version > RDB_VERSION_COMMON)
+    if (has_field_ttls && version == RDB_VERSION_FIELD_TTL)
+        level = REPL_LEVEL_REDIS_8_0;
+    else if (version > RDB_VERSION_COMMON)
         level = version >= RDB_VERSION_8_10 ? level_with_8_12(r, level) : REPL_LEVEL_REDIS_8;
     struct bytes argv[] = {BYTES_LIT("RESTORE"), r->effect->key,      expire_ms,
                            buf_bytes(&dump),     BYTES_LIT("ABSTTL"), BYTES_LIT("REPLACE")};

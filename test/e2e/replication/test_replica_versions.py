@@ -124,3 +124,22 @@ def test_an_offset_proves_nothing_once_the_data_fits_the_old_version_again(new_s
     resumed = RawReplica(server, old.replid, old.offset + 1)
     client.do(FIELD_TTL)
     assert old.rdb[:9] == b"REDIS0010" and resumed.reply.startswith("+CONTINUE") and resumed.file.read() == b""
+
+
+@pytest.mark.parametrize("version", ["Redis server v=8.8.", "Valkey server v=9.1."])
+def test_the_stream_does_not_repeat_a_long_key_or_value_for_each_field(new_server, version):
+    """Valkey cannot restore Redis's form of field TTLs, so it needs a full sync."""
+    primary = new_server(shards=1, args=ARGS | {"repl-diskless-sync-delay": 0})
+    client, long = primary.client(), "k" * 20_000
+    replica = start_replica(new_server, primary, find_peer(version) or pytest.skip("needs Redis 8.8 and Valkey 9.1"))
+    wait_for_replicas(client)
+    payload = client.pipeline(*(("HSETEX", "h", "EX", 9000 + i, "FIELDS", 1, i, i) for i in range(0, 200, 2)), "DUMP h")[-1]
+    wait_for_replicas(client)
+    for write in [("HSETEX", "h", "KEEPTTL", "FIELDS", 100, *[0] * 199, long), ("RESTORE", long, 0, payload),
+                  ("HSETEX", long, "KEEPTTL", "FIELDS", 100, *range(200))]:
+        before = int(info(client, "master_repl_offset"))
+        client(*write)
+        wait_for_replicas(client)
+        assert int(info(client, "master_repl_offset")) - before < 3 * len(long)
+    assert_equal_data(client, replica)
+    assert int(info(client, "sync_full")) == 1 + ("Valkey" in version)
