@@ -15,12 +15,10 @@
 #include "core/base/mem.h"
 
 #include <ctype.h>
-#include <stdlib.h>
 
-enum { FRAGMENT_STEP_MAX = 8, WORD_BYTES = 6, TEXT_BYTE_WORK = 3, MARK_WORK = 20, SORT_WORK = 100 };
+enum { FRAGMENT_STEP_MAX = 8, WORD_BYTES = 6, TEXT_BYTE_WORK = 3, MARK_WORK = 20, RANK_WORK = 2 };
 
-/* The worst fragments are dropped whenever this many have piled up, so that no sort takes long. */
-enum { SURPLUS_FRAGMENTS = 1024 };
+enum { PIECE_BYTES_MAX = 8192 }; /* the most text that is written without asking the budget */
 
 struct text_range {
     uint32_t start, end; /* offsets in the text; `end` is not included */
@@ -36,10 +34,10 @@ struct search_excerpt {
     struct search_excerpt_options options;
     struct budget *budget; /* of the current step */
     struct bytes text;
+    size_t stage; /* the count of finished stages of search_excerpt_step */
 
     /* Finding the marks. */
     struct bytes unread;
-    bool has_all_marks;
     uint32_t skipped; /* the words since the previous mark */
     struct buf word;  /* scratch space */
     struct DYNARRAY(struct text_range) marks;
@@ -47,9 +45,16 @@ struct search_excerpt {
     /* For each clause: 1 + the first mark of the last fragment to whose score it has added. */
     struct DYNARRAY(uint32_t) scored;
 
-    /* Writing. A *passage* is a fragment with its context, or else the whole text. */
+    /* Choosing the best fragments, in passes over all of them. */
+    uint64_t rank_min;  /* at least FRAGS fragments reach this rank */
+    unsigned rank_bits; /* the count of high bits of rank_min that are final */
+    size_t passed,
+        chosen; /* the fragments that this pass has seen, and those of them that rank high enough */
+
+    /* Writing. A *passage* is a fragment with its context, or else the whole text or its beginning. */
     struct buf *out;
-    size_t passage;              /* the count of finished passages */
+    size_t passage; /* the count of finished passages */
+    bool is_in_passage;
     size_t passage_at;           /* the offset of the current one in `out` */
     struct text_range unwritten; /* the remaining text of that passage */
     size_t mark, mark_end;       /* the remaining marks of that passage */
@@ -61,25 +66,6 @@ static bool is_separator(char c) {
 
 /* ---- finding the fragments ---- */
 
-static int compare_fragment_places(const void *left, const void *right) {
-    const struct fragment *a = left, *b = right;
-    return (a->first > b->first) - (a->first < b->first);
-}
-
-static int compare_fragment_scores(const void *left, const void *right) {
-    const struct fragment *a = left, *b = right;
-    return a->score > b->score ? -1 : a->score < b->score ? 1 : compare_fragment_places(a, b);
-}
-
-static void keep_best_fragments(struct search_excerpt *e, size_t count) {
-    if (e->fragments.count <= count)
-        return;
-    budget_charge(e->budget, (int64_t)e->fragments.count * SORT_WORK);
-    qsort(e->fragments.items, e->fragments.count, sizeof(struct fragment), compare_fragment_scores);
-    qsort(e->fragments.items, count, sizeof(struct fragment), compare_fragment_places);
-    e->fragments.count = count;
-}
-
 static void add_mark(struct search_excerpt *e, struct text_range range, struct search_matched_word word) {
     const struct search_style_option *summary = e->options.style.summary;
     uint32_t mark = (uint32_t)e->marks.count;
@@ -87,8 +73,6 @@ static void add_mark(struct search_excerpt *e, struct text_range range, struct s
     if (summary == NULL)
         return;
     if (mark == 0 || e->skipped >= FRAGMENT_STEP_MAX) {
-        if (e->fragments.count >= 2 * (size_t)summary->fragment_count + SURPLUS_FRAGMENTS)
-            keep_best_fragments(e, summary->fragment_count);
         DYNARRAY_PUSH(&e->fragments, (struct fragment){.first = mark});
         e->skipped = 0;
     }
@@ -125,7 +109,6 @@ static void read_next_word(struct search_excerpt *e) {
     add_mark(e, range, word);
 }
 
-/* Returns false if the budget has ended first. */
 static bool find_marks(struct search_excerpt *e) {
     const struct search_field *field = e->options.field;
     if (field == NULL || field->kind != SEARCH_TEXT || (field->flags & SEARCH_NOINDEX))
@@ -134,6 +117,46 @@ static bool find_marks(struct search_excerpt *e) {
         read_next_word(e);
     while (e->unread.len != 0 && budget_has_left(e->budget));
     return e->unread.len == 0;
+}
+
+/* Higher for a better fragment, and among equals for an earlier one. Scores are not negative, so their bits have the
+ * order of their values. */
+static uint64_t fragment_rank(const struct fragment *fragment) {
+    uint32_t bits;
+    memcpy(&bits, &fragment->score, sizeof bits);
+    return (uint64_t)bits << 32 | ~fragment->first;
+}
+
+/* Finds a rank that exactly FRAGS fragments reach, one bit per pass. Unlike a sort, that can pause anywhere. */
+static bool find_rank_min(struct search_excerpt *e) {
+    const struct search_style_option *summary = e->options.style.summary;
+    if (summary == NULL || e->fragments.count <= summary->fragment_count)
+        return true;
+    for (bool is_exact = false; !is_exact && e->rank_bits < 64; e->rank_bits++) {
+        uint64_t tried = e->rank_min | UINT64_C(1) << (63 - e->rank_bits);
+        while (e->passed < e->fragments.count) {
+            e->chosen += fragment_rank(&e->fragments.items[e->passed++]) >= tried;
+            if (!budget_spend(e->budget, RANK_WORK))
+                return false;
+        }
+        if (e->chosen >= summary->fragment_count)
+            e->rank_min = tried;
+        is_exact = e->chosen == summary->fragment_count;
+        e->passed = e->chosen = 0;
+    }
+    return true;
+}
+
+static bool keep_best_fragments(struct search_excerpt *e) {
+    while (e->passed < e->fragments.count) {
+        struct fragment fragment = e->fragments.items[e->passed++];
+        if (fragment_rank(&fragment) >= e->rank_min)
+            e->fragments.items[e->chosen++] = fragment;
+        if (!budget_spend(e->budget, RANK_WORK))
+            return false;
+    }
+    e->fragments.count = e->chosen;
+    return true;
 }
 
 /* The range of a fragment with its context, which ends before the marks of the neighbouring fragments. */
@@ -188,48 +211,14 @@ static void put_text_until(struct search_excerpt *e, uint32_t end) {
     e->unwritten.start = end;
 }
 
-/* Begins the next passage. Returns false if there is none. */
-static bool begin_passage(struct search_excerpt *e) {
-    if (e->passage == (is_summarized(e) ? e->fragments.count : 1))
-        return false;
-    e->passage_at = e->out->len;
-    if (is_summarized(e)) {
-        e->unwritten = range_with_context(e, e->passage);
-        e->mark = e->fragments.items[e->passage].first;
-        e->mark_end = e->fragments.items[e->passage].last + 1u;
-    } else {
-        e->unwritten = (struct text_range){0, (uint32_t)e->text.len};
-        e->mark_end = e->marks.count;
-    }
-    return true;
-}
-
-/* Writes the current passage up to the end of its next mark, or else finishes it. Returns false after the last one. */
-static bool put_next(struct search_excerpt *e) {
-    struct search_style style = e->options.style;
-    if (style.highlight != NULL && e->mark < e->mark_end) {
-        struct text_range mark = e->marks.items[e->mark++];
-        put_text_until(e, mark.start);
-        put_piece(e, style.highlight->open_tag);
-        put_text_until(e, mark.end);
-        put_piece(e, style.highlight->close_tag);
-        return true;
-    }
-    put_text_until(e, e->unwritten.end);
-    if (is_summarized(e)) {
-        budget_charge(e->budget, (int64_t)style.summary->separator.len);
-        buf_put_bytes(e->out, style.summary->separator);
-    }
-    e->passage++;
-    return begin_passage(e);
-}
-
-/* The summary of a text without marks: its beginning up to a separator, or else its first character. */
-static void put_beginning(struct search_excerpt *e) {
+/* The summary of a text without marks is its beginning up to a separator, or else its first character. */
+static struct text_range range_of_beginning(const struct search_excerpt *e) {
     const struct search_style_option *summary = e->options.style.summary;
-    struct buf *out = e->out;
     uint64_t words = MIN_OF((uint64_t)summary->context_words * summary->fragment_count + 1, e->text.len);
-    put_piece(e, bytes_of(e->text.ptr, MIN_OF(words * WORD_BYTES, e->text.len)));
+    return (struct text_range){0, (uint32_t)MIN_OF(words * WORD_BYTES, e->text.len)};
+}
+
+static void trim_beginning(struct buf *out) {
     size_t len_min = 1;
     while (len_min < out->len && ((uint8_t)out->ptr[len_min] & 0xc0) == 0x80)
         len_min++;
@@ -237,6 +226,60 @@ static void put_beginning(struct search_excerpt *e) {
         out->len--;
     if (out->len != 0 && out->ptr[out->len - 1] == ' ')
         out->len--;
+}
+
+static void begin_passage(struct search_excerpt *e) {
+    e->is_in_passage = true;
+    e->passage_at = e->out->len;
+    if (e->fragments.count != 0) {
+        e->unwritten = range_with_context(e, e->passage);
+        e->mark = e->fragments.items[e->passage].first;
+        e->mark_end = e->fragments.items[e->passage].last + 1u;
+    } else {
+        e->unwritten =
+            is_summarized(e) ? range_of_beginning(e) : (struct text_range){0, (uint32_t)e->text.len};
+        e->mark_end = e->marks.count;
+    }
+}
+
+static void end_passage(struct search_excerpt *e) {
+    if (e->fragments.count != 0) {
+        budget_charge(e->budget, (int64_t)e->options.style.summary->separator.len);
+        buf_put_bytes(e->out, e->options.style.summary->separator);
+    } else if (is_summarized(e)) {
+        trim_beginning(e->out);
+    }
+    e->is_in_passage = false;
+    e->passage++;
+}
+
+/* Writes a piece of the current passage, at most up to the end of its next mark. */
+static void put_next(struct search_excerpt *e) {
+    const struct search_style_option *highlight = e->options.style.highlight;
+    bool has_mark = highlight != NULL && e->mark < e->mark_end;
+    uint32_t end = has_mark ? e->marks.items[e->mark].start : e->unwritten.end;
+    put_text_until(e, e->unwritten.start + MIN_OF(end - e->unwritten.start, (uint32_t)PIECE_BYTES_MAX));
+    if (e->unwritten.start != end)
+        return;
+    if (has_mark) {
+        put_piece(e, highlight->open_tag);
+        put_text_until(e, e->marks.items[e->mark++].end);
+        put_piece(e, highlight->close_tag);
+    } else {
+        end_passage(e);
+    }
+}
+
+static bool put_passages(struct search_excerpt *e) {
+    size_t count = is_summarized(e) && e->marks.count != 0 ? e->fragments.count : 1;
+    while (e->passage < count) {
+        if (!e->is_in_passage)
+            begin_passage(e);
+        put_next(e);
+        if (!budget_spend(e->budget, MARK_WORK))
+            break;
+    }
+    return e->passage == count;
 }
 
 struct search_excerpt *search_excerpt_new(const struct search_excerpt_options *options, struct bytes text,
@@ -262,20 +305,11 @@ size_t search_excerpt_bytes(const struct search_excerpt *e) {
 }
 
 bool search_excerpt_step(struct search_excerpt *e, struct budget *budget) {
+    /* A stage returns false if the budget has ended first, and is then called again. */
+    static bool (*const stages[])(struct search_excerpt *) = {find_marks, find_rank_min, keep_best_fragments,
+                                                              put_passages};
     e->budget = budget;
-    if (!e->has_all_marks) {
-        e->has_all_marks = find_marks(e);
-        if (!e->has_all_marks)
-            return false;
-        if (is_summarized(e) && e->marks.count == 0)
-            put_beginning(e);
-        else if (is_summarized(e))
-            keep_best_fragments(e, e->options.style.summary->fragment_count);
-        if (!begin_passage(e))
-            return true;
-    }
-    while (put_next(e))
-        if (!budget_spend(budget, MARK_WORK))
-            return false;
-    return true;
+    while (e->stage < COUNT_OF(stages) && stages[e->stage](e))
+        e->stage++;
+    return e->stage == COUNT_OF(stages);
 }
