@@ -5,6 +5,7 @@
  *
  * The result is built separately and stored when complete, so the destination may also be an input. */
 #include "core/base/min_max.h"
+#include "core/handlers/fields/cmd_fields.h"
 #include "core/handlers/zset/cmd_zset.h"
 #include "core/value/set.h"
 
@@ -20,7 +21,8 @@ struct zinput {
     enum { ZINPUT_NONE, ZINPUT_ZSET, ZINPUT_SET } kind;
     struct zset zset;
     struct set set;
-    size_t count;
+    int64_t live_from_ms; /* see set_iter */
+    size_t count;         /* including expired members */
     double weight;
     size_t position; /* the input's position among the arguments */
 };
@@ -70,12 +72,8 @@ static bool open_input(struct exec *x, struct bytes key, struct zinput *input) {
     if (!key_open_read(x, key, &kv))
         return true;
     if (entry_type(kv.entry) == VALUE_SET) {
-        if (entry_field_expire_ms(kv.entry) != ENTRY_NO_EXPIRE && !exec_is_replay(x)) { /* as in Redis 8.12 */
-            resp_errorf(x->out,
-                        "ERR '%s' cannot read a set with member expirations; remove them with SPERSIST",
-                        x->command->fullname);
-            return false;
-        }
+        cmd_fields_note_source(&kv);
+        input->live_from_ms = cmd_fields_live_from_ms(x);
         input->kind = ZINPUT_SET;
         input->set = set_of(kv.entry);
         input->count = set_count(input->set);
@@ -94,7 +92,7 @@ static void input_iter_begin(struct zinput_iter *it, const struct zinput *input,
     it->input = input;
     it->probed = probed;
     it->finder = listpack_finder_init(&it->room, input->count);
-    it->set = (struct set_iter){0};
+    it->set = (struct set_iter){.live_from_ms = input->live_from_ms};
     it->at = it->count = 0;
     if (input->kind == ZINPUT_ZSET)
         zset_iter_begin(&it->zset, &input->zset, 0, false);
@@ -149,7 +147,8 @@ static bool input_find(const struct zinput_iter *it, const struct zinput *input,
     *score_out = 1;
     switch (input->kind) {
     case ZINPUT_NONE: return false;
-    case ZINPUT_SET: return set_has_with(input->set, &(struct set_member){it->name, 0}, finder);
+    case ZINPUT_SET:
+        return set_has_live(input->set, &(struct set_member){it->name, 0}, finder, input->live_from_ms);
     case ZINPUT_ZSET: {
         struct zset_pos pos = zset_lookup_with(&input->zset, it->name, finder);
         *score_out = pos.score;
@@ -292,6 +291,9 @@ static bool make_union(const struct zalgebra *a, struct zresult *result) {
     for (size_t i = 0; i < a->input_count && ok; i++) {
         struct zinput_iter it;
         input_iter_begin(&it, &a->inputs[i], &so_far);
+        if (a->inputs[i].kind == ZINPUT_SET && set_has_ttls(a->inputs[i].set))
+            ok = exec_spend(a->x,
+                            (int64_t)a->inputs[i].count * CMD_ELEMENT_WORK); /* for the expired members */
         while (ok && input_iter_next(&it)) {
             if (!spend_lookup(a, &it))
                 return false;

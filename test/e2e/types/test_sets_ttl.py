@@ -217,3 +217,13 @@ def test_a_relative_ttl_counts_from_the_server_clock(client):
     before = int(client("TIME")[0])
     assert client("SPEXPIRE", "s", 9_000_000, "MEMBERS", 1, "a") == [1]
     assert before - 1 <= client("SPEXPIRETIME", "s", "MEMBERS", 1, "a")[0] // 1000 - 9000 <= int(client("TIME")[0])
+
+
+@pytest.mark.parametrize("encode", [lambda rows: small(*(x for row in rows for x in row), earliest=PAST), lambda rows: large(rows)], ids=["rows", "table"])
+def test_sorted_set_algebra_reads_the_live_members(new_server, encode):
+    """Redis 8.12's page on sets says that it refuses such a set."""
+    client = new_server(shards=1, args=DEBUG | {"appendonly": "yes"}).client()
+    client.pipeline("DEBUG SET-ACTIVE-EXPIRE 0", ("RESTORE", "s", 0, dump(encode([(b"a", PAST), (b"b", FAR), (b"c", FAR)]), VERSION)), "ZADD z 5 a 5 b")
+    assert client.pipeline("SCARD s", "ZUNION 2 s z WITHSCORES", "ZINTER 2 s z", "ZINTERCARD 2 s s", "ZDIFF 2 z s") == [3, b"c 1 a 5 b 6".split(), [b"b"], 2, [b"a"]]
+    client.pipeline("ZUNIONSTORE u 1 s", "ZINTERSTORE i 2 s z", "ZDIFFSTORE d 2 z s", "DEBUG LOADAOF")
+    assert [client("ZRANGE", key, 0, -1) for key in "uid"] == [[b"b", b"c"], [b"b"], [b"a"]]
