@@ -348,8 +348,7 @@ def write_member(start, files):
     description = describe_member(server.client())
     assert server.terminate() == 0
     shutil.copytree(server.data_dir / "appendonlydir", server.data_dir / "member/appendonlydir")
-    state = (server.data_dir / "group-dump.rdb.state").read_text()
-    (server.data_dir / "member/group-dump.rdb.state").write_text(re.sub(r":\d+", ":1", state))  # no port of another test
+    shutil.copy(server.data_dir / "group-dump.rdb.state", server.data_dir / "member")
     keep(server.data_dir / "member", files, description)
 
 
