@@ -6,13 +6,13 @@
  * the least that follows it, "tieam". If none follows, it seeks past all that begin with "ti".
  *
  *   I1  Every seek moves forward, and passes no match.
- *   I2  Apart from the exact match, which is ranked first, no rank exceeds suggest_band_score_max. */
+ *   I2  Apart from the exact matches, which are ranked first, no rank exceeds suggest_band_score_max. */
 #include "core/types/suggest/suggest_query.h"
 
 #include <math.h>
 #include <stdlib.h>
 
-enum { STEP_WORK = 50, SEEK_WORK = 500, KEEP_WORK = 150 };
+enum { STEP_WORK = 50, SEEK_WORK = 500, KEEP_WORK = 150, CHARACTER_WORK = 10 };
 enum { VARIANT_BYTES_MAX = SUGGEST_FOLDED_BYTES_MAX + SUGGEST_CHARACTER_BYTES_MAX + 1 };
 
 #define EXACT_SCORE 0x1p31f
@@ -111,13 +111,36 @@ static bool has_typo(struct walk *walk, const struct suggestion *s) {
            try_variant(walk, text, same, prefix_end);
 }
 
+/* True if a suggestion is the prefix in lower case. There can be several, because a sigma has two such forms. */
+static bool is_exact_match(struct walk *walk, const struct suggestion *s) {
+    if (!bytes_equal(suggest_folded_of(s), walk->query->prefix.folded))
+        return false;
+    budget_charge(walk->budget, (size_t)s->character_count * CHARACTER_WORK);
+    return suggest_text_is_lower_case(suggest_text_of(s));
+}
+
+static void offer_exact_matches(struct walk *walk, const struct suggest *dictionary) {
+    struct suggest_position position = {0, walk->query->prefix.folded, BYTES_LIT("")};
+    struct ordset_iter iter;
+    const void *item = ordset_seek_ge(&dictionary->ordered, &position, &iter);
+    while (item != NULL && budget_spend(walk->budget, STEP_WORK)) {
+        const struct suggestion *s = suggest_of_item(item);
+        int order = bytes_compare(suggest_folded_of(s), position.folded);
+        if (order == 0) {
+            if (is_exact_match(walk, s))
+                offer(walk, s, EXACT_SCORE);
+            item = ordset_next(&iter);
+        } else {
+            position.band = order < 0 ? s->band : s->band + 1u; /* I1 */
+            item = ordset_seek_ge(&dictionary->ordered, &position, &iter);
+            budget_charge(walk->budget, SEEK_WORK);
+        }
+    }
+}
+
 static void find_best(struct walk *walk, const struct suggest *dictionary) {
     struct bytes prefix = walk->query->prefix.folded;
-    struct suggest_text text;
-    const struct suggestion *exact =
-        suggest_text_init(&text, prefix) ? suggest_find(dictionary, &text) : NULL;
-    if (exact != NULL)
-        offer(walk, exact, EXACT_SCORE);
+    offer_exact_matches(walk, dictionary);
     struct ordset_iter iter;
     const void *item = ordset_seek_first(&dictionary->ordered, &iter);
     while (item != NULL && budget_spend(walk->budget, STEP_WORK)) {
@@ -126,7 +149,7 @@ static void find_best(struct walk *walk, const struct suggest *dictionary) {
             return;
         bool has_prefix = begins_with(suggest_folded_of(s), prefix);
         if (has_prefix || has_typo(walk, s)) {
-            if (s != exact)
+            if (!is_exact_match(walk, s))
                 offer(walk, s, has_prefix ? s->score : (float)(s->score * TYPO_FACTOR));
             item = ordset_next(&iter);
         } else {

@@ -28,3 +28,15 @@ bool suggest_text_init(struct suggest_text *text, struct bytes given) {
     text->folded = bytes_of(text->room, len);
     return true;
 }
+
+bool suggest_text_is_lower_case(struct bytes text) {
+    for (size_t at = 0; at < text.len;) {
+        const uint8_t *from = (const uint8_t *)text.ptr + at;
+        utf8proc_int32_t code;
+        utf8proc_ssize_t used = utf8proc_iterate(from, (utf8proc_ssize_t)(text.len - at), &code);
+        if (used > 0 && utf8proc_tolower(code) != code)
+            return false;
+        at += used > 0 ? (size_t)used : 1;
+    }
+    return true;
+}

@@ -22,3 +22,7 @@ struct suggest_text {
 
 /* Prepares any bytes for comparison. Returns false if they exceed a limit; the struct is then not usable. */
 bool suggest_text_init(struct suggest_text *text, struct bytes given) ATTR_MUST_USE;
+
+/* True if converting `text` to lower case would not change it. Folding may: it also replaces a sharp s or a final
+ * sigma. Invalid bytes have no case. */
+bool suggest_text_is_lower_case(struct bytes text);

@@ -41,6 +41,16 @@ def test_a_query_gives_the_best_of_all_matches(new_server, seed):
         assert found == pytest.approx({text: expected[text] for text in found})
 
 
+@pytest.mark.parametrize("word, upper_case", [("gruß", "GRUẞ"), ("λόγος", "ΛΌΓΟΣ")])
+def test_the_exact_match_is_first_even_if_folding_changes_it(client, word, upper_case):
+    """The flow tests of RediSearch 8.8.0 expect this of words that end with a sharp s or a final sigma."""
+    scores = {word: 1, word + "e": 1000, upper_case: 50}
+    run(client, [("FT.SUGADD", "s", text, score) for text, score in scores.items()])
+    for prefix in (word, upper_case):
+        assert client("FT.SUGGET", "s", prefix) == [text.encode() for text in scores]
+        assert client("FT.SUGGET", "s", prefix, "MAX", 1) == [word.encode()]
+
+
 def test_unusual_dictionaries_survive_a_reload(new_server):
     client = new_server(args={"enable-debug-command": "yes"}).client()
     texts = [b"\xff\xc3", b"\x80" * 255, "Ⱥ".encode() * 255]
