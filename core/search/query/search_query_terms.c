@@ -85,8 +85,12 @@ static struct clause *new_word(struct search_parser *p, struct bytes word) {
 
 static struct clause *parse_word(struct search_parser *p, bool is_quoted) {
     bool is_parameter = query__is_at(p, TOKEN_PARAMETER);
-    bool is_exact = is_quoted || p->options->is_verbatim || query__is_at(p, TOKEN_NUMBER);
-    struct bytes word = fold(p, query__unescape(p, query__value(p)), false);
+    bool is_number = query__is_at(p, TOKEN_NUMBER);
+    struct bytes value = query__value(p), word = fold(p, query__unescape(p, value), false);
+    if (is_parameter)
+        is_number = num_parse_double(value, &(double){0}) || bytes_is_word(value, "nan");
+    /* Only dialect 1 looks for other forms of a number, such as "1990s" in French. */
+    bool is_exact = is_quoted || p->options->is_verbatim || (is_number && p->lexer.dialect != 1);
     if (!is_parameter && is_stop_word(p, word))
         return NULL;
     struct clause *clause = new_word(p, word);

@@ -155,3 +155,13 @@ def test_surplus_stop_words_and_empty_bounds_are_accepted(new_server):
     client("HSET", "k", "t", "w1023 w1024", "n", 0)
     assert [client("FT.SEARCH", "i", word, "FILTER", "n", "", "")[0] for word in ("w1023", "w1024")] == [0, 1]
     assert "cannot be empty" in client("FT.SEARCH", "i", "*", "FILTER", "n", "", 1, "DIALECT", 2)
+
+
+@pytest.mark.parametrize("language, number", [("french", "1990"), ("english", "inf")])
+def test_only_dialect_1_finds_other_forms_of_a_number(client, ask, language, number):
+    """test_v1_vs_v2. RediSearch 8.0.2 does so too."""
+    run(client, [f"FT.CREATE i LANGUAGE {language} SCHEMA t TEXT", f"HSET a t {number}", f"HSET b t {number}s"])
+    options = f"LANGUAGE {language} NOCONTENT SORTBY t DIALECT"
+    assert ask(f"FT.SEARCH i {number} {options} 1") == [2, b"a", b"b"]
+    assert ask(f"FT.SEARCH i {number} {options} 2") == [1, b"a"]
+    assert ask(f"FT.SEARCH i $n {options} 2 PARAMS 2 n {number}") == [1, b"a"]
