@@ -135,6 +135,7 @@ static void apply_move_entry(struct gossip *g, const struct move_entry *entry) {
         case MIGRATING: gossip_slot_open(g, slot, peer, NULL); break;
         case IMPORTING: gossip_slot_open(g, slot, NULL, peer); break;
         case RELEASED:
+            dcheck(peer != NULL);
             if (g->owners[slot] == g->myself->primary && g->myself->primary && (peer->flags & NODE_PRIMARY))
                 gossip_slot_assign(g, slot, peer);
             break;

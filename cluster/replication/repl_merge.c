@@ -97,6 +97,7 @@ static void put_select(struct merge *m, int db) {
 ATTR_NOINLINE static struct bytes put_large_values(struct merge *m, struct buf_span command) {
     struct bytes rest = command.text;
     for (struct buf_ref_range r = buf_ref_range_of(command); r.first != r.end; r.first++) {
+        dcheck(command.source != NULL);
         size_t before = (size_t)(command.source->ptr + r.first->at - rest.ptr);
         put_to_sink(m, bytes_of(rest.ptr, before));
         put_to_sink(m, r.first->data);

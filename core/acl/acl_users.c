@@ -183,6 +183,7 @@ static struct acl_users_node *new_node(uint64_t id, struct acl_user *user, struc
 /* Takes a reference to `node`, and gives a node that may be changed: `node` itself if that was its only reference, and
  * otherwise a copy (I1). */
 static struct acl_users_node *unshare(struct acl_users_node *node) {
+    dcheck(node != NULL);
     if (node->references == 1)
         return node;
     node->references--;

@@ -334,6 +334,7 @@ void heap_free(struct heap *current, void *block) {
         heap_free_remote(current, heap, block);
         return;
     }
+    dcheck(heap != NULL);
     heap->counted_bytes -= page_heap_span_of(block)->counted_bytes;
     heap_free_local(heap, block);
 }

@@ -35,7 +35,7 @@ static inline size_t link_count(const struct link *head) {
 }
 
 static inline void link_insert_before(struct link *node, struct link *at) {
-    dcheck(!link_is_linked(node));
+    dcheck(!link_is_linked(node) && at->prev != NULL);
     node->prev = at->prev;
     node->next = at;
     at->prev->next = node;

@@ -257,11 +257,12 @@ ATTR_NOINLINE static void mem_malloc_free(void *block) {
 void *mem_library_realloc(void *block, size_t bytes) {
     struct mem_label *label = block != NULL ? (struct mem_label *)block - 1 : NULL;
     struct mem_label old = label != NULL ? *label : (struct mem_label){0};
-    if (bytes > PTRDIFF_MAX || (label = realloc(label, sizeof *label + bytes)) == NULL)
+    struct mem_label *moved = bytes <= PTRDIFF_MAX ? realloc(label, sizeof *label + bytes) : NULL;
+    if (moved == NULL)
         return NULL;
     mem_uncount_malloc(old);
-    *label = mem_count_malloc(mem_malloc_size(label), true);
-    return label + 1;
+    *moved = mem_count_malloc(mem_malloc_size(moved), true);
+    return moved + 1;
 }
 
 void mem_library_free(void *block) {

@@ -154,7 +154,7 @@ static uint64_t file_read_resp_count(struct rdb_reader *r, char marker) {
     char digits[NUM_INT_TEXT_MAX];
     size_t len = 0;
     uint64_t count;
-    bool is_valid = rdb_reader_byte(r) == marker;
+    bool is_valid = rdb_reader_byte(r) == (uint8_t)marker;
     while (len < sizeof digits && (digits[len] = (char)rdb_reader_byte(r)) != '\r')
         len++;
     if (is_valid && rdb_reader_byte(r) == '\n' && num_parse_uint(bytes_of(digits, len), &count))

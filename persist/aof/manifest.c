@@ -169,7 +169,7 @@ static bool manifest_cut_line(struct bytes line, const char *name, char *text, s
 }
 
 static bool manifest_is_same(const struct buf *again, struct bytes line) {
-    return again->len == line.len + 1 && memcmp(again->ptr, line.ptr, line.len) == 0;
+    return again->len == line.len + 1 && bytes_starts_with(buf_bytes(again), line);
 }
 
 /* Parses a line that names a base, which only the first line may do. Returns false for any other line. */

@@ -354,8 +354,8 @@ bool function_store_delete(struct function_store *store, struct bytes name) {
 }
 
 void function_store_flush(struct function_store *store) {
-    must(store_change(store, &(struct function_list){0}, FUNCTION_RESTORE_FLUSH, (struct function_limits){0},
-                      NULL));
+    must(store_change(store, &(struct function_list){0}, FUNCTION_RESTORE_FLUSH,
+                      (struct function_limits){.held_bytes = SIZE_MAX}, NULL));
 }
 
 /* ---- RDB format ---- */

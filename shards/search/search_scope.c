@@ -100,7 +100,7 @@ static void put_referral(struct buf *out, const struct cluster_view_node *node, 
 
 bool search_scope_decide(const struct shard *shard, struct search_scope *scope, struct buf *why) {
     const struct cluster_view *view = slots_view(shard);
-    struct buf assigned = scope->ranges, *lists = mem_zalloc(2 * view->node_count * sizeof *lists);
+    struct buf assigned = scope->ranges, *lists = mem_zalloc(2 * sizeof *lists * view->node_count);
     struct division division = {lists, lists + view->node_count};
     struct pack_reader ranges = {.rest = buf_bytes(&assigned)};
     buf_init(&scope->ranges); /* I1 */

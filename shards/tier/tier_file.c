@@ -79,8 +79,8 @@ static enum err file_prepare(struct tier_file *file, const char *path) {
 
 const char *tier_file_explain(enum err e) {
     static const char *const remedies[] = {
-        [ERR_UNSUPPORTED] = "its file system has no direct I/O or cannot reserve space; put flash-dir on "
-                            "ext4 or XFS on an SSD",
+        [ERR_UNSUPPORTED] = ("its file system has no direct I/O or cannot reserve space; put flash-dir on "
+                             "ext4 or XFS on an SSD"),
         [ERR_EXISTS] = "another server is using it; give each server its own flash-dir",
         [ERR_NOTFOUND] = "the directory does not exist; create or mount it, or correct flash-dir",
         [ERR_NOSPACE] = "the device has too little free space; lower flash-size, or free some space",

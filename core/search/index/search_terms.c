@@ -156,6 +156,7 @@ struct defrag_walk {
 static bool defrag_term(void *ctx, void *stored) {
     struct term_item *item = stored;
     struct search_defrag *defrag = ((struct defrag_walk *)ctx)->defrag;
+    dcheck(item->term != NULL);
     unsigned nth = 0;
     for (struct search_list *list = &item->term->list; list != NULL; list = list->next) {
         if (nth++ < defrag->list)

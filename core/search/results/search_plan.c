@@ -78,6 +78,7 @@ static unsigned score_column(struct builder *b) {
 static struct search_property *find_property(const struct builder *b, struct bytes name) {
     size_t at;
     bool is_found = search_plan_find_name(b->names.items, b->names.count, name, &at);
+    dcheck(!is_found || (b->names.items != NULL && b->properties.items != NULL));
     return is_found ? &b->properties.items[b->names.items[at].nth] : NULL;
 }
 
@@ -85,6 +86,7 @@ static unsigned put_property(struct builder *b, struct bytes name, unsigned colu
     struct search_property property = {arena_copy(b->arena, name), column, true, 0};
     size_t count = b->properties.count, at;
     if (search_plan_find_name(b->names.items, count, name, &at)) {
+        dcheck(b->names.items != NULL && b->properties.items != NULL);
         b->properties.items[b->names.items[at].nth] = property;
         return column;
     }

@@ -80,7 +80,7 @@ static void sort_identifiers(struct search_styler *s, const struct search_schema
             continue;
         names[at] = name;
     }
-    budget_charge(s->pool->budget, schema->field_count * STYLED_FIELD_WORK);
+    budget_charge(s->pool->budget, (int64_t)schema->field_count * STYLED_FIELD_WORK);
 }
 
 /* The field of the schema that reads this field of a hash, preferring one of the type TEXT; NULL if there is none. */

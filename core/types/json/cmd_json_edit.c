@@ -379,9 +379,11 @@ static bool compute_integer(enum arithmetic arithmetic, int128 a, int128 b, int1
 
 static bool is_integer_array(const struct json_value *container) {
     struct json_iter it;
-    for (json_iter_init(&it, container, 0, NULL); json_iter_next(&it);)
+    for (json_iter_init(&it, container, 0, NULL); json_iter_next(&it);) {
+        dcheck(it.value != NULL);
         if (it.name != NULL || json_value_kind(it.value) != JSON_INTEGER)
             return false;
+    }
     return true;
 }
 

@@ -115,7 +115,7 @@ static bool has_typo(struct walk *walk, const struct suggestion *s) {
 static bool is_exact_match(struct walk *walk, const struct suggestion *s) {
     if (!bytes_equal(suggest_folded_of(s), walk->query->prefix.folded))
         return false;
-    budget_charge(walk->budget, (size_t)s->character_count * CHARACTER_WORK);
+    budget_charge(walk->budget, (int64_t)s->character_count * CHARACTER_WORK);
     return suggest_text_is_lower_case(suggest_text_of(s));
 }
 

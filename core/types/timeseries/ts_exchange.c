@@ -125,7 +125,7 @@ static void import_match(struct ts_exchange *e, struct budget *budget) {
         match->excerpt = ts_excerpt_new();
         e->excerpt = (struct ts_excerpt_import){.excerpt = match->excerpt, .query = &e->request->query};
     }
-    e->imported_bytes += sizeof match + mem_usable(match) +
+    e->imported_bytes += sizeof(void *) + mem_usable(match) +
                          (match->labels != NULL ? mem_usable(match->labels) : 0) +
                          (e->is_in_excerpt ? ts_excerpt_bytes(match->excerpt) : 0);
     e->matches_left--;

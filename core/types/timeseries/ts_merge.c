@@ -51,6 +51,7 @@ static struct ts_merge_item heap_pop(struct ts_merge *merge) {
 
 void ts_merge_add(struct ts_merge *merge, struct ts_merge_item item) {
     struct ts_merge_list *list = &merge->following;
+    dcheck(list->items != NULL);
     const struct ts_merge_item *last = list->count != 0 ? &list->items[list->count - 1] : NULL;
     if (UNLIKELY(item.sample.time == merge->time)) { /* the times of several buckets can be INT64_MAX */
         heap_push(merge, item);

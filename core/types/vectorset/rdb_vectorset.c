@@ -179,6 +179,7 @@ static void read_edges(struct loader *loader, struct node_fields *fields, uint32
     if (count == 0 || rdb_reader_has_failed(r))
         return;
     fields->farthest[level] = distance_in_range(float_of(farthest >> 32));
+    dcheck(loader->edges.items != NULL);
     uint64_t *ids = loader->edges.items + first, id = ids[(uint32_t)farthest];
     ids[(uint32_t)farthest] = ids[0];
     ids[0] = id;
