@@ -140,12 +140,12 @@ static bool has_sorted_label(const struct ts_filter *filter, const struct ts_mat
     bool is_found = !matcher->has_values && named != 0;
     for (size_t i = 0; i < lookups && !is_found; i++) {
         const struct bytes *values = values_of(filter, matcher);
+        struct ts_label wanted = {matcher->name, values[i]};
         if (lookups == named)
             is_found = bsearch(&sorted[first + i].value, values, matcher->count, sizeof *values,
                                compare_values) != NULL;
         else
-            is_found = bsearch(&(struct ts_label){matcher->name, values[i]}, sorted + first, named,
-                               sizeof *sorted, compare_labels) != NULL;
+            is_found = bsearch(&wanted, sorted + first, named, sizeof *sorted, compare_labels) != NULL;
     }
     return is_found;
 }
