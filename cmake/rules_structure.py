@@ -147,6 +147,7 @@ RENAMES = [
     (r"persist/tools/tool_fix\.c", "keeps a damaged original under a backup name"),
     (r"shards/recovery/recovery_redis\.c", "moves the imported files of Redis to a backup directory"),
     (r"shards/replication/role/repl_acceptor_file\.c", "gives a state file its current name; a start finds it under either"),
+    (r"shards/backup/backup_files\.c", "unseals a backup before it deletes the files"),
 ]
 RENAME_CALL = re.compile(r"\b(io_fs_rename|rename|renameat2?)\s*\(")
 

@@ -2,8 +2,8 @@
  *
  *   I1  The manifest gets its name last, when all else is durable, and loses it first. So a backup that has a manifest
  *       is complete.
- *   I2  The unsealed manifest exists before the other files, and is locked while they are written. One that can be
- *       locked therefore shows an interrupted backup, and not a sealed one or that of another running server.
+ *   I2  The unsealed manifest exists and is locked while the other files are written or deleted. One that can be locked
+ *       therefore shows an interrupted backup, and not a sealed one or that of another running server.
  *   I3  Only commands that the loader accepts are written.
  *   I4  A backup deletes only the files that it has written. All backups use the same names, so a name may by then
  *       belong to one that an operator has fetched for a restore. After a restart, the manifest's *origin* line tells
@@ -43,12 +43,15 @@ static void backup_note_written(struct backup_files *files) {
             (void)fstat(files->fds[i], &files->written[i]);
 }
 
-/* Deletes `path` unless it names another file than the one that backup_note_written has seen (I4). */
-static bool backup_unlink_own(struct backup_files *files, enum backup_file file, const char *path) {
+/* True if `path` names another file than the one that backup_note_written has seen (I4). */
+static bool backup_is_foreign(const struct backup_files *files, enum backup_file file, const char *path) {
     struct stat now;
-    bool is_foreign = io_fs_is_real(files->location.fs) && stat(path, &now) == 0 &&
-                      !runtime_file_is_same(&now, &files->written[file]);
-    return is_foreign || backup_unlink(files, path);
+    return io_fs_is_real(files->location.fs) && stat(path, &now) == 0 &&
+           !runtime_file_is_same(&now, &files->written[file]);
+}
+
+static bool backup_unlink_own(struct backup_files *files, enum backup_file file, const char *path) {
+    return backup_is_foreign(files, file, path) || backup_unlink(files, path);
 }
 
 static void backup_close(struct backup_files *files) {
@@ -253,8 +256,36 @@ void backup_files_seal(struct backup_files *files) {
         backup_close(files);
 }
 
+/* ---- deleting ---- */
+
+/* Deletes a sealed backup, all of whose files are this server's. The manifest first becomes the unsealed one, so that
+ * what a crash or an error leaves can be recognized (I2). If that fails, as it may on a full disk, it is deleted. */
+static void backup_remove_sealed(struct backup_files *files) {
+    struct io_fs *fs = files->location.fs;
+    const char *manifest = files->paths[BACKUP_FILE_MANIFEST];
+    int fd;
+    bool is_open = io_fs_open(fs, manifest, O_RDWR | O_NOFOLLOW, 0, &fd) == ERR_OK;
+    bool is_unsealed =
+        is_open && io_fs_lock(fs, fd) != ERR_EXISTS && io_fs_rename(fs, manifest, files->unsealed) == ERR_OK;
+    if ((is_unsealed || backup_unlink(files, manifest)) && backup_unlink_data(files) && is_unsealed) /* I1 */
+        (void)backup_unlink(files, files->unsealed);
+    if (is_open)
+        io_fs_close(fs, fd);
+}
+
+static bool backup_is_as_sealed(const struct backup_files *files) {
+    for (unsigned i = 0; i < BACKUP_FILE_COUNT; i++)
+        if (files->fds[i] >= 0 || backup_is_foreign(files, (enum backup_file)i, files->paths[i]))
+            return false;
+    return files->is_owner;
+}
+
 void backup_files_remove(struct backup_files *files) {
     files->error[0] = '\0';
+    if (backup_is_as_sealed(files)) {
+        backup_remove_sealed(files);
+        return;
+    }
     backup_note_written(files);
     bool is_ok = files->is_owner;
     for (int file = BACKUP_FILE_MANIFEST; file >= 0 && is_ok; file--) /* I1 */
@@ -280,8 +311,7 @@ void backup_files_remove_earlier(struct backup_files *files) {
         !backup_set_paths(files, survey.number))
         return;
     if (backup_has_own_manifest(files)) {
-        if (backup_unlink(files, files->paths[BACKUP_FILE_MANIFEST])) /* I1 */
-            (void)backup_unlink_data(files);
+        backup_remove_sealed(files);
     } else if (survey.has_unsealed) {
         if (backup_claim(files, &survey) == ERR_OK && backup_unlink_data(files)) /* I2 */
             (void)backup_unlink(files, files->unsealed);

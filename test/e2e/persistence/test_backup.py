@@ -281,6 +281,24 @@ def test_cleanup_after_a_restart_deletes_only_the_servers_own_backup(new_server,
     assert client("BACKUP", "CLEANUP") == "OK" and len(files_of(server)) == 3
 
 
+def test_a_crash_during_cleanup_does_not_stop_later_backups(new_server):
+    client = (server := new_server(shards=1, args=DEBUG, program=failpoint_program())).client()
+    for restarts in (False, True):
+        start(client)
+        assert client("BACKUP", "SEAL") == "OK"
+        if restarts:
+            server.kill()
+            client = server.start().client()
+        assert client("DEBUG", "FAILPOINT", "old_unlink", "hang", 9, 1) == "OK"  # at the second file
+        (operator := server.client()).send("BACKUP", "CLEANUP")
+        wait_until(lambda: len(files_of(server)) == 2)
+        server.kill()
+        operator.close()
+        client = server.start().client()
+        assert MANIFEST not in files_of(server)
+    assert client("BACKUP", "CLEANUP") == "OK" and files_of(server) == []
+
+
 def test_files_are_exchanged_with_redis(new_server):
     """Redis loads a backup as its AOF. Its own AOF then gets the manifest of a backup of 8.10, which has replication offsets."""
     name = {"appendfilename": "my file.aof"}
