@@ -280,20 +280,28 @@ static bool spend_lookup(const struct zalgebra *a, const struct zinput_iter *it)
     return exec_spend(a->x, CMD_ELEMENT_WORK + (int64_t)(it->name.len / HASHED_BYTES_PER_NS));
 }
 
+static bool input_has_ttls(const struct zinput *input) {
+    return input->kind == ZINPUT_SET && set_has_ttls(input->set);
+}
+
+/* The number of members that the input is sure to yield. Those of a set with TTLs may all have expired. */
+static size_t input_count_min(const struct zinput *input) {
+    return input_has_ttls(input) ? 0 : input->count;
+}
+
 static bool make_union(const struct zalgebra *a, struct zresult *result) {
     /* The handle stays valid, because a zset index does not move. */
     const struct zinput so_far = {.kind = ZINPUT_ZSET, .zset = result->z};
-    size_t largest = a->inputs[a->input_count - 1].count;
-    size_t second = a->input_count > 1 ? a->inputs[a->input_count - 2].count : 0;
+    size_t largest = input_count_min(&a->inputs[a->input_count - 1]);
+    size_t second = a->input_count > 1 ? input_count_min(&a->inputs[a->input_count - 2]) : 0;
     /* Presize the result. A stored one must not waste memory, so it gets only the size that it is sure to reach. */
     zset_expect(&result->z, a->is_stored ? largest : largest + second);
     bool ok = true;
     for (size_t i = 0; i < a->input_count && ok; i++) {
         struct zinput_iter it;
         input_iter_begin(&it, &a->inputs[i], &so_far);
-        if (a->inputs[i].kind == ZINPUT_SET && set_has_ttls(a->inputs[i].set))
-            ok = exec_spend(a->x,
-                            (int64_t)a->inputs[i].count * CMD_ELEMENT_WORK); /* for the expired members */
+        if (input_has_ttls(&a->inputs[i])) /* skipping the expired members is work too */
+            ok = exec_spend(a->x, (int64_t)a->inputs[i].count * CMD_ELEMENT_WORK);
         while (ok && input_iter_next(&it)) {
             if (!spend_lookup(a, &it))
                 return false;

@@ -227,3 +227,11 @@ def test_sorted_set_algebra_reads_the_live_members(new_server, encode):
     assert client.pipeline("SCARD s", "ZUNION 2 s z WITHSCORES", "ZINTER 2 s z", "ZINTERCARD 2 s s", "ZDIFF 2 z s") == [3, b"c 1 a 5 b 6".split(), [b"b"], 2, [b"a"]]
     client.pipeline("ZUNIONSTORE u 1 s", "ZINTERSTORE i 2 s z", "ZDIFFSTORE d 2 z s", "DEBUG LOADAOF")
     assert [client("ZRANGE", key, 0, -1) for key in "uid"] == [[b"b", b"c"], [b"b"], [b"a"]]
+
+
+def test_a_stored_union_has_no_room_for_expired_members(new_server):
+    client = new_server(shards=1, args=DEBUG).client()
+    members = [(b"%d" % i, FAR if i < 200 else PAST) for i in range(10_000)]
+    client.pipeline("DEBUG SET-ACTIVE-EXPIRE 0", ("RESTORE", "s", 0, dump(large(members), VERSION)))
+    assert client.pipeline("SCARD s", "ZUNIONSTORE u 1 s", "ZINTERSTORE i 1 s") == [10_000, 200, 200]
+    assert client("MEMORY", "USAGE", "u") < 2 * client("MEMORY", "USAGE", "i")
