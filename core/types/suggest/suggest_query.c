@@ -116,7 +116,7 @@ static bool is_exact_match(struct walk *walk, const struct suggestion *s) {
     if (!bytes_equal(suggest_folded_of(s), walk->query->prefix.folded))
         return false;
     budget_charge(walk->budget, (int64_t)s->character_count * CHARACTER_WORK);
-    return suggest_text_is_lower_case(suggest_text_of(s));
+    return suggest_text_is_lower_case_of(suggest_text_of(s), walk->query->prefix.given);
 }
 
 static void offer_exact_matches(struct walk *walk, const struct suggest *dictionary) {

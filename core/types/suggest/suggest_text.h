@@ -23,6 +23,6 @@ struct suggest_text {
 /* Prepares any bytes for comparison. Returns false if they exceed a limit; the struct is then not usable. */
 bool suggest_text_init(struct suggest_text *text, struct bytes given) ATTR_MUST_USE;
 
-/* True if converting `text` to lower case would not change it. Folding may: it also replaces a sharp s or a final
- * sigma. Invalid bytes have no case. */
-bool suggest_text_is_lower_case(struct bytes text);
+/* True if `text` is `other` in lower case. Unlike folding, that keeps a sharp s and a final sigma. A capital sigma may
+ * become either small one. Invalid bytes have no case. */
+bool suggest_text_is_lower_case_of(struct bytes text, struct bytes other);

@@ -51,6 +51,11 @@ def test_the_exact_match_is_first_even_if_folding_changes_it(client, word, upper
         assert client("FT.SUGGET", "s", prefix, "MAX", 1) == [word.encode()]
 
 
+def test_another_word_that_folds_alike_is_no_exact_match(client):
+    run(client, [("FT.SUGADD", "s", "mus", 1), ("FT.SUGADD", "s", "muß", 100)])
+    assert client("FT.SUGGET", "s", "Mus", "WITHSCORES") == [b"mus", b"2147483648", "muß".encode(), b"100"]
+
+
 def test_unusual_dictionaries_survive_a_reload(new_server):
     client = new_server(args={"enable-debug-command": "yes"}).client()
     texts = [b"\xff\xc3", b"\x80" * 255, "Ⱥ".encode() * 255]
