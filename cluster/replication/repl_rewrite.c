@@ -163,8 +163,8 @@ static void rewrite_hsetex(const struct rewrite *r) {
     for (int i = 5; i < effect->argc; i += 2) {
         if (!hash_find(effect->entry, effect->argv[i], &item))
             continue;
-        item.value =
-            effect->argv[i + 1]; /* a repeated field must not repeat its last value, which may be long */
+        /* A repeated field must not repeat its last value, which may be long. */
+        item.value = effect->argv[i + 1];
         put_field(r, &item);
     }
 }
