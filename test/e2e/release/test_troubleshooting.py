@@ -78,7 +78,7 @@ def test_damaged_files_stop_the_start(new_server):
     assert server.terminate() == 0 and logs(server, "scheduling shutdown")
     damage(next(server.data_dir.glob("appendonlydir/*.seg")))
     fails_to_start(server, "Copy the data directory")
-    assert "A replica or a recent snapshot" in server.log_since_start()
+    assert "A replica that was in sync" in server.log_since_start()
     tool(*re.search(r"basalt-server (--fix-aof) (\S+)", server.log()).groups())
     server.start().client().send("SHUTDOWN")
     assert server.wait_for_exit() == 0 and logs(server, "User requested")
@@ -181,7 +181,7 @@ def test_a_full_disk_with_snapshots(new_server, disk):
     server = new_server(shards=4, args={"dir": disk[0], "save": [3600, 1]})
     client, filler = server.client(), disk[1]()
     server.process.terminate()
-    assert logs(server, "can't exit") and logs(server, "could not be saved")
+    assert logs(server, "the DB, can't exit") and logs(server, "could not be saved")
     wait_until(lambda: "started" in client("BGSAVE"))
     wait_until(lambda: shows(client("SET", "k", "v"), "RDB snapshots"))
     assert client.pipeline(("CONFIG", "SET", "stop-writes-on-bgsave-error", "no"), ("SET", "k", "v")) == ["OK", "OK"]
