@@ -513,7 +513,7 @@ def test_the_first_load_has_history_and_no_empty_cards(page, new_server):
         page.wait_for("#traffic", r"[1-9][\d.]* \w*B/s in")
         page.look("healthy")
     assert page.evaluate("[...document.querySelectorAll('section[hidden]')].map(card => card.id)") == [
-        "errors", "evictions", "stops", "persistence", "replication", "cluster"]
+        "errors", "tiers", "flash", "evictions", "stops", "persistence", "replication", "cluster"]
     assert page.evaluate("[0, 59.6, 64, 3600, 90061].map(duration)") == ["0 s", "1 min", "1 min 4 s", "1 h", "1 d 1 h"]
     assert page.evaluate("[1023, 1024, 2 ** 30].map(bytes)") == ["1020 B", "1 KiB", "1 GiB"]
 
