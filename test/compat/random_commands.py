@@ -199,7 +199,7 @@ class Generator(Expander):
             args = self.damage(args)
         if not template.is_fixed and template.mode == "exact" and self.random.random() < SCRIPT_SHARE:
             keys = [key for key in args[1:2] if key in self.family.keys]
-            args = [b"EVAL", SCRIPT, b"%d" % len(keys), *keys, *args]
+            args = [b"EVAL", SCRIPT, b"%d" % len(keys), *keys, *without_newer_options(args)]
         return template.mode, args
 
     def plain_step(self):
@@ -213,11 +213,16 @@ class Generator(Expander):
             return self.plain_step()
         before = self.plain_step()
         watch = [("exact", [b"WATCH", self.key()]), *before] if self.random.random() < 0.3 and "WATCH" not in self.templates.without else []
-        queued = [command for _ in range(self.random.randint(1, 5)) for command in self.plain_step()]
+        queued = [(mode, without_newer_options(args)) for _ in range(self.random.randint(1, 5)) for mode, args in self.plain_step()]
         return [*watch, ("exact", [b"MULTI"]), *queued, ("exec", [b"EXEC"])]
 
     def setup(self):
         return [self.command(template) for step in self.templates.setup.steps for template in step]
+
+
+def without_newer_options(args):
+    """MOVE has Valkey 9.2's arity, so MULTI and scripts do not refuse an extra argument before it runs, as in Redis 8.8."""
+    return args[:3] if args[0] == b"MOVE" else args
 
 
 def episode(seed, count, module=None):
