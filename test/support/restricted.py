@@ -33,7 +33,7 @@ def debian_unit_filter():
 
 
 def restrict(server, **restrictions):
-    """Keywords: allow or deny (system call names), uid, threads (RLIMIT_NPROC), locked_bytes (RLIMIT_MEMLOCK), cgroup
+    """Keywords: allow, deny or missing (system call names), uid, threads (RLIMIT_NPROC), locked_bytes (RLIMIT_MEMLOCK), cgroup
     (a directory). Returns the server."""
     if restrictions.get("uid"):
         os.chown(server.data_dir, restrictions["uid"], -1)
@@ -52,7 +52,7 @@ def install_filter(default, actions):
     assert library.seccomp_load(context) == 0
 
 
-def execute(command, allow=None, deny=None, uid=None, threads=None, locked_bytes=None, cgroup=None):
+def execute(command, allow=None, deny=None, missing=None, uid=None, threads=None, locked_bytes=None, cgroup=None):
     program = os.open(command[0], os.O_RDONLY)  # the new user may have no access to its directory
     if cgroup:
         Path(cgroup, "cgroup.procs").write_text(str(os.getpid()))
@@ -66,6 +66,8 @@ def execute(command, allow=None, deny=None, uid=None, threads=None, locked_bytes
         install_filter(KILL_PROCESS, {**dict.fromkeys(allow, ALLOW), "clone3": ERRNO | errno.ENOSYS})
     if deny:
         install_filter(ALLOW, dict.fromkeys(deny, KILL_PROCESS))
+    if missing:
+        install_filter(ALLOW, dict.fromkeys(missing, ERRNO | errno.ENOSYS))
     # LeakSanitizer needs a new thread and ptrace at exit.
     os.execve(program, command, {**os.environ, "LSAN_OPTIONS": "detect_leaks=0"})
 

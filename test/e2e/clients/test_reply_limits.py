@@ -112,7 +112,8 @@ def test_the_large_messages_of_one_script_take_little_memory(new_server, count, 
     client, subscriber = server.client(), server.client()
     subscriber("PSUBSCRIBE", "*")
     with growth_below(server, GROWTH_BYTES_MAX):
-        assert client(*repeated(call, LONG)) == 1
+        client.send(*repeated(call, LONG))
+        assert client.reply(timeout=120) == 1  # an instrumented build takes many seconds to hash the long key so often
     assert subscriber.is_closed()
     assert client("GET", LONG) == (b"1000" if "INCR" in call else None)
 

@@ -11,6 +11,7 @@ from support.metrics import get
 from support.placement import keys_of
 from support.replication import info, wait_for_replicas
 from support.resp import Error
+from support.restricted import restrict
 from support.server import ServerDied, free_port
 from support.wait import wait_for_info, wait_until
 
@@ -348,3 +349,10 @@ def test_a_hung_blocking_read_shows_in_health_and_allows_a_shutdown(start):
     commanded.wait_for_exit()
     assert slow.clients[0].reply() == value(BAD) and "The shard waits until" in slow.log()
     wait_for_health(slow.client(), "ok")
+
+
+def test_a_kernel_that_does_not_report_the_sector_size(new_server, backend):
+    """statx(2) has STATX_DIOALIGN since Linux 6.1."""
+    client = restrict(new_server(start=False, backend=backend, args=FLASH), missing=["statx"]).start().client()
+    store(client, *range(200))
+    assert client("MGET", *range(200)) == [value(n) for n in range(200)] and int(info(client, "flash_reads")) > 0

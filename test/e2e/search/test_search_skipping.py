@@ -72,6 +72,15 @@ def test_a_full_sync(new_server, load):
     check_and_drop(replica)
 
 
+def test_a_full_sync_with_more_marks_than_one_step_applies(new_server):
+    primary, replica = new_server(shards=1), new_server(shards=1).client()
+    run(primary.client(), ("EVAL", "for n = 1, 20000 do redis.call('HSET', n, 't', 'a') end", 0),
+        "FT.CREATE i SKIPINITIALSCAN SCHEMA t TAG", "HSET new t a")
+    run(replica, f"REPLICAOF 127.0.0.1 {primary.port}")
+    wait_for_info(replica, "replication", "master_link_status", "up")
+    assert run(replica, "DBSIZE", "FT.SEARCH i * NOCONTENT") == [20001, [1, b"new"]]
+
+
 def test_cold_values_through_a_snapshot_and_a_warm_restart(new_server):
     server = new_server(shards=2, args=DEBUG | SPILL_ALL | {"flash-dir": ".", "flash-size": "64mb"})
     define(client := server.client())
