@@ -235,7 +235,7 @@ TARGETS = {
     "debian13-tarball": ("debian12", "bookworm", check_tarball, "trixie"),
     "testing-tarball": ("debian12", "bookworm", check_tarball, "testing"),
     "debian12-test": ("debian12", "bookworm", check_status, "cmake/test.sh {test_args}"),
-    "debian13-test": ("debian13", "trixie", check_status, "cmake/test.sh {test_args}"),
+    "debian13-test": ("debian13", "trixie", check_status, "mount -t tmpfs tmpfs /tmp && cmake/test.sh {test_args}"),  # as when it boots
 }
 
 

@@ -12,6 +12,7 @@ import itertools
 import os
 import random
 import shutil
+import subprocess
 import tempfile
 import threading
 import zlib
@@ -42,7 +43,14 @@ def pytest_addoption(parser):
     parser.addoption("--replay", action="store_true", help="compare with the recorded results even if Redis 8.8 is installed")
 
 
+def keep_temporary_files_on_disk():
+    """Debian 13 mounts a tmpfs on /tmp, where a data directory could not hold a flash tier."""
+    if subprocess.check_output(["stat", "--file-system", "--format=%T", tempfile.gettempdir()], text=True).strip() == "tmpfs":
+        tempfile.tempdir = os.environ["TMPDIR"] = "/var/tmp"
+
+
 def pytest_configure(config):
+    keep_temporary_files_on_disk()
     config.uncaptured_stderr = os.dup(2)
     if config.getoption("flash"):
         flash.default_args.update(flash.SPILL_ALL)
