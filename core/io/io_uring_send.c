@@ -117,6 +117,20 @@ void io_uring_send__cancel_missed(struct uring *u, struct io_stream *stream) {
                               io_uring_ring__user_data(u, URING_CANCEL, stream->backend_slot));
 }
 
+#ifdef __has_feature
+#if __has_feature(thread_sanitizer) && __has_include(<sanitizer/linux_syscall_hooks.h>)
+#include <sanitizer/linux_syscall_hooks.h>
+#endif
+#endif
+
+/* TSan sees neither a close by io_uring nor openat. Without this, it takes a file for the socket that had its number
+ * before. */
+static void report_close_to_tsan(ATTR_UNUSED int fd) {
+#ifdef __sanitizer_syscall_pre_close
+    __sanitizer_syscall_pre_close(fd);
+#endif
+}
+
 void io_uring_send__finish_closed(struct uring *u) {
     /* on_closed may free the stream and close other streams. Those streams wait for the next dispatch, because their
      * last sends have not been submitted yet. */
@@ -126,6 +140,7 @@ void io_uring_send__finish_closed(struct uring *u) {
         more = node != last;
         struct io_stream *stream = CONTAINER_OF(node, struct io_stream, link);
         io__drop_rest(stream);
+        report_close_to_tsan(stream->fd);
         struct io_uring_sqe *sqe =
             io_uring_ring__sqe(u, IORING_OP_CLOSE, stream->fd, (uint64_t)URING_CLOSE << 56);
         sqe->flags = IOSQE_CQE_SKIP_SUCCESS;
