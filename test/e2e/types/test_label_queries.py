@@ -43,7 +43,7 @@ def test_a_later_command_of_another_client_overtakes_a_long_query(new_server, sh
         rounds = 0
         while rounds < 10 and neighbour("MGET", "ended", *keys)[0] is None:
             rounds += 1
-        _, reply, _ = client.reply(), client.reply(), client.reply()
+        _, reply, _ = (client.reply(timeout=120) for _ in range(3))  # the query takes many seconds under TSan
         assert len(reply) == (1 if "GROUPBY" in options else 400)
         if rounds == 10:
             break
