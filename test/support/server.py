@@ -5,6 +5,7 @@ started without Basalt's own options, so the tests can also run against them.
 """
 
 import collections
+import contextlib
 import itertools
 import os
 import random
@@ -29,7 +30,7 @@ NEWER_PEERS = [path for path in os.environ.get("BASALT_PEERS", "").split(":") if
     str(path) for name in ("redis-server", "valkey-server") if (path := ROOT / "build/peers" / name / "bin" / name).exists()]
 
 CLUSTER_PORT_OFFSET = 10000
-RESERVATIONS_MAX = 32  # per process; each takes a file descriptor
+RESERVATIONS_MAX = 64  # per process; each takes a file descriptor
 START_SECONDS_MAX = 30
 STOP_SECONDS_MAX = 20
 
@@ -73,38 +74,45 @@ RESERVATIONS = collections.deque()  # one socket for each port that this process
 RESERVATIONS_LOCK = threading.Lock()
 
 
-def reserve(port):
-    """Returns False if a test process has reserved the port. Otherwise this process now holds the reservation.
+def is_unused(port):
+    with socket.socket() as probe:
+        try:
+            probe.bind(("127.0.0.1", port))
+        except OSError:
+            return False
+    return True
+
+
+def reserve(ports):
+    """Returns False if one of the ports is in use, or a test process has reserved it. Otherwise this process now holds them all.
 
     Several pytest runs may share a range of ports. Without reservations, two of them could pick the same port before either
     server has bound it, and one test would talk to the other's server. A reservation is an abstract Unix socket: like a port,
     it belongs to the network namespace and ends with its process."""
-    reservation = socket.socket(socket.AF_UNIX)
-    try:
-        reservation.bind(f"\0basalt-test-port-{port}")
-    except OSError:
-        reservation.close()
-        return False
+    with contextlib.ExitStack() as undo:
+        reservations = [undo.enter_context(socket.socket(socket.AF_UNIX)) for _ in ports]
+        try:
+            for reservation, port in zip(reservations, ports):
+                reservation.bind(f"\0basalt-test-port-{port}")
+        except OSError:
+            return False
+        if not all(map(is_unused, ports)):
+            return False
+        undo.pop_all()
     with RESERVATIONS_LOCK:
-        RESERVATIONS.append(reservation)
-        if len(RESERVATIONS) > RESERVATIONS_MAX:
+        RESERVATIONS.extend(reservations)
+        while len(RESERVATIONS) > RESERVATIONS_MAX:
             RESERVATIONS.popleft().close()
     return True
 
 
-def free_port():
+def free_port(shard_ports=0):
     """Returns a port that is free now. It is not returned again soon, because a test may bind it later or restart a server on
     it. Other test processes avoid it, but an unrelated program may bind it first, so callers must handle that.
 
-    Its default cluster bus port is free too. That one may be in the ephemeral range, which closed connections occupy for a minute."""
-    for port in filter(reserve, PORTS):
-        with socket.socket() as probe, socket.socket() as bus_probe:
-            try:
-                probe.bind(("127.0.0.1", port))
-                bus_probe.bind(("127.0.0.1", port + CLUSTER_PORT_OFFSET))
-                return port
-            except OSError:
-                continue
+    The same holds for the ports that a server derives from it: the next `shard_ports` ones, and the default cluster bus port.
+    That one may be in the ephemeral range, which closed connections occupy for a minute."""
+    return next(port for port in PORTS if reserve([*range(port, port + 1 + shard_ports), port + CLUSTER_PORT_OFFSET]))
 
 
 def can_listen_on(port):
@@ -178,9 +186,10 @@ class Server:
         self._remove_flash_dir()
         if self.tier and not is_redis(self.program) and not self.args.keys() & {"sentinel", "flash-dir", "flash-size"}:
             self.flash_dir = flash.new_directory()
+        shard_ports = self.shards if self.args.get("shard-ports") == "yes" else 0
         for _ in range(5):
-            self.port = free_port()
-            self.tls_port = free_port() if self.has_tls else None
+            self.port = free_port(shard_ports)
+            self.tls_port = free_port(shard_ports) if self.has_tls else None
             self.log_offset = self.log_path.stat().st_size if self.log_path.exists() else 0
             with open(self.log_path, "ab") as log:
                 self.process = subprocess.Popen(self.command(), cwd=self.data_dir, stdin=subprocess.DEVNULL, stdout=log,
