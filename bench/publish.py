@@ -1,10 +1,11 @@
 #!/usr/bin/python3
 """Runs every benchmark of docs/PERF.md and the README, one after another, and writes their tables again.
 
-    bench/publish.py --redis PATH --valkey PATH --suite FOLDER
+    bench/publish.py --redis PATH --valkey PATH --suite FOLDER [--trace FILE...]
 
-It takes about two hours on two idle cores. It needs root, for network namespaces, memtier_benchmark with TLS, memcached and fio on PATH,
+It takes about two hours on two idle cores. It needs root, for network namespaces, memtier_benchmark with TLS, memcached, fio and valgrind on PATH,
 python3-matplotlib and python3-yaml. FOLDER is that of bench/suite. BASALT_PEER_MODULES lists the files of Redis's modules.
+Earlier versions of Basalt, with which some tables compare, are built from the git history.
 A benchmark whose data in docs/perf is of this commit is skipped, so the same command continues an interrupted run."""
 
 import argparse
@@ -18,10 +19,15 @@ import time
 
 from lib import host, launch, report
 
+sys.path.insert(0, str(host.ROOT / "test"))
+
+from support.earlier import EARLIER_VERSIONS, earlier_server  # noqa: E402
+
 ALL = "--server {redis} --server {valkey} --server basalt --write"
 REDIS_ONLY = "--server {redis} --server basalt --write"
 MODULE_FAMILIES = [path.stem for path in sorted(host.ROOT.glob("bench/compare/families/*.py")) if "\nMODULE = " in host.read(path)]
 ROWS = {"vectorset": "--rows Q8"}  # each set takes minutes to build
+BASELINES = {"without_turns": "54b3eb36", "without_flash": "d0592bcc", "last_version": EARLIER_VERSIONS[-1]}  # commits
 MODELLED = "'^(8 connections(, 250 ns|, no pipeline)?|Zipf|MGET of 10|64 connections(, (shard ports|full cache|AOF everysec|a .* replica))?)$'"
 
 # name of the data file: the command that writes it, relative to bench/
@@ -31,7 +37,7 @@ RUNS = {
     "defaults": "compare/defaults.py --server {redis} --server {valkey} --server {threaded} --server memcached --server basalt --write",
     "disks_shards": f"compare/disks.py {REDIS_ONLY} --shards 1 16 64 --disk local --disk 4000 --rounds 3 --seconds 1",
     "latency": f"compare/latency.py {ALL}",
-    "noisy_neighbour": f"compare/noisy_neighbour.py {REDIS_ONLY}",
+    "noisy_neighbour": f"compare/noisy_neighbour.py {REDIS_ONLY} --baseline {{without_turns}} --rounds 5",
     "tenants": f"compare/tenants.py {REDIS_ONLY}",
     "suite": f"suite/suite.py {{suite}} {ALL} --seconds 0.3 --state {{state}}",
     "everysec": f"compare/compare.py everysec {ALL}",
@@ -44,11 +50,13 @@ RUNS = {
     **{f"search_{part}": f"compare/search.py --only {part} {REDIS_ONLY}" for part in ("text", "knn", "groups")},
     "search_cluster": "compare/search.py --only cluster --server basalt --write",
     "miss_ratio": f"compare/miss_ratio.py {ALL} --requests 200000",
-    **{f"flash_{part}": f"compare/flash.py --only {part} --write" for part in ("memory", "reads", "fill", "overwrites", "restart", "misses")},
+    **{f"flash_{part}": f"compare/flash.py --only {part} --write --rounds 9" for part in ("memory", "reads", "fill", "overwrites", "restart")},
+    "flash_misses": "compare/flash.py --only misses --write --trace {traces}",
+    "flash_instructions": "compare/flash.py --only instructions --write --baseline {without_flash}",
     "replication": f"replication/replication.py {ALL}",
     "replication_losses": f"replication/losses.py {ALL} --shards 4",
     **{f"{mode.lower()}_failover": f"compare/sync_failover.py {REDIS_ONLY} --mode {mode} --groups 6" for mode in ("Sentinel", "cluster")},
-    "operator_rounds": "replication/operator_rounds.py --write",
+    "operator_rounds": "replication/operator_rounds.py --write --old {last_version}",
     "model": f"model/model.py table --only {MODELLED} --shards 1 --shards 4 --shards 16 --shards 64 --write model",
 }
 
@@ -68,6 +76,7 @@ def main():
     parser.add_argument("--redis", required=True, type=launch.Program, help="the server of Redis 8.8")
     parser.add_argument("--valkey", required=True, type=launch.Program, help="the server of Valkey 9.1")
     parser.add_argument("--suite", required=True, type=pathlib.Path, help="the YAML files of Redis's benchmark suite")
+    parser.add_argument("--trace", nargs="+", default=["zipf", "recency"], help="files or generators for the flash tier's miss ratios")
     parser.add_argument("--only", action="append", choices=RUNS, help="run only this benchmark; may be repeated")
     options = parser.parse_args()
     commit = host.describe()["commit"]
@@ -80,9 +89,11 @@ def main():
              "suite": options.suite, "state": host.ROOT / "build" / f"suite-{commit}.jsonl"}  # fmt: skip
     pending = [name for name in options.only or RUNS if measured_commit(name) != commit]
     build()
+    words |= {word: earlier_server(old) for word, old in BASELINES.items() if any(word in RUNS[name] for name in pending)}
+    quoted = {word: shlex.quote(str(value)) for word, value in words.items()} | {"traces": shlex.join(options.trace)}
     for done, name in enumerate(pending, 1):
         print(f"==== {time.strftime('%T')} {name} ({done} of {len(pending)})", flush=True)
-        script, *arguments = (word.format_map(words) for word in shlex.split(RUNS[name]))
+        script, *arguments = shlex.split(RUNS[name].format_map(quoted))
         if subprocess.run([sys.executable, host.ROOT / "bench" / script, *arguments], check=False).returncode != 0:
             raise SystemExit(f"{name} has failed: remove the cause, then run the same command to continue")
     return subprocess.run([sys.executable, host.ROOT / "cmake" / "gen_perf_docs.py"], check=False).returncode

@@ -6,39 +6,25 @@ This is the stage `upgrade` of the long tier. It builds the earlier servers from
 import contextlib
 import itertools
 import random
-import shutil
-import subprocess
-import tempfile
 import threading
 
 import pytest
 
 from support import data_types, flash, sample_data, sentinel, slot_migration
+from support.earlier import EARLIER_VERSIONS, earlier_server
 from support.resp import Client, Closed, Error
-from support.server import ROOT, free_port, program_under_test
+from support.server import free_port, program_under_test
 from support.wait import let_time_pass, wait_until
 
-# Version 0.1.0 has no tag. These commits are the one that wrote its golden files, and the last that has its number.
-EARLIER = ("2d6e0317", "67408bbe")
 SETTINGS = ("shards 2", "appendonly yes", "enable-debug-command yes")
 INDEX = "FT.CREATE index PREFIX 1 doc: SCHEMA t TEXT n NUMERIC SORTABLE v VECTOR HNSW 6 TYPE FLOAT32 DIM 1 DISTANCE_METRIC L2".split()
 TRY_ANOTHER_NODE = ("READONLY", "MOVED", "LOADING", "CLUSTERDOWN", "TRYAGAIN")
 
 
-@pytest.fixture(scope="module", params=EARLIER)
+@pytest.fixture(scope="module", params=EARLIER_VERSIONS)
 def earlier(request):
     """The path of an earlier server."""
-    program = ROOT / "build/earlier" / request.param / "basalt-server"
-    if not program.exists():
-        archive = subprocess.run(["git", "archive", request.param], cwd=ROOT, stdout=subprocess.PIPE, check=False)
-        assert archive.returncode == 0, "this test needs a clone with the whole history; run git fetch --unshallow"
-        program.parent.mkdir(parents=True, exist_ok=True)
-        with tempfile.TemporaryDirectory(dir=program.parent) as source:
-            subprocess.run(["tar", "-x"], input=archive.stdout, cwd=source, check=True)
-            subprocess.run("cmake -G Ninja -B build -DCMAKE_BUILD_TYPE=Debug -DBASALT_TESTS=OFF -DBASALT_BENCH=OFF '-DBASALT_EXTRA_FLAGS=-O0 -w' && "
-                           "ninja -C build basalt-server", shell=True, cwd=source, check=True)
-            shutil.move(f"{source}/build/basalt-server", program)
-    return program
+    return earlier_server(request.param)
 
 
 def samples_known_to(client, tag, rng):
@@ -186,7 +172,7 @@ def test_full_syncs_work_between_the_versions(earlier, group, start_load):
     assert second("FT._LIST") == third("FT._LIST") == ["index"]
 
 
-@pytest.mark.parametrize("earlier", EARLIER[1:], indirect=True)
+@pytest.mark.parametrize("earlier", EARLIER_VERSIONS[1:], indirect=True)
 def test_data_that_is_only_on_flash_survives(earlier, new_server, flash_dir, seed):
     server = new_server(program=earlier, shards=2, args=flash.SPILL_ALL | flash_dir() | {"enable-debug-command": "yes"})
     samples = samples_known_to(client := server.client(), "", random.Random(seed))
