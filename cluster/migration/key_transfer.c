@@ -4,7 +4,8 @@
  * Valkey have no common format for those, so one that is refused in Redis's format is sent again in Valkey's.
  *
  * A payload has neither the mark of BLESS nor a skip mark, so a command follows for each such mark of an accepted key.
- * An error reply is ignored, because the target may lack the command. Without a reply, the key stays on the source. */
+ * If the target lacks or forbids that command, the key moves without the mark. The key stays on the source if there is
+ * no reply, or if BLESS fails for another reason. */
 #include "cluster/migration/key_transfer.h"
 
 #include "core/base/keyhash.h"
@@ -106,7 +107,7 @@ static size_t next_serialized(const struct key_transfer *t, size_t from) {
 void key_transfer_begin(struct key_transfer *t, bool needs_select, struct buf *out) {
     struct resp_out resp = {.buf = out, .proto = 2};
     t->sent = t->answered = next_serialized(t, 0);
-    t->sent_bytes = t->input.len = 0;
+    t->sent_bytes = t->input.len = t->next_blessed = 0;
     t->has_input = false;
     t->setup_replies = (t->options.auth_count != 0) + needs_select;
     if (t->options.auth_count != 0) {
@@ -199,9 +200,38 @@ static void add_skip_mark(struct key_transfer *t, const struct transfer_key *key
         add_mark(t, "CLUSTER", "SKIPKEY", key->name, bytes_of(mark, num_from_uint(mark, key->skip_mark)));
 }
 
+/* Counts one reply to `marks`. Returns the key whose BLESS it answers, or NULL if it answers another command. */
+static struct transfer_key *count_mark_reply(struct key_transfer *t) {
+    t->marks_answered++;
+    for (; t->next_blessed < t->key_count; t->next_blessed++) {
+        struct transfer_key *key = &t->keys[t->next_blessed];
+        if (key->bless_reply >= t->marks_answered)
+            return key->bless_reply == t->marks_answered ? key : NULL;
+    }
+    return NULL;
+}
+
+/* Until BLESS has run, the target may evict the key. The source then has the only copy, and must keep it. */
+static void on_bless_reply(struct key_transfer *t, struct transfer_key *key, struct bytes line) {
+    bool is_gone = bytes_starts_with(line, BYTES_LIT("-ERR no such key"));
+    bool is_unavailable =
+        bytes_starts_with(line, BYTES_LIT("-ERR")) || bytes_starts_with(line, BYTES_LIT("-NOPERM"));
+    if (line.len <= 2 || line.ptr[0] != '-' || (is_unavailable && !is_gone))
+        return;
+    key->state = TRANSFER_KEY_REFUSED;
+    if (is_gone && t->error.len == 0)
+        BUF_PUT_LIT(&t->error,
+                    "ERR Target instance evicted or expired a blessed key before it was marked, so the key "
+                    "was not moved; make room on the target and try again");
+    note_error(t, line);
+}
+
 /* A target that has just joined the cluster refuses skip marks. It fetches the search definitions when it is asked
  * about an unknown index, so the marks are repeated after such a question, whose reply is one line. */
 static void on_mark_reply(struct key_transfer *t, struct bytes line) {
+    struct transfer_key *blessed = count_mark_reply(t);
+    if (blessed != NULL)
+        on_bless_reply(t, blessed, line);
     bool is_refused = bytes_starts_with(line, BYTES_LIT("-TRYAGAIN"));
     if (is_refused && t->has_repeated_marks) {
         note_error(t, line);
@@ -241,8 +271,10 @@ static void on_line(struct key_transfer *t, struct bytes line) {
                                     : TRANSFER_KEY_REFUSED;
     if (key->state == TRANSFER_KEY_REFUSED)
         note_error(t, line);
-    if (is_ok && key->is_blessed)
+    if (is_ok && key->is_blessed) {
         add_mark(t, "BLESS", "SET", key->name, BYTES_LIT("NO-EVICT"));
+        key->bless_reply = t->marks_answered + t->mark_replies;
+    }
     add_skip_mark(t, key); /* last, because any other write ends the skipping */
     buf_deinit(&key->payload);
     t->answered = next_serialized(t, t->answered + 1);

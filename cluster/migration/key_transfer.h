@@ -42,6 +42,7 @@ struct transfer_key {
     struct buf payload;
     int64_t expire_ms;  /* Unix time, or ENTRY_NO_EXPIRE */
     uint32_t skip_mark; /* from engine_skip_mark */
+    size_t bless_reply; /* private: which reply to `marks` answers its BLESS, from 1; 0: none */
     bool has_field_ttls;
     bool is_blessed;
     bool is_modified; /* the key has changed since it was serialized; for the caller's use */
@@ -65,6 +66,8 @@ struct key_transfer {
     struct buf input;
     struct buf marks;    /* commands that mark accepted keys, to be sent after the last RESTORE is answered */
     size_t mark_replies; /* outstanding for `marks` */
+    size_t marks_answered; /* replies to `marks` so far */
+    size_t next_blessed;   /* index into `keys`; no earlier key awaits the reply to a BLESS */
     bool lacks_indexes, has_repeated_marks; /* the target has refused a skip mark with TRYAGAIN */
 };
 

@@ -279,6 +279,30 @@ def test_both_kinds_of_migration_keep_the_mark(new_server, start_until):
     assert blessed(dest) == sorted([KEYS[0], "{b}list", "{c}1"])
 
 
+@pytest.mark.parametrize("policy, error", [("volatile-ttl", "evicted or expired a blessed key"), ("noeviction", "OOM")])
+def test_migrate_keeps_a_blessed_key_that_a_full_target_has_not_marked(new_server, policy, error):
+    """Basalt's own rule (MEMORY.md). The RESTORE commands fill the target before the first BLESS arrives."""
+    source, target = new_server().client(), (server := new_server()).client()
+    keys = [f"k{i:03}" for i in range(900)]
+    marked = keys[::3]
+    source.pipeline(*(("SET", key, VALUE, "EX", 999) for key in keys), *map(bless, marked))
+    assert target("CONFIG", "SET", "maxmemory-policy", policy, "maxmemory", int(info(target, "used_memory")) + 800_000) == "OK"
+    migrate = "MIGRATE", "127.0.0.1", server.port, "", 0, 30000, "REPLACE", "KEYS", *keys
+    reply = source(*migrate)
+    assert sorted(blessed(source) + blessed(target)) == marked
+    assert error in reply
+    assert target("CONFIG", "SET", "maxmemory", 0) == source(*migrate) == "OK"
+    assert blessed(target) == marked and source("DBSIZE") == 0
+
+
+def test_migrate_drops_the_mark_if_the_target_forbids_bless(new_server):
+    source, target = new_server().client(), (server := new_server()).client()
+    for key, restriction in ("a", "CONFIG SET repl-feature-level 8.8"), ("b", "ACL SETUSER default -bless|set"):
+        assert target(*restriction.split()) == "OK"
+        assert source.pipeline(("SET", key, "v"), bless(key), ("MIGRATE", "127.0.0.1", server.port, key, 0, 30000), "DBSIZE") == ["OK", 1, "OK", 0]
+        assert target("BLESS", "GET", key) == []
+
+
 def test_slots_with_blessed_keys_do_not_move_to_basalt_0_1(new_server, start_until):
     source, dest = create_cluster(new_server, 2)
     source.client.pipeline("SET {b}k v", bless("{b}k"))
