@@ -688,6 +688,8 @@ static void recovery_advance(struct recovery *r) {
     if (r->step == STEP_RDB_DISCARD)
         recovery__rdb_restart(r);
     r->step = recovery_next(r);
+    if (r->step == STEP_FINISH && r->is_preload && !recovery__preload_commit(r))
+        r->step = STEP_ABORT;
     if (r->step == STEP_FINISH && r->warm != NULL && !recovery__warm_commit(r))
         r->step = STEP_ABORT;
     if (r->step == STEP_RDB_LOAD)

@@ -206,7 +206,10 @@ enum err recovery__preload_list(const struct recovery *r, struct redis_files *fi
 /* Before generation `number` replaces the AOF: keeps its files, and removes its replication state and checkpoint. */
 enum err recovery__preload_keep_aof(struct recovery *r, uint64_t number) ATTR_MUST_USE;
 
-/* STEP_FINISH: counts the keys as unsaved, records the restore, and logs what the operator must do. */
+/* Before STEP_FINISH: records the restore durably. If that is not possible, fails the load and returns false. */
+bool recovery__preload_commit(struct recovery *r) ATTR_MUST_USE;
+
+/* STEP_FINISH: counts the keys as unsaved, and logs what the operator must do. */
 void recovery__preload_finish(struct recovery *r, uint64_t key_count);
 
 /* ---- recovery_skip.c: keys, function libraries and commands that cannot be loaded ---- */

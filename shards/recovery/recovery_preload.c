@@ -181,17 +181,26 @@ enum err recovery__preload_keep_aof(struct recovery *r, uint64_t number) {
     return e;
 }
 
+bool recovery__preload_commit(struct recovery *r) {
+    char record[MANIFEST_PATH_MAX], why[RECOVERY_WHY_MAX];
+    preload_record_path(r->config, record);
+    if (r->is_read_only || whole_file_replace(record, bytes_cstr(config_aof(r->config)->preload_file)))
+        return true;
+    if (!r->is_aof && (errno == EROFS || errno == EACCES)) /* no snapshot can be saved there either */
+        return true;
+    snprintf(
+        why, sizeof why,
+        "the restore cannot be recorded in %.300s: %s. Remove the cause, and start again with preload-file",
+        record, err_explain(err_from_errno(errno)));
+    recovery__fail(r, recovery__preload_path(r), why); /* I4 */
+    return false;
+}
+
 void recovery__preload_finish(struct recovery *r, uint64_t key_count) {
     if (r->is_read_only)
         return;
     r->server->shards[0]->engine.stats.dirty +=
         key_count + 1; /* dbfilename has other data, also if this is empty */
-    char record[MANIFEST_PATH_MAX];
-    preload_record_path(r->config, record);
-    if (!whole_file_replace(record, bytes_cstr(config_aof(r->config)->preload_file))) /* I4 */
-        logger_log(&r->server->logger, LOGLEVEL_WARNING,
-                   "Cannot write %s: %s. Another start with preload-file would discard all newer writes",
-                   record, err_explain(err_from_errno(errno)));
     logger_log(&r->server->logger, LOGLEVEL_WARNING, "Restored %s. %s preload-file before the next start",
                recovery__preload_path(r), r->is_aof ? "Remove" : "Run SAVE, and remove");
 }

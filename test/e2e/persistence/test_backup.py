@@ -13,6 +13,7 @@ import pytest
 from support import data_types, sample_data, slot_migration
 from support.cluster import create_cluster
 from support.failpoints import failpoint_program
+from support.mounts import mounted
 from support.replication import info, wait_for_replicas
 from support.resp import Error
 from support.server import REDIS, ServerDied, tool
@@ -358,6 +359,33 @@ def test_a_forgotten_preload_discards_no_saved_write(new_server, tmp_path, appen
     server.kill()
     (server.data_dir / "dump.rdb.preloaded").unlink()
     assert server.start(args=preload).client()("DBSIZE") == 0
+
+
+@APPENDONLY
+def test_a_restore_that_cannot_be_recorded_serves_no_client(new_server, tmp_path, appendonly):
+    """Otherwise the next start would repeat it, and discard the newer writes. The AOF has a disk of its own here."""
+    start(client := new_server().client())
+    assert client("SET", "key", 1) == "OK"
+    args = seal(client, tmp_path) | {"appendonly": appendonly, "dir": (disk := tmp_path / "disk")}
+    server = new_server(start=False, shards=2, args=args)
+    disk.mkdir()
+    with mounted("-t", "tmpfs", "-o", "size=64k", "tmpfs", disk):
+        (tmp_path / "aof").mkdir()
+        (disk / "appendonlydir").symlink_to(tmp_path / "aof")
+        (disk / "filler").write_bytes(bytes(64 << 10))
+        with pytest.raises(ServerDied, match="cannot be recorded in dump.rdb.preloaded"):
+            server.start()
+        (disk / "filler").unlink()
+        assert server.start().client()("GET", "key") == b"1"
+
+
+def test_a_server_that_saves_nothing_preloads_with_a_read_only_directory(new_server, tmp_path):
+    start(client := new_server().client())
+    assert client("SET", "key", 1) == "OK"
+    args = seal(client, tmp_path) | {"dir": (disk := tmp_path / "disk")}
+    disk.mkdir()
+    with mounted("-t", "tmpfs", "-o", "ro", "tmpfs", disk):
+        assert new_server(args=args).client()("GET", "key") == b"1"
 
 
 def test_a_bad_preload_stops_the_start_and_changes_nothing(new_server, tmp_path):
