@@ -187,7 +187,7 @@ def test_a_cluster_returns_by_itself_after_all_nodes_have_crashed(new_server, mo
     wait_until(lambda: nodes[0].client.pipeline("SET a 1", "WAIT 2 0") == ["OK", 2])
     crash(*(node.server for node in nodes))
     for node in nodes:
-        monkeypatch.setattr("support.server.free_port", lambda: node.port)
+        monkeypatch.setattr("support.server.free_port", lambda _: node.port)
         node.server.args["cluster-node-timeout"] = 1000
         node.start()
     wait_until(lambda: any(node("GET", "a") == b"1" for node in nodes), seconds=90)
@@ -204,7 +204,7 @@ def test_a_replica_that_has_moved_to_another_shard_proves_nothing_there_after_a_
     crash(target.server)
     assert moved("CLUSTER", "REPLICATE", target.id) == "OK"
     crash(moved.server)
-    monkeypatch.setattr("support.server.free_port", lambda: moved.port)
+    monkeypatch.setattr("support.server.free_port", lambda _: moved.port)
     moved.start()
     for node in home, voter, moved, own:
         assert node("CONFIG", "SET", "cluster-node-timeout", 500) == "OK"
@@ -264,7 +264,7 @@ def test_the_winner_of_an_election_counts_if_it_was_stopped_before_it_took_the_r
         path = winner.server.data_dir / STATE_FILE
         os.replace(shutil.copy(path, f"{path}.copy"), path)
     for node in winner, other:
-        monkeypatch.setattr("support.server.free_port", lambda: node.port)
+        monkeypatch.setattr("support.server.free_port", lambda _: node.port)
         node.server.args["cluster-node-timeout"] = 500
         node.start()
     if stop in ("copy", "snapshot"):

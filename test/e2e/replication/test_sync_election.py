@@ -740,7 +740,7 @@ def test_a_crashed_cluster_primary_announces_its_failure_only_once_a_replica_can
     suspend(late.server.process)
     old.server.kill()
     wait_until(lambda: can_listen_on(old.port))
-    monkeypatch.setattr("support.server.free_port", lambda: old.port)
+    monkeypatch.setattr("support.server.free_port", lambda _: old.port)
     old.start()
     assert old("CONFIG", "SET", "cluster-node-timeout", 500) == "OK"
     let_time_pass(1.5, "the primary has been unable to serve for more than the node timeout")
@@ -757,7 +757,7 @@ def test_a_crashed_primary_of_a_cluster_with_two_shards_votes_for_its_successor(
     assert old("CLUSTER", "SAVECONFIG") == "OK"
     old.server.kill()
     wait_until(lambda: can_listen_on(old.port))
-    monkeypatch.setattr("support.server.free_port", lambda: old.port)
+    monkeypatch.setattr("support.server.free_port", lambda _: old.port)
     old.start()
     wait_until(lambda: all(b"disconnected" not in node("CLUSTER", "NODES") for node in nodes))  # or a vote could be lost
     assert old("CONFIG", "SET", "cluster-node-timeout", 500) == "OK"
