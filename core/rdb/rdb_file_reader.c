@@ -364,10 +364,10 @@ bool rdb_file_admit_expansion(struct rdb_file_reader *f, const struct rdb_expans
     uint64_t len;
     bool fits = true;
     if (f->type == RDB_BITMAP && file_peek_length(f, &len))
-        fits = len <= limits->string_bytes_max && rdb_expansion_admits(limits, len);
+        fits = len <= limits->string_bytes_max && rdb_expansion_admits(limits, VALUE_STRING, len);
     else if ((f->type == RDB_HASH_REF_LISTPACK || f->type == RDB_HASH_REF_ARRAY) &&
              rdb_template_has_unshared(f->templates))
-        fits = rdb_expansion_admits(limits, file_unshared_bytes(f));
+        fits = rdb_expansion_admits(limits, VALUE_HASH, file_unshared_bytes(f));
     if (!fits)
         (void)file_refuse_value(
             f, failure_text(f->type == RDB_BITMAP ? RDB_LOAD_TOO_LARGE : RDB_LOAD_NO_MEMORY));

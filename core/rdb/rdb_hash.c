@@ -327,7 +327,7 @@ static void load_with_template(struct rdb_reader *r, enum rdb_type type, struct 
     if (rdb_reader_has_failed(r) || (lp != NULL && listpack_count(lp) != template->count + 1)) {
         rdb_reader_fail(r);
     } else if (!has_names && rdb_template_unshared_bytes(template) != 0 &&
-               !rdb_expansion_admits(&rules->expansion, rdb_template_unshared_bytes(template))) {
+               !rdb_expansion_admits(&rules->expansion, VALUE_HASH, rdb_template_unshared_bytes(template))) {
         *result_out = RDB_LOAD_NO_MEMORY;
     } else {
         struct hash_batch batch;

@@ -56,7 +56,7 @@ static enum rdb_loaded str_read_bitmap(struct rdb_reader *r, const struct rdb_ex
     *text_out = (struct rdb_string){0};
     if (!rdb_roaring_expand(bitmap.bytes, NULL, len, r->meter))
         result = RDB_LOAD_CORRUPT;
-    else if (len > limits->string_bytes_max || !rdb_expansion_admits(limits, len))
+    else if (len > limits->string_bytes_max || !rdb_expansion_admits(limits, VALUE_STRING, len))
         result = RDB_LOAD_TOO_LARGE;
     else if ((text_out->block = blob_try_new(len)) == NULL)
         result = RDB_LOAD_NO_MEMORY;

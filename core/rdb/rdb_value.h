@@ -113,12 +113,14 @@ bool rdb_saver_step(struct rdb_saver *saver, struct rdb_writer *w, size_t bytes_
  * hash. */
 struct rdb_expansion {
     uint64_t string_bytes_max;
-    bool (*admit)(void *ctx, uint64_t bytes); /* optional; asked before the bytes are allocated */
+    /* Optional; asked before the bytes are allocated. */
+    bool (*admit)(void *ctx, enum value_type type, uint64_t bytes);
     void *ctx;
 };
 
-static inline bool rdb_expansion_admits(const struct rdb_expansion *expansion, uint64_t bytes) {
-    return expansion->admit == NULL || expansion->admit(expansion->ctx, bytes);
+static inline bool rdb_expansion_admits(const struct rdb_expansion *expansion, enum value_type type,
+                                        uint64_t bytes) {
+    return expansion->admit == NULL || expansion->admit(expansion->ctx, type, bytes);
 }
 
 /* Configured encoding limits. */

@@ -115,7 +115,7 @@ struct rdb_loader *rdb_load_new(const struct rdb_load_options *options) {
     l->db_keys = mem_zalloc((size_t)config_process(options->config)->databases * sizeof *l->db_keys);
     l->presize_budget = options->bytes / RECORD_BYTES_MIN;
     l->reading_count = l->options.thread_count;
-    rdb_quota_init(&l->quota, options->config, options->discards_values);
+    rdb_quota_init(&l->quota, options);
     pthread_mutex_init(&l->mutex, NULL);
     for (unsigned i = 0; i < l->options.thread_count; i++) {
         link_init_head(&l->mailboxes[i].batches);

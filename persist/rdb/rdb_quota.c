@@ -1,30 +1,46 @@
-/* rdb_quota.c: one counter for all threads of a load. Only expanded values take its mutex. */
+/* rdb_quota.c: all threads of a load share the counters. Only expanded values take their mutex. */
 #include "persist/rdb/rdb_quota.h"
 
+#include "core/base/min_max.h"
 #include "core/config/sections/clients.h"
 #include "core/config/sections/flash.h"
 #include "core/config/sections/memory.h"
+#include "core/exec/cold.h"
+#include "core/value/data_type.h"
+#include "persist/rdb/rdb_load.h"
 
 #include <unistd.h>
 
-static bool quota_admit(void *ctx, uint64_t bytes) {
+enum { QUOTA_KEY_BYTES = 1024 }; /* assumed for the key and the header of an entry */
+
+static bool quota_is_movable(const struct rdb_quota *quota, enum value_type type, uint64_t bytes) {
+    size_t entry_bytes_max = MIN_OF(quota->movable_bytes_max, data_type_get(type)->value->movable_bytes_max);
+    return bytes < entry_bytes_max && entry_bytes_max - bytes >= QUOTA_KEY_BYTES;
+}
+
+static bool quota_admit(void *ctx, enum value_type type, uint64_t bytes) {
     struct rdb_quota *quota = ctx;
     pthread_mutex_lock(&quota->mutex);
-    bool fits = bytes <= quota->left_bytes;
+    bool moves = quota_is_movable(quota, type, bytes) && bytes <= quota->flash_left_bytes;
+    uint64_t *left_bytes = moves ? &quota->flash_left_bytes : &quota->ram_left_bytes;
+    bool fits = bytes <= *left_bytes;
     if (fits && !quota->is_per_value)
-        quota->left_bytes -= bytes;
+        *left_bytes -= bytes;
     pthread_mutex_unlock(&quota->mutex);
     return fits;
 }
 
-void rdb_quota_init(struct rdb_quota *quota, const struct config *config, bool discards_values) {
+void rdb_quota_init(struct rdb_quota *quota, const struct rdb_load_options *options) {
+    const struct config *config = options->config;
     *quota = (struct rdb_quota){
         .expansion = {config_clients(config)->proto_max_bulk_len, quota_admit, quota},
-        .left_bytes = config_memory(config)->maxmemory,
-        .is_per_value = discards_values || config_flash(config)->flash_dir != NULL,
+        .ram_left_bytes = config_memory(config)->maxmemory,
+        .flash_left_bytes = config_flash(config)->flash_size,
+        .movable_bytes_max = options->tier != NULL ? options->tier->keyspace.entry_bytes_max : 0,
+        .is_per_value = options->discards_values,
     };
-    if (quota->left_bytes == 0)
-        quota->left_bytes = (uint64_t)sysconf(_SC_PHYS_PAGES) / 2 * (uint64_t)sysconf(_SC_PAGESIZE);
+    if (quota->ram_left_bytes == 0)
+        quota->ram_left_bytes = (uint64_t)sysconf(_SC_PHYS_PAGES) / 2 * (uint64_t)sysconf(_SC_PAGESIZE);
     pthread_mutex_init(&quota->mutex, NULL);
 }
 

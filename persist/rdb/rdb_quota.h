@@ -8,18 +8,19 @@
 
 #include <pthread.h>
 
-struct config;
+struct rdb_load_options;
 
 struct rdb_quota {
     struct rdb_expansion expansion; /* for the rules of each thread; points to this struct */
 
     /* Private. */
-    pthread_mutex_t mutex; /* guards left_bytes */
-    uint64_t left_bytes;
+    pthread_mutex_t mutex; /* guards the two counters */
+    uint64_t ram_left_bytes, flash_left_bytes;
+    size_t movable_bytes_max; /* 0 without a flash tier */
     bool is_per_value;
 };
 
-/* The quota is maxmemory, or else half of the machine's memory. It applies to each value alone if the values do not
- * stay in memory: with `discards_values`, or with a flash tier. */
-void rdb_quota_init(struct rdb_quota *quota, const struct config *config, bool discards_values);
+/* The quota is maxmemory, or else half of the machine's memory. Values that are small enough for the flash tier
+ * use up flash-size first. With `discards_values`, the quota applies to each value alone. */
+void rdb_quota_init(struct rdb_quota *quota, const struct rdb_load_options *options);
 void rdb_quota_deinit(struct rdb_quota *quota);

@@ -233,6 +233,7 @@ void recovery__rdb_begin(struct recovery *r) {
         .keeps_expired = r->rdb->is_base || r->rdb->runs_commands ||
                          config_replication(r->config)->replicaof.count != 0 || r->is_check,
         .skips_unloadable = recovery__skips(r),
+        .tier = r->server->shards[0]->engine.tier,
         .discards_values = r->is_check && !r->is_aof && !r->rdb->runs_commands,
         .stubs = r->warm != NULL ? tier_restart_check(r->warm) : NULL,
         .ctx = r,

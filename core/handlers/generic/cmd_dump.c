@@ -161,7 +161,8 @@ static bool reply_excess(struct exec *x, const struct entry *e) {
 }
 
 /* An rdb_expansion.admit for the value that is to replace that of the key view `ctx`. */
-static bool admit_expansion(void *ctx, uint64_t bytes) {
+static bool admit_expansion(void *ctx, enum value_type type, uint64_t bytes) {
+    (void)type;
     const struct key_view *kv = ctx;
     uint64_t old_bytes = kv->entry != NULL ? entry_bytes(kv->entry) : 0;
     return bytes <= old_bytes || cmd_memory_fits_limit(kv->x, bytes - old_bytes);

@@ -416,6 +416,7 @@ static void new_loader(struct replica_load *load, enum load_step step) {
         .engines = step == STEP_LOAD ? load->engines : NULL,
         .engine_count = load->server->shard_count,
         .thread_count = load->server->shard_count,
+        .tier = load->server->shards[0]->engine.tier,
         .keeps_expired = true,
         .skips_absent = replica_policy__skips_absent(load->config),
         .ctx = load,

@@ -12,6 +12,7 @@ from contextlib import closing
 
 import pytest
 
+from support import flash
 from support.cluster import create_cluster
 from support.fake_primary import FakePrimary
 from support.rdb_bytes import dump, length, listpack, module_body, module_fields, rdb_file, record, string
@@ -91,7 +92,8 @@ STREAM = b"".join(encode(*(write.split() if isinstance(write, str) else write)) 
 
 def assert_snapshot(client):
     assert [pairs(reply) for reply in client.pipeline(*(f"HGETALL h{i}" for i in range(120)))] == [HASH] * 120
-    assert sum(size < len(NAMES[-1]) for size in client.pipeline(*(f"MEMORY USAGE h{i}" for i in range(120)))) > 100, "names are shared"
+    if not flash.default_args:  # a value on flash has its own names
+        assert sum(size < len(NAMES[-1]) for size in client.pipeline(*(f"MEMORY USAGE h{i}" for i in range(120)))) > 100, "names are shared"
     assert client.pipeline(*(f"HSTRLEN large{i} n" for i in range(3))) == [MB // 2] * 3
     assert client.pipeline("EXISTS expired", "GET bits", "PEXPIRETIME bits", "CMS.QUERY counts a") == [0, b"A@\0", 1 << 42, [300]]
     wait_until(lambda: client("FT.SEARCH", "idx", "@n:[5 5]", "NOCONTENT") == [1, b"doc:1"])
@@ -246,6 +248,19 @@ def test_bitmaps_stay_within_the_limits(new_server, tmp_path):
     client("CONFIG", "SET", "maxmemory", 0)
     for size in 512 * MB + 1, 2**64 - 1:
         assert TOO_LARGE in client("RESTORE", "new", 0, dump(bitmap(size, (0, [0]), upper=1), 17))
+
+
+@pytest.mark.parametrize("size, count, fits", [(MB // 32, 1200, True), (MB // 32, 4000, False), (4 * MB, 10, False)])
+def test_a_flash_tier_makes_room_only_for_bitmaps_that_can_move(new_server, flash_dir, tmp_path, size, count, fits):
+    snapshot = rdb_file(17, *(record(b"k%d" % i, bitmap(size)) for i in range(count)))
+    (tmp_path / "dump.rdb").write_bytes(snapshot)
+    server = new_server(start=False, data_dir=tmp_path, args={"maxmemory": "32mb", "flash-size": "64mb"} | flash_dir())
+    if not fits:
+        assert server.start(wait=False).wait_for_exit() == 1 and TOO_LARGE in server.log()
+        return
+    assert server.start().client().pipeline("DBSIZE", "FLUSHALL") == [count, "OK"]
+    with closing(FakePrimary()) as fake:
+        assert follow(server, fake, snapshot)("DBSIZE") == count
 
 
 @pytest.mark.parametrize("value, why", [(bitmap(MB), TOO_LARGE), (b"\x20\5\0", "does not fit in memory"), (b"\x1e" + listpack(5, 1), "does not fit in memory")],
