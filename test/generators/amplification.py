@@ -207,6 +207,7 @@ class Amplification(Check):
                     return Finding(f"{step.command.name} does too much work in one step",
                                    f"{meter.work:,} blocks or more for {sent_bytes(step):,} bytes sent and {stored:,} stored")
                 if meter.scores["memory"] > 1:
+                    self.lab.stop_servers()  # this server keeps the pages, so a repetition would not make it grow
                     return Finding(f"{step.command.name} takes too much memory",
                                    f"{meter.memory // MB} MB or more for {sent_bytes(step):,} bytes sent, with a maxmemory of {MAXMEMORY // MB} MB")
                 if not is_accepted:
