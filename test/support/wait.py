@@ -32,8 +32,8 @@ def wait_until(condition, seconds=WAIT_SECONDS_MAX):
 
 
 def wait_for_info(client, section, field, value):
-    """Waits until a field of INFO has the given value."""
-    wait_until(lambda: info_dict(client("INFO", section))[field] == str(value))
+    """Waits until a field of INFO has the given value. Some fields are absent until then."""
+    wait_until(lambda: info_dict(client("INFO", section)).get(field) == str(value))
 
 
 def wait_for_blocked(server, count):

@@ -18,8 +18,8 @@ CREATE = "FT.CREATE i PREFIX 3 a: b: slow: SCHEMA n NUMERIC SORTABLE tag TAG tex
 COUNT = ("FT.SEARCH", "i", "*", "LIMIT", 0, 0)
 CURSOR = ("FT.AGGREGATE", "i", "*", "LOAD", 1, "@n", "SORTBY", 1, "@n", "MAX", 100, "WITHCURSOR", "COUNT", 2)
 SLOW_KEYS = [f"slow:{i}" for i in range(3000)]
-# Takes a millisecond or more for each of SLOW_KEYS, and leaves them out. Deleting them ends it.
-SLOW = ("FT.AGGREGATE", "i", "*", "FILTER", "@n >= 0 || " + " || ".join([f"strlen(upper(format('%s{'é' * 2000}', @n))) == 0"] * 15),
+# Takes some milliseconds for each of SLOW_KEYS, and leaves them out. Deleting them ends it.
+SLOW = ("FT.AGGREGATE", "i", "*", "FILTER", "@n >= 0 || " + " || ".join([f"strlen(upper(format('%s{'é' * 20000}', @n))) == 0"] * 15),
         "GROUPBY", 0, "REDUCE", "COUNT", 0, "AS", "count")
 
 

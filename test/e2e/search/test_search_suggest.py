@@ -51,7 +51,8 @@ def test_the_exact_match_is_first_even_if_folding_changes_it(client, word, upper
         assert client("FT.SUGGET", "s", prefix, "MAX", 1) == [word.encode()]
 
 
-def test_another_word_that_folds_alike_is_no_exact_match(client):
+def test_another_word_that_folds_alike_is_no_exact_match(server):
+    client = server.client()
     run(client, [("FT.SUGADD", "s", "mus", 1), ("FT.SUGADD", "s", "muß", 100)])
     assert client("FT.SUGGET", "s", "Mus", "WITHSCORES") == [b"mus", b"2147483648", "muß".encode(), b"100"]
 

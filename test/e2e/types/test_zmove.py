@@ -23,10 +23,10 @@ def test_an_error_moves_nothing(client, line, error):
     assert client.pipeline("ZCARD a", "EXISTS b") == [1, 0]
 
 
-def test_nothing_to_move_is_a_null_array(client):
+def test_nothing_to_move_is_a_null_array(client, resp):
     client.pipeline("ZADD a 1 x", "SET text v")
     for line in "ZMOVE none text MIN", "ZMOVE a a MIN", "BZMOVE none none MIN 0", "BZMOVE none a MIN 0.001", "ZMOVEMEMBER a b XX MEMBERS 1 x":
-        assert client.call_raw(*line.split())[1] == b"*-1\r\n"
+        assert client.call_raw(*line.split())[1] == (b"*-1\r\n" if resp == 2 else b"_\r\n")
     assert client("DBSIZE") == 2
 
 
