@@ -431,6 +431,8 @@ def test_hostile_messages(new_server, tiered):
         text = request[i := rng.randrange(1, len(request))]
         at = rng.randrange(len(text))
         request[i] = rng.choice([text, text[:at], text[:at] + rng.randbytes(1) + text[at + 1:]])
+        if b"FT.DROP" in request:  # a valid command, which deletes the keys
+            continue
         assert not isinstance(internal("CLUSTER", *request), Error) or internal("CLUSTER", "INDEXSTATE")[:24] == before
     before = names([node])
     node.server.kill()
