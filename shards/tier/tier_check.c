@@ -69,8 +69,12 @@ void tier_check(const struct server *server) {
     const struct tier_file *file = server->shards[0]->tier->file;
     struct check_sums sums = {.uses = mem_zalloc(file->region_count * sizeof *sums.uses)};
     unsigned free_count = 0;
-    for (unsigned i = 0; i < server->shard_count; i++)
+    for (unsigned i = 0; i < server->shard_count; i++) {
         check_add_shard(&sums, server->shards[i]->tier);
+        const struct tier_region *spare = atomic_load(&file->spares[i]);
+        if (spare != NULL)
+            sums.uses[spare - file->regions] += TIER_PIN;
+    }
     for (uint32_t i = 0; i < file->region_count; i++) {
         uint64_t use = atomic_load(&file->regions[i].use);
         must(use % TIER_PIN == sums.uses[i] % TIER_PIN); /* live bytes */

@@ -82,7 +82,10 @@ struct tier_status node_tier_status(const struct node *node) {
     for (unsigned i = 0; i < node->server->shard_count; i++) {
         struct tier_status status = tier_status_get(node->server->shards[i]);
         tier_status_add(&sum, &status);
+        tier_status_deinit(&status);
     }
+    tier_status_deinit(&sum);
+    sum.latencies = NULL;
     return sum;
 }
 

@@ -17,7 +17,7 @@ void node_tier_set_faults(const struct node *node, unsigned read_one_in, unsigne
  * any other entry, and if the record is gone because its shard is preempted while it replaces the stub. */
 struct entry *node_tier_load(const struct node *node, const struct entry **entry);
 
-/* The sum over all shards. */
+/* The sum over all shards, without the latencies, so that nothing needs to be freed. */
 struct tier_status node_tier_status(const struct node *node);
 
 /* With SIM_COUNTERS in the environment, prints how a server with a tier has ended, and what its tier has done. */
