@@ -28,6 +28,7 @@ struct streams {
     const struct stream_kind *kind;
     int64_t highest;                      /* of all replies */
     uint64_t commands[STREAMERS_MAX + 1]; /* by connection ID: how many it had routed at the last step */
+    const struct shard *shards[STREAMERS_MAX + 1]; /* and where it was; NULL: not yet connected */
 };
 
 static void streamer_request(struct client *c) {
@@ -69,7 +70,10 @@ static void check_shard(struct harness *h, const struct shard *shard, struct str
     for (const struct link *node = shard->conns.next; node != &shard->conns; node = node->next) {
         const struct conn *conn = CONTAINER_OF(node, const struct conn, all_link);
         must(conn->id < COUNT_OF(streams->commands));
-        routed += conn->activity.commands - streams->commands[conn->id];
+        /* The commands of a connection that has just moved here may have been routed by its previous shard. */
+        if (streams->shards[conn->id] == NULL || streams->shards[conn->id] == shard)
+            routed += conn->activity.commands - streams->commands[conn->id];
+        streams->shards[conn->id] = shard;
         streams->commands[conn->id] = conn->activity.commands;
         in_flight += reply_order_outstanding(&conn->order);
         if (conn->is_waiting_for_turn && (oldest == 0 || shard_conn_of(conn)->turn.ticket < oldest))
