@@ -155,7 +155,8 @@ def test_eviction_invalidations_precede_the_reply(server):
         for key in keys:
             client("SETEX", key, 10000, "x")
             client("GET", key)
-        client("SETBIT", "large", 1_600_000, 1)
+        for end in range(500_000, 2_000_001, 500_000):  # so small a server would refuse a step of over 64 KiB
+            client("SETBIT", "large", end, 1)
         client("GETBIT", "large", 0)
         assert sorted(push[1][0] for push in client.pushes) == keys
     finally:
