@@ -206,6 +206,7 @@ if(BASALT_YIELD)
     foreach(run "cluster_sim;1;4144676997" # two failovers rename the shard of a node that is down
                 "cluster_sim;1;11231472" # a replica calls its demoted primary, and is then needed to vouch
                 "group_sim;1;8" # an older AOF is put back before a start that could be warm
+                "sentinel_sim;1;2239227302" # an anonymous member returns with an ID before the term is confirmed
                 "shards_sim;1;128" # flash writes fail while the shard lock prevents evictions
                 "power_sim;1;1548701574") # a process crash keeps the second half of an unacknowledged pipeline
         string(REPLACE ";1;" "_" name "${run}")

@@ -26,8 +26,8 @@
  *       they had before, for as long as they have that data.
  *   I8  the primary *confirms* a provisional term, by promising it, when it and the settled members that have promised
  *       the term and follow it are more than `needed` settled members. Until then it completes no change of the
- *       membership, unless there are too few members for that or it has never promised a term. If it is demoted or
- *       fenced first, it gives the term up.
+ *       membership, unless there are too few members for that, too few are present in a membership that it has
+ *       started itself, or it has never promised a term. If it is demoted or fenced first, it gives the term up.
  *   I9  a caller's record is only a claim. No claim supersedes a primary that has its replicas, and only the claim of a
  *       member that is away makes it start a candidacy. Ignoring a claim is safe, because safety rests on the replicas'
  *       own promises.
@@ -267,6 +267,7 @@ unsigned acceptor__add_member(struct acceptor *w, uint64_t id, struct acceptor_a
 void acceptor__clear_membership(struct acceptor *w) {
     w->self.count = 0;
     acceptor__add_member(w, w->self.id, w->address);
+    w->has_own_membership = true;
     w->self.settled = 1;
     w->self.needed = w->facts.needed;
 }
@@ -337,6 +338,7 @@ void acceptor_update(struct acceptor *w, const struct acceptor_facts *facts) {
         w->fenced_until_ms = 0;
     w->facts = *facts;
     w->is_async &= !is_primary(w);
+    w->has_own_membership &= is_primary(w);
     if (is_turned_off && (!is_primary(w) || is_promoted || w->self.term == 0))
         acceptor__leave_all_groups(w);
     if (w->has_moved && is_primary(w)) {

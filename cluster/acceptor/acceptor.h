@@ -88,7 +88,8 @@ struct acceptor {
         enum { ACCEPTOR_SKIP_NONE, ACCEPTOR_SKIP_DUE, ACCEPTOR_SKIP_DONE } state;
         uint64_t from, to;
     } skip;
-    bool is_raising; /* a greater `needed` waits to be completed */
+    bool is_raising;         /* a greater `needed` waits to be completed */
+    bool has_own_membership; /* it has started the membership itself, and has been a primary since */
     int64_t superseded_until_ms;
     int64_t
         accepted_until_ms; /* an operator has accepted its data, and the term for that is not confirmed yet */

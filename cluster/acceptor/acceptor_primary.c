@@ -121,12 +121,21 @@ static void announce_changes(struct acceptor *w) {
     }
 }
 
+/* I8. True if the term must be confirmed by the members that are settled now. A membership that this primary has
+ * started consists of whichever replicas came first, so waiting for an absent one would protect no write. */
+static bool awaits_confirmation(const struct acceptor *w) {
+    const struct acceptor_record *r = &w->self;
+    if (!is_provisional(r) || r->promised == 0)
+        return false;
+    return w->has_own_membership ? is_write_quorum(w, count_present(w)) : r->settled > w->facts.needed;
+}
+
 /* I4 */
 static void complete_changes(struct acceptor *w) {
     struct acceptor_record *r = &w->self;
     if ((r->settled == r->count && !w->is_raising) || !is_membership_known(w))
         return;
-    if (is_provisional(r) && r->promised != 0 && r->settled > w->facts.needed) /* I8 */
+    if (awaits_confirmation(w))
         return;
     for (unsigned i = r->count; i-- > r->settled;)
         if (has_left(w, i))

@@ -87,6 +87,40 @@ Test(acceptor_primary, two_running_replicas_at_one_address_both_come_to_count) {
     cr_assert(acceptor_counts(&w, &callers[1].follower) && acceptor_counts(&w, &callers[2].follower));
 }
 
+/* The primary gets min-replicas-to-ack back first, and settles a replica as an anonymous member. That replica gets the
+ * setting and returns with an ID before it has confirmed the term. */
+Test(acceptor_primary, a_new_membership_replaces_members_that_have_left_before_confirming_its_term) {
+    struct acceptor w;
+    struct caller callers[3];
+    found_group(&w, callers);
+    struct acceptor_facts facts = w.facts;
+    facts.needed = 0;
+    acceptor_update(&w, &facts);
+    facts.needed = 1;
+    acceptor_update(&w, &facts);
+    acceptor_see(&w, &(struct acceptor_follower){.host = "h", .port = 1, .has_acked = true});
+    acceptor_update(&w, &facts);
+    cr_assert(acceptor_view(&w)->settled == 2 && !acceptor_record_is_leading(acceptor_view(&w)));
+    callers[0].record = (struct acceptor_record){0};
+    (void)serve(&w, callers, 1);
+    cr_assert(acceptor_view(&w)->count == 2 && acceptor_counts(&w, &callers[0].follower));
+}
+
+Test(acceptor_primary, a_forced_promotion_waits_for_the_old_members_even_on_the_founder) {
+    struct acceptor w;
+    struct caller callers[3];
+    found_group(&w, callers);
+    struct acceptor_facts facts = w.facts;
+    facts.upstream = 1;
+    acceptor_update(&w, &facts);
+    facts.upstream = 0;
+    facts.needed = 2;
+    acceptor_update(&w, &facts);
+    callers[1].period_ms = 0;
+    (void)serve(&w, callers, 3);
+    cr_assert(acceptor_view(&w)->count == 4 && !acceptor_record_is_leading(acceptor_view(&w)));
+}
+
 /* The state file has this term and a promise of term 9, and the checkpoint is of term 5. */
 static bool starts_electable(uint64_t saved_term) {
     struct acceptor w;
