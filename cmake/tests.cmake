@@ -205,6 +205,7 @@ if(BASALT_YIELD)
     # Seeds that have found rare faults.
     foreach(run "cluster_sim;1;4144676997" # two failovers rename the shard of a node that is down
                 "cluster_sim;1;11231472" # a replica calls its demoted primary, and is then needed to vouch
+                "crash_sim;1;2239227438" # a write gets its lock while the AOF closes after a failed fsync
                 "group_sim;1;8" # an older AOF is put back before a start that could be warm
                 "sentinel_sim;1;2239227302" # an anonymous member returns with an ID before the term is confirmed
                 "shards_sim;1;128" # flash writes fail while the shard lock prevents evictions

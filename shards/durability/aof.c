@@ -49,7 +49,11 @@ bool aof_is_failing(const struct shard *shard) {
 
 bool aof_must_wait(const struct shard *shard, bool is_write) {
     const struct aof *aof = shard->aof;
-    return aof->sync == AOF_SYNC_ALWAYS || (!aof->is_disabling && (is_write || !aof_is_failing(shard)));
+    if (aof->sync == AOF_SYNC_ALWAYS)
+        return true;
+    if (UNLIKELY(aof->is_disabling))
+        return is_write && atomic_load(&shard->server->aof->is_lost);
+    return is_write || !aof_is_failing(shard);
 }
 
 /* ---- frames ---- */

@@ -36,8 +36,9 @@ bool aof_holds_replies(const struct shard *shard);
 /* True while the AOF cannot be written. */
 bool aof_is_failing(const struct shard *shard);
 
-/* True if the reply to a write (`is_write`) or to a read must wait for the AOF. No reply waits while the AOF is being
- * disabled. Under everysec and no, reads do not wait while the AOF is failing. */
+/* True if the reply to a write (`is_write`) or to a read must wait for the AOF. Under everysec and no, reads do not
+ * wait while the AOF is failing. No reply waits while the AOF is being disabled, unless it is lost: a write that was
+ * admitted before the failure may still run then, and its reply must be held in order to become an error. */
 bool aof_must_wait(const struct shard *shard, bool is_write);
 
 /* commit_command.c calls these before and after a command. A write that `is_part` of a transaction, or has a

@@ -49,7 +49,7 @@ struct aof {
     struct aof_rotation *rotation;             /* NULL: no rotation in progress */
     struct aof_reservation *rotation_boundary; /* the boundary in `queue`; never filled */
     bool is_rotation_reported;                 /* rotation->on_complete has been called */
-    bool is_disabling;                         /* the AOF is being disabled: new replies do not wait for it */
+    bool is_disabling;                         /* the AOF is being disabled; see aof_must_wait */
     struct aof_rotation *synced_rotation;      /* of aof_rotate_sync; NULL: none is waiting */
     uint64_t synced_rotation_seq;              /* the frame that it waits for */
     /* The commands of the link to the primary (aof_follower). */
