@@ -38,7 +38,7 @@ static void members_expire(struct client *c, const char *from, const char *to) {
     client_command(c, "SMOVE ms%s ms%s %u", from, to, client_pick(c, 4));
     client_command(c, "SPERSIST ms%s MEMBERS 1 %u", to, client_pick(c, 4));
     client_command(c, "SPEXPIRE ms%s %u MEMBERS 1 %u", to, ttl_ms, client_pick(c, 4));
-    client_command(c, "SUNIONSTORE mu%s ms%s ms%s", to, from, to);
+    client_command(c, "SUNIONSTORE munion%s ms%s ms%s", to, from, to);
 }
 
 static void members_request(struct client *c) {
