@@ -5,7 +5,10 @@
  *
  * With faults, a command may fail with IOERR or OOM, and has then changed nothing. With an eviction policy, a key may
  * go missing. Otherwise no command may fail, because the data takes at most two thirds of the file. After a crash,
- * the data must be the result of all acknowledged commands and some of the others. */
+ * the data must be the result of all acknowledged commands and some of the others.
+ *
+ * There is one exception. APPEND doubles the memory of a value, which may then be too large to move. On rare occasions
+ * such values fill the RAM, and OOM is correct. */
 #include "test/sim/harness/harness.h"
 #include "test/sim/harness/node_tier.h"
 
@@ -319,6 +322,8 @@ static void flash_check(struct client *c) {
         for (unsigned evicted = 0; evicted < (f->may_evict ? 4 : 1) && !is_right; evicted++)
             is_right = flash_try_apply(&own->model, op, evicted, reply);
         if (is_right)
+            continue;
+        if (bytes_starts_with(reply, BYTES_LIT("-OOM")) && node_tier_is_full_of_oversized(&c->harness->node))
             continue;
         struct tier_status status = node_tier_status(&c->harness->node);
         harness_fail(c->harness, "flash: %s on the values %u and %u, with the file %u%% full: %.*s",
