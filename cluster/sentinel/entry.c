@@ -13,6 +13,7 @@
 #include "cluster/sentinel/election.h"
 #include "cluster/sentinel/event.h"
 #include "cluster/sentinel/failover.h"
+#include "cluster/sentinel/fencing.h"
 #include "cluster/sentinel/forecast.h"
 #include "cluster/sentinel/group.h"
 #include "cluster/sentinel/handover.h"
@@ -89,6 +90,7 @@ static void tick_group(struct sentinel_group *group) {
             sentinel_monitor_update_sdown(node);
         sentinel_election_update_odown(group);
         sentinel_failover_tick(group);
+        sentinel_fencing_forget_foreign(group);
         sentinel_election_ask_peers(group);
         sentinel_forecast_tick(group);
     }

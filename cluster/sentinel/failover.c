@@ -316,7 +316,7 @@ static void reconfigure(struct sentinel_group *group) {
     /* If the new primary is down too, end here, so that the next failover can replace it. */
     for (size_t i = 0; i < group->replicas.count && !promoted->sdown_at; i++) {
         struct sentinel_node *node = group->replicas.items[i];
-        if (node == promoted || node->reconf == RECONF_DONE || node->sdown_at)
+        if (node == promoted || node->reconf == RECONF_DONE || node->sdown_at || node->is_unconfirmed)
             continue;
         is_complete = false;
         if (node->reconf == RECONF_NONE && (is_late || syncing < group->parallel_syncs) &&

@@ -10,7 +10,11 @@
  * counts against a proof, and the sentinel finds it by its address.
  *
  * A replica may have been pointed at another group's primary. Its record then says nothing about this group, so it is
- * neither fenced nor promoted. The group's name is the primary's, or else that of a membership with its address. */
+ * neither fenced nor promoted. The group's name is the primary's, or else that of a membership with its address.
+ *
+ * A membership still lists a node that has left, so the address may now serve another group. A node that is found in
+ * this way is *unconfirmed* until its own report shows that it belongs here. Until then it is not reconfigured,
+ * promoted or saved, and no hello passes through it. */
 #include "cluster/sentinel/fencing.h"
 
 #include "cluster/sentinel/address.h"
@@ -95,24 +99,54 @@ static void discover_members(struct sentinel_group *group, const struct acceptor
             !member_address(group->sentinel, record, i, &address) || !address.ip[0] ||
             sentinel_group_find_data_node(group, &address))
             continue;
-        const struct sentinel_node *replica = sentinel_group_add_replica(group, &address);
-        if (replica)
-            sentinel_event_notice(replica, "+slave");
+        struct sentinel_node *replica = sentinel_group_add_replica(group, &address);
+        if (!replica)
+            return;
+        replica->is_unconfirmed = true;
+        sentinel_event_notice(replica, "+slave");
     }
+}
+
+/* A node that has lost its state file names no group, but may still follow one of this group's nodes. */
+static bool reports_this_group(const struct sentinel_node *node) {
+    const struct sentinel_report *report = &node->report;
+    if (report->acceptor.group != 0)
+        return report->acceptor.group == node->group->data_group;
+    const struct sentinel_node *upstream = sentinel_group_find_data_node(node->group, &report->upstream);
+    return !report->is_primary && upstream && !upstream->is_unconfirmed;
+}
+
+static bool is_replacing_primary(const struct sentinel_group *group) {
+    return group->primary->sdown_at || group->failover.phase != FAILOVER_NONE ||
+           sentinel_group_is_handing_over(group);
 }
 
 void sentinel_fencing_read_report(struct sentinel_node *node) {
     struct sentinel_group *group = node->group;
     const struct acceptor_record *record = &node->report.acceptor;
-    bool is_replacing = group->primary->sdown_at || group->failover.phase != FAILOVER_NONE ||
-                        sentinel_group_is_handing_over(group);
+    if (node->is_unconfirmed && reports_this_group(node)) {
+        node->is_unconfirmed = false;
+        group->sentinel->is_dirty = true;
+    }
     if (record->group == 0)
         return;
     if ((node == group->primary && node->report.is_primary) ||
         (!is_name_in_use(group) && lists_primary(group, record)))
         group->data_group = record->group;
-    if (is_replacing && record->group == group->data_group)
+    if (is_replacing_primary(group) && record->group == group->data_group)
         discover_members(group, record);
+}
+
+void sentinel_fencing_forget_foreign(struct sentinel_group *group) {
+    if (is_replacing_primary(group)) /* the next report would add them again */
+        return;
+    for (size_t i = group->replicas.count; i > 0; i--) {
+        struct sentinel_node *node = group->replicas.items[i - 1];
+        if (!node->is_unconfirmed || !sentinel_fencing_is_foreign(node))
+            continue;
+        sentinel_event_detail(node, LOGLEVEL_NOTICE, "-slave", " #it has joined another group");
+        sentinel_node_remove(node);
+    }
 }
 
 bool sentinel_fencing_is_foreign(const struct sentinel_node *node) {

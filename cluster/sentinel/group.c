@@ -257,6 +257,7 @@ void sentinel_group_switch(struct sentinel_group *group, struct sentinel_node *r
     old->discovery_until = INT64_MAX;
     group->primary = replica;
     replica->role = SENTINEL_PRIMARY;
+    replica->is_unconfirmed = false;
     replica->sdown_at = 0;
     if (replica->link->unanswered_at)
         replica->link->unanswered_at = s->now;

@@ -138,7 +138,7 @@ static void on_message(struct sentinel_node *node, struct bytes reply) {
     struct sentinel *s = node->group->sentinel;
     if (!sentinel_parse_resp(&reply, RESP_ARRAY, &count) || !sentinel_parse_resp(&reply, RESP_BULK, &kind) ||
         !sentinel_parse_resp(&reply, RESP_BULK, &channel) || !sentinel_parse_resp(&reply, RESP_BULK, &text) ||
-        !bytes_is_word(kind, "message"))
+        !bytes_is_word(kind, "message") || node->is_unconfirmed)
         return;
     if (!bytes_equal(channel, BYTES_LIT(SENTINEL_HANDOVER_CHANNEL))) {
         sentinel_hello_receive(s, text);

@@ -127,7 +127,7 @@ void sentinel_monitor_probe(struct sentinel_node *node) {
             link->unanswered_at = s->now;
         sentinel_link_send(link, node, on_ping_reply, SENTINEL_ARGS("PING"));
     }
-    if (s->now - node->hello_sent_at >= s->timing.hello_ms &&
+    if (s->now - node->hello_sent_at >= s->timing.hello_ms && !node->is_unconfirmed &&
         node->handover == HANDOVER_NONE) /* I4 of handover.c */
         sentinel_hello_send(node);
 }

@@ -58,6 +58,8 @@ const char *sentinel_replica_find_veto(const struct sentinel_node *node, bool is
         return "has replica-priority 0 or is unhealthy";
     if (group->failover.may_lose_writes && sentinel_fencing_is_foreign(node)) /* otherwise its proof fails */
         return "has joined another group";
+    if (node->is_unconfirmed)
+        return "is not known to be of this group";
     if (!is_proven && node->report.link_down_ms > link_down_max)
         return "has been without its primary for too long";
     if (sentinel_group_is_handing_over(group) && !can_take_over(node, is_proven))
@@ -150,7 +152,7 @@ void sentinel_replica_repair(struct sentinel_node *node) {
     bool is_down = node->sdown_at && !(node->report.is_primary && node->report.acceptor.id != 0);
     /* A superseded node serves nobody, and only as a replica can it succeed a primary that is down too. */
     bool may_change = is_primary_healthy(group) || node->report.is_superseded;
-    if (sentinel_replica_follows(node, group->primary) || is_down || !may_change)
+    if (sentinel_replica_follows(node, group->primary) || is_down || !may_change || node->is_unconfirmed)
         return;
     /* The primary itself, known under a second address, must not be made its own replica. */
     if (node->id[0] && strcmp(node->id, group->primary->id) == 0)

@@ -144,6 +144,7 @@ struct sentinel_node {
     int64_t rebooted_at; /* when its run ID changed; 0 once it has answered PONG again */
     /* Until then, the replicas of this former primary are discovered. INT64_MAX: it has not synced yet. */
     int64_t discovery_until;
+    bool is_unconfirmed; /* only a membership has named its address: see fencing.c */
     bool is_script_kill_sent;
     int64_t replconf_denied_at; /* when the last REPLCONF got NOPERM; 0: it did not */
     enum sentinel_reconf reconf;

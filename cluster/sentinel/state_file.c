@@ -218,7 +218,7 @@ static void put_group(struct config_lines *out, const struct sentinel_group *gro
     for (size_t i = 0; (node = sentinel_group_node(group, i)); i++) {
         if (node->role == SENTINEL_PEER)
             put_node_line(out, "known-sentinel", node, bytes_cstr(node->id));
-        else if (node != primary)
+        else if (node != primary && !node->is_unconfirmed)
             put_node_line(out, "known-replica", node, BYTES_NONE);
     }
 }

@@ -718,6 +718,26 @@ def test_a_replica_in_another_group_is_not_promoted_and_returns(site):
         other_site.stop()
 
 
+def test_a_failover_does_not_take_back_a_forgotten_member_from_another_group(site):
+    """The membership still has its address. Both groups are named m, so a hello through it would also mix up their sentinels."""
+    old, loyal, moved, sentinel = deploy(site, [], [], [])
+    with contextlib.ExitStack() as stack:
+        stack.callback((other_site := Deployment()).stop)
+        *others, other_sentinel = deploy(other_site, [], [])
+        assert sentinel.terminate() == 0
+        site.sentinels.clear()
+        old.kill()
+        assert moved("REPLICAOF", "127.0.0.1", others[0].port) == "OK"
+        wait_for_membership(*others, moved)
+        sentinel = site.add_sentinel(f"sentinel known-replica m 127.0.0.1 {loyal.port}", quorum=1)
+        site.detect_quickly()
+        wait_until(lambda: str(others[0].port) in [r["master-port"] for r in sentinel.members("REPLICAS")])
+        assert force_failover(sentinel, loyal, moved) == [loyal]
+        wait_until(lambda: [r["port"] for r in sentinel.members("REPLICAS")] == [str(old.port)])
+        assert state(moved)["master_port"] == str(others[0].port)
+        assert sentinel.members("SENTINELS") == other_sentinel.members("SENTINELS") == []
+
+
 def test_a_sentinel_finds_a_member_that_the_primary_has_never_reported(site):
     """The sentinel starts after the primary has died, and knows only one replica."""
     old, known, added, sentinel = deploy(site, [], [], [])
