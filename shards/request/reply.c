@@ -40,8 +40,9 @@ static inline void reply_hold(struct shard *shard, struct conn *conn, uint64_t p
 void reply_group_hold(struct shard *shard, struct reply_group *group, uint64_t position, struct bytes reply,
                       struct reply_source source) {
     struct conn *conn = group->conn;
-    if (UNLIKELY(pending_replies_is_abandoned(shard->pending_replies, source.from, source.lsn))) {
-        reply_group_put(group, position, bytes_cstr(pending_replies_note_unconfirmed(shard)));
+    if (UNLIKELY(pending_replies_has_failed(shard->pending_replies, source.from, source.lsn))) {
+        reply_group_put(group, position,
+                        bytes_cstr(pending_replies_note_failed(shard, source.from, source.lsn)));
         return;
     }
     reply_hold(shard, conn, position, reply.len, source);
@@ -53,8 +54,9 @@ void reply_group_hold(struct shard *shard, struct reply_group *group, uint64_t p
 void reply_deliver_merged(struct shard *shard, struct conn *conn, uint64_t position, struct buf_span reply,
                           const struct reply_source *sources, unsigned source_count) {
     for (unsigned i = 0; i < source_count; i++) {
-        if (UNLIKELY(pending_replies_is_abandoned(shard->pending_replies, sources[i].from, sources[i].lsn))) {
-            reply = buf_span_plain(bytes_cstr(pending_replies_note_unconfirmed(shard)));
+        if (UNLIKELY(pending_replies_has_failed(shard->pending_replies, sources[i].from, sources[i].lsn))) {
+            reply = buf_span_plain(
+                bytes_cstr(pending_replies_note_failed(shard, sources[i].from, sources[i].lsn)));
             source_count = 0;
         }
     }

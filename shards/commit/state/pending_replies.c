@@ -78,9 +78,11 @@ static void count_replaced(struct shard *shard, const char *error, uint32_t coun
         stats_record_rejected(shard, NULL, bytes_cstr(error + 1));
 }
 
-const char *pending_replies_note_unconfirmed(struct shard *shard) {
-    count_replaced(shard, replica_error, 1);
-    return replica_error;
+const char *pending_replies_note_failed(struct shard *shard, unsigned from, uint64_t lsn) {
+    const char *error =
+        pending_replies_is_abandoned(shard->pending_replies, from, lsn) ? replica_error : aof_error;
+    count_replaced(shard, error, 1);
+    return error;
 }
 
 /* Releases the queue's entries before `end`. Unless `error` is NULL, it replaces their replies. Per-connection work is
@@ -111,6 +113,8 @@ void pending_replies_commit(struct shard *shard, unsigned from, const struct pen
                             bool is_lost) {
     struct pending_source *source = &shard->pending_replies->from[from];
     source->progress.abandoned = MAX_OF(progress->abandoned, source->progress.abandoned);
+    if (UNLIKELY(is_lost) && progress->committed[0] > source->progress.committed[0])
+        source->lost = progress->committed[0];
     for (unsigned level = 0; level < 2; level++) {
         const struct pending_reply_queue *q = &source->queues[level];
         uint64_t *committed = &source->progress.committed[level];

@@ -53,6 +53,7 @@ struct pending_reply_queue {
 
 struct pending_source {
     struct pending_progress progress;
+    uint64_t lost; /* the highest LSN that was reported as committed while the AOF was lost */
     struct pending_reply_queue queues[2]; /* per level */
 };
 
@@ -69,14 +70,20 @@ static inline bool pending_replies_is_abandoned(const struct pending_replies *pe
     return (lsn & LSN_IS_REPLICATED) && lsn <= pending->from[from].progress.abandoned;
 }
 
+/* True if a reply that arrives now becomes an error, as it would have if it had been held. */
+static inline bool pending_replies_has_failed(const struct pending_replies *pending, unsigned from,
+                                              uint64_t lsn) {
+    return (lsn != 0 && lsn <= pending->from[from].lost) || pending_replies_is_abandoned(pending, from, lsn);
+}
+
 /* True if a reply with this LSN of shard `from` cannot be sent as it is. */
 static inline bool pending_replies_must_hold(const struct pending_replies *pending, unsigned from,
                                              uint64_t lsn) {
     return lsn != 0 && (lsn > pending->from[from].progress.committed[lsn & LSN_IS_REPLICATED] ||
-                        pending_replies_is_abandoned(pending, from, lsn));
+                        pending_replies_has_failed(pending, from, lsn));
 }
 
-/* Holds a reply until shard `from` has committed its LSN, which is not abandoned. Copies the entry. */
+/* Holds a reply until shard `from` has committed its LSN, which has not failed. Copies the entry. */
 void pending_replies_add(struct pending_replies *pending, unsigned from, const struct pending_reply *entry);
 
 /* Holds one more reply of a pipeline cheaply, by copying it into the position of the connection's previous reply. That
@@ -96,8 +103,8 @@ void pending_replies_fail_all(struct shard *shard);
  * `timeout_ms` ago become errors. */
 void pending_replies_expire(struct shard *shard, int64_t now_ms, int64_t timeout_ms);
 
-/* Counts, and returns in RESP, the error for a reply that replicas have not acknowledged. */
-const char *pending_replies_note_unconfirmed(struct shard *shard);
+/* Counts, and returns in RESP, the error for a reply that has failed (pending_replies_has_failed). */
+const char *pending_replies_note_failed(struct shard *shard, unsigned from, uint64_t lsn);
 
 /* The number of held replies; one that waits for several shards counts once for each. */
 uint64_t pending_replies_count(const struct shard *shard);

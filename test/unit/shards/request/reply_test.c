@@ -1,4 +1,4 @@
-/* A reply may reach its coordinator after the news that its shard no longer waits for replicas. */
+/* A reply may reach its coordinator after the news that its shard no longer waits for replicas or the AOF. */
 #include "shards/request/reply.h"
 
 #include "shards/commit/state/pending_replies.h"
@@ -7,7 +7,7 @@
 enum { ABANDONED = 20 | LSN_IS_REPLICATED };
 
 /* Returns whether the client got the error in place of the reply. */
-static bool deliver(struct shard *shard, bool is_merged, uint64_t lsn) {
+static bool deliver(struct shard *shard, bool is_merged, uint64_t lsn, const char *error) {
     shard->host.extra_bytes = SHARD_CONN_EXTRA_BYTES;
     struct conn *conn = conn_new(&shard->host, 1);
     struct reply_source sources[] = {{0, 0}, {1, lsn}};
@@ -26,7 +26,7 @@ static bool deliver(struct shard *shard, bool is_merged, uint64_t lsn) {
     cr_assert(conn->in_flight == 0 && reply_order_is_idle(&conn->order));
     bool is_replaced = !bytes_equal(buf_bytes(&conn->out), reply);
     if (is_replaced)
-        cr_assert_eq(strncmp(conn->out.ptr, "-UNCONFIRMED ", strlen("-UNCONFIRMED ")), 0);
+        cr_assert_eq(strncmp(conn->out.ptr, error, strlen(error)), 0);
     link_remove(&conn->output_link);
     conn_free(conn);
     return is_replaced;
@@ -39,11 +39,27 @@ Test(reply, a_late_reply_to_an_abandoned_write_is_an_error_although_its_lsn_is_c
     struct shard *shard = fixture.server->shards[0];
     pending_replies_commit(shard, 1, &(struct pending_progress){{100, 101}, ABANDONED}, false);
     for (int is_merged = 0; is_merged < 2; is_merged++) {
-        cr_expect(deliver(shard, is_merged, ABANDONED));
-        cr_expect_not(deliver(shard, is_merged, ABANDONED + 2));
-        cr_expect_not(deliver(shard, is_merged, ABANDONED - LSN_IS_REPLICATED));
+        cr_expect(deliver(shard, is_merged, ABANDONED, "-UNCONFIRMED "));
+        cr_expect_not(deliver(shard, is_merged, ABANDONED + 2, "-UNCONFIRMED "));
+        cr_expect_not(deliver(shard, is_merged, ABANDONED - LSN_IS_REPLICATED, "-UNCONFIRMED "));
     }
     cr_expect_eq(shard->counters.unconfirmed_replies, 2);
+    fixture_kill(&fixture);
+    fixture_end(&fixture);
+}
+
+Test(reply, a_late_reply_to_a_write_that_a_lost_aof_has_discarded_is_an_error) {
+    struct aof_fixture fixture;
+    fixture_begin(&fixture);
+    cr_assert(fixture_start(&fixture, 2));
+    struct shard *shard = fixture.server->shards[0];
+    pending_replies_commit(shard, 1, &(struct pending_progress){{81, 81}, 0}, true);
+    pending_replies_commit(shard, 1, &(struct pending_progress){{101, 101}, 0}, false);
+    for (int is_merged = 0; is_merged < 2; is_merged++) {
+        cr_expect(deliver(shard, is_merged, 80, "-MISCONF "));
+        cr_expect_not(deliver(shard, is_merged, 82, "-MISCONF "));
+        cr_expect_not(deliver(shard, is_merged, 0, "-MISCONF "));
+    }
     fixture_kill(&fixture);
     fixture_end(&fixture);
 }
