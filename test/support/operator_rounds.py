@@ -231,6 +231,11 @@ class Round:
         """A context for commands that are not repeated if they fail."""
         return contextlib.suppress(OSError, Closed)
 
+    def resume_load(self):
+        """The time in which the procedure had stopped the clients does not count towards the limits of watch()."""
+        self.watched_since_ns = time.monotonic_ns()
+        self.loads[0].start()
+
     def await_writes(self):
         now = time.monotonic_ns()
         self.wait("an acknowledged write", lambda: all(load.acknowledged(now) for load in self.loads))

@@ -211,7 +211,7 @@ def install_backup(r, primary, backup):
     stop(r, primary)
     primary.change_files(delete=["appendonlydir"], write=[("dump.rdb", backup)])
     start(r, primary)
-    r.loads[0].start()
+    r.resume_load()
     r.wait("the primary to start", lambda: primary("INFO", "server"))
     r.step("accept the data", primary)
     process = r.wait("the data to be accepted", lambda: (process := primary.process) and primary("REPLGROUP", "ACCEPT-DATA") and process)
@@ -244,7 +244,7 @@ def restore_backup(r):
         if successor and r.wait("a read", lambda: successor("MGET", later)) == [None]:
             break
         primary = successor or primary
-    r.loads[0].start()
+    r.resume_load()
 
 
 # ---- RESHARDING.md ----
