@@ -133,8 +133,19 @@ void sentinel_fencing_read_report(struct sentinel_node *node) {
     if ((node == group->primary && node->report.is_primary) ||
         (!is_name_in_use(group) && lists_primary(group, record)))
         group->data_group = record->group;
-    if (is_replacing_primary(group) && record->group == group->data_group)
+    /* A restart forgets the unconfirmed nodes. The primary may need one that still follows its predecessor. */
+    bool is_first_lack = node == group->primary && node->report.lacks_replicas && record->count != 0 &&
+                         group->config_epoch != 0 && !group->has_sought_members;
+    group->has_sought_members |= is_first_lack;
+    if ((is_replacing_primary(group) || is_first_lack) && record->group == group->data_group)
         discover_members(group, record);
+}
+
+/* A primary of no group would never be confirmed, and clients would take it for a replica. */
+static bool has_left_group(const struct sentinel_node *node) {
+    const struct acceptor_record *record = &node->report.acceptor;
+    return sentinel_fencing_is_foreign(node) ||
+           (node->report.is_primary && record->group == 0 && record->id != ACCEPTOR_STARTING);
 }
 
 void sentinel_fencing_forget_foreign(struct sentinel_group *group) {
@@ -142,9 +153,9 @@ void sentinel_fencing_forget_foreign(struct sentinel_group *group) {
         return;
     for (size_t i = group->replicas.count; i > 0; i--) {
         struct sentinel_node *node = group->replicas.items[i - 1];
-        if (!node->is_unconfirmed || !sentinel_fencing_is_foreign(node))
+        if (!node->is_unconfirmed || !has_left_group(node))
             continue;
-        sentinel_event_detail(node, LOGLEVEL_NOTICE, "-slave", " #it has joined another group");
+        sentinel_event_detail(node, LOGLEVEL_NOTICE, "-slave", " #it has left this group");
         sentinel_node_remove(node);
     }
 }

@@ -10,7 +10,7 @@ void sentinel_fencing_supervise(struct sentinel_node *primary);
  * it also adds the members that only the replicas know. */
 void sentinel_fencing_read_report(struct sentinel_node *node);
 
-/* Frees the unconfirmed nodes that have turned out to be of another group. Must not be called from a reply handler. */
+/* Frees the unconfirmed nodes that have turned out to have left the group. Must not be called from a reply handler. */
 void sentinel_fencing_forget_foreign(struct sentinel_group *group);
 
 /* True if the data nodes report min-replicas-to-ack. */

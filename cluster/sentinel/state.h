@@ -207,7 +207,8 @@ struct sentinel_group {
     int64_t forecast_at; /* when the data nodes were last sent the forecast (forecast.h) */
     bool lacks_proof;    /* that forecast was a refusal under min-replicas-to-ack */
 
-    uint64_t data_group; /* the name that the data nodes give their group (fencing.c); 0: unknown */
+    uint64_t data_group;     /* the name that the data nodes give their group (fencing.c); 0: unknown */
+    bool has_sought_members; /* this process has added the members of a primary that lacked replicas */
 
     /* SENTINEL SET. */
     unsigned settings_in_file; /* a bit per option that the file had; it is saved even with its default */

@@ -1,0 +1,37 @@
+"""Nodes that a sentinel knows only from a membership of min-replicas-to-ack. Redis and Valkey have no such setting."""
+
+from support.sentinel import FAST
+from support.wait import wait_until
+from test_sync_election import ask, deploy, increment, site, state  # noqa: F401
+
+
+def promote_without_a_member(site, take_away):
+    """The sentinel knows the third node only from the membership. Returns the new primary, that node and the sentinel."""
+    old, new, away, sentinel = deploy(site, [], [], [])
+    assert increment(old) == 1 and sentinel.terminate() == 0
+    site.sentinels.clear()
+    old.kill()
+    take_away(away)
+    sentinel = site.add_sentinel(f"sentinel known-replica m 127.0.0.1 {new.port}", quorum=1)
+    site.detect_quickly()
+    wait_until(lambda: len(sentinel.members("REPLICAS")) == 2)
+    wait_until(lambda: sentinel("SENTINEL", "FAILOVER", "m", "FORCE") == "OK")
+    site.wait_for_primary(new)
+    return new, away, sentinel
+
+
+def test_a_restarted_sentinel_repoints_a_member_that_was_down_during_the_failover(site):
+    new, away, sentinel = promote_without_a_member(site, lambda node: node.terminate())
+    assert sentinel.terminate() == 0
+    assert sentinel.start()("SENTINEL", "DEBUG", *FAST) == "OK"
+    away.start()
+    wait_until(lambda: ask(new, "SET", "b", 1) == "OK")
+
+
+def test_a_member_that_has_become_standalone_is_not_offered_as_a_replica(site):
+    def leave(node):
+        assert node("REPLGROUP", "LEAVE") == node("REPLICAOF", "NO", "ONE") == "OK"
+
+    _, away, sentinel = promote_without_a_member(site, leave)
+    wait_until(lambda: str(away.port) not in [r["port"] for r in sentinel.members("REPLICAS")])
+    assert state(away)["role"] == "master"
