@@ -35,8 +35,11 @@ def index_info(client, name="idx"):
 
 def pause_in_the_middle(client):
     """Pauses writes when only some documents have been deleted, and returns how many are left. The pause ends and begins again in one
-    pipeline, so the deletion cannot finish while this process waits for a CPU."""
+    pipeline, so the deletion cannot finish while this process waits for a CPU. Without visiting, it cannot finish while the thread
+    of the client's shard waits for one either."""
+    run(client, "CONFIG SET visiting no")
     while (left := client.pipeline("CLIENT UNPAUSE", "DBSIZE", PAUSE, "DBSIZE")[-1]) == DOCUMENTS:
         pass
+    run(client, "CONFIG SET visiting yes")
     assert left > 500, "the keys were deleted in one step"
     return left
