@@ -52,6 +52,7 @@
 #include "shards/durability/aof_rewrite.h"
 #include "shards/durability/aof_state.h"
 #include "shards/gate/gate.h"
+#include "shards/memory/eviction.h"
 #include "shards/memory/eviction_model.h"
 #include "shards/recovery/loading.h"
 #include "shards/recovery/recovery_internal.h"
@@ -468,6 +469,9 @@ static void recovery_finish(struct recovery *r) {
     buf_deinit(&r->indexes);
     buf_deinit(&r->server->loading->repl_unapplied);
     buf_deinit(&r->server->loading->checkpoint);
+    /* The published total still has the buffers that were just freed, and other shards would evict keys for them. */
+    if (eviction_has_limit(server->shards[0]))
+        eviction_publish(server->shards[0]);
     gate_open(server, GATE_LOADING);
     logger_log(&server->logger, LOGLEVEL_NOTICE,
                "DB loaded from %s: %.3f seconds (%" PRIu64 " key%s, %" PRIu64 " AOF command%s, %.1f MB)",

@@ -104,6 +104,14 @@ def test_keys_that_are_read_after_a_crash_are_hot_again(new_server, shards):
     assert hot_keys_after_flood(client) >= 0.95
 
 
+def test_the_buffers_of_a_load_cause_no_eviction(new_server, tiered):
+    """Another shard's tick must come just after the load has ended, hence the high `hz` and the repetition."""
+    server, _ = full_cache(new_server, 4, hz=500)
+    for _ in range(tiered(6, 40)):
+        server.kill()
+        assert info(server.start().client(), "evicted_keys") == "0"
+
+
 def test_a_promoted_replica_has_not_learned_from_evictions(new_server):
     server, client = full_cache(new_server, 2, appendonly="no")
     replica = start_replica(new_server, server, program_under_test(), SMALL_AUTO)
