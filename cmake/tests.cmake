@@ -209,6 +209,7 @@ if(BASALT_YIELD)
                 "group_sim;1;8" # an older AOF is put back before a start that could be warm
                 "sentinel_sim;1;2239227302" # an anonymous member returns with an ID before the term is confirmed
                 "group_sim;1;2239227661" # a failover finds a member that has returned to another group
+                "group_sim;1;3110000110" # the primary crashes when only a joining replica has its last write
                 "shards_sim;1;128" # flash writes fail while the shard lock prevents evictions
                 "power_sim;1;1548701574") # a process crash keeps the second half of an unacknowledged pipeline
         string(REPLACE ";1;" "_" name "${run}")

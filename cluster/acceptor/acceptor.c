@@ -16,7 +16,8 @@
  *       once it is durable.
  *   I2  a replica adopts a term and membership only when its data has reached the primary's offset at the handshake,
  *       and acknowledges nothing before. It gives them up when a full sync replaces its data.
- *   I3  a primary counts only settled members, once each, and only if they have adopted the current membership.
+ *   I3  a primary counts only settled members, once each, and only if they have adopted the current membership. It
+ *       counts none while it is not settled itself.
  *   I4  a member is settled or removed, or `needed` raised, only when every quorum of the settled members includes one
  *       that has adopted the announcement. A replaced primary can therefore complete no change.
  *   I5  a membership shrinks only to a primary and at least `needed` settled replicas, so that I4 can still be met.

@@ -177,14 +177,18 @@ void acceptor_proof_add(struct acceptor_proof *proof, const struct acceptor_reco
         ~proof->ahead; /* a node with a copy of the member's state file does not speak for it */
 }
 
-/* A primary that is not a settled member would make acknowledging sets that a quorum can miss. */
-static bool is_settled(const struct acceptor_record *record) {
-    return acceptor_record_is_settled(record, record->id);
+/* A member that is joining or leaving may have the most data, so it must be able to win. It acknowledges nothing until
+ * it has settled itself (I3). But only settled members are sure to hear of a later membership (I4), and a quorum can
+ * miss them all if there are no more than `needed`. */
+static bool has_settled_support(const struct acceptor_proof *proof) {
+    const struct acceptor_record *c = proof->candidate;
+    return acceptor_record_is_settled(c, c->id) ||
+           (acceptor_record_find(c, c->id) >= 0 && (proof->supporting & ((1U << c->settled) - 1)) != 0);
 }
 
 bool acceptor_proof_holds(const struct acceptor_proof *proof) {
     const struct acceptor_record *c = proof->candidate;
-    return c->term != 0 && !proof->is_foreign && !proof->is_removed && is_settled(c) &&
+    return c->term != 0 && !proof->is_foreign && !proof->is_removed && has_settled_support(proof) &&
            (proof->term == 0 || c->promised == proof->term) &&
            (unsigned)__builtin_popcount(proof->supporting) >= acceptor_quorum(c->count, c->needed);
 }
@@ -222,7 +226,7 @@ void acceptor_proof_explain(const struct acceptor_proof *proof, struct buf *text
         BUF_PUT_LIT(text, "the candidate is not known to be of this primary's group");
         return;
     }
-    if (proof->is_removed || !is_settled(c)) {
+    if (proof->is_removed || !has_settled_support(proof)) {
         BUF_PUT_LIT(text, "the candidate is not a settled member");
         return;
     }

@@ -1,13 +1,13 @@
 /* election.pml: elections under min-replicas-to-ack 1 among three data nodes (cluster/acceptor, ADR 218).
  *
  *   F  fence     a node promises a later term
- *   P  prove     a settled candidate wins a term if a quorum of its membership has promised it and has no more data
+ *   P  prove     a listed candidate wins a term if a quorum of its membership has promised it and has no more data
  *   L  lead      the winner takes the term, however late; the old primary's own candidacy is the same three steps
  *   H  handshake a replica promises its primary's term, unless it has promised a later one
  *   C  copy      it receives one write, or a full sync, which ends the term of its data
  *   A  ack       once it has what the primary had at the handshake, it adopts the term and membership and acknowledges
  *   R1 announce  the primary lists a new member, or stops counting one, by itself or for REPLGROUP REMOVE
- *   R2 complete  once a settled replica has adopted that, it settles the member or removes it
+ *   R2 complete  once two settled members have adopted that, it settles the member or removes it
  *   X  crash     a node loses its data and its term, and keeps its promise
  *   S  save      with CHECKPOINTS, a node saves its record, at the latest when it acknowledges or counts (ADR 222)
  *   Y  power cut it returns with that record. It has its data, the data that it had then, or as a primary only the
@@ -87,7 +87,7 @@ bool is_recovered[3];
 #ifdef COUNT_STRANGERS
 #define COUNTS(r, p) true
 #else
-#define COUNTS(r, p) (offer_version[r] == version[p] && (settled[version[p]] & BIT(r)))
+#define COUNTS(r, p) (offer_version[r] == version[p] && WITHIN(BIT(r) | BIT(p), settled[version[p]]))
 #endif
 
 #define LEADS(p)      (is_primary[p] && term[p] != 0 && term[p] == promised[p])
@@ -99,6 +99,7 @@ bool is_recovered[3];
 #else
 #define IS_TOLD(r, p) (term[r] == term[p] && version[r] == version[p] && (settled[version[p]] & BIT(r)))
 #endif
+#define IS_KNOWN(r, p) (IS_TOLD(r, p) && (IS_TOLD(p, p) || IS_TOLD(3 - r - p, p)))
 
 inline close(n) {
     link[n] = NONE;
@@ -117,7 +118,7 @@ inline elect(n, t) {
     if
     :: d_step { t <= TERMS && promised[n] < t -> promised[n] = t; close(n) } /* F */
     :: d_step { /* P */
-        t <= TERMS && winner[t] == NONE && term[n] != 0 && promised[n] == t && (settled[version[n]] & BIT(n)) &&
+        t <= TERMS && winner[t] == NONE && term[n] != 0 && promised[n] == t && (listed[version[n]] & BIT(n)) &&
             SUPPORTS(0, n, t) + SUPPORTS(1, n, t) + SUPPORTS(2, n, t) >= QUORUM(n) ->
         winner[t] = n
     }
@@ -157,9 +158,9 @@ inline replicate(r, p) {
         change(p, listed[version[p]] | BIT(r), settled[version[p]]) }
     :: d_step { LEADS(p) && versions < CHANGES && settled[version[p]] == 7 ->
         change(p, 7, 7 & ~BIT(r)) }
-    :: d_step { LEADS(p) && versions < CHANGES && UNSETTLED(p) && IS_TOLD(r, p) -> /* R2 */
+    :: d_step { LEADS(p) && versions < CHANGES && UNSETTLED(p) && IS_KNOWN(r, p) -> /* R2 */
         SAVE(p); change(p, listed[version[p]], listed[version[p]]) }
-    :: d_step { LEADS(p) && versions < CHANGES && UNSETTLED(p) && IS_TOLD(r, p) ->
+    :: d_step { LEADS(p) && versions < CHANGES && (UNSETTLED(p) & ~BIT(p)) && IS_KNOWN(r, p) ->
         SAVE(p); change(p, settled[version[p]], settled[version[p]]) }
     fi
 }
