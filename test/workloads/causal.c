@@ -118,7 +118,7 @@ static void on_recovered(struct traffic_client *client, const struct traffic_cal
             traffic_fail(client, "key %u is ahead of an earlier key after the crash", k);
         traffic_raise(&highest, causal->sent[k]);
     }
-    *causal = (struct causal){.unordered_max = highest};
+    causal->unordered_max = highest; /* `sent` stays, because another crash may precede the setup */
 }
 
 static void causal_recover(struct traffic_client *client) {
