@@ -186,8 +186,12 @@ bool recovery__preload_commit(struct recovery *r) {
     preload_record_path(r->config, record);
     if (r->is_read_only || whole_file_replace(record, bytes_cstr(config_aof(r->config)->preload_file)))
         return true;
-    if (!r->is_aof && (errno == EROFS || errno == EACCES)) /* no snapshot can be saved there either */
+    if (!r->is_aof && config_snapshots(r->config)->save.count == 0 && (errno == EROFS || errno == EACCES)) {
+        logger_log(&r->server->logger, LOGLEVEL_WARNING,
+                   "Cannot write %s: %s. Another start with preload-file would discard all newer writes",
+                   record, err_explain(err_from_errno(errno)));
         return true;
+    }
     snprintf(
         why, sizeof why,
         "the restore cannot be recorded in %.300s: %s. Remove the cause, and start again with preload-file",

@@ -379,13 +379,16 @@ def test_a_restore_that_cannot_be_recorded_serves_no_client(new_server, tmp_path
         assert server.start().client()("GET", "key") == b"1"
 
 
-def test_a_server_that_saves_nothing_preloads_with_a_read_only_directory(new_server, tmp_path):
+def test_only_a_server_that_saves_nothing_preloads_with_a_read_only_directory(new_server, tmp_path):
     start(client := new_server().client())
     assert client("SET", "key", 1) == "OK"
     args = seal(client, tmp_path) | {"dir": (disk := tmp_path / "disk")}
     disk.mkdir()
     with mounted("-t", "tmpfs", "-o", "ro", "tmpfs", disk):
-        assert new_server(args=args).client()("GET", "key") == b"1"
+        server = new_server(args=args | {"save": ""})
+        assert server.client()("GET", "key") == b"1" and "would discard all newer writes" in server.log()
+        with pytest.raises(ServerDied, match="cannot be recorded"):  # it would save once the directory is repaired
+            new_server(start=False, args=args | {"save": "60 1"}).start()
 
 
 def test_a_bad_preload_stops_the_start_and_changes_nothing(new_server, tmp_path):
