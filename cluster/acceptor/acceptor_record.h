@@ -64,6 +64,12 @@ bool acceptor_record_parse(struct bytes text, struct acceptor_record *record_out
 int acceptor_record_find(const struct acceptor_record *record, uint64_t id);
 bool acceptor_record_is_settled(const struct acceptor_record *record, uint64_t id);
 
+/* True if the node itself is joining or leaving. Electors choose it last: it accepts no write until more than `needed`
+ * settled members follow it, and its membership may have fewer of those than that of a settled candidate. */
+static inline bool acceptor_record_is_pending(const struct acceptor_record *record) {
+    return record->term != 0 && !acceptor_record_is_settled(record, record->id);
+}
+
 /* Appends the member's address, or its ID if the address is unknown. */
 void acceptor_record_put_member(const struct acceptor_record *record, unsigned index, struct buf *text);
 

@@ -79,12 +79,13 @@ static void promote(struct gossip *g, uint64_t epoch) {
 }
 
 /* Delays the election by RANK_DELAY_MS for each sibling replica that turns out to have more data. A replica that cannot
- * serve lets all siblings go first. */
+ * serve, or is not a settled member, lets all siblings go first. */
 static void update_rank(struct gossip *g) {
     unsigned rank = 0;
+    bool is_last = !gossip_is_fit(g) || acceptor_record_is_pending(&g->myself->acceptor);
     GOSSIP_EACH_REPLICA(node, g->myself->primary) {
-        rank += !(node->flags & NODE_NO_FAILOVER) && node != g->myself &&
-                (node->offset > g->myself->offset || !gossip_is_fit(g));
+        bool is_ahead = node->offset > g->myself->offset && !acceptor_record_is_pending(&node->acceptor);
+        rank += !(node->flags & NODE_NO_FAILOVER) && node != g->myself && (is_ahead || is_last);
     }
     for (; g->election.rank < rank; g->election.rank++)
         g->election.start_ms += RANK_DELAY_MS;

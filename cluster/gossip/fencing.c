@@ -79,7 +79,8 @@ bool gossip_fencing_can_hand_over(const struct gossip *g, const struct gossip_no
     struct acceptor_proof proof = prove(g, replica, 0);
     acceptor_proof_add(&proof, &g->myself->acceptor);
     proof.supporting |= proof.ahead; /* the replica catches up first */
-    return !gossip_fencing_is_needed(g) || acceptor_proof_holds(&proof);
+    return !gossip_fencing_is_needed(g) ||
+           (acceptor_proof_holds(&proof) && !acceptor_record_is_pending(&replica->acceptor));
 }
 
 bool gossip_fencing_can_succeed(const struct gossip *g, struct buf *why) {

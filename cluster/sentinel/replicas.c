@@ -27,7 +27,9 @@ static bool can_take_over(const struct sentinel_node *node, bool is_proven) {
     if (report->received_at < primary->handover_at || report->is_stopping ||
         report->offset < primary->report.handover_offset)
         return false;
-    return is_proven || (sentinel_replica_follows(node, primary) && report->is_link_up);
+    if (is_proven)
+        return !acceptor_record_is_pending(&report->acceptor);
+    return sentinel_replica_follows(node, primary) && report->is_link_up;
 }
 
 bool sentinel_replica_is_answering(const struct sentinel_node *node) {
@@ -63,7 +65,7 @@ const char *sentinel_replica_find_veto(const struct sentinel_node *node, bool is
     if (!is_proven && node->report.link_down_ms > link_down_max)
         return "has been without its primary for too long";
     if (sentinel_group_is_handing_over(group) && !can_take_over(node, is_proven))
-        return "lacks the last write or is stopping";
+        return "lacks the last write or is joining or stopping";
     return NULL;
 }
 
@@ -73,8 +75,10 @@ static int64_t known_offset(const struct sentinel_node *node) {
     return MAX_OF(node->report.offset, node->report.acceptor.offset);
 }
 
-static bool is_better(const struct sentinel_node *a, const struct sentinel_node *b) {
+static bool is_better(const struct sentinel_node *a, const struct sentinel_node *b, bool is_proven) {
     const struct acceptor_record *of_a = &a->report.acceptor, *of_b = &b->report.acceptor;
+    if (is_proven && acceptor_record_is_pending(of_a) != acceptor_record_is_pending(of_b))
+        return acceptor_record_is_pending(of_b);
     if (a->report.priority != b->report.priority)
         return a->report.priority < b->report.priority;
     /* The offsets of different terms cannot be compared. */
@@ -96,8 +100,8 @@ struct sentinel_node *sentinel_replicas_select(const struct sentinel_group *grou
     struct sentinel_node *best = NULL;
     for (size_t i = 0; i <= group->replicas.count; i++) {
         struct sentinel_node *node = sentinel_group_node(group, i);
-        if (!sentinel_replica_find_veto(node, term != NULL) && (!best || is_better(node, best)) &&
-            (!term || has_proof(node, *term)))
+        if (!sentinel_replica_find_veto(node, term != NULL) &&
+            (!best || is_better(node, best, term != NULL)) && (!term || has_proof(node, *term)))
             best = node;
     }
     return best;

@@ -13,7 +13,7 @@ const char *sentinel_replica_find_veto(const struct sentinel_node *node, bool is
 
 /* The eligible replica with the lowest priority, then the highest offset, then the lowest run id; NULL if none.
  * Among replicas without an offset, one that has keys is preferred.
- * With `term`, only replicas that have a proof for it (acceptor_proof_begin) are considered. */
+ * With `term`, only replicas that have a proof for it (acceptor_proof_begin) are considered, settled ones first. */
 struct sentinel_node *sentinel_replicas_select(const struct sentinel_group *group, const uint64_t *term);
 
 /* True if the node last reported that it is a replica of `primary`. */

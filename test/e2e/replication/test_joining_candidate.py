@@ -1,0 +1,69 @@
+"""Elections under min-replicas-to-ack while a replica is joining. Redis and Valkey have no such setting."""
+
+import pytest
+
+from support.cluster import Node, create_cluster, meet, replicate
+from support.wait import wait_until
+from test_sync_election import SYNC_LINES, ask, deploy, site, state, wait_for_membership  # noqa: F401
+
+STOPS = pytest.mark.parametrize("stop", ["kill", "terminate"])
+
+
+def counts(node):
+    """The settled members and all members in the node's record."""
+    numbers = state(node)["acceptor"].split(",")[0].split("-")
+    return int(numbers[6]), len(numbers) - 7
+
+
+def stall_a_removal(primary, kept, leaving):
+    """Neither replica can reconnect, so neither learns that one of them is no longer settled."""
+    wait_until(lambda: ask(primary, "SET", "{b}old", 1) == "OK")
+    for node in kept, leaving:
+        assert node("CONFIG", "SET", "masterauth", "wrong") == "OK"
+    assert leaving("CLIENT", "KILL", "TYPE", "master") == 1
+    assert primary("CONFIG", "SET", "repl-ping-replica-period", 1, "repl-timeout", 3) == "OK"
+    wait_until(lambda: counts(primary) == (2, 3) and state(primary)["connected_slaves"] == "0")
+    assert primary("CONFIG", "SET", "repl-timeout", 60) == "OK"
+
+
+def expect_settled_winner(settled, joining):
+    """The joining replica would accept no write until the old primary is back."""
+    for node in settled:
+        assert ask(node, "CONFIG", "SET", "masterauth", "") == "OK"
+    [winner] = wait_until(lambda: [node for node in (*settled, joining) if state(node)["role"] == "master"], seconds=90)
+    assert winner is not joining
+    wait_until(lambda: ask(winner, "SET", "b", 1) == "OK")
+    assert ask(winner, "GET", "{b}old") == b"1"
+
+
+@pytest.mark.slow
+@STOPS
+def test_a_sentinel_prefers_a_settled_replica(site, stop):
+    old, *settled, sentinel = deploy(site, [], [], [])
+    stall_a_removal(old, *settled)
+    joining = site.add_data(*SYNC_LINES, program=None)
+    wait_until(lambda: counts(joining) == (2, 4) and int(state(joining)["slave_repl_offset"]) > int(state(settled[0])["slave_repl_offset"]))
+    wait_until(lambda: (str(joining.port), "ok") in [(r["port"], r["master-link-status"]) for r in sentinel.members("REPLICAS")])
+    getattr(old, stop)()
+    site.detect_quickly()
+    expect_settled_winner(settled, joining)
+
+
+@pytest.mark.slow
+@STOPS
+def test_a_cluster_prefers_a_settled_replica(new_server, stop):
+    old, *voters = create_cluster(new_server, 3)
+    *settled, joining = replicas = [Node(new_server, args={"min-replicas-to-ack": 1}) for _ in range(3)]
+    meet([old, *voters, *replicas])
+    assert old("CONFIG", "SET", "min-replicas-to-ack", 1) == "OK"
+    for node in settled:
+        replicate(node, old)
+    wait_for_membership(old, *settled)
+    stall_a_removal(old, *settled)
+    replicate(joining, old)
+    wait_until(lambda: counts(joining) == (2, 4) and int(state(joining)["slave_repl_offset"]) > int(state(settled[0])["slave_repl_offset"]))
+    wait_until(lambda: all(node.nodes()[replica.id].primary == old.id for node in (*voters, *replicas) for replica in replicas))
+    getattr(old.server, stop)()
+    for node in *voters, *replicas:
+        assert node("CONFIG", "SET", "cluster-node-timeout", 2000) == "OK"
+    expect_settled_winner(settled, joining)
