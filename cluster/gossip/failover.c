@@ -282,6 +282,15 @@ static bool is_election_likely(const struct gossip *g) {
     return voters >= gossip_quorum(g) && has_successor(g, MIN_OF(offset_min, g->myself->offset));
 }
 
+/* The time within which even the replica of the last rank has asked for votes, with one RANK_DELAY_MS to get them. */
+static int64_t election_delay_max_ms(const struct gossip *g) {
+    int64_t delay_ms = (int64_t)2 * ELECTION_DELAY_MS;
+    GOSSIP_EACH_REPLICA(node, g->myself) {
+        delay_ms += node->flags & NODE_NO_FAILOVER ? 0 : RANK_DELAY_MS;
+    }
+    return delay_ms;
+}
+
 /* A resigning primary still answers heartbeats, so the other nodes clear its FAIL flag after two node timeouts. Each
  * attempt therefore repeats the FAIL message for as long as an election may take to start. */
 void gossip_failover_make_way(struct gossip *g) {
@@ -299,7 +308,8 @@ void gossip_failover_make_way(struct gossip *g) {
     if ((failing_ms <= timeout_ms && g->fitness.stuck_ms <= timeout_ms) || g->manual.replica ||
         !is_election_likely(g))
         return;
-    int64_t pause_ms = MAX_OF(2 * timeout_ms, ELECTION_MS_MIN)
+    int64_t delay_ms = election_delay_max_ms(g);
+    int64_t pause_ms = MAX_OF(2 * timeout_ms, delay_ms)
                        << (1 + MIN_OF(r->attempt_count, RESIGN_DOUBLINGS_MAX));
     if (r->attempt_count == 0 || g->now_ms - r->attempt_ms > pause_ms) {
         gossip_log(g, LOGLEVEL_WARNING,
@@ -308,7 +318,7 @@ void gossip_failover_make_way(struct gossip *g) {
         r->attempt_ms = g->now_ms;
         r->attempt_count++;
     }
-    if (g->now_ms - r->attempt_ms <= ELECTION_MS_MIN)
+    if (g->now_ms - r->attempt_ms <= delay_ms)
         (void)gossip_resign(g);
 }
 

@@ -525,6 +525,22 @@ static void check_resignation(struct world *w, unsigned primaries) {
            "only a fit replica to replace an unfit primary");
 }
 
+/* All replicas of node 0 but the last die after announcing more data, so the last waits over two node timeouts. */
+static void check_late_successor(struct world *w) {
+    enum { PRIMARIES = 3, REPLICAS = 7 };
+    w->count = PRIMARIES * REPLICAS + 1;
+    create(w, PRIMARIES, true);
+    struct host *first = w->hosts, *last = first + w->count - 1;
+    first->offset *= 2;
+    run_for(w, 2 * TIMEOUT_MS);
+    for (struct host *h = first + PRIMARIES; h < last; h += PRIMARIES)
+        kill_host(h);
+    first->offset /= 2;
+    first->fitness.is_failing = true;
+    run_for(w, 8 * TIMEOUT_MS);
+    expect(w, last->g->myself->slot_count != 0, "the replica of the last rank to replace an unfit primary");
+}
+
 /* Node 0 has two replicas if there is a spare, and every other primary has one. */
 static void check_failover(struct world *w, unsigned primaries) {
     struct host *first = w->hosts, *best = first + primaries;
@@ -621,6 +637,10 @@ static void run_seed(struct world *w) {
     w->count = 2 * primaries + (is_sync ? 1 : pick(w, 2));
     w->has_disks = true;
     config_cluster_mut(&w->config)->cluster_node_timeout = TIMEOUT_MS;
+    if (!is_sync && w->seed % 100 == 2) {
+        check_late_successor(w);
+        return;
+    }
     create(w, primaries, pick(w, 2));
     if (is_sync) {
         run_sync_seed(w, primaries);
