@@ -89,29 +89,6 @@ struct tier_status node_tier_status(const struct node *node) {
     return sum;
 }
 
-struct oversized_sum {
-    size_t entry_bytes_max, bytes;
-};
-
-static void add_oversized(void *ctx, struct entry *e, ATTR_UNUSED uint64_t hash) {
-    struct oversized_sum *sum = ctx;
-    if (entry_bytes(e) > sum->entry_bytes_max)
-        sum->bytes += entry_bytes(e);
-}
-
-bool node_tier_is_full_of_oversized(const struct node *node) {
-    const struct server *server = node->server;
-    struct oversized_sum sum = {.entry_bytes_max = server->shards[0]->tier->cold.keyspace.entry_bytes_max};
-    for (unsigned i = 0; i < server->shard_count; i++) {
-        const struct engine *engine = &server->shards[i]->engine;
-        for (int db = 0; db < engine->db_end; db++)
-            for (uint64_t at = 0; engine->dbs[db] != NULL && at != KEYSPACE_POSITION_END;)
-                at = keyspace_scan(engine->dbs[db], at, 1000, (struct keyspace_visitor){add_oversized, &sum});
-    }
-    uint64_t limit = config_memory(server->config)->maxmemory;
-    return limit != 0 && sum.bytes > limit / 5 * 2;
-}
-
 void node_tier_report(const struct node *node, const char *end) {
     if (!node->has_tier || getenv("SIM_COUNTERS") == NULL)
         return;

@@ -22,7 +22,3 @@ struct tier_status node_tier_status(const struct node *node);
 
 /* With SIM_COUNTERS in the environment, prints how a server with a tier has ended, and what its tier has done. */
 void node_tier_report(const struct node *node, const char *end);
-
-/* True if values that are too large to move take over 40% of maxmemory. A server with one shard needs up to 55%
- * for itself and its keys, and one such value, which may just have been deleted, takes up to 5%. */
-bool node_tier_is_full_of_oversized(const struct node *node);

@@ -5,10 +5,7 @@
  *
  * With faults, a command may fail with IOERR or OOM, and has then changed nothing. With an eviction policy, a key may
  * go missing. Otherwise no command may fail, because the data takes at most two thirds of the file. After a crash,
- * the data must be the result of all acknowledged commands and some of the others.
- *
- * There is one exception. APPEND doubles the memory of a value, which may then be too large to move. On rare occasions
- * such values fill the RAM, and OOM is correct. */
+ * the data must be the result of all acknowledged commands and some of the others. */
 #include "test/sim/harness/harness.h"
 #include "test/sim/harness/node_tier.h"
 
@@ -282,6 +279,16 @@ static void flash_connect(struct client *c) {
                        policies[client_pick(c, COUNT_OF(policies))]);
 }
 
+/* APPEND doubles the memory of a value, which may then be too large to move. Eight such values can fill the RAM, and
+ * OOM would be correct. So only one key of a database gets them. */
+static bool flash_may_append(const struct flash_model *m, const struct flash_op *op) {
+    struct buf value = {0};
+    flash_put_value(&value, m->versions[op->db][op->a]);
+    bool stays_movable = value.len <= FLASH_VALUE_BYTES_MAX / 2;
+    buf_deinit(&value);
+    return stays_movable || op->a == 0;
+}
+
 static void flash_request(struct client *c) {
     struct flash *f = c->shared;
     struct flash_client *own = &f->clients[c->role];
@@ -299,6 +306,8 @@ static void flash_request(struct client *c) {
         unsigned range = client_pick(c, 2) ? keys : keys / 4;
         op->a = client_pick(c, range);
         op->b = (op->a + 1 + client_pick(c, range - 1)) % range;
+        if (op->kind == FLASH_APPEND && !f->has_faults && !flash_may_append(&own->model, op))
+            op->kind = FLASH_GET;
         flash_send(c, op);
     }
 }
@@ -322,8 +331,6 @@ static void flash_check(struct client *c) {
         for (unsigned evicted = 0; evicted < (f->may_evict ? 4 : 1) && !is_right; evicted++)
             is_right = flash_try_apply(&own->model, op, evicted, reply);
         if (is_right)
-            continue;
-        if (bytes_starts_with(reply, BYTES_LIT("-OOM")) && node_tier_is_full_of_oversized(&c->harness->node))
             continue;
         struct tier_status status = node_tier_status(&c->harness->node);
         harness_fail(c->harness, "flash: %s on the values %u and %u, with the file %u%% full: %.*s",
