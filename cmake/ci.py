@@ -413,7 +413,7 @@ def stage_hostile(tier, tally):
 def stage_coverage(tier, tally):
     """Lines and functions that the C tests and pytest reach"""
     build("coverage", tier)
-    env = servers("coverage", tier)
+    env = servers("coverage", tier) | {"BASALT_WAIT_SECONDS": "120"}  # counting makes tight loops many times slower
     profiles = ROOT / "build/coverage/profiles"
     shutil.rmtree(profiles, ignore_errors=True)
     call(env["BASALT_SERVER"], "--version")

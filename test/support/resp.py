@@ -5,11 +5,13 @@ an array `list`. RESP3 adds `float`, `bool`, `Map` (a list of pairs, in order), 
 All of them compare by value.
 """
 
+import os
 import shlex
 import socket
 import time
 
 STATUS, ERROR, INTEGER, BULK, ARRAY = b"+-:$*"
+WAIT_SECONDS_MAX = int(os.environ.get("BASALT_WAIT_SECONDS", "30"))  # turns a hang into a failure
 
 
 class Status(str):
@@ -196,7 +198,7 @@ def _argument(text, i):
 class Client:
     """One connection. Calls time out rather than hang a test. `tls` is an SSLContext."""
 
-    def __init__(self, port=None, path=None, host="127.0.0.1", resp=2, timeout=30.0, tls=None):
+    def __init__(self, port=None, path=None, host="127.0.0.1", resp=2, timeout=WAIT_SECONDS_MAX, tls=None):
         if path:
             self.sock = socket.socket(socket.AF_UNIX)
             self.sock.settimeout(timeout)
@@ -287,7 +289,7 @@ class Client:
         self.sock.sendall(b"".join(encode(*c) for c in commands))
         return [self.reply() for _ in commands]
 
-    def is_closed(self, timeout=30.0):
+    def is_closed(self, timeout=WAIT_SECONDS_MAX):
         """Waits for the server to close the connection; False on timeout. Received data is appended to `buffer`."""
         deadline = time.monotonic() + timeout
         while time.monotonic() < deadline:

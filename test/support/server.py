@@ -19,7 +19,7 @@ import time
 from pathlib import Path
 
 from support import flash, tls as certificates
-from support.resp import Client, Closed, Error
+from support.resp import WAIT_SECONDS_MAX, Client, Closed, Error
 from support.wait import let_time_pass
 
 ROOT = Path(__file__).resolve().parent.parent.parent
@@ -226,7 +226,7 @@ class Server:
         self.process.wait()
         return False
 
-    def client(self, resp=2, timeout=30.0, unix=False):
+    def client(self, resp=2, timeout=WAIT_SECONDS_MAX, unix=False):
         """A new connection, closed with the server."""
         tls = certificates.context() if self.has_tls and not unix else None
         client = Client(self.tls_port or self.port, path=self.unix_path if unix else None, resp=resp, timeout=timeout, tls=tls)

@@ -7,9 +7,7 @@ import signal
 import time
 from pathlib import Path
 
-from support.resp import info_dict
-
-WAIT_SECONDS_MAX = 30
+from support.resp import WAIT_SECONDS_MAX, info_dict
 
 
 def let_time_pass(seconds, reason):
