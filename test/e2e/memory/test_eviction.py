@@ -105,7 +105,8 @@ def test_eviction_of_small_keys_keeps_up_with_large_writes(server):
     client("DEBUG", "POPULATE", 60000, "k", 32)
     maxmemory = limit(client, "allkeys-lru")
     run(client, (("SET", f"large{i}", bytes(100000)) for i in range(30)), 1)
-    assert stat(client, "used_memory") < maxmemory + MB / 2
+    used = int(info_dict(client("INFO", "memory"))["used_memory"])  # the other sections take memory on each shard
+    assert used < maxmemory + MB / 2
 
 
 @pytest.mark.parametrize("appendonly", ["no", "yes"])
