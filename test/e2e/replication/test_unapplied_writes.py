@@ -281,15 +281,17 @@ def test_what_arrives_while_the_disk_is_full_is_written_later(node, streams):
     if isinstance(replica("DEBUG", "FAILPOINT"), Error):
         pytest.skip(f"{replica.server.program} was built without failpoints")
     assert replica.pipeline("CLIENT PAUSE 600000 WRITE", "DEBUG FAILPOINT aof_write enospc") == ["OK", "OK"]
-    assert [primary("INCR", key) for key in KEYS] == [1] * 4
+    assert primary("INCR", KEYS[0]) == 1
     wait_for_info(replica, "persistence", "aof_last_write_status", "err")
+    assert [primary("INCR", key) for key in KEYS[1:]] == [1] * 3
     assert replica("CLIENT", "KILL", "TYPE", "master") == 1
     wait_until(lambda: syncs(primary) == (1, 1))
     assert primary("SET", "last", "the end") == "OK"
     wait_until_received(replica, primary)
     assert replica("DEBUG", "FAILPOINT", "aof_write", "off") == "OK"
     wait_for_info(replica, "persistence", "aof_last_write_status", "ok")
-    wait_until(lambda: b"the end" in segments(replica.server))
+    # Each shard catches up on its own, so the last write can reach its segment before the earlier ones reach theirs.
+    wait_until(lambda: all(text.encode() in segments(replica.server) for text in [*KEYS, "the end"]))
     replica.server.kill()
     assert counts_of(connect(replica.server.start(args=AS_PRIMARY)), KEYS) == [1] * 4
 
@@ -418,6 +420,7 @@ def test_a_crash_during_a_promotion_keeps_each_write_once(node, seed, streams):
     admin = client_on(replica.server, 0)
     assert replica("CLIENT", "PAUSE", 600000, "WRITE") == "OK"
     digest = write_mixed(primary, random.Random(seed), 300)
+    wait_until_received(replica, primary)
     wait_until(lambda: b"the end" in segments(replica.server))
     assert replica("REPLICAOF", "127.0.0.1", 1) == "OK"
     wait_until(lambda: int(info(replica, "repl_unapplied_bytes")) > 0)
