@@ -29,10 +29,9 @@ static struct acceptor_proof prove_candidate(const struct acceptor_forecast *f,
     return proof;
 }
 
-static void put_obstacle(const struct acceptor_forecast_replica *replica, const char *words,
-                         struct buf *why) {
+static void put_obstacle(const struct acceptor_address *address, const char *words, struct buf *why) {
     BUF_PUT_LIT(why, "; ");
-    acceptor_address_put(&replica->address, why);
+    acceptor_address_put(address, why);
     buf_printf(why, " %s", words);
 }
 
@@ -49,7 +48,7 @@ static void put_refusal(const struct acceptor_forecast *f, const struct acceptor
     }
     for (size_t i = 0; i < f->replicas.count; i++)
         if (f->replicas.items[i].veto != NULL)
-            put_obstacle(&f->replicas.items[i], f->replicas.items[i].veto, why);
+            put_obstacle(&f->replicas.items[i].address, f->replicas.items[i].veto, why);
 }
 
 /* The successor needs `needed` replicas of its own. One that cannot follow this primary, for example with a wrong
@@ -64,7 +63,19 @@ static bool has_links(const struct acceptor_forecast *f, unsigned needed, struct
     BUF_PUT_LIT(why, "the new primary may have too few replicas to accept writes");
     for (size_t i = 0; i < f->replicas.count; i++)
         if (!replicas[i].can_vouch || !replicas[i].is_linked)
-            put_obstacle(&replicas[i], "has no link to the primary", why);
+            put_obstacle(&replicas[i].address, "has no link to the primary", why);
+    return false;
+}
+
+/* The successor's writes are acknowledged by settled members. If those are too few without this primary, they are also
+ * too few to admit a joining replica. */
+static bool has_settled_members(const struct acceptor_record *record, struct buf *why) {
+    unsigned enough = record->needed + 2; /* with this primary and its successor */
+    if (record->needed == 0 || record->settled >= enough || record->count < enough)
+        return true;
+    BUF_PUT_LIT(why, "the new primary may have too few replicas to accept writes");
+    for (unsigned i = record->settled; i < record->count; i++)
+        put_obstacle(&record->addresses[i], "is still joining or leaving", why);
     return false;
 }
 
@@ -97,7 +108,8 @@ bool acceptor_forecast_decide(struct acceptor_forecast *f, struct buf *why) {
     if (!is_possible)
         put_refusal(f, closest, why);
     else if (f->is_writing)
-        is_possible = has_links(f, MAX_OF(closest->record.needed, closest->good_replicas_needed), why);
+        is_possible = has_links(f, MAX_OF(closest->record.needed, closest->good_replicas_needed), why) &&
+                      has_settled_members(&closest->record, why);
     DYNARRAY_DEINIT(&f->replicas);
     return is_possible;
 }

@@ -31,8 +31,8 @@ struct acceptor_forecast {
     struct DYNARRAY(struct acceptor_forecast_replica) replicas;
 };
 
-/* True if some replica would be promoted, and no missing link would keep it from writing. Otherwise appends why not,
- * without ',' or '='. Takes `replicas`. */
+/* True if some replica would be promoted, and no missing link or joining member would keep it from writing. Otherwise
+ * appends why not, without ',' or '='. Takes `replicas`. */
 bool acceptor_forecast_decide(struct acceptor_forecast *forecast, struct buf *why);
 
 /* Appends INFO's line failover_possible, and failover_refusal unless `refusal` is empty. */

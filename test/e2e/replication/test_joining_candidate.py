@@ -3,6 +3,7 @@
 import pytest
 
 from support.cluster import Node, create_cluster, meet, replicate
+from support.slot_migration import Gate
 from support.wait import wait_until
 from test_sync_election import SYNC_LINES, ask, deploy, site, state, wait_for_membership  # noqa: F401
 
@@ -67,3 +68,26 @@ def test_a_cluster_prefers_a_settled_replica(new_server, stop):
     for node in *voters, *replicas:
         assert node("CONFIG", "SET", "cluster-node-timeout", 2000) == "OK"
     expect_settled_winner(settled, joining)
+
+
+def test_no_failover_is_forecast_until_the_second_replica_is_settled(new_server):
+    """A successor could not admit the joining replica without the old primary, and so would accept no write."""
+    primary, *voters = create_cluster(new_server, 3)
+    settled, joining = replicas = [Node(new_server, args={"min-replicas-to-ack": 1}) for _ in range(2)]
+    meet([primary, *voters, *replicas])
+    assert primary("CONFIG", "SET", "min-replicas-to-ack", 1) == "OK"
+    replicate(settled, primary)
+    wait_for_membership(primary, settled)
+    gate = Gate(primary, "no marker yet")
+    gate.announce_to(settled)
+    gate.announce_to(joining)
+    wait_until(lambda: settled.follows(gate))
+    assert settled.client.pipeline("CONFIG SET masterauth wrong", "CLIENT KILL TYPE master") == ["OK", 1]
+    assert joining("CLUSTER", "REPLICATE", primary.id) == "OK"
+    wait_until(lambda: counts(joining) == (2, 3))
+    gate.marker = b"\r\nACK"  # the primary does not learn that the settled replica knows of the new one
+    assert settled("CONFIG", "SET", "masterauth", "") == "OK"
+    for node in primary, *replicas:
+        wait_until(lambda: state(node).get("failover_refusal", "").endswith(f":{joining.port} is still joining or leaving"))
+    gate.opened.set()
+    wait_until(lambda: all(state(node)["failover_possible"] == "1" for node in (primary, *replicas)))
