@@ -10,8 +10,8 @@
  * arrived by then. A local part also goes through the inbox, so entries are removed between commands and never
  * during one.
  *
- * Timers use the wall clock, like key expiration, because deadlines are Unix times. The wheel does not advance while
- * it is empty and catches up in the next iteration. */
+ * A deadline is a Unix time, but its timer runs on the monotonic clock, so a step of the wall clock changes no timeout.
+ * The wheel does not advance while it is empty and catches up in the next iteration. */
 #include "shards/blocking/blocking.h"
 
 #include "core/base/mem.h"
@@ -44,10 +44,12 @@ void blocking_deinit(struct blocking *blocking) {
         blocked_client_free(w);
 }
 
-static void set_timer(struct shard *shard, struct blocked_client *w, int64_t at_ms) {
+static void set_timer(struct shard *shard, struct blocked_client *w, int64_t delay_ms) {
     struct blocking *blocking = shard->blocking;
+    int64_t now_ms =
+        (io_fresh_ns(shard->io) + NS_PER_MS - 1) / NS_PER_MS; /* rounded up, so that it is not early */
     timer_wheel_remove(&blocking->wheel, &w->timer);
-    timer_wheel_add(&blocking->wheel, &w->timer, (uint64_t)MAX_OF(at_ms, 0));
+    timer_wheel_add(&blocking->wheel, &w->timer, (uint64_t)now_ms + (uint64_t)MAX_OF(delay_ms, 0));
     /* During a visit, the shard's thread may be sleeping until a later deadline. */
     atomic_store_explicit(&shard->wants_owner, true, memory_order_release);
 }
@@ -167,7 +169,7 @@ static void begin(struct shard *shard, struct blocked_client *w) {
     else if (blocked_client_has_timed_retry(w, BLOCKED_CLIENT_TXN))
         link_push_back(&blocking->timed_retries, &w->link);
     if (w->is_timed)
-        set_timer(shard, w, w->deadline_ms);
+        set_timer(shard, w, w->deadline_ms - shard->engine.now_ms);
     w->counted_bytes = blocked_client_bytes(w);
     conn->feature_bytes += w->counted_bytes;
     conn_mark_blocked(conn, w->request.to.position);
@@ -293,13 +295,13 @@ void blocking_conn_closing(struct conn *conn) {
         return;
     w->is_closing = true;
     if (end_wait(shard, w, BLOCKED_CLIENT_END_CLOSE) == BLOCKED_CLIENT_RACE_BUSY)
-        set_timer(shard, w, shard->engine.now_ms + BLOCKING_RETRY_MS);
+        set_timer(shard, w, BLOCKING_RETRY_MS);
 }
 
 /* ---- timeouts ---- */
 
-void blocking_set_clock(struct shard *shard, int64_t now_ms) {
-    timer_wheel_init(&shard->blocking->wheel, (uint64_t)now_ms);
+void blocking_set_clock(struct shard *shard) {
+    timer_wheel_init(&shard->blocking->wheel, (uint64_t)(io_now_ns(shard->io) / NS_PER_MS));
 }
 
 static void on_time(void *ctx, struct timer_node *node) {
@@ -307,16 +309,17 @@ static void on_time(void *ctx, struct timer_node *node) {
     struct blocked_client *w = CONTAINER_OF(node, struct blocked_client, timer);
     enum blocked_client_end why = w->is_closing ? BLOCKED_CLIENT_END_CLOSE : BLOCKED_CLIENT_END_TIMEOUT;
     if (end_wait(shard, w, why) == BLOCKED_CLIENT_RACE_BUSY)
-        set_timer(shard, w, shard->engine.now_ms + BLOCKING_RETRY_MS);
+        set_timer(shard, w, BLOCKING_RETRY_MS);
 }
 
 void blocking_tick(struct shard *shard) {
     struct timer_wheel *wheel = &shard->blocking->wheel;
-    int64_t now_ms = shard->engine.now_ms;
-    if (wheel->count && now_ms > 0 && (uint64_t)now_ms > wheel->now)
-        timer_wheel_advance(wheel, (uint64_t)now_ms, on_time, shard);
+    uint64_t now_ms = (uint64_t)(io_now_ns(shard->io) / NS_PER_MS);
+    if (wheel->count && now_ms > wheel->now)
+        timer_wheel_advance(wheel, now_ms, on_time, shard);
 }
 
-int64_t blocking_next_ms(const struct blocking *blocking) {
-    return (int64_t)MIN_OF(timer_wheel_next(&blocking->wheel), (uint64_t)INT64_MAX);
+int64_t blocking_next_ns(const struct blocking *blocking) {
+    uint64_t at_ms = timer_wheel_next(&blocking->wheel);
+    return at_ms < INT64_MAX / NS_PER_MS ? (int64_t)at_ms * NS_PER_MS : INT64_MAX;
 }

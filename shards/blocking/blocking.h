@@ -18,15 +18,15 @@ struct blocking {
     struct link ended;         /* unblocked clients with parts still to be returned, by `link` */
     unsigned count;            /* the number of blocked clients */
     unsigned timed_count;      /* the number of blocked clients with a timeout */
-    struct timer_wheel wheel;  /* the timeouts, in milliseconds of the wall clock */
+    struct timer_wheel wheel;  /* the timeouts, in milliseconds of the monotonic clock */
 };
 
 /* Call blocking_set_clock before any client blocks. */
 void blocking_init(struct blocking *blocking);
 void blocking_deinit(struct blocking *blocking);
 
-/* Starts the timer wheel at `now_ms` (Unix time). */
-void blocking_set_clock(struct shard *shard, int64_t now_ms);
+/* Starts the timer wheel at the time of the shard's last poll. */
+void blocking_set_clock(struct shard *shard);
 
 /* Takes a client that blocked on this shard. Its parts, if any, travel to the owners with the returned keys. */
 void blocking_begin(struct shard *shard, struct blocked_client *w);
@@ -67,8 +67,8 @@ void blocking_check_acks(struct shard *shard);
 /* Unblocks the clients that have timed out. Called once per event loop iteration. */
 void blocking_tick(struct shard *shard);
 
-/* The time, in milliseconds of the wall clock, at which blocking_tick has something to do; INT64_MAX: never. */
-int64_t blocking_next_ms(const struct blocking *blocking);
+/* When blocking_tick is next due, by io_now_ns; INT64_MAX: never. */
+int64_t blocking_next_ns(const struct blocking *blocking);
 
 /* The next blocked command to retry as a transaction, or NULL. The caller runs it and calls blocking_txn_ran. */
 struct blocked_client *blocking_take_due(struct shard *shard);

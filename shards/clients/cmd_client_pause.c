@@ -3,13 +3,14 @@
  * CLIENT PAUSE pauses each shard, and then waits for the commands that were admitted before (drain.h). So the data and
  * the replication offset no longer change once it has replied. */
 #include "core/base/mem.h"
+#include "core/base/min_max.h"
 #include "core/handlers/cmd.h"
 #include "shards/gate/client_pause.h"
 #include "shards/request/scatter_gather.h"
 #include "shards/runtime/shard.h"
 
 struct pause_request {
-    int64_t until_ms; /* Unix time at which the pause ends; 0: unpause now */
+    int64_t until_ms; /* when the pause ends, on the monotonic clock; 0: unpause now */
     bool is_for_all;  /* pause all commands, and not only writes */
 };
 
@@ -39,7 +40,9 @@ static bool pause_parse_deadline(struct exec *x, int64_t *until_ms_out) {
     *until_ms_out = 0;
     if (!cmd_arg_timeout_ms(x, 2, &timeout_ms))
         return false;
-    *until_ms_out = x->engine->now_ms + timeout_ms;
+    const struct shard *shard = x->host;
+    int64_t now_ms = io_fresh_ns(shard->io) / NS_PER_MS;
+    *until_ms_out = now_ms + MIN_OF(timeout_ms, INT64_MAX - now_ms);
     return true;
 }
 

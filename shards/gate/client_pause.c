@@ -42,7 +42,8 @@ void client_pause_end(struct shard *shard) {
 }
 
 void client_pause_check(struct shard *shard) {
-    if (UNLIKELY(shard->gate->pause_until_ms != 0) && shard->engine.now_ms >= shard->gate->pause_until_ms)
+    if (UNLIKELY(shard->gate->pause_until_ms != 0) &&
+        io_now_ns(shard->io) / NS_PER_MS >= shard->gate->pause_until_ms)
         client_pause_end(shard);
 }
 

@@ -16,8 +16,8 @@
 
 struct shard;
 
-/* Starts a pause until `until_ms` (Unix time). If one is active, the new mode and the later end time apply, and
- * postponed commands are checked again. */
+/* Starts a pause until `until_ms` of the monotonic clock. If one is active, the new mode and the later end time apply,
+ * and postponed commands are checked again. */
 void client_pause_begin(struct shard *shard, int64_t until_ms, bool is_for_all);
 
 /* Ends the pause, if any. */
@@ -26,7 +26,7 @@ void client_pause_end(struct shard *shard);
 /* Ends the pause if it has expired. Called once per event loop iteration. */
 void client_pause_check(struct shard *shard);
 
-/* The Unix time at which the pause ends; 0 if there is none. For reports. */
+/* When the pause ends, on the monotonic clock; 0 if there is none. For reports. */
 int64_t client_pause_until_ms(const struct shard *shard);
 
 /* Between these calls the shard admits no command and starts no retry, so that a transaction can change the rules of

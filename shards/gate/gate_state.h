@@ -27,7 +27,7 @@ struct gate {
      * configuration asks for replicas, so that they must be counted. */
     uint32_t word;
     unsigned hold_count;    /* calls of client_pause_hold that have not been released */
-    int64_t pause_until_ms; /* the end of CLIENT PAUSE, in Unix time; 0: no pause */
+    int64_t pause_until_ms; /* the end of CLIENT PAUSE, on the monotonic clock; 0: no pause */
     bool (*is_moving)(const struct shard *shard, struct bytes key); /* see gate_pause_keys */
     bool has_aof;                                                   /* see gate_set_has_aof */
     bool has_retries_due;                                           /* see client_pause_recheck_retries */

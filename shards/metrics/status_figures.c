@@ -36,5 +36,5 @@ void status_figures_read(struct shard *shard, const struct info *i, struct buf *
                config_replication(i->config)->min_replicas_max_lag);
     if (client_pause_until_ms(shard) != 0)
         buf_printf(lines, "pause_left_ms:%" PRId64 "\r\n",
-                   client_pause_until_ms(shard) - i->now_us / US_PER_MS);
+                   client_pause_until_ms(shard) - io_fresh_ns(shard->io) / NS_PER_MS);
 }

@@ -60,7 +60,8 @@ bool notify_pace_begin_cycle(struct shard *shard) {
     struct notify_pace *pace = &shard->pubsub->pace;
     pace->is_in_cycle = true;
     return (pace->is_probing || pace->has_lag) &&
-           (pace->behind_since_ms == 0 || shard->engine.now_ms - pace->behind_since_ms < NOTIFY_PACE_MS_MAX);
+           (pace->behind_since_ms == 0 ||
+            (uint64_t)(shard->engine.now_ms - pace->behind_since_ms) < NOTIFY_PACE_MS_MAX);
 }
 
 void notify_pace_end_cycle(struct shard *shard, bool is_behind) {

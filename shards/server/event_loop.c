@@ -75,7 +75,6 @@ enum {
     EVENT_LOOP_SPINS = 400,            /* inbox checks for outstanding replies: about 20 us */
     EVENT_LOOP_EXCHANGE_PASSES = 8,    /* the most passes of step 4 */
     EVENT_LOOP_BACKLOG_MESSAGES = 8,   /* a pass that has run this many is followed by another */
-    EVENT_LOOP_TIMER_MAX_MS = 1000,    /* a cron tick always precedes later timers */
     EVENT_LOOP_STALLED_NS = NS_PER_MS, /* between checks whether suspended commands may continue */
 };
 
@@ -94,7 +93,7 @@ bool event_loop_open(struct shard *shard, char *why, size_t why_size) {
     }
     shard->host.io = shard->io;
     shard->host.now_ms = io_wall_ms(shard->io);
-    blocking_set_clock(shard, io_wall_ms(shard->io));
+    blocking_set_clock(shard);
     engine_set_clock(&shard->engine, io_wall_ms(shard->io) * US_PER_MS);
     return true;
 }
@@ -130,13 +129,10 @@ static bool event_loop_await_replies(struct shard *shard) {
     return is_waiting;
 }
 
-/* Returns the time until the next tick or timer. Blocking timeouts are relative to the cached wall clock. */
+/* Returns the time until the next tick or timer. */
 static int64_t event_loop_wait_ns(const struct shard *shard) {
     int64_t now_ns = io_fresh_ns(shard->io);
-    int64_t at_ns = shard->next_removal_ns;
-    int64_t timer_ms = blocking_next_ms(shard->blocking) - shard->engine.now_ms;
-    if (timer_ms < EVENT_LOOP_TIMER_MAX_MS)
-        at_ns = MIN_OF(io_now_ns(shard->io) + timer_ms * NS_PER_MS, at_ns);
+    int64_t at_ns = MIN_OF(shard->next_removal_ns, blocking_next_ns(shard->blocking));
     if (UNLIKELY(!link_is_empty(&shard->tasks.delayed)))
         at_ns = MIN_OF(task_next_ns(shard), at_ns);
     if (shard->aof)

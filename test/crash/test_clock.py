@@ -13,7 +13,7 @@ from support.placement import client_on, keys_of
 from support.preload import build_library
 from support.resp import info_dict
 from support.server import tool
-from support.wait import wait_until
+from support.wait import wait_for_info, wait_until
 
 DAY = 86400
 
@@ -64,6 +64,34 @@ def test_a_command_that_waited_for_a_busy_shard_runs_at_the_current_time(new_ser
         set_clock(day * DAY)
         assert reader("GET", key) is None
         assert sleeper.read() is None
+
+
+@pytest.mark.parametrize("command, reply", [("BLPOP a b 0.2", None), ("XREAD BLOCK 200 STREAMS a $", None), ("WAIT 1 200", 0)])
+def test_a_blocking_command_times_out_after_a_backward_clock_step(new_server, set_clock, command, reply):
+    client = new_server(shards=2).client()
+    set_clock(-DAY)
+    assert client.pipeline(command) == [reply]
+
+
+def test_a_pause_ends_after_a_backward_clock_step(new_server, set_clock):
+    """Otherwise it would last a day, because CLIENT UNPAUSE waits too."""
+    client = new_server(shards=2).client()
+    assert client("CLIENT", "PAUSE", 500, "ALL") == "OK"
+    set_clock(-DAY)
+    assert client("SET", "a", 1) == "OK"
+
+
+def test_a_forward_clock_step_ends_neither_a_pause_nor_a_blocking_command(new_server, set_clock):
+    server = new_server(shards=1)
+    client, blocked, writer = server.client(), server.client(), server.client()
+    blocked.send("BLPOP", "list", 3600)
+    wait_for_info(client, "clients", "blocked_clients", 1)
+    assert client("CLIENT", "PAUSE", 3600_000, "WRITE") == "OK"
+    set_clock(DAY)
+    writer.send("RPUSH", "list", "a", "b")
+    wait_for_info(client, "clients", "blocked_clients", 2)
+    assert client.pipeline("LLEN list", "CLIENT UNPAUSE") == [0, "OK"]
+    assert blocked.read() == [b"list", b"a"]
 
 
 @pytest.mark.parametrize("policy", ["always", "everysec"])

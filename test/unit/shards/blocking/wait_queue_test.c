@@ -36,7 +36,7 @@ struct model {
     struct config *config;
     struct server *server;
     struct rng rng;
-    struct io clock; /* the shards' I/O, which only tells now_ms */
+    struct io clock; /* the shards' I/O, which only tells the time */
     int64_t now_ms;
     uint64_t step;
     int items[KEYS][ITEMS_MAX];
@@ -50,7 +50,7 @@ static int64_t read_clock(const struct io *io) {
 
 static void begin(struct model *t, int shards, uint64_t seed) {
     char why[256] = "";
-    static const struct io_ops clock_ops = {.fresh_wall_ms = read_clock};
+    static const struct io_ops clock_ops = {.fresh_ns = io_now_ns, .fresh_wall_ms = read_clock};
     *t = (struct model){.now_ms = START_MS, .clock.ops = &clock_ops};
     rng_init(&t->rng, seed);
     t->config = mem_zalloc(sizeof *t->config);
@@ -63,7 +63,7 @@ static void begin(struct model *t, int shards, uint64_t seed) {
         server_set_up_shard(t->server->shards[i]);
         t->server->shards[i]->io = &t->clock;
         engine_set_clock(&t->server->shards[i]->engine, t->now_ms * 1000);
-        blocking_set_clock(t->server->shards[i], t->now_ms);
+        blocking_set_clock(t->server->shards[i]);
     }
     for (int i = 0; i < CLIENTS; i++) {
         struct model_client *c = &t->clients[i];
@@ -220,6 +220,7 @@ static void set_clocks(const struct model *t) {
 
 static void pass_time(struct model *t) {
     t->now_ms += 3;
+    t->clock.now_ns += 3 * NS_PER_MS;
     set_clocks(t);
     for (unsigned i = 0; i < t->server->shard_count; i++)
         blocking_tick(t->server->shards[i]);
