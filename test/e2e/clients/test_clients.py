@@ -6,8 +6,9 @@ import time
 
 import pytest
 
+from support.matrix import BACKENDS
 from support.resp import Closed, Error, encode
-from support.wait import suspend, wait_until
+from support.wait import suspend, wait_for_info, wait_until
 
 pytestmark = pytest.mark.smoke
 
@@ -219,21 +220,17 @@ def test_a_slow_reader_gets_everything(server):
     assert all(len(client.reply()) == 100000 for _ in range(300))
 
 
-def test_sender_that_does_not_read_does_not_block_others(server):
-    other = server.client(timeout=60)
-    other("SET", "k", b"x" * 100000)
-
-    def is_served_during_a_pipeline():
-        """Always false if a pipeline runs without yielding. Also false if this process is preempted for its duration."""
-        other("CONFIG", "RESETSTAT")
-        with server.client() as client:
-            client.sock.sendall(b"*2\r\n$3\r\nGET\r\n$1\r\nk\r\n" * 1500)  # 150 MB of replies
-            seen = {0}  # number of commands completed at each reply to the other client
-            while max(seen) < 1500:
-                seen.add(int(re.search(rb"cmdstat_get:calls=(\d+)|$", other("INFO", "commandstats"))[1] or 0))
-        return len(seen) > 3
-
-    wait_until(is_served_during_a_pipeline)
+@pytest.mark.parametrize("backend", BACKENDS)
+def test_sender_that_does_not_read_does_not_block_others(new_server, backend):
+    """The pipeline itself releases the other client's command, so it does not matter when this process gets a CPU."""
+    server = new_server(shards=1, backend=backend)
+    sender, other = server.client(), server.client()
+    assert sender("SET", "k", b"x" * 100000) == "OK"
+    other.send_raw(b"BLPOP begun 0\r\nGET ended\r\n")
+    wait_for_info(sender, "clients", "blocked_clients", 1)
+    sender.send_raw(b"RPUSH begun 1\r\n" + b"GET k\r\n" * 1500 + b"SET ended 1\r\n")  # 150 MB of replies
+    assert [other.read(), other.read()] == [[b"begun", b"1"], None]
+    wait_until(lambda: other("GET", "ended") == b"1")
 
 
 def test_unix_socket_is_served_too(server):
