@@ -47,7 +47,7 @@ void cmd_client_setinfo(struct exec *x) {
 void cmd_client_info(struct exec *x) {
     struct buf line;
     buf_init(&line);
-    conn_describe(x->conn, &line);
+    conn_describe(x->conn, INT_MAX, &line);
     buf_put_char(&line, '\n');
     resp_verbatim(x->out, "txt", buf_bytes(&line));
     buf_deinit(&line);

@@ -87,16 +87,17 @@ static const char *conn_text(const char *text) {
     return text ? text : "";
 }
 
-void conn_describe(const struct conn *conn, struct buf *text) {
+void conn_describe(const struct conn *conn, int label_bytes_max, struct buf *text) {
     const struct conn_host *host = conn->host;
     struct conn_features features = conn_get_features(conn);
     /* After a short send, all output is waiting. */
     size_t fresh = conn->stream.unsent_bytes ? 0 : conn->out.len;
     size_t waiting = conn_output_bytes(conn) - fresh;
     size_t shared = out_queue_shared_bytes(&conn->waiting) + buf_size(&conn->out) - conn->out.len;
-    buf_printf(text, "id=%" PRIu64 " addr=%s laddr=%s fd=%d name=%s age=%" PRId64 " idle=%" PRId64 " flags=",
-               conn->id, conn->addr, conn->laddr, conn->stream.fd, conn_text(conn->labels.name),
-               (host->now_ms - conn->activity.created_ms) / MS_PER_S,
+    buf_printf(text,
+               "id=%" PRIu64 " addr=%s laddr=%s fd=%d name=%.*s age=%" PRId64 " idle=%" PRId64 " flags=",
+               conn->id, conn->addr, conn->laddr, conn->stream.fd, label_bytes_max,
+               conn_text(conn->labels.name), (host->now_ms - conn->activity.created_ms) / MS_PER_S,
                (host->now_ms - conn->activity.last_ms) / MS_PER_S);
     conn_describe_flags(conn, text);
     buf_printf(text, " db=%d sub=%u psub=%u ssub=%u multi=%d watch=%u", conn->db, features.channels,
@@ -109,10 +110,11 @@ void conn_describe(const struct conn *conn, struct buf *text) {
     buf_printf(text, " obl=%zu oll=%u omem=%zu omem-shared=%zu omem-unshared=%zu tot-mem=%zu events=%s%s",
                fresh, waiting ? 1U + conn->waiting.count : 0U, waiting, shared, waiting - shared,
                conn_memory(conn), conn->is_blocked ? "" : "r", conn->stream.unsent_bytes ? "w" : "");
-    buf_printf(text, " cmd=%s user=%s redir=%" PRId64 " resp=%d lib-name=%s lib-ver=%s io-thread=%u",
+    buf_printf(text, " cmd=%s user=%s redir=%" PRId64 " resp=%d lib-name=%.*s lib-ver=%.*s io-thread=%u",
                conn->activity.last_command, conn->user ? conn->user->name : "(superuser)",
-               features.is_tracking ? (int64_t)features.redirect : -1, conn->proto,
-               conn_text(conn->labels.lib_name), conn_text(conn->labels.lib_ver), host->index);
+               features.is_tracking ? (int64_t)features.redirect : -1, conn->proto, label_bytes_max,
+               conn_text(conn->labels.lib_name), label_bytes_max, conn_text(conn->labels.lib_ver),
+               host->index);
     buf_printf(text, " tot-net-in=%" PRIu64 " tot-net-out=%" PRIu64 " tot-cmds=%" PRIu64,
                conn->activity.net_in_bytes, conn->activity.net_out_bytes,
                conn->activity.commands - (conn->activity.commands != 0 && conn_is_running(conn)));
@@ -125,5 +127,5 @@ void conn_describe_for_log(const struct conn *conn, const struct config *config,
     if (config_process(config)->hide_user_data_from_log)
         buf_printf(text, "id=%" PRIu64 " addr=%s laddr=%s", conn->id, conn->addr, conn->laddr);
     else
-        conn_describe(conn, text);
+        conn_describe(conn, CONN_LOGGED_LABEL_BYTES, text);
 }

@@ -3,8 +3,14 @@
 
 #include "net/conn.h"
 
-/* Appends "id=7 addr=127.0.0.1:5000 ..." without a newline. Shard's own thread only: it reads the socket state. */
-void conn_describe(const struct conn *conn, struct buf *text);
+#include <limits.h>
+
+/* A log keeps only this much of a name that the client has chosen, because its entries outlast the client. */
+enum { CONN_LOGGED_LABEL_BYTES = 1024 };
+
+/* Appends "id=7 addr=127.0.0.1:5000 ..." without a newline. The client's name and its library's name and version are
+ * cut after `label_bytes_max`. Shard's own thread only: it reads the socket state. */
+void conn_describe(const struct conn *conn, int label_bytes_max, struct buf *text);
 
 /* Appends only the letters of the field `flags`. */
 void conn_describe_flags(const struct conn *conn, struct buf *text);

@@ -95,7 +95,7 @@ static const char *acl_log_context(enum acl_context context) {
     return names[context];
 }
 
-static void acl_log_put_object(struct buf *text, struct bytes object) {
+static void acl_log_put_truncated(struct buf *text, struct bytes object) {
     if (object.len <= ACL_LOG_OBJECT_MAX) {
         buf_put_bytes(text, object);
         return;
@@ -111,21 +111,21 @@ static void acl_log_put_client(const struct shard *shard, const struct conn *con
     if (!conn)
         return;
     if (conn->host == &shard->host && pthread_equal(pthread_self(), shard->thread))
-        conn_describe(conn, text);
+        conn_describe(conn, CONN_LOGGED_LABEL_BYTES, text);
     else
         buf_printf(text, "id=%" PRIu64 " addr=%s laddr=%s%s user=%.*s", conn->id, conn->addr, conn->laddr,
-                   denial->context == ACL_CONTEXT_EXEC ? " cmd=exec" : "", (int)denial->user.len,
-                   denial->user.ptr);
+                   denial->context == ACL_CONTEXT_EXEC ? " cmd=exec" : "",
+                   (int)MIN_OF(denial->user.len, (size_t)CONN_LOGGED_LABEL_BYTES), denial->user.ptr);
 }
 
 static struct acl_log_entry *acl_log_make(const struct acl_denial *denial) {
     struct acl_log_entry *e = mem_zalloc(sizeof *e);
     e->reason = denial->reason;
     e->context = acl_log_context(denial->context);
-    acl_log_put_object(&e->text, denial->object);
+    acl_log_put_truncated(&e->text, denial->object);
     e->object_len = e->text.len;
-    buf_put_bytes(&e->text, denial->user);
-    e->user_len = denial->user.len;
+    acl_log_put_truncated(&e->text, denial->user);
+    e->user_len = e->text.len - e->object_len;
     return e;
 }
 

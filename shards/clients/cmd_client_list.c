@@ -32,7 +32,7 @@ static void list_add(const struct client_filter *filter, const struct conn *conn
     if (conn->close_asap || !client_filter_matches(filter, conn))
         return;
     struct list_line line = {.id = conn->id, .at = a->text.len};
-    conn_describe(conn, &a->text);
+    conn_describe(conn, INT_MAX, &a->text);
     buf_put_char(&a->text, '\n');
     line.len = a->text.len - line.at;
     DYNARRAY_PUSH(&a->lines, line);

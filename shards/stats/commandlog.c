@@ -13,6 +13,7 @@
 #include "core/base/time_units.h"
 #include "core/config/sections/monitoring.h"
 #include "core/resp/resp_write.h"
+#include "net/conn_describe.h"
 #include "shards/runtime/server.h"
 #include "shards/stats/redact.h"
 #include "shards/stats/stats.h"
@@ -188,8 +189,8 @@ static void commandlog_store(struct shard *shard, struct commandlog_entry *entry
     if (conn) {
         memcpy(entry->addr, conn->addr, sizeof entry->addr);
         if (conn->labels.name) {
-            size_t bytes = strlen(conn->labels.name) + 1;
-            entry->name = mem_alloc(bytes);
+            size_t bytes = strnlen(conn->labels.name, CONN_LOGGED_LABEL_BYTES);
+            entry->name = mem_zalloc(bytes + 1);
             memcpy(entry->name, conn->labels.name, bytes);
         }
     }

@@ -210,11 +210,14 @@ def test_memory_stats_has_the_redis_fields(client):
     assert (dict(db) if isinstance(db, Map) else dict(zip(db[::2], db[1::2])))[b"overhead.hashtable.main"] > 0
 
 
-def test_memory_usage_doctor_purge(client):
+def test_memory_doctor_does_not_analyze_a_new_server(new_server, resp):
+    assert new_server(shards=7).client(resp)("MEMORY", "DOCTOR").startswith(b"There is too little data")
+
+
+def test_memory_usage_and_purge(client):
     client("SET", "k", "v" * 1000)
     assert client("MEMORY", "USAGE", "k") >= 1000
     assert client("MEMORY", "USAGE", "absent") is None
-    assert client("MEMORY", "DOCTOR").startswith(b"There is too little data")
     assert client("MEMORY", "PURGE") == "OK"
     assert len(client("MEMORY", "MALLOC-STATS")) > 50
     assert client("MEMORY", "HELP")[-2] == "HELP"

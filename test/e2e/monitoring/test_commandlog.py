@@ -76,3 +76,15 @@ def test_the_slow_log_is_one_of_the_logs(new_server):
     assert client.do("COMMANDLOG LEN x") == "ERR type should be one of the following: slow, large-request, large-reply"
     assert client.do("COMMANDLOG GET -2 slow") == "ERR count should be greater than or equal to -1"
     assert client.do("COMMANDLOG HELP")[0].startswith("COMMANDLOG")
+
+
+def test_the_logs_keep_only_the_start_of_a_huge_name(new_server):
+    """Redis 8.8 copies the whole name into each entry, so a client can fill the memory and then disconnect."""
+    server = new_server(args={"slowlog-log-slower-than": 0})
+    client, name = server.client(), b"x" * MIB
+    for words in ["SETNAME"], ["SETINFO", "LIB-NAME"], ["SETINFO", "LIB-VER"]:
+        assert client("CLIENT", *words, name) == "OK"
+    assert client("AUTH", name, "wrong").startswith("WRONGPASS")
+    assert client("SLOWLOG", "GET", 1)[0][5] == name[:1024]
+    assert 4 * 1024 < len(repr(client("ACL", "LOG"))) < 6 * 1024
+    assert client("CLIENT", "INFO").count(name) == 3

@@ -25,7 +25,7 @@ Test(conn_describe, client_type_names_are_case_insensitive) {
 static bool line_has(const struct conn *conn, const char *text) {
     struct buf line;
     buf_init(&line);
-    conn_describe(conn, &line);
+    conn_describe(conn, INT_MAX, &line);
     buf_put_char(&line, ' ');
     bool has = memmem(line.ptr, line.len, text, strlen(text)) != NULL;
     buf_deinit(&line);
