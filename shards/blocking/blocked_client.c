@@ -11,6 +11,7 @@
 
 #include "core/base/keyhash.h"
 #include "core/base/mem.h"
+#include "core/base/min_max.h"
 #include "shards/runtime/yield.h"
 
 /* An open-addressing set of entry indexes (plus one), at most half full. Finds duplicate keys. */
@@ -77,10 +78,10 @@ static struct blocked_client *make(const struct request *request, int argc, cons
 
 struct blocked_client *blocked_client_new_for_acks(const struct request *request,
                                                    const struct blocked_client_ack_ops *ack_ops,
-                                                   int64_t deadline_ms) {
+                                                   int64_t timeout_ms) {
     struct blocked_client *w = make(request, request->argc, request->argv);
     w->ack_ops = ack_ops;
-    w->deadline_ms = deadline_ms;
+    w->timeout_ms = timeout_ms;
     return w;
 }
 
@@ -89,6 +90,7 @@ struct blocked_client *blocked_client_new(const struct exec *x, const struct req
                                           unsigned part_count, const unsigned *key_part) {
     struct blocked_client *w = make(request, x->argc, how->argv ? how->argv : x->argv);
     w->deadline_ms = how->deadline_ms;
+    w->timeout_ms = how->deadline_ms != 0 ? MAX_OF(how->deadline_ms - exec_local_ms(x->engine), 1) : 0;
     w->retry_at_ms = how->retry_at_ms;
     w->is_null_array = how->is_null_array;
     w->needs_all_keys = how->needs_all_keys;

@@ -121,7 +121,8 @@ struct blocked_client {
     /* Constant; any thread. Only the coordinator may use request.to.conn. */
     struct request request; /* request.argv points to the copy in `argv` */
     struct bytes *argv;
-    int64_t deadline_ms; /* Unix time of the timeout; 0: none */
+    int64_t deadline_ms; /* exec_block.deadline_ms, for the retries */
+    int64_t timeout_ms;  /* from the moment the coordinator learns of the wait; 0: none */
     uint64_t epoch;      /* WAITAOF: the epoch marker that must be durable; 0: none */
     uint64_t repl_round; /* WAIT, WAITAOF: the replication round with the client's writes; 0 once merged */
     int64_t repl_offset; /* once repl_round is merged: the offset that replicas must acknowledge */
@@ -148,7 +149,7 @@ struct blocked_client {
     struct message begun;    /* SINGLE_SHARD: the owner reports that the command blocked */
     struct link link;        /* in blocking.ack_waits, timed_retries or ended, or in none */
     struct link due;         /* in blocking.due */
-    struct timer_node timer; /* deadline_ms, or the next attempt to unblock */
+    struct timer_node timer; /* the timeout, or the next attempt to unblock */
     bool is_timed;           /* the client has a deadline */
     bool is_closing;         /* the client's connection is closed */
     bool is_running;         /* a transaction is running the command again */
@@ -161,10 +162,10 @@ struct blocked_client {
 struct blocked_client *blocked_client_new(const struct exec *x, const struct request *request,
                                           const struct exec_block *how, enum blocked_client_mode mode,
                                           unsigned part_count, const unsigned *key_part);
-/* Gives a blocked client for WAIT or WAITAOF. `deadline_ms` is Unix time; 0: no timeout. */
+/* Gives a blocked client for WAIT or WAITAOF. A `timeout_ms` of 0 means none. */
 struct blocked_client *blocked_client_new_for_acks(const struct request *request,
                                                    const struct blocked_client_ack_ops *ack_ops,
-                                                   int64_t deadline_ms);
+                                                   int64_t timeout_ms);
 
 /* The memory that a blocked command holds for its client: mostly the arguments, and an entry for each key. */
 size_t blocked_client_bytes(const struct blocked_client *w);

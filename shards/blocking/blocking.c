@@ -10,7 +10,7 @@
  * arrived by then. A local part also goes through the inbox, so entries are removed between commands and never
  * during one.
  *
- * A deadline is a Unix time, but its timer runs on the monotonic clock, so a step of the wall clock changes no timeout.
+ * Timers run on the monotonic clock, so a step of the wall clock changes no timeout.
  * The wheel does not advance while it is empty and catches up in the next iteration. */
 #include "shards/blocking/blocking.h"
 
@@ -161,7 +161,7 @@ static void begin(struct shard *shard, struct blocked_client *w) {
     must(conn->blocked_client == NULL);
     conn->blocked_client = w; /* I1 */
     w->parts_out = w->part_count;
-    w->is_timed = w->deadline_ms != 0;
+    w->is_timed = w->timeout_ms != 0;
     blocking->count++;
     blocking->timed_count += w->is_timed;
     if (w->ack_ops != NULL)
@@ -169,7 +169,7 @@ static void begin(struct shard *shard, struct blocked_client *w) {
     else if (blocked_client_has_timed_retry(w, BLOCKED_CLIENT_TXN))
         link_push_back(&blocking->timed_retries, &w->link);
     if (w->is_timed)
-        set_timer(shard, w, w->deadline_ms - shard->engine.now_ms);
+        set_timer(shard, w, w->timeout_ms);
     w->counted_bytes = blocked_client_bytes(w);
     conn->feature_bytes += w->counted_bytes;
     conn_mark_blocked(conn, w->request.to.position);

@@ -11,7 +11,7 @@ import pytest
 
 from support.placement import client_on, keys_of
 from support.preload import build_library
-from support.resp import info_dict
+from support.resp import encode, info_dict
 from support.server import tool
 from support.wait import wait_for_info, wait_until
 
@@ -71,6 +71,18 @@ def test_a_blocking_command_times_out_after_a_backward_clock_step(new_server, se
     client = new_server(shards=2).client()
     set_clock(-DAY)
     assert client.pipeline(command) == [reply]
+
+
+def test_a_clock_step_between_two_shards_loses_no_timeout(new_server, set_clock):
+    """The key's shard blocks the client, and the client's shard sets the timer later."""
+    server = new_server(shards=2, args={"visiting": "no"})
+    clients, (key,) = [client_on(server, 0) for _ in range(20)], keys_of(1, 2)
+    for client in clients:
+        client.send_raw(encode("BLPOP", key, "0.001") * 200)
+    for day in range(200):
+        for number, client in enumerate(clients):
+            set_clock(-day * DAY - number * 3600)
+            assert client.read() is None
 
 
 def test_a_pause_ends_after_a_backward_clock_step(new_server, set_clock):
