@@ -19,8 +19,10 @@
 
 #include "core/base/keyhash.h"
 #include "core/base/mem.h"
+#include "core/base/min_max.h"
 #include "core/command/command_id.h"
 #include "core/config/sections/clients.h"
+#include "core/config/sections/memory.h"
 #include "shards/pubsub/pubsub.h"
 #include "shards/pubsub/tracking_table.h"
 #include "shards/runtime/server.h"
@@ -29,7 +31,9 @@ enum {
     TRACKING_FREE_KEYS = 64,  /* freed between two clock reads */
     TRACKING_EVICT_MAX = 100, /* keys evicted per call */
     TRACKING_HELD_BYTES_MAX = 1 << 20,
-    TRACKING_SHARE_MIN = 1000, /* per-shard limits from this size on are enforced locally */
+    TRACKING_SHARE_MIN = 1000,      /* per-shard limits from this size on are enforced locally */
+    TRACKING_MAXMEMORY_DIVISOR = 4, /* the tables may take a quarter of maxmemory */
+    TRACKING_SHARE_BYTES_MIN = 64 << 10,
 };
 
 /* An invalidation of one key for its readers on one shard. */
@@ -285,7 +289,7 @@ static void tracking_apply_read(struct shard *shard, uint64_t reader, struct byt
     tracking_table_add(&shard->tracking->table, key, hash, reader);
     tracking_publish(shard);
     shard_observe_changes(shard, &shard->tracking->is_observing, true); /* I1 */
-    tracking_enforce_limit(shard);
+    tracking_enforce_limit(shard, key.len);
 }
 
 /* A read or change in tracking->held. The key's name follows. */
@@ -344,6 +348,18 @@ static void tracking_evict(struct shard *shard, uint64_t count) {
     tracking_publish(shard);
 }
 
+/* The entries outlast their readers, so without this limit a client that may only read could displace all data. */
+static void tracking_enforce_memory_limit(struct shard *shard, size_t added_bytes) {
+    uint64_t maxmemory = config_memory(shard->engine.config)->maxmemory;
+    if (maxmemory == 0)
+        return;
+    uint64_t share = MAX_OF(maxmemory / TRACKING_MAXMEMORY_DIVISOR / shard->server->shard_count,
+                            (uint64_t)TRACKING_SHARE_BYTES_MIN);
+    size_t count_max = TRACKING_EVICT_MAX + added_bytes / sizeof(struct tracked_key);
+    for (size_t i = 0; i < count_max && tracking_table_bytes(&shard->tracking->table) > share; i++)
+        tracking_evict(shard, 1);
+}
+
 /* Enforces a limit that is too small to divide among the shards. It applies to the sum over all shards, and only one
  * shard at a time evicts. */
 static void tracking_enforce_small_limit(struct shard *shard, uint64_t max) {
@@ -358,7 +374,8 @@ static void tracking_enforce_small_limit(struct shard *shard, uint64_t max) {
     atomic_store_explicit(&server->tracking->is_evicting, false, memory_order_release);
 }
 
-void tracking_enforce_limit(struct shard *shard) {
+void tracking_enforce_limit(struct shard *shard, size_t added_bytes) {
+    tracking_enforce_memory_limit(shard, added_bytes);
     uint64_t max = (uint64_t)config_clients(shard->engine.config)->tracking_table_max_keys;
     uint64_t share = max / shard->server->shard_count;
     uint64_t own = shard->tracking->table.keys.count;

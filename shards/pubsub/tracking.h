@@ -120,8 +120,9 @@ void tracking_note_flush(struct shard *shard, bool is_shard_only);
  * has overtaken the reply, sends another one, which follows the reply. */
 void tracking_note_served(struct shard *shard, const struct request *request);
 
-/* Evicts and invalidates tracked keys in excess of tracking-table-max-keys. */
-void tracking_enforce_limit(struct shard *shard);
+/* Evicts and invalidates tracked keys in excess of tracking-table-max-keys, or of the table's share of maxmemory.
+ * `added_bytes` is the length of a name that has just been added: a call may evict enough keys to make room for it. */
+void tracking_enforce_limit(struct shard *shard, size_t added_bytes);
 
 /* Sends an invalidation to a local client or its redirect target. `keys` is a RESP array, or empty for all keys. */
 void tracking_send_invalidation(struct shard *shard, struct conn *conn, struct bytes keys);

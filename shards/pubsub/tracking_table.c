@@ -1,7 +1,7 @@
 /* tracking_table.c: a hash table of key names, each with a sorted array of readers.
  *
  *   I1  Every key has at least one reader; its readers are distinct and ascending.
- *   I2  `items` is a sum over the keys.
+ *   I2  `items` and `name_bytes` are sums over the keys.
  *
  * Most keys have few readers, and a popular key is mostly reread by the same clients. So lookups must be fast, while
  * an insertion can afford a memmove. */
@@ -77,6 +77,7 @@ void tracking_table_add(struct tracking_table *tracked, struct bytes name, uint6
             memcpy(key->name, name.ptr, name.len);
         hashtable_add(&tracked->keys, &key->node);
         tracked->items++;
+        tracked->name_bytes += name.len;
         return;
     }
     uint32_t at = tracking_table_lower_bound(key, reader);
@@ -94,6 +95,7 @@ void tracking_table_add(struct tracking_table *tracked, struct bytes name, uint6
 static struct tracked_key *tracking_table_remove(struct tracking_table *tracked, struct tracked_key *key) {
     hashtable_remove(&tracked->keys, &key->node);
     tracked->items -= key->count; /* I2 */
+    tracked->name_bytes -= key->name_len;
     return key;
 }
 
@@ -112,7 +114,7 @@ struct tracked_key *tracking_table_take_any(struct tracking_table *tracked, uint
 }
 
 void tracking_table_check(const struct tracking_table *tracked) {
-    uint64_t items = 0;
+    uint64_t items = 0, name_bytes = 0;
     hashtable_check(&tracked->keys);
     for (size_t b = 0; b < tracked->keys.bucket_count; b++)
         for (struct hashtable_node *n = hashtable_bucket(&tracked->keys, b); n; n = n->next) {
@@ -121,6 +123,7 @@ void tracking_table_check(const struct tracking_table *tracked) {
             for (uint32_t i = 1; i < key->count; i++)
                 must(key->readers[i - 1] < key->readers[i]);
             items += key->count;
+            name_bytes += key->name_len;
         }
-    must(items == tracked->items);
+    must(items == tracked->items && name_bytes == tracked->name_bytes);
 }

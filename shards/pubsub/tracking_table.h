@@ -24,7 +24,14 @@ struct tracked_key {
 struct tracking_table {
     struct hashtable keys;
     uint64_t items; /* readers of all keys together */
+    uint64_t name_bytes;
 };
+
+/* The approximate memory of the keys and their readers. */
+static inline uint64_t tracking_table_bytes(const struct tracking_table *tracked) {
+    return tracked->keys.count * sizeof(struct tracked_key) + tracked->items * sizeof(uint64_t) +
+           tracked->name_bytes;
+}
 
 static inline uint64_t tracking_table_reader(uint64_t conn_id, unsigned shard) {
     return conn_id << TRACKING_TABLE_SHARD_BITS | shard;

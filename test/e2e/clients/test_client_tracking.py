@@ -207,3 +207,15 @@ def test_a_flush_invalidates_a_blocked_read_that_was_served_just_before(new_serv
         pass
     assert reply[0][0] == key.encode()
     assert client.read() == flushed
+
+
+def test_tracked_names_do_not_displace_the_data(new_server):
+    """Redis 8.8 limits only the number of tracked keys. The short names must not shield the long ones from eviction."""
+    server = new_server(shards=2, args={"maxmemory": "32mb", "maxmemory-policy": "allkeys-lru"})
+    writer, reader, target = server.client(), server.client(), server.client()
+    assert writer("SET", "kept", 1) == reader("CLIENT", "TRACKING", "ON", "REDIRECT", target("CLIENT", "ID")) == "OK"
+    for first in range(0, 50_000, 1000):
+        reader("MGET", *range(first, first + 1000))
+    for number in range(64):
+        assert reader("GET", b"%d" % number + b"x" * (1 << 20)) is None
+    assert writer.pipeline("SET other 1", "GET kept") == ["OK", b"1"]
