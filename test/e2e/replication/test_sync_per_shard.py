@@ -18,6 +18,7 @@ from support.wait import suspend, wait_for_info, wait_until
 
 PER_SHARD = "each shard sends its part"
 KEYS = 3000
+DIGEST_SECONDS = 300  # with --flash, a digest reads one value after the other from the device
 DECODES = {"repl_diskless_load": "swapdb"}
 
 
@@ -82,8 +83,10 @@ def begin_slow_sync(primary, replica):
 def finish_sync(primary, *replicas):
     assert primary("CONFIG", "SET", "rdb-key-save-delay", 0) == "OK"
     catch_up(primary, *replicas)
-    for replica in replicas:
-        assert replica("DEBUG", "DIGEST") == primary("DEBUG", "DIGEST")
+    for client in primary, *replicas:
+        client.send("DEBUG", "DIGEST")
+    digest = primary.reply(DIGEST_SECONDS)
+    assert [replica.reply(DIGEST_SECONDS) for replica in replicas] == [digest] * len(replicas)
 
 
 def assert_old_data(replica):
