@@ -27,11 +27,13 @@ def fill(client, prefix, count, options=()):
 
 
 def fill_until_refused(client, prefix, count):
-    """Returns how many of the `count` keys were stored."""
+    """Returns how many of the `count` keys were stored. After a refusal it lowers the limit, because a server that is only
+    just full accepts writes again as soon as it frees an idle buffer."""
     for i in range(count):
         reply = client("SET", f"{prefix}:{i}", VALUE)
         if isinstance(reply, Error):
             assert reply.startswith("OOM command not allowed when used memory > 'maxmemory'"), reply
+            assert client("CONFIG", "SET", "maxmemory", int(client("CONFIG", "GET", "maxmemory")[1]) - (1 << 20)) == "OK"
             return i
     return count
 
