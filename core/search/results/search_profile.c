@@ -131,9 +131,10 @@ void search_profile_end_list(struct search_profile *profile, enum search_list_ki
                              const struct search_match *match, uint64_t kept_count) {
     struct search_figures *figures = profile->figures;
     size_t root = profile->roots[list];
-    figures[SEARCH_PROFILE_KEEPING + list].count = figures[SEARCH_PROFILE_LOADING + list].count = kept_count;
+    figures[SEARCH_PROFILE_KEEPING + (unsigned)list].count =
+        figures[SEARCH_PROFILE_LOADING + (unsigned)list].count = kept_count;
     if (profile->clauses[root].is_knn)
-        figures[root++] = figures[SEARCH_PROFILE_MATCHING + list];
+        figures[root++] = figures[SEARCH_PROFILE_MATCHING + (unsigned)list];
     figures[SEARCH_PROFILE_PLANNING].count += !search_match_figures(match, &figures[root]);
 }
 
@@ -212,7 +213,8 @@ static void write_list_head(const struct search_profile *profile, const struct s
                             enum search_list_kind list, struct resp_out *out) {
     const struct search_figures *figures = profile->figures;
     uint64_t total_ns = figures[SEARCH_PROFILE_PARSING].spent_ns + figures[SEARCH_PROFILE_PLANNING].spent_ns;
-    for (unsigned i = SEARCH_PROFILE_MATCHING + list; i < SEARCH_PROFILE_STAGES; i += SEARCH_LISTS_MAX)
+    for (unsigned i = SEARCH_PROFILE_MATCHING + (unsigned)list; i < SEARCH_PROFILE_STAGES;
+         i += SEARCH_LISTS_MAX)
         total_ns += figures[i].spent_ns;
     for (unsigned i = 0; i < plan->first_blocking; i++)
         total_ns += figures[SEARCH_PROFILE_STAGES + i].spent_ns;
@@ -243,12 +245,12 @@ static void write_shard_steps(const struct search_profile *profile, const struct
     enum search_stage_kind last = plan->stages[plan->first_blocking].kind;
     RESP_SIMPLE_LIT(out, "Result processors profile");
     resp_array(out, 2 + plan->first_blocking + (last == SEARCH_STAGE_SORT));
-    write_step(out, "Index", profile->figures[SEARCH_PROFILE_MATCHING + list]);
+    write_step(out, "Index", profile->figures[SEARCH_PROFILE_MATCHING + (unsigned)list]);
     for (unsigned i = 0; i < plan->first_blocking; i++)
         write_step(out, stage_types[plan->stages[i].kind], profile->figures[SEARCH_PROFILE_STAGES + i]);
-    write_step(out, stage_types[last], profile->figures[SEARCH_PROFILE_KEEPING + list]);
+    write_step(out, stage_types[last], profile->figures[SEARCH_PROFILE_KEEPING + (unsigned)list]);
     if (last == SEARCH_STAGE_SORT)
-        write_step(out, "Loader", profile->figures[SEARCH_PROFILE_LOADING + list]);
+        write_step(out, "Loader", profile->figures[SEARCH_PROFILE_LOADING + (unsigned)list]);
 }
 
 static void write_coordinator(const struct search_profile *profile, const struct search_plan *plan,

@@ -123,7 +123,7 @@ static inline int64_t weighted_sum(const struct cms_source *sources, size_t coun
  * a snapshot, and a page of zeros stays unbacked by physical memory. Returns the number of counters. */
 static size_t merge_page(struct cms *s, const struct cms_source *sources, size_t count, size_t at) {
     struct sketch_array counters = sketch_array(&s->sketch, 0);
-    char sums[COW_PAGE_BYTES];
+    char sums[COW_PAGE_BYTES] = {0};
     size_t offset = at * s->cell_bytes, bytes = MIN_OF(counters.len - offset, sizeof sums);
     for (size_t done = 0; done < bytes; done += s->cell_bytes)
         copy_cell(s, sums + done, &(int64_t){weighted_sum(sources, count, at++)});
