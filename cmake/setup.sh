@@ -19,7 +19,7 @@ libraries="libc6-dev liburing-dev libmimalloc-dev libck-dev libxxhash-dev liblua
 build="gcc $tools $libraries"
 packaging="dpkg-dev file patchelf"
 test="git clang clang-format-19 libclang-rt-dev llvm libcriterion-dev libfuse3-dev spin binutils
-      python3 python3-pytest python3-pytest-xdist redis-server redis-tools procps e2fsprogs iproute2 openssl
+      python3 python3-pytest python3-pytest-xdist redis-server redis-tools procps e2fsprogs iproute2 openssl util-linux-extra
       python3-yaml python3-redis python3-celery python3-rq ruby-sidekiq"
 long="prometheus prometheus-redis-exporter chromium systemd buildah podman runc containernetworking-plugins
       clang-tidy-19 debootstrap eatmydata systemd-container"
