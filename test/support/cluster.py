@@ -70,7 +70,12 @@ def wait_for_agreement(nodes):
     def all_have(expected):  # read once per round, or some nodes could match it before a change and the rest after
         return all(node.info("cluster_state") == "ok" and layout(node) == expected for node in nodes)
 
-    wait_until(lambda: all_have(layout(nodes[0])))
+    try:
+        wait_until(lambda: all_have(layout(nodes[0])))
+    except AssertionError:
+        for node in nodes:
+            print(node.info("cluster_state"), node("CLUSTER", "NODES").decode(), sep="\n")
+        raise
     # As in Redis 8.8, the secret may need one more heartbeat. Until then an atomic slot migration fails with WRONGPASS.
     wait_until(lambda: len({int(reply) for node in nodes if not isinstance(reply := node("DEBUG", "INTERNAL_SECRET"), Error)}) <= 1)
 

@@ -14,7 +14,7 @@ from support.cluster import Node, create_cluster, meet, replicate, wait_for_agre
 from support.guides import code_blocks
 from support.replication import PEERS, info
 from support.resp import Client, Error
-from support.server import ROOT, program_under_test
+from support.server import REDIS, ROOT, program_under_test
 from support.wait import wait_until
 
 pytestmark = pytest.mark.slow
@@ -76,6 +76,8 @@ def replace(nodes, index, new, wait_for_writes):
     old = nodes[index]
     meet([*nodes, new])
     replicate(new, old)
+    if new.server.program == REDIS:  # Redis 7.0 announces its new role only in heartbeats, which go to random nodes
+        meet([*nodes, new])
     wait_for_agreement([*nodes, new])
     assert new("CLUSTER", "FAILOVER") == "OK"
     wait_until(lambda: old.follows(new))
