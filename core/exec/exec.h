@@ -118,7 +118,7 @@ struct exec_installment {
 struct exec_block {
     int first_key; /* the command blocks on argv[first_key .. first_key + key_count - 1] */
     int key_count;
-    int64_t deadline_ms;         /* Unix time of the timeout; 0: no timeout */
+    int64_t timeout_ms;          /* 0: no timeout */
     int64_t retry_at_ms;         /* Unix time at which to retry even if no key changes; 0: never */
     bool is_null_array;          /* the timeout reply is a null array instead of a null */
     bool is_null_if_nonblocking; /* reply a plain null where blocking is not allowed (BLMOVE) */
@@ -386,8 +386,7 @@ struct exec {
     struct engine *const *engines;
     /* Undo log of a script or EXEC that may have to be rolled back and restarted; otherwise NULL. */
     struct undo *undo;
-    int64_t block_deadline_ms; /* with is_block_retry, the original deadline; otherwise 0 */
-    uint64_t first_key_hash;   /* precomputed hash of argv[1], or 0 */
+    uint64_t first_key_hash; /* precomputed hash of argv[1], or 0 */
     /* When the command began, in the caller's unit of time. A handler lowers it to include work that was done before
      * the call, as MIGRATE does for its transfer. */
     uint64_t begun_ticks;
@@ -547,9 +546,8 @@ void exec_init_work(struct engine_work *work);
  * changes nothing and calls exec_block, which blocks the client or, where that is not allowed, writes the timeout
  * reply.
  *
- * When one of the keys becomes ready, the handler is called again with x->is_block_retry set and the original
- * deadline in x->block_deadline_ms. If it calls exec_block again, the client keeps its queue position and its
- * original keys and arguments.
+ * When one of the keys becomes ready, the handler is called again with x->is_block_retry set. If it calls exec_block
+ * again, the client keeps its queue position and its original deadline, keys and arguments.
  *
  * A command that any one of its keys can serve may be retried on the owner of the ready key only; its other keys
  * then appear to be missing. A command that blocks on a subset of its keys (BLMOVE) always sees all of them.

@@ -71,9 +71,8 @@ bool cmd_arg_db(struct exec *x, int i, int *db_out) {
     return cmd_db_exists(x, value);
 }
 
-bool cmd_arg_deadline(struct exec *x, int i, int64_t *deadline_ms_out) {
+bool cmd_arg_timeout_seconds(struct exec *x, int i, int64_t *timeout_ms_out) {
     long double seconds;
-    *deadline_ms_out = x->block_deadline_ms;
     if (!num_parse_longdouble(x->argv[i], &seconds)) {
         resp_err(x->out, REPLY_ERR_TIMEOUT_FLOAT);
         return false;
@@ -87,8 +86,7 @@ bool cmd_arg_deadline(struct exec *x, int i, int64_t *deadline_ms_out) {
         resp_err(x->out, REPLY_ERR_TIMEOUT_RANGE);
         return false;
     }
-    if (!x->is_block_retry)
-        *deadline_ms_out = ms > 0 ? exec_local_ms(x->engine) + (int64_t)ms : 0;
+    *timeout_ms_out = (int64_t)ms;
     return true;
 }
 

@@ -57,9 +57,8 @@ bool cmd_arg_db(struct exec *x, int i, int *db_out) ATTR_MUST_USE;
 /* Checks that `db` is a valid database index. */
 bool cmd_db_exists(struct exec *x, int64_t db) ATTR_MUST_USE;
 
-/* Parses argv[i] as a blocking timeout in (fractional) seconds and converts it to a Unix time in milliseconds, or 0
- * for no timeout. A retried command keeps its original deadline. */
-bool cmd_arg_deadline(struct exec *x, int i, int64_t *deadline_ms_out) ATTR_MUST_USE;
+/* Parses argv[i] as a blocking timeout in (fractional) seconds and converts it to milliseconds, rounding up. */
+bool cmd_arg_timeout_seconds(struct exec *x, int i, int64_t *timeout_ms_out) ATTR_MUST_USE;
 
 /* Parses argv[i] as a non-negative timeout in milliseconds that can be added to the current time without overflow. */
 bool cmd_arg_timeout_ms(struct exec *x, int i, int64_t *timeout_ms_out) ATTR_MUST_USE;

@@ -11,7 +11,6 @@
 
 #include "core/base/keyhash.h"
 #include "core/base/mem.h"
-#include "core/base/min_max.h"
 #include "shards/runtime/yield.h"
 
 /* An open-addressing set of entry indexes (plus one), at most half full. Finds duplicate keys. */
@@ -89,8 +88,7 @@ struct blocked_client *blocked_client_new(const struct exec *x, const struct req
                                           const struct exec_block *how, enum blocked_client_mode mode,
                                           unsigned part_count, const unsigned *key_part) {
     struct blocked_client *w = make(request, x->argc, how->argv ? how->argv : x->argv);
-    w->deadline_ms = how->deadline_ms;
-    w->timeout_ms = how->deadline_ms != 0 ? MAX_OF(how->deadline_ms - exec_local_ms(x->engine), 1) : 0;
+    w->timeout_ms = how->timeout_ms;
     w->retry_at_ms = how->retry_at_ms;
     w->is_null_array = how->is_null_array;
     w->needs_all_keys = how->needs_all_keys;

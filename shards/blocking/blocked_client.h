@@ -121,7 +121,6 @@ struct blocked_client {
     /* Constant; any thread. Only the coordinator may use request.to.conn. */
     struct request request; /* request.argv points to the copy in `argv` */
     struct bytes *argv;
-    int64_t deadline_ms; /* exec_block.deadline_ms, for the retries */
     int64_t timeout_ms;  /* from the moment the coordinator learns of the wait; 0: none */
     uint64_t epoch;      /* WAITAOF: the epoch marker that must be durable; 0: none */
     uint64_t repl_round; /* WAIT, WAITAOF: the replication round with the client's writes; 0 once merged */
@@ -150,7 +149,6 @@ struct blocked_client {
     struct link link;        /* in blocking.ack_waits, timed_retries or ended, or in none */
     struct link due;         /* in blocking.due */
     struct timer_node timer; /* the timeout, or the next attempt to unblock */
-    bool is_timed;           /* the client has a deadline */
     bool is_closing;         /* the client's connection is closed */
     bool is_running;         /* a transaction is running the command again */
     size_t counted_bytes;    /* what this command has added to conn->feature_bytes */

@@ -72,7 +72,7 @@ static void detach(struct shard *shard, struct blocked_client *w, unsigned excep
     w->request.to.conn->feature_bytes -= w->counted_bytes;
     w->request.to.conn->is_served = false;
     blocking->count--;
-    blocking->timed_count -= w->is_timed;
+    blocking->timed_count -= w->timeout_ms != 0;
     timer_wheel_remove(&blocking->wheel, &w->timer);
     link_remove(&w->link);
     link_push_back(&blocking->ended, &w->link);
@@ -161,14 +161,13 @@ static void begin(struct shard *shard, struct blocked_client *w) {
     must(conn->blocked_client == NULL);
     conn->blocked_client = w; /* I1 */
     w->parts_out = w->part_count;
-    w->is_timed = w->timeout_ms != 0;
     blocking->count++;
-    blocking->timed_count += w->is_timed;
+    blocking->timed_count += w->timeout_ms != 0;
     if (w->ack_ops != NULL)
         link_push_back(&blocking->ack_waits, &w->link);
     else if (blocked_client_has_timed_retry(w, BLOCKED_CLIENT_TXN))
         link_push_back(&blocking->timed_retries, &w->link);
-    if (w->is_timed)
+    if (w->timeout_ms != 0)
         set_timer(shard, w, w->timeout_ms);
     w->counted_bytes = blocked_client_bytes(w);
     conn->feature_bytes += w->counted_bytes;

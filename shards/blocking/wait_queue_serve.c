@@ -78,19 +78,17 @@ static bool has_stopped_keys(const struct shard *shard, const struct blocked_cli
  * still block. */
 static bool retry_command(struct shard *shard, struct blocked_client *w, const struct bytes *only) {
     struct lent_set single_key = {.only_key = only};
-    struct call_wait wait = {w->deadline_ms, w->retry_at_ms};
-    struct call call = {
-        .request = &w->request, .reply = &w->reply, .keys.lent = only ? &single_key : NULL, .wait = &wait};
+    struct call call = {.request = &w->request,
+                        .reply = &w->reply,
+                        .keys.lent = only ? &single_key : NULL,
+                        .retry_at_ms = &w->retry_at_ms};
     if (w->mode == BLOCKED_CLIENT_TXN)
         call.keys.engines = shard->wait_queue->stopped;
     shard->ticks = cycles_now();
     enum call_result result = call_run(shard, &call);
     if (call.keys.engines != NULL)
         mem_use_heap(shard->engine.heap); /* opening a key has selected its owner's heap */
-    if (result != CALL_BLOCKED)
-        return true;
-    w->retry_at_ms = wait.retry_at_ms;
-    return false;
+    return result != CALL_BLOCKED;
 }
 
 static void request_txn_retry(struct shard *shard, struct blocked_client_part *part) {

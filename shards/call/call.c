@@ -78,11 +78,10 @@ ATTR_HOT_INLINE void call_fill(struct shard *shard, const struct call *call, str
     x->conn = conn_of(shard, r);
     x->is_lazy_expiry_paused = call_pauses_expiry(shard, call);
     /* A global transaction cannot block or defer, but a client that it tries to serve may stay blocked. */
-    x->is_nested = call->keys.engines != NULL && call->wait == NULL;
+    x->is_nested = call->keys.engines != NULL && call->retry_at_ms == NULL;
     x->engines = call->keys.engines;
     x->lent = call->keys.lent;
-    x->is_block_retry = call->wait != NULL;
-    x->block_deadline_ms = call->wait != NULL ? call->wait->deadline_ms : 0;
+    x->is_block_retry = call->retry_at_ms != NULL;
 }
 
 /* Records the keys that a tracking client has read, so that it is told when they change. A lent key is recorded by its
@@ -174,15 +173,15 @@ ATTR_HOT_INLINE enum call_result call_handler(struct shard *shard, const struct 
         *call->is_oom_out = true;
     if (call->db != NULL)
         *call->db = x.db;
-    if (call->wait != NULL && result == CALL_BLOCKED)
-        call->wait->retry_at_ms = x.block_retry_at_ms;
+    if (call->retry_at_ms != NULL && result == CALL_BLOCKED)
+        *call->retry_at_ms = x.block_retry_at_ms;
     return result;
 }
 
 /* Runs the call and adds it to CLUSTER SLOT-STATS. The input of a request that runs several times counts only once. */
 ATTR_NOINLINE static enum call_result run_in_slot(struct shard *shard, const struct call *call) {
     uint64_t begun = shard->ticks;
-    uint64_t in_bytes = call->wait == NULL ? slot_stats_request_bytes(call->request) : 0;
+    uint64_t in_bytes = call->retry_at_ms == NULL ? slot_stats_request_bytes(call->request) : 0;
     size_t before = buf_size(call->reply);
     enum call_result result = call_handler(shard, call);
     struct slot_counters amounts = {shard->ticks - begun, result == CALL_RETRY ? 0 : in_bytes,
@@ -200,7 +199,7 @@ ATTR_LINK_INLINE enum call_result call_run(struct shard *shard, const struct cal
                                                  {call->keys.lent, call->keys.engines},
                                                  NULL,
                                                  call->db,
-                                                 call->wait,
+                                                 call->retry_at_ms,
                                                  NULL,
                                                  false});
     return call_handler(shard, call);

@@ -14,22 +14,17 @@ struct call_keys {
     struct engine *const *engines; /* in a global transaction; see struct exec */
 };
 
-/* The times of a blocked command that runs again; see struct exec_block. */
-struct call_wait {
-    int64_t deadline_ms;
-    int64_t retry_at_ms; /* set with CALL_BLOCKED */
-};
-
 /* Everything is borrowed. */
 struct call {
     const struct request *request;
     struct buf *reply;        /* appended to; pass it on as a buf_span, since it may reference blobs */
     struct call_keys keys;    /* ignored with `outer`, whose keys apply */
     const struct exec *outer; /* the running EXEC or script, for a nested command; else NULL */
-    int *db;                /* with `outer`: receives the database that is selected afterwards; may be NULL */
-    struct call_wait *wait; /* for a blocked command that runs again; else NULL */
-    bool *is_oom_out;       /* is set to true if the command fails with an OOM error; may be NULL */
-    bool is_in_ram;         /* the caller knows that the command needs no cold value of a declared key */
+    int *db; /* with `outer`: receives the database that is selected afterwards; may be NULL */
+    /* NULL unless a blocked command runs again. With CALL_BLOCKED, it receives exec_block.retry_at_ms. */
+    int64_t *retry_at_ms;
+    bool *is_oom_out; /* is set to true if the command fails with an OOM error; may be NULL */
+    bool is_in_ram;   /* the caller knows that the command needs no cold value of a declared key */
 };
 
 enum call_result {

@@ -389,15 +389,16 @@ static void txn_attach_parts(struct txn_lend *txn, struct blocked_client *w, boo
     }
 }
 
-static enum call_result txn_call(struct shard *shard, struct txn_lend *txn, struct call_wait *wait) {
-    struct call call = {.request = &txn->request, .reply = &txn->reply, .keys.lent = &txn->set, .wait = wait};
+static enum call_result txn_call(struct shard *shard, struct txn_lend *txn, int64_t *retry_at_ms) {
+    struct call call = {
+        .request = &txn->request, .reply = &txn->reply, .keys.lent = &txn->set, .retry_at_ms = retry_at_ms};
     struct effect_reservation none = {0}; /* the effects for the AOF go to the lent set */
     effect_reservation_enter_txn(shard, &none, &txn->lends[0].reservation);
     const struct blob_list *outer_blobs = shard->host.arg_blobs;
     shard->host.arg_blobs = &txn->blobs;
     uint64_t begun = shard->ticks = cycles_now();
     enum call_result result = call_run(shard, &call);
-    if (wait == NULL)
+    if (retry_at_ms == NULL)
         turn_learn(shard, &txn->request, shard->ticks - begun);
     shard->host.arg_blobs = outer_blobs;
     effect_reservation_leave(shard);
@@ -413,10 +414,8 @@ static enum call_result txn_call_again(struct shard *shard, struct txn_lend *txn
     txn_attach_parts(txn, w, false);
     if (!wait_queue_admit(shard, w, &txn->reply))
         return CALL_DONE;
-    struct call_wait wait = {w->deadline_ms, w->retry_at_ms};
-    if (txn_call(shard, txn, &wait) == CALL_DONE)
+    if (txn_call(shard, txn, &w->retry_at_ms) == CALL_DONE)
         return CALL_DONE;
-    w->retry_at_ms = wait.retry_at_ms;
     must(!blocked_client_release(w)); /* no contention: all its keys are lent here */
     return CALL_BLOCKED;
 }

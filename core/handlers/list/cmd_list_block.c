@@ -6,8 +6,8 @@
 #include "core/handlers/list/cmd_list.h"
 
 static void pop_or_block(struct exec *x, enum list_end end) {
-    int64_t deadline_ms;
-    if (!cmd_arg_deadline(x, x->argc - 1, &deadline_ms))
+    int64_t timeout_ms;
+    if (!cmd_arg_timeout_seconds(x, x->argc - 1, &timeout_ms))
         return;
     for (int i = 1; i < x->argc - 1; i++) {
         struct key_view kv;
@@ -24,7 +24,7 @@ static void pop_or_block(struct exec *x, enum list_end end) {
     }
     exec_block(
         x, &(struct exec_block){
-               .first_key = 1, .key_count = x->argc - 2, .deadline_ms = deadline_ms, .is_null_array = true});
+               .first_key = 1, .key_count = x->argc - 2, .timeout_ms = timeout_ms, .is_null_array = true});
 }
 
 /* BLPOP key [key ...] timeout */
@@ -38,14 +38,14 @@ void cmd_brpop(struct exec *x) {
 }
 
 /* Moves an element or blocks on the source. The destination is not checked until the source exists. */
-static void move_or_block(struct exec *x, enum list_end from, enum list_end to, int64_t deadline_ms) {
+static void move_or_block(struct exec *x, enum list_end from, enum list_end to, int64_t timeout_ms) {
     struct key_view source;
     if (key_open_write(x, x->argv[1], &source))
         cmd_list_move(x, from, to);
     else
         exec_block(x, &(struct exec_block){.first_key = 1,
                                            .key_count = 1,
-                                           .deadline_ms = deadline_ms,
+                                           .timeout_ms = timeout_ms,
                                            .is_null_array = true,
                                            .is_null_if_nonblocking = true});
 }
@@ -54,28 +54,29 @@ static void move_or_block(struct exec *x, enum list_end from, enum list_end to, 
 void cmd_blmove(struct exec *x) {
     enum list_end from;
     enum list_end to;
-    int64_t deadline_ms;
-    if (cmd_list_arg_end(x, 3, &from) && cmd_list_arg_end(x, 4, &to) && cmd_arg_deadline(x, 5, &deadline_ms))
-        move_or_block(x, from, to, deadline_ms);
+    int64_t timeout_ms;
+    if (cmd_list_arg_end(x, 3, &from) && cmd_list_arg_end(x, 4, &to) &&
+        cmd_arg_timeout_seconds(x, 5, &timeout_ms))
+        move_or_block(x, from, to, timeout_ms);
 }
 
 /* BRPOPLPUSH source destination timeout */
 void cmd_brpoplpush(struct exec *x) {
-    int64_t deadline_ms;
-    if (cmd_arg_deadline(x, 3, &deadline_ms))
-        move_or_block(x, LIST_TAIL, LIST_HEAD, deadline_ms);
+    int64_t timeout_ms;
+    if (cmd_arg_timeout_seconds(x, 3, &timeout_ms))
+        move_or_block(x, LIST_TAIL, LIST_HEAD, timeout_ms);
 }
 
 /* BLMPOP timeout numkeys key [key ...] LEFT|RIGHT [COUNT count] */
 void cmd_blmpop(struct exec *x) {
     struct cmd_list_mpop args;
-    int64_t deadline_ms;
-    if (!cmd_list_arg_mpop(x, 2, &args) || !cmd_arg_deadline(x, 1, &deadline_ms))
+    int64_t timeout_ms;
+    if (!cmd_list_arg_mpop(x, 2, &args) || !cmd_arg_timeout_seconds(x, 1, &timeout_ms))
         return;
     if (cmd_list_try_mpop(x, &args))
         return;
     exec_block(x, &(struct exec_block){.first_key = args.first_key,
                                        .key_count = args.key_count,
-                                       .deadline_ms = deadline_ms,
+                                       .timeout_ms = timeout_ms,
                                        .is_null_array = true});
 }

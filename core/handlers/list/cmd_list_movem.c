@@ -167,9 +167,9 @@ void cmd_lmovem(struct exec *x) {
 /* BLMOVEM source destination LEFT|RIGHT LEFT|RIGHT timeout [COUNT|EXACTLY count OBO|BULK] */
 void cmd_blmovem(struct exec *x) {
     struct movem args;
-    int64_t deadline_ms;
-    if (!movem_args(x, 6, &args) || !cmd_arg_deadline(x, 5, &deadline_ms) || movem_try(x, &args))
+    int64_t timeout_ms;
+    if (!movem_args(x, 6, &args) || !cmd_arg_timeout_seconds(x, 5, &timeout_ms) || movem_try(x, &args))
         return;
     exec_block(x, &(struct exec_block){
-                      .first_key = 1, .key_count = 1, .deadline_ms = deadline_ms, .is_null_array = true});
+                      .first_key = 1, .key_count = 1, .timeout_ms = timeout_ms, .is_null_array = true});
 }

@@ -171,15 +171,15 @@ void cmd_zmove(struct exec *x) {
 /* BZMOVE source destination MIN | MAX timeout [COUNT count] */
 void cmd_bzmove(struct exec *x) {
     struct zmove_selection selection;
-    int64_t deadline_ms;
-    if (!zmove_read_end(x, &selection) || !cmd_arg_deadline(x, 4, &deadline_ms) ||
+    int64_t timeout_ms;
+    if (!zmove_read_end(x, &selection) || !cmd_arg_timeout_seconds(x, 4, &timeout_ms) ||
         !zmove_read_count(x, 5, &selection.count) || zmove_try(x, &selection))
         return;
     if (bytes_equal(x->argv[1], x->argv[2]))
         resp_null_array(x->out);
     else
         exec_block(x, &(struct exec_block){
-                          .first_key = 1, .key_count = 1, .deadline_ms = deadline_ms, .is_null_array = true});
+                          .first_key = 1, .key_count = 1, .timeout_ms = timeout_ms, .is_null_array = true});
 }
 
 /* ---- ZMOVEMEMBER ---- */

@@ -110,18 +110,16 @@ static bool zpop_first(struct exec *x, int first_key, int key_count, enum zpop_e
     return false;
 }
 
-/* Parses a timeout in seconds into a deadline in Unix milliseconds, or 0 for no timeout. Returns false after
- * replying with an error. */
+/* Pops one member from the first non-empty key, or blocks. The last argument is the timeout. */
 static void bzpop(struct exec *x, enum zpop_end end) {
-    int64_t deadline_ms;
+    int64_t timeout_ms;
     int key_count = x->argc - 2;
-    if (!cmd_arg_deadline(x, x->argc - 1, &deadline_ms))
+    if (!cmd_arg_timeout_seconds(x, x->argc - 1, &timeout_ms))
         return;
     if (!zpop_first(x, 1, key_count, end, 1, ZPOP_SINGLE))
-        exec_block(x, &(struct exec_block){.first_key = 1,
-                                           .key_count = key_count,
-                                           .deadline_ms = deadline_ms,
-                                           .is_null_array = true});
+        exec_block(
+            x, &(struct exec_block){
+                   .first_key = 1, .key_count = key_count, .timeout_ms = timeout_ms, .is_null_array = true});
 }
 
 /* BZPOPMIN key ... timeout */
@@ -184,12 +182,12 @@ void cmd_zmpop(struct exec *x) {
 /* BZMPOP timeout numkeys key ... MIN | MAX [COUNT count] */
 void cmd_bzmpop(struct exec *x) {
     struct zmpop pop;
-    int64_t deadline_ms;
-    if (!read_zmpop(x, 2, &pop) || !cmd_arg_deadline(x, 1, &deadline_ms))
+    int64_t timeout_ms;
+    if (!read_zmpop(x, 2, &pop) || !cmd_arg_timeout_seconds(x, 1, &timeout_ms))
         return;
     if (!zpop_first(x, pop.first_key, pop.key_count, pop.end, (uint64_t)pop.count, ZPOP_NESTED))
         exec_block(x, &(struct exec_block){.first_key = pop.first_key,
                                            .key_count = pop.key_count,
-                                           .deadline_ms = deadline_ms,
+                                           .timeout_ms = timeout_ms,
                                            .is_null_array = true});
 }

@@ -519,14 +519,11 @@ static void block_on_streams(struct exec *x, const struct read_args *args, const
     char(*texts)[STREAM_ID_TEXT_MAX] = NULL;
     struct exec_block how = {.first_key = args->first_key,
                              .key_count = args->streams,
+                             .timeout_ms = args->timeout_ms,
                              .is_null_array = true,
                              .needs_all_keys = args->is_group};
     if (args->has_claim)
         how.retry_at_ms = next_claimable_ms(x, args);
-    if (x->is_block_retry)
-        how.deadline_ms = x->block_deadline_ms;
-    else if (args->timeout_ms != 0)
-        how.deadline_ms = exec_now_ms(x) + args->timeout_ms;
     for (int i = 0; i < args->streams; i++) {
         if (!froms[i].is_dollar)
             continue;

@@ -7,7 +7,7 @@
 
 static struct blocked_client *make(struct exec *x, const struct request *r, int key_count, unsigned parts,
                                    const unsigned *key_part) {
-    const struct exec_block how = {.first_key = 1, .key_count = key_count, .deadline_ms = 7};
+    const struct exec_block how = {.first_key = 1, .key_count = key_count, .timeout_ms = 7};
     return blocked_client_new(x, r, &how, parts > 1 ? BLOCKED_CLIENT_PER_KEY : BLOCKED_CLIENT_SINGLE_SHARD,
                               parts, key_part);
 }
@@ -52,7 +52,7 @@ Test(blocked_client, arguments_are_copied) {
     struct blocked_client *w = make(&m.x, &m.r, 1, 1, NULL);
     m.argv[1] = BYTES_LIT("other");
     cr_assert(bytes_equal(w->request.argv[1], BYTES_LIT("a")));
-    cr_assert_eq(w->deadline_ms, 7);
+    cr_assert_eq(w->timeout_ms, 7);
     blocked_client_free(w);
 }
 
