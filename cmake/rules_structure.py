@@ -222,7 +222,7 @@ FIELDS_MAX = {
     "conn": ("net/conn.h", 52),
     "shard_conn": ("shards/runtime/shard_conn.h", 21),
     "server": ("shards/runtime/server.h", 80),
-    "exec": ("core/exec/exec.h", 34),
+    "exec": ("core/exec/exec.h", 33),
     "hooks": ("shards/runtime/hooks.h", 25),
 }
 

@@ -198,8 +198,7 @@ void blocking_on_served(struct shard *shard, struct message *message) {
     struct blocked_client *w = CONTAINER_OF(message, struct blocked_client, served);
     const struct reply_source source = {w->served_by, w->lsn};
     detach(shard, w, w->served_by);
-    if (w->served_by != shard->index)
-        tracking_note_served(shard, &w->request);
+    tracking_note_served(shard, &w->request, w->served_by != shard->index);
     reply_deliver_merged(shard, w->request.to.conn, w->request.to.position, buf_span_all(&w->reply), &source,
                          1);
     free_if_unused(w);
@@ -273,6 +272,7 @@ void blocking_txn_ran(struct shard *shard, struct blocked_client *w, bool is_ser
     if (is_served) {
         blocked_client_finish(w);
         detach(shard, w, SHARDS_MAX);
+        tracking_note_served(shard, &w->request, false);
     }
     free_if_unused(w);
 }

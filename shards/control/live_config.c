@@ -65,8 +65,8 @@ void live_config_install(struct shard *shard, const struct config *config) {
     notify_configure(shard);
     client_eviction_configure(shard);
     shard->monitor->limit_bytes = output_limit_of_normal_clients(shard);
+    tracking_enforce_limit(shard);
     eviction_configure(shard);
-    tracking_enforce_limit(shard, 0);
     commandlog_configure(shard);
     replication_configure(shard);
     if (shard->index == 0) {

@@ -18,6 +18,7 @@
 #include "shards/commit/state/effect_log.h"
 #include "shards/memory/eviction.h"
 #include "shards/memory/eviction_model.h"
+#include "shards/pubsub/tracking.h"
 #include "shards/runtime/server.h"
 
 #define VICTIM_LAZY_FREE_SCORE UINT64_MAX
@@ -70,8 +71,9 @@ struct evict_source eviction_victim_source(struct shard *shard) {
     };
 }
 
+/* True if memory can be freed without a loss of data. */
 static bool victim_has_lazy_free(const struct shard *shard) {
-    return engine_has_garbage(&shard->engine);
+    return engine_has_garbage(&shard->engine) || shard->tracking->has_surplus;
 }
 
 /* True if the shard has a key that it may evict. The keys of slots that are being imported count as eligible but are
@@ -231,7 +233,10 @@ bool eviction_victim_try_evict(struct shard *shard, const struct evict_victim *v
 
 unsigned eviction_victim_evict(struct shard *shard, uint64_t score_min, uint64_t bytes_max) {
     if (victim_has_lazy_free(shard)) {
-        (void)engine_free_step(&shard->engine, BUDGET_FIXED(VICTIM_LAZY_FREE_WORK));
+        if (shard->tracking->has_surplus)
+            tracking_enforce_limit(shard);
+        else
+            (void)engine_free_step(&shard->engine, BUDGET_FIXED(VICTIM_LAZY_FREE_WORK));
         return VICTIM_LAZY_FREE_KEYS;
     }
     if (victim_can_spill(shard))

@@ -2,6 +2,7 @@
  *
  * Two options need a scatter-gather: REDIRECT to find the target connection, and BCAST to make all shards report
  * changes. The command takes effect when all shards have answered, and the connection's later commands wait for it. */
+#include "core/base/mem.h"
 #include "core/base/min_max.h"
 #include "core/handlers/cmd.h"
 #include "shards/pubsub/pubsub.h"
@@ -10,6 +11,8 @@
 #include "shards/pubsub/tracking.h"
 #include "shards/request/scatter_gather.h"
 #include "shards/runtime/server.h"
+
+#include <stdlib.h>
 
 enum { REDIRECT_NONE = -1, REDIRECT_MISSING = -2 }; /* special values for the redirect target's shard */
 
@@ -127,32 +130,55 @@ static bool find_overlap(const struct conn *conn, struct bytes prefix, struct by
     return is_found;
 }
 
+struct prefix {
+    struct bytes name;
+    int index; /* in argv; argc for a prefix that the connection has already */
+};
+
+static int compare_prefixes(const void *a, const void *b) {
+    return bytes_compare(((const struct prefix *)a)->name, ((const struct prefix *)b)->name);
+}
+
+/* Returns the index of the first PREFIX argument that overlaps with any other prefix, or argc. In sorted order, a
+ * prefix is directly followed by all prefixes that begin with it. */
+static int find_overlapping_argument(const struct conn *conn, const struct request *r) {
+    uint32_t count = topics_count(conn, TOPIC_PREFIXES);
+    struct prefix *all = mem_alloc((count + (size_t)r->argc / 2) * sizeof *all);
+    for (uint32_t i = 0; i < count; i++)
+        all[i] = (struct prefix){topic_name(topics_at(conn, TOPIC_PREFIXES, i)), r->argc};
+    int at = 3, first = r->argc;
+    for (const struct bytes *p; (p = next_prefix(r->argc, r->argv, &at)) != NULL;)
+        all[count++] = (struct prefix){*p, at - 1};
+    qsort(all, count, sizeof *all, compare_prefixes);
+    for (uint32_t shortest = 0, i = 1; i < count; i++) {
+        int earlier = MIN_OF(all[shortest].index, all[i].index);
+        if (overlap(all[shortest].name, all[i].name))
+            first = MIN_OF(first, earlier);
+        else
+            shortest = i;
+    }
+    mem_free(all);
+    return first;
+}
+
 /* Rejects overlapping prefixes, which would cause duplicate invalidations. */
 static bool check_prefixes(const struct conn *conn, const struct request *r, struct resp_out *out) {
-    int at = 3;
-    for (const struct bytes *p; (p = next_prefix(r->argc, r->argv, &at)) != NULL;) {
-        struct bytes had;
-        if (find_overlap(conn, *p, &had)) {
-            resp_errorf(
-                out,
-                "ERR Prefix '%.*s' overlaps with an existing prefix '%.*s'. Prefixes for a single client "
-                "must not overlap.",
-                (int)p->len, p->ptr, (int)had.len, had.ptr);
-            return false;
-        }
-        int behind = at;
-        for (const struct bytes *q; (q = next_prefix(r->argc, r->argv, &behind)) != NULL;) {
-            if (!overlap(*p, *q))
-                continue;
-            resp_errorf(
-                out,
-                "ERR Prefix '%.*s' overlaps with another provided prefix '%.*s'. Prefixes for a single "
-                "client must not overlap.",
-                (int)p->len, p->ptr, (int)q->len, q->ptr);
-            return false;
-        }
+    int at = find_overlapping_argument(conn, r);
+    if (at == r->argc)
+        return true;
+    struct bytes prefix = r->argv[at++], other;
+    bool is_existing = find_overlap(conn, prefix, &other);
+    for (bool is_found = is_existing; !is_found; is_found = overlap(prefix, other)) {
+        const struct bytes *later = next_prefix(r->argc, r->argv, &at);
+        must(later != NULL);
+        other = *later;
     }
-    return true;
+    resp_errorf(
+        out,
+        "ERR Prefix '%.*s' overlaps with %s prefix '%.*s'. Prefixes for a single client must not overlap.",
+        (int)prefix.len, prefix.ptr, is_existing ? "an existing" : "another provided", (int)other.len,
+        other.ptr);
+    return false;
 }
 
 /* Applies the options of CLIENT TRACKING and replies. `found` is the shard of the redirect target, or a REDIRECT_

@@ -14,17 +14,19 @@
  *   I3  Push messages normally overtake a blocked command, but the invalidations that this command has caused must
  *       follow its reply. They arrive before that reply, and are recognized by their push_cause.
  *   I4  If the invalidation of a flush overtakes a blocked read, another one follows the reply. The owner may have
- *       served the read just before the flush, and its reply may have been in transit. */
+ *       served the read just before the flush, and its reply may have been in transit.
+ *   I5  If the invalidation of a key that was evicted from the table overtakes a blocked read, the keys of that read
+ *       are invalidated after its reply. The owner may have evicted them while it served the read. */
 #include "shards/pubsub/tracking.h"
 
 #include "core/base/keyhash.h"
 #include "core/base/mem.h"
-#include "core/base/min_max.h"
 #include "core/command/command_id.h"
 #include "core/config/sections/clients.h"
 #include "core/config/sections/memory.h"
 #include "shards/pubsub/pubsub.h"
 #include "shards/pubsub/tracking_table.h"
+#include "shards/request/key_list.h"
 #include "shards/runtime/server.h"
 
 enum {
@@ -191,6 +193,8 @@ static void tracking_invalidate_readers(struct shard *shard, const struct tracki
         if (conn->blocked_client != NULL && conn->id == c->cause.conn_id &&
             c->cause.position + 1 == conn->order.next)
             conn->is_served = true; /* I3 */
+        if (conn->blocked_client != NULL && c->cause.conn_id == 0)
+            shard_conn_of(conn)->tracking->eviction_position = conn->order.next; /* I5 */
         tracking_send_invalidation(shard, conn, buf_bytes(&keys));
     }
     buf_deinit(&keys);
@@ -285,11 +289,24 @@ uint64_t tracking_reader(const struct request *r) {
     return tracking_table_reader(r->to.conn->id, r->to.coordinator);
 }
 
+/* The entries outlast their readers, so without this limit a client that may only read could displace all data. */
+static bool tracking_exceeds_memory_limit(const struct shard *shard) {
+    uint64_t maxmemory = config_memory(shard->engine.config)->maxmemory;
+    uint64_t bytes = tracking_table_bytes(&shard->tracking->table);
+    return maxmemory != 0 && bytes > TRACKING_SHARE_BYTES_MIN &&
+           bytes * shard->server->shard_count > maxmemory / TRACKING_MAXMEMORY_DIVISOR;
+}
+
 static void tracking_apply_read(struct shard *shard, uint64_t reader, struct bytes key, uint64_t hash) {
-    tracking_table_add(&shard->tracking->table, key, hash, reader);
+    struct tracking_table *table = &shard->tracking->table;
+    tracking_table_add(table, key, hash, reader);
+    /* A long name is evicted itself, because making room for it could take more evictions than a call may do. */
+    if (key.len > (TRACKING_EVICT_MAX - 1) * sizeof(struct tracked_key) &&
+        tracking_exceeds_memory_limit(shard))
+        tracking_invalidate_key(shard, tracking_table_take(table, key, hash), (struct push_cause){0});
     tracking_publish(shard);
     shard_observe_changes(shard, &shard->tracking->is_observing, true); /* I1 */
-    tracking_enforce_limit(shard, key.len);
+    tracking_enforce_limit(shard);
 }
 
 /* A read or change in tracking->held. The key's name follows. */
@@ -348,16 +365,10 @@ static void tracking_evict(struct shard *shard, uint64_t count) {
     tracking_publish(shard);
 }
 
-/* The entries outlast their readers, so without this limit a client that may only read could displace all data. */
-static void tracking_enforce_memory_limit(struct shard *shard, size_t added_bytes) {
-    uint64_t maxmemory = config_memory(shard->engine.config)->maxmemory;
-    if (maxmemory == 0)
-        return;
-    uint64_t share = MAX_OF(maxmemory / TRACKING_MAXMEMORY_DIVISOR / shard->server->shard_count,
-                            (uint64_t)TRACKING_SHARE_BYTES_MIN);
-    size_t count_max = TRACKING_EVICT_MAX + added_bytes / sizeof(struct tracked_key);
-    for (size_t i = 0; i < count_max && tracking_table_bytes(&shard->tracking->table) > share; i++)
+static void tracking_enforce_memory_limit(struct shard *shard) {
+    for (int i = 0; i < TRACKING_EVICT_MAX && tracking_exceeds_memory_limit(shard); i++)
         tracking_evict(shard, 1);
+    shard->tracking->has_surplus = tracking_exceeds_memory_limit(shard);
 }
 
 /* Enforces a limit that is too small to divide among the shards. It applies to the sum over all shards, and only one
@@ -374,8 +385,8 @@ static void tracking_enforce_small_limit(struct shard *shard, uint64_t max) {
     atomic_store_explicit(&server->tracking->is_evicting, false, memory_order_release);
 }
 
-void tracking_enforce_limit(struct shard *shard, size_t added_bytes) {
-    tracking_enforce_memory_limit(shard, added_bytes);
+void tracking_enforce_limit(struct shard *shard) {
+    tracking_enforce_memory_limit(shard);
     uint64_t max = (uint64_t)config_clients(shard->engine.config)->tracking_table_max_keys;
     uint64_t share = max / shard->server->shard_count;
     uint64_t own = shard->tracking->table.keys.count;
@@ -426,10 +437,28 @@ void tracking_note_flush(struct shard *shard, bool is_shard_only) {
     }
 }
 
-void tracking_note_served(struct shard *shard, const struct request *r) {
+static void tracking_invalidate_request(struct shard *shard, const struct request *r) {
+    struct key_list list = {0};
+    struct buf keys = {0};
+    struct resp_out out;
+    key_list_add_command(&list, shard->server, r->command, r->argc, r->argv, r->db);
+    resp_out_init(&out, &keys, 3);
+    resp_array(&out, list.count);
+    for (unsigned i = 0; i < list.count; i++)
+        resp_bulk(&out, list.items[i].name);
+    tracking_send_invalidation(shard, r->to.conn, buf_bytes(&keys));
+    buf_deinit(&keys);
+    key_list_deinit(&list);
+}
+
+void tracking_note_served(struct shard *shard, const struct request *r, bool is_remote) {
     const struct tracking_client *client = shard_conn_of(r->to.conn)->tracking;
-    if (client != NULL && r->to.position < client->flush_position && tracking_is_read(r->command))
+    if (client == NULL || !tracking_is_read(r->command))
+        return;
+    if (is_remote && r->to.position < client->flush_position)
         tracking_send_invalidation(shard, r->to.conn, BYTES_NONE); /* I4 */
+    else if (r->to.position < client->eviction_position)
+        tracking_invalidate_request(shard, r); /* I5 */
 }
 
 void tracking_start(struct conn *conn, struct tracking_client options) {

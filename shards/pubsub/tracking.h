@@ -36,8 +36,9 @@ enum tracking_flag {
 /* The options of one connection (shard_conn.tracking). The struct exists exactly while its tracking is on. */
 struct tracking_client {
     uint64_t redirect; /* the ID of the client that receives the invalidations; 0: no redirect */
-    uint64_t
-        flush_position; /* the connection's next reply position when a flush last invalidated all its keys */
+    /* The connection's next reply position when a flush last invalidated all its keys, and when an invalidation that no
+     * client had caused last overtook its blocked command. */
+    uint64_t flush_position, eviction_position;
     uint16_t redirect_shard; /* the shard of that client */
     uint8_t mode;            /* a mask of enum tracking_flag */
 };
@@ -55,14 +56,15 @@ static inline uint64_t tracking_redirect_id(const struct conn *conn) {
 }
 
 struct tracking {
-    struct tracking_table table;            /* this shard's keys and their readers */
-    struct hashtable changed;               /* keys to broadcast at the end of the iteration */
-    struct link dropped;                    /* flushed tables waiting for lazy free */
-    struct buf held;                        /* reads and changes by a script that may be rolled back */
-    bool is_broadcasting;                   /* some shard may have BCAST clients */
-    uint64_t flushed_at;                    /* identifies the last flush, so that it is announced only once */
-    uint32_t clients;                       /* local connections with tracking on */
-    bool is_observing;                      /* see shard_observe_changes */
+    struct tracking_table table; /* this shard's keys and their readers */
+    struct hashtable changed;    /* keys to broadcast at the end of the iteration */
+    struct link dropped;         /* flushed tables waiting for lazy free */
+    struct buf held;             /* reads and changes by a script that may be rolled back */
+    bool is_broadcasting;        /* some shard may have BCAST clients */
+    uint64_t flushed_at;         /* identifies the last flush, so that it is announced only once */
+    uint32_t clients;            /* local connections with tracking on */
+    bool has_surplus;            /* `table` exceeds its share of maxmemory; eviction shrinks it first */
+    bool is_observing;           /* see shard_observe_changes */
     atomic_uint_fast64_t published_tracked; /* number of keys in `table`; any thread may read */
 };
 
@@ -116,13 +118,13 @@ void tracking_begin_broadcast(struct shard *shard);
  * get no null invalidation. */
 void tracking_note_flush(struct shard *shard, bool is_shard_only);
 
-/* Another shard has served this blocked request, and its client is no longer blocked. If the invalidation of a flush
- * has overtaken the reply, sends another one, which follows the reply. */
-void tracking_note_served(struct shard *shard, const struct request *request);
+/* This blocked request has been served, by another shard if `is_remote`, and its client is no longer blocked. If an
+ * invalidation may have overtaken the reply, sends another one, which follows the reply. */
+void tracking_note_served(struct shard *shard, const struct request *request, bool is_remote);
 
 /* Evicts and invalidates tracked keys in excess of tracking-table-max-keys, or of the table's share of maxmemory.
- * `added_bytes` is the length of a name that has just been added: a call may evict enough keys to make room for it. */
-void tracking_enforce_limit(struct shard *shard, size_t added_bytes);
+ * One call does a bounded amount of work, and updates has_surplus. */
+void tracking_enforce_limit(struct shard *shard);
 
 /* Sends an invalidation to a local client or its redirect target. `keys` is a RESP array, or empty for all keys. */
 void tracking_send_invalidation(struct shard *shard, struct conn *conn, struct bytes keys);

@@ -164,7 +164,7 @@ void cron_run(struct shard *shard) {
     conn_move_tick(shard);
     if (!shard->is_cron_paused) {
         cron_clients(shard, hz);
-        tracking_enforce_limit(shard, 0);
+        tracking_enforce_limit(shard);
     }
     cron_stalled(shard);
     aof_fail_held_replies(shard);

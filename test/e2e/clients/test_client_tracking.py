@@ -210,7 +210,7 @@ def test_a_flush_invalidates_a_blocked_read_that_was_served_just_before(new_serv
 
 
 def test_tracked_names_do_not_displace_the_data(new_server):
-    """Redis 8.8 limits only the number of tracked keys. The short names must not shield the long ones from eviction."""
+    """Redis 8.8 limits only the number of tracked keys. The long names must not displace the short ones either."""
     server = new_server(shards=2, args={"maxmemory": "32mb", "maxmemory-policy": "allkeys-lru"})
     writer, reader, target = server.client(), server.client(), server.client()
     assert writer("SET", "kept", 1) == reader("CLIENT", "TRACKING", "ON", "REDIRECT", target("CLIENT", "ID")) == "OK"
@@ -218,4 +218,42 @@ def test_tracked_names_do_not_displace_the_data(new_server):
         reader("MGET", *range(first, first + 1000))
     for number in range(64):
         assert reader("GET", b"%d" % number + b"x" * (1 << 20)) is None
+    assert int(info_dict(writer("INFO", "stats"))["tracking_total_keys"]) >= 50_000
     assert writer.pipeline("SET other 1", "GET kept") == ["OK", b"1"]
+
+
+def test_a_lowered_maxmemory_shrinks_the_tracking_table_before_the_data(new_server):
+    server = new_server(shards=1, args={"maxmemory": "256mb", "maxmemory-policy": "allkeys-lru"})
+    writer, reader = server.client(), server.client()
+    assert writer("SET", "kept", 1) == reader("CLIENT", "TRACKING", "ON") == "OK"
+    for first in range(0, 50_000, 500):
+        reader("MGET", *(b"%01000d" % number for number in range(first, first + 500)))
+    assert writer.pipeline("CONFIG SET maxmemory 32mb", "SET other 1") == ["OK", "OK"]
+    wait_until(lambda: int(info_dict(writer("INFO", "stats"))["tracking_total_keys"]) < 32_000)
+    assert writer("MGET", "kept", "other") == [b"1", b"1"]
+
+
+@pytest.mark.parametrize("owners", [(0,), (1,), (0, 1), (1, 0)], ids=str)
+@pytest.mark.parametrize("options", [(), ("NOLOOP",)], ids=["default", "noloop"])
+def test_a_blocked_read_is_invalidated_although_the_table_has_evicted_its_key(new_server, owners, options):
+    """As in Redis 8.8, an invalidation follows the reply. The table has no room for these names, so it evicts them during the read."""
+    server = new_server(shards=16, args={"maxmemory": "64mb"})
+    client, writer = client_on(server, 0, resp=3), server.client()
+    keys = [f"{{{keys_of(owner, 16)[0]}}}{'x' * (1 << 20)}".encode() for owner in owners]
+    assert client("CLIENT", "TRACKING", "ON", *options) == "OK"
+    client.send("XREAD", "BLOCK", 0, "STREAMS", *keys, *[0] * len(keys))
+    wait_until(lambda: info_dict(writer("INFO", "clients"))["blocked_clients"] == "1")
+    writer("XADD", keys[0], "1-1", "field", "value")
+    while isinstance(client.read(), Push):
+        pass
+    assert writer("DEL", keys[0]) == 1
+    while keys[0] not in client.read()[1]:
+        pass
+
+
+def test_an_overlap_is_found_among_many_prefixes(new_server):
+    """The error is that of Redis 8.8. Comparing all pairs would stall the shard for minutes."""
+    client = new_server(shards=1).client()
+    prefixes = [word for number in range(200_000) for word in ("PREFIX", f"{number}:")]
+    reply = client("CLIENT", "TRACKING", "ON", "BCAST", *prefixes, "PREFIX", "abc", "PREFIX", "abd", "PREFIX", "ab", "PREFIX", "a")
+    assert "Prefix 'abc' overlaps with another provided prefix 'ab'." in str(reply)
