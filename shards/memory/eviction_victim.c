@@ -71,9 +71,11 @@ struct evict_source eviction_victim_source(struct shard *shard) {
     };
 }
 
-/* True if memory can be freed without a loss of data. */
+/* True if memory can be freed without a loss of data. Under noeviction, a flushed tracking table is left to its task,
+ * because writes are admitted while this is true. */
 static bool victim_has_lazy_free(const struct shard *shard) {
-    return engine_has_garbage(&shard->engine) || shard->tracking->has_surplus;
+    return engine_has_garbage(&shard->engine) ||
+           (tracking_has_garbage(shard->tracking) && shard->engine.evict.policy != EVICT_NOEVICTION);
 }
 
 /* True if the shard has a key that it may evict. The keys of slots that are being imported count as eligible but are
@@ -233,8 +235,8 @@ bool eviction_victim_try_evict(struct shard *shard, const struct evict_victim *v
 
 unsigned eviction_victim_evict(struct shard *shard, uint64_t score_min, uint64_t bytes_max) {
     if (victim_has_lazy_free(shard)) {
-        if (shard->tracking->has_surplus)
-            tracking_enforce_limit(shard);
+        if (tracking_has_garbage(shard->tracking))
+            tracking_free_step(shard->tracking, BUDGET_FIXED(VICTIM_LAZY_FREE_WORK));
         else
             (void)engine_free_step(&shard->engine, BUDGET_FIXED(VICTIM_LAZY_FREE_WORK));
         return VICTIM_LAZY_FREE_KEYS;

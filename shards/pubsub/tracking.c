@@ -30,7 +30,6 @@
 #include "shards/runtime/server.h"
 
 enum {
-    TRACKING_FREE_KEYS = 64,  /* freed between two clock reads */
     TRACKING_EVICT_MAX = 100, /* keys evicted per call */
     TRACKING_HELD_BYTES_MAX = 1 << 20,
     TRACKING_SHARE_MIN = 1000,      /* per-shard limits from this size on are enforced locally */
@@ -68,21 +67,13 @@ void tracking_init(struct tracking *tracking) {
 
 /* A flushed table, freed by an incremental task. */
 struct tracking_dropped {
-    struct task task;
     struct link link;
     struct tracking_table table;
 };
 
-static void tracking_free_dropped(struct tracking_dropped *d) {
-    link_remove(&d->link);
-    tracking_table_deinit(&d->table);
-    mem_free(d);
-}
-
 void tracking_deinit(struct tracking *tracking) {
     must(tracking->changed.count == 0);
-    LINK_POP_EACH (struct tracking_dropped, dropped, &tracking->dropped, link)
-        tracking_free_dropped(dropped);
+    tracking_free_step(tracking, BUDGET_UNLIMITED);
     tracking_table_deinit(&tracking->table);
     hashtable_deinit(&tracking->changed);
 }
@@ -357,6 +348,62 @@ void tracking_note_changed(struct shard *shard, struct bytes key, uint64_t hash)
     tracking_note_use(shard, (struct tracking_use){0, hash, key.len, false}, key.ptr);
 }
 
+/* ---- forgetting all keys ---- */
+
+void tracking_free_step(struct tracking *tracking, struct budget *budget) {
+    LINK_FOR_EACH_SAFE (struct tracking_dropped, dropped, &tracking->dropped, link) {
+        if (tracking_table_deinit_step(&dropped->table, budget))
+            return;
+        link_remove(&dropped->link);
+        mem_free(dropped);
+    }
+}
+
+static bool tracking_run_free_task(struct shard *shard, ATTR_UNUSED struct task *task,
+                                   struct budget *budget) {
+    tracking_free_step(shard->tracking, budget);
+    return tracking_has_garbage(shard->tracking);
+}
+
+static void tracking_drop_table(struct shard *shard) {
+    struct tracking *t = shard->tracking;
+    struct tracking_dropped *dropped = mem_alloc(sizeof *dropped);
+    *dropped = (struct tracking_dropped){.table = t->table};
+    tracking_table_init(&t->table);
+    tracking_publish(shard);
+    link_push_back(&t->dropped, &dropped->link);
+    if (link_is_linked(&t->free_task.link))
+        return;
+    t->free_task.step = tracking_run_free_task;
+    task_add(shard, &t->free_task);
+}
+
+/* Sends a null invalidation to this shard's tracking clients, except those with one of `spared_modes`. */
+static void tracking_invalidate_all(struct shard *shard, uint8_t spared_modes) {
+    if (shard->tracking->clients == 0)
+        return;
+    LINK_FOR_EACH (struct conn, conn, &shard->conns, all_link) {
+        if (!tracking_mode(conn) || (tracking_mode(conn) & spared_modes))
+            continue;
+        shard_conn_of(conn)->tracking->flush_position = conn->order.next;
+        tracking_send_invalidation(shard, conn, BYTES_NONE);
+    }
+}
+
+void tracking_note_flush(struct shard *shard, bool is_shard_only) {
+    struct tracking *t = shard->tracking;
+    /* Identifies this flush; the iteration is added because a full sync is no command. */
+    uint64_t now = shard->engine.stats.commands + shard->iteration + 1;
+    if (t->flushed_at == now)
+        return;
+    t->flushed_at = now; /* FLUSHALL empties one database after the other */
+    if (t->table.keys.count && !is_shard_only)
+        tracking_drop_table(shard);
+    tracking_invalidate_all(shard, 0);
+}
+
+/* ---- limits ---- */
+
 static void tracking_evict(struct shard *shard, uint64_t count) {
     struct tracking_table *known = &shard->tracking->table;
     for (uint64_t i = 0; i < count && i < TRACKING_EVICT_MAX && known->keys.count != 0; i++)
@@ -365,10 +412,24 @@ static void tracking_evict(struct shard *shard, uint64_t count) {
     tracking_publish(shard);
 }
 
+static void tracking_on_table_dropped(struct shard *shard, struct message *message) {
+    tracking_invalidate_all(shard, TRACKING_BROADCAST);
+    mem_free(message);
+}
+
+/* A few evictions make up for any read. If they are not enough, maxmemory has been lowered, and the whole table is
+ * dropped: invalidating its keys one by one would only move their names into messages and output buffers. */
 static void tracking_enforce_memory_limit(struct shard *shard) {
     for (int i = 0; i < TRACKING_EVICT_MAX && tracking_exceeds_memory_limit(shard); i++)
         tracking_evict(shard, 1);
-    shard->tracking->has_surplus = tracking_exceeds_memory_limit(shard);
+    if (LIKELY(!tracking_exceeds_memory_limit(shard)))
+        return;
+    tracking_drop_table(shard);
+    for (unsigned to = 0; to < shard->server->shard_count; to++) {
+        struct message *message = mem_alloc(sizeof *message);
+        *message = (struct message){.run = tracking_on_table_dropped};
+        shard_send(shard, to, message);
+    }
 }
 
 /* Enforces a limit that is too small to divide among the shards. It applies to the sum over all shards, and only one
@@ -398,44 +459,7 @@ void tracking_enforce_limit(struct shard *shard) {
         tracking_enforce_small_limit(shard, max);
 }
 
-/* ---- FLUSHALL and FLUSHDB ---- */
-
-static bool tracking_free_step(ATTR_UNUSED struct shard *shard, struct task *task, struct budget *budget) {
-    struct tracking_dropped *d = CONTAINER_OF(task, struct tracking_dropped, task);
-    while (d->table.keys.count) {
-        for (int i = 0; i < TRACKING_FREE_KEYS && d->table.keys.count; i++)
-            tracking_table_free_key(tracking_table_take_any(&d->table, d->table.keys.bucket_count - 1));
-        if (!budget_spend(budget, BUDGET_ALLOWANCE))
-            return true;
-    }
-    tracking_free_dropped(d);
-    return false;
-}
-
-void tracking_note_flush(struct shard *shard, bool is_shard_only) {
-    struct tracking *t = shard->tracking;
-    /* Identifies this flush; the iteration is added because a full sync is no command. */
-    uint64_t now = shard->engine.stats.commands + shard->iteration + 1;
-    if (t->flushed_at == now)
-        return;
-    t->flushed_at = now; /* FLUSHALL empties one database after the other */
-    if (t->table.keys.count && !is_shard_only) {
-        struct tracking_dropped *d = mem_alloc(sizeof *d);
-        *d = (struct tracking_dropped){.task.step = tracking_free_step, .table = t->table};
-        tracking_table_init(&t->table);
-        tracking_publish(shard);
-        link_push_back(&t->dropped, &d->link);
-        task_add(shard, &d->task);
-    }
-    if (t->clients == 0)
-        return;
-    LINK_FOR_EACH (struct conn, conn, &shard->conns, all_link) {
-        if (!tracking_mode(conn))
-            continue;
-        shard_conn_of(conn)->tracking->flush_position = conn->order.next;
-        tracking_send_invalidation(shard, conn, BYTES_NONE);
-    }
-}
+/* ---- blocked reads, and turning tracking on and off ---- */
 
 static void tracking_invalidate_request(struct shard *shard, const struct request *r) {
     struct key_list list = {0};

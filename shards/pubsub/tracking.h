@@ -17,6 +17,7 @@
 #include "shards/pubsub/tracking_table.h"
 #include "shards/runtime/request.h"
 #include "shards/runtime/shard_conn.h"
+#include "shards/runtime/task.h"
 
 #include <stdatomic.h>
 
@@ -56,15 +57,15 @@ static inline uint64_t tracking_redirect_id(const struct conn *conn) {
 }
 
 struct tracking {
-    struct tracking_table table; /* this shard's keys and their readers */
-    struct hashtable changed;    /* keys to broadcast at the end of the iteration */
-    struct link dropped;         /* flushed tables waiting for lazy free */
-    struct buf held;             /* reads and changes by a script that may be rolled back */
-    bool is_broadcasting;        /* some shard may have BCAST clients */
-    uint64_t flushed_at;         /* identifies the last flush, so that it is announced only once */
-    uint32_t clients;            /* local connections with tracking on */
-    bool has_surplus;            /* `table` exceeds its share of maxmemory; eviction shrinks it first */
-    bool is_observing;           /* see shard_observe_changes */
+    struct tracking_table table;            /* this shard's keys and their readers */
+    struct hashtable changed;               /* keys to broadcast at the end of the iteration */
+    struct link dropped;                    /* flushed tables waiting for lazy free */
+    struct task free_task;                  /* queued while there are any */
+    struct buf held;                        /* reads and changes by a script that may be rolled back */
+    bool is_broadcasting;                   /* some shard may have BCAST clients */
+    uint64_t flushed_at;                    /* identifies the last flush, so that it is announced only once */
+    uint32_t clients;                       /* local connections with tracking on */
+    bool is_observing;                      /* see shard_observe_changes */
     atomic_uint_fast64_t published_tracked; /* number of keys in `table`; any thread may read */
 };
 
@@ -118,12 +119,19 @@ void tracking_begin_broadcast(struct shard *shard);
  * get no null invalidation. */
 void tracking_note_flush(struct shard *shard, bool is_shard_only);
 
+/* True if a flushed table has not been freed yet. */
+static inline bool tracking_has_garbage(const struct tracking *tracking) {
+    return !link_is_empty(&tracking->dropped);
+}
+
+/* Frees flushed tables until the budget ends. */
+void tracking_free_step(struct tracking *tracking, struct budget *budget);
+
 /* This blocked request has been served, by another shard if `is_remote`, and its client is no longer blocked. If an
  * invalidation may have overtaken the reply, sends another one, which follows the reply. */
 void tracking_note_served(struct shard *shard, const struct request *request, bool is_remote);
 
-/* Evicts and invalidates tracked keys in excess of tracking-table-max-keys, or of the table's share of maxmemory.
- * One call does a bounded amount of work, and updates has_surplus. */
+/* Evicts and invalidates tracked keys in excess of tracking-table-max-keys, or of the table's share of maxmemory. */
 void tracking_enforce_limit(struct shard *shard);
 
 /* Sends an invalidation to a local client or its redirect target. `keys` is a RESP array, or empty for all keys. */

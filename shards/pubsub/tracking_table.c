@@ -22,15 +22,23 @@ void tracking_table_free_key(struct tracked_key *key) {
     mem_free(key);
 }
 
-void tracking_table_deinit(struct tracking_table *tracked) {
-    for (size_t b = 0; b < tracked->keys.bucket_count; b++) {
+bool tracking_table_deinit_step(struct tracking_table *tracked, struct budget *budget) {
+    while (tracked->freed_buckets < tracked->keys.bucket_count) {
         struct hashtable_node *next;
-        for (struct hashtable_node *n = hashtable_bucket(&tracked->keys, b); n; n = next) {
+        for (struct hashtable_node *n = hashtable_bucket(&tracked->keys, tracked->freed_buckets++); n;
+             n = next) {
             next = n->next;
             tracking_table_free_key(CONTAINER_OF(n, struct tracked_key, node));
         }
+        if (!budget_spend(budget, BUDGET_BLOCK_WORK))
+            return true;
     }
     hashtable_deinit(&tracked->keys);
+    return false;
+}
+
+void tracking_table_deinit(struct tracking_table *tracked) {
+    (void)tracking_table_deinit_step(tracked, BUDGET_UNLIMITED);
 }
 
 static struct tracked_key *tracking_table_find(const struct tracking_table *tracked, struct bytes name,

@@ -6,6 +6,7 @@
  * The caller holds the shard's baton. An insertion costs a hash lookup and a binary search. */
 #pragma once
 
+#include "core/base/budget.h"
 #include "core/base/bytes.h"
 #include "core/ds/hashtable.h"
 
@@ -25,6 +26,7 @@ struct tracking_table {
     struct hashtable keys;
     uint64_t items; /* readers of all keys together */
     uint64_t name_bytes;
+    size_t freed_buckets; /* the progress of tracking_table_deinit_step */
 };
 
 /* The approximate memory of the keys and their readers. */
@@ -47,6 +49,9 @@ static inline unsigned tracking_table_reader_shard(uint64_t reader) {
 
 void tracking_table_init(struct tracking_table *tracked);
 void tracking_table_deinit(struct tracking_table *tracked);
+
+/* Does a part of tracking_table_deinit. Returns true if work remains; only these two functions may then be called. */
+bool tracking_table_deinit_step(struct tracking_table *tracked, struct budget *budget);
 
 static inline struct bytes tracking_table_name(const struct tracked_key *key) {
     return bytes_of(key->name, key->name_len);

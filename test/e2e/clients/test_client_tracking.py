@@ -222,15 +222,40 @@ def test_tracked_names_do_not_displace_the_data(new_server):
     assert writer.pipeline("SET other 1", "GET kept") == ["OK", b"1"]
 
 
-def test_a_lowered_maxmemory_shrinks_the_tracking_table_before_the_data(new_server):
-    server = new_server(shards=1, args={"maxmemory": "256mb", "maxmemory-policy": "allkeys-lru"})
-    writer, reader = server.client(), server.client()
-    assert writer("SET", "kept", 1) == reader("CLIENT", "TRACKING", "ON") == "OK"
-    for first in range(0, 50_000, 500):
-        reader("MGET", *(b"%01000d" % number for number in range(first, first + 500)))
-    assert writer.pipeline("CONFIG SET maxmemory 32mb", "SET other 1") == ["OK", "OK"]
-    wait_until(lambda: int(info_dict(writer("INFO", "stats"))["tracking_total_keys"]) < 32_000)
-    assert writer("MGET", "kept", "other") == [b"1", b"1"]
+def track_names(server, count, length):
+    """Returns a client that has read this many missing keys."""
+    reader = server.client(3)
+    assert reader("CLIENT", "TRACKING", "ON") == "OK"
+    for first in range(0, count, 500):
+        reader("MGET", *(str(number).zfill(length) for number in range(first, first + 500)))
+    return reader
+
+
+def used_memory(client):
+    return int(info_dict(client("INFO", "memory"))["used_memory"])
+
+
+@pytest.mark.parametrize("shards", [1, 16])
+def test_a_lowered_maxmemory_drops_the_tracking_table_before_the_data(new_server, shards):
+    """The reader is idle, so an invalidation of each key would stay in its output buffer."""
+    server = new_server(shards=shards, args={"maxmemory": "256mb", "maxmemory-policy": "allkeys-lru"})
+    writer, reader = server.client(), track_names(server, 50_000, 1000)
+    assert writer.pipeline("SET kept 1", "CONFIG SET maxmemory 32mb", "SET other 1")[:2] == ["OK", "OK"]
+    wait_until(lambda: used_memory(writer) < 32 << 20)
+    if shards == 1:  # otherwise one shard may evict before the others have heard of the new limit
+        assert writer("MGET", "kept", "other") == [b"1", b"1"]
+    while reader.read() != Push([b"invalidate", None]):
+        pass
+
+
+def test_a_flush_frees_a_large_tracking_table(new_server):
+    """A search for each next entry would take minutes."""
+    server = new_server(shards=1)
+    writer = server.client()
+    before = used_memory(writer)
+    track_names(server, 400_000, 8).close()
+    assert writer("FLUSHALL") == "OK"
+    wait_until(lambda: used_memory(writer) < before + (4 << 20))
 
 
 @pytest.mark.parametrize("owners", [(0,), (1,), (0, 1), (1, 0)], ids=str)
