@@ -76,29 +76,31 @@ def test_keys_with_a_ttl_do_not_make_a_reply_count_more(new_server):
         client("MGET", *keys * 9000)
 
 
-def test_soft_output_limit_closes_after_its_duration(server):
-    control = server.client()
-    fill(control, "big", 1_000_000)
-    assert control("CONFIG", "SET", "client-output-buffer-limit", "normal 0 5000000 1") == "OK"
-    non_reading = server.client()
+def assert_closed_after_a_second(control, non_reading):
     number = non_reading("CLIENT", "ID")
+    assert control("CONFIG", "SET", "client-output-buffer-limit", "normal 0 5000000 1") == "OK"
     started_at = time.monotonic()
     flood(non_reading, b"GET big\r\n", 30)
     wait_until(lambda: control("CLIENT", "LIST", "ID", number) == b"", seconds=20)
     assert time.monotonic() - started_at > 0.9
 
 
-def test_a_client_that_reads_in_time_survives_a_soft_limit(server):
+def test_soft_output_limit_closes_after_its_duration(server):
     control = server.client()
     fill(control, "big", 1_000_000)
-    assert control("CONFIG", "SET", "client-output-buffer-limit", "normal 0 5000000 3") == "OK"
-    client = server.client()
-    for _ in range(3):
-        flood(client, b"GET big\r\n", 20)
-        let_time_pass(1.2, "the client stays above the soft limit, but not for too long")
-        for _ in range(20):
-            assert len(client.read()) == 1_000_000
-    assert client("PING") == "PONG"
+    assert_closed_after_a_second(control, server.client())
+
+
+def test_a_client_that_reads_in_time_survives_a_soft_limit(server):
+    """Its next excess gets the whole duration again."""
+    control, client = server.client(), server.client()
+    fill(control, "big", 1_000_000)
+    assert control("CONFIG", "SET", "client-output-buffer-limit", "normal 0 5000000 1000") == "OK"
+    flood(client, b"GET big\r\n", 30)
+    let_time_pass(1.2, "the client stays above the soft limit for longer than the next duration")
+    for _ in range(30):
+        assert len(client.read()) == 1_000_000
+    assert_closed_after_a_second(control, client)
 
 
 def test_a_client_may_write_everything_before_it_reads(server):
