@@ -9,6 +9,7 @@ the same CPU open 200 connections a second, each with a full handshake and a PIN
 memtier_benchmark is not used there, because its percentiles include the time in which it opens its own connections."""
 
 import contextlib
+import copy
 import multiprocessing
 import os
 import pathlib
@@ -18,7 +19,6 @@ import subprocess
 import sys
 import tempfile
 import time
-import types
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1]))
 
@@ -77,7 +77,8 @@ def keep_connecting(port, context, begun, counts, index):
 
 def cpu_per_operation(server, args, seconds):
     """Subtracts the cost of opening the connections, measured by a run with one request each."""
-    secured = types.SimpleNamespace(name=server.name, port=server.tls_port)
+    secured = copy.copy(server)
+    secured.port = server.tls_port
     args += " -c 50 --tls --cacert ca.crt"
     before = server.cpu_seconds()
     memtier.memtier(secured, f"{args} -n 1")
