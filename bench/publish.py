@@ -3,7 +3,7 @@
 
     bench/publish.py --redis PATH --valkey PATH --suite FOLDER [--trace FILE...]
 
-It takes about two hours on two idle cores. It needs root, for network namespaces, memtier_benchmark with TLS, memcached, fio and valgrind on PATH,
+It takes two hours or more on two idle cores. It needs root, for network namespaces, memtier_benchmark with TLS, memcached, fio and valgrind on PATH,
 python3-matplotlib and python3-yaml. FOLDER is that of bench/suite. BASALT_PEER_MODULES lists the files of Redis's modules.
 Earlier versions of Basalt, with which some tables compare, are built from the git history.
 A benchmark whose data in docs/perf is of this commit is skipped, so the same command continues an interrupted run."""

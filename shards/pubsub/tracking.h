@@ -60,7 +60,7 @@ struct tracking {
     struct tracking_table table;            /* this shard's keys and their readers */
     struct hashtable changed;               /* keys to broadcast at the end of the iteration */
     struct link dropped;                    /* flushed tables waiting for lazy free */
-    struct task free_task;                  /* queued while there are any */
+    struct task free_task;                  /* frees the tables in `dropped` */
     struct buf held;                        /* reads and changes by a script that may be rolled back */
     bool is_broadcasting;                   /* some shard may have BCAST clients */
     uint64_t flushed_at;                    /* identifies the last flush, so that it is announced only once */

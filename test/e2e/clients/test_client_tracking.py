@@ -249,7 +249,7 @@ def test_a_lowered_maxmemory_drops_the_tracking_table_before_the_data(new_server
 
 
 def test_a_flush_frees_a_large_tracking_table(new_server):
-    """A search for each next entry would take minutes."""
+    """Freeing this many entries in quadratic time would outlast the wait."""
     server = new_server(shards=1)
     writer = server.client()
     before = used_memory(writer)
