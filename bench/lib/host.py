@@ -46,7 +46,7 @@ def describe():
     """One dict of strings, in the order in which it is printed."""
     memory_kib = next((line.split()[1] for line in read("/proc/meminfo").splitlines() if line.startswith("MemTotal")), "0")
     commit = output("git", "rev-parse", "--short=12", "HEAD")
-    if output("git", "status", "--porcelain", "--untracked-files=no", "--", ":!docs"):
+    if output("git", "status", "--porcelain", "--untracked-files=no", "--", ":!docs", ":!README.md"):  # they hold the results
         commit += " with local changes"
     return {
         "CPU": cpu_model() + (" (virtual machine)" if is_virtual() else ""),
