@@ -65,7 +65,7 @@ void live_config_install(struct shard *shard, const struct config *config) {
     notify_configure(shard);
     client_eviction_configure(shard);
     shard->monitor->limit_bytes = output_limit_of_normal_clients(shard);
-    tracking_enforce_limit(shard);
+    tracking_configure(shard);
     eviction_configure(shard);
     commandlog_configure(shard);
     replication_configure(shard);

@@ -212,18 +212,21 @@ static struct tracking_change *tracking_change_new(const struct tracked_key *key
     return c;
 }
 
+/* Runs the message at once if this thread holds shard `to`, so that no later reply overtakes it. Otherwise sends it. */
+static void tracking_deliver(struct shard *shard, unsigned to, struct message *message) {
+    if (to == shard->index || shard_is_held_with(shard, to))
+        message->run(shard->server->shards[to], message);
+    else
+        shard_send(shard, to, message);
+}
+
 /* Sends the invalidation to each shard with readers. Takes the key. */
 static void tracking_invalidate_key(struct shard *shard, struct tracked_key *key, struct push_cause cause) {
     struct shard_set shards = {{0}};
     for (uint32_t i = 0; i < key->count; i++)
         shard_set_add(&shards, tracking_table_reader_shard(key->readers[i]));
-    SHARD_SET_FOR_EACH (to, &shards) {
-        struct tracking_change *c = tracking_change_new(key, cause, to);
-        if (to == shard->index || shard_is_held_with(shard, to))
-            tracking_change_arrive(shard->server->shards[to], &c->message);
-        else
-            shard_send(shard, to, &c->message);
-    }
+    SHARD_SET_FOR_EACH (to, &shards)
+        tracking_deliver(shard, to, &tracking_change_new(key, cause, to)->message);
     tracking_table_free_key(key);
 }
 
@@ -417,18 +420,17 @@ static void tracking_on_table_dropped(struct shard *shard, struct message *messa
     mem_free(message);
 }
 
-/* A few evictions make up for any read. If they are not enough, maxmemory has been lowered, and the whole table is
- * dropped: invalidating its keys one by one would only move their names into messages and output buffers. */
-static void tracking_enforce_memory_limit(struct shard *shard) {
-    for (int i = 0; i < TRACKING_EVICT_MAX && tracking_exceeds_memory_limit(shard); i++)
-        tracking_evict(shard, 1);
-    if (LIKELY(!tracking_exceeds_memory_limit(shard)))
+void tracking_configure(struct shard *shard) {
+    if (!tracking_exceeds_memory_limit(shard)) {
+        tracking_enforce_limit(shard);
         return;
+    }
+    /* Invalidating the keys one by one would only move their names into messages and output buffers. */
     tracking_drop_table(shard);
     for (unsigned to = 0; to < shard->server->shard_count; to++) {
         struct message *message = mem_alloc(sizeof *message);
         *message = (struct message){.run = tracking_on_table_dropped};
-        shard_send(shard, to, message);
+        tracking_deliver(shard, to, message);
     }
 }
 
@@ -447,7 +449,8 @@ static void tracking_enforce_small_limit(struct shard *shard, uint64_t max) {
 }
 
 void tracking_enforce_limit(struct shard *shard) {
-    tracking_enforce_memory_limit(shard);
+    for (int i = 0; i < TRACKING_EVICT_MAX && tracking_exceeds_memory_limit(shard); i++)
+        tracking_evict(shard, 1);
     uint64_t max = (uint64_t)config_clients(shard->engine.config)->tracking_table_max_keys;
     uint64_t share = max / shard->server->shard_count;
     uint64_t own = shard->tracking->table.keys.count;

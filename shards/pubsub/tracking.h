@@ -134,6 +134,9 @@ void tracking_note_served(struct shard *shard, const struct request *request, bo
 /* Evicts and invalidates tracked keys in excess of tracking-table-max-keys, or of the table's share of maxmemory. */
 void tracking_enforce_limit(struct shard *shard);
 
+/* Applies a new configuration. If the table exceeds its share of a lowered maxmemory, all keys are invalidated. */
+void tracking_configure(struct shard *shard);
+
 /* Sends an invalidation to a local client or its redirect target. `keys` is a RESP array, or empty for all keys. */
 void tracking_send_invalidation(struct shard *shard, struct conn *conn, struct bytes keys);
 

@@ -227,7 +227,7 @@ def track_names(server, count, length):
     reader = server.client(3)
     assert reader("CLIENT", "TRACKING", "ON") == "OK"
     for first in range(0, count, 500):
-        reader("MGET", *(str(number).zfill(length) for number in range(first, first + 500)))
+        reader("MGET", *(str(number).zfill(length) for number in range(first, min(first + 500, count))))
     return reader
 
 
@@ -236,16 +236,25 @@ def used_memory(client):
 
 
 @pytest.mark.parametrize("shards", [1, 16])
-def test_a_lowered_maxmemory_drops_the_tracking_table_before_the_data(new_server, shards):
+@pytest.mark.parametrize("count, length", [(50_000, 1000), (50, 1 << 20)])
+def test_a_lowered_maxmemory_drops_the_tracking_table_before_the_data(new_server, shards, count, length):
     """The reader is idle, so an invalidation of each key would stay in its output buffer."""
     server = new_server(shards=shards, args={"maxmemory": "256mb", "maxmemory-policy": "allkeys-lru"})
-    writer, reader = server.client(), track_names(server, 50_000, 1000)
+    writer, reader = server.client(), track_names(server, count, length)
     assert writer.pipeline("SET kept 1", "CONFIG SET maxmemory 32mb", "SET other 1")[:2] == ["OK", "OK"]
     wait_until(lambda: used_memory(writer) < 32 << 20)
     if shards == 1:  # otherwise one shard may evict before the others have heard of the new limit
         assert writer("MGET", "kept", "other") == [b"1", b"1"]
     while reader.read() != Push([b"invalidate", None]):
         pass
+
+
+@pytest.mark.parametrize("shards", [1, 16])
+def test_the_invalidation_of_a_dropped_table_precedes_later_replies(new_server, shards):
+    reader = track_names(new_server(shards=shards), 20_000, 1000)
+    assert reader("GET", "k") is None
+    assert reader.pipeline("MULTI", "CONFIG SET maxmemory 32mb", "SET k 1", "EXEC", "PING")[3:] == [["OK", "OK"], "PONG"]
+    assert Push([b"invalidate", None]) in reader.pushes
 
 
 def test_a_flush_frees_a_large_tracking_table(new_server):
