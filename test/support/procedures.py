@@ -54,13 +54,21 @@ def pick_replica(r):
     return r.rng.choice([node for node in r.nodes if node is not primary])
 
 
+def meet(node, primary):
+    """Returns whether the primary lists the node, and otherwise repeats CLUSTER MEET, as "Grow" in CLUSTER.md says."""
+    is_listed = node("CLUSTER", "MYID") in primary("CLUSTER", "NODES")
+    if not is_listed:
+        node("CLUSTER", "MEET", primary, DATA)
+    return is_listed
+
+
 def attach(r, node):
     """Points a node at the primary, also at its successor, until the node follows it."""
     def is_attached():
         primary, replicas = r.survey(r.nodes)
         if primary and node is not primary and info_dict(node("INFO", "replication")).get("master_host") != primary.ip:
             r.group.point(node, primary)
-        return node in (primary, *replicas)
+        return node in (primary, *replicas) and (not r.is_cluster or meet(node, primary))
     r.wait(f"{node} to follow the primary", is_attached)
 
 

@@ -19,7 +19,7 @@ from support.wait import suspend, wait_until
 
 PEERS = [REDIS, *NEWER_PEERS]
 BASALT_AND_REDIS_8 = [None, *(path for path in NEWER_PEERS if Path(path).name == "redis-server")]
-PING, VOTE, MANUAL_START = 0, 6, 8  # packet types
+PING, PONG, VOTE, MANUAL_START = 0, 1, 6, 8  # packet types
 PRIMARY_FLAG, REPLICA_FLAG = 1, 2
 HAS_EXTENSIONS, ACCEPTOR_EXTENSION = 4, 0x4257
 KEY = "bar"  # in slot 5061, which the first of up to three primaries owns
@@ -516,3 +516,18 @@ def test_a_replica_that_has_never_synchronized_does_not_stand_under_if_empty(new
     wait_until(lambda: "cluster-replica-no-failover is if-empty" in replica.server.log_since_start())
     assert not replica.is_primary() and replica("CONFIG", "SET", "cluster-replica-no-failover", "no") == "OK"
     wait_until(replica.is_primary)
+
+
+@pytest.mark.parametrize("program", BASALT_AND_REDIS_8)
+def test_a_second_meet_completes_a_handshake_that_has_timed_out_on_one_side(new_server, program):
+    old, new = Node(new_server, program=program), Node(new_server, program=program)
+    assert old("DEBUG", "DROP-CLUSTER-PACKET-FILTER", PONG) == new("CLUSTER", "MEET", "127.0.0.1", old.port, old.bus_port) == "OK"
+    wait_until(lambda: old.id in new.nodes())
+    set_everywhere([old], "cluster-node-timeout", 1000)
+    wait_until(lambda: set(old.nodes()) == {old.id})
+    set_everywhere([old], "cluster-node-timeout", 15000)
+    assert old("DEBUG", "DROP-CLUSTER-PACKET-FILTER", -1) == "OK"
+    pings = int(old.info("cluster_stats_messages_ping_received"))
+    wait_until(lambda: int(old.info("cluster_stats_messages_ping_received")) > pings + 1)
+    assert set(old.nodes()) == {old.id}
+    meet([old, new])
