@@ -117,8 +117,8 @@ UNCOUNTED_MEMORY = [
     (r"shards/blocking/blocked_client\.c", "the arguments of a command count while it is blocked"),
     (r"core/io/io(_reaped|_sim\w*)?\.c", "data in transit; the simulated network and disk"),
     (r"net/(conn|conn_memory|out_queue|reply_order)\.c", "a client's buffers count only while it holds them"),
-    (r"shards/(runtime/(batch|request)|request/(deferred|fanout)|commit/state/pending_replies|pubsub/notify)\.c", "requests and replies in transit"),
-    (r"shards/admin/info\.c", "the figures of each database are a reply in transit, so INFO evicts nothing"),
+    (r"shards/(runtime/(barrier|batch|request|stamp)|request/(deferred|fanout|scatter_gather)|commit/state/pending_replies|pubsub/notify)\.c", "requests and replies in transit"),
+    (r"shards/admin/cmd_(info|memory)\.c", "the input of a scatter-gather"),
     (r"persist/aof/aof_writer\.c", "the AOF's buffer, as in Redis"),
     (r"cluster/replication/.*|shards/replication/.*", "the buffers of replicas, as in Redis; the backlog is added at each tick"),
     (r"core/ds/cow\.c|core/exec/engine_snapshot\.c|persist/rdb/snapshot_writer\.c|shards/durability/snapshot_pipe\.c", "snapshots have their own budget"),
@@ -128,7 +128,7 @@ UNCOUNTED_MEMORY = [
     (r"core/script/script_library\.c|shards/script_store/function_index\.c|shards/scripting/(functions|script_cache)\.c",
      "each interpreter's records of its scripts and functions; their sources count once, not once for each shard"),
 ]
-UNCOUNTED_CALL = re.compile(r"\b(mem_\w+_uncounted|mem_adjust_count|(?:buf|dynarray)__(?:grow|reserve))\s*\(")
+UNCOUNTED_CALL = re.compile(r"\b(mem_\w+_uncounted|mem_adjust_count|mem_exemption_add|(?:buf|dynarray)__(?:grow|reserve))\s*\(")
 
 
 def rule_counted_memory(tree):

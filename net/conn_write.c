@@ -16,9 +16,9 @@
 #include "net/conn_read.h"
 
 enum {
-    OUTPUT_KEEP_BYTES = 16 * 1024,
+    OUTPUT_KEEP_BYTES = 16 * 1024,   /* larger send buffers are freed in the next iteration */
     OUTPUT_SPARE_BYTES = 256 * 1024, /* largest spare buffer; their total is at most twice this */
-    OUTPUT_FREE_BYTES = 64 * 1024,   /* larger send buffers are freed in the next iteration */
+    RECOUNT_BYTES = 64 * 1024,       /* a client that counts for more is measured again at each flush */
     OUTPUT_DELAY_NS = NS_PER_MS,     /* maximum delay for outstanding cross-shard replies */
     OUTPUT_PIECES_MAX = 256,         /* per send from the queue */
     OUTPUT_SEND_BYTES_MAX = 4 << 20,
@@ -123,7 +123,7 @@ ATTR_COLD static bool conn_prepare_close(struct conn *conn) {
 /* Frees a large send buffer that io has finished with. */
 static void conn_free_sent(struct conn *conn) {
     if (!io_stream_is_borrowing(&conn->stream))
-        buf_clear(&conn->sending, OUTPUT_FREE_BYTES);
+        buf_clear(&conn->sending, OUTPUT_KEEP_BYTES);
     conn_recount(conn);
 }
 
@@ -138,7 +138,7 @@ static bool conn_flush(struct conn *conn, bool may_wait) {
     bool is_discarding = UNLIKELY(conn_has_peer_left(conn)) && conn_prepare_close(conn);
     if (UNLIKELY(conn->blocked_client != NULL))
         conn_apply_backpressure(conn);
-    if (UNLIKELY(conn->sending.cap > OUTPUT_FREE_BYTES || conn->counted.total_bytes > OUTPUT_FREE_BYTES))
+    if (UNLIKELY(conn->sending.cap > OUTPUT_KEEP_BYTES || conn->counted.total_bytes > RECOUNT_BYTES))
         conn_free_sent(conn);
     if (UNLIKELY(conn_output_bytes(conn) > host->output_check_bytes || conn->soft_limit_since_ms))
         conn_check_output_limit(conn);
@@ -164,7 +164,7 @@ static bool conn_flush(struct conn *conn, bool may_wait) {
     conn_count_send(conn, conn->sending.len);
     io_stream_send(conn_host_io(host), &conn->stream, buf_bytes(&conn->sending));
     return conn->close_after_reply || conn->soft_limit_since_ms || !conn_is_output_empty(conn) ||
-           conn->sending.cap > OUTPUT_FREE_BYTES;
+           conn->sending.cap > OUTPUT_KEEP_BYTES;
 }
 
 void conn_push(struct conn *conn, struct bytes text) {
@@ -231,7 +231,7 @@ static void conn_send_early(struct conn *conn) {
         buf_consume(&conn->out, sent);
         return;
     }
-    if (conn->sending.cap <= OUTPUT_FREE_BYTES)
+    if (conn->sending.cap <= OUTPUT_KEEP_BYTES)
         link_remove(&conn->output_link);
     if (host->spare_count < CONN_SPARES_MAX && host->spare_bytes <= OUTPUT_SPARE_BYTES &&
         conn->out.cap <= OUTPUT_SPARE_BYTES) {

@@ -91,6 +91,17 @@ int64_t mem_counted_bytes(void) {
     return mem_counter != NULL ? heap_counted_bytes(mem_counter) : 0;
 }
 
+void mem_exemption_add(struct mem_exemption *exemption, int64_t counted_before) {
+    int64_t bytes = mem_counted_bytes() - counted_before;
+    if (mem_adjust_count(-bytes))
+        exemption->bytes += bytes;
+}
+
+void mem_exemption_end(struct mem_exemption *exemption) {
+    if (mem_adjust_count(exemption->bytes))
+        exemption->bytes = 0;
+}
+
 static inline bool mem_has_heap(void) {
     return MEM_HEAPS && LIKELY(mem_heap != NULL);
 }
@@ -383,14 +394,23 @@ void *mem_try_alloc_aligned(size_t bytes, size_t alignment) {
     return mem_malloc_aligned(bytes, alignment, false);
 }
 
-void *mem_zalloc_aligned(size_t bytes, size_t alignment) {
+static inline void *mem_raw_zalloc_aligned(size_t bytes, size_t alignment, bool is_counted) {
     must(alignment <= PAGE_HEAP_PAGE_BYTES);
+    size_t rounded_bytes = ((bytes - (bytes != 0)) | (alignment - 1)) + 1;
     if (mem_has_heap())
-        return mem_zalloc(((bytes - (bytes != 0)) | (alignment - 1)) + 1);
-    void *block = mem_should_abort() ? NULL : mem_malloc_aligned(bytes, alignment, true);
+        return is_counted ? mem_zalloc(rounded_bytes) : mem_zalloc_uncounted(rounded_bytes);
+    void *block = mem_should_abort() ? NULL : mem_malloc_aligned(bytes, alignment, is_counted);
     if (UNLIKELY(!block))
         mem_exhausted(bytes);
     return memset(block, 0, bytes);
+}
+
+void *mem_zalloc_aligned(size_t bytes, size_t alignment) {
+    return mem_raw_zalloc_aligned(bytes, alignment, true);
+}
+
+void *mem_zalloc_aligned_uncounted(size_t bytes, size_t alignment) {
+    return mem_raw_zalloc_aligned(bytes, alignment, false);
 }
 
 void *mem_try_alloc(size_t bytes) {

@@ -88,10 +88,11 @@ bool mem_is_foreign(const void *block);
  * cause eviction. They are allocated uncounted. cmake/rules_structure.py lists the files that may use this section.
  * A block stays counted or uncounted when it is resized or moved. A thread without a heap counts nothing. */
 
-/* Like mem_alloc, mem_zalloc, mem_realloc and mem_try_alloc, but a new block is not counted. mem_realloc_uncounted
- * differs from mem_realloc only if `block` is NULL. */
+/* Like the functions without the suffix, but a new block is not counted. mem_realloc_uncounted differs from mem_realloc
+ * only if `block` is NULL. */
 void *mem_alloc_uncounted(size_t bytes) ATTR_MUST_USE;
 void *mem_zalloc_uncounted(size_t bytes) ATTR_MUST_USE;
+void *mem_zalloc_aligned_uncounted(size_t bytes, size_t alignment) ATTR_MUST_USE;
 void *mem_realloc_uncounted(void *block, size_t bytes) ATTR_MUST_USE;
 void *mem_try_alloc_uncounted(size_t bytes) ATTR_MUST_USE;
 
@@ -103,6 +104,19 @@ bool mem_adjust_count(int64_t bytes);
 /* The count of the current heap, or 0 without one. It may be negative, and only differences have a meaning: read it
  * before and after some work on one shard to learn how many bytes that work has added. O(1). */
 int64_t mem_counted_bytes(void);
+
+/* Counted memory that is left out of used_memory while a request holds it. It serves work whose code also builds
+ * lasting data, and so cannot allocate uncounted blocks. Zero the struct to begin. */
+struct mem_exemption {
+    int64_t bytes;
+};
+
+/* Exempts what the current heap's count has gained or lost since mem_counted_bytes returned `counted_before`. */
+void mem_exemption_add(struct mem_exemption *exemption, int64_t counted_before);
+
+/* Counts the exempt bytes again, on any shard of the same server. Call it in the step that frees the request's blocks.
+ * Whatever outlives the request is counted from then on. */
+void mem_exemption_end(struct mem_exemption *exemption);
 
 /* realloc and free for an external library. The blocks are counted, but they come from malloc: defragmentation cannot
  * move them, so in a heap they would keep slabs from being freed. Do not pass them to the other functions of this file.

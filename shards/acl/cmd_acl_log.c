@@ -34,6 +34,7 @@ static const struct scatter_gather_ops acl_log_ops = {
     .result_bytes = sizeof(struct acl_log_copy),
     .collect = acl_log_collect,
     .finish = acl_log_finish,
+    .is_report = true,
     .free_input = mem_free,
 };
 

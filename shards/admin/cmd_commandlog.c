@@ -94,6 +94,7 @@ static const struct scatter_gather_ops commandlog_get = {
     .result_bytes = sizeof(struct commandlog_result),
     .collect = commandlog_get_collect,
     .finish = commandlog_get_finish,
+    .is_report = true,
     .free_input = mem_free,
 };
 
@@ -130,6 +131,7 @@ static void commandlog_len_finish(struct shard *shard, struct scatter_gather *ga
 static const struct scatter_gather_ops commandlog_len = {.result_bytes = sizeof(uint64_t),
                                                          .collect = commandlog_len_collect,
                                                          .finish = commandlog_len_finish,
+                                                         .is_report = true,
                                                          .free_input = mem_free};
 
 void cmd_commandlog_len(struct exec *x) {

@@ -143,6 +143,7 @@ static void debug_digest_finish(struct shard *shard, struct scatter_gather *gath
 static const struct scatter_gather_ops debug_digest_ops = {.result_bytes = sizeof(struct debug_digest_result),
                                                            .collect = debug_digest_collect,
                                                            .finish = debug_digest_finish,
+                                                           .is_report = true,
                                                            .is_barrier = true};
 
 static void debug_digest(struct exec *x) {

@@ -55,7 +55,8 @@ static void debug_shards_finish(struct shard *shard, struct scatter_gather *gath
 
 static const struct scatter_gather_ops debug_shards_ops = {.result_bytes = sizeof(struct debug_shard_result),
                                                            .collect = debug_shards_collect,
-                                                           .finish = debug_shards_finish};
+                                                           .finish = debug_shards_finish,
+                                                           .is_report = true};
 
 void cmd_debug_state_shards(struct exec *x) {
     scatter_gather_start(x, &debug_shards_ops, NULL);
@@ -91,7 +92,8 @@ static void debug_locks_finish(struct shard *shard, struct scatter_gather *gathe
 
 static const struct scatter_gather_ops debug_locks_ops = {.result_bytes = sizeof(struct debug_locks_result),
                                                           .collect = debug_locks_collect,
-                                                          .finish = debug_locks_finish};
+                                                          .finish = debug_locks_finish,
+                                                          .is_report = true};
 
 void cmd_debug_state_locks(struct exec *x) {
     scatter_gather_start(x, &debug_locks_ops, NULL);

@@ -319,6 +319,7 @@ void cmd_hotkeys_get(struct exec *x) {
     static const struct scatter_gather_ops ops = {.result_bytes = sizeof(struct result),
                                                   .collect = collect_result,
                                                   .finish = reply_results,
+                                                  .is_report = true,
                                                   .free_input = mem_free};
     struct hotkeys_session session = current_session(x->host);
     if (session.state == HOTKEYS_NONE)

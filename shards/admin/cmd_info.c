@@ -31,6 +31,7 @@ static const struct scatter_gather_ops info_ops = {
     .result_bytes = sizeof(struct info_shard),
     .collect = info_query_shard,
     .finish = info_finish,
+    .is_report = true,
     .is_barrier = true,
     .only_counts = true,
     .free_input = mem_free,
@@ -40,6 +41,7 @@ static const struct scatter_gather_ops info_first_ops = {
     .result_bytes = sizeof(struct info_shard),
     .collect = info_query_shard,
     .finish = info_finish,
+    .is_report = true,
     .is_first_only = true,
     .free_input = mem_free,
 };
@@ -53,7 +55,7 @@ static unsigned info_sections_of_first(const struct server *server) {
 
 void cmd_info(struct exec *x) {
     unsigned sections = info_sections_wanted(x->argc, x->argv);
-    struct info_query *input = mem_zalloc(sizeof *input);
+    struct info_query *input = mem_zalloc_uncounted(sizeof *input);
     input->wants_times = (sections & (1u << INFO_LATENCYSTATS)) != 0;
     input->wants_commands = input->wants_times || (sections & (1u << INFO_COMMANDSTATS)) != 0;
     input->omits_lengths = !(sections & 1u << INFO_KEYSIZES);

@@ -117,8 +117,10 @@ static void latency_finish(struct shard *shard, struct scatter_gather *gather, s
     latency_deinit(latency);
 }
 
-static const struct scatter_gather_ops latency_ops = {
-    .result_bytes = sizeof(struct latency), .collect = latency_collect, .finish = latency_finish};
+static const struct scatter_gather_ops latency_ops = {.result_bytes = sizeof(struct latency),
+                                                      .collect = latency_collect,
+                                                      .finish = latency_finish,
+                                                      .is_report = true};
 
 void cmd_latency_latest(struct exec *x) {
     scatter_gather_start(x, &latency_ops, NULL);
@@ -274,6 +276,7 @@ static const struct scatter_gather_ops latency_histogram_ops = {
     .result_bytes = sizeof(struct histogram_result),
     .collect = latency_histogram_collect,
     .finish = latency_histogram_finish,
+    .is_report = true,
 };
 
 void cmd_latency_histogram(struct exec *x) {

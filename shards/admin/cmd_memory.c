@@ -160,17 +160,18 @@ static const struct scatter_gather_ops memory_ops = {
     .result_bytes = sizeof(struct info_shard),
     .collect = info_query_shard,
     .finish = memory_finish,
+    .is_report = true,
     .is_barrier = true,
     .only_counts = true,
     .free_input = mem_free,
 };
 
 void cmd_memory_stats(struct exec *x) {
-    scatter_gather_start(x, &memory_ops, mem_zalloc(sizeof(struct info_query)));
+    scatter_gather_start(x, &memory_ops, mem_zalloc_uncounted(sizeof(struct info_query)));
 }
 
 void cmd_memory_doctor(struct exec *x) {
-    scatter_gather_start(x, &memory_ops, mem_zalloc(sizeof(struct info_query)));
+    scatter_gather_start(x, &memory_ops, mem_zalloc_uncounted(sizeof(struct info_query)));
 }
 
 /* ---- MALLOC-STATS, HELP ---- */

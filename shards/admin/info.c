@@ -92,7 +92,7 @@ static void info_sample_all_ttls(struct engine *engine, struct info_shard *a) {
 
 static void info_read_dbs(struct shard *shard, const struct info_query *q, struct info_shard *a) {
     struct engine *engine = &shard->engine;
-    a->dbs = mem_zalloc_uncounted((size_t)engine->db_count * sizeof *a->dbs);
+    a->dbs = mem_zalloc((size_t)engine->db_count * sizeof *a->dbs);
     a->entry_bytes += hash_names_pool_bytes(engine->hash_names);
     for (int db = 0; db < engine->db_end; db++) {
         const struct keyspace *ks = engine_find_db(engine, db);
@@ -107,7 +107,7 @@ static void info_read_dbs(struct shard *shard, const struct info_query *q, struc
         a->table_bytes += a->dbs[db].table_bytes;
         if (a->dbs[db].keys == 0 || q->omits_lengths)
             continue;
-        a->dbs[db].length_counts = mem_alloc_uncounted(ENTRY_LENGTH_NO_BIN * sizeof(uint64_t));
+        a->dbs[db].length_counts = mem_alloc(ENTRY_LENGTH_NO_BIN * sizeof(uint64_t));
         for (unsigned bin = 0; bin < ENTRY_LENGTH_NO_BIN; bin++)
             a->dbs[db].length_counts[bin] = keyspace_length_counts(ks)[bin];
     }
@@ -362,7 +362,7 @@ static void info_add_db(struct info_db *sum, const struct info_db *a) {
     sum->ttl_sum_ms += a->ttl_sum_ms;
     sum->stale += a->stale;
     if (a->length_counts && !sum->length_counts)
-        sum->length_counts = mem_zalloc_uncounted(ENTRY_LENGTH_NO_BIN * sizeof(uint64_t));
+        sum->length_counts = mem_zalloc(ENTRY_LENGTH_NO_BIN * sizeof(uint64_t));
     for (unsigned bin = 0; a->length_counts && bin < ENTRY_LENGTH_NO_BIN; bin++)
         sum->length_counts[bin] += a->length_counts[bin];
 }
@@ -416,7 +416,7 @@ void info_collect(struct shard *shard, const struct scatter_gather *gather, stru
                                      : config_main_port(server->config);
     struct info_shard *sum = &info->sum;
     if (!q->omits_databases)
-        sum->dbs = mem_zalloc_uncounted((size_t)config_process(server->config)->databases * sizeof *sum->dbs);
+        sum->dbs = mem_zalloc((size_t)config_process(server->config)->databases * sizeof *sum->dbs);
     sum->errors = mem_zalloc(STATS_ERRORS_MAX * sizeof *sum->errors);
     if (q->wants_commands)
         sum->commands = mem_zalloc(COMMAND_COUNT * sizeof *sum->commands);

@@ -94,6 +94,7 @@ static const struct scatter_gather_ops list_ops = {
     .result_bytes = sizeof(struct list_result),
     .collect = list_collect,
     .finish = list_finish,
+    .is_report = true,
     .free_input = mem_free,
     .needs_thread = true,
 };

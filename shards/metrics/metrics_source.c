@@ -96,7 +96,8 @@ static void finish_report(struct shard *shard, struct scatter_gather *gather,
 static void start_report(struct shard *shard, struct message *message) {
     static const struct scatter_gather_ops full = {.result_bytes = sizeof(struct metrics_state),
                                                    .collect = metrics_state_collect,
-                                                   .finish = finish_report};
+                                                   .finish = finish_report,
+                                                   .is_report = true};
     static const struct scatter_gather_ops readiness = {.finish = finish_report};
     struct metrics_source *source = CONTAINER_OF(message, struct metrics_source, message);
     scatter_gather_start_silent(shard, source->query.wants_commands ? &full : &readiness, &source->query);

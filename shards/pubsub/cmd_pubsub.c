@@ -329,8 +329,10 @@ static void channels_finish(struct shard *shard, struct scatter_gather *gather, 
     }
 }
 
-static const struct scatter_gather_ops channels_ops = {
-    .result_bytes = sizeof(struct channels_result), .collect = channels_collect, .finish = channels_finish};
+static const struct scatter_gather_ops channels_ops = {.result_bytes = sizeof(struct channels_result),
+                                                       .collect = channels_collect,
+                                                       .finish = channels_finish,
+                                                       .is_report = true};
 
 static void reply_channels(struct exec *x) {
     if (x->argc > 3) {
@@ -386,8 +388,10 @@ static void numsub_finish(struct shard *shard, struct scatter_gather *gather, st
     }
 }
 
-static const struct scatter_gather_ops numsub_ops = {
-    .result_bytes = sizeof(struct numsub_result), .collect = numsub_collect, .finish = numsub_finish};
+static const struct scatter_gather_ops numsub_ops = {.result_bytes = sizeof(struct numsub_result),
+                                                     .collect = numsub_collect,
+                                                     .finish = numsub_finish,
+                                                     .is_report = true};
 
 void cmd_pubsub_numsub(struct exec *x) {
     scatter_gather_start_with_request(x, &numsub_ops);
@@ -410,7 +414,7 @@ static void numpat_finish(struct shard *shard, struct scatter_gather *gather, st
 }
 
 static const struct scatter_gather_ops numpat_ops = {
-    .result_bytes = sizeof(uint32_t), .collect = numpat_collect, .finish = numpat_finish};
+    .result_bytes = sizeof(uint32_t), .collect = numpat_collect, .finish = numpat_finish, .is_report = true};
 
 void cmd_pubsub_numpat(struct exec *x) {
     scatter_gather_start_with_request(x, &numpat_ops);

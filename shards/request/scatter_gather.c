@@ -7,7 +7,9 @@
  *   I2  The connection stays alive: its reply position is open until the deferred reply is delivered.
  *   I3  Parts that need a shard's own thread run in arrival order, whichever thread took them from the inbox.
  *   I4  An inline scatter-gather that skips the inboxes first collects the outstanding parts of those with the same
- *       ops. Otherwise CONFIG SET inside EXEC would free a configuration that an older part then installs. */
+ *       ops. Otherwise CONFIG SET inside EXEC would free a configuration that an older part then installs.
+ *   I5  A report queue exists while a report with its ops runs. Reports wait in it only while REPORTS_RUNNING_MAX run.
+ *       Each kind has its own queue, so that an INFO that waits for a key lock does not delay CLIENT LIST. */
 #include "shards/request/scatter_gather.h"
 
 #include "core/base/mem.h"
@@ -17,10 +19,28 @@
 #include "shards/runtime/injected_bugs.h"
 #include "shards/runtime/server.h"
 
+/* The results of one INFO on 64 shards can take megabytes, and thousands of clients may send it as they connect. A few
+ * at a time are enough for the shards to collect one while another is formatted. */
+enum { REPORTS_RUNNING_MAX = 4 };
+
+struct report_queue {
+    struct link link; /* on the origin's report_queues */
+    const struct scatter_gather_ops *ops;
+    unsigned running_count;
+    struct link waiting; /* of struct waiting_report, oldest first */
+};
+
+struct waiting_report {
+    struct link link;
+    struct deferred *deferred;
+    void *input;
+};
+
 struct scatter_gather_part {
     struct message message;
     struct link link; /* on shard->gather_parts */
     struct scatter_gather *gather;
+    struct mem_exemption exemption; /* what the result of a report owns */
     unsigned shard;
     bool is_collected; /* `collect` has run; accessed under the baton of `shard` */
 };
@@ -66,11 +86,59 @@ void scatter_gather_leave_gate(struct server *server) {
     atomic_fetch_sub(&server->gather_gate, 1);
 }
 
+static void scatter_gather_send(struct shard *shard, struct deferred *deferred,
+                                const struct scatter_gather_ops *ops, void *input, bool is_inline);
+
+static struct report_queue *report_queue_get(struct shard *shard, const struct scatter_gather_ops *ops) {
+    LINK_FOR_EACH (struct report_queue, queue, &shard->report_queues, link)
+        if (queue->ops == ops)
+            return queue;
+    struct report_queue *added = mem_zalloc_uncounted(sizeof *added);
+    added->ops = ops;
+    link_init_head(&added->waiting);
+    link_push_back(&shard->report_queues, &added->link);
+    return added;
+}
+
+/* Returns true if the report may run now. Otherwise it waits, which is not execution time. */
+static bool report_queue_enter(struct report_queue *queue, struct deferred *deferred, void *input) {
+    if (queue->running_count < REPORTS_RUNNING_MAX) {
+        dcheck(link_is_empty(&queue->waiting)); /* I5 */
+        queue->running_count++;
+        return true;
+    }
+    struct waiting_report *report = mem_alloc_uncounted(sizeof *report);
+    *report = (struct waiting_report){.deferred = deferred, .input = input};
+    link_push_back(&queue->waiting, &report->link);
+    if (deferred != NULL)
+        deferred_pause(deferred);
+    return false;
+}
+
+/* Gives the place of a finished report to the one that has waited longest. */
+static void report_queue_leave(struct shard *shard, struct report_queue *queue) {
+    must(queue->running_count > 0); /* I5 */
+    struct waiting_report *next = LINK_POP(struct waiting_report, &queue->waiting, link);
+    if (next != NULL) {
+        if (next->deferred != NULL)
+            deferred_resume(next->deferred);
+        scatter_gather_send(shard, next->deferred, queue->ops, next->input, false);
+        mem_free(next);
+    } else if (--queue->running_count == 0) {
+        link_remove(&queue->link);
+        mem_free(queue);
+    }
+}
+
 static void scatter_gather_free(struct shard *shard, struct scatter_gather *g) {
+    for (unsigned i = 0; i < g->count; i++)
+        mem_exemption_end(&g->parts[i].exemption);
     scatter_gather_leave_gate(shard->server);
     if (g->ops->free_input)
         g->ops->free_input(g->input);
     mem_free(g->results);
+    if (g->ops->is_report && !g->is_inline)
+        report_queue_leave(shard, report_queue_get(shard, g->ops));
     mem_free(g);
 }
 
@@ -109,7 +177,10 @@ static void scatter_gather_collect_once(struct shard *shard, struct scatter_gath
     if (part->is_collected || !g->ops->collect)
         return;
     part->is_collected = true;
+    int64_t counted_before = mem_counted_bytes();
     g->ops->collect(shard, g->input, scatter_gather_result(g, part->shard));
+    if (g->ops->is_report)
+        mem_exemption_add(&part->exemption, counted_before);
 }
 
 static void scatter_gather_collect(struct shard *shard, struct scatter_gather_part *part) {
@@ -193,7 +264,7 @@ static void scatter_gather_send(struct shard *shard, struct deferred *deferred,
                                 const struct scatter_gather_ops *ops, void *input, bool is_inline) {
     unsigned count = ops->is_first_only ? 1 : shard->server->shard_count;
     scatter_gather_enter_gate(shard->server);
-    struct scatter_gather *g = mem_zalloc(sizeof *g + count * sizeof g->parts[0]);
+    struct scatter_gather *g = mem_zalloc_uncounted(sizeof *g + count * sizeof g->parts[0]);
     g->ops = ops;
     g->deferred = deferred;
     g->input = input;
@@ -202,7 +273,7 @@ static void scatter_gather_send(struct shard *shard, struct deferred *deferred,
     g->count = g->pending = count;
     g->result_stride = (ops->result_bytes + CACHE_LINE_BYTES - 1) / CACHE_LINE_BYTES * CACHE_LINE_BYTES;
     if (g->result_stride)
-        g->results = mem_zalloc_aligned(count * g->result_stride, CACHE_LINE_BYTES);
+        g->results = mem_zalloc_aligned_uncounted(count * g->result_stride, CACHE_LINE_BYTES);
     for (unsigned i = 0; i < count; i++)
         g->parts[i] =
             (struct scatter_gather_part){.message.run = scatter_gather_arrive, .gather = g, .shard = i};
@@ -224,9 +295,15 @@ static void scatter_gather_send(struct shard *shard, struct deferred *deferred,
         shard_send(shard, i, &g->parts[i].message);
 }
 
+static void scatter_gather_submit(struct shard *shard, struct deferred *deferred,
+                                  const struct scatter_gather_ops *ops, void *input, bool is_inline) {
+    if (!ops->is_report || is_inline || report_queue_enter(report_queue_get(shard, ops), deferred, input))
+        scatter_gather_send(shard, deferred, ops, input, is_inline);
+}
+
 static void scatter_gather_begin(struct exec *x, const struct scatter_gather_ops *ops,
                                  struct deferred *deferred, void *input) {
-    scatter_gather_send(x->host, deferred, ops, input, x->is_nested); /* I2 */
+    scatter_gather_submit(x->host, deferred, ops, input, x->is_nested); /* I2 */
     if (x->is_nested)
         deferred_reply_now(x, deferred);
 }
@@ -241,14 +318,14 @@ void scatter_gather_start_with_request(struct exec *x, const struct scatter_gath
 }
 
 void scatter_gather_start_silent(struct shard *shard, const struct scatter_gather_ops *ops, void *input) {
-    scatter_gather_send(shard, NULL, ops, input, false);
+    scatter_gather_submit(shard, NULL, ops, input, false);
 }
 
 void scatter_gather_again(struct shard *shard, struct scatter_gather *g, const struct scatter_gather_ops *ops,
                           void *input) {
     struct deferred *deferred = g->deferred;
     g->deferred = NULL;
-    scatter_gather_send(shard, deferred, ops, input, g->is_inline);
+    scatter_gather_submit(shard, deferred, ops, input, g->is_inline);
 }
 
 unsigned scatter_gather_count(const struct scatter_gather *g) {

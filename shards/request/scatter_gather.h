@@ -17,7 +17,8 @@
  * scatter_gather_start returns.
  *
  * Scatter-gathers that one shard starts with the same ops are collected in that order on every shard, inside EXEC or
- * not. A change must therefore be sent in the step that makes it, not from a later `finish`.
+ * not. A change must therefore be sent in the step that makes it, not from a later `finish`. Only a report inside EXEC
+ * may overtake others.
  *
  * `collect` runs on each shard, possibly during a visit: it may use fields reserved for the shard's own thread
  * (shard.h) only if needs_thread is set. `finish` runs on the initiating shard, also possibly during a visit. */
@@ -50,6 +51,10 @@ struct scatter_gather_ops {
     bool is_barrier;
     /* With is_barrier: `collect` neither changes keys nor reads values, so it does not wait for long commands. */
     bool only_counts;
+    /* `collect` changes nothing, and copies figures into the result. What it allocates does not count towards
+     * maxmemory. Each shard runs only a few reports with the same ops at a time, and the others wait in arrival order
+     * without any results. A connection has at most one, so maxclients bounds that queue. */
+    bool is_report;
     /* Only shard 0 is asked. */
     bool is_first_only;
     /* Frees the input; may be NULL. */

@@ -51,7 +51,7 @@ static void part_on_arrival(struct shard *shard, struct message *message) {
 
 void barrier_broadcast(struct shard *shard, const struct barrier_ops *ops, void *ctx) {
     unsigned count = shard->server->shard_count;
-    struct barrier *barrier = mem_alloc(sizeof *barrier + count * sizeof barrier->parts[0]);
+    struct barrier *barrier = mem_alloc_uncounted(sizeof *barrier + count * sizeof barrier->parts[0]);
     *barrier = (struct barrier){.ops = ops, .ctx = ctx, .origin = shard->index, .pending = count};
     struct message *messages[SHARDS_MAX];
     for (unsigned i = 0; i < count; i++) {

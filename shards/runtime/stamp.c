@@ -16,7 +16,7 @@
 enum { STAMP_READY_SPINS = 8 };
 
 struct stamp *stamp_new(unsigned part_count, enum stamp_release release) {
-    struct stamp *stamp = mem_zalloc_aligned(sizeof *stamp, CACHE_LINE_BYTES);
+    struct stamp *stamp = mem_zalloc_aligned_uncounted(sizeof *stamp, CACHE_LINE_BYTES);
     atomic_init(&stamp->number, INJECTED(READY_BEFORE_PUSH) ? STAMP_READY : STAMP_OPEN);
     stamp->release = release;
     stamp->sender_refs = INJECTED(EARLY_REUSE) ? 1 : part_count + 1;

@@ -112,6 +112,7 @@ struct shard *shard_new(struct server *server, unsigned index) {
     link_init_head(&shard->resume);
     link_init_head(&shard->gather_parts);
     link_init_head(&shard->gathers);
+    link_init_head(&shard->report_queues);
     link_init_head(&shard->accepted_sockets);
     link_init_head(&shard->retries);
     link_init_head(&shard->postponed_retries);

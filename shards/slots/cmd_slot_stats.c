@@ -122,6 +122,7 @@ static void stats_finish(struct shard *shard, struct scatter_gather *gather, str
 static const struct scatter_gather_ops stats_ops = {.result_bytes = sizeof(struct row_array),
                                                     .collect = stats_collect,
                                                     .finish = stats_finish,
+                                                    .is_report = true,
                                                     .free_input = mem_free};
 
 /* Replies with an error and returns false, which is how the parsers of this file fail. */
