@@ -1,30 +1,33 @@
 /* lib_cjson.c: the `cjson` library: lua-cjson behind wrappers that limit its input.
  *
- * lua-cjson allocates outside the VM's memory limit and must not be interrupted by a Lua error, so input is
- * measured first:
+ * lua-cjson allocates its buffers outside the VM's memory limit, and does not free them if a VM allocation fails.
  *
- *   I1  Encoded JSON, with worst-case escaping, stays below CJSON_TEXT_MAX bytes.
- *   I2  No VM allocation fails inside the library: an upper bound of its needs is available before the call.
+ *   I1  A text stays below CJSON_TEXT_MAX bytes, including the room that the library reserves for escapes.
+ *   I2  No buffer leaks. Encoding begins only if the measured text fits. Decoding runs until the VM refuses memory,
+ *       and the wrapper then frees the buffer.
  *   I3  Nesting is at most CJSON_DEPTH_MAX levels, as under Lua 5.1.
  *
  * A wrapper calls the library function in its own Lua frame, so errors name the script's line, as in Redis. */
 #include "core/base/attr.h"
 #include "core/base/bytes.h"
 #include "core/base/min_max.h"
+#include "core/base/num.h"
 #include "core/script/lib.h"
 #include "core/script/lib_cjson_arrays.h"
+#include "core/script/lua_internals.h"
 
 #include <limits.h>
 #include <lua-cjson.h>
+#include <math.h>
+#include <stdio.h>
 
 enum {
     CJSON_TEXT_MAX = 1 << 30,
     CJSON_DEPTH_MAX = LIB_SLOTS_MAX / 3, /* a table, a key and a value for each */
     CJSON_UNCHECKED_BYTES = 1 << 20,
-    CJSON_NUMBER_BYTES = 32,
-    CJSON_HOLE_BYTES = 5, /* "null," */
-    /* Upper bound of VM memory per decoded value: a table plus its slot in a growing parent. */
-    CJSON_VALUE_BYTES = 200,
+    CJSON_NUMBER_BYTES_MAX = 32,
+    CJSON_STRING_HEADER_BYTES = 32,
+    CJSON_WORD_BYTES = 5, /* "false", or "null," for a hole in an array */
 };
 
 /* The upvalues of a wrapper: lua-cjson's settings, which the library expects first; the wrapped function; a value that
@@ -59,13 +62,24 @@ static void cjson_need_memory(lua_State *L, size_t bytes) {
 
 /* ---- encode ---- */
 
-/* An upper bound of a value's encoded size. */
+/* The upvalue CJSON_OWN of cjson.encode is an array of the library's functions that return these settings. */
+enum { CJSON_SPARSE_ARRAY = 1, CJSON_PRECISION };
+
+static void cjson_push_setting(lua_State *L, int setting, int value_count) {
+    lua_rawgeti(L, lua_upvalueindex(CJSON_OWN), setting);
+    lua_call(L, 0, value_count);
+}
+
+/* A value's encoded size. It is never too low, and nearly exact beyond its first CJSON_UNCHECKED_BYTES. */
 struct measure {
     lua_State *L;
     size_t bytes;
     size_t bytes_max;
-    size_t checked_bytes;   /* `bytes` when it was last compared with the VM's free memory */
-    size_t control_run_max; /* see lib_cjson_arrays_encode */
+    size_t checked_bytes;             /* `bytes` when it was last compared with the VM's free memory */
+    size_t control_run_max;           /* see lib_cjson_arrays_encode */
+    int precision;                    /* the significant digits of a number; 0 until it is needed */
+    size_t sparse_ratio, sparse_safe; /* of encode_sparse_array, if has_sparse_setting */
+    bool has_sparse_setting;
     bool has_marked_arrays;
     bool is_too_deep; /* stop measuring: the library will reject the value */
 };
@@ -88,62 +102,105 @@ static void measure_string(struct measure *m, int index) {
     const unsigned char *text = (const unsigned char *)lua_tolstring(m->L, index, &len);
     if (len > (m->bytes_max - m->bytes) / GROWTH) /* I1 */
         cjson_fail_for_memory(m->L);
-    size_t escapes = 0;
+    size_t bytes = len + 2;
     for (size_t i = 0, run = 0; i < len; i++) {
-        escapes += text[i] < ' ' || text[i] == '"' || text[i] == '/' || text[i] == '\\' || text[i] == 0x7f;
+        bytes += text[i] == '"' || text[i] == '/' || text[i] == '\\';
+        if (text[i] < ' ' || text[i] == 0x7f)
+            bytes += text[i] != 0 && strchr("\b\t\n\f\r", text[i]) != NULL ? 1 : GROWTH - 1;
         run = text[i] == 1 ? run + 1 : 0;
         m->control_run_max = MAX_OF(run, m->control_run_max);
     }
-    measure_add(m, len + escapes * (GROWTH - 1) + 2);
+    measure_add(m, bytes);
 }
 
-/* Adds the nulls that fill the holes of an array with `count` entries and the highest index `last`. The library writes
- * them unless its encode_sparse_array setting (upvalue CJSON_OWN) classifies the table as sparse. */
-static void measure_holes(struct measure *m, lua_Number count, lua_Number last) {
-    lua_State *L = m->L;
-    lua_pushvalue(L, lua_upvalueindex(CJSON_OWN));
-    lua_call(L, 0, 3);
-    lua_Number ratio = lua_tonumber(L, -2);
-    lua_Number safe = lua_tonumber(L, -1);
-    lua_pop(L, 3);
-    if (ratio == 0 || last <= count * ratio || last <= safe)
-        measure_add(m, (size_t)last * CJSON_HOLE_BYTES);
+/* Formatting a number is slow, so a short text counts the longest form. */
+static size_t measure_number_bytes(struct measure *m, lua_Number number) {
+    if (m->bytes < CJSON_UNCHECKED_BYTES || !isfinite(number))
+        return CJSON_NUMBER_BYTES_MAX;
+    if (m->precision == 0) {
+        cjson_push_setting(m->L, CJSON_PRECISION, 1);
+        m->precision = (int)lua_tonumber(m->L, -1);
+        lua_pop(m->L, 1);
+    }
+    char text[CJSON_NUMBER_BYTES_MAX];
+    bool is_whole = fabs(number) < 0x1p53 && number == floor(number);
+    size_t digits = is_whole ? num_from_int(text, (int64_t)fabs(number)) : SIZE_MAX;
+    return digits <= (size_t)m->precision ? digits + (signbit(number) != 0)
+                                          : (size_t)snprintf(text, sizeof text, "%.*g", m->precision, number);
+}
+
+/* The keys of a table, which decide whether it becomes an array or an object. */
+struct table_keys {
+    size_t count;
+    size_t index_count;  /* the keys that are whole numbers from 1 to INT_MAX */
+    size_t last_index;   /* the highest of those */
+    size_t number_bytes; /* the size of the numeric keys as the names of an object */
+    bool has_string;
+};
+
+/* Measures the key below the top of the stack. */
+static void measure_key(struct measure *m, struct table_keys *keys) {
+    keys->count++;
+    if (lua_type(m->L, -2) == LUA_TSTRING) {
+        keys->has_string = true;
+        measure_string(m, -2);
+        measure_add(m, strlen(":"));
+        return;
+    }
+    lua_Number key = lua_tonumber(m->L, -2);
+    keys->number_bytes += measure_number_bytes(m, key) + strlen("\"\":");
+    if (key >= 1 && key <= INT_MAX && key == floor(key)) {
+        keys->index_count++;
+        keys->last_index = MAX_OF(keys->last_index, (size_t)key);
+    }
+}
+
+/* The greatest length of an array with `count` values that encode_sparse_array does not classify as sparse. */
+static size_t measure_dense_length_max(struct measure *m, size_t count) {
+    if (!m->has_sparse_setting) {
+        cjson_push_setting(m->L, CJSON_SPARSE_ARRAY, 3);
+        m->sparse_ratio = (size_t)lua_tonumber(m->L, -2);
+        m->sparse_safe = (size_t)lua_tonumber(m->L, -1);
+        m->has_sparse_setting = true;
+        lua_pop(m->L, 3);
+    }
+    return m->sparse_ratio == 0 ? SIZE_MAX : MAX_OF(count * m->sparse_ratio, m->sparse_safe);
+}
+
+/* Adds the nulls that fill the holes of an array, or the numeric names of an object. A plain list has neither. For
+ * other tables with only numeric keys, the larger of the two forms counts. */
+static void measure_form(struct measure *m, const struct table_keys *keys) {
+    bool is_list = keys->index_count == keys->count && keys->last_index == keys->count;
+    size_t length = keys->has_string ? 0 : measure_dense_length_max(m, keys->count);
+    if (is_list && (m->sparse_ratio == 0 || length <= INT_MAX))
+        return;
+    measure_add(m, MAX_OF(keys->number_bytes, MIN_OF(length, keys->last_index) * CJSON_WORD_BYTES));
 }
 
 static void measure_value(struct measure *m, int depth);
 
 static void measure_table(struct measure *m, int depth) {
-    enum { SLOTS = 6 }; /* a key, a value, and what measure_holes needs */
+    enum { SLOTS = 6 }; /* a key, a value, and a setting */
     lua_State *L = m->L;
     if (depth > CJSON_DEPTH_MAX || !lua_checkstack(L, SLOTS)) {
         m->is_too_deep = true;
         return;
     }
-    lua_Number count = 0;
-    lua_Number last = 0;
-    measure_add(m, 2);
+    struct table_keys keys = {0};
+    measure_add(m, strlen("{}"));
     m->has_marked_arrays |= lib_cjson_arrays_is_marked(L, -1);
     lua_pushnil(L);
     while (lua_next(L, -2)) {
-        if (lua_type(L, -2) == LUA_TSTRING) {
-            measure_string(m, -2);
-        } else if (lua_type(L, -2) == LUA_TNUMBER) {
-            lua_Number key = lua_tonumber(L, -2);
-            if (key > last && key <= INT_MAX)
-                last = key;
-            measure_add(m, CJSON_NUMBER_BYTES);
-        }
+        measure_key(m, &keys);
         measure_value(m, depth);
         lua_pop(L, 1);
         if (m->is_too_deep) {
             lua_pop(L, 1);
             return;
         }
-        measure_add(m, 2);
-        count++;
+        measure_add(m, strlen(","));
     }
-    if (last > count)
-        measure_holes(m, count, last);
+    measure_form(m, &keys);
 }
 
 /* Measures the value on top of the stack, without popping it. */
@@ -151,7 +208,8 @@ static void measure_value(struct measure *m, int depth) {
     switch (lua_type(m->L, -1)) {
     case LUA_TSTRING: measure_string(m, -1); return;
     case LUA_TTABLE: measure_table(m, depth + 1); return;
-    default: measure_add(m, CJSON_NUMBER_BYTES);
+    case LUA_TNUMBER: measure_add(m, measure_number_bytes(m, lua_tonumber(m->L, -1))); return;
+    default: measure_add(m, CJSON_WORD_BYTES);
     }
 }
 
@@ -161,10 +219,14 @@ static struct measure measure_argument(lua_State *L) {
     return measure;
 }
 
-static int cjson_encode_unmarked(lua_State *L) {
-    /* The library's buffer plus the resulting Lua string. */
-    cjson_need_memory(L, 2 * measure_argument(L).bytes);
+/* Encodes the argument, whose text has `bytes`. That takes the library's buffer and the resulting Lua string. */
+static int cjson_encode_measured(lua_State *L, size_t bytes) {
+    cjson_need_memory(L, 2 * bytes + CJSON_STRING_HEADER_BYTES);
     return cjson_call_library(L);
+}
+
+static int cjson_encode_unmarked(lua_State *L) {
+    return cjson_encode_measured(L, measure_argument(L).bytes);
 }
 
 static int cjson_encode(lua_State *L) {
@@ -173,22 +235,44 @@ static int cjson_encode(lua_State *L) {
     struct measure measure = measure_argument(L);
     if (measure.has_marked_arrays && !measure.is_too_deep)
         return lib_cjson_arrays_encode(L, cjson_encode_unmarked, measure.control_run_max);
-    cjson_need_memory(L, 2 * measure.bytes);
-    return cjson_call_library(L);
+    return cjson_encode_measured(L, measure.bytes);
 }
 
 /* ---- decode ---- */
 
+LUA_WRAP(strbuf_new, void *, lib_cjson_new_buffer, size_t);
+LUA_WRAP(strbuf_free, void, lib_cjson_free_buffer, void *);
+
+/* The buffer of the decoder that is running on this thread, or NULL. Only the decoder calls strbuf_new, once per text,
+ * and it runs no Lua code before it has freed the buffer. */
+static _Thread_local void *cjson_decoder_buffer;
+
+ATTR_USED void *lib_cjson_new_buffer(size_t bytes) {
+    dcheck(cjson_decoder_buffer == NULL);
+    return cjson_decoder_buffer = lib_cjson_new_buffer_real(bytes);
+}
+
+ATTR_USED void lib_cjson_free_buffer(void *buffer) {
+    if (buffer == cjson_decoder_buffer)
+        cjson_decoder_buffer = NULL;
+    lib_cjson_free_buffer_real(buffer);
+}
+
+static void cjson_run_decoder(lua_State *L, ATTR_UNUSED void *ctx) {
+    cjson_call_library(L);
+}
+
 static int cjson_decode_unmarked(lua_State *L) {
-    if (lua_gettop(L) == 1 && lua_isstring(L, 1)) {
-        size_t len;
-        const char *text = lua_tolstring(L, 1, &len);
-        size_t values = 1;
-        for (size_t i = 0; i < len; i++)
-            values += text[i] == '[' || text[i] == '{' || text[i] == ',' || text[i] == ':';
-        cjson_need_memory(L, 2 * len + values * CJSON_VALUE_BYTES);
-    }
-    return cjson_call_library(L);
+    size_t len = lua_type(L, 1) == LUA_TSTRING ? lua_rawlen(L, 1) : 0;
+    if (len > CJSON_TEXT_MAX) /* I1 */
+        cjson_fail_for_memory(L);
+    cjson_need_memory(L, len + 1); /* the library's buffer */
+    int status = luaD_rawrunprotected(L, cjson_run_decoder, NULL);
+    if (cjson_decoder_buffer != NULL)
+        lib_cjson_free_buffer(cjson_decoder_buffer); /* I2 */
+    if (status != LUA_OK)
+        luaD_throw(L, status);
+    return 1;
 }
 
 /* cjson.decode. The upvalue CJSON_OWN is the function decode_array_with_array_mt, whose own upvalue holds that
@@ -261,7 +345,11 @@ int lib_cjson_open_limited(lua_State *L, size_t text_max_bytes) {
     lua_getfield(L, -1, "encode_keep_buffer");
     lua_pushboolean(L, false);
     lua_call(L, 1, 0);
-    lua_getfield(L, -1, "encode_sparse_array");
+    lua_createtable(L, CJSON_PRECISION, 0);
+    lua_getfield(L, -2, "encode_sparse_array");
+    lua_rawseti(L, -2, CJSON_SPARSE_ARRAY);
+    lua_getfield(L, -2, "encode_number_precision");
+    lua_rawseti(L, -2, CJSON_PRECISION);
     cjson_guard(L, "encode", cjson_encode, text_max_bytes);
     lua_pushboolean(L, false);
     lua_pushcclosure(L, cjson_set_array_marking, 1);

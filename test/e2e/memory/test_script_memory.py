@@ -23,6 +23,7 @@ GREEDY = {
     "a table": "local t = {} for i = 1, 1e7 do t[i] = i end",
     "a coroutine": "coroutine.wrap(function() return string.rep('x', 1e8) end)()",
     "cjson": COPIES + "return #cjson.encode(t)",
+    "decoded tables": "return #cjson.decode('[' .. ('[],'):rep(300000) .. '1]')",
     "cmsgpack": COPIES + "return #cmsgpack.pack(t)",
     "struct": COPIES + "return #struct.pack(string.rep('s', 200), unpack(t))",
     "the result": COPIES + "return t",
@@ -52,6 +53,22 @@ def test_cjson_gives_up_on_a_table_once_its_text_exceeds_the_limit(new_server):
     script = TEXT + "local t, failures = {}, 0 for i = 1, 16000 do t[i] = s end "
     script += "for i = 1, 3 do failures = failures + (pcall(cjson.encode, t) and 0 or 1) end return failures"
     assert client("EVAL", script, 0) == 3
+
+
+def test_a_script_decodes_and_encodes_a_large_job(new_server):
+    """Redis 8.8.0 returns each job unchanged. Laravel's worker pops a job and decodes it in one script, so an error loses the job."""
+    client = new_server(shards=1, args={"script-memory-limit": "8mb"}).client()
+    recode = "return cjson.encode(cjson.decode(redis.call('LPOP', KEYS[1])))"
+    for value in (b'"%s"' % (b"1," * 700000), b'"%s"' % (b"\\n" * 700000), b"[%s1]" % (b"7,0.5,true," * 40000)):
+        job = b'{"data":%s}' % value
+        assert client.pipeline(("RPUSH", "q", job), ("EVAL", recode, 1, "q")) == [1, job]
+
+
+def test_decoding_that_runs_out_of_memory_keeps_none(new_server):
+    server = new_server(shards=1, args={"script-memory-limit": "2mb"})
+    script = "local failures = 0 for i = 1, 50 do failures = failures + (pcall(cjson.decode, ARGV[1]) and 0 or 1) end return failures"
+    with growth_below(server, 40 * MB):
+        assert server.client()("EVAL", script, 0, '["%s",%s1]' % ("x" * 1700000, "[]," * 10000)) == 50
 
 
 def test_the_default_limit_follows_maxmemory(new_server):
