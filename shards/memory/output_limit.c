@@ -69,9 +69,10 @@ void output_limit_check(struct conn *conn) {
     conn_close(conn, CONN_CLOSED_BY_LIMIT);
 }
 
-size_t output_limit_of_all_clients(const struct shard *shard, const struct conn *conn) {
+/* maxmemory-clients in bytes, or SIZE_MAX if it does not apply to the connection. */
+static size_t output_limit_of_all_clients(const struct shard *shard, const struct conn *conn) {
     size_t bytes = shard->client_eviction->limit_bytes;
-    return bytes == 0 || conn == NULL || conn->is_primary || conn->options.is_no_evict ? SIZE_MAX : bytes;
+    return bytes == 0 || conn->options.is_no_evict ? SIZE_MAX : bytes;
 }
 
 /* The lower of the class's hard limit and `clients_bytes`. */

@@ -39,9 +39,6 @@ size_t output_limit_counted_bytes(struct buf_span reply, bool is_part);
 size_t output_limit_count_reply(const struct shard *shard, struct conn *conn, struct buf *reply, size_t begin,
                                 bool is_part);
 
-/* maxmemory-clients in bytes, or SIZE_MAX if it does not apply to the connection, which may be NULL. */
-size_t output_limit_of_all_clients(const struct shard *shard, const struct conn *conn);
-
 /* The output size at which the hard limit or maxmemory-clients closes a normal client, or SIZE_MAX. */
 size_t output_limit_of_normal_clients(const struct shard *shard);
 

@@ -34,7 +34,6 @@
 #include "shards/gate/gate.h"
 #include "shards/memory/eviction.h"
 #include "shards/memory/held_usage.h"
-#include "shards/memory/output_limit.h"
 #include "shards/request/linked_keys.h"
 #include "shards/runtime/server.h"
 #include "shards/script_store/script_store.h"
@@ -137,31 +136,18 @@ static void note_unpropagated_write(struct server *server, const struct nested_c
     command_keys_deinit(&keys);
 }
 
-/* An error in the middle of a script would leave its writes half done. So the limit of maxmemory-clients applies only
- * to scripts that have not written, and others are bound only by script-memory-limit. */
-static size_t scripting_clients_limit(const struct shard *shard, const struct command *command) {
-    const struct script_run *run = shard->scripting->busy.script;
-    bool may_fail = run != NULL && !run->has_written && !command_may_write(command);
-    return may_fail ? output_limit_of_all_clients(shard, shard->current->to.conn) : SIZE_MAX;
-}
-
 size_t scripting_reply_limit(const struct resp_client *client) {
-    const struct shard *shard = CONTAINER_OF(client, const struct shard, script_client);
-    size_t clients_bytes = scripting_clients_limit(shard, shard->current->command);
-    size_t script_bytes = scripting_memory_limit(shard->engine.config);
-    return MIN_OF(clients_bytes, script_bytes);
+    return scripting_memory_limit(CONTAINER_OF(client, const struct shard, script_client)->engine.config);
 }
 
 /* Replaces a reply that has exceeded scripting_reply_limit, and so has been dropped, by an error. */
-ATTR_COLD static void scripting_replace_gap(const struct shard *shard, const struct nested_call *call,
-                                            struct buf *reply) {
-    bool is_clients =
-        scripting_clients_limit(shard, call->command) < scripting_memory_limit(shard->engine.config);
+ATTR_COLD static void scripting_replace_gap(const struct nested_call *call, struct buf *reply) {
+    struct bytes error =
+        BYTES_LIT("ERR the reply is too large for a script; ask for less, or raise script-memory-limit");
     struct resp_out out;
     buf_deinit(reply);
     resp_out_init(&out, reply, call->proto);
-    resp_errorf(&out, "ERR the reply is too large for a script; ask for less, or raise %s",
-                is_clients ? "maxmemory-clients" : "script-memory-limit");
+    resp_error(&out, error);
 }
 
 /* script_host.call: runs one command for redis.call or redis.pcall, and appends its reply. Returns false if the command
@@ -199,7 +185,7 @@ static bool scripting_call(void *ctx, struct script_run *run, const struct comma
     enum nested_result end = nested_run(run->x, &call, reply);
     run->x->omitted_sinks = 0;
     if (UNLIKELY(reply->refs != NULL))
-        scripting_replace_gap(shard, &call, reply);
+        scripting_replace_gap(&call, reply);
     if (UNLIKELY(script_busy_is_due(shard))) {
         run->is_due = true;
         /* A long script's keyspace events must not pile up in the inbox of a sleeping shard. */

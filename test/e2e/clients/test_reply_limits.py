@@ -57,19 +57,19 @@ def test_a_transaction_that_loses_its_reply_still_writes(limited):
 
 
 @pytest.mark.parametrize("setup, command", [(SERIES, EMPTY_BUCKETS), (NESTED_ARRAYS, INDENTED)], ids=["series", "json"])
-def test_a_reply_to_a_script_ends_at_maxmemory_clients(limited, setup, command):
+def test_a_reply_to_a_script_ends_at_its_memory_limit(limited, setup, command):
     client = limited.client()
-    client.pipeline(*setup)
+    client.pipeline(*setup, "CONFIG SET script-memory-limit 4mb")
     with growth_below(limited, GROWTH_BYTES_MAX):
         assert "the reply is too large for a script" in client("EVAL", "return redis.call(unpack(ARGV))", 1, command[1], *command)
 
 
 def test_a_script_reads_more_than_its_client_may_get(limited):
-    """As in Redis 8.8. After a write no client limit applies, because an error would leave the script half done."""
+    """As in Redis 8.8.0. Magento's cache backend reads all members of a tag in a script, to delete their keys."""
     client = limited.client()
-    client.pipeline("SETRANGE a 1999999 x", "SETRANGE b 5999999 x")
-    assert client("EVAL", "return #redis.call('GET', 'a')", 0) == 2000000
-    assert client("EVAL", "redis.call('SET', 'c', 1) return #redis.call('GET', 'b')", 0) == 6000000
+    client.pipeline("SETRANGE a 5999999 x", *[("SADD", "tag", f"{i:05000}") for i in range(2000)])
+    for command, key, length in ("GET", "a", 6000000), ("SUNION", "tag", 2000), ("SMEMBERS", "tag", 2000):
+        assert client("EVAL", f"return #redis.call('{command}', KEYS[1])", 1, key) == length
 
 
 def test_the_messages_of_one_script_end_at_a_subscribers_limit(new_server):
