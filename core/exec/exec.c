@@ -94,6 +94,9 @@ int64_t exec_work_max(const struct exec *x) {
 ATTR_NOINLINE static void review(struct exec *x, size_t mark) {
     struct engine *engine = x->engine;
     bool has_reply = !x->is_deferred && !x->needs_retry;
+    /* The error of a handler that the reply limit has ended reaches nobody. A script gets an error of its own. */
+    if (resp_is_dropped(x->out) && (exec_is_stopped(x) || x->is_in_script))
+        exec_set_failures(x, 0);
     if (exec_is_stopped(x)) {
         if (has_reply && !resp_is_dropped(x->out)) {
             resp_undo(x->out, mark);

@@ -141,13 +141,15 @@ size_t scripting_reply_limit(const struct resp_client *client) {
 }
 
 /* Replaces a reply that has exceeded scripting_reply_limit, and so has been dropped, by an error. */
-ATTR_COLD static void scripting_replace_gap(const struct nested_call *call, struct buf *reply) {
+ATTR_COLD static void scripting_replace_gap(struct shard *shard, const struct nested_call *call,
+                                            struct buf *reply) {
     struct bytes error =
         BYTES_LIT("ERR the reply is too large for a script; ask for less, or raise script-memory-limit");
     struct resp_out out;
     buf_deinit(reply);
     resp_out_init(&out, reply, call->proto);
     resp_error(&out, error);
+    stats_record_rejected(shard, call->command, error);
 }
 
 /* script_host.call: runs one command for redis.call or redis.pcall, and appends its reply. Returns false if the command
@@ -185,7 +187,7 @@ static bool scripting_call(void *ctx, struct script_run *run, const struct comma
     enum nested_result end = nested_run(run->x, &call, reply);
     run->x->omitted_sinks = 0;
     if (UNLIKELY(reply->refs != NULL))
-        scripting_replace_gap(&call, reply);
+        scripting_replace_gap(shard, &call, reply);
     if (UNLIKELY(script_busy_is_due(shard))) {
         run->is_due = true;
         /* A long script's keyspace events must not pile up in the inbox of a sleeping shard. */

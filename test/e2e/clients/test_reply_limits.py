@@ -64,6 +64,19 @@ def test_a_reply_to_a_script_ends_at_its_memory_limit(limited, setup, command):
         assert "the reply is too large for a script" in client("EVAL", "return redis.call(unpack(ARGV))", 1, command[1], *command)
 
 
+def test_a_reply_over_a_limit_counts_as_the_error_that_its_reader_gets(limited):
+    """In Redis 8.8.0, errorstats has each error reply once, under its first word, and nothing for a closed client."""
+    client = limited.client()
+    client.pipeline(*NESTED_ARRAYS, *[("SADD", "tag", *[f"{i + n:0200}" for n in range(100)]) for i in range(0, 20000, 100)])
+    client.do("CONFIG SET script-memory-limit 1mb")
+    with pytest.raises((Closed, ConnectionError)):
+        limited.client().do("SUNION tag")
+    for command in ("SUNION", "tag"), ("SMEMBERS", "tag"), INDENTED:
+        assert client("EVAL", "return redis.call(unpack(ARGV))", 1, command[1], *command).code == "ERR"
+    assert client.do("INFO errorstats").split()[2:] == [b"errorstat_ERR:count=3"]
+    assert b"total_error_replies:3\r" in client.do("INFO stats")
+
+
 def test_a_script_reads_more_than_its_client_may_get(limited):
     """As in Redis 8.8.0. Magento's cache backend reads all members of a tag in a script, to delete their keys."""
     client = limited.client()
