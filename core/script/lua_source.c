@@ -98,6 +98,8 @@ void lua_source_write(struct lua_source *s, struct buf *out) {
     if (edits)
         qsort(edits, s->edits.count, sizeof *edits, compare_edits);
     for (size_t i = 0; edits && i < s->edits.count; i++) {
+        if (edits[i].at < done) /* an earlier edit has removed this place */
+            continue;
         buf_put(out, s->text.ptr + done, edits[i].at - done);
         buf_put(out, s->edit_texts.ptr + edits[i].text_at, edits[i].text_len);
         done = edits[i].at + edits[i].removed_bytes;

@@ -49,7 +49,7 @@ void lua_source_fail(struct lua_source *s, const char *format, ...) ATTR_PRINTF(
 void lua_source_fail_near(struct lua_source *s, const char *format, ...) ATTR_PRINTF(2, 3);
 
 /* Replaces `removed_bytes` at offset `at`. Edits at one offset apply in the order they were made. Too many edits are an
- * error. */
+ * error. An edit inside the bytes that another removes is dropped. */
 void lua_source_edit(struct lua_source *s, size_t at, size_t removed_bytes, const char *format, ...)
     ATTR_PRINTF(4, 5);
 

@@ -6,6 +6,7 @@
  *   function(...) ... arg      local arg = _ENVpack(...)       5.4 has no implicit `arg`
  *   _ENV, as a variable        _ENV_                           the name is special in 5.4
  *   (f)(), as a statement      ;(f)()                          the previous statement may now end with ")"
+ *   for k in f, at 200 locals  a while loop                    5.4 needs one more hidden local variable
  *
  *   I1  A script cannot name the helpers: its variables that start with _ENV get a trailing underscore.
  *   I2  Only valid 5.1 reaches the compiler, so a script can neither use 5.4's integer operators nor close the function
@@ -32,6 +33,8 @@ struct function_state {
     size_t first_local; /* index of the function's first variable in parser.locals */
     int line;           /* where the function starts; 0 for the main chunk */
     int loop_depth;
+    size_t iterator_depth; /* the generic `for` loops that are open */
+    bool is_crowded;       /* with one more variable for each of those loops, it has exceeded LOCALS_MAX */
     bool is_vararg;
     bool uses_varargs; /* the body uses `...` */
     bool uses_arg;     /* the body uses the implicit `arg` */
@@ -115,6 +118,8 @@ static void local_add(struct parser *p, struct bytes name, struct function_state
         lua_source_fail(&p->source, "function at line %d has more than %d local variables", p->function->line,
                         LOCALS_MAX);
     DYNARRAY_PUSH(&p->locals, (struct local){.name = name, .arg_of = arg_of});
+    p->function->is_crowded |=
+        p->locals.count - p->function->first_local + p->function->iterator_depth > LOCALS_MAX;
 }
 
 /* The scope of the locals from index `first` on begins here. */
@@ -127,9 +132,13 @@ static void locals_end(struct parser *p, size_t first) {
     p->locals.count = first;
 }
 
+static bool is_reserved_name(struct bytes name) {
+    return name.len >= 4 && memcmp(name.ptr, "_ENV", 4) == 0;
+}
+
 static struct bytes expect_variable_name(struct parser *p) {
     struct bytes name = p->source.token.text;
-    if (p->source.token.kind == TOKEN_NAME && name.len >= 4 && memcmp(name.ptr, "_ENV", 4) == 0)
+    if (p->source.token.kind == TOKEN_NAME && is_reserved_name(name))
         lua_source_edit(&p->source, p->source.token_end, 0, "_"); /* I1 */
     return expect_name(p);
 }
@@ -408,27 +417,86 @@ static void parse_do(struct parser *p, int line) {
     expect_closing(p, "end", "do", line);
 }
 
-static void parse_for(struct parser *p, int line) {
+/* Where the parts of a generic `for` are. */
+struct iterator_loop {
+    size_t begin, in_end, do_begin; /* offsets in the source */
+    int line_breaks;                /* between `for` and `in` */
+    size_t first_local;             /* the first variable that the loop names; the others follow it */
+};
+
+/* Rewrites the loop that has just ended as the equivalent `while` loop of the manual, section 2.4.5. */
+static void rewrite_as_while(struct parser *p, struct iterator_loop loop) {
+    struct lua_source *s = &p->source;
+    const struct local *locals = p->locals.items;
+    struct bytes control = locals[loop.first_local].name;
+    const char *suffix = is_reserved_name(control) ? "_" : "";
+    struct buf others = {0};
+    for (size_t i = loop.first_local + 1; i < p->locals.count; i++) {
+        struct bytes name = locals[i].name;
+        buf_printf(&others, ",%.*s%s", (int)name.len, name.ptr, is_reserved_name(name) ? "_" : "");
+        if (bytes_equal(name, control)) { /* as in `for _, _ in` */
+            control = BYTES_LIT("_ENVhidden");
+            suffix = "";
+        }
+    }
+    buf_put_char(&others, '\0');
+    for (int i = 0; i < loop.line_breaks; i++)
+        lua_source_edit(s, loop.begin, 0, " \n");
+    lua_source_edit(s, loop.begin, loop.in_end - loop.begin, "do local _ENVnext,_ENVstate,_ENVat=");
+    /* With `or`, an error message does not name the variable. */
+    lua_source_edit(s, loop.do_begin, strlen("do"),
+                    " while true do local %.*s%s%s=(_ENVnext or _ENVnext)(_ENVstate,_ENVat) "
+                    "_ENVat=%.*s%s if _ENVat==nil then break end ",
+                    (int)control.len, control.ptr, suffix, others.ptr, (int)control.len, control.ptr, suffix);
+    lua_source_edit(s, s->previous_end, 0, " end ");
+    buf_deinit(&others);
+}
+
+static void parse_generic_for(struct parser *p, int line) {
+    struct iterator_loop loop = {.begin = p->source.previous_end - strlen("for"),
+                                 .first_local = p->locals.count};
+    p->function->iterator_depth++;
+    parse_new_local(p);
+    if (!is(p, ",") && !is(p, "in"))
+        lua_source_fail_near(&p->source, "'=' or 'in' expected");
+    while (skip(p, ","))
+        parse_new_local(p);
+    loop.in_end = p->source.token_end;
+    loop.line_breaks = p->source.line - line;
+    expect(p, "in");
+    struct script_values values = parse_expressions(p);
+    for (size_t i = loop.first_local; i < p->locals.count; i++)
+        p->locals.items[i].value = script_keys_loop_variable(p->proof, &values, i - loop.first_local);
+    locals_begin(p, loop.first_local);
+    loop.do_begin = p->source.token_begin;
+    parse_loop_body(p, "for", line);
+    p->function->iterator_depth--;
+    if (p->function->is_crowded && p->source.error.len == 0)
+        rewrite_as_while(p, loop);
+}
+
+static void parse_numeric_for(struct parser *p, int line) {
     size_t first = p->locals.count;
     parse_new_local(p);
-    if (skip(p, "=")) {
+    expect(p, "=");
+    parse_expression(p);
+    expect(p, ",");
+    parse_expression(p);
+    if (skip(p, ","))
         parse_expression(p);
-        expect(p, ",");
-        parse_expression(p);
-        if (skip(p, ","))
-            parse_expression(p);
-    } else {
-        if (!is(p, ",") && !is(p, "in"))
-            lua_source_fail_near(&p->source, "'=' or 'in' expected");
-        while (skip(p, ","))
-            parse_new_local(p);
-        expect(p, "in");
-        struct script_values values = parse_expressions(p);
-        for (size_t i = first; i < p->locals.count; i++)
-            p->locals.items[i].value = script_keys_loop_variable(p->proof, &values, i - first);
-    }
     locals_begin(p, first);
     parse_loop_body(p, "for", line);
+}
+
+static void parse_for(struct parser *p, int line) {
+    enum { HIDDEN_LOCALS = 3 }; /* the state of the loop, which counts towards LOCALS_MAX */
+    size_t first = p->locals.count;
+    for (int i = 0; i < HIDDEN_LOCALS; i++)
+        local_add(p, BYTES_NONE, NULL);
+    if (lua_source_is_name(&p->source) && lua_source_is_followed_by(&p->source, "="))
+        parse_numeric_for(p, line);
+    else
+        parse_generic_for(p, line);
     locals_end(p, first);
 }
 
