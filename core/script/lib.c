@@ -1,8 +1,26 @@
 /* lib.c: helpers shared by the script libraries. */
 #include "core/script/lib.h"
 
+#include "core/base/attr.h"
+#include "core/script/lua_internals.h"
+
 #include <stdint.h>
 #include <string.h>
+
+static void *allocate_or_collect(void *L, void *block, size_t old_bytes, size_t bytes) {
+    void *ctx;
+    lua_Alloc allocate = lib_get_allocator_real(L, &ctx);
+    void *resized = allocate(ctx, block, old_bytes, bytes);
+    if (resized != NULL || bytes == 0)
+        return resized;
+    lua_gc(L, LUA_GCCOLLECT, 0);
+    return allocate(ctx, block, old_bytes, bytes);
+}
+
+ATTR_USED lua_Alloc lib_get_allocator(lua_State *L, void **ctx_out) {
+    *ctx_out = L;
+    return allocate_or_collect;
+}
 
 void lib_new(lua_State *L, const luaL_Reg *functions, size_t count) {
     lua_createtable(L, 0, (int)count);

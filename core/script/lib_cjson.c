@@ -49,12 +49,8 @@ static void cjson_need_memory(lua_State *L, size_t bytes) {
     if (bytes > INT_MAX)
         cjson_fail_for_memory(L);
     void *ctx;
-    lua_Alloc allocate = lua_getallocf(L, &ctx);
+    lua_Alloc allocate = lib_get_allocator(L, &ctx);
     void *block = allocate(ctx, NULL, 0, bytes);
-    if (!block) {
-        lua_gc(L, LUA_GCCOLLECT, 0);
-        block = allocate(ctx, NULL, 0, bytes);
-    }
     if (!block)
         cjson_fail_for_memory(L);
     allocate(ctx, block, bytes, 0);

@@ -72,3 +72,7 @@ _Noreturn void luaG_ordererror(lua_State *L, const struct lua_value *a, const st
 #define LUA_WRAP(symbol, result, name, ...)                                                                  \
     result name##_real(__VA_ARGS__) __asm__("__real_" #symbol);                                              \
     result name(__VA_ARGS__) __asm__("__wrap_" #symbol)
+
+/* Lua collects garbage before it gives up on an allocation, but luaL_Buffer calls the allocator directly. So
+ * lua_getallocf returns an allocator that collects too (lib.c). lua_setallocf needs that of the real function. */
+LUA_WRAP(lua_getallocf, lua_Alloc, lib_get_allocator, lua_State *, void **);

@@ -57,7 +57,7 @@ static void pin_run(lua_State *L, void *ctx) {
 
 void lua_stack_call_pinned(lua_State *L, void (*body)(lua_State *L)) {
     struct pin pin = {.body = body, .slot = (uintptr_t)(((const struct lua_state_head *)L)->top - 1)};
-    pin.allocate = lua_getallocf(L, &pin.ctx);
+    pin.allocate = lib_get_allocator_real(L, &pin.ctx);
     lua_setallocf(L, pin_hold, &pin);
     int status = luaD_rawrunprotected(L, pin_run, &pin);
     if (pin.held && status == LUA_OK) {

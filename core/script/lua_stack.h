@@ -7,5 +7,5 @@
  * needs no memory and cannot fail. `body` must leave as many values as it found. Calls may nest. An error or a yield
  * passes through and leaves the stack where it is.
  *
- * During the call, lua_getallocf returns a proxy of the state's allocator. */
+ * During the call, the state's allocator is a proxy. */
 void lua_stack_call_pinned(lua_State *L, void (*body)(lua_State *L));

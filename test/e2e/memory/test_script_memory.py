@@ -71,6 +71,15 @@ def test_decoding_that_runs_out_of_memory_keeps_none(new_server):
         assert server.client()("EVAL", script, 0, '["%s",%s1]' % ("x" * 1700000, "[]," * 10000)) == 50
 
 
+@pytest.mark.parametrize("build", ["s:rep(2)", "table.concat{s, s}", "('%s%s'):format(s, s)", "struct.pack('c0c0', s, s)", "(s .. s):upper()"])
+def test_garbage_does_not_count_against_a_new_string(new_server, build):
+    """Redis 8.8.0 runs these scripts. They keep 5 MB, so Lua's own collection would begin only beyond the limit."""
+    client = new_server(shards=1, args={"script-memory-limit": "8mb"}).client()
+    script = "local s, kept, n = ('x'):rep(100000), {}, 0 for i = 1, 50 do kept[i] = s .. i end collectgarbage() "
+    script += f"for i = 1, 150 do local garbage = s:sub(i * 600) .. s .. s n = #{build} end return n"
+    assert client("EVAL", script, 0) == 200000
+
+
 def test_the_default_limit_follows_maxmemory(new_server):
     client = new_server(shards=1, args={"maxmemory": "64mb"}).client()
     assert "script-memory-limit" in client("EVAL", "return #string.rep('x', 129 * 2^20)", 0)

@@ -1,4 +1,5 @@
 /* Pinned calls, on whichever Lua 5.4 is linked. */
+#include "core/script/lua_internals.h"
 #include "core/script/lua_stack.h"
 
 #include "core/script/lua_internals.h"
@@ -87,14 +88,14 @@ Test(lua_stack, the_stack_returns_to_its_address_and_nothing_leaks) {
         lua_State *L = lib_fixture_open(&memory);
         lua_gc(L, LUA_GCSTOP, 0);
         check_pinned(L, bodies[i]);
-        cr_expect_eq(lua_getallocf(L, NULL), lib_fixture_allocate);
+        cr_expect_eq(lib_get_allocator_real(L, NULL), lib_fixture_allocate);
         lua_close(L);
         cr_expect_eq(memory.used, 0);
     }
 }
 
 static int is_pinned(lua_State *L) {
-    lua_pushboolean(L, lua_getallocf(L, NULL) != lib_fixture_allocate);
+    lua_pushboolean(L, lib_get_allocator_real(L, NULL) != lib_fixture_allocate);
     return 1;
 }
 
