@@ -75,6 +75,7 @@ AREAS = {
     "random": "compat/test_random. compat/test_bulk compat/test_pipeline",
     "histories": "history/",
     "generators": "generators/",
+    "applications": "applications/",
     "programs": "e2e/programs unit/bench",
     "release": "e2e/release e2e/server/test_pool",
 }

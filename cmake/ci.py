@@ -426,7 +426,13 @@ def stage_coverage(tier, tally):
 
 def stage_tools(tier, tally):
     """The pytest cases that need large tools; none may skip"""
-    pytest(tally, "test", "--matrix=1", marks="long_tools", env=servers("release", tier), may_skip=lambda *_: False)
+    pytest(tally, "test", "--ignore=test/applications", "--matrix=1", marks="long_tools", env=servers("release", tier),
+           may_skip=lambda *_: False)
+
+
+def stage_applications(tier, tally):
+    """Unmodified applications on Redis 8.8 and on 1, 16 and 64 shards; none may skip"""
+    pytest(tally, "test/applications", "-n0", marks="", env=servers("release", tier), may_skip=lambda *_: False)
 
 
 def stage_kubernetes(tier, tally):
@@ -575,7 +581,7 @@ CI_STAGES = by_name(stage_rules, stage_format, stage_docs, stage_dev, stage_rele
 STAGES = {
     **CI_STAGES,
     **by_name(stage_fuzz, stage_clang, stage_tidy, stage_hostile, stage_tsan_e2e, stage_coverage, stage_tools,
-              stage_kubernetes),
+              stage_applications, stage_kubernetes),
     "upgrade": pytest_stage("Rolling upgrades from earlier versions, under load", "test/e2e/release/rolling_upgrade.py", "-n0"),
     "matrix-data": pytest_stage("Persistence, replication and cluster tests in every configuration", *DATA_TESTS),
     "matrix-rest": pytest_stage("All other pytest cases in every configuration",

@@ -289,10 +289,9 @@ def rule_markers(tree):
 
 
 def rule_sleeps(tree):
-    """Python tests sleep only through test/support/wait.py. The programs in test/e2e/jobs run outside pytest and cannot import it."""
+    """Python tests sleep only through test/support/wait.py."""
     for source in tree:
-        is_exempt = source.path.startswith(("test/support/wait.py", "test/e2e/jobs/"))
-        if source.suffix == ".py" and source.path.startswith("test/") and not is_exempt:
+        if source.suffix == ".py" and source.path.startswith("test/") and source.path != "test/support/wait.py":
             for match in re.finditer(r"\btime\.sleep\b|\bfrom time import\b.*\bsleep\b", source.text):
                 yield source.path, source.line_of(match.start()), "sleeps: use wait_until, or let_time_pass if time is the input"
 

@@ -4,7 +4,7 @@
 #   client   only redis-cli
 #   package  also what cmake/package.sh needs
 #   test     also what the tests need: clang, Criterion, spin, pytest, stock Redis to compare with, and client libraries
-#   long     only the large tools that the long tier adds to those, such as Prometheus, Chromium and Kubernetes
+#   long     only what the long tier adds to those: applications, and large tools such as Prometheus, Chromium and Kubernetes
 #   aarch64  the cross compiler and arm64 libraries. Some replace the native ones: use a chroot or a container.
 # Runs apt as root or through sudo. On other distributions, install the equivalent packages.
 # If a step fails, the script shows the tool's own output and stops.
@@ -20,9 +20,11 @@ build="gcc $tools $libraries"
 packaging="dpkg-dev file patchelf"
 test="git clang clang-format-19 libclang-rt-dev llvm libcriterion-dev libfuse3-dev spin binutils
       python3 python3-pytest python3-pytest-xdist redis-server redis-tools procps e2fsprogs iproute2 openssl util-linux-extra
-      python3-yaml python3-redis python3-celery python3-rq ruby-sidekiq"
+      python3-yaml python3-redis python3-celery ruby-sidekiq"
 long="prometheus prometheus-redis-exporter chromium systemd buildah podman runc containernetworking-plugins
-      clang-tidy-19 debootstrap eatmydata systemd-container"
+      clang-tidy-19 debootstrap eatmydata systemd-container
+      python3-rq python3-django-cacheops python3-channels-redis nginx libnginx-mod-nchan rspamd php-common php-cli php-redis
+      php-symfony-cache php-illuminate-queue php-illuminate-redis php-illuminate-bus php-illuminate-events"
 
 # Programs that Debian lacks, installed from conda-forge if micromamba is available. Each gets its own directory,
 # build/peers/PROGRAM, because some packages conflict. Columns: setup mode, program, package, version.
@@ -140,7 +142,8 @@ end_installation() {
     [ -d /run/systemd/system ] || return 0
     for package in $missing; do
         case $package in
-        redis-server | prometheus*) $root systemctl disable --quiet "$package" || true ;;
+        redis-server | prometheus* | nginx | rspamd) $root systemctl disable --quiet "$package" || true ;;
+        php-common) $root systemctl disable --quiet phpsessionclean.timer || true ;;
         podman) $root systemctl disable --quiet podman podman.socket podman-restart podman-auto-update podman-auto-update.timer || true ;;
         esac
     done
@@ -148,7 +151,7 @@ end_installation() {
 trap end_installation EXIT
 trap 'exit 1' HUP INT QUIT TERM # or dash does not run the other trap
 case "$missing" in
-*redis-server* | *prometheus* | *podman*)
+*redis-server* | *prometheus* | *podman* | *nginx* | *rspamd* | *php*)
     if [ ! -e $policy ]; then
         has_policy=true
         printf '#!/bin/sh\nexit 101\n' | $root tee $policy >/dev/null

@@ -2,17 +2,13 @@
 
 Run with -s to see the counts."""
 
-import shutil
-import subprocess
-from pathlib import Path
-
 import pytest
 
+from applications.harness import APPLICATIONS, running
 from support.counts import counting
 from support.server import Server
 from support.wait import wait_until
 
-NODE = Path(__file__).parents[1] / "node"
 REPEATS = 200
 UNDECLARED = "redis.call('incr', KEYS[1]) return redis.call('incr', ARGV[1])"
 PUBLISHING = "redis.call('incr', KEYS[1] .. ':n') return redis.call('publish', 'news', 'x')"
@@ -109,11 +105,13 @@ def test_blocking_pop_with_work_in_a_later_queue(client):
 
 
 @pytest.mark.slow
-@pytest.mark.skipif(not shutil.which("node") or not (NODE / "node_modules").exists(), reason="node or its packages are missing")
+@pytest.mark.skipif(not APPLICATIONS["BullMQ"].version(), reason="node or its packages are missing")
 @pytest.mark.parametrize("queue", ["{tagged}", "prefixed"])
 def test_bullmq_job(many_shards, client, queue):
-    with counting(client) as counted:
-        subprocess.run(["node", "bullmq_jobs.js", str(many_shards.port), queue, str(REPEATS)], cwd=NODE, timeout=300, check=True)
+    with running(APPLICATIONS["BullMQ"], many_shards.port, queue) as step:
+        step("work", 20)  # each new connection sends INFO
+        with counting(client) as counted:
+            step("work", REPEATS)
     print(f"BullMQ {queue}: {counted.messages / REPEATS:.1f} messages")
     assert not counted.stopped
     assert counted.messages <= 20 * REPEATS

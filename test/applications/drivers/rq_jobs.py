@@ -1,4 +1,4 @@
-"""RQ jobs for test_job_queues.py."""
+"""RQ jobs for rq_driver.py."""
 
 from rq import get_current_job
 

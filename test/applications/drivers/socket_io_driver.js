@@ -1,4 +1,4 @@
-// Two socket.io servers that reach each other's clients through Redis's channels: node socket_io.test.js PORT.
+// Two socket.io servers that reach each other's clients through Redis's channels.
 "use strict";
 const assert = require("node:assert/strict");
 const { once } = require("node:events");
@@ -7,10 +7,12 @@ const { createAdapter, createShardedAdapter } = require("@socket.io/redis-adapte
 const { createClient } = require("redis");
 const { Server } = require("socket.io");
 const { io } = require("socket.io-client");
-const program = require("./program");
+const { serve } = require("./steps");
+
+const url = process.env.REDIS_URL;
 
 /** A socket.io server and one client of it, which is in the room `room`. */
-async function station(url, makeAdapter, room) {
+async function station(makeAdapter, room) {
   const [publisher, subscriber] = await Promise.all([createClient({ url }).connect(), createClient({ url }).connect()]);
   const http = createServer();
   const server = new Server(http, { adapter: makeAdapter(publisher, subscriber) });
@@ -25,11 +27,19 @@ async function station(url, makeAdapter, room) {
   return { server, client, heard };
 }
 
-async function talk(url, makeAdapter) {
-  const [a, b] = await Promise.all([station(url, makeAdapter, "room a"), station(url, makeAdapter, "room b")]);
+async function connectedPair(makeAdapter) {
+  const [a, b] = await Promise.all([station(makeAdapter, "room a"), station(makeAdapter, "room b")]);
   // Only when both servers have subscribed do they know of each other.
   while ((await a.server.fetchSockets()).length < 2 || (await b.server.fetchSockets()).length < 2);
+  return [a, b];
+}
 
+async function askAll({ server }) {
+  assert.deepEqual((await server.timeout(20000).emitWithAck("question")).sort(), ["room a", "room b"]);
+}
+
+async function talk(makeAdapter) {
+  const [a, b] = await connectedPair(makeAdapter);
   a.server.emit("to all", 1);
   a.server.to("room b").emit("to b", { text: "ü", bytes: Buffer.from([0, 255]) });
   b.server.to("room a").emit("to a", 3);
@@ -42,16 +52,21 @@ async function talk(url, makeAdapter) {
   assert.deepEqual(sorted(b), ["last of a", "last of b", "to all", "to b"]);
   assert.deepEqual(b.heard.find((message) => message[0] === "to b")[1], { text: "ü", bytes: Buffer.from([0, 255]) });
 
-  assert.deepEqual((await a.server.timeout(20000).emitWithAck("question")).sort(), ["room a", "room b"]);
+  await askAll(a);
   a.server.in("room b").disconnectSockets();
   await once(b.client, "disconnect");
   assert.ok(a.client.connected);
 }
 
-async function main(port) {
-  const url = `redis://127.0.0.1:${port}`;
-  await talk(url, (publisher, subscriber) => createAdapter(publisher, subscriber));
-  await talk(url, (publisher, subscriber) => createShardedAdapter(publisher, subscriber, { subscriptionMode: "static" }));
+async function features() {
+  await talk((publisher, subscriber) => createAdapter(publisher, subscriber, { key: "features" }));
+  await talk((publisher, subscriber) => createShardedAdapter(publisher, subscriber, { subscriptionMode: "static" }));
 }
 
-program("socket.io", main);
+const stations = connectedPair(createAdapter);
+
+async function work(count) {
+  for (let n = 0; n < count; n++) await askAll((await stations)[n % 2]);
+}
+
+serve({ features, work });

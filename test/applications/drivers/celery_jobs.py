@@ -1,4 +1,4 @@
-"""Celery tasks for test_job_queues.py."""
+"""Celery tasks for celery_driver.py."""
 
 import os
 

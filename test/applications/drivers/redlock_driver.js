@@ -1,15 +1,14 @@
-// redlock, a lock library built on Lua scripts, against a server: node redlock.test.js PORT.
+// redlock, a lock library built on Lua scripts.
 "use strict";
 const assert = require("node:assert/strict");
 const Redis = require("ioredis");
 const Redlock = require("redlock");
-const program = require("./program");
+const { address, distribute, serve } = require("./steps");
 
-async function main(port) {
-  const options = { port, host: "127.0.0.1" };
-  const redis = new Redis(options);
+async function features() {
+  const redis = new Redis(address);
   const impatient = new Redlock([redis], { retryCount: 0 });
-  const patient = new Redlock([new Redis(options)], { retryCount: 1000, retryDelay: 10, retryJitter: 10 });
+  const patient = new Redlock([new Redis(address)], { retryCount: 1000, retryDelay: 10, retryJitter: 10 });
 
   // Several resources under one lock; they may live on several shards.
   const lock = await impatient.lock(["lock:a", "lock:b", "lock:c"], 60000);
@@ -36,4 +35,15 @@ async function main(port) {
   await (await patient.lock("lock:forgotten", 60000)).unlock();
 }
 
-program("redlock", main);
+const clients = Array.from({ length: 4 }, () => new Redis(address)).map((redis) => ({ redis, redlock: new Redlock([redis]) }));
+const balances = Array(clients.length * 25).fill(0); // no two clients share an account: a retry would wait for 200 ms
+
+const work = (count) =>
+  distribute(clients, count, async ({ redis, redlock }, n) => {
+    const account = n % balances.length;
+    const lock = await redlock.lock(`lock:account:${account}`, 60000);
+    assert.equal(await redis.incr(`account:${account}`), ++balances[account]);
+    await lock.unlock();
+  });
+
+serve({ features, work });

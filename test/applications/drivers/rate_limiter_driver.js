@@ -1,10 +1,10 @@
-// rate-limiter-flexible against a server, with both supported clients: node rate_limiter.test.js PORT.
+// rate-limiter-flexible, with both supported clients.
 "use strict";
 const assert = require("node:assert/strict");
 const Redis = require("ioredis");
 const { createClient } = require("redis");
 const { RateLimiterRedis } = require("rate-limiter-flexible");
-const program = require("./program");
+const { address, distribute, serve } = require("./steps");
 
 async function limit(storeClient, options) {
   const limiter = new RateLimiterRedis({ storeClient, points: 5, duration: 600, ...options });
@@ -30,13 +30,29 @@ async function limit(storeClient, options) {
   assert.equal((await short.consume("carl")).consumedPoints, 1);
 }
 
-async function main(port) {
-  const host = "127.0.0.1";
-  const nodeRedis = await createClient({ socket: { host, port } }).connect();
+async function features() {
+  const nodeRedis = await createClient({ socket: address }).connect();
   await Promise.all([
-    limit(new Redis({ host, port }), { keyPrefix: "ioredis" }),
+    limit(new Redis(address), { keyPrefix: "ioredis" }),
     limit(nodeRedis, { keyPrefix: "node-redis", useRedisPackage: true }),
   ]);
 }
 
-program("rate-limiter-flexible", main);
+const POINTS = 10;
+const REQUESTS_PER_USER = 20;
+const limiters = Array.from({ length: 4 }, () => new RateLimiterRedis({ storeClient: new Redis(address), points: POINTS, duration: 600 }));
+let round = 0;
+
+async function work(count) {
+  let admitted = 0;
+  round++;
+  await distribute(limiters, count, (limiter, n) =>
+    limiter.consume(`user-${round}-${Math.floor(n / REQUESTS_PER_USER)}`).then(
+      () => admitted++,
+      (refusal) => assert.equal(refusal.remainingPoints, 0, refusal),
+    ),
+  );
+  assert.equal(admitted, Math.floor(count / REQUESTS_PER_USER) * POINTS + Math.min(count % REQUESTS_PER_USER, POINTS));
+}
+
+serve({ features, work });
