@@ -2,9 +2,10 @@
 """Runs every benchmark of docs/PERF.md and the README, one after another, and writes their tables again.
 
     bench/publish.py --redis PATH --valkey PATH --suite FOLDER [--trace FILE...]
+    bench/publish.py --redis PATH --valkey PATH --only NAME
 
 It takes two hours or more on two idle cores. It needs root, for network namespaces, memtier_benchmark with TLS, memcached, fio and valgrind on PATH,
-python3-matplotlib and python3-yaml. FOLDER is that of bench/suite. BASALT_PEER_MODULES lists the files of Redis's modules.
+python3-matplotlib, and the packages of `cmake/setup.sh test` and `long`. FOLDER is that of bench/suite. BASALT_PEER_MODULES lists the files of Redis's modules.
 Earlier versions of Basalt, with which some tables compare, are built from the git history.
 A benchmark whose data in docs/perf is of this commit is skipped, so the same command continues an interrupted run."""
 
@@ -34,6 +35,7 @@ MODELLED = "'^(8 connections(, 250 ns|, no pipeline)?|Zipf|MGET of 10|64 connect
 RUNS = {
     "memtier": "compare/memtier.py --server {redis} --server {valkey} --server memcached --server basalt --write --rounds 5",
     "many_shards": "compare/many_shards.py --server {redis} --server {one_shard} --server basalt --write",
+    "applications": f"compare/application_costs.py {REDIS_ONLY} --rounds 3",
     "defaults": "compare/defaults.py --server {redis} --server {valkey} --server {threaded} --server memcached --server basalt --write",
     "disks_shards": f"compare/disks.py {REDIS_ONLY} --shards 1 16 64 --disk local --disk 4000 --rounds 3 --seconds 1",
     "latency": f"compare/latency.py {ALL}",
@@ -65,8 +67,9 @@ def measured_commit(name):
     return json.loads(host.read(report.DIRECTORY / f"{name}.json", "{}")).get("machine", {}).get("commit")
 
 
-def build():
-    for preset, targets in {"release": ["basalt-server", "basalt-load", "basalt-slow-disk"], "model": ["basalt-model"]}.items():
+def build(pending):
+    presets = {"release": ["basalt-server", "basalt-load", "basalt-slow-disk"]} | ({"model": ["basalt-model"]} if "model" in pending else {})
+    for preset, targets in presets.items():
         subprocess.run(["cmake", "--preset", preset], cwd=host.ROOT, check=True, stdout=subprocess.DEVNULL)
         subprocess.run(["cmake", "--build", f"build/{preset}", "--target", *targets], cwd=host.ROOT, check=True)
 
@@ -75,7 +78,7 @@ def main():
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--redis", required=True, type=launch.Program, help="the server of Redis 8.8")
     parser.add_argument("--valkey", required=True, type=launch.Program, help="the server of Valkey 9.1")
-    parser.add_argument("--suite", required=True, type=pathlib.Path, help="the YAML files of Redis's benchmark suite")
+    parser.add_argument("--suite", type=pathlib.Path, help="the YAML files of Redis's benchmark suite")
     parser.add_argument("--trace", nargs="+", default=["zipf", "recency"], help="files or generators for the flash tier's miss ratios")
     parser.add_argument("--only", action="append", choices=RUNS, help="run only this benchmark; may be repeated")
     options = parser.parse_args()
@@ -88,7 +91,9 @@ def main():
              "one_shard": f"one shard={shlex.quote(launch.KNOWN['basalt'])} --shards 1",
              "suite": options.suite, "state": host.ROOT / "build" / f"suite-{commit}.jsonl"}  # fmt: skip
     pending = [name for name in options.only or RUNS if measured_commit(name) != commit]
-    build()
+    if "suite" in pending and not options.suite:
+        parser.error("give --suite, or select other benchmarks with --only")
+    build(pending)
     words |= {word: earlier_server(old) for word, old in BASELINES.items() if any(word in RUNS[name] for name in pending)}
     quoted = {word: shlex.quote(str(value)) for word, value in words.items()} | {"traces": shlex.join(options.trace)}
     for done, name in enumerate(pending, 1):

@@ -123,6 +123,24 @@ def block_always():
     return report.table(["SET/s, by disk", "Shards", SERVERS["redis"], "Basalt", "Basalt / one shard", "Basalt / Redis"], lines)
 
 
+def block_applications():
+    if not is_measured("applications"):
+        return "No results have been published yet."
+    saved = data("applications")
+    machine, shards = saved["machine"], " / ".join(map(str, saved["settings"]["shards"]))
+    lines, ratios = [], []
+    for name, result in saved["results"].items():
+        redis, *own = ({field: statistics.median(rounds) for field, rounds in figures.items()} for figures in result["servers"].values())
+        ratios.append([figures["ratio"] for figures in own])
+        counts = [" / ".join(report.number(figures[field]) if figures[field] else "0" for figures in own) for field in ("messages", "stopped_shards")]
+        lines.append([f"{name} {result['version']}: {result['operation']}", report.number(redis["cpu_us"]),
+                      " / ".join(map(ratio_cell, ratios[-1])), *counts])  # fmt: skip
+    lines.append(["Geometric mean", "", " / ".join(ratio_cell(statistics.geometric_mean(column)) for column in zip(*ratios)), "", ""])
+    source = (f"This table is from {saved['settings']['rounds']} rounds of commit {machine['commit'][:8]}, on {machine['cores']} cores of an {machine['CPU']}. "
+              f"Basalt's figures are for {shards} shards.")  # fmt: skip
+    return source + "\n\n" + report.table(["Per operation", f"{SERVERS['redis']}: CPU, µs", RATIO, "Messages", "Stopped shards"], lines)
+
+
 def block_balance():
     table = data("replication")
     column = table["header"].index("basalt")
@@ -301,11 +319,12 @@ def block_model():
 
 def block_machine():
     machine = data("memtier")["machine"]
-    commits = sorted({data(path.stem)["machine"]["commit"][:8] for path in report.DIRECTORY.glob("*.json")})
+    runs = [data(path.stem)["machine"] for path in report.DIRECTORY.glob("*.json") if path.stem != "applications"]  # it names its own
+    commits = sorted({run["commit"][:8] for run in runs})
     source = f"one run of commit {commits[0]}" if len(commits) == 1 else "runs of several commits, named in the data"
-    has_one_cpu = all(data(path.stem)["machine"]["CPU"] == machine["CPU"] for path in report.DIRECTORY.glob("*.json"))
+    has_one_cpu = all(run["CPU"] == machine["CPU"] for run in runs)
     cpu = f"an {machine['CPU']}" if has_one_cpu else "the machines named there"
-    return f"The figures are from {source}, on {machine['cores']} cores of {cpu}, over loopback."
+    return f"Unless a table names its own run, the figures are from {source}, on {machine['cores']} cores of {cpu}, over loopback."
 
 
 BLOCKS = {name.removeprefix("block_"): function for name, function in list(globals().items()) if name.startswith("block_")}

@@ -18,8 +18,8 @@ def read_counters(client):
 
 @contextmanager
 def counting(client):
-    """Afterwards the result has `messages`, `global_stops`, `rollbacks` and `stopped`, a set of shards. The messages of
-    INFO itself are subtracted.
+    """Afterwards the result has `messages`, `global_stops`, `rollbacks`, `stopped`, a set of shards, and `shard_stops`,
+    which counts a stop once for each of its shards. The messages of INFO itself are subtracted.
 
     Turns the slow log off and leaves it off. Any command is slow if its thread is preempted, and the key's owner then sends
     the entry to the client's shard, which would count as a message."""
@@ -33,6 +33,7 @@ def counting(client):
     result.messages = after.messages - before.messages - (before.messages - first.messages)
     result.global_stops = after.global_stops - before.global_stops
     result.rollbacks = after.rollbacks - before.rollbacks
+    result.shard_stops = sum(after.stops) - sum(before.stops)
     result.stopped = {shard for shard, count in enumerate(after.stops) if count != before.stops[shard]}
 
 
