@@ -72,7 +72,7 @@ AREAS = {
     "sentinel": "unit/cluster/acceptor sim/sentinel model/ e2e/replication/test_sentinel e2e/replication/test_sync_election",
     "cluster": "unit/cluster/gossip sim/cluster compat/scripts/cluster e2e/cluster",
 
-    "random": "compat/test_random. compat/test_bulk compat/test_pipeline",
+    "random": "compat/test_random. compat/test_bulk compat/test_pipeline compat/test_masked",
     "histories": "history/",
     "generators": "generators/",
     "applications": "applications/",

@@ -271,11 +271,11 @@ static int64_t kernel_fresh_ns(const struct io *io) {
     return START_NS + machine.running->now / NS;
 }
 
-static int64_t kernel_fresh_wall_ms(const struct io *io) {
+static int64_t kernel_fresh_wall_us(const struct io *io) {
     if (!machine.running)
-        return io->wall_ms;
+        return io->wall_ms * 1000;
     machine_spend(machine.running, SPENT_WORK, COST_CLOCK);
-    return WALL_START_MS + machine.running->now / (1000 * US);
+    return WALL_START_MS * 1000 + machine.running->now / US;
 }
 
 /* ---- listeners and streams ---- */
@@ -368,7 +368,7 @@ static const struct io_ops kernel_ops = {
     .dispatch = kernel_dispatch,
     .wake = kernel_wake,
     .fresh_ns = kernel_fresh_ns,
-    .fresh_wall_ms = kernel_fresh_wall_ms,
+    .fresh_wall_us = kernel_fresh_wall_us,
     .listener_start = kernel_listener_start,
     .stream_start = kernel_stream_start,
     .stream_pause = kernel_stream_pause,

@@ -274,7 +274,7 @@ struct engine {
     uint64_t hash_seed;                         /* equal in all shards of a server */
     const struct config *config;                /* borrowed, read-only; CONFIG SET replaces the pointer */
     int64_t now_ms;                             /* Unix time, constant during a command or transaction */
-    int64_t now_us;                             /* now_ms with microsecond precision */
+    int64_t now_us;                             /* now_ms in microseconds, for TIME */
     struct rng rng;
     struct engine_stats stats;
     struct engine_ops ops;

@@ -111,14 +111,14 @@ bool io__process_cpus(cpu_set_t *cpus) {
     return sched_getaffinity(getpid(), sizeof *cpus, cpus) == 0; /* the main thread is never pinned */
 }
 
-int64_t io__real_wall_ms(const struct io *io) {
+int64_t io__real_wall_us(const struct io *io) {
     (void)io;
-    return read_clock_ns(CLOCK_REALTIME) / NS_PER_MS;
+    return read_clock_ns(CLOCK_REALTIME) / NS_PER_US;
 }
 
 void io__update_clock(struct io *io) {
     atomic_store_explicit(&io->now_ns, io__monotonic_ns(), memory_order_relaxed);
-    atomic_store_explicit(&io->wall_ms, io__real_wall_ms(io), memory_order_relaxed);
+    atomic_store_explicit(&io->wall_ms, read_clock_ns(CLOCK_REALTIME) / NS_PER_MS, memory_order_relaxed);
 }
 
 int64_t io_now_ns(const struct io *io) {
@@ -133,8 +133,8 @@ int64_t io_fresh_ns(const struct io *io) {
     return io->ops->fresh_ns(io);
 }
 
-int64_t io_fresh_wall_ms(const struct io *io) {
-    return io->ops->fresh_wall_ms(io);
+int64_t io_fresh_wall_us(const struct io *io) {
+    return io->ops->fresh_wall_us(io);
 }
 
 uint64_t io_syscalls(const struct io *io) {

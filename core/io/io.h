@@ -101,8 +101,8 @@ int64_t io_now_ns(const struct io *io);
 int64_t io_wall_ms(const struct io *io);
 int64_t io_fresh_ns(const struct io *io);
 
-/* Reads the wall clock, in Unix milliseconds. Any thread may call it. */
-int64_t io_fresh_wall_ms(const struct io *io);
+/* Reads the wall clock, in Unix microseconds. Any thread may call it. */
+int64_t io_fresh_wall_us(const struct io *io);
 
 /* Number of polling and socket system calls since io_open, excluding io_wake. For benchmarks. */
 uint64_t io_syscalls(const struct io *io);

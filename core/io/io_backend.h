@@ -45,7 +45,7 @@ struct io_ops {
     void (*trim)(struct io *io); /* may be NULL */
     void (*wake)(struct io *io);
     int64_t (*fresh_ns)(const struct io *io);
-    int64_t (*fresh_wall_ms)(const struct io *io);
+    int64_t (*fresh_wall_us)(const struct io *io);
     enum err (*listener_start)(struct io *io, struct io_listener *listener);
     void (*listener_stop)(struct io *io, struct io_listener *listener);
     enum err (*stream_start)(struct io *io, struct io_stream *stream);
@@ -115,8 +115,8 @@ enum err io_sim__open(const struct io_options *options, struct io **io_out);
 /* Initializes the common fields. */
 void io__init(struct io *io, const struct io_ops *ops);
 
-/* The fresh_wall_ms of the backends that use the kernel. */
-int64_t io__real_wall_ms(const struct io *io);
+/* The fresh_wall_us of the backends that use the kernel. */
+int64_t io__real_wall_us(const struct io *io);
 
 /* Refreshes the cached clocks. */
 void io__update_clock(struct io *io);

@@ -334,14 +334,15 @@ static int64_t oldest_direct_ns(const struct sim_io *s) {
     return age_ns;
 }
 
-static int64_t sim_fresh_wall_ms(const struct io *io) {
+static int64_t sim_fresh_wall_us(const struct io *io) {
     const struct io_sim *sim = sim_io_of(io)->sim;
-    return sim->options.wall_start_ms + sim->wall_jump_ms + (sim->now_ns - START_NS) / NS_PER_MS;
+    return (sim->options.wall_start_ms + sim->wall_jump_ms) * US_PER_MS +
+           (sim->now_ns - START_NS) / NS_PER_US;
 }
 
 static void update_clock(struct sim_io *s) {
     s->base.now_ns = s->sim->now_ns;
-    s->base.wall_ms = sim_fresh_wall_ms(&s->base);
+    s->base.wall_ms = sim_fresh_wall_us(&s->base) / US_PER_MS;
 }
 
 static unsigned sim_poll(struct io *io, int64_t timeout_ns) {
@@ -544,7 +545,7 @@ static const struct io_ops sim_ops = {
     .dispatch = sim_dispatch,
     .wake = sim_wake,
     .fresh_ns = sim_fresh_ns,
-    .fresh_wall_ms = sim_fresh_wall_ms,
+    .fresh_wall_us = sim_fresh_wall_us,
     .listener_start = sim_listener_start,
     .listener_stop = sim_listener_stop,
     .stream_start = sim_stream_start,

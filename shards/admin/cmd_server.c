@@ -9,15 +9,12 @@
 #include "shards/request/deferred.h"
 #include "shards/runtime/server.h"
 
-#include <time.h>
-
-/* TIME reads the system clock, because the shard's cached clock is only accurate to a millisecond. */
+/* TIME returns the clock by which keys expire, so no later command runs at an earlier time. That clock stands still
+ * during a script or EXEC, as in Redis 8.8. */
 void cmd_time(struct exec *x) {
-    struct timespec now;
-    clock_gettime(CLOCK_REALTIME, &now);
-    int64_t now_us = (int64_t)now.tv_sec * US_PER_S + now.tv_nsec / NS_PER_US;
-    if (x->is_nested)
-        now_us = x->engine->now_us; /* the frozen clock used for expiration */
+    if (!x->is_nested)
+        shard_update_clock(x->host);
+    int64_t now_us = x->engine->now_us;
     resp_array(x->out, 2);
     resp_bulk_int(x->out, now_us / US_PER_S);
     resp_bulk_int(x->out, now_us % US_PER_S);

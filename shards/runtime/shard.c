@@ -11,7 +11,6 @@
 #include "shards/runtime/yield.h"
 
 static const int64_t SHARD_CLOCK_STEP_US = US_PER_S;
-static const int64_t SHARD_LONG_COMMAND_US = 1000;
 
 struct conn *shard_find_conn(const struct shard *shard, uint64_t id) {
     struct hashtable_node *node = hashtable_find(&shard->conns_by_id, id);
@@ -24,10 +23,8 @@ void shard_set_clock(struct shard *shard, int64_t wall_us) {
         engine_set_clock(&shard->engine, wall_us);
 }
 
-void shard_advance_clock(struct shard *shard, int64_t begun_us, uint64_t ticks) {
-    int64_t us = (int64_t)((double)ticks / shard->server->ticks_per_us);
-    if (us >= SHARD_LONG_COMMAND_US)
-        shard_set_clock(shard, begun_us + us);
+void shard_update_clock(struct shard *shard) {
+    shard_set_clock(shard, io_fresh_wall_us(shard->io));
 }
 
 void shard_send(struct shard *from, unsigned to, struct message *message) {
@@ -62,9 +59,9 @@ static void shard_run_messages(struct shard *shard, struct message *oldest) {
  * thread was busy or without a CPU. Its command must not run at a time before the client sent it: a lock would expire
  * early, or an expired key be returned. */
 static void shard_catch_up_clock(struct shard *shard) {
-    int64_t wall_ms = io_fresh_wall_ms(shard->io);
-    if (wall_ms != shard->engine.now_ms)
-        shard_set_clock(shard, wall_ms * US_PER_MS);
+    int64_t wall_us = io_fresh_wall_us(shard->io);
+    if (wall_us / US_PER_MS != shard->engine.now_ms)
+        shard_set_clock(shard, wall_us);
 }
 
 bool shard_run_inbox(struct shard *shard) {

@@ -202,10 +202,11 @@ struct conn *shard_new_primary_conn(struct shard *shard, struct conn_host *host,
  * time at different moments, and an expired key must not reappear. A larger step is a real clock change. */
 void shard_set_clock(struct shard *shard, int64_t wall_us);
 
-/* Advances the clock after a slow command that started at `begun_us` and took `ticks` (cycles.h). The clock is
- * frozen during a command, so call this before follow-up work in the same iteration that must see new expirations. A
- * nested event loop may have advanced the clock already. */
-void shard_advance_clock(struct shard *shard, int64_t begun_us, uint64_t ticks);
+/* Sets the shard's clock from the system's, to the microsecond. Plain commands share one reading in milliseconds. Each
+ * script and EXEC needs its own, because applications use TIME in them to name and order events. So do the clients
+ * that a command unblocks, since the command may have been slow. Never call it in a nested command: the time must not
+ * change during a transaction. */
+void shard_update_clock(struct shard *shard);
 
 /* The place in the AOF that effects now go to; NULL: its end. */
 static inline struct aof_reservation *shard_aof_reservation(const struct shard *shard) {

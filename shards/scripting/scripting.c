@@ -403,6 +403,8 @@ void scripting_run(struct shard *shard, struct script_run *run, const struct scr
     if ((shard->slots && !scripting_admit_in_cluster(shard, run)) || !scripting_admit(shard, run))
         return;
     struct exec *x = run->x;
+    if (!x->is_nested)
+        shard_update_clock(shard);
     struct undo undo;
     bool is_attempt = x->engines != NULL ? !shard_stops_all(shard) && x->undo == NULL : !x->is_nested;
     bool has_undo = is_attempt && shard->server->shard_count > 1 && !has_proof(shard, call->text);

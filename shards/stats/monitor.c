@@ -73,7 +73,7 @@ static void monitor_put_line(struct shard *shard, const struct conn *conn, int d
         shard->monitor->has_dropped = true; /* I3 */
         return;
     }
-    int64_t now_us = shard->engine.now_us;
+    int64_t now_us = io_fresh_wall_us(shard->io);
     int shown = redact_from(command, argc, argv);
     buf_printf(line, "+%" PRId64 ".%06d ", now_us / US_PER_S, (int)(now_us % US_PER_S));
     if (conn)

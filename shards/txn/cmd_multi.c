@@ -239,7 +239,11 @@ static void exec_run_batch(struct exec *x, struct multi_batch *batch) {
 
 /* EXEC. Frees the queued commands, unless they are a part of a one-phase EXEC or will be retried. */
 void cmd_exec(struct exec *x) {
-    struct multi_batch *batch = ((struct shard *)x->host)->current->multi;
+    struct shard *shard = x->host;
+    struct multi_batch *batch = shard->current->multi;
+    /* The shards of a global or one-phase transaction have agreed on its time already. */
+    if (x->engines == NULL && !(shard->current->flags & REQUEST_SHARES_CLOCK))
+        shard_update_clock(shard);
     if (!exec_is_clean(x, batch))
         resp_null_array(x->out);
     else if (!exec_refuse_late(x, batch))

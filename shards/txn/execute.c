@@ -83,8 +83,6 @@ static bool execute_must_wait(struct shard *shard, const struct request *r) {
  * (commit.h). Returns true if the reply was appended. */
 ATTR_HOT_INLINE bool execute_call(struct shard *shard, const struct call *call, uint64_t *lsn_out) {
     const struct request *r = call->request;
-    uint64_t begun = shard->ticks;
-    int64_t begun_us = shard->engine.now_us;
     if (UNLIKELY(shard->has_lsns))
         commit_begin(shard, r);
     effect_log_next_request(shard);
@@ -94,7 +92,7 @@ ATTR_HOT_INLINE bool execute_call(struct shard *shard, const struct call *call, 
         txn_retry(shard, r);
     bool has_woken = wait_queue_is_due(shard->wait_queue);
     if (UNLIKELY(has_woken)) {
-        shard_advance_clock(shard, begun_us, shard->ticks - begun);
+        shard_update_clock(shard);
         wait_queue_serve(shard);
     }
     *lsn_out = UNLIKELY(shard->has_lsns) ? commit_end(shard, r) : 0;

@@ -5,7 +5,7 @@
  *   I2  The coordinator's own thread holds the batons of those shards exactly while it runs the handler and finishes
  *       the parts. It sets each shard's wanted_by first. By I1 no other transaction writes that word until it is
  *       cleared.
- *   I3  The shards and the coordinator use the latest of their clocks while the handler runs.
+ *   I3  The shards and the coordinator have the same time while the handler runs.
  *   I4  A command that may write reserves an AOF frame on each shard on arrival. The frames are filled together, and
  *       recovery keeps all parts or none.
  *   I5  The handler delivers Pub/Sub messages and keyspace events directly, so no older event may be in transit. With
@@ -70,7 +70,6 @@ struct txn_global_part {
     struct effect_reservation reservation; /* I4 */
     struct buf effects;                    /* the engine's effects, set aside during a yield (I9) */
     int effects_db;                        /* the selected database at the end of `effects` */
-    int64_t clock_us;                      /* the shard's time at its grant (I3) */
     uint64_t lsn;                          /* the LSN of this shard that the reply depends on */
 };
 
@@ -186,7 +185,6 @@ static void txn_global_on_granted(struct shard *shard, struct message *message) 
  * all that the others have sent before (delivery.h). */
 static void txn_global_grant(struct shard *shard, struct message *message) {
     struct txn_global_part *part = CONTAINER_OF(message, struct txn_global_part, message);
-    part->clock_us = shard->engine.now_us;
     shard_send_collected(shard);
     YIELD_POINT();
     if (atomic_fetch_sub(&part->txn->pending, 1) != 1)
@@ -357,14 +355,18 @@ void txn_global_yield(struct shard *shard, bool (*is_over)(const void *ctx), con
         txn_global_swap_attempt(shard, txn, shard->undo);
 }
 
-/* Sets the clocks of the coordinator and the stopped shards to the latest among them (I3). */
+/* Reads the time, and gives it to the coordinator and the stopped shards (I3). */
 static void txn_global_set_clock(struct shard *shard, const struct txn_global *txn) {
-    int64_t clock_us = shard->engine.now_us;
-    for (unsigned i = 0; i < txn->part_count; i++)
-        clock_us = MAX_OF(txn->parts[i].clock_us, clock_us);
-    shard_set_clock(shard, clock_us);
-    for (unsigned i = 0; i < txn->part_count; i++)
-        shard_set_clock(txn->parts[i].owner, clock_us);
+    int64_t wall_us = io_fresh_wall_us(shard->io);
+    shard_set_clock(shard, wall_us);
+    /* A shard is ahead if the system's clock has just been set back a little. */
+    for (unsigned i = 0; i < txn->part_count; i++) {
+        shard_set_clock(txn->parts[i].owner, wall_us);
+        if (txn->parts[i].owner->engine.now_us > shard->engine.now_us)
+            shard_set_clock(shard, txn->parts[i].owner->engine.now_us);
+    }
+    for (unsigned i = 0; shard->engine.now_us != wall_us && i < txn->part_count; i++)
+        shard_set_clock(txn->parts[i].owner, shard->engine.now_us);
 }
 
 /* Calls the handler. A retry gets the random numbers of its failed attempt. */
@@ -393,9 +395,8 @@ static void txn_global_list_engines(const struct shard *shard, const struct txn_
 }
 
 /* Runs the handler. Returns false if the request is retried. */
-static bool txn_global_call(struct shard *shard, struct txn_global *txn, uint64_t *ticks_out) {
+static bool txn_global_call(struct shard *shard, struct txn_global *txn) {
     const struct request *r = &txn->request;
-    *ticks_out = 0;
     if (txn->holds_clients && !txn_retry_may_start(shard, &txn->request)) /* I7 */
         return false;
     if (txn->holds_clients)
@@ -409,8 +410,7 @@ static bool txn_global_call(struct shard *shard, struct txn_global *txn, uint64_
     enum call_result result = txn_global_replay(shard, txn, engines);
     must(result == CALL_DONE || (result == CALL_RETRY && txn->stop.is_partial));
     txn_global_set_cause(shard, txn, (struct push_cause){0});
-    *ticks_out = shard->ticks - begun;
-    turn_learn(shard, r, *ticks_out);
+    turn_learn(shard, r, shard->ticks - begun);
     return result == CALL_DONE;
 }
 
@@ -516,9 +516,7 @@ static void txn_global_run(struct shard *shard, struct txn_global *txn) {
     txn_global_set_clock(shard, txn);
     shard->global_txns->running = txn;
     txn_global_enter_reservations(shard, txn);
-    int64_t begun_us = shard->engine.now_us;
-    uint64_t ticks;
-    bool is_done = txn_global_call(shard, txn, &ticks);
+    bool is_done = txn_global_call(shard, txn);
     shard->global_txns->running = NULL;
     held_usage_note_all(shard); /* each shard now serves its blocked clients */
     if (txn->is_linking)
@@ -527,9 +525,7 @@ static void txn_global_run(struct shard *shard, struct txn_global *txn) {
         txn_retry(shard, &txn->request);
     if (shard->reservation == &txn->no_frame)
         effect_reservation_leave(shard);
-    shard_advance_clock(shard, begun_us, ticks);
-    for (unsigned i = 0; i < txn->part_count; i++)
-        shard_advance_clock(txn->parts[i].owner, begun_us, ticks);
+    txn_global_set_clock(shard, txn);                /* for the clients that it has unblocked */
     if (is_done && request_may_write(&txn->request)) /* I4 */
         txn_global_serve_together(shard, txn);
     for (unsigned i = 0; i < txn->part_count; i++)

@@ -244,6 +244,8 @@ static void on_time_agreed(struct shard *shard, struct message *message) {
  * that part. */
 static bool report(struct shard *shard, struct one_phase_part *part, struct deferred *waiting) {
     struct one_phase *txn = part->txn;
+    if (part->uses_time)
+        shard_update_clock(shard);
     part->reported_us = shard->engine.now_us;
     part->waiting = waiting;
     YIELD_POINT();

@@ -45,12 +45,12 @@ struct model {
 };
 
 static int64_t read_clock(const struct io *io) {
-    return CONTAINER_OF(io, struct model, clock)->now_ms;
+    return CONTAINER_OF(io, struct model, clock)->now_ms * 1000;
 }
 
 static void begin(struct model *t, int shards, uint64_t seed) {
     char why[256] = "";
-    static const struct io_ops clock_ops = {.fresh_ns = io_now_ns, .fresh_wall_ms = read_clock};
+    static const struct io_ops clock_ops = {.fresh_ns = io_now_ns, .fresh_wall_us = read_clock};
     *t = (struct model){.now_ms = START_MS, .clock.ops = &clock_ops};
     rng_init(&t->rng, seed);
     t->config = mem_zalloc(sizeof *t->config);
