@@ -1,4 +1,7 @@
-/* watch.c: a hash table of watched keys, each with a list of watchers.
+/* watch.c: a hash table of watched keys, and one of their watchers.
+ *
+ * A key lists only its *clean* watchers, which have seen no change yet. So each watcher costs one step in all, however
+ * many others there are and however often the key is written.
  *
  *   I1  A key is in the table exactly while it has watchers.
  *   I2  engine_ops.on_changed calls this module while any key is watched (shard_observe_changes).
@@ -14,9 +17,10 @@
 #include "shards/runtime/shard.h"
 
 struct watch_entry {
-    struct watch_entry *next;
+    struct hashtable_node node; /* in watch.entries */
+    struct link clean;          /* in watched_key.clean; unlinked once the key has changed */
+    const struct watched_key *key;
     const struct conn *client;
-    bool is_dirty;
     bool existed; /* I3 */
 };
 
@@ -24,7 +28,8 @@ struct watched_key {
     struct hashtable_node node;
     struct link in_db; /* in watch.keys_by_db */
     uint64_t hash;     /* of the name */
-    struct watch_entry *watchers;
+    struct link clean; /* struct watch_entry */
+    size_t watcher_count;
     int db;
     uint32_t len;
     char name[];
@@ -40,17 +45,31 @@ static struct watched_key *watch_lookup(const struct watch *watch, int db, struc
     return NULL;
 }
 
+static uint64_t watch_entry_hash(const struct watched_key *key, const struct conn *client) {
+    return keyhash_hash(bytes_of((const char *)&client, sizeof(uintptr_t)), key->node.hash);
+}
+
+static struct watch_entry *watch_find_entry(const struct watch *watch, const struct watched_key *key,
+                                            const struct conn *client) {
+    for (struct hashtable_node *n = hashtable_find(&watch->entries, watch_entry_hash(key, client)); n;
+         n = hashtable_find_next(n)) {
+        struct watch_entry *entry = CONTAINER_OF(n, struct watch_entry, node);
+        if (entry->key == key && entry->client == client)
+            return entry;
+    }
+    return NULL;
+}
+
 void watch_deinit(struct watch *watch) {
+    for (struct hashtable_node *n = hashtable_first(&watch->entries), *next; n; n = next) {
+        next = hashtable_next(&watch->entries, n);
+        mem_free(CONTAINER_OF(n, struct watch_entry, node));
+    }
     for (struct hashtable_node *n = hashtable_first(&watch->keys), *next; n; n = next) {
         next = hashtable_next(&watch->keys, n);
-        struct watched_key *key = CONTAINER_OF(n, struct watched_key, node);
-        for (struct watch_entry *entry = key->watchers; entry;) {
-            struct watch_entry *after = entry->next;
-            mem_free(entry);
-            entry = after;
-        }
-        mem_free(key);
+        mem_free(CONTAINER_OF(n, struct watched_key, node));
     }
+    hashtable_deinit(&watch->entries);
     hashtable_deinit(&watch->keys);
     link_groups_deinit(&watch->keys_by_db);
 }
@@ -70,38 +89,38 @@ void watch_add(struct shard *shard, const struct conn *client, int db, struct by
         watched->node.hash = keyhash_in_db(hash, db);
         watched->hash = hash;
         watched->db = db;
+        link_init_head(&watched->clean);
         watched->len = (uint32_t)key.len;
         if (key.len)
             memcpy(watched->name, key.ptr, key.len);
         hashtable_add(&watch->keys, &watched->node); /* I1 */
         link_groups_add(&watch->keys_by_db, (uint64_t)db, &watched->in_db);
         shard_observe_changes(shard, &watch->is_observing, watch->keys.count != 0);
+    } else if (watch_find_entry(watch, watched, client) != NULL) {
+        return;
     }
-    for (const struct watch_entry *entry = watched->watchers; entry; entry = entry->next)
-        if (entry->client == client)
-            return;
-    struct watch_entry *entry = mem_zalloc(sizeof *entry);
-    entry->client = client;
-    entry->existed = watch_key_exists(shard, db, key, hash);
-    entry->next = watched->watchers;
-    watched->watchers = entry;
+    struct watch_entry *entry = mem_alloc(sizeof *entry);
+    *entry = (struct watch_entry){.node.hash = watch_entry_hash(watched, client),
+                                  .key = watched,
+                                  .client = client,
+                                  .existed = watch_key_exists(shard, db, key, hash)};
+    hashtable_add(&watch->entries, &entry->node);
+    link_push_back(&watched->clean, &entry->clean);
+    watched->watcher_count++;
 }
 
 bool watch_take(struct shard *shard, const struct conn *client, int db, struct bytes key, uint64_t hash) {
     struct watch *watch = shard->watch;
     struct watched_key *watched = watch_lookup(watch, db, key, hash);
-    if (!watched)
-        return true;
-    struct watch_entry **at = &watched->watchers;
-    while (*at && (*at)->client != client)
-        at = &(*at)->next;
-    struct watch_entry *entry = *at;
+    struct watch_entry *entry = watched ? watch_find_entry(watch, watched, client) : NULL;
     if (!entry)
         return true;
-    bool is_clean = !entry->is_dirty && (!entry->existed || watch_key_exists(shard, db, key, hash));
-    *at = entry->next;
+    bool is_clean =
+        link_is_linked(&entry->clean) && (!entry->existed || watch_key_exists(shard, db, key, hash));
+    link_remove(&entry->clean);
+    hashtable_remove(&watch->entries, &entry->node);
     mem_free(entry);
-    if (!watched->watchers) { /* I1 */
+    if (--watched->watcher_count == 0) { /* I1 */
         hashtable_remove(&watch->keys, &watched->node);
         link_groups_remove(&watch->keys_by_db, &watched->in_db);
         mem_free(watched);
@@ -111,10 +130,10 @@ bool watch_take(struct shard *shard, const struct conn *client, int db, struct b
 }
 
 void watch_note_changed(struct shard *shard, int db, struct bytes key, uint64_t hash) {
-    const struct watched_key *watched = watch_lookup(shard->watch, db, key, hash);
+    struct watched_key *watched = watch_lookup(shard->watch, db, key, hash);
     if (watched)
-        for (struct watch_entry *entry = watched->watchers; entry; entry = entry->next)
-            entry->is_dirty = true;
+        LINK_FOR_EACH_SAFE (struct watch_entry, entry, &watched->clean, clean)
+            link_remove(&entry->clean);
 }
 
 void watch_note_replaced(struct shard *shard, int db) {
@@ -123,16 +142,18 @@ void watch_note_replaced(struct shard *shard, int db) {
         return;
     LINK_FOR_EACH (struct watched_key, key, head, in_db) {
         bool exists = watch_key_exists(shard, db, bytes_of(key->name, key->len), key->hash);
-        for (struct watch_entry *entry = key->watchers; entry; entry = entry->next)
-            entry->is_dirty |= entry->existed || exists; /* I3 */
+        LINK_FOR_EACH_SAFE (struct watch_entry, entry, &key->clean, clean)
+            if (entry->existed || exists) /* I3 */
+                link_remove(&entry->clean);
     }
 }
 
 void watch_check(const struct watch *watch) {
     hashtable_check(&watch->keys);
+    hashtable_check(&watch->entries);
     for (struct hashtable_node *n = hashtable_first(&watch->keys); n; n = hashtable_next(&watch->keys, n)) {
         const struct watched_key *key = CONTAINER_OF(n, struct watched_key, node);
-        must(key->watchers != NULL);
+        must(key->watcher_count != 0);
     }
 }
 

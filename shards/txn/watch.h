@@ -1,6 +1,6 @@
 /* watch.h: tracks which clients WATCH keys of this shard, and whether these keys have changed.
  *
- * The key's owner keeps one entry per watching client and marks it dirty on every change (engine_ops.on_changed).
+ * The key's owner keeps one entry per watching client and marks it dirty at the next change (engine_ops.on_changed).
  * EXEC reaches the owners of all watched keys, removes the entries and checks that they are clean. UNWATCH, DISCARD,
  * RESET and a disconnect remove them by message (multi.h).
  *
@@ -23,6 +23,7 @@ struct shard;
 
 struct watch {
     struct hashtable keys;         /* struct watched_key */
+    struct hashtable entries;      /* struct watch_entry, by key and client */
     struct link_groups keys_by_db; /* the watched keys of each database */
     bool is_observing;             /* see shard_observe_changes */
     unsigned watching_clients;     /* this shard's connections that watch any key, for INFO */

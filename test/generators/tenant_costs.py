@@ -81,3 +81,15 @@ def test_changing_a_role_visits_only_its_own_users(start):
     with_one = work_of(*change)
     admin.pipeline(*(("ACL", "SETUSER", f"t{n}", "role=common") for n in range(USERS)))
     assert work_of(*change) <= 3 * with_one
+
+
+def test_a_key_with_many_invalidated_watchers(start):
+    """Redis 8.8.0 forgets a watcher at the first change, so later writes do not visit it."""
+    resource.setrlimit(resource.RLIMIT_NOFILE, (resource.getrlimit(resource.RLIMIT_NOFILE)[1],) * 2)
+    server, work_of = start(maxclients=CLIENTS + 100)
+    commands = [("WATCH", "k"), ("SET", "k", "value")]
+    with_one = [work_of(*command) for command in commands]
+    for _ in range(CLIENTS):
+        assert server.client()("WATCH", "k") == "OK"
+    for command, work in zip(commands, with_one):
+        assert work_of(*command) <= 1.1 * work, command
