@@ -67,12 +67,12 @@ uint64_t *effect_dirty_counter(const struct key_view *kv) {
 
 static inline void signal_modified(const struct engine *engine, const struct key_view *kv) {
     if (UNLIKELY(engine->ops.on_changed != NULL) && !kv->is_metadata_only)
-        engine->ops.on_changed(engine->ops.ctx, kv->db, kv->key, kv->hash);
+        engine->ops.on_changed(engine->ops.ctx, kv->db, kv->key, kv->hash, kv->x->is_implicit);
 }
 
 void effect_signal_modified(struct key_view *kv) {
     if (kv->lent)
-        lent_uses_add_change(&kv->lent->uses); /* the owner signals it later */
+        lent_uses_add_change(&kv->lent->uses, kv->x->is_implicit); /* the owner signals it later */
     else
         signal_modified(key_engine(kv), kv);
 }
@@ -107,7 +107,7 @@ ATTR_NOINLINE static void effect_put_slow(struct key_view *kv, int db, int argc,
         struct lent_effects *owner_effects = &kv->x->lent->effects[kv->lent->owner];
         owner_effects->dirty++;
         if (!kv->is_metadata_only)
-            lent_uses_add_change(&kv->lent->uses);
+            lent_uses_add_change(&kv->lent->uses, kv->x->is_implicit);
         if (goes_to_aof(kv->x, kv->x->engine)) {
             effect_select(&owner_effects->text, &owner_effects->db, db);
             effect_write(&owner_effects->text, effect_name(kv->x, argv[0]), argc, argv);

@@ -20,9 +20,11 @@ struct lent_uses {
     bool is_changed_first;
     uint16_t cycles; /* saturates at UINT16_MAX */
     bool is_read_last;
+    bool is_implicit; /* the last change was an expiry */
 };
 
-static inline void lent_uses_add_change(struct lent_uses *uses) {
+static inline void lent_uses_add_change(struct lent_uses *uses, bool is_implicit) {
+    uses->is_implicit = is_implicit;
     if (uses->is_read_last && uses->cycles < UINT16_MAX)
         uses->cycles++;
     else if (uses->cycles == 0)

@@ -230,7 +230,9 @@ static void tracking_invalidate_key(struct shard *shard, struct tracked_key *key
     tracking_table_free_key(key);
 }
 
-static void tracking_apply_change(struct shard *shard, struct bytes key, uint64_t hash) {
+/* An implicit change, such as an expiry, has no writer for BCAST NOLOOP. Without BCAST, Redis 8.8 counts it as a write
+ * of the client that has triggered it. */
+static void tracking_apply_change(struct shard *shard, struct bytes key, uint64_t hash, bool is_implicit) {
     struct tracking *t = shard->tracking;
     struct push_cause cause = shard_get_cause(shard);
     struct tracked_key *known = t->table.keys.count ? tracking_table_take(&t->table, key, hash) : NULL;
@@ -239,7 +241,7 @@ static void tracking_apply_change(struct shard *shard, struct bytes key, uint64_
         tracking_invalidate_key(shard, known, cause);
     }
     if (t->is_broadcasting)
-        t->is_broadcasting = tracking_broadcast(shard, key, hash, cause.conn_id);
+        t->is_broadcasting = tracking_broadcast(shard, key, hash, is_implicit ? 0 : cause.conn_id);
     if (UNLIKELY(!tracking_is_on(t)))
         shard_observe_changes(shard, &t->is_observing, false); /* I1 */
 }
@@ -309,13 +311,14 @@ struct tracking_use {
     uint64_t hash;
     size_t name_len;
     bool is_read;
+    bool is_implicit; /* see engine_ops.on_changed */
 };
 
 static void tracking_apply_use(struct shard *shard, const struct tracking_use *use, const char *name) {
     if (use->is_read)
         tracking_apply_read(shard, use->reader, bytes_of(name, use->name_len), use->hash);
     else
-        tracking_apply_change(shard, bytes_of(name, use->name_len), use->hash);
+        tracking_apply_change(shard, bytes_of(name, use->name_len), use->hash, use->is_implicit);
 }
 
 void tracking_end_attempt(struct shard *shard, bool is_kept) {
@@ -344,11 +347,11 @@ static void tracking_note_use(struct shard *shard, struct tracking_use use, cons
 }
 
 void tracking_note_key(struct shard *shard, uint64_t reader, struct bytes key, uint64_t hash) {
-    tracking_note_use(shard, (struct tracking_use){reader, hash, key.len, true}, key.ptr);
+    tracking_note_use(shard, (struct tracking_use){reader, hash, key.len, true, false}, key.ptr);
 }
 
-void tracking_note_changed(struct shard *shard, struct bytes key, uint64_t hash) {
-    tracking_note_use(shard, (struct tracking_use){0, hash, key.len, false}, key.ptr);
+void tracking_note_changed(struct shard *shard, struct bytes key, uint64_t hash, bool is_implicit) {
+    tracking_note_use(shard, (struct tracking_use){0, hash, key.len, false, is_implicit}, key.ptr);
 }
 
 /* ---- forgetting all keys ---- */

@@ -109,7 +109,7 @@ static inline bool tracking_is_on(const struct tracking *tracking) {
 }
 
 /* Sends invalidations for a created, modified or deleted key. */
-void tracking_note_changed(struct shard *shard, struct bytes key, uint64_t hash);
+void tracking_note_changed(struct shard *shard, struct bytes key, uint64_t hash, bool is_implicit);
 
 /* Starts reporting this shard's key changes to BCAST clients. */
 void tracking_begin_broadcast(struct shard *shard);

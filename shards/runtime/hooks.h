@@ -50,7 +50,7 @@ struct hooks {
      * thread can submit. */
     bool (*end_visit)(struct shard *shard);
     /* Installed as engine_ops.on_changed while the shard has observers (shard_observe_changes). */
-    void (*on_key_changed)(void *shard, int db, struct bytes key, uint64_t hash);
+    void (*on_key_changed)(void *shard, int db, struct bytes key, uint64_t hash, bool is_implicit);
     /* The shard has a new cluster view: redirects its blocked clients and shard channel subscribers. */
     void (*on_view_changed)(struct shard *shard);
     /* True if this script call accesses only the keys that its arguments name. */

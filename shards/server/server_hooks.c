@@ -38,12 +38,12 @@
 #include "shards/txn/watch.h"
 
 /* hooks.on_key_changed: tells WATCH, client tracking, migration and the search indexes of a changed key. */
-static void shard_on_changed(void *ctx, int db, struct bytes key, uint64_t hash) {
+static void shard_on_changed(void *ctx, int db, struct bytes key, uint64_t hash, bool is_implicit) {
     struct shard *shard = ctx;
     if (shard->watch->keys.count != 0)
         watch_note_changed(shard, db, key, hash);
     if (tracking_is_on(shard->tracking))
-        tracking_note_changed(shard, key, hash);
+        tracking_note_changed(shard, key, hash, is_implicit);
     migration_note_changed(shard, db, key, hash);
     search_indexing_note_changed(shard, db, key, hash);
 }

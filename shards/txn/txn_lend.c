@@ -500,7 +500,7 @@ static void txn_serve_blocked(struct shard *shard, struct lend *lend) {
 
 static void txn_signal_change(const struct engine *engine, const struct lent_key *key) {
     if (engine->ops.on_changed != NULL)
-        engine->ops.on_changed(engine->ops.ctx, key->db, key->key, key->hash);
+        engine->ops.on_changed(engine->ops.ctx, key->db, key->key, key->hash, key->uses.is_implicit);
 }
 
 /* Repeats on the owner the reads and changes that the handler has made to a lent key, in their order, for WATCH, client

@@ -37,7 +37,7 @@ static void report_deleted(void *ctx, struct entry *e, uint64_t hash) {
     effect_put_for_replicas(report->x,
                             (struct effect){.db = report->db, .argc = 2, .argv = argv, .key = argv[1]});
     if (ops->on_changed != NULL)
-        ops->on_changed(ops->ctx, report->db, argv[1], hash);
+        ops->on_changed(ops->ctx, report->db, argv[1], hash, false);
 }
 
 /* Reports each key of databases first..last as deleted, for a flush of this shard only. The AOF can record such a flush

@@ -7,7 +7,7 @@ import pytest
 from support import stall
 from support.placement import client_on, keys_of
 from support.resp import Push, info_dict
-from support.wait import wait_until
+from support.wait import let_time_pass, wait_until
 
 pytestmark = pytest.mark.smoke
 
@@ -291,3 +291,20 @@ def test_an_overlap_is_found_among_many_prefixes(new_server):
     prefixes = [word for number in range(200_000) for word in ("PREFIX", f"{number}:")]
     reply = client("CLIENT", "TRACKING", "ON", "BCAST", *prefixes, "PREFIX", "abc", "PREFIX", "abd", "PREFIX", "ab", "PREFIX", "a")
     assert "Prefix 'abc' overlaps with another provided prefix 'ab'." in str(reply)
+
+
+@pytest.mark.parametrize("write, use", [
+    ("SET a v PX 1", "EXISTS a"),
+    ("SET a v PX 1", "MGET a b c"),
+    ("SET a v PX 1", "RENAMENX a b"),
+    ("SET a v PX 1", "EVAL redis.call('persist',ARGV[1]) 0 a"),
+    ("HSETEX a PX 1 FIELDS 1 f v", "HGET a f"),
+    ("HSETEX a PX 1 FIELDS 1 f v", "EVAL redis.call('hgetex',KEYS[1],'fields',1,'f') 3 a b c"),
+])
+def test_noloop_does_not_hide_an_expiry_from_a_broadcast(new_server, write, use):
+    """An expiry is not a write of the client whose command finds it: Redis 8.8.0 and Valkey 9.1.0 announce it."""
+    cache = Cache(new_server(shards=4, args={"enable-debug-command": "yes"}), "BCAST", "NOLOOP")
+    cache.client.pipeline("DEBUG SET-ACTIVE-EXPIRE 0", write)
+    let_time_pass(0.003, "the TTL runs out")
+    cache.client.send(*use.split())
+    assert [b"invalidate", [b"a"]] in [cache.client.read(), cache.client.read()]

@@ -16,7 +16,8 @@ struct fixture {
     size_t index_count; /* as last passed to growth_bytes_max */
 };
 
-static void on_changed(void *ctx, ATTR_UNUSED int db, struct bytes key, uint64_t hash) {
+static void on_changed(void *ctx, ATTR_UNUSED int db, struct bytes key, uint64_t hash,
+                       ATTR_UNUSED bool is_implicit) {
     struct fixture *f = ctx;
     if (f->h.engine.indexes.count != 0)
         search_catalog_note_changed(f->h.engine.indexes.catalog, key, hash, f->cause);
