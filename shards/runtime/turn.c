@@ -96,11 +96,22 @@ static void begin_turn(struct shard *shard, const struct conn *conn, int64_t lea
     turns->conn = conn;
     turns->charged_ticks = shard->ticks;
     turns->budget = budget_fixed(MAX_OF(left, least_work));
+    turns->extra_commands = 0;
+}
+
+/* I6. Input that ends in the middle of a command is usually a piece of a long pipeline. */
+static inline bool has_short_pipeline(const struct shard *shard, const struct conn *conn) {
+    return shard->host.window.count < CONN_WINDOW && conn != shard->turns.dequeued &&
+           !resp_parser_is_midway(&conn->input.parser);
 }
 
 static inline void enter_turn(struct shard *shard, const struct conn *conn) {
-    if (shard->turns.conn != conn || shard->turns.iteration != shard->iteration)
-        begin_turn(shard, conn, minimum_work(shard));
+    struct turns *turns = &shard->turns;
+    if (turns->conn == conn && turns->iteration == shard->iteration)
+        return;
+    begin_turn(shard, conn, minimum_work(shard));
+    if (has_short_pipeline(shard, conn))
+        turns->extra_commands = CONN_WINDOW - (int)reply_order_outstanding(&conn->order);
 }
 
 void turn_begin_stream(struct shard *shard, struct conn *conn) {
@@ -112,7 +123,8 @@ ATTR_LINK_INLINE bool turn_may_continue(struct shard *shard, struct conn *conn) 
     struct turns *turns = &shard->turns;
     int64_t work = work_of(turns, shard->ticks - turns->charged_ticks);
     turns->charged_ticks = shard->ticks;
-    return budget_spend(&turns->budget, work) && !turn_awaits_owner(shard, conn);
+    return (budget_spend(&turns->budget, work) && !turn_awaits_owner(shard, conn)) ||
+           turns->extra_commands-- > 0;
 }
 
 /* Appends the connection to the list of those that wait for `owner` (I3). */
@@ -226,7 +238,9 @@ void turn_serve_queue(struct shard *shard, bool is_script_busy) {
         turns->served_ticks = begun_ticks;
         turns->conn = NULL; /* this line and the next ensure that the first command is not refused */
         shard_conn_of(conn)->turn.has_filled_owner = false;
+        turns->dequeued = conn;
         conn_resume(conn);
+        turns->dequeued = NULL;
         turns->owners[owner].round_trip_end = routed_work_of(shard, owner);
         shard->ticks = cycles_now();
         if (turn_is_slice_over(shard, begun_ticks, shard->ticks))

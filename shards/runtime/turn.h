@@ -15,9 +15,11 @@
  *   I4  Connections that wait for a full owner are passed over, but one of them gets a turn in each round trip to that
  *       owner.
  *   I5  A turn ends only between two commands, before the second is admitted. What has been routed is never reordered.
+ *   I6  A *short pipeline*, of fewer than CONN_WINDOW commands, is exempt from I1 and I2. Redis runs one without a
+ *       break, and applications rely on that, for example with LRANGE and DEL. The rest of a long one is not exempt.
  *
  * So however many connections have a backlog, a new command is behind one slice on its own shard, and one slice from
- * each sender on its owner. Each of these may be longer by one command.
+ * each sender on its owner. Each of these may be longer by one command or one short pipeline.
  *
  * Commands that run here are measured. A command for another shard is estimated from the connection's earlier commands
  * of the same name, and the first one counts as a whole slice. A command with TRAIT_CONSTANT_COST, such as GET, is
@@ -63,19 +65,21 @@ struct turn_owner {
 
 /* One per shard. Fields are private, except that a simulator replaces `tick_work`. */
 struct turns {
-    bool has_waiting;          /* `awaited` is not empty */
-    const struct conn *conn;   /* the connection whose turn it is in `iteration`; only compared */
-    uint64_t iteration;        /* the event loop iteration of the latest turn */
-    struct budget budget;      /* the work that the latest turn may still do */
-    uint64_t charged_ticks;    /* the time until which `budget` has been charged (cycles.h) */
-    uint64_t tick_work;        /* the work of 2^TURN_TICK_SHIFT ticks */
-    uint64_t slice_ticks;      /* when the iteration's first turn began */
-    int64_t routed_work;       /* estimates of what the iteration's turns have put into batches */
-    struct turn_owner *owners; /* by shard index */
-    struct shard_set awaited;  /* owners whose list may have connections */
-    uint64_t tickets;          /* connections that have ever joined the queue */
-    uint64_t served_iteration; /* the latest iteration in which the queue was served */
-    uint64_t served_ticks;     /* when serving began in served_iteration */
+    bool has_waiting;            /* `awaited` is not empty */
+    const struct conn *conn;     /* the connection whose turn it is in `iteration`; only compared */
+    uint64_t iteration;          /* the event loop iteration of the latest turn */
+    struct budget budget;        /* the work that the latest turn may still do */
+    int extra_commands;          /* how many it may still route beyond its limits (I6) */
+    const struct conn *dequeued; /* the connection that the queue is resuming, or NULL */
+    uint64_t charged_ticks;      /* the time until which `budget` has been charged (cycles.h) */
+    uint64_t tick_work;          /* the work of 2^TURN_TICK_SHIFT ticks */
+    uint64_t slice_ticks;        /* when the iteration's first turn began */
+    int64_t routed_work;         /* estimates of what the iteration's turns have put into batches */
+    struct turn_owner *owners;   /* by shard index */
+    struct shard_set awaited;    /* owners whose list may have connections */
+    uint64_t tickets;            /* connections that have ever joined the queue */
+    uint64_t served_iteration;   /* the latest iteration in which the queue was served */
+    uint64_t served_ticks;       /* when serving began in served_iteration */
 };
 
 void turn_init(struct shard *shard);

@@ -81,6 +81,8 @@ static void check_shard(struct harness *h, const struct shard *shard, struct str
     }
     uint64_t iterations = shard->iteration - seen->iteration;
     uint64_t bound = (SLICE_COMMANDS + 2 + 2 * shard->conn_count) * kind->unit;
+    if (!h->options.has_whole_transfers) /* I6: a piece of a stream can look like a short pipeline */
+        bound += CONN_WINDOW * shard->conn_count;
     *seen = (struct observation){.iteration = shard->iteration,
                                  .routed = iterations == 0 ? seen->routed + routed : 0,
                                  .oldest_ticket = oldest,
@@ -100,6 +102,7 @@ static bool turns_one(uint64_t seed) {
     rng_init(&rng, seed ^ 0x7a1e5);
     struct node_options options = {.shards = 1 + (unsigned)rng_below(&rng, 4),
                                    .is_visiting_on = rng_below(&rng, 4) != 0,
+                                   .has_whole_transfers = rng_below(&rng, 4) != 0,
                                    .tick_us = TICK_US};
     must(harness_open(&h, seed, &options));
     unsigned streamers = rng_below(&rng, 2) == 0 ? 1 : 2 + (unsigned)rng_below(&rng, STREAMERS_MAX - 1);

@@ -99,6 +99,18 @@ def test_streams_take_turns(new_server, owner, kind):
     assert min(own[-1] for own in lists) > 4 * PAIRS  # all end at about the same time
 
 
+@pytest.mark.parametrize("owner", [0, 2], ids=["own shard", "other shard"])
+@pytest.mark.parametrize("pairs", [1, 15])
+def test_a_short_pipeline_on_one_shard_is_not_interrupted(new_server, owner, pairs):
+    """Redis 8.8.0 runs all commands of one packet in a row, also slow ones and the first of a connection."""
+    server = new_server(shards=4, args=ARGS)
+    tag = make_set(server, owner)
+    clients = [client_on(server, 0) for _ in range(3)]
+    for own in positions(server, clients, slow_command("command", tag) + encode("RPUSH", tag + "q", 1), pairs):
+        assert own == list(range(own[0], own[0] + pairs))
+    assert info_dict(clients[0]("INFO", "stats"))["interrupted_pipelines"] == "0"
+
+
 def test_streams_of_cross_shard_transactions_take_turns(new_server):
     server = new_server(shards=4, args=ARGS)
     tags = make_set(server, 1), make_set(server, 2)

@@ -70,12 +70,14 @@ bool harness_open(struct harness *h, uint64_t seed, const struct node_options *o
     size_t window = windows[rng_below(&h->rng, COUNT_OF(windows))];
     if (options->tier != NODE_TIER_NONE && seeds_tier_of(seed) == SEEDS_TIER_FLASH)
         window = 0; /* the workload sends megabytes */
+    if (options->has_whole_transfers)
+        window = 0;
     h->has_small_window = window > 0 && window < 5000;
     h->step_ns_max = step_ns[rng_below(&h->rng, COUNT_OF(step_ns))];
     h->sim = io_sim_new(&(struct io_sim_options){
         .seed = seed,
         .net_window_bytes = window,
-        .net_whole = rng_below(&h->rng, 4) == 0,
+        .net_whole = rng_below(&h->rng, 4) == 0 || options->has_whole_transfers,
         .net_delay_min_ns = 100,
         .net_delay_max_ns = delays[rng_below(&h->rng, COUNT_OF(delays))],
     });

@@ -24,7 +24,8 @@ struct node_options {
     enum node_tier tier; /* a server with a tier needs a disk of its own */
     bool has_aof;
     enum appendfsync appendfsync;
-    bool is_ticking_fast; /* hz 500 and continuous AOF rewrites */
+    bool is_ticking_fast;     /* hz 500 and continuous AOF rewrites */
+    bool has_whole_transfers; /* what a client sends arrives in one piece; false: chosen by the seed */
     unsigned tick_us; /* what turns are charged for each reading of the tick counter; 0: chosen by the seed */
 };
 
