@@ -60,6 +60,7 @@ static struct wait_queue_key *get_key(struct shard *shard, int db, struct bytes 
     if (name.len)
         memcpy(key->name, name.ptr, name.len);
     link_init_head(&key->entries);
+    link_init_head(&key->followers);
     hashtable_add(&queue->keys, &key->node);
     link_groups_add(&queue->keys_by_db, (uint64_t)db, &key->in_db);
     shard->engine.ops.on_ready = wait_queue_note_ready; /* I3 */
@@ -70,6 +71,7 @@ static struct wait_queue_key *get_key(struct shard *shard, int db, struct bytes 
 void wait_queue__drop_key(struct shard *shard, struct wait_queue_key *key) {
     if (key->count || key->is_busy || link_is_linked(&key->ready))
         return;
+    must(!key->is_reserved);
     hashtable_remove(&shard->wait_queue->keys, &key->node);
     link_groups_remove(&shard->wait_queue->keys_by_db, &key->in_db);
     mem_free(key);
@@ -171,6 +173,45 @@ void wait_queue_check_retries(struct shard *shard) {
     }
 }
 
+/* ---- new blocking commands ---- */
+
+void wait_queue__set_reserved(struct shard *shard, struct wait_queue_key *key, bool is_reserved) {
+    shard->wait_queue->reserved_key_count += (unsigned)is_reserved - key->is_reserved;
+    key->is_reserved = is_reserved;
+    if (!is_reserved)
+        LINK_POP_EACH (struct wait_queue_follower, follower, &key->followers, link)
+            follower->resume(shard, follower);
+}
+
+static struct wait_queue_key *find_reserved(const struct shard *shard, const struct request *r) {
+    if (LIKELY(shard->wait_queue->reserved_key_count == 0))
+        return NULL;
+    struct wait_queue_key *reserved = NULL;
+    struct command_keys keys;
+    command_keys_init(&keys);
+    int count = command_keys_find(r->command, r->argc, r->argv, &keys) ? keys.count : 0;
+    for (int i = 0; i < count && reserved == NULL; i++) {
+        struct bytes name = r->argv[keys.index[i]];
+        struct wait_queue_key *key =
+            find_key(shard->wait_queue, r->db, name, keyhash_hash(name, shard->engine.hash_seed));
+        reserved = key != NULL && key->is_reserved ? key : NULL;
+    }
+    command_keys_deinit(&keys);
+    return reserved;
+}
+
+bool wait_queue_would_overtake(const struct shard *shard, const struct request *r) {
+    return find_reserved(shard, r) != NULL;
+}
+
+void wait_queue_follow(struct shard *shard, const struct request *r, struct wait_queue_follower *follower) {
+    struct wait_queue_key *key = find_reserved(shard, r);
+    if (key != NULL)
+        link_push_back(&key->followers, &follower->link);
+    else
+        follower->resume(shard, follower);
+}
+
 /* ---- blocking ---- */
 
 static int count_keys(const struct exec *x) {
@@ -255,6 +296,7 @@ void wait_queue_check(const struct wait_queue *queue) {
         must(count == key->count); /* I1 */
         must(nokey == key->nokey_count);
         must(moves == key->move_count);
+        must(key->is_reserved ? key->is_held : link_is_empty(&key->followers));
         must(count != 0 || key->is_busy || link_is_linked(&key->ready));
     }
 }

@@ -29,7 +29,8 @@ struct wait_queue {
 
     struct hashtable keys; /* struct wait_queue_key */
     struct link_groups keys_by_db;
-    unsigned nokey_key_count; /* keys whose nokey_count is not 0 */
+    unsigned nokey_key_count;    /* keys whose nokey_count is not 0 */
+    unsigned reserved_key_count; /* keys with is_reserved */
 };
 
 void wait_queue_init(struct wait_queue *queue);
@@ -84,6 +85,23 @@ void wait_queue_on_cancel(struct shard *shard, struct message *message);
 
 /* Unblocks, with MOVED or CLUSTERDOWN, the clients whose slot the shard's cluster view no longer serves. */
 void wait_queue_redirect(struct shard *shard);
+
+/* ---- new blocking commands ---- */
+
+/* True if one of the request's keys is *reserved*: it has an element for a blocked client whose retry is pending. Redis
+ * would have served that client already, so a new blocking command must not take the element. */
+bool wait_queue_would_overtake(const struct shard *shard, const struct request *request);
+
+/* A request that waits while a key is reserved. It holds no lock, so the pending retry cannot wait for it. */
+struct wait_queue_follower {
+    struct link link;
+    void (*resume)(struct shard *shard, struct wait_queue_follower *follower); /* must not use any key */
+};
+
+/* Calls follower->resume when the request's first reserved key is no longer reserved, or at once if it has none.
+ * Borrows the follower until then. Followers of one key resume in their order of arrival. */
+void wait_queue_follow(struct shard *shard, const struct request *request,
+                       struct wait_queue_follower *follower);
 
 /* ---- transactions over lent keys ---- */
 

@@ -2,7 +2,7 @@
  *
  *   I1  A shard runs a blocked command only between a claim and its finish or release.
  *   I2  Among clients that compete for elements (all that write), none overtakes one with a pending retry. The queue
- *       is *held* until that retry ends.
+ *       is *held* until that retry ends, and new blocking commands wait too (wait_queue_follow).
  *   I3  A served client's effects directly follow those of the command that woke it, in the same AOF frame. A
  *       pending retry, which waits for key locks or runs as a transaction, gets a later frame instead.
  *   I4  If that frame was reserved before other commands ran (after a lock wait, or in a transaction), I3
@@ -209,8 +209,9 @@ static struct link *next_entry(const struct link *node) {
     return INJECTED(LAST_FIRST) ? node->prev : node->next;
 }
 
-/* Retries, in order, the clients that have not seen the key's last event, until the key is gone. */
-static void serve_key(struct shard *shard, struct wait_queue_key *key) {
+/* Retries, in order, the clients that have not seen the key's last event, until the key is gone. Returns true if it
+ * has stopped at a pending retry (I2). */
+static bool serve_key(struct shard *shard, struct wait_queue_key *key) {
     key->is_held = false;
     for (struct link *node = first_entry(key), *next; node != &key->entries; node = next) {
         struct wait_queue_entry *entry = CONTAINER_OF(node, struct wait_queue_entry, link);
@@ -220,16 +221,17 @@ static void serve_key(struct shard *shard, struct wait_queue_key *key) {
         if (!e && !shard->wait_queue->holds_locks && key_locks_is_locked(&shard->locks, key->hash))
             key->is_held = true; /* the key may be lent: check again when it returns */
         if (!e && key->nokey_count == 0)
-            return;
-        if (entry->seen == key->events || blocked_client_is_done(w) ||
+            return false;
+        if ((entry->seen == key->events && !entry->part->is_retry_pending) || blocked_client_is_done(w) ||
             (!w->needs_all_keys && (!e || entry_type(e) != w->value_type)))
             continue;
         entry->seen = key->events;
         if (!wake(shard, entry) && (w->request.command->flags & CMD_WRITE)) {
             key->is_held = true; /* I2 */
-            return;
+            return true;
         }
     }
+    return false;
 }
 
 static void serve_all(struct shard *shard, bool holds_locks) {
@@ -240,7 +242,7 @@ static void serve_all(struct shard *shard, bool holds_locks) {
 
     LINK_POP_EACH (struct wait_queue_key, key, &queue->ready, ready) {
         key->is_busy = true;
-        serve_key(shard, key);
+        wait_queue__set_reserved(shard, key, serve_key(shard, key));
         key->is_busy = false;
         wait_queue__drop_key(shard, key);
     }

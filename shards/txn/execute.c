@@ -147,6 +147,10 @@ ATTR_NOINLINE static bool execute_in_slot(struct shard *shard, const struct requ
 /* A pop that tries one key needs no slot check: its keys have several owners, so it has no slot. */
 bool execute_request_unlocked(struct shard *shard, const struct request *r, struct buf *out,
                               uint64_t *lsn_out) {
+    if (UNLIKELY(r->flags & REQUEST_MAY_BLOCK) && wait_queue_would_overtake(shard, r)) {
+        txn_retry_after_blocked(shard, r, shard->index);
+        return false;
+    }
     if (r->flags & REQUEST_ONE_KEY)
         return execute_one_key(shard, r, out, lsn_out);
     if (UNLIKELY(slot_check_is_needed(shard, r)))
@@ -179,7 +183,8 @@ ATTR_NOINLINE static bool execute_within_limit(struct shard *shard, const struct
            execute_request_unlocked(shard, r, out, lsn_out);
 }
 
-/* The slow path of execute_request, for when some key is locked or cold, or the request is part of a transaction. */
+/* The slow path of execute_request, for when some key is locked or cold, or the request may block or is part of a
+ * transaction. */
 ATTR_NOINLINE static bool execute_beside_txns(struct shard *shard, const struct request *r, struct buf *out,
                                               bool is_cold, uint64_t *lsn_out) {
     bool must_wait = is_cold || (!key_locks_is_empty(&shard->locks) && execute_must_wait(shard, r));
@@ -199,7 +204,8 @@ ATTR_LINK_INLINE bool execute_request(struct shard *shard, const struct request 
     *lsn_out = 0;
     if (shard->tier != NULL && UNLIKELY(tier_fetch_is_needed(shard, r)))
         return execute_beside_txns(shard, r, out, true, lsn_out);
-    if (UNLIKELY((r->flags & (REQUEST_SHARES_CLOCK | REQUEST_ONE_KEY)) || !key_locks_is_empty(&shard->locks)))
+    if (UNLIKELY((r->flags & (REQUEST_SHARES_CLOCK | REQUEST_ONE_KEY | REQUEST_MAY_BLOCK)) ||
+                 !key_locks_is_empty(&shard->locks)))
         return execute_beside_txns(shard, r, out, false, lsn_out);
     if (UNLIKELY(config_memory(shard->engine.config)->maxmemory != 0 && execute_has_waited(shard, r)) ||
         UNLIKELY(slot_check_is_needed(shard, r)))

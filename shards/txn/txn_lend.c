@@ -64,8 +64,9 @@ struct lend {
     int64_t clock_ms; /* the owner's time when it lent the keys */
     uint64_t lsn;     /* what the reply depends on; set by the owner when it has its keys back */
     bool is_write;
-    bool has_changed; /* a watched key has changed (EXEC) */
-    bool wants_done;  /* the coordinator holds the reply until it gets `lsn` */
+    bool has_changed;    /* a watched key has changed (EXEC) */
+    bool would_overtake; /* see wait_queue_would_overtake */
+    bool wants_done;     /* the coordinator holds the reply until it gets `lsn` */
     /* This owner's place in the logs. That of part 0 also takes the command's effects for replicas. */
     struct effect_reservation reservation;
     struct key_claim claim;
@@ -310,6 +311,8 @@ static void txn_lend_ready(struct shard *shard, struct key_claim *claim) {
         lock_wait_evict(shard, &claim->waiter, &lend->reservation);
     if (UNLIKELY(lend->txn->request.multi != NULL))
         lend->has_changed = !watch_take_all(lend->txn->request.multi, shard);
+    if (UNLIKELY(lend->txn->request.flags & REQUEST_MAY_BLOCK) && lend->txn->retried == NULL)
+        lend->would_overtake = wait_queue_would_overtake(shard, &lend->txn->request);
     effect_reservation_enter(shard, &lend->reservation, REPL_PHASE_BEFORE);
     for (unsigned i = 0; i < lend->key_count; i++)
         txn_take_key(shard, lend, &lend->keys[i]);
@@ -430,6 +433,14 @@ static void txn_reply(struct shard *shard, struct txn_lend *txn, unsigned source
                          source_count != 0 ? sources : NULL, source_count);
 }
 
+/* The part of an owner whose blocked clients must be served before this command, or NULL. */
+static const struct lend *txn_find_overtaken(const struct txn_lend *txn) {
+    for (unsigned i = 0; (txn->request.flags & REQUEST_MAY_BLOCK) && i < txn->set.owner_count; i++)
+        if (txn->lends[i].would_overtake)
+            return &txn->lends[i];
+    return NULL;
+}
+
 /* On the coordinator, once all keys have arrived: runs the handler, returns the keys, and replies unless it must wait
  * for the owners. */
 static void txn_run(struct shard *shard, struct message *message) {
@@ -440,7 +451,10 @@ static void txn_run(struct shard *shard, struct message *message) {
     for (unsigned i = 0; txn->request.multi != NULL && i < txn->set.owner_count; i++)
         txn->request.multi->has_changed |= txn->lends[i].has_changed;
     txn_set_clock(shard, txn);
-    enum call_result result = retried ? txn_call_again(shard, txn) : txn_call(shard, txn, NULL);
+    const struct lend *overtaken = txn_find_overtaken(txn);
+    enum call_result result = CALL_RETRY;
+    if (LIKELY(overtaken == NULL))
+        result = retried ? txn_call_again(shard, txn) : txn_call(shard, txn, NULL);
     struct blocked_client *newly_blocked =
         !retried && result == CALL_BLOCKED ? wait_queue_take_newly_blocked(shard->wait_queue) : NULL;
     if (newly_blocked)
@@ -456,7 +470,9 @@ static void txn_run(struct shard *shard, struct message *message) {
         blocking_txn_ran(shard, retried, result == CALL_DONE);
     if (wants_done)
         return;
-    if (UNLIKELY(result == CALL_RETRY))
+    if (UNLIKELY(overtaken != NULL))
+        txn_retry_after_blocked(shard, &txn->request, overtaken->owner);
+    else if (UNLIKELY(result == CALL_RETRY))
         txn_retry(shard, &txn->request);
     else if (result == CALL_DONE)
         txn_reply(shard, txn, 0);

@@ -1,7 +1,8 @@
 /* txn_retry.c: rolls back a failed attempt and starts the next.
  *
  * A request is not retried for ever. Each attempt locks more subscribers than the one before, is one of a limited
- * number of global transactions, or is of a kind that cannot fail. */
+ * number of global transactions, or is of a kind that cannot fail. A blocking command fails again only after another
+ * client has been served. */
 #include "shards/txn/txn_retry.h"
 
 #include "core/base/mem.h"
@@ -10,6 +11,7 @@
 #include "net/conn_user.h"
 #include "shards/acl/acl_enforce.h"
 #include "shards/blocking/blocking.h"
+#include "shards/blocking/wait_queue.h"
 #include "shards/gate/client_pause.h"
 #include "shards/gate/gate_request.h"
 #include "shards/pubsub/notify.h"
@@ -132,6 +134,32 @@ void txn_retry(struct shard *shard, const struct request *request) {
     shard_send(shard, request->to.coordinator, &retry->message);
 }
 
+/* A retry that first waits for blocked clients. */
+struct following_retry {
+    struct txn_retry retry; /* first, so that txn_retry_free frees the whole */
+    struct wait_queue_follower follower;
+};
+
+static void on_blocked_served(struct shard *shard, struct wait_queue_follower *follower) {
+    struct txn_retry *retry = &CONTAINER_OF(follower, struct following_retry, follower)->retry;
+    retry->message.run = on_retry;
+    shard_send(shard, retry->deferred->request.to.coordinator, &retry->message);
+}
+
+static void follow_blocked(struct shard *shard, struct message *message) {
+    struct following_retry *following = CONTAINER_OF(message, struct following_retry, retry.message);
+    wait_queue_follow(shard, &following->retry.deferred->request, &following->follower);
+}
+
+void txn_retry_after_blocked(struct shard *shard, const struct request *request, unsigned owner) {
+    struct following_retry *following = mem_alloc(sizeof *following);
+    *following = (struct following_retry){
+        .retry = {.message.run = follow_blocked, .deferred = deferred_new(shard, request)},
+        .follower.resume = on_blocked_served};
+    following->retry.deferred->request.flags &= (uint16_t)~REQUEST_ONE_KEY;
+    shard_send(shard, owner, &following->retry.message);
+}
+
 /* ---- on the coordinator ---- */
 
 void txn_retry_installment(struct shard *shard, struct deferred *deferred,
@@ -173,13 +201,14 @@ static bool admit(struct shard *shard, struct request *r, struct bytes refusal) 
         refuse(shard, r, refusal);
         return false;
     }
-    if (!(r->flags & REQUEST_ONE_KEY))
+    if (!(r->flags & (REQUEST_ONE_KEY | REQUEST_MAY_BLOCK)))
         return true;
     if (r->to.conn->close_asap) { /* the pop would take an element that nobody receives */
         lock_wait_refuse(shard, r, reply_err_text(REPLY_ERR_UNBLOCKED));
         return false;
     }
-    txn_pop_note_miss(shard, r);
+    if (r->flags & REQUEST_ONE_KEY)
+        txn_pop_note_miss(shard, r);
     r->flags &= (uint16_t)~REQUEST_ONE_KEY;
     return true;
 }

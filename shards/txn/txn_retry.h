@@ -5,6 +5,7 @@
  *                                                 it misses subscribers        again, with those locked (publish_txn.h)
  *   a command with linked keys (linked_keys.h)    it needs one elsewhere       global transaction on their shards
  *   a blocking pop on one key (txn_pop.h)         that key cannot serve it     with all keys lent
+ *   a write that may block (wait_queue.h)         it would overtake a client   after that client has been served
  *   a write that waits unordered (lock_wait.h)    it cannot take a place       on its owner, waiting in order
  *   a long read (incremental.c)                   its value has changed        on its owner
  *
@@ -34,7 +35,7 @@ struct txn_retry {
     struct message message;
     struct link link; /* in shard->retries */
     struct deferred *deferred;
-    /* What the attempt lacked. If both sets are empty, it was a pop, an unordered write or a long read. */
+    /* What the attempt lacked. If both sets are empty, it was a blocking command, an unordered write or a long read. */
     struct shard_set subscribers;
     struct shard_set shards;    /* the shards to stop, besides the owners of the declared keys */
     struct shard_random random; /* the random number generators that the attempt has used, as it found them */
@@ -56,6 +57,10 @@ void txn_retry_add_shard(struct shard *shard, unsigned index);
 
 /* Sends a copy of the running request, which has set exec.needs_retry, back to its coordinator. */
 void txn_retry(struct shard *shard, const struct request *request);
+
+/* Like txn_retry, for a request that has not run because wait_queue_would_overtake was true on shard `owner`. The copy
+ * waits there until the blocked clients have been served. */
+void txn_retry_after_blocked(struct shard *shard, const struct request *request, unsigned owner);
 
 /* On the coordinator: takes a request that runs in installments (route_installments.h), and queues its next
  * installment. */

@@ -501,3 +501,30 @@ def test_a_killed_client_does_not_go_on_to_pop_its_next_key(new_server):
         assert worker.is_closed() and not worker.buffer
     assert admin.read() == 1
     assert admin("BLPOP", empty, queue, 1) == [queue.encode(), b"job"]
+
+
+@pytest.mark.parametrize("wait, release, acquire", [
+    ("BLMOVE a b LEFT RIGHT 0", "LMOVE c a LEFT RIGHT", "BLMOVE a b LEFT RIGHT 0.001"),
+    ("BRPOPLPUSH a b 0", "RPUSH a token", "BLPOP a 0.001"),
+    ("BRPOPLPUSH a b 0", "RPUSH a token", "BLMPOP 0.001 2 d a LEFT COUNT 5"),
+    ("BRPOPLPUSH a {a}b 0", "LMOVE c a LEFT RIGHT", "BLPOP a d 0.001"),
+    ("XREADGROUP GROUP g first BLOCK 0 STREAMS {a}s {b}s > >", "XADD {a}s * f v", "XREADGROUP GROUP g second BLOCK 1 STREAMS {a}s >"),
+])
+def test_a_new_blocking_command_does_not_overtake_a_blocked_one(server, wait, release, acquire):
+    """The holder of a semaphore releases it and asks again in one pipeline. Redis 8.8.0 always serves the waiter."""
+    for _ in range(8):
+        holder = server.client()
+        holder.pipeline("RPUSH c token", "XGROUP CREATE {a}s g $ MKSTREAM", "XGROUP CREATE {b}s g $ MKSTREAM")
+        waiter = start_blocked(server, *wait.split())
+        assert holder.pipeline(release, acquire)[1] is None
+        assert waiter.reply() is not None
+
+
+def test_a_transaction_on_the_key_does_not_let_the_second_blocked_client_go_first(server):
+    """Redis 8.8.0 serves blocked clients in order."""
+    first, second = start_blocked(server, "BRPOPLPUSH", "a", "b", 0), start_blocked(server, "BLPOP", "a", 0)
+    client = server.client()
+    client.pipeline("RPUSH a 1", "COPY a {b}copy")
+    assert first.reply() == b"1"
+    client("RPUSH", "a", 2)
+    assert second.reply() == [b"a", b"2"]
