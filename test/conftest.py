@@ -20,7 +20,7 @@ from pathlib import Path
 
 import pytest
 
-from support import flash, history
+from support import flash, history, many_shards
 from support.matrix import BACKENDS, reduce_cases
 from support.pool import Pool
 from support.reference import Reference, find_peer
@@ -36,6 +36,7 @@ LONGEST_FILES = ("test_generators.py", "test_history.py", "test_fault_matrix.py"
 def pytest_addoption(parser):
     parser.addoption("--matrix", type=int, default=0, metavar="N",
                      help="run each test in N combinations of shards, backend and protocol (default: all)")
+    parser.addoption("--shards", type=int, metavar="N", help="give every server N shards: support/many_shards.py")
     parser.addoption("--flash", action="store_true", help="give every server a flash tier, to which values move after each command")
     parser.addoption("--record", action="store_true", help="run only the differential tests, and record the results of Redis 8.8")
     parser.addoption("--module", metavar="NAME", help="run only the tests that compare with this module of Redis 8.8")
@@ -54,6 +55,7 @@ def pytest_configure(config):
     config.uncaptured_stderr = os.dup(2)
     if config.getoption("flash"):
         flash.default_args.update(flash.SPILL_ALL)
+    many_shards.forced = config.getoption("shards")
     config.long = float(os.environ.get("BASALT_LONG", "1"))
     config.is_reduced = config.getoption("matrix") > 0 and config.long <= 1 and not config.getoption("record")
     config.redis_8 = None if config.getoption("replay") else find_peer("Redis server v=8.8.")
@@ -78,6 +80,11 @@ def pytest_runtest_protocol(item):
     timer.start()
     yield
     timer.cancel()
+
+
+@pytest.hookimpl(tryfirst=True)
+def pytest_runtest_setup(item):
+    many_shards.forced = None if many_shards.keeps_own_counts(item) else item.config.getoption("shards")
 
 
 def pytest_report_header(config):

@@ -4,9 +4,11 @@ import binascii
 import itertools
 import re
 
+from support import many_shards
+
 
 def owner(key, shards):
-    return binascii.crc_hqx(key.encode(), 0) % 16384 * shards // 16384
+    return binascii.crc_hqx(key.encode(), 0) % 16384 * many_shards.count(shards) // 16384
 
 
 def keys_of(shard, shards, count=1):

@@ -3,6 +3,7 @@
 import os
 from contextlib import ExitStack
 
+from support import many_shards
 from support.flash import SPILL_ALL
 from support.resp import Error
 from support.server import Server
@@ -19,6 +20,7 @@ class Pool:
 
     def get(self, shards, backend, is_cold=False):
         """With `is_cold`, the server keeps its values on flash even without --flash."""
+        shards = many_shards.count(shards)
         key = (shards, backend, is_cold)
         server = self.servers.get(key)
         if server is not None and not server.is_alive():

@@ -18,7 +18,7 @@ import threading
 import time
 from pathlib import Path
 
-from support import flash, tls as certificates
+from support import flash, many_shards, tls as certificates
 from support.resp import WAIT_SECONDS_MAX, Client, Closed, Error
 from support.wait import let_time_pass
 
@@ -136,7 +136,7 @@ class Server:
         self.program = str(Path(program).absolute()) if program else program_under_test()
         if not self.program:
             raise RuntimeError("no server: build it or set BASALT_SERVER")
-        self.shards = shards
+        self.shards = many_shards.count(shards)
         self.backend = backend
         self.args = dict(args or {})
         self.tier = flash.default_args if tier is None else tier
@@ -180,7 +180,7 @@ class Server:
     def start(self, wait=True, **changes):
         """Starts the process. The keywords `shards`, `backend` and `args` override the previous settings."""
         assert self.process is None, "already running"
-        self.shards = changes.get("shards", self.shards)
+        self.shards = many_shards.count(changes.get("shards", self.shards))
         self.backend = changes.get("backend", self.backend)
         self.args.update(changes.get("args", {}))
         self._remove_flash_dir()
