@@ -19,7 +19,7 @@
  *   body shorter than    128   16383   2097151   268435455
  *   length takes           1       2         3           4      else 5 bytes
  *
- * All thresholds but the first are one lower than necessary. This is part of the format.
+ * All thresholds but the first are one lower than necessary. This is the legacy format (core/rdb/rdb_listpack.h).
  *
  *   I1  The header's total is the offset of the end byte plus one, and the block is at least that large.
  *   I2  The header's count is exact or LISTPACK_COUNT_UNKNOWN. After a mutation, it is exact if the listpack is too

@@ -1,7 +1,7 @@
 /* listpack.h: a sequence of strings and integers in one allocation. It is the compact encoding of lists, sets, hashes
  * and sorted sets, and the node format of large lists and streams.
  *
- * The layout is Redis's listpack format, so serialising is a copy:
+ * The layout is Redis's listpack format, so serialising is usually a copy:
  *
  *   offset  bytes  field
  *        0      4  total bytes, header and end included, little endian
@@ -27,7 +27,15 @@ enum {
     LISTPACK_HEADER_BYTES = 6,
     LISTPACK_EMPTY_BYTES = 7,
     LISTPACK_ELEMENT_OVERHEAD_MAX = 10, /* encoding bytes per element, worst case */
+    LISTPACK_AMBIGUOUS_MIN = 16378,
 };
+
+/* True if a string of this length is *ambiguous*: the two formats of listpacks (core/rdb/rdb_listpack.h) give it
+ * backlens of different sizes. */
+static inline bool listpack_is_ambiguous_length(size_t len) {
+    return UNLIKELY(len >= LISTPACK_AMBIGUOUS_MIN) &&
+           (len == LISTPACK_AMBIGUOUS_MIN || len == 2097146 || len == 268435450);
+}
 
 /* Creates an empty listpack with `capacity` bytes preallocated (0: the minimum). */
 unsigned char *listpack_new(size_t capacity);

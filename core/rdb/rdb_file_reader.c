@@ -5,8 +5,8 @@
 #include "core/rdb/rdb_file_reader.h"
 
 #include "core/base/time_units.h"
-#include "core/ds/listpack.h"
 #include "core/rdb/rdb_absent.h"
+#include "core/rdb/rdb_listpack.h"
 #include "core/rdb/rdb_module.h"
 #include "core/rdb/rdb_skip.h"
 
@@ -347,13 +347,10 @@ static size_t file_unshared_bytes(struct rdb_file_reader *f) {
     struct rdb_reader lookup = {.templates = f->templates};
     uint64_t id;
     if (f->type == RDB_HASH_REF_LISTPACK) {
-        struct rdb_string block;
-        rdb_reader_string(&f->window.reader, &block);
+        unsigned char *lp = rdb_listpack_read(&f->window.reader);
         f->has_value = false;
-        const unsigned char *lp = (const unsigned char *)block.bytes.ptr;
-        bool is_valid = !rdb_reader_has_failed(&f->window.reader) && listpack_is_valid(lp, block.bytes.len);
-        id = rdb_template_id_of(&lookup, is_valid ? lp : NULL);
-        rdb_string_deinit(&block);
+        id = rdb_template_id_of(&lookup, lp);
+        listpack_free(lp);
     } else if (!file_peek_length(f, &id)) {
         return 0;
     }

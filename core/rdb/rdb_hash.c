@@ -21,8 +21,8 @@
 #include "core/rdb/rdb_hash.h"
 
 #include "core/base/mem.h"
-#include "core/ds/listpack.h"
 #include "core/rdb/rdb_legacy.h"
+#include "core/rdb/rdb_listpack.h"
 #include "core/rdb/rdb_template.h"
 #include "core/rdb/rdb_types.h"
 #include "core/value/hash_batch.h"
@@ -200,22 +200,9 @@ static void load_pairs(struct rdb_reader *r, enum rdb_type type, struct entry *e
 
 /* Gives a listpack, converting a legacy encoding; NULL if corrupt. */
 static unsigned char *read_hash_block(struct rdb_reader *r, enum rdb_type type) {
-    struct rdb_string block;
-    unsigned char *lp = NULL;
-    rdb_reader_string(r, &block);
-    if (!rdb_reader_has_failed(r)) {
-        const unsigned char *bytes = (const unsigned char *)block.bytes.ptr;
-        if (type == RDB_HASH_ZIPMAP)
-            lp = rdb_legacy_zipmap(block.bytes);
-        else if (type == RDB_HASH_ZIPLIST)
-            lp = rdb_legacy_ziplist(block.bytes);
-        else if (listpack_is_valid(bytes, block.bytes.len))
-            lp = listpack_dup(bytes);
-    }
-    rdb_string_deinit(&block);
-    if (lp == NULL)
-        rdb_reader_fail(r);
-    return lp;
+    if (type == RDB_HASH_ZIPMAP)
+        return rdb_listpack_read_as(r, rdb_legacy_zipmap);
+    return type == RDB_HASH_ZIPLIST ? rdb_listpack_read_as(r, rdb_legacy_ziplist) : rdb_listpack_read(r);
 }
 
 /* Decodes a listpack element as an expiry. */

@@ -7,8 +7,8 @@
  *
  * Lists are always saved as RDB_LIST_QUICKLIST_2, and a list that is one listpack has one node. A node that is
  * compressed in memory is written as it is, because RDB compresses strings in the same way. */
-#include "core/ds/listpack.h"
 #include "core/rdb/rdb_legacy.h"
+#include "core/rdb/rdb_listpack.h"
 #include "core/rdb/rdb_types.h"
 
 /* ---- saving ---- */
@@ -64,23 +64,11 @@ static void push_element(struct rdb_reader *r, struct list *list, const struct r
 /* Appends the elements of a ziplist or listpack. Empty blocks are skipped, as in Redis. */
 static void append_block(struct rdb_reader *r, struct list *list, const struct rdb_load *how,
                          bool is_listpack) {
-    struct rdb_string block;
-    unsigned char *lp = NULL;
-    rdb_reader_string(r, &block);
-    if (!rdb_reader_has_failed(r)) {
-        const unsigned char *bytes = (const unsigned char *)block.bytes.ptr;
-        if (!is_listpack)
-            lp = rdb_legacy_ziplist(block.bytes);
-        else if (listpack_is_valid(bytes, block.bytes.len))
-            lp = listpack_dup(bytes);
-    }
-    if (lp == NULL)
-        rdb_reader_fail(r);
-    else if (listpack_count(lp) == 0)
+    unsigned char *lp = is_listpack ? rdb_listpack_read(r) : rdb_listpack_read_as(r, rdb_legacy_ziplist);
+    if (lp == NULL || listpack_count(lp) == 0)
         listpack_free(lp);
     else
         list_append_listpack(list, &how->rules->list, lp);
-    rdb_string_deinit(&block);
 }
 
 static void load_part(struct rdb_reader *r, enum rdb_type type, struct list *list, const struct rdb_load *how,

@@ -12,8 +12,8 @@
  * The last two forms are those of Redis 8.12, as its t_set.c and RedisShake's reader give them. rdb_hash.c reads and
  * writes them. A set whose TTLs are all gone is written as RDB_SET, which older servers can load. */
 #include "core/ds/intset.h"
-#include "core/ds/listpack.h"
 #include "core/rdb/rdb_hash.h"
+#include "core/rdb/rdb_listpack.h"
 #include "core/rdb/rdb_types.h"
 
 /* ---- saving ---- */
@@ -126,12 +126,10 @@ static struct set load_listpack(struct rdb_reader *r, const struct rdb_load *how
     /* With a first member that is no number, set_new does not choose an intset, even if all members are integers. */
     const struct set_member no_number = set_member_text(BYTES_LIT("-"));
     struct set set = {NULL, SET_INTSET};
-    struct rdb_string block;
-    rdb_reader_string(r, &block);
-    const unsigned char *lp = (const unsigned char *)block.bytes.ptr;
-    if (rdb_reader_has_failed(r) || !listpack_is_valid(lp, block.bytes.len)) {
-        rdb_reader_fail(r);
-    } else if (listpack_count(lp) == 0) {
+    unsigned char *lp = rdb_listpack_read(r);
+    if (lp == NULL)
+        return set;
+    if (listpack_count(lp) == 0) {
         *result_out = RDB_LOAD_EMPTY;
     } else {
         char scratch[NUM_INT_TEXT_MAX];
@@ -142,7 +140,7 @@ static struct set load_listpack(struct rdb_reader *r, const struct rdb_load *how
                 break;
         }
     }
-    rdb_string_deinit(&block);
+    listpack_free(lp);
     return set;
 }
 

@@ -3,7 +3,7 @@
 
 #include "core/base/keyhash.h"
 #include "core/ds/hashtable.h"
-#include "core/ds/listpack.h"
+#include "core/rdb/rdb_listpack.h"
 #include "core/rdb/rdb_writer.h"
 #include "core/value/hash_names.h"
 
@@ -46,16 +46,13 @@ static void template_read_strings(struct rdb_reader *r, struct rdb_template *t) 
 }
 
 static void template_read_listpack(struct rdb_reader *r, struct rdb_template *t) {
-    struct rdb_string block;
     char scratch[NUM_INT_TEXT_MAX];
     size_t last_len = 0;
-    rdb_reader_string(r, &block);
-    const unsigned char *lp = (const unsigned char *)block.bytes.ptr;
-    const unsigned char *at =
-        !rdb_reader_has_failed(r) && listpack_is_valid(lp, block.bytes.len) ? listpack_first(lp) : NULL;
+    unsigned char *lp = rdb_listpack_read(r);
+    const unsigned char *at = lp != NULL ? listpack_first(lp) : NULL;
     for (; at != NULL && !rdb_reader_has_failed(r); at = listpack_next(lp, at))
         template_put_name(r, t, listpack_element_get(at, scratch), &last_len);
-    rdb_string_deinit(&block);
+    listpack_free(lp);
 }
 
 void rdb_template_read(struct rdb_reader *r, struct rdb_template *template_out) {

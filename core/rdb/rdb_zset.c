@@ -7,8 +7,8 @@
  *
  * Saving uses RDB_ZSET_2, in descending order as Redis does, or RDB_ZSET_LISTPACK. Loading inserts elements
  * one by one, so it does not trust their order and validates each member and score. */
-#include "core/ds/listpack.h"
 #include "core/rdb/rdb_legacy.h"
+#include "core/rdb/rdb_listpack.h"
 #include "core/rdb/rdb_types.h"
 
 #include <math.h>
@@ -98,17 +98,8 @@ static double score_of(struct rdb_reader *r, const unsigned char *at) {
 
 /* Gives a listpack, converting a ziplist; NULL if corrupt. */
 static unsigned char *read_zset_block(struct rdb_reader *r, enum rdb_type type) {
-    struct rdb_string block;
-    unsigned char *lp = NULL;
-    rdb_reader_string(r, &block);
-    if (!rdb_reader_has_failed(r)) {
-        const unsigned char *bytes = (const unsigned char *)block.bytes.ptr;
-        if (type == RDB_ZSET_ZIPLIST)
-            lp = rdb_legacy_ziplist(block.bytes);
-        else if (listpack_is_valid(bytes, block.bytes.len))
-            lp = listpack_dup(bytes);
-    }
-    rdb_string_deinit(&block);
+    unsigned char *lp =
+        type == RDB_ZSET_ZIPLIST ? rdb_listpack_read_as(r, rdb_legacy_ziplist) : rdb_listpack_read(r);
     if (lp == NULL || listpack_count(lp) % 2 != 0)
         rdb_reader_fail(r);
     return lp;

@@ -23,7 +23,7 @@
  * group's, and that redundant lengths and IDs agree. Every loaded stream passes stream_check. */
 #include "core/base/mem.h"
 #include "core/base/min_max.h"
-#include "core/ds/listpack.h"
+#include "core/rdb/rdb_listpack.h"
 #include "core/rdb/rdb_types.h"
 #include "core/types/stream/stream_group.h"
 #include "core/types/stream/stream_idmp.h"
@@ -326,27 +326,26 @@ static uint64_t saturate(uint64_t counter) {
  * A node that has only tombstones is left out. Redis 7.0 and Valkey can keep one. */
 static void load_node(struct rdb_reader *r, struct stream *s, struct stream_id *last) {
     struct rdb_string id;
-    struct rdb_string lp;
     struct stream_node_summary node;
     rdb_reader_string(r, &id);
-    rdb_reader_string(r, &lp);
+    unsigned char *lp = rdb_listpack_read(r);
     struct stream_id first =
         id.bytes.len == ID_BYTES ? id_from_raw((const unsigned char *)id.bytes.ptr) : STREAM_ID_MIN;
-    const unsigned char *stored = (const unsigned char *)lp.bytes.ptr;
     bool is_behind = s->log.count == 0 || stream_id_compare(first, *last) > 0;
     if (rdb_reader_has_failed(r) || id.bytes.len != ID_BYTES || !is_behind ||
-        !stream_node_is_valid(stored, lp.bytes.len, first, &node)) {
+        !stream_node_is_valid(lp, first, &node)) {
         rdb_reader_fail(r);
     } else if (node.live != 0) {
         struct stream_id before = first;
         (void)stream_id_decrement(&before);
         stream_drop_tombstones_after(s, before);
-        stream_put_node(s, first, node.is_ordered ? listpack_dup(stored) : stream_node_compact(stored),
-                        node.live);
+        stream_put_node(s, first, node.is_ordered ? lp : stream_node_compact(lp), node.live);
         *last = node.last_live;
+        if (node.is_ordered)
+            lp = NULL; /* the stream has taken it */
     }
     rdb_string_deinit(&id);
-    rdb_string_deinit(&lp);
+    listpack_free(lp);
 }
 
 static void load_counts(struct rdb_reader *r, struct stream *s, enum rdb_type type, struct stream_id last) {

@@ -129,8 +129,8 @@ struct stream_node_summary {
     bool is_ordered;       /* tombstones are in order too; if not, call stream_node_compact */
 };
 
-/* Validates `size` untrusted bytes as a node that starts at `first` and whose live entries have ascending IDs. */
-bool stream_node_is_valid(const unsigned char *lp, size_t size, struct stream_id first,
+/* True if a valid listpack is a node that starts at `first` and whose live entries have ascending IDs. */
+bool stream_node_is_valid(const unsigned char *lp, struct stream_id first,
                           struct stream_node_summary *summary_out);
 
 /* Takes ownership of a valid node with `live` live entries and appends it. Afterwards the caller sets the stream's

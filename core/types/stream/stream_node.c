@@ -235,15 +235,13 @@ static bool take_entry(struct validator *s, size_t field_count, struct stream_id
            count == ENTRY_FIXED + pairs + (shared ? 0 : pairs + 1); /* I3 */
 }
 
-bool stream_node_is_valid(const unsigned char *lp, size_t size, struct stream_id first,
+bool stream_node_is_valid(const unsigned char *lp, struct stream_id first,
                           struct stream_node_summary *summary) {
     size_t live;
     size_t deleted;
     size_t field_count;
     int64_t zero;
     *summary = (struct stream_node_summary){.last_live = first, .last = first, .is_ordered = true};
-    if (!listpack_is_valid(lp, size))
-        return false;
     struct validator s = {lp, listpack_first(lp), listpack_count(lp)};
     if (!take_count(&s, &live) || !take_count(&s, &deleted) || !take_count(&s, &field_count) ||
         !take_any(&s, field_count) || !take_int(&s, &zero) || zero != 0 || live + deleted == 0)

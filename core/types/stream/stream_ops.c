@@ -124,7 +124,8 @@ void stream_check(const struct stream *s) {
     for (struct stream_node *node = ordset_seek_first(&s->log, &pos); node != NULL;
          node = ordset_next(&pos)) {
         struct stream_node_summary found;
-        must(stream_node_is_valid(node->lp, listpack_bytes(node->lp), node->first, &found));
+        listpack_check(node->lp);
+        must(stream_node_is_valid(node->lp, node->first, &found));
         must(found.live > 0);                                         /* I1 */
         must(found.is_ordered);                                       /* I2 */
         must(is_first || stream_id_compare(before, node->first) < 0); /* I2 */

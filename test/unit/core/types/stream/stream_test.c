@@ -238,7 +238,8 @@ Test(stream, append_fails_when_out_of_memory) {
 
 static bool is_valid(const unsigned char *lp) {
     struct stream_node_summary found;
-    return stream_node_is_valid(lp, listpack_bytes(lp), (struct stream_id){1, 0}, &found);
+    return listpack_is_valid(lp, listpack_bytes(lp)) &&
+           stream_node_is_valid(lp, (struct stream_id){1, 0}, &found);
 }
 
 Test(stream, validates_untrusted_nodes) {

@@ -1,0 +1,16 @@
+/* rdb_listpack.h: listpacks in RDB data, which have two formats (docs/internals/FORMATS.md#listpacks).
+ *
+ * The formats differ only in the backlen of an ambiguous string (listpack_is_ambiguous_length). A listpack in memory
+ * always has the legacy format. Thread: any. */
+#pragma once
+
+#include "core/ds/listpack.h"
+#include "core/rdb/rdb_reader.h"
+
+/* Reads a string with a listpack of either format, and gives a valid listpack. Otherwise fails the reader and returns
+ * NULL. */
+unsigned char *rdb_listpack_read(struct rdb_reader *r) ATTR_MUST_USE;
+
+/* Like rdb_listpack_read, for a string that one of the functions of rdb_legacy.h converts. */
+unsigned char *rdb_listpack_read_as(struct rdb_reader *r,
+                                    unsigned char *(*convert)(struct bytes block)) ATTR_MUST_USE;

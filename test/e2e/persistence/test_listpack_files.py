@@ -1,0 +1,51 @@
+"""The two formats of listpacks (docs/internals/FORMATS.md#listpacks). Only Basalt reads the data that these tests build."""
+
+import struct
+
+import pytest
+
+from support.rdb_bytes import dump, length, rdb_file, record, string
+from support.resp import Error
+
+TEXT = b"x" * 16378
+BACKLENS = {"legacy": b"\x00\xff\xff", "current": b"\x7f\xff"}
+
+
+def listpack(backlen, *items):
+    """Each item is a number below 128 or a long string."""
+    body = b"".join(bytes([item, 1]) if isinstance(item, int) else b"\xf0" + struct.pack("<I", len(item)) + item + backlen
+                    for item in items)
+    return string(struct.pack("<IH", len(body) + 7, len(items)) + body + b"\xff")
+
+
+def values(text, backlen):
+    """For each RDB type with a listpack: a value, a command that reads the key k, and its reply."""
+    def packed(*items):
+        return listpack(backlen, *items)
+    node = string(struct.pack(">QQ", 1, 0)) + packed(1, 0, 1, text, 0, 2, 0, 0, text, 4)
+    return [(b"\x0f\1" + node + b"\1\1\0\0", "XREVRANGE k + -", [[b"1-0", [text, text]]]),
+            (b"\x10" + packed(text, text), "HGETALL k", [text, text]),
+            (b"\x11" + packed(text, 1, 7, 2), "ZREVRANGE k 0 -1", [b"7", text]),
+            (b"\x12\1\2" + packed(text, 7, text), "RPOP k 3", [text, b"7", text]),
+            (b"\x14" + packed(text), "SMEMBERS k", [text]),
+            (b"\x19" + bytes(8) + packed(7, text, 0), "HGETALL k", [b"7", text]),
+            (b"\x1d" + length(0) + packed(text) + packed(0, text), "HGETALL k", [text, text]),
+            (b"\x22" + bytes(8) + packed(text, 0), "SMEMBERS k", [text])]
+
+
+@pytest.mark.parametrize("form", BACKLENS)
+def test_both_formats_load(new_server, tmp_path, form):
+    """Redis 7.0.15 writes the legacy format; Redis 8.8.0 and Valkey 9.1.0 write the current one. Source: their DUMP payloads."""
+    cases = values(TEXT, BACKLENS[form]) + values(b"x" * 2097146, BACKLENS[form] + b"\xff")[:2]
+    (tmp_path / "dump.rdb").write_bytes(rdb_file(17, *(record(b"%d" % i, case[0]) for i, case in enumerate(cases))))
+    client = new_server(data_dir=tmp_path).client()
+    for i, (value, read, reply) in enumerate(cases):
+        assert client("RENAME", i, "k") == "OK" and client.do(read) == reply
+        assert client("RESTORE", "k", 0, dump(value, 17), "REPLACE") == "OK" and client.do(read) == reply
+
+
+def test_a_backlen_of_neither_format_is_refused(new_server):
+    client = new_server().client()
+    for backlen in (b"", b"\x7f", b"\x7f\xfe", b"\x7f\xff\xff", b"\x00\xff"):
+        for value, _, _ in values(TEXT, backlen):
+            assert isinstance(client("RESTORE", "k", 0, dump(value, 17)), Error)
