@@ -29,6 +29,17 @@ static void put_option(struct repl_handshake *h, const char *name, const char *v
     h->option_replies++;
 }
 
+/* Tells a Basalt primary what this version has added. */
+static void put_version_capabilities(struct repl_handshake *h) {
+    static const char *const names[] = {REPL_LEVEL_CAPABILITY, REPL_LISTPACKS_CAPABILITY};
+    struct resp_out out = begin_command(&h->options, 1 + 2 * COUNT_OF(names), "REPLCONF");
+    for (size_t i = 0; i < COUNT_OF(names); i++) {
+        resp_bulk_cstr(&out, "capa");
+        resp_bulk_cstr(&out, names[i]);
+    }
+    h->option_replies++;
+}
+
 /* Returns false if there is no password. */
 static bool put_auth(const struct repl_handshake_options *options, struct buf *out) {
     if (options->password.len == 0)
@@ -72,7 +83,7 @@ void repl_handshake_init(struct repl_handshake *h, const struct repl_handshake_o
     put_option(h, "capa", "eof");
     put_option(h, "capa", "psync2");
     put_option(h, "capa", "basalt");
-    put_option(h, "capa", REPL_LEVEL_CAPABILITY);
+    put_version_capabilities(h);
     char names[sizeof "names-4294967295"];
     snprintf(names, sizeof names, "names-%u", (unsigned)options->names_digest);
     if (options->names_digest != 0)

@@ -40,7 +40,10 @@ static const char *set_capability(struct repl_peer *peer, struct bytes value) {
     if (bytes_is_word(value, "basalt")) {
         peer->level = REPL_LEVEL_BASALT_0_1;
         peer->is_identified = true;
+        peer->has_current_listpacks = false; /* the version that Basalt sends is Valkey's */
     }
+    if (bytes_is_word(value, REPL_LISTPACKS_CAPABILITY))
+        peer->has_current_listpacks = true;
     if (bytes_is_word(value, REPL_LEVEL_CAPABILITY) && peer->level == REPL_LEVEL_BASALT_0_1)
         peer->level = REPL_LEVEL_BASALT;
     if (bytes_is_word(value, "eof"))
@@ -55,6 +58,8 @@ static const char *set_version(struct repl_peer *peer, struct bytes value) {
         return "ERR REPLCONF version must have the form major.minor.patch";
     if (major >= VALKEY_FIELD_TTL_MAJOR && peer->level < REPL_LEVEL_VALKEY_9)
         peer->level = REPL_LEVEL_VALKEY_9;
+    bool is_9_0 = value.len >= 3 && memcmp(value.ptr, "9.0", 3) == 0;
+    peer->has_current_listpacks = major >= 9 && !is_9_0;
     peer->is_identified = true;
     return NULL;
 }
@@ -157,7 +162,7 @@ unsigned repl_peer_rdb_version(enum repl_level level) {
 
 unsigned repl_peer_data_version(enum repl_level level) {
     if (level == REPL_LEVEL_VALKEY_9)
-        return RDB_VERSION_COMMON;
+        return RDB_VERSION_SHARED;
     return level == REPL_LEVEL_BASALT ? RDB_VERSION_8_12 : repl_peer_rdb_version(level);
 }
 

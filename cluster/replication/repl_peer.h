@@ -18,12 +18,13 @@ struct repl_peer {
     char host[REPL_PEER_HOST_MAX]; /* NUL-terminated */
     int port;                      /* on which it listens */
     enum repl_level level;
-    bool is_identified;   /* Valkey 8 or later, or Basalt */
-    bool has_same_names;  /* set by the host: `capa names-DIGEST` has this server's repl_names_digest */
-    bool has_psync2;      /* expects the replication ID after +CONTINUE */
-    bool is_rdb_only;     /* wants a snapshot and no stream */
-    bool has_eof;         /* accepts an RDB file of unknown length */
-    bool is_uncompressed; /* prefers a file without LZF */
+    bool is_identified;         /* Valkey 8 or later, or Basalt */
+    bool has_same_names;        /* set by the host: `capa names-DIGEST` has this server's repl_names_digest */
+    bool has_current_listpacks; /* set only if is_identified (core/rdb/rdb_listpack.h) */
+    bool has_psync2;            /* expects the replication ID after +CONTINUE */
+    bool is_rdb_only;           /* wants a snapshot and no stream */
+    bool has_eof;               /* accepts an RDB file of unknown length */
+    bool is_uncompressed;       /* prefers a file without LZF */
     enum {
         REPL_FILTER_NONE,
         REPL_FILTER_FUNCTIONS,

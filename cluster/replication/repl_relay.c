@@ -17,7 +17,7 @@ enum {
     NEEDS_VALKEY_9_2 = NEEDS_BASALT | 1 << REPL_LEVEL_BASALT_0_1, /* Valkey 9.0 to 9.2 have one level */
 };
 
-enum { DUMP_FOOTER_BYTES = 10, RDB_VERSION_SHARED_WITH_VALKEY = 11 };
+enum { DUMP_FOOTER_BYTES = 10 };
 
 static unsigned check_words(const struct bytes *args, int count) {
     static const struct {
@@ -85,7 +85,7 @@ static unsigned check_payload(struct bytes dump) {
         return version == RDB_VERSION_VALKEY ? NEEDS_BASALT & ~VALKEY : NEEDS_VALKEY_9_2;
     if (version >= RDB_VERSION_8_10)
         return repl_level_excluded_by(REPL_LEVEL_REDIS_8_12);
-    if (version > RDB_VERSION_SHARED_WITH_VALKEY)
+    if (version > RDB_VERSION_SHARED)
         return version > RDB_VERSION_FIELD_TTL ? NEEDS_8_8 : NEEDS_7_4 | VALKEY;
     return version > RDB_VERSION_COMMON ? 1 << REPL_LEVEL_REDIS_7 : 0;
 }

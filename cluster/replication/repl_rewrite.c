@@ -10,10 +10,12 @@
 #include "cluster/replication/repl_relay.h"
 #include "cluster/replication/repl_types.h"
 #include "core/base/mem.h"
+#include "core/base/min_max.h"
 #include "core/base/num.h"
 #include "core/command/command_id.h"
 #include "core/config/sections/cluster.h"
 #include "core/rdb/rdb_dump.h"
+#include "core/rdb/rdb_types.h"
 #include "core/value/hash.h"
 #include "core/value/str.h"
 
@@ -110,14 +112,14 @@ static void put_hsetex(const struct rewrite *r, int argc, const struct bytes *ar
     mem_free(copy);
 }
 
-/* True if the effect may become `count` commands, each of which repeats the key name. The alternative is one command
+/* Returns how many commands the effect may become, if each repeats the key name. The alternative is one command
  * of the level `compact`. Far more is tolerated if that command would cost a replica a full sync. */
-static bool may_repeat_key(const struct rewrite *r, size_t count, enum repl_level compact) {
+static size_t key_repeats_max(const struct rewrite *r, enum repl_level compact) {
     enum { SHORT_KEY_BYTES = 128, TOLERATED_KEY_BYTES = 1024, TOLERATED_TOTAL_BYTES = 1 << 20 };
     size_t len = r->effect->key.len;
-    return len <= SHORT_KEY_BYTES || count == 1 ||
-           (r->log->oldest_reader < compact &&
-            (len <= TOLERATED_KEY_BYTES || count <= TOLERATED_TOTAL_BYTES / len));
+    if (r->log->oldest_reader >= compact)
+        return len <= SHORT_KEY_BYTES ? SIZE_MAX : 1;
+    return len <= TOLERATED_KEY_BYTES ? SIZE_MAX : MAX_OF(TOLERATED_TOTAL_BYTES / len, 1);
 }
 
 static void put_field(const struct rewrite *r, const struct hash_item *item) {
@@ -156,7 +158,7 @@ static void rewrite_hsetex(const struct rewrite *r) {
         return;
     }
     enum repl_level level = command_get(COMMAND_HSETEX)->repl_level;
-    if (!may_repeat_key(r, (size_t)(effect->argc - 5) / 2, level)) {
+    if ((size_t)(effect->argc - 5) / 2 > key_repeats_max(r, level)) {
         put_unchanged(r, level);
         return;
     }
@@ -171,6 +173,11 @@ static void rewrite_hsetex(const struct rewrite *r) {
 
 /* ---- whole values ---- */
 
+static void put_expiry(const struct rewrite *r, struct bytes expire_ms) {
+    if (entry_has_expire(r->effect->entry))
+        put(r, REPL_LEVEL_REDIS_7, 3, (struct bytes[]){BYTES_LIT("PEXPIREAT"), r->effect->key, expire_ms});
+}
+
 /* Redis and Valkey have no common DUMP format for field TTLs. */
 static void put_hash(const struct rewrite *r, struct bytes expire_ms) {
     struct bytes key = r->effect->key;
@@ -179,11 +186,26 @@ static void put_hash(const struct rewrite *r, struct bytes expire_ms) {
     put(r, REPL_LEVEL_REDIS_7, 2, (struct bytes[]){BYTES_LIT("DEL"), key});
     while (hash_iter_next(&iter, &item))
         put_field(r, &item);
-    if (entry_has_expire(r->effect->entry))
-        put(r, REPL_LEVEL_REDIS_7, 3, (struct bytes[]){BYTES_LIT("PEXPIREAT"), key, expire_ms});
+    put_expiry(r, expire_ms);
     if (entry_is_blessed(r->effect->entry)) /* the DEL has removed the mark */
         put(r, REPL_LEVEL_REDIS_8_12, 4,
             (struct bytes[]){BYTES_LIT("BLESS"), BYTES_LIT("SET"), key, BYTES_LIT("NO-EVICT")});
+}
+
+static enum repl_level level_of_payload(const struct rewrite *r, struct bytes dump) {
+    unsigned version = rdb_dump_version(dump);
+    enum repl_level of_type = repl_types_level(r->engine->config, entry_type(r->effect->entry));
+    if (version <= RDB_VERSION_COMMON)
+        return of_type;
+    if (version == RDB_VERSION_FIELD_TTL)
+        return REPL_LEVEL_REDIS_8_0;
+    return version >= RDB_VERSION_8_10 ? level_with_8_12(r, of_type) : REPL_LEVEL_REDIS_8;
+}
+
+/* An rdb_command_sink.put for the struct rewrite `ctx`. */
+static void put_part(const void *ctx, int argc, const struct bytes *argv) {
+    put(ctx, bytes_is_word(argv[0], "restore") ? level_of_payload(ctx, argv[3]) : REPL_LEVEL_REDIS_7, argc,
+        argv);
 }
 
 /* Serializes the value again, because the payload of a RESTORE effect may have any RDB version. */
@@ -192,18 +214,21 @@ static void put_value(const struct rewrite *r) {
     char time[NUM_INT_TEXT_MAX];
     struct bytes expire_ms = bytes_of(time, num_from_int(time, entry_has_expire(e) ? entry_expire_ms(e) : 0));
     bool has_field_ttls = entry_type(e) == VALUE_HASH && hash_has_ttls(e);
-    if (has_field_ttls && may_repeat_key(r, hash_count(e), REPL_LEVEL_REDIS_8_0)) {
+    if (has_field_ttls && hash_count(e) <= key_repeats_max(r, REPL_LEVEL_REDIS_8_0)) {
         put_hash(r, expire_ms);
         return;
     }
+    /* All replicas get the same stream, whichever format of listpacks they have. */
+    const struct rdb_type_ops *ops = data_type_get(entry_type(e))->rdb;
+    bool is_ambiguous = ops->is_ambiguous != NULL && ops->is_ambiguous(e);
+    if (is_ambiguous &&
+        ops->put_commands(e, &(struct rdb_command_sink){put_part, r, key_repeats_max(r, REPL_LEVEL_COUNT)})) {
+        put_expiry(r, expire_ms);
+        return;
+    }
     struct buf dump = {0};
-    rdb_dump(e, RDB_TARGET_REPLICA, true, &dump);
-    unsigned version = rdb_dump_version(buf_bytes(&dump));
-    enum repl_level level = repl_types_level(r->engine->config, entry_type(e));
-    if (has_field_ttls && version == RDB_VERSION_FIELD_TTL)
-        level = REPL_LEVEL_REDIS_8_0;
-    else if (version > RDB_VERSION_COMMON)
-        level = version >= RDB_VERSION_8_10 ? level_with_8_12(r, level) : REPL_LEVEL_REDIS_8;
+    rdb_dump(e, RDB_TARGET_REPLICA | RDB_TARGET_LEGACY, true, &dump);
+    enum repl_level level = is_ambiguous ? REPL_LEVEL_BASALT : level_of_payload(r, buf_bytes(&dump));
     struct bytes argv[] = {BYTES_LIT("RESTORE"), r->effect->key,      expire_ms,
                            buf_bytes(&dump),     BYTES_LIT("ABSTTL"), BYTES_LIT("REPLACE")};
     put(r, level, COUNT_OF(argv), argv);

@@ -6,6 +6,7 @@
 #include "core/base/min_max.h"
 #include "core/config/sections/cluster.h"
 #include "core/config/sections/replication.h"
+#include "core/config/sections/snapshots.h"
 #include "core/rdb/rdb_format.h"
 
 static const enum repl_level configured[] = {
@@ -54,6 +55,24 @@ bool repl_version_choose(const struct repl_versions *versions, const struct conf
         return true;
     replica->may_raise_level = is_redis_8 || wanted_byte < 0; /* I1 */
     return climb(versions, replica, wanted_byte);
+}
+
+static enum rdb_target listpack_target(enum listpack_format setting, const struct repl_replica *replica) {
+    const struct repl_peer *peer = &replica->peer;
+    if (setting != LISTPACK_FORMAT_AUTO)
+        return setting == LISTPACK_FORMAT_LEGACY ? RDB_TARGET_LEGACY : RDB_TARGET_PORTABLE;
+    if (peer->is_identified)
+        return peer->has_current_listpacks ? RDB_TARGET_PORTABLE : RDB_TARGET_LEGACY;
+    if (peer->level >= REPL_LEVEL_REDIS_8)
+        return RDB_TARGET_PORTABLE;
+    /* Redis 8 has either format. The data then needs a file that proves the version. */
+    return peer->level == REPL_LEVEL_REDIS_8_0 && replica->is_level_assumed ? RDB_TARGET_REDIS_8_8
+                                                                            : RDB_TARGET_LEGACY;
+}
+
+enum rdb_target repl_version_rdb_target(const struct config *config, const struct repl_replica *replica) {
+    return (replica->peer.level == REPL_LEVEL_VALKEY_9 ? RDB_TARGET_VALKEY : RDB_TARGET_REPLICA) |
+           listpack_target(config_snapshots(config)->rdb_stream_format, replica);
 }
 
 enum repl_level repl_version_note_too_old(struct repl_versions *versions, enum repl_level level,

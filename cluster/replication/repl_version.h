@@ -11,6 +11,7 @@
 
 #include "cluster/replication/repl_replica.h"
 #include "core/config/config.h"
+#include "core/rdb/rdb_value.h"
 
 /* What is known about one history of the data. Initially all zero. */
 struct repl_versions {
@@ -25,6 +26,9 @@ struct repl_versions {
  * another history. Returns false if the replica must prove its level with a full sync. */
 bool repl_version_choose(const struct repl_versions *versions, const struct config *config,
                          struct repl_replica *replica, int64_t wanted_byte);
+
+/* How values are written in the replica's full sync, once its level is chosen. */
+enum rdb_target repl_version_rdb_target(const struct config *config, const struct repl_replica *replica);
 
 /* The data after `offset` bytes of the stream needs more than `level`, which was assumed. Returns the next level. */
 enum repl_level repl_version_note_too_old(struct repl_versions *versions, enum repl_level level,

@@ -21,6 +21,9 @@ enum repl_level {
 /* The capability by which Basalt 0.2 and later differ from 0.1, in replication and in slot migration. */
 #define REPL_LEVEL_CAPABILITY "basalt-0.2"
 
+/* Follows `capa basalt` if the replica loads both formats of listpacks. */
+#define REPL_LISTPACKS_CAPABILITY "current-listpacks"
+
 static inline bool repl_level_is_basalt(enum repl_level level) {
     return level >= REPL_LEVEL_BASALT;
 }

@@ -261,6 +261,14 @@ unsigned char *listpack_at(const unsigned char *lp, int64_t index) {
     return *at == LISTPACK_END ? NULL : mutable_at(lp, (size_t)(at - lp));
 }
 
+bool listpack_has_ambiguous(const unsigned char *lp) {
+    size_t bytes = listpack_bytes(lp);
+    for (size_t at = LISTPACK_HEADER_BYTES; at + LISTPACK_AMBIGUOUS_MIN < bytes; at += element_bytes(lp + at))
+        if (lp[at] == STRING_32 && listpack_is_ambiguous_length(load_le(lp + at + 1, 4)))
+            return true;
+    return false;
+}
+
 /* ---- searching ---- */
 
 /* A search value, parsed once as an integer if possible. */

@@ -54,6 +54,9 @@ size_t listpack_count(const unsigned char *lp);
 /* True if `elements` more elements, totalling `bytes` string bytes, stay within LISTPACK_BYTES_MAX. */
 bool listpack_fits(const unsigned char *lp, size_t bytes, size_t elements);
 
+/* True if an element is an ambiguous string. O(1) for a listpack below LISTPACK_AMBIGUOUS_MIN bytes. */
+bool listpack_has_ambiguous(const unsigned char *lp);
+
 /* Releases spare capacity. */
 unsigned char *listpack_shrink(unsigned char *lp);
 

@@ -11,7 +11,7 @@
  *   I2  span->elements, q->count, q->nodes and q->memory.bytes are exact totals.
  *   I3  Compressed nodes are at least limits.depth nodes from both ends, and there are none at depth 0. The first and
  *       last node are therefore never compressed.
- *   I4  An element longer than limits.element_max has its own plain node; all others are in packed nodes.
+ *   I4  An element has its own plain node if qlist_node_needs_plain says so; all others are in packed nodes.
  *
  * The first span starts with four slots and doubles. A full span splits in half on an insert in its middle. Spans and
  * nodes never merge, because removals from the middle are rare. */
@@ -242,7 +242,7 @@ void qlist__apply_compress_depth(struct qlist *q) {
 
 bool qlist__node_for(struct qlist *q, struct bytes value, enum qlist_end end, size_t capacity,
                      struct qlist_node *node_out) {
-    if (UNLIKELY(value.len > q->limits.element_max)) /* I4 */
+    if (UNLIKELY(qlist_node_needs_plain(&q->limits, value.len))) /* I4 */
         return qlist_node_new_plain(value, &q->memory, node_out);
     *node_out = qlist_node_new(value, end, capacity, &q->memory);
     return true;
@@ -376,8 +376,9 @@ void qlist_check(const struct qlist *q) {
             qlist_node_check(node);
             elements += node->count;
             bool is_inner = nodes >= q->limits.depth && q->nodes - 1 - nodes >= q->limits.depth;
-            must(node->kind != QLIST_LZF || (is_inner && q->limits.depth > 0));                    /* I3 */
-            must(node->kind != QLIST_PLAIN || qlist_node_plain(node).len > q->limits.element_max); /* I4 */
+            must(node->kind != QLIST_LZF || (is_inner && q->limits.depth > 0)); /* I3 */
+            must(node->kind != QLIST_PLAIN ||
+                 qlist_node_needs_plain(&q->limits, qlist_node_plain(node).len)); /* I4 */
         }
         must(elements == s->elements);
         count += elements;

@@ -105,7 +105,7 @@ bool qlist_insert(struct qlist *q, size_t index, struct bytes value) {
         return qlist_push(q, index == 0 ? QLIST_HEAD : QLIST_TAIL, value);
     size_t offset;
     struct qlist_pos at = qlist__find(q, index, &offset);
-    if (UNLIKELY(value.len > q->limits.element_max)) {
+    if (UNLIKELY(qlist_node_needs_plain(&q->limits, value.len))) {
         struct qlist_node node;
         if (!qlist_node_new_plain(value, &q->memory, &node))
             return false;
@@ -138,7 +138,7 @@ bool qlist_replace(struct qlist *q, size_t index, struct bytes value) {
         recompress_around(q, index);
         return true;
     }
-    if (value.len <= q->limits.element_max) {
+    if (!qlist_node_needs_plain(&q->limits, value.len)) {
         qlist_node_decompress(node, &q->memory);
         char scratch[NUM_INT_TEXT_MAX];
         unsigned char *lp = qlist_node_take(node, &q->memory);

@@ -118,7 +118,7 @@ struct qlist_node qlist_node_dup(const struct qlist_node *node, struct qlist_mem
 }
 
 bool qlist_node_allows(const struct qlist_node *node, const struct qlist_limits *limits, size_t len) {
-    if (node->kind != QLIST_PACKED || len > limits->element_max || node->count >= limits->count_max)
+    if (node->kind != QLIST_PACKED || qlist_node_needs_plain(limits, len) || node->count >= limits->count_max)
         return false;
     return listpack_bytes(qlist_node_packed(node)) + len + LISTPACK_ELEMENT_OVERHEAD_MAX <= limits->bytes_max;
 }

@@ -24,6 +24,12 @@ struct qlist_limits {
     size_t element_max; /* a longer element gets a plain node; 0: bytes_max */
 };
 
+/* True if an element of this length gets a plain node. An ambiguous string does, so that all nodes can be saved as they
+ * are for any reader. */
+static inline bool qlist_node_needs_plain(const struct qlist_limits *limits, size_t len) {
+    return len > limits->element_max || listpack_is_ambiguous_length(len);
+}
+
 struct qlist_memory {
     size_t bytes; /* total allocated */
     /* The copy-on-write slot (cow.h) for blocks and spans; a snapshot does not read a span's `prev` and `elements`. */

@@ -65,6 +65,7 @@ enum rdb_type {
 enum {
     RDB_VERSION_OLDEST = 6,
     RDB_VERSION_COMMON = 10,    /* written unless a value needs more; Redis 7.0 reads it */
+    RDB_VERSION_SHARED = 11,    /* the newest that both Redis and Valkey read */
     RDB_VERSION_FIELD_TTL = 12, /* the first with hash field TTLs */
     RDB_VERSION_8_10 = 15,      /* the version of Redis 8.10 */
     RDB_VERSION_8_12 = 17,      /* the version of Redis 8.12; builds before its release had 16 */

@@ -48,12 +48,12 @@ static int64_t earliest_of(const struct entry *e) {
 }
 
 static enum rdb_type hash_type_of(const struct entry *e, enum rdb_target target) {
-    if ((target == RDB_TARGET_REPLICA || target == RDB_TARGET_VALKEY) && hash_has_ttls(e) &&
+    if ((target & (RDB_TARGET_REPLICA | RDB_TARGET_VALKEY)) && hash_has_ttls(e) &&
         entry_field_expire_ms(e) == ENTRY_NO_EXPIRE)
         return RDB_HASH;
-    if (target == RDB_TARGET_VALKEY && hash_has_ttls(e))
+    if ((target & RDB_TARGET_VALKEY) && hash_has_ttls(e))
         return RDB_HASH_VALKEY;
-    if (!hash_is_table(e))
+    if (!hash_is_table(e) && (target == RDB_TARGET_BASALT || !hash_has_ambiguous(e)))
         return hash_has_ttls(e) ? RDB_HASH_LISTPACK_EX : RDB_HASH_LISTPACK;
     return hash_has_ttls(e) ? RDB_HASH_METADATA : RDB_HASH;
 }

@@ -6,7 +6,8 @@
  *   RDB_LIST_QUICKLIST_2  count, (kind of node, a string: one element, or a listpack)
  *
  * Lists are always saved as RDB_LIST_QUICKLIST_2, and a list that is one listpack has one node. A node that is
- * compressed in memory is written as it is, because RDB compresses strings in the same way. */
+ * compressed in memory is written as it is, because RDB compresses strings in the same way. No listpack of a list
+ * holds an ambiguous string (qlist_node_needs_plain). */
 #include "core/rdb/rdb_legacy.h"
 #include "core/rdb/rdb_listpack.h"
 #include "core/rdb/rdb_types.h"
@@ -46,6 +47,13 @@ static bool list_save_step(struct rdb_saver *saver, struct rdb_writer *w, size_t
 
 /* ---- loading ---- */
 
+static void push_text(struct list *list, const struct rdb_load *how, struct bytes text,
+                      enum rdb_loaded *result_out) {
+    list_grow(list, &how->rules->list, &text, 1);
+    if (!list_push(list, LIST_TAIL, text))
+        *result_out = RDB_LOAD_NO_MEMORY;
+}
+
 /* Reads one element and appends it. A plain node holds a large element, so an empty one is corrupt. */
 static void push_element(struct rdb_reader *r, struct list *list, const struct rdb_load *how,
                          bool is_plain_node, enum rdb_loaded *result_out) {
@@ -53,22 +61,25 @@ static void push_element(struct rdb_reader *r, struct list *list, const struct r
     rdb_reader_string(r, &text);
     if (is_plain_node && text.bytes.len == 0)
         rdb_reader_fail(r);
-    if (!rdb_reader_has_failed(r)) {
-        list_grow(list, &how->rules->list, &text.bytes, 1);
-        if (!list_push(list, LIST_TAIL, text.bytes))
-            *result_out = RDB_LOAD_NO_MEMORY;
-    }
+    if (!rdb_reader_has_failed(r))
+        push_text(list, how, text.bytes, result_out);
     rdb_string_deinit(&text);
 }
 
 /* Appends the elements of a ziplist or listpack. Empty blocks are skipped, as in Redis. */
 static void append_block(struct rdb_reader *r, struct list *list, const struct rdb_load *how,
-                         bool is_listpack) {
+                         bool is_listpack, enum rdb_loaded *result_out) {
     unsigned char *lp = is_listpack ? rdb_listpack_read(r) : rdb_listpack_read_as(r, rdb_legacy_ziplist);
-    if (lp == NULL || listpack_count(lp) == 0)
-        listpack_free(lp);
-    else
+    if (lp == NULL)
+        return;
+    if (listpack_count(lp) != 0 && !listpack_has_ambiguous(lp)) {
         list_append_listpack(list, &how->rules->list, lp);
+        return;
+    }
+    char scratch[NUM_INT_TEXT_MAX];
+    for (const unsigned char *at = listpack_first(lp); at != NULL; at = listpack_next(lp, at))
+        push_text(list, how, listpack_get(at, scratch), result_out);
+    listpack_free(lp);
 }
 
 static void load_part(struct rdb_reader *r, enum rdb_type type, struct list *list, const struct rdb_load *how,
@@ -78,12 +89,12 @@ static void load_part(struct rdb_reader *r, enum rdb_type type, struct list *lis
         return;
     }
     if (type != RDB_LIST_QUICKLIST_2) {
-        append_block(r, list, how, false);
+        append_block(r, list, how, false, result_out);
         return;
     }
     switch (rdb_reader_length(r)) {
     case RDB_NODE_PLAIN: push_element(r, list, how, true, result_out); return;
-    case RDB_NODE_PACKED: append_block(r, list, how, true); return;
+    case RDB_NODE_PACKED: append_block(r, list, how, true, result_out); return;
     default: rdb_reader_fail(r); return;
     }
 }

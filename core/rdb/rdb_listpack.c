@@ -63,3 +63,14 @@ unsigned char *rdb_listpack_read_as(struct rdb_reader *r, unsigned char *(*conve
 unsigned char *rdb_listpack_read(struct rdb_reader *r) {
     return rdb_listpack_read_as(r, copy_either_format);
 }
+
+void rdb_listpack_write_current(struct rdb_writer *w, const unsigned char *lp) {
+    struct bytes block = bytes_of(lp, listpack_bytes(lp));
+    struct buf current = {0};
+    if (listpack_has_ambiguous(lp)) {
+        replace_backlens(block, LEGACY_BACKLEN_START, CURRENT_BACKLEN_START, &current);
+        block = buf_bytes(&current);
+    }
+    rdb_writer_string(w, block);
+    buf_deinit(&current);
+}

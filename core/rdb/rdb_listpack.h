@@ -6,6 +6,7 @@
 
 #include "core/ds/listpack.h"
 #include "core/rdb/rdb_reader.h"
+#include "core/rdb/rdb_writer.h"
 
 /* Reads a string with a listpack of either format, and gives a valid listpack. Otherwise fails the reader and returns
  * NULL. */
@@ -14,3 +15,6 @@ unsigned char *rdb_listpack_read(struct rdb_reader *r) ATTR_MUST_USE;
 /* Like rdb_listpack_read, for a string that one of the functions of rdb_legacy.h converts. */
 unsigned char *rdb_listpack_read_as(struct rdb_reader *r,
                                     unsigned char *(*convert)(struct bytes block)) ATTR_MUST_USE;
+
+/* Writes a string with the listpack in the current format. */
+void rdb_listpack_write_current(struct rdb_writer *w, const unsigned char *lp);

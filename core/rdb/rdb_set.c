@@ -23,7 +23,8 @@ static enum rdb_type set_type_of(const struct entry *e, enum rdb_target target) 
     switch (set_of(e).encoding) {
     case SET_INTSET: return RDB_SET_INTSET;
     case SET_LISTPACK: return target == RDB_TARGET_BASALT ? RDB_SET_LISTPACK : RDB_SET;
-    case SET_LISTPACK_TTL: return has_ttl ? RDB_SET_LISTPACK_EX : RDB_SET;
+    case SET_LISTPACK_TTL:
+        return !has_ttl ? RDB_SET : hash_has_ambiguous(e) ? RDB_SET_METADATA : RDB_SET_LISTPACK_EX;
     case SET_TABLE_TTL: return has_ttl ? RDB_SET_METADATA : RDB_SET;
     case SET_TABLE: break;
     }

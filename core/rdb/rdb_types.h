@@ -23,6 +23,13 @@ struct rdb_module_versions {
     bool (*needs_newest)(const void *object);
 };
 
+/* Receives commands. It borrows their arguments. */
+struct rdb_command_sink {
+    void (*put)(const void *ctx, int argc, const struct bytes *argv);
+    const void *ctx;
+    size_t count_max; /* of the commands for elements */
+};
+
 /* A module type (rdb_module.h) sets only `module_versions`, `save_step`, `load` and `find_excess`. */
 struct rdb_type_ops {
     const struct rdb_form *forms; /* the RDB types of this data type */
@@ -39,6 +46,13 @@ struct rdb_type_ops {
     /* Optional. Writes the end of the body, which follows the output of the last save_step. For a frozen value it is
      * called at the moment of freezing, so it never needs copy-on-write. */
     void (*save_tail)(const struct entry *e, enum rdb_type type, struct rdb_writer *w);
+
+    /* Optional. True if the body may depend on the reader's format of listpacks (rdb_listpack.h). */
+    bool (*is_ambiguous)(const struct entry *e);
+
+    /* Required with is_ambiguous. Puts commands that replace the key with this value on a reader of either format: a
+     * RESTORE without TTL, and then commands of Redis 7.0. Returns false, and puts nothing, if it cannot. */
+    bool (*put_commands)(const struct entry *e, const struct rdb_command_sink *sink);
 
     /* Decodes a body of any RDB type of this data type, and gives the entry with its expiry. To fail, it fails the
      * reader or changes *result_out. The caller then frees the result, which may be NULL. */

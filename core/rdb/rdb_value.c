@@ -78,6 +78,7 @@ static enum rdb_type type_of(const struct entry *e, enum rdb_target target) {
 void rdb_saver_begin(struct rdb_saver *saver, const struct entry *e, enum rdb_target target) {
     memset(saver, 0, sizeof *saver); /* every member of the union */
     saver->entry = e;
+    saver->target = target;
     saver->type = type_of(e, target);
 }
 
@@ -87,6 +88,7 @@ bool rdb_freeze(struct rdb_frozen *frozen, const struct entry *e, enum rdb_targe
     if (!frozen_entry_begin(&frozen->value, e, account))
         return false;
     struct rdb_writer w;
+    frozen->target = target;
     frozen->type = type_of(e, target);
     buf_init(&frozen->tail);
     rdb_writer_init(&w, &frozen->tail, false);
@@ -100,6 +102,7 @@ void rdb_saver_begin_frozen(struct rdb_saver *saver, const struct rdb_frozen *fr
     saver->entry = frozen->value.entry;
     saver->cow = frozen->value.cow;
     saver->tail = buf_bytes(&frozen->tail);
+    saver->target = frozen->target;
     saver->type = frozen->type;
 }
 

@@ -27,12 +27,17 @@
 
 struct rdb_window;
 
-/* Who will read the saved value. This decides which RDB types may be used. */
+/* Who will read the saved value, as flags. This decides which RDB types may be used. */
 enum rdb_target {
-    RDB_TARGET_PORTABLE, /* Redis 7.0 and later, unless the value uses newer features */
-    RDB_TARGET_BASALT,   /* Basalt's own AOF: lossless */
-    RDB_TARGET_REPLICA, /* like PORTABLE, but a hash whose field TTLs are all gone is an ordinary hash again */
-    RDB_TARGET_VALKEY,  /* like REPLICA, with the encoding of Valkey 9 for field TTLs; not for rdb_dump */
+    RDB_TARGET_PORTABLE = 0,     /* Redis 7.0 and later, unless the value uses newer features */
+    RDB_TARGET_BASALT = 1 << 0,  /* Basalt's own AOF: lossless; used alone */
+    RDB_TARGET_REPLICA = 1 << 1, /* a hash whose field TTLs are all gone is an ordinary hash again */
+    RDB_TARGET_VALKEY = 1 << 2,  /* like REPLICA, with Valkey 9's encoding of field TTLs; not for rdb_dump */
+
+    /* These matter only for a value that has no form for all readers (rdb_type_ops.is_ambiguous). Without them, it gets
+     * the current format of listpacks, in the newest RDB version that Redis and Valkey share. */
+    RDB_TARGET_LEGACY = 1 << 3,    /* the legacy format */
+    RDB_TARGET_REDIS_8_8 = 1 << 4, /* the current format, in an RDB version that no older Redis loads */
 };
 
 struct rdb_hash_cursor {
@@ -49,6 +54,7 @@ struct rdb_list_cursor {
 /* A value to be saved as it is now, however it changes meanwhile. */
 struct rdb_frozen {
     struct frozen_entry value;
+    enum rdb_target target;
     enum rdb_type type;
     struct buf tail; /* the output of rdb_type_ops.save_tail at the moment of freezing */
 };
@@ -59,6 +65,7 @@ struct rdb_saver {
     const struct entry *entry; /* borrowed */
     struct cow *cow;           /* for reading a frozen value; NULL for any other */
     struct bytes tail;         /* rdb_frozen.tail of a frozen value */
+    enum rdb_target target;
     enum rdb_type type;
     bool is_begun;      /* the header has been written */
     bool has_module_id; /* the ID of a module value has been written */

@@ -18,8 +18,24 @@ enum { ELEMENT_BYTES_MIN = 2 };
 /* ---- saving ---- */
 
 static enum rdb_type zset_type_of(const struct entry *e, enum rdb_target target) {
-    (void)target;
-    return zset_of(e).encoding == ZSET_LISTPACK ? RDB_ZSET_LISTPACK : RDB_ZSET_2;
+    struct zset zset = zset_of(e);
+    bool is_copied = zset.encoding == ZSET_LISTPACK &&
+                     (target == RDB_TARGET_BASALT || !listpack_has_ambiguous(zset.object));
+    return is_copied ? RDB_ZSET_LISTPACK : RDB_ZSET_2;
+}
+
+static void save_small_zset(const struct zset *zset, enum rdb_type type, struct rdb_writer *w) {
+    if (type == RDB_ZSET_LISTPACK) {
+        rdb_writer_string(w, bytes_of(zset->object, listpack_bytes(zset->object)));
+        return;
+    }
+    struct zset_iter it;
+    rdb_writer_length(w, zset_count(zset));
+    zset_iter_begin(&it, zset, zset_count(zset) - 1, true);
+    while (zset_iter_next(&it)) {
+        rdb_writer_string(w, it.name);
+        rdb_writer_double(w, it.score);
+    }
 }
 
 static void begin_zset_walk(struct rdb_saver *saver, struct rdb_writer *w) {
@@ -30,9 +46,9 @@ static void begin_zset_walk(struct rdb_saver *saver, struct rdb_writer *w) {
 }
 
 static bool zset_save_step(struct rdb_saver *saver, struct rdb_writer *w, size_t bytes_max) {
-    if (saver->type == RDB_ZSET_LISTPACK) {
-        struct zset zset = zset_of(saver->entry);
-        rdb_writer_string(w, bytes_of(zset.object, listpack_bytes(zset.object)));
+    struct zset zset = zset_of(saver->entry);
+    if (zset.encoding == ZSET_LISTPACK) {
+        save_small_zset(&zset, saver->type, w);
         return true;
     }
     size_t before = w->out->len;

@@ -124,6 +124,10 @@ bool hash_find(const struct entry *e, struct bytes field, struct hash_item *item
     return true;
 }
 
+bool hash_has_ambiguous(const struct entry *e) {
+    return !hash__is_shared(e) && listpack_has_ambiguous(rows_of(e));
+}
+
 const unsigned char *hash_listpack(const struct entry *e, unsigned char **copy_out) {
     *copy_out = hash__is_shared(e) ? hash__shared_listpack(entry_object(e), false) : NULL;
     return *copy_out != NULL ? *copy_out : rows_of(e);

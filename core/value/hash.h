@@ -94,6 +94,9 @@ static inline bool hash_is_table(const struct entry *e) {
  * is NULL and the result is borrowed. */
 const unsigned char *hash_listpack(const struct entry *e, unsigned char **copy_out);
 
+/* listpack_has_ambiguous for a hash that is not a table. */
+bool hash_has_ambiguous(const struct entry *e);
+
 /* True if the hash uses a TTL encoding, even if no field has a TTL any more. */
 static inline bool hash_has_ttls(const struct entry *e) {
     return entry_has_field_ttls(e);

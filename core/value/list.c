@@ -100,9 +100,9 @@ void list_grow(struct list *l, const struct list_rules *rules, const struct byte
     if (l->encoding != LIST_LISTPACK)
         return;
     struct qlist_limits limits = limits_of(rules);
-    size_t bytes = listpack_bytes(l->object);
+    size_t bytes = listpack_bytes(l->object); /* SIZE_MAX: a value needs a plain node */
     for (size_t i = 0; i < count && bytes <= limits.bytes_max; i++)
-        bytes += values[i].len;
+        bytes = listpack_is_ambiguous_length(values[i].len) ? SIZE_MAX : bytes + values[i].len;
     if (bytes > limits.bytes_max ||
         (limits.count_max != SIZE_MAX && listpack_count(l->object) + count > limits.count_max))
         convert_to_qlist(l, &limits); /* I1 */

@@ -10,6 +10,7 @@
 #include "core/base/mem.h"
 #include "core/base/time_units.h"
 #include "core/config/sections/snapshots.h"
+#include "core/handlers/generic/cmd_dump.h"
 #include "shards/durability/aof_state.h"
 #include "shards/durability/rdb_save.h"
 #include "shards/durability/snapshot.h"
@@ -119,6 +120,7 @@ static void run_on_end(struct shard *shard, struct snapshot *snapshot) {
 
 static void run_begin(struct shard *shard, struct rdb_save_run *run) {
     run->snapshot.has_checksum = config_snapshots(shard->server->config)->rdbchecksum;
+    run->snapshot.target = cmd_dump_target(shard->server->config);
     run->snapshot.on_end = run_on_end;
     run->snapshot.is_final = run->request.kind == RDB_SAVE_FINAL;
     snapshot_begin(shard, &run->snapshot);

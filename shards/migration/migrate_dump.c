@@ -7,6 +7,7 @@
 #include "core/base/min_max.h"
 #include "core/config/sections/snapshots.h"
 #include "core/exec/cold.h"
+#include "core/handlers/generic/cmd_dump.h"
 #include "shards/migration/migrate_internal.h"
 
 #include <endian.h>
@@ -57,7 +58,7 @@ static bool begin_key(struct shard *shard, struct dump *dump, struct transfer_ke
     key->has_field_ttls = entry_type(e) == VALUE_HASH && hash_has_ttls(e);
     key->is_modified = false;
     dump->crc = 0;
-    rdb_saver_begin(&dump->saver, e, dump->job->transfer.format);
+    rdb_saver_begin(&dump->saver, e, dump->job->transfer.format | cmd_dump_target(shard->engine.config));
     buf_put_char(&key->payload, (char)rdb_type_out(dump->saver.type));
     return true;
 }

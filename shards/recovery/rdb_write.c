@@ -8,6 +8,7 @@
 #include "core/base/mem.h"
 #include "core/config/sections/snapshots.h"
 #include "core/exec/cold.h"
+#include "core/handlers/generic/cmd_dump.h"
 #include "core/rdb/rdb_stub.h"
 #include "core/search/catalog/search_persist.h"
 #include "persist/rdb/rdb_access.h"
@@ -37,6 +38,7 @@ void rdb_write_begin(struct rdb_write_file *file, struct io_fs *fs, int fd, cons
     struct rdb_writer w;
     *file = (struct rdb_write_file){.fs = fs,
                                     .fd = fd,
+                                    .target = cmd_dump_target(config),
                                     .is_compressing = config_snapshots(config)->rdbcompression,
                                     .mutex = PTHREAD_MUTEX_INITIALIZER};
     rdb_writer_init(&w, &file->head, false);
@@ -52,6 +54,7 @@ void rdb_write_begin(struct rdb_write_file *file, struct io_fs *fs, int fd, cons
 
 void rdb_write_keep_stubs(struct rdb_write_file *file) {
     file->keeps_stubs = true;
+    file->target = RDB_TARGET_BASALT;
     file->is_compressing = false;
 }
 
@@ -106,7 +109,7 @@ static void write_select_db(struct engine_writer *w, struct rdb_writer *to) {
 static void begin_record(struct engine_writer *w, struct rdb_writer *to, struct rdb_saver *saver,
                          const struct entry *e) {
     write_select_db(w, to);
-    rdb_saver_begin(saver, e, w->file->keeps_stubs ? RDB_TARGET_BASALT : RDB_TARGET_PORTABLE);
+    rdb_saver_begin(saver, e, w->file->target);
     rdb_file_put_head(to, saver, rdb_access_of(&w->engine->evict, e, engine_skip_mark(w->engine, e, false)));
     raise_version(w, entry_is_blessed(e) ? RDB_VERSION_8_12 : rdb_saver_version(saver));
 }

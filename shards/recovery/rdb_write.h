@@ -17,6 +17,7 @@
 struct rdb_write_file {
     struct io_fs *fs;
     int fd;
+    enum rdb_target target;
     bool is_compressing, keeps_stubs;
     struct buf head;              /* AUX fields and function libraries */
     atomic_uint_fast64_t end;     /* file offset of the next block */

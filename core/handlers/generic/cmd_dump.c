@@ -17,6 +17,11 @@
 
 enum { DUMP_COPIES = 3 }; /* the payload, the reply, and room for their buffers to grow */
 
+enum rdb_target cmd_dump_target(const struct config *config) {
+    return config_snapshots(config)->rdb_stream_format == LISTPACK_FORMAT_LEGACY ? RDB_TARGET_LEGACY
+                                                                                 : RDB_TARGET_PORTABLE;
+}
+
 /* DUMP key. As in Redis, the payload does not name the value's linked keys (core/exec/key_links.h). */
 void cmd_dump(struct exec *x) {
     struct key_view kv;
@@ -31,7 +36,7 @@ void cmd_dump(struct exec *x) {
     struct entry *unlinked = key_links_has_any(kv.entry) ? entry_dup(kv.entry, kv.key) : NULL;
     if (unlinked != NULL)
         key_links_clear(unlinked);
-    rdb_dump(unlinked != NULL ? unlinked : kv.entry, RDB_TARGET_PORTABLE,
+    rdb_dump(unlinked != NULL ? unlinked : kv.entry, cmd_dump_target(x->engine->config),
              config_snapshots(x->engine->config)->rdbcompression, &dump);
     entry_free(unlinked);
     resp_bulk(x->out, buf_bytes(&dump));

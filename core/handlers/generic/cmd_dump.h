@@ -16,3 +16,6 @@ void cmd_dump_set_access(const struct engine *engine, struct entry *e, int64_t i
  * replay under load-error-behavior skip this deletes `key`, whose old value the original command has replaced. Returns
  * true if the command must then succeed, which is on a replica. The replay of an AOF logs the error instead. */
 bool cmd_dump_skip_value(struct exec *x, int db, struct bytes key);
+
+/* The target for a reader of unknown version, according to rdb-stream-format. */
+enum rdb_target cmd_dump_target(const struct config *config);

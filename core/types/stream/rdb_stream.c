@@ -18,15 +18,18 @@
  * Nodes and all lists of pending messages are in ascending order.
  *
  * Output for other servers uses the Redis 7.0 encoding unless that would lose released messages or producers.
+ * Entries can only be stored in listpacks, so a stream with an ambiguous string has no form for all readers.
  *
  * Loading checks that each pending message has one owner, that the consumers' pending entries lists (PELs) match the
  * group's, and that redundant lengths and IDs agree. Every loaded stream passes stream_check. */
 #include "core/base/mem.h"
 #include "core/base/min_max.h"
+#include "core/rdb/rdb_dump.h"
 #include "core/rdb/rdb_listpack.h"
 #include "core/rdb/rdb_types.h"
 #include "core/types/stream/stream_group.h"
 #include "core/types/stream/stream_idmp.h"
+#include "core/types/stream/stream_iter.h"
 #include "core/types/stream/stream_node.h"
 
 #include <endian.h>
@@ -71,12 +74,19 @@ static void write_id(struct rdb_writer *w, struct stream_id id) {
     rdb_writer_length(w, id.seq);
 }
 
-static void write_node(struct rdb_writer *w, const struct stream_node *node, const struct cow *cow) {
-    const unsigned char *lp = cow_read(cow, node->lp);
+static bool needs_current_format(const struct stream *s, enum rdb_target target) {
+    return !(target & (RDB_TARGET_BASALT | RDB_TARGET_LEGACY)) && stream_may_be_ambiguous(s);
+}
+
+static void write_node(struct rdb_writer *w, const struct stream_node *node, const struct rdb_saver *saver) {
+    const unsigned char *lp = cow_read(saver->cow, node->lp);
     unsigned char raw[ID_BYTES];
     id_raw(node->first, raw);
     rdb_writer_string(w, bytes_of(raw, sizeof raw));
-    rdb_writer_string(w, bytes_of(lp, listpack_bytes(lp)));
+    if (saver->target & (RDB_TARGET_BASALT | RDB_TARGET_LEGACY))
+        rdb_writer_string(w, bytes_of(lp, listpack_bytes(lp)));
+    else
+        rdb_listpack_write_current(w, lp);
 }
 
 static void write_counts(struct rdb_writer *w, const struct stream *s) {
@@ -242,7 +252,7 @@ static void advance(struct rdb_saver *saver, struct rdb_writer *w) {
             begin_groups(at, s, w);
             return;
         }
-        write_node(w, ordset_reader_item(&at->outer), saver->cow);
+        write_node(w, ordset_reader_item(&at->outer), saver);
         ordset_reader_next(&at->outer);
         return;
     case STAGE_GROUPS: begin_group(at, w); return;
@@ -275,9 +285,87 @@ static bool has_released(const struct stream *s) {
 /* The oldest lossless encoding. Portable output drops consumer active times rather than use a newer one. */
 static enum rdb_type stream_type_of(const struct entry *e, enum rdb_target target) {
     const struct stream *s = stream_of(e);
-    if (has_released(s))
+    bool is_current = needs_current_format(s, target);
+    if (has_released(s) || (is_current && (s->idmp != NULL || (target & RDB_TARGET_REDIS_8_8))))
         return RDB_STREAM_LISTPACKS_5;
-    return s->idmp != NULL || target == RDB_TARGET_BASALT ? RDB_STREAM_LISTPACKS_4 : RDB_STREAM_LISTPACKS_2;
+    if (s->idmp != NULL || target == RDB_TARGET_BASALT)
+        return RDB_STREAM_LISTPACKS_4;
+    return is_current ? RDB_STREAM_LISTPACKS_3 : RDB_STREAM_LISTPACKS_2;
+}
+
+/* ---- saving as commands ---- */
+
+static bool stream_is_ambiguous(const struct entry *e) {
+    return stream_may_be_ambiguous(stream_of(e));
+}
+
+/* False if the stream has an entry that only a hand-made payload can create. */
+static bool can_add_again(const struct stream *s) {
+    struct stream_iter it;
+    stream_iter_init(&it, s, STREAM_ID_MIN, STREAM_ID_MAX, false);
+    while (stream_iter_next(&it))
+        if (it.pair_count == 0 || stream_id_is_zero(it.id))
+            return false;
+    return true;
+}
+
+/* Puts a RESTORE of the stream as if all its entries had been trimmed. That keeps its groups and producers. */
+static void put_trimmed_copy(const struct entry *e, const struct rdb_command_sink *sink) {
+    struct stream *empty = stream_new();
+    struct stream view = *stream_of(e);
+    view.log = empty->log;
+    view.length = 0;
+    view.first_id = view.max_deleted_id = STREAM_ID_MIN;
+    struct entry *copy = entry_new_object(entry_key(e), VALUE_STREAM, STREAM_ENCODING, &view);
+    struct buf dump = {0};
+    rdb_dump(copy, RDB_TARGET_REPLICA, true, &dump);
+    entry_set_object(copy, STREAM_ENCODING, empty); /* the view owns nothing */
+    entry_free(copy);
+    struct bytes argv[] = {BYTES_LIT("RESTORE"), entry_key(e), BYTES_LIT("0"), buf_bytes(&dump),
+                           BYTES_LIT("REPLACE")};
+    sink->put(sink->ctx, COUNT_OF(argv), argv);
+    buf_deinit(&dump);
+}
+
+static void put_xadd_of(struct stream_iter *it, struct bytes key, const struct rdb_command_sink *sink) {
+    char id[STREAM_ID_TEXT_MAX];
+    size_t argc = 3 + 2 * it->pair_count;
+    struct bytes *argv = mem_alloc(argc * sizeof *argv);
+    char(*numbers)[NUM_INT_TEXT_MAX] = mem_alloc(argc * sizeof *numbers);
+    argv[0] = BYTES_LIT("XADD");
+    argv[1] = key;
+    argv[2] = bytes_of(id, stream_id_text(it->id, id));
+    for (size_t i = 3; i < argc; i++) {
+        if (i % 2 == 1)
+            stream_iter_pair(it, &argv[i], &argv[i + 1]);
+        if (argv[i].len <= NUM_INT_TEXT_MAX) /* the next pair overwrites the text of a number */
+            argv[i].ptr = memcpy(numbers[i], argv[i].ptr, argv[i].len);
+    }
+    sink->put(sink->ctx, (int)argc, argv);
+    mem_free(numbers);
+    mem_free(argv);
+}
+
+static bool stream_put_commands(const struct entry *e, const struct rdb_command_sink *sink) {
+    const struct stream *s = stream_of(e);
+    if (s->length > sink->count_max || !can_add_again(s))
+        return false;
+    put_trimmed_copy(e, sink);
+    sink->put(sink->ctx, 3, (struct bytes[]){BYTES_LIT("XSETID"), entry_key(e), BYTES_LIT("0-0")});
+    struct stream_iter it;
+    stream_iter_init(&it, s, STREAM_ID_MIN, STREAM_ID_MAX, false);
+    while (stream_iter_next(&it))
+        put_xadd_of(&it, entry_key(e), sink);
+    char last[STREAM_ID_TEXT_MAX], added[NUM_INT_TEXT_MAX], deleted[STREAM_ID_TEXT_MAX];
+    struct bytes argv[] = {BYTES_LIT("XSETID"),
+                           entry_key(e),
+                           bytes_of(last, stream_id_text(s->last_id, last)),
+                           BYTES_LIT("ENTRIESADDED"),
+                           bytes_of(added, num_from_uint(added, s->entries_added)),
+                           BYTES_LIT("MAXDELETEDID"),
+                           bytes_of(deleted, stream_id_text(s->max_deleted_id, deleted))};
+    sink->put(sink->ctx, COUNT_OF(argv), argv);
+    return true;
 }
 
 /* ---- loading ---- */
@@ -552,5 +640,7 @@ const struct rdb_type_ops rdb_stream_ops = {
     .type_of = stream_type_of,
     .save_step = stream_save_step,
     .save_tail = write_producers,
+    .is_ambiguous = stream_is_ambiguous,
+    .put_commands = stream_put_commands,
     .load = stream_load,
 };

@@ -79,8 +79,22 @@ static void node_remove(struct stream *s, const struct stream_node *node) {
     ordset_remove(&s->log, &first, NULL);
 }
 
+static void note_ambiguous(struct stream *s, struct stream_id first) {
+    if (!stream_id_increment(&first))
+        first = STREAM_ID_MAX;
+    s->ambiguous_end = first;
+}
+
+bool stream_may_be_ambiguous(const struct stream *s) {
+    const struct stream_node *node = ordset_first(&s->log);
+    return node != NULL && (stream_id_compare(node->first, s->ambiguous_end) < 0 ||
+                            stream_id_compare(s->ambiguous_end, STREAM_ID_MAX) == 0);
+}
+
 void stream_put_node(struct stream *s, struct stream_id first, unsigned char *lp, uint64_t live) {
     struct stream_node node = {first, lp};
+    if (listpack_has_ambiguous(lp))
+        note_ambiguous(s, first);
     cow_note_new(&s->cow, lp);
     ordset_add(&s->log, &node, &node);
     s->bytes += mem_usable(lp); /* I4 */
@@ -143,6 +157,9 @@ enum stream_append stream_append(struct stream *s, struct stream_id id, const st
     }
     size_t before = node_edit(s, node);
     node_put(s, node, stream_node_append(node->lp, node->first, id, pairs, pair_count), before);
+    for (size_t i = 0; UNLIKELY(bytes >= LISTPACK_AMBIGUOUS_MIN) && i < 2 * pair_count; i++)
+        if (listpack_is_ambiguous_length(pairs[i].len))
+            note_ambiguous(s, node->first);
     s->length++; /* I1 */
     s->entries_added += s->entries_added < STREAM_COUNTER_MAX;
     s->last_id = id;

@@ -33,6 +33,7 @@ struct stream {
     struct stream_id last_id;        /* the greatest ID ever added, unless XSETID has changed it */
     struct stream_id first_id;       /* first live entry; 0-0 if empty */
     struct stream_id max_deleted_id; /* 0-0: none was deleted */
+    struct stream_id ambiguous_end;  /* no node from this ID on has an ambiguous string */
     struct ordset groups;            /* struct stream_group *, by name */
     struct stream_idmp *idmp;        /* XADD IDMP state, or NULL */
     size_t bytes;
@@ -53,6 +54,10 @@ struct stream *stream_new(void);
 
 /* Frees the stream. */
 void stream_free(struct stream *s);
+
+/* False if no node has an ambiguous string (core/ds/listpack.h). It stays true until the last such node and all nodes
+ * before it are gone. */
+bool stream_may_be_ambiguous(const struct stream *s);
 
 /* ---- adding ---- */
 

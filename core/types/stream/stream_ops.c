@@ -129,6 +129,7 @@ void stream_check(const struct stream *s) {
         must(found.live > 0);                                         /* I1 */
         must(found.is_ordered);                                       /* I2 */
         must(is_first || stream_id_compare(before, node->first) < 0); /* I2 */
+        must(!listpack_has_ambiguous(node->lp) || stream_may_be_ambiguous(s));
         bytes += mem_usable(node->lp);
         length += found.live;
         before = found.last;

@@ -6,6 +6,7 @@
 #include "core/base/min_max.h"
 #include "core/config/sections/clients.h"
 #include "core/config/sections/snapshots.h"
+#include "core/handlers/generic/cmd_dump.h"
 #include "shards/durability/aof.h"
 #include "shards/durability/rdb_save.h"
 #include "shards/durability/snapshot_pipe.h"
@@ -104,7 +105,10 @@ struct repl_export *repl_export_open(struct shard *shard, const struct slot_set 
     source->on_begin = on_begin;
     source->ctx = ctx;
     snapshot->fd = -1;
-    snapshot->target = RDB_TARGET_REPLICA;
+    snapshot->target =
+        RDB_TARGET_REPLICA |
+        (repl_level_is_basalt(level) ? RDB_TARGET_LEGACY
+                                     : RDB_TARGET_REDIS_8_8 | cmd_dump_target(shard->server->config));
     snapshot->slots = slots;
     snapshot->is_uncompressed = true;
     snapshot->on_begin = on_begin != NULL ? on_snapshot_begin : NULL;
@@ -116,7 +120,7 @@ struct repl_export *repl_export_open_file(struct shard *shard, int fd) {
     source->is_file = true;
     source->pipe.snapshot.fd = fd;
     source->pipe.snapshot.is_abandonable = true;
-    source->pipe.snapshot.target = RDB_TARGET_PORTABLE;
+    source->pipe.snapshot.target = cmd_dump_target(shard->server->config);
     source->pipe.snapshot.has_checksum = config_snapshots(shard->server->config)->rdbchecksum;
     return source;
 }

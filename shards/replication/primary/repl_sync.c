@@ -426,7 +426,8 @@ static bool can_join(const struct repl_session *session, const struct repl_sessi
     const struct repl_replica *a = &session->replica, *b = &first->replica;
     return a->state == REPL_STATE_WAITING && a->peer.level == b->peer.level &&
            a->peer.has_eof == b->peer.has_eof && a->is_tool == b->is_tool &&
-           accepts_blocks(session) == accepts_blocks(first);
+           a->peer.has_current_listpacks == b->peer.has_current_listpacks &&
+           a->is_level_assumed == b->is_level_assumed && accepts_blocks(session) == accepts_blocks(first);
 }
 
 static bool should_stream(const struct server *server, const struct repl_replica *replica) {
@@ -504,7 +505,7 @@ static void begin_sync(struct shard *shard, const struct repl_session *leader) {
     sync->pipe.snapshot.repl_id = sync->is_for_tools ? NULL : server->repl.history->id;
     if (repl_level_is_basalt(level) && !sync->is_for_tools)
         sync->pipe.snapshot.slot_record = &server->repl.history->slot_record;
-    sync->pipe.snapshot.target = level == REPL_LEVEL_VALKEY_9 ? RDB_TARGET_VALKEY : RDB_TARGET_REPLICA;
+    sync->pipe.snapshot.target = repl_version_rdb_target(server->config, first);
     sync->pipe.snapshot.version_max = repl_peer_data_version(level);
     sync->pipe.snapshot.refused_types = repl_types_lacked_modules(server->config, level);
     sync->pipe.snapshot.indexes = repl_level_is_basalt(level) ? SNAPSHOT_INDEXES_ANYWHERE

@@ -1,10 +1,12 @@
 """The two formats of listpacks (docs/internals/FORMATS.md#listpacks). Only Basalt reads the data that these tests build."""
 
 import struct
+from contextlib import closing
 
 import pytest
 
 from support.rdb_bytes import dump, length, rdb_file, record, string
+from support.replication import RawReplica
 from support.resp import Error
 
 TEXT = b"x" * 16378
@@ -49,3 +51,37 @@ def test_a_backlen_of_neither_format_is_refused(new_server):
     for backlen in (b"", b"\x7f", b"\x7f\xfe", b"\x7f\xff\xff", b"\x00\xff"):
         for value, _, _ in values(TEXT, backlen):
             assert isinstance(client("RESTORE", "k", 0, dump(value, 17)), Error)
+
+
+def formats_in(data):
+    return [form for form, backlen in BACKLENS.items() if b"\xf0" + struct.pack("<I", len(TEXT)) + TEXT + backlen in data]
+
+
+def test_only_a_stream_is_written_in_one_of_the_formats(new_server):
+    """By default it is the format that Redis 8.8.0 writes."""
+    limits = {f"{kind}-max-listpack-value": 1 << 20 for kind in ("hash", "set", "zset")}
+    client = new_server(args=limits | {"rdbcompression": "no", "list-max-listpack-size": -5}).client()
+    for setting, form in (("auto", "current"), ("legacy", "legacy")):
+        assert client("CONFIG", "SET", "rdb-stream-format", setting) == "OK"
+        for value, read, reply in values(TEXT, BACKLENS["legacy"]):
+            client("RESTORE", "k", 0, dump(value, 17), "REPLACE")
+            client("SEXPIRE", "k", 10000, "MEMBERS", 1, TEXT)  # fails for other types
+            payload = client("DUMP", "k")
+            assert formats_in(payload) == ([form] if client("TYPE", "k") == "stream" else [])
+            assert client("RESTORE", "k", 0, payload, "REPLACE") == "OK" and client.do(read) == reply
+
+
+def test_a_replica_gets_the_format_of_its_version(new_server):
+    """Source: the handshakes of Redis 7.0.15, Redis 8.8.0, Valkey 9.1.0 and Basalt 0.2.0."""
+    server = new_server(shards=2, args={"rdbcompression": "no"})
+    client = server.client()
+    client("XADD", "s", "1-0", "f", TEXT)
+    basalt = "version 9.2.0 capa basalt capa basalt-0.2"
+    for options, redis8, form in (("", "auto", "legacy"), ("version 9.0.2", "auto", "legacy"), ("version 9.1.0", "auto", "current"),
+                                  ("capa rdb-channel-repl", "8.2", "legacy"), ("capa rdb-channel-repl", "8.8", "current"),
+                                  (basalt, "auto", "legacy"), (basalt + " capa current-listpacks", "auto", "current")):
+        client("CONFIG", "SET", "repl-redis8-version", redis8)
+        with closing(RawReplica(server, options=options.split())) as replica:
+            assert formats_in(replica.rdb) == [form], options
+            client("RESTORE", "s", 0, client("DUMP", "s"), "REPLACE")
+            assert formats_in(" ".join(replica.writes(client)).encode("latin-1")) == []
