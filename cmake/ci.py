@@ -595,6 +595,8 @@ STAGES = {
     "soak-e2e": pytest_stage("Longer end-to-end tests, and those that are too slow for CI", "test/e2e", "--matrix=1",
                              marks=SCALED, BASALT_LONG="5"),
     **by_name(stage_failpoints, stage_soak_sim, stage_soak_rdb, stage_soak_history, stage_soak_pipelines, stage_soak_operator),
+    "encodings": pytest_stage("Values around every threshold of the encodings, to and from all peers",
+                              "test/generators/test_formats.py", "-n0", BASALT_LONG="10"),
     **by_name(stage_round_trip, stage_non_interference, stage_amplification, stage_tenant_costs, stage_model),
     **{f"bare-{target}": portability_stage(target) for target in portability.TARGETS},
 }
