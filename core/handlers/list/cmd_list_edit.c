@@ -78,6 +78,7 @@ void cmd_linsert(struct exec *x) {
         return;
     }
     effect_put_verbatim(&kv);
+    exec_ready(&kv); /* BLMOVEM EXACTLY can block on a non-empty list */
     exec_event(&kv, EVENT_LIST, "linsert");
     resp_int(x->out, count);
 }

@@ -82,3 +82,20 @@ def test_a_long_list_matches_a_python_list(client):
         index = rng.randrange(-len(model), len(model))
         assert client("LINDEX", "k", str(index)) == model[index].encode()
     assert client("OBJECT", "ENCODING", "k") == b"quicklist"
+
+
+def test_every_command_that_grows_a_list_wakes_blmovem_exactly(server, client):
+    """Source: the list tests of Redis's development branch for 8.10, by reading."""
+    blocked = server.client()
+    insert = "LINSERT a AFTER 1 3"
+    for lines in ([insert], ["LINSERT a BEFORE 1 3"], ["MULTI", insert, "LLEN other", "EXEC"],
+                  [("EVAL", "redis.call('LINSERT', 'a', 'AFTER', 1, 3)", 1, "other")],
+                  ["LPUSH a 3"], ["RPUSH a 3"], ["LPUSHX a 3"], ["RPUSHX a 3"], ["RPOPLPUSH other a"], ["BRPOPLPUSH other a 0"],
+                  ["LMOVE other a RIGHT LEFT"], ["BLMOVE other a RIGHT LEFT 0"], ["LMOVEM other a RIGHT LEFT COUNT 1 BULK"],
+                  ["RENAME other a"], ["COPY other a REPLACE"], ["SORT other STORE a"],
+                  ["SELECT 1", "RPUSH a 1 2 3", "MOVE a 0 REPLACE"], ["SELECT 1", "RPUSH a 1 2 3", "SWAPDB 0 1"]):
+        client.pipeline("SELECT 0", "FLUSHALL", "RPUSH a 1 2", "RPUSH other 1 2 3")
+        blocked.send("BLMOVEM", "a", "b", "LEFT", "RIGHT", 0, "EXACTLY", 3, "BULK")
+        wait_for_blocked(server, 1)
+        client.pipeline(*lines)
+        assert sorted(blocked.reply()) == [b"1", b"2", b"3"], lines
