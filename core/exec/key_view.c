@@ -266,6 +266,10 @@ void key_put(struct key_view *kv, struct entry *e) {
         key_publish_overwrite(kv, overwrite);
 }
 
+void key_put_silently(struct key_view *kv, struct entry *e) {
+    (void)key_store(kv, e);
+}
+
 enum key_overwrite key_put_as_new(struct key_view *kv, struct entry *e) {
     hash_share(e, key_engine(kv)->hash_names);
     enum key_overwrite overwrite = key_store(kv, e);

@@ -81,6 +81,9 @@ void key_put(struct key_view *kv, struct entry *e);
 
 enum key_overwrite { KEY_CREATED, KEY_OVERWRITTEN, KEY_TYPE_CHANGED };
 
+/* Like key_put, but publishes nothing. */
+void key_put_silently(struct key_view *kv, struct entry *e);
+
 /* Like key_put, but publishes "new" even if the key existed (RENAME, COPY, RESTORE). The caller passes the result to
  * key_publish_overwrite after its own events. */
 enum key_overwrite key_put_as_new(struct key_view *kv, struct entry *e) ATTR_MUST_USE;

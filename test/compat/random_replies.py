@@ -98,7 +98,9 @@ def reduce_replies(commands, data, module):
         numbers = []
         if reply == "QUEUED":
             queued.append((mode, args))
-        if mode == "exec" and isinstance(reply, list):
+        if args[0] == b"MOVE" and len(args) > 3 and reply == "ERR syntax error":  # Valkey's error; in Redis 8.8, MOVE has no option
+            kept = type(data)(b"-ERR wrong number of arguments for 'move' command\r\n")
+        elif mode == "exec" and isinstance(reply, list):
             kept = [item if isinstance(item, Error) else reduce_reply(item, *command, module, numbers)
                     for command, item in zip(queued, reply, strict=True)]
         elif mode in ("exact", "exec") or reply == "QUEUED" or isinstance(reply, Error if tolerance(mode) else str):

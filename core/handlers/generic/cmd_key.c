@@ -239,7 +239,7 @@ void cmd_copy(struct exec *x) {
 void cmd_move(struct exec *x) {
     bool is_replacing = x->argc == 4 && bytes_is_word(x->argv[3], "replace");
     if (x->argc != 3 && !is_replacing) {
-        cmd_reply_arity(x);
+        resp_err(x->out, REPLY_ERR_SYNTAX);
         return;
     }
     if (config_cluster(x->engine->config)->cluster_enabled) {
@@ -265,12 +265,18 @@ void cmd_move(struct exec *x) {
     /* The key needs a slot in the table of the other database, and may be the first key there. */
     if (!cmd_memory_may_overdraw(x, sizeof(struct entry *)))
         return;
+    enum key_overwrite overwrite = to.entry == NULL                                 ? KEY_CREATED
+                                   : entry_type(to.entry) == entry_type(from.entry) ? KEY_OVERWRITTEN
+                                                                                    : KEY_TYPE_CHANGED;
     if (key_delete(&to))
         effect_put_del(&to);
     struct entry *e = key_take(&from);
-    key_put(&to, e);
+    key_put_silently(&to, e);
+    if (overwrite == KEY_CREATED)
+        exec_event(&to, EVENT_NEW, "new");
     effect_move(&from, &to, entry_is_blessed(e));
     exec_event(&from, EVENT_GENERIC, "move_from");
     exec_event(&to, EVENT_GENERIC, "move_to");
+    key_publish_overwrite(&to, overwrite);
     resp_int(x->out, 1);
 }

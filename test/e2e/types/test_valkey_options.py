@@ -87,3 +87,20 @@ def test_move_replace_reaches_the_aof_and_a_replica_that_lacks_it(new_server):
     wait_for_replicas(client)
     assert_equal_data(client, replica)
     assert client.do("DEBUG DIGEST") == client.pipeline("DEBUG LOADAOF", "DEBUG DIGEST")[1]
+
+
+def test_move_replace_announces_only_a_key_that_is_new(new_server):
+    """Valkey's development branch of June 2026 gives these events and errors. It lacks the classes o and c, which follow RENAME."""
+    server = new_server(shards=2)
+    client, listener = server.client(), server.client()
+    listener("PSUBSCRIBE", "__keyevent@*")
+
+    def events(create, classes):
+        client.pipeline(create, ("CONFIG", "SET", "notify-keyspace-events", classes), "MOVE k 1 REPLACE",
+                        ("CONFIG", "SET", "notify-keyspace-events", ""), "PUBLISH __keyevent@:end k")
+        return list(iter(lambda: listener.read()[2].decode().partition(":")[2], "end"))
+
+    assert events("SET k 1", "EAn") == ["new", "move_from", "move_to"]
+    assert events("SET k 2", "EAn") == ["move_from", "move_to"]
+    assert events("RPUSH k 3", "EAnoc") == ["move_from", "move_to", "overwritten", "type_changed"]
+    assert client.pipeline("MOVE k 1 x", "MOVE k 1 REPLACE x") == ["ERR syntax error"] * 2
