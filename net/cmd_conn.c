@@ -70,7 +70,7 @@ void cmd_reset(struct exec *x) {
     conn->options.is_no_evict = false;
     conn_user_begin(conn);
     conn_leave_monitor(conn);
-    (void)fieldsets_drop_all(conn);
+    (void)fieldsets_drop_all(fieldsets_of_conn(conn));
     if (conn->host->on_reset)
         conn->host->on_reset(conn);
     conn_set_text(&conn->labels.name, BYTES_NONE);

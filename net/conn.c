@@ -244,7 +244,7 @@ void conn_free(struct conn *conn) {
     buf_deinit(&conn->sending);
     reply_order_deinit(&conn->order);
     out_queue_deinit(&conn->waiting);
-    (void)fieldsets_drop_all(conn);
+    (void)fieldsets_drop_all(fieldsets_of_conn(conn));
     mem_free(conn->labels.name);
     mem_free(conn->labels.lib_name);
     mem_free(conn->labels.lib_ver);

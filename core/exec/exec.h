@@ -306,6 +306,10 @@ struct engine {
     /* The skip marks of loaded keys, until their indexes are defined: a packed text and a u32 for each. */
     struct buf skip_marks;
     struct engine_work work;
+    struct {
+        struct fieldset *list;
+        size_t bytes, bytes_max;
+    } script_fieldsets; /* of the running script (net/fieldsets.h) */
     /* While this engine runs a global transaction: opening a key adds its owner (shards/memory/held_usage.h). */
     struct shard_set used_shards;
 };

@@ -284,7 +284,7 @@ static void route_publish(struct shard *shard, struct conn *conn, struct request
 
 /* Expands HIMPORT SET and sends it to the owner of its key, or replies with the error. */
 static void route_himport(struct shard *shard, struct conn *conn, struct request *r) {
-    struct himport import = himport_open(conn, r->argc, r->argv);
+    struct himport import = himport_open(fieldsets_of_conn(conn), r->argc, r->argv);
     if (import.error) {
         route_fail(shard, conn, r->command, import.error);
     } else {

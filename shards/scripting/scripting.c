@@ -29,6 +29,7 @@
 #include "core/config/sections/memory.h"
 #include "core/config/sections/scripts.h"
 #include "core/exec/lent.h"
+#include "net/fieldsets.h"
 #include "shards/acl/acl_enforce.h"
 #include "shards/commit/state/effect_log.h"
 #include "shards/gate/gate.h"
@@ -416,7 +417,9 @@ void scripting_run(struct shard *shard, struct script_run *run, const struct scr
     struct nested_memory memory;
     nested_memory_begin(&memory, x, call->source);
     shard->scripting->busy.script = run;
+    shard->engine.script_fieldsets.bytes_max = scripting_memory_limit(shard->engine.config);
     script_vm_run(call->vm, run, call->function, call->key_count, call->keys, call->arg_count, call->args);
+    (void)fieldsets_drop_all(fieldsets_of_script(&shard->engine));
     shard->scripting->busy.script = NULL;
     nested_memory_end(&memory, x);
     script_wait_end(shard);

@@ -262,7 +262,10 @@ static enum nested_result nested_run_here(struct shard *shard, const struct call
     }
     /* A transaction with HIMPORT SET runs on the connection's shard, which holds the fieldsets. */
     struct request sent = *r;
-    struct himport import = himport_open(call->outer->conn, r->argc, r->argv);
+    struct fieldsets owner = call->outer->command->group == GROUP_SCRIPTING
+                                 ? fieldsets_of_script(&shard->engine)
+                                 : fieldsets_of_conn(call->outer->conn);
+    struct himport import = himport_open(owner, r->argc, r->argv);
     if (import.error) {
         struct resp_out out;
         resp_out_init(&out, call->reply, r->proto);

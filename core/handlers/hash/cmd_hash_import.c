@@ -1,6 +1,6 @@
 /* cmd_hash_import.c: HIMPORT SET, which creates a hash from a prepared list of field names (a fieldset).
  *
- * Fieldsets belong to the connection. The router inserts the field names before sending the command to the key's
+ * Fieldsets belong to the caller. The router inserts the field names before sending the command to the key's
  * owner, so the handler receives
  *
  *   HIMPORT SET key fieldset field value [field value ...]

@@ -69,10 +69,39 @@ def test_order_is_preserved_in_pipelines_and_transactions(client):
     assert client("HGET", "k1", "a") == b"2"
 
 
-def test_scripts_have_no_fieldsets(client):
+def test_scripts_do_not_see_the_fieldsets_of_the_connection(client):
     client("HIMPORT", "PREPARE", "u", "a")
     assert client("EVAL", "return redis.call('HIMPORT', 'SET', KEYS[1], 'u', '1')", 1, "k").code == "ERR"
     assert client("EXISTS", "k") == 0
+
+
+def test_a_script_has_fieldsets_until_it_ends(client):
+    """Source: the hash template tests of a port of Redis 8.10, by reading. The undeclared keys make the script run again."""
+    body = """assert(redis.call('HIMPORT', 'DISCARDALL') == 0)
+              redis.call('HIMPORT', 'PREPARE', 'u', 'b', 'a')
+              for i = 1, 20 do redis.call('HIMPORT', 'SET', 'k' .. i, 'u', i, 'x') end
+              return redis.call('HGETALL', 'k20')"""
+    client("HIMPORT", "PREPARE", "u", "own")
+    client("FUNCTION", "LOAD", "REPLACE", f"#!lua name=imports\nredis.register_function('import', function() {body} end)")
+    for call in (("EVAL", body, 0), ("EVAL", body, 2, "k1", "k2"), ("FCALL", "import", 0)):
+        assert client(*call) == [b"a", b"x", b"b", b"20"]
+        assert client.pipeline("MULTI", call, "HIMPORT SET h u 1", "EXEC")[-1] == [[b"a", b"x", b"b", b"20"], "OK"]
+        assert "no such fieldset" in client("EVAL", "return redis.call('HIMPORT', 'SET', 'k1', 'u', 1, 2)", 0)
+    client("FUNCTION", "DELETE", "imports")
+
+
+def test_the_fieldsets_of_a_script_are_limited(new_server):
+    client = new_server(args={"script-memory-limit": "2mb"}).client()
+    script = "for i = 1, 100 do redis.call('HIMPORT', 'PREPARE', i % ARGV[1], ARGV[2]) end"
+    assert "script-memory-limit" in client("EVAL", script, 0, 100, "f" * 50000)
+    assert client("EVAL", script, 0, 10, "f" * 50000) is None
+
+
+def test_field_order_and_count_error_are_those_of_a_template(client):
+    """Source: the hash template tests of a port of Redis 8.10, by reading."""
+    client.pipeline("HIMPORT PREPARE t name id z ab", "HIMPORT SET h t 1 2 3 4")
+    assert client.pipeline("HKEYS h", "HVALS h") == [[b"z", b"ab", b"id", b"name"], [b"3", b"4", b"2", b"1"]]
+    assert client.do("HIMPORT SET h t 1") == "ERR value count does not match fieldset field count"
 
 
 def test_imported_hashes_survive_a_restart(new_server):
