@@ -12,7 +12,7 @@
  * few percent of the CPU.
  *
  * Hashes with field TTLs are flagged and scanned in the same way. That needs no extra memory, and no index to update
- * when a key is renamed, copied or lent to another shard.
+ * when a key is renamed, copied or lent to another shard. The same goes for timed records (value_ops.drop_records).
  *
  * I1  A subtable's scan_ms is at most any of its entries' expiry plus the delay.
  * I2  An interrupted scan leaves scan_ms unchanged, so the next step repeats it. */
@@ -51,9 +51,25 @@ static bool has_expired_fields(const struct entry *e, int64_t now_ms) {
     return due_ms != ENTRY_NO_EXPIRE && due_ms <= now_ms;
 }
 
+/* Drops an entry's timed records within the budget. The entry stays in its slot. */
+static void expire_scan_records(struct keyspace *ks, struct expire_scan *v, struct entry *e, uint64_t hash) {
+    struct keyspace_edit edit;
+    keyspace_edit_begin(ks, e, hash, &edit);
+    void *object = entry_object(e);
+    while (has_expired_fields(e, v->job->now_ms) && !expire_scan_is_over(v)) {
+        entry_set_object(e, value_ops(entry_type(e))->drop_records(object, v->job->now_ms), object);
+        v->examined += EXPIRE_POLL_INTERVAL;
+    }
+    keyspace_edit_end(ks, &edit, e);
+}
+
 /* Removes an entry's expired fields within the budget. Returns true if the value became empty. */
 static bool expire_scan_fields(struct keyspace *ks, struct expire_scan *v, struct directory_handle *handle,
                                uint32_t slot, struct entry *e, uint64_t hash) {
+    if (entry_may_have_records(e)) {
+        expire_scan_records(ks, v, e, hash);
+        return false;
+    }
     if (!v->job->expire_fields)
         return false;
     keyspace__before_change(ks, e);
@@ -170,5 +186,5 @@ size_t expire_step(struct keyspace *ks, const struct expire_job *job) {
 }
 
 int64_t expire_next_ms(const struct keyspace *ks) {
-    return ks->expiring + ks->subexpiring > 0 ? ks->directory.scan_ms : INT64_MAX;
+    return ks->expiring + ks->subexpiring + ks->with_records > 0 ? ks->directory.scan_ms : INT64_MAX;
 }

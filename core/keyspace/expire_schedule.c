@@ -21,6 +21,7 @@ struct expire_schedule {
     int64_t *times_ms; /* 2 * leaf_count; element 0 is unused */
     size_t leaf_count; /* a power of two */
     size_t cursor;     /* the database at which the next search begins */
+    bool has_seen_records;
 };
 
 static void refresh_node(struct expire_schedule *schedule, size_t node) {
@@ -64,8 +65,14 @@ void expire_schedule_free(struct expire_schedule *schedule) {
 }
 
 void expire_schedule__update(const struct keyspace *ks) {
-    if (ks->schedule != NULL)
-        set_time(ks->schedule, ks->scheduled_db, ks->directory.scan_ms); /* I1 */
+    if (ks->schedule == NULL)
+        return;
+    set_time(ks->schedule, ks->scheduled_db, ks->directory.scan_ms); /* I1 */
+    ks->schedule->has_seen_records |= ks->with_records != 0;
+}
+
+bool expire_schedule_has_seen_records(const struct expire_schedule *schedule) {
+    return schedule->has_seen_records;
 }
 
 void expire_schedule_attach(struct expire_schedule *schedule, int db, struct keyspace *ks) {
@@ -74,6 +81,7 @@ void expire_schedule_attach(struct expire_schedule *schedule, int db, struct key
         return;
     ks->schedule = schedule;
     ks->scheduled_db = db;
+    schedule->has_seen_records |= ks->with_records != 0;
 }
 
 void expire_schedule_detach(struct keyspace *ks) {

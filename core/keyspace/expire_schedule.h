@@ -4,6 +4,7 @@
  * the owning shard. */
 #pragma once
 
+#include <stdbool.h>
 #include <stdint.h>
 
 struct keyspace;
@@ -18,6 +19,9 @@ void expire_schedule_free(struct expire_schedule *schedule);
  * or attach that keyspace to another database. */
 void expire_schedule_attach(struct expire_schedule *schedule, int db, struct keyspace *ks);
 void expire_schedule_detach(struct keyspace *ks);
+
+/* True if an attached keyspace has ever had a value with timed records (value_ops.drop_records). */
+bool expire_schedule_has_seen_records(const struct expire_schedule *schedule);
 
 /* Returns a database in which expire_step may have work at `now_ms`, or -1. O(log n) for n databases.
  *

@@ -123,6 +123,16 @@ static bool has_field_expiry(const struct entry *e) {
     return entry_field_expire_ms(e) != ENTRY_NO_EXPIRE;
 }
 
+/* Adds `change` to the count of values with field TTLs or with timed records, whichever the entry's type has. */
+static void count_due(struct keyspace *ks, const struct entry *e, int change) {
+    if (!entry_may_have_records(e)) {
+        ks->subexpiring += (size_t)change;
+        return;
+    }
+    ks->with_records += (size_t)change;
+    expire_schedule__update(ks);
+}
+
 static void index_object(struct keyspace *ks, const struct entry *e, uint64_t hash) {
     const struct value_ops *ops = value_ops(entry_type(e));
     if (ops->term != NULL)
@@ -141,12 +151,14 @@ static void unindex_object(struct keyspace *ks, const struct entry *e) {
 
 /* Accounts for an entry with an object that enters the table (I3). */
 ATTR_NOINLINE static void add_object(struct keyspace *ks, const struct entry *e, uint64_t hash) {
-    ks->subexpiring += has_field_expiry(e);
+    if (has_field_expiry(e))
+        count_due(ks, e, 1);
     index_object(ks, e, hash);
 }
 
 ATTR_NOINLINE static void remove_object(struct keyspace *ks, const struct entry *e) {
-    ks->subexpiring -= has_field_expiry(e);
+    if (has_field_expiry(e))
+        count_due(ks, e, -1);
     unindex_object(ks, e);
 }
 
@@ -340,8 +352,8 @@ static void keyspace_edit_update(struct keyspace *ks, const struct keyspace_edit
     if (edit->is_blessed)
         keyspace_blessed__count(ks, &handle.subtable, edit->expire_ms != ENTRY_NO_EXPIRE, -1);
     update_blessed_count(ks, &handle.subtable, now, 1);
-    ks->subexpiring +=
-        (size_t)(field_expire_ms != ENTRY_NO_EXPIRE) - (size_t)(edit->field_expire_ms != ENTRY_NO_EXPIRE);
+    if ((field_expire_ms != ENTRY_NO_EXPIRE) != (edit->field_expire_ms != ENTRY_NO_EXPIRE))
+        count_due(ks, now, field_expire_ms != ENTRY_NO_EXPIRE ? 1 : -1);
     keyspace__schedule_expiry(ks, &handle, entry_due_ms(now));
 }
 
@@ -490,7 +502,7 @@ void keyspace_check(const struct keyspace *ks) {
     must(sums.blessed_expiring == ks->blessed_expiring);
     must(sums.stubs == ks->stubs);
     must(sums.expiring == ks->expiring);
-    must(sums.subexpiring == ks->subexpiring);
+    must(sums.subexpiring == ks->subexpiring + ks->with_records);
     must(sums.with_terms == term_index_key_count(ks->terms)); /* I3 */
     must(memcmp(sums.length_counts, ks->length_counts, sizeof sums.length_counts) == 0);
     for (unsigned i = 0; i < KEYSPACE_PLAN_MAX; i++) {

@@ -15,6 +15,7 @@ struct keyspace {
     size_t expiring;                /* entries whose key has a TTL */
     struct keyspace_totals *totals; /* never NULL; &own_totals if the keyspace is part of no others */
     size_t subexpiring;             /* hashes and sets with field TTLs */
+    size_t with_records;            /* values with timed records */
     size_t bytes;                   /* the sum of entry_bytes */
     struct slot_index *slot_index;  /* NULL without has_slot_index */
     size_t *slot_bytes;             /* `bytes` by slot; NULL without has_slot_bytes */

@@ -180,6 +180,10 @@ struct entry *entry_new_stub(const struct entry *e, uint64_t location) {
     return stub;
 }
 
+bool entry_may_have_records(const struct entry *e) {
+    return entry_payload(e) == ENTRY_OBJECT && value_ops(entry_type(e))->drop_records != NULL;
+}
+
 int64_t entry__field_expire_ms(const struct entry *e) {
     return value_ops(entry_type(e))->due_ms(entry_object(e), entry_object_encoding(e));
 }

@@ -168,10 +168,13 @@ static inline bool entry_is_expired(const struct entry *e, int64_t now_ms) {
     return UNLIKELY(entry_has_expire(e)) && entry_expire_ms(e) <= now_ms;
 }
 
-/* True if the object's encoding supports field TTLs. */
+/* True if the object's encoding supports field TTLs or timed records. */
 static inline bool entry_has_field_ttls(const struct entry *e) {
     return (e->meta >> 29 & VALUE_ENCODING_TTL) != 0;
 }
+
+/* True if the type has timed records instead of field TTLs (value_ops.drop_records). */
+bool entry_may_have_records(const struct entry *e);
 
 int64_t entry__field_expire_ms(const struct entry *e);
 

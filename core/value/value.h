@@ -16,7 +16,7 @@ struct cow;
 struct digest;
 struct mem_defrag;
 
-/* Encodings are numbers below 8. This bit marks those with field TTLs; see value_ops.due_ms. */
+/* Encodings are numbers below 8. This bit marks those with field TTLs or timed records; see value_ops.due_ms. */
 enum { VALUE_ENCODING_TTL = 4 };
 
 /* For value_ops.movable_bytes_max: decoding a collection of this size takes about half a millisecond. */
@@ -83,6 +83,10 @@ struct value_ops {
     /* A lower bound on the earliest field expiry in Unix milliseconds, or VALUE_NEVER_DUE. Must be O(1). Called only
      * for encodings with VALUE_ENCODING_TTL; NULL for types without any. */
     int64_t (*due_ms)(const void *object, uint8_t encoding);
+
+    /* Set if what is due are not fields but *timed records*: bookkeeping that each server, also a replica, drops by its
+     * own clock, without effects or events. Drops a batch of them, and returns the object's encoding afterwards. */
+    uint8_t (*drop_records)(void *object, int64_t now_ms);
 
     /* Optional. Prefetches for an element lookup. Called with stages 0 .. VALUE_PREFETCH_STAGES - 1, with other work in
      * between. */

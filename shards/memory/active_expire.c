@@ -42,17 +42,22 @@ static bool cycle_expire_fields(void *ctx, struct entry *e, uint64_t hash) {
 
 /* True if the expired key may be deleted now. A locked key must stay: the requests that wait for it have reserved their
  * places in the AOF, so the DEL would follow their writes and undo them on replay. A replica expires only keys that its
- * own clients have written. Keys of hidden slots (hidden_slots.h) are left to the slot migration. */
+ * own clients have written, and timed records. Keys of hidden slots (hidden_slots.h) are left to the slot
+ * migration. */
 static bool cycle_may_expire(void *ctx, const struct entry *e, uint64_t hash) {
     const struct cycle *t = ctx;
-    return (!t->shard->engine.is_replica || (e->flags & ENTRY_FLAG_LOCAL)) &&
+    const struct engine *engine = &t->shard->engine;
+    bool is_own = !engine->is_replica ||
+                  ((e->flags & ENTRY_FLAG_LOCAL) && !config_replication(engine->config)->replica_read_only);
+    return (is_own || (entry_may_have_records(e) && !entry_is_expired(e, engine->now_ms))) &&
            !key_locks_is_locked(&t->shard->locks, hash) && !hidden_slots_has_entry(&t->shard->engine, e);
 }
 
 bool active_expire_cycle(struct shard *shard, int64_t begun_ns, struct budget *budget) {
     struct cycle t = {.shard = shard, .x = {.engine = &shard->engine}};
     bool is_replica = shard->engine.is_replica;
-    if (is_replica && config_replication(shard->engine.config)->replica_read_only)
+    if (is_replica && config_replication(shard->engine.config)->replica_read_only &&
+        !expire_schedule_has_seen_records(shard->engine.expire_schedule))
         return false;
     size_t removed = 0;
     uint64_t passed = 0;

@@ -182,7 +182,10 @@ class RoundTrip(Check):
         if keys[name][0] not in READERS:
             return self.read_samples(server, {name: keys[name]})
         server.admin("SELECT", name[0])
-        return READERS[keys[name][0]](server.admin, name[1])
+        value = READERS[keys[name][0]](server.admin, name[1])
+        if keys[name][0] == "stream":  # each server drops the IDMP records of old entries in the background
+            del value[0][b"pids-tracked"], value[0][b"iids-tracked"]
+        return value
 
     def compare(self, copy_name, keys, copied, read_original, copy):
         """`keys` and `copied` are results of read_keys. The latter is from the server `copy`."""

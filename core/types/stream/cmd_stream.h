@@ -82,6 +82,8 @@ static inline struct stream *cmd_stream_new(const struct exec *x) {
 
 /* Commits an in-place modification of the stream. */
 static inline void cmd_stream_changed(struct key_view *kv) {
+    if (cmd_stream(kv)->idmp != NULL)
+        entry_set_object(kv->entry, stream_idmp_encoding(cmd_stream(kv)), cmd_stream(kv));
     key_swap(kv, kv->entry);
 }
 

@@ -297,7 +297,7 @@ static void add_entry(struct key_view *kv, const struct add_args *args, struct s
     if (args->producer_at != 0)
         stream_idmp_put(s, x->argv[args->producer_at], iid, id, exec_now_ms(x));
     if (is_new)
-        key_put(kv, entry_new_object(kv->key, VALUE_STREAM, STREAM_ENCODING, s));
+        key_put(kv, entry_new_object(kv->key, VALUE_STREAM, stream_idmp_encoding(s), s));
     else
         cmd_stream_changed(kv);
     /* Redis rejects XIDMPRECORD for a deleted entry, so a trim that deletes the new entry must follow it. */

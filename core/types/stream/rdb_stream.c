@@ -623,7 +623,8 @@ static struct entry *stream_load(struct rdb_reader *r, enum rdb_type type, const
         stream_free(s);
         return NULL;
     }
-    return entry_set_expire(entry_new_object(how->key, VALUE_STREAM, STREAM_ENCODING, s), how->expire_ms);
+    return entry_set_expire(entry_new_object(how->key, VALUE_STREAM, stream_idmp_encoding(s), s),
+                            how->expire_ms);
 }
 
 static const struct rdb_form forms[] = {

@@ -14,7 +14,7 @@
 
 enum {
     STREAM_NODE_BYTES_LIMIT = 1 << 30, /* maximum size of an entry and of a node */
-    STREAM_ENCODING = 0,               /* the one encoding of stream objects */
+    STREAM_ENCODING = 0,               /* of a stream without IDMP records; see stream_idmp_encoding */
 };
 
 struct stream_idmp;

@@ -7,13 +7,20 @@
  *   I3  No producer has more than max_size iids.
  *
  * Expired iids are dropped when their producer is looked up. Each new message also sweeps one more producer, taking
- * them in rotation, so inactive producers are cleaned up too.
+ * them in rotation, which also bounds the memory during a load. Active expiry completes the sweep when an iid is due,
+ * but at most once a second.
  *
  * Age is measured from the entry ID rather than the command's time, so that AOF replay expires the same iids. */
 #include "core/types/stream/stream_idmp.h"
 
 #include "core/base/mem.h"
+#include "core/base/min_max.h"
 #include "core/base/time_units.h"
+#include "core/value/value.h"
+
+enum { SWEEP_INTERVAL_MS = 1000 };
+
+#define IDMP_LATEST_MS (INT64_MAX / 2)
 
 _Static_assert(offsetof(struct stream_producer, name) == 0, "the name is the ordset key");
 _Static_assert(offsetof(struct stream_iid, name) == 0, "the name is the ordset key");
@@ -47,6 +54,7 @@ static struct stream_idmp *get_idmp(struct stream *s) {
         s->idmp = counted_alloc(s, sizeof(*s->idmp));
         s->idmp->duration_s = STREAM_IDMP_DURATION_S;
         s->idmp->max_size = STREAM_IDMP_MAX_SIZE;
+        s->idmp->due_ms = s->idmp->next_due_ms = IDMP_LATEST_MS;
         ordset_init(&s->idmp->producers, &stream_named_type, &s->bytes);
         ordset_use_cow(&s->idmp->producers, &s->cow);
     }
@@ -127,19 +135,46 @@ static bool expire_iids(struct stream *s, struct stream_producer *p, int64_t now
     return true;
 }
 
+/* The first time at which an iid from `ms` has expired. */
+static int64_t expiry_of(const struct stream_idmp *idmp, uint64_t ms) {
+    return (int64_t)MIN_OF(ms, (uint64_t)IDMP_LATEST_MS) + idmp->duration_s * MS_PER_S + 1;
+}
+
 /* Expires the iids of one more producer, taking the producers in rotation. */
 static void sweep(struct stream *s, int64_t now_ms) {
     struct stream_idmp *idmp = s->idmp;
     struct ordset_iter pos;
-    void *item = NULL;
+    void *item = ordset_first(&idmp->producers);
     if (idmp->swept != NULL && ordset_seek_ge(&idmp->producers, &idmp->swept->name, &pos) != NULL)
         item = ordset_next(&pos);
-    if (item == NULL)
-        item = ordset_first(&idmp->producers);
-    if (item == NULL)
-        return;
-    idmp->swept = stream_producer_at(item);
-    expire_iids(s, idmp->swept, now_ms);
+    bool is_last = item == NULL || item == ordset_last(&idmp->producers);
+    struct stream_producer *p = item != NULL ? stream_producer_at(item) : NULL;
+    if (p != NULL && !expire_iids(s, p, now_ms)) {
+        const struct stream_iid *oldest = CONTAINER_OF(p->oldest.next, struct stream_iid, link); /* I2 */
+        idmp->next_due_ms = MIN_OF(idmp->next_due_ms, expiry_of(idmp, oldest->id.ms));
+        idmp->swept = p;
+    }
+    if (is_last) {
+        idmp->due_ms = MAX_OF(idmp->next_due_ms, now_ms + SWEEP_INTERVAL_MS);
+        idmp->next_due_ms = IDMP_LATEST_MS;
+        idmp->swept = NULL;
+    }
+}
+
+uint8_t stream_idmp_encoding(const struct stream *s) {
+    return s->idmp != NULL && s->idmp->iids_count != 0 ? VALUE_ENCODING_TTL : STREAM_ENCODING;
+}
+
+int64_t stream_idmp_due_ms(const void *object, ATTR_UNUSED uint8_t encoding) {
+    const struct stream *s = object;
+    return s->idmp != NULL ? s->idmp->due_ms : VALUE_NEVER_DUE;
+}
+
+uint8_t stream_idmp_drop_expired(void *object, int64_t now_ms) {
+    struct stream *s = object;
+    cow_preserve(&s->cow, s->idmp);
+    sweep(s, now_ms);
+    return stream_idmp_encoding(s);
 }
 
 /* ---- messages ---- */
@@ -169,6 +204,9 @@ void stream_idmp_put(struct stream *s, struct bytes producer, struct bytes name,
     if (known != NULL)
         remove_iid(s, p, stream_iid_at(known));
     add_iid(s, p, name, id);
+    int64_t due_ms = expiry_of(idmp, MAX_OF(id.ms, (uint64_t)now_ms));
+    idmp->due_ms = MIN_OF(idmp->due_ms, due_ms);
+    idmp->next_due_ms = MIN_OF(idmp->next_due_ms, due_ms);
     idmp->iids_added++;
     while (p->iids.count > idmp->max_size) /* I3 */
         remove_oldest(s, p);
@@ -213,6 +251,7 @@ void stream_idmp_dup(const struct stream *from, struct stream *to) {
         return;
     struct stream_idmp *idmp = get_idmp(to);
     idmp->duration_s = from->idmp->duration_s;
+    idmp->due_ms = from->idmp->due_ms;
     idmp->max_size = from->idmp->max_size;
     idmp->iids_added = from->idmp->iids_added;
     idmp->duplicates = from->idmp->duplicates;

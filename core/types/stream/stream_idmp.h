@@ -41,7 +41,12 @@ struct stream_idmp {
     uint64_t iids_added;           /* lifetime total */
     uint64_t duplicates;           /* duplicates detected */
     struct stream_producer *swept; /* last producer checked for expired iids, or NULL */
+    int64_t due_ms;                /* when the producers must next be swept */
+    int64_t next_due_ms;           /* the earliest expiry that the current sweep has seen */
 };
+
+/* The encoding that the stream's entry must get after a change. It tells active expiry whether there are iids. */
+uint8_t stream_idmp_encoding(const struct stream *s);
 
 /* Sets both limits. If either changes, drops all producers. */
 void stream_idmp_configure(struct stream *s, int64_t duration_s, uint64_t max_size);
@@ -59,6 +64,10 @@ struct stream_producer *stream_producer_at(const void *item);
 struct stream_iid *stream_iid_at(const void *item);
 
 /* ---- for stream_ops.c ---- */
+
+/* value_ops.due_ms and value_ops.drop_records. */
+int64_t stream_idmp_due_ms(const void *object, uint8_t encoding);
+uint8_t stream_idmp_drop_expired(void *object, int64_t now_ms);
 
 /* Frees allocations until the budget ends. Returns true when done. */
 bool stream_idmp_free_step(struct stream *s, struct budget *budget);

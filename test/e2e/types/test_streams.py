@@ -2,7 +2,9 @@
 
 import pytest
 
+from support.replication import start_replica, wait_for_replicas
 from support.resp import Closed, Error, Map
+from support.wait import wait_until
 
 pytestmark = pytest.mark.smoke
 
@@ -211,3 +213,27 @@ def test_groups_and_pending_messages_survive_a_restart(new_server, shards):
         assert after[:after.index(b"iids-added")] == before[:before.index(b"iids-added")]
         assert after[after.index(b"entries"):] == before[before.index(b"entries"):]
         assert client("XADD", "t", "IDMP", "p", "1", "*", "n", "301") == message
+
+
+def test_idmp_records_of_an_idle_stream_expire(new_server):
+    """Redis 8.8.0 frees them in the background, on each server by itself, and does not count such streams in `subexpiry`."""
+    server = new_server(shards=3)
+    client, replica = server.client(), start_replica(new_server, server, program=server.program)
+    wait_for_replicas(client)
+    client.pipeline("XADD kept IDMP p m * f v", "XADD s * f v", "XCFGSET s IDMP-DURATION 1")
+    client.pipeline(*(f"XADD s IDMP p{i % 300} m{i} MAXLEN 10 * f v" for i in range(900)), "COPY s copy", "COPY s t", "RENAME t renamed")
+    retried = "redis.call('XADD', KEYS[1], 'IDMP', 'q', 'm', 'MAXLEN', 10, '*', 'f', 'v') return redis.call('DBSIZE')"
+    assert client("EVAL", retried, 1, "s") == 4
+    assert client("RESTORE", "restored", 0, client("DUMP", "s")) == "OK"
+    wait_for_replicas(client)
+    assert client.pipeline("WATCH s", "BGSAVE")[0] == "OK"
+
+    def tracked(node, key):
+        info = node("XINFO", "STREAM", key)
+        return [info[info.index(name) + 1] for name in (b"pids-tracked", b"iids-tracked", b"length")]
+
+    for node in (client, replica):
+        wait_until(lambda: all(tracked(node, key) == [0, 0, 10] for key in ("s", "copy", "renamed", "restored")))
+        assert tracked(node, "kept") == [1, 1, 1] and node("MEMORY", "USAGE", "s") < 10000
+        assert b"subexpiry=0" in node("INFO", "keyspace")
+    assert client.pipeline("MULTI", "EXEC")[1] == []

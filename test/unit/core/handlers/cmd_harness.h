@@ -175,7 +175,8 @@ static void harness_compare_visit(void *ctx, struct entry *e, uint64_t hash) {
     cr_assert_not_null(twin, "replay lost key %.*s", (int)key.len, key.ptr);
     cr_assert_eq(entry_type(e), entry_type(twin));
     cr_assert(harness_is_same_value(e, twin), "replay differs in key %.*s", (int)key.len, key.ptr);
-    if (entry_type(e) == VALUE_HASH || entry_field_expire_ms(e) != ENTRY_NO_EXPIRE)
+    if (entry_type(e) == VALUE_HASH ||
+        (entry_type(e) == VALUE_SET && entry_field_expire_ms(e) != ENTRY_NO_EXPIRE))
         harness_compare_hash(e, twin);
     cr_assert_eq(entry_expire_ms(e), entry_expire_ms(twin), "replay: different TTL of %.*s", (int)key.len,
                  key.ptr);
