@@ -83,6 +83,8 @@ enum command_flag {
 #undef X
         CMD_INTERNAL = 1 << COMMAND_BIT_COUNT,    /* routing-only row, hidden from COMMAND (DEBUG OBJECT) */
     CMD_MAY_WRITE = 1 << (COMMAND_BIT_COUNT + 1), /* not CMD_WRITE, but may append to the AOF */
+    /* With CMD_WRITE: stores only what other primaries have accepted, so it needs no replica. */
+    CMD_COPIES = 1 << (COMMAND_BIT_COUNT + 2),
 };
 
 /* What Basalt must know about a command beyond Redis's flags. COMMAND does not print these. */

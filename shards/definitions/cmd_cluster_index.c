@@ -9,6 +9,7 @@
  *   I4  The shared revision of a node that has slots, or is getting some, does not fall.
  *   I5  Keys are deleted only while the sender waits for the reply. Once it has reported an error, its client may drop
  *       the index without the keys, and write new ones. */
+#include "core/config/sections/replication.h"
 #include "core/handlers/cmd.h"
 #include "core/search/catalog/cmd_ft_define.h"
 #include "core/search/catalog/cmd_ft_info.h"
@@ -44,6 +45,10 @@ static bool is_moving_keys(const struct shard *shard) {
     return peers != CLUSTER_VIEW_NONE || migration_has_task(shard->server);
 }
 
+static bool has_or_gets_slots(const struct shard *shard) {
+    return slots_view(shard)->nodes[CLUSTER_VIEW_MYSELF].has_slots || is_moving_keys(shard);
+}
+
 static bool is_cluster_replica(const struct shard *shard) {
     return shard->engine.is_replica || slots_view(shard)->nodes[CLUSTER_VIEW_MYSELF].is_replica;
 }
@@ -51,6 +56,12 @@ static bool is_cluster_replica(const struct shard *shard) {
 static uint64_t find_subject(const struct exec *x) {
     const struct search_definition *definition = search_definitions_resolve(x->engine, x->argv[1]);
     return definition != NULL ? definition->hash : 0;
+}
+
+/* Under min-replicas-to-ack, a copy that no replica acknowledges would make all later reads fail. */
+static bool takes_copy(const struct shard *shard) {
+    return config_replication(shard->engine.config)->min_replicas_to_ack == 0 &&
+           gate_check(shard, GATE_FOR_COMMAND, CMD_WRITE | CMD_COPIES, NULL) == GATE_RUN;
 }
 
 static void reply_report(struct exec *x, uint64_t subject, uint64_t flags, struct bytes payload) {
@@ -66,6 +77,7 @@ static void reply_report(struct exec *x, uint64_t subject, uint64_t flags, struc
         .subject = subject,
         .flags = flags | (is_cluster_replica(shard) ? DEFINITIONS_IS_REPLICA : 0) |
                  (is_writable ? DEFINITIONS_IS_WRITABLE : 0) |
+                 (takes_copy(shard) ? DEFINITIONS_TAKES_COPY : 0) |
                  (is_moving_keys(shard) ? DEFINITIONS_IS_MOVING : 0),
     };
     definitions_put_report(x->out, &report, payload);
@@ -168,8 +180,7 @@ static bool adopt(struct exec *x, struct bytes image, struct buf *why) {
 
 static bool serve_put(struct exec *x, const struct definitions_terms *terms, struct buf *why) {
     struct bytes image = x->argv[TERMS_AT + 1];
-    bool may_fall = !search_state_is_shared(terms->state) ||
-                    (!slots_view(x->host)->nodes[CLUSTER_VIEW_MYSELF].has_slots && !is_moving_keys(x->host));
+    bool may_fall = !search_state_is_shared(terms->state) || !has_or_gets_slots(x->host);
     if (revision_of_image(image) != terms->revision)
         return search_fail(why, ERROR_INVALID);
     if (!all_shards_accept(x,
@@ -211,10 +222,10 @@ static bool admit_write(const struct exec *x, struct buf *why) {
     return verdict == GATE_RUN && eviction_admit(x->host, x->command->flags, why);
 }
 
-/* A replica is asked only about its own client, whose permissions on the replica count too. */
+/* A node that neither has nor imports slots is asked only about its own client, whose permissions there count too. */
 static bool serve_check(struct exec *x, const struct definitions_terms *terms, struct buf *why) {
     struct search_define how = {.step = SEARCH_DEFINE_CHECK};
-    if (!is_cluster_replica(x->host) && !admit_write(x, why))
+    if (has_or_gets_slots(x->host) && !is_cluster_replica(x->host) && !admit_write(x, why))
         return false;
     if (!meets_terms(x, terms))
         return search_fail(why, DEFINITIONS_ERROR_CHANGING);

@@ -19,6 +19,7 @@ struct definitions_member {
 
     /* For the exchange's user. */
     bool takes_part;      /* the node has answered the last poll, and belongs to this cluster */
+    bool is_left_out;     /* the node has no slots, and a copy to it has failed */
     uint64_t purged_view; /* report.view_number before the node's keys were deleted */
 };
 

@@ -18,7 +18,8 @@
  *   I1  A change starts from the newest state of a majority of the primaries with slots, and succeeds only when such a
  *       majority has it. So it includes every earlier change that has succeeded.
  *   I2  A job acts only while all primaries with slots that it reaches name the same leader.
- *   I3  Nothing changes until every reachable primary has accepted the command in a check.
+ *   I3  Nothing changes until every reachable primary that has or imports slots has accepted the command in a check.
+ *       No other node, except the client's own, can make a command fail.
  *   I4  Only a primary with slots is a source of definitions.
  *   I5  An index is dropped with its keys only after all primaries have deleted theirs, with no slot moving from before
  *       the first deletion until after the last. Copying definitions never deletes a key.
@@ -112,6 +113,10 @@ static bool is_moving(ATTR_UNUSED const struct definitions_job *job, const struc
     return is_active_primary(m) && (m->report.flags & DEFINITIONS_IS_MOVING);
 }
 
+static bool may_have_keys(const struct definitions_job *job, const struct definitions_member *m) {
+    return is_owner(job, m) || is_moving(job, m);
+}
+
 static bool has_newest(const struct definitions_job *job, const struct definitions_member *m) {
     return is_owner(job, m) && m->takes_part && compare_with_newest(job, m) == 0;
 }
@@ -124,11 +129,16 @@ static const struct definitions_member *find_member(const struct definitions_job
     return NULL;
 }
 
+static bool can_get_copy(const struct definitions_member *m) {
+    return is_active_primary(m) && !m->is_left_out &&
+           (m->report.flags & (DEFINITIONS_IS_WRITABLE | DEFINITIONS_TAKES_COPY));
+}
+
 /* A primary may be ahead with definitions that the cluster has never had (I4, I6). But it may also have them from a
  * primary that is down, or from the Redis node whose slots it is importing. */
 static bool needs_copy(const struct definitions_job *job, const struct definitions_member *m) {
     int order = compare_with_newest(job, m);
-    if (order == 0 || !is_active_primary(m) || !(m->report.flags & DEFINITIONS_IS_WRITABLE))
+    if (order == 0 || !can_get_copy(m))
         return false;
     bool may_be_importing = is_moving(job, m) && (search_state_is_shared(m->report.state) ||
                                                   find_member(job, is_absent_owner) != NULL);
@@ -144,11 +154,12 @@ static bool gets_change(const struct definitions_job *job, const struct definiti
 }
 
 static bool is_checked(const struct definitions_job *job, const struct definitions_member *m) {
-    return gets_change(job, m) && !is_myself(job, m);
+    return gets_change(job, m) && may_have_keys(job, m) && !is_myself(job, m);
 }
 
 static bool is_follower(const struct definitions_job *job, const struct definitions_member *m) {
-    return gets_change(job, m) && !is_leader(job, m);
+    return gets_change(job, m) && !is_leader(job, m) &&
+           (may_have_keys(job, m) || (m->report.flags & DEFINITIONS_IS_WRITABLE));
 }
 
 static bool lacks_change(const struct definitions_job *job, const struct definitions_member *m) {
@@ -156,10 +167,10 @@ static bool lacks_change(const struct definitions_job *job, const struct definit
 }
 
 static bool is_late_primary(const struct definitions_job *job, const struct definitions_member *m) {
-    return is_active_primary(m) && lacks_change(job, m);
+    return may_have_keys(job, m) && lacks_change(job, m);
 }
 
-static bool is_asked_for_info(const struct definitions_job *job, const struct definitions_member *m) {
+static bool is_needed_member(const struct definitions_job *job, const struct definitions_member *m) {
     return is_owner(job, m) || is_myself(job, m);
 }
 
@@ -403,6 +414,19 @@ static void on_got(struct definitions_job *job) {
     begin_step(job, PUT);
 }
 
+static void on_put(struct definitions_job *job) {
+    DEFINITIONS_EACH(m, &job->exchange) {
+        if (!has_failed(job, m))
+            continue;
+        if (is_needed_member(job, m) || job->kind == DEFINITIONS_JOB_SYNC) {
+            stop_for_member(job, m);
+            return;
+        }
+        m->is_left_out = true; /* I3 */
+    }
+    wait_for_agreement(job);
+}
+
 /* ---- a change ---- */
 
 static void on_checked_here(struct definitions_job *job) {
@@ -571,13 +595,13 @@ static void put_count(const struct definitions_job *job, ATTR_UNUSED const struc
 static const struct definitions_step steps[] = {
     [POLL] = {"INDEXSTATE", is_polled, put_plain, DEFINITIONS_REPLY_REPORT, false, on_polled},
     [GET] = {"INDEXGET", is_source, put_plain, DEFINITIONS_REPLY_REPORT, true, on_got},
-    [PUT] = {"INDEXPUT", needs_copy, put_image, DEFINITIONS_REPLY_OK, true, wait_for_agreement},
+    [PUT] = {"INDEXPUT", needs_copy, put_image, DEFINITIONS_REPLY_OK, false, on_put},
     [CHECK_HERE] = {"INDEXCHECK", is_myself, put_command, DEFINITIONS_REPLY_REPORT, true, on_checked_here},
     [CHECK] = {"INDEXCHECK", is_checked, put_command, DEFINITIONS_REPLY_REPORT, true, on_checked}, /* I3 */
     [PURGE] = {"INDEXPURGE", is_owner, put_command, DEFINITIONS_REPLY_OK, true, on_purged},
     [COMMIT] = {"INDEXAPPLY", is_leader, put_command, DEFINITIONS_REPLY_OK, false, on_committed},
     [SPREAD] = {"INDEXAPPLY", is_follower, put_command, DEFINITIONS_REPLY_OK, false, poll_in_turn},
-    [INFO] = {"INDEXINFO", is_asked_for_info, put_command, DEFINITIONS_REPLY_REPORT, true, on_info},
+    [INFO] = {"INDEXINFO", is_needed_member, put_command, DEFINITIONS_REPLY_REPORT, true, on_info},
     [COUNT] = {NULL, is_myself, put_count, DEFINITIONS_REPLY_ARRAY, true, on_counted},
 };
 

@@ -35,6 +35,7 @@ enum definitions_flag {
     DEFINITIONS_IS_MOVING = 1 << 4,     /* some keys may be on this node and another, or on their way */
     DEFINITIONS_DELETES_KEYS = 1 << 5,  /* the checked command does */
     DEFINITIONS_CHANGES_MARKS = 1 << 6, /* see search_define.changes_marks */
+    DEFINITIONS_TAKES_COPY = 1 << 7,    /* INDEXPUT would run, even if the node is not writable */
 };
 
 /* The *terms* of a request: what its sender expects of the node. */

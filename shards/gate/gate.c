@@ -67,7 +67,8 @@ enum {
     [GATE_AOF_STALL] = REFUSE(WRITES, AOF_STALL), [GATE_AOF_ERROR] = REFUSE(WRITES, AOF_ERROR)
 #define REFUSE_NEW_WRITES                                                                                    \
     REFUSE_ON_DISK_ERRORS,                                                                                   \
-    [GATE_READ_ONLY] = REFUSE(WRITES, READONLY), [GATE_TOO_FEW_REPLICAS] = REFUSE(WRITES, NOREPLICAS)
+    [GATE_READ_ONLY] = REFUSE(WRITES, READONLY),                                                         \
+    [GATE_TOO_FEW_REPLICAS] = {WRITES, CMD_COPIES, GATE_REFUSE, REFUSAL_NOREPLICAS}
 #define WAIT_FOR_CLIENT_PAUSE(flags) [GATE_PAUSE_WRITES] = WAIT(flags), [GATE_PAUSE_ALL] = WAIT(flags)
 #define WAIT_FOR_ALL_PAUSES                                                                                  \
     [GATE_BACKPRESSURE] = WAIT(ANY), [GATE_STREAM_PAUSED] = WAIT(ANY), WAIT_FOR_CLIENT_PAUSE(ANY)

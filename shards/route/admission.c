@@ -187,7 +187,7 @@ static bool admission_allows_write(struct shard *shard, uint32_t flags, struct b
     /* Nothing can be evicted during CLIENT PAUSE. As in Redis, maxmemory is applied to a write when the pause has
      * ended. */
     return (UNLIKELY(gate_stops_lazy_expiry(shard)) || eviction_admit(shard, flags, error)) &&
-           !admission_gate_refuses(shard, CMD_WRITE, flags, error);
+           !admission_gate_refuses(shard, CMD_WRITE | CMD_COPIES, flags, error);
 }
 
 /* Applies maxmemory and the gate to a write. Scripts are looked up only while some writes are refused.

@@ -531,10 +531,12 @@ def test_indexes_move_once_a_full_disk_has_room(new_server, start_until):
     run(source.client, "SET {b}more 1")
     gate.opened.set()
     wait_until(lambda: info(dest, "aof_last_write_status") == "err")
-    assert source("FT.DROPINDEX", "old").code == "MISCONF" and source("FT._LIST") == ["old"]
+    added = source("FT.ALIASADD", "during", "old")
+    assert added == "OK" or added.code == "MISCONF"  # the node can refuse only while it has or imports slots
     run(dest.client, "DEBUG FAILPOINT aof_write off")
     wait_until(lambda: info(dest, "aof_last_write_status") == "ok")
     wait_until(lambda: "already the owner" in str(dest("CLUSTER", "MIGRATION", "IMPORT", 0, 16383)))
+    assert dest("FT.ALIASDEL", "during") == ("OK" if added == "OK" else "Alias does not exist")
     run(dest.client, *REPLACEMENT)
     dest.server.kill()
     dest.start()

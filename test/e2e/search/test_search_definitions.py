@@ -23,6 +23,7 @@ from support.wait import suspend, wait_until
 
 AOF = {"appendonly": "yes"}
 create = "FT.CREATE {} SCHEMA t TAG".format
+COUNT = "FT.SEARCH idx * LIMIT 0 0"
 
 
 def names(nodes):
@@ -299,6 +300,25 @@ def test_a_refusal_by_one_node_changes_nothing(new_server):
         run(node.client, allowed)
     assert (names(nodes), key_count([a, b])) == ([["idx"]] * 3, 30)
     run(client, *commands)
+
+
+def test_a_node_without_slots_refuses_no_change(new_server):
+    """Whatever its state, FT.CREATE works. RediSearch 8.8, by its source, sends changes only to primaries with slots."""
+    (old,) = create_cluster(new_server, 1)
+    fill([old])
+    run(old.client, CREATE)
+    spare = Node(new_server, args={"min-replicas-to-write": 1})
+    meet([old, spare])
+    wait_for_agreement([old, spare])
+    assert old.client.do(create("a")) == spare.client.do(create("b")) == "OK"
+    assert (spare.client.do(COUNT), spare("FLUSHALL").code) == ([30], "NOREPLICAS")
+    run(old.client, "ACL SETUSER only-here on nopass +@all ~*", "AUTH only-here x")
+    for name, begin, end in [("c", "CONFIG SET min-replicas-to-write 0 maxmemory 1", "CONFIG SET maxmemory 0"), ("d", PAUSE, "CLIENT UNPAUSE"),
+                             ("e", "CONFIG SET min-replicas-to-ack 1", "CONFIG SET min-replicas-to-ack 0")]:
+        run(spare.client, begin)
+        run(old.client, create(name))
+        run(spare.client, end)
+    wait_for_names([old, spare], "idx", *"abcde")
 
 
 def test_no_key_is_deleted_or_counted_twice_while_slots_move(new_server, start_until):
