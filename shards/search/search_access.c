@@ -20,12 +20,13 @@ struct acl_version search_access_version(const struct shard *shard, const struct
     return user != NULL ? acl_enforce_version(shard, &as_user) : (struct acl_version){0};
 }
 
-/* Restricts the query to the keys that a list allows. Returns false if the list is malformed. */
-static bool add_patterns(struct search_access *access, struct bytes list) {
+/* Sets one of the two lists of `access`. Returns false if the list is malformed. */
+static bool add_patterns(struct search_access *access, struct bytes list, struct bytes *list_out) {
+    *list_out = (struct bytes){0};
     struct pack_reader reader = {.rest = list};
     if (bytes_equal(pack_take_text(&(struct pack_reader){.rest = list}), BYTES_LIT("*")))
         return true;
-    access->lists[access->list_count++] = list;
+    *list_out = list.len != 0 ? list : BYTES_LIT("");
     for (; reader.rest.len != 0; access->pattern_count++)
         (void)pack_take_text(&reader);
     return !reader.has_failed;
@@ -60,15 +61,16 @@ bool search_access_init(struct search_access *access, struct shard *shard, const
     struct acl_call call = {request->command, request->argc, request->argv, request->db,
                             shard->engine.db_count};
     acl_list_readable(user, &call, &access->own);
-    must(add_patterns(access, buf_bytes(&access->own)));
-    return inquiry == NULL || bytes_equal(buf_bytes(&access->own), inquiry->patterns) ||
-           add_patterns(access, inquiry->patterns) ||
+    struct bytes own = buf_bytes(&access->own), wanted = inquiry != NULL ? inquiry->patterns : own;
+    if (!bytes_equal(own, wanted))
+        must(add_patterns(access, own, &access->permitted));
+    return add_patterns(access, wanted, &access->wanted) ||
            search_fail(why, "NOPERM Another node has sent invalid key patterns");
 }
 
 void search_access_deinit(struct search_access *access) {
     buf_deinit(&access->own);
-    access->pattern_count = access->list_count = 0;
+    *access = (struct search_access){.version = access->version};
 }
 
 /* A user that has been deleted meanwhile gets no name. Its query fails before the reply. */
@@ -82,15 +84,12 @@ void search_access_put_user(const struct search_access *access, const struct sha
         buf_put_bytes(name, acl_user_name(user));
 }
 
-/* True if each list has a pattern that passes the test. */
-static bool is_in_all_lists(const struct search_access *access,
-                            bool (*test)(struct bytes pattern, struct bytes text), struct bytes text) {
-    bool is_allowed = true;
-    for (unsigned i = 0; i < access->list_count && is_allowed; i++) {
-        is_allowed = false;
-        for (struct pack_reader reader = {.rest = access->lists[i]}; reader.rest.len != 0 && !is_allowed;)
-            is_allowed = test(pack_take_text(&reader), text);
-    }
+/* True if the list allows all keys, or has a pattern that passes the test. */
+static bool is_in_list(struct bytes list, bool (*test)(struct bytes pattern, struct bytes text),
+                       struct bytes text) {
+    bool is_allowed = list.ptr == NULL;
+    for (struct pack_reader reader = {.rest = list}; reader.rest.len != 0 && !is_allowed;)
+        is_allowed = test(pack_take_text(&reader), text);
     return is_allowed;
 }
 
@@ -98,10 +97,15 @@ static bool matches_key(struct bytes pattern, struct bytes key) {
     return glob_match(pattern, key, GLOB_CASE);
 }
 
-bool search_access_allows_key(const struct search_access *access, struct bytes key) {
-    return is_in_all_lists(access, matches_key, key);
+bool search_access_wants_key(const struct search_access *access, struct bytes key) {
+    return is_in_list(access->wanted, matches_key, key);
+}
+
+bool search_access_permits_key(const struct search_access *access, struct bytes key) {
+    return is_in_list(access->permitted, matches_key, key);
 }
 
 bool search_access_allows_prefix(const struct search_access *access, struct bytes prefix) {
-    return is_in_all_lists(access, acl_pattern_covers_prefix, prefix);
+    return is_in_list(access->wanted, acl_pattern_covers_prefix, prefix) &&
+           is_in_list(access->permitted, acl_pattern_covers_prefix, prefix);
 }

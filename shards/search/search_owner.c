@@ -106,11 +106,19 @@ static enum step_result end_with(struct search_owner *owner, enum search_outcome
     return STEP_ENDED;
 }
 
-/* True if the user may read the key, and no other node has counted it. */
-static bool accepts_key(void *ctx, struct bytes key) {
-    const struct search_owner *owner = ctx;
-    return search_access_allows_key(&owner->input->access, key) &&
+/* True if the user may read the key on the origin, and no other node has counted it. */
+static bool is_key_wanted(const struct search_owner *owner, struct bytes key) {
+    return search_access_wants_key(&owner->input->access, key) &&
            (owner->scope == NULL || !search_scope_part_skips(owner->shard, owner->scope, key));
+}
+
+static bool accepts_key(void *ctx, struct bytes key) {
+    struct search_owner *owner = ctx;
+    if (!is_key_wanted(owner, key))
+        return false;
+    bool is_permitted = search_access_permits_key(&owner->input->access, key);
+    owner->is_denied |= !is_permitted;
+    return is_permitted;
 }
 
 /* The slots to which the task is restricted, or NULL. */
@@ -128,7 +136,7 @@ static bool is_candidate(void *ctx, struct bytes key) {
     const struct search_owner *owner = ctx;
     return (owner->handle == NULL ||
             search_schema_has_prefix_of(search_index_schema(search_catalog_index(owner->handle)), key)) &&
-           accepts_key(ctx, key);
+           is_key_wanted(owner, key);
 }
 
 /* True if accepts_key holds for every key of the index, or for all keys without an index. The query then needs no
@@ -137,8 +145,8 @@ static bool accepts_all(const struct search_owner *owner) {
     const struct search_input *input = owner->input;
     if (input->scope != NULL && input->scope->skipped.len != 0)
         return false;
-    if (input->access.list_count == 0 || owner->handle == NULL)
-        return input->access.list_count == 0;
+    if (owner->handle == NULL)
+        return search_access_allows_prefix(&input->access, BYTES_LIT(""));
     const struct search_schema *schema = search_index_schema(search_catalog_index(owner->handle));
     for (unsigned i = 0; i < schema->prefix_count; i++)
         if (!search_access_allows_prefix(&input->access, schema->prefixes[i]))
@@ -289,7 +297,13 @@ static enum step_result step(struct shard *shard, struct search_owner *owner) {
     enum step_result result = input->scope != NULL ? step_scope(shard, owner) : STEP_WORKED;
     if (result != STEP_WORKED)
         return result;
-    return input->ops != NULL ? step_keys(shard, owner) : step_index(shard, owner);
+    result = input->ops != NULL ? step_keys(shard, owner) : step_index(shard, owner);
+    if (!owner->is_denied)
+        return result;
+    owner->why.len = 0;
+    BUF_PUT_LIT(&owner->why,
+                "NOPERM The user may read fewer keys on another primary, so the result would be incomplete");
+    return end_with(owner, SEARCH_OUTCOME_FAILED);
 }
 
 /* task.step. Each step has a fixed budget, so that its checks recur however long the slice is. */
@@ -355,6 +369,7 @@ void search_owner_reset(const struct shard *coordinator, struct search_owner *ow
     owner->statistics = NULL;
     owner->scope = NULL;
     owner->task.step = NULL;
+    owner->is_denied = false;
     buf_deinit(&owner->why);
     (void)search_shared_count(coordinator, &owner->counted_bytes, 0);
 }

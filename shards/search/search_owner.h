@@ -70,6 +70,7 @@ struct search_owner {
     struct search_handle *handle;
     struct search_part *part;
     bool has_key_filter; /* `part` tests each key */
+    bool is_denied;      /* the result needs a key that this node's rules deny */
     size_t counted_bytes;
 };
 

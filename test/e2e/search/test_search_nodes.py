@@ -215,6 +215,7 @@ def test_a_long_query_ends_while_migrate_runs_without_a_pause(new_server):
 # ---- users, limits and faults ----
 
 def test_permissions_and_limits_apply_on_every_node(new_server, seed):
+    """Rules that differ between nodes give the whole result or NOPERM. RediSearch 8.8, by its source, also gives no part of an index."""
     twin = Twin(new_server, 2, tls=True, args={"tls-cluster": "yes"}).fill(random.Random(seed))
     origin, other = twin.nodes
     clients = [origin.server.client(), twin.standalone.client()]
@@ -230,12 +231,14 @@ def test_permissions_and_limits_apply_on_every_node(new_server, seed):
         allow(admin, "~*}[1-5]")
         client("AUTH", "u", "")
     assert "missing or off on another node" in clients[0](*COUNT)
-    own = "".join(tag for tag in HASH_TAGS if slot_of(tag) < 8192)
-    for there, together in (["~*}[1-5]"], ["~*}[1-5]"]), (["~*"], ["~*}[1-5]"]), (["~*}[4-9]"], ["~*}[45]", f"~*[{own}]}}[1-3]"]):
+    for there in ["~*}[1-5]"], ["~*"], ["~*}[1-3]", "~*}[4-9]"]:
         allow(other, *there)
-        allow(twin.single, *together)
         for query in COUNT, SCORED, SERIES:
             assert clients[0](*query) == clients[1](*query) != origin(*query)
+    for there in ["~*}[4-9]"], []:
+        allow(other, *there)
+        for reply in clients[0].pipeline(COUNT, SCORED, SERIES, "FT.AGGREGATE hash *", "TS.QUERYINDEX all=1", "TS.MGET FILTER all=1"):
+            assert reply[:6] == "NOPERM" and "from the node" in reply
     allow(other, "~*", "-ft.search")
     assert clients[0](*COUNT).startswith("NOPERM") and len(other("ACL", "LOG")) == 1
 
