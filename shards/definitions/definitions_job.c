@@ -43,6 +43,7 @@ enum {
     STALL_DELAY_MS = 2,
     STALLS_BEFORE_COPY = 5, /* until then, a difference is taken for a change that another job is spreading */
     STALLS_SHORT = 20,      /* the limit without a client, and for the wait for replicas */
+    STALLS_UNREACHABLE = 32, /* the wait for a primary that cannot be called, or for news of its successor */
     STALLS_MAX = 45,
 };
 
@@ -255,7 +256,12 @@ static void stop_for(struct definitions_job *job, const char *error) {
 }
 
 static void stop_for_member(struct definitions_job *job, const struct definitions_member *m) {
-    definitions_exchange_put_error(m, &job->why);
+    bool is_outcome_unknown = job->is_committed && job->step->asks == is_leader;
+    if (job->out != NULL && job->stalls < STALLS_UNREACHABLE && !is_outcome_unknown &&
+        node_call_may_pass(job->exchange.shard, &m->call))
+        BUF_PUT_LIT(&job->why, "TRYAGAIN A primary cannot be called");
+    else
+        definitions_exchange_put_error(m, &job->why);
     retry_or_end(job);
 }
 

@@ -182,6 +182,11 @@ struct bytes node_call_error(const struct node_call *call) {
     return reply.len > 3 && reply.ptr[0] == '-' ? bytes_of(reply.ptr + 1, reply.len - 3) : BYTES_LIT("");
 }
 
+bool node_call_may_pass(const struct shard *shard, const struct node_call *call) {
+    return (call->status == NODE_CALL_UNREACHABLE || call->status == NODE_CALL_REFUSED) &&
+           !call->node.is_failed && call->node.ip[0] != '\0' && !atomic_load(&shard->server->is_stopping);
+}
+
 void node_call_put_failure(const struct node_call *call, struct buf *why) {
     static const struct {
         const char *code, *text;

@@ -74,6 +74,10 @@ void node_call_deinit(struct node_call *call);
 /* Borrows the text of the reply if that is an error, without the `-` and CR LF. Otherwise the result is empty. */
 struct bytes node_call_error(const struct node_call *call);
 
+/* True if the call has failed for a reason that may be over in a moment: the node may have handed its slots over and
+ * stopped, or has had no room for the connection. The command may have run. */
+bool node_call_may_pass(const struct shard *shard, const struct node_call *call);
+
 /* Appends the error for a client whose command has failed because of call->status, which is not NODE_CALL_ANSWERED.
  * It names the node, and says what to do. */
 void node_call_put_failure(const struct node_call *call, struct buf *why);

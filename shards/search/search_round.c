@@ -3,6 +3,9 @@
  * Two nodes may refer a slot to each other until gossip has reached both, and a node refers a slot to itself during a
  * hand-over. So from the third referral on, each waits a little longer, and after about two seconds the query fails.
  *
+ * A primary that stops hands its slots over, and may exit before this node has heard of that. So if a call fails, the
+ * current owner of its slots is asked, for about one second.
+ *
  *   I1  No slot is in two calls at once (search_message_parse_answer), which also limits their number.
  *   I2  A call skips all keys that were listed on the way to it.
  *   I3  `bytes` covers the requests, the replies and the results.
@@ -21,6 +24,7 @@
 enum {
     UNDELAYED_HOPS = 2,
     HOPS_MAX = 64,
+    RETRIED_HOPS_MAX = 46,
     MAXCLIENTS_DIVISOR = 4,
     RUNNING_CALLS_MIN = 4,
     SILENCE_MS_MIN = 3000, /* a query's timeout does not count waiting, so a node gets at least this long */
@@ -252,10 +256,23 @@ static void take_reply(struct shard *shard, struct round_call *own) {
     }
 }
 
+/* True if a failed call has been replaced by one to the owner of its first slot, which refers the others. */
+static bool ask_again(struct shard *shard, const struct round_call *own) {
+    if (!node_call_may_pass(shard, &own->call) || own->hops >= RETRIED_HOPS_MAX)
+        return false;
+    const struct cluster_view *view = slots_view(shard);
+    unsigned owner = view->owner[first_slot(buf_bytes(&own->ranges))];
+    if (owner == CLUSTER_VIEW_NONE)
+        return false;
+    struct search_referral referral = {bytes_cstr(view->nodes[owner].id), buf_bytes(&own->ranges), false};
+    start_call(shard, own->round, own, &referral, BYTES_NONE);
+    return true;
+}
+
 static void on_call_end(struct shard *shard, struct node_call *call) {
     struct round_call *own = CONTAINER_OF(call, struct round_call, call);
     struct search_round *round = own->round;
-    if (round->why.len == 0)
+    if (round->why.len == 0 && !ask_again(shard, own))
         take_reply(shard, own);
     free_call(own);
     if (search_round_has_ended(round) && round->on_ended != NULL)

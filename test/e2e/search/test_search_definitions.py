@@ -408,7 +408,7 @@ def test_hostile_messages(new_server, tiered):
     wait_until(lambda: can_listen_on(dead.port))
     with socket.create_server(("127.0.0.1", dead.port)) as listener:
         listener.settimeout(30)
-        for answer in b"$-1\r\n", b"$3\r\nabc\r\n", b"*1\r\n:1\r\n", b"?\r\n", b"$72\r\n" + b"\xff" * 72 + b"\r\n":
+        for answer in b"$-1\r\n", b"$3\r\nabc\r\n", b"*1\r\n:1\r\n", b"?\r\n", b"$71\r\n" + b"\xff" * 71 + b"\r\n":
             node.client.send(*CREATE.split())
             with listener.accept()[0] as peer, peer.makefile("rb") as lines:
                 secret = [lines.readline() for _ in range(12)][6].strip()

@@ -179,6 +179,24 @@ def test_replies_stay_exact_through_failovers(new_server, seed, tiered, primarie
     wait_until(lambda: check_all(twin, errors=errors))
 
 
+def test_queries_outlast_the_planned_stop_of_another_primary(new_server, seed):
+    """The calls are held until the primary has exited. Redis 8.8 has no handover, so the reference is the standalone server."""
+    twin = Twin(new_server, 2, 1).fill(random.Random(seed), 100)
+    primary, origin, replica = twin.nodes
+    gate = Gate(primary, "CLUSTER\r\n")
+    gate.announce_to(origin)
+    wait_until(lambda: replica.follows(gate))
+    clients = {query: origin.server.client() for query in (COUNT, SCORED, SERIES, ("FT.ALIASADD", "alias", "hash"))}
+    for query, client in clients.items():
+        client.send(*query)
+    wait_until(lambda: sum(map(origin("CLIENT", "LIST").count, (b"cmd=ft.", b"cmd=ts."))) == len(clients))
+    wait_until(lambda: replica("CLUSTER", "FAILOVER") == "OK")  # the new port has broken the bus link
+    wait_until(lambda: origin.nodes()[replica.id].slots and replica.is_primary())
+    primary.server.terminate()
+    gate.opened.set()
+    assert [client.reply() for client in clients.values()] == [twin.single(*query) for query in clients]
+
+
 def test_an_error_names_a_node_without_an_address_by_its_id(new_server):
     asked, reset = Twin(new_server, 2, args={"cluster-node-timeout": 20000}).nodes
     old_id = reset.id
