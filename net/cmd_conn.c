@@ -98,7 +98,7 @@ void cmd_auth(struct exec *x) {
         return;
     }
     struct bytes user = x->argc == 3 ? x->argv[1] : BYTES_LIT("default");
-    if (bytes_equal(user, BYTES_LIT("internal connection")))
+    if (bytes_equal(user, CONN_USER_INTERNAL))
         auth_internal(x);
     else if (conn_user_login(x->conn, x->argv[0], user, x->argv[x->argc - 1]))
         resp_ok(x->out);

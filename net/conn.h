@@ -245,6 +245,7 @@ struct conn_login {
     bool is_provisional; /* the client is authenticated only while `default` needs no password */
     bool has_logged_out; /* RESET has ended a login, whose replies may be unsent */
     bool has_switched;   /* it has logged in as another user while it was subscribed */
+    bool is_over_limit;  /* accepted beyond maxclients, so only another node can log in; set by the host */
 };
 
 /* The switches that a client sets for its own connection. */

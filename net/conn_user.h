@@ -47,5 +47,8 @@ bool conn_user_rebind(struct conn *conn, const struct acl_users *users) ATTR_MUS
 /* True if the default user is enabled and nopass. */
 bool conn_user_is_open(const struct acl_users *users);
 
+/* The user name in the AUTH of another node. */
+#define CONN_USER_INTERNAL BYTES_LIT("internal connection")
+
 /* Authenticates another node by the cluster's secret, in cluster mode. On failure nothing changes. */
 bool conn_user_login_internal(struct conn *conn, struct bytes secret) ATTR_MUST_USE;

@@ -9,6 +9,7 @@
 #include "core/base/min_max.h"
 #include "core/base/num.h"
 #include "core/config/sections/basalt.h"
+#include "core/config/sections/cluster.h"
 #include "core/config/sections/monitoring.h"
 #include "core/config/sections/network.h"
 #include "core/config/sections/process.h"
@@ -77,6 +78,9 @@ void process_release_parent(int parent_fd) {
 
 /* ---- open files ---- */
 
+/* The reserve for connections between nodes: its limit, and its share if a start must lower maxclients. */
+enum { PROCESS_NODE_FILES_MAX = 4096, PROCESS_NODE_FILES_DIVISOR = 16 };
+
 /* File descriptors reserved for other uses than clients: as many as in Redis, plus some per shard. */
 static rlim_t process_spare_files(const struct config *config) {
     long shards =
@@ -109,6 +113,8 @@ bool process_raise_fd_limit(struct config *config, struct buf *notes) {
         return true;
     if (now <= spare)
         return false;
+    if (config_cluster(config)->cluster_enabled)
+        spare += (now - spare) / PROCESS_NODE_FILES_DIVISOR;
     int64_t configured = config_network(config)->maxclients;
     config_network_mut(config)->maxclients = (int64_t)(now - spare);
     buf_printf(
@@ -119,6 +125,18 @@ bool process_raise_fd_limit(struct config *config, struct buf *notes) {
         (long long)configured, (unsigned long long)wanted, (unsigned long long)now,
         (long long)config_network(config)->maxclients);
     return true;
+}
+
+bool process_has_room_for_node(const struct config *config, unsigned conn_count) {
+    rlim_t clients_max = (rlim_t)config_network(config)->maxclients;
+    struct rlimit limit;
+    if (conn_count < clients_max)
+        return true;
+    if (conn_count >= clients_max + PROCESS_NODE_FILES_MAX || getrlimit(RLIMIT_NOFILE, &limit) != 0)
+        return false;
+    rlim_t spare = process_spare_files(config), needed = conn_count + spare + 1;
+    return limit.rlim_cur >= needed ||
+           process_try_raise(clients_max + PROCESS_NODE_FILES_MAX + spare, limit) >= needed;
 }
 
 /* ---- service managers ---- */

@@ -20,6 +20,10 @@ struct process_title {
  * `notes`. Returns false if not even one client fits. */
 bool process_raise_fd_limit(struct config *config, struct buf *notes);
 
+/* True if a cluster node that has `conn_count` connections may open or accept one more for another node. Beyond
+ * maxclients that takes a bounded *reserve*, for which RLIMIT_NOFILE is raised as far as it is allowed. Any thread. */
+bool process_has_room_for_node(const struct config *config, unsigned conn_count);
+
 /* Forks into the background; the parent exits. Redirects standard error to `log_path`, unless NULL, so that fatal
  * messages such as out-of-memory are kept. Returns false and sets errno on failure.
  * The parent waits for process_release_parent. If the child ends first, the parent returns false with ECHILD. */

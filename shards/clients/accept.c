@@ -13,8 +13,11 @@
  * The target needs two steps because another thread may run its messages while it sleeps (visit.c), and only the
  * shard's own thread may register a socket with its event loop.
  *
+ * The nodes of a cluster call each other on the client port. So in a cluster, a connection beyond maxclients is opened
+ * too, and is refused unless it begins by logging in as a node.
+ *
  *   I1  server->conn_count counts every socket from accept_admit until its connection is freed, including sockets that
- *       are on their way to a shard. maxclients limits this count.
+ *       are on their way to a shard. maxclients limits this count, apart from the reserve for other nodes.
  *   I2  loads->conns[i] also counts the sockets on their way to shard i, so a burst of new clients is spread evenly.
  *   I3  Only shard 0 admits sockets, so client IDs follow the order of arrival. */
 #include "shards/clients/accept.h"
@@ -22,10 +25,12 @@
 #include "core/base/mem.h"
 #include "core/base/min_max.h"
 #include "core/config/sections/network.h"
+#include "core/os/process.h"
 #include "net/conn_user.h"
 #include "shards/runtime/background_io.h"
 #include "shards/runtime/server.h"
 #include "shards/runtime/shard_loads.h"
+#include "shards/slots/slots.h"
 
 #include <limits.h>
 #include <stdio.h>
@@ -37,12 +42,16 @@
     "interface only. Set a password with 'requirepass', or bind to the interfaces you trust "                \
     "and set 'protected-mode no'.\r\n"
 
-enum { CANDIDATES_MAX = 16 }; /* shards compared for a new connection */
+#define MAXCLIENTS_ERROR "ERR max number of clients reached"
+
+enum { NODE_LOGIN_MS_MAX = 500 }; /* for a connection beyond maxclients */
+enum { CANDIDATES_MAX = 16 };     /* shards compared for a new connection */
 
 struct accepted_socket {
     int fd;
     bool is_shard_port;
     bool is_tls;
+    bool is_over_limit;
     uint64_t id; /* the client ID (I3) */
 };
 
@@ -91,6 +100,7 @@ static void accept_open(struct shard *shard, struct accepted_socket socket) {
     }
     shard_conn_init(conn);
     conn->is_shard_port = socket.is_shard_port;
+    conn->login.is_over_limit = socket.is_over_limit;
     if (socket.is_tls)
         conn_secure(conn);
     if (accept_is_protected(shard, conn)) { /* a TLS client is told after its handshake */
@@ -98,7 +108,7 @@ static void accept_open(struct shard *shard, struct accepted_socket socket) {
         BUF_PUT_LIT(&conn->out, PROTECTED_MODE_ERROR);
         conn_close_after_reply(conn, CONN_CLOSED_BY_LIMIT);
     } else {
-        shard->counters.connections++;
+        shard->counters.connections += !socket.is_over_limit;
     }
     conn_user_begin(conn);
     accept_add_conn(shard, conn);
@@ -143,12 +153,31 @@ static struct shard *accept_choose(struct server *server) {
 }
 
 /* Counts the socket towards maxclients (I1). If the limit is reached, closes the socket and returns false. */
-static bool accept_admit(struct server *server, struct accepted_socket socket) {
-    if (atomic_fetch_add(&server->conn_count, 1) < (unsigned)config_network(server->config)->maxclients)
+static bool accept_admit(struct server *server, struct accepted_socket *socket) {
+    const struct shard *shard = server->shards[0];
+    unsigned count = atomic_fetch_add(&server->conn_count, 1);
+    socket->is_over_limit = count >= (unsigned)config_network(server->config)->maxclients;
+    if (!socket->is_over_limit || (shard->slots != NULL && slots_view(shard)->node_count > 1 &&
+                                   process_has_room_for_node(server->config, count)))
         return true;
     atomic_fetch_sub(&server->conn_count, 1);
-    accept_refuse(server, socket.fd, socket.is_tls, "-ERR max number of clients reached\r\n");
+    accept_refuse(server, socket->fd, socket->is_tls, "-" MAXCLIENTS_ERROR "\r\n");
     return false;
+}
+
+void accept_dismiss(struct shard *shard, struct conn *conn, struct buf *error) {
+    must(conn->login.is_over_limit);
+    shard->counters.rejected_connections++;
+    BUF_PUT_LIT(error, MAXCLIENTS_ERROR);
+    conn_close_after_reply(conn, CONN_CLOSED_BY_LIMIT);
+}
+
+void accept_dismiss_if_late(struct shard *shard, struct conn *conn) {
+    if (conn->close_after_reply || shard->host.now_ms - conn->activity.created_ms < NODE_LOGIN_MS_MAX)
+        return;
+    buf_put_char(&conn->out, '-');
+    accept_dismiss(shard, conn, &conn->out);
+    BUF_PUT_LIT(&conn->out, "\r\n");
 }
 
 /* Admits a new socket and passes it to a shard. `self` is shard 0. `port_shard` is the shard on whose port the
@@ -157,7 +186,7 @@ static void accept_assign(struct shard *self, int fd, bool is_tls, struct shard 
     struct accepted_socket socket = {.fd = fd, .is_shard_port = port_shard != NULL, .is_tls = is_tls};
     struct server *server = self->server;
     dcheck(self->index == 0); /* I3 */
-    if (!accept_admit(server, socket))
+    if (!accept_admit(server, &socket))
         return;
     struct shard *target = port_shard ? port_shard : accept_choose(server);
     atomic_fetch_add(&server->loads->conns[target->index], 1); /* I2 */
@@ -187,7 +216,7 @@ void accept_on_shard_port(struct io_listener *io, int fd) {
 static void accept_on_posted(struct shard *shard, struct message *message) {
     struct pending_conn *posted = CONTAINER_OF(message, struct pending_conn, message);
     posted->socket.id = atomic_fetch_add_explicit(&shard->server->next_conn_id, 1, memory_order_relaxed) + 1;
-    if (accept_admit(shard->server, posted->socket)) {
+    if (accept_admit(shard->server, &posted->socket)) {
         atomic_fetch_add(&shard->server->loads->conns[shard->index], 1);
         accept_on_handoff(shard, message);
     } else {

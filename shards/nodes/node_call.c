@@ -9,7 +9,7 @@
  *   I1  A started call is in `unsent` or `waiting`, or has a socket, or is in `ended`.
  *   I2  Only node_call_run calls on_end, and not while it iterates over sockets or peers.
  *   I3  An idle socket has authenticated, and expects no reply.
- *   I4  Each socket counts towards maxclients, so that calls cannot use up the descriptors that files need. */
+ *   I4  Each socket counts towards maxclients or the reserve beyond it, so calls leave descriptors for files. */
 #include "shards/nodes/node_call.h"
 
 #include "cluster/migration/slot_task.h"
@@ -20,6 +20,7 @@
 #include "core/config/sections/cluster.h"
 #include "core/config/sections/network.h"
 #include "core/config/sections/tls.h"
+#include "core/os/process.h"
 #include "core/resp/resp_read.h"
 #include "net/outbound.h"
 #include "shards/runtime/server.h"
@@ -205,7 +206,7 @@ void node_call_put_failure(const struct node_call *call, struct buf *why) {
     must(call->status != NODE_CALL_ANSWERED);
     struct bytes detail = call->status == NODE_CALL_REFUSED ? node_call_error(call) : BYTES_LIT("");
     const char *text = call->status == NODE_CALL_REFUSED && call->reply.len == 0
-                           ? "cannot be called, because the calling node has reached maxclients"
+                           ? "cannot be called, because the calling node has too many open connections"
                            : failures[call->status].text;
     buf_printf(why, "%s The node ", failures[call->status].code);
     if (call->node.ip[0] == '\0')
@@ -264,12 +265,11 @@ static struct node_socket *open_socket(struct shard *shard, struct node_peer *pe
     return socket;
 }
 
-/* Shards may ask at the same time, so each may exceed maxclients by one socket. */
+/* Shards may ask at the same time, so each may exceed the reserve by one socket. */
 static bool can_get_socket(const struct shard *shard, const struct node_peer *peer,
                            const struct node_call *call) {
     return !link_is_empty(&peer->idle) || call->ignores_maxclients ||
-           atomic_load(&shard->server->conn_count) <
-               (unsigned)config_network(shard->engine.config)->maxclients;
+           process_has_room_for_node(shard->engine.config, atomic_load(&shard->server->conn_count));
 }
 
 static void send_call(struct shard *shard, struct node_peer *peer, struct node_call *call) {

@@ -2,7 +2,8 @@
  *
  * A *call* goes to the node's client port, on an internal connection: one that has authenticated with the cluster's
  * secret, as those of a slot migration do. It uses TLS if tls-cluster or tls-replication is on. Each shard has its own
- * connections, and reuses them. Each counts towards maxclients on both nodes. A node may call itself.
+ * connections, and reuses them. Each counts towards maxclients on both nodes, but may exceed that limit
+ * (process_has_room_for_node). A node may call itself.
  *
  * Cluster mode only. The caller holds the shard's baton. Callbacks run on the shard's own thread, between commands. */
 #pragma once
@@ -17,7 +18,7 @@ enum node_call_status {
     NODE_CALL_ANSWERED,    /* `reply` is one complete RESP2 reply, which may be an error */
     NODE_CALL_UNREACHABLE, /* the connection has failed, or this server is stopping; the command may have run */
     NODE_CALL_SILENT,      /* the node answers nothing, not even PING; the command may still run */
-    NODE_CALL_REFUSED, /* by the node, with the error in `reply`; if that is empty, by this node's maxclients */
+    NODE_CALL_REFUSED, /* by the node, with the error in `reply`; if that is empty, by this node's limit */
     NODE_CALL_UNSUPPORTED, /* the node lacks the command: it is Redis, Valkey or an older Basalt */
     NODE_CALL_INVALID,     /* the reply is not RESP, or is longer than reply_bytes_max */
     NODE_CALL_UNWANTED,    /* is_wanted has returned false */
@@ -43,7 +44,7 @@ struct node_call {
     unsigned running_max;
     uint32_t user;
     enum node_call_pool pool;
-    bool ignores_maxclients; /* of this node; only for a caller that has one call at a time */
+    bool ignores_maxclients; /* and the reserve of this node; only for a caller that has one call at a time */
     int64_t delay_ms;        /* before the command is sent */
     /* How long the node may leave a PING unanswered. 0, or more than cluster-node-timeout, means that timeout. A node
      * that answers may take any time for the command. */

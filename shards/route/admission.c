@@ -8,7 +8,9 @@
 #include "core/base/min_max.h"
 #include "core/command/command_absent.h"
 #include "core/command/command_names.h"
+#include "net/conn_user.h"
 #include "shards/acl/acl_enforce.h"
+#include "shards/clients/accept.h"
 #include "shards/definitions/definitions.h"
 #include "shards/gate/gate.h"
 #include "shards/health/health.h"
@@ -106,6 +108,11 @@ static bool admission_gate_refuses(const struct shard *shard, uint32_t asked, ui
     return gate_refuses(shard, GATE_FOR_COMMAND, (flags & asked) | (harmless & ~asked), error);
 }
 
+static bool admission_is_node_login(const struct conn_request *request) {
+    return command_has(request->command, TRAIT_LOGS_IN) && request->argc == 3 &&
+           bytes_equal(request->argv[1], CONN_USER_INTERNAL);
+}
+
 const struct command *admission_check_client(struct shard *shard, struct conn *conn,
                                              const struct conn_request *request, struct buf *error) {
     const struct command *command = request->command;
@@ -129,6 +136,10 @@ const struct command *admission_check_client(struct shard *shard, struct conn *c
         return NULL;
     }
     if (UNLIKELY(conn->acl_user_id)) {
+        if (conn->login.is_over_limit && !admission_is_node_login(request)) {
+            accept_dismiss(shard, conn, error);
+            return NULL;
+        }
         enum acl_context context =
             shard_conn_of(conn)->is_queueing ? ACL_CONTEXT_QUEUED : ACL_CONTEXT_TOPLEVEL;
         struct acl_request acl_request = {context, command, request->argc, request->argv, multi_db(conn)};

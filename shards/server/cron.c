@@ -15,6 +15,7 @@
 #include "core/config/sections/process.h"
 #include "core/config/sections/tls.h"
 #include "net/tls_context.h"
+#include "shards/clients/accept.h"
 #include "shards/clients/conn_move.h"
 #include "shards/control/shutdown.h"
 #include "shards/durability/aof.h"
@@ -104,6 +105,8 @@ static void cron_client(struct shard *shard, struct conn *conn) {
         conn_close(conn, CONN_CLOSED_BY_TIMEOUT);
         return;
     }
+    if (conn->login.is_over_limit)
+        accept_dismiss_if_late(shard, conn);
     if (cron_client_is_idle(shard, conn)) {
         logger_log(&shard->server->logger, LOGLEVEL_VERBOSE, "Closing idle client");
         conn_close(conn, CONN_CLOSED_BY_TIMEOUT);

@@ -4,6 +4,7 @@ import itertools
 import os
 import resource
 import signal
+import socket
 
 import pytest
 
@@ -33,10 +34,18 @@ def test_a_burst_of_queries_leaves_descriptors_and_connections(new_server):
     assert origin("CLUSTER", "SAVECONFIG") == "OK"
     assert all(info(node, "connected_clients") < 25 for node in others)
 
-    origin("CONFIG", "SET", "maxclients", len(clients))
-    assert origin(*LABELS) == []  # on the open connections
-    others[0]("CLIENT", "KILL", "TYPE", "normal")
-    wait_until(lambda: "the calling node has reached maxclients" in origin(*LABELS))
+
+def test_nodes_at_maxclients_still_call_each_other(new_server):
+    """Clients get the error of Redis 8.8.0, whose links between nodes are not refused by maxclients either."""
+    nodes = origin, other = create_cluster(new_server, 2)
+    assert {node("CONFIG", "SET", "maxclients", 1) for node in nodes} == {"OK"}
+    assert origin.client.pipeline(LABELS, "FT.CREATE i SCHEMA t TAG", "FT.SEARCH i *") == [[], "OK", [0]]
+    attempts = b"", b"SET a 1\r\n", b"AUTH default x\r\nSET a 1\r\n", b"RESET\r\nSET a 1\r\n", b'AUTH "internal connection" wrong\r\nSET a 1\r\n'
+    for attempt in attempts:
+        with socket.create_connection(("127.0.0.1", other.port), timeout=30) as client, client.makefile("rb") as replies:
+            client.sendall(attempt)
+            assert [line for line in replies if b"WRONGPASS" not in line] == [b"-ERR max number of clients reached\r\n"]
+    assert other("DBSIZE") == 0 and info(other, "rejected_connections") >= len(attempts)
 
 
 def test_queries_that_wait_for_their_turn_end_with_a_silent_node_and_at_shutdown(new_server):
