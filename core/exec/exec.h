@@ -242,7 +242,10 @@ struct engine_index_ops {
     void (*pin_skipping)(struct search_catalog *catalog, bool is_pinned);
     /* Gives a key its skip mark, if it exists. The effect is PEXPIREAT key mark GT, which other servers ignore. */
     void (*put_skip_mark)(struct exec *x, struct bytes key, uint32_t mark);
-    void (*drop_all)(struct exec *x); /* drops all indexes, with effects; every shard must call it */
+    /* Before a flush: drops all indexes, with effects. If other primaries still need them, fills the empty buffer
+     * `kept`, for redefine after the flush. Every shard must call both. */
+    void (*drop_all)(struct exec *x, struct buf *kept);
+    void (*redefine)(struct exec *x, struct bytes kept);
     void (*free_step)(struct search_catalog *catalog, struct budget *budget);
     /* Continues a defragmentation pass over all indexes, and returns true at its end. */
     bool (*defrag_step)(struct search_catalog *catalog, struct mem_defrag *defrag);

@@ -78,6 +78,7 @@ static void reply_report(struct exec *x, uint64_t subject, uint64_t flags, struc
         .flags = flags | (is_cluster_replica(shard) ? DEFINITIONS_IS_REPLICA : 0) |
                  (is_writable ? DEFINITIONS_IS_WRITABLE : 0) |
                  (takes_copy(shard) ? DEFINITIONS_TAKES_COPY : 0) |
+                 (search_indexing_is_flushed(shard) ? DEFINITIONS_IS_FLUSHED : 0) |
                  (is_moving_keys(shard) ? DEFINITIONS_IS_MOVING : 0),
     };
     definitions_put_report(x->out, &report, payload);

@@ -39,6 +39,7 @@ struct definitions {
     int64_t sync_at_ms, sync_pause_ms;
     struct search_state seen_state;
     uint64_t seen_members;
+    int64_t seen_flush_ms;
     unsigned seen_resets;
     bool was_outside; /* the node has been outside a cluster since it has last forgotten its revision */
 };
@@ -73,7 +74,7 @@ static enum definitions_job_kind job_kind_of(const struct command *command) {
 }
 
 /* The replica of the only primary passes changes on, and has all figures for FT.INFO itself. A node with a shared
- * revision has finished joining, so it lists the indexes by itself. */
+ * revision has finished joining, so it lists the indexes by itself, unless all primaries may have been flushed. */
 bool definitions__takes(const struct conn *conn, const struct command *command) {
     const struct shard *shard = conn->host->ctx;
     if (!may_ask_nodes(conn))
@@ -85,7 +86,8 @@ bool definitions__takes(const struct conn *conn, const struct command *command) 
         return may_have_peers(view);
     bool lists_indexes = command->scope == SCOPE_ALL && (command->flags & CMD_READONLY);
     return lists_indexes && may_have_peers(view) && !gate_is_loading(shard->server) &&
-           !search_state_is_shared(search_definitions_state(&shard->engine));
+           (!search_state_is_shared(search_definitions_state(&shard->engine)) ||
+            search_indexing_is_flushed(shard));
 }
 
 /* A cursor cannot exist on a node that lacks its index, so the subcommands of FT.CURSOR need no other node. */
@@ -220,9 +222,11 @@ static bool is_outside_cluster(const struct cluster_view *view) {
 
 /* A node that is new, or has been reset, may join a cluster and get slots at once. Its revision must not win there. */
 static void forget_revision(struct shard *shard) {
-    struct bytes note[] = {BYTES_LIT("FT.ALIASDEL"), BYTES_LIT(SEARCH_NOTE_REVISION "0")};
     const struct cluster_view *view = slots_view(shard);
     unsigned resets = view->reset_count;
+    bool is_reset = resets != shard->definitions->seen_resets;
+    struct bytes note[] = {BYTES_LIT("FT.ALIASDEL"),
+                           bytes_cstr(is_reset ? SEARCH_NOTE_RESET : SEARCH_NOTE_REVISION "0")};
     bool is_outside = is_outside_cluster(view);
     if (search_definitions_state(&shard->engine).revision == 0 || view->primary != CLUSTER_VIEW_NONE ||
         (!shard->engine.is_replica && search_indexing_try_send(shard, COUNT_OF(note), note))) {
@@ -261,11 +265,14 @@ void definitions_tick(struct shard *shard) {
         shard->engine.is_replica || !cluster_view_has_other_primary(view))
         return;
     uint64_t members = definitions_hash_members(view);
-    if (members != d->seen_members || search_state_compare(state, d->seen_state) != 0)
+    int64_t flush_ms = search_definitions_flushed_at_ms(&shard->engine);
+    if (members != d->seen_members || flush_ms != d->seen_flush_ms ||
+        search_state_compare(state, d->seen_state) != 0)
         d->sync_pause_ms = SYNC_PAUSE_MS_MIN;
     else if (loop_ms(shard) < d->sync_at_ms)
         return;
     d->seen_members = members;
+    d->seen_flush_ms = flush_ms;
     d->seen_state = state;
     d->is_syncing = true;
     d->sync = (struct definitions_job){.kind = DEFINITIONS_JOB_SYNC, .on_end = on_sync_end};

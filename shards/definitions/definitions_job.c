@@ -1,6 +1,7 @@
 /* definitions_job.c: the steps of a job. Each step is one exchange.
  *
  *          +-- nodes differ --> get --> put --> poll
+ *          +-- all are flushed --> clear --> poll
  *          |
  *   poll --+-- a change --> check here --> check --> commit --> spread --> poll --> OK
  *          |                                 +-- keys to delete --> purge --> poll
@@ -31,6 +32,7 @@
 
 #include "core/base/keyhash.h"
 #include "core/base/min_max.h"
+#include "core/base/pack.h"
 #include "core/command/command_names.h"
 #include "core/search/catalog/cmd_ft_info.h"
 #include "shards/gate/gate.h"
@@ -47,7 +49,7 @@ enum {
     STALLS_MAX = 45,
 };
 
-enum step_id { POLL, GET, PUT, CHECK_HERE, CHECK, PURGE, COMMIT, SPREAD, INFO, COUNT };
+enum step_id { POLL, GET, PUT, CLEAR, CHECK_HERE, CHECK, PURGE, COMMIT, SPREAD, INFO, COUNT };
 
 typedef bool member_test(const struct definitions_job *job, const struct definitions_member *m);
 
@@ -256,7 +258,7 @@ static void stop_for(struct definitions_job *job, const char *error) {
 }
 
 static void stop_for_member(struct definitions_job *job, const struct definitions_member *m) {
-    bool is_outcome_unknown = job->is_committed && job->step->asks == is_leader;
+    bool is_outcome_unknown = job->is_committed && job->step->asks == is_leader; /* the commit has failed */
     if (job->out != NULL && job->stalls < STALLS_UNREACHABLE && !is_outcome_unknown &&
         node_call_may_pass(job->exchange.shard, &m->call))
         BUF_PUT_LIT(&job->why, "TRYAGAIN A primary cannot be called");
@@ -378,6 +380,11 @@ static void answer_lookup(struct definitions_job *job) {
     end_job(job);
 }
 
+static bool prevents_clear(const struct definitions_job *job, const struct definitions_member *m) {
+    bool is_flushed = has_newest(job, m) && (m->report.flags & DEFINITIONS_IS_FLUSHED);
+    return (is_owner(job, m) && !is_flushed) || (is_leader(job, m) && !can_get_copy(m));
+}
+
 static void on_polled(struct definitions_job *job) {
     read_poll(job);
     const struct definitions_member *missing = find_missing(job);
@@ -394,6 +401,8 @@ static void on_polled(struct definitions_job *job) {
         begin_step(job, GET);
     else if (job->is_committed)
         confirm(job);
+    else if (find_member(job, prevents_clear) == NULL)
+        begin_step(job, CLEAR);
     else if (job->kind == DEFINITIONS_JOB_INFO)
         begin_step(job, INFO);
     else if (job->kind == DEFINITIONS_JOB_LOOKUP)
@@ -442,10 +451,14 @@ static void on_checked_here(struct definitions_job *job) {
         begin_step(job, CHECK);
 }
 
-static void commit(struct definitions_job *job) {
+static uint64_t next_revision(const struct definitions_job *job) {
     uint64_t by_clock = (uint64_t)job->exchange.shard->engine.now_ms * DEFINITIONS_REVISIONS_PER_MS;
     uint64_t previous = MAX_OF(job->newest.revision, SEARCH_REVISION_SHARED);
-    job->revision = MAX_OF(previous + DEFINITIONS_REVISIONS_PER_MS, by_clock);
+    return MAX_OF(previous + DEFINITIONS_REVISIONS_PER_MS, by_clock);
+}
+
+static void commit(struct definitions_job *job) {
+    job->revision = next_revision(job);
     job->commit_leader = job->exchange.leader;
     begin_step(job, COMMIT);
 }
@@ -574,6 +587,18 @@ static void put_image(const struct definitions_job *job, const struct definition
     resp_bulk(out, job->image.len != 0 ? buf_bytes(&job->image) : BYTES_LIT(""));
 }
 
+/* An image without indexes is only its revision. The other primaries then copy it from the leader. */
+static void put_empty_image(const struct definitions_job *job, ATTR_UNUSED const struct definitions_member *m,
+                            struct resp_out *out) {
+    uint64_t revision = next_revision(job);
+    struct buf image = {0};
+    pack_put_u64(&image, revision);
+    put_head(job, 2, out);
+    definitions_put_terms(out, &(struct definitions_terms){job->newest, job->exchange.leader, revision, 0});
+    resp_bulk(out, buf_bytes(&image));
+    buf_deinit(&image);
+}
+
 static void put_command(const struct definitions_job *job, ATTR_UNUSED const struct definitions_member *m,
                         struct resp_out *out) {
     put_head(job, 2 + (size_t)job->argc, out);
@@ -602,6 +627,7 @@ static const struct definitions_step steps[] = {
     [POLL] = {"INDEXSTATE", is_polled, put_plain, DEFINITIONS_REPLY_REPORT, false, on_polled},
     [GET] = {"INDEXGET", is_source, put_plain, DEFINITIONS_REPLY_REPORT, true, on_got},
     [PUT] = {"INDEXPUT", needs_copy, put_image, DEFINITIONS_REPLY_OK, false, on_put},
+    [CLEAR] = {"INDEXPUT", is_leader, put_empty_image, DEFINITIONS_REPLY_OK, true, wait_for_agreement},
     [CHECK_HERE] = {"INDEXCHECK", is_myself, put_command, DEFINITIONS_REPLY_REPORT, true, on_checked_here},
     [CHECK] = {"INDEXCHECK", is_checked, put_command, DEFINITIONS_REPLY_REPORT, true, on_checked}, /* I3 */
     [PURGE] = {"INDEXPURGE", is_owner, put_command, DEFINITIONS_REPLY_OK, true, on_purged},

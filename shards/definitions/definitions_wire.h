@@ -36,6 +36,7 @@ enum definitions_flag {
     DEFINITIONS_DELETES_KEYS = 1 << 5,  /* the checked command does */
     DEFINITIONS_CHANGES_MARKS = 1 << 6, /* see search_define.changes_marks */
     DEFINITIONS_TAKES_COPY = 1 << 7,    /* INDEXPUT would run, even if the node is not writable */
+    DEFINITIONS_IS_FLUSHED = 1 << 8,    /* see search_indexing_is_flushed */
 };
 
 /* The *terms* of a request: what its sender expects of the node. */

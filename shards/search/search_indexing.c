@@ -14,6 +14,7 @@
 #include "core/base/mem.h"
 #include "core/base/min_max.h"
 #include "core/base/time_units.h"
+#include "core/config/sections/cluster.h"
 #include "core/config/sections/memory.h"
 #include "core/config/sections/testing.h"
 #include "core/search/catalog/search_definitions.h"
@@ -47,6 +48,8 @@ enum {
 struct search_indexing {
     struct task backlog, scans; /* each task's list node is linked while it is queued */
     bool is_observing;
+    int64_t seen_flush_ms; /* search_definitions_flushed_at_ms at the last tick */
+    atomic_bool is_empty;  /* no tick since that flush has found a key; any shard reads it */
 
     /* Shard 0. */
     bool verdicts[SEARCH_QUESTION_COUNT]; /* shard 0's answers during a transaction; see agree */
@@ -171,8 +174,11 @@ static bool agree(void *ctx, enum search_question question, bool proposal) {
 static enum search_sharing find_sharing(const struct shard *shard) {
     if (shard->slots == NULL || !cluster_view_has_other_primary(slots_view(shard)))
         return SEARCH_UNSHARED;
-    return slots_view(shard)->nodes[CLUSTER_VIEW_MYSELF].has_slots ? SEARCH_SHARED
-                                                                   : SEARCH_SHARED_WITHOUT_SLOTS;
+    const struct cluster_view *view = slots_view(shard);
+    for (unsigned i = CLUSTER_VIEW_MYSELF + 1; i < view->node_count; i++)
+        if (view->nodes[i].has_slots)
+            return SEARCH_SHARED;
+    return SEARCH_SHARED_WITH_SLOTLESS;
 }
 
 static enum search_sharing sharing(void *shard) {
@@ -423,6 +429,26 @@ static void drop_expired(struct shard *shard) {
 
 /* ---- the feature ---- */
 
+static void note_keys_since_flush(struct shard *shard) {
+    struct search_indexing *indexing = shard->indexing;
+    const struct keyspace *ks = engine_find_db(&shard->engine, 0);
+    int64_t flush_ms = search_definitions_flushed_at_ms(&shard->engine);
+    if (flush_ms != indexing->seen_flush_ms || atomic_load(&indexing->is_empty))
+        atomic_store(&indexing->is_empty, ks == NULL || keyspace_count(ks) == 0);
+    indexing->seen_flush_ms = flush_ms;
+}
+
+bool search_indexing_is_flushed(const struct shard *shard) {
+    int64_t at_ms = search_definitions_flushed_at_ms(&shard->engine);
+    if (at_ms == 0)
+        return false;
+    bool is_empty = true;
+    for (unsigned i = 0; i < shard->server->shard_count; i++)
+        is_empty &= atomic_load(&shard->server->shards[i]->indexing->is_empty);
+    return is_empty ||
+           shard->engine.now_ms - at_ms < config_cluster(shard->engine.config)->cluster_node_timeout;
+}
+
 void search_indexing_init(struct shard *shard) {
     static const struct search_catalog_ops ops = {
         .on_defined = observe,
@@ -461,6 +487,8 @@ void search_indexing_deinit(struct shard *shard) {
 void search_indexing_tick(struct shard *shard) {
     if (LIKELY(shard->engine.indexes.catalog == NULL))
         return;
+    if (!gate_is_loading(shard->server))
+        note_keys_since_flush(shard);
     observe(shard);
     search_catalog_resume(shard->engine.indexes.catalog);
     if (shard->index == 0)

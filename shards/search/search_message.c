@@ -90,7 +90,7 @@ void search_message_put_answer(struct buf *out, const struct search_answer *answ
     pack_put_u64(out, (uint64_t)answer->spent_ns);
     pack_put_text(out, answer->referrals);
     pack_put_text(out, answer->listed);
-    pack_put_u8(out, answer->is_statistics);
+    pack_put_u8(out, (uint8_t)(answer->is_statistics | answer->is_flushed << 1));
     buf_put_bytes(out, answer->result);
 }
 
@@ -114,7 +114,9 @@ bool search_message_parse_answer(struct bytes message, struct bytes asked, struc
     answer_out->spent_ns = (int64_t)pack_take_up_to(&reader, INT64_MAX / 2);
     answer_out->referrals = pack_take_text(&reader);
     answer_out->listed = pack_take_text(&reader);
-    answer_out->is_statistics = pack_take_u8(&reader) != 0;
+    unsigned bits = pack_take_u8(&reader);
+    answer_out->is_statistics = (bits & 1) != 0;
+    answer_out->is_flushed = (bits & 2) != 0;
     answer_out->result = reader.rest;
     return !reader.has_failed &&
            (answer_out->referrals.len == 0 || are_referrals_within(answer_out->referrals, asked));

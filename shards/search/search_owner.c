@@ -19,6 +19,7 @@
 #include "shards/memory/memory_reclaim.h"
 #include "shards/request/deferred.h"
 #include "shards/runtime/server.h"
+#include "shards/search/search_indexing.h"
 #include "shards/search/search_shared.h"
 #include "shards/slots/slot_check.h"
 
@@ -332,8 +333,10 @@ static void find_index(struct shard *shard, struct search_owner *owner) {
         owner->why.len = 0;
         BUF_PUT_LIT(&owner->why, SEARCH_ERROR_DEFINITION);
     }
-    if (owner->handle != NULL && input->is_partial && shard->index == 0)
+    if (owner->handle != NULL && input->is_partial && shard->index == 0) {
         owner->fingerprint = search_catalog_fingerprint(owner->handle);
+        owner->is_flushed = search_indexing_is_flushed(shard);
+    }
 }
 
 bool search_owner_begin_pass(struct search_owner *owner) {

@@ -62,6 +62,7 @@ struct search_owner {
     uint64_t lsn; /* the reply waits until this shard's writes up to here are committed */
     uint64_t index_id;
     uint64_t fingerprint;            /* of the index; only on shard 0, and with is_partial */
+    bool is_flushed;                 /* search_indexing_is_flushed; set with `fingerprint` */
     struct search_scope_part *scope; /* NULL outside cluster mode */
     int64_t timeout_ms;
     int64_t spent_ns; /* execution time, without that of bringing the index up to date */

@@ -217,6 +217,7 @@ static bool add_answer(struct shard *shard, struct round_call *own) {
         return false;
     search_sum_statistics(&round->statistics, &statistics);
     round->longest_ns = MAX_OF(answer.spent_ns, round->longest_ns);
+    round->has_unflushed |= !answer.is_flushed;
     search_round_compare(round, answer.fingerprint, answer.is_statistics);
     follow(shard, round, own, answer.referrals, answer.listed);
     if (!answer.is_statistics) {

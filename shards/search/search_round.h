@@ -19,6 +19,7 @@ struct search_round {
     struct search_statistics *statistics; /* the sum of all answers that have statistics; may be NULL */
     struct DYNARRAY(struct buf) results;  /* what the other answers have exported */
     int64_t longest_ns;                   /* the execution time of the slowest shard */
+    bool has_unflushed;                   /* some answer lacks is_flushed; the caller adds its own */
 
     /* Private. */
     const struct search_input *input;

@@ -32,6 +32,7 @@
 #include "core/base/mem.h"
 #include "core/base/min_max.h"
 #include "core/config/sections/search.h"
+#include "core/search/catalog/search_catalog.h"
 #include "core/search/schema/search_args.h"
 #include "shards/request/deferred.h"
 #include "shards/request/reply.h"
@@ -368,6 +369,9 @@ static enum run_next round_collect(struct shard *shard, struct search_run *run) 
         return run_restart(shard, run, SEARCH_ERROR_DEFINITION);
     }
     buf_put_bytes(&run->why, buf_bytes(&round->why));
+    if (run->why.len == 0 && run->input.ops == NULL &&
+        !round->has_unflushed) /* the index is about to be dropped */
+        search_fail(&run->why, SEARCH_ERROR_NO_INDEX, SEARCH_SHOWN(run->input.request->argv[1]));
     if (run->why.len == 0 && run->statistics != NULL)
         return round_use_statistics(shard, run);
     for (size_t i = 0; run->why.len == 0 && i < round->results.count; i++) {
@@ -426,13 +430,15 @@ static void attempt_report(struct shard *shard, struct search_run *run) {
                                    .spent_ns = run->longest_ns,
                                    .referrals = buf_bytes(&scope->referrals),
                                    .listed = buf_bytes(&listed),
-                                   .is_statistics = run->statistics != NULL};
+                                   .is_statistics = run->statistics != NULL,
+                                   .is_flushed = run->owners[0].owner.is_flushed};
     if (listed.len > SEARCH_LISTED_BYTES_MAX) {
         BUF_PUT_LIT(&run->why, SEARCH_ERROR_LISTED);
     } else if (run->asked != NULL) {
         (void)buf_room(&run->asked->answer, REPLY_FIRST_BYTES);
         search_message_put_answer(&run->asked->answer, &answer);
     } else {
+        run->round->has_unflushed |= !answer.is_flushed && scope->ranges.len != 0;
         search_round_compare(run->round, answer.fingerprint, answer.is_statistics);
         search_round_follow(shard, run->round, answer.referrals, answer.listed);
     }

@@ -56,9 +56,9 @@ static void report_shard_flush(struct exec *x, int first, int last) {
 /* Drops the search indexes. The drops have effects of their own, because the AOF does not distinguish the flush of one
  * shard from that of all shards. A flush that was routed to one shard just before the first index was defined leaves
  * that index alone. */
-static void drop_indexes(struct exec *x) {
+static void drop_indexes(struct exec *x, struct buf *kept) {
     if (x->engine->indexes.count != 0 && !x->is_own_effect && (x->part != NULL || !exec_is_shard_only(x)))
-        x->engine->indexes.ops->drop_all(x);
+        x->engine->indexes.ops->drop_all(x, kept);
 }
 
 static bool is_other_shard(const struct exec *x) {
@@ -66,12 +66,8 @@ static bool is_other_shard(const struct exec *x) {
 }
 
 /* Empties databases first..last. The dirty counter grows by the number of keys removed. */
-static void flush(struct exec *x, int first, int last, struct bytes word) {
+static void flush_keys(struct exec *x, int first, int last, struct bytes word) {
     struct engine *engine = x->engine;
-    if (first == 0)
-        drop_indexes(x);
-    if (is_other_shard(x))
-        return;
     uint64_t changes = engine->stats.dirty;
     if (exec_is_shard_only(x))
         report_shard_flush(x, first, last);
@@ -86,6 +82,17 @@ static void flush(struct exec *x, int first, int last, struct bytes word) {
         return;
     if (engine->dropped.count != 0)
         (void)engine_free_step(engine, BUDGET_FIXED(FLUSH_SYNC_WORK));
+}
+
+static void flush(struct exec *x, int first, int last, struct bytes word) {
+    struct buf kept = {0};
+    if (first == 0)
+        drop_indexes(x, &kept);
+    if (!is_other_shard(x))
+        flush_keys(x, first, last, word);
+    if (kept.len != 0)
+        x->engine->indexes.ops->redefine(x, buf_bytes(&kept));
+    buf_deinit(&kept);
 }
 
 /* FLUSHDB [ASYNC | SYNC] */

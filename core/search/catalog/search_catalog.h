@@ -60,6 +60,9 @@ double search_catalog_progress(const struct search_handle *handle);
 /* Returns what a key of database 0 holds, for search_part_options.find. `engine` is a struct engine. */
 struct search_document search_catalog_find_document(void *engine, struct bytes key);
 
+/* The error of search_catalog_find: Redis 8.8's text, and the words of earlier versions that clients look for. */
+#define SEARCH_ERROR_NO_INDEX "SEARCH_INDEX_NOT_FOUND Index not found: %.*s (no such index)"
+
 /* ---- the shard ---- */
 
 /* The number of idle cursors of one index, and of all indexes. */
@@ -77,7 +80,11 @@ enum search_question {
 };
 
 /* Whether other primaries have the same definitions (ADR 229). */
-enum search_sharing { SEARCH_UNSHARED, SEARCH_SHARED, SEARCH_SHARED_WITHOUT_SLOTS };
+enum search_sharing {
+    SEARCH_UNSHARED,
+    SEARCH_SHARED,
+    SEARCH_SHARED_WITH_SLOTLESS, /* none of the other primaries has slots */
+};
 
 /* What a catalog needs from its shard (engine_ops.search). The callbacks get engine_ops.ctx. */
 struct search_catalog_ops {

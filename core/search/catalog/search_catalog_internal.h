@@ -129,6 +129,7 @@ struct search_catalog {
     struct hashtable by_name, by_id, aliases;
     size_t saved_bytes;        /* the size of all schemas in an RDB file */
     uint64_t revision, digest; /* see struct search_state */
+    int64_t flushed_at_ms;     /* see search_definitions_flushed_at_ms */
     uint64_t last_id;
     struct search_definition *defragmented; /* the position of defragmentation; NULL between passes */
     uint64_t version;                       /* grows with each change of a definition or an alias */

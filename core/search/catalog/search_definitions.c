@@ -12,6 +12,7 @@
 #include "core/base/mem.h"
 #include "core/config/sections/cluster.h"
 #include "core/search/catalog/search_catalog_internal.h"
+#include "core/search/catalog/search_persist.h"
 #include "core/search/schema/search_args.h"
 #include "core/search/schema/search_describe.h"
 #include "core/search/schema/search_rdb.h"
@@ -107,9 +108,8 @@ bool search_definitions_spares_skipped(const struct search_definition *definitio
 
 struct search_handle *search_catalog_find(struct engine *engine, int db, struct bytes name, struct buf *why) {
     struct search_definition *definition = search_definitions_resolve(engine, name);
-    /* The error has Redis 8.8's text, followed by the words of earlier versions that clients look for. */
     if (definition == NULL) {
-        search_fail(why, "SEARCH_INDEX_NOT_FOUND Index not found: %.*s (no such index)", SEARCH_SHOWN(name));
+        search_fail(why, SEARCH_ERROR_NO_INDEX, SEARCH_SHOWN(name));
         return NULL;
     }
     definition->use_count++;
@@ -153,6 +153,10 @@ struct search_state search_definitions_state(const struct engine *engine) {
                            : (struct search_state){0};
 }
 
+int64_t search_definitions_flushed_at_ms(const struct engine *engine) {
+    return engine->indexes.count != 0 ? engine->indexes.catalog->flushed_at_ms : 0;
+}
+
 int search_state_compare(struct search_state a, struct search_state b) {
     if (a.revision != b.revision)
         return a.revision > b.revision ? 1 : -1;
@@ -162,6 +166,8 @@ int search_state_compare(struct search_state a, struct search_state b) {
 }
 
 static void store_revision(struct engine *engine, uint64_t revision) {
+    if (engine->indexes.catalog != NULL)
+        engine->indexes.catalog->flushed_at_ms = 0;
     if (revision == search_definitions_state(engine).revision)
         return;
     get_catalog(engine)->revision = revision;
@@ -191,6 +197,23 @@ void search_definitions_set_revision(struct exec *x, uint64_t revision) {
     store_revision(x->engine, revision);
 }
 
+static void propagate_uncounted(void *x, ATTR_UNUSED const struct command *command, int argc,
+                                const struct bytes *argv) {
+    effect_put_global(x, argc, argv);
+}
+
+/* The note leaves the revision equal to that of the other primaries. */
+static void note_flush(struct exec *x, int64_t at_ms) {
+    char text[NUM_INT_TEXT_MAX];
+    put_note(SEARCH_NOTE_FLUSH, bytes_of(text, num_from_uint(text, (uint64_t)at_ms)), propagate_uncounted, x);
+    get_catalog(x->engine)->flushed_at_ms = at_ms;
+}
+
+static void drop_each(struct exec *x) {
+    while (x->engine->indexes.count != 0)
+        search_definitions_drop(x, search_definitions_next(x->engine, NULL), false);
+}
+
 static bool read_note(struct bytes text, struct bytes kind, struct bytes *value_out) {
     bool is_kind = bytes_starts_with(text, kind);
     *value_out = is_kind ? bytes_of(text.ptr + kind.len, text.len - kind.len) : BYTES_NONE;
@@ -200,6 +223,14 @@ static bool read_note(struct bytes text, struct bytes kind, struct bytes *value_
 void search_definitions_apply_note(struct exec *x, struct bytes text) {
     struct bytes value;
     uint64_t revision;
+    int64_t at_ms;
+    if (read_note(text, BYTES_LIT(SEARCH_NOTE_FLUSH), &value) && num_parse_int(value, &at_ms) && at_ms > 0)
+        note_flush(x, at_ms);
+    if (bytes_equal(text, BYTES_LIT(SEARCH_NOTE_RESET))) {
+        if (search_definitions_flushed_at_ms(x->engine) != 0)
+            drop_each(x);
+        search_definitions_set_revision(x, 0);
+    }
     if (read_note(text, BYTES_LIT(SEARCH_NOTE_REVISION), &value) && num_parse_uint(value, &revision))
         search_definitions_set_revision(x, revision);
     struct search_definition *definition = read_note(text, BYTES_LIT(SEARCH_NOTE_SCAN), &value)
@@ -278,17 +309,21 @@ void search_definitions_drop(struct exec *x, struct search_definition *definitio
         search_catalog__retire(handle, SEARCH_CATALOG_DROPPED);
 }
 
-/* The flush of a node with slots drops the indexes of its cluster, for which it needs a shared revision. That of a node
- * without slots must not, even if it gets a slot right away, so it returns to the state that loses every conflict. */
-static void drop_all(struct exec *x) {
-    while (x->engine->indexes.count != 0)
-        search_definitions_drop(x, search_definitions_next(x->engine, NULL), false);
-    if (agree_on(x, SEARCH_FITS_CLUSTER, sharing_of(x) == SEARCH_UNSHARED))
-        return;
-    if (!agree_on(x, SEARCH_HAS_SLOTS, sharing_of(x) == SEARCH_SHARED))
+/* Even indexes that are kept are dropped and defined again, because a replayed flush drops them, also on Redis. */
+static void drop_all(struct exec *x, struct buf *kept) {
+    if (agree_on(x, SEARCH_FITS_CLUSTER, sharing_of(x) == SEARCH_SHARED))
+        search_persist_save(x->engine, kept);
+    drop_each(x);
+}
+
+/* Definitions from a file may exceed the limits. Their loss must then not win against the other primaries. */
+static void redefine(struct exec *x, struct bytes kept) {
+    struct buf why = {0};
+    if (search_persist_adopt(x, kept, false, &why))
+        note_flush(x, x->engine->now_ms);
+    else
         search_definitions_set_revision(x, 0);
-    else if (!search_state_is_shared(search_definitions_state(x->engine)))
-        search_definitions_set_revision(x, SEARCH_REVISION_SHARED);
+    buf_deinit(&why);
 }
 
 void search_definitions_clear(struct engine *engine, uint64_t revision) {
@@ -393,6 +428,7 @@ static struct search_catalog *get_catalog(struct engine *engine) {
         .put_skip_mark = search_written__put_mark,
         .pin_skipping = search_written__pin,
         .drop_all = drop_all,
+        .redefine = redefine,
         .free_step = search_catalog__free_step,
         .defrag_step = defrag_step,
         .free = free_catalog,

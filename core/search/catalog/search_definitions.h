@@ -48,6 +48,10 @@ struct search_state {
 
 struct search_state search_definitions_state(const struct engine *engine);
 
+/* The unix time of the last flush that has kept the definitions for other primaries. 0 if there was none, or if the
+ * definitions have been changed or loaded from a snapshot since. */
+int64_t search_definitions_flushed_at_ms(const struct engine *engine);
+
 /* A revision from this one on is *shared*: it stems from a change in a cluster with several nodes. A lower one counts
  * the changes of a single server, so it does not tell which of two servers has the newer definitions. */
 #define SEARCH_REVISION_SHARED (UINT64_C(1) << 40)
@@ -124,6 +128,8 @@ void search_definitions_propagate(void *x, const struct command *command, int ar
 #define SEARCH_NOTE          "basalt-note:"
 #define SEARCH_NOTE_REVISION SEARCH_NOTE "revision:" /* followed by the new revision */
 #define SEARCH_NOTE_SCAN     SEARCH_NOTE "scan:" /* followed by an index that must scan despite SKIPINITIALSCAN */
+#define SEARCH_NOTE_FLUSH    SEARCH_NOTE "flush:" /* followed by search_definitions_flushed_at_ms */
+#define SEARCH_NOTE_RESET    SEARCH_NOTE "reset" /* drops what a flush has kept, and sets the revision to 0 */
 
 /* Applies a replayed note, and propagates it. Does nothing if the text is not a valid note. */
 void search_definitions_apply_note(struct exec *x, struct bytes text);

@@ -202,7 +202,8 @@ static void mark_common(void *ctx, const struct search_rdb_index *index) {
         refuse_adoption(a, index->schema->name, BYTES_LIT("a limit is exceeded"));
 }
 
-static void remove_unmarked(struct exec *x) {
+static void remove_unmarked(struct exec *x, bool is_dropping_all) {
+    bool is_expected = is_dropping_all && search_definitions_flushed_at_ms(x->engine) != 0;
     const struct engine_ops *ops = &x->engine->ops;
     for (struct search_definition *d = search_definitions_next(x->engine, NULL), *next; d != NULL; d = next) {
         next = search_definitions_next(x->engine, d);
@@ -214,7 +215,7 @@ static void remove_unmarked(struct exec *x) {
         }
         if (d->is_kept)
             continue;
-        if (ops->search != NULL && ops->search->on_displaced != NULL)
+        if (!is_expected && ops->search != NULL && ops->search->on_displaced != NULL)
             ops->search->on_displaced(ops->ctx, d->handle->schema);
         search_definitions_drop(x, d, false);
     }
@@ -250,7 +251,7 @@ bool search_persist_adopt(struct exec *x, struct bytes image, bool are_keys_newe
     visit_image(image, (struct search_rdb_visitor){mark_common, refuse_adoption, &a});
     if (a.has_failed)
         return false;
-    remove_unmarked(x);
+    remove_unmarked(x, a.index_count == 0);
     visit_image(image, (struct search_rdb_visitor){add_missing, refuse_adoption, &a});
     search_definitions_set_revision(x, image_revision(image));
     return true;

@@ -19,7 +19,7 @@ from support.resp import Error, encode
 from support.search_catalog import CREATE, PAUSE, as_dict, index_info, run
 from support.server import REDIS, can_listen_on
 from support.slot_migration import start, start_until, wait_for_state  # noqa: F401
-from support.wait import suspend, wait_until
+from support.wait import let_time_pass, suspend, wait_until
 
 AOF = {"appendonly": "yes"}
 create = "FT.CREATE {} SCHEMA t TAG".format
@@ -167,8 +167,49 @@ def test_flushes_and_nodes_that_join(new_server):
     assert [node("FLUSHALL") for node in nodes] + [b.client.do(CREATE)] == ["OK"] * 5
     run(a.client, "HSET doc:{b} t a")
     run(b.client, "FLUSHALL")
+    assert [node.client.do(COUNT) for node in nodes] == [[1]] * 4
+
+
+def test_only_a_flush_of_all_primaries_drops_the_indexes(new_server):
+    """In RediSearch 8.8, by its source, a flush leaves other nodes' indexes alone, and none is left once each node is flushed."""
+    nodes = a, b, replica = create_cluster(new_server, 2, 1, args=AOF)
+    run(a.client, CREATE)
+    for flush, probe in [(["FLUSHALL"], COUNT), (["MULTI", "FLUSHDB ASYNC", "EXEC"], "FT.INFO idx"), ([("EVAL", "redis.call('FLUSHALL')", 0)], "FT._LIST")]:
+        fill([a, b])
+        run(a.client, "FT.ALIASADD alias idx", *flush, "HSET doc:{b} t a", "WAIT 1 0")
+        assert [node.client.do("FT.SEARCH alias * LIMIT 0 0") for node in nodes] == [[b("DBSIZE") + 1]] * 3
+        reply = b.client.pipeline(*flush, probe)[-1]
+        assert reply == [] or "no such index" in reply
+        run(a.client, CREATE)
+    run(a.client, "FLUSHALL")
+    a.server.kill()
+    a.start()
+    assert names([a]) == [["idx"]]
+    wait_for_agreement(nodes)
+    run(b.client, "FLUSHALL")
     wait_for_names(nodes)
-    assert a("DBSIZE") == 1
+    wait_until(lambda: replica.follows(a))
+    run(a.client, CREATE, "FLUSHALL", "WAIT 1 0")
+    run(replica.client, "CLUSTER FAILOVER TAKEOVER")
+    wait_until(lambda: a.follows(replica))
+    wait_for_agreement(nodes)
+    run(b.client, COUNT, "FLUSHALL", CREATE, "FLUSHALL", "CLUSTER RESET")
+    wait_for_names([b])
+    assert names([replica]) == [["idx"]]
+
+
+def test_an_old_flush_counts_only_until_its_node_has_keys(new_server):
+    """Flushing each primary once, at different times, keeps the indexes. RediSearch 8.8, by its source, loses them node by node."""
+    nodes = a, b = create_cluster(new_server, 2)
+    run(a.client, CREATE, "FLUSHALL", "HSET doc:{b} t a", "CONFIG SET cluster-node-timeout 1000")
+    let_time_pass(1.1, "the flush becomes older than cluster-node-timeout")
+    run(b.client, "FLUSHALL")
+    wait_until(lambda: b.client.pipeline("FT._LIST", COUNT) == [["idx"], [1]])
+    wait_until(lambda: a("DEL", "doc:{b}") == 1)
+    let_time_pass(0.3, "a tick sees that the node is empty")
+    wait_until(lambda: b.client.pipeline("FT._LIST", COUNT) == [["idx"], [0]])
+    run(a.client, "FLUSHALL")
+    wait_for_names(nodes)
 
 
 def test_the_history_of_a_new_node_does_not_drop_the_indexes(new_server):
@@ -195,7 +236,7 @@ def test_a_node_that_joins_with_slots_and_more_changes_gets_the_indexes_of_the_c
     if last != "FLUSHALL":
         logged = wait_until(lambda: re.search("It was: (.*trial.*)\n", new.server.log()))
         assert new(*shlex.split(logged[1])) == "OK", "the logged command creates the index again"
-    run(new.client, "FLUSHALL")
+    assert old("FLUSHALL") == new("FLUSHALL") == "OK"
     wait_for_names(nodes)
 
 
