@@ -134,6 +134,25 @@ def test_a_snapshot_without_indexes_outweighs_an_older_one(new_server):
     wait_for_names(nodes)
 
 
+@pytest.mark.parametrize("order", ["together", "in turn"])
+def test_restoring_the_backups_of_a_cluster_brings_a_dropped_index_back(new_server, order):
+    """The two procedures of "Restoring a cluster" in OPERATIONS.md. A replica and a primary without slots keep running."""
+    nodes = a, b, replica = create_cluster(new_server, 2, 1, args={"save": "", "cluster-replica-no-failover": "yes"})
+    nodes.append(join(new_server, nodes))
+    fill([a, b])
+    assert a.client.do(CREATE) == a("SAVE") == b("SAVE") == a.client.do("FT.DROPINDEX idx DD") == "OK"
+    for group in [[a, b]] if order == "together" else [[a], [b]]:
+        for node in group:
+            node.server.terminate()
+        for node in group:
+            node.start()
+        if order == "in turn":
+            logged = wait_until(lambda: re.search("It was: (.*)\n", node.server.log()))
+    wait_for_agreement(nodes)
+    assert order == "together" or a(*shlex.split(logged[1])) == "OK"
+    wait_until(lambda: [node.client.do(COUNT) for node in nodes] == [[30]] * 4 and replica("DBSIZE") == a("DBSIZE"))
+
+
 def test_a_promoted_replica_that_has_missed_changes_catches_up(new_server):
     primary, b, c, replica = create_cluster(new_server, 3, 1)
     run(replica.client, create("old"))
