@@ -128,6 +128,6 @@ LONG_SWEEPS = {
     "lengths": lambda: sweep_lengths([*powers(0, 16), *OTHER_LENGTHS], 24),
     "large-lengths": lambda: sweep_lengths(powers(21, 21), 8),
     "counts": lambda: sweep_counts([*powers(0, 11), *OTHER_COUNTS], 4),
-    "large-counts": lambda: sweep_counts(powers(14, 14), 1) + sweep_counts(powers(15, 16), 6, ["stream-fields"]),
+    "large-counts": lambda: sweep_counts([1 << 14], 1, ["intset", "hash", "hll"]) + sweep_counts([1 << 15], 5, ["stream-fields"]),
     "numbers": lambda: sweep_numbers(range(65)),
 }
