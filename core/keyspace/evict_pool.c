@@ -12,6 +12,8 @@
  *     up and rescored before eviction, and discarded if its score fell.
  * I3  Counting the keys of every database for each batch would make a write slower with each tenant. So the counts are
  *     reused for as many samples as there are databases, or until the number of keys has changed by an eighth.
+ * I4  The chance of a key does not depend on its slot in a bucket. Keys keep their slots, so those in a slot that is
+ *     passed over would never be evicted or spilled.
  *
  * If two keys have the same hash, either may be evicted. */
 #include "core/keyspace/evict_pool.h"
@@ -62,6 +64,15 @@ void evict_pool_deinit(struct evict_pool *pool) {
     DYNARRAY_DEINIT(&pool->shares);
 }
 
+/* Moves the eligible entries to the front, and returns their number. */
+static unsigned keep_eligible(const struct evict_rules *rules, struct entry **entries, unsigned count) {
+    unsigned kept = 0;
+    for (unsigned i = 0; i < count; i++)
+        if (evict_is_eligible(entries[i], rules))
+            entries[kept++] = entries[i];
+    return kept;
+}
+
 /* Samples between `least` and `most` eligible keys of a database that has some. If it has fewer than `least`, the
  * result may be just those. */
 static unsigned sample_db(const struct evict_source *source, int db, unsigned least, unsigned most,
@@ -77,9 +88,12 @@ static unsigned sample_db(const struct evict_source *source, int db, unsigned le
         struct entry *entries[KEYSPACE_SAMPLE_MAX];
         unsigned before = count;
         unsigned found = is_by_buckets ? keyspace__sample(ks, source->rng, is_volatile, entries) : 0;
-        for (unsigned i = 0; i < found && count < most; i++)
-            if (!must_filter || evict_is_eligible(entries[i], source->rules))
-                samples_out[count++] = (struct sample){entries[i], db};
+        if (must_filter)
+            found = keep_eligible(source->rules, entries, found);
+        /* I4: the last entries may not fit, and they lose ties. */
+        unsigned first = found != 0 ? (unsigned)rng_below(source->rng, found) : 0;
+        for (unsigned i = first; i < first + found && count < most; i++)
+            samples_out[count++] = (struct sample){entries[i < found ? i : i - found], db};
         if (count == before && has_blessed) {
             found = keyspace_blessed__sample_others(ks, source->rng, is_volatile, least - count, entries);
             for (unsigned i = 0; i < found; i++)

@@ -26,6 +26,28 @@ def run(client, commands, depth=50):
         assert {reply for reply in client.pipeline(*commands[i:i + depth]) if isinstance(reply, Error)} == set()
 
 
+@pytest.mark.parametrize("policy, rows, total_mb", [
+    ("noeviction", [(50, 50), (2, 20_000)], 12),
+    ("allkeys-lru", [(50, 50), (2, 20_000)], 12),
+    ("allkeys-lru", [(4, 4000)] * 16, 16),
+    ("allkeys-lru", [(16, 1000)] * 8, 22),
+    ("allkeys-auto", [(45, 1000), (5, 10_000)], 32),
+])
+def test_values_of_all_databases_spill_during_writes_and_loads(new_server, policy, rows, total_mb):
+    """Each row gives one database's number and size of values per round. All keys stay, as with that much RAM."""
+    server = new_server(tier={"flash-size": "128mb"}, args={"maxmemory": "4mb", "maxmemory-policy": policy, "appendonly": "yes"})
+    client, rounds = server.client(), (total_mb << 20) // sum(count * size for count, size in rows)
+    for turn in range(rounds):
+        run(client, (command for db, (count, size) in enumerate(rows)
+                     for command in (("SELECT", db), ("MSET", *(x for i in range(count) for x in (turn * count + i, NOISE[:size]))))))
+    assert client("SAVE") == "OK"
+    for appendonly in "yes", "no":
+        server.kill()
+        client = server.start(args={"appendonly": appendonly}).client()
+        assert [client.pipeline(("SELECT", db), "DBSIZE")[1] for db in range(len(rows))] == [rounds * count for count, _ in rows]
+        assert stat(client, "used_memory") < 6 << 20
+
+
 def test_a_script_reads_a_key_that_its_transaction_only_tests(start):
     client = start({"flash-spill-all": "yes"}, shards=3)
     run(client, (("SET", key, NOISE[:200]) for key in "abcd"))

@@ -171,6 +171,36 @@ Test(evict, every_expiring_entry_of_a_large_table_is_found_and_no_other) {
     keyspace_free(ks);
 }
 
+/* The victims stay in the tables, as the stubs of spilled values do. */
+Test(evict, a_random_policy_chooses_each_key_of_each_database_about_equally_often) {
+    enum { KEYS = 1600, DBS_MAX = 16, MEAN = 200 };
+    for (size_t db_count = 1; db_count <= DBS_MAX; db_count *= 4) {
+        struct keyspace *dbs[DBS_MAX];
+        for (size_t db = 0; db < db_count; db++)
+            dbs[db] = keyspace_new(&(struct keyspace_options){.hash_seed = 15});
+        for (size_t id = 0; id < KEYS; id++)
+            put(dbs[id % db_count], id, ENTRY_NO_EXPIRE);
+        struct rng rng;
+        rng_init(&rng, 4);
+        struct evict_rules rules = rules_of(EVICT_ALLKEYS_RANDOM, 1000);
+        struct keyspace_totals totals = {.count = KEYS};
+        struct evict_source source = {
+            .dbs = dbs, .db_count = (int)db_count, .totals = &totals, .rules = &rules, .rng = &rng};
+        struct evict_pool pool = {0};
+        unsigned chosen[KEYS] = {0};
+        for (unsigned i = 0; i < KEYS * MEAN; i++) {
+            chosen[id_of(evict_pool_peek(&pool, &source).entry)]++;
+            evict_pool_pop(&pool, &rules);
+        }
+        for (size_t id = 0; id < KEYS; id++)
+            cr_assert(chosen[id] > MEAN * 2 / 3 && chosen[id] < MEAN * 3 / 2, "%zu databases: %u times",
+                      db_count, chosen[id]);
+        evict_pool_deinit(&pool);
+        for (size_t db = 0; db < db_count; db++)
+            keyspace_free(dbs[db]);
+    }
+}
+
 Test(evict, candidate_accessed_after_sampling_is_not_evicted) {
     struct keyspace *ks = keyspace_new(&(struct keyspace_options){.hash_seed = 13});
     struct rng rng;
