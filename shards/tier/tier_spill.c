@@ -11,7 +11,10 @@
  *       beyond the margin of eviction.c, the gate holds back all writes, including those from a primary.
  *   I3  The documents of indexes move last, because a query blocks its shard while it reads one. The search for victims
  *       passes over indexed_left of them, and then takes them too. That number is raised while memory has room, and
- *       by each other value that may move, in proportion to its size. */
+ *       by each other value that may move, in proportion to its size.
+ *   I4  The count of movable bytes does not prove that a search can find them: their keys may stay locked. If writes or
+ *       a load have waited SPILL_PATIENCE_MS for searches that find nothing, those bytes no longer count for I1, so
+ *       maxmemory-policy applies. They count again as soon as a search finds a value. */
 #include "shards/tier/tier_spill.h"
 
 #include "core/base/time_units.h"
@@ -26,6 +29,7 @@ enum {
     SPILL_BYTES_PER_KEY = 2,  /* I1 */
     SPILL_INDEXED_MIN = 2048, /* I3 */
     SPILL_INDEXED_MAX = 1 << 20,
+    SPILL_PATIENCE_MS = 4000,          /* I4 */
     SPILL_REFUSED_MAX = 64,            /* see spill.refused_count */
     SPILL_MARGIN_DIVISOR = 32,         /* of maxmemory */
     SPILL_BYTES_PER_KEY_OF_WORK = 512, /* spilling this much takes about as long as one eviction */
@@ -120,19 +124,23 @@ static void spill_search_init(struct spill_search *search, struct tier *tier, st
 }
 
 static bool spill_has_victims(const struct tier *tier, const struct engine *engine) {
-    return engine->totals.movable_bytes > engine->totals.count * SPILL_BYTES_PER_KEY && /* I1 */
+    return engine->totals.movable_bytes >
+               engine->totals.count * SPILL_BYTES_PER_KEY + tier->spill.unreachable_bytes && /* I1, I4 */
            tier->spill.refused_count < SPILL_REFUSED_MAX;
+}
+
+static struct evict_victim spill_find(struct evict_pool *pool, const struct spill_search *search) {
+    struct evict_victim victim = evict_pool_peek(pool, &search->source);
+    if (victim.entry != NULL) { /* I4 */
+        search->tier->spill.unreachable_bytes = 0;
+        search->tier->spill.searched_ms = 0;
+    }
+    return victim;
 }
 
 static struct evict_victim spill_peek(struct tier *tier, struct spill_search *search_out) {
     spill_search_init(search_out, tier, &tier->shard->engine);
-    return evict_pool_peek(&tier->spill.pool, &search_out->source);
-}
-
-void tier_spill__tick(struct tier *tier) {
-    evict_pool_advance(&tier->spill.pool, &tier->shard->engine.evict, EVICT_POOL_MAX);
-    tier->spill.refused_count = 0;
-    tier_encoder_deinit(&tier->spill.encoder);
+    return spill_find(&tier->spill.pool, search_out);
 }
 
 /* ---- spilling ---- */
@@ -241,7 +249,7 @@ static void spill_for_load(struct tier *tier) {
     for (unsigned work = 0;
          work < SPILL_LOAD_WORK && spill_verdict(tier) == SPILL_WRITE && !eviction_fits(tier->shard, 0);
          work++) {
-        struct evict_victim victim = evict_pool_peek(&pool, &search.source);
+        struct evict_victim victim = spill_find(&pool, &search);
         if (victim.entry == NULL)
             break;
         evict_pool_pop(&pool, &search.rules);
@@ -326,6 +334,42 @@ bool tier_spill__needs_owner(struct tier *tier) {
     struct shard *shard = tier->shard;
     return tier->spill.changed.count != 0 || (!tier->spill.holds_gate && eviction_is_behind(shard) &&
                                               eviction_is_allowed(shard) && spill_is_possible(shard));
+}
+
+/* ---- each tick ---- */
+
+/* I4. Time is counted in ticks, so a pause of the process does not count. Nor does a wait for the device, which may be
+ * what keeps the keys locked, and which disk-stall-timeout limits. */
+static void spill_limit_search(struct tier *tier) {
+    struct shard *shard = tier->shard;
+    int64_t tick_ns = shard->next_tick_ns - io_now_ns(shard->io);
+    bool is_awaited = (tier->spill.holds_gate && shard->reclaim->state == RECLAIM_STUCK) ||
+                      tier_spill__is_behind_load(tier);
+    if (!is_awaited || spill_verdict(tier) == SPILL_WAIT ||
+        io_file_busy_ns(shard->io, IO_QUEUE_DIRECT) >= tick_ns)
+        return;
+    tier->spill.searched_ms += tick_ns / NS_PER_MS;
+    if (tier->spill.searched_ms < SPILL_PATIENCE_MS)
+        return;
+    const struct engine *engine = spill_choose_engine(tier);
+    tier->spill.unreachable_bytes = (engine != NULL ? engine : &shard->engine)->totals.movable_bytes;
+    tier->spill.searched_ms = 0;
+    logger_log(&shard->server->logger, LOGLEVEL_WARNING,
+               "Shard %u finds no value that can move to flash now. Until it does, maxmemory-policy applies",
+               shard->index);
+}
+
+void tier_spill__tick(struct tier *tier) {
+    evict_pool_advance(&tier->spill.pool, &tier->shard->engine.evict, EVICT_POOL_MAX);
+    tier->spill.refused_count = 0;
+    tier_encoder_deinit(&tier->spill.encoder);
+    spill_limit_search(tier);
+    if (tier->spill.unreachable_bytes != 0 && !tier->is_paused && !spill_is_loading(tier)) { /* I4 */
+        struct spill_search search;
+        tier->spill.unreachable_bytes =
+            MIN_OF(tier->spill.unreachable_bytes, tier->shard->engine.totals.movable_bytes);
+        (void)spill_peek(tier, &search);
+    }
 }
 
 /* ---- flash-spill-all ---- */

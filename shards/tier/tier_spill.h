@@ -20,7 +20,7 @@ void tier_spill__await_room(struct tier *tier);
 /* After a visit: true if tier_spill__run should not wait for the shard's next tick. */
 bool tier_spill__needs_owner(struct tier *tier);
 
-/* Looks again for values that may move, if the last search has given up. */
+/* Gives up a search for values to move that has held writes for too long, and tries again after that. */
 void tier_spill__tick(struct tier *tier);
 
 /* True if loading must pause until more values have left RAM. */

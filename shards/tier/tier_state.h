@@ -91,8 +91,10 @@ struct tier {
     struct { /* tier_spill.c */
         struct tier_encoder encoder;
         struct evict_pool pool;
-        size_t indexed_left;    /* how many more documents of indexes the search for victims passes over */
-        unsigned refused_count; /* victims in a row that did not fit into a record */
+        size_t indexed_left;      /* how many more documents of indexes the search for victims passes over */
+        unsigned refused_count;   /* victims in a row that did not fit into a record */
+        int64_t searched_ms;      /* how long writes have waited for a search since one found a victim */
+        size_t unreachable_bytes; /* movable bytes that the search has given up on */
         unsigned published_verdict;
         int64_t
             progress_ns; /* when tier_spill__admit_write last saw progress, or let a write pass without room */

@@ -4,7 +4,9 @@ import random
 
 import pytest
 
+from support import stall
 from support.failpoints import failpoint_program
+from support.placement import client_on, keys_of
 from support.resp import Error, info_dict
 from support.wait import wait_for_info, wait_until
 
@@ -46,6 +48,24 @@ def test_values_of_all_databases_spill_during_writes_and_loads(new_server, polic
         client = server.start(args={"appendonly": appendonly}).client()
         assert [client.pipeline(("SELECT", db), "DBSIZE")[1] for db in range(len(rows))] == [rounds * count for count, _ in rows]
         assert stat(client, "used_memory") < 6 << 20
+
+
+def test_the_policy_applies_while_all_movable_values_stay_locked(new_server):
+    """Writes get OOM, as from a full Redis 8.8, and do not wait without end."""
+    server = new_server(tier={"flash-size": "520mb"}, args=stall.ARGS | {"maxmemory": "4mb"}, shards=2)
+    client, lender, locker = (client_on(server, 0) for _ in range(3))
+    (near, *large), (far,) = keys_of(0, 2, 21), keys_of(1, 2)
+    run(client, (("SET", key, NOISE) for key in large), depth=1)
+    unmovable = ("XADD", f"{{{near}}}stream", "*", "field", NOISE)
+    with stall.stalled(server, 1):
+        lender.send("SUNIONSTORE", near, far)
+        stall.settle(client)
+        locker.send("EXISTS", near, *large)
+        stall.settle(client)
+        assert next(reply for _ in range(50) if isinstance(reply := client(*unmovable), Error)).code == "OOM"
+        assert "finds no value that can move" in server.log()
+    assert (lender.read(), locker.read()) == (0, len(large))
+    wait_until(lambda: not isinstance(client(*unmovable), Error))
 
 
 def test_a_script_reads_a_key_that_its_transaction_only_tests(start):
