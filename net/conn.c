@@ -261,10 +261,10 @@ void conn_close(struct conn *conn, enum conn_close_reason why) {
     link_remove(&conn->output_link);
     link_remove(&conn->paused_link);
     conn_leave_monitor(conn);
-    if (conn->socket_state == CONN_SOCKET_ATTACHED)
-        io_stream_close(conn_host_io(conn->host), &conn->stream);
     if (conn->host->on_closing)
         conn->host->on_closing(conn);
+    if (conn->socket_state == CONN_SOCKET_ATTACHED)
+        io_stream_close(conn_host_io(conn->host), &conn->stream);
 }
 
 void conn_release(struct conn *conn, uint32_t count) {

@@ -117,7 +117,7 @@ struct conn_host {
     void (*assert_own_thread)(const struct conn_host *host);
     /* The socket is closed and in_flight is 0: the last call about this connection, which the host then frees. */
     void (*on_gone)(struct conn *conn);
-    /* The connection is being closed, for whatever reason; may be NULL. */
+    /* The connection is being closed, for whatever reason. Called before io_stream_close; may be NULL. */
     void (*on_closing)(struct conn *conn);
     /* The peer has left (conn_has_peer_left) while `blocked_client` is set: cancels the blocking command. */
     void (*on_abandoned)(struct conn *conn);
@@ -273,6 +273,7 @@ struct conn_activity {
     uint64_t net_in_bytes;    /* bytes received */
     uint64_t net_out_bytes;   /* bytes sent */
     const char *last_command; /* full name of the last command, such as "client|list" */
+    bool has_sent_shutdown;   /* a SHUTDOWN has passed admission */
 };
 
 /* A field belongs here only if this layer uses it. Routing, transactions, Pub/Sub and the other features keep their

@@ -346,6 +346,10 @@ void io_stream_close(struct io *io, struct io_stream *stream) {
     io->ops->stream_close(io, stream);
 }
 
+void io_stream_keep_socket(struct io_stream *stream) {
+    stream->flags |= IO_STREAM_KEEPS_SOCKET;
+}
+
 static void submit_direct(struct io *io, struct io_file_op *op) {
     must(op->kind == IO_FILE_READ || op->kind == IO_FILE_WRITE);
     must(op->prepare == NULL);

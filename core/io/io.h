@@ -229,6 +229,10 @@ bool io_stream_detach(struct io *io, struct io_stream *stream) ATTR_MUST_USE;
  * in a later dispatch. */
 void io_stream_close(struct io *io, struct io_stream *stream);
 
+/* Makes io_stream_close leave the socket open, so that the peer sees no end before the process exits. A simulation
+ * ignores it. */
+void io_stream_keep_socket(struct io_stream *stream);
+
 /* ---- TLS ---- */
 
 /* Starts TLS on a stream that was started since the last dispatch. The owner goes on sending and receiving plain text.

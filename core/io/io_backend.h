@@ -85,6 +85,7 @@ enum {
     IO_STREAM_HANDSHAKING = 1 << 5, /* TLS: the owner cannot send yet */
     /* Set by io_stream_expect_backlog. Only io_uring needs it, because the other backends bound every read. */
     IO_STREAM_HAS_BACKLOG = 1 << 6,
+    IO_STREAM_KEEPS_SOCKET = 1 << 7, /* by io_stream_keep_socket */
 
     /* io_uring: operations in flight. */
     IO_STREAM_RECV_ARMED = 1 << 8,

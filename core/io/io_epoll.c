@@ -169,7 +169,8 @@ static void close_streams(struct epoll *e) {
         unwatch(e, stream);
         io__drop_rest(stream);
         e->base.syscalls++;
-        close(stream->fd);
+        if (!(stream->flags & IO_STREAM_KEEPS_SOCKET))
+            close(stream->fd);
         io_reaped__closed(&e->reaped, stream);
     }
 }

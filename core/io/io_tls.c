@@ -440,7 +440,7 @@ void io_tls__close(struct io_stream *stream) {
     struct io_tls_stream *t = stream->tls;
     link_remove(&t->handshake_link);
     link_remove(&t->due_link);
-    if (t->error || (stream->flags & IO_STREAM_HANDSHAKING))
+    if (t->error || (stream->flags & (IO_STREAM_HANDSHAKING | IO_STREAM_KEEPS_SOCKET)))
         return;
     io_tls__put_close_notify(t);
     send_last_output(t);

@@ -140,10 +140,12 @@ void io_uring_send__finish_closed(struct uring *u) {
         more = node != last;
         struct io_stream *stream = CONTAINER_OF(node, struct io_stream, link);
         io__drop_rest(stream);
-        report_close_to_tsan(stream->fd);
-        struct io_uring_sqe *sqe =
-            io_uring_ring__sqe(u, IORING_OP_CLOSE, stream->fd, (uint64_t)URING_CLOSE << 56);
-        sqe->flags = IOSQE_CQE_SKIP_SUCCESS;
+        if (!(stream->flags & IO_STREAM_KEEPS_SOCKET)) {
+            report_close_to_tsan(stream->fd);
+            struct io_uring_sqe *sqe =
+                io_uring_ring__sqe(u, IORING_OP_CLOSE, stream->fd, (uint64_t)URING_CLOSE << 56);
+            sqe->flags = IOSQE_CQE_SKIP_SUCCESS;
+        }
         io_uring_ring__free_slot(u, stream->backend_slot);
         stream->ops->on_closed(stream);
     }

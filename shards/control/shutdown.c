@@ -31,7 +31,9 @@
  *   I1  The lists `stops` and `draining` belong to the holder of shard 0's baton.
  *   I2  Only the first request in `draining` can have paused writes. Later requests share its wait and its deadline.
  *   I3  The client that sent SHUTDOWN gets at most one error, after which `caller` is NULL. If the server stops, the
- *       client only sees its connection close. */
+ *       client only sees its connection close.
+ *   I4  That connection closes only when the process exits. Stop scripts take the close to mean that the AOF and the
+ *       keys file are durable, and that another server can have the files. */
 #include "shards/control/shutdown.h"
 
 #include "core/base/mem.h"

@@ -49,6 +49,7 @@ void route_busy_run(struct shard *shard, struct conn *conn, struct request *r) {
 }
 
 bool route_busy_takes(struct shard *shard, struct conn *conn, struct request *r, bool is_busy) {
+    conn->activity.has_sent_shutdown |= command_has(r->command, TRAIT_STOPS_SERVER);
     if (is_busy)
         route_busy_run(shard, conn, r);
     else if (shutdown_is_nosave(r->command, r->argc, r->argv))

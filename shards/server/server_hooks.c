@@ -112,6 +112,8 @@ static void server_conn_reset(struct conn *conn) {
 static void server_conn_closing(struct conn *conn) {
     struct shard *shard = conn->host->ctx;
     hashtable_remove(&shard->conns_by_id, &shard_conn_of(conn)->id_node);
+    if (conn->activity.has_sent_shutdown && atomic_load(&shard->server->is_stopping))
+        io_stream_keep_socket(&conn->stream); /* I4 of shutdown.c */
     blocking_conn_closing(conn);
     server_conn_stop_pushes(conn);
     client_eviction_remove(conn);

@@ -233,13 +233,26 @@ static bool restart_choose(struct tier_restart *restart, const struct tier_file_
     return !is_refused;
 }
 
+/* Explains a start without a keys file. A new flash file has only its header. */
+static void restart_log_no_keys(const struct tier_restart *restart, bool is_cut_short) {
+    uint64_t size;
+    if (io_fs_size(restart->file->fs, restart->file->fd, &size) != ERR_OK || size <= TIER_PAGE_BYTES)
+        return;
+    logger_log(&restart->server->logger, is_cut_short ? LOGLEVEL_WARNING : LOGLEVEL_NOTICE,
+               "No warm start: %s %s. All writes that no snapshot or AOF has are lost", restart->path,
+               is_cut_short ? "is incomplete, because the last shutdown was cut short"
+                            : "was not saved by the last run, or has been deleted");
+}
+
 static bool restart_on_locked(const struct tier_file_options *options, struct tier_file *file, char *why,
                               size_t why_size) {
     struct tier_restart *restart = options->restart;
     int fd = -1;
     restart->file = file;
-    (void)!io_fs_unlink(file->fs, restart->temporary);
+    bool is_cut_short = io_fs_unlink(file->fs, restart->temporary) == ERR_OK;
     bool has_keys = io_fs_open(file->fs, restart->path, O_RDONLY, 0, &fd) != ERR_NOTFOUND;
+    if (!has_keys)
+        restart_log_no_keys(restart, is_cut_short);
     enum err e = restart_read_token(file->fs, file->fd, &restart->token);
     bool may_start = e == ERR_OK && (!has_keys || restart_choose(restart, options, fd, why, why_size));
     if (fd >= 0)

@@ -136,3 +136,13 @@ def test_the_aof_does_not_wait_behind_a_stalled_snapshot(new_server):
     wait_until(lambda: int(persistence_info(client)["rdb_pending_io_ms"]) > 200)
     assert client("SET", "key", 2) == "OK"
     assert client("DEBUG", "FAILPOINT", "snapshot_write", "off") == "OK"
+
+
+def test_shutdown_returns_after_the_last_fsync_of_the_aof(new_server):
+    """As in Redis 8.8.0, where only the exit of the process closes the connection."""
+    server = new_server(program=failpoint_program(), args={"appendonly": "yes", "appendfsync": "no", "enable-debug-command": "yes"})
+    client = server.client()
+    assert client.pipeline("SET a 1", "DEBUG FAILPOINT aof_fsync delay=200") == ["OK", "OK"]
+    client.send("SHUTDOWN")
+    assert client.is_closed() and "ready to exit" in server.log()
+    assert server.wait_for_exit() == 0

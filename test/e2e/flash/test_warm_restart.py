@@ -1,5 +1,6 @@
 """A clean shutdown saves only keys and hot values, and the next start takes the rest from the flash file."""
 
+import fcntl
 import hashlib
 import random
 import shutil
@@ -10,6 +11,7 @@ import pytest
 
 from support.cluster import Node, meet, replicate as replicate_node
 from support.failpoints import failpoint_program, hits
+from support.matrix import BACKENDS
 from support.replication import info
 from support.resp import Error
 from support.server import ROOT, tool
@@ -491,3 +493,33 @@ def test_a_shutdown_that_would_lose_the_only_copy_is_refused(new_server, point, 
     client.send("SHUTDOWN", remedy)
     assert server.wait_for_exit() == 0
     assert has(start(server, is_warm=False), 1) == (remedy == "SAVE")
+
+
+@pytest.mark.parametrize("backend", BACKENDS)
+@pytest.mark.parametrize("caller", ["plain", "tls", "half-closed", "pipeline"])
+def test_shutdown_returns_when_the_data_is_saved_and_the_files_are_free(new_server, backend, caller):
+    """In Redis 8.8.0, too, only the exit of the process closes the connection."""
+    server, client = filled(new_server, program=failpoint_program(), backend=backend, tls=caller == "tls")
+    assert client("DEBUG", "FAILPOINT", "flash_fsync", "delay=100") == "OK"
+    client.send_raw(b"SHUTDOWN\r\nGET 1\r\n" if caller == "pipeline" else b"SHUTDOWN\r\n")
+    if caller == "half-closed":
+        client.sock.shutdown(socket.SHUT_WR)
+    assert client.is_closed()
+    with open(server.data_dir / "basalt.flash", "rb") as file:
+        fcntl.flock(file, fcntl.LOCK_EX | fcntl.LOCK_NB)
+    server.kill()
+    assert has(start(server))
+
+
+def test_a_start_reports_a_save_that_was_cut_short(new_server):
+    """Redis has no counterpart."""
+    server, client = filled(new_server, program=failpoint_program())
+    assert "No warm start" not in server.log()
+    assert client("DEBUG", "FAILPOINT", "flash_fsync", "exit") == "OK"
+    client.send("SHUTDOWN")
+    server.wait_for_exit()
+    start(server, is_warm=False)
+    assert "the last shutdown was cut short" in server.log_since_start()
+    server.kill()
+    start(server, is_warm=False)
+    assert "was not saved by the last run" in server.log_since_start()
