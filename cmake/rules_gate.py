@@ -13,6 +13,7 @@ READERS = (
 )
 STATE = re.compile(r"(?:->|\.)gate\s*->|\bgate__\w+")
 STATE_HEADER = re.compile(r'#\s*include\s*"shards/gate/gate_state\.h"')
+COUNTER = re.compile(r"\bgate_(?:close|open|set)\s*\([^;]*(GATE_BACKPRESSURE|GATE_STREAM_PAUSED)")
 SINGLE_REASON = re.compile(r"\b(gate_is_closed|gate_is_in_force|gate_aof_fault|client_pause_until_ms)\s*\(")
 
 
@@ -39,4 +40,11 @@ def rule_gate_reasons(tree):
                 yield source.path, source.line_of(match.start()), f"{match[1]}: use gate_check, with a column for this asker"
 
 
-RULES = [rule_gate_state, rule_gate_reasons]
+def rule_gate_causes(tree):
+    """A feature that makes writes wait names its cause, so that a stall is reported."""
+    for source in outside_gate(tree):
+        for match in COUNTER.finditer(source.text):
+            yield source.path, source.line_of(match.start()), f"{match[1]}: use gate_cause_set"
+
+
+RULES = [rule_gate_state, rule_gate_reasons, rule_gate_causes]

@@ -210,6 +210,8 @@ CASES += [
     (rules_gate.rule_gate_reasons, "shards/txn/a.c", "gate_is_closed(server, GATE_BACKPRESSURE);", 1),
     (rules_gate.rule_gate_reasons, "shards/txn/a.c", "gate_check(shard, GATE_FOR_RETRY, 0, NULL);", 0),
     (rules_gate.rule_gate_reasons, "shards/health/a.c", "gate_is_closed(server, GATE_AOF_STALL);", 0),
+    (rules_gate.rule_gate_causes, "shards/txn/a.c", "gate_close(server, GATE_BACKPRESSURE);", 1),
+    (rules_gate.rule_gate_causes, "shards/txn/a.c", "gate_close(server, GATE_LOADING);", 0),
     (rules_commands.rule_one_call, "shards/txn/a.c", "exec_run(&x);", 1),
     (rules_commands.rule_one_call, "shards/call/call.c", "exec_run(&x);", 0),
     (rules_commands.rule_one_call, "shards/call/call.c", "exec_run(&x); exec_run(&y);", 1),

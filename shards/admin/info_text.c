@@ -29,6 +29,7 @@
 #include "shards/durability/rdb_save.h"
 #include "shards/durability/snapshot_budget.h"
 #include "shards/gate/gate.h"
+#include "shards/gate/gate_cause.h"
 #include "shards/gossip/gossip_host.h"
 #include "shards/health/health.h"
 #include "shards/recovery/loading.h"

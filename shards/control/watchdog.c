@@ -15,6 +15,7 @@
 #include "core/base/min_max.h"
 #include "shards/control/shutdown.h"
 #include "shards/durability/disk_stall.h"
+#include "shards/gate/gate_cause.h"
 #include "shards/runtime/server.h"
 #include "shards/runtime/shard_loads.h"
 #include "shards/suspend/busy.h"
@@ -82,6 +83,7 @@ void watchdog_sample(void *ctx) {
     int64_t stuck_samples = (threshold_ms != 0 ? threshold_ms : THRESHOLD_MS_IF_OFF) / DISK_STALL_SAMPLE_MS +
                             WATCHDOG_MARGIN_MS / DISK_STALL_SAMPLE_MS;
     int64_t silence = count_silence(watchdog);
+    gate_cause_sample(server, DISK_STALL_SAMPLE_MS);
     if (atomic_exchange(&server->shutdown->has_nosave_request, false))
         watchdog->request_samples = 1;
     else if (watchdog->request_samples != 0) /* I2 */

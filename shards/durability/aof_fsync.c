@@ -15,6 +15,7 @@
 #include "shards/durability/aof_state.h"
 #include "shards/durability/fsync_delay.h"
 #include "shards/gate/gate.h"
+#include "shards/gate/gate_cause.h"
 #include "shards/runtime/cycles.h"
 #include "shards/runtime/server.h"
 #include "shards/runtime/yield.h"
@@ -49,7 +50,9 @@ static void advance_durable_epoch(struct aof *aof) {
 static void on_writer_progress(struct aof_writer *writer) {
     struct aof *aof = CONTAINER_OF(writer, struct aof, writer);
     advance_durable_epoch(aof);
-    advance_durable_epoch(aof); /* the newest marker may be durable too */
+    advance_durable_epoch(aof);                  /* the newest marker may be durable too */
+    if (aof->is_full && !aof->is_marker_overdue) /* a marker may wait for the file of another shard */
+        gate_cause_note_progress(aof->shard->server, GATE_CAUSE_AOF);
     aof__commit(aof);
 }
 
@@ -266,7 +269,7 @@ void aof_flush(struct shard *shard) {
     if (is_full == aof->is_full)
         return;
     aof->is_full = is_full;
-    gate_set(shard->server, GATE_BACKPRESSURE, is_full);
+    gate_cause_set(shard->server, GATE_CAUSE_AOF, is_full);
 }
 
 static int64_t marker_lag_limit_ns(const struct shard *shard) {
@@ -287,7 +290,7 @@ void aof_check_marker_lag(struct shard *shard, uint64_t common_epoch, bool is_aw
 void aof__free(struct aof *aof) {
     struct shard *shard = aof->shard;
     if (aof->is_full)
-        gate_open(shard->server, GATE_BACKPRESSURE);
+        gate_cause_set(shard->server, GATE_CAUSE_AOF, false);
     aof_journal_close(aof->journal_queue, aof->writer.durable);
     aof_writer_close(&aof->writer);
     DYNARRAY_DEINIT(&aof->frame_cuts);

@@ -14,7 +14,7 @@
 #include "shards/durability/aof_state.h"
 #include "shards/durability/rdb_save.h"
 #include "shards/durability/snapshot.h"
-#include "shards/gate/gate.h"
+#include "shards/gate/gate_cause.h"
 #include "shards/request/deferred.h"
 #include "shards/runtime/background_io.h"
 #include "shards/runtime/server.h"
@@ -92,7 +92,7 @@ static void complete_save(struct shard *shard, struct rdb_save_run *run) {
         run_reply(shard, run, "ERR Errors trying to SHUTDOWN. Check logs.", NULL);
         (void)server_cancel_stop_signal(shard->server);
         atomic_store(&shard->server->save->has_final, false);
-        gate_open(shard->server, GATE_BACKPRESSURE);
+        gate_cause_set(shard->server, GATE_CAUSE_FINAL_SAVE, false);
     } else {
         run_reply(shard, run, ok ? NULL : "ERR", "OK");
     }
@@ -179,7 +179,7 @@ void rdb_save_run_start(struct shard *shard, const struct rdb_save_request *requ
     run->fault = server->save->hold == RDB_SAVE_HOLD_EMPTIED ? ERR_CANCELED : ERR_OK;
     snapshot_path_init(&run->names, server, server->config);
     if (request->kind == RDB_SAVE_FINAL)
-        gate_close(server, GATE_BACKPRESSURE);
+        gate_cause_set(server, GATE_CAUSE_FINAL_SAVE, true);
     run->bg_io.work = run_open;
     run->bg_io.done = run_opened;
     background_io_submit(shard, &run->bg_io);

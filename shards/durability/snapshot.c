@@ -32,7 +32,7 @@
 #include "shards/durability/aof_state.h"
 #include "shards/durability/disk_stall.h"
 #include "shards/durability/rdb_save.h"
-#include "shards/gate/gate.h"
+#include "shards/gate/gate_cause.h"
 #include "shards/memory/eviction.h"
 #include "shards/runtime/barrier.h"
 #include "shards/runtime/server.h"
@@ -101,7 +101,7 @@ static void part_throttle(struct snapshot_part *part, bool is_throttling) {
         return;
     part->is_throttling = is_throttling;
     atomic_fetch_add(&server->rdb_stall->throttle_count, is_throttling ? 1 : -1);
-    gate_set(server, GATE_BACKPRESSURE, is_throttling);
+    gate_cause_set(server, GATE_CAUSE_SNAPSHOT, is_throttling);
     if (is_throttling && !atomic_exchange(&part->snapshot->has_throttled, true))
         logger_log(&server->logger, LOGLEVEL_WARNING,
                    "Writes wait for the snapshot: keys change faster than the disk takes their old values, "
@@ -270,7 +270,12 @@ static bool part_run_slice(struct snapshot_part *part) {
     if (!has_failed(s))
         snapshot_writer_submit(w, part->shard->io, s->fd);
     atomic_fetch_add_explicit(&s->keys_done, w->keys - part->reported_keys, memory_order_relaxed);
+    if (w->keys != part->reported_keys || w->written_bytes != part->reported_bytes) {
+        gate_cause_note_progress(part->shard->server, GATE_CAUSE_SNAPSHOT);
+        gate_cause_note_progress(part->shard->server, GATE_CAUSE_FINAL_SAVE);
+    }
     part->reported_keys = w->keys;
+    part->reported_bytes = w->written_bytes;
     if (!part->is_scan_done && may_scan(part) && !part->awaits_flash)
         return true;
     part->is_asleep = w->in_flight > 0 || part->awaits_flash; /* I2 */

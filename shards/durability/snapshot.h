@@ -47,6 +47,7 @@ struct snapshot_part {
     int64_t delayed_ns;           /* earliest time of the next slice (rdb-key-save-delay) */
     uint64_t commands;            /* the shard's command count after the last slice */
     uint64_t reported_keys;       /* already added to snapshot->keys_done */
+    uint64_t reported_bytes;      /* writer.written_bytes at the end of the last slice */
     uint64_t dirty;               /* engine_stats.dirty at the snapshot point */
     size_t peak_bytes;            /* of the memory held */
     size_t retained_bytes;        /* of flushed databases, at the last check of the budget */

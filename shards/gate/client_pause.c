@@ -7,6 +7,7 @@
 #include "shards/gate/client_pause.h"
 
 #include "core/base/min_max.h"
+#include "shards/gate/gate_cause.h"
 #include "shards/gate/gate_state.h"
 #include "shards/runtime/server.h"
 #include "shards/suspend/busy.h"
@@ -53,12 +54,14 @@ int64_t client_pause_until_ms(const struct shard *shard) {
 
 void client_pause_hold(struct shard *shard) {
     shard->gate->hold_count++;
+    gate_cause_set(shard->server, GATE_CAUSE_TRANSACTION, true);
     gate__set_local(shard->gate, GATE_HOLD, true); /* I1 */
 }
 
 void client_pause_release(struct shard *shard) {
     must(shard->gate->hold_count > 0);
     dcheck(shard->gate->word & GATE_BIT(GATE_HOLD)); /* I1 */
+    gate_cause_set(shard->server, GATE_CAUSE_TRANSACTION, false);
     if (--shard->gate->hold_count != 0)
         return;
     gate__set_local(shard->gate, GATE_HOLD, false); /* I1 */

@@ -22,6 +22,7 @@
 #include "core/config/sections/replication.h"
 #include "core/config/sections/snapshots.h"
 #include "core/resp/reply_err.h"
+#include "shards/gate/gate_cause.h"
 #include "shards/gate/gate_state.h"
 #include "shards/runtime/server.h"
 
@@ -244,6 +245,8 @@ void gate_set_has_aof(struct shard *shard, bool has_aof) {
 }
 
 void gate_pause_keys(struct shard *shard, bool (*is_moving)(const struct shard *shard, struct bytes key)) {
+    if ((is_moving != NULL) != (shard->gate->is_moving != NULL))
+        gate_cause_set(shard->server, GATE_CAUSE_MIGRATION, is_moving != NULL);
     shard->gate->is_moving = is_moving;
     gate__set_local(shard->gate, GATE_KEYS_MOVING, is_moving != NULL);
 }

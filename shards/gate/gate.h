@@ -24,7 +24,7 @@ struct shard;
 /* If several reasons give the same verdict, the first in this list supplies the error. The letter says who sets it:
  *
  *   F  a flag of the server: gate_close and gate_open set and clear it, and repeating either has no effect
- *   C  a counter of the server: each gate_close needs its own gate_open
+ *   C  a counter of the server: features raise and lower it through gate_cause.h, which reports stalls
  *   S  a state of one shard, set by client_pause.h or gate_pause_keys
  *   D  derived by the gate from the role, the configuration and the other state */
 enum gate_reason {

@@ -3,11 +3,19 @@
 
 #include "core/base/attr.h"
 #include "shards/gate/gate.h"
+#include "shards/gate/gate_cause.h"
 
 #include <stdatomic.h>
 
 /* A set of reasons has one bit for each. */
 #define GATE_BIT(reason) (UINT32_C(1) << (reason))
+
+/* The state of one row of gate_cause.def. */
+struct gate_cause_state {
+    atomic_int wait_count;
+    atomic_int idle_ms; /* the time of waiting since the last progress; it stops just above GATE_STALL_MS */
+    bool is_logged;     /* the log says that the cause is stalled; belongs to the main thread */
+};
 
 /* Per server. Any thread may change `word`, by one atomic operation, so a counter and its test cannot disagree. It has
  * a cache line of its own, which commands only read.
@@ -19,6 +27,7 @@
 struct gate_shared {
     _Alignas(CACHE_LINE_BYTES) _Atomic uint64_t word;
     atomic_uint reader_levels; /* see gate_set_reader_levels */
+    _Alignas(CACHE_LINE_BYTES) struct gate_cause_state causes[GATE_CAUSE_COUNT];
 };
 
 /* Per shard; belongs to the holder of its baton. */

@@ -10,7 +10,7 @@
  * Finally the keys of lost slots are deleted, a new slot record starts on its way to the replicas, and the CLUSTER
  * commands that have waited for this version are answered. */
 #include "core/config/sections/cluster.h"
-#include "shards/gate/gate.h"
+#include "shards/gate/gate_cause.h"
 #include "shards/gossip/gossip_internal.h"
 #include "shards/health/health.h"
 #include "shards/migration/migration.h"
@@ -58,7 +58,7 @@ static bool finish_update(struct shard *shard, struct gossip_host *host) {
     uint_fast64_t demoting = atomic_load(&host->demoting_version);
     if (demoting != 0 && demoting <= host->applying.version &&
         atomic_compare_exchange_strong(&host->demoting_version, &demoting, 0))
-        gate_open(shard->server, GATE_BACKPRESSURE); /* I5 */
+        gate_cause_set(shard->server, GATE_CAUSE_DEMOTION, false); /* I5 */
     if (!replication_progress(shard).has_role)
         return false;
     migration_trim(shard, &host->applying.lost);

@@ -8,7 +8,7 @@
 #include "core/base/time_units.h"
 #include "core/config/sections/cluster.h"
 #include "core/os/whole_file.h"
-#include "shards/gate/gate.h"
+#include "shards/gate/gate_cause.h"
 #include "shards/gossip/gossip_internal.h"
 #include "shards/health/health.h"
 
@@ -153,7 +153,7 @@ static void save(struct gossip_host *host) {
     gossip_host__unlock(host);
     if (update.role.is_replica && !atomic_load(&host->server->is_replica) &&
         atomic_exchange(&host->demoting_version, update.version) == 0)
-        gate_close(host->server, GATE_BACKPRESSURE); /* I5 */
+        gate_cause_set(host->server, GATE_CAUSE_DEMOTION, true); /* I5 */
     write_file(host, dir, buf_bytes(&text));
     buf_deinit(&text);
     gossip_host__lock(host);

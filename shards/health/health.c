@@ -10,6 +10,7 @@
 #include "shards/durability/disk_stall.h"
 #include "shards/durability/rdb_save.h"
 #include "shards/gate/gate.h"
+#include "shards/gate/gate_cause.h"
 #include "shards/runtime/server.h"
 #include "shards/tier/tier_health.h"
 
@@ -75,6 +76,10 @@ struct health health_check(const struct server *server) {
                        bit(HEALTH_SUPERSEDED, gate_is_closed(server, GATE_SUPERSEDED)) |
                        bit(HEALTH_DISK_STUCK, disk_ms >= HEALTH_STUCK_MS) |
                        bit(HEALTH_SCRIPT_STUCK, script_ms >= HEALTH_STUCK_MS);
+    /* A migration stops only the writes to its own keys, so the server stays ready. */
+    struct gate_stall stall = gate_cause_find_stall(server);
+    reasons |=
+        bit(HEALTH_WRITES_STUCK, stall.cause != GATE_CAUSE_NONE && stall.cause != GATE_CAUSE_MIGRATION);
     /* Indexing is read last. It begins just before loading or a full sync ends, so in this order the server never looks
      * healthy between the two. */
     reasons |= bit(HEALTH_INDEXING, atomic_load(&server->health->indexing_count) != 0);
@@ -82,6 +87,9 @@ struct health health_check(const struct server *server) {
      * canceled. */
     reasons = (reasons & ~ignored) | bit(HEALTH_AOF_ERROR, has_aof_error);
     struct health health = rows[reasons ? __builtin_ctz(reasons) : HEALTH_OK];
+    if (health.reason == HEALTH_WRITES_STUCK ||
+        (health.reason == HEALTH_LOADING && stall.cause == GATE_CAUSE_FLASH_LOAD))
+        health.text = stall.text;
     for (; reasons != 0; reasons &= reasons - 1)
         health.effects |= rows[__builtin_ctz(reasons)].effects;
     if (health.effects & HEALTH_HANGS)
@@ -136,7 +144,7 @@ void health_note_script(struct shard *shard, int64_t elapsed_ms) {
     atomic_fetch_add(&shared->script_count, 1);
     shared->is_pausing_writes[shard->index] = effect_log_is_on(shard);
     if (effect_log_is_on(shard))
-        gate_close(shard->server, GATE_BACKPRESSURE);
+        gate_cause_set(shard->server, GATE_CAUSE_SCRIPT, true);
 }
 
 void health_end_script(struct shard *shard) {
@@ -147,7 +155,7 @@ void health_end_script(struct shard *shard) {
     dcheck(atomic_load(&shared->script_count) != 0); /* I2 */
     atomic_fetch_sub(&shared->script_count, 1);
     if (shared->is_pausing_writes[shard->index])
-        gate_open(shard->server, GATE_BACKPRESSURE);
+        gate_cause_set(shard->server, GATE_CAUSE_SCRIPT, false);
 }
 
 /* After a disk error, PING gets the same error text from the gate as a write would. A bad flash device closes no

@@ -13,6 +13,9 @@
  *
  * A blocking read from flash counts as a file operation that writes wait for.
  *
+ * Any other wait at the gate is a reason once it is stalled (gate_cause.h). That reason has no effects, and its text
+ * names the cause.
+ *
  * Unless stated otherwise, the functions run on any thread and never wait.
  *
  *   I1  The atomic fields of struct health_shared publish no other data. They are written only when a reason or a delay

@@ -344,6 +344,7 @@ const DETAILS = {
   'flash-read-error': () => 'Commands that need them get IOERR. Check the device; fail over, or restart from the AOF or a snapshot.',
   'flash-unreadable': () => 'The log names the key. Delete or overwrite it, and check the device.',
   'config-stuck': () => 'This node counts as down until it is saved. Check the disk and what else uses it.',
+  'writes-stuck': view => `${stuckShards(view)}There has been no progress for 3 seconds or more; the log says since when.`,
   'superseded': () => 'It serves no data until a replica has been promoted in its place. If none is, failover_refusal in INFO has the reason.',
   'diverged': () => 'It needs a full sync; the log has the cause. If replication has stopped, repeat REPLICAOF or CLUSTER REPLICATE.',
   'shutting-down': () => 'Writes wait while replicas catch up and the data is saved. SHUTDOWN ABORT cancels it, unless a replica is replacing this primary.',

@@ -6,6 +6,7 @@
 #include "core/config/sections/replication.h"
 #include "core/config/sections/tls.h"
 #include "shards/acl/acl_enforce.h"
+#include "shards/gate/gate_cause.h"
 #include "shards/migration/migrate_internal.h"
 #include "shards/runtime/cycles.h"
 #include "shards/slots/slots.h"
@@ -151,10 +152,15 @@ static bool is_timed_out(const struct shard *shard, const struct migrate_job *jo
            atomic_load(&shard->server->is_stopping);
 }
 
+static void note_transfer(struct shard *shard, struct migrate_job *job) {
+    job->progress_ms = migration__now_ms(shard);
+    gate_cause_note_progress(shard->server, GATE_CAUSE_MIGRATION);
+}
+
 static void send_to_target(struct shard *shard, struct migrate_job *job, struct buf *out) {
     if (out->len != 0) {
         outbound_write(job->socket->outbound, buf_bytes(out));
-        job->progress_ms = migration__now_ms(shard);
+        note_transfer(shard, job);
         migration__wake(shard);
     }
     buf_deinit(out);
@@ -221,7 +227,7 @@ static enum migrate_step exchange(struct shard *shard, struct migrate_job *job) 
         return MIGRATE_CONNECTING;
     }
     if (socket->has_new_input)
-        job->progress_ms = migration__now_ms(shard);
+        note_transfer(shard, job);
     socket->has_new_input = false;
     if (!outbound_has_queued(socket->outbound))
         key_transfer_poll(t, shard->engine.now_ms, &out);

@@ -12,6 +12,7 @@
 #include "core/base/num.h"
 #include "core/base/time_units.h"
 #include "persist/rdb/rdb_load.h"
+#include "shards/gate/gate_cause.h"
 #include "shards/runtime/server.h"
 #include "shards/tier/tier.h"
 
@@ -66,8 +67,12 @@ bool loading_process_events(struct shard *shard, bool may_sleep) {
         shard_run_loop_once(shard, true);
     else if (loading_is_due(shard))
         serve_between_slices(shard);
-    while (tier_is_behind_load(shard) && !is_stopping(shard))
-        shard_run_loop_once(shard, true);
+    if (tier_is_behind_load(shard)) {
+        gate_cause_set(shard->server, GATE_CAUSE_FLASH_LOAD, true);
+        while (tier_is_behind_load(shard) && !is_stopping(shard))
+            shard_run_loop_once(shard, true);
+        gate_cause_set(shard->server, GATE_CAUSE_FLASH_LOAD, false);
+    }
     return !is_stopping(shard);
 }
 

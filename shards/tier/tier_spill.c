@@ -20,6 +20,7 @@
 #include "core/base/time_units.h"
 #include "core/config/sections/memory.h"
 #include "shards/gate/gate.h"
+#include "shards/gate/gate_cause.h"
 #include "shards/memory/eviction.h"
 #include "shards/memory/memory_reclaim.h"
 #include "shards/runtime/server.h"
@@ -158,6 +159,7 @@ static unsigned spill_value(struct tier *tier, struct engine *engine, const stru
         return 0;
     tier->spill.refused_count = 0;
     tier->counters.spills++;
+    tier__note_progress(tier);
     tier->counters.spilled_bytes += record.len;
     keyspace_tier_exchange(engine->dbs[victim->db], victim->hash, victim->entry,
                            entry_new_stub(victim->entry, location));
@@ -184,6 +186,7 @@ static unsigned spill_best(struct shard *shard, uint64_t score_min) {
     if ((verdict == SPILL_DROP || tier_write__is_over_limit(tier)) &&
         eviction_victim_try_evict(shard, &victim)) {
         tier->counters.dropped++;
+        tier__note_progress(tier);
         return 1;
     }
     return spill_value(tier, &shard->engine, &victim);
@@ -299,7 +302,7 @@ void tier_spill__run(struct tier *tier) {
         spill_for_load(tier);
     bool holds_gate = is_over && eviction_is_allowed(shard) && spill_reclaim(tier);
     if (holds_gate != tier->spill.holds_gate)
-        gate_set(shard->server, GATE_BACKPRESSURE, holds_gate);
+        gate_cause_set(shard->server, GATE_CAUSE_FLASH, holds_gate);
     tier->spill.holds_gate = holds_gate;
     if (UNLIKELY(tier->cold.keyspace.on_movable != NULL)) {
         tier_spill__changed(tier);

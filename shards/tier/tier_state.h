@@ -6,6 +6,7 @@
 
 #include "core/exec/cold.h"
 #include "core/keyspace/evict_pool.h"
+#include "shards/gate/gate_cause.h"
 #include "shards/runtime/shard.h"
 #include "shards/tier/tier_file.h"
 #include "shards/tier/tier_record.h"
@@ -131,6 +132,12 @@ static inline void tier__pin(const struct tier *tier, uint64_t location) {
 
 static inline void tier__unpin(const struct tier *tier, uint64_t location) {
     tier_file_release(tier->file, tier__region(tier, location), TIER_PIN);
+}
+
+/* Records that a value has left RAM, or that the device has taken a block. */
+static inline void tier__note_progress(const struct tier *tier) {
+    gate_cause_note_progress(tier->shard->server, GATE_CAUSE_FLASH);
+    gate_cause_note_progress(tier->shard->server, GATE_CAUSE_FLASH_LOAD);
 }
 
 /* The live bytes of the file. They are exact for this shard. */

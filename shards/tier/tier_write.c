@@ -185,6 +185,7 @@ static void write_on_done(struct io_file_op *op, enum err result, size_t written
                        &block->in_queue);
         return;
     }
+    tier__note_progress(tier);
     if (block->failures >= WRITE_TRIES && --tier->write.failing_count == 0)
         write_set_fault(tier, ERR_OK);
     block->stream->unwritten_bytes -= block->bytes;

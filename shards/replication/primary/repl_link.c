@@ -5,6 +5,7 @@
 #include "shards/replication/primary/repl_link.h"
 
 #include "core/base/mem.h"
+#include "shards/gate/gate_cause.h"
 #include "shards/replication/history/repl_history.h"
 #include "shards/replication/history/repl_wake.h"
 #include "shards/replication/primary/repl_primary.h"
@@ -83,6 +84,11 @@ static void apply_progress(struct shard *shard, struct repl_session *session,
         session->replica.is_awaiting_ack = false;
     /* During a transfer only reading counts, or a stuck replica could keep the snapshot open for ever. */
     if (progress->has_input && session->replica.state != REPL_STATE_SENDING) {
+        if (progress->ack.applied > session->replica.ack.applied &&
+            session->replica.ack.applied < shard->server->repl.history->backlog.write_end) {
+            gate_cause_note_progress(shard->server, GATE_CAUSE_ROLE_CHANGE);
+            gate_cause_note_progress(shard->server, GATE_CAUSE_FINAL_SYNC);
+        }
         session->replica.ack = progress->ack;
         session->replica.alive_ms = repl_now_ms(shard);
         shard->server->repl.primary->has_news = true;

@@ -14,6 +14,7 @@
 #include "core/config/sections/replication.h"
 #include "shards/durability/rdb_save.h"
 #include "shards/gate/gate.h"
+#include "shards/gate/gate_cause.h"
 #include "shards/memory/output_limit.h"
 #include "shards/replication/history/repl_history.h"
 #include "shards/replication/history/repl_wake.h"
@@ -333,7 +334,7 @@ void repl_primary_begin_drain(struct shard *shard) {
     struct repl_history *history = shard->server->repl.history;
     struct repl_primary *primary = shard->server->repl.primary;
     must(primary->drain_round == 0);
-    gate_close(shard->server, GATE_STREAM_PAUSED);
+    gate_cause_set(shard->server, GATE_CAUSE_FINAL_SYNC, true);
     primary->drain_round = history->started_round + 2;
     repl_wake(shard);
 }
@@ -360,5 +361,5 @@ bool repl_primary_has_drained_replica(const struct server *server) {
 void repl_primary_end_drain(struct server *server) {
     must(server->repl.primary->drain_round != 0);
     server->repl.primary->drain_round = 0;
-    gate_open(server, GATE_STREAM_PAUSED);
+    gate_cause_set(server, GATE_CAUSE_FINAL_SYNC, false);
 }

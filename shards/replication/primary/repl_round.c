@@ -42,7 +42,7 @@
 #include "core/config/sections/replication.h"
 #include "shards/commit/state/commit.h"
 #include "shards/durability/aof_state.h"
-#include "shards/gate/gate.h"
+#include "shards/gate/gate_cause.h"
 #include "shards/replication/history/repl_history.h"
 #include "shards/replication/history/repl_wake.h"
 #include "shards/replication/primary/repl_commit.h"
@@ -266,7 +266,7 @@ void repl_round_seal(struct shard *shard, struct repl_round *round) {
     local->sealed_round = round->number;
     atomic_store_explicit(&round->parts[shard->index].is_sealed, true, memory_order_relaxed);
     if (local->is_full)
-        gate_open(shard->server, GATE_STREAM_PAUSED);
+        gate_cause_set(shard->server, GATE_CAUSE_REPL_LOG, false);
     local->is_full = local->is_reported = false;
     local->log.is_on = shard->outbox.is_timestamping = round->is_logging; /* I4 */
     local->log.oldest_reader = round->oldest_reader;
@@ -332,7 +332,7 @@ void repl_round_report_log(struct shard *shard) {
     if (local->log.bytes > LOG_BYTES_MIN && !local->is_full &&
         local->log.bytes > server_budget_share(shard->server, LOG_PROCESS_BYTES, LOG_BYTES_MIN)) {
         local->is_full = true;
-        gate_close(shard->server, GATE_STREAM_PAUSED);
+        gate_cause_set(shard->server, GATE_CAUSE_REPL_LOG, true);
     }
     if (local->is_reported)
         return;

@@ -36,7 +36,7 @@
 #include "core/config/sections/replication.h"
 #include "core/handlers/cmd.h"
 #include "net/conn_user.h"
-#include "shards/gate/gate.h"
+#include "shards/gate/gate_cause.h"
 #include "shards/replication/history/repl_history.h"
 #include "shards/replication/history/repl_wake.h"
 #include "shards/replication/primary/repl_primary_state.h"
@@ -430,11 +430,13 @@ void repl_sender_pace(struct shard *shard) {
         if (session->senders == NULL || history->is_following)
             continue;
         uint64_t drained = atomic_load_explicit(&session->senders->drained_bytes, memory_order_relaxed);
+        if (drained != session->replica.senders_drained_bytes)
+            gate_cause_note_progress(shard->server, GATE_CAUSE_REPLICA);
         must_wait |= repl_replica_note_senders(&session->replica, repl_sender_unsent_bytes(session), drained,
                                                repl_now_ms(shard));
     }
     if (must_wait != primary->is_pacing)
-        gate_set(shard->server, GATE_STREAM_PAUSED, must_wait);
+        gate_cause_set(shard->server, GATE_CAUSE_REPLICA, must_wait);
     primary->is_pacing = must_wait;
 }
 

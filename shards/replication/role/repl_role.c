@@ -30,6 +30,7 @@
 #include "shards/blocking/blocking.h"
 #include "shards/durability/aof_state.h"
 #include "shards/gate/gate.h"
+#include "shards/gate/gate_cause.h"
 #include "shards/health/health.h"
 #include "shards/replication/history/repl_history.h"
 #include "shards/replication/history/repl_wake.h"
@@ -79,7 +80,7 @@ static void change_state(struct shard *shard, enum repl_role_state from, enum re
 static void hold_writes(struct shard *shard) {
     if (shard->server->repl.role->state == REPL_ROLE_STEADY) {
         change_state(shard, REPL_ROLE_STEADY, REPL_ROLE_PENDING);
-        gate_close(shard->server, GATE_STREAM_PAUSED); /* I2 */
+        gate_cause_set(shard->server, GATE_CAUSE_ROLE_CHANGE, true); /* I2 */
     }
     repl_wake(shard);
 }
@@ -89,7 +90,7 @@ static void release_writes(struct shard *shard) {
     must(role->failover == REPL_FAILOVER_NONE); /* I5 */
     change_state(shard, REPL_ROLE_PENDING, REPL_ROLE_STEADY);
     gate_open(shard->server, GATE_PROMOTION);
-    gate_open(shard->server, GATE_STREAM_PAUSED);
+    gate_cause_set(shard->server, GATE_CAUSE_ROLE_CHANGE, false);
     LINK_POP_EACH (struct deferred, caller, &role->callers, link) {
         BUF_PUT_LIT(&caller->reply, "+OK\r\n");
         deferred_reply(shard, caller);

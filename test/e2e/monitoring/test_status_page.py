@@ -286,6 +286,7 @@ INCIDENTS = {  # the problem's id: its cause, and a part of the banner
     "too-few-replicas": (after("CONFIG SET min-replicas-to-write 1", "CONFIG SET min-replicas-to-write 0"), "min-replicas-to-write needs 1 replica; answered within 10 s: 0. Connected: 0 replicas"),
     "writes-paused": (after("CLIENT PAUSE 600000 WRITE", "CLIENT UNPAUSE"), "Writes are paused\nCLIENT PAUSE ends in 9 min"),
     "writes-wait": (failover_waits, "Writes are held back"),
+    "writes-stuck": (failover_waits, "Writes are stalled, waiting for a failover"),
     "paused": (after("CLIENT PAUSE 600000 ALL", None), "All commands are paused"),
     "refusing-connections": (after("CONFIG SET maxclients 1", "CONFIG SET maxclients 100"), "The limit is reached: 1 client connected; maxclients is 1."),
 }
@@ -303,7 +304,7 @@ def test_each_incident_is_named_until_it_ends(new_server):
     remedies = {problem: INCIDENTS[problem][0](new_server) for problem in (*others, *brief)}
     for problem in (*reversed(brief), *others):
         server, remedy = remedies[problem]
-        wait_until(lambda: problems(server)[:1] == [problem])
+        wait_until(lambda: problem in problems(server)[:2 if problem == "writes-wait" else 1])  # that wait becomes a stall
         if problem == "superseded":  # it has no replicas either, but that is a consequence
             wait_until(lambda: complete_samples(server))
             assert "too-few-replicas" not in problems(server)
