@@ -152,7 +152,7 @@ struct conn_host {
     struct link with_output;   /* connections with pending output (conn->output_link) */
     struct resp_limits limits;
     size_t query_max_bytes; /* client-query-buffer-limit; see also CONN_UNAUTH_QUERY_MAX_BYTES */
-    int64_t now_ms;         /* cached Unix time of this iteration */
+    int64_t now_ms;         /* monotonic time of this iteration, for all timeouts and ages */
     const struct acl_users *users;
     struct link_groups conns_by_user; /* by the ID of conn->user; maintained by conn_user.h */
     uint64_t net_in_bytes;
@@ -265,8 +265,8 @@ struct conn_labels {
 
 /* What a connection has done so far, for CLIENT LIST and the idle timeout. The host counts the commands. */
 struct conn_activity {
-    int64_t created_ms;       /* Unix time at which the connection was created */
-    int64_t last_ms;          /* Unix time of the last interaction */
+    int64_t created_ms;       /* monotonic time at which the connection was created */
+    int64_t last_ms;          /* monotonic time of the last interaction */
     uint64_t commands;        /* commands accepted, including one that is still running */
     uint64_t reads;           /* reads from the socket */
     uint64_t empty_reads;     /* reads that completed no command */

@@ -26,9 +26,9 @@ static const int64_t ACL_LOG_GROUPING_MS = 60000;
 struct acl_log_entry {
     struct link link;
     uint64_t id;
-    uint64_t order; /* server-wide sequence number of the last update */
-    int64_t created_ms;
-    int64_t updated_ms;
+    uint64_t order;                 /* server-wide sequence number of the last update */
+    int64_t created_ms, updated_ms; /* monotonic */
+    int64_t created_unix_ms, updated_unix_ms;
     uint64_t count; /* the denials that this entry stands for */
     enum acl_verdict reason;
     const char *context;
@@ -167,7 +167,7 @@ static void acl_log_count(struct shard *shard, enum acl_verdict reason) {
 
 void acl_log_record(struct shard *shard, const struct conn *conn, const struct acl_denial *denial) {
     struct acl_log *log = shard->acl_log;
-    int64_t now_ms = shard->engine.now_ms;
+    int64_t now_ms = shard->host.now_ms;
     acl_log_count(shard, denial->reason);
     if (config_security(shard->engine.config)->acllog_max_len == 0)
         return;
@@ -180,10 +180,12 @@ void acl_log_record(struct shard *shard, const struct conn *conn, const struct a
         e = new;
         e->id = atomic_fetch_add_explicit(&shard->server->acl->next_log_id, 1, memory_order_relaxed);
         e->created_ms = now_ms;
+        e->created_unix_ms = shard->engine.now_ms;
         log->count++;
     }
     e->order = atomic_fetch_add_explicit(&shard->server->acl->log_order, 1, memory_order_relaxed);
     e->updated_ms = now_ms;
+    e->updated_unix_ms = shard->engine.now_ms;
     e->count++;
     e->text.len = e->object_len + e->user_len;
     acl_log_put_client(shard, conn, denial, &e->text);
@@ -240,6 +242,7 @@ static size_t acl_log_merge(struct acl_log_entry **entries, size_t count) {
         last->count += e->count;
         last->id = MIN_OF(e->id, last->id);
         last->created_ms = MIN_OF(e->created_ms, last->created_ms);
+        last->created_unix_ms = MIN_OF(e->created_unix_ms, last->created_unix_ms);
     }
     return kept;
 }
@@ -268,9 +271,9 @@ static void acl_log_reply_entry(const struct acl_log_entry *e, int64_t now_ms, s
     resp_bulk_cstr(out, "entry-id");
     resp_int(out, (int64_t)e->id);
     resp_bulk_cstr(out, "timestamp-created");
-    resp_int(out, e->created_ms);
+    resp_int(out, e->created_unix_ms);
     resp_bulk_cstr(out, "timestamp-last-updated");
-    resp_int(out, e->updated_ms);
+    resp_int(out, e->updated_unix_ms);
 }
 
 void acl_log_reply(struct acl_log_copy *copies, unsigned copy_count, size_t count_max, int64_t now_ms,

@@ -24,7 +24,7 @@ static void acl_log_finish(struct shard *shard, struct scatter_gather *gather, s
             longest = UINT64_MAX; /* a lowered acllog-max-len applies from the next denial on */
     }
     uint64_t wanted = *(const uint64_t *)scatter_gather_input(gather);
-    acl_log_reply(copies, count, MIN_OF(wanted, longest), shard->engine.now_ms, out);
+    acl_log_reply(copies, count, MIN_OF(wanted, longest), shard->host.now_ms, out);
     for (unsigned i = 0; i < count; i++)
         acl_log_copy_free(&copies[i]);
     mem_free(copies);

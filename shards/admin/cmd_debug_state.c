@@ -73,7 +73,7 @@ static void debug_locks_collect(struct shard *shard, const void *input, void *re
     (void)input;
     buf_init(&a->text);
     key_locks_check(&shard->locks);
-    key_locks_describe(&shard->locks, shard->engine.now_ms, &a->text);
+    key_locks_describe(&shard->locks, shard->host.now_ms, &a->text);
 }
 
 static void debug_locks_finish(struct shard *shard, struct scatter_gather *gather, struct resp_out *out) {

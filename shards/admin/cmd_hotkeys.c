@@ -274,7 +274,7 @@ static size_t put_numbers(const struct shard *shard, const struct hotkeys_sessio
         {s->has_slots, "net-bytes-all-commands-selected-slots", (int64_t)t->selected[HOTKEYS_NET]},
         {true, "net-bytes-all-commands-all-slots", (int64_t)t->all[HOTKEYS_NET]},
         {true, "collection-start-time-unix-ms", s->begun.unix_ms},
-        {true, "collection-duration-ms", end.unix_ms - s->begun.unix_ms},
+        {true, "collection-duration-ms", end.monotonic_ms - s->begun.monotonic_ms},
         {s->has_metric[HOTKEYS_CPU], "total-cpu-time-user-ms", end.user_ms - s->begun.user_ms},
         {s->has_metric[HOTKEYS_CPU], "total-cpu-time-sys-ms", end.sys_ms - s->begun.sys_ms},
         {s->has_metric[HOTKEYS_NET], "total-net-bytes", (int64_t)t->sampled[HOTKEYS_NET]},

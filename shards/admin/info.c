@@ -128,7 +128,7 @@ static void info_read_memory(struct shard *shard, struct info_shard *a) {
     a->index_count = shard->engine.indexes.count;
     a->scanning_indexes = shard->engine.indexes.scanning_count;
     a->defrag_percent = shard->defrag->cpu_percent;
-    a->defrag_running_ms = a->defrag_percent ? shard->engine.now_ms - shard->defrag->pass_begun_ms : 0;
+    a->defrag_running_ms = a->defrag_percent ? shard->host.now_ms - shard->defrag->pass_begun_ms : 0;
 }
 
 /* Computes rates between the oldest and the newest sample. */
@@ -438,6 +438,7 @@ void info_collect(struct shard *shard, const struct scatter_gather *gather, stru
     struct timespec now;
     clock_gettime(CLOCK_REALTIME, &now);
     info->now_us = (int64_t)now.tv_sec * US_PER_S + now.tv_nsec / NS_PER_US;
+    info->monotonic_ms = io_fresh_ns(server->shards[0]->io) / NS_PER_MS;
     info->used_bytes = eviction_published_bytes(server);
     struct replication_info replication = replication_info(server);
     info->uncounted_bytes = sum->aof_buffered_bytes +

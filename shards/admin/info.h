@@ -105,6 +105,7 @@ struct info {
     bool is_shard_port; /* the client uses a shard port, so for INFO `sum` covers only that shard */
     int port;
     int64_t now_us;
+    int64_t monotonic_ms;
     uint64_t used_bytes;
     uint64_t rss_bytes;
     uint64_t system_bytes;

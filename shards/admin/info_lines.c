@@ -49,7 +49,7 @@ void info_put_loading(const struct info *info, struct buf *text) {
         return;
     uint64_t total = atomic_load_explicit(&loading->total_bytes, memory_order_relaxed);
     uint64_t loaded = atomic_load_explicit(&loading->loaded_bytes, memory_order_relaxed);
-    int64_t elapsed_ms = info->now_us / US_PER_MS - loading->started_ms;
+    int64_t elapsed_ms = info->monotonic_ms - loading->started_monotonic_ms;
     double seconds = (double)elapsed_ms / MS_PER_S;
     double eta = loaded ? seconds * (double)(total > loaded ? total - loaded : 0) / (double)loaded : 1;
     buf_printf(text,

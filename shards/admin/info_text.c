@@ -84,7 +84,7 @@ static void info_put_sentinel(const struct info *i, struct buf *text) {
 }
 
 static int64_t info_uptime_s(const struct info *i) {
-    return i->now_us / US_PER_S - i->server->start_ms / MS_PER_S;
+    return (i->monotonic_ms - i->server->stats->opened_ms) / MS_PER_S;
 }
 
 static int64_t info_us_of(const struct info *i, double ticks) {

@@ -295,7 +295,7 @@ static void enter_queues(struct shard *shard, struct blocked_client_part *part) 
     effect_reservation_reserve(shard, &part->reservation, r);
     part->is_queued = true;
     part->locked.on_ready = lock_ready;
-    key_locks_enter(&shard->locks, &part->locked, hashes, count, shard->engine.now_ms);
+    key_locks_enter(&shard->locks, &part->locked, hashes, count, shard->host.now_ms);
     if (hashes != few)
         mem_free(hashes);
 }

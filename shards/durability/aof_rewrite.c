@@ -166,7 +166,7 @@ static void run_complete(struct shard *shard, struct aof_rewrite_run *run) {
         run->fault = ERR_CANCELED; /* the deletion may still have been in progress */
     rewrite->run = NULL;
     rewrite->rivalry = run->rivalry;
-    rewrite->last_duration_s = shard->engine.now_ms / MS_PER_S - run->begun_s;
+    rewrite->last_duration_s = shard->host.now_ms / MS_PER_S - run->begun_s;
     if (run->is_initial && run->is_aof_enabled)
         rewrite->is_unlisted = run->fault != ERR_OK;
     if (run->is_initial && run->is_aof_enabled && run->fault == ERR_OK)
@@ -672,7 +672,7 @@ void aof_rewrite_start(struct shard *shard) {
     server->rewrite->run = run;
     server->rewrite->is_scheduled = server->rewrite->is_starting = false;
     server->rewrite->last_try_ns = io_fresh_ns(shard->io);
-    run->begun_s = shard->engine.now_ms / MS_PER_S;
+    run->begun_s = shard->host.now_ms / MS_PER_S;
     run->server = server;
     run->is_aof_enabled = config_aof(server->config)->appendonly;
     run->wants_journal = run->is_aof_enabled && aof_epoch_policy(server->config) == AOF_SYNC_ALWAYS;
@@ -696,7 +696,7 @@ void aof_rewrite_start(struct shard *shard) {
 
 int64_t aof_rewrite_current_s(const struct server *server) {
     const struct aof_rewrite_run *run = server->rewrite->run;
-    return run == NULL ? -1 : server->shards[0]->engine.now_ms / MS_PER_S - run->begun_s;
+    return run == NULL ? -1 : server->shards[0]->host.now_ms / MS_PER_S - run->begun_s;
 }
 
 uint64_t aof_rewrite_aof_bytes(const struct server *server) {

@@ -27,7 +27,7 @@ void rdb_save_init(struct rdb_save *save, int64_t now_s) {
 
 int64_t rdb_save_current_s(const struct server *server) {
     const struct rdb_save_run *run = server->save->run;
-    return run == NULL ? -1 : server->shards[0]->engine.now_ms / MS_PER_S - run->begun_s;
+    return run == NULL ? -1 : server->shards[0]->host.now_ms / MS_PER_S - run->begun_s;
 }
 
 uint64_t rdb_save_keys(const struct server *server) {
@@ -67,7 +67,7 @@ bool rdb_save_on_done(struct shard *shard, const struct rdb_save_run *run) {
     struct rdb_save *save = server->save;
     save->run = NULL;
     atomic_store_explicit(&shard->wants_owner, true, memory_order_release); /* see rdb_save_interrupt */
-    save->last_duration_s = shard->engine.now_ms / MS_PER_S - run->begun_s;
+    save->last_duration_s = shard->host.now_ms / MS_PER_S - run->begun_s;
     if (run->fault == ERR_CANCELED)
         return false;
     if (run->fault == ERR_OK) {

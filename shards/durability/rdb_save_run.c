@@ -173,7 +173,7 @@ void rdb_save_run_start(struct shard *shard, const struct rdb_save_request *requ
     run->request = *request;
     link_init_head(&run->flushall_waiters);
     link_move_all(&run->flushall_waiters, &server->save->flushall_waiters);
-    run->begun_s = shard->engine.now_ms / MS_PER_S;
+    run->begun_s = shard->host.now_ms / MS_PER_S;
     run->fs = server->fs;
     run->snapshot.server = server;
     run->fault = server->save->hold == RDB_SAVE_HOLD_EMPTIED ? ERR_CANCELED : ERR_OK;

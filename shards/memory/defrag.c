@@ -145,7 +145,7 @@ void defrag_tick(struct shard *shard) {
                              .mode = d->mode,
                              .published = d->published,
                              .reclaimable_min = bytes,
-                             .pass_begun_ms = shard->engine.now_ms};
+                             .pass_begun_ms = shard->host.now_ms};
         task_add(shard, &d->task);
     }
     /* Most slabs become empty only near the end of a pass. So a running pass may speed up, but slows down only if it is

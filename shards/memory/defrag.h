@@ -22,7 +22,7 @@ struct defrag {
     uint64_t pass_hits;          /* blocks that this pass has moved */
     uint64_t pass_misses;        /* blocks that this pass has left in place */
     int64_t pass_ns;             /* time spent in this pass's slices */
-    int64_t pass_begun_ms;       /* Unix time */
+    int64_t pass_begun_ms;       /* monotonic */
     int64_t next_pass_ns;        /* the earliest start of the next pass; monotonic */
     size_t reclaimable_min;      /* the lowest defrag_shared.reclaimable since the last pass began */
 };

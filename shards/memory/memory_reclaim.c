@@ -139,7 +139,7 @@ static void reclaim_begin(struct shard *shard) {
         .budget_keys = reclaim_next_budget(shard),
     };
     reclaim->state = RECLAIM_RUNNING;
-    reclaim->started_ms = shard->engine.now_ms;
+    reclaim->started_ms = shard->host.now_ms;
     eviction_publish(shard);
     reclaim_advance(shard, &reclaim->run);
     int64_t used = shard->eviction->published_bytes;
@@ -148,8 +148,8 @@ static void reclaim_begin(struct shard *shard) {
 
 bool memory_reclaim_start(struct shard *shard) {
     const struct memory_reclaim *reclaim = shard->reclaim;
-    bool may_start = reclaim->state == RECLAIM_IDLE || (reclaim->state == RECLAIM_STUCK &&
-                                                        reclaim->started_ms != shard->engine.now_ms); /* I1 */
+    bool may_start = reclaim->state == RECLAIM_IDLE ||
+                     (reclaim->state == RECLAIM_STUCK && reclaim->started_ms != shard->host.now_ms); /* I1 */
     if (!may_start || !(eviction_is_possible(shard) || eviction_victim_exists(shard)))
         return false;
     reclaim_begin(shard);
@@ -201,7 +201,7 @@ bool memory_reclaim_must_wait(struct shard *shard, struct conn *conn, const stru
 
 void memory_reclaim_tick(struct shard *shard) {
     struct memory_reclaim *reclaim = shard->reclaim;
-    uint64_t waited_ms = (uint64_t)(shard->engine.now_ms - reclaim->started_ms);
+    int64_t waited_ms = shard->host.now_ms - reclaim->started_ms;
     if (reclaim->state != RECLAIM_RUNNING || (waited_ms < RECLAIM_WAIT_MS && !busy_is_any(shard->server)))
         return;
     reclaim->state = RECLAIM_LATE;

@@ -111,7 +111,7 @@ static void on_locked(struct shard *shard, struct lock_waiter *waiter) {
 static void on_arrival(struct shard *shard, struct message *message) {
     struct dump *dump = CONTAINER_OF(message, struct dump, message);
     key_locks_enter(&shard->locks, &dump->waiter, dump->hashes.items, (unsigned)dump->hashes.count,
-                    shard->engine.now_ms);
+                    shard->host.now_ms);
     key_locks_run_ready(shard, &shard->locks);
 }
 

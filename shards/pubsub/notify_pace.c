@@ -31,11 +31,11 @@ void notify_pace_note_delivered(struct shard *shard, const struct conn *subscrib
     size_t bytes = subscriber->waiting.bytes + buf_size(&subscriber->out) + subscriber->order.stored_bytes;
     if (bytes >= lower_to_limit(lower_to_limit(LAG_BYTES, limit->hard_bytes), limit->soft_bytes) &&
         (strcmp(event, "expired") == 0 || strcmp(event, "hexpired") == 0 || strcmp(event, "sexpired") == 0))
-        shard->pubsub->pace.lag_seen_ms = shard->engine.now_ms;
+        shard->pubsub->pace.lag_seen_ms = shard->host.now_ms;
 }
 
 static bool has_lagging_subscriber(const struct shard *shard) {
-    return (uint64_t)(shard->engine.now_ms - shard->pubsub->pace.lag_seen_ms) <= LAG_VALID_MS;
+    return shard->host.now_ms - shard->pubsub->pace.lag_seen_ms <= LAG_VALID_MS;
 }
 
 /* Notes whether a subscriber of this shard lags, if the probe has yet to ask this shard. Then passes the probe to the
@@ -60,15 +60,14 @@ bool notify_pace_begin_cycle(struct shard *shard) {
     struct notify_pace *pace = &shard->pubsub->pace;
     pace->is_in_cycle = true;
     return (pace->is_probing || pace->has_lag) &&
-           (pace->behind_since_ms == 0 ||
-            (uint64_t)(shard->engine.now_ms - pace->behind_since_ms) < NOTIFY_PACE_MS_MAX);
+           (pace->behind_since_ms == 0 || shard->host.now_ms - pace->behind_since_ms < NOTIFY_PACE_MS_MAX);
 }
 
 void notify_pace_end_cycle(struct shard *shard, bool is_behind) {
     struct notify_pace *pace = &shard->pubsub->pace;
     pace->is_in_cycle = false;
     if (!is_behind || pace->behind_since_ms == 0)
-        pace->behind_since_ms = is_behind ? shard->engine.now_ms : 0;
+        pace->behind_since_ms = is_behind ? shard->host.now_ms : 0;
     if (pace->is_probing)
         return;
     pace->is_probing = true;

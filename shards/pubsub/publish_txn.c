@@ -80,8 +80,7 @@ static void on_lock_ready(struct shard *shard, struct lock_waiter *waiter) {
 static void on_lock_requested(struct shard *shard, struct callback *callback) {
     struct publish_part *part = CONTAINER_OF(callback, struct publish_part, callback);
     part->waiter.on_ready = on_lock_ready;
-    key_locks_enter(&shard->locks, &part->waiter, &(uint64_t){KEY_LOCKS_SUBSCRIBERS}, 1,
-                    shard->engine.now_ms);
+    key_locks_enter(&shard->locks, &part->waiter, &(uint64_t){KEY_LOCKS_SUBSCRIBERS}, 1, shard->host.now_ms);
     key_locks_run_ready(shard, &shard->locks);
 }
 

@@ -249,9 +249,9 @@ bool pubsub_check_channel(struct exec *x, const struct command *command, struct 
 }
 
 static void log_skipped_patterns(struct shard *shard, struct bytes channel) {
-    if (shard->engine.now_ms < shard->pubsub->next_skip_log_ms)
+    if (shard->host.now_ms < shard->pubsub->next_skip_log_ms)
         return;
-    shard->pubsub->next_skip_log_ms = shard->engine.now_ms + SKIP_LOG_INTERVAL_MS;
+    shard->pubsub->next_skip_log_ms = shard->host.now_ms + SKIP_LOG_INTERVAL_MS;
     logger_log(
         &shard->server->logger, LOGLEVEL_WARNING,
         "Pattern subscribers have missed a message, because its channel name of %zu bytes is too long for "

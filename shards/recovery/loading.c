@@ -22,6 +22,11 @@
  * cannot starve the load. */
 enum { SLICE_NS = 250000, SLICE_MAX_NS = 2000000 };
 
+void loading_note_start(const struct shard *shard) {
+    shard->server->loading->started_ms = io_wall_ms(shard->io);
+    shard->server->loading->started_monotonic_ms = io_now_ns(shard->io) / NS_PER_MS;
+}
+
 void loading_add_progress(struct loading *loading, int64_t bytes) {
     atomic_fetch_add_explicit(&loading->loaded_bytes, (uint64_t)bytes, memory_order_relaxed);
 }

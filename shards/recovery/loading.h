@@ -25,6 +25,7 @@ struct loading {
     atomic_uint_fast64_t total_bytes; /* size of the files found so far */
     atomic_uint_fast64_t loaded_bytes;
     int64_t started_ms;                    /* Unix time; owned by shard 0 */
+    int64_t started_monotonic_ms;          /* owned by shard 0 */
     atomic_uint arrived;                   /* threads that wait in loading_barrier */
     atomic_uint cycle;                     /* how often all threads have passed loading_barrier */
     uint64_t rdb_keys_loaded;              /* from the last RDB file */
@@ -42,6 +43,9 @@ struct loading {
     bool is_copy;          /* the AOF's files are not those that a server has written, but copies */
     struct loading_thread threads[SHARDS_MAX];
 };
+
+/* Records the time at which a load begins. On shard 0. */
+void loading_note_start(const struct shard *shard);
 
 /* Adds to loaded_bytes. Any thread. */
 void loading_add_progress(struct loading *loading, int64_t bytes);

@@ -270,7 +270,7 @@ static void recovery_prepare(struct recovery *r) {
     r->begun_ns = io_fresh_ns(r->server->shards[0]->io);
     atomic_store(&r->server->loading->total_bytes, 0);
     atomic_store(&r->server->loading->loaded_bytes, 0);
-    r->server->loading->started_ms = io_wall_ms(r->server->shards[0]->io);
+    loading_note_start(r->server->shards[0]);
     gate_close(r->server, GATE_LOADING);
     atomic_store(&r->server->loading->skipped, 0);
     if (r->warm != NULL) {

@@ -27,6 +27,7 @@
 
 #include <fcntl.h>
 #include <inttypes.h>
+#include <semaphore.h>
 #include <stdio.h>
 #include <sys/stat.h>
 #include <time.h>
@@ -88,6 +89,7 @@ struct warm_run {
     _Atomic uint64_t chunks;     /* written so far */
     _Atomic uint64_t saved_keys; /* file.keys, which the main thread cannot read while an attempt begins */
     atomic_bool must_succeed;    /* I3 */
+    sem_t ended;                 /* posted by the saving thread */
     const char *failure;         /* NULL: saved */
     bool is_lost;                /* an error has cost the only copy of the data */
 };
@@ -205,8 +207,7 @@ static enum err warm_try_until_saved(struct warm_run *run, struct tier_restart_n
     }
 }
 
-static void *warm_main(void *ctx) {
-    struct warm_run *run = ctx;
+static void warm_run_save(struct warm_run *run) {
     const struct config *config = run->server->config;
     struct tier_restart_note note = {.dirty = run->dirty};
     note.is_only_copy =
@@ -222,10 +223,16 @@ static void *warm_main(void *ctx) {
     if (is_contested)
         note.context.files = 0; /* I2: the next start finds the snapshot new, and lets the operator choose */
     if ((run->failure = warm_find_objection(run, note.is_only_copy != 0)) != NULL)
-        return NULL;
+        return;
     enum err e = warm_try_until_saved(run, &note);
     run->failure = e != ERR_OK ? err_explain(e) : NULL;
     run->is_lost = e != ERR_OK && note.is_only_copy != 0;
+}
+
+static void *warm_main(void *ctx) {
+    struct warm_run *run = ctx;
+    warm_run_save(run);
+    sem_post(&run->ended);
     return NULL;
 }
 
@@ -235,10 +242,12 @@ static void warm_await(struct warm_run *run, pthread_t thread) {
     uint64_t seen = 0;
     for (unsigned seconds = 1;; seconds++) {
         struct timespec until;
-        clock_gettime(CLOCK_REALTIME, &until);
+        clock_gettime(CLOCK_MONOTONIC, &until);
         until.tv_sec++;
-        if (pthread_timedjoin_np(thread, NULL, &until) == 0)
+        if (sem_clockwait(&run->ended, CLOCK_MONOTONIC, &until) == 0) {
+            pthread_join(thread, NULL);
             return;
+        }
         uint64_t chunks = atomic_load(&run->chunks);
         idle_ms = chunks == seen ? idle_ms + MS_PER_S : 0;
         seen = chunks;
@@ -260,10 +269,12 @@ bool warm_save(struct server *server, const struct warm_save_options *options) {
         run.dirty += server->shards[i]->engine.stats.dirty;
     }
     run.dirty -= server->save->saved_dirty;
+    sem_init(&run.ended, 0, 0);
     if (address_space_create_shard_thread(&thread, warm_main, &run) == 0)
         warm_await(&run, thread);
     else
         warm_main(&run);
+    sem_destroy(&run.ended);
     if (run.failure != NULL)
         logger_log(&server->logger, LOGLEVEL_WARNING, "%s is not saved: %s. %s",
                    tier_restart_path(run.restart), run.failure,

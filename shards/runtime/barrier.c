@@ -45,7 +45,7 @@ static void part_on_arrival(struct shard *shard, struct message *message) {
     struct barrier_part *part = CONTAINER_OF(message, struct barrier_part, message);
     if (part->barrier->ops->on_arrival)
         part->barrier->ops->on_arrival(shard, part->barrier->ctx);
-    key_locks_enter(&shard->locks, &part->waiter, NULL, 0, shard->engine.now_ms);
+    key_locks_enter(&shard->locks, &part->waiter, NULL, 0, shard->host.now_ms);
     key_locks_run_ready(shard, &shard->locks);
 }
 

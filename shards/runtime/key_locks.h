@@ -77,7 +77,7 @@ struct lock_waiter {
     bool is_running;    /* on_ready was called */
     struct link link;   /* in key_locks.ready or key_locks.shard_lock_queue */
     uint64_t *hashes;   /* the wanted keys; set only while the waiter is behind a shard lock */
-    int64_t entered_ms; /* Unix time of key_locks_enter, for key_locks_describe */
+    int64_t entered_ms; /* monotonic time of key_locks_enter, for key_locks_describe */
 };
 
 struct key_locks {

@@ -101,7 +101,7 @@ static void class_take_turn(struct shard *shard, struct task_class_queue *queue)
     } else if (!link_is_empty(&queue->tasks)) {
         queue->is_waiting_for_lock = true;
         queue->shard_lock = (struct lock_waiter){.on_ready = class_on_locked, .passing = LOCK_PASS_TO_LIST};
-        key_locks_enter(&shard->locks, &queue->shard_lock, NULL, 0, shard->engine.now_ms);
+        key_locks_enter(&shard->locks, &queue->shard_lock, NULL, 0, shard->host.now_ms);
         key_locks_run_ready(shard, &shard->locks);
     }
 }

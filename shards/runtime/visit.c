@@ -9,6 +9,7 @@
 #include "shards/runtime/visit.h"
 
 #include "core/base/heap.h"
+#include "core/base/min_max.h"
 #include "shards/runtime/cycles.h"
 #include "shards/runtime/server.h"
 #include "shards/runtime/yield.h"
@@ -36,6 +37,8 @@ void visit_finish(struct shard *shard, struct shard *target) {
 
 static void visit_act(struct shard *shard, struct shard *target) {
     shard->counters.visits++;
+    target->host.now_ms =
+        MAX_OF(target->host.now_ms, shard->host.now_ms); /* it stands still during a sleep */
     struct heap *outer = mem_use_heap(target->engine.heap);
     shard_run_inbox(target);
     heap_collect(target->engine.heap);

@@ -33,7 +33,7 @@ static void set_running(struct shard *shard, uint64_t word) {
 void script_wait_begin(struct shard *shard, const struct exec *x) {
     if (UNLIKELY(running_of(shard) != 0)) /* the EXEC around it is slow */
         return;
-    set_running(shard, (uint64_t)shard->engine.now_ms << RUNNING_TIME_SHIFT | RUNNING_IS_ON |
+    set_running(shard, (uint64_t)shard->host.now_ms << RUNNING_TIME_SHIFT | RUNNING_IS_ON |
                            (x->engines != NULL || x->lent != NULL ? RUNNING_IS_GLOBAL : 0));
 }
 

@@ -206,7 +206,7 @@ static void run_iteration(struct shard *shard) {
     shard->iteration++; /* earlier batches have been pushed */
     busy_beat(shard->busy);
     io_poll(shard->io, 0);
-    host->now_ms = io_wall_ms(shard->io);
+    host->now_ms = io_now_ns(shard->io) / NS_PER_MS;
     serve_inbox(shard);
     accept_open_pending(shard);
     conn_move_while_busy(shard);

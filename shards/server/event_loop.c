@@ -62,6 +62,7 @@
 #include "shards/server/busy_loop.h"
 #include "shards/server/cron.h"
 #include "shards/stats/monitor.h"
+#include "shards/stats/stats.h"
 #include "shards/suspend/busy.h"
 #include "shards/suspend/conn_suspend.h"
 #include "shards/suspend/writer_hold.h"
@@ -92,7 +93,9 @@ bool event_loop_open(struct shard *shard, char *why, size_t why_size) {
         return false;
     }
     shard->host.io = shard->io;
-    shard->host.now_ms = io_wall_ms(shard->io);
+    shard->host.now_ms = io_now_ns(shard->io) / NS_PER_MS;
+    if (shard->index == 0)
+        shard->server->stats->opened_ms = shard->host.now_ms;
     blocking_set_clock(shard);
     engine_set_clock(&shard->engine, io_wall_ms(shard->io) * US_PER_MS);
     return true;
@@ -194,7 +197,7 @@ static void event_loop_begin(struct shard *shard) {
     shard->counters.iterations++;
     busy_beat(shard->busy);
     shard->ticks = cycles_now();
-    shard->host.now_ms = io_wall_ms(shard->io);
+    shard->host.now_ms = io_now_ns(shard->io) / NS_PER_MS;
     shard_set_clock(shard, io_wall_ms(shard->io) * US_PER_MS);
 }
 

@@ -92,8 +92,8 @@ static int64_t milliseconds(struct timeval t) {
 struct hotkeys_times hotkeys_read_times(const struct shard *shard) {
     struct rusage usage = {0};
     getrusage(RUSAGE_SELF, &usage);
-    return (struct hotkeys_times){shard->engine.now_ms, milliseconds(usage.ru_utime),
-                                  milliseconds(usage.ru_stime)};
+    return (struct hotkeys_times){shard->engine.now_ms, io_fresh_ns(shard->io) / NS_PER_MS,
+                                  milliseconds(usage.ru_utime), milliseconds(usage.ru_stime)};
 }
 
 bool hotkeys_expire(struct shard *shard) {
@@ -101,7 +101,7 @@ bool hotkeys_expire(struct shard *shard) {
         return false;
     struct hotkeys_session *session = &shard->stats->hotkeys->session;
     if (!session->duration_s ||
-        shard->engine.now_ms - session->begun.unix_ms < session->duration_s * MS_PER_S)
+        shard->host.now_ms - session->begun.monotonic_ms < session->duration_s * MS_PER_S)
         return false;
     session->state = HOTKEYS_STOPPED;
     session->ended = hotkeys_read_times(shard);

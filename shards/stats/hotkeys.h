@@ -14,9 +14,9 @@ enum hotkeys_metric { HOTKEYS_CPU, HOTKEYS_NET, HOTKEYS_METRICS }; /* in ticks (
 
 enum hotkeys_state { HOTKEYS_NONE, HOTKEYS_TRACKING, HOTKEYS_STOPPED };
 
-/* A wall clock reading, and the process's CPU times then. */
+/* A reading of both clocks, and the process's CPU times then. */
 struct hotkeys_times {
-    int64_t unix_ms, user_ms, sys_ms;
+    int64_t unix_ms, monotonic_ms, user_ms, sys_ms;
 };
 
 struct hotkeys_session {

@@ -107,6 +107,8 @@ struct stats {
 
 /* Per server; any thread. */
 struct stats_shared {
+    int64_t
+        opened_ms; /* monotonic time at which shard 0 opened its event loop; constant while shards serve */
     atomic_uint_fast64_t next_commandlog_ids[COMMANDLOG_KINDS];
     atomic_uint monitor_count; /* MONITOR clients on all shards */
 };

@@ -182,6 +182,8 @@ void tier_tick(struct shard *shard) {
     if (tier == NULL)
         return;
     tier_publish_live_bytes(tier);
+    if (tier->reset_ms == 0)
+        tier->reset_ms = shard->host.now_ms;
     tier_health__tick(tier);
     tier_write__tick(tier);
     tier_spill__tick(tier);

@@ -43,7 +43,7 @@ struct tier {
     struct tier_file *file;
     struct DYNARRAY(struct engine *) engines; /* the shard's engine, and then those that it is loading */
     struct tier_counters counters;
-    int64_t reset_ms; /* Unix time of the last CONFIG RESETSTAT; 0: none */
+    int64_t reset_ms; /* monotonic time of the last CONFIG RESETSTAT, or else of the first tick */
     /* The change of the live bytes that file->live_bytes lacks. Atomic, because one thread frees the engines of a
      * failed load. */
     _Atomic int64_t unpublished_bytes;

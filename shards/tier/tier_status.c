@@ -19,7 +19,7 @@ struct tier_status tier_status_get(const struct shard *shard) {
     if (tier == NULL)
         return (struct tier_status){0};
     const struct tier_file *file = tier->file;
-    int64_t counted_ms = shard->engine.now_ms - MAX_OF(tier->reset_ms, shard->server->start_ms);
+    int64_t counted_ms = shard->host.now_ms - tier->reset_ms;
     return (struct tier_status){
         .counters = tier->counters,
         .keys = shard->engine.totals.stubs,
@@ -93,5 +93,5 @@ void tier_status_reset(struct shard *shard) {
     struct histogram *latencies = tier->read.latencies;
     memset(latencies->counts, 0, latencies->end * sizeof *latencies->counts);
     tier->counters = (struct tier_counters){0};
-    tier->reset_ms = shard->engine.now_ms;
+    tier->reset_ms = shard->host.now_ms;
 }

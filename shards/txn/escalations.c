@@ -1,6 +1,7 @@
 /* escalations.c: a direct-mapped table. A record that seems to last longer than ESCALATIONS_TTL_MS_MAX has expired. */
 #include "shards/txn/escalations.h"
 
+#include "core/base/time_units.h"
 #include "shards/runtime/server.h"
 
 enum { TIME_BITS = 40, LOG_INTERVAL_MS = 1000 };
@@ -16,9 +17,14 @@ static atomic_uint_fast64_t *record_of(const struct shard *shard, uint64_t hash)
     return &shard->server->escalations->records[hash % ESCALATIONS_RECORDS];
 }
 
+/* The time of the iteration would be too old after a long script. */
+static int64_t record_clock_ms(const struct shard *shard) {
+    return io_fresh_ns(shard->io) / NS_PER_MS;
+}
+
 /* The remaining lifetime of a record, or 0. */
 static int64_t ttl_ms_of(const struct shard *shard, uint64_t record) {
-    uint64_t ttl_ms = (record - (uint64_t)shard->engine.now_ms) & TIME_MASK;
+    uint64_t ttl_ms = (record - (uint64_t)record_clock_ms(shard)) & TIME_MASK;
     return ttl_ms <= ESCALATIONS_TTL_MS_MAX ? (int64_t)ttl_ms : 0;
 }
 
@@ -31,7 +37,7 @@ static bool exists(const struct shard *shard, uint64_t hash) {
 static bool put(const struct shard *shard, uint64_t hash, int64_t ttl_ms) {
     if (ttl_ms_of(shard, atomic_load_explicit(record_of(shard, hash), memory_order_relaxed)) > ttl_ms)
         return false;
-    uint64_t record = (hash & ~TIME_MASK) | ((uint64_t)(shard->engine.now_ms + ttl_ms) & TIME_MASK);
+    uint64_t record = (hash & ~TIME_MASK) | ((uint64_t)(record_clock_ms(shard) + ttl_ms) & TIME_MASK);
     atomic_store_explicit(record_of(shard, hash), record, memory_order_relaxed);
     return true;
 }
@@ -111,8 +117,7 @@ bool escalations_follow_streak(const struct shard *shard, uint64_t subject) {
 bool escalations_may_log(const struct shard *shard) {
     atomic_int_fast64_t *logged_ms = &shard->server->escalations->logged_ms;
     int_fast64_t last_ms = atomic_load_explicit(logged_ms, memory_order_relaxed);
-    int64_t age_ms = shard->engine.now_ms - last_ms;
-    return (age_ms >= LOG_INTERVAL_MS || age_ms <= -LOG_INTERVAL_MS) &&
-           atomic_compare_exchange_strong_explicit(logged_ms, &last_ms, shard->engine.now_ms,
+    return (last_ms == 0 || shard->host.now_ms - last_ms >= LOG_INTERVAL_MS) &&
+           atomic_compare_exchange_strong_explicit(logged_ms, &last_ms, shard->host.now_ms,
                                                    memory_order_relaxed, memory_order_relaxed);
 }

@@ -92,7 +92,7 @@ static bool incremental_read(struct shard *shard, struct incremental *p, struct 
         if (!incremental_must_give_way(shard, p))
             return true;
         key_locks_leave(&shard->locks, &p->waiter);
-        key_locks_enter(&shard->locks, &p->waiter, &p->hash, 1, shard->engine.now_ms);
+        key_locks_enter(&shard->locks, &p->waiter, &p->hash, 1, shard->host.now_ms);
         key_locks_run_ready(shard, &shard->locks);
     }
     return false;
@@ -128,7 +128,7 @@ void incremental_start(void *ctx, struct exec *x, struct exec_task *rest) {
     p->waiter.on_ready = incremental_on_key;
     p->waiter.use = incremental_can_resume(p) ? LOCK_USE_READ : LOCK_USE_REARRANGE;
     p->hash = keyhash_hash(x->argv[1], shard->engine.hash_seed);
-    key_locks_keep(&shard->locks, &p->waiter, p->hash + INJECTED(NO_KEPT_LOCK), shard->engine.now_ms);
+    key_locks_keep(&shard->locks, &p->waiter, p->hash + INJECTED(NO_KEPT_LOCK), shard->host.now_ms);
     if (p->waiter.is_running)
         task_add(shard, &p->task);
 }

@@ -22,7 +22,7 @@ void keys_acquire(struct shard *shard, struct key_claim *claim, const uint64_t *
     claim->waiter.on_ready = keys_on_locked;
     claim->fetch = NULL;
     claim->is_ready = false;
-    key_locks_enter(&shard->locks, &claim->waiter, hashes, count, shard->engine.now_ms);
+    key_locks_enter(&shard->locks, &claim->waiter, hashes, count, shard->host.now_ms);
 }
 
 void keys_release(struct shard *shard, struct key_claim *claim) {

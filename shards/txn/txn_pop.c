@@ -70,7 +70,7 @@ static void on_probe_ready(struct shard *shard, struct lock_waiter *waiter) {
 static void on_probe(struct shard *shard, struct callback *callback) {
     struct probe *probe = CONTAINER_OF(callback, struct probe, callback);
     probe->waiter.on_ready = on_probe_ready;
-    key_locks_enter(&shard->locks, &probe->waiter, &probe->hash, 1, shard->engine.now_ms); /* I1 */
+    key_locks_enter(&shard->locks, &probe->waiter, &probe->hash, 1, shard->host.now_ms); /* I1 */
     key_locks_run_ready(shard, &shard->locks);
 }
 

@@ -4,6 +4,7 @@ No data may be lost and no timer may stall. As in Redis, keys that expired stay 
 shifted_clock.c applies the offset.
 """
 
+import re
 import time
 from pathlib import Path
 
@@ -104,6 +105,50 @@ def test_a_forward_clock_step_ends_neither_a_pause_nor_a_blocking_command(new_se
     wait_for_info(client, "clients", "blocked_clients", 2)
     assert client.pipeline("LLEN list", "CLIENT UNPAUSE") == [0, "OK"]
     assert blocked.read() == [b"list", b"a"]
+
+
+def lagging_subscriber(server, client):
+    subscriber = server.client()
+    subscriber("SUBSCRIBE", "channel")
+    while client("PUBLISH", "channel", "x" * 1_000_000) and not re.search(rb"omem=[2-9]\d{6}", client("CLIENT", "LIST")):
+        pass
+    return subscriber
+
+
+def test_a_forward_clock_step_closes_no_client_and_adds_to_no_duration(new_server, set_clock):
+    """Only time that has passed counts. This goes beyond Redis, which measures these on the wall clock."""
+    server = new_server(shards=2, args={"timeout": 3600, "client-output-buffer-limit": ["pubsub", 0, "100kb", 3600]})
+    client, idle = server.client(), server.client()
+    lagging_subscriber(server, client)
+    assert idle("AUTH", "nobody", "x").code == "WRONGPASS"
+    assert client.do("HOTKEYS START METRICS 1 CPU DURATION 3600") == "OK"
+    set_clock(DAY)
+    assert client("BLPOP", "nothing", 0.25) is None  # the shards check their clients meanwhile
+    assert client("PUBLISH", "channel", "x") == 1 and idle("PING") == "PONG"
+    assert client("CLIENT", "KILL", "MAXAGE", 3600) == 0
+    assert info_dict(client("INFO"))["uptime_in_days"] == "0"
+    (denial,) = client("ACL", "LOG")
+    assert float(denial[denial.index(b"age-seconds") + 1]) < 3600
+    assert client("HOTKEYS", "STOP") == "OK"
+
+
+@pytest.mark.parametrize("limit", [("timeout", 1), ("client-output-buffer-limit", "pubsub 0 100kb 1")], ids=lambda limit: limit[0])
+def test_a_client_is_closed_in_time_after_a_backward_clock_step(new_server, set_clock, limit):
+    """Otherwise it would stay for a day."""
+    server = new_server(args={"client-output-buffer-limit": ["pubsub", 0, "100kb", 3600]})
+    client = server.client()
+    if limit[0] == "timeout":
+        assert server.client()("PING") == "PONG"
+    else:
+        lagging_subscriber(server, client)
+    set_clock(-DAY)
+    assert client("CONFIG", "SET", *limit) == "OK"
+    client.close()
+
+    def is_alone():
+        with server.client() as observer:
+            return info_dict(observer("INFO", "clients"))["connected_clients"] == "1"
+    wait_until(is_alone)
 
 
 @pytest.mark.parametrize("policy", ["always", "everysec"])

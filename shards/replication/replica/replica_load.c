@@ -561,7 +561,7 @@ static void begin_loading(struct shard *shard, struct replica_load *load) {
     atomic_store(&server->loading->total_bytes,
                  announced_bytes < 0 || !load->is_diskless ? load->file.bytes : (uint64_t)announced_bytes);
     atomic_store(&server->loading->loaded_bytes, 0);
-    server->loading->started_ms = io_wall_ms(shard->io);
+    loading_note_start(shard);
     load->is_refusing_clients = refuses_clients;
     gate_set(server, GATE_LOADING, load->is_refusing_clients);
     load->progress_at_ms = 0;

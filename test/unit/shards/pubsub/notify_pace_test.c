@@ -24,7 +24,7 @@ TestSuite(notify_pace, .init = begin, .fini = end);
 
 /* Returns true if the cycle was slowed down. */
 static bool run_cycle(int64_t now_ms, bool leaves_keys) {
-    shard->engine.now_ms = now_ms;
+    shard->host.now_ms = now_ms;
     bool is_paced = notify_pace_begin_cycle(shard);
     notify_pace_end_cycle(shard, leaves_keys);
     return is_paced;
