@@ -6,10 +6,12 @@
 #include "core/config/sections/aof.h"
 #include "core/config/sections/flash.h"
 #include "core/config/sections/memory.h"
+#include "core/config/sections/network.h"
 #include "core/config/sections/process.h"
 #include "core/config/sections/replication.h"
 #include "core/config/sections/snapshots.h"
 #include "core/os/address_space.h"
+#include "core/os/kernel_file.h"
 #include "shards/admin/info.h"
 #include "shards/control/config_warnings.h"
 #include "shards/control/version.h"
@@ -118,6 +120,18 @@ static void banner_log_persistence(const struct server *server) {
     banner_log_text(server, &text);
 }
 
+/* Operators search their logs for the words with which this warning begins in Redis. */
+static void banner_check_backlog(const struct server *server) {
+    int backlog = config_network(server->config)->tcp_backlog;
+    uint64_t limit = kernel_file_column("/proc/sys/net/core", "somaxconn", 0);
+    if (limit != 0 && limit < (uint64_t)backlog)
+        logger_log(
+            &server->logger, LOGLEVEL_WARNING,
+            "WARNING: The TCP backlog setting of %d cannot be enforced: the kernel limits it to %" PRIu64
+            ". Raise net.core.somaxconn, or lower tcp-backlog.",
+            backlog, limit);
+}
+
 void banner_log_start(const struct server *server) {
     const struct config *config = server->config;
     logger_log(&server->logger, LOGLEVEL_NOTICE, "Basalt %s starting, %u shard%s, port=%d, pid=%d",
@@ -129,6 +143,7 @@ void banner_log_start(const struct server *server) {
         banner_log_memory(server);
         banner_log_persistence(server);
     }
+    banner_check_backlog(server);
     char warning[256];
     if (cpu_plan_is_overcommitted(&server->cpus, warning, sizeof warning))
         logger_log(&server->logger, LOGLEVEL_WARNING, "WARNING %s", warning);

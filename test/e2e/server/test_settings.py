@@ -1,6 +1,7 @@
 """Directives whose effect is visible only in the server's behaviour."""
 
 import signal
+from pathlib import Path
 
 from support.resp import Error, info_dict
 from support.wait import wait_until
@@ -92,3 +93,11 @@ def test_ignored_directives_are_logged_at_startup(new_server):
     assert "The directive 'io-threads' is accepted but has no effect in this server; set 'shards' instead\n" in log
     assert "The directive 'key-memory-histograms' is accepted but has no effect in this server\n" in log
     assert "'save'" not in log  # save "" is honoured
+
+
+def test_a_backlog_above_the_kernels_limit_gets_a_warning(new_server):
+    """Redis 8.8.0 warns above somaxconn, and not at it."""
+    limit = int(Path("/proc/sys/net/core/somaxconn").read_text())
+    for backlog in limit, limit + 1:
+        log = new_server(args={"tcp-backlog": backlog}).log()
+        assert (f"WARNING: The TCP backlog setting of {backlog} cannot be enforced" in log) == (backlog > limit)
