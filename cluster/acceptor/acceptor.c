@@ -42,6 +42,9 @@
  *       if its files are restored and started again, each replica of the first run has a version that the second never
  *       had. The primary lets no such replica follow it, and gives up its term unless another member has called first.
  *       If it knows that its files are copies, it lets no replica follow before all settled members have called.
+ *   I14 a primary with min-replicas-to-ack 0 serves whatever data it has, so that data is the group's, as after
+ *       acceptor_accept_data. It stays in its group, in a provisional term that every member follows, and a crash does
+ *       not supersede it. Otherwise a member with older data would replace it once the setting is on again.
  *
  * Four events begin a provisional term: a group's first term, a forced promotion such as REPLICAOF NO ONE,
  * min-replicas-to-ack 0 on a primary, and acceptor_accept_data. By I7, a replica that is promoted by mistake returns as
@@ -103,9 +106,12 @@ void acceptor_init(struct acceptor *w, uint64_t seed, const struct acceptor_file
     rng_init(&w->rng, seed);
     acceptor_note_saved(w, saved);
     acceptor__forget(w);
-    if (saved->record.id != 0 && facts->needed != 0)
+    if (saved->record.id != 0)
         w->self = saved->record;
-    if (!is_intact) {
+    if (is_primary(w) && is_provisional(&w->self) && w->self.needed == 0) { /* I14 */
+        /* The file may be a backup. Members that have since confirmed its term must not take this run for that one. */
+        w->self.term = acceptor_term_after(w->self.term, 0, &w->rng);
+    } else if (!is_intact) {
         w->crash.promised = w->self.promised;
         w->crash.version = acceptor_record_is_leading(&w->self) ? w->self.version : 0;
         acceptor__leave_term(w);
@@ -183,7 +189,8 @@ struct acceptor_record acceptor_publish(const struct acceptor *w) {
     identity.promised = w->saved.identity.id == identity.id ? w->saved.identity.promised : 0; /* I1 */
     if (evidence(w)->term != 0 && w->facts.data == ACCEPTOR_DATA_INTACT)
         return with_identity(evidence(w), identity);
-    struct acceptor_record record = {.needed = w->is_async ? 0 : w->facts.needed};
+    /* I14: electors that still take the primary for failed must not promote a replica that lacks its data. */
+    struct acceptor_record record = {.needed = w->is_async && !w->awaits_async_sync ? 0 : w->facts.needed};
     /* No replica connects to a superseded primary, so a new sentinel can find them only in its record. */
     if (acceptor_is_superseded(w)) {
         record.count = w->self.count;
@@ -340,7 +347,7 @@ void acceptor_update(struct acceptor *w, const struct acceptor_facts *facts) {
     w->facts = *facts;
     w->is_async &= !is_primary(w);
     w->has_own_membership &= is_primary(w);
-    if (is_turned_off && (!is_primary(w) || is_promoted || w->self.term == 0))
+    if (is_turned_off && (!is_primary(w) || is_promoted))
         acceptor__leave_all_groups(w);
     if (w->has_moved && is_primary(w)) {
         acceptor__leave_group(w);

@@ -78,7 +78,8 @@ struct acceptor {
     uint64_t link_id, link_promised; /* under which the link was opened */
     struct acceptor_record offer;    /* the primary's record, until the data has caught up with it */
     bool is_async;                   /* the primary has said that it waits for no replica */
-    bool has_moved; /* to another shard of a cluster, and it has followed no node there yet */
+    bool awaits_async_sync; /* it has given up its promise for such a primary, and has not synced since */
+    bool has_moved;         /* to another shard of a cluster, and it has followed no node there yet */
 
     /* A primary. */
     struct acceptor_address address;
@@ -98,7 +99,8 @@ struct acceptor {
 };
 
 /* `saved` is all zeros, or from acceptor_export. `is_intact`: the data and the role are exactly as they were then.
- * Otherwise the node keeps its identity and its membership, but not its term. */
+ * Otherwise the node keeps its identity and its membership, but not its term, unless it is a primary that last ran
+ * with min-replicas-to-ack 0. */
 void acceptor_init(struct acceptor *w, uint64_t seed, const struct acceptor_file *saved, bool is_intact,
                    const struct acceptor_facts *facts);
 void acceptor_update(struct acceptor *w, const struct acceptor_facts *facts);

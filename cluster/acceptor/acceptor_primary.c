@@ -160,13 +160,21 @@ static void confirm_term(struct acceptor *w) {
     acceptor__change_membership(w);
 }
 
-void acceptor__update_primary(struct acceptor *w) {
-    if (w->self.term == 0)
-        return;
-    if (w->facts.needed == 0 && (w->self.needed != 0 || !is_provisional(&w->self))) {
+/* I14. A primary that knows no term learns one from its first caller (overrule_caller). */
+static void lead_without_acks(struct acceptor *w) {
+    w->accepted_until_ms = w->facts.now_ms + w->facts.absence_ms;
+    w->superseded_until_ms = 0;
+    if (latest_term(&w->self) != 0 && (w->self.needed != 0 || !is_provisional(&w->self))) {
         acceptor__clear_membership(w);
         acceptor__seize_term(w, 0, 1);
     }
+}
+
+void acceptor__update_primary(struct acceptor *w) {
+    if (w->facts.needed == 0)
+        lead_without_acks(w);
+    if (w->self.term == 0)
+        return;
     acceptor__name_group(w);
     if (is_fenced(&w->self)) {
         advance_candidacy(w);

@@ -118,6 +118,7 @@ const char *acceptor_accept(struct acceptor *w, const struct acceptor_record *an
         return "it may lack acknowledged writes; to keep its data anyway, send it REPLGROUP ACCEPT-DATA, or "
                "send REPLGROUP LEAVE here";
     w->is_async = answer->needed == 0;
+    w->awaits_async_sync |= w->is_async && w->self.promised != 0;
     /* Only a settled member helps to confirm a term. Another replica stays free to follow this node back. */
     if (is_from_primary && is_provisional(answer) && !acceptor_record_is_settled(answer, w->self.id))
         term = w->self.promised;
@@ -137,6 +138,7 @@ bool acceptor_may_ack(const struct acceptor *w) {
 void acceptor__update_replica(struct acceptor *w) {
     const struct acceptor_facts *facts = &w->facts;
     w->accepted_until_ms = 0;
+    w->awaits_async_sync &= !facts->is_link_up;
     if (is_provisional(&w->self)) /* I8 */
         acceptor__leave_term(w);
     if (facts->data == ACCEPTOR_DATA_LOST) /* I2 */

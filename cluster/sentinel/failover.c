@@ -219,7 +219,8 @@ static void select_replica(struct sentinel_group *group) {
     int64_t wait_ms = group->sentinel->timing.ping_ms;
     if (!are_reports_fresh(group) && phase_age_ms(group) <= patience_ms(group))
         return;
-    bool needs_proof = !group->failover.may_lose_writes && sentinel_fencing_is_needed(group);
+    group->failover.needs_proof |= !group->failover.may_lose_writes && sentinel_fencing_is_needed(group);
+    bool needs_proof = group->failover.needs_proof;
     struct sentinel_node *best = sentinel_replicas_select(group, needs_proof ? &(uint64_t){0} : NULL);
     if (needs_proof && is_primary_back(group)) {
         sentinel_event_warning(group->primary, "-failover-abort-master-is-back");

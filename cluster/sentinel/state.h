@@ -186,6 +186,7 @@ struct sentinel_failover {
     bool is_forced;                 /* by SENTINEL FAILOVER: needs no election */
     bool is_planned;                /* the primary has asked for it (handover.h) */
     bool may_lose_writes;           /* with FORCE: needs no proof of the data (fencing.h) */
+    bool needs_proof;               /* stays set if min-replicas-to-ack is turned off during the attempt */
     uint64_t term;                  /* the term that the replicas must promise (fencing.h); 0: none */
     struct sentinel_node *promoted; /* a data node, from FAILOVER_PROMOTE on */
 };

@@ -362,9 +362,14 @@ static void put_refusal(enum refusal refusal, enum err aof_fault, struct buf *er
 static bool refuse(uint64_t word, uint32_t reasons, enum gate_asker asker, uint32_t flags,
                    struct buf *error) {
     uint32_t refusing = gate__select(reasons, asker, flags, GATE_REFUSE);
-    if (refusing != 0 && error != NULL)
-        put_refusal(table[asker][__builtin_ctz(refusing)].refusal, word_fault(word), error);
-    return refusing != 0;
+    if (refusing == 0 || error == NULL)
+        return refusing != 0;
+    enum refusal refusal = table[asker][__builtin_ctz(refusing)].refusal;
+    /* No replica follows a superseded primary, so the error names that cause, which has other remedies. */
+    if (refusal == REFUSAL_NOREPLICAS && (reasons & GATE_BIT(GATE_SUPERSEDED)))
+        refusal = REFUSAL_SUPERSEDED;
+    put_refusal(refusal, word_fault(word), error);
+    return true;
 }
 
 bool gate_refuses(const struct shard *shard, enum gate_asker asker, uint32_t flags, struct buf *error) {

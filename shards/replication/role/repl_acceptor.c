@@ -39,10 +39,11 @@ struct repl_acceptor {
     struct acceptor state;
     struct io_fs *fs;
     bool is_started, is_supervised;
-    bool may_have_file;    /* from an earlier run; it matters only until the acceptor has started */
-    bool has_copied_files; /* at its start */
-    bool owes_ack;         /* the last one was withheld, or was behind the offset */
-    int64_t acked_offset;  /* in the last one */
+    /* Whether the file of an earlier run names a term. It matters only until the acceptor has started. */
+    enum { PAST_NO_GROUP, PAST_UNKNOWN, PAST_IN_GROUP } past;
+    bool has_copied_files;              /* at its start */
+    bool owes_ack;                      /* the last one was withheld, or was behind the offset */
+    int64_t acked_offset;               /* in the last one */
     struct repl_checkpoint *checkpoint; /* NULL until the acceptor has started */
     /* The checkpoint that the data was loaded with, until that data has a replication history. Otherwise term 0. */
     struct acceptor_record recovered;
@@ -76,16 +77,23 @@ void repl_acceptor__init(struct server *server) {
     struct repl_acceptor *host = server->repl.role->acceptor = mem_zalloc(sizeof *host);
     host->fs = server->fs;
     host->path.lock = -1;
-    host->may_have_file = server->sim == NULL && !server->config->is_sentinel;
+    host->past = server->sim == NULL && !server->config->is_sentinel ? PAST_UNKNOWN : PAST_NO_GROUP;
 }
 
-/* A server that runs without the setting leaves its group's elections, and must not find old promises later. An offline
- * tool also creates a server, but runs no event loop, and so does not get here. */
-static ATTR_NOINLINE void remove_state_file(const struct server *server, struct repl_acceptor *host) {
-    host->may_have_file = false;
-    repl_acceptor_file__open(server, &host->path);
-    (void)unlink(host->path.name);
-    repl_acceptor_file__close(&host->path);
+static ATTR_NOINLINE bool was_in_group(const struct server *server, struct repl_acceptor *host) {
+    if (host->past == PAST_UNKNOWN) {
+        struct acceptor_file saved;
+        struct repl_acceptor_stop stop;
+        repl_acceptor_file__peek(server, &saved, &stop);
+        host->past = saved.record.term != 0 || saved.record.promised != 0 ? PAST_IN_GROUP : PAST_NO_GROUP;
+    }
+    return host->past == PAST_IN_GROUP;
+}
+
+/* A member that starts without the setting runs its acceptor too, so that a restart has the effect of CONFIG SET. */
+static bool needs_acceptor(const struct shard *shard, struct repl_acceptor *host) {
+    return host->is_started || config_replication(shard->engine.config)->min_replicas_to_ack != 0 ||
+           (host->past != PAST_NO_GROUP && was_in_group(shard->server, host));
 }
 
 void repl_acceptor__deinit(struct server *server) {
@@ -318,12 +326,12 @@ static ATTR_NOINLINE void start_acceptor(struct server *server, const struct acc
     host->is_started = true;
 }
 
-/* Returns the state machine with the current facts. It starts once the data is loaded and the setting is on. */
+/* Returns the state machine with the current facts. It starts once it is needed and the data is loaded. */
 static struct acceptor *update_acceptor(struct shard *shard) {
     struct server *server = shard->server;
     struct repl_acceptor *host = server->repl.role->acceptor;
     struct acceptor_facts facts = gather_facts(shard);
-    if (!host->is_started && (facts.needed == 0 || gate_is_loading(server)))
+    if (!host->is_started && (!needs_acceptor(shard, host) || gate_is_loading(server)))
         return &host->state;
     if (!host->is_started) {
         start_acceptor(server, &facts);
@@ -477,11 +485,8 @@ int64_t repl_acceptor__kept_offset(const struct repl_acceptor *host) {
 void repl_acceptor__run(struct shard *shard) {
     struct server *server = shard->server;
     struct repl_acceptor *host = server->repl.role->acceptor;
-    if (LIKELY(!host->is_started && config_replication(shard->engine.config)->min_replicas_to_ack == 0)) {
-        if (UNLIKELY(host->may_have_file))
-            remove_state_file(server, host);
+    if (LIKELY(!needs_acceptor(shard, host)))
         return;
-    }
     struct acceptor *w = update_acceptor(shard);
     REPL_EACH_SESSION(session, server->repl.primary) {
         struct acceptor_follower follower = follower_of(server, session);

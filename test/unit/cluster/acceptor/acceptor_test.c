@@ -670,3 +670,37 @@ Test(acceptor, a_failover_during_the_upgrade_from_0_1_0_does_not_split_the_group
     }
     cr_assert_eq(record_of(&g, 0).group, record_of(&g, 1).group);
 }
+
+/* ---- min-replicas-to-ack 0 ---- */
+
+Test(acceptor, a_member_needs_a_proof_until_it_has_synced_with_a_primary_without_acks) {
+    struct group g;
+    start(&g, 3, 1);
+    struct node *primary = &g.nodes[0], *replica = &g.nodes[1];
+    crash(primary);
+    set_needed(primary, 0);
+    point(&g, 1, 0);
+    struct acceptor_record call = acceptor_call(&replica->w);
+    struct acceptor_record answer =
+        acceptor_answer(&primary->w, &call, &replica->follower.ticket, &(const char *){NULL});
+    cr_assert_null(acceptor_accept(&replica->w, &answer, true));
+    update(replica);
+    cr_assert(record_of(&g, 1).needed == 1 && !can_win(&g, 1));
+    run(&g, SETTLE_STEPS);
+    cr_assert_eq(record_of(&g, 1).needed, 0);
+}
+
+Test(acceptor, a_backup_from_a_time_without_acks_does_not_replace_later_writes) {
+    struct group g;
+    start(&g, 3, 1);
+    set_needed(&g.nodes[0], 0);
+    struct acceptor_file backup = acceptor_export(&g.nodes[0].w);
+    run(&g, SETTLE_STEPS);
+    set_needed(&g.nodes[0], 1);
+    add_writes(&g, 0, 100);
+    restart(&g.nodes[0], &backup, false);
+    point(&g, 1, 0);
+    point(&g, 2, 0);
+    run(&g, SETTLE_STEPS);
+    cr_assert(acceptor_is_superseded(&g.nodes[0].w) && can_win(&g, 1));
+}

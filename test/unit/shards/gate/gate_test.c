@@ -187,6 +187,8 @@ Test(gate, the_first_reason_supplies_the_error_and_waiting_comes_first) {
     assert_error(GATE_FOR_COMMAND, "MASTERDOWN This primary");
     assert_error(GATE_FOR_SCRIPT, "MASTERDOWN This primary");
     assert_error(GATE_FOR_SCRIPT_CALL, "ERR Can not execute");
+    assert_error(GATE_FOR_RETRY, "MASTERDOWN This primary");
+    gate_open(server, GATE_SUPERSEDED);
     client_pause_begin(shard, INT64_MAX, false);
     assert_error(GATE_FOR_RETRY, "NOREPLICAS");
     cr_assert_eq(gate_check(shard, GATE_FOR_RETRY, CMD_WRITE, NULL), GATE_WAIT);

@@ -1,0 +1,101 @@
+"""The guides' remedies for a primary that has crashed under min-replicas-to-ack while a replica is away.
+
+Redis 8.8.0, with min-replicas-to-write in place of that setting, keeps every write that follows the remedy.
+"""
+
+import pytest
+from test_sync_election import STATE_FILE, ask, deploy, force_failover, increment, site, state, wait_for_membership  # noqa: F401
+
+from support.cluster import create_cluster
+from support.wait import wait_until
+
+
+def by_command(node, value):
+    assert node("CONFIG", "SET", "min-replicas-to-ack", value) == "OK"
+
+
+def by_restart(node, value):
+    assert node.terminate() == 0
+    node.file.write_text(node.file.read_text() + f"min-replicas-to-ack {value}\n")
+    node.start()
+
+
+def crash_without_a_replica(site, loses_state=False):
+    """Returns the primary, which is superseded, the running replica and the stopped one."""
+    primary, present, away, sentinel = deploy(site, ["appendonly yes", "shutdown-on-sigterm now"], ["save 3600 1"], ["save 3600 1"])
+    assert sentinel("SENTINEL", "SET", "m", "down-after-milliseconds", 600000) == "OK"
+    assert increment(primary) == 1 and away.terminate() == 0
+    wait_until(lambda: present("GET", "a") == b"1")
+    primary.kill()
+    if loses_state:
+        (primary.data_dir / STATE_FILE).unlink()
+    primary.start()
+    wait_until(lambda: primary.info()["health_status"] == "superseded")
+    return primary, present, away
+
+
+def assert_whole(primary, *replicas):
+    """The group has the two increments so far, and works with acknowledgements again."""
+    wait_until(lambda: all(ask(node, "GET", "a") == b"2" for node in replicas))
+    wait_for_membership(primary, *replicas)
+    assert increment(primary) == 3
+
+
+@pytest.mark.parametrize("change, loses_state", [(by_command, False), (by_command, True), (by_restart, False)])
+def test_replicas_follow_a_crashed_primary_whose_setting_is_turned_off(site, change, loses_state):
+    primary, present, away = crash_without_a_replica(site, loses_state)
+    change(primary, 0)
+    assert increment(primary) == 2
+    away.start()
+    wait_until(lambda: present("GET", "a") == away("GET", "a") == b"2")
+    change(primary, 1)
+    assert_whole(primary, present, away)
+
+
+@pytest.mark.parametrize("change", [by_command, by_restart])
+def test_the_setting_may_return_before_the_replicas(site, change):
+    primary, present, away = crash_without_a_replica(site)
+    assert present.terminate() == 0
+    change(primary, 0)
+    assert increment(primary) == 2
+    change(primary, 1)
+    assert_whole(primary, present.start(), away.start())
+
+
+def test_the_error_of_a_write_names_the_remedy(site):
+    primary, present, away = crash_without_a_replica(site)
+    for write in [("SET", "a", 0), ("EVAL", "#!lua\nreturn 1", 0)]:
+        assert primary(*write).code == "MASTERDOWN" and "REPLGROUP ACCEPT-DATA" in primary(*write)
+    assert primary("REPLGROUP", "ACCEPT-DATA") == "OK" and increment(primary) == 2
+    assert_whole(primary, present, away.start())
+
+
+def test_a_forced_successor_may_serve_without_replicas(site):
+    old, new, away = crash_without_a_replica(site)
+    old.kill()
+    force_failover(site.sentinels[0], new)
+    site.wait_for_primary(new)
+    assert ask(new, "CONFIG", "SET", "min-replicas-to-ack", 0) == "OK"
+    wait_until(lambda: ask(new, "SET", "a", 2) == "OK")
+    for node in (old, away):
+        assert ask(node.start(), "REPLICAOF", "127.0.0.1", new.port).startswith("OK")
+    assert ask(new, "CONFIG", "SET", "min-replicas-to-ack", 1) == "OK"
+    assert_whole(new, old, away)
+
+
+@pytest.mark.parametrize("restarts", [False, True])
+def test_replicas_follow_in_a_cluster(new_server, restarts):
+    primary, present, away = create_cluster(new_server, 1, 2, args={"min-replicas-to-ack": 1, "appendonly": "yes",
+                                                                    "cluster-replica-no-failover": "yes"})
+    wait_for_membership(primary, present, away)
+    assert increment(primary) == 1 and away.server.terminate() == 0
+    primary.server.kill()
+    primary.server.args["min-replicas-to-ack"] = 0 if restarts else 1
+    primary.start()
+    by_command(primary, 0)
+    assert increment(primary) == 2
+    away.start()
+    assert present("READONLY") == away("READONLY") == "OK"
+    wait_until(lambda: present.follows(primary) and away.follows(primary))
+    by_command(primary, 1)
+    assert_whole(primary, present, away)
