@@ -121,6 +121,7 @@ void sentinel_replica_complete_change(struct sentinel_node *node) {
         sentinel_link_send(link, node, NULL, SENTINEL_ARGS("CLIENT", "KILL", "TYPE", "normal"));
         sentinel_link_send(link, node, NULL, SENTINEL_ARGS("CLIENT", "KILL", "TYPE", "pubsub"));
     }
+    /* A Basalt node knows a sentinel by the name of this link, and saves only its role. */
     sentinel_link_send(link, node, NULL, SENTINEL_ARGS("CONFIG", "REWRITE"));
 }
 

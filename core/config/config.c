@@ -51,6 +51,8 @@ void config_deinit(struct config *cfg) {
     free_renames(cfg);
     config_lines_clear(&cfg->acl_lines);
     config_lines_clear(&cfg->sentinel_lines);
+    mem_free(cfg->start_dir);
+    mem_free(cfg->overrides);
     mem_free(cfg->config_file);
     memset(cfg, 0, sizeof(*cfg));
 }

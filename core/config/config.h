@@ -162,6 +162,14 @@ void config_rewrite_all(const struct config *cfg, struct bytes old_text, struct 
 /* Like config_rewrite, but only for what a sentinel can change: loglevel, acl_lines and sentinel_lines. */
 void config_rewrite_sentinel(const struct config *cfg, struct bytes old_text, struct buf *text_out);
 
+/* Like config_rewrite, but only for `replicaof`. */
+void config_rewrite_role(const struct config *cfg, struct bytes old_text, struct buf *text_out);
+
+/* Gives the *external* lines, which the next start will load but no rewrite can change: those of the files that `text`
+ * includes, as they are now, of the standard input and of the command line. Each has at least two words. Skips what it
+ * cannot read. Free them with config_lines_clear. */
+void config_find_external(const struct config *cfg, struct bytes text, struct config_lines *lines_out);
+
 /* ---- directive metadata */
 
 /* Looks up a name or alias, case-insensitively. Returns config_id_end if it is unknown. */

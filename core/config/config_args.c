@@ -132,6 +132,8 @@ enum config_args config_load_args(struct config *cfg, int argc, char *const argv
     if (has_file) {
         mem_free(cfg->config_file);
         cfg->config_file = absolute_path(argv[1]);
+        mem_free(cfg->start_dir);
+        cfg->start_dir = absolute_path("");
         is_read = config_load_file(cfg, cfg->config_file, error_out);
     }
     if (is_read && modes.wants_input && !config__read_stream(standard_input, &text)) {
@@ -141,6 +143,10 @@ enum config_args config_load_args(struct config *cfg, int argc, char *const argv
     }
     bool is_done = is_read && config__load_text(cfg, CONFIG__STANDARD_INPUT, buf_bytes(&text), error_out) &&
                    config__load_text(cfg, CONFIG__COMMAND_LINE, buf_bytes(&lines), error_out);
+    buf_put_char(&text, '\n');
+    buf_put_bytes(&text, buf_bytes(&lines));
+    mem_free(cfg->overrides);
+    cfg->overrides = config__dup(buf_bytes(&text));
     buf_deinit(&text);
     buf_deinit(&lines);
     return is_done ? CONFIG_ARGS_RUN : CONFIG_ARGS_ERROR;

@@ -27,6 +27,9 @@ struct parser {
     bool is_too_deep;
     const struct config_checker *checker; /* NULL: stop at the first error */
     const char *source; /* a path, CONFIG__COMMAND_LINE or CONFIG__STANDARD_INPUT; may be NULL */
+    /* If set, the parser only follows includes and adds their lines here. It skips errors, and has no `cfg`. */
+    struct config_lines *external;
+    const char *start_dir; /* the prefix for relative includes; NULL: they start from the working directory */
 };
 
 static bool read_text(struct parser *parser, struct bytes text);
@@ -89,7 +92,11 @@ static bool include(struct parser *parser, const struct config__tokens *tokens, 
     parser->is_too_deep |= parser->depth == INCLUDE_DEPTH_MAX;
     if (parser->is_too_deep)
         return config__reject(why, "include directives are nested too deeply"); /* I1 */
-    char *path = config__dup(tokens->items[1]);
+    struct bytes given = tokens->items[1];
+    bool has_prefix = parser->start_dir != NULL && given.len != 0 && given.ptr[0] != '/';
+    struct buf full = {0};
+    buf_printf(&full, "%s%.*s%c", has_prefix ? parser->start_dir : "", (int)given.len, given.ptr, '\0');
+    const char *path = full.ptr;
     bool is_read = true;
     if (strpbrk(path, "*?[")) {
         glob_t found;
@@ -101,7 +108,7 @@ static bool include(struct parser *parser, const struct config__tokens *tokens, 
     } else {
         is_read = read_file(parser, path);
     }
-    mem_free(path);
+    buf_deinit(&full);
     return is_read;
 }
 
@@ -219,11 +226,20 @@ static bool apply_tokens(struct parser *parser, const struct config__tokens *tok
     return config__set_args(parser->cfg, id, tokens->items + 1, tokens->count - 1, CONFIG__FILE, why);
 }
 
+static bool collect_tokens(struct parser *parser, const struct config__tokens *tokens, struct buf *why) {
+    if (tokens->count == 2 && bytes_is_word(tokens->items[0], "include"))
+        return include(parser, tokens, why);
+    if (parser->depth != 0 && tokens->count > 1)
+        config_lines_add(parser->external, tokens->items, tokens->count);
+    return true;
+}
+
 static bool apply_line(struct parser *parser, struct bytes line, struct buf *why) {
     struct config__tokens tokens;
     if (!config__tokens_split_quoted(line, &tokens))
         return config__reject(why, "Unbalanced quotes in configuration line");
-    bool is_done = tokens.count == 0 || apply_tokens(parser, &tokens, why);
+    bool is_done =
+        tokens.count == 0 || (parser->external ? collect_tokens : apply_tokens)(parser, &tokens, why);
     config__tokens_deinit(&tokens);
     return is_done;
 }
@@ -297,7 +313,7 @@ static bool read_text(struct parser *parser, struct bytes text) {
         begin += len + 1;
         if (line.len == 0 || line.ptr[0] == '#')
             continue;
-        is_done = apply_line(parser, line, &why);
+        is_done = apply_line(parser, line, &why) || parser->external != NULL;
         if (parser->checker) {
             check_line(parser, number + 1, line, buf_bytes(&why));
             why.len = 0;
@@ -359,6 +375,16 @@ bool config_load_text(struct config *cfg, struct bytes text, struct buf *error_o
 bool config_load_file(struct config *cfg, const char *path, struct buf *error_out) {
     struct parser parser = {.cfg = cfg, .error_out = error_out};
     return read_file(&parser, path);
+}
+
+void config_find_external(const struct config *cfg, struct bytes text, struct config_lines *lines_out) {
+    struct buf error = {0};
+    struct parser parser = {.error_out = &error, .external = lines_out, .start_dir = cfg->start_dir};
+    *lines_out = (struct config_lines){0};
+    (void)read_text(&parser, text);
+    parser.depth++;
+    (void)read_text(&parser, bytes_cstr(cfg->overrides ? cfg->overrides : ""));
+    buf_deinit(&error);
 }
 
 void config__check_file(struct config *cfg, const char *path, const struct config_checker *checker) {

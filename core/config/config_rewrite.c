@@ -36,6 +36,7 @@ struct line {
 
 struct rewrite {
     struct DYNARRAY(struct line) lines;
+    size_t includes_end; /* the number of lines up to and including the last `include` */
     bool has_signature;
     bool is_all; /* also write default values */
 };
@@ -68,6 +69,8 @@ static void read_line(struct rewrite *rewrite, struct bytes text) {
             line.is_used = false;
         } else if (tokens.count > 1 && bytes_is_word(tokens.items[0], "sentinel")) {
             line.owner = sentinel_owner(tokens.items[1], tokens.count > 3 ? tokens.items[2] : BYTES_NONE);
+        } else if (tokens.count && bytes_is_word(tokens.items[0], "include")) {
+            rewrite->includes_end = rewrite->lines.count + 1;
         } else if (tokens.count && config_find(tokens.items[0]) != CONFIG_COUNT) {
             line.owner = config_find(tokens.items[0]);
             line.is_used = false;
@@ -182,12 +185,35 @@ static void put_row(struct rewrite *rewrite, const struct config *cfg, unsigned 
     bool is_absent = row->kind == CONFIG__STRING ? !row->text : (row->flags & CONFIG_SENSITIVE) != 0;
     if (is_default && is_absent)
         return; /* an omitted line already means the empty string */
-    if (id == CONFIG_replicaof && config_cluster(cfg)->cluster_enabled)
-        return; /* the role is in nodes.conf */
     text->len = 0;
     buf_printf(text, "%s ", row->name);
     put_value(cfg, id, text);
     put_line(rewrite, id, buf_bytes(text), !is_default && !(row->flags & CONFIG_ONE_START));
+}
+
+static bool has_external_role(const struct config *cfg, struct bytes old_text) {
+    struct config_lines external;
+    bool has_role = false;
+    config_find_external(cfg, old_text, &external);
+    for (size_t i = 0; i < external.count; i++)
+        has_role |= config_find(bytes_cstr(external.items[i].items[0])) == CONFIG_replicaof;
+    config_lines_clear(&external);
+    return has_role;
+}
+
+/* To override the `replicaof` of an included file, even a primary needs a line, and it must follow the includes. */
+static void put_role(struct rewrite *rewrite, const struct config *cfg, struct bytes old_text,
+                     struct buf *text) {
+    if (config_cluster(cfg)->cluster_enabled)
+        return; /* the role is in nodes.conf */
+    bool must_override = rewrite->includes_end != 0 && has_external_role(cfg, old_text);
+    for (size_t i = 0; must_override && i < rewrite->includes_end; i++)
+        if (rewrite->lines.items[i].owner == CONFIG_replicaof)
+            rewrite->lines.items[i].owner = OWNER_NONE;
+    if (!config__is_default(cfg, CONFIG_replicaof))
+        put_row(rewrite, cfg, CONFIG_replicaof, text);
+    else if (must_override)
+        put_line(rewrite, CONFIG_replicaof, BYTES_LIT("replicaof no one"), true);
 }
 
 static void put_list(struct rewrite *rewrite, unsigned owner, const struct config_list *list,
@@ -245,6 +271,8 @@ static void rewrite_text(const struct config *cfg, struct bytes old_text, bool i
             put_save(&rewrite, cfg, &text);
         else if (id == CONFIG_client_output_buffer_limit)
             put_output_limits(&rewrite, cfg, &text);
+        else if (id == CONFIG_replicaof)
+            put_role(&rewrite, cfg, old_text, &text);
         else
             put_row(&rewrite, cfg, id, &text);
     }
@@ -278,6 +306,18 @@ void config_rewrite_sentinel(const struct config *cfg, struct bytes old_text, st
         struct bytes name = list->count > 2 ? bytes_cstr(list->items[1]) : BYTES_NONE;
         put_list(&rewrite, sentinel_owner(bytes_cstr(list->items[0]), name), list, &text);
     }
+    write_lines(&rewrite, text_out);
+    free_lines(&rewrite);
+    buf_deinit(&text);
+}
+
+void config_rewrite_role(const struct config *cfg, struct bytes old_text, struct buf *text_out) {
+    struct rewrite rewrite = {0};
+    struct buf text = {0};
+    read_lines(&rewrite, old_text);
+    for (size_t i = 0; i < rewrite.lines.count; i++)
+        rewrite.lines.items[i].is_used = rewrite.lines.items[i].owner != CONFIG_replicaof;
+    put_role(&rewrite, cfg, old_text, &text);
     write_lines(&rewrite, text_out);
     free_lines(&rewrite);
     buf_deinit(&text);

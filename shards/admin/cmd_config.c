@@ -7,6 +7,7 @@
 #include "shards/admin/cmd_config.h"
 
 #include "core/base/mem.h"
+#include "core/ds/glob.h"
 #include "core/handlers/cmd.h"
 #include "core/os/whole_file.h"
 #include "shards/acl/acl_update.h"
@@ -255,6 +256,14 @@ void cmd_config_resetstat(struct exec *x) {
 
 /* ---- REWRITE ---- */
 
+/* The sentinels of Basalt, Redis and Valkey all name their connection in this way. The connection may belong to another
+ * shard, but it runs no command, and so keeps its name, until it has the reply. */
+static bool config_is_from_sentinel(const struct shard *shard) {
+    const struct conn *conn = shard->current->to.conn;
+    return conn != NULL && conn->labels.name != NULL &&
+           glob_match(BYTES_LIT("sentinel-*-cmd"), bytes_cstr(conn->labels.name), GLOB_NOCASE);
+}
+
 static void config_rewrite_file(struct exec *x, bool is_all) {
     const struct shard *shard = x->host;
     struct server *server = shard->server;
@@ -268,7 +277,10 @@ static void config_rewrite_file(struct exec *x, bool is_all) {
     buf_init(&before);
     buf_init(&after);
     bool is_done = whole_file_read(path, &before) || errno == ENOENT; /* a missing file is created */
-    if (is_done) {
+    if (is_done && before.len != 0 && config_is_from_sentinel(shard)) {
+        config_rewrite_role(server->config, buf_bytes(&before), &after);
+        is_done = whole_file_replace(path, buf_bytes(&after));
+    } else if (is_done) {
         acl_update_put_config(server);
         (is_all ? config_rewrite_all : config_rewrite)(server->config, buf_bytes(&before), &after);
         config_lines_clear(&server->config->acl_lines);

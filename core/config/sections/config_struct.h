@@ -181,6 +181,10 @@ struct config {
     struct config_lines sentinel_lines;
     bool is_sentinel; /* started with --sentinel, or under a name that ends in -sentinel */
 
+    /* For config_find_external. Either may be NULL, and config_copy leaves them out. */
+    char *start_dir; /* the directory that relative `include` paths start from, with a final slash */
+    char *overrides; /* the lines of the standard input and the command line */
+
     char *config_file;  /* absolute path of the configuration file, or NULL */
     bool save_is_given; /* a `save` line has replaced the default, so further ones append */
 };

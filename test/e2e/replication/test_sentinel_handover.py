@@ -358,3 +358,45 @@ def test_a_successor_that_restarts_with_its_old_file_is_promoted_again(site):
     wait_until(lambda: state(new)["role"] == "master", seconds=90)
     site.wait_for_primary(new)
     assert wait_until(lambda: increment_on_named_primary(site, "a"), seconds=90) > 1
+
+
+# ---- the configuration files ----
+
+
+def settings_in(node):
+    return [line for line in node.file.read_text().splitlines() if line and not line.startswith(("replicaof", "# Generated"))]
+
+
+def test_a_rolling_restart_applies_the_edits_of_every_file(site, tmp_path):
+    """So does Redis 8.8.0, where a restart causes no failover. Here the first two nodes each hand over."""
+    (tmp_path / "users").write_text("role reader +get\nuser app on >secret role=reader\n")
+    nodes = deploy(site, [], ["replica-priority 1"], ["replica-priority 0"],
+                   common=["maxmemory 100mb", "user former on >leaked", f"include {tmp_path}/users"])
+    for node in nodes:
+        node.file.write_text(node.file.read_text().replace("100mb", "200mb").replace("user former on >leaked", "databases 3"))
+    edited, sentinel = [settings_in(node) for node in nodes], site.sentinels[0]
+    assert sentinel("SENTINEL", "DEBUG", *FAST) == "OK"
+    for node, primary in zip(nodes, [nodes[1], nodes[0], nodes[0]]):
+        assert node.terminate() == 0
+        assert state(node.start())["master_port"] == str(primary.port)
+        assert node("CONFIG", "GET", "databases")[1] == b"3" and node("ACL", "USERS") == [b"app", b"default"]
+        wait_until(lambda: sentinel.master()["port"] == str(primary.port) and state(primary)["connected_slaves"] == "2")
+        site.wait_for_discovery()
+        wait_until(lambda: ask(primary, "PUBSUB", "NUMSUB", CHANNEL)[1] == 1)
+    assert [settings_in(node) for node in nodes] == edited
+
+
+def test_a_stock_sentinel_saves_only_the_role_even_over_an_included_one(site, tmp_path):
+    """Redis 8.8.0 saves all settings. A stock sentinel may also repair a node after a handover, and must not undo edits then."""
+    old = site.add_data("shards 1", program=None)
+    (tmp_path / "role").write_text(f"replicaof 127.0.0.1 {old.port}\n")
+    new = site.add_data("shards 1", f"include {tmp_path}/role", program=None)
+    sentinel = site.add_sentinel(quorum=1, program=PEER)
+    site.wait_for_discovery()
+    new.file.write_text(new.file.read_text() + "maxmemory 200mb\n")
+    edited = settings_in(new)
+    wait_until(lambda: sentinel("SENTINEL", "FAILOVER", "m") == "OK")
+    site.wait_for_primary(new)
+    sentinel.kill()
+    new.kill()
+    assert settings_in(new) == edited and state(new.start())["role"] == "master"
