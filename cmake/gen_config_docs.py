@@ -50,7 +50,7 @@ A file may also have these lines:
 
 | Line | Meaning |
 |---|---|
-| `include PATH` | Reads another file. A pattern may match several files, or none. |
+| `include PATH` | Reads another file. A pattern may match several files, or none. CONFIG REWRITE leaves their users and roles there, and fails if those differ from the server's. |
 | `rename-command FROM TO` | Renames a command. An empty TO (`""`) removes the command. |
 | `user NAME RULE...` | Defines an ACL user. |
 | `role NAME RULE...` | Defines an [ACL role](../SECURITY.md#roles). |

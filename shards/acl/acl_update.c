@@ -165,21 +165,93 @@ void acl_update_password(struct server *server) {
 
 /* ---- files ---- */
 
-void acl_update_put_config(struct server *server) {
+/* Gives the user or role that a directive declares. Returns NULL and appends to `error` if a rule is invalid. */
+static struct acl_user *acl_update_parse_line(const struct server *server, enum acl_kind kind,
+                                              const struct config_list *line, struct buf *error) {
+    struct acl_rules rules = acl_update_rules(server);
+    struct acl_user *user = acl_user_new(kind, bytes_cstr(line->items[1]), &rules);
+    struct bytes *words = mem_alloc(line->count * sizeof *words);
+    for (size_t i = 2; i < line->count; i++)
+        words[i - 2] = bytes_cstr(line->items[i]);
+    bool is_done = acl_user_apply_args(user, &rules, words, line->count - 2, error);
+    mem_free(words);
+    if (is_done)
+        return user;
+    acl_user_free(user);
+    return NULL;
+}
+
+/* True if a directive declares a user or role exactly as the server has it. */
+static bool acl_update_is_current(const struct server *server, enum acl_kind kind,
+                                  const struct config_list *line) {
+    const struct acl_user *current =
+        acl_users_find_kind(server->acl->users, kind, bytes_cstr(line->items[1]));
+    struct buf of_line = {0}, of_server = {0};
+    struct acl_user *declared = current ? acl_update_parse_line(server, kind, line, &of_line) : NULL;
+    bool is_current = false;
+    if (declared != NULL) {
+        acl_user_seal(declared);
+        acl_users_print_one(declared, &of_line);
+        acl_users_print_one(current, &of_server);
+        is_current = bytes_equal(buf_bytes(&of_line), buf_bytes(&of_server));
+        acl_user_free(declared);
+    }
+    buf_deinit(&of_line);
+    buf_deinit(&of_server);
+    return is_current;
+}
+
+static enum acl_kind acl_update_kind_of(struct bytes word) {
+    return bytes_is_word(word, acl_kind_word(ACL_ROLE)) ? ACL_ROLE : ACL_USER;
+}
+
+/* Gives a table with the names that external lines declare, and reports the first conflict. */
+static struct acl_users *acl_update_find_external(const struct server *server, struct bytes file,
+                                                  struct buf *conflict) {
+    struct acl_rules rules = acl_update_rules(server);
+    struct acl_users *names = acl_users_new(NULL);
+    struct config_lines external;
+    config_find_external(server->config, file, &external);
+    for (size_t i = 0; i < external.count; i++) {
+        const struct config_list *line = &external.items[i];
+        struct bytes word = bytes_cstr(line->items[0]), name = bytes_cstr(line->items[1]);
+        enum acl_kind kind = acl_update_kind_of(word);
+        if (conflict->len == 0 && bytes_is_word(word, "aclfile") && name.len != 0)
+            BUF_PUT_LIT(conflict,
+                        "an included file names an aclfile that is not in use. Restart the server first");
+        if (!bytes_is_word(word, acl_kind_word(kind)) || acl_name_check(kind, name) != NULL)
+            continue;
+        if (acl_users_find_kind(names, kind, name) == NULL)
+            acl_users_put(names, acl_user_new(kind, name, &rules));
+        if (conflict->len == 0 && !acl_update_is_current(server, kind, line))
+            buf_printf(conflict,
+                       "the %s '%s' differs from its declaration in an included file or on the command line. "
+                       "Make that declaration match ACL LIST, or remove it",
+                       acl_kind_word(kind), line->items[1]);
+    }
+    config_lines_clear(&external);
+    return names;
+}
+
+void acl_update_put_config(struct server *server, struct bytes file, struct buf *conflict) {
+    if (acl_update_has_file(server))
+        return;
     struct buf text = {0};
     struct DYNARRAY(struct bytes) words = {0};
-    if (!acl_update_has_file(server))
-        acl_users_print(server->acl->users, &text);
+    struct acl_users *external = acl_update_find_external(server, file, conflict);
+    acl_users_print(server->acl->users, &text);
     for (size_t begin = 0, end = 0; end < text.len; end++) {
         if (text.ptr[end] != ' ' && text.ptr[end] != '\n')
             continue;
         DYNARRAY_PUSH(&words, bytes_of(text.ptr + begin, end - begin));
         begin = end + 1;
         if (text.ptr[end] == '\n') {
-            config_lines_add(&server->config->acl_lines, words.items, words.count);
+            if (acl_users_find_kind(external, acl_update_kind_of(words.items[0]), words.items[1]) == NULL)
+                config_lines_add(&server->config->acl_lines, words.items, words.count);
             words.count = 0;
         }
     }
+    acl_users_free(external);
     DYNARRAY_DEINIT(&words);
     buf_deinit(&text);
 }
@@ -206,7 +278,6 @@ struct acl_users *acl_update_read_file(const struct server *server, struct buf *
 /* Loads one `user` or `role` directive. Each name may be declared once; `default` is reset first. */
 static bool acl_update_load_line(struct server *server, enum acl_kind kind, const struct config_list *line,
                                  bool *has_default, struct buf *error) {
-    struct acl_rules rules = acl_update_rules(server);
     struct bytes name = bytes_cstr(line->items[1]);
     bool is_default = kind == ACL_USER && bytes_equal(name, BYTES_LIT("default"));
     bool is_duplicate =
@@ -222,16 +293,9 @@ static bool acl_update_load_line(struct server *server, enum acl_kind kind, cons
         buf_printf(error, "%s", kind == ACL_USER ? "Spaces not allowed in ACL usernames" : why);
         return false;
     }
-    struct acl_user *user = acl_user_new(kind, name, &rules);
-    struct bytes *words = mem_alloc(line->count * sizeof *words);
-    for (size_t i = 2; i < line->count; i++)
-        words[i - 2] = bytes_cstr(line->items[i]);
-    bool is_done = acl_user_apply_args(user, &rules, words, line->count - 2, error);
-    mem_free(words);
-    if (!is_done) {
-        acl_user_free(user);
+    struct acl_user *user = acl_update_parse_line(server, kind, line, error);
+    if (user == NULL)
         return false;
-    }
     if (kind == ACL_USER && !user->is_on)
         logger_log(
             &server->logger, LOGLEVEL_NOTICE,

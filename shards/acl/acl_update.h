@@ -43,8 +43,10 @@ void acl_update_password(struct server *server);
 void acl_update_reply_when_installed(struct shard *shard, struct scatter_gather *gather);
 
 /* Adds the roles and users to server->config->acl_lines for CONFIG REWRITE, unless there is an aclfile. The caller
- * clears the lines afterwards. */
-void acl_update_put_config(struct server *server);
+ * clears the lines afterwards. `file` is the text to be rewritten. A start refuses a name that is declared twice, so
+ * those that external lines declare (config_find_external) are left out. If a start would then not restore the current
+ * users, the reason is put into the empty buffer `conflict`. */
+void acl_update_put_config(struct server *server, struct bytes file, struct buf *conflict);
 
 /* Parses the aclfile into a table that the caller owns. Returns NULL and appends a message to `errors` on failure. */
 struct acl_users *acl_update_read_file(const struct server *server, struct buf *errors);

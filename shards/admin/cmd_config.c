@@ -264,6 +264,21 @@ static bool config_is_from_sentinel(const struct shard *shard) {
            glob_match(BYTES_LIT("sentinel-*-cmd"), bytes_cstr(conn->labels.name), GLOB_NOCASE);
 }
 
+/* Makes the new text of the file, or returns false with the reason in `error`. A sentinel needs only the role saved.
+ * The rest of the file may have edits that wait for a restart, and that restart is what causes a handover. */
+static bool config_render(const struct shard *shard, bool is_all, struct bytes before, struct buf *after,
+                          struct buf *error) {
+    struct config *config = shard->server->config;
+    if (before.len != 0 && config_is_from_sentinel(shard)) {
+        config_rewrite_role(config, before, after);
+        return true;
+    }
+    acl_update_put_config(shard->server, before, error);
+    (is_all ? config_rewrite_all : config_rewrite)(config, before, after);
+    config_lines_clear(&config->acl_lines);
+    return error->len == 0;
+}
+
 static void config_rewrite_file(struct exec *x, bool is_all) {
     const struct shard *shard = x->host;
     struct server *server = shard->server;
@@ -272,21 +287,13 @@ static void config_rewrite_file(struct exec *x, bool is_all) {
         resp_errorf(x->out, "ERR The server is running without a config file");
         return;
     }
-    struct buf before;
-    struct buf after;
-    buf_init(&before);
-    buf_init(&after);
-    bool is_done = whole_file_read(path, &before) || errno == ENOENT; /* a missing file is created */
-    if (is_done && before.len != 0 && config_is_from_sentinel(shard)) {
-        config_rewrite_role(server->config, buf_bytes(&before), &after);
-        is_done = whole_file_replace(path, buf_bytes(&after));
-    } else if (is_done) {
-        acl_update_put_config(server);
-        (is_all ? config_rewrite_all : config_rewrite)(server->config, buf_bytes(&before), &after);
-        config_lines_clear(&server->config->acl_lines);
-        is_done = whole_file_replace(path, buf_bytes(&after));
-    }
-    if (is_done) {
+    struct buf before = {0}, after = {0}, conflict = {0};
+    bool is_read = whole_file_read(path, &before) || errno == ENOENT; /* a missing file is created */
+    if (is_read && !config_render(shard, is_all, buf_bytes(&before), &after, &conflict)) {
+        logger_log(&server->logger, LOGLEVEL_WARNING, "CONFIG REWRITE failed: %.*s", (int)conflict.len,
+                   conflict.ptr);
+        resp_errorf(x->out, "ERR Rewriting config file: %.*s", (int)conflict.len, conflict.ptr);
+    } else if (is_read && whole_file_replace(path, buf_bytes(&after))) {
         replication_note_configured_role(server, atomic_load(&server->is_replica));
         logger_log(&server->logger, LOGLEVEL_NOTICE, "CONFIG REWRITE executed with success.");
         resp_ok(x->out);
@@ -298,6 +305,7 @@ static void config_rewrite_file(struct exec *x, bool is_all) {
     }
     buf_deinit(&before);
     buf_deinit(&after);
+    buf_deinit(&conflict);
 }
 
 void cmd_config_rewrite(struct exec *x) {

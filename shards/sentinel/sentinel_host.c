@@ -117,8 +117,12 @@ static void env_resolve(void *ctx, const char *name, bool may_block, char *ip_ou
  * `old_text` may point into host->file. */
 static void render_file(struct sentinel_host *host, struct bytes old_text) {
     struct config *config = host->server->config;
-    struct buf text = {0};
-    acl_update_put_config(host->server);
+    struct buf text = {0}, conflict = {0};
+    acl_update_put_config(host->server, old_text, &conflict);
+    if (conflict.len != 0) /* votes must be saved anyway */
+        logger_log(&host->server->logger, LOGLEVEL_WARNING, "Not all users are saved: %.*s",
+                   (int)conflict.len, conflict.ptr);
+    buf_deinit(&conflict);
     sentinel_export(host->sentinel, &config->sentinel_lines);
     config_rewrite_sentinel(config, old_text, &text);
     config_lines_clear(&config->sentinel_lines);

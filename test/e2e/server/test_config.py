@@ -6,6 +6,7 @@ import time
 import pytest
 
 from support.resp import Closed, Error, Map, info_dict
+from support.sentinel import Node
 from support.wait import wait_for_info, wait_until
 
 
@@ -55,6 +56,36 @@ def test_rewrite_keeps_comments_and_changes(new_server, tmp_path):
     server.terminate()
     server.start()
     assert server.client()("CONFIG", "GET", "timeout") == [b"timeout", b"123"]
+
+
+@pytest.fixture
+def including():
+    """A server that is not started yet. It declares users in a nested, relative include and on its command line."""
+    node = Node(["shards 1", "dir etc", "include *.inc", "user own on role=reader"], flags=["--user", "given", "on"])
+    (node.data_dir / "outer.inc").write_text("role reader +ping\ninclude users\n")
+    (node.data_dir / "users").write_text("USER app on >secret role=reader (+info)\nuser default on nopass ~* &* +@all\n")
+    yield node
+    node.stop()
+
+
+@pytest.mark.parametrize("flags, save", [([], "CONFIG REWRITE"), (["--sentinel"], "SENTINEL FLUSHCONFIG")])
+def test_a_rewritten_file_loads_beside_users_that_are_declared_elsewhere(including, flags, save):
+    """Redis 8.8.0 declares them again, and then refuses to start."""
+    including.flags += flags
+    assert including.start().client().pipeline("ACL SETUSER reader on", save) == ["OK", "OK"]
+    users = including("ACL", "LIST")
+    assert including.terminate() == 0
+    assert including.start()("ACL", "LIST") == users
+
+
+@pytest.mark.parametrize("change", ["ACL SETUSER app off", "ACL DELUSER app", "CONFIG SET requirepass new"])
+def test_rewrite_fails_while_a_restart_would_undo_the_change_of_an_included_user(including, change):
+    """Redis 8.8.0 replies OK."""
+    client, before = including.start().client(), including.file.read_text()
+    assert "differs from its declaration" in client.pipeline(change, "CONFIG REWRITE")[1]
+    assert including.file.read_text() == before
+    (including.data_dir / "users").write_bytes(b"".join(line for line in client("ACL", "LIST") if line.startswith(b"user app")))
+    assert client("CONFIG", "REWRITE") == "OK"
 
 
 def test_rewrite_without_a_file_is_an_error(new_server):
