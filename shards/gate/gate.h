@@ -66,6 +66,7 @@ enum gate_asker {
     GATE_FOR_MIGRATION,   /* deleting the keys of lost slots, and telling replicas about migrations */
     GATE_FOR_DELAYED,     /* a command that the server issues itself, such as dropping a temporary index */
     GATE_FOR_EXPIRY,      /* active expiry and eviction */
+    GATE_FOR_REDIRECT,    /* a command that a standalone replica is about to answer with REDIRECT */
     GATE_ASKER_COUNT,
 };
 

@@ -90,7 +90,8 @@ static enum suspend_reason choose_list(uint32_t waits) {
     return waits & GATE_BIT(GATE_HOLD) ? SUSPEND_HOLD : SUSPEND_MIGRATION;
 }
 
-bool gate_request_postpone(struct shard *shard, struct conn *conn, const struct gate_request *request) {
+bool gate_request_postpone(struct shard *shard, struct conn *conn, enum gate_asker asker,
+                           const struct gate_request *request) {
     uint32_t exempt =
         shard_conn_of(conn)->is_exempt_from_pause ? GATE_CLIENT_PAUSES | GATE_BIT(GATE_HOLD) : 0;
     /* The server's pauses and a hold may last as long as a busy script does. Clients get BUSY instead of waiting, and
@@ -100,7 +101,7 @@ bool gate_request_postpone(struct shard *shard, struct conn *conn, const struct 
     /* A hold waits for every shard, so it would keep the operator from ending a server that has a stuck one. */
     if (command_has(request->command, TRAIT_LOGS_IN | TRAIT_STOPS_SERVER) && busy_is_any_stuck(shard->server))
         exempt |= GATE_BIT(GATE_HOLD);
-    uint32_t waits = find_waits(shard, GATE_FOR_COMMAND, request, exempt);
+    uint32_t waits = find_waits(shard, asker, request, exempt);
     if (waits == 0)
         return false;
     enum suspend_reason list = choose_list(waits);

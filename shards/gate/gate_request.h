@@ -21,9 +21,10 @@ struct gate_request {
     bool ignores_moving_keys;        /* the command is only queued, or has paused those keys itself */
 };
 
-/* Asks for a client's new command, which admission has not refused. Returns true after suspending the connection, if
- * the command must wait. The connection is resumed when the reason may have ended. */
-bool gate_request_postpone(struct shard *shard, struct conn *conn, const struct gate_request *request);
+/* Asks for a client's new command, as GATE_FOR_COMMAND or GATE_FOR_REDIRECT. Returns true after suspending the
+ * connection, if the command must wait. The connection is resumed when the reason may have ended. */
+bool gate_request_postpone(struct shard *shard, struct conn *conn, enum gate_asker asker,
+                           const struct gate_request *request);
 
 /* Resumes the connections whose reason has ended without a message to this shard. Once per iteration of the event loop,
  * on the shard's own thread. */

@@ -162,6 +162,17 @@ const struct command *admission_check_client(struct shard *shard, struct conn *c
     return command;
 }
 
+bool admission_postpones_denial(const struct shard *shard, struct conn *conn,
+                                const struct conn_request *parsed) {
+    struct acl_request request = {ACL_CONTEXT_TOPLEVEL, parsed->command, parsed->argc, parsed->argv,
+                                  multi_db(conn)};
+    if (!parsed->command || !command_arity_ok(parsed->command, parsed->argc) ||
+        !acl_enforce_would_deny(shard, conn, &request))
+        return false;
+    conn->wait_position = conn->order.next;
+    return true;
+}
+
 /* Command flags of a request and, for EXEC, of its queued commands. Those of a script depend on its own flags. */
 struct admission_flags {
     uint32_t of_any; /* the flags that at least one command has */

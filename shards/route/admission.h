@@ -28,6 +28,11 @@ bool admission_check_server(struct shard *shard, struct conn *conn, const struct
  * distinguish replies from messages, so it may send only subscription commands, PING, QUIT and RESET. */
 bool admission_check_subscriber(const struct conn *conn, const struct command *command, struct buf *error);
 
+/* True if the command would be denied and must wait first. It waits for the earlier scripts of its pipeline, so that
+ * ACL LOG has their denials first. */
+bool admission_postpones_denial(const struct shard *shard, struct conn *conn,
+                                const struct conn_request *parsed);
+
 /* The command flags that decide whether a request is redirected: those of everything that it will run. */
 uint32_t admission_redirect_flags(struct shard *shard, const struct conn *conn,
                                   const struct conn_request *request);

@@ -525,48 +525,43 @@ static inline struct request route_request_of(const struct conn *conn, const str
     };
 }
 
-/* Checks that this node or port serves the request. Returns false after replying with a redirection. A redirected EXEC
- * discards the transaction, but its error is not EXECABORT. */
-static bool route_admit_here(struct shard *shard, struct conn *conn, struct request *r, uint32_t flags) {
+/* Checks that this node or port serves the request. Returns GATE_REFUSE after replying with a redirection. A redirected
+ * EXEC discards the transaction, but its error is not EXECABORT. */
+static enum gate_verdict route_admit_here(struct shard *shard, struct conn *conn, struct request *r,
+                                          uint32_t flags) {
+    bool has_slots = shard->slots || conn->is_shard_port;
     const struct multi_batch *queued = multi_executed(conn, r->command);
     struct buf error;
     buf_init(&error);
-    if (shard->slots || conn->is_shard_port ? slot_check_admit(shard, conn, r, queued, flags, &error)
-                                            : admission_check_role(shard, conn, flags, &error))
-        return true;
+    if (has_slots ? slot_check_admit(shard, conn, r, queued, flags, &error)
+                  : admission_check_role(shard, conn, flags, &error))
+        return GATE_RUN;
+    struct gate_request request = {.command = r->command, .argc = r->argc, .argv = r->argv};
+    if (!has_slots && gate_request_postpone(shard, conn, GATE_FOR_REDIRECT, &request)) {
+        buf_deinit(&error);
+        return GATE_WAIT;
+    }
     if (queued != NULL)
         (void)multi_discard(conn);
     route_reply_rejected(shard, conn, r->command, &error);
-    return false;
+    return GATE_REFUSE;
 }
 
-/* True if the command would be denied and must wait first. It waits for the earlier scripts of its pipeline, so that
- * ACL LOG has their denials first. */
-static bool route_postpones_denial(const struct shard *shard, struct conn *conn,
-                                   const struct conn_request *parsed) {
-    struct acl_request request = {ACL_CONTEXT_TOPLEVEL, parsed->command, parsed->argc, parsed->argv,
-                                  multi_db(conn)};
-    if (!parsed->command || !command_arity_ok(parsed->command, parsed->argc) ||
-        !acl_enforce_would_deny(shard, conn, &request))
-        return false;
-    conn->wait_position = conn->order.next;
-    return true;
-}
-
-/* Makes all checks of admission (admission.h). Returns false after replying with the error. */
-static bool route_admit(struct shard *shard, struct conn *conn, const struct conn_request *parsed,
-                        struct request *r) {
+/* Makes all checks of admission (admission.h). Returns GATE_REFUSE after replying with the error, and GATE_WAIT after
+ * suspending the connection. */
+static enum gate_verdict route_admit(struct shard *shard, struct conn *conn,
+                                     const struct conn_request *parsed, struct request *r) {
     struct buf error;
     buf_init(&error);
     if (admission_check_client(shard, conn, parsed, &error)) {
-        if (UNLIKELY(shard->slots || conn->is_shard_port || conn->options.follows_redirects) &&
-            !route_admit_here(shard, conn, r, admission_redirect_flags(shard, conn, parsed)))
-            return false;
-        if (admission_check_server(shard, conn, parsed, &error))
-            return true;
+        enum gate_verdict verdict = GATE_RUN;
+        if (UNLIKELY(shard->slots || conn->is_shard_port || conn->options.follows_redirects))
+            verdict = route_admit_here(shard, conn, r, admission_redirect_flags(shard, conn, parsed));
+        if (verdict != GATE_RUN || admission_check_server(shard, conn, parsed, &error))
+            return verdict;
     }
     route_reject(shard, conn, r->command, &error);
-    return false;
+    return GATE_REFUSE;
 }
 
 /* True for MIGRATE, and for an EXEC that contains it, when it is about to run. */
@@ -591,7 +586,7 @@ static bool route_waits_at_gate(struct shard *shard, struct conn *conn, const st
         .added_flags = prolongs_delay ? CMD_MAY_WRITE : 0,
         .ignores_moving_keys = multi_should_queue(conn, command) || route_is_migrate(conn, command),
     };
-    return gate_request_postpone(shard, conn, &request);
+    return gate_request_postpone(shard, conn, GATE_FOR_COMMAND, &request);
 }
 
 /* Returns true after suspending the connection, if its command would change a subscription while a transaction counts
@@ -636,15 +631,16 @@ ATTR_NOINLINE static bool route_slow_path(struct shard *shard, struct conn *conn
     if (UNLIKELY(!parsed->command) && protocol_abuse_is_http(conn, parsed->argv[0]))
         return true;
     if (UNLIKELY(conn->order.head < shard_conn_of(conn)->route.denials_until) &&
-        route_postpones_denial(shard, conn, parsed))
+        admission_postpones_denial(shard, conn, parsed))
         return false;
     struct buf error;
     buf_init(&error);
     const struct command *command = parsed->command;
     struct request r = route_request_of(conn, parsed);
     r.flags |= REQUEST_IS_TIMED;
-    if (UNLIKELY(!route_admit(shard, conn, parsed, &r)))
-        return true;
+    enum gate_verdict verdict = route_admit(shard, conn, parsed, &r);
+    if (UNLIKELY(verdict != GATE_RUN))
+        return verdict == GATE_REFUSE;
     if (route_postpones(shard, conn, parsed))
         return false;
     bool is_busy = busy_is_any(shard->server);

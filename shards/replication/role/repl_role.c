@@ -85,10 +85,43 @@ static void hold_writes(struct shard *shard) {
     repl_wake(shard);
 }
 
+static bool redirect_blocked(struct shard *shard, struct conn *conn) {
+    struct buf error = {0};
+    bool is_redirected =
+        conn->options.follows_redirects && !shard->slots && server_put_redirect(shard->server, &error);
+    if (is_redirected)
+        blocking_refuse(shard, conn->blocked_client, buf_bytes(&error), false);
+    buf_deinit(&error);
+    return is_redirected;
+}
+
+/* True for a blocked client that no replica serves, and that can be sent to the primary. It stays blocked until the
+ * role is reached, because a FAILOVER has no new primary before that. */
+static bool awaits_redirect(const struct shard *shard, const struct conn *conn) {
+    return conn->blocked_client != NULL && conn->options.follows_redirects && !conn->options.is_readonly &&
+           !shard->slots;
+}
+
+static void redirect_shard(struct shard *shard, ATTR_UNUSED const void *input, ATTR_UNUSED void *result) {
+    LINK_FOR_EACH_SAFE (struct conn, conn, &shard->conns, all_link) {
+        if (awaits_redirect(shard, conn))
+            (void)redirect_blocked(shard, conn);
+    }
+}
+
+static void on_redirected(struct shard *shard, ATTR_UNUSED struct scatter_gather *gather,
+                          ATTR_UNUSED struct resp_out *out) {
+    repl_wake(shard);
+}
+
 static void release_writes(struct shard *shard) {
+    static const struct scatter_gather_ops redirect = {
+        .collect = redirect_shard, .finish = on_redirected, .needs_thread = true};
     struct repl_role *role = shard->server->repl.role;
     must(role->failover == REPL_FAILOVER_NONE); /* I5 */
     change_state(shard, REPL_ROLE_PENDING, REPL_ROLE_STEADY);
+    if (atomic_load(&shard->server->is_replica) && !atomic_load(&shard->server->is_stopping))
+        scatter_gather_start_silent(shard, &redirect, NULL);
     gate_open(shard->server, GATE_PROMOTION);
     gate_cause_set(shard->server, GATE_CAUSE_ROLE_CHANGE, false);
     LINK_POP_EACH (struct deferred, caller, &role->callers, link) {
@@ -147,20 +180,10 @@ static void end_change(struct shard *shard) {
 
 /* ---- demotion ---- */
 
-static bool redirect_blocked(struct shard *shard, struct conn *conn) {
-    struct buf error = {0};
-    bool is_redirected =
-        conn->options.follows_redirects && !shard->slots && server_put_redirect(shard->server, &error);
-    if (is_redirected)
-        blocking_refuse(shard, conn->blocked_client, buf_bytes(&error), false);
-    buf_deinit(&error);
-    return is_redirected;
-}
-
 static void demote_shard(struct shard *shard, ATTR_UNUSED const void *input, ATTR_UNUSED void *result) {
     shard->engine.is_replica = true;
     LINK_FOR_EACH_SAFE (struct conn, conn, &shard->conns, all_link) {
-        if (conn->blocked_client == NULL || redirect_blocked(shard, conn))
+        if (conn->blocked_client == NULL || redirect_blocked(shard, conn) || awaits_redirect(shard, conn))
             continue;
         conn_close_after_reply(conn, CONN_CLOSED_BY_KILL);
         blocking_refuse(shard, conn->blocked_client,

@@ -12,6 +12,7 @@ from contextlib import closing
 import pytest
 
 from support import peer_writes
+from support.barrier import has_no_reply, send_and_confirm
 from support.failpoints import failpoint_program
 from support.fake_primary import EMPTY_RDB, REPLID, CuttingProxy, FakePrimary, make_rdb
 from support.guides import code_blocks
@@ -615,6 +616,30 @@ def test_a_replica_that_leaves_during_a_promotion_is_not_listed(node, fake):
     replica.server.client().send_raw(f"PSYNC {REPLID} {fake.offset + 1} FAILOVER\r\nQUIT\r\n".encode())
     wait_until(lambda: replica.do("SET a 1") == "OK")
     wait_for_info(replica, "replication", "connected_slaves", 0)
+
+
+@pytest.mark.parametrize("is_aborted", [False, True])
+def test_redirects_wait_for_the_end_of_a_failover(node, is_aborted):
+    """As in Valkey 9.1. Until then the target would send the clients back."""
+    primary = node()
+    replica = follow(node(), primary)
+    reader, writer, blocked = clients = [primary.server.client() for _ in range(3)]
+    assert [client.do("CLIENT CAPA redirect") for client in clients] == ["OK"] * 3
+    assert primary.pipeline("SET a 1", "WAIT 1 0") == ["OK", 1]
+    blocked.send("BLPOP", "list", 0)
+    wait_for_info(primary, "clients", "blocked_clients", 1)
+    suspend(replica.server.process)
+    try:
+        assert primary.do(f"FAILOVER TO 127.0.0.1 {replica.server.port} TIMEOUT 1 FORCE") == "OK"
+        wait_until(lambda: info(primary, "master_failover_state") == "failover-in-progress")
+        send_and_confirm(primary, reader, "GET", "a")
+        send_and_confirm(primary, writer, "RPUSH", "list", "x")
+        assert has_no_reply(primary, *clients) and primary("GET", "a") == b"1"
+        assert not is_aborted or primary.do("FAILOVER ABORT") == "OK"
+    finally:
+        replica.server.process.send_signal(signal.SIGCONT)
+    expected = [b"1", 1, [b"list", b"x"]] if is_aborted else [f"REDIRECT 127.0.0.1:{replica.server.port}"] * 3
+    assert [client.reply() for client in clients] == expected
 
 
 def test_an_aborted_failover_resumes_writes_and_keeps_replicas_and_blocked_clients(node):
