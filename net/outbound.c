@@ -179,6 +179,10 @@ bool outbound_has_queued(const struct outbound *conn) {
     return conn->queued.len != 0;
 }
 
+bool outbound_is_broken(const struct outbound *conn) {
+    return io_stream_is_broken(&conn->stream);
+}
+
 void outbound_set_paused(struct outbound *conn, bool is_paused) {
     (is_paused ? io_stream_pause : io_stream_resume)(conn->set->io, &conn->stream);
 }

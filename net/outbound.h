@@ -53,6 +53,9 @@ void outbound_close(struct outbound *conn);
 /* True if written data has not been passed to the socket yet. */
 bool outbound_has_queued(const struct outbound *conn);
 
+/* True once the socket has failed. A send finds that out even while receiving is paused. */
+bool outbound_is_broken(const struct outbound *conn);
+
 /* Stops or resumes receiving, like io_stream_pause. */
 void outbound_set_paused(struct outbound *conn, bool is_paused);
 

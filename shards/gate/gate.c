@@ -138,6 +138,7 @@ static const struct cell table[GATE_ASKER_COUNT][GATE_REASON_COUNT] = {
     [GATE_FOR_EXPIRY] = {[GATE_LOADING] = WAIT(ANY), [GATE_HANDOVER] = WAIT(ANY), WAIT_FOR_CLIENT_PAUSE(ANY)},
     /* Until a FAILOVER has ended, its target may still be a replica, and would send the client back. */
     [GATE_FOR_REDIRECT] = {[GATE_STREAM_PAUSED] = WAIT(ANY)},
+    [GATE_FOR_LAST_INPUT] = {WAIT_FOR_CLIENT_PAUSE(ANY)},
 };
 #undef WAIT
 #undef REFUSE

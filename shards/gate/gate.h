@@ -67,6 +67,7 @@ enum gate_asker {
     GATE_FOR_DELAYED,     /* a command that the server issues itself, such as dropping a temporary index */
     GATE_FOR_EXPIRY,      /* active expiry and eviction */
     GATE_FOR_REDIRECT,    /* a command that a standalone replica is about to answer with REDIRECT */
+    GATE_FOR_LAST_INPUT,  /* what is left on a failed link to the primary; if it must wait, the link closes */
     GATE_ASKER_COUNT,
 };
 

@@ -44,7 +44,6 @@
 #include <ctype.h>
 #include <inttypes.h>
 #include <stdio.h>
-#include <unistd.h>
 
 enum {
     RETRY_MS = 1000,
@@ -311,14 +310,6 @@ static void close_link(struct shard *shard, const char *reason) {
         replica_link__report(shard, reason);
 }
 
-static void exit_if_configured(struct server *server) {
-    if (config_replication(server->config)->propagation_error_behavior != PROPAGATION_ERROR_PANIC &&
-        config_replication(server->config)->propagation_error_behavior != PROPAGATION_ERROR_PANIC_ON_REPLICAS)
-        return;
-    logger_log(&server->logger, LOGLEVEL_WARNING, "Exiting, as propagation-error-behavior requires.");
-    _exit(1);
-}
-
 /* I4 */
 static void back_off(struct shard *shard) {
     struct replica *replica = shard->server->repl.replica;
@@ -416,7 +407,7 @@ static void finish_closing(struct shard *shard) {
     }
     bool is_propagation_error = has_failed && !replica_policy__is_flash_failure(replica->stream.error);
     if (is_propagation_error)
-        exit_if_configured(server);
+        replica_policy__exit_if_configured(server);
     if (is_propagation_error && replica->target == REPLICA_TARGET_CURRENT &&
         config_replication(server->config)->propagation_error_behavior == PROPAGATION_ERROR_STOP) {
         replica_set_target(replica, REPLICA_TARGET_STOPPED);
@@ -646,6 +637,11 @@ static bool prepare_ack(struct shard *shard, int64_t now_ms) {
     return false;
 }
 
+static bool is_paused_by_client(const struct server *server) {
+    return server->repl.replica->state == REPLICA_LINK_UP &&
+           gate_check(server->shards[0], GATE_FOR_LAST_INPUT, CMD_WRITE, NULL) == GATE_WAIT;
+}
+
 /* `text` has room for REPL_ERROR_SIZE bytes. */
 static const char *find_fault(const struct server *server, const char *objection, int64_t now_ms,
                               char *text) {
@@ -665,9 +661,9 @@ static const char *find_fault(const struct server *server, const char *objection
     if (replica->load != NULL && replica_load__awaits_blocks(replica->load) &&
         replica_streams__find_error(replica->streams, text))
         return text;
-    /* What has arrived is used first. */
+    /* What has arrived is used first. CLIENT PAUSE may last long, so it is then kept as unapplied writes. */
     if (replica->handshake.state != REPL_HANDSHAKE_STREAMS &&
-        (!needs_input(replica) || replica->rounds != NULL))
+        (replica->rounds != NULL || (!needs_input(replica) && !is_paused_by_client(server))))
         return NULL;
     /* A primary that loses a stream closes the link, so the stream's error may be the cause. */
     if ((replica->state == REPLICA_LINK_UP || replica->input == REPLICA_INPUT_ENDED) &&
@@ -720,7 +716,8 @@ bool replica_link_maintain(struct shard *shard, const char *objection) {
     }
     if (!replica->stream.is_starved && replica->input != REPLICA_INPUT_DRAINING)
         replica->last_input_ms = now_ms; /* the primary is not the one that is late */
-    if (needs_input(replica) || !is_input_full(shard->server))
+    /* Only a socket that is read reports its end. */
+    if (needs_input(replica) || !is_input_full(shard->server) || outbound_is_broken(replica->socket))
         outbound_set_paused(replica->socket, false);
     if (replica->streams != NULL)
         limit_streams(shard);

@@ -10,6 +10,8 @@
 #include "shards/replication/replica/replica_state.h"
 #include "shards/runtime/server.h"
 
+#include <unistd.h>
+
 /* A primary sends only effects and, before Redis 7, changes to its script cache. Anything else could block
  * the link, or reconfigure this server. */
 bool replica_policy__is_supported(const struct command *command, int argc) {
@@ -63,4 +65,12 @@ bool replica_policy__skips_absent(const struct config *config) {
 void replica_policy__note_skipped(struct server *server, const char *why) {
     if (atomic_fetch_add(&server->loading->skipped, 1) < RDB_LOAD_REASONS_MAX)
         logger_log_detail(&server->logger, LOGLEVEL_WARNING, why, "Skipped in the primary's data");
+}
+
+void replica_policy__exit_if_configured(struct server *server) {
+    if (config_replication(server->config)->propagation_error_behavior != PROPAGATION_ERROR_PANIC &&
+        config_replication(server->config)->propagation_error_behavior != PROPAGATION_ERROR_PANIC_ON_REPLICAS)
+        return;
+    logger_log(&server->logger, LOGLEVEL_WARNING, "Exiting, as propagation-error-behavior requires.");
+    _exit(1);
 }

@@ -35,3 +35,6 @@ bool replica_policy__skips_absent(const struct config *config);
 
 /* Counts a key or command that was left out, and logs it unless many have been since the last full sync. */
 void replica_policy__note_skipped(struct server *server, const char *why);
+
+/* Call after a command of the primary has failed. Exits if propagation-error-behavior says so. */
+void replica_policy__exit_if_configured(struct server *server);

@@ -36,6 +36,20 @@ def wait_until_received(replica, primary):
     wait_until(lambda: int(info(replica, "slave_read_repl_offset")) >= offset)
 
 
+@pytest.mark.parametrize("streams, size", [("yes", 1), ("no", 1), ("no", 6 << 20)])
+def test_a_paused_replica_reconnects(node, streams, size):
+    """As Redis 8.8.0 does. With the large value, the replica has stopped reading."""
+    primary = node(repl_shard_streams=streams, repl_backlog_size="16mb")
+    replica = follow(node(), primary, streams=0 if streams == "no" else None)
+    hold_back(primary, replica)
+    assert primary.pipeline(("SET", "last", b"x" * size), "WAIT 1 1") == ["OK", 0]
+    wait_until(lambda: int(info(replica, "slave_read_repl_offset")) - int(info(replica, "slave_repl_offset")) >= min(size, 4 << 20))
+    assert primary("CLIENT", "KILL", "TYPE", "replica") >= 1
+    wait_until(lambda: syncs(primary) == (1, 1) and info(replica, "master_link_status") == "up")
+    assert replica.pipeline("EXISTS last", "CLIENT UNPAUSE") == [0, "OK"] and primary("WAIT", 1, 0) == 1
+    assert counts_of(replica, KEYS) == [2] * 4 and replica("STRLEN", "last") == size
+
+
 def test_a_promotion_receives_what_waits_in_the_socket(node):
     """The replica stops reading at 4 MiB."""
     primary = node(1, repl_shard_streams="no")
