@@ -2,6 +2,8 @@
 Not compared with a running server."""
 
 import hashlib
+import re
+from pathlib import Path
 
 import pytest
 
@@ -146,3 +148,15 @@ def test_a_sentinel_saves_its_roles():
         assert isinstance(node("SENTINEL", "MYID"), bytes) and node("SENTINEL", "MASTERS").code == "NOPERM"
     finally:
         site.stop()
+
+
+@pytest.mark.parametrize("rule", ["+@all", "role=worker", "(+@all)"])
+def test_the_lockout_of_the_guide_stops_a_connected_user(private, rule):
+    """Source: OPERATIONS.md. In Redis 8.8.0 too, `off` leaves connections logged in, and `-@all` does not affect selectors."""
+    guide = (Path(__file__).parents[3] / "docs/guides/OPERATIONS.md").read_text()
+    admin = private.client()
+    run(admin, "ACL SETROLE worker +@all", f"ACL SETUSER USER on nopass {rule}")
+    client = login(private, "USER")
+    assert client("EVAL", "return 1", 0) == 1
+    run(admin, re.search(r"redis-cli -r -1 (ACL SETUSER .*?) \|", guide)[1])
+    assert client("EVAL", "return 1", 0).code == "NOPERM"
