@@ -55,7 +55,7 @@ APPLICATIONS = {
     "channels_redis": Application("channels_driver.py", "python3-channels-redis", "a message to 8 receivers", 60, stops_shards=True),
     "Nchan": Application("nchan_driver.py", "libnginx-mod-nchan", "a message to 3 subscribers", 800, stops_shards=True),
     "Socket.IO": Application("socket_io_driver.js", "socket.io", "an acknowledged broadcast", 600, is_in_ci=True),
-    "rspamd": Application("rspamd_driver.py", "rspamd", "a scanned mail", 150, stops_shards=True),
+    "rspamd": Application("rspamd_driver.py", "rspamd", "a scanned mail", 150),
     "rate-limiter-flexible": Application("rate_limiter_driver.js", "rate-limiter-flexible", "a request", 8000, is_in_ci=True),
     "Redlock": Application("redlock_driver.js", "redlock", "an update under a lock", 2000, is_in_ci=True),
     "Page view, phpredis": Application("page_view_driver.php", "php-redis", "connect, PING, INFO, 10 GETs", 400),
