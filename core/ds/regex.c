@@ -25,6 +25,7 @@ struct regex {
     pcre2_code *code;
     pcre2_match_context *context;
     pcre2_match_data *match; /* may be NULL */
+    size_t bytes;            /* all that it has allocated */
     uint64_t steps_left;
     struct budget *budget; /* of the running search */
     size_t position;       /* the offset in the text at the previous step */
@@ -289,11 +290,14 @@ static int on_step(pcre2_callout_block *block, void *ctx) {
 }
 
 /* PCRE2 allocates through these two, so that its memory is part of used_memory. */
-static void *pcre_alloc(size_t bytes, ATTR_UNUSED void *ctx) {
-    return mem_alloc(bytes);
+static void *pcre_alloc(size_t bytes, void *regex) {
+    void *block = mem_alloc(bytes);
+    ((struct regex *)regex)->bytes += mem_usable(block);
+    return block;
 }
 
-static void pcre_free(void *block, ATTR_UNUSED void *ctx) {
+static void pcre_free(void *block, void *regex) {
+    ((struct regex *)regex)->bytes -= block != NULL ? mem_usable(block) : 0;
     mem_free(block);
 }
 
@@ -302,20 +306,20 @@ static struct regex *compile(struct bytes pattern, uint32_t options, char *why_o
     int error;
     PCRE2_SIZE offset;
     PCRE2_UCHAR text[120] = "";
-    pcre2_general_context *allocator = pcre2_general_context_create(pcre_alloc, pcre_free, NULL);
-    pcre2_compile_context *context = pcre2_compile_context_create(allocator);
-    pcre2_code *code = pcre2_compile((PCRE2_SPTR)(pattern.len != 0 ? pattern.ptr : ""), pattern.len, options,
-                                     &error, &offset, context);
+    struct regex *regex = mem_alloc(sizeof *regex);
+    *regex = (struct regex){.bytes = sizeof *regex, .weight = 1};
+    regex->allocator = pcre2_general_context_create(pcre_alloc, pcre_free, regex);
+    pcre2_compile_context *context = pcre2_compile_context_create(regex->allocator);
+    regex->code = pcre2_compile((PCRE2_SPTR)(pattern.len != 0 ? pattern.ptr : ""), pattern.len, options,
+                                &error, &offset, context);
     pcre2_compile_context_free(context);
-    if (code == NULL) {
-        pcre2_general_context_free(allocator);
+    if (regex->code == NULL) {
+        regex_free(regex);
         (void)pcre2_get_error_message(error, text, sizeof text);
         snprintf(why_out, REGEX_ERROR_MAX, INVALID("%s"), (const char *)text);
         return NULL;
     }
-    struct regex *regex = mem_alloc(sizeof *regex);
-    *regex = (struct regex){
-        .code = code, .allocator = allocator, .context = pcre2_match_context_create(allocator), .weight = 1};
+    regex->context = pcre2_match_context_create(regex->allocator);
     pcre2_set_callout(regex->context, on_step, regex);
     pcre2_set_heap_limit(regex->context, BACKTRACK_KIB_MAX);
     pcre2_set_match_limit(regex->context, UINT32_MAX);
@@ -426,6 +430,10 @@ void regex_free(struct regex *regex) {
     pcre2_code_free(regex->code);
     pcre2_general_context_free(regex->allocator);
     mem_free(regex);
+}
+
+size_t regex_bytes(const struct regex *regex) {
+    return regex != NULL ? regex->bytes : 0;
 }
 
 bool regex_search(struct regex *regex, struct bytes text, uint64_t *steps_left, struct budget *budget) {

@@ -28,6 +28,9 @@ struct regex *regex_new_unicode(struct bytes pattern, bool is_whole, uint64_t *s
 /* NULL is allowed. */
 void regex_free(struct regex *regex);
 
+/* The memory that the pattern holds, which a search can change; 0 for NULL. */
+size_t regex_bytes(const struct regex *regex);
+
 /* True if a part of `text` matches. Each pattern item tried and each byte passed subtracts one step from *steps_left.
  * Each step is also spent from `budget`. If the steps, the budget or the memory for backtracking run out, it returns
  * false and sets *steps_left to 0. */

@@ -48,6 +48,9 @@ bool json_path_is_legacy(struct bytes text);
 bool json_path_init(struct json_path *path, struct bytes text, struct buf *why) ATTR_MUST_USE;
 void json_path_deinit(struct json_path *path);
 
+/* The memory that the path holds. json_path_find can change it, because it compiles regular expressions. */
+size_t json_path_bytes(const struct json_path *path);
+
 /* The name that the last path segment selects, borrowed from the path. The pointer is NULL if it selects anything but
  * one name. */
 struct bytes json_path_last_name(const struct json_path *path);

@@ -463,6 +463,14 @@ void json_path_deinit(struct json_path *path) {
     DYNARRAY_DEINIT(&path->patterns);
 }
 
+size_t json_path_bytes(const struct json_path *path) {
+    size_t bytes = path->parts.capacity * sizeof *path->parts.items + path->strings.cap + path->literals.cap +
+                   path->patterns.capacity * sizeof *path->patterns.items;
+    for (size_t i = 0; i < path->patterns.count; i++)
+        bytes += path->patterns.items[i].text.cap + regex_bytes(path->patterns.items[i].regex);
+    return bytes;
+}
+
 struct bytes json_path_last_name(const struct json_path *path) {
     if (path->is_root)
         return BYTES_NONE;

@@ -696,12 +696,12 @@ static void run_start(struct exec *x, struct search_run *run) {
     run->input.limits = (struct search_limits){
         .search_rows_max = (uint64_t)config_search(config)->search_max_search_results,
         .aggregate_rows_max = (uint64_t)config_search(config)->search_max_aggregate_results,
-        .bytes_max = search_shared_query_bytes_max(shard),
         .timeout_ms = config_search(config)->search_timeout,
         .default_dialect = (unsigned)config_search(config)->search_default_dialect,
         .default_scorer = config_search(config)->search_default_scorer,
         .affix_bytes_min = (uint64_t)config_search(config)->search_min_prefix,
     };
+    search_shared_set_limits(shard, &run->input.limits);
     /* CLUSTER QUERY is the only internal command that starts a query. */
     bool is_valid = !(x->command->flags & CMD_INTERNAL) || run_read_inquiry(run);
     run_leave_handler(x, run, !is_valid || run_proceed(shard, run, run_begin(shard, run)));

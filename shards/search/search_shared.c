@@ -59,16 +59,25 @@ static bool fits_maxmemory(const struct shard *shard, size_t added_bytes) {
            eviction_peek_total_bytes(shard) + limit / FULL_GAP_DIVISOR + COUNTED_UNIT_BYTES <= limit;
 }
 
-uint64_t search_shared_query_bytes_max(const struct shard *shard) {
+/* The memory that maxmemory leaves for queries. */
+static uint64_t room_for_queries(const struct shard *shard) {
     const struct config *config = shard->engine.config;
     if (!eviction_has_limit(shard))
-        return config_search(config)->search_max_query_memory;
+        return UINT64_MAX;
     uint64_t total = eviction_peek_total_bytes(shard),
              share = config_memory(config)->maxmemory / MAXMEMORY_DIVISOR;
     uint64_t free_bytes =
         config_memory(config)->maxmemory > total ? config_memory(config)->maxmemory - total : 0;
-    uint64_t room = MAX_OF(free_bytes, share) + 2 * COUNTED_UNIT_BYTES;
-    return MIN_OF(room, config_search(config)->search_max_query_memory);
+    return MAX_OF(free_bytes, share) + 2 * COUNTED_UNIT_BYTES;
+}
+
+void search_shared_set_limits(const struct shard *shard, struct search_limits *limits) {
+    uint64_t room = room_for_queries(shard),
+             setting = config_search(shard->engine.config)->search_max_query_memory;
+    uint64_t total = MIN_OF(room / SEARCH_SHARED_QUERIES, setting) * SEARCH_SHARED_QUERIES;
+    uint64_t share = server_budget_share(shard->server, total, COUNTED_UNIT_BYTES);
+    limits->bytes_max = MIN_OF(room, setting);
+    limits->plan_bytes_max = MIN_OF(limits->bytes_max, share); /* every shard builds the same plan */
 }
 
 static bool is_within_limit(const struct shard *shard, size_t total_bytes) {

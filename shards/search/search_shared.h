@@ -5,7 +5,7 @@
 
 #include "core/base/dynarray.h"
 #include "core/search/catalog/search_catalog.h"
-#include "core/search/results/search_rows.h"
+#include "core/search/results/search_part.h"
 #include "shards/acl/acl_enforce.h"
 
 #include <pthread.h>
@@ -43,9 +43,9 @@ struct search_shared {
 void search_shared_init(struct search_shared *shared);
 void search_shared_deinit(struct search_shared *shared);
 
-/* Returns the most memory that one query could take now. search_shared_count is asked only between the steps of a
- * query, so each step must keep to this limit by itself. */
-uint64_t search_shared_query_bytes_max(const struct shard *shard);
+/* Sets bytes_max and plan_bytes_max to what one query could take now. search_shared_count is asked only between the
+ * steps of a query, so each step must keep to these limits by itself. */
+void search_shared_set_limits(const struct shard *shard, struct search_limits *limits);
 
 /* Records that a task now uses `bytes`. *counted is the amount recorded for that task so far. It starts at 0, and the
  * task must end with a call for 0 bytes. Returns false if the task has grown, and all queries together are over their

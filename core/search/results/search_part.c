@@ -19,6 +19,7 @@
 
 #include "core/base/dynarray.h"
 #include "core/base/mem.h"
+#include "core/json/json_path.h"
 #include "core/search/query/search_explain.h"
 #include "core/search/results/search_batch.h"
 #include "core/search/results/search_rows_internal.h"
@@ -135,7 +136,8 @@ int64_t search_part_timeout_ms(const struct search_part *part) {
 
 /* The part of the memory that can grow while a row is read. */
 static size_t current_row_bytes(const struct search_part *part) {
-    return part->scratch.bytes + part->list.cap + part->tags.capacity * sizeof *part->tags.items +
+    return part->input.path_bytes + part->scratch.bytes + part->list.cap +
+           part->tags.capacity * sizeof *part->tags.items +
            (part->rows != NULL ? search_rows_bytes(part->rows) : 0);
 }
 
@@ -194,8 +196,11 @@ static struct search_value read_field(struct search_part *part, const struct sea
     double number;
     if (!open_document(part))
         return (struct search_value){.kind = SEARCH_VALUE_ABSENT};
+    size_t path_bytes = source->is_own_path ? json_path_bytes(source->path) : 0;
     struct search_value value = search_document_get(&part->loader, source->identifier, source->path,
                                                     source->form, &part->scratch, part->rows->pool.budget);
+    if (source->is_own_path)
+        part->input.path_bytes = part->input.path_bytes - path_bytes + json_path_bytes(source->path);
     bool is_number = source->kind == SEARCH_SOURCE_NUMBER && search_value_to_number(value, &number);
     return is_number ? search_value_of_number(number) : value;
 }
@@ -398,8 +403,8 @@ ATTR_NOINLINE static bool add_hit(struct search_part *part, struct buf *why) {
             source->is_early ? read_column(part, source) : (struct search_value){.kind = SEARCH_VALUE_ABSENT};
         if (!count_copy(part, &copies, rows->values[i].len, why))
             return false;
-        if (UNLIKELY(copies.bytes > rows->limits.bytes_max))
-            return search_rows__check_bytes(rows, copies.bytes, why);
+        if (UNLIKELY(copies.bytes + part->input.path_bytes > rows->limits.bytes_max))
+            return search_fail(why, SEARCH_MEMORY_ERROR);
     }
     if (!check_paths(part, why) || !search_rows__push(rows, &part->scratch, why, &kept))
         return false;

@@ -22,6 +22,7 @@ struct search_limits {
     uint64_t search_rows_max;    /* FT.SEARCH: the limit for the offset of LIMIT, and for its count */
     uint64_t aggregate_rows_max; /* FT.AGGREGATE: the limit for LIMIT, and for the rows of a result */
     uint64_t bytes_max;          /* the memory of one part, and of the merged result */
+    uint64_t plan_bytes_max;     /* the memory of the parsed command in one part; 0: no limit but bytes_max */
     int64_t timeout_ms;          /* for a command without TIMEOUT; 0: none */
     unsigned default_dialect;
     unsigned default_scorer;  /* see search_scorer_at */

@@ -28,6 +28,7 @@ struct builder {
     const struct search_schema *schema;
     struct arena *arena;
     struct buf *why;
+    uint64_t bytes_max;
     bool has_blocking, has_group, loads_all;
     bool shows_all_matches; /* JSON in dialect 3 or 4 */
     /* These fields describe the current rows: the documents, or the groups of the last GROUP stage. */
@@ -54,7 +55,10 @@ static unsigned add_column(struct builder *b, struct search_source source) {
     return b->width++;
 }
 
-static bool check_width(const struct builder *b) {
+/* Call after each clause or path, because a plan can be a hundred times as large as its text. */
+static bool check_size(const struct builder *b) {
+    if (b->arena->bytes + b->input->arena.bytes + b->input->path_bytes > b->bytes_max)
+        return search_fail(b->why, SEARCH_MEMORY_ERROR);
     return b->width <= SEARCH_COLUMNS_MAX ||
            search_fail(b->why, "SEARCH_LIMIT_OVER More than %d properties", SEARCH_COLUMNS_MAX);
 }
@@ -153,6 +157,7 @@ static unsigned matches_column(struct builder *b, struct search_property *proper
     bool is_sortable = field->path == source->path && (field->flags & SEARCH_SORTABLE);
     struct search_source all = {.kind = SEARCH_SOURCE_FIELD,
                                 .path = source->path,
+                                .is_own_path = source->is_own_path,
                                 .form = is_sortable ? SEARCH_JSON_SORTABLE : SEARCH_JSON_ALL_MATCHES};
     return property->matches_column = add_column(b, all);
 }
@@ -167,7 +172,7 @@ static bool show_all_matches(struct builder *b) {
             source_of(b, property->column)->kind = SEARCH_SOURCE_STAGE; /* so that it is not read */
         property->column = property->matches_column;
     }
-    return check_width(b);
+    return check_size(b);
 }
 
 /* ---- LOAD and RETURN ---- */
@@ -178,7 +183,9 @@ static struct json_path *compile_path(struct builder *b, struct bytes text) {
         return NULL;
     struct json_path *path = arena_zalloc(&b->input->arena, sizeof *path);
     DYNARRAY_PUSH(&b->input->paths, path);
-    return search_schema_init_path(path, text) ? path : NULL;
+    bool is_valid = search_schema_init_path(path, text);
+    b->input->path_bytes += json_path_bytes(path);
+    return is_valid ? path : NULL;
 }
 
 static unsigned load_column(struct builder *b, struct bytes identifier) {
@@ -195,6 +202,7 @@ static unsigned load_column(struct builder *b, struct bytes identifier) {
         source.kind = SEARCH_SOURCE_KEY;
     else if (b->schema->is_json && (source.path = compile_path(b, identifier)) == NULL)
         source.kind = SEARCH_SOURCE_STAGE; /* always absent */
+    source.is_own_path = field == NULL && source.path != NULL;
     return add_column(b, source);
 }
 
@@ -233,7 +241,7 @@ static bool load_list(struct builder *b, struct search_args list, bool is_return
                 return search_fail(b->why, "SEARCH_PARSE_ARGS Alias for %s cannot be `AS`", keyword);
         }
         load(b, identifier, name);
-        if (!check_width(b))
+        if (!check_size(b))
             return false;
     }
     return true;
@@ -488,7 +496,7 @@ static bool build_distances(struct builder *b, const struct search_query *query)
             continue;
         unsigned column =
             add_column(b, (struct search_source){.kind = SEARCH_SOURCE_DISTANCE, .nth = i, .is_early = true});
-        if (!add_property(b, name, column) || !check_width(b))
+        if (!add_property(b, name, column) || !check_size(b))
             return false;
         if (is_knn) {
             set_order(b, &(struct search_sort_key){column, false}, 1, false);
@@ -506,7 +514,7 @@ static bool build_query(struct builder *b, const struct search_request *request)
     if (request->flags & SEARCH_ADDSCORES)
         put_property(b, BYTES_LIT("__score"), score_column(b));
     for (const struct search_clause *clause = request->clauses; clause != NULL; clause = clause->next)
-        if (!build_clause(b, clause) || !check_width(b))
+        if (!build_clause(b, clause) || !check_size(b))
             return false;
     if (b->plan->score_column >= 0 || (request->flags & (SEARCH_WITHSCORES | SEARCH_ADDSCORES)))
         b->input->match.scorer = request->scorer;
@@ -594,7 +602,7 @@ static bool build_hybrid(struct builder *b, const struct search_request *request
     if (!build_fused_properties(b, request))
         return false;
     for (const struct search_clause *clause = request->clauses; clause != NULL; clause = clause->next)
-        if (!is_load(clause) && !(build_clause(b, clause) && check_width(b)))
+        if (!is_load(clause) && !(build_clause(b, clause) && check_size(b)))
             return false;
     if (b->plan->stage_count == SEARCH_FUSION_STAGE + 1)
         add_sort(b, 0, UINT64_MAX);
@@ -626,7 +634,7 @@ static bool build_excerpts(struct builder *b, const struct search_request *reque
         if (!search_style_is_plain(styles->fields[source.nth]))
             property->column = add_column(b, source);
     }
-    return check_width(b);
+    return check_size(b);
 }
 
 static bool build_tag_values(struct builder *b, struct bytes name) {
@@ -694,6 +702,8 @@ bool search_plan_build(const struct search_part_options *options, struct arena *
                         .schema = schema,
                         .arena = arena,
                         .why = why,
+                        .bytes_max =
+                            options->limits.plan_bytes_max != 0 ? options->limits.plan_bytes_max : UINT64_MAX,
                         .shows_all_matches = schema->is_json && request.query.dialect >= 3,
                         .identity_count = 1};
     add_column(&b, (struct search_source){.kind = SEARCH_SOURCE_KEY, .is_early = true});

@@ -14,6 +14,9 @@
 
 enum { SEARCH_COLUMNS_MAX = 2048, SEARCH_KEY_COLUMN = 0 };
 
+#define SEARCH_MEMORY_ERROR                                                                                  \
+    "SEARCH_OOM The query needs too much memory; see search-max-query-memory and maxmemory"
+
 /* In FT.HYBRID, the first stage sorts each of the two lists. This stage, a SORT by key, then unites them. */
 enum { SEARCH_FUSION_STAGE = 1 };
 
@@ -36,6 +39,7 @@ struct search_source {
     unsigned nth;            /* field of the schema, or vector of the query */
     struct bytes identifier; /* of a field */
     struct json_path *path;
+    bool is_own_path; /* `path` is one of search_plan_input.paths, and does not belong to the schema */
     /* A stage up to the first blocking one needs the column. The other columns are *late*: they are read only for the
      * rows that this stage keeps. */
     bool is_early;
@@ -123,6 +127,7 @@ struct search_plan_input {
     struct search_styles styles;
     struct DYNARRAY(struct search_source) sources; /* one for each column */
     struct DYNARRAY(struct json_path *) paths;     /* compiled for LOAD and RETURN; owned */
+    size_t path_bytes;                             /* the sum of json_path_bytes over `paths` */
     struct arena arena;
 };
 

@@ -66,9 +66,7 @@ size_t search_rows_bytes(const struct search_rows *rows) {
 }
 
 bool search_rows__check_bytes(const struct search_rows *rows, size_t bytes, struct buf *why) {
-    return bytes <= rows->limits.bytes_max ||
-           search_fail(
-               why, "SEARCH_OOM The query needs too much memory; see search-max-query-memory and maxmemory");
+    return bytes <= rows->limits.bytes_max || search_fail(why, SEARCH_MEMORY_ERROR);
 }
 
 struct search_cursor_options search_rows_cursor_options(const struct search_rows *rows) {

@@ -55,6 +55,28 @@ def test_copies_of_a_value_stop_at_the_memory_limit(small_server, patient, steps
         assert patient(*f"FT.AGGREGATE i * LOAD 1 t {steps}".split()).code == "SEARCH_OOM"
 
 
+LONG_PATHS = [f"$.p{n}" + ".a" * 4000 for n in range(300)]
+PATTERN_PATHS = ["$[?" + "||".join(f'@=~"{n}?x."' for n in range(32)) + f"].p{path}" for path in range(100)]
+LARGE_PLANS = {
+    "return": ("FT.SEARCH", "i", "*", "RETURN", 300, *LONG_PATHS),
+    "load": ("FT.AGGREGATE", "i", "*", "LOAD", 300, *LONG_PATHS),
+    "invalid paths": ("FT.SEARCH", "i", "*", "RETURN", 300, *(path + "[" for path in LONG_PATHS)),
+    "expressions": ("FT.AGGREGATE", "i", "*", *["FILTER", "+".join(["(" + "+".join("1" * 40) + ")"] * 40)] * 250),
+    "regular expressions": ("FT.SEARCH", "i", "*", "RETURN", 100, *PATTERN_PATHS),
+}
+
+
+@pytest.mark.parametrize("plan", LARGE_PLANS)
+def test_the_parsed_command_counts_as_memory_of_the_query(new_server, plan):
+    """Each shard has a copy of it, and all queries together may take four times the limit (docs/guides/LIMITS.md)."""
+    server = new_server(shards=16, args={"search-timeout": 0, "search-max-query-memory": "8mb"})
+    client = server.client()
+    run(client, ["FT.CREATE i ON JSON SCHEMA $.t TAG", ("JSON.SET", "a", "$", json.dumps({"t": "aaax", "n": [0] * 50000}))])
+    with growth_below(server, 80 << 20):
+        assert "SEARCH_OOM" in str(client(*LARGE_PLANS[plan]))
+    assert client("FT.SEARCH", "i", "*", "RETURN", 3, LONG_PATHS[0], PATTERN_PATHS[0], "$.t") == [1, b"a", [b"$.t", b"aaax"]]
+
+
 def test_many_names_for_one_value_are_refused_before_they_are_copied(new_server):
     """Each shard used to copy search-max-query-memory without a pause."""
     server = new_server(shards=2, args={"search-timeout": 0})
