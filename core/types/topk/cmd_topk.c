@@ -50,8 +50,6 @@ void cmd_topk_reserve(struct exec *x) {
 
 /* ---- adding ---- */
 
-enum { FREE_LEADERS = 1000 }; /* scanning this many leaders per item is exempt from the work limit */
-
 static void reply_expelled(void *out, struct bytes item) {
     resp_bulk(out, item);
 }
@@ -62,9 +60,7 @@ static void add_items(struct exec *x, int stride) {
     struct cmd_sketch c;
     struct topk *t = cmd_sketch_open_existing(x, VALUE_TOPK, REPLY_ERR_TOPK_MISSING, &c);
     int64_t item_count = (x->argc - 2) / stride;
-    /* Each item is looked for among all k leaders, at about a nanosecond each. */
-    if (t == NULL || !cmd_require(x, item_count * (t->k - (int64_t)FREE_LEADERS) <= exec_work_max(x),
-                                  REPLY_ERR_WORK_LIMIT))
+    if (t == NULL)
         return;
     resp_array(x->out, (size_t)item_count);
     int end = 2;

@@ -66,10 +66,15 @@ def test_cms_merge_adds_the_weights_of_a_repeated_source(private):
     assert client("CMS.QUERY", "b", "x") == [1]
 
 
+def test_a_batch_for_a_large_top_k_is_not_refused(new_server):
+    """Redis 8.8 documents no limit for TOPK.ADD. A long one becomes busy (test_busy_command.py)."""
+    client = new_server(shards=1, args={"command-work-limit": "1"}).client()
+    assert client.pipeline("TOPK.RESERVE k 20000", ("TOPK.ADD", "k", *range(100))) == ["OK", [None] * 100]
+
+
 REPEATED_INDEXES = "$" + ("[" + ",".join("0" * 60) + "]") * 2
 LIMITED = {
     "tdigest": (["TDIGEST.CREATE s COMPRESSION 1000", ("TDIGEST.ADD", "s", *range(1000))], ("TDIGEST.MERGE", "k", 200, *"s" * 200), WORK_LIMIT),
-    "topk": (["TOPK.RESERVE k 20000"], ("TOPK.ADD", "k", *range(100)), WORK_LIMIT),
     "json": (["JSON.SET k $ [[[]]]"], ("JSON.ARRAPPEND", "k", REPEATED_INDEXES, '"%s"' % ("x" * 200)), "ERR the path needs too many steps"),
 }
 
