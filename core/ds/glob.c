@@ -329,19 +329,6 @@ bool glob_is_linear(struct bytes pattern) {
     return true;
 }
 
-/* Each '*' before the end can lead to backtracking, and each class to its masks and as much backtracking again. */
-int64_t glob_work_max(struct bytes pattern, size_t text_bytes) {
-    int64_t searches = 0, classes = 0;
-    for (size_t i = 0; i < pattern.len; i++) {
-        searches += pattern.ptr[i] == '*' && i + 1 < pattern.len;
-        classes += pattern.ptr[i] == '[' && searches != 0;
-    }
-    if (searches == 0)
-        return (int64_t)pattern.len;
-    return 2 * (int64_t)text_bytes + 8 * (int64_t)pattern.len + searches * 2 * RETRY_WORK_MAX +
-           classes * 3 * CLASS_MASK_WORK;
-}
-
 bool glob_is_literal(struct bytes pattern) {
     for (size_t i = 0; i < pattern.len; i++)
         if (strchr("*?[\\", pattern.ptr[i]) && pattern.ptr[i] != '\0')

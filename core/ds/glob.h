@@ -37,8 +37,5 @@ bool glob_match_within(struct bytes pattern, struct bytes text, enum glob_flags 
 /* False if a part between two '*' has more than GLOB_SEGMENT_MAX elements, and one of them is '?' or a class. */
 bool glob_is_linear(struct bytes pattern) ATTR_PURE;
 
-/* An upper bound on the work of matching a linear pattern with a text of at most `text_bytes`. */
-int64_t glob_work_max(struct bytes pattern, size_t text_bytes) ATTR_PURE;
-
 /* True if the pattern has no special byte, so that it matches exactly its own text. */
 bool glob_is_literal(struct bytes pattern) ATTR_PURE;

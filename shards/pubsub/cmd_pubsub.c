@@ -163,22 +163,11 @@ void cmd_subscribe(struct exec *x) {
     subscribe(x);
 }
 
-/* Publishers pay for a connection's patterns with each message, so these are limited like the work of one command. */
 void cmd_psubscribe(struct exec *x) {
-    const struct subscriptions *subscriptions = shard_conn_of(x->conn)->subscriptions;
-    int64_t before = subscriptions != NULL ? subscriptions->pattern_work : 0, added = 0;
-    for (int i = 1; i < x->argc; i++) {
+    for (int i = 1; i < x->argc; i++)
         if (!scan_args_check_pattern(x, x->argv[i]))
             return;
-        if (!pubsub_is_subscribed(x->host, x->conn, TOPIC_PATTERNS, x->argv[i]))
-            added += topics_pattern_work(x->argv[i]);
-    }
-    if (added != 0 && before + added > exec_work_max(x))
-        resp_error(x->out,
-                   BYTES_LIT("ERR the patterns of this connection need too much work per message; use "
-                             "fewer or simpler ones, or raise command-work-limit"));
-    else
-        subscribe(x);
+    subscribe(x);
 }
 
 void cmd_ssubscribe(struct exec *x) {

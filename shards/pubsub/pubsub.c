@@ -156,13 +156,6 @@ void pubsub_subscribe(struct shard *shard, struct conn *conn, enum topic_kind ki
     pubsub_note_change(shard, conn);
 }
 
-bool pubsub_is_subscribed(const struct shard *shard, const struct conn *conn, enum topic_kind kind,
-                          struct bytes name) {
-    const struct topics *topics = &shard->pubsub->of[kind];
-    const struct topic *topic = topics_find(topics, name, keyhash_hash(name, shard->engine.hash_seed));
-    return topic != NULL && topics_is_subscribed(topics, topic, conn);
-}
-
 void pubsub_unsubscribe(struct shard *shard, struct conn *conn, enum topic_kind kind, struct bytes name) {
     struct topics *topics = &shard->pubsub->of[kind];
     uint64_t hash = keyhash_hash(name, shard->engine.hash_seed);

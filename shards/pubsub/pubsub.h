@@ -73,9 +73,6 @@ bool pubsub_pin(struct shard *shard, enum topic_kind kind, struct bytes name);
 /* Releases a pin, once all shards have seen the registration. */
 void pubsub_unpin(struct shard *shard, enum topic_kind kind, struct bytes name);
 
-bool pubsub_is_subscribed(const struct shard *shard, const struct conn *conn, enum topic_kind kind,
-                          struct bytes name);
-
 /* Subscribe and unsubscribe a connection of this shard. Both are idempotent. */
 void pubsub_subscribe(struct shard *shard, struct conn *conn, enum topic_kind kind, struct bytes name);
 void pubsub_unsubscribe(struct shard *shard, struct conn *conn, enum topic_kind kind, struct bytes name);

@@ -127,17 +127,14 @@ static uint32_t topics_index_of(const struct topics *topics, const struct topic 
     return mine;
 }
 
-bool topics_is_subscribed(const struct topics *topics, const struct topic *topic, const struct conn *conn) {
+static bool topics_is_subscribed(const struct topics *topics, const struct topic *topic,
+                                 const struct conn *conn) {
     return topics_index_of(topics, topic, conn) < topics_count(conn, topics->kind);
 }
 
 /* The memory charged to a subscriber, as if it were the topic's only one. */
 static size_t topic_conn_bytes(const struct topic *topic) {
     return sizeof(struct subscription) + sizeof(struct topic_subscriber) + sizeof *topic + topic->name_len;
-}
-
-int64_t topics_pattern_work(struct bytes pattern) {
-    return TOPICS_BYTE_WORK * glob_work_max(pattern, TOPICS_SHORT_CHANNEL_BYTES);
 }
 
 bool topics_subscribe(struct topics *topics, struct topic *topic, struct conn *conn) {
@@ -159,8 +156,6 @@ bool topics_subscribe(struct topics *topics, struct topic *topic, struct conn *c
     s->of[kind][mine] = (struct subscription){topic, topic->count, conn->user ? conn->user->id : 0}; /* I1 */
     topic->subscribers[topic->count++] = (struct topic_subscriber){conn, mine};
     s->count[kind]++;
-    if (kind == TOPIC_PATTERNS)
-        s->pattern_work += topics_pattern_work(topic_name(topic));
     conn->feature_bytes += topic_conn_bytes(topic);
     topics->subscribers++;
     return true;
@@ -183,8 +178,6 @@ bool topics_unsubscribe(struct topics *topics, struct topic *topic, struct conn 
         list[mine] = last;
         last.topic->subscribers[last.at].at = mine;
     }
-    if (kind == TOPIC_PATTERNS)
-        shard_conn_of(conn)->subscriptions->pattern_work -= topics_pattern_work(topic_name(topic));
     conn->feature_bytes -= topic_conn_bytes(topic);
     topics->subscribers--;
     return true;

@@ -70,7 +70,6 @@ struct subscriptions {
     struct subscription *of[TOPIC_KINDS];
     uint32_t count[TOPIC_KINDS];
     uint32_t cap[TOPIC_KINDS];
-    int64_t pattern_work; /* the sum of topics_pattern_work over the patterns */
 };
 
 /* The number of topics of this kind to which the connection is subscribed. */
@@ -108,9 +107,6 @@ struct topic *topics_get(struct topics *topics, struct bytes name, uint64_t hash
  * TOPICS_PREFIX_BYTES_MAX. For the pattern `news.*` it is `news.`. */
 struct bytes topics_prefix(enum topic_kind kind, struct bytes name);
 
-/* The most work that a pattern can add to a message with a short channel name. */
-int64_t topics_pattern_work(struct bytes pattern);
-
 /* An iterator over the patterns or tracking prefixes that may match a channel or key, because that name begins with
  * their topics_prefix. The caller must still test each candidate. Iterating costs one lookup for each distinct length
  * of a prefix, however many topics there are. No topic may be added or freed meanwhile. Fields are private. */
@@ -131,8 +127,6 @@ const struct topic *topics_next_candidate(struct topics_candidates *candidates);
 
 /* Frees the topic if nobody refers to it. */
 void topics_release(struct topics *topics, struct topic *topic);
-
-bool topics_is_subscribed(const struct topics *topics, const struct topic *topic, const struct conn *conn);
 
 /* Adds a subscriber. Returns false if it was already subscribed. */
 bool topics_subscribe(struct topics *topics, struct topic *topic, struct conn *conn);

@@ -136,29 +136,18 @@ def test_pubsub_channels_limits_the_work_of_a_long_pattern(new_server):
     assert client("PUBSUB", "CHANNELS", "[%s]" % ("7" * 500)) == [b"7"]
 
 
-@pytest.mark.parametrize("many", [[f"*{n}*" for n in range(250)], ["*[a-c]" * 450]], ids=["searches", "classes"])
-def test_the_patterns_of_one_connection_are_limited(new_server, many):
-    server = new_server(shards=2, args={"command-work-limit": "4"})
-    client, more = server.client(resp=3), ["x" + pattern for pattern in many]
-
-    def change(command, patterns):
-        client.send(command, *patterns)
-        return [client.read() for _ in patterns][-1][2]
-
-    assert change("PSUBSCRIBE", many) == len(many)
-    client.send("PSUBSCRIBE", *many)  # a repetition adds no work
-    assert all(client.read() == [b"psubscribe", pattern.encode(), len(many)] for pattern in many)
-    assert "too much work per message" in client("PSUBSCRIBE", *more)
-    assert change("PSUBSCRIBE", [f"{n}:*" for n in range(5000)]) == len(many) + 5000
-    assert change("PUNSUBSCRIBE", many) == 5000
-    assert change("PSUBSCRIBE", more) == len(many) + 5000
+def test_a_connection_may_have_any_number_of_patterns(new_server):
+    """As in Redis 8.8.0. A message is compared only with the patterns that have its prefix."""
+    server, patterns = new_server(shards=2, args={"command-work-limit": "1"}), [f"user:{n}:*:events" for n in range(1000)]
+    subscriber, _ = subscribe_to_patterns(server, patterns, "other")
+    assert server.client().do("PUBLISH user:7:web:events m") == 1 and subscriber.read()[1] == b"user:7:*:events"
 
 
 def subscribe_to_patterns(server, patterns, channel):
     """Returns a client that is subscribed to the patterns, and one that is subscribed to the channel. Then lowers the limit."""
     by_pattern, by_name = server.client(), server.client()
     by_pattern.send("PSUBSCRIBE", *patterns)
-    assert [by_pattern.read()[2] for _ in patterns][-1] == len(patterns)
+    assert all(by_pattern.read()[2] == n + 1 for n in range(len(patterns)))
     by_name.pipeline(("SUBSCRIBE", channel), "SUBSCRIBE end")
     assert server.client().do("CONFIG SET command-work-limit 1") == "OK"
     return by_pattern, by_name
