@@ -215,21 +215,27 @@ unsigned pubsub_find_shards(const struct shard *shard, const struct command *com
     return subscriber_index_find(shard->server->subscribers, pubsub_kind(command), channel, shards_out);
 }
 
-/* Each candidate may search the whole name, and copies it if it matches. The homes are asked, and not this shard's own
- * subscriptions, so that all shards come to the same result. */
-static bool is_too_long_for_patterns(const struct shard *shard, struct bytes channel) {
-    if (LIKELY(channel.len <= TOPICS_SHORT_CHANNEL_BYTES))
-        return false;
-    struct budget limit = budget_fixed(exec_engine_work_max(&shard->engine));
+/* True if the patterns need more than command-work-limit for this channel. Each candidate searches the name, and copies
+ * it if it matches. Without `is_exact`, each is assumed to pass over all of it. The homes are asked, and not this
+ * shard's own subscriptions, so that all shards come to the same result. */
+static bool exceeds_work_limit(const struct shard *shard, struct bytes channel, bool is_exact) {
+    struct budget limit = budget_fixed(exec_engine_work_max(&shard->engine) / TOPICS_BYTE_WORK);
     for (unsigned i = 0; i < shard->server->shard_count && !budget_has_ended(&limit); i++) {
         struct pubsub *home = shard->server->shards[i]->pubsub;
         pthread_mutex_lock(&home->home_mutex);
         struct topics_candidates candidates = topics_candidates_of(&home->home[TOPIC_PATTERNS], channel);
-        while (budget_has_left(&limit) && topics_next_candidate(&candidates) != NULL)
-            budget_charge(&limit, TOPICS_BYTE_WORK * (int64_t)channel.len);
+        for (const struct topic *topic;
+             budget_has_left(&limit) && (topic = topics_next_candidate(&candidates)) != NULL;)
+            if (!is_exact || glob_match_spending(topic_name(topic), channel, GLOB_CASE, &limit))
+                budget_charge(&limit, (int64_t)channel.len);
         pthread_mutex_unlock(&home->home_mutex);
     }
     return budget_has_ended(&limit);
+}
+
+static bool is_too_long_for_patterns(const struct shard *shard, struct bytes channel) {
+    return UNLIKELY(channel.len > TOPICS_SHORT_CHANNEL_BYTES) && exceeds_work_limit(shard, channel, false) &&
+           exceeds_work_limit(shard, channel, true);
 }
 
 bool pubsub_check_channel(struct exec *x, const struct command *command, struct bytes channel) {

@@ -166,15 +166,17 @@ def test_publish_limits_the_length_of_the_channel_times_the_patterns(new_server,
     assert client.pipeline("CONFIG SET command-work-limit 9", publish) == ["OK", 1]
 
 
-def test_patterns_with_other_prefixes_do_not_limit_a_channel(new_server):
-    server, channel = new_server(shards=2), "7:" + "x" * 2000
-    subscribe_to_patterns(server, [f"{n}:*" for n in range(1000)], channel)
+@pytest.mark.parametrize("start", ["a", "?"])
+def test_patterns_that_fail_early_do_not_limit_a_channel(new_server, start):
+    """As in Redis 8.8.0."""
+    server, channel = new_server(shards=2), "a7:" + "x" * 2000
+    subscribe_to_patterns(server, [f"{start}{n}:*" for n in range(1000)], channel)
     assert server.client()("PUBLISH", channel, "m") == 2
 
 
 def test_the_event_of_a_very_long_key_skips_too_many_patterns(new_server):
     server, key = new_server(shards=2, args={"notify-keyspace-events": "K$"}), "x" * 2000 + "7"
-    by_pattern, by_name = subscribe_to_patterns(server, [f"*{n}" for n in range(1000)], f"__keyspace@0__:{key}")
+    by_pattern, by_name = subscribe_to_patterns(server, [f"*x{n}*" for n in range(1000)], f"__keyspace@0__:{key}")
     assert server.client().pipeline(("SET", key, 1), "SET x7 1") == ["OK", "OK"]
     assert by_name.read()[2] == b"set" and by_pattern.read()[2] == b"__keyspace@0__:x7"
     wait_until(lambda: "Pattern subscribers have missed a message" in server.log())
