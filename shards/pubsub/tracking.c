@@ -21,6 +21,7 @@
 
 #include "core/base/keyhash.h"
 #include "core/base/mem.h"
+#include "core/base/min_max.h"
 #include "core/command/command_id.h"
 #include "core/config/sections/clients.h"
 #include "core/config/sections/memory.h"
@@ -32,7 +33,9 @@
 enum {
     TRACKING_EVICT_MAX = 100, /* keys evicted per call */
     TRACKING_HELD_BYTES_MAX = 1 << 20,
-    TRACKING_SHARE_MIN = 1000,      /* per-shard limits from this size on are enforced locally */
+    TRACKING_BATCH_KEYS = 32, /* a table changes by this much before the totals are updated */
+    TRACKING_BATCH_BYTES = 8 << 10,
+    TRACKING_SHARE_MIN = 1000,      /* for a limit of fewer keys per shard, the totals are not exact enough */
     TRACKING_MAXMEMORY_DIVISOR = 4, /* the tables may take a quarter of maxmemory */
     TRACKING_SHARE_BYTES_MIN = 64 << 10,
 };
@@ -163,8 +166,18 @@ void tracking_send_invalidation(struct shard *shard, struct conn *conn, struct b
 
 /* Publishes the number of tracked keys, which other shards read when the limit is small. */
 static void tracking_publish(struct shard *shard) {
-    atomic_store_explicit(&shard->tracking->published_tracked, shard->tracking->table.keys.count,
-                          memory_order_relaxed);
+    struct tracking *t = shard->tracking;
+    uint64_t keys = t->table.keys.count, bytes = tracking_table_bytes(&t->table);
+    atomic_store_explicit(&t->published_tracked, keys, memory_order_relaxed);
+    if (LIKELY(keys - t->summed_keys + TRACKING_BATCH_KEYS < 2 * TRACKING_BATCH_KEYS &&
+               bytes - t->summed_bytes + TRACKING_BATCH_BYTES < 2 * TRACKING_BATCH_BYTES))
+        return;
+    atomic_fetch_add_explicit(&shard->server->tracking->total_keys, keys - t->summed_keys,
+                              memory_order_relaxed);
+    atomic_fetch_add_explicit(&shard->server->tracking->total_bytes, bytes - t->summed_bytes,
+                              memory_order_relaxed);
+    t->summed_keys = keys;
+    t->summed_bytes = bytes;
 }
 
 /* Sends an invalidation to the readers on this shard. A reader may have disconnected, or changed its tracking mode,
@@ -285,20 +298,23 @@ uint64_t tracking_reader(const struct request *r) {
     return tracking_table_reader(r->to.conn->id, r->to.coordinator);
 }
 
-/* The entries outlast their readers, so without this limit a client that may only read could displace all data. */
-static bool tracking_exceeds_memory_limit(const struct shard *shard) {
+/* Returns by how much all tables exceed their part of maxmemory, or 0 if this shard's table is small. The entries
+ * outlast their readers, so without this limit a client that may only read could displace all data. */
+static uint64_t tracking_excess_bytes(const struct shard *shard) {
     uint64_t maxmemory = config_memory(shard->engine.config)->maxmemory;
-    uint64_t bytes = tracking_table_bytes(&shard->tracking->table);
-    return maxmemory != 0 && bytes > TRACKING_SHARE_BYTES_MIN &&
-           bytes * shard->server->shard_count > maxmemory / TRACKING_MAXMEMORY_DIVISOR;
+    uint64_t own = tracking_table_bytes(&shard->tracking->table);
+    if (maxmemory == 0 || own <= TRACKING_SHARE_BYTES_MIN)
+        return 0;
+    uint64_t total = atomic_load_explicit(&shard->server->tracking->total_bytes, memory_order_relaxed) -
+                     shard->tracking->summed_bytes + own;
+    return total - MIN_OF(total, maxmemory / TRACKING_MAXMEMORY_DIVISOR);
 }
 
 static void tracking_apply_read(struct shard *shard, uint64_t reader, struct bytes key, uint64_t hash) {
     struct tracking_table *table = &shard->tracking->table;
     tracking_table_add(table, key, hash, reader);
     /* A long name is evicted itself, because making room for it could take more evictions than a call may do. */
-    if (key.len > (TRACKING_EVICT_MAX - 1) * sizeof(struct tracked_key) &&
-        tracking_exceeds_memory_limit(shard))
+    if (key.len > (TRACKING_EVICT_MAX - 1) * sizeof(struct tracked_key) && tracking_excess_bytes(shard) != 0)
         tracking_invalidate_key(shard, tracking_table_take(table, key, hash), (struct push_cause){0});
     tracking_publish(shard);
     shard_observe_changes(shard, &shard->tracking->is_observing, true); /* I1 */
@@ -424,7 +440,7 @@ static void tracking_on_table_dropped(struct shard *shard, struct message *messa
 }
 
 void tracking_configure(struct shard *shard) {
-    if (!tracking_exceeds_memory_limit(shard)) {
+    if (tracking_excess_bytes(shard) <= (uint64_t)TRACKING_BATCH_BYTES * shard->server->shard_count) {
         tracking_enforce_limit(shard);
         return;
     }
@@ -437,7 +453,7 @@ void tracking_configure(struct shard *shard) {
     }
 }
 
-/* Enforces a limit that is too small to divide among the shards. It applies to the sum over all shards, and only one
+/* Enforces a limit that is too small for tracking_shared.total_keys. It sums the exact counts, and only one
  * shard at a time evicts. */
 static void tracking_enforce_small_limit(struct shard *shard, uint64_t max) {
     struct server *server = shard->server;
@@ -452,17 +468,21 @@ static void tracking_enforce_small_limit(struct shard *shard, uint64_t max) {
 }
 
 void tracking_enforce_limit(struct shard *shard) {
-    for (int i = 0; i < TRACKING_EVICT_MAX && tracking_exceeds_memory_limit(shard); i++)
+    for (int i = 0; i < TRACKING_EVICT_MAX && tracking_excess_bytes(shard) != 0; i++)
         tracking_evict(shard, 1);
     uint64_t max = (uint64_t)config_clients(shard->engine.config)->tracking_table_max_keys;
     uint64_t share = max / shard->server->shard_count;
     uint64_t own = shard->tracking->table.keys.count;
     if (LIKELY(max == 0 || own <= share))
         return;
-    if (share >= TRACKING_SHARE_MIN)
-        tracking_evict(shard, own - share);
-    else
+    if (share < TRACKING_SHARE_MIN) {
         tracking_enforce_small_limit(shard, max);
+        return;
+    }
+    uint64_t total = atomic_load_explicit(&shard->server->tracking->total_keys, memory_order_relaxed) -
+                     shard->tracking->summed_keys + own;
+    if (total > max)
+        tracking_evict(shard, MIN_OF(own - share, total - max));
 }
 
 /* ---- blocked reads, and turning tracking on and off ---- */

@@ -57,20 +57,23 @@ static inline uint64_t tracking_redirect_id(const struct conn *conn) {
 }
 
 struct tracking {
-    struct tracking_table table;            /* this shard's keys and their readers */
-    struct hashtable changed;               /* keys to broadcast at the end of the iteration */
-    struct link dropped;                    /* flushed tables waiting for lazy free */
-    struct task free_task;                  /* frees the tables in `dropped` */
-    struct buf held;                        /* reads and changes by a script that may be rolled back */
-    bool is_broadcasting;                   /* some shard may have BCAST clients */
-    uint64_t flushed_at;                    /* identifies the last flush, so that it is announced only once */
-    uint32_t clients;                       /* local connections with tracking on */
-    bool is_observing;                      /* see shard_observe_changes */
+    struct tracking_table table;        /* this shard's keys and their readers */
+    struct hashtable changed;           /* keys to broadcast at the end of the iteration */
+    struct link dropped;                /* flushed tables waiting for lazy free */
+    struct task free_task;              /* frees the tables in `dropped` */
+    struct buf held;                    /* reads and changes by a script that may be rolled back */
+    bool is_broadcasting;               /* some shard may have BCAST clients */
+    uint64_t flushed_at;                /* identifies the last flush, so that it is announced only once */
+    uint32_t clients;                   /* local connections with tracking on */
+    bool is_observing;                  /* see shard_observe_changes */
+    uint64_t summed_keys, summed_bytes; /* the part of `table` that the totals of tracking_shared include */
     atomic_uint_fast64_t published_tracked; /* number of keys in `table`; any thread may read */
 };
 
 /* Per server; any thread. */
 struct tracking_shared {
+    /* The size of all tables. A shard adds its changes in batches, so that a read rarely writes here. */
+    atomic_uint_fast64_t total_keys, total_bytes;
     atomic_bool is_evicting; /* a shard is enforcing tracking-table-max-keys */
 };
 

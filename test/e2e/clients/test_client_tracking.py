@@ -108,6 +108,20 @@ def test_tracking_table_is_bounded(server):
     assert len(invalidated) == len(set(invalidated)) == 200 - known and set(invalidated) <= keys
 
 
+@pytest.mark.parametrize("limit", [{"tracking-table-max-keys": 4000}, {"maxmemory": "16mb"}], ids=["keys", "memory"])
+def test_the_keys_of_one_hash_tag_may_fill_the_whole_table(new_server, limit):
+    """Redis 8.8.0 invalidates no key while the table is below its limit."""
+    client = new_server(shards=4, args=limit).client(3)
+    client("CLIENT", "TRACKING", "ON")
+
+    def read(numbers):
+        client.pipeline(*(("GET", f"{{tag}}{n:01000}") for n in numbers))
+        return int(info_dict(client("INFO", "stats"))["tracking_total_keys"])
+
+    assert read(range(3000)) == 3000
+    assert 3000 < read(range(3000, 4500)) <= 4000
+
+
 @pytest.mark.parametrize("limit", [1, 5])
 def test_lowering_the_table_limit_applies_immediately(server, limit):
     client, observer = server.client(3), server.client()
