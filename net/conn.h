@@ -212,6 +212,9 @@ struct conn_counted {
     size_t held_bytes;  /* added to used_memory by hand: the MULTI queue, query_bytes and output_bytes */
     size_t query_bytes;
     size_t output_bytes;
+    /* The last measurement of the queued output: the memory that it kept alive, and all output produced until then. */
+    size_t queue_charge_bytes;
+    uint64_t measured_at_bytes;
     bool has_input; /* the total includes a query buffer or queued MULTI commands */
 };
 
@@ -476,6 +479,17 @@ static inline size_t conn_large_arg_bytes(const struct conn *conn) {
 /* Bytes of memory that the connection occupies or keeps alive: struct, input, output. */
 size_t conn_memory(const struct conn *conn);
 
+/* Like conn_memory, for maxmemory-clients. A reply that shares its value with a key does not count that value. Once the
+ * key has changed, it counts from the next conn_recount_all, or when the output grows. */
+size_t conn_charged_memory(struct conn *conn);
+
+/* The size of the output that has not been handed to the socket, and its part of conn_charged_memory. A visitor may
+ * call these. */
+static inline size_t conn_queued_bytes(const struct conn *conn) {
+    return conn->waiting.bytes + buf_size(&conn->out) + conn->order.stored_bytes;
+}
+size_t conn_queued_charge(struct conn *conn);
+
 /* Updates host->conn_bytes after the connection's memory has changed. Growth of the output is left out. */
 void conn_recount(struct conn *conn);
 
@@ -484,7 +498,7 @@ void conn_recount_all(struct conn *conn);
 
 /* Output not yet taken by the socket, for client-output-buffer-limit. */
 static inline size_t conn_output_bytes(const struct conn *conn) {
-    return conn->waiting.bytes + buf_size(&conn->out) + conn->stream.unsent_bytes + conn->order.stored_bytes;
+    return conn_queued_bytes(conn) + conn->stream.unsent_bytes;
 }
 
 /* True when no reply is outstanding, queued or partly sent. */

@@ -24,11 +24,31 @@ static size_t conn_output_memory(const struct conn *conn) {
            conn->order.cap * sizeof(struct reply_entry);
 }
 
-/* The memory that the output keeps alive, with shared blobs counted as I5 says. Takes time linear in the number of
- * references. */
-static size_t conn_output_charge(const struct conn *conn) {
-    return out_queue_charged_bytes(&conn->waiting) + conn->out.cap + buf_charged_bytes(&conn->out) +
-           conn->sending.cap + reply_order_charged_bytes(&conn->order) + conn->stream.unsent_bytes;
+static uint64_t conn_produced_bytes(const struct conn *conn) {
+    return conn->activity.net_out_bytes + conn_queued_bytes(conn);
+}
+
+/* Returns and records the memory that the queued output keeps alive, with shared blobs counted as I5 says. Takes time
+ * linear in the number of references. */
+static size_t conn_measure_queue(struct conn *conn) {
+    conn->counted.measured_at_bytes = conn_produced_bytes(conn);
+    conn->counted.queue_charge_bytes = out_queue_charged_bytes(&conn->waiting) + conn->out.len +
+                                       buf_charged_bytes(&conn->out) +
+                                       reply_order_charged_bytes(&conn->order);
+    return conn->counted.queue_charge_bytes;
+}
+
+/* New output counts in full until there is enough of it to pay for another measurement. */
+size_t conn_queued_charge(struct conn *conn) {
+    enum { GROWTH_DIVISOR = 16 };
+    size_t bytes = conn_queued_bytes(conn), charge = conn->counted.queue_charge_bytes;
+    if (LIKELY(bytes < BLOB_SHARE_MIN_BYTES) || conn->waiting.has_gap ||
+        buf_span_has_gap(buf_span_all(&conn->out)))
+        return bytes;
+    uint64_t added = conn_produced_bytes(conn) - conn->counted.measured_at_bytes;
+    charge =
+        added < BLOB_SHARE_MIN_BYTES + charge / GROWTH_DIVISOR ? charge + added : conn_measure_queue(conn);
+    return MIN_OF(bytes, charge);
 }
 
 static size_t conn_text_memory(const char *text) {
@@ -44,6 +64,10 @@ static size_t conn_state_memory(const struct conn *conn) {
 
 size_t conn_memory(const struct conn *conn) {
     return conn_state_memory(conn) + conn_input_memory(conn) + conn_output_memory(conn);
+}
+
+size_t conn_charged_memory(struct conn *conn) {
+    return conn_memory(conn) - conn_queued_bytes(conn) + conn_queued_charge(conn);
 }
 
 void conn_recount(struct conn *conn) {
@@ -62,6 +86,7 @@ void conn_recount(struct conn *conn) {
 }
 
 void conn_recount_all(struct conn *conn) {
-    conn->counted.output_bytes = conn_output_charge(conn);
+    conn->counted.output_bytes = conn_measure_queue(conn) + (conn->out.cap - conn->out.len) +
+                                 conn->sending.cap + conn->stream.unsent_bytes;
     conn_recount(conn);
 }

@@ -73,7 +73,7 @@ static void client_eviction_set(struct conn *conn, size_t bytes) {
 
 bool client_eviction_update_usage(struct conn *conn) {
     struct shard *shard = conn->host->ctx;
-    size_t bytes = conn_memory(conn);
+    size_t bytes = conn_charged_memory(conn);
     if (conn->close_asap ||
         /* The connection is about to close, and counting it would make another shard evict a client meanwhile. */
         output_limit_is_exceeded(shard, conn))
@@ -102,7 +102,7 @@ void client_eviction_configure(struct shard *shard) {
     bool is_on = shard->client_eviction->limit_bytes != 0;
     shard->host.on_memory_change = is_on ? client_eviction_update_usage : NULL;
     LINK_FOR_EACH (struct conn, conn, &shard->conns, all_link) {
-        client_eviction_set(conn, is_on && !conn->close_asap ? conn_memory(conn) : 0);
+        client_eviction_set(conn, is_on && !conn->close_asap ? conn_charged_memory(conn) : 0);
     }
     client_eviction_publish(shard);
     shard->client_eviction->is_exceeded = is_on;

@@ -5,9 +5,10 @@
  * iteration.
  *
  * Replies that other shards have built are not in the connection's buffers yet. Large ones are counted in
- * shard_conn.undelivered_bytes as soon as they exist, so that a pipeline cannot pile them up beyond the limit. */
+ * shard_conn.undelivered as soon as they exist, so that a pipeline cannot pile them up beyond the limit. */
 #include "shards/memory/output_limit.h"
 
+#include "core/base/buf_ref_range.h"
 #include "core/base/min_max.h"
 #include "core/base/time_units.h"
 #include "core/config/sections/clients.h"
@@ -114,17 +115,40 @@ bool output_limit_is_exceeded(const struct shard *shard, const struct conn *conn
     return hard_bytes != 0 && bytes > OUTPUT_LIMIT_EXEMPT_BYTES && bytes >= hard_bytes;
 }
 
+/* Adds a reply of this size to the connection's output. True if that reaches the hard client-output-buffer-limit. */
+static bool output_limit_add_size(const struct shard *shard, struct conn *conn, size_t bytes) {
+    bytes += atomic_fetch_add_explicit(&shard_conn_of(conn)->undelivered.bytes, bytes, memory_order_relaxed);
+    bytes += conn->host == &shard->host ? conn_queued_bytes(conn) : 0;
+    return bytes > OUTPUT_LIMIT_EXEMPT_BYTES &&
+           bytes >= output_limit_lower(shard, conn->client_class, SIZE_MAX);
+}
+
+/* Adds the memory of a reply of size `bytes` to that of the connection's output. True if that reaches
+ * maxmemory-clients. */
+static bool output_limit_add_charge(const struct shard *shard, struct conn *conn, struct buf_span reply,
+                                    size_t bytes) {
+    size_t limit = output_limit_of_all_clients(shard, conn);
+    if (limit == SIZE_MAX)
+        return false;
+    size_t charge = reply.text.len;
+    for (struct buf_ref_range r = buf_ref_range_of(reply); r.first != r.end; r.first++)
+        charge += r.first->blob != NULL ? blob_charged_bytes(r.first->blob) : r.first->data.len;
+    charge = MIN_OF(charge, bytes);
+    if (charge < BLOB_SHARE_MIN_BYTES)
+        return false;
+    charge += atomic_fetch_add_explicit(&shard_conn_of(conn)->undelivered.charged_bytes, charge,
+                                        memory_order_relaxed);
+    return charge + (conn->host == &shard->host ? conn_queued_charge(conn) : 0) >= limit;
+}
+
 size_t output_limit_count_reply(const struct shard *shard, struct conn *conn, struct buf *reply, size_t begin,
                                 bool is_part) {
     size_t bytes = reply->len == begin ? 0 : output_limit_counted_bytes(buf_span_from(reply, begin), is_part);
     if (LIKELY(bytes == 0))
         return 0;
-    size_t total = bytes + atomic_fetch_add_explicit(&shard_conn_of(conn)->undelivered_bytes, bytes,
-                                                     memory_order_relaxed);
-    /* conn_output_bytes is not used, because during a visit the socket belongs to another thread. */
-    if (conn->host == &shard->host)
-        total += conn->waiting.bytes + buf_size(&conn->out) + conn->order.stored_bytes;
-    if (total <= OUTPUT_LIMIT_EXEMPT_BYTES || total < output_limit_hard_bytes(shard, conn))
+    bool is_over = output_limit_add_size(shard, conn, bytes) ||
+                   output_limit_add_charge(shard, conn, buf_span_from(reply, begin), bytes);
+    if (!is_over || conn->is_primary)
         return bytes;
     if (is_part) /* the gap must count as much as the reply did */
         buf_truncate(reply, reply->len - fanout_clock_trailer_bytes(buf_span_from(reply, begin).text));

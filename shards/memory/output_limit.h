@@ -23,18 +23,18 @@ size_t output_limit_check_bytes(const struct config *config, bool requires_auth)
 /* conn_host.on_output_check: closes the connection and logs it if it is over its limit. On the connection's thread. */
 void output_limit_check(struct conn *conn);
 
-/* Returns the bytes that a reply adds to shard_conn.undelivered_bytes: its size, or 0 if that is below
+/* Returns the bytes that a reply adds to shard_conn.undelivered: its size, or 0 if that is below
  * BLOB_SHARE_MIN_BYTES. With `is_part` (REQUEST_IS_PART), the size excludes the trailer, which the client never gets
  * (fanout_clock.h). */
 size_t output_limit_counted_bytes(struct buf_span reply, bool is_part);
 
-/* Counts the complete reply at offset `begin` of `reply` in shard_conn.undelivered_bytes, and returns the amount
+/* Counts the complete reply at offset `begin` of `reply` in shard_conn.undelivered, and returns the amount
  * (output_limit_counted_bytes). Pass that amount to shard_conn_note_delivered on delivery. If the client's output now
  * exceeds its hard limit or maxmemory-clients, the reply is replaced by a gap (buf_ref.h), which closes the connection.
  * `shard` has run the request, and need not be the connection's shard.
  *
  *
- * Invariant: undelivered_bytes is the sum of these amounts over the undelivered replies. It publishes no other
+ * Invariant: undelivered.bytes is the sum of these amounts over the undelivered replies. It publishes no other
  * data. */
 size_t output_limit_count_reply(const struct shard *shard, struct conn *conn, struct buf *reply, size_t begin,
                                 bool is_part);

@@ -29,7 +29,7 @@ struct deferred {
     struct bytes *argv;
     struct blob_list blobs; /* keeps the long arguments alive */
     struct buf reply;
-    size_t undelivered_bytes; /* what `reply` adds to shard_conn.undelivered_bytes */
+    size_t undelivered_bytes; /* what `reply` adds to shard_conn.undelivered */
     unsigned owner;           /* the shard that runs the request */
     uint64_t lsn;             /* the LSN of `owner` that the reply depends on; 0: none */
     /* Called when the request gets its key locks, before `conditions` is checked. May be NULL. */

@@ -71,7 +71,7 @@ struct batch {
     uint32_t count;         /* items in use */
     bool is_multicast;      /* the batch is one part of a multicast (delivery.h) */
     bool is_prefetched;     /* the batch was prefetched together with an earlier message (batch_prefetch.h) */
-    bool has_large_replies; /* some replies count in shard_conn.undelivered_bytes, and may reference blobs */
+    bool has_large_replies; /* some replies count in shard_conn.undelivered, and may reference blobs */
     struct buf replies;     /* the RESP replies, one after the other */
     struct batch_item *items;
     struct batch_result *results;

@@ -34,6 +34,14 @@ struct shard_conn_votes {
     uint32_t shard;  /* the remote shard that may have the majority */
 };
 
+/* The large replies on their way to a connection. Any shard adds to it. */
+struct shard_conn_undelivered {
+    atomic_size_t bytes;
+    /* A lower bound of their memory, which leaves out the values that they share with keys. What a reply shares can
+     * change on its way, so a delivery takes off its whole size. */
+    atomic_size_t charged_bytes;
+};
+
 struct shard_conn {
     struct conn conn;
 
@@ -55,10 +63,10 @@ struct shard_conn {
 
     struct turn_account turn;
 
-    atomic_size_t undelivered_bytes; /* the size of large replies on their way here; any shard adds to it */
-    size_t last_unsent_bytes;        /* conn.stream.unsent_bytes at the last check for an idle client */
-    size_t eviction_bytes;           /* the size that was last counted for maxmemory-clients */
-    uint64_t reclaim_command;        /* the number of the last command that waited for key eviction */
+    struct shard_conn_undelivered undelivered;
+    size_t last_unsent_bytes; /* conn.stream.unsent_bytes at the last check for an idle client */
+    size_t eviction_bytes;    /* the size that was last counted for maxmemory-clients */
+    uint64_t reclaim_command; /* the number of the last command that waited for key eviction */
 
     struct hashtable_node id_node; /* in the shard's index by ID, until conn_close */
     struct link monitor_link;      /* in the shard's list of MONITOR clients */
@@ -77,8 +85,14 @@ static inline void shard_conn_init(struct conn *conn) {
     shard_conn_of(conn)->route.destination = -1;
 }
 
-/* Takes `bytes`, usually 0, off undelivered_bytes. */
+/* Takes `bytes`, usually 0, off shard_conn.undelivered. */
 static inline void shard_conn_note_delivered(struct conn *conn, size_t bytes) {
-    if (UNLIKELY(bytes != 0))
-        atomic_fetch_sub_explicit(&shard_conn_of(conn)->undelivered_bytes, bytes, memory_order_relaxed);
+    if (LIKELY(bytes == 0))
+        return;
+    struct shard_conn_undelivered *undelivered = &shard_conn_of(conn)->undelivered;
+    atomic_fetch_sub_explicit(&undelivered->bytes, bytes, memory_order_relaxed);
+    size_t charged = atomic_load_explicit(&undelivered->charged_bytes, memory_order_relaxed);
+    while (!atomic_compare_exchange_weak(&undelivered->charged_bytes, &charged,
+                                         charged > bytes ? charged - bytes : 0))
+        continue;
 }

@@ -127,6 +127,8 @@ static void cron_clients(struct shard *shard, int hz) {
         link_push_back(&shard->conns, &conn->all_link);
         cron_client(shard, conn);
         stats_sample_client(shard, conn);
+        if (shard->host.on_memory_change != NULL) /* an unread reply may now keep a deleted value alive */
+            shard->host.on_memory_change(conn);
     }
 }
 

@@ -71,7 +71,7 @@ ATTR_NOINLINE static void batch_note_large_reply(const struct shard *shard, stru
         buf_move_to_blob(&batch->replies, begin);
 }
 
-/* batch_deliver for a batch with large replies, which may reference blobs and count in shard_conn.undelivered_bytes. */
+/* batch_deliver for a batch with large replies, which may reference blobs and count in shard_conn.undelivered. */
 ATTR_NOINLINE static void batch_deliver_large(struct shard *shard, const struct batch *batch, uint32_t from,
                                               uint32_t end) {
     const char *text = batch->replies.ptr;

@@ -83,7 +83,7 @@ struct txn_lend {
     struct blob_list blobs; /* keeps the long arguments alive */
     struct lent_set set;    /* the keys, in the order of their owners; it has one owner for each lend */
     struct buf reply;
-    size_t undelivered_bytes;       /* what `reply` adds to shard_conn.undelivered_bytes */
+    size_t undelivered_bytes;       /* what `reply` adds to shard_conn.undelivered */
     struct blocked_client *retried; /* the blocked client being retried; NULL on the first run */
     /* I6. Before the handler runs: the owners that have not lent yet; the subscribers' locks count as one more.
      * Afterwards: the owners that do not have their keys back; without wants_done, the coordinator is one more. */

@@ -76,6 +76,24 @@ def test_maxmemory_clients_bounds_the_replies_of_all_shards(fresh):
     assert info(control, "evicted_clients") == 1
 
 
+def test_values_that_replies_share_with_keys_are_not_memory_of_the_client(fresh):
+    """Redis 8.8.0 serves GET, MGET and pipelines of strings that together exceed maxmemory-clients."""
+    client, value, items = fresh.client(), bytes(MB) + b"x", [b"y" * 1000] * 20
+    client.pipeline(*[("SETRANGE", key, MB, "x") for key in KEYS], ("RPUSH", "list", *items), "CONFIG SET maxmemory-clients 512kb")
+    assert client("MGET", *KEYS) == [value] * len(KEYS)
+    reads = [command for key in KEYS for command in (("GET", key), "LRANGE list 0 -1")]
+    assert client.pipeline(*reads) == client.pipeline("MULTI", *reads, "EXEC")[-1] == [value, items] * len(KEYS)
+
+
+def test_a_deleted_value_is_memory_of_the_client_that_has_not_read_it(fresh):
+    control, reader = fresh.client(), fresh.client()
+    control.pipeline(("SETRANGE", "k", 4 * MB, "x"), "CONFIG SET maxmemory-clients 1mb")
+    reader.send("MGET", *["k"] * 20)
+    reader.receive()
+    assert info(control, "evicted_clients") == 0 and control("DEL", "k") == 1
+    wait_until(lambda: info(control, "evicted_clients") == 1)
+
+
 def test_a_reply_stops_growing_at_the_hard_limit(fresh):
     control = fresh.client()
     control("CONFIG", "SET", "client-output-buffer-limit", "normal 1mb 0 0")
