@@ -31,8 +31,7 @@ static int compare_arguments(const void *left, const void *right, void *argument
     return order != 0 ? order : (a > b) - (a < b);
 }
 
-uint32_t *cmd_find_repeats(const struct exec *x, int first, size_t count) {
-    const struct bytes *argv = x->argv + first;
+uint32_t *cmd_find_repeats(const struct bytes *argv, size_t count) {
     uint32_t *firsts = mem_alloc(2 * count * sizeof *firsts), *order = firsts + count;
     for (size_t i = 0; i < count; i++)
         order[i] = (uint32_t)i;

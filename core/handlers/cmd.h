@@ -66,10 +66,10 @@ bool cmd_arg_timeout_ms(struct exec *x, int i, int64_t *timeout_ms_out) ATTR_MUS
 /* For exec_spend: the estimated nanoseconds to look up one element, or to reply with it. */
 enum { CMD_ELEMENT_WORK = 50 };
 
-/* Finds repeated arguments among the `count` from argv[first] on. Gives an array, to be freed with mem_free, whose
- * element i is the position of the first argument with the same text as argument i. Positions count from `first`. For
+/* Finds the repeated ones among `count` arguments. Gives an array, to be freed with mem_free, whose
+ * element i is the position of the first argument with the same text as argument i. For
  * `a b a` the array is {0, 1, 0}, so argument i is a repetition if element i is not i. */
-uint32_t *cmd_find_repeats(const struct exec *x, int first, size_t count);
+uint32_t *cmd_find_repeats(const struct bytes *argv, size_t count);
 
 enum { CMD_SAMPLE_COUNT_MAX = 1 << 28 };
 

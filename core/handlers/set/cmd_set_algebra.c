@@ -72,7 +72,7 @@ struct sink {
  * make the result empty. */
 static void operands_drop_repeats(const struct exec *x, enum set_op op, int first,
                                   struct operands *operands) {
-    uint32_t *firsts = cmd_find_repeats(x, first, operands->count);
+    uint32_t *firsts = cmd_find_repeats(x->argv + first, operands->count);
     size_t kept = 0;
     for (size_t i = 0; i < operands->count; i++)
         if (firsts[i] == i || (op == OP_DIFF && firsts[i] == 0))

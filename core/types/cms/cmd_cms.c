@@ -169,7 +169,7 @@ static bool read_sources(struct exec *x, const struct cms *dest, struct cms_sour
  * the merge. Returns the new number of sources. *repeats_out is the number of repetitions that were not combined. */
 static size_t fold_repeats(const struct exec *x, struct cms_source *sources, size_t count,
                            size_t *repeats_out) {
-    uint32_t *firsts = cmd_find_repeats(x, 3, count);
+    uint32_t *firsts = cmd_find_repeats(x->argv + 3, count);
     size_t kept = 0;
     *repeats_out = 0;
     for (size_t i = 0; i < count; i++) {

@@ -7,7 +7,7 @@
 #include "core/types/json/errors.def"
 
 enum {
-    PATHS_MAX = 1024,
+    FEW_ARGUMENTS = 16, /* a command with no more keeps its paths on the stack */
     BRACKET_BYTES = 2,
 };
 
@@ -17,12 +17,14 @@ struct get {
     struct json_format format;
     bool has_format;
     size_t path_count;
-    struct bytes paths[PATHS_MAX];
+    struct bytes *paths; /* has room for all arguments */
 };
 
 /* Writes the matches as an array or, for a legacy path, only the first, which must exist. Returns false if the text
  * grows too long. */
 static bool write_matches(struct json_writer *w, const struct json_matches *matches, bool is_legacy) {
+    if (w->out->len >= w->len_max) /* paths without matches also add their indentation */
+        return false;
     return is_legacy ? json_write(w, matches->at[0].value) : json_write_matches(w, matches);
 }
 
@@ -36,13 +38,6 @@ static bool write_path(struct json_call *call, struct json_writer *w, struct byt
            json_reply_error(call->x, REPLY_ERR_JSON_REPLY_SIZE);
 }
 
-static bool is_repeated(const struct get *get, size_t nth) {
-    for (size_t i = 0; i < nth; i++)
-        if (bytes_equal(get->paths[i], get->paths[nth]))
-            return true;
-    return false;
-}
-
 /* Writes the result of one path as it is, and the results of several as an object. Unless all paths are legacy paths,
  * every result is an array. */
 static bool write_paths(struct get *get, struct json_writer *w) {
@@ -52,15 +47,18 @@ static bool write_paths(struct get *get, struct json_writer *w) {
     if (get->path_count == 1)
         return write_path(&get->call, w, get->paths[0], is_legacy);
     json_write_open(w, '{');
-    for (size_t i = 0; i < get->path_count; i++) {
-        if (is_repeated(get, i))
+    uint32_t *firsts = cmd_find_repeats(get->paths, get->path_count);
+    bool is_ok = true;
+    for (size_t i = 0; is_ok && i < get->path_count; i++) {
+        if (firsts[i] != i)
             continue;
         json_write_item(w, i == 0, &get->paths[i]);
-        if (!write_path(&get->call, w, get->paths[i], is_legacy))
-            return false;
+        is_ok = write_path(&get->call, w, get->paths[i], is_legacy);
     }
-    json_write_close(w, '}', false);
-    return true;
+    mem_free(firsts);
+    if (is_ok)
+        json_write_close(w, '}', false);
+    return is_ok;
 }
 
 static void reply_expanded(struct get *get) {
@@ -117,9 +115,6 @@ static bool read_arguments(struct exec *x, struct get *get) {
         if (text != NULL || bytes_is_word(word, "format")) {
             if (!read_option(x, i++, text, get))
                 return false;
-        } else if (get->path_count == PATHS_MAX) {
-            resp_errorf(x->out, "ERR more than %d paths", PATHS_MAX);
-            return false;
         } else if (!bytes_is_word(word, "noescape")) {
             get->paths[get->path_count++] = word;
         }
@@ -157,11 +152,15 @@ void cmd_json_get(struct exec *x) {
     get.format = (struct json_format){0};
     get.has_format = false;
     get.path_count = 0;
-    if (!read_arguments(x, &get))
-        return;
-    if (json_call_open(&get.call, x, x->argv[1], false))
-        reply_paths(&get);
-    json_call_close(&get.call);
+    struct bytes few[FEW_ARGUMENTS];
+    get.paths = x->argc <= FEW_ARGUMENTS ? few : mem_alloc((size_t)x->argc * sizeof *few);
+    if (read_arguments(x, &get)) {
+        if (json_call_open(&get.call, x, x->argv[1], false))
+            reply_paths(&get);
+        json_call_close(&get.call);
+    }
+    if (get.paths != few)
+        mem_free(get.paths);
 }
 
 /* What the keys of a command may still use together, beyond what their own sizes allow. */

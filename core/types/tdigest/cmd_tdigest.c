@@ -147,7 +147,7 @@ static bool read_sources(struct exec *x, const struct tdigest *dest, int count, 
  * limit is needed because every source costs a pass over the result, even if it is tiny or a repetition. */
 static int64_t find_work_max(const struct exec *x, const struct merge *m, size_t named_count) {
     size_t skipped = m->count - named_count; /* the destination */
-    uint32_t *firsts = cmd_find_repeats(x, 3, named_count);
+    uint32_t *firsts = cmd_find_repeats(x->argv + 3, named_count);
     int64_t work = exec_work_max(x);
     for (size_t i = 0; i < m->count; i++)
         if (i < skipped || firsts[i - skipped] == i - skipped)

@@ -174,7 +174,8 @@ def test_work_and_results_are_limited(new_server):
     for command, error in ((("JSON.TYPE", "k", f"$.a[{many}][{many}]"), "too many matches"),
                            (("JSON.GET", "k", "$[?@=~'" + "a" * 5000 + "']"), "too many steps"),
                            (("JSON.GET", "k", repeated), "reply would exceed"), (("JSON.RESP", "k", repeated), "reply would exceed"),
-                           (("JSON.GET", "k", "INDENT", " " * 10000), "reply would exceed"), (("JSON.GET", "k", *"a" * 1025), "more than 1024"),
+                           (("JSON.GET", "k", "INDENT", " " * 10000), "reply would exceed"),
+                           (("JSON.GET", "k", "INDENT", " " * 10000, *[f"$.none{n}" for n in range(500)]), "reply would exceed"),
                            (("JSON.SET", "k", "$.a[0][0][*]", compact("b" * 20000)), "change to all matches"),
                            (("JSON.MSET", *("k", "$.a[0][0][*]", compact("b" * 6000)) * 2), "change to all matches"),
                            (("JSON.MSET", *("k", "$[?@=~'(?i)[a-é]']", 1) * 40), "too many steps")):
@@ -306,3 +307,10 @@ def test_resp2_ignores_a_format_after_the_first_path(server):
     client = server.client()
     client("JSON.SET", "k", "$", '{"a":[1],"FORMAT":7}')
     assert client("JSON.GET", "k", "$.a[0]", "FORMAT", "EXPAND") == b"[1]"
+
+
+def test_get_takes_any_number_of_paths(client):
+    """Redis 8.8 documents no limit for JSON.GET."""
+    client("JSON.SET", "k", "$", json.dumps(list(range(2000))))
+    paths = {f"$[{n}]": [n] for n in range(2000)}
+    assert client("JSON.GET", "k", *paths, "$[7]") == json.dumps(paths, separators=(",", ":")).encode()
