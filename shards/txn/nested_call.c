@@ -219,7 +219,7 @@ static void nested_run_all(struct shard *shard, const struct call *whole) {
         struct call call = {
             .request = &r, .reply = &part->reply, .outer = whole->outer, .is_oom_out = whole->is_oom_out};
         must(call_run(shard->server->shards[r.to.part], &call) == CALL_DONE);
-        part->text = buf_bytes(&part->reply);
+        part->text = buf_span_all(&part->reply).text; /* it may be a gap */
     }
     struct resp_out out;
     resp_out_init(&out, whole->reply, r.proto);

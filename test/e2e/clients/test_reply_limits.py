@@ -64,6 +64,12 @@ def test_a_reply_to_a_script_ends_at_its_memory_limit(limited, setup, command):
         assert "the reply is too large for a script" in client("EVAL", "return redis.call(unpack(ARGV))", 1, command[1], *command)
 
 
+def test_the_keys_of_one_shard_end_at_the_memory_limit_of_a_script(limited):
+    client = limited.client()
+    client.pipeline(*[("SET", f"{{a}}{n:0100000}", 1) for n in range(30)], "CONFIG SET script-memory-limit 1mb")
+    assert "the reply is too large for a script" in client("EVAL", "return #redis.call('KEYS', '*')", 0)
+
+
 def test_a_reply_over_a_limit_counts_as_the_error_that_its_reader_gets(limited):
     """In Redis 8.8.0, errorstats has each error reply once, under its first word, and nothing for a closed client."""
     client = limited.client()
