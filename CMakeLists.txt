@@ -27,7 +27,7 @@ include(cmake/embed.cmake)
 
 # The layers that carry requests, replies and files. Their buffers do not count towards maxmemory (core/base/buf.h).
 set(traffic_layers "^(core/(base|io|resp|rdb|exec|handlers|script)|net|persist/.*|cluster|shards/.*)$")
-set(traffic_exceptions shards/acl shards/definitions shards/nodes shards/script_store shards/search shards/stats)
+set(traffic_exceptions shards/acl shards/definitions shards/script_store shards/stats)
 
 add_layer(core/base     USES)
 add_layer(core/ds       USES core/base)

@@ -72,6 +72,8 @@ CASES = [
     (rules.rule_includes, "core/exec/exec.c", "#include <stdatomic.h>\n", 1),
     (rules.rule_includes, "core/exec/exec.c", "#include <pthread.h>\n", 1),
     (rules.rule_includes, "core/exec/exec.c", "#include <sys/socket.h>\n", 1),
+    (rules_structure.rule_transit_memory, "shards/txn/txn_a.c", "void *a(void) { return mem_zalloc(1); }\n", 1),
+    (rules_structure.rule_transit_memory, "shards/txn/txn_a.c", "void *a(void) { return mem_zalloc_uncounted(1); }\n", 0),
     (rules_structure.rule_counted_memory, "core/search/a.c", "void *a(void) { return mem_alloc_uncounted(1); }\n", 1),
     (rules_structure.rule_counted_memory, "shards/search/a.c", "void a(void) { mem_adjust_count(-1); }\n", 1),
     (rules_structure.rule_counted_memory, "core/script/script_vm.c", "void *a(void) { return mem_alloc_uncounted(1); }\n", 0),

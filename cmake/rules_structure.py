@@ -111,14 +111,22 @@ def rule_tenant_loops(tree):
                 yield source.path, source.line_of(match.start()), "a loop over all tenants: keep an index of those that have work"
 
 
+# The files that allocate only for requests in transit, and so never allocate a counted block.
+TRANSIT_CODE = (r"shards/(runtime/(barrier|batch|key_locks|request|stamp)|request/(deferred|drain|fanout\w*|key_list|multi_batch|scatter_gather)"
+                r"|txn/(batch_run|incremental|lock_wait|txn_\w+)|commit/state/(commit_group|pending_replies)|pubsub/publish_txn"
+                r"|search/search_(owner|round|run|scope))\.c")
+COUNTED_CALL = re.compile(r"\b(mem_(?:try_)?(?:z|re)?alloc(?:_aligned|_tight)?)\s*\(")
 # The only files that may keep memory out of used_memory, or add to it by hand (core/base/mem.h), and why.
 UNCOUNTED_MEMORY = [
     (r"core/base/(mem|buf|buf_ref|blob|dynarray)\.[ch]", "the mechanism, and the buffers that all traffic uses"),
     (r"shards/blocking/blocked_client\.c", "the arguments of a command count while it is blocked"),
     (r"core/io/io(_reaped|_sim\w*)?\.c", "data in transit; the simulated network and disk"),
     (r"net/(conn|conn_memory|out_queue|reply_order)\.c", "a client's buffers count only while it holds them"),
-    (r"shards/(runtime/(barrier|batch|request|stamp)|request/(deferred|fanout|scatter_gather)|commit/state/pending_replies|pubsub/notify)\.c", "requests and replies in transit"),
-    (r"shards/admin/cmd_(info|memory)\.c", "the input of a scatter-gather"),
+    (TRANSIT_CODE, "requests and replies in transit"),
+    (r"shards/(commit/state/commit|durability/aof|pubsub/(notify|tracking)|stats/monitor|txn/multi)\.c", "the messages that a request causes"),
+    (r"shards/(\w+/cmd_\w+|acl/acl_update|clients/client_filter|definitions/definitions|migration/migrate_dump)\.c",
+     "the input of a command that waits for other shards or nodes"),
+    (r"core/handlers/generic/cmd_scan\.c|core/types/vectorset/cmd_vectorset_search\.c", "the state of a read that runs in slices"),
     (r"persist/aof/aof_writer\.c", "the AOF's buffer, as in Redis"),
     (r"cluster/replication/.*|shards/replication/.*", "the buffers of replicas, as in Redis; the backlog is added at each tick"),
     (r"core/ds/cow\.c|core/exec/engine_snapshot\.c|persist/rdb/snapshot_writer\.c|shards/durability/snapshot_pipe\.c", "snapshots have their own budget"),
@@ -129,6 +137,14 @@ UNCOUNTED_MEMORY = [
      "each interpreter's records of its scripts and functions; their sources count once, not once for each shard"),
 ]
 UNCOUNTED_CALL = re.compile(r"\b(mem_\w+_uncounted|mem_adjust_count|mem_exemption_add|(?:buf|dynarray)__(?:grow|reserve))\s*\(")
+
+
+def rule_transit_memory(tree):
+    """A request in transit does not count towards maxmemory. test/generators/transit.py checks this for each command."""
+    for source in tree:
+        if re.fullmatch(TRANSIT_CODE, source.path):
+            for match in COUNTED_CALL.finditer(source.code):
+                yield source.path, source.line_of(match.start()), f"{match[1]}: a request in transit must not evict keys; allocate it uncounted"
 
 
 def rule_counted_memory(tree):
@@ -258,5 +274,6 @@ def rule_node_calls(tree):
 
 
 RULES = [rule_node_calls, rule_server_fs, rule_effect_log, rule_commit_state, rule_struct_fields, rule_atomic_file, rule_tenant_loops, rule_one_budget, rule_counted_memory,
+         rule_transit_memory,
          rule_inbox_push, rule_commit_journal,
          rule_directory_size, rule_directory_cycles, rule_module_cycles, rule_table_reach]

@@ -50,6 +50,7 @@ struct acl_update {
     struct acl_users *before; /* the table that this update replaces; owned */
     struct acl_change step;   /* if step.users is NULL, the update only waits for the earlier ones */
     int64_t count;            /* the integer to reply with; negative: reply +OK */
+    struct mem_exemption exemption;
 };
 
 static void acl_update_collect(struct shard *shard, const void *input, void *result) {
@@ -80,6 +81,7 @@ static void acl_update_free(void *input) {
     if (change->before)
         acl_users_free(change->before); /* I1 */
     DYNARRAY_DEINIT(&change->step.changed_ids);
+    mem_exemption_end(&change->exemption);
     mem_free(change);
 }
 
@@ -94,7 +96,7 @@ static const struct scatter_gather_ops acl_update_ops = {
 
 /* Takes `users` and makes it the server's latest table. */
 static struct acl_update *acl_update_new(struct server *server, struct acl_users *users) {
-    struct acl_update *change = mem_zalloc(sizeof *change);
+    struct acl_update *change = mem_zalloc_uncounted(sizeof *change);
     change->before = server->acl->users;
     pthread_mutex_lock(&server->acl->mutex);
     change->step.users = server->acl->users = users;
@@ -113,7 +115,7 @@ bool acl_update_admits(struct exec *x) {
     return is_allowed;
 }
 
-void acl_update_publish(struct exec *x, struct acl_users *users, int64_t count) {
+void acl_update_publish(struct exec *x, struct acl_users *users, int64_t count, int64_t counted_before) {
     struct shard *shard = x->host;
     if (!acl_update_admits(x)) {
         acl_users_free(users);
@@ -122,6 +124,7 @@ void acl_update_publish(struct exec *x, struct acl_users *users, int64_t count) 
     const struct conn *caller = shard->current->to.conn; /* alive until it gets the reply */
     struct acl_update *change = acl_update_new(shard->server, users);
     dcheck(shard->index == 0); /* I3 */
+    mem_exemption_add(&change->exemption, counted_before);
     change->step.caller_id = caller ? caller->id : 0;
     change->count = count;
     scatter_gather_start(x, &acl_update_ops, change);
@@ -130,7 +133,7 @@ void acl_update_publish(struct exec *x, struct acl_users *users, int64_t count) 
 /* ---- requirepass ---- */
 
 void acl_update_reply_when_installed(struct shard *shard, struct scatter_gather *gather) {
-    struct acl_update *none = mem_zalloc(sizeof *none);
+    struct acl_update *none = mem_zalloc_uncounted(sizeof *none);
     none->count = -1;
     scatter_gather_again(shard, gather, &acl_update_ops, none); /* I2 */
 }

@@ -33,8 +33,9 @@ bool acl_update_admits(struct exec *x) ATTR_MUST_USE;
 
 /* Takes the table `users` from a command handler and, if acl_update_admits, installs it on all shards. The reply
  * follows later: the integer `count`, or +OK if `count` is negative. If the new table lacks the caller's own user, the
- * caller's connection closes after the reply. */
-void acl_update_publish(struct exec *x, struct acl_users *users, int64_t count);
+ * caller's connection closes after the reply. `counted_before` is mem_counted_bytes from before `users` was built: the
+ * new table counts towards maxmemory only once the old one is freed. */
+void acl_update_publish(struct exec *x, struct acl_users *users, int64_t count, int64_t counted_before);
 
 /* Publishes a new table after requirepass has changed. */
 void acl_update_password(struct server *server);

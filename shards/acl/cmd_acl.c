@@ -277,12 +277,13 @@ static void acl_set_rules(struct exec *x, enum acl_kind kind) {
     }
     struct buf error;
     buf_init(&error);
+    int64_t counted_before = mem_counted_bytes();
     const struct acl_user *old = acl_users_find_kind(server->acl->users, kind, name);
     struct acl_user *user = old ? acl_user_copy(old) : acl_user_new(kind, name, &rules);
     if (acl_user_apply_args(user, &rules, x->argv + 3, (size_t)x->argc - 3, &error)) {
         struct acl_users *users = acl_users_copy(server->acl->users);
         acl_users_put(users, user);
-        acl_update_publish(x, users, -1);
+        acl_update_publish(x, users, -1, counted_before);
     } else {
         acl_user_free(user);
         resp_error(x->out, buf_bytes(&error));
@@ -299,11 +300,12 @@ void cmd_acl_setrole(struct exec *x) {
 }
 
 static void acl_delete_named(struct exec *x, enum acl_kind kind) {
+    int64_t counted_before = mem_counted_bytes();
     struct acl_users *users = acl_users_copy(acl_table(x));
     int64_t count = 0;
     for (int i = 2; i < x->argc; i++)
         count += acl_users_remove(users, kind, x->argv[i]);
-    acl_update_publish(x, users, count);
+    acl_update_publish(x, users, count, counted_before);
 }
 
 void cmd_acl_deluser(struct exec *x) {
@@ -349,9 +351,10 @@ void cmd_acl_load(struct exec *x) {
     struct buf errors;
     buf_init(&errors);
     BUF_PUT_LIT(&errors, "ERR ");
+    int64_t counted_before = mem_counted_bytes();
     struct acl_users *users = acl_update_read_file(shard->server, &errors);
     if (users) {
-        acl_update_publish(x, users, -1);
+        acl_update_publish(x, users, -1, counted_before);
     } else {
         resp_error(x->out, buf_bytes(&errors));
     }

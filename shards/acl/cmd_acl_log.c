@@ -16,7 +16,7 @@ static void acl_log_collect(struct shard *shard, const void *input, void *result
 
 static void acl_log_finish(struct shard *shard, struct scatter_gather *gather, struct resp_out *out) {
     unsigned count = scatter_gather_count(gather);
-    struct acl_log_copy *copies = mem_alloc(count * sizeof *copies);
+    struct acl_log_copy *copies = mem_alloc_uncounted(count * sizeof *copies);
     uint64_t longest = (uint64_t)config_security(shard->engine.config)->acllog_max_len;
     for (unsigned i = 0; i < count; i++) {
         copies[i] = *(const struct acl_log_copy *)scatter_gather_result(gather, i);
@@ -66,7 +66,7 @@ void cmd_acl_log(struct exec *x) {
     }
     if (x->argc == 3 && !cmd_arg_int(x, 2, &count))
         return;
-    uint64_t *wanted = mem_alloc(sizeof *wanted);
+    uint64_t *wanted = mem_alloc_uncounted(sizeof *wanted);
     *wanted = (uint64_t)MAX_OF(count, 0);
     scatter_gather_start(x, &acl_log_ops, wanted);
 }

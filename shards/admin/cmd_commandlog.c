@@ -30,7 +30,7 @@ static void commandlog_start(struct exec *x, const struct scatter_gather_ops *op
         return;
     }
     uint64_t longest = commandlog_max_len(x->engine->config, (enum commandlog_kind)kind);
-    struct commandlog_query *query = mem_alloc(sizeof *query);
+    struct commandlog_query *query = mem_alloc_uncounted(sizeof *query);
     *query = (struct commandlog_query){(enum commandlog_kind)kind, MIN_OF((uint64_t)wanted, longest)};
     scatter_gather_start(x, ops, query);
 }

@@ -56,7 +56,8 @@ void cmd_config_get(struct exec *x) {
 struct config_change {
     struct config *before; /* the copy that is replaced; owned */
     const struct config *after;
-    bool has_password; /* requirepass changed, so an ACL update is also in flight */
+    struct mem_exemption exemption; /* only one of the two copies counts towards maxmemory */
+    bool has_password;              /* requirepass changed, so an ACL update is also in flight */
 };
 
 static void config_swap_collect(struct shard *shard, const void *input, void *result) {
@@ -77,6 +78,7 @@ static void config_swap_finish(struct shard *shard, struct scatter_gather *gathe
 static void config_change_free(void *input) {
     struct config_change *change = input;
     config_free(change->before);
+    mem_exemption_end(&change->exemption);
     mem_free(change);
 }
 
@@ -139,9 +141,11 @@ static void config_change_master(struct shard *shard, const struct conn *conn, c
         config_log_notes(server, &changed);
         if (config_ids_has(&changed, config_id_of("dir")))
             config_resolve_dir(server->config);
-        outcome->change = mem_alloc(sizeof *outcome->change);
+        int64_t counted_before = mem_counted_bytes();
+        outcome->change = mem_zalloc(sizeof *outcome->change);
         outcome->change->before = server->snapshot;
         outcome->change->after = server->snapshot = config_clone(server->config);
+        mem_exemption_add(&outcome->change->exemption, counted_before);
         outcome->change->has_password = config_ids_has(&changed, config_id_of("requirepass"));
     }
     mem_free(pairs);

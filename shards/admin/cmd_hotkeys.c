@@ -40,7 +40,7 @@ static void reply_installed(ATTR_UNUSED struct shard *shard, ATTR_UNUSED struct 
 
 static void scatter_session(struct exec *x, const struct scatter_gather_ops *ops,
                             const struct hotkeys_session *session) {
-    struct hotkeys_session *copy = mem_alloc(sizeof *copy);
+    struct hotkeys_session *copy = mem_alloc_uncounted(sizeof *copy);
     *copy = *session;
     scatter_gather_start(x, ops, copy);
 }

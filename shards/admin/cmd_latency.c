@@ -165,7 +165,7 @@ static const struct scatter_gather_ops latency_reset_ops = {
 };
 
 void cmd_latency_reset(struct exec *x) {
-    unsigned *wanted = mem_alloc(sizeof *wanted);
+    unsigned *wanted = mem_alloc_uncounted(sizeof *wanted);
     *wanted = x->argc == 2 ? (1u << LATENCY_EVENT_COUNT) - 1 : 0;
     for (int i = 2; i < x->argc; i++) {
         enum latency_event e = latency_find(x->argv[i]);

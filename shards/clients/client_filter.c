@@ -288,7 +288,7 @@ struct client_filter *client_filter_parse(struct exec *x) {
     size_t bytes = sizeof(struct client_filter);
     for (int i = 0; i < x->argc; i++)
         bytes += sizeof(int64_t) + x->argv[i].len;
-    struct client_filter *filter = mem_zalloc(bytes);
+    struct client_filter *filter = mem_zalloc_uncounted(bytes);
     struct parser p = {.x = x, .at = 2, .ids = filter->ids};
     if (is_kill(x) && x->argc == 3) /* the old form: CLIENT KILL ip:port */
         add_condition(filter, KIND_ADDR, false, x->argv[p.at++]);

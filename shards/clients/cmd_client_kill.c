@@ -91,7 +91,7 @@ void cmd_client_kill(struct exec *x) {
     struct client_filter *filter = client_filter_parse(x);
     if (!filter)
         return;
-    struct kill_input *input = mem_alloc(sizeof *input);
+    struct kill_input *input = mem_alloc_uncounted(sizeof *input);
     *input = (struct kill_input){.self = x->conn->id, .is_old_form = x->argc == 3, .filter = filter};
     scatter_gather_start(x, &kill_ops, input);
 }
@@ -132,7 +132,7 @@ static void unblock_finish(struct shard *shard, struct scatter_gather *gather, s
         resp_int(out, has_won);
         return;
     }
-    struct unblock_input *again = mem_alloc(sizeof *again);
+    struct unblock_input *again = mem_alloc_uncounted(sizeof *again);
     *again = *(const struct unblock_input *)scatter_gather_input(gather);
     scatter_gather_again(shard, gather, &unblock_ops, again);
 }
@@ -153,7 +153,7 @@ void cmd_client_unblock(struct exec *x) {
         resp_err(x->out, REPLY_ERR_NOT_INT);
         return;
     }
-    struct unblock_input *input = mem_alloc(sizeof *input);
+    struct unblock_input *input = mem_alloc_uncounted(sizeof *input);
     *input = (struct unblock_input){(uint64_t)id, is_error};
     scatter_gather_start(x, &unblock_ops, input);
 }

@@ -63,12 +63,12 @@ void cmd_client_pause(struct exec *x) {
     }
     if (!pause_parse_deadline(x, &until_ms))
         return;
-    struct pause_request *request = mem_alloc(sizeof *request);
+    struct pause_request *request = mem_alloc_uncounted(sizeof *request);
     *request = (struct pause_request){until_ms, is_for_all};
     scatter_gather_start(x, &pause_begin_ops, request);
 }
 
 void cmd_client_unpause(struct exec *x) {
-    struct pause_request *request = mem_zalloc(sizeof *request);
+    struct pause_request *request = mem_zalloc_uncounted(sizeof *request);
     scatter_gather_start(x, &pause_end_ops, request);
 }

@@ -112,7 +112,7 @@ void definitions_start(struct shard *shard, const struct request *request) {
     const struct conn *conn = request->to.conn;
     struct bytes user = acl_user_name(conn->user);
     bool is_change = cmd_ft_define_has(request->command);
-    struct client_job *client = mem_alloc(sizeof *client);
+    struct client_job *client = mem_alloc_uncounted(sizeof *client);
     struct deferred *deferred = client->deferred = deferred_new(shard, request);
     deferred->is_call = true;
     resp_out_init(&deferred->out, &deferred->reply, request->proto);

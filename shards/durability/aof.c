@@ -77,7 +77,7 @@ static uint64_t add_frame(struct aof *aof) {
 }
 
 static struct aof_reservation *queue_frame(struct aof *aof, const struct segment_frame *frame) {
-    struct aof_reservation *reservation = mem_zalloc(sizeof *reservation);
+    struct aof_reservation *reservation = mem_zalloc_uncounted(sizeof *reservation);
     reservation->frame = *frame;
     reservation->seq = add_frame(aof);
     link_push_back(&aof->queue, &reservation->link);

@@ -52,7 +52,7 @@ static bool is_applied(const struct gossip_host *host) {
 }
 
 static void hold_reply(struct gossip_host *host, struct deferred *deferred, uint64_t revision) {
-    struct gossip_call *call = mem_alloc(sizeof *call);
+    struct gossip_call *call = mem_alloc_uncounted(sizeof *call);
     *call = (struct gossip_call){.message.run = on_released,
                                  .deferred = deferred,
                                  .version = gossip_version(host->gossip),

@@ -32,7 +32,7 @@ static struct migrate_job *add_job(struct shard *shard, struct conn *conn, struc
         mem_free(copy);
         return last;
     }
-    struct migrate_job *job = mem_alloc(sizeof *job);
+    struct migrate_job *job = mem_alloc_uncounted(sizeof *job);
     *job = (struct migrate_job){
         .argc = argc,
         .argv = copy,

@@ -123,7 +123,7 @@ void migrate_dump__start(struct shard *shard, struct migrate_job *job) {
         if (key->state != TRANSFER_KEY_WANTED)
             continue;
         if (*dump == NULL) {
-            *dump = mem_alloc(sizeof **dump);
+            *dump = mem_alloc_uncounted(sizeof **dump);
             **dump = (struct dump){
                 .message.run = on_arrival, .waiter.on_ready = on_locked, .task.step = step, .job = job};
             job->pending_dumps++;

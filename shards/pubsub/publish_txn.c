@@ -44,7 +44,8 @@ struct publish_txn {
 };
 
 struct publish_txn *publish_txn_new(const struct shard_set *shards) {
-    struct publish_txn *txn = mem_zalloc(sizeof *txn + shard_set_count(shards) * sizeof *txn->parts);
+    struct publish_txn *txn =
+        mem_zalloc_uncounted(sizeof *txn + shard_set_count(shards) * sizeof *txn->parts);
     txn->shards = *shards;
     return txn;
 }

@@ -148,7 +148,7 @@ void tracking_send_invalidation(struct shard *shard, struct conn *conn, struct b
         tracking_push(conn, keys, false);
         return;
     }
-    struct tracking_redirect *msg = mem_alloc(sizeof *msg + keys.len);
+    struct tracking_redirect *msg = mem_alloc_uncounted(sizeof *msg + keys.len);
     *msg = (struct tracking_redirect){.message.run = tracking_on_redirect,
                                       .to = client->redirect,
                                       .from = conn->id,
@@ -215,7 +215,8 @@ static void tracking_change_arrive(struct shard *shard, struct message *message)
 
 static struct tracking_change *tracking_change_new(const struct tracked_key *key, struct push_cause cause,
                                                    unsigned shard) {
-    struct tracking_change *c = mem_alloc(sizeof *c + key->count * sizeof c->conns[0] + key->name_len);
+    struct tracking_change *c =
+        mem_alloc_uncounted(sizeof *c + key->count * sizeof c->conns[0] + key->name_len);
     *c = (struct tracking_change){
         .message.run = tracking_change_arrive, .cause = cause, .name_len = key->name_len};
     for (uint32_t i = 0; i < key->count; i++)
@@ -389,7 +390,7 @@ static bool tracking_run_free_task(struct shard *shard, ATTR_UNUSED struct task 
 
 static void tracking_drop_table(struct shard *shard) {
     struct tracking *t = shard->tracking;
-    struct tracking_dropped *dropped = mem_alloc(sizeof *dropped);
+    struct tracking_dropped *dropped = mem_alloc_uncounted(sizeof *dropped);
     *dropped = (struct tracking_dropped){.table = t->table};
     tracking_table_init(&t->table);
     tracking_publish(shard);

@@ -19,7 +19,7 @@ void key_list_deinit(struct key_list *list) {
 void key_list_add(struct key_list *list, const struct server *server, struct bytes name, int db) {
     if (list->count == list->cap) {
         list->cap = list->cap ? list->cap * 2 : 8;
-        list->items = mem_realloc(list->items, list->cap * sizeof *list->items);
+        list->items = mem_realloc_uncounted(list->items, list->cap * sizeof *list->items);
     }
     list->items[list->count++] =
         (struct key_ref){.name = name, .db = db, .owner = shard_of_key(server, name)};

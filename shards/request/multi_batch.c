@@ -8,7 +8,7 @@
 #include "shards/runtime/request.h"
 
 struct multi_batch *multi_batch_new(void) {
-    return mem_zalloc(sizeof(struct multi_batch));
+    return mem_zalloc_uncounted(sizeof(struct multi_batch));
 }
 
 void multi_batch_free(struct multi_batch *batch) {
@@ -27,14 +27,14 @@ void multi_batch_add(struct multi_batch *batch, const struct command *command, i
                      const struct bytes *argv, const struct blob_list *blobs) {
     if (batch->count == batch->cap) {
         batch->cap = batch->cap ? batch->cap * 2 : 8;
-        batch->items = mem_realloc(batch->items, batch->cap * sizeof *batch->items);
+        batch->items = mem_realloc_uncounted(batch->items, batch->cap * sizeof *batch->items);
     }
     size_t first_blob = batch->blobs.count;
     struct bytes *copy = request_share_args(argc, argv, blobs, &batch->blobs);
     for (size_t i = first_blob; i < batch->blobs.count; i++)
         batch->bytes += blob_capacity(batch->blobs.items[i]);
     batch->items[batch->count++] = (struct multi_batch_item){.command = command, .argc = argc, .argv = copy};
-    batch->bytes += mem_usable(copy);
+    batch->bytes += mem_usable(copy) + sizeof *batch->items;
     batch->flags |= command->flags;
     batch->uses_conn |= command->scope == SCOPE_CONN;
     batch->is_ordered |= command_is_ordered(command);

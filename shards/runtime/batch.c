@@ -4,7 +4,7 @@
 #include "core/base/mem.h"
 
 struct batch *batch_new(unsigned from) {
-    struct batch *batch = mem_zalloc_aligned(sizeof *batch, CACHE_LINE_BYTES);
+    struct batch *batch = mem_zalloc_aligned_uncounted(sizeof *batch, CACHE_LINE_BYTES);
     batch->from = from;
     return batch;
 }

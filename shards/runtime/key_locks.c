@@ -93,7 +93,7 @@ static bool key_locks_enqueue(struct key_locks *locks, struct lock_waiter *waite
 
 static void key_locks_enter_queues(struct key_locks *locks, struct lock_waiter *waiter,
                                    const uint64_t *hashes, unsigned count) {
-    waiter->entries = count == 1 ? &waiter->only_entry : mem_alloc(count * sizeof *waiter->entries);
+    waiter->entries = count == 1 ? &waiter->only_entry : mem_alloc_uncounted(count * sizeof *waiter->entries);
     locks->uses[waiter->use]++;
     for (unsigned i = 0; i < count; i++)
         waiter->entry_count +=
@@ -129,7 +129,7 @@ void key_locks_enter(struct key_locks *locks, struct lock_waiter *waiter, const 
         return;
     }
     if (!link_is_empty(&locks->shard_lock_queue)) { /* I3 */
-        waiter->hashes = mem_alloc(count * sizeof *hashes);
+        waiter->hashes = mem_alloc_uncounted(count * sizeof *hashes);
         memcpy(waiter->hashes, hashes, count * sizeof *hashes);
         waiter->entry_count = count;
         waiter->waiting = 1;

@@ -65,8 +65,18 @@ void search_sum_statistics(struct search_statistics **sum, struct search_statist
     *more = NULL;
 }
 
-/* Counts the memory of the task, of which `bytes` belongs to its index or data type. */
+/* Takes a step whose allocations belong to the query, and so must not evict keys. */
+static enum step_result step_exempt(struct search_owner *owner,
+                                    enum step_result (*work)(struct shard *, struct search_owner *)) {
+    owner->counted_before = mem_counted_bytes();
+    enum step_result result = work(owner->shard, owner);
+    mem_exemption_add(&owner->exemption, owner->counted_before);
+    return result;
+}
+
+/* Inside step_exempt: counts the memory of the task, of which `bytes` belongs to its index or data type. */
 static bool check_memory(struct search_owner *owner, size_t bytes) {
+    mem_exemption_add(&owner->exemption, owner->counted_before);
     bytes += owner->scope != NULL ? search_scope_part_bytes(owner->scope) : 0;
     return search_check_memory(owner->shard, &owner->counted_bytes, bytes, &owner->why);
 }
@@ -232,7 +242,7 @@ static enum step_result step_index(struct shard *shard, struct search_owner *own
     enum search_catalog_state state =
         search_catalog_catch_up(owner->handle, BUDGET_FIXED(shard->engine.allowance));
     if (state == SEARCH_CATALOG_CURRENT)
-        return match(shard, owner);
+        return step_exempt(owner, match);
     if (state == SEARCH_CATALOG_REPLACED || state == SEARCH_CATALOG_DROPPED)
         return end_with(owner, SEARCH_OUTCOME_STALE);
     bool will_advance = state == SEARCH_CATALOG_SCANNING || (!input->is_nested && is_freeing_memory(shard));
@@ -295,10 +305,10 @@ static enum step_result step(struct shard *shard, struct search_owner *owner) {
         !search_check_time(shard, input, owner->spent_ns, owner->timeout_ms, &owner->why))
         return end_with(owner, SEARCH_OUTCOME_FAILED);
     note_seen_writes(shard, owner);
-    enum step_result result = input->scope != NULL ? step_scope(shard, owner) : STEP_WORKED;
+    enum step_result result = input->scope != NULL ? step_exempt(owner, step_scope) : STEP_WORKED;
     if (result != STEP_WORKED)
         return result;
-    result = input->ops != NULL ? step_keys(shard, owner) : step_index(shard, owner);
+    result = input->ops != NULL ? step_exempt(owner, step_keys) : step_index(shard, owner);
     if (!owner->is_denied)
         return result;
     owner->why.len = 0;
@@ -374,5 +384,6 @@ void search_owner_reset(const struct shard *coordinator, struct search_owner *ow
     owner->task.step = NULL;
     owner->is_denied = false;
     buf_deinit(&owner->why);
+    mem_exemption_end(&owner->exemption);
     (void)search_shared_count(coordinator, &owner->counted_bytes, 0);
 }

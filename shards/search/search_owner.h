@@ -1,6 +1,7 @@
 /* search_owner.h: the task that runs a query on the keys of one shard. The caller holds that shard's baton. */
 #pragma once
 
+#include "core/base/mem.h"
 #include "core/exec/exec_query.h"
 #include "core/search/results/search_part.h"
 #include "shards/runtime/request.h"
@@ -73,6 +74,8 @@ struct search_owner {
     bool has_key_filter; /* `part` tests each key */
     bool is_denied;      /* the result needs a key that this node's rules deny */
     size_t counted_bytes;
+    struct mem_exemption exemption; /* what the task holds */
+    int64_t counted_before;         /* during a step: the heap's count up to which `exemption` is current */
 };
 
 /* Begins a pass, while no key is lent. Returns true if the task is then to be run; if not, the results are ready. */

@@ -49,7 +49,7 @@ static void free_call(struct round_call *own) {
 }
 
 struct search_round *search_round_new(const struct shard *shard, const struct search_input *input) {
-    struct search_round *round = mem_zalloc(sizeof *round);
+    struct search_round *round = mem_zalloc_uncounted(sizeof *round);
     round->input = input;
     link_init_head(&round->calls);
     search_access_put_user(&input->access, shard, &round->user);
@@ -145,7 +145,7 @@ static void start_call(struct shard *shard, struct search_round *round, const st
         BUF_PUT_LIT(&round->why, SEARCH_ERROR_LISTED);
         return;
     }
-    struct round_call *own = mem_alloc(sizeof *own);
+    struct round_call *own = mem_alloc_uncounted(sizeof *own);
     *own = (struct round_call){
         .call = {.node = *node,
                  .reply_bytes_max = SIZE_MAX, /* is_wanted applies the limits */

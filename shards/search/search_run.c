@@ -91,6 +91,8 @@ struct search_run {
     int64_t timeout_ms;
     int64_t longest_ns; /* the execution time of the slowest shard's task */
     size_t counted_bytes;
+    struct mem_exemption
+        exemption;  /* what the coordinator holds, including what it has taken from the shards */
     struct buf why; /* the error reply; empty unless the query has failed */
 
     unsigned owner_count; /* the number of shards; 0 for FT.CURSOR READ */
@@ -101,6 +103,15 @@ static enum run_next run_collect(struct shard *shard, struct search_run *run);
 static bool run_proceed(struct shard *shard, struct search_run *run, enum run_next next);
 static void run_complete(struct shard *shard, struct search_run *run);
 
+/* Runs a stage on the coordinator. What it allocates belongs to the query, and so must not evict keys. */
+static enum run_next run_exempt(struct shard *shard, struct search_run *run,
+                                enum run_next (*stage)(struct shard *, struct search_run *)) {
+    int64_t counted_before = mem_counted_bytes();
+    enum run_next next = stage(shard, run);
+    mem_exemption_add(&run->exemption, counted_before);
+    return next;
+}
+
 /* ---- passes ---- */
 
 static struct search_run *run_of(const struct search_owner *owner) {
@@ -110,7 +121,8 @@ static struct search_run *run_of(const struct search_owner *owner) {
 static void pass_count_down(struct shard *shard, void *ctx) {
     struct search_run *run = ctx;
     dcheck(atomic_load(&run->pending) != 0); /* I2 */
-    if (atomic_fetch_sub(&run->pending, 1) == 1 && run_proceed(shard, run, run_collect(shard, run)))
+    if (atomic_fetch_sub(&run->pending, 1) == 1 &&
+        run_proceed(shard, run, run_exempt(shard, run, run_collect)))
         run_complete(shard, run);
 }
 
@@ -291,6 +303,7 @@ static void run_reset(const struct shard *shard, struct search_run *run) {
         search_rows_free(run->result.rows);
     run->result.rows = NULL;
     run->is_merged = false;
+    mem_exemption_end(&run->exemption);
     (void)search_shared_count(shard, &run->counted_bytes, 0);
     buf_deinit(&run->why);
 }
@@ -340,7 +353,7 @@ static bool round_export_steps(struct shard *shard, struct task *task, struct bu
     while (!search_statistics_export_step(run->input.statistics, &run->input.exported_statistics))
         if (!budget_spend(budget, BUDGET_ALLOWANCE))
             return true;
-    if (run_proceed(shard, run, attempt_begin(shard, run)))
+    if (run_proceed(shard, run, run_exempt(shard, run, attempt_begin)))
         run_complete(shard, run);
     return false;
 }
@@ -389,7 +402,7 @@ static enum run_next round_collect(struct shard *shard, struct search_run *run) 
 
 static void round_on_ended(struct shard *shard, void *ctx) {
     struct search_run *run = ctx;
-    if (run->why.len != 0 || run_proceed(shard, run, round_collect(shard, run)))
+    if (run->why.len != 0 || run_proceed(shard, run, run_exempt(shard, run, round_collect)))
         run_complete(shard, run);
 }
 
@@ -563,7 +576,9 @@ static bool reply_run_steps(struct shard *shard, struct task *task, struct budge
     int64_t begun_ns = io_fresh_ns(shard->io), before_ns = run->spent_ns;
     bool has_ended;
     do {
+        int64_t counted_before = mem_counted_bytes();
         has_ended = reply_step(shard, run);
+        mem_exemption_add(&run->exemption, counted_before);
         run->spent_ns = before_ns + io_fresh_ns(shard->io) - begun_ns;
     } while (!has_ended && budget_spend(budget, BUDGET_ALLOWANCE));
     if (has_ended && run->is_reply_queued)
@@ -592,6 +607,7 @@ static void reply_end(const struct shard *shard, struct search_run *run) {
     struct resp_out *out = &run->deferred->out;
     if (run->why.len == 0 && run_has_cursor(run) && !resp_is_dropped(out)) {
         (void)search_shared_count(shard, &run->counted_bytes, 0); /* the rows will count as a cursor */
+        mem_exemption_end(&run->exemption);
         bool is_open =
             search_rows_has_more(run->result.rows) && search_cursor_put(shard, &run->result, &run->why);
         resp_int(out, is_open ? (int64_t)run->result.id : 0);
@@ -607,7 +623,7 @@ static void reply_end(const struct shard *shard, struct search_run *run) {
 /* Goes on as far as possible. Returns true if only reply_end remains; if not, run_complete will be called. */
 static bool run_proceed(struct shard *shard, struct search_run *run, enum run_next next) {
     while (next == RUN_PASS)
-        next = pass_start(shard, run) ? run_collect(shard, run) : RUN_WAIT;
+        next = pass_start(shard, run) ? run_exempt(shard, run, run_collect) : RUN_WAIT;
     if (next == RUN_REPLY && run->round != NULL && !search_round_has_ended(run->round)) {
         attempt_reset(shard, run);
         next = round_await(run);
@@ -644,7 +660,7 @@ static void run_complete(struct shard *shard, struct search_run *run) {
 static struct search_run *run_new(struct exec *x, unsigned owner_count) {
     struct shard *shard = x->host;
     struct search_run *run =
-        mem_zalloc_aligned(sizeof *run + owner_count * sizeof run->owners[0], CACHE_LINE_BYTES);
+        mem_zalloc_aligned_uncounted(sizeof *run + owner_count * sizeof run->owners[0], CACHE_LINE_BYTES);
     run->deferred = deferred_begin(x);
     run->input.request = &run->deferred->request;
     run->input.begun_ns = io_fresh_ns(shard->io);
@@ -673,7 +689,7 @@ static void run_leave_handler(struct exec *x, struct search_run *run, bool has_e
 /* Unpacks CLUSTER QUERY. The origin's settings decide what the query means, and the memory limits of both nodes
  * apply. */
 static bool run_read_inquiry(struct search_run *run) {
-    struct run_asked *asked = run->asked = mem_zalloc(sizeof *asked);
+    struct run_asked *asked = run->asked = mem_zalloc_uncounted(sizeof *asked);
     asked->request = *run->input.request;
     asked->request.argv += SEARCH_INQUIRY_ARGS;
     asked->request.argc -= SEARCH_INQUIRY_ARGS;
@@ -704,7 +720,7 @@ static void run_start(struct exec *x, struct search_run *run) {
     search_shared_set_limits(shard, &run->input.limits);
     /* CLUSTER QUERY is the only internal command that starts a query. */
     bool is_valid = !(x->command->flags & CMD_INTERNAL) || run_read_inquiry(run);
-    run_leave_handler(x, run, !is_valid || run_proceed(shard, run, run_begin(shard, run)));
+    run_leave_handler(x, run, !is_valid || run_proceed(shard, run, run_exempt(shard, run, run_begin)));
 }
 
 void search_run_query(struct exec *x, enum search_command command) {

@@ -26,7 +26,7 @@
 enum { KEY_WORK = 100, LISTED_AT_ONCE = 16 };
 
 struct search_scope *search_scope_new(const struct search_assignment *assignment) {
-    struct search_scope *scope = mem_zalloc(sizeof *scope);
+    struct search_scope *scope = mem_zalloc_uncounted(sizeof *scope);
     if (assignment == NULL) {
         search_message_put_range(&scope->ranges, 0, KEYHASH_SLOT_COUNT - 1);
         return scope;
@@ -100,7 +100,7 @@ static void put_referral(struct buf *out, const struct cluster_view_node *node, 
 
 bool search_scope_decide(const struct shard *shard, struct search_scope *scope, struct buf *why) {
     const struct cluster_view *view = slots_view(shard);
-    struct buf assigned = scope->ranges, *lists = mem_zalloc(2 * sizeof *lists * view->node_count);
+    struct buf assigned = scope->ranges, *lists = mem_zalloc_uncounted(2 * sizeof *lists * view->node_count);
     struct division division = {lists, lists + view->node_count};
     struct pack_reader ranges = {.rest = buf_bytes(&assigned)};
     buf_init(&scope->ranges); /* I1 */
@@ -142,7 +142,7 @@ static bool has_other_keys(const struct shard *shard, const struct search_scope 
 struct search_scope_part *search_scope_part_new(const struct shard *shard, const struct search_scope *scope) {
     if (shard->slots->sequence != scope->view_sequence) /* I2 */
         return NULL;
-    struct search_scope_part *part = mem_zalloc(sizeof *part);
+    struct search_scope_part *part = mem_zalloc_uncounted(sizeof *part);
     part->slots = scope->is_disturbed || has_other_keys(shard, scope) ? &scope->served : NULL;
     part->departures = shard->slots->departures;
     part->slot = scope->open_referrals.len != 0 ? slot_set_next(&scope->open, 0) : KEYHASH_SLOT_COUNT;

@@ -20,8 +20,8 @@
 /* A query's memory is counted in whole units, so that small queries never write the shared cache line. */
 enum { COUNTED_UNIT_BYTES = 256 * 1024 };
 
-/* Queries and cursors may use 1/MAXMEMORY_DIVISOR of maxmemory even if keys must be evicted for it. Anything more must
- * be free memory: a result is a copy, and could otherwise evict all the keys that it has read. */
+/* Queries and cursors may use 1/MAXMEMORY_DIVISOR of maxmemory even on a full server. Anything more must be free
+ * memory: a result is a copy, and as a cursor it could otherwise evict all the keys that it has read. */
 enum { MAXMEMORY_DIVISOR = 16, FULL_GAP_DIVISOR = 256 };
 
 /* JavaScript and Lua hold integers of this size exactly. */
@@ -48,6 +48,11 @@ static size_t used_bytes(const struct search_shared *shared) {
     return atomic_load(&shared->query_bytes) + atomic_load(&shared->cursor_bytes);
 }
 
+/* used_memory, which includes the cursors, plus the running queries, which it leaves out. */
+static uint64_t total_with_queries(const struct shard *shard) {
+    return eviction_peek_total_bytes(shard) + atomic_load(&shard->server->search->query_bytes);
+}
+
 /* True if maxmemory allows the queries and cursors to use `added_bytes` more. The allocator has counted those bytes
  * already. Eviction keeps a full cache just below its limit, so memory counts as free only if more than
  * 1/FULL_GAP_DIVISOR of the limit is left. */
@@ -56,7 +61,7 @@ static bool fits_maxmemory(const struct shard *shard, size_t added_bytes) {
     uint64_t limit = config_memory(shard->engine.config)->maxmemory,
              bytes = used_bytes(server->search) + added_bytes;
     return !eviction_has_limit(shard) || bytes <= limit / MAXMEMORY_DIVISOR + COUNTED_UNIT_BYTES ||
-           eviction_peek_total_bytes(shard) + limit / FULL_GAP_DIVISOR + COUNTED_UNIT_BYTES <= limit;
+           total_with_queries(shard) + limit / FULL_GAP_DIVISOR + COUNTED_UNIT_BYTES <= limit;
 }
 
 /* The memory that maxmemory leaves for queries. */
@@ -64,8 +69,7 @@ static uint64_t room_for_queries(const struct shard *shard) {
     const struct config *config = shard->engine.config;
     if (!eviction_has_limit(shard))
         return UINT64_MAX;
-    uint64_t total = eviction_peek_total_bytes(shard),
-             share = config_memory(config)->maxmemory / MAXMEMORY_DIVISOR;
+    uint64_t total = total_with_queries(shard), share = config_memory(config)->maxmemory / MAXMEMORY_DIVISOR;
     uint64_t free_bytes =
         config_memory(config)->maxmemory > total ? config_memory(config)->maxmemory - total : 0;
     return MAX_OF(free_bytes, share) + 2 * COUNTED_UNIT_BYTES;

@@ -181,5 +181,5 @@ void cmd_cluster_slot_stats(struct exec *x) {
     if (!config_cluster(x->engine->config)->cluster_enabled)
         resp_err(x->out, REPLY_ERR_CLUSTER_OFF);
     else if (parse_query(x, &q))
-        scatter_gather_start(x, &stats_ops, memcpy(mem_alloc(sizeof q), &q, sizeof q));
+        scatter_gather_start(x, &stats_ops, memcpy(mem_alloc_uncounted(sizeof q), &q, sizeof q));
 }

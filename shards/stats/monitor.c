@@ -122,7 +122,7 @@ void monitor_flush(struct shard *shard) {
         struct shard *other = shard->server->shards[i];
         if (other == shard || atomic_load_explicit(&other->monitor->count, memory_order_acquire) == 0)
             continue;
-        struct monitor_lines *lines = mem_zalloc(sizeof *lines);
+        struct monitor_lines *lines = mem_zalloc_uncounted(sizeof *lines);
         lines->message.run = monitor_on_lines;
         buf_put_span(&lines->text, buf_span_all(text));
         shard_send(shard, i, &lines->message);

@@ -44,7 +44,7 @@ static const char *batch_get_args(struct shard *shard, const char *at, int *argc
     *argc_out = (int)argc;
     if (shard->argv_cap < *argc_out) {
         shard->argv_cap = *argc_out * 2;
-        shard->argv = mem_realloc(shard->argv, (size_t)shard->argv_cap * sizeof *shard->argv);
+        shard->argv = mem_realloc_uncounted(shard->argv, (size_t)shard->argv_cap * sizeof *shard->argv);
     }
     for (uint32_t i = 0; i < argc; i++) {
         uint32_t len;

@@ -111,7 +111,7 @@ static void incremental_on_key(struct shard *shard, struct lock_waiter *waiter) 
 
 void incremental_start(void *ctx, struct exec *x, struct exec_task *rest) {
     struct shard *shard = ctx;
-    struct incremental *p = mem_zalloc(sizeof *p);
+    struct incremental *p = mem_zalloc_uncounted(sizeof *p);
     p->task.step = incremental_step;
     p->task.task_class = rest->keeps_key ? TASK_CLASS_COMMAND : TASK_CLASS_QUERY;
     p->rest = rest;

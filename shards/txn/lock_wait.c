@@ -165,7 +165,7 @@ static bool lock_wait_take_turn(struct shard *shard, struct task *task, ATTR_UNU
 static void lock_wait_ready(struct shard *shard, struct key_claim *claim) {
     struct deferred *p = CONTAINER_OF(claim, struct deferred, claim);
     if (claim->waiter.use == LOCK_USE_UNORDERED) {
-        struct turn *turn = mem_alloc(sizeof *turn);
+        struct turn *turn = mem_alloc_uncounted(sizeof *turn);
         *turn = (struct turn){{.step = lock_wait_take_turn, .task_class = TASK_CLASS_COMMAND}, p};
         task_add(shard, &turn->task);
         return;
@@ -204,7 +204,7 @@ static void lock_wait_queue(struct shard *shard, struct deferred *p, enum lock_u
         (shard->tier != NULL && use == LOCK_USE_ANY && wait_queue_needs_shard_lock(shard, &p->request));
     unsigned count = is_shard_lock ? 0 : request_key_hashes(shard, &p->request, few, LOCK_WAIT_HASHES);
     if (count > LOCK_WAIT_HASHES) {
-        hashes = mem_alloc(count * sizeof *hashes);
+        hashes = mem_alloc_uncounted(count * sizeof *hashes);
         request_key_hashes(shard, &p->request, hashes, count);
     }
     p->claim.request = &p->request;
@@ -236,7 +236,7 @@ static void on_arrival(struct shard *shard, struct callback *callback) {
 }
 
 void lock_wait_send(struct shard *shard, unsigned owner, struct deferred *deferred, unsigned part) {
-    struct arrival *arrival = mem_alloc(sizeof *arrival);
+    struct arrival *arrival = mem_alloc_uncounted(sizeof *arrival);
     *arrival = (struct arrival){{on_arrival}, deferred};
     shard->counters.txns++;
     outbox_add_callback(shard, owner, &arrival->callback, part,

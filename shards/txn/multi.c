@@ -136,7 +136,7 @@ void multi_unwatch(struct conn *conn) {
     for (unsigned i = 0; i < shard->server->shard_count; i++) {
         if (!of_owner[i])
             continue;
-        struct unwatch_message *unwatch = mem_zalloc(sizeof *unwatch);
+        struct unwatch_message *unwatch = mem_zalloc_uncounted(sizeof *unwatch);
         unwatch->message.run = multi_on_unwatch;
         unwatch->batch = of_owner[i];
         if (i == shard->index) /* I4 */

@@ -129,13 +129,13 @@ static void txn_global_hold(struct shard *shard, ATTR_UNUSED const void *input, 
 
 void txn_global_begin(struct shard *shard, const struct request *request, const struct shard_set *shards,
                       const struct shard_random *random, bool is_linking) {
-    struct txn_global *txn = mem_zalloc(sizeof *txn);
+    struct txn_global *txn = mem_zalloc_uncounted(sizeof *txn);
     txn->id = shard_next_txn_id(shard);
     txn->part_count = shard_set_count(shards);
     must(txn->part_count != 0);
     atomic_init(&txn->pending, txn->part_count);
     txn->stop = (struct shard_stop){*shards, shard->index, txn->part_count != shard->server->shard_count};
-    struct txn_global_part *part = txn->parts = mem_alloc(txn->part_count * sizeof *txn->parts);
+    struct txn_global_part *part = txn->parts = mem_alloc_uncounted(txn->part_count * sizeof *txn->parts);
     SHARD_SET_FOR_EACH (i, shards)
         *part++ = (struct txn_global_part){.arrival.run = txn_global_on_arrival,
                                            .txn = txn,
@@ -468,7 +468,7 @@ static void txn_global_resume(struct shard *shard, struct shard *owner) {
     if (key_locks_is_empty(&owner->locks))
         return;
     mem_use_heap(owner->engine.heap);
-    struct message *message = mem_zalloc(sizeof *message);
+    struct message *message = mem_zalloc_uncounted(sizeof *message);
     message->run = txn_global_on_resume;
     shard_send(shard, owner->index, message);
 }

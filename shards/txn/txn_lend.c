@@ -186,7 +186,7 @@ static struct txn_lend *txn_new(const struct shard *shard, const struct key_list
     }
     struct lent_size size = {keys->count, shard_set_count(&owners)};
     size_t set_bytes = lent_set_bytes(size);
-    struct txn_lend *txn = mem_zalloc_aligned(
+    struct txn_lend *txn = mem_zalloc_aligned_uncounted(
         sizeof *txn + size.owner_count * sizeof *txn->lends + set_bytes + key_bytes, CACHE_LINE_BYTES);
     char *set_memory = (char *)(txn->lends + size.owner_count);
     txn->participants = owners;

@@ -113,7 +113,7 @@ static void add_item(struct one_phase_part *part, unsigned position, bool is_cop
     const struct multi_batch_item *item = &part->txn->whole->items[position];
     if (batch->count == batch->cap) {
         batch->cap = batch->cap ? batch->cap * 2 : 4;
-        batch->items = mem_realloc(batch->items, batch->cap * sizeof *batch->items);
+        batch->items = mem_realloc_uncounted(batch->items, batch->cap * sizeof *batch->items);
     }
     batch->items[batch->count] = *item;
     batch->items[batch->count].position = position;
@@ -197,8 +197,8 @@ void txn_one_phase_begin(struct shard *shard, const struct request *request,
     for (unsigned k = 0; k < whole->keys.count; k++)
         shard_set_add(&shards, whole->keys.items[k].owner);
     unsigned part_max = shard_set_count(&shards);
-    struct one_phase *txn = mem_alloc(sizeof *txn);
-    *txn = (struct one_phase){.whole = whole, .parts = mem_alloc(part_max * sizeof *txn->parts)};
+    struct one_phase *txn = mem_alloc_uncounted(sizeof *txn);
+    *txn = (struct one_phase){.whole = whole, .parts = mem_alloc_uncounted(part_max * sizeof *txn->parts)};
     struct fanout *f = fanout_new(shard, request, part_max, (int)whole->count);
     f->merge = merge;
     f->ctx = txn;

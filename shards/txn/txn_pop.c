@@ -83,7 +83,7 @@ void txn_pop_begin(struct shard *shard, const struct request *request, const str
     pop->conditions = (unsigned)tried_key;
     for (unsigned i = 0; i < pop->conditions; i++) {
         struct bytes key = pop->argv[keys->index[i]];
-        struct probe *probe = mem_alloc(sizeof *probe);
+        struct probe *probe = mem_alloc_uncounted(sizeof *probe);
         *probe = (struct probe){.callback.run = on_probe,
                                 .pop = pop,
                                 .pop_shard = owner,

@@ -118,7 +118,7 @@ void txn_retry_add_shard(struct shard *shard, unsigned index) {
 }
 
 void txn_retry(struct shard *shard, const struct request *request) {
-    struct txn_retry *retry = mem_alloc(sizeof *retry);
+    struct txn_retry *retry = mem_alloc_uncounted(sizeof *retry);
     *retry = (struct txn_retry){.message.run = on_retry,
                                 .deferred = deferred_new(shard, request),
                                 .subscribers = shard->retry_subscribers,
@@ -152,7 +152,7 @@ static void follow_blocked(struct shard *shard, struct message *message) {
 }
 
 void txn_retry_after_blocked(struct shard *shard, const struct request *request, unsigned owner) {
-    struct following_retry *following = mem_alloc(sizeof *following);
+    struct following_retry *following = mem_alloc_uncounted(sizeof *following);
     *following = (struct following_retry){
         .retry = {.message.run = follow_blocked, .deferred = deferred_new(shard, request)},
         .follower.resume = on_blocked_served};
@@ -164,7 +164,7 @@ void txn_retry_after_blocked(struct shard *shard, const struct request *request,
 
 void txn_retry_installment(struct shard *shard, struct deferred *deferred,
                            struct exec_installment installment) {
-    struct txn_retry *retry = mem_alloc(sizeof *retry);
+    struct txn_retry *retry = mem_alloc_uncounted(sizeof *retry);
     *retry = (struct txn_retry){.message.run = on_retry, .deferred = deferred, .installment = installment};
     shard_send(shard, shard->index, &retry->message);
 }

@@ -2,7 +2,7 @@
 
 import pytest
 
-from generators import amplification
+from generators import amplification, transit
 from generators.amplification import Amplification
 from generators.examples import LEFT_OUT, Knowledge, is_left_out
 from generators.generator import Generator
@@ -40,8 +40,8 @@ def assert_nothing_is_found(check, seeds):
     assert sum(map(len, check.unjudged.values())) <= 1 + len(seeds) / 10, check.unjudged
 
 
-def refusal_of(lab, server, knowledge, command):
-    """Returns None if the server accepts a generated form of the command, else the last attempt and its reply."""
+def find_accepted(lab, server, knowledge, command):
+    """Returns generated steps that end with the command, and its reply. That is an error only if all attempts have failed."""
     for seed in range(TRIES_MAX):
         generator = Generator(knowledge, seed, command)
         steps = generator.setup * command.is_data + generator.unmutated(command)
@@ -49,8 +49,14 @@ def refusal_of(lab, server, knowledge, command):
             server.empty()
         with lab.session(server) as session:
             if not is_error(reply := session.run(steps)[-1]):
-                return None
-    return f"{show_step(steps[-1])}: {reply[:100]}"
+                break
+    return steps, reply
+
+
+def refusal_of(lab, server, knowledge, command):
+    """Returns None if the server accepts a generated form of the command, else the last attempt and its reply."""
+    steps, reply = find_accepted(lab, server, knowledge, command)
+    return f"{show_step(steps[-1])}: {reply[:100]}" if is_error(reply) else None
 
 
 def test_every_command_is_generated_in_an_accepted_form(lab, knowledge):
@@ -97,6 +103,15 @@ def test_non_interference(lab, knowledge, tiered):
 def test_memory_amplification(lab, knowledge, tiered):
     """An ordinary build counts no work, so this checks only the two bounds on memory."""
     assert_nothing_is_found(Amplification(lab, knowledge, patience=1, full_server_tries=1), range(tiered(30, 60)))
+
+
+def test_no_request_in_transit_makes_a_write_fail(lab, knowledge, tiered):
+    """Redis 8.8.0 runs one request at a time, so only the buffers of the other clients count towards its maxmemory."""
+    check, small = transit.Transit(lab), lab.start()
+    names = [name for name in tiered(transit.SAMPLE, knowledge.commands) if not transit.is_left_out(name)]
+    cases = [find_accepted(lab, small, knowledge, knowledge.commands[name])[0] for name in names]
+    counted = [show_step(steps[-1]) for steps in cases + transit.MORE_CASES if check.is_counted(steps)]
+    assert not counted, "\n".join(counted)
 
 
 def findings_around(check, name):

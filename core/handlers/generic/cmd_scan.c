@@ -241,7 +241,7 @@ static void keys_free(struct exec_task *task) {
 void cmd_keys(struct exec *x) {
     if (!scan_args_check_pattern(x, x->argv[1]))
         return;
-    struct keys_task *keys = mem_zalloc(sizeof *keys);
+    struct keys_task *keys = mem_zalloc_uncounted(sizeof *keys);
     keys->task = (struct exec_task){.step = keys_step, .free = keys_free};
     keys->db = x->db;
     buf_init(&keys->pattern);
@@ -336,7 +336,7 @@ void cmd_randomkey(struct exec *x) {
     }
     buf_deinit(&expired);
     uint64_t start = rng_below(&x->engine->rng, KEYSPACE_POSITION_END);
-    struct random_task *t = mem_alloc(sizeof *t);
+    struct random_task *t = mem_alloc_uncounted(sizeof *t);
     *t = (struct random_task){.task = {.step = random_step, .free = random_free},
                               .db = x->db,
                               .is_part = x->part != NULL,

@@ -29,8 +29,9 @@ struct search_task {
     struct vectorset_filter *filter; /* may be NULL */
     struct search_args args;
     struct hnsw_search search;
-    size_t written;     /* the number of results in `results` */
-    struct buf results; /* the results written so far, RESP-encoded */
+    size_t written;                 /* the number of results in `results` */
+    struct buf results;             /* the results written so far, RESP-encoded */
+    struct mem_exemption exemption; /* a search that waits for its next slice must not evict keys */
 };
 
 static void put_result(const struct search_task *t, struct hnsw_result result, struct resp_out *out) {
@@ -44,9 +45,7 @@ static void put_result(const struct search_task *t, struct hnsw_result result, s
         cmd_vectorset_reply_attribute(out, element);
 }
 
-static bool search_step(ATTR_UNUSED struct engine *engine, struct exec_task *task, struct resp_out *out,
-                        struct budget *budget) {
-    struct search_task *t = CONTAINER_OF(task, struct search_task, task);
+static bool search_advance(struct search_task *t, struct resp_out *out, struct budget *budget) {
     bool is_found = hnsw_search_step(&t->search, budget);
     if (t->filter != NULL && vectorset_filter_has_failed(t->filter)) {
         resp_err(out, REPLY_ERR_OOM);
@@ -75,6 +74,15 @@ static bool search_step(ATTR_UNUSED struct engine *engine, struct exec_task *tas
     return true;
 }
 
+static bool search_step(ATTR_UNUSED struct engine *engine, struct exec_task *task, struct resp_out *out,
+                        struct budget *budget) {
+    struct search_task *t = CONTAINER_OF(task, struct search_task, task);
+    int64_t counted_before = mem_counted_bytes();
+    bool is_done = search_advance(t, out, budget);
+    mem_exemption_add(&t->exemption, counted_before);
+    return is_done;
+}
+
 static bool search_resume(struct exec_task *task, const struct entry *e) {
     struct search_task *t = CONTAINER_OF(task, struct search_task, task);
     t->set = e != NULL && entry_type(e) == VALUE_VECTORSET ? entry_object(e) : NULL;
@@ -87,6 +95,7 @@ static void search_free(struct exec_task *task) {
     buf_deinit(&t->results);
     vectorset_filter_free(t->filter);
     mem_free(t->vector);
+    mem_exemption_end(&t->exemption);
     mem_free(t);
 }
 
@@ -204,6 +213,7 @@ void cmd_vsim(struct exec *x) {
         resp_array(x->out, 0);
         return;
     }
+    int64_t counted_before = mem_counted_bytes();
     struct search_task *t = mem_zalloc(sizeof *t);
     t->task = (struct exec_task){.step = search_step, .free = search_free, .keeps_key = true};
     if (set->version == 0)
@@ -221,5 +231,6 @@ void cmd_vsim(struct exec *x) {
     }
     t->task.resume = t->args.is_unthreaded ? NULL : search_resume;
     begin_search(t);
+    mem_exemption_add(&t->exemption, counted_before);
     exec_run_task(x, &t->task, CMD_VECTORSET_FIRST_STEPS);
 }

@@ -137,7 +137,7 @@ static void send_notices(struct shard *shard, const struct shard_set *targets,
     SHARD_SET_FOR_EACH (to, targets) {
         if (to == shard->index)
             continue;
-        struct commit_notice *notice = mem_alloc(sizeof *notice);
+        struct commit_notice *notice = mem_alloc_uncounted(sizeof *notice);
         *notice =
             (struct commit_notice){.message = {.run = on_notice, .run_while_busy = shard_run_while_busy},
                                    .from = shard->index,

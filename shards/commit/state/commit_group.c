@@ -42,7 +42,7 @@ struct commit_group {
 struct commit_group *commit_group_new(const struct shard_set *participants) {
     unsigned count = shard_set_count(participants);
     must(count > 0);
-    struct commit_group *group = mem_zalloc(sizeof *group + count * sizeof *group->members);
+    struct commit_group *group = mem_zalloc_uncounted(sizeof *group + count * sizeof *group->members);
     atomic_init(&group->pending, MEMBER_CONDITIONS * count);
     atomic_init(&group->references, count + 1);
     group->member_count = count;

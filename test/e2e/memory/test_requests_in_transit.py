@@ -14,7 +14,7 @@ KEYS = 2000
 
 def start_nearly_full(new_server, policy, client_count):
     """Returns a server with 2 MB of room, and its clients."""
-    server = new_server(shards=SHARDS, args=stall.ARGS | {"maxmemory-policy": policy, "latency-tracking": "no", "slowlog-log-slower-than": -1})
+    server = new_server(shards=SHARDS, args=stall.ARGS | {"maxmemory-policy": policy, "latency-tracking": "no", "slowlog-log-slower-than": -1, "hz": 1})
     admin, clients = server.client(), [server.client() for _ in range(client_count)]
     admin.pipeline(*[("SET", f"key{i}", "x" * 1000) for i in range(KEYS)])
     wait_until(lambda: int(info_dict(admin("INFO", "clients"))["connected_clients"]) > client_count)
