@@ -1,7 +1,7 @@
 /* engine.c: the databases and clock of one shard.
  *
- * A keyspace is allocated on its first write, so unused databases cost no memory on any shard. FLUSHDB only detaches
- * the keyspace; its entries are freed incrementally by the event loop. */
+ * A keyspace is allocated on its first write and freed soon after its last key, so unused databases cost no memory on
+ * any shard. FLUSHDB only detaches the keyspace; its entries are freed incrementally by the event loop. */
 #include "core/base/mem.h"
 #include "core/base/min_max.h"
 #include "core/base/time_units.h"
@@ -28,6 +28,7 @@ void engine_init(struct engine *e, const struct config *config, uint64_t hash_se
     e->db_count = config_process(config)->databases;
     e->dbs = mem_zalloc((size_t)e->db_count * sizeof(struct keyspace *));
     e->expire_schedule = expire_schedule_new();
+    link_init_head(&e->totals.emptied);
     e->hash_seed = hash_seed;
     e->hash_names = hash_names_pool_new(hash_seed);
     e->config = config;
@@ -107,15 +108,29 @@ void engine_discard(struct engine *e, struct keyspace *ks) {
     e->dropped_bytes += db_bytes(ks);
 }
 
-void engine_drop_db(struct engine *e, int db) {
+/* Removes a database's keyspace and gives it. Returns NULL if there is none, or if a snapshot takes it. */
+static struct keyspace *take_db(struct engine *e, int db) {
     struct keyspace *ks = engine_find_db(e, db);
-    if (ks != NULL) {
-        keyspace_set_totals(ks, NULL);
-        expire_schedule_detach(ks);
-        engine_set_db(e, db, NULL);
-        if (LIKELY(e->snapshot == NULL) || !engine_snapshot_retain(e->snapshot, ks))
-            engine_discard(e, ks);
+    if (ks == NULL)
+        return NULL;
+    keyspace_set_totals(ks, NULL);
+    expire_schedule_detach(ks);
+    engine_set_db(e, db, NULL);
+    return e->snapshot != NULL && engine_snapshot_retain(e->snapshot, ks) ? NULL : ks;
+}
+
+void engine_free_empty_dbs(struct engine *e) {
+    for (int db; (db = keyspace_pop_emptied(&e->totals)) >= 0;) {
+        must(keyspace_count(engine_find_db(e, db)) == 0);
+        if (db != 0)
+            keyspace_free(take_db(e, db));
     }
+}
+
+void engine_drop_db(struct engine *e, int db) {
+    struct keyspace *ks = take_db(e, db);
+    if (ks != NULL)
+        engine_discard(e, ks);
     reset_indexes(e, db);
     notify_db_replaced(e, db);
 }

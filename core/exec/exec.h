@@ -338,6 +338,10 @@ static inline struct keyspace *engine_find_db(const struct engine *e, int db) {
 /* Empties a database in O(1); engine_free_step frees the entries later. Calls on_db_replaced. */
 void engine_drop_db(struct engine *e, int db);
 
+/* Frees the keyspaces that have lost their last key. No command or loader may hold a pointer to one. Database 0 keeps
+ * its keyspace, which a slot import may have sized in advance. */
+void engine_free_empty_dbs(struct engine *e);
+
 /* Takes a detached keyspace and queues it for lazy free. */
 void engine_discard(struct engine *e, struct keyspace *ks);
 

@@ -53,13 +53,14 @@ static void page_free(struct bucket_pool *pool, struct bucket_pool_class *c) {
 }
 
 void bucket_pool_deinit(struct bucket_pool *pool) {
-    for (uint32_t i = 0; i < BUCKET_POOL_CLASSES; i++) {
+    for (uint32_t i = 0; pool->classes != NULL && i < BUCKET_POOL_CLASSES; i++) {
         struct bucket_pool_class *c = &pool->classes[i];
         while (c->page_count > 0)
             page_free(pool, c);
         mem_free(c->pages);
-        *c = (struct bucket_pool_class){0};
     }
+    mem_free(pool->classes);
+    pool->classes = NULL;
     pool->spare_bytes = 0;
 }
 
@@ -95,6 +96,8 @@ struct bucket *bucket_pool_take(struct bucket_pool *pool, uint32_t bucket_count,
         return memset(aligned_alloc_lines(bytes), 0, bytes);
     }
 
+    if (pool->classes == NULL)
+        pool->classes = mem_zalloc(BUCKET_POOL_CLASSES * sizeof *pool->classes);
     struct bucket_pool_class *c = &pool->classes[class_index(bucket_count)];
     uint32_t per_page = blocks_per_page(bucket_count);
     uint32_t block = c->block_count++;

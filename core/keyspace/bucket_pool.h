@@ -32,9 +32,9 @@ struct bucket_pool_class {
 };
 
 struct bucket_pool {
-    struct bucket_pool_class classes[BUCKET_POOL_CLASSES];
-    uint32_t separate_count; /* arrays of a pooled size that come from mem_alloc */
-    size_t spare_bytes;      /* bucket_pool_spare_bytes, kept up to date */
+    struct bucket_pool_class *classes; /* BUCKET_POOL_CLASSES of them; NULL until the first page */
+    uint32_t separate_count;           /* arrays of a pooled size that come from mem_alloc */
+    size_t spare_bytes;                /* bucket_pool_spare_bytes, kept up to date */
     /* Called when a block was moved; must not call the pool. */
     void (*moved)(void *ctx, uint64_t owner, struct bucket *buckets, uint32_t block);
     void *ctx;

@@ -75,7 +75,6 @@ static void directory_moved(void *ctx, uint64_t first_hash, struct bucket *bucke
 void directory_init(struct directory *d, struct subtable_env *env) {
     *d = (struct directory){.scan_ms = INT64_MAX};
     bucket_pool_init(&env->pool, directory_moved, d);
-    d->subtables_at_depth[0] = 1;
     d->roots = mem_alloc(roots_size(d));
     d->bytes = mem_good_size(roots_size(d));
     struct directory_table *table = table_new(d, 0, INT64_MAX);
@@ -106,7 +105,9 @@ void directory_deinit(struct directory *d, struct subtable_env *env) {
     }
     bucket_pool_deinit(&env->pool);
     mem_free(d->roots);
+    mem_free(d->subtables_at_depth);
     d->roots = NULL;
+    d->subtables_at_depth = NULL;
 }
 
 struct directory_handle directory_open(const struct directory *d, uint64_t hash) {
@@ -221,6 +222,10 @@ bool directory_split(struct directory *d, const struct directory_handle *handle,
     side.first += half;
     directory_close(d, &side);
     d->bytes += buckets_bytes(old); /* I5 */
+    if (d->subtables_at_depth == NULL) {
+        d->subtables_at_depth = mem_zalloc((DIRECTORY_DEPTH_MAX + 1) * sizeof *d->subtables_at_depth);
+        d->subtables_at_depth[0] = 1;
+    }
     d->subtables_at_depth[depth]--;
     d->subtables_at_depth[depth + 1] += 2;
     return true;
@@ -288,7 +293,7 @@ void directory_merge(struct directory *d, uint64_t hash, struct subtable_env *en
 }
 
 uint32_t directory_depth(const struct directory *d) {
-    uint32_t depth = DIRECTORY_DEPTH_MAX;
+    uint32_t depth = d->subtables_at_depth != NULL ? DIRECTORY_DEPTH_MAX : 0;
     while (depth > 0 && d->subtables_at_depth[depth] == 0)
         depth--;
     return depth;
@@ -342,5 +347,6 @@ void directory_check(const struct directory *d, const struct subtable_env *env) 
     } while (hash != 0);
     must(bytes == d->bytes); /* I5 */
     for (uint32_t depth = 0; depth <= DIRECTORY_DEPTH_MAX; depth++)
-        must(at_depth[depth] == d->subtables_at_depth[depth]); /* I5 */
+        must(at_depth[depth] ==
+             (d->subtables_at_depth != NULL ? d->subtables_at_depth[depth] : depth == 0)); /* I5 */
 }

@@ -35,9 +35,9 @@ struct directory_root {
 struct directory {
     struct directory_root *roots; /* 1 << root_bits */
     uint32_t root_bits;
-    uint32_t subtables_at_depth[DIRECTORY_DEPTH_MAX + 1];
-    size_t bytes;    /* of roots, tables and buckets */
-    int64_t scan_ms; /* no later than the scan_ms of any table */
+    uint32_t *subtables_at_depth; /* DIRECTORY_DEPTH_MAX + 1 counts; NULL until the first split */
+    size_t bytes;                 /* of roots, tables and buckets */
+    int64_t scan_ms;              /* no later than the scan_ms of any table */
 };
 
 /* An *open* subtable: a copy of its state, with its place in the directory. directory_close writes changes to

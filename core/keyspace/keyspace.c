@@ -38,7 +38,9 @@ struct keyspace *keyspace_new(const struct keyspace_options *options) {
     ks->lazyfree = options->lazyfree;
     ks->links = options->links;
     ks->tier = options->tier;
-    ks->totals = &ks->own_totals;
+    ks->totals = mem_zalloc(sizeof *ks->totals);
+    ks->owns_totals = true;
+    keyspace_prefetch__drop_cache(ks);
     if (options->has_slot_index)
         ks->slot_index = slot_index_new();
     if (options->has_slot_bytes)
@@ -69,6 +71,11 @@ void keyspace_free(struct keyspace *ks) {
     while (!keyspace_clear_step(ks, BUDGET_UNLIMITED))
         ;
     directory_deinit(&ks->directory, &ks->env);
+    length_counts_shrink(&ks->length_counts);
+    keyspace_prefetch__drop_cache(ks);
+    link_remove(&ks->emptied_link);
+    if (ks->owns_totals)
+        mem_free(ks->totals);
     mem_free(ks->slot_bytes);
     mem_free(ks);
 }
@@ -191,7 +198,7 @@ static void keyspace_insert(struct keyspace *ks, struct directory_handle *handle
     }
     ks->count++;
     ks->totals->count++;
-    ks->length_counts[entry_length_update_bin(e)]++;
+    length_counts_add(&ks->length_counts, entry_length_update_bin(e));
     update_expiring_count(ks, false, entry_has_expire(e));
     update_blessed_count(ks, s, e, 1);
     if (UNLIKELY(entry_payload(e) == ENTRY_OBJECT))
@@ -245,7 +252,7 @@ bool keyspace_put(struct keyspace *ks, uint64_t hash, struct entry *e) {
         if (UNLIKELY(ks->tier != NULL))
             keyspace_tier__replace(ks, old, e);
         subtable_replace(&handle.subtable, pos, e);
-        prefetch_cache_invalidate(&ks->prefetched, old);
+        prefetch_cache_invalidate(ks->prefetched, old);
         lazyfree_put(ks->lazyfree, old);
     } else {
         keyspace_insert(ks, &handle, hash, e);
@@ -257,11 +264,11 @@ bool keyspace_put(struct keyspace *ks, uint64_t hash, struct entry *e) {
 struct entry *keyspace__remove(struct keyspace *ks, struct directory_handle *handle,
                                struct subtable_pos pos) {
     struct entry *e = subtable_remove(&handle->subtable, pos);
-    prefetch_cache_invalidate(&ks->prefetched, e);
+    prefetch_cache_invalidate(ks->prefetched, e);
     keyspace__before_change(ks, e);
     ks->count--;
     ks->totals->count--;
-    ks->length_counts[entry_length_known_bin(e)]--;
+    length_counts_remove(&ks->length_counts, entry_length_known_bin(e));
     update_expiring_count(ks, entry_has_expire(e), false);
     update_blessed_count(ks, &handle->subtable, e, -1);
     if (UNLIKELY(entry_payload(e) == ENTRY_OBJECT))
@@ -273,6 +280,30 @@ struct entry *keyspace__remove(struct keyspace *ks, struct directory_handle *han
         slot_index_remove(ks->slot_index, keyhash_slot(entry_key(e)),
                           slot_index_prefix(keyspace_hash(ks, entry_key(e))));
     return e;
+}
+
+static void keyspace_list_if_empty(struct keyspace *ks) {
+    if (ks->count == 0 && link_is_linked(&ks->totals->emptied) && !link_is_linked(&ks->emptied_link))
+        link_push_back(&ks->totals->emptied, &ks->emptied_link);
+}
+
+int keyspace_pop_emptied(struct keyspace_totals *totals) {
+    LINK_POP_EACH (struct keyspace, ks, &totals->emptied, emptied_link)
+        if (ks->count == 0)
+            return ks->scheduled_db;
+    return -1;
+}
+
+/* Frees what a keyspace with only a few entries does not need. */
+static void keyspace_shrink_tiny(struct keyspace *ks) {
+    length_counts_shrink(&ks->length_counts);
+    if (!keyspace_prefetch__wants_cache(ks))
+        keyspace_prefetch__drop_cache(ks);
+    if (ks->count == 0 && ks->directory.root_bits > 0) {
+        directory_deinit(&ks->directory, &ks->env);
+        directory_init(&ks->directory, &ks->env);
+    }
+    keyspace_list_if_empty(ks);
 }
 
 void keyspace__compact(struct keyspace *ks, struct directory_handle *handle, uint64_t hash) {
@@ -289,10 +320,8 @@ void keyspace__compact(struct keyspace *ks, struct directory_handle *handle, uin
     directory_close(&ks->directory, handle);
     if (used < KEYSPACE_MERGE_BELOW)
         directory_merge(&ks->directory, hash, &ks->env);
-    if (ks->count == 0 && ks->directory.root_bits > 0) {
-        directory_deinit(&ks->directory, &ks->env);
-        directory_init(&ks->directory, &ks->env);
-    }
+    if (UNLIKELY(ks->count <= LENGTH_COUNTS_LISTED_MAX / 2))
+        keyspace_shrink_tiny(ks);
 }
 
 struct entry *keyspace_take(struct keyspace *ks, struct bytes key, uint64_t hash) {
@@ -347,7 +376,7 @@ static void keyspace_edit_update(struct keyspace *ks, const struct keyspace_edit
     struct subtable_pos pos = subtable_locate(&handle.subtable, edit->hash, BYTES_NONE, edit->before);
     must(pos.found);
     subtable_replace(&handle.subtable, pos, now);
-    prefetch_cache_invalidate(&ks->prefetched, edit->before);
+    prefetch_cache_invalidate(ks->prefetched, edit->before);
     update_expiring_count(ks, edit->expire_ms != ENTRY_NO_EXPIRE, expire_ms != ENTRY_NO_EXPIRE);
     if (edit->is_blessed)
         keyspace_blessed__count(ks, &handle.subtable, edit->expire_ms != ENTRY_NO_EXPIRE, -1);
@@ -401,8 +430,8 @@ size_t keyspace_subexpiring_count(const struct keyspace *ks) {
     return ks->subexpiring;
 }
 
-const uint32_t *keyspace_length_counts(const struct keyspace *ks) {
-    return ks->length_counts;
+void keyspace_length_counts(const struct keyspace *ks, uint32_t *counts_out) {
+    length_counts_get(&ks->length_counts, counts_out);
 }
 
 size_t keyspace_bytes(const struct keyspace *ks) {
@@ -504,7 +533,9 @@ void keyspace_check(const struct keyspace *ks) {
     must(sums.expiring == ks->expiring);
     must(sums.subexpiring == ks->subexpiring + ks->with_records);
     must(sums.with_terms == term_index_key_count(ks->terms)); /* I3 */
-    must(memcmp(sums.length_counts, ks->length_counts, sizeof sums.length_counts) == 0);
+    uint32_t length_counts[LENGTH_COUNTS_BINS];
+    keyspace_length_counts(ks, length_counts);
+    must(memcmp(sums.length_counts, length_counts, sizeof sums.length_counts) == 0);
     for (unsigned i = 0; i < KEYSPACE_PLAN_MAX; i++) {
         const struct entry *e = keyspace_prefetched_entry(ks, i);
         /* I1 of prefetch_cache.h */
@@ -519,7 +550,12 @@ void keyspace_set_totals(struct keyspace *ks, struct keyspace_totals *totals) {
     ks->totals->blessed_expiring -= ks->blessed_expiring;
     ks->totals->stubs -= ks->stubs;
     ks->totals->movable_bytes -= ks->movable_bytes;
-    ks->totals = totals != NULL ? totals : &ks->own_totals;
+    link_remove(&ks->emptied_link);
+    if (ks->owns_totals)
+        mem_free(ks->totals);
+    ks->owns_totals = totals == NULL;
+    ks->totals = totals != NULL ? totals : mem_zalloc(sizeof *ks->totals);
+    keyspace_list_if_empty(ks);
     ks->totals->count += ks->count;
     ks->totals->expiring += ks->expiring;
     ks->totals->blessed += ks->blessed;

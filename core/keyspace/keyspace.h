@@ -28,6 +28,7 @@
 #pragma once
 
 #include "core/base/budget.h"
+#include "core/base/link.h"
 #include "core/base/rng.h"
 #include "core/value/entry.h"
 
@@ -56,6 +57,7 @@ struct keyspace_totals {
     size_t movable_bytes;    /* of the entries whose value could move there */
     size_t blessed;          /* keys with entry_is_blessed */
     size_t blessed_expiring; /* blessed keys with a TTL */
+    struct link emptied;     /* for keyspace_pop_emptied; unused unless it is initialised as a list */
 };
 
 struct keyspace_options {
@@ -70,7 +72,7 @@ struct keyspace_options {
     bool has_slot_bytes;        /* enables keyspace_slot_bytes */
 };
 
-/* Creates an empty keyspace (under 2 KB). */
+/* Creates an empty keyspace (under 500 bytes without the options for slots). */
 struct keyspace *keyspace_new(const struct keyspace_options *options);
 
 /* Frees the keyspace and its entries; NULL is allowed. O(n); see keyspace_clear_step for the incremental way. */
@@ -114,7 +116,8 @@ static inline void keyspace_plan_add(struct keyspace_plan *plan, uint64_t hash, 
     plan->hashes[plan->count++] = hash;
 }
 
-/* Prefetches the buckets and then the entries for a batch. Replaces the previous plan. */
+/* Prefetches the buckets and then the entries for a batch. Replaces the previous plan. Does nothing if the keyspace is
+ * one of many tiny ones in its totals. */
 void keyspace_prefetch_batch(struct keyspace *ks, const struct keyspace_plan *plan);
 
 /* Like keyspace_find, but faster for the next lookup in the plan. */
@@ -178,8 +181,8 @@ size_t keyspace_expiring_count(const struct keyspace *ks);
 /* Number of hashes with field TTLs. */
 size_t keyspace_subexpiring_count(const struct keyspace *ks);
 
-/* The number of entries for each entry_length_bin. Valid until the keyspace changes. */
-const uint32_t *keyspace_length_counts(const struct keyspace *ks);
+/* Writes the number of entries for each entry_length_bin, up to and including ENTRY_LENGTH_NO_BIN. */
+void keyspace_length_counts(const struct keyspace *ks, uint32_t *counts_out);
 
 /* Bytes of all entries, and of the table itself with its indexes. */
 size_t keyspace_bytes(const struct keyspace *ks);
@@ -230,3 +233,7 @@ void keyspace_set_lazyfree(struct keyspace *ks, struct lazyfree *lazyfree);
 /* Subtracts the keyspace's counts from its previous totals, and adds them to `totals`, which it borrows and keeps up to
  * date. With NULL, the keyspace is part of no totals. */
 void keyspace_set_totals(struct keyspace *ks, struct keyspace_totals *totals);
+
+/* Returns the database number (expire_schedule_attach) of a keyspace in `totals` that has become empty and still is, or
+ * -1 if there is no other. Amortised O(1). */
+int keyspace_pop_emptied(struct keyspace_totals *totals);

@@ -31,7 +31,7 @@ static void defrag_subtable(struct keyspace *ks, struct keyspace_defrag *pass, s
         pass->key_misses += e == before;
         if (e != before) {
             subtable_replace(s, subtable_pos_of_slot(s, i), e);
-            prefetch_cache_invalidate(&ks->prefetched, before);
+            prefetch_cache_invalidate(ks->prefetched, before);
         }
     }
     uint64_t next_hash = directory_next_hash(&handle, first_hash);
@@ -54,7 +54,7 @@ static bool defrag_key(struct keyspace *ks, struct keyspace_defrag *pass, uint64
         struct subtable_pos pos = subtable_locate(&handle.subtable, hash, BYTES_NONE, before);
         must(pos.found);
         subtable_replace(&handle.subtable, pos, e);
-        prefetch_cache_invalidate(&ks->prefetched, before);
+        prefetch_cache_invalidate(ks->prefetched, before);
     }
     return is_done;
 }

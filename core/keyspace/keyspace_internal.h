@@ -4,16 +4,16 @@
 #include "core/keyspace/directory.h"
 #include "core/keyspace/keyspace.h"
 #include "core/keyspace/keyspace_snapshot.h"
+#include "core/keyspace/length_counts.h"
 #include "core/keyspace/prefetch_cache.h"
 #include "core/keyspace/slot_index.h"
-#include "core/value/entry_length.h"
 
 struct keyspace {
     struct directory directory;
     struct subtable_env env;
     size_t count;                   /* entries */
     size_t expiring;                /* entries whose key has a TTL */
-    struct keyspace_totals *totals; /* never NULL; &own_totals if the keyspace is part of no others */
+    struct keyspace_totals *totals; /* never NULL */
     size_t subexpiring;             /* hashes and sets with field TTLs */
     size_t with_records;            /* values with timed records */
     size_t bytes;                   /* the sum of entry_bytes */
@@ -27,13 +27,14 @@ struct keyspace {
     uint64_t expire_hash;                     /* cursor of active expiry */
     const struct keyspace_snapshot *snapshot; /* active snapshot, or NULL */
     uint8_t snapshot_bit;                     /* the bit value of entries that need no saving */
-    struct prefetch_cache prefetched;
-    uint32_t length_counts[ENTRY_LENGTH_NO_BIN + 1]; /* entries by entry_length_bin */
-    struct term_index *terms;                        /* NULL while it would be empty */
+    bool owns_totals;                         /* the keyspace is part of no other totals */
+    struct prefetch_cache *prefetched;        /* never NULL; see keyspace_prefetch__drop_cache */
+    struct length_counts length_counts;
+    struct term_index *terms; /* NULL while it would be empty */
     struct keyspace_link_observer links;
     struct expire_schedule *schedule; /* not owned; may be NULL */
     int scheduled_db;                 /* this keyspace's database number in `schedule` */
-    struct keyspace_totals own_totals;
+    struct link emptied_link;         /* on totals->emptied */
     struct keyspace_tier *tier;       /* not owned; may be NULL */
     size_t stubs, movable_bytes;      /* see struct keyspace_totals; 0 without `tier` */
     size_t blessed, blessed_expiring; /* see struct keyspace_totals */
@@ -41,9 +42,17 @@ struct keyspace {
 
 /* Accounts for an entry whose entry_length_bin has changed. */
 static inline void keyspace__move_length(struct keyspace *ks, unsigned from, unsigned to) {
-    ks->length_counts[from]--;
-    ks->length_counts[to]++;
+    if (from == to)
+        return;
+    length_counts_remove(&ks->length_counts, from);
+    length_counts_add(&ks->length_counts, to);
 }
+
+/* Frees the keyspace's prefetch cache, if it has one, and points `prefetched` to a constant empty one. */
+void keyspace_prefetch__drop_cache(struct keyspace *ks);
+
+/* True if a prefetch cache is worth its memory: the keyspace is not one of many tiny ones. */
+bool keyspace_prefetch__wants_cache(const struct keyspace *ks);
 
 /* Accounts for a change in the size of `e`; a decrease wraps around. */
 static inline void keyspace__add_bytes(struct keyspace *ks, const struct entry *e, size_t delta) {

@@ -9,10 +9,27 @@
  * ahead. */
 #include "core/keyspace/keyspace_internal.h"
 
+#include "core/base/mem.h"
+
 enum {
     VALUES_AHEAD = 4,
-    HEAD_BYTES = 40, /* a typical header, expiry and key */
+    HEAD_BYTES = 40,         /* a typical header, expiry and key */
+    CACHED_BYTES_MIN = 8192, /* a keyspace gets a cache if its entries take this much, */
+    CACHED_SHARE = 4,        /* or if it has a quarter of the keys in its totals */
 };
+
+/* Nothing writes to a cache without lookups, so all keyspaces without their own share this one. */
+static const struct prefetch_cache no_cache;
+
+void keyspace_prefetch__drop_cache(struct keyspace *ks) {
+    if (ks->prefetched != &no_cache)
+        mem_free(ks->prefetched);
+    ks->prefetched = (struct prefetch_cache *)(uintptr_t)&no_cache;
+}
+
+bool keyspace_prefetch__wants_cache(const struct keyspace *ks) {
+    return ks->bytes >= CACHED_BYTES_MIN || ks->count >= ks->totals->count / CACHED_SHARE;
+}
 
 /* Where the search for a hash begins. */
 struct start {
@@ -68,8 +85,13 @@ static inline void prefetch_entry(const struct entry *e, size_t bytes) {
 }
 
 void keyspace_prefetch_batch(struct keyspace *ks, const struct keyspace_plan *plan) {
+    if (UNLIKELY(ks->prefetched == &no_cache)) {
+        if (!keyspace_prefetch__wants_cache(ks))
+            return;
+        ks->prefetched = mem_zalloc(sizeof *ks->prefetched);
+    }
     struct start starts[KEYSPACE_PLAN_MAX];
-    struct prefetch_cache *f = &ks->prefetched;
+    struct prefetch_cache *f = ks->prefetched;
     unsigned count = plan->count;
     f->next = 0;
     f->count = count;
@@ -95,7 +117,7 @@ void keyspace_prefetch_batch(struct keyspace *ks, const struct keyspace_plan *pl
 }
 
 ATTR_LINK_INLINE struct entry *keyspace_find_next(struct keyspace *ks, struct bytes key, uint64_t hash) {
-    struct prefetch_cache *f = &ks->prefetched;
+    struct prefetch_cache *f = ks->prefetched;
     unsigned i = f->next;
     if (i < f->count && UNLIKELY(f->hashes[i] != hash))
         i++; /* a rejected command may have skipped its lookup */
@@ -112,14 +134,14 @@ ATTR_LINK_INLINE struct entry *keyspace_find_next(struct keyspace *ks, struct by
 
 ATTR_LINK_INLINE const struct entry *keyspace_peek_next(const struct keyspace *ks, struct bytes key,
                                                         uint64_t hash) {
-    const struct prefetch_cache *f = &ks->prefetched;
+    const struct prefetch_cache *f = ks->prefetched;
     const struct entry *e = f->next < f->count ? f->entries[f->next] : NULL;
     return LIKELY(e != NULL) && LIKELY(bytes_equal_short(entry_key(e), key)) ? e
                                                                              : keyspace_find(ks, key, hash);
 }
 
 const struct entry *keyspace_prefetched_entry(const struct keyspace *ks, unsigned nth) {
-    return nth >= ks->prefetched.next && nth < ks->prefetched.count ? ks->prefetched.entries[nth] : NULL;
+    return nth >= ks->prefetched->next && nth < ks->prefetched->count ? ks->prefetched->entries[nth] : NULL;
 }
 
 void keyspace_prefetch(const struct keyspace *ks, uint64_t hash) {

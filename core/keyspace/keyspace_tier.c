@@ -82,6 +82,6 @@ void keyspace_tier_exchange(struct keyspace *ks, uint64_t hash, struct entry *ol
     keyspace__move_length(ks, entry_length_known_bin(old), entry_length_update_bin(now));
     keyspace_tier__replace(ks, old, now);
     subtable_replace(&handle.subtable, pos, now);
-    prefetch_cache_invalidate(&ks->prefetched, old);
+    prefetch_cache_invalidate(ks->prefetched, old);
     entry_free(old);
 }

@@ -107,9 +107,11 @@ static void info_read_dbs(struct shard *shard, const struct info_query *q, struc
         a->table_bytes += a->dbs[db].table_bytes;
         if (a->dbs[db].keys == 0 || q->omits_lengths)
             continue;
-        a->dbs[db].length_counts = mem_alloc(ENTRY_LENGTH_NO_BIN * sizeof(uint64_t));
+        uint32_t counts[ENTRY_LENGTH_NO_BIN + 1];
+        keyspace_length_counts(ks, counts);
         for (unsigned bin = 0; bin < ENTRY_LENGTH_NO_BIN; bin++)
-            a->dbs[db].length_counts[bin] = keyspace_length_counts(ks)[bin];
+            if (counts[bin] != 0)
+                DYNARRAY_PUSH(&a->lengths, (struct info_length){db, bin, counts[bin]});
     }
     if (!q->omits_ttls)
         info_sample_all_ttls(engine, a);
@@ -361,10 +363,16 @@ static void info_add_db(struct info_db *sum, const struct info_db *a) {
     sum->table_bytes += a->table_bytes;
     sum->ttl_sum_ms += a->ttl_sum_ms;
     sum->stale += a->stale;
-    if (a->length_counts && !sum->length_counts)
-        sum->length_counts = mem_zalloc(ENTRY_LENGTH_NO_BIN * sizeof(uint64_t));
-    for (unsigned bin = 0; a->length_counts && bin < ENTRY_LENGTH_NO_BIN; bin++)
-        sum->length_counts[bin] += a->length_counts[bin];
+}
+
+static void info_add_lengths(struct info_shard *sum, const struct info_shard *a) {
+    for (size_t i = 0; sum->dbs != NULL && i < a->lengths.count; i++) {
+        const struct info_length *length = &a->lengths.items[i];
+        struct info_db *db = &sum->dbs[length->db];
+        if (db->length_counts == NULL)
+            db->length_counts = mem_zalloc(ENTRY_LENGTH_NO_BIN * sizeof *db->length_counts);
+        db->length_counts[length->bin] += length->count;
+    }
 }
 
 static void info_add_errors(struct info_shard *sum, const struct info_shard *a) {
@@ -430,6 +438,7 @@ void info_collect(struct shard *shard, const struct scatter_gather *gather, stru
         info_add_memory(sum, a);
         info_add_activity(sum, a);
         info_add_errors(sum, a);
+        info_add_lengths(sum, a);
         if (q->wants_commands)
             info_add_commands(sum, a);
         for (int db = 0; sum->dbs != NULL && db < config_process(server->config)->databases; db++)
@@ -457,6 +466,7 @@ static void info_release_shard(struct info_shard *a, int db_count) {
             mem_free(a->commands[c].times);
     tier_status_deinit(&a->flash);
     mem_free(a->commands);
+    DYNARRAY_DEINIT(&a->lengths);
     mem_free(a->errors);
     mem_free(a->dbs);
 }

@@ -22,7 +22,14 @@ struct info_db {
     uint64_t table_bytes;
     double ttl_sum_ms;       /* the sum of the remaining TTLs, estimated from a sample */
     double stale;            /* keys that have expired but still exist, estimated from a sample */
-    uint64_t *length_counts; /* by entry_length_bin; NULL without keys */
+    uint64_t *length_counts; /* by entry_length_bin; only in a sum, and NULL without keys */
+};
+
+/* The number of a shard's keys in one database and entry_length_bin. */
+struct info_length {
+    int db;
+    unsigned bin;
+    uint32_t count;
 };
 
 /* Rates per second over the last STATS_SAMPLES ticks. */
@@ -92,8 +99,9 @@ struct info_shard {
     uint64_t hotkeys_ticks;     /* cycles spent on HOTKEYS tracking; not summed */
     struct error_stats *errors;
     unsigned error_count;
-    struct info_db *dbs;            /* one per configured database; NULL with omits_databases */
-    struct command_stats *commands; /* command_id_end items; NULL without wants_commands */
+    struct DYNARRAY(struct info_length) lengths; /* the counts that are not 0; empty in a sum */
+    struct info_db *dbs;                         /* one per configured database; NULL with omits_databases */
+    struct command_stats *commands;              /* command_id_end items; NULL without wants_commands */
 };
 
 /* What the expressions in stats.def read. */

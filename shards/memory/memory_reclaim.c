@@ -22,6 +22,7 @@
 #include "core/base/time_units.h"
 #include "core/config/sections/memory.h"
 #include "core/config/sections/monitoring.h"
+#include "shards/gate/gate.h"
 #include "shards/memory/eviction.h"
 #include "shards/runtime/server.h"
 #include "shards/stats/latency.h"
@@ -74,6 +75,13 @@ static bool reclaim_is_over(struct shard *shard, const struct memory_reclaim_run
            eviction_fits(shard, MIN_OF(room, room_max)); /* I2 */
 }
 
+/* Frees the tables of emptied databases, unless a command, a global transaction or a loader may be using one. */
+static void reclaim_empty_dbs(struct shard *shard) {
+    if (UNLIKELY(!link_is_empty(&shard->engine.totals.emptied)) && shard->current == NULL &&
+        !key_locks_has_shard_lock(&shard->locks) && !gate_is_loading(shard->server))
+        engine_free_empty_dbs(&shard->engine);
+}
+
 /* Evicts keys of this shard, within the bounds of run->choice. */
 static void reclaim_evict(struct shard *shard, struct memory_reclaim_run *run) {
     bool is_timed = config_monitoring(shard->engine.config)->latency_monitor_threshold > 0;
@@ -83,6 +91,7 @@ static void reclaim_evict(struct shard *shard, struct memory_reclaim_run *run) {
         run->budget_keys -= work != 0 ? work : 1;
         if (work == 0)
             break;
+        reclaim_empty_dbs(shard);
     }
     eviction_publish(shard);
     if (is_timed)
@@ -200,6 +209,7 @@ bool memory_reclaim_must_wait(struct shard *shard, struct conn *conn, const stru
 }
 
 void memory_reclaim_tick(struct shard *shard) {
+    reclaim_empty_dbs(shard);
     struct memory_reclaim *reclaim = shard->reclaim;
     int64_t waited_ms = shard->host.now_ms - reclaim->started_ms;
     if (reclaim->state != RECLAIM_RUNNING || (waited_ms < RECLAIM_WAIT_MS && !busy_is_any(shard->server)))

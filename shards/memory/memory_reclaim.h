@@ -56,5 +56,6 @@ bool memory_reclaim_allows_growth(struct shard *shard);
 bool memory_reclaim_must_wait(struct shard *shard, struct conn *conn, const struct command *command,
                               bool may_grow);
 
-/* Resumes the waiting clients if the run has been away for a second, or a script is busy. Call at each tick. */
+/* Frees the tables of emptied databases. Resumes the waiting clients if the run has been away for a second, or a script
+ * is busy. Call at each tick. */
 void memory_reclaim_tick(struct shard *shard);
