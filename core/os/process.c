@@ -30,7 +30,18 @@
 
 extern char **environ;
 
-enum { PROCESS_SPARE_FILES_MIN = 32, PROCESS_METRICS_FILES = 68 };
+enum {
+    PROCESS_SPARE_FILES_MIN = 32, /* as in Redis */
+    PROCESS_FIXED_FILES =
+        22, /* standard streams, listeners, the log, snapshots, backups and the flash tier */
+    PROCESS_SHARD_FILES =
+        5, /* two for the event loop, two AOF segments during a rewrite, and a shard stream */
+    PROCESS_METRICS_FILES = 68,
+    /* For the descriptors whose number other servers decide: the streams of a primary with more shards, the cluster
+     * bus, a sentinel's links, migrations, and an AOF of more shards. A higher soft limit costs nothing, but the hard
+     * limit can be a billion, and some programs that a sentinel's scripts run close every possible descriptor. */
+    PROCESS_HEADROOM_FILES = 65536,
+};
 
 bool process_daemonize(const char *log_path, int *parent_fd_out) {
     int ends[2];
@@ -85,7 +96,9 @@ enum { PROCESS_NODE_FILES_MAX = 4096, PROCESS_NODE_FILES_DIVISOR = 16 };
 static rlim_t process_spare_files(const struct config *config) {
     long shards =
         config_basalt(config)->shards ? config_basalt(config)->shards : sysconf(_SC_NPROCESSORS_ONLN);
-    return PROCESS_SPARE_FILES_MIN + (shards > 8 ? 4 * (rlim_t)shards : 0) +
+    rlim_t shard_files =
+        PROCESS_SHARD_FILES + (config_basalt(config)->shard_ports ? config_network(config)->bind.count : 0);
+    return MAX_OF(PROCESS_FIXED_FILES + shard_files * (rlim_t)shards, (rlim_t)PROCESS_SPARE_FILES_MIN) +
            (config_monitoring(config)->metrics_port ? PROCESS_METRICS_FILES : 0);
 }
 
@@ -102,13 +115,29 @@ static rlim_t process_try_raise(rlim_t wanted, struct rlimit limit) {
     return limit.rlim_cur;
 }
 
-bool process_raise_fd_limit(struct config *config, struct buf *notes) {
+/* Raises the limit to `needed` plus the headroom, as far as it goes, and returns it. A hard limit that allows `needed`
+ * is respected. */
+static rlim_t process_raise_with_headroom(rlim_t needed) {
     struct rlimit limit;
+    if (getrlimit(RLIMIT_NOFILE, &limit) != 0)
+        return needed;
+    rlim_t ample = needed + PROCESS_HEADROOM_FILES;
+    if (limit.rlim_max >= needed)
+        ample = MIN_OF(ample, limit.rlim_max);
+    rlim_t now = limit.rlim_cur >= ample ? limit.rlim_cur : process_try_raise(ample, limit);
+    return now >= needed ? now : process_try_raise(needed, limit);
+}
+
+int64_t process_make_room_for_clients(const struct config *config) {
+    rlim_t spare = process_spare_files(config), clients = (rlim_t)config_network(config)->maxclients;
+    rlim_t now = process_raise_with_headroom(clients + spare);
+    return now > spare ? (int64_t)MIN_OF(now - spare, clients) : 0;
+}
+
+bool process_raise_fd_limit(struct config *config, struct buf *notes) {
     rlim_t spare = process_spare_files(config);
     rlim_t wanted = (rlim_t)config_network(config)->maxclients + spare;
-    if (getrlimit(RLIMIT_NOFILE, &limit) != 0 || limit.rlim_cur >= wanted)
-        return true;
-    rlim_t now = process_try_raise(wanted, limit);
+    rlim_t now = process_raise_with_headroom(wanted);
     if (now >= wanted)
         return true;
     if (now <= spare)

@@ -16,7 +16,11 @@ struct process_title {
     char *name; /* a copy of argv[0] */
 };
 
-/* Raises RLIMIT_NOFILE to fit maxclients. If that is not allowed, lowers maxclients and appends a log line to
+/* Raises RLIMIT_NOFILE to fit maxclients and the server's own descriptors, with ample headroom if the hard limit has
+ * it. Returns how many clients fit, at most maxclients. */
+int64_t process_make_room_for_clients(const struct config *config);
+
+/* Raises RLIMIT_NOFILE likewise, at a start. If that fails, lowers maxclients and appends a log line to
  * `notes`. Returns false if not even one client fits. */
 bool process_raise_fd_limit(struct config *config, struct buf *notes);
 

@@ -16,6 +16,7 @@
 #include "core/config/sections/clients.h"
 #include "core/config/sections/network.h"
 #include "core/config/sections/process.h"
+#include "core/os/process.h"
 #include "net/conn_user.h"
 #include "net/tls_context.h"
 #include "shards/acl/acl_update.h"
@@ -40,11 +41,9 @@
 
 #include <errno.h>
 #include <inttypes.h>
-#include <sys/resource.h>
 #include <unistd.h>
 
 enum {
-    LIVE_CONFIG_SPARE_FDS = 32, /* for rings, files and listeners */
     LIVE_CONFIG_INLINE_MAX = 64 * 1024,
 };
 
@@ -96,20 +95,13 @@ static bool apply_visiting(struct server *server, const struct config *config, s
 /* Raises RLIMIT_NOFILE if necessary. */
 static bool apply_maxclients(struct server *server, const struct config *config, struct buf *error_out) {
     (void)server;
-    struct rlimit limit;
-    rlim_t wanted = (rlim_t)config_network(config)->maxclients + LIVE_CONFIG_SPARE_FDS;
-    if (getrlimit(RLIMIT_NOFILE, &limit) != 0 || limit.rlim_cur >= wanted)
-        return true;
-    struct rlimit raised = {wanted, MAX_OF(limit.rlim_max, wanted)};
-    if (setrlimit(RLIMIT_NOFILE, &raised) == 0)
-        return true;
-    raised = (struct rlimit){limit.rlim_max, limit.rlim_max};
-    if (limit.rlim_max >= wanted && setrlimit(RLIMIT_NOFILE, &raised) == 0)
+    int64_t fitting = process_make_room_for_clients(config);
+    if (fitting == config_network(config)->maxclients)
         return true;
     buf_printf(
         error_out,
-        "The operating system is not able to handle the specified number of clients, try with %" PRIu64,
-        (uint64_t)(limit.rlim_cur > LIVE_CONFIG_SPARE_FDS ? limit.rlim_cur - LIVE_CONFIG_SPARE_FDS : 0));
+        "The operating system is not able to handle the specified number of clients, try with %" PRId64,
+        fitting);
     return false;
 }
 

@@ -12,9 +12,9 @@ from pathlib import Path
 
 import pytest
 
-from support.resp import Client, Closed, Error
+from support.resp import Client, Closed, Error, info_dict
 from support.server import free_port, program_under_test
-from support.wait import let_time_pass, wait_until
+from support.wait import let_time_pass, wait_for_info, wait_until
 
 
 @pytest.mark.parametrize("shards", (1, 2, 7))
@@ -232,6 +232,31 @@ def test_a_low_limit_of_open_files_lowers_maxclients(new_server):
     server.start()
     assert server.client()("CONFIG", "GET", "maxclients") == [b"maxclients", b"168"]
     assert "maxclients has been reduced to 168" in server.log_since_start()
+
+
+@pytest.mark.parametrize("limit, shards, primary_shards, args", [
+    pytest.param("-Sn 100", 32, 32, {"appendonly": "yes"}, id="streams and AOF"),
+    pytest.param("-Sn 100", 4, 64, {}, id="larger primary"),
+    pytest.param("-Sn 100", 16, 1, {"maxclients": 10}, id="CONFIG SET"),
+    pytest.param("-n 132", 8, 8, {"appendonly": "yes", "appendfsync": "always", "shard-ports": "yes"}, id="hard limit")])
+def test_a_replica_with_all_its_clients_can_write_its_files(new_server, limit, shards, primary_shards, args):
+    """Redis 8.8.0 serves maxclients clients under a low limit of open files, and SAVE and BGREWRITEAOF succeed."""
+    primary, server = new_server(shards=primary_shards), new_server(shards=shards, args={"maxclients": 100} | args, start=False)
+    plain = server.command
+    server.command = lambda: ["sh", "-c", f'ulimit {limit}; exec "$0" "$@"', *plain()]
+    admin, writer = server.start().client(), primary.client()
+    assert admin("CONFIG", "SET", "maxclients", 100) == "OK" or "S" not in limit
+    assert admin("REPLICAOF", "127.0.0.1", primary.port) == "OK"
+    wait_for_info(admin, "replication", "master_link_status", "up")
+    assert writer.pipeline("SET key 1", "WAIT 1 0") == ["OK", 1]
+    wait_for_info(admin, "persistence", "aof_rewrite_in_progress", "0")
+    for _ in range(int(admin("CONFIG", "GET", "maxclients")[1]) - 2):
+        assert server.client()("PING") == "PONG"
+    assert admin("SAVE") == "OK"
+    assert not isinstance(admin("BGREWRITEAOF"), Error)
+    wait_for_info(admin, "persistence", "aof_rewrite_in_progress", "0")
+    assert info_dict(admin("INFO", "persistence"))["aof_last_bgrewrite_status"] == "ok"
+    assert "Too many open files" not in server.log_since_start()
 
 
 # Uses up most file descriptors before startup, leaving fewer than maxclients.
