@@ -183,6 +183,25 @@ void wait_queue__set_reserved(struct shard *shard, struct wait_queue_key *key, b
             follower->resume(shard, follower);
 }
 
+/* True if the request is an XREADGROUP with its group in the documented place, argv[2]. */
+static bool names_group(const struct request *r) {
+    return r->command->keys[0].find == KEYFIND_STREAMS && bytes_is_word(r->argv[1], "group");
+}
+
+/* True if the request may take what a blocked client waits for. Consumer groups do not compete with each other. That
+ * matters because a busy stream is nearly always reserved: each new entry retries all its blocked readers. */
+static bool has_competitor(const struct wait_queue_key *key, const struct request *r) {
+    if (!names_group(r))
+        return true;
+    LINK_FOR_EACH (const struct wait_queue_entry, entry, &key->entries, link) {
+        const struct request *blocked = &entry->part->client->request;
+        if ((blocked->command->flags & CMD_WRITE) &&
+            (!names_group(blocked) || bytes_equal(blocked->argv[2], r->argv[2])))
+            return true;
+    }
+    return false;
+}
+
 static struct wait_queue_key *find_reserved(const struct shard *shard, const struct request *r) {
     if (LIKELY(shard->wait_queue->reserved_key_count == 0))
         return NULL;
@@ -194,7 +213,7 @@ static struct wait_queue_key *find_reserved(const struct shard *shard, const str
         struct bytes name = r->argv[keys.index[i]];
         struct wait_queue_key *key =
             find_key(shard->wait_queue, r->db, name, keyhash_hash(name, shard->engine.hash_seed));
-        reserved = key != NULL && key->is_reserved ? key : NULL;
+        reserved = key != NULL && key->is_reserved && has_competitor(key, r) ? key : NULL;
     }
     command_keys_deinit(&keys);
     return reserved;

@@ -89,7 +89,8 @@ void wait_queue_redirect(struct shard *shard);
 /* ---- new blocking commands ---- */
 
 /* True if one of the request's keys is *reserved*: it has an element for a blocked client whose retry is pending. Redis
- * would have served that client already, so a new blocking command must not take the element. */
+ * would have served that client already, so a new blocking command must not take the element. A stream is reserved
+ * only for the consumer groups that have blocked clients. */
 bool wait_queue_would_overtake(const struct shard *shard, const struct request *request);
 
 /* A request that waits while a key is reserved. It holds no lock, so the pending retry cannot wait for it. */

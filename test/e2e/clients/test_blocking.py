@@ -528,3 +528,17 @@ def test_a_transaction_on_the_key_does_not_let_the_second_blocked_client_go_firs
     assert first.reply() == b"1"
     client("RPUSH", "a", 2)
     assert second.reply() == [b"a", b"2"]
+
+
+def test_a_consumer_group_does_not_wait_for_the_blocked_readers_of_another(new_server):
+    """In Redis 8.8.0 a group works off its backlog while others wait. Stopping the waiter's shard keeps its retry pending."""
+    server = new_server(shards=3, args=stall.ARGS | {"move-clients": "no"})
+    (a,), (b,) = keys_of(0, 3), keys_of(2, 3)
+    reader, waiter = client_on(server, 0), client_on(server, 1)
+    reader.pipeline(*(f"XGROUP CREATE {key} {group} $ MKSTREAM" for key in (a, b) for group in ("idle", "busy")))
+    waiter.send(*f"XREADGROUP GROUP idle c BLOCK 0 STREAMS {a} {b} > >".split())
+    wait_for_blocked(server, 1)
+    stall.wait_until_idle(server)
+    with stall.stalled(server, 1):
+        _, entries = reader.pipeline(f"XADD {a} 1 f v", f"XREADGROUP GROUP busy c BLOCK 0 STREAMS {a} >")
+    assert entries == waiter.reply() == [[a.encode(), [[b"1-0", [b"f", b"v"]]]]]
