@@ -165,6 +165,10 @@ bool turn_admit(struct shard *shard, struct conn *conn) {
 bool turn_admit_window(struct conn *conn) {
     struct shard *shard = conn->host->ctx;
     const struct conn_window *window = &conn->host->window;
+    /* I6. A command with many arguments ends its window, and has been counted already. */
+    if (window->is_timed && window->count != 0 && shard->turns.conn == conn &&
+        shard->turns.extra_commands > 0)
+        return true;
     const struct conn_request *last = &window->requests[window->count != 0 ? window->count - 1 : 0];
     if (window->count != 0 && last->has_hash && shard_conn_of(conn)->route.iteration == shard->iteration &&
         (int64_t)reply_order_outstanding(&conn->order) * TURN_REQUEST_WORK >= minimum_work(shard) &&

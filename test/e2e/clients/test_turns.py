@@ -100,14 +100,14 @@ def test_streams_take_turns(new_server, owner, kind):
 
 
 @pytest.mark.parametrize("owner", [0, 2], ids=["own shard", "other shard"])
-@pytest.mark.parametrize("pairs", [1, 15])
-def test_a_short_pipeline_on_one_shard_is_not_interrupted(new_server, owner, pairs):
+@pytest.mark.parametrize("pairs, width", [(1, 1), (15, 1), (15, 40)])
+def test_a_short_pipeline_on_one_shard_is_not_interrupted(new_server, owner, pairs, width):
     """Redis 8.8.0 runs all commands of one packet in a row, also slow ones and the first of a connection."""
     server = new_server(shards=4, args=ARGS)
     tag = make_set(server, owner)
     clients = [client_on(server, 0) for _ in range(3)]
-    for own in positions(server, clients, slow_command("command", tag) + encode("RPUSH", tag + "q", 1), pairs):
-        assert own == list(range(own[0], own[0] + pairs))
+    for own in positions(server, clients, slow_command("command", tag) + encode("RPUSH", tag + "q", *range(width)), pairs):
+        assert own == list(range(own[0], own[0] + pairs * width, width))
     assert info_dict(clients[0]("INFO", "stats"))["interrupted_pipelines"] == "0"
 
 
