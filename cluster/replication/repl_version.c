@@ -59,11 +59,11 @@ bool repl_version_choose(const struct repl_versions *versions, const struct conf
 
 static enum rdb_target listpack_target(enum listpack_format setting, const struct repl_replica *replica) {
     const struct repl_peer *peer = &replica->peer;
-    if (setting != LISTPACK_FORMAT_AUTO)
-        return setting == LISTPACK_FORMAT_LEGACY ? RDB_TARGET_LEGACY : RDB_TARGET_PORTABLE;
-    if (peer->is_identified)
-        return peer->has_current_listpacks ? RDB_TARGET_PORTABLE : RDB_TARGET_LEGACY;
-    if (peer->level >= REPL_LEVEL_REDIS_8)
+    bool is_current = peer->is_identified ? peer->has_current_listpacks : peer->level >= REPL_LEVEL_REDIS_8;
+    /* `legacy` is set to write files for an older server, and must not affect a replica that is known to be newer. */
+    if (setting == LISTPACK_FORMAT_LEGACY && (replica->is_tool || !is_current))
+        return RDB_TARGET_LEGACY;
+    if (setting == LISTPACK_FORMAT_CURRENT || is_current)
         return RDB_TARGET_PORTABLE;
     /* Redis 8 has either format. The data then needs a file that proves the version. */
     return peer->level == REPL_LEVEL_REDIS_8_0 && replica->is_level_assumed ? RDB_TARGET_REDIS_8_8

@@ -85,3 +85,12 @@ def test_a_replica_gets_the_format_of_its_version(new_server):
             assert formats_in(replica.rdb) == [form], options
             client("RESTORE", "s", 0, client("DUMP", "s"), "REPLACE")
             assert formats_in(" ".join(replica.writes(client)).encode("latin-1")) == []
+
+
+def test_the_legacy_setting_does_not_apply_to_a_newer_replica(new_server):
+    """Source: the handshakes of Redis 8.8.0, Valkey 9.1.0 and `redis-cli --rdb`."""
+    server = new_server(args={"rdbcompression": "no", "rdb-stream-format": "legacy", "repl-redis8-version": "8.8"})
+    server.client()("XADD", "s", "1-0", "f", TEXT)
+    for options, form in (("version 9.1.0", "current"), ("capa rdb-channel-repl", "current"), ("rdb-only 1", "legacy")):
+        with closing(RawReplica(server, options=options.split())) as replica:
+            assert formats_in(replica.rdb) == [form], options
