@@ -76,3 +76,9 @@ def test_random_eviction_does_not_favour_a_hash_tag(new_server, policy):
     client("CONFIG", "SET", "maxmemory", int(info_dict(client("INFO", "memory"))["used_memory"]) - 6_000_000)
     wait_until(lambda: client("DBSIZE") < 4000)
     assert_even(key.split(b":")[0] for key in client("KEYS", "*"))
+
+
+def test_generated_passwords_differ_between_connections_and_have_no_bias(server):
+    passwords = [server.client()("ACL", "GENPASS").decode() for _ in range(20)]
+    assert len(set(passwords)) == 20
+    assert_even(int(digit, 16) * GROUPS // 16 for digit in "".join(passwords))

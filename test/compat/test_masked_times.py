@@ -7,7 +7,7 @@ import time
 import pytest
 
 from support.resp import info_dict
-from support.wait import let_time_pass, wait_for_blocked
+from support.wait import let_time_pass, wait_for_blocked, wait_until
 
 KEYS = ("a", "b", "c")  # not all on one shard
 TIME = "redis.call('incr', KEYS[1]) return redis.call('time')"
@@ -119,3 +119,16 @@ def test_monitor_and_info_show_microseconds(server):
         reported = int(info_dict(client("INFO", "server"))["server_time_usec"])
         assert begun <= reported <= now_us()
         assert begun <= int(monitor.reply().split()[0].replace(".", "")) <= now_us()
+
+
+def test_a_command_resets_the_idle_time_of_its_client_but_not_the_age(server):
+    """Operators close connections by these two numbers, which are seconds."""
+    begun, observer, client = time.time(), server.client(), server.client()
+    client_id = client("CLIENT", "ID")
+
+    def seconds(name):
+        return int(dict(field.split(b"=") for field in observer("CLIENT", "LIST", "ID", client_id).split())[name])
+
+    wait_until(lambda: seconds(b"idle") >= 1)
+    wait_until(lambda: client("INCR", "a") and seconds(b"idle") == 0)
+    assert 1 <= seconds(b"age") <= time.time() - begun + 1
