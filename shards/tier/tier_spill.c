@@ -10,8 +10,9 @@
  *   I2  While a shard can spill, or will be able to once the disk has caught up, no shard evicts. If memory then grows
  *       beyond the margin of eviction.c, the gate holds back all writes, including those from a primary.
  *   I3  The documents of indexes move last, because a query blocks its shard while it reads one. The search for victims
- *       passes over indexed_left of them, and then takes them too. That number is raised while memory has room, and
- *       by each other value that may move, in proportion to its size.
+ *       passes over them for indexed_left samples, and then takes them too. That number is raised while memory has
+ *       room, and by each other value that may move, in proportion to its size. Every sampled key counts, or rare
+ *       documents would outlast the patience of I4.
  *   I4  The count of movable bytes does not prove that a search can find them: their keys may stay locked. If writes or
  *       a load have waited SPILL_PATIENCE_MS for searches that find nothing, those bytes no longer count for I1, so
  *       maxmemory-policy applies. They count again as soon as a search finds a value. */
@@ -87,13 +88,12 @@ bool tier_spill__keeps_documents(const struct tier *tier) {
 
 static bool spill_is_wanted(void *ctx, int db, const struct entry *e) {
     const struct spill_search *search = ctx;
+    search->tier->spill.indexed_left -= search->tier->spill.indexed_left != 0; /* I3 */
     if (entry_is_stub(e) || !keyspace_tier_is_movable(&search->tier->cold.keyspace, e))
         return false;
     const struct engine_indexes *indexes = &search->engine->indexes;
     bool is_indexed = db == 0 && indexes->count != 0 && indexes->ops->may_index(indexes->catalog, e);
-    if (is_indexed)
-        search->tier->spill.indexed_left -= search->tier->spill.indexed_left != 0;
-    else
+    if (!is_indexed)
         spill_allow_indexed(search->tier, entry_bytes(e) / SPILL_BYTES_PER_KEY);
     return !is_indexed || !tier_spill__keeps_documents(search->tier);
 }

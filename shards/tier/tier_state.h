@@ -92,7 +92,7 @@ struct tier {
     struct { /* tier_spill.c */
         struct tier_encoder encoder;
         struct evict_pool pool;
-        size_t indexed_left;      /* how many more documents of indexes the search for victims passes over */
+        size_t indexed_left;      /* for how many more samples the search for victims passes over documents */
         unsigned refused_count;   /* victims in a row that did not fit into a record */
         int64_t searched_ms;      /* how long writes have waited for a search since one found a victim */
         size_t unreachable_bytes; /* movable bytes that the search has given up on */

@@ -174,3 +174,16 @@ def test_an_index_over_more_documents_than_fit_into_ram_costs_no_key(flash_dir, 
         run(client, (("HSET", f"doc{i}", "n", -i) for i in range(400)), depth=10)
         assert client("FT.SEARCH", "i", "@n:[-7 -7]", "RETURN", 1, "v") == [1, b"doc7", [b"v", NOISE[:20_000]]]
         assert client("DBSIZE") == 800
+
+
+@pytest.mark.parametrize("policy", ["allkeys-lru", "noeviction"])
+def test_indexed_documents_spill_from_among_many_small_keys(new_server, policy):
+    """All keys stay, during writes and a load, as in Redis 8.8 with that much RAM."""
+    server = new_server(tier={"flash-size": "520mb"}, args={"maxmemory": "10mb", "maxmemory-policy": policy, "enable-debug-command": "yes"})
+    client = server.client()
+    run(client, ["DEBUG POPULATE 200000", "FT.CREATE i PREFIX 1 doc SCHEMA n NUMERIC"])
+    run(client, (("HSET", f"doc{i}", "n", i, "v", NOISE[:50_000]) for i in range(100)), depth=1)
+    assert client.pipeline("DBSIZE", "SAVE") == [200_100, "OK"]
+    server.kill()
+    assert server.start().client()("DBSIZE") == 200_100
+    assert "finds no value" not in server.log()
