@@ -50,6 +50,10 @@ void cmd_topk_reserve(struct exec *x) {
 
 /* ---- adding ---- */
 
+/* A write cannot be killed, so the search among the leaders counts towards the work limit, at about a nanosecond for
+ * each. This many for each item are exempt. */
+enum { FREE_LEADERS = 10000 };
+
 static void reply_expelled(void *out, struct bytes item) {
     resp_bulk(out, item);
 }
@@ -64,19 +68,20 @@ static void add_items(struct exec *x, int stride) {
         return;
     resp_array(x->out, (size_t)item_count);
     int end = 2;
-    for (; end < x->argc; end += stride) {
+    int64_t work = -item_count * FREE_LEADERS, work_max = exec_work_max(x);
+    for (; end < x->argc && work <= work_max; end += stride) {
         int64_t increment = 1;
         if (stride == 2 &&
             (!num_parse_int(x->argv[end + 1], &increment) || increment < 0 || increment > INCREMENT_MAX))
             break;
         uint32_t count = topk_add(t, x->argv[end], (uint32_t)increment);
-        if (!topk_rank(t, x->argv[end], count, reply_expelled, x->out))
+        if (!topk_rank(t, x->argv[end], count, &work, reply_expelled, x->out))
             resp_null(x->out);
         exec_spend_unstoppable(x, t->k + t->sketch.depth * increment +
                                       cmd_sketch_item_work(&t->sketch, x->argv[end]));
     }
     for (int i = end; i < x->argc; i += stride)
-        cmd_sketch_reply_item_error(x, REPLY_ERR_TOPK_INCREMENT);
+        cmd_sketch_reply_item_error(x, work > work_max ? REPLY_ERR_WORK_LIMIT : REPLY_ERR_TOPK_INCREMENT);
     cmd_sketch_commit(&c);
     cmd_sketch_effect(&c, end, end > 2);
 }

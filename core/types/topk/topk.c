@@ -165,12 +165,13 @@ void topk_put_leader(struct topk *t, uint32_t index, struct bytes item, struct t
     t->sketch.bytes += mem_usable(leader->name); /* I1 */
 }
 
-bool topk_rank(struct topk *t, struct bytes item, uint32_t count,
+bool topk_rank(struct topk *t, struct bytes item, uint32_t count, int64_t *visits,
                void (*on_expel)(void *ctx, struct bytes item), void *ctx) {
     const struct topk_leader *least = topk_leaders(t);
     if (count < least->count)
         return false;
     uint32_t fingerprint = topk_fingerprint(item), index = find_leader(t, item, fingerprint);
+    *visits += index < t->k ? t->k - index : t->k;
     if (index < t->k) {
         edit_leader(t, index)->count = count;
         sift_down(t, index);

@@ -45,8 +45,8 @@ void topk_put_leader(struct topk *t, uint32_t index, struct bytes item, struct t
 uint32_t topk_add(struct topk *t, struct bytes item, uint32_t increment);
 
 /* Updates the heap with the item's estimate `count`. If that expels another item, passes the expelled name to
- * `on_expel` before freeing it, and returns true. O(k). */
-bool topk_rank(struct topk *t, struct bytes item, uint32_t count,
+ * `on_expel` before freeing it, and returns true. Adds the leaders that it has looked at, at most k, to *visits. */
+bool topk_rank(struct topk *t, struct bytes item, uint32_t count, int64_t *visits,
                void (*on_expel)(void *ctx, struct bytes item), void *ctx);
 
 /* True if the item is in the heap. O(k). */

@@ -72,6 +72,15 @@ def test_a_batch_for_a_large_top_k_is_not_refused(new_server):
     assert client.pipeline("TOPK.RESERVE k 20000", ("TOPK.ADD", "k", *range(100))) == ["OK", [None] * 100]
 
 
+def test_a_batch_for_a_huge_top_k_ends_at_the_limit(private):
+    """It cannot be killed. The items before the limit stay added, also in a replay. Source: LIMITS.md."""
+    client = private.client()
+    client.pipeline("TOPK.RESERVE k 100000", "CONFIG SET command-work-limit 1")
+    assert client("TOPK.ADD", "k", *range(100)) == [None] * 21 + [WORK_LIMIT] * 79
+    after = client("DUMP", "k")
+    assert client.pipeline("DEBUG LOADAOF", "DUMP k") == ["OK", after]
+
+
 REPEATED_INDEXES = "$" + ("[" + ",".join("0" * 60) + "]") * 2
 LIMITED = {
     "tdigest": (["TDIGEST.CREATE s COMPRESSION 1000", ("TDIGEST.ADD", "s", *range(1000))], ("TDIGEST.MERGE", "k", 200, *"s" * 200), WORK_LIMIT),
