@@ -21,6 +21,7 @@
  *   I2  text_bound is the json_write_bound of the root, so that a snapshot can write a length before the text.
  *   I3  The bytes of a long string never change. The string only grows into the spare room of its block. Neither a
  *       snapshot nor a script's rollback looks at that room, because the length is stored in the reference. */
+#include "core/base/min_max.h"
 #include "core/json/json_doc_internal.h"
 #include "core/json/json_string.h"
 #include "core/json/json_write.h"
@@ -236,14 +237,15 @@ void json_doc_check(struct json_doc doc) {
     must(json_doc_text_bound(doc) == json_write_bound(json_doc_root(doc))); /* I2 */
 }
 
-size_t json_doc_value_bytes(const struct json_value *value) {
+size_t json_doc_value_bytes(const struct json_value *value, size_t bytes_max) {
     struct json_iter it;
     size_t bytes = json_value_bytes(value);
     if (value->tag == JSON_TAG_LONG_STRING)
-        return bytes + json_value_string(value).len;
-    if (!json_value_is_reference(value))
-        return bytes;
-    for (json_iter_init(&it, value, 0, NULL); json_iter_next(&it);)
-        bytes += (it.name != NULL ? json_doc_value_bytes(it.name) : 0) + json_doc_value_bytes(it.value);
-    return bytes;
+        bytes += json_value_string(value).len;
+    else if (json_value_is_reference(value))
+        for (json_iter_init(&it, value, 0, NULL); bytes < bytes_max && json_iter_next(&it);) {
+            bytes += it.name != NULL ? json_doc_value_bytes(it.name, bytes_max - bytes) : 0;
+            bytes += json_doc_value_bytes(it.value, bytes_max - bytes);
+        }
+    return MIN_OF(bytes, bytes_max);
 }

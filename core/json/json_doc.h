@@ -50,8 +50,8 @@ bool json_doc_defrag(struct json_doc *doc, uint64_t *positions, size_t position_
 /* Asserts all invariants. */
 void json_doc_check(struct json_doc doc);
 
-/* The bytes that a value and all that it references occupy. O(size). */
-size_t json_doc_value_bytes(const struct json_value *value);
+/* The bytes that a value and all that it references occupy, or `bytes_max` if that is less. O(result). */
+size_t json_doc_value_bytes(const struct json_value *value, size_t bytes_max);
 
 /* ---- changes; values and names are copied, and must not point into the document ---- */
 

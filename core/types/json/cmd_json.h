@@ -131,6 +131,9 @@ struct json_change {
     uint64_t inner_steps; /* the steps that the command takes below each place */
     uint32_t *order;      /* the `count` chosen matches, as indexes into call.matches.at */
     size_t count;
+    /* Borrowed, for json_change_fits: the value that replaces each match, or with `is_merge` the patch. May be NULL. */
+    const struct json_value *replacement;
+    bool is_merge;
     /* Borrowed: what follows the path in the effect for one place. At first, the arguments after the client's path. */
     const struct bytes *operands;
     size_t operand_count;

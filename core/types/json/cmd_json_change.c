@@ -21,7 +21,8 @@ bool json_change_open(struct json_change *change, struct exec *x, struct bytes k
     change->name = BYTES_NONE;
     change->operand_count = change->path_at != 0 ? (size_t)(x->argc - path_at - 1) : 0;
     change->operands = x->argv + x->argc - change->operand_count;
-    change->is_new = change->is_by_value = false;
+    change->is_new = change->is_by_value = change->is_merge = false;
+    change->replacement = NULL;
     change->order = NULL;
     change->count = 0;
     change->added = change->repeated = change->widened = change->visits = change->inner_steps = 0;
@@ -125,6 +126,37 @@ void json_change_note_numbers(struct json_change *change) {
     change->call.path.is_plain &= !change->is_by_value;
 }
 
+/* The bytes that `old` grows by when `value` replaces it or is merged into it. O(size of `value`). */
+static uint64_t growth_of(const struct json_value *old, const struct json_value *value, bool is_merge) {
+    if (!is_merge || json_value_kind(old) != JSON_OBJECT || json_value_kind(value) != JSON_OBJECT) {
+        size_t bytes = json_doc_value_bytes(value, SIZE_MAX);
+        return bytes - json_doc_value_bytes(old, bytes);
+    }
+    uint64_t growth = 0;
+    struct json_iter it, found;
+    for (json_iter_init(&it, value, 0, NULL); json_iter_next(&it);) {
+        dcheck(it.name != NULL);
+        if (json_value_find_name(old, json_value_string(it.name), &found))
+            growth += growth_of(found.value, it.value, true);
+        else if (json_value_kind(it.value) != JSON_NULL)
+            growth += json_doc_value_bytes(it.name, SIZE_MAX) + json_doc_value_bytes(it.value, SIZE_MAX);
+    }
+    return growth;
+}
+
+/* `added` is the part of change->added for the chosen matches. They are measured only if it does not fit in full. */
+static bool fits_maxmemory(const struct json_change *change, uint64_t added) {
+    if (cmd_memory_fits_limit(change->call.x, change->added))
+        return true;
+    if (change->replacement == NULL)
+        return false;
+    uint64_t growth = change->added - added;
+    for (size_t i = 0; i < change->count; i++)
+        growth +=
+            growth_of(change->call.matches.at[change->order[i]].value, change->replacement, change->is_merge);
+    return cmd_memory_fits_limit(change->call.x, growth);
+}
+
 /* The paths of the places count as added bytes too, because each may be propagated as a command of its own. */
 bool json_change_fits(struct json_change *change, int first, int last, unsigned depth) {
     struct json_call *call = &change->call;
@@ -157,7 +189,7 @@ bool json_change_fits(struct json_change *change, int first, int last, unsigned 
     if (change->added > JSON_DOC_TEXT_MAX ||
         len + change->added * (is_replay ? 1 : JSON_TEXT_GROWTH_MAX) > JSON_DOC_TEXT_MAX)
         return json_reply_error(x, REPLY_ERR_JSON_SIZE);
-    if (change->count > 1 && !cmd_memory_fits_limit(x, change->added))
+    if (change->count > 1 && !fits_maxmemory(change, added))
         return json_reply_error(x, REPLY_ERR_OOM);
     return cmd_memory_probe(x, added);
 }

@@ -191,7 +191,7 @@ void cmd_json_arrindex(struct exec *x) {
 static void reply_bytes(ATTR_UNUSED const struct reading *how, struct json_call *call,
                         const struct json_value *v) {
     bool is_root = v == json_doc_root(call->doc);
-    size_t bytes = is_root ? json_doc_bytes(call->doc) : json_doc_value_bytes(v);
+    size_t bytes = is_root ? json_doc_bytes(call->doc) : json_doc_value_bytes(v, SIZE_MAX);
     (void)json_call_spend(call, is_root ? 0 : bytes / 2);
     resp_int(call->x->out, (int64_t)bytes);
 }

@@ -111,12 +111,16 @@ static void measure_merge(struct json_change *change, const struct json_value *p
     }
 }
 
-static bool value_fits(struct json_change *change, const struct json_build *value, bool is_merge) {
+static bool value_fits(struct json_change *change, int value_at, const struct json_build *value,
+                       bool is_merge) {
+    change->replacement = json_build_value(value);
+    change->is_merge = is_merge;
     if (is_merge && change->name.ptr == NULL) {
         measure_merge(change, json_build_value(value), 0);
         json_change_note_numbers(change);
     }
-    return (change->call.path.is_root && !is_merge) || json_change_fits(change, 3, 3, value->depth_max);
+    return (change->call.path.is_root && !is_merge) ||
+           json_change_fits(change, value_at, value_at, value->depth_max);
 }
 
 /* Stores or merges the value at each chosen place. As in Redis, a merge into a new key or member stores the patch as it
@@ -141,7 +145,7 @@ static void set_key(struct json_change *change, const struct set_options *option
     struct json_build value;
     if (json_arg_value(x, 3, options->floats, &value) &&
         choose_places(change, options, is_merge ? 0 : JSON_CHANGE_OUTERMOST) &&
-        (options->is_xx || json_change_check_replay(change)) && value_fits(change, &value, is_merge)) {
+        (options->is_xx || json_change_check_replay(change)) && value_fits(change, 3, &value, is_merge)) {
         if (!options->is_xx)
             json_change_note_missing(change);
         if (change->count == 0 && !change->is_new) {
@@ -200,8 +204,7 @@ static bool prepare_triple(struct exec *x, int key_at, const struct triple *befo
     t->steps = before->steps + (change->call.path.is_singular ? 0 : steps - *steps_left);
     change->added = before->change.added + (change->call.path.is_root ? x->argv[key_at + 2].len : 0);
     change->repeated = before->change.repeated;
-    if (json_arg_value(x, key_at + 2, NULL, &value) &&
-        (change->call.path.is_root || json_change_fits(change, key_at + 2, key_at + 2, value.depth_max)))
+    if (json_arg_value(x, key_at + 2, NULL, &value) && value_fits(change, key_at + 2, &value, false))
         t->value = json_build_take(&value);
     json_build_deinit(&value);
     return t->value.block != NULL;

@@ -7,6 +7,7 @@ import random
 import pytest
 
 from support.memory import growth_below
+from support.resp import info_dict
 from support.wait import wait_until
 
 WORK_LIMIT = "ERR the command needs too much work; split it, or raise command-work-limit"
@@ -99,6 +100,16 @@ def test_the_limit_refuses_a_client_but_not_a_replay(private, setup, command, er
     after = client("DUMP", "k")
     assert after != before
     assert client.pipeline("DEBUG LOADAOF", "DUMP k") == ["OK", after]
+
+
+@pytest.mark.parametrize("command, path, form", [("JSON.SET", "$[*].a", '"%s"'), ("JSON.MSET", "$[*].a", '"%s"'), ("JSON.MERGE", "$[*]", '{"a":"%s"}')])
+def test_a_json_write_to_many_matches_needs_room_only_for_their_growth(new_server, command, path, form):
+    """Redis 8.8 documents that it refuses writes only above maxmemory."""
+    client = new_server(shards=1).client()
+    assert client.pipeline(("JSON.SET", "k", "$", "[%s]" % ",".join(['{"a":0}'] * 500)), ("JSON.SET", "k", "$[*].a", '"%s"' % ("x" * 8000))) == ["OK"] * 2
+    client("CONFIG", "SET", "maxmemory", int(info_dict(client("INFO", "memory"))["used_memory"]) + (1 << 20))
+    assert client(command, "k", path, form % ("y" * 8000)) == "OK"
+    assert client(command, "k", path, form % ("y" * 16000)).code == "OOM"
 
 
 @pytest.mark.parametrize("setup, command", [
