@@ -115,26 +115,58 @@ void replication_save_state(struct server *server, bool has_aof, struct buf *sta
 
 /* ---- starting ---- */
 
+/* True if a configuration file, the standard input or the command line has the directive. */
+static bool is_configured(const struct config *config, const char *name) {
+    struct buf text = {0};
+    struct config_lines lines;
+    bool is_found = false;
+    if (config->config_file != NULL) {
+        BUF_PUT_LIT(&text, "include ");
+        buf_put_quoted(&text, bytes_cstr(config->config_file));
+    }
+    config_find_external(config, buf_bytes(&text), &lines);
+    for (size_t i = 0; i < lines.count; i++)
+        is_found |= bytes_is_word(bytes_cstr(lines.items[i].items[0]), name);
+    config_lines_clear(&lines);
+    buf_deinit(&text);
+    return is_found;
+}
+
+static void override_directive(struct server *server, const char *name, struct bytes value) {
+    struct buf error = {0};
+    bool is_valid = config_put(server->config, config_id_of(name), value, &error) &&
+                    config_put(server->snapshot, config_id_of(name), value, &error);
+    must(is_valid);
+}
+
 void replication_restore_role(struct server *server) {
     const struct config *config = server->config;
-    if (config_replication(config)->min_replicas_to_ack == 0 ||
-        config_replication(config)->replicaof.count != 0 || config->is_sentinel || server->gossip != NULL)
+    bool needs_acks = config_replication(config)->min_replicas_to_ack != 0;
+    if (config_replication(config)->replicaof.count != 0 || config->is_sentinel ||
+        (needs_acks ? server->gossip != NULL : server->sim != NULL))
         return;
     struct acceptor_file saved;
     struct repl_acceptor_stop stop;
     repl_acceptor_file__peek(server, &saved, &stop);
-    struct buf value = {0}, error = {0};
-    if (stop.upstream.port == 0)
-        return;
-    buf_printf(&value, "%s %d", stop.upstream.host, stop.upstream.port);
-    bool is_valid = config_put(server->config, config_id_of("replicaof"), buf_bytes(&value), &error) &&
-                    config_put(server->snapshot, config_id_of("replicaof"), buf_bytes(&value), &error);
-    must(is_valid);
-    logger_log(
-        &server->logger, LOGLEVEL_WARNING,
-        "Continuing as a replica of %s:%d, although the configuration has no replicaof. Run CONFIG REWRITE "
-        "to keep that role after a crash too.",
-        stop.upstream.host, stop.upstream.port);
+    struct buf value = {0};
+    if (needs_acks && stop.upstream.port != 0) {
+        buf_printf(&value, "%s %d", stop.upstream.host, stop.upstream.port);
+        override_directive(server, "replicaof", buf_bytes(&value));
+        logger_log(
+            &server->logger, LOGLEVEL_WARNING,
+            "Continuing as a replica of %s:%d, although the configuration has no replicaof. Run CONFIG "
+            "REWRITE to keep that role after a crash too.",
+            stop.upstream.host, stop.upstream.port);
+    } else if (!needs_acks && stop.id[0] == '\0' && saved.record.promised != 0 && saved.record.needed != 0 &&
+               !is_configured(config, "min-replicas-to-ack")) {
+        buf_printf(&value, "%u", saved.record.needed);
+        override_directive(server, "min-replicas-to-ack", buf_bytes(&value));
+        logger_log(
+            &server->logger, LOGLEVEL_WARNING,
+            "Continuing with min-replicas-to-ack %u, although the configuration lacks it, because a crash "
+            "may have lost acknowledged writes. Run CONFIG REWRITE to save it.",
+            saved.record.needed);
+    }
     buf_deinit(&value);
 }
 

@@ -62,6 +62,19 @@ def test_the_setting_may_return_before_the_replicas(site, change):
     assert_whole(primary, present.start(), away.start())
 
 
+def test_a_crash_does_not_turn_off_a_setting_that_was_never_saved(site):
+    """The primary returns empty, and is replaced. Source: HIGH_AVAILABILITY.md."""
+    old, new, _, _ = deploy(site, [], [], ["replica-priority 0"])
+    assert increment(old) == 1
+    wait_until(lambda: new("GET", "a") == b"1")
+    old.kill()
+    old.file.write_text(old.file.read_text().replace("min-replicas-to-ack 1", ""))
+    assert ask(old.start(), "SET", "a", 0) != "OK"
+    site.detect_quickly()
+    site.wait_for_primary(new)
+    assert increment(new) == 2
+
+
 def test_the_error_of_a_write_names_the_remedy(site):
     primary, present, away = crash_without_a_replica(site)
     for write in [("SET", "a", 0), ("EVAL", "#!lua\nreturn 1", 0)]:
