@@ -28,7 +28,7 @@ size_t conn_user_count(const struct conn_host *host, uint32_t user_id) {
 }
 
 static void conn_user_set(struct conn *conn, const struct acl_user *user, bool is_authenticated) {
-    is_authenticated &= !conn->login.is_over_limit;
+    is_authenticated &= !conn->login.is_over_limit || conn->is_internal;
     conn->login.has_switched =
         conn_is_subscribed(conn) && (conn->login.has_switched || user->id != conn->user->id);
     conn->user = user;
@@ -75,7 +75,7 @@ void conn_user_login_certified(struct conn *conn, const struct acl_user *user) {
 bool conn_user_login_internal(struct conn *conn, struct bytes secret) {
     if (!conn->host->is_cluster_secret(conn, secret))
         return false;
-    conn->login.is_provisional = conn->login.is_over_limit = false;
+    conn->login.is_provisional = false;
     conn->is_internal = true;
     conn_user_set(conn, acl_users_default(conn->host->users), true);
     return true;

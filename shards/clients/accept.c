@@ -17,7 +17,7 @@
  * too, and is refused unless it begins by logging in as a node.
  *
  *   I1  server->conn_count counts every socket from accept_admit until its connection is freed, including sockets that
- *       are on their way to a shard. maxclients limits this count, apart from the reserve for other nodes.
+ *       are on their way to a shard. maxclients limits this count, apart from loads->reserve_conns.
  *   I2  loads->conns[i] also counts the sockets on their way to shard i, so a burst of new clients is spread evenly.
  *   I3  Only shard 0 admits sockets, so client IDs follow the order of arrival. */
 #include "shards/clients/accept.h"
@@ -42,10 +42,12 @@
     "interface only. Set a password with 'requirepass', or bind to the interfaces you trust "                \
     "and set 'protected-mode no'.\r\n"
 
-#define MAXCLIENTS_ERROR "ERR max number of clients reached"
+#define MAXCLIENTS_ERROR         "ERR max number of clients reached"
+#define CLUSTER_MAXCLIENTS_ERROR "ERR max number of clients + cluster connections reached"
 
-enum { NODE_LOGIN_MS_MAX = 500 }; /* for a connection beyond maxclients */
-enum { CANDIDATES_MAX = 16 };     /* shards compared for a new connection */
+/* The ages at which a client beyond maxclients is sent the error, and is closed even if it has not received that. */
+enum { NODE_LOGIN_MS_MAX = 500, REFUSED_MS_MAX = 2000 };
+enum { CANDIDATES_MAX = 16 }; /* shards compared for a new connection */
 
 struct accepted_socket {
     int fd;
@@ -89,13 +91,20 @@ void accept_add_conn(struct shard *shard, struct conn *conn) {
         shard->host.on_memory_change(conn); /* count the client even if it never sends anything */
 }
 
-static void accept_open(struct shard *shard, struct accepted_socket socket) {
+/* Stops counting a socket that was given to the shard (I1, I2). */
+static void accept_uncount(const struct shard *shard, bool is_over_limit) {
     struct server *server = shard->server;
+    if (is_over_limit) /* first, so that accept_admit never sees a place that is not free */
+        atomic_fetch_sub(&server->loads->reserve_conns, 1);
+    atomic_fetch_sub(&server->loads->conns[shard->index], 1);
+    atomic_fetch_sub(&server->conn_count, 1);
+}
+
+static void accept_open(struct shard *shard, struct accepted_socket socket) {
     listener_tune(socket.fd, config_network(shard->engine.config)->tcp_keepalive);
     struct conn *conn = conn_open(&shard->host, socket.fd, socket.id);
     if (!conn) {
-        atomic_fetch_sub(&server->conn_count, 1);
-        atomic_fetch_sub(&shard->server->loads->conns[shard->index], 1);
+        accept_uncount(shard, socket.is_over_limit);
         return;
     }
     shard_conn_init(conn);
@@ -124,8 +133,7 @@ void accept_open_pending(struct shard *shard) {
     LINK_POP_EACH (struct pending_conn, pending_conn, &shard->accepted_sockets, link) {
         if (atomic_load_explicit(&shard->server->is_stopping, memory_order_relaxed)) {
             close(pending_conn->socket.fd);
-            atomic_fetch_sub(&shard->server->conn_count, 1);
-            atomic_fetch_sub(&shard->server->loads->conns[shard->index], 1);
+            accept_uncount(shard, pending_conn->socket.is_over_limit);
         } else {
             accept_open(shard, pending_conn->socket);
         }
@@ -156,24 +164,37 @@ static struct shard *accept_choose(struct server *server) {
 static bool accept_admit(struct server *server, struct accepted_socket *socket) {
     const struct shard *shard = server->shards[0];
     unsigned count = atomic_fetch_add(&server->conn_count, 1);
-    socket->is_over_limit = count >= (unsigned)config_network(server->config)->maxclients;
-    if (!socket->is_over_limit || (shard->slots != NULL && slots_view(shard)->node_count > 1 &&
-                                   process_has_room_for_node(server->config, count)))
+    socket->is_over_limit =
+        count >= config_network(server->config)->maxclients + atomic_load(&server->loads->reserve_conns);
+    if (!socket->is_over_limit)
         return true;
+    if (shard->slots != NULL && slots_view(shard)->node_count > 1 &&
+        process_has_room_for_node(server->config, count)) {
+        atomic_fetch_add(&server->loads->reserve_conns, 1);
+        return true;
+    }
     atomic_fetch_sub(&server->conn_count, 1);
-    accept_refuse(server, socket->fd, socket->is_tls, "-" MAXCLIENTS_ERROR "\r\n");
+    accept_refuse(server, socket->fd, socket->is_tls,
+                  shard->slots != NULL ? "-" CLUSTER_MAXCLIENTS_ERROR "\r\n" : "-" MAXCLIENTS_ERROR "\r\n");
     return false;
 }
 
+bool accept_awaits_node(const struct conn *conn) {
+    return conn->login.is_over_limit && !conn->is_internal;
+}
+
 void accept_dismiss(struct shard *shard, struct conn *conn, struct buf *error) {
-    must(conn->login.is_over_limit);
+    must(accept_awaits_node(conn));
     shard->counters.rejected_connections++;
-    BUF_PUT_LIT(error, MAXCLIENTS_ERROR);
+    BUF_PUT_LIT(error, CLUSTER_MAXCLIENTS_ERROR);
     conn_close_after_reply(conn, CONN_CLOSED_BY_LIMIT);
 }
 
 void accept_dismiss_if_late(struct shard *shard, struct conn *conn) {
-    if (conn->close_after_reply || shard->host.now_ms - conn->activity.created_ms < NODE_LOGIN_MS_MAX)
+    int64_t age_ms = shard->host.now_ms - conn->activity.created_ms;
+    if (conn->close_after_reply && age_ms >= REFUSED_MS_MAX && !link_is_linked(&conn->output_link))
+        conn_close(conn, CONN_CLOSED_BY_LIMIT);
+    if (conn->close_after_reply || age_ms < NODE_LOGIN_MS_MAX)
         return;
     buf_put_char(&conn->out, '-');
     accept_dismiss(shard, conn, &conn->out);
@@ -239,7 +260,9 @@ void accept_on_closed(struct conn *conn) {
     struct shard *shard = conn->host->ctx;
     conn_user_unlist(conn);
     shard->conn_count--;
-    atomic_fetch_sub(&shard->server->loads->conns[shard->index], 1);
-    atomic_fetch_sub(&shard->server->conn_count, 1);
+    if (accept_awaits_node(conn) &&
+        conn->close_reason != CONN_CLOSED_BY_LIMIT) /* it has left before its error */
+        shard->counters.rejected_connections++;
+    accept_uncount(shard, conn->login.is_over_limit);
     conn_free(conn);
 }

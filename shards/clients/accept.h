@@ -30,8 +30,10 @@ void accept_open_pending(struct shard *shard);
 /* Adds a connection of shard->host to the shard's lists. The caller holds the baton. */
 void accept_add_conn(struct shard *shard, struct conn *conn);
 
-/* For a connection with login.is_over_limit that is not another node's: appends the error for its current command, and
- * closes it after that reply. */
+/* True if the connection was accepted beyond maxclients, and has not logged in as another node. */
+bool accept_awaits_node(const struct conn *conn);
+
+/* For such a connection: appends the error for its current command, and closes it after that reply. */
 void accept_dismiss(struct shard *shard, struct conn *conn, struct buf *error);
 
 /* Sends such a connection the error and closes it, if it has had time to log in. On the shard's own thread. */

@@ -113,8 +113,8 @@ static bool admission_is_node_login(const struct conn_request *request) {
            bytes_equal(request->argv[1], CONN_USER_INTERNAL);
 }
 
-const struct command *admission_check_client(struct shard *shard, struct conn *conn,
-                                             const struct conn_request *request, struct buf *error) {
+static const struct command *admission_check_command(struct shard *shard, struct conn *conn,
+                                                     const struct conn_request *request, struct buf *error) {
     const struct command *command = request->command;
     if (UNLIKELY(conn->client_class == CONFIG_CLASS_REPLICA) &&
         !admission_replica(shard, conn, command, error))
@@ -136,10 +136,8 @@ const struct command *admission_check_client(struct shard *shard, struct conn *c
         return NULL;
     }
     if (UNLIKELY(conn->acl_user_id)) {
-        if (conn->login.is_over_limit && !admission_is_node_login(request)) {
-            accept_dismiss(shard, conn, error);
+        if (conn->login.is_over_limit && !admission_is_node_login(request))
             return NULL;
-        }
         enum acl_context context =
             shard_conn_of(conn)->is_queueing ? ACL_CONTEXT_QUEUED : ACL_CONTEXT_TOPLEVEL;
         struct acl_request acl_request = {context, command, request->argc, request->argv, multi_db(conn)};
@@ -171,6 +169,16 @@ bool admission_postpones_denial(const struct shard *shard, struct conn *conn,
         return false;
     conn->wait_position = conn->order.next;
     return true;
+}
+
+const struct command *admission_check_client(struct shard *shard, struct conn *conn,
+                                             const struct conn_request *request, struct buf *error) {
+    const struct command *command = admission_check_command(shard, conn, request, error);
+    if (UNLIKELY(command == NULL) && accept_awaits_node(conn)) { /* maxclients outranks every other error */
+        error->len = 0;
+        accept_dismiss(shard, conn, error);
+    }
+    return command;
 }
 
 /* Command flags of a request and, for EXEC, of its queued commands. Those of a script depend on its own flags. */

@@ -13,5 +13,6 @@ struct shard_loads {
     _Alignas(CACHE_LINE_BYTES) atomic_uint conns[SHARDS_MAX]; /* connections, including those in transit */
     atomic_uint work[SHARDS_MAX];                             /* recent work; see conn_move.c */
     atomic_bool is_stuck[SHARDS_MAX]; /* see watchdog.h; such a shard gets no new connections */
+    atomic_uint reserve_conns;        /* the connections of all shards that were accepted beyond maxclients */
     unsigned first_candidate;         /* see accept.c; shard 0 only */
 };

@@ -105,8 +105,10 @@ static void cron_client(struct shard *shard, struct conn *conn) {
         conn_close(conn, CONN_CLOSED_BY_TIMEOUT);
         return;
     }
-    if (conn->login.is_over_limit)
+    if (accept_awaits_node(conn)) {
         accept_dismiss_if_late(shard, conn);
+        return;
+    }
     if (cron_client_is_idle(shard, conn)) {
         logger_log(&shard->server->logger, LOGLEVEL_VERBOSE, "Closing idle client");
         conn_close(conn, CONN_CLOSED_BY_TIMEOUT);

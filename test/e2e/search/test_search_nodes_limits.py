@@ -36,16 +36,32 @@ def test_a_burst_of_queries_leaves_descriptors_and_connections(new_server):
 
 
 def test_nodes_at_maxclients_still_call_each_other(new_server):
-    """Clients get the error of Redis 8.8.0, whose links between nodes are not refused by maxclients either."""
+    """A cluster node of Redis 8.8.0 gives clients this error, whatever they send."""
     nodes = origin, other = create_cluster(new_server, 2)
     assert {node("CONFIG", "SET", "maxclients", 1) for node in nodes} == {"OK"}
     assert origin.client.pipeline(LABELS, "FT.CREATE i SCHEMA t TAG", "FT.SEARCH i *") == [[], "OK", [0]]
-    attempts = b"", b"SET a 1\r\n", b"AUTH default x\r\nSET a 1\r\n", b"RESET\r\nSET a 1\r\n", b'AUTH "internal connection" wrong\r\nSET a 1\r\n'
+    attempts = b"", b"SET a 1\r\n", b"UNKNOWN\r\n", b"GET\r\n", b"AUTH default x\r\nSET a 1\r\n", b"RESET\r\nSET a 1\r\n", b'AUTH "internal connection" wrong\r\nSET a 1\r\n'
     for attempt in attempts:
         with socket.create_connection(("127.0.0.1", other.port), timeout=30) as client, client.makefile("rb") as replies:
             client.sendall(attempt)
-            assert [line for line in replies if b"WRONGPASS" not in line] == [b"-ERR max number of clients reached\r\n"]
+            assert [line for line in replies if b"WRONGPASS" not in line] == [b"-ERR max number of clients + cluster connections reached\r\n"]
     assert other("DBSIZE") == 0 and info(other, "rejected_connections") >= len(attempts)
+
+
+def test_clients_beyond_maxclients_take_no_place_and_cannot_stay(new_server):
+    """Redis 8.8.0 closes and counts them at once. These never begin their TLS handshake, so the error cannot be sent."""
+    node, _ = create_cluster(new_server, 2, tls=True, args={"tls-cluster": "yes", "tls-handshake-timeout": 600})
+    wait_until(lambda: info(node, "connected_clients") == 1)
+    assert node("CONFIG", "SET", "maxclients", 1) == "OK"
+    silent = [socket.create_connection(("127.0.0.1", node.port), timeout=30) for _ in range(4)]
+    silent.pop().close()
+    wait_until(lambda: info(node, "rejected_connections") >= 3)
+    assert node("CONFIG", "SET", "maxclients", 3) == "OK"
+    assert node.server.client()("PING") == "PONG"
+    for client in silent:
+        with client:
+            assert client.recv(1) == b""
+    wait_until(lambda: info(node, "rejected_connections") == 4)
 
 
 def test_queries_that_wait_for_their_turn_end_with_a_silent_node_and_at_shutdown(new_server):
