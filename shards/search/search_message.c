@@ -7,6 +7,9 @@
 /* Raise it with any change to these messages, or to what rows, statistics and data types export. */
 enum { FORMAT_VERSION = 2 };
 
+/* An answer without referrals lists no keys. This text in their place means is_flushed; version 0.2.0 ignores it. */
+#define FLUSHED_MARK BYTES_LIT("flushed")
+
 enum { DIALECT_MAX = 4 };
 
 void search_message_put_range(struct buf *ranges, unsigned first, unsigned last) {
@@ -89,8 +92,8 @@ void search_message_put_answer(struct buf *out, const struct search_answer *answ
     pack_put_u64(out, answer->fingerprint);
     pack_put_u64(out, (uint64_t)answer->spent_ns);
     pack_put_text(out, answer->referrals);
-    pack_put_text(out, answer->listed);
-    pack_put_u8(out, (uint8_t)(answer->is_statistics | answer->is_flushed << 1));
+    pack_put_text(out, answer->is_flushed && answer->referrals.len == 0 ? FLUSHED_MARK : answer->listed);
+    pack_put_u8(out, answer->is_statistics);
     buf_put_bytes(out, answer->result);
 }
 
@@ -114,9 +117,8 @@ bool search_message_parse_answer(struct bytes message, struct bytes asked, struc
     answer_out->spent_ns = (int64_t)pack_take_up_to(&reader, INT64_MAX / 2);
     answer_out->referrals = pack_take_text(&reader);
     answer_out->listed = pack_take_text(&reader);
-    unsigned bits = pack_take_u8(&reader);
-    answer_out->is_statistics = (bits & 1) != 0;
-    answer_out->is_flushed = (bits & 2) != 0;
+    answer_out->is_statistics = pack_take_u8(&reader) != 0;
+    answer_out->is_flushed = answer_out->referrals.len == 0 && bytes_equal(answer_out->listed, FLUSHED_MARK);
     answer_out->result = reader.rest;
     return !reader.has_failed &&
            (answer_out->referrals.len == 0 || are_referrals_within(answer_out->referrals, asked));

@@ -51,7 +51,7 @@ struct search_answer {
     struct bytes referrals; /* any number of packed referrals */
     struct bytes listed;    /* packed texts: the node's keys in the slots that it refers on with is_asking */
     bool is_statistics;     /* what `result` is: statistics, or else rows or a data type's result */
-    bool is_flushed;        /* search_indexing_is_flushed, for an index; bit 1 in the byte of is_statistics */
+    bool is_flushed;        /* search_indexing_is_flushed, for an index; not sent with referrals */
     struct bytes result;    /* exported; the rest of the message, without a length */
 };
 

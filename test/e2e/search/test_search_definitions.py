@@ -18,7 +18,7 @@ from support.replication import NEWER_PEERS, info
 from support.resp import Error, encode
 from support.search_catalog import CREATE, PAUSE, as_dict, index_info, run
 from support.server import REDIS, can_listen_on
-from support.slot_migration import start, start_until, wait_for_state  # noqa: F401
+from support.slot_migration import Gate, start, start_until, wait_for_state  # noqa: F401
 from support.wait import let_time_pass, suspend, wait_until
 
 AOF = {"appendonly": "yes"}
@@ -229,6 +229,19 @@ def test_an_old_flush_counts_only_until_its_node_has_keys(new_server):
     wait_until(lambda: b.client.pipeline("FT._LIST", COUNT) == [["idx"], [0]])
     run(a.client, "FLUSHALL")
     wait_for_names(nodes)
+
+
+def test_the_answer_of_a_flushed_primary_is_readable_for_version_0_2(new_server):
+    """Basalt 0.2.0 takes an answer for statistics unless the byte after its referrals and listed keys is 0."""
+    origin, flushed = create_cluster(new_server, 2)
+    gate, chunks = Gate(flushed, "never sent"), []
+    gate.edit = lambda data: chunks.append(data) or data
+    gate.announce_to(origin)
+    run(flushed.client, CREATE, "FLUSHALL", "HSET doc:{a} t a")
+    assert origin.client.do("FT.SEARCH idx * NOCONTENT SORTBY t") == [1, b"doc:{a}"]
+    answer = next(re.split(rb"\$\d+\r\n", chunk, maxsplit=1)[1] for chunk in chunks if b"doc:{a}" in chunk)
+    referrals_bytes, listed_bytes = struct.unpack_from("<II", answer, 16)
+    assert referrals_bytes == answer[24 + listed_bytes] == 0
 
 
 def test_the_history_of_a_new_node_does_not_drop_the_indexes(new_server):
