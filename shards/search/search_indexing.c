@@ -429,12 +429,14 @@ static void drop_expired(struct shard *shard) {
 
 /* ---- the feature ---- */
 
+/* After a flush that the AOF has replayed, keys may have come and gone without a tick. */
 static void note_keys_since_flush(struct shard *shard) {
     struct search_indexing *indexing = shard->indexing;
     const struct keyspace *ks = engine_find_db(&shard->engine, 0);
     int64_t flush_ms = search_definitions_flushed_at_ms(&shard->engine);
     if (flush_ms != indexing->seen_flush_ms || atomic_load(&indexing->is_empty))
-        atomic_store(&indexing->is_empty, ks == NULL || keyspace_count(ks) == 0);
+        atomic_store(&indexing->is_empty,
+                     flush_ms >= shard->server->start_ms && (ks == NULL || keyspace_count(ks) == 0));
     indexing->seen_flush_ms = flush_ms;
 }
 

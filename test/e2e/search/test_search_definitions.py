@@ -219,13 +219,18 @@ def test_only_a_flush_of_all_primaries_drops_the_indexes(new_server):
 
 def test_an_old_flush_counts_only_until_its_node_has_keys(new_server):
     """Flushing each primary once, at different times, keeps the indexes. RediSearch 8.8, by its source, loses them node by node."""
-    nodes = a, b = create_cluster(new_server, 2)
+    nodes = a, b = create_cluster(new_server, 2, args=AOF)
     run(a.client, CREATE, "FLUSHALL", "HSET doc:{b} t a", "CONFIG SET cluster-node-timeout 1000")
     let_time_pass(1.1, "the flush becomes older than cluster-node-timeout")
     run(b.client, "FLUSHALL")
     wait_until(lambda: b.client.pipeline("FT._LIST", COUNT) == [["idx"], [1]])
     wait_until(lambda: a("DEL", "doc:{b}") == 1)
     let_time_pass(0.3, "a tick sees that the node is empty")
+    wait_until(lambda: b.client.pipeline("FT._LIST", COUNT) == [["idx"], [0]])
+    a.server.terminate()
+    a.server.args["cluster-node-timeout"] = 1000
+    a.start()
+    wait_for_agreement(nodes)
     wait_until(lambda: b.client.pipeline("FT._LIST", COUNT) == [["idx"], [0]])
     run(a.client, "FLUSHALL")
     wait_for_names(nodes)
