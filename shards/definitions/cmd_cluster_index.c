@@ -17,7 +17,6 @@
 #include "core/search/schema/search_args.h"
 #include "net/conn_user.h"
 #include "shards/acl/acl_enforce.h"
-#include "shards/definitions/definitions.h"
 #include "shards/definitions/definitions_wire.h"
 #include "shards/gate/gate.h"
 #include "shards/memory/eviction.h"
@@ -174,7 +173,8 @@ static uint64_t revision_of_image(struct bytes image) {
 }
 
 static bool adopt(struct exec *x, struct bytes image, struct buf *why) {
-    bool are_keys_newer = definitions_are_keys_newer(x->host, revision_of_image(image));
+    int64_t changed_at_ms = (int64_t)(revision_of_image(image) / DEFINITIONS_REVISIONS_PER_MS);
+    bool are_keys_newer = search_indexing_was_slotless(x->host, changed_at_ms);
     return search_persist_adopt(x, image,
                                 x->engine->ops.search->agree(x->host, SEARCH_HAS_SLOTS, are_keys_newer), why);
 }

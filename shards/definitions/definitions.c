@@ -26,8 +26,7 @@ enum {
 };
 
 struct definitions {
-    struct link changes;    /* the queue of clients' changes */
-    int64_t slotless_at_ms; /* the unix time of the last tick as a primary without slots, or 0 */
+    struct link changes; /* the queue of clients' changes */
 
     /* Shard 0. */
     struct link expiries;      /* the queue of expired indexes; all are from one tick, so none occurs twice */
@@ -235,22 +234,11 @@ static void forget_revision(struct shard *shard) {
     }
 }
 
-static bool is_slotless_primary(const struct cluster_view *view) {
-    return view->primary == CLUSTER_VIEW_NONE && !view->nodes[CLUSTER_VIEW_MYSELF].has_slots;
-}
-
-bool definitions_are_keys_newer(const struct shard *shard, uint64_t revision) {
-    return is_slotless_primary(slots_view(shard)) ||
-           revision / DEFINITIONS_REVISIONS_PER_MS < (uint64_t)shard->definitions->slotless_at_ms;
-}
-
 void definitions_tick(struct shard *shard) {
     struct definitions *d = shard->definitions;
     /* The first view after a start has no ID and no slots, whatever nodes.conf says. */
     if (d == NULL || slots_view(shard)->nodes[CLUSTER_VIEW_MYSELF].id[0] == '\0')
         return;
-    if (is_slotless_primary(slots_view(shard)))
-        d->slotless_at_ms = io_wall_ms(shard->io);
     if (shard->index != 0 || gate_is_loading(shard->server) || atomic_load(&shard->server->is_stopping))
         return;
     const struct cluster_view *view = slots_view(shard);

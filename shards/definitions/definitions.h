@@ -30,10 +30,6 @@ static inline bool definitions_takes_request(const struct conn *conn, const stru
            (definitions__takes(conn, request->command) || definitions__may_lack(conn, request));
 }
 
-/* True if this node has been without slots since the change with this revision, so that all its keys have come later.
- * The caller holds the baton. */
-bool definitions_are_keys_newer(const struct shard *shard, uint64_t revision);
-
 /* Copies a request, runs it on all primaries, and replies later. Its reply position must be open. */
 void definitions_start(struct shard *shard, const struct request *request);
 

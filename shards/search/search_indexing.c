@@ -48,8 +48,9 @@ enum {
 struct search_indexing {
     struct task backlog, scans; /* each task's list node is linked while it is queued */
     bool is_observing;
-    int64_t seen_flush_ms; /* search_definitions_flushed_at_ms at the last tick */
-    atomic_bool is_empty;  /* no tick since that flush has found a key; any shard reads it */
+    int64_t slotless_at_ms; /* the unix time of the last tick as a primary without slots, or 0 */
+    int64_t seen_flush_ms;  /* search_definitions_flushed_at_ms at the last tick */
+    atomic_bool is_empty;   /* no tick since that flush has found a key; any shard reads it */
 
     /* Shard 0. */
     bool verdicts[SEARCH_QUESTION_COUNT]; /* shard 0's answers during a transaction; see agree */
@@ -429,6 +430,16 @@ static void drop_expired(struct shard *shard) {
 
 /* ---- the feature ---- */
 
+/* The first view after a start has no ID and no slots, whatever nodes.conf says. */
+static bool is_slotless_primary(const struct cluster_view *view) {
+    const struct cluster_view_node *myself = &view->nodes[CLUSTER_VIEW_MYSELF];
+    return view->primary == CLUSTER_VIEW_NONE && !myself->has_slots && myself->id[0] != '\0';
+}
+
+bool search_indexing_was_slotless(const struct shard *shard, int64_t since_ms) {
+    return is_slotless_primary(slots_view(shard)) || since_ms < shard->indexing->slotless_at_ms;
+}
+
 /* After a flush that the AOF has replayed, keys may have come and gone without a tick. */
 static void note_keys_since_flush(struct shard *shard) {
     struct search_indexing *indexing = shard->indexing;
@@ -444,6 +455,8 @@ bool search_indexing_is_flushed(const struct shard *shard) {
     int64_t at_ms = search_definitions_flushed_at_ms(&shard->engine);
     if (at_ms == 0)
         return false;
+    if (at_ms < shard->indexing->slotless_at_ms && !is_slotless_primary(slots_view(shard)))
+        return false; /* the slots have come later, with keys that were not flushed */
     bool is_empty = true;
     for (unsigned i = 0; i < shard->server->shard_count; i++)
         is_empty &= atomic_load(&shard->server->shards[i]->indexing->is_empty);
@@ -487,6 +500,8 @@ void search_indexing_deinit(struct shard *shard) {
 }
 
 void search_indexing_tick(struct shard *shard) {
+    if (shard->slots != NULL && is_slotless_primary(slots_view(shard)))
+        shard->indexing->slotless_at_ms = io_wall_ms(shard->io);
     if (LIKELY(shard->engine.indexes.catalog == NULL))
         return;
     if (!gate_is_loading(shard->server))

@@ -28,6 +28,10 @@ bool search_indexing_try_send(struct shard *shard, int argc, const struct bytes 
 /* True if a TEMPORARY index has been idle on this primary for its whole time. On shard 0. */
 bool search_indexing_has_expired(const struct shard *shard, struct search_definition *definition);
 
+/* True if this node has been a primary without slots after that unix time, so that all its keys have come later. In
+ * cluster mode. The caller holds the baton. */
+bool search_indexing_was_slotless(const struct shard *shard, int64_t since_ms);
+
 /* True if this node keeps its indexes only for the other primaries: it has been flushed, and has stayed empty or
  * cluster-node-timeout has not passed since. They are dropped if that holds for all primaries with slots (ADR 229). */
 bool search_indexing_is_flushed(const struct shard *shard);

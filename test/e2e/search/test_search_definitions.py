@@ -236,6 +236,20 @@ def test_an_old_flush_counts_only_until_its_node_has_keys(new_server):
     wait_for_names(nodes)
 
 
+def test_the_flush_of_a_spare_node_does_not_count_for_the_slots_that_it_gets(new_server):
+    """Basalt 0.2.0 keeps the index too."""
+    args = {"cluster-allow-replica-migration": "no", "cluster-require-full-coverage": "no"}
+    nodes = old, spare = Node(new_server, args), Node(new_server, args)
+    run(old.client, "CLUSTER ADDSLOTS 0")
+    meet(nodes)
+    wait_for_agreement(nodes)
+    run(spare.client, CREATE, "FLUSHALL", f"CLUSTER SETSLOT 0 IMPORTING {old.id}")
+    let_time_pass(0.5, "a tick sees the flushed node without slots")
+    run(spare.client, f"CLUSTER SETSLOT 0 NODE {spare.id}")
+    wait_for_agreement(nodes)
+    assert old.client.do("FT.ALIASADD alias idx") == "OK"
+
+
 def test_the_answer_of_a_flushed_primary_is_readable_for_version_0_2(new_server):
     """Basalt 0.2.0 takes an answer for statistics unless the byte after its referrals and listed keys is 0."""
     origin, flushed = create_cluster(new_server, 2)
