@@ -112,7 +112,7 @@ def rule_tenant_loops(tree):
 
 
 # The files that allocate only for requests in transit, and so never allocate a counted block.
-TRANSIT_CODE = (r"shards/(runtime/(barrier|batch|key_locks|request|stamp)|request/(deferred|drain|fanout\w*|key_list|multi_batch|scatter_gather)"
+TRANSIT_CODE = (r"shards/(runtime/(barrier|batch|key_locks|request|stamp)|request/(deferred|drain|fanout\w*|key_list|multi_batch|report_queue|scatter_gather)"
                 r"|txn/(batch_run|incremental|lock_wait|txn_\w+)|commit/state/(commit_group|pending_replies)|pubsub/publish_txn"
                 r"|search/search_(owner|round|run|scope))\.c")
 COUNTED_CALL = re.compile(r"\b(mem_(?:try_)?(?:z|re)?alloc(?:_aligned|_tight)?)\s*\(")

@@ -7,14 +7,13 @@
  *   I2  The connection stays alive: its reply position is open until the deferred reply is delivered.
  *   I3  Parts that need a shard's own thread run in arrival order, whichever thread took them from the inbox.
  *   I4  An inline scatter-gather that skips the inboxes first collects the outstanding parts of those with the same
- *       ops. Otherwise CONFIG SET inside EXEC would free a configuration that an older part then installs.
- *   I5  A report queue exists while a report with its ops runs. Reports wait in it only while REPORTS_RUNNING_MAX run.
- *       Each kind has its own queue, so that an INFO that waits for a key lock does not delay CLIENT LIST. */
+ *       ops. Otherwise CONFIG SET inside EXEC would free a configuration that an older part then installs. */
 #include "shards/request/scatter_gather.h"
 
 #include "core/base/mem.h"
 #include "shards/request/deferred.h"
 #include "shards/request/drain.h"
+#include "shards/request/report_queue.h"
 #include "shards/runtime/barrier.h"
 #include "shards/runtime/injected_bugs.h"
 #include "shards/runtime/server.h"
@@ -23,15 +22,9 @@
  * at a time are enough for the shards to collect one while another is formatted. */
 enum { REPORTS_RUNNING_MAX = 4 };
 
-struct report_queue {
-    struct link link; /* on the origin's report_queues */
-    const struct scatter_gather_ops *ops;
-    unsigned running_count;
-    struct link waiting; /* of struct waiting_report, oldest first */
-};
-
 struct waiting_report {
-    struct link link;
+    struct report_waiter waiter;
+    const struct scatter_gather_ops *ops;
     struct deferred *deferred;
     void *input;
 };
@@ -86,50 +79,6 @@ void scatter_gather_leave_gate(struct server *server) {
     atomic_fetch_sub(&server->gather_gate, 1);
 }
 
-static void scatter_gather_send(struct shard *shard, struct deferred *deferred,
-                                const struct scatter_gather_ops *ops, void *input, bool is_inline);
-
-static struct report_queue *report_queue_get(struct shard *shard, const struct scatter_gather_ops *ops) {
-    LINK_FOR_EACH (struct report_queue, queue, &shard->report_queues, link)
-        if (queue->ops == ops)
-            return queue;
-    struct report_queue *added = mem_zalloc_uncounted(sizeof *added);
-    added->ops = ops;
-    link_init_head(&added->waiting);
-    link_push_back(&shard->report_queues, &added->link);
-    return added;
-}
-
-/* Returns true if the report may run now. Otherwise it waits, which is not execution time. */
-static bool report_queue_enter(struct report_queue *queue, struct deferred *deferred, void *input) {
-    if (queue->running_count < REPORTS_RUNNING_MAX) {
-        dcheck(link_is_empty(&queue->waiting)); /* I5 */
-        queue->running_count++;
-        return true;
-    }
-    struct waiting_report *report = mem_alloc_uncounted(sizeof *report);
-    *report = (struct waiting_report){.deferred = deferred, .input = input};
-    link_push_back(&queue->waiting, &report->link);
-    if (deferred != NULL)
-        deferred_pause(deferred);
-    return false;
-}
-
-/* Gives the place of a finished report to the one that has waited longest. */
-static void report_queue_leave(struct shard *shard, struct report_queue *queue) {
-    must(queue->running_count > 0); /* I5 */
-    struct waiting_report *next = LINK_POP(struct waiting_report, &queue->waiting, link);
-    if (next != NULL) {
-        if (next->deferred != NULL)
-            deferred_resume(next->deferred);
-        scatter_gather_send(shard, next->deferred, queue->ops, next->input, false);
-        mem_free(next);
-    } else if (--queue->running_count == 0) {
-        link_remove(&queue->link);
-        mem_free(queue);
-    }
-}
-
 static void scatter_gather_free(struct shard *shard, struct scatter_gather *g) {
     for (unsigned i = 0; i < g->count; i++)
         mem_exemption_end(&g->parts[i].exemption);
@@ -138,7 +87,7 @@ static void scatter_gather_free(struct shard *shard, struct scatter_gather *g) {
         g->ops->free_input(g->input);
     mem_free(g->results);
     if (g->ops->is_report && !g->is_inline)
-        report_queue_leave(shard, report_queue_get(shard, g->ops));
+        report_queue_leave(shard, g->ops);
     mem_free(g);
 }
 
@@ -295,10 +244,26 @@ static void scatter_gather_send(struct shard *shard, struct deferred *deferred,
         shard_send(shard, i, &g->parts[i].message);
 }
 
+static void scatter_gather_start_report(struct shard *shard, struct report_waiter *waiter) {
+    struct waiting_report *report = CONTAINER_OF(waiter, struct waiting_report, waiter);
+    if (report->deferred != NULL)
+        deferred_resume(report->deferred);
+    scatter_gather_send(shard, report->deferred, report->ops, report->input, false);
+    mem_free(report);
+}
+
 static void scatter_gather_submit(struct shard *shard, struct deferred *deferred,
                                   const struct scatter_gather_ops *ops, void *input, bool is_inline) {
-    if (!ops->is_report || is_inline || report_queue_enter(report_queue_get(shard, ops), deferred, input))
+    if (!ops->is_report || is_inline) {
         scatter_gather_send(shard, deferred, ops, input, is_inline);
+        return;
+    }
+    struct waiting_report *report = mem_alloc_uncounted(sizeof *report);
+    *report = (struct waiting_report){{.start = scatter_gather_start_report}, ops, deferred, input};
+    if (report_queue_enter(shard, ops, REPORTS_RUNNING_MAX, &report->waiter))
+        scatter_gather_start_report(shard, &report->waiter);
+    else if (deferred != NULL)
+        deferred_pause(deferred); /* waiting is not execution time */
 }
 
 static void scatter_gather_begin(struct exec *x, const struct scatter_gather_ops *ops,

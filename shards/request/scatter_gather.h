@@ -52,8 +52,7 @@ struct scatter_gather_ops {
     /* With is_barrier: `collect` neither changes keys nor reads values, so it does not wait for long commands. */
     bool only_counts;
     /* `collect` changes nothing, and copies figures into the result. What it allocates does not count towards
-     * maxmemory. Each shard runs only a few reports with the same ops at a time, and the others wait in arrival order
-     * without any results. A connection has at most one, so maxclients bounds that queue. */
+     * maxmemory. Only a few with the same ops run at a time (report_queue.h). */
     bool is_report;
     /* Only shard 0 is asked. */
     bool is_first_only;

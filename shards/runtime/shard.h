@@ -143,7 +143,7 @@ struct shard {
     struct link resume;           /* connections that may take commands again (conn_suspend.h) */
     struct link gather_parts;     /* scatter-gather parts that need this thread */
     struct link gathers;          /* scatter-gathers that this shard has started and not finished */
-    struct link report_queues;    /* one for each kind of report among them (scatter_gather.c) */
+    struct link report_queues;    /* one for each kind of running report (report_queue.h) */
     struct link accepted_sockets; /* sockets assigned to this shard, not opened yet */
     struct link waiting_for_keys; /* requests waiting for key locks (lock_wait.h) */
     uint64_t conn_count;

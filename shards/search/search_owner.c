@@ -327,8 +327,11 @@ static bool run_steps(struct shard *shard, struct task *task, struct budget *bud
             owner->spent_ns += now_ns - begun_ns;
         if (result == STEP_ENDED)
             break;
-        if (!budget_spend(budget, BUDGET_ALLOWANCE))
-            return true;
+        if (budget_spend(budget, BUDGET_ALLOWANCE))
+            continue;
+        if (owner->on_paused != NULL)
+            owner->on_paused(shard, owner);
+        return true;
     }
     if (owner->on_ended != NULL)
         owner->on_ended(shard, owner);

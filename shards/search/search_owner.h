@@ -52,6 +52,8 @@ struct search_owner {
     struct task task;
     /* If not NULL, called when the task ends a pass. It may run during a visit, and may free the owner. */
     void (*on_ended)(struct shard *shard, struct search_owner *owner);
+    /* Called when a slice of the task ends and work remains. May be NULL. */
+    void (*on_paused)(struct shard *shard, struct search_owner *owner);
     struct search_input *input;
     struct shard *shard;
 

@@ -17,6 +17,9 @@
  * scatter-gather would not do, because no connection can move while one runs. Nothing waits for a query except its own
  * connection. So if its index or its user changes, the query can simply start again.
  *
+ * Queries take turns (report_queue.h), because even a small one takes memory on every shard. A query gives up its place
+ * when its passes end or a task proves to be long, so one that runs for seconds or waits for other nodes delays none.
+ *
  * In a cluster, the node that has the client is the query's *origin*. Its scope (search_scope.h) refers most slots to
  * other nodes, which a round (search_round.h) asks while the passes run. Each of them runs this same code for CLUSTER
  * QUERY, but its reply is an answer (search_message.h) with what its shards have found. The origin merges the answers
@@ -25,7 +28,8 @@
  *   I1  During a pass, each shard uses its own element of `owners`. Between passes, everything belongs to the
  *       coordinator.
  *   I2  `pending` counts the barrier and the tasks that have outlasted it. A shard adds its task before it leaves the
- *       barrier, and only the coordinator subtracts, so the count reaches 0 once.
+ *       barrier, and only the coordinator subtracts, so the count reaches 0 once. A task that has not ended
+ *       may also add long_message.
  *   I3  A reply is sent only if the user is still the one that the rows were filtered for. */
 #include "shards/search/search_run.h"
 
@@ -36,6 +40,7 @@
 #include "core/search/schema/search_args.h"
 #include "shards/request/deferred.h"
 #include "shards/request/reply.h"
+#include "shards/request/report_queue.h"
 #include "shards/runtime/barrier.h"
 #include "shards/runtime/server.h"
 #include "shards/search/search_owner.h"
@@ -46,6 +51,7 @@ enum {
     NESTED_WAIT_MS_MAX = 1000,
     RESTARTS_MIN = 4, /* a query may start again this often, and more often within search-indexing-wait */
     RESTART_DELAY_MS_MAX = 100, /* before other nodes are asked again */
+    SHORT_TASKS_MAX = 8192,     /* of all queries with a place in a report queue; each takes about 27 kB */
     REPLY_FIRST_BYTES = 2048,
     ANSWER_BLOB_BYTES = 256 << 10,
 };
@@ -76,6 +82,11 @@ struct search_run {
     unsigned restart_count;
     int64_t discarded_ns; /* the execution time of attempts that a resharding has spoiled */
 
+    struct report_waiter waiter; /* zero until the first barrier */
+    bool has_place;              /* in the report queue */
+    atomic_bool is_long;         /* a shard has sent long_message */
+    struct message long_message;
+
     struct run_asked *asked;              /* NULL on the origin */
     struct search_round *round;           /* on the origin; NULL while no other node is needed */
     struct search_statistics *statistics; /* with input.is_partial: this node's own, from the first round */
@@ -91,9 +102,8 @@ struct search_run {
     int64_t timeout_ms;
     int64_t longest_ns; /* the execution time of the slowest shard's task */
     size_t counted_bytes;
-    struct mem_exemption
-        exemption;  /* what the coordinator holds, including what it has taken from the shards */
-    struct buf why; /* the error reply; empty unless the query has failed */
+    struct mem_exemption exemption; /* what the coordinator holds, also what it took from the shards */
+    struct buf why;                 /* the error reply; empty unless the query has failed */
 
     unsigned owner_count; /* the number of shards; 0 for FT.CURSOR READ */
     struct run_owner owners[];
@@ -118,12 +128,40 @@ static struct search_run *run_of(const struct search_owner *owner) {
     return CONTAINER_OF(owner->input, struct search_run, input);
 }
 
+static const char REPORT_KIND[] = "query";
+
+static void run_leave_queue(struct shard *shard, struct search_run *run) {
+    if (run->has_place)
+        report_queue_leave(shard, REPORT_KIND);
+    run->has_place = false;
+}
+
 static void pass_count_down(struct shard *shard, void *ctx) {
     struct search_run *run = ctx;
     dcheck(atomic_load(&run->pending) != 0); /* I2 */
-    if (atomic_fetch_sub(&run->pending, 1) == 1 &&
-        run_proceed(shard, run, run_exempt(shard, run, run_collect)))
+    if (atomic_fetch_sub(&run->pending, 1) != 1)
+        return;
+    enum run_next next = run_exempt(shard, run, run_collect);
+    if (next != RUN_PASS || run->restart_count != 0)
+        run_leave_queue(shard, run);
+    if (run_proceed(shard, run, next))
         run_complete(shard, run);
+}
+
+static void pass_on_long(struct shard *shard, struct message *message) {
+    struct search_run *run = CONTAINER_OF(message, struct search_run, long_message);
+    run_leave_queue(shard, run);
+    pass_count_down(shard, run);
+}
+
+static void pass_on_task_paused(struct shard *shard, struct search_owner *owner) {
+    struct search_run *run = run_of(owner);
+    owner->on_paused = NULL;
+    if (atomic_exchange(&run->is_long, true))
+        return;
+    atomic_fetch_add(&run->pending, 1); /* I2 */
+    run->long_message.run = pass_on_long;
+    shard_send(shard, run->input.request->to.coordinator, &run->long_message);
 }
 
 static void pass_on_report(struct shard *shard, struct message *message) {
@@ -139,10 +177,11 @@ static void pass_on_task_ended(struct shard *shard, struct search_owner *owner) 
 static void pass_on_exclusive(struct shard *shard, void *ctx) {
     struct search_run *run = ctx;
     struct search_owner *owner = &run->owners[shard->index].owner; /* I1 */
-    owner->on_ended = NULL;
+    owner->on_ended = owner->on_paused = NULL;
     if (!search_owner_begin_pass(owner) || task_try_now(shard, &owner->task))
         return;
     owner->on_ended = pass_on_task_ended;
+    owner->on_paused = pass_on_task_paused;
     task_add(shard, &owner->task);
     atomic_fetch_add(&run->pending, 1); /* I2 */
 }
@@ -176,10 +215,18 @@ static void pass_run_whole(struct search_run *run) {
     }
 }
 
-/* Starts a pass. Returns true if it is over already. The barrier does not wait for the locks of long reads, or of
- * commands that only rearrange a vector set, because a query is not affected by either. */
+/* The barrier does not wait for the locks of long reads, or of commands that only rearrange a vector set, because a
+ * query is not affected by either. */
+static const struct barrier_ops pass_ops = {NULL, pass_on_exclusive, pass_count_down, LOCK_PASS_TO_LIST};
+
+static void pass_start_first(struct shard *shard, struct report_waiter *waiter) {
+    struct search_run *run = CONTAINER_OF(waiter, struct search_run, waiter);
+    run->has_place = true;
+    barrier_broadcast(shard, &pass_ops, run);
+}
+
+/* Starts a pass. Returns true if it is over already. */
 static bool pass_start(struct shard *shard, struct search_run *run) {
-    static const struct barrier_ops ops = {NULL, pass_on_exclusive, pass_count_down, LOCK_PASS_TO_LIST};
     if (run->input.is_nested) {
         pass_run_whole(run);
         return true;
@@ -190,7 +237,14 @@ static bool pass_start(struct shard *shard, struct search_run *run) {
         return atomic_load(&run->pending) == 0;
     }
     atomic_store_explicit(&run->pending, 1, memory_order_relaxed);
-    barrier_broadcast(shard, &ops, run);
+    if (run->waiter.start != NULL) {
+        barrier_broadcast(shard, &pass_ops, run);
+        return false;
+    }
+    run->waiter.start = pass_start_first;
+    size_t running_max = server_budget_share(shard->server, SHORT_TASKS_MAX / run->owner_count, 1);
+    if (report_queue_enter(shard, REPORT_KIND, running_max, &run->waiter))
+        pass_start_first(shard, &run->waiter);
     return false;
 }
 

@@ -34,3 +34,16 @@ def test_many_clients_send_info_at_once(new_server, policy, command, client_coun
         assert all(b"redis_version" in client.reply() for client in clients)
         assert [client.reply() for client in clients] == ["OK"] * client_count
         assert admin("DBSIZE") == KEYS + 1
+
+
+def test_many_clients_search_at_once(new_server):
+    """A query takes memory on every shard, so only some run at a time. As in Redis 8.8.0, one that waits does not see its client's next write."""
+    server = new_server(shards=SHARDS, args=stall.ARGS | {"search-timeout": 0})
+    clients = [server.client() for _ in range(4 * SHARDS)]
+    assert clients[0].do("FT.CREATE index SCHEMA text TEXT") == "OK"
+    assert [client("PING") for client in clients] == ["PONG"] * len(clients)
+    with stall.stalled(server, SHARDS - 1), growth_below(server, 300 * MB):
+        for i, client in enumerate(clients):
+            client.send_raw(encode("FT.SEARCH", "index", f"word{i}") + encode("HSET", i, "text", f"word{i}"))
+        stall.wait_until_idle(server)
+    assert [(client.reply(), client.reply()) for client in clients] == [([0], 1)] * len(clients)

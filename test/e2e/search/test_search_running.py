@@ -7,6 +7,7 @@ import pytest
 from support.cluster import create_cluster
 from support.data_types import run
 from support.memory import growth_below
+from support.placement import shard_of
 from support.replication import DEBUG, RawReplica, info, start_replica
 from support.resp import Error, encode, info_dict
 from support.server import program_under_test
@@ -100,6 +101,23 @@ def test_transactions_and_retried_scripts_see_their_own_writes_once(admin):
 def test_a_hash_leaves_the_results_with_its_last_field(admin):
     run(admin, ["DEBUG SET-ACTIVE-EXPIRE 0", "HSETEX a:new PX 5 FIELDS 1 unindexed 1", "HPEXPIRE a:0 5 FIELDS 3 n tag text"])
     wait_until(lambda: admin(*COUNT) == [9])
+
+
+def test_long_queries_do_not_keep_a_short_one_from_beginning(new_server):
+    """Each of 64 shards coordinates two short queries at a time. Long ones do not count."""
+    node = new_server(shards=64, args=ARGS)
+    admin, keys = fill(node.client()), [f"slow:{{one shard}}{i}" for i in range(20000)]
+    admin.pipeline(*[("HSET", key, "n", -1) for key in keys])
+    assert admin(*COUNT) == [10 + len(keys)]
+    neighbours = (client for client in iter(node.client, None) if shard_of(client) == shard_of(admin))
+    slow = [next(neighbours) for _ in range(2)]
+    for client in slow:
+        client.send(*SLOW)
+    wait_until(lambda: admin("CLIENT", "LIST").count(b"cmd=ft.aggregate") == len(slow))
+    assert admin(*COUNT) == [10 + len(keys)]
+    assert command_stats(admin, "ft.aggregate") == ""
+    admin("DEL", *keys)
+    assert [client.reply()[1] for client in slow] == [[b"count", b"10"]] * len(slow)
 
 
 def test_a_long_query_holds_up_nothing(new_server, node, admin):
