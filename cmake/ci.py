@@ -571,13 +571,23 @@ def by_name(*functions):
     return {function.__name__.removeprefix("stage_").replace("_", "-"): function for function in functions}
 
 
-DATA_TESTS = ("test/crash", "test/history", "test/e2e/persistence", "test/e2e/replication", "test/e2e/cluster")
+E2E_DATA_TESTS = ("test/e2e/persistence", "test/e2e/replication", "test/e2e/cluster")
+DATA_TESTS = ("test/crash", "test/history", *E2E_DATA_TESTS)
+MANY_SHARDS = ("--shards=64", "--matrix=1", "-n3")  # with more workers, thousands of threads share two cores
+MANY_SHARDS_SAMPLE = ("test/compat/test_masked_times.py", "test/compat/test_masked_statistics.py",
+                      *(f"test/e2e/{name}.py" for name in ("clients/test_blocking", "clients/test_pubsub", "scripts/test_scripting",
+                                                           "shards/test_multi_shard", "types/test_scan")))
 FLASH_TESTS = (*DATA_TESTS, "test/compat", "test/generators",
                *(f"test/e2e/{name}" for name in ("types", "clients", "scripts", "search", "shards", "memory/test_expiry.py")))
 SCALED = "scaled and not long_tools"
 
 # In execution order. The stages that leave most CPU time idle come before those in IDLE_BUILDS.
-CI_STAGES = by_name(stage_rules, stage_format, stage_docs, stage_dev, stage_release, stage_e2e, stage_spin, stage_asan, stage_tsan)
+CI_STAGES = {
+    **by_name(stage_rules, stage_format, stage_docs, stage_dev, stage_release, stage_e2e),
+    "64-shards": pytest_stage("A sample of the end-to-end tests with 64 shards", *MANY_SHARDS_SAMPLE, *MANY_SHARDS,
+                              marks="not slow and not long_tools"),
+    **by_name(stage_spin, stage_asan, stage_tsan),
+}
 STAGES = {
     **CI_STAGES,
     **by_name(stage_fuzz, stage_clang, stage_tidy, stage_hostile, stage_tsan_e2e, stage_coverage, stage_tools,
@@ -587,6 +597,9 @@ STAGES = {
     "matrix-rest": pytest_stage("All other pytest cases in every configuration",
                                 "test", "--ignore=test/model", *(f"--ignore={path}" for path in DATA_TESTS)),
     "flash-suites": pytest_stage("The suites of commands and data, with every value on flash", *FLASH_TESTS, "--flash", "--matrix=2"),
+    "64-shards-data": pytest_stage("Persistence, replication and cluster tests with 64 shards", *E2E_DATA_TESTS, *MANY_SHARDS),
+    "64-shards-rest": pytest_stage("All other end-to-end tests with 64 shards",
+                                   "test/e2e", *(f"--ignore={path}" for path in E2E_DATA_TESTS), *MANY_SHARDS),
     **by_name(stage_injected),
     "soak-crash": pytest_stage("More kills, power cuts and damaged files", "test/crash", "--matrix=1", marks=SCALED,
                                BASALT_LONG="10", BASALT_KILLS="200", BASALT_CUTS="25"),

@@ -162,6 +162,8 @@ class Server:
         if self.flash_dir:
             flags.update(self.tier | {"flash-dir": self.flash_dir})
         flags.update(self.args)
+        if "flash-size" in flags:
+            flags["flash-size"] = many_shards.flash_size(flags["flash-size"])
         command = [self.program, *([str(self.config_file)] if self.config_file else [])]
         for name, value in flags.items():
             command.append(f"--{name}")
