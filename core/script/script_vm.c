@@ -258,6 +258,7 @@ void script_vm_run(struct script_vm *vm, struct script_run *run, int function, i
         vm_set_global(vm, "ARGV");
     if (vm->used_bytes > held_bytes) /* what the client has sent does not count */
         vm->max_bytes += vm->used_bytes - held_bytes;
+    vm->max_bytes += run->spare_bytes;
 
     vm->is_limited = true;
     int status = lua_pcall(L, run->is_function ? 2 : 0, 1, 1);

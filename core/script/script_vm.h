@@ -50,11 +50,12 @@ enum script_stop {
 
 /* One execution of a script or function. The caller owns it and sets the first group of fields. */
 struct script_run {
-    struct exec *x;    /* the calling command: gets the reply and gives the initial database */
-    struct bytes name; /* SHA or function name, for messages */
-    uint32_t flags;    /* enum script_flag */
-    bool is_function;  /* keys and arguments are its parameters instead of KEYS and ARGV */
-    bool is_read_only; /* commands that write are refused */
+    struct exec *x;     /* the calling command: gets the reply and gives the initial database */
+    struct bytes name;  /* SHA or function name, for messages */
+    uint32_t flags;     /* enum script_flag */
+    bool is_function;   /* keys and arguments are its parameters instead of KEYS and ARGV */
+    bool is_read_only;  /* commands that write are refused */
+    size_t spare_bytes; /* what this run may use beyond the VM's memory limit */
 
     /* script_vm_run initializes the remaining fields, except may_skip. */
     int db;           /* the script's current database, which SELECT changes */

@@ -66,6 +66,17 @@ size_t scripting_memory_limit(const struct config *config) {
     return CLAMP(maxmemory / SCRIPTING_MEMORY_DIVISOR, SCRIPTING_DEFAULT_MIN, SCRIPTING_DEFAULT_MAX);
 }
 
+/* The free memory beyond the default limit, which a run may use too. Loading a library may not: it must also load
+ * when the server is full. */
+static size_t scripting_spare_bytes(const struct shard *shard) {
+    const struct config *config = shard->engine.config;
+    uint64_t maxmemory = config_memory(config)->maxmemory, limit = scripting_memory_limit(config);
+    if (config_scripts(config)->script_memory_limit != 0 || limit == SCRIPTING_DEFAULT_MAX)
+        return 0;
+    uint64_t taken = eviction_published_bytes(shard->server) + limit;
+    return maxmemory > taken ? MIN_OF(maxmemory - taken, SCRIPTING_DEFAULT_MAX - limit) : 0;
+}
+
 /* Returns the size of the effects that wait for the end of the running request, for the AOF and the replicas.
  * It includes earlier effects, so only the difference between two calls has a meaning. */
 static size_t scripting_effect_bytes(struct shard *shard, const struct exec *x) {
@@ -87,7 +98,7 @@ static bool scripting_has_too_many_effects(struct shard *shard, const struct scr
     size_t bytes = scripting_effect_bytes(shard, run->x), *before = &shard->scripting->effect_bytes_before;
     if (!run->has_written || bytes < *before) /* a busy shard flushes the effects of earlier requests */
         *before = bytes;
-    size_t limit = scripting_memory_limit(shard->engine.config);
+    size_t limit = scripting_memory_limit(shard->engine.config) + run->spare_bytes;
     for (int i = 0; i < run->x->argc && bytes - *before > limit; i++)
         limit += 2 * run->x->argv[i].len; /* once for the AOF and once for the replicas */
     return bytes - *before > limit;
@@ -138,7 +149,8 @@ static void note_unpropagated_write(struct server *server, const struct nested_c
 }
 
 size_t scripting_reply_limit(const struct resp_client *client) {
-    return scripting_memory_limit(CONTAINER_OF(client, const struct shard, script_client)->engine.config);
+    const struct shard *shard = CONTAINER_OF(client, const struct shard, script_client);
+    return scripting_memory_limit(shard->engine.config) + scripting_spare_bytes(shard);
 }
 
 /* Replaces a reply that has exceeded scripting_reply_limit, and so has been dropped, by an error. */
@@ -394,6 +406,21 @@ static void scripting_report(struct shard *shard, const struct script_run *run,
                          : ", give them one hash tag, or set key-placement-prefixes (for BullMQ: bull:*:).");
 }
 
+/* Logs a script whose error, at `reply_at` in its output, names script-memory-limit. Redis has no such error, and
+ * applications may ignore it. */
+ATTR_COLD static void scripting_report_limit(struct shard *shard, const struct script_run *run,
+                                             size_t reply_at) {
+    const struct buf *reply = run->x->out->buf;
+    struct bytes remedy = BYTES_LIT("raise script-memory-limit");
+    if (reply->len > reply_at &&
+        memmem(reply->ptr + reply_at, reply->len - reply_at, remedy.ptr, remedy.len) != NULL &&
+        escalations_may_log(shard))
+        logger_log(
+            &shard->server->logger, LOGLEVEL_WARNING,
+            "%s %.*s has failed for lack of memory, and its earlier writes stay. Raise script-memory-limit.",
+            run->is_function ? "Function" : "Script", (int)run->name.len, run->name.ptr);
+}
+
 /* True if the script is known to use only its declared keys. `text` is NULL for a function, which never is. */
 static bool has_proof(const struct shard *shard, const struct script_text *text) {
     return text != NULL && (text->proof == SCRIPT_PROOF_FULL ||
@@ -416,11 +443,15 @@ void scripting_run(struct shard *shard, struct script_run *run, const struct scr
     script_wait_begin(shard, x);
     struct nested_memory memory;
     nested_memory_begin(&memory, x, call->source);
+    run->spare_bytes = scripting_spare_bytes(shard);
+    size_t reply_at = x->out->buf->len;
     shard->scripting->busy.script = run;
     shard->engine.script_fieldsets.bytes_max = scripting_memory_limit(shard->engine.config);
     script_vm_run(call->vm, run, call->function, call->key_count, call->keys, call->arg_count, call->args);
     (void)fieldsets_drop_all(fieldsets_of_script(&shard->engine));
     shard->scripting->busy.script = NULL;
+    if (UNLIKELY(x->out->errors != 0))
+        scripting_report_limit(shard, run, reply_at);
     nested_memory_end(&memory, x);
     script_wait_end(shard);
     bool was_quick = !script_busy_is_noticed(&shard->scripting->busy);

@@ -31,7 +31,7 @@ void scripting_deinit(struct shard *shard);
 /* Frees the VM's garbage, and the VM itself after a SCRIPT FLUSH. Must not be called while a script runs. */
 void scripting_tick(struct shard *shard);
 
-/* The value of script-memory-limit in force, in bytes. */
+/* The value of script-memory-limit in force, in bytes. By default, a run may exceed it while more memory is free. */
 size_t scripting_memory_limit(const struct config *config);
 
 /* resp_client.limit_bytes of shard->script_client: the largest reply that redis.call may get. */

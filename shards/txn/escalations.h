@@ -68,5 +68,5 @@ void escalations_end_streak(const struct shard *shard, uint64_t subject);
  * ESCALATIONS_STREAK_CALLS, only one call in that many still makes attempts. */
 bool escalations_follow_streak(const struct shard *shard, uint64_t subject);
 
-/* Limits the hints about escalations in the server's log: true at most once per second. */
+/* Limits the hints about scripts in the server's log: true at most once per second. */
 bool escalations_may_log(const struct shard *shard);

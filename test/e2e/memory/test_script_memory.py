@@ -9,7 +9,7 @@ from support.replication import DEBUG, assert_equal_data, start_replica, wait_fo
 from support.resp import Closed, Error
 from support.script_limits import MB, TEXT, described, exceed_each_limit, leave_free, library, used
 from support.server import NEWER_PEERS
-from support.wait import wait_for_info
+from support.wait import wait_for_info, wait_until
 
 SET = [("SADD", "set", *[f"member{i}" for i in range(at, at + 500)]) for at in range(0, 40000, 500)]
 
@@ -81,8 +81,15 @@ def test_garbage_does_not_count_against_a_new_string(new_server, build):
 
 
 def test_the_default_limit_follows_maxmemory(new_server):
-    client = new_server(shards=1, args={"maxmemory": "64mb"}).client()
-    assert "script-memory-limit" in client("EVAL", "return #string.rep('x', 129 * 2^20)", 0)
+    """Redis 8.8.0 has no limit. Laravel ignores the error and loses its job, so the log must tell."""
+    server = new_server(shards=1, args={"maxmemory": "64mb"})
+    client = server.client()
+    script = "local t, s = {}, string.rep(string.rep('x', 1024), 1024) for i = 1, 140 do t[i] = s .. i end return #t"
+    assert "script-memory-limit" in client("EVAL", script, 0)
+    assert client.pipeline("CONFIG SET maxmemory 170mb", ("EVAL", script, 0)) == ["OK", 140]
+    client("SETRANGE", "data", 40 * MB, "x")
+    assert "script-memory-limit" in client("EVAL", script, 0)
+    wait_until(lambda: "Raise script-memory-limit" in server.log())
 
 
 def test_what_the_client_sends_does_not_count(new_server):
