@@ -91,10 +91,10 @@ def test_a_document_may_change_while_it_is_highlighted(new_server):
 
     def overtakes():
         run(client, [("HSET", "k", "t", text), "FT.SEARCH i roast NOCONTENT"])
-        before, polls = int(info(other, "used_memory")), 0
+        before, polls = int(info(other, "allocator_allocated")), 0
         client.send("FT.SEARCH", "i", "roast gre*", "SUMMARIZE", "HIGHLIGHT", "TAGS", "[", "]")
         while polls < 5 and not select.select([client.sock], [], [], 0)[0]:
-            polls += int(info(other, "used_memory")) > before + len(text)
+            polls += int(info(other, "allocator_allocated")) > before + len(text)
         run(other, ["HSET k t coffee", "FT.SEARCH i coffee"])
         assert client.reply() == [1, b"k", [b"t", (b"[roasted] [green] beans " * 60_000)[:-7] + b"... "]]
         return polls == 5
