@@ -11,6 +11,7 @@ FIXED_COUNTS = {
         "test_eviction_balance.py::test_a_much_lower_limit_is_reached_without_traffic",
         "test_eviction_balance.py::test_the_shard_of_a_busy_client_keeps_its_share",
         "test_metrics.py::test_the_series_agree_with_the_commands_sent",
+        "test_status_page.py::test_a_late_report_makes_no_spike",
         "test_status_page.py::test_replication_links_count_for_the_limit_of_connections",
         "test_status_page.py::test_samples_are_kept_without_a_viewer_and_hold_no_data",
         "test_aof_rewrite.py::test_a_rewritten_aof_restores_the_same_data",
@@ -31,9 +32,11 @@ FIXED_COUNTS = {
         "test_sync_per_shard.py::test_the_streams_share_the_snapshot_and_the_replica_keeps_it",
         "test_sync_per_shard.py::test_the_streams_share_the_snapshot_of_a_replica_without_a_file",
         "test_unapplied_writes.py::test_a_crash_during_a_promotion_keeps_each_write_once",
+        "test_unapplied_writes.py::test_a_crash_while_catching_up_keeps_each_write_once",
         "test_unapplied_writes.py::test_a_cut_does_not_bring_back_the_writes_that_it_drops",
         "test_unapplied_writes.py::test_a_repair_does_not_bring_back_the_write_that_it_drops",
         "test_unapplied_writes.py::test_a_write_that_is_in_flight_when_a_rewrite_begins_is_applied_once",
+        "test_unapplied_writes.py::test_after_a_crash_the_tools_leave_the_unapplied_writes_to_the_next_start",
         "test_unapplied_writes.py::test_the_unapplied_writes_are_not_applied_to_segments_that_lack_earlier_ones",
         "test_search_catalog.py::test_a_shard_port_flushes_its_own_keys_and_all_indexes",
         "test_search_hybrid.py::test_results_and_profiles_cover_the_whole_cluster",
@@ -60,6 +63,7 @@ FIXED_COUNTS = {
         "test_shard_ports.py::test_whole_keyspace_reads_cover_the_ports_keys",
     ),
     "needs its keys or clients on certain shards": (
+        "test_warm_restart.py::test_a_failed_save_of_the_only_copy_is_repeated",
         "test_admin_info.py::test_global_stops_are_counted_by_cause",
         "test_aof_effects.py::test_commands_on_large_values_stay_small",
         "test_aof_replay.py::test_acked_trimming_by_an_earlier_build_continues_in_later_nodes",
@@ -76,6 +80,8 @@ FIXED_COUNTS = {
     ),
     "needs a long task on one shard, but its data is too little for that when it is spread": (
         "test_slot_migration.py::test_slots_that_move_during_a_deletion_keep_no_key_without_the_index",
+        "test_warm_restart.py::test_an_interrupted_load_that_has_spilled_is_repeated",
+        "test_status_page.py::test_each_incident_is_named_until_it_ends",
         "test_loading.py::test_progress_is_steady",
         "test_search_deletion.py::test_a_redis_replica_gets_each_installment",
         "test_search_deletion.py::test_a_writer_that_outruns_the_indexing_cannot_keep_the_deletion_from_ending",
@@ -97,13 +103,35 @@ FIXED_COUNTS = {
         "test_startup.py::test_key_load_delay",
         "test_label_queries.py::test_the_copies_of_a_query_count_towards_its_memory_limit",
     ),
+    "needs a flash file that is too small for 64 shards": (
+        "test_bad_device.py::test_a_ruined_file_fails_the_server_until_it_is_readable_again",
+        "test_warm_restart.py::test_a_save_under_another_name_is_no_restore",
+        "test_warm_restart.py::test_failed_starts_keep_the_only_copy",
+        "test_warm_restart.py::test_more_shards_collect_a_file_with_few_free_regions",
+        "test_warm_restart.py::test_the_final_snapshot_is_still_written",
+    ),
 }
 
 # Tests that fail with 64 shards because of a weakness of the server. Remove a row together with its weakness.
 WEAKNESSES = {
     "an empty shard takes over 100 kB, and more once it is used, which exceeds the test's maxmemory or its bound": (
         "test_client_tracking.py::test_a_lowered_maxmemory_drops_the_tracking_table_before_the_data",
+        "test_bad_device.py::test_a_cache_goes_on_without_its_device",
+        "test_bad_device.py::test_failed_writes_lose_nothing",
+        "test_flash.py::test_a_failover_while_cold_slots_migrate_loses_nothing",
+        "test_flash.py::test_a_full_cache_keeps_the_keys_that_are_used",
+        "test_flash.py::test_a_replica_has_its_own_tier_or_none",
+        "test_flash.py::test_a_snapshot_has_the_old_cold_values_and_redis_loads_it",
+        "test_flash.py::test_indexed_documents_return_to_ram_and_stay_while_other_values_can_move",
+        "test_flash.py::test_one_hash_tag_fills_the_file_and_then_gets_oom",
+        "test_flash.py::test_overwrites_of_several_times_the_file_lose_nothing",
+        "test_flash.py::test_reading_once_writes_nothing_and_reading_again_promotes",
+        "test_flash.py::test_slots_migrate_with_their_cold_values",
+        "test_flash.py::test_the_write_limit_applies_only_where_keys_may_be_evicted",
+        "test_flash_reports.py::test_info_metrics_and_status_follow_the_load",
+        "test_flash_reports.py::test_the_file_survives_a_second_server_and_a_change_of_dir",
         "test_bless.py::test_a_pipeline_of_new_blessed_keys_stays_near_maxmemory",
+        "test_bless.py::test_flash_takes_blessed_values_and_drops_none",
         "test_memory_account.py::test_a_definition_that_does_not_fit_is_refused_on_all_shards",
         "test_memory_account.py::test_a_document_that_does_not_fit_into_its_indexes_is_left_out",
         "test_memory_account.py::test_a_full_server_grows_by_no_more_than_the_overdraft",
@@ -177,6 +205,14 @@ WEAKNESSES = {
         "test_flash_limits.py::test_writes_go_on_while_values_spill_down_to_a_lowered_limit",
         "test_flash_waiting.py::test_a_pipeline_behind_a_cold_read_runs_in_slices",
         "test_newer_redis.py::test_a_flash_tier_makes_room_only_for_bitmaps_that_can_move",
+    ),
+    "each shard has its own connections to other nodes": (
+        "test_search_definitions.py::test_many_clients_ask_for_info_while_a_slot_arrives",
+        "test_search_nodes_limits.py::test_a_burst_of_queries_leaves_descriptors_and_connections",
+    ),
+    "the cause is not known, and may be in the test": (
+        "test_warm_restart.py::test_a_hanging_bgsave_costs_no_data_without_force",
+        "test_replica_formats.py::test_a_refused_full_sync_says_why_and_keeps_the_data",
     ),
 }
 

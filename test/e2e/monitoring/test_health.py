@@ -164,6 +164,9 @@ def test_the_replicas_of_a_stopped_replica_lose_their_link(new_server):
 def cluster_with(new_server, replicas, **options):
     nodes = cluster.create_cluster(new_server, [failpoint_program(), None, None], [failpoint_program()] * replicas, **options)
     assert nodes[0]("SET", KEY, 1) == "OK" and nodes[0]("WAIT", min(replicas, 1), 0) == min(replicas, 1)
+    for replica in nodes[3:]:  # a replica with an AOF rewrites it after its full sync
+        for field in ("aof_rewrite_scheduled", "aof_rewrite_in_progress"):
+            wait_for_info(replica, "persistence", field, 0)
     return nodes
 
 
