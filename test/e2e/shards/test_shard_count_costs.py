@@ -71,7 +71,10 @@ def test_the_first_fan_out_of_a_connection_wakes_no_owner(new_server, command):
         before = read_counters(observer).wakes
         for client in clients:
             client(command, *arguments)
-        return read_counters(observer).wakes - before
+        count = read_counters(observer).wakes - before
+        for client in clients:  # the more clients a shard has, the more attempts client_on needs
+            client.close()
+        return count
 
     assert min(wakes(keys) - wakes(keys[:1]) for _ in range(3)) < REPEATS * owners / 4
 
