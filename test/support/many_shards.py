@@ -63,6 +63,9 @@ FIXED_COUNTS = {
         "test_shard_ports.py::test_whole_keyspace_reads_cover_the_ports_keys",
     ),
     "needs its keys or clients on certain shards": (
+        "test_turns.py::test_a_get_does_not_wait_for_a_stream_of_cheap_commands",
+        "test_turns.py::test_a_get_does_not_wait_for_a_stream_on_its_shard",
+        "test_search_indexing.py::test_released_writers_take_turns",
         "test_warm_restart.py::test_a_failed_save_of_the_only_copy_is_repeated",
         "test_admin_info.py::test_global_stops_are_counted_by_cause",
         "test_aof_effects.py::test_commands_on_large_values_stay_small",
@@ -79,6 +82,7 @@ FIXED_COUNTS = {
         "test_work_limit.py::test_pubsub_channels_limits_the_work_of_a_long_pattern",
     ),
     "needs a long task on one shard, but its data is too little for that when it is spread": (
+        "test_expiry_pace.py::test_expiry_takes_small_steps_while_a_subscriber_lags",
         "test_slot_migration.py::test_slots_that_move_during_a_deletion_keep_no_key_without_the_index",
         "test_warm_restart.py::test_an_interrupted_load_that_has_spilled_is_repeated",
         "test_status_page.py::test_each_incident_is_named_until_it_ends",
