@@ -84,7 +84,7 @@ def test_changing_a_role_visits_only_its_own_users(start):
 
 
 def test_a_key_with_many_invalidated_watchers(start):
-    """Redis 8.8.0 forgets a watcher at the first change, so later writes do not visit it."""
+    """A watcher is invalidated by the first change, so later writes need not visit it."""
     resource.setrlimit(resource.RLIMIT_NOFILE, (resource.getrlimit(resource.RLIMIT_NOFILE)[1],) * 2)
     server, work_of = start(maxclients=CLIENTS + 100)
     commands = [("WATCH", "k"), ("SET", "k", "value")]
