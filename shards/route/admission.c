@@ -15,13 +15,17 @@
 #include "shards/gate/gate.h"
 #include "shards/health/health.h"
 #include "shards/memory/eviction.h"
+#include "shards/memory/memory_reclaim.h"
 #include "shards/request/multi_batch.h"
 #include "shards/runtime/injected_bugs.h"
 #include "shards/runtime/server.h"
 #include "shards/scripting/scripting.h"
 #include "shards/txn/multi.h"
 
-enum { ADMISSION_QUOTE_MAX = 128 };
+enum {
+    ADMISSION_QUOTE_MAX = 128,
+    ADMISSION_GROWTH_ESTIMATE_BYTES = 1 << 20, /* memory that a command in flight is assumed to add */
+};
 
 static void admission_unknown_subcommand(const struct command *container, struct bytes name,
                                          struct buf *error) {
@@ -211,6 +215,31 @@ uint32_t admission_redirect_flags(struct shard *shard, const struct conn *conn,
 bool admission_check_role(struct shard *shard, const struct conn *conn, uint32_t flags, struct buf *error) {
     uint32_t redirected = conn->options.is_readonly ? CMD_WRITE : CMD_WRITE | CMD_READONLY;
     return !(flags & redirected) || !server_put_redirect(shard->server, error);
+}
+
+static bool admission_may_grow(const struct command *command) {
+    return (command->flags & CMD_DENYOOM) || command->id == COMMAND_EXEC || command->group == GROUP_SCRIPTING;
+}
+
+/* True if admission must wait for the connection's earlier commands, so that its check of maxmemory is accurate. A full
+ * server must not refuse a write for which an earlier DEL makes room. And owners cannot refuse their part of a
+ * multi-key command or transaction. The closer memory is to a limit that eviction cannot keep, the fewer commands may
+ * therefore be in flight before one of those. */
+static bool admission_needs_exact_memory(struct shard *shard, const struct conn *conn,
+                                         const struct command *command) {
+    bool is_queued = multi_should_queue(conn, command); /* a full server queues no command at all */
+    uint64_t unseen = is_queued || command->scope == SCOPE_KEY ? 0 : conn->in_flight;
+    return (is_queued || admission_may_grow(command)) && !reply_order_is_idle(&conn->order) &&
+           !eviction_has_headroom(shard, unseen * ADMISSION_GROWTH_ESTIMATE_BYTES);
+}
+
+bool admission_postpones_for_memory(struct shard *shard, struct conn *conn, const struct command *command) {
+    if (memory_reclaim_must_wait(shard, conn, command, admission_may_grow(command)))
+        return true;
+    if (shard->server->shard_count == 1 || !admission_needs_exact_memory(shard, conn, command))
+        return false;
+    conn->wait_position = conn->order.next;
+    return true;
 }
 
 static bool admission_allows_write(struct shard *shard, uint32_t flags, struct buf *error) {

@@ -33,6 +33,10 @@ bool admission_check_subscriber(const struct conn *conn, const struct command *c
 bool admission_postpones_denial(const struct shard *shard, struct conn *conn,
                                 const struct conn_request *parsed);
 
+/* Call first, if maxmemory is set. True if the command must wait for eviction, or for the earlier commands of its
+ * pipeline to change the memory in use. The connection is then resumed automatically. */
+bool admission_postpones_for_memory(struct shard *shard, struct conn *conn, const struct command *command);
+
 /* The command flags that decide whether a request is redirected: those of everything that it will run. */
 uint32_t admission_redirect_flags(struct shard *shard, const struct conn *conn,
                                   const struct conn_request *request);

@@ -41,7 +41,6 @@
 #include "shards/definitions/definitions.h"
 #include "shards/gate/gate_request.h"
 #include "shards/health/health.h"
-#include "shards/memory/eviction.h"
 #include "shards/memory/memory_reclaim.h"
 #include "shards/memory/output_limit.h"
 #include "shards/migration/migration.h"
@@ -405,30 +404,13 @@ static bool route_may_overtake_events(struct shard *shard, struct conn *conn,
             scripting_plan(shard, command, parsed->argc, parsed->argv).retry_subject != 0);
 }
 
-static bool route_may_grow(const struct command *command) {
-    return (command->flags & CMD_DENYOOM) || command->id == COMMAND_EXEC || command->group == GROUP_SCRIPTING;
-}
-
-/* True if the command must wait so that its maxmemory check is accurate. Owners cannot refuse their part of a multi-key
- * command or transaction, so admission must see what earlier commands have added. The closer memory is to a limit that
- * eviction cannot keep, the fewer commands may be in flight. */
-static bool route_may_exceed_maxmemory(struct shard *shard, const struct conn *conn,
-                                       const struct command *command) {
-    if (LIKELY(config_memory(shard->engine.config)->maxmemory == 0) || shard->server->shard_count == 1 ||
-        conn->is_primary || command->scope == SCOPE_KEY || multi_should_queue(conn, command))
-        return false;
-    return route_may_grow(command) &&
-           !eviction_has_headroom(shard, (uint64_t)conn->in_flight * ROUTE_GROWTH_ESTIMATE_BYTES);
-}
-
 /* True if the command must wait until all older ones of its connection have been answered. */
 static bool route_must_wait(struct shard *shard, struct conn *conn, const struct conn_request *parsed,
                             const struct command *command) {
     return (route_is_ordered(conn, command) && !INJECTED(KEYLESS_OVERTAKES)) ||
            (UNLIKELY(command->group == GROUP_SCRIPTING) &&
             scripting_must_wait(shard, command, parsed->argc, parsed->argv)) ||
-           route_may_overtake_events(shard, conn, parsed, command) ||
-           route_may_exceed_maxmemory(shard, conn, command);
+           route_may_overtake_events(shard, conn, parsed, command);
 }
 
 /* True for a CONFIG SET of a directive with CONFIG_ROUTING, which changes how commands are routed. */
@@ -626,7 +608,7 @@ ATTR_NOINLINE static bool route_slow_path(struct shard *shard, struct conn *conn
     if (UNLIKELY(!reply_has_capacity(conn)) || !turn_admit(shard, conn))
         return false;
     if (UNLIKELY(config_memory(shard->engine.config)->maxmemory != 0) && parsed->command &&
-        memory_reclaim_must_wait(shard, conn, parsed->command, route_may_grow(parsed->command)))
+        admission_postpones_for_memory(shard, conn, parsed->command))
         return false;
     if (UNLIKELY(!parsed->command) && protocol_abuse_is_http(conn, parsed->argv[0]))
         return true;

@@ -6,8 +6,6 @@
 #include "net/conn.h"
 #include "shards/runtime/request.h"
 
-enum { ROUTE_GROWTH_ESTIMATE_BYTES = 1 << 20 }; /* memory that a command in flight is assumed to add */
-
 struct shard;
 
 /* conn_host.on_commands: routes a run of simple commands on the fast path, or one command on the slow path. Returns how

@@ -5,7 +5,8 @@ The router checks this state only once per batch of simple commands.
 
 import pytest
 
-from support.resp import Error, encode
+from support.placement import client_on, keys_of
+from support.resp import Error, encode, info_dict
 
 ROW = [("INCR", "n"), ("INCR", "n")]
 
@@ -46,9 +47,24 @@ def test_prefetched_keys_are_deleted(server):
 def test_maxmemory_is_reached_in_the_middle_of_a_batch(new_server):
     client = new_server(shards=1).client()
     client("CONFIG", "SET", "maxmemory", "20mb")
-    replies = client.pipeline(*[("SETRANGE", f"k{i}", 4 << 20, "x") for i in range(16)])
+    replies = client.pipeline(*[("SETRANGE", f"{{tag}}{i}", 4 << 20, "x") for i in range(16)])
     assert replies[0] == (4 << 20) + 1
     assert all(str(reply).startswith("OOM") for reply in replies[6:])
+
+
+@pytest.mark.parametrize("write", ("RPUSH {} 1", "MSET {} 1 other 1", "EVAL {script} 1 {}", "MULTI, GET {}, SET {} 1, EXEC"))
+def test_a_write_gets_the_memory_that_its_pipeline_has_freed(new_server, write):
+    """As in Redis 8.8.0, which checks maxmemory for each command after the previous one has run (server.c, processCommand)."""
+    server = new_server(shards=4)
+    client, (large,) = client_on(server, 0), keys_of(1, 4)
+    for key in (large, *keys_of(0, 4), *keys_of(2, 4)):
+        client.pipeline("CONFIG SET maxmemory 0", "FLUSHALL SYNC", ("SETRANGE", large, 4 << 20, "x"))
+        client("CONFIG", "SET", "maxmemory", int(info_dict(client("INFO", "memory"))["used_memory"]) - (2 << 20))
+        assert client("SET", key, 1).code == "OOM"
+        commands = [command.replace("{}", key).split() for command in write.split(", ")]
+        commands[0] = ["#!lua\nredis.call('SET', KEYS[1], 1)" if word == "{script}" else word for word in commands[0]]
+        assert "OOM" not in str(client.pipeline(("DEL", large), *commands))
+        assert client("EXISTS", key) == 1
 
 
 MANY_ARGUMENTS = ("MSET", *"a 1 b 2 c 3 d 4 e 5".split())
