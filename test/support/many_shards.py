@@ -138,6 +138,7 @@ WEAKNESSES = {
         "test_flash_reports.py::test_info_metrics_and_status_follow_the_load",
         "test_flash_reports.py::test_the_file_survives_a_second_server_and_a_change_of_dir",
         "test_bless.py::test_a_pipeline_of_new_blessed_keys_stays_near_maxmemory",
+        "test_bless.py::test_every_policy_finds_the_few_other_keys_and_then_refuses_writes",
         "test_bless.py::test_flash_takes_blessed_values_and_drops_none",
         "test_memory_account.py::test_a_definition_that_does_not_fit_is_refused_on_all_shards",
         "test_memory_account.py::test_a_document_that_does_not_fit_into_its_indexes_is_left_out",
@@ -182,6 +183,7 @@ WEAKNESSES = {
     "each shard has its own copy of search definitions, queries and best rows": (
         "test_search_catalog.py::test_no_more_definitions_are_accepted_than_a_restart_loads",
         "test_search_limits.py::test_comparing_long_words_counts_as_work",
+        "test_search_limits.py::test_parsing_long_numbers_counts_as_work",
         "test_search_results.py::test_rows_and_memory_are_limited",
     ),
     "each shard buffers its own part of a snapshot, so that the test's data fits into the buffers": (
