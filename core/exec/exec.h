@@ -189,6 +189,9 @@ struct engine_ops {
     /* Returns how many bytes one command may allocate, counting what eviction could free. The limit is maxmemory plus
      * `overdraft_bytes`. If the callback is NULL, there is no limit. */
     uint64_t (*room_bytes)(void *ctx, uint64_t overdraft_bytes);
+    /* True if the command may add `bytes`, for which it has allocated `allocated_bytes` so far. Commands on other
+     * shards then cannot take the same memory. If the callback is NULL, there is no limit. */
+    bool (*claim_bytes)(void *ctx, uint64_t bytes, uint64_t allocated_bytes);
     /* Records that a key's first TTL would add `bytes`. Returns how much such TTLs have added before, since the server
      * became full. May be NULL. */
     uint64_t (*note_expire)(void *ctx, uint64_t bytes);

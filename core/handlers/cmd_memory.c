@@ -15,29 +15,33 @@ enum {
     PAYLOAD_COPIES = 3, /* the payload, its effect, and the buffer of the AOF or the replicas */
 };
 
-static bool fits_limit(const struct exec *x, uint64_t bytes, uint64_t overdraft_bytes) {
-    return bytes <= UNCHECKED_BYTES_MAX || exec_is_replay(x) ||
-           bytes <= engine_room_bytes(x->engine, overdraft_bytes);
+static bool is_unchecked(const struct exec *x, uint64_t bytes) {
+    return bytes <= UNCHECKED_BYTES_MAX || exec_is_replay(x);
 }
 
-bool cmd_memory_fits_limit(const struct exec *x, uint64_t bytes) {
-    return fits_limit(x, bytes, 0);
+bool cmd_memory_fits_limit(const struct exec *x, uint64_t bytes, uint64_t allocated_bytes) {
+    return is_unchecked(x, bytes) || bytes <= engine_room_bytes(x->engine, allocated_bytes);
 }
 
-static bool may_replace(const struct key_view *kv, uint64_t new_bytes, uint64_t overdraft_bytes) {
+bool cmd_memory_claim(const struct exec *x, uint64_t bytes, uint64_t allocated_bytes) {
+    const struct engine_ops *ops = &x->engine->ops;
+    return is_unchecked(x, bytes) || ops->claim_bytes == NULL ||
+           ops->claim_bytes(ops->ctx, bytes, allocated_bytes);
+}
+
+static bool may_replace(const struct key_view *kv, uint64_t new_bytes, uint64_t allocated_bytes) {
     if (LIKELY(new_bytes <= UNCHECKED_BYTES_MAX))
         return true;
     uint64_t old_bytes = kv->entry != NULL ? entry_bytes(kv->entry) : 0;
-    return cmd_require(kv->x,
-                       new_bytes <= old_bytes || fits_limit(kv->x, new_bytes - old_bytes, overdraft_bytes),
-                       REPLY_ERR_OOM);
+    return cmd_require(
+        kv->x, new_bytes <= old_bytes || cmd_memory_claim(kv->x, new_bytes - old_bytes, allocated_bytes),
+        REPLY_ERR_OOM);
 }
 
 bool cmd_memory_may_resize(const struct key_view *kv, uint64_t new_bytes) {
     return may_replace(kv, new_bytes, 0);
 }
 
-/* The server's total includes `e` already, so its size is added to the room. */
 bool cmd_memory_may_store(const struct key_view *kv, struct entry *e, uint64_t sent_bytes) {
     uint64_t bytes = entry_bytes(e);
     if (bytes <= sent_bytes || may_replace(kv, bytes - sent_bytes, bytes))

@@ -15,10 +15,15 @@
 
 #include "core/handlers/cmd.h"
 
-/* True if maxmemory allows `bytes` more. Up to 64 KiB always pass. Does not reply. */
-bool cmd_memory_fits_limit(const struct exec *x, uint64_t bytes);
+/* True if maxmemory allows the command to add `bytes`, for which it has allocated `allocated_bytes` so far. Up to
+ * 64 KiB always pass. Does not reply. */
+bool cmd_memory_fits_limit(const struct exec *x, uint64_t bytes, uint64_t allocated_bytes);
 
-/* Checks that maxmemory allows an open key, which need not exist, to get a value of `new_bytes`. The size of the
+/* Like cmd_memory_fits_limit, for memory that the command is about to keep. If the result is true, all shards count
+ * that memory as used at once, and may evict keys for it. */
+bool cmd_memory_claim(const struct exec *x, uint64_t bytes, uint64_t allocated_bytes);
+
+/* Claims the memory for an open key, which need not exist, to get a value of `new_bytes`. The size of the
  * present value is subtracted. Returns false after replying with the OOM error. */
 bool cmd_memory_may_resize(const struct key_view *kv, uint64_t new_bytes) ATTR_MUST_USE;
 

@@ -68,7 +68,7 @@ struct sketch_array cmd_sketch_alloc(struct cmd_sketch *c, uint64_t count, uint6
         (is_limited && total > config_basalt(engine->config)->probabilistic_max_bytes))
         return (struct sketch_array){0};
     c->refusal = REPLY_ERR_OOM;
-    if (!cmd_memory_fits_limit(c->kv.x, added))
+    if (!cmd_memory_claim(c->kv.x, added, c->added_bytes))
         return (struct sketch_array){0};
     c->added_bytes = added;
     return sketch_try_new_array(len);

@@ -37,6 +37,9 @@
 #include "shards/memory/memory_reclaim.h"
 #include "shards/runtime/server.h"
 
+/* More than any machine has. It keeps the total from overflowing under a huge maxmemory. */
+#define EVICTION_CLAIM_BYTES_MAX (UINT64_C(1) << 50)
+
 enum {
     EVICTION_SLACK_DIVISOR = 1024, /* the slack of all shards together is maxmemory divided by this */
     EVICTION_SLACK_BYTES_MIN = 512,
@@ -233,6 +236,29 @@ uint64_t eviction_room_bytes(struct shard *shard, uint64_t overdraft_bytes) {
     if (__builtin_add_overflow(limit, overdraft_bytes, &limit))
         return UINT64_MAX;
     return limit > total ? limit - total : 0;
+}
+
+/* The check and the publication are one step, because the exchange fails if the total has changed in between. A refused
+ * claim is never visible. A global transaction only checks: it may allocate from the heap of another shard, which would
+ * publish the same bytes again. */
+bool eviction_claim(struct shard *shard, uint64_t bytes, uint64_t allocated_bytes, uint64_t overdraft_bytes) {
+    struct eviction *eviction = shard->eviction;
+    if (!eviction_has_limit(shard))
+        return true;
+    int64_t total = atomic_load_explicit(&shard->server->used_bytes, memory_order_acquire);
+    int64_t change;
+    do {
+        if (bytes > eviction_room_bytes(shard, allocated_bytes + overdraft_bytes))
+            return false;
+        change = eviction_used_bytes(shard) - eviction->published_bytes - (int64_t)allocated_bytes +
+                 (int64_t)MIN_OF(bytes, EVICTION_CLAIM_BYTES_MAX);
+        if (change <= (int64_t)eviction->slack_bytes || shard->stop != NULL)
+            return true;
+        YIELD_POINT();
+    } while (!atomic_compare_exchange_weak(&shard->server->used_bytes, &total, total + change)); /* I2 */
+    eviction->published_bytes += change;
+    eviction->seen_bytes = total + change;
+    return true;
 }
 
 static uint64_t eviction_margin_bytes(const struct shard *shard) {

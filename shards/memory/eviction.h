@@ -104,6 +104,11 @@ bool eviction_fits(struct shard *shard, uint64_t bytes);
  * first. `overdraft_bytes` is treated as if it were part of maxmemory. */
 uint64_t eviction_room_bytes(struct shard *shard, uint64_t overdraft_bytes);
 
+/* True if one command may add `bytes`, for which it has allocated `allocated_bytes` so far. Those bytes are then
+ * published in advance, so that commands on other shards cannot take the same memory. The shard's next publication
+ * corrects any difference from what the command has really added. */
+bool eviction_claim(struct shard *shard, uint64_t bytes, uint64_t allocated_bytes, uint64_t overdraft_bytes);
+
 /* True if the total is so far above maxmemory that writes must wait for eviction. */
 bool eviction_is_behind(struct shard *shard);
 

@@ -72,9 +72,14 @@ static bool shard_may_call(void *ctx, int db, int argc, const struct bytes *argv
 }
 
 static uint64_t shard_room_bytes(void *ctx, uint64_t overdraft_bytes) {
-    struct shard *shard = ctx;
-    uint64_t bytes = eviction_room_bytes(shard, overdraft_bytes);
-    return shard->nested_memory != NULL ? MAX_OF(bytes, shard->nested_memory->room_bytes) : bytes;
+    struct nested_room nested = nested_memory_room(ctx);
+    uint64_t bytes = eviction_room_bytes(ctx, MAX_OF(overdraft_bytes, nested.overdraft_bytes));
+    return MAX_OF(bytes, nested.bytes_min);
+}
+
+static bool shard_claim_bytes(void *ctx, uint64_t bytes, uint64_t allocated_bytes) {
+    struct nested_room nested = nested_memory_room(ctx);
+    return eviction_claim(ctx, bytes, allocated_bytes, nested.overdraft_bytes) || bytes <= nested.bytes_min;
 }
 
 static uint64_t shard_note_expire(void *shard, uint64_t bytes) {
@@ -133,6 +138,7 @@ struct shard *shard_new(struct server *server, unsigned index) {
         .on_corrupt_payload = shard_on_corrupt_payload,
         .may_replay_differ = shard_may_replay_differ,
         .room_bytes = shard_room_bytes,
+        .claim_bytes = shard_claim_bytes,
         .note_expire = shard_note_expire,
         .on_check_in = script_busy_check_command,
         .on_check_out = script_busy_end_command,

@@ -61,7 +61,7 @@ bool nested_memory_applies(const struct exec *outer, const struct command *comma
 /* ---- the room ---- */
 
 /* Records the growth up to `used`, the bytes of the held shards, and returns the room. */
-static uint64_t update_room(struct shard *shard, int64_t used) {
+static struct nested_room update_room(struct shard *shard, int64_t used) {
     struct nested_memory *memory = shard->nested_memory;
     struct nested_growth *growth = &memory->growth;
     if (!growth->is_measured)
@@ -72,8 +72,15 @@ static uint64_t update_room(struct shard *shard, int64_t used) {
         (int64_t)memory->credit_bytes - (used - growth->start_bytes - growth->largest_step_bytes);
     (void)eviction_total_bytes(shard); /* publishes, so that other shards do not take the same memory */
     uint64_t overdraft = cmd_memory_overdraft_bytes(shard->engine.config) + memory->credit_bytes;
-    uint64_t shared = eviction_room_bytes(shard, overdraft);
-    return MAX_OF(shared, (uint64_t)MAX_OF(credit_left, 0));
+    return (struct nested_room){.overdraft_bytes = overdraft, .bytes_min = (uint64_t)MAX_OF(credit_left, 0)};
+}
+
+static bool has_room(struct shard *shard, struct nested_room room, uint64_t bytes) {
+    return bytes <= room.bytes_min || bytes <= eviction_room_bytes(shard, room.overdraft_bytes);
+}
+
+struct nested_room nested_memory_room(const struct shard *shard) {
+    return shard->nested_memory != NULL ? shard->nested_memory->room : (struct nested_room){0};
 }
 
 /* The first test keeps a cache, which is always about full, from writing to a shared cache line. */
@@ -164,22 +171,23 @@ enum nested_memory_verdict nested_memory_admit(const struct exec *outer, const s
         return NESTED_MEMORY_RUN;
     }
     uint64_t needed = may_add ? argument_bytes(r->argc, r->argv) : 0;
-    uint64_t room = update_room(shard, held.used_bytes);
-    while (UNLIKELY(room < needed) && outer->undo == NULL && free_some_garbage(shard)) {
+    struct nested_room room = update_room(shard, held.used_bytes);
+    while (UNLIKELY(!has_room(shard, room, needed))) {
+        if (outer->undo != NULL || !free_some_garbage(shard))
+            return NESTED_MEMORY_FULL;
         held = held_usage_update(shard);
         room = update_room(shard, held.used_bytes);
     }
-    if (UNLIKELY(room < needed))
-        return NESTED_MEMORY_FULL;
+    uint64_t garbage = (uint64_t)held.garbage_bytes;
     if (r->command->scope != SCOPE_ALL) /* the shards that run such a command must agree */
-        memory->room_bytes = room + MIN_OF((uint64_t)held.garbage_bytes, UINT64_MAX - room);
+        memory->room = (struct nested_room){room.overdraft_bytes + garbage, room.bytes_min + garbage};
     return NESTED_MEMORY_RUN;
 }
 
 void nested_memory_record(const struct exec *outer, const struct request *r, bool is_refused) {
     struct shard *shard = outer->host;
     struct nested_memory *memory = shard->nested_memory;
-    memory->room_bytes = 0;
+    memory->room = (struct nested_room){0};
     memory->has_written |= !is_refused;
     if (LIKELY(!is_refused))
         return;

@@ -29,11 +29,17 @@ struct shard;
 
 enum { NESTED_MEMORY_KEYS_MAX = 64 }; /* if refused commands name more keys, all writes are refused */
 
+/* What the running command of an EXEC or script may add, beyond the limit of a command that runs alone. */
+struct nested_room {
+    uint64_t overdraft_bytes; /* is treated as if it were part of maxmemory */
+    uint64_t bytes_min;       /* is allowed whatever other clients add */
+};
+
 struct nested_memory {
     struct bytes
         unchecked_source; /* of the running script; empty once it is known to name no command that adds */
     uint64_t credit_bytes;
-    uint64_t room_bytes; /* what the running command may add, beside its usual limit; otherwise 0 */
+    struct nested_room room; /* zero between two commands */
     struct nested_growth {
         bool is_measured;
         int64_t start_bytes, last_bytes, largest_step_bytes;
@@ -61,6 +67,9 @@ enum nested_memory_verdict {
 
 /* Decides whether a write may run. It may free deleted values to make room. */
 enum nested_memory_verdict nested_memory_admit(const struct exec *outer, const struct request *r);
+
+/* Returns the room of the command that nested_memory_admit has let run, and zeros for any other command. */
+struct nested_room nested_memory_room(const struct shard *shard);
 
 /* Call after nested_memory_admit, once the write has run or has been refused, by the verdict or by its handler. */
 void nested_memory_record(const struct exec *outer, const struct request *r, bool is_refused);

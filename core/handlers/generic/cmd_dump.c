@@ -170,7 +170,7 @@ static bool admit_expansion(void *ctx, enum value_type type, uint64_t bytes) {
     (void)type;
     const struct key_view *kv = ctx;
     uint64_t old_bytes = kv->entry != NULL ? entry_bytes(kv->entry) : 0;
-    return bytes <= old_bytes || cmd_memory_fits_limit(kv->x, bytes - old_bytes);
+    return bytes <= old_bytes || cmd_memory_claim(kv->x, bytes - old_bytes, 0);
 }
 
 /* Passes the work of a load on to the command's budget. The size of a compressed payload does not bound that work. */

@@ -334,10 +334,11 @@ struct stored_list {
 
 static bool put_stored(void *ctx, bool exists, struct bytes text) {
     struct stored_list *stored = ctx;
+    uint64_t allocated_bytes = stored->bytes;
     stored->bytes += text.len + 1;
     if (UNLIKELY(stored->bytes >= stored->next_check_bytes)) {
         stored->next_check_bytes = stored->bytes + stored->bytes / 4;
-        stored->is_too_large = !cmd_memory_fits_limit(stored->x, stored->bytes);
+        stored->is_too_large = !cmd_memory_fits_limit(stored->x, stored->bytes, allocated_bytes);
     }
     if (!stored->is_too_large)
         sort_elements_list_add(&stored->list, exists, text);

@@ -125,7 +125,7 @@ static bool check_paths(const struct exec *x, struct buf *why) {
 /* Fails with false unless a schema of `bytes`, the size that this shard has just allocated, fits on every shard. */
 static bool check_maxmemory(const struct exec *x, int64_t bytes, struct buf *why) {
     const struct engine_ops *ops = &x->engine->ops;
-    bool fits = bytes <= 0 || cmd_memory_fits_limit(x, (uint64_t)bytes * x->engine->shard_count);
+    bool fits = bytes <= 0 || cmd_memory_fits_limit(x, (uint64_t)bytes * x->engine->shard_count, 0);
     return exec_is_replay(x) || ops->search == NULL ||
            ops->search->agree(ops->ctx, SEARCH_FITS_MAXMEMORY, fits) || /* I1 */
            search_fail(why, "OOM The definition of the index does not fit into maxmemory");

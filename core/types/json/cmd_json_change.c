@@ -144,17 +144,15 @@ static uint64_t growth_of(const struct json_value *old, const struct json_value 
     return growth;
 }
 
-/* `added` is the part of change->added for the chosen matches. They are measured only if it does not fit in full. */
+/* `added` is the part of change->added for the chosen matches. What they replace is subtracted. */
 static bool fits_maxmemory(const struct json_change *change, uint64_t added) {
-    if (cmd_memory_fits_limit(change->call.x, change->added))
-        return true;
     if (change->replacement == NULL)
-        return false;
+        return cmd_memory_claim(change->call.x, change->added, 0);
     uint64_t growth = change->added - added;
     for (size_t i = 0; i < change->count; i++)
         growth +=
             growth_of(change->call.matches.at[change->order[i]].value, change->replacement, change->is_merge);
-    return cmd_memory_fits_limit(change->call.x, growth);
+    return cmd_memory_claim(change->call.x, growth, 0);
 }
 
 /* The paths of the places count as added bytes too, because each may be propagated as a command of its own. */

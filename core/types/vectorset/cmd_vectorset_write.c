@@ -120,7 +120,7 @@ static struct vectorset *new_set(struct exec *x, const struct add_args *args) {
         resp_err(x->out, REPLY_ERR_VECTORSET_PROJECTION_SIZE);
         return NULL;
     }
-    if (!cmd_require(x, cmd_memory_fits_limit(x, (uint64_t)input->count * input->reduced * sizeof(float)),
+    if (!cmd_require(x, cmd_memory_claim(x, (uint64_t)input->count * input->reduced * sizeof(float), 0),
                      REPLY_ERR_OOM))
         return NULL;
     struct flat *projection =

@@ -6,7 +6,8 @@ import random
 import pytest
 
 from support.memory import growth_below
-from support.resp import Error, info_dict
+from support.placement import client_on, keys_of
+from support.resp import Error, encode, info_dict
 from support.wait import wait_until
 
 MB = 1 << 20
@@ -127,6 +128,31 @@ def test_a_short_command_is_refused_if_what_it_adds_does_not_fit(new_server, sha
         run(client, ["CONFIG SET maxmemory 0", command])
         limit(client, "noeviction", MB // 2)
         run(client, [command])  # it replaces a value of the same size
+
+
+@pytest.mark.parametrize("command", ["SETRANGE {} 8000000 x", "BF.RESERVE {} 0.01 6000000", "MULTI, SETBIT {} 64000000 1, EXEC"])
+def test_shards_do_not_each_take_the_same_free_memory(new_server, command):
+    server = new_server(shards=16)
+    client = server.client()
+    writers = [client_on(server, shard) for shard in range(16)]
+    for _ in range(5):
+        run(client, ["FLUSHALL SYNC"])
+        limit(client, "noeviction", 20 * MB)
+        requests = [command.format(keys_of(shard, 16)[0]).split(", ") for shard in range(16)]
+        for writer, request in zip(writers, requests):
+            writer.send_raw(b"".join(encode(*line.split()) for line in request))
+        for writer, request in zip(writers, requests):
+            for _ in request:
+                writer.read()
+        assert client("DBSIZE") == 2
+
+
+def test_sort_may_store_a_list_that_takes_most_of_the_free_memory(new_server):
+    """As in Redis 8.8.0."""
+    client = new_server(shards=1).client()
+    run(client, [("SET", "{a}value", "v" * 1000), ("RPUSH", "{a}list", *["value"] * 8000)])
+    limit(client, "noeviction", 10 * MB)
+    assert client.do("SORT {a}list BY nosort GET {a}* STORE {a}new") == 8000
 
 
 @pytest.mark.parametrize("policy, maxmemory", [("noeviction", "16mb"), ("allkeys-lru", "12mb")])

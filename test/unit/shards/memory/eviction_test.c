@@ -60,6 +60,30 @@ Test(eviction, small_changes_do_not_write_the_shared_total) {
     fixture_end(&fixture);
 }
 
+Test(eviction, a_claim_is_visible_to_other_shards_until_the_next_publication) {
+    enum { MIB = 1 << 20 };
+    struct aof_fixture fixture;
+    struct config config;
+    fixture_begin(&fixture);
+    cr_assert(fixture_start(&fixture, SHARDS));
+    struct server *server = fixture.server;
+    set_limit(server, &config, 100 * MIB);
+    struct shard *first = server->shards[0], *second = server->shards[1];
+    uint64_t before = eviction_published_bytes(server);
+    cr_assert(eviction_claim(first, 60 * MIB, 0, 0));
+    cr_assert_not(eviction_claim(second, 60 * MIB, 0, 0));
+    cr_assert(eviction_claim(second, 1000, 0, 0)); /* within the slack */
+    cr_assert_eq(eviction_published_bytes(server), before + 60 * MIB);
+
+    first->eviction->backlog_bytes = 40 * MIB; /* stands for an allocation */
+    cr_assert(eviction_claim(first, 70 * MIB, 40 * MIB, 0));
+    cr_assert_eq(eviction_published_bytes(server), before + 70 * MIB);
+    eviction_publish_change(first);
+    cr_assert_eq(eviction_published_bytes(server), before + 40 * MIB);
+    fixture_kill(&fixture);
+    fixture_end(&fixture);
+}
+
 Test(eviction, no_messages_are_sent_when_nothing_can_be_evicted) {
     struct aof_fixture fixture;
     struct config config;
