@@ -187,8 +187,9 @@ struct engine_ops {
      * be propagated instead (effect_try_put_command). May be NULL. */
     bool (*may_replay_differ)(void *ctx, const struct exec *x);
     /* Returns how many bytes one command may allocate, counting what eviction could free. The limit is maxmemory plus
-     * `overdraft_bytes`. If the callback is NULL, there is no limit. */
-    uint64_t (*room_bytes)(void *ctx, uint64_t overdraft_bytes);
+     * `overdraft_bytes`. The result includes `allocated_bytes`, which the command has taken already. If the callback is
+     * NULL, there is no limit. */
+    uint64_t (*room_bytes)(void *ctx, uint64_t overdraft_bytes, uint64_t allocated_bytes);
     /* True if the command may add `bytes`, for which it has allocated `allocated_bytes` so far. Commands on other
      * shards then cannot take the same memory. If the callback is NULL, there is no limit. */
     bool (*claim_bytes)(void *ctx, uint64_t bytes, uint64_t allocated_bytes);
@@ -375,7 +376,7 @@ bool engine_free_step(struct engine *e, struct budget *budget);
 
 /* How many bytes one command may allocate; see engine_ops.room_bytes. UINT64_MAX if there is no limit. */
 static inline uint64_t engine_room_bytes(const struct engine *e, uint64_t overdraft_bytes) {
-    return e->ops.room_bytes != NULL ? e->ops.room_bytes(e->ops.ctx, overdraft_bytes) : UINT64_MAX;
+    return e->ops.room_bytes != NULL ? e->ops.room_bytes(e->ops.ctx, overdraft_bytes, 0) : UINT64_MAX;
 }
 
 /* Estimates what evicting every key would free. It loops over all databases, so do not call it per command. used_memory

@@ -20,7 +20,9 @@ static bool is_unchecked(const struct exec *x, uint64_t bytes) {
 }
 
 bool cmd_memory_fits_limit(const struct exec *x, uint64_t bytes, uint64_t allocated_bytes) {
-    return is_unchecked(x, bytes) || bytes <= engine_room_bytes(x->engine, allocated_bytes);
+    const struct engine_ops *ops = &x->engine->ops;
+    return is_unchecked(x, bytes) || ops->room_bytes == NULL ||
+           bytes <= ops->room_bytes(ops->ctx, 0, allocated_bytes);
 }
 
 bool cmd_memory_claim(const struct exec *x, uint64_t bytes, uint64_t allocated_bytes) {

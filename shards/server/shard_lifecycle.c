@@ -71,9 +71,10 @@ static bool shard_may_call(void *ctx, int db, int argc, const struct bytes *argv
     return acl_enforce_is_allowed(shard, shard->current->user, &request);
 }
 
-static uint64_t shard_room_bytes(void *ctx, uint64_t overdraft_bytes) {
+static uint64_t shard_room_bytes(void *ctx, uint64_t overdraft_bytes, uint64_t allocated_bytes) {
     struct nested_room nested = nested_memory_room(ctx);
-    uint64_t bytes = eviction_room_bytes(ctx, MAX_OF(overdraft_bytes, nested.overdraft_bytes));
+    uint64_t bytes =
+        eviction_room_bytes(ctx, MAX_OF(overdraft_bytes, nested.overdraft_bytes) + allocated_bytes);
     return MAX_OF(bytes, nested.bytes_min);
 }
 

@@ -155,6 +155,14 @@ def test_sort_may_store_a_list_that_takes_most_of_the_free_memory(new_server):
     assert client.do("SORT {a}list BY nosort GET {a}* STORE {a}new") == 8000
 
 
+def test_sort_in_a_transaction_may_use_the_overdraft(new_server):
+    """As in Redis 8.8.0."""
+    client = new_server(shards=1).client()
+    run(client, [("SETRANGE", "pad", 64 * MB, "x"), ("SET", "{a}value", "v" * 1000), ("RPUSH", "{a}list", *["value"] * 2400)])
+    limit(client, "noeviction", MB // 2)
+    assert client.pipeline("MULTI", "SORT {a}list BY nosort GET {a}* STORE {a}new", "EXEC")[-1] == [2400]
+
+
 @pytest.mark.parametrize("policy, maxmemory", [("noeviction", "16mb"), ("allkeys-lru", "12mb")])
 def test_restore_may_add_what_the_client_has_sent(new_server, policy, maxmemory):
     """As SET may, and as in Redis 8.8.0. Otherwise MIGRATE could not move a key to a node that has room for it."""
