@@ -239,8 +239,9 @@ uint64_t eviction_room_bytes(struct shard *shard, uint64_t overdraft_bytes) {
 }
 
 /* The check and the publication are one step, because the exchange fails if the total has changed in between. A refused
- * claim is never visible. A global transaction only checks: it may allocate from the heap of another shard, which would
- * publish the same bytes again. */
+ * claim is never visible. The shard's other growth stays unpublished, because it includes the command's working memory.
+ * A global transaction only checks: it may allocate from the heap of another shard, which would publish the same bytes
+ * again. */
 bool eviction_claim(struct shard *shard, uint64_t bytes, uint64_t allocated_bytes, uint64_t overdraft_bytes) {
     struct eviction *eviction = shard->eviction;
     if (!eviction_has_limit(shard))
@@ -250,8 +251,8 @@ bool eviction_claim(struct shard *shard, uint64_t bytes, uint64_t allocated_byte
     do {
         if (bytes > eviction_room_bytes(shard, allocated_bytes + overdraft_bytes))
             return false;
-        change = eviction_used_bytes(shard) - eviction->published_bytes - (int64_t)allocated_bytes +
-                 (int64_t)MIN_OF(bytes, EVICTION_CLAIM_BYTES_MAX);
+        int64_t other = eviction_used_bytes(shard) - eviction->published_bytes - (int64_t)allocated_bytes;
+        change = (int64_t)MIN_OF(bytes, EVICTION_CLAIM_BYTES_MAX) + MIN_OF(other, 0);
         if (change <= (int64_t)eviction->slack_bytes || shard->stop != NULL)
             return true;
         YIELD_POINT();

@@ -144,15 +144,17 @@ static uint64_t growth_of(const struct json_value *old, const struct json_value 
     return growth;
 }
 
-/* `added` is the part of change->added for the chosen matches. What they replace is subtracted. */
+/* `added` is the part of change->added for the chosen matches. What they replace is subtracted. Only measured growth is
+ * claimed: change->added is a length of text, which can be far more, and other shards would evict keys for it. */
 static bool fits_maxmemory(const struct json_change *change, uint64_t added) {
+    const struct exec *x = change->call.x;
     if (change->replacement == NULL)
-        return cmd_memory_claim(change->call.x, change->added, 0);
-    uint64_t growth = change->added - added;
+        return cmd_memory_fits_limit(x, change->added, 0);
+    uint64_t growth = 0;
     for (size_t i = 0; i < change->count; i++)
         growth +=
             growth_of(change->call.matches.at[change->order[i]].value, change->replacement, change->is_merge);
-    return cmd_memory_claim(change->call.x, growth, 0);
+    return cmd_memory_fits_limit(x, change->added - added + growth, 0) && cmd_memory_claim(x, growth, 0);
 }
 
 /* The paths of the places count as added bytes too, because each may be propagated as a command of its own. */

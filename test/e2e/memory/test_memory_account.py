@@ -1,6 +1,7 @@
 """used_memory comes from the allocator, and no command takes a full server further over its limit (ADR 188).
 Expected values: docs/guides/MEMORY.md, and Redis 8.8.0 where a test says so."""
 
+import json
 import random
 
 import pytest
@@ -161,6 +162,31 @@ def test_sort_in_a_transaction_may_use_the_overdraft(new_server):
     run(client, [("SETRANGE", "pad", 64 * MB, "x"), ("SET", "{a}value", "v" * 1000), ("RPUSH", "{a}list", *["value"] * 2400)])
     limit(client, "noeviction", MB // 2)
     assert client.pipeline("MULTI", "SORT {a}list BY nosort GET {a}* STORE {a}new", "EXEC")[-1] == [2400]
+
+
+# A document, and a call that keeps less than a megabyte.
+UNUSED_MEMORY = {
+    "working memory": ([1] * 100000, ("JSON.SET", "$[*]", '"abc"')),
+    "replaced values": ([{"a": "x" * 1000, "b": 1}] * 4000, ("JSON.MSET", "$[*].a", f'"{"y" * 1000}"', "{key}", "$[*].b", 2)),
+    "numbers": ([0.123456789012] * 30000, ("JSON.NUMINCRBY", ".[*]", "0.12345678901234567")),
+    "a refused second array": (None, ("TOPK.RESERVE", 1000000, 800000, 1, 0.9)),
+}
+
+
+@pytest.mark.parametrize("case", UNUSED_MEMORY)
+def test_nothing_is_evicted_for_memory_that_a_command_does_not_keep(new_server, case):
+    server = new_server(shards=2)
+    writer, reader, (key,) = client_on(server, 1), client_on(server, 0), keys_of(1, 2)
+    document, (name, *args) = UNUSED_MEMORY[case]
+    run(reader, [("SET", f"filler{i}", bytes(10000), "EX", 9999) for i in range(3000)])
+    run(writer, [("JSON.SET", key, "$", json.dumps(document))] if document else [])
+    limit(reader, "volatile-lru", MB)
+    script = "redis.pcall(ARGV[1], KEYS[1], unpack(ARGV, 2)) for i = 1, 1e7 do end"
+    writer.send("EVAL", script, 1, key, name, *[key if arg == "{key}" else arg for arg in args])
+    while writer.is_silent(0.002):
+        reader("GET", keys_of(0, 2)[0])
+    assert writer.read() is None
+    assert info(reader, "evicted_keys") == 0
 
 
 @pytest.mark.parametrize("policy, maxmemory", [("noeviction", "16mb"), ("allkeys-lru", "12mb")])
