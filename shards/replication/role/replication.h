@@ -23,8 +23,9 @@ struct snapshot;
 /* Under min-replicas-to-ack, sets `replicaof` if this node was demoted and then stopped cleanly without CONFIG REWRITE.
  * As a primary, it could neither serve nor take part in a failover.
  *
- * Also sets min-replicas-to-ack on a primary that has crashed with it, if the configuration lacks it. The replicas
- * would otherwise copy whatever data the crash has left. Call it before the shards are created. */
+ * Also sets min-replicas-to-ack on a member that has crashed with it, if the configuration lacks it. Otherwise the
+ * replicas would copy whatever data the crash has left on a primary, and a replica could not vouch for a successor.
+ * Call it before the shards are created. */
 void replication_restore_role(struct server *server);
 
 /* Records whether the configuration file has `replicaof`. The caller holds shard 0's baton, or no thread is running. */

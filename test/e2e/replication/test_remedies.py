@@ -75,6 +75,21 @@ def test_a_crash_does_not_turn_off_a_setting_that_was_never_saved(site):
     assert increment(new) == 2
 
 
+def test_crashed_replicas_keep_the_setting_too(site):
+    """They must vouch for a successor. Source: HIGH_AVAILABILITY.md."""
+    durable = ["appendonly yes", "appendfsync always"]
+    *nodes, _ = deploy(site, durable, durable, durable)
+    assert increment(nodes[0]) == 1
+    wait_until(lambda: all(node("GET", "a") == b"1" for node in nodes))
+    for node in nodes:
+        node.kill()
+        node.file.write_text(node.file.read_text().replace("min-replicas-to-ack 1", ""))
+    for node in nodes:
+        assert ask(node.start(), "CONFIG", "GET", "min-replicas-to-ack")[1] == b"1"
+    site.detect_quickly()
+    wait_until(lambda: any(ask(node, "SET", "b", 1) == "OK" and ask(node, "GET", "a") == b"1" for node in nodes))
+
+
 def test_the_error_of_a_write_names_the_remedy(site):
     primary, present, away = crash_without_a_replica(site)
     for write in [("SET", "a", 0), ("EVAL", "#!lua\nreturn 1", 0)]:
