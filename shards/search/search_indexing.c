@@ -455,8 +455,8 @@ bool search_indexing_is_flushed(const struct shard *shard) {
     int64_t at_ms = search_definitions_flushed_at_ms(&shard->engine);
     if (at_ms == 0)
         return false;
-    if (at_ms < shard->indexing->slotless_at_ms && !is_slotless_primary(slots_view(shard)))
-        return false; /* the slots have come later, with keys that were not flushed */
+    if (at_ms < shard->slots->gained_at_ms)
+        return false; /* a slot has come later, with keys that were not flushed */
     bool is_empty = true;
     for (unsigned i = 0; i < shard->server->shard_count; i++)
         is_empty &= atomic_load(&shard->server->shards[i]->indexing->is_empty);

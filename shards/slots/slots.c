@@ -142,6 +142,15 @@ static bool has_closed_own_slot(const struct cluster_view *view, const struct cl
     return false;
 }
 
+/* The first view after a start has no ID and no slots, whatever nodes.conf says. */
+static bool has_gained_slot(const struct cluster_view *view, const struct cluster_view *old) {
+    for (unsigned slot = 0; old->nodes[CLUSTER_VIEW_MYSELF].id[0] != '\0' && slot < KEYHASH_SLOT_COUNT;
+         slot++)
+        if (cluster_view_holds(view, slot) && !cluster_view_holds(old, slot))
+            return true;
+    return false;
+}
+
 /* Makes the update's view that of one shard, unless the shard has a later one. */
 static void slots_apply(struct shard *shard, void *ctx) {
     struct slots_update *update = ctx;
@@ -155,6 +164,8 @@ static void slots_apply(struct shard *shard, void *ctx) {
     slots->stable = update->stable;
     slots->sequence = update->sequence;
     slots->departures += has_lost_keys(shard, old->view) || has_closed_own_slot(update->view, old->view);
+    if (has_gained_slot(update->view, old->view))
+        slots->gained_at_ms = io_wall_ms(shard->io);
     slots->is_alone = !cluster_view_has_other_primary(update->view);
     for (unsigned slot = 0; slots->counters && slot < KEYHASH_SLOT_COUNT; slot++)
         if (old->view->owner[slot] == CLUSTER_VIEW_MYSELF && update->view->owner[slot] != CLUSTER_VIEW_MYSELF)

@@ -21,6 +21,7 @@ struct slots {
     uint64_t sequence; /* identifies `view` */
     uint64_t
         departures; /* grows whenever keys of this shard go to another node, or such a move is called off */
+    int64_t gained_at_ms;   /* the unix time at which this node or its primary last got a slot, or 0 */
     atomic_uint key_holds;  /* on shard 0, for any thread: see slots_hold_keys */
     uint64_t last_sequence; /* on shard 0: the number of the latest update that it has started */
 };

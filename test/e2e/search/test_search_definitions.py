@@ -250,6 +250,18 @@ def test_the_flush_of_a_spare_node_does_not_count_for_the_slots_that_it_gets(new
     assert old.client.do("FT.ALIASADD alias idx") == "OK"
 
 
+def test_a_flush_does_not_count_for_the_slots_that_are_imported_later(new_server):
+    """The cluster shrinks to the flushed primary. Source: SEARCH.md."""
+    nodes = flushed, other = create_cluster(new_server, 2, args={"cluster-allow-replica-migration": "no"})
+    run(other.client, CREATE, "HSET doc:{a} t a")
+    run(flushed.client, "FLUSHALL")
+    start(flushed, (8192, 16383))
+    wait_for_state(flushed, "completed")
+    wait_for_agreement(nodes)
+    assert other.client.do("FT.ALIASADD alias idx") == "OK"
+    assert flushed.client.do(COUNT) == [1]
+
+
 def test_the_answer_of_a_flushed_primary_is_readable_for_version_0_2(new_server):
     """Basalt 0.2.0 takes an answer for statistics unless the byte after its referrals and listed keys is 0."""
     origin, flushed = create_cluster(new_server, 2)
