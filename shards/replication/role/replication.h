@@ -23,8 +23,8 @@ struct snapshot;
 /* Under min-replicas-to-ack, sets `replicaof` if this node was demoted and then stopped cleanly without CONFIG REWRITE.
  * As a primary, it could neither serve nor take part in a failover.
  *
- * Also sets min-replicas-to-ack on a member that has crashed with it, if the configuration lacks it. Otherwise the
- * replicas would copy whatever data the crash has left on a primary, and a replica could not vouch for a successor.
+ * Also sets min-replicas-to-ack on a member that last ran with it, if the configuration lacks it. Otherwise the
+ * replicas would copy whatever data a primary has found at its start, and a replica could not vouch for a successor.
  * Call it before the shards are created. */
 void replication_restore_role(struct server *server);
 

@@ -157,14 +157,14 @@ void replication_restore_role(struct server *server) {
             "Continuing as a replica of %s:%d, although the configuration has no replicaof. Run CONFIG "
             "REWRITE to keep that role after a crash too.",
             stop.upstream.host, stop.upstream.port);
-    } else if (!needs_acks && stop.id[0] == '\0' && saved.record.promised != 0 && saved.record.needed != 0 &&
+    } else if (!needs_acks && saved.record.promised != 0 && saved.record.needed != 0 &&
                !is_configured(config, "min-replicas-to-ack")) {
         buf_printf(&value, "%u", saved.record.needed);
         override_directive(server, "min-replicas-to-ack", buf_bytes(&value));
         logger_log(
             &server->logger, LOGLEVEL_WARNING,
-            "Continuing with min-replicas-to-ack %u, although the configuration lacks it, because a crash "
-            "may have lost acknowledged writes. Run CONFIG REWRITE to save it.",
+            "Continuing with min-replicas-to-ack %u, although the configuration lacks it, so that no "
+            "acknowledged write is lost. Run CONFIG REWRITE to save it, or set it to 0 to turn it off.",
             saved.record.needed);
     }
     buf_deinit(&value);

@@ -62,12 +62,13 @@ def test_the_setting_may_return_before_the_replicas(site, change):
     assert_whole(primary, present.start(), away.start())
 
 
-def test_a_crash_does_not_turn_off_a_setting_that_was_never_saved(site):
+@pytest.mark.parametrize("stop", ["kill", "terminate"])
+def test_a_restart_does_not_turn_off_a_setting_that_was_never_saved(site, stop):
     """The primary returns empty, and is replaced. Source: HIGH_AVAILABILITY.md."""
-    old, new, _, _ = deploy(site, [], [], ["replica-priority 0"])
+    old, new, _, _ = deploy(site, ["shutdown-on-sigterm now"], [], ["replica-priority 0"])
     assert increment(old) == 1
     wait_until(lambda: new("GET", "a") == b"1")
-    old.kill()
+    getattr(old, stop)()
     old.file.write_text(old.file.read_text().replace("min-replicas-to-ack 1", ""))
     assert ask(old.start(), "SET", "a", 0) != "OK"
     site.detect_quickly()
