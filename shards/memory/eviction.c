@@ -238,6 +238,18 @@ uint64_t eviction_room_bytes(struct shard *shard, uint64_t overdraft_bytes) {
     return limit > total ? limit - total : 0;
 }
 
+/* Other commands may just have taken the total over the limit. If any key can be evicted, that excess is about to go,
+ * and does not count against the next command, until the total is at twice the limit. */
+static uint64_t eviction_pending_bytes(const struct shard *shard, uint64_t own_bytes) {
+    enum evict_policy policy = shard->engine.evict.policy;
+    uint64_t limit = config_memory(shard->engine.config)->maxmemory;
+    if (policy == EVICT_NOEVICTION || evict_policy_is_volatile(policy) || !eviction_is_possible(shard) ||
+        !eviction_is_allowed(shard))
+        return 0;
+    uint64_t total = eviction_peek_total_bytes(shard), kept = eviction_accepted_bytes(shard) + own_bytes;
+    return total > kept ? MIN_OF(total - kept, limit - limit / EVICTION_ONE_COMMAND_DIVISOR) : 0;
+}
+
 /* The check and the publication are one step, because the exchange fails if the total has changed in between. A refused
  * claim is never visible. The shard's other growth stays unpublished, because it includes the command's working memory.
  * A global transaction only checks: it may allocate from the heap of another shard, which would publish the same bytes
@@ -249,7 +261,9 @@ bool eviction_claim(struct shard *shard, uint64_t bytes, uint64_t allocated_byte
     int64_t total = atomic_load_explicit(&shard->server->used_bytes, memory_order_acquire);
     int64_t change;
     do {
-        if (bytes > eviction_room_bytes(shard, allocated_bytes + overdraft_bytes))
+        uint64_t excused =
+            overdraft_bytes != 0 ? overdraft_bytes : eviction_pending_bytes(shard, allocated_bytes);
+        if (bytes > eviction_room_bytes(shard, allocated_bytes + excused))
             return false;
         int64_t other = eviction_used_bytes(shard) - eviction->published_bytes - (int64_t)allocated_bytes;
         change = (int64_t)MIN_OF(bytes, EVICTION_CLAIM_BYTES_MAX) + MIN_OF(other, 0);
@@ -260,6 +274,12 @@ bool eviction_claim(struct shard *shard, uint64_t bytes, uint64_t allocated_byte
     eviction->published_bytes += change;
     eviction->seen_bytes = total + change;
     return true;
+}
+
+void eviction_release_claim(struct shard *shard) {
+    const struct eviction *eviction = shard->eviction;
+    if (eviction->published_bytes - eviction_used_bytes(shard) > (int64_t)eviction->slack_bytes)
+        eviction_publish_bytes(shard);
 }
 
 static uint64_t eviction_margin_bytes(const struct shard *shard) {

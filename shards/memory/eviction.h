@@ -106,8 +106,12 @@ uint64_t eviction_room_bytes(struct shard *shard, uint64_t overdraft_bytes);
 
 /* True if one command may add `bytes`, for which it has allocated `allocated_bytes` so far. Those bytes are then
  * published in advance, so that commands on other shards cannot take the same memory. The shard's next publication
- * corrects any difference from what the command has really added. */
+ * corrects any difference from what the command has really added. `overdraft_bytes` is that of the command's
+ * transaction or script, and 0 for a command that runs alone. */
 bool eviction_claim(struct shard *shard, uint64_t bytes, uint64_t allocated_bytes, uint64_t overdraft_bytes);
+
+/* Gives back at once what the last command has claimed but not kept. Publishes no growth. */
+void eviction_release_claim(struct shard *shard);
 
 /* True if the total is so far above maxmemory that writes must wait for eviction. */
 bool eviction_is_behind(struct shard *shard);

@@ -188,8 +188,7 @@ void nested_memory_record(const struct exec *outer, const struct request *r, boo
     struct shard *shard = outer->host;
     struct nested_memory *memory = shard->nested_memory;
     memory->room = (struct nested_room){0};
-    /* Corrects the command's claim, which would otherwise last while a script goes on. */
-    (void)eviction_total_bytes(shard);
+    eviction_release_claim(shard); /* a script may go on for long */
     memory->has_written |= !is_refused;
     if (LIKELY(!is_refused))
         return;

@@ -148,6 +148,15 @@ def test_shards_do_not_each_take_the_same_free_memory(new_server, command):
         assert client("DBSIZE") == 2
 
 
+def test_a_full_cache_takes_a_pipeline_of_large_values_that_each_fit(new_server):
+    """As in Redis 8.8.0. Together they need twice what one command may add."""
+    client = new_server(shards=16, args={"maxmemory": "64mb", "maxmemory-policy": "allkeys-lru"}).client()
+    run(client, [("SETRANGE", f"old{i}", 50000, "x") for i in range(1400)])
+    for round_ in range(3):
+        assert client.pipeline(*[("SETBIT", f"new{round_}:{i}", 10 * MB, 1) for i in range(24)]) == [0] * 24
+        wait_until(lambda: info(client, "used_memory") < 65 * MB)
+
+
 def test_sort_may_store_a_list_that_takes_most_of_the_free_memory(new_server):
     """As in Redis 8.8.0."""
     client = new_server(shards=1).client()
