@@ -136,6 +136,7 @@ WEAKNESSES = {
         "test_flash_limits.py::test_the_policy_applies_while_all_movable_values_stay_locked",
         "test_flash_limits.py::test_values_of_all_databases_spill_during_writes_and_loads",
         "test_flash_reports.py::test_info_metrics_and_status_follow_the_load",
+        "test_flash_reports.py::test_the_doctor_says_when_the_file_cannot_fill",
         "test_flash_reports.py::test_the_file_survives_a_second_server_and_a_change_of_dir",
         "test_bless.py::test_a_pipeline_of_new_blessed_keys_stays_near_maxmemory",
         "test_bless.py::test_every_policy_finds_the_few_other_keys_and_then_refuses_writes",

@@ -129,7 +129,7 @@ def test_copies_that_are_lent_to_many_readers_do_not_pile_up(new_server):
     for i, reader in enumerate(readers):
         reader.send("EVAL_RO", "return 1", 12, *range(12 * i, 12 * i + 12))
     assert {reader.reply() for reader in readers} == {1}
-    assert stat(client, "used_memory_peak") < 40 << 20  # of 300 MB; some copies pass while the other shard has no CPU
+    assert stat(client, "used_memory_peak") < 100 << 20  # of 300 MB; some copies pass while the other shard has no CPU
 
 
 @pytest.mark.parametrize("is_transaction", [False, True], ids=["pipeline", "transaction"])

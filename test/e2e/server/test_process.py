@@ -12,6 +12,7 @@ from pathlib import Path
 
 import pytest
 
+from support import many_shards
 from support.resp import Client, Closed, Error, info_dict
 from support.server import free_port, program_under_test
 from support.wait import let_time_pass, wait_for_info, wait_until
@@ -208,7 +209,8 @@ def test_systemd_is_notified_of_startup_and_shutdown(new_server, mode, is_notifi
 def test_under_systemd_a_start_waits_for_its_ports(new_server, monkeypatch, directive, args):
     """The unit does not repeat such a start (ADR 177). Redis 8.8 exits at once, and Debian's unit tries five times."""
     monkeypatch.setenv("NOTIFY_SOCKET", "@basalt-test-nobody-listens")
-    with socket.create_server(("127.0.0.1", port := free_port())):
+    port = free_port(shard_ports=many_shards.count(1))
+    with socket.create_server(("127.0.0.1", port)):
         server = new_server(shards=1, args=args | {"supervised": "systemd", directive: port}, start=False).start(wait=False)
         wait_until(lambda: f"Port {port} is in use" in server.log() or server.process.poll() is not None)
     wait_until(lambda: "Ready to accept" in server.log() or server.process.poll() is not None)
