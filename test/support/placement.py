@@ -7,8 +7,17 @@ import re
 from support import many_shards
 
 
+def owner_among(key, shards):
+    return binascii.crc_hqx(key.encode(), 0) % 16384 * shards // 16384
+
+
 def owner(key, shards):
-    return binascii.crc_hqx(key.encode(), 0) % 16384 * many_shards.count(shards) // 16384
+    return owner_among(key, many_shards.count(shards))
+
+
+def one_key_per_shard(shards):
+    """Ignores --shards, so that a constant also suits the tests that keep their own counts."""
+    return [next(key for i in itertools.count() if owner_among(key := f"key{i}", shards) == shard) for shard in range(shards)]
 
 
 def keys_of(shard, shards, count=1):

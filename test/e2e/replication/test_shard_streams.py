@@ -13,7 +13,7 @@ import pytest
 
 from support import cluster, tls
 from support.matrix import BACKENDS
-from support.placement import client_on, keys_of, shard_of
+from support.placement import client_on, keys_of, one_key_per_shard, shard_of
 from support.replication import DEBUG, FIELD_TTL_WRITES, NEWER_PEERS, WRITES, RawReplica, Workload, assert_equal_data, info, wait_for_replicas
 from support.resp import Error, encode
 from support.sentinel import Deployment
@@ -24,7 +24,7 @@ from support.wait import let_time_pass, suspend, wait_for_info, wait_until
 ARGS = DEBUG | {"repl-diskless-sync-delay": 0, "repl-ping-replica-period": 3600, "repl-backlog-size": "16mb", "hz": 100}
 LAYOUTS = [(1, 4), (4, 1), (16, 3)]  # shards of the primary and of the replica
 LOOP = "redis.call('incr', KEYS[1]) while true do end"
-KEYS = [keys_of(shard, 4)[0] for shard in range(4)]
+KEYS = one_key_per_shard(4)
 
 
 def connect(server):

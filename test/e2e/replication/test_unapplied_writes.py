@@ -15,7 +15,7 @@ from test_shard_streams import KEYS, assert_same, connect, counts_of, follow, no
 from support import cluster, stall
 from support.failpoints import failpoint_program
 from support.fake_primary import FakePrimary
-from support.placement import client_on, keys_of
+from support.placement import client_on, one_key_per_shard
 from support.replication import info, start_replica
 from support.resp import Error
 from support.server import REDIS, tool
@@ -100,7 +100,7 @@ def test_the_unapplied_writes_of_a_stock_primary_keep_their_meaning_under_exchan
 # ---- a crash of a replica with an AOF; a Redis 8.8 replica would have written each write to its AOF when it arrived ----
 
 AS_PRIMARY = {"replicaof": ["no", "one"]}
-OWN_KEYS = [keys_of(shard, 3)[0] for shard in range(3)]  # one for each shard of the replica
+OWN_KEYS = one_key_per_shard(3)  # of the replica
 
 
 def wait_for_rewrite(replica):
