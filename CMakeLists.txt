@@ -115,7 +115,7 @@ add_layer(shards/control      USES ${feature} shards/pubsub shards/memory ${dura
                                    shards/clients ${replication} core/script)
 add_layer(shards/route        USES ${feature} ${script_store} shards/pubsub shards/memory ${durability} shards/acl
                                    shards/search shards/definitions
-                                   shards/txn shards/scripting shards/clients shards/control shards/migration)
+                                   shards/txn shards/scripting shards/clients shards/migration)
 add_layer(shards/sentinel     USES ${feature} shards/pubsub shards/acl)
 add_layer(shards/admin        USES ${feature} ${script_store} shards/pubsub shards/memory ${durability} shards/recovery
                                    shards/blocking shards/acl shards/txn shards/scripting shards/clients shards/control

@@ -239,7 +239,7 @@ FIELDS_MAX = {
     "shard_conn": ("shards/runtime/shard_conn.h", 21),
     "server": ("shards/runtime/server.h", 80),
     "exec": ("core/exec/exec.h", 33),
-    "hooks": ("shards/runtime/hooks.h", 25),
+    "hooks": ("shards/runtime/hooks.h", 26),
 }
 
 

@@ -642,7 +642,7 @@ ATTR_NOINLINE static bool route_slow_path(struct shard *shard, struct conn *conn
     if (UNLIKELY(atomic_load_explicit(&shard->server->stats->monitor_count, memory_order_relaxed)))
         multi_monitor(shard, conn, command, parsed->argc, parsed->argv);
     if (UNLIKELY(command->flags & CMD_ALLOW_BUSY) && command->scope == SCOPE_NODE &&
-        route_busy_takes(shard, conn, &r, is_busy))
+        shard->server->hooks->takes_busy_command(shard, conn, &r, is_busy))
         return true;
     if (UNLIKELY(shard_conn_of(conn)->can_receive_pushes))
         r.flags |= tracking_flag(conn, command);

@@ -44,14 +44,6 @@ void route_reject(struct shard *shard, struct conn *conn, const struct command *
  * line, without CR LF. */
 void route_fail(struct shard *shard, struct conn *conn, const struct command *command, const char *text);
 
-/* Runs a command that is allowed while a script is busy, on the connection's shard, and answers it. */
-void route_busy_run(struct shard *shard, struct conn *conn, struct request *request);
-
-/* For a command that is allowed while a script is busy, and that would go to shard 0, which may be the busy shard. With
- * `is_busy`, runs it here and returns true. Otherwise returns false, after telling the watchdog if it is SHUTDOWN
- * NOSAVE. */
-bool route_busy_takes(struct shard *shard, struct conn *conn, struct request *request, bool is_busy);
-
 /* SCOPE_MULTI: routes WATCH and EXEC. */
 void route_multi(struct shard *shard, struct conn *conn, struct request *request);
 

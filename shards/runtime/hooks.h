@@ -61,6 +61,8 @@ struct hooks {
     bool (*recheck_acl)(struct shard *shard, const struct request *request, struct buf *error);
     /* Inside a global transaction: lets the other shards process messages until `is_over` returns true. */
     void (*yield_global)(struct shard *shard, bool (*is_over)(const void *ctx), const void *ctx);
+    /* Offers a command that is allowed while a script is busy; see busy_commands_takes. */
+    bool (*takes_busy_command)(struct shard *shard, struct conn *conn, struct request *request, bool is_busy);
 
     /* The restricted event loop that runs inside a long command of shard `actor` (busy_loop.h). */
     struct {

@@ -23,6 +23,7 @@
 #include "shards/runtime/server.h"
 #include "shards/scripting/script_busy.h"
 #include "shards/scripting/script_wait.h"
+#include "shards/server/busy_commands.h"
 #include "shards/stats/monitor.h"
 #include "shards/stats/stats.h"
 #include "shards/suspend/busy.h"
@@ -105,7 +106,7 @@ static bool serve_command(struct conn *conn, const struct conn_request *parsed) 
         };
         if (UNLIKELY(atomic_load_explicit(&shard->server->stats->monitor_count, memory_order_relaxed)))
             monitor_feed(shard, conn, command, parsed->argc, parsed->argv); /* sent when the script ends */
-        route_busy_run(shard, conn, &r);
+        busy_commands_run(shard, conn, &r);
     }
     conn->activity.commands++;
     return true;

@@ -28,6 +28,7 @@
 #include "shards/runtime/server.h"
 #include "shards/scripting/scripting.h"
 #include "shards/search/search_indexing.h"
+#include "shards/server/busy_commands.h"
 #include "shards/server/busy_loop.h"
 #include "shards/server/event_loop.h"
 #include "shards/stats/monitor.h"
@@ -93,6 +94,7 @@ const struct hooks *server_hooks(void) {
         .recheck_acl = acl_enforce_recheck,
         .may_write = scripting_may_write,
         .yield_global = txn_global_yield,
+        .takes_busy_command = busy_commands_takes,
         .busy_loop = {busy_loop_begin, busy_loop_poll, busy_loop_end, busy_loop_inbox},
     };
     return &hooks;

@@ -1,17 +1,18 @@
-/* route_busy.c: commands that are answered while a script is busy: SCRIPT KILL, SHUTDOWN NOSAVE and a few others. */
-#include "shards/route/route.h"
+/* busy_commands.c: runs a command on its connection's shard, without the routing that could make it wait. */
+#include "shards/server/busy_commands.h"
 
 #include "core/log/logger.h"
 #include "shards/call/call.h"
 #include "shards/control/shutdown.h"
 #include "shards/durability/rdb_save.h"
+#include "shards/route/route.h"
 #include "shards/runtime/cycles.h"
 #include "shards/runtime/server.h"
 #include "shards/suspend/busy.h"
 
 /* Handles SHUTDOWN while a script is busy. Only NOSAVE is allowed, since saving would wait for the script. ABORT works
  * only on shard 0, which tracks a pending shutdown. */
-static void route_busy_shutdown(struct shard *shard, struct conn *conn, const struct request *r) {
+static void busy_commands_shutdown(struct shard *shard, struct conn *conn, const struct request *r) {
     unsigned options;
     if (!shutdown_parse_options(r->argc, r->argv, &options)) {
         route_fail(shard, conn, r->command, "ERR syntax error");
@@ -34,9 +35,9 @@ static void route_busy_shutdown(struct shard *shard, struct conn *conn, const st
     }
 }
 
-void route_busy_run(struct shard *shard, struct conn *conn, struct request *r) {
+void busy_commands_run(struct shard *shard, struct conn *conn, struct request *r) {
     if (command_has(r->command, TRAIT_STOPS_SERVER)) {
-        route_busy_shutdown(shard, conn, r);
+        busy_commands_shutdown(shard, conn, r);
         return;
     }
     struct buf reply;
@@ -48,10 +49,10 @@ void route_busy_run(struct shard *shard, struct conn *conn, struct request *r) {
     buf_deinit(&reply);
 }
 
-bool route_busy_takes(struct shard *shard, struct conn *conn, struct request *r, bool is_busy) {
+bool busy_commands_takes(struct shard *shard, struct conn *conn, struct request *r, bool is_busy) {
     conn->activity.has_sent_shutdown |= command_has(r->command, TRAIT_STOPS_SERVER);
     if (is_busy)
-        route_busy_run(shard, conn, r);
+        busy_commands_run(shard, conn, r);
     else if (shutdown_is_nosave(r->command, r->argc, r->argv))
         atomic_store(&shard->server->shutdown->has_nosave_request, true);
     return is_busy;
