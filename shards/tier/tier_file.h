@@ -16,6 +16,7 @@
 
 #include "core/base/shard_set.h"
 #include "core/io/io.h"
+#include "shards/tier/tier_record.h"
 
 #include <pthread.h>
 #include <stdatomic.h>
@@ -24,7 +25,6 @@
 
 enum {
     TIER_PAGE_BYTES = 4096, /* the alignment of writes, and the size of the header */
-    TIER_UNIT_BYTES = 8,    /* the alignment of records */
     TIER_LENGTH_BITS = 20,
 };
 
@@ -48,11 +48,6 @@ static inline size_t tier_location_bytes(uint64_t location) {
 static inline uint64_t tier_location_hash(uint64_t location) {
     uint64_t mixed = location * UINT64_C(0x9e3779b97f4a7c15);
     return mixed ^ mixed >> 32;
-}
-
-/* Rounds up to a multiple of a power of two. */
-static inline uint64_t tier_round_up(uint64_t bytes, uint64_t alignment) {
-    return (bytes + alignment - 1) & ~(alignment - 1);
 }
 
 struct tier_region {

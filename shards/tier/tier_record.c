@@ -10,7 +10,6 @@
 #include "core/ds/compress_lz4.h"
 #include "core/exec/exec.h"
 #include "core/rdb/rdb_exact.h"
-#include "shards/tier/tier_file.h"
 
 enum {
     RECORD_CHECKSUM_BYTES = 8,

@@ -16,7 +16,15 @@
 
 struct engine;
 
-enum { TIER_RECORD_HEADER_BYTES = 24 };
+enum {
+    TIER_RECORD_HEADER_BYTES = 24,
+    TIER_UNIT_BYTES = 8, /* the alignment of records */
+};
+
+/* Rounds up to a multiple of a power of two. */
+static inline uint64_t tier_round_up(uint64_t bytes, uint64_t alignment) {
+    return (bytes + alignment - 1) & ~(alignment - 1);
+}
 
 /* A verified record. It borrows the bytes that were read. */
 struct tier_record {
