@@ -20,7 +20,7 @@ AREAS = {
     "config": "unit/core/config e2e/server/test_*config e2e/server/test_settings",
     "server": "e2e/server/test_admin_server e2e/server/test_debug e2e/server/test_process e2e/server/test_server "
               "e2e/server/test_startup stress/server",
-    "gate": "unit/shards/gate e2e/server/test_write_gate e2e/clients/test_client_pause",
+    "gate": "unit/shards/request/gate e2e/server/test_write_gate e2e/clients/test_client_pause",
 
     "keys": "unit/core/keyspace unit/core/exec unit/core/value/entry unit/core/handlers/cmd_key unit/core/handlers/cmd_db "
             "unit/core/handlers/cmd_object unit/core/handlers/cmd_sort compat/scripts/key compat/scripts/sort "
@@ -43,28 +43,28 @@ AREAS = {
                  "e2e/types/test_all_types e2e/types/test_module_types e2e/types/test_type_rows",
     "search": "unit/core/search compat/scripts/search compat/test_random_search e2e/search",
 
-    "shards": "unit/shards/runtime unit/shards/request unit/shards/route sim/shards stress/inbox stress/order model/ e2e/shards",
-    "transactions": "unit/shards/txn compat/scripts/transactions compat/test_multi_key e2e/shards/test_multi_shard "
+    "shards": "unit/shards/runtime unit/shards/request/inflight unit/shards/frontend/route sim/shards stress/inbox stress/order model/ e2e/shards",
+    "transactions": "unit/shards/execute/txn compat/scripts/transactions compat/test_multi_key e2e/shards/test_multi_shard "
                     "e2e/shards/test_call_matrix e2e/shards/test_transaction_publish",
     "fairness": "sim/turns e2e/clients/test_turns e2e/shards/test_tenants e2e/shards/test_incremental_tasks "
                 "e2e/types/test_work_limit e2e/scripts/test_busy_command e2e/scripts/test_stuck_command",
     "clients": "compat/scripts/connection e2e/clients/test_client_[fkl] e2e/clients/test_client_monitor e2e/clients/test_clients "
-               "e2e/shards/test_moving_clients unit/shards/memory/output_limit",
-    "blocking": "unit/shards/blocking e2e/clients/test_*blocking",
+               "e2e/shards/test_moving_clients unit/shards/storage/memory/output_limit",
+    "blocking": "unit/shards/execute/blocking e2e/clients/test_*blocking",
     "pubsub": "unit/shards/pubsub stress/pubsub compat/scripts/pubsub compat/scripts/client_tracking compat/test_notifications "
               "e2e/clients/test_pubsub e2e/clients/test_keyspace_events e2e/clients/test_client_tracking",
-    "scripts": "unit/core/script unit/shards/script_store compat/scripts/scripting compat/scripts/functions "
+    "scripts": "unit/core/script unit/shards/storage/script_store compat/scripts/scripting compat/scripts/functions "
                "compat/test_random_scripts e2e/scripts",
     "acl": "unit/core/acl compat/scripts/acl e2e/security/test_acc e2e/security/test_acl e2e/security/test_hidden_keys",
     "tls": "unit/core/io e2e/security/test_tls",
-    "flash": "unit/shards/tier unit/core/handlers/rdb_exact stress/tier e2e/flash",
-    "memory": "unit/shards/memory unit/core/handlers/cmd_memory unit/core/types/defrag e2e/memory",
-    "monitoring": "unit/shards/admin unit/shards/stats stress/metrics e2e/monitoring",
+    "flash": "unit/shards/storage/flash unit/persist/flash unit/core/handlers/rdb_exact stress/tier e2e/flash",
+    "memory": "unit/shards/storage/memory unit/core/handlers/cmd_memory unit/core/types/defrag e2e/memory",
+    "monitoring": "unit/shards/server/admin unit/shards/request/stats stress/metrics e2e/monitoring",
 
     "rdb": "unit/core/rdb unit/persist/rdb unit/core/handlers/cmd_dump compat/scripts/dump e2e/types/test_dump_restore "
            "e2e/persistence/test_snapshot e2e/persistence/test_*load e2e/persistence/test_*_files e2e/persistence/test_cache_restart "
            "e2e/persistence/test_newer_redis",
-    "aof": "unit/persist/aof unit/shards/durability unit/shards/recovery stress/commit_group e2e/persistence/test_aof "
+    "aof": "unit/persist/aof unit/shards/storage/persistence unit/shards/storage/recovery stress/commit_group e2e/persistence/test_aof "
            "e2e/persistence/test_tools e2e/persistence/test_wait e2e/persistence/test_backup",
     "crashes": "crash/ sim/crash sim/power",
     "replication": "unit/*/replication sim/replica sim/group stress/replication model/ e2e/replication/test_[!s] "

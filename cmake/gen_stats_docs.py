@@ -1,4 +1,4 @@
-"""Writes docs/guides/STATS.md from shards/admin/stats.def.
+"""Writes docs/guides/STATS.md from shards/server/admin/stats.def.
 
     cmake/gen_stats_docs.py           writes the page
     cmake/gen_stats_docs.py --check   fails if the page is out of date
@@ -10,13 +10,13 @@ import sys
 from pathlib import Path
 
 ROOT = Path(__file__).resolve().parent.parent
-ROWS = ROOT / "shards/admin/stats.def"
+ROWS = ROOT / "shards/server/admin/stats.def"
 PAGE = ROOT / "docs/guides/STATS.md"
 
 PREAMBLE = """\
 # The fields of INFO
 
-*Generated from shards/admin/stats.def by cmake/gen_stats_docs.py; edit the table, not this page.*
+*Generated from shards/server/admin/stats.def by cmake/gen_stats_docs.py; edit the table, not this page.*
 
 `INFO` prints the sections marked *default*. `INFO all` adds those marked *all*, and `INFO everything` prints every section.
 You can also name sections: `INFO memory keyspace`. Numbers are summed over the shards, which are sampled at slightly

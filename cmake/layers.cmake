@@ -61,6 +61,14 @@ function(add_layer dir)
     set_property(GLOBAL APPEND PROPERTY BASALT_LAYERS ${target})
 endfunction()
 
+# stack_layers(parent names...): adds each parent/name as a layer that uses the list `below`, and then appends it to that list.
+macro(stack_layers parent)
+    foreach(name ${ARGN})
+        add_layer(${parent}/${name} USES ${below})
+        list(APPEND below ${parent}/${name})
+    endforeach()
+endmacro()
+
 # layer_library(target lib): an external library for a layer, whether or not the layer has sources yet.
 function(layer_library target lib)
     get_target_property(type ${target} TYPE)

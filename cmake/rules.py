@@ -202,7 +202,7 @@ INCLUDERS = [
     (r"shards/runtime/stamp\.h", r"shards/runtime/.*"),
     (r"mimalloc.*\.h", r"core/base/mem\.c"),
     (r"openssl/.*", r"core/base/digest/sha\d+\.[ch]|core/io/io_tls\.c|net/tls_context\.c"),
-    (r"microhttpd\.h", r"shards/metrics/metrics_http\.c"),
+    (r"microhttpd\.h", r"shards/server/metrics/metrics_http\.c"),
     (r"hwloc.*\.h", r"core/os/topology\.c"),
     (r"systemd/.*", r"core/os/process\.c"),
     (r"(.*/)?lzf\.h", r"core/ds/compress\.c"),
@@ -275,7 +275,8 @@ def rule_prefetch(tree):
 def rule_nested_loops(tree):
     """Only loading runs the event loop from inside a function. Code that waits uses SHARD_WAIT_UNTIL."""
     for source in tree:
-        if source.is_c and source.in_layer and not source.path.startswith(("shards/runtime/", "shards/recovery/", "shards/server/")):
+        if source.is_c and source.in_layer and not source.path.startswith(("shards/runtime/", "shards/storage/recovery/", "shards/server/lifecycle/",
+                                                                            "shards/server/tools/")):
             for match in re.finditer(r"run_loop_once\b", source.code):
                 yield source.path, source.line_of(match.start()), "to wait for something, use SHARD_WAIT_UNTIL"
 

@@ -39,7 +39,7 @@ def rule_one_call(tree):
     for source in tree:
         if source.is_c and source.path.startswith("shards/"):
             calls = list(re.finditer(r"\bexec_run\s*\(", source.code))
-            for match in calls[1:] if source.path == "shards/call/call.c" else calls:
+            for match in calls[1:] if source.path == "shards/execute/command/call.c" else calls:
                 yield source.path, source.line_of(match.start()), "exec_run: use call_run"
 
 

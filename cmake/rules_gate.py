@@ -1,18 +1,18 @@
-"""Rules that keep the state of shards/gate private, run by rules.py. Each yields (path, line, message)."""
+"""Rules that keep the state of shards/request/gate private, run by rules.py. Each yields (path, line, message)."""
 
 import re
 
-GATE = "shards/gate/"
+GATE = "shards/request/gate/"
 # These allocate the state.
-ALLOCATORS = ("shards/server/features.c", "shards/server/server_lifecycle.c")
+ALLOCATORS = ("shards/server/lifecycle/features.c", "shards/server/lifecycle/server_lifecycle.c")
 # These set a reason, or report it. All other code asks the gate's table, so that it cannot forget a reason.
 READERS = (
-    "shards/admin/", "shards/health/", "shards/metrics/",
-    "shards/durability/aof", "shards/durability/disk_stall.c", "shards/replication/role/repl_acceptor.c",
-    "shards/control/shutdown.c", "shards/recovery/reload.c",  # whether the AOF is complete
+    "shards/server/admin/", "shards/storage/health/", "shards/server/metrics/",
+    "shards/storage/persistence/aof", "shards/storage/persistence/disk_stall.c", "shards/replication/role/repl_acceptor.c",
+    "shards/server/process/shutdown.c", "shards/storage/recovery/reload.c",  # whether the AOF is complete
 )
 STATE = re.compile(r"(?:->|\.)gate\s*->|\bgate__\w+")
-STATE_HEADER = re.compile(r'#\s*include\s*"shards/gate/gate_state\.h"')
+STATE_HEADER = re.compile(r'#\s*include\s*"shards/request/gate/gate_state\.h"')
 COUNTER = re.compile(r"\bgate_(?:close|open|set)\s*\([^;]*(GATE_BACKPRESSURE|GATE_STREAM_PAUSED)")
 SINGLE_REASON = re.compile(r"\b(gate_is_closed|gate_is_in_force|gate_aof_fault|client_pause_until_ms)\s*\(")
 
@@ -23,13 +23,13 @@ def outside_gate(tree):
 
 
 def rule_gate_state(tree):
-    """Only shards/gate looks inside the gate's state."""
+    """Only shards/request/gate looks inside the gate's state."""
     for source in outside_gate(tree):
         matches = list(STATE.finditer(source.text))
         if source.path not in ALLOCATORS:
             matches += STATE_HEADER.finditer(source.text)
         for match in matches:
-            yield source.path, source.line_of(match.start()), "the gate's state is private: use shards/gate/gate.h"
+            yield source.path, source.line_of(match.start()), "the gate's state is private: use shards/request/gate/gate.h"
 
 
 def rule_gate_reasons(tree):

@@ -99,8 +99,8 @@ def rule_one_budget(tree):
 
 TENANT_LOOP = re.compile(r"\bfor \([^(){]*?(?:< [\w.>-]*(?:\bdb_count|\bdb_end|>databases)\b|->conns\.next)|\bLINK_FOR_EACH\w* \([^()]*->conns,")
 # What every command, loop iteration or tick runs.
-FREQUENT_CODE = ("net/", "shards/acl/", "shards/blocking/", "shards/call/", "shards/route/", "shards/runtime/", "shards/txn/",
-                 "shards/memory/active_expire.c", "shards/server/cron.c")
+FREQUENT_CODE = ("net/", "shards/execute/acl/", "shards/execute/blocking/", "shards/execute/command/", "shards/frontend/route/", "shards/runtime/", "shards/execute/txn/",
+                 "shards/storage/memory/active_expire.c", "shards/server/lifecycle/cron.c")
 
 
 def rule_tenant_loops(tree):
@@ -112,28 +112,30 @@ def rule_tenant_loops(tree):
 
 
 # The files that allocate only for requests in transit, and so never allocate a counted block.
-TRANSIT_CODE = (r"shards/(runtime/(barrier|batch|key_locks|request|stamp)|request/(deferred|drain|fanout\w*|key_list|multi_batch|report_queue|scatter_gather)"
-                r"|txn/(batch_run|incremental|lock_wait|txn_\w+)|commit/state/(commit_group|pending_replies)|pubsub/publish_txn"
-                r"|search/search_(owner|round|run|scope))\.c")
+TRANSIT_CODE = (r"shards/runtime/(barrier|batch|key_locks|request|stamp)\.c"
+                r"|shards/request/inflight/(deferred|drain|fanout\w*|key_list|multi_batch|report_queue|scatter_gather)\.c"
+                r"|shards/request/commit/(commit_group|pending_replies)\.c|shards/pubsub/publish_txn\.c"
+                r"|shards/execute/txn/(batch_run|incremental|lock_wait|txn_\w+)\.c|shards/search/query/search_(owner|round|run|scope)\.c")
 COUNTED_CALL = re.compile(r"\b(mem_(?:try_)?(?:z|re)?alloc(?:_aligned|_tight)?)\s*\(")
 # The only files that may keep memory out of used_memory, or add to it by hand (core/base/mem.h), and why.
 UNCOUNTED_MEMORY = [
     (r"core/base/(mem|buf|buf_ref|blob|dynarray)\.[ch]", "the mechanism, and the buffers that all traffic uses"),
-    (r"shards/blocking/blocked_client\.c", "the arguments of a command count while it is blocked"),
+    (r"shards/execute/blocking/blocked_client\.c", "the arguments of a command count while it is blocked"),
     (r"core/io/io(_reaped|_sim\w*)?\.c", "data in transit; the simulated network and disk"),
     (r"net/(conn|conn_memory|out_queue|reply_order)\.c", "a client's buffers count only while it holds them"),
     (TRANSIT_CODE, "requests and replies in transit"),
-    (r"shards/(commit/state/commit|durability/aof|pubsub/(notify|tracking)|stats/monitor|txn/multi)\.c", "the messages that a request causes"),
-    (r"shards/(\w+/cmd_\w+|acl/acl_update|clients/client_filter|definitions/definitions|migration/migrate_dump)\.c",
+    (r"shards/(request/commit/commit|storage/persistence/aof|pubsub/(notify|tracking)|request/stats/monitor|execute/txn/multi)\.c",
+     "the messages that a request causes"),
+    (r"shards/[\w/]+/(cmd_\w+|acl_update|client_filter|definitions|migrate_dump)\.c",
      "the input of a command that waits for other shards or nodes"),
     (r"core/handlers/generic/cmd_scan\.c|core/types/vectorset/cmd_vectorset_search\.c", "the state of a read that runs in slices"),
     (r"persist/aof/aof_writer\.c", "the AOF's buffer, as in Redis"),
     (r"cluster/replication/.*|shards/replication/.*", "the buffers of replicas, as in Redis; the backlog is added at each tick"),
-    (r"core/ds/cow\.c|core/exec/engine_snapshot\.c|persist/rdb/snapshot_writer\.c|shards/durability/snapshot_pipe\.c", "snapshots have their own budget"),
+    (r"core/ds/cow\.c|core/exec/engine_snapshot\.c|persist/rdb/snapshot_writer\.c|shards/storage/persistence/snapshot_pipe\.c", "snapshots have their own budget"),
     (r"core/rdb/rdb_window\.c|persist/rdb/rdb_load\.c", "the file that is being loaded"),
-    (r"shards/tier/tier_(read|fetch|snapshot)\.c", "records in transit, which have their own limit; the stubs that a snapshot keeps"),
+    (r"shards/storage/flash/tier_(read|fetch|snapshot)\.c", "records in transit, which have their own limit; the stubs that a snapshot keeps"),
     (r"core/script/script_vm\.c", "the Lua interpreters, as in Redis"),
-    (r"core/script/script_library\.c|shards/script_store/function_index\.c|shards/scripting/(functions|script_cache)\.c",
+    (r"core/script/script_library\.c|shards/storage/script_store/function_index\.c|shards/execute/scripts/(functions|script_cache)\.c",
      "each interpreter's records of its scripts and functions; their sources count once, not once for each shard"),
 ]
 UNCOUNTED_CALL = re.compile(r"\b(mem_\w+_uncounted|mem_adjust_count|mem_exemption_add|(?:buf|dynarray)__(?:grow|reserve))\s*\(")
@@ -159,11 +161,11 @@ def rule_counted_memory(tree):
 RENAMES = [
     (r"core/io/(atomic_file\.c|io_fs\.c|io\.h)", "the mechanism, and the system call below it"),
     (r"persist/aof/aof_files\.c", "the manifest commits a base or segment; the rename follows, and recovery repeats it"),
-    (r"persist/aof/aof_dir\.c|shards/durability/snapshot_path\.c", "moves another server's files aside where hard links fail"),
+    (r"persist/aof/aof_dir\.c|shards/storage/persistence/snapshot_path\.c", "moves another server's files aside where hard links fail"),
     (r"persist/tools/tool_fix\.c", "keeps a damaged original under a backup name"),
-    (r"shards/recovery/recovery_redis\.c", "moves the imported files of Redis to a backup directory"),
+    (r"shards/storage/recovery/recovery_redis\.c", "moves the imported files of Redis to a backup directory"),
     (r"shards/replication/role/repl_acceptor_file\.c", "gives a state file its current name; a start finds it under either"),
-    (r"shards/backup/backup_files\.c", "unseals a backup before it deletes the files"),
+    (r"persist/backup/backup_files\.c", "unseals a backup before it deletes the files"),
 ]
 RENAME_CALL = re.compile(r"\b(io_fs_rename|rename|renameat2?)\s*\(")
 
@@ -194,7 +196,7 @@ def rule_commit_journal(tree):
 
 
 # The first sets server->fs. The others write the output of an offline tool.
-REAL_FS_USERS = ("shards/server/server_lifecycle.c", "shards/server/export.c", "shards/server/tool_export.c")
+REAL_FS_USERS = ("shards/server/lifecycle/server_lifecycle.c", "shards/server/tools/export.c", "shards/server/tools/tool_export.c")
 
 
 def rule_server_fs(tree):
@@ -205,7 +207,7 @@ def rule_server_fs(tree):
                 yield source.path, source.line_of(match.start()), f"{match[0]}: use server->fs"
 
 
-REPL_LOG_USERS = ("shards/replication/", "shards/commit/state/effect_log.h", "shards/runtime/features.def")
+REPL_LOG_USERS = ("shards/replication/", "shards/request/commit/effect_log.h", "shards/runtime/features.def")
 
 
 def rule_effect_log(tree):
@@ -213,24 +215,25 @@ def rule_effect_log(tree):
     for source in tree:
         if source.is_c and source.path.startswith("shards/") and not source.path.startswith(REPL_LOG_USERS):
             for match in re.finditer(r"\brepl_log\w*", source.text):
-                yield source.path, source.line_of(match.start()), f"{match[0]}: use shards/commit/state/effect_log.h"
+                yield source.path, source.line_of(match.start()), f"{match[0]}: use shards/request/commit/effect_log.h"
 
 
+COMMIT_CODE = ("shards/request/commit/", "shards/execute/command/commit_command.", "shards/execute/command/effect_reservation.")
 COMMIT_STATE = re.compile(r"\bshards?(?:\[\w+\])?->(?:commit|pending_replies)->|\bcommit_(?:use_lsn|raise)\b")
 COMMIT_CONDITION = re.compile(r"\bcommit_(?:set_\w+|get_limit|abandon|reserve|note_(?:newest|unkeyed|effect))\b")
-COMMIT_CONDITION_OWNERS = ("shards/durability/aof", "shards/replication/primary/")
+COMMIT_CONDITION_OWNERS = ("shards/storage/persistence/aof", "shards/replication/primary/")
 
 
 def rule_commit_state(tree):
-    """Only shards/commit looks inside the commit rule's state, and only the AOF and the primary report to it."""
+    """Only the commit rule's own code looks inside its state, and only the AOF and the primary report to it."""
     for source in tree:
-        if not source.is_c or not source.path.startswith("shards/") or source.path.startswith("shards/commit/"):
+        if not source.is_c or not source.path.startswith("shards/") or source.path.startswith(COMMIT_CODE):
             continue
         for match in COMMIT_STATE.finditer(source.code):
-            yield source.path, source.line_of(match.start()), "the state of the commit rule is private: use shards/commit"
+            yield source.path, source.line_of(match.start()), "the state of the commit rule is private: use shards/request/commit"
         if not source.path.startswith(COMMIT_CONDITION_OWNERS):
             for match in COMMIT_CONDITION.finditer(source.code):
-                yield source.path, source.line_of(match.start()), f"{match[0]} is for a condition's owner: use shards/commit/command"
+                yield source.path, source.line_of(match.start()), f"{match[0]} is for a condition's owner: use shards/execute/command"
 
 
 # The number of fields of each central struct, and its header. A count may only fall.
@@ -266,11 +269,11 @@ def rule_struct_fields(tree):
 
 
 def rule_node_calls(tree):
-    """Commands go to other nodes through shards/nodes. Only the streams of a slot import have connections of their own."""
+    """Commands go to other nodes through shards/cluster/rpc. Only the streams of a slot import have connections of their own."""
     for source in tree:
-        if source.path.startswith("shards/") and not source.path.startswith(("shards/nodes/", "shards/migration/slot_importer.c")):
+        if source.path.startswith("shards/") and not source.path.startswith(("shards/cluster/rpc/", "shards/cluster/migration/slot_importer.c")):
             for match in re.finditer(r"->get_cluster_secret\b", source.text):
-                yield source.path, source.line_of(match.start()), "use shards/nodes/node_call.h to send a command to another node"
+                yield source.path, source.line_of(match.start()), "use shards/cluster/rpc/node_call.h to send a command to another node"
 
 
 RULES = [rule_node_calls, rule_server_fs, rule_effect_log, rule_commit_state, rule_struct_fields, rule_atomic_file, rule_tenant_loops, rule_one_budget, rule_counted_memory,

@@ -4,20 +4,20 @@ import re
 
 # The files that may tell a stub from a value, and why they cannot leave that to key_view.h.
 STUB_READERS = [
-    (r"shards/tier/.*|core/exec/(cold|key_view)\.[ch]|core/value/.*|core/keyspace/.*", "the mechanism"),
-    (r"shards/durability/snapshot\.c|shards/recovery/rdb_write\.c|shards/migration/migrate_dump\.c", "they serialize values outside a command"),
-    (r"shards/admin/cmd_debug\.c|core/handlers/(server/cmd_debug_reload|generic/cmd_object)\.c", "DEBUG walks the tables"),
-    (r"shards/txn/txn_lend\.c|persist/aof/reshard\.c", "they move entries between threads"),
+    (r"shards/storage/flash/.*|persist/flash/.*|core/exec/(cold|key_view)\.[ch]|core/value/.*|core/keyspace/.*", "the mechanism"),
+    (r"shards/storage/persistence/snapshot\.c|shards/storage/recovery/rdb_write\.c|shards/cluster/migration/migrate_dump\.c", "they serialize values outside a command"),
+    (r"shards/server/admin/cmd_debug\.c|core/handlers/(server/cmd_debug_reload|generic/cmd_object)\.c", "DEBUG walks the tables"),
+    (r"shards/execute/txn/txn_lend\.c|persist/aof/reshard\.c", "they move entries between threads"),
     (r"core/search/catalog/search_catalog\.c", "indexing reads documents outside a command"),
     (r"core/search/index/search_index_update\.c", "an unreadable document is an indexing failure"),
-    (r"shards/memory/eviction_model\.c", "an evicted stub frees flash too"),
+    (r"shards/storage/memory/eviction_model\.c", "an evicted stub frees flash too"),
 ]
 # The files that may take key locks directly.
 LOCKERS = [
-    (r"shards/runtime/key_locks\.[ch]|shards/txn/keys\.c", "the mechanism"),
-    (r"shards/runtime/(barrier|task)\.c|shards/pubsub/publish_txn\.c|shards/txn/txn_pop\.c", "they read no value of a named key"),
-    (r"shards/txn/incremental\.c|shards/blocking/wait_queue_serve\.c", "the key has just been used, so its value is in RAM"),
-    (r"shards/migration/migrate_dump\.c", "it has no request, and reads one value at a time"),
+    (r"shards/runtime/key_locks\.[ch]|shards/execute/txn/keys\.c", "the mechanism"),
+    (r"shards/runtime/(barrier|task)\.c|shards/pubsub/publish_txn\.c|shards/execute/txn/txn_pop\.c", "they read no value of a named key"),
+    (r"shards/execute/txn/incremental\.c|shards/execute/blocking/wait_queue_serve\.c", "the key has just been used, so its value is in RAM"),
+    (r"shards/cluster/migration/migrate_dump\.c", "it has no request, and reads one value at a time"),
 ]
 
 
@@ -37,15 +37,15 @@ def rule_stubs(tree):
 def rule_keys_acquire(tree):
     """A request gets its keys in one way."""
     for path, line in uses(tree, r"\bkey_locks_enter\s*\(", LOCKERS):
-        yield path, line, "use keys_acquire (shards/txn/keys.h), which also fetches cold values"
+        yield path, line, "use keys_acquire (shards/execute/txn/keys.h), which also fetches cold values"
 
 
 def rule_tier_state(tree):
-    """Only shards/tier looks inside the tier's state."""
+    """Only shards/storage/flash looks inside the tier's state."""
     for source in tree:
-        if source.is_c and source.in_layer and not source.path.startswith("shards/tier/"):
-            for match in re.finditer(r'#\s*include\s*"shards/tier/tier_(state|read|write|walk|spill|collect|record)\.h"', source.text):
-                yield source.path, source.line_of(match.start()), "this header is private to shards/tier"
+        if source.is_c and source.in_layer and not source.path.startswith("shards/storage/flash/"):
+            for match in re.finditer(r'#\s*include\s*"shards/storage/flash/tier_(state|read|write|walk|spill|collect)\.h"', source.text):
+                yield source.path, source.line_of(match.start()), "this header is private to shards/storage/flash"
 
 
 RULES = [rule_stubs, rule_keys_acquire, rule_tier_state]

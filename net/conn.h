@@ -286,7 +286,7 @@ struct conn {
     struct conn_host *host;
     struct link all_link;    /* in the shard's list of connections */
     struct link output_link; /* in host->with_output */
-    struct link paused_link; /* in a list of shards/suspend/conn_suspend.h or of turn.h */
+    struct link paused_link; /* in a list of shards/request/waiting/conn_suspend.h or of turn.h */
 
     /* input */
     struct conn_input input;

@@ -10,9 +10,9 @@
 #include "core/base/dynarray.h"
 #include "core/base/min_max.h"
 #include "core/config/sections/network.h"
-#include "shards/memory/eviction.h"
+#include "shards/request/slots/shard_ports.h"
 #include "shards/runtime/server.h"
-#include "shards/slots/shard_ports.h"
+#include "shards/storage/memory/eviction.h"
 
 #include <stdio.h>
 #include <stdlib.h>

@@ -8,17 +8,17 @@
 #include "core/base/min_max.h"
 #include "core/config/sections/aof.h"
 #include "core/io/io_sim.h"
-#include "shards/clients/listeners.h"
-#include "shards/recovery/recovery.h"
+#include "shards/frontend/clients/listeners.h"
 #include "shards/replication/history/repl_wake.h"
 #include "shards/replication/primary/repl_primary_state.h"
 #include "shards/replication/replica/replica_load.h"
 #include "shards/replication/replica/replica_state.h"
 #include "shards/runtime/injected_bugs.h"
 #include "shards/runtime/server.h"
-#include "shards/server/event_loop.h"
-#include "shards/server/server_hooks.h"
-#include "shards/server/server_lifecycle.h"
+#include "shards/server/lifecycle/event_loop.h"
+#include "shards/server/lifecycle/server_hooks.h"
+#include "shards/server/lifecycle/server_lifecycle.h"
+#include "shards/storage/recovery/recovery.h"
 
 #include <stdio.h>
 #include <stdlib.h>

@@ -1,7 +1,7 @@
 /* cluster_view.h: what a node must know about the cluster to serve or redirect a command.
  *
- * Its creator fills in the fields. Once installed (shards/slots/slots.h) a view is immutable, and any thread may read
- * it. Nodes are referred to by their index in `nodes`. */
+ * Its creator fills in the fields. Once installed (shards/request/slots/slots.h) a view is immutable, and any thread
+ * may read it. Nodes are referred to by their index in `nodes`. */
 #pragma once
 
 #include "core/base/slot_set.h"

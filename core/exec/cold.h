@@ -6,8 +6,8 @@
  *   - A key that is opened for reading yields a *copy* of the value. The stub stays, so a read causes no write.
  *   - A key that is opened for writing is *promoted*: the copy takes the place of the stub.
  *
- * Usually the shard has fetched the records before the command runs (shards/txn/keys.h). If it has not, the functions
- * here read them and block meanwhile. So the result of a command never depends on what was fetched.
+ * Usually the shard has fetched the records before the command runs (shards/execute/txn/keys.h). If it has not, the
+ * functions here read them and block meanwhile. So the result of a command never depends on what was fetched.
  *
  *   I1  The values of a command's declared keys are read before its handler runs. If that fails, nothing has changed.
  *   I2  A stub that is outside its table, and may return to it, is pinned.

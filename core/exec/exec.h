@@ -317,7 +317,8 @@ struct engine {
         struct fieldset *list;
         size_t bytes, bytes_max;
     } script_fieldsets; /* of the running script (net/fieldsets.h) */
-    /* While this engine runs a global transaction: opening a key adds its owner (shards/memory/held_usage.h). */
+    /* While this engine runs a global transaction: opening a key adds its owner
+     * (shards/storage/memory/held_usage.h). */
     struct shard_set used_shards;
 };
 
@@ -397,8 +398,8 @@ struct exec {
     /* Inputs, set by the caller. */
     struct exec_part *part; /* non-NULL for one shard's part of a SCOPE_SPLIT or SCOPE_ALL command */
     struct lent_set *lent;  /* if non-NULL, keys are looked up here instead of in `engine` */
-    /* In a global transaction, which stops other shards to use their data (shards/txn/txn_global.h): the engines by
-     * shard index, with NULL for a shard that is not stopped. NULL outside a global transaction. */
+    /* In a global transaction, which stops other shards to use their data (shards/execute/txn/txn_global.h): the
+     * engines by shard index, with NULL for a shard that is not stopped. NULL outside a global transaction. */
     struct engine *const *engines;
     /* Undo log of a script or EXEC that may have to be rolled back and restarted; otherwise NULL. */
     struct undo *undo;

@@ -1,7 +1,7 @@
 /* lent.h: keys lent by their owning shards to the coordinator of a cross-shard transaction.
  *
  * For `RENAME a b` with the keys on two shards, one thread must see both keys. The *coordinator* is the shard that runs
- * the command (shards/txn/txn_lend.c).
+ * the command (shards/execute/txn/txn_lend.c).
  *
  * Each owner locks its keys and hands their entries to the coordinator, which runs the command against a lent_set
  * instead of a keyspace. key_view.h hides the difference from handlers. Modified entries and effects (one buffer per

@@ -8,7 +8,7 @@
  *   may_grow, may_overdraw, may_expire   may a command that also runs on a full server add memory?
  *   probe                                can the allocator provide the memory at all?
  *
- * In a transaction or script, the host allows somewhat more (shards/txn/nested_memory.h).
+ * In a transaction or script, the host allows somewhat more (shards/execute/txn/nested_memory.h).
  *
  * A *replay* is a command from the AOF or the primary (exec_is_replay). No limit applies to it. */
 #pragma once

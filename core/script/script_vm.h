@@ -3,7 +3,7 @@
  * Clients write scripts for Redis, which embeds a patched Lua 5.1. Basalt links an unmodified Lua 5.4, so the VM
  * restores the semantics of 5.1 and adds the libraries of Redis. Scripts are untrusted: they must not change what later
  * scripts see, exhaust the memory, or make themselves impossible to kill. The VM executes no commands itself. It passes
- * them to a struct script_host, which shards/scripting implements.
+ * them to a struct script_host, which shards/execute/scripts implements.
  *
  * Example: EVAL "return redis.call('INCRBY', KEYS[1], 7 % 4)" 1 hits
  *

@@ -11,7 +11,7 @@
  * Under appendfsync everysec, both segments are cut after M7, the last marker that all have (rule 2). Under always, SET
  * a and SET x may have been acknowledged, and are kept. T5 lacks its second part, so segment 0 is cut before T5 (rule
  * 3). SET b goes too. No client has seen it, because a reply waits for all earlier transactions of its shard
- * (shards/commit/state/commit.c).
+ * (shards/request/commit/commit.c).
  *
  * Rule 3 is repeated until nothing changes: dropping a part drops all later frames of its segment, which may include
  * parts of other transactions. Each step drops only frames that no consistent cut can contain, so the result is the

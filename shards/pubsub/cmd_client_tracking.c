@@ -9,7 +9,7 @@
 #include "shards/pubsub/subscriber_index.h"
 #include "shards/pubsub/topics.h"
 #include "shards/pubsub/tracking.h"
-#include "shards/request/scatter_gather.h"
+#include "shards/request/inflight/scatter_gather.h"
 #include "shards/runtime/server.h"
 
 #include <stdlib.h>

@@ -1,7 +1,8 @@
 /* cmd_pubsub.c: the Pub/Sub commands.
  *
  * The SUBSCRIBE family runs on the connection's shard, which stores its subscriptions. PUBLISH runs on each shard
- * that may have subscribers, and the receiver counts are summed (shards/route/route.c). PUBSUB queries all shards. */
+ * that may have subscribers, and the receiver counts are summed (shards/frontend/route/route.c). PUBSUB queries all
+ * shards. */
 #include "core/base/dynarray.h"
 #include "core/base/keyhash.h"
 #include "core/command/command_id.h"
@@ -12,12 +13,12 @@
 #include "shards/pubsub/publish_txn.h"
 #include "shards/pubsub/pubsub.h"
 #include "shards/pubsub/topics.h"
-#include "shards/request/deferred.h"
-#include "shards/request/port_request.h"
-#include "shards/request/scatter_gather.h"
-#include "shards/request/undo_log.h"
+#include "shards/request/inflight/deferred.h"
+#include "shards/request/inflight/port_request.h"
+#include "shards/request/inflight/scatter_gather.h"
+#include "shards/request/inflight/undo_log.h"
+#include "shards/request/slots/slot_check.h"
 #include "shards/runtime/server.h"
-#include "shards/slots/slot_check.h"
 
 /* ---- subscribing ---- */
 

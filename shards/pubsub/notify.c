@@ -19,7 +19,7 @@
 #include "net/conn.h"
 #include "shards/pubsub/publish_txn.h"
 #include "shards/pubsub/pubsub.h"
-#include "shards/request/undo_log.h"
+#include "shards/request/inflight/undo_log.h"
 #include "shards/runtime/injected_bugs.h"
 #include "shards/runtime/message.h"
 #include "shards/runtime/server.h"

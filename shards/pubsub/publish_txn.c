@@ -21,10 +21,10 @@
 #include "core/base/mem.h"
 #include "shards/pubsub/notify.h"
 #include "shards/pubsub/pubsub.h"
+#include "shards/request/waiting/conn_suspend.h"
 #include "shards/runtime/callback.h"
 #include "shards/runtime/injected_bugs.h"
 #include "shards/runtime/server.h"
-#include "shards/suspend/conn_suspend.h"
 
 struct publish_part {
     struct callback callback;

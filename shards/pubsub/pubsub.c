@@ -33,9 +33,9 @@
 #include "core/resp/resp_write.h"
 #include "shards/pubsub/subscriber_index.h"
 #include "shards/pubsub/topics.h"
+#include "shards/request/slots/slot_stats.h"
+#include "shards/request/stats/stats.h"
 #include "shards/runtime/server.h"
-#include "shards/slots/slot_stats.h"
-#include "shards/stats/stats.h"
 
 enum {
     PUBSUB_KEEP_BYTES = 64 * 1024,

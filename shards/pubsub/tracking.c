@@ -27,7 +27,7 @@
 #include "core/config/sections/memory.h"
 #include "shards/pubsub/pubsub.h"
 #include "shards/pubsub/tracking_table.h"
-#include "shards/request/key_list.h"
+#include "shards/request/inflight/key_list.h"
 #include "shards/runtime/server.h"
 
 enum {

@@ -1,9 +1,9 @@
 /* hooks.h: every synchronous call from a lower layer of shards/ to a higher one.
  *
  * A layer may not include the headers of the layers above it, so it calls them through this table. The server installs
- * one constant table (server->hooks, filled in shards/server/server_hooks.c) before any shard exists. Plain commands
- * call no hook. The caller holds the shard's baton. Asynchronous work needs no hook, because a message carries its
- * handler. */
+ * one constant table (server->hooks, filled in shards/server/lifecycle/server_hooks.c) before any shard exists. Plain
+ * commands call no hook. The caller holds the shard's baton. Asynchronous work needs no hook, because a message carries
+ * its handler. */
 #pragma once
 
 #include "core/base/bytes.h"

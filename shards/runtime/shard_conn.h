@@ -14,7 +14,7 @@
 #include "shards/runtime/turn.h"
 
 /* What the router remembers of a connection's earlier commands, so that later ones do not overtake them
- * (shards/route/route.c). Positions are those of conn->order. */
+ * (shards/frontend/route/route.c). Positions are those of conn->order. */
 struct shard_conn_route {
     uint64_t iteration; /* the last event loop iteration in which a command went into a batch */
     int destination;    /* the shard that the commands of `iteration` went to; -1: several */
@@ -26,7 +26,7 @@ struct shard_conn_route {
     uint64_t denials_until; /* commands up to this position may still add to ACL LOG, as a script can */
 };
 
-/* Where a connection's recent commands went (shards/clients/conn_move.h). */
+/* Where a connection's recent commands went (shards/frontend/clients/conn_move.h). */
 struct shard_conn_votes {
     uint32_t local;  /* commands for the connection's own shard */
     uint32_t remote; /* commands for other shards */

@@ -13,7 +13,7 @@
 #include "core/script/script_library.h"
 #include "core/script/script_lua.h"
 #include "shards/runtime/server.h"
-#include "shards/server/dispatch.h"
+#include "shards/server/lifecycle/dispatch.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 size_t LLVMFuzzerCustomMutator(uint8_t *data, size_t size, size_t max_size, unsigned seed);

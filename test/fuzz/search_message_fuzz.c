@@ -2,8 +2,8 @@
  *
  * An input is refused, or can be packed again to a message of the same length. An accepted answer refers no slot
  * twice, and none that was not asked about. */
-#include "shards/definitions/definitions_wire.h"
-#include "shards/search/search_message.h"
+#include "shards/search/definitions/definitions_wire.h"
+#include "shards/search/query/search_message.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 

@@ -9,7 +9,7 @@
 #include "persist/aof/aof_load.h"
 #include "persist/aof/manifest.h"
 #include "persist/aof/redis_files.h"
-#include "shards/server/dispatch.h"
+#include "shards/server/lifecycle/dispatch.h"
 
 #include <fcntl.h>
 

@@ -1,4 +1,4 @@
-/* Exhaustive model of how global transactions take the batons of their shards (shards/txn/txn_global.h).
+/* Exhaustive model of how global transactions take the batons of their shards (shards/execute/txn/txn_global.h).
  *
  * Each of three shards coordinates one transaction on any set of shards. A lower index stands for an older ticket.
  *

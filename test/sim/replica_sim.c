@@ -5,11 +5,11 @@
  * loses power. See seeds.h for usage. */
 #include "core/io/io_backend.h"
 #include "core/io/io_sim_internal.h"
-#include "shards/recovery/loading.h"
 #include "shards/replication/history/repl_history.h"
 #include "shards/replication/primary/repl_primary_state.h"
 #include "shards/replication/replica/replica_state.h"
 #include "shards/runtime/injected_bugs.h"
+#include "shards/storage/recovery/loading.h"
 #include "test/sim/harness/seeds.h"
 #include "test/sim/harness/workload_ledger.h"
 

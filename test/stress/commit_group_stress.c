@@ -6,7 +6,7 @@
  * stored. */
 #include "core/base/mem.h"
 #include "core/base/rng.h"
-#include "shards/commit/state/commit_group.h"
+#include "shards/request/commit/commit_group.h"
 #include "test/stress/stress.h"
 
 #include <stdatomic.h>

@@ -2,7 +2,7 @@
 #pragma once
 
 #include "shards/runtime/server.h"
-#include "shards/server/server_lifecycle.h"
+#include "shards/server/lifecycle/server_lifecycle.h"
 #include "test/stress/stress.h"
 
 #include <ftw.h>

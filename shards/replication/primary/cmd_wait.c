@@ -7,12 +7,12 @@
 #include "core/base/min_max.h"
 #include "core/config/sections/aof.h"
 #include "core/handlers/cmd.h"
-#include "shards/blocking/blocked_client.h"
-#include "shards/blocking/blocking.h"
-#include "shards/commit/state/effect_log.h"
-#include "shards/durability/aof_epoch.h"
+#include "shards/execute/blocking/blocked_client.h"
+#include "shards/execute/blocking/blocking.h"
 #include "shards/replication/primary/repl_wait.h"
+#include "shards/request/commit/effect_log.h"
 #include "shards/runtime/server.h"
+#include "shards/storage/persistence/aof_epoch.h"
 
 /* Returns an already validated integer argument of the blocked command. */
 static int64_t int_arg(const struct blocked_client *w, int i) {

@@ -7,13 +7,13 @@
 #include "core/base/min_max.h"
 #include "core/config/sections/replication.h"
 #include "core/resp/resp_write.h"
-#include "shards/gate/gate.h"
 #include "shards/replication/history/repl_history.h"
 #include "shards/replication/history/repl_wake.h"
 #include "shards/replication/primary/repl_commit.h"
 #include "shards/replication/primary/repl_primary_state.h"
 #include "shards/replication/primary/repl_sync.h"
 #include "shards/replication/primary/repl_wait.h"
+#include "shards/request/gate/gate.h"
 
 static void append_command(struct repl_history *history, struct bytes slot_record) {
     struct buf command = {0};

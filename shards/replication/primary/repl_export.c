@@ -7,16 +7,16 @@
 #include "core/config/sections/clients.h"
 #include "core/config/sections/snapshots.h"
 #include "core/handlers/generic/cmd_dump.h"
-#include "shards/durability/aof.h"
-#include "shards/durability/rdb_save.h"
-#include "shards/durability/snapshot_pipe.h"
-#include "shards/gate/gate.h"
 #include "shards/replication/history/repl_history.h"
 #include "shards/replication/history/repl_wake.h"
 #include "shards/replication/primary/repl_primary.h"
 #include "shards/replication/primary/repl_primary_state.h"
 #include "shards/replication/primary/repl_round.h"
 #include "shards/replication/primary/repl_sync.h"
+#include "shards/request/gate/gate.h"
+#include "shards/storage/persistence/aof.h"
+#include "shards/storage/persistence/rdb_save.h"
+#include "shards/storage/persistence/snapshot_pipe.h"
 
 enum { STREAM_PIECE_BYTES = 1 << 20 };
 

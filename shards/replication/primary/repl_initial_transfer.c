@@ -13,12 +13,12 @@
 #include "core/base/mem.h"
 #include "core/base/min_max.h"
 #include "core/config/sections/replication.h"
-#include "shards/durability/snapshot.h"
 #include "shards/replication/history/repl_history.h"
 #include "shards/replication/history/repl_wake.h"
 #include "shards/replication/primary/repl_primary_state.h"
 #include "shards/replication/primary/repl_sender_internal.h"
 #include "shards/runtime/delivery.h"
+#include "shards/storage/persistence/snapshot.h"
 
 enum {
     PIECE_BYTES = 4 * REPL_BLOCK_BYTES_MAX,

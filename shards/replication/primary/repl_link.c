@@ -5,13 +5,13 @@
 #include "shards/replication/primary/repl_link.h"
 
 #include "core/base/mem.h"
-#include "shards/gate/gate_cause.h"
 #include "shards/replication/history/repl_history.h"
 #include "shards/replication/history/repl_wake.h"
 #include "shards/replication/primary/repl_primary.h"
 #include "shards/replication/primary/repl_primary_state.h"
 #include "shards/replication/primary/repl_sender.h"
 #include "shards/replication/primary/repl_sync.h"
+#include "shards/request/gate/gate_cause.h"
 
 /* ---- to the connection ---- */
 

@@ -12,10 +12,6 @@
 #include "core/base/time_units.h"
 #include "core/config/sections/clients.h"
 #include "core/config/sections/replication.h"
-#include "shards/durability/rdb_save.h"
-#include "shards/gate/gate.h"
-#include "shards/gate/gate_cause.h"
-#include "shards/memory/output_limit.h"
 #include "shards/replication/history/repl_history.h"
 #include "shards/replication/history/repl_wake.h"
 #include "shards/replication/primary/repl_commit.h"
@@ -26,6 +22,10 @@
 #include "shards/replication/primary/repl_round.h"
 #include "shards/replication/primary/repl_sender.h"
 #include "shards/replication/primary/repl_sync.h"
+#include "shards/request/gate/gate.h"
+#include "shards/request/gate/gate_cause.h"
+#include "shards/storage/memory/output_limit.h"
+#include "shards/storage/persistence/rdb_save.h"
 
 void repl_primary_init(struct shard *shard) {
     struct repl_primary_shard *local = shard->as_primary =

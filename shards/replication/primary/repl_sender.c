@@ -36,11 +36,11 @@
 #include "core/config/sections/replication.h"
 #include "core/handlers/cmd.h"
 #include "net/conn_user.h"
-#include "shards/gate/gate_cause.h"
 #include "shards/replication/history/repl_history.h"
 #include "shards/replication/history/repl_wake.h"
 #include "shards/replication/primary/repl_primary_state.h"
 #include "shards/replication/primary/repl_sender_internal.h"
+#include "shards/request/gate/gate_cause.h"
 #include "shards/runtime/delivery.h"
 
 #include <inttypes.h>

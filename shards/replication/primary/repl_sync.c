@@ -20,10 +20,6 @@
 #include "core/config/sections/replication.h"
 #include "core/config/sections/snapshots.h"
 #include "core/search/schema/search_rdb.h"
-#include "shards/durability/aof_rewrite.h"
-#include "shards/durability/rdb_save.h"
-#include "shards/durability/snapshot_pipe.h"
-#include "shards/gate/gate.h"
 #include "shards/replication/history/repl_history.h"
 #include "shards/replication/history/repl_wake.h"
 #include "shards/replication/primary/repl_initial_transfer.h"
@@ -31,7 +27,11 @@
 #include "shards/replication/primary/repl_primary_state.h"
 #include "shards/replication/primary/repl_round.h"
 #include "shards/replication/primary/repl_sender.h"
-#include "shards/script_store/function_store.h"
+#include "shards/request/gate/gate.h"
+#include "shards/storage/persistence/aof_rewrite.h"
+#include "shards/storage/persistence/rdb_save.h"
+#include "shards/storage/persistence/snapshot_pipe.h"
+#include "shards/storage/script_store/function_store.h"
 
 #include <fcntl.h>
 #include <stdio.h>

@@ -9,8 +9,8 @@
 
 #include "core/base/mem.h"
 #include "core/base/min_max.h"
-#include "shards/blocking/blocked_client.h"
-#include "shards/blocking/blocking.h"
+#include "shards/execute/blocking/blocked_client.h"
+#include "shards/execute/blocking/blocking.h"
 #include "shards/replication/history/repl_history.h"
 #include "shards/replication/history/repl_wake.h"
 #include "shards/replication/primary/repl_primary_state.h"

@@ -10,7 +10,7 @@
 #include "core/config/config.h"
 #include "core/io/atomic_file.h"
 #include "persist/rdb/rdb_load.h"
-#include "shards/durability/snapshot_path.h"
+#include "shards/storage/persistence/snapshot_path.h"
 
 enum { REPLICA_FILE_SYNC_BYTES = 32 << 20 }; /* a file that is kept is flushed at this interval */
 

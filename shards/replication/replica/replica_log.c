@@ -16,14 +16,14 @@
 
 #include "cluster/replication/repl_descriptor.h"
 #include "core/base/min_max.h"
-#include "shards/durability/aof.h"
-#include "shards/durability/aof_state.h"
-#include "shards/gate/gate.h"
 #include "shards/replication/history/repl_history.h"
 #include "shards/replication/history/repl_wake.h"
 #include "shards/replication/replica/replica_policy.h"
 #include "shards/replication/replica/replica_state.h"
 #include "shards/replication/replica/replica_streams.h"
+#include "shards/request/gate/gate.h"
+#include "shards/storage/persistence/aof.h"
+#include "shards/storage/persistence/aof_state.h"
 
 enum { NOTE_KEEP_BYTES = 256 << 10 };
 

@@ -5,10 +5,10 @@
 #include "core/config/sections/replication.h"
 #include "core/config/sections/snapshots.h"
 #include "persist/rdb/rdb_load.h"
-#include "shards/recovery/loading.h"
 #include "shards/replication/history/repl_history.h"
 #include "shards/replication/replica/replica_state.h"
 #include "shards/runtime/server.h"
+#include "shards/storage/recovery/loading.h"
 
 #include <unistd.h>
 

@@ -33,17 +33,17 @@
 #include "core/base/dynarray.h"
 #include "core/base/mem.h"
 #include "core/base/min_max.h"
-#include "shards/commit/state/commit.h"
-#include "shards/durability/aof.h"
 #include "shards/replication/history/repl_history.h"
 #include "shards/replication/history/repl_wake.h"
 #include "shards/replication/replica/replica_route.h"
 #include "shards/replication/replica/replica_state.h"
 #include "shards/replication/replica/replica_streams.h"
+#include "shards/request/commit/commit.h"
 #include "shards/runtime/batch.h"
 #include "shards/runtime/cycles.h"
 #include "shards/runtime/delivery.h"
 #include "shards/runtime/injected_bugs.h"
+#include "shards/storage/persistence/aof.h"
 
 #include <stdlib.h>
 

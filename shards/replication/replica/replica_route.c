@@ -16,12 +16,12 @@
 #include "core/command/command_id.h"
 #include "core/command/command_names.h"
 #include "core/resp/resp_parse_fast.h"
-#include "shards/memory/eviction.h"
 #include "shards/replication/replica/replica_policy.h"
 #include "shards/replication/replica/replica_state.h"
+#include "shards/request/stats/monitor.h"
 #include "shards/runtime/batch.h"
 #include "shards/runtime/injected_bugs.h"
-#include "shards/stats/monitor.h"
+#include "shards/storage/memory/eviction.h"
 
 enum { KEEP_BYTES = 256 << 10, KEEP_REPLIES = 16384 };
 

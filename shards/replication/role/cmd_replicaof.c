@@ -8,7 +8,7 @@
 #include "shards/replication/replica/replica_state.h"
 #include "shards/replication/role/repl_role.h"
 #include "shards/replication/role/replication.h"
-#include "shards/request/deferred.h"
+#include "shards/request/inflight/deferred.h"
 
 #include <strings.h>
 

@@ -14,7 +14,7 @@
 #include "shards/replication/role/repl_role.h"
 #include "shards/replication/role/repl_sentinels.h"
 #include "shards/replication/role/replication.h"
-#include "shards/request/scatter_gather.h"
+#include "shards/request/inflight/scatter_gather.h"
 
 #include <stdio.h>
 

@@ -16,8 +16,6 @@
 #include "core/config/sections/clients.h"
 #include "core/config/sections/replication.h"
 #include "core/io/atomic_file.h"
-#include "shards/gate/gate.h"
-#include "shards/recovery/loading.h"
 #include "shards/replication/history/repl_history.h"
 #include "shards/replication/history/repl_wake.h"
 #include "shards/replication/primary/repl_primary.h"
@@ -26,7 +24,9 @@
 #include "shards/replication/role/repl_acceptor_file.h"
 #include "shards/replication/role/repl_checkpoint.h"
 #include "shards/replication/role/repl_role.h"
+#include "shards/request/gate/gate.h"
 #include "shards/runtime/injected_bugs.h"
+#include "shards/storage/recovery/loading.h"
 
 #include <errno.h>
 #include <inttypes.h>

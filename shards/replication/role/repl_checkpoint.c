@@ -21,14 +21,14 @@
 #include "core/config/sections/aof.h"
 #include "core/config/sections/process.h"
 #include "persist/aof/aof_checkpoint.h"
-#include "shards/durability/aof_rewrite.h"
-#include "shards/durability/aof_state.h"
-#include "shards/durability/aof_toggle.h"
-#include "shards/health/health.h"
 #include "shards/replication/history/repl_history.h"
 #include "shards/replication/history/repl_wake.h"
 #include "shards/replication/replica/replica_state.h"
 #include "shards/runtime/background_io.h"
+#include "shards/storage/health/health.h"
+#include "shards/storage/persistence/aof_rewrite.h"
+#include "shards/storage/persistence/aof_state.h"
+#include "shards/storage/persistence/aof_toggle.h"
 
 #include <inttypes.h>
 

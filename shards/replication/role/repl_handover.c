@@ -20,14 +20,14 @@
 #include "shards/replication/role/repl_handover.h"
 
 #include "cluster/sentinel/sentinel.h"
-#include "shards/gate/gate.h"
 #include "shards/pubsub/pubsub.h"
 #include "shards/replication/history/repl_history.h"
 #include "shards/replication/history/repl_wake.h"
 #include "shards/replication/primary/repl_primary.h"
 #include "shards/replication/role/repl_role.h"
 #include "shards/replication/role/repl_sentinels.h"
-#include "shards/request/scatter_gather.h"
+#include "shards/request/gate/gate.h"
+#include "shards/request/inflight/scatter_gather.h"
 
 #include <inttypes.h>
 

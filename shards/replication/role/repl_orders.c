@@ -5,8 +5,7 @@
 #include "core/command/command_id.h"
 #include "core/config/sections/replication.h"
 #include "core/handlers/cmd.h"
-#include "shards/acl/acl_enforce.h"
-#include "shards/gate/gate.h"
+#include "shards/execute/acl/acl_enforce.h"
 #include "shards/replication/history/repl_history.h"
 #include "shards/replication/history/repl_wake.h"
 #include "shards/replication/primary/repl_primary_state.h"
@@ -14,7 +13,8 @@
 #include "shards/replication/role/repl_role.h"
 #include "shards/replication/role/repl_sentinels.h"
 #include "shards/replication/role/replication.h"
-#include "shards/request/scatter_gather.h"
+#include "shards/request/gate/gate.h"
+#include "shards/request/inflight/scatter_gather.h"
 
 #include <stdio.h>
 

@@ -27,11 +27,7 @@
 #include "cluster/replication/repl_names.h"
 #include "core/base/mem.h"
 #include "core/config/sections/replication.h"
-#include "shards/blocking/blocking.h"
-#include "shards/durability/aof_state.h"
-#include "shards/gate/gate.h"
-#include "shards/gate/gate_cause.h"
-#include "shards/health/health.h"
+#include "shards/execute/blocking/blocking.h"
 #include "shards/replication/history/repl_history.h"
 #include "shards/replication/history/repl_wake.h"
 #include "shards/replication/primary/repl_commit.h"
@@ -44,9 +40,13 @@
 #include "shards/replication/replica/replica_load.h"
 #include "shards/replication/replica/replica_state.h"
 #include "shards/replication/role/repl_acceptor.h"
-#include "shards/request/deferred.h"
-#include "shards/request/scatter_gather.h"
+#include "shards/request/gate/gate.h"
+#include "shards/request/gate/gate_cause.h"
+#include "shards/request/inflight/deferred.h"
+#include "shards/request/inflight/scatter_gather.h"
 #include "shards/runtime/injected_bugs.h"
+#include "shards/storage/health/health.h"
+#include "shards/storage/persistence/aof_state.h"
 
 #include <stdio.h>
 #include <stdlib.h>

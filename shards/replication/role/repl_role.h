@@ -4,7 +4,7 @@
 #pragma once
 
 #include "shards/replication/role/repl_orders.h"
-#include "shards/request/drain.h"
+#include "shards/request/inflight/drain.h"
 #include "shards/runtime/server.h"
 
 struct replica_events;

@@ -12,7 +12,7 @@
 #include "core/base/min_max.h"
 #include "core/command/command_id.h"
 #include "core/handlers/cmd.h"
-#include "shards/acl/acl_enforce.h"
+#include "shards/execute/acl/acl_enforce.h"
 #include "shards/pubsub/pubsub.h"
 #include "shards/replication/history/repl_history.h"
 #include "shards/replication/history/repl_wake.h"

@@ -6,8 +6,6 @@
 #include "core/base/time_units.h"
 #include "core/config/sections/replication.h"
 #include "core/resp/resp_write.h"
-#include "shards/gate/gate.h"
-#include "shards/health/health.h"
 #include "shards/replication/history/repl_history.h"
 #include "shards/replication/history/repl_wake.h"
 #include "shards/replication/primary/repl_commit.h"
@@ -29,6 +27,8 @@
 #include "shards/replication/role/repl_handover.h"
 #include "shards/replication/role/repl_role.h"
 #include "shards/replication/role/repl_sentinels.h"
+#include "shards/request/gate/gate.h"
+#include "shards/storage/health/health.h"
 
 #include <inttypes.h>
 

@@ -1,6 +1,5 @@
 /* replication_cluster.c: lets the cluster choose the role. A pause is a demotion without a primary: unlike a pause of
  * client writes, it also stops expiry, eviction and pings, so the offset is final. */
-#include "shards/gate/gate.h"
 #include "shards/replication/history/repl_history.h"
 #include "shards/replication/history/repl_wake.h"
 #include "shards/replication/replica/replica_link.h"
@@ -8,6 +7,7 @@
 #include "shards/replication/role/repl_handover.h"
 #include "shards/replication/role/repl_role.h"
 #include "shards/replication/role/replication.h"
+#include "shards/request/gate/gate.h"
 
 void replication_set_role(struct shard *shard, const char *host, int port, bool is_paused) {
     struct repl_role *role = shard->server->repl.role;

@@ -2,7 +2,7 @@
  *
  * Without an AOF the position is in the final RDB file. With one it is saved beside it, together with the backlog.
  * A replica's unapplied writes go with it. After a crash, recovery finds them in the AOF (replica_log.h).
- * For a warm restart without an AOF, the keys file has the position and the backlog (shards/recovery/warm.h).
+ * For a warm restart without an AOF, the keys file has the position and the backlog (shards/storage/recovery/warm.h).
  *
  *   I1  a position is saved only if it describes the saved data exactly.
  *   I2  a restarted primary takes a new ID, because the old one may have continued elsewhere.
@@ -10,10 +10,6 @@
 #include "core/config/sections/aof.h"
 #include "core/config/sections/replication.h"
 #include "persist/aof/aof_repl_state.h"
-#include "shards/durability/aof_state.h"
-#include "shards/durability/rdb_save.h"
-#include "shards/durability/rdb_save_run.h"
-#include "shards/recovery/loading.h"
 #include "shards/replication/history/repl_history.h"
 #include "shards/replication/history/repl_wake.h"
 #include "shards/replication/primary/repl_primary_state.h"
@@ -25,6 +21,10 @@
 #include "shards/replication/role/repl_role.h"
 #include "shards/replication/role/repl_state_file.h"
 #include "shards/replication/role/replication.h"
+#include "shards/storage/persistence/aof_state.h"
+#include "shards/storage/persistence/rdb_save.h"
+#include "shards/storage/persistence/rdb_save_run.h"
+#include "shards/storage/recovery/loading.h"
 
 #include <inttypes.h>
 

@@ -149,7 +149,7 @@ def test_the_guides_quote_the_rules(page):
 
 
 def test_the_guide_has_each_reason_of_readyz():
-    reasons = re.findall(r'^HEALTH\(\w+, "(.*?)", .*"(.*)"\)', (ROOT / "shards/health/health.def").read_text(), re.MULTILINE)
+    reasons = re.findall(r'^HEALTH\(\w+, "(.*?)", .*"(.*)"\)', (ROOT / "shards/storage/health/health.def").read_text(), re.MULTILINE)
     table = (GUIDES / "MONITORING.md").read_text().split("| `/readyz` says |")[1].split("\n\n")[0]
     assert [(status, text) for text, status in re.findall(r"^\| (.*?) \| `(.*?)` \|", table, re.MULTILINE)] == reasons
 

@@ -418,8 +418,8 @@ def test_samples_have_the_time_spent_waiting_for_a_cpu(new_server):
 
 
 def test_every_problem_has_an_explanation_and_an_incident():
-    rows = (ROOT / "shards/health/health.def").read_text() + (ROOT / "shards/metrics/status.def").read_text()
-    explained = re.findall(r"^  '([a-z-]+)': ", (ROOT / "shards/metrics/status.js").read_text(), re.MULTILINE)
+    rows = (ROOT / "shards/storage/health/health.def").read_text() + (ROOT / "shards/server/metrics/status.def").read_text()
+    explained = re.findall(r"^  '([a-z-]+)': ", (ROOT / "shards/server/metrics/status.js").read_text(), re.MULTILINE)
     assert {*re.findall(r'^(?:HEALTH|REFUSAL)\(\w+, "([a-z-]+)"', rows, re.MULTILINE), "shard-stuck"} == set(explained) == set(INCIDENTS)
 
 
@@ -431,7 +431,7 @@ def test_sampling_does_not_disturb_a_failed_start(new_server, args):
 
 def test_the_page_knows_the_error_codes_of_the_server():
     tables = "".join(path.read_text() for path in [ROOT / "core/resp/reply_err.def", *ROOT.glob("core/types/*/errors.def")])
-    known = set(re.findall(r'"([A-Z]+)",', (ROOT / "shards/stats/error_codes.c").read_text()) + re.findall(r'_CODE\("(.+)"', tables))
+    known = set(re.findall(r'"([A-Z]+)",', (ROOT / "shards/request/stats/error_codes.c").read_text()) + re.findall(r'_CODE\("(.+)"', tables))
     assert {code.replace(":", "_") for code in re.findall(r'_ROW\(\w+,\s*"([^ "]+) ', tables)} <= known
 
 

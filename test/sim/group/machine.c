@@ -10,13 +10,13 @@
 #include "core/config/sections/cluster.h"
 #include "core/io/atomic_file.h"
 #include "core/io/io_sim_internal.h"
-#include "shards/acl/acl_update.h"
-#include "shards/control/shutdown.h"
-#include "shards/gossip/gossip_host.h"
+#include "shards/cluster/gossip/gossip_host.h"
+#include "shards/cluster/sentinel/sentinel_host.h"
+#include "shards/execute/acl/acl_update.h"
 #include "shards/runtime/server.h"
 #include "shards/runtime/yield.h"
-#include "shards/sentinel/sentinel_host.h"
-#include "shards/server/server_lifecycle.h"
+#include "shards/server/lifecycle/server_lifecycle.h"
+#include "shards/server/process/shutdown.h"
 #include "test/sim/harness/coro.h"
 
 #include <errno.h>

@@ -6,9 +6,9 @@
 #include "core/os/workdir.h"
 #include "net/listener.h"
 #include "net/outbound.h"
-#include "shards/recovery/loading.h"
-#include "shards/recovery/recovery.h"
 #include "shards/runtime/yield.h"
+#include "shards/storage/recovery/loading.h"
+#include "shards/storage/recovery/recovery.h"
 #include "test/sim/group/wrap.h"
 
 #include <arpa/inet.h>

@@ -3,8 +3,8 @@
 
 #include "core/base/mem.h"
 #include "core/value/str.h"
-#include "shards/recovery/recovery_internal.h"
 #include "shards/replication/primary/repl_wait.h"
+#include "shards/storage/recovery/recovery_internal.h"
 #include "test/sim/harness/node_tier.h"
 #include "test/sim/harness/seeds.h"
 #include "test/unit/content_digest.h"

@@ -13,22 +13,22 @@
 #include "core/config/sections/replication.h"
 #include "core/config/sections/security.h"
 #include "core/io/io_sim_internal.h"
-#include "shards/acl/acl_enforce.h"
-#include "shards/clients/accept.h"
-#include "shards/clients/listeners.h"
-#include "shards/gate/gate.h"
-#include "shards/memory/defrag.h"
-#include "shards/memory/eviction.h"
-#include "shards/memory/memory_reclaim.h"
-#include "shards/recovery/recovery.h"
+#include "shards/execute/acl/acl_enforce.h"
+#include "shards/frontend/clients/accept.h"
+#include "shards/frontend/clients/listeners.h"
 #include "shards/replication/role/replication.h"
+#include "shards/request/gate/gate.h"
 #include "shards/runtime/inbox.h"
-#include "shards/server/event_loop.h"
-#include "shards/server/server_hooks.h"
-#include "shards/server/server_lifecycle.h"
-#include "shards/server/shard_lifecycle.h"
-#include "shards/tier/tier.h"
-#include "shards/tier/tier_check.h"
+#include "shards/server/lifecycle/event_loop.h"
+#include "shards/server/lifecycle/server_hooks.h"
+#include "shards/server/lifecycle/server_lifecycle.h"
+#include "shards/server/lifecycle/shard_lifecycle.h"
+#include "shards/storage/flash/tier.h"
+#include "shards/storage/flash/tier_check.h"
+#include "shards/storage/memory/defrag.h"
+#include "shards/storage/memory/eviction.h"
+#include "shards/storage/memory/memory_reclaim.h"
+#include "shards/storage/recovery/recovery.h"
 #include "test/sim/harness/coro.h"
 #include "test/sim/harness/node_tier.h"
 
@@ -231,7 +231,7 @@ static void node_check_owner(void *ctx, struct entry *e, uint64_t hash) {
     must(shard_of_key(place->node->server, entry_key(e)) == place->shard);
 }
 
-/* The invariants of shards/memory/eviction.c. */
+/* The invariants of shards/storage/memory/eviction.c. */
 static void node_check_eviction(const struct server *server) {
     int64_t bytes = (int64_t)server->base_bytes;
     unsigned evictable = 0;

@@ -5,9 +5,9 @@
 #include "core/config/sections/flash.h"
 #include "core/config/sections/memory.h"
 #include "core/config/sections/replication.h"
-#include "shards/commit/state/commit.h"
-#include "shards/tier/tier.h"
-#include "shards/tier/tier_write.h"
+#include "shards/request/commit/commit.h"
+#include "shards/storage/flash/tier.h"
+#include "shards/storage/flash/tier_write.h"
 
 #include <inttypes.h>
 #include <stdio.h>

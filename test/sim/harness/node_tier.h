@@ -1,7 +1,7 @@
 /* node_tier.h: the flash tier of a simulated server. */
 #pragma once
 
-#include "shards/tier/tier_status.h"
+#include "shards/storage/flash/tier_status.h"
 #include "test/sim/harness/node.h"
 
 /* Sets the directives, before the server is created. */

@@ -2,8 +2,8 @@
  *
  * From the completion of the update that gives them away, no counter may change. No increment that was answered with
  * MOVED may count. */
+#include "shards/request/slots/slots.h"
 #include "shards/runtime/delivery.h"
-#include "shards/slots/slots.h"
 #include "test/sim/harness/harness.h"
 
 struct handover {

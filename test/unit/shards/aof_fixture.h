@@ -6,15 +6,15 @@
 #include "core/config/sections/basalt.h"
 #include "core/io/io_sim.h"
 #include "core/value/str.h"
-#include "shards/durability/aof.h"
-#include "shards/recovery/recovery.h"
-#include "shards/recovery/recovery_internal.h"
+#include "shards/execute/txn/execute.h"
 #include "shards/runtime/server.h"
-#include "shards/server/event_loop.h"
-#include "shards/server/server_hooks.h"
-#include "shards/server/server_lifecycle.h"
-#include "shards/server/shard_lifecycle.h"
-#include "shards/txn/execute.h"
+#include "shards/server/lifecycle/event_loop.h"
+#include "shards/server/lifecycle/server_hooks.h"
+#include "shards/server/lifecycle/server_lifecycle.h"
+#include "shards/server/lifecycle/shard_lifecycle.h"
+#include "shards/storage/persistence/aof.h"
+#include "shards/storage/recovery/recovery.h"
+#include "shards/storage/recovery/recovery_internal.h"
 
 #include <criterion/criterion.h>
 #include <stdio.h>

@@ -1,12 +1,12 @@
 /* repl_round_test.c: backpressure between writers, the merge and a replica, in the simulator's time. */
 #include "core/config/sections/clients.h"
 #include "core/config/sections/network.h"
-#include "shards/clients/accept.h"
-#include "shards/clients/listeners.h"
-#include "shards/control/live_config.h"
-#include "shards/gate/gate.h"
+#include "shards/frontend/clients/accept.h"
+#include "shards/frontend/clients/listeners.h"
 #include "shards/replication/history/repl_history.h"
 #include "shards/replication/role/replication.h"
+#include "shards/request/gate/gate.h"
+#include "shards/server/admin/live_config.h"
 #include "test/unit/shards/aof_fixture.h"
 
 /* The simulator sends 4 KiB of a long output per iteration, so a replica reads 400 MB/s. */

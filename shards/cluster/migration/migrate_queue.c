@@ -1,0 +1,367 @@
+/* migrate_queue.c: runs the MIGRATE jobs on shard 0 and keeps their connections for reuse.
+ *
+ * Jobs run concurrently, each on its own connection. One that shares a key with an older job waits for it. */
+#include "core/base/mem.h"
+#include "core/config/sections/network.h"
+#include "core/config/sections/replication.h"
+#include "core/config/sections/tls.h"
+#include "shards/cluster/migration/migrate_internal.h"
+#include "shards/execute/acl/acl_enforce.h"
+#include "shards/request/gate/gate_cause.h"
+#include "shards/request/slots/slots.h"
+#include "shards/runtime/cycles.h"
+
+enum { IDLE_SOCKETS_MAX = 64, IDLE_MS_MAX = 10000 }; /* as in Redis */
+enum { STALL_MS = 500, HELD_MS_MAX = 2000 };
+
+struct migrate_socket {
+    struct link link; /* while idle */
+    struct outbound *outbound;
+    struct migrate_job *job; /* NULL while idle */
+    char host[KEY_TRANSFER_HOST_SIZE];
+    int port;
+    int64_t db; /* the database that is selected on the target */
+    int64_t idle_since_ms;
+    bool is_reused, is_broken, has_new_input;
+};
+
+/* ---- connections ---- */
+
+static void on_target_data(void *ctx, struct bytes data) {
+    struct migrate_socket *socket = ctx;
+    socket->has_new_input = true;
+    if (socket->job != NULL)
+        key_transfer_feed(&socket->job->transfer, data);
+    else
+        socket->is_broken = true;
+}
+
+static void on_target_end(void *ctx) {
+    struct migrate_socket *socket = ctx;
+    socket->is_broken = true;
+}
+
+static void close_socket(struct migrate_queue *queue, struct migrate_socket *socket) {
+    queue->idle_count -= link_is_linked(&socket->link);
+    link_remove(&socket->link);
+    outbound_close(socket->outbound);
+    mem_free(socket);
+}
+
+static void close_idle_sockets(struct shard *shard, struct migrate_queue *queue) {
+    LINK_FOR_EACH_SAFE (struct migrate_socket, socket, &queue->idle, link) {
+        if (socket->is_broken || queue->idle_count > IDLE_SOCKETS_MAX ||
+            atomic_load(&shard->server->is_stopping) ||
+            migration__now_ms(shard) - socket->idle_since_ms > IDLE_MS_MAX)
+            close_socket(queue, socket);
+    }
+}
+
+/* Gives an idle or new connection; NULL on failure, or while the hostname is being resolved. */
+static struct migrate_socket *take_socket(struct migrate_queue *queue,
+                                          const struct key_transfer_options *to) {
+    struct migrate_socket *socket;
+    for (struct link *node = queue->idle.prev; node != &queue->idle; node = node->prev) {
+        socket = CONTAINER_OF(node, struct migrate_socket, link);
+        if (socket->port == to->port && strcmp(socket->host, to->host) == 0) {
+            link_remove(node);
+            queue->idle_count--;
+            socket->is_reused = true;
+            return socket;
+        }
+    }
+    socket = mem_zalloc(sizeof *socket);
+    memcpy(socket->host, to->host, sizeof socket->host);
+    socket->port = to->port;
+    socket->outbound = outbound_open(&queue->sockets, to->host, to->port, socket);
+    if (socket->outbound == NULL) {
+        char ip[INET6_ADDRSTRLEN] = "";
+        resolver_find_cached(&queue->resolver, to->host, ip);
+        socket->outbound = outbound_open(&queue->sockets, ip, to->port, socket);
+    }
+    if (socket->outbound != NULL)
+        return socket;
+    mem_free(socket);
+    return NULL;
+}
+
+static void release_socket(struct shard *shard, struct migrate_job *job) {
+    struct migrate_queue *queue = shard->migration->queue;
+    struct migrate_socket *socket = job->socket;
+    job->socket = NULL;
+    if (socket->is_broken || job->transfer.is_failed) {
+        close_socket(queue, socket);
+        return;
+    }
+    socket->job = NULL;
+    socket->db = job->transfer.options.db;
+    socket->idle_since_ms = migration__now_ms(shard);
+    link_push_back(&queue->idle, &socket->link);
+    queue->idle_count++;
+}
+
+/* ---- the pause ---- */
+
+static bool job_has_key(const struct key_pause *pause, struct bytes key, uint64_t hash) {
+    return key_transfer_find(&CONTAINER_OF(pause, const struct migrate_job, pause)->transfer, key, hash) !=
+           NULL;
+}
+
+/* key_pause.on_changed: marks a key that has changed during its transfer. Two kinds of write were admitted before the
+ * pause and may run during it: a blocked command such as BLMOVE, and a script that is retried as a global transaction.
+ * The expiry of hash fields or set members does not count as a change, because the target has their TTLs. */
+static void on_changed(struct key_pause *pause, const struct shard *shard, int db, struct bytes name,
+                       uint64_t hash) {
+    struct migrate_job *job = CONTAINER_OF(pause, struct migrate_job, pause);
+    struct transfer_key *key = db == job->db ? key_transfer_find(&job->transfer, name, hash) : NULL;
+    if (key == NULL)
+        return;
+    const struct keyspace *ks = engine_find_db(&shard->engine, db);
+    const struct entry *e = ks == NULL ? NULL : keyspace_find(ks, name, hash);
+    if (e == NULL || !entry_has_field_ttls(e) || entry_may_have_records(e) || shard->stop != NULL)
+        key->is_modified = true;
+}
+
+static bool shares_key_with_older(const struct migrate_queue *queue, const struct migrate_job *job) {
+    const struct key_transfer *t = &job->transfer;
+    for (struct link *node = job->first->link.prev; node != &queue->jobs; node = node->prev)
+        for (size_t i = 0; i < t->key_count; i++)
+            if (job_has_key(&CONTAINER_OF(node, struct migrate_job, link)->pause, t->keys[i].name,
+                            t->keys[i].node.hash))
+                return true;
+    return false;
+}
+
+/* In EXEC, a key that an earlier command moves no longer exists for this one. */
+static void skip_moved_keys(struct migrate_job *job) {
+    for (const struct migrate_job *earlier = job->previous; earlier != NULL; earlier = earlier->previous) {
+        for (size_t i = 0; i < job->transfer.key_count && !earlier->transfer.options.is_copy; i++) {
+            struct transfer_key *key = &job->transfer.keys[i];
+            const struct transfer_key *moved =
+                key_transfer_find(&earlier->transfer, key->name, key->node.hash);
+            if (moved != NULL && moved->state == TRANSFER_KEY_ACCEPTED)
+                key->state = TRANSFER_KEY_MISSING;
+        }
+    }
+}
+
+/* ---- steps; each returns the next ---- */
+
+static bool is_timed_out(const struct shard *shard, const struct migrate_job *job) {
+    return migration__now_ms(shard) - job->progress_ms > job->transfer.options.timeout_ms ||
+           atomic_load(&shard->server->is_stopping);
+}
+
+static void note_transfer(struct shard *shard, struct migrate_job *job) {
+    job->progress_ms = migration__now_ms(shard);
+    gate_cause_note_progress(shard->server, GATE_CAUSE_MIGRATION);
+}
+
+static void send_to_target(struct shard *shard, struct migrate_job *job, struct buf *out) {
+    if (out->len != 0) {
+        outbound_write(job->socket->outbound, buf_bytes(out));
+        note_transfer(shard, job);
+        migration__wake(shard);
+    }
+    buf_deinit(out);
+}
+
+static enum migrate_step return_job(struct shard *shard, struct migrate_job *job) {
+    job->transfer_ticks = cycles_now() - job->begun_ticks;
+    if (job->next == NULL) {
+        job->first->message.run = cmd_migrate__on_sent;
+        shard_send(shard, job->home, &job->first->message);
+    }
+    return MIGRATE_DELETING;
+}
+
+static enum migrate_step connect_job(struct shard *shard, struct migrate_job *job) {
+    struct migrate_queue *queue = shard->migration->queue;
+    struct key_transfer *t = &job->transfer;
+    if (key_transfer_count(t, TRANSFER_KEY_SERIALIZED) == 0)
+        return return_job(shard, job);
+    struct migrate_socket *socket = job->socket = take_socket(queue, &t->options);
+    if (socket == NULL && queue->resolver.pending != 0 && !is_timed_out(shard, job))
+        return MIGRATE_CONNECTING;
+    if (socket == NULL) {
+        key_transfer_fail(t, false);
+        return return_job(shard, job);
+    }
+    struct buf out = {0};
+    socket->job = job;
+    key_transfer_begin(t, !socket->is_reused || socket->db != t->options.db, &out);
+    send_to_target(shard, job, &out);
+    return MIGRATE_SENDING;
+}
+
+/* I4 of migration.h. A primary that has been replaced could otherwise overwrite the target's newer values. */
+static enum migrate_step confirm_values(struct shard *shard, struct migrate_job *job) {
+    const struct config *config = shard->engine.config;
+    bool is_exempt = config_replication(config)->min_replicas_to_ack == 0 ||
+                     (shard->engine.is_replica && !config_replication(config)->replica_read_only);
+    if (migration__now_ms(shard) - job->polled_ms >
+        STALL_MS) /* a failover may have followed the acknowledgements */
+        job->barrier = (struct repl_barrier){0};
+    job->polled_ms = migration__now_ms(shard);
+    if (is_exempt || repl_barrier_pass(shard, &job->barrier, BYTES_LIT(""))) {
+        job->barrier = (struct repl_barrier){0};
+        job->progress_ms = migration__now_ms(shard);
+        return connect_job(shard, job);
+    }
+    if (!is_timed_out(shard, job))
+        return MIGRATE_CONFIRMING;
+    if (job->transfer.error.len == 0)
+        BUF_PUT_LIT(&job->transfer.error, "NOREPLICAS The keys were not sent, because too few replicas have "
+                                          "acknowledged them (min-replicas-to-ack)");
+    key_transfer_fail(&job->transfer, false);
+    return return_job(shard, job);
+}
+
+static enum migrate_step exchange(struct shard *shard, struct migrate_job *job) {
+    struct key_transfer *t = &job->transfer;
+    struct migrate_socket *socket = job->socket;
+    struct buf out = {0};
+    /* If the target had closed the idle connection, start again on another. */
+    if (socket->is_broken && socket->is_reused && !t->has_input) {
+        release_socket(shard, job);
+        return MIGRATE_CONNECTING;
+    }
+    if (socket->has_new_input)
+        note_transfer(shard, job);
+    socket->has_new_input = false;
+    if (!outbound_has_queued(socket->outbound))
+        key_transfer_poll(t, shard->engine.now_ms, &out);
+    send_to_target(shard, job, &out);
+    if (!key_transfer_is_done(t) && (socket->is_broken || is_timed_out(shard, job)))
+        key_transfer_fail(t, outbound_was_connected(socket->outbound));
+    if (!key_transfer_is_done(t))
+        return MIGRATE_SENDING;
+    release_socket(shard, job);
+    if (t->is_failed || key_transfer_count(t, TRANSFER_KEY_WANTED) == 0)
+        return return_job(shard, job);
+    /* The target has refused hashes with field TTLs in Redis's format, so they are sent again in Valkey's. */
+    t->format = RDB_TARGET_VALKEY;
+    migrate_dump__start(shard, job);
+    return MIGRATE_CONFIRMING;
+}
+
+/* Checks the user's permissions, and has the values serialized. The check is needed here because the keys leave before
+ * the command runs, and the job may have waited in MULTI or behind other jobs. */
+static enum migrate_step read_keys(struct shard *shard, struct migrate_job *job) {
+    struct acl_request request = {ACL_CONTEXT_TOPLEVEL, command_find_name(BYTES_LIT("migrate")), job->argc,
+                                  job->argv, job->db};
+    if (!acl_enforce_is_allowed(shard, job->user, &request)) {
+        /* The client gets NOPERM when the command is checked again. */
+        key_transfer_fail(&job->transfer, false);
+        return return_job(shard, job);
+    }
+    migrate_dump__start(shard, job);
+    job->progress_ms = migration__now_ms(shard);
+    return MIGRATE_CONFIRMING;
+}
+
+/* True if new jobs wait for readers that earlier jobs have disturbed (slots_hold_keys). After a wait, jobs run for as
+ * long as it has lasted. So readers can at most halve the speed of a resharding. */
+static bool gives_way(const struct shard *shard, struct migrate_queue *queue) {
+    int64_t now_ns = io_now_ns(shard->io);
+    bool is_held =
+        shard->slots != NULL && now_ns >= queue->free_until_ns && atomic_load(&shard->slots->key_holds) != 0;
+    if (is_held && queue->held_since_ns == 0)
+        queue->held_since_ns = now_ns;
+    if (is_held && (now_ns - queue->held_since_ns) / NS_PER_MS < HELD_MS_MAX)
+        return true;
+    if (queue->held_since_ns != 0)
+        queue->free_until_ns = now_ns + (now_ns - queue->held_since_ns);
+    queue->held_since_ns = 0;
+    return false;
+}
+
+static void run_job(struct shard *shard, struct migrate_job *job) {
+    enum migrate_step before = job->step;
+    if (job->pause.is_changing || job->pending_dumps != 0) {
+        job->progress_ms = migration__now_ms(shard);
+        return;
+    }
+    switch (job->step) {
+    case MIGRATE_QUEUED:
+        if ((job->previous != NULL ? job->previous->step != MIGRATE_DELETING
+                                   : gives_way(shard, shard->migration->queue)) ||
+            shares_key_with_older(shard->migration->queue, job))
+            return;
+        job->begun_ticks = cycles_now();
+        skip_moved_keys(job);
+        key_pause_set(shard, &job->pause, true);
+        job->step = MIGRATE_PAUSING;
+        return;
+    case MIGRATE_PAUSING: job->step = read_keys(shard, job); break;
+    case MIGRATE_CONFIRMING: job->step = confirm_values(shard, job); break;
+    case MIGRATE_CONNECTING: job->step = connect_job(shard, job); break;
+    case MIGRATE_SENDING: job->step = exchange(shard, job); break;
+    case MIGRATE_DELETING: break;
+    case MIGRATE_RESUMING:
+        link_remove(&job->link);
+        key_transfer_deinit(&job->transfer);
+        mem_free(job->argv);
+        mem_free(job);
+        return;
+    }
+    if (job->step != before)
+        migration__wake(shard);
+}
+
+/* ---- the queue ---- */
+
+void migrate_queue__add(struct shard *shard, struct message *message) {
+    for (struct migrate_job *job = CONTAINER_OF(message, struct migrate_job, message); job; job = job->next) {
+        job->pause = (struct key_pause){.has_key = job_has_key, .on_changed = on_changed};
+        link_push_back(&shard->migration->queue->jobs, &job->link);
+    }
+    migration__wake(shard);
+}
+
+void migrate_queue__end(struct shard *shard, struct message *message) {
+    for (struct migrate_job *job = CONTAINER_OF(message, struct migrate_job, message); job; job = job->next) {
+        dcheck(job->step == MIGRATE_DELETING);
+        job->step = MIGRATE_RESUMING;
+        key_pause_set(shard, &job->pause, false);
+    }
+}
+
+void migrate_queue__run(struct shard *shard) {
+    struct migrate_queue *queue = shard->migration->queue;
+    if (LIKELY(link_is_empty(&queue->jobs) && queue->idle_count == 0))
+        return;
+    queue->sockets.io = shard->io;
+    queue->sockets.tls = config_tls(shard->server->config)->tls_cluster ? shard->server->tls : NULL;
+    queue->sockets.source_ip = config_network(shard->server->config)->bind_source_addr;
+    outbound_flush(&queue->sockets);
+    close_idle_sockets(shard, queue);
+    LINK_FOR_EACH_SAFE (struct migrate_job, job, &queue->jobs, link)
+        run_job(shard, job);
+}
+
+struct migrate_queue *migrate_queue__new(struct shard *shard) {
+    static const struct outbound_ops ops = {on_target_data, on_target_end};
+    struct migrate_queue *queue = mem_zalloc(sizeof *queue);
+    link_init_head(&queue->jobs);
+    link_init_head(&queue->idle);
+    link_init_head(&queue->sockets.all);
+    queue->sockets.ops = &ops;
+    resolver_init(&queue->resolver, shard);
+    return queue;
+}
+
+void migrate_queue__free(struct migrate_queue *queue) {
+    resolver_deinit(&queue->resolver);
+    mem_free(queue);
+}
+
+void migration_stop_jobs(struct shard *shard) {
+    const struct migrate_queue *queue = shard->migration->queue;
+    SHARD_WAIT_UNTIL(shard, link_is_empty(&queue->jobs) && link_is_empty(&queue->sockets.all) &&
+                                queue->resolver.pending == 0);
+}
+
+unsigned migration_cached_sockets(const struct server *server) {
+    return server->shards[0]->migration->queue->idle_count;
+}

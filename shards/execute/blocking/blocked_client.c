@@ -1,0 +1,159 @@
+/* blocked_client.c: creates blocked clients and implements their state transitions.
+ *
+ *   I1  WAITING is left only by compare-and-swap, so exactly one contender wins.
+ *   I2  Only the claimer ends a claim. Others may only change CLAIMED to CONTENDED.
+ *   I3  DONE is final.
+ *
+ * Owners could instead ask the coordinator before popping, but during that round trip another client could take the
+ * element from the first in the queue. With the atomic state, the owner serves in the same step in which the key
+ * becomes ready, as Redis does. */
+#include "shards/execute/blocking/blocked_client.h"
+
+#include "core/base/keyhash.h"
+#include "core/base/mem.h"
+#include "shards/runtime/yield.h"
+
+/* An open-addressing set of entry indexes (plus one), at most half full. Finds duplicate keys. */
+struct entry_table {
+    unsigned *buckets;
+    size_t mask;
+};
+
+static struct entry_table entry_table_new(int key_count) {
+    size_t size = 2;
+    while (size < 2 * (size_t)key_count)
+        size *= 2;
+    return (struct entry_table){mem_zalloc(size * sizeof(unsigned)), size - 1};
+}
+
+/* Adds all[next]. Returns false if an earlier entry has the same key. */
+static bool entry_table_add(struct entry_table *table, const struct wait_queue_entry *all, unsigned next) {
+    size_t at = all[next].hash & table->mask;
+    for (; table->buckets[at]; at = (at + 1) & table->mask)
+        if (bytes_equal(all[table->buckets[at] - 1].name, all[next].name))
+            return false;
+    table->buckets[at] = next + 1;
+    return true;
+}
+
+/* Creates one entry per distinct key, grouped by part and otherwise in argument order. */
+static void make_entries(struct blocked_client *w, const struct exec *x, const struct exec_block *how,
+                         const unsigned *key_part) {
+    struct wait_queue_entry *all = mem_zalloc((size_t)how->key_count * sizeof *all);
+    struct entry_table table = entry_table_new(how->key_count);
+    unsigned count = 0;
+    w->parts = mem_zalloc(w->part_count * sizeof *w->parts);
+    for (unsigned p = 0; p < w->part_count; p++) {
+        struct blocked_client_part *part = &w->parts[p];
+        part->client = w;
+        part->entries = &all[count];
+        for (int k = 0; k < how->key_count; k++) {
+            struct bytes key = w->argv[how->first_key + k];
+            if (key_part && key_part[k] != p)
+                continue;
+            all[count] = (struct wait_queue_entry){
+                .part = part, .name = key, .hash = keyhash_hash(key, x->engine->hash_seed)};
+            if (!entry_table_add(&table, all, count))
+                continue;
+            count++;
+            part->entry_count++;
+        }
+    }
+    mem_free(table.buckets);
+}
+
+static struct blocked_client *make(const struct request *request, int argc, const struct bytes *argv) {
+    struct blocked_client *w = mem_zalloc(sizeof *w);
+    atomic_init(&w->state, BLOCKED_CLIENT_WAITING);
+    w->request = *request;
+
+    w->request.argc = argc;
+    w->request.argv = w->argv = request_copy_args(argc, argv);
+    /* The arguments now count towards maxmemory: they are no longer in transit, and may be kept for ever. */
+    mem_adjust_count((int64_t)mem_usable(w->argv));
+    timer_node_init(&w->timer);
+    return w;
+}
+
+struct blocked_client *blocked_client_new_for_acks(const struct request *request,
+                                                   const struct blocked_client_ack_ops *ack_ops,
+                                                   int64_t timeout_ms) {
+    struct blocked_client *w = make(request, request->argc, request->argv);
+    w->ack_ops = ack_ops;
+    w->timeout_ms = timeout_ms;
+    return w;
+}
+
+struct blocked_client *blocked_client_new(const struct exec *x, const struct request *request,
+                                          const struct exec_block *how, enum blocked_client_mode mode,
+                                          unsigned part_count, const unsigned *key_part) {
+    struct blocked_client *w = make(request, x->argc, how->argv ? how->argv : x->argv);
+    w->timeout_ms = how->timeout_ms;
+    w->retry_at_ms = how->retry_at_ms;
+    w->is_null_array = how->is_null_array;
+    w->needs_all_keys = how->needs_all_keys;
+    w->mode = mode;
+    must(command_has_type(x->command));
+    w->value_type = x->command->group;
+    w->part_count = part_count;
+    make_entries(w, x, how, key_part);
+    return w;
+}
+
+size_t blocked_client_bytes(const struct blocked_client *w) {
+    return sizeof *w + mem_usable(w->argv) + (w->parts != NULL ? mem_usable(w->parts[0].entries) : 0);
+}
+
+void blocked_client_free(struct blocked_client *w) {
+    if (w->parts != NULL)
+        mem_free(w->parts[0].entries);
+    mem_free(w->parts);
+    buf_deinit(&w->reply);
+    mem_adjust_count(-(int64_t)mem_usable(w->argv));
+    mem_free(w->argv);
+    mem_free(w);
+}
+
+/* Tries one transition. On failure, *state is the current state. */
+static bool transition(struct blocked_client *w, int *state, int to) {
+    YIELD_POINT();
+    bool has_moved = atomic_compare_exchange_strong_explicit(&w->state, state, to, memory_order_acq_rel,
+                                                             memory_order_acquire);
+    YIELD_POINT();
+    return has_moved;
+}
+
+bool blocked_client_claim(struct blocked_client *w) {
+    int state = BLOCKED_CLIENT_WAITING;
+    for (;;) {
+        if (state == BLOCKED_CLIENT_WAITING && transition(w, &state, BLOCKED_CLIENT_CLAIMED)) /* I1 */
+            return true;
+        if (state == BLOCKED_CLIENT_DONE || state == BLOCKED_CLIENT_CONTENDED)
+            return false;
+        if (state == BLOCKED_CLIENT_CLAIMED && transition(w, &state, BLOCKED_CLIENT_CONTENDED)) /* I2 */
+            return false;
+    }
+}
+
+bool blocked_client_release(struct blocked_client *w) {
+    int state = BLOCKED_CLIENT_CLAIMED;
+    if (transition(w, &state, BLOCKED_CLIENT_WAITING))
+        return false;
+    must(state == BLOCKED_CLIENT_CONTENDED);
+    atomic_store_explicit(&w->state, BLOCKED_CLIENT_WAITING, memory_order_release);
+    return true;
+}
+
+void blocked_client_finish(struct blocked_client *w) {
+    dcheck(atomic_load_explicit(&w->state, memory_order_relaxed) != BLOCKED_CLIENT_WAITING); /* I2 */
+    dcheck(!blocked_client_is_done(w));                                                      /* I3 */
+    YIELD_POINT();
+    atomic_store_explicit(&w->state, BLOCKED_CLIENT_DONE, memory_order_release); /* I3 */
+}
+
+enum blocked_client_race blocked_client_try_end(struct blocked_client *w) {
+    int state = BLOCKED_CLIENT_WAITING;
+    if (transition(w, &state, BLOCKED_CLIENT_DONE))
+        return BLOCKED_CLIENT_RACE_WON;
+    return state == BLOCKED_CLIENT_DONE ? BLOCKED_CLIENT_RACE_LOST : BLOCKED_CLIENT_RACE_BUSY;
+}

@@ -1,0 +1,33 @@
+/* cmd_fcall.c: FCALL and FCALL_RO. */
+#include "core/exec/exec.h"
+#include "core/script/script_library.h"
+#include "shards/execute/scripts/functions.h"
+#include "shards/execute/scripts/scripting.h"
+
+static void fcall_run(struct exec *x, bool is_read_only) {
+    struct functions_found found;
+    struct scripting_call call = {0};
+    if (!functions_find(x->host, x->argv[1], &found, x->out) ||
+        !scripting_read_keys(x, &call, BYTES_LIT("ERR Bad number of keys provided")))
+        return;
+    struct script_run run = {
+        .x = x,
+        .name = found.function->name,
+        .flags = found.function->flags | SCRIPT_HAS_FLAGS,
+        .is_function = true,
+        .is_read_only = is_read_only,
+    };
+    call.vm = found.vm;
+    call.function = found.function->function;
+    call.source = found.source;
+    call.is_reported = found.is_reported;
+    scripting_run(x->host, &run, &call);
+}
+
+void cmd_fcall(struct exec *x) {
+    fcall_run(x, false);
+}
+
+void cmd_fcall_ro(struct exec *x) {
+    fcall_run(x, true);
+}

@@ -1,0 +1,214 @@
+/* execute.c: runs a request on a shard's engine. Read this file first.
+ *
+ * Every request that needs only this shard comes through execute_request, whether it is local, from a batch, or one
+ * part of a fan-out. While no key is locked, which is the normal case, it runs at once and locking costs one
+ * comparison.
+ *
+ * A key's *owner* is the shard that holds it. A request's *coordinator* is the shard that holds the client's
+ * connection. The coordinator has already *admitted* the request: it has checked the arity, the permissions and
+ * maxmemory. Other files explain the baton and visits (baton.h), multicasts and the serial order (delivery.h), and log
+ * sequence numbers, or LSNs (commit.c).
+ *
+ * The txn_* files are for requests that need several shards at once. plan.c chooses one of three main ways, listed here
+ * from the cheapest:
+ *
+ *   txn_one_phase.h   each owner runs its own commands      an EXEC of INCR a and INCR b
+ *   txn_lend.h        the keys move to the coordinator      RENAME a b; the same EXEC after WATCH a
+ *   txn_global.h      the coordinator stops the shards      an EXEC with DBSIZE
+ *
+ * Such requests lock keys (key_locks.h), and so make other requests wait. Suppose `RENAME a b` has lent `a` to its
+ * coordinator, and three requests then arrive on the owner of `a`:
+ *
+ *   GET a      waits in the queue of `a` (lock_wait.h), and replies later
+ *   GET x      runs at once, although it arrived later
+ *   DBSIZE     may use keys that it does not name, so it waits for the shard lock, which covers all keys (ADR 10)
+ *
+ *   execute_request --> locked or cold? --yes--> lock_wait_begin ... execute_request_unlocked
+ *                           | no                                               |
+ *                           v                                                  |
+ *                     maxmemory, slot  <---------------------------------------+
+ *                           v
+ *                     commit_begin, call_run, wait_queue_serve, commit_end
+ *
+ *   I1  A request runs only when no other request holds a lock that it needs.
+ *   I2  Requests that use the same key run in the order of their arrival, apart from the exceptions in lock_wait.h and
+ *       incremental.c.
+ *   I3  The blocked clients that a request wakes are served before any other request, under the same LSN. */
+#include "shards/execute/txn/execute.h"
+
+#include "core/base/keyhash.h"
+#include "core/command/command_id.h"
+#include "core/config/sections/memory.h"
+#include "core/exec/lent.h"
+#include "shards/execute/blocking/wait_queue.h"
+#include "shards/execute/command/call.h"
+#include "shards/execute/command/commit_command.h"
+#include "shards/execute/txn/lock_wait.h"
+#include "shards/execute/txn/txn_one_phase.h"
+#include "shards/execute/txn/txn_pop.h"
+#include "shards/execute/txn/txn_retry.h"
+#include "shards/execute/txn/watch.h"
+#include "shards/request/commit/effect_log.h"
+#include "shards/request/inflight/request_keys.h"
+#include "shards/request/slots/slot_check.h"
+#include "shards/request/stats/stats.h"
+#include "shards/runtime/server.h"
+#include "shards/runtime/shard.h"
+#include "shards/storage/flash/tier_fetch.h"
+#include "shards/storage/memory/eviction.h"
+
+enum { EXECUTE_HASHES = 64 };
+
+/* True if the request must wait for a lock (I1). */
+static bool execute_must_wait(struct shard *shard, const struct request *r) {
+    if (lock_wait_needs_shard_lock(shard, r))
+        return !key_locks_may_pass(&shard->locks, lock_wait_passing(r));
+    /* FUNCTION DELETE must not overtake a snapshot or a global transaction, nor ACL SETUSER interrupt one. */
+    if (r->command->scope == SCOPE_NODE)
+        return (r->command->flags & CMD_WRITE) || r->command->parent == COMMAND_ACL;
+    bool has_keys = r->command->keyspec_count != 0 || r->command->scope == SCOPE_SUBSCRIBERS;
+    if (!has_keys && r->multi == NULL)
+        return false;
+    uint64_t hashes[EXECUTE_HASHES];
+    unsigned count = request_key_hashes(shard, r, hashes, EXECUTE_HASHES);
+    if (count > EXECUTE_HASHES)
+        return true;
+    for (unsigned i = 0; i < count; i++)
+        if (key_locks_is_locked(&shard->locks, hashes[i]))
+            return true;
+    return false;
+}
+
+/* Runs the call, and then serves the blocked clients that it has woken (I3). Outputs the LSN that the reply depends on
+ * (commit.h). Returns true if the reply was appended. */
+ATTR_HOT_INLINE bool execute_call(struct shard *shard, const struct call *call, uint64_t *lsn_out) {
+    const struct request *r = call->request;
+    if (UNLIKELY(shard->has_lsns))
+        commit_begin(shard, r);
+    effect_log_next_request(shard);
+    enum call_result result = call_run(shard, call);
+    effect_log_next_request(shard);
+    if (UNLIKELY(result == CALL_RETRY))
+        txn_retry(shard, r);
+    bool has_woken = wait_queue_is_due(shard->wait_queue);
+    if (UNLIKELY(has_woken)) {
+        shard_update_clock(shard);
+        wait_queue_serve(shard);
+    }
+    *lsn_out = UNLIKELY(shard->has_lsns) ? commit_end(shard, r) : 0;
+    if (UNLIKELY(has_woken))
+        wait_queue_send_replies(shard, *lsn_out);
+    return result == CALL_DONE;
+}
+
+static bool execute_now(struct shard *shard, const struct request *r, struct buf *out, uint64_t *lsn_out) {
+    return execute_call(shard, &(struct call){.request = r, .reply = out}, lsn_out);
+}
+
+/* Runs a blocking pop on one key, as if its other keys were missing (txn_pop.h). */
+ATTR_NOINLINE static bool execute_one_key(struct shard *shard, const struct request *r, struct buf *out,
+                                          uint64_t *lsn_out) {
+    struct lent_set one = {.only_key = txn_pop_get_key(r)};
+    if (one.only_key != NULL)
+        return execute_call(shard, &(struct call){.request = r, .reply = out, .keys.lent = &one}, lsn_out);
+    txn_retry(shard, r);
+    return false;
+}
+
+bool execute_check_slot(struct shard *shard, const struct request *r, struct buf *out) {
+    struct resp_out reply;
+    resp_out_init(&reply, out, r->proto);
+    if (slot_check_allows(shard, r, &reply))
+        return true;
+    struct multi_batch *batch = r->multi;
+    if (batch == NULL)
+        return false;
+    for (unsigned i = 0; i < batch->watched.count; i++) {
+        const struct key_ref *key = &batch->watched.items[i];
+        (void)watch_take(shard->server->shards[key->owner], batch->watcher, key->db, key->name,
+                         keyhash_hash(key->name, shard->engine.hash_seed));
+    }
+    multi_batch_free(batch);
+    return false;
+}
+
+/* Runs the request unless it is redirected. Only requests whose slot is not stable (slot_check.h) come here. */
+ATTR_NOINLINE static bool execute_in_slot(struct shard *shard, const struct request *r, struct buf *out,
+                                          uint64_t *lsn_out) {
+    size_t before = out->len;
+    if (execute_check_slot(shard, r, out))
+        return execute_now(shard, r, out, lsn_out);
+    /* After ASK the client writes to the other node, so the deletion of the key here must survive a crash. */
+    bool is_ask = out->len - before > 4 && memcmp(out->ptr + before, "-ASK ", 5) == 0;
+    *lsn_out = is_ask ? commit_await_all(shard, r) : 0;
+    return true;
+}
+
+/* A pop that tries one key needs no slot check: its keys have several owners, so it has no slot. */
+bool execute_request_unlocked(struct shard *shard, const struct request *r, struct buf *out,
+                              uint64_t *lsn_out) {
+    if (UNLIKELY(r->flags & REQUEST_MAY_BLOCK) && wait_queue_would_overtake(shard, r)) {
+        txn_retry_after_blocked(shard, r, shard->index);
+        return false;
+    }
+    if (r->flags & REQUEST_ONE_KEY)
+        return execute_one_key(shard, r, out, lsn_out);
+    if (UNLIKELY(slot_check_is_needed(shard, r)))
+        return execute_in_slot(shard, r, out, lsn_out);
+    return execute_now(shard, r, out, lsn_out);
+}
+
+/* True if memory may have been used since the request was admitted. */
+static inline bool execute_has_waited(const struct shard *shard, const struct request *r) {
+    return r->to.coordinator != shard->index || shard->running.message || shard->holder;
+}
+
+bool execute_check_maxmemory(struct shard *shard, const struct request *r, struct buf *out) {
+    bool has_waited = execute_has_waited(shard, r);
+    if (has_waited && r->multi != NULL && request_may_write(r))
+        (void)eviction_free_memory(shard); /* only admission can refuse a transaction */
+    if (!(r->command->flags & CMD_DENYOOM) || !has_waited || eviction_free_memory(shard) || r->to.fanout ||
+        (r->flags & REQUEST_FROM_PRIMARY))
+        return true;
+    struct resp_out reply;
+    resp_out_init(&reply, out, r->proto);
+    resp_err(&reply, REPLY_ERR_OOM);
+    stats_record_rejected(shard, r->command, reply_err_text(REPLY_ERR_OOM));
+    return false;
+}
+
+ATTR_NOINLINE static bool execute_within_limit(struct shard *shard, const struct request *r, struct buf *out,
+                                               uint64_t *lsn_out) {
+    return (config_memory(shard->engine.config)->maxmemory != 0 && !execute_check_maxmemory(shard, r, out)) ||
+           execute_request_unlocked(shard, r, out, lsn_out);
+}
+
+/* The slow path of execute_request, for when some key is locked or cold, or the request may block or is part of a
+ * transaction. */
+ATTR_NOINLINE static bool execute_beside_txns(struct shard *shard, const struct request *r, struct buf *out,
+                                              bool is_cold, uint64_t *lsn_out) {
+    bool must_wait = is_cold || (!key_locks_is_empty(&shard->locks) && execute_must_wait(shard, r));
+    if ((r->flags & REQUEST_SHARES_CLOCK) && !txn_one_phase_admit(shard, r, must_wait))
+        return false;
+    if (!must_wait)
+        return execute_within_limit(shard, r, out, lsn_out);
+    lock_wait_begin(shard, r);
+    return false;
+}
+
+/* This function is inlined into the loops over a connection's pipelined commands and over a batch, which then save
+ * their registers only once. */
+ATTR_LINK_INLINE bool execute_request(struct shard *shard, const struct request *r, struct buf *out,
+                                      uint64_t *lsn_out) {
+    shard_assert_baton(shard);
+    *lsn_out = 0;
+    if (shard->tier != NULL && UNLIKELY(tier_fetch_is_needed(shard, r)))
+        return execute_beside_txns(shard, r, out, true, lsn_out);
+    if (UNLIKELY((r->flags & (REQUEST_SHARES_CLOCK | REQUEST_ONE_KEY | REQUEST_MAY_BLOCK)) ||
+                 !key_locks_is_empty(&shard->locks)))
+        return execute_beside_txns(shard, r, out, false, lsn_out);
+    if (UNLIKELY(config_memory(shard->engine.config)->maxmemory != 0 && execute_has_waited(shard, r)) ||
+        UNLIKELY(slot_check_is_needed(shard, r)))
+        return execute_within_limit(shard, r, out, lsn_out);
+    return execute_call(shard, &(struct call){.request = r, .reply = out, .is_in_ram = true}, lsn_out);
+}

@@ -1,0 +1,33 @@
+/* keys.c: locks, then fetches. */
+#include "shards/execute/txn/keys.h"
+
+#include "shards/runtime/shard.h"
+#include "shards/storage/flash/tier_fetch.h"
+
+static void keys_on_fetched(struct shard *shard, void *ctx) {
+    struct key_claim *claim = ctx;
+    claim->is_ready = true;
+    claim->on_ready(shard, claim);
+}
+
+static void keys_on_locked(struct shard *shard, struct lock_waiter *waiter) {
+    struct key_claim *claim = CONTAINER_OF(waiter, struct key_claim, waiter);
+    if (UNLIKELY(shard->tier != NULL))
+        claim->fetch = tier_fetch_begin(shard, claim->request, keys_on_fetched, claim);
+    if (LIKELY(claim->fetch == NULL))
+        keys_on_fetched(shard, claim);
+}
+
+void keys_acquire(struct shard *shard, struct key_claim *claim, const uint64_t *hashes, unsigned count) {
+    claim->waiter.on_ready = keys_on_locked;
+    claim->fetch = NULL;
+    claim->is_ready = false;
+    key_locks_enter(&shard->locks, &claim->waiter, hashes, count, shard->host.now_ms);
+}
+
+void keys_release(struct shard *shard, struct key_claim *claim) {
+    dcheck(claim->is_ready);
+    if (UNLIKELY(claim->fetch != NULL))
+        tier_fetch_end(shard, claim->fetch);
+    key_locks_leave(&shard->locks, &claim->waiter);
+}

@@ -1,0 +1,18 @@
+/* keys.h: the one way in which a request that cannot run at once gets its keys.
+ *
+ * That takes two steps, and either may wait. First the request gets the locks (key_locks.h), which keep its place in
+ * the serial order. Then the cold values among its keys are fetched from flash, all at the same time. Which values
+ * these are is known only after the first step, because an older request may rename a key or swap two databases.
+ *
+ * A waiting command (lock_wait.h), an owner that lends keys (txn_lend.h) and a global transaction (txn_global.h) all
+ * come here. The caller holds the shard's baton. */
+#pragma once
+
+#include "shards/request/inflight/key_claim.h"
+
+/* Requests the locks with these hashes, or the shard lock if `count` is 0. Set the claim's `request` and on_ready
+ * first. Borrows the claim until keys_release. on_ready is called from a later key_locks_run_ready at the earliest. */
+void keys_acquire(struct shard *shard, struct key_claim *claim, const uint64_t *hashes, unsigned count);
+
+/* Releases the locks of a ready claim, and frees what was fetched. key_locks_run_ready must follow. */
+void keys_release(struct shard *shard, struct key_claim *claim);

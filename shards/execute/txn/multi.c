@@ -1,0 +1,225 @@
+/* multi.c: a connection's queued commands and watched keys.
+ *
+ *   I1  shard_conn.multi exists exactly while MULTI is open or a key is watched.
+ *   I2  WATCH sets conn->wait_position: later commands are routed only after the owners have registered it. An unwatch
+ *       message therefore cannot overtake it.
+ *   I3  EXEC carries the watched keys and unwatches them where it runs. Every other path sends unwatch messages.
+ *   I4  Keys of the connection's own shard are unwatched at once. A WATCH of such a key does not pass through the
+ *       inbox, so it could overtake an unwatch message, which would then remove the new watch. */
+#include "shards/execute/txn/multi.h"
+
+#include "core/base/keyhash.h"
+#include "core/base/mem.h"
+#include "core/base/num.h"
+#include "core/command/command_id.h"
+#include "shards/execute/txn/watch.h"
+#include "shards/request/inflight/key_list.h"
+#include "shards/request/inflight/multi_batch.h"
+#include "shards/request/stats/monitor.h"
+#include "shards/runtime/server.h"
+
+enum { MULTI_WATCH_BYTES = 64 }; /* approximate memory per watched key, excluding its name */
+
+struct multi {
+    struct multi_batch *queue; /* NULL: not between MULTI and EXEC */
+    bool is_aborted;           /* a command was refused */
+    int db;                    /* the database that is selected after the queued commands */
+    struct key_list watched;   /* owns the key names */
+    size_t watched_bytes;      /* what the watched keys add to conn->feature_bytes */
+    bool is_watching;          /* the connection is counted in watching_clients */
+};
+
+/* ---- queueing ---- */
+
+static struct multi *multi_get(struct conn *conn) {
+    if (!shard_conn_of(conn)->multi)
+        shard_conn_of(conn)->multi = mem_zalloc(sizeof *shard_conn_of(conn)->multi);
+    return shard_conn_of(conn)->multi;
+}
+
+/* Updates what the connection and its shard record of the state, and frees the state if it is empty (I1). */
+static void multi_sync_conn(struct conn *conn) {
+    struct multi *multi = shard_conn_of(conn)->multi;
+    shard_conn_of(conn)->is_queueing = multi->queue != NULL;
+    conn->multi_bytes = multi->queue ? multi->queue->bytes : 0;
+    ((struct shard *)conn->host->ctx)->watch->watching_clients +=
+        (unsigned)(multi->watched.count != 0) - (unsigned)multi->is_watching;
+    multi->is_watching = multi->watched.count != 0;
+    if (!multi->is_watching) {
+        conn->feature_bytes -= multi->watched_bytes;
+        multi->watched_bytes = 0;
+    }
+    if (multi->queue || multi->watched.count)
+        return;
+    key_list_deinit(&multi->watched);
+    mem_free(multi);
+    shard_conn_of(conn)->multi = NULL;
+}
+
+bool multi_should_queue(const struct conn *conn, const struct command *command) {
+    return shard_conn_of(conn)->is_queueing && !command_has(command, TRAIT_NOT_QUEUED);
+}
+
+void multi_queue(struct conn *conn, const struct command *command, int argc, const struct bytes *argv) {
+    const struct shard *shard = conn->host->ctx;
+    int64_t db;
+    if (command->id == COMMAND_SELECT && num_parse_int(argv[1], &db) && db >= 0 &&
+        db < shard->engine.db_count)
+        shard_conn_of(conn)->multi->db = (int)db;
+    if (shard_conn_of(conn)->multi->is_aborted) /* EXEC will abort anyway */
+        return;
+    multi_batch_add(shard_conn_of(conn)->multi->queue, command, argc, argv, conn->host->arg_blobs);
+    multi_sync_conn(conn);
+}
+
+int multi_db(const struct conn *conn) {
+    return shard_conn_of(conn)->is_queueing ? shard_conn_of(conn)->multi->db : conn->db;
+}
+
+bool multi_is_aborted(const struct conn *conn) {
+    return shard_conn_of(conn)->is_queueing && shard_conn_of(conn)->multi->is_aborted;
+}
+
+void multi_mark_aborted(struct conn *conn) {
+    if (UNLIKELY(shard_conn_of(conn)->is_queueing))
+        shard_conn_of(conn)->multi->is_aborted = true;
+}
+
+const struct multi_batch *multi_executed(const struct conn *conn, const struct command *command) {
+    return UNLIKELY(shard_conn_of(conn)->is_queueing) && command->id == COMMAND_EXEC
+               ? shard_conn_of(conn)->multi->queue
+               : NULL;
+}
+
+uint32_t multi_flags(const struct conn *conn, const struct command *command) {
+    const struct multi_batch *queue = multi_executed(conn, command);
+    return command->flags | (queue != NULL ? queue->flags : 0);
+}
+
+bool multi_open(struct conn *conn) {
+    if (shard_conn_of(conn)->is_queueing)
+        return false;
+    multi_get(conn)->queue = multi_batch_new();
+    shard_conn_of(conn)->multi->db = conn->db;
+    multi_sync_conn(conn);
+    return true;
+}
+
+/* ---- UNWATCH and DISCARD ---- */
+
+struct unwatch_message {
+    struct message message;
+    struct multi_batch *batch; /* the keys to unwatch on one owner */
+};
+
+static void multi_on_unwatch(struct shard *shard, struct message *message) {
+    struct unwatch_message *unwatch = CONTAINER_OF(message, struct unwatch_message, message);
+    (void)watch_take_all(unwatch->batch, shard);
+    multi_batch_free(unwatch->batch);
+    mem_free(unwatch);
+}
+
+void multi_unwatch(struct conn *conn) {
+    struct multi *multi = shard_conn_of(conn)->multi;
+    if (!multi || multi->watched.count == 0)
+        return;
+    struct shard *shard = conn->host->ctx;
+    struct multi_batch **of_owner = mem_zalloc(shard->server->shard_count * sizeof(struct multi_batch *));
+    for (unsigned i = 0; i < multi->watched.count; i++) {
+        const struct key_ref *ref = &multi->watched.items[i];
+        if (!of_owner[ref->owner]) {
+            of_owner[ref->owner] = multi_batch_new();
+            of_owner[ref->owner]->watcher = conn;
+        }
+        key_list_add(&of_owner[ref->owner]->watched, shard->server, ref->name, ref->db);
+    }
+    for (unsigned i = 0; i < shard->server->shard_count; i++) {
+        if (!of_owner[i])
+            continue;
+        struct unwatch_message *unwatch = mem_zalloc_uncounted(sizeof *unwatch);
+        unwatch->message.run = multi_on_unwatch;
+        unwatch->batch = of_owner[i];
+        if (i == shard->index) /* I4 */
+            multi_on_unwatch(shard, &unwatch->message);
+        else
+            shard_send(shard, i, &unwatch->message); /* I2 */
+    }
+    mem_free(of_owner);
+    multi->watched.count = 0;
+    multi_sync_conn(conn);
+}
+
+bool multi_discard(struct conn *conn) {
+    if (!shard_conn_of(conn)->is_queueing)
+        return false;
+    multi_batch_free(shard_conn_of(conn)->multi->queue);
+    shard_conn_of(conn)->multi->queue = NULL;
+    shard_conn_of(conn)->multi->is_aborted = false;
+    multi_sync_conn(conn);
+    multi_unwatch(conn);
+    return true;
+}
+
+void multi_free(struct conn *conn) {
+    if (!multi_discard(conn))
+        multi_unwatch(conn);
+}
+
+void multi_monitor(struct shard *shard, const struct conn *conn, const struct command *command, int argc,
+                   const struct bytes *argv) {
+    const struct multi_batch *queue = multi_executed(conn, command);
+    for (unsigned i = 0; queue && i < queue->count; i++)
+        monitor_feed(shard, conn, queue->items[i].command, queue->items[i].argc, queue->items[i].argv);
+    monitor_feed(shard, conn, command, argc, argv);
+}
+
+/* ---- WATCH ---- */
+
+static bool multi_is_watched(const struct multi *multi, struct bytes name, int db) {
+    for (unsigned i = 0; i < multi->watched.count; i++)
+        if (multi->watched.items[i].db == db && bytes_equal(multi->watched.items[i].name, name))
+            return true;
+    return false;
+}
+
+unsigned multi_watch_count(const struct conn *conn) {
+    const struct multi *multi = shard_conn_of(conn)->multi;
+    return multi != NULL ? multi->watched.count : 0;
+}
+
+void multi_watch(struct shard *shard, struct conn *conn, const struct request *r) {
+    struct multi *multi = multi_get(conn);
+    for (int i = 1; i < r->argc; i++) {
+        if (multi_is_watched(multi, r->argv[i], r->db))
+            continue;
+        char *name = mem_alloc(r->argv[i].len + 1);
+        memcpy(name, r->argv[i].ptr, r->argv[i].len);
+        key_list_add(&multi->watched, shard->server, bytes_of(name, r->argv[i].len), r->db);
+        size_t bytes = MULTI_WATCH_BYTES + 2 * r->argv[i].len;
+        multi->watched_bytes += bytes;
+        conn->feature_bytes += bytes;
+    }
+    multi_sync_conn(conn);
+}
+
+/* ---- EXEC ---- */
+
+const struct multi_batch *multi_queued(const struct conn *conn) {
+    return shard_conn_of(conn)->multi->queue;
+}
+
+struct multi_batch *multi_take(struct conn *conn, int db) {
+    struct multi *multi = shard_conn_of(conn)->multi;
+    if (multi->is_aborted) {
+        multi_discard(conn);
+        return NULL;
+    }
+    struct multi_batch *batch = multi->queue;
+    batch->db = db;
+    batch->watched = multi->watched; /* I3 */
+    batch->watcher = batch->watched.count ? conn : NULL;
+    multi->queue = NULL;
+    key_list_init(&multi->watched);
+    multi_sync_conn(conn);
+    return batch;
+}

@@ -1,0 +1,566 @@
+/* txn_global.c: stops shards, runs one command and resumes them. txn_global.h has the steps.
+ *
+ *   I1  From grant to release, the transaction holds the shard lock of each of its shards: no other command accesses a
+ *       key there, and none is lent.
+ *   I2  The coordinator's own thread holds the batons of those shards exactly while it runs the handler and finishes
+ *       the parts. It sets each shard's wanted_by first. By I1 no other transaction writes that word until it is
+ *       cleared.
+ *   I3  The shards and the coordinator have the same time while the handler runs.
+ *   I4  A command that may write reserves an AOF frame on each shard on arrival. The frames are filled together, and
+ *       recovery keeps all parts or none.
+ *   I5  The handler delivers Pub/Sub messages and keyspace events directly, so no older event may be in transit. With
+ *       events on, one more message therefore passes through each shard's inbox after the grants. Events for shards
+ *       that are not stopped are sent as usual.
+ *   I6  No connection is moving between shards: moves are excluded from before the shard locks are requested.
+ *   I7  Transactions that hold back the clients do not hold back each other, and a drain does not wait for them. Each
+ *       is therefore checked like a retry when it is about to run.
+ *   I8  A coordinator that is not stopped works as for lent keys: it uses none of its own keys, and has no frame.
+ *   I9  In a partial stop, each engine's effects buffer holds exactly the effects of the attempt, so that a rollback
+ *       can truncate it.
+ *
+ * A thread that wakes during the handler cannot use its engine, because it must first reacquire its baton (I2).
+ *
+ * Fetching each key by message instead would cost a round trip per key and need handlers that can be suspended. */
+#include "shards/execute/txn/txn_global.h"
+
+#include "core/base/mem.h"
+#include "core/base/min_max.h"
+#include "core/base/time_units.h"
+#include "core/exec/key_view.h"
+#include "shards/execute/blocking/wait_queue.h"
+#include "shards/execute/command/call.h"
+#include "shards/execute/command/commit_command.h"
+#include "shards/execute/command/effect_reservation.h"
+#include "shards/execute/txn/execute.h"
+#include "shards/execute/txn/keys.h"
+#include "shards/execute/txn/txn_retry.h"
+#include "shards/pubsub/tracking.h"
+#include "shards/request/gate/client_pause.h"
+#include "shards/request/gate/gate.h"
+#include "shards/request/inflight/drain.h"
+#include "shards/request/inflight/linked_keys.h"
+#include "shards/request/inflight/multi_batch.h"
+#include "shards/request/inflight/reply.h"
+#include "shards/request/inflight/request_keys.h"
+#include "shards/request/inflight/scatter_gather.h"
+#include "shards/runtime/callback.h"
+#include "shards/runtime/cycles.h"
+#include "shards/runtime/injected_bugs.h"
+#include "shards/runtime/server.h"
+#include "shards/runtime/visit.h"
+#include "shards/storage/memory/held_usage.h"
+#include "shards/storage/memory/output_limit.h"
+#include "shards/storage/persistence/aof.h"
+
+#include <sched.h>
+
+/* While a script is slow: how long to wait for a baton, and then before the next try. */
+enum { TXN_GLOBAL_PATIENCE_NS = 10 * NS_PER_MS };
+
+/* The ticket of a transaction that has yielded. It cannot reach a safepoint, so it counts as the oldest. */
+enum { TXN_GLOBAL_RUNNING = 1 };
+
+/* The state of a transaction on one of its shards. */
+struct txn_global_part {
+    struct callback arrival;
+    struct message message;
+    struct key_claim claim;
+    struct txn_global *txn;
+    struct shard *owner;
+    struct effect_reservation reservation; /* I4 */
+    struct buf effects;                    /* the engine's effects, set aside during a yield (I9) */
+    int effects_db;                        /* the selected database at the end of `effects` */
+    uint64_t lsn;                          /* the LSN of this shard that the reply depends on */
+};
+
+struct txn_global {
+    struct link due;        /* in shard->global_txns->ready */
+    struct request request; /* request.argv points to the copy in `argv` */
+    struct bytes *argv;
+    uint64_t id;
+    uint64_t begun_ticks;
+    uint64_t ticket;     /* not 0; differs between coordinators, and is lower for an older transaction */
+    int64_t next_try_ns; /* when to try again to take the batons; 0: now */
+    struct shard_stop stop;
+    struct shard_random random; /* the generators that the handler uses instead of the coordinator's */
+    unsigned part_count;
+    atomic_uint pending; /* parts without a grant */
+    bool is_flushed;     /* the additional messages of I5 have been sent */
+    bool holds_clients;
+    bool is_linking;
+    bool accesses_keys;       /* false for the transaction with which a sentinel changes the role */
+    bool has_requested_locks; /* step 1 of txn_global.h is done */
+    struct txn_global_part *parts;
+    struct effect_reservation no_frame; /* I8 */
+    struct buf reply;
+    struct drain drain; /* with holds_clients, precedes the requests for the shard locks */
+};
+
+/* ---- start ---- */
+
+static void txn_global_on_arrival(struct shard *shard, struct callback *arrival);
+
+static void txn_global_schedule(struct shard *shard, struct txn_global *txn) {
+    link_push_back(&shard->global_txns->ready, &txn->due); /* I2: the shard's own thread runs it */
+    atomic_store_explicit(&shard->wants_owner, true, memory_order_release);
+}
+
+static void txn_global_request_locks(struct shard *shard, struct txn_global *txn) {
+    txn->has_requested_locks = true;
+    for (unsigned i = 0; i < txn->part_count; i++)
+        outbox_add_callback(shard, txn->parts[i].owner->index, &txn->parts[i].arrival, i,
+                            request_may_write(&txn->request) ? REQUEST_MAY_WRITE : 0);
+}
+
+static void txn_global_on_drained(struct shard *shard, struct drain *drain) {
+    txn_global_schedule(shard, CONTAINER_OF(drain, struct txn_global, drain));
+}
+
+static void txn_global_on_held(struct shard *shard, struct scatter_gather *gather,
+                               ATTR_UNUSED struct resp_out *out) {
+    struct txn_global *txn = scatter_gather_input(gather);
+    txn->drain.on_done = txn_global_on_drained;
+    drain_start(shard, &txn->drain);
+}
+
+static void txn_global_hold(struct shard *shard, ATTR_UNUSED const void *input, ATTR_UNUSED void *result) {
+    client_pause_hold(shard);
+}
+
+void txn_global_begin(struct shard *shard, const struct request *request, const struct shard_set *shards,
+                      const struct shard_random *random, bool is_linking) {
+    struct txn_global *txn = mem_zalloc_uncounted(sizeof *txn);
+    txn->id = shard_next_txn_id(shard);
+    txn->part_count = shard_set_count(shards);
+    must(txn->part_count != 0);
+    atomic_init(&txn->pending, txn->part_count);
+    txn->stop = (struct shard_stop){*shards, shard->index, txn->part_count != shard->server->shard_count};
+    struct txn_global_part *part = txn->parts = mem_alloc_uncounted(txn->part_count * sizeof *txn->parts);
+    SHARD_SET_FOR_EACH (i, shards)
+        *part++ = (struct txn_global_part){.arrival.run = txn_global_on_arrival,
+                                           .txn = txn,
+                                           .owner = shard->server->shards[i],
+                                           .effects_db = -1};
+    if (random != NULL)
+        txn->random = *random;
+    txn->is_linking = is_linking;
+    txn->request = *request;
+    txn->request.stop_count++;
+    txn->request.argv = txn->argv = request_copy_args(request->argc, request->argv);
+    txn->accesses_keys = request->multi == NULL || request->multi->keys.count != 0 ||
+                         request_has_undeclared_keys(shard, request);
+    shard->counters.txns++;
+    if (!INJECTED(MOVE_IN_GLOBAL))
+        scatter_gather_enter_gate(shard->server); /* I6 */
+    txn->begun_ticks = cycles_now();
+    txn->ticket = (uint64_t)shard->engine.now_us << TXN_ID_SHARD_BITS | shard->index;
+    static const struct scatter_gather_ops hold = {.collect = txn_global_hold, .finish = txn_global_on_held};
+    txn->holds_clients = (request->flags & REQUEST_HOLDS_CLIENTS) && !INJECTED(NO_HOLD);
+    must(!txn->holds_clients || !txn->stop.is_partial);
+    if (txn->holds_clients)
+        scatter_gather_start_silent(shard, &hold, txn);
+    else
+        txn_global_request_locks(shard, txn);
+}
+
+/* ---- on each of the shards: the shard lock ---- */
+
+static void txn_global_grant(struct shard *shard, struct message *message);
+
+static void txn_global_on_granted(struct shard *shard, struct message *message) {
+    struct txn_global *txn = CONTAINER_OF(message, struct txn_global_part, message)->txn;
+    if (shard->engine.ops.on_event != NULL && !txn->is_flushed) { /* I5 */
+        txn->is_flushed = true;
+        atomic_store_explicit(&txn->pending, txn->part_count, memory_order_relaxed);
+        for (unsigned i = 0; i < txn->part_count; i++) {
+            txn->parts[i].message.run = txn_global_grant;
+            shard_send(shard, txn->parts[i].owner->index, &txn->parts[i].message);
+        }
+        return;
+    }
+    txn_global_schedule(shard, txn);
+}
+
+/* Records that this shard has granted its shard lock. Only the last shard tells the coordinator. Its message follows
+ * all that the others have sent before (delivery.h). */
+static void txn_global_grant(struct shard *shard, struct message *message) {
+    struct txn_global_part *part = CONTAINER_OF(message, struct txn_global_part, message);
+    shard_send_collected(shard);
+    YIELD_POINT();
+    if (atomic_fetch_sub(&part->txn->pending, 1) != 1)
+        return;
+    part->message.run = txn_global_on_granted;
+    shard_send(shard, part->txn->stop.coordinator, &part->message);
+}
+
+static void txn_global_on_locked(struct shard *shard, struct key_claim *claim) {
+    txn_global_grant(shard, &CONTAINER_OF(claim, struct txn_global_part, claim)->message);
+}
+
+static void txn_global_on_arrival(struct shard *shard, struct callback *arrival) {
+    struct txn_global_part *part = CONTAINER_OF(arrival, struct txn_global_part, arrival);
+    const struct txn_global *txn = part->txn;
+    effect_reservation_reserve_part(shard, &part->reservation, &txn->request, txn->id,
+                                    request_may_write(&txn->request) ? &txn->stop.shards : NULL); /* I4 */
+    shard->counters.stops++;
+    part->claim.request = &txn->request;
+    part->claim.on_ready = txn_global_on_locked;
+    keys_acquire(shard, &part->claim, NULL, 0); /* I1 */
+    key_locks_run_ready(shard, &shard->locks);
+}
+
+/* ---- batons ---- */
+
+void txn_global_safepoint(struct shard *shard) {
+    if (LIKELY(atomic_load_explicit(&shard->wanted_by, memory_order_relaxed) == 0))
+        return;
+    baton_release(&shard->baton);
+    for (unsigned spins = 0; atomic_load_explicit(&shard->wanted_by, memory_order_acquire) != 0; spins++)
+        baton_pause(spins);
+    baton_reacquire(&shard->baton);
+}
+
+/* Asks the transaction's shards to release their batons at their next safepoint, or withdraws that with a ticket of
+ * 0. */
+static void txn_global_want(const struct shard *shard, const struct txn_global *txn, uint64_t ticket) {
+    for (unsigned i = 0; i < txn->part_count; i++)
+        if (txn->parts[i].owner != shard)
+            atomic_store(&txn->parts[i].owner->wanted_by, ticket); /* I2 */
+}
+
+/* Releases the batons of the first `count` parts. Shards that have work are woken instead of visited, so that they do
+ * it in parallel. */
+static void txn_global_release_batons(struct shard *shard, const struct txn_global *txn, unsigned count) {
+    mem_use_heap(shard->engine.heap);
+    shard->stop = NULL;
+    txn_global_want(shard, txn, 0); /* before the next transaction can get its grants */
+    for (unsigned i = 0; i < count; i++) {
+        struct shard *other = txn->parts[i].owner;
+        if (other == shard)
+            continue;
+        other->stop = NULL;
+        visit_finish(shard, other);
+        bool has_work = sequencer_release_baton(&other->sequencer, &other->baton);
+        visit_wake_owner(shard, other);
+        if (has_work)
+            visit_wake(shard, other);
+    }
+}
+
+static bool txn_global_has_slow_script(const struct server *server) {
+    return atomic_load_explicit(&server->slow_scripts, memory_order_relaxed) != 0 ||
+           atomic_load_explicit(&server->busy_shards, memory_order_relaxed) != 0;
+}
+
+/* Waits for one baton. Returns false if the transaction must back off, for one of two reasons. An older transaction may
+ * want this coordinator's baton. Or a script on other keys may occupy the owner's thread; it may not end before SCRIPT
+ * KILL, which the shards that wait here must be able to receive. */
+static bool txn_global_take_baton(struct shard *shard, struct txn_global *txn, struct shard *owner) {
+    int64_t deadline_ns = 0;
+    for (unsigned spins = 0; !baton_poll(&owner->baton, BATON_VISITOR); spins++) {
+        uint64_t rival = atomic_load_explicit(&shard->wanted_by, memory_order_relaxed);
+        if (rival != 0 && rival < txn->ticket && !INJECTED(NO_BACK_OFF))
+            return false;
+        if (txn->stop.is_partial && txn_global_has_slow_script(shard->server)) {
+            int64_t now_ns = io_fresh_ns(shard->io);
+            deadline_ns = deadline_ns != 0 ? deadline_ns : now_ns + TXN_GLOBAL_PATIENCE_NS;
+            if (now_ns >= deadline_ns) {
+                txn->next_try_ns = now_ns + TXN_GLOBAL_PATIENCE_NS;
+                return false;
+            }
+        }
+        baton_pause(spins);
+    }
+    return true;
+}
+
+/* Takes all the batons, or none. */
+static bool txn_global_take_batons(struct shard *shard, struct txn_global *txn) {
+    if (UNLIKELY(txn->next_try_ns != 0) && io_fresh_ns(shard->io) < txn->next_try_ns)
+        return false;
+    txn_global_want(shard, txn, txn->ticket);
+    for (unsigned i = 0; i < txn->part_count; i++) {
+        struct shard *owner = txn->parts[i].owner;
+        if (owner != shard && !txn_global_take_baton(shard, txn, owner)) {
+            txn_global_release_batons(shard, txn, i);
+            return false;
+        }
+        owner->stop = &txn->stop;
+    }
+    shard->stop = &txn->stop;
+    held_usage_begin(shard);
+    if (!txn->stop.is_partial)
+        shard->server->actor = shard;
+    return true;
+}
+
+/* ---- running ---- */
+
+static void txn_global_enter_reservations(struct shard *shard, struct txn_global *txn) {
+    struct effect_reservation *first = &txn->parts[0].reservation;
+    for (struct txn_global_part *part = txn->parts; part < txn->parts + txn->part_count; part++) {
+        if (txn->stop.is_partial && part->owner->aof != NULL)
+            aof_end_frame(part->owner); /* I9 */
+        effect_reservation_enter_txn(part->owner, &part->reservation, first);
+    }
+    if (!shard_set_has(&txn->stop.shards, shard->index))
+        effect_reservation_enter_txn(shard, &txn->no_frame, first); /* I8 */
+}
+
+static void txn_global_set_cause(struct shard *shard, const struct txn_global *txn, struct push_cause cause) {
+    shard->cause = cause;
+    for (unsigned i = 0; i < txn->part_count; i++)
+        txn->parts[i].owner->cause = cause;
+}
+
+/* Swaps the attempt's effects and undo log out of its shards, or back in. During a yield, the threads of those shards
+ * may coordinate other transactions. `undo` is NULL to swap out. */
+static void txn_global_swap_attempt(const struct shard *shard, struct txn_global *txn, struct undo *undo) {
+    for (struct txn_global_part *part = txn->parts; part < txn->parts + txn->part_count; part++) {
+        struct engine *engine = &part->owner->engine;
+        struct buf effects = engine->effects; /* I9 */
+        int effects_db = engine->effects_db;
+        engine->effects = part->effects;
+        engine->effects_db = part->effects_db;
+        part->effects = effects;
+        part->effects_db = effects_db;
+        if (part->owner == shard)
+            continue;
+        part->owner->undo = undo;
+        tracking_end_attempt(part->owner, true); /* a rollback then causes needless invalidations at worst */
+    }
+}
+
+void txn_global_yield(struct shard *shard, bool (*is_over)(const void *ctx), const void *ctx) {
+    struct txn_global *txn = shard->global_txns->running;
+    struct push_cause cause = shard->cause;
+    txn->ticket = TXN_GLOBAL_RUNNING;
+    if (txn->stop.is_partial)
+        txn_global_swap_attempt(shard, txn, NULL);
+    txn_global_set_cause(shard, txn, (struct push_cause){0});
+    for (unsigned i = 0; i < txn->part_count; i++)
+        effect_reservation_leave(txn->parts[i].owner);
+    if (shard->reservation == &txn->no_frame)
+        effect_reservation_leave(shard);
+    txn_global_release_batons(shard, txn, txn->part_count);
+    while (!is_over(ctx) || !txn_global_take_batons(shard, txn)) {
+        outbox_notify(shard);
+        shard->server->hooks->busy_loop.run_inbox(shard);
+        sched_yield();
+        YIELD_SPIN();
+    }
+    txn_global_enter_reservations(shard, txn);
+    txn_global_set_cause(shard, txn, cause);
+    if (txn->stop.is_partial)
+        txn_global_swap_attempt(shard, txn, shard->undo);
+}
+
+/* Reads the time, and gives it to the coordinator and the stopped shards (I3). */
+static void txn_global_set_clock(struct shard *shard, const struct txn_global *txn) {
+    int64_t wall_us = io_fresh_wall_us(shard->io);
+    shard_set_clock(shard, wall_us);
+    /* A shard is ahead if the system's clock has just been set back a little. */
+    for (unsigned i = 0; i < txn->part_count; i++) {
+        shard_set_clock(txn->parts[i].owner, wall_us);
+        if (txn->parts[i].owner->engine.now_us > shard->engine.now_us)
+            shard_set_clock(shard, txn->parts[i].owner->engine.now_us);
+    }
+    for (unsigned i = 0; shard->engine.now_us != wall_us && i < txn->part_count; i++)
+        shard_set_clock(txn->parts[i].owner, shard->engine.now_us);
+}
+
+/* Calls the handler. A retry gets the random numbers of its failed attempt. */
+static enum call_result txn_global_replay(struct shard *shard, struct txn_global *txn,
+                                          struct engine *const *engines) {
+    const struct shard_random own = {shard->engine.rng, shard->script_random}, *given = &txn->random;
+    bool has_commands = given->commands.state[0] != 0, has_script = given->script != 0;
+    shard->engine.rng = has_commands ? given->commands : own.commands;
+    shard->script_random = has_script ? given->script : own.script;
+    struct shard *host = txn->request.command->scope == SCOPE_NODE ? shard->server->shards[0] : shard;
+    host->ticks = shard->ticks;
+    enum call_result result = call_run(
+        host, &(struct call){.request = &txn->request, .reply = &txn->reply, .keys.engines = engines});
+    shard->ticks = host->ticks;
+    shard->engine.rng = has_commands ? own.commands : shard->engine.rng;
+    shard->script_random = has_script ? own.script : shard->script_random;
+    return result;
+}
+
+/* Writes the engine of each stopped shard at its index, and NULL for the others. */
+static void txn_global_list_engines(const struct shard *shard, const struct txn_global *txn,
+                                    struct engine **engines_out) {
+    memset(engines_out, 0, shard->server->shard_count * sizeof(struct engine *));
+    for (unsigned i = 0; i < txn->part_count; i++)
+        engines_out[txn->parts[i].owner->index] = &txn->parts[i].owner->engine;
+}
+
+/* Runs the handler. Returns false if the request is retried. */
+static bool txn_global_call(struct shard *shard, struct txn_global *txn) {
+    const struct request *r = &txn->request;
+    if (txn->holds_clients && !txn_retry_may_start(shard, &txn->request)) /* I7 */
+        return false;
+    if (txn->holds_clients)
+        linked_keys_note_drain(shard->server);
+    if (!execute_check_slot(shard, r, &txn->reply))
+        return true;
+    struct engine *engines[SHARDS_MAX];
+    txn_global_list_engines(shard, txn, engines);
+    txn_global_set_cause(shard, txn, (struct push_cause){r->to.conn->id, r->to.position, r->to.coordinator});
+    uint64_t begun = shard->ticks = cycles_now();
+    enum call_result result = txn_global_replay(shard, txn, engines);
+    must(result == CALL_DONE || (result == CALL_RETRY && txn->stop.is_partial));
+    txn_global_set_cause(shard, txn, (struct push_cause){0});
+    turn_learn(shard, r, shard->ticks - begun);
+    return result == CALL_DONE;
+}
+
+/* Serves the clients that a write has unblocked while all its reservations are entered, so that no later command can
+ * overtake a BLMOVE between its shards. Such a move may unblock a client on a shard that has had its turn. */
+static void txn_global_serve_together(const struct shard *shard, const struct txn_global *txn) {
+    struct engine *engines[SHARDS_MAX];
+    for (bool has_served = true; has_served && !gate_is_loading(shard->server);) {
+        has_served = false;
+        for (const struct txn_global_part *part = txn->parts; part < txn->parts + txn->part_count; part++) {
+            if (!wait_queue_is_due(part->owner->wait_queue))
+                continue;
+            if (!has_served)
+                txn_global_list_engines(shard, txn, engines);
+            has_served = true;
+            mem_use_heap(part->owner->engine.heap);
+            wait_queue_serve_stopped(part->owner, engines);
+        }
+    }
+}
+
+/* Serves the remaining unblocked clients of one shard. Their effects are the last in its reservation. */
+static void txn_global_serve_blocked(struct shard *owner) {
+    mem_use_heap(owner->engine.heap);
+    if (wait_queue_is_due(owner->wait_queue))
+        wait_queue_serve(owner);
+    effect_reservation_leave(owner);
+}
+
+/* Finishes one shard's reservation and releases its shard lock. */
+static void txn_global_finish_part(struct shard *owner, struct txn_global_part *part, bool has_reply) {
+    mem_use_heap(owner->engine.heap);
+    const struct txn_global *txn = part->txn;
+    dcheck(part->claim.is_ready); /* I1 */
+    shard_assert_baton(owner);    /* I2 */
+    if (part->reservation.lsn != 0)
+        part->reservation.effects = txn->parts[0].reservation.effects;
+    uint64_t seen = txn->accesses_keys ? commit_read_all_lsn(owner) : 0;
+    uint64_t own = effect_reservation_finish(owner, &part->reservation);
+    commit_track_write_all(owner, own);
+    part->lsn = lsn_later(own, seen);
+    if (has_reply)
+        part->lsn = commit_await(owner, &txn->request, part->lsn);
+    wait_queue_send_replies(owner, part->lsn);
+    keys_release(owner, &part->claim); /* I1 */
+}
+
+static void txn_global_on_resume(struct shard *shard, struct message *message) {
+    mem_free(message);
+    key_locks_run_ready(shard, &shard->locks);
+}
+
+/* Tells a shard to run the requests that have queued behind the shard lock. Until then they keep their locks. */
+static void txn_global_resume(struct shard *shard, struct shard *owner) {
+    if (key_locks_is_empty(&owner->locks))
+        return;
+    mem_use_heap(owner->engine.heap);
+    struct message *message = mem_zalloc_uncounted(sizeof *message);
+    message->run = txn_global_on_resume;
+    shard_send(shard, owner->index, message);
+}
+
+static void txn_global_count(struct shard *shard, const struct txn_global *txn) {
+    const struct command *command = txn->request.command;
+    enum global_stop_cause cause = GLOBAL_STOP_ADMIN;
+    if (txn->request.multi != NULL)
+        cause = GLOBAL_STOP_MULTI;
+    else if (command->group == GROUP_SCRIPTING && command->scope != SCOPE_NODE)
+        cause = GLOBAL_STOP_SCRIPT;
+    else if (command_has(command, TRAIT_KEY_PATTERNS))
+        cause = GLOBAL_STOP_SORT;
+    else if (command_has(command, TRAIT_FINDS_KEYS | TRAIT_FOLLOWS_LINKS))
+        cause = GLOBAL_STOP_INDIRECT;
+    struct shard_counters *counters = &shard->counters;
+    struct global_stop_stats *stops =
+        txn->stop.is_partial ? &counters->partial_stops : &counters->global_stops[cause];
+    stops->count++;
+    stops->ticks += cycles_now() - txn->begun_ticks;
+    counters->partial_stop_shards += txn->stop.is_partial ? txn->part_count : 0;
+}
+
+static void txn_global_free(struct txn_global *txn) {
+    for (unsigned i = 0; i < txn->part_count; i++)
+        buf_deinit(&txn->parts[i].effects);
+    buf_deinit(&txn->reply);
+    mem_free(txn->argv);
+    mem_free(txn->parts);
+    mem_free(txn);
+}
+
+static void txn_global_reply(struct shard *shard, struct txn_global *txn) {
+    const struct reply_to *to = &txn->request.to;
+    struct reply_source sources[SHARDS_MAX];
+    for (unsigned i = 0; i < txn->part_count; i++)
+        sources[i] = (struct reply_source){txn->parts[i].owner->index, txn->parts[i].lsn};
+    shard_conn_note_delivered(to->conn, output_limit_count_reply(shard, to->conn, &txn->reply, 0, false));
+    reply_deliver_merged(shard, to->conn, to->position, buf_span_all(&txn->reply), sources, txn->part_count);
+}
+
+/* Steps 4 and 5 of txn_global.h. The caller has taken the batons. Releases them, and frees the transaction. */
+static void txn_global_run(struct shard *shard, struct txn_global *txn) {
+    struct server *server = shard->server;
+    txn_global_set_clock(shard, txn);
+    shard->global_txns->running = txn;
+    txn_global_enter_reservations(shard, txn);
+    bool is_done = txn_global_call(shard, txn);
+    shard->global_txns->running = NULL;
+    held_usage_note_all(shard); /* each shard now serves its blocked clients */
+    if (txn->is_linking)
+        linked_keys_end_script(server);
+    if (!is_done)
+        txn_retry(shard, &txn->request);
+    if (shard->reservation == &txn->no_frame)
+        effect_reservation_leave(shard);
+    txn_global_set_clock(shard, txn);                /* for the clients that it has unblocked */
+    if (is_done && request_may_write(&txn->request)) /* I4 */
+        txn_global_serve_together(shard, txn);
+    for (unsigned i = 0; i < txn->part_count; i++)
+        txn_global_serve_blocked(txn->parts[i].owner);
+    for (unsigned i = 0; i < txn->part_count; i++)
+        txn_global_finish_part(txn->parts[i].owner, &txn->parts[i], is_done);
+    for (unsigned i = 0; i < txn->part_count; i++) {
+        if (txn->holds_clients)
+            client_pause_release(txn->parts[i].owner);
+        txn_global_resume(shard, txn->parts[i].owner);
+    }
+    if (!txn->stop.is_partial)
+        server->actor = NULL;
+    txn_global_release_batons(shard, txn, txn->part_count);
+    if (!INJECTED(MOVE_IN_GLOBAL))
+        scatter_gather_leave_gate(server);
+    txn_global_count(shard, txn);
+    if (is_done)
+        txn_global_reply(shard, txn);
+    txn_global_free(txn);
+}
+
+void txn_global_run_due(struct shard *shard) {
+    struct link *ready = &shard->global_txns->ready;
+    if (LIKELY(link_is_empty(ready)))
+        return;
+    struct link backed_off;
+    link_init_head(&backed_off);
+    LINK_POP_EACH (struct txn_global, txn, ready, due) {
+        if (!txn->has_requested_locks)
+            txn_global_request_locks(shard, txn);
+        else if (txn_global_take_batons(shard, txn))
+            txn_global_run(shard, txn);
+        else
+            link_push_back(&backed_off, &txn->due);
+    }
+    link_move_all(ready, &backed_off);
+}

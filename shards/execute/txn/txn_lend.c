@@ -1,0 +1,591 @@
+/* txn_lend.c: lends keys to the coordinator, runs the command and returns them.
+ *
+ *   I1  Lent keys are locked on their owner. Commands on them wait; other commands continue.
+ *   I2  An entry is in exactly one place: the owner's table or the coordinator's lent set.
+ *   I3  Only the owner modifies its tables, expiry index, accounting and AOF.
+ *   I4  Lent keys are always returned, even if the handler fails or blocks, or the client disconnects.
+ *   I5  The handler's clock is not earlier than any owner's was when it lent, so expiration is consistent across
+ *       keys.
+ *   I6  An owner uses its struct lend, its keys and its effects from the arrival of a message until it counts `pending`
+ *       down. The coordinator uses them only when that count is 0. Whoever reaches 0 takes the next step. Its message
+ *       follows all that the other owners have sent before, such as their invalidations (delivery.h).
+ *
+ * Sending copies of the values and writing the results back would copy every large value twice. */
+#include "shards/execute/txn/txn_lend.h"
+
+#include "core/base/mem.h"
+#include "core/base/min_max.h"
+#include "core/exec/cold.h"
+#include "core/exec/key_view.h"
+#include "core/exec/lent.h"
+#include "core/value/hash.h"
+#include "shards/execute/blocking/blocked_client.h"
+#include "shards/execute/blocking/blocking.h"
+#include "shards/execute/blocking/wait_queue.h"
+#include "shards/execute/command/call.h"
+#include "shards/execute/command/commit_command.h"
+#include "shards/execute/command/effect_reservation.h"
+#include "shards/execute/txn/keys.h"
+#include "shards/execute/txn/lock_wait.h"
+#include "shards/execute/txn/txn_retry.h"
+#include "shards/execute/txn/watch.h"
+#include "shards/pubsub/publish_txn.h"
+#include "shards/pubsub/tracking.h"
+#include "shards/pubsub/tracking_table.h"
+#include "shards/request/gate/gate.h"
+#include "shards/request/inflight/key_list.h"
+#include "shards/request/inflight/linked_keys.h"
+#include "shards/request/inflight/multi_batch.h"
+#include "shards/request/inflight/reply.h"
+#include "shards/runtime/callback.h"
+#include "shards/runtime/cycles.h"
+#include "shards/runtime/injected_bugs.h"
+#include "shards/runtime/outbox.h"
+#include "shards/runtime/shard.h"
+#include "shards/storage/memory/defrag.h"
+#include "shards/storage/memory/eviction.h"
+#include "shards/storage/memory/output_limit.h"
+
+enum { TXN_PREFETCH_KEYS = 16 };
+
+/* One owner's part of a transaction. Owners write their parts at the same time, so these share no cache line. */
+struct lend {
+    _Alignas(CACHE_LINE_BYTES) struct message message;
+    struct callback arrival;
+    struct txn_lend *txn; /* owners may read only its constant fields */
+    unsigned owner;
+    unsigned key_count;
+    struct lent_key *keys; /* a range of the transaction's set */
+    uint64_t *hashes;      /* of `keys` */
+    struct lent_effects *effects;
+    /* Set on return: the client that is now, or still, blocked on these keys; or NULL. */
+    struct blocked_client_part *blocked_part;
+    size_t bytes;     /* entry sizes when lent; counted in the owner's lent_bytes */
+    int64_t clock_ms; /* the owner's time when it lent the keys */
+    uint64_t lsn;     /* what the reply depends on; set by the owner when it has its keys back */
+    bool is_write;
+    bool has_changed;    /* a watched key has changed (EXEC) */
+    bool would_overtake; /* see wait_queue_would_overtake */
+    bool wants_done;     /* the coordinator holds the reply until it gets `lsn` */
+    /* This owner's place in the logs. That of part 0 also takes the command's effects for replicas. */
+    struct effect_reservation reservation;
+    struct key_claim claim;
+};
+
+/* One allocation: this struct, its lends, the memory of `set`, the hashes of the keys, and their names. */
+struct txn_lend {
+    uint64_t id;
+    struct shard_set participants;
+    struct push_cause cause;
+    /* request.argv points to the copy in `argv`. Owners read request.multi while they lend. */
+    struct request request;
+    struct bytes *argv;
+    struct blob_list blobs; /* keeps the long arguments alive */
+    struct lent_set set;    /* the keys, in the order of their owners; it has one owner for each lend */
+    struct buf reply;
+    size_t undelivered_bytes;       /* what `reply` adds to shard_conn.undelivered */
+    struct blocked_client *retried; /* the blocked client being retried; NULL on the first run */
+    /* I6. Before the handler runs: the owners that have not lent yet; the subscribers' locks count as one more.
+     * Afterwards: the owners that do not have their keys back; without wants_done, the coordinator is one more. */
+    atomic_uint pending;
+    struct message message; /* tells the coordinator that `pending` is 0 */
+    struct lend lends[];
+};
+
+/* Starts to fetch what an owner needs of a lend and its transaction. The coordinator has just written these cache
+ * lines, and their misses would otherwise follow one another. */
+static void txn_prefetch_for_owner(const struct lend *lend) {
+    prefetch_write_lines(lend, sizeof *lend);
+    prefetch_lines(lend->txn, offsetof(struct txn_lend, argv));
+    prefetch_write(&lend->txn->pending);
+    prefetch_write(lend->keys);
+    prefetch_line(lend->hashes);
+    prefetch_line(lend->effects);
+}
+
+/* Starts to fetch the lends and the first keys, which the owners have written. */
+static void txn_prefetch_for_coordinator(const struct txn_lend *txn) {
+    for (const struct lend *lend = txn->lends; lend < txn->lends + txn->set.owner_count; lend++)
+        prefetch_write_lines(lend, offsetof(struct lend, claim));
+    unsigned count = MIN_OF(txn->set.key_count, TXN_PREFETCH_KEYS);
+    prefetch_write_lines(txn->set.keys, count * sizeof *txn->set.keys);
+    for (unsigned k = 0; k < count; k++)
+        prefetch_line(txn->set.keys[k].entry);
+}
+
+/* Ends this shard's use of the transaction. Returns true if no other shard uses it any more (I6). */
+static bool txn_count_down(struct shard *shard, struct txn_lend *txn) {
+    shard_send_collected(shard);
+    YIELD_POINT();
+    return atomic_fetch_sub(&txn->pending, 1) == 1;
+}
+
+/* Counts down, and has the coordinator call `run` if this shard is the last. */
+static void txn_report(struct shard *shard, struct txn_lend *txn,
+                       void (*run)(struct shard *shard, struct message *message)) {
+    if (!txn_count_down(shard, txn))
+        return;
+    txn->message.run = run;
+    shard_send(shard, txn->cause.coordinator, &txn->message);
+}
+
+/* Counts down, and frees the transaction if this shard is the last. */
+static void txn_release(struct shard *shard, struct txn_lend *txn) {
+    if (txn_count_down(shard, txn))
+        mem_free(txn);
+}
+
+/* ---- coordinator: start ---- */
+
+static void txn_on_request(struct shard *shard, struct callback *arrival);
+static void txn_run(struct shard *shard, struct message *message);
+
+/* Gives each lend its owner and its keys, without duplicates: `SUNIONSTORE a a b` lends `a` once. `hashes` has room for
+ * each key of the list, and is followed by room for the names. */
+static void txn_add_keys(struct txn_lend *txn, const struct key_list *keys, uint64_t *hashes) {
+    /* A counting sort by owner. Until a key has its hash, `hashes` holds its index in the list. */
+    unsigned next[SHARDS_MAX], end = 0; /* valid for participants only */
+    SHARD_SET_FOR_EACH (owner, &txn->participants)
+        next[owner] = 0;
+    for (unsigned k = 0; k < keys->count; k++)
+        next[keys->items[k].owner]++; /* NOLINT(clang-analyzer-core.uninitialized.Assign): a participant */
+    SHARD_SET_FOR_EACH (owner, &txn->participants)
+        next[owner] = end += next[owner];
+    for (unsigned k = keys->count; k-- > 0;)
+        hashes[--next[keys->items[k].owner]] = k;
+    char *name = (char *)(hashes + keys->count);
+    for (unsigned part = 0, at = 0; at < keys->count; part++) {
+        struct lend *lend = &txn->lends[part];
+        lend->owner = keys->items[hashes[at]].owner;
+        lend->keys = txn->set.keys + txn->set.key_count;
+        lend->hashes = hashes + at;
+        for (; at < keys->count && keys->items[hashes[at]].owner == lend->owner; at++) {
+            const struct key_ref *ref = &keys->items[hashes[at]];
+            struct lent_key *key = lent_set_add(&txn->set, ref->db, ref->name, part);
+            if (key == NULL) {
+                lent_set_find(&txn->set, ref->db, ref->name)->needs_value |= ref->needs_value;
+                continue;
+            }
+            key->needs_value = ref->needs_value;
+            key->key.ptr = name;
+            name = bytes_copy_short(name, ref->name);
+            lend->hashes[lend->key_count++] = key->hash;
+        }
+    }
+}
+
+/* Gives a transaction that has copies of the keys, and a lend for each of their owners. */
+static struct txn_lend *txn_new(const struct shard *shard, const struct key_list *keys) {
+    struct shard_set owners = {{0}};
+    size_t key_bytes = keys->count * sizeof(uint64_t);
+    must(keys->count != 0);
+    for (const struct key_ref *key = keys->items; key < keys->items + keys->count; key++) {
+        dcheck((unsigned)key->db < (unsigned)shard->engine.db_count);
+        shard_set_add(&owners, key->owner);
+        key_bytes += key->name.len;
+    }
+    struct lent_size size = {keys->count, shard_set_count(&owners)};
+    size_t set_bytes = lent_set_bytes(size);
+    struct txn_lend *txn = mem_zalloc_aligned_uncounted(
+        sizeof *txn + size.owner_count * sizeof *txn->lends + set_bytes + key_bytes, CACHE_LINE_BYTES);
+    char *set_memory = (char *)(txn->lends + size.owner_count);
+    txn->participants = owners;
+    lent_set_init(&txn->set, size, set_memory, shard->engine.hash_seed);
+    txn_add_keys(txn, keys, (void *)(set_memory + set_bytes));
+    return txn;
+}
+
+static void txn_on_subscribers_locked(struct shard *shard, void *txn) {
+    txn_report(shard, txn, txn_run);
+}
+
+static void txn_start(struct shard *shard, const struct request *r, struct blocked_client *retried) {
+    struct key_list keys;
+    key_list_init(&keys);
+    key_list_add_command(&keys, shard->server, r->command, r->argc, r->argv, r->db);
+    struct txn_lend *txn = txn_new(shard, r->multi != NULL ? &r->multi->keys : &keys);
+    key_list_deinit(&keys);
+    txn->retried = retried;
+    txn->id = shard_next_txn_id(shard);
+    dcheck(r->to.coordinator == shard->index);
+    txn->cause = (struct push_cause){r->to.conn->id, r->to.position, shard->index};
+    txn->request = *r;
+    txn->request.argv = txn->argv = request_share_args(r->argc, r->argv, shard->host.arg_blobs, &txn->blobs);
+    shard->counters.txns++;
+    for (unsigned part = 0; part < txn->set.owner_count; part++) {
+        struct lend *lend = &txn->lends[part];
+        lend->arrival.run = txn_on_request;
+        lend->txn = txn;
+        lend->effects = &txn->set.effects[part];
+        lend->is_write = request_may_write(r);
+        outbox_add_callback(shard, lend->owner, &lend->arrival, part, lend->is_write ? REQUEST_MAY_WRITE : 0);
+    }
+    struct publish_txn_runner runner = {shard->index, false, txn_on_subscribers_locked, txn};
+    bool locks_subscribers = r->publish != NULL && publish_txn_lock(shard, r->publish, runner);
+    atomic_init(&txn->pending, txn->set.owner_count + locks_subscribers);
+}
+
+void txn_lend_begin(struct shard *shard, const struct request *request) {
+    txn_start(shard, request, NULL);
+}
+
+/* Lends the keys of each blocked command that is due. If another client was faster, the command stays blocked. */
+void txn_lend_retry_blocked(struct shard *shard) {
+    struct blocked_client *retried;
+    while ((retried = blocking_take_due(shard)) != NULL)
+        txn_start(shard, &retried->request, retried);
+}
+
+/* ---- owner: lending ---- */
+
+static void txn_return_arrive(struct shard *shard, struct message *message);
+static void txn_done_arrive(struct shard *shard, struct message *message);
+
+/* Prepares a key for lending if it is cold. A write gets the value promoted, and a read gets a copy. If the value is
+ * not needed or cannot be read, the stub will be lent. */
+ATTR_NOINLINE static void txn_warm_key(struct engine *engine, const struct lend *lend, struct lent_key *key) {
+    struct keyspace *ks = engine_find_db(engine, key->db);
+    struct cold_key cold = {engine, ks, key->hash, keyspace_find(ks, key->key, key->hash)};
+    if (cold.entry == NULL || !entry_is_stub(cold.entry))
+        return;
+    bool is_replay = lend->txn->request.flags & REQUEST_FROM_PRIMARY;
+    if (key->needs_value &&
+        (!entry_is_expired(cold.entry, engine->now_ms) || (is_replay && lend->is_write))) {
+        key->read_error = cold_prepare(&cold, is_replay        ? COLD_REPLAY
+                                              : lend->is_write ? COLD_WRITE
+                                                               : COLD_READ);
+        bool has_copy = key->read_error == NULL && entry_is_stub(cold.entry);
+        key->is_copy = has_copy && !lend->is_write;
+        if (key->is_copy)
+            key->entry = cold_take(&cold);
+        else if (has_copy)
+            cold_promote(&cold);
+    }
+    key->pinned_location = INJECTED(LENT_STUB_UNPINNED) ? 0 : cold_pin(engine, cold.entry);
+}
+
+/* Frees the copy of a cold value, and records its use in the stub. */
+ATTR_NOINLINE static void txn_drop_copy(const struct engine *engine, struct lent_key *key) {
+    must(key->entry != NULL);
+    const struct keyspace *ks = engine_find_db(engine, key->db);
+    struct entry *stub = ks != NULL ? keyspace_find(ks, key->key, key->hash) : NULL;
+    if (stub != NULL)
+        entry_set_lru(stub, entry_lru(key->entry));
+    entry_free(key->entry);
+    key->entry = NULL;
+}
+
+/* Moves one key's entry out of the table. An expired key is deleted instead, or left in the table if the transaction
+ * only reads. */
+static void txn_take_key(struct shard *shard, const struct lend *lend, struct lent_key *key) {
+    struct engine *engine = &shard->engine;
+    dcheck(key_locks_is_held_by(&shard->locks, key->hash, &lend->claim.waiter)); /* I1 */
+    struct keyspace *ks = engine_find_db(engine, key->db);
+    if (!ks)
+        return;
+    if (UNLIKELY(engine->totals.stubs != 0))
+        txn_warm_key(engine, lend, key);
+    if (!lend->is_write) {
+        const struct entry *e = keyspace_find(ks, key->key, key->hash);
+        if (e == NULL || key->is_copy || entry_is_expired(e, engine->now_ms))
+            return;
+    }
+    key->entry = keyspace_take(ks, key->key, key->hash); /* I2 */
+    bool is_expired = key->entry != NULL && entry_is_expired(key->entry, engine->now_ms);
+    /* On a replica an expired key is lent, because the primary's commands must see it. During a pause its deletion is
+     * left to the handler, since a script may only read. */
+    if (!is_expired || engine->is_replica || gate_stops_lazy_expiry(shard))
+        return;
+    struct exec x = {.engine = engine, .db = key->db};
+    struct key_view kv = {.x = &x, .key = key->key, .hash = key->hash, .db = key->db};
+    key_report_expiry(&kv, key->entry);
+    lazyfree_put(&engine->lazyfree, key->entry);
+    key->entry = NULL;
+    key->is_ready = true;
+}
+
+/* On the owner, once it has locked the keys: moves their entries from its table to the lent set. */
+static void txn_lend_ready(struct shard *shard, struct key_claim *claim) {
+    struct lend *lend = CONTAINER_OF(claim, struct lend, claim);
+    if (lend->is_write)
+        lock_wait_evict(shard, &claim->waiter, &lend->reservation);
+    if (UNLIKELY(lend->txn->request.multi != NULL))
+        lend->has_changed = !watch_take_all(lend->txn->request.multi, shard);
+    if (UNLIKELY(lend->txn->request.flags & REQUEST_MAY_BLOCK) && lend->txn->retried == NULL)
+        lend->would_overtake = wait_queue_would_overtake(shard, &lend->txn->request);
+    effect_reservation_enter(shard, &lend->reservation, REPL_PHASE_BEFORE);
+    for (unsigned i = 0; i < lend->key_count; i++)
+        txn_take_key(shard, lend, &lend->keys[i]);
+    effect_reservation_leave(shard);
+    for (unsigned i = 0; i < lend->key_count; i++)
+        if (lend->keys[i].entry != NULL && !entry_is_blessed(lend->keys[i].entry))
+            lend->bytes += entry_bytes(lend->keys[i].entry);
+    shard->eviction->lent_bytes += lend->bytes;
+    if (INJECTED(EARLY_UNLOCK))
+        keys_release(shard, &lend->claim);
+    lend->clock_ms = shard->engine.now_ms;
+    txn_report(shard, lend->txn, txn_run);
+}
+
+/* On the owner: reserves the transaction's place in the logs, and queues for the locks of its keys. */
+static void txn_on_request(struct shard *shard, struct callback *arrival) {
+    struct lend *lend = CONTAINER_OF(arrival, struct lend, arrival);
+    txn_prefetch_for_owner(lend);
+    effect_reservation_reserve_part(shard, &lend->reservation, &lend->txn->request, lend->txn->id,
+                                    lend->is_write ? &lend->txn->participants : NULL);
+    lend->claim.request = &lend->txn->request;
+    lend->claim.on_ready = txn_lend_ready;
+    keys_acquire(shard, &lend->claim, lend->hashes, lend->key_count); /* I1 */
+    key_locks_run_ready(shard, &shard->locks);
+}
+
+/* ---- coordinator: running ---- */
+
+/* Gives every owner its entries and effects (I4). */
+static void txn_return_keys(struct shard *shard, struct txn_lend *txn, bool wants_done) {
+    /* Only a replica's shard stream links lent keys. They are marked here (linked_keys.h), because the next command may
+     * be routed before their owners have them back. */
+    for (unsigned k = 0; UNLIKELY(txn->request.flags & REQUEST_IS_STREAMED) && k < txn->set.key_count; k++)
+        if (txn->set.keys[k].entry != NULL)
+            (void)linked_keys_note_entry(shard->server, txn->set.keys[k].entry);
+    uint8_t effects = txn->lends[0].reservation.effects;
+    atomic_store_explicit(&txn->pending, txn->set.owner_count + !wants_done, memory_order_relaxed);
+    for (struct lend *lend = txn->lends; lend < txn->lends + txn->set.owner_count; lend++) {
+        lend->wants_done = wants_done;
+        if (lend->is_write)
+            lend->reservation.effects = effects;
+        lend->message.run = txn_return_arrive;
+        shard_send(shard, lend->owner, &lend->message);
+    }
+}
+
+/* Frees what only the coordinator uses. */
+static void txn_end_request(struct txn_lend *txn) {
+    buf_deinit(&txn->reply);
+    blob_list_deinit(&txn->blobs);
+    mem_free(txn->argv);
+}
+
+/* Uses the latest clock of all owners, so a key that has expired by any owner's clock is expired for the handler
+ * (I5). */
+static void txn_set_clock(struct shard *shard, const struct txn_lend *txn) {
+    int64_t clock_ms = shard->engine.now_ms;
+    for (unsigned i = 0; i < txn->set.owner_count; i++)
+        clock_ms = MAX_OF(txn->lends[i].clock_ms, clock_ms);
+    if (clock_ms > shard->engine.now_ms)
+        shard_set_clock(shard, clock_ms * 1000);
+}
+
+/* Attaches each part of the blocked client to its owner's lend. In a new client, part->owner is still an index into
+ * the lends. */
+static void txn_attach_parts(struct txn_lend *txn, struct blocked_client *w, bool is_new) {
+    for (unsigned p = 0; p < w->part_count; p++) {
+        struct blocked_client_part *part = &w->parts[p];
+        for (unsigned i = 0; i < txn->set.owner_count; i++) {
+            struct lend *lend = &txn->lends[i];
+            if (lend->blocked_part || (is_new ? part->owner != i : part->owner != lend->owner))
+                continue;
+            part->owner = lend->owner;
+            lend->blocked_part = part;
+            break;
+        }
+    }
+}
+
+static enum call_result txn_call(struct shard *shard, struct txn_lend *txn, int64_t *retry_at_ms) {
+    struct call call = {
+        .request = &txn->request, .reply = &txn->reply, .keys.lent = &txn->set, .retry_at_ms = retry_at_ms};
+    struct effect_reservation none = {0}; /* the effects for the AOF go to the lent set */
+    effect_reservation_enter_txn(shard, &none, &txn->lends[0].reservation);
+    const struct blob_list *outer_blobs = shard->host.arg_blobs;
+    shard->host.arg_blobs = &txn->blobs;
+    uint64_t begun = shard->ticks = cycles_now();
+    enum call_result result = call_run(shard, &call);
+    if (retry_at_ms == NULL)
+        turn_learn(shard, &txn->request, shard->ticks - begun);
+    shard->host.arg_blobs = outer_blobs;
+    effect_reservation_leave(shard);
+    return result;
+}
+
+/* Like txn_call, for a blocked command that is retried. Also returns CALL_BLOCKED if another shard is serving the
+ * client or has done so. */
+static enum call_result txn_call_again(struct shard *shard, struct txn_lend *txn) {
+    struct blocked_client *w = txn->retried;
+    if (!blocked_client_claim(w))
+        return CALL_BLOCKED;
+    txn_attach_parts(txn, w, false);
+    if (!wait_queue_admit(shard, w, &txn->reply))
+        return CALL_DONE;
+    if (txn_call(shard, txn, &w->retry_at_ms) == CALL_DONE)
+        return CALL_DONE;
+    must(!blocked_client_release(w)); /* no contention: all its keys are lent here */
+    return CALL_BLOCKED;
+}
+
+static void txn_reply(struct shard *shard, struct txn_lend *txn, unsigned source_count) {
+    const struct reply_to *to = &txn->request.to;
+    struct reply_source sources[SHARDS_MAX];
+    for (unsigned i = 0; i < source_count; i++)
+        sources[i] = (struct reply_source){txn->lends[i].owner, txn->lends[i].lsn};
+    shard_conn_note_delivered(to->conn, txn->undelivered_bytes);
+    reply_deliver_merged(shard, to->conn, to->position, buf_span_all(&txn->reply),
+                         source_count != 0 ? sources : NULL, source_count);
+}
+
+/* The part of an owner whose blocked clients must be served before this command, or NULL. */
+static const struct lend *txn_find_overtaken(const struct txn_lend *txn) {
+    for (unsigned i = 0; (txn->request.flags & REQUEST_MAY_BLOCK) && i < txn->set.owner_count; i++)
+        if (txn->lends[i].would_overtake)
+            return &txn->lends[i];
+    return NULL;
+}
+
+/* On the coordinator, once all keys have arrived: runs the handler, returns the keys, and replies unless it must wait
+ * for the owners. */
+static void txn_run(struct shard *shard, struct message *message) {
+    struct txn_lend *txn = CONTAINER_OF(message, struct txn_lend, message);
+    txn_prefetch_for_coordinator(txn);
+    struct blocked_client *retried = txn->retried;
+    struct conn *conn = txn->request.to.conn;
+    for (unsigned i = 0; txn->request.multi != NULL && i < txn->set.owner_count; i++)
+        txn->request.multi->has_changed |= txn->lends[i].has_changed;
+    txn_set_clock(shard, txn);
+    const struct lend *overtaken = txn_find_overtaken(txn);
+    enum call_result result = CALL_RETRY;
+    if (LIKELY(overtaken == NULL))
+        result = retried ? txn_call_again(shard, txn) : txn_call(shard, txn, NULL);
+    struct blocked_client *newly_blocked =
+        !retried && result == CALL_BLOCKED ? wait_queue_take_newly_blocked(shard->wait_queue) : NULL;
+    if (newly_blocked)
+        txn_attach_parts(txn, newly_blocked, true);
+    publish_txn_end(shard, txn->request.publish);
+    txn->undelivered_bytes = output_limit_count_reply(shard, conn, &txn->reply, 0, false);
+    /* Invalidations leave the owners when the keys return, and must reach the client before any later reply. */
+    bool wants_done = result == CALL_DONE && (shard->has_lsns || shard_conn_of(conn)->can_receive_pushes);
+    txn_return_keys(shard, txn, wants_done);
+    if (newly_blocked)
+        blocking_begin(shard, newly_blocked); /* may send cancel messages, which must follow the parts */
+    if (retried)
+        blocking_txn_ran(shard, retried, result == CALL_DONE);
+    if (wants_done)
+        return;
+    if (UNLIKELY(overtaken != NULL))
+        txn_retry_after_blocked(shard, &txn->request, overtaken->owner);
+    else if (UNLIKELY(result == CALL_RETRY))
+        txn_retry(shard, &txn->request);
+    else if (result == CALL_DONE)
+        txn_reply(shard, txn, 0);
+    txn_end_request(txn);
+    txn_release(shard, txn);
+}
+
+/* ---- owner: return ---- */
+
+/* Finishes this owner's reservation, and finds the LSN that the reply depends on. That covers the transaction's
+ * effects, those of the clients that it has unblocked, and the earlier writes to its keys. */
+static void txn_finish_effects(struct shard *shard, struct lend *lend) {
+    uint64_t own = lend->lsn = effect_reservation_finish(shard, &lend->reservation);
+    for (unsigned i = 0; shard->has_lsns && i < lend->key_count; i++) {
+        lend->lsn = lsn_later(lend->lsn, commit_read_lsn(shard, lend->keys[i].hash));
+        if (lend->is_write)
+            commit_track_write(shard, lend->keys[i].hash, own);
+    }
+}
+
+/* Serves the clients blocked on the returned keys. A newly blocked client is queued before the keys are unlocked. */
+static void txn_serve_blocked(struct shard *shard, struct lend *lend) {
+    if (lend->blocked_part && !INJECTED(LATE_ENQUEUE))
+        wait_queue_enqueue(shard, lend->blocked_part);
+    for (unsigned i = 0; i < lend->key_count; i++) {
+        const struct lent_key *key = &lend->keys[i];
+        if (key->is_ready)
+            wait_queue_note_ready(shard, key->db, key->key, key->hash);
+        else
+            wait_queue_note_returned(shard, key->db, key->key, key->hash);
+    }
+    if (LIKELY(!wait_queue_is_due(shard->wait_queue)))
+        return;
+    effect_reservation_enter(shard, &lend->reservation, REPL_PHASE_AFTER);
+    if (lend->reservation.aof != NULL)
+        wait_queue_serve(shard);
+    else
+        wait_queue_serve_standalone(shard, true);
+    effect_reservation_leave(shard);
+}
+
+static void txn_signal_change(const struct engine *engine, const struct lent_key *key) {
+    if (engine->ops.on_changed != NULL)
+        engine->ops.on_changed(engine->ops.ctx, key->db, key->key, key->hash, key->uses.is_implicit);
+}
+
+/* Repeats on the owner the reads and changes that the handler has made to a lent key, in their order, for WATCH, client
+ * tracking and other observers. shard->cause must be that of the transaction. */
+static void txn_repeat_uses(struct shard *shard, const struct lent_key *key) {
+    if (key->uses.is_changed_first)
+        txn_signal_change(&shard->engine, key);
+    for (unsigned i = 0; i < (unsigned)key->uses.cycles + key->uses.is_read_last; i++) {
+        tracking_note_key(shard, tracking_table_reader(shard->cause.conn_id, shard->cause.coordinator),
+                          key->key, key->hash);
+        if (i < key->uses.cycles)
+            txn_signal_change(&shard->engine, key);
+    }
+}
+
+/* On the owner: puts the keys back, logs their effects, serves blocked clients and unlocks the keys. */
+static void txn_return_arrive(struct shard *shard, struct message *message) {
+    struct lend *lend = CONTAINER_OF(message, struct lend, message);
+    struct engine *engine = &shard->engine;
+    dcheck(lend->owner == shard->index); /* I3 */
+    txn_prefetch_for_owner(lend);
+    struct push_cause outer = shard->cause;
+    shard->cause = lend->txn->cause;
+    for (unsigned i = 0; i < lend->key_count; i++) {
+        struct lent_key *key = &lend->keys[i];
+        dcheck(key->entry == NULL ||
+               linked_keys_note_entry(shard->server, key->entry)); /* linked_keys.c, I1 */
+        if (UNLIKELY(key->is_copy))
+            txn_drop_copy(engine, key);
+        if (key->entry && lend->is_write && shard->cause.coordinator != shard->index)
+            key->entry = defrag_adopt(key->entry);
+        if (key->entry && lend->is_write)
+            hash_adopt(key->entry, engine->hash_names);
+        if (key->entry)
+            keyspace_put(engine_get_db(engine, key->db), key->hash, key->entry); /* I3 */
+        cold_unpin(engine, key->pinned_location);
+        txn_repeat_uses(shard, key);
+    }
+    shard->eviction->lent_bytes -= lend->bytes;
+    eviction_publish_change(shard);
+    shard->cause = outer;
+    engine->stats.dirty += lend->effects->dirty;
+    bool is_write = lend->is_write;
+    effect_reservation_append(&lend->reservation, buf_bytes(&lend->effects->text));
+    buf_deinit(&lend->effects->text);
+    txn_serve_blocked(shard, lend);
+    txn_finish_effects(shard, lend);
+    wait_queue_send_replies(shard, lend->lsn);
+    if (!INJECTED(EARLY_UNLOCK))
+        keys_release(shard, &lend->claim);
+    if (lend->blocked_part && INJECTED(LATE_ENQUEUE)) {
+        key_locks_run_ready(shard, &shard->locks);
+        wait_queue_enqueue(shard, lend->blocked_part);
+    }
+    if (lend->wants_done) {
+        lend->lsn = commit_await(shard, &lend->txn->request, lend->lsn);
+        txn_report(shard, lend->txn, txn_done_arrive);
+    } else {
+        txn_release(shard, lend->txn);
+    }
+    if (is_write)
+        eviction_enforce(shard); /* admission has not seen this growth */
+    key_locks_run_ready(shard, &shard->locks);
+}
+
+/* On the coordinator, with wants_done: all owners have their keys back. */
+static void txn_done_arrive(struct shard *shard, struct message *message) {
+    struct txn_lend *txn = CONTAINER_OF(message, struct txn_lend, message);
+    txn_reply(shard, txn, txn->set.owner_count);
+    txn_end_request(txn);
+    mem_free(txn);
+}

@@ -1,0 +1,337 @@
+/* route_plan.c: finds what a multi-key command, script or EXEC needs, and starts it the way that plan.h chooses. */
+#include "shards/frontend/route/route.h"
+
+#include "core/base/keyhash.h"
+#include "core/base/min_max.h"
+#include "core/base/num.h"
+#include "core/command/command_id.h"
+#include "shards/execute/acl/acl_enforce.h"
+#include "shards/execute/scripts/scripting.h"
+#include "shards/execute/txn/escalations.h"
+#include "shards/execute/txn/himport.h"
+#include "shards/execute/txn/lock_wait.h"
+#include "shards/execute/txn/txn_global.h"
+#include "shards/execute/txn/txn_lend.h"
+#include "shards/execute/txn/txn_one_phase.h"
+#include "shards/execute/txn/txn_pop.h"
+#include "shards/execute/txn/txn_publishing.h"
+#include "shards/execute/txn/txn_retry.h"
+#include "shards/frontend/route/plan.h"
+#include "shards/frontend/route/route_installments.h"
+#include "shards/pubsub/publish_txn.h"
+#include "shards/pubsub/pubsub.h"
+#include "shards/request/inflight/fanout.h"
+#include "shards/request/inflight/key_list.h"
+#include "shards/request/inflight/linked_keys.h"
+#include "shards/request/inflight/multi_batch.h"
+#include "shards/request/inflight/request_keys.h"
+#include "shards/runtime/injected_bugs.h"
+#include "shards/runtime/server.h"
+
+/* A *subject* identifies a script in escalations.h, and is odd. Flipping this bit distinguishes a transaction with the
+ * script from the script alone. */
+enum { SUBJECT_IN_EXEC = 2 };
+
+/* A request being planned. */
+struct planned {
+    struct request *request;
+    struct plan_needs needs;
+    struct command_keys keys;          /* the keys of a single command; those of EXEC are in its batch */
+    struct shard_set shards;           /* the shards that a failed attempt has used or missed */
+    const struct shard_random *random; /* the random number generators of a failed attempt, or NULL */
+    uint64_t subject;                  /* for escalations.h, if a script may need a retry; else 0 */
+    int pop_key;                       /* with PLAN_POP: the key to try */
+};
+
+/* ---- what a request needs ---- */
+
+/* Adds the shards that recent calls of a script have turned out to need. */
+static void add_escalations(const struct shard *shard, struct planned *p, uint64_t subject,
+                            struct bytes first_key) {
+    struct plan_needs *needs = &p->needs;
+    p->subject = subject;
+    needs->may_retry = true;
+    /* A primary's script may link keys without holding back the clients. */
+    needs->may_link |= (p->request->flags & REQUEST_FROM_PRIMARY) != 0;
+    needs->all_shards |= escalations_has(shard, subject, first_key);
+    escalations_get_subscribers(shard, subject, first_key, &needs->subscribers);
+}
+
+/* Adds what a command needs because of linked keys (linked_keys.h). Only a command on its own can be retried without an
+ * undo log, so an EXEC whose linked keys may be remote stops all shards. */
+ATTR_NOINLINE static void add_links(const struct shard *shard, struct planned *p,
+                                    const struct command *command, int argc, const struct bytes *argv) {
+    struct request *r = p->request;
+    struct plan_needs *needs = &p->needs;
+    if (needs->shard_count == 1 || (r->flags & REQUEST_IS_STREAMED))
+        return;
+    enum linked linked = linked_keys_route(shard, command, argc, argv);
+    needs->uses_owners |= linked == LINKED_LOCAL;
+    if (linked == LINKED_REMOTE && r->multi == NULL) {
+        needs->may_retry = true;
+        r->flags |= REQUEST_MAY_RETRY;
+    } else if (linked >= LINKED_REMOTE) {
+        needs->all_shards = needs->may_link = true;
+    }
+    /* An earlier command of the transaction may create the key, and so link it by default. */
+    if (linked == LINKED_REMOTE && r->multi != NULL && command_has(command, TRAIT_MOVES_LINKS))
+        linked = LINKED_NEW;
+    if (linked == LINKED_NEW && !(r->flags & REQUEST_FROM_PRIMARY)) /* a primary is the only writer */
+        r->flags |= REQUEST_HOLDS_CLIENTS;
+}
+
+/* Finds the needs of a single command or script. Without valid keys, the command runs on the coordinator, where its
+ * handler reports the error. */
+static void find_command_needs(struct shard *shard, struct planned *p) {
+    struct request *r = p->request;
+    struct plan_needs *needs = &p->needs;
+    if (command_keys_find(r->command, r->argc, r->argv, &p->keys) && p->keys.count != 0) {
+        if (LIKELY(!command_has(r->command, TRAIT_FOLLOWS_LINKS))) /* see route_linked */
+            r->hash = keyhash_hash(r->argv[p->keys.index[0]], shard->engine.hash_seed);
+        needs->owner = shard_of_key(shard->server, r->argv[p->keys.index[0]]);
+    }
+    needs->all_shards = r->command->scope == SCOPE_NODE;
+    if (needs->shard_count == 1)
+        return;
+    for (int k = 1; k < p->keys.count && !needs->has_other_owners; k++)
+        needs->has_other_owners = shard_of_key(shard->server, r->argv[p->keys.index[k]]) != needs->owner;
+    needs->all_shards |= request_needs_all_shards(r->command, r->argc, r->argv);
+    if (UNLIKELY(command_has(r->command, TRAIT_FOLLOWS_LINKS)))
+        add_links(shard, p, r->command, r->argc, r->argv);
+    if (r->command->merge != MERGE_NONE)
+        needs->split = PLAN_FAN_OUT;
+    else if (needs->has_other_owners && (p->pop_key = txn_pop_choose_key(shard, r, &p->keys)) >= 0)
+        needs->split = PLAN_POP;
+    if (LIKELY(r->command->group != GROUP_SCRIPTING))
+        return;
+    struct scripting_plan script = scripting_plan(shard, r->command, r->argc, r->argv);
+    r->flags |= script.may_be_long ? REQUEST_MAY_BE_LONG : 0;
+    if (script.retry_subject != 0)
+        add_escalations(shard, p, script.retry_subject, script.first_key);
+}
+
+/* Adds the needs that follow from the scope of one queued command. */
+static void add_scope(const struct shard *shard, struct plan_needs *needs,
+                      const struct multi_batch_item *item) {
+    struct shard_set subscribers;
+    switch ((enum command_scope)item->command->scope) {
+    case SCOPE_KEY:
+    case SCOPE_SPLIT:
+    case SCOPE_LEND:
+        needs->all_shards |= request_needs_all_shards(item->command, item->argc, item->argv);
+        needs->conn |= himport_is_set(item->command);
+        break;
+    case SCOPE_CONN:
+        needs->all_shards |= command_queries_all_shards(item->command);
+        needs->conn = true;
+        break;
+    case SCOPE_SUBSCRIBERS:
+        (void)pubsub_find_shards(shard, item->command, item->argv[1], &subscribers);
+        shard_set_add_all(&needs->subscribers, &subscribers);
+        break;
+    case SCOPE_NODE: needs->all_shards = needs->conn = true; break;
+    case SCOPE_ALL:
+    case SCOPE_MULTI: needs->all_shards = true; break;
+    }
+}
+
+/* Fills batch->keys, with the databases that queued SELECTs give them. */
+static void add_exec_keys(const struct shard *shard, struct plan_needs *needs, const struct request *r) {
+    struct multi_batch *batch = r->multi;
+    struct key_list *keys = &batch->keys;
+    int64_t db = batch->db, selected;
+    bool has_script = false;
+    keys->count = 0;
+    needs->split = PLAN_ONE_PHASE;
+    for (const struct multi_batch_item *item = batch->items;
+         item != NULL && item < batch->items + batch->count; item++) {
+        if (item->command->id == COMMAND_SELECT) {
+            if (num_parse_int(item->argv[1], &selected) && selected >= 0 && selected < shard->engine.db_count)
+                db = selected;
+            /* EXEC checks permissions again. If it denies SELECT, later commands use keys of another database. */
+            needs->all_shards |= r->user != 0 || (batch->flags & CMD_NO_AUTH);
+        }
+        has_script |= item->command->group == GROUP_SCRIPTING;
+        unsigned first = keys->count;
+        key_list_add_command(keys, shard->server, item->command, item->argc, item->argv, (int)db);
+        for (unsigned k = first + 1; k < keys->count; k++)
+            if (keys->items[k].owner != keys->items[first].owner)
+                needs->split = PLAN_ONE_SHARD;
+    }
+    for (unsigned i = 0; i < batch->watched.count; i++)
+        key_list_add(keys, shard->server, batch->watched.items[i].name, batch->watched.items[i].db);
+    for (unsigned k = 0; has_script && k < keys->count; k++)
+        keys->items[k].needs_value = true; /* a script can open every lent key */
+    if (keys->count != 0)
+        needs->has_other_owners = !key_list_has_one_owner(keys, &needs->owner);
+    if (needs->has_other_owners)
+        needs->owner = keys->items[0].owner;
+}
+
+/* True if the commands of an EXEC need no permission check when they run: each is allowed now, and none calls others
+ * or asks for more. Only then can the EXEC be split, because shards get a new ACL at different times and its parts
+ * could disagree. */
+static bool is_allowed_in_advance(const struct shard *shard, const struct request *r) {
+    for (unsigned i = 0; r->user != 0 && i < r->multi->count; i++) {
+        const struct multi_batch_item *item = &r->multi->items[i];
+        struct acl_request request = {ACL_CONTEXT_EXEC, item->command, item->argc, item->argv, r->multi->db};
+        if (item->command->group == GROUP_SCRIPTING || command_has(item->command, TRAIT_ASKS_PERMISSION) ||
+            !acl_enforce_is_allowed(shard, r->user, &request))
+            return false;
+    }
+    return true;
+}
+
+static void find_exec_needs(struct shard *shard, struct planned *p) {
+    struct request *r = p->request;
+    struct multi_batch *batch = r->multi;
+    struct plan_needs *needs = &p->needs;
+    uint64_t subject = 0;
+    bool has_missing_script = false, has_migrate = false;
+    for (unsigned i = 0; i < batch->count; i++) {
+        const struct multi_batch_item *item = &batch->items[i];
+        add_scope(shard, needs, item);
+        if (UNLIKELY(command_has(item->command, TRAIT_FOLLOWS_LINKS)))
+            add_links(shard, p, item->command, item->argc, item->argv);
+        struct scripting_plan script = scripting_plan(shard, item->command, item->argc, item->argv);
+        r->flags |= script.may_be_long ? REQUEST_MAY_BE_LONG : 0;
+        subject = MAX_OF(script.retry_subject, subject);
+        /* A rollback does not unload the script of an EVAL, so a retry could find the missing one. */
+        needs->all_shards |= has_missing_script && command_has(item->command, TRAIT_SCRIPT_SOURCE);
+        has_missing_script |= script.is_missing;
+        has_migrate |= item->command->id == COMMAND_MIGRATE;
+    }
+    r->flags |= batch->flags & CMD_ADMIN ? REQUEST_HOLDS_CLIENTS : 0;
+    /* An administrative command holds back the clients of all shards, so its transaction cannot stop only some. */
+    needs->all_shards |= subject != 0 && (batch->flags & CMD_ADMIN);
+    /* MIGRATE would mistake a script's rollback for a concurrent write. */
+    needs->all_shards |= has_migrate && subject != 0;
+    add_exec_keys(shard, needs, r);
+    if (needs->split == PLAN_ONE_PHASE && !is_allowed_in_advance(shard, r))
+        needs->split = PLAN_ONE_SHARD;
+    needs->watches = batch->watcher != NULL;
+    needs->keeps_keys = shard->slots != NULL;
+    if (batch->subscribes) /* subscriptions must not change while another transaction counts them */
+        shard_set_add(&needs->subscribers, shard->index);
+    if (subject != 0)
+        batch->retry_subject = subject ^ SUBJECT_IN_EXEC;
+    if (batch->retry_subject != 0)
+        add_escalations(shard, p, batch->retry_subject, multi_batch_first_key(batch));
+}
+
+/* Fills `p` for the request. Call command_keys_deinit on p->keys afterwards. */
+static void find_needs(struct shard *shard, struct request *r, struct planned *p) {
+    p->request = r;
+    p->pop_key = -1;
+    p->random = NULL;
+    p->subject = 0;
+    p->shards = (struct shard_set){{0}};
+    p->needs = (struct plan_needs){.shard_count = shard->server->shard_count,
+                                   .coordinator = shard->index,
+                                   .owner = shard->index,
+                                   .has_tier = shard->tier != NULL,
+                                   .emits_events =
+                                       shard->engine.ops.on_event != NULL && !INJECTED(ONE_PHASE_EVENTS)};
+    command_keys_init(&p->keys);
+    if (r->multi != NULL)
+        find_exec_needs(shard, p);
+    else
+        find_command_needs(shard, p);
+}
+
+/* ---- starting ---- */
+
+/* True if a script that stops all shards may link keys. It has no undo log then, so nothing keeps it from doing so. */
+static bool script_may_link(const struct shard *shard, const struct planned *p) {
+    return p->subject != 0 && shard->slots == NULL && !shard->engine.is_replica &&
+           request_may_write(p->request);
+}
+
+static void start_global(struct shard *shard, const struct planned *p) {
+    struct request *r = p->request;
+    struct shard_set shards = plan_stops_all(&p->needs) ? server_all_shards(shard->server) : p->shards;
+    shard_set_add_all(&shards, &p->needs.subscribers);
+    for (int k = 0; k < p->keys.count; k++)
+        shard_set_add(&shards, shard_of_key(shard->server, r->argv[p->keys.index[k]]));
+    for (unsigned k = 0; r->multi != NULL && k < r->multi->keys.count; k++)
+        shard_set_add(&shards, r->multi->keys.items[k].owner);
+    if (r->slot_check != 0) /* the slot may be that of a shard channel, and not of a key */
+        shard_set_add(&shards, shard_of_slot(shard->server, request_slot(r)));
+    /* True if the failed attempts of a script have found this set of shards. */
+    bool is_found = p->random != NULL && p->subject != 0 && !plan_stops_all(&p->needs);
+    bool stops_all = shard_set_count(&shards) == shard->server->shard_count;
+    if (is_found && stops_all)
+        escalations_extend_streak(shard, p->subject);
+    bool may_link = stops_all && script_may_link(shard, p) && !(r->flags & REQUEST_HOLDS_CLIENTS);
+    bool is_linking = may_link && linked_keys_begin_script(shard->server);
+    if (may_link && !is_linking)
+        r->flags |= REQUEST_HOLDS_CLIENTS;
+    txn_global_begin(shard, r, &shards, p->random, is_linking);
+}
+
+/* Sends the request in this iteration's multicast. Its reply position must be open. This may free the request's
+ * multi_batch. */
+static void start(struct shard *shard, struct planned *p, enum plan_method method) {
+    struct request *r = p->request;
+    if ((method == PLAN_PUBLISHING || method == PLAN_LEND) && !shard_set_is_empty(&p->needs.subscribers))
+        r->publish = publish_txn_new(&p->needs.subscribers);
+    switch (method) {
+    case PLAN_ONE_SHARD: lock_wait_send(shard, p->needs.owner, deferred_new(shard, r), 0); break;
+    case PLAN_POP: txn_pop_begin(shard, r, &p->keys, p->pop_key); break;
+    case PLAN_FAN_OUT: fanout_split(shard, r, &p->keys); break;
+    case PLAN_ONE_PHASE:
+        r->user = 0; /* the parts check no permissions; see is_allowed_in_advance */
+        txn_one_phase_begin(shard, r, &p->needs.subscribers);
+        break;
+    case PLAN_PUBLISHING: txn_publishing_begin(shard, r, p->needs.owner); break;
+    case PLAN_LEND: txn_lend_begin(shard, r); break;
+    case PLAN_GLOBAL: start_global(shard, p); break;
+    }
+}
+
+void route_planned(struct shard *shard, struct conn *conn, struct request *r) {
+    struct planned p;
+    find_needs(shard, r, &p);
+    if (UNLIKELY(p.subject != 0) && !p.needs.all_shards)
+        p.needs.all_shards = escalations_follow_streak(shard, p.subject);
+    struct plan plan = plan_choose(&p.needs);
+    bool tries_first_key = plan.method == PLAN_POP && p.pop_key == 0; /* no other owner has to be asked */
+    if (plan.method == PLAN_ONE_SHARD || tries_first_key) {
+        r->flags |= tries_first_key ? REQUEST_ONE_KEY : 0;
+        route_to(shard, conn, p.needs.owner, r);
+    } else {
+        route_open_ordered(shard, conn, r);
+        start(shard, &p, plan.method);
+        turn_note_txn(shard, r, p.needs.owner);
+        plan.sets_wait_position |= (r->flags & REQUEST_HOLDS_CLIENTS) != 0;
+    }
+    if (plan.sets_wait_position && !(INJECTED(NO_RETRY_WAIT) && r->command->group == GROUP_SCRIPTING))
+        conn->wait_position = conn->order.next;
+    command_keys_deinit(&p.keys);
+}
+
+static void start_again(struct shard *shard, struct txn_retry *retry) {
+    struct planned p;
+    find_needs(shard, &retry->deferred->request, &p);
+    p.needs.split = PLAN_ONE_SHARD;
+    shard_set_add_all(&p.needs.subscribers, &retry->subscribers);
+    p.shards = retry->shards;
+    p.random = &retry->random;
+    /* An attempt that has asked for shards gets a global transaction even if there is only one. Its handler would
+     * otherwise ask again. */
+    start(shard, &p, shard_set_is_empty(&p.shards) ? plan_choose(&p.needs).method : PLAN_GLOBAL);
+    command_keys_deinit(&p.keys);
+}
+
+void route_retry_due(struct shard *shard) {
+    struct txn_retry *retry;
+    while (UNLIKELY((retry = txn_retry_take_due(shard)) != NULL)) {
+        const struct request *r = &retry->deferred->request;
+        route_note_ordered(shard, r->to.conn);
+        if (r->flags & REQUEST_IS_REPEATED)
+            route_installments_send(shard, r, retry->installment, retry->deferred->ticks);
+        else
+            start_again(shard, retry);
+        txn_retry_free(retry);
+    }
+}

@@ -1,0 +1,335 @@
+/* cmd_config.c: CONFIG GET, SET, RESETSTAT and REWRITE, on shard 0.
+ *
+ * CONFIG SET changes the master copy of the configuration, and sends every shard a new immutable copy of it
+ * (server->snapshot; see live_config.h). Once all shards have installed the new copy, the old one is freed and the
+ * reply is sent. Concurrent CONFIG SETs reach every shard in the same order, because shard 0 sends each copy in the
+ * step that makes it (scatter_gather.h). */
+#include "shards/server/admin/cmd_config.h"
+
+#include "core/base/mem.h"
+#include "core/ds/glob.h"
+#include "core/handlers/cmd.h"
+#include "core/os/whole_file.h"
+#include "shards/execute/acl/acl_update.h"
+#include "shards/replication/role/replication.h"
+#include "shards/request/gate/gate.h"
+#include "shards/request/inflight/scatter_gather.h"
+#include "shards/request/slots/slot_stats.h"
+#include "shards/request/stats/stats.h"
+#include "shards/runtime/server.h"
+#include "shards/server/admin/cmd_debug_state.h"
+#include "shards/server/admin/config_warnings.h"
+#include "shards/server/admin/live_config.h"
+#include "shards/storage/flash/tier_status.h"
+#include "shards/storage/persistence/aof_rewrite.h"
+#include "shards/storage/persistence/rdb_save.h"
+#include "shards/storage/script_store/script_store.h"
+
+#include <errno.h>
+#include <limits.h>
+#include <unistd.h>
+
+/* ---- GET ---- */
+
+struct config_reply {
+    struct resp_out *out;
+    size_t count;
+};
+
+static void config_reply_row(void *context, struct bytes name, struct bytes value) {
+    struct config_reply *reply = context;
+    resp_bulk(reply->out, name);
+    resp_bulk(reply->out, value);
+    reply->count++;
+}
+
+void cmd_config_get(struct exec *x) {
+    const struct shard *shard = x->host;
+    struct config_reply reply = {x->out, 0};
+    size_t mark = resp_defer(x->out);
+    config_get(shard->server->config, x->argv + 2, (size_t)x->argc - 2, config_reply_row, &reply);
+    resp_defer_map(x->out, mark, reply.count);
+}
+
+/* ---- SET ---- */
+
+struct config_change {
+    struct config *before; /* the copy that is replaced; owned */
+    const struct config *after;
+    struct mem_exemption exemption; /* only one of the two copies counts towards maxmemory */
+    bool has_password;              /* requirepass changed, so an ACL update is also in flight */
+};
+
+static void config_swap_collect(struct shard *shard, const void *input, void *result) {
+    (void)result;
+    live_config_install(shard, ((const struct config_change *)input)->after);
+}
+
+static void config_swap_finish(struct shard *shard, struct scatter_gather *gather, struct resp_out *out) {
+    const struct config_change *change = scatter_gather_input(gather);
+    if (!out)
+        return;
+    if (change && change->has_password)
+        acl_update_reply_when_installed(shard, gather);
+    else
+        resp_ok(out);
+}
+
+static void config_change_free(void *input) {
+    struct config_change *change = input;
+    config_free(change->before);
+    mem_exemption_end(&change->exemption);
+    mem_free(change);
+}
+
+static const struct scatter_gather_ops config_swap = {
+    .collect = config_swap_collect,
+    .finish = config_swap_finish,
+    .free_input = config_change_free,
+};
+
+/* Replaces `dir` by the absolute path of the working directory, which is what CONFIG GET dir must return. */
+static void config_resolve_dir(struct config *config) {
+    char path[PATH_MAX];
+    struct buf error;
+    if (!getcwd(path, sizeof path))
+        return;
+    buf_init(&error);
+    (void)config_put(config, config_id_of("dir"), bytes_cstr(path), &error);
+    buf_deinit(&error);
+}
+
+static bool config_ids_is_empty(const struct config_ids *ids) {
+    for (size_t i = 0; i < COUNT_OF(ids->words); i++)
+        if (ids->words[i])
+            return false;
+    return true;
+}
+
+static void config_log_notes(const struct server *server, const struct config_ids *changed) {
+    struct buf line = {0};
+    for (unsigned id = 0; id < config_id_end; id++) {
+        line.len = 0;
+        if (config_ids_has(changed, id) && config_print_note(server->config, id, &line))
+            logger_log(&server->logger, LOGLEVEL_WARNING, "%.*s", (int)line.len, line.ptr);
+    }
+    buf_deinit(&line);
+    config_warnings_log(server, changed);
+}
+
+/* The result of CONFIG SET on shard 0. */
+struct config_outcome {
+    struct buf error;             /* the reply, if it failed */
+    struct config_change *change; /* to send to the shards; NULL if nothing changed */
+};
+
+/* Runs CONFIG SET on the master copy. The connection may belong to another shard, but its address may be read here: the
+ * address is constant, and the connection exists until it gets the reply. */
+static void config_change_master(struct shard *shard, const struct conn *conn, const struct bytes *words,
+                                 int word_count, struct config_outcome *outcome) {
+    struct server *server = shard->server;
+    struct config_ids changed;
+    size_t count = (size_t)word_count / 2;
+    struct config_pair *pairs = mem_alloc(count * sizeof *pairs);
+    for (size_t i = 0; i < count; i++)
+        pairs[i] = (struct config_pair){words[2 * i], words[2 * i + 1]};
+    struct config_apply apply = {
+        .owner = server, .apply = live_config_apply, .caller_is_local = conn && conn_is_local(conn)};
+    bool is_set = config_set(server->config, pairs, count, &apply, &changed, &outcome->error);
+    live_config_finish(server, is_set);
+    if (is_set && !config_ids_is_empty(&changed)) {
+        config_log_notes(server, &changed);
+        if (config_ids_has(&changed, config_id_of("dir")))
+            config_resolve_dir(server->config);
+        int64_t counted_before = mem_counted_bytes();
+        outcome->change = mem_zalloc(sizeof *outcome->change);
+        outcome->change->before = server->snapshot;
+        outcome->change->after = server->snapshot = config_clone(server->config);
+        mem_exemption_add(&outcome->change->exemption, counted_before);
+        outcome->change->has_password = config_ids_has(&changed, config_id_of("requirepass"));
+    }
+    mem_free(pairs);
+}
+
+/* Applies a change that needs shard 0's own thread. Does nothing on other shards. */
+static void config_thread_collect(struct shard *shard, const void *input, void *result) {
+    const struct request *r = input;
+    struct config_outcome *outcome = result;
+    if (shard->index != 0)
+        return;
+    config_change_master(shard, r->to.conn, r->argv + 2, r->argc - 2, outcome);
+    if (outcome->change) /* send the new copy at once, or a later CONFIG SET could send its copy first */
+        scatter_gather_start_silent(shard, &config_swap, outcome->change);
+}
+
+static void config_thread_finish(struct shard *shard, struct scatter_gather *gather, struct resp_out *out) {
+    struct config_outcome *outcome = scatter_gather_result(gather, 0);
+    if (outcome->error.len)
+        resp_error(out, buf_bytes(&outcome->error));
+    else /* that scatter-gather also reaches each shard after the new configuration */
+        acl_update_reply_when_installed(shard, gather);
+    buf_deinit(&outcome->error);
+}
+
+static const struct scatter_gather_ops config_thread = {
+    .result_bytes = sizeof(struct config_outcome),
+    .collect = config_thread_collect,
+    .finish = config_thread_finish,
+    .needs_thread = true,
+};
+
+static bool config_needs_thread(const struct exec *x) {
+    for (int i = 2; i + 1 < x->argc; i += 2) {
+        unsigned id = config_find(x->argv[i]);
+        if (id != config_id_end && live_config_needs_thread(id))
+            return true;
+    }
+    return false;
+}
+
+/* True if CONFIG SET must fail with -LOADING. Clients retry on that error, so it takes precedence over others. */
+static bool config_is_denied_while_loading(const struct exec *x) {
+    const struct shard *shard = x->host;
+    if (LIKELY(!gate_is_loading(shard->server)))
+        return false;
+    for (int i = 2; i + 1 < x->argc; i += 2) {
+        unsigned id = config_find(x->argv[i]);
+        if (id == config_id_of("appendonly") && replication_info(shard->server).is_syncing)
+            continue; /* the AOF is recreated after a full sync anyway */
+        if (id != config_id_end && (config_flags(id) & CONFIG_AFTER_LOADING))
+            return true;
+    }
+    return false;
+}
+
+void cmd_config_set_directives(struct exec *x, const struct bytes *words, int word_count) {
+    struct shard *shard = x->host;
+    struct config_outcome outcome = {0};
+    config_change_master(shard, shard->current->to.conn, words, word_count, &outcome);
+    if (outcome.error.len)
+        resp_error(x->out, buf_bytes(&outcome.error));
+    else if (outcome.change)
+        scatter_gather_start(x, &config_swap, outcome.change);
+    else
+        resp_ok(x->out);
+    buf_deinit(&outcome.error);
+}
+
+void cmd_config_set(struct exec *x) {
+    struct shard *shard = x->host;
+    if (x->argc & 1) {
+        resp_err(x->out, REPLY_ERR_SYNTAX);
+        return;
+    }
+    if (config_is_denied_while_loading(x)) {
+        resp_err(x->out, REPLY_ERR_LOADING);
+        return;
+    }
+    if (!acl_update_admits(x))
+        return;
+    if (shard->server->shard_count > 1 && config_needs_thread(x)) {
+        scatter_gather_start_with_request(x, &config_thread);
+        return;
+    }
+    cmd_config_set_directives(x, x->argv + 2, x->argc - 2);
+}
+
+/* ---- RESETSTAT ---- */
+
+static void config_reset_collect(struct shard *shard, const void *input, void *result) {
+    (void)input;
+    (void)result;
+    stats_reset(shard);
+    slot_stats_reset(shard);
+    tier_status_reset(shard);
+    struct server *server = shard->server;
+    if (shard == server->shards[0]) { /* shard 0 owns the server-wide counters */
+        server->save->saves = 0;
+        replication_reset_counters(server);
+        server->rewrite->count = 0;
+        atomic_store(&server->scripts->evicted, 0);
+    }
+}
+
+static const struct scatter_gather_ops config_reset = {.collect = config_reset_collect,
+                                                       .finish = config_swap_finish};
+
+void cmd_config_resetstat(struct exec *x) {
+    scatter_gather_start(x, &config_reset, NULL);
+}
+
+/* ---- REWRITE ---- */
+
+/* The sentinels of Basalt, Redis and Valkey all name their connection in this way. The connection may belong to another
+ * shard, but it runs no command, and so keeps its name, until it has the reply. */
+static bool config_is_from_sentinel(const struct shard *shard) {
+    const struct conn *conn = shard->current->to.conn;
+    return conn != NULL && conn->labels.name != NULL &&
+           glob_match(BYTES_LIT("sentinel-*-cmd"), bytes_cstr(conn->labels.name), GLOB_NOCASE);
+}
+
+/* Makes the new text of the file, or returns false with the reason in `error`. A sentinel needs only the role saved.
+ * The rest of the file may have edits that wait for a restart, and that restart is what causes a handover. */
+static bool config_render(const struct shard *shard, bool is_all, struct bytes before, struct buf *after,
+                          struct buf *error) {
+    struct config *config = shard->server->config;
+    if (before.len != 0 && config_is_from_sentinel(shard)) {
+        config_rewrite_role(config, before, after);
+        return true;
+    }
+    acl_update_put_config(shard->server, before, error);
+    (is_all ? config_rewrite_all : config_rewrite)(config, before, after);
+    config_lines_clear(&config->acl_lines);
+    return error->len == 0;
+}
+
+static void config_rewrite_file(struct exec *x, bool is_all) {
+    const struct shard *shard = x->host;
+    struct server *server = shard->server;
+    const char *path = server->config->config_file;
+    if (!path) {
+        resp_errorf(x->out, "ERR The server is running without a config file");
+        return;
+    }
+    struct buf before = {0}, after = {0}, conflict = {0};
+    bool is_read = whole_file_read(path, &before) || errno == ENOENT; /* a missing file is created */
+    if (is_read && !config_render(shard, is_all, buf_bytes(&before), &after, &conflict)) {
+        logger_log(&server->logger, LOGLEVEL_WARNING, "CONFIG REWRITE failed: %.*s", (int)conflict.len,
+                   conflict.ptr);
+        resp_errorf(x->out, "ERR Rewriting config file: %.*s", (int)conflict.len, conflict.ptr);
+    } else if (is_read && whole_file_replace(path, buf_bytes(&after))) {
+        replication_note_configured_role(server, atomic_load(&server->is_replica));
+        logger_log(&server->logger, LOGLEVEL_NOTICE, "CONFIG REWRITE executed with success.");
+        resp_ok(x->out);
+    } else {
+        int error = errno;
+        logger_log(&server->logger, LOGLEVEL_WARNING, "CONFIG REWRITE failed: %s: %s", path,
+                   err_explain_errno(error));
+        resp_errorf(x->out, "ERR Rewriting config file: %s", strerror(error));
+    }
+    buf_deinit(&before);
+    buf_deinit(&after);
+    buf_deinit(&conflict);
+}
+
+void cmd_config_rewrite(struct exec *x) {
+    config_rewrite_file(x, false);
+}
+
+void cmd_config_rewrite_all(struct exec *x) {
+    config_rewrite_file(x, true);
+}
+
+void cmd_config_help(struct exec *x) {
+    static const char *const lines[] = {
+        "GET <pattern> [<pattern> ...]",
+        "    Show the directives that match the patterns, with their values.",
+        "SET <directive> <value> [<directive> <value> ...]",
+        "    Change one or more directives atomically.",
+        "RESETSTAT",
+        "    Set the counters that INFO shows to zero.",
+        "REWRITE",
+        "    Write the running configuration into the configuration file.",
+    };
+    cmd_reply_help(x, "CONFIG", lines, COUNT_OF(lines));
+}

@@ -1,0 +1,205 @@
+/* cmd_memory.c: MEMORY STATS, DOCTOR and MALLOC-STATS. USAGE and PURGE need no shard state and are in core/handlers. */
+#include "core/base/mem.h"
+#include "core/command/command_id.h"
+#include "core/config/sections/memory.h"
+#include "core/config/sections/process.h"
+#include "core/handlers/cmd.h"
+#include "shards/cluster/gossip/gossip_host.h"
+#include "shards/request/inflight/scatter_gather.h"
+#include "shards/runtime/server.h"
+#include "shards/server/admin/info.h"
+#include "shards/storage/script_store/function_store.h"
+#include "shards/storage/script_store/script_store.h"
+
+/* ---- STATS ---- */
+
+struct memory_sums {
+    uint64_t overhead;
+    uint64_t dataset;
+    uint64_t since_start;
+};
+
+static struct memory_sums memory_sums(const struct info *info) {
+    uint64_t base = info->server->base_bytes;
+    uint64_t overhead = info_overhead(info);
+    return (struct memory_sums){
+        .overhead = overhead,
+        .dataset = info->used_bytes > overhead ? info->used_bytes - overhead : 0,
+        .since_start = info->used_bytes > base ? info->used_bytes - base : 0,
+    };
+}
+
+static void memory_put_int(struct resp_out *out, const char *name, uint64_t value) {
+    resp_bulk_cstr(out, name);
+    resp_int(out, (int64_t)value);
+}
+
+static void memory_put_ratio(struct resp_out *out, const char *name, uint64_t part, uint64_t whole,
+                             double times) {
+    resp_bulk_cstr(out, name);
+    resp_double(out, whole ? (double)part * times / (double)whole : 0);
+}
+
+/* Writes the table overhead of each non-empty database and returns their count. There is no separate expires table. */
+static size_t memory_put_dbs(const struct info *info, struct resp_out *out) {
+    size_t count = 0;
+    for (int db = 0; db < config_process(info->config)->databases; db++) {
+        if (info->sum.dbs[db].keys == 0)
+            continue;
+        char name[16];
+        snprintf(name, sizeof name, "db.%d", db);
+        resp_bulk_cstr(out, name);
+        resp_map(out, 3);
+        memory_put_int(out, "overhead.hashtable.main", info->sum.dbs[db].table_bytes);
+        memory_put_int(out, "overhead.hashtable.expires", 0);
+        memory_put_int(out, "overhead.hashtable.slot-to-keys", 0);
+        count++;
+    }
+    return count;
+}
+
+static void memory_stats_put(struct shard *shard, const struct info *info, struct resp_out *out) {
+    struct memory_sums sums = memory_sums(info);
+    size_t mark = resp_defer(out);
+    size_t count = 0;
+    struct replication_info replication = replication_info(shard->server);
+#define PUT_INT(name, value)                (memory_put_int(out, name, value), count++)
+#define PUT_RATIO(name, part, whole, times) (memory_put_ratio(out, name, part, whole, times), count++)
+    PUT_INT("peak.allocated", info->server->used_peak.bytes);
+    PUT_INT("total.allocated", info->used_bytes);
+    PUT_INT("startup.allocated", info->server->base_bytes);
+    PUT_INT("replication.backlog", (uint64_t)(replication.backlog_bytes - replication.lagging_bytes));
+    PUT_INT("clients.slaves", (uint64_t)(replication.lagging_bytes + replication.unsent_bytes));
+    PUT_INT("clients.normal", info->sum.client_bytes);
+    PUT_INT("cluster.links", gossip_host_link_stats(shard->server).bytes);
+    PUT_INT("aof.buffer", info->sum.aof_buffered_bytes);
+    PUT_INT("lua.caches", atomic_load(&info->server->scripts->bytes));
+    PUT_INT("functions.caches", atomic_load(&info->server->functions->bytes));
+    count += memory_put_dbs(info, out);
+    PUT_INT("tables.bytes", info->sum.table_bytes);
+    PUT_INT("overhead.total", sums.overhead);
+    PUT_INT("keys.count", info->sum.keys);
+    PUT_INT("keys.bytes-per-key", info->sum.keys ? sums.since_start / info->sum.keys : 0);
+    PUT_INT("dataset.bytes", sums.dataset);
+    PUT_RATIO("dataset.percentage", sums.dataset, sums.since_start, 100);
+    PUT_RATIO("peak.percentage", info->used_bytes, info->server->used_peak.bytes, 100);
+    const struct heap_stats *heap = &info->sum.heap;
+    PUT_INT("allocator.allocated", heap->allocated);
+    PUT_INT("allocator.active", heap->active);
+    PUT_INT("allocator.resident", heap->resident);
+    PUT_INT("allocator.muzzy", 0);
+    PUT_RATIO("allocator-fragmentation.ratio", heap->allocated + heap->reclaimable, heap->allocated, 1);
+    PUT_INT("allocator-fragmentation.bytes", heap->reclaimable);
+    PUT_RATIO("allocator-rss.ratio", heap->resident, heap->active, 1);
+    PUT_INT("allocator-rss.bytes", heap->resident - heap->active);
+    PUT_RATIO("rss-overhead.ratio", info->rss_bytes, heap->resident, 1);
+    PUT_INT("rss-overhead.bytes", info->rss_bytes - heap->resident); /* may be negative */
+    PUT_RATIO("fragmentation", info->rss_bytes, info->used_bytes, 1);
+    PUT_INT("fragmentation.bytes", info->rss_bytes - info->used_bytes); /* may be negative */
+#undef PUT_INT
+#undef PUT_RATIO
+    resp_defer_map(out, mark, count);
+}
+
+/* ---- DOCTOR ---- */
+
+enum {
+    DOCTOR_SMALL_BYTES = 5 * 1024 * 1024, /* below this every ratio is meaningless */
+    DOCTOR_CLIENT_BYTES = 200 * 1024,
+};
+
+static void memory_doctor_put_flash(const struct info *info, struct buf *text) {
+    const struct tier_status *flash = &info->sum.flash;
+    uint64_t maxmemory = config_memory(info->config)->maxmemory;
+    if (maxmemory != 0 && flash->live_bytes < flash->capacity_bytes / 10 * 9 &&
+        info->used_bytes - info->uncounted_bytes > flash->movable_bytes + maxmemory / 10 * 9)
+        BUF_PUT_LIT(text, "* Flash: keys, and values that cannot move, take over 90% of maxmemory, so the "
+                          "flash file cannot fill. Raise maxmemory.\n");
+}
+
+static void memory_doctor_put(struct shard *shard, const struct info *info, struct resp_out *out) {
+    struct memory_sums sums = memory_sums(info);
+    struct buf text;
+    (void)shard;
+    buf_init(&text);
+    if (sums.since_start < DOCTOR_SMALL_BYTES) {
+        BUF_PUT_LIT(&text, "There is too little data to analyze.\n");
+    } else {
+        if (info->server->used_peak.bytes > info->used_bytes / 2 * 3)
+            BUF_PUT_LIT(&text,
+                        "* Peak: memory was in use in the past that is free now. Partly used pages stay "
+                        "resident unless activedefrag is on.\n");
+        if (info->rss_bytes > info->used_bytes / 10 * 14 &&
+            info->rss_bytes - info->used_bytes > (uint64_t)DOCTOR_SMALL_BYTES * info->server->shard_count)
+            BUF_PUT_LIT(&text,
+                        "* Fragmentation: the process holds over 1.4 times the memory that is accounted for. "
+                        "If allocator_frag_bytes is high, set activedefrag to yes.\n");
+        if (info->sum.clients && info->sum.client_bytes / info->sum.clients > DOCTOR_CLIENT_BYTES)
+            BUF_PUT_LIT(&text,
+                        "* Clients: their buffers hold more than 200 kB each on average. Look for slow "
+                        "readers with CLIENT LIST, and limit them with client-output-buffer-limit.\n");
+        memory_doctor_put_flash(info, &text);
+        if (text.len == 0)
+            BUF_PUT_LIT(&text, "No problem was found.\n");
+    }
+    resp_verbatim(out, "txt", buf_bytes(&text));
+    buf_deinit(&text);
+}
+
+static void memory_finish(struct shard *shard, struct scatter_gather *gather, struct resp_out *out) {
+    struct info info;
+    info_collect(shard, gather, &info);
+    if (scatter_gather_request(gather)->command->id == COMMAND_MEMORY_STATS)
+        memory_stats_put(shard, &info, out);
+    else
+        memory_doctor_put(shard, &info, out);
+    info_release(&info, gather);
+}
+
+static const struct scatter_gather_ops memory_ops = {
+    .result_bytes = sizeof(struct info_shard),
+    .collect = info_query_shard,
+    .finish = memory_finish,
+    .is_report = true,
+    .is_barrier = true,
+    .only_counts = true,
+    .free_input = mem_free,
+};
+
+void cmd_memory_stats(struct exec *x) {
+    scatter_gather_start(x, &memory_ops, mem_zalloc_uncounted(sizeof(struct info_query)));
+}
+
+void cmd_memory_doctor(struct exec *x) {
+    scatter_gather_start(x, &memory_ops, mem_zalloc_uncounted(sizeof(struct info_query)));
+}
+
+/* ---- MALLOC-STATS, HELP ---- */
+
+static void memory_report_put(const char *text, void *ctx) {
+    buf_put_bytes(ctx, bytes_cstr(text));
+}
+
+void cmd_memory_malloc_stats(struct exec *x) {
+    struct buf text;
+    buf_init(&text);
+    mem_report(memory_report_put, &text);
+    resp_verbatim(x->out, "txt", buf_bytes(&text));
+    buf_deinit(&text);
+}
+
+void cmd_memory_help(struct exec *x) {
+    static const char *const lines[] = {
+        "DOCTOR",
+        "    Analyze memory usage and report problems.",
+        "MALLOC-STATS",
+        "    Show the allocator's own report.",
+        "PURGE",
+        "    Ask the allocator to give unused memory back to the system.",
+        "STATS",
+        "    Show memory usage statistics.",
+        "USAGE <key> [SAMPLES <count>]",
+        "    Show the bytes that a key and its value occupy. They are known exactly: nothing is sampled.",
+    };
+    cmd_reply_help(x, "MEMORY", lines, COUNT_OF(lines));
+}

@@ -1,0 +1,212 @@
+/* config_warnings.c: a table with one check per mistake, and the directives that each check reads. */
+#include "shards/server/admin/config_warnings.h"
+
+#include "core/base/min_max.h"
+#include "core/base/num.h"
+#include "core/config/config_id.h"
+#include "core/config/sections/aof.h"
+#include "core/config/sections/clients.h"
+#include "core/config/sections/flash.h"
+#include "core/config/sections/memory.h"
+#include "core/config/sections/monitoring.h"
+#include "core/config/sections/replication.h"
+#include "core/config/sections/snapshots.h"
+#include "core/os/cgroup.h"
+#include "shards/runtime/server.h"
+#include "shards/storage/flash/tier_status.h"
+#include "shards/storage/persistence/snapshot_budget.h"
+
+#include <inttypes.h>
+#include <unistd.h>
+
+enum { MAXMEMORY_PLAUSIBLE_MIN = 1 << 20 };
+enum {
+    FLASH_RATIO_MAX = 32
+}; /* of flash-size to maxmemory; about there, the keys of 1 KiB values fill the RAM */
+enum { FLASH_SAVE_S_MIN = 3600 };
+
+struct setup {
+    const struct config *config;
+    uint64_t host_bytes;
+    uint64_t cgroup_bytes; /* UINT64_MAX: no limit */
+};
+
+/* Each check appends its warning, or nothing. */
+
+static void check_maxmemory(const struct setup *setup, struct buf *text) {
+    uint64_t maxmemory = config_memory(setup->config)->maxmemory;
+    if (maxmemory != 0 && maxmemory < MAXMEMORY_PLAUSIBLE_MIN)
+        buf_printf(text,
+                   "maxmemory is only %" PRIu64
+                   " byte%s. A number without a unit counts bytes; write, for example, 4gb.",
+                   maxmemory, num_plural(maxmemory));
+    else if (setup->cgroup_bytes != UINT64_MAX && (maxmemory == 0 || maxmemory >= setup->cgroup_bytes))
+        buf_printf(text,
+                   "The container or cgroup limits memory to %" PRIu64
+                   " MiB, but maxmemory is %s, so the kernel "
+                   "may kill the server as the data grows. Set maxmemory to about %" PRIu64 "mb.",
+                   setup->cgroup_bytes >> 20, maxmemory ? "not below that" : "not set",
+                   setup->cgroup_bytes / 4 * 3 >> 20);
+    else if (maxmemory >= setup->host_bytes)
+        buf_printf(text,
+                   "maxmemory is not below the host's %" PRIu64
+                   " MiB of memory, so the server may swap or be killed "
+                   "before it reaches the limit. Set maxmemory to about %" PRIu64 "mb.",
+                   setup->host_bytes >> 20, setup->host_bytes / 4 * 3 >> 20);
+}
+
+static void check_policy(const struct setup *setup, struct buf *text) {
+    if (config_memory(setup->config)->maxmemory == 0 &&
+        config_memory(setup->config)->maxmemory_policy != MAXMEMORY_NOEVICTION)
+        BUF_PUT_LIT(
+            text, "maxmemory-policy is set, but maxmemory is not, so no key is ever evicted. Set maxmemory.");
+}
+
+static void check_client_memory(const struct setup *setup, struct buf *text) {
+    const struct config *config = setup->config;
+    if (config_memory(config)->maxmemory == 0 && config_clients(config)->maxmemory_clients < 0)
+        BUF_PUT_LIT(
+            text,
+            "maxmemory-clients is a percentage of maxmemory, which is not set, so clients have no limit. "
+            "Set maxmemory, or give maxmemory-clients a size.");
+    else if (config_memory(config)->maxmemory != 0 && config_clients(config)->maxmemory_clients > 0 &&
+             (uint64_t)config_clients(config)->maxmemory_clients >= config_memory(config)->maxmemory)
+        BUF_PUT_LIT(
+            text, "maxmemory-clients is not below maxmemory, so clients can take all the memory of the keys. "
+                  "Set maxmemory-clients to about 5%.");
+}
+
+static void check_backlog(const struct setup *setup, struct buf *text) {
+    const struct config *config = setup->config;
+    if (config_memory(config)->maxmemory >= MAXMEMORY_PLAUSIBLE_MIN &&
+        (uint64_t)config_replication(config)->repl_backlog_size > config_memory(config)->maxmemory)
+        BUF_PUT_LIT(
+            text,
+            "repl-backlog-size is above maxmemory, so with a replica the backlog can take all the memory "
+            "of the keys. Lower repl-backlog-size.");
+}
+
+static void check_fsync(const struct setup *setup, struct buf *text) {
+    if (!config_aof(setup->config)->appendonly &&
+        config_aof(setup->config)->appendfsync == APPENDFSYNC_ALWAYS)
+        BUF_PUT_LIT(
+            text, "appendfsync is always, but there is no AOF, so a crash loses writes. Set appendonly yes.");
+}
+
+static void check_min_replicas(const struct setup *setup, struct buf *text) {
+    if (config_replication(setup->config)->min_replicas_to_write != 0 &&
+        config_replication(setup->config)->min_replicas_max_lag == 0)
+        BUF_PUT_LIT(text,
+                    "min-replicas-max-lag 0 turns min-replicas-to-write off, so writes need no replica. "
+                    "Set min-replicas-max-lag to 1 or more.");
+}
+
+static void check_repl_timeout(const struct setup *setup, struct buf *text) {
+    if (config_replication(setup->config)->repl_timeout <=
+        config_replication(setup->config)->repl_ping_replica_period)
+        BUF_PUT_LIT(
+            text, "repl-timeout is not above repl-ping-replica-period, so an idle replication link can time "
+                  "out. Raise repl-timeout.");
+}
+
+static void check_primary_login(const struct setup *setup, struct buf *text) {
+    const struct config *config = setup->config;
+    if (config_replication(config)->masteruser != NULL && config_replication(config)->masteruser[0] != '\0' &&
+        config_replication(config)->masterauth.len == 0)
+        BUF_PUT_LIT(
+            text,
+            "masteruser has no effect without masterauth, so a replica does not log in. Set masterauth.");
+}
+
+static void check_events(const struct setup *setup, struct buf *text) {
+    unsigned channels = CONFIG_NOTIFY_KEYSPACE | CONFIG_NOTIFY_KEYEVENT | CONFIG_NOTIFY_SUBKEY_CHANNELS;
+    unsigned flags = config_monitoring(setup->config)->notify_keyspace_events;
+    if (flags != 0 && ((flags & channels) == 0 || (flags & ~channels) == 0))
+        BUF_PUT_LIT(
+            text,
+            "notify-keyspace-events publishes nothing. It needs both a kind of channel, such as K or E, "
+            "and a class of events, such as x or A.");
+}
+
+static bool uses_flash(const struct config *config) {
+    return config_flash(config)->flash_dir != NULL && !config_flash(config)->flash_spill_all;
+}
+
+static void check_flash_memory(const struct setup *setup, struct buf *text) {
+    uint64_t maxmemory = config_memory(setup->config)->maxmemory,
+             size = config_flash(setup->config)->flash_size;
+    if (!uses_flash(setup->config))
+        return;
+    if (maxmemory == 0)
+        BUF_PUT_LIT(
+            text, "flash-dir is set, but maxmemory is not, so no value ever moves to flash. Set maxmemory.");
+    else if (maxmemory >= MAXMEMORY_PLAUSIBLE_MIN && size / maxmemory > FLASH_RATIO_MAX)
+        buf_printf(
+            text,
+            "Keys stay in RAM, so they fill maxmemory before values fill flash-size, unless the values "
+            "average over %" PRIu64 " bytes. If they do not, raise maxmemory or lower flash-size.",
+            size / maxmemory * TIER_STATUS_KEY_BYTES);
+}
+
+static void check_flash_save(const struct setup *setup, struct buf *text) {
+    const struct config_save *save = &config_snapshots(setup->config)->save;
+    int64_t seconds = FLASH_SAVE_S_MIN;
+    for (size_t i = 0; i < save->count; i++)
+        seconds = MIN_OF(seconds, save->points[i].seconds);
+    if (uses_flash(setup->config) && seconds < FLASH_SAVE_S_MIN)
+        buf_printf(text,
+                   "The save points can write all values on flash to a snapshot every %" PRId64
+                   " second%s, which "
+                   "slows reads and wears the disk. Set save \"\" or save \"86400 1\", and appendonly yes if "
+                   "writes must survive a crash.",
+                   seconds, num_plural((uint64_t)seconds));
+}
+
+static const struct warning {
+    void (*check)(const struct setup *setup, struct buf *text);
+    /* The directives that the check reads; if there is only one, it is listed twice. */
+    unsigned reads[2];
+} warnings[] = {
+    {check_maxmemory, {CONFIG_maxmemory, CONFIG_maxmemory}},
+    {check_policy, {CONFIG_maxmemory, CONFIG_maxmemory_policy}},
+    {check_client_memory, {CONFIG_maxmemory, CONFIG_maxmemory_clients}},
+    {check_backlog, {CONFIG_maxmemory, CONFIG_repl_backlog_size}},
+    {check_fsync, {CONFIG_appendonly, CONFIG_appendfsync}},
+    {check_min_replicas, {CONFIG_min_replicas_to_write, CONFIG_min_replicas_max_lag}},
+    {check_repl_timeout, {CONFIG_repl_timeout, CONFIG_repl_ping_replica_period}},
+    {check_primary_login, {CONFIG_masteruser, CONFIG_masterauth}},
+    {check_events, {CONFIG_notify_keyspace_events, CONFIG_notify_keyspace_events}},
+    {check_flash_memory, {CONFIG_maxmemory, CONFIG_flash_size}},
+    {check_flash_save, {CONFIG_save, CONFIG_flash_dir}},
+};
+
+void config_warnings_find(const struct config *config, const struct config_ids *changed,
+                          const struct cgroup_mounts *cgroups, config_warnings_report *report,
+                          const void *ctx) {
+    struct setup setup = {config, UINT64_MAX, UINT64_MAX};
+    if (config->is_sentinel)
+        return;
+    /* Reading the limits needs file I/O, so do it only if needed. */
+    if (changed == NULL || config_ids_has(changed, CONFIG_maxmemory)) {
+        setup.host_bytes = (uint64_t)sysconf(_SC_PHYS_PAGES) * (uint64_t)sysconf(_SC_PAGESIZE);
+        setup.cgroup_bytes = cgroup_limit_bytes(cgroups);
+    }
+    for (const struct warning *w = warnings; w < warnings + COUNT_OF(warnings); w++) {
+        struct buf text = {0};
+        if (changed == NULL || config_ids_has(changed, w->reads[0]) || config_ids_has(changed, w->reads[1]))
+            w->check(&setup, &text);
+        if (text.len != 0)
+            report(ctx, buf_bytes(&text));
+        buf_deinit(&text);
+    }
+}
+
+static void log_warning(const void *logger, struct bytes text) {
+    logger_log(logger, LOGLEVEL_WARNING, "WARNING %.*s", (int)text.len, text.ptr);
+}
+
+void config_warnings_log(const struct server *server, const struct config_ids *changed) {
+    if (server->sim == NULL)
+        config_warnings_find(server->config, changed, &server->snapshot_budget->cgroups, log_warning,
+                             &server->logger);
+}

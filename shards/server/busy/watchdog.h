@@ -1,0 +1,36 @@
+/* watchdog.h: ends the server on request while a shard's thread is stuck.
+ *
+ * A long command normally lets its shard answer BUSY and accept SHUTDOWN NOSAVE (script_busy.h). One that never checks
+ * in, such as DEBUG SLEEP, leaves its thread *stuck*: it runs no event loop iteration for busy-reply-threshold plus
+ * WATCHDOG_MARGIN_MS. The main thread notices this, and then
+ *
+ *   - exits for a SHUTDOWN NOSAVE that another shard has received, and for a signal if nothing has to be saved;
+ *   - keeps new connections away from the stuck shard;
+ *   - takes new connections itself if shard 0, which accepts them, is stuck (stand_in.h).
+ *
+ * A shard that waits for the disk is not stuck; see disk_stall.h. But a server that is stopping has nothing left to
+ * save, so the watchdog ends it if a file operation is stalled. The exception is a server that has yet to save the only
+ * copy of its data in the keys file. A blocking read from flash is part of its command, so it does leave the shard
+ * stuck. */
+#pragma once
+
+#include "core/base/shard_set.h"
+#include "shards/server/busy/stand_in.h"
+
+enum { WATCHDOG_MARGIN_MS = 2000 }; /* an idle shard wakes at least once a second */
+
+/* Used by the main thread only. Zero it and set `server`. The other fields are private. */
+struct watchdog {
+    struct server *server;
+    uint64_t heartbeats[SHARDS_MAX];    /* each shard's heartbeat at the last sample */
+    int64_t silent_samples[SHARDS_MAX]; /* samples since each shard's heartbeat last changed */
+    int64_t request_samples;            /* samples since a SHUTDOWN NOSAVE that may be waiting; 0: none */
+    bool was_stopping;                  /* server->is_stopping at the last sample */
+    bool has_logged_stall;              /* the log says that the shutdown waits for a stalled operation */
+    struct stand_in stand_in;
+};
+
+/* Takes one sample; the argument is a struct watchdog. Call it every DISK_STALL_SAMPLE_MS. It may end the process. */
+void watchdog_sample(void *watchdog);
+
+void watchdog_deinit(struct watchdog *watchdog);

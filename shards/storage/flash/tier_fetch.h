@@ -1,0 +1,44 @@
+/* tier_fetch.h: reads the cold values of a request before it runs, and supplies them to the engine (core/exec/cold.h).
+ * The caller holds the shard's baton. */
+#pragma once
+
+#include "core/exec/cold.h"
+
+struct request;
+struct shard;
+struct tier;
+struct tier_fetch;
+
+/* True if the request needs a cold value of a key that it declares. The shard must have a tier. */
+bool tier_fetch_is_needed(struct shard *shard, const struct request *request);
+
+/* Starts to read those values. Returns NULL if there are none. Otherwise it gives the fetch, and the shard's event loop
+ * calls on_done when all reads have ended, with or without success, and then key_locks_run_ready. The request is
+ * borrowed until then.
+ *
+ * A whole pipeline may have queued up behind one read. So that it does not run all at once, a request without cold
+ * values also gets a fetch when those before it have used up a slice (turn.h). That fetch is *postponed*. */
+struct tier_fetch *tier_fetch_begin(struct shard *shard, const struct request *request,
+                                    void (*on_done)(struct shard *shard, void *ctx), void *ctx);
+
+/* Takes a fetch whose on_done has been called, and frees its values. */
+void tier_fetch_end(struct shard *shard, struct tier_fetch *fetch);
+
+/* ---- private to shards/storage/flash ---- */
+
+extern const struct cold_tier_ops tier_fetch__ops;
+
+void tier_fetch__init(struct tier *tier);
+void tier_fetch__deinit(struct tier *tier);
+
+/* Advances the oldest fetch that waits for memory. Returns false if there is none, or if it must wait longer. */
+bool tier_fetch__release(struct tier *tier);
+
+/* Completes the oldest postponed fetch. Returns false if there is none. */
+bool tier_fetch__resume(struct tier *tier);
+
+/* Frees all decoded values. Only between two commands. */
+void tier_fetch__drop_copies(struct tier *tier);
+
+/* Tells a fetch that a collection has moved its record. */
+void tier_fetch__note_move(struct tier *tier, uint64_t from, uint64_t to);

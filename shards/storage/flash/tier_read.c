@@ -1,0 +1,208 @@
+/* tier_read.c: queues, submits, verifies and repeats reads.
+ *
+ *   I1  A read is done at most once. One that a stall has ended may still be in flight, and its result is then ignored.
+ *   I2  The limit counts only the bytes in flight. A finished read may wait for another shard's part of a transaction,
+ *       and must not keep that shard's older requests from reading. */
+#include "shards/storage/flash/tier_read.h"
+
+#include "core/base/histogram.h"
+#include "core/base/mem.h"
+#include "core/base/time_units.h"
+#include "core/io/failpoint.h"
+#include "shards/runtime/server.h"
+#include "shards/storage/flash/tier_health.h"
+#include "shards/storage/flash/tier_write.h"
+
+enum {
+    READ_IN_FLIGHT_BYTES_MAX = 1 << 20,
+    READ_OVERHEAD_BYTES = 6 << 10, /* counted for each read, so that about 128 small ones are in flight */
+    READ_TRIES = 3,
+    READ_LATENCY_PRECISION = 3,
+};
+
+void tier_read__init(struct tier *tier) {
+    for (unsigned i = 0; i < TIER_QUEUE_COUNT; i++)
+        link_init_head(&tier->read.queues[i]);
+    link_init_head(&tier->read.in_flight);
+    link_init_head(&tier->read.done);
+    tier->read.latencies = histogram_new(READ_LATENCY_PRECISION);
+}
+
+void tier_read__deinit(struct tier *tier) {
+    mem_free(tier->read.latencies);
+}
+
+struct tier_read *tier_read__new(struct tier *tier, uint64_t location) {
+    struct tier_read *read = mem_zalloc_uncounted(sizeof *read);
+    read->tier = tier;
+    read->location = location;
+    tier__pin(tier, location);
+    return read;
+}
+
+void tier_read__free(struct tier_read *read) {
+    if (read == NULL)
+        return;
+    if (link_is_linked(&read->link))
+        link_remove(&read->link);
+    read->is_abandoned = read->is_done = true;
+    if (link_is_linked(&read->in_flight))
+        return;
+    tier__unpin(read->tier, read->location);
+    mem_free(read->buffer);
+    mem_free(read);
+}
+
+static void read_finish(struct tier_read *read, enum err result) {
+    dcheck(!read->is_done); /* I1 */
+    read->is_done = true;
+    read->result = result;
+    if (read->on_done != NULL)
+        link_push_back(&read->tier->read.done, &read->link);
+}
+
+static enum err read_verify(struct tier_read *read) {
+    uint64_t seed = tier_file_seed(read->tier->file, tier_location_offset(read->location));
+    struct bytes whole = bytes_of(read->data, tier_location_bytes(read->location));
+    return read->is_range || tier_record_parse(whole, seed, &read->record) ? ERR_OK : ERR_CORRUPT;
+}
+
+/* Takes the outcome of one attempt. Returns false if there must be another. */
+static bool read_end_attempt(struct tier_read *read, enum err result, size_t bytes) {
+    read->tier->counters.reads++;
+    read->tier->counters.read_bytes += bytes;
+    if (result == ERR_OK)
+        result = bytes == read->op.data.len ? read_verify(read) : ERR_TRUNCATED;
+    if (result != ERR_OK && ++read->tries < READ_TRIES)
+        return false;
+    if (result == ERR_OK && !read->is_range) /* a range has not been verified */
+        tier_health__note_readable(read->tier);
+    read_finish(read, result);
+    return true;
+}
+
+static void read_on_done(struct io_file_op *op, enum err result, size_t bytes) {
+    struct tier_read *read = CONTAINER_OF(op, struct tier_read, op);
+    struct tier *tier = read->tier;
+    if (!read->is_done && !read_end_attempt(read, result, bytes)) { /* I1 */
+        io_file_submit(tier->shard->io, op);
+        return;
+    }
+    if (!read->is_range) {
+        uint64_t elapsed_us = (uint64_t)(io_now_ns(tier->shard->io) - read->started_ns) / NS_PER_US;
+        histogram_add(tier->read.latencies, elapsed_us, 1);
+        tier->counters.fetches++;
+        tier->counters.fetch_us += elapsed_us;
+    }
+    link_remove(&read->in_flight);
+    tier->read.in_flight_bytes -= op->data.len + READ_OVERHEAD_BYTES;
+    if (read->is_abandoned)
+        tier_read__free(read);
+}
+
+/* Allocates the buffer and fills in the operation. Returns false if the read has ended without the device. */
+static bool read_prepare(struct tier_read *read) {
+    const struct tier_file *file = read->tier->file;
+    const char *unwritten = read->is_range ? NULL : tier_write__find(read->tier, read->location);
+    uint64_t offset = tier_location_offset(read->location), skipped = offset & (file->alignment - 1);
+    size_t bytes = tier_round_up(skipped + tier_location_bytes(read->location), file->alignment);
+    if (unwritten == NULL && read->tier->is_stalled) {
+        read_finish(read, ERR_STALLED);
+        return false;
+    }
+    if ((read->buffer = mem_try_alloc_aligned(bytes, file->alignment)) == NULL) {
+        read_finish(read, ERR_NOMEM);
+        return false;
+    }
+    read->data = read->buffer + skipped;
+    if (unwritten != NULL) {
+        memcpy(read->buffer + skipped, unwritten, tier_location_bytes(read->location));
+        read_finish(read, read_verify(read));
+        return false;
+    }
+    read->op.kind = IO_FILE_READ;
+    read->op.queue = IO_QUEUE_DIRECT;
+    read->op.fd = file->fd;
+    read->op.offset = TIER_PAGE_BYTES + offset - skipped;
+    read->op.data = bytes_of(read->buffer, bytes);
+    read->op.on_done = read_on_done;
+    return true;
+}
+
+void tier_read__now(struct tier_read *read) {
+    const struct io_file_op *op = &read->op;
+    enum err result;
+    size_t bytes = 0;
+    if (!read_prepare(read))
+        return;
+    read->tier->counters.blocking_reads++;
+    atomic_fetch_add_explicit(&read->tier->read.blocking_edges, 1, memory_order_relaxed);
+    do {
+        result = failpoint_path(FAILPOINT_DIRECT_READ, "");
+        if (result == ERR_OK)
+            result = io_fs_read(read->tier->file->fs, op->fd, read->buffer, op->data.len, op->offset, &bytes);
+    } while (!read_end_attempt(read, result, bytes));
+    atomic_fetch_add_explicit(&read->tier->read.blocking_edges, 1, memory_order_relaxed);
+}
+
+void tier_read__start(struct tier_read *read, enum tier_queue queue,
+                      void (*on_done)(struct tier *tier, void *ctx), void *ctx) {
+    read->on_done = on_done;
+    read->ctx = ctx;
+    link_push_back(&read->tier->read.queues[queue], &read->link);
+}
+
+static bool read_is_due(const struct tier *tier, enum tier_queue queue) {
+    return !link_is_empty(&tier->read.queues[queue]) &&
+           (queue < TIER_QUEUE_SMALL_WRITES || link_is_empty(&tier->fetch.held));
+}
+
+static bool read_can_submit(const struct tier *tier) {
+    return (read_is_due(tier, TIER_QUEUE_SMALL) || read_is_due(tier, TIER_QUEUE_LARGE) ||
+            read_is_due(tier, TIER_QUEUE_SMALL_WRITES) || read_is_due(tier, TIER_QUEUE_LARGE_WRITES)) &&
+           (tier->read.in_flight_bytes < READ_IN_FLIGHT_BYTES_MAX || tier->is_stalled); /* I2 */
+}
+
+void tier_read__submit(struct tier *tier) {
+    if (UNLIKELY(tier->is_stalled))
+        LINK_FOR_EACH (struct tier_read, read, &tier->read.in_flight, in_flight)
+            if (!read->is_done)
+                read_finish(read, ERR_STALLED);
+    while (read_can_submit(tier)) {
+        tier->read.turn = (tier->read.turn + 1) % TIER_QUEUE_COUNT;
+        if (!read_is_due(tier, tier->read.turn))
+            continue;
+        struct tier_read *read = LINK_POP(struct tier_read, &tier->read.queues[tier->read.turn], link);
+        if (!read_prepare(read))
+            continue;
+        read->started_ns = io_now_ns(tier->shard->io);
+        tier->read.in_flight_bytes += read->op.data.len + READ_OVERHEAD_BYTES;
+        link_push_back(&tier->read.in_flight, &read->in_flight);
+        io_file_submit(tier->shard->io, &read->op);
+    }
+}
+
+bool tier_read__complete(struct tier *tier) {
+    struct tier_read *read = LINK_POP(struct tier_read, &tier->read.done, link);
+    if (read == NULL)
+        return false;
+    read->on_done(tier, read->ctx);
+    return true;
+}
+
+bool tier_read__has_work(const struct tier *tier) {
+    return !link_is_empty(&tier->read.done) || read_can_submit(tier);
+}
+
+enum err tier_read__decode(const struct tier_read *read, const struct entry *stub, struct entry **value_out) {
+    enum err result = read->result;
+    enum rdb_loaded loaded;
+    *value_out = NULL;
+    if (result == ERR_OK &&
+        (*value_out = tier_record_decode(&read->record, stub, &read->tier->shard->engine, &loaded)) == NULL)
+        result = loaded == RDB_LOAD_NO_MEMORY ? ERR_NOMEM : ERR_CORRUPT;
+    if (result == ERR_OK || result == ERR_STALLED || result == ERR_NOMEM)
+        return result;
+    read->tier->counters.read_errors++;
+    return ERR_IO;
+}

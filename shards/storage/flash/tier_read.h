@@ -1,0 +1,59 @@
+/* tier_read.h: reads a record, or a range of a region. Private to shards/storage/flash.
+ *
+ * Only the sectors of the location are read. A read that fails, is short or has a wrong checksum is tried again before
+ * it is reported. Reads wait in a queue, without a buffer, while the shard has too many bytes in flight. */
+#pragma once
+
+#include "shards/storage/flash/tier_state.h"
+
+struct tier_read {
+    uint64_t location; /* pinned while the read exists */
+    bool is_range;     /* the location is not one record, so nothing is verified; set it before starting */
+    bool is_done;
+    /* With is_done: ERR_OK, ERR_STALLED, ERR_NOMEM, or any other error for a location that is unreadable. */
+    enum err result;
+    const char *data;          /* with ERR_OK: the bytes of the location */
+    struct tier_record record; /* with ERR_OK and without is_range */
+
+    /* Private. */
+    struct tier *tier;
+    void (*on_done)(struct tier *tier, void *ctx);
+    void *ctx;
+    struct link link;      /* in a queue or in read.done */
+    struct link in_flight; /* linked while the kernel has the buffer */
+    struct io_file_op op;
+    char *buffer;
+    int64_t started_ns;
+    unsigned tries;
+    bool is_abandoned; /* the read is freed when the kernel returns the buffer */
+};
+
+void tier_read__init(struct tier *tier);
+void tier_read__deinit(struct tier *tier);
+
+/* Gives a read of a location that is live or pinned. */
+struct tier_read *tier_read__new(struct tier *tier, uint64_t location);
+
+/* Takes a read in any state; NULL is allowed. Its on_done is not called any more. */
+void tier_read__free(struct tier_read *read);
+
+/* Queues the read. A later tier_read__complete calls on_done. */
+void tier_read__start(struct tier_read *read, enum tier_queue queue,
+                      void (*on_done)(struct tier *tier, void *ctx), void *ctx);
+
+/* Does a read that has not been started, and blocks the thread meanwhile. */
+void tier_read__now(struct tier_read *read);
+
+/* Submits queued reads, as far as the limit allows. While the device is stalled, it ends all reads with ERR_STALLED
+ * instead. On the shard's own thread. */
+void tier_read__submit(struct tier *tier);
+
+/* Calls on_done for one read that has ended. Returns false if there is none. Only between two commands. */
+bool tier_read__complete(struct tier *tier);
+
+/* True if tier_read__submit or tier_read__complete has something to do. */
+bool tier_read__has_work(const struct tier *tier);
+
+/* Gives the value of `stub` from a read that is done. Errors: ERR_STALLED, ERR_NOMEM, and ERR_IO for a value that is
+ * unreadable, which is also counted. */
+enum err tier_read__decode(const struct tier_read *read, const struct entry *stub, struct entry **value_out);

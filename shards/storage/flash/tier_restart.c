@@ -1,0 +1,439 @@
+/* tier_restart.c: the token and the table of regions, and the choice between a warm start, a cold one and none.
+ *
+ *   I1  The token is written after the records and the keys file are durable. It is cleared durably before a key or a
+ *       listed region changes. So a valid token always describes the last state that a client could see.
+ *   I2  Until then, the start is a worker of each listed region and pins it. The region is neither collected while its
+ *       stubs are missing, nor reused. Values that spill meanwhile go to other regions, so a start that fails or is
+ *       killed leaves all that the next one needs.
+ *   I3  Neither new settings nor a new snapshot destroy the only copy of the data. The start is refused instead. */
+#include "shards/storage/flash/tier_restart.h"
+
+#include "core/base/keyhash.h"
+#include "core/base/mem.h"
+#include "core/base/min_max.h"
+#include "core/rdb/rdb_stub.h"
+#include "shards/runtime/server.h"
+#include "shards/storage/flash/tier_write.h"
+
+#include <fcntl.h>
+#include <limits.h>
+#include <stdio.h>
+#include <stdlib.h>
+
+#define RESTART_KEYS_NAME "basalt.keys"
+
+enum {
+    RESTART_VERSION = 2, /* covers the records, the stubs, and the numbers of the types and encodings */
+    RESTART_REGIONS_PER_SHARD_MIN = 8, /* about half of them are open or in reserve */
+    /* A failed start may have used the next generations (I2), so each start skips a random number of them. */
+    RESTART_GENERATIONS_SKIPPED_MAX = 1 << 12,
+};
+
+struct restart_token {
+    uint64_t checksum; /* of the rest of the header */
+    uint32_t version, generation;
+    uint64_t identity;
+    uint64_t file_bytes;
+    uint32_t region_bytes;
+    uint32_t db_end; /* no database from this one on has keys or has been swapped */
+    uint64_t table_checksum;
+    struct tier_restart_note note;
+};
+
+/* All zeros unless the region is *listed*, that is, has live records. */
+struct restart_region {
+    uint32_t generation, end_bytes, record_bytes;
+};
+
+/* The end of the keys file. The `db_end` results of tier_file_next_db follow the regions. */
+struct restart_table {
+    uint64_t rdb_crc;
+    struct restart_region regions[];
+};
+
+_Static_assert(sizeof(struct restart_token) == 96 && sizeof(struct restart_region) == 12,
+               "the structs are the format");
+
+struct tier_restart {
+    struct rdb_stub_check check;
+    struct server *server;
+    struct tier_file *file;
+    uint64_t file_bytes;
+    struct tier_restart_context context; /* of this start */
+    struct restart_token token;          /* as this start has found it */
+    struct restart_table *table;         /* NULL unless a warm start is pending */
+    char path[PATH_MAX + sizeof "/" RESTART_KEYS_NAME],
+        temporary[PATH_MAX + sizeof "/" RESTART_KEYS_NAME ".tmp"];
+};
+
+struct tier_restart *tier_restart_find(const struct server *server) {
+    return server->shards[0]->tier != NULL ? server->shards[0]->tier->file->restart : NULL;
+}
+
+const char *tier_restart_path(const struct tier_restart *restart) {
+    return restart->path;
+}
+
+void tier_restart__free(struct tier_restart *restart) {
+    if (restart != NULL)
+        mem_free(restart->table);
+    mem_free(restart);
+}
+
+/* ---- the token ---- */
+
+static uint64_t restart_header_checksum(const char *page) {
+    return keyhash_hash(bytes_of(page + sizeof(uint64_t), TIER_PAGE_BYTES - sizeof(uint64_t)), 0);
+}
+
+/* Outputs a token of version 0 if the header has none. */
+static enum err restart_read_token(struct io_fs *fs, int fd, struct restart_token *token_out) {
+    _Alignas(TIER_PAGE_BYTES) char page[TIER_PAGE_BYTES] = {0};
+    size_t got;
+    enum err e = io_fs_read(fs, fd, page, sizeof page, 0, &got);
+    memcpy(token_out, page, sizeof *token_out);
+    if (e != ERR_OK || token_out->checksum != restart_header_checksum(page))
+        *token_out = (struct restart_token){0};
+    return e;
+}
+
+/* Replaces the header durably. NULL clears it. */
+static enum err restart_write_token(const struct tier_file *file, const struct restart_token *token) {
+    _Alignas(TIER_PAGE_BYTES) char page[TIER_PAGE_BYTES] = {0};
+    if (token != NULL) {
+        memcpy(page, token, sizeof *token);
+        uint64_t checksum = restart_header_checksum(page);
+        memcpy(page, &checksum, sizeof checksum);
+    }
+    enum err e = io_fs_write(file->fs, file->fd, bytes_of(page, sizeof page), 0);
+    return e == ERR_OK ? io_fs_fsync(file->fs, file->fd) : e;
+}
+
+/* The keys file goes last, so a start that finds it knows that the cleared header may not be durable yet (I1). */
+static enum err restart_invalidate(const struct tier_restart *restart) {
+    enum err e = restart_write_token(restart->file, NULL);
+    if (e == ERR_OK)
+        (void)!io_fs_unlink(restart->file->fs, restart->path);
+    return e;
+}
+
+static bool restart_open_to_read(struct io_fs *fs, const char *dir, const char *name, int *fd_out) {
+    char path[PATH_MAX];
+    return snprintf(path, sizeof path, "%s/%s", dir, name) < (int)sizeof path &&
+           io_fs_open(fs, path, O_RDONLY, 0, fd_out) == ERR_OK;
+}
+
+bool tier_restart_has_only_copy(struct io_fs *fs, const char *dir) {
+    struct restart_token token;
+    int fd;
+    if (!restart_open_to_read(fs, dir, RESTART_KEYS_NAME, &fd))
+        return false;
+    io_fs_close(fs, fd);
+    if (!restart_open_to_read(fs, dir, TIER_FILE_NAME, &fd))
+        return false;
+    enum err e = restart_read_token(fs, fd, &token);
+    io_fs_close(fs, fd);
+    return e == ERR_OK && token.note.is_only_copy != 0;
+}
+
+/* ---- the table ---- */
+
+static uint32_t restart_region_count(const struct restart_token *token) {
+    return (uint32_t)((token->file_bytes - TIER_PAGE_BYTES) / token->region_bytes);
+}
+
+static size_t restart_table_bytes(const struct restart_token *token) {
+    return sizeof(struct restart_table) + restart_region_count(token) * sizeof(struct restart_region) +
+           token->db_end * sizeof(int32_t);
+}
+
+static int32_t *restart_next_dbs(const struct restart_token *token, struct restart_table *table) {
+    return (void *)&table->regions[restart_region_count(token)];
+}
+
+/* Sets restart->table, or returns false if the keys file is not that of the token. */
+static bool restart_read_table(struct tier_restart *restart, int fd) {
+    const struct restart_token *token = &restart->token;
+    size_t bytes = restart_table_bytes(token), got;
+    uint64_t size;
+    if (io_fs_size(restart->file->fs, fd, &size) != ERR_OK || size != token->note.rdb_bytes + bytes)
+        return false;
+    struct restart_table *table = mem_alloc(bytes);
+    if (io_fs_read(restart->file->fs, fd, table, bytes, token->note.rdb_bytes, &got) == ERR_OK &&
+        got == bytes && keyhash_hash(bytes_of(table, bytes), token->identity) == token->table_checksum)
+        restart->table = table;
+    else
+        mem_free(table);
+    return restart->table != NULL;
+}
+
+/* ---- starting ---- */
+
+/* Reads the table. Appends to `text` instead if something prevents a warm start. `fd` is the keys file, or -1. */
+static void restart_try(struct tier_restart *restart, const struct tier_file_options *options, int fd,
+                        struct buf *text) {
+    const struct restart_token *token = &restart->token;
+    uint64_t size, shards_bytes = TIER_PAGE_BYTES + (uint64_t)token->region_bytes *
+                                                        RESTART_REGIONS_PER_SHARD_MIN * options->shard_count;
+    if (token->version != RESTART_VERSION)
+        buf_printf(text, "it needs the version of Basalt that wrote it");
+    else if (token->note.context.settings != restart->context.settings)
+        buf_printf(text,
+                   "it needs the previous values of dir, dbfilename, appendonly, appenddirname, "
+                   "appendfilename and cluster-enabled, and in a cluster the previous cluster-config-file");
+    else if (options->bytes < MAX_OF(token->file_bytes, shards_bytes))
+        buf_printf(text, "it needs a flash-size of at least %llumb%s",
+                   (unsigned long long)tier_round_up(MAX_OF(token->file_bytes, shards_bytes), 1 << 20) >> 20,
+                   options->bytes < token->file_bytes ? "" : ", or fewer shards");
+    else if ((uint32_t)options->db_count < token->db_end)
+        buf_printf(text, "it needs at least %u databases", token->db_end);
+    else if (io_fs_size(restart->file->fs, restart->file->fd, &size) != ERR_OK || size < token->file_bytes)
+        buf_printf(text, TIER_FILE_NAME " has been truncated");
+    else if (fd < 0 || !restart_read_table(restart, fd))
+        buf_printf(text, "it is unreadable, damaged or not from the last shutdown");
+}
+
+/* Chooses the kind of start, given a keys file. Returns false, with the reason in `why`, to refuse it. */
+static bool restart_choose(struct tier_restart *restart, const struct tier_file_options *options, int fd,
+                           char *why, size_t why_size) {
+    const struct tier_restart_note *note = &restart->token.note;
+    struct buf text = {0};
+    bool is_refused = false;
+    /* Deleting an outdated snapshot, such as that of a full sync, restores nothing. */
+    bool has_no_alternative = note->is_only_copy != 0 && restart->context.files == 0;
+    if (restart->token.version == 0) {
+        buf_printf(&text, TIER_FILE_NAME " is not as a clean shutdown has left it");
+    } else if (note->context.settings == restart->context.settings &&
+               note->context.files != restart->context.files && !has_no_alternative) {
+        if (note->is_only_copy != 0) { /* I3 */
+            snprintf(
+                why, why_size,
+                "%.200s has the only copy of the data, but the snapshot is new or has changed. To keep the "
+                "data on flash, move the snapshot away. To load the snapshot instead, "
+                "delete " RESTART_KEYS_NAME,
+                restart->path);
+            return false;
+        }
+        buf_printf(&text, "the snapshot or the AOF has changed since the shutdown");
+    } else {
+        restart_try(restart, options, fd, &text);
+        is_refused = restart->table == NULL && note->is_only_copy != 0; /* I3 */
+    }
+    if (is_refused)
+        snprintf(why, why_size,
+                 "%.200s has the only copy of the data, but %.*s. Correct that, or delete the file to start "
+                 "without its data",
+                 restart->path, (int)text.len, text.ptr);
+    else if (restart->table == NULL)
+        logger_log(&restart->server->logger, LOGLEVEL_WARNING,
+                   "No warm start: discarding %s, because %.*s. The data comes from the snapshot or the AOF, "
+                   "if there is one",
+                   restart->path, (int)text.len, text.ptr);
+    buf_deinit(&text);
+    return !is_refused;
+}
+
+/* Explains a start without a keys file. A new flash file has only its header. */
+static void restart_log_no_keys(const struct tier_restart *restart, bool is_cut_short) {
+    uint64_t size;
+    if (io_fs_size(restart->file->fs, restart->file->fd, &size) != ERR_OK || size <= TIER_PAGE_BYTES)
+        return;
+    logger_log(&restart->server->logger, is_cut_short ? LOGLEVEL_WARNING : LOGLEVEL_NOTICE,
+               "No warm start: %s %s. All writes that no snapshot or AOF has are lost", restart->path,
+               is_cut_short ? "is incomplete, because the last shutdown was cut short"
+                            : "was not saved by the last run, or has been deleted");
+}
+
+static bool restart_on_locked(const struct tier_file_options *options, struct tier_file *file, char *why,
+                              size_t why_size) {
+    struct tier_restart *restart = options->restart;
+    int fd = -1;
+    restart->file = file;
+    bool is_cut_short = io_fs_unlink(file->fs, restart->temporary) == ERR_OK;
+    bool has_keys = io_fs_open(file->fs, restart->path, O_RDONLY, 0, &fd) != ERR_NOTFOUND;
+    if (!has_keys)
+        restart_log_no_keys(restart, is_cut_short);
+    enum err e = restart_read_token(file->fs, file->fd, &restart->token);
+    bool may_start = e == ERR_OK && (!has_keys || restart_choose(restart, options, fd, why, why_size));
+    if (fd >= 0)
+        io_fs_close(file->fs, fd);
+    if (restart->table != NULL) {
+        file->identity = restart->token.identity;
+        file->region_bytes = restart->token.region_bytes;
+    } else if (may_start && (has_keys || restart->token.version != 0)) {
+        e = restart_invalidate(restart); /* I1 */
+    }
+    if (e != ERR_OK)
+        snprintf(why, why_size, "The flash file %.200s/" TIER_FILE_NAME " cannot be used: %s", options->dir,
+                 err_explain(e));
+    return may_start && e == ERR_OK;
+}
+
+static void restart_hold_regions(const struct tier_restart *restart) {
+    struct tier_file *file = restart->file;
+    for (uint32_t i = 0; i < restart_region_count(&restart->token); i++) {
+        const struct restart_region *saved = &restart->table->regions[i];
+        if (saved->end_bytes == 0)
+            continue;
+        atomic_store(&file->regions[i].use, TIER_PIN); /* I2 */
+        atomic_store(&file->regions[i].workers, 1);
+        atomic_store(&file->regions[i].generation, saved->generation);
+        atomic_store(&file->regions[i].end_bytes, saved->end_bytes);
+        atomic_store(&file->regions[i].record_bytes, saved->record_bytes);
+        atomic_fetch_sub(&file->free_count, 1);
+    }
+    atomic_store(&file->generation,
+                 restart->token.generation + (uint32_t)(server_random() % RESTART_GENERATIONS_SKIPPED_MAX));
+    for (uint32_t db = 0; db < restart->token.db_end; db++)
+        atomic_store(&file->next_db[db], restart_next_dbs(&restart->token, restart->table)[db]);
+}
+
+/* The checksum of the RDB part is known only after its last stub. Until then, damage must not overflow a use count. */
+static bool restart_is_valid_location(const struct rdb_stub_check *check, uint64_t location) {
+    const struct tier_restart *restart = CONTAINER_OF(check, const struct tier_restart, check);
+    const struct tier_file *file = restart->file;
+    uint64_t offset = tier_location_offset(location), bytes = tier_location_bytes(location);
+    uint64_t index = offset / file->region_bytes;
+    return index < restart_region_count(&restart->token) && bytes > TIER_RECORD_HEADER_BYTES &&
+           bytes <= file->record_bytes_max &&
+           offset % file->region_bytes + bytes <= restart->table->regions[index].end_bytes &&
+           (uint32_t)atomic_load_explicit(&file->regions[index].use, memory_order_relaxed) <=
+               2 * file->region_bytes;
+}
+
+struct tier_file *tier_restart__open(struct server *server, const struct tier_restart_context *context,
+                                     struct tier_file_options options, char *why, size_t why_size) {
+    if (context == NULL || options.dir == NULL)
+        return tier_file_open(&options, why, why_size);
+    char dir[PATH_MAX]; /* absolute, because CONFIG SET dir changes the working directory */
+    if (server->sim != NULL || realpath(options.dir, dir) == NULL)
+        snprintf(dir, sizeof dir, "%s", options.dir);
+    struct tier_restart *restart = options.restart = mem_alloc(sizeof *restart);
+    *restart = (struct tier_restart){.check = {restart_is_valid_location},
+                                     .server = server,
+                                     .file_bytes = options.bytes,
+                                     .context = *context};
+    snprintf(restart->path, sizeof restart->path, "%s/" RESTART_KEYS_NAME, dir);
+    snprintf(restart->temporary, sizeof restart->temporary, "%s/" RESTART_KEYS_NAME ".tmp", dir);
+    options.on_locked = restart_on_locked;
+    struct tier_file *file = tier_file_open(&options, why, why_size);
+    if (file == NULL)
+        tier_restart__free(restart);
+    else if (restart->table != NULL)
+        restart_hold_regions(restart);
+    return file;
+}
+
+const struct tier_restart_note *tier_restart_pending(const struct tier_restart *restart) {
+    return restart != NULL && restart->table != NULL ? &restart->token.note : NULL;
+}
+
+const struct rdb_stub_check *tier_restart_check(const struct tier_restart *restart) {
+    return &restart->check;
+}
+
+/* The regions that were open at the shutdown may hold the only room for survivors, so they become spares. */
+enum err tier_restart_finish(struct tier_restart *restart) {
+    struct tier_file *file = restart->file;
+    enum err e = restart_invalidate(restart); /* I1 */
+    if (e != ERR_OK)
+        return e;
+    bool needs_spares = !tier_file_has_free(file, true);
+    for (uint32_t i = 0; i < restart_region_count(&restart->token); i++) {
+        uint32_t end_bytes = restart->table->regions[i].end_bytes;
+        bool has_room = end_bytes + file->record_bytes_max <= file->region_bytes;
+        if (end_bytes == 0 || (needs_spares && has_room && tier_file_put_spare(file, &file->regions[i])))
+            continue;
+        atomic_store(&file->regions[i].workers, 0); /* I2 */
+        tier_file_release(file, &file->regions[i], TIER_PIN);
+    }
+    atomic_store(&file->ceiling_bytes, file->capacity_bytes);
+    mem_free(restart->table);
+    restart->table = NULL;
+    return ERR_OK;
+}
+
+/* ---- stopping ---- */
+
+/* Unlike a query of the free space, an allocation also meets quotas, permissions and a read-only mount. */
+enum err tier_restart_probe(const struct tier_restart *restart, uint64_t bytes) {
+    const struct tier_file *file = restart->file;
+    if (atomic_load(&file->faults[TIER_FAULT_WRITE]) != 0)
+        return ERR_IO;
+    if (atomic_load(&file->faults[TIER_FAULT_STALL]) != 0)
+        return ERR_STALLED;
+    struct atomic_file keys = {.fs = file->fs, .path = restart->path, .temporary = restart->temporary};
+    enum err e = atomic_file_open(&keys);
+    if (e == ERR_OK)
+        e = io_fs_write(file->fs, keys.fd, BYTES_LIT("\n"), 0);
+    if (e == ERR_OK)
+        e = io_fs_allocate(file->fs, keys.fd, bytes);
+    atomic_file_close(&keys);
+    return e;
+}
+
+bool tier_restart_has_damage(const struct tier_restart *restart) {
+    for (unsigned i = 0; i < restart->server->shard_count; i++)
+        if (restart->server->shards[i]->tier->health.unreadable.count != 0)
+            return true;
+    return false;
+}
+
+enum err tier_restart_begin_save(const struct tier_restart *restart, struct atomic_file *keys_out) {
+    const struct tier_file *file = restart->file;
+    must(restart->table == NULL);
+    *keys_out = (struct atomic_file){.fs = file->fs, .path = restart->path, .temporary = restart->temporary};
+    for (unsigned i = 0; i < restart->server->shard_count; i++) {
+        enum err e = tier_write__finish(restart->server->shards[i]->tier);
+        if (e != ERR_OK)
+            return e;
+    }
+    return atomic_file_open(keys_out);
+}
+
+enum err tier_restart_sync(const struct tier_restart *restart) {
+    return io_fs_fsync(restart->file->fs, restart->file->fd); /* I1 */
+}
+
+static bool restart_is_db_used(const struct tier_restart *restart, int db) {
+    for (unsigned i = 0; i < restart->server->shard_count; i++) {
+        const struct keyspace *ks = engine_find_db(&restart->server->shards[i]->engine, db);
+        if (ks != NULL && keyspace_count(ks) != 0)
+            return true;
+    }
+    return tier_file_next_db(restart->file, db) != db;
+}
+
+enum err tier_restart_end_save(const struct tier_restart *restart, struct atomic_file *keys,
+                               const struct tier_restart_note *note) {
+    const struct tier_file *file = restart->file;
+    struct restart_token token = {
+        .version = RESTART_VERSION,
+        .generation = atomic_load(&file->generation),
+        .identity = file->identity,
+        .file_bytes = restart->file_bytes,
+        .region_bytes = file->region_bytes,
+        .db_end = (uint32_t)file->db_count,
+        .note = *note,
+    };
+    while (token.db_end != 0 && !restart_is_db_used(restart, (int)token.db_end - 1))
+        token.db_end--;
+    struct restart_table *table = mem_zalloc(restart_table_bytes(&token));
+    table->rdb_crc = note->rdb_crc;
+    for (uint32_t i = 0; i < file->region_count; i++) {
+        const struct tier_region *region = &file->regions[i];
+        if ((uint32_t)atomic_load(&region->use) != 0)
+            table->regions[i] =
+                (struct restart_region){atomic_load(&region->generation), atomic_load(&region->end_bytes),
+                                        atomic_load(&region->record_bytes)};
+    }
+    for (uint32_t db = 0; db < token.db_end; db++)
+        restart_next_dbs(&token, table)[db] = tier_file_next_db(file, (int)db);
+    struct bytes data = bytes_of(table, restart_table_bytes(&token));
+    token.table_checksum = keyhash_hash(data, token.identity);
+    enum err e = io_fs_write(file->fs, keys->fd, data, note->rdb_bytes);
+    mem_free(table);
+    if (e == ERR_OK)
+        e = atomic_file_commit(keys);
+    return e == ERR_OK ? restart_write_token(file, &token) : e; /* I1 */
+}

@@ -1,0 +1,265 @@
+/* tier_snapshot.c: the pass over the regions, and the reads of kept stubs.
+ *
+ *   I1  A value is saved before it spills, so every stub that the snapshot needs is older than the snapshot, and so is
+ *       its region.
+ *   I2  Each such stub is pending in its table, or kept, or saved.
+ *   I3  An unreadable value fails the snapshot, because later effects may build on it. The snapshot still reads all
+ *       other values first, so that one attempt evicts all such keys, if the policy allows that. */
+#include "shards/storage/flash/tier_snapshot.h"
+
+#include "core/base/keyhash.h"
+#include "core/base/mem.h"
+#include "core/base/slot_set.h"
+#include "shards/runtime/injected_bugs.h"
+#include "shards/storage/flash/tier_health.h"
+#include "shards/storage/flash/tier_walk.h"
+
+enum {
+    SNAPSHOT_READS_MAX = 64, /* of kept stubs, started and not yet saved */
+    SNAPSHOT_READ_BYTES_MAX = 1 << 20,
+    SNAPSHOT_WALK_SLOTS_MIN = 256, /* for fewer slots, reading only their records is cheaper */
+    SNAPSHOT_LOOKUP_WORK = 200,
+    SNAPSHOT_WORK_PER_BYTE = 4,
+};
+
+struct kept_stub {
+    struct hashtable_node node;
+    struct link link; /* in `unread` or `reading` */
+    struct tier_read *read;
+    int db;
+    uint32_t skip_mark;
+    _Alignas(ENTRY_ALIGNMENT) unsigned char stub[];
+};
+
+struct tier_snapshot {
+    struct tier *tier;
+    struct tier_snapshot_options options;
+    uint32_t generation; /* of the file, at the beginning (I1) */
+    uint32_t next_region;
+    struct tier_region *region; /* that of `walk`, pinned; else NULL */
+    struct tier_walk walk;
+    struct hashtable kept; /* by location */
+    struct link unread, reading;
+    size_t kept_bytes, reading_count, reading_bytes;
+    enum err fault;                 /* I3 */
+    const struct kept_stub *saving; /* while its value is passed to the scan; else NULL */
+};
+
+static const struct entry *kept_entry(const struct kept_stub *kept) {
+    return (const void *)kept->stub;
+}
+
+static void kept_free(struct tier_snapshot *s, struct kept_stub *kept) {
+    uint64_t location = entry_location(kept_entry(kept));
+    if (kept->read != NULL) {
+        s->reading_count--;
+        s->reading_bytes -= tier_location_bytes(location);
+    }
+    s->kept_bytes -= sizeof *kept + entry_size(kept_entry(kept));
+    tier_read__free(kept->read);
+    tier__unpin(s->tier, location);
+    hashtable_remove(&s->kept, &kept->node);
+    link_remove(&kept->link);
+    mem_free(kept);
+}
+
+void tier_snapshot_keep(struct tier_snapshot *s, int db, const struct entry *stub) {
+    if (INJECTED(STUB_NOT_KEPT))
+        return;
+    struct kept_stub *kept = mem_alloc_uncounted(sizeof *kept + entry_size(stub));
+    *kept = (struct kept_stub){.node.hash = tier_location_hash(entry_location(stub)), .db = db};
+    kept->skip_mark = engine_skip_mark(&s->tier->shard->engine, stub, true);
+    memcpy(kept->stub, stub, entry_size(stub));
+    dcheck(hashtable_find(&s->kept, kept->node.hash) == NULL); /* I2 */
+    hashtable_add(&s->kept, &kept->node);
+    link_push_back(&s->unread, &kept->link);
+    tier__pin(s->tier, entry_location(stub));
+    s->kept_bytes += sizeof *kept + entry_size(stub);
+}
+
+uint32_t tier_snapshot_skip_mark(const struct tier_snapshot *s, const struct entry *e) {
+    return s->saving != NULL ? s->saving->skip_mark : engine_skip_mark(&s->tier->shard->engine, e, true);
+}
+
+size_t tier_snapshot_bytes(const struct tier_snapshot *s) {
+    return s->kept_bytes;
+}
+
+/* ---- beginning and end ---- */
+
+struct tier_snapshot *tier_snapshot_begin(struct shard *shard, const struct tier_snapshot_options *options) {
+    struct tier *tier = shard->tier;
+    if (shard->engine.totals.stubs == 0)
+        return NULL;
+    must(tier->snapshot == NULL);
+    struct tier_snapshot *s = tier->snapshot = mem_alloc(sizeof *s);
+    *s = (struct tier_snapshot){
+        .tier = tier, .options = *options, .generation = atomic_load(&tier->file->generation)};
+    if (options->slots != NULL && slot_set_count(options->slots) < SNAPSHOT_WALK_SLOTS_MIN)
+        s->next_region = tier->file->region_count;
+    hashtable_init(&s->kept);
+    link_init_head(&s->unread);
+    link_init_head(&s->reading);
+    return s;
+}
+
+static void snapshot_leave_region(struct tier_snapshot *s) {
+    tier_walk__end(&s->walk);
+    tier_file_release(s->tier->file, s->region, TIER_PIN);
+    s->region = NULL;
+}
+
+enum err tier_snapshot_end(struct tier_snapshot *s) {
+    enum err fault = s->fault;
+    if (s->region != NULL)
+        snapshot_leave_region(s);
+    link_move_all(&s->unread, &s->reading);
+    LINK_FOR_EACH_SAFE (struct kept_stub, kept, &s->unread, link)
+        kept_free(s, kept);
+    hashtable_deinit(&s->kept);
+    s->tier->snapshot = NULL;
+    mem_free(s);
+    return fault;
+}
+
+void tier_snapshot__wake(struct tier_snapshot *s) {
+    s->options.on_progress(s->options.scan->ops.ctx);
+}
+
+/* ---- records in the order of the file ---- */
+
+/* Takes a decoded value and saves it. */
+static void snapshot_save(const struct tier_snapshot *s, int db, struct entry *value, bool is_step,
+                          struct budget *budget) {
+    const struct engine_snapshot_ops *ops = &s->options.scan->ops;
+    budget_charge(budget, (int64_t)entry_bytes(value) * SNAPSHOT_WORK_PER_BYTE);
+    if (is_step)
+        (void)ops->visit(ops->ctx, db, value);
+    else
+        ops->save(ops->ctx, db, value);
+    entry_free(value);
+}
+
+/* If the record cannot be decoded, its stub stays as it is, and is read again later. */
+static bool snapshot_try_save(struct tier_snapshot *s, const struct tier_walk *walk, int db,
+                              const struct entry *stub, struct budget *budget) {
+    enum rdb_loaded result;
+    struct entry *value = tier_record_decode(&walk->record, stub, &s->tier->shard->engine, &result);
+    if (value != NULL)
+        snapshot_save(s, db, value, walk == &s->walk, budget);
+    return value != NULL;
+}
+
+void tier_snapshot__offer(struct tier_snapshot *s, const struct tier_walk *walk, struct budget *budget) {
+    if (s->options.slots != NULL && !slot_set_has(s->options.slots, keyhash_slot(walk->record.key)))
+        return;
+    struct hashtable_node *node = hashtable_find(&s->kept, tier_location_hash(walk->location));
+    if (node != NULL) {
+        struct kept_stub *kept = CONTAINER_OF(node, struct kept_stub, node);
+        s->saving = kept;
+        if (snapshot_try_save(s, walk, kept->db, kept_entry(kept), budget))
+            kept_free(s, kept);
+        s->saving = NULL;
+        return;
+    }
+    uint64_t hash = keyhash_hash(walk->record.key, s->tier->shard->engine.hash_seed);
+    int db = walk->record.db;
+    do {
+        const struct keyspace *ks = engine_snapshot_find_db(s->options.scan, db);
+        struct entry *stub = tier__find_stub(ks, walk->record.key, hash, walk->location);
+        budget_charge(budget, SNAPSHOT_LOOKUP_WORK);
+        if (stub == NULL)
+            continue;
+        if (keyspace_snapshot_is_pending(ks, stub) && snapshot_try_save(s, walk, db, stub, budget))
+            keyspace_snapshot_mark_saved(ks, stub);
+        return;
+    } while ((db = tier_file_next_db(s->tier->file, db)) != walk->record.db);
+}
+
+/* Begins to walk the next region, if that may hold records that the snapshot needs. */
+static void snapshot_try_next_region(struct tier_snapshot *s) {
+    struct tier_region *region = &s->tier->file->regions[s->next_region++];
+    struct shard_set holders = tier_file_holders(region);
+    if (!shard_set_has(&holders, s->tier->shard->index) ||
+        (int32_t)(atomic_load(&region->generation) - s->generation) > 0 ||
+        !tier_file_try_pin(region)) /* I1 */
+        return;
+    s->region = region;
+    tier_walk__begin(&s->walk, s->tier, region);
+}
+
+static enum tier_snapshot_state snapshot_walk_step(struct tier_snapshot *s, struct budget *budget) {
+    switch (tier_walk__peek(&s->walk)) {
+    case TIER_WALK_WAIT: return TIER_SNAPSHOT_WAITING;
+    case TIER_WALK_END: snapshot_leave_region(s); break;
+    case TIER_WALK_RECORD:
+        budget_charge(budget, (int64_t)s->walk.record.whole.len / SNAPSHOT_WORK_PER_BYTE);
+        tier_snapshot__offer(s, &s->walk, budget);
+        tier_walk__advance(&s->walk);
+        break;
+    }
+    return TIER_SNAPSHOT_WORKING;
+}
+
+/* ---- kept stubs, one by one ---- */
+
+static void snapshot_on_read(struct tier *tier, ATTR_UNUSED void *ctx) {
+    tier->has_progress = true;
+}
+
+static void snapshot_start_reads(struct tier_snapshot *s) {
+    while (s->reading_count < SNAPSHOT_READS_MAX && s->reading_bytes < SNAPSHOT_READ_BYTES_MAX &&
+           !link_is_empty(&s->unread)) {
+        struct kept_stub *kept = LINK_POP(struct kept_stub, &s->unread, link);
+        link_push_back(&s->reading, &kept->link);
+        kept->read = tier_read__new(s->tier, entry_location(kept_entry(kept)));
+        s->reading_count++;
+        s->reading_bytes += tier_location_bytes(kept->read->location);
+        tier_read__start(kept->read, TIER_QUEUE_LARGE, snapshot_on_read, NULL);
+    }
+}
+
+/* Returns true if the next snapshot will not need the value. */
+static bool snapshot_evict_unreadable(const struct tier_snapshot *s, const struct kept_stub *kept) {
+    struct engine *engine = &s->tier->shard->engine;
+    struct bytes name = entry_key(kept_entry(kept));
+    struct cold_key key = {engine, engine_find_db(engine, kept->db), keyhash_hash(name, engine->hash_seed),
+                           NULL};
+    key.entry = tier__find_stub(key.ks, name, key.hash, kept->read->location);
+    if (key.entry == NULL)
+        return true;
+    tier_health__note_unreadable(s->tier, key.entry, kept->read->result);
+    return cold_try_evict(&key);
+}
+
+static enum tier_snapshot_state snapshot_kept_step(struct tier_snapshot *s, struct budget *budget) {
+    snapshot_start_reads(s);
+    struct kept_stub *kept = LINK_FIRST(struct kept_stub, &s->reading, link);
+    if (kept == NULL)
+        return TIER_SNAPSHOT_IDLE;
+    if (!kept->read->is_done)
+        return link_is_empty(&s->unread) && !engine_snapshot_is_done(s->options.scan) ? TIER_SNAPSHOT_IDLE
+                                                                                      : TIER_SNAPSHOT_WAITING;
+    struct entry *value;
+    enum err result = tier_read__decode(kept->read, kept_entry(kept), &value);
+    s->saving = result == ERR_OK ? kept : NULL;
+    if (result == ERR_OK)
+        snapshot_save(s, kept->db, value, true, budget);
+    else if (result != ERR_IO || !snapshot_evict_unreadable(s, kept))
+        s->fault = result == ERR_NOMEM ? result : ERR_FLASH; /* I3 */
+    else if (s->fault == ERR_OK)
+        s->fault = ERR_FLASH_EVICTED;
+    s->saving = NULL;
+    kept_free(s, kept);
+    return TIER_SNAPSHOT_WORKING;
+}
+
+enum tier_snapshot_state tier_snapshot_step(struct tier_snapshot *s, struct budget *budget) {
+    budget_charge(budget, SNAPSHOT_LOOKUP_WORK);
+    if (s->region != NULL)
+        return snapshot_walk_step(s, budget);
+    if (s->next_region == s->tier->file->region_count)
+        return snapshot_kept_step(s, budget);
+    snapshot_try_next_region(s);
+    return TIER_SNAPSHOT_WORKING;
+}

@@ -1,0 +1,38 @@
+/* tier_spill.h: decides which values leave RAM, and when. Private to shards/storage/flash. */
+#pragma once
+
+#include "shards/storage/flash/tier_state.h"
+#include "shards/storage/memory/eviction_victim.h"
+
+extern const struct eviction_spill_ops tier_spill__ops;
+
+/* Keeps values moving while memory is over the limit, and holds back writes while the disk is behind. Once per event
+ * loop iteration. */
+void tier_spill__run(struct tier *tier);
+
+/* True if a write whose cold values have been read may go on now. Such writes have passed the gate long ago, and a
+ * pipeline of them would promote values faster than others spill. */
+bool tier_spill__admit_write(struct tier *tier);
+
+/* Makes the event loop come back when it is worth calling tier_spill__admit_write. */
+void tier_spill__await_room(struct tier *tier);
+
+/* After a visit: true if tier_spill__run should not wait for the shard's next tick. */
+bool tier_spill__needs_owner(struct tier *tier);
+
+/* Gives up a search for values to move that has held writes for too long, and tries again after that. */
+void tier_spill__tick(struct tier *tier);
+
+/* True if loading must pause until more values have left RAM. */
+bool tier_spill__is_behind_load(struct tier *tier);
+
+/* True if a value that is being read should return to RAM. `is_wanted`: it is worth spilling another one for it. */
+bool tier_spill__may_promote(struct tier *tier, bool is_wanted);
+
+/* True while the documents of indexes stay in RAM, because other values can make room. */
+bool tier_spill__keeps_documents(const struct tier *tier);
+
+/* For flash-spill-all: keyspace_tier.on_movable, and the function that spills the keys that it has recorded. */
+void tier_spill__note_change(struct keyspace_tier *observer, const struct keyspace *ks,
+                             const struct entry *e);
+void tier_spill__changed(struct tier *tier);

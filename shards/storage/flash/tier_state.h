@@ -1,0 +1,154 @@
+/* tier_state.h: one shard's part of the flash tier. Private to shards/storage/flash.
+ *
+ * It belongs to the holder of the shard's baton. A visitor only queues reads and writes, and the shard's own thread
+ * submits them. A completion may arrive inside a long command, so it only changes lists, and tier.c does the rest. */
+#pragma once
+
+#include "core/exec/cold.h"
+#include "core/keyspace/evict_pool.h"
+#include "persist/flash/tier_record.h"
+#include "shards/request/gate/gate_cause.h"
+#include "shards/runtime/shard.h"
+#include "shards/storage/flash/tier_file.h"
+#include "shards/storage/flash/tier_status.h"
+
+/* Records that have survived a collection will probably live on, so they get regions of their own. */
+enum tier_stream_id { TIER_STREAM_NEW, TIER_STREAM_SURVIVORS, TIER_STREAM_COUNT };
+
+/* Reads of the queues take turns, so that a large request does not hold up the small ones. Those for requests that
+ * may write or lend have their own, because they may have to wait for memory (tier_spill__admit_write). */
+enum tier_queue {
+    TIER_QUEUE_SMALL,
+    TIER_QUEUE_LARGE,
+    TIER_QUEUE_SMALL_WRITES,
+    TIER_QUEUE_LARGE_WRITES,
+    TIER_QUEUE_COUNT,
+};
+
+struct tier_stream {
+    struct tier_region *region; /* the region that is being filled, or NULL */
+    struct tier_block *open;    /* the block that is being filled, or NULL */
+    size_t unwritten_bytes;     /* of its sealed blocks */
+};
+
+/* A key that flash-spill-all has yet to move. */
+struct tier_changed_key {
+    const struct keyspace *ks; /* only compared */
+    uint64_t hash;
+};
+
+struct tier {
+    struct cold_tier cold;
+    struct shard *shard;
+    struct tier_file *file;
+    struct DYNARRAY(struct engine *) engines; /* the shard's engine, and then those that it is loading */
+    struct tier_counters counters;
+    int64_t reset_ms; /* monotonic time of the last CONFIG RESETSTAT, or else of the first tick */
+    /* The change of the live bytes that file->live_bytes lacks. Atomic, because one thread frees the engines of a
+     * failed load. */
+    _Atomic int64_t unpublished_bytes;
+    _Atomic int64_t published_bytes; /* this shard's part of file->live_bytes */
+    bool is_paused;                  /* nothing spills or is collected */
+    bool is_stalled;                 /* the oldest operation has taken longer than disk-stall-timeout */
+    bool has_progress; /* a collection or snapshot that waits for the disk may be able to go on */
+    struct task poll;  /* a delayed task that only ends the shard's sleep */
+
+    struct { /* tier_write.c */
+        struct tier_stream streams[TIER_STREAM_COUNT];
+        struct link blocks; /* all that are not on the device yet */
+        struct link queue;  /* sealed blocks to submit */
+        struct link failed; /* blocks to submit again at the next tick */
+        unsigned in_flight;
+        bool is_closed;         /* the shard is stopping, and submits no more writes */
+        unsigned failing_count; /* blocks that have failed repeatedly, and are not written yet */
+        enum err fault;         /* the error of such a block; ERR_OK if there is none */
+        uint64_t daily_bytes;   /* on shard 0: flash-write-limit at the last tick */
+        int64_t credited_ns;    /* on shard 0: when file->credit_bytes was last raised */
+    } write;
+
+    struct { /* tier_read.c */
+        struct link queues[TIER_QUEUE_COUNT];
+        struct link in_flight;
+        struct link done; /* reads whose on_done is due */
+        unsigned turn;    /* the queue that was served last */
+        size_t in_flight_bytes;
+        atomic_uint blocking_edges;  /* beginnings and ends of blocking reads; odd during one */
+        struct histogram *latencies; /* of the reads of single records, in microseconds */
+    } read;
+
+    struct {                     /* tier_fetch.c */
+        struct hashtable values; /* by location */
+        struct link decoded;     /* the values that have been decoded */
+        size_t decoded_bytes;
+        uint16_t *recent; /* fingerprints of recently read locations */
+        size_t recent_count;
+        struct rng recent_rng; /* not the engine's, whose numbers a retried script must draw again */
+        uint64_t slice_ticks;  /* when the running tier__run_completions began; else 0 */
+        struct link postponed; /* fetches without reads, which wait for the next slice */
+        struct link held;      /* fetches of writes that have read everything, and wait for memory */
+        struct link oversized; /* fetches above the free amount; only the first one reads */
+    } fetch;
+
+    struct { /* tier_spill.c */
+        struct tier_encoder encoder;
+        struct evict_pool pool;
+        size_t indexed_left;      /* for how many more samples the search for victims passes over documents */
+        unsigned refused_count;   /* victims in a row that did not fit into a record */
+        int64_t searched_ms;      /* how long writes have waited for a search since one found a victim */
+        size_t unreachable_bytes; /* movable bytes that the search has given up on */
+        unsigned published_verdict;
+        int64_t
+            progress_ns; /* when tier_spill__admit_write last saw progress, or let a write pass without room */
+        uint64_t progress_spills; /* counters.spills at that time */
+        bool holds_gate;          /* this shard has closed GATE_BACKPRESSURE */
+        struct DYNARRAY(struct tier_changed_key) changed;
+    } spill;
+
+    struct {                         /* tier_health.c */
+        struct hashtable unreadable; /* by location */
+        struct link probe_order;
+        struct tier_read *probe;                  /* may be NULL */
+        int64_t next_probe_ms, log_period_end_ms; /* monotonic */
+        unsigned logged_count;
+        unsigned published[TIER_FAULT_COUNT]; /* TIER_FAULT_BLOCKED belongs to the main thread */
+    } health;
+
+    struct {                       /* tier_health_sample; belongs to the main thread */
+        unsigned edges;            /* read.blocking_edges at the last sample */
+        int64_t first_ms, last_ms; /* the samples that have seen the same blocking read */
+    } sample;
+
+    struct link collections;        /* those that are on this shard now (tier_collect.c) */
+    struct tier_snapshot *snapshot; /* NULL unless a snapshot needs cold values */
+};
+
+static inline struct tier_region *tier__region(const struct tier *tier, uint64_t location) {
+    return tier_file_region(tier->file, tier_location_offset(location));
+}
+
+static inline void tier__pin(const struct tier *tier, uint64_t location) {
+    tier_file_retain(tier__region(tier, location), TIER_PIN);
+}
+
+static inline void tier__unpin(const struct tier *tier, uint64_t location) {
+    tier_file_release(tier->file, tier__region(tier, location), TIER_PIN);
+}
+
+/* Records that a value has left RAM, or that the device has taken a block. */
+static inline void tier__note_progress(const struct tier *tier) {
+    gate_cause_note_progress(tier->shard->server, GATE_CAUSE_FLASH);
+    gate_cause_note_progress(tier->shard->server, GATE_CAUSE_FLASH_LOAD);
+}
+
+/* The live bytes of the file. They are exact for this shard. */
+static inline int64_t tier__live_bytes(const struct tier *tier) {
+    return atomic_load_explicit(&tier->file->live_bytes, memory_order_relaxed) +
+           atomic_load_explicit(&tier->unpublished_bytes, memory_order_relaxed);
+}
+
+/* The stub in `ks`, which may be NULL, that points to this record; else NULL. */
+static inline struct entry *tier__find_stub(const struct keyspace *ks, struct bytes key, uint64_t hash,
+                                            uint64_t location) {
+    struct entry *e = ks != NULL ? keyspace_find(ks, key, hash) : NULL;
+    return e != NULL && entry_is_stub(e) && entry_location(e) == location ? e : NULL;
+}

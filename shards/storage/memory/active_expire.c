@@ -1,0 +1,85 @@
+/* active_expire.c: deletes expired keys and hash fields in the background, skipping locked keys. */
+#include "shards/storage/memory/active_expire.h"
+
+#include "core/base/time_units.h"
+#include "core/config/sections/replication.h"
+#include "core/exec/exec.h"
+#include "core/exec/field_expiry.h"
+#include "core/exec/hidden_slots.h"
+#include "core/io/io.h"
+#include "core/keyspace/expire.h"
+#include "core/keyspace/expire_schedule.h"
+#include "shards/request/stats/latency.h"
+#include "shards/runtime/key_locks.h"
+#include "shards/runtime/shard.h"
+
+/* Charged for each step, because a step in a very small database counts no work of its own. */
+enum { DB_WORK = BUDGET_ALLOWANCE / 4 };
+
+struct cycle {
+    struct shard *shard;
+    struct exec x;
+    int db;
+};
+
+/* Counts an expired key and emits its DEL effect and keyspace event before it is removed. */
+static void cycle_on_expired(void *ctx, struct entry *e, uint64_t hash) {
+    struct cycle *t = ctx;
+    struct key_view kv = {.x = &t->x, .key = entry_key(e), .hash = hash, .db = t->db};
+    t->shard->counters.expiry_keys++;
+    key_report_expiry(&kv, e);
+    exec_ready(&kv);
+}
+
+/* Expires hash fields or set members. Returns true if the value is now empty. */
+static bool cycle_expire_fields(void *ctx, struct entry *e, uint64_t hash) {
+    struct cycle *t = ctx;
+    uint64_t before = t->shard->engine.stats.expired_fields;
+    bool is_empty = field_expiry_step(&t->x, t->db, e, hash);
+    t->shard->counters.expiry_fields += t->shard->engine.stats.expired_fields - before;
+    return is_empty;
+}
+
+/* True if the expired key may be deleted now. A locked key must stay: the requests that wait for it have reserved their
+ * places in the AOF, so the DEL would follow their writes and undo them on replay. A replica expires only keys that its
+ * own clients have written, and timed records. Keys of hidden slots (hidden_slots.h) are left to the slot
+ * migration. */
+static bool cycle_may_expire(void *ctx, const struct entry *e, uint64_t hash) {
+    const struct cycle *t = ctx;
+    const struct engine *engine = &t->shard->engine;
+    bool is_own = !engine->is_replica ||
+                  ((e->flags & ENTRY_FLAG_LOCAL) && !config_replication(engine->config)->replica_read_only);
+    return (is_own || (entry_may_have_records(e) && !entry_is_expired(e, engine->now_ms))) &&
+           !key_locks_is_locked(&t->shard->locks, hash) && !hidden_slots_has_entry(&t->shard->engine, e);
+}
+
+bool active_expire_cycle(struct shard *shard, int64_t begun_ns, struct budget *budget) {
+    struct cycle t = {.shard = shard, .x = {.engine = &shard->engine}};
+    bool is_replica = shard->engine.is_replica;
+    if (is_replica && config_replication(shard->engine.config)->replica_read_only &&
+        !expire_schedule_has_seen_records(shard->engine.expire_schedule))
+        return false;
+    size_t removed = 0;
+    uint64_t passed = 0;
+    while (budget_has_left(budget) &&
+           (t.db = expire_schedule_next(shard->engine.expire_schedule, shard->engine.now_ms, &passed)) >= 0) {
+        struct keyspace *ks = engine_find_db(&shard->engine, t.db);
+        struct expire_job job = {.now_ms = shard->engine.now_ms,
+                                 .on_expired = cycle_on_expired,
+                                 .expire_fields = cycle_expire_fields,
+                                 .may_remove = !shard->engine.hidden_slots &&
+                                                       key_locks_is_empty(&shard->locks) && !is_replica
+                                                   ? NULL
+                                                   : cycle_may_expire,
+                                 .budget = budget,
+                                 .ctx = &t};
+        removed += expire_step(ks, &job);
+        budget_charge(budget, DB_WORK);
+    }
+    int64_t end_ns = io_fresh_ns(shard->io);
+    latency_record(shard, LATENCY_EXPIRE_CYCLE, (uint64_t)(end_ns - begun_ns) / NS_PER_MS);
+    shard->counters.expiry_ns += (uint64_t)(end_ns - begun_ns);
+    shard->counters.expiry_overruns += budget_has_ended(budget);
+    return budget_has_ended(budget) &&
+           (!is_replica || removed != 0); /* on a replica, the primary's expired keys are always left over */
+}

@@ -1,0 +1,169 @@
+/* defrag.c: decides when to defragment, and how fast.
+ *
+ * The active-defrag-* directives work as in Redis, on the bytes that moving blocks can free. In addition, a pass runs
+ * at full effort while fragmentation keeps the heaps above maxmemory, because the default thresholds alone would let a
+ * full cache exceed its limit by 100 MB or more. If writes outpace even that, maxmemory takes precedence over
+ * active-defrag-cycle-max: the time slices stay as short as before, but there is almost no pause between them.
+ *
+ * Blocks that are not part of a key or an index cannot move. A pass that has moved almost nothing is *futile*, and
+ * delays the next pass unless fragmentation grows again. */
+#include "shards/storage/memory/defrag.h"
+
+#include "core/base/min_max.h"
+#include "core/base/time_units.h"
+#include "core/config/sections/memory.h"
+#include "shards/request/gate/gate.h"
+#include "shards/runtime/server.h"
+
+enum {
+    DEFRAG_SLICE_STEPS_MAX = 1024,
+    DEFRAG_PAUSE_NS_MAX = 100 * NS_PER_MS,
+    DEFRAG_STEP_BLOCKS_MAX = 256,  /* between two clock reads */
+    DEFRAG_MAXMEMORY_DIVISOR = 40, /* this fraction of maxmemory is tolerated above it */
+    DEFRAG_URGENT_DIVISOR = 25,    /* fragmentation above this fraction of maxmemory is urgent */
+    DEFRAG_URGENT_PERCENT = 99,
+    DEFRAG_GROWTH_DIVISOR = 16, /* growth by this fraction ends the delay after a futile pass */
+    DEFRAG_FUTILE_MISSES_PER_HIT = 200,
+    DEFRAG_FUTILE_DELAY_FACTOR = 20, /* a futile pass delays the next by this many times its CPU time */
+    DEFRAG_ADOPT_BLOCKS_MAX = 8,
+};
+
+static void defrag_publish(struct shard *shard) {
+    struct defrag_shared *total = shard->server->defrag;
+    struct heap_stats was = shard->defrag->published;
+    struct heap_stats now = shard->defrag->published = heap_stats(shard->engine.heap);
+    atomic_fetch_add_explicit(&total->allocated, now.allocated - was.allocated, memory_order_relaxed);
+    atomic_fetch_add_explicit(&total->resident, now.resident - was.resident, memory_order_relaxed);
+    atomic_fetch_add_explicit(&total->reclaimable, now.reclaimable - was.reclaimable, memory_order_relaxed);
+}
+
+/* The percentage of CPU time that the current fragmentation calls for, or 0. */
+static int defrag_wanted_percent(const struct shard *shard) {
+    const struct config *config = shard->engine.config;
+    const struct defrag_shared *total = shard->server->defrag;
+    uint64_t bytes = atomic_load_explicit(&total->reclaimable, memory_order_relaxed);
+    uint64_t tolerated = config_memory(config)->maxmemory / DEFRAG_MAXMEMORY_DIVISOR;
+    bool is_over_limit = config_memory(config)->maxmemory != 0 && bytes > tolerated &&
+                         atomic_load_explicit(&total->resident, memory_order_relaxed) >
+                             config_memory(config)->maxmemory + tolerated;
+    if (is_over_limit && bytes > config_memory(config)->maxmemory / DEFRAG_URGENT_DIVISOR)
+        return DEFRAG_URGENT_PERCENT;
+    if (is_over_limit || shard->defrag->mode == MEM_DEFRAG_ALL)
+        return config_memory(config)->active_defrag_cycle_max;
+    int64_t percent =
+        (int64_t)(bytes * 100 / (atomic_load_explicit(&total->allocated, memory_order_relaxed) + 1));
+    int lower = config_memory(config)->active_defrag_threshold_lower;
+    int upper = config_memory(config)->active_defrag_threshold_upper;
+    if (bytes < config_memory(config)->active_defrag_ignore_bytes || percent < lower)
+        return 0;
+    if (percent >= upper)
+        return config_memory(config)->active_defrag_cycle_max;
+    return config_memory(config)->active_defrag_cycle_min +
+           (config_memory(config)->active_defrag_cycle_max - config_memory(config)->active_defrag_cycle_min) *
+               ((int)percent - lower) / (upper - lower);
+}
+
+static bool defrag_is_pinned(void *ctx, uint64_t hash) {
+    const struct shard *shard = ctx;
+    return !key_locks_is_empty(&shard->locks) && key_locks_is_locked(&shard->locks, hash);
+}
+
+/* Defragmentation pauses during loading, because a loader keeps pointers to entries between its time slices. A snapshot
+ * needs no pause: it points only to frozen (copy-on-write) values, which are never moved. */
+static bool defrag_is_paused(const struct shard *shard) {
+    return gate_is_loading(shard->server);
+}
+
+static void defrag_step(struct shard *shard) {
+    struct defrag *d = shard->defrag;
+    int64_t blocks = config_memory(shard->engine.config)->active_defrag_max_scan_fields;
+    struct mem_defrag step = {
+        .mode = d->mode, .budget = BUDGET_FIXED(MIN_OF(blocks, DEFRAG_STEP_BLOCKS_MAX) * BUDGET_BLOCK_WORK)};
+    const struct engine_indexes *indexes = &shard->engine.indexes;
+    if (d->db < shard->engine.db_end) {
+        struct keyspace *ks = engine_find_db(&shard->engine, d->db);
+        if (!ks || keyspace_defrag_step(ks, &d->pass, &step)) {
+            keyspace_defrag_reset(&d->pass);
+            d->db++;
+        }
+    } else {
+        d->is_complete = indexes->count == 0 || indexes->ops->defrag_step(indexes->catalog, &step);
+    }
+    d->pass_hits += step.hits;
+    d->pass_misses += step.misses;
+    shard->counters.defrag_hits += step.hits;
+    shard->counters.defrag_misses += step.misses;
+    shard->counters.defrag_key_hits += d->pass.key_hits;
+    shard->counters.defrag_key_misses += d->pass.key_misses;
+    d->pass.key_hits = d->pass.key_misses = 0;
+}
+
+static void defrag_end_pass(struct defrag *d, int64_t now_ns) {
+    bool is_futile = d->pass_hits <= d->pass_misses / DEFRAG_FUTILE_MISSES_PER_HIT;
+    d->next_pass_ns = now_ns + (is_futile ? d->pass_ns * DEFRAG_FUTILE_DELAY_FACTOR : 0);
+    d->cpu_percent = 0;
+    keyspace_defrag_reset(&d->pass);
+}
+
+/* task.step: runs one time slice of the pass, and schedules the next so that the pass uses cpu_percent of the CPU. */
+static bool defrag_slice(struct shard *shard, struct task *task, struct budget *budget) {
+    struct defrag *d = shard->defrag;
+    bool is_on = config_memory(shard->engine.config)->activedefrag;
+    bool is_paused = defrag_is_paused(shard);
+    int64_t begun_ns = io_fresh_ns(shard->io);
+    for (int steps = 0; is_on && !is_paused && steps < DEFRAG_SLICE_STEPS_MAX && !d->is_complete; steps++) {
+        defrag_step(shard);
+        if (!budget_spend(budget, BUDGET_ALLOWANCE))
+            break;
+    }
+    int64_t now_ns = io_fresh_ns(shard->io);
+    d->pass_ns += now_ns - begun_ns;
+    shard->counters.defrag_ns += (uint64_t)(now_ns - begun_ns);
+    if (!is_on || d->is_complete) {
+        defrag_end_pass(d, now_ns);
+        return false;
+    }
+    int64_t pause_ns = (int64_t)TASK_LONG_SLICE_NS * (100 - d->cpu_percent) / d->cpu_percent;
+    task_add_delayed(shard, task, now_ns + (is_paused ? DEFRAG_PAUSE_NS_MAX : pause_ns));
+    return false;
+}
+
+void defrag_tick(struct shard *shard) {
+    struct defrag *d = shard->defrag;
+    if (!config_memory(shard->engine.config)->activedefrag || !shard->engine.heap)
+        return;
+    defrag_publish(shard);
+    int percent = defrag_wanted_percent(shard);
+    size_t bytes = atomic_load_explicit(&shard->server->defrag->reclaimable, memory_order_relaxed);
+    d->reclaimable_min = MIN_OF(d->reclaimable_min, bytes);
+    bool has_grown = bytes > d->reclaimable_min + d->reclaimable_min / DEFRAG_GROWTH_DIVISOR;
+    if (percent == 0 || (io_now_ns(shard->io) < d->next_pass_ns && !has_grown))
+        return;
+    if (d->cpu_percent == 0) {
+        *d = (struct defrag){.task = {.step = defrag_slice, .task_class = TASK_CLASS_DEFRAG},
+                             .pass = {.is_pinned = defrag_is_pinned, .ctx = shard},
+                             .mode = d->mode,
+                             .published = d->published,
+                             .reclaimable_min = bytes,
+                             .pass_begun_ms = shard->host.now_ms};
+        task_add(shard, &d->task);
+    }
+    /* Most slabs become empty only near the end of a pass. So a running pass may speed up, but slows down only if it is
+     * above active-defrag-cycle-max. */
+    if ((unsigned)percent > d->cpu_percent ||
+        d->cpu_percent > (unsigned)config_memory(shard->engine.config)->active_defrag_cycle_max)
+        d->cpu_percent = (unsigned)percent;
+}
+
+void defrag_deinit(struct defrag *defrag) {
+    keyspace_defrag_reset(&defrag->pass);
+}
+
+struct entry *defrag_adopt(struct entry *e) {
+    struct mem_defrag step = {.mode = MEM_DEFRAG_FOREIGN,
+                              .budget = BUDGET_FIXED(DEFRAG_STEP_BLOCKS_MAX * BUDGET_BLOCK_WORK)};
+    struct value_cursor cursor = {0};
+    if (entry_free_effort(e) <= DEFRAG_ADOPT_BLOCKS_MAX)
+        (void)entry_defrag(&e, &cursor, &step);
+    return e;
+}

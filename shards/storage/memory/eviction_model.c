@@ -1,0 +1,113 @@
+/* eviction_model.c: shares the statistics of allkeys-auto between the shards.
+ *
+ * The policy measures how often keys of each age and number of uses are hit (core/keyspace/hit_model.h, which defines
+ * the terms). If each shard learned alone, scores would not be comparable between shards, and more shards would learn
+ * more slowly. So all shards use one logical clock, and every 16 ticks of it each shard merges its counts into shared
+ * ones and recomputes its scores from them.
+ *
+ * The clock advances with the mean of the bytes created and the bytes evicted. Created bytes alone would miss
+ * collections, which grow after their creation. Evicted bytes alone would stop the clock while the cache fills.
+ *
+ *   I1  Only the thread that has set is_merging accesses the shared counts and merged_clock. Nobody waits for that
+ *       flag: a shard that finds it set keeps its counts, and tries again at a later tick of the clock. */
+#include "shards/storage/memory/eviction_model.h"
+
+#include "core/config/sections/memory.h"
+#include "shards/request/gate/gate.h"
+#include "shards/runtime/server.h"
+#include "shards/storage/memory/eviction.h"
+#include "shards/storage/memory/eviction_victim.h"
+
+enum {
+    MODEL_FRACTION_BITS = 24, /* the shared clock is a fixed-point number of ticks */
+    MODEL_EXPOSE_TICKS = 2,   /* between two samplings of a shard's keys */
+    MODEL_RANK_TICKS = 16,    /* between two computations of a shard's scores */
+    MODEL_RESTART_TICKS = 4,  /* the age of a replayed key; enough for its next access to count as a use */
+    MODEL_CAPACITY_BYTES_MIN = 256 * 1024,
+};
+
+void eviction_model_configure(struct shard *shard) {
+    struct hit_model *model = shard->engine.evict.model;
+    if (shard->engine.evict.policy == EVICT_ALLKEYS_AUTO && hit_model_score(model, 0, 0) == 0)
+        hit_model_rank(model, &model->counts);
+}
+
+/* Adds this shard's created and evicted bytes to the shared clock, if they exceed its slack. Returns the clock. */
+static uint32_t model_advance_clock(struct shard *shard) {
+    struct hit_model *model = shard->engine.evict.model;
+    atomic_uint_fast64_t *clock = &shard->server->eviction->model_clock;
+    uint64_t bytes = (model->created_bytes + shard->eviction->evicted_bytes) / 2;
+    if (bytes > shard->eviction->slack_bytes) {
+        uint64_t limit = config_memory(shard->engine.config)->maxmemory, base = shard->server->base_bytes;
+        uint64_t capacity = limit > base + MODEL_CAPACITY_BYTES_MIN ? limit - base : MODEL_CAPACITY_BYTES_MIN;
+        if (shard->eviction->spill != NULL)
+            capacity += shard->eviction->spill->stored_bytes(shard, NULL);
+        double fills = bytes < capacity ? (double)bytes / (double)capacity : 1;
+        atomic_fetch_add_explicit(clock,
+                                  (uint64_t)(fills * HIT_MODEL_TICKS_PER_FILL * (1 << MODEL_FRACTION_BITS)),
+                                  memory_order_relaxed);
+        model->created_bytes = shard->eviction->evicted_bytes = 0;
+    }
+    return (uint32_t)(atomic_load_explicit(clock, memory_order_relaxed) >> MODEL_FRACTION_BITS);
+}
+
+/* Merges this shard's counts into the shared ones, and recomputes the shard's scores from the sum. */
+ATTR_NOINLINE static void model_rank(struct shard *shard, uint32_t clock) {
+    struct eviction_shared *shared = shard->server->eviction;
+    if (atomic_exchange_explicit(&shared->is_merging, true, memory_order_acquire)) /* I1 */
+        return;
+    YIELD_POINT();
+    uint32_t ticks = (int32_t)(clock - shared->merged_clock) > 0 ? clock - shared->merged_clock : 0;
+    shared->merged_clock += ticks;
+    hit_model_merge(shard->engine.evict.model, &shared->counts, ticks);
+    struct hit_counts total = shared->counts;
+    atomic_store_explicit(&shared->is_merging, false, memory_order_release);
+    hit_model_rank(shard->engine.evict.model, &total);
+    shard->eviction->ranked_clock = clock;
+    shard->eviction->pool.count = 0; /* the scores of the pooled victims are outdated */
+}
+
+void eviction_model_update(struct shard *shard) {
+    struct eviction *eviction = shard->eviction;
+    if (shard->engine.evict.policy != EVICT_ALLKEYS_AUTO ||
+        config_memory(shard->engine.config)->maxmemory == 0 || gate_is_loading(shard->server))
+        return;
+    uint32_t clock = shard->engine.evict.model_clock = model_advance_clock(shard);
+    if (clock - eviction->exposed_clock < MODEL_EXPOSE_TICKS)
+        return;
+    struct evict_source source = eviction_victim_source(shard);
+    evict_pool_expose(&eviction->pool, &source, clock - eviction->exposed_clock);
+    eviction->exposed_clock = clock;
+    if (clock - eviction->ranked_clock >= MODEL_RANK_TICKS)
+        model_rank(shard, clock);
+}
+
+void eviction_model_end_replay(struct shard *shard) {
+    struct evict_rules *rules = &shard->engine.evict;
+    if (rules->policy != EVICT_ALLKEYS_AUTO)
+        return;
+    rules->model->counts = (struct hit_counts){0};
+    rules->model->created_bytes = 0;
+    rules->model_clock += MODEL_RESTART_TICKS;
+    if (shard->index == 0)
+        atomic_fetch_add_explicit(&shard->server->eviction->model_clock,
+                                  (uint64_t)MODEL_RESTART_TICKS << MODEL_FRACTION_BITS, memory_order_relaxed);
+}
+
+void eviction_model_size_ghosts(struct shard *shard, bool may_create) {
+    struct evict_source source = eviction_victim_source(shard);
+    bool is_wanted =
+        source.rules->policy == EVICT_ALLKEYS_AUTO && (may_create || source.rules->model->ghosts != NULL);
+    hit_model_size_ghosts(source.rules->model, is_wanted ? evict_pool_eligible(&source) : 0,
+                          is_wanted ? engine_dataset_bytes(&shard->engine) : 0);
+}
+
+void eviction_model_note_evicted(struct shard *shard, const struct evict_victim *victim) {
+    struct hit_model *model = shard->engine.evict.model;
+    if (model->ghosts == NULL)
+        eviction_model_size_ghosts(shard, true);
+    hit_model_add_ghost(model, victim->hash, entry_lru(victim->entry));
+    shard->eviction->evicted_bytes += entry_bytes(victim->entry);
+    if (entry_is_stub(victim->entry))
+        shard->eviction->evicted_bytes += shard->eviction->spill->stored_bytes(shard, victim->entry);
+}

@@ -1,0 +1,271 @@
+/* eviction_victim.c: chooses victims across the shards as one undivided cache would.
+ *
+ * Each shard publishes an *offer*: the score of its best victim, and its number of evictable keys. The highest offer
+ * wins. If three shards offer 40, 95 and 70, the second shard evicts until its best score falls below about 70, or it
+ * has evicted a 64th of its keys. Then the offers are compared again.
+ *
+ * Ties are common, because LRU counts whole seconds and all keys tie under the random policies. Among tied shards the
+ * choice is random and weighted by their numbers of keys, so that each key has the same chance. */
+#include "shards/storage/memory/eviction_victim.h"
+
+#include "core/base/min_max.h"
+#include "core/config/sections/memory.h"
+#include "core/config/sections/replication.h"
+#include "core/exec/hidden_slots.h"
+#include "core/exec/key_view.h"
+#include "core/value/hash_names.h"
+#include "shards/pubsub/tracking.h"
+#include "shards/request/commit/commit.h"
+#include "shards/request/commit/effect_log.h"
+#include "shards/runtime/server.h"
+#include "shards/storage/memory/eviction.h"
+#include "shards/storage/memory/eviction_model.h"
+
+#define VICTIM_LAZY_FREE_SCORE UINT64_MAX
+/* Added to the offer of a spill, which thus wins over all evictions. Alone, it means that the shard waits for its
+ * disk. */
+#define VICTIM_SPILL_SCORE (UINT64_C(1) << 63)
+
+enum {
+    VICTIM_OFFERS_MAX = 16,  /* offers compared per choice */
+    VICTIM_TIE_DIVISOR = 64, /* one choice takes at most this fraction of an average tied shard */
+    VICTIM_LAZY_FREE_WORK = 256 * BUDGET_BLOCK_WORK,
+    VICTIM_LAZY_FREE_KEYS = 16, /* one step of lazy free counts as this many evictions */
+};
+
+/* True if the key with this hash must not be evicted now. The DEL of an eviction must reach the AOF in execution order.
+ * Inside a request that has waited for locks, the DEL goes to the place in the AOF that the request reserved on
+ * arrival. That place is in order only if no later request has run since (ADR 10). */
+static bool victim_is_locked(const void *ctx, uint64_t hash) {
+    const struct shard *shard = ctx;
+    bool is_reserved = shard_aof_reservation(shard) != NULL;
+    if (shard->holder != NULL && shard->holder->is_shard_lock)
+        return !is_reserved && shard->aof != NULL;
+    return is_reserved || key_locks_is_locked(&shard->locks, hash);
+}
+
+static bool victim_keeps_keys(const struct shard *shard) {
+    return shard->engine.is_replica && config_replication(shard->engine.config)->replica_ignore_maxmemory;
+}
+
+bool eviction_victim_may_evict(const struct shard *shard) {
+    return shard->engine.evict.policy != EVICT_NOEVICTION && !victim_keeps_keys(shard) &&
+           eviction_is_allowed(shard);
+}
+
+static bool victim_can_spill(struct shard *shard) {
+    return UNLIKELY(shard->eviction->spill != NULL) && shard->eviction->spill->is_possible(shard);
+}
+
+struct evict_source eviction_victim_source(struct shard *shard) {
+    struct engine *engine = &shard->engine;
+    return (struct evict_source){
+        .dbs = engine->dbs,
+        .db_count = engine->db_end,
+        .totals = &engine->totals,
+        .rules = &engine->evict,
+        .rng = &engine->rng,
+        .is_locked = key_locks_is_empty(&shard->locks) ? NULL : victim_is_locked,
+        .ctx = shard,
+        .skipped_slots = engine->hidden_slots ? &engine->hidden_slots->importing : NULL,
+    };
+}
+
+/* True if memory can be freed without a loss of data. Under noeviction, a flushed tracking table is left to its task,
+ * because writes are admitted while this is true. */
+static bool victim_has_lazy_free(const struct shard *shard) {
+    return engine_has_garbage(&shard->engine) ||
+           (tracking_has_garbage(shard->tracking) && shard->engine.evict.policy != EVICT_NOEVICTION);
+}
+
+/* True if the shard has a key that it may evict. The keys of slots that are being imported count as eligible but are
+ * never evicted, so during an import only sampling shows whether there are other keys. */
+static bool victim_has_key(struct shard *shard, const struct evict_source *source) {
+    if (UNLIKELY(source->skipped_slots != NULL) && source->is_locked == NULL)
+        return evict_pool_peek(&shard->eviction->pool, source).entry != NULL;
+    return evict_pool_eligible(source) != 0;
+}
+
+bool eviction_victim_exists(struct shard *shard) {
+    if (config_memory(shard->engine.config)->maxmemory == 0)
+        return false;
+    struct evict_source source = eviction_victim_source(shard);
+    enum evict_policy policy = source.rules->policy;
+    if (victim_has_lazy_free(shard) || victim_can_spill(shard))
+        return true;
+    if (victim_keeps_keys(shard) && shard->eviction->spill != NULL)
+        return false;
+    return victim_has_key(shard, &source) ||
+           (shard->eviction->lent_bytes != 0 && policy != EVICT_NOEVICTION &&
+            !evict_policy_is_volatile(policy));
+}
+
+static uint64_t victim_best_score(struct shard *shard, const struct evict_source *source) {
+    if (victim_has_lazy_free(shard))
+        return VICTIM_LAZY_FREE_SCORE;
+    if (victim_can_spill(shard))
+        return VICTIM_SPILL_SCORE + shard->eviction->spill->offer(shard);
+    return victim_keeps_keys(shard) ? 0 : evict_pool_peek(&shard->eviction->pool, source).score;
+}
+
+static bool victim_is_spill(uint64_t score) {
+    return score >= VICTIM_SPILL_SCORE && score != VICTIM_LAZY_FREE_SCORE;
+}
+
+bool eviction_victim_is_spill_offered(const struct shard *shard) {
+    const struct server *server = shard->server;
+    for (unsigned i = 0; shard->eviction->spill != NULL && i < server->shard_count; i++)
+        if (victim_is_spill(
+                atomic_load_explicit(&server->shards[i]->eviction->offer.score, memory_order_relaxed)))
+            return true;
+    return false;
+}
+
+void eviction_victim_offer(struct shard *shard) {
+    struct evict_source source = eviction_victim_source(shard);
+    struct eviction *eviction = shard->eviction;
+    uint64_t score = eviction_is_allowed(shard) ? victim_best_score(shard, &source) : 0;
+    size_t keys =
+        victim_is_spill(score) ? source.totals->count - source.totals->stubs : evict_pool_eligible(&source);
+    atomic_store_explicit(&eviction->offer.keys, keys, memory_order_relaxed);
+    atomic_store_explicit(&eviction->offer.score, score, memory_order_relaxed);
+}
+
+bool eviction_victim_is_offer_stale(struct shard *shard) {
+    uint64_t score = atomic_load_explicit(&shard->eviction->offer.score, memory_order_relaxed);
+    bool exists = eviction_victim_exists(shard);
+    return exists != shard->eviction->is_evictable || exists != (score != 0) ||
+           victim_has_lazy_free(shard) != (score == VICTIM_LAZY_FREE_SCORE) ||
+           (score != VICTIM_LAZY_FREE_SCORE && victim_can_spill(shard) != victim_is_spill(score));
+}
+
+struct victim_ranking {
+    unsigned shard;
+    uint64_t best, second;           /* the two highest scores so far */
+    uint64_t tied_shards, tied_keys; /* the shards that offer `best`, and the sum of their keys */
+};
+
+/* Adds the offer of shard `other` to the ranking. */
+static void victim_rank(struct shard *shard, unsigned other, struct victim_ranking *ranking) {
+    const struct eviction_offer *offer = &shard->server->shards[other]->eviction->offer;
+    uint64_t score = atomic_load_explicit(&offer->score, memory_order_relaxed);
+    uint64_t keys = atomic_load_explicit(&offer->keys, memory_order_relaxed) + 1;
+    if (score > ranking->best) {
+        *ranking = (struct victim_ranking){other, score, ranking->best, 1, keys};
+        return;
+    }
+    ranking->second = MAX_OF(ranking->second, score);
+    if (score == 0 || score < ranking->best)
+        return;
+    ranking->tied_shards++;
+    ranking->tied_keys += keys;
+    if (rng_below(&shard->engine.rng, ranking->tied_keys) < keys)
+        ranking->shard = other;
+}
+
+/* With more than VICTIM_OFFERS_MAX shards, this compares only the previous winner and a random range of the others.
+ * With a flash tier it goes on until it has found a shard that can spill. */
+struct eviction_choice eviction_victim_choose(struct shard *shard) {
+    unsigned count = shard->server->shard_count, previous = shard->eviction->best_shard;
+    unsigned first = (unsigned)rng_below(&shard->engine.rng, count);
+    struct victim_ranking ranking = {0};
+    victim_rank(shard, previous, &ranking);
+    for (unsigned i = 0;
+         i < count && (i < VICTIM_OFFERS_MAX || ranking.second == 0 ||
+                       (shard->eviction->spill != NULL && ranking.best <= VICTIM_SPILL_SCORE));
+         i++)
+        if ((first + i) % count != previous)
+            victim_rank(shard, (first + i) % count, &ranking);
+    if (ranking.best == 0 || ranking.best == VICTIM_SPILL_SCORE)
+        return (struct eviction_choice){0};
+    shard->eviction->best_shard = ranking.shard;
+    uint64_t base = victim_is_spill(ranking.best) ? VICTIM_SPILL_SCORE : 0;
+    return (struct eviction_choice){
+        .shard = ranking.shard,
+        .keys_max = ranking.tied_keys / ranking.tied_shards / VICTIM_TIE_DIVISOR + 1,
+        .score_min = base + evict_score_near(MAX_OF(ranking.second, base) - base, &shard->engine.evict),
+    };
+}
+
+static void victim_remove(struct shard *shard, const struct evict_victim *victim) {
+    struct engine *engine = &shard->engine;
+    struct exec x = {.engine = engine, .db = victim->db};
+    struct key_view kv = {.x = &x, .key = entry_key(victim->entry), .hash = victim->hash, .db = victim->db};
+    effect_put_implicit_del(&kv);
+    if (shard->has_lsns)
+        commit_note_eviction(shard, victim->hash);
+    exec_event(&kv, EVENT_EVICTED, "evicted");
+    exec_ready(&kv);
+    engine->stats.evicted++;
+    if (engine->evict.policy == EVICT_ALLKEYS_AUTO)
+        eviction_model_note_evicted(shard, victim);
+    struct entry *taken = keyspace_take(engine->dbs[victim->db], kv.key, victim->hash);
+    must(taken == victim->entry);
+    if (engine->indexes.count != 0 && victim->db == 0)
+        engine->indexes.ops->on_evicted(engine->indexes.catalog, entry_key(taken), victim->hash);
+    lazyfree_put(&engine->lazyfree, taken);
+    /* Free unused field names now, or more keys would be evicted for them. */
+    hash_names_pool_trim(engine->hash_names);
+}
+
+static void victim_remove_at_end(struct shard *shard, const struct evict_victim *victim) {
+    /* Later requests may have written the key already, unless they wait behind a shard lock (key_locks.h). The DEL must
+     * follow their writes, so it goes to the end of the replication log. */
+    struct effect_target outer = effect_log_target(shard);
+    if (shard->holder == NULL || !shard->holder->is_shard_lock)
+        effect_log_enter_end(shard);
+    victim_remove(shard, victim);
+    effect_log_leave(shard, outer);
+}
+
+bool eviction_victim_is_due(const struct shard *shard, const struct entry *e) {
+    const struct evict_rules *rules = &shard->engine.evict;
+    return shard->eviction->evicted_score != 0 && evict_is_eligible(e, rules) &&
+           evict_score(e, rules) >= evict_score_near(shard->eviction->evicted_score, rules);
+}
+
+bool eviction_victim_try_evict(struct shard *shard, const struct evict_victim *victim) {
+    if (!eviction_victim_may_evict(shard) || !evict_is_eligible(victim->entry, &shard->engine.evict) ||
+        (!key_locks_is_empty(&shard->locks) && victim_is_locked(shard, victim->hash)) ||
+        hidden_slots_has_entry(&shard->engine, victim->entry))
+        return false;
+    victim_remove_at_end(shard, victim);
+    return true;
+}
+
+unsigned eviction_victim_evict(struct shard *shard, uint64_t score_min, uint64_t bytes_max) {
+    if (victim_has_lazy_free(shard)) {
+        if (tracking_has_garbage(shard->tracking))
+            tracking_free_step(shard->tracking, BUDGET_FIXED(VICTIM_LAZY_FREE_WORK));
+        else
+            (void)engine_free_step(&shard->engine, BUDGET_FIXED(VICTIM_LAZY_FREE_WORK));
+        return VICTIM_LAZY_FREE_KEYS;
+    }
+    if (victim_can_spill(shard))
+        return shard->eviction->spill->spill(shard,
+                                             victim_is_spill(score_min) ? score_min - VICTIM_SPILL_SCORE : 0);
+    /* Without score_min, the caller may not have compared the offers. */
+    if (victim_keeps_keys(shard) || (score_min == 0 && eviction_victim_is_spill_offered(shard)))
+        return 0;
+    struct evict_source source = eviction_victim_source(shard);
+    struct evict_victim victim = evict_pool_peek(&shard->eviction->pool, &source);
+    if (victim.entry == NULL || victim.score < score_min ||
+        (bytes_max != UINT64_MAX && entry_bytes(victim.entry) > bytes_max))
+        return 0;
+    evict_pool_pop(&shard->eviction->pool, source.rules);
+    shard->eviction->evicted_score = victim.score;
+    victim_remove_at_end(shard, &victim);
+    return 1;
+}
+
+void eviction_victim_evict_held(struct shard *shard, const struct lock_waiter *waiter) {
+    struct evict_source source = eviction_victim_source(shard);
+    for (unsigned i = 0; i < waiter->entry_count; i++) {
+        for (int db = 0; db < source.db_count && !eviction_fits(shard, 0) && !victim_has_lazy_free(shard);
+             db++) {
+            struct evict_victim victim = evict_pool_find(&source, db, key_locks_hash(&waiter->entries[i]));
+            if (victim.entry != NULL && !hidden_slots_has_entry(&shard->engine, victim.entry))
+                victim_remove(shard, &victim);
+        }
+    }
+}

@@ -1,0 +1,219 @@
+/* memory_reclaim.c: moves a reclaim run between the shards, and resumes the clients that wait for it.
+ *
+ * For example, a write takes shard 0 over the limit, and shard 2 offers the best victim:
+ *
+ *   shard 0   starts a run, with a budget of at least 256 keys by default, and sends it to shard 2
+ *   shard 2   evicts until shard 1 has the better victims, and sends the run there
+ *   shard 1   evicts until memory fits, and sends the run back
+ *   shard 0   resumes the clients that have waited
+ *
+ * Redis evicts down to maxmemory before each command. Here most commands do not wait for other shards. Only commands
+ * that could tell the difference wait, for one run. These are commands such as INFO and DBSIZE, and all commands of
+ * clients that receive notifications. The notifications about the evicted keys reach the inbox ahead of the returning
+ * run.
+ *
+ *   I1  A shard has at most one run under way, so at most one message per shard is in flight. A run goes only to shards
+ *       that offer a victim, and then back.
+ *   I2  A run carries no amount to free. It reads the total before every eviction, so concurrent runs do not add up.
+ *   I3  Clients begin to wait only in the states RUNNING and UNFINISHED, and the end of every run resumes them. */
+#include "shards/storage/memory/memory_reclaim.h"
+
+#include "core/base/min_max.h"
+#include "core/base/time_units.h"
+#include "core/config/sections/memory.h"
+#include "core/config/sections/monitoring.h"
+#include "shards/request/gate/gate.h"
+#include "shards/request/stats/latency.h"
+#include "shards/request/waiting/busy.h"
+#include "shards/request/waiting/conn_suspend.h"
+#include "shards/runtime/server.h"
+#include "shards/storage/memory/eviction.h"
+
+enum {
+    RECLAIM_KEYS_MIN = 16,      /* budget at tenacity 0 */
+    RECLAIM_KEYS_PER_STEP = 24, /* per step of tenacity, up to the default */
+    RECLAIM_TENACITY_DEFAULT = 10,
+    RECLAIM_TENACITY_FULL = 100,
+    RECLAIM_BUDGETS_MAX = 8,     /* writes can multiply a run's budget by at most this */
+    RECLAIM_ROOM_DIVISOR = 1024, /* a run frees this fraction of maxmemory in advance */
+    /* Limits what a run frees in advance, so that freed blocks are reused while they are in the CPU cache. */
+    RECLAIM_ROOM_BYTES_PER_SHARD = 32 * 1024,
+    RECLAIM_WAIT_MS = 1000, /* clients wait at most this long for a run */
+};
+
+/* Returns the keys that one run may evict. The number grows linearly up to the default tenacity and by 15 % per step
+ * above it, and is unlimited at 100. */
+static int64_t reclaim_budget_keys(int tenacity) {
+    if (tenacity >= RECLAIM_TENACITY_FULL)
+        return INT64_MAX;
+    int64_t keys = RECLAIM_KEYS_MIN;
+    for (int i = 0; i < tenacity; i++)
+        keys += i < RECLAIM_TENACITY_DEFAULT ? RECLAIM_KEYS_PER_STEP : keys * 15 / 100;
+    return keys;
+}
+
+/* Returns the budget of the next run. A run waits about one iteration in the inbox of each busy shard, so a fixed
+ * budget could not keep up when iterations are long. The run may therefore evict one more key for each write that this
+ * shard has made during its previous run. */
+static int64_t reclaim_next_budget(struct shard *shard) {
+    struct memory_reclaim *reclaim = shard->reclaim;
+    int64_t keys = reclaim_budget_keys(config_memory(shard->engine.config)->maxmemory_eviction_tenacity);
+    uint64_t dirty = shard->engine.stats.dirty;
+    uint64_t writes =
+        (reclaim->state == RECLAIM_UNFINISHED ? dirty : reclaim->returned_dirty) - reclaim->started_dirty;
+    reclaim->started_dirty = dirty;
+    if (keys == INT64_MAX)
+        return keys;
+    uint64_t writes_max = (RECLAIM_BUDGETS_MAX - 1) * (uint64_t)keys;
+    return keys + (int64_t)MIN_OF(writes, writes_max);
+}
+
+static bool reclaim_is_over(struct shard *shard, const struct memory_reclaim_run *run) {
+    uint64_t room = config_memory(shard->engine.config)->maxmemory / RECLAIM_ROOM_DIVISOR;
+    uint64_t room_max = (uint64_t)RECLAIM_ROOM_BYTES_PER_SHARD * shard->server->shard_count;
+    return run->budget_keys <= 0 || !eviction_is_allowed(shard) ||
+           eviction_fits(shard, MIN_OF(room, room_max)); /* I2 */
+}
+
+/* Frees the tables of emptied databases, unless a command, a global transaction or a loader may be using one. */
+static void reclaim_empty_dbs(struct shard *shard) {
+    if (UNLIKELY(!link_is_empty(&shard->engine.totals.emptied)) && shard->current == NULL &&
+        !key_locks_has_shard_lock(&shard->locks) && !gate_is_loading(shard->server))
+        engine_free_empty_dbs(&shard->engine);
+}
+
+/* Evicts keys of this shard, within the bounds of run->choice. */
+static void reclaim_evict(struct shard *shard, struct memory_reclaim_run *run) {
+    bool is_timed = config_monitoring(shard->engine.config)->latency_monitor_threshold > 0;
+    int64_t begun_ns = is_timed ? io_fresh_ns(shard->io) : 0;
+    for (uint64_t i = 0; i < run->choice.keys_max && !reclaim_is_over(shard, run); i++) {
+        unsigned work = eviction_victim_evict(shard, run->choice.score_min, UINT64_MAX);
+        run->budget_keys -= work != 0 ? work : 1;
+        if (work == 0)
+            break;
+        reclaim_empty_dbs(shard);
+    }
+    eviction_publish(shard);
+    if (is_timed)
+        latency_record(shard, LATENCY_EVICTION_CYCLE,
+                       (uint64_t)(io_fresh_ns(shard->io) - begun_ns) / NS_PER_MS);
+}
+
+static void reclaim_on_return(struct shard *shard, struct message *message) {
+    struct memory_reclaim *reclaim = shard->reclaim;
+    must(message == &reclaim->run.message);
+    reclaim->returned_dirty = shard->engine.stats.dirty;
+    if (eviction_fits(shard, 0) || !eviction_is_allowed(shard)) {
+        reclaim->state = RECLAIM_IDLE;
+    } else if (reclaim->run.budget_keys <= 0) {
+        reclaim->state = RECLAIM_UNFINISHED;
+        atomic_store_explicit(&shard->wants_owner, true, memory_order_release);
+    } else {
+        reclaim->state = reclaim->run.choice.keys_max == 0 ? RECLAIM_STUCK : RECLAIM_IDLE;
+    }
+    conn_suspend_end(shard, SUSPEND_RECLAIM); /* I3 */
+}
+
+/* Evicts for as long as this shard is chosen, then passes the run on. */
+static void reclaim_advance(struct shard *shard, struct memory_reclaim_run *run) {
+    while (!reclaim_is_over(shard, run)) {
+        run->choice = eviction_victim_choose(shard);
+        if (run->choice.keys_max == 0)
+            break;
+        if (run->choice.shard != shard->index) {
+            shard_send(shard, run->choice.shard, &run->message);
+            return;
+        }
+        reclaim_evict(shard, run);
+    }
+    run->message.run = reclaim_on_return;
+    if (run->origin == shard->index)
+        reclaim_on_return(shard, &run->message);
+    else
+        shard_send(shard, run->origin, &run->message);
+}
+
+static void reclaim_on_arrival(struct shard *shard, struct message *message) {
+    struct memory_reclaim_run *run = CONTAINER_OF(message, struct memory_reclaim_run, message);
+    reclaim_evict(shard, run);
+    reclaim_advance(shard, run);
+}
+
+static void reclaim_begin(struct shard *shard) {
+    struct memory_reclaim *reclaim = shard->reclaim;
+    dcheck(reclaim->state != RECLAIM_RUNNING && reclaim->state != RECLAIM_LATE); /* I1 */
+    reclaim->run = (struct memory_reclaim_run){
+        .message.run = reclaim_on_arrival,
+        .origin = shard->index,
+        .budget_keys = reclaim_next_budget(shard),
+    };
+    reclaim->state = RECLAIM_RUNNING;
+    reclaim->started_ms = shard->host.now_ms;
+    eviction_publish(shard);
+    reclaim_advance(shard, &reclaim->run);
+    int64_t used = shard->eviction->published_bytes;
+    shard->eviction->growth = (struct eviction_growth){.start_bytes = used, .last_bytes = used};
+}
+
+bool memory_reclaim_start(struct shard *shard) {
+    const struct memory_reclaim *reclaim = shard->reclaim;
+    bool may_start = reclaim->state == RECLAIM_IDLE ||
+                     (reclaim->state == RECLAIM_STUCK && reclaim->started_ms != shard->host.now_ms); /* I1 */
+    if (!may_start || !(eviction_is_possible(shard) || eviction_victim_exists(shard)))
+        return false;
+    reclaim_begin(shard);
+    return true;
+}
+
+void memory_reclaim_unstick(struct shard *shard) {
+    if (shard->reclaim->state == RECLAIM_STUCK)
+        shard->reclaim->state = RECLAIM_IDLE;
+}
+
+void memory_reclaim_continue(struct shard *shard) {
+    if (UNLIKELY(shard->reclaim->state == RECLAIM_UNFINISHED))
+        reclaim_begin(shard);
+}
+
+static bool reclaim_is_active(const struct memory_reclaim *reclaim) {
+    return reclaim->state == RECLAIM_RUNNING || reclaim->state == RECLAIM_UNFINISHED;
+}
+
+ATTR_LINK_INLINE bool memory_reclaim_allows_fast_path(struct shard *shard) {
+    return reclaim_is_active(shard->reclaim) ? eviction_has_headroom(shard, 0) : eviction_fits(shard, 0);
+}
+
+bool memory_reclaim_allows_growth(struct shard *shard) {
+    if (LIKELY(eviction_fits(shard, 0)) || !eviction_is_allowed(shard))
+        return true;
+    (void)memory_reclaim_start(shard);
+    return !reclaim_is_active(shard->reclaim) || !eviction_is_behind(shard);
+}
+
+bool memory_reclaim_must_wait(struct shard *shard, struct conn *conn, const struct command *command,
+                              bool may_grow) {
+    struct memory_reclaim *reclaim = shard->reclaim;
+    if (eviction_fits(shard, 0) || !eviction_is_allowed(shard) || busy_is_any(shard->server))
+        return false;
+    (void)memory_reclaim_start(shard);
+    bool is_observer = shard_conn_of(conn)->can_receive_pushes || command->scope == SCOPE_NODE ||
+                       command->scope == SCOPE_ALL;
+    bool is_first_wait = reclaim->state == RECLAIM_RUNNING &&
+                         shard_conn_of(conn)->reclaim_command != conn->activity.commands + 1;
+    if (!reclaim_is_active(reclaim) ||
+        !((is_observer && is_first_wait) || (may_grow && eviction_is_behind(shard))))
+        return false;
+    shard_conn_of(conn)->reclaim_command = conn->activity.commands + 1;
+    conn_suspend(conn, SUSPEND_RECLAIM);
+    return true;
+}
+
+void memory_reclaim_tick(struct shard *shard) {
+    reclaim_empty_dbs(shard);
+    struct memory_reclaim *reclaim = shard->reclaim;
+    int64_t waited_ms = shard->host.now_ms - reclaim->started_ms;
+    if (reclaim->state != RECLAIM_RUNNING || (waited_ms < RECLAIM_WAIT_MS && !busy_is_any(shard->server)))
+        return;
+    reclaim->state = RECLAIM_LATE;
+    conn_suspend_end(shard, SUSPEND_RECLAIM); /* I3 */
+}

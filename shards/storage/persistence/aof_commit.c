@@ -1,0 +1,109 @@
+/* aof_commit.c: the AOF as a condition of the commit rule (commit.h, ADR 40).
+ *
+ * The writer counts frames, but replies wait for LSNs. This file translates: if frames 7 and 8 end at the LSNs 21 and
+ * 25, and frame 7 has been written, the limit of COMMIT_AOF becomes 21.
+ *
+ * Under appendfsync always, a frame is stored by an fsync of its segment or of the commit journal (aof_journal.h). The
+ * journal pays off only with many writers. A write may have to wait there for another shard's flush, whereas segments
+ * are fsynced in parallel. So a shard uses the journal only while most of its writes *overlap*: they arrive while an
+ * earlier one is on its way to the disk, and would have to wait anyway.
+ *   I1  frame_cuts holds the LSN at which each frame after `acked` ends, reserved frames included.
+ *   I2  A marker counts as durable only by an fsync of the segment, which starts as soon as it is written. So no frame
+ *       before a settled marker depends on the journal. */
+#include "core/base/min_max.h"
+#include "core/base/time_units.h"
+#include "shards/request/commit/commit.h"
+#include "shards/request/gate/gate.h"
+#include "shards/request/stats/latency.h"
+#include "shards/runtime/server.h"
+#include "shards/storage/persistence/aof.h"
+#include "shards/storage/persistence/aof_internal.h"
+#include "shards/storage/persistence/aof_state.h"
+#include "shards/storage/persistence/disk_stall.h"
+
+/* The score rises with each write that overlaps, and falls with each that finds all earlier ones stored. */
+enum { OVERLAP_SCORE_FOR_JOURNAL = 4, OVERLAP_SCORE_MAX = 16 };
+
+/* The last frame that is written or, under appendfsync always, fsynced. */
+static uint64_t last_stored(const struct aof *aof) {
+    return aof__write_policy(aof) == AOF_SYNC_ALWAYS ? MAX_OF(aof->writer.durable, aof->journal.committed)
+                                                     : aof->writer.written;
+}
+
+static uint64_t end_of_frame(const struct aof *aof, uint64_t seq) {
+    return aof->frame_cuts.items[seq - aof->acked - 1]; /* I1 */
+}
+
+uint64_t aof__count_acked(struct aof *aof) {
+    uint64_t stored = last_stored(aof), acked = aof->acked;
+    dcheck(aof->frame_cuts.count == aof->last_seq - acked); /* I1 */
+    while (acked < stored && end_of_frame(aof, acked + 1) <= commit_stored_lsn(aof->shard->commit))
+        acked++;
+    DYNARRAY_DROP_FRONT(&aof->frame_cuts, acked - aof->acked);
+    return aof->acked = acked;
+}
+
+void aof__commit(struct aof *aof) {
+    struct shard *shard = aof->shard;
+    uint64_t stored = last_stored(aof), lsn = 0;
+    if (stored == aof->last_seq && shard->engine.effects.len == 0)
+        lsn = commit_cut(shard); /* includes effects that only replicas get */
+    else if (stored > aof->acked)
+        lsn = end_of_frame(aof, stored);
+    if (lsn > commit_get_limit(shard->commit, COMMIT_AOF))
+        commit_set_limit(shard, COMMIT_AOF, lsn);
+}
+
+/* A number beyond the last frame is from an AOF that has been closed. */
+bool aof_is_stored(const struct shard *shard, uint64_t seq) {
+    return seq <= last_stored(shard->aof) || seq > shard->aof->last_seq;
+}
+
+void aof_fail_held_replies(struct shard *shard) {
+    /* An AOF that is being disabled releases its replies despite an error, but not while a write hangs. */
+    bool has_error = aof_holds_replies(shard) && gate_aof_fault(shard->server) != ERR_OK;
+    if ((has_error || gate_is_closed(shard->server, GATE_AOF_STALL)) && !aof_is_always(shard))
+        pending_replies_fail_all(shard);
+}
+
+/* ---- the commit journal ---- */
+
+void aof__note_write(struct aof *aof) {
+    uint64_t stored = last_stored(aof);
+    if (aof->write_seq <= stored)
+        aof->overlap_score -= aof->overlap_score > 0;
+    else if (aof->writer.in_flight > stored)
+        aof->overlap_score += aof->overlap_score < OVERLAP_SCORE_MAX;
+}
+
+void aof__poll_journal(struct aof *aof) {
+    if (aof->journal_queue == NULL)
+        return;
+    uint64_t before = aof->journal.committed;
+    aof->journal = aof_journal_poll(aof->journal_queue, aof->writer.durable);
+    if (aof->journal.committed > before)
+        latency_record(aof->shard, LATENCY_AOF_FSYNC_ALWAYS, (uint64_t)aof->journal.flush_ns / NS_PER_MS);
+}
+
+static void copy_to_journal(struct aof_writer *writer, uint64_t offset, struct bytes frames) {
+    struct aof *aof = CONTAINER_OF(writer, struct aof, writer);
+    struct aof_journal_write write = {frames, offset, writer->copied, aof->fsync_delay.waiting};
+    aof_journal_add(aof->journal_queue, &write);
+    fsync_delay_begin(&aof->fsync_delay);
+}
+
+void aof__write_journaled(struct aof *aof) {
+    if (aof->journal_queue == NULL || aof->overlap_score < OVERLAP_SCORE_FOR_JOURNAL ||
+        !aof_writer_can_copy(&aof->writer) ||
+        !aof_journal_has_room(aof->journal_queue, aof_writer_buffered(&aof->writer)))
+        return;
+    aof_writer_write_copied(&aof->writer, copy_to_journal);
+}
+
+bool aof__must_sync_journaled(const struct aof *aof) {
+    const struct aof_writer *w = &aof->writer;
+    if (w->copied <= w->durable || w->is_writing || w->is_syncing || w->is_poisoned)
+        return false;
+    return aof->journal.must_sync > w->durable ||
+           (aof->marker_seq != 0 && aof->marker_seq <= w->copied); /* I2 */
+}

@@ -1,0 +1,144 @@
+/* dir_watch.c: polls, because inotify reports neither mounts nor changes made by other hosts.
+ *
+ * A periodic check must find the AOF displaced twice in a row. That lets a command such as rm -r finish before files
+ * are created again.
+ *   I1  A result is used only if the AOF was loadable before and after the check. Background operations complete in
+ *       order, so no initial rewrite can have both begun and ended in between.
+ *   I2  Only shard 0 changes the working directory, and only to what `dir` is at that moment. */
+#include "shards/storage/persistence/dir_watch.h"
+
+#include "core/base/mem.h"
+#include "core/base/time_units.h"
+#include "core/config/sections/aof.h"
+#include "core/config/sections/process.h"
+#include "core/config/sections/snapshots.h"
+#include "core/os/workdir.h"
+#include "persist/aof/aof_dir.h"
+#include "shards/request/gate/gate.h"
+#include "shards/runtime/background_io.h"
+#include "shards/runtime/server.h"
+#include "shards/storage/flash/tier_restart.h"
+#include "shards/storage/persistence/aof_rewrite.h"
+#include "shards/storage/persistence/aof_state.h"
+
+#include <fcntl.h>
+#include <limits.h>
+#include <stdio.h>
+#include <unistd.h>
+
+enum { CHECK_PERIOD_NS = NS_PER_S, CHECK_AGAIN_NS = 250 * NS_PER_MS };
+
+struct dir_check {
+    struct background_io bg_io;
+    const struct server *server;
+    dir_watch_done *done; /* NULL: a periodic check */
+    char dir[PATH_MAX];
+    bool has_aof;
+    uint64_t keys_bytes;
+    /* Results. */
+    enum err keys_fault;
+    enum workdir_state state;
+    int new_dir; /* descriptor of the directory to enter, or -1 */
+    bool is_displaced;
+    char why[512];
+};
+
+static bool has_aof(const struct server *server) {
+    return config_aof(server->config)->appendonly && aof_rewrite_is_aof_loadable(server) &&
+           atomic_load(&server->aof->closing_count) == 0 && !gate_is_loading(server);
+}
+
+static void check_work(struct background_io *bg_io) {
+    struct dir_check *check = CONTAINER_OF(bg_io, struct dir_check, bg_io);
+    const struct server *server = check->server;
+    char path[MANIFEST_PATH_MAX];
+    struct manifest_location location;
+    check->state = workdir_check(check->dir);
+    check->new_dir =
+        check->state == WORKDIR_OTHER ? open(check->dir, O_RDONLY | O_DIRECTORY | O_CLOEXEC) : -1;
+    if (check->keys_bytes != 0)
+        check->keys_fault = tier_restart_probe(tier_restart_find(server), check->keys_bytes);
+    if (!check->has_aof)
+        return;
+    (void)!aof_rewrite_resolve(server, check->dir, path, &location); /* nothing is written */
+    check->is_displaced = aof_dir_is_displaced(&location, server->aof->lock, server->aof->fingerprint,
+                                               check->why, sizeof check->why);
+}
+
+static void enter_new_dir(struct server *server, const struct dir_check *check) {
+    if (strcmp(check->dir, config_process(server->config)->dir) != 0) /* I2 */
+        return;
+    atomic_store(&server->dir_watch->has_ever_entered, true);
+    if (fchdir(check->new_dir) != 0)
+        return;
+    server->dir_watch->has_entered = true;
+    logger_log(&server->logger, LOGLEVEL_WARNING,
+               "The working directory %s has been replaced: using the new one", check->dir);
+}
+
+static void check_done(struct shard *shard, struct background_io *bg_io) {
+    struct dir_check *check = CONTAINER_OF(bg_io, struct dir_check, bg_io);
+    struct server *server = shard->server;
+    struct dir_watch *watch = server->dir_watch;
+    if (check->new_dir >= 0) {
+        enter_new_dir(server, check);
+        close(check->new_dir);
+    }
+    if (check->state == WORKDIR_FOREIGN && !watch->is_foreign)
+        logger_log(&server->logger, LOGLEVEL_WARNING,
+                   "Not using the new directory at %s: another user has created it or a parent. Give "
+                   "those directories to the server's user with chown, or use CONFIG SET dir.",
+                   check->dir);
+    watch->is_foreign = check->state == WORKDIR_FOREIGN;
+    bool is_displaced = check->is_displaced && has_aof(server); /* I1 */
+    bool is_confirmed = is_displaced && (watch->is_suspect || check->done != NULL);
+    if (is_confirmed && !atomic_load(&server->is_stopping))
+        aof_rewrite_note_displaced(server, check->why);
+    watch->is_suspect = is_displaced && !is_confirmed;
+    watch->next_ns = io_fresh_ns(shard->io) + (watch->is_suspect ? CHECK_AGAIN_NS : CHECK_PERIOD_NS);
+    watch->pending--;
+    if (check->done != NULL)
+        check->done(shard, check->keys_fault);
+    mem_free(check);
+}
+
+/* An offline tool has no worker. In a simulation, nobody else touches the disk. */
+bool dir_watch_can_check(const struct server *server) {
+    return server->background_workers[BACKGROUND_FILES] != NULL && server->sim == NULL &&
+           !atomic_load(&server->is_stopping);
+}
+
+void dir_watch_check(struct shard *shard, uint64_t keys_bytes, dir_watch_done *done) {
+    struct server *server = shard->server;
+    struct dir_check *check = mem_zalloc(sizeof *check);
+    check->bg_io = (struct background_io){.work = check_work, .done = check_done};
+    check->server = server;
+    check->done = done;
+    check->keys_bytes = keys_bytes;
+    check->has_aof = has_aof(server);
+    snprintf(check->dir, sizeof check->dir, "%s", config_process(server->config)->dir);
+    server->dir_watch->pending++;
+    background_io_submit(shard, &check->bg_io);
+}
+
+bool dir_watch_tick(struct shard *shard) {
+    const struct server *server = shard->server;
+    struct dir_watch *watch = server->dir_watch;
+    bool uses_dir = config_aof(server->config)->appendonly ||
+                    config_snapshots(server->config)->save.count > 0 || shard->engine.is_replica ||
+                    server->gossip != NULL;
+    if (uses_dir && watch->pending == 0 && io_now_ns(shard->io) >= watch->next_ns &&
+        dir_watch_can_check(server))
+        dir_watch_check(shard, 0, NULL);
+    bool has_entered = watch->has_entered;
+    watch->has_entered = false;
+    return has_entered;
+}
+
+bool dir_watch_can_check_aof(const struct server *server) {
+    return dir_watch_can_check(server) && has_aof(server);
+}
+
+void dir_watch_end(struct shard *shard) {
+    SHARD_WAIT_UNTIL(shard, shard->server->dir_watch->pending == 0);
+}

@@ -1,0 +1,121 @@
+/* snapshot_budget.c: decides whether a snapshot may hold more memory, by comparing the server's growth with its room.
+ *
+ * The *room* is the memory that is free now, plus what this process has added to its resident size since the snapshot
+ * began. Free memory alone would be a poor measure: the allocator keeps freed blocks for a while, so writes would go on
+ * waiting after the buffer had drained. The room changes only when other processes take or return memory.
+ *
+ * The server may grow by half of the room: by 2 GiB if 4 GiB were free at the start. The other half stays in reserve
+ * for fragmentation, the page cache, replicas' buffers and other processes. Some growth is in no shard's share, such as
+ * that of shards whose scan has ended. It may use half of the reserve, here 1 GiB, before it reduces the budget. */
+#include "shards/storage/persistence/snapshot_budget.h"
+
+#include "core/base/heap.h"
+#include "core/base/min_max.h"
+#include "core/base/time_units.h"
+#include "core/config/sections/basalt.h"
+#include "core/config/sections/memory.h"
+#include "core/os/os_memory.h"
+#include "shards/runtime/server.h"
+#include "shards/storage/memory/eviction.h"
+
+enum {
+    STEP_BYTES = 1 << 20,
+    SAMPLE_PERIOD_NS = 250 * NS_PER_MS,
+    UNKNOWN_ROOM_BYTES = 512 << 20, /* without /proc, and in the simulator */
+    ABOVE_MAXMEMORY_BYTES_MIN = 256 << 20,
+};
+
+static int64_t load(const atomic_int_fast64_t *value) {
+    return atomic_load_explicit(value, memory_order_relaxed);
+}
+
+static void store(atomic_int_fast64_t *value, int64_t number) {
+    atomic_store_explicit(value, number, memory_order_relaxed);
+}
+
+void snapshot_budget_init(struct snapshot_budget *budget) {
+    cgroup_find_memory(&budget->cgroups, "");
+}
+
+void snapshot_budget_begin(struct shard *shard) {
+    struct snapshot_budget *budget = shard->server->snapshot_budget;
+    budget->resident_bytes = shard->server->sim ? 0 : (int64_t)os_memory_resident_bytes();
+    budget->used_bytes = (int64_t)eviction_published_bytes(shard->server);
+    store(&budget->grown_bytes_max, UNKNOWN_ROOM_BYTES / 2);
+    store(&budget->next_sample_ns, 0);
+}
+
+void snapshot_budget_begin_share(struct shard *shard, struct snapshot_budget_share *share) {
+    *share = (struct snapshot_budget_share){.used_bytes = eviction_used_bytes(shard)};
+}
+
+static int64_t round_to_step(int64_t bytes) {
+    return bytes / STEP_BYTES * STEP_BYTES;
+}
+
+/* Replaces one share of a sum, and returns the sum. */
+static int64_t publish(atomic_int_fast64_t *sum, int64_t *share, int64_t bytes) {
+    int64_t change = round_to_step(bytes) - *share;
+    *share += change;
+    return change == 0 ? load(sum) : atomic_fetch_add_explicit(sum, change, memory_order_relaxed) + change;
+}
+
+void snapshot_budget_end_share(struct shard *shard, struct snapshot_budget_share *share) {
+    struct snapshot_budget *budget = shard->server->snapshot_budget;
+    (void)publish(&budget->held_bytes, &share->held_bytes, 0);
+    (void)publish(&budget->grown_bytes, &share->grown_bytes, 0);
+}
+
+bool snapshot_budget_is_stale(const struct snapshot_budget_share *share, size_t held_bytes) {
+    return round_to_step((int64_t)held_bytes) != share->held_bytes;
+}
+
+/* A sample that fails, for lack of file descriptors, leaves the previous one. */
+static void sample_if_due(struct shard *shard, struct snapshot_budget *budget, int64_t grown_bytes) {
+    int64_t now_ns = io_fresh_ns(shard->io); /* this may be a visit */
+    int_fast64_t due_ns = load(&budget->next_sample_ns);
+    unsigned heap_count =
+        shard->engine.heap != NULL && heap_has_slabs(shard->engine.heap) ? shard->server->shard_count : 0;
+    uint64_t free_bytes;
+    if (now_ns < due_ns || shard->server->sim ||
+        !atomic_compare_exchange_strong(&budget->next_sample_ns, &due_ns, now_ns + SAMPLE_PERIOD_NS) ||
+        !os_memory_free_bytes(&budget->cgroups, heap_count, &free_bytes))
+        return;
+    int64_t resident_bytes = (int64_t)os_memory_resident_bytes();
+    bool is_known = resident_bytes != 0 && budget->resident_bytes != 0;
+    int64_t room = (int64_t)free_bytes + (is_known ? resident_bytes - budget->resident_bytes : 0);
+    int64_t at_last_quarter = grown_bytes + (int64_t)free_bytes - room / 4;
+    store(&budget->grown_bytes_max, MIN_OF(at_last_quarter, room / 2));
+}
+
+/* True unless data and snapshot together are too far above maxmemory. It reads the usage of all shards instead of the
+ * shares, which miss the shards whose scan has ended. When those grow, the others evict keys, which the snapshot
+ * keeps. */
+static bool is_within_maxmemory(const struct server *server, int64_t held_bytes, int64_t maxmemory) {
+    int64_t margin = MAX_OF(maxmemory / 2, ABOVE_MAXMEMORY_BYTES_MIN);
+    int64_t at_start = server->snapshot_budget->used_bytes;
+    int64_t used = (int64_t)eviction_published_bytes(server);
+    return maxmemory == 0 || used + held_bytes - margin <= MAX_OF(at_start, maxmemory);
+}
+
+bool snapshot_budget_update(struct shard *shard, struct snapshot_budget_share *share, size_t held_bytes) {
+    struct snapshot_budget *budget = shard->server->snapshot_budget;
+    const struct config *config = shard->engine.config;
+    int64_t held = publish(&budget->held_bytes, &share->held_bytes, (int64_t)held_bytes);
+    int64_t grown = publish(&budget->grown_bytes, &share->grown_bytes,
+                            (int64_t)held_bytes + eviction_used_bytes(shard) - share->used_bytes);
+    for (int_fast64_t peak = load(&budget->peak_bytes); peak < held;)
+        if (atomic_compare_exchange_weak(&budget->peak_bytes, &peak, held))
+            break;
+    if (held_bytes <= SNAPSHOT_BUDGET_SCAN_BYTES)
+        return true;
+    if (config_basalt(config)->snapshot_buffer_limit != 0)
+        return held <= (int64_t)config_basalt(config)->snapshot_buffer_limit;
+    sample_if_due(shard, budget, grown);
+    return grown <= load(&budget->grown_bytes_max) &&
+           is_within_maxmemory(shard->server, held, (int64_t)config_memory(config)->maxmemory);
+}
+
+void snapshot_budget_end(struct shard *shard) {
+    store(&shard->server->snapshot_budget->peak_bytes, 0);
+}

@@ -1,0 +1,230 @@
+/* gate_test.c: every cell of the gate's table, and the state that closes each reason.
+ *
+ * The expected table is the one in shards/request/gate/README.md, so run this from the root of the repository. */
+#include "core/config/sections/aof.h"
+#include "core/config/sections/replication.h"
+#include "core/config/sections/snapshots.h"
+#include "shards/request/gate/client_pause.h"
+#include "shards/request/gate/gate_state.h"
+#include "test/unit/shards/aof_fixture.h"
+
+static struct aof_fixture fixture;
+static struct config config;
+static struct shard *shard;
+static struct server *server;
+
+static void begin(void) {
+    fixture_begin(&fixture);
+    cr_assert(fixture_start(&fixture, 1));
+    server = fixture.server;
+    shard = server->shards[0];
+    config = *shard->engine.config;
+    config_snapshots_mut(&config)->save.count = 1;
+    shard->engine.config = &config;
+}
+
+static void end(void) {
+    fixture_kill(&fixture);
+    fixture_end(&fixture);
+}
+
+TestSuite(gate, .init = begin, .fini = end);
+
+/* ---- the table ---- */
+
+typedef char cell_text[16];
+
+static void read_table(cell_text cells[GATE_REASON_COUNT][GATE_ASKER_COUNT]) {
+    FILE *file = fopen("shards/request/gate/README.md", "r");
+    cr_assert_not_null(file);
+    char line[512];
+    do
+        cr_assert_not_null(fgets(line, sizeof line, file));
+    while (strncmp(line, "| reason |", 10) != 0);
+    cr_assert_not_null(fgets(line, sizeof line, file));
+    for (int reason = 0; reason < GATE_REASON_COUNT; reason++) {
+        cr_assert(fgets(line, sizeof line, file) && line[0] == '|', "row %d is missing", reason);
+        const char *at = strchr(line + 1, '|');
+        for (int asker = 0; asker < GATE_ASKER_COUNT; asker++) {
+            const char *next = strchr(at + 1, '|');
+            cr_assert_not_null(next, "%s", line);
+            snprintf(cells[reason][asker], sizeof(cell_text), "%.*s", (int)(next - at - 2), at + 2);
+            at = next;
+        }
+        cr_assert_eq(at[1], '\n', "%s", line);
+    }
+    cr_assert(fgets(line, sizeof line, file) && line[0] != '|', "a row too many");
+    fclose(file);
+}
+
+static enum gate_verdict verdict_of_cell(const char *cell, uint32_t flags) {
+    if (cell[0] == '\0')
+        return GATE_RUN;
+    bool applies =
+        strchr(cell, '*') || (strpbrk(cell, "WAP") && (flags & CMD_WRITE)) ||
+        (strchr(cell, 'A') && (flags & CMD_MAY_WRITE)) ||
+        (strchr(cell, 'P') && (flags & CMD_MAY_REPLICATE)) || (strchr(cell, 'R') && (flags & CMD_READONLY)) ||
+        (strchr(cell, 'L') && !(flags & CMD_LOADING)) || (strchr(cell, 'S') && !(flags & CMD_STALE));
+    return !applies ? GATE_RUN : cell[0] == 'w' ? GATE_WAIT : GATE_REFUSE;
+}
+
+static const uint32_t flag_list[] = {CMD_WRITE,    CMD_MAY_WRITE, CMD_MAY_REPLICATE,
+                                     CMD_READONLY, CMD_LOADING,   CMD_STALE};
+enum { FLAG_SETS = 1 << COUNT_OF(flag_list) };
+
+static uint32_t flags_of(unsigned set) {
+    uint32_t flags = 0;
+    for (unsigned i = 0; i < COUNT_OF(flag_list); i++)
+        flags |= set >> i & 1 ? flag_list[i] : 0;
+    return flags;
+}
+
+Test(gate, every_cell_is_as_documented_for_every_set_of_flags) {
+    static cell_text cells[GATE_REASON_COUNT][GATE_ASKER_COUNT];
+    read_table(cells);
+    for (enum gate_reason reason = 0; reason < GATE_REASON_COUNT; reason++)
+        for (enum gate_asker asker = 0; asker < GATE_ASKER_COUNT; asker++)
+            for (unsigned set = 0; set < FLAG_SETS; set++) {
+                enum gate_verdict wanted = verdict_of_cell(cells[reason][asker], flags_of(set));
+                bool waits = gate__select(GATE_BIT(reason), asker, flags_of(set), GATE_WAIT) != 0;
+                bool fails = gate__select(GATE_BIT(reason), asker, flags_of(set), GATE_REFUSE) != 0;
+                if (waits != (wanted == GATE_WAIT) || fails != (wanted == GATE_REFUSE))
+                    cr_assert_fail("reason %d, asker %d, flag set %u", reason, asker, set);
+            }
+}
+
+/* ---- the state ---- */
+
+static bool is_any_key(ATTR_UNUSED const struct shard *owner, ATTR_UNUSED struct bytes key) {
+    return true;
+}
+
+/* Brings the server into or out of the state in which this reason is in force, and as few others as possible. */
+static void set_state(enum gate_reason reason, bool is_on) {
+    config_replication_mut(&config)->replica_read_only = reason == GATE_DEMOTED || reason == GATE_READ_ONLY;
+    config_replication_mut(&config)->replica_serve_stale_data = reason != GATE_STALE;
+    config_replication_mut(&config)->replica_ignore_disk_write_errors = reason != GATE_REPLICA_AOF_ERROR;
+    config_replication_mut(&config)->min_replicas_to_write = is_on && reason == GATE_TOO_FEW_REPLICAS;
+    gate_configure(shard);
+    switch (reason) {
+    case GATE_LOADING:
+    case GATE_SUPERSEDED:
+    case GATE_SNAPSHOT_ERROR:
+    case GATE_SNAPSHOT_STALL:
+    case GATE_AOF_STALL:
+    case GATE_BACKPRESSURE:
+    case GATE_STREAM_PAUSED:
+    case GATE_HANDOVER:
+    case GATE_PROMOTION: gate_set(server, reason, is_on); break;
+    case GATE_DEMOTED:
+    case GATE_REPLICA: shard->engine.is_replica = is_on; break;
+    case GATE_STALE:
+    case GATE_READ_ONLY: server_set_primary(server, is_on ? "primary" : "", 1); break;
+    case GATE_AOF_ERROR:
+    case GATE_REPLICA_AOF_ERROR: gate_set_aof_fault(server, is_on ? ERR_NOSPACE : ERR_OK); break;
+    case GATE_PAUSE_WRITES:
+    case GATE_PAUSE_ALL:
+        is_on ? client_pause_begin(shard, INT64_MAX, reason == GATE_PAUSE_ALL) : client_pause_end(shard);
+        break;
+    case GATE_HOLD: (is_on ? client_pause_hold : client_pause_release)(shard); break;
+    case GATE_KEYS_MOVING: gate_pause_keys(shard, is_on ? is_any_key : NULL); break;
+    case GATE_TOO_FEW_REPLICAS:
+    case GATE_REASON_COUNT: break;
+    }
+}
+
+static void assert_verdicts(cell_text *row, cell_text *other_row) {
+    for (enum gate_asker asker = 0; asker < GATE_ASKER_COUNT; asker++)
+        for (unsigned set = 0; set < FLAG_SETS; set++) {
+            enum gate_verdict wanted = verdict_of_cell(row[asker], flags_of(set));
+            if (wanted == GATE_RUN)
+                wanted = verdict_of_cell(other_row[asker], flags_of(set));
+            struct buf error = {0};
+            if (gate_check(shard, asker, flags_of(set), &error) != wanted ||
+                (error.len != 0) != (wanted == GATE_REFUSE) ||
+                gate_refuses(shard, asker, flags_of(set), NULL) != (wanted == GATE_REFUSE))
+                cr_assert_fail("reasons %x, asker %d, flag set %u", gate__find_reasons(shard), asker, set);
+            buf_deinit(&error);
+        }
+}
+
+Test(gate, each_state_gives_the_verdicts_of_its_row) {
+    static cell_text cells[GATE_REASON_COUNT][GATE_ASKER_COUNT];
+    read_table(cells);
+    uint32_t of_role =
+        GATE_BIT(GATE_DEMOTED) | GATE_BIT(GATE_REPLICA) | GATE_BIT(GATE_STALE) | GATE_BIT(GATE_READ_ONLY);
+    for (enum gate_reason reason = 0; reason < GATE_REASON_COUNT; reason++) {
+        enum gate_reason implied = reason == GATE_DEMOTED             ? GATE_REPLICA
+                                   : reason == GATE_REPLICA_AOF_ERROR ? GATE_AOF_ERROR
+                                                                      : reason;
+        set_state(reason, true);
+        cr_assert_eq(gate__find_reasons(shard), GATE_BIT(reason) | GATE_BIT(implied), "reason %d", reason);
+        cr_assert_eq(gate_is_open(shard), (GATE_BIT(reason) & of_role) != 0, "reason %d", reason);
+        cr_assert_eq(gate_stops_lazy_expiry(shard), (GATE_BIT(reason) & GATE_CLIENT_PAUSES) != 0);
+        assert_verdicts(cells[reason], cells[implied]);
+        set_state(reason, false);
+        cr_assert(gate_is_open(shard) && gate__find_reasons(shard) == 0, "reason %d", reason);
+    }
+}
+
+static void assert_error(enum gate_asker asker, const char *prefix) {
+    struct buf error = {0};
+    cr_assert(gate_refuses(shard, asker, CMD_WRITE, &error));
+    buf_put_char(&error, '\0');
+    cr_assert_eq(strncmp(error.ptr, prefix, strlen(prefix)), 0, "%s", error.ptr);
+    buf_deinit(&error);
+}
+
+/* Redis 8.8, processCommand in server.c: disk errors come before NOREPLICAS. */
+Test(gate, the_first_reason_supplies_the_error_and_waiting_comes_first) {
+    set_state(GATE_TOO_FEW_REPLICAS, true);
+    assert_error(GATE_FOR_COMMAND, "NOREPLICAS");
+    gate_set_aof_fault(server, ERR_NOSPACE);
+    assert_error(GATE_FOR_COMMAND, "MISCONF Errors writing to the AOF file: No space");
+    gate_close(server, GATE_SNAPSHOT_ERROR);
+    assert_error(GATE_FOR_SCRIPT_CALL, "MISCONF Redis is configured to save RDB snapshots");
+    gate_close(server, GATE_SUPERSEDED);
+    assert_error(GATE_FOR_COMMAND, "MASTERDOWN This primary");
+    assert_error(GATE_FOR_SCRIPT, "MASTERDOWN This primary");
+    assert_error(GATE_FOR_SCRIPT_CALL, "ERR Can not execute");
+    assert_error(GATE_FOR_RETRY, "MASTERDOWN This primary");
+    gate_open(server, GATE_SUPERSEDED);
+    client_pause_begin(shard, INT64_MAX, false);
+    assert_error(GATE_FOR_RETRY, "NOREPLICAS");
+    cr_assert_eq(gate_check(shard, GATE_FOR_RETRY, CMD_WRITE, NULL), GATE_WAIT);
+}
+
+Test(gate, counters_nest_and_flags_do_not) {
+    for (int i = 0; i < 3 * SHARDS_MAX; i++) {
+        gate_close(server, GATE_BACKPRESSURE);
+        gate_close(server, GATE_LOADING);
+    }
+    cr_assert_eq(gate_set_aof_fault(server, ERR_IO), ERR_OK);
+    cr_assert_eq(gate_set_aof_fault(server, ERR_OK), ERR_IO);
+    gate_open(server, GATE_LOADING);
+    for (int i = 0; i < 3 * SHARDS_MAX; i++) {
+        cr_assert_eq(gate__find_reasons(shard), GATE_BIT(GATE_BACKPRESSURE));
+        gate_open(server, GATE_BACKPRESSURE);
+    }
+    cr_assert(gate_is_open(shard));
+}
+
+Test(gate, the_configuration_can_ignore_disk_errors) {
+    gate_close(server, GATE_SNAPSHOT_ERROR);
+    gate_close(server, GATE_SNAPSHOT_STALL);
+    gate_close(server, GATE_AOF_STALL);
+    gate_set_aof_fault(server, ERR_IO);
+    config_snapshots_mut(&config)->stop_writes_on_bgsave_error = config_aof_mut(&config)->appendonly = false;
+    config_replication_mut(&config)->replica_ignore_disk_write_errors = true;
+    cr_assert_eq(gate__find_reasons(shard), GATE_BIT(GATE_AOF_ERROR), "the AOF is still open");
+    gate_set_has_aof(shard, false);
+    cr_assert_eq(gate__find_reasons(shard), 0);
+}
+
+Test(gate, enough_replicas_keep_the_fast_path) {
+    set_state(GATE_TOO_FEW_REPLICAS, true);
+    atomic_store(&server->good_replicas, 1);
+    cr_assert(gate_is_open(shard) && gate__find_reasons(shard) == 0);
+    config_replication_mut(&config)->min_replicas_to_ack = 1;
+    cr_assert(!gate_is_open(shard) && gate_is_in_force(shard, GATE_TOO_FEW_REPLICAS));
+}
