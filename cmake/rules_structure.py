@@ -6,6 +6,7 @@ from posixpath import basename, dirname, splitext
 
 DIRECTORY_MODULES_MAX = 30
 CYCLE_MODULES_MAX = 10
+SHARDS_DIRECTORIES_MAX = 10
 INCLUDE = re.compile(r'^[ \t]*#[ \t]*include[ \t]*"([^"]+)\.h"', re.MULTILINE)
 
 
@@ -39,6 +40,21 @@ def rule_directory_size(tree):
     for directory, count in Counter(map(dirname, module_graph(tree))).items():
         if count > DIRECTORY_MODULES_MAX:
             yield directory, 1, f"{count} modules; the limit is {DIRECTORY_MODULES_MAX}: split the directory"
+
+
+def rule_shards_drawing(tree):
+    """shards/ has at most 10 directories, and the drawing in its README has exactly those and their subdirectories."""
+    page = next((source for source in tree if source.path == "shards/README.md"), None)
+    if page is None:
+        return
+    lines = re.findall(r"^(\w+)/((?: +\w+)*)$", page.text, re.MULTILINE)
+    drawn = {f"{top}/{name}".rstrip("/") for top, names in lines for name in names.split() or [""]}
+    found = {dirname(module).removeprefix("shards/") for module in module_graph(tree)
+             if module.startswith("shards/") and basename(module) != "main"}
+    for directory in sorted(drawn ^ found):
+        yield page.path, 1, f"the drawing {'lacks' if directory in found else 'has the missing directory'} {directory}"
+    if len(lines) > SHARDS_DIRECTORIES_MAX:
+        yield page.path, 1, f"{len(lines)} directories; the limit is {SHARDS_DIRECTORIES_MAX}: put the new one into the group that it serves"
 
 
 def rule_directory_cycles(tree):
@@ -279,4 +295,4 @@ def rule_node_calls(tree):
 RULES = [rule_node_calls, rule_server_fs, rule_effect_log, rule_commit_state, rule_struct_fields, rule_atomic_file, rule_tenant_loops, rule_one_budget, rule_counted_memory,
          rule_transit_memory,
          rule_inbox_push, rule_commit_journal,
-         rule_directory_size, rule_directory_cycles, rule_module_cycles, rule_table_reach]
+         rule_directory_size, rule_shards_drawing, rule_directory_cycles, rule_module_cycles, rule_table_reach]
