@@ -684,8 +684,8 @@ def has_io_uring():
 def choose_stages(names, tier, parser):
     """Returns {name: stage} for the words of the command line that follow the tier."""
     if names[:1] == ["area"]:
-        if not names[1:] or set(names[1:]) - set(areas.AREAS):
-            parser.error(f"name one or more of these areas: {', '.join(sorted(areas.AREAS))}")
+        if not names[1:] or not all(areas.files_of([name], rules.tracked_files()) for name in names[1:]):
+            parser.error("an area is a word in the paths of tests, such as flash, replication or list")
         return {"area": area_stage(names[1:])}
     if unknown := set(names) - set(STAGES):
         parser.error(f"unknown stage: {', '.join(sorted(unknown))} (see --list)")
@@ -702,7 +702,6 @@ def main():
         for name, function in STAGES.items():
             tiers = " ".join(tier for tier in TIERS if name in TIERS[tier].stages)
             print(f"{name:16} {tiers:>13}  {function.__doc__}")
-        print("\nAreas:", ", ".join(sorted(areas.AREAS)))
         return 0
     names = arguments.names
     tier = TIERS[names.pop(0) if names and names[0] in TIERS else "ci"]

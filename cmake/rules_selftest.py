@@ -4,7 +4,6 @@ import subprocess
 import tempfile
 from pathlib import Path
 
-import areas
 import rules
 import rules_call_cycles
 import rules_commands
@@ -20,8 +19,6 @@ LONG_BODY = "    x++;\n" * 75
 
 # rule, path, text, expected number of findings
 CASES = [
-    (areas.rule_tests_have_areas, "test/e2e/elsewhere/test_a.py", "", 1),
-    (areas.rule_tests_have_areas, "test/unit/core/ds/a_test.c", "", 0),
     (rules_readability.rule_basics, "core/ds/a.c", "size_t n = a->len < limit ? a->len : limit;\n", 1),
     (rules_readability.rule_basics, "core/ds/a.c", "return f(a > b + 1 ? b + 1 : a, 2);\n", 1),
     (rules_readability.rule_basics, "core/ds/a.c", "enum { LARGER = A > B ? A : B };\nint x = a < b ? a : c;\n", 0),

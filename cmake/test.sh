@@ -16,8 +16,8 @@ Installs missing packages, builds, and runs tests.
   ci          every kind of test, with little repetition (the default)
   long        every configuration, analysers and soak runs; takes hours
   STAGE       runs only this stage of the tier, for example: cmake/test.sh asan
-  area NAME   all tests of one area on the debug build, for example: cmake/test.sh area lists
-  --list      lists the stages and the areas
+  area NAME   the tests with NAME in their path, on the debug build, for example: cmake/test.sh area lists
+  --list      lists the stages
 
 docs/internals/TESTING.md describes the tests.
 USAGE

@@ -78,6 +78,13 @@ def test_an_area_runs_the_seeds_that_have_found_faults_in_its_simulators(tmp_pat
     assert {path.stem for path in tmp_path.glob("*.ran")} == {"cluster_sim", "cluster_sim_11231472"}
 
 
+def test_the_words_of_a_path_are_its_areas():
+    lists = ["unit/core/value/list_test.c", "compat/scripts/list.txt", "e2e/types/test_lists.py"]
+    paths = [f"test/{path}" for path in (*lists, "unit/core/ds/listpack_test.c", "e2e/scripts/test_a.py")]
+    assert ci.areas.files_of(["lists"], paths) == lists
+    assert ci.areas.files_of(["scripts", "e2e/list"], paths) == [lists[2], "e2e/scripts/test_a.py"]
+
+
 def test_a_label_without_tests_fails_the_stage(tmp_path):
     with pytest.raises(ci.StageFailed):
         ci.ctest(criterion_program(tmp_path, ""), "sim", ci.Tally())
