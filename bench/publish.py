@@ -101,7 +101,7 @@ def main():
         script, *arguments = shlex.split(RUNS[name].format_map(quoted))
         if subprocess.run([sys.executable, host.ROOT / "bench" / script, *arguments], check=False).returncode != 0:
             raise SystemExit(f"{name} has failed: remove the cause, then run the same command to continue")
-    return subprocess.run([sys.executable, host.ROOT / "cmake" / "gen_perf_docs.py"], check=False).returncode
+    return subprocess.run([sys.executable, host.ROOT / "docs/tools/gen_perf_docs.py"], check=False).returncode
 
 
 if __name__ == "__main__":

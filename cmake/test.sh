@@ -23,9 +23,9 @@ docs/internals/TESTING.md describes the tests.
 USAGE
     exit 0
     ;;
---list) exec /usr/bin/python3 cmake/ci.py --list ;;
+--list) exec /usr/bin/python3 test/ci/ci.py --list ;;
 esac
 
 cmake/setup.sh test
 [ "${1:-}" != long ] || cmake/setup.sh long
-exec /usr/bin/python3 cmake/ci.py "$@"
+exec /usr/bin/python3 test/ci/ci.py "$@"

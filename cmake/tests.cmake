@@ -14,17 +14,17 @@ set(BASALT_SIM_SEEDS "" CACHE STRING "Seeds per simulator under ctest; empty for
 # Two slow interceptors are off: Criterion calls __tls_get_addr for each assertion, and strstr often when it starts a test.
 set(sanitizer_logs ${CMAKE_BINARY_DIR}/sanitizer-logs)
 set(asan_savings intercept_tls_get_addr=0:intercept_strstr=0)
-set(asan_traps handle_sigill=1:handle_sigtrap=1) # in CI, a failed check of UBSan is a trap: cmake/ci.py
+set(asan_traps handle_sigill=1:handle_sigtrap=1) # in CI, a failed check of UBSan is a trap: test/ci/ci.py
 set(sanitizer_env
     "ASAN_OPTIONS=log_path=${sanitizer_logs}/asan:detect_stack_use_after_return=1:${asan_traps}:${asan_savings}"
     "UBSAN_OPTIONS=log_path=${sanitizer_logs}/ubsan:print_stacktrace=1"
-    "TSAN_OPTIONS=log_path=${sanitizer_logs}/tsan:suppressions=${CMAKE_SOURCE_DIR}/cmake/sanitizers/tsan.supp")
+    "TSAN_OPTIONS=log_path=${sanitizer_logs}/tsan:suppressions=${CMAKE_SOURCE_DIR}/test/ci/sanitizers/tsan.supp")
 # This check takes a third of the unit tests' time. The simulators and servers, which pass data between stacks, always have it.
 option(BASALT_UNIT_USE_AFTER_RETURN "ASan looks for uses of a stack frame after its return in unit tests too" ON)
 if(BASALT_SANITIZE)
     add_test(NAME sanitizer-logs-begin COMMAND ${CMAKE_COMMAND} -E rm -rf ${sanitizer_logs})
     add_test(NAME sanitizer-logs-dir COMMAND ${CMAKE_COMMAND} -E make_directory ${sanitizer_logs})
-    add_test(NAME sanitizer-logs-empty COMMAND ${CMAKE_SOURCE_DIR}/cmake/sanitizers/check_logs.sh ${sanitizer_logs})
+    add_test(NAME sanitizer-logs-empty COMMAND ${CMAKE_SOURCE_DIR}/test/ci/sanitizers/check_logs.sh ${sanitizer_logs})
     set_tests_properties(sanitizer-logs-begin PROPERTIES FIXTURES_SETUP sanitizer_logs LABELS fixture)
     set_tests_properties(sanitizer-logs-dir PROPERTIES FIXTURES_SETUP sanitizer_logs LABELS fixture
                          DEPENDS sanitizer-logs-begin)

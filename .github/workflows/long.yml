@@ -17,7 +17,7 @@ jobs:
       - uses: actions/checkout@v4
       - id: plan
         run: |
-          echo "stages=$(python3 cmake/ci.py long --json)" >>"$GITHUB_OUTPUT"
+          echo "stages=$(python3 test/ci/ci.py long --json)" >>"$GITHUB_OUTPUT"
           echo "seed=$(shuf -i 1-4294967295 -n 1)" >>"$GITHUB_OUTPUT"
 
   stage:

@@ -1,5 +1,5 @@
 #!/bin/sh
-# Tests the package. It installs and removes packages: only cmake/portability.py runs it, inside a disposable root.
+# Tests the package. It installs and removes packages: only test/ci/portability.py runs it, inside a disposable root.
 #   lint     in the root that built the package
 #   bare     in a new root that has two revisions of the package in /
 #   booted   in the same root, as a service of systemd

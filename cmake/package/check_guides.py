@@ -1,7 +1,7 @@
 #!/usr/bin/python3
 """Runs the commands of the installation, backup, TLS and migration guides as a user with sudo, and checks the outcomes.
 
-It installs and removes packages: only cmake/portability.py runs it, inside a disposable root that has the packages in /.
+It installs and removes packages: only test/ci/portability.py runs it, inside a disposable root that has the packages in /.
     prepare  with a network: creates the user and downloads everything that the guides install
     booted   as a service of systemd, without a network
 """

@@ -17,7 +17,7 @@ static const char *const search_names[] = {
     "ft.spellcheck",
     "ft.dictadd", "ft.dictdel", "ft.dictdump", "ft.synadd", "ft.syndump",
     "ft.add", "ft.del", "ft.get", "ft.mget",
-    /* not listed by cmake/gen_peer_docs.py among the commands of Redis 8.8 */
+    /* not listed by docs/tools/gen_peer_docs.py among the commands of Redis 8.8 */
     "ft.aliaslist", "ft.cursor|profile", "ft.debug", "ft.safeadd",
     "ft._createifnx", "ft._alterifnx", "ft._dropifx", "ft._dropindexifx",
     "ft._aliasaddifnx", "ft._aliasdelifx",

@@ -1,7 +1,7 @@
 /* simd_stress.c: compares this CPU's kernels with the portable ones, at every short length and every alignment.
  *
  * The arrays lie at either end of a mapping between inaccessible pages, so reading outside them faults. The program
- * needs no library, so cmake/portability.py also runs it under QEMU. Unit tests compare the callers with models. */
+ * needs no library, so test/ci/portability.py also runs it under QEMU. Unit tests compare the callers with models. */
 #include "test/stress/stress.h"
 
 #include "core/base/rng.h"

@@ -15,7 +15,7 @@ from pathlib import Path
 
 from support.server import ROOT, program_under_test
 
-sys.path.append(str(ROOT / "cmake"))
+sys.path.append(str(ROOT / "test/ci"))
 import portability  # noqa: E402
 
 

@@ -133,7 +133,8 @@ bool gate_needs_snapshots(const struct config *config);
 
 /* ---- single reasons ----
  *
- * Only for the feature that sets the reason, and for reports such as INFO. cmake/rules_gate.py lists the callers. */
+ * Only for the feature that sets the reason, and for reports such as INFO. test/rules/rules_gate.py lists the
+ * callers. */
 
 /* True if a reason marked F or C is closed, even if the configuration ignores it. */
 bool gate_is_closed(const struct server *server, enum gate_reason reason);

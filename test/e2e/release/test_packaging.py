@@ -1,4 +1,4 @@
-"""--check-config and the files under cmake/package. cmake/portability.py tests the package itself."""
+"""--check-config and the files under cmake/package. test/ci/portability.py tests the package itself."""
 
 import grp
 import json
@@ -102,7 +102,7 @@ def test_cmake_install(tmp_path):
 
 
 def test_the_tarball_has_its_libraries_notices_and_linked_pages(tmp_path, monkeypatch):
-    """cmake/portability.py runs it on bare systems."""
+    """test/ci/portability.py runs it on bare systems."""
     monkeypatch.setenv("LLVM_PROFILE_FILE", "/dev/null")  # after patchelf, a coverage build writes its counters at the wrong offset
     subprocess.run([PACKAGE / "tarball.sh", Path(program_under_test()).parent, tmp_path / "built"], check=True)
     tree = (tmp_path / "built").rename(tmp_path / "moved")

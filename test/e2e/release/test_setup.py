@@ -14,11 +14,11 @@ FAILS = "echo the reason on stdout; echo the reason on stderr >&2; exit 3"
 
 def run_script(tmp_path, command, programs):
     """Runs a copy of the scripts, with stand-ins for the tools that they call."""
-    for directory in ("cmake", "bin", "tmp", "test/e2e/node"):
+    for directory in ("cmake", "bin", "tmp", "test/ci", "test/e2e/node"):
         (tmp_path / directory).mkdir(parents=True)
     for script in ROOT.glob("cmake/*.sh"):
         shutil.copy(script, tmp_path / "cmake")
-    (tmp_path / "cmake/ci.py").write_text("print('the tests ran')")
+    (tmp_path / "test/ci/ci.py").write_text("print('the tests ran')")
     (tmp_path / "test/e2e/node/package-lock.json").touch()
     for name, text in programs.items():
         (tmp_path / "bin" / name).write_text(f"#!/bin/sh\n{text}\n")

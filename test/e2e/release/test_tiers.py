@@ -1,4 +1,4 @@
-"""The test driver, cmake/ci.py: which skips it accepts, its coverage limits, and the hosted workflows."""
+"""The test driver, test/ci/ci.py: which skips it accepts, its coverage limits, and the hosted workflows."""
 
 import json
 import os
@@ -9,7 +9,7 @@ import pytest
 
 from support.server import ROOT
 
-sys.path.append(str(ROOT / "cmake"))
+sys.path.append(str(ROOT / "test/ci"))
 
 import ci  # noqa: E402
 import line_coverage  # noqa: E402
@@ -161,7 +161,7 @@ def test_coverage_limits(added, status):
 
 
 def test_the_nightly_run_has_every_stage_and_portability_target():
-    listed = json.loads(subprocess.check_output([sys.executable, ROOT / "cmake/ci.py", "long", "--json"]))
+    listed = json.loads(subprocess.check_output([sys.executable, ROOT / "test/ci/ci.py", "long", "--json"]))
     assert set(listed) == {*ci.STAGES, *(f"bare-{target}" for target in ci.portability.TARGETS)} - {"e2e"}
 
 

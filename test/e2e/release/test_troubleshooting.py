@@ -1,6 +1,6 @@
 """Provokes the messages of docs/guides/TROUBLESHOOTING.md and applies its remedies.
 
-Faults that need failpoints, cgroups or an election are tested with their features; cmake/rules.py checks that their messages exist."""
+Faults that need failpoints, cgroups or an election are tested with their features; test/rules/rules.py checks that their messages exist."""
 
 import contextlib
 import re

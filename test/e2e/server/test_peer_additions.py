@@ -1,5 +1,5 @@
 """Each status that docs/guides/SUPPORT.md gives for an addition of Redis 8.10, Redis 8.12 or Valkey 9.2 is true of the server.
-cmake/newer_peers.py has the examples, and names the sources."""
+docs/tools/newer_peers.py has the examples, and names the sources."""
 
 import re
 import runpy
@@ -9,7 +9,7 @@ from support.resp import Error
 from support.server import tool
 
 ROOT = Path(__file__).parents[3]
-ADDED = runpy.run_path(ROOT / "cmake/newer_peers.py")
+ADDED = runpy.run_path(ROOT / "docs/tools/newer_peers.py")
 PAGE = (ROOT / "docs/guides/SUPPORT.md").read_text().partition("\n## Newer releases")[2]
 STATUS = dict(re.findall(r"(?m)^\| (.+) \| \w+ [\d.]+ \| (.+) \|$", PAGE))
 DIRECTIVES = dict(word.split("=") for text in ADDED["DIRECTIVES"].values() for word in text.split())

@@ -1,7 +1,7 @@
 """Writes docs/guides/CONFIG.md from the tables that core/config/config.def lists.
 
-    cmake/gen_config_docs.py           writes the page
-    cmake/gen_config_docs.py --check   fails if the page is out of date, if a row claims an effect though nothing
+    docs/tools/gen_config_docs.py           writes the page
+    docs/tools/gen_config_docs.py --check   fails if the page is out of date, if a row claims an effect though nothing
                                        outside core/config reads its field, or if it denies one though something does
 """
 
@@ -11,7 +11,7 @@ import re
 import sys
 from pathlib import Path
 
-ROOT = Path(__file__).resolve().parent.parent
+ROOT = Path(__file__).resolve().parents[2]
 ROWS = ROOT / "core/config/config.def"
 PAGE = ROOT / "docs/guides/CONFIG.md"
 CODE_DIRECTORIES = ("core", "net", "persist", "cluster", "shards")
@@ -20,7 +20,7 @@ ONLY_REPORTED = {"io_threads"}  # read for /metrics, which is no effect
 PREAMBLE = """\
 # Configuration
 
-*Generated from core/config/sections/ by cmake/gen_config_docs.py; edit the tables, not this page.*
+*Generated from core/config/sections/ by docs/tools/gen_config_docs.py; edit the tables, not this page.*
 
 This page lists every directive. For a file to start from, see [Running a cache](CACHE.md) or the package's [basalt.conf](../../cmake/package/basalt.conf).
 
@@ -233,7 +233,7 @@ def main():
     text = page(groups)
     if arguments.check:
         if not PAGE.exists() or PAGE.read_text() != text:
-            print("docs/guides/CONFIG.md is out of date: run cmake/gen_config_docs.py")
+            print("docs/guides/CONFIG.md is out of date: run docs/tools/gen_config_docs.py")
             return 1
         return 1 if audit(groups) else 0
     PAGE.write_text(text)

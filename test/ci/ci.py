@@ -29,10 +29,13 @@ from pathlib import Path
 
 import areas
 import portability
-import rules
 import skips
 
-ROOT = Path(__file__).resolve().parent.parent
+ROOT = Path(__file__).resolve().parents[2]
+sys.path.append(str(ROOT / "test/rules"))
+
+import rules  # noqa: E402
+
 PYTHON = sys.executable
 SUDO = [] if os.geteuid() == 0 else ["sudo", "--preserve-env"]
 JOBS = str(len(os.sched_getaffinity(0)))
@@ -172,7 +175,7 @@ def refuse_skips(skipped, tally):
         print(f"UNEXPECTED SKIP {test}: {reason}", flush=True)
     tally.add(0, len(skipped))
     if skipped:
-        raise StageFailed(f"{len(skipped)} skips that cmake/skips.py does not accept")
+        raise StageFailed(f"{len(skipped)} skips that test/ci/skips.py does not accept")
 
 
 def criterion_counts(output):
@@ -309,7 +312,7 @@ def sanitizer_logs(preset):
         yield {"ASAN_OPTIONS": f"log_path={logs}/asan:detect_stack_use_after_return=1:handle_sigill=1:handle_sigtrap=1",
                "UBSAN_OPTIONS": f"log_path={logs}/ubsan:print_stacktrace=1"}
     finally:
-        call("cmake/sanitizers/check_logs.sh", str(logs), quiet=True)
+        call("test/ci/sanitizers/check_logs.sh", str(logs), quiet=True)
 
 
 def smoke_tests(preset, tier, matrix, tally):
@@ -326,25 +329,25 @@ def smoke_tests(preset, tier, matrix, tally):
 
 def stage_rules(_tier, tally):
     """Repository rules and their self-test"""
-    counted(tally, PYTHON, "cmake/rules.py", "--self-test")
-    check(tally, PYTHON, "cmake/rules.py")
+    counted(tally, PYTHON, "test/rules/rules.py", "--self-test")
+    check(tally, PYTHON, "test/rules/rules.py")
 
 
 def stage_format(_tier, tally):
     """C files match clang-format"""
-    check(tally, PYTHON, "cmake/format.py", "--check")
+    check(tally, PYTHON, "test/rules/format.py", "--check")
 
 
 def stage_docs(_tier, tally):
     """Generated documentation is up to date"""
-    for program in sorted(ROOT.glob("cmake/gen_*_docs.py")):
+    for program in sorted(ROOT.glob("docs/tools/gen_*_docs.py")):
         check(tally, PYTHON, str(program.relative_to(ROOT)), "--check")
 
 
 def stage_dev(tier, tally):
     """Debug build with gcc; symbol rules; C tests"""
     build("dev", tier)
-    check(tally, PYTHON, "cmake/rules.py", "--objects", "build/dev")
+    check(tally, PYTHON, "test/rules/rules.py", "--objects", "build/dev")
     ctest("build/dev", tier.dev_labels, tally, env={"BASALT_LONG": tier.dev_share})
 
 
@@ -374,7 +377,7 @@ def stage_tsan(tier, tally):
 def stage_tsan_e2e(tier, tally):
     """TSan: the end-to-end tests of features whose threads the stress tests cannot run"""
     # The watchdog ends the process without joining a stuck shard, which TSan would report as a leaked thread.
-    options = f"suppressions={ROOT}/cmake/sanitizers/tsan.supp:report_thread_leaks=0"
+    options = f"suppressions={ROOT}/test/ci/sanitizers/tsan.supp:report_thread_leaks=0"
     pytest(tally, *TSAN_E2E_TESTS, "--matrix=1", env=servers("tsan", tier) | {"TSAN_OPTIONS": options})
 
 
@@ -421,7 +424,7 @@ def stage_coverage(tier, tally):
         profile.chmod(0o666)  # some tests run the server as another user
     every((ctest, "build/coverage", "unit|sim|stress", tally),
           (lambda: pytest(tally, *Tier.e2e_tests, "--matrix=1", env=env),),
-          (counted, tally, "cmake/line_coverage.py"))
+          (counted, tally, "test/ci/line_coverage.py"))
 
 
 def stage_tools(tier, tally):
@@ -539,8 +542,8 @@ def portability_stage(target):
     """Returns a stage that runs one target of portability.py, in the roots that BASALT_ROOTS keeps or in new ones."""
     def stage(_tier, tally):
         roots = ["--roots", os.environ["BASALT_ROOTS"]] if "BASALT_ROOTS" in os.environ else []
-        check(tally, *SUDO, PYTHON, "cmake/portability.py", *roots, target)
-    stage.__doc__ = f"cmake/portability.py {target}"
+        check(tally, *SUDO, PYTHON, "test/ci/portability.py", *roots, target)
+    stage.__doc__ = f"test/ci/portability.py {target}"
     return stage
 
 

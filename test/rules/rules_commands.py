@@ -14,7 +14,7 @@ def rule_command_ids(tree):
              if source.is_c and source.path.startswith(("shards/", "net/"))
              for match in ID_COMPARISON.finditer(source.code)]
     if len(found) > ID_COMPARISONS_MAX:
-        yield ("cmake/rules_commands.py", 1, f"{len(found)} comparisons of command IDs; the limit is {ID_COMPARISONS_MAX}: "
+        yield ("test/rules/rules_commands.py", 1, f"{len(found)} comparisons of command IDs; the limit is {ID_COMPARISONS_MAX}: "
                + " ".join(f"{path}:{line}" for path, line in found))
 
 

@@ -4,7 +4,7 @@ import posixpath
 import re
 from pathlib import Path, PurePosixPath
 
-ROOT = Path(__file__).resolve().parent.parent
+ROOT = Path(__file__).resolve().parents[2]
 LINK = re.compile(r"\]\((?!https?://|mailto:)([^)#\s]*)(?:#([^)\s]*))?\)")
 FENCED_CODE = re.compile(r"^```.*?^```", re.MULTILINE | re.DOTALL)
 # A word that may be a path. Wildcards and placeholders are part of it, so that patterns can be skipped.
@@ -61,7 +61,7 @@ def rule_file_names(tree):
 
 def rule_identifiers(tree):
     """A name with an underscore in code font, in the internals, ADRs, READMEs and troubleshooting guide, occurs in a source file or is the name of one."""
-    known = {word for source in tree if source.suffix in SOURCE_SUFFIXES + (".txt",) and source.path != "cmake/rules_selftest.py"
+    known = {word for source in tree if source.suffix in SOURCE_SUFFIXES + (".txt",) and source.path != "test/rules/rules_selftest.py"
              for word in re.findall(r"\w+", source.text + " " + source.path)}
     for page in pages(tree):
         if page.path.startswith(("docs/internals/", "docs/adr/", TROUBLESHOOTING)) or (page.stem == "README" and "/" in page.path):

@@ -1,7 +1,7 @@
 """Writes docs/guides/STATS.md from shards/server/admin/stats.def.
 
-    cmake/gen_stats_docs.py           writes the page
-    cmake/gen_stats_docs.py --check   fails if the page is out of date
+    docs/tools/gen_stats_docs.py           writes the page
+    docs/tools/gen_stats_docs.py --check   fails if the page is out of date
 """
 
 import argparse
@@ -9,14 +9,14 @@ import re
 import sys
 from pathlib import Path
 
-ROOT = Path(__file__).resolve().parent.parent
+ROOT = Path(__file__).resolve().parents[2]
 ROWS = ROOT / "shards/server/admin/stats.def"
 PAGE = ROOT / "docs/guides/STATS.md"
 
 PREAMBLE = """\
 # The fields of INFO
 
-*Generated from shards/server/admin/stats.def by cmake/gen_stats_docs.py; edit the table, not this page.*
+*Generated from shards/server/admin/stats.def by docs/tools/gen_stats_docs.py; edit the table, not this page.*
 
 `INFO` prints the sections marked *default*. `INFO all` adds those marked *all*, and `INFO everything` prints every section.
 You can also name sections: `INFO memory keyspace`. Numbers are summed over the shards, which are sampled at slightly
@@ -89,7 +89,7 @@ def main():
     parser.add_argument("--check", action="store_true")
     if parser.parse_args().check:
         if not PAGE.exists() or PAGE.read_text() != page():
-            print("docs/guides/STATS.md is out of date: run cmake/gen_stats_docs.py")
+            print("docs/guides/STATS.md is out of date: run docs/tools/gen_stats_docs.py")
             return 1
         return 0
     PAGE.write_text(page())

@@ -245,7 +245,7 @@ CASES += [(rules_structure.rule_table_reach, table,
 # Documentation
 CASES += [
     (rules_docs.rule_links, "docs/a.md", "[here](no/such/page.md) and [there](NOWHERE.md#part)\n", 2),
-    (rules_docs.rule_links, "docs/a.md", "# A `part`\n[a](../cmake/rules.py), [b](https://example.org/x), [c](#a-part)\n", 0),
+    (rules_docs.rule_links, "docs/a.md", "# A `part`\n[a](../test/rules/rules.py), [b](https://example.org/x), [c](#a-part)\n", 0),
     (rules_docs.rule_links, "anchors", {"docs/a.md": "[a](../b.md#x) [b](../b.md#y)", "b.md": "# X\n```\n# Y\n```\n"}, 1),
     (rules_docs.rule_file_names, "docs/a.md", "`test/gone`, [net/gone.c](../net) and gone.h.\n", 3),
     (rules_docs.rule_file_names, "docs/a.md", "net/*.c, *_gen.c, <lua.h>, dump.rdb, build/test/x, https://a.org/b.md\n", 0),

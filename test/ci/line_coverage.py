@@ -1,5 +1,5 @@
 #!/usr/bin/python3
-"""Reports on the profiles that the programs of the coverage preset have left: cmake/line_coverage.py [BUILD]
+"""Reports on the profiles that the programs of the coverage preset have left: test/ci/line_coverage.py [BUILD]
 
 Fails if a directory is below its minimum or a function was never called. Profiles accumulate, so after
 `cmake/test.sh long coverage` it is enough to run a new test against build/coverage and then this program.
@@ -12,7 +12,7 @@ import sys
 from collections import Counter, defaultdict
 from pathlib import Path
 
-ROOT = Path(__file__).resolve().parent.parent
+ROOT = Path(__file__).resolve().parents[2]
 PERCENT_MIN = {"shards": 90, "net": 90, "persist": 90, "cluster": 90, "core": 0}
 # Macros in these files define a function for each type or configuration section, whether or not the server needs it.
 GENERATED = ("core/base/min_max.h", "core/config/config_section.def")

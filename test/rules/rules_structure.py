@@ -278,9 +278,9 @@ def rule_struct_fields(tree):
             continue
         match = re.search(rf"^struct {name} \{{(.*?)^\}};", sources[path].code, re.DOTALL | re.MULTILINE)
         if not match:
-            yield path, 1, f"struct {name} is not defined here: correct FIELDS_MAX in cmake/rules_structure.py"
+            yield path, 1, f"struct {name} is not defined here: correct FIELDS_MAX in test/rules/rules_structure.py"
         elif (count := field_count(match[1])) != limit:
-            advice = "keep the state in a struct of its feature" if count > limit else f"lower FIELDS_MAX in cmake/rules_structure.py to {count}"
+            advice = "keep the state in a struct of its feature" if count > limit else f"lower FIELDS_MAX in test/rules/rules_structure.py to {count}"
             yield path, sources[path].line_of(match.start()), f"struct {name} has {count} fields; the limit is {limit}: {advice}"
 
 

@@ -1,7 +1,7 @@
 #!/usr/bin/python3
 """Writes the tables of docs/PERF.md and the README from the data in docs/perf, which bench/publish.py measures.
 
-    cmake/gen_perf_docs.py [--check]
+    docs/tools/gen_perf_docs.py [--check]
 
 Each function in BLOCKS produces the text between the comments `<!-- NAME -->` and `<!-- end -->` of a page. The rest of a page is
 written by hand, and has no measured figures."""
@@ -13,7 +13,7 @@ import statistics
 import sys
 from pathlib import Path
 
-ROOT = Path(__file__).resolve().parent.parent
+ROOT = Path(__file__).resolve().parents[2]
 sys.path.insert(0, str(ROOT / "bench"))
 
 from lib import report  # noqa: E402
@@ -340,7 +340,7 @@ def main():
         if not is_check:
             (ROOT / page).write_text(new, encoding="utf-8")
         elif new != old:
-            return f"{page} is out of date: run cmake/gen_perf_docs.py"
+            return f"{page} is out of date: run docs/tools/gen_perf_docs.py"
     return 0
 
 

@@ -1,8 +1,8 @@
 """Checks the repository against the rules of docs/internals/STYLE.md.
 
-    cmake/rules.py                       source rules; needs no build
-    cmake/rules.py --objects build/dev   symbol rules for compiled objects
-    cmake/rules.py --self-test           verifies that each rule detects a violation
+    test/rules/rules.py                       source rules; needs no build
+    test/rules/rules.py --objects build/dev   symbol rules for compiled objects
+    test/rules/rules.py --self-test           verifies that each rule detects a violation
 
 A rule is a function from the source tree to findings. A finding fails the run; a note does not. Which layer may include
 which is enforced by the build (layers.cmake).
@@ -24,14 +24,14 @@ import rules_readability
 import rules_structure
 import rules_tier
 
-ROOT = Path(__file__).resolve().parent.parent
+ROOT = Path(__file__).resolve().parents[2]
 LAYER_DIRECTORIES = ("core/", "net/", "persist/", "cluster/", "shards/")
 FILE_LINES_NOTE = 500
 FILE_LINES_MAX = 800
 FUNCTION_LINES_MAX = 70
 COMMENT_COLUMNS = 120
 WAIVER = re.compile(r"/\* rules: long function, \S[^*]*\*/")
-MUTABLE_SYMBOLS = "cmake/mutable_symbols.txt"
+MUTABLE_SYMBOLS = "test/rules/mutable_symbols.txt"
 
 
 class Source:
@@ -288,10 +288,13 @@ def rule_markers(tree):
             yield source.path, source.line_of(match.start()), f"{match[1]}: finish it or open an issue"
 
 
+MAY_SLEEP = ("test/support/wait.py", "test/ci/", "test/rules/")  # the last two hold no tests
+
+
 def rule_sleeps(tree):
     """Python tests sleep only through test/support/wait.py."""
     for source in tree:
-        if source.suffix == ".py" and source.path.startswith("test/") and source.path != "test/support/wait.py":
+        if source.suffix == ".py" and source.path.startswith("test/") and not source.path.startswith(MAY_SLEEP):
             for match in re.finditer(r"\btime\.sleep\b|\bfrom time import\b.*\bsleep\b", source.text):
                 yield source.path, source.line_of(match.start()), "sleeps: use wait_until, or let_time_pass if time is the input"
 
