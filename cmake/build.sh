@@ -7,4 +7,5 @@ cd "$(dirname "$0")/.."
 
 cmake/setup.sh build
 step "configuring the build" cmake --preset release
-step "compiling the server" env NINJA_STATUS='[%f/%t] ' cmake --build build/release --target basalt-server
+step "compiling the server" env NINJA_STATUS='[%f/%t] ' cmake --build build/release --target shards_server_tools
+step "optimising and linking the server, which can take more than a minute" cmake --build build/release --target basalt-server -- --quiet

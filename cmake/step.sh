@@ -15,7 +15,8 @@ step() (
         while sleep 5 >/dev/null 2>&1 && [ -e "$output" ]; do
             seconds=$((seconds + 5))
             # Some tools, such as dpkg, redraw their line after a carriage return.
-            echo "  $seconds s: $(tail -n 5 "$output" | tr -s '\r' '\n' | tail -n 1 | cut -c 1-100)" >&2
+            line=$(tail -n 5 "$output" | tr -s '\r' '\n' | tail -n 1 | cut -c 1-100)
+            echo "  $seconds s${line:+: $line}" >&2
         done
     ) &
     trap 'rm -f "$output"; kill $! 2>/dev/null || true' EXIT # a signal may have ended the loop already
