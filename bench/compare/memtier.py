@@ -1,5 +1,5 @@
 #!/usr/bin/python3
-"""Produces the README's table and chart with memtier_benchmark, which must be on PATH.
+"""Produces the first table and chart of docs/PERF.md with memtier_benchmark, which must be on PATH.
 
     bench/compare/memtier.py --server 'Redis 8.8=PATH' --server 'Valkey 9.1=PATH' --server memcached --server basalt --write
 

@@ -34,7 +34,7 @@ endfunction()
 
 install(TARGETS basalt-server COMPONENT program)
 install(FILES ${CMAKE_BINARY_DIR}/basalt-sentinel TYPE BIN COMPONENT program)
-install(DIRECTORY docs/ TYPE DOC COMPONENT program FILES_MATCHING REGEX "\\.(md|png|svg)$")
+install(DIRECTORY docs/ TYPE DOC COMPONENT program FILES_MATCHING REGEX "\\.(md|png|svg)$" PATTERN tools EXCLUDE)
 install(FILES ${from}/basalt.conf ${from}/sentinel.conf ${from}/alerts.yml ${from}/dashboard.json
         DESTINATION ${CMAKE_INSTALL_DOCDIR}/examples COMPONENT program)
 install_gzipped(${CMAKE_SOURCE_DIR}/CHANGELOG.md changelog ${CMAKE_INSTALL_DOCDIR} program)

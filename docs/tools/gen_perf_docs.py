@@ -155,10 +155,23 @@ def block_memtier_options():
     return "\n".join(["| Workload | Kernel | Options |", "|---|---:|---|", *rows])
 
 
-def block_suite_mean():
+def block_reasons():
+    """The README's reasons to choose Basalt."""
     _, count, mean, _ = data("suite")["rows"][0]
-    return (f"Over {count} workloads of [Redis's own benchmark suite](docs/PERF.md#rediss-benchmark-suite), with one shard, "
-            f"the geometric mean of that ratio is {float(mean):.2f}.")
+    modelled = [result["million_ops_per_s"] for result in data("model")["results"]["8 connections"].values()]  # 1, 4, 16, 64 shards
+    memory = memtier_medians("bytes_per_key")["Memory, 32 B values"]
+    failovers = [row for mode in ("sentinel", "cluster") for row in data(f"{mode}_failover")["rows"]
+                 if row[0].startswith("all faults, ") and server_of(row[0].split(", ")[1]) == SERVERS["basalt"]]
+    faults, lost = (sum(int(str(row[column]).replace(",", "")) for row in failovers) for column in (1, 3))
+    return "\n".join([
+        "* **One server instead of a cluster.** Multi-key commands, transactions and scripts stay atomic across cores, without hash tags. "
+        f"In a model, 16 cores run {modelled[2] / modelled[0]:.0f} times the pipelined SETs of one.",
+        f"* **Less CPU.** On one core, it takes {float(mean):.2f} of the CPU time of the faster of Redis and Valkey, "
+        f"as the geometric mean of {count} workloads of Redis's benchmark suite.",
+        f"* **Less memory for small values.** With one shard, a key with a 32-byte value takes {memory[ONE_SHARD]:.0f} bytes. "
+        f"Redis takes {memory[SERVERS['redis']]:.0f}, and Valkey {memory[SERVERS['valkey']]:.0f}.",
+        "* **Failover that keeps acknowledged writes.** With [synchronous replication](docs/guides/HIGH_AVAILABILITY.md#losing-no-acknowledged-write), "
+        f"it lost {lost} in [{faults} kills, pauses and partitions](docs/PERF.md#failover)."])
 
 
 def block_suite():
