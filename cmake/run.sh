@@ -18,7 +18,7 @@ Examples:
   cmake/run.sh --port 7000 --shards 4 --appendonly yes
   cmake/run.sh /etc/redis/redis.conf --maxmemory 4gb
 
-docs/guides/CONFIG.md lists the directives. After the first build,
+docs/reference/CONFIG.md lists the directives. After the first build,
 `build/release/basalt-server --help` shows the server's other options.
 USAGE
     exit 0

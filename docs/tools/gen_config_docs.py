@@ -1,4 +1,4 @@
-"""Writes docs/guides/CONFIG.md from the tables that core/config/config.def lists.
+"""Writes docs/reference/CONFIG.md from the tables that core/config/config.def lists.
 
     docs/tools/gen_config_docs.py           writes the page
     docs/tools/gen_config_docs.py --check   fails if the page is out of date, if a row claims an effect though nothing
@@ -13,7 +13,7 @@ from pathlib import Path
 
 ROOT = Path(__file__).resolve().parents[2]
 ROWS = ROOT / "core/config/config.def"
-PAGE = ROOT / "docs/guides/CONFIG.md"
+PAGE = ROOT / "docs/reference/CONFIG.md"
 CODE_DIRECTORIES = ("core", "net", "persist", "cluster", "shards")
 ONLY_REPORTED = {"io_threads"}  # read for /metrics, which is no effect
 
@@ -22,7 +22,7 @@ PREAMBLE = """\
 
 *Generated from core/config/sections/ by docs/tools/gen_config_docs.py; edit the tables, not this page.*
 
-This page lists every directive. For a file to start from, see [Running a cache](CACHE.md) or the package's [basalt.conf](../../cmake/package/basalt.conf).
+This page lists every directive. For a file to start from, see [Running a cache](../guides/CACHE.md) or the package's [basalt.conf](../../cmake/package/basalt.conf).
 
 | To set a directive | Write |
 |---|---|
@@ -233,7 +233,7 @@ def main():
     text = page(groups)
     if arguments.check:
         if not PAGE.exists() or PAGE.read_text() != text:
-            print("docs/guides/CONFIG.md is out of date: run docs/tools/gen_config_docs.py")
+            print("docs/reference/CONFIG.md is out of date: run docs/tools/gen_config_docs.py")
             return 1
         return 1 if audit(groups) else 0
     PAGE.write_text(text)

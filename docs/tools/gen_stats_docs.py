@@ -1,4 +1,4 @@
-"""Writes docs/guides/STATS.md from shards/server/admin/stats.def.
+"""Writes docs/reference/STATS.md from shards/server/admin/stats.def.
 
     docs/tools/gen_stats_docs.py           writes the page
     docs/tools/gen_stats_docs.py --check   fails if the page is out of date
@@ -11,7 +11,7 @@ from pathlib import Path
 
 ROOT = Path(__file__).resolve().parents[2]
 ROWS = ROOT / "shards/server/admin/stats.def"
-PAGE = ROOT / "docs/guides/STATS.md"
+PAGE = ROOT / "docs/reference/STATS.md"
 
 PREAMBLE = """\
 # The fields of INFO
@@ -25,7 +25,7 @@ different times.
 A *gauge* is a current value. A *counter* accumulates since startup or the last `CONFIG RESETSTAT`. *Lines* stands for several fields, or for a field that is not always there.
 
 A *tick* is one run of the periodic work, of which there are `hz` (10) per second. A *global stop* and a *partial stop* are
-[commands that stop shards](COMPATIBILITY.md#commands-that-stop-shards).
+[commands that stop shards](../guides/COMPATIBILITY.md#commands-that-stop-shards).
 
 Some fields describe Redis features that Basalt lacks. They exist because tools expect them, and show the value that Redis
 reports when the feature is unused.
@@ -89,7 +89,7 @@ def main():
     parser.add_argument("--check", action="store_true")
     if parser.parse_args().check:
         if not PAGE.exists() or PAGE.read_text() != page():
-            print("docs/guides/STATS.md is out of date: run docs/tools/gen_stats_docs.py")
+            print("docs/reference/STATS.md is out of date: run docs/tools/gen_stats_docs.py")
             return 1
         return 0
     PAGE.write_text(page())

@@ -1,4 +1,4 @@
-"""Checks or records the names of the peers' commands and directives, from which docs/guides/SUPPORT.md is generated."""
+"""Checks or records the names of the peers' commands and directives, from which docs/reference/SUPPORT.md is generated."""
 
 import pytest
 

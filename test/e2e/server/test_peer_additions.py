@@ -1,4 +1,4 @@
-"""Each status that docs/guides/SUPPORT.md gives for an addition of Redis 8.10, Redis 8.12 or Valkey 9.2 is true of the server.
+"""Each status that docs/reference/SUPPORT.md gives for an addition of Redis 8.10, Redis 8.12 or Valkey 9.2 is true of the server.
 docs/tools/newer_peers.py has the examples, and names the sources."""
 
 import re
@@ -10,7 +10,7 @@ from support.server import tool
 
 ROOT = Path(__file__).parents[3]
 ADDED = runpy.run_path(ROOT / "docs/tools/newer_peers.py")
-PAGE = (ROOT / "docs/guides/SUPPORT.md").read_text().partition("\n## Newer releases")[2]
+PAGE = (ROOT / "docs/reference/SUPPORT.md").read_text().partition("\n## Newer releases")[2]
 STATUS = dict(re.findall(r"(?m)^\| (.+) \| \w+ [\d.]+ \| (.+) \|$", PAGE))
 DIRECTIVES = dict(word.split("=") for text in ADDED["DIRECTIVES"].values() for word in text.split())
 
