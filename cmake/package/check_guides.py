@@ -75,7 +75,7 @@ def state(unit):
 
 
 def install():
-    return run(code_blocks("OPERATIONS.md", "Installing")[0])
+    return run(code_blocks("INSTALLING.md", "From the package")[0])
 
 
 def configure(line):
@@ -88,12 +88,12 @@ def wait_until_active():
 
 def check_installation():
     assert install().endswith("PONG\n") and state("basalt-server") == ["enabled", "active"]
-    assert "0 wrong" in run(*code_blocks("OPERATIONS.md", "Changing the configuration"))
-    run(*code_blocks("OPERATIONS.md", "The sentinel's service"))
+    assert "0 wrong" in run(*code_blocks("INSTALLING.md", "Changing the configuration"))
+    run(*code_blocks("INSTALLING.md", "The sentinel's service"))
     assert redis.Redis(port=26379).ping()
-    assert run(*code_blocks("OPERATIONS.md", "Several instances")).endswith("PONG\n")
+    assert run(*code_blocks("INSTALLING.md", "Several instances")).endswith("PONG\n")
     run("sudo systemctl disable --now basalt-server@cache; sudo rm /etc/basalt/basalt-cache.conf")
-    assert "basalt_version" in run(code_blocks("OPERATIONS.md", "Redis's program names")[0] + "redis-server --version")
+    assert "basalt_version" in run(code_blocks("INSTALLING.md", "Redis's program names")[0] + "redis-server --version")
 
 
 def check_restarts():
@@ -159,8 +159,8 @@ def check_stop_that_cannot_save():
 
 
 def backup_steps():
-    headings = "Backing up a snapshot", "Restoring a snapshot", "Backing up the AOF", "Restoring the AOF"
-    return [code_blocks("OPERATIONS.md", heading)[0] for heading in headings]
+    return [code_blocks("BACKUP.md", "Backing up a snapshot")[0], code_blocks("RESTORE.md", "Restoring a snapshot")[0],
+            code_blocks("BACKUP.md", "Backing up the AOF")[0], code_blocks("RESTORE.md", "Restoring the AOF")[0]]
 
 
 def check_backups():
@@ -194,7 +194,7 @@ def check_undone_flushall():
     for value in "flushall", "flushed":  # the first is only a value
         fill(client, value)
     run("redis-cli FLUSHALL")
-    run(*code_blocks("PERSISTENCE.md", "Undoing a FLUSHALL"))
+    run(*code_blocks("RESTORE.md", "Undoing a FLUSHALL"))
     assert holds(client, "flushed")
 
 
@@ -271,7 +271,7 @@ def check_stopped_redis():
     """It is still enabled, and will want the port at the next boot."""
     start_redis(has_aof=False)
     run("sudo systemctl stop redis-server")
-    assert "NOT ENABLED: redis-server is" in paste(code_blocks("OPERATIONS.md", "Installing")[0])
+    assert "NOT ENABLED: redis-server is" in paste(code_blocks("INSTALLING.md", "From the package")[0])
     assert state("basalt-server") == ["disabled", "inactive"] and state("redis-server") == ["enabled", "inactive"]
     run("sudo dpkg -i build/release/basalt_*.deb")  # like an upgrade
     assert state("basalt-server") == ["disabled", "inactive"]

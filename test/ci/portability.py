@@ -195,7 +195,7 @@ def check_tarball(root, suite):
     """Builds the tarball in the root and runs it in a bare one: by the guide's three commands, and then moved and with TLS."""
     check_status(root, "cmake/package.sh")
     machine = new_machine(root, suite, root.glob("src/build/release/*.tar.gz"))
-    (machine / "first.sh").write_text(*code_blocks("OPERATIONS.md", "From the tarball"))
+    (machine / "first.sh").write_text(*code_blocks("INSTALLING.md", "From the tarball"))
     check_status(machine, "cd / && bash -e first.sh | grep +PONG && mv basalt-*/ '/opt/other place'", PRIVATE_NETWORK)
 
     tls_port, metrics_port = free_port(), free_port()

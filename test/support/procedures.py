@@ -153,7 +153,7 @@ def repoint_replica(r):
         remove_member(r, r.others, replica)
 
 
-# ---- restarts: "Upgrades" in OPERATIONS.md ----
+# ---- restarts: RESTARTING.md and UPGRADING.md ----
 
 def demote(r, node):
     """In a cluster, replaces the node if it is the primary. An attempt ends after five seconds."""
@@ -199,7 +199,7 @@ def upgrade_all_at_once(r):
         start(r, node)
 
 
-# ---- "Restoring a backup" in HIGH_AVAILABILITY.md ----
+# ---- "Restoring a group" in RESTORE.md ----
 
 def allow_failovers(r, is_allowed):
     for node in r.nodes if r.is_cluster else r.group.electors:

@@ -134,11 +134,10 @@ def test_each_runbook_is_a_section_of_the_guide():
     assert {rule["annotations"]["runbook"] for rule in RULES.values()} <= sections
 
 
-@pytest.mark.parametrize("page", ["MONITORING.md", "CACHE.md"])
-def test_the_guides_quote_the_rules(page):
+def test_the_guide_quotes_the_rules():
     """A condition quotes parts of the rule's expression. A part that has a comparison must be a whole operand of `and` or `or`."""
-    rows = re.findall(r"^\| `(Basalt\w+)` \| (\w+) \| (.*?) \| (\w+) \|", (GUIDES / page).read_text(), re.MULTILINE)
-    assert rows and (page == "CACHE.md" or [row[0] for row in rows] == list(RULES))
+    rows = re.findall(r"^\| `(Basalt\w+)` \| (\w+) \| (.*?) \| (\w+) \|", (GUIDES / "MONITORING.md").read_text(), re.MULTILINE)
+    assert [row[0] for row in rows] == list(RULES)
     for alert, severity, condition, duration in rows:
         rule, quotes = RULES[alert], re.findall(r"`(.*?)`", condition)
         assert (severity, duration) == (rule["labels"]["severity"], rule.get("for", "0m")), alert

@@ -1,4 +1,4 @@
-"""The configuration and the commands of docs/guides/CACHE.md."""
+"""The configuration of docs/guides/CACHE.md, and the guides' commands for sizing, restarting and monitoring that cache."""
 
 import re
 import subprocess
@@ -10,15 +10,13 @@ from support.guides import GUIDES, code_blocks
 from support.resp import info_dict
 from support.server import ROOT, free_port, tool
 
-PAGE = "CACHE.md"
-
 
 @pytest.fixture
 def cache(new_server, tmp_path):
     """A server whose settings come from the guide's file, apart from its paths, its ports and the shard count."""
     server = new_server(start=False)
     server.metrics_port = free_port()
-    text, = code_blocks(PAGE, "What to set", "conf")
+    text, = code_blocks("CACHE.md", "What to set", "conf")
     server.config_file = tmp_path / "basalt.conf"
     server.config_file.write_text(text.replace("/var/lib/basalt", str(server.data_dir)).replace("/var/log/basalt/basalt-server.log", '""'))
     server.command = lambda: [server.program, str(server.config_file), "--port", str(server.port), "--metrics-port", str(server.metrics_port),
@@ -33,7 +31,7 @@ def run(server, script):
 
 def test_the_file_is_valid_and_the_log_confirms_it(cache):
     assert "0 wrong, 0 ignored" in tool("--check-config", cache.config_file)
-    for line in code_blocks(PAGE, "What to set", "log")[0].splitlines():
+    for line in code_blocks("CACHE.md", "What to set", "log")[0].splitlines():
         assert line in cache.log_since_start()
 
 
@@ -41,19 +39,19 @@ def test_the_cache_evicts_at_its_limit_and_restarts_empty(cache):
     client = cache.client()
     assert client("CONFIG", "SET", "maxmemory", "16mb") == "OK"
     assert {client("SET", i, bytes(100_000)) for i in range(300)} == {"OK"}
-    assert int(re.search(r"evicted_keys:(\d+)", run(cache, code_blocks(PAGE, "How to size it")[1]))[1]) > 0
+    assert int(re.search(r"evicted_keys:(\d+)", run(cache, code_blocks("SIZING.md", "Checking the size of a cache")[0]))[1]) > 0
     assert cache.terminate() == 0
     assert cache.start().client()("DBSIZE") == 0
 
 
 def test_the_sample_has_the_size_that_the_guide_gives(cache):
-    measured = int(re.search(r"(\d+) bytes per key", run(cache, code_blocks(PAGE, "How to size it")[0]))[1])
-    stated = int(re.search(r"about (\d+) bytes per key", (GUIDES / PAGE).read_text())[1])
+    measured = int(re.search(r"(\d+) bytes per key", run(cache, code_blocks("SIZING.md", "Memory")[0]))[1])
+    stated = int(re.search(r"about (\d+) bytes per key", (GUIDES / "SIZING.md").read_text())[1])
     assert measured == pytest.approx(stated, rel=0.1)
 
 
 def test_a_planned_restart_keeps_the_keys_once(cache):
-    before, after = code_blocks(PAGE, "What a restart costs")[0].split("sudo systemctl restart basalt-server\n")
+    before, after = code_blocks("RESTARTING.md", "What a restart costs")[0].split("sudo systemctl restart basalt-server\n")
     assert cache.client()("SET", "k", "v", "EX", 3600) == "OK"
     run(cache, before)
     assert cache.terminate() == 0
@@ -65,9 +63,9 @@ def test_a_planned_restart_keeps_the_keys_once(cache):
 
 
 def test_the_alerts_and_their_series_exist(cache):
-    alerts = set(re.findall(r"`(Basalt\w+)`", (GUIDES / PAGE).read_text()))
+    alerts = set(re.findall(r"`(Basalt\w+)`", (GUIDES / "MONITORING.md").read_text()))
     assert alerts and alerts <= set(re.findall(r"alert: (\w+)", (ROOT / "cmake/package/alerts.yml").read_text()))
     with urllib.request.urlopen(f"http://127.0.0.1:{cache.metrics_port}/metrics", timeout=30) as reply:
         served = set(re.findall(r"^\w+", reply.read().decode(), re.MULTILINE))
-    series = set(re.findall(r"redis_\w+", code_blocks(PAGE, "What to alert on", "yaml")[0]))
+    series = set(re.findall(r"redis_\w+", code_blocks("MONITORING.md", "Alerts for a cache", "yaml")[0]))
     assert series and series <= served

@@ -445,7 +445,7 @@ static bool await_link(struct node *node) {
     return is_up;
 }
 
-/* "Upgrading one node at a time" in OPERATIONS.md. */
+/* "Upgrading one node at a time" in UPGRADING.md. */
 static void restart_each(struct round *round, bool keeps_files) {
     struct node *primary = round->group->primary;
     EACH_NODE(node) {
@@ -494,7 +494,7 @@ static void abort_shutdown(struct round *round) {
         restart_node(primary, true);
 }
 
-/* "Changing the number of shards" in OPERATIONS.md. */
+/* "Changing the number of shards" in SIZING.md. */
 static void change_shard_count(struct round *round) {
     struct node *node = random_one_in(2) ? round->group->primary : group_pick_replica(round->group);
     struct buf text = {0};
