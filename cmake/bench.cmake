@@ -1,5 +1,5 @@
 # Benchmark programs. bench/<name>/*.c builds `basalt-<name>` if it has a main(), and otherwise a library for the other
-# programs. Each bench/micro/*.c builds `basalt-micro-<stem>`. A directory with a CMakeLists.txt defines its own targets.
+# programs. A directory with a CMakeLists.txt defines its own targets.
 # Benchmarks may include any header.
 get_property(layers GLOBAL PROPERTY BASALT_LAYERS)
 
@@ -20,27 +20,16 @@ foreach(directory ${entries})
         endif()
     endforeach()
 
-    set(programs "")
     if(EXISTS ${directory}/CMakeLists.txt)
         add_subdirectory(${directory})
-    elseif(name STREQUAL micro)
-        foreach(source ${sources})
-            cmake_path(GET source STEM stem)
-            add_executable(basalt-micro-${stem} ${source})
-            target_link_libraries(basalt-micro-${stem} PRIVATE bench_common ${layers})
-            list(APPEND programs basalt-micro-${stem})
-        endforeach()
     elseif(has_main)
         add_executable(basalt-${name} ${sources})
         target_link_libraries(basalt-${name} PRIVATE bench_common core_base core_resp core_io lib_uring)
-        list(APPEND programs basalt-${name})
+        set_target_properties(basalt-${name} PROPERTIES RUNTIME_OUTPUT_DIRECTORY ${CMAKE_BINARY_DIR})
     elseif(sources)
         add_library(bench_${name} STATIC ${sources})
         target_include_directories(bench_${name} PRIVATE ${CMAKE_SOURCE_DIR})
         target_link_libraries(bench_${name} PRIVATE basalt_flags core_base)
         target_link_libraries(bench_common INTERFACE bench_${name})
-    endif()
-    if(programs)
-        set_target_properties(${programs} PROPERTIES RUNTIME_OUTPUT_DIRECTORY ${CMAKE_BINARY_DIR})
     endif()
 endforeach()

@@ -2,7 +2,7 @@
 """Compares servers under the workloads in bench/scenario.
 
     bench/compare/compare.py                         scenario one_core: ceiling, Redis, Basalt
-    bench/compare/compare.py two_shards always idle  other scenarios
+    bench/compare/compare.py two_shards idle         other scenarios
     bench/compare/compare.py --only '50 x 16' --seconds 0.8 --rounds 2
     bench/compare/compare.py everysec --server baseline=../old/build/release/basalt-server --server basalt
 

@@ -30,13 +30,13 @@ def local():
 
 
 @contextlib.contextmanager
-def ext4_in(image, mount_options="defaults"):
+def ext4_in(image):
     with contextlib.ExitStack() as undo:
         device = run("losetup", "--find", "--show", "--direct-io=on", image)
         undo.callback(run, "losetup", "--detach", device)
         run("mkfs.ext4", "-q", "-E", "nodiscard,lazy_itable_init=0,lazy_journal_init=0", device)
         directory = undo.enter_context(local())
-        run("mount", "-o", mount_options, device, directory)
+        run("mount", device, directory)
         undo.callback(run, "umount", directory)
         yield directory
 
@@ -52,21 +52,21 @@ def journal():
 
 
 @contextlib.contextmanager
-def simulated(write_us, megabytes_per_s=0, mount_options="defaults"):
-    """ext4 on an in-memory device that delays each write by `write_us` microseconds, with an optional bandwidth (bench/slow_disk)."""
+def simulated(write_us):
+    """ext4 on an in-memory device that delays each write by `write_us` microseconds (bench/slow_disk)."""
     program = launch.built("basalt-slow-disk")
     if not os.path.exists(program):
         raise SystemExit(f"{program} not found: install libfuse3-dev, then configure and build again")
     with local() as parent:
         image = parent / "image"
         image.touch()
-        with subprocess.Popen([program, image, str(write_us), str(megabytes_per_s)], start_new_session=True) as device:
+        with subprocess.Popen([program, image, str(write_us)], start_new_session=True) as device:
             try:
                 while image.stat().st_size == 0:
                     if device.poll() is not None:
                         raise SystemExit("The simulated disk requires root and FUSE.")
                     time.sleep(0.05)
-                with ext4_in(image, mount_options) as directory:
+                with ext4_in(image) as directory:
                     yield directory
             finally:
                 device.terminate()

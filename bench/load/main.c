@@ -140,18 +140,15 @@ int main(int argc, char **argv) {
     options_read(&o, argc, argv);
     struct rlimit files = {.rlim_cur = 65536, .rlim_max = 65536};
     setrlimit(RLIMIT_NOFILE, &files); /* fewer are enough for most runs */
-    struct cluster_map *map = calloc(1, sizeof *map);
     struct worker *workers = calloc(o.threads, sizeof *workers);
     struct result *result = calloc(1, sizeof *result);
     pthread_t threads[OPTIONS_THREADS_MAX];
     pthread_barrier_t barrier;
     struct schedule schedule = {.start_ns = 0};
-    must(map != NULL && workers != NULL && result != NULL);
-    if (o.is_cluster)
-        cluster_map_read(map, o.host, o.port);
+    must(workers != NULL && result != NULL);
     pthread_barrier_init(&barrier, NULL, o.threads + 1);
     for (uint32_t i = 0; i < o.threads; i++) {
-        worker_init(&workers[i], &o, &schedule, o.is_cluster ? map : NULL, &barrier, i);
+        worker_init(&workers[i], &o, &schedule, &barrier, i);
         must(pthread_create(&threads[i], NULL, worker_main, &workers[i]) == 0);
     }
     pthread_barrier_wait(&barrier);
@@ -182,6 +179,5 @@ int main(int argc, char **argv) {
     free(workers);
     mem_free(result->latency);
     free(result);
-    free(map);
     return is_clean ? 0 : 1;
 }

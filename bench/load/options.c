@@ -24,8 +24,6 @@ static const char usage[] =
     "  --keys N  --key-min N  --key-bytes N  --key-prefix TEXT   (100000, 0, 16, \"key:\")\n"
     "  --key-dist uniform|zipf|sequential  --zipf EXPONENT       (uniform; 0.99)\n"
     "  --data-bytes N | MIN-MAX          value size (32)\n"
-    "  --cluster                         ask CLUSTER SLOTS; every key goes straight to the endpoint that "
-    "owns it\n"
     "  --cpu LIST  --threads N           pin thread i to the i-th CPU of a list such as 1 or 2,3\n"
     "  --pid N                           report the CPU time of that server per operation; may be repeated\n"
     "  --seed N   --json   --help\n";
@@ -52,7 +50,6 @@ enum option_id {
     OPT_KEY_DIST,
     OPT_ZIPF,
     OPT_DATA_BYTES,
-    OPT_CLUSTER,
     OPT_CPU,
     OPT_THREADS,
     OPT_PID,
@@ -82,7 +79,6 @@ static const struct option known[] = {{"host", required_argument, NULL, OPT_HOST
                                       {"key-dist", required_argument, NULL, OPT_KEY_DIST},
                                       {"zipf", required_argument, NULL, OPT_ZIPF},
                                       {"data-bytes", required_argument, NULL, OPT_DATA_BYTES},
-                                      {"cluster", no_argument, NULL, OPT_CLUSTER},
                                       {"cpu", required_argument, NULL, OPT_CPU},
                                       {"threads", required_argument, NULL, OPT_THREADS},
                                       {"pid", required_argument, NULL, OPT_PID},
@@ -233,8 +229,6 @@ static void read_option(struct options *o, enum option_id id, const char *text) 
         o->has_windows = true;
     else if (id == OPT_IDLE)
         o->is_idle = true;
-    else if (id == OPT_CLUSTER)
-        o->is_cluster = true;
     else if (id == OPT_JSON)
         o->is_json = true;
     else
@@ -274,6 +268,4 @@ void options_read(struct options *o, int argc, char **argv) {
         set_ratio(o, 1, 10);
     if (o->threads > o->connections)
         fail("more threads than connections", "--threads");
-    if (o->unix_path != NULL && o->is_cluster)
-        fail("--cluster needs TCP", o->unix_path);
 }

@@ -22,9 +22,8 @@ struct options {
     uint64_t requests; /* 0: run for `seconds` */
     double seconds;
     double warmup_seconds;
-    double rate;     /* requests per second of all threads; 0: closed loop */
-    bool is_idle;    /* connect and send nothing */
-    bool is_cluster; /* each connection sends only keys that its endpoint owns, by CLUSTER SLOTS */
+    double rate;  /* requests per second of all threads; 0: closed loop */
+    bool is_idle; /* connect and send nothing */
     const char *commands[OPTIONS_COMMANDS_MAX];
     uint32_t weights[OPTIONS_COMMANDS_MAX];
     uint32_t command_count;

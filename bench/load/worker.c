@@ -40,8 +40,8 @@ static uint64_t share(uint64_t total, uint32_t parts, uint32_t index) {
 }
 
 void worker_init(struct worker *w, const struct options *o, const struct schedule *schedule,
-                 const struct cluster_map *map, pthread_barrier_t *barrier, uint32_t index) {
-    *w = (struct worker){.options = o, .schedule = schedule, .map = map, .barrier = barrier, .index = index};
+                 pthread_barrier_t *barrier, uint32_t index) {
+    *w = (struct worker){.options = o, .schedule = schedule, .barrier = barrier, .index = index};
     w->conn_count = (uint32_t)share(o->connections, o->threads, index);
     w->requests = o->requests ? share(o->requests, o->threads, index) : UINT64_MAX;
     for (uint32_t i = 0; i < index && o->requests; i++)
@@ -90,14 +90,7 @@ static void connect_all(struct worker *w) {
     for (uint32_t i = 0; i < w->conn_count; i++) {
         struct load_conn *c = &w->conns[i];
         *c = (struct load_conn){.out = {.id = i}, .is_open = true};
-        if (o->unix_path != NULL) {
-            c->out.fd = connect_unix(o->unix_path);
-        } else if (w->map != NULL) {
-            c->endpoint = (uint8_t)((w->index + i * o->threads) % w->map->endpoint_count);
-            c->out.fd = connect_tcp(w->map->hosts[c->endpoint], w->map->ports[c->endpoint]);
-        } else {
-            c->out.fd = connect_tcp(o->host, o->port);
-        }
+        c->out.fd = o->unix_path != NULL ? connect_unix(o->unix_path) : connect_tcp(o->host, o->port);
         ring_arm_recv(&w->ring, c->out.fd, 0, i);
         w->idle[w->idle_count++] = i;
     }
@@ -107,16 +100,7 @@ static void connect_all(struct worker *w) {
 
 static uint64_t key_draw(void *owner) {
     struct worker *w = owner;
-    uint64_t key = keys_next(&w->keys);
-    if (w->map == NULL)
-        return key;
-    char text[256];
-    must(w->form.len <= sizeof text);
-    for (;; key = keys_next(&w->keys)) {
-        key_format_write(&w->form, text, key);
-        if (w->map->owner[keyhash_slot((struct bytes){.ptr = text, .len = w->form.len})] == w->key_endpoint)
-            return key;
-    }
+    return keys_next(&w->keys);
 }
 
 static const struct template *template_choose(struct worker *w) {
@@ -137,7 +121,6 @@ static void batch_send(struct worker *w, struct load_conn *c, uint64_t start_ns)
     struct template_source source = {.key = key_draw, .owner = w, .rng = &w->keys.rng};
     uint64_t left = w->requests - w->issued;
     uint32_t count = (uint32_t)MIN_OF(left, w->options->pipeline);
-    w->key_endpoint = c->endpoint;
     for (uint32_t i = 0; i < count; i++) {
         const struct template *t = template_choose(w);
         char *out = outbox_reserve(&w->outbox, &c->out, t->bytes_max);

@@ -5,7 +5,6 @@
  * join. */
 #pragma once
 
-#include "bench/load/cluster_map.h"
 #include "bench/load/keys.h"
 #include "bench/load/options.h"
 #include "bench/load/reply.h"
@@ -30,7 +29,6 @@ struct load_conn {
     struct reply_state reply;
     uint32_t outstanding;   /* operations */
     uint32_t early_replies; /* replies received for an incomplete operation */
-    uint8_t endpoint;
     bool is_open;
     uint64_t start_ns; /* of the batch in flight: when it was sent, or in an open loop should have been */
 };
@@ -38,7 +36,6 @@ struct load_conn {
 struct worker {
     const struct options *options;
     const struct schedule *schedule;
-    const struct cluster_map *map; /* NULL outside a cluster */
     pthread_barrier_t *barrier;
     uint32_t index;
     uint32_t conn_count;
@@ -60,7 +57,6 @@ struct worker {
     uint64_t outstanding;
     double batch_interval_ns;
     uint64_t batches_due; /* open loop: batches started so far */
-    uint8_t key_endpoint; /* cluster: where the command being rendered goes */
 
     struct reply_counts counts;
     struct histogram *latency; /* in nanoseconds */
@@ -76,7 +72,7 @@ struct worker {
 };
 
 void worker_init(struct worker *w, const struct options *o, const struct schedule *schedule,
-                 const struct cluster_map *map, pthread_barrier_t *barrier, uint32_t index);
+                 pthread_barrier_t *barrier, uint32_t index);
 void worker_deinit(struct worker *w);
 
 /* The thread's function; `worker` is a struct worker. */

@@ -1,17 +1,14 @@
 /* slow_disk.c: an in-memory FUSE file with a fixed write latency.
  *
- * Usage: basalt-slow-disk FILE MICROSECONDS [MEGABYTES_PER_SECOND]
+ * Usage: basalt-slow-disk FILE MICROSECONDS
  *
  * It models a network volume: each write costs one round trip regardless of size, writes may overlap, and there is
- * no cache to flush. bench/lib/disk.py creates a file system on it, so journal writes are delayed too. With a
- * bandwidth, the writes first queue for it. FILE stays mounted until the process is terminated. */
+ * no cache to flush. bench/lib/disk.py creates a file system on it, so journal writes are delayed too.
+ * FILE stays mounted until the process is terminated. */
 #define FUSE_USE_VERSION 31
-
-#include "core/base/min_max.h"
 
 #include <errno.h>
 #include <fuse.h>
-#include <pthread.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -25,23 +22,13 @@ static const long SECOND_NS = 1000000000;
 struct disk {
     char *bytes;
     long write_ns;
-    long megabytes_per_s; /* 0: unlimited */
-    pthread_mutex_t mutex;
-    long busy_until_ns; /* when the queued bytes will have passed; guarded by `mutex` */
 };
 
 /* Returns when a write that starts now is complete. */
-static struct timespec disk_schedule(struct disk *disk, size_t len) {
+static struct timespec disk_schedule(const struct disk *disk) {
     struct timespec now;
     clock_gettime(CLOCK_MONOTONIC, &now);
-    long ns = now.tv_sec * SECOND_NS + now.tv_nsec;
-    if (disk->megabytes_per_s > 0) {
-        pthread_mutex_lock(&disk->mutex);
-        ns = MAX_OF(ns, disk->busy_until_ns) + (long)len * 1000 / disk->megabytes_per_s;
-        disk->busy_until_ns = ns;
-        pthread_mutex_unlock(&disk->mutex);
-    }
-    ns += disk->write_ns;
+    long ns = now.tv_sec * SECOND_NS + now.tv_nsec + disk->write_ns;
     return (struct timespec){ns / SECOND_NS, ns % SECOND_NS};
 }
 
@@ -66,7 +53,7 @@ static int disk_write(const char *path, const char *from, size_t len, off_t offs
     (void)path, (void)file;
     if ((size_t)offset + len > DISK_BYTES)
         return -ENOSPC;
-    struct timespec until = disk_schedule(disk, len);
+    struct timespec until = disk_schedule(disk);
     memcpy(disk->bytes + offset, from, len);
     clock_nanosleep(CLOCK_MONOTONIC, TIMER_ABSTIME, &until, NULL);
     return (int)len;
@@ -75,17 +62,15 @@ static int disk_write(const char *path, const char *from, size_t len, off_t offs
 int main(int argc, char **argv) {
     static const struct fuse_operations operations = {
         .getattr = disk_getattr, .read = disk_read, .write = disk_write};
-    long us = argc == 3 || argc == 4 ? strtol(argv[2], NULL, 10) : 0;
+    long us = argc == 3 ? strtol(argv[2], NULL, 10) : 0;
     if (us <= 0 || us > SECOND_NS / 1000) {
-        fprintf(stderr, "usage: %s FILE MICROSECONDS (at most a second) [MEGABYTES_PER_SECOND]\n", argv[0]);
+        fprintf(stderr, "usage: %s FILE MICROSECONDS (at most a second)\n", argv[0]);
         return 2;
     }
     struct disk disk = {
         .bytes =
             mmap(NULL, DISK_BYTES, PROT_READ | PROT_WRITE, MAP_PRIVATE | MAP_ANONYMOUS | MAP_POPULATE, -1, 0),
         .write_ns = us * 1000,
-        .megabytes_per_s = argc == 4 ? strtol(argv[3], NULL, 10) : 0,
-        .mutex = PTHREAD_MUTEX_INITIALIZER,
     };
     if (disk.bytes == MAP_FAILED) {
         perror("memory for the disk");
