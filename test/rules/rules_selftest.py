@@ -5,6 +5,7 @@ import tempfile
 from pathlib import Path
 
 import rules
+import rules_bench
 import rules_call_cycles
 import rules_commands
 import rules_docs
@@ -241,6 +242,19 @@ CASES += [(rules_structure.rule_table_reach, table,
               ("core/command/table/a.def", '#include "core/command/table/a.def"'),
               ("core/types/a/errors.def", '#include "types_errors.inc"'),
               ("core/config/sections/a.def", '#define CONFIG_TABLE "core/config/sections/a.def"')]]
+
+# Benchmarks: a script, bench/x/a.py, and the files that may run it.
+SCRIPT = 'if __name__ == "__main__":\n    main()\n'
+CASES += [(rules_bench.rule_bench_scripts, name,
+           {"bench/publish.py": "", "bench/x/a.py": SCRIPT, **dict.fromkeys(rules_bench.RUN_BY_HAND, SCRIPT), **files}, expected)
+          for name, files, expected in [
+              ("not run", {}, 1),
+              ("published", {"bench/publish.py": 'RUNS = {"a": f"x/a.py {ALL}"}'}, 0),
+              ("run by a test", {"test/e2e/test_a.py": 'run(ROOT / "bench/x/a.py")'}, 0),
+              ("only mentioned", {"test/e2e/test_a.py": '"""bench/x/a.py measures it."""  # bench/x/a.py'}, 1),
+              ("imported", {"bench/publish.py": 'RUNS = ["y/b.py"]', "bench/y/b.py": "import c", "bench/y/c.py": "from x import a"}, 0),
+              ("imported by an unused script", {"bench/x/b.py": "import a\n" + SCRIPT}, 2),
+              ("needless exception", {"bench/publish.py": 'RUNS = ["x/a.py", "memory/soak.py"]'}, 1)]]
 
 # Documentation
 CASES += [
