@@ -1,9 +1,10 @@
 #!/usr/bin/env python3
 """Sentinel failovers: convergence, downtime and lost acknowledgements. Requires root or `unshare -rn`, for network namespaces.
 
-A group is three hosts, each with a data node and a sentinel of the same program. The primary is killed, paused, or partitioned
-from the other hosts, and returns once its successor has acknowledged a write. Two clients write throughout: one on the primary's
-host and one outside. Downtime lasts from the fault to the outside client's first acknowledgement from the successor.
+A group is that of test/support/sync_failover.py, but with asynchronous replication and Sentinel's default timers. The primary is killed,
+paused, or partitioned together with one sentinel, and returns once its successor has acknowledged a write.
+Two clients write throughout: one on the primary's host and one outside. Downtime lasts from the fault to the outside client's first
+acknowledgement from the successor.
 
 The run fails unless every failover converges: one primary, named by all sentinels and followed by both replicas, with equal data
 that includes every write that WAIT confirmed. Groups are mostly idle, so those of all servers run at the same time."""
@@ -12,12 +13,8 @@ import contextlib
 import itertools
 import pathlib
 import random
-import shutil
-import signal
 import statistics
-import subprocess
 import sys
-import tempfile
 import threading
 import time
 from concurrent.futures import ThreadPoolExecutor
@@ -27,23 +24,10 @@ sys.path[:0] = [str(ROOT / "bench"), str(ROOT / "test")]
 
 from lib import launch, report
 from support.network import Network
-from support.resp import Client, Closed, Error, info_dict
+from support.resp import Client, Closed
+from support.sync_failover import DATA, SentinelGroup, Setup, read_from_all
 
-DATA, SENTINEL = 6379, 26379
 FAULTS = ("kill", "pause", "partition")
-CONVERGE_SECONDS_MAX = 180
-
-
-def call(host, port, *args, timeout=5):
-    with Client(port, host=host.ip, timeout=timeout) as client:
-        reply = client(*args)
-    if isinstance(reply, Error):
-        raise ConnectionError(reply)
-    return reply
-
-
-def primary_ip(host, timeout=5):
-    return call(host, SENTINEL, "SENTINEL", "GET-MASTER-ADDR-BY-NAME", "m", timeout=timeout)[0].decode()
 
 
 class Writer(threading.Thread):
@@ -60,7 +44,7 @@ class Writer(threading.Thread):
         with self.host.entered():
             while not self.stopping.wait(self.period):
                 with contextlib.suppress(OSError, Closed):
-                    self.write_to(primary_ip(next(self.sentinels), timeout=0.1))
+                    self.write_to(next(self.sentinels)("SENTINEL", "GET-MASTER-ADDR-BY-NAME", "m", timeout=0.1)[0].decode())
 
     def write_to(self, ip):
         with Client(DATA, host=ip, timeout=0.2) as client:
@@ -71,82 +55,31 @@ class Writer(threading.Thread):
                     return
 
 
-class Group:
-    def __init__(self, program, network, options):
-        self.program, self.network, self.options = program, network, options
-        self.directory = pathlib.Path(tempfile.mkdtemp(prefix="bench-failover-"))
-        self.hosts, self.outside = [network.add_host() for _ in range(3)], network.add_host()
-        self.processes = {}
+class AsynchronousGroup(SentinelGroup):
+    sentinel_timing, failover_timeout_ms = (), 5000
 
-    def deploy(self):
-        first = self.hosts[0]
-        for host in self.hosts:
-            self.start(host, DATA, 'save ""', "repl-diskless-sync-delay 0", *["shards 2"] * self.program.is_basalt,
-                       *[f"replicaof {first.ip} {DATA}"] * (host is not first))
-            self.start(host, SENTINEL, f"sentinel monitor m {first.ip} {DATA} 2", "sentinel failover-timeout m 5000",
-                       f"sentinel down-after-milliseconds m {self.options.down_after}")
+    def data_settings(self):
+        return [line for line in super().data_settings() if not line.startswith("min-replicas-to-ack")]
 
-    def start(self, host, port, *lines):
-        """Without `lines`, restarts the process on the file that it has rewritten."""
-        directory = self.directory / f"{host.ip}-{port}"
-        if lines:
-            directory.mkdir()
-            (directory / "node.conf").write_text("\n".join([f"port {port}", f"bind {host.ip}", "protected-mode no", *lines, ""]))
-        argv = [self.program.path, str(directory / "node.conf"), *(["--sentinel"] if port == SENTINEL else self.program.extra)]
-        with host.entered(), open(directory / "log", "ab") as log:
-            self.processes[host, port] = subprocess.Popen(argv, cwd=directory, stdin=subprocess.DEVNULL, stdout=log, stderr=log)
+    def sentinel_beside(self, node):
+        """The sentinel that stays on the node's side of a partition."""
+        return self.electors[self.nodes.index(node)]
 
-    def kill(self, host, port):
-        process = self.processes.pop((host, port))
-        process.kill()
-        process.wait()
+    def inject(self, fault, node):
+        if fault == "kill":  # the node keeps its files
+            node.kill()
+            return node.start
+        if fault == "partition":
+            self.network.isolate(node.host, self.sentinel_beside(node).host)
+            return self.network.heal
+        return super().inject(fault, node)
 
-    def wait_for(self, what, condition):
-        deadline = time.monotonic() + CONVERGE_SECONDS_MAX
-        while time.monotonic() < deadline and all(process.poll() is None for process in self.processes.values()):
-            with contextlib.suppress(OSError, Closed):
-                if value := condition():
-                    return value
-            time.sleep(0.5)
-        raise SystemExit(f"timed out, or a server exited, while waiting for {what}; the logs are in {self.directory}")
-
-    def agreed_primary(self):
-        """The primary's host, or None unless all six processes agree on it and see each other."""
-        named = primary_ip(self.hosts[0])
-        primary = next(host for host in self.hosts if host.ip == named)
-        state = info_dict(call(primary, DATA, "INFO", "replication"))
-        if (state["role"], state["connected_slaves"]) != ("master", "2"):
-            return None
-        for host in self.hosts:
-            seen = [dict(zip(member[::2], member[1::2])) for kind in (["MASTERS"], ["REPLICAS", "m"], ["SENTINELS", "m"])
-                    for member in call(host, SENTINEL, "SENTINEL", *kind)]
-            if primary_ip(host) != named or [member[b"flags"] for member in seen] != [b"master"] + [b"slave"] * 2 + [b"sentinel"] * 2:
-                return None
-            if host is not primary and call(host, DATA, "ROLE")[:4] != [b"slave", named.encode(), DATA, b"connected"]:
-                return None
-        return primary
-
-    def equal_data(self):
-        first, *others = [set(call(host, DATA, "SMEMBERS", "writes")) for host in self.hosts]
-        return others == [first, first] and first
-
-    def inject(self, fault, host):
-        """Returns the function that ends the fault."""
-        if fault == "kill":
-            self.kill(host, DATA)
-            return lambda: self.start(host, DATA)
-        if fault == "pause":
-            self.processes[host, DATA].send_signal(signal.SIGSTOP)
-            return lambda: self.processes[host, DATA].send_signal(signal.SIGCONT)
-        self.network.isolate(host)
-        return self.network.heal
-
-    def fail_over(self, fault):
+    def measure(self, fault):
         """Returns (seconds of downtime, acknowledged writes, those lost by the outside client, those lost by the other)."""
         old, confirmed = self.wait_for("one primary", self.agreed_primary), random.randbytes(12)
         with Client(DATA, host=old.ip) as client:
             client.pipeline("DEL writes", ("SADD", "writes", confirmed), "WAIT 2 0")
-        writers = [Writer(self.outside, self.hosts, self.options.rate), Writer(old, [old], self.options.rate)]
+        writers = [Writer(self.outside, self.electors, self.setup.rate), Writer(old.host, [self.sentinel_beside(old)], self.setup.rate)]
         time.sleep(1 + random.random())  # a random phase of the sentinels' pings
         repair = self.inject(fault, old)
         began = time.monotonic()
@@ -156,7 +89,7 @@ class Group:
         for writer in writers:
             writer.stopping.set()
             writer.join()
-        kept = self.wait_for("equal data", self.equal_data)
+        [kept] = self.wait_for("equal data", lambda: read_from_all(self.nodes, ("SMEMBERS", "writes")))
         if confirmed not in kept:
             raise SystemExit(f"a write that both replicas had confirmed is lost; the logs are in {self.directory}")
         return resumed - began, sum(len(w.acknowledged) for w in writers), *(len(w.acknowledged - kept) for w in writers)
@@ -164,17 +97,11 @@ class Group:
 
 def run_group(name, program, faults, options):
     results = []
-    with Network() as network, network.router.entered():
-        group = Group(program, network, options)
-        try:
-            group.deploy()
-            for fault in faults:
-                results.append((name, fault, *group.fail_over(fault)))
-                sys.stderr.write(f"{name}, {fault}: {results[-1][2]:.2f} s\n")
-        finally:
-            for host, port in list(group.processes):
-                group.kill(host, port)
-    shutil.rmtree(group.directory)
+    setup = Setup(program.path, None, program.is_basalt, program.extra, timeout_ms=options.down_after, rate=options.rate)
+    with Network() as network, network.router.entered(), AsynchronousGroup(setup, network) as group:
+        for fault in faults:
+            results.append((name, fault, *group.measure(fault)))
+            sys.stderr.write(f"{name}, {fault}: {results[-1][2]:.2f} s\n")
     return results
 
 

@@ -114,7 +114,7 @@ class Node:
             process = self.process = subprocess.Popen(argv, cwd=self.directory, stdin=subprocess.DEVNULL, stdout=log, stderr=log)
             self.is_enabled = True
         if self.port == SENTINEL:
-            self.group.wait_for("a sentinel to start", lambda: process.poll() is not None or self("SENTINEL", "DEBUG", *SENTINEL_TIMING))
+            self.group.wait_for("a sentinel to start", lambda: process.poll() is not None or self("SENTINEL", "DEBUG", *self.group.sentinel_timing))
 
     def terminate(self):
         """Does not wait for the exit."""
@@ -386,6 +386,7 @@ class Group:
 
 class SentinelGroup(Group):
     elector_ports = (SENTINEL,) * 3
+    sentinel_timing, failover_timeout_ms = SENTINEL_TIMING, 3000
 
     def deploy(self):
         first = self.nodes[0]
@@ -393,7 +394,7 @@ class SentinelGroup(Group):
             self.deploy_data(node, None if node is first else first)
             self.wait_for("a node to start", lambda: node("PING"))
         for node in self.electors:
-            node.deploy(f"sentinel monitor m {first} {DATA} 2", "sentinel failover-timeout m 3000",
+            node.deploy(f"sentinel monitor m {first} {DATA} 2", f"sentinel failover-timeout m {self.failover_timeout_ms}",
                         f"sentinel down-after-milliseconds m {self.setup.timeout_ms}")
 
     def deploy_data(self, node, primary=None):
