@@ -19,10 +19,7 @@ import sys
 import time
 
 from lib import host, launch, report
-
-sys.path.insert(0, str(host.ROOT / "test"))
-
-from support.earlier import EARLIER_VERSIONS, earlier_server  # noqa: E402
+from support.earlier import EARLIER_VERSIONS, earlier_server
 
 ALL = "--server {redis} --server {valkey} --server basalt --write"
 REDIS_ONLY = "--server {redis} --server basalt --write"

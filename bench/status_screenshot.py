@@ -15,6 +15,7 @@ sys.path += [str(ROOT / "test")]
 
 from lib import launch, memtier_benchmark  # noqa: E402
 from support.browser import Browser  # noqa: E402
+from support.server import free_port  # noqa: E402
 
 MARGIN_S = 5  # the load goes on until the page has its data
 WORKLOAD = ["--ratio", "1:4", "--pipeline", "16", "--clients", "25", "--data-size", "100", "--key-maximum", "1000000", "--distinct-client-seed"]
@@ -25,7 +26,7 @@ def main():
     parser.add_argument("--seconds", type=launch.count, default=122)
     parser.add_argument("--output", default=ROOT / "docs/guides/status.png")
     options = parser.parse_args()
-    cpus, port = sorted(os.sched_getaffinity(0)), launch.free_port()
+    cpus, port = sorted(os.sched_getaffinity(0)), free_port()
     shards = max(2, len(cpus) // 2)
     own, others = cpus[:shards], cpus[shards:] or cpus
     program = launch.Program(launch.built("basalt-server"), "--metrics-port", str(port), "--maxmemory", "256mb")

@@ -22,7 +22,7 @@ import time
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1]))
 
 from lib import launch, load, report  # noqa: E402
-from lib.resp import Client  # noqa: E402
+from lib.client import Client  # noqa: E402
 
 import instructions  # noqa: E402
 
@@ -37,7 +37,7 @@ def send(server, commands):
     commands, count = iter(commands), 0
     with Client(server.port, TIMEOUT_SECONDS) as client:
         while batch := list(itertools.islice(commands, 50 * PIPELINE)):
-            client.pipeline(batch)
+            client.pipeline(*batch)
             count += len(batch)
     return count
 

@@ -8,7 +8,7 @@ import tempfile
 import time
 
 from lib import load, tiered, traces
-from lib.resp import Client
+from lib.client import Client
 
 from flash_peers import HOT_KEYS, scaled
 from instructions import REQUESTS, count_during, use_callgrind
@@ -26,18 +26,18 @@ def timed_stop(server, *commands):
     started = time.monotonic()
     with Client(server.port, 600) as client, contextlib.suppress(ConnectionError):
         for command in commands:
-            client.call(*command.split())
+            client(*command.split())
     if server.process.wait() != 0:
-        raise SystemExit(f"{server.name} exited with {server.process.returncode}:\n{server.log()[-2000:]}")
+        raise SystemExit(f"{server.name} exited with {server.process.returncode}:\n{server.log()}")
     seconds = time.monotonic() - started
-    for path in filter(pathlib.Path.is_file, server.directory.iterdir()):
+    for path in filter(pathlib.Path.is_file, server.data_dir.iterdir()):
         tiered.drop_from_page_cache(path)
     return seconds
 
 
 def checked_startup_seconds(server, keys):
     if server.key_count() != len(keys) or server.count_lost(keys[:10000]):
-        raise SystemExit(f"keys or values are lost: {server.key_count()} of {len(keys)} keys exist\n{server.log()[-2000:]}")
+        raise SystemExit(f"keys or values are lost: {server.key_count()} of {len(keys)} keys exist\n{server.log()}")
     return server.startup_seconds
 
 
@@ -62,7 +62,7 @@ def restart(programs, options):
 
 def miss_percent(program, options, keys, total_bytes, flash):
     with start(program, options, 64, flash, "allkeys-auto") as server, Client(server.port, 120) as client:
-        client.call("CONFIG", "SET", "maxmemory", server.allocated_bytes() + total_bytes - flash * tiered.MIB)
+        client("CONFIG", "SET", "maxmemory", server.allocated_bytes() + total_bytes - flash * tiered.MIB)
         return 100 * replay(client, keys, tiered.VALUE_BYTES)
 
 

@@ -91,9 +91,9 @@ def hot_p99_us(server, hot, cold, depth, seconds):
     with server.connect() as probe, server.connect() as reader:
         while time.monotonic() < deadline or len(waits) < 100:
             hot_keys, cold_keys = random.choices(hot), random.choices(cold, k=depth)
-            reader.socket.sendall(server.get_request(cold_keys))
+            reader.sock.sendall(server.get_request(cold_keys))
             started = time.perf_counter()
-            probe.socket.sendall(server.get_request(hot_keys))
+            probe.sock.sendall(server.get_request(hot_keys))
             hits = server.read_hits(probe, hot_keys)
             waits.append(time.perf_counter() - started)
             if hits + server.read_hits(reader, cold_keys) != 1 + depth:

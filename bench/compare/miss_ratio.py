@@ -17,7 +17,7 @@ import sys
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1]))
 
 from lib import chart, launch, report, traces  # noqa: E402
-from lib.resp import Client, info  # noqa: E402
+from lib.client import Client  # noqa: E402
 
 PIPELINE = 16
 KEY_OVERHEAD_BYTES = 64
@@ -29,8 +29,8 @@ def replay(client, keys, value_bytes):
     read, misses, missed = client.file.read, 0, {}
     for first in range(0, len(keys), PIPELINE):
         batch = keys[first : first + PIPELINE]
-        client.socket.sendall(b"".join([b"*3\r\n$3\r\nSET\r\n$10\r\n%010d\r\n%s" % (key, value) for key in missed])
-                              + b"*2\r\n$3\r\nGET\r\n$10\r\n%010d\r\n" * len(batch) % tuple(batch))  # fmt: skip
+        client.sock.sendall(b"".join([b"*3\r\n$3\r\nSET\r\n$10\r\n%010d\r\n%s" % (key, value) for key in missed])
+                            + b"*2\r\n$3\r\nGET\r\n$10\r\n%010d\r\n" * len(batch) % tuple(batch))  # fmt: skip
         if read(5 * len(missed)) != b"+OK\r\n" * len(missed):
             raise SystemExit("a SET was refused: use a larger --share or more --requests")
         missed = {}
@@ -47,8 +47,8 @@ def measure(program, policy, keys, capacity, options):
     with launch.Server(policy, program, cpus=sorted(os.sched_getaffinity(0)), shards=options.shards) as server:
         server.wait_ready()
         with Client(server.port, 120) as client:
-            limit = int(info(client, "memory")["used_memory"]) + capacity * (options.value_bytes + KEY_OVERHEAD_BYTES)
-            client.call("CONFIG", "SET", "maxmemory-policy", f"allkeys-{policy}", "maxmemory", limit)
+            limit = int(client.info("memory")["used_memory"]) + capacity * (options.value_bytes + KEY_OVERHEAD_BYTES)
+            client("CONFIG", "SET", "maxmemory-policy", f"allkeys-{policy}", "maxmemory", limit)
             return replay(client, keys, options.value_bytes)
 
 

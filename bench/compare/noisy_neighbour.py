@@ -22,7 +22,7 @@ sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1]))
 
 from lib import launch, report  # noqa: E402
 from lib.neighbour import Neighbour  # noqa: E402
-from lib.resp import encode  # noqa: E402
+from support.resp import encode  # noqa: E402
 
 TAGS = ["{b}", "{c}", "{d}", "{a}"]  # one on each of four shards
 END = b"end of the stream"
@@ -31,13 +31,13 @@ CATCH_UP = ["FT.SEARCH", "i", "*", "LIMIT", 0, 0, "TIMEOUT", 0]  # it waits unti
 
 
 def joined(commands):
-    return b"".join(map(encode, commands))
+    return b"".join(encode(*command) for command in commands)
 
 
 def stream(server, data):
     """Sends `data` without waiting for replies, and reads them meanwhile. Parses nothing, so that the client keeps up."""
     with socket.create_connection(("127.0.0.1", server.port)) as connection, concurrent.futures.ThreadPoolExecutor(1) as pool:
-        sending = pool.submit(lambda: [connection.sendall(part) for part in (data, encode(["ECHO", END]))])
+        sending = pool.submit(lambda: [connection.sendall(part) for part in (data, encode("ECHO", END))])
         tail = b"\r\n"
         while not tail.endswith(END + b"\r\n"):
             received = connection.recv(1 << 20)
@@ -115,7 +115,7 @@ def label_query(server):
     """TS.MRANGE reduces 300 series of 8,640 samples to one."""
     fill = "for t = 1, 8640 do redis.call('TS.ADD', KEYS[1], t * 10000, t % 97 / 4) end"
     stream(server, joined([["TS.CREATE", "t", "LABELS", "l", "a"], ["EVAL", fill, 1, "t"], *(["COPY", "t", f"t{n}"] for n in range(299))]))
-    return lambda: stream(server, encode("TS.MRANGE - + FILTER l=a GROUPBY l REDUCE sum".split()))
+    return lambda: stream(server, encode(*"TS.MRANGE - + FILTER l=a GROUPBY l REDUCE sum".split()))
 
 
 # title: (load, whether Redis runs it)

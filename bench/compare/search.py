@@ -25,7 +25,8 @@ import time
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1]))
 
 from lib import launch, report  # noqa: E402
-from lib.resp import Client, info  # noqa: E402
+from lib.client import Client  # noqa: E402
+from support.server import free_port  # noqa: E402
 
 from data_types import PIPELINE, TIMEOUT_SECONDS, flush, programs_with_module, row, send, started, used_bytes  # noqa: E402
 from families.vectorset import vector  # noqa: E402
@@ -133,7 +134,7 @@ def timed(servers, commands):
     """Sends the commands to the first server. Returns the CPU time of all servers per command in µs, and the replies."""
     with Client(servers[0].port, TIMEOUT_SECONDS) as client:
         before = sum(server.cpu_seconds() for server in servers)
-        replies = [reply for at in range(0, len(commands), PIPELINE) for reply in client.pipeline(commands[at : at + PIPELINE])]
+        replies = [reply for at in range(0, len(commands), PIPELINE) for reply in client.pipeline(*commands[at : at + PIPELINE])]
         time.sleep(0.002)  # the clock of a running process lags
         return (sum(server.cpu_seconds() for server in servers) - before) / len(commands) * 1e6, replies
 
@@ -166,7 +167,7 @@ def query_row(title, makers, options):
 
 def own_cpu_seconds(client):
     """Unlike Server.cpu_seconds, it is exact while the server runs."""
-    fields = info(client, "cpu")
+    fields = client.info("cpu")
     return float(fields["used_cpu_sys"]) + float(fields["used_cpu_user"])
 
 
@@ -182,13 +183,13 @@ def waits_ms(server, options):
     share, seconds, longest = 0.05, SLOW_QUERY_SECONDS, []
     with Client(server.port) as client, Client(server.port) as searcher:
         def get():
-            client.call("GET", "plain")
+            client("GET", "plain")
             clocks.append(own_cpu_seconds(client))
 
-        client.call("SET", "plain", "value")
+        client("SET", "plain", "value")
         for _ in range(5):
             share, before = min(1, share * SLOW_QUERY_SECONDS / seconds), own_cpu_seconds(client)
-            client.call(*slow_query(share))
+            client(*slow_query(share))
             seconds = own_cpu_seconds(client) - before
         for _ in range(3 * options.rounds):
             clocks = [own_cpu_seconds(client)]
@@ -290,9 +291,9 @@ def groups_rows(programs, options):
 
 def start_cluster(stack, name, program):
     """Returns primaries with equal ranges of slots."""
-    nodes, bus_port = [], launch.free_port()
+    nodes, bus_port = [], free_port()
     for nth in range(PRIMARIES):
-        nodes.append(node := stack.enter_context(start_node(name, program, 0, launch.free_port() if nth else bus_port)))
+        nodes.append(node := stack.enter_context(start_node(name, program, 0, free_port() if nth else bus_port)))
         node.wait_ready()
         node.call("CLUSTER", "ADDSLOTS", *(slot for slot in range(SLOTS) if slot * PRIMARIES // SLOTS == nth))
     for node in nodes[1:]:

@@ -13,7 +13,8 @@ import time
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1]))
 
 from lib import launch, load, report  # noqa: E402
-from lib.resp import Client  # noqa: E402
+from lib.client import Client  # noqa: E402
+from support.server import free_port  # noqa: E402
 
 
 def wait_until(condition):
@@ -36,12 +37,12 @@ def cpu_seconds(server):
 
 def wait_for_completion(server):
     with Client(server.port) as client:
-        wait_until(lambda: "completed" in client.call("CLUSTER", "MIGRATION", "STATUS", "ALL")[0])
+        wait_until(lambda: "completed" in client("CLUSTER", "MIGRATION", "STATUS", "ALL")[0])
 
 
 def measure(name, program, options):
-    bus_port = launch.free_port()
-    with start_node(name, program, 0, bus_port) as source, start_node(name, program, 1, launch.free_port()) as dest:
+    bus_port = free_port()
+    with start_node(name, program, 0, bus_port) as source, start_node(name, program, 1, free_port()) as dest:
         nodes = source, dest
         for node in nodes:
             node.wait_ready()

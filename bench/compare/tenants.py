@@ -17,7 +17,7 @@ import sys
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1]))
 
 from lib import launch, load, report  # noqa: E402
-from lib.resp import Client  # noqa: E402
+from lib.client import Client  # noqa: E402
 
 KEYS_PER_DATABASE = 16
 CHANGES_PER_RUN = 2000
@@ -41,7 +41,7 @@ def alternate(servers, measure, runs):
 def fill_databases(server, count, expiry):
     with Client(server.port) as client:
         for db in range(count):
-            client.pipeline([("SELECT", db), *(("SET", f"k{i}", "value", *expiry) for i in range(KEYS_PER_DATABASE))])
+            client.pipeline(("SELECT", db), *(("SET", f"k{i}", "value", *expiry) for i in range(KEYS_PER_DATABASE)))
 
 
 def database_rows(name, program, shards, options):
@@ -63,7 +63,7 @@ def change_password_us(server):
     with Client(server.port) as client:
         before = server.cpu_seconds()
         for i in range(CHANGES_PER_RUN):
-            client.call("ACL", "SETUSER", "t0", "resetpass", f">password{i}")
+            client("ACL", "SETUSER", "t0", "resetpass", f">password{i}")
         return (server.cpu_seconds() - before) / CHANGES_PER_RUN * 1e6
 
 
@@ -73,9 +73,9 @@ def user_rows(name, program, shards, options):
         for server, count in zip(servers, (1, options.users)):
             with Client(server.port) as client:
                 for i in range(count):
-                    client.call("ACL", "SETUSER", f"t{i}", "on", ">password", f"~t{i}:*", "+@all")
+                    client("ACL", "SETUSER", f"t{i}", "on", ">password", f"~t{i}:*", "+@all")
         for i in range(options.clients):
-            stack.enter_context(Client(servers[1].port)).call("AUTH", f"t{1 + i % (options.users - 1)}", "password")
+            stack.enter_context(Client(servers[1].port))("AUTH", f"t{1 + i % (options.users - 1)}", "password")
         yield "ACL SETUSER", f"{options.users:,} users, {options.clients:,} clients", *alternate(servers, change_password_us, options.runs)
 
 

@@ -24,6 +24,7 @@ sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1]))
 
 import memtier  # noqa: E402
 from lib import launch, load, report  # noqa: E402
+from support.server import free_port  # noqa: E402
 
 SMALL, LARGE = "-d 32 --key-minimum 1 --key-maximum 100000", "-d 65536 --key-prefix large --key-minimum 1 --key-maximum 1000"
 WORKLOADS = {
@@ -130,7 +131,7 @@ def connection_costs(server):
 
 
 def start(name, program):
-    port, here = launch.free_port(), pathlib.Path.cwd()
+    port, here = free_port(), pathlib.Path.cwd()
     files = ["--tls-cert-file", here / "tls.crt", "--tls-key-file", here / "tls.key", "--tls-ca-cert-file", here / "ca.crt"]
     server = launch.Server(name, program, cpus=[0], options=map(str, ["--tls-port", port, "--tls-auth-clients", "optional", *files]))
     server.tls_port = port

@@ -8,14 +8,13 @@ import pathlib
 import re
 import shlex
 import shutil
-import signal
 import socket
 import subprocess
-import tempfile
 import time
 
 from lib import host
-from lib.resp import Client, info
+from lib.client import Client
+from support import server as support_server
 
 # Automatic rewrites are off: Redis runs them in a child process, whose CPU time would not be counted.
 AOF = ["--appendonly", "yes", "--auto-aof-rewrite-percentage", "0"]
@@ -116,43 +115,30 @@ def by_shards(programs, counts):
     return expanded
 
 
-def free_port():
-    with socket.socket() as s:
-        s.bind(("127.0.0.1", 0))
-        return s.getsockname()[1]
-
-
 def is_loading(client):
     """Returns whether INFO reports loading; False for a server without INFO."""
     try:
-        return info(client, "persistence").get("loading", "0") != "0"
+        return client.info("persistence").get("loading", "0") != "0"
     except Client.Error:
         return False
 
 
-class Server:
-    """A running server. Its directory is deleted when it stops, unless it was passed in. With shards=None, Basalt chooses their number and CPUs."""
+class Server(support_server.Server):
+    """A server that starts at once, pinned to `cpus`. Its directory is deleted when it stops, unless it was passed in.
+    With shards=None, Basalt chooses their number and CPUs."""
 
     def __init__(self, name, program, *, cpus, shards=1, persistence="none", value_bytes=32, directory=None, options=()):
-        self.name = name
-        self.program = program
-        self.port = free_port()
-        self.cpus = cpus
-        self.own_directory = None
-        if directory is None:
-            self.own_directory = tempfile.mkdtemp(prefix="bench-")
-            directory = self.own_directory
-        self.directory = pathlib.Path(directory)
-        argv = program.argv(self.port, directory, shards, cpus, persistence, value_bytes) + list(options)
-        self.log_path = self.directory / "bench.log"
-        with self.log_path.open("ab") as log:
-            pinned = ["taskset", "-c", ",".join(map(str, cpus)), *argv]
-            self.started = time.monotonic()
-            self.process = subprocess.Popen(pinned, stdout=log, stderr=log, stdin=subprocess.DEVNULL)
+        super().__init__(program.path, shards, data_dir=directory and os.path.abspath(directory), tier={})
+        self.name, self.program, self.cpus = name, program, cpus
+        self.persistence, self.value_bytes, self.extra = persistence, value_bytes, list(options)
+        self.started = time.monotonic()
+        self.start(wait=False)
         self.pid = self.process.pid
 
-    def log(self):
-        return self.log_path.read_text(encoding="utf-8", errors="replace")
+    def command(self):
+        """Unlike a test's server, this one keeps the program's defaults."""
+        argv = self.program.argv(self.port, self.data_dir, self.shards, self.cpus, self.persistence, self.value_bytes)
+        return ["taskset", "-c", ",".join(map(str, self.cpus)), *argv, *self.extra]
 
     def memcached_stats(self, group=""):
         with socket.create_connection(("127.0.0.1", self.port)) as connection, connection.makefile() as reply:
@@ -163,7 +149,7 @@ class Server:
         if self.program.is_memcached:
             return bool(self.memcached_stats())
         with Client(self.port, timeout) as client:
-            return client.call("PING") == "PONG" and not is_loading(client)
+            return client("PING") == "PONG" and not is_loading(client)
 
     def key_count(self):
         return int(self.memcached_stats()["curr_items"]) if self.program.is_memcached else self.call("DBSIZE")
@@ -173,28 +159,28 @@ class Server:
         deadline = time.monotonic() + timeout
         while time.monotonic() < deadline:
             if self.process.poll() is not None:
-                raise SystemExit(f"{self.name} exited with {self.process.returncode}:\n{self.log()[-2000:]}")
+                raise SystemExit(f"{self.name} exited with {self.process.returncode}:\n{self.log()}")
             try:
                 if self.is_ready(timeout):
                     return time.monotonic() - self.started
             except (OSError, Client.Error):
                 pass
             time.sleep(0.002)
-        raise SystemExit(f"{self.name} was not ready after {timeout:.0f} s:\n{self.log()[-2000:]}")
+        raise SystemExit(f"{self.name} was not ready after {timeout:.0f} s:\n{self.log()}")
 
     def call(self, *args):
         with Client(self.port) as client:
-            return client.call(*args)
+            return client(*args)
 
     def info(self, section):
         with Client(self.port) as client:
-            return info(client, section)
+            return client.info(section)
 
     def cpu_seconds(self):
         """Returns the user and system time of all threads, including those that have exited."""
         clock = ctypes.c_int()
         if ctypes.CDLL(None).clock_getcpuclockid(self.pid, ctypes.byref(clock)) != 0:
-            raise SystemExit(f"{self.name} has exited:\n{self.log()[-2000:]}")
+            raise SystemExit(f"{self.name} has exited:\n{self.log()}")
         return time.clock_gettime(clock.value)
 
     def cpu_ticks(self):
@@ -209,15 +195,13 @@ class Server:
         return 0
 
     def stop(self):
-        if self.process.poll() is None:
-            self.process.send_signal(signal.SIGTERM)
+        if self.is_alive():
+            self.process.terminate()
             try:
                 self.process.wait(10)
             except subprocess.TimeoutExpired:
-                self.process.kill()
-                self.process.wait()
-        if self.own_directory is not None:
-            shutil.rmtree(self.own_directory, ignore_errors=True)
+                self.kill()
+        super().stop()
 
     def __enter__(self):
         return self

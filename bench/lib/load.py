@@ -39,7 +39,7 @@ def run(server, *, strict=True, **settings):
     if strict and (result["errors"] or result["closed"]):
         raise SystemExit(
             f"{server.name}: {result['errors']} error replies ({result['first_error']}), {result['closed']} connections"
-            f" closed\n{' '.join(args)}\n{server.log()[-1000:]}"
+            f" closed\n{' '.join(args)}\n{server.log()}"
         )
     return result
 

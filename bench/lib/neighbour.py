@@ -12,7 +12,7 @@ import socket
 import struct
 import time
 
-from lib.resp import encode
+from support.resp import encode
 
 PERF_EVENT_OPEN = {"x86_64": 298, "aarch64": 241}
 TASK_CLOCK = struct.pack("IIQ24xQ16x", 1, 64, 1, 1 << 5)  # struct perf_event_attr: software, its size, task clock, exclude_kernel
@@ -44,7 +44,7 @@ class Neighbour:
 
     def __init__(self, server, keys):
         self.clocks = [open_task_clock(int(thread)) for thread in os.listdir(f"/proc/{server.pid}/task")]
-        self.requests = itertools.cycle([encode(["GET", key]) for key in keys])
+        self.requests = itertools.cycle([encode("GET", key) for key in keys])
         self.socket = socket.create_connection(("127.0.0.1", server.port))
         self.socket.setsockopt(socket.SOL_SOCKET, SO_TIMESTAMPING, TIMESTAMPING)
         while self.wait_ns() is None:  # the kernel turns timestamps on a little later

@@ -10,7 +10,7 @@ import time
 from typing import NamedTuple
 
 from lib import host, launch, memtier_benchmark
-from lib.resp import Client
+from lib.client import Client
 
 MIB = 1 << 20
 KEY_BYTES, VALUE_BYTES = 16, 1024
@@ -67,8 +67,8 @@ class Tiered(launch.Server):
         return self
 
     def stop(self):
-        self.process.kill()  # a clean stop would save the keys
-        self.process.wait()
+        if self.process:
+            self.kill()  # a clean stop would save the keys
         super().stop()
 
     def proc_field(self, file, name):
@@ -81,9 +81,7 @@ class Tiered(launch.Server):
         return Counters(self.cpu_seconds(), self.proc_field("io", "read_bytes"), self.proc_field("io", "write_bytes"), *self.traffic())
 
     def connect(self):
-        client = Client(self.port, 120)
-        client.socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-        return client
+        return Client(self.port, 120)
 
     def memtier(self, keys, args):
         """Runs memtier_benchmark on a range of keys."""
@@ -97,12 +95,12 @@ class Tiered(launch.Server):
         with self.connect() as client:
             unanswered = []
             for batch in *batches(keys, BATCH), []:
-                client.socket.sendall(b"".join([self.SET % (KEY_BASE + key, VALUE_BYTES, value_of(key)) for key in batch]))
+                client.sock.sendall(b"".join([self.SET % (KEY_BASE + key, VALUE_BYTES, value_of(key)) for key in batch]))
                 refusals = {client.file.readline() for _ in unanswered} - {self.STORED}
                 unanswered = batch
                 if is_paced:
                     if refusals:
-                        raise SystemExit(f"{self.name} refused a SET: {refusals}\n{self.log()[-1000:]}")
+                        raise SystemExit(f"{self.name} refused a SET: {refusals}\n{self.log()}")
                     self.wait_for_disk()
 
     def check_value(self, client, key):
@@ -114,7 +112,7 @@ class Tiered(launch.Server):
         with self.connect() as client:
             hits, unanswered = 0, []
             for batch in batches(keys, 200):
-                client.socket.sendall(self.get_request(batch))
+                client.sock.sendall(self.get_request(batch))
                 hits += self.read_hits(client, unanswered) if unanswered else 0
                 unanswered = batch
             return len(keys) - hits - self.read_hits(client, unanswered)
@@ -136,7 +134,7 @@ class Basalt(Tiered):
         options = ["--maxmemory", f"{ram}mb", "--maxmemory-policy", policy] if ram else []
         options += ["--flash-dir", path, "--flash-size", str(flash * MIB)] if flash else []
         super().__init__("Basalt", program, shards, path, options)
-        self.own_directory = None if directory else path
+        self.owns_data_dir = not directory
 
     def stats(self, *names):
         fields = self.info("flash")
@@ -155,7 +153,7 @@ class Basalt(Tiered):
                 self.check_value(client, key)
                 hits += 1
             elif line != b"$-1\r\n":
-                raise SystemExit(f"{self.name} answered a GET with {line}\n{self.log()[-1000:]}")
+                raise SystemExit(f"{self.name} answered a GET with {line}\n{self.log()}")
         return hits
 
     def cold_keys(self):
@@ -185,7 +183,7 @@ class Extstore(Tiered):
         settings = (f"ext_page_size={page},ext_wbuf_size={min(4, page)},ext_path={self.file}:{flash}M,ext_threads=8,"
                     "ext_item_age=0,ext_max_sleep=10000,ext_compact_under=10")  # fmt: skip
         super().__init__("extstore", program, shards, path, ["-m", str(ram), "-t", str(shards), "-I", "1m", "-o", settings])
-        self.own_directory = path
+        self.owns_data_dir = True
         self.backlog_keys = keys_in(ram / 8)
         self.stopping = threading.Event()
         self.dropper = threading.Thread(target=self.drop_pages, daemon=True)
@@ -217,7 +215,7 @@ class Extstore(Tiered):
             self.check_value(client, int(line.split()[1].removeprefix(b"key:")) - KEY_BASE)
             hits += 1
         if line != b"END\r\n":
-            raise SystemExit(f"{self.name} answered a get with {line}\n{self.log()[-1000:]}")
+            raise SystemExit(f"{self.name} answered a get with {line}\n{self.log()}")
         return hits
 
     def fullness(self):

@@ -16,7 +16,7 @@ import time
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1]))
 
 from lib import launch, report  # noqa: E402
-from lib.resp import Client, info  # noqa: E402
+from lib.client import Client  # noqa: E402
 
 FILL = "for i = ARGV[1], ARGV[1] + 399 do redis.call('ZADD', KEYS[1], i * 7919 % 100003, 'member:' .. i) end"
 CASES = {"AOF, sorted sets": ("everysec", 1000), "RDB, sorted sets": ("none", 1000), "RDB, one sorted set": ("none", 1),
@@ -25,10 +25,10 @@ CASES = {"AOF, sorted sets": ("everysec", 1000), "RDB, sorted sets": ("none", 10
 
 def fill(client, keys, elements):
     for first in range(0, elements if keys else 0, 400):
-        client.call("EVAL", FILL, 1, f"zset{first // 400 % keys}", first)
+        client("EVAL", FILL, 1, f"zset{first // 400 % keys}", first)
     if not keys:
-        client.call("CONFIG", "SET", "rdbcompression", "no")
-        client.call("SETRANGE", "string", elements * 256, "x")
+        client("CONFIG", "SET", "rdbcompression", "no")
+        client("SETRANGE", "string", elements * 256, "x")
 
 
 def connect(server):
@@ -48,7 +48,7 @@ def watch(server):
     with connect(server) as client:
         while True:
             before = time.clock_gettime(clock.value)
-            fields = info(client, "persistence")
+            fields = client.info("persistence")
             if seen:  # the first reply also waits for the start of the process
                 waits.append(time.clock_gettime(clock.value) - before)
             if str(fields["loading"]) == "0":
@@ -65,7 +65,7 @@ def measure(name, program, shards, persistence, keys, elements):
             with Client(server.port, timeout=600) as client:
                 fill(client, keys, elements)
                 if persistence == "none":
-                    client.call("SAVE")
+                    client("SAVE")
         with launch.Server(name, program, **settings) as server:
             return watch(server)
 

@@ -17,7 +17,7 @@ import time
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1]))
 
 from lib import launch, report  # noqa: E402
-from lib.resp import Client  # noqa: E402
+from lib.client import Client  # noqa: E402
 
 ROUNDS = 3
 OPTIONS = ["--enable-debug-command", "yes", "--repl-diskless-sync-delay", "0"]
@@ -47,14 +47,13 @@ def check(server, keys):
 
 def wait_for_log(server, texts, offset=0):
     """Polls the log instead of INFO, which would cost the shard that answers it CPU time."""
-    while not any(text in server.log()[offset:] for text in texts):
+    while not any(text in server.log_since_start()[offset:] for text in texts):
         if server.process.poll() is not None:
             raise SystemExit(server.log())
         time.sleep(0.002)
 
 
 def measure_start(name, program, shards, directory, keys):
-    (pathlib.Path(directory) / "bench.log").unlink()
     with start(name, program, shards, directory) as server:
         wait_for_log(server, ["Ready to accept"])
         result = time.monotonic() - server.started, *summarize(thread_seconds(server))
@@ -71,7 +70,7 @@ def measure_replica(name, program, shards, primary, keys, load):
     with start(name, program, shards, extra=["--repl-diskless-load", load]) as replica:
         replica.wait_ready()
         began, primary_idle, replica_idle = time.monotonic(), thread_seconds(primary), thread_seconds(replica)
-        logged = len(primary.log())
+        logged = len(primary.log_since_start())
         replica.call("REPLICAOF", "127.0.0.1", primary.port)
         wait_for_log(primary, ["succeeded", "Streamed RDB transfer", "RDB transfer terminated"], logged)
         started, before = time.monotonic(), thread_seconds(replica)
@@ -89,8 +88,8 @@ def measure(name, program, savers, loaders, options):
         with start(name, program, savers, directory) as server:
             server.wait_ready()
             with Client(server.port, timeout=600) as client:
-                client.call("DEBUG", "POPULATE", options.keys, "key", options.value_bytes)
-                client.call("SAVE")
+                client("DEBUG", "POPULATE", options.keys, "key", options.value_bytes)
+                client("SAVE")
             replica = measure_replica(name, program, loaders, server, options.keys, "disabled")
             for streamed, load in [("yes", "on-empty-db"), ("no", "disabled")]:
                 server.call("CONFIG", "SET", "repl-diskless-sync", streamed)

@@ -21,7 +21,7 @@ from concurrent.futures import ProcessPoolExecutor
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1]))
 
 from lib import launch, report  # noqa: E402
-from lib.resp import Client  # noqa: E402
+from lib.client import Client  # noqa: E402
 
 CASES = ("one client", "8 clients", "script")
 SCRIPT = "redis.call('incr', KEYS[1]) while true do end"
@@ -37,19 +37,19 @@ def start(name, program, shards):
 def follow(primary, replica):
     replica.call("REPLICAOF", "127.0.0.1", primary.port)
     with Client(primary.port, 120) as client:
-        client.call("SET", "ready", 1)
-        client.call("WAIT", 1, 0)
+        client("SET", "ready", 1)
+        client("WAIT", 1, 0)
 
 
 def increment(port, key, counts, limit=sys.maxsize):
     with contextlib.suppress(OSError, Client.Error), Client(port) as client:
         while counts[key] < limit:
-            counts[key] = client.call("INCR", key)
+            counts[key] = client("INCR", key)
 
 
 def run_script(port):
     with contextlib.suppress(OSError), Client(port) as client:
-        client.call("EVAL", SCRIPT, 1, f"script{random.randrange(100)}")
+        client("EVAL", SCRIPT, 1, f"script{random.randrange(100)}")
 
 
 def write_and_kill(primary, case):

@@ -47,7 +47,7 @@ def catch_up(primary, replica):
         if state["master_link_status"] == "up" and int(state["slave_repl_offset"]) >= offset:
             return peak
         time.sleep(0.02)
-    raise SystemExit(f"the replica did not catch up:\n{replica.log()[-2000:]}")
+    raise SystemExit(f"the replica did not catch up:\n{replica.log()}")
 
 
 def full_sync(primary, program, mode):

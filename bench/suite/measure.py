@@ -18,7 +18,7 @@ import time
 from typing import NamedTuple
 
 from lib import host, launch
-from lib.resp import Client, info
+from lib.client import Client
 
 from workload import Unsupported
 
@@ -102,10 +102,10 @@ def listening(listeners, port):
         for commands in listeners:
             client = stack.enter_context(Client(port, TIMEOUT_SECONDS))
             for command in commands:
-                client.call(*command)
-            client.socket.setblocking(False)
-            sockets[client.socket.fileno()] = client.socket
-            poller.register(client.socket, select.EPOLLIN)
+                client(*command)
+            client.sock.setblocking(False)
+            sockets[client.sock.fileno()] = client.sock
+            poller.register(client.sock, select.EPOLLIN)
 
         def discard():
             buffer = bytearray(1 << 20)
@@ -141,7 +141,7 @@ class Target:
 
     def info(self, *sections):
         self.info_calls += 1
-        fields = info(self.client, *sections)
+        fields = self.client.info(*sections)
         self.info_bytes = len(repr(fields))  # a little more than the reply
         return fields
 
@@ -157,14 +157,14 @@ class Target:
         self.server.wait_ready()
         self.client = Client(self.server.port, TIMEOUT_SECONDS)
         for setting in data.settings:
-            self.client.call("CONFIG", "SET", *setting)
+            self.client("CONFIG", "SET", *setting)
         if data.preload:
             with contextlib.closing(Process(data.preload, self.server.port)) as process:
                 wait_until(process.is_done, "the preload")
                 process.check()
         for command in data.commands:
             self.client.call_and_discard(*command)
-        self.data, self.key_count, self.loaded_state = data, self.client.call("DBSIZE"), self.state()
+        self.data, self.key_count, self.loaded_state = data, self.client("DBSIZE"), self.state()
 
     def read(self, names):
         """Counts only the commands in `names`: not those that scripts call, nor this script's INFO."""

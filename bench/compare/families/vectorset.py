@@ -44,7 +44,7 @@ def recall(dimension, *options):
     def measure(client, count):
         rng, hits = random.Random("queries"), 0
         for query in (("VSIM", "v", "FP32", vector(rng, dimension), "NOTHREAD") for _ in range(QUERIES)):
-            found, exact = client.pipeline([(*query, *options), (*query, "TRUTH")])
+            found, exact = client.pipeline((*query, *options), (*query, "TRUTH"))
             hits += len(set(found) & set(exact))
         return hits / (10 * QUERIES)
 

@@ -156,11 +156,11 @@ def test_a_sample_waits_until_earlier_replies_are_written():
 
 def test_discarding_a_large_reply_keeps_errors_and_the_order_of_replies(server):
     with suite.measure.Client(server.port) as client:
-        client.call("RPUSH", "list", *["x" * 1000] * 3000)
+        client("RPUSH", "list", *["x" * 1000] * 3000)
         client.call_and_discard("LRANGE", "list", 0, -1)
         with pytest.raises(client.Error, match="WRONGTYPE"):
             client.call_and_discard("GET", "list")
-        assert client.call("LLEN", "list") == 3000
+        assert client("LLEN", "list") == 3000
 
 
 def test_a_run_resumes_after_a_torn_line_but_not_with_other_settings(tmp_path):
