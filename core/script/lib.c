@@ -30,6 +30,13 @@ void lib_new(lua_State *L, const luaL_Reg *functions, size_t count) {
     }
 }
 
+void lib_wrap(lua_State *L, const char *name, lua_CFunction wrapper) {
+    lua_getfield(L, -1, name);
+    must(lua_iscfunction(L, -1));
+    lua_pushcclosure(L, wrapper, 1);
+    lua_setfield(L, -2, name);
+}
+
 bool lib_try_reserve_stack(lua_State *L, int slots) {
     return lua_gettop(L) + slots <= LIB_SLOTS_MAX && lua_checkstack(L, slots);
 }

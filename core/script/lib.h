@@ -5,6 +5,8 @@
  * the lua_State. */
 #pragma once
 
+#include "core/base/bytes.h"
+
 #include <lauxlib.h>
 #include <lua.h>
 
@@ -18,6 +20,21 @@ int lib_struct_open(lua_State *L);
 
 /* Pushes a new table of `count` functions. */
 void lib_new(lua_State *L, const luaL_Reg *functions, size_t count);
+
+/* Replaces the function `name` of the table on top of the stack with `wrapper`, which can use lib_call_wrapped. */
+void lib_wrap(lua_State *L, const char *name, lua_CFunction wrapper);
+
+/* Calls the function that the running one wraps. It runs in this frame, so that errors name the script's call. */
+static inline int lib_call_wrapped(lua_State *L) {
+    return lua_tocfunction(L, lua_upvalueindex(1))(L);
+}
+
+/* The string or number at `index`, followed by a zero byte. Raises an argument error for other types. */
+static inline struct bytes lib_check_bytes(lua_State *L, int index) {
+    struct bytes text;
+    text.ptr = luaL_checklstring(L, index, &text.len);
+    return text;
+}
 
 /* Lua stack slots that a library function may use, as in Lua 5.1. This also bounds recursion. */
 enum { LIB_SLOTS_MAX = 8000 };

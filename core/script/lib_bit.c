@@ -7,7 +7,7 @@
 #include "core/base/min_max.h"
 #include "core/script/lib.h"
 
-#include <stdint.h>
+#include <inttypes.h>
 #include <string.h>
 
 static uint32_t bit_argument(lua_State *L, int index) {
@@ -33,63 +33,66 @@ static int bit_bnot(lua_State *L) {
     return bit_result(L, ~bit_argument(L, 1));
 }
 
-/* bit.band, bor and bxor read argument 1 and then the others from last to second. The order decides which wrong
- * argument the error names. */
+/* The bits that are set in all arguments, in any of them, and in an odd number of them. */
+struct bit_tally {
+    uint32_t all, any, odd;
+};
+
+/* Reads argument 1 and then the others from last to second. The order decides which wrong argument the error names. */
+static inline struct bit_tally bit_tally(lua_State *L) {
+    struct bit_tally tally = {.all = UINT32_MAX};
+    int index = 1, unread = lua_gettop(L);
+    do {
+        uint32_t bits = bit_argument(L, index);
+        tally = (struct bit_tally){tally.all & bits, tally.any | bits, tally.odd ^ bits};
+        index = unread--;
+    } while (index > 1);
+    return tally;
+}
+
 static int bit_band(lua_State *L) {
-    uint32_t bits = bit_argument(L, 1);
-    for (int i = lua_gettop(L); i > 1; i--)
-        bits &= bit_argument(L, i);
-    return bit_result(L, bits);
+    return bit_result(L, bit_tally(L).all);
 }
 
 static int bit_bor(lua_State *L) {
-    uint32_t bits = bit_argument(L, 1);
-    for (int i = lua_gettop(L); i > 1; i--)
-        bits |= bit_argument(L, i);
-    return bit_result(L, bits);
+    return bit_result(L, bit_tally(L).any);
 }
 
 static int bit_bxor(lua_State *L) {
-    uint32_t bits = bit_argument(L, 1);
-    for (int i = lua_gettop(L); i > 1; i--)
-        bits ^= bit_argument(L, i);
-    return bit_result(L, bits);
+    return bit_result(L, bit_tally(L).odd);
 }
 
-/* The shift count: the low five bits of the argument. */
-static uint32_t bit_distance(lua_State *L) {
-    return bit_argument(L, 2) & 31;
+/* What a shift moves into the vacated bits. */
+enum bit_fill { FILL_ZEROS, FILL_SIGN, FILL_SELF };
+
+/* Every shift and rotation is a funnel shift: 32 bits out of the 64 that the value and its fill form. The distance
+ * is taken modulo 32. */
+static inline int bit_funnel(lua_State *L, bool is_left, enum bit_fill kind) {
+    uint64_t value = bit_argument(L, 1);
+    uint32_t distance = bit_argument(L, 2) % 32;
+    uint64_t fill = kind == FILL_SELF ? value : kind == FILL_SIGN && value > INT32_MAX ? UINT32_MAX : 0;
+    uint64_t window = is_left ? (value << 32 | fill) >> (32 - distance) : (fill << 32 | value) >> distance;
+    return bit_result(L, (uint32_t)window);
 }
 
 static int bit_lshift(lua_State *L) {
-    uint32_t bits = bit_argument(L, 1);
-    return bit_result(L, bits << bit_distance(L));
+    return bit_funnel(L, true, FILL_ZEROS);
 }
 
 static int bit_rshift(lua_State *L) {
-    uint32_t bits = bit_argument(L, 1);
-    return bit_result(L, bits >> bit_distance(L));
+    return bit_funnel(L, false, FILL_ZEROS);
 }
 
 static int bit_arshift(lua_State *L) {
-    uint32_t bits = bit_argument(L, 1);
-    uint32_t distance = bit_distance(L);
-    uint32_t sign = bits >> 31 ? ~(UINT32_MAX >> distance) : 0;
-    return bit_result(L, bits >> distance | sign);
-}
-
-static uint32_t bit_rotate(uint32_t bits, uint32_t left) {
-    return bits << (left & 31) | bits >> (-left & 31);
+    return bit_funnel(L, false, FILL_SIGN);
 }
 
 static int bit_rol(lua_State *L) {
-    uint32_t bits = bit_argument(L, 1);
-    return bit_result(L, bit_rotate(bits, bit_distance(L)));
+    return bit_funnel(L, true, FILL_SELF);
 }
 
 static int bit_ror(lua_State *L) {
-    uint32_t bits = bit_argument(L, 1);
-    return bit_result(L, bit_rotate(bits, -bit_distance(L)));
+    return bit_funnel(L, false, FILL_SELF);
 }
 
 static int bit_bswap(lua_State *L) {
@@ -100,17 +103,15 @@ static int bit_bswap(lua_State *L) {
 static int bit_tohex(lua_State *L) {
     enum { DIGITS_MAX = 8 };
     uint32_t bits = bit_argument(L, 1);
-    uint32_t count = lua_isnone(L, 2) ? DIGITS_MAX : bit_argument(L, 2);
-    const char *digits = "0123456789abcdef";
-    if (count >> 31) {
-        count = -count; /* unsigned; clamped below */
-        digits = "0123456789ABCDEF";
+    int64_t wanted = lua_isnone(L, 2) ? DIGITS_MAX : (int32_t)bit_argument(L, 2);
+    size_t count = (size_t)MIN_OF(imaxabs(wanted), DIGITS_MAX);
+    int ten = wanted < 0 ? 'A' : 'a';
+    char all[DIGITS_MAX];
+    for (int i = 0; i < DIGITS_MAX; i++) {
+        int digit = (int)(bits << 4 * i >> 28);
+        all[i] = (char)(digit < 10 ? '0' + digit : ten + digit - 10);
     }
-    count = MIN_OF(count, (uint32_t)DIGITS_MAX);
-    char text[DIGITS_MAX];
-    for (uint32_t i = count; i > 0; i--, bits >>= 4)
-        text[i - 1] = digits[bits & 15];
-    lua_pushlstring(L, text, count);
+    lua_pushlstring(L, all + DIGITS_MAX - count, count);
     return 1;
 }
 

@@ -36,26 +36,17 @@ static void pack_head(struct lib_buf *to, unsigned char type, uint64_t number, u
     to->len += 1 + width;
 }
 
+/* The types of 1, 2, 4 and 8 bytes have consecutive type bytes, from 0xcc if unsigned and from 0xd0 if signed. */
 static void pack_integer(struct lib_buf *to, int64_t number) {
-    uint64_t bits = (uint64_t)number;
-    if (number >= -32 && number <= 127)
+    if (number >= -32 && number <= 127) {
         lib_buf_put_char(to, (char)number);
-    else if (number >= 0 && number <= UINT8_MAX)
-        pack_head(to, 0xcc, bits, 1);
-    else if (number >= 0 && number <= UINT16_MAX)
-        pack_head(to, 0xcd, bits, 2);
-    else if (number >= 0 && number <= UINT32_MAX)
-        pack_head(to, 0xce, bits, 4);
-    else if (number >= 0)
-        pack_head(to, 0xcf, bits, 8);
-    else if (number >= INT8_MIN)
-        pack_head(to, 0xd0, bits, 1);
-    else if (number >= INT16_MIN)
-        pack_head(to, 0xd1, bits, 2);
-    else if (number >= INT32_MIN)
-        pack_head(to, 0xd2, bits, 4);
-    else
-        pack_head(to, 0xd3, bits, 8);
+        return;
+    }
+    uint64_t significant =
+        number < 0 ? ~(uint64_t)number << 1 : (uint64_t)number; /* with room for the sign */
+    int log2_width = (significant > UINT8_MAX) + (significant > UINT16_MAX) + (significant > UINT32_MAX);
+    pack_head(to, (unsigned char)((number < 0 ? 0xd0 : 0xcc) + log2_width), (uint64_t)number,
+              1U << log2_width);
 }
 
 static void pack_number(struct lib_buf *to, double number) {
@@ -100,24 +91,21 @@ static void pack_length(struct lib_buf *to, const struct pack_length *kind, size
         luaL_error(to->L, "string too long for MessagePack");
 }
 
-/* Counts the pairs of the table on top; true if their keys are exactly 1..n. */
-static bool pack_is_list(lua_State *L, size_t *count_out) {
+static size_t pack_count_pairs(lua_State *L) {
     size_t count = 0;
-    double last = 0;
-    bool is_list = true;
-    lua_pushnil(L);
-    while (lua_next(L, -2)) {
-        lua_pop(L, 1);
+    for (lua_pushnil(L); lua_next(L, -2); lua_pop(L, 1))
         count++;
-        if (!is_list)
-            continue;
-        double key = lua_type(L, -1) == LUA_TNUMBER ? lua_tonumber(L, -1) : 0;
-        is_list = key > 0 && key <= INT_MAX && (double)(int)key == key;
-        if (key > last)
-            last = key;
+    return count;
+}
+
+/* The table on top has `count` pairs. If it has all keys from 1 to `count`, it has no others and is a list. */
+static bool pack_is_list(lua_State *L, size_t count) {
+    bool is_present = true;
+    for (size_t key = count; key > 0 && is_present; key--) {
+        is_present = lua_rawgeti(L, -1, (lua_Integer)key) != LUA_TNIL;
+        lua_pop(L, 1);
     }
-    *count_out = count;
-    return is_list && last == (double)count;
+    return is_present;
 }
 
 /* Writes the value on top of the stack and pops it. */
@@ -138,8 +126,8 @@ static void pack_value(lua_State *L, struct lib_buf *to, int depth) {
             break;
         }
         lib_reserve_stack(L, 3, "too many nested tables");
-        size_t count;
-        if (pack_is_list(L, &count)) {
+        size_t count = pack_count_pairs(L);
+        if (pack_is_list(L, count)) {
             pack_length(to, &pack_array, count);
             for (size_t i = 1; i <= count; i++) {
                 lua_rawgeti(L, -1, (int)i);
@@ -308,21 +296,15 @@ static int unpack_values(lua_State *L, struct bytes *data, lua_Integer limit) {
     return count;
 }
 
-static struct bytes unpack_input(lua_State *L) {
-    size_t len;
-    const char *text = luaL_checklstring(L, 1, &len);
-    return bytes_of(text, len);
-}
-
 /* unpack(data): all values in it. */
 static int cmsgpack_unpack(lua_State *L) {
-    struct bytes data = unpack_input(L);
+    struct bytes data = lib_check_bytes(L, 1);
     return unpack_values(L, &data, INT_MAX);
 }
 
 /* Pushes the next offset (-1 at the end) and up to `limit` values. With both 0 it acts as unpack. */
 static int unpack_some(lua_State *L, lua_Integer limit, lua_Integer offset) {
-    struct bytes data = unpack_input(L);
+    struct bytes data = lib_check_bytes(L, 1);
     if (offset < 0 || limit < 0) /* Redis, too, prints the input's length as the limit */
         return luaL_error(L, "Invalid request to unpack with offset of %d and limit of %d.", (int)offset,
                           (int)data.len);

@@ -10,16 +10,20 @@
  *   x                 a zero byte; nothing when reading
  *   < > !n blank      from here on: little endian, big endian, alignment up to n; nothing
  *
+ * One driver, struct_walk, turns the format into fields and keeps the offset. pack, unpack and size each give it a
+ * function that handles one field.
+ *
  * Bounds are checked as `size <= length - position`, which cannot overflow. Padding is always below 32 bytes. */
 #include "core/base/attr.h"
 #include "core/base/min_max.h"
 #include "core/script/lib.h"
+#include "core/script/lib_buf.h"
 
 #include <ctype.h>
 #include <limits.h>
-#include <math.h>
 #include <stdbool.h>
 #include <stdint.h>
+#include <stdlib.h>
 #include <string.h>
 
 enum {
@@ -27,76 +31,111 @@ enum {
     STRUCT_ALIGN = 8, /* of a lone "!" */
 };
 
-struct struct_layout {
-    bool is_big_endian;
-    size_t align_max;
+enum field_kind {
+    FIELD_NONE, /* a setting, or an unknown option */
+    FIELD_SIGNED,
+    FIELD_UNSIGNED,
+    FIELD_FLOAT,
+    FIELD_FILLER,
+    FIELD_CHARS,
+    FIELD_TERMINATED,
 };
 
-/* Parses the number after an option. */
-static int struct_number(lua_State *L, const char **format, int absent) {
-    if (!isdigit((unsigned char)**format))
-        return absent;
-    int number = 0;
-    for (; isdigit((unsigned char)**format); (*format)++) {
-        if (__builtin_mul_overflow(number, 10, &number) ||
-            __builtin_add_overflow(number, **format - '0', &number))
-            luaL_error(L, "integral size overflow");
-    }
-    return number;
+static const struct {
+    uint8_t kind;  /* enum field_kind */
+    uint8_t bytes; /* unless a number follows */
+    bool takes_number;
+} struct_options[UINT8_MAX + 1] = {
+    ['b'] = {FIELD_SIGNED, 1, false},   ['B'] = {FIELD_UNSIGNED, 1, false},
+    ['h'] = {FIELD_SIGNED, 2, false},   ['H'] = {FIELD_UNSIGNED, 2, false},
+    ['i'] = {FIELD_SIGNED, 4, true},    ['I'] = {FIELD_UNSIGNED, 4, true},
+    ['l'] = {FIELD_SIGNED, 8, false},   ['L'] = {FIELD_UNSIGNED, 8, false},
+    ['T'] = {FIELD_UNSIGNED, 8, false}, ['x'] = {FIELD_FILLER, 1, false},
+    ['f'] = {FIELD_FLOAT, 4, false},    ['d'] = {FIELD_FLOAT, 8, false},
+    ['c'] = {FIELD_CHARS, 1, true},     ['s'] = {FIELD_TERMINATED, 0, false},
+};
+
+struct field {
+    enum field_kind kind;
+    size_t padding; /* the bytes before the field */
+    size_t bytes;   /* 0 if the data decide */
+};
+
+/* The state of one call. */
+struct walk {
+    lua_State *L;
+    const char *format; /* what remains of it */
+    size_t offset;      /* in the packed string: the end of the previous field */
+    size_t align_max;
+    bool is_big_endian;
+    bool skips_unknown_letters;
+    int top; /* pack: the index of the last argument that was used; unpack: that of the last argument */
+    struct bytes packed; /* unpack: the input */
+    struct lib_buf *out; /* pack: the output */
+};
+
+/* ---- the format ---- */
+
+/* Takes the number off the front of the format, if there is one. */
+static int take_number(struct walk *w, int otherwise) {
+    if (!isdigit((unsigned char)*w->format))
+        return otherwise;
+    char *rest;
+    unsigned long long number = strtoull(w->format, &rest, 10);
+    w->format = rest;
+    return number <= INT_MAX ? (int)number : luaL_error(w->L, "integral size overflow");
 }
 
-/* Size of an option's item in bytes; 0 if it is variable or there is no item. */
-static size_t struct_item_size(lua_State *L, char option, const char **format) {
-    switch (option) {
-    case 'b':
-    case 'B':
-    case 'x': return 1;
-    case 'h':
-    case 'H': return 2;
-    case 'l':
-    case 'L':
-    case 'T':
-    case 'd': return 8;
-    case 'f': return 4;
-    case 'c': return (size_t)struct_number(L, format, 1);
-    case 'i':
-    case 'I': {
-        int size = struct_number(L, format, 4);
-        if (size > STRUCT_INT_BYTES_MAX)
-            luaL_error(L, "integral size %d is larger than limit of %d", size, STRUCT_INT_BYTES_MAX);
-        return (size_t)size;
-    }
-    default: return 0;
+/* The field of the option that was just taken off the format. */
+static inline struct field take_field(struct walk *w, uint8_t option) {
+    struct field field = {.kind = (enum field_kind)struct_options[option].kind,
+                          .bytes = struct_options[option].bytes};
+    if (struct_options[option].takes_number)
+        field.bytes = (size_t)take_number(w, (int)field.bytes);
+    if (field.kind == FIELD_CHARS)
+        return field;
+    if (field.bytes > STRUCT_INT_BYTES_MAX)
+        luaL_error(w->L, "integral size %d is larger than limit of %d", (int)field.bytes,
+                   STRUCT_INT_BYTES_MAX);
+    /* For a power of two this is the distance to its next multiple. For other sizes it gives the padding of Redis. */
+    size_t mask = CLAMP(field.bytes, 1, w->align_max) - 1;
+    field.padding = ((~w->offset & mask) + 1) & mask;
+    return field;
+}
+
+static void apply_setting(struct walk *w, uint8_t option) {
+    if (option == '<' || option == '>') {
+        w->is_big_endian = option == '>';
+    } else if (option == '!') {
+        w->align_max = (size_t)take_number(w, STRUCT_ALIGN);
+        if (__builtin_popcountll(w->align_max) != 1)
+            luaL_error(w->L, "alignment %d is not a power of 2", (int)w->align_max);
+    } else if (option != ' ' && !(w->skips_unknown_letters && isalnum(option))) {
+        luaL_argerror(w->L, 1, lua_pushfstring(w->L, "invalid format option '%c'", option));
     }
 }
 
-/* Padding bytes before an item at `position`. */
-static size_t struct_padding(const struct struct_layout *layout, char option, size_t size, size_t position) {
-    if (size == 0 || option == 'c')
-        return 0;
-    size_t align = MIN_OF(size, layout->align_max);
-    return (align - (position & (align - 1))) & (align - 1);
+/* Calls `handle` for each option. It returns the size of the field without the padding. */
+static inline void struct_walk(struct walk *w, size_t (*handle)(struct walk *w, struct field field)) {
+    w->align_max = 1;
+    for (uint8_t option; (option = (uint8_t)*w->format++) != '\0';) {
+        struct field field = take_field(w, option);
+        size_t bytes = handle(w, field);
+        w->offset += field.padding + bytes;
+        if (field.kind == FIELD_NONE)
+            apply_setting(w, option);
+    }
 }
 
-/* Applies an endianness or alignment option. */
-static void struct_control(lua_State *L, char option, const char **format, struct struct_layout *layout) {
-    switch (option) {
-    case ' ': return;
-    case '>': layout->is_big_endian = true; return;
-    case '<': layout->is_big_endian = false; return;
-    case '!': {
-        int align = struct_number(L, format, STRUCT_ALIGN);
-        if (align <= 0 || (align & (align - 1)) != 0)
-            luaL_error(L, "alignment %d is not a power of 2", align);
-        layout->align_max = (size_t)align;
-        return;
-    }
-    default: luaL_argerror(L, 1, lua_pushfstring(L, "invalid format option '%c'", option));
-    }
+/* Where the byte of weight 256^`rank` is in a number of `bytes`. */
+static size_t byte_place(const struct walk *w, size_t rank, size_t bytes) {
+    return w->is_big_endian ? bytes - 1 - rank : rank;
 }
+
+/* ---- pack ---- */
 
 /* Converts to 64 bits. Out-of-range values give the x86-64 result on every CPU. */
-static uint64_t struct_bits(double number) {
+static uint64_t integer_bits(double number) {
     const double limit = 9223372036854775808.0; /* 2^63 */
     if (number >= -limit && number < limit)
         return (uint64_t)(int64_t)number;
@@ -105,188 +144,135 @@ static uint64_t struct_bits(double number) {
     return 1ULL << 63;
 }
 
-/* Bytes beyond the eighth are zero, also for negative numbers. */
-static void struct_put(luaL_Buffer *to, const struct struct_layout *layout, uint64_t bits, size_t size) {
-    char text[STRUCT_INT_BYTES_MAX];
-    for (size_t i = 0; i < size; i++) {
-        text[layout->is_big_endian ? size - 1 - i : i] = (char)(i < 8 ? bits >> (8 * i) : 0);
-    }
-    luaL_addlstring(to, text, size);
+static uint64_t float_bits(double number, size_t bytes) {
+    union {
+        float small;
+        double large;
+        uint32_t small_bits;
+        uint64_t large_bits;
+    } as = {.large = number};
+    if (bytes == sizeof(double))
+        return as.large_bits;
+    as.small = (float)number;
+    return as.small_bits;
 }
 
-static uint64_t struct_get(const struct struct_layout *layout, const char *data, size_t size) {
+static size_t pack_text(struct walk *w, struct field field) {
+    struct bytes text = lib_check_bytes(w->L, ++w->top);
+    if (text.len < field.bytes)
+        luaL_argerror(w->L, w->top + 1, "string too short"); /* Redis reports the next argument */
+    /* A Lua string is followed by a zero byte, which serves as the terminator. */
+    size_t bytes = field.bytes > 0 ? field.bytes : text.len + (field.kind == FIELD_TERMINATED);
+    lib_buf_put(w->out, text.ptr, bytes);
+    return bytes;
+}
+
+/* Padding, fillers and the bytes of an integer beyond the eighth are zero, also for a negative number. */
+static size_t pack_field(struct walk *w, struct field field) {
+    if (field.kind == FIELD_CHARS || field.kind == FIELD_TERMINATED)
+        return pack_text(w, field);
     uint64_t bits = 0;
-    for (size_t i = 0; i < size; i++)
-        bits = bits << 8 | (unsigned char)data[layout->is_big_endian ? i : size - 1 - i];
-    return bits;
-}
-
-static size_t struct_put_string(lua_State *L, luaL_Buffer *to, int index, char option, size_t size) {
-    size_t len;
-    const char *text = luaL_checklstring(L, index, &len);
-    if (size == 0)
-        size = len;
-    luaL_argcheck(L, len >= size, index + 1, "string too short"); /* Redis reports the next argument */
-    luaL_addlstring(to, text, size);
-    if (option == 's') {
-        luaL_addchar(to, '\0');
-        size++;
+    if (field.kind != FIELD_NONE && field.kind != FIELD_FILLER) {
+        double number = luaL_checknumber(w->L, ++w->top);
+        bits = field.kind == FIELD_FLOAT ? float_bits(number, field.bytes) : integer_bits(number);
     }
-    return size;
+    char *place = memset(lib_buf_reserve(w->out, 2 * STRUCT_INT_BYTES_MAX), 0, 2 * STRUCT_INT_BYTES_MAX);
+    for (size_t rank = 0; rank < MIN_OF(field.bytes, sizeof bits); rank++)
+        place[field.padding + byte_place(w, rank, field.bytes)] = (char)(bits >> 8 * rank);
+    w->out->len += field.padding + field.bytes;
+    return field.bytes;
 }
 
 static int struct_pack(lua_State *L) {
-    const char *format = luaL_checkstring(L, 1);
-    struct struct_layout layout = {.align_max = 1};
-    int index = 2;
-    size_t position = 0;
-    luaL_Buffer to;
+    struct lib_buf out;
+    struct walk w = {.L = L, .format = luaL_checkstring(L, 1), .top = 1, .out = &out};
     lua_pushnil(L); /* a missing argument must read as nil, not as the buffer's stack slot */
-    luaL_buffinit(L, &to);
-    while (*format != '\0') {
-        char option = *format++;
-        size_t size = struct_item_size(L, option, &format);
-        size_t padding = struct_padding(&layout, option, size, position);
-        position += padding;
-        for (; padding > 0; padding--)
-            luaL_addchar(&to, '\0');
-        switch (option) {
-        case 'b':
-        case 'B':
-        case 'h':
-        case 'H':
-        case 'l':
-        case 'L':
-        case 'T':
-        case 'i':
-        case 'I': struct_put(&to, &layout, struct_bits(luaL_checknumber(L, index++)), size); break;
-        case 'x': luaL_addchar(&to, '\0'); break;
-        case 'f': {
-            float number = (float)luaL_checknumber(L, index++);
-            uint32_t bits;
-            memcpy(&bits, &number, sizeof bits);
-            struct_put(&to, &layout, bits, size);
-            break;
-        }
-        case 'd': {
-            double number = luaL_checknumber(L, index++);
-            uint64_t bits;
-            memcpy(&bits, &number, sizeof bits);
-            struct_put(&to, &layout, bits, size);
-            break;
-        }
-        case 'c':
-        case 's': size = struct_put_string(L, &to, index++, option, size); break;
-        default: struct_control(L, option, &format, &layout);
-        }
-        position += size;
-    }
-    luaL_pushresult(&to);
+    lib_buf_init(&out, L);
+    struct_walk(&w, pack_field);
+    lib_buf_push(&out);
     return 1;
 }
 
-static void struct_push_integer(lua_State *L, uint64_t bits, size_t size, bool is_signed) {
-    if (!is_signed) {
-        lua_pushnumber(L, (lua_Number)bits);
-        return;
-    }
-    /* The shift's distance is taken modulo 64, as x86-64 does, for sizes beyond 8 and for 0. */
-    uint64_t sign = UINT64_MAX << ((size * 8 - 1) & 63);
-    if (bits & sign)
-        bits |= sign;
-    int64_t number;
-    memcpy(&number, &bits, sizeof number);
-    lua_pushnumber(L, (lua_Number)number);
+/* ---- unpack ---- */
+
+static void need_input(const struct walk *w, size_t bytes) {
+    if (w->offset > w->packed.len || bytes > w->packed.len - w->offset)
+        luaL_argerror(w->L, 2, "data string too short");
 }
 
-/* Pops the previously unpacked value and returns it as the length of a "c0" item. `count` is the number of values
- * unpacked so far, and `left` the number of input bytes that remain. */
-static size_t struct_pop_length(lua_State *L, int count, size_t left) {
-    if (count == 0 || !lua_isnumber(L, -1))
-        luaL_error(L, "format 'c0' needs a previous size");
-    uint64_t length = struct_bits(lua_tonumber(L, -1));
-    lua_pop(L, 1);
-    luaL_argcheck(L, length <= left, 2, "data string too short");
-    return length;
+static void unpack_number(const struct walk *w, struct field field, const char *place) {
+    uint64_t bits = 0;
+    for (size_t rank = 0; rank < MIN_OF(field.bytes, sizeof bits); rank++)
+        bits |= (uint64_t)(uint8_t)place[byte_place(w, rank, field.bytes)] << 8 * rank;
+    /* For sizes beyond 8 and for 0, Redis on x86-64 takes the position of the sign modulo 64. */
+    uint64_t magnitude_max = (1ULL << (8 * field.bytes - 1) % 64) - 1;
+    if (field.kind == FIELD_FLOAT)
+        lib_push_float(w->L, bits, field.bytes == sizeof(double));
+    else if (field.kind == FIELD_SIGNED && bits > magnitude_max)
+        lua_pushnumber(w->L, (lua_Number)(int64_t)(bits | ~magnitude_max));
+    else
+        lua_pushnumber(w->L, (lua_Number)bits);
 }
 
+/* Pops the previous result and returns it as the length of a "c0" field. */
+static size_t pop_length(const struct walk *w) {
+    int is_number = false;
+    lua_Number length = lua_gettop(w->L) > w->top ? lua_tonumberx(w->L, -1, &is_number) : 0;
+    if (!is_number)
+        luaL_error(w->L, "format 'c0' needs a previous size");
+    lua_pop(w->L, 1);
+    return integer_bits(length);
+}
+
+/* Pushes the text at the current offset. Text is never padded. */
+static size_t unpack_text(const struct walk *w, struct field field) {
+    const char *text = w->packed.ptr + w->offset;
+    size_t available = w->packed.len - w->offset;
+    bool is_terminated = field.kind == FIELD_TERMINATED;
+    size_t len = is_terminated ? strnlen(text, available) : field.bytes > 0 ? field.bytes : pop_length(w);
+    if (is_terminated && len == available)
+        luaL_error(w->L, "unfinished string in data");
+    need_input(w, len);
+    lua_pushlstring(w->L, text, len);
+    return len + is_terminated;
+}
+
+static size_t unpack_field(struct walk *w, struct field field) {
+    need_input(w, field.padding + field.bytes);
+    lib_reserve_stack(w->L, 2, "too many results");
+    if (field.kind == FIELD_CHARS || field.kind == FIELD_TERMINATED)
+        return unpack_text(w, field);
+    if (field.kind != FIELD_NONE && field.kind != FIELD_FILLER)
+        unpack_number(w, field, w->packed.ptr + w->offset + field.padding);
+    return field.bytes;
+}
+
+/* Returns the values and then the position after them. */
 static int struct_unpack(lua_State *L) {
-    const char *format = luaL_checkstring(L, 1);
-    size_t len;
-    const char *data = luaL_checklstring(L, 2, &len);
-    lua_Integer first = luaL_optinteger(L, 3, 1);
-    luaL_argcheck(L, first != 0, 3, "offset must be 1 or greater");
-    size_t position = (size_t)first - 1; /* the loop checks the bounds before each item */
-    int count = 0;
-    struct struct_layout layout = {.align_max = 1};
-    while (*format != '\0') {
-        char option = *format++;
-        size_t size = struct_item_size(L, option, &format);
-        size_t padding = struct_padding(&layout, option, size, position);
-        luaL_argcheck(L, position <= len && padding <= len - position && size <= len - position - padding, 2,
-                      "data string too short");
-        position += padding;
-        lib_reserve_stack(L, 2, "too many results");
-        switch (option) {
-        case 'b':
-        case 'B':
-        case 'h':
-        case 'H':
-        case 'l':
-        case 'L':
-        case 'T':
-        case 'i':
-        case 'I':
-            struct_push_integer(L, struct_get(&layout, data + position, size), size,
-                                islower((unsigned char)option));
-            count++;
-            break;
-        case 'x': break;
-        case 'f':
-        case 'd':
-            lib_push_float(L, struct_get(&layout, data + position, size), size == sizeof(double));
-            count++;
-            break;
-        case 'c':
-            if (size == 0) {
-                size = struct_pop_length(L, count, len - position);
-                count--;
-            }
-            lua_pushlstring(L, data + position, size);
-            count++;
-            break;
-        case 's': {
-            const char *end = memchr(data + position, '\0', len - position);
-            if (!end)
-                return luaL_error(L, "unfinished string in data");
-            size = (size_t)(end - (data + position));
-            lua_pushlstring(L, data + position, size++);
-            count++;
-            break;
-        }
-        default: struct_control(L, option, &format, &layout);
-        }
-        position += size;
-    }
-    lua_pushinteger(L, (lua_Integer)(position + 1));
-    return count + 1;
+    struct walk w = {.L = L, .format = luaL_checkstring(L, 1), .top = lua_gettop(L)};
+    w.packed = lib_check_bytes(L, 2);
+    w.offset = (size_t)luaL_optinteger(L, 3, 1) - 1;
+    luaL_argcheck(L, w.offset != SIZE_MAX, 3, "offset must be 1 or greater");
+    struct_walk(&w, unpack_field);
+    lua_pushinteger(L, (lua_Integer)(w.offset + 1));
+    return lua_gettop(L) - w.top;
+}
+
+/* ---- size ---- */
+
+static size_t measure_field(struct walk *w, struct field field) {
+    if (field.bytes == 0 && (field.kind == FIELD_CHARS || field.kind == FIELD_TERMINATED))
+        luaL_argerror(
+            w->L, 1,
+            lua_pushfstring(w->L, "option '%s' has no fixed size", field.kind == FIELD_CHARS ? "c0" : "s"));
+    return field.bytes;
 }
 
 static int struct_size(lua_State *L) {
-    const char *format = luaL_checkstring(L, 1);
-    size_t position = 0;
-    struct struct_layout layout = {.align_max = 1};
-    while (*format != '\0') {
-        char option = *format++;
-        size_t size = struct_item_size(L, option, &format);
-        position += struct_padding(&layout, option, size, position);
-        luaL_argcheck(L, option != 's', 1, "option 's' has no fixed size");
-        luaL_argcheck(L, option != 'c' || size != 0, 1, "option 'c0' has no fixed size");
-        if (!isalnum((unsigned char)option)) /* unknown letters pass here, as in Redis */
-            struct_control(L, option, &format, &layout);
-        position += size;
-    }
-    lua_pushinteger(L, (lua_Integer)position);
+    struct walk w = {
+        .L = L, .format = luaL_checkstring(L, 1), .skips_unknown_letters = true}; /* as in Redis */
+    struct_walk(&w, measure_field);
+    lua_pushinteger(L, (lua_Integer)w.offset);
     return 1;
 }
 

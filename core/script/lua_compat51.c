@@ -1,17 +1,17 @@
 /* lua_compat51.c: Lua 5.1 versions of base, coroutine and table functions.
  *
- * List functions use raw access and ignore metamethods, and positions are C ints, as in 5.1.
- *
- * base_error and table_maxn follow lbaselib.c and ltablib.c of Lua 5.1.5: Copyright (C) 1994-2012 Lua.org, PUC-Rio,
- * under the MIT license (https://www.lua.org/license.html). */
+ * Where Lua 5.4 has a similar function, a wrapper adapts the arguments and calls it. List functions use raw access and
+ * ignore metamethods, and positions are C ints, as in 5.1. */
 #include "core/script/lua_compat51.h"
 
 #include "core/base/attr.h"
 #include "core/base/min_max.h"
+#include "core/script/lib.h"
 #include "core/script/lua_readonly.h"
 #include "core/script/lua_translate.h"
 
 #include <lauxlib.h>
+#include <math.h>
 #include <stdbool.h>
 #include <stdlib.h>
 #include <string.h>
@@ -36,27 +36,17 @@ static void compat_poll_hook(lua_State *L, lua_Integer iteration) {
         lua_compat51_run_hook(L);
 }
 
-/* Calls the Lua 5.4 function in the first upvalue within this frame, so that errors name the script's call. */
-static int compat_original(lua_State *L) {
-    return lua_tocfunction(L, lua_upvalueindex(1))(L);
-}
-
 /* ---- globals ---- */
 
-/* Results of load and loadstring: the function, or nil and a message. */
-static int compat_loaded(lua_State *L, int status) {
-    if (status == LUA_OK)
-        return 1;
+/* Compiles `text` and returns the results of load and loadstring: the function, or nil and a message. */
+static int load_text(lua_State *L, struct bytes text, const char *name) {
     lua_pushnil(L);
-    lua_insert(L, -2);
-    return 2;
+    return lua_translate_compile(L, text, name) == LUA_OK ? 1 : 2;
 }
 
 static int base_loadstring(lua_State *L) {
-    size_t len;
-    const char *text = luaL_checklstring(L, 1, &len);
-    const char *name = luaL_optstring(L, 2, text);
-    return compat_loaded(L, lua_translate_compile(L, bytes_of(text, len), name));
+    struct bytes text = lib_check_bytes(L, 1);
+    return load_text(L, text, luaL_optstring(L, 2, text.ptr));
 }
 
 /* Calls the reader function of `load` (argument 1) until it has no more pieces, and returns them as one string. */
@@ -85,12 +75,10 @@ static int load_read(lua_State *L) {
 static int base_load(lua_State *L) {
     const char *name = luaL_optstring(L, 2, "=(load)");
     luaL_checktype(L, 1, LUA_TFUNCTION);
+    lua_pushnil(L); /* the first result if the reader fails */
     lua_pushcfunction(L, load_read);
     lua_pushvalue(L, 1);
-    int status = lua_pcall(L, 1, 1, 0);
-    if (status == LUA_OK)
-        status = lua_translate_compile(L, bytes_of(lua_tostring(L, -1), lua_rawlen(L, -1)), name);
-    return compat_loaded(L, status);
+    return lua_pcall(L, 1, 1, 0) == LUA_OK ? load_text(L, lib_check_bytes(L, -1), name) : 2;
 }
 
 /* A __tostring metamethod may return any type. */
@@ -109,36 +97,39 @@ static int base_tostring(lua_State *L) {
     return 1;
 }
 
+/* The index is a C int. */
 static int base_select(lua_State *L) {
-    int count = lua_gettop(L) - 1;
-    if (lua_type(L, 1) == LUA_TSTRING && *lua_tostring(L, 1) == '#') {
-        lua_pushinteger(L, count);
-        return 1;
+    lua_Number index = lua_tonumber(L, 1);
+    if (UNLIKELY(!(fabs(index) <= INT32_MAX))) {
+        lua_pushinteger(L, (int)luaL_checkinteger(L, 1));
+        lua_replace(L, 1);
     }
-    int first = (int)luaL_checkinteger(L, 1);
-    luaL_argcheck(L, first != 0 && first >= -count, 1, "index out of range");
-    return first < 0 ? -first : first > count ? 0 : count - first + 1;
+    return lib_call_wrapped(L);
 }
 
+/* The message must be a string or a number, and gets the source location. */
 static int base_assert(lua_State *L) {
-    luaL_checkany(L, 1);
-    if (lua_toboolean(L, 1))
-        return lua_gettop(L);
-    return luaL_error(L, "%s", luaL_optstring(L, 2, "assertion failed!"));
+    bool has_failed = !lua_toboolean(L, 1) && !lua_isnone(L, 1);
+    return has_failed ? luaL_error(L, "%s", luaL_optstring(L, 2, "assertion failed!")) : lib_call_wrapped(L);
 }
 
-/* Unlike 5.4, also prefixes a number with the source location. */
+/* Lua 5.4 adds the source location only to a string, so a number that needs one is converted first. */
 static int base_error(lua_State *L) {
-    int level = (int)luaL_optinteger(L, 2, 1);
-    lua_settop(L, 1);
-    if (lua_isstring(L, 1) && level > 0) {
-        luaL_where(L, level);
-        lua_pushvalue(L, 1);
-        lua_concat(L, 2);
-    }
-    return lua_error(L);
+    if (lua_type(L, 1) == LUA_TNUMBER && (int)luaL_optinteger(L, 2, 1) > 0)
+        lua_tostring(L, 1);
+    return lib_call_wrapped(L);
 }
 
+/* pairs and ipairs, which ignore metamethods. The upvalues are the iterator and the first control value. */
+static int base_iterate(lua_State *L) {
+    static const int results[] = {lua_upvalueindex(1), 1, lua_upvalueindex(2)};
+    luaL_checktype(L, 1, LUA_TTABLE);
+    for (size_t i = 0; i < COUNT_OF(results); i++)
+        lua_pushvalue(L, results[i]);
+    return COUNT_OF(results);
+}
+
+/* The iterator of ipairs. */
 static int ipairs_next(lua_State *L) {
     lua_Integer i = luaL_checkinteger(L, 2) + 1;
     luaL_checktype(L, 1, LUA_TTABLE);
@@ -146,34 +137,27 @@ static int ipairs_next(lua_State *L) {
     return lua_rawgeti(L, 1, i) == LUA_TNIL ? 0 : 2;
 }
 
-static int base_ipairs(lua_State *L) {
-    luaL_checktype(L, 1, LUA_TTABLE);
-    lua_pushcfunction(L, ipairs_next);
-    lua_pushvalue(L, 1);
-    lua_pushinteger(L, 0);
-    return 3;
+/* Pushes the value of `text` in `base`, or nil. The syntax is that of strtoul, so a sign and "0x" are accepted. */
+static void push_in_base(lua_State *L, const char *text, int base) {
+    char *rest;
+    lua_pushnumber(L, (lua_Number)strtoul(text, &rest, base));
+    if (rest == text || strspn(rest, " \f\n\r\t\v") != strlen(rest))
+        lua_pushnil(L);
 }
 
-/* Bases other than ten follow strtoul: a sign and "0x" are accepted. */
+/* Base 10 is the same as no base: fractions and exponents are accepted. */
 static int base_tonumber(lua_State *L) {
     enum { BASE_MIN = 2, BASE_MAX = 36, BASE_USUAL = 10 };
-    int base = (int)luaL_optinteger(L, 2, BASE_USUAL);
+    if (lua_isnoneornil(L, 2))
+        return lib_call_wrapped(L);
+    int base = (int)luaL_checkinteger(L, 2);
     if (base == BASE_USUAL) {
-        luaL_checkany(L, 1);
-        int is_number;
-        lua_pushnumber(L, lua_tonumberx(L, 1, &is_number));
-        if (!is_number)
-            lua_pushnil(L);
-        return 1;
+        lua_settop(L, 1);
+        return lib_call_wrapped(L);
     }
     const char *text = luaL_checkstring(L, 1);
     luaL_argcheck(L, base >= BASE_MIN && base <= BASE_MAX, 2, "base out of range");
-    char *end;
-    unsigned long number = strtoul(text, &end, base);
-    if (end != text && end[strspn(end, " \f\n\r\t\v")] == '\0')
-        lua_pushnumber(L, (lua_Number)number);
-    else
-        lua_pushnil(L);
+    push_in_base(L, text, base);
     return 1;
 }
 
@@ -193,14 +177,14 @@ static int coroutine_running(lua_State *L) {
 static int coroutine_new(lua_State *L) {
     lua_compat51_note_call(L);
     luaL_argcheck(L, lua_isfunction(L, 1) && !lua_iscfunction(L, 1), 1, "Lua function expected");
-    return compat_original(L);
+    return lib_call_wrapped(L);
 }
 
 static int coroutine_resume(lua_State *L) {
     lua_State *coroutine = lua_tothread(L, 1);
     lua_Debug frame;
     if (!coroutine || lua_status(coroutine) != LUA_OK || !lua_getstack(coroutine, 0, &frame))
-        return compat_original(L);
+        return lib_call_wrapped(L);
     lua_pushboolean(L, false);
     lua_pushfstring(L, "cannot resume %s coroutine", coroutine == L ? "running" : "normal");
     return 2;
@@ -214,62 +198,93 @@ static void table_check(lua_State *L) {
         lua_readonly_raise(L);
 }
 
+static lua_Integer list_length(lua_State *L) {
+    return (lua_Integer)lua_rawlen(L, 1);
+}
+
+/* Positions in the list at index 1. */
+struct list_range {
+    lua_Integer first, count;
+};
+
+/* The range that two optional arguments give, from `index` on. The default is the whole list. */
+static struct list_range list_check_range(lua_State *L, int index) {
+    luaL_checktype(L, 1, LUA_TTABLE);
+    lua_Integer first = (int)luaL_optinteger(L, index, 1);
+    lua_Integer last = (int)luaL_optinteger(L, index + 1, list_length(L));
+    return (struct list_range){first, MAX_OF(last - first + 1, 0)};
+}
+
+/* Treats position `gap` as free and moves it to `target`, by shifting the elements between them. Then pops a value
+ * into it. */
+static void list_fill_gap(lua_State *L, lua_Integer gap, lua_Integer target) {
+    for (int step = gap < target ? 1 : -1; gap != target; gap += step) {
+        compat_poll_hook(L, gap);
+        lua_rawgeti(L, 1, gap + step);
+        lua_rawseti(L, 1, gap);
+    }
+    lua_rawseti(L, 1, target);
+}
+
 /* As in 5.1, the position may be outside the list. */
 static int table_insert(lua_State *L) {
     table_check(L);
-    lua_Integer end = (lua_Integer)lua_rawlen(L, 1) + 1;
-    lua_Integer at = end;
-    if (lua_gettop(L) == 3) {
-        at = (int)luaL_checkinteger(L, 2);
-        end = MAX_OF(at, end);
-    } else if (lua_gettop(L) != 2) {
+    int count = lua_gettop(L);
+    if (count < 2 || count > 3)
         return luaL_error(L, "wrong number of arguments to 'insert'");
-    }
-    for (; end > at; end--) {
-        compat_poll_hook(L, end);
-        lua_rawgeti(L, 1, end - 1);
-        lua_rawseti(L, 1, end);
-    }
-    lua_rawseti(L, 1, at);
+    lua_Integer unused = list_length(L) + 1;
+    lua_Integer target = count == 3 ? (int)luaL_checkinteger(L, 2) : unused;
+    list_fill_gap(L, MAX_OF(unused, target), target);
     return 0;
 }
 
 static int table_remove(lua_State *L) {
     table_check(L);
-    lua_Integer end = (lua_Integer)lua_rawlen(L, 1);
-    lua_Integer at = (int)luaL_optinteger(L, 2, end);
-    if (at < 1 || at > end)
-        return 0;
-    lua_rawgeti(L, 1, at);
-    for (; at < end; at++) {
-        compat_poll_hook(L, at);
-        lua_rawgeti(L, 1, at + 1);
-        lua_rawseti(L, 1, at);
+    lua_Integer length = list_length(L);
+    lua_Integer gap = (int)luaL_optinteger(L, 2, length);
+    bool is_in_list = gap >= 1 && gap <= length;
+    if (is_in_list) {
+        lua_rawgeti(L, 1, gap);
+        lua_pushnil(L);
+        list_fill_gap(L, gap, length);
     }
-    lua_pushnil(L);
-    lua_rawseti(L, 1, end);
-    return 1;
+    return is_in_list;
 }
 
+/* Replaces the list with a copy of `range` that has no metatable. The copy ends at the first nil. */
+static void list_replace_with_copy(lua_State *L, struct list_range range) {
+    lua_newtable(L);
+    int copy = lua_gettop(L);
+    for (lua_Integer i = 0; i < range.count && lua_rawgeti(L, 1, range.first + i) != LUA_TNIL; i++)
+        lua_rawseti(L, copy, range.first + i);
+    lua_copy(L, copy, 1);
+}
+
+/* The separator is checked before the list. Lua 5.4 would use metamethods, so it gets a list without them. */
 static int table_concat(lua_State *L) {
-    size_t between_len;
-    const char *between = luaL_optlstring(L, 2, "", &between_len);
-    luaL_checktype(L, 1, LUA_TTABLE);
-    lua_Integer first = (int)luaL_optinteger(L, 3, 1);
-    lua_Integer last = lua_isnoneornil(L, 4) ? (lua_Integer)lua_rawlen(L, 1) : (int)luaL_checkinteger(L, 4);
-    luaL_Buffer b;
-    luaL_buffinit(L, &b);
-    for (lua_Integer i = first; i <= last; i++) {
-        int type = lua_rawgeti(L, 1, i);
-        if (type != LUA_TSTRING && type != LUA_TNUMBER)
-            return luaL_error(L, "invalid value (%s) at index %d in table for 'concat'",
-                              lua_typename(L, type), (int)i);
-        luaL_addvalue(&b);
-        if (i != last)
-            luaL_addlstring(&b, between, between_len);
+    (void)luaL_optstring(L, 2, NULL);
+    if (lua_gettop(L) <= 2 && lua_istable(L, 1)) { /* the usual call needs no adapting */
+        if (!lua_getmetatable(L, 1))
+            return lib_call_wrapped(L);
+        lua_pop(L, 1);
     }
-    luaL_pushresult(&b);
-    return 1;
+    struct list_range range = list_check_range(L, 3);
+    lua_settop(L, 2);
+    if (lua_getmetatable(L, 1))
+        list_replace_with_copy(L, range);
+    lua_settop(L, 2);
+    lua_pushinteger(L, range.first);
+    lua_pushinteger(L, range.first + range.count - 1);
+    return lib_call_wrapped(L);
+}
+
+static int base_unpack(lua_State *L) {
+    struct list_range range = list_check_range(L, 2);
+    if (range.count >= LIB_SLOTS_MAX || !lua_checkstack(L, (int)range.count))
+        return luaL_error(L, "too many results to unpack");
+    for (lua_Integer i = 0; i < range.count; i++)
+        lua_rawgeti(L, 1, range.first + i);
+    return (int)range.count;
 }
 
 /* An order function for table.sort that lets the hook run. Its upvalue is the script's own order function, or nil. */
@@ -308,8 +323,8 @@ static int table_sort(lua_State *L) {
     if (lua_isnil(L, 2) ? !sort_is_short(L) : lua_iscfunction(L, 2))
         lua_pushcclosure(L, sort_compare, 1);
     if (!lua_getmetatable(L, 1))
-        return compat_original(L);
-    lua_Integer count = (lua_Integer)lua_rawlen(L, 1);
+        return lib_call_wrapped(L);
+    lua_Integer count = list_length(L);
     luaL_argcheck(L, count < INT32_MAX, 1, "array too big");
     lua_createtable(L, (int)count, 0);
     lua_replace(L, 3);
@@ -330,7 +345,7 @@ static int table_sort(lua_State *L) {
 
 static int table_getn(lua_State *L) {
     luaL_checktype(L, 1, LUA_TTABLE);
-    lua_pushinteger(L, (lua_Integer)lua_rawlen(L, 1));
+    lua_pushinteger(L, list_length(L));
     return 1;
 }
 
@@ -339,58 +354,65 @@ static int table_setn(lua_State *L) {
     return luaL_error(L, "'setn' is obsolete");
 }
 
-static int table_maxn(lua_State *L) {
-    lua_Number max = 0;
-    luaL_checktype(L, 1, LUA_TTABLE);
-    lua_pushnil(L);
-    while (lua_next(L, 1)) {
-        lua_pop(L, 1);
-        if (lua_type(L, -1) == LUA_TNUMBER && lua_tonumber(L, -1) > max)
-            max = lua_tonumber(L, -1);
+/* The stack during a traversal. WALK_STATE belongs to the visitor. */
+enum { WALK_TABLE = 1, WALK_STATE, WALK_KEY, WALK_VALUE };
+
+/* Calls `visit` for each entry of the table, or only for the positions of its list, until it returns true. Returns
+ * whether it did. */
+static bool table_walk(lua_State *L, bool is_list, bool (*visit)(lua_State *L)) {
+    lua_Integer length = is_list ? list_length(L) : 0;
+    lua_settop(L, WALK_STATE);
+    for (lua_Integer position = 1;; position++) {
+        lua_settop(L, WALK_KEY); /* the previous key, or nil at first */
+        if (is_list ? position > length : !lua_next(L, WALK_TABLE))
+            return false;
+        if (is_list) {
+            lua_pushinteger(L, position);
+            lua_replace(L, WALK_KEY);
+            lua_rawgeti(L, WALK_TABLE, position);
+        }
+        if (visit(L))
+            return true;
     }
-    lua_pushnumber(L, max);
-    return 1;
 }
 
-/* Calls the function at index 2 with key and value; true if the result is not nil. */
-static bool table_visit(lua_State *L, int key, int value) {
-    lua_compat51_note_call(L);
-    lua_pushvalue(L, 2);
-    lua_pushvalue(L, key);
-    lua_pushvalue(L, value);
-    lua_call(L, 2, 1);
-    if (!lua_isnil(L, -1))
-        return true;
-    lua_pop(L, 1);
+/* The state is the greatest numeric key so far. */
+static bool visit_keep_greatest(lua_State *L) {
+    if (lua_type(L, WALK_KEY) == LUA_TNUMBER && lua_compare(L, WALK_STATE, WALK_KEY, LUA_OPLT))
+        lua_copy(L, WALK_KEY, WALK_STATE);
     return false;
 }
 
+/* The state is the script's function. A result other than nil ends the traversal and stays on top of the stack. */
+static bool visit_call(lua_State *L) {
+    lua_compat51_note_call(L);
+    for (int slot = WALK_STATE; slot <= WALK_VALUE; slot++)
+        lua_pushvalue(L, slot);
+    lua_call(L, 2, 1);
+    return !lua_isnil(L, -1);
+}
+
+static int table_maxn(lua_State *L) {
+    luaL_checktype(L, WALK_TABLE, LUA_TTABLE);
+    lua_pushnumber(L, 0);
+    lua_insert(L, WALK_STATE);
+    table_walk(L, false, visit_keep_greatest);
+    lua_settop(L, WALK_STATE);
+    return 1;
+}
+
+static int table_call_for_each(lua_State *L, bool is_list) {
+    luaL_checktype(L, WALK_TABLE, LUA_TTABLE);
+    luaL_checktype(L, WALK_STATE, LUA_TFUNCTION);
+    return table_walk(L, is_list, visit_call) ? 1 : 0;
+}
+
 static int table_foreach(lua_State *L) {
-    luaL_checktype(L, 1, LUA_TTABLE);
-    luaL_checktype(L, 2, LUA_TFUNCTION);
-    lua_settop(L, 2);
-    lua_pushnil(L);
-    while (lua_next(L, 1)) {
-        if (table_visit(L, 3, 4))
-            return 1;
-        lua_pop(L, 1);
-    }
-    return 0;
+    return table_call_for_each(L, false);
 }
 
 static int table_foreachi(lua_State *L) {
-    luaL_checktype(L, 1, LUA_TTABLE);
-    luaL_checktype(L, 2, LUA_TFUNCTION);
-    lua_settop(L, 2);
-    lua_Integer count = (lua_Integer)lua_rawlen(L, 1);
-    for (lua_Integer i = 1; i <= count; i++) {
-        lua_pushinteger(L, i);
-        lua_rawgeti(L, 1, i);
-        if (table_visit(L, 3, 4))
-            return 1;
-        lua_settop(L, 2);
-    }
-    return 0;
+    return table_call_for_each(L, true);
 }
 
 /* ---- installation ---- */
@@ -399,30 +421,30 @@ static const struct {
     const char *library; /* NULL: a global */
     const char *name;
     lua_CFunction function;
-    const char *wraps; /* name of the Lua 5.4 function that `function` gets as its upvalue, or NULL */
+    bool is_wrapper; /* of the Lua 5.4 function with the same name */
 } compat_rows[] = {
-    {NULL, "assert", base_assert, NULL},
-    {NULL, "error", base_error, NULL},
-    {NULL, "ipairs", base_ipairs, NULL},
-    {NULL, "load", base_load, NULL},
-    {NULL, "loadstring", base_loadstring, NULL},
-    {NULL, "tonumber", base_tonumber, NULL},
-    {NULL, "tostring", base_tostring, NULL},
-    {NULL, "select", base_select, NULL},
-    {NULL, "gcinfo", base_gcinfo, NULL},
-    {"coroutine", "create", coroutine_new, "create"},
-    {"coroutine", "wrap", coroutine_new, "wrap"},
-    {"coroutine", "resume", coroutine_resume, "resume"},
-    {"coroutine", "running", coroutine_running, NULL},
-    {"table", "insert", table_insert, NULL},
-    {"table", "remove", table_remove, NULL},
-    {"table", "concat", table_concat, NULL},
-    {"table", "sort", table_sort, "sort"},
-    {"table", "getn", table_getn, NULL},
-    {"table", "setn", table_setn, NULL},
-    {"table", "maxn", table_maxn, NULL},
-    {"table", "foreach", table_foreach, NULL},
-    {"table", "foreachi", table_foreachi, NULL},
+    {NULL, "assert", base_assert, true},
+    {NULL, "error", base_error, true},
+    {NULL, "unpack", base_unpack, false},
+    {NULL, "load", base_load, false},
+    {NULL, "loadstring", base_loadstring, false},
+    {NULL, "tonumber", base_tonumber, true},
+    {NULL, "tostring", base_tostring, false},
+    {NULL, "select", base_select, true},
+    {NULL, "gcinfo", base_gcinfo, false},
+    {"coroutine", "create", coroutine_new, true},
+    {"coroutine", "wrap", coroutine_new, true},
+    {"coroutine", "resume", coroutine_resume, true},
+    {"coroutine", "running", coroutine_running, false},
+    {"table", "insert", table_insert, false},
+    {"table", "remove", table_remove, false},
+    {"table", "concat", table_concat, true},
+    {"table", "sort", table_sort, true},
+    {"table", "getn", table_getn, false},
+    {"table", "setn", table_setn, false},
+    {"table", "maxn", table_maxn, false},
+    {"table", "foreach", table_foreach, false},
+    {"table", "foreachi", table_foreachi, false},
 };
 
 void lua_compat51_open(lua_State *L) {
@@ -432,12 +454,22 @@ void lua_compat51_open(lua_State *L) {
             lua_getfield(L, globals, compat_rows[i].library);
         else
             lua_pushvalue(L, globals);
-        if (compat_rows[i].wraps)
-            lua_getfield(L, -1, compat_rows[i].wraps);
-        lua_pushcclosure(L, compat_rows[i].function, compat_rows[i].wraps ? 1 : 0);
-        lua_setfield(L, -2, compat_rows[i].name);
+        if (compat_rows[i].is_wrapper) {
+            lib_wrap(L, compat_rows[i].name, compat_rows[i].function);
+        } else {
+            lua_pushcfunction(L, compat_rows[i].function);
+            lua_setfield(L, -2, compat_rows[i].name);
+        }
         lua_settop(L, globals);
     }
+    lua_getfield(L, globals, "next");
+    lua_pushnil(L);
+    lua_pushcclosure(L, base_iterate, 2);
+    lua_setfield(L, globals, "pairs");
+    lua_pushcfunction(L, ipairs_next);
+    lua_pushinteger(L, 0);
+    lua_pushcclosure(L, base_iterate, 2);
+    lua_setfield(L, globals, "ipairs");
     lua_pushliteral(L, "Lua 5.1");
     lua_setfield(L, globals, "_VERSION");
 }

@@ -3,7 +3,8 @@
 
 #include <lua.h>
 
-/* Installs the 5.1 base, coroutine and table functions in the globals table on top of the stack, without popping it. */
+/* Installs the 5.1 base, coroutine and table functions in the globals table on top of the stack, without popping it.
+ * `pairs` returns the function `next` that the table has now. */
 void lua_compat51_open(lua_State *L);
 
 /* Runs the count hook, which may raise an error to abort the script. Long-running C functions call this

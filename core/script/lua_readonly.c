@@ -21,6 +21,7 @@
 #include "core/script/lua_readonly.h"
 
 #include "core/base/attr.h"
+#include "core/script/lib.h"
 
 #include <lauxlib.h>
 #include <stddef.h>
@@ -114,7 +115,7 @@ void lua_readonly_wrap(lua_State *L) {
     lua_replace(L, real);
 }
 
-/* ---- functions that bypass metatables ---- */
+/* ---- wrappers of Lua's functions that bypass metatables ---- */
 
 /* Replaces a view at `index` with its real table. */
 static bool readonly_unwrap_in_place(lua_State *L, int index) {
@@ -124,31 +125,10 @@ static bool readonly_unwrap_in_place(lua_State *L, int index) {
     return true;
 }
 
-static int readonly_next(lua_State *L) {
-    luaL_checktype(L, 1, LUA_TTABLE);
-    lua_settop(L, 2);
+/* next and rawget. */
+static int readonly_read(lua_State *L) {
     readonly_unwrap_in_place(L, 1);
-    if (lua_next(L, 1))
-        return 2;
-    lua_pushnil(L);
-    return 1;
-}
-
-static int readonly_pairs(lua_State *L) {
-    luaL_checktype(L, 1, LUA_TTABLE);
-    lua_pushcfunction(L, readonly_next);
-    lua_pushvalue(L, 1); /* I2 */
-    lua_pushnil(L);
-    return 3;
-}
-
-static int readonly_rawget(lua_State *L) {
-    luaL_checktype(L, 1, LUA_TTABLE);
-    luaL_checkany(L, 2);
-    lua_settop(L, 2);
-    readonly_unwrap_in_place(L, 1);
-    lua_rawget(L, 1);
-    return 1;
+    return lib_call_wrapped(L);
 }
 
 int lua_readonly_raise(lua_State *L) {
@@ -156,44 +136,27 @@ int lua_readonly_raise(lua_State *L) {
     return lua_error(L);
 }
 
+/* A missing argument is reported before a write to a view. */
 static int readonly_rawset(lua_State *L) {
-    luaL_checktype(L, 1, LUA_TTABLE);
-    luaL_checkany(L, 2);
-    luaL_checkany(L, 3);
-    lua_settop(L, 3);
-    if (lua_readonly_unwrap(L, 1))
-        return lua_readonly_raise(L);
-    lua_rawset(L, 1);
-    return 1;
+    return lua_gettop(L) >= 3 && lua_readonly_unwrap(L, 1) ? lua_readonly_raise(L) : lib_call_wrapped(L);
 }
 
 static int readonly_getmetatable(lua_State *L) {
-    luaL_checkany(L, 1);
-    bool is_shared = lua_type(L, 1) != LUA_TTABLE || readonly_unwrap_in_place(L, 1);
-    if (!lua_getmetatable(L, 1)) {
-        lua_pushnil(L);
-        return 1;
-    }
-    lua_pushliteral(L, "__metatable");
-    lua_rawget(L, -2);
-    if (!lua_isnil(L, -1))
-        return 1;
-    lua_pop(L, 1);
-    if (is_shared) /* shared by all scripts, like the string metatable */
-        lua_readonly_wrap(L);
+    bool is_shared = !lua_istable(L, 1) || readonly_unwrap_in_place(L, 1);
+    lib_call_wrapped(L);
+    if (is_shared && lua_istable(L, -1)) /* shared by all scripts, like the string metatable */
+        lua_readonly_wrap(L);            /* I2 */
     return 1;
 }
 
 /* Hides __gc while the metatable is set, so that Lua registers no finalizer. Script code must run only during
  * its own call, and Lua 5.1 has no finalizers for tables. */
-static void readonly_set_without_finalizer(lua_State *L) {
+static int readonly_set_without_finalizer(lua_State *L) {
+    lua_settop(L, 2);
     lua_pushliteral(L, "__gc");
     lua_pushvalue(L, -1);
-    if (lua_rawget(L, 2) == LUA_TNIL) {
-        lua_settop(L, 2);
-        lua_setmetatable(L, 1);
-        return;
-    }
+    if (lua_rawget(L, 2) == LUA_TNIL || luaL_getmetafield(L, 1, "__metatable") != LUA_TNIL)
+        return lib_call_wrapped(L); /* there is nothing to hide, or the call fails */
     lua_pushvalue(L, 2);
     lua_pushvalue(L, 3);
     lua_pushnil(L);
@@ -201,33 +164,25 @@ static void readonly_set_without_finalizer(lua_State *L) {
     lua_setmetatable(L, 1); /* stack afterwards: table metatable "__gc" finalizer */
     lua_rawset(L, 2);       /* reuses the existing slot, so it cannot fail */
     lua_settop(L, 1);
-}
-
-static int readonly_setmetatable(lua_State *L) {
-    int type = lua_type(L, 2);
-    luaL_checktype(L, 1, LUA_TTABLE);
-    luaL_argcheck(L, type == LUA_TNIL || type == LUA_TTABLE, 2, "nil or table expected");
-    lua_settop(L, 2);
-    if (lua_readonly_unwrap(L, 1))
-        return lua_readonly_raise(L);
-    if (luaL_getmetafield(L, 1, "__metatable") != LUA_TNIL)
-        return luaL_error(L, "cannot change a protected metatable");
-    if (type == LUA_TNIL)
-        lua_setmetatable(L, 1);
-    else
-        readonly_set_without_finalizer(L);
     return 1;
 }
 
-const struct lua_readonly_function lua_readonly_functions[] = {
-    {"next", readonly_next},
-    {"pairs", readonly_pairs},
-    {"rawget", readonly_rawget},
-    {"rawset", readonly_rawset},
-    {"getmetatable", readonly_getmetatable},
-    {"setmetatable", readonly_setmetatable},
-};
-const unsigned lua_readonly_function_count = COUNT_OF(lua_readonly_functions);
+static int readonly_setmetatable(lua_State *L) {
+    bool is_removal = lua_isnil(L, 2);
+    if (lua_istable(L, 1) && !is_removal && !lua_istable(L, 2))
+        return luaL_argerror(L, 2, "nil or table expected"); /* Lua 5.4 would add the type */
+    if (lua_readonly_unwrap(L, 1))
+        return lua_readonly_raise(L);
+    return lua_istable(L, 1) && !is_removal ? readonly_set_without_finalizer(L) : lib_call_wrapped(L);
+}
+
+void lua_readonly_open(lua_State *L) {
+    lib_wrap(L, "next", readonly_read);
+    lib_wrap(L, "rawget", readonly_read);
+    lib_wrap(L, "rawset", readonly_rawset);
+    lib_wrap(L, "getmetatable", readonly_getmetatable);
+    lib_wrap(L, "setmetatable", readonly_setmetatable);
+}
 
 /* ---- Lua's own structure ---- */
 

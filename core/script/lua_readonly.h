@@ -18,12 +18,8 @@ bool lua_readonly_unwrap(lua_State *L, int index);
 /* Raises the error that a write to a view raises. */
 int lua_readonly_raise(lua_State *L);
 
-/* View-aware replacements of next, pairs, rawget, rawset, getmetatable and setmetatable. */
-extern const struct lua_readonly_function {
-    const char *name;
-    lua_CFunction function;
-} lua_readonly_functions[];
-extern const unsigned lua_readonly_function_count;
+/* Makes next, rawget, rawset, getmetatable and setmetatable aware of views, in the table on top of the stack. */
+void lua_readonly_open(lua_State *L);
 
 /* Address of a table's hash part, for comparison only. All empty hash parts have the same address. */
 const void *lua_readonly_hash_part(lua_State *L, int index);

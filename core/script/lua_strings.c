@@ -5,9 +5,10 @@
 #include "core/script/lua_strings.h"
 
 #include "core/base/attr.h"
+#include "core/base/min_max.h"
+#include "core/script/lib.h"
 #include "core/script/lua_numbers.h"
 
-#include <ctype.h>
 #include <lauxlib.h>
 #include <stdint.h>
 #include <stdio.h>
@@ -21,37 +22,69 @@ enum {
     FORMAT_PADDED_MAX = 99,
 };
 
-static const char *skip_digits(const char *at) {
-    for (int i = 0; i < FORMAT_DIGITS_MAX && isdigit((unsigned char)*at); i++)
-        at++;
-    return at;
-}
+enum format_operand {
+    TAKES_NONE,
+    TAKES_BYTE,
+    TAKES_SIGNED,
+    TAKES_UNSIGNED,
+    TAKES_FLOAT,
+    TAKES_STRING,
+    TAKES_QUOTED
+};
 
-/* Returns the end of the flags, width and precision at `at`. Lua strings end with a NUL, which stops this. */
-static const char *skip_modifiers(lua_State *L, const char *at) {
-    size_t flags = strspn(at, "-+ #0");
+/* What each conversion letter takes. */
+static const uint8_t format_operands[UINT8_MAX + 1] = {
+    ['c'] = TAKES_BYTE,     ['d'] = TAKES_SIGNED,   ['i'] = TAKES_SIGNED,   ['o'] = TAKES_UNSIGNED,
+    ['u'] = TAKES_UNSIGNED, ['x'] = TAKES_UNSIGNED, ['X'] = TAKES_UNSIGNED, ['e'] = TAKES_FLOAT,
+    ['E'] = TAKES_FLOAT,    ['f'] = TAKES_FLOAT,    ['g'] = TAKES_FLOAT,    ['G'] = TAKES_FLOAT,
+    ['s'] = TAKES_STRING,   ['q'] = TAKES_QUOTED,
+};
+
+/* One conversion of a format: %[flags][width][.precision]letter. */
+struct directive {
+    size_t len;
+    enum format_operand operand;
+    bool has_precision;
+    char spec[FORMAT_SPEC_MAX]; /* the directive as printf takes it */
+};
+
+/* Parses the directive at `text`. Lua strings end with a NUL, which stops this. */
+static struct directive directive_parse(lua_State *L, const char *text) {
+    static const char digits[] = "0123456789";
+    size_t flags = strspn(text + 1, " #+-0");
+    size_t width = strspn(text + 1 + flags, digits);
+    size_t len = 1 + flags + width;
+    struct directive directive = {.has_precision = text[len] == '.'};
+    size_t precision = directive.has_precision ? strspn(text + len + 1, digits) : 0;
+    len += directive.has_precision + precision;
+    char letter[] = {text[len], '\0'};
+    directive.len = len + 1;
+    directive.operand = (enum format_operand)format_operands[(uint8_t)text[len]];
+
     if (flags > FORMAT_FLAGS_MAX)
         luaL_error(L, "invalid format (repeated flags)");
-    at = skip_digits(at + flags);
-    if (*at == '.')
-        at = skip_digits(at + 1);
-    if (isdigit((unsigned char)*at))
+    if (MAX_OF(width, precision) > FORMAT_DIGITS_MAX)
         luaL_error(L, "invalid format (width or precision too long)");
-    return at;
+    if (directive.operand == TAKES_NONE)
+        luaL_error(L, "invalid option '%%%s' to 'format'", letter);
+
+    bool is_integer = directive.operand == TAKES_SIGNED || directive.operand == TAKES_UNSIGNED;
+    memcpy(directive.spec, text, len);
+    memcpy(stpcpy(directive.spec + len, is_integer ? "ll" : ""), letter, sizeof letter);
+    return directive;
 }
 
-static void add_quoted(lua_State *L, luaL_Buffer *b, int arg) {
-    size_t len;
-    const char *text = luaL_checklstring(L, arg, &len);
+/* Appends `text` as a Lua string literal. */
+static void add_quoted(luaL_Buffer *b, struct bytes text) {
+    static const char *const escapes['\\' + 1] = {
+        ['\0'] = "\\000", ['\n'] = "\\\n", ['\r'] = "\\r", ['"'] = "\\\"", ['\\'] = "\\\\"};
     luaL_addchar(b, '"');
-    for (size_t i = 0; i < len; i++) {
-        if (text[i] == '\r' || text[i] == '\0') {
-            luaL_addstring(b, text[i] ? "\\r" : "\\000");
-            continue;
-        }
-        if (text[i] == '"' || text[i] == '\\' || text[i] == '\n')
-            luaL_addchar(b, '\\');
-        luaL_addchar(b, text[i]);
+    for (size_t done = 0; done < text.len; done++) {
+        size_t plain = strcspn(text.ptr + done, "\n\r\"\\");
+        luaL_addlstring(b, text.ptr + done, plain);
+        done += plain;
+        if (done < text.len)
+            luaL_addstring(b, escapes[(uint8_t)text.ptr[done]]);
     }
     luaL_addchar(b, '"');
 }
@@ -67,91 +100,90 @@ static int to_int(lua_Number number) {
     return number > -0x1p31 - 1 && number < 0x1p31 ? (int)number : INT32_MIN;
 }
 
-/* Formats argument `arg` by the specification after the '%' at `at`. Returns the end of the specification. */
-static const char *add_item(lua_State *L, luaL_Buffer *b, const char *at, int arg) {
-    const char *end = skip_modifiers(L, at + 1);
-    char conversion = *end;
-    if (conversion == '\0' || !strchr("cdiouxXeEfgGqs", conversion))
-        luaL_error(L, "invalid option '%%%s' to 'format'", (char[]){conversion, '\0'});
-    char spec[FORMAT_SPEC_MAX];
-    char item[FORMAT_ITEM_MAX] = "";
-    snprintf(spec, sizeof spec, "%.*s%s%c", (int)(end - at), at, strchr("diouxX", conversion) ? "ll" : "",
-             conversion);
-    size_t len;
-    switch (conversion) {
-    case 'q': add_quoted(L, b, arg); break;
-    case 's': {
-        const char *text = luaL_checklstring(L, arg, &len);
-        if (len > FORMAT_PADDED_MAX && !strchr(spec, '.'))
-            luaL_addlstring(b, text, len);
+/* Appends argument `arg` as the directive says. */
+static void directive_apply(lua_State *L, const struct directive *directive, int arg, luaL_Buffer *b) {
+    const char *spec = directive->spec;
+    char item[FORMAT_ITEM_MAX];
+    item[0] = '\0';
+    switch (directive->operand) {
+    case TAKES_NONE: break;
+    case TAKES_BYTE: snprintf(item, sizeof item, spec, to_int(luaL_checknumber(L, arg))); break;
+    case TAKES_SIGNED: snprintf(item, sizeof item, spec, (long long)luaL_checkinteger(L, arg)); break;
+    case TAKES_UNSIGNED: snprintf(item, sizeof item, spec, to_unsigned(luaL_checknumber(L, arg))); break;
+    case TAKES_FLOAT: snprintf(item, sizeof item, spec, luaL_checknumber(L, arg)); break;
+    case TAKES_QUOTED: add_quoted(b, lib_check_bytes(L, arg)); break;
+    case TAKES_STRING: {
+        struct bytes text = lib_check_bytes(L, arg);
+        if (directive->has_precision || text.len <= FORMAT_PADDED_MAX)
+            snprintf(item, sizeof item, spec, text.ptr);
         else
-            snprintf(item, sizeof item, spec, text);
+            luaL_addlstring(b, text.ptr, text.len);
         break;
     }
-    case 'c': snprintf(item, sizeof item, spec, to_int(luaL_checknumber(L, arg))); break;
-    case 'd':
-    case 'i': snprintf(item, sizeof item, spec, (long long)luaL_checkinteger(L, arg)); break;
-    case 'o':
-    case 'u':
-    case 'x':
-    case 'X': snprintf(item, sizeof item, spec, to_unsigned(luaL_checknumber(L, arg))); break;
-    default: snprintf(item, sizeof item, spec, luaL_checknumber(L, arg));
     }
     luaL_addstring(b, item);
-    return end + 1;
+}
+
+/* Appends the text before the next directive, with "%%" as '%'. Returns the directive, or NULL if there is none. */
+static const char *add_literal(luaL_Buffer *b, const char *text, const char *end) {
+    for (;;) {
+        const char *percent = memchr(text, '%', (size_t)(end - text));
+        bool is_doubled = percent && percent[1] == '%';
+        luaL_addlstring(b, text, (size_t)((percent ? percent : end) - text) + is_doubled);
+        if (!is_doubled)
+            return percent;
+        text = percent + 2;
+    }
 }
 
 static int string_format(lua_State *L) {
-    size_t len;
-    const char *at = luaL_checklstring(L, 1, &len);
-    const char *end = at + len;
-    int arg = 1;
-    int last = lua_gettop(L);
+    struct bytes format = lib_check_bytes(L, 1);
+    int arg_count = lua_gettop(L);
     luaL_Buffer b;
     luaL_buffinit(L, &b);
-    while (at < end) {
-        if (at[0] == '%' && at[1] != '%') {
-            luaL_argcheck(L, arg < last, arg + 1, "no value");
-            at = add_item(L, &b, at, ++arg);
-        } else {
-            luaL_addchar(&b, *at);
-            at += *at == '%' ? 2 : 1;
-        }
+    const char *at = format.ptr;
+    for (int arg = 2; (at = add_literal(&b, at, format.ptr + format.len)) != NULL; arg++) {
+        luaL_argcheck(L, arg <= arg_count, arg, "no value");
+        struct directive directive = directive_parse(L, at);
+        directive_apply(L, &directive, arg, &b);
+        at += directive.len;
     }
     luaL_pushresult(&b);
     return 1;
 }
 
+/* Wraps the function of Lua 5.4. In 5.1 a code is a C int, and the error has another text. */
 static int string_char(lua_State *L) {
-    int count = lua_gettop(L);
-    luaL_Buffer b;
-    char *text = luaL_buffinitsize(L, &b, (size_t)count);
-    for (int i = 1; i <= count; i++) {
-        int code = (int)luaL_checkinteger(L, i);
-        luaL_argcheck(L, code >= 0 && code <= UINT8_MAX, i, "invalid value");
-        text[i - 1] = (char)code;
+    for (int arg = 1, count = lua_gettop(L); arg <= count; arg++) {
+        lua_Unsigned code = (lua_Unsigned)luaL_checkinteger(L, arg);
+        if (LIKELY(code <= UINT8_MAX))
+            continue;
+        luaL_argcheck(L, (uint32_t)code <= UINT8_MAX, arg, "invalid value");
+        lua_pushinteger(L, (uint32_t)code);
+        lua_replace(L, arg);
     }
-    luaL_pushresultsize(&b, (size_t)count);
-    return 1;
+    return lib_call_wrapped(L);
 }
 
+/* Each copy doubles the filled part, so the time depends only on the size of the result. */
 static int string_rep(lua_State *L) {
-    size_t len;
-    const char *piece = luaL_checklstring(L, 1, &len);
+    struct bytes piece = lib_check_bytes(L, 1);
     int count = (int)luaL_checkinteger(L, 2);
-    if (count > 0 && len > (size_t)LUA_MAXINTEGER / (size_t)count)
+    lua_Integer product;
+    if (__builtin_mul_overflow(piece.len, MAX_OF(count, 0), &product))
         return luaL_error(L, "resulting string too large");
-    size_t total = count > 0 ? len * (size_t)count : 0;
+    size_t total = (size_t)product;
     luaL_Buffer b;
     char *text = luaL_buffinitsize(L, &b, total);
-    for (size_t at = 0; at < total; at += len)
-        memcpy(text + at, piece, len);
+    memcpy(text, piece.ptr, MIN_OF(piece.len, total));
+    for (size_t filled = piece.len; filled < total; filled *= 2)
+        memcpy(text + filled, text, MIN_OF(filled, total - filled));
     luaL_pushresultsize(&b, total);
     return 1;
 }
 
 void lua_strings_open(lua_State *L) {
-    static const luaL_Reg functions[] = {
-        {"format", string_format}, {"char", string_char}, {"rep", string_rep}, {NULL, NULL}};
+    static const luaL_Reg functions[] = {{"format", string_format}, {"rep", string_rep}, {NULL, NULL}};
     luaL_setfuncs(L, functions, 0);
+    lib_wrap(L, "char", string_char);
 }

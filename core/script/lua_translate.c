@@ -25,7 +25,20 @@
 
 #include <lauxlib.h>
 
-enum { SYNTAX_DEPTH_MAX = 195, LOCALS_MAX = 200, UNARY_PRIORITY = 8, ORIGIN_NAME_MAX = 200 };
+enum { SYNTAX_DEPTH_MAX = 195, LOCALS_MAX = 200, ORIGIN_NAME_MAX = 200 };
+
+/* The levels of operators, lowest first (manual, section 2.5.6). */
+enum precedence {
+    PRECEDENCE_NONE,
+    PRECEDENCE_OR,
+    PRECEDENCE_AND,
+    PRECEDENCE_COMPARISON,
+    PRECEDENCE_CONCATENATION,
+    PRECEDENCE_SUM,
+    PRECEDENCE_PRODUCT,
+    PRECEDENCE_UNARY,
+    PRECEDENCE_POWER,
+};
 
 /* The function whose body is being parsed. The states of nested functions form a stack through `outer`. */
 struct function_state {
@@ -64,7 +77,7 @@ struct operand {
     struct script_value value;
 };
 
-static struct operand parse_subexpression(struct parser *p, int priority_min);
+static struct operand parse_subexpression(struct parser *p, enum precedence enclosing);
 static void parse_statements(struct parser *p);
 
 /* ---- tokens ---- */
@@ -164,7 +177,7 @@ static struct operand parse_variable(struct parser *p) {
 /* ---- expressions ---- */
 
 static struct operand parse_expression(struct parser *p) {
-    return parse_subexpression(p, 0);
+    return parse_subexpression(p, PRECEDENCE_NONE);
 }
 
 static struct script_values parse_expressions(struct parser *p) {
@@ -325,43 +338,47 @@ static void add_origin(struct parser *p, struct operand operand) {
         lua_source_edit(&p->source, p->source.previous_end, 0, ",nil");
 }
 
-static const struct binary_operator {
-    const char *word;
-    int left_priority;
-    int right_priority;
-} binary_operators[] = {
-    {"or", 1, 1}, {"and", 2, 2}, {"<", 3, 3},  {">", 3, 3},  {"<=", 3, 3},
-    {">=", 3, 3}, {"~=", 3, 3},  {"==", 3, 3}, {"..", 5, 4}, {"+", 6, 6},
-    {"-", 6, 6},  {"*", 7, 7},   {"/", 7, 7},  {"%", 7, 7},  {"^", 10, 9},
-};
-
-static const struct binary_operator *binary_operator_find(const struct parser *p, int priority_min) {
-    for (size_t i = 0; i < COUNT_OF(binary_operators); i++)
-        if (is(p, binary_operators[i].word))
-            return binary_operators[i].left_priority > priority_min ? &binary_operators[i] : NULL;
-    return NULL;
+/* The level of the current token as a binary operator, or PRECEDENCE_NONE. */
+static enum precedence binary_precedence(const struct parser *p) {
+    static const char *const operators[PRECEDENCE_POWER + 1][7] = {
+        [PRECEDENCE_OR] = {"or"},
+        [PRECEDENCE_AND] = {"and"},
+        [PRECEDENCE_COMPARISON] = {"<", ">", "<=", ">=", "~=", "=="},
+        [PRECEDENCE_CONCATENATION] = {".."},
+        [PRECEDENCE_SUM] = {"+", "-"},
+        [PRECEDENCE_PRODUCT] = {"*", "/", "%"},
+        [PRECEDENCE_POWER] = {"^"},
+    };
+    for (size_t level = 0; level < COUNT_OF(operators); level++)
+        for (const char *const *word = operators[level]; *word; word++)
+            if (is(p, *word))
+                return (enum precedence)level;
+    return PRECEDENCE_NONE;
 }
 
-static struct operand parse_subexpression(struct parser *p, int priority_min) {
+/* Parses an expression whose binary operators are all above the level `enclosing`. */
+static struct operand parse_subexpression(struct parser *p, enum precedence enclosing) {
     struct lua_source *s = &p->source;
     struct operand left = {0};
     size_t begin = s->token_begin;
     if (!enter(p))
         return left;
     if (skip(p, "#")) {
-        script_keys_length(p->proof, parse_subexpression(p, UNARY_PRIORITY).value);
+        script_keys_length(p->proof, parse_subexpression(p, PRECEDENCE_UNARY).value);
         lua_source_prefix(s, begin, "(");
         lua_source_edit(s, s->previous_end, 0, "+0)");
     } else if (skip(p, "not") || skip(p, "-")) {
-        parse_subexpression(p, UNARY_PRIORITY);
+        parse_subexpression(p, PRECEDENCE_UNARY);
     } else {
         left = parse_simple_expression(p);
     }
-    for (const struct binary_operator *op; (op = binary_operator_find(p, priority_min)) != NULL;) {
+    for (enum precedence level; (level = binary_precedence(p)) > enclosing;) {
         size_t operator_at = s->token_begin;
+        bool is_modulo = is(p, "%");
+        bool is_right_associative = level == PRECEDENCE_CONCATENATION || level == PRECEDENCE_POWER;
         next(p);
-        struct operand right = parse_subexpression(p, op->right_priority);
-        if (op->word[0] == '%') {
+        struct operand right = parse_subexpression(p, is_right_associative ? level - 1 : level);
+        if (is_modulo) {
             lua_source_prefix(s, begin, " _ENVmod(");
             lua_source_edit(s, operator_at, 1, ",");
             add_origin(p, left);

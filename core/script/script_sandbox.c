@@ -10,7 +10,6 @@
  *   next, pairs ...  understand read-only views (lua_readonly.h)
  *   table.getn ...   removed or changed since Lua 5.1 (lua_compat51.h)
  *   string.find ...  can be interrupted (lua_patterns.h)
- *   unpack           limits the number of results
  *   collectgarbage   ignores changes to GC settings
  *   math             works on doubles only (lua_math.h)
  *
@@ -28,17 +27,28 @@
 
 /* ---- replacement functions ---- */
 
+/* Calls the function at index 2 with the values above it. Index 1 holds the message handler or nil, and receives the
+ * status, so the stack is then the results of pcall or xpcall. Unlike in Lua 5.4, the callee cannot yield. */
+static bool call_protected(lua_State *L) {
+    bool is_ok = lua_pcall(L, lua_gettop(L) - 2, LUA_MULTRET, lua_isnil(L, 1) ? 0 : 1) == LUA_OK;
+    lua_pushboolean(L, is_ok);
+    lua_replace(L, 1);
+    return is_ok;
+}
+
+/* The `err` field of an error table follows the table in the results, as in Redis. If it is a string, the table is
+ * dropped. */
 static int base_pcall(lua_State *L) {
+    enum { ERROR = 2, FIELD };
     if (lua_gettop(L) == 0)
         lua_pushboolean(L, 1); /* without arguments, Redis reports an attempt to call a boolean */
-    int status = lua_pcall(L, lua_gettop(L) - 1, LUA_MULTRET, 0);
-    if (status != 0 && lua_istable(L, -1)) {
-        lua_getfield(L, -1, "err");
-        if (lua_isstring(L, -1)) /* a field that is not a string stays as an extra result, as in Redis */
-            lua_replace(L, -2);
-    }
-    lua_pushboolean(L, status == 0);
+    lua_pushnil(L);
     lua_insert(L, 1);
+    if (call_protected(L) || !lua_istable(L, ERROR))
+        return lua_gettop(L);
+    lua_getfield(L, ERROR, "err");
+    if (lua_isstring(L, FIELD))
+        lua_remove(L, ERROR);
     return lua_gettop(L);
 }
 
@@ -64,26 +74,8 @@ static int base_xpcall(lua_State *L) {
     lua_settop(L, 2);
     lua_pushcclosure(L, base_handle, 1);
     lua_insert(L, 1);
-    int status = lua_pcall(L, 0, LUA_MULTRET, 1);
-    lua_pushboolean(L, status == 0);
-    lua_replace(L, 1);
+    call_protected(L);
     return lua_gettop(L);
-}
-
-enum { UNPACK_MAX = 8000 }; /* the stack limit of Lua 5.1 */
-
-static int base_unpack(lua_State *L) {
-    luaL_checktype(L, 1, LUA_TTABLE);
-    int first = (int)luaL_optinteger(L, 2, 1);
-    int last = lua_isnoneornil(L, 3) ? (int)lua_rawlen(L, 1) : (int)luaL_checkinteger(L, 3);
-    if (first > last)
-        return 0;
-    int64_t count = (int64_t)last - first + 1;
-    if (count >= UNPACK_MAX || !lua_checkstack(L, (int)count))
-        return luaL_error(L, "too many results to unpack");
-    for (int64_t i = first; i <= last; i++)
-        lua_rawgeti(L, 1, (int)i);
-    return (int)count;
 }
 
 static int base_collectgarbage(lua_State *L) {
@@ -116,16 +108,16 @@ static const struct {
     lua_CFunction open;
     const char *names;
 } open_libraries[] = {
-    {"", luaopen_base, " rawequal type "},
-    {LUA_TABLIBNAME, luaopen_table, " sort "},
-    {LUA_STRLIBNAME, luaopen_string, " byte dump len lower reverse sub upper "},
+    {"", luaopen_base,
+     " assert error getmetatable next rawequal rawget rawset select setmetatable tonumber type "},
+    {LUA_TABLIBNAME, luaopen_table, " concat sort "},
+    {LUA_STRLIBNAME, luaopen_string, " byte char dump len lower reverse sub upper "},
     {LUA_COLIBNAME, luaopen_coroutine, " create resume running status wrap yield "},
 };
 
 static const luaL_Reg open_functions[] = {
     {"pcall", base_pcall},
     {"xpcall", base_xpcall},
-    {"unpack", base_unpack},
     {"collectgarbage", base_collectgarbage},
     {NULL, NULL},
 };
@@ -168,15 +160,12 @@ static void open_lua(lua_State *L) {
 /* Adds the replacement functions. */
 static void open_replacements(lua_State *L) {
     int globals = lua_gettop(L);
+    lua_readonly_open(L);
     lua_compat51_open(L);
     lua_getfield(L, globals, LUA_STRLIBNAME);
     lua_patterns_open(L);
     lua_strings_open(L);
     lua_pop(L, 1);
-    for (unsigned i = 0; i < lua_readonly_function_count; i++) {
-        lua_pushcfunction(L, lua_readonly_functions[i].function);
-        lua_setfield(L, globals, lua_readonly_functions[i].name);
-    }
     luaL_setfuncs(L, open_functions, 0);
     lua_newtable(L);
     lua_pushcfunction(L, os_clock);
