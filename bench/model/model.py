@@ -43,7 +43,7 @@ WORKLOADS = {  # SET of random keys; 8 connections per shard, pipeline 16 and 75
     "64 connections, a stock replica": ("--connections 64 --replica --operations 2000000", POINTS),
     "64 connections, a Basalt replica": ("--connections 64 --basalt-replica --operations 4000000", POINTS),
 }
-# Moving connections (ADR 89). With affinity each client uses the keys of one shard; with one tag all use the same shard.
+# Moving connections (docs/design/connections.md). With affinity each client uses the keys of one shard; with one tag all use the same shard.
 # A shard takes one connection per tick, so fast ticks and a long warm-up let the moves finish before the measurement.
 MOVES = {
     "affinity": "--affinity --operations 1000000",
@@ -53,7 +53,7 @@ MOVES = {
 for moves in ("yes", "no"):
     for name, options in MOVES.items():
         WORKLOADS[f"move-clients {moves}, {name}"] = (f"{options} -- --hz 500 --move-clients {moves}", [2, 8])
-SMALL_BATCHES = {  # for `compare` (ADR 224)
+SMALL_BATCHES = {  # for `compare` (docs/design/messages.md)
     "GET": "--command 'GET __key__'",
     "SET": "",
     "GET, Zipf": "--command 'GET __key__' --zipf",

@@ -1,7 +1,8 @@
 /* acceptor.c: identities, promises and terms, and the rules that acceptor_primary.c and acceptor_replica.c follow.
  *
  * This is Raft's election and membership protocol with the quorums of Flexible Paxos: a write needs the primary and
- * `needed` members, and an election all but `needed`. It differs from Raft in four ways (ADR 218 has the reasons):
+ * `needed` members, and an election all but `needed`. It differs from Raft in four ways (docs/design/failover.md has
+ * the reasons):
  *
  *   - A sentinel or a cluster replica collects the votes, and terms are unique by chance, not by one vote per term.
  *   - The stream carries no terms. A replica adopts a term and membership from the handshake, once it has caught up.

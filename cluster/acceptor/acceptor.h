@@ -1,4 +1,5 @@
-/* acceptor.h: a data node's part in elections under min-replicas-to-ack (ADR 218), as a deterministic state machine.
+/* acceptor.h: a data node's part in elections under min-replicas-to-ack (docs/design/failover.md), as a deterministic
+ * state machine.
  *
  * The host calls acceptor_update before any other function whenever a fact may have changed, and saves the state when
  * acceptor_should_save is true. Thread: one at a time. Times are milliseconds of a monotonic clock. */
@@ -127,7 +128,7 @@ bool acceptor_is_saved(const struct acceptor *w);
 /* True if any part of the file is outdated. Nothing waits for the membership to be saved. */
 bool acceptor_should_save(const struct acceptor *w);
 
-/* ---- for a host whose data survives a crash (ADR 222) ---- */
+/* ---- for a host whose data survives a crash (docs/design/failover.md) ---- */
 
 /* The record to keep with the data as a checkpoint, or NULL if there is none at the moment. */
 const struct acceptor_record *acceptor_find_evidence(const struct acceptor *w);
@@ -139,7 +140,8 @@ bool acceptor_gives_up_data(const struct acceptor *w);
  * node must have acknowledged none beyond it. Returns false, and changes nothing, if it is not of this identity. */
 bool acceptor_recover(struct acceptor *w, const struct acceptor_record *checkpoint);
 
-/* ---- for operators (ADR 219). Each command returns NULL, or a static text that says why it has done nothing. ---- */
+/* ---- for operators (docs/design/failover.md). Each command returns NULL, or a static text that says why it has done
+ * nothing. ---- */
 
 /* Makes a primary's data that of its group: begins a provisional term, with only this node as a member. */
 const char *acceptor_accept_data(struct acceptor *w);

@@ -1,4 +1,4 @@
-/* acceptor_forecast.h: would a replica be promoted if the primary failed now (ADR 221)? Pure functions.
+/* acceptor_forecast.h: would a replica be promoted if the primary failed now (docs/design/failover.md)? Pure functions.
  *
  * An elector, which is a sentinel or a cluster node, describes each replica with the tests that its elections use. The
  * *forecast* applies the proof of those elections to the description, and names the nodes that are in the way. */

@@ -1,5 +1,5 @@
 /* acceptor_record.h: what a data node states about its data, and when such statements prove that a node holds every
- * acknowledged write (ADR 151). Pure functions.
+ * acknowledged write (docs/design/failover.md). Pure functions.
  *
  * A *group* is a primary and its replicas. It gets a random name with its first term. A *term* is one primary's time
  * in office. Its high half counts elections and its low half is random, so that no two electors choose the same. Terms

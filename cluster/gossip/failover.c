@@ -3,8 +3,8 @@
  *   I1  A voter votes once per epoch, and last_vote_epoch is durable before the vote leaves (gossip.h). Two majorities
  *       intersect, so an epoch has at most one winner.
  *   I2  A vote is refused to a replica whose claim is outdated, so the winner takes no slots from a newer owner.
- *   I3  Under min-replicas-to-ack, the epoch follows the term (ADR 218). Unless an operator forces it, a replica asks
- *       for an epoch only with a proof for a term, and takes both in one step.
+ *   I3  Under min-replicas-to-ack, the epoch follows the term (docs/design/failover.md). Unless an operator forces it,
+ *       a replica asks for an epoch only with a proof for a term, and takes both in one step.
  *
  * A replica waits 0.5 to 1 s before it asks, and another second for each sibling with more data. Safety does not
  * depend on these delays. They only make it likely that the replica with the most data asks first, and alone. */

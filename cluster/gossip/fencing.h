@@ -1,5 +1,5 @@
-/* fencing.h: the step before a replica asks for votes under min-replicas-to-ack (ADR 218). fencing.c explains the
- * terms. */
+/* fencing.h: the step before a replica asks for votes under min-replicas-to-ack (docs/design/failover.md). fencing.c
+ * explains the terms. */
 #pragma once
 
 #include "cluster/gossip/state.h"

@@ -1,4 +1,4 @@
-/* forecast.h: whether this node's shard could fail over now (ADR 221). */
+/* forecast.h: whether this node's shard could fail over now (docs/design/failover.md). */
 #pragma once
 
 #include "cluster/gossip/state.h"

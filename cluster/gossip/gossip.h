@@ -61,8 +61,9 @@ void gossip_free(struct gossip *g);
 /* Closes all bus links at once, as gossip_free does. */
 void gossip_disconnect(struct gossip *g);
 
-/* Makes this primary hand its slots to a replica that has reached `offset` (ADR 216); -1 withdraws the request. Writes
- * must be paused. Repeat the call until the role changes. Returns false once the handover has been given up. */
+/* Makes this primary hand its slots to a replica that has reached `offset` (docs/design/failover.md); -1 withdraws the
+ * request. Writes must be paused. Repeat the call until the role changes. Returns false once the handover has been
+ * given up. */
 bool gossip_handover_request(struct gossip *g, int64_t offset);
 
 /* Announces that this primary has failed, just before it stops. Returns false, and sends nothing, if it has no slots or
@@ -112,7 +113,8 @@ struct gossip_progress {
 
 void gossip_report(struct gossip *g, const struct gossip_progress *progress);
 
-/* Why this node cannot serve (ADR 141). It is *unfit* if one of the first three fields is set, and else *fit*. */
+/* Why this node cannot serve (docs/design/failover.md). It is *unfit* if one of the first three fields is set, and else
+ * *fit*. */
 struct gossip_fitness {
     bool is_failing;  /* the node refuses writes */
     int64_t stuck_ms; /* for how long one operation has kept it from serving */

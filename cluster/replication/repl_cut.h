@@ -1,8 +1,8 @@
-/* repl_cut.h: finds what a replica can keep of shard streams that end at different points (ADR 149).
+/* repl_cut.h: finds what a replica can keep of shard streams that end at different points (docs/design/replication.md).
  *
- * The rule is that of AOF recovery (persist/aof/aof_cut.h), which the commit groups of ADR 40 rely on: a multicast with
- * cross-shard writes is kept only if all its writers have it, and nothing is kept after one that is dropped.
- * Thread: any. */
+ * The rule is that of AOF recovery (persist/aof/aof_cut.h), which the commit groups of docs/design/aof.md rely on: a
+ * multicast with cross-shard writes is kept only if all its writers have it, and nothing is kept after one that is
+ * dropped. Thread: any. */
 #pragma once
 
 #include "core/base/bytes.h"

@@ -1,4 +1,5 @@
-/* repl_descriptor.h: the command that stands for a round on the link to a replica with shard streams (ADR 149).
+/* repl_descriptor.h: the command that stands for a round on the link to a replica with shard streams
+ * (docs/design/replication.md).
  *
  *   REPLCONF ROUND bytes db-before db-after [stream record-bytes ...]
  *

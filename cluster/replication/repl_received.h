@@ -1,4 +1,4 @@
-/* repl_received.h: the notes in which a replica's AOF keeps what the replica has received (ADR 213).
+/* repl_received.h: the notes in which a replica's AOF keeps what the replica has received (docs/design/replication.md).
  *
  * A note is the payload of a SEGMENT_RECEIVED frame; docs/internals/FORMATS.md has the layout. There are three kinds:
  *

@@ -5,8 +5,9 @@
  * little-endian.
  *
  * An argument of at least BLOB_SHARE_MIN_BYTES is a *large value*. It is not part of the records' text: their buffer
- * has a reference to its blob at that place (buf_ref.h, ADR 215). All lengths and offsets of records count only the
- * text, so code that needs no arguments can ignore the references. For example, the body of a SET of 64 KiB is:
+ * has a reference to its blob at that place (buf_ref.h, docs/design/replication.md). All lengths and offsets of records
+ * count only the text, so code that needs no arguments can ignore the references. For example, the body of a SET of 64
+ * KiB is:
  *
  *     *3\r\n$3\r\nSET\r\n$1\r\nk\r\n$65536\r\n\r\n
  *                                            ^ the reference
@@ -28,7 +29,7 @@ enum repl_phase {
     REPL_PHASE_AFTER, /* blocked clients are served */
 };
 
-/* A point in the serial order of ADR 80. */
+/* A point in the serial order of docs/design/messages.md. */
 struct repl_position {
     uint64_t number; /* of the multicast, or of the last one before this point */
     int64_t time_ns; /* hybrid clock; orders the requests between two multicasts */

@@ -4,8 +4,9 @@
  * The commit point is the INFO reply in which the chosen replica reports that it is a primary. Before it, a timeout
  * aborts the failover. After it, the new configuration is advertised and a timeout completes the failover.
  *
- *   I1  Under min-replicas-to-ack, the epoch follows the term (ADR 218). Unless an operator forces it, a replica is
- *       chosen only with a proof for the failover's term, and is advertised only once it reports that term. */
+ *   I1  Under min-replicas-to-ack, the epoch follows the term (docs/design/failover.md). Unless an operator forces it,
+ *       a replica is chosen only with a proof for the failover's term, and is advertised only once it reports that
+ *       term. */
 #include "cluster/sentinel/failover.h"
 
 #include "cluster/sentinel/election.h"

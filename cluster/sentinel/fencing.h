@@ -1,4 +1,5 @@
-/* fencing.h: the sentinel's part in elections under min-replicas-to-ack (ADR 218). fencing.c explains the terms. */
+/* fencing.h: the sentinel's part in elections under min-replicas-to-ack (docs/design/failover.md). fencing.c explains
+ * the terms. */
 #pragma once
 
 #include "cluster/sentinel/state.h"

@@ -1,5 +1,5 @@
-/* forecast.h: whether a group could fail over now (ADR 221). The answer is computed from the latest reports whenever it
- * is asked for. Each function that returns false appends the reason, without ',' or '='. */
+/* forecast.h: whether a group could fail over now (docs/design/failover.md). The answer is computed from the latest
+ * reports whenever it is asked for. Each function that returns false appends the reason, without ',' or '='. */
 #pragma once
 
 #include "cluster/sentinel/state.h"

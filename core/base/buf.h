@@ -4,7 +4,8 @@
  * memory. Not thread-safe. Buffers with replies to clients may also reference blobs; see buf_ref.h.
  *
  * The layer that first gives a buffer memory decides whether that counts towards maxmemory. It does, except in the
- * layers that carry requests, replies and files, which CMakeLists.txt lists in `traffic_layers` (ADR 188). */
+ * layers that carry requests, replies and files, which CMakeLists.txt lists in `traffic_layers`
+ * (docs/design/memory.md). */
 #pragma once
 
 #include "core/base/bytes.h"

@@ -1,12 +1,12 @@
 /* heap.h: the memory of one shard: slabs with fine size classes (size_class.h), in regions from mimalloc.
  *
  * Unlike a mimalloc heap, this heap is not tied to a thread, and it can tell which blocks defragmentation should move
- * (ADR 70). Most code reaches it through mem.h, after mem_use_heap.
+ * (docs/design/memory.md). Most code reaches it through mem.h, after mem_use_heap.
  *
- * A heap also keeps its shard's part of used_memory, called its count (ADR 188). A counted block is added to the count
- * of the heap that allocates it, and subtracted from the count of the heap that is current when it is freed. For
- * example, if shard 0 allocates 112 bytes and shard 1 frees them, the counts are 112 and -112. One count can therefore
- * be negative, but the sum over a server's heaps is the size of its counted blocks.
+ * A heap also keeps its shard's part of used_memory, called its count (docs/design/memory.md). A counted block is added
+ * to the count of the heap that allocates it, and subtracted from the count of the heap that is current when it is
+ * freed. For example, if shard 0 allocates 112 bytes and shard 1 frees them, the counts are 112 and -112. One count can
+ * therefore be negative, but the sum over a server's heaps is the size of its counted blocks.
  *
  * Thread: one thread at a time, called the heap's user, unless a function says otherwise. The user of a shard's heap is
  * the thread that holds the shard's baton, the exclusive right to access its data. */

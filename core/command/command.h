@@ -112,12 +112,12 @@ enum command_trait {
     TRAIT_MOVES_LINKS = 1 << 18, /* with TRAIT_FOLLOWS_LINKS: gives argv[1]'s linked keys to argv[2] */
     /* Has no key arguments, but reads the keys that the indexes of all shards name. */
     TRAIT_FINDS_KEYS = 1 << 19,
-    /* May wait for a long command on its key, or be one. It may then start again, as if it had just arrived (ADR
-     * 181). */
+    /* May wait for a long command on its key, or be one. It may then start again, as if it had just arrived
+     * (docs/design/data-types.md). */
     TRAIT_WAITS_UNORDERED = 1 << 20,
     TRAIT_SETS_DIRECTIVES = 1 << 21, /* has pairs of a directive and its value from argv[2] on */
     /* Is fast for each key whatever the data, so the router need not time it on a few keys to share a shard fairly
-     * among connections (ADR 189). */
+     * among connections (docs/design/long-work.md). */
     TRAIT_CONSTANT_COST = 1 << 22,
     TRAIT_STOPS_SERVER = 1 << 23,         /* has the options of SHUTDOWN */
     TRAIT_LOGS_IN = 1 << 24,              /* the arguments are an optional user name and a password */

@@ -1,4 +1,4 @@
-/* cold.h: how commands reach *cold* values, which a flash tier has moved out of RAM (ADR 227).
+/* cold.h: how commands reach *cold* values, which a flash tier has moved out of RAM (docs/design/flash.md).
  *
  * The table holds a stub for such a value (core/value/entry.h). The stub is enough for TTL, EXISTS, DEL or a plain SET.
  * For any other command, key_view.h replaces it, so no handler needs to know about the tier:

@@ -1,4 +1,5 @@
-/* exec_query.h: a read of keys on all shards that runs in slices, while other commands go on (ADR 192).
+/* exec_query.h: a read of keys on all shards that runs in slices, while other commands go on
+ * (docs/design/data-types.md).
  *
  * For a handler whose row has SCOPE_CONN, TRAIT_FINDS_KEYS and TRAIT_QUERIES_SHARDS. The work has two parts:
  *

@@ -1,4 +1,4 @@
-/* json_value.h: reads the stored form of JSON values (ADR 179).
+/* json_value.h: reads the stored form of JSON values (docs/design/data-types.md).
  *
  * A value is a tag and an unaligned payload in the machine's byte order:
  *

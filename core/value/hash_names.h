@@ -1,4 +1,5 @@
-/* hash_names.h: lists of field names that small hashes share, and the pool in which a shard finds them (ADR 166).
+/* hash_names.h: lists of field names that small hashes share, and the pool in which a shard finds them
+ * (docs/design/memory.md).
  *
  * A million hashes with the fields `name`, `email` and `age` need to store these names only once. Each such hash holds
  * its values and a reference to a *name list* (hash_shared.c).

@@ -1,4 +1,5 @@
-/* aof_checkpoint.h: the file beside the AOF that holds a checkpoint: a short text about the AOF's data (ADR 222).
+/* aof_checkpoint.h: the file beside the AOF that holds a checkpoint: a short text about the AOF's data
+ * (docs/design/failover.md).
  *
  * The text stays true while the AOF grows or is rewritten, but not if the AOF loses frames. So the checkpoint also
  * records how far each segment was durable, and a start that finds less removes it.

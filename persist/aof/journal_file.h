@@ -1,5 +1,5 @@
 /* journal_file.h: the file of the commit journal, which holds copies of the latest writes to all segments of a
- * generation (ADR 226). After a power loss, recovery completes the segments from it.
+ * generation (docs/design/aof.md). After a power loss, recovery completes the segments from it.
  *
  * The file is a header and a sequence of *blocks*, one per fsync. A block holds *records*: bytes of one segment, with
  * their offset there. The layout is in docs/internals/FORMATS.md.
@@ -38,7 +38,7 @@ enum err journal_file_check(struct io_fs *fs, int fd, const struct manifest_gene
 /* Gives one patch per segment of `g`, also on failure. They are empty if `g` lists no journal. Reading skips invalid
  * blocks. Returns
  *   ERR_CORRUPT  if the file is missing, truncated, foreign or outdated, so that acknowledged writes may be lost;
- *   ERR_STALE    if it is outdated, but the files are a copy, in which that is normal (ADR 136); or a read error.
+ *   ERR_STALE    if it is outdated, but the files are a copy, in which that is normal; or a read error.
  * Unless it returns ERR_OK, `why` describes the finding and the remedy. */
 enum err journal_file_read(const struct manifest_location *location, const struct manifest_generation *g,
                            struct segment_patch **patches_out, char *why, size_t why_size) ATTR_MUST_USE;

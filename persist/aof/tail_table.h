@@ -1,6 +1,6 @@
 /* tail_table.h: records where every segment of an AOF generation ends, so that recovery can tell a process crash (the
- * segments are complete) from a loss of the page cache (ADR 40) and from a copy (ADR 136). The layout is in
- * docs/internals/FORMATS.md.
+ * segments are complete) from a loss of the page cache (docs/design/aof.md) and from a copy (docs/design/aof.md). The
+ * layout is in docs/internals/FORMATS.md.
  *
  * Frames are numbered within their segment. Each entry has one writer, its segment's; calls block. */
 #pragma once
@@ -64,8 +64,9 @@ enum err tail_table_allow_truncation(const struct manifest_location *location,
 enum err tail_table_mark_copy(const struct manifest_location *location,
                               const struct manifest_generation *g) ATTR_MUST_USE;
 
-/* Records durably that a replica's link notes (ADR 213) are stale before frame `seq` of segment 0, and in all earlier
- * generations. Call it before a truncation hides that the notes do not match the data. Creates the table if needed. */
+/* Records durably that a replica's link notes (docs/design/replication.md) are stale before frame `seq` of segment 0,
+ * and in all earlier generations. Call it before a truncation hides that the notes do not match the data. Creates the
+ * table if needed. */
 enum err tail_table_store_notes_start(const struct manifest_location *location,
                                       const struct manifest_generation *g, uint64_t seq) ATTR_MUST_USE;
 

@@ -325,7 +325,8 @@ static bool fix_keep_tails(const struct fix *fix) {
 }
 
 /* A replica notes each write before it applies it, so the next start would find dropped writes in the notes that are
- * kept (ADR 213). After a process crash they still match the data, and a repair drops only what a start would. */
+ * kept (docs/design/replication.md). After a process crash they still match the data, and a repair drops only what a
+ * start would. */
 static bool fix_drop_notes(const struct fix *fix) {
     const struct manifest_generation *g = fix_generation(fix);
     char path[MANIFEST_PATH_MAX];

@@ -1,4 +1,5 @@
-/* publish_txn.h: PUBLISH from a script or EXEC on one shard, the *runner*, to subscribers on others (ADR 84).
+/* publish_txn.h: PUBLISH from a script or EXEC on one shard, the *runner*, to subscribers on others
+ * (docs/design/transactions.md).
  *
  * Each shard with subscribers takes part in the transaction by locking KEY_LOCKS_SUBSCRIBERS, which later messages
  * and changes of subscriptions wait for. Its keys stay available.

@@ -1,4 +1,4 @@
-/* election.pml: elections under min-replicas-to-ack 1 among three data nodes (cluster/acceptor, ADR 218).
+/* election.pml: elections under min-replicas-to-ack 1 among three data nodes (cluster/acceptor, docs/design/failover.md).
  *
  *   F  fence     a node promises a later term
  *   P  prove     a listed candidate wins a term if a quorum of its membership has promised it and has no more data
@@ -9,7 +9,7 @@
  *   R1 announce  the primary lists a new member, or stops counting one, by itself or for REPLGROUP REMOVE
  *   R2 complete  once two settled members have adopted that, it settles the member or removes it
  *   X  crash     a node loses its data and its term, and keeps its promise
- *   S  save      with CHECKPOINTS, a node saves its record, at the latest when it acknowledges or counts (ADR 222)
+ *   S  save      with CHECKPOINTS, a node saves its record, at the latest when it acknowledges or counts (docs/design/failover.md)
  *   Y  power cut it returns with that record. It has its data, the data that it had then, or as a primary only the
  *                acknowledged writes. It continues only with a full sync or a new proof.
  *

@@ -60,11 +60,11 @@ def rule_file_names(tree):
 
 
 def rule_identifiers(tree):
-    """A name with an underscore in code font, in the internals, ADRs, READMEs and troubleshooting guide, occurs in a source file or is the name of one."""
+    """A name with an underscore in code font, in the internals, design notes, READMEs and troubleshooting guide, occurs in a source file or is the name of one."""
     known = {word for source in tree if source.suffix in SOURCE_SUFFIXES + (".txt",) and source.path != "test/rules/rules_selftest.py"
              for word in re.findall(r"\w+", source.text + " " + source.path)}
     for page in pages(tree):
-        if page.path.startswith(("docs/internals/", "docs/adr/", TROUBLESHOOTING)) or (page.stem == "README" and "/" in page.path):
+        if page.path.startswith(("docs/internals/", "docs/design/", TROUBLESHOOTING)) or (page.stem == "README" and "/" in page.path):
             for match in IDENTIFIER.finditer(page.text):
                 if match[1] not in known:
                     yield page.path, page.line_of(match.start()), f"{match[1]} is not in the source"

@@ -95,7 +95,7 @@ def table_reach(tree):
 
 
 def rule_table_reach(tree):
-    """A new command or directive recompiles at most 60 source files, tests included (ADR 200)."""
+    """A new command or directive recompiles at most 60 source files, tests included (docs/design/tables-and-build.md)."""
     for table, count in table_reach(tree).items():
         if count > TABLE_REACH_MAX:
             yield table, 1, (f"{count} source files depend on this table; the limit is {TABLE_REACH_MAX}: "
@@ -120,7 +120,7 @@ FREQUENT_CODE = ("net/", "shards/execute/acl/", "shards/execute/blocking/", "sha
 
 
 def rule_tenant_loops(tree):
-    """Code that runs all the time has no loop over all databases or all connections (ADR 191)."""
+    """Code that runs all the time has no loop over all databases or all connections (docs/design/long-work.md)."""
     for source in tree:
         if source.is_c and source.path.startswith(FREQUENT_CODE):
             for match in TENANT_LOOP.finditer(source.code):

@@ -1,4 +1,4 @@
-/* group_sim.c: the whole life of replicated groups, with real server processes (ADR 210).
+/* group_sim.c: the whole life of replicated groups, with real server processes (docs/design/testing.md).
  *
  * A run deploys groups under Sentinel or as a cluster, and plays a few rounds while clients write. Each round runs an
  * operator's step (group/steps.c), overlapped with faults (group/faults.c). When these have ended:

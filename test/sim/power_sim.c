@@ -6,7 +6,7 @@
  *              lost.
  *   counter    With always, no increment that was acknowledged or read is lost.
  *   causal     A pipeline sets a, then b. With everysec, b is not ahead of a, unless the pipeline was
- *              unacknowledged and the segments were complete, as after a process crash (ADR 40).
+ *              unacknowledged and the segments were complete, as after a process crash (docs/design/aof.md).
  *   ring       A token moved by RENAME is never duplicated, and with always never lost.
  *
  * Other clients make random writes with TTLs, and some runs keep changing appendfsync. If the server was idle for

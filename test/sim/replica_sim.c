@@ -1,4 +1,5 @@
-/* replica_sim.c: a primary with one or two replicas on shard streams (ADR 149), under the ledger workload.
+/* replica_sim.c: a primary with one or two replicas on shard streams (docs/design/replication.md), under the ledger
+ * workload.
  *
  * Single streams stall or break at random points, and the primary is killed at a random step. Then the replica with the
  * higher offset is promoted, and the other continues from it. In other runs the replica has an AOF, and is killed or

@@ -148,7 +148,7 @@ struct config_rename {
 
 struct config {
     /* The struct of each section and data type lies in a block with room to spare. A new directive therefore changes
-     * neither this header nor the files that read other sections (ADR 200). */
+     * neither this header nor the files that read other sections (docs/design/tables-and-build.md). */
     CONFIG__BLOCK(basalt, 256)
     CONFIG__BLOCK(network, 256)
     CONFIG__BLOCK(process, 512)

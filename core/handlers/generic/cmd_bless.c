@@ -1,7 +1,7 @@
 /* cmd_bless.c: BLESS SET, CLEAR, GET and HELP. BLESS SCAN is in cmd_scan.c.
  *
- * The mark is a flag of the entry, so these commands need no value from flash (ADR 234). Source: the documentation of
- * Redis 8.12. */
+ * The mark is a flag of the entry, so these commands need no value from flash (docs/design/eviction.md). Source: the
+ * documentation of Redis 8.12. */
 #include "core/handlers/cmd.h"
 
 static void change_mark(struct exec *x, bool is_blessed) {

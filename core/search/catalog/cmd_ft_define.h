@@ -1,4 +1,4 @@
-/* cmd_ft_define.h: runs the commands that change definitions in the steps that a cluster needs (ADR 229).
+/* cmd_ft_define.h: runs the commands that change definitions in the steps that a cluster needs (docs/design/search.md).
  *
  * Thread: the one that runs the engine. */
 #pragma once
@@ -19,7 +19,7 @@ struct search_define {
 
     /* The results of SEARCH_DEFINE_CHECK. */
     bool deletes_keys;  /* the command needs SEARCH_DEFINE_PURGE */
-    bool changes_marks; /* a key in transit would arrive with the wrong skip mark, or without one (ADR 237) */
+    bool changes_marks; /* a key in transit would arrive with the wrong skip mark, or without one */
 };
 
 /* True for FT.CREATE, FT.ALTER, the drops and the alias commands. */

@@ -79,7 +79,7 @@ enum search_question {
     SEARCH_QUESTION_COUNT,
 };
 
-/* Whether other primaries have the same definitions (ADR 229). */
+/* Whether other primaries have the same definitions (docs/design/search.md). */
 enum search_sharing {
     SEARCH_UNSHARED,
     SEARCH_SHARED,

@@ -38,8 +38,8 @@ struct search_alias {
     bool is_kept; /* scratch space of search_persist_adopt */
 };
 
-/* Summarizes all definitions and aliases, so that the nodes of a cluster can compare them (ADR 229). It is equal on all
- * shards, and all zero on a server that has never had an index. */
+/* Summarizes all definitions and aliases, so that the nodes of a cluster can compare them (docs/design/search.md). It
+ * is equal on all shards, and all zero on a server that has never had an index. */
 struct search_state {
     uint64_t revision; /* grows by 1 with each propagated change, also in a replay, unless it is set */
     uint64_t count;    /* of indexes */

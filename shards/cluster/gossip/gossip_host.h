@@ -1,6 +1,6 @@
 /* gossip_host.h: runs the cluster state machine (cluster/gossip) on the bus thread, and applies its decisions to the
- * shards (ADR 60). gossip_internal.h explains how. A function that takes a server or a shard requires cluster mode
- * (server->gossip), unless it says otherwise. */
+ * shards (docs/design/cluster.md). gossip_internal.h explains how. A function that takes a server or a shard requires
+ * cluster mode (server->gossip), unless it says otherwise. */
 #pragma once
 
 #include "cluster/gossip/gossip.h"

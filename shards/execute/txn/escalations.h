@@ -1,4 +1,5 @@
-/* escalations.h: remembers for a short time which requests could not run on the owner of their first key (ADR 85).
+/* escalations.h: remembers for a short time which requests could not run on the owner of their first key
+ * (docs/design/scripts.md).
  *
  * A script that always calls DBSIZE would fail its first attempt and be rolled back on every call. A retry with more
  * shards is an *escalation*, and this table lets the next calls start with those shards.

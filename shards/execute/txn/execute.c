@@ -21,7 +21,7 @@
  *
  *   GET a      waits in the queue of `a` (lock_wait.h), and replies later
  *   GET x      runs at once, although it arrived later
- *   DBSIZE     may use keys that it does not name, so it waits for the shard lock, which covers all keys (ADR 10)
+ *   DBSIZE     may use keys that it does not name, so it waits for the shard lock, which covers all keys
  *
  *   execute_request --> locked or cold? --yes--> lock_wait_begin ... execute_request_unlocked
  *                           | no                                               |

@@ -5,7 +5,7 @@
  * blocks or defers, and its effects belong to the outer command.
  *
  * A command that cannot run here makes the attempt fail, and records in the undo log which shards it needs. So that a
- * script is not rerun for each of many shards, it may continue and show more of them (ADR 169):
+ * script is not rerun for each of many shards, it may continue and show more of them (docs/design/scripts.md):
  *
  *   - It *skips* the command if it discards the reply. What it does next is what it would have done anyway.
  *   - It gets a *guess*: the reply that the command gives if its keys do not exist. It may then name shards that it

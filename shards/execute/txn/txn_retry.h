@@ -1,4 +1,5 @@
-/* txn_retry.h: runs a request where it is likely to succeed, and starts it again if it needs more shards (ADR 85).
+/* txn_retry.h: runs a request where it is likely to succeed, and starts it again if it needs more shards
+ * (docs/design/scripts.md).
  *
  *   first attempt                                 fails if                     retry
  *   a script, or an EXEC with one, on its keys    it uses another shard's key  global transaction on its shards
@@ -10,7 +11,7 @@
  *   a long read (incremental.c)                   its value has changed        on its owner
  *
  * A global transaction on some shards is an attempt too. The next one stops the same shards and those that it has
- * missed, or all after TXN_RETRY_STOPS_MAX (ADR 168).
+ * missed, or all after TXN_RETRY_STOPS_MAX (docs/design/scripts.md).
  *
  * A failed attempt changes nothing. Its connection must not route a later command until the request has a reply. A
  * retry has a new place in the serial order, so it waits like a new command while writes are paused. The caller holds

@@ -1,5 +1,5 @@
-/* conn_move.h: moves a connection to the shard that owns most of its keys, so that its commands need no messages (ADR
- * 89). The client notices nothing, except for `io-thread` in CLIENT LIST.
+/* conn_move.h: moves a connection to the shard that owns most of its keys, so that its commands need no messages
+ * (docs/design/connections.md). The client notices nothing, except for `io-thread` in CLIENT LIST.
  *
  * A connection moves between two requests, and only if no other shard refers to it. So it stays while it subscribes,
  * tracks keys, watches, blocks or replicates. TLS connections and those of a shard port never move. Call these

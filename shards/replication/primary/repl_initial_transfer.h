@@ -1,5 +1,5 @@
 /* repl_initial_transfer.h: what a stream sender (repl_sender.h) sends before its records, which it holds back meanwhile
- * (ADR 152).
+ * (docs/design/full-sync.md).
  *
  * This *initial transfer* is the shard's blocks of a snapshot, as they are made, or its records in the gap of a partial
  * resync. The senders hold their own references to the rounds of the gap, so they may outlive their session. */

@@ -1,4 +1,5 @@
-/* repl_sender.h: the primary's side of shard streams (ADR 149). A *stream sender* sends one shard's log to one replica.
+/* repl_sender.h: the primary's side of shard streams (docs/design/replication.md). A *stream sender* sends one shard's
+ * log to one replica.
  *
  * A replica's senders are collected on the shard of its link, travel to shard 0 with PSYNC, and reach their shards at
  * the marker of a round. From then on that replica gets a descriptor on its link in place of each round.

@@ -4,8 +4,8 @@
  * slowest. A file is unlinked at once, so a crash leaves nothing behind and dbfilename is never touched. It is also
  * used after a stream has failed: it does not depend on the replicas' speed, and a refusal comes before the transfer.
  * A tool gets a file, whose version can be the oldest that holds the data, and a stream only if the disk fails.
- * To replicas that accept it, each shard sends its own blocks of a stream on its senders (ADR 152). A file always
- * travels on the link (ADR 214).
+ * To replicas that accept it, each shard sends its own blocks of a stream on its senders (docs/design/full-sync.md). A
+ * file always travels on the link (docs/design/full-sync.md).
  *
  *   I1  the snapshot's start is the marker of a round, so the stream continues exactly where the file ends.
  *   I2  it starts after first_round is merged. Batches sent before that may lack a timestamp.

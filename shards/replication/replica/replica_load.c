@@ -1,4 +1,4 @@
-/* replica_load.c: a replica's full sync (ADR 142).
+/* replica_load.c: a replica's full sync (docs/design/full-sync.md).
  *
  *   receive -> check -> seal -> drain -> flush -> load -> swap -> close
  *

@@ -1,4 +1,5 @@
-/* replica_state.h: the state of the replica's side of replication (ADR 51), and the events that it reports. */
+/* replica_state.h: the state of the replica's side of replication (docs/design/replication.md), and the events that it
+ * reports. */
 #pragma once
 
 #include "cluster/replication/repl_compressed.h"
@@ -124,7 +125,8 @@ struct replica {
     char sync_id[REPL_ID_CHARS + 1]; /* of the last full sync */
     unsigned
         repeated_syncs; /* consecutive full syncs with that ID, none of which has led to a lasting link */
-    unsigned failures;  /* consecutive links that ended with a fault that may repeat (ADR 143) */
+    unsigned
+        failures; /* consecutive links that ended with a fault that may repeat (docs/design/full-sync.md) */
     char error[REPL_ERROR_SIZE]; /* why the link is down; may be empty */
     int64_t connect_at_ms, last_input_ms, last_ack_ms;
     int64_t draining_since_ms; /* of REPLICA_INPUT_DRAINING */
@@ -139,7 +141,7 @@ struct replica {
     size_t buffered_peak_bytes;                      /* of replica_link_buffered_bytes */
     uint64_t old_data_bytes;                         /* used memory when the full sync began */
 
-    /* Shard streams (ADR 149). */
+    /* Shard streams (docs/design/replication.md). */
     struct replica_streams *streams; /* of this link, or NULL */
     struct replica_rounds *rounds;   /* whose descriptors have been read, until they are applied; or NULL */
     unsigned last_coordinator;

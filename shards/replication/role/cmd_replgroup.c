@@ -1,4 +1,5 @@
-/* cmd_replgroup.c: REPLGROUP, an operator's commands for a group under min-replicas-to-ack (ADR 219). On shard 0. */
+/* cmd_replgroup.c: REPLGROUP, an operator's commands for a group under min-replicas-to-ack (docs/design/failover.md).
+ * On shard 0. */
 #include "core/config/sections/replication.h"
 #include "core/handlers/cmd.h"
 #include "shards/replication/history/repl_history.h"

@@ -1,4 +1,5 @@
-/* repl_checkpoint.h: keeps a node's acceptor record through a crash, under appendfsync always (ADR 222).
+/* repl_checkpoint.h: keeps a node's acceptor record through a crash, under appendfsync always
+ * (docs/design/failover.md).
  *
  * Thread: the holder of shard 0's baton. */
 #pragma once

@@ -1,4 +1,5 @@
-/* repl_role.h: the server's role, and how it changes (ADR 51). Thread: the holder of shard 0's baton.
+/* repl_role.h: the server's role, and how it changes (docs/design/replication.md). Thread: the holder of shard 0's
+ * baton.
  *
  * Commands only record the wanted role. repl_role__run, on shard 0's own thread, then moves towards it. */
 #pragma once

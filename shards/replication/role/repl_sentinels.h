@@ -1,6 +1,6 @@
 /* repl_sentinels.h: what a data node knows of its sentinels. Thread: any shard.
  *
- *   REPLCONF FORECAST refusal   from a sentinel: why a failover would not succeed now; otherwise empty (ADR 221) */
+ *   REPLCONF FORECAST refusal   from a sentinel: why a failover would not succeed now; otherwise empty */
 #pragma once
 
 #include <stdbool.h>

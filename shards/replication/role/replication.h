@@ -1,7 +1,8 @@
-/* replication.h: the server as a primary (ADR 50) and as a replica (ADR 51); the interface for the layers above.
+/* replication.h: the server as a primary and as a replica (docs/design/replication.md); the interface for the layers
+ * above.
  *
  *   every shard   effects -> repl_log --(repl_round.c)--> shard 0: backlog, replicas (repl_primary.c, repl_sync.c)
- *   every shard   effects -> repl_log --(repl_sender.c)--> one connection per replica with shard streams (ADR 149)
+ *   every shard   effects -> repl_log --(repl_sender.c)--> one connection per replica with shard streams
  *   every shard   replica connections (repl_link.c) <-- output, --> acknowledgements
  *   every shard   clients in WAIT (repl_wait.c) <-- acknowledged offsets
  *   shard 0       the link to the primary (replica_link.c) --> every shard: commands and rounds to apply */

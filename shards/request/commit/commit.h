@@ -1,4 +1,5 @@
-/* commit.h: decides which replies must wait, and releases them (ADR 40, ADR 150). commit.c opens with an example.
+/* commit.h: decides which replies must wait, and releases them (docs/design/aof.md, docs/design/replication.md).
+ * commit.c opens with an example.
  *
  * While the shard has an AOF or is replicated, each effect (the command that is logged for a change) gets a log
  * sequence number (LSN). A reply carries the LSN it depends on. For a write that is its own LSN. For a read it is the

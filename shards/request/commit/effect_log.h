@@ -22,7 +22,7 @@ static inline bool effect_log_is_on(const struct shard *shard) {
 
 /* ---- begin and end ---- */
 
-/* The next requests follow multicast `number`, and were not sent before `time_ns` (ADR 50). */
+/* The next requests follow multicast `number`, and were not sent before `time_ns` (docs/design/replication.md). */
 static inline void effect_log_advance(struct shard *shard, uint64_t number, int64_t time_ns) {
     repl_log_observe(shard->repl_log, number, time_ns);
 }

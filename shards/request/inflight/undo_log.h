@@ -1,4 +1,5 @@
-/* undo_log.h: rolls back a script, or an EXEC with scripts, so that it can be retried with more shards (ADR 85).
+/* undo_log.h: rolls back a script, or an EXEC with scripts, so that it can be retried with more shards
+ * (docs/design/scripts.md).
  *
  * The router sends a script to the owner of its declared keys. If the script then calls `redis.call('GET', 'other')`
  * for a key of another shard, it may already have written. The *attempt* fails: the undo log restores the keys, and the

@@ -1,5 +1,5 @@
-/* shard_ports.h: presents the shards of a standalone server as the nodes of a cluster (ADR 62). The caller holds the
- * shard's baton. */
+/* shard_ports.h: presents the shards of a standalone server as the nodes of a cluster (docs/design/connections.md). The
+ * caller holds the shard's baton. */
 #pragma once
 
 #include "shards/runtime/shard.h"

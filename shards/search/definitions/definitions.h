@@ -1,4 +1,4 @@
-/* definitions.h: the definitions of search indexes in a cluster (ADR 229).
+/* definitions.h: the definitions of search indexes in a cluster (docs/design/search.md).
  *
  * Thread: the shard's own. */
 #pragma once

@@ -1,4 +1,4 @@
-/* search_message.h: what the nodes of a cluster send each other for a query (ADR 228).
+/* search_message.h: what the nodes of a cluster send each other for a query (docs/design/search.md).
  *
  * The origin sends `CLUSTER QUERY inquiry command argument...`. The reply is an error, or an answer in a bulk string.
  * The fields are packed (core/base/pack.h) in the order in which they are declared here, and an inquiry begins with

@@ -5,7 +5,7 @@
  *
  *   stop_request   asks every shard to respond between two commands, because a shard cannot stop inside a script
  *   drain_begin    without NOW, pauses writes until the replicas have caught up, for at most shutdown-timeout
- *   drain_tick     also waits, within the same time, until a replica has replaced this primary (ADR 216);
+ *   drain_tick     also waits, within the same time, until a replica has replaced this primary;
  *                  waits for a promotion or a new AOF; and checks that its files are still in `dir`,
  *                  or that `flash-dir` has room for a keys file that will have the only copy of the data
  *   stop_begin     saves a snapshot if one is due, and stops the shards, which flush and fsync the AOF

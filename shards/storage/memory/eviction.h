@@ -1,4 +1,5 @@
-/* eviction.h: enforces maxmemory for the whole server (ADR 72). eviction.c has an example with numbers.
+/* eviction.h: enforces maxmemory for the whole server (docs/design/eviction.md). eviction.c has an example with
+ * numbers.
  *
  * Every shard publishes the bytes that its heap has handed out (heap.h), and the score of its best *victim*: the key
  * that it would evict next. A higher score means a better victim. The *total* of the bytes, and not the RSS, is

@@ -12,7 +12,8 @@
 struct conn;
 struct shard;
 
-/* What the AOF needs to know of a replica's link to its primary (ADR 213). The replica sets the fields. */
+/* What the AOF needs to know of a replica's link to its primary (docs/design/replication.md). The replica sets the
+ * fields. */
 struct aof_follower {
     /* The commands of this connection have the number `first_number` plus their reply position, and frames record the
      * numbers. NULL: there is no link. Both change only while none of those commands is in flight. */

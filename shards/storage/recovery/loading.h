@@ -2,7 +2,8 @@
  *
  * The listeners open before recovery, so a client gets -LOADING instead of a refused connection, and commands with
  * the LOADING flag, such as INFO, work. Loading threads run an event loop iteration after each slice of time and while
- * they wait for each other (ADR 137). These iterations touch no keys, because admission rejects such commands. */
+ * they wait for each other (docs/design/loading.md). These iterations touch no keys, because admission rejects such
+ * commands. */
 #pragma once
 
 #include "core/base/buf.h"
@@ -38,9 +39,11 @@ struct loading {
     char repl_id[RUN_ID_CHARS + 1]; /* empty: none */
     bool has_repl_offset;
     int64_t repl_offset, repl_db;
-    struct buf repl_unapplied; /* a replica's unapplied writes (ADR 149); freed when the load ends */
-    struct buf checkpoint; /* the text of the AOF's valid checkpoint (ADR 222); freed when the load ends */
-    bool is_copy;          /* the AOF's files are not those that a server has written, but copies */
+    struct buf
+        repl_unapplied; /* a replica's unapplied writes (docs/design/replication.md); freed when the load ends */
+    struct buf
+        checkpoint; /* the text of the AOF's valid checkpoint (docs/design/failover.md); freed when the load ends */
+    bool is_copy; /* the AOF's files are not those that a server has written, but copies */
     struct loading_thread threads[SHARDS_MAX];
 };
 

@@ -28,7 +28,8 @@ void recovery_free(struct recovery *recovery);
 /* Makes the shards serve clients while they load (loading.h). Call before recovery_run. */
 void recovery_set_serving(struct recovery *recovery);
 
-/* Appends the text of a checkpoint (ADR 222) for the data that has this replication state, or nothing. On shard 0. */
+/* Appends the text of a checkpoint (docs/design/failover.md) for the data that has this replication state, or nothing.
+ * On shard 0. */
 typedef void recovery_describe_stop_fn(const struct server *server, struct bytes state, struct buf *text);
 
 /* Makes a start write that checkpoint before it removes the state. Call before recovery_run. */

@@ -1,4 +1,5 @@
-/* recovery_received.c: finds the writes that a replica had received and not applied in the AOF (ADR 213). */
+/* recovery_received.c: finds the writes that a replica had received and not applied in the AOF
+ * (docs/design/replication.md). */
 #include "cluster/replication/repl_received.h"
 #include "persist/aof/tail_table.h"
 #include "shards/runtime/server.h"

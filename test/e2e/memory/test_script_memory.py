@@ -1,4 +1,4 @@
-"""What one script or transaction may take: script-memory-limit, and maxmemory for its writes (ADR 188).
+"""What one script or transaction may take: script-memory-limit, and maxmemory for its writes (docs/design/memory.md).
 Expected values: docs/guides/MEMORY.md, and Redis 8.8.0 where a test says so."""
 
 import pytest

@@ -1,4 +1,4 @@
-"""Large values, which the log, the shard streams and the backlog share with their keys (ADR 215)."""
+"""Large values, which the log, the shard streams and the backlog share with their keys (docs/design/replication.md)."""
 
 import random
 import signal

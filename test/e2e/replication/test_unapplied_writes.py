@@ -1,4 +1,4 @@
-"""Writes that a replica has received but not applied: on the standard stream, and across a crash (ADR 213)."""
+"""Writes that a replica has received but not applied: on the standard stream, and across a crash (docs/design/replication.md)."""
 
 import contextlib
 import itertools

@@ -80,7 +80,7 @@ def test_changes_to_a_large_value_are_applied_once(new_server, kind, seed, long)
         declared = [key, key + ":2", "lent"] if i % 2 else [key]
         arguments = [word for command in commands for word in (len(command), *with_key(command, key))]
         assert client("EVAL", RUN, len(declared), *declared, *arguments, escalates) is None
-        # A script that has waited for flash holds only its declared keys, so another key can cause a retry too (ADR 227).
+        # A script that has waited for flash holds only its declared keys, so another key can cause a retry too (docs/design/flash.md).
         if not (flash.default_args and key + ":2" in set(arguments) - set(declared)):
             assert (stop_count(client) > stops) == (escalates != 0)
         assert describe(client, key) == describe(client, key + "plain"), commands

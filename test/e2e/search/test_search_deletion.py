@@ -1,4 +1,4 @@
-"""FT.DROPINDEX DD and the expiry of a TEMPORARY index delete keys in installments, and drop the index last (ADR 186)."""
+"""FT.DROPINDEX DD and the expiry of a TEMPORARY index delete keys in installments, and drop the index last (docs/design/long-work.md)."""
 
 import re
 

@@ -1,4 +1,4 @@
-"""What queries across a cluster may take from other clients and from the operator (ADR 228)."""
+"""What queries across a cluster may take from other clients and from the operator (docs/design/search.md)."""
 
 import itertools
 import os

@@ -1,4 +1,4 @@
-"""A connection moves to the shard that owns most of its keys (ADR 89), and behaves as before."""
+"""A connection moves to the shard that owns most of its keys (docs/design/connections.md), and behaves as before."""
 
 import collections
 import random

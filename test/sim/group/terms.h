@@ -1,4 +1,4 @@
-/* terms.h: checks that only the term decides who may write, and that the epochs follow it (ADR 218). */
+/* terms.h: checks that only the term decides who may write, and that the epochs follow it (docs/design/failover.md). */
 #pragma once
 
 #include "test/sim/group/deployment.h"

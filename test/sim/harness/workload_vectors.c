@@ -1,4 +1,5 @@
-/* workload_vectors.c: searches and changes of vector sets, which continue in slices with their key locked (ADR 181).
+/* workload_vectors.c: searches and changes of vector sets, which continue in slices with their key locked
+ * (docs/design/data-types.md).
  *
  * Each client owns one element of each set, and a search must find it exactly as the client has last left it. Meanwhile
  * transactions replace the first set by a copy, and KEYS must list the sets. The second also has elements that all

@@ -1,4 +1,5 @@
-/* The allocations of a multi-key command, on all shards together, do not grow with its owners (ADR 225). */
+/* The allocations of a multi-key command, on all shards together, do not grow with its owners
+ * (docs/design/messages.md). */
 #include "shards/frontend/route/route.h"
 
 #include "shards/request/stats/stats.h"
