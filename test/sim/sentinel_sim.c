@@ -12,6 +12,7 @@
 #include "cluster/sentinel/parse.h"
 #include "core/command/command_id.h"
 #include "test/sim/sync_group.h"
+#include "test/unit/seed.h"
 
 #include <inttypes.h>
 #include <stdio.h>
@@ -594,7 +595,7 @@ int main(int argc, char **argv) {
     enum sync_bug bug = argc >= 4 && strcmp(argv[1], "--inject") == 0
                             ? (enum sync_bug)strtol(argv[2], NULL, 10)
                             : SYNC_NO_BUG;
-    uint64_t count = argc > 1 ? strtoull(argv[bug ? 3 : 1], NULL, 10) : DEFAULT_SEEDS;
+    uint64_t count = argc > 1 ? strtoull(argv[bug ? 3 : 1], NULL, 10) : test_rounds(DEFAULT_SEEDS);
     uint64_t first = argc == (bug ? 5 : 3) ? strtoull(argv[argc - 1], NULL, 10) : 1;
     int elections = 0;
     for (uint64_t i = 0; i < count; i++) {

@@ -1,4 +1,4 @@
-/* seed.h: the seed and the length of randomised unit tests. */
+/* seed.h: the seed and the length of randomised unit tests and simulations. */
 #pragma once
 
 #include <inttypes.h>

@@ -3,6 +3,7 @@
 
 #include "core/base/attr.h"
 #include "shards/runtime/injected_bugs.h"
+#include "test/unit/seed.h"
 
 #include <stdio.h>
 #include <stdlib.h>
@@ -75,7 +76,7 @@ int seeds_main(int argc, char **argv, const struct seeds_options *options) {
         argc -= 2;
         argv += 2;
     }
-    uint64_t seeds = argc > 1 ? strtoull(argv[1], NULL, 10) : options->count;
+    uint64_t seeds = argc > 1 ? strtoull(argv[1], NULL, 10) : test_rounds((unsigned)options->count);
     uint64_t first = argc > 2 ? strtoull(argv[2], NULL, 10) : 1;
     uint64_t failed = 0;
     uint64_t end = first + seeds;
