@@ -17,7 +17,6 @@
 #include "core/base/attr.h"
 #include "core/base/min_max.h"
 #include "core/script/lib.h"
-#include "core/script/lib_buf.h"
 
 #include <ctype.h>
 #include <limits.h>
@@ -71,7 +70,7 @@ struct walk {
     bool skips_unknown_letters;
     int top; /* pack: the index of the last argument that was used; unpack: that of the last argument */
     struct bytes packed; /* unpack: the input */
-    struct lib_buf *out; /* pack: the output */
+    luaL_Buffer *out;    /* pack: the output */
 };
 
 /* ---- the format ---- */
@@ -163,7 +162,7 @@ static size_t pack_text(struct walk *w, struct field field) {
         luaL_argerror(w->L, w->top + 1, "string too short"); /* Redis reports the next argument */
     /* A Lua string is followed by a zero byte, which serves as the terminator. */
     size_t bytes = field.bytes > 0 ? field.bytes : text.len + (field.kind == FIELD_TERMINATED);
-    lib_buf_put(w->out, text.ptr, bytes);
+    luaL_addlstring(w->out, text.ptr, bytes);
     return bytes;
 }
 
@@ -176,20 +175,21 @@ static size_t pack_field(struct walk *w, struct field field) {
         double number = luaL_checknumber(w->L, ++w->top);
         bits = field.kind == FIELD_FLOAT ? float_bits(number, field.bytes) : integer_bits(number);
     }
-    char *place = memset(lib_buf_reserve(w->out, 2 * STRUCT_INT_BYTES_MAX), 0, 2 * STRUCT_INT_BYTES_MAX);
+    size_t total = field.padding + field.bytes;
+    char *place = memset(luaL_prepbuffsize(w->out, total), 0, total);
     for (size_t rank = 0; rank < MIN_OF(field.bytes, sizeof bits); rank++)
         place[field.padding + byte_place(w, rank, field.bytes)] = (char)(bits >> 8 * rank);
-    w->out->len += field.padding + field.bytes;
+    luaL_addsize(w->out, total);
     return field.bytes;
 }
 
 static int struct_pack(lua_State *L) {
-    struct lib_buf out;
+    luaL_Buffer out;
     struct walk w = {.L = L, .format = luaL_checkstring(L, 1), .top = 1, .out = &out};
     lua_pushnil(L); /* a missing argument must read as nil, not as the buffer's stack slot */
-    lib_buf_init(&out, L);
+    luaL_buffinit(L, &out);
     struct_walk(&w, pack_field);
-    lib_buf_push(&out);
+    luaL_pushresult(&out);
     return 1;
 }
 

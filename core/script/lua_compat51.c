@@ -211,7 +211,7 @@ struct list_range {
 static struct list_range list_check_range(lua_State *L, int index) {
     luaL_checktype(L, 1, LUA_TTABLE);
     lua_Integer first = (int)luaL_optinteger(L, index, 1);
-    lua_Integer last = (int)luaL_optinteger(L, index + 1, list_length(L));
+    lua_Integer last = (int)luaL_optinteger(L, index + 1, MIN_OF(list_length(L), INT32_MAX));
     return (struct list_range){first, MAX_OF(last - first + 1, 0)};
 }
 
@@ -251,16 +251,19 @@ static int table_remove(lua_State *L) {
     return is_in_list;
 }
 
-/* Replaces the list with a copy of `range` that has no metatable. The copy ends at the first nil. */
-static void list_replace_with_copy(lua_State *L, struct list_range range) {
-    lua_newtable(L);
-    int copy = lua_gettop(L);
-    for (lua_Integer i = 0; i < range.count && lua_rawgeti(L, 1, range.first + i) != LUA_TNIL; i++)
-        lua_rawseti(L, copy, range.first + i);
-    lua_copy(L, copy, 1);
+/* Raises the error of table.concat for the first element in `range` that is neither a string nor a number. */
+static void list_check_strings(lua_State *L, struct list_range range) {
+    for (lua_Integer i = range.first; i < range.first + range.count; i++) {
+        lua_rawgeti(L, 1, i);
+        if (!lua_isstring(L, -1))
+            luaL_error(L, "invalid value (%s) at index %d in table for 'concat'", luaL_typename(L, -1),
+                       (int)i);
+        lua_pop(L, 1);
+    }
 }
 
-/* The separator is checked before the list. Lua 5.4 would use metamethods, so it gets a list without them. */
+/* The separator is checked before the list. Lua 5.4 would ask __index for a missing element, so a list with a
+ * metatable is checked first. It ignores __len already (lua_operators.h). */
 static int table_concat(lua_State *L) {
     (void)luaL_optstring(L, 2, NULL);
     if (lua_gettop(L) <= 2 && lua_istable(L, 1)) { /* the usual call needs no adapting */
@@ -271,7 +274,7 @@ static int table_concat(lua_State *L) {
     struct list_range range = list_check_range(L, 3);
     lua_settop(L, 2);
     if (lua_getmetatable(L, 1))
-        list_replace_with_copy(L, range);
+        list_check_strings(L, range);
     lua_settop(L, 2);
     lua_pushinteger(L, range.first);
     lua_pushinteger(L, range.first + range.count - 1);

@@ -371,6 +371,10 @@ void lua_matcher_init(struct lua_matcher *m, lua_State *L, struct bytes subject,
     m->decoded_count = 0;
 }
 
+void lua_matcher_charge(struct lua_matcher *m, size_t steps) {
+    count_steps(m, (ptrdiff_t)steps);
+}
+
 /* Not inlined, so that the choice points are off the C stack when string.gsub calls a script's function. */
 ATTR_NOINLINE bool lua_matcher_next(struct lua_matcher *m) {
     struct choices choices;

@@ -56,3 +56,6 @@ void lua_matcher_init(struct lua_matcher *m, lua_State *L, struct bytes subject,
 /* Finds the first match from m->offset on and moves the offset past it. Returns false if there is none. Raises a Lua
  * error if it reaches a malformed part of the pattern, or if the script is aborted. */
 bool lua_matcher_next(struct lua_matcher *m);
+
+/* Counts work that the caller does for a match. Raises a Lua error if the script is aborted. */
+void lua_matcher_charge(struct lua_matcher *m, size_t steps);

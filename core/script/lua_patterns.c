@@ -133,7 +133,9 @@ static void keep_until(struct substitution *s, const char *end) {
 
 /* Appends the replacement string with its escapes expanded. A final '%' escapes the string's terminating zero byte. */
 static void expand_template(struct substitution *s, struct bytes template) {
-    const struct lua_matcher *m = &s->matcher;
+    struct lua_matcher *m = &s->matcher;
+    lua_matcher_charge(
+        m, template.len); /* the expansion can be empty, so the memory limit does not bound this work */
     for (size_t done = 0; done < template.len;) {
         const char *literal = template.ptr + done;
         const char *escape = memchr(literal, '%', template.len - done);

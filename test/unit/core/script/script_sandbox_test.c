@@ -95,6 +95,30 @@ Test(script_sandbox, memory_and_reply_size_are_limited) {
     script_fixture_close(&fixture);
 }
 
+Test(script_sandbox, library_functions_need_no_spare_copy_of_their_input) {
+    struct script_fixture fixture;
+    script_fixture_open_limited(&fixture, 16 * 1024 * 1024);
+    expect_reply(&fixture,
+                 "local t = setmetatable({}, {__index = table}) for i = 1, 500000 do t[i] = 'a' end "
+                 "return #t:concat()",
+                 ":500000\r\n");
+    expect_reply(&fixture, "return #struct.pack('c0', ('x'):rep(5000000))", ":5000000\r\n");
+    script_fixture_close(&fixture);
+}
+
+Test(script_sandbox, concat_reports_the_first_invalid_element) {
+    FIXTURE(fixture);
+    expect_contains(&fixture, "return table.concat(setmetatable({1}, {__index = {1, 2}}), '', 1, 2)",
+                    "invalid value (nil) at index 2 in table for 'concat'");
+    expect_contains(&fixture, "return table.concat(setmetatable({true}, {}), '', 1, 2)",
+                    "invalid value (boolean) at index 1 in table for 'concat'");
+    /* The length of this table is 2^40. */
+    expect_contains(&fixture,
+                    "local t = {} for i = 40, 0, -1 do t[2 ^ i] = 'a' end return table.concat(t, '', 1)",
+                    "invalid value (nil) at index 3 in table for 'concat'");
+    script_fixture_close(&fixture);
+}
+
 /* Runs for a few milliseconds, then calls a command. */
 #define WORK "local function work() for i = 1, 500000 do end redis.call('ping') end "
 /* Builds a list in fewer than SCRIPT_HOOK_INSTRUCTIONS instructions. */
@@ -114,6 +138,7 @@ Test(script_sandbox, script_kill_interrupts_lua_and_library_code) {
         "return ('a'):rep(500000):find('%d')",
         "return ('(' .. ('a'):rep(500000) .. ')'):match('%b()')",
         "return ('a'):rep(500000):gsub('%d', '')",
+        "return ('a'):rep(500):gsub('', ('%0'):rep(500))",
         "for _ in ('a'):rep(500000):gmatch('%d') do end",
         LIST "table.insert(t, 1, 1)",
         LIST "table.remove(t, 1)",
