@@ -164,14 +164,14 @@ def block_reasons():
                  if row[0].startswith("all faults, ") and server_of(row[0].split(", ")[1]) == SERVERS["basalt"]]
     faults, lost = (sum(int(str(row[column]).replace(",", "")) for row in failovers) for column in (1, 3))
     return "\n".join([
-        "* **One server instead of a cluster.** Multi-key commands, transactions and scripts stay atomic across cores, without hash tags. "
-        f"In a model, 16 cores run {modelled[2] / modelled[0]:.0f} times the pipelined SETs of one.",
-        f"* **Less CPU.** On one core, it takes {float(mean):.2f} of the CPU time of the faster of Redis and Valkey, "
-        f"as the geometric mean of {count} workloads of Redis's benchmark suite.",
-        f"* **Less memory for small values.** With one shard, a key with a 32-byte value takes {memory[ONE_SHARD]:.0f} bytes. "
+        "* **One server instead of a cluster.** Multi-key commands, transactions and scripts stay atomic across cores, whatever their keys. "
+        f"For pipelined SETs, 16 simulated cores have {modelled[2] / modelled[0]:.0f} times the throughput of one core.",
+        f"* **Less CPU.** On one core, it needs {1 - float(mean):.0%} less CPU time than Redis or Valkey, whichever is faster in each workload. "
+        f"That is the geometric mean over {count} workloads of Redis's benchmark suite.",
+        f"* **Less memory for small values.** On one core, a key with a 32-byte value takes {memory[ONE_SHARD]:.0f} bytes. "
         f"Redis takes {memory[SERVERS['redis']]:.0f}, and Valkey {memory[SERVERS['valkey']]:.0f}.",
-        "* **Failover that keeps acknowledged writes.** With [synchronous replication](docs/guides/HIGH_AVAILABILITY.md#losing-no-acknowledged-write), "
-        f"it lost {lost} in [{faults} kills, pauses and partitions](docs/PERF.md#failover)."])
+        "* **Failover that keeps acknowledged writes.** With the optional [synchronous replication](docs/guides/HIGH_AVAILABILITY.md#losing-no-acknowledged-write), "
+        f"it lost {lost} writes in [{faults} kills, pauses and partitions](docs/PERF.md#failover)."])
 
 
 def block_suite():
