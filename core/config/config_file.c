@@ -10,7 +10,7 @@
 #include "core/base/mem.h"
 #include "core/base/min_max.h"
 #include "core/config/config_id.h"
-#include "core/config/config_journal.h"
+#include "core/config/config_redo.h"
 
 #include <ctype.h>
 #include <errno.h>

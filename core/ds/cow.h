@@ -17,13 +17,13 @@
  * Invariant: a block that the reader can reach is either unchanged and allocated, or has an immutable copy. The copy is
  * made under a lock that the reader holds while it reads, so reader and writer may be different threads.
  *
- * The same calls also fill the structure's journal (journal.h), if it has one, with or without a reader. The journal
+ * The same calls also fill the structure's journal (undo_buffer.h), if it has one, with or without a reader. The journal
  * needs the writer to report every block that it changes, gains or drops, except the block that holds the slot. */
 #pragma once
 
 #include "core/base/bytes.h"
 #include "core/base/mem.h"
-#include "core/ds/journal.h"
+#include "core/ds/undo_buffer.h"
 
 struct cow;
 

@@ -28,7 +28,7 @@
 #include "core/ds/zset_dict.h"
 
 #include "core/base/num.h"
-#include "core/ds/journal.h"
+#include "core/ds/undo_buffer.h"
 
 enum {
     TAG_BITS = 16,

@@ -1,9 +1,9 @@
 /* whole_file.c: replaces a file by writing a temporary file, fsync and rename. The new file's permissions are no
  * wider than the old one's. A bind-mounted file cannot be renamed over, and is overwritten instead, behind a
- * journal record (config_journal.h). */
+ * journal record (config_redo.h). */
 #include "core/os/whole_file.h"
 
-#include "core/config/config_journal.h"
+#include "core/config/config_redo.h"
 #include "core/io/atomic_file.h"
 
 #include <errno.h>

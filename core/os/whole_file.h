@@ -3,7 +3,7 @@
 
 #include "core/base/buf.h"
 
-/* Reads the file's text (config_journal.h) into the empty `text`. Returns false and sets errno on failure. */
+/* Reads the file's text (config_redo.h) into the empty `text`. Returns false and sets errno on failure. */
 bool whole_file_read(const char *path, struct buf *text) ATTR_MUST_USE;
 
 /* Replaces the file's text atomically and durably. False: errno says why, and the file has the old text or, if the disk

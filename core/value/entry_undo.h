@@ -1,14 +1,14 @@
 /* entry_undo.h: undoes the changes to a large value without copying all of it.
  *
  * A script that may have to be rolled back (shards/request/inflight/undo_log.h) saves each key before writing to it.
- * For a large value, a journal (core/ds/journal.h) records only the blocks that change.
+ * For a large value, a journal (core/ds/undo_buffer.h) records only the blocks that change.
  *
  * entry_undo_begin takes constant time. Afterwards the entry may be modified, renamed or freed, and a snapshot may
  * still be reading it (frozen_entry.h). End with entry_undo_rollback or entry_undo_commit. Thread: the one that has the
  * entry. */
 #pragma once
 
-#include "core/ds/journal.h"
+#include "core/ds/undo_buffer.h"
 #include "core/value/entry.h"
 #include "core/value/lazyfree.h"
 

@@ -6,7 +6,7 @@ The replies and status fields are those that Redis 8.8 uses for a failed write.
 import pytest
 from test_failpoints import persistence_info
 
-from support.barrier import has_no_reply, send_and_confirm
+from support.no_reply import has_no_reply, send_and_confirm
 from support.cluster import Node
 from support.failpoints import failpoint_program, hits
 from support.resp import Error

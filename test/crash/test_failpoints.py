@@ -12,7 +12,7 @@ from pathlib import Path
 
 import pytest
 
-from support.barrier import has_no_reply, send_and_confirm
+from support.no_reply import has_no_reply, send_and_confirm
 from support.failpoints import failpoint_program
 from support.resp import Closed, Error, info_dict
 from support.wait import wait_until

@@ -10,7 +10,7 @@ import subprocess
 
 import pytest
 
-from support.barrier import has_no_reply, send_and_confirm
+from support.no_reply import has_no_reply, send_and_confirm
 from support.failpoints import failpoint_program
 from support.mounts import mounted
 from support.replication import DEBUG, RawReplica, info

@@ -8,7 +8,7 @@
 #include "core/search/index/search_index_internal.h"
 #include "core/search/index/search_needle.h"
 #include "core/search/index/search_score.h"
-#include "core/search/index/search_witnesses.h"
+#include "core/search/index/search_matched_terms.h"
 
 enum {
     SEARCH_FEW_TERMS_MAX = 4, /* up to this many terms, a record is searched for each of them */

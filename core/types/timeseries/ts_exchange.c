@@ -7,7 +7,7 @@
  *   u8           1 if LATEST has missed a source, and then nothing follows; else 0
  *   u64          the number of matches
  *   each match   the key and the group as texts; a u32 count of labels, and two texts for each;
- *                for TS.MGET a sample, and for a range an excerpt (ts_excerpt.c) */
+ *                for TS.MGET a sample, and for a range an excerpt (ts_range_copy.c) */
 #include "core/types/timeseries/ts_exchange.h"
 
 #include "core/types/timeseries/errors.def"

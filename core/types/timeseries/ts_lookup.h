@@ -6,7 +6,7 @@
 
 #include "core/base/dynarray.h"
 #include "core/exec/exec_query.h"
-#include "core/types/timeseries/ts_excerpt.h"
+#include "core/types/timeseries/ts_range_copy.h"
 #include "core/types/timeseries/ts_filter.h"
 
 enum { TS_LOOKUP_SELECTED_MAX = 50 };

@@ -30,7 +30,7 @@
 #include "net/outbound.h"
 #include "shards/cluster/gossip/gossip_file.h"
 #include "shards/cluster/gossip/gossip_host.h"
-#include "shards/replication/primary/repl_barrier.h"
+#include "shards/replication/primary/repl_ack_wait.h"
 #include "shards/runtime/resolver.h"
 #include "shards/runtime/server.h"
 

@@ -1,6 +1,6 @@
 /* gossip_record.c: carries the slot record (cluster/gossip/moves.c) from a primary to its replicas. On shard 0.
  *
- *   primary   the revision is saved and applied -> it passes a barrier (repl_barrier.h) -> gossip_moves_confirm
+ *   primary   the revision is saved and applied -> it passes a barrier (repl_ack_wait.h) -> gossip_moves_confirm
  *   replica   gossip_moves_follow -> nodes.conf is saved -> the stream goes on, and so the record is acknowledged
  *
  * A replica waits for nodes.conf only under min-replicas-to-ack. A newer revision replaces one that is still waiting,

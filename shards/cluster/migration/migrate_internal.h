@@ -6,7 +6,7 @@
  *   client's shard   postpones the command and sends a job to shard 0                         cmd_migrate.c
  *   shard 0          pauses writes to the keys                                                migrate_queue.c
  *   owners           serialize the values                                                     migrate_dump.c
- *   shard 0          waits for min-replicas-to-ack replicas (repl_barrier.h)                  migrate_queue.c
+ *   shard 0          waits for min-replicas-to-ack replicas (repl_ack_wait.h)                  migrate_queue.c
  *   shard 0          sends them and returns the job                                           migrate_queue.c
  *   client's shard   routes the command, whose handler deletes the accepted keys and replies  cmd_migrate.c
  *   shard 0          ends the pause and frees the job                                         migrate_queue.c
@@ -19,7 +19,7 @@
 #include "net/outbound.h"
 #include "shards/cluster/migration/key_pause.h"
 #include "shards/cluster/migration/migration.h"
-#include "shards/replication/primary/repl_barrier.h"
+#include "shards/replication/primary/repl_ack_wait.h"
 #include "shards/runtime/resolver.h"
 #include "shards/runtime/server.h"
 

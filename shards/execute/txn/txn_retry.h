@@ -63,7 +63,7 @@ void txn_retry(struct shard *shard, const struct request *request);
  * waits there until the blocked clients have been served. */
 void txn_retry_after_blocked(struct shard *shard, const struct request *request, unsigned owner);
 
-/* On the coordinator: takes a request that runs in installments (route_installments.h), and queues its next
+/* On the coordinator: takes a request that runs in installments (route_write_steps.h), and queues its next
  * installment. */
 void txn_retry_installment(struct shard *shard, struct deferred *deferred,
                            struct exec_installment installment);

@@ -44,7 +44,7 @@
 #include "shards/frontend/clients/conn_move.h"
 #include "shards/frontend/clients/protocol_abuse.h"
 #include "shards/frontend/route/admission.h"
-#include "shards/frontend/route/route_installments.h"
+#include "shards/frontend/route/route_write_steps.h"
 #include "shards/frontend/route/route_scan.h"
 #include "shards/pubsub/publish_txn.h"
 #include "shards/pubsub/pubsub.h"

@@ -17,7 +17,7 @@
 #include "shards/execute/txn/txn_publishing.h"
 #include "shards/execute/txn/txn_retry.h"
 #include "shards/frontend/route/plan.h"
-#include "shards/frontend/route/route_installments.h"
+#include "shards/frontend/route/route_write_steps.h"
 #include "shards/pubsub/publish_txn.h"
 #include "shards/pubsub/pubsub.h"
 #include "shards/request/inflight/fanout.h"

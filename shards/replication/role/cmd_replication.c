@@ -10,7 +10,7 @@
 #include "shards/replication/primary/repl_primary_state.h"
 #include "shards/replication/primary/repl_sender.h"
 #include "shards/replication/replica/replica_state.h"
-#include "shards/replication/role/repl_orders.h"
+#include "shards/replication/role/repl_election.h"
 #include "shards/replication/role/repl_role.h"
 #include "shards/replication/role/repl_sentinels.h"
 #include "shards/replication/role/replication.h"

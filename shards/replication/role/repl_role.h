@@ -4,7 +4,7 @@
  * Commands only record the wanted role. repl_role__run, on shard 0's own thread, then moves towards it. */
 #pragma once
 
-#include "shards/replication/role/repl_orders.h"
+#include "shards/replication/role/repl_election.h"
 #include "shards/request/inflight/drain.h"
 #include "shards/runtime/server.h"
 

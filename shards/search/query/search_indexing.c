@@ -7,7 +7,7 @@
  *
  * Shard 0 of a primary decides that a TEMPORARY index has expired, because every query runs there too. It sends
  * FT.DROPINDEX through an internal connection, so that the drop is ordered, logged and replicated like a client's. If
- * the gate closes between two installments of the drop (route_installments.h), it ends, and a later tick sends it
+ * the gate closes between two installments of the drop (route_write_steps.h), it ends, and a later tick sends it
  * again. In a cluster with several primaries, shards/search/definitions drops the index instead. */
 #include "shards/search/query/search_indexing.h"
 

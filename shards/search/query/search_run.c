@@ -21,7 +21,7 @@
  * when its passes end or a task proves to be long, so one that runs for seconds or waits for other nodes delays none.
  *
  * In a cluster, the node that has the client is the query's *origin*. Its scope (search_scope.h) refers most slots to
- * other nodes, which a round (search_round.h) asks while the passes run. Each of them runs this same code for CLUSTER
+ * other nodes, which a round (search_phase.h) asks while the passes run. Each of them runs this same code for CLUSTER
  * QUERY, but its reply is an answer (search_message.h) with what its shards have found. The origin merges the answers
  * like the rows of further shards. With scores, each of the two passes is a round of its own.
  *
@@ -44,7 +44,7 @@
 #include "shards/runtime/barrier.h"
 #include "shards/runtime/server.h"
 #include "shards/search/query/search_owner.h"
-#include "shards/search/query/search_round.h"
+#include "shards/search/query/search_phase.h"
 
 enum {
     /* In EXEC or a script: the longest wait for existing keys to be indexed, which delays all clients. */
@@ -460,7 +460,7 @@ static void round_on_ended(struct shard *shard, void *ctx) {
         run_complete(shard, run);
 }
 
-/* Waits for the round. If the query has failed, so does the round (I4 of search_round.c). */
+/* Waits for the round. If the query has failed, so does the round (I4 of search_phase.c). */
 static enum run_next round_await(struct search_run *run) {
     buf_put_bytes(&run->round->why, buf_bytes(&run->why));
     run->round->timeout_ms = run->timeout_ms;

@@ -6,7 +6,7 @@
  *
  *   - exits for a SHUTDOWN NOSAVE that another shard has received, and for a signal if nothing has to be saved;
  *   - keeps new connections away from the stuck shard;
- *   - takes new connections itself if shard 0, which accepts them, is stuck (stand_in.h).
+ *   - takes new connections itself if shard 0, which accepts them, is stuck (fallback_server.h).
  *
  * A shard that waits for the disk is not stuck; see disk_stall.h. But a server that is stopping has nothing left to
  * save, so the watchdog ends it if a file operation is stalled. The exception is a server that has yet to save the only
@@ -15,7 +15,7 @@
 #pragma once
 
 #include "core/base/shard_set.h"
-#include "shards/server/busy/stand_in.h"
+#include "shards/server/busy/fallback_server.h"
 
 enum { WATCHDOG_MARGIN_MS = 2000 }; /* an idle shard wakes at least once a second */
 

@@ -6,7 +6,7 @@ import time
 import pytest
 
 from support import stall
-from support.barrier import has_no_reply
+from support.no_reply import has_no_reply
 from support.placement import client_on, keys_of
 from support.resp import Error, info_dict
 from support.wait import wait_for_blocked, wait_until

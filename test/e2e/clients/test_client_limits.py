@@ -8,7 +8,7 @@ import time
 import pytest
 
 from support import stall
-from support.barrier import has_no_reply
+from support.no_reply import has_no_reply
 from support.placement import client_on, keys_of
 from support.resp import Client, Closed, Error, encode, info_dict
 from support.wait import let_time_pass, wait_for_info, wait_until

@@ -3,7 +3,7 @@
 import re
 import time
 
-from support.barrier import has_no_reply
+from support.no_reply import has_no_reply
 from support.resp import Closed, Error, Status
 from support.wait import wait_until
 

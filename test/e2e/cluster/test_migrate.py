@@ -5,7 +5,7 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
-from support.barrier import has_no_reply, send_and_confirm
+from support.no_reply import has_no_reply, send_and_confirm
 from support.replication import DEBUG, NEWER_PEERS, PEERS, RawReplica, info
 from support.sample_data import commands_of, describe, fill
 from support.server import REDIS, free_port

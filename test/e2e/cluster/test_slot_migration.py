@@ -7,7 +7,7 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
-from support.barrier import has_no_reply, send_and_confirm
+from support.no_reply import has_no_reply, send_and_confirm
 from support.cluster import Node, create_cluster, meet, replicate, wait_for_agreement
 from support.failpoints import failpoint_program
 from support.replication import NEWER_PEERS, info

@@ -5,7 +5,7 @@ import re
 
 import pytest
 
-from support.barrier import send_and_confirm
+from support.no_reply import send_and_confirm
 from support.failpoints import failpoint_program
 from support.flash import SPILL_ALL
 from support.placement import client_on, owner

@@ -8,7 +8,7 @@ import time
 import pytest
 
 from support import cluster
-from support.barrier import has_no_reply, send_and_confirm
+from support.no_reply import has_no_reply, send_and_confirm
 from support.failpoints import failpoint_program
 from support.metrics import get, scrape, start_with_metrics
 from support.placement import client_on, keys_of
@@ -344,7 +344,7 @@ def test_a_sentinel_on_a_mounted_file_fails_over(site):
 
 
 def test_a_sentinel_starts_after_a_power_cut_has_torn_its_file(site):
-    """The record that core/config/config_journal.h describes holds the new text."""
+    """The record that core/config/config_redo.h describes holds the new text."""
     node = Node(["sentinel monitor m 127.0.0.1 1 1", "sentinel current-epoch 7"], flags=["--sentinel"])
     site.sentinels.append(node)
     record, crc = b"\0basalt-update:\n" + node.file.read_bytes(), 0

@@ -2,7 +2,7 @@
 
 import pytest
 
-from support.barrier import has_no_reply
+from support.no_reply import has_no_reply
 from support.resp import Error
 from support.wait import wait_for_blocked
 

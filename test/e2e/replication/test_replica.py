@@ -12,7 +12,7 @@ from contextlib import closing
 import pytest
 
 from support import peer_writes
-from support.barrier import has_no_reply, send_and_confirm
+from support.no_reply import has_no_reply, send_and_confirm
 from support.failpoints import failpoint_program
 from support.fake_primary import EMPTY_RDB, REPLID, CuttingProxy, FakePrimary, make_rdb
 from support.guides import code_blocks

@@ -1,4 +1,4 @@
-/* search_witnesses.h: remembers which term has found each match of a query for one word or pattern.
+/* search_matched_terms.h: remembers which term has found each match of a query for one word or pattern.
  *
  * Reading the records of the matches would be most of the cost of such a query. But most matches have only one of its
  * terms, and that only once. Their score then follows from their length and their *witness*: the term and the field of

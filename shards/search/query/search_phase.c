@@ -1,4 +1,4 @@
-/* search_round.c: one call for each referral.
+/* search_phase.c: one call for each referral.
  *
  * Two nodes may refer a slot to each other until gossip has reached both, and a node refers a slot to itself during a
  * hand-over. So from the third referral on, each waits a little longer, and after about two seconds the query fails.
@@ -11,7 +11,7 @@
  *   I3  `bytes` covers the requests, the replies and the results.
  *   I4  A failed round waits for its calls, which end with their reply or at the next tick. Otherwise a pipeline of
  *       failing queries would have hundreds of connections, and as many running queries on each other node. */
-#include "shards/search/query/search_round.h"
+#include "shards/search/query/search_phase.h"
 
 #include "core/base/mem.h"
 #include "core/base/min_max.h"

@@ -1,4 +1,4 @@
-/* stand_in.h: answers new connections on the main thread while shard 0 is stuck (watchdog.h).
+/* fallback_server.h: answers new connections on the main thread while shard 0 is stuck (watchdog.h).
  *
  * It runs AUTH and SHUTDOWN NOSAVE, with the checks of ACL and protected mode, and replies BUSY to everything else. It
  * does not serve the shard ports. It never waits for a client. Main thread only. */

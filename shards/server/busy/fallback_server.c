@@ -1,4 +1,4 @@
-/* stand_in.c: a minimal RESP server on the main thread, for the time that shard 0 is stuck.
+/* fallback_server.c: a minimal RESP server on the main thread, for the time that shard 0 is stuck.
  *
  * Shard 0 accepts all connections, so while it is stuck an operator could not even connect to send SHUTDOWN NOSAVE. The
  * main thread then stands in for it. At each sample of the watchdog, it accepts the waiting connections and serves them
@@ -6,7 +6,7 @@
  *
  * Shard 0 may continue at any moment. So the listeners and the table of users are read only under their mutexes, and a
  * client keeps the ID of its user, not a pointer. */
-#include "shards/server/busy/stand_in.h"
+#include "shards/server/busy/fallback_server.h"
 
 #include "core/acl/acl_check.h"
 #include "core/base/mem.h"

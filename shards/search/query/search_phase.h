@@ -1,4 +1,4 @@
-/* search_round.h: the origin of a query asks the other nodes, and follows their referrals (docs/design/search.md).
+/* search_phase.h: the origin of a query asks the other nodes, and follows their referrals (docs/design/search.md).
  *
  * A *round* ends when every referral has been answered, or within a tick of a failure. It belongs to the query's
  * coordinator, whose baton the caller holds. It goes on while the origin's own shards run their passes. */

@@ -1,4 +1,4 @@
-/* ts_excerpt.c: copies whole chunks in the direction of the query, and decides from their headers where to stop.
+/* ts_range_copy.c: copies whole chunks in the direction of the query, and decides from their headers where to stop.
  *
  * A header has the chunk's first and last sample. That is enough to know, without decoding, that the copy reaches both
  * ends of the range, that it has the neighbours which `twa` needs beyond them, or that it already yields COUNT rows.
@@ -7,7 +7,7 @@
  *   I1  The copied chunks do not overlap. When a step begins, the last copy still is a chunk of the series, and the
  *       step continues beside it. If a write has changed that chunk, the copy is dropped and the one before it is
  *       tested, because the samples may have moved to other chunks. */
-#include "core/types/timeseries/ts_excerpt.h"
+#include "core/types/timeseries/ts_range_copy.h"
 
 #include "core/base/dynarray.h"
 #include "core/base/min_max.h"

@@ -1,6 +1,6 @@
-/* ts_excerpt_test.c: an excerpt that is made and read in the smallest steps gives the rows of its series. */
+/* ts_range_copy_test.c: an excerpt that is made and read in the smallest steps gives the rows of its series. */
 #include "core/base/rng.h"
-#include "core/types/timeseries/ts_excerpt.h"
+#include "core/types/timeseries/ts_range_copy.h"
 #include "core/types/timeseries/ts_merge.h"
 #include "test/unit/seed.h"
 

@@ -1,4 +1,4 @@
-/* route_installments.h: runs a long write on all shards as a series of short ones (struct exec_installment).
+/* route_write_steps.h: runs a long write on all shards as a series of short ones (struct exec_installment).
  *
  * Thread: the coordinator's own. The request's reply position must be open, and the connection's
  * later commands must wait for the reply. */

@@ -1,4 +1,4 @@
-/* route_installments.c: repeats a fan-out until every shard has finished its share of the work.
+/* route_write_steps.c: repeats a fan-out until every shard has finished its share of the work.
  *
  * A task (task.h) cannot do the rest of a write, because its effects would have no place in the serial order, the AOF
  * or the replication stream. So each slice of such a command is an *installment*: an ordinary write on all shards. The
@@ -7,7 +7,7 @@
  *   installment 1    shard 0: more     shard 1: ready
  *   installment 2    shard 0: ready    shard 1: ready
  *   installment 3    the last one; its merged reply goes to the client */
-#include "shards/frontend/route/route_installments.h"
+#include "shards/frontend/route/route_write_steps.h"
 
 #include "net/conn_user.h"
 #include "shards/execute/txn/txn_retry.h"

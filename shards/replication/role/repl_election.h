@@ -1,4 +1,4 @@
-/* repl_orders.h: the commands that replicas and sentinels send to this node's acceptor (docs/design/failover.md).
+/* repl_election.h: the commands that replicas and sentinels send to this node's acceptor (docs/design/failover.md).
  *
  *   REPLCONF ACCEPTOR record   in a replica's handshake; the reply is "+primary record" or "+replica record"
  *   REPLCONF SUPERVISE yes     from a sentinel, as are the next two, whose result it reads in INFO's `acceptor` line

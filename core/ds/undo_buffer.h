@@ -1,4 +1,4 @@
-/* journal.h: records the changes to the blocks of one data structure, so that they can be undone in place
+/* undo_buffer.h: records the changes to the blocks of one data structure, so that they can be undone in place
  * (docs/design/scripts.md).
  *
  * A script may have to be rolled back, and copying a large value before it runs would take too long. With a journal, a

@@ -1,6 +1,6 @@
-/* config_journal.c: the record starts with a NUL, which a valid text does not contain. Other NULs, such as those of a
+/* config_redo.c: the record starts with a NUL, which a valid text does not contain. Other NULs, such as those of a
  * zeroed block, are left for the parser to refuse. */
-#include "core/config/config_journal.h"
+#include "core/config/config_redo.h"
 
 #include "core/base/digest/crc64.h"
 #include "core/base/min_max.h"

@@ -1,5 +1,5 @@
-/* repl_orders.c: an order is parsed and checked on the shard of its connection, and carried out on shard 0. */
-#include "shards/replication/role/repl_orders.h"
+/* repl_election.c: an order is parsed and checked on the shard of its connection, and carried out on shard 0. */
+#include "shards/replication/role/repl_election.h"
 
 #include "core/base/mem.h"
 #include "core/command/command_id.h"

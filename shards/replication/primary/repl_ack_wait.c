@@ -1,8 +1,8 @@
-/* repl_barrier.c: waits for a round, appends the barrier's command, and counts the acknowledgements.
+/* repl_ack_wait.c: waits for a round, appends the barrier's command, and counts the acknowledgements.
  *
  *   I1  A full sync's file has history->slot_record as of its start, but gets its offset only when its round is merged.
  *       No record is appended between the two, so every replica gets each later record in its stream. */
-#include "shards/replication/primary/repl_barrier.h"
+#include "shards/replication/primary/repl_ack_wait.h"
 
 #include "core/base/min_max.h"
 #include "core/config/sections/replication.h"

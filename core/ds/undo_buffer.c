@@ -1,9 +1,9 @@
-/* journal.c: one record per block or range, in a table by address and in a list by age.
+/* undo_buffer.c: one record per block or range, in a table by address and in a list by age.
  *
  *   I1  An old block stays allocated, so its address is never that of a new one.
  *   I2  Neither a new block nor a range of it is ever copied, because it may be freed before the rollback.
  *   I3  Copies may overlap. They are restored from the newest to the oldest. */
-#include "core/ds/journal.h"
+#include "core/ds/undo_buffer.h"
 
 #include "core/base/mem.h"
 

@@ -1,4 +1,4 @@
-/* repl_barrier.h: makes work outside the keyspace wait for the replicas, as a write does.
+/* repl_ack_wait.h: makes work outside the keyspace wait for the replicas, as a write does.
  *
  * A barrier puts a command into the replication stream, behind every write that has run so far. It is *passed* when
  * min-replicas-to-ack replicas have acknowledged that command. So those writes are safe, and this server was still the

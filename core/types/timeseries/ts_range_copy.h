@@ -1,4 +1,4 @@
-/* ts_excerpt.h: a private copy of what one range query needs from one series, so that the series may change meanwhile.
+/* ts_range_copy.h: a private copy of what one range query needs from one series, so that the series may change meanwhile.
  *
  * An excerpt is made in two stages on the series' shard, and can then be read once, on any one thread at a time:
  *
