@@ -34,5 +34,5 @@ bool large_args_feed(struct large_args *args, struct bytes *data) ATTR_MUST_USE;
 /* Where the next *bytes_out bytes belong, valid until large_args_feed; NULL if there is no such place yet. */
 char *large_args_room(const struct large_args *args, size_t *bytes_out);
 
-/* Replaces the empty stand-ins in the parsed command. */
+/* Replaces the empty placeholders in the parsed command. */
 void large_args_resolve(const struct large_args *args, struct bytes *argv);

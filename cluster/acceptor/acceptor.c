@@ -31,10 +31,10 @@
  *       membership, unless there are too few members for that, too few are present in a membership that it has
  *       started itself, or it has never promised a term. If it is demoted or fenced first, it gives the term up.
  *   I9  a caller's record is only a claim. No claim supersedes a primary that has its replicas, and only the claim of a
- *       member that is away makes it start a candidacy. Ignoring a claim is safe, because safety rests on the replicas'
- *       own promises.
+ *       member that is away makes it start a re-election. Ignoring a claim is safe, because safety rests on the
+ *       replicas' own promises.
  *   I10 no call or fence raises the promise by more than ACCEPTOR_STEPS_MAX elections, and calls raise it by at most
- *       one election per CANDIDACY_STEP_MS on average. Using up all terms therefore takes more than a year.
+ *       one election per REELECTION_STEP_MS on average. Using up all terms therefore takes more than a year.
  *   I11 a record of another group changes nothing. A replica joins another group only after it has been pointed at
  *       another node, and with another ID. It takes an ID back only together with the promise that it made under it.
  *   I12 a crashed node's checkpoint is evidence of its data, but gives it no term. It leads again only with a proof
@@ -245,17 +245,18 @@ void acceptor_lead(struct acceptor *w, uint64_t term) {
         acceptor__begin_term(w, term);
 }
 
-void acceptor_obey(struct acceptor *w, const struct acceptor_orders *done,
-                   const struct acceptor_orders *orders) {
-    if (orders->group != done->group) { /* the next handshake shows whether the group is really another one */
+void acceptor_apply_decisions(struct acceptor *w, const struct acceptor_decisions *done,
+                              const struct acceptor_decisions *decisions) {
+    /* The next handshake shows whether the group is really another one. */
+    if (decisions->group != done->group) {
         acceptor__drop_term(w);
         w->link_id = 0;
         w->has_moved = true;
     }
-    if (orders->fence != done->fence)
-        (void)acceptor_fence(w, orders->fence);
-    if (orders->lead != done->lead)
-        acceptor_lead(w, orders->lead);
+    if (decisions->fence != done->fence)
+        (void)acceptor_fence(w, decisions->fence);
+    if (decisions->lead != done->lead)
+        acceptor_lead(w, decisions->lead);
 }
 
 void acceptor__change_membership(struct acceptor *w) {

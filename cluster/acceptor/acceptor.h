@@ -72,8 +72,8 @@ struct acceptor {
         uint64_t version;             /* of the membership, if it was in the term that it had promised */
     } crash;                          /* from its file; all zeros if its last stop was clean */
     struct acceptor_identity checked; /* as of the last acceptor_check, which follows every update */
-    int64_t
-        fenced_until_ms; /* until then it neither calls nor starts a candidacy, so that an election can finish */
+    /* Until then it neither calls nor starts a re-election, so that an election can finish. */
+    int64_t fenced_until_ms;
 
     /* A replica. */
     uint64_t link_id, link_promised; /* under which the link was opened */
@@ -84,7 +84,7 @@ struct acceptor {
 
     /* A primary. */
     struct acceptor_address address;
-    uint64_t candidacy; /* the term with which it tries to succeed itself */
+    uint64_t reelection_term; /* the term with which it tries to succeed itself */
     /* A primary that continues its term after a clean stop skips the versions between these two (I13). */
     struct {
         enum { ACCEPTOR_SKIP_NONE, ACCEPTOR_SKIP_DUE, ACCEPTOR_SKIP_DONE } state;
@@ -179,17 +179,17 @@ bool acceptor_is_electable(const struct acceptor *w);
 void acceptor_lead(struct acceptor *w, uint64_t term);
 
 /* What a cluster's elections have decided so far. A field that has changed takes effect. */
-struct acceptor_orders {
+struct acceptor_decisions {
     uint64_t group; /* changes when the node seems to have joined another primary's group */
     uint64_t fence; /* the term to promise */
     uint64_t lead;  /* the term that it has won; it applies before the role changes */
-    /* 1 while a restart would drop the term. A bool would add padding, and orders are compared as bytes. */
+    /* 1 while a restart would drop the term. A bool would add padding, and decisions are compared as bytes. */
     uint64_t has_moved;
 };
 
 /* Carries out what differs from `done`. */
-void acceptor_obey(struct acceptor *w, const struct acceptor_orders *done,
-                   const struct acceptor_orders *orders);
+void acceptor_apply_decisions(struct acceptor *w, const struct acceptor_decisions *done,
+                              const struct acceptor_decisions *decisions);
 
 /* ---- on a replica ---- */
 

@@ -35,7 +35,7 @@ static void put_obstacle(const struct acceptor_address *address, const char *wor
     buf_printf(why, " %s", words);
 }
 
-/* `closest` is the candidate for which most members vouch; NULL if every replica has a veto. */
+/* `closest` is the candidate for which most members vouch; NULL if no replica may be promoted. */
 static void put_refusal(const struct acceptor_forecast *f, const struct acceptor_forecast_replica *closest,
                         struct buf *why) {
     if (closest != NULL) {
@@ -47,8 +47,8 @@ static void put_refusal(const struct acceptor_forecast *f, const struct acceptor
         buf_printf(why, "no replica %s", f->replicas.count != 0 ? "can be promoted" : "is known");
     }
     for (size_t i = 0; i < f->replicas.count; i++)
-        if (f->replicas.items[i].veto != NULL)
-            put_obstacle(&f->replicas.items[i].address, f->replicas.items[i].veto, why);
+        if (f->replicas.items[i].why_ineligible != NULL)
+            put_obstacle(&f->replicas.items[i].address, f->replicas.items[i].why_ineligible, why);
 }
 
 /* The successor needs `needed` replicas of its own. One that cannot follow this primary, for example with a wrong
@@ -88,15 +88,15 @@ bool acceptor_forecast_decide(struct acceptor_forecast *f, struct buf *why) {
     for (size_t i = 0; i < f->replicas.count; i++) {
         if (f->needs_proof && replicas[i].can_vouch && replicas[i].has_save_error) {
             replicas[i].can_vouch = false;
-            replicas[i].veto = "cannot save its state file";
+            replicas[i].why_ineligible = "cannot save its state file";
         }
-        if (replicas[i].record.id == ACCEPTOR_STARTING && replicas[i].veto == NULL)
-            replicas[i].veto = "is still loading its data";
+        if (replicas[i].record.id == ACCEPTOR_STARTING && replicas[i].why_ineligible == NULL)
+            replicas[i].why_ineligible = "is still loading its data";
         if (f->is_writing && replicas[i].is_linked)
-            replicas[i].record.offset = replicas[i].veto != NULL ? INT64_MAX : INT64_MAX - 1;
+            replicas[i].record.offset = replicas[i].why_ineligible != NULL ? INT64_MAX : INT64_MAX - 1;
     }
     for (size_t i = 0; i < f->replicas.count && !is_possible; i++) {
-        if (replicas[i].veto != NULL)
+        if (replicas[i].why_ineligible != NULL)
             continue;
         struct acceptor_proof proof = prove_candidate(f, &replicas[i]);
         is_possible = !f->needs_proof || acceptor_proof_holds(&proof);

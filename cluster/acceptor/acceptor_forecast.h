@@ -7,16 +7,17 @@
 #include "cluster/acceptor/acceptor_record.h"
 #include "core/base/dynarray.h"
 
-/* The veto of a replica that is stopped, frozen or cut off. */
-#define ACCEPTOR_VETO_SILENT "does not answer"
+/* Why a replica that is stopped, frozen or cut off may not be promoted. */
+#define ACCEPTOR_WHY_SILENT "does not answer"
 
 struct acceptor_forecast_replica {
     struct acceptor_address address;
     struct acceptor_record record; /* the latest that the elector has seen */
-    const char *veto; /* static: why it may not be promoted, as words that follow its address; NULL: it may */
-    bool can_vouch;   /* an election would get its record */
-    bool is_foreign;  /* see acceptor_proof */
-    bool is_linked;   /* it has reported a working link to the primary */
+    /* Static: why it may not be promoted, as words that follow its address; NULL: it may. */
+    const char *why_ineligible;
+    bool can_vouch;                /* an election would get its record */
+    bool is_foreign;               /* see acceptor_proof */
+    bool is_linked;                /* it has reported a working link to the primary */
     bool has_save_error;           /* it cannot save a promise */
     unsigned good_replicas_needed; /* min-replicas-to-write */
 };

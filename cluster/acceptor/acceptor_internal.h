@@ -9,7 +9,7 @@ enum {
     SUPERSEDED_MS = 5000, /* outlasts the pause between a replica's calls */
     PRESENT_MS = 1000,
     ADDRESS_KEPT_MS = 10000, /* so that two nodes with one ID do not change the membership all the time */
-    CANDIDACY_STEP_MS = 10,
+    REELECTION_STEP_MS = 10,
     SKIPPED_VERSIONS_MIN = 1 << 24, /* and at most twice as many */
     FORCED_STEPS = 1024,            /* beyond the promises of failed elections that this node has not seen */
 };

@@ -1,4 +1,4 @@
-/* acceptor_primary.c: a primary's candidacy, its membership, the calls of its replicas, and an operator's commands.
+/* acceptor_primary.c: a primary's re-election, its membership, the calls of its replicas, and an operator's commands.
  * acceptor.c states the invariants. */
 #include "cluster/acceptor/acceptor_internal.h"
 #include "core/base/keyhash.h"
@@ -8,28 +8,28 @@
 
 /* ---- the term and the membership ---- */
 
-static void start_candidacy(struct acceptor *w, uint64_t beyond) {
+static void start_reelection(struct acceptor *w, uint64_t beyond) {
     if (w->facts.now_ms < w->fenced_until_ms || acceptor_is_superseded(w))
         return;
     uint64_t term = acceptor_term_after(MAX_OF(beyond, latest_term(&w->self)), 1, &w->rng);
     w->fenced_until_ms = w->facts.now_ms + (int64_t)acceptor_term_steps(latest_term(&w->self), term) *
-                                               CANDIDACY_STEP_MS; /* I10 */
-    if (is_provisional(&w->self)) {                               /* it had no proof before either */
+                                               REELECTION_STEP_MS; /* I10 */
+    if (is_provisional(&w->self)) {                                /* it had no proof before either */
         w->self.term = term;
         acceptor__change_membership(w);
     } else {
-        w->self.promised = w->candidacy = term;
+        w->self.promised = w->reelection_term = term;
     }
 }
 
 /* I6 */
-static void advance_candidacy(struct acceptor *w) {
-    if (w->self.promised != w->candidacy) {
-        start_candidacy(w, 0);
+static void advance_reelection(struct acceptor *w) {
+    if (w->self.promised != w->reelection_term) {
+        start_reelection(w, 0);
         return;
     }
     struct acceptor_record self = acceptor_publish(w);
-    struct acceptor_proof proof = acceptor_proof_begin(&self, w->candidacy);
+    struct acceptor_proof proof = acceptor_proof_begin(&self, w->reelection_term);
     struct acceptor_record call = {0};
     for (unsigned i = 0; i < self.count; i++) {
         call.id = self.members[i];
@@ -40,7 +40,7 @@ static void advance_candidacy(struct acceptor *w) {
         acceptor_proof_add(&proof, &call);
     }
     if (acceptor_proof_holds(&proof))
-        acceptor__begin_term(w, w->candidacy);
+        acceptor__begin_term(w, w->reelection_term);
 }
 
 /* An anonymous member is in no quorum. */
@@ -177,7 +177,7 @@ void acceptor__update_primary(struct acceptor *w) {
         return;
     acceptor__name_group(w);
     if (is_fenced(&w->self)) {
-        advance_candidacy(w);
+        advance_reelection(w);
         return;
     }
     if (has_replicas(w) && !w->facts.injects_any_claim_deposes) /* I9 */
@@ -253,7 +253,7 @@ static const char *note_call(struct acceptor *w, const struct acceptor_record *c
     if (is_deposing)
         w->superseded_until_ms = w->facts.now_ms + SUPERSEDED_MS;
     else if (is_ahead)
-        start_candidacy(w, call->promised);
+        start_reelection(w, call->promised);
     acceptor__update_primary(w);
     return NULL;
 }

@@ -25,7 +25,7 @@ struct acceptor_record acceptor_call(struct acceptor *w) {
 }
 
 /* True if the answer is from the group that this node has left last, which still lists it. By I4, the membership might
- * never admit a new ID. But the old ID is of no use if its promise would force the primary into a candidacy. */
+ * never admit a new ID. But the old ID is of no use if its promise would force the primary into a re-election. */
 static bool is_returning(const struct acceptor *w, const struct acceptor_record *answer) {
     return answer->group == w->previous.group && acceptor_record_find(answer, w->previous.id) >= 0 &&
            acceptor_record_find(answer, w->self.id) < 0 &&
@@ -33,10 +33,10 @@ static bool is_returning(const struct acceptor *w, const struct acceptor_record 
 }
 
 /* True if only a promise keeps this node from following a primary that does not list it. By I9, that primary will not
- * start a candidacy for it. The node may take a new ID, like one that has lost its file: the old ID never acknowledges
- * again, and the data has no acknowledged write of a later term than the primary's. A chained replica does the same,
- * because its upstream may have dropped their common promise in this way. `term` is the one that following would
- * promise. */
+ * start a re-election for it. The node may take a new ID, like one that has lost its file: the old ID never
+ * acknowledges again, and the data has no acknowledged write of a later term than the primary's. A chained replica does
+ * the same, because its upstream may have dropped their common promise in this way. `term` is the one that following
+ * would promise. */
 static bool needs_new_id(const struct acceptor *w, const struct acceptor_record *answer, uint64_t term) {
     return answer->term != 0 && acceptor_record_find(answer, w->self.id) < 0 &&
            !acceptor_term_is_allowed(term, w->self.promised) &&

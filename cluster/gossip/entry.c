@@ -159,7 +159,7 @@ static void update_role(struct gossip *g) {
     struct gossip_role role = {.serial = g->role.serial + 1,
                                .is_replica = primary != NULL,
                                .is_paused = g->manual.replica != NULL,
-                               .orders = g->role.orders};
+                               .decisions = g->role.decisions};
     if (primary)
         role.primary = primary->address;
     role.port = g->settings.replicates_with_tls ? role.primary.tls_port : role.primary.port;
@@ -251,7 +251,7 @@ uint64_t gossip_version(const struct gossip *g) {
 
 struct gossip_role gossip_role(const struct gossip *g) {
     struct gossip_role role = g->role;
-    role.orders.has_moved = g->has_moved;
+    role.decisions.has_moved = g->has_moved;
     return role;
 }
 

@@ -71,7 +71,7 @@ static void promote(struct gossip *g, uint64_t epoch) {
     gossip_slots_assign(g, gossip_node_slots(old), me);
     gossip_raise_epoch(g, &me->config_epoch, epoch);
     if (g->election.term != 0)
-        g->role.orders.lead = g->election.term;
+        g->role.decisions.lead = g->election.term;
     g->replicated_ms = 0;
     g->manual = (struct gossip_manual_failover){0};
     g->election = (struct gossip_election){0};

@@ -93,8 +93,8 @@ bool gossip_fencing_can_succeed(const struct gossip *g, struct buf *why) {
 }
 
 static void fence(struct gossip *g, uint64_t term) {
-    g->version += g->role.orders.fence != term;
-    g->role.orders.fence = term;
+    g->version += g->role.decisions.fence != term;
+    g->role.decisions.fence = term;
 }
 
 bool gossip_fencing_is_done(const struct gossip *g) {
@@ -112,7 +112,7 @@ bool gossip_fencing_run(struct gossip *g) {
             acceptor_term_is_plausible(node->acceptor.promised, g->myself->acceptor.promised))
             latest = MAX_OF(latest, node->acceptor.promised);
     if (e->epoch == 0 && (e->term == 0 || !acceptor_term_is_allowed(e->term, latest))) {
-        e->term = acceptor_term_after(MAX_OF(latest, g->role.orders.fence), 1, &g->rng);
+        e->term = acceptor_term_after(MAX_OF(latest, g->role.decisions.fence), 1, &g->rng);
         gossip_log(g, LOGLEVEL_NOTICE, "Fencing the primary with term %" PRIu64, e->term);
         fence(g, e->term);
     }
@@ -123,9 +123,9 @@ void gossip_fencing_run_as_primary(struct gossip *g) {
     if (!is_electable(g, g->myself)) {
         g->election = (struct gossip_election){0};
     } else if (gossip_fencing_is_provable(g, g->myself) && gossip_fencing_run(g) && g->election.term != 0 &&
-               g->role.orders.lead != g->election.term) {
+               g->role.decisions.lead != g->election.term) {
         gossip_log(g, LOGLEVEL_NOTICE, "Completing the promotion with term %" PRIu64, g->election.term);
-        g->role.orders.lead = g->election.term;
+        g->role.decisions.lead = g->election.term;
         g->version++;
     }
 }
@@ -166,7 +166,7 @@ void gossip_fencing_receive(struct gossip *g, struct gossip_node *sender, struct
     bool is_automatic =
         text.ptr[0] == MARK_AUTOMATIC &&
         (me->primary ? sender == me->primary || (me->primary->flags & NODE_FAILING) : is_electable(g, me));
-    if ((!is_manual && !is_automatic) || sender->acceptor.promised < g->role.orders.fence ||
+    if ((!is_manual && !is_automatic) || sender->acceptor.promised < g->role.decisions.fence ||
         !acceptor_term_is_plausible(sender->acceptor.promised, me->acceptor.promised))
         return;
     fence(g, sender->acceptor.promised);

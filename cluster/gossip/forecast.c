@@ -44,9 +44,9 @@ bool gossip_forecast_is_silent(const struct gossip *g, const struct gossip_node 
             (node->ping_ms != 0 && g->now_ms - MAX_OF(node->ping_ms, node->input_ms) > SILENT_MS));
 }
 
-static const char *find_veto(const struct gossip *g, const struct gossip_node *node) {
+static const char *why_ineligible(const struct gossip *g, const struct gossip_node *node) {
     if (gossip_forecast_is_silent(g, node))
-        return ACCEPTOR_VETO_SILENT;
+        return ACCEPTOR_WHY_SILENT;
     if (node->flags & NODE_NO_FAILOVER)
         return "has cluster-replica-no-failover";
     return node->marks & BUS_MARK_ABSTAINS ? "is unhealthy or has no recent data" : NULL;
@@ -71,7 +71,7 @@ static bool has_candidate(const struct gossip *g, struct buf *why) {
         struct acceptor_forecast_replica replica = {
             .address = shown_address(g, node),
             .record = node->acceptor,
-            .veto = find_veto(g, node),
+            .why_ineligible = why_ineligible(g, node),
             .can_vouch = !gossip_forecast_is_silent(g, node),
             .is_foreign = acceptor_record_is_foreign(&node->acceptor, g->myself->acceptor.group),
             .is_linked = (node->marks & BUS_MARK_RECEIVING) || (node->marks == 0 && !forecast.needs_proof),
@@ -109,7 +109,7 @@ static void put_obstacles(const struct gossip *g, struct buf *why) {
         struct acceptor_address address = shown_address(g, node);
         BUF_PUT_LIT(why, "; ");
         acceptor_address_put(&address, why);
-        BUF_PUT_LIT(why, " " ACCEPTOR_VETO_SILENT);
+        BUF_PUT_LIT(why, " " ACCEPTOR_WHY_SILENT);
     }
 }
 

@@ -296,7 +296,7 @@ bool gossip_load(struct gossip *g, struct bytes text, struct buf *error_out) {
         buf_printf(error_out, "%s", l.has_myself ? "the end is missing" : "no node has the flag myself");
         return false;
     }
-    g->role.orders.group += g->has_moved; /* the acceptor must leave the old shard again */
+    g->role.decisions.group += g->has_moved; /* the acceptor must leave the old shard again */
     g->is_restarting = g->node_count > 1;
     if (!load_lines(&l, text, load_relations, error_out))
         return false;

@@ -19,8 +19,8 @@ void gossip_ownership_leave_shard(struct gossip *g) {
     bool is_unknown = record->id == 0 || record->id == ACCEPTOR_STARTING;
     g->has_moved |= g->settings.needs_acks && (is_unknown || record->promised != 0);
     g->myself->acceptor = (struct acceptor_record){0};
-    g->role.orders.group++;
-    g->role.orders.fence = 0;
+    g->role.decisions.group++;
+    g->role.decisions.fence = 0;
     g->version++;
 }
 

@@ -1,10 +1,10 @@
-/* repl_received.c: writes the notes about a replica's input, and finds the unapplied writes in them after a crash.
+/* repl_received.c: writes the frames with a replica's input, and finds the unapplied writes in them after a crash.
  *
  * The problem is to tell exactly which of the received writes the recovered data has. Rounds are easy: each is in the
- * AOF whole or not at all, together with a round note. But the commands of the link run on many shards at once, and a
+ * AOF whole or not at all, together with a round frame. But the commands of the link run on many shards at once, and a
  * crash leaves another prefix of them in each segment. Example, where `a` belongs to shard 0 and `b` to shard 1:
  *
- *   link note    7: INCR a   8: INCR b   9: INCR a   10: INCR b   11: INCR a
+ *   link frame    7: INCR a   8: INCR b   9: INCR a   10: INCR b   11: INCR a
  *   segment 0    has run 9
  *   segment 1    has run none
  *
@@ -26,7 +26,7 @@
 #include "core/base/num.h"
 #include "core/command/command.h"
 
-enum note_kind { NOTE_LINK = 1, NOTE_RECORDS, NOTE_ROUND };
+enum input_frame_kind { INPUT_FRAME_LINK = 1, INPUT_FRAME_RECORDS, INPUT_FRAME_ROUND };
 
 /* ---- writing ---- */
 
@@ -43,7 +43,7 @@ static void put_ends(struct buf *to, const struct repl_received_ends *ends) {
 void repl_received_put_link(struct buf *to, const struct repl_received_link *link,
                             const struct repl_received_ends *ends, struct bytes unapplied,
                             struct bytes input) {
-    put_word(to, NOTE_LINK);
+    put_word(to, INPUT_FRAME_LINK);
     buf_put(to, link, sizeof *link);
     put_ends(to, ends);
     put_word(to, unapplied.len);
@@ -54,7 +54,7 @@ void repl_received_put_link(struct buf *to, const struct repl_received_link *lin
 void repl_received_put_records(struct buf *to, const struct repl_received_records *head,
                                struct buf_span records) {
     const char *from = records.text.ptr;
-    put_word(to, NOTE_RECORDS);
+    put_word(to, INPUT_FRAME_RECORDS);
     buf_put(to, head, sizeof *head);
     for (struct buf_ref_range r = buf_ref_range_of(records); r.first != r.end; r.first++) {
         const char *at = records.source->ptr + r.first->at;
@@ -70,27 +70,27 @@ void repl_received_put_records(struct buf *to, const struct repl_received_record
 }
 
 void repl_received_put_round(struct buf *to, const struct repl_received_ends *ends) {
-    put_word(to, NOTE_ROUND);
+    put_word(to, INPUT_FRAME_ROUND);
     put_ends(to, ends);
 }
 
-/* ---- collecting the notes ---- */
+/* ---- collecting the input frames ---- */
 
-/* What the notes hold of one shard stream. Positions are those of repl_received_ends. */
-struct noted_stream {
+/* What the input frames hold of one shard stream. Positions are those of repl_received_ends. */
+struct logged_stream {
     uint64_t id;
     uint64_t start, applied_bytes;
     struct buf records; /* from `start` on */
 };
 
-struct noted_segment {
+struct logged_segment {
     _Alignas(CACHE_LINE_BYTES) uint64_t applied; /* the highest number that its shard has run */
     bool is_malformed;
-    struct repl_received_ends round; /* of its last round note */
+    struct repl_received_ends round; /* of its last round frame */
 };
 
 struct repl_received {
-    /* From the last link note. */
+    /* From the last link frame. */
     struct repl_received_link link;
     struct repl_received_ends ends;
     struct placement placement;
@@ -98,8 +98,8 @@ struct repl_received {
     struct buf earlier; /* the unapplied writes that `input` may bring again */
     struct buf input;   /* the link's commands from `input_start` on */
     int64_t input_start;
-    struct noted_stream streams[SHARDS_MAX];
-    struct noted_segment segments[SHARDS_MAX];
+    struct logged_stream streams[SHARDS_MAX];
+    struct logged_segment segments[SHARDS_MAX];
 };
 
 struct repl_received *repl_received_new(void) {
@@ -116,44 +116,44 @@ void repl_received_free(struct repl_received *received) {
     mem_free(received);
 }
 
-static bool take_fixed(struct bytes *note, void *to, size_t bytes) {
-    if (note->len < bytes)
+static bool take_fixed(struct bytes *payload, void *to, size_t bytes) {
+    if (payload->len < bytes)
         return false;
-    memcpy(to, note->ptr, bytes);
-    *note = bytes_of(note->ptr + bytes, note->len - bytes);
+    memcpy(to, payload->ptr, bytes);
+    *payload = bytes_of(payload->ptr + bytes, payload->len - bytes);
     return true;
 }
 
 /* Takes a length, and that many bytes. */
-static bool take_sized(struct bytes *note, struct bytes *data_out) {
+static bool take_sized(struct bytes *payload, struct bytes *data_out) {
     uint64_t bytes = 0;
     *data_out = BYTES_NONE;
-    if (!take_fixed(note, &bytes, sizeof bytes) || bytes > note->len)
+    if (!take_fixed(payload, &bytes, sizeof bytes) || bytes > payload->len)
         return false;
-    *data_out = bytes_of(note->ptr, bytes);
-    *note = bytes_of(note->ptr + bytes, note->len - bytes);
+    *data_out = bytes_of(payload->ptr, bytes);
+    *payload = bytes_of(payload->ptr + bytes, payload->len - bytes);
     return true;
 }
 
-static bool take_ends(struct bytes *note, struct repl_received_ends *ends) {
-    return take_fixed(note, &ends->id, sizeof ends->id) &&
-           take_fixed(note, &ends->count, sizeof ends->count) && ends->count <= SHARDS_MAX &&
-           take_fixed(note, ends->bytes, ends->count * sizeof *ends->bytes);
+static bool take_ends(struct bytes *payload, struct repl_received_ends *ends) {
+    return take_fixed(payload, &ends->id, sizeof ends->id) &&
+           take_fixed(payload, &ends->count, sizeof ends->count) && ends->count <= SHARDS_MAX &&
+           take_fixed(payload, ends->bytes, ends->count * sizeof *ends->bytes);
 }
 
-static bool add_link(struct repl_received *r, const struct repl_received_frame *frame, struct bytes note) {
+static bool add_link(struct repl_received *r, const struct repl_received_frame *frame, struct bytes payload) {
     struct repl_received_link link;
     struct repl_received_ends ends;
     struct bytes earlier;
-    if (frame->shard != 0 || !take_fixed(&note, &link, sizeof link) || !take_ends(&note, &ends) ||
-        !take_sized(&note, &earlier) || link.offset < 0 || link.input_offset < link.offset ||
+    if (frame->shard != 0 || !take_fixed(&payload, &link, sizeof link) || !take_ends(&payload, &ends) ||
+        !take_sized(&payload, &earlier) || link.offset < 0 || link.input_offset < link.offset ||
         link.input_offset > INT64_MAX / 2 || link.writer >= REPL_NAMES_PEER_COUNT)
         return false;
     bool replaces = link.flags & REPL_RECEIVED_REPLACES;
     bool continues = !replaces && link.input_offset == r->input_start + (int64_t)r->input.len;
     if (!frame->is_kept) { /* with shard streams, the commands may be records that count as unapplied still */
         if (continues && ends.count == 0 && link.number - r->link.number < REPL_RECEIVED_NUMBER_GAP / 2)
-            buf_put_bytes(&r->input, note);
+            buf_put_bytes(&r->input, payload);
         return true;
     }
     if (!continues) {
@@ -163,7 +163,7 @@ static bool add_link(struct repl_received *r, const struct repl_received_frame *
     }
     if (link.offset < r->input_start)
         return false;
-    buf_put_bytes(&r->input, note);
+    buf_put_bytes(&r->input, payload);
     size_t confirmed = (size_t)(link.offset - r->input_start);
     if (r->earlier.len == 0 && confirmed > r->input.len / 2) { /* more often would take quadratic time */
         buf_consume(&r->input, confirmed);
@@ -175,67 +175,69 @@ static bool add_link(struct repl_received *r, const struct repl_received_frame *
     return true;
 }
 
-/* The note alternates between text and large values, and ends with text. */
-static bool take_records(struct bytes note, struct buf *records) {
+/* The payload alternates between text and large values, and ends with text. */
+static bool take_records(struct bytes payload, struct buf *records) {
     struct bytes text, value = BYTES_NONE;
-    while (take_sized(&note, &text) && text.len != 0) {
+    while (take_sized(&payload, &text) && text.len != 0) {
         if (value.len != 0) {
             struct blob *blob = blob_new_copy(value);
             buf_put_ref(records, blob, bytes_of(blob->data, value.len));
             blob_release(blob);
         }
         buf_put_bytes(records, text);
-        if (note.len == 0)
+        if (payload.len == 0)
             return true;
-        if (!take_sized(&note, &value) || value.len == 0)
+        if (!take_sized(&payload, &value) || value.len == 0)
             break;
     }
     return false;
 }
 
-static bool add_records(struct repl_received *r, const struct repl_received_frame *frame, struct bytes note) {
+static bool add_records(struct repl_received *r, const struct repl_received_frame *frame,
+                        struct bytes payload) {
     struct repl_received_records head;
-    if (!take_fixed(&note, &head, sizeof head) || head.index >= SHARDS_MAX ||
+    if (!take_fixed(&payload, &head, sizeof head) || head.index >= SHARDS_MAX ||
         head.index % frame->placement->shard_count != frame->shard || /* I3 */
         head.applied_bytes > head.position || head.position > INT64_MAX)
         return false;
-    struct noted_stream *stream = &r->streams[head.index];
+    struct logged_stream *stream = &r->streams[head.index];
     bool continues = head.id == stream->id && head.position == stream->start + stream->records.len;
     if (!frame->is_kept)
-        return !continues || take_records(note, &stream->records);
+        return !continues || take_records(payload, &stream->records);
     if (!continues) {
         buf_deinit(&stream->records);
-        *stream = (struct noted_stream){.id = head.id, .start = head.position};
+        *stream = (struct logged_stream){.id = head.id, .start = head.position};
     }
     stream->applied_bytes = MAX_OF(head.applied_bytes, stream->start);
     if (stream->applied_bytes - stream->start > stream->records.len / 2) {
         buf_ref_consume(&stream->records, stream->applied_bytes - stream->start);
         stream->start = stream->applied_bytes;
     }
-    return take_records(note, &stream->records);
+    return take_records(payload, &stream->records);
 }
 
 bool repl_received_add(struct repl_received *received, const struct repl_received_frame *frame) {
-    struct noted_segment *segment = &received->segments[frame->shard];
-    struct bytes note = frame->note;
+    struct logged_segment *segment = &received->segments[frame->shard];
+    struct bytes payload = frame->payload;
     uint64_t kind = 0;
     if (frame->is_kept)
         segment->applied = MAX_OF(segment->applied, frame->applied);
-    if (note.len == 0)
+    if (payload.len == 0)
         return false;
-    (void)take_fixed(&note, &kind, sizeof kind);
-    bool is_valid = kind == NOTE_LINK ? add_link(received, frame, note)
-                    : kind == NOTE_RECORDS
-                        ? add_records(received, frame, note)
-                        : kind == NOTE_ROUND && (!frame->is_kept || take_ends(&note, &segment->round));
+    (void)take_fixed(&payload, &kind, sizeof kind);
+    bool is_valid =
+        kind == INPUT_FRAME_LINK ? add_link(received, frame, payload)
+        : kind == INPUT_FRAME_RECORDS
+            ? add_records(received, frame, payload)
+            : kind == INPUT_FRAME_ROUND && (!frame->is_kept || take_ends(&payload, &segment->round));
     segment->is_malformed |= !is_valid;
-    return is_valid && kind == NOTE_LINK && frame->is_kept;
+    return is_valid && kind == INPUT_FRAME_LINK && frame->is_kept;
 }
 
 /* ---- the link's commands ---- */
 
 /* A position in the link's commands. */
-struct noted_cursor {
+struct logged_cursor {
     struct resp_parser parser;
     struct bytes rest;
     uint64_t number; /* of the next command */
@@ -243,7 +245,7 @@ struct noted_cursor {
 };
 
 /* One command, or a MULTI and all up to its EXEC. */
-struct noted_request {
+struct logged_request {
     struct bytes text;
     int64_t db; /* in which it begins */
     bool has_effects;
@@ -252,7 +254,7 @@ struct noted_request {
 };
 
 static void add_owners(const struct resp_parser *call, const struct placement *placement,
-                       struct noted_request *request) {
+                       struct logged_request *request) {
     const struct command *command = command_find(call->argc, call->argv);
     struct command_keys keys;
     request->has_effects = true;
@@ -268,11 +270,11 @@ static void add_owners(const struct resp_parser *call, const struct placement *p
 }
 
 /* Returns false if no whole request is left. */
-static bool next_request(struct noted_cursor *c, const struct placement *placement,
-                         struct noted_request *request_out) {
+static bool next_request(struct logged_cursor *c, const struct placement *placement,
+                         struct logged_request *request_out) {
     const char *first = c->rest.ptr;
     bool is_in_multi = false;
-    *request_out = (struct noted_request){.db = c->db};
+    *request_out = (struct logged_request){.db = c->db};
     do {
         if (repl_stream_take_command(&c->parser, &c->rest).len == 0)
             return false;
@@ -290,7 +292,7 @@ static bool next_request(struct noted_cursor *c, const struct placement *placeme
 }
 
 /* I1. `number` is that of the request's last command, and `highest` the highest that any shard has run. */
-static bool is_in_data(const struct repl_received *r, const struct noted_request *request, uint64_t number,
+static bool is_in_data(const struct repl_received *r, const struct logged_request *request, uint64_t number,
                        uint64_t highest) {
     if (request->is_global || shard_set_is_empty(&request->owners))
         return highest >= number;
@@ -304,8 +306,8 @@ static bool is_in_data(const struct repl_received *r, const struct noted_request
 /* Appends the link's writes that the data lacks, and shortens r->input to whole requests, which begin at `confirmed`.
  * Returns the number after that of the last command. */
 static uint64_t copy_unapplied(struct repl_received *r, size_t confirmed, uint64_t highest, struct buf *out) {
-    struct noted_cursor c = {.number = r->link.number, .db = r->link.db};
-    struct noted_request request;
+    struct logged_cursor c = {.number = r->link.number, .db = r->link.db};
+    struct logged_request request;
     int64_t selected = -1;
     if (confirmed < r->input.len)
         c.rest = bytes_of(r->input.ptr + confirmed, r->input.len - confirmed);
@@ -342,10 +344,10 @@ static size_t translate_input(struct repl_received *r, const struct engine *engi
 
 /* ---- the shard streams ---- */
 
-/* Advances r->ends past the rounds that were applied after the last link note. Returns true if there are any. */
+/* Advances r->ends past the rounds that were applied after the last link frame. Returns true if there are any. */
 static bool pass_rounds(struct repl_received *r) {
     bool has_rounds = false;
-    for (const struct noted_segment *s = r->segments; s < r->segments + SHARDS_MAX; s++) {
+    for (const struct logged_segment *s = r->segments; s < r->segments + SHARDS_MAX; s++) {
         for (unsigned i = 0; s->round.id == r->ends.id && i < MIN_OF(s->round.count, r->ends.count); i++) {
             has_rounds |= s->round.bytes[i] > r->ends.bytes[i];
             r->ends.bytes[i] = MAX_OF(s->round.bytes[i], r->ends.bytes[i]);
@@ -360,7 +362,7 @@ static void copy_streams(const struct repl_received *r, const struct engine *eng
     struct bytes kept[SHARDS_MAX];
     unsigned count = (unsigned)r->ends.count;
     for (unsigned i = 0; i < count; i++) {
-        const struct noted_stream *stream = &r->streams[i];
+        const struct logged_stream *stream = &r->streams[i];
         uint64_t at = MAX_OF(r->ends.bytes[i], stream->applied_bytes) - stream->start;
         bool has_records = stream->id == r->ends.id + i && at < stream->records.len;
         records[i] = has_records ? buf_span_from(&stream->records, at) : buf_span_plain(BYTES_LIT(""));
@@ -377,13 +379,13 @@ void repl_received_finish(struct repl_received *r, const struct engine *engine,
                           struct repl_received_result *result_out) {
     uint64_t highest = 0;
     bool is_malformed = false;
-    for (const struct noted_segment *s = r->segments; s < r->segments + SHARDS_MAX; s++) {
+    for (const struct logged_segment *s = r->segments; s < r->segments + SHARDS_MAX; s++) {
         highest = MAX_OF(s->applied, highest);
         is_malformed |= s->is_malformed;
     }
     *result_out = (struct repl_received_result){
         .next_number = MAX_OF(highest, r->link.number + r->input.len) + REPL_RECEIVED_NUMBER_GAP,
-        .has_notes = r->link.number != 0 || is_malformed,
+        .has_input_frames = r->link.number != 0 || is_malformed,
         .is_malformed = is_malformed};
     if (is_malformed || r->link.number == 0 ||
         highest >= r->link.number + r->input.len + REPL_RECEIVED_NUMBER_GAP / 2) /* a later link has run */

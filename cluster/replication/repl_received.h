@@ -1,6 +1,6 @@
-/* repl_received.h: the notes in which a replica's AOF keeps what the replica has received (docs/design/replication.md).
+/* repl_received.h: the frames in which a replica's AOF keeps what it has received (docs/design/replication.md).
  *
- * A note is the payload of a SEGMENT_RECEIVED frame; docs/internals/FORMATS.md has the layout. There are three kinds:
+ * An *input frame* is of type SEGMENT_RECEIVED; docs/internals/FORMATS.md has the layout. There are three kinds:
  *
  *   link      in segment 0: how far the replica has confirmed the stream, and the commands that have arrived since
  *   records   in the segment of a shard stream's host: the records that have arrived on that stream
@@ -24,11 +24,11 @@ enum { REPL_RECEIVED_ID_CHARS = 40 };
 /* ---- writing; any thread ---- */
 
 enum repl_received_flag {
-    REPL_RECEIVED_REPLACES = 1 << 0,     /* earlier link notes no longer count */
+    REPL_RECEIVED_REPLACES = 1 << 0,     /* earlier link frames no longer count */
     REPL_RECEIVED_STREAM_START = 1 << 1, /* the shard streams have all writes after those of the link */
 };
 
-/* The fixed part of a link note. */
+/* The fixed part of a link frame. */
 struct repl_received_link {
     uint64_t flags;
     uint32_t writer;       /* enum repl_names_peer: whose names the commands have */
@@ -36,7 +36,7 @@ struct repl_received_link {
     char id[REPL_RECEIVED_ID_CHARS]; /* the replication ID; zeros: the AOF may not match the offset */
     int64_t offset, db;              /* all up to here is applied and in the AOF */
     uint64_t number;                 /* of the command at `offset` */
-    int64_t input_offset;            /* of the note's commands */
+    int64_t input_offset;            /* of the input frame's commands */
 };
 
 /* A position in all shard streams of a link. */
@@ -46,10 +46,10 @@ struct repl_received_ends {
     uint64_t bytes[SHARDS_MAX]; /* of records' text since the stream began */
 };
 
-/* The fixed part of a records note. */
+/* The fixed part of a records frame. */
 struct repl_received_records {
     uint64_t index, id;     /* of the stream */
-    uint64_t position;      /* of the note's records, as in repl_received_ends */
+    uint64_t position;      /* of the input frame's records, as in repl_received_ends */
     uint64_t applied_bytes; /* no record before this position is needed any more */
 };
 
@@ -77,20 +77,21 @@ void repl_received_free(struct repl_received *received);
 struct repl_received_frame {
     const struct placement *placement; /* of its generation */
     unsigned shard;
-    uint64_t applied;  /* segment_frame.applied */
-    struct bytes note; /* may be empty */
-    bool is_kept;      /* false: recovery drops the frame, so only the writes in its note count */
+    uint64_t applied;     /* segment_frame.applied */
+    struct bytes payload; /* may be empty */
+    bool is_kept;         /* false: recovery drops the frame, so only the writes in its payload count */
 };
 
 /* Call it for the frames of each segment in order, and for one generation after the other. The segments of one
  * generation may be read by different threads. It keeps little more than what is still unapplied. Returns true
- * for a valid link note that is kept. */
+ * for a valid link frame that is kept. */
 bool repl_received_add(struct repl_received *received, const struct repl_received_frame *frame);
 
 struct repl_received_result {
     uint64_t next_number; /* a later link may begin with this number */
-    bool has_notes;    /* the AOF describes a link or unapplied writes, so a later note must replace that */
-    bool is_malformed; /* a note is invalid, and the fields below are zero */
+    /* The AOF describes a link or unapplied writes, so a later input frame must replace that. */
+    bool has_input_frames;
+    bool is_malformed;    /* an input frame is invalid, and the fields below are zero */
     bool has_other_names; /* the rename-command lines have changed, so `unapplied` may be misread */
     char id[REPL_RECEIVED_ID_CHARS + 1]; /* empty: the data matches no offset, and is beyond `offset` */
     int64_t offset, db;

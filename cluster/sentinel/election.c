@@ -119,13 +119,13 @@ static bool is_absent(const struct sentinel_node *peer) {
             peer->group->sentinel->now - failover->started_at > VOTE_PATIENCE_MS);
 }
 
-int64_t sentinel_election_delay_ms(const struct sentinel_group *group, int64_t round_ms) {
+int64_t sentinel_election_delay_ms(const struct sentinel_group *group, int64_t voting_ms) {
     int64_t rank = 0;
     for (size_t i = 0; i < group->peers.count; i++) {
         const struct sentinel_node *peer = group->peers.items[i];
         rank += !is_absent(peer) && strcmp(peer->id, group->sentinel->id) < 0;
     }
-    return rank * (CANDIDACY_STEP_MS + 2 * round_ms);
+    return rank * (CANDIDACY_STEP_MS + 2 * voting_ms);
 }
 
 void sentinel_election_update_odown(struct sentinel_group *group) {

@@ -20,9 +20,9 @@ void sentinel_election_ask_peers(struct sentinel_group *group);
 void sentinel_election_ask_again(struct sentinel_group *group);
 
 /* How long this sentinel waits before it becomes a candidate. The reachable sentinels take turns in the order of their
- * IDs, so the first does not wait, and the others get its request for a vote before their turn. `round_ms` is how long
- * a round of votes is known to take, or 0. It lengthens each turn. */
-int64_t sentinel_election_delay_ms(const struct sentinel_group *group, int64_t round_ms);
+ * IDs, so the first does not wait, and the others get its request for a vote before their turn. `voting_ms` is how long
+ * collecting the votes is known to take, or 0. It lengthens each turn. */
+int64_t sentinel_election_delay_ms(const struct sentinel_group *group, int64_t voting_ms);
 
 /* Enters or leaves ODOWN according to the peers' recent answers. */
 void sentinel_election_update_odown(struct sentinel_group *group);

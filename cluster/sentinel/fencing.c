@@ -29,7 +29,7 @@
 
 enum { FENCE_RETRY_MS = 50 };
 
-static void on_order_reply(struct sentinel_node *node, struct bytes reply) {
+static void on_replconf_reply(struct sentinel_node *node, struct bytes reply) {
     bool is_denied = sentinel_parse_prefix(&reply, "-NOPERM");
     if (is_denied && !node->replconf_denied_at && sentinel_fencing_is_needed(node->group))
         sentinel_event_detail(node, LOGLEVEL_WARNING, "-replconf-denied",
@@ -37,18 +37,18 @@ static void on_order_reply(struct sentinel_node *node, struct bytes reply) {
     node->replconf_denied_at = is_denied ? node->group->sentinel->now : 0;
 }
 
-bool sentinel_fencing_send(struct sentinel_node *node, const char *order, const char *argument) {
+bool sentinel_fencing_send(struct sentinel_node *node, const char *option, const char *argument) {
     if (!node->link->is_established || !sentinel_link_can_send(node->link))
         return false;
-    sentinel_link_send(node->link, node, on_order_reply, SENTINEL_ARGS("REPLCONF", order, argument));
+    sentinel_link_send(node->link, node, on_replconf_reply, SENTINEL_ARGS("REPLCONF", option, argument));
     return true;
 }
 
-static bool send_term(struct sentinel_node *node, const char *order) {
+static bool send_term(struct sentinel_node *node, const char *option) {
     char term[NUM_INT_TEXT_MAX + 1];
     snprintf(term, sizeof term, "%" PRIu64, node->group->failover.term);
     node->info_sent_at = 0;
-    return sentinel_fencing_send(node, order, term);
+    return sentinel_fencing_send(node, option, term);
 }
 
 void sentinel_fencing_supervise(struct sentinel_node *primary) {

@@ -30,7 +30,7 @@ bool sentinel_fencing_is_of_group(const struct sentinel_node *node);
 bool sentinel_fencing_is_foreign(const struct sentinel_node *node);
 
 /* Sends REPLCONF with these arguments. False: the sentinel link cannot take it now. */
-bool sentinel_fencing_send(struct sentinel_node *node, const char *order, const char *argument);
+bool sentinel_fencing_send(struct sentinel_node *node, const char *option, const char *argument);
 
 /* A term that follows every promise in the candidate's group, except one that is implausibly far beyond its own. */
 uint64_t sentinel_fencing_next_term(const struct sentinel_node *candidate);

@@ -33,8 +33,8 @@ static bool has_candidate(const struct sentinel_group *group, bool is_attempt, s
         struct acceptor_forecast_replica replica = {
             .address = shown_address(node),
             .record = node->report.acceptor,
-            .veto = is_denied ? "needs +replconf for the sentinel's ACL user"
-                              : sentinel_replica_find_veto(node, forecast.needs_proof),
+            .why_ineligible = is_denied ? "needs +replconf for the sentinel's ACL user"
+                                        : sentinel_replica_why_ineligible(node, forecast.needs_proof),
             .can_vouch = has_answered && !is_denied && sentinel_fencing_is_acceptor(node),
             .is_foreign = !sentinel_fencing_is_of_group(node),
             .is_linked = node->report.is_link_up && sentinel_replica_follows(node, primary),

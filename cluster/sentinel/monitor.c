@@ -69,7 +69,7 @@ static int64_t info_period_ms(const struct sentinel_node *node) {
     const struct sentinel_group *group = node->group;
     const struct sentinel_report *report = &node->report;
     int64_t period_ms = group->sentinel->timing.info_ms;
-    /* A node completes most orders within milliseconds. The longer a phase lasts, the less often it is asked. */
+    /* A node completes most commands within milliseconds. The longer a phase lasts, the less often it is asked. */
     if (is_changing(group) && report->received_at >= node->info_sent_at) {
         int64_t age_ms = group->sentinel->now - MAX_OF(group->failover.phase_at, group->primary->handover_at);
         return MIN_OF(period_ms, CLAMP(age_ms / POLL_AGE_DIVISOR, POLL_MIN_MS, FAST_INFO_MS));

@@ -44,7 +44,7 @@ bool sentinel_replica_is_answering(const struct sentinel_node *node) {
            s->now - node->report.received_at <= info_age_max;
 }
 
-const char *sentinel_replica_find_veto(const struct sentinel_node *node, bool is_proven) {
+const char *sentinel_replica_why_ineligible(const struct sentinel_node *node, bool is_proven) {
     const struct sentinel_group *group = node->group;
     const struct sentinel *s = group->sentinel;
     int64_t down_at = group->primary->sdown_at;
@@ -52,7 +52,7 @@ const char *sentinel_replica_find_veto(const struct sentinel_node *node, bool is
     if (node == group->primary && (!is_proven || node->report.is_primary))
         return "is the node to be replaced";
     if (!sentinel_replica_is_answering(node))
-        return ACCEPTOR_VETO_SILENT;
+        return ACCEPTOR_WHY_SILENT;
     if ((node != group->primary && node->sdown_at) ||
         s->now - node->link->ping_ok_at > FRESH_PING_PERIODS * s->timing.ping_ms)
         return "fails PING";
@@ -100,7 +100,7 @@ struct sentinel_node *sentinel_replicas_select(const struct sentinel_group *grou
     struct sentinel_node *best = NULL;
     for (size_t i = 0; i <= group->replicas.count; i++) {
         struct sentinel_node *node = sentinel_group_node(group, i);
-        if (!sentinel_replica_find_veto(node, term != NULL) &&
+        if (!sentinel_replica_why_ineligible(node, term != NULL) &&
             (!best || is_better(node, best, term != NULL)) && (!term || has_proof(node, *term)))
             best = node;
     }

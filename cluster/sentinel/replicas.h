@@ -9,7 +9,7 @@ bool sentinel_replica_is_answering(const struct sentinel_node *node);
 /* Returns NULL if the node is eligible for promotion, and otherwise a static text that says why not. If it will have a
  * proof (fencing.h), the age of its data does not matter, and the group's primary may be promoted again if it has been
  * made a replica. */
-const char *sentinel_replica_find_veto(const struct sentinel_node *node, bool is_proven);
+const char *sentinel_replica_why_ineligible(const struct sentinel_node *node, bool is_proven);
 
 /* The eligible replica with the lowest priority, then the highest offset, then the lowest run id; NULL if none.
  * Among replicas without an offset, one that has keys is preferred.

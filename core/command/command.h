@@ -119,11 +119,11 @@ enum command_trait {
     /* Is fast for each key whatever the data, so the router need not time it on a few keys to share a shard fairly
      * among connections (docs/design/long-work.md). */
     TRAIT_CONSTANT_COST = 1 << 22,
-    TRAIT_STOPS_SERVER = 1 << 23,         /* has the options of SHUTDOWN */
-    TRAIT_LOGS_IN = 1 << 24,              /* the arguments are an optional user name and a password */
-    TRAIT_PROBES_HEALTH = 1 << 25,        /* fails while the server cannot serve, which sentinels watch for */
-    TRAIT_USES_FIELDSET = 1 << 26,        /* takes its field names from a fieldset of the connection */
-    TRAIT_RUNS_IN_INSTALLMENTS = 1 << 27, /* SCOPE_ALL; see struct exec_installment */
+    TRAIT_STOPS_SERVER = 1 << 23,    /* has the options of SHUTDOWN */
+    TRAIT_LOGS_IN = 1 << 24,         /* the arguments are an optional user name and a password */
+    TRAIT_PROBES_HEALTH = 1 << 25,   /* fails while the server cannot serve, which sentinels watch for */
+    TRAIT_USES_FIELDSET = 1 << 26,   /* takes its field names from a fieldset of the connection */
+    TRAIT_WRITES_IN_STEPS = 1 << 27, /* SCOPE_ALL; see struct exec_write_step */
     /* Uses only the metadata of its keys, or replaces their values; see cold_needs_values. */
     TRAIT_IGNORES_VALUES = 1 << 28,
     TRAIT_ASKS_PERMISSION =

@@ -341,7 +341,7 @@ static bool read_whole(const char *path, struct buf *text_out, struct buf *error
         buf_printf(error_out, "Fatal error, can't open config file '%s': %s\n", path, strerror(errno));
     if (file)
         fclose(file);
-    config_journal_apply(text_out);
+    config_redo_apply(text_out);
     return is_read;
 }
 

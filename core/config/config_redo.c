@@ -15,14 +15,14 @@ static uint64_t checksum(struct bytes text) {
     return htole64(crc64_feed(crc64_feed(0, MARK, MARK_BYTES), text.ptr, text.len));
 }
 
-void config_journal_put(struct buf *out, struct bytes text) {
+void config_redo_put(struct buf *out, struct bytes text) {
     uint64_t sum = checksum(text);
     buf_put(out, MARK, MARK_BYTES);
     buf_put_bytes(out, text);
     buf_put(out, &sum, sizeof sum);
 }
 
-size_t config_journal_offset(struct bytes file) {
+size_t config_redo_offset(struct bytes file) {
     for (size_t at = 0; at < file.len; at++) {
         size_t left = file.len - at;
         bool is_in_zeros = left < MARK_BYTES && at > 0 && file.ptr[at - 1] == '\0';
@@ -32,9 +32,9 @@ size_t config_journal_offset(struct bytes file) {
     return file.len;
 }
 
-void config_journal_apply(struct buf *file) {
+void config_redo_apply(struct buf *file) {
     uint64_t sum;
-    size_t end = file->len, at = config_journal_offset(buf_bytes(file));
+    size_t end = file->len, at = config_redo_offset(buf_bytes(file));
     file->len = at;
     if (end - at < MARK_BYTES + sizeof sum)
         return;

@@ -15,11 +15,11 @@
 #include "core/base/buf.h"
 
 /* Appends the record for `text`. */
-void config_journal_put(struct buf *out, struct bytes text);
+void config_redo_put(struct buf *out, struct bytes text);
 
 /* Returns the length of what precedes a complete or partial record; file.len if there is none. */
-size_t config_journal_offset(struct bytes file);
+size_t config_redo_offset(struct bytes file);
 
 /* Reduces the contents of a file, in memory, to its valid text. That is the text in the record if the record is
  * complete, and otherwise whatever precedes the record. */
-void config_journal_apply(struct buf *file);
+void config_redo_apply(struct buf *file);

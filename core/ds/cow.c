@@ -4,7 +4,7 @@
  *       block, and the new one is not copied.
  *   I2  The lock guards all other fields until is_finished is set. Afterwards the writer reads only that flag.
  *   I3  The slot and the reader each hold one reference.
- *   I4  Only the writer uses `journal`. While it is set the slot is not reset; without a reader, is_finished is set.
+ *   I4  Only the writer uses `undo`. While it is set the slot is not reset; without a reader, is_finished is set.
  *   I5  What is kept only for the reader is left out of used_memory until it has been freed. Otherwise evicting a
  *       frozen value would free nothing, and changing one would cause eviction.
  *
@@ -34,7 +34,7 @@ struct cow {
     atomic_uint refs;
     bool is_finished;
     bool is_abandoned;
-    struct journal *journal; /* I4 */
+    struct undo_buffer *undo; /* I4 */
     struct cow_charge charge;
     size_t bytes;           /* added to the account so far */
     size_t uncounted_bytes; /* taken out of used_memory so far (I5) */
@@ -92,7 +92,7 @@ static struct cow *lock_slot(struct cow **slot) {
     if (!cow->is_finished)
         return cow;
     cow_unlock(cow);
-    if (cow->journal == NULL) { /* I4 */
+    if (cow->undo == NULL) { /* I4 */
         release(cow);
         *slot = NULL;
     }
@@ -139,8 +139,8 @@ static size_t page_bytes(struct bytes area, size_t offset) {
 void cow_preserve_pages(struct cow **slot, const void *block, struct bytes area, size_t offset, size_t len) {
     for (size_t at = offset - offset % COW_PAGE_BYTES; *slot != NULL && at < offset + len;
          at += COW_PAGE_BYTES) {
-        if (cow_journal(slot) != NULL)
-            journal_preserve_bytes(cow_journal(slot), block, area.ptr + at, page_bytes(area, at));
+        if (cow_undo_buffer(slot) != NULL)
+            undo_buffer_preserve_bytes(cow_undo_buffer(slot), block, area.ptr + at, page_bytes(area, at));
         copy_for_reader(slot, page_key(area.ptr + at), area.ptr + at, page_bytes(area, at));
     }
 }
@@ -148,21 +148,21 @@ void cow_preserve_pages(struct cow **slot, const void *block, struct bytes area,
 ATTR_NOINLINE void cow__preserve(struct cow **slot, const void *block) {
     if (block == NULL)
         return;
-    if ((*slot)->journal != NULL)
-        journal_preserve((*slot)->journal, block);
+    if ((*slot)->undo != NULL)
+        undo_buffer_preserve((*slot)->undo, block);
     copy_for_reader(slot, block, block, mem_usable(block));
 }
 
 ATTR_NOINLINE void cow__note_new(struct cow **slot, const void *block) {
-    if ((*slot)->journal != NULL && block != NULL)
-        journal_note_new((*slot)->journal, block);
+    if ((*slot)->undo != NULL && block != NULL)
+        undo_buffer_note_new((*slot)->undo, block);
     struct cow *cow = lock_if_unrecorded(slot, block);
     if (cow != NULL)
         record_and_unlock(cow, block, NULL);
 }
 
 ATTR_NOINLINE void cow__free(struct cow **slot, void *block) {
-    if ((*slot)->journal != NULL && journal_keep((*slot)->journal, block))
+    if ((*slot)->undo != NULL && undo_buffer_keep((*slot)->undo, block))
         return;
     struct cow *cow = lock_if_unrecorded(slot, block);
     if (cow != NULL)
@@ -171,32 +171,32 @@ ATTR_NOINLINE void cow__free(struct cow **slot, void *block) {
         mem_free(block);
 }
 
-/* A block that the journal keeps is unchanged, so the reader needs no copy before the commit frees it. */
+/* A block that the undo buffer keeps is unchanged, so the reader needs no copy before the commit frees it. */
 ATTR_NOINLINE void *cow__take(struct cow **slot, void *block) {
     if (block == NULL)
         return NULL;
-    if ((*slot)->journal == NULL)
+    if ((*slot)->undo == NULL)
         copy_for_reader(slot, block, block, mem_usable(block));
-    else if (journal_keep((*slot)->journal, block))
+    else if (undo_buffer_keep((*slot)->undo, block))
         return memcpy(mem_alloc(mem_usable(block)), block, mem_usable(block));
     return block;
 }
 
-struct journal *cow__journal(const struct cow *cow) {
-    return cow->journal;
+struct undo_buffer *cow__undo_buffer(const struct cow *cow) {
+    return cow->undo;
 }
 
-void cow_begin_journal(struct cow **slot, struct journal *journal) {
+void cow_begin_undo_buffer(struct cow **slot, struct undo_buffer *undo) {
     if (*slot == NULL) {
         *slot = mem_zalloc(sizeof **slot);
         atomic_init(&(*slot)->refs, 1);
         (*slot)->is_finished = true; /* I4 */
     }
-    (*slot)->journal = journal;
+    (*slot)->undo = undo;
 }
 
-void cow_end_journal(struct cow **slot) {
-    (*slot)->journal = NULL;
+void cow_end_undo_buffer(struct cow **slot) {
+    (*slot)->undo = NULL;
     (void)cow_is_frozen(slot); /* resets it now, instead of at the next write */
 }
 
@@ -208,8 +208,8 @@ bool cow_is_frozen(struct cow **slot) {
 }
 
 bool cow_abandon(struct cow **slot) {
-    if (cow_journal(slot) != NULL) {
-        cow_journal(slot)->is_abandoned = true;
+    if (cow_undo_buffer(slot) != NULL) {
+        cow_undo_buffer(slot)->is_abandoned = true;
         return true;
     }
     struct cow *cow = lock_slot(slot);

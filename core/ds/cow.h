@@ -17,8 +17,9 @@
  * Invariant: a block that the reader can reach is either unchanged and allocated, or has an immutable copy. The copy is
  * made under a lock that the reader holds while it reads, so reader and writer may be different threads.
  *
- * The same calls also fill the structure's journal (undo_buffer.h), if it has one, with or without a reader. The journal
- * needs the writer to report every block that it changes, gains or drops, except the block that holds the slot. */
+ * The same calls also fill the structure's undo buffer (undo_buffer.h), if it has one, with or without a reader. The
+ * undo buffer needs the writer to report every block that it changes, gains or drops, except the block that holds the
+ * slot. */
 #pragma once
 
 #include "core/base/bytes.h"
@@ -51,7 +52,7 @@ void cow__preserve(struct cow **slot, const void *block);
 void cow__note_new(struct cow **slot, const void *block);
 void cow__free(struct cow **slot, void *block);
 void *cow__take(struct cow **slot, void *block);
-struct journal *cow__journal(const struct cow *cow);
+struct undo_buffer *cow__undo_buffer(const struct cow *cow);
 
 /* Call before changing a block from mem.h in place. NULL is allowed. */
 static inline void cow_preserve(struct cow **slot, const void *block) {
@@ -72,7 +73,7 @@ static inline void cow_note_new(struct cow **slot, const void *block) {
         cow__note_new(slot, block);
 }
 
-/* Frees a block that the structure drops. If the reader or the journal still needs the block, it takes the block
+/* Frees a block that the structure drops. If the reader or the undo buffer still needs the block, it takes the block
  * instead. */
 static inline void cow_free(struct cow **slot, void *block) {
     if (UNLIKELY(*slot != NULL))
@@ -87,21 +88,21 @@ static inline void *cow_take(struct cow **slot, void *block) {
     return UNLIKELY(*slot != NULL) ? cow__take(slot, block) : block;
 }
 
-/* The structure's journal, or NULL. A writer reports directly to the journal the blocks that no reader needs, such as
- * those of an index. */
-static inline struct journal *cow_journal(struct cow *const *slot) {
-    return UNLIKELY(*slot != NULL) ? cow__journal(*slot) : NULL;
+/* The structure's undo buffer, or NULL. A writer reports directly to the undo buffer the blocks that no reader needs,
+ * such as those of an index. */
+static inline struct undo_buffer *cow_undo_buffer(struct cow *const *slot) {
+    return UNLIKELY(*slot != NULL) ? cow__undo_buffer(*slot) : NULL;
 }
 
-/* Attach a journal to the structure, and detach it again. The journal is borrowed between the two calls. */
-void cow_begin_journal(struct cow **slot, struct journal *journal);
-void cow_end_journal(struct cow **slot);
+/* Attach an undo buffer to the structure, and detach it again. The undo buffer is borrowed between the two calls. */
+void cow_begin_undo_buffer(struct cow **slot, struct undo_buffer *undo);
+void cow_end_undo_buffer(struct cow **slot);
 
-/* True while the reader or a journal needs the structure. */
+/* True while the reader or an undo buffer needs the structure. */
 bool cow_is_frozen(struct cow **slot);
 
-/* Call before freeing the structure. If it returns true, the reader or the journal has taken the structure and sees to
- * its freeing, so the caller must not touch it again. */
+/* Call before freeing the structure. If it returns true, the reader or the undo buffer has taken the structure and sees
+ * to its freeing, so the caller must not touch it again. */
 bool cow_abandon(struct cow **slot) ATTR_MUST_USE;
 
 /* ---- the reader ---- */

@@ -1,7 +1,7 @@
 /* flat.h: a byte array of fixed length, such as a table of counters, that is copied on write a page at a time.
  *
- * The array belongs to a structure, its owner, that has a copy-on-write slot (cow.h). While a snapshot or a journal
- * needs the owner, the first change to each page copies COW_PAGE_BYTES. Otherwise a change costs one test.
+ * The array belongs to a structure, its owner, that has a copy-on-write slot (cow.h). While a snapshot or an undo
+ * buffer needs the owner, the first change to each page copies COW_PAGE_BYTES. Otherwise a change costs one test.
  *
  * The owner reports a new array with cow_note_new, and frees one with cow_free. To resize an array, replace it. An
  * array may be passed to mem_defrag.

@@ -118,8 +118,9 @@ static void counted_free(struct packed_table *t, void *block) {
 }
 
 static void set_chunk_min(struct packed_table *t, size_t chunk, int64_t expire_ms) {
-    if (cow_journal(&t->cow) != NULL)
-        journal_preserve_bytes(cow_journal(&t->cow), t->chunk_mins, &t->chunk_mins[chunk], sizeof expire_ms);
+    if (cow_undo_buffer(&t->cow) != NULL)
+        undo_buffer_preserve_bytes(cow_undo_buffer(&t->cow), t->chunk_mins, &t->chunk_mins[chunk],
+                                   sizeof expire_ms);
     t->chunk_mins[chunk] = expire_ms;
 }
 

@@ -38,8 +38,8 @@ static inline const struct qlist_node *qlist__node(struct qlist_pos at) {
     return &at.span->nodes[at.slot];
 }
 
-/* Returns the node at `at` for changing it. If a snapshot or a journal needs the node's span, the span is saved first
- * (cow.h). */
+/* Returns the node at `at` for changing it. If a snapshot or an undo buffer needs the node's span, the span is saved
+ * first (cow.h). */
 static inline struct qlist_node *qlist__edit(struct qlist *q, struct qlist_pos at) {
     cow_preserve(&q->memory.cow, at.span);
     return &at.span->nodes[at.slot];

@@ -53,7 +53,7 @@ struct rank_tree {
     size_t count;
     size_t bytes;   /* the total size of the leaves and inner nodes */
     unsigned depth; /* levels of nodes above the leaves */
-    /* The copy-on-write slot (cow.h); a snapshot needs only members and leaves, but a journal also saves the inner
+    /* The copy-on-write slot (cow.h); a snapshot needs only members and leaves, but an undo buffer also saves the inner
      * nodes. */
     struct cow *cow;
 };

@@ -28,11 +28,11 @@ struct rank_path {
     unsigned at;
 };
 
-/* Saves the inner nodes of a path in the tree's journal, if it has one. Call it before changing them. */
+/* Saves the inner nodes of a path in the tree's undo buffer, if it has one. Call it before changing them. */
 static inline void rank_tree__preserve_path(const struct rank_tree *t, const struct rank_path *path) {
-    for (unsigned level = 0; cow_journal(&t->cow) != NULL && level < t->depth; level++)
+    for (unsigned level = 0; cow_undo_buffer(&t->cow) != NULL && level < t->depth; level++)
         /* NOLINTNEXTLINE(clang-analyzer-core.CallAndMessage): a path has a step for each level */
-        journal_preserve(cow_journal(&t->cow), path->steps[level].node);
+        undo_buffer_preserve(cow_undo_buffer(&t->cow), path->steps[level].node);
 }
 
 /* Maps a score to an integer, preserving order; -0 equals 0. */

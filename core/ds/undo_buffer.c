@@ -9,9 +9,9 @@
 
 #include <string.h>
 
-struct journal_record {
+struct undo_buffer_record {
     struct hashtable_node node;
-    struct journal_record *older;
+    struct undo_buffer_record *older;
     void *start;
     size_t bytes; /* the size of `contents`; 0 if the record has no copy */
     bool is_new;
@@ -26,60 +26,62 @@ static uint64_t hash_of_record_key(const void *start, bool is_range) {
     return hash ^ hash >> 32;
 }
 
-static struct journal_record *find(const struct journal *journal, const void *start, bool is_range) {
-    struct hashtable_node *node = hashtable_find(&journal->records, hash_of_record_key(start, is_range));
-    return node ? CONTAINER_OF(node, struct journal_record, node) : NULL;
+static struct undo_buffer_record *find(const struct undo_buffer *undo, const void *start, bool is_range) {
+    struct hashtable_node *node = hashtable_find(&undo->records, hash_of_record_key(start, is_range));
+    return node ? CONTAINER_OF(node, struct undo_buffer_record, node) : NULL;
 }
 
-static struct journal_record *add(struct journal *journal, const void *start, bool is_range, size_t bytes) {
-    struct journal_record *record = mem_alloc(sizeof *record + bytes);
-    *record = (struct journal_record){.node.hash = hash_of_record_key(start, is_range),
-                                      .older = journal->newest,
-                                      .start = (void *)(uintptr_t)start,
-                                      .bytes = bytes};
+static struct undo_buffer_record *add(struct undo_buffer *undo, const void *start, bool is_range,
+                                      size_t bytes) {
+    struct undo_buffer_record *record = mem_alloc(sizeof *record + bytes);
+    *record = (struct undo_buffer_record){.node.hash = hash_of_record_key(start, is_range),
+                                          .older = undo->newest,
+                                          .start = (void *)(uintptr_t)start,
+                                          .bytes = bytes};
     memcpy(record->contents, start, bytes);
-    hashtable_add(&journal->records, &record->node);
-    return journal->newest = record;
+    hashtable_add(&undo->records, &record->node);
+    return undo->newest = record;
 }
 
-void journal_preserve(struct journal *journal, const void *block) {
-    if (find(journal, block, false) == NULL)
-        (void)add(journal, block, false, mem_usable(block));
+void undo_buffer_preserve(struct undo_buffer *undo, const void *block) {
+    if (find(undo, block, false) == NULL)
+        (void)add(undo, block, false, mem_usable(block));
 }
 
-void journal_preserve_bytes(struct journal *journal, const void *block, const void *start, size_t bytes) {
-    const struct journal_record *range = find(journal, start, true);
-    if (find(journal, block, false) == NULL && (range == NULL || range->bytes < bytes)) /* I2 */
-        (void)add(journal, start, true, bytes);
+void undo_buffer_preserve_bytes(struct undo_buffer *undo, const void *block, const void *start,
+                                size_t bytes) {
+    const struct undo_buffer_record *range = find(undo, start, true);
+    if (find(undo, block, false) == NULL && (range == NULL || range->bytes < bytes)) /* I2 */
+        (void)add(undo, start, true, bytes);
 }
 
-void journal_note_new(struct journal *journal, const void *block) {
-    struct journal_record *record = find(journal, block, false);
+void undo_buffer_note_new(struct undo_buffer *undo, const void *block) {
+    struct undo_buffer_record *record = find(undo, block, false);
     must(record == NULL || record->is_new); /* I1 */
-    record = record ? record : add(journal, block, false, 0);
+    record = record ? record : add(undo, block, false, 0);
     record->is_new = true;
     record->is_lost = false;
 }
 
-bool journal_keep(struct journal *journal, void *block) {
-    struct journal_record *record = find(journal, block, false);
-    record = record ? record : add(journal, block, false, 0);
+bool undo_buffer_keep(struct undo_buffer *undo, void *block) {
+    struct undo_buffer_record *record = find(undo, block, false);
+    record = record ? record : add(undo, block, false, 0);
     must(!record->is_lost);
     record->is_lost = true;
     return !record->is_new;
 }
 
-static struct journal_record *pop(struct journal *journal) {
-    struct journal_record *record = journal->newest;
+static struct undo_buffer_record *pop(struct undo_buffer *undo) {
+    struct undo_buffer_record *record = undo->newest;
     if (record != NULL)
-        journal->newest = record->older;
+        undo->newest = record->older;
     else
-        hashtable_deinit(&journal->records);
+        hashtable_deinit(&undo->records);
     return record;
 }
 
-void journal_rollback(struct journal *journal) {
-    for (struct journal_record *record; (record = pop(journal)) != NULL; mem_free(record)) { /* I3 */
+void undo_buffer_rollback(struct undo_buffer *undo) {
+    for (struct undo_buffer_record *record; (record = pop(undo)) != NULL; mem_free(record)) { /* I3 */
         if (!record->is_new)
             memcpy(record->start, record->contents, record->bytes);
         else if (!record->is_lost)
@@ -87,8 +89,8 @@ void journal_rollback(struct journal *journal) {
     }
 }
 
-void journal_commit(struct journal *journal, void (*drop)(void *ctx, void *block), void *ctx) {
-    for (struct journal_record *record; (record = pop(journal)) != NULL; mem_free(record))
+void undo_buffer_commit(struct undo_buffer *undo, void (*drop)(void *ctx, void *block), void *ctx) {
+    for (struct undo_buffer_record *record; (record = pop(undo)) != NULL; mem_free(record))
         if (record->is_lost && !record->is_new)
             drop(ctx, record->start);
 }

@@ -56,20 +56,20 @@ static const uint16_t subtable_sizes[] = {64,  96,  128,  160,  192,  224,  256,
 static void *block_new(struct zset_dict *dict, size_t bytes) {
     void *block = mem_zalloc(bytes);
     dict->bytes += mem_good_size(bytes); /* I5 */
-    if (dict->journal != NULL)
-        journal_note_new(dict->journal, block);
+    if (dict->undo != NULL)
+        undo_buffer_note_new(dict->undo, block);
     return block;
 }
 
 static void block_free(struct zset_dict *dict, void *block, size_t bytes) {
     dict->bytes -= mem_good_size(bytes);
-    if (dict->journal == NULL || !journal_keep(dict->journal, block))
+    if (dict->undo == NULL || !undo_buffer_keep(dict->undo, block))
         mem_free(block);
 }
 
 static void subtable_preserve(const struct zset_dict *dict, const struct zset_dict_subtable *s) {
-    if (UNLIKELY(dict->journal != NULL))
-        journal_preserve(dict->journal, s);
+    if (UNLIKELY(dict->undo != NULL))
+        undo_buffer_preserve(dict->undo, s);
 }
 
 static struct zset_dict_subtable *subtable_new(struct zset_dict *dict, unsigned size, unsigned depth) {
@@ -138,15 +138,15 @@ static struct zset_dict_subtable **directory_at(const struct zset_dict *dict, ui
 }
 
 /* Returns the first directory slot that points to the hash's subtable, and sets *len_out to the number of such slots
- * (I4). Saves those slots in the journal, because the caller is about to change them. */
+ * (I4). Saves those slots in the undo buffer, because the caller is about to change them. */
 static struct zset_dict_subtable **directory_range(const struct zset_dict *dict, uint64_t hash,
                                                    size_t *len_out) {
     struct zset_dict_subtable **at = directory_at(dict, hash);
     *len_out = (size_t)1 << (dict->depth - (*at)->depth);
     size_t first = (size_t)(at - dict->directory) & ~(*len_out - 1);
-    if (dict->journal != NULL)
-        journal_preserve_bytes(dict->journal, dict->directory, dict->directory + first,
-                               *len_out * sizeof *at);
+    if (dict->undo != NULL)
+        undo_buffer_preserve_bytes(dict->undo, dict->directory, dict->directory + first,
+                                   *len_out * sizeof *at);
     return dict->directory + first;
 }
 

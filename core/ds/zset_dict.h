@@ -19,7 +19,7 @@ struct zset_dict {
     size_t count;
     size_t bytes; /* the total size of the directory and the subtables */
     uint64_t seed;
-    struct journal *journal; /* set by the caller around a change that must be recorded; else NULL */
+    struct undo_buffer *undo; /* set by the caller around a change that must be recorded; else NULL */
     unsigned depth;
 };
 

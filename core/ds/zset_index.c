@@ -70,9 +70,9 @@ struct zset_member *zset_index_find(const struct zset_index *r, struct bytes nam
 static void insert_member(struct zset_index *r, struct zset_member *e) {
     struct bytes name = zset_member_name(e);
     cow_note_new(&r->tree.cow, e);
-    r->index.journal = cow_journal(&r->tree.cow);
+    r->index.undo = cow_undo_buffer(&r->tree.cow);
     zset_dict_add(&r->index, e, zset_dict_hash(&r->index, name));
-    r->index.journal = NULL;
+    r->index.undo = NULL;
     rank_tree_add(&r->tree, e);
     r->element_bytes += zset_member_block_bytes(name.len); /* I2 */
 }
@@ -97,9 +97,9 @@ void zset_index_rescore(struct zset_index *r, struct zset_member *e, double scor
 static void free_member(void *ctx, struct zset_member *e) {
     struct zset_index *r = ctx;
     struct bytes name = zset_member_name(e);
-    r->index.journal = cow_journal(&r->tree.cow);
+    r->index.undo = cow_undo_buffer(&r->tree.cow);
     zset_dict_remove(&r->index, e, zset_dict_hash(&r->index, name));
-    r->index.journal = NULL;
+    r->index.undo = NULL;
     r->element_bytes -= zset_member_block_bytes(name.len);
     cow_free(&r->tree.cow, e);
 }

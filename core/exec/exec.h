@@ -105,13 +105,13 @@ struct exec_task {
     bool keeps_key;
 };
 
-/* A write on all shards that has TRAIT_RUNS_IN_INSTALLMENTS may take several *installments*, with other commands in
- * between. Each installment calls the handler on every shard, as a write of its own. The handler does one slice of the
- * work and calls exec_reply_installment, or it ends the command with an ordinary reply. It must make the same choice on
+/* A write on all shards that has TRAIT_WRITES_IN_STEPS may take several *write steps*, with other commands in
+ * between. Each write step calls the handler on every shard, as a write of its own. The handler does one slice of the
+ * work and calls exec_reply_write_step, or it ends the command with an ordinary reply. It must make the same choice on
  * all shards. */
-struct exec_installment {
-    uint64_t subject; /* what the handler has passed to exec_reply_installment; 0 in the first installment */
-    bool is_last; /* all shards were ready in the previous installment, so the handler must end the command */
+struct exec_write_step {
+    uint64_t subject; /* what the handler has passed to exec_reply_write_step; 0 in the first write step */
+    bool is_last; /* all shards were ready in the previous write step, so the handler must end the command */
 };
 
 /* Parameters of exec_block(). */
@@ -582,9 +582,9 @@ static inline bool exec_can_defer(const struct exec *x) {
  * done now, and engine_ops.defer gets the rest. Otherwise the task runs to its end. */
 void exec_run_task(struct exec *x, struct exec_task *task, unsigned first_steps);
 
-/* Asks for another installment (struct exec_installment). `subject` is from 1 to INT64_MAX, and equal on all shards.
- * `is_ready` says that this shard could do its remaining work in one short installment. */
-static inline void exec_reply_installment(struct exec *x, uint64_t subject, bool is_ready) {
+/* Asks for another write step (struct exec_write_step). `subject` is from 1 to INT64_MAX, and equal on all shards.
+ * `is_ready` says that this shard could do its remaining work in one short write step. */
+static inline void exec_reply_write_step(struct exec *x, uint64_t subject, bool is_ready) {
     resp_int(x->out, is_ready ? (int64_t)subject : -(int64_t)subject);
 }
 

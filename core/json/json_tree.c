@@ -299,8 +299,8 @@ static struct name_slot slot_get(const struct flat *names, size_t at) {
 
 static void slot_set(struct cow **cow, struct flat *names, size_t at, struct name_slot slot) {
     void *to = names->data + (at & (slot_count(names) - 1)) * sizeof slot;
-    if (cow_journal(cow) != NULL)
-        journal_preserve_bytes(cow_journal(cow), names, to, sizeof slot);
+    if (cow_undo_buffer(cow) != NULL)
+        undo_buffer_preserve_bytes(cow_undo_buffer(cow), names, to, sizeof slot);
     memcpy(to, &slot, sizeof slot);
 }
 

@@ -59,7 +59,7 @@ unsigned keyspace_blessed__sample_others(const struct keyspace *ks, struct rng *
                                          unsigned count, struct entry **entries_out) {
     count = (unsigned)MIN_OF(count, expiring ? ks->expiring - ks->blessed_expiring : ks->count - ks->blessed);
     uint64_t hash = rng_next(rng);
-    for (unsigned found = 0; found < count;) { /* I1: ends within one round of the table */
+    for (unsigned found = 0; found < count;) { /* I1: ends within one pass over the table */
         struct directory_handle handle = directory_open(&ks->directory, hash);
         found += collect_unblessed(&handle.subtable, rng, expiring, count - found, entries_out + found);
         hash = directory_next_hash(&handle, hash);

@@ -1,6 +1,6 @@
 /* whole_file.c: replaces a file by writing a temporary file, fsync and rename. The new file's permissions are no
  * wider than the old one's. A bind-mounted file cannot be renamed over, and is overwritten instead, behind a
- * journal record (config_redo.h). */
+ * redo record (config_redo.h). */
 #include "core/os/whole_file.h"
 
 #include "core/config/config_redo.h"
@@ -27,7 +27,7 @@ static bool read_all(const char *path, struct buf *text) {
 
 bool whole_file_read(const char *path, struct buf *text) {
     bool is_read = read_all(path, text);
-    config_journal_apply(text);
+    config_redo_apply(text);
     return is_read;
 }
 
@@ -94,13 +94,13 @@ static bool is_disk_full(int error) {
     return error == ENOSPC || error == EDQUOT;
 }
 
-/* Pads the old text, which has `len` bytes, to the length of the new `text`, and appends the journal record of the new
+/* Pads the old text, which has `len` bytes, to the length of the new `text`, and appends the redo record of the new
  * text. With `is_record_optional`, the record is left out if the disk has no room for it. */
 static bool prepare_overwrite(int fd, size_t len, struct bytes text, bool is_record_optional) {
     struct buf more = {0};
     pad(&more, text.len > len ? text.len - len : 0);
     size_t room = more.len;
-    config_journal_put(&more, text);
+    config_redo_put(&more, text);
     bool is_done = append(fd, len, buf_bytes(&more)) ||
                    (is_record_optional && is_disk_full(errno) && append(fd, len, bytes_of(more.ptr, room)));
     buf_deinit(&more);
@@ -108,16 +108,16 @@ static bool prepare_overwrite(int fd, size_t len, struct bytes text, bool is_rec
 }
 
 /* Replaces the file's text without a rename. It first completes or undoes an update that a crash has interrupted, so
- * that a file has at most one journal record. */
+ * that a file has at most one redo record. */
 static bool replace_in_place(const char *path, struct bytes text, bool is_record_optional) {
     int fd = open(path, O_WRONLY | O_CLOEXEC);
     if (fd < 0)
         return false;
     struct buf old = {0};
     bool is_done = read_all(path, &old);
-    size_t record_at = config_journal_offset(buf_bytes(&old));
+    size_t record_at = config_redo_offset(buf_bytes(&old));
     if (is_done && record_at < old.len) {
-        config_journal_apply(&old);
+        config_redo_apply(&old);
         is_done = overwrite(fd, buf_bytes(&old), record_at);
     }
     is_done =

@@ -11,15 +11,16 @@ void lazyfree_deinit(struct lazyfree *list) {
     *list = (struct lazyfree){0};
 }
 
-/* True if an undo log records the value's changes (entry_undo.h). Freeing such a value only hands it to the journal.
- * That must not be delayed, because a rollback expects it to have happened. */
-static bool has_journal(const struct entry *e) {
+/* True if an undo log records the value's changes (entry_undo.h). Freeing such a value only hands it to the undo
+ * buffer. That must not be delayed, because a rollback expects it to have happened. */
+static bool has_undo_buffer(const struct entry *e) {
     struct cow **slot = entry__cow(e);
-    return slot != NULL && cow_journal(slot) != NULL;
+    return slot != NULL && cow_undo_buffer(slot) != NULL;
 }
 
 void lazyfree_put(struct lazyfree *list, struct entry *e) {
-    if (e == NULL || list == NULL || LIKELY(entry_free_effort(e) <= LAZYFREE_THRESHOLD) || has_journal(e)) {
+    if (e == NULL || list == NULL || LIKELY(entry_free_effort(e) <= LAZYFREE_THRESHOLD) ||
+        has_undo_buffer(e)) {
         entry_free(e);
         return;
     }

@@ -1,6 +1,6 @@
 /* sketch.c: keeps a sketch's parts in one block, which grows by half.
  *
- *   I1  While a snapshot or an undo journal may need the block of parts, that block is replaced instead of changed.
+ *   I1  While a snapshot or an undo buffer may need the block of parts, that block is replaced instead of changed.
  *   I2  `bytes` is the usable size of all blocks. */
 #include "core/value/sketch.h"
 

@@ -56,11 +56,11 @@ struct hnsw {
      * cost less, and searches need more breadth. */
     uint32_t choices_max;
     uint32_t entry; /* where searches begin, if there are nodes: one with a high level */
-    /* The owner may put a *sketch* of this many bytes after the data of every vector, including those of queries.
-     * distance_min reads only the sketches, and returns NaN or a lower bound of the distance. Searches then read less
-     * memory, and have the same results. Initially there are no sketches. */
-    uint32_t sketch_bytes;
-    float (*distance_min)(const struct hnsw *graph, const void *sketch, const void *other);
+    /* The owner may put a *quantized copy* of this many bytes after the data of every vector, including those of
+     * queries. distance_min reads only the quantized copies, and returns NaN or a lower bound of the distance. Searches
+     * then read less memory, and have the same results. Initially there are no quantized copies. */
+    uint32_t quantized_bytes;
+    float (*distance_min)(const struct hnsw *graph, const void *quantized, const void *other);
 };
 
 void hnsw_init(struct hnsw *graph, struct vector_space space, uint32_t degree);
@@ -99,7 +99,7 @@ static inline float hnsw_distance(const struct hnsw *graph, const struct vector 
     return graph->space.distance(&graph->space, from, hnsw_get(graph, id)->vector);
 }
 
-static inline const void *hnsw_sketch_of(const struct hnsw *graph, const struct vector *vector) {
+static inline const void *hnsw_quantized_of(const struct hnsw *graph, const struct vector *vector) {
     return vector->data + graph->space.data_bytes;
 }
 

@@ -6,7 +6,8 @@
  * farther than all results.
  *
  * The time goes to cache misses. The unvisited neighbours of a node are therefore collected first, and their vectors
- * are prefetched together. Most of them are farther than all results, which their sketches can show if they have any.
+ * are prefetched together. Most of them are farther than all results, which their quantized copies can show if they
+ * have any.
  *
  * A search that runs out of candidates before it has enough results goes on at any unvisited node. A graph in several
  * pieces thus cannot make a result short, and insertions join the pieces.
@@ -23,8 +24,8 @@ enum {
     AHEAD = 2,          /* how many vectors ahead are prefetched beyond their first lines */
     AHEAD_BYTES = 1024, /* bytes prefetched of each; the CPU prefetches the rest itself */
     HEAP_WORK = 32,
-    SKETCH_CREDIT =
-        256, /* a search stops reading sketches once they have kept this many more nodes than they dropped */
+    /* A search stops reading quantized copies once they have kept this many more nodes than they dropped. */
+    QUANTIZED_CREDIT = 256,
 };
 
 #define SIGN_BIT UINT32_C(0x80000000)
@@ -231,23 +232,24 @@ static bool visit_any(struct hnsw_search *search) {
     return true;
 }
 
-/* Drops those of at most BATCH nodes whose sketches prove that they are too far. Returns the number of the others. */
-static size_t drop_by_sketch(struct hnsw_search *search, uint32_t *ids, size_t count) {
+/* Drops those of at most BATCH nodes whose quantized copies prove that they are too far. Returns the number of the
+ * others. */
+static size_t drop_too_far(struct hnsw_search *search, uint32_t *ids, size_t count) {
     const struct hnsw *graph = search->graph;
-    const void *sketches[BATCH], *own = hnsw_sketch_of(graph, search->query.vector);
+    const void *copies[BATCH], *own = hnsw_quantized_of(graph, search->query.vector);
     float limit = result_of(search->results.items[0]).distance;
     size_t kept = 0;
     for (size_t i = 0; i < count; i++)
         prefetch_line(hnsw_get(graph, ids[i]));
     for (size_t i = 0; i < count; i++) {
-        sketches[i] = hnsw_sketch_of(graph, hnsw_get(graph, ids[i])->vector);
-        prefetch_lines(sketches[i], graph->sketch_bytes);
+        copies[i] = hnsw_quantized_of(graph, hnsw_get(graph, ids[i])->vector);
+        prefetch_lines(copies[i], graph->quantized_bytes);
     }
     for (size_t i = 0; i < count; i++) {
         ids[kept] = ids[i];
-        kept += !(graph->distance_min(graph, own, sketches[i]) > limit);
+        kept += !(graph->distance_min(graph, own, copies[i]) > limit);
     }
-    search->sketch_credit += (int64_t)count - 2 * (int64_t)kept;
+    search->quantized_credit += (int64_t)count - 2 * (int64_t)kept;
     budget_charge(search->budget, (int64_t)count * hnsw_distance_work(graph) / 2);
     return kept;
 }
@@ -265,8 +267,8 @@ static void follow_edges(struct hnsw_search *search, uint32_t id) {
             visited[other / 64] = word | bit;
             count += !(word & bit);
         }
-        if (search->sketch_credit > 0 && is_full(search))
-            count = drop_by_sketch(search, fresh, count);
+        if (search->quantized_credit > 0 && is_full(search))
+            count = drop_too_far(search, fresh, count);
         offer_batch(search, fresh, count);
     }
 }
@@ -324,7 +326,7 @@ void hnsw_search_begin(struct hnsw_search *search, const struct hnsw *graph, con
     search->query = *query;
     search->query.breadth = MAX_OF(query->breadth, query->count);
     search->expanded = NO_KEY;
-    search->sketch_credit = graph->sketch_bytes != 0 ? SKETCH_CREDIT : 0;
+    search->quantized_credit = graph->quantized_bytes != 0 ? QUANTIZED_CREDIT : 0;
     search->spare_breadth = query->count;
     search->expansions = search->result_count = search->next_id = 0;
     search->candidates.count = search->results.count = search->unfiltered.count = 0;

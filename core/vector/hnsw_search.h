@@ -55,10 +55,10 @@ struct hnsw_search {
     uint32_t known_count; /* the graph's size when the search last resumed */
     size_t expansions;    /* the nodes whose edges have been followed */
     uint64_t expanded; /* the key of the node whose edges were followed last; UINT64_MAX before the first */
-    size_t twins_expanded; /* twins expanded in a row, not counting the first */
-    size_t twins_accepted; /* twins in that run that became results */
-    size_t spare_breadth;  /* how much twins may still add to query.breadth */
-    int64_t sketch_credit; /* sketches are read while this is positive */
+    size_t twins_expanded;    /* twins expanded in a row, not counting the first */
+    size_t twins_accepted;    /* twins in that run that became results */
+    size_t spare_breadth;     /* how much twins may still add to query.breadth */
+    int64_t quantized_credit; /* quantized copies are read while this is positive */
     size_t result_count;
     struct budget *budget;        /* of the running step */
     struct hnsw_words visited;    /* one bit for each node */

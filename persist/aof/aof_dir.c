@@ -147,8 +147,8 @@ uint64_t aof_dir_fingerprint(const struct manifest_location *location) {
     return dir_inspect(location, &fingerprint, why, sizeof why) == ERR_OK ? fingerprint : 0;
 }
 
-bool aof_dir_is_displaced(const struct manifest_location *location, int lock, uint64_t fingerprint, char *why,
-                          size_t why_size) {
+bool aof_dir_is_orphaned(const struct manifest_location *location, int lock, uint64_t fingerprint, char *why,
+                         size_t why_size) {
     uint64_t found = 0;
     int fd;
     enum err e = aof_dir_open(location, lock, &fd, why, why_size);

@@ -22,8 +22,8 @@ enum err aof_dir_check_name(int dir_fd, const char *path, int fd, char *why, siz
 /* True if a start from this location is certain not to find what the server appends: the directory is not that of
  * `lock`, a listed file is missing or emptied, or the newest segments are not those of `fingerprint` (0: unknown).
  * An error that proves nothing, such as too many open files, gives false. */
-bool aof_dir_is_displaced(const struct manifest_location *location, int lock, uint64_t fingerprint, char *why,
-                          size_t why_size);
+bool aof_dir_is_orphaned(const struct manifest_location *location, int lock, uint64_t fingerprint, char *why,
+                         size_t why_size);
 
 /* Keeps all files of this AOF name, except those of generation `number`, in the subdirectory `aside`. The subdirectory
  * is created only if there are such files; *has_moved_out tells whether there were. The files get hard links, so that a

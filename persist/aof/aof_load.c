@@ -171,10 +171,10 @@ static enum err aof_load_frames(struct aof_loader *l, struct segment_reader *r, 
             return fault;
         if (found != SEGMENT_READ_FRAME)
             return aof_refuse(l, "the file has changed while it was being loaded", r->next);
-        bool is_note = r->frame.kind == SEGMENT_RECEIVED;
-        if ((is_note || r->frame.applied != 0) && l->host.on_replica_frame)
+        bool is_input_frame = r->frame.kind == SEGMENT_RECEIVED;
+        if ((is_input_frame || r->frame.applied != 0) && l->host.on_replica_frame)
             l->host.on_replica_frame(l->host.ctx);
-        fault = aof_load_payload(l, is_note ? BYTES_NONE : r->payload, r->next, &stats->effects);
+        fault = aof_load_payload(l, is_input_frame ? BYTES_NONE : r->payload, r->next, &stats->effects);
         if (fault != ERR_OK)
             return fault;
         stats->frames++;

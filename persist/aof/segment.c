@@ -7,7 +7,7 @@
  *   #e SEQ BYTES KNOWN SUM                          effects
  *   #t SEQ BYTES KNOWN TXN PARTICIPANTS SUM         part of a transaction
  *   #b SEQ BYTES KNOWN TXN PARTICIPANTS SUM         beginning of a transaction of several frames
- *   #r SEQ BYTES KNOWN SUM                          note about a replica's input
+ *   #r SEQ BYTES KNOWN SUM                          a replica's input
  *   #m SEQ BYTES KNOWN EPOCH SETTLED SUM            epoch marker
  *   #m SEQ BYTES KNOWN EPOCH SETTLED TIME SUM       epoch marker, with aof-timestamp-enabled
  *

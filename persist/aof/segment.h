@@ -33,7 +33,7 @@ enum segment_kind {
     SEGMENT_PART,    /* this shard's part of a cross-shard transaction; may be empty */
     SEGMENT_MARKER,  /* an epoch marker; no payload */
     SEGMENT_BEGIN, /* the frames from here to this shard's part also belong to that transaction; no payload */
-    SEGMENT_RECEIVED, /* a note about a replica's input (cluster/replication/repl_received.h); no effects */
+    SEGMENT_RECEIVED, /* a replica's input (cluster/replication/repl_received.h); no effects */
 };
 
 struct segment_frame {

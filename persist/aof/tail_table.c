@@ -166,16 +166,16 @@ enum err tail_table_store_journal(const struct manifest_location *location,
 }
 
 /* The two fields follow the entries, so opening a segment leaves them alone. */
-enum err tail_table_store_notes_start(const struct manifest_location *location,
-                                      const struct manifest_generation *g, uint64_t seq) {
+enum err tail_table_store_input_frames_start(const struct manifest_location *location,
+                                             const struct manifest_generation *g, uint64_t seq) {
     uint64_t fields[] = {htole64(g->segments[0].id), htole64(seq)};
     enum err e = store_offline(location, g, O_CREAT, g->shard_count * sizeof(struct tail_record),
                                bytes_of(fields, sizeof fields));
     return e == ERR_OK ? io_fs_sync_dir(location->fs, location->dir) : e;
 }
 
-enum err tail_table_read_notes_start(const struct manifest_location *location,
-                                     const struct manifest_generation *g, uint64_t *seq_out) {
+enum err tail_table_read_input_frames_start(const struct manifest_location *location,
+                                            const struct manifest_generation *g, uint64_t *seq_out) {
     uint64_t fields[2] = {0};
     size_t got;
     int fd;

@@ -64,12 +64,14 @@ enum err tail_table_allow_truncation(const struct manifest_location *location,
 enum err tail_table_mark_copy(const struct manifest_location *location,
                               const struct manifest_generation *g) ATTR_MUST_USE;
 
-/* Records durably that a replica's link notes (docs/design/replication.md) are stale before frame `seq` of segment 0,
- * and in all earlier generations. Call it before a truncation hides that the notes do not match the data. Creates the
- * table if needed. */
-enum err tail_table_store_notes_start(const struct manifest_location *location,
-                                      const struct manifest_generation *g, uint64_t seq) ATTR_MUST_USE;
+/* Records durably that a replica's link frames (docs/design/replication.md) are stale before frame `seq` of segment 0,
+ * and in all earlier generations. Call it before a truncation hides that the input frames do not match the data.
+ * Creates the table if needed. */
+enum err tail_table_store_input_frames_start(const struct manifest_location *location,
+                                             const struct manifest_generation *g, uint64_t seq) ATTR_MUST_USE;
 
-/* Reads what tail_table_store_notes_start has stored, or 0. Fails only if the table exists and cannot be read. */
-enum err tail_table_read_notes_start(const struct manifest_location *location,
-                                     const struct manifest_generation *g, uint64_t *seq_out) ATTR_MUST_USE;
+/* Reads what tail_table_store_input_frames_start has stored, or 0. Fails only if the table exists and cannot be
+ * read. */
+enum err tail_table_read_input_frames_start(const struct manifest_location *location,
+                                            const struct manifest_generation *g,
+                                            uint64_t *seq_out) ATTR_MUST_USE;

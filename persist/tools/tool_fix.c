@@ -324,10 +324,10 @@ static bool fix_keep_tails(const struct fix *fix) {
     return e == ERR_OK;
 }
 
-/* A replica notes each write before it applies it, so the next start would find dropped writes in the notes that are
- * kept (docs/design/replication.md). After a process crash they still match the data, and a repair drops only what a
- * start would. */
-static bool fix_drop_notes(const struct fix *fix) {
+/* A replica logs each write before it applies it, so the next start would find dropped writes in the input frames that
+ * are kept (docs/design/replication.md). After a process crash they still match the data, and a repair drops only what
+ * a start would. */
+static bool fix_drop_input_frames(const struct fix *fix) {
     const struct manifest_generation *g = fix_generation(fix);
     char path[MANIFEST_PATH_MAX];
     struct stat segment;
@@ -336,7 +336,7 @@ static bool fix_drop_notes(const struct fix *fix) {
         return true;
     tail_table_path(fix->location, g, path);
     bool is_new = access(path, F_OK) != 0;
-    enum err e = tail_table_store_notes_start(fix->location, g, fix->tails[0].seq + 1);
+    enum err e = tail_table_store_input_frames_start(fix->location, g, fix->tails[0].seq + 1);
     if (e != ERR_OK)
         printf("The tail table could not be written: %s\n", err_explain(e));
     else if (is_new && fstat(fix->readers[0].fd, &segment) == 0) /* the tool may run as root */
@@ -380,7 +380,7 @@ static bool fix_end_journal(const struct fix *fix) {
 static bool fix_write(struct fix *fix) {
     char path[MANIFEST_PATH_MAX];
     struct manifest_generation *g = fix_generation(fix);
-    if (!fix_drop_notes(fix) || !fix_publish_segments(fix) || !fix_end_journal(fix))
+    if (!fix_drop_input_frames(fix) || !fix_publish_segments(fix) || !fix_end_journal(fix))
         return false;
     for (size_t i = fix->at + 1; i < fix->manifest.count; i++)
         for (unsigned k = 0; k < fix->manifest.generations[i].shard_count; k++) {

@@ -21,9 +21,9 @@ enum injected {
     INJECTED_READY_IS_OPEN,      /* 12: a receiver does not number a ready stamp */
     INJECTED_RENUMBER,           /* 13: a stamp's number is overwritten by a slower thread */
     INJECTED_EARLY_REUSE,        /* 14: a stamp is freed while parts point to it */
-    INJECTED_NO_SECOND_TAKE,     /* 15: the inbox is not read again after the horizon is fixed */
+    INJECTED_NO_SECOND_TAKE,     /* 15: the inbox is not read again after the watermark is fixed */
     INJECTED_NO_SECOND_READ,     /* 16: open stamps are not read again */
-    INJECTED_PAST_HORIZON,       /* 17: messages above the horizon run */
+    INJECTED_PAST_WATERMARK,     /* 17: messages above the watermark run */
     INJECTED_NO_CLOCK_RECHECK,   /* 18: a stamp that closes while the baton is released wakes nobody */
     INJECTED_NO_SUBSCRIBER_LOCK, /* 19: later messages overtake those of a transaction */
     INJECTED_NO_SHARED_CLOCK,    /* 20: each part of a one-phase EXEC uses its own shard's time */
@@ -67,7 +67,7 @@ enum injected {
     INJECTED_ANY_CLAIM_DEPOSES, /* 58: a caller's later term deposes a primary, even if it is another group's */
     INJECTED_EXPORT_UNCHECKED, /* 59: a source hands slots over without asking whether it is still the primary */
     INJECTED_CLAIM_UNREPLICATED, /* 60: a destination takes slots over before its replicas know of the claim */
-    INJECTED_PAUSE_FORGOTTEN,    /* 61: the successor of a source accepts writes during the hand-over */
+    INJECTED_PAUSE_FORGOTTEN,    /* 61: the successor of a source accepts writes during the handoff */
     INJECTED_OPEN_SLOT_FORGOTTEN,  /* 62: a replica does not learn of open slots */
     INJECTED_LANE_OVERTAKES,       /* 63: a reply takes its lane although earlier messages are on the stack */
     INJECTED_LANE_DURING_TAKE,     /* 64: the stack counts as drained before the lanes have been read */

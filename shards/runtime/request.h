@@ -40,7 +40,7 @@ enum request_flag {
     REQUEST_MAY_RETRY = 1 << 8,
     REQUEST_HOLDS_CLIENTS = 1 << 9, /* the request changes admission or routing; see txn_global.h */
     REQUEST_IS_STREAMED = 1 << 10,  /* sets exec.is_streamed */
-    REQUEST_IS_REPEATED = 1 << 11,  /* an installment after the first (route_write_steps.h) */
+    REQUEST_IS_REPEATED = 1 << 11,  /* a write step after the first (route_write_steps.h) */
     REQUEST_MAY_BLOCK = 1 << 12,    /* a write that may block; it must not overtake blocked clients */
     REQUEST_IS_TIMED = 1 << 15,     /* the request is charged to its connection's turn; see turn.h */
 };

@@ -1,14 +1,14 @@
 /* sequencer.c: steps T1 to T4 and R1 to R3 of test/model/inbox.pml.
  *
- * Each call of sequencer_take picks a *horizon*, the highest number that it has seen, and gives all messages up to it.
- * It never reads the stamp clock, whose cache line every multicast writes.
+ * Each call of sequencer_take picks a *watermark*, the highest number that it has seen, and gives all messages up to
+ * it. It never reads the stamp clock, whose cache line every multicast writes.
  *
- *   I1  Every part numbered up to the horizon is in `parts` before any is given. Suppose a take finds part Y with
+ *   I1  Every part numbered up to the watermark is in `parts` before any is given. Suppose a take finds part Y with
  *       number 8. Part X with number 7 may have been pushed after the inbox was read, or its stamp may have been read
- *       while still open. Both reads are therefore repeated after the horizon is fixed, and stamp.h guarantees that
- *       they find X. No repetition is needed if the horizon was known before the first read.
- *   I2  The horizon covers everything that the first read found, except open stamps. What the second read adds above
- *       the horizon is kept for the next take.
+ *       while still open. Both reads are therefore repeated after the watermark is fixed, and stamp.h guarantees that
+ *       they find X. No repetition is needed if the watermark was known before the first read.
+ *   I2  The watermark covers everything that the first read found, except open stamps. What the second read adds above
+ *       the watermark is kept for the next take.
  *   I3  A stamp can close while its part is kept, and the sender may then find the baton held. Once the baton is
  *       released the kept parts cannot be inspected, so the holder compares the clock instead: closing a stamp
  *       changes it. */
@@ -80,10 +80,10 @@ static void read_stamps(struct sequencer *sequencer) {
     }
 }
 
-/* Gives the parts numbered up to `horizon`, the lowest first. */
-static struct message *take_parts(struct sequencer *sequencer, uint64_t horizon) {
+/* Gives the parts numbered up to `watermark`, the lowest first. */
+static struct message *take_parts(struct sequencer *sequencer, uint64_t watermark) {
     struct message **at = &sequencer->parts;
-    while (*at && (*at)->number > horizon)
+    while (*at && (*at)->number > watermark)
         at = &(*at)->next;
     struct message *lowest = NULL;
     for (struct message *part = *at, *next; part; part = next) {
@@ -95,13 +95,13 @@ static struct message *take_parts(struct sequencer *sequencer, uint64_t horizon)
     return lowest;
 }
 
-/* Gives the messages up to `horizon` in order. */
-static struct message *merge(struct sequencer *sequencer, uint64_t horizon) {
+/* Gives the messages up to `watermark` in order. */
+static struct message *merge(struct sequencer *sequencer, uint64_t watermark) {
     struct message *first;
     struct message **end = &first;
-    struct message *part = take_parts(sequencer, horizon);
+    struct message *part = take_parts(sequencer, watermark);
     struct message *single = sequencer->singles.first;
-    while (single && single->number <= horizon) {
+    while (single && single->number <= watermark) {
         struct message **from = part && part->number <= single->number ? &part : &single;
         *end = *from;
         end = &(*from)->next;
@@ -129,14 +129,14 @@ struct message *sequencer_take(struct sequencer *sequencer) {
     if (!sequencer_has_kept(sequencer))
         return NULL;
     read_stamps(sequencer);
-    uint64_t horizon = sequencer->highest; /* I2 */
-    if (horizon != known) {                /* I1 */
+    uint64_t watermark = sequencer->highest; /* I2 */
+    if (watermark != known) {                /* I1 */
         if (!INJECTED(NO_SECOND_TAKE))
             read_inbox(sequencer);
         if (!INJECTED(NO_SECOND_READ) || !sequencer->open.first)
             read_stamps(sequencer);
     }
-    struct message *fresh = merge(sequencer, INJECTED(PAST_HORIZON) ? sequencer->highest : horizon);
+    struct message *fresh = merge(sequencer, INJECTED(PAST_WATERMARK) ? sequencer->highest : watermark);
     return UNLIKELY(sequencer->requeued != NULL) ? take_requeued(sequencer, fresh) : fresh;
 }
 

@@ -131,7 +131,7 @@ CHANGES = {
 
 @pytest.mark.parametrize("shard_count, appendfsync, names", [
     (1, "everysec", list(CHANGES)), (4, "always", list(CHANGES)), (16, "everysec", ["directory deleted", "segment deleted"])])
-def test_a_displaced_aof_is_written_again_without_a_command(start, tmp_path, shard_count, appendfsync, names):
+def test_an_orphaned_aof_is_written_again_without_a_command(start, tmp_path, shard_count, appendfsync, names):
     servers = {name: start(shard_count, name=name, appendfsync=appendfsync) for name in names}
     for name, (_, client) in servers.items():
         assert client("BGREWRITEAOF") == STARTED
@@ -146,7 +146,7 @@ def test_a_displaced_aof_is_written_again_without_a_command(start, tmp_path, sha
 
 
 @pytest.mark.parametrize("shard_count", SHARD_COUNTS)
-def test_a_shutdown_first_writes_a_displaced_aof(start, tmp_path, shard_count):
+def test_a_shutdown_first_writes_an_orphaned_aof(start, tmp_path, shard_count):
     server, _ = start(shard_count)
     shutil.rmtree(tmp_path / "data/appendonlydir")
     assert server.terminate() == 0
@@ -415,7 +415,7 @@ def test_a_cluster_node_leaves_the_file_of_another_alone(new_server, tmp_path):
 
 
 def test_random_changes_under_load_lose_no_write(start, tmp_path, seed, long):
-    """Transactions span the shards while rewrites, policy changes and displacements overlap."""
+    """Transactions span the shards while rewrites, policy changes and orphaned AOFs overlap."""
     rng, done, keys = random.Random(seed), threading.Event(), [f"counter:{i}" for i in range(8)]
     server, client = start(rng.choice([2, 4, 16]))
     directories, acknowledged = [tmp_path / "data"], []
@@ -547,7 +547,7 @@ def test_a_shutdown_follows_a_change_during_the_repair(start, tmp_path, is_delet
 
 
 @pytest.mark.parametrize("change", ["set dir", "delete"])
-def test_reloading_a_displaced_aof_keeps_the_data(start, tmp_path, change):
+def test_reloading_an_orphaned_aof_keeps_the_data(start, tmp_path, change):
     """Redis 8.8 empties itself. The reload succeeds if the server has already written the AOF again."""
     _, client = start()
     if change == "delete":

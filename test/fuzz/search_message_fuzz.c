@@ -1,6 +1,7 @@
-/* Fuzz target: the inquiries and answers that nodes exchange for a query, and the terms and reports about definitions.
+/* Fuzz target: the subqueries and responses that nodes exchange for a query, and the terms and reports about
+ * definitions.
  *
- * An input is refused, or can be packed again to a message of the same length. An accepted answer refers no slot
+ * An input is refused, or can be packed again to a message of the same length. An accepted response redirects no slot
  * twice, and none that was not asked about. */
 #include "shards/search/definitions/definitions_wire.h"
 #include "shards/search/query/search_message.h"
@@ -9,11 +10,11 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 
 enum { ASKED_FIRST = 63, ASKED_LAST = 8192 };
 
-static void check_referrals(struct bytes referrals) {
+static void check_redirects(struct bytes redirects) {
     struct slot_set seen = {0};
-    struct pack_reader reader = {.rest = referrals};
-    for (struct search_referral referral; search_message_take_referral(&reader, &referral);) {
-        struct pack_reader ranges = {.rest = referral.ranges};
+    struct pack_reader reader = {.rest = redirects};
+    for (struct search_redirect redirect; search_message_take_redirect(&reader, &redirect);) {
+        struct pack_reader ranges = {.rest = redirect.ranges};
         for (unsigned first, last; search_message_take_range(&ranges, &first, &last);) {
             must(first >= ASKED_FIRST && last <= ASKED_LAST);
             must(slot_set_next(&seen, first) > last);
@@ -44,18 +45,18 @@ static void check_definitions(struct bytes message) {
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size) {
     struct bytes message = bytes_of((const char *)data, size);
     struct buf asked = {0}, copy = {0};
-    struct search_inquiry inquiry;
-    struct search_answer answer;
-    if (search_message_parse_inquiry(message, &inquiry)) {
-        search_message_put_inquiry(&copy, &inquiry);
+    struct search_subquery subquery;
+    struct search_response response;
+    if (search_message_parse_subquery(message, &subquery)) {
+        search_message_put_subquery(&copy, &subquery);
         must(copy.len == size);
         copy.len = 0;
     }
     search_message_put_range(&asked, ASKED_FIRST, ASKED_LAST);
-    if (search_message_parse_answer(message, buf_bytes(&asked), &answer)) {
-        search_message_put_answer(&copy, &answer);
+    if (search_message_parse_response(message, buf_bytes(&asked), &response)) {
+        search_message_put_response(&copy, &response);
         must(copy.len == size);
-        check_referrals(answer.referrals);
+        check_redirects(response.redirects);
     }
     check_definitions(message);
     buf_deinit(&asked);

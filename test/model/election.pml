@@ -2,7 +2,7 @@
  *
  *   F  fence     a node promises a later term
  *   P  prove     a listed candidate wins a term if a quorum of its membership has promised it and has no more data
- *   L  lead      the winner takes the term, however late; the old primary's own candidacy is the same three steps
+ *   L  lead      the winner takes the term, however late; the old primary's own re-election is the same three steps
  *   H  handshake a replica promises its primary's term, unless it has promised a later one
  *   C  copy      it receives one write, or a full sync, which ends the term of its data
  *   A  ack       once it has what the primary had at the handshake, it adopts the term and membership and acknowledges

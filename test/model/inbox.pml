@@ -22,9 +22,9 @@
  *
  * Receive (baton holder; the owner does this after reading its sockets and before running their commands):
  *   T1  Take the inbox. Read the stamp of each part that has no number yet; if it is READY, do P3.
- *   T2  The horizon is the highest number of any message taken so far.
- *   T3  If T1 has raised the horizon, repeat T1.
- *   T4  Run the messages numbered up to the horizon and keep the rest. Parts run in order of number, and other
+ *   T2  The watermark is the highest number of any message taken so far.
+ *   T3  If T1 has raised the watermark, repeat T1.
+ *   T4  Run the messages numbered up to the watermark and keep the rest. Parts run in order of number, and other
  *       messages in order of arrival, each after the parts whose number is not higher than its own.
  *
  * Release the baton:
@@ -259,7 +259,7 @@ inline run_messages(s) {
             :: else
             fi
         }
-#ifdef PAST_HORIZON
+#ifdef PAST_WATERMARK
         h = 255;
 #endif
         if

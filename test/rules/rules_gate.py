@@ -37,7 +37,7 @@ def rule_gate_reasons(tree):
     for source in outside_gate(tree):
         if not source.path.startswith(READERS):
             for match in SINGLE_REASON.finditer(source.text):
-                yield source.path, source.line_of(match.start()), f"{match[1]}: use gate_check, with a column for this asker"
+                yield source.path, source.line_of(match.start()), f"{match[1]}: use gate_check, with a column for this caller"
 
 
 def rule_gate_causes(tree):

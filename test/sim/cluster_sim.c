@@ -76,7 +76,7 @@ struct host {
     enum crash crash;
     struct gossip_fitness fitness;
     struct sync_node *sync; /* NULL: it replicates asynchronously */
-    struct acceptor_orders orders;
+    struct acceptor_decisions decisions;
 };
 
 struct world {
@@ -233,8 +233,8 @@ static struct host *host_of(const struct world *w, const struct gossip_node *nod
 
 static void apply_role(struct host *h) {
     const struct host *primary = host_of(h->world, h->g->myself->primary);
-    acceptor_obey(sync_acceptor(h->world->sync, h->sync), &h->orders, &h->g->role.orders);
-    h->orders = h->g->role.orders;
+    acceptor_apply_decisions(sync_acceptor(h->world->sync, h->sync), &h->decisions, &h->g->role.decisions);
+    h->decisions = h->g->role.decisions;
     h->sync->upstream = primary ? (int)(primary->sync - h->world->sync->nodes) : SYNC_NONE;
     h->sync->holds_writes = h->g->role.is_paused;
 }
@@ -267,7 +267,7 @@ static void start(struct host *h) {
     expect(w, gossip_load(h->g, buf_bytes(&h->disk), &error), "the saved file to load");
     gossip_configure(h->g, &w->config);
     h->ticked_ms = w->now_ms - pick(w, 100);
-    h->orders = (struct acceptor_orders){0};
+    h->decisions = (struct acceptor_decisions){0};
     if (h->sync)
         sync_start(w->sync, h->sync);
     save(h);
@@ -613,7 +613,7 @@ static void run_sync_seed(struct world *w, unsigned primaries) {
         struct host *h = &w->hosts[i * primaries];
         h->sync = &w->sync->nodes[i];
         h->sync->is_supervised = true;
-        h->orders = h->g->role.orders;
+        h->decisions = h->g->role.decisions;
         sync_start(w->sync, h->sync);
     }
     settle(w, "a membership");

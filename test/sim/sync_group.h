@@ -293,9 +293,9 @@ static inline void sync_step_primary(struct sync_group *g, struct sync_node *n) 
     struct acceptor *w = &n->acceptor;
     int lowest = n->tip, highest = 0;
     unsigned count = 0;
-    if (g->bug == SYNC_RENEW_UNPROVEN && w->self.term != 0 && w->candidacy != 0 &&
-        w->self.promised == w->candidacy)
-        w->self.term = w->candidacy;
+    if (g->bug == SYNC_RENEW_UNPROVEN && w->self.term != 0 && w->reelection_term != 0 &&
+        w->self.promised == w->reelection_term)
+        w->self.term = w->reelection_term;
     for (int i = 0; g->bug == SYNC_CHANGE_UNTOLD && i < ACCEPTOR_MEMBERS_MAX; i++)
         w->presence[i].is_told = true;
     for (struct sync_session *s = n->sessions; s < n->sessions + SYNC_NODES; s++) {

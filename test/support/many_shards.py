@@ -89,7 +89,7 @@ FIXED_COUNTS = {
         "test_warm_restart.py::test_an_interrupted_load_that_has_spilled_is_repeated",
         "test_status_page.py::test_each_incident_is_named_until_it_ends",
         "test_loading.py::test_progress_is_steady",
-        "test_search_deletion.py::test_a_redis_replica_gets_each_installment",
+        "test_search_deletion.py::test_a_redis_replica_gets_each_step",
         "test_search_deletion.py::test_a_writer_that_outruns_the_indexing_cannot_keep_the_deletion_from_ending",
         "test_search_deletion.py::test_after_a_crash_the_index_covers_the_remaining_keys",
         "test_search_deletion.py::test_after_a_failover_the_new_primary_can_finish_the_deletion",

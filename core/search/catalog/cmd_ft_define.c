@@ -42,7 +42,7 @@ static void run(struct exec *x, definition_change *change) {
         (is_replay || search_definitions_check_db(x->db, &why)) &&
         (!cmd_ft_define_has(x->command) || search_definitions_check_unshared(x, true, &why)) && /* I4 */
         change(x, &(struct search_define){.step = SEARCH_DEFINE_WHOLE}, &why);
-    bool has_replied = x->out->buf->len != mark; /* with exec_reply_installment */
+    bool has_replied = x->out->buf->len != mark; /* with exec_reply_write_step */
     if ((is_done || is_replay) && !has_replied)  /* I2 */
         resp_ok(x->out);
     else if (!has_replied)
@@ -329,21 +329,21 @@ static bool is_own_drop(const struct exec *x, const struct search_handle *handle
     return x->is_from_primary && x->argc == 4 && num_parse_uint(x->argv[3], &id) && id == handle->id;
 }
 
-static const struct exec_installment *find_installment(const struct exec *x) {
+static const struct exec_write_step *find_write_step(const struct exec *x) {
     const struct engine_ops *ops = &x->engine->ops;
-    return ops->search != NULL && ops->search->find_installment != NULL
-               ? ops->search->find_installment(ops->ctx)
+    return ops->search != NULL && ops->search->find_write_step != NULL
+               ? ops->search->find_write_step(ops->ctx)
                : NULL;
 }
 
-/* A later installment finds the index by its ID, because the name or alias may belong to another index by then.
+/* A later write step finds the index by its ID, because the name or alias may belong to another index by then.
  * After SWAPDB the index covers other keys than those that the command has begun to delete, so it must spare them. */
 static bool drop(struct exec *x, struct search_define *how, struct buf *why) {
     bool is_old_form = x->command->id == COMMAND_FT_DROP;
-    const struct exec_installment *installment = find_installment(x);
-    bool has_begun = installment != NULL && installment->subject != 0;
+    const struct exec_write_step *write_step = find_write_step(x);
+    bool has_begun = write_step != NULL && write_step->subject != 0;
     struct search_definition *definition = has_begun
-                                               ? search_definitions_find_id(x->engine, installment->subject)
+                                               ? search_definitions_find_id(x->engine, write_step->subject)
                                                : search_definitions_resolve(x->engine, x->argv[1]);
     if (definition == NULL)
         return search_fail(why, "Unknown Index name");
@@ -372,7 +372,7 @@ static bool drop(struct exec *x, struct search_define *how, struct buf *why) {
         return true;
     }
     deletes = how->deletes_keys && how->step != SEARCH_DEFINE_APPLY;
-    if (!deletes || installment == NULL || installment->is_last) {
+    if (!deletes || write_step == NULL || write_step->is_last) {
         if (how->step != SEARCH_DEFINE_PURGE)
             search_definitions_drop(x, definition, deletes);
         else if (deletes)
@@ -381,8 +381,8 @@ static bool drop(struct exec *x, struct search_define *how, struct buf *why) {
     }
     definition->is_db_replaced = false;
     definition->is_expiring |= how->is_expiry || is_own_drop(x, definition->handle);
-    exec_reply_installment(x, definition->handle->id,
-                           search_deletion__run_installment(x, definition->handle, !has_begun));
+    exec_reply_write_step(x, definition->handle->id,
+                          search_deletion__run_step(x, definition->handle, !has_begun));
     return true;
 }
 

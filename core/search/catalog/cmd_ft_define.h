@@ -26,5 +26,5 @@ struct search_define {
 bool cmd_ft_define_has(const struct command *command);
 
 /* Runs one step of x->command, for which cmd_ft_define_has is true. It writes no reply, except with
- * exec_reply_installment. Fails with false. */
+ * exec_reply_write_step. Fails with false. */
 bool cmd_ft_define_run(struct exec *x, struct search_define *how, struct buf *why);

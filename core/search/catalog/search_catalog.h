@@ -115,9 +115,9 @@ struct search_catalog_ops {
     void (*hold_writer)(void *ctx, struct link *writers);
     /* Lets the clients in `writers` continue. The callee empties the list. */
     void (*release_writers)(void *ctx, struct link *writers);
-    /* Borrows the installment of the running command, or returns NULL if the command must complete in one call. The
+    /* Borrows the write step of the running command, or returns NULL if the command must complete in one call. The
      * callback may be NULL. */
-    const struct exec_installment *(*find_installment)(void *ctx);
+    const struct exec_write_step *(*find_write_step)(void *ctx);
     /* Calls `step` with the budget of one slice, unless the shard has no time left in this iteration. */
     void (*run_slice)(void *ctx, void (*step)(void *arg, struct budget *budget), void *arg);
     struct search_cursor_counts (*count_cursors)(void *ctx, uint64_t id);

@@ -65,10 +65,10 @@ struct search_changes {
 /* The progress of FT.DROPINDEX with DD (search_deletion.c). An abandoned command may leave any values. */
 struct search_deletion {
     uint32_t number; /* the document number that was visited last */
-    /* Installments that have deleted no more than writers had added, less those that have lowered `left_least`. */
+    /* Write steps that have deleted no more than writers had added, less those that have lowered `left_least`. */
     unsigned setbacks;
-    uint64_t left_before; /* the keys that were left after the previous installment */
-    uint64_t left_least;  /* the fewest keys that were left after any installment */
+    uint64_t left_before; /* the keys that were left after the previous write step */
+    uint64_t left_least;  /* the fewest keys that were left after any write step */
 };
 
 struct search_handle {
@@ -296,7 +296,7 @@ bool search_written__free_step(struct search_handle *handle, struct budget *budg
 
 /* Deletes keys of the index for one slice, with effects and events, under the conditions of search_catalog_catch_up.
  * Returns true if so few are left that search_deletion__finish is short. */
-bool search_deletion__run_installment(struct exec *x, struct search_handle *handle, bool is_first);
+bool search_deletion__run_step(struct exec *x, struct search_handle *handle, bool is_first);
 
 /* Deletes all keys that the index would hold after catching up, with effects and events, and retires the handle. */
 void search_deletion__finish(struct exec *x, struct search_handle *handle);

@@ -1,14 +1,14 @@
 /* search_deletion.c: deletes the keys that an index covers, for FT.DROPINDEX with DD.
  *
- * The keys go first and the index last. While many are left, each installment of the command (struct exec_installment)
- * deletes some, and the index stays an ordinary one that follows its keys. The last installment deletes the few that
- * remain and drops the index, as one write. Inside a transaction or script, there is only that installment.
+ * The keys go first and the index last. While many are left, each step of the command (struct exec_write_step)
+ * deletes some, and the index stays an ordinary one that follows its keys. The last step deletes the few that
+ * remain and drops the index, as one write. Inside a transaction or script, there is only that step.
  *
  * So no key is deleted after the index has gone, and nothing has to be saved about a deletion in progress. After a
  * crash, a failover or an error, the index still covers the remaining keys, and the command can be repeated.
  *
  * A key that is written meanwhile is deleted too, if possible before the index has spent time on it. If writers still
- * add keys faster than they are deleted, the installments become longer. If that does not help either, the last one
+ * add keys faster than they are deleted, the steps become longer. If that does not help either, the last one
  * deletes all that is left. The command must end, because the expiry of other indexes waits for it. */
 #include "core/search/catalog/search_catalog_internal.h"
 
@@ -18,19 +18,19 @@
 enum {
     DELETE_SCAN_KEYS = 16,
     DELETE_KEY_WORK = 1000,
-    DELETE_NUMBER_WORK = 4,      /* for looking at one document number */
-    LAST_INSTALLMENT_KEYS = 128, /* the most keys of one shard that are left for the last installment */
-    DOUBLINGS_MAX = 10,          /* of an installment's extra work */
-    SETBACKS_MAX = 32, /* see search_deletion.setbacks; with this many, the rest is deleted at once */
+    DELETE_NUMBER_WORK = 4, /* for looking at one document number */
+    LAST_STEP_KEYS = 128,   /* the most keys of one shard that are left for the last step */
+    DOUBLINGS_MAX = 10,     /* of a step's extra work */
+    SETBACKS_MAX = 32,      /* see search_deletion.setbacks; with this many, the rest is deleted at once */
 };
 
 struct deletion {
     struct exec *x;
     struct search_handle *handle;
-    struct budget *budget;              /* of the slice; NULL in the last installment, which cannot pause */
+    struct budget *budget;              /* of the slice; NULL in the last step, which cannot pause */
     struct DYNARRAY(struct bytes) keys; /* a batch of unscanned keys; the names point into `names` */
     struct arena names;
-    bool is_stuck; /* a document has no key that could be deleted, so further installments would not end */
+    bool is_stuck; /* a document has no key that could be deleted, so further steps would not end */
 };
 
 static void charge_deletion(const struct deletion *d, int64_t work) {
@@ -84,9 +84,9 @@ static void deletion_deinit(struct deletion *d) {
     arena_deinit(&d->names);
 }
 
-/* ---- the installments before the last ---- */
+/* ---- the steps before the last ---- */
 
-/* The number of keys that the last installment would have to look at, if a scan still has the given share of the
+/* The number of keys that the last step would have to look at, if a scan still has the given share of the
  * database before it. */
 static uint64_t count_left(const struct search_handle *handle, double unscanned_share) {
     const struct keyspace *ks = engine_find_db(handle->catalog->engine, 0);
@@ -101,7 +101,7 @@ static uint64_t estimate_left(const struct search_handle *handle) {
 }
 
 /* Deletes the key of one document. The index must agree with the keys. The numbers are visited downwards, so that the
- * last installment finds the remaining documents soon. */
+ * last step finds the remaining documents soon. */
 static void delete_next_document(struct deletion *d) {
     const struct search_index *index = d->handle->index;
     uint32_t *number = &d->handle->deletion.number;
@@ -116,9 +116,9 @@ static void delete_next_document(struct deletion *d) {
     d->is_stuck = key.ptr != NULL && !delete_key(d, key);
 }
 
-static bool is_ready_for_last_installment(const struct deletion *d) {
+static bool is_ready_for_last_step(const struct deletion *d) {
     return d->is_stuck || d->handle->deletion.setbacks >= SETBACKS_MAX ||
-           count_left(d->handle, 1) <= LAST_INSTALLMENT_KEYS;
+           count_left(d->handle, 1) <= LAST_STEP_KEYS;
 }
 
 static void delete_slice(void *deletion, struct budget *budget) {
@@ -126,7 +126,7 @@ static void delete_slice(void *deletion, struct budget *budget) {
     struct search_handle *handle = d->handle;
     struct bytes key;
     d->budget = budget;
-    while (budget_has_left(budget) && !is_ready_for_last_installment(d)) {
+    while (budget_has_left(budget) && !is_ready_for_last_step(d)) {
         if (handle->scan != NULL)
             search_scan__skip_to(handle, delete_unscanned(d, handle->scan->position));
         else if (search_changes__take_written(handle, &key))
@@ -136,7 +136,7 @@ static void delete_slice(void *deletion, struct budget *budget) {
     }
 }
 
-/* Judges an installment that has left too many keys. Without writers, it is no setback if a large document has taken
+/* Judges a step that has left too many keys. Without writers, it is no setback if a large document has taken
  * all the time. */
 static void note_progress(struct search_deletion *state, uint64_t left, bool has_writers) {
     if (has_writers && left >= state->left_before)
@@ -147,7 +147,7 @@ static void note_progress(struct search_deletion *state, uint64_t left, bool has
 }
 
 /* A shard may have no time left for a slice in this iteration. The extra work then still makes progress. */
-bool search_deletion__run_installment(struct exec *x, struct search_handle *handle, bool is_first) {
+bool search_deletion__run_step(struct exec *x, struct search_handle *handle, bool is_first) {
     const struct engine_ops *ops = &x->engine->ops;
     struct search_deletion *state = &handle->deletion;
     struct deletion d = {.x = x, .handle = handle};
@@ -157,7 +157,7 @@ bool search_deletion__run_installment(struct exec *x, struct search_handle *hand
     int64_t extra_work = BUDGET_ALLOWANCE * ((INT64_C(1) << MIN_OF(state->setbacks, DOUBLINGS_MAX)) - 1);
     ops->search->run_slice(ops->ctx, delete_slice, &d);
     delete_slice(&d, BUDGET_FIXED(1 + extra_work));
-    bool is_ready = is_ready_for_last_installment(&d);
+    bool is_ready = is_ready_for_last_step(&d);
     if (!is_ready)
         note_progress(state, estimate_left(handle), has_writers);
     state->left_before = estimate_left(handle);
@@ -165,7 +165,7 @@ bool search_deletion__run_installment(struct exec *x, struct search_handle *hand
     return is_ready;
 }
 
-/* ---- the last installment ---- */
+/* ---- the last step ---- */
 
 /* The index is not brought up to date first, which could take far longer than the deletion. Instead, each key that
  * the index may be wrong about (I1 of search_catalog.c) is tested with search_index_accepts. */

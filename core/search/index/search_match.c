@@ -77,7 +77,7 @@ void search_match_free(struct search_match *match) {
     DYNARRAY_DEINIT(&match->expansions);
     DYNARRAY_DEINIT(&match->uncounted);
     DYNARRAY_DEINIT(&match->always);
-    DYNARRAY_DEINIT(&match->sightings);
+    DYNARRAY_DEINIT(&match->scanned_terms);
     DYNARRAY_DEINIT(&match->occurrences);
     DYNARRAY_DEINIT(&match->chains);
     if (match->stemmer != NULL)
@@ -94,7 +94,7 @@ size_t search_match_bytes(const struct search_match *match) {
     bytes += match->expansions.capacity * sizeof *match->expansions.items +
              match->uncounted.capacity * sizeof *match->uncounted.items +
              match->always.capacity * sizeof *match->always.items +
-             match->sightings.capacity * sizeof *match->sightings.items +
+             match->scanned_terms.capacity * sizeof *match->scanned_terms.items +
              match->occurrences.capacity * sizeof *match->occurrences.items +
              match->chains.capacity * sizeof *match->chains.items;
     if (match->own != NULL)
@@ -325,7 +325,7 @@ static uint32_t page_count_of(const struct search_match *match) {
 
 /* Prefetches the records in `batch` that scores will need. It lists them first, so that no unpredictable branch keeps
  * their cache misses from overlapping. */
-static void prefetch_unwitnessed(const struct search_match *match) {
+static void prefetch_needed_record(const struct search_match *match) {
     uint32_t numbers[COUNT_OF(match->batch)];
     unsigned count = 0;
     for (unsigned i = 0; i < match->batch_count; i++)
@@ -333,7 +333,7 @@ static void prefetch_unwitnessed(const struct search_match *match) {
             prefetch_line(search_summary_get(match->index, match->batch[i]));
     for (unsigned i = 0; i < match->batch_count; i++) {
         numbers[count] = match->batch[i];
-        count += search_match__witness(match, match->batch[i]) == SEARCH_WITNESS_UNKNOWN;
+        count += search_match__matched_term(match, match->batch[i]) == SEARCH_MATCHED_TERM_UNKNOWN;
     }
     if (count != 0)
         search_match__prefetch(match, numbers, count);
@@ -363,8 +363,8 @@ ATTR_NOINLINE static bool fill_batch(struct search_match *match) {
     match->cursor = cursor;
     match->batch_count = count;
     match->batch_at = 0;
-    if (match->witnesses.entries != NULL)
-        prefetch_unwitnessed(match);
+    if (match->matched_terms.entries != NULL)
+        prefetch_needed_record(match);
     else if (!match->options.is_counting)
         search_match__prefetch(match, match->batch, count);
     return count != 0;
@@ -375,13 +375,14 @@ static enum search_match_result next_by_number(struct search_match *match, struc
     do {
         if (match->batch_at == match->batch_count && !fill_batch(match))
             return SEARCH_MATCH_END;
-        uint32_t number = match->batch[match->batch_at++], witness = search_match__witness(match, number);
-        if (witness != SEARCH_WITNESS_UNKNOWN) {
+        uint32_t number = match->batch[match->batch_at++],
+                 matched_term = search_match__matched_term(match, number);
+        if (matched_term != SEARCH_MATCHED_TERM_UNKNOWN) {
             budget_charge(budget, HIT_WORK);
-            *hit_out =
-                (struct search_hit){.number = number,
-                                    .score = search_match__score_witness(match, number, witness, budget),
-                                    .distances = match->distances};
+            *hit_out = (struct search_hit){
+                .number = number,
+                .score = search_match__score_matched_term(match, number, matched_term, budget),
+                .distances = match->distances};
             return match->has_failed ? SEARCH_MATCH_END : SEARCH_MATCH_HIT;
         }
         if (make_hit(match, number, budget, hit_out))
@@ -435,7 +436,7 @@ static bool complete_candidates(struct search_match *match, struct budget *budge
 }
 
 /* True if the query is one word or pattern, whose score depends only on frequencies and the length. */
-static bool can_use_witnesses(const struct search_match *match) {
+static bool can_use_matched_terms(const struct search_match *match) {
     const struct search_scorer *scorer = match->options.scorer;
     return match->root.node->kind == SEARCH_NODE_WORD && match->options.query->vector_count == 0 &&
            scorer != NULL && scorer->term != NULL && !(scorer->flags & SEARCH_SCORER_BY_DISTANCE);
@@ -445,8 +446,9 @@ ATTR_NOINLINE static bool find_candidates(struct search_match *match, struct bud
     const struct search_query *query = match->options.query;
     must(match->phase >= SEARCH_COLLECTING);
     must(match->statistics != NULL || !search_match_needs_statistics(match));
-    if (match->phase == SEARCH_COLLECTING && match->witnesses.entries == NULL && can_use_witnesses(match))
-        search_witnesses_init(&match->witnesses, &match->arena, match->root.estimate);
+    if (match->phase == SEARCH_COLLECTING && match->matched_terms.entries == NULL &&
+        can_use_matched_terms(match))
+        search_matched_terms_init(&match->matched_terms, &match->arena, match->root.estimate);
     if (match->phase == SEARCH_COLLECTING && !search_match__collect(match, budget))
         return false;
     match->phase = SEARCH_FILTERING;

@@ -27,12 +27,12 @@ static bool collect(const struct task *task);
 
 /* ---- postings ---- */
 
-/* Collects the postings from the frame's cursor on, while their values are below `end`. Records `witness` for their
- * documents, unless it is SEARCH_WITNESS_EMPTY. */
+/* Collects the postings from the frame's cursor on, while their values are below `end`. Records `matched_term` for
+ * their documents, unless it is SEARCH_MATCHED_TERM_EMPTY. */
 static bool collect_postings(const struct task *task, const struct search_postings *set, uint64_t end,
-                             uint32_t witness) {
+                             uint32_t matched_term) {
     const struct slot_set *slots = task->match->hash_slots;
-    struct search_witnesses witnesses = task->match->witnesses;
+    struct search_matched_terms matched_terms = task->match->matched_terms;
     struct search_posting postings[SEARCH_POSTINGS_READ_MAX];
     const struct search_bitmap *within = task->within;
     const struct geohash_shape *circle =
@@ -41,8 +41,8 @@ static bool collect_postings(const struct task *task, const struct search_postin
     for (size_t count, reads = 0; (count = search_postings_read(set, &task->frame->cursor, postings)) > 0;) {
         budget_charge(task->budget,
                       SEARCH_LIST_WORK + (int64_t)count * (circle ? SEARCH_POINT_WORK : SEARCH_POSTING_WORK));
-        for (size_t i = 0; witness != SEARCH_WITNESS_EMPTY && i < count; i++)
-            search_witnesses_add(witnesses, postings[i].number, witness);
+        for (size_t i = 0; matched_term != SEARCH_MATCHED_TERM_EMPTY && i < count; i++)
+            search_matched_terms_add(matched_terms, postings[i].number, matched_term);
         task->match->read_count += count;
         for (size_t i = 0; i < count; i++) {
             uint32_t number = postings[i].number;
@@ -61,18 +61,18 @@ static bool collect_postings(const struct task *task, const struct search_postin
     return true;
 }
 
-/* The witness for a posting list of a word. The clause's fields with equal weights score alike, so the first of them
- * stands for all, which avoids collisions. */
-static uint32_t witness_of(const struct task *task, const struct search_term *word, unsigned field) {
-    if (task->match->witnesses.entries == NULL)
-        return SEARCH_WITNESS_EMPTY;
+/* The matched term for a posting list of a word. The clause's fields with equal weights score alike, so the first of
+ * them stands for all, which avoids collisions. */
+static uint32_t matched_term_of(const struct task *task, const struct search_term *word, unsigned field) {
+    if (task->match->matched_terms.entries == NULL)
+        return SEARCH_MATCHED_TERM_EMPTY;
     const struct search_index_field *fields = task->match->index->fields;
     const struct search_list *alike = &word->list;
     while (fields[alike->field].frequency != fields[field].frequency ||
            fields[alike->field].stem_frequency != fields[field].stem_frequency ||
            !search_match__has_field(task->match, task->clause, alike->field))
         alike = alike->next;
-    return search_witnesses_encode(word->number, alike->field);
+    return search_matched_terms_encode(word->number, alike->field);
 }
 
 static bool collect_leaf(const struct task *task) {
@@ -90,7 +90,7 @@ static bool collect_leaf(const struct task *task) {
             if (list->field > frame->field)
                 frame->cursor.number = 0;
             frame->field = list->field;
-            if (!collect_postings(task, &list->postings, 1, witness_of(task, term, list->field)))
+            if (!collect_postings(task, &list->postings, 1, matched_term_of(task, term, list->field)))
                 return false;
         }
         frame->part++;
@@ -106,7 +106,7 @@ static bool collect_ranges(const struct task *task) {
     for (; frame->part < task->clause->range_count; frame->part++) {
         struct geohash_range range = task->clause->ranges[frame->part];
         frame->cursor.value = MAX_OF(frame->cursor.value, range.from);
-        if (!collect_postings(task, task->clause->postings, range.to, SEARCH_WITNESS_EMPTY))
+        if (!collect_postings(task, task->clause->postings, range.to, SEARCH_MATCHED_TERM_EMPTY))
             return false;
         frame->cursor = (struct search_posting){0};
     }

@@ -6,9 +6,9 @@
 
 #include "core/base/dynarray.h"
 #include "core/search/index/search_index_internal.h"
+#include "core/search/index/search_matched_terms.h"
 #include "core/search/index/search_needle.h"
 #include "core/search/index/search_score.h"
-#include "core/search/index/search_matched_terms.h"
 
 enum {
     SEARCH_FEW_TERMS_MAX = 4, /* up to this many terms, a record is searched for each of them */
@@ -98,7 +98,7 @@ struct search_frame {
 };
 
 /* A term that the scan of a record has found in one field. Its bytes are hashed, so it must have no padding. */
-struct search_sighting {
+struct search_scanned_term {
     uint32_t number; /* of the term; with few terms, its position in search_match.few */
     uint32_t field;
     int64_t amount; /* with few terms, how often it occurs; otherwise its position, or 0 if not wanted */
@@ -189,7 +189,7 @@ struct search_match {
     const struct search_statistics *statistics; /* the statistics that scores use; may be NULL */
     double average_length;
     struct search_score_cache score_cache, idf_cache;
-    struct search_witnesses witnesses;
+    struct search_matched_terms matched_terms;
 
     /* the current document */
     const struct search_record *record;
@@ -200,7 +200,7 @@ struct search_match {
      * terms are compared with the leaves by their text instead. */
     bool is_read_by_text;
     bool wants_score, wants_positions;
-    struct DYNARRAY(struct search_sighting) sightings;
+    struct DYNARRAY(struct search_scanned_term) scanned_terms;
     struct DYNARRAY(struct search_occurrence) occurrences;
     struct DYNARRAY(struct search_chain) chains;
     int64_t work, work_max; /* spent on the current document or term, and the limit for that */
@@ -237,11 +237,11 @@ static inline const struct slot_set *search_match__hash_slots_now(struct search_
     return match->hash_slots;
 }
 
-/* The witness of a candidate, or SEARCH_WITNESS_UNKNOWN if its record must be read. */
-static inline uint32_t search_match__witness(const struct search_match *match, uint32_t number) {
-    if (match->witnesses.entries == NULL || search_bitmap_has(&match->watch.changed, number))
-        return SEARCH_WITNESS_UNKNOWN;
-    return search_witnesses_find(match->witnesses, match->index, number);
+/* The matched term of a candidate, or SEARCH_MATCHED_TERM_UNKNOWN if its record must be read. */
+static inline uint32_t search_match__matched_term(const struct search_match *match, uint32_t number) {
+    if (match->matched_terms.entries == NULL || search_bitmap_has(&match->watch.changed, number))
+        return SEARCH_MATCHED_TERM_UNKNOWN;
+    return search_matched_terms_find(match->matched_terms, match->index, number);
 }
 
 /* The steps of a query with a key filter, which return true when they are done. search_match__select fills
@@ -271,9 +271,9 @@ bool search_match__test(struct search_match *match, struct search_clause *clause
 double search_match__score(struct search_match *match, const struct search_record *record,
                            struct budget *budget);
 
-/* The score of a match whose witness is known. It does not read the record. */
-double search_match__score_witness(struct search_match *match, uint32_t number, uint32_t witness,
-                                   struct budget *budget);
+/* The score of a document whose matched term is known. It does not read the record. */
+double search_match__score_matched_term(struct search_match *match, uint32_t number, uint32_t matched_term,
+                                        struct budget *budget);
 
 /* True if the words of the clause's children are as close as the phrase demands. The children must have been
  * evaluated for the current document with wants_positions, as for search_match__distance. */

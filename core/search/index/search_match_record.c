@@ -1,9 +1,9 @@
 /* search_match_record.c: tests and scores one document by its forward record.
  *
- * The work has three parts. A scan of the record lists the *sightings* of terms that may matter. Marking finds the
- * leaves of those terms, and makes them and their ancestors *active*. The evaluation then walks the tree of clauses.
- * An OR visits only its active children, so that thousands of alternatives cost little more than one. Scores are
- * added in the order of the query, so rounding is the same on all shards.
+ * The work has three parts. A scan of the record lists the terms that may matter, the *scanned terms*. Marking finds
+ * the leaves of those terms, and makes them and their ancestors *active*. The evaluation then walks the tree of
+ * clauses. An OR visits only its active children, so that thousands of alternatives cost little more than one. Scores
+ * are added in the order of the query, so rounding is the same on all shards.
  *
  * There are two ways to scan. If the query has few terms, the record is searched for each (search_needle.h).
  * Otherwise a filter picks the words that may matter, and they are looked up among the leaves by their text. In a
@@ -47,9 +47,10 @@ static inline struct search_cached_score *cache_slot(struct search_match *match,
 
 /* ---- scanning ---- */
 
-static inline void put_sighting(struct search_match *match, struct search_sighting sighting, bool is_kept) {
-    DYNARRAY_PUSH(&match->sightings, sighting);
-    match->sightings.count -= !is_kept;
+static inline void put_scanned_term(struct search_match *match, struct search_scanned_term scanned_term,
+                                    bool is_kept) {
+    DYNARRAY_PUSH(&match->scanned_terms, scanned_term);
+    match->scanned_terms.count -= !is_kept;
 }
 
 /* The size by which the work on a slot is counted. The length of a term's varint depends on the other documents,
@@ -71,12 +72,12 @@ static void scan_for_few(struct search_match *match, unsigned field) {
         if (match->few[i].terms != match->index->fields[field].terms)
             continue;
         uint32_t count = search_needle_count(&match->few[i].needle, slot);
-        put_sighting(match, (struct search_sighting){i, field, count}, count > 0);
+        put_scanned_term(match, (struct search_scanned_term){i, field, count}, count > 0);
         match->work += SEARCH_POSTING_WORK + (int64_t)slot.len / 4;
     }
 }
 
-/* Adds the sightings of a TEXT field, whose positions follow `position`. Returns the position of its last word, if
+/* Adds the scanned terms of a TEXT field, whose positions follow `position`. Returns the position of its last word, if
  * positions are wanted. */
 static int64_t scan_words(struct search_match *match, unsigned field, int64_t position) {
     const uint8_t *at = (const uint8_t *)match->slots[field].ptr;
@@ -90,7 +91,7 @@ static int64_t scan_words(struct search_match *match, unsigned field, int64_t po
         while (match->wants_positions && from < at)
             position += *from++ < SEARCH_VARINT_MORE;
         if (is_found && code != 0)
-            put_sighting(match, (struct search_sighting){code - 1, field, position}, true);
+            put_scanned_term(match, (struct search_scanned_term){code - 1, field, position}, true);
         else if (is_found && match->wants_positions)
             position += VALUE_GAP - 1;
     }
@@ -113,7 +114,7 @@ static void scan_record(struct search_match *match) {
             position = scan_words(match, field, position);
         else
             for (uint32_t tag; search_record_take_term(&slot, &tag); match->work += SEARCH_POSTING_WORK)
-                put_sighting(match, (struct search_sighting){tag, field, 0}, true);
+                put_scanned_term(match, (struct search_scanned_term){tag, field, 0}, true);
     }
 }
 
@@ -127,7 +128,7 @@ static inline void open_record(struct search_match *match, const struct search_r
     match->record = record;
     match->is_read_by_text =
         search_match__is_filtered(match) || search_bitmap_has(&match->watch.changed, record->number);
-    match->sightings.count = 0;
+    match->scanned_terms.count = 0;
     search_match__allow(match, size);
     match->work = SEARCH_RECORD_WORK + match->slot_count * RECORD_BYTE_WORK;
 }
@@ -140,8 +141,8 @@ static inline bool is_active(const struct search_match *match, const struct sear
 
 /* A query that repeats a word multiplies its occurrences, so their memory needs a limit. */
 static void put_occurrence(struct search_match *match, struct search_occurrence occurrence) {
-    enum { COUNT_MIN = (4 << 20) / sizeof occurrence, PER_SIGHTING = 4 };
-    if (match->occurrences.count < COUNT_MIN + PER_SIGHTING * match->sightings.count)
+    enum { COUNT_MIN = (4 << 20) / sizeof occurrence, PER_SCANNED_TERM = 4 };
+    if (match->occurrences.count < COUNT_MIN + PER_SCANNED_TERM * match->scanned_terms.count)
         DYNARRAY_PUSH(&match->occurrences, occurrence);
     else
         match->has_failed = true;
@@ -158,7 +159,7 @@ static bool is_less(struct search_match *match, const struct search_term *a, con
  * word's frequency counts all fields. A pattern is scored by only one of its terms: the first in byte order that is
  * in one of the clause's fields. */
 static inline void note(struct search_match *match, struct search_clause *clause,
-                        const struct search_term *term, const struct search_sighting *seen) {
+                        const struct search_term *term, const struct search_scanned_term *seen) {
     struct search_leaf *leaf = &clause->leaf;
     const struct search_index_field *field = &match->index->fields[seen->field];
     bool has_field = search_match__has_field(match, clause, seen->field);
@@ -185,7 +186,7 @@ static inline void note(struct search_match *match, struct search_clause *clause
 }
 
 static void note_equal(struct search_match *match, const struct search_terms *terms,
-                       const struct search_term *term, const struct search_sighting *seen) {
+                       const struct search_term *term, const struct search_scanned_term *seen) {
     struct hashtable_node *node = hashtable_find(&match->leaves, term->node.hash);
     for (; search_match__spend(match, LEAF_LOOKUP_WORK) && node != NULL; node = hashtable_find_next(node)) {
         struct search_clause *clause = CONTAINER_OF(node, struct search_clause, leaf.node);
@@ -195,7 +196,7 @@ static void note_equal(struct search_match *match, const struct search_terms *te
     }
 }
 
-static void look_up(struct search_match *match, const struct search_sighting *seen) {
+static void look_up(struct search_match *match, const struct search_scanned_term *seen) {
     const struct search_terms *terms = match->index->fields[seen->field].terms;
     const struct search_terms *stems = &match->index->stems;
     const struct search_term *term = search_terms_at(terms, seen->number);
@@ -215,8 +216,8 @@ static void mark_active(struct search_match *match) {
     match->work += match->clause_count / 32;
     bytes_copy_short((char *)match->active,
                      bytes_of(match->always.items, match->always.count * sizeof *match->active));
-    for (size_t i = 0; i < match->sightings.count; i++) {
-        const struct search_sighting *seen = &match->sightings.items[i];
+    for (size_t i = 0; i < match->scanned_terms.count; i++) {
+        const struct search_scanned_term *seen = &match->scanned_terms.items[i];
         const struct search_target *target = has_few_terms(match) ? &match->few[seen->number] : NULL;
         if (target != NULL)
             note(match, target->clause, search_terms_at(target->terms, target->number), seen);
@@ -244,12 +245,13 @@ static double score_term(const struct search_match *match, const struct search_c
         clause->weight, idf, (double)frequency, match->record->length, match->average_length});
 }
 
-/* The frequency of the term by which a pattern is scored. That term is known only after all sightings are marked. */
+/* The frequency of the term by which a pattern is scored. That term is known only after all scanned terms are
+ * marked. */
 static uint64_t clause_frequency(struct search_match *match, const struct search_clause *clause) {
     uint64_t frequency = 0;
     bool has_few = has_few_terms(match);
-    for (size_t i = 0; i < match->sightings.count; i++, match->work += RECORD_BYTE_WORK) {
-        const struct search_sighting *seen = &match->sightings.items[i];
+    for (size_t i = 0; i < match->scanned_terms.count; i++, match->work += RECORD_BYTE_WORK) {
+        const struct search_scanned_term *seen = &match->scanned_terms.items[i];
         uint32_t number = has_few ? match->few[seen->number].number : seen->number;
         if (number == clause->leaf.term->number && (!has_few || match->few[seen->number].clause == clause))
             frequency += (has_few ? (uint64_t)seen->amount : 1) * match->index->fields[seen->field].frequency;
@@ -421,8 +423,8 @@ static inline double cached_sum(struct search_match *match, const struct search_
         scan_to_score(match, record);
         if (!match->is_scored_by_terms || match->is_read_by_text)
             return sum_clauses(match);
-        size_t bytes = match->sightings.count * sizeof *match->sightings.items;
-        key ^= keyhash_hash(bytes_of(match->sightings.items, bytes), match->index->seed);
+        size_t bytes = match->scanned_terms.count * sizeof *match->scanned_terms.items;
+        key ^= keyhash_hash(bytes_of(match->scanned_terms.items, bytes), match->index->seed);
     }
     struct search_cached_score *cached = cache_slot(match, &match->score_cache, key);
     if (cached->key != key) {
@@ -451,32 +453,34 @@ static double finish_score(const struct search_scorer *scorer, double score) {
     return isnan(score) ? 0 : scorer->finish ? scorer->finish(score) : score;
 }
 
-/* Scores a document of that length whose scan would find only the witness's term, once. */
-ATTR_NOINLINE static double score_single_sighting(struct search_match *match, uint32_t witness,
-                                                  uint32_t length, struct budget *budget) {
-    uint32_t term = search_witnesses_term(witness), field = witness % SEARCH_WITNESS_FIELDS;
+/* Scores a document of that length whose scan would find only the matched term, once. */
+ATTR_NOINLINE static double score_single_scanned_term(struct search_match *match, uint32_t matched_term,
+                                                      uint32_t length, struct budget *budget) {
+    uint32_t term = search_matched_terms_number(matched_term),
+             field = matched_term % SEARCH_MATCHED_TERM_FIELDS;
     struct search_record record = {.length = length};
     match->record = &record;
     match->wants_score = true;
     match->wants_positions = match->is_read_by_text = false;
-    match->sightings.count = 0;
+    match->scanned_terms.count = 0;
     search_match__allow(match, 0);
-    put_sighting(match, (struct search_sighting){term, field, 0}, !has_few_terms(match));
+    put_scanned_term(match, (struct search_scanned_term){term, field, 0}, !has_few_terms(match));
     for (uint32_t i = 0; has_few_terms(match) && i < match->term_count; i++)
-        put_sighting(match, (struct search_sighting){i, field, 1}, match->few[i].number == term);
+        put_scanned_term(match, (struct search_scanned_term){i, field, 1}, match->few[i].number == term);
     double score = finish_score(match->options.scorer, sum_clauses(match));
     match->record = NULL;
     budget_charge(budget, match->work);
     return score;
 }
 
-double search_match__score_witness(struct search_match *match, uint32_t number, uint32_t witness,
-                                   struct budget *budget) {
+double search_match__score_matched_term(struct search_match *match, uint32_t number, uint32_t matched_term,
+                                        struct budget *budget) {
     uint32_t length = search_summary_get(match->index, number)->length;
-    uint64_t key = ((uint64_t)witness << 16 | length) * SCORE_KEY_MULTIPLIER;
+    uint64_t key = ((uint64_t)matched_term << 16 | length) * SCORE_KEY_MULTIPLIER;
     struct search_cached_score *cached = cache_slot(match, &match->score_cache, key);
     if (cached->key != key)
-        *cached = (struct search_cached_score){key, score_single_sighting(match, witness, length, budget)};
+        *cached =
+            (struct search_cached_score){key, score_single_scanned_term(match, matched_term, length, budget)};
     return cached->value;
 }
 

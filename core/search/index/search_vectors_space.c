@@ -4,9 +4,9 @@
  * cosine distance to itself is exactly 0. All vectors with a component that is not finite are stored alike, as zeros
  * with a norm of NaN. Distances have single precision, except those of FLOAT64.
  *
- * A search of the graph mostly waits for memory. So a FLOAT32 vector of an HNSW field has a *sketch*: a copy with one
- * byte for each component, and the length of the rounding error. Two sketches give a lower bound of the distance,
- * which rules out about three in four of the vectors that a search meets. */
+ * A search of the graph mostly waits for memory. So a FLOAT32 vector of an HNSW field has a *quantized copy*, with one
+ * byte for each component, and the length of the rounding error. Two quantized copies give a lower bound of the
+ * distance, which rules out about three in four of the vectors that a search meets. */
 #include "core/search/index/search_vectors_space.h"
 
 #include "core/base/mem.h"
@@ -120,50 +120,50 @@ static float distance_in_graph(const struct vector_space *inner, const struct ve
     return search_vectors__rounded(search_vectors__distance(space, a, b));
 }
 
-/* ---- sketches ---- */
+/* ---- quantized copies ---- */
 
-/* A shorter vector takes hardly more cache lines than its sketch. For a longer one, the sketch takes more memory, and
- * a single large component makes its bound useless. */
-enum { SKETCHED_DIMENSION_MIN = 64, SKETCHED_DIMENSION_MAX = 256 };
+/* A shorter vector takes hardly more cache lines than its quantized copy. For a longer one, the quantized copy takes
+ * more memory, and a single large component makes its bound useless. */
+enum { QUANTIZED_DIMENSION_MIN = 64, QUANTIZED_DIMENSION_MAX = 256 };
 
 /* Within this range of a vector's length, no product overflows, and underflows do not matter. */
-#define SKETCHED_LENGTH_MIN 1e-12f
-#define SKETCHED_LENGTH_MAX 1e12f
-#define ROUNDING_MARGIN     1e-4f /* far more than the relative rounding errors of a distance and of its bound */
+#define QUANTIZED_LENGTH_MIN 1e-12f
+#define QUANTIZED_LENGTH_MAX 1e12f
+#define ROUNDING_MARGIN      1e-4f /* far more than the relative rounding errors of a distance and of its bound */
 
 /* For COSINE, it describes the vector scaled to length 1. */
-struct sketch {
-    float length; /* NaN if the sketch gives no bound */
+struct quantized_copy {
+    float length; /* NaN if the quantized copy gives no bound */
     float step;   /* the value of a component of 1 */
     float error;  /* at least the length of the difference from the vector */
     int8_t components[];
 };
 
-static void put_sketch(const struct search_space *space, struct vector *vector) {
-    struct sketch *sketch = (void *)(vector->data + space->graph.space.data_bytes);
+static void put_quantized(const struct search_space *space, struct vector *vector) {
+    struct quantized_copy *quantized = (void *)(vector->data + space->graph.space.data_bytes);
     const float *floats = (const void *)vector->data;
     float length = sqrtf(vector->norm), largest = 0, squares = 0;
-    sketch->length = NAN;
-    if (!(length >= SKETCHED_LENGTH_MIN && length <= SKETCHED_LENGTH_MAX))
+    quantized->length = NAN;
+    if (!(length >= QUANTIZED_LENGTH_MIN && length <= QUANTIZED_LENGTH_MAX))
         return;
     for (uint32_t i = 0; i < space->options->dimension; i++)
         largest = MAX_OF(fabsf(floats[i]), largest);
     float step = largest / INT8_MAX, unit = space->options->metric == SEARCH_COSINE ? length : 1;
     for (uint32_t i = 0; i < space->options->dimension; i++) {
-        sketch->components[i] = (int8_t)(floats[i] / step + copysignf(0.5f, floats[i]));
-        float error = floats[i] - (float)sketch->components[i] * step;
+        quantized->components[i] = (int8_t)(floats[i] / step + copysignf(0.5f, floats[i]));
+        float error = floats[i] - (float)quantized->components[i] * step;
         squares += error * error;
     }
-    sketch->length = length / unit;
-    sketch->step = step / unit;
-    sketch->error = (sqrtf(squares) + ROUNDING_MARGIN * length) / unit;
+    quantized->length = length / unit;
+    quantized->step = step / unit;
+    quantized->error = (sqrtf(squares) + ROUNDING_MARGIN * length) / unit;
 }
 
 /* With the rounded vectors a' and b', a.b = a'.b' + (a - a').b + a'.(b - b'). By the Cauchy-Schwarz inequality, each of
  * the last two terms is at most the product of its lengths. */
-static float distance_min(const struct hnsw *graph, const void *sketch, const void *other) {
+static float distance_min(const struct hnsw *graph, const void *quantized, const void *other) {
     const struct search_vector_options *options = CONTAINER_OF(graph, struct search_space, graph)->options;
-    const struct sketch *a = sketch, *b = other;
+    const struct quantized_copy *a = quantized, *b = other;
     float dot = (float)graph->space.kernels->dot_bytes(a->components, b->components, options->dimension);
     float dot_max = dot * (a->step * b->step) + (a->error * b->length + (a->length + a->error) * b->error);
     if (options->metric != SEARCH_L2)
@@ -180,8 +180,9 @@ void search_vectors__init_space(struct search_space *space, const struct search_
     space->graph.choices_max = space->graph.degree;
     space->options = options;
     if (options->is_hnsw && options->component == SEARCH_FLOAT32 &&
-        options->dimension >= SKETCHED_DIMENSION_MIN && options->dimension <= SKETCHED_DIMENSION_MAX) {
-        space->graph.sketch_bytes = ((uint32_t)sizeof(struct sketch) + options->dimension + 7) / 8 * 8;
+        options->dimension >= QUANTIZED_DIMENSION_MIN && options->dimension <= QUANTIZED_DIMENSION_MAX) {
+        space->graph.quantized_bytes =
+            ((uint32_t)sizeof(struct quantized_copy) + options->dimension + 7) / 8 * 8;
         space->graph.distance_min = distance_min;
     }
 }
@@ -198,7 +199,7 @@ struct vector *search_vectors__from_blob(const struct search_space *space, const
     } else if (space->options->component != SEARCH_FLOAT64) {
         vector->norm = simd()->dot_floats(type->format, vector->data, vector->data, len / sizeof(uint32_t));
     }
-    if (space->graph.sketch_bytes != 0)
-        put_sketch(space, vector);
+    if (space->graph.quantized_bytes != 0)
+        put_quantized(space, vector);
     return vector;
 }

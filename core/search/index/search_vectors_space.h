@@ -15,9 +15,9 @@ struct search_space {
 /* Borrows the options. The graph is empty. */
 void search_vectors__init_space(struct search_space *space, const struct search_vector_options *options);
 
-/* The size of a stored vector with its sketch, a multiple of 8. Equal blobs give equal bytes. */
+/* The size of a stored vector with its quantized copy, a multiple of 8. Equal blobs give equal bytes. */
 static inline size_t search_vectors__size(const struct search_space *space) {
-    return sizeof(struct vector) + space->graph.space.data_bytes + space->graph.sketch_bytes;
+    return sizeof(struct vector) + space->graph.space.data_bytes + space->graph.quantized_bytes;
 }
 
 /* Gives a vector for a blob of any content. `extra_bytes` of zeros follow it in the same allocation. */

@@ -28,7 +28,7 @@ enum { COMPARE_WORK = 40, ITEM_WORK = 200, VALUE_WORK = 80, REDUCE_WORK = 40, RE
 enum {
     BLOB_BYTES = 256 << 10,   /* the text moves into a blob when it has this size */
     BLOB_BYTES_MIN = 4 << 10, /* the smaller size that applies before a long list of rows */
-    FEW_ROWS_BYTES = 2 << 10, /* a smaller excerpt rarely has rows for a whole blob */
+    FEW_ROWS_BYTES = 2 << 10, /* a smaller range copy rarely has rows for a whole blob */
 };
 
 enum { HELD_BLOCK_ROWS = 1024, ROW_TEXT_BYTES_MIN = 12 };
@@ -234,7 +234,7 @@ static void put_list_head(struct resp_out *out, const char *name, size_t count) 
 /* Notes where the number of rows will be inserted later. No blob may contain text from both sides of that offset, so
  * the text so far moves to a blob now if many rows may follow. */
 static void begin_rows(struct cmd_ts_report *r) {
-    if (r->end - r->begin > 1 || ts_excerpt_bytes(r->matches[r->begin]->excerpt) > FEW_ROWS_BYTES)
+    if (r->end - r->begin > 1 || ts_range_copy_bytes(r->matches[r->begin]->range_copy) > FEW_ROWS_BYTES)
         move_to_blob(r, BLOB_BYTES_MIN);
     r->rows_at = resp_defer(r->out);
     r->row_count = 0;
@@ -280,8 +280,8 @@ static enum phase begin_series(struct cmd_ts_report *r, const struct ts_match *m
 }
 
 static enum ts_step read_row(struct cmd_ts_report *r, size_t match, struct ts_row *row_out) {
-    return ts_excerpt_next(r->matches[match]->excerpt, &r->request->query, &r->empty_values_left, r->budget,
-                           row_out);
+    return ts_range_copy_next(r->matches[match]->range_copy, &r->request->query, &r->empty_values_left,
+                              r->budget, row_out);
 }
 
 static enum phase put_series_row(struct cmd_ts_report *r) {
@@ -433,7 +433,7 @@ static enum phase begin_item(struct cmd_ts_report *r) {
 
 static enum phase close_match(struct cmd_ts_report *r) {
     struct ts_match *match = r->matches[r->begin];
-    size_t bytes = match->excerpt != NULL ? ts_excerpt_bytes(match->excerpt) : 0;
+    size_t bytes = match->range_copy != NULL ? ts_range_copy_bytes(match->range_copy) : 0;
     budget_charge(r->budget, BUDGET_BLOCK_WORK * (int64_t)(1 + bytes / 1024));
     ts_lookup_free_match(match);
     r->matches[r->begin++] = NULL; /* I1 */

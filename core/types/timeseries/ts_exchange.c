@@ -7,7 +7,7 @@
  *   u8           1 if LATEST has missed a source, and then nothing follows; else 0
  *   u64          the number of matches
  *   each match   the key and the group as texts; a u32 count of labels, and two texts for each;
- *                for TS.MGET a sample, and for a range an excerpt (ts_range_copy.c) */
+ *                for TS.MGET a sample, and for a range its copy (ts_range_copy.c) */
 #include "core/types/timeseries/ts_exchange.h"
 
 #include "core/types/timeseries/errors.def"
@@ -33,7 +33,7 @@ void ts_exchange_deinit(struct ts_exchange *e) {
 
 /* ---- exporting ---- */
 
-/* Appends all of a match but its excerpt. */
+/* Appends all of a match but its range copy. */
 static void export_match(const struct ts_exchange *e, const struct ts_match *match, struct buf *out) {
     pack_put_text(out, match->key);
     pack_put_text(out, match->group);
@@ -44,7 +44,7 @@ static void export_match(const struct ts_exchange *e, const struct ts_match *mat
         pack_put_text(out, label.value);
     }
     if (e->request->kind == TS_LOOKUP_NEWEST)
-        ts_excerpt_put_sample(out, match->newest);
+        ts_range_copy_put_sample(out, match->newest);
 }
 
 bool ts_exchange_export_step(struct ts_exchange *e, struct buf *out, struct budget *budget) {
@@ -61,11 +61,11 @@ bool ts_exchange_export_step(struct ts_exchange *e, struct buf *out, struct budg
     while (e->matches.count != 0 && budget_has_left(budget)) {
         struct ts_match *match = DYNARRAY_LAST(&e->matches);
         size_t before = out->len;
-        if (!e->is_in_excerpt)
+        if (!e->is_in_range_copy)
             export_match(e, match, out);
-        e->is_in_excerpt =
-            match->excerpt != NULL && !ts_excerpt_export_next(match->excerpt, &e->request->query, out);
-        if (!e->is_in_excerpt)
+        e->is_in_range_copy = match->range_copy != NULL &&
+                              !ts_range_copy_export_next(match->range_copy, &e->request->query, out);
+        if (!e->is_in_range_copy)
             ts_lookup_free_match(DYNARRAY_POP(&e->matches));
         budget_charge(budget, EXCHANGE_MATCH_WORK + (int64_t)(out->len - before));
     }
@@ -106,7 +106,7 @@ static struct ts_labels *import_labels(struct pack_reader *reader) {
     return labels;
 }
 
-/* Reads all of a match but its excerpt. */
+/* Reads all of a match but its range copy. */
 static void import_match(struct ts_exchange *e, struct budget *budget) {
     struct pack_reader *reader = &e->reader;
     size_t before = reader->rest.len;
@@ -119,15 +119,15 @@ static void import_match(struct ts_exchange *e, struct budget *budget) {
     DYNARRAY_PUSH(&e->matches, match);
     match->labels = import_labels(reader);
     if (e->request->kind == TS_LOOKUP_NEWEST)
-        match->newest = ts_excerpt_take_sample(reader);
-    e->is_in_excerpt = e->request->kind == TS_LOOKUP_RANGES;
-    if (e->is_in_excerpt) {
-        match->excerpt = ts_excerpt_new();
-        e->excerpt = (struct ts_excerpt_import){.excerpt = match->excerpt, .query = &e->request->query};
+        match->newest = ts_range_copy_take_sample(reader);
+    e->is_in_range_copy = e->request->kind == TS_LOOKUP_RANGES;
+    if (e->is_in_range_copy) {
+        match->range_copy = ts_range_copy_new();
+        e->import = (struct ts_range_copy_import){.copy = match->range_copy, .query = &e->request->query};
     }
     e->imported_bytes += sizeof(void *) + mem_usable(match) +
                          (match->labels != NULL ? mem_usable(match->labels) : 0) +
-                         (e->is_in_excerpt ? ts_excerpt_bytes(match->excerpt) : 0);
+                         (e->is_in_range_copy ? ts_range_copy_bytes(match->range_copy) : 0);
     e->matches_left--;
     budget_charge(budget, EXCHANGE_MATCH_WORK + (int64_t)(before - reader->rest.len));
 }
@@ -138,10 +138,10 @@ bool ts_exchange_import_step(struct ts_exchange *e, struct budget *budget) {
             return false;
         if (!e->is_in_message) {
             import_header(e);
-        } else if (e->is_in_excerpt) {
-            size_t before = ts_excerpt_bytes(e->excerpt.excerpt);
-            e->is_in_excerpt = !ts_excerpt_import_next(&e->excerpt, &e->reader, budget);
-            e->imported_bytes += ts_excerpt_bytes(e->excerpt.excerpt) - before;
+        } else if (e->is_in_range_copy) {
+            size_t before = ts_range_copy_bytes(e->import.copy);
+            e->is_in_range_copy = !ts_range_copy_import_next(&e->import, &e->reader, budget);
+            e->imported_bytes += ts_range_copy_bytes(e->import.copy) - before;
         } else if (e->matches_left != 0) {
             import_match(e, budget);
         } else if (pack_require(&e->reader, e->reader.rest.len == 0)) {

@@ -16,8 +16,8 @@ struct ts_exchange {
     struct pack_reader reader;
     uint64_t matches_left; /* in the message that is being read */
     bool is_in_message;    /* the header has been written or read */
-    bool is_in_excerpt;    /* the excerpt of the last match is being written or read */
-    struct ts_excerpt_import excerpt;
+    bool is_in_range_copy; /* the range copy of the last match is being written or read */
+    struct ts_range_copy_import import;
 };
 
 /* Takes the matches of a finished lookup, and borrows the request. */

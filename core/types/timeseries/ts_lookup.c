@@ -39,9 +39,9 @@ struct part {
     size_t bytes; /* of all that `matches` and `destinations` point to */
     bool has_missed_source;
 
-    struct ts_match *unfinished;           /* the match whose excerpt is being made, or NULL */
+    struct ts_match *unfinished;           /* the match whose range copy is being made, or NULL */
     const struct destination *destination; /* the put-aside destination that `unfinished` is, or NULL */
-    bool is_copied;                        /* the excerpt of `unfinished` only needs to shrink */
+    bool is_copied;                        /* the range copy of `unfinished` only needs to shrink */
 
     unsigned next_part;      /* PASS_SOURCES: the part whose destinations are being searched */
     size_t next_destination; /* the position among the destinations, after PASS_FIND */
@@ -161,7 +161,7 @@ static const struct entry *find_again(const struct step *s, struct bytes key) {
 
 static void keep_match(struct part *part, struct ts_match *match) {
     DYNARRAY_PUSH(&part->matches, match);
-    part->bytes += match->excerpt != NULL ? ts_excerpt_bytes(match->excerpt) : 0;
+    part->bytes += match->range_copy != NULL ? ts_range_copy_bytes(match->range_copy) : 0;
 }
 
 /* Continues the unfinished match. `e` is its entry, or NULL if that must be looked up. False if it has paused. */
@@ -181,9 +181,9 @@ static bool finish_match(const struct step *s, const struct entry *e) {
             copied.is_reverse = true;
             copied.count_max = s->request->reversed_rows_max;
         }
-        part->is_copied = ts_excerpt_copy(match->excerpt, &copied, entry_object(e), latest, s->budget);
+        part->is_copied = ts_range_copy_fill(match->range_copy, &copied, entry_object(e), latest, s->budget);
     }
-    if (!part->is_copied || !ts_excerpt_shrink(match->excerpt, query, s->budget))
+    if (!part->is_copied || !ts_range_copy_shrink(match->range_copy, query, s->budget))
         return false;
     keep_match(part, match);
     part->unfinished = NULL;
@@ -207,7 +207,7 @@ static bool begin_match(const struct step *s, const struct entry *e, const struc
     s->part->bytes += label_bytes;
     budget_charge(s->budget, (int64_t)(label_bytes / LABEL_BYTES_PER_WORK + compared * LABEL_COMPARE_WORK));
     if (s->request->kind == TS_LOOKUP_RANGES) {
-        match->excerpt = ts_excerpt_new();
+        match->range_copy = ts_range_copy_new();
         s->part->unfinished = match;
         s->part->destination = destination;
         s->part->is_copied = false;
@@ -316,7 +316,7 @@ struct ts_lookup *ts_lookup_new(const struct ts_lookup_request *request, unsigne
 size_t ts_lookup_bytes(const struct ts_lookup *lookup, unsigned index) {
     const struct part *part = &lookup->parts[index];
     return part->bytes + (part->matches.capacity + part->destinations.capacity) * sizeof(void *) +
-           (part->unfinished != NULL ? ts_excerpt_bytes(part->unfinished->excerpt) : 0);
+           (part->unfinished != NULL ? ts_range_copy_bytes(part->unfinished->range_copy) : 0);
 }
 
 bool ts_lookup_has_missed_source(const struct ts_lookup *lookup) {
@@ -338,7 +338,7 @@ void ts_lookup_take_matches(struct ts_lookup *lookup, struct ts_matches *matches
 void ts_lookup_free_match(struct ts_match *match) {
     if (match == NULL)
         return;
-    ts_excerpt_free(match->excerpt);
+    ts_range_copy_free(match->range_copy);
     mem_free(match->labels);
     mem_free(match);
 }

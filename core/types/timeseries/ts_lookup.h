@@ -6,8 +6,8 @@
 
 #include "core/base/dynarray.h"
 #include "core/exec/exec_query.h"
-#include "core/types/timeseries/ts_range_copy.h"
 #include "core/types/timeseries/ts_filter.h"
+#include "core/types/timeseries/ts_range_copy.h"
 
 enum { TS_LOOKUP_SELECTED_MAX = 50 };
 
@@ -36,10 +36,10 @@ struct ts_lookup_request {
 /* One series. It owns all that it points to. */
 struct ts_match {
     struct bytes key;
-    struct bytes group;         /* the value of the label of GROUPBY; else empty */
-    struct ts_labels *labels;   /* the labels that the reply shows */
-    struct ts_sample newest;    /* with TS_LOOKUP_NEWEST; its time is -1 if there is none */
-    struct ts_excerpt *excerpt; /* with TS_LOOKUP_RANGES */
+    struct bytes group;               /* the value of the label of GROUPBY; else empty */
+    struct ts_labels *labels;         /* the labels that the reply shows */
+    struct ts_sample newest;          /* with TS_LOOKUP_NEWEST; its time is -1 if there is none */
+    struct ts_range_copy *range_copy; /* with TS_LOOKUP_RANGES */
 };
 
 /* Gives a match that has only copies of these two strings. */

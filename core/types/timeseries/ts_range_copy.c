@@ -4,8 +4,8 @@
  * ends of the range, that it has the neighbours which `twa` needs beyond them, or that it already yields COUNT rows.
  * Where a header proves nothing, for example because its sample is NaN, the copy simply goes on.
  *
- *   I1  The copied chunks do not overlap. When a step begins, the last copy still is a chunk of the series, and the
- *       step continues beside it. If a write has changed that chunk, the copy is dropped and the one before it is
+ *   I1  The copied chunks do not overlap. When a step begins, the last copied chunk still is a chunk of the series, and
+ *       the step continues beside it. If a write has changed that chunk, its copy is dropped and the one before it is
  *       tested, because the samples may have moved to other chunks. */
 #include "core/types/timeseries/ts_range_copy.h"
 
@@ -22,7 +22,7 @@ struct reader {
     struct ts_range range;
 };
 
-struct ts_excerpt {
+struct ts_range_copy {
     struct reader *reader; /* NULL until the first row is read from the chunks */
     bool has_rows;         /* `rows` is complete, and the chunks are gone */
     struct buf rows;       /* for each row, the first row_size bytes of its struct ts_row */
@@ -37,50 +37,49 @@ struct ts_excerpt {
     int64_t proven_time;  /* the time or bucket of the last row in proven_rows */
 };
 
-struct ts_excerpt *ts_excerpt_new(void) {
-    return mem_zalloc(sizeof(struct ts_excerpt));
+struct ts_range_copy *ts_range_copy_new(void) {
+    return mem_zalloc(sizeof(struct ts_range_copy));
 }
 
-static struct ts_blocks chunks_of(const struct ts_excerpt *excerpt) {
-    return (struct ts_blocks){excerpt->chunks.items, excerpt->chunks.count};
+static struct ts_blocks chunks_of(const struct ts_range_copy *copy) {
+    return (struct ts_blocks){copy->chunks.items, copy->chunks.count};
 }
 
 static size_t chunk_size(const struct ts_chunk *chunk) {
     return sizeof *chunk + ts_chunk_word_bytes(chunk->last.bits);
 }
 
-static void drop_last_chunk(struct ts_excerpt *excerpt) {
-    struct ts_chunk *chunk = DYNARRAY_POP(&excerpt->chunks);
-    excerpt->chunk_bytes -= chunk_size(chunk);
+static void drop_last_chunk(struct ts_range_copy *copy) {
+    struct ts_chunk *chunk = DYNARRAY_POP(&copy->chunks);
+    copy->chunk_bytes -= chunk_size(chunk);
     mem_free(chunk);
-    excerpt->proven_rows = 0;
+    copy->proven_rows = 0;
 }
 
-static void close_reader(struct ts_excerpt *excerpt) {
-    if (excerpt->reader != NULL)
-        ts_range_deinit(&excerpt->reader->range);
-    mem_free(excerpt->reader);
-    excerpt->reader = NULL;
+static void close_reader(struct ts_range_copy *copy) {
+    if (copy->reader != NULL)
+        ts_range_deinit(&copy->reader->range);
+    mem_free(copy->reader);
+    copy->reader = NULL;
 }
 
-static void drop_chunks(struct ts_excerpt *excerpt) {
-    close_reader(excerpt);
-    while (excerpt->chunks.count != 0)
-        drop_last_chunk(excerpt);
-    DYNARRAY_DEINIT(&excerpt->chunks);
+static void drop_chunks(struct ts_range_copy *copy) {
+    close_reader(copy);
+    while (copy->chunks.count != 0)
+        drop_last_chunk(copy);
+    DYNARRAY_DEINIT(&copy->chunks);
 }
 
-void ts_excerpt_free(struct ts_excerpt *excerpt) {
-    if (excerpt == NULL)
+void ts_range_copy_free(struct ts_range_copy *copy) {
+    if (copy == NULL)
         return;
-    drop_chunks(excerpt);
-    buf_deinit(&excerpt->rows);
-    mem_free(excerpt);
+    drop_chunks(copy);
+    buf_deinit(&copy->rows);
+    mem_free(copy);
 }
 
-size_t ts_excerpt_bytes(const struct ts_excerpt *excerpt) {
-    return sizeof *excerpt + excerpt->chunks.capacity * sizeof(void *) + excerpt->chunk_bytes +
-           excerpt->rows.cap;
+size_t ts_range_copy_bytes(const struct ts_range_copy *copy) {
+    return sizeof *copy + copy->chunks.capacity * sizeof(void *) + copy->chunk_bytes + copy->rows.cap;
 }
 
 /* ---- copying ---- */
@@ -133,20 +132,20 @@ static size_t find_start(const struct window *w, const struct ts_series *series,
     return at;
 }
 
-static void prove_row(struct ts_excerpt *excerpt, const struct window *w, struct ts_sample sample) {
+static void prove_row(struct ts_range_copy *copy, const struct window *w, struct ts_sample sample) {
     const struct ts_query *query = w->query;
     bool has_buckets = query->aggregator_count != 0;
     if (sample.time < w->from || sample.time > w->to || !is_number(w, sample) ||
         (has_buckets && query->aggregators[0] == TS_COUNTNAN))
         return;
     int64_t time = has_buckets ? ts_aggregate_start(query->buckets, sample.time) : sample.time;
-    excerpt->proven_rows += excerpt->proven_rows == 0 || time != excerpt->proven_time;
-    excerpt->proven_time = time;
+    copy->proven_rows += copy->proven_rows == 0 || time != copy->proven_time;
+    copy->proven_time = time;
 }
 
-/* Counts the rows that a new copy is certain to add. True if there is one more than COUNT asks for, so that the last
- * wanted bucket is complete and has its neighbour. */
-static bool has_enough_rows(struct ts_excerpt *excerpt, const struct window *w,
+/* Counts the rows that a newly copied chunk is certain to add. True if there is one more than COUNT asks for, so that
+ * the last wanted bucket is complete and has its neighbour. */
+static bool has_enough_rows(struct ts_range_copy *copy, const struct window *w,
                             const struct ts_chunk *chunk) {
     const struct ts_query *query = w->query;
     if (query->count_max == UINT64_MAX)
@@ -154,24 +153,24 @@ static bool has_enough_rows(struct ts_excerpt *excerpt, const struct window *w,
     struct ts_sample first = chunk->first, last = ts_chunk_sample(&chunk->last);
     if (query->aggregator_count == 0 && !query->has_value_filter && query->times == NULL &&
         first.time >= w->from && last.time <= w->to) {
-        excerpt->proven_rows += chunk->count;
+        copy->proven_rows += chunk->count;
     } else {
-        prove_row(excerpt, w, query->is_reverse ? last : first);
-        prove_row(excerpt, w, query->is_reverse ? first : last);
+        prove_row(copy, w, query->is_reverse ? last : first);
+        prove_row(copy, w, query->is_reverse ? first : last);
     }
-    return excerpt->proven_rows > query->count_max;
+    return copy->proven_rows > query->count_max;
 }
 
-/* Establishes I1. Returns the index in the series of the last copy that remains, or SIZE_MAX if none does. */
-static size_t realign(struct ts_excerpt *excerpt, const struct ts_series *series, struct budget *budget) {
-    for (; excerpt->chunks.count != 0; drop_last_chunk(excerpt)) {
-        const struct ts_chunk *copy = DYNARRAY_LAST(&excerpt->chunks);
-        size_t at = ts_series_find_chunk(series, copy->last.time);
+/* Establishes I1. Returns the index in the series of the last copied chunk that remains, or SIZE_MAX if none does. */
+static size_t realign(struct ts_range_copy *copy, const struct ts_series *series, struct budget *budget) {
+    for (; copy->chunks.count != 0; drop_last_chunk(copy)) {
+        const struct ts_chunk *own_chunk = DYNARRAY_LAST(&copy->chunks);
+        size_t at = ts_series_find_chunk(series, own_chunk->last.time);
         const struct ts_chunk *chunk = at < series->chunks.count ? ts_series_chunk(series, at) : NULL;
         budget_charge(budget, CHUNK_WORK);
-        if (chunk != NULL && chunk->count == copy->count && chunk->first.time == copy->first.time &&
-            chunk->last.time == copy->last.time && chunk->last.value == copy->last.value &&
-            chunk->last.bits == copy->last.bits)
+        if (chunk != NULL && chunk->count == own_chunk->count && chunk->first.time == own_chunk->first.time &&
+            chunk->last.time == own_chunk->last.time && chunk->last.value == own_chunk->last.value &&
+            chunk->last.bits == own_chunk->last.bits)
             return at;
     }
     return SIZE_MAX;
@@ -185,33 +184,33 @@ static void reverse_chunks(struct ts_blocks chunks) {
     }
 }
 
-bool ts_excerpt_copy(struct ts_excerpt *excerpt, const struct ts_query *query, const struct ts_series *series,
-                     struct ts_sample latest, struct budget *budget) {
-    size_t at = realign(excerpt, series, budget), stride = query->is_reverse ? SIZE_MAX : 1;
+bool ts_range_copy_fill(struct ts_range_copy *copy, const struct ts_query *query,
+                        const struct ts_series *series, struct ts_sample latest, struct budget *budget) {
+    size_t at = realign(copy, series, budget), stride = query->is_reverse ? SIZE_MAX : 1;
     if (at == SIZE_MAX)
-        excerpt->kept_from = ts_series_kept_from(series);
-    excerpt->latest = latest;
-    struct window w = find_window(query, excerpt->kept_from);
+        copy->kept_from = ts_series_kept_from(series);
+    copy->latest = latest;
+    struct window w = find_window(query, copy->kept_from);
     if (at != SIZE_MAX)
         at += stride;
     else if (series->chunks.count != 0)
         at = find_start(&w, series, budget);
     /* Backwards, the index wraps around to SIZE_MAX after the oldest chunk. */
     for (size_t step_bytes = 0; at < series->chunks.count; at += stride) {
-        if (step_bytes > TS_EXCERPT_ATOMIC_BYTES && !budget_has_left(budget))
+        if (step_bytes > TS_RANGE_COPY_ATOMIC_BYTES && !budget_has_left(budget))
             return false;
         const struct ts_chunk *chunk = ts_series_chunk(series, at);
         size_t bytes = chunk_size(chunk);
-        void *copy = memcpy(mem_alloc(bytes), chunk, bytes);
-        DYNARRAY_PUSH(&excerpt->chunks, copy);
-        excerpt->chunk_bytes += bytes;
+        void *own_chunk = memcpy(mem_alloc(bytes), chunk, bytes);
+        DYNARRAY_PUSH(&copy->chunks, own_chunk);
+        copy->chunk_bytes += bytes;
         step_bytes += bytes;
         budget_charge(budget, CHUNK_WORK + (int64_t)bytes / CHUNK_BYTES_PER_WORK);
-        if (is_last_needed(&w, chunk, query->is_reverse) || has_enough_rows(excerpt, &w, chunk))
+        if (is_last_needed(&w, chunk, query->is_reverse) || has_enough_rows(copy, &w, chunk))
             break;
     }
     if (query->is_reverse)
-        reverse_chunks(chunks_of(excerpt));
+        reverse_chunks(chunks_of(copy));
     return true;
 }
 
@@ -221,48 +220,48 @@ static size_t row_size(const struct ts_query *query) {
     return offsetof(struct ts_row, values) + ts_range_width(query) * sizeof(double);
 }
 
-enum ts_step ts_excerpt_next(struct ts_excerpt *excerpt, const struct ts_query *query,
-                             uint64_t *empty_values_left, struct budget *budget, struct ts_row *row_out) {
-    if (excerpt->has_rows) {
-        if (excerpt->read_bytes == excerpt->rows.len)
+enum ts_step ts_range_copy_next(struct ts_range_copy *copy, const struct ts_query *query,
+                                uint64_t *empty_values_left, struct budget *budget, struct ts_row *row_out) {
+    if (copy->has_rows) {
+        if (copy->read_bytes == copy->rows.len)
             return TS_STEP_END;
-        memcpy(row_out, excerpt->rows.ptr + excerpt->read_bytes, row_size(query));
-        excerpt->read_bytes += row_size(query);
+        memcpy(row_out, copy->rows.ptr + copy->read_bytes, row_size(query));
+        copy->read_bytes += row_size(query);
         return TS_STEP_ITEM;
     }
-    if (UNLIKELY(excerpt->reader == NULL)) {
+    if (UNLIKELY(copy->reader == NULL)) {
         struct reader *reader = mem_alloc(offsetof(struct reader, range) + ts_range_bytes(query));
-        reader->series = (struct ts_series){.chunks = chunks_of(excerpt)};
-        struct ts_range_input input = {&reader->series, excerpt->kept_from, excerpt->latest};
+        reader->series = (struct ts_series){.chunks = chunks_of(copy)};
+        struct ts_range_input input = {&reader->series, copy->kept_from, copy->latest};
         ts_range_init(&reader->range, query, input, empty_values_left);
-        excerpt->reader = reader;
+        copy->reader = reader;
     }
-    return ts_range_next(&excerpt->reader->range, budget, row_out);
+    return ts_range_next(&copy->reader->range, budget, row_out);
 }
 
-bool ts_excerpt_shrink(struct ts_excerpt *excerpt, const struct ts_query *query, struct budget *budget) {
+bool ts_range_copy_shrink(struct ts_range_copy *copy, const struct ts_query *query, struct budget *budget) {
     if (query->has_empty) /* all series share the limit on empty buckets, so one thread must count them */
         return true;
     struct ts_row row;
     enum ts_step step;
-    while ((step = ts_excerpt_next(excerpt, query, NULL, budget, &row)) == TS_STEP_ITEM &&
-           excerpt->rows.len <= excerpt->chunk_bytes) {
-        buf_put(&excerpt->rows, &row, row_size(query));
+    while ((step = ts_range_copy_next(copy, query, NULL, budget, &row)) == TS_STEP_ITEM &&
+           copy->rows.len <= copy->chunk_bytes) {
+        buf_put(&copy->rows, &row, row_size(query));
         budget_charge(budget, ROW_WORK);
     }
     if (step == TS_STEP_END) {
-        drop_chunks(excerpt);
-        excerpt->has_rows = true;
+        drop_chunks(copy);
+        copy->has_rows = true;
     } else if (step == TS_STEP_ITEM) { /* the chunks are smaller */
-        close_reader(excerpt);
-        buf_deinit(&excerpt->rows);
+        close_reader(copy);
+        buf_deinit(&copy->rows);
     }
     return step != TS_STEP_PAUSED;
 }
 
 /* ---- other nodes ---- */
 
-/* An exported excerpt is a sequence of pieces. Each is its kind as a u8, and these fields (core/base/pack.h): */
+/* An exported copy is a sequence of pieces. Each is its kind as a u8, and these fields (core/base/pack.h): */
 enum piece {
     PIECE_ROWS,       /* a text of up to PIECE_ROWS_MAX rows, each a u64 time and its doubles */
     PIECE_ROWS_END,   /* nothing */
@@ -272,43 +271,44 @@ enum piece {
 
 enum { PIECE_ROWS_MAX = 1024, CHUNK_BITS_MAX = 1 << 30 };
 
-void ts_excerpt_put_sample(struct buf *out, struct ts_sample sample) {
+void ts_range_copy_put_sample(struct buf *out, struct ts_sample sample) {
     pack_put_u64(out, (uint64_t)sample.time);
     pack_put_double(out, sample.value);
 }
 
-struct ts_sample ts_excerpt_take_sample(struct pack_reader *reader) {
+struct ts_sample ts_range_copy_take_sample(struct pack_reader *reader) {
     int64_t time = (int64_t)pack_take_u64(reader);
     pack_require(reader, time >= -1);
     return (struct ts_sample){time, pack_take_double(reader)};
 }
 
-bool ts_excerpt_export_next(struct ts_excerpt *excerpt, const struct ts_query *query, struct buf *out) {
-    if (excerpt->read_bytes != excerpt->rows.len) {
-        size_t bytes = MIN_OF(excerpt->rows.len - excerpt->read_bytes, PIECE_ROWS_MAX * row_size(query));
+bool ts_range_copy_export_next(struct ts_range_copy *copy, const struct ts_query *query, struct buf *out) {
+    if (copy->read_bytes != copy->rows.len) {
+        size_t bytes = MIN_OF(copy->rows.len - copy->read_bytes, PIECE_ROWS_MAX * row_size(query));
         pack_put_u8(out, PIECE_ROWS);
-        pack_put_text(out, bytes_of(excerpt->rows.ptr + excerpt->read_bytes, bytes));
-        excerpt->read_bytes += bytes;
+        pack_put_text(out, bytes_of(copy->rows.ptr + copy->read_bytes, bytes));
+        copy->read_bytes += bytes;
         return false;
     }
-    if (excerpt->exported_chunks != excerpt->chunks.count) {
-        const struct ts_chunk *chunk = excerpt->chunks.items[excerpt->exported_chunks++];
+    if (copy->exported_chunks != copy->chunks.count) {
+        const struct ts_chunk *chunk = copy->chunks.items[copy->exported_chunks++];
         pack_put_u8(out, PIECE_CHUNK);
-        ts_excerpt_put_sample(out, chunk->first);
+        ts_range_copy_put_sample(out, chunk->first);
         pack_put_u32(out, chunk->last.bits);
         buf_put(out, chunk->words, ts_chunk_word_bytes(chunk->last.bits));
         return false;
     }
-    pack_put_u8(out, excerpt->has_rows ? PIECE_ROWS_END : PIECE_CHUNKS_END);
-    if (!excerpt->has_rows) {
-        pack_put_u64(out, (uint64_t)excerpt->kept_from);
-        ts_excerpt_put_sample(out, excerpt->latest);
+    pack_put_u8(out, copy->has_rows ? PIECE_ROWS_END : PIECE_CHUNKS_END);
+    if (!copy->has_rows) {
+        pack_put_u64(out, (uint64_t)copy->kept_from);
+        ts_range_copy_put_sample(out, copy->latest);
     }
     return true;
 }
 
-static void import_rows(struct ts_excerpt_import *import, struct pack_reader *reader, struct budget *budget) {
-    struct buf *rows = &import->excerpt->rows;
+static void import_rows(struct ts_range_copy_import *import, struct pack_reader *reader,
+                        struct budget *budget) {
+    struct buf *rows = &import->copy->rows;
     struct bytes piece = pack_take_text(reader);
     size_t size = row_size(import->query);
     if (!pack_require(reader, piece.len % size == 0 && piece.len / size <= PIECE_ROWS_MAX &&
@@ -326,9 +326,9 @@ static void import_rows(struct ts_excerpt_import *import, struct pack_reader *re
 }
 
 /* Adds a chunk that has all its words, but counts only its first sample so far. */
-static void import_chunk(struct ts_excerpt_import *import, int64_t previous_time, struct pack_reader *reader,
-                         struct budget *budget) {
-    struct ts_sample first = ts_excerpt_take_sample(reader);
+static void import_chunk(struct ts_range_copy_import *import, int64_t previous_time,
+                         struct pack_reader *reader, struct budget *budget) {
+    struct ts_sample first = ts_range_copy_take_sample(reader);
     import->bits = pack_take_u32(reader);
     struct bytes words = pack_take_bytes(reader, ts_chunk_word_bytes(import->bits));
     if (!pack_require(reader, first.time > previous_time && import->bits <= CHUNK_BITS_MAX))
@@ -337,8 +337,8 @@ static void import_chunk(struct ts_excerpt_import *import, int64_t previous_time
     struct ts_chunk *chunk = mem_zalloc(sizeof *chunk + words.len + TS_CODE_WORDS * sizeof(uint64_t));
     *chunk = (struct ts_chunk){.count = 1, .first = first, .last = ts_chunk_first_coder(first)};
     memcpy(chunk->words, words.ptr, words.len);
-    DYNARRAY_PUSH(&import->excerpt->chunks, chunk);
-    import->excerpt->chunk_bytes += sizeof *chunk + words.len;
+    DYNARRAY_PUSH(&import->copy->chunks, chunk);
+    import->copy->chunk_bytes += sizeof *chunk + words.len;
     budget_charge(budget, (int64_t)words.len / CHUNK_BYTES_PER_WORK);
 }
 
@@ -355,10 +355,10 @@ static void import_codes(struct ts_chunk *chunk, uint32_t bits, struct pack_read
     } while (budget_spend(budget, ROW_WORK) && coder->bits < bits && !reader->has_failed);
 }
 
-bool ts_excerpt_import_next(struct ts_excerpt_import *import, struct pack_reader *reader,
-                            struct budget *budget) {
-    struct ts_excerpt *excerpt = import->excerpt;
-    struct ts_chunk *last = excerpt->chunks.count != 0 ? DYNARRAY_LAST(&excerpt->chunks) : NULL;
+bool ts_range_copy_import_next(struct ts_range_copy_import *import, struct pack_reader *reader,
+                               struct budget *budget) {
+    struct ts_range_copy *copy = import->copy;
+    struct ts_chunk *last = copy->chunks.count != 0 ? DYNARRAY_LAST(&copy->chunks) : NULL;
     if (last != NULL && last->last.bits < import->bits) {
         import_codes(last, import->bits, reader, budget);
         return false;
@@ -367,13 +367,13 @@ bool ts_excerpt_import_next(struct ts_excerpt_import *import, struct pack_reader
     budget_charge(budget, CHUNK_WORK);
     switch ((enum piece)pack_take_u8(reader)) {
     case PIECE_ROWS: import_rows(import, reader, budget); return false;
-    case PIECE_ROWS_END: excerpt->has_rows = true; return pack_require(reader, last == NULL);
+    case PIECE_ROWS_END: copy->has_rows = true; return pack_require(reader, last == NULL);
     case PIECE_CHUNK: import_chunk(import, last_time, reader, budget); return false;
     case PIECE_CHUNKS_END:
-        excerpt->kept_from = (int64_t)pack_take_up_to(reader, INT64_MAX);
-        excerpt->latest = ts_excerpt_take_sample(reader);
-        return pack_require(reader, excerpt->rows.len == 0 &&
-                                        (excerpt->latest.time < 0 || excerpt->latest.time > last_time));
+        copy->kept_from = (int64_t)pack_take_up_to(reader, INT64_MAX);
+        copy->latest = ts_range_copy_take_sample(reader);
+        return pack_require(reader,
+                            copy->rows.len == 0 && (copy->latest.time < 0 || copy->latest.time > last_time));
     }
     return pack_require(reader, false);
 }

@@ -34,7 +34,7 @@ static void install(struct shard *shard, struct cluster_view *view) {
 
 static void set_role(struct shard *shard, struct gossip_host *host) {
     const struct gossip_role *role = &host->applying.role;
-    repl_acceptor_obey(shard, &role->orders);
+    repl_acceptor_apply_decisions(shard, &role->decisions);
     if (role->serial == host->role_serial)
         return;
     host->was_link_up = false;

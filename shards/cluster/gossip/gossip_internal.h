@@ -47,9 +47,9 @@ struct gossip_update {
 
 /* The slot record on its way to the replicas, or from the primary. */
 struct gossip_record {
-    uint64_t revision; /* of `text`, while it waits for `barrier`; otherwise 0 */
+    uint64_t revision; /* of `text`, while it waits for `ack_wait`; otherwise 0 */
     struct buf text;
-    struct repl_barrier barrier;
+    struct repl_ack_wait ack_wait;
     struct buf followed;      /* the last record from the primary */
     uint64_t unsaved_version; /* the stream waits until this version is saved; 0: it does not wait */
 };

@@ -1,6 +1,6 @@
 /* gossip_record.c: carries the slot record (cluster/gossip/moves.c) from a primary to its replicas. On shard 0.
  *
- *   primary   the revision is saved and applied -> it passes a barrier (repl_ack_wait.h) -> gossip_moves_confirm
+ *   primary   the revision is saved and applied -> replicas acknowledge it (repl_ack_wait.h) -> gossip_moves_confirm
  *   replica   gossip_moves_follow -> nodes.conf is saved -> the stream goes on, and so the record is acknowledged
  *
  * A replica waits for nodes.conf only under min-replicas-to-ack. A newer revision replaces one that is still waiting,
@@ -22,7 +22,7 @@ void gossip_record__begin(struct gossip_host *host, uint64_t revision) {
     struct gossip_record *record = &host->record;
     if (revision == record->revision)
         return;
-    record->barrier = (struct repl_barrier){0};
+    record->ack_wait = (struct repl_ack_wait){0};
     record->text.len = 0;
     const struct gossip *g = gossip_host__lock(host);
     record->revision = revision == gossip_moves_revision(g) ? revision : 0; /* or a later version follows */
@@ -95,6 +95,6 @@ void gossip_record__run(struct shard *shard, struct gossip_host *host) {
     if (LIKELY(record->revision == 0) || host->is_stopped || shard->server->actor != NULL)
         return;
     if ((INJECTED(CLAIM_UNREPLICATED) && record_has(buf_bytes(&record->text), "claimed:")) ||
-        repl_barrier_pass(shard, &record->barrier, buf_bytes(&record->text)))
+        repl_ack_wait_poll(shard, &record->ack_wait, buf_bytes(&record->text)))
         confirm_revision(shard, host);
 }

@@ -59,8 +59,8 @@ struct migrate_job {
     enum migrate_step step;
     struct key_pause pause;
     unsigned pending_dumps; /* shards that are still serializing values */
-    struct repl_barrier barrier;
-    int64_t polled_ms; /* when `barrier` was last advanced */
+    struct repl_ack_wait ack_wait;
+    int64_t polled_ms; /* when `ack_wait` was last advanced */
     struct migrate_socket *socket;
     int64_t progress_ms; /* when the transfer last made progress, for its timeout */
     uint64_t begun_ticks;

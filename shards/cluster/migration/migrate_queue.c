@@ -201,10 +201,10 @@ static enum migrate_step confirm_values(struct shard *shard, struct migrate_job 
                      (shard->engine.is_replica && !config_replication(config)->replica_read_only);
     if (migration__now_ms(shard) - job->polled_ms >
         STALL_MS) /* a failover may have followed the acknowledgements */
-        job->barrier = (struct repl_barrier){0};
+        job->ack_wait = (struct repl_ack_wait){0};
     job->polled_ms = migration__now_ms(shard);
-    if (is_exempt || repl_barrier_pass(shard, &job->barrier, BYTES_LIT(""))) {
-        job->barrier = (struct repl_barrier){0};
+    if (is_exempt || repl_ack_wait_poll(shard, &job->ack_wait, BYTES_LIT(""))) {
+        job->ack_wait = (struct repl_ack_wait){0};
         job->progress_ms = migration__now_ms(shard);
         return connect_job(shard, job);
     }

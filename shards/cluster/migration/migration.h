@@ -116,7 +116,7 @@ void migration_trim(struct shard *shard, const struct slot_set *slots);
  * ASM-TASK or the RDB field cluster-asm-task. Does nothing if it is invalid, or outside cluster mode. */
 void migration_follow_task(struct shard *shard, struct bytes text);
 
-/* On shard 0 in cluster mode: true if the slot is part of the current task, or paused for a hand-over. */
+/* On shard 0 in cluster mode: true if the slot is part of the current task, or paused for a handoff. */
 bool migration_is_moving(const struct shard *shard, unsigned slot);
 
 /* True while an atomic slot migration from or to this node is running. Any thread, in cluster mode. */

@@ -1,5 +1,5 @@
 /* slot_exporter.c: the source's side of a slot migration. It sends the snapshot and the later writes to the
- * destination, and pauses writes for the hand-over.
+ * destination, and pauses writes for the handoff.
  *
  * The destination opens two ordinary client connections, called *channels*: one for the snapshot, and the main one for
  * the later writes and its acknowledgements. The data comes from replication, through repl_export.h.
@@ -272,7 +272,7 @@ static void send_snapshot(struct shard *shard, struct slot_exporter *exporter) {
         set_state(shard, exporter, SLOT_TASK_SEND_STREAM);
 }
 
-/* Takes one step of the hand-over. A pass has two steps: sending the pause through every shard's inbox, and merging the
+/* Takes one step of the handoff. A pass has two steps: sending the pause through every shard's inbox, and merging the
  * shards' replication logs. Returns true when every write to the slots is in the stream. */
 static bool advance_handoff(struct shard *shard, struct slot_exporter *exporter) {
     if (exporter->pause.is_changing || !repl_export_is_collected(shard, exporter->source))

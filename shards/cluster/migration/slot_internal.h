@@ -27,7 +27,7 @@ struct slot_pause {
     const struct shard *shard;
 };
 
-/* The source's attempts to learn the outcome of a hand-over (slot_pause.c). */
+/* The source's attempts to learn the outcome of a handoff (slot_pause.c). */
 struct slot_question {
     bool is_paused;   /* since paused_ms, the destination may have STREAM-EOF */
     bool has_resumed; /* the view that ends the pause is on its way */

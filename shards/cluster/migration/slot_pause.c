@@ -1,4 +1,4 @@
-/* slot_pause.c: the pause of a hand-over, once it is in the slot record (cluster/gossip/moves.c).
+/* slot_pause.c: the pause of a handoff, once it is in the slot record (cluster/gossip/moves.c).
  *
  * The cluster view lists the paused slots, so the pause also holds on a successor of the source, and after a restart.
  * Normally the destination's claim ends it. If that claim is overdue, the source asks the destination's shard:
@@ -71,8 +71,8 @@ static bool is_renounced(struct shard *shard, struct slot_question *question) {
 }
 
 static void resume_writes(struct shard *shard, struct slot_tasks *tasks, const char *reason) {
-    logger_log(&shard->server->logger, LOGLEVEL_WARNING,
-               "Resuming the writes that a hand-over has paused: %s", reason);
+    logger_log(&shard->server->logger, LOGLEVEL_WARNING, "Resuming the writes that a handoff has paused: %s",
+               reason);
     if (tasks->exporter != NULL)
         slot_task_fail(tasks->current, "%s", reason);
     (void)slot_tasks__change(shard, (struct slot_change){.kind = SLOT_CHANGE_RESUME});
@@ -113,7 +113,7 @@ void slot_pause__run(struct shard *shard, struct slot_tasks *tasks) {
     } else if (is_late && !question->is_logged) {
         question->is_logged = true;
         logger_log(&shard->server->logger, LOGLEVEL_WARNING,
-                   "Writes to the slots of a hand-over stay paused until the shard of node %s claims or "
+                   "Writes to the slots of a handoff stay paused until the shard of node %s claims or "
                    "renounces them. If that shard is gone for good, use CLUSTER FORGET",
                    dest);
     }

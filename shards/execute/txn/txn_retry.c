@@ -162,10 +162,9 @@ void txn_retry_after_blocked(struct shard *shard, const struct request *request,
 
 /* ---- on the coordinator ---- */
 
-void txn_retry_installment(struct shard *shard, struct deferred *deferred,
-                           struct exec_installment installment) {
+void txn_retry_write_step(struct shard *shard, struct deferred *deferred, struct exec_write_step write_step) {
     struct txn_retry *retry = mem_alloc_uncounted(sizeof *retry);
-    *retry = (struct txn_retry){.message.run = on_retry, .deferred = deferred, .installment = installment};
+    *retry = (struct txn_retry){.message.run = on_retry, .deferred = deferred, .write_step = write_step};
     shard_send(shard, shard->index, &retry->message);
 }
 

@@ -40,7 +40,7 @@ struct txn_retry {
     struct shard_set subscribers;
     struct shard_set shards;    /* the shards to stop, besides the owners of the declared keys */
     struct shard_random random; /* the random number generators that the attempt has used, as it found them */
-    struct exec_installment installment; /* with REQUEST_IS_REPEATED */
+    struct exec_write_step write_step; /* with REQUEST_IS_REPEATED */
 };
 
 /* The shards that the retry of a failed attempt would stop; none if it needs no global transaction. */
@@ -63,10 +63,9 @@ void txn_retry(struct shard *shard, const struct request *request);
  * waits there until the blocked clients have been served. */
 void txn_retry_after_blocked(struct shard *shard, const struct request *request, unsigned owner);
 
-/* On the coordinator: takes a request that runs in installments (route_write_steps.h), and queues its next
- * installment. */
-void txn_retry_installment(struct shard *shard, struct deferred *deferred,
-                           struct exec_installment installment);
+/* On the coordinator: takes a request that runs in write steps (route_write_steps.h), and queues its next
+ * write step. */
+void txn_retry_write_step(struct shard *shard, struct deferred *deferred, struct exec_write_step write_step);
 
 /* Gives the next request that may start again, or NULL; free it with txn_retry_free. Requests that are no longer
  * allowed get their error instead. Call it in each event loop iteration, on the shard's own thread. */

@@ -20,8 +20,8 @@ struct shard_listener {
 /* io_listener.on_accept of a struct shard_listener: takes `fd`. On shard 0. */
 void accept_on_shard_port(struct io_listener *listener, int fd);
 
-/* Passes shard 0 a connection without TLS that a thread other than a shard's has accepted (fallback_server.h). Takes `fd` and
- * returns true. If shard 0 has closed, returns false, and the caller keeps `fd`. */
+/* Passes shard 0 a connection without TLS that a thread other than a shard's has accepted (fallback_server.h). Takes
+ * `fd` and returns true. If shard 0 has closed, returns false, and the caller keeps `fd`. */
 bool accept_post(struct server *server, int fd);
 
 /* Opens the connections assigned to this shard. On its own thread, once per event loop iteration. */

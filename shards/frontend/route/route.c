@@ -44,8 +44,8 @@
 #include "shards/frontend/clients/conn_move.h"
 #include "shards/frontend/clients/protocol_abuse.h"
 #include "shards/frontend/route/admission.h"
-#include "shards/frontend/route/route_write_steps.h"
 #include "shards/frontend/route/route_scan.h"
+#include "shards/frontend/route/route_write_steps.h"
 #include "shards/pubsub/publish_txn.h"
 #include "shards/pubsub/pubsub.h"
 #include "shards/pubsub/tracking.h"
@@ -232,9 +232,9 @@ void route_open_ordered(struct shard *shard, struct conn *conn, struct request *
 
 /* SCOPE_ALL: sends the command to every shard, unless fewer are enough. */
 static void route_all(struct shard *shard, struct conn *conn, struct request *r) {
-    if (route_installments_applies(shard, conn, r)) {
+    if (route_write_steps_applies(shard, conn, r)) {
         route_open_ordered(shard, conn, r);
-        route_installments_send(shard, r, (struct exec_installment){0}, 0);
+        route_write_steps_send(shard, r, (struct exec_write_step){0}, 0);
         return;
     }
     if (shard->server->shard_count == 1 ||

@@ -329,7 +329,7 @@ void route_retry_due(struct shard *shard) {
         const struct request *r = &retry->deferred->request;
         route_note_ordered(shard, r->to.conn);
         if (r->flags & REQUEST_IS_REPEATED)
-            route_installments_send(shard, r, retry->installment, retry->deferred->ticks);
+            route_write_steps_send(shard, r, retry->write_step, retry->deferred->ticks);
         else
             start_again(shard, retry);
         txn_retry_free(retry);

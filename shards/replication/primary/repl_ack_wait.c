@@ -1,4 +1,4 @@
-/* repl_ack_wait.c: waits for a round, appends the barrier's command, and counts the acknowledgements.
+/* repl_ack_wait.c: waits for a round, appends the wait's command, and counts the acknowledgements.
  *
  *   I1  A full sync's file has history->slot_record as of its start, but gets its offset only when its round is merged.
  *       No record is appended between the two, so every replica gets each later record in its stream. */
@@ -30,33 +30,33 @@ static void append_command(struct repl_history *history, struct bytes slot_recor
     buf_deinit(&command);
 }
 
-bool repl_barrier_pass(struct shard *shard, struct repl_barrier *barrier, struct bytes slot_record) {
+bool repl_ack_wait_poll(struct shard *shard, struct repl_ack_wait *wait, struct bytes slot_record) {
     struct server *server = shard->server;
     struct repl_history *history = server->repl.history;
     struct repl_primary *primary = server->repl.primary;
     int needed = config_replication(shard->engine.config)->min_replicas_to_ack;
     if (history->is_following || history->is_stopped || !history->is_active) {
-        *barrier = (struct repl_barrier){0};
+        *wait = (struct repl_ack_wait){0};
         bool is_alone = !history->is_following && !history->is_stopped;
         if (is_alone && slot_record.len != 0)
             repl_history_keep_slot_record(history, slot_record);
         return is_alone && needed == 0;
     }
-    if (barrier->round == 0 || barrier->first_round != history->first_round) {
-        *barrier = (struct repl_barrier){history->first_round, history->started_round + 1, 0};
-        primary->urgent_round = MAX_OF(primary->urgent_round, barrier->round);
+    if (wait->round == 0 || wait->first_round != history->first_round) {
+        *wait = (struct repl_ack_wait){history->first_round, history->started_round + 1, 0};
+        primary->urgent_round = MAX_OF(primary->urgent_round, wait->round);
         repl_wake(shard);
     }
-    if (barrier->offset == 0) {
-        /* The command changes no key, so CLIENT PAUSE does not stop it. This asker waits only for the stream. */
-        if (history->merged_round < barrier->round || repl_sync__awaits_offset(server) /* I1 */ ||
+    if (wait->offset == 0) {
+        /* The command changes no key, so CLIENT PAUSE does not stop it. This caller waits only for the stream. */
+        if (history->merged_round < wait->round || repl_sync__awaits_offset(server) /* I1 */ ||
             gate_check(shard, GATE_FOR_BUSY, CMD_WRITE, NULL) != GATE_RUN)
             return false;
         append_command(history, slot_record);
-        barrier->offset = history->backlog.end;
+        wait->offset = history->backlog.end;
         repl_wake(shard);
     }
-    if (repl_commit__count_acks(server, barrier->offset) >= needed)
+    if (repl_commit__count_acks(server, wait->offset) >= needed)
         return true;
     repl_wait__need_acks(server);
     return false;

@@ -1,17 +1,18 @@
-/* replica_log.c: appends the notes about a replica's input to the segments of the shards that have received it.
+/* replica_log.c: appends the frames with a replica's input to the segments of the shards that have received it.
  *
  * A Redis replica applies each write when it arrives, so its AOF has all of them. This replica applies writes a round
  * later at best, and may hold them back for long. So each shard appends its input in the iteration that receives it.
- * The notes are ordinary frames: they are written, fsynced and cut with the rest of the AOF, and a rewrite drops the
- * old ones. A note never changes. Recovery works out what has been applied since (repl_received.c).
+ * Input frames are like any others: they are written, fsynced and cut with the rest of the AOF, and a rewrite drops the
+ * old ones. An input frame never changes. Recovery works out what has been applied since (repl_received.c).
  *
  *   I1  The link's commands take one reply position each, which gives them their numbers (aof_state.h).
- *   I2  If the notes have a write in another form already, its command is in the file before it is routed. Otherwise
- *       another shard could store the command's effects first, and recovery could not tell that they are the same
- *       write. That concerns the unapplied writes of earlier links, and rounds that were merged into the link's input.
+ *   I2  If the input frames have a write in another form already, its command is in the file before it is routed.
+ *       Otherwise another shard could store the command's effects first, and recovery could not tell that they are the
+ *       same write. That concerns the unapplied writes of earlier links, and rounds that were merged into the link's
+ *       input.
  *   I3  A new segment begins with all that the shard has received and that may be unapplied.
- *   I4  What has run before the AOF was opened has no APPLIED and no round note, so recovery would run it again. A new
- *       AOF therefore gets its first link note only when nothing is in flight. Routing waits meanwhile. */
+ *   I4  What has run before the AOF was opened has no APPLIED and no round frame, so recovery would run it again. A new
+ *       AOF therefore gets its first link frame only when nothing is in flight. Routing waits meanwhile. */
 #include "shards/replication/replica/replica_log.h"
 
 #include "cluster/replication/repl_descriptor.h"
@@ -25,13 +26,13 @@
 #include "shards/storage/persistence/aof.h"
 #include "shards/storage/persistence/aof_state.h"
 
-enum { NOTE_KEEP_BYTES = 256 << 10 };
+enum { PAYLOAD_KEEP_BYTES = 256 << 10 };
 
-/* Appends the note in shard->as_replica->note. Returns the number of its frame. */
-static uint64_t append_note(struct shard *shard) {
-    struct buf *note = &shard->as_replica->note;
-    uint64_t seq = aof_append_received(shard, buf_bytes(note));
-    buf_clear(note, NOTE_KEEP_BYTES);
+/* Appends the input frame in shard->as_replica->input_frame. Returns its number. */
+static uint64_t append_input_frame(struct shard *shard) {
+    struct buf *payload = &shard->as_replica->input_frame;
+    uint64_t seq = aof_append_received(shard, buf_bytes(payload));
+    buf_clear(payload, PAYLOAD_KEEP_BYTES);
     return seq;
 }
 
@@ -45,8 +46,8 @@ static void append_records(struct shard *shard, const struct replica_stream *str
                                          .applied_bytes = stream->taken_bytes - stream->last_taken.len};
     if (records.text.len == 0)
         return;
-    repl_received_put_records(&shard->as_replica->note, &head, records);
-    (void)append_note(shard);
+    repl_received_put_records(&shard->as_replica->input_frame, &head, records);
+    (void)append_input_frame(shard);
 }
 
 static void log_stream(struct shard *shard, struct replica_stream *stream) {
@@ -69,10 +70,10 @@ void replica_log__note_take(struct shard *shard, struct replica_stream *stream, 
 }
 
 void replica_log__put_round(struct shard *shard, const struct repl_received_ends *ends) {
-    struct buf *note = &shard->as_replica->round_note;
-    note->len = 0;
-    repl_received_put_round(note, ends);
-    (void)aof_append_received(shard, buf_bytes(note));
+    struct buf *payload = &shard->as_replica->round_frame;
+    payload->len = 0;
+    repl_received_put_round(payload, ends);
+    (void)aof_append_received(shard, buf_bytes(payload));
 }
 
 /* ---- the link ---- */
@@ -162,7 +163,7 @@ static struct bytes find_input(struct server *server, int64_t start) {
         is_needed = is_needed || (!bytes_is_word(name, "ping") && !bytes_is_word(name, "replconf"));
         log->scanned_end += (int64_t)command.len;
     }
-    if (resp_parser_memory(&log->parser) > NOTE_KEEP_BYTES)
+    if (resp_parser_memory(&log->parser) > PAYLOAD_KEEP_BYTES)
         resp_parser_trim(&log->parser);
     return is_needed ? bytes_of(all.ptr + (start - offset), (size_t)(log->scanned_end - start)) : BYTES_NONE;
 }
@@ -195,17 +196,17 @@ static void append_link(struct shard *shard, bool replaces, int64_t input_offset
     /* While the AOF fails, the offset advances over writes that it lacks. */
     if (!aof_is_failing(shard) && !atomic_load(&server->unpropagated.has_writes))
         memcpy(link.id, log->version.id, sizeof link.id);
-    repl_received_put_link(&shard->as_replica->note, &link, &log->ends,
+    repl_received_put_link(&shard->as_replica->input_frame, &link, &log->ends,
                            replaces && has_state ? replica_unapplied_view(&replica->unapplied) : BYTES_NONE,
                            input);
-    log->last_seq = append_note(shard);
+    log->last_seq = append_input_frame(shard);
     log->offset = link.offset;
     log->round_bytes = sum_of_ends(&log->ends);
     log->input_end = input_offset + (int64_t)input.len;
     repl_wake(shard); /* this iteration may have written the AOF already */
 }
 
-/* Replaces the earlier link notes. Routing waits for this one, so that no later write is taken for one of theirs. */
+/* Replaces the earlier link frames. Routing waits for this one, so that no later write is taken for one of theirs. */
 static void replace_link(struct shard *shard) {
     struct server *server = shard->server;
     struct replica_log *log = &server->repl.replica->log;
@@ -218,7 +219,7 @@ static void replace_link(struct shard *shard) {
     log->awaited_seq = log->last_seq;
     log->awaited_end = log->input_end;
     log->is_awaited = true;
-    server->aof->follower.has_old_notes = false;
+    server->aof->follower.has_old_input_frames = false;
 }
 
 /* Tells the hosts which records a new segment need not repeat. */
@@ -230,8 +231,8 @@ static void publish_applied(const struct server *server) {
         atomic_store(&replica_streams__get(replica->streams, i)->applied_bytes, replica->log.ends.bytes[i]);
 }
 
-/* At a tick, a note without commands follows any progress. If nothing is applied after it, a restart can continue with
- * a partial resync. */
+/* At a tick, an input frame without commands follows any progress. If nothing is applied after it, a restart can
+ * continue with a partial resync. */
 static void continue_link(struct shard *shard) {
     struct server *server = shard->server;
     struct replica_log *log = &server->repl.replica->log;
@@ -259,7 +260,7 @@ static void update_stored(struct shard *shard) {
     log->awaited_end = log->input_end;
 }
 
-/* True while the replica waits for its AOF. Notes would only gather in memory then, again for each new link. */
+/* True while the replica waits for its AOF. Input frames would only gather in memory then, again for each new link. */
 static bool is_stopped_by_aof(struct shard *shard) {
     const struct replica *replica = shard->server->repl.replica;
     return aof_is_failing(shard) && replica->state != REPLICA_LINK_PROMOTING &&
@@ -267,7 +268,7 @@ static bool is_stopped_by_aof(struct shard *shard) {
            gate_check(shard, GATE_FOR_PRIMARY, CMD_WRITE, NULL) != GATE_RUN;
 }
 
-/* I4. Returns true while no link note may be written. */
+/* I4. Returns true while no link frame may be written. */
 static bool awaits_confirmation(struct replica *replica) {
     struct replica_log *log = &replica->log;
     if (LIKELY(!log->is_aof_new))
@@ -283,15 +284,15 @@ static void log_link(struct shard *shard) {
     const struct server *server = shard->server;
     struct replica *replica = server->repl.replica;
     struct replica_log *log = &replica->log;
-    bool has_old_notes = server->aof->follower.has_old_notes;
+    bool has_old_input_frames = server->aof->follower.has_old_input_frames;
     log->has_flush = false;
     if (awaits_confirmation(replica))
         return;
     if (replica->conn == NULL && replica_unapplied_is_empty(&replica->unapplied) &&
-        log->version.first_number == 0 && !has_old_notes)
+        log->version.first_number == 0 && !has_old_input_frames)
         return;
     struct replica_log_version version = find_version(server);
-    bool must_replace = has_old_notes || memcmp(&version, &log->version, sizeof version) != 0;
+    bool must_replace = has_old_input_frames || memcmp(&version, &log->version, sizeof version) != 0;
     if (must_replace && version.first_number != 0 && is_stopped_by_aof(shard)) {
         log->is_awaited = true;
         return;
@@ -319,8 +320,8 @@ void replica_log_run(struct shard *shard) {
 /* I3 */
 static bool on_new_segment(struct shard *shard) {
     struct replica_shard *local = shard->as_replica;
-    if (local->round_note.len != 0)
-        (void)aof_append_received(shard, buf_bytes(&local->round_note));
+    if (local->round_frame.len != 0)
+        (void)aof_append_received(shard, buf_bytes(&local->round_frame));
     LINK_FOR_EACH (struct replica_stream, stream, &local->streams, link) {
         uint64_t position = stream->taken_bytes - stream->last_taken.len;
         append_records(shard, stream, position, buf_span_all(&stream->last_taken));
@@ -346,8 +347,8 @@ void replica_log__init(struct shard *shard) {
 }
 
 void replica_log__deinit(struct shard *shard) {
-    buf_deinit(&shard->as_replica->note);
-    buf_deinit(&shard->as_replica->round_note);
+    buf_deinit(&shard->as_replica->input_frame);
+    buf_deinit(&shard->as_replica->round_frame);
     if (shard->index == 0)
         resp_parser_deinit(&shard->server->repl.replica->log.parser);
 }

@@ -1,6 +1,6 @@
 /* replica_log.h: keeps what a replica has received in its AOF, before it is applied (docs/design/replication.md).
  *
- * cluster/replication/repl_received.h describes the notes, and reads them after a crash. All functions require
+ * cluster/replication/repl_received.h describes the input frames, and reads them after a crash. All functions require
  * shard->aof, unless noted. Thread: the holder of the shard's baton, between commands. */
 #pragma once
 
@@ -11,7 +11,7 @@ struct conn_request;
 struct replica_stream;
 struct shard;
 
-/* A change of any field makes the next link note replace the earlier ones. All zero: there is nothing to keep. */
+/* A change of any field makes the next link frame replace the earlier ones. All zero: there is nothing to keep. */
 struct replica_log_version {
     char id[REPL_RECEIVED_ID_CHARS];
     uint64_t first_number; /* changes with each link */
@@ -19,21 +19,21 @@ struct replica_log_version {
     uint64_t unapplied_size; /* replica_unapplied_version */
 };
 
-/* replica->log: the link notes. Fields are private, unless noted. Initially all zero. */
+/* replica->log: the link frames. Fields are private, unless noted. Initially all zero. */
 struct replica_log {
     struct repl_received_ends ends; /* of the rounds so far; replica_rounds.c advances it */
-    bool is_awaited;                /* no command may be routed until a note is stored; anyone may read it */
-    bool is_position_due;           /* set at each tick */
-    bool has_flush;                 /* set when a flush has changed the unapplied writes */
+    bool is_awaited;      /* no command may be routed until an input frame is stored; anyone may read it */
+    bool is_position_due; /* set at each tick */
+    bool has_flush;       /* set when a flush has changed the unapplied writes */
 
     bool is_aof_new;       /* commands or rounds from before the AOF was opened may be unconfirmed */
     uint32_t names_digest; /* repl_names_digest of this server; set when a link begins */
-    struct replica_log_version version; /* of the last note */
-    int64_t offset;                     /* of the last note */
+    struct replica_log_version version; /* of the last input frame */
+    int64_t offset;                     /* of the last input frame */
     uint64_t round_bytes;               /* the sum of its `ends` */
-    int64_t input_end;                  /* the offset up to which the notes have the link's commands */
-    int64_t stored_end;                 /* the offset up to which those notes are in the file */
-    uint64_t last_seq;                  /* the frame of the last note */
+    int64_t input_end;                  /* the offset up to which the input frames have the link's commands */
+    int64_t stored_end;                 /* the offset up to which those input frames are in the file */
+    uint64_t last_seq;                  /* the number of the last input frame */
     uint64_t awaited_seq;               /* `stored_end` becomes `awaited_end` with this frame; 0: none */
     int64_t awaited_end;
     int64_t scanned_end;       /* the offset up to which the input is known to have whole commands */

@@ -42,7 +42,8 @@ struct replica_shard {
     struct replica_router router;
     struct replica_task *task; /* this shard's share of the rounds being applied, while it has to act */
     struct replica_rounds *coordinated; /* the rounds that this shard coordinates, or NULL */
-    struct buf note, round_note; /* replica_log.c: the note being built, and the shard's last round note */
+    /* replica_log.c: the input frame being built, and the shard's last round frame. */
+    struct buf input_frame, round_frame;
 };
 
 /* An offset that is to be reported as fsynced. */

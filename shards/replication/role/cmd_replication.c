@@ -70,7 +70,7 @@ void cmd_replconf(struct exec *x) {
         resp_ok(x->out); /* discarded, like every reply to a replica */
         return;
     }
-    if (repl_orders__command(x) || repl_sentinels__command(x) || repl_sender_command(x, link))
+    if (repl_election__command(x) || repl_sentinels__command(x) || repl_sender_command(x, link))
         return;
     struct buf error = {0};
     for (int i = 1; i < x->argc; i += 2) {

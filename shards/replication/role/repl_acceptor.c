@@ -48,7 +48,7 @@ struct repl_acceptor {
     /* The checkpoint that the data was loaded with, until that data has a replication history. Otherwise term 0. */
     struct acceptor_record recovered;
     uint64_t incarnation; /* I3; until the acceptor has started, that of `recovered` */
-    struct acceptor_orders orders;
+    struct acceptor_decisions decisions;
     struct {
         uint64_t promised, term, version;
     } logged;
@@ -158,7 +158,7 @@ int64_t repl_acceptor__count_limit(const struct server *server) {
 static int64_t find_ack_offset(const struct server *server) {
     const struct repl_acceptor *host = server->repl.role->acceptor;
     /* Until nodes.conf says that the move is over, a restart drops the term, and the node could vouch for no write. */
-    if (host->orders.has_moved && acceptor_view(&host->state)->term != 0)
+    if (host->decisions.has_moved && acceptor_view(&host->state)->term != 0)
         return -1;
     int64_t limit =
         !host->is_started || acceptor_may_ack(&host->state) ? repl_acceptor__count_limit(server) : -1;
@@ -322,7 +322,8 @@ static ATTR_NOINLINE void start_acceptor(struct server *server, const struct acc
         repl_checkpoint__new(server, host->incarnation, acceptor_recover(&host->state, &host->recovered));
     if (is_intact && !host->has_copied_files)
         (void)acceptor_recover(&host->state, is_promoted ? &saved.record : &stop.prior);
-    acceptor_obey(&host->state, &(struct acceptor_orders){0}, &host->orders); /* those given while loading */
+    acceptor_apply_decisions(&host->state, &(struct acceptor_decisions){0},
+                             &host->decisions); /* those given while loading */
     host->is_started = true;
 }
 
@@ -600,14 +601,14 @@ bool repl_acceptor_is_electable(const struct server *server) {
     return acceptor_is_electable(repl_acceptor__state(server));
 }
 
-void repl_acceptor_obey(struct shard *shard, const struct acceptor_orders *orders) {
+void repl_acceptor_apply_decisions(struct shard *shard, const struct acceptor_decisions *decisions) {
     struct repl_acceptor *host = shard->server->repl.role->acceptor;
-    if (memcmp(orders, &host->orders, sizeof *orders) == 0)
+    if (memcmp(decisions, &host->decisions, sizeof *decisions) == 0)
         return;
     struct acceptor *w = update_acceptor(shard);
     if (host->is_started)
-        acceptor_obey(w, &host->orders, orders);
-    host->orders = *orders;
+        acceptor_apply_decisions(w, &host->decisions, decisions);
+    host->decisions = *decisions;
     repl_wake(shard);
 }
 

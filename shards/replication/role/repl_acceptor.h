@@ -13,7 +13,7 @@ struct shard;
 
 /* ---- for the cluster bus ---- */
 
-void repl_acceptor_obey(struct shard *shard, const struct acceptor_orders *orders);
+void repl_acceptor_apply_decisions(struct shard *shard, const struct acceptor_decisions *decisions);
 struct acceptor_record repl_acceptor_record(struct shard *shard);
 bool repl_acceptor_is_electable(const struct server *server); /* see acceptor_is_electable */
 

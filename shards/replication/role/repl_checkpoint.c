@@ -112,7 +112,7 @@ static enum durability find_durability(const struct server *server) {
     bool is_loadable = aof_rewrite_is_aof_loadable(server);
     if (!config_aof(server->config)->appendonly ||
         config_aof(server->config)->appendfsync != APPENDFSYNC_ALWAYS ||
-        server->repl.replica->data == REPLICA_DATA_DIVERGED || server->rewrite->is_displaced ||
+        server->repl.replica->data == REPLICA_DATA_DIVERGED || server->rewrite->is_orphaned ||
         (!is_loadable && !aof_toggle_is_replacing(server)))
         return DURABILITY_NONE;
     return is_loadable && atomic_load(&server->aof->is_always) ? DURABILITY_FULL : DURABILITY_AWAITED;

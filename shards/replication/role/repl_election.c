@@ -1,4 +1,4 @@
-/* repl_election.c: an order is parsed and checked on the shard of its connection, and carried out on shard 0. */
+/* repl_election.c: a command is parsed and checked on the shard of its connection, and carried out on shard 0. */
 #include "shards/replication/role/repl_election.h"
 
 #include "core/base/mem.h"
@@ -20,8 +20,8 @@
 
 enum { DOUBT_LOG_MS = 10000 };
 
-struct order {
-    const struct order_kind *kind;
+struct election_command {
+    const struct election_command_kind *kind;
     uint64_t conn_id, term;
     struct acceptor_record call;
     bool is_permitted;
@@ -30,105 +30,108 @@ struct order {
 
 struct outcome {
     const char *error; /* static */
-    const char *doubt; /* static: why the order was ignored, for the log */
+    const char *doubt; /* static: why the command was ignored, for the log */
     const char *role;  /* of the answer; NULL: there is none */
     struct acceptor_record answer;
     struct acceptor_ticket ticket;
 };
 
-struct order_kind {
+struct election_command_kind {
     const char *name;
     enum { TAKES_WORD, TAKES_TERM, TAKES_RECORD } argument;
     bool (*is_permitted)(const struct exec *x);
     const char *denial;
-    void (*run)(struct shard *shard, struct acceptor *w, const struct order *order, struct outcome *outcome);
+    void (*run)(struct shard *shard, struct acceptor *w, const struct election_command *command,
+                struct outcome *outcome);
 };
 
 /* A node announces the same address as a primary and as a replica. Without replica-announce-ip, that is the local
  * address of a connection to another node. */
-static void announce_address(struct shard *shard, struct acceptor *w, const struct order *order) {
-    struct repl_orders *orders = &shard->server->repl.role->orders;
+static void announce_address(struct shard *shard, struct acceptor *w,
+                             const struct election_command *command) {
+    struct repl_election *election = &shard->server->repl.role->election;
     const struct config *config = shard->engine.config;
     const char *ip = config_replication(config)->replica_announce_ip;
     int port = config_replication(config)->replica_announce_port;
-    if (orders->local_host[0] == '\0')
-        memcpy(orders->local_host, order->local_host, sizeof orders->local_host);
-    struct acceptor_address address = acceptor_address_of(bytes_cstr(ip != NULL ? ip : orders->local_host),
+    if (election->local_host[0] == '\0')
+        memcpy(election->local_host, command->local_host, sizeof election->local_host);
+    struct acceptor_address address = acceptor_address_of(bytes_cstr(ip != NULL ? ip : election->local_host),
                                                           port != 0 ? port : config_replication_port(config));
     acceptor_set_address(w, &address);
 }
 
-static void run_acceptor(struct shard *shard, struct acceptor *w, const struct order *order,
+static void run_acceptor(struct shard *shard, struct acceptor *w, const struct election_command *command,
                          struct outcome *outcome) {
     if (!repl_acceptor__is_started(shard->server)) {
-        outcome->ticket.id = order->call.id; /* so that the first term makes the caller reconnect */
+        outcome->ticket.id = command->call.id; /* so that the first term makes the caller reconnect */
         if (gate_is_loading(shard->server))
             outcome->error = "LOADING This node has no record until it has loaded its data";
         return;
     }
-    announce_address(shard, w, order);
-    outcome->answer = acceptor_answer(w, &order->call, &outcome->ticket, &outcome->doubt);
+    announce_address(shard, w, command);
+    outcome->answer = acceptor_answer(w, &command->call, &outcome->ticket, &outcome->doubt);
     outcome->role = atomic_load(&shard->server->is_replica) ? "replica" : "primary";
 }
 
 static void run_supervise(struct shard *shard, ATTR_UNUSED struct acceptor *w,
-                          ATTR_UNUSED const struct order *order, ATTR_UNUSED struct outcome *outcome) {
+                          ATTR_UNUSED const struct election_command *command,
+                          ATTR_UNUSED struct outcome *outcome) {
     repl_acceptor__note_supervised(shard->server);
 }
 
-static void run_fence(ATTR_UNUSED struct shard *shard, struct acceptor *w, const struct order *order,
-                      struct outcome *outcome) {
-    outcome->doubt = acceptor_fence(w, order->term);
+static void run_fence(ATTR_UNUSED struct shard *shard, struct acceptor *w,
+                      const struct election_command *command, struct outcome *outcome) {
+    outcome->doubt = acceptor_fence(w, command->term);
     if (outcome->doubt != NULL)
         outcome->error = "ERR That term is implausibly far ahead of this node's";
 }
 
-static void run_lead(struct shard *shard, struct acceptor *w, const struct order *order,
+static void run_lead(struct shard *shard, struct acceptor *w, const struct election_command *command,
                      struct outcome *outcome) {
     const struct server *server = shard->server;
     if (server->gossip != NULL || !replication_can_promote(server) ||
-        server->repl.role->failover != REPL_FAILOVER_NONE || !acceptor_can_lead(w, order->term)) {
+        server->repl.role->failover != REPL_FAILOVER_NONE || !acceptor_can_lead(w, command->term)) {
         outcome->error =
             "ERR This node has not promised that term, has lost its data, or cannot be promoted now";
         return;
     }
-    acceptor_lead(w, order->term);
+    acceptor_lead(w, command->term);
     if (atomic_load(&server->is_replica))
         repl_role__set(shard, "", 0);
 }
 
-static void log_doubt(struct shard *shard, const struct order *order, const char *doubt) {
-    struct repl_orders *orders = &shard->server->repl.role->orders;
-    if (repl_now_ms(shard) < orders->doubt_log_at_ms)
+static void log_doubt(struct shard *shard, const struct election_command *command, const char *doubt) {
+    struct repl_election *election = &shard->server->repl.role->election;
+    if (repl_now_ms(shard) < election->doubt_log_at_ms)
         return;
-    orders->doubt_log_at_ms = repl_now_ms(shard) + DOUBT_LOG_MS;
+    election->doubt_log_at_ms = repl_now_ms(shard) + DOUBT_LOG_MS;
     logger_log(
         &shard->server->logger, LOGLEVEL_WARNING,
         "Ignoring REPLCONF %s from %s: %s. If that is no node of this group, change the password that "
         "it has used.%s",
-        order->kind->name, order->sender, doubt,
-        order->is_permitted && order->kind->run == run_acceptor
+        command->kind->name, command->sender, doubt,
+        command->is_permitted && command->kind->run == run_acceptor
             ? " If it is a replica that keeps calling without a sync, REPLGROUP LEAVE on it makes it take "
               "this server's data."
             : "");
 }
 
-static void collect_order(struct shard *shard, const void *input, void *result) {
-    const struct order *order = input;
+static void collect_command(struct shard *shard, const void *input, void *result) {
+    const struct election_command *command = input;
     struct outcome *outcome = result;
-    if (order->is_permitted)
-        order->kind->run(shard, repl_acceptor__refresh(shard), order, outcome);
+    if (command->is_permitted)
+        command->kind->run(shard, repl_acceptor__refresh(shard), command, outcome);
     else
-        outcome->error = outcome->doubt = order->kind->denial;
+        outcome->error = outcome->doubt = command->kind->denial;
     if (outcome->doubt != NULL)
-        log_doubt(shard, order, outcome->doubt);
+        log_doubt(shard, command, outcome->doubt);
     repl_wake(shard);
 }
 
-static void finish_order(struct shard *shard, struct scatter_gather *gather, struct resp_out *out) {
-    const struct order *order = scatter_gather_input(gather);
+static void finish_command(struct shard *shard, struct scatter_gather *gather, struct resp_out *out) {
+    const struct election_command *command = scatter_gather_input(gather);
     const struct outcome *outcome = scatter_gather_result(gather, 0);
-    const struct conn *conn = shard_find_conn(shard, order->conn_id);
+    const struct conn *conn = shard_find_conn(shard, command->conn_id);
     if (outcome->ticket.id != 0 && conn != NULL && shard_conn_of(conn)->repl_link != NULL)
         shard_conn_of(conn)->repl_link->peer.ticket = outcome->ticket;
     if (outcome->error != NULL) {
@@ -142,11 +145,11 @@ static void finish_order(struct shard *shard, struct scatter_gather *gather, str
     }
 }
 
-static bool parse_order(struct bytes text, struct order *order) {
-    switch (order->kind->argument) {
+static bool parse_command(struct bytes text, struct election_command *command) {
+    switch (command->kind->argument) {
     case TAKES_WORD: return bytes_is_word(text, "yes");
-    case TAKES_TERM: return num_parse_uint(text, &order->term) && order->term != 0;
-    case TAKES_RECORD: return acceptor_record_parse(text, &order->call);
+    case TAKES_TERM: return num_parse_uint(text, &command->term) && command->term != 0;
+    case TAKES_RECORD: return acceptor_record_parse(text, &command->call);
     }
     return false;
 }
@@ -163,34 +166,34 @@ static bool may_sync(const struct exec *x) {
     return !acl_enforce_would_deny(x->host, x->conn, &request);
 }
 
-#define DENIAL(order, command) "NOPERM REPLCONF " order " also needs the permission to run " command
+#define DENIAL(option, command) "NOPERM REPLCONF " option " also needs the permission to run " command
 
-bool repl_orders__command(struct exec *x) {
-    static const struct order_kind kinds[] = {
+bool repl_election__command(struct exec *x) {
+    static const struct election_command_kind kinds[] = {
         {"acceptor", TAKES_RECORD, may_sync, DENIAL("acceptor", "PSYNC"), run_acceptor},
         {"supervise", TAKES_WORD, may_promote, DENIAL("supervise", "REPLICAOF"), run_supervise},
         {"fence", TAKES_TERM, may_promote, DENIAL("fence", "REPLICAOF"), run_fence},
         {"lead", TAKES_TERM, may_promote, DENIAL("lead", "REPLICAOF"), run_lead},
     };
     static const struct scatter_gather_ops ops = {.result_bytes = sizeof(struct outcome),
-                                                  .collect = collect_order,
-                                                  .finish = finish_order,
+                                                  .collect = collect_command,
+                                                  .finish = finish_command,
                                                   .is_first_only = true,
                                                   .free_input = mem_free};
-    struct order order = {.conn_id = x->conn->id};
+    struct election_command command = {.conn_id = x->conn->id};
     for (size_t i = 0; x->argc == 3 && i < COUNT_OF(kinds); i++)
         if (bytes_is_word(x->argv[1], kinds[i].name))
-            order.kind = &kinds[i];
-    if (order.kind == NULL)
+            command.kind = &kinds[i];
+    if (command.kind == NULL)
         return false;
-    if (x->is_nested || !parse_order(x->argv[2], &order)) {
+    if (x->is_nested || !parse_command(x->argv[2], &command)) {
         resp_err(x->out, REPLY_ERR_SYNTAX);
         return true;
     }
-    order.is_permitted = order.kind->is_permitted(x);
-    snprintf(order.sender, sizeof order.sender, "%s", x->conn->addr);
+    command.is_permitted = command.kind->is_permitted(x);
+    snprintf(command.sender, sizeof command.sender, "%s", x->conn->addr);
     if (x->conn->laddr[0] != '/') /* not a UNIX socket */
-        repl_peer_copy_host(x->conn->laddr, order.local_host, sizeof order.local_host);
-    scatter_gather_start(x, &ops, memcpy(mem_alloc(sizeof order), &order, sizeof order));
+        repl_peer_copy_host(x->conn->laddr, command.local_host, sizeof command.local_host);
+    scatter_gather_start(x, &ops, memcpy(mem_alloc(sizeof command), &command, sizeof command));
     return true;
 }

@@ -11,10 +11,10 @@
 struct exec;
 
 /* Private; starts as all zeros. It belongs to the holder of shard 0's baton. */
-struct repl_orders {
+struct repl_election {
     char local_host[CONN_ADDR_MAX]; /* at which the first replica has reached this node */
-    int64_t doubt_log_at_ms;        /* the earliest time for the next line about an ignored order */
+    int64_t doubt_log_at_ms;        /* the earliest time for the next line about an ignored command */
 };
 
 /* On any shard. Returns false, without a reply, unless this REPLCONF is one of the above. */
-bool repl_orders__command(struct exec *x);
+bool repl_election__command(struct exec *x);

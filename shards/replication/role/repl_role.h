@@ -52,7 +52,7 @@ struct repl_role {
     int64_t search_at_ms;    /* of the next search for a willing sentinel; INT64_MAX while one runs */
 
     struct repl_acceptor *acceptor;
-    struct repl_orders orders;
+    struct repl_election election;
     struct repl_sentinels *sentinels;
     bool is_configured_as_primary; /* the configuration file has no `replicaof` */
 };

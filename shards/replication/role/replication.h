@@ -76,7 +76,8 @@ bool replication_has_replies(const struct shard *shard);
 /* A database was emptied: engine_ops.on_db_replaced. The caller holds the baton. */
 void replication_note_flush(struct shard *shard, int db);
 
-/* Call it before each write of the AOF, so that a flush is stored with the note that drops its unapplied writes. */
+/* Call it before each write of the AOF, so that a flush is stored with the input frame that drops its unapplied
+ * writes. */
 void replication_log_flush(struct shard *shard);
 
 /* ---- shard 0 ---- */

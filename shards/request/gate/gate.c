@@ -5,7 +5,7 @@
  *
  *   1. gate__find_reasons combines the server's and the shard's state word (gate_state.h), the role and the
  *      configuration into the set of reasons in force.
- *   2. The asker's column of the table says, for each of those reasons, which commands wait or are refused.
+ *   2. The caller's column of the table says, for each of those reasons, which commands wait or are refused.
  *
  * For example, after a failed BGSAVE the set is {GATE_SNAPSHOT_ERROR}. The column GATE_FOR_SCRIPT_CALL refuses
  * CMD_WRITE for it, so a script's SET gets MISCONF. The column GATE_FOR_PRIMARY has no entry, so a replica goes on.
@@ -40,7 +40,7 @@ enum refusal {
     REFUSAL_NOREPLICAS,
 };
 
-/* What one reason means to one asker. A cell that the table leaves out lets everything run. */
+/* What one reason means to one caller. A cell that the table leaves out lets everything run. */
 struct cell {
     uint32_t only;   /* the cell concerns only work with one of these flags; 0: any work */
     uint32_t unless; /* the cell does not concern work with one of these flags */
@@ -62,7 +62,7 @@ enum {
 #define REFUSE(flags, error)        {.verdict = GATE_REFUSE, .only = (flags), .refusal = REFUSAL_##error}
 #define REFUSE_UNLESS(flags, error) {.verdict = GATE_REFUSE, .unless = (flags), .refusal = REFUSAL_##error}
 
-/* Groups of reasons that an asker treats alike. */
+/* Groups of reasons that a caller treats alike. */
 #define REFUSE_ON_DISK_ERRORS                                                                                \
     [GATE_SNAPSHOT_ERROR] = REFUSE(WRITES, SNAPSHOT), [GATE_SNAPSHOT_STALL] = REFUSE(WRITES, SNAPSHOT),      \
     [GATE_AOF_STALL] = REFUSE(WRITES, AOF_STALL), [GATE_AOF_ERROR] = REFUSE(WRITES, AOF_ERROR)
@@ -74,7 +74,7 @@ enum {
 #define WAIT_FOR_ALL_PAUSES                                                                                  \
     [GATE_BACKPRESSURE] = WAIT(ANY), [GATE_STREAM_PAUSED] = WAIT(ANY), WAIT_FOR_CLIENT_PAUSE(ANY)
 
-static const struct cell table[GATE_ASKER_COUNT][GATE_REASON_COUNT] = {
+static const struct cell table[GATE_CALLER_COUNT][GATE_REASON_COUNT] = {
     [GATE_FOR_COMMAND] = {
         [GATE_LOADING] = REFUSE_UNLESS(CMD_LOADING, LOADING),
         [GATE_SUPERSEDED] = REFUSE_UNLESS(CMD_STALE, SUPERSEDED),
@@ -149,11 +149,11 @@ static const struct cell table[GATE_ASKER_COUNT][GATE_REASON_COUNT] = {
 #undef WAIT_FOR_ALL_PAUSES
 /* clang-format on */
 
-uint32_t gate__select(uint32_t reasons, enum gate_asker asker, uint32_t flags, enum gate_verdict verdict) {
+uint32_t gate__select(uint32_t reasons, enum gate_caller caller, uint32_t flags, enum gate_verdict verdict) {
     uint32_t selected = 0;
     for (; reasons != 0; reasons &= reasons - 1) {
         int reason = __builtin_ctz(reasons);
-        const struct cell *cell = &table[asker][reason];
+        const struct cell *cell = &table[caller][reason];
         if (cell->verdict == verdict && (cell->only == ANY || (flags & cell->only)) &&
             !(flags & cell->unless))
             selected |= GATE_BIT(reason);
@@ -362,12 +362,12 @@ static void put_refusal(enum refusal refusal, enum err aof_fault, struct buf *er
 
 /* True if some reason refuses the work; the error of the first such reason is appended. `word` is the value from which
  * the reasons were found, because another thread may have cleared the AOF's error since. */
-static bool refuse(uint64_t word, uint32_t reasons, enum gate_asker asker, uint32_t flags,
+static bool refuse(uint64_t word, uint32_t reasons, enum gate_caller caller, uint32_t flags,
                    struct buf *error) {
-    uint32_t refusing = gate__select(reasons, asker, flags, GATE_REFUSE);
+    uint32_t refusing = gate__select(reasons, caller, flags, GATE_REFUSE);
     if (refusing == 0 || error == NULL)
         return refusing != 0;
-    enum refusal refusal = table[asker][__builtin_ctz(refusing)].refusal;
+    enum refusal refusal = table[caller][__builtin_ctz(refusing)].refusal;
     /* No replica follows a superseded primary, so the error names that cause, which has other remedies. */
     if (refusal == REFUSAL_NOREPLICAS && (reasons & GATE_BIT(GATE_SUPERSEDED)))
         refusal = REFUSAL_SUPERSEDED;
@@ -375,21 +375,21 @@ static bool refuse(uint64_t word, uint32_t reasons, enum gate_asker asker, uint3
     return true;
 }
 
-bool gate_refuses(const struct shard *shard, enum gate_asker asker, uint32_t flags, struct buf *error) {
+bool gate_refuses(const struct shard *shard, enum gate_caller caller, uint32_t flags, struct buf *error) {
     uint64_t word = load_word(shard->server);
     uint32_t reasons = find_reasons(shard, word);
-    return UNLIKELY(reasons != 0) && refuse(word, reasons, asker, flags, error);
+    return UNLIKELY(reasons != 0) && refuse(word, reasons, caller, flags, error);
 }
 
-enum gate_verdict gate_check(const struct shard *shard, enum gate_asker asker, uint32_t flags,
+enum gate_verdict gate_check(const struct shard *shard, enum gate_caller caller, uint32_t flags,
                              struct buf *error) {
     uint64_t word = load_word(shard->server);
     uint32_t reasons = find_reasons(shard, word);
     if (LIKELY(reasons == 0))
         return GATE_RUN;
-    if (gate__select(reasons, asker, flags, GATE_WAIT) != 0)
+    if (gate__select(reasons, caller, flags, GATE_WAIT) != 0)
         return GATE_WAIT;
-    return refuse(word, reasons, asker, flags, error) ? GATE_REFUSE : GATE_RUN;
+    return refuse(word, reasons, caller, flags, error) ? GATE_REFUSE : GATE_RUN;
 }
 
 /* ---- older readers ---- */

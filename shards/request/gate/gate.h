@@ -1,10 +1,10 @@
 /* gate.h: the one place that decides whether the state of the server lets a command run, wait or fail.
  *
  * A feature that must stop writes closes the gate for a *reason*, and opens it again later. Code that is about to start
- * work is an *asker*, and asks the gate instead of looking at the features. One table in gate.c has the answer for each
- * pair of reason and asker; README.md shows it.
+ * work is a *caller*, and asks the gate instead of looking at the features. One table in gate.c has the answer for each
+ * pair of reason and caller; README.md shows it.
  *
- * `flags` are enum command_flag bits. They describe the work that the asker wants to start. `error` may be NULL;
+ * `flags` are enum command_flag bits. They describe the work that the caller wants to start. `error` may be NULL;
  * otherwise a refusal appends its error line to it, without CR LF. A function that takes a shard needs that shard's
  * baton. One that takes the server may be called on any thread. */
 #pragma once
@@ -51,7 +51,7 @@ enum gate_reason {
     GATE_REASON_COUNT,
 };
 
-enum gate_asker {
+enum gate_caller {
     GATE_FOR_COMMAND,     /* a client's new command */
     GATE_FOR_PING,        /* PING, when the server's health says that it must fail */
     GATE_FOR_BUSY,        /* a new command during a busy script; it gets BUSY instead of waiting */
@@ -68,7 +68,7 @@ enum gate_asker {
     GATE_FOR_EXPIRY,      /* active expiry and eviction */
     GATE_FOR_REDIRECT,    /* a command that a standalone replica is about to answer with REDIRECT */
     GATE_FOR_LAST_INPUT,  /* what is left on a failed link to the primary; if it must wait, the link closes */
-    GATE_ASKER_COUNT,
+    GATE_CALLER_COUNT,
 };
 
 enum gate_verdict {
@@ -81,11 +81,11 @@ enum gate_verdict {
 
 /* The verdict of the table. Waiting comes before refusing, because the refusal may be over when the wait ends.
  * GATE_KEYS_MOVING counts whatever the keys are; gate_request.h looks at them. */
-enum gate_verdict gate_check(const struct shard *shard, enum gate_asker asker, uint32_t flags,
+enum gate_verdict gate_check(const struct shard *shard, enum gate_caller caller, uint32_t flags,
                              struct buf *error);
 
-/* True if some reason refuses the work. For an asker that cannot wait at this point, or has waited already. */
-bool gate_refuses(const struct shard *shard, enum gate_asker asker, uint32_t flags, struct buf *error);
+/* True if some reason refuses the work. For a caller that cannot wait at this point, or has waited already. */
+bool gate_refuses(const struct shard *shard, enum gate_caller caller, uint32_t flags, struct buf *error);
 
 /* True if the call is a write of Redis 8.12 that repl-feature-level forbids, or that an online replica or the
  * destination of a slot migration cannot apply. This is not a reason, because it must leave the fast path open for
@@ -94,7 +94,7 @@ bool gate_refuses(const struct shard *shard, enum gate_asker asker, uint32_t fla
 bool gate_refuses_for_readers(const struct shard *shard, const struct command *command, int argc,
                               const struct bytes *argv, struct buf *error);
 
-/* True if no reason stops any asker, apart from those that follow from being a replica. The test of the fast path. */
+/* True if no reason stops any caller, apart from those that follow from being a replica. The test of the fast path. */
 bool gate_is_open(const struct shard *shard);
 
 /* True while a command must not delete the expired keys that it meets, because CLIENT PAUSE keeps the data constant. */

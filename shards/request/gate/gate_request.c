@@ -69,12 +69,12 @@ static bool may_change_moving_keys(struct shard *shard, const struct gate_reques
 }
 
 /* The reasons for which the request must wait, apart from those in `exempt`. */
-static uint32_t find_waits(struct shard *shard, enum gate_asker asker, const struct gate_request *request,
+static uint32_t find_waits(struct shard *shard, enum gate_caller caller, const struct gate_request *request,
                            uint32_t exempt) {
-    uint32_t reasons = gate__select(gate__find_reasons(shard) & ~exempt, asker, UINT32_MAX, GATE_WAIT);
+    uint32_t reasons = gate__select(gate__find_reasons(shard) & ~exempt, caller, UINT32_MAX, GATE_WAIT);
     if (reasons == 0) /* no flags would make it wait, so scripts need not be looked up */
         return 0;
-    uint32_t waits = gate__select(reasons, asker, find_flags(shard, request), GATE_WAIT);
+    uint32_t waits = gate__select(reasons, caller, find_flags(shard, request), GATE_WAIT);
     if ((waits & GATE_BIT(GATE_KEYS_MOVING)) && !may_change_moving_keys(shard, request))
         waits &= ~GATE_BIT(GATE_KEYS_MOVING);
     return waits;
@@ -90,7 +90,7 @@ static enum suspend_reason choose_list(uint32_t waits) {
     return waits & GATE_BIT(GATE_HOLD) ? SUSPEND_HOLD : SUSPEND_MIGRATION;
 }
 
-bool gate_request_postpone(struct shard *shard, struct conn *conn, enum gate_asker asker,
+bool gate_request_postpone(struct shard *shard, struct conn *conn, enum gate_caller caller,
                            const struct gate_request *request) {
     uint32_t exempt =
         shard_conn_of(conn)->is_exempt_from_pause ? GATE_CLIENT_PAUSES | GATE_BIT(GATE_HOLD) : 0;
@@ -101,7 +101,7 @@ bool gate_request_postpone(struct shard *shard, struct conn *conn, enum gate_ask
     /* A hold waits for every shard, so it would keep the operator from ending a server that has a stuck one. */
     if (command_has(request->command, TRAIT_LOGS_IN | TRAIT_STOPS_SERVER) && busy_is_any_stuck(shard->server))
         exempt |= GATE_BIT(GATE_HOLD);
-    uint32_t waits = find_waits(shard, asker, request, exempt);
+    uint32_t waits = find_waits(shard, caller, request, exempt);
     if (waits == 0)
         return false;
     enum suspend_reason list = choose_list(waits);
@@ -132,28 +132,28 @@ static uint32_t find_retry_exemptions(const struct shard *shard, const struct re
     return shard_conn_of(conn)->is_exempt_from_pause ? exempt | GATE_CLIENT_PAUSES : exempt;
 }
 
-enum gate_verdict gate_request_check(struct shard *shard, enum gate_asker asker, const struct request *r,
+enum gate_verdict gate_request_check(struct shard *shard, enum gate_caller caller, const struct request *r,
                                      struct buf *error) {
-    dcheck(asker == GATE_FOR_RETRY || asker == GATE_FOR_UNORDERED);
+    dcheck(caller == GATE_FOR_RETRY || caller == GATE_FOR_UNORDERED);
     struct gate_request request = {
         .command = r->command, .argc = r->argc, .argv = r->argv, .queue = r->multi};
-    uint32_t exempt = asker == GATE_FOR_RETRY ? find_retry_exemptions(shard, r) : 0;
-    /* A further installment is a new write that the server starts. So the reasons that stop a delayed action stop it
+    uint32_t exempt = caller == GATE_FOR_RETRY ? find_retry_exemptions(shard, r) : 0;
+    /* A further write step is a new write that the server starts. So the reasons that stop a delayed action stop it
      * too. */
-    bool is_installment = (r->flags & REQUEST_IS_REPEATED) != 0;
-    if (find_waits(shard, asker, &request, exempt) != 0)
+    bool is_write_step = (r->flags & REQUEST_IS_REPEATED) != 0;
+    if (find_waits(shard, caller, &request, exempt) != 0)
         return GATE_WAIT;
     if (r->flags & REQUEST_FROM_PRIMARY)
         return GATE_RUN;
-    if (is_installment && (gate_refuses(shard, asker, r->command->flags, error) ||
-                           gate_refuses(shard, GATE_FOR_DELAYED, r->command->flags, error)))
+    if (is_write_step && (gate_refuses(shard, caller, r->command->flags, error) ||
+                          gate_refuses(shard, GATE_FOR_DELAYED, r->command->flags, error)))
         return GATE_REFUSE;
-    if (is_installment)
+    if (is_write_step)
         return find_waits(shard, GATE_FOR_DELAYED, &request, exempt) != 0 ? GATE_WAIT : GATE_RUN;
     /* Loading waits for the requests in flight, so they may finish. Only an unordered one is refused, because it could
      * start again without end. */
     uint32_t flags = r->command->flags | (command_has(r->command, TRAIT_WAITS_UNORDERED) ? 0 : CMD_LOADING);
-    return gate_refuses(shard, asker, flags, error) ? GATE_REFUSE : GATE_RUN;
+    return gate_refuses(shard, caller, flags, error) ? GATE_REFUSE : GATE_RUN;
 }
 
 #undef SERVER_PAUSES

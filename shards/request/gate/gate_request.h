@@ -23,7 +23,7 @@ struct gate_request {
 
 /* Asks for a client's new command, as GATE_FOR_COMMAND or GATE_FOR_REDIRECT. Returns true after suspending the
  * connection, if the command must wait. The connection is resumed when the reason may have ended. */
-bool gate_request_postpone(struct shard *shard, struct conn *conn, enum gate_asker asker,
+bool gate_request_postpone(struct shard *shard, struct conn *conn, enum gate_caller caller,
                            const struct gate_request *request);
 
 /* Resumes the connections whose reason has ended without a message to this shard. Once per iteration of the event loop,
@@ -33,5 +33,5 @@ void gate_request_resume(struct shard *shard);
 /* Asks for a request that was admitted earlier. With GATE_FOR_RETRY the shard is its coordinator, and with
  * GATE_FOR_UNORDERED the owner of its key. Scripts and EXEC are never refused here, because they ask again when they
  * run. `error` is as for gate_check. */
-enum gate_verdict gate_request_check(struct shard *shard, enum gate_asker asker,
+enum gate_verdict gate_request_check(struct shard *shard, enum gate_caller caller,
                                      const struct request *request, struct buf *error);

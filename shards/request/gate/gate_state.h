@@ -51,5 +51,5 @@ static inline void gate__set_local(struct gate *gate, enum gate_reason reason, b
 /* The set of reasons that are in force for this shard now. */
 uint32_t gate__find_reasons(const struct shard *shard);
 
-/* Returns the subset of `reasons` whose cell in the table gives this verdict to the asker and its flags. */
-uint32_t gate__select(uint32_t reasons, enum gate_asker asker, uint32_t flags, enum gate_verdict verdict);
+/* Returns the subset of `reasons` whose cell in the table gives this verdict to the caller and its flags. */
+uint32_t gate__select(uint32_t reasons, enum gate_caller caller, uint32_t flags, enum gate_verdict verdict);

@@ -8,7 +8,7 @@
  *   MGET a b c ----+                          +--> [1, 2, 3]
  *                  +--> MGET b ----> [2] -----+
  *
- * Owners may read txn_id, participants, repeat and installment, which are constant, and call fanout_agree. All other
+ * Owners may read txn_id, participants, repeat and write_step, which are constant, and call fanout_agree. All other
  * fields belong to the coordinator. */
 #pragma once
 
@@ -59,11 +59,11 @@ struct fanout {
      * whose parts run one after the other. */
     void (*extend)(struct shard *shard, struct fanout *fanout);
     /* If not NULL, called when all parts have replied. If it returns true, it has taken over the reply position, and
-     * nothing is merged. For a command that runs in installments. */
+     * nothing is merged. For a command that runs in write steps. */
     bool (*repeat)(struct shard *shard, struct fanout *fanout);
-    struct exec_installment installment; /* with `repeat` */
-    uint64_t earlier_ticks;              /* with `repeat`: the time of the earlier installments */
-    void *ctx;                           /* for `merge`, `extend` and `repeat` */
+    struct exec_write_step write_step; /* with `repeat` */
+    uint64_t earlier_ticks;            /* with `repeat`: the time of the earlier write steps */
+    void *ctx;                         /* for `merge`, `extend` and `repeat` */
 };
 
 /* Routes a SCOPE_SPLIT command whose keys (argv positions in `keys`) have several owners. The reply goes to

@@ -62,7 +62,7 @@ void undo_begin(struct undo *undo, struct exec *x, uint64_t subject) {
                           .had_dropped_lines = shard->monitor->has_dropped};
     x->undo = undo;
     shard->undo = undo;
-    shard->stats->journal = &undo->stats_journal;
+    shard->stats->undo = &undo->stats_undo;
     undo->before = x->engine->stats;
     undo->repl_savepoint = effect_log_savepoint(shard);
     unsigned count = x->lent ? x->lent->owner_count : shard_set_count(&undo->owners);
@@ -94,7 +94,7 @@ static bool undo_has(const struct undo *undo, const struct key_ref *ref, uint64_
 
 static bool undo_save_value(struct undo *undo, struct undo_key *key, struct key_view *kv) {
     size_t bytes = entry_bytes(kv->entry);
-    if (bytes >= UNDO_JOURNAL_BYTES_MIN) {
+    if (bytes >= UNDO_BUFFER_BYTES_MIN) {
         key_edit(kv); /* a snapshot that needs the value must freeze it first */
         if (entry_undo_begin(&key->large, kv->entry))
             return true;
@@ -199,7 +199,7 @@ void undo_shift_effects(struct undo *undo, size_t bytes) {
 /* Rolls back the statistics, because the retry counts the commands again. */
 static void undo_counts(const struct undo *undo) {
     struct engine_stats *stats = &undo->x->engine->stats;
-    stats_rollback(undo->x->host, &undo->stats_journal);
+    stats_rollback(undo->x->host, &undo->stats_undo);
     stats->errors = undo->before.errors;
     stats->hits = undo->before.hits;
     stats->misses = undo->before.misses;
@@ -252,9 +252,9 @@ void undo_end(struct undo *undo) {
     shard->undo = NULL;
     SHARD_SET_FOR_EACH (i, &undo->owners)
         undo_shard(undo->x, i)->undo = NULL;
-    shard->stats->journal = NULL;
+    shard->stats->undo = NULL;
     commandlog_add_held(shard);
-    DYNARRAY_DEINIT(&undo->stats_journal);
+    DYNARRAY_DEINIT(&undo->stats_undo);
     buf_deinit(&undo->messages);
     undo_write_log_lines(undo);
     buf_deinit(&undo->log_lines);

@@ -5,7 +5,7 @@
  * for a key of another shard, it may already have written. The *attempt* fails: the undo log restores the keys, and the
  * script runs again with both shards (txn_retry.h).
  *
- * Each value is saved before the first write to it. A small one is copied. A large one gets a journal
+ * Each value is saved before the first write to it. A small one is copied. A large one gets an undo buffer
  * (core/value/entry_undo.h), so the commit and the rollback take time proportional to the changes.
  *
  * Only multi-shard servers need this. The undo log lives on the stack of the thread that runs the script. */
@@ -20,7 +20,7 @@
 #include "shards/runtime/shard.h"
 
 enum {
-    UNDO_JOURNAL_BYTES_MIN = 4096,      /* smaller values are copied */
+    UNDO_BUFFER_BYTES_MIN = 4096,       /* smaller values are copied */
     UNDO_BYTES_MAX = 64 << 20,          /* the most for all copies together */
     UNDO_MESSAGE_BYTES_MAX = 8 << 20,   /* the most for the held messages and events */
     UNDO_LOG_LINE_BYTES_MAX = 64 << 10, /* the most for the held lines of the server's log */
@@ -42,10 +42,10 @@ struct undo {
     struct buf messages;
     struct shard_set owners;         /* the shards on whose engines the attempt works; none with lent keys */
     struct undo_position *positions; /* per owner: the end of its effects at the start */
-    struct stats_journal stats_journal; /* journal of command statistics (stats.h) */
-    struct buf log_lines;               /* held by undo_hold_log_line */
-    struct engine_stats before;         /* the engine's statistics at the start */
-    struct shard_random random;         /* the random number generators at the start */
+    struct stats_undo stats_undo;    /* undo records of command statistics (stats.h) */
+    struct buf log_lines;            /* held by undo_hold_log_line */
+    struct engine_stats before;      /* the engine's statistics at the start */
+    struct shard_random random;      /* the random number generators at the start */
     size_t repl_savepoint;
     size_t reply_bytes;     /* the length of the output at the start */
     size_t monitor_bytes;   /* the length of the MONITOR lines at the start */

@@ -224,7 +224,7 @@ void commandlog_record(struct shard *shard, enum commandlog_kind kind, const str
     entry->kind = kind;
     entry->to = r->to;
     commandlog_copy_args(entry, args != NULL ? *args : commandlog_args_of(config, r));
-    if (shard->stats->journal != NULL)
+    if (shard->stats->undo != NULL)
         commandlog_push(shard, &shard->commandlog->held[kind], entry);
     else
         commandlog_add(shard, entry);

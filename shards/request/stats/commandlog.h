@@ -21,7 +21,7 @@ struct commandlog_list {
 
 struct commandlog {
     struct commandlog_list of[COMMANDLOG_KINDS];
-    /* Entries of commands that may yet be rolled back (stats.journal). */
+    /* Entries of commands that may yet be rolled back (stats.undo). */
     struct commandlog_list held[COMMANDLOG_KINDS];
 };
 

@@ -10,7 +10,7 @@
  *   I1  A command that runs in parts counts as one call, on part 0. Every part adds its time. The histogram and the
  *       slow log get the total, which only the coordinator knows (stats_record_merged).
  *   I2  A script that is rolled back and retried counts once. During an attempt, each update is also written to
- *       stats.journal, from which stats_rollback takes it back.
+ *       stats.undo, from which stats_rollback takes it back.
  *   I3  Only the holder of a shard's baton updates its counters, so they need no atomics. */
 #include "shards/request/stats/stats.h"
 
@@ -24,7 +24,7 @@
 #include "shards/request/stats/latency.h"
 #include "shards/runtime/server.h"
 
-enum { STATS_JOURNAL_ENTRIES_MAX = 1 << 19 }; /* the counts of later commands cannot be rolled back */
+enum { STATS_UNDO_ENTRIES_MAX = 1 << 19 }; /* the counts of later commands cannot be rolled back */
 
 void stats_init(struct shard *shard) {
     shard->stats->commands = mem_zalloc(command_id_end * sizeof *shard->stats->commands);
@@ -80,24 +80,24 @@ ATTR_COLD static unsigned stats_count_failed(struct shard *shard, struct command
     return 0;
 }
 
-/* Appends an entry to the journal (I2), after adding the command, which may be NULL, and its duration. */
-ATTR_COLD static void stats_journal_append(struct stats *stats, const struct command *command, uint64_t ticks,
-                                           struct stats_journal_entry entry) {
+/* Appends an entry to the undo list (I2), after adding the command, which may be NULL, and its duration. */
+ATTR_COLD static void stats_undo_append(struct stats *stats, const struct command *command, uint64_t ticks,
+                                        struct stats_undo_entry entry) {
     entry.command = command ? command->id : command_id_end;
     entry.ticks = (uint32_t)MIN_OF(ticks, UINT32_MAX);
-    if (stats->journal->count < STATS_JOURNAL_ENTRIES_MAX)
-        DYNARRAY_PUSH(stats->journal, entry);
+    if (stats->undo->count < STATS_UNDO_ENTRIES_MAX)
+        DYNARRAY_PUSH(stats->undo, entry);
 }
 
 static uint64_t stats_us(const struct shard *shard, uint64_t ticks) {
     return (uint64_t)((double)ticks / shard->server->ticks_per_us);
 }
 
-void stats_rollback(struct shard *shard, const struct stats_journal *journal) {
+void stats_rollback(struct shard *shard, const struct stats_undo *undo) {
     struct stats *stats = shard->stats;
     commandlog_drop_held(shard);
-    for (size_t i = 0; i < journal->count; i++) {
-        struct stats_journal_entry entry = journal->items[i];
+    for (size_t i = 0; i < undo->count; i++) {
+        struct stats_undo_entry entry = undo->items[i];
         if (entry.error)
             stats->errors[entry.error - 1].count--;
         if (entry.command == command_id_end)
@@ -191,14 +191,14 @@ ATTR_HOT_INLINE void stats_count(struct shard *shard, const struct request *r, c
     }
     command->ticks += ticks;
     shard->counters.command_ticks += ticks;
-    if (UNLIKELY(shard->stats->journal != NULL)) {
+    if (UNLIKELY(shard->stats->undo != NULL)) {
         uint32_t failed = error != 0 ? 1 : stats_is_first_part(r) ? (uint32_t)reply->errors : 0;
         bool is_slow =
             ticks >= shard->stats->slow_ticks &&
             commandlog_applies(shard->engine.config, COMMANDLOG_SLOW, r->command, stats_us(shard, ticks));
-        stats_journal_append(
+        stats_undo_append(
             shard->stats, r->command, ticks,
-            (struct stats_journal_entry){.error = (uint8_t)error, .is_slow = is_slow, .failed = failed});
+            (struct stats_undo_entry){.error = (uint8_t)error, .is_slow = is_slow, .failed = failed});
     }
 }
 
@@ -232,10 +232,9 @@ void stats_record_rejected(struct shard *shard, const struct command *command, s
     unsigned index = stats_record_error(shard, error);
     if (command)
         shard->stats->commands[command->id].rejected++;
-    if (UNLIKELY(shard->stats->journal != NULL))
-        stats_journal_append(
-            shard->stats, command, 0,
-            (struct stats_journal_entry){.error = (uint8_t)(1 + index), .is_rejected = true});
+    if (UNLIKELY(shard->stats->undo != NULL))
+        stats_undo_append(shard->stats, command, 0,
+                          (struct stats_undo_entry){.error = (uint8_t)(1 + index), .is_rejected = true});
 }
 
 void stats_record_failure(struct shard *shard, const struct command *command, struct bytes error) {
@@ -243,9 +242,9 @@ void stats_record_failure(struct shard *shard, const struct command *command, st
     shard->stats->commands[command->id].calls++;
     shard->stats->commands[command->id].failed++;
     shard->stats->calls++;
-    if (UNLIKELY(shard->stats->journal != NULL))
-        stats_journal_append(shard->stats, command, 0,
-                             (struct stats_journal_entry){.error = (uint8_t)(1 + index), .failed = 1});
+    if (UNLIKELY(shard->stats->undo != NULL))
+        stats_undo_append(shard->stats, command, 0,
+                          (struct stats_undo_entry){.error = (uint8_t)(1 + index), .failed = 1});
 }
 
 void stats_record_deferred(struct shard *shard, const struct request *r, struct buf *reply, uint64_t ticks) {

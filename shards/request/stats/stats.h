@@ -66,7 +66,7 @@ struct stats_client_scan {
 };
 
 /* The counter updates of one command, for stats_rollback. */
-struct stats_journal_entry {
+struct stats_undo_entry {
     uint16_t command;
     uint8_t error; /* 1 + index in stats.errors; 0: none */
     bool is_rejected : 1;
@@ -75,18 +75,18 @@ struct stats_journal_entry {
     uint32_t ticks;  /* saturates; longer durations are not fully rolled back */
 };
 
-struct stats_journal DYNARRAY(struct stats_journal_entry);
+struct stats_undo DYNARRAY(struct stats_undo_entry);
 
 /* A shard's counters. Only this module updates them. */
 struct stats {
     struct error_stats *errors; /* error_count entries, in order of appearance */
     unsigned error_count;
-    bool is_timing;                /* latency-tracking is on */
-    uint64_t slow_ticks;           /* the lower of the slow log and latency monitor thresholds */
-    uint64_t inspect_ticks;        /* duration from which a command is slow or tracked; 0 during HOTKEYS */
-    uint64_t calls;                /* calls of all commands */
-    struct stats_journal *journal; /* if set, receives an entry per command */
-    uint64_t net_in_before;        /* the *_before fields are the counters of shard->host at the last reset */
+    bool is_timing;          /* latency-tracking is on */
+    uint64_t slow_ticks;     /* the lower of the slow log and latency monitor thresholds */
+    uint64_t inspect_ticks;  /* duration from which a command is slow or tracked; 0 during HOTKEYS */
+    uint64_t calls;          /* calls of all commands */
+    struct stats_undo *undo; /* if set, receives an entry per command */
+    uint64_t net_in_before;  /* the *_before fields are the counters of shard->host at the last reset */
     uint64_t net_out_before;
     uint64_t reads_before;
     uint64_t writes_before;
@@ -148,9 +148,9 @@ uint64_t stats_command_bytes(int argc, const struct bytes *argv);
 /* Records a command rejected before execution. `command` is NULL if its name is unknown. */
 void stats_record_rejected(struct shard *shard, const struct command *command, struct bytes error);
 
-/* Undoes the calls, errors and durations in `journal`, and drops their log entries. Latency events stay, because the
+/* Undoes the calls, errors and durations in `undo`, and drops their log entries. Latency events stay, because the
  * shard was really delayed. */
-void stats_rollback(struct shard *shard, const struct stats_journal *journal);
+void stats_rollback(struct shard *shard, const struct stats_undo *undo);
 
 /* Records a call that failed outside a command handler, for example in the router. */
 void stats_record_failure(struct shard *shard, const struct command *command, struct bytes error);

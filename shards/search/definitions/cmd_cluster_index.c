@@ -246,12 +246,12 @@ void cmd_cluster_indexcheck(struct exec *x) {
     serve(x, serve_check);
 }
 
-/* The first installment needs the exact state, which rules out a newer index with the same schema. Later ones find the
+/* The first write step needs the exact state, which rules out a newer index with the same schema. Later ones find the
  * index by its ID, so other indexes may change meanwhile. */
 static bool serve_purge(struct exec *x, const struct definitions_terms *terms, struct buf *why) {
     const struct shard *shard = x->host;
-    const struct exec_installment *installment = x->engine->ops.search->find_installment(x->host);
-    bool has_begun = installment != NULL && installment->subject != 0;
+    const struct exec_write_step *write_step = x->engine->ops.search->find_write_step(x->host);
+    bool has_begun = write_step != NULL && write_step->subject != 0;
     bool is_awaited = !atomic_load(&shard->current->to.conn->is_abandoned); /* I5 */
     struct search_define how = {.step = SEARCH_DEFINE_PURGE,
                                 .is_expiry = (terms->flags & DEFINITIONS_IS_EXPIRY) != 0};

@@ -76,18 +76,18 @@ void cmd_ft_explaincli(struct exec *x) {
     explain(x, reply_lines);
 }
 
-/* CLUSTER QUERY inquiry command [argument ...]
+/* CLUSTER QUERY subquery command [argument ...]
  *
  * The handler of a query only names its kind to search_run.h, which then unpacks the arguments. */
-void cmd_search_inquiry(struct exec *x) {
+void cmd_search_subquery(struct exec *x) {
     const struct shard *shard = x->host;
-    const struct command *query = command_find_name(x->argv[SEARCH_INQUIRY_ARGS]);
+    const struct command *query = command_find_name(x->argv[SEARCH_SUBQUERY_ARGS]);
     if (shard->slots == NULL || x->conn == NULL || !x->conn->is_internal)
         resp_errorf(x->out, "ERR CLUSTER QUERY is only allowed for other nodes of a cluster");
     else if (query == NULL || !command_has(query, TRAIT_FINDS_KEYS) ||
              !command_has(query, TRAIT_QUERIES_SHARDS) ||
-             !command_arity_ok(query, x->argc - SEARCH_INQUIRY_ARGS))
-        resp_error(x->out, BYTES_LIT(SEARCH_ERROR_INQUIRY));
+             !command_arity_ok(query, x->argc - SEARCH_SUBQUERY_ARGS))
+        resp_error(x->out, BYTES_LIT(SEARCH_ERROR_SUBQUERY));
     else
         x->engine->handlers[query->id](x);
 }

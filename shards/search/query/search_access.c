@@ -12,10 +12,10 @@
 #define NO_USER BYTES_LIT("internal connection")
 
 struct acl_version search_access_version(const struct shard *shard, const struct request *request,
-                                         const struct search_inquiry *inquiry) {
-    if (inquiry == NULL)
+                                         const struct search_subquery *subquery) {
+    if (subquery == NULL)
         return acl_enforce_version(shard, request);
-    const struct acl_user *user = acl_users_find(shard->host.users, inquiry->user);
+    const struct acl_user *user = acl_users_find(shard->host.users, subquery->user);
     struct request as_user = {.user = user != NULL ? user->id : 0};
     return user != NULL ? acl_enforce_version(shard, &as_user) : (struct acl_version){0};
 }
@@ -33,12 +33,12 @@ static bool add_patterns(struct search_access *access, struct bytes list, struct
 }
 
 static bool check_asked_user(struct shard *shard, const struct request *request,
-                             const struct search_inquiry *inquiry, struct buf *why) {
-    const struct acl_user *user = acl_users_find(shard->host.users, inquiry->user);
+                             const struct search_subquery *subquery, struct buf *why) {
+    const struct acl_user *user = acl_users_find(shard->host.users, subquery->user);
     if (user == NULL || !user->is_on)
         return search_fail(
             why, "NOPERM User %.*s is missing or off on another node; a query needs it on every primary",
-            SEARCH_SHOWN(inquiry->user));
+            SEARCH_SHOWN(subquery->user));
     struct request as_user = {.user = user->id, .to = request->to};
     struct acl_request command = {ACL_CONTEXT_TOPLEVEL, request->command, request->argc, request->argv,
                                   request->db};
@@ -46,10 +46,10 @@ static bool check_asked_user(struct shard *shard, const struct request *request,
 }
 
 bool search_access_init(struct search_access *access, struct shard *shard, const struct request *request,
-                        const struct search_inquiry *inquiry, struct buf *why) {
-    access->version = search_access_version(shard, request, inquiry);
-    if (inquiry != NULL && !bytes_equal(inquiry->user, NO_USER) &&
-        !check_asked_user(shard, request, inquiry, why))
+                        const struct search_subquery *subquery, struct buf *why) {
+    access->version = search_access_version(shard, request, subquery);
+    if (subquery != NULL && !bytes_equal(subquery->user, NO_USER) &&
+        !check_asked_user(shard, request, subquery, why))
         return false;
     if (access->version.id == 0)
         return true;
@@ -61,7 +61,7 @@ bool search_access_init(struct search_access *access, struct shard *shard, const
     struct acl_call call = {request->command, request->argc, request->argv, request->db,
                             shard->engine.db_count};
     acl_list_readable(user, &call, &access->own);
-    struct bytes own = buf_bytes(&access->own), wanted = inquiry != NULL ? inquiry->patterns : own;
+    struct bytes own = buf_bytes(&access->own), wanted = subquery != NULL ? subquery->patterns : own;
     if (!bytes_equal(own, wanted))
         must(add_patterns(access, own, &access->permitted));
     return add_patterns(access, wanted, &access->wanted) ||

@@ -1,9 +1,9 @@
 /* search_access.h: the keys that the user of a query may read.
  *
  * Shards get a new table of users at different times, so a query carries copies of the key patterns that restrict it.
- * On a node that another one has asked, two sets of rules apply: those of the origin, and those of this node's user
- * with the same name. The origin's rules decide which keys the result covers. If this node's rules deny one of those,
- * the query fails. The coordinator creates and frees the structure, and any shard may read it. */
+ * On a node that another one has asked, two sets of rules apply: those of the initiator, and those of this node's user
+ * with the same name. The initiator's rules decide which keys the result covers. If this node's rules deny one of
+ * those, the query fails. The coordinator creates and frees the structure, and any shard may read it. */
 #pragma once
 
 #include "shards/execute/acl/acl_enforce.h"
@@ -13,22 +13,22 @@ struct search_access {
     struct acl_version version; /* of this node's user */
     struct buf own;             /* acl_list_readable for that user */
     /* Lists of patterns, as from acl_list_readable. One whose `ptr` is NULL allows all keys. */
-    struct bytes wanted;    /* the origin's */
+    struct bytes wanted;    /* the initiator's */
     struct bytes permitted; /* this node's, if they differ */
     size_t pattern_count;   /* in both lists */
 };
 
-/* Copies the rules into a zeroed or freed structure, which borrows the inquiry's patterns. `inquiry` is NULL on the
- * origin. Fails with false if the user is missing, or may not run a command that another node has sent. */
+/* Copies the rules into a zeroed or freed structure, which borrows the subquery's patterns. `subquery` is NULL on the
+ * initiator. Fails with false if the user is missing, or may not run a command that another node has sent. */
 bool search_access_init(struct search_access *access, struct shard *shard, const struct request *request,
-                        const struct search_inquiry *inquiry, struct buf *why);
+                        const struct search_subquery *subquery, struct buf *why);
 void search_access_deinit(struct search_access *access);
 
 /* The version that the query's user has now. */
 struct acl_version search_access_version(const struct shard *shard, const struct request *request,
-                                         const struct search_inquiry *inquiry);
+                                         const struct search_subquery *subquery);
 
-/* On the origin: appends search_inquiry.user. */
+/* On the initiator: appends search_subquery.user. */
 void search_access_put_user(const struct search_access *access, const struct shard *shard, struct buf *name);
 
 /* True if the result must cover the key. */

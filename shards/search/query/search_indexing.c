@@ -7,7 +7,7 @@
  *
  * Shard 0 of a primary decides that a TEMPORARY index has expired, because every query runs there too. It sends
  * FT.DROPINDEX through an internal connection, so that the drop is ordered, logged and replicated like a client's. If
- * the gate closes between two installments of the drop (route_write_steps.h), it ends, and a later tick sends it
+ * the gate closes between two write steps of the drop (route_write_steps.h), it ends, and a later tick sends it
  * again. In a cluster with several primaries, shards/search/definitions drops the index instead. */
 #include "shards/search/query/search_indexing.h"
 
@@ -186,10 +186,10 @@ static enum search_sharing sharing(void *shard) {
     return find_sharing(shard);
 }
 
-static const struct exec_installment *find_installment(void *ctx) {
+static const struct exec_write_step *find_write_step(void *ctx) {
     const struct request *r = ((const struct shard *)ctx)->current; /* NULL while the AOF is loaded */
     const struct fanout *fanout = r != NULL ? r->to.fanout : NULL;
-    return fanout != NULL && fanout->repeat != NULL ? &fanout->installment : NULL;
+    return fanout != NULL && fanout->repeat != NULL ? &fanout->write_step : NULL;
 }
 
 struct slice_call {
@@ -417,7 +417,7 @@ static void drop_expired(struct shard *shard) {
         struct search_definition *d = search_definitions_take_turn(&shard->engine);
         if (!search_indexing_has_expired(shard, d) || !is_idle || !may_drop(shard))
             continue;
-        bool keeps_keys = d->is_expiring && d->is_db_replaced; /* as in a later installment */
+        bool keeps_keys = d->is_expiring && d->is_db_replaced; /* as in a later write step */
         count++;
         if (is_shared)
             shard->server->hooks->expire_index(shard, search_catalog_id(d->handle));
@@ -476,7 +476,7 @@ void search_indexing_init(struct shard *shard) {
         .user_name = user_name,
         .agree = agree,
         .sharing = sharing,
-        .find_installment = find_installment,
+        .find_write_step = find_write_step,
         .run_slice = run_slice,
         .hold_writer = hold_writer,
         .release_writers = release_writers,

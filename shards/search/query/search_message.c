@@ -1,4 +1,4 @@
-/* search_message.c: packs and parses inquiries and answers. A range of slots is a u32, with the first slot in its
+/* search_message.c: packs and parses subqueries and responses. A range of slots is a u32, with the first slot in its
  * low half and the last in its high half. */
 #include "shards/search/query/search_message.h"
 
@@ -7,7 +7,7 @@
 /* Raise it with any change to these messages, or to what rows, statistics and data types export. */
 enum { FORMAT_VERSION = 2 };
 
-/* An answer without referrals lists no keys. This text in their place means is_flushed; version 0.2.0 ignores it. */
+/* A response without redirects lists no keys. This text in their place means is_flushed; version 0.2.0 ignores it. */
 #define FLUSHED_MARK BYTES_LIT("flushed")
 
 enum { DIALECT_MAX = 4 };
@@ -34,48 +34,48 @@ static struct bytes take_ranges(struct pack_reader *reader) {
     return text;
 }
 
-void search_message_put_referral(struct buf *out, const struct search_referral *referral) {
-    pack_put_text(out, referral->node_id);
-    pack_put_text(out, referral->ranges);
-    pack_put_u8(out, referral->is_asking);
+void search_message_put_redirect(struct buf *out, const struct search_redirect *redirect) {
+    pack_put_text(out, redirect->node_id);
+    pack_put_text(out, redirect->ranges);
+    pack_put_u8(out, redirect->is_asking);
 }
 
-bool search_message_take_referral(struct pack_reader *reader, struct search_referral *referral_out) {
-    *referral_out = (struct search_referral){0};
+bool search_message_take_redirect(struct pack_reader *reader, struct search_redirect *redirect_out) {
+    *redirect_out = (struct search_redirect){0};
     if (reader->rest.len == 0)
         return false;
-    referral_out->node_id = pack_take_text(reader);
-    referral_out->ranges = take_ranges(reader);
-    referral_out->is_asking = pack_take_u8(reader) != 0;
-    return pack_require(reader, referral_out->node_id.len == CLUSTER_VIEW_ID_CHARS);
+    redirect_out->node_id = pack_take_text(reader);
+    redirect_out->ranges = take_ranges(reader);
+    redirect_out->is_asking = pack_take_u8(reader) != 0;
+    return pack_require(reader, redirect_out->node_id.len == CLUSTER_VIEW_ID_CHARS);
 }
 
-void search_message_put_inquiry(struct buf *out, const struct search_inquiry *inquiry) {
+void search_message_put_subquery(struct buf *out, const struct search_subquery *subquery) {
     pack_put_u8(out, FORMAT_VERSION);
-    pack_put_text(out, inquiry->assignment.ranges);
-    pack_put_u8(out, inquiry->assignment.is_asking);
-    pack_put_text(out, inquiry->assignment.skipped);
-    pack_put_text(out, inquiry->user);
-    pack_put_text(out, inquiry->patterns);
-    pack_put_u64(out, inquiry->limits.search_rows_max);
-    pack_put_u64(out, inquiry->limits.aggregate_rows_max);
-    pack_put_u64(out, inquiry->limits.bytes_max);
-    pack_put_u64(out, (uint64_t)inquiry->limits.timeout_ms);
-    pack_put_u8(out, (uint8_t)inquiry->limits.default_dialect);
-    pack_put_u8(out, (uint8_t)inquiry->limits.default_scorer);
-    pack_put_u64(out, inquiry->limits.affix_bytes_min);
-    pack_put_text(out, inquiry->statistics);
+    pack_put_text(out, subquery->assignment.ranges);
+    pack_put_u8(out, subquery->assignment.is_asking);
+    pack_put_text(out, subquery->assignment.skipped);
+    pack_put_text(out, subquery->user);
+    pack_put_text(out, subquery->patterns);
+    pack_put_u64(out, subquery->limits.search_rows_max);
+    pack_put_u64(out, subquery->limits.aggregate_rows_max);
+    pack_put_u64(out, subquery->limits.bytes_max);
+    pack_put_u64(out, (uint64_t)subquery->limits.timeout_ms);
+    pack_put_u8(out, (uint8_t)subquery->limits.default_dialect);
+    pack_put_u8(out, (uint8_t)subquery->limits.default_scorer);
+    pack_put_u64(out, subquery->limits.affix_bytes_min);
+    pack_put_text(out, subquery->statistics);
 }
 
-bool search_message_parse_inquiry(struct bytes message, struct search_inquiry *inquiry_out) {
+bool search_message_parse_subquery(struct bytes message, struct search_subquery *subquery_out) {
     struct pack_reader reader = {.rest = message};
-    struct search_limits *limits = &inquiry_out->limits;
+    struct search_limits *limits = &subquery_out->limits;
     pack_require(&reader, pack_take_u8(&reader) == FORMAT_VERSION);
-    inquiry_out->assignment.ranges = take_ranges(&reader);
-    inquiry_out->assignment.is_asking = pack_take_u8(&reader) != 0;
-    inquiry_out->assignment.skipped = pack_take_text(&reader);
-    inquiry_out->user = pack_take_text(&reader);
-    inquiry_out->patterns = pack_take_text(&reader);
+    subquery_out->assignment.ranges = take_ranges(&reader);
+    subquery_out->assignment.is_asking = pack_take_u8(&reader) != 0;
+    subquery_out->assignment.skipped = pack_take_text(&reader);
+    subquery_out->user = pack_take_text(&reader);
+    subquery_out->patterns = pack_take_text(&reader);
     limits->search_rows_max = pack_take_u64(&reader);
     limits->aggregate_rows_max = pack_take_u64(&reader);
     limits->bytes_max = pack_take_u64(&reader);
@@ -83,43 +83,46 @@ bool search_message_parse_inquiry(struct bytes message, struct search_inquiry *i
     limits->default_dialect = pack_take_u8(&reader);
     limits->default_scorer = pack_take_u8(&reader);
     limits->affix_bytes_min = pack_take_u64(&reader);
-    inquiry_out->statistics = pack_take_text(&reader);
+    subquery_out->statistics = pack_take_text(&reader);
     return pack_require(&reader, reader.rest.len == 0 && limits->default_dialect - 1 < DIALECT_MAX &&
                                      search_scorer_at(limits->default_scorer) != NULL);
 }
 
-void search_message_put_answer(struct buf *out, const struct search_answer *answer) {
-    pack_put_u64(out, answer->fingerprint);
-    pack_put_u64(out, (uint64_t)answer->spent_ns);
-    pack_put_text(out, answer->referrals);
-    pack_put_text(out, answer->is_flushed && answer->referrals.len == 0 ? FLUSHED_MARK : answer->listed);
-    pack_put_u8(out, answer->is_statistics);
-    buf_put_bytes(out, answer->result);
+void search_message_put_response(struct buf *out, const struct search_response *response) {
+    pack_put_u64(out, response->fingerprint);
+    pack_put_u64(out, (uint64_t)response->spent_ns);
+    pack_put_text(out, response->redirects);
+    pack_put_text(out,
+                  response->is_flushed && response->redirects.len == 0 ? FLUSHED_MARK : response->listed);
+    pack_put_u8(out, response->is_statistics);
+    buf_put_bytes(out, response->result);
 }
 
-static bool are_referrals_within(struct bytes referrals, struct bytes asked) {
+static bool are_redirects_within(struct bytes redirects, struct bytes asked) {
     struct slot_set left = {0};
-    struct pack_reader reader = {.rest = referrals}, ranges = {.rest = asked};
+    struct pack_reader reader = {.rest = redirects}, ranges = {.rest = asked};
     unsigned first, last;
     while (search_message_take_range(&ranges, &first, &last))
         slot_set_add_range(&left, first, last);
-    for (struct search_referral referral; search_message_take_referral(&reader, &referral);)
-        for (ranges.rest = referral.ranges; search_message_take_range(&ranges, &first, &last);)
+    for (struct search_redirect redirect; search_message_take_redirect(&reader, &redirect);)
+        for (ranges.rest = redirect.ranges; search_message_take_range(&ranges, &first, &last);)
             for (unsigned slot = first; slot <= last && pack_require(&reader, slot_set_has(&left, slot));
                  slot++)
                 slot_set_remove(&left, slot);
     return !reader.has_failed;
 }
 
-bool search_message_parse_answer(struct bytes message, struct bytes asked, struct search_answer *answer_out) {
+bool search_message_parse_response(struct bytes message, struct bytes asked,
+                                   struct search_response *response_out) {
     struct pack_reader reader = {.rest = message};
-    answer_out->fingerprint = pack_take_u64(&reader);
-    answer_out->spent_ns = (int64_t)pack_take_up_to(&reader, INT64_MAX / 2);
-    answer_out->referrals = pack_take_text(&reader);
-    answer_out->listed = pack_take_text(&reader);
-    answer_out->is_statistics = pack_take_u8(&reader) != 0;
-    answer_out->is_flushed = answer_out->referrals.len == 0 && bytes_equal(answer_out->listed, FLUSHED_MARK);
-    answer_out->result = reader.rest;
+    response_out->fingerprint = pack_take_u64(&reader);
+    response_out->spent_ns = (int64_t)pack_take_up_to(&reader, INT64_MAX / 2);
+    response_out->redirects = pack_take_text(&reader);
+    response_out->listed = pack_take_text(&reader);
+    response_out->is_statistics = pack_take_u8(&reader) != 0;
+    response_out->is_flushed =
+        response_out->redirects.len == 0 && bytes_equal(response_out->listed, FLUSHED_MARK);
+    response_out->result = reader.rest;
     return !reader.has_failed &&
-           (answer_out->referrals.len == 0 || are_referrals_within(answer_out->referrals, asked));
+           (response_out->redirects.len == 0 || are_redirects_within(response_out->redirects, asked));
 }

@@ -117,7 +117,7 @@ static enum step_result end_with(struct search_owner *owner, enum search_outcome
     return STEP_ENDED;
 }
 
-/* True if the user may read the key on the origin, and no other node has counted it. */
+/* True if the user may read the key on the initiator, and no other node has counted it. */
 static bool is_key_wanted(const struct search_owner *owner, struct bytes key) {
     return search_access_wants_key(&owner->input->access, key) &&
            (owner->scope == NULL || !search_scope_part_skips(owner->shard, owner->scope, key));
@@ -220,7 +220,7 @@ static enum step_result match(struct shard *shard, struct search_owner *owner) {
         return STEP_WORKED;
     if (progress == SEARCH_NEEDS_STATISTICS) {
         owner->outcome = SEARCH_OUTCOME_STATISTICS;
-        if (owner->input->statistics != NULL) /* an earlier round has summed them */
+        if (owner->input->statistics != NULL) /* an earlier phase has summed them */
             return STEP_WORKED;
         owner->statistics = search_match_statistics(search_part_match(owner->part));
         return owner->input->is_partial ? end_with(owner, SEARCH_OUTCOME_ROWS) : STEP_ENDED;
@@ -287,7 +287,7 @@ static enum step_result step_scope(struct shard *shard, struct search_owner *own
     enum search_progress progress =
         search_scope_part_prepare(shard, scope, owner->scope, wanted, BUDGET_FIXED(testing_allowance(owner)));
     if (progress == SEARCH_FAILED)
-        BUF_PUT_LIT(&owner->why, SEARCH_ERROR_INQUIRY);
+        BUF_PUT_LIT(&owner->why, SEARCH_ERROR_SUBQUERY);
     else if (owner->scope->listed.len > SEARCH_LISTED_BYTES_MAX)
         BUF_PUT_LIT(&owner->why, SEARCH_ERROR_LISTED);
     else if (progress == SEARCH_DONE)
@@ -342,7 +342,7 @@ static void find_index(struct shard *shard, struct search_owner *owner) {
     const struct search_input *input = owner->input;
     owner->handle =
         search_catalog_find(&shard->engine, input->request->db, input->request->argv[1], &owner->why);
-    if (owner->handle == NULL && input->inquiry != NULL) {
+    if (owner->handle == NULL && input->subquery != NULL) {
         owner->why.len = 0;
         BUF_PUT_LIT(&owner->why, SEARCH_ERROR_DEFINITION);
     }

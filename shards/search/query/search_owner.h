@@ -22,13 +22,13 @@ struct search_input {
     void *query; /* what ops->begin has given for this attempt, or NULL */
     enum search_command command;
     struct search_limits limits;
-    const struct search_inquiry *inquiry; /* NULL unless another node has asked this one */
+    const struct search_subquery *subquery; /* NULL unless another node has asked this one */
     struct search_access access;
     struct search_scope *scope; /* NULL outside cluster mode */
-    /* Other nodes take part. A task then ends with its statistics, and the next round begins with their sum. */
+    /* Other nodes take part. A task then ends with its statistics, and the next phase begins with their sum. */
     bool is_partial;
-    struct search_statistics *statistics; /* the sum over all shards, for the second pass or round */
-    struct buf exported_statistics;       /* on the origin: the same for the other nodes */
+    struct search_statistics *statistics; /* the sum over all shards, for the second pass or phase */
+    struct buf exported_statistics;       /* on the initiator: the same for the other nodes */
     int64_t begun_ns;
     int64_t wait_ns; /* how long after begun_ns the query may wait for existing keys to be indexed */
     bool is_nested;  /* in EXEC or a script */

@@ -20,10 +20,10 @@
  * Queries take turns (report_queue.h), because even a small one takes memory on every shard. A query gives up its place
  * when its passes end or a task proves to be long, so one that runs for seconds or waits for other nodes delays none.
  *
- * In a cluster, the node that has the client is the query's *origin*. Its scope (search_scope.h) refers most slots to
- * other nodes, which a round (search_phase.h) asks while the passes run. Each of them runs this same code for CLUSTER
- * QUERY, but its reply is an answer (search_message.h) with what its shards have found. The origin merges the answers
- * like the rows of further shards. With scores, each of the two passes is a round of its own.
+ * In a cluster, the node that has the client is the query's *initiator*. Its scope (search_scope.h) redirects most
+ * slots to other nodes, which a phase (search_phase.h) asks while the passes run. Each of them runs this same code for
+ * CLUSTER QUERY, but returns a response (search_message.h) with what its shards have found. The initiator merges
+ * the responses like the rows of further shards. With scores, each of the two passes is a phase of its own.
  *
  *   I1  During a pass, each shard uses its own element of `owners`. Between passes, everything belongs to the
  *       coordinator.
@@ -53,7 +53,7 @@ enum {
     RESTART_DELAY_MS_MAX = 100, /* before other nodes are asked again */
     SHORT_TASKS_MAX = 8192,     /* of all queries with a place in a report queue; each takes about 27 kB */
     REPLY_FIRST_BYTES = 2048,
-    ANSWER_BLOB_BYTES = 256 << 10,
+    RESPONSE_BLOB_BYTES = 256 << 10,
 };
 
 #define ERROR_CHANGING "TRYAGAIN The index or the user keeps changing during the query"
@@ -66,8 +66,8 @@ struct run_owner {
 /* The state of a query that another node has sent. */
 struct run_asked {
     struct request request; /* the command within CLUSTER QUERY */
-    struct search_inquiry inquiry;
-    struct buf answer; /* moves into blobs as it grows, so that no step copies all of it */
+    struct search_subquery subquery;
+    struct buf response; /* moves into blobs as it grows, so that no step copies all of it */
 };
 
 /* What follows when the coordinator has done what it can. */
@@ -87,10 +87,10 @@ struct search_run {
     atomic_bool is_long;         /* a shard has sent long_message */
     struct message long_message;
 
-    struct run_asked *asked;              /* NULL on the origin */
-    struct search_round *round;           /* on the origin; NULL while no other node is needed */
-    struct search_statistics *statistics; /* with input.is_partial: this node's own, from the first round */
-    uint64_t fingerprint;                 /* of the index that the origin's input.statistics belong to */
+    struct run_asked *asked;              /* NULL on the initiator */
+    struct search_phase *phase;           /* on the initiator; NULL while no other node is needed */
+    struct search_statistics *statistics; /* with input.is_partial: this node's own, from the first phase */
+    uint64_t fingerprint;                 /* of the index that the initiator's input.statistics belong to */
 
     struct task export_task; /* fills input.exported_statistics */
 
@@ -268,34 +268,34 @@ static void run_parse(struct shard *shard, struct search_run *run) {
     buf_deinit(&error);
 }
 
-/* Divides the slots of the scope. The origin asks other nodes at once about the slots that it does not serve. */
+/* Divides the slots of the scope. The initiator asks other nodes at once about the slots that it does not serve. */
 static void run_divide_slots(struct shard *shard, struct search_run *run) {
     struct search_scope *scope = run->input.scope;
     if (!search_scope_decide(shard, scope, &run->why) || run->asked != NULL ||
-        (scope->referrals.len == 0 && scope->open_referrals.len == 0 && !run->input.is_partial))
+        (scope->redirects.len == 0 && scope->open_redirects.len == 0 && !run->input.is_partial))
         return;
     if (run->input.is_nested) {
         BUF_PUT_LIT(&run->why, "ERR This query needs other nodes of the cluster, so it cannot run in a "
                                "transaction or script; send it on its own");
         return;
     }
-    if (run->round == NULL) {
-        run->round = search_round_new(shard, &run->input);
-        run->round->delay_ms =
+    if (run->phase == NULL) {
+        run->phase = search_phase_new(shard, &run->input);
+        run->phase->delay_ms =
             run->input.is_partial ? 0 : MIN_OF(run->restart_count, (unsigned)RESTART_DELAY_MS_MAX);
     }
     run->input.is_partial = true;
-    search_round_follow(shard, run->round, buf_bytes(&scope->referrals), BYTES_NONE);
-    scope->referrals.len = 0;
+    search_phase_follow(shard, run->phase, buf_bytes(&scope->redirects), BYTES_NONE);
+    scope->redirects.len = 0;
 }
 
-/* Prepares an *attempt*: the passes of this node's shards in one round. Like the functions below, it returns RUN_REPLY
+/* Prepares an *attempt*: the passes of this node's shards in one phase. Like the functions below, it returns RUN_REPLY
  * with the error in run->why if the query has failed. */
 static enum run_next attempt_begin(struct shard *shard, struct search_run *run) {
     if (run->input.ops != NULL)
         run_parse(shard, run);
     if (run->input.scope == NULL && shard->slots != NULL)
-        run->input.scope = search_scope_new(run->asked != NULL ? &run->asked->inquiry.assignment : NULL);
+        run->input.scope = search_scope_new(run->asked != NULL ? &run->asked->subquery.assignment : NULL);
     if (run->input.scope != NULL && run->why.len == 0)
         run_divide_slots(shard, run);
     return run->why.len == 0 ? RUN_PASS : RUN_REPLY;
@@ -319,13 +319,13 @@ static void attempt_reset(const struct shard *shard, struct search_run *run) {
 }
 
 static enum run_next run_begin(struct shard *shard, struct search_run *run) {
-    const struct search_inquiry *inquiry = run->input.inquiry;
-    bool is_ok = search_access_init(&run->input.access, shard, run->input.request, inquiry, &run->why);
+    const struct search_subquery *subquery = run->input.subquery;
+    bool is_ok = search_access_init(&run->input.access, shard, run->input.request, subquery, &run->why);
     run->result.user = run->input.access.version;
-    run->input.is_partial = inquiry != NULL;
-    if (is_ok && inquiry != NULL && inquiry->statistics.len != 0) {
-        run->input.statistics = search_statistics_import(inquiry->statistics);
-        is_ok = run->input.statistics != NULL || search_fail(&run->why, SEARCH_ERROR_INQUIRY);
+    run->input.is_partial = subquery != NULL;
+    if (is_ok && subquery != NULL && subquery->statistics.len != 0) {
+        run->input.statistics = search_statistics_import(subquery->statistics);
+        is_ok = run->input.statistics != NULL || search_fail(&run->why, SEARCH_ERROR_SUBQUERY);
     }
     return is_ok ? attempt_begin(shard, run) : RUN_REPLY;
 }
@@ -336,23 +336,23 @@ static void run_drop_scope(const struct shard *shard, struct search_run *run) {
     run->input.scope = NULL;
 }
 
-static void run_drop_round(const struct shard *shard, struct search_run *run) {
-    if (run->round != NULL)
-        search_round_free(shard, run->round);
-    run->round = NULL;
+static void run_drop_phase(const struct shard *shard, struct search_run *run) {
+    if (run->phase != NULL)
+        search_phase_free(shard, run->phase);
+    run->phase = NULL;
 }
 
 /* Frees all that the query has made, except for the reply. */
 static void run_reset(const struct shard *shard, struct search_run *run) {
     attempt_reset(shard, run);
     run_drop_scope(shard, run);
-    run_drop_round(shard, run);
+    run_drop_phase(shard, run);
     search_access_deinit(&run->input.access);
     drop_statistics(&run->input.statistics);
     drop_statistics(&run->statistics);
     buf_deinit(&run->input.exported_statistics);
     if (run->asked != NULL)
-        buf_deinit(&run->asked->answer);
+        buf_deinit(&run->asked->response);
     if (run->result.rows != NULL)
         search_rows_free(run->result.rows);
     run->result.rows = NULL;
@@ -399,10 +399,10 @@ static enum run_next attempt_restart(struct shard *shard, struct search_run *run
     return may_restart ? attempt_begin(shard, run) : RUN_REPLY;
 }
 
-/* ---- after a round ---- */
+/* ---- after a phase ---- */
 
-/* task.step. It exports the rest of long statistics, and then begins the second round. */
-static bool round_export_steps(struct shard *shard, struct task *task, struct budget *budget) {
+/* task.step. It exports the rest of long statistics, and then begins the second phase. */
+static bool phase_export_steps(struct shard *shard, struct task *task, struct budget *budget) {
     struct search_run *run = CONTAINER_OF(task, struct search_run, export_task);
     while (!search_statistics_export_step(run->input.statistics, &run->input.exported_statistics))
         if (!budget_spend(budget, BUDGET_ALLOWANCE))
@@ -412,60 +412,60 @@ static bool round_export_steps(struct shard *shard, struct task *task, struct bu
     return false;
 }
 
-/* Begins the second round, with the statistics of all nodes. */
-static enum run_next round_use_statistics(struct shard *shard, struct search_run *run) {
+/* Begins the second phase, with the statistics of all nodes. */
+static enum run_next phase_use_statistics(struct shard *shard, struct search_run *run) {
     search_sum_statistics(&run->input.statistics, &run->statistics);
-    search_sum_statistics(&run->input.statistics, &run->round->statistics);
+    search_sum_statistics(&run->input.statistics, &run->phase->statistics);
     run->fingerprint = run->owners[0].owner.fingerprint;
-    run_drop_round(shard, run);
+    run_drop_phase(shard, run);
     attempt_reset(shard, run);
     if (search_statistics_export_step(run->input.statistics, &run->input.exported_statistics))
         return attempt_begin(shard, run);
-    run->export_task = (struct task){.step = round_export_steps, .task_class = TASK_CLASS_QUERY};
+    run->export_task = (struct task){.step = phase_export_steps, .task_class = TASK_CLASS_QUERY};
     task_add(shard, &run->export_task);
     return RUN_WAIT;
 }
 
-/* Takes the other nodes' results, when both the round and the origin's own attempt have ended. */
-static enum run_next round_collect(struct shard *shard, struct search_run *run) {
-    struct search_round *round = run->round;
+/* Takes the other nodes' results, when both the phase and the initiator's own attempt have ended. */
+static enum run_next phase_collect(struct shard *shard, struct search_run *run) {
+    struct search_phase *phase = run->phase;
     if (run->input.statistics != NULL)
-        search_round_compare(round, run->fingerprint, false);
-    if (bytes_equal(buf_bytes(&round->why), BYTES_LIT(SEARCH_ERROR_DEFINITION))) {
+        search_phase_compare(phase, run->fingerprint, false);
+    if (bytes_equal(buf_bytes(&phase->why), BYTES_LIT(SEARCH_ERROR_DEFINITION))) {
         run_discard_time(run);
         return run_restart(shard, run, SEARCH_ERROR_DEFINITION);
     }
-    buf_put_bytes(&run->why, buf_bytes(&round->why));
+    buf_put_bytes(&run->why, buf_bytes(&phase->why));
     if (run->why.len == 0 && run->input.ops == NULL &&
-        !round->has_unflushed) /* the index is about to be dropped */
+        !phase->has_unflushed) /* the index is about to be dropped */
         search_fail(&run->why, SEARCH_ERROR_NO_INDEX, SEARCH_SHOWN(run->input.request->argv[1]));
     if (run->why.len == 0 && run->statistics != NULL)
-        return round_use_statistics(shard, run);
-    for (size_t i = 0; run->why.len == 0 && i < round->results.count; i++) {
+        return phase_use_statistics(shard, run);
+    for (size_t i = 0; run->why.len == 0 && i < phase->results.count; i++) {
         if (run->input.ops != NULL)
-            run->input.ops->add_exported(run->input.query, &round->results.items[i]);
+            run->input.ops->add_exported(run->input.query, &phase->results.items[i]);
         else
-            search_rows_add_exported(run->result.rows, &round->results.items[i]);
+            search_rows_add_exported(run->result.rows, &phase->results.items[i]);
     }
-    run->longest_ns = MAX_OF(round->longest_ns, run->longest_ns);
-    /* Rows count the memory of the results. For a data type, the round goes on counting it. */
+    run->longest_ns = MAX_OF(phase->longest_ns, run->longest_ns);
+    /* Rows count the memory of the results. For a data type, the phase goes on counting it. */
     if (run->input.ops == NULL)
-        run_drop_round(shard, run);
+        run_drop_phase(shard, run);
     return RUN_REPLY;
 }
 
-static void round_on_ended(struct shard *shard, void *ctx) {
+static void phase_on_ended(struct shard *shard, void *ctx) {
     struct search_run *run = ctx;
-    if (run->why.len != 0 || run_proceed(shard, run, run_exempt(shard, run, round_collect)))
+    if (run->why.len != 0 || run_proceed(shard, run, run_exempt(shard, run, phase_collect)))
         run_complete(shard, run);
 }
 
-/* Waits for the round. If the query has failed, so does the round (I4 of search_phase.c). */
-static enum run_next round_await(struct search_run *run) {
-    buf_put_bytes(&run->round->why, buf_bytes(&run->why));
-    run->round->timeout_ms = run->timeout_ms;
-    run->round->on_ended = round_on_ended;
-    run->round->ctx = run;
+/* Waits for the phase. If the query has failed, so does the phase (I4 of search_phase.c). */
+static enum run_next phase_await(struct search_run *run) {
+    buf_put_bytes(&run->phase->why, buf_bytes(&run->why));
+    run->phase->timeout_ms = run->timeout_ms;
+    run->phase->on_ended = phase_on_ended;
+    run->phase->ctx = run;
     return RUN_WAIT;
 }
 
@@ -486,28 +486,28 @@ static void run_take_rows(const struct shard *shard, struct search_run *run) {
     run->result.count = cursor.is_wanted ? cursor.count : UINT64_MAX;
 }
 
-/* Passes the remaining referrals on, with the keys that the shards have listed: into the answer, or to the round. */
+/* Passes the remaining redirects on, with the keys that the shards have listed: into the response, or to the phase. */
 static void attempt_report(struct shard *shard, struct search_run *run) {
     struct search_scope *scope = run->input.scope;
     struct buf listed = {0};
     for (unsigned i = 0; i < run->owner_count && listed.len <= SEARCH_LISTED_BYTES_MAX; i++)
         buf_put_bytes(&listed, buf_bytes(&run->owners[i].owner.scope->listed));
-    buf_put_bytes(&scope->referrals, buf_bytes(&scope->open_referrals));
-    struct search_answer answer = {.fingerprint = run->owners[0].owner.fingerprint,
-                                   .spent_ns = run->longest_ns,
-                                   .referrals = buf_bytes(&scope->referrals),
-                                   .listed = buf_bytes(&listed),
-                                   .is_statistics = run->statistics != NULL,
-                                   .is_flushed = run->owners[0].owner.is_flushed};
+    buf_put_bytes(&scope->redirects, buf_bytes(&scope->open_redirects));
+    struct search_response response = {.fingerprint = run->owners[0].owner.fingerprint,
+                                       .spent_ns = run->longest_ns,
+                                       .redirects = buf_bytes(&scope->redirects),
+                                       .listed = buf_bytes(&listed),
+                                       .is_statistics = run->statistics != NULL,
+                                       .is_flushed = run->owners[0].owner.is_flushed};
     if (listed.len > SEARCH_LISTED_BYTES_MAX) {
         BUF_PUT_LIT(&run->why, SEARCH_ERROR_LISTED);
     } else if (run->asked != NULL) {
-        (void)buf_room(&run->asked->answer, REPLY_FIRST_BYTES);
-        search_message_put_answer(&run->asked->answer, &answer);
+        (void)buf_room(&run->asked->response, REPLY_FIRST_BYTES);
+        search_message_put_response(&run->asked->response, &response);
     } else {
-        run->round->has_unflushed |= !answer.is_flushed && scope->ranges.len != 0;
-        search_round_compare(run->round, answer.fingerprint, answer.is_statistics);
-        search_round_follow(shard, run->round, answer.referrals, answer.listed);
+        run->phase->has_unflushed |= !response.is_flushed && scope->ranges.len != 0;
+        search_phase_compare(run->phase, response.fingerprint, response.is_statistics);
+        search_phase_follow(shard, run->phase, response.redirects, response.listed);
     }
     buf_deinit(&listed);
 }
@@ -524,14 +524,14 @@ static enum run_next attempt_end(struct shard *shard, struct search_run *run) {
     if (run->owners[0].owner.rows != NULL)
         run_take_rows(shard, run);
     run_drop_scope(shard, run);
-    if (run->round == NULL || run->why.len != 0)
+    if (run->phase == NULL || run->why.len != 0)
         return RUN_REPLY;
-    if (search_round_has_ended(run->round))
-        return round_collect(shard, run);
+    if (search_phase_has_ended(run->phase))
+        return phase_collect(shard, run);
     if (run->result.rows != NULL &&
         !search_check_memory(shard, &run->counted_bytes, search_rows_bytes(run->result.rows), &run->why))
         return RUN_REPLY;
-    return round_await(run);
+    return phase_await(run);
 }
 
 /* Takes the results of a pass. */
@@ -591,28 +591,28 @@ static bool reply_step_rows(struct shard *shard, struct search_run *run) {
     return search_rows_reply_step(rows, run->result.count, out, &budget) || resp_is_dropped(out);
 }
 
-/* Takes one step of the answer to another node. Returns true when the reply is complete or has failed. */
-static bool reply_step_answer(struct shard *shard, struct search_run *run) {
-    struct buf *answer = &run->asked->answer;
+/* Takes one step of the response to another node. Returns true when the reply is complete or has failed. */
+static bool reply_step_response(struct shard *shard, struct search_run *run) {
+    struct buf *response = &run->asked->response;
     struct budget budget = budget_fixed(shard->engine.allowance);
-    size_t bytes = buf_size(answer) + (run->result.rows != NULL ? search_rows_bytes(run->result.rows) : 0);
+    size_t bytes = buf_size(response) + (run->result.rows != NULL ? search_rows_bytes(run->result.rows) : 0);
     if (!search_check_time(shard, &run->input, run->longest_ns + run->spent_ns, run->timeout_ms, &run->why) ||
         !search_check_memory(shard, &run->counted_bytes, bytes, &run->why))
         return true;
     bool has_ended = true;
     if (run->input.ops != NULL)
-        has_ended = run->input.ops->step_export(run->input.query, answer, &budget);
+        has_ended = run->input.ops->step_export(run->input.query, response, &budget);
     else if (run->statistics != NULL)
-        has_ended = search_statistics_export_step(run->statistics, answer);
+        has_ended = search_statistics_export_step(run->statistics, response);
     else
-        has_ended = search_rows_export_step(run->result.rows, answer, &budget, &run->why) != SEARCH_PAUSED;
-    size_t plain_at = answer->refs != NULL ? answer->refs->items[answer->refs->count - 1].at + 1 : 0;
-    if (answer->len - plain_at >= ANSWER_BLOB_BYTES &&
+        has_ended = search_rows_export_step(run->result.rows, response, &budget, &run->why) != SEARCH_PAUSED;
+    size_t plain_at = response->refs != NULL ? response->refs->items[response->refs->count - 1].at + 1 : 0;
+    if (response->len - plain_at >= RESPONSE_BLOB_BYTES &&
         !run->is_in_handler) /* deferred_reply_now copies plain text */
-        buf_move_to_blob(answer, plain_at);
+        buf_move_to_blob(response, plain_at);
     if (has_ended && run->why.len == 0) {
-        buf_printf(&run->deferred->reply, "$%zu\r\n", buf_size(answer));
-        buf_put_span(&run->deferred->reply, buf_span_all(answer));
+        buf_printf(&run->deferred->reply, "$%zu\r\n", buf_size(response));
+        buf_put_span(&run->deferred->reply, buf_span_all(response));
         BUF_PUT_LIT(&run->deferred->reply, "\r\n");
     }
     return has_ended;
@@ -620,7 +620,7 @@ static bool reply_step_answer(struct shard *shard, struct search_run *run) {
 
 static bool reply_step(struct shard *shard, struct search_run *run) {
     if (run->asked != NULL)
-        return reply_step_answer(shard, run);
+        return reply_step_response(shard, run);
     return run->input.ops != NULL ? reply_step_keys(shard, run) : reply_step_rows(shard, run);
 }
 
@@ -678,9 +678,9 @@ static void reply_end(const struct shard *shard, struct search_run *run) {
 static bool run_proceed(struct shard *shard, struct search_run *run, enum run_next next) {
     while (next == RUN_PASS)
         next = pass_start(shard, run) ? run_exempt(shard, run, run_collect) : RUN_WAIT;
-    if (next == RUN_REPLY && run->round != NULL && !search_round_has_ended(run->round)) {
+    if (next == RUN_REPLY && run->phase != NULL && !search_phase_has_ended(run->phase)) {
         attempt_reset(shard, run);
-        next = round_await(run);
+        next = phase_await(run);
     }
     return next == RUN_REPLY && (run->why.len != 0 || reply_start(shard, run));
 }
@@ -694,7 +694,7 @@ static void run_free(const struct shard *shard, struct search_run *run) {
 /* Sends the deferred reply and frees the query, or starts the query again if its user has changed. */
 static void run_complete(struct shard *shard, struct search_run *run) {
     if (!acl_version_is_same(run->result.user,
-                             search_access_version(shard, run->input.request, run->input.inquiry)) &&
+                             search_access_version(shard, run->input.request, run->input.subquery)) &&
         run_restart(shard, run, ERROR_CHANGING) == RUN_PASS) { /* I3 */
         must(!pass_start(shard, run));
         return;
@@ -740,20 +740,20 @@ static void run_leave_handler(struct exec *x, struct search_run *run, bool has_e
     run_free(x->host, run);
 }
 
-/* Unpacks CLUSTER QUERY. The origin's settings decide what the query means, and the memory limits of both nodes
+/* Unpacks CLUSTER QUERY. The initiator's settings decide what the query means, and the memory limits of both nodes
  * apply. */
-static bool run_read_inquiry(struct search_run *run) {
+static bool run_read_subquery(struct search_run *run) {
     struct run_asked *asked = run->asked = mem_zalloc_uncounted(sizeof *asked);
     asked->request = *run->input.request;
-    asked->request.argv += SEARCH_INQUIRY_ARGS;
-    asked->request.argc -= SEARCH_INQUIRY_ARGS;
+    asked->request.argv += SEARCH_SUBQUERY_ARGS;
+    asked->request.argc -= SEARCH_SUBQUERY_ARGS;
     asked->request.command = command_find_name(asked->request.argv[0]);
-    if (!search_message_parse_inquiry(asked->request.argv[-1], &asked->inquiry))
-        return search_fail(&run->why, SEARCH_ERROR_INQUIRY);
-    uint64_t bytes_max = MIN_OF(run->input.limits.bytes_max, asked->inquiry.limits.bytes_max);
+    if (!search_message_parse_subquery(asked->request.argv[-1], &asked->subquery))
+        return search_fail(&run->why, SEARCH_ERROR_SUBQUERY);
+    uint64_t bytes_max = MIN_OF(run->input.limits.bytes_max, asked->subquery.limits.bytes_max);
     run->input.request = &asked->request;
-    run->input.inquiry = &asked->inquiry;
-    run->input.limits = asked->inquiry.limits;
+    run->input.subquery = &asked->subquery;
+    run->input.limits = asked->subquery.limits;
     run->input.limits.bytes_max = bytes_max;
     return true;
 }
@@ -773,7 +773,7 @@ static void run_start(struct exec *x, struct search_run *run) {
     };
     search_shared_set_limits(shard, &run->input.limits);
     /* CLUSTER QUERY is the only internal command that starts a query. */
-    bool is_valid = !(x->command->flags & CMD_INTERNAL) || run_read_inquiry(run);
+    bool is_valid = !(x->command->flags & CMD_INTERNAL) || run_read_subquery(run);
     run_leave_handler(x, run, !is_valid || run_proceed(shard, run, run_exempt(shard, run, run_begin)));
 }
 

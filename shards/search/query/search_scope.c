@@ -2,14 +2,14 @@
  *
  * Suppose MIGRATE is moving slot 7 from node A to node B. A still has the keys x and y, and B has z:
  *
- *   A is asked about 0-99     it lists x and y, counts them with the rest, and refers slot 7 to B
+ *   A is asked about 0-99     it lists x and y, counts them with the rest, and redirects slot 7 to B
  *   MIGRATE moves y to B
  *   B is asked about 7        it skips x and y, and counts z
  *
  * A lists its keys before it counts. Otherwise a client could delete a counted key and write it anew on B, where it
  * would count again. No key is missing from the list, because clients cannot add keys to a migrating slot.
  *
- *   I1  Each assigned slot is either in `ranges` or has been in `referrals` once.
+ *   I1  Each assigned slot is either in `ranges` or has been in `redirects` once.
  *   I2  All shards begin an attempt under the view that has divided the slots.
  *   I3  An attempt is valid only if no key has left a shard while it ran there. Such a key may or may not have been
  *       counted. Nor may an open slot have been closed, because its new keys would be missing from the list. Any other
@@ -40,8 +40,8 @@ struct search_scope *search_scope_new(const struct search_assignment *assignment
 void search_scope_free(const struct shard *shard, struct search_scope *scope) {
     if (scope->is_disturbed)
         slots_release_keys(shard->server);
-    buf_deinit(&scope->referrals);
-    buf_deinit(&scope->open_referrals);
+    buf_deinit(&scope->redirects);
+    buf_deinit(&scope->open_redirects);
     buf_deinit(&scope->ranges);
     mem_free(scope);
 }
@@ -54,13 +54,13 @@ void search_scope_note_disturbed(const struct shard *shard, struct search_scope 
 
 /* ---- dividing the slots ---- */
 
-/* The packed ranges that are referred to each node of the view. */
+/* The packed ranges that are redirected to each node of the view. */
 struct division {
     struct buf *moved, *open;
 };
 
 /* True if this node answers for a slot that has an owner. If not, *node_out is the node to ask instead. That is this
- * node again during a hand-over, when the successor may already have accepted writes. */
+ * node again during a handoff, when the successor may already have accepted writes. */
 static bool is_served(const struct shard *shard, const struct search_scope *scope, unsigned slot,
                       unsigned *node_out) {
     const struct cluster_view *view = slots_view(shard);
@@ -89,12 +89,12 @@ static void divide(const struct shard *shard, struct search_scope *scope, struct
     }
 }
 
-/* Takes `ranges`, and appends a referral unless they are empty. */
-static void put_referral(struct buf *out, const struct cluster_view_node *node, struct buf *ranges,
+/* Takes `ranges`, and appends a redirect unless they are empty. */
+static void put_redirect(struct buf *out, const struct cluster_view_node *node, struct buf *ranges,
                          bool is_asking) {
     if (ranges->len != 0)
-        search_message_put_referral(
-            out, &(struct search_referral){bytes_cstr(node->id), buf_bytes(ranges), is_asking});
+        search_message_put_redirect(
+            out, &(struct search_redirect){bytes_cstr(node->id), buf_bytes(ranges), is_asking});
     buf_deinit(ranges);
 }
 
@@ -104,7 +104,7 @@ bool search_scope_decide(const struct shard *shard, struct search_scope *scope, 
     struct division division = {lists, lists + view->node_count};
     struct pack_reader ranges = {.rest = buf_bytes(&assigned)};
     buf_init(&scope->ranges); /* I1 */
-    scope->open_referrals.len = 0;
+    scope->open_redirects.len = 0;
     if (scope->is_disturbed) /* this is not the first attempt */
         scope->served = scope->open = (struct slot_set){0};
     scope->view_sequence = shard->slots->sequence;
@@ -119,9 +119,9 @@ bool search_scope_decide(const struct shard *shard, struct search_scope *scope, 
         }
     }
     for (unsigned i = 0; i < view->node_count; i++) {
-        put_referral(&scope->referrals, &view->nodes[i], &division.moved[i],
+        put_redirect(&scope->redirects, &view->nodes[i], &division.moved[i],
                      scope->is_asking && i == CLUSTER_VIEW_MYSELF);
-        put_referral(&scope->open_referrals, &view->nodes[i], &division.open[i], true);
+        put_redirect(&scope->open_redirects, &view->nodes[i], &division.open[i], true);
     }
     buf_deinit(&assigned);
     mem_free(lists);
@@ -145,7 +145,7 @@ struct search_scope_part *search_scope_part_new(const struct shard *shard, const
     struct search_scope_part *part = mem_zalloc_uncounted(sizeof *part);
     part->slots = scope->is_disturbed || has_other_keys(shard, scope) ? &scope->served : NULL;
     part->departures = shard->slots->departures;
-    part->slot = scope->open_referrals.len != 0 ? slot_set_next(&scope->open, 0) : KEYHASH_SLOT_COUNT;
+    part->slot = scope->open_redirects.len != 0 ? slot_set_next(&scope->open, 0) : KEYHASH_SLOT_COUNT;
     part->unread.rest = scope->skipped;
     return part;
 }

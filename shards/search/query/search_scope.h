@@ -1,6 +1,6 @@
 /* search_scope.h: in cluster mode, the keys of this node that a query counts (docs/design/search.md).
  *
- * The coordinator divides the assigned slots into those that this node serves, and those that it refers to other
+ * The coordinator divides the assigned slots into those that this node serves, and those that it redirects to other
  * nodes. During a pass all shards read the scope, and nothing changes it. The caller holds the shard's baton. */
 #pragma once
 
@@ -12,16 +12,16 @@ struct shard;
 struct search_scope {
     struct slot_set served;
     struct slot_set open;      /* the served slots whose keys are being moved away by MIGRATE */
-    struct buf referrals;      /* packed, for the slots that are not served; the caller may take them */
-    struct buf open_referrals; /* packed, for `open`; valid only with the keys that the next pass lists */
-    struct buf ranges;         /* the assigned slots that have not been put into `referrals` */
+    struct buf redirects;      /* packed, for the slots that are not served; the caller may take them */
+    struct buf open_redirects; /* packed, for `open`; valid only with the keys that the next pass lists */
+    struct buf ranges;         /* the assigned slots that have not been put into `redirects` */
     struct bytes skipped;      /* as in struct search_assignment */
     bool is_asking;
     bool is_disturbed; /* see search_scope_note_disturbed */
     uint64_t view_sequence;
 };
 
-/* Gives a scope that borrows assignment->skipped. The origin of a query passes NULL, which stands for all slots. */
+/* Gives a scope that borrows assignment->skipped. The initiator of a query passes NULL, which stands for all slots. */
 struct search_scope *search_scope_new(const struct search_assignment *assignment);
 void search_scope_free(const struct shard *shard, struct search_scope *scope);
 

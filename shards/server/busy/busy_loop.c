@@ -40,7 +40,7 @@ struct saved_state {
     int (*on_commands)(struct conn *conn, const struct conn_request *requests, int count);
     struct buf scratch;
     uint64_t ticks;
-    struct stats_journal *journal;
+    struct stats_undo *undo;
 };
 
 enum { SERVE_SLEEP_NS = 100 * NS_PER_MS, SERVE_MARKER_NS = 100 * NS_PER_MS };
@@ -196,12 +196,12 @@ static void run_iteration(struct shard *shard) {
     shard_assert_own_thread(shard);
     struct conn_host *host = &shard->host;
     struct saved_state outer = {host->window,   host->on_prefetch, host->on_commands,
-                                shard->scratch, shard->ticks,      shard->stats->journal};
+                                shard->scratch, shard->ticks,      shard->stats->undo};
     if (!shard->busy_loop->is_on)
         hold_output(shard);
     host->on_prefetch = lookup_commands;
     host->on_commands = serve_commands;
-    shard->stats->journal = NULL;
+    shard->stats->undo = NULL;
     buf_init(&shard->scratch);
     outbox_push(shard);
     shard->iteration++; /* earlier batches have been pushed */
@@ -229,7 +229,7 @@ static void run_iteration(struct shard *shard) {
     host->on_commands = outer.on_commands;
     shard->scratch = outer.scratch;
     shard->ticks = outer.ticks;
-    shard->stats->journal = outer.journal;
+    shard->stats->undo = outer.undo;
 }
 
 /* ---- handoff during a visit ---- */

@@ -33,7 +33,7 @@ enum {
     LOOPBACK_NETWORK = 127,
 };
 
-struct stand_in_client {
+struct fallback_client {
     struct io_stream stream; /* only its `fd` and `tls` are used */
     uint32_t user_id;        /* 0 until AUTH has succeeded */
     bool has_failed_auth;
@@ -44,14 +44,14 @@ struct stand_in_client {
 };
 
 /* Removes the client at index `at`. Closes its socket unless `keeps_socket` is set. */
-static void client_remove(struct stand_in *stand_in, unsigned at, bool keeps_socket) {
-    struct stand_in_client *client = &stand_in->clients[at];
+static void client_remove(struct fallback_server *fallback, unsigned at, bool keeps_socket) {
+    struct fallback_client *client = &fallback->clients[at];
     io_tls_direct_end(&client->stream);
     if (!keeps_socket)
         close(client->stream.fd);
     buf_deinit(&client->input);
     resp_parser_deinit(&client->parser);
-    memmove(client, client + 1, (--stand_in->count - at) * sizeof *client);
+    memmove(client, client + 1, (--fallback->count - at) * sizeof *client);
 }
 
 /* True if the peer is on this machine. This is conn_is_local for a bare socket. */
@@ -72,7 +72,7 @@ static bool is_local(int fd) {
 
 /* ---- commands ---- */
 
-static void run_auth(struct stand_in_client *client, const struct acl_users *users, struct resp_out *out) {
+static void run_auth(struct fallback_client *client, const struct acl_users *users, struct resp_out *out) {
     int argc = client->parser.argc;
     const struct bytes *argv = client->parser.argv;
     const struct acl_user *user = argc == 2 ? acl_users_default(users) : acl_users_find(users, argv[1]);
@@ -87,7 +87,7 @@ static void run_auth(struct stand_in_client *client, const struct acl_users *use
 
 /* Returns the client's user: that of AUTH, that of its certificate, or `default` if that needs no password. Returns
  * NULL if the client has not authenticated. The caller holds the ACL mutex. */
-static const struct acl_user *find_user(const struct stand_in_client *client, const struct server *server) {
+static const struct acl_user *find_user(const struct fallback_client *client, const struct server *server) {
     const struct acl_users *users = server->acl->users;
     if (client->user_id != 0)
         return acl_users_find_id(users, client->user_id);
@@ -101,7 +101,7 @@ static const struct acl_user *find_user(const struct stand_in_client *client, co
 
 /* Runs the parsed command. Returns true for a permitted SHUTDOWN NOSAVE, after which the caller must exit. Otherwise
  * appends the reply. */
-static bool run_command(struct stand_in_client *client, const struct server *server, struct resp_out *out) {
+static bool run_command(struct fallback_client *client, const struct server *server, struct resp_out *out) {
     const struct acl_users *users = server->acl->users;
     struct acl_call call = {.argc = client->parser.argc, .argv = client->parser.argv, .db_count = 1};
     call.command = command_names_find(server->names, call.argc, call.argv);
@@ -126,7 +126,7 @@ static bool run_command(struct stand_in_client *client, const struct server *ser
 }
 
 /* Answers the complete commands in the input. Returns false after a protocol error or an HTTP request. */
-static bool run_input(struct stand_in_client *client, struct server *server, struct resp_out *out) {
+static bool run_input(struct fallback_client *client, struct server *server, struct resp_out *out) {
     static const struct resp_limits limits = {INPUT_BYTES_MAX, INPUT_BYTES_MAX, INPUT_BYTES_MAX,
                                               INPUT_BYTES_MAX, true};
     enum resp_status status = RESP_MORE;
@@ -148,7 +148,7 @@ static bool run_input(struct stand_in_client *client, struct server *server, str
 }
 
 /* Appends what has arrived. Returns false if the connection has ended, or its input is full. */
-static bool client_read(struct stand_in_client *client) {
+static bool client_read(struct fallback_client *client) {
     size_t room = INPUT_BYTES_MAX - client->input.len, count;
     if (room == 0)
         return false;
@@ -166,14 +166,14 @@ static bool client_read(struct stand_in_client *client) {
 }
 
 /* Sends the data without waiting. Returns false unless the socket takes all of it. */
-static bool client_write(struct stand_in_client *client, struct bytes data) {
+static bool client_write(struct fallback_client *client, struct bytes data) {
     if (client->stream.tls != NULL)
         return io_tls_direct_write(&client->stream, data);
     return send(client->stream.fd, data.ptr, data.len, MSG_DONTWAIT | MSG_NOSIGNAL) == (ssize_t)data.len;
 }
 
 /* Returns false if the client is to be closed, which includes one that does not read its replies. */
-static bool client_serve(struct stand_in_client *client, struct server *server) {
+static bool client_serve(struct fallback_client *client, struct server *server) {
     if (!client_read(client))
         return false;
     bool had_failed_auth = client->has_failed_auth;
@@ -191,33 +191,33 @@ static bool client_serve(struct stand_in_client *client, struct server *server) 
 
 /* ---- connections ---- */
 
-void stand_in_serve(struct stand_in *stand_in, struct server *server) {
-    if (stand_in->clients == NULL)
-        stand_in->clients = mem_alloc(CLIENTS_MAX * sizeof *stand_in->clients);
+void fallback_server_serve(struct fallback_server *fallback, struct server *server) {
+    if (fallback->clients == NULL)
+        fallback->clients = mem_alloc(CLIENTS_MAX * sizeof *fallback->clients);
     /* A new client displaces the oldest. Each call therefore accepts only an eighth of CLIENTS_MAX, so that a client
      * stays long enough to send AUTH and SHUTDOWN. */
     bool is_tls;
     for (int i = 0, fd; i < CLIENTS_MAX / 8 && (fd = listeners_accept_waiting(server, &is_tls)) >= 0; i++) {
-        if (stand_in->count == CLIENTS_MAX)
-            client_remove(stand_in, 0, false);
-        struct stand_in_client *client = &stand_in->clients[stand_in->count++];
-        *client = (struct stand_in_client){.stream.fd = fd};
+        if (fallback->count == CLIENTS_MAX)
+            client_remove(fallback, 0, false);
+        struct fallback_client *client = &fallback->clients[fallback->count++];
+        *client = (struct fallback_client){.stream.fd = fd};
         resp_parser_init(&client->parser);
         if (is_tls && !tls_context_secure_direct(server->tls, &client->stream))
-            client_remove(stand_in, stand_in->count - 1, false);
+            client_remove(fallback, fallback->count - 1, false);
     }
-    for (unsigned i = stand_in->count; i-- > 0;)
-        if (!client_serve(&stand_in->clients[i], server))
-            client_remove(stand_in, i, false);
+    for (unsigned i = fallback->count; i-- > 0;)
+        if (!client_serve(&fallback->clients[i], server))
+            client_remove(fallback, i, false);
 }
 
-void stand_in_end(struct stand_in *stand_in, struct server *server) {
-    while (stand_in->count != 0) {
-        const struct stand_in_client *client = &stand_in->clients[0];
+void fallback_server_end(struct fallback_server *fallback, struct server *server) {
+    while (fallback->count != 0) {
+        const struct fallback_client *client = &fallback->clients[0];
         bool is_like_new = client->stream.tls == NULL && client->user_id == 0 &&
                            !client->has_lost_transaction && client->input.len == 0;
-        client_remove(stand_in, 0, is_like_new && accept_post(server, client->stream.fd));
+        client_remove(fallback, 0, is_like_new && accept_post(server, client->stream.fd));
     }
-    mem_free(stand_in->clients);
-    stand_in->clients = NULL;
+    mem_free(fallback->clients);
+    fallback->clients = NULL;
 }

@@ -6,17 +6,17 @@
 
 struct server;
 
-/* The state of the stand-in. Initialize it with zeros. Fields are private. */
-struct stand_in {
-    struct stand_in_client *clients; /* oldest first; NULL unless it is serving */
+/* The state of the fallback server. Initialize it with zeros. Fields are private. */
+struct fallback_server {
+    struct fallback_client *clients; /* oldest first; NULL unless it is serving */
     unsigned count;
 };
 
 /* Accepts the waiting connections, and answers what they have sent so far. May end the process. Beyond a few hundred
  * connections it closes the oldest. */
-void stand_in_serve(struct stand_in *stand_in, struct server *server);
+void fallback_server_serve(struct fallback_server *fallback, struct server *server);
 
 /* Stops serving, and passes the connections to shard 0. A connection whose state shard 0 could not continue is closed
  * instead: one that uses TLS, has run AUTH, has tried to begin a transaction, or has sent part of a command. Does
- * nothing if the stand-in is not serving. */
-void stand_in_end(struct stand_in *stand_in, struct server *server);
+ * nothing if the fallback server is not serving. */
+void fallback_server_end(struct fallback_server *fallback, struct server *server);

@@ -97,11 +97,11 @@ void watchdog_sample(void *ctx) {
         end_if_stalled(watchdog);
     watchdog->was_stopping = atomic_load(&server->is_stopping);
     if (watchdog->silent_samples[0] >= stuck_samples)
-        stand_in_serve(&watchdog->stand_in, server);
+        fallback_server_serve(&watchdog->fallback, server);
     else
-        stand_in_end(&watchdog->stand_in, server);
+        fallback_server_end(&watchdog->fallback, server);
 }
 
 void watchdog_deinit(struct watchdog *watchdog) {
-    stand_in_end(&watchdog->stand_in, watchdog->server);
+    fallback_server_end(&watchdog->fallback, watchdog->server);
 }

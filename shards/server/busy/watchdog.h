@@ -27,7 +27,7 @@ struct watchdog {
     int64_t request_samples;            /* samples since a SHUTDOWN NOSAVE that may be waiting; 0: none */
     bool was_stopping;                  /* server->is_stopping at the last sample */
     bool has_logged_stall;              /* the log says that the shutdown waits for a stalled operation */
-    struct stand_in stand_in;
+    struct fallback_server fallback;
 };
 
 /* Takes one sample; the argument is a struct watchdog. Call it every DISK_STALL_SAMPLE_MS. It may end the process. */

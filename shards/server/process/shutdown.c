@@ -136,7 +136,7 @@ bool shutdown_is_unsafe(const struct shard *shard, unsigned options) {
  * the rewrite that should replace them has failed, and either NOSAVE was given or `dir` itself is gone. Redis exits in
  * both cases, and test harnesses rely on it. */
 static bool may_abandon_aof(const struct server *server, unsigned options) {
-    return server->rewrite->is_displaced && !server->rewrite->is_last_ok &&
+    return server->rewrite->is_orphaned && !server->rewrite->is_last_ok &&
            ((options & CONFIG_SHUTDOWN_NOSAVE) || gate_aof_fault(server) == ERR_NOTFOUND);
 }
 
@@ -586,9 +586,9 @@ static void stop_request(struct shard *shard, unsigned options, int number, stru
     struct stop *stop = mem_zalloc(sizeof *stop);
     *stop = (struct stop){.options = options, .number = number, .caller = caller};
     link_push_back(&shard->server->shutdown->stops, &stop->link);
-    /* Retry the rewrite of a displaced AOF: the operator may have removed what made the last attempt fail. */
-    if (shard->server->rewrite->is_displaced)
-        aof_rewrite_retry_displaced(shard->server);
+    /* Retry the rewrite of an orphaned AOF: the operator may have removed what made the last attempt fail. */
+    if (shard->server->rewrite->is_orphaned)
+        aof_rewrite_retry_orphaned(shard->server);
     scatter_gather_start_silent(shard, &how, stop);
 }
 

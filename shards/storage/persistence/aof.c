@@ -166,11 +166,11 @@ static struct segment_frame txn_part_frame(const struct aof *aof, uint64_t txn_i
 
 /* ---- a replica's input ---- */
 
-uint64_t aof_append_received(struct shard *shard, struct bytes note) {
+uint64_t aof_append_received(struct shard *shard, struct bytes payload) {
     struct aof *aof = shard->aof;
     struct segment_frame frame = {.kind = SEGMENT_RECEIVED, .is_always = aof->sync == AOF_SYNC_ALWAYS};
     aof__end_frame(aof);
-    append_frame(aof, &frame, note);
+    append_frame(aof, &frame, payload);
     mark_dirty(aof);
     return aof->last_seq;
 }

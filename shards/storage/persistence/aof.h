@@ -80,8 +80,8 @@ void aof_append_bracket(struct shard *shard, enum segment_kind kind, uint64_t tx
 
 /* ---- a replica's input ---- */
 
-/* Copies `note` to a SEGMENT_RECEIVED frame, and returns the frame's number. Call it between commands. */
-uint64_t aof_append_received(struct shard *shard, struct bytes note);
+/* Copies `payload` to a SEGMENT_RECEIVED frame, and returns the frame's number. Call it between commands. */
+uint64_t aof_append_received(struct shard *shard, struct bytes payload);
 
 /* False while that frame has yet to be written or, under appendfsync always, fsynced. */
 bool aof_is_stored(const struct shard *shard, uint64_t seq);

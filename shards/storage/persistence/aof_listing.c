@@ -4,7 +4,7 @@
  * journal that looks outdated, even if it is restored over the originals, where it is not recognized as a copy.
  *   I1  No job that writes the manifest starts during a rewrite, which holds a copy of it.
  *   I2  A job changes only the generation that it was started for, in the locked directory, and not if the AOF is
- *       displaced: the files could then be a backup that needs its journal. */
+ *       orphaned: the files could then be a backup that needs its journal. */
 #include "shards/storage/persistence/aof_listing.h"
 
 #include "core/base/time_units.h"
@@ -50,10 +50,10 @@ static void listing_work(struct background_io *bg_io) {
                                          dir_fs ? "." : config_aof(server->config)->appenddirname,
                                          config_aof(server->config)->appendfilename};
     struct manifest manifest = {0};
-    bool is_displaced =
-        dir_fs && aof_dir_is_displaced(&location, lock, server->aof->fingerprint, why, sizeof why);
+    bool is_orphaned =
+        dir_fs && aof_dir_is_orphaned(&location, lock, server->aof->fingerprint, why, sizeof why);
     listing->fault =
-        is_displaced ? ERR_CANCELED : manifest_read(&location, &manifest, why, sizeof why); /* I2 */
+        is_orphaned ? ERR_CANCELED : manifest_read(&location, &manifest, why, sizeof why); /* I2 */
     if (listing->fault == ERR_OK)
         listing->fault = listing_change(listing, &location, &manifest);
     manifest_deinit(&manifest);

@@ -27,7 +27,7 @@
  *             second, every waiting request has a reservation and is thus clearly before or after the snapshot
  *             point.
  *
- * A rewrite is also initial if the AOF is *displaced*: its files were deleted or replaced, so that a restart would not
+ * A rewrite is also initial if the AOF is *orphaned*: its files were deleted or replaced, so that a restart would not
  * find what the server appends. `prepare` opens the directory once, and all later steps use that descriptor.
  *
  * The base is renamed after the manifest that lists it is written; recovery completes an interrupted rename.
@@ -105,7 +105,7 @@ struct aof_rewrite_run {
     bool wants_journal;                 /* the policy was appendfsync always when the rewrite began */
     bool is_initial;                    /* there is no complete AOF to fall back on */
     bool is_aof_enabled;                /* false with appendonly no: the new segments stay empty */
-    bool is_displaced;                  /* this rewrite replaces a displaced AOF */
+    bool is_orphaned;                   /* this rewrite replaces an orphaned AOF */
     bool has_set_aside;                 /* files that were in the way are now in `aside` */
     char aside[32];                     /* a subdirectory, replaced-TIME */
     struct aof_rewrite_rivalry rivalry; /* a copy, written back to the server at the end */
@@ -114,8 +114,8 @@ struct aof_rewrite_run {
     bool is_rotated;                    /* no shard is still switching segments */
     bool is_manifest_replaced;          /* writing the closing manifest failed, but it is in place */
     bool is_manifest_uncertain; /* either manifest may be on disk, so recovery may miss later frames */
-    bool has_found_displaced;   /* the old AOF turned out to be displaced, so an initial rewrite follows */
-    bool has_notes;             /* the new segments begin with notes of a replica (aof_follower) */
+    bool has_found_orphaned;    /* the old AOF turned out to be orphaned, so an initial rewrite follows */
+    bool has_input_frames;      /* the new segments begin with input frames of a replica (aof_follower) */
     bool is_snapshot_done;
     int64_t begun_s;
     enum err fault;
@@ -135,9 +135,9 @@ static void run_log_failure(const struct aof_rewrite_run *run) {
                run->why[0] ? run->why : err_explain(run->fault), run->path);
 }
 
-/* Ends a rewrite that was to replace a displaced AOF. If it has failed, writes are refused, because the only AOF is one
+/* Ends a rewrite that was to replace an orphaned AOF. If it has failed, writes are refused, because the only AOF is one
  * that no restart would find. */
-static void run_settle_displaced(const struct aof_rewrite_run *run) {
+static void run_settle_orphaned(const struct aof_rewrite_run *run) {
     struct server *server = run->server;
     if (run->has_set_aside)
         logger_log(&server->logger, LOGLEVEL_WARNING,
@@ -145,7 +145,7 @@ static void run_settle_displaced(const struct aof_rewrite_run *run) {
                    "not need them; to load them, move them back while the server is stopped.",
                    run->path, run->aside);
     if (run->fault == ERR_OK)
-        server->rewrite->is_displaced = false;
+        server->rewrite->is_orphaned = false;
     if (run->fault == ERR_OK || run->fault == ERR_CANCELED)
         return;
     if (!atomic_exchange(&server->aof->is_lost, true))
@@ -160,9 +160,9 @@ static void run_settle_displaced(const struct aof_rewrite_run *run) {
 static void run_complete(struct shard *shard, struct aof_rewrite_run *run) {
     struct server *server = shard->server;
     struct aof_rewrite *rewrite = server->rewrite;
-    if (rewrite->is_displaced && !run->is_displaced) /* overtaken by aof_rewrite_note_displaced */
+    if (rewrite->is_orphaned && !run->is_orphaned) /* overtaken by aof_rewrite_note_orphaned */
         run->fault = ERR_CANCELED;
-    if (run->is_displaced && run->fault == ERR_NOTFOUND && rewrite->restarts++ < AOF_REWRITE_RESTARTS_MAX)
+    if (run->is_orphaned && run->fault == ERR_NOTFOUND && rewrite->restarts++ < AOF_REWRITE_RESTARTS_MAX)
         run->fault = ERR_CANCELED; /* the deletion may still have been in progress */
     rewrite->run = NULL;
     rewrite->rivalry = run->rivalry;
@@ -182,8 +182,8 @@ static void run_complete(struct shard *shard, struct aof_rewrite_run *run) {
         rewrite->failures++;
         run_log_failure(run);
     }
-    if (run->is_displaced)
-        run_settle_displaced(run);
+    if (run->is_orphaned)
+        run_settle_orphaned(run);
     if (run->fault != ERR_CANCELED)
         rewrite->is_last_ok = run->fault == ERR_OK;
     rewrite->is_standalone = run->fault == ERR_OK && !run->is_aof_enabled;
@@ -261,7 +261,7 @@ static void run_publish(struct aof_rewrite_run *run) {
         run->fault = closed;
     if (run->fault == ERR_OK)
         run->fault = io_fs_sync_dir(run->location.fs, run->location.dir);
-    if (run->fault == ERR_OK && run->is_displaced)
+    if (run->fault == ERR_OK && run->is_orphaned)
         run->fault =
             aof_dir_set_aside(&run->location, run->dir_fd, run->number, run->aside, &run->has_set_aside);
     if (run->fault != ERR_OK) {
@@ -343,7 +343,7 @@ static void part_on_rotate(struct shard *shard, struct message *message) {
         aof_fail_permanently(shard, part->run->fault);
     message->run = part_on_rotated;
     part->rotation.on_complete = part_on_synced;
-    if (part->fd >= 0 && part->run->has_notes)
+    if (part->fd >= 0 && part->run->has_input_frames)
         aof_rotate_sync(shard, &part->rotation);
     else
         shard_send(shard, 0, message);
@@ -388,10 +388,9 @@ static void run_close(struct background_io *bg_io) {
     run_check_segment_names(run);
     if (run->fault == ERR_OK)
         run_write_closing_manifest(run);
-    run->has_found_displaced =
-        run->fault != ERR_OK && run->dir_fd >= 0 &&
-        aof_dir_is_displaced(&run->location, run->dir_fd, 0, run->why, sizeof run->why);
-    run->is_manifest_uncertain &= !run->has_found_displaced;
+    run->has_found_orphaned = run->fault != ERR_OK && run->dir_fd >= 0 &&
+                              aof_dir_is_orphaned(&run->location, run->dir_fd, 0, run->why, sizeof run->why);
+    run->is_manifest_uncertain &= !run->has_found_orphaned;
 }
 
 static void run_closed(struct shard *shard, struct background_io *bg_io) {
@@ -401,8 +400,8 @@ static void run_closed(struct shard *shard, struct background_io *bg_io) {
         shard->server->rewrite->closed_bytes += run->parts[i].rotation.end_bytes;
     if (!must_rotate)
         run_close_segments(run);
-    if (run->has_found_displaced)
-        aof_rewrite_note_displaced(shard->server, run->why);
+    if (run->has_found_orphaned)
+        aof_rewrite_note_orphaned(shard->server, run->why);
     if (run->fault != ERR_OK)
         snapshot_fail(&run->snapshot, run->fault);
     run_rotate(shard, run);
@@ -451,9 +450,9 @@ static void run_on_snapshot_point(struct shard *shard, struct snapshot *snapshot
         return;
     part->rotation.on_complete = part_on_complete;
     aof_rotate_begin(shard, &part->rotation);
-    bool has_notes = run->server->aof->follower.on_new_segment(shard);
+    bool has_input_frames = run->server->aof->follower.on_new_segment(shard);
     if (shard->index == 0)
-        run->has_notes = has_notes;
+        run->has_input_frames = has_input_frames;
     aof_append_first_marker(shard, run->epoch, run->is_initial ? run->sync : aof_policy(shard));
 }
 
@@ -509,15 +508,15 @@ enum err aof_rewrite_resolve(const struct server *server, const char *dir, char 
 }
 
 /* Opens the AOF directory and sets run->location. An initial rewrite creates and locks the directory unless it is the
- * one already locked (I3). Any other rewrite returns ERR_STALE and sets has_found_displaced if the AOF is not there. */
+ * one already locked (I3). Any other rewrite returns ERR_STALE and sets has_found_orphaned if the AOF is not there. */
 static enum err run_open_dir(struct aof_rewrite_run *run) {
     const struct server *server = run->server;
     int lock = server->aof->lock;
     struct manifest_location *location = &run->location;
     enum err e = aof_rewrite_resolve(server, run->dir, run->path, location);
     if (lock >= 0 && !run->is_initial &&
-        aof_dir_is_displaced(location, lock, server->aof->fingerprint, run->why, sizeof run->why)) {
-        run->has_found_displaced = true;
+        aof_dir_is_orphaned(location, lock, server->aof->fingerprint, run->why, sizeof run->why)) {
+        run->has_found_orphaned = true;
         return ERR_STALE;
     }
     if (e != ERR_OK)
@@ -551,7 +550,7 @@ static void run_write_back(const struct aof_rewrite_run *run) {
 static enum err run_number_base(struct aof_rewrite_run *run) {
     struct aof_rewrite_rivalry *rivalry = &run->rivalry;
     uint64_t highest = aof_files_highest(&run->location);
-    bool has_rival = run->is_displaced && !run->has_new_lock && highest > rivalry->own_number;
+    bool has_rival = run->is_orphaned && !run->has_new_lock && highest > rivalry->own_number;
     run->manifest.base.number = highest + 1;
     rivalry->count = has_rival ? rivalry->count + 1 : 0;
     if (rivalry->count <= AOF_REWRITE_RIVALS_MAX)
@@ -627,8 +626,8 @@ static void run_on_fenced(struct shard *shard, void *ctx) {
 
 static void run_prepared(struct shard *shard, struct background_io *bg_io) {
     struct aof_rewrite_run *run = CONTAINER_OF(bg_io, struct aof_rewrite_run, bg_io);
-    if (run->has_found_displaced) {
-        aof_rewrite_note_displaced(shard->server, run->why);
+    if (run->has_found_orphaned) {
+        aof_rewrite_note_orphaned(shard->server, run->why);
         run_complete(shard, run);
     } else if (run->fault != ERR_OK) {
         run_close_segments(run);
@@ -640,18 +639,18 @@ static void run_prepared(struct shard *shard, struct background_io *bg_io) {
     }
 }
 
-void aof_rewrite_retry_displaced(struct server *server) {
+void aof_rewrite_retry_orphaned(struct server *server) {
     server->rewrite->is_replacing = server->rewrite->is_last_ok = true;
     server->rewrite->restarts = 0;
 }
 
-void aof_rewrite_note_displaced(struct server *server, const char *why) {
+void aof_rewrite_note_orphaned(struct server *server, const char *why) {
     struct aof_rewrite *rewrite = server->rewrite;
-    if (!rewrite->is_displaced)
+    if (!rewrite->is_orphaned)
         logger_log(&server->logger, LOGLEVEL_WARNING,
                    "A restart would not find the append-only file (%s): writing a new one from memory", why);
-    rewrite->is_displaced = rewrite->is_unlisted = true;
-    aof_rewrite_retry_displaced(server);
+    rewrite->is_orphaned = rewrite->is_unlisted = true;
+    aof_rewrite_retry_orphaned(server);
     aof_rewrite_cancel(server);
 }
 
@@ -677,7 +676,7 @@ void aof_rewrite_start(struct shard *shard) {
     run->is_aof_enabled = config_aof(server->config)->appendonly;
     run->wants_journal = run->is_aof_enabled && aof_epoch_policy(server->config) == AOF_SYNC_ALWAYS;
     run->is_initial = !aof_rewrite_has_aof(shard);
-    run->is_displaced = server->rewrite->is_displaced;
+    run->is_orphaned = server->rewrite->is_orphaned;
     run->rivalry = server->rewrite->rivalry;
     run->dir_fd = -1;
     snprintf(run->dir, sizeof run->dir, "%s", config_process(server->config)->dir);
@@ -727,7 +726,7 @@ bool aof_rewrite_backoff_elapsed(const struct shard *shard, int64_t seconds) {
 
 bool aof_rewrite_request(struct shard *shard) {
     struct aof_rewrite *rewrite = shard->server->rewrite;
-    if (rewrite->is_starting || (rewrite->run != NULL && !rewrite->is_displaced &&
+    if (rewrite->is_starting || (rewrite->run != NULL && !rewrite->is_orphaned &&
                                  atomic_load(&rewrite->run->snapshot.fault) != ERR_CANCELED))
         return false;
     rewrite->is_starting = true;

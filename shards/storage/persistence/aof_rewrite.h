@@ -31,11 +31,11 @@ struct aof_rewrite {
     bool is_starting;
     bool is_last_ok;   /* aof_last_bgrewrite_status */
     bool is_suspended; /* see aof_toggle_suspend */
-    bool is_replacing; /* from a suspension or displacement until the new AOF is complete */
-    /* No manifest lists the segments: the AOF was enabled at run time and has no base yet, or it is displaced. */
+    bool is_replacing; /* from when the AOF is suspended or orphaned until the new one is complete */
+    /* No manifest lists the segments: the AOF was enabled at run time and has no base yet, or it is orphaned. */
     bool is_unlisted;
-    bool is_displaced; /* from aof_rewrite_note_displaced until a new AOF is complete or appendonly is no */
-    unsigned restarts; /* how often the replacement of a displaced AOF began again because files vanished */
+    bool is_orphaned;  /* from aof_rewrite_note_orphaned until a new AOF is complete or appendonly is no */
+    unsigned restarts; /* how often the replacement of an orphaned AOF began again because files vanished */
     struct aof_rewrite_rivalry rivalry;
     /* The last rewrite ran with appendonly no. Nothing was appended since, and DEBUG LOADAOF may load it. */
     bool is_standalone;
@@ -54,7 +54,7 @@ void aof_rewrite_init(struct aof_rewrite *rewrite);
 void aof_rewrite_start(struct shard *shard);
 
 /* BGREWRITEAOF: starts a rewrite as soon as a canceled one has ended and a disabled AOF has closed. Returns false if
- * one is already in progress, unless that replaces a displaced AOF. */
+ * one is already in progress, unless that replaces an orphaned AOF. */
 bool aof_rewrite_request(struct shard *shard);
 
 /* Computes where the AOF belongs if the `dir` directive is `dir` (workdir.h). The location borrows `path_out`, which
@@ -64,10 +64,10 @@ enum err aof_rewrite_resolve(const struct server *server, const char *dir, char 
 
 /* Logs that a restart would not find the open AOF, and has an initial rewrite replace it at the next tick. Files that
  * it finds are kept in a subdirectory. If it fails, writes are refused until a retry succeeds. */
-void aof_rewrite_note_displaced(struct server *server, const char *why);
+void aof_rewrite_note_orphaned(struct server *server, const char *why);
 
-/* While is_displaced: ends the pause after a failure, so that a shutdown waits for one more attempt. */
-void aof_rewrite_retry_displaced(struct server *server);
+/* While is_orphaned: ends the pause after a failure, so that a shutdown waits for one more attempt. */
+void aof_rewrite_retry_orphaned(struct server *server);
 
 /* True if an AOF is open and holds the whole data set. */
 bool aof_rewrite_has_aof(const struct shard *shard);

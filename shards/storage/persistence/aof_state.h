@@ -19,9 +19,10 @@ struct aof_follower {
      * numbers. NULL: there is no link. Both change only while none of those commands is in flight. */
     _Atomic(const struct conn *) conn;
     atomic_uint_fast64_t first_number;
-    bool has_old_notes; /* set by recovery: the segments have notes that the next one must replace */
-    /* Called on each shard when a rewrite begins a segment, to repeat the notes that still count. If it returns true
-     * on shard 0, the old segments are kept until those notes are durable. */
+    /* Set by recovery: the segments have input frames that the next one must replace. */
+    bool has_old_input_frames;
+    /* Called on each shard when a rewrite begins a segment, to repeat the input frames that still count. If it returns
+     * true on shard 0, the old segments are kept until those input frames are durable. */
     bool (*on_new_segment)(struct shard *shard);
 };
 

@@ -64,16 +64,16 @@ void aof_toggle_apply(struct shard *shard) {
     if (!server->rewrite->is_suspended)
         server->rewrite->is_replacing = aof_toggle_is_replacing(server);
     if (!config_aof(server->config)->appendonly)
-        server->rewrite->is_displaced = false;
+        server->rewrite->is_orphaned = false;
     if (!is_wanted)
         aof_rewrite_cancel_unless_standalone(server);
     if (server->rewrite->run != NULL || atomic_load(&server->aof->closing_count) != 0 ||
         atomic_load(&server->is_stopping))
         return;
     bool can_retry = aof_rewrite_backoff_elapsed(shard, ENABLE_RETRY_S);
-    /* The rewrite that was to replace a displaced AOF has failed, perhaps because the deleted segments still occupy the
+    /* The rewrite that was to replace an orphaned AOF has failed, perhaps because the deleted segments still occupy the
      * disk while they are open. Closing them frees that space. */
-    bool is_useless = server->rewrite->is_displaced && atomic_load(&server->aof->is_lost);
+    bool is_useless = server->rewrite->is_orphaned && atomic_load(&server->aof->is_lost);
     if (shard->aof != NULL && (!is_wanted || is_useless || (can_retry && aof_toggle_has_lost(server)))) {
         aof_toggle_off(shard); /* a new AOF can start once this one has closed */
         return;

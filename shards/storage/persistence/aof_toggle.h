@@ -29,6 +29,6 @@ void aof_toggle_tick(struct shard *shard);
 bool aof_toggle_suspend(struct shard *shard);
 void aof_toggle_resume(struct shard *shard);
 
-/* True while the AOF that follows aof_toggle_resume, or replaces a displaced one, is being written and has not
+/* True while the AOF that follows aof_toggle_resume, or replaces an orphaned one, is being written and has not
  * failed. */
 bool aof_toggle_is_replacing(const struct server *server);

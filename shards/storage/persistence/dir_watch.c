@@ -1,6 +1,6 @@
 /* dir_watch.c: polls, because inotify reports neither mounts nor changes made by other hosts.
  *
- * A periodic check must find the AOF displaced twice in a row. That lets a command such as rm -r finish before files
+ * A periodic check must find the AOF orphaned twice in a row. That lets a command such as rm -r finish before files
  * are created again.
  *   I1  A result is used only if the AOF was loadable before and after the check. Background operations complete in
  *       order, so no initial rewrite can have both begun and ended in between.
@@ -39,7 +39,7 @@ struct dir_check {
     enum err keys_fault;
     enum workdir_state state;
     int new_dir; /* descriptor of the directory to enter, or -1 */
-    bool is_displaced;
+    bool is_orphaned;
     char why[512];
 };
 
@@ -61,8 +61,8 @@ static void check_work(struct background_io *bg_io) {
     if (!check->has_aof)
         return;
     (void)!aof_rewrite_resolve(server, check->dir, path, &location); /* nothing is written */
-    check->is_displaced = aof_dir_is_displaced(&location, server->aof->lock, server->aof->fingerprint,
-                                               check->why, sizeof check->why);
+    check->is_orphaned = aof_dir_is_orphaned(&location, server->aof->lock, server->aof->fingerprint,
+                                             check->why, sizeof check->why);
 }
 
 static void enter_new_dir(struct server *server, const struct dir_check *check) {
@@ -90,11 +90,11 @@ static void check_done(struct shard *shard, struct background_io *bg_io) {
                    "those directories to the server's user with chown, or use CONFIG SET dir.",
                    check->dir);
     watch->is_foreign = check->state == WORKDIR_FOREIGN;
-    bool is_displaced = check->is_displaced && has_aof(server); /* I1 */
-    bool is_confirmed = is_displaced && (watch->is_suspect || check->done != NULL);
+    bool is_orphaned = check->is_orphaned && has_aof(server); /* I1 */
+    bool is_confirmed = is_orphaned && (watch->is_suspect || check->done != NULL);
     if (is_confirmed && !atomic_load(&server->is_stopping))
-        aof_rewrite_note_displaced(server, check->why);
-    watch->is_suspect = is_displaced && !is_confirmed;
+        aof_rewrite_note_orphaned(server, check->why);
+    watch->is_suspect = is_orphaned && !is_confirmed;
     watch->next_ns = io_fresh_ns(shard->io) + (watch->is_suspect ? CHECK_AGAIN_NS : CHECK_PERIOD_NS);
     watch->pending--;
     if (check->done != NULL)

@@ -1,7 +1,7 @@
 /* dir_watch.h: notices when `dir` or the AOF's files are no longer what their paths name (docs/design/loading.md).
  *
  * A check runs as background I/O, so a hung disk blocks no shard. It makes the process enter the directory that `dir`
- * names now, and has a displaced AOF written again (aof_rewrite_note_displaced).
+ * names now, and has an orphaned AOF written again (aof_rewrite_note_orphaned).
  *
  * Owner: shard 0. */
 #pragma once
@@ -21,7 +21,7 @@ struct shard;
 struct dir_watch {
     unsigned pending; /* checks in progress */
     int64_t next_ns;  /* of the next periodic check, on the io_now_ns clock */
-    bool is_suspect;  /* the last check found the AOF displaced */
+    bool is_suspect;  /* the last check found the AOF orphaned */
     bool is_foreign;  /* the last check found another user's directory at `dir` */
     bool has_entered; /* the working directory has changed since the last tick */
     /* Set before the working directory first changes, so a thread that sees the new directory sees this flag too. */

@@ -3,9 +3,9 @@
  * A loading thread keeps its baton, the exclusive right to its shard's data, while it fills its engine. Only inside the
  * event loop may it sleep, and let another thread take the baton.
  *
- * loading_barrier is a thread barrier whose waiting threads keep serving clients. The last thread to arrive wakes the
- * others. It is reusable: `arrived` is reset before `cycle` advances, and no thread arrives again before it sees
- * that. */
+ * loading_wait_for_threads is a thread barrier whose waiting threads keep serving clients. The last thread to arrive
+ * wakes the others. It is reusable: `arrived` is reset before `cycle` advances, and no thread arrives again before it
+ * sees that. */
 #include "shards/storage/recovery/loading.h"
 
 #include "core/base/min_max.h"
@@ -81,7 +81,7 @@ bool loading_process_events(struct shard *shard, bool may_sleep) {
     return !is_stopping(shard);
 }
 
-void loading_barrier(struct shard *shard) {
+void loading_wait_for_threads(struct shard *shard) {
     struct server *server = shard->server;
     struct loading *loading = server->loading;
     unsigned cycle = atomic_load_explicit(&loading->cycle, memory_order_acquire);

@@ -27,8 +27,8 @@ struct loading {
     atomic_uint_fast64_t loaded_bytes;
     int64_t started_ms;                    /* Unix time; owned by shard 0 */
     int64_t started_monotonic_ms;          /* owned by shard 0 */
-    atomic_uint arrived;                   /* threads that wait in loading_barrier */
-    atomic_uint cycle;                     /* how often all threads have passed loading_barrier */
+    atomic_uint arrived;                   /* threads that wait in loading_wait_for_threads */
+    atomic_uint cycle;                     /* how often all threads have passed loading_wait_for_threads */
     uint64_t rdb_keys_loaded;              /* from the last RDB file */
     uint64_t rdb_keys_expired;             /* in the last RDB file */
     atomic_uint_fast64_t skipped;          /* keys, libraries and commands that the last load has left out */
@@ -62,7 +62,7 @@ bool loading_process_events(struct shard *shard, bool may_sleep);
 
 /* Serves clients until all shard threads have called it. What a thread wrote before its call is visible to all threads
  * after theirs. */
-void loading_barrier(struct shard *shard);
+void loading_wait_for_threads(struct shard *shard);
 
 /* Logs whether the index of an RDB file that has been loaded was used. */
 void loading_log_index(struct server *server, const struct rdb_load_result *result);

@@ -351,7 +351,7 @@ static void recovery_replay(struct recovery *r, unsigned k) {
     dcheck(placement_equal(r->engines[k]->placement, r->generation->placement)); /* I3 */
     recovery__path(r, k, path);
     enum err e = aof_load(&s->reader, s->tail.end, r->engines[k], host, &s->loaded, why, sizeof why);
-    if (e == ERR_OK && (e = recovery__read_dropped_notes(s)) != ERR_OK)
+    if (e == ERR_OK && (e = recovery__read_dropped_input_frames(s)) != ERR_OK)
         snprintf(why, sizeof why, "cannot be read: %s", err_explain(e));
     recovery__report(s, s->reader.size, s->reader.size);
     if (e != ERR_OK)
@@ -670,9 +670,9 @@ static enum recovery_step recovery_next(struct recovery *r) {
     return STEP_DONE;
 }
 
-static void recovery_barrier(struct recovery *r, struct shard *shard) {
+static void recovery_wait_for_threads(struct recovery *r, struct shard *shard) {
     if (r->is_serving)
-        loading_barrier(shard);
+        loading_wait_for_threads(shard);
     else
         pthread_barrier_wait(&r->barrier);
 }
@@ -722,7 +722,7 @@ static void recovery_run_step_with_tier(struct recovery *r, struct shard *shard)
         tier_attach_engine(shard, r->engines[k]);
     tier_resume(shard);
     recovery_run_step(r, shard);
-    recovery_barrier(r, shard);
+    recovery_wait_for_threads(r, shard);
     recovery_pause_tier(r, shard);
 }
 
@@ -732,10 +732,10 @@ bool recovery_run(struct recovery *r, struct shard *shard) {
         if (r->step == STEP_FINISH)
             tier_resume(shard);
         recovery_run_step_with_tier(r, shard);
-        recovery_barrier(r, shard);
+        recovery_wait_for_threads(r, shard);
         if (shard->index == 0)
             recovery_advance(r);
-        recovery_barrier(r, shard);
+        recovery_wait_for_threads(r, shard);
     }
     tier_resume(shard);
     return !atomic_load(&r->has_failed);

@@ -293,7 +293,7 @@ void recovery__keep_dropped(struct recovery *r, unsigned k) {
     };
     struct recovery_segment *s = &r->segments[k];
     char path[MANIFEST_PATH_MAX], where[MANIFEST_PATH_MAX + 32] = "the file is left unchanged";
-    enum err e = k == 0 ? recovery__check_notes(r) : ERR_OK;
+    enum err e = k == 0 ? recovery__check_input_frames(r) : ERR_OK;
     if (e == ERR_OK && k == 0 && r->cause == AOF_CUT_COPY && !r->is_read_only)
         e = tail_table_mark_copy(&r->location, r->generation);
     if (e != ERR_OK) {

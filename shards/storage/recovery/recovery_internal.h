@@ -32,11 +32,15 @@ struct recovery_segment {
     struct aof_load_stats loaded;
     int64_t next_report_ns;  /* earliest time of the next progress log line */
     uint64_t reported_bytes; /* already added to loading.loaded_bytes */
-    uint64_t link_note_seq;  /* the last kept frame that is a replica's link note; 0: none */
+    uint64_t link_frame_seq; /* the last kept frame that is a replica's link frame; 0: none */
 };
 
-/* The last link note of a replica in the generations so far. */
-enum recovery_notes { RECOVERY_NOTES_NONE, RECOVERY_NOTES_CURRENT, RECOVERY_NOTES_STALE };
+/* The last link frame of a replica in the generations so far. */
+enum recovery_input_frames {
+    RECOVERY_INPUT_FRAMES_NONE,
+    RECOVERY_INPUT_FRAMES_CURRENT,
+    RECOVERY_INPUT_FRAMES_STALE
+};
 
 /* recovery_next in recovery.c has the order of the steps. */
 enum recovery_step {
@@ -79,11 +83,11 @@ struct recovery {
     recovery_describe_stop_fn *describe_stop; /* may be NULL */
     bool is_startup;                          /* neither a reload nor a tool */
     struct buf repl_state;                    /* from aof_repl_state.h */
-    struct repl_received *received;           /* the notes of a replica; NULL unless a start loads segments */
-    struct buf indexes;                       /* search index definitions for `engines` (search_persist.h) */
-    bool is_single_thread;                    /* one thread runs every shard's steps in turn */
-    bool is_read_only;                        /* no file may change */
-    bool is_check;                            /* is_read_only, and the data is not used afterwards */
+    struct repl_received *received; /* the input frames of a replica; NULL unless a start loads segments */
+    struct buf indexes;             /* search index definitions for `engines` (search_persist.h) */
+    bool is_single_thread;          /* one thread runs every shard's steps in turn */
+    bool is_read_only;              /* no file may change */
+    bool is_check;                  /* is_read_only, and the data is not used afterwards */
     const char *checked_file; /* with is_check: the one file to load, or NULL for the AOF at `location` */
     bool has_snapshot;        /* the data comes from dbfilename, also if that seeds a new AOF */
     bool is_preload;          /* the data comes from preload-file */
@@ -119,7 +123,7 @@ struct recovery {
     bool is_short;            /* the open generation's cut lacks writes that were durable */
     uint64_t settled;         /* the last epoch common to all segments of the open generation */
     uint64_t txn_count;       /* the highest transaction number; new ones continue above it */
-    enum recovery_notes notes;
+    enum recovery_input_frames input_frames;
     uint64_t effects;
     uint64_t bytes;
     int64_t begun_ns;
@@ -168,7 +172,7 @@ void recovery__rdb_verify(struct recovery *r);
 /* Opens the keys file as the RDB file to load. */
 void recovery__warm_open(struct recovery *r);
 
-/* STEP_REPLAY for segment k: reads only the notes of a replica. */
+/* STEP_REPLAY for segment k: reads only the input frames of a replica. */
 void recovery__warm_skip_replay(struct recovery *r, unsigned k);
 
 /* Directly before STEP_FINISH: invalidates the keys file. Returns false if the load has failed. Thread 0. */
@@ -281,12 +285,12 @@ void recovery__load_checkpoint(struct recovery *r);
 /* For aof_load_host.on_replica_frame, with the struct recovery_segment. */
 void recovery__on_frame(void *segment);
 
-/* After the segment's replay: reads the notes of a replica that lie beyond the cut. */
-enum err recovery__read_dropped_notes(struct recovery_segment *s) ATTR_MUST_USE;
+/* After the segment's replay: reads the input frames of a replica that lie beyond the cut. */
+enum err recovery__read_dropped_input_frames(struct recovery_segment *s) ATTR_MUST_USE;
 
-/* Between a generation's replay and its truncation: updates r->notes, and records in the tail table if they are stale.
- * Thread 0. */
-enum err recovery__check_notes(struct recovery *r) ATTR_MUST_USE;
+/* Between a generation's replay and its truncation: updates r->input_frames, and records in the tail table if they are
+ * stale. Thread 0. */
+enum err recovery__check_input_frames(struct recovery *r) ATTR_MUST_USE;
 
 /* After the last replay: passes a replica's unapplied writes, if there are any, and their position to `loading`. */
 void recovery__take_received(struct recovery *r);

@@ -13,11 +13,11 @@ static void recovery_add_received(struct recovery_segment *s, bool is_kept) {
         .placement = &s->recovery->generation->placement,
         .shard = s->index,
         .applied = frame->applied,
-        .note = frame->kind == SEGMENT_RECEIVED ? s->reader.payload : BYTES_NONE,
+        .payload = frame->kind == SEGMENT_RECEIVED ? s->reader.payload : BYTES_NONE,
         .is_kept = is_kept,
     };
     if (s->recovery->received != NULL && repl_received_add(s->recovery->received, &found))
-        s->link_note_seq = frame->seq;
+        s->link_frame_seq = frame->seq;
 }
 
 void recovery__on_frame(void *segment) {
@@ -26,7 +26,7 @@ void recovery__on_frame(void *segment) {
 
 /* A transaction that lacks a part takes all later frames with it, but what has arrived meanwhile does not depend on
  * it. */
-enum err recovery__read_dropped_notes(struct recovery_segment *s) {
+enum err recovery__read_dropped_input_frames(struct recovery_segment *s) {
     enum err fault = ERR_OK;
     while (s->recovery->received != NULL && s->reader.next < s->scan.end &&
            segment_reader_next(&s->reader, false, &fault) == SEGMENT_READ_FRAME)
@@ -34,21 +34,22 @@ enum err recovery__read_dropped_notes(struct recovery_segment *s) {
     return fault;
 }
 
-/* Short or copied segments look like any others once they are truncated and opened. The note that replaces the stale
- * ones is durable only later, so the tail table remembers them meanwhile. */
-enum err recovery__check_notes(struct recovery *r) {
+/* Short or copied segments look like any others once they are truncated and opened. The input frame that replaces the
+ * stale ones is durable only later, so the tail table remembers them meanwhile. */
+enum err recovery__check_input_frames(struct recovery *r) {
     const struct recovery_segment *s = &r->segments[0];
     uint64_t start = 0, next = s->tail.seq + 1;
-    if (s->link_note_seq != 0)
-        r->notes = RECOVERY_NOTES_CURRENT;
-    if (r->notes == RECOVERY_NOTES_NONE)
+    if (s->link_frame_seq != 0)
+        r->input_frames = RECOVERY_INPUT_FRAMES_CURRENT;
+    if (r->input_frames == RECOVERY_INPUT_FRAMES_NONE)
         return ERR_OK;
-    enum err e = tail_table_read_notes_start(&r->location, r->generation, &start);
-    if (e != ERR_OK || (s->link_note_seq >= start && !r->is_short && r->cause != AOF_CUT_COPY))
+    enum err e = tail_table_read_input_frames_start(&r->location, r->generation, &start);
+    if (e != ERR_OK || (s->link_frame_seq >= start && !r->is_short && r->cause != AOF_CUT_COPY))
         return e;
-    r->notes = RECOVERY_NOTES_STALE;
-    return start == next || r->is_read_only ? ERR_OK
-                                            : tail_table_store_notes_start(&r->location, r->generation, next);
+    r->input_frames = RECOVERY_INPUT_FRAMES_STALE;
+    return start == next || r->is_read_only
+               ? ERR_OK
+               : tail_table_store_input_frames_start(&r->location, r->generation, next);
 }
 
 /* Returns why the unapplied writes may not follow the loaded data, or NULL. */
@@ -64,7 +65,8 @@ static const char *recovery_find_objection(const struct recovery *r,
         return "they begin in a database that this server does not have";
     if (atomic_load(&r->server->loading->skipped) != 0)
         return "some of the AOF was skipped";
-    return r->notes == RECOVERY_NOTES_STALE ? "the segments were cut or may lack earlier writes" : NULL;
+    return r->input_frames == RECOVERY_INPUT_FRAMES_STALE ? "the segments were cut or may lack earlier writes"
+                                                          : NULL;
 }
 
 void recovery__take_received(struct recovery *r) {
@@ -77,7 +79,7 @@ void recovery__take_received(struct recovery *r) {
     repl_received_free(r->received);
     r->received = NULL;
     atomic_store(&server->aof->follower.first_number, found.next_number);
-    server->aof->follower.has_old_notes = found.has_notes;
+    server->aof->follower.has_old_input_frames = found.has_input_frames;
     const char *objection = recovery_find_objection(r, &found);
     if (objection != NULL)
         logger_log(

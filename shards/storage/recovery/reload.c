@@ -5,7 +5,7 @@
  *       RUNNING, or a waiting thread sees the stop and sets CANCELED. The first transition wins.
  *   I3  When the AOF is closed, no request or batch is in flight and no key is lent to a transaction, so nothing
  *       can touch keys or append.
- *   I4  Between closing and reopening the AOF, each shard runs a full iteration after loading_barrier, so that
+ *   I4  Between closing and reopening the AOF, each shard runs a full iteration after loading_wait_for_threads, so that
  *       queued messages about the old AOF never reach the new one. */
 #include "shards/storage/recovery/reload.h"
 
@@ -128,13 +128,13 @@ static bool reload_wait_until_idle(struct shard *shard) {
     struct reload *reload = shard->server->reload;
     for (;;) {
         shard_run_loop_once(shard, false);
-        loading_barrier(shard);
+        loading_wait_for_threads(shard);
         if (reload_is_busy(shard))
             atomic_fetch_add(&reload->busy, 1);
-        loading_barrier(shard);
+        loading_wait_for_threads(shard);
         if (shard->index == 0)
             reload_update_status(shard);
-        loading_barrier(shard);
+        loading_wait_for_threads(shard);
         if (reload->is_aborted || reload->is_idle)
             return !reload->is_aborted;
     }
@@ -144,9 +144,9 @@ static bool reload_data(struct shard *shard) {
     struct server *server = shard->server;
     if (shard->aof && aof_close(shard, server->aof->epoch + 1) != ERR_OK)
         gate_set_aof_fault(server, ERR_IO);
-    loading_barrier(shard);
+    loading_wait_for_threads(shard);
     shard_run_loop_once(shard, false); /* I4 */
-    loading_barrier(shard);
+    loading_wait_for_threads(shard);
     if (gate_aof_fault(server) != ERR_OK)
         return false;
     for (int db = 0; db < shard->engine.db_count; db++)
@@ -160,7 +160,7 @@ static bool reload_data(struct shard *shard) {
         if (!server->reload->is_snapshot && !config_aof(server->config)->appendonly)
             recovery_set_read_only_aof(server->recovery);
     }
-    loading_barrier(shard);
+    loading_wait_for_threads(shard);
     return recovery_run(server->recovery, shard);
 }
 
@@ -215,7 +215,7 @@ void reload_run(struct shard *shard) {
         return;
     bool is_idle = reload_wait_until_idle(shard);
     bool is_done = is_idle && reload_data(shard);
-    loading_barrier(shard);
+    loading_wait_for_threads(shard);
     if (shard->index == 0) {
         if (is_idle && !is_done && !atomic_load(&server->is_stopping)) {
             server->has_failed = true; /* the AOF is closed and the data may be gone */
@@ -224,5 +224,5 @@ void reload_run(struct shard *shard) {
         reload_reply(shard, is_done);
         atomic_store_explicit(&server->reload->state, RELOAD_NONE, memory_order_release);
     }
-    loading_barrier(shard);
+    loading_wait_for_threads(shard);
 }

@@ -25,7 +25,7 @@ struct reload {
     atomic_int state;
     atomic_uint arrived; /* threads that have joined */
     atomic_uint busy;    /* shards that had requests in flight in this pass */
-    /* Shard 0 writes these while no other thread reads them, such as between two calls of loading_barrier. */
+    /* Shard 0 writes these while no other thread reads them, such as between two calls of loading_wait_for_threads. */
     struct deferred *deferred; /* the command waiting for its reply, or NULL */
     int64_t deadline_ns;       /* for requests in flight to finish */
     bool is_idle, is_aborted;

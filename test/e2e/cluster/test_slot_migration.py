@@ -275,7 +275,7 @@ STEPS = ["NODE-ID", "+SLOTSSNAPSHOT", KEYS[70] + "\r", "SNAPSHOT-EOF", "ACK", "S
 @pytest.mark.parametrize("victim", ["source", "dest"])
 @pytest.mark.parametrize("step", STEPS)
 def test_killing_either_side_loses_nothing(new_server, start_until, step, victim, long):
-    """The last step is the completed hand-over."""
+    """The last step is the completed handoff."""
     if long < 2 and step not in ("SNAPSHOT-EOF", "STREAM-EOF"):
         pytest.skip("runs in the long tier")
     source, dest = create_cluster(new_server, 2, args={"appendonly": "yes", "cluster-allow-reads-when-down": "yes"})

@@ -510,7 +510,7 @@ def test_stock_sentinels_and_failover_still_work(site):
 
 
 @pytest.mark.parametrize("argument", ["acceptor 1-2", "acceptor 2-0-0-0-0-0-1", "acceptor 2-0-0-0-0-0-1-4-4", "fence 0", "lead x", "supervise no"])
-def test_malformed_orders_are_refused(client, argument):
+def test_malformed_election_commands_are_refused(client, argument):
     assert client("REPLCONF", *argument.split()) == "ERR syntax error"
 
 

@@ -175,7 +175,7 @@ def test_a_rewrite_does_not_repeat_the_last_round_of_an_idle_stream(node):
 
 @pytest.mark.parametrize("push", [("RPUSH", OWN_KEYS[2], "once"), ("LMOVE", OWN_KEYS[1], OWN_KEYS[2], "LEFT", "LEFT")], ids=["local", "lent"])
 def test_a_write_that_is_in_flight_when_a_rewrite_begins_is_applied_once(node, push):
-    """The base has the write, and the new segment's first note has it as unconfirmed. The next note comes with the tick."""
+    """The base has the write, and the new segment's first input frame has it as unconfirmed. The next input frame comes with the tick."""
     primary = node(1)
     replica = aof_replica(node, primary, "no", hz=1)
     admin = client_on(replica.server, 0)
@@ -207,7 +207,7 @@ def test_a_partial_resync_after_a_crash_applies_no_write_twice(proxied, node, st
 
 
 def test_a_new_aof_gets_no_link_note_while_a_round_is_in_flight(proxied, node):
-    """The round might have run before the AOF began, and recovery would run it again. A link note has the replication ID."""
+    """The round might have run before the AOF began, and recovery would run it again. A link frame has the replication ID."""
     primary, proxy, _ = proxied
     replica = follow(node(3), primary, proxy.port)
     assert primary.pipeline(("INCR", KEYS[1]), "WAIT 1 0") == [1, 1]
@@ -342,7 +342,7 @@ LOOKALIKE = b"\r\n#m ff 0 fe 9 9 0000000000000000\r\n#r 100 0 ff 000000000000000
 
 @pytest.mark.parametrize("streams", ["yes", "no"])
 def test_a_repair_does_not_bring_back_the_write_that_it_drops(node, streams):
-    """The guide's way to undo a FLUSHALL. The note that has it comes before the line that is deleted."""
+    """The guide's way to undo a FLUSHALL. The input frame that has it comes before the line that is deleted."""
     primary = node(1)
     replica = aof_replica(node, primary, streams, shards=1)
     assert primary.pipeline(("SET", "a", LOOKALIKE), "WAIT 1 0", "FLUSHALL", "WAIT 1 0") == ["OK", 1] * 2

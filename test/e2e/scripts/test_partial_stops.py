@@ -202,7 +202,7 @@ def test_a_skipped_command_still_raises_its_error(wide):
 
 @pytest.mark.parametrize("shards", [1, 4, 16])
 def test_observers_see_only_the_last_attempt(new_server, shards):
-    """Events, messages, invalidations, blocked clients, statistics, the AOF and a replica. The list has a journal."""
+    """Events, messages, invalidations, blocked clients, statistics, the AOF and a replica. The list has an undo buffer."""
     server = new_server(shards=shards, args={"appendonly": "yes", "notify-keyspace-events": "Kl$"})
     replica = new_server(shards=2, args={"replicaof": f"127.0.0.1 {server.port}"}).client()
     client, subscriber, blocked, tracking = server.client(), server.client(), server.client(), server.client(resp=3)

@@ -263,7 +263,7 @@ def test_a_flush_does_not_count_for_the_slots_that_are_imported_later(new_server
 
 
 def test_the_answer_of_a_flushed_primary_is_readable_for_version_0_2(new_server):
-    """Basalt 0.2.0 takes an answer for statistics unless the byte after its referrals and listed keys is 0."""
+    """Basalt 0.2.0 takes a response for statistics unless the byte after its redirects and listed keys is 0."""
     origin, flushed = create_cluster(new_server, 2)
     gate, chunks = Gate(flushed, "never sent"), []
     gate.edit = lambda data: chunks.append(data) or data
@@ -271,8 +271,8 @@ def test_the_answer_of_a_flushed_primary_is_readable_for_version_0_2(new_server)
     run(flushed.client, CREATE, "FLUSHALL", "HSET doc:{a} t a")
     assert origin.client.do("FT.SEARCH idx * NOCONTENT SORTBY t") == [1, b"doc:{a}"]
     answer = next(re.split(rb"\$\d+\r\n", chunk, maxsplit=1)[1] for chunk in chunks if b"doc:{a}" in chunk)
-    referrals_bytes, listed_bytes = struct.unpack_from("<II", answer, 16)
-    assert referrals_bytes == answer[24 + listed_bytes] == 0
+    redirects_bytes, listed_bytes = struct.unpack_from("<II", answer, 16)
+    assert redirects_bytes == answer[24 + listed_bytes] == 0
 
 
 def test_the_history_of_a_new_node_does_not_drop_the_indexes(new_server):

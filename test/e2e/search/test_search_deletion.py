@@ -1,4 +1,4 @@
-"""FT.DROPINDEX DD and the expiry of a TEMPORARY index delete keys in installments, and drop the index last (docs/design/long-work.md)."""
+"""FT.DROPINDEX DD and the expiry of a TEMPORARY index delete keys in steps, and drop the index last (docs/design/long-work.md)."""
 
 import re
 
@@ -58,7 +58,7 @@ def test_others_are_served_and_the_index_goes_last(server, new_server, is_scanne
         assert node("FT._LIST") == ["all"] and sorted(node("KEYS", "*")) == [b"doc:1", b"doc:string", b"other"]
 
 
-def test_the_slow_log_has_the_time_of_all_installments(server):
+def test_the_slow_log_has_the_time_of_all_steps(server):
     client = server.client()
     fill(client)
     run(client, "CONFIG SET slowlog-log-slower-than 0", "FT.DROPINDEX idx DD")
@@ -177,7 +177,7 @@ def interrupt(server, expires):
 
 @pytest.mark.parametrize("peer", REDIS_8)
 @pytest.mark.parametrize("expires", [False, True])
-def test_a_redis_replica_gets_each_installment(new_server, peer, expires):
+def test_a_redis_replica_gets_each_step(new_server, peer, expires):
     """This Redis has no search module, so two commands without an effect take the names of the module's."""
     server = new_server(shards=3, args=ARGS | {"repl-redis-modules": "search"})
     renamed = new_server(program=peer, args={"rename-command": ["TOUCH", "_FT._CREATEIFNX", "--rename-command", "MGET", "_FT._DROPINDEXIFX"]})

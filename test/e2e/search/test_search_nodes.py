@@ -319,7 +319,7 @@ def test_damaged_messages_crash_no_node(new_server, seed, tiered):
     gate = behind_gate(twin, source, "QUERY")
 
     def damage(data):
-        """Changes the content of the first bulk string of an answer, or the inquiry."""
+        """Changes the content of the first bulk string of a response, or the subquery."""
         at = data.find(b"QUERY\r\n$") + 7 if b"QUERY\r\n$" in data else 0
         header, _, rest = data[at:].partition(b"\r\n")
         if header[:1] != b"$" or not header[1:].isdigit() or rng.random() < 0.6:

@@ -129,8 +129,8 @@ WRAP(void, acceptor_note_saved, (struct acceptor *w, const struct acceptor_file 
 WRAP(struct gossip_role, gossip_role, (const struct gossip *g), (g)) {
     struct watched_node *node = &terms.nodes[calling_machine()->host];
     struct gossip_role role = __real_gossip_role(g);
-    bool has_term = role.orders.lead != node->role.orders.lead &&
-                    has_number(node->promises.items, node->promises.count, role.orders.lead);
+    bool has_term = role.decisions.lead != node->role.decisions.lead &&
+                    has_number(node->promises.items, node->promises.count, role.decisions.lead);
     if (g == node->gossip && node->role.is_replica && !role.is_replica && !has_term && !terms.is_force_allowed)
         deployment_fail("%d takes an epoch without a term", calling_machine()->port);
     node->gossip = g;

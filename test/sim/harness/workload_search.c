@@ -3,7 +3,7 @@
  *
  * Each client owns one document with a word of its own, and a query must find it exactly as the client left it.
  * Meanwhile the others borrow that document, replace the index by FT.ALTER, and drop a second index in use. Each
- * also fills a private index and drops it with its keys, which takes several installments
+ * also fills a private index and drops it with its keys, which takes several write steps
  * (docs/design/long-work.md). */
 #include "test/sim/harness/harness.h"
 
@@ -49,7 +49,7 @@ static void search_find(struct client *c, unsigned number) {
     client_command(c, "FT.SEARCH ft w%u TIMEOUT 0%s", number, client_pick(c, 2) ? " SORTBY t" : "");
 }
 
-/* One shard gets more keys than the last installment deletes. The last command counts the keys that are left. */
+/* One shard gets more keys than the last write step deletes. The last command counts the keys that are left. */
 static void search_drop_keys(struct client *c) {
     static const char each[] =
         "local\tn=0\tfor\ti=1,200\tdo\tn=n+redis.call(ARGV[1],KEYS[1]..i,unpack(ARGV,2))end\treturn\tn";

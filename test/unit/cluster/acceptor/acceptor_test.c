@@ -379,7 +379,8 @@ Test(acceptor, a_replica_that_a_cluster_moves_proves_nothing_until_it_follows_an
     start(&g, 2, 1);
     const int primaries[] = {start_other_group(&g), 0};
     for (size_t i = 0; i < COUNT_OF(primaries); i++) {
-        acceptor_obey(&g.nodes[1].w, &(struct acceptor_orders){0}, &(struct acceptor_orders){.group = 1});
+        acceptor_apply_decisions(&g.nodes[1].w, &(struct acceptor_decisions){0},
+                                 &(struct acceptor_decisions){.group = 1});
         point(&g, 1, primaries[i]);
         cr_assert(!can_win(&g, 1));
         run(&g, SETTLE_STEPS);

@@ -32,7 +32,7 @@ static void expect_proofs(uint64_t last_term, uint64_t last_group, bool is_prova
 
     g.myself = &nodes[0];
     gossip_fencing_run_as_primary(&g);
-    cr_assert_eq(g.role.orders.fence != 0, is_provable, "the primary stands");
+    cr_assert_eq(g.role.decisions.fence != 0, is_provable, "the primary stands");
 }
 
 Test(fencing, an_electable_primary_stands_and_vouches) {

@@ -1,5 +1,5 @@
 /* json_doc_test.c: random changes to an array and an object, against a list of numbers from which their text follows.
- * They grow from packed to several levels of nodes and shrink again, also under a frozen reader and a journal. */
+ * They grow from packed to several levels of nodes and shrink again, also under a frozen reader and an undo buffer. */
 #include "core/base/rng.h"
 #include "core/ds/cow.h"
 #include "core/json/json_build.h"
@@ -104,18 +104,18 @@ static void change_while_frozen(struct json_doc *doc, struct model *m, struct rn
                                 unsigned add_percent) {
     static struct model before;
     struct json_value root[JSON_REFERENCE_BYTES_MAX];
-    struct journal journal = {0};
+    struct undo_buffer undo_buffer = {0};
     struct cow_account *account = cow_account_new();
     struct cow **slot = json_doc_cow(*doc);
     struct cow *cow = cow_begin(slot, (struct cow_charge){.account = account});
     memcpy(root, json_doc_root(*doc), sizeof root);
     before = *m;
-    cow_begin_journal(slot, &journal);
-    journal_preserve(&journal, doc->block);
+    cow_begin_undo_buffer(slot, &undo_buffer);
+    undo_buffer_preserve(&undo_buffer, doc->block);
     for (int i = 0; i < 150; i++)
         change(doc, m, rng, add_percent);
-    journal_rollback(&journal);
-    cow_end_journal(slot);
+    undo_buffer_rollback(&undo_buffer);
+    cow_end_undo_buffer(slot);
     *m = before;
     for (int i = 0; i < 300; i++)
         change(doc, m, rng, add_percent);

@@ -153,7 +153,7 @@ static struct buf save_now(struct run *r) {
     return out;
 }
 
-/* Changes the value under a journal, and commits that or rolls it back. */
+/* Changes the value under an undo buffer, and commits that or rolls it back. */
 static void attempt(struct run *r, const struct kind *kind, unsigned mask, unsigned count,
                     bool is_committed) {
     struct entry_undo undo;

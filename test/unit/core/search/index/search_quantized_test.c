@@ -1,4 +1,4 @@
-/* Sketches of vectors never overestimate a distance, so they save work without changing the graph. */
+/* Quantized copies of vectors never overestimate a distance, so they save work without changing the graph. */
 #include "core/base/mem.h"
 #include "core/base/rng.h"
 #include "core/search/index/search_vectors_space.h"
@@ -35,7 +35,7 @@ static struct vector *awkward_vector(const struct search_space *space, struct rn
     return search_vectors__from_blob(space, (const char *)floats, 0);
 }
 
-Test(search_sketch, the_bound_never_exceeds_the_distance) {
+Test(search_quantized, the_bound_never_exceeds_the_distance) {
     struct rng rng;
     rng_init(&rng, test_seed());
     for (unsigned round = 0; round < 20000; round++) {
@@ -44,7 +44,7 @@ Test(search_sketch, the_bound_never_exceeds_the_distance) {
         search_vectors__init_space(&space, &options);
         const struct hnsw *graph = &space.graph;
         struct vector *a = awkward_vector(&space, &rng), *b = awkward_vector(&space, &rng);
-        float bound = graph->distance_min(graph, hnsw_sketch_of(graph, a), hnsw_sketch_of(graph, b));
+        float bound = graph->distance_min(graph, hnsw_quantized_of(graph, a), hnsw_quantized_of(graph, b));
         must(isnan(bound) || bound <= graph->space.distance(&graph->space, a, b));
         mem_free(a);
         mem_free(b);
@@ -70,21 +70,21 @@ static int64_t build(struct search_space *space, uint64_t seed) {
     return budget_spent(&budget);
 }
 
-Test(search_sketch, the_graph_is_the_same_for_less_work) {
+Test(search_quantized, the_graph_is_the_same_for_less_work) {
     uint64_t seed = test_seed();
     for (size_t i = 0; i < COUNT_OF(metrics); i++) {
         struct search_vector_options options = options_of(metrics[i]);
-        struct search_space sketched, plain;
-        search_vectors__init_space(&sketched, &options);
+        struct search_space quantized, plain;
+        search_vectors__init_space(&quantized, &options);
         search_vectors__init_space(&plain, &options);
-        plain.graph.sketch_bytes = 0;
-        cr_expect_lt(build(&sketched, seed), build(&plain, seed));
+        plain.graph.quantized_bytes = 0;
+        cr_expect_lt(build(&quantized, seed), build(&plain, seed));
         for (uint32_t id = 0; id < NODES; id++) {
             const struct hnsw_edges *edges = hnsw_get_edges(&plain.graph, id, 0);
-            must(memcmp(edges, hnsw_get_edges(&sketched.graph, id, 0),
+            must(memcmp(edges, hnsw_get_edges(&quantized.graph, id, 0),
                         sizeof *edges + edges->count * sizeof *edges->ids) == 0);
         }
-        must(hnsw_free_step(&sketched.graph, NODES));
+        must(hnsw_free_step(&quantized.graph, NODES));
         must(hnsw_free_step(&plain.graph, NODES));
     }
 }

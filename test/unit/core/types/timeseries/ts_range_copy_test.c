@@ -1,7 +1,7 @@
-/* ts_range_copy_test.c: an excerpt that is made and read in the smallest steps gives the rows of its series. */
+/* ts_range_copy_test.c: a copy that is made and read in the smallest steps gives the rows of its series. */
 #include "core/base/rng.h"
-#include "core/types/timeseries/ts_range_copy.h"
 #include "core/types/timeseries/ts_merge.h"
+#include "core/types/timeseries/ts_range_copy.h"
 #include "test/unit/seed.h"
 
 #include <criterion/criterion.h>
@@ -38,46 +38,46 @@ static struct ts_query random_query(int64_t *times) {
     return q;
 }
 
-/* Takes an excerpt, and gives it as another node receives it. */
-static struct ts_excerpt *send_excerpt(struct ts_excerpt *excerpt, const struct ts_query *q) {
+/* Takes a copy, and gives it as another node receives it. */
+static struct ts_range_copy *send_copy(struct ts_range_copy *copy, const struct ts_query *q) {
     struct buf message = {0};
-    while (!ts_excerpt_export_next(excerpt, q, &message))
+    while (!ts_range_copy_export_next(copy, q, &message))
         continue;
-    ts_excerpt_free(excerpt);
+    ts_range_copy_free(copy);
     struct pack_reader reader = {.rest = buf_bytes(&message)};
-    struct ts_excerpt_import import = {.excerpt = ts_excerpt_new(), .query = q};
-    while (!ts_excerpt_import_next(&import, &reader, BUDGET_FIXED(1)))
+    struct ts_range_copy_import import = {.copy = ts_range_copy_new(), .query = q};
+    while (!ts_range_copy_import_next(&import, &reader, BUDGET_FIXED(1)))
         must(!reader.has_failed);
     must(reader.rest.len == 0);
     buf_deinit(&message);
-    return import.excerpt;
+    return import.copy;
 }
 
 static void assert_same_rows(const struct ts_query *q, const struct ts_series *series,
                              struct ts_sample latest) {
-    struct ts_excerpt *excerpt = ts_excerpt_new();
-    while (!ts_excerpt_copy(excerpt, q, series, latest, BUDGET_FIXED(1)))
+    struct ts_range_copy *copy = ts_range_copy_new();
+    while (!ts_range_copy_fill(copy, q, series, latest, BUDGET_FIXED(1)))
         continue;
-    while (!ts_excerpt_shrink(excerpt, q, BUDGET_FIXED(1)))
+    while (!ts_range_copy_shrink(copy, q, BUDGET_FIXED(1)))
         continue;
     if (below(2))
-        excerpt = send_excerpt(excerpt, q);
+        copy = send_copy(copy, q);
     uint64_t whole_left = 300, sliced_left = 300;
     struct ts_range range;
     ts_range_init(&range, q, (struct ts_range_input){.series = series, .latest = latest}, &whole_left);
     for (enum ts_step wanted = TS_STEP_ITEM, got; wanted == TS_STEP_ITEM;) {
         struct ts_row a, b;
         wanted = ts_range_next(&range, BUDGET_UNLIMITED, &a);
-        while ((got = ts_excerpt_next(excerpt, q, &sliced_left, BUDGET_FIXED(1), &b)) == TS_STEP_PAUSED)
+        while ((got = ts_range_copy_next(copy, q, &sliced_left, BUDGET_FIXED(1), &b)) == TS_STEP_PAUSED)
             continue;
         must(got == wanted);
         must(got != TS_STEP_ITEM || memcmp(&a, &b, sizeof a.time + ts_range_width(q) * sizeof(double)) == 0);
     }
     ts_range_deinit(&range);
-    ts_excerpt_free(excerpt);
+    ts_range_copy_free(copy);
 }
 
-Test(ts_excerpt, random_queries_give_the_rows_of_the_series) {
+Test(ts_range_copy, random_queries_give_the_rows_of_the_series) {
     rng_init(&rng, 1);
     for (unsigned round = 0; round < test_rounds(150); round++) {
         struct entry *e = new_series(below(4) ? 48 : 4096, below(3) ? 0 : below(1000));
@@ -100,33 +100,33 @@ static struct entry *new_large_series(int64_t count) {
     return e;
 }
 
-Test(ts_excerpt, a_large_series_is_copied_in_steps_and_no_unchanged_sample_is_lost) {
+Test(ts_range_copy, a_large_series_is_copied_in_steps_and_no_unchanged_sample_is_lost) {
     enum { COUNT = 120000 };
     rng_init(&rng, 2);
     for (int is_reverse = 0; is_reverse < 2; is_reverse++) {
         struct entry *e = new_large_series(COUNT);
         struct ts_query q = {.to = INT64_MAX, .count_max = UINT64_MAX, .is_reverse = is_reverse};
-        struct ts_excerpt *excerpt = ts_excerpt_new();
+        struct ts_range_copy *copy = ts_range_copy_new();
         unsigned steps = 1;
         for (;
-             !ts_excerpt_copy(excerpt, &q, entry_object(e), (struct ts_sample){.time = -1}, BUDGET_FIXED(1));
+             !ts_range_copy_fill(copy, &q, entry_object(e), (struct ts_sample){.time = -1}, BUDGET_FIXED(1));
              steps++)
             for (int i = 0; i < 200; i++) /* late samples at odd times rewrite and split many chunks */
                 ts_series_put(entry_object(e), (struct ts_sample){2 * below(COUNT) + 1, 0.1});
         cr_assert_geq(steps, 4);
         int64_t even_count = 0, previous = is_reverse ? INT64_MAX : -1;
-        for (struct ts_row row; ts_excerpt_next(excerpt, &q, NULL, BUDGET_UNLIMITED, &row) == TS_STEP_ITEM;) {
+        for (struct ts_row row; ts_range_copy_next(copy, &q, NULL, BUDGET_UNLIMITED, &row) == TS_STEP_ITEM;) {
             must(is_reverse ? row.time < previous : row.time > previous);
             even_count += row.time % 2 == 0;
             previous = row.time;
         }
         cr_assert_eq(even_count, COUNT);
-        ts_excerpt_free(excerpt);
+        ts_range_copy_free(copy);
         entry_free(e);
     }
 }
 
-Test(ts_excerpt, it_holds_only_what_the_query_needs_and_pauses_inside_a_bucket) {
+Test(ts_range_copy, it_holds_only_what_the_query_needs_and_pauses_inside_a_bucket) {
     rng_init(&rng, 3);
     struct entry *e = new_large_series(20000);
     struct ts_query newest = {.to = INT64_MAX, .count_max = 1, .is_reverse = true};
@@ -135,20 +135,20 @@ Test(ts_excerpt, it_holds_only_what_the_query_needs_and_pauses_inside_a_bucket) 
                            .aggregator_count = 1,
                            .aggregators = {TS_SUM},
                            .buckets.duration = INT64_MAX};
-    struct ts_excerpt *excerpt = ts_excerpt_new();
+    struct ts_range_copy *copy = ts_range_copy_new();
     cr_assert(
-        ts_excerpt_copy(excerpt, &newest, entry_object(e), (struct ts_sample){.time = -1}, BUDGET_UNLIMITED));
-    cr_assert_lt(ts_excerpt_bytes(excerpt), 10000);
-    ts_excerpt_free(excerpt);
-    excerpt = ts_excerpt_new();
+        ts_range_copy_fill(copy, &newest, entry_object(e), (struct ts_sample){.time = -1}, BUDGET_UNLIMITED));
+    cr_assert_lt(ts_range_copy_bytes(copy), 10000);
+    ts_range_copy_free(copy);
+    copy = ts_range_copy_new();
     cr_assert(
-        ts_excerpt_copy(excerpt, &sum, entry_object(e), (struct ts_sample){.time = -1}, BUDGET_UNLIMITED));
+        ts_range_copy_fill(copy, &sum, entry_object(e), (struct ts_sample){.time = -1}, BUDGET_UNLIMITED));
     unsigned pauses = 0;
-    while (!ts_excerpt_shrink(excerpt, &sum, BUDGET_FIXED(BUDGET_ALLOWANCE)))
+    while (!ts_range_copy_shrink(copy, &sum, BUDGET_FIXED(BUDGET_ALLOWANCE)))
         pauses++;
     cr_assert_geq(pauses, 5);
-    cr_assert_lt(ts_excerpt_bytes(excerpt), 1000);
-    ts_excerpt_free(excerpt);
+    cr_assert_lt(ts_range_copy_bytes(copy), 1000);
+    ts_range_copy_free(copy);
     entry_free(e);
 }
 

@@ -34,7 +34,7 @@ TestSuite(gate, .init = begin, .fini = end);
 
 typedef char cell_text[16];
 
-static void read_table(cell_text cells[GATE_REASON_COUNT][GATE_ASKER_COUNT]) {
+static void read_table(cell_text cells[GATE_REASON_COUNT][GATE_CALLER_COUNT]) {
     FILE *file = fopen("shards/request/gate/README.md", "r");
     cr_assert_not_null(file);
     char line[512];
@@ -45,10 +45,10 @@ static void read_table(cell_text cells[GATE_REASON_COUNT][GATE_ASKER_COUNT]) {
     for (int reason = 0; reason < GATE_REASON_COUNT; reason++) {
         cr_assert(fgets(line, sizeof line, file) && line[0] == '|', "row %d is missing", reason);
         const char *at = strchr(line + 1, '|');
-        for (int asker = 0; asker < GATE_ASKER_COUNT; asker++) {
+        for (int caller = 0; caller < GATE_CALLER_COUNT; caller++) {
             const char *next = strchr(at + 1, '|');
             cr_assert_not_null(next, "%s", line);
-            snprintf(cells[reason][asker], sizeof(cell_text), "%.*s", (int)(next - at - 2), at + 2);
+            snprintf(cells[reason][caller], sizeof(cell_text), "%.*s", (int)(next - at - 2), at + 2);
             at = next;
         }
         cr_assert_eq(at[1], '\n', "%s", line);
@@ -80,16 +80,16 @@ static uint32_t flags_of(unsigned set) {
 }
 
 Test(gate, every_cell_is_as_documented_for_every_set_of_flags) {
-    static cell_text cells[GATE_REASON_COUNT][GATE_ASKER_COUNT];
+    static cell_text cells[GATE_REASON_COUNT][GATE_CALLER_COUNT];
     read_table(cells);
     for (enum gate_reason reason = 0; reason < GATE_REASON_COUNT; reason++)
-        for (enum gate_asker asker = 0; asker < GATE_ASKER_COUNT; asker++)
+        for (enum gate_caller caller = 0; caller < GATE_CALLER_COUNT; caller++)
             for (unsigned set = 0; set < FLAG_SETS; set++) {
-                enum gate_verdict wanted = verdict_of_cell(cells[reason][asker], flags_of(set));
-                bool waits = gate__select(GATE_BIT(reason), asker, flags_of(set), GATE_WAIT) != 0;
-                bool fails = gate__select(GATE_BIT(reason), asker, flags_of(set), GATE_REFUSE) != 0;
+                enum gate_verdict wanted = verdict_of_cell(cells[reason][caller], flags_of(set));
+                bool waits = gate__select(GATE_BIT(reason), caller, flags_of(set), GATE_WAIT) != 0;
+                bool fails = gate__select(GATE_BIT(reason), caller, flags_of(set), GATE_REFUSE) != 0;
                 if (waits != (wanted == GATE_WAIT) || fails != (wanted == GATE_REFUSE))
-                    cr_assert_fail("reason %d, asker %d, flag set %u", reason, asker, set);
+                    cr_assert_fail("reason %d, caller %d, flag set %u", reason, caller, set);
             }
 }
 
@@ -134,22 +134,22 @@ static void set_state(enum gate_reason reason, bool is_on) {
 }
 
 static void assert_verdicts(cell_text *row, cell_text *other_row) {
-    for (enum gate_asker asker = 0; asker < GATE_ASKER_COUNT; asker++)
+    for (enum gate_caller caller = 0; caller < GATE_CALLER_COUNT; caller++)
         for (unsigned set = 0; set < FLAG_SETS; set++) {
-            enum gate_verdict wanted = verdict_of_cell(row[asker], flags_of(set));
+            enum gate_verdict wanted = verdict_of_cell(row[caller], flags_of(set));
             if (wanted == GATE_RUN)
-                wanted = verdict_of_cell(other_row[asker], flags_of(set));
+                wanted = verdict_of_cell(other_row[caller], flags_of(set));
             struct buf error = {0};
-            if (gate_check(shard, asker, flags_of(set), &error) != wanted ||
+            if (gate_check(shard, caller, flags_of(set), &error) != wanted ||
                 (error.len != 0) != (wanted == GATE_REFUSE) ||
-                gate_refuses(shard, asker, flags_of(set), NULL) != (wanted == GATE_REFUSE))
-                cr_assert_fail("reasons %x, asker %d, flag set %u", gate__find_reasons(shard), asker, set);
+                gate_refuses(shard, caller, flags_of(set), NULL) != (wanted == GATE_REFUSE))
+                cr_assert_fail("reasons %x, caller %d, flag set %u", gate__find_reasons(shard), caller, set);
             buf_deinit(&error);
         }
 }
 
 Test(gate, each_state_gives_the_verdicts_of_its_row) {
-    static cell_text cells[GATE_REASON_COUNT][GATE_ASKER_COUNT];
+    static cell_text cells[GATE_REASON_COUNT][GATE_CALLER_COUNT];
     read_table(cells);
     uint32_t of_role =
         GATE_BIT(GATE_DEMOTED) | GATE_BIT(GATE_REPLICA) | GATE_BIT(GATE_STALE) | GATE_BIT(GATE_READ_ONLY);
@@ -167,9 +167,9 @@ Test(gate, each_state_gives_the_verdicts_of_its_row) {
     }
 }
 
-static void assert_error(enum gate_asker asker, const char *prefix) {
+static void assert_error(enum gate_caller caller, const char *prefix) {
     struct buf error = {0};
-    cr_assert(gate_refuses(shard, asker, CMD_WRITE, &error));
+    cr_assert(gate_refuses(shard, caller, CMD_WRITE, &error));
     buf_put_char(&error, '\0');
     cr_assert_eq(strncmp(error.ptr, prefix, strlen(prefix)), 0, "%s", error.ptr);
     buf_deinit(&error);
