@@ -20,7 +20,7 @@ bool repl_acceptor_is_electable(const struct server *server); /* see acceptor_is
 /* True while the state file cannot be saved. The node then makes no promise, and so cannot take part in a failover. */
 bool repl_acceptor_has_save_error(const struct server *server);
 
-/* ---- private to this folder ---- */
+/* ---- private to this directory ---- */
 
 void repl_acceptor__init(struct server *server);
 void repl_acceptor__deinit(struct server *server);
