@@ -1,4 +1,4 @@
-"""Rules that keep the code uniform: the shared basics are used, and comments make sense on their own."""
+"""Rules that keep the code uniform: the shared basics are used, comments make sense on their own, and terms are standard."""
 
 import re
 
@@ -60,4 +60,55 @@ def rule_comments_stand_alone(tree):
                 yield source.path, source.line_of(match.start()), f'a comment that begins with "{match[1]}": name the subject'
 
 
-RULES = [rule_basics, rule_comments_stand_alone]
+# The start of a word, the paths in which to avoid it (elsewhere it has its usual meaning), and what to write instead.
+NONSTANDARD_TERMS = (
+    ("asker", "", "caller"),
+    ("candidacy", "cluster/acceptor/", "re-election"),
+    ("displaced", ("persist/aof/", "shards/storage/persistence/"), "orphaned"),
+    ("excerpt", "core/types/", "range copy"),
+    ("horizon", "shards/runtime/", "watermark"),
+    ("inquir", "", "subquery"),
+    ("installment", "", "write step"),
+    ("link note", "", "link frame"),
+    ("referral", "", "redirect"),
+    ("round note", "", "round frame"),
+    ("sighting", "", "scanned term"),
+    ("sketch", ("core/search/", "core/vector/"), "quantized copy"),
+    ("stand_in", "shards/", "fallback server"),
+    ("veto", "", "why a replica is ineligible"),
+    ("witness", "core/", "matched term"),
+)
+
+
+def rule_standard_terms(tree):
+    """Names, comments and documents use the field's term where there is one."""
+    for source in tree:
+        if (source.is_c or source.suffix in (".md", ".py")) and not source.path.startswith("test/rules/"):
+            text = source.text.lower()
+            for word, paths, replacement in NONSTANDARD_TERMS:
+                if source.path.startswith(paths) and word in text:
+                    for match in re.finditer(rf"(?<![a-z]){word}[a-z]*", text):
+                        yield source.path, source.line_of(match.start()), f'"{match[0]}": write "{replacement}"'
+
+
+# Words with one meaning (docs/internals/GLOSSARY.md), and the paths of the code that implements it.
+RESERVED_WORDS = {
+    "barrier": "shards/runtime/barrier.",
+    "journal": ("persist/aof/", "shards/storage/persistence/"),
+    "round": ("cluster/replication/", "shards/replication/"),
+}
+TYPE_DEFINITION = re.compile(r"\n(?:struct|enum) (\w+) (?:\{|DYNARRAY)")
+
+
+def rule_reserved_words(tree):
+    """No other file or type of the server is named after a reserved word."""
+    for source in tree:
+        if source.is_c and source.in_layer:
+            types = [(match[1], match.start(1)) for match in TYPE_DEFINITION.finditer(source.text)]
+            for name, offset in [(source.stem, 0), *types]:
+                for word in (part.removesuffix("s") for part in name.replace("round_trip", "").split("_")):
+                    if word in RESERVED_WORDS and not source.path.startswith(RESERVED_WORDS[word]):
+                        yield source.path, source.line_of(offset), f'{name}: "{word}" has another meaning in the glossary'
+
+
+RULES = [rule_basics, rule_comments_stand_alone, rule_standard_terms, rule_reserved_words]
