@@ -35,8 +35,8 @@ add_layer(core/json     USES core/base core/ds)
 add_layer(core/vector   USES core/base core/ds)
 add_layer(core/io       USES core/base)
 add_layer(core/resp     USES core/base)
-add_layer(core/config   USES core/base core/ds)
-add_layer(core/log      USES core/base core/config)
+add_layer(core/config   USES core/base core/ds core/io)
+add_layer(core/log      USES core/base core/io core/config)
 add_layer(core/os       USES core/base core/io core/config core/log)
 add_layer(core/value    USES core/base core/ds)
 add_layer(core/rdb      USES core/base core/ds core/value)
@@ -51,7 +51,7 @@ add_type_layers(        USES core/base core/ds core/value core/command core/keys
 add_layer(core/search   USES core/base core/ds core/value core/command core/keyspace core/resp core/config core/exec
                              core/rdb core/handlers core/json core/vector core/types/json)
 add_layer(core/script   USES core/base core/ds core/value core/command core/keyspace core/resp core/config core/exec
-                             core/rdb core/handlers)
+                             core/rdb core/handlers core/io)
 add_layer(net           USES core/base core/ds core/io core/resp core/config core/command core/acl core/exec core/value
                              core/keyspace core/log)
 
@@ -85,6 +85,8 @@ list(APPEND below persist/tools)
 stack_layers(shards/server   process admin metrics busy lifecycle tools)
 
 include(cmake/command_index.cmake)
+# The simulators replace this file at link time, which works only if it is an object of its own.
+set_source_files_properties(core/io/io_system.c PROPERTIES SKIP_UNITY_BUILD_INCLUSION ON)
 # A fused multiply-add rounds differently, and only some CPUs have it. Stored vectors must be the same on all.
 foreach(target core_base core_vector core_search core_types_vectorset)
     target_compile_options(${target} PRIVATE -ffp-contract=off)

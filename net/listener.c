@@ -4,6 +4,7 @@
 
 #include "core/base/min_max.h"
 #include "core/config/sections/network.h"
+#include "core/io/io_system.h"
 
 #include <arpa/inet.h>
 #include <errno.h>
@@ -13,9 +14,7 @@
 #include <stdio.h>
 #include <string.h>
 #include <sys/socket.h>
-#include <sys/stat.h>
 #include <sys/un.h>
-#include <time.h>
 #include <unistd.h>
 
 /* The retries of listener_bind, which take half a second in all. */
@@ -23,9 +22,8 @@ enum { LISTENER_TRIES_MAX = 100, LISTENER_RETRY_NS = 5000000 };
 
 enum { LISTENER_GROUP_BYTES = 64 << 10 }; /* for a group's entry, with the names of its members */
 
-static enum err listener_fail(int fd, const char *what, const char *where, int port, char *why,
+static enum err listener_fail(int e, int fd, const char *what, const char *where, int port, char *why,
                               size_t why_size) {
-    int e = errno;
     if (port == 0)
         snprintf(why, why_size, "%s %s: %s", what, where, err_explain_errno(e));
     else /* the remedy for EACCES is about files */
@@ -107,17 +105,16 @@ static void listener_remove_if_stale(const struct sockaddr_un *where) {
     bool is_live = connect(fd, (const struct sockaddr *)where, sizeof *where) == 0 || errno == EAGAIN;
     close(fd);
     if (!is_live)
-        unlink(where->sun_path);
+        (void)!io_fs_unlink(io_system_fs(), where->sun_path);
 }
 
 /* The kernel tears down an io_uring asynchronously, so a dead server's address stays bound for a few milliseconds.
  * Retry, so that an immediate restart succeeds. */
 static int listener_bind(int fd, const struct sockaddr *where, socklen_t len) {
-    const struct timespec pause = {.tv_nsec = LISTENER_RETRY_NS};
     for (int tries = 1; bind(fd, where, len) != 0; tries++) {
         if (errno != EADDRINUSE || tries == LISTENER_TRIES_MAX)
             return -1;
-        nanosleep(&pause, NULL);
+        io_sleep_ns(LISTENER_RETRY_NS);
         if (where->sa_family == AF_UNIX)
             listener_remove_if_stale((const struct sockaddr_un *)(const void *)where);
     }
@@ -136,12 +133,12 @@ enum err listener_open_tcp(struct listener *listener, const char *address, int p
     }
     int fd = listener_tcp_socket(where.ss_family);
     if (fd < 0)
-        return listener_fail(fd, "socket for", address, port, why, why_size);
+        return listener_fail(errno, fd, "socket for", address, port, why, why_size);
     listener_set(fd, IPPROTO_TCP, TCP_NODELAY, 1);
     if (listener_bind(fd, (struct sockaddr *)&where, len) != 0)
-        return listener_fail(fd, "bind", address, port, why, why_size);
+        return listener_fail(errno, fd, "bind", address, port, why, why_size);
     if (listen(fd, backlog) != 0)
-        return listener_fail(fd, "listen on", address, port, why, why_size);
+        return listener_fail(errno, fd, "listen on", address, port, why, why_size);
     listener->io.fd = fd;
     listener->is_unix = false;
     return ERR_OK;
@@ -182,16 +179,18 @@ enum err listener_open_unix(struct listener *listener, const struct config *conf
     memcpy(where.sun_path, path, strlen(path) + 1);
     int fd = socket(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC | SOCK_NONBLOCK, 0);
     if (fd < 0)
-        return listener_fail(fd, "socket for", path, 0, why, why_size);
+        return listener_fail(errno, fd, "socket for", path, 0, why, why_size);
     if (listener_bind(fd, (struct sockaddr *)&where, sizeof where) != 0)
-        return listener_fail(fd, "bind", path, 0, why, why_size);
-    if (config_network(config)->unixsocketgroup && chown(path, (uid_t)-1, group) != 0)
-        return listener_fail(fd, "chown", path, 0, why, why_size);
-    if (config_network(config)->unixsocketperm &&
-        chmod(path, (mode_t)config_network(config)->unixsocketperm) != 0)
-        return listener_fail(fd, "chmod", path, 0, why, why_size);
+        return listener_fail(errno, fd, "bind", path, 0, why, why_size);
+    mode_t mode = (mode_t)config_network(config)->unixsocketperm;
+    enum err e;
+    if (config_network(config)->unixsocketgroup &&
+        (e = io_fs_lchown(io_system_fs(), path, (uid_t)-1, group)) != ERR_OK)
+        return listener_fail(err_to_errno(e), fd, "chown", path, 0, why, why_size);
+    if (mode != 0 && (e = io_fs_chmod(io_system_fs(), path, mode)) != ERR_OK)
+        return listener_fail(err_to_errno(e), fd, "chmod", path, 0, why, why_size);
     if (listen(fd, config_network(config)->tcp_backlog) != 0)
-        return listener_fail(fd, "listen on", path, 0, why, why_size);
+        return listener_fail(errno, fd, "listen on", path, 0, why, why_size);
     listener->io.fd = fd;
     listener->is_unix = true;
     return ERR_OK;

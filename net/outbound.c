@@ -1,12 +1,10 @@
-/* outbound.c: a socket that is still connecting behaves like one whose send buffer is full, so core/io needs no connect
- * operation: the first send completes, or fails, with the handshake. */
+/* outbound.c: a socket that is still connecting behaves like one whose send buffer is full, so nothing waits for the
+ * connection: the first send completes, or fails, with the handshake. */
 #include "net/outbound.h"
 
 #include "core/base/mem.h"
-#include "core/io/io_sim.h"
 #include "net/tls_context.h"
 
-#include <errno.h>
 #include <netdb.h>
 #include <netinet/tcp.h>
 #include <stdio.h>
@@ -66,44 +64,6 @@ static void on_closed(struct io_stream *stream) {
 static const struct io_stream_ops stream_ops = {
     .on_data = on_data, .on_end = on_end, .on_drained = send_queued, .on_closed = on_closed};
 
-static bool parse_address(const char *ip, int port, struct sockaddr_storage *address_out) {
-    struct addrinfo hints = {.ai_flags = AI_NUMERICHOST | AI_NUMERICSERV, .ai_socktype = SOCK_STREAM}, *found;
-    char service[sizeof "-2147483648"];
-    snprintf(service, sizeof service, "%d", port);
-    memset(address_out, 0, sizeof *address_out);
-    if (getaddrinfo(ip, service, &hints, &found) != 0)
-        return false;
-    memcpy(address_out, found->ai_addr, found->ai_addrlen);
-    freeaddrinfo(found);
-    return true;
-}
-
-static bool start_connect(int fd, const char *source_ip, const struct sockaddr_storage *remote,
-                          struct sockaddr_storage *local_out) {
-    socklen_t len = sizeof *local_out;
-    (void)setsockopt(fd, IPPROTO_TCP, TCP_NODELAY, &(int){1}, sizeof(int));
-    if (source_ip &&
-        (!parse_address(source_ip, 0, local_out) || bind(fd, (struct sockaddr *)local_out, len) != 0))
-        return false;
-    if (connect(fd, (const struct sockaddr *)remote, len) != 0 && errno != EINPROGRESS)
-        return false;
-    /* Connecting to an unused local port in the ephemeral range can connect the socket to itself. */
-    return getsockname(fd, (struct sockaddr *)local_out, &len) == 0 && memcmp(local_out, remote, len) != 0;
-}
-
-/* Returns a connecting socket, or -1. */
-static int open_socket(const char *source_ip, const char *ip, int port, struct sockaddr_storage *local_out) {
-    struct sockaddr_storage remote;
-    if (!parse_address(ip, port, &remote))
-        return -1;
-    int fd = socket(remote.ss_family, SOCK_STREAM | SOCK_CLOEXEC | SOCK_NONBLOCK, 0);
-    if (fd >= 0 && !start_connect(fd, source_ip, &remote, local_out)) {
-        close(fd);
-        return -1;
-    }
-    return fd;
-}
-
 static struct outbound *start_stream(struct outbound_set *set, int fd, const struct sockaddr_storage *local,
                                      void *ctx) {
     struct outbound *conn = mem_alloc(sizeof *conn);
@@ -128,7 +88,7 @@ static struct outbound *secure(struct outbound *conn, enum tls_role role, const 
 
 struct outbound *outbound_open(struct outbound_set *set, const char *ip, int port, void *ctx) {
     struct sockaddr_storage local = {0};
-    int fd = set->sim ? io_sim_connect(set->sim, port) : open_socket(set->source_ip, ip, port, &local);
+    int fd = io_connect(set->io, set->source_ip, ip, port, &local);
     return fd < 0 ? NULL : secure(start_stream(set, fd, &local, ctx), TLS_ROLE_CONNECT, ip, port);
 }
 
@@ -200,7 +160,6 @@ void outbound_set_low_water(struct outbound *conn, int bytes) {
 /* The kernel has a round-trip time exactly if the TCP handshake has completed, which gives the first sample. */
 bool outbound_was_connected(const struct outbound *conn) {
     struct tcp_info info;
-    return conn->set->sim != NULL ||
-           getsockopt(conn->stream.fd, IPPROTO_TCP, TCP_INFO, &info, &(socklen_t){sizeof info}) != 0 ||
+    return getsockopt(conn->stream.fd, IPPROTO_TCP, TCP_INFO, &info, &(socklen_t){sizeof info}) != 0 ||
            info.tcpi_rtt != 0;
 }

@@ -19,7 +19,6 @@ struct outbound_ops {
 /* The connections of one owner. */
 struct outbound_set {
     struct io *io;
-    struct io_sim *sim; /* the network of a simulated io, where only the port matters; otherwise NULL */
     const struct outbound_ops *ops;
     const char *source_ip;   /* local address to bind; NULL: any */
     struct tls_context *tls; /* the TLS settings of new connections; NULL: plain text */

@@ -13,10 +13,10 @@
 #include "core/base/mem.h"
 #include "core/base/time_units.h"
 #include "core/config/sections/tls.h"
+#include "core/io/io_system.h"
 #include "core/io/io_tls_direct.h"
 #include "core/log/logger.h"
 
-#include <dirent.h>
 #include <errno.h>
 #include <fnmatch.h>
 #include <limits.h>
@@ -121,8 +121,9 @@ static bool load_authorities(SSL_CTX *ctx, const struct config *config, struct b
     }
     if (is_set(file) && SSL_CTX_load_verify_file(ctx, file) != 1)
         return refuse("tls-ca-cert-file", file, error_out);
-    if (is_set(dir) && access(dir, X_OK) != 0) { /* OpenSSL opens it only during a handshake */
-        buf_printf(error_out, "cannot use tls-ca-cert-dir '%s': %s", dir, err_explain_errno(errno));
+    enum err e = is_set(dir) ? io_fs_access(io_system_fs(), dir, X_OK) : ERR_OK;
+    if (e != ERR_OK) { /* OpenSSL opens it only during a handshake */
+        buf_printf(error_out, "cannot use tls-ca-cert-dir '%s': %s", dir, err_explain(e));
         return false;
     }
     return !is_set(dir) || SSL_CTX_load_verify_dir(ctx, dir) == 1 ||
@@ -240,22 +241,26 @@ static void note_file(const char *path, struct tls_cert *first) {
     BIO_free(file);
 }
 
+struct authority_search {
+    const char *dir;
+    struct tls_cert *first;
+};
+
 /* In a directory, OpenSSL uses only the names that `openssl rehash` makes. */
+static void note_if_hashed(void *ctx, const char *name) {
+    const struct authority_search *search = ctx;
+    char path[PATH_MAX];
+    if (fnmatch("????????.[0-9]*", name, 0) == 0 &&
+        snprintf(path, sizeof path, "%s/%s", search->dir, name) < (int)sizeof path)
+        note_file(path, search->first);
+}
+
 static void note_authorities(const struct config *config, struct tls_cert *first) {
+    struct authority_search search = {config_tls(config)->tls_ca_cert_dir, first};
     if (is_set(config_tls(config)->tls_ca_cert_file))
         note_file(config_tls(config)->tls_ca_cert_file, first);
-    DIR *dir =
-        is_set(config_tls(config)->tls_ca_cert_dir) ? opendir(config_tls(config)->tls_ca_cert_dir) : NULL;
-    if (!dir)
-        return;
-    for (const struct dirent *entry; (entry = readdir(dir));) {
-        char path[PATH_MAX];
-        if (fnmatch("????????.[0-9]*", entry->d_name, 0) == 0 &&
-            snprintf(path, sizeof path, "%s/%s", config_tls(config)->tls_ca_cert_dir, entry->d_name) <
-                (int)sizeof path)
-            note_file(path, first);
-    }
-    closedir(dir);
+    if (is_set(search.dir))
+        (void)!io_fs_list(io_system_fs(), search.dir, note_if_hashed, &search);
 }
 
 /* A digest of the files' metadata. It changes when one of them is written or replaced, also through a symbolic link. */
@@ -269,7 +274,7 @@ static uint64_t digest_files(const struct config *config) {
     uint64_t digest = 0;
     for (size_t i = 0; i < COUNT_OF(paths); i++) {
         struct stat file;
-        if (!is_set(paths[i]) || stat(paths[i], &file) != 0)
+        if (!is_set(paths[i]) || io_fs_stat(io_system_fs(), paths[i], &file) != ERR_OK)
             continue;
         const int64_t facts[] = {(int64_t)file.st_ino, file.st_size, file.st_ctim.tv_sec,
                                  file.st_ctim.tv_nsec};

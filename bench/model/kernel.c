@@ -9,8 +9,8 @@
 #include "core/base/min_max.h"
 #include "core/io/io_fs_ops.h"
 #include "core/io/io_reaped.h"
-#include "core/io/io_sim.h"
 #include "net/listener.h"
+#include "core/io/io_sim.h"
 
 #include <stdio.h>
 #include <stdlib.h>
@@ -91,8 +91,8 @@ static void pass_on(struct peer *peer, struct bytes data, int64_t now) {
     kernel_deliver(to, MIN_OF(to->arrives, now + DELAY_ROUND_TRIP / 2));
 }
 
-int __wrap_io_sim_connect(struct io_sim *sim, int port) {
-    (void)sim;
+static int kernel_connect_to_self(struct io *io, int port, struct sockaddr_storage *local_out) {
+    (void)io, (void)local_out;
     struct suspension suspension = machine_suspend();
     struct end *ends = mem_zalloc(2 * sizeof *ends);
     for (unsigned i = 0; i < 2; i++) {
@@ -370,6 +370,7 @@ static const struct io_ops kernel_ops = {
     .fresh_ns = kernel_fresh_ns,
     .fresh_wall_us = kernel_fresh_wall_us,
     .listener_start = kernel_listener_start,
+    .connect = kernel_connect_to_self,
     .stream_start = kernel_stream_start,
     .stream_pause = kernel_stream_pause,
     .stream_resume = kernel_stream_resume,
@@ -380,7 +381,7 @@ static const struct io_ops kernel_ops = {
     .sender = &sender_ops,
 };
 
-enum err __wrap_io_sim__open(const struct io_options *options, struct io **io_out) {
+static enum err kernel_open(const struct io_options *options, struct io **io_out) {
     (void)options;
     struct kernel_io *k = mem_zalloc_aligned(sizeof *k, CACHE_LINE_BYTES);
     io__init(&k->base, &kernel_ops);
@@ -394,3 +395,5 @@ enum err __wrap_io_sim__open(const struct io_options *options, struct io **io_ou
     *io_out = &k->base;
     return ERR_OK;
 }
+
+const struct io_backend kernel_backend = {kernel_open};

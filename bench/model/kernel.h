@@ -1,4 +1,4 @@
-/* kernel.h: the sockets and the disk of the modelled machine. It replaces the IO_SIM backend at link time: the n-th io
+/* kernel.h: the sockets and the disk of the modelled machine. It is a backend of core/io, and the n-th io
  * that is opened belongs to core n. Sends are never short, and the disk is never the limit. */
 #pragma once
 
@@ -17,6 +17,10 @@ struct peer {
     bool is_accepted;
     struct io_stream *stream;
 };
+
+struct io_sim;
+
+extern const struct io_backend kernel_backend;
 
 /* Charges the cores for writes to the simulator's disk. */
 void kernel_init(struct io_sim *sim);

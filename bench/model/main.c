@@ -7,7 +7,6 @@
 #include "core/base/heap.h"
 #include "core/base/min_max.h"
 #include "core/config/sections/aof.h"
-#include "core/io/io_sim.h"
 #include "shards/frontend/clients/listeners.h"
 #include "shards/replication/history/repl_wake.h"
 #include "shards/replication/primary/repl_primary_state.h"
@@ -19,6 +18,7 @@
 #include "shards/server/lifecycle/server_hooks.h"
 #include "shards/server/lifecycle/server_lifecycle.h"
 #include "shards/storage/recovery/recovery.h"
+#include "test/sim/io/io_sim_server.h"
 
 #include <stdio.h>
 #include <stdlib.h>
@@ -101,7 +101,8 @@ static struct server *open_server(struct config *config, struct io_sim *sim) {
     if (opened == NULL || !logger_open(&opened->logger, config))
         fail(bytes_cstr(why));
     opened->logger.fd = STDERR_FILENO;
-    server_use_simulator(opened, sim, 0);
+    io_sim_attach_server(opened, sim, 0);
+    opened->backend = &kernel_backend;
     opened->ticks_per_us = 1000;
     for (unsigned i = 0; i < opened->shard_count; i++) {
         struct shard *shard = opened->shards[i];
@@ -120,13 +121,13 @@ static struct server *open_server(struct config *config, struct io_sim *sim) {
 }
 
 /* Both are empty and get the same history, so the link starts without a full sync. */
-static void open_replica(const struct settings *s) {
+static void open_replica(const struct settings *s, struct io_sim *sim) {
     static const char id[] = "0123456789012345678901234567890123456789";
     static struct config config;
     if (s->has_aof)
         fail(BYTES_LIT("--basalt-replica cannot be combined with --aof"));
     configure(&config, s, true);
-    replica = open_server(&config, server->sim);
+    replica = open_server(&config, sim);
     replica_load_adopt_history(server, id, 0, 0);
     replica_load_adopt_history(replica, id, 0, 0);
     server->repl.primary->last_replica_ms = repl_now_ms(server->shards[0]);
@@ -205,7 +206,7 @@ int main(int argc, char **argv) {
     kernel_init(sim);
     server = open_server(&config, sim);
     if (settings.has_basalt_replica)
-        open_replica(&settings);
+        open_replica(&settings, sim);
     clients_start(&settings, server, on_mark);
     must(listeners_open(server));
     machine_run();

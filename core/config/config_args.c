@@ -11,10 +11,11 @@
 
 #include "core/base/mem.h"
 #include "core/config/sections/network.h"
+#include "core/io/io_system.h"
 
 #include <errno.h>
+#include <limits.h>
 #include <stdlib.h>
-#include <unistd.h>
 
 static bool is_either(const char *text, const char *a, const char *b) {
     return strcmp(text, a) == 0 || strcmp(text, b) == 0;
@@ -84,8 +85,8 @@ static void set_defaults(struct config *cfg, bool is_sentinel) {
 static char *absolute_path(const char *path) {
     if (path[0] == '/')
         return config__dup(bytes_cstr(path));
-    char directory[4096];
-    if (!getcwd(directory, sizeof(directory)))
+    char directory[PATH_MAX];
+    if (io_fs_realpath(io_system_fs(), ".", directory) != ERR_OK)
         return config__dup(bytes_cstr(path));
     while (path[0] == '.' && path[1] == '/')
         path += 2;

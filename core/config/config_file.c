@@ -11,10 +11,10 @@
 #include "core/base/min_max.h"
 #include "core/config/config_id.h"
 #include "core/config/config_redo.h"
+#include "core/io/io_system.h"
 
 #include <ctype.h>
 #include <errno.h>
-#include <glob.h>
 
 enum { INCLUDE_DEPTH_MAX = 16, READ_BYTES = 16384, NAME_BYTES_MAX = 64 };
 
@@ -88,6 +88,10 @@ static bool load_module(ATTR_UNUSED struct parser *parser, const struct config__
     return config__reject(why, "this server cannot load modules");
 }
 
+static bool read_match(void *parser, const char *path) {
+    return read_file(parser, path);
+}
+
 static bool include(struct parser *parser, const struct config__tokens *tokens, struct buf *why) {
     parser->is_too_deep |= parser->depth == INCLUDE_DEPTH_MAX;
     if (parser->is_too_deep)
@@ -97,17 +101,8 @@ static bool include(struct parser *parser, const struct config__tokens *tokens, 
     struct buf full = {0};
     buf_printf(&full, "%s%.*s%c", has_prefix ? parser->start_dir : "", (int)given.len, given.ptr, '\0');
     const char *path = full.ptr;
-    bool is_read = true;
-    if (strpbrk(path, "*?[")) {
-        glob_t found;
-        if (glob(path, 0, NULL, &found) == 0) {
-            for (size_t i = 0; i < found.gl_pathc && is_read; i++)
-                is_read = read_file(parser, found.gl_pathv[i]);
-            globfree(&found);
-        }
-    } else {
-        is_read = read_file(parser, path);
-    }
+    bool is_read =
+        strpbrk(path, "*?[") ? io_fs_glob(io_system_fs(), path, read_match, parser) : read_file(parser, path);
     buf_deinit(&full);
     return is_read;
 }
@@ -335,14 +330,11 @@ bool config__read_stream(FILE *stream, struct buf *text_out) {
 }
 
 static bool read_whole(const char *path, struct buf *text_out, struct buf *error_out) {
-    FILE *file = fopen(path, "re");
-    bool is_read = file && config__read_stream(file, text_out);
-    if (!is_read)
-        buf_printf(error_out, "Fatal error, can't open config file '%s': %s\n", path, strerror(errno));
-    if (file)
-        fclose(file);
+    enum err e = io_fs_read_file(io_system_fs(), path, text_out);
+    if (e != ERR_OK)
+        buf_printf(error_out, "Fatal error, can't open config file '%s': %s\n", path, err_text(e));
     config_redo_apply(text_out);
-    return is_read;
+    return e == ERR_OK;
 }
 
 static bool read_file(struct parser *parser, const char *path) {

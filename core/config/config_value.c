@@ -10,6 +10,7 @@
 #include "core/base/min_max.h"
 #include "core/base/num.h"
 #include "core/config/config_id.h"
+#include "core/io/io_system.h"
 
 #include <errno.h>
 #include <inttypes.h>
@@ -79,8 +80,9 @@ static bool check_preload_file(const char *text, struct buf *error_out) {
 
 static bool check_directory(const char *text, struct buf *error_out) {
     struct stat info;
-    if (stat(text, &info) != 0)
-        return config__reject(error_out, strerror(errno));
+    enum err e = io_fs_stat(io_system_fs(), text, &info);
+    if (e != ERR_OK)
+        return config__reject(error_out, err_text(e));
     return S_ISDIR(info.st_mode) || config__reject(error_out, strerror(ENOTDIR));
 }
 

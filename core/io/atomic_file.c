@@ -16,7 +16,6 @@
  *       ATOMIC_FILE_LOCKED. */
 #include "core/io/atomic_file.h"
 
-#include "core/io/io_fs_at.h"
 #include "core/io/io_fs_ops.h"
 
 #include <fcntl.h>
@@ -44,7 +43,7 @@ static void put_directory_of(const char *path, char *dir_out) {
 
 /* False if there is no old version. A simulated disk has no owners or modes. */
 static bool stat_old_version(const struct atomic_file *file, struct stat *status_out) {
-    return io_fs_is_real(file->fs) && fstatat(file->fs->dir_fd, file->path, status_out, 0) == 0;
+    return io_fs__is_real(file->fs) && fstatat(file->fs->dir_fd, file->path, status_out, 0) == 0;
 }
 
 static enum err create_plain(struct atomic_file *file) {
@@ -98,13 +97,13 @@ static void delete_if_abandoned(void *ctx, const char *name) {
 static enum err create_locked(struct atomic_file *file) {
     char dir[PATH_MAX];
     put_directory_of(file->path, dir);
-    if (io_fs_is_real(file->fs))
+    if (io_fs__is_real(file->fs))
         (void)!io_fs_list(file->fs, dir, delete_if_abandoned, file);
     for (;;) {
         struct stat status;
         enum err e = io_fs_open(file->fs, file->temporary, O_RDWR | O_CREAT | O_TRUNC,
                                 ATOMIC_FILE_DEFAULT_MODE, &file->fd);
-        if (e != ERR_OK || !io_fs_is_real(file->fs))
+        if (e != ERR_OK || !io_fs__is_real(file->fs))
             return e;
         (void)flock(file->fd, LOCK_EX); /* a file system without locks gets no deletions either */
         if (fstat(file->fd, &status) != 0 || status.st_nlink != 0)

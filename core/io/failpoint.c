@@ -194,22 +194,22 @@ enum err failpoint_write(int fd, struct bytes *data) {
     return point_apply(point_of_file(FAILPOINT_WRITE, fd), data);
 }
 
-static unsigned point_of_direct(enum io_file_kind kind) {
-    unsigned point = point_of_path(kind == IO_FILE_READ ? FAILPOINT_DIRECT_READ : FAILPOINT_DIRECT_WRITE, "");
+static unsigned point_of_direct(bool is_read) {
+    unsigned point = point_of_path(is_read ? FAILPOINT_DIRECT_READ : FAILPOINT_DIRECT_WRITE, "");
     must(point < FAILPOINTS);
     return point;
 }
 
-enum err failpoint_direct(enum io_file_kind kind, int64_t now_ns, int64_t *held_until_ns_out) {
-    unsigned point = point_of_direct(kind);
+enum err failpoint_direct(bool is_read, int64_t now_ns, int64_t *held_until_ns_out) {
+    unsigned point = point_of_direct(is_read);
     struct failpoint_config config = point_hit(point);
     bool is_held = config.action == FAILPOINT_DELAY || config.action == FAILPOINT_HANG;
     *held_until_ns_out = is_held ? now_ns + (int64_t)config.delay_ms * NS_PER_MS : 0;
     return is_held ? ERR_OK : point_act(point, config, NULL);
 }
 
-bool failpoint_is_direct_hanging(enum io_file_kind kind) {
-    unsigned point = point_of_direct(kind);
+bool failpoint_is_direct_hanging(bool is_read) {
+    unsigned point = point_of_direct(is_read);
     pthread_mutex_lock(&failpoint_state.lock);
     bool is_hanging = failpoint_state.configs[point].action == FAILPOINT_HANG;
     pthread_mutex_unlock(&failpoint_state.lock);

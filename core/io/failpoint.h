@@ -1,10 +1,11 @@
 /* failpoint.h: fault injection for real files, in test builds only (BASALT_FAILPOINTS).
  *
  * Each file operation is matched against failpoints.def by operation and file name. DEBUG FAILPOINT sets the action.
- * In other builds the hooks are empty. The simulated disk has its own fault injection (io_sim.h). Any thread. */
+ * In other builds the hooks are empty. The simulated disk has its own fault injection (test/sim). Any thread. */
 #pragma once
 
-#include "core/io/io.h"
+#include "core/base/bytes.h"
+#include "core/base/err.h"
 
 enum failpoint_operation {
     FAILPOINT_OPEN, /* for writing */
@@ -64,20 +65,20 @@ enum err failpoint_write(int fd, struct bytes *data);
 /* Like failpoint_path for an operation of IO_QUEUE_DIRECT, but never blocks. Unless *held_until_ns_out is 0, the caller
  * holds the operation back until that time, and then while failpoint_is_direct_hanging. FAILPOINT_SHORT transfers
  * nothing. */
-enum err failpoint_direct(enum io_file_kind kind, int64_t now_ns, int64_t *held_until_ns_out);
-bool failpoint_is_direct_hanging(enum io_file_kind kind);
+enum err failpoint_direct(bool is_read, int64_t now_ns, int64_t *held_until_ns_out);
+bool failpoint_is_direct_hanging(bool is_read);
 
 #else
 
-static inline enum err failpoint_direct(enum io_file_kind kind, int64_t now_ns, int64_t *held_until_ns_out) {
-    (void)kind;
+static inline enum err failpoint_direct(bool is_read, int64_t now_ns, int64_t *held_until_ns_out) {
+    (void)is_read;
     (void)now_ns;
     *held_until_ns_out = 0;
     return ERR_OK;
 }
 
-static inline bool failpoint_is_direct_hanging(enum io_file_kind kind) {
-    (void)kind;
+static inline bool failpoint_is_direct_hanging(bool is_read) {
+    (void)is_read;
     return false;
 }
 

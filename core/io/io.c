@@ -1,6 +1,6 @@
 /* io.c: backend selection and forwarding, plus the code that backends share: clocks and short sends.
  *
- * A backend is a vtable, so one binary contains io_uring, epoll and the simulator and can fall back at start-up. Each
+ * A backend is a vtable, so one binary contains both io_uring and epoll, and can fall back at start-up. Each
  * poll reads both clocks, so a step of the wall clock applies to the next command.
  *
  *   I1  stream->backend is the io that the stream was started on, until on_closed.
@@ -15,18 +15,19 @@
 #include "core/base/time_units.h"
 #include "core/io/io_direct.h"
 #include "core/io/io_pool.h"
+#include "core/io/io_system.h"
 #include "core/io/io_tls.h"
 #include "core/io/io_worker.h"
 
 #include <errno.h>
 #include <fcntl.h>
+#include <netdb.h>
 #include <netinet/in.h>
 #include <netinet/tcp.h>
 #include <stdarg.h>
 #include <stdatomic.h>
 #include <stdio.h>
 #include <sys/socket.h>
-#include <time.h>
 #include <unistd.h>
 
 /* ---- opening ---- */
@@ -50,25 +51,20 @@ void io__init(struct io *io, const struct io_ops *ops) {
     io->now_ns = io->wall_ms = 0;
 }
 
-static enum err open_backend(const struct io_options *options, struct io **io_out) {
+static enum err open_auto(const struct io_options *options, struct io **io_out) {
+    return io_uring__open(options, io_out) == ERR_OK ? ERR_OK : io_epoll__open(options, io_out);
+}
+
+const struct io_backend io_backend_auto = {open_auto};
+const struct io_backend io_backend_uring = {io_uring__open};
+const struct io_backend io_backend_epoll = {io_epoll__open};
+const struct io_backend io_backend_epoll_no_aio = {io_epoll__open};
+
+enum err io_open(const struct io_options *options, struct io **io_out) {
     *io_out = NULL;
     if (options->why && options->why_size > 0)
         options->why[0] = '\0';
-    switch (options->backend) {
-    case IO_AUTO:
-        if (io_uring__open(options, io_out) == ERR_OK)
-            return ERR_OK;
-        return io_epoll__open(options, io_out);
-    case IO_URING: return io_uring__open(options, io_out);
-    case IO_EPOLL:
-    case IO_EPOLL_NO_AIO: return io_epoll__open(options, io_out);
-    case IO_SIM: return io_sim__open(options, io_out);
-    }
-    return ERR_INVALID;
-}
-
-enum err io_open(const struct io_options *options, struct io **io_out) {
-    enum err e = open_backend(options, io_out);
+    enum err e = options->backend->open(options, io_out);
     struct io *io = *io_out;
     if (e != ERR_OK || io->ops->file_submit)
         return e;
@@ -97,14 +93,8 @@ const char *io_backend_name(const struct io *io) {
 
 /* ---- clocks ---- */
 
-static int64_t read_clock_ns(clockid_t clock) {
-    struct timespec t;
-    must(clock_gettime(clock, &t) == 0);
-    return (int64_t)t.tv_sec * NS_PER_S + t.tv_nsec;
-}
-
 int64_t io__monotonic_ns(void) {
-    return read_clock_ns(CLOCK_MONOTONIC);
+    return io_clock_ns(CLOCK_MONOTONIC);
 }
 
 bool io__process_cpus(cpu_set_t *cpus) {
@@ -113,12 +103,12 @@ bool io__process_cpus(cpu_set_t *cpus) {
 
 int64_t io__real_wall_us(const struct io *io) {
     (void)io;
-    return read_clock_ns(CLOCK_REALTIME) / NS_PER_US;
+    return io_clock_ns(CLOCK_REALTIME) / NS_PER_US;
 }
 
 void io__update_clock(struct io *io) {
     atomic_store_explicit(&io->now_ns, io__monotonic_ns(), memory_order_relaxed);
-    atomic_store_explicit(&io->wall_ms, read_clock_ns(CLOCK_REALTIME) / NS_PER_MS, memory_order_relaxed);
+    atomic_store_explicit(&io->wall_ms, io_clock_ns(CLOCK_REALTIME) / NS_PER_MS, memory_order_relaxed);
 }
 
 int64_t io_now_ns(const struct io *io) {
@@ -435,4 +425,46 @@ void io__set_nonblocking(int fd) {
     int flags = fcntl(fd, F_GETFL);
     if (flags >= 0 && !(flags & O_NONBLOCK))
         (void)fcntl(fd, F_SETFL, flags | O_NONBLOCK);
+}
+
+/* ---- connecting ---- */
+
+static bool parse_address(const char *ip, int port, struct sockaddr_storage *address_out) {
+    struct addrinfo hints = {.ai_flags = AI_NUMERICHOST | AI_NUMERICSERV, .ai_socktype = SOCK_STREAM}, *found;
+    char service[sizeof "-2147483648"];
+    snprintf(service, sizeof service, "%d", port);
+    memset(address_out, 0, sizeof *address_out);
+    if (getaddrinfo(ip, service, &hints, &found) != 0)
+        return false;
+    memcpy(address_out, found->ai_addr, found->ai_addrlen);
+    freeaddrinfo(found);
+    return true;
+}
+
+static bool start_connect(int fd, const char *source_ip, const struct sockaddr_storage *remote,
+                          struct sockaddr_storage *local_out) {
+    socklen_t len = sizeof *local_out;
+    (void)setsockopt(fd, IPPROTO_TCP, TCP_NODELAY, &(int){1}, sizeof(int));
+    if (source_ip &&
+        (!parse_address(source_ip, 0, local_out) || bind(fd, (struct sockaddr *)local_out, len) != 0))
+        return false;
+    if (connect(fd, (const struct sockaddr *)remote, len) != 0 && errno != EINPROGRESS)
+        return false;
+    /* Connecting to an unused local port in the ephemeral range can connect the socket to itself. */
+    return getsockname(fd, (struct sockaddr *)local_out, &len) == 0 && memcmp(local_out, remote, len) != 0;
+}
+
+int io_connect(struct io *io, const char *source_ip, const char *ip, int port,
+               struct sockaddr_storage *local_out) {
+    if (io->ops->connect)
+        return io->ops->connect(io, port, local_out);
+    struct sockaddr_storage remote;
+    if (!parse_address(ip, port, &remote))
+        return -1;
+    int fd = socket(remote.ss_family, SOCK_STREAM | SOCK_CLOEXEC | SOCK_NONBLOCK, 0);
+    if (fd >= 0 && !start_connect(fd, source_ip, &remote, local_out)) {
+        close(fd);
+        return -1;
+    }
+    return fd;
 }

@@ -18,8 +18,8 @@
  * If the socket takes only a part of a send (a short send), the backend copies the rest, sends it later and then calls
  * on_drained. io.c lists the invariants of a stream.
  *
- * There are three backends: io_uring, epoll and a deterministic simulator (io_sim.h). The first two run file operations
- * on two threads that io_open creates, except for direct I/O. IO_AUTO tries io_uring and falls back to epoll.
+ * There are two backends, io_uring and epoll, and the simulators in test/sim bring a third. The first two run file
+ * operations on two threads that io_open creates, except for direct I/O.
  *
  * Handlers run on the owner's thread, inside io_dispatch only, and may start, send on and close any stream. An on_data
  * handler may call io_poll and io_dispatch, one level deep, to serve other clients during a long command. The handler's
@@ -35,21 +35,32 @@
 #include "core/base/bytes.h"
 #include "core/base/err.h"
 #include "core/base/link.h"
+#include "core/io/io_fs.h"
 
 #include <sys/types.h>
 #include <sys/uio.h>
 
 struct buf;
 struct io;
-struct io_sim;
+struct io_options;
+struct sockaddr_storage;
 struct ssl_st;
 
-/* IO_EPOLL_NO_AIO is epoll for a process that a system call filter would kill for using Linux AIO. */
-enum io_backend { IO_AUTO, IO_URING, IO_EPOLL, IO_SIM, IO_EPOLL_NO_AIO };
+/* An implementation of this interface. One with state of its own embeds this struct. */
+struct io_backend {
+    /* Creates an io, or returns an error with the reason in options->why. Only io_open calls it. */
+    enum err (*open)(const struct io_options *options, struct io **io_out);
+};
+
+extern const struct io_backend io_backend_auto, io_backend_uring, io_backend_epoll, io_backend_epoll_no_aio;
+
+#define IO_AUTO         (&io_backend_auto) /* tries io_uring and falls back to epoll */
+#define IO_URING        (&io_backend_uring)
+#define IO_EPOLL        (&io_backend_epoll)
+#define IO_EPOLL_NO_AIO (&io_backend_epoll_no_aio) /* where a system call filter forbids Linux AIO */
 
 struct io_options {
-    enum io_backend backend;
-    struct io_sim *sim;       /* the simulator for IO_SIM, else NULL; borrowed */
+    const struct io_backend *backend;
     size_t recv_memory_bytes; /* limit for all receive buffers, at least 256 KiB; 0: the backend's default */
     unsigned io_count;        /* ios in the process, which share RLIMIT_MEMLOCK; 0 means one */
 
@@ -165,6 +176,11 @@ struct io_stream {
     struct io_tls_stream *tls; /* NULL without TLS and after closing; the owner may test it */
     struct link link;          /* in a list of the backend */
 };
+
+/* Starts a TCP connection to an IP address without blocking, from `source_ip` unless that is NULL. Gives a descriptor
+ * for io_stream_start, or -1. Until it is connected, the socket behaves like one whose send buffer is full. */
+int io_connect(struct io *io, const char *source_ip, const char *ip, int port,
+               struct sockaddr_storage *local_out);
 
 /* Takes fd and begins receiving. The stream must stay at its address until on_closed. After a failure fd is closed and
  * the stream is not in use. */
@@ -330,45 +346,3 @@ void io_file_block_end(struct io *io);
 
 /* How long ago io_file_block_begin was called; 0 outside such a bracket, and in a simulation. Any thread. */
 int64_t io_file_blocked_ns(const struct io *io);
-
-/* ---- synchronous files: start-up, manifest, recovery (real or simulated disk) ---- */
-
-struct io_fs;
-
-/* Returns the real file system, a static object that any thread may use. See also io_sim_fs. */
-struct io_fs *io_fs_real(void);
-
-/* Blocking equivalents of the POSIX calls, with errno mapped to enum err. The descriptors work with io_file_op.
- * Opening with O_DIRECT gives ERR_UNSUPPORTED if the file system refuses that flag. */
-enum err io_fs_open(struct io_fs *fs, const char *path, int flags, mode_t mode, int *fd_out) ATTR_MUST_USE;
-enum err io_fs_close(struct io_fs *fs, int fd);
-enum err io_fs_size(struct io_fs *fs, int fd, uint64_t *bytes_out) ATTR_MUST_USE;
-/* Reads up to len bytes at offset; *read_out < len only at the end of the file. */
-enum err io_fs_read(struct io_fs *fs, int fd, void *to, size_t len, uint64_t offset,
-                    size_t *read_out) ATTR_MUST_USE;
-enum err io_fs_write(struct io_fs *fs, int fd, struct bytes data, uint64_t offset) ATTR_MUST_USE;
-enum err io_fs_fsync(struct io_fs *fs, int fd) ATTR_MUST_USE;
-/* Waits while the file's dirty pages are written, to shorten a later fsync. Guarantees nothing; an I/O error is still
- * reported to the descriptors that were open before. */
-void io_fs_write_back(struct io_fs *fs, const char *path);
-/* Advises the kernel to drop the file's clean pages from the page cache, where reclaiming them later could stall the
- * server. For a file that has been saved and synced, or loaded. */
-void io_fs_drop_cache(struct io_fs *fs, int fd);
-enum err io_fs_truncate(struct io_fs *fs, int fd, uint64_t bytes) ATTR_MUST_USE;
-/* Reserves the first `bytes` (not 0) of the file, and extends it if it is shorter. Unwritten blocks read as zeros.
- * ERR_UNSUPPORTED if the file system cannot do that. After ERR_NOSPACE the file may keep a part of the space. */
-enum err io_fs_allocate(struct io_fs *fs, int fd, uint64_t bytes) ATTR_MUST_USE;
-/* Takes an exclusive flock until the descriptor is closed. Does not wait: ERR_EXISTS if another descriptor has it. */
-enum err io_fs_lock(struct io_fs *fs, int fd) ATTR_MUST_USE;
-/* Finds the alignment of offsets, lengths and addresses for direct I/O. ERR_UNSUPPORTED if the file system has no
- * direct I/O or is in memory. Requires O_RDWR | O_DIRECT, a file of at least 4 KiB and no write in flight, because it
- * may read the first block and write it back. */
-enum err io_fs_direct_alignment(struct io_fs *fs, int fd, unsigned *bytes_out) ATTR_MUST_USE;
-/* To replace a file with a new version, use atomic_file.h. */
-enum err io_fs_rename(struct io_fs *fs, const char *from, const char *to) ATTR_MUST_USE;
-enum err io_fs_unlink(struct io_fs *fs, const char *path) ATTR_MUST_USE;
-enum err io_fs_mkdir(struct io_fs *fs, const char *path) ATTR_MUST_USE; /* ERR_EXISTS if it exists */
-enum err io_fs_sync_dir(struct io_fs *fs, const char *path) ATTR_MUST_USE;
-/* Calls `each` with the name of every entry of the directory but "." and "..". */
-enum err io_fs_list(struct io_fs *fs, const char *path, void (*each)(void *ctx, const char *name),
-                    void *ctx) ATTR_MUST_USE;

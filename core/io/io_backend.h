@@ -1,4 +1,4 @@
-/* io_backend.h: the interface that each io.h backend implements. Private to this directory.
+/* io_backend.h: the interface that each io.h backend implements. Private to the backends.
  *
  * A backend's structure starts with struct io; io.c forwards every call through its `ops`. */
 #pragma once
@@ -48,6 +48,7 @@ struct io_ops {
     int64_t (*fresh_wall_us)(const struct io *io);
     enum err (*listener_start)(struct io *io, struct io_listener *listener);
     void (*listener_stop)(struct io *io, struct io_listener *listener);
+    int (*connect)(struct io *io, int port, struct sockaddr_storage *local_out); /* NULL with has_sockets */
     enum err (*stream_start)(struct io *io, struct io_stream *stream);
     void (*stream_pause)(struct io *io, struct io_stream *stream);
     void (*stream_resume)(struct io *io, struct io_stream *stream);
@@ -111,7 +112,6 @@ enum {
 /* Each creates a backend, or returns an error with the reason in options->why. */
 enum err io_uring__open(const struct io_options *options, struct io **io_out);
 enum err io_epoll__open(const struct io_options *options, struct io **io_out);
-enum err io_sim__open(const struct io_options *options, struct io **io_out);
 
 /* Initializes the common fields. */
 void io__init(struct io *io, const struct io_ops *ops);
@@ -125,7 +125,7 @@ void io__update_clock(struct io *io);
 /* Formats a failure reason into options->why. */
 void io__set_why(const struct io_options *options, const char *format, ...) ATTR_PRINTF(2, 3);
 
-/* The kernel's monotonic clock. */
+/* The process's monotonic clock. */
 int64_t io__monotonic_ns(void);
 
 /* Gets the CPU affinity of the process, regardless of the calling thread's pinning. Returns false on failure. */

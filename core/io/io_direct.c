@@ -109,7 +109,7 @@ static void direct_admit(struct io_direct *direct, int64_t now_ns) {
     LINK_POP_EACH (struct io_file_op, op, &direct->submitted, link) {
         op->since_ns = now_ns - direct->skipped_ns;
         link_push_back(&direct->by_age, &op->by_age); /* I3 */
-        op->result = failpoint_direct(op->kind, now_ns, &op->held_until_ns);
+        op->result = failpoint_direct(op->kind == IO_FILE_READ, now_ns, &op->held_until_ns);
         bool is_held = op->held_until_ns != 0;
         if (op->result != ERR_OK)
             direct_set_done(direct, op);
@@ -117,7 +117,7 @@ static void direct_admit(struct io_direct *direct, int64_t now_ns) {
             link_push_back(is_held ? &direct->held : &direct->waiting, &op->link);
     }
     LINK_FOR_EACH_SAFE (struct io_file_op, op, &direct->held, link) {
-        if (now_ns >= op->held_until_ns && !failpoint_is_direct_hanging(op->kind)) {
+        if (now_ns >= op->held_until_ns && !failpoint_is_direct_hanging(op->kind == IO_FILE_READ)) {
             link_remove(&op->link);
             link_push_back(&direct->waiting, &op->link);
         }

@@ -4,7 +4,7 @@
  * store, and io_map_on_sigbus jumps there from the signal handler, which turns the signal into ERR_IO. */
 #include "core/io/io_map.h"
 
-#include "core/io/io_fs_at.h"
+#include "core/io/io_fs_ops.h"
 
 #include <endian.h>
 #include <setjmp.h>
@@ -14,10 +14,9 @@
 static _Thread_local sigjmp_buf *volatile io_map_fault_target;
 
 void io_map_open(struct io_map *map, struct io_fs *fs, int fd, size_t bytes) {
-    *map = (struct io_map){.fs = fs, .fd = fd, .bytes = bytes};
-    if (!io_fs_is_real(fs))
+    *map = (struct io_map){.fs = fs->whole, .fd = fd, .bytes = bytes}; /* a view may be freed first */
+    if (!io_fs__is_real(fs))
         return;
-    map->fs = io_fs_real(); /* `fs` may be freed first (io_fs_at.h) */
     void *base = mmap(NULL, bytes, PROT_READ | PROT_WRITE, MAP_SHARED, fd, 0);
     if (base == MAP_FAILED)
         return;

@@ -14,7 +14,9 @@
 #include "core/base/time_units.h"
 
 #include <errno.h>
+#include <netinet/in.h>
 #include <stdatomic.h>
+#include <time.h>
 
 #define START_NS              ((int64_t)NS_PER_S)
 #define WALL_START_DEFAULT_MS 1700000000000LL
@@ -101,6 +103,12 @@ void *io_sim__fd_object(const struct io_sim *sim, int fd, enum sim_fd_kind kind)
 
 int64_t io_sim_now_ns(const struct io_sim *sim) {
     return sim->now_ns;
+}
+
+int64_t io_sim_clock_ns(const struct io_sim *sim, clockid_t clock) {
+    if (clock == CLOCK_REALTIME)
+        return (sim->options.wall_start_ms + sim->wall_jump_ms) * NS_PER_MS + sim->now_ns - START_NS;
+    return clock == CLOCK_MONOTONIC || clock == CLOCK_BOOTTIME ? sim->now_ns : 0;
 }
 
 void io_sim_advance(struct io_sim *sim, int64_t ns) {
@@ -335,9 +343,7 @@ static int64_t oldest_direct_ns(const struct sim_io *s) {
 }
 
 static int64_t sim_fresh_wall_us(const struct io *io) {
-    const struct io_sim *sim = sim_io_of(io)->sim;
-    return (sim->options.wall_start_ms + sim->wall_jump_ms) * US_PER_MS +
-           (sim->now_ns - START_NS) / NS_PER_US;
+    return io_sim_clock_ns(sim_io_of(io)->sim, CLOCK_REALTIME) / NS_PER_US;
 }
 
 static void update_clock(struct sim_io *s) {
@@ -402,6 +408,13 @@ static void sim_listener_stop(struct io *io, struct io_listener *listener) {
     link_remove(&l->link);
     mem_free(l);
     listener->backend = NULL;
+}
+
+/* Every address is 127.0.0.1, and the port selects the host. */
+static int sim_connect(struct io *io, int port, struct sockaddr_storage *local_out) {
+    struct sockaddr_in local = {.sin_family = AF_INET, .sin_addr.s_addr = htonl(INADDR_LOOPBACK)};
+    memcpy(local_out, &local, sizeof local);
+    return io_sim_connect(sim_io_of(io)->sim, port);
 }
 
 static enum err sim_stream_start(struct io *io, struct io_stream *stream) {
@@ -548,6 +561,7 @@ static const struct io_ops sim_ops = {
     .fresh_wall_us = sim_fresh_wall_us,
     .listener_start = sim_listener_start,
     .listener_stop = sim_listener_stop,
+    .connect = sim_connect,
     .stream_start = sim_stream_start,
     .stream_pause = sim_stream_pause_or_resume,
     .stream_resume = sim_stream_pause_or_resume,
@@ -558,14 +572,10 @@ static const struct io_ops sim_ops = {
     .sender = &sim_sender_ops,
 };
 
-enum err io_sim__open(const struct io_options *options, struct io **io_out) {
-    if (!options->sim) {
-        io__set_why(options, "IO_SIM requires a simulator");
-        return ERR_UNSUPPORTED;
-    }
+static enum err sim_open_io(const struct io_options *options, struct io **io_out) {
     struct sim_io *s = mem_zalloc_uncounted(sizeof *s);
     io__init(&s->base, &sim_ops);
-    s->sim = options->sim;
+    s->sim = CONTAINER_OF(options->backend, struct io_sim, backend);
     s->is_awake = true;
     link_init_head(&s->streams);
     link_init_head(&s->senders);
@@ -576,4 +586,9 @@ enum err io_sim__open(const struct io_options *options, struct io **io_out) {
     update_clock(s);
     *io_out = &s->base;
     return ERR_OK;
+}
+
+const struct io_backend *io_sim_backend(struct io_sim *sim) {
+    sim->backend.open = sim_open_io;
+    return &sim->backend;
 }

@@ -35,9 +35,18 @@ struct io_sim *io_sim_new(const struct io_sim_options *options);
 /* Frees the simulator. All its ios must be closed or killed. */
 void io_sim_free(struct io_sim *sim);
 
+/* The backend that makes io_open create an io of this simulator, which owns it. */
+const struct io_backend *io_sim_backend(struct io_sim *sim);
+
+/* Stands for the simulator in a test's constant table of backends. Replace it by io_sim_backend before io_open. */
+#define IO_SIM NULL
+
 /* ---- time and scheduling ---- */
 
 int64_t io_sim_now_ns(const struct io_sim *sim);
+
+/* An io_clock_ns (io_system.h) that shows the simulated time. Threads use no CPU time. */
+int64_t io_sim_clock_ns(const struct io_sim *sim, clockid_t clock);
 
 /* Advances the clock by ns >= 0. */
 void io_sim_advance(struct io_sim *sim, int64_t ns);
@@ -125,12 +134,13 @@ struct io_sim_faults {
     uint64_t direct_fault_count;        /* the simulator counts the direct faults that it has injected */
 };
 
-/* A node's file system and faults, created on first use and owned by the simulator. `node` is a small index. */
+/* A node's file system and faults, created on first use and owned by the simulator. `node` is a small index.
+ * It has one working directory, initially the root, and no symbolic links, owners or "..". */
 struct io_fs *io_sim_fs(struct io_sim *sim, unsigned node);
 
 struct io_sim_faults *io_sim_faults(struct io_sim *sim, unsigned node);
 
-/* Releases every io_fs_lock on the node's files. Call it along with io_sim_kill, which leaves files open. */
+/* Releases every lock on the node's files. Call it along with io_sim_kill, which leaves files open. */
 void io_sim_unlock_files(struct io_sim *sim, unsigned node);
 
 /* Simulates power loss. Each dirty page is kept, lost or torn at sector boundaries. A random prefix of the unsynced

@@ -18,20 +18,20 @@
 #include "core/base/buf.h"
 #include "core/base/mem.h"
 #include "core/base/min_max.h"
+#include "core/io/io_system.h"
 
 #include <fcntl.h>
+#include <sys/stat.h>
 
 #define PAGE_BYTES   ((size_t)4096)
 #define SECTOR_BYTES ((size_t)512)
 
-enum sim_change_kind { CHANGE_PUT, CHANGE_REMOVE, CHANGE_MOVE };
-
+/* Removes one entry, adds one, or does both at once. */
 struct sim_change {
     struct link link;
-    enum sim_change_kind kind;
-    char *path;
-    char *to;              /* the new path, for CHANGE_MOVE */
-    struct sim_file *file; /* for CHANGE_PUT; NULL creates a directory */
+    struct sim_place from; /* directory 0: nothing is removed */
+    struct sim_place to;
+    struct sim_file *file; /* NULL: nothing is added */
 };
 
 struct sim_handle {
@@ -39,6 +39,8 @@ struct sim_handle {
     struct sim_file *file;
     bool can_write;
     bool is_direct; /* opened with O_DIRECT */
+    bool has_byte_lock;
+    uint64_t locked_byte;
 };
 
 struct sim_disk {
@@ -48,10 +50,12 @@ struct sim_disk {
     struct sim_names stable;
     struct link changes;
     struct io_sim_faults faults;
+    uint64_t last_inode;
+    uint64_t working_dir; /* its inode */
 };
 
 static struct sim_disk *disk_of(struct io_fs *fs) {
-    return CONTAINER_OF(fs, struct sim_disk, fs);
+    return CONTAINER_OF(fs->whole, struct sim_disk, fs);
 }
 
 /* ---- files ---- */
@@ -102,7 +106,7 @@ static void mark_dirty(struct sim_file *file, size_t from, size_t to) {
 static uint64_t used_bytes(const struct sim_disk *disk) {
     uint64_t sum = 0;
     for (size_t i = 0; i < disk->now.count; i++)
-        sum += disk->now.items[i].file ? disk->now.items[i].file->data.len : 0;
+        sum += disk->now.items[i].file->data.len;
     return sum;
 }
 
@@ -135,6 +139,7 @@ static enum err write_file(const struct sim_handle *handle, struct bytes data, u
         if (old < offset + len)
             resize(&file->data, offset + len);
         memcpy(file->data.ptr + offset, data.ptr, len);
+        file->modified_ns = io_sim_clock_ns(disk->sim, CLOCK_REALTIME);
         mark_dirty(file, MIN_OF(old, offset), offset + len); /* a hole is dirty too */
         if (!handle->is_direct && io_sim__one_in(disk->sim, 8))
             write_back_page(file, rng_below(&disk->sim->rng, file->dirty.len));
@@ -219,37 +224,32 @@ static enum err write_handle(const struct sim_handle *handle, struct bytes data,
 
 /* ---- names ---- */
 
+static struct sim_file *new_file(struct sim_disk *disk, bool is_directory) {
+    struct sim_file *file = mem_zalloc_uncounted(sizeof *file);
+    file->inode = ++disk->last_inode;
+    file->is_directory = is_directory;
+    file->modified_ns = io_sim_clock_ns(disk->sim, CLOCK_REALTIME);
+    return file;
+}
+
 static void apply(struct sim_names *names, const struct sim_change *c) {
-    const struct sim_name *moved;
-    switch (c->kind) {
-    case CHANGE_PUT: io_sim_names__put(names, c->path, c->file); return;
-    case CHANGE_REMOVE: io_sim_names__remove(names, c->path); return;
-    case CHANGE_MOVE:
-        moved = io_sim_names__find(names, c->path);
-        if (!moved)
-            return;
-        io_sim_names__put(names, c->to, moved->file);
-        io_sim_names__remove(names, c->path);
-        return;
-    }
+    if (c->file)
+        io_sim_names__put(names, &c->to, c->file);
+    if (c->from.dir != 0)
+        io_sim_names__remove(names, &c->from);
 }
 
 static void free_change(struct sim_change *c) {
     link_remove(&c->link);
-    mem_free(c->path);
-    mem_free(c->to);
     io_sim_names__unref(c->file);
     mem_free(c);
 }
 
-/* Applies a change to the current names and appends it to the journal. Takes `path` and `to`. */
-static void change_names(struct sim_disk *disk, enum sim_change_kind kind, char *path, char *to,
-                         struct sim_file *file) {
-    struct sim_change *c = mem_zalloc_uncounted(sizeof *c);
-    c->kind = kind;
-    c->path = path;
-    c->to = to;
-    c->file = io_sim_names__ref(file);
+/* Applies a change to the current names and appends it to the journal. */
+static void change_names(struct sim_disk *disk, struct sim_change change) {
+    struct sim_change *c = mem_alloc_uncounted(sizeof *c);
+    *c = change;
+    io_sim_names__ref(c->file);
     link_push_back(&disk->changes, &c->link);
     apply(&disk->now, c); /* I3 */
 }
@@ -271,31 +271,45 @@ static struct sim_handle *handle_of(const struct io_sim *sim, int fd) {
     return io_sim__fd_object(sim, fd, SIM_FD_FILE);
 }
 
-static enum err sim_open(struct io_fs *fs, const char *path, int flags, mode_t mode, int *fd_out) {
-    (void)mode;
+/* name_out->file is NULL if only the last part of the path is missing. */
+static enum err resolve_name(struct io_fs *fs, const char *path, struct sim_name *name_out) {
+    const struct sim_disk *disk = disk_of(fs);
+    const struct sim_handle *dir = handle_of(disk->sim, fs->dir_fd);
+    must(dir != NULL || fs->dir_fd == AT_FDCWD);
+    return io_sim_names__resolve(&disk->now, dir ? dir->file->inode : disk->working_dir, path,
+                                 &name_out->place, &name_out->file);
+}
+
+static enum err find_name(struct io_fs *fs, const char *path, struct sim_name *name_out) {
+    enum err e = resolve_name(fs, path, name_out);
+    return e == ERR_OK && !name_out->file ? ERR_NOTFOUND : e;
+}
+
+static enum err check_open_flags(const struct sim_file *file, int flags) {
+    if (!file)
+        return flags & O_CREAT ? ERR_OK : ERR_NOTFOUND;
+    if ((flags & O_CREAT) && (flags & O_EXCL))
+        return ERR_EXISTS;
+    if (flags & O_DIRECTORY)
+        return file->is_directory ? ERR_OK : ERR_NOT_DIRECTORY;
+    return file->is_directory ? ERR_IS_DIRECTORY : ERR_OK;
+}
+
+static enum err sim_open(struct io_fs *fs, const char *path, int flags, ATTR_UNUSED mode_t mode,
+                         int *fd_out) {
     struct sim_disk *disk = disk_of(fs);
-    char *normal = io_sim_names__normalize(path);
-    const struct sim_name *name = io_sim_names__find(&disk->now, normal);
-    enum err e = ERR_OK;
+    struct sim_name name;
     *fd_out = -1;
-    if (name && (flags & O_CREAT) && (flags & O_EXCL))
-        e = ERR_EXISTS;
-    else if (name && !name->file)
-        e = ERR_IO; /* a directory */
-    else if (!name && (!(flags & O_CREAT) || !io_sim_names__has_parent(&disk->now, normal)))
-        e = ERR_NOTFOUND;
-    if (e != ERR_OK) {
-        mem_free(normal);
+    enum err e = resolve_name(fs, path, &name);
+    if (e != ERR_OK || (e = check_open_flags(name.file, flags)) != ERR_OK)
         return e;
-    }
-    struct sim_file *file = name ? name->file : mem_zalloc_uncounted(sizeof *file);
     struct sim_handle *handle = mem_alloc_uncounted(sizeof *handle);
-    *handle = (struct sim_handle){disk, io_sim_names__ref(file), (flags & O_ACCMODE) != O_RDONLY,
-                                  (flags & O_DIRECT) != 0};
-    if (!name)
-        change_names(disk, CHANGE_PUT, normal, NULL, file);
-    else
-        mem_free(normal);
+    *handle = (struct sim_handle){.disk = disk,
+                                  .file = io_sim_names__ref(name.file ? name.file : new_file(disk, false)),
+                                  .can_write = (flags & O_ACCMODE) != O_RDONLY,
+                                  .is_direct = (flags & O_DIRECT) != 0};
+    if (!name.file)
+        change_names(disk, (struct sim_change){.to = name.place, .file = handle->file});
     *fd_out = io_sim__take_fd(disk->sim, SIM_FD_FILE, handle);
     return flags & O_TRUNC ? io_fs_truncate(fs, *fd_out, 0) : ERR_OK;
 }
@@ -313,10 +327,17 @@ static enum err sim_close_file(struct io_fs *fs, int fd) {
     return ERR_OK;
 }
 
-static enum err sim_size(struct io_fs *fs, int fd, uint64_t *bytes_out) {
+static enum err sim_stat(struct io_fs *fs, int fd, const char *path, int flags, struct stat *status_out) {
     const struct sim_handle *handle = handle_of(disk_of(fs)->sim, fd);
-    *bytes_out = handle ? handle->file->data.len : 0;
-    return handle ? ERR_OK : ERR_IO;
+    struct sim_name name = {.file = handle ? handle->file : NULL};
+    enum err e = !(flags & AT_EMPTY_PATH) ? find_name(fs, path, &name) : handle ? ERR_OK : ERR_IO;
+    *status_out = (struct stat){0};
+    if (e == ERR_OK)
+        *status_out = (struct stat){.st_ino = name.file->inode,
+                                    .st_mode = name.file->is_directory ? S_IFDIR | 0755 : S_IFREG | 0644,
+                                    .st_size = (off_t)name.file->data.len,
+                                    .st_mtim = io_timespec(name.file->modified_ns)};
+    return e;
 }
 
 static enum err sim_read(struct io_fs *fs, int fd, void *to, size_t len, uint64_t offset, size_t *read_out) {
@@ -355,6 +376,7 @@ static enum err sim_truncate(struct io_fs *fs, int fd, uint64_t bytes) {
         return ERR_IO;
     struct sim_file *file = handle->file;
     size_t old = file->data.len;
+    file->modified_ns = io_sim_clock_ns(handle->disk->sim, CLOCK_REALTIME);
     resize(&file->data, bytes);
     resize(&file->dirty, page_count(bytes));
     if (bytes > old)
@@ -392,64 +414,96 @@ static enum err sim_direct_alignment(struct io_fs *fs, int fd, unsigned *bytes_o
     return handle_of(disk_of(fs)->sim, fd) ? ERR_OK : ERR_IO;
 }
 
-static enum err sim_rename(struct io_fs *fs, const char *from, const char *to) {
-    struct sim_disk *disk = disk_of(fs);
-    char *old_path = io_sim_names__normalize(from);
-    char *new_path = io_sim_names__normalize(to);
-    const struct sim_name *name = io_sim_names__find(&disk->now, old_path);
-    const struct sim_name *target = io_sim_names__find(&disk->now, new_path);
-    enum err e = ERR_OK;
-    if (!name || !io_sim_names__has_parent(&disk->now, new_path))
-        e = ERR_NOTFOUND;
-    else if (!name->file || (target && !target->file))
-        e = ERR_UNSUPPORTED; /* renaming directories is not simulated */
-    if (e == ERR_OK && strcmp(old_path, new_path) != 0) {
-        change_names(disk, CHANGE_MOVE, old_path, new_path, NULL);
-        return ERR_OK;
+static enum err sim_read_file(struct io_fs *fs, const char *path, struct buf *text) {
+    struct sim_name name;
+    enum err e = find_name(fs, path, &name);
+    if (e == ERR_OK)
+        buf_put_bytes(text, buf_bytes(&name.file->data));
+    return e == ERR_OK && name.file->is_directory ? ERR_IS_DIRECTORY : e;
+}
+
+static enum err sim_access(struct io_fs *fs, const char *path, ATTR_UNUSED int mode) {
+    return find_name(fs, path, &(struct sim_name){0});
+}
+
+static enum err sim_lock_byte(struct io_fs *fs, int dir_fd, uint64_t offset) {
+    const struct io_sim *sim = disk_of(fs)->sim;
+    struct sim_handle *handle = handle_of(sim, dir_fd);
+    must(handle != NULL && !handle->has_byte_lock);
+    for (size_t i = 0; i < sim->fds.count; i++) {
+        const struct sim_handle *other = handle_of(sim, IO_SIM_FD_BASE + (int)i);
+        if (other && other->file == handle->file && other->has_byte_lock && other->locked_byte == offset)
+            return ERR_AGAIN;
     }
-    mem_free(old_path);
-    mem_free(new_path);
-    return e;
+    handle->has_byte_lock = true;
+    handle->locked_byte = offset;
+    return ERR_OK;
+}
+
+/* A directory can get only an unused name. */
+static enum err sim_rename(struct io_fs *fs, const char *from, const char *to) {
+    struct sim_name old, target;
+    enum err e = find_name(fs, from, &old);
+    if (e != ERR_OK || (e = resolve_name(fs, to, &target)) != ERR_OK || old.file == target.file)
+        return e;
+    if (target.file && (old.file->is_directory || target.file->is_directory))
+        return ERR_UNSUPPORTED;
+    change_names(disk_of(fs), (struct sim_change){.from = old.place, .to = target.place, .file = old.file});
+    return ERR_OK;
+}
+
+static enum err sim_link(struct io_fs *fs, const char *from, const char *to) {
+    struct sim_name old, target;
+    enum err e = find_name(fs, from, &old);
+    if (e != ERR_OK || (e = resolve_name(fs, to, &target)) != ERR_OK)
+        return e;
+    if (target.file || old.file->is_directory)
+        return target.file ? ERR_EXISTS : ERR_PERM;
+    change_names(disk_of(fs), (struct sim_change){.to = target.place, .file = old.file});
+    return ERR_OK;
 }
 
 static enum err sim_unlink(struct io_fs *fs, const char *path) {
-    struct sim_disk *disk = disk_of(fs);
-    char *normal = io_sim_names__normalize(path);
-    const struct sim_name *name = io_sim_names__find(&disk->now, normal);
-    if (name && name->file) {
-        change_names(disk, CHANGE_REMOVE, normal, NULL, NULL);
-        return ERR_OK;
-    }
-    mem_free(normal);
-    return name ? ERR_IO : ERR_NOTFOUND;
+    struct sim_name name;
+    enum err e = find_name(fs, path, &name);
+    if (e != ERR_OK || name.file->is_directory)
+        return e != ERR_OK ? e : ERR_IS_DIRECTORY;
+    change_names(disk_of(fs), (struct sim_change){.from = name.place});
+    return ERR_OK;
 }
 
-static enum err sim_mkdir(struct io_fs *fs, const char *path) {
-    struct sim_disk *disk = disk_of(fs);
-    char *normal = io_sim_names__normalize(path);
-    enum err e = ERR_OK;
-    if (normal[0] == '\0' || io_sim_names__find(&disk->now, normal))
-        e = ERR_EXISTS;
-    else if (!io_sim_names__has_parent(&disk->now, normal))
-        e = ERR_NOTFOUND;
-    if (e == ERR_OK)
-        change_names(disk, CHANGE_PUT, normal, NULL, NULL);
-    else
-        mem_free(normal);
-    return e;
+static enum err sim_mkdir(struct io_fs *fs, const char *path, ATTR_UNUSED mode_t mode) {
+    struct sim_name name;
+    enum err e = resolve_name(fs, path, &name);
+    if (e != ERR_OK || name.file)
+        return e != ERR_OK ? e : ERR_EXISTS;
+    change_names(disk_of(fs), (struct sim_change){.to = name.place, .file = new_file(disk_of(fs), true)});
+    return ERR_OK;
+}
+
+/* Stores the directory's inode in *inode, which an error leaves as it is. */
+static enum err find_directory(struct io_fs *fs, const char *path, uint64_t *inode) {
+    struct sim_name name;
+    enum err e = find_name(fs, path, &name);
+    if (e != ERR_OK || !name.file->is_directory)
+        return e != ERR_OK ? e : ERR_NOT_DIRECTORY;
+    *inode = name.file->inode;
+    return ERR_OK;
 }
 
 static enum err sim_sync_dir(struct io_fs *fs, const char *path) {
     struct sim_disk *disk = disk_of(fs);
-    char *dir = io_sim_names__normalize(path);
+    uint64_t dir = 0;
+    enum err e = find_directory(fs, path, &dir);
+    if (e != ERR_OK)
+        return e;
     /* The journal is ordered: commit everything up to this directory's last change. */
     size_t index = 0, count = 0;
     LINK_FOR_EACH (const struct sim_change, c, &disk->changes, link) {
         index++;
-        if (io_sim_names__is_in(c->path, dir) || (c->to && io_sim_names__is_in(c->to, dir)))
+        if (c->from.dir == dir || c->to.dir == dir)
             count = index;
     }
-    mem_free(dir);
     while (count-- > 0) {
         struct sim_change *c = LINK_POP(struct sim_change, &disk->changes, link);
         apply(&disk->stable, c);
@@ -458,25 +512,40 @@ static enum err sim_sync_dir(struct io_fs *fs, const char *path) {
     return ERR_OK;
 }
 
+/* Copies the names first, because `each` may change the directory. */
 static enum err sim_list(struct io_fs *fs, const char *path, void (*each)(void *ctx, const char *name),
                          void *ctx) {
-    struct sim_disk *disk = disk_of(fs);
-    char *dir = io_sim_names__normalize(path);
-    const struct sim_name *self = io_sim_names__find(&disk->now, dir);
-    bool exists = dir[0] == '\0' || (self && !self->file);
-    for (size_t i = 0; exists && i < disk->now.count; i++) {
-        const char *name = disk->now.items[i].path;
-        if (io_sim_names__is_in(name, dir))
-            each(ctx, dir[0] ? name + strlen(dir) + 1 : name);
-    }
-    mem_free(dir);
-    return exists ? ERR_OK : ERR_NOTFOUND;
+    const struct sim_names *now = &disk_of(fs)->now;
+    struct buf names = {0};
+    uint64_t dir = 0;
+    enum err e = find_directory(fs, path, &dir);
+    for (size_t i = 0; e == ERR_OK && i < now->count; i++)
+        if (now->items[i].place.dir == dir)
+            buf_printf(&names, "%s%c", now->items[i].place.name, '\0');
+    for (size_t at = 0; at < names.len; at += strlen(names.ptr + at) + 1)
+        each(ctx, names.ptr + at);
+    buf_deinit(&names);
+    return e;
+}
+
+static enum err sim_chdir(struct io_fs *fs, int dir_fd, const char *path) {
+    struct io_fs view = {fs->ops, dir_fd, fs->whole};
+    return find_directory(path ? fs : &view, path ? path : ".", &disk_of(fs)->working_dir);
+}
+
+static enum err sim_realpath(struct io_fs *fs, const char *path, char *path_out) {
+    struct sim_name name;
+    enum err e = find_name(fs, path, &name);
+    path_out[0] = '\0';
+    if (e == ERR_OK)
+        io_sim_names__put_path(&disk_of(fs)->now, &name.place, path_out);
+    return e;
 }
 
 static const struct io_fs_ops sim_fs_ops = {
     .open = sim_open,
     .close = sim_close_file,
-    .size = sim_size,
+    .stat = sim_stat,
     .read = sim_read,
     .write = sim_write,
     .fsync = sim_fsync,
@@ -489,6 +558,12 @@ static const struct io_fs_ops sim_fs_ops = {
     .mkdir = sim_mkdir,
     .sync_dir = sim_sync_dir,
     .list = sim_list,
+    .link = sim_link,
+    .access = sim_access,
+    .read_file = sim_read_file,
+    .lock_byte = sim_lock_byte,
+    .chdir = sim_chdir,
+    .realpath = sim_realpath,
 };
 
 /* ---- disks ---- */
@@ -498,8 +573,12 @@ static struct sim_disk *get_disk(struct io_sim *sim, unsigned node) {
         DYNARRAY_PUSH(&sim->disks, NULL);
     if (!sim->disks.items[node]) {
         struct sim_disk *disk = mem_zalloc_uncounted(sizeof *disk);
-        disk->fs.ops = &sim_fs_ops;
+        disk->fs = (struct io_fs){&sim_fs_ops, AT_FDCWD, &disk->fs};
         disk->sim = sim;
+        struct sim_file *root = new_file(disk, true);
+        io_sim_names__put(&disk->now, &(struct sim_place){0}, root);
+        io_sim_names__put(&disk->stable, &(struct sim_place){0}, root);
+        disk->working_dir = root->inode;
         link_init_head(&disk->changes);
         sim->disks.items[node] = disk;
     }
@@ -516,9 +595,11 @@ struct io_sim_faults *io_sim_faults(struct io_sim *sim, unsigned node) {
 
 void io_sim_unlock_files(struct io_sim *sim, unsigned node) {
     for (int fd = IO_SIM_FD_BASE; fd < IO_SIM_FD_BASE + (int)sim->fds.count; fd++) {
-        const struct sim_handle *handle = handle_of(sim, fd);
-        if (handle && io_sim_disk__is_on_node(sim, fd, node))
+        struct sim_handle *handle = handle_of(sim, fd);
+        if (handle && io_sim_disk__is_on_node(sim, fd, node)) {
             handle->file->locker = NULL;
+            handle->has_byte_lock = false;
+        }
     }
 }
 
@@ -586,8 +667,8 @@ void io_sim_disk__power_cut(struct io_sim *sim, unsigned node) {
     io_sim_names__clear(&disk->now);
     for (size_t i = 0; i < disk->stable.count; i++) {
         const struct sim_name *name = &disk->stable.items[i];
-        io_sim_names__put(&disk->now, name->path, name->file);
-        if (name->file)
+        io_sim_names__put(&disk->now, &name->place, name->file);
+        if (!name->file->is_directory)
             crash_file(sim, name->file);
     }
 }

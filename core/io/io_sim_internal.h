@@ -23,6 +23,7 @@ struct sim_endpoint;
 struct sim_port;
 
 struct io_sim {
+    struct io_backend backend;
     struct io_sim_options options;
     struct rng rng;
     int64_t now_ns;

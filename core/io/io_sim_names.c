@@ -3,6 +3,8 @@
 
 #include "core/base/mem.h"
 
+#include <stdio.h>
+
 void io_sim_names__unref(struct sim_file *file) {
     if (!file || --file->refs > 0)
         return;
@@ -18,74 +20,68 @@ struct sim_file *io_sim_names__ref(struct sim_file *file) {
     return file;
 }
 
-char *io_sim_names__normalize(const char *path) {
-    char *normal = mem_alloc_uncounted(strlen(path) + 1);
-    size_t len = 0;
-    while (*path) {
-        size_t part = strcspn(path, "/");
-        bool is_dot = part == 0 || (part == 1 && path[0] == '.');
-        if (!is_dot) {
-            if (len > 0)
-                normal[len++] = '/';
-            memcpy(normal + len, path, part);
-            len += part;
-        }
-        path += part + (path[part] == '/');
-    }
-    normal[len] = '\0';
-    return normal;
-}
-
-struct sim_name *io_sim_names__find(const struct sim_names *names, const char *path) {
-    for (size_t i = 0; i < names->count; i++) {
-        if (strcmp(names->items[i].path, path) == 0)
+static struct sim_name *find_place(const struct sim_names *names, const struct sim_place *place) {
+    for (size_t i = 0; i < names->count; i++)
+        if (names->items[i].place.dir == place->dir && strcmp(names->items[i].place.name, place->name) == 0)
             return &names->items[i];
-    }
     return NULL;
 }
 
-/* Length of the directory part: 0 for the root. */
-static size_t parent_len(const char *path) {
-    const char *slash = strrchr(path, '/');
-    return slash ? (size_t)(slash - path) : 0;
+static const struct sim_name *find_inode(const struct sim_names *names, uint64_t inode) {
+    for (size_t i = 0; i < names->count; i++)
+        if (names->items[i].file->inode == inode)
+            return &names->items[i];
+    return NULL;
 }
 
-bool io_sim_names__has_parent(const struct sim_names *names, const char *path) {
-    size_t len = parent_len(path);
-    if (len == 0)
-        return true;
-    for (size_t i = 0; i < names->count; i++) {
-        const struct sim_name *n = &names->items[i];
-        if (!n->file && strlen(n->path) == len && memcmp(n->path, path, len) == 0)
-            return true;
+enum err io_sim_names__resolve(const struct sim_names *names, uint64_t from, const char *path,
+                               struct sim_place *place_out, struct sim_file **file_out) {
+    const struct sim_name *at = find_inode(names, path[0] == '/' ? SIM_ROOT_INODE : from);
+    *file_out = NULL;
+    if (at == NULL)
+        return ERR_NOTFOUND;
+    *place_out = at->place;
+    for (size_t len; *(path += strspn(path, "/")) != '\0'; path += len) {
+        len = strcspn(path, "/");
+        if (at == NULL || !at->file->is_directory)
+            return at == NULL ? ERR_NOTFOUND : ERR_NOT_DIRECTORY;
+        if (len > NAME_MAX)
+            return ERR_NAME_TOO_LONG;
+        if (len == 1 && path[0] == '.')
+            continue;
+        *place_out = (struct sim_place){.dir = at->file->inode};
+        memcpy(place_out->name, path, len);
+        at = find_place(names, place_out);
     }
-    return false;
+    *file_out = at != NULL ? at->file : NULL;
+    return ERR_OK;
 }
 
-void io_sim_names__remove(struct sim_names *names, const char *path) {
-    struct sim_name *name = io_sim_names__find(names, path);
+void io_sim_names__put_path(const struct sim_names *names, const struct sim_place *place, char *path) {
+    if (place->dir > SIM_ROOT_INODE) {
+        const struct sim_name *parent = find_inode(names, place->dir);
+        must(parent != NULL);
+        io_sim_names__put_path(names, &parent->place, path);
+    }
+    size_t len = strlen(path);
+    snprintf(path + len, PATH_MAX - len, "/%s", place->name);
+}
+
+void io_sim_names__remove(struct sim_names *names, const struct sim_place *place) {
+    struct sim_name *name = find_place(names, place);
     if (!name)
         return;
-    mem_free(name->path);
     io_sim_names__unref(name->file);
     *name = DYNARRAY_POP(names);
 }
 
-void io_sim_names__put(struct sim_names *names, const char *path, struct sim_file *file) {
+void io_sim_names__put(struct sim_names *names, const struct sim_place *place, struct sim_file *file) {
     io_sim_names__ref(file);
-    io_sim_names__remove(names, path);
-    size_t bytes = strlen(path) + 1;
-    char *copy = mem_alloc_uncounted(bytes);
-    memcpy(copy, path, bytes);
-    DYNARRAY_PUSH(names, (struct sim_name){copy, file});
-}
-
-bool io_sim_names__is_in(const char *path, const char *dir) {
-    size_t len = parent_len(path);
-    return strlen(dir) == len && memcmp(path, dir, len) == 0;
+    io_sim_names__remove(names, place);
+    DYNARRAY_PUSH(names, (struct sim_name){*place, file});
 }
 
 void io_sim_names__clear(struct sim_names *names) {
     while (names->count > 0)
-        io_sim_names__remove(names, names->items[0].path);
+        io_sim_names__unref(DYNARRAY_POP(names).file);
 }

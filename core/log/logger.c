@@ -7,6 +7,7 @@
 
 #include "core/base/time_units.h"
 #include "core/config/sections/process.h"
+#include "core/io/io_system.h"
 
 #include <fcntl.h>
 #include <inttypes.h>
@@ -84,10 +85,9 @@ static const struct {
 };
 
 static void logger_format_time(enum log_timestamp format, char *to, size_t size) {
-    struct timespec now;
+    struct timespec now = io_timespec(io_clock_ns(CLOCK_REALTIME));
     struct tm local;
     char date[32];
-    clock_gettime(CLOCK_REALTIME, &now);
     localtime_r(&now.tv_sec, &local);
     int ms = (int)(now.tv_nsec / NS_PER_MS), offset_minutes = (int)(local.tm_gmtoff / 60);
     switch (format) {

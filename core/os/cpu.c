@@ -14,6 +14,7 @@
 #include "core/base/min_max.h"
 #include "core/base/time_units.h"
 #include "core/os/cgroup.h"
+#include "core/os/kernel_file.h"
 #include "core/os/syscall_probe.h"
 
 #include <sched.h>
@@ -209,7 +210,7 @@ struct cpu_times cpu_thread_times(void) {
 
 int64_t cpu_run_delay_ns(void) {
     char line[96];
-    FILE *file = fopen("/proc/thread-self/schedstat", "re");
+    FILE *file = kernel_file_open("/proc/thread-self", "schedstat");
     if (file == NULL)
         return 0;
     const char *second = fgets(line, sizeof line, file) ? strchr(line, ' ') : NULL;

@@ -1,6 +1,9 @@
 /* kernel_file.c: opens the file for every number, because the kernel generates its contents. */
 #include "core/os/kernel_file.h"
 
+#include "core/io/io_system.h"
+
+#include <fcntl.h>
 #include <limits.h>
 #include <stdbool.h>
 #include <stdlib.h>
@@ -8,7 +11,14 @@
 
 FILE *kernel_file_open(const char *directory, const char *name) {
     char path[PATH_MAX];
-    return snprintf(path, sizeof path, "%s/%s", directory, name) < PATH_MAX ? fopen(path, "re") : NULL;
+    int fd;
+    if (snprintf(path, sizeof path, "%s/%s", directory, name) >= PATH_MAX ||
+        io_fs_open(io_system_fs(), path, O_RDONLY, 0, &fd) != ERR_OK)
+        return NULL;
+    FILE *file = fdopen(fd, "r");
+    if (file == NULL)
+        io_fs_close(io_system_fs(), fd);
+    return file;
 }
 
 uint64_t kernel_file_column(const char *directory, const char *name, unsigned column) {

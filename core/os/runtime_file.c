@@ -2,6 +2,7 @@
 #include "core/os/runtime_file.h"
 
 #include "core/base/keyhash.h"
+#include "core/io/io_fs.h"
 
 #include <stdio.h>
 #include <unistd.h>
@@ -21,9 +22,9 @@ bool runtime_file_is_same(const struct stat *a, const struct stat *b) {
            a->st_mtim.tv_nsec == b->st_mtim.tv_nsec;
 }
 
-uint64_t runtime_file_hash(uint64_t hash, const char *path) {
+uint64_t runtime_file_hash(struct io_fs *fs, uint64_t hash, const char *path) {
     struct stat s;
-    if (stat(path, &s) != 0)
+    if (io_fs_stat(fs, path, &s) != ERR_OK)
         return hash;
     uint64_t fields[] = {s.st_ino, (uint64_t)s.st_size, (uint64_t)s.st_mtim.tv_sec,
                          (uint64_t)s.st_mtim.tv_nsec};

@@ -10,6 +10,8 @@
 #include <stdint.h>
 #include <sys/stat.h>
 
+struct io_fs;
+
 /* All zeros: no file. */
 struct runtime_file {
     char path[4096]; /* absolute */
@@ -28,4 +30,4 @@ bool runtime_file_is_same(const struct stat *a, const struct stat *b);
 /* Adds a file's inode, size and modification time to `hash`, so that a later process can tell the file from a copy.
  * A missing file leaves the hash as it is. The device and the time of the last status change are left out, because a
  * new container may mount the volume elsewhere and change its owner. */
-uint64_t runtime_file_hash(uint64_t hash, const char *path);
+uint64_t runtime_file_hash(struct io_fs *fs, uint64_t hash, const char *path);

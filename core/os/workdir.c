@@ -2,8 +2,6 @@
  * it is deleted, because the process still refers to it. */
 #include "core/os/workdir.h"
 
-#include <errno.h>
-#include <fcntl.h>
 #include <limits.h>
 #include <stdbool.h>
 #include <stdio.h>
@@ -12,54 +10,55 @@
 #include <unistd.h>
 
 /* True if a user without rights to the data may have made a part of the path, as anyone can in /tmp. */
-static bool is_planted(const char *dir, uid_t old_owner) {
+static bool is_planted(struct io_fs *fs, const char *dir, uid_t old_owner) {
     char prefix[PATH_MAX];
     struct stat parent, part;
-    if (stat("/", &parent) != 0)
+    if (io_fs_stat(fs, "/", &parent) != ERR_OK)
         return true;
     for (const char *end = dir; *end != '\0';) {
         end = strchrnul(end + 1, '/');
         snprintf(prefix, sizeof prefix, "%.*s", (int)(end - dir), dir);
-        if (lstat(prefix, &part) != 0)
+        if (io_fs_lstat(fs, prefix, &part) != ERR_OK)
             return true;
         uid_t owner = part.st_uid;
         bool is_trusted = owner == 0 || owner == geteuid() || owner == old_owner || owner == parent.st_uid;
-        if (((parent.st_mode & S_IWOTH) && !is_trusted) || stat(prefix, &parent) != 0)
+        if (((parent.st_mode & S_IWOTH) && !is_trusted) || io_fs_stat(fs, prefix, &parent) != ERR_OK)
             return true;
     }
     return false;
 }
 
-enum workdir_state workdir_check(const char *dir) {
+enum workdir_state workdir_check(struct io_fs *fs, const char *dir) {
     struct stat named, current = {0};
-    if (stat(dir, &named) != 0 || !S_ISDIR(named.st_mode))
+    if (io_fs_stat(fs, dir, &named) != ERR_OK || !S_ISDIR(named.st_mode))
         return WORKDIR_MISSING;
-    if (stat(".", &current) == 0 && named.st_dev == current.st_dev && named.st_ino == current.st_ino)
+    if (io_fs_stat(fs, ".", &current) == ERR_OK && named.st_dev == current.st_dev &&
+        named.st_ino == current.st_ino)
         return WORKDIR_SAME;
-    return is_planted(dir, current.st_uid) ? WORKDIR_FOREIGN : WORKDIR_OTHER;
+    return is_planted(fs, dir, current.st_uid) ? WORKDIR_FOREIGN : WORKDIR_OTHER;
 }
 
-enum err workdir_resolve(const char *dir, char *path_out) {
-    enum workdir_state state = workdir_check(dir);
+enum err workdir_resolve(struct io_fs *fs, const char *dir, char *path_out) {
+    enum workdir_state state = workdir_check(fs, dir);
     bool is_named = state == WORKDIR_SAME || state == WORKDIR_OTHER;
-    if (!is_named && getcwd(path_out, PATH_MAX) != NULL)
+    if (!is_named && io_fs_realpath(fs, ".", path_out) == ERR_OK)
         return ERR_OK;
     snprintf(path_out, PATH_MAX, "%s", dir);
     return is_named ? ERR_OK : state == WORKDIR_FOREIGN ? ERR_PERM : ERR_NOTFOUND;
 }
 
-enum err workdir_check_writable(const char *path) {
+enum err workdir_check_writable(struct io_fs *fs, const char *path) {
     char inside[PATH_MAX];
     snprintf(inside, sizeof inside, "%s/.", path);
-    return access(inside, R_OK | W_OK | X_OK) == 0 ? ERR_OK : err_from_errno(errno); /* fsync needs R_OK */
+    return io_fs_access(fs, inside, R_OK | W_OK | X_OK); /* fsync needs R_OK */
 }
 
-enum err workdir_check_replaceable(const char *name) {
-    struct statx file;
-    enum err e = workdir_check_writable(".");
-    if (e != ERR_OK || statx(AT_FDCWD, name, AT_SYMLINK_NOFOLLOW, STATX_TYPE, &file) != 0)
+enum err workdir_check_replaceable(struct io_fs *fs, const char *name) {
+    struct stat file;
+    enum err e = workdir_check_writable(fs, ".");
+    if (e != ERR_OK || io_fs_lstat(fs, name, &file) != ERR_OK)
         return e;
-    if (S_ISDIR(file.stx_mode))
+    if (S_ISDIR(file.st_mode))
         return ERR_IS_DIRECTORY;
-    return file.stx_attributes & STATX_ATTR_MOUNT_ROOT ? ERR_BUSY : ERR_OK;
+    return !S_ISLNK(file.st_mode) && io_fs_is_mount_point(fs, name) ? ERR_BUSY : ERR_OK;
 }

@@ -5,7 +5,7 @@
  * created in its place (docs/design/loading.md). All calls block. Any thread. */
 #pragma once
 
-#include "core/base/err.h"
+#include "core/io/io_fs.h"
 
 #include <stddef.h>
 
@@ -16,17 +16,17 @@ enum workdir_state {
     WORKDIR_MISSING, /* `dir` names no directory */
 };
 
-enum workdir_state workdir_check(const char *dir);
+enum workdir_state workdir_check(struct io_fs *fs, const char *dir);
 
 /* Writes to `path_out`, which has PATH_MAX bytes, the directory in which to create files. That is normally `dir`. If
  * `dir` is missing or foreign and the working directory was only renamed, it is the working directory's new name.
  *
  * Returns ERR_NOTFOUND or ERR_PERM if there is no such directory. The path is then `dir`, but use it only in messages:
  * anyone may create that directory at any moment. */
-enum err workdir_resolve(const char *dir, char *path_out) ATTR_MUST_USE;
+enum err workdir_resolve(struct io_fs *fs, const char *dir, char *path_out) ATTR_MUST_USE;
 
 /* Returns why this process cannot create files in the directory, or ERR_OK. Does not detect a full disk. */
-enum err workdir_check_writable(const char *path) ATTR_MUST_USE;
+enum err workdir_check_writable(struct io_fs *fs, const char *path) ATTR_MUST_USE;
 
 /* Returns why a new file cannot be renamed to this name in the working directory, or ERR_OK. */
-enum err workdir_check_replaceable(const char *name) ATTR_MUST_USE;
+enum err workdir_check_replaceable(struct io_fs *fs, const char *name) ATTR_MUST_USE;

@@ -14,6 +14,7 @@
  *   math             works on doubles only (lua_math.h)
  *
  * Every shared table and metatable is read-only. Reading an undefined global raises an error. */
+#include "core/io/io_system.h"
 #include "core/script/lua_compat51.h"
 #include "core/script/lua_math.h"
 #include "core/script/lua_patterns.h"
@@ -23,7 +24,6 @@
 
 #include <limits.h>
 #include <lualib.h>
-#include <time.h>
 
 /* ---- replacement functions ---- */
 
@@ -96,7 +96,8 @@ static int base_collectgarbage(lua_State *L) {
 }
 
 static int os_clock(lua_State *L) {
-    lua_pushnumber(L, (lua_Number)clock() / CLOCKS_PER_SEC);
+    int64_t us = io_clock_ns(CLOCK_PROCESS_CPUTIME_ID) / NS_PER_US;
+    lua_pushnumber(L, (lua_Number)us / US_PER_S);
     return 1;
 }
 

@@ -7,12 +7,10 @@
 #include "persist/aof/journal_file.h"
 #include "persist/aof/segment.h"
 
-#include <errno.h>
 #include <fcntl.h>
 #include <inttypes.h>
 #include <stdio.h>
 #include <sys/stat.h>
-#include <unistd.h>
 
 static enum err dir_explain(enum err e, const char *path, char *why, size_t why_size) {
     if (e != ERR_OK)
@@ -26,7 +24,8 @@ enum err aof_dir_open(const struct manifest_location *location, int lock, int *f
     enum err e = io_fs_open(location->fs, location->dir, O_RDONLY | O_DIRECTORY, 0, fd_out);
     if (e != ERR_OK)
         return dir_explain(e, location->dir, why, why_size);
-    if (fstat(*fd_out, &named) == 0 && fstat(lock, &locked) == 0 && named.st_dev == locked.st_dev &&
+    if (io_fs_fstat(location->fs, *fd_out, &named) == ERR_OK &&
+        io_fs_fstat(location->fs, lock, &locked) == ERR_OK && named.st_dev == locked.st_dev &&
         named.st_ino == locked.st_ino)
         return ERR_OK;
     io_fs_close(location->fs, *fd_out);
@@ -62,21 +61,20 @@ static enum err dir_find_base(const struct manifest_location *location, const st
     return e == ERR_NOTFOUND ? dir_check_base(location, temporary, base->bytes) : e;
 }
 
-enum err aof_dir_add_to_fingerprint(uint64_t *fingerprint, uint64_t id, int fd) {
+enum err aof_dir_add_to_fingerprint(struct io_fs *fs, uint64_t *fingerprint, uint64_t id, int fd) {
     struct stat status;
-    if (fstat(fd, &status) != 0)
-        return err_from_errno(errno);
+    enum err e = io_fs_fstat(fs, fd, &status);
+    if (e != ERR_OK)
+        return e;
     uint64_t identity[] = {id, status.st_dev, status.st_ino};
     *fingerprint = crc64_feed(*fingerprint, identity, sizeof identity);
     return ERR_OK;
 }
 
-enum err aof_dir_check_name(int dir_fd, const char *path, int fd, char *why, size_t why_size) {
-    struct stat named, opened;
-    if (fstatat(dir_fd, path, &named, 0) != 0 || fstat(fd, &opened) != 0)
-        return dir_explain(err_from_errno(errno), path, why, why_size);
-    if (named.st_dev == opened.st_dev && named.st_ino == opened.st_ino)
-        return ERR_OK;
+enum err aof_dir_check_name(struct io_fs *fs, const char *path, int fd, char *why, size_t why_size) {
+    enum err e = io_fs_check_name(fs, path, fd);
+    if (e != ERR_EXISTS)
+        return dir_explain(e, path, why, why_size);
     snprintf(why, why_size, "another program has replaced %s", path);
     return ERR_NOTFOUND;
 }
@@ -91,7 +89,7 @@ static enum err dir_hash_segment(const struct manifest_location *location, const
     enum err e = io_fs_open(location->fs, path, O_RDONLY | O_NONBLOCK, 0, &fd);
     if (e != ERR_OK)
         return e;
-    e = aof_dir_add_to_fingerprint(hash, id, fd);
+    e = aof_dir_add_to_fingerprint(location->fs, hash, id, fd);
     if (e == ERR_OK)
         e = io_fs_read(location->fs, fd, head, sizeof head, 0, &got);
     io_fs_close(location->fs, fd);
@@ -110,7 +108,7 @@ static enum err dir_hash_journal(const struct manifest_location *location,
     enum err e = io_fs_open(location->fs, path, O_RDONLY | O_NONBLOCK, 0, &fd);
     if (e != ERR_OK)
         return e == ERR_NOTFOUND ? ERR_OK : e;
-    e = aof_dir_add_to_fingerprint(hash, 0, fd);
+    e = aof_dir_add_to_fingerprint(location->fs, hash, 0, fd);
     if (e == ERR_OK)
         e = journal_file_check(location->fs, fd, g);
     io_fs_close(location->fs, fd);
@@ -168,7 +166,6 @@ bool aof_dir_is_orphaned(const struct manifest_location *location, int lock, uin
 
 struct dir_move {
     const struct manifest_location *location;
-    int dir_fd;
     char spared[32]; /* ".G.": the files of generation G stay */
     char aside[MANIFEST_PATH_MAX / 2];
     bool has_moved;
@@ -187,14 +184,14 @@ static void dir_on_name(void *ctx, const char *name) {
         move->fault = io_fs_mkdir(location->fs, move->aside);
     snprintf(from, sizeof from, "%s/%s", location->dir, name);
     snprintf(to, sizeof to, "%s/%s", move->aside, name);
-    if (move->fault == ERR_OK && linkat(move->dir_fd, from, move->dir_fd, to, 0) != 0)
+    if (move->fault == ERR_OK && io_fs_link(location->fs, from, to) != ERR_OK)
         move->fault = io_fs_rename(location->fs, from, to);
     move->has_moved |= move->fault == ERR_OK;
 }
 
-enum err aof_dir_set_aside(const struct manifest_location *location, int dir_fd, uint64_t number,
-                           const char *aside, bool *has_moved_out) {
-    struct dir_move move = {.location = location, .dir_fd = dir_fd};
+enum err aof_dir_set_aside(const struct manifest_location *location, uint64_t number, const char *aside,
+                           bool *has_moved_out) {
+    struct dir_move move = {.location = location};
     snprintf(move.spared, sizeof move.spared, ".%" PRIu64 ".", number);
     snprintf(move.aside, sizeof move.aside, "%s/%s", location->dir, aside);
     enum err e = io_fs_list(location->fs, location->dir, dir_on_name, &move);

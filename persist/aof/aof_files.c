@@ -7,7 +7,7 @@
 
 #include "core/base/digest/crc64.h"
 #include "core/base/min_max.h"
-#include "core/io/io_fs_at.h"
+#include "core/io/io_fs.h"
 #include "persist/aof/journal_file.h"
 #include "persist/aof/segment.h"
 #include "persist/aof/tail_table.h"
@@ -17,7 +17,6 @@
 #include <libgen.h>
 #include <stdio.h>
 #include <sys/random.h>
-#include <unistd.h>
 
 #define BASE_TEMPORARY    ".base.rdb" AOF_FILES_HIDDEN
 #define SEGMENT_TEMPORARY ".seg" AOF_FILES_HIDDEN
@@ -69,19 +68,10 @@ static void files_on_name(void *ctx, const char *name) {
 }
 
 /* Locks one byte of the directory, chosen by the AOF's name, so that AOFs with other names can share the directory.
- * Only the part of the name before the first dot counts, because the files of "a.aof.2" look like files of "a.aof".
- *
- * A directory cannot have a write lock. So each server takes a read lock and then looks for another server's lock. Of
- * two servers that do this at once, at least one sees the other. */
-static enum err files_lock_name(int dir_fd, const char *name) {
-    struct flock lock = {.l_type = F_RDLCK, .l_whence = SEEK_SET, .l_len = 1};
-    lock.l_start = (off_t)(crc64_feed(0, name, strcspn(name, ".")) >> 2);
-    if (fcntl(dir_fd, F_OFD_SETLK, &lock) != 0)
-        return err_from_errno(errno);
-    lock.l_type = F_WRLCK;
-    if (fcntl(dir_fd, F_OFD_GETLK, &lock) != 0)
-        return err_from_errno(errno);
-    return lock.l_type == F_UNLCK ? ERR_OK : ERR_AGAIN;
+ * Only the part of the name before the first dot counts, because the files of "a.aof.2" look like files of "a.aof". */
+static enum err files_lock_name(const struct manifest_location *location, int dir_fd) {
+    return io_fs_lock_byte(location->fs, dir_fd,
+                           crc64_feed(0, location->name, strcspn(location->name, ".")) >> 2);
 }
 
 enum err aof_files_lock(const struct manifest_location *location, int *lock_out, char *why, size_t why_size) {
@@ -100,16 +90,13 @@ enum err aof_files_lock(const struct manifest_location *location, int *lock_out,
 
 enum err aof_files_lock_existing(const struct manifest_location *location, int *lock_out, char *why,
                                  size_t why_size) {
-    enum err e;
-    *lock_out = -1;
-    if (!io_fs_is_real(location->fs))
-        return ERR_OK;
-    *lock_out = open(location->dir, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
-    e = *lock_out >= 0 ? files_lock_name(*lock_out, location->name) : err_from_errno(errno);
+    enum err e = io_fs_open(location->fs, location->dir, O_RDONLY | O_DIRECTORY, 0, lock_out);
+    if (e == ERR_OK)
+        e = files_lock_name(location, *lock_out);
     if (e == ERR_OK)
         return ERR_OK;
     if (*lock_out >= 0)
-        close(*lock_out);
+        io_fs_close(location->fs, *lock_out);
     *lock_out = -1;
     if (e == ERR_AGAIN)
         snprintf(why, why_size,

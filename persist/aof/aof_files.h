@@ -7,7 +7,7 @@
 #include "persist/aof/manifest.h"
 
 /* Creates the directory if needed and locks the AOF in it, because two servers appending to the same files would
- * corrupt them. *lock_out is a descriptor that holds the lock until it is closed, or -1 on a simulated disk. */
+ * corrupt them. *lock_out is a descriptor that holds the lock until it is closed, or -1 after an error. */
 enum err aof_files_lock(const struct manifest_location *location, int *lock_out, char *why,
                         size_t why_size) ATTR_MUST_USE;
 

@@ -17,7 +17,7 @@
  * records the identity of the table's file, which a power loss preserves and a copy does not (docs/design/aof.md). */
 #include "persist/aof/tail_table.h"
 
-#include "core/io/io_fs_at.h"
+#include "core/io/io_fs.h"
 
 #include <endian.h>
 #include <fcntl.h>

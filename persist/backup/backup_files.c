@@ -10,7 +10,7 @@
  *       the files from their copies. */
 #include "persist/backup/backup_files.h"
 
-#include "core/io/io_fs_at.h"
+#include "core/io/io_fs.h"
 #include "core/os/runtime_file.h"
 #include "core/resp/resp_write.h"
 #include "persist/aof/aof_command.h"
@@ -38,15 +38,15 @@ static bool backup_unlink(struct backup_files *files, const char *path) {
 }
 
 static void backup_note_written(struct backup_files *files) {
-    for (unsigned i = 0; i < BACKUP_FILE_COUNT && files->is_owner && io_fs_is_real(files->location.fs); i++)
+    for (unsigned i = 0; i < BACKUP_FILE_COUNT && files->is_owner; i++)
         if (files->fds[i] >= 0)
-            (void)fstat(files->fds[i], &files->written[i]);
+            (void)!io_fs_fstat(files->location.fs, files->fds[i], &files->written[i]);
 }
 
 /* True if `path` names another file than the one that backup_note_written has seen (I4). */
 static bool backup_is_foreign(const struct backup_files *files, enum backup_file file, const char *path) {
     struct stat now;
-    return io_fs_is_real(files->location.fs) && stat(path, &now) == 0 &&
+    return io_fs_stat(files->location.fs, path, &now) == ERR_OK &&
            !runtime_file_is_same(&now, &files->written[file]);
 }
 
@@ -220,15 +220,14 @@ static bool backup_sync(struct backup_files *files, enum backup_file file, uint6
         return false;
     }
     return backup_check(files, path, io_fs_fsync(fs, files->fds[file])) &&
-           (!io_fs_is_real(fs) || aof_dir_check_name(AT_FDCWD, path, files->fds[file], files->error,
-                                                     sizeof files->error) == ERR_OK);
+           aof_dir_check_name(fs, path, files->fds[file], files->error, sizeof files->error) == ERR_OK;
 }
 
 /* Appends a comment line that identifies this server and the two data files (I4). */
 static void backup_put_origin(const struct backup_files *files, struct buf *text) {
     uint64_t hash = files->server_id;
-    for (unsigned i = 0; i < BACKUP_FILE_MANIFEST && io_fs_is_real(files->location.fs); i++)
-        hash = runtime_file_hash(hash, files->paths[i]);
+    for (unsigned i = 0; i < BACKUP_FILE_MANIFEST; i++)
+        hash = runtime_file_hash(files->location.fs, hash, files->paths[i]);
     buf_printf(text, "# basalt-origin %016" PRIx64 "\n", hash);
 }
 

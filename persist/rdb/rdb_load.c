@@ -22,6 +22,7 @@
 #include "core/config/sections/snapshots.h"
 #include "core/config/sections/testing.h"
 #include "core/handlers/generic/cmd_dump.h"
+#include "core/io/io_system.h"
 #include "persist/rdb/rdb_index.h"
 #include "persist/rdb/rdb_insert.h"
 #include "persist/rdb/rdb_load_batch.h"
@@ -30,7 +31,6 @@
 
 #include <pthread.h>
 #include <stdio.h>
-#include <unistd.h>
 
 enum {
     RECORD_BYTES_MIN = 3,          /* type, key, value */
@@ -290,7 +290,7 @@ static bool refuse_value(struct worker *w, const struct record *record, struct b
 static bool delay(struct worker *w, int64_t us) {
     if (LIKELY(us == 0) || (us < 0 && w->keys % (uint64_t)-us != 0))
         return true;
-    usleep(us > 0 ? (useconds_t)us : 1);
+    io_sleep_ns((us > 0 ? us : 1) * NS_PER_US);
     return poll_host(w, false);
 }
 

@@ -7,6 +7,7 @@
 #include "core/base/mem.h"
 #include "core/base/num.h"
 #include "core/base/time_units.h"
+#include "core/io/io_system.h"
 #include "persist/aof/aof_cut.h"
 #include "persist/aof/aof_dropped.h"
 #include "persist/aof/aof_files.h"
@@ -21,7 +22,6 @@
 #include <inttypes.h>
 #include <stdio.h>
 #include <sys/stat.h>
-#include <time.h>
 
 enum { CHECK_WHY_MAX = 1024, HEAD_BYTES = 32 };
 
@@ -43,7 +43,7 @@ static bool count_items(struct rdb_counts *counts, struct rdb_file_reader *f) {
         counts->functions += item == RDB_ITEM_FUNCTION;
         counts->keys += item == RDB_ITEM_ENTRY;
         counts->expiring += has_ttl;
-        counts->expired += has_ttl && f->expire_ms < (int64_t)time(NULL) * MS_PER_S;
+        counts->expired += has_ttl && f->expire_ms < io_clock_ms(CLOCK_REALTIME);
     }
     return item == RDB_ITEM_END;
 }
@@ -329,7 +329,7 @@ bool tool_check_is_segment(const char *path) {
 
 bool tool_check_is_directory(const char *path) {
     struct stat status;
-    return stat(path, &status) == 0 && S_ISDIR(status.st_mode);
+    return io_fs_stat(io_fs_real(), path, &status) == ERR_OK && S_ISDIR(status.st_mode);
 }
 
 static bool check_lone_segment(const char *path) {

@@ -103,7 +103,7 @@ static enum err rename_to_backup(const char *path, const struct request *request
 static enum err commit_with_backup(struct atomic_file *file, const char *suffix) {
     char backup[MANIFEST_PATH_MAX];
     enum err e = aof_dropped_choose_name(file->fs, file->path, suffix, backup);
-    bool is_linked = e == ERR_OK && link(file->path, backup) == 0;
+    bool is_linked = e == ERR_OK && io_fs_link(io_fs_real(), file->path, backup) == ERR_OK;
     if (e == ERR_OK && !is_linked)
         e = io_fs_rename(file->fs, file->path, backup);
     if (e != ERR_OK)
@@ -335,12 +335,12 @@ static bool fix_drop_input_frames(const struct fix *fix) {
         aof_cut_cause(fix->scans, g->shard_count) == AOF_CUT_CRASH)
         return true;
     tail_table_path(fix->location, g, path);
-    bool is_new = access(path, F_OK) != 0;
+    bool is_new = !io_fs_exists(io_fs_real(), path);
     enum err e = tail_table_store_input_frames_start(fix->location, g, fix->tails[0].seq + 1);
     if (e != ERR_OK)
         printf("The tail table could not be written: %s\n", err_explain(e));
-    else if (is_new && fstat(fix->readers[0].fd, &segment) == 0) /* the tool may run as root */
-        (void)!lchown(path, segment.st_uid, segment.st_gid);
+    else if (is_new && io_fs_fstat(io_fs_real(), fix->readers[0].fd, &segment) == ERR_OK)
+        (void)!io_fs_lchown(io_fs_real(), path, segment.st_uid, segment.st_gid); /* the tool may be root */
     return e == ERR_OK;
 }
 
@@ -367,7 +367,7 @@ static bool fix_end_journal(const struct fix *fix) {
             e = io_fs_fsync(io_fs_real(), fix->readers[k].fd);
     }
     journal_file_path(fix->location, g, path);
-    if (e == ERR_OK && fix->is_journal_wrong && access(path, F_OK) == 0)
+    if (e == ERR_OK && fix->is_journal_wrong && io_fs_exists(io_fs_real(), path))
         e = rename_to_backup(path, fix->request);
     if (e == ERR_OK)
         e = journal_file_end(fix->location, g);
@@ -385,7 +385,7 @@ static bool fix_write(struct fix *fix) {
     for (size_t i = fix->at + 1; i < fix->manifest.count; i++)
         for (unsigned k = 0; k < fix->manifest.generations[i].shard_count; k++) {
             manifest_segment_path(fix->location, &fix->manifest.generations[i], k, path);
-            if (access(path, F_OK) == 0 && rename_to_backup(path, fix->request) != ERR_OK)
+            if (io_fs_exists(io_fs_real(), path) && rename_to_backup(path, fix->request) != ERR_OK)
                 return false;
         }
     for (unsigned k = 0; k < g->shard_count; k++) {
@@ -436,7 +436,8 @@ static bool has_later_tail(const struct fix *fix, unsigned k, uint64_t until_ms)
     struct stat status;
     return !fix_generation(fix)->segments[k].is_closed && scan->marker_count != 0 &&
            scan->markers[scan->marker_count - 1].end < scan->end &&
-           (fstat(fix->readers[k].fd, &status) != 0 || (uint64_t)status.st_mtime > until_ms / MS_PER_S);
+           (io_fs_fstat(io_fs_real(), fix->readers[k].fd, &status) != ERR_OK ||
+            (uint64_t)status.st_mtime > until_ms / MS_PER_S);
 }
 
 /* Finds where the current generation must end. `previous` is the result for the generation before it, where the AOF
@@ -532,7 +533,7 @@ static bool truncate_directory(const struct manifest_location *location, const s
     if (why[0])
         printf("%s: %s\n", location->dir, why);
     if (lock >= 0)
-        close(lock);
+        io_fs_close(location->fs, lock);
     manifest_deinit(&fix.manifest);
     redis_files_deinit(&files);
     buf_deinit(&text);

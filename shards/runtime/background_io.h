@@ -1,8 +1,8 @@
 /* background_io.h: runs blocking operations on worker threads: one for files (open, rename, unlink, fsync), one for
  * the files of BACKUP and one for name lookups.
  *
- * Shard 0 submits an operation and receives its completion as a message, so it never waits for the disk. The
- * simulator runs the operation inline to stay deterministic.
+ * Shard 0 submits an operation and receives its completion as a message, so it never waits for the disk. Without
+ * background_io_start, the operation runs inline.
  *
  * Embed the struct in the caller's state. The caller owns it again when `done` is called. */
 #pragma once

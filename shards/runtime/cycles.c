@@ -3,17 +3,10 @@
 
 #include "core/base/time_units.h"
 
-static double cycles_clock_us(void) {
-    struct timespec t;
-    clock_gettime(CLOCK_MONOTONIC, &t);
-    return (double)t.tv_sec * US_PER_S + (double)t.tv_nsec / NS_PER_US;
-}
-
 double cycles_per_us(void) {
-    double from_us = cycles_clock_us();
+    int64_t from_ns = io_clock_ns(CLOCK_MONOTONIC);
     uint64_t from = cycles_read_counter();
-    struct timespec pause = {.tv_nsec = 2000000};
-    nanosleep(&pause, NULL);
-    double us = cycles_clock_us() - from_us;
+    io_sleep_ns(2 * NS_PER_MS);
+    double us = (double)(io_clock_ns(CLOCK_MONOTONIC) - from_ns) / NS_PER_US;
     return us > 0 ? (double)(cycles_read_counter() - from) / us : 1.0;
 }

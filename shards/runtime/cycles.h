@@ -2,10 +2,10 @@
  * tick; cycles_per_us gives the rate. Do not use it for wall-clock time or deadlines. Any thread. */
 #pragma once
 
+#include "core/io/io_system.h"
 #include "shards/runtime/yield.h"
 
 #include <stdint.h>
-#include <time.h>
 
 static inline uint64_t cycles_read_counter(void) {
 #if defined(__x86_64__)
@@ -15,9 +15,7 @@ static inline uint64_t cycles_read_counter(void) {
     __asm__ volatile("mrs %0, cntvct_el0" : "=r"(ticks));
     return ticks;
 #else
-    struct timespec t;
-    clock_gettime(CLOCK_MONOTONIC, &t);
-    return (uint64_t)t.tv_sec * 1000000000u + (uint64_t)t.tv_nsec;
+    return (uint64_t)io_clock_ns(CLOCK_MONOTONIC);
 #endif
 }
 

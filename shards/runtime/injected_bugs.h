@@ -90,9 +90,9 @@ __attribute__((weak)) enum injected injected_bugs_current(void);
 #endif
 
 #ifdef BASALT_INJECTED_SERVER
-#include <unistd.h>
+#include "core/io/io_system.h"
 /* Widens the window in which an injected bug does harm. A yield would not, unless another thread wants the same CPU. */
-#define INJECTED_PAUSE(us) ((void)usleep(us))
+#define INJECTED_PAUSE(us) io_sleep_ns((int64_t)(us) * NS_PER_US)
 #else
 #define INJECTED_PAUSE(us) ((void)0)
 #endif

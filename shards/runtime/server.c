@@ -1,6 +1,8 @@
 /* server.c: random identifiers, the stop request and the published role. */
 #include "shards/runtime/server.h"
 
+#include "core/io/io_system.h"
+
 #include <stdio.h>
 #include <sys/random.h>
 #include <unistd.h>
@@ -8,7 +10,7 @@
 uint64_t server_random(void) {
     uint64_t value = 0;
     if (getrandom(&value, sizeof value, 0) != (ssize_t)sizeof value)
-        value = (uint64_t)time(NULL) ^ ((uint64_t)getpid() << 32);
+        value = (uint64_t)io_clock_ns(CLOCK_REALTIME) ^ ((uint64_t)getpid() << 32);
     return YIELD_RANDOM(value);
 }
 

@@ -62,14 +62,13 @@ struct server {
     const struct command_names *names; /* the result of rename-command; borrowed; NULL: nothing was renamed */
     struct process_pid_file *pid_file; /* borrowed; NULL: none */
     enum supervised_mode supervisor;   /* as detected at startup; never SUPERVISED_AUTO */
-    enum io_backend backend;
-    struct io_sim *sim; /* the simulated environment, with IO_SIM */
-    struct io_fs *fs;   /* for all data files: the real file system, or a disk of `sim` */
+    const struct io_backend *backend;
+    struct io_fs *fs; /* for all data files */
     struct cpu_plan cpus;
     double ticks_per_us; /* the rate of the clock of cycles.h */
     uint64_t base_bytes; /* used_bytes without any keys or clients */
     struct logger logger;
-    /* The threads of background_io.h. They exist during server_run, and are NULL in a simulation. */
+    /* The threads of background_io.h. They exist only during server_run. */
     struct io_worker *background_workers[BACKGROUND_QUEUE_COUNT];
 
     /* Feature state, opaque here: only code that may include a feature's header can look inside. The pointers are

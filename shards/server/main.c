@@ -5,6 +5,7 @@
 #include "core/config/sections/network.h"
 #include "core/config/sections/process.h"
 #include "core/io/failpoint.h"
+#include "core/io/io_system.h"
 #include "core/os/address_space.h"
 #include "core/os/process.h"
 #include "core/os/syscall_probe.h"
@@ -35,12 +36,14 @@
 static bool main_enter_dir(struct config *config) {
     char path[PATH_MAX];
     struct buf error;
-    if (config_process(config)->dir && chdir(config_process(config)->dir) != 0) {
-        fprintf(stderr, "Can't chdir to '%s': %s\n", config_process(config)->dir, err_explain_errno(errno));
+    enum err e =
+        config_process(config)->dir ? io_fs_chdir(io_system_fs(), config_process(config)->dir) : ERR_OK;
+    if (e != ERR_OK) {
+        fprintf(stderr, "Can't chdir to '%s': %s\n", config_process(config)->dir, err_explain(e));
         return false;
     }
-    if (!getcwd(path, sizeof path)) {
-        fprintf(stderr, "Can't get the working directory: %s\n", strerror(errno));
+    if ((e = io_fs_realpath(io_system_fs(), ".", path)) != ERR_OK) {
+        fprintf(stderr, "Can't get the working directory: %s\n", err_text(e));
         return false;
     }
     buf_init(&error);

@@ -4,12 +4,12 @@
  * with valid checksums and optional bit flips. Scanning must terminate, report offsets within the file and be
  * repeatable. Intact frames are replayed into an engine. */
 #include "core/base/mem.h"
-#include "core/io/io_sim.h"
 #include "persist/aof/aof_cut.h"
 #include "persist/aof/aof_load.h"
 #include "persist/aof/manifest.h"
 #include "persist/aof/redis_files.h"
 #include "shards/server/lifecycle/dispatch.h"
+#include "core/io/io_sim.h"
 
 #include <fcntl.h>
 

@@ -137,7 +137,7 @@ COUNTED_CALL = re.compile(r"\b(mem_(?:try_)?(?:z|re)?alloc(?:_aligned|_tight)?)\
 UNCOUNTED_MEMORY = [
     (r"core/base/(mem|buf|buf_ref|blob|dynarray)\.[ch]", "the mechanism, and the buffers that all traffic uses"),
     (r"shards/execute/blocking/blocked_client\.c", "the arguments of a command count while it is blocked"),
-    (r"core/io/io(_reaped|_sim\w*)?\.c", "data in transit; the simulated network and disk"),
+    (r"core/io/io(_reaped)?\.c", "data in transit"),
     (r"net/(conn|conn_memory|out_queue|reply_order)\.c", "a client's buffers count only while it holds them"),
     (TRANSIT_CODE, "requests and replies in transit"),
     (r"shards/(request/commit/commit|storage/persistence/aof|pubsub/(notify|tracking)|request/stats/monitor|execute/txn/multi)\.c",
@@ -175,7 +175,7 @@ def rule_counted_memory(tree):
 
 # The only files that may rename a file, and why they cannot use core/io/atomic_file.h for it.
 RENAMES = [
-    (r"core/io/(atomic_file\.c|io_fs\.c|io\.h)", "the mechanism, and the system call below it"),
+    (r"core/io/(atomic_file\.c|io_fs\.[ch])", "the mechanism, and the system call below it"),
     (r"persist/aof/aof_files\.c", "the manifest commits a base or segment; the rename follows, and recovery repeats it"),
     (r"persist/aof/aof_dir\.c|shards/storage/persistence/snapshot_path\.c", "moves another server's files aside where hard links fail"),
     (r"persist/tools/tool_fix\.c", "keeps a damaged original under a backup name"),
@@ -211,16 +211,40 @@ def rule_commit_journal(tree):
                 yield source.path, source.line_of(scan.start()), "segment_scan: set the reader's patch from journal_file_read"
 
 
-# The first sets server->fs. The others write the output of an offline tool.
-REAL_FS_USERS = ("shards/server/lifecycle/server_lifecycle.c", "shards/server/tools/export.c", "shards/server/tools/tool_export.c")
+OS_LAYERS = ("core/io/", "core/os/", "core/log/")
+OS_CALL = re.compile(r"""(?<![\w.>])(
+    [fl]?stat(?:at|x|v?fs)? | f?access(?:at)? | realpath | getcwd | f?chdir | glob | scandir | n?ftw
+  | open(?:at|dir)? | fd?open(?:dir)? | freopen | creat | mk(?:dir(?:at)?|[sd]temp|ostemp) | tmpfile
+  | (?:un|sym|read)?link(?:at)? | rename(?:at2?)? | remove | rmdir | [fl]?ch(?:mod|own)(?:at)? | f?utime\w*
+  | p(?:read|write)v? | lseek | f?truncate | (?:posix_)?fa(?:llocate|dvise) | f(?:data)?sync | syncfs | flock | lockf | fcntl
+  | time | clock | clock_gettime | gettimeofday | timespec_get | (?:u|nano|clock_nano)?sleep
+)\(""", re.VERBOSE)
 
 
-def rule_server_fs(tree):
-    """The server reaches its data files through server->fs, so that a simulated server stays on its simulated disk."""
+def rule_os_calls(tree):
+    """Files, clocks and sleeps go through core/io, so that a simulator can replace them."""
     for source in tree:
-        if source.is_c and source.path.startswith("shards/") and source.path not in REAL_FS_USERS:
-            for match in re.finditer(r"\b(?:io_fs_real|io_sim_fs)\b", source.code):
-                yield source.path, source.line_of(match.start()), f"{match[0]}: use server->fs"
+        if source.is_c and source.in_layer and not source.path.startswith(OS_LAYERS):
+            for match in OS_CALL.finditer(source.code):
+                yield source.path, source.line_of(match.start()), f"{match[1]}: use core/io/io_fs.h or core/io/io_system.h"
+
+
+# The names by which code could reach the simulator, detect it or bypass it, and where each is allowed.
+SIMULATOR_NAMES = [
+    (r"(?i:io_sim(?:_\w*)?|is_sim(?:ulated)?)", ()),
+    (r"io_fs__is_real", ("core/io/",)),
+    (r"io_fs_real", ("core/io/", "persist/tools/", "shards/server/tools/")),
+    (r"YIELD_IS_ON", ("shards/runtime/yield.h", "shards/frontend/clients/conn_move.c")),
+]
+
+
+def rule_no_simulator(tree):
+    """The server contains no simulator, and does not ask whether it runs in one."""
+    for source in tree:
+        for name, allowed in SIMULATOR_NAMES:
+            if source.is_c and source.in_layer and not source.path.startswith(allowed):
+                for match in re.finditer(rf"\b{name}\b", source.code):
+                    yield source.path, source.line_of(match.start()), f"{match[0]}: use server->fs and server->backend, whatever they are"
 
 
 REPL_LOG_USERS = ("shards/replication/", "shards/request/commit/effect_log.h", "shards/runtime/features.def")
@@ -256,7 +280,7 @@ def rule_commit_state(tree):
 FIELDS_MAX = {
     "conn": ("net/conn.h", 52),
     "shard_conn": ("shards/runtime/shard_conn.h", 21),
-    "server": ("shards/runtime/server.h", 80),
+    "server": ("shards/runtime/server.h", 79),
     "exec": ("core/exec/exec.h", 33),
     "hooks": ("shards/runtime/hooks.h", 26),
 }
@@ -292,7 +316,7 @@ def rule_node_calls(tree):
                 yield source.path, source.line_of(match.start()), "use shards/cluster/rpc/node_call.h to send a command to another node"
 
 
-RULES = [rule_node_calls, rule_server_fs, rule_effect_log, rule_commit_state, rule_struct_fields, rule_atomic_file, rule_tenant_loops, rule_one_budget, rule_counted_memory,
+RULES = [rule_node_calls, rule_os_calls, rule_no_simulator, rule_effect_log, rule_commit_state, rule_struct_fields, rule_atomic_file, rule_tenant_loops, rule_one_budget, rule_counted_memory,
          rule_transit_memory,
          rule_inbox_push, rule_commit_journal,
          rule_directory_size, rule_shards_drawing, rule_directory_cycles, rule_module_cycles, rule_table_reach]

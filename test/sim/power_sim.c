@@ -19,7 +19,6 @@
 #include "core/config/sections/basalt.h"
 #include "core/config/sections/network.h"
 #include "core/config/sections/process.h"
-#include "core/io/io_sim.h"
 #include "core/resp/resp_read.h"
 #include "core/value/str.h"
 #include "shards/frontend/clients/accept.h"
@@ -33,6 +32,7 @@
 #include "shards/storage/recovery/recovery.h"
 #include "shards/storage/recovery/recovery_internal.h"
 #include "test/sim/harness/seeds.h"
+#include "test/sim/io/io_sim_server.h"
 
 #include <stdio.h>
 #include <stdlib.h>
@@ -122,7 +122,7 @@ static bool power_start(struct power_run *run, unsigned shards) {
                                                    : APPENDFSYNC_EVERYSEC;
     run->server = server_new(run->config, "sim", why, sizeof why);
     must(run->server != NULL);
-    server_use_simulator(run->server, run->sim, 0);
+    io_sim_attach_server(run->server, run->sim, 0);
     run->server->logger = (struct logger){.fd = getenv("POWER_LOG") ? 1 : -1};
     for (unsigned i = 0; i < shards; i++) {
         server_set_up_shard(run->server->shards[i]);
@@ -179,6 +179,7 @@ static void power_crash(struct power_run *run, bool is_power_cut) {
     int listening = run->listener ? run->listener->io.fd : -1;
     for (unsigned i = 0; i < run->server->shard_count; i++)
         io_sim_kill(run->server->shards[i]->io, is_power_cut);
+    io_sim_unlock_files(run->sim, 0);
     if (listening >= 0)
         io_sim_close_fd(run->sim, listening);
     mem_free(run->listener);

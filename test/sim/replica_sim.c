@@ -5,7 +5,6 @@
  * higher offset is promoted, and the other continues from it. In other runs the replica has an AOF, and is killed or
  * loses power. See seeds.h for usage. */
 #include "core/io/io_backend.h"
-#include "core/io/io_sim_internal.h"
 #include "shards/replication/history/repl_history.h"
 #include "shards/replication/primary/repl_primary_state.h"
 #include "shards/replication/replica/replica_state.h"
@@ -13,6 +12,7 @@
 #include "shards/storage/recovery/loading.h"
 #include "test/sim/harness/seeds.h"
 #include "test/sim/harness/workload_ledger.h"
+#include "core/io/io_sim_internal.h"
 
 enum { AOF_ONE_IN = 4, RUN_STEPS_MAX = 12000, STALL_STEPS = 1500, WAIT_STEPS_MAX = 1000000 };
 

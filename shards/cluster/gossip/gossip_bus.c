@@ -128,7 +128,7 @@ static void write_file(struct gossip_host *host, const char *dir, struct bytes t
     if (place != GOSSIP_FILE_LOCKED)
         logger_log(&server->logger, LOGLEVEL_WARNING, "%.*s", (int)error.len, error.ptr);
     buf_deinit(&error);
-    if (place == GOSSIP_FILE_TAKEN || !whole_file_save_state(host->file.path.ptr, text)) {
+    if (place == GOSSIP_FILE_TAKEN || !whole_file_save_state(host->file.fs, host->file.path.ptr, text)) {
         logger_log(&server->logger, LOGLEVEL_WARNING, "Cannot save %s: %s. Exiting.", host->file.path.ptr,
                    place == GOSSIP_FILE_TAKEN ? "it belongs to another node or user"
                                               : err_explain_errno(errno));

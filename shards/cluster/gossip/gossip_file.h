@@ -6,6 +6,7 @@
 #include "core/base/buf.h"
 
 struct gossip_file {
+    struct io_fs *fs;
     struct buf path; /* the path of nodes.conf, with a NUL */
     int lock_fd;     /* -1: none */
 };

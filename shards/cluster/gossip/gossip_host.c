@@ -6,6 +6,7 @@
 #include "core/config/sections/process.h"
 #include "core/config/sections/replication.h"
 #include "core/config/sections/tls.h"
+#include "core/io/io_system.h"
 #include "core/io/io_worker.h"
 #include "core/keyspace/keyspace_slots.h"
 #include "core/os/whole_file.h"
@@ -15,22 +16,15 @@
 
 #include <errno.h>
 #include <stdio.h>
-#include <time.h>
 #include <unistd.h>
 
-static int64_t read_clock_ms(clockid_t clock) {
-    struct timespec now;
-    clock_gettime(clock, &now);
-    return (int64_t)now.tv_sec * MS_PER_S + now.tv_nsec / NS_PER_MS;
-}
-
 int64_t gossip_host__now_ms(const struct gossip_host *host) {
-    return read_clock_ms(CLOCK_BOOTTIME) + host->clock_offset_ms;
+    return io_clock_ms(CLOCK_BOOTTIME) + host->clock_offset_ms;
 }
 
 struct gossip *gossip_host__lock(struct gossip_host *host) {
     pthread_mutex_lock(&host->mutex);
-    gossip_set_clock(host->gossip, gossip_host__now_ms(host), read_clock_ms(CLOCK_REALTIME));
+    gossip_set_clock(host->gossip, gossip_host__now_ms(host), io_clock_ms(CLOCK_REALTIME));
     return host->gossip;
 }
 
@@ -87,7 +81,7 @@ bool gossip_host_check(const struct config *config, struct buf *error_out) {
 
 static bool load_file(struct gossip_host *host, struct buf *error_out) {
     struct buf text = {0}, reason = {0};
-    bool is_read = whole_file_read(host->file.path.ptr, &text) || errno == ENOENT;
+    bool is_read = whole_file_read(host->file.fs, host->file.path.ptr, &text) || errno == ENOENT;
     bool is_loaded = is_read && gossip_load(host->gossip, buf_bytes(&text), &reason);
     if (!is_read)
         buf_printf(error_out, "Cannot read %s: %s", host->file.path.ptr, err_explain_errno(errno));
@@ -119,11 +113,11 @@ struct gossip_host *gossip_host_open(struct config *config, struct buf *error_ou
     pthread_mutex_init(&host->queue_mutex, NULL);
     pthread_cond_init(&host->changed, NULL);
     link_init_head(&host->waiting);
-    host->file.lock_fd = -1;
+    host->file = (struct gossip_file){.fs = io_system_fs(), .lock_fd = -1};
     snprintf(host->dir, sizeof host->dir, "%s", config_process(config)->dir);
     host->is_tls = config_tls(config)->tls_cluster;
     host->bus_port = gossip_host_bus_port(config);
-    host->clock_offset_ms = read_clock_ms(CLOCK_REALTIME) - read_clock_ms(CLOCK_BOOTTIME);
+    host->clock_offset_ms = io_clock_ms(CLOCK_REALTIME) - io_clock_ms(CLOCK_BOOTTIME);
     host->gossip = gossip_new(&(struct gossip_options){
         .env = &gossip_bus__env,
         .ctx = host,

@@ -245,7 +245,6 @@ static struct node_socket *open_socket(struct shard *shard, struct node_peer *pe
         return CONTAINER_OF(peer->idle.prev, struct node_socket, link);
     struct outbound_set *set = &shard->node_calls->sockets;
     set->io = shard->io;
-    set->sim = shard->server->sim;
     set->tls = peer->is_tls ? shard->server->tls : NULL;
     set->source_ip = config_network(shard->engine.config)->bind_source_addr;
     struct node_socket *socket = mem_alloc(sizeof *socket);

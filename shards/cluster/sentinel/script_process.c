@@ -3,6 +3,8 @@
  * A script runs without a shell and in its own process group, so killing it after a timeout also ends its children. */
 #include "shards/cluster/sentinel/script_process.h"
 
+#include "core/io/io_system.h"
+
 #include <signal.h>
 #include <spawn.h>
 #include <sys/stat.h>
@@ -11,7 +13,8 @@
 
 bool script_process_is_executable(ATTR_UNUSED void *ctx, const char *path) {
     struct stat file;
-    return stat(path, &file) == 0 && S_ISREG(file.st_mode) && access(path, X_OK) == 0;
+    return io_fs_stat(io_system_fs(), path, &file) == ERR_OK && S_ISREG(file.st_mode) &&
+           io_fs_access(io_system_fs(), path, X_OK) == ERR_OK;
 }
 
 int script_process_start(ATTR_UNUSED void *ctx, char *const *argv) {

@@ -26,6 +26,7 @@
 #include "core/config/sections/security.h"
 #include "core/config/sections/snapshots.h"
 #include "core/config/sections/tls.h"
+#include "core/io/io_system.h"
 #include "core/os/whole_file.h"
 #include "net/outbound.h"
 #include "shards/cluster/sentinel/script_process.h"
@@ -38,7 +39,6 @@
 
 #include <errno.h>
 #include <fcntl.h>
-#include <time.h>
 #include <unistd.h>
 
 enum { SIMULATED_CRASH_STATUS = 99, PROBE_PERIOD_MS = 1000 };
@@ -62,9 +62,7 @@ struct sentinel_host {
 
 /* Unlike the event loop's clock, CLOCK_BOOTTIME advances while the machine is suspended. */
 static int64_t env_now_ms(ATTR_UNUSED void *ctx) {
-    struct timespec now;
-    clock_gettime(CLOCK_BOOTTIME, &now);
-    return (int64_t)now.tv_sec * MS_PER_S + now.tv_nsec / NS_PER_MS;
+    return io_clock_ms(CLOCK_BOOTTIME);
 }
 
 /* Makes this iteration of the event loop run the tick, after it has handled all input. */
@@ -135,10 +133,10 @@ static bool env_save(void *ctx) {
     struct sentinel_host *host = ctx;
     const char *path = host->server->config->config_file;
     struct buf old = {0};
-    bool is_read = whole_file_read(path, &old), is_saved = false;
+    bool is_read = whole_file_read(host->server->fs, path, &old), is_saved = false;
     if (is_read || errno == ENOENT) {
         render_file(host, buf_bytes(is_read ? &old : &host->file));
-        is_saved = whole_file_save_state(path, buf_bytes(&host->file));
+        is_saved = whole_file_save_state(host->server->fs, path, buf_bytes(&host->file));
     }
     if (!is_saved)
         logger_log(&host->server->logger, LOGLEVEL_WARNING,
@@ -262,10 +260,12 @@ void sentinel_host_stop(struct shard *shard) {
  * after an error. */
 static void probe_work(struct background_io *op) {
     struct sentinel_host *host = CONTAINER_OF(op, struct sentinel_host, probe);
-    int fd = open(host->server->config->config_file, O_WRONLY | O_NONBLOCK | O_CLOEXEC);
-    host->is_read_only = fd < 0 && (errno == EROFS || errno == EIO);
-    if (fd >= 0)
-        close(fd);
+    int fd;
+    enum err e =
+        io_fs_open(host->server->fs, host->server->config->config_file, O_WRONLY | O_NONBLOCK, 0, &fd);
+    host->is_read_only = e == ERR_READONLY || e == ERR_IO;
+    if (e == ERR_OK)
+        io_fs_close(host->server->fs, fd);
 }
 
 static void probe_done(struct shard *shard, struct background_io *op) {

@@ -265,7 +265,7 @@ struct acl_users *acl_update_read_file(const struct server *server, struct buf *
     struct acl_users *users = NULL;
     struct buf text;
     buf_init(&text);
-    if (whole_file_read(path, &text)) {
+    if (whole_file_read(server->fs, path, &text)) {
         users = acl_users_read(buf_bytes(&text), path, &rules, server->acl->users, errors);
         if (!users)
             BUF_PUT_LIT(errors,

@@ -369,7 +369,7 @@ void cmd_acl_save(struct exec *x) {
     struct buf text;
     buf_init(&text);
     acl_users_print(server->acl->users, &text);
-    if (whole_file_replace(config_security(server->config)->aclfile, buf_bytes(&text))) {
+    if (whole_file_replace(server->fs, config_security(server->config)->aclfile, buf_bytes(&text))) {
         resp_ok(x->out);
     } else {
         logger_log(&server->logger, LOGLEVEL_WARNING, "Writing the aclfile for ACL SAVE: %s: %s",

@@ -299,12 +299,11 @@ static struct shard *busy_find_coordinator(struct shard *shard) {
     return shard->stop != NULL ? shard->server->shards[shard->stop->coordinator] : shard;
 }
 
-/* In the simulator no command becomes busy, because script_busy_is_due reads the real clock. */
 bool script_busy_check_command(void *ctx, struct exec *x, bool may_stop) {
     struct shard *shard = busy_find_coordinator(ctx);
     struct script_busy *busy = busy_of(shard);
     bool is_killed = false;
-    if (UNLIKELY(script_busy_is_due(shard)) && x->host != NULL && shard->server->sim == NULL) {
+    if (UNLIKELY(script_busy_is_due(shard)) && x->host != NULL) {
         struct heap *heap = mem_use_heap(shard->engine.heap);
         is_killed = busy->script != NULL ? busy_is_call_killed(shard, x)
                                          : busy_is_command_killed(shard, x, may_stop, io_fresh_ns(shard->io));

@@ -237,10 +237,8 @@ static bool scripting_must_stop(void *ctx, struct script_run *run) {
     return script_busy_must_stop(ctx, run);
 }
 
-/* script_host.is_due. It reads the real clock, which must not decide anything in the simulator. */
 static bool scripting_is_due(void *ctx) {
-    struct shard *shard = ctx;
-    return UNLIKELY(script_busy_is_due(shard)) && shard->server->sim == NULL;
+    return script_busy_is_due(ctx);
 }
 
 static void scripting_refused(void *ctx, const struct command *command, struct bytes error) {

@@ -50,10 +50,10 @@ enum backup_step {
 
 struct backup_job {
     struct background_io io;
-    struct io_worker *worker;      /* NULL in a simulation */
+    struct io_worker *worker;      /* NULL outside server_run */
     _Atomic enum backup_step step; /* the one that is running */
     struct backup_files files;
-    char dir[PATH_MAX];           /* the directive; empty on a simulated disk */
+    char dir[PATH_MAX];           /* the directive */
     char dirname[PATH_MAX / 2];   /* backupdirname */
     char name[PATH_MAX / 2];      /* appendfilename */
     char path[2 * PATH_MAX];      /* of the backup's directory; set by the first step */
@@ -176,8 +176,8 @@ void backup__clean_up(struct shard *shard, struct deferred *caller) {
 /* ---- steps ---- */
 
 static void begin_files(struct backup_job *job, void (*first_call)(struct backup_files *)) {
-    char dir[PATH_MAX] = ".";
-    enum err e = job->dir[0] != '\0' ? workdir_resolve(job->dir, dir) : ERR_OK;
+    char dir[PATH_MAX];
+    enum err e = workdir_resolve(job->files.location.fs, job->dir, dir);
     snprintf(job->path, sizeof job->path, "%s/%s", dir, job->dirname);
     if (e == ERR_OK)
         first_call(&job->files);
@@ -267,7 +267,7 @@ static uint64_t count_skipped(const struct server *server) {
 static void begin_job(struct shard *shard, struct backup *backup) {
     const struct server *server = shard->server;
     struct backup_job *job = backup->job = mem_zalloc(sizeof *job);
-    snprintf(job->dir, sizeof job->dir, "%s", server->sim == NULL ? config_process(server->config)->dir : "");
+    snprintf(job->dir, sizeof job->dir, "%s", config_process(server->config)->dir);
     snprintf(job->dirname, sizeof job->dirname, "%s", config_aof(server->config)->backupdirname);
     snprintf(job->name, sizeof job->name, "%s", config_aof(server->config)->appendfilename);
     job->files.location = (struct manifest_location){server->fs, job->path, job->name};

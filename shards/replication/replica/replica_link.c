@@ -225,7 +225,6 @@ bool replica_link_connect(struct shard *shard) {
         return false;
     replica->sockets.io = shard->io;
     replica->sockets.tls = config_tls(config)->tls_replication ? server->tls : NULL;
-    replica->sockets.sim = server->sim;
     replica->sockets.source_ip = config_network(config)->bind_source_addr;
     replica->socket = outbound_open(&replica->sockets, replica->host, replica->port, shard);
     if (replica->socket == NULL) {

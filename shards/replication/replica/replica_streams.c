@@ -220,7 +220,7 @@ struct replica_streams *replica_streams__open(struct shard *shard, const struct 
         stream->frames.ctx = &stream->snapshot;
         replica_blocks__init_queue(&stream->snapshot, &set->snapshot, stream->host);
         stream->sockets = (struct outbound_set){.io = stream->host->io,
-                                                .sim = like->sim,
+
                                                 .ops = &ops,
                                                 .source_ip = like->source_ip ? set->source_ip : NULL,
                                                 .tls = like->tls};

@@ -77,7 +77,7 @@ void repl_acceptor__init(struct server *server) {
     struct repl_acceptor *host = server->repl.role->acceptor = mem_zalloc(sizeof *host);
     host->fs = server->fs;
     host->path.lock = -1;
-    host->past = server->sim == NULL && !server->config->is_sentinel ? PAST_UNKNOWN : PAST_NO_GROUP;
+    host->past = server->config->is_sentinel ? PAST_NO_GROUP : PAST_UNKNOWN;
 }
 
 static ATTR_NOINLINE bool was_in_group(const struct server *server, struct repl_acceptor *host) {
@@ -99,7 +99,7 @@ static bool needs_acceptor(const struct shard *shard, struct repl_acceptor *host
 void repl_acceptor__deinit(struct server *server) {
     buf_deinit(&server->repl.role->acceptor->call);
     buf_deinit(&server->repl.role->acceptor->old_path);
-    repl_acceptor_file__close(&server->repl.role->acceptor->path);
+    repl_acceptor_file__close(server->fs, &server->repl.role->acceptor->path);
     repl_checkpoint__free(server->repl.role->acceptor->checkpoint);
     mem_free(server->repl.role->acceptor);
 }
@@ -182,8 +182,8 @@ static struct acceptor_follower follower_of(const struct server *server, const s
 
 static void save_work(struct background_io *op) {
     struct repl_acceptor *host = CONTAINER_OF(op, struct repl_acceptor, save);
-    host->remove_error =
-        host->old_path.len == 0 || unlink(host->old_path.ptr) == 0 || errno == ENOENT ? 0 : errno;
+    enum err e = host->old_path.len == 0 ? ERR_OK : io_fs_unlink(host->fs, host->old_path.ptr);
+    host->remove_error = e == ERR_OK || e == ERR_NOTFOUND ? 0 : err_to_errno(e);
     if (host->old_path.len != 0)
         (void)!atomic_file_sync_parent(host->fs, host->old_path.ptr);
     host->save_error = repl_acceptor_file__write(host->fs, &host->path, &host->saving, NULL); /* I1 */
@@ -211,10 +211,10 @@ static void on_saved(struct shard *shard, struct background_io *op) {
 
 /* A node may go for months without saving its file. It must not learn only in a failover that it cannot. */
 static bool finds_dir_unwritable(struct shard *shard, struct repl_acceptor *host) {
-    if (!host->is_started || shard->server->sim != NULL || repl_now_ms(shard) < host->dir_check_at_ms)
+    if (!host->is_started || repl_now_ms(shard) < host->dir_check_at_ms)
         return false;
     host->dir_check_at_ms = repl_now_ms(shard) + SAVE_RETRY_MS;
-    return access(".", W_OK) != 0;
+    return io_fs_access(host->fs, ".", W_OK) != ERR_OK;
 }
 
 bool repl_acceptor_has_save_error(const struct server *server) {
@@ -230,7 +230,7 @@ static void save_if_due(struct shard *shard, struct repl_acceptor *host) {
         return;
     if (must_move) {
         buf_printf(&host->old_path, "%s/%s%c", host->path.dir, host->path.name, '\0');
-        repl_acceptor_file__close(&host->path);
+        repl_acceptor_file__close(host->fs, &host->path);
         repl_acceptor_file__open(shard->server, &host->path);
     }
     host->is_saving = true;

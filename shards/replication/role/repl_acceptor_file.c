@@ -15,7 +15,7 @@
 #include "core/base/num.h"
 #include "core/config/sections/process.h"
 #include "core/config/sections/snapshots.h"
-#include "core/io/io_fs_at.h"
+#include "core/io/io_fs.h"
 #include "core/os/whole_file.h"
 #include "persist/aof/aof_files.h"
 
@@ -23,7 +23,6 @@
 #include <fcntl.h>
 #include <inttypes.h>
 #include <stdio.h>
-#include <unistd.h>
 
 static bool lacks_file(struct io_fs *fs, const char *name) {
     int fd;
@@ -60,13 +59,13 @@ void repl_acceptor_file__open(const struct server *server, struct repl_acceptor_
     bool is_free = (!has_port_file || lacks_file(fs, path_out->name)) && lock_name(fs, path_out);
     if (is_free && (!has_port_file || io_fs_rename(fs, by_port, path_out->name) == ERR_OK))
         return;
-    repl_acceptor_file__close(path_out);
+    repl_acceptor_file__close(fs, path_out);
     snprintf(path_out->name, sizeof path_out->name, "%s", by_port);
 }
 
-void repl_acceptor_file__close(struct repl_acceptor_path *path) {
+void repl_acceptor_file__close(struct io_fs *fs, struct repl_acceptor_path *path) {
     if (path->lock >= 0)
-        close(path->lock);
+        io_fs_close(fs, path->lock);
     path->lock = -1;
 }
 
@@ -107,7 +106,7 @@ int repl_acceptor_file__write(struct io_fs *fs, const struct repl_acceptor_path 
     if (stop != NULL)
         put_position(stop, &position);
     acceptor_file_put(file, buf_bytes(&position), &text);
-    int error = whole_file_save_state(path->name, buf_bytes(&text)) ? 0 : errno;
+    int error = whole_file_save_state(fs, path->name, buf_bytes(&text)) ? 0 : errno;
     if (error == 0 && stop != NULL)
         append_trailer(fs, path, stop->acked_offset);
     buf_deinit(&position);
@@ -174,7 +173,7 @@ bool repl_acceptor_file__read(const struct server *server, const struct repl_acc
     struct buf text = {0};
     *file_out = (struct acceptor_file){0};
     *stop_out = (struct repl_acceptor_stop){.acked_offset = -1};
-    bool is_valid = whole_file_read(path->name, &text)
+    bool is_valid = whole_file_read(server->fs, path->name, &text)
                         ? acceptor_file_parse(buf_bytes(&text), file_out, &position)
                         : errno == ENOENT;
     read_position(position, stop_out);
@@ -188,5 +187,5 @@ void repl_acceptor_file__peek(const struct server *server, struct acceptor_file 
     struct repl_acceptor_path path;
     repl_acceptor_file__open(server, &path);
     (void)repl_acceptor_file__read(server, &path, file_out, stop_out);
-    repl_acceptor_file__close(&path);
+    repl_acceptor_file__close(server->fs, &path);
 }

@@ -16,7 +16,7 @@ struct repl_acceptor_path {
 
 /* Chooses the name, and reserves it until repl_acceptor_file__close. The file need not exist. */
 void repl_acceptor_file__open(const struct server *server, struct repl_acceptor_path *path_out);
-void repl_acceptor_file__close(struct repl_acceptor_path *path);
+void repl_acceptor_file__close(struct io_fs *fs, struct repl_acceptor_path *path);
 
 /* True if CONFIG SET has changed `dir` or `dbfilename` since the name was chosen. Does not block. */
 bool repl_acceptor_file__is_outdated(const struct server *server, const struct repl_acceptor_path *path);

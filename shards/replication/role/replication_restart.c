@@ -143,7 +143,7 @@ void replication_restore_role(struct server *server) {
     const struct config *config = server->config;
     bool needs_acks = config_replication(config)->min_replicas_to_ack != 0;
     bool has_role = config_replication(config)->replicaof.count != 0 || server->gossip != NULL;
-    if (config->is_sentinel || (needs_acks ? has_role : server->sim != NULL))
+    if (config->is_sentinel || (needs_acks && has_role))
         return;
     struct acceptor_file saved;
     struct repl_acceptor_stop stop;

@@ -27,7 +27,6 @@
 
 #include <errno.h>
 #include <limits.h>
-#include <unistd.h>
 
 /* ---- GET ---- */
 
@@ -89,10 +88,10 @@ static const struct scatter_gather_ops config_swap = {
 };
 
 /* Replaces `dir` by the absolute path of the working directory, which is what CONFIG GET dir must return. */
-static void config_resolve_dir(struct config *config) {
+static void config_resolve_dir(struct io_fs *fs, struct config *config) {
     char path[PATH_MAX];
     struct buf error;
-    if (!getcwd(path, sizeof path))
+    if (io_fs_realpath(fs, ".", path) != ERR_OK)
         return;
     buf_init(&error);
     (void)config_put(config, config_id_of("dir"), bytes_cstr(path), &error);
@@ -140,7 +139,7 @@ static void config_change_master(struct shard *shard, const struct conn *conn, c
     if (is_set && !config_ids_is_empty(&changed)) {
         config_log_notes(server, &changed);
         if (config_ids_has(&changed, config_id_of("dir")))
-            config_resolve_dir(server->config);
+            config_resolve_dir(server->fs, server->config);
         int64_t counted_before = mem_counted_bytes();
         outcome->change = mem_zalloc(sizeof *outcome->change);
         outcome->change->before = server->snapshot;
@@ -292,12 +291,13 @@ static void config_rewrite_file(struct exec *x, bool is_all) {
         return;
     }
     struct buf before = {0}, after = {0}, conflict = {0};
-    bool is_read = whole_file_read(path, &before) || errno == ENOENT; /* a missing file is created */
+    bool is_read =
+        whole_file_read(server->fs, path, &before) || errno == ENOENT; /* a missing file is created */
     if (is_read && !config_render(shard, is_all, buf_bytes(&before), &after, &conflict)) {
         logger_log(&server->logger, LOGLEVEL_WARNING, "CONFIG REWRITE failed: %.*s", (int)conflict.len,
                    conflict.ptr);
         resp_errorf(x->out, "ERR Rewriting config file: %.*s", (int)conflict.len, conflict.ptr);
-    } else if (is_read && whole_file_replace(path, buf_bytes(&after))) {
+    } else if (is_read && whole_file_replace(server->fs, path, buf_bytes(&after))) {
         replication_note_configured_role(server, atomic_load(&server->is_replica));
         logger_log(&server->logger, LOGLEVEL_NOTICE, "CONFIG REWRITE executed with success.");
         resp_ok(x->out);

@@ -10,6 +10,7 @@
 #include "core/ds/glob.h"
 #include "core/exec/cold.h"
 #include "core/handlers/cmd.h"
+#include "core/io/io_system.h"
 #include "core/value/digest.h"
 #include "core/value/entry_digest.h"
 #include "shards/cluster/gossip/gossip_host.h"
@@ -27,7 +28,6 @@
 #include <signal.h>
 #include <stdio.h>
 #include <stdlib.h>
-#include <time.h>
 
 enum { DEBUG_TEXT_MAX = 64, DEBUG_SCAN_KEYS = 1000 };
 
@@ -51,9 +51,7 @@ static void debug_finish_ok(struct shard *shard, struct scatter_gather *gather, 
 static void debug_sleep_collect(struct shard *shard, const void *input, void *result) {
     (void)shard;
     (void)result;
-    struct timespec left = *(const struct timespec *)input;
-    while (nanosleep(&left, &left) != 0 && errno == EINTR) {
-    }
+    io_sleep_ns(*(const int64_t *)input);
 }
 
 static const struct scatter_gather_ops debug_sleep_ops = {
@@ -64,10 +62,9 @@ static void debug_sleep(struct exec *x) {
     double s = strtod(debug_text(x->argv[2], text), NULL);
     if (!(s > 0))
         s = 0;
-    struct timespec *duration = mem_alloc(sizeof *duration);
-    duration->tv_sec = (time_t)s;
-    duration->tv_nsec = (long)((s - (double)duration->tv_sec) * NS_PER_S);
-    scatter_gather_start(x, &debug_sleep_ops, duration);
+    int64_t *ns = mem_alloc(sizeof *ns);
+    *ns = (int64_t)(MIN_OF(s, (double)INT32_MAX) * NS_PER_S);
+    scatter_gather_start(x, &debug_sleep_ops, ns);
 }
 
 /* ---- DIGEST ---- */

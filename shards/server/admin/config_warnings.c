@@ -206,7 +206,6 @@ static void log_warning(const void *logger, struct bytes text) {
 }
 
 void config_warnings_log(const struct server *server, const struct config_ids *changed) {
-    if (server->sim == NULL)
-        config_warnings_find(server->config, changed, &server->snapshot_budget->cgroups, log_warning,
-                             &server->logger);
+    config_warnings_find(server->config, changed, &server->snapshot_budget->cgroups, log_warning,
+                         &server->logger);
 }

@@ -22,6 +22,7 @@
 #include "core/base/time_units.h"
 #include "core/command/command_id.h"
 #include "core/config/sections/process.h"
+#include "core/io/io_system.h"
 #include "core/os/os_memory.h"
 #include "core/script/script_vm.h"
 #include "core/value/entry_length.h"
@@ -51,7 +52,6 @@
 
 #include <stdio.h>
 #include <sys/resource.h>
-#include <time.h>
 #include <unistd.h>
 
 enum { INFO_TTL_SAMPLES = 16, INFO_TTL_SAMPLES_OF_ALL_DBS = 16 * INFO_TTL_SAMPLES };
@@ -166,10 +166,7 @@ static void info_read_commands(const struct shard *shard, bool wants_times, stru
 
 static int64_t info_cpu_us(const struct shard *shard) {
     clockid_t clock;
-    struct timespec t;
-    if (pthread_getcpuclockid(shard->thread, &clock) != 0 || clock_gettime(clock, &t) != 0)
-        return 0;
-    return (int64_t)t.tv_sec * US_PER_S + t.tv_nsec / NS_PER_US;
+    return pthread_getcpuclockid(shard->thread, &clock) == 0 ? io_clock_ns(clock) / NS_PER_US : 0;
 }
 
 void info_query_shard(struct shard *shard, const void *input, void *result) {
@@ -444,9 +441,7 @@ void info_collect(struct shard *shard, const struct scatter_gather *gather, stru
         for (int db = 0; sum->dbs != NULL && db < config_process(server->config)->databases; db++)
             info_add_db(&sum->dbs[db], &a->dbs[db]);
     }
-    struct timespec now;
-    clock_gettime(CLOCK_REALTIME, &now);
-    info->now_us = (int64_t)now.tv_sec * US_PER_S + now.tv_nsec / NS_PER_US;
+    info->now_us = io_fresh_wall_us(shard->io);
     info->monotonic_ms = io_fresh_ns(server->shards[0]->io) / NS_PER_MS;
     info->used_bytes = eviction_published_bytes(server);
     struct replication_info replication = replication_info(server);

@@ -106,11 +106,10 @@ static bool apply_maxclients(struct server *server, const struct config *config,
 }
 
 static bool apply_dir(struct server *server, const struct config *config, struct buf *error_out) {
-    (void)server;
-    if (chdir(config_process(config)->dir) == 0)
-        return true;
-    buf_printf(error_out, "%s", strerror(errno));
-    return false;
+    enum err e = io_fs_chdir(server->fs, config_process(config)->dir);
+    if (e != ERR_OK)
+        buf_printf(error_out, "%s", err_text(e));
+    return e == ERR_OK;
 }
 
 static bool apply_crash_log(struct server *server, const struct config *config, struct buf *error_out) {

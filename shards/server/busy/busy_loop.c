@@ -27,6 +27,7 @@
 #include "shards/request/waiting/conn_suspend.h"
 #include "shards/runtime/delivery.h"
 #include "shards/runtime/server.h"
+#include "shards/runtime/yield.h"
 #include "shards/server/busy/busy_commands.h"
 #include "shards/storage/persistence/aof.h"
 #include "shards/storage/persistence/aof_epoch.h"
@@ -242,8 +243,10 @@ static void handoff_request(struct shard *shard) {
     if (!atomic_compare_exchange_strong_explicit(handoff, &open, HANDOFF_REQUESTED, memory_order_acq_rel,
                                                  memory_order_relaxed))
         return;
-    while (atomic_load_explicit(handoff, memory_order_acquire) == HANDOFF_REQUESTED)
+    while (atomic_load_explicit(handoff, memory_order_acquire) == HANDOFF_REQUESTED) {
         sched_yield();
+        YIELD_SPIN();
+    }
     if (atomic_load_explicit(handoff, memory_order_acquire) != HANDOFF_GRANTED)
         return;
     baton_note_holder(&shard->baton);
@@ -263,8 +266,10 @@ static void handoff_grant(struct shard *shard, struct shard *actor) {
         }
         return;
     }
-    while (atomic_load_explicit(handoff, memory_order_acquire) == HANDOFF_GRANTED)
+    while (atomic_load_explicit(handoff, memory_order_acquire) == HANDOFF_GRANTED) {
         sched_yield();
+        YIELD_SPIN();
+    }
     baton_note_holder(&actor->baton);
 }
 
@@ -283,7 +288,7 @@ void busy_loop_take_baton(struct shard *shard) {
 struct shard *busy_loop_begin(struct shard *actor) {
     struct server *server = actor->server;
     struct shard *host = NULL;
-    for (unsigned i = 0; i < server->shard_count && !server->sim; i++)
+    for (unsigned i = 0; i < server->shard_count; i++)
         if (pthread_equal(server->shards[i]->thread, pthread_self()))
             host = server->shards[i];
     if (host && host != actor)

@@ -38,8 +38,8 @@ struct busy_loop {
     int64_t next_marker_ns;  /* when the next epoch marker is due */
 };
 
-/* Call when a script on `actor` becomes busy. Returns the calling thread's own shard (the host), or NULL in the
- * simulator, which has no restricted loop. */
+/* Call when a script on `actor` becomes busy. Returns the calling thread's own shard (the host), or NULL if it is
+ * not a shard's thread. */
 struct shard *busy_loop_begin(struct shard *actor);
 
 /* Runs one non-blocking restricted iteration, from inside the script. */

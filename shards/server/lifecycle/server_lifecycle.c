@@ -18,7 +18,7 @@
 #include "core/config/sections/monitoring.h"
 #include "core/config/sections/process.h"
 #include "core/config/sections/replication.h"
-#include "core/io/io_sim.h"
+#include "core/io/io_system.h"
 #include "core/io/io_worker.h"
 #include "core/log/logger.h"
 #include "core/os/address_space.h"
@@ -84,12 +84,11 @@
 #include <stdio.h>
 #include <string.h>
 #include <sys/random.h>
-#include <time.h>
 #include <unistd.h>
 
 enum { WRITE_BUFFER_PROCESS_BYTES = 64 << 20, WRITE_BUFFER_BYTES_MIN = 6 << 20 };
 
-static enum io_backend server_backend(const struct config *config) {
+static const struct io_backend *server_backend(const struct config *config) {
     switch (config_basalt(config)->io_backend) {
     case IO_BACKEND_URING: return IO_URING;
     case IO_BACKEND_EPOLL: return IO_EPOLL;
@@ -229,8 +228,8 @@ struct server *server_new_empty(struct config *config, const char *executable, c
     server->handlers = config->is_sentinel ? dispatch_sentinel_handlers() : dispatch_handlers();
     server->hooks = server_hooks();
     server->backend = server_backend(config);
-    server->fs = io_fs_real();
-    server->start_ms = (int64_t)time(NULL) * MS_PER_S;
+    server->fs = io_system_fs();
+    server->start_ms = io_clock_ns(CLOCK_REALTIME) / NS_PER_S * MS_PER_S;
     rdb_save_init(server->save, server->start_ms / MS_PER_S);
     aof_rewrite_init(server->rewrite);
     server->executable = mem_alloc(strlen(executable) + 1);
@@ -315,7 +314,7 @@ void server_free(struct server *server) {
     mem_free(server->shutdown->draining);
     recovery_free(server->recovery);
     if (server->aof->lock >= 0)
-        close(server->aof->lock);
+        io_fs_close(server->fs, server->aof->lock);
     acl_update_deinit(server);
     config_free(server->snapshot);
     cpu_plan_free(&server->cpus);
@@ -606,10 +605,4 @@ int server_run(struct server *server, int parent_fd) {
     if (backup_is_abandoned(server))
         shutdown_exit(server, has_failed ? 1 : 0);
     return has_failed ? 1 : 0;
-}
-
-void server_use_simulator(struct server *server, struct io_sim *sim, unsigned disk) {
-    server->backend = IO_SIM;
-    server->sim = sim;
-    server->fs = io_sim_fs(sim, disk);
 }

@@ -6,7 +6,6 @@
 
 struct command_names;
 struct config;
-struct io_sim;
 struct server;
 struct shard;
 
@@ -35,7 +34,3 @@ void server_end_shard(struct shard *shard);
 
 /* The entry point of a shard's thread: opens the event loop, runs it until the server stops, and closes it. */
 void *server_shard_main(void *shard);
-
-/* Makes a new server use the network, the clock and one disk of `sim`, which it borrows. Call it before any shard is
- * set up. */
-void server_use_simulator(struct server *server, struct io_sim *sim, unsigned disk);

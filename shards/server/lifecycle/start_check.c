@@ -15,6 +15,7 @@
 #include "core/config/sections/process.h"
 #include "core/config/sections/snapshots.h"
 #include "core/config/sections/tls.h"
+#include "core/io/io_system.h"
 #include "core/log/logger.h"
 #include "core/os/workdir.h"
 #include "net/listener.h"
@@ -29,17 +30,18 @@
 enum { PORT_RANGES = 5, PORT_WAIT_S = 10, PORT_PROBES_PER_S = 10 };
 
 void start_check_persistence(const struct config *config, struct buf *errors) {
+    struct io_fs *fs = io_system_fs();
     char dir[PATH_MAX];
     if (config->is_sentinel)
         return;
-    (void)!workdir_resolve(config_process(config)->dir, dir); /* for messages */
-    bool has_aof = config_aof(config)->appendonly && access(config_aof(config)->appenddirname, F_OK) == 0;
-    if (!has_aof && access(config_snapshots(config)->dbfilename, R_OK) != 0 && errno == EACCES)
+    (void)!workdir_resolve(fs, config_process(config)->dir, dir); /* for messages */
+    bool has_aof = config_aof(config)->appendonly && io_fs_exists(fs, config_aof(config)->appenddirname);
+    if (!has_aof && io_fs_access(fs, config_snapshots(config)->dbfilename, R_OK) == ERR_ACCESS)
         buf_printf(errors,
                    "dir: the snapshot %s/%s cannot be read: %s; give it to the server's user with chown\n",
                    dir, config_snapshots(config)->dbfilename, strerror(EACCES));
     enum err e = config_snapshots(config)->save.count > 0
-                     ? workdir_check_replaceable(config_snapshots(config)->dbfilename)
+                     ? workdir_check_replaceable(fs, config_snapshots(config)->dbfilename)
                      : ERR_OK;
     if (e != ERR_OK)
         buf_printf(errors,
@@ -47,9 +49,10 @@ void start_check_persistence(const struct config *config, struct buf *errors) {
                    "Until that is corrected, a shutdown fails, and writes are refused after the first failed "
                    "save. If you need no snapshots, set save \"\"\n",
                    dir, config_snapshots(config)->dbfilename, err_explain(e));
-    e = config_aof(config)->appendonly ? workdir_check_writable(config_aof(config)->appenddirname) : ERR_OK;
+    e = config_aof(config)->appendonly ? workdir_check_writable(fs, config_aof(config)->appenddirname)
+                                       : ERR_OK;
     if (e == ERR_NOTFOUND)
-        e = workdir_check_writable(".");
+        e = workdir_check_writable(fs, ".");
     if (e != ERR_OK)
         buf_printf(errors, "dir: the AOF cannot be written to %s/%s: %s\n", dir,
                    config_aof(config)->appenddirname, err_explain(e));
@@ -122,7 +125,7 @@ void start_check_wait_for_ports(const struct config *config, unsigned shard_coun
                 if (probes++ == 0)
                     logger_log(logger, LOGLEVEL_NOTICE, "Port %d is in use; waiting up to %d seconds", port,
                                PORT_WAIT_S);
-                usleep(1000000 / PORT_PROBES_PER_S);
+                io_sleep_ns(NS_PER_S / PORT_PROBES_PER_S);
             }
         }
     }

@@ -26,6 +26,7 @@
 #include "core/base/num.h"
 #include "core/base/time_units.h"
 #include "core/config/sections/monitoring.h"
+#include "core/io/io_system.h"
 #include "net/listener.h"
 #include "shards/runtime/server.h"
 #include "shards/server/metrics/metrics_text.h"
@@ -36,7 +37,6 @@
 #include <netdb.h>
 #include <poll.h>
 #include <sys/eventfd.h>
-#include <time.h>
 #include <unistd.h>
 
 enum {
@@ -78,12 +78,6 @@ struct metrics_http {
 #include "status_page.inc"
 
 static const char plain_text[] = "text/plain; charset=utf-8";
-
-static int64_t monotonic_ms(void) {
-    struct timespec now;
-    clock_gettime(CLOCK_MONOTONIC, &now);
-    return (int64_t)now.tv_sec * MS_PER_S + now.tv_nsec / NS_PER_MS;
-}
 
 /* ---- requests ---- */
 
@@ -162,7 +156,7 @@ static enum MHD_Result respond_with_status(struct metrics_http *http, struct MHD
         return respond(connection, MHD_HTTP_BAD_REQUEST, plain_text,
                        BYTES_LIT("after must be an integer.\n"));
     struct buf json = {0};
-    status_history_put(http->history, after, monotonic_ms(), &json);
+    status_history_put(http->history, after, io_clock_ms(CLOCK_MONOTONIC), &json);
     enum MHD_Result result = respond(connection, MHD_HTTP_OK, "application/json", buf_bytes(&json));
     buf_deinit(&json);
     return result;
@@ -235,7 +229,7 @@ static void on_connection(void *context, struct MHD_Connection *connection, void
     }
     peer = *socket_context = mem_zalloc(sizeof *peer);
     peer->connection = connection;
-    peer->deadline_ms = monotonic_ms() + CONNECTION_MS;
+    peer->deadline_ms = io_clock_ms(CLOCK_MONOTONIC) + CONNECTION_MS;
     const struct sockaddr *from =
         MHD_get_connection_info(connection, MHD_CONNECTION_INFO_CLIENT_ADDRESS)->client_addr;
     socklen_t from_bytes =
@@ -299,7 +293,7 @@ static void *serve(void *context) {
     };
     while (!atomic_load(&http->is_stopping)) {
         (void)MHD_run(http->daemon);
-        int64_t now_ms = monotonic_ms();
+        int64_t now_ms = io_clock_ms(CLOCK_MONOTONIC);
         int64_t wait_ms = drop_expired(http, now_ms) - now_ms;
         int64_t probe_ms = status_history_tick(http->history, now_ms) - now_ms;
         int64_t report_ms = serve_reports(http, now_ms) - now_ms;
@@ -347,7 +341,7 @@ struct metrics_http *metrics_http_start(struct server *server) {
     link_init_head(&http->asked);
     http->wake_fd = eventfd(0, EFD_CLOEXEC);
     http->source = metrics_source_new(server, http->wake_fd);
-    http->history = status_history_new(server, monotonic_ms());
+    http->history = status_history_new(server, io_clock_ms(CLOCK_MONOTONIC));
     http->daemon = MHD_start_daemon(MHD_USE_EPOLL | MHD_ALLOW_SUSPEND_RESUME, 0, NULL, NULL, on_request, http,
                                     MHD_OPTION_LISTEN_SOCKET, listener.io.fd, MHD_OPTION_CONNECTION_LIMIT,
                                     (unsigned)(CONNECTIONS_MAX + CLOSING_MAX), MHD_OPTION_NOTIFY_CONNECTION,

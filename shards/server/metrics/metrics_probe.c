@@ -10,11 +10,11 @@
 
 #include "core/base/mem.h"
 #include "core/base/time_units.h"
+#include "core/io/io_system.h"
 #include "shards/runtime/delivery.h"
 #include "shards/runtime/server.h"
 
 #include <math.h>
-#include <time.h>
 
 struct probe {
     struct message message;
@@ -29,28 +29,23 @@ struct metrics_probes {
     struct probe of_shard[];
 };
 
-static int64_t monotonic_ns(void) {
-    struct timespec now;
-    clock_gettime(CLOCK_MONOTONIC, &now);
-    return (int64_t)now.tv_sec * NS_PER_S + now.tv_nsec;
-}
-
 static void run_probe(ATTR_UNUSED struct shard *shard, struct message *message) {
-    atomic_store(&CONTAINER_OF(message, struct probe, message)->ran_ns, monotonic_ns()); /* I2 */
+    atomic_store(&CONTAINER_OF(message, struct probe, message)->ran_ns,
+                 io_clock_ns(CLOCK_MONOTONIC)); /* I2 */
 }
 
 struct metrics_probes *metrics_probe_new(struct server *server) {
     struct metrics_probes *probes = mem_zalloc(sizeof *probes + server->shard_count * sizeof(struct probe));
     probes->server = server;
     for (unsigned i = 0; i < server->shard_count; i++)
-        probes->of_shard[i].ran_ns = probes->of_shard[i].sent_ns = monotonic_ns();
+        probes->of_shard[i].ran_ns = probes->of_shard[i].sent_ns = io_clock_ns(CLOCK_MONOTONIC);
     return probes;
 }
 
 void metrics_probe_send(struct metrics_probes *probes) {
     for (unsigned i = 0; i < probes->server->shard_count; i++) {
         struct probe *probe = &probes->of_shard[i];
-        int64_t ran_ns = atomic_load(&probe->ran_ns), now_ns = monotonic_ns();
+        int64_t ran_ns = atomic_load(&probe->ran_ns), now_ns = io_clock_ns(CLOCK_MONOTONIC);
         double wait_s = (double)((ran_ns ? ran_ns : now_ns) - probe->sent_ns) / NS_PER_S; /* I3 */
         probes->sum_s += wait_s;
         probes->max_s = fmax(probes->max_s, wait_s);
@@ -72,7 +67,8 @@ struct metrics_waits metrics_probe_take(struct metrics_probes *probes) {
 
 double metrics_probe_pending_s(const struct metrics_probes *probes, unsigned shard) {
     const struct probe *probe = &probes->of_shard[shard];
-    return atomic_load(&probe->ran_ns) ? 0 : (double)(monotonic_ns() - probe->sent_ns) / NS_PER_S;
+    return atomic_load(&probe->ran_ns) ? 0
+                                       : (double)(io_clock_ns(CLOCK_MONOTONIC) - probe->sent_ns) / NS_PER_S;
 }
 
 void metrics_probe_free(struct metrics_probes *probes, struct shard *shard) {

@@ -15,6 +15,7 @@
 #include "core/base/time_units.h"
 #include "core/config/sections/memory.h"
 #include "core/config/sections/network.h"
+#include "core/io/io_system.h"
 #include "shards/request/gate/gate.h"
 #include "shards/runtime/server.h"
 #include "shards/server/metrics/metrics_probe.h"
@@ -136,7 +137,8 @@ static void add_sample(struct status_history *history, int64_t now_ms) {
     buf_printf(json, "{\"t\":%" PRId64 ",\"wait\":%.3g,\"wait_max\":%.3g", sample->t, waits.mean, waits.max);
     int64_t disk_since_ms = atomic_load(&history->server->aof_stall->awaited_since_ms);
     if (disk_since_ms != 0)
-        buf_printf(json, ",\"wait_disk\":%.3g", (double)(disk_stall_now_ms() - disk_since_ms) / MS_PER_S);
+        buf_printf(json, ",\"wait_disk\":%.3g",
+                   (double)(io_clock_ms(CLOCK_MONOTONIC) - disk_since_ms) / MS_PER_S);
     double seconds = history->next ? history->next->figures.at_s - history->base->figures.at_s : 0;
     if (seconds >= INTERVAL_S_MIN) {
         buf_printf(json, ",\"seconds\":%.6g", seconds);

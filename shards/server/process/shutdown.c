@@ -83,7 +83,7 @@ _Noreturn void shutdown_exit_now(struct server *server) {
     logger_log(&server->logger, LOGLEVEL_WARNING,
                "Aborting a script or command that cannot be killed: exiting immediately");
     if (server->aof->lock >= 0)
-        (void)syncfs(server->aof->lock);
+        io_fs_sync_volume(server->fs, server->aof->lock);
     shutdown_exit(server, 0);
 }
 

@@ -5,6 +5,7 @@
 #include "core/config/sections/monitoring.h"
 #include "core/config/sections/network.h"
 #include "core/config/sections/process.h"
+#include "core/io/io_system.h"
 #include "core/os/cgroup.h"
 #include "core/os/syscall_probe.h"
 #include "core/os/workdir.h"
@@ -24,7 +25,6 @@
 #include <errno.h>
 #include <libgen.h>
 #include <limits.h>
-#include <linux/magic.h>
 #include <sys/statfs.h>
 #include <sys/un.h>
 #include <unistd.h>
@@ -58,12 +58,13 @@ static void check_renames(const struct config *config, struct buf *errors) {
 /* Checks that a file can be written, or created if it is missing. */
 static void check_writable(const char *directive, const char *path, struct buf *errors) {
     char copy[PATH_MAX];
-    if (!path || !path[0] || access(path, W_OK) == 0)
-        return;
-    bool is_missing = errno == ENOENT;
-    snprintf(copy, sizeof copy, "%s", path);
-    if (!is_missing || access(dirname(copy), W_OK) != 0)
-        buf_printf(errors, "%s: cannot write to '%s': %s\n", directive, path, err_explain_errno(errno));
+    enum err e = path && path[0] ? io_fs_access(io_system_fs(), path, W_OK) : ERR_OK;
+    if (e == ERR_NOTFOUND) {
+        snprintf(copy, sizeof copy, "%s", path);
+        e = io_fs_access(io_system_fs(), dirname(copy), W_OK);
+    }
+    if (e != ERR_OK)
+        buf_printf(errors, "%s: cannot write to '%s': %s\n", directive, path, err_explain(e));
 }
 
 static void check_address(const char *directive, const char *address, struct buf *errors) {
@@ -106,7 +107,6 @@ static void check_flash(const struct config *config, unsigned shard_count, struc
     struct tier_file_options options = {.dir = config_flash(config)->flash_dir,
                                         .bytes = config_flash(config)->flash_size,
                                         .shard_count = shard_count};
-    struct statfs volume;
     char why[256], path[PATH_MAX];
     if (config->is_sentinel || (options.dir == NULL && options.bytes == 0))
         return;
@@ -114,9 +114,8 @@ static void check_flash(const struct config *config, unsigned shard_count, struc
         buf_printf(errors, "%s\n", why);
     if (options.dir == NULL)
         return;
-    enum err e = workdir_check_writable(options.dir);
-    if (e == ERR_OK && statfs(options.dir, &volume) == 0 &&
-        (volume.f_type == TMPFS_MAGIC || volume.f_type == RAMFS_MAGIC))
+    enum err e = workdir_check_writable(io_system_fs(), options.dir);
+    if (e == ERR_OK && io_fs_is_in_memory(io_system_fs(), options.dir))
         e = ERR_UNSUPPORTED;
     snprintf(path, sizeof path, "%s/" TIER_FILE_NAME, options.dir);
     if (e != ERR_OK)
@@ -168,9 +167,10 @@ static void check_credentials(struct config *config, const char *program, struct
 }
 
 static void check_whole(struct config *config, const char *program, struct buf *errors) {
-    if (config_process(config)->dir && chdir(config_process(config)->dir) != 0)
-        buf_printf(errors, "dir: cannot enter '%s': %s\n", config_process(config)->dir,
-                   err_explain_errno(errno));
+    enum err e =
+        config_process(config)->dir ? io_fs_chdir(io_system_fs(), config_process(config)->dir) : ERR_OK;
+    if (e != ERR_OK)
+        buf_printf(errors, "dir: cannot enter '%s': %s\n", config_process(config)->dir, err_explain(e));
     else
         start_check_persistence(config, errors);
     if (!config_main_port(config) &&

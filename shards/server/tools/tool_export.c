@@ -4,6 +4,7 @@
  * an RDB base file, an empty incremental file and a manifest, which is written last. */
 #include "core/config/sections/aof.h"
 #include "core/config/sections/process.h"
+#include "core/io/io_system.h"
 #include "shards/runtime/server.h"
 #include "shards/server/tools/export.h"
 #include "shards/server/tools/tool.h"
@@ -13,8 +14,6 @@
 #include <limits.h>
 #include <stdio.h>
 #include <string.h>
-#include <sys/stat.h>
-#include <unistd.h>
 
 enum { AOF_FILE_PATH_MAX = PATH_MAX + NAME_MAX + 32 };
 
@@ -23,7 +22,8 @@ static bool make_absolute(const char *path, char *to, size_t size) {
     char dir[PATH_MAX];
     if (path[0] == '/')
         return (size_t)snprintf(to, size, "%s", path) < size;
-    return getcwd(dir, sizeof dir) != NULL && (size_t)snprintf(to, size, "%s/%s", dir, path) < size;
+    return io_fs_realpath(io_system_fs(), ".", dir) == ERR_OK &&
+           (size_t)snprintf(to, size, "%s/%s", dir, path) < size;
 }
 
 static int export_from(struct server *server, const void *path) {
@@ -31,15 +31,17 @@ static int export_from(struct server *server, const void *path) {
 }
 
 static int export_with(struct config *config, char *program, const char *path) {
-    if (config_process(config)->dir && chdir(config_process(config)->dir) != 0) {
-        fprintf(stderr, "Can't chdir to '%s': %s\n", config_process(config)->dir, err_explain_errno(errno));
+    enum err e =
+        config_process(config)->dir ? io_fs_chdir(io_system_fs(), config_process(config)->dir) : ERR_OK;
+    if (e != ERR_OK) {
+        fprintf(stderr, "Can't chdir to '%s': %s\n", config_process(config)->dir, err_explain(e));
         return 1;
     }
     return tool_with_server(config, program, export_from, path);
 }
 
 static enum err write_file(const char *path, struct bytes text) {
-    struct io_fs *fs = io_fs_real();
+    struct io_fs *fs = io_system_fs();
     int fd;
     enum err e = io_fs_open(fs, path, O_WRONLY | O_CREAT | O_EXCL, 0644, &fd);
     if (e != ERR_OK)
@@ -63,19 +65,20 @@ static enum err write_incr_and_manifest(const char *dir, const char *name) {
     if (e == ERR_OK)
         e = write_file(path, buf_bytes(&manifest));
     buf_deinit(&manifest);
-    return e == ERR_OK ? io_fs_sync_dir(io_fs_real(), dir) : e;
+    return e == ERR_OK ? io_fs_sync_dir(io_system_fs(), dir) : e;
 }
 
 static int export_aof(struct config *config, char *program, const char *dir) {
     char path[AOF_FILE_PATH_MAX];
-    if (mkdir(dir, 0755) != 0) {
-        fprintf(stderr, "Can't create the directory '%s': %s\n", dir, err_explain_errno(errno));
+    enum err e = io_fs_mkdir(io_system_fs(), dir);
+    if (e != ERR_OK) {
+        fprintf(stderr, "Can't create the directory '%s': %s\n", dir, err_explain(e));
         return 1;
     }
     snprintf(path, sizeof path, "%s/%s.1.base.rdb", dir, config_aof(config)->appendfilename);
     if (export_with(config, program, path) != 0)
         return 1;
-    enum err e = write_incr_and_manifest(dir, config_aof(config)->appendfilename);
+    e = write_incr_and_manifest(dir, config_aof(config)->appendfilename);
     if (e != ERR_OK)
         fprintf(stderr, "The files in %s could not be written: %s\n", dir, err_explain(e));
     return e != ERR_OK;

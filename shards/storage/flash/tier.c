@@ -243,11 +243,10 @@ bool tier_is_drained(const struct shard *shard) {
                             link_is_empty(&tier->fetch.postponed));
 }
 
-/* A simulated server cannot exit, and its stalls end. */
 void tier_drain(struct shard *shard) {
     struct tier *tier = shard->tier;
     if (tier == NULL)
         return;
     tier->write.is_closed = true;
-    SHARD_WAIT_UNTIL(shard, tier_is_drained(shard) || (tier->is_stalled && shard->server->sim == NULL));
+    SHARD_WAIT_UNTIL(shard, tier_is_drained(shard) || tier->is_stalled);
 }

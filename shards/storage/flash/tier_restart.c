@@ -306,7 +306,7 @@ struct tier_file *tier_restart__open(struct server *server, const struct tier_re
     if (context == NULL || options.dir == NULL)
         return tier_file_open(&options, why, why_size);
     char dir[PATH_MAX]; /* absolute, because CONFIG SET dir changes the working directory */
-    if (server->sim != NULL || realpath(options.dir, dir) == NULL)
+    if (io_fs_realpath(server->fs, options.dir, dir) != ERR_OK)
         snprintf(dir, sizeof dir, "%s", options.dir);
     struct tier_restart *restart = options.restart = mem_alloc(sizeof *restart);
     *restart = (struct tier_restart){.check = {restart_is_valid_location},

@@ -5,6 +5,7 @@
 #include "core/base/min_max.h"
 #include "core/config/sections/aof.h"
 #include "core/config/sections/replication.h"
+#include "core/io/io_system.h"
 #include "shards/request/commit/effect_log.h"
 #include "shards/request/gate/gate.h"
 #include "shards/request/gate/gate_cause.h"
@@ -40,7 +41,7 @@ static int64_t script_since_ms(const struct server *server) {
 }
 
 static int64_t age_ms(int64_t since_ms) {
-    return since_ms ? disk_stall_now_ms() - since_ms : 0;
+    return since_ms ? io_clock_ms(CLOCK_MONOTONIC) - since_ms : 0;
 }
 
 /* Returns the start of the file operation that writes wait for, if that has become a delay; else 0. */
@@ -140,7 +141,7 @@ void health_note_script(struct shard *shard, int64_t elapsed_ms) {
     struct health_shared *shared = shard->server->health;
     if (elapsed_ms < HEALTH_DELAY_MS || atomic_load(&shared->script_since_ms[shard->index]) != 0)
         return;
-    atomic_store(&shared->script_since_ms[shard->index], disk_stall_now_ms() - elapsed_ms);
+    atomic_store(&shared->script_since_ms[shard->index], io_clock_ms(CLOCK_MONOTONIC) - elapsed_ms);
     atomic_fetch_add(&shared->script_count, 1);
     shared->is_pausing_writes[shard->index] = effect_log_is_on(shard);
     if (effect_log_is_on(shard))

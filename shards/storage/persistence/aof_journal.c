@@ -31,7 +31,6 @@
 enum {
     JOURNAL_QUEUE_BYTES_MAX = 64 * 1024, /* larger writes are not copied: they have an fsync of their own */
     JOURNAL_GROWTH_STEPS = 32, /* the file is filled with zeros, in this many steps (docs/design/aof.md) */
-    JOURNAL_SIMULATED_BYTES = 4096,  /* small, so that simulations often fill the journal */
     JOURNAL_KEEP_BYTES = 512 * 1024, /* of each buffer between flushes */
     JOURNAL_DELAY_CHECKS = 8, /* how often a delayed flush counts the commands, per duration of an fsync */
 };
@@ -320,7 +319,7 @@ enum err aof_journal_open(struct server *server, const struct manifest_location 
 }
 
 uint64_t aof_journal_bytes(const struct server *server) {
-    return server->sim ? JOURNAL_SIMULATED_BYTES : JOURNAL_FILE_BYTES_MAX;
+    return server->aof->journal_bytes != 0 ? server->aof->journal_bytes : JOURNAL_FILE_BYTES_MAX;
 }
 
 void aof_journal_enable(struct aof_journal *journal, uint64_t id) {

@@ -9,7 +9,7 @@
 
 #include "core/base/time_units.h"
 #include "core/config/sections/aof.h"
-#include "core/io/io_fs_at.h"
+#include "core/io/io_fs.h"
 #include "persist/aof/aof_dir.h"
 #include "persist/aof/journal_file.h"
 #include "persist/aof/tail_table.h"
@@ -45,7 +45,7 @@ static void listing_work(struct background_io *bg_io) {
     const struct server *server = listing->server;
     char why[LISTING_WHY_MAX];
     int lock = server->aof->lock;
-    struct io_fs *dir_fs = lock >= 0 ? io_fs_at_new(lock) : NULL;
+    struct io_fs *dir_fs = lock >= 0 ? io_fs_at_new(server->fs, lock) : NULL;
     struct manifest_location location = {dir_fs ? dir_fs : server->fs,
                                          dir_fs ? "." : config_aof(server->config)->appenddirname,
                                          config_aof(server->config)->appendfilename};

@@ -43,7 +43,7 @@
 #include "core/base/time_units.h"
 #include "core/config/sections/aof.h"
 #include "core/config/sections/process.h"
-#include "core/io/io_fs_at.h"
+#include "core/io/io_fs.h"
 #include "core/os/workdir.h"
 #include "persist/aof/aof_dir.h"
 #include "persist/aof/aof_files.h"
@@ -64,7 +64,6 @@
 #include <inttypes.h>
 #include <limits.h>
 #include <stdio.h>
-#include <unistd.h>
 
 enum {
     AOF_REWRITE_WHY_MAX = 512,
@@ -92,7 +91,7 @@ struct aof_rewrite_run {
     struct background_io bg_io;
     char dir[PATH_MAX];           /* the `dir` directive when the rewrite began */
     char path[MANIFEST_PATH_MAX]; /* of the AOF directory */
-    int dir_fd;                   /* the AOF directory; -1: not open, or a simulated disk */
+    int dir_fd;                   /* the AOF directory; -1: not open */
     bool has_new_lock;            /* dir_fd locks it, and is to replace server->aof->lock */
     struct io_fs *dir_fs;         /* resolves paths relative to dir_fd */
     struct manifest_location location;
@@ -191,7 +190,7 @@ static void run_complete(struct shard *shard, struct aof_rewrite_run *run) {
     manifest_deinit(&run->manifest);
     io_fs_at_free(run->dir_fs);
     if (run->dir_fd >= 0)
-        close(run->dir_fd);
+        io_fs_close(server->fs, run->dir_fd);
     mem_free(run->parts);
     mem_free(run);
     rdb_save_start_pending(shard);
@@ -210,18 +209,20 @@ static void run_remove_unlisted_segments(struct aof_rewrite_run *run) {
  * descriptors, which no shard closes during a rewrite, because the paths may already name copies. */
 static void run_update_fingerprint(const struct aof_rewrite_run *run) {
     uint64_t fingerprint = 0;
-    bool is_known = run->dir_fd >= 0 && run->is_aof_enabled;
+    bool is_known = run->is_aof_enabled;
     for (unsigned i = 0; i < run->server->shard_count && is_known; i++)
-        is_known = aof_dir_add_to_fingerprint(&fingerprint, run->parts[i].id, run->parts[i].fd) == ERR_OK;
+        is_known = aof_dir_add_to_fingerprint(run->server->fs, &fingerprint, run->parts[i].id,
+                                              run->parts[i].fd) == ERR_OK;
     if (is_known && run->journal)
-        is_known = aof_dir_add_to_fingerprint(&fingerprint, 0, aof_journal_fd(run->journal)) == ERR_OK;
+        is_known = aof_dir_add_to_fingerprint(run->server->fs, &fingerprint, 0,
+                                              aof_journal_fd(run->journal)) == ERR_OK;
     run->server->aof->fingerprint = is_known ? fingerprint : 0;
 }
 
 /* Fails the rewrite if `path` no longer names the open file `fd`. Call it before a manifest lists that file. */
 static void run_check_name(struct aof_rewrite_run *run, const char *path, int fd) {
-    if (run->fault == ERR_OK && run->dir_fd >= 0)
-        run->fault = aof_dir_check_name(run->dir_fd, path, fd, run->why, sizeof run->why);
+    if (run->fault == ERR_OK)
+        run->fault = aof_dir_check_name(run->dir_fs, path, fd, run->why, sizeof run->why);
 }
 
 static void run_check_segment_names(struct aof_rewrite_run *run) {
@@ -262,8 +263,7 @@ static void run_publish(struct aof_rewrite_run *run) {
     if (run->fault == ERR_OK)
         run->fault = io_fs_sync_dir(run->location.fs, run->location.dir);
     if (run->fault == ERR_OK && run->is_orphaned)
-        run->fault =
-            aof_dir_set_aside(&run->location, run->dir_fd, run->number, run->aside, &run->has_set_aside);
+        run->fault = aof_dir_set_aside(&run->location, run->number, run->aside, &run->has_set_aside);
     if (run->fault != ERR_OK) {
         (void)!io_fs_unlink(run->location.fs, run->base_path);
         run_remove_unlisted_segments(run);
@@ -494,14 +494,9 @@ static void run_drop_base(struct aof_rewrite_run *run) {
 /* appenddirname and appendfilename never change, so any thread may read them. */
 enum err aof_rewrite_resolve(const struct server *server, const char *dir, char *path_out,
                              struct manifest_location *location_out) {
-    size_t len = 0;
-    enum err e = ERR_OK;
-    if (server->sim == NULL) {
-        e = workdir_resolve(dir, path_out);
-        len = strlen(path_out);
-    }
-    snprintf(path_out + len, MANIFEST_PATH_MAX - len, "%s%s", len ? "/" : "",
-             config_aof(server->config)->appenddirname);
+    enum err e = workdir_resolve(server->fs, dir, path_out);
+    size_t len = strlen(path_out);
+    snprintf(path_out + len, MANIFEST_PATH_MAX - len, "/%s", config_aof(server->config)->appenddirname);
     *location_out =
         (struct manifest_location){server->fs, path_out, config_aof(server->config)->appendfilename};
     return e;
@@ -527,7 +522,7 @@ static enum err run_open_dir(struct aof_rewrite_run *run) {
         run->has_new_lock = run->dir_fd >= 0;
     }
     if (run->dir_fd >= 0) {
-        location->fs = run->dir_fs = io_fs_at_new(run->dir_fd);
+        location->fs = run->dir_fs = io_fs_at_new(server->fs, run->dir_fd);
         location->dir = ".";
         run->why[0] = '\0';
     }

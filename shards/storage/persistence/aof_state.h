@@ -69,6 +69,8 @@ struct aof_shared {
     uint64_t always_epoch;
     /* The first epoch of the current segments; 0 if they were opened by recovery. */
     uint64_t first_epoch;
+    /* The size of a commit journal; 0: JOURNAL_FILE_BYTES_MAX. Constant once the shards run. */
+    uint64_t journal_bytes;
     /* The marker that follows the last writes, until a later marker records that it is durable. Otherwise 0. */
     uint64_t unsettled_epoch;
     /* Recovery sets `lock` and `fingerprint`. Afterwards only background I/O changes them. */

@@ -24,7 +24,6 @@
 #include <fcntl.h>
 #include <limits.h>
 #include <stdio.h>
-#include <unistd.h>
 
 enum { CHECK_PERIOD_NS = NS_PER_S, CHECK_AGAIN_NS = 250 * NS_PER_MS };
 
@@ -53,9 +52,10 @@ static void check_work(struct background_io *bg_io) {
     const struct server *server = check->server;
     char path[MANIFEST_PATH_MAX];
     struct manifest_location location;
-    check->state = workdir_check(check->dir);
-    check->new_dir =
-        check->state == WORKDIR_OTHER ? open(check->dir, O_RDONLY | O_DIRECTORY | O_CLOEXEC) : -1;
+    check->state = workdir_check(server->fs, check->dir);
+    check->new_dir = -1;
+    if (check->state == WORKDIR_OTHER)
+        (void)!io_fs_open(server->fs, check->dir, O_RDONLY | O_DIRECTORY, 0, &check->new_dir);
     if (check->keys_bytes != 0)
         check->keys_fault = tier_restart_probe(tier_restart_find(server), check->keys_bytes);
     if (!check->has_aof)
@@ -69,7 +69,7 @@ static void enter_new_dir(struct server *server, const struct dir_check *check) 
     if (strcmp(check->dir, config_process(server->config)->dir) != 0) /* I2 */
         return;
     atomic_store(&server->dir_watch->has_ever_entered, true);
-    if (fchdir(check->new_dir) != 0)
+    if (io_fs_fchdir(server->fs, check->new_dir) != ERR_OK)
         return;
     server->dir_watch->has_entered = true;
     logger_log(&server->logger, LOGLEVEL_WARNING,
@@ -82,7 +82,7 @@ static void check_done(struct shard *shard, struct background_io *bg_io) {
     struct dir_watch *watch = server->dir_watch;
     if (check->new_dir >= 0) {
         enter_new_dir(server, check);
-        close(check->new_dir);
+        io_fs_close(server->fs, check->new_dir);
     }
     if (check->state == WORKDIR_FOREIGN && !watch->is_foreign)
         logger_log(&server->logger, LOGLEVEL_WARNING,
@@ -102,10 +102,9 @@ static void check_done(struct shard *shard, struct background_io *bg_io) {
     mem_free(check);
 }
 
-/* An offline tool has no worker. In a simulation, nobody else touches the disk. */
+/* An offline tool never marks its shards as open. */
 bool dir_watch_can_check(const struct server *server) {
-    return server->background_workers[BACKGROUND_FILES] != NULL && server->sim == NULL &&
-           !atomic_load(&server->is_stopping);
+    return server->shards[0]->is_open && !atomic_load(&server->is_stopping);
 }
 
 void dir_watch_check(struct shard *shard, uint64_t keys_bytes, dir_watch_done *done) {

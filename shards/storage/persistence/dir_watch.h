@@ -39,7 +39,7 @@ struct dir_watch {
  * replaced since the last call. */
 bool dir_watch_tick(struct shard *shard);
 
-/* True if the server uses a real disk, and is not stopping. */
+/* True if the server has started its shards, and is not stopping. */
 bool dir_watch_can_check(const struct server *server);
 
 /* True if there also is a complete AOF. */

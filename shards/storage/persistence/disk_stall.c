@@ -7,6 +7,7 @@
 #include "core/base/min_max.h"
 #include "core/base/time_units.h"
 #include "core/config/sections/basalt.h"
+#include "core/io/io_system.h"
 #include "core/io/io_worker.h"
 #include "shards/request/gate/gate.h"
 #include "shards/runtime/server.h"
@@ -15,7 +16,6 @@
 
 #include <inttypes.h>
 #include <stdlib.h>
-#include <time.h>
 
 enum { SLOW_MS = 2000 }; /* the age at which Redis logs a slow AOF fsync */
 enum { SAMPLE_NS = DISK_STALL_SAMPLE_MS * NS_PER_MS };
@@ -46,17 +46,11 @@ static int64_t awaited_ns(const struct server *server, int64_t aof_ns, int64_t r
     return ns;
 }
 
-int64_t disk_stall_now_ms(void) {
-    struct timespec now;
-    clock_gettime(CLOCK_MONOTONIC, &now);
-    return (int64_t)now.tv_sec * MS_PER_S + now.tv_nsec / NS_PER_MS;
-}
-
 /* Publishes when the awaited operation began. Unlike an age, a start time stays true if this thread then blocks on a
  * log file on the same disk. An operation that is younger than half a sampling period is left out, because it has
  * probably ended before the next sample. */
 static void publish_awaited(struct disk_stall *stall, int64_t age_ns) {
-    int64_t since_ms = age_ns < SAMPLE_NS / 2 ? 0 : disk_stall_now_ms() - age_ns / NS_PER_MS;
+    int64_t since_ms = age_ns < SAMPLE_NS / 2 ? 0 : io_clock_ms(CLOCK_MONOTONIC) - age_ns / NS_PER_MS;
     if (llabs(since_ms - stall->awaited_since_ms) > JITTER_MS)
         stall->awaited_since_ms = since_ms;
 }
@@ -103,10 +97,7 @@ static bool has_open_shard(const struct server *server) {
 static bool wait_for_sample(struct server *server) {
     if (!has_open_shard(server))
         return false;
-    struct timespec at;
-    clock_gettime(CLOCK_MONOTONIC, &at);
-    at.tv_sec += (at.tv_nsec + SAMPLE_NS) / NS_PER_S;
-    at.tv_nsec = (at.tv_nsec + SAMPLE_NS) % NS_PER_S;
+    struct timespec at = io_timespec(io_clock_ns(CLOCK_MONOTONIC) + SAMPLE_NS);
     pthread_cond_clockwait(&server->start_changed, &server->start_mutex, CLOCK_MONOTONIC, &at);
     return true;
 }
@@ -133,7 +124,8 @@ void disk_stall_monitor(struct server *server, void (*on_sample)(void *ctx), voi
         int64_t rewrite_ns = aof->owns_snapshot_io ? snapshot_ns : 0;
         int64_t files_ns = awaited_ns(server, aof_ns, rewrite_ns);
         pthread_mutex_unlock(&server->start_mutex); /* logging can block */
-        int64_t flash_ns = tier_health_sample(server, disk_stall_now_ms(), aof->timeout_ms) * NS_PER_MS;
+        int64_t flash_ns =
+            tier_health_sample(server, io_clock_ms(CLOCK_MONOTONIC), aof->timeout_ms) * NS_PER_MS;
         publish_awaited(aof, MAX_OF(files_ns, flash_ns));
         update_stall(server, aof, GATE_AOF_STALL, "AOF", MAX_OF(aof_ns, rewrite_ns));
         update_stall(server, rdb, GATE_SNAPSHOT_STALL, "Snapshot", rdb->owns_snapshot_io ? snapshot_ns : 0);

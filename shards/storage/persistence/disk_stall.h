@@ -16,7 +16,7 @@ struct server;
 struct disk_stall {
     /* Written by the main thread. */
     _Atomic int64_t pending_ms; /* age of the oldest running operation at the last sample; 0: none */
-    /* aof_stall only: when the oldest operation that writes wait for began; 0: none. */
+    /* aof_stall only: when the oldest operation that writes wait for began, on CLOCK_MONOTONIC; 0: none. */
     _Atomic int64_t awaited_since_ms;
     /* Written by any shard. */
     atomic_int throttle_count; /* rdb_stall only: shards whose snapshot part makes writes wait */
@@ -38,9 +38,6 @@ void disk_stall_monitor(struct server *server, void (*on_sample)(void *ctx), voi
 
 /* True if the thread of any shard has been inside one file operation for half a sample or more. Any thread. */
 bool disk_stall_blocks_shard(struct server *server);
-
-/* The monotonic clock of awaited_since_ms. Any thread. */
-int64_t disk_stall_now_ms(void);
 
 /* True if an operation of this age is slow or stalled. A shutdown then gives up a backup's file. Any thread. */
 bool disk_stall_is_slow(const struct server *server, int64_t age_ns);

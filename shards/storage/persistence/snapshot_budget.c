@@ -21,7 +21,7 @@
 enum {
     STEP_BYTES = 1 << 20,
     SAMPLE_PERIOD_NS = 250 * NS_PER_MS,
-    UNKNOWN_ROOM_BYTES = 512 << 20, /* without /proc, and in the simulator */
+    UNKNOWN_ROOM_BYTES = 512 << 20, /* without /proc */
     ABOVE_MAXMEMORY_BYTES_MIN = 256 << 20,
 };
 
@@ -39,7 +39,7 @@ void snapshot_budget_init(struct snapshot_budget *budget) {
 
 void snapshot_budget_begin(struct shard *shard) {
     struct snapshot_budget *budget = shard->server->snapshot_budget;
-    budget->resident_bytes = shard->server->sim ? 0 : (int64_t)os_memory_resident_bytes();
+    budget->resident_bytes = (int64_t)os_memory_resident_bytes();
     budget->used_bytes = (int64_t)eviction_published_bytes(shard->server);
     store(&budget->grown_bytes_max, UNKNOWN_ROOM_BYTES / 2);
     store(&budget->next_sample_ns, 0);
@@ -77,7 +77,7 @@ static void sample_if_due(struct shard *shard, struct snapshot_budget *budget, i
     unsigned heap_count =
         shard->engine.heap != NULL && heap_has_slabs(shard->engine.heap) ? shard->server->shard_count : 0;
     uint64_t free_bytes;
-    if (now_ns < due_ns || shard->server->sim ||
+    if (now_ns < due_ns ||
         !atomic_compare_exchange_strong(&budget->next_sample_ns, &due_ns, now_ns + SAMPLE_PERIOD_NS) ||
         !os_memory_free_bytes(&budget->cgroups, heap_count, &free_bytes))
         return;

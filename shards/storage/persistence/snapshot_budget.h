@@ -36,7 +36,7 @@ struct snapshot_budget_share {
     int64_t used_bytes; /* of the shard, at the start */
 };
 
-/* Call on a zeroed budget before the shards start. Blocks. A simulated server needs no call. */
+/* Call on a zeroed budget before the shards start. Blocks. */
 void snapshot_budget_init(struct snapshot_budget *budget);
 
 /* Call at the start and the end of the snapshot, on shard 0. */

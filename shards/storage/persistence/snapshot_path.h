@@ -22,7 +22,7 @@ struct snapshot_path {
     char temporary[PATH_MAX * 2]; /* DIR/NAME.ID.tmp; set by snapshot_path_open */
 };
 
-/* Copies the directives. A simulated disk has only the directory ".". */
+/* Copies the directives. */
 void snapshot_path_init(struct snapshot_path *p, const struct server *server, const struct config *config);
 
 /* Opens the temporary file as an ATOMIC_FILE_LOCKED that borrows the names in `p`. Blocks. `id` is a random hexadecimal

@@ -11,12 +11,11 @@
 #include "core/base/min_max.h"
 #include "core/base/num.h"
 #include "core/base/time_units.h"
+#include "core/io/io_system.h"
 #include "persist/rdb/rdb_load.h"
 #include "shards/request/gate/gate_cause.h"
 #include "shards/runtime/server.h"
 #include "shards/storage/flash/tier.h"
-
-#include <time.h>
 
 /* A time slice of loading lasts at least as long as the event loop iteration before it, up to SLICE_MAX_NS, so clients
  * cannot starve the load. */
@@ -42,15 +41,6 @@ bool loading_is_due(const struct shard *shard) {
            (now_ns >= own->earliest_end_ns && sequencer_has_work(&shard->sequencer));
 }
 
-/* This thread's CPU time. Unlike the monotonic clock, it stands still while the thread is preempted. A
- * simulation must not depend on it. */
-static int64_t thread_cpu_ns(const struct shard *shard) {
-    struct timespec t = {0};
-    if (shard->server->sim == NULL)
-        (void)clock_gettime(CLOCK_THREAD_CPUTIME_ID, &t);
-    return (int64_t)t.tv_sec * NS_PER_S + t.tv_nsec;
-}
-
 static uint64_t count_work(const struct shard *shard) {
     return shard->host.reads + shard->counters.messages;
 }
@@ -60,9 +50,9 @@ static uint64_t count_work(const struct shard *shard) {
 static void serve_between_slices(struct shard *shard) {
     struct loading_thread *own = &shard->server->loading->threads[shard->index];
     uint64_t work = count_work(shard);
-    int64_t begun_ns = thread_cpu_ns(shard);
+    int64_t begun_ns = io_clock_ns(CLOCK_THREAD_CPUTIME_ID); /* stands still while the thread is preempted */
     shard_run_loop_once(shard, false);
-    int64_t ns = thread_cpu_ns(shard) - begun_ns, now_ns = io_fresh_ns(shard->io);
+    int64_t ns = io_clock_ns(CLOCK_THREAD_CPUTIME_ID) - begun_ns, now_ns = io_fresh_ns(shard->io);
     own->earliest_end_ns = now_ns + MIN_OF(ns, SLICE_MAX_NS);
     own->slice_end_ns = count_work(shard) != work || ns > SLICE_NS ? own->earliest_end_ns : now_ns + SLICE_NS;
 }

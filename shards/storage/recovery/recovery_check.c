@@ -26,7 +26,7 @@
 static void recovery_log_repair(const struct recovery *r, const char *advice, const char *path) {
     static const char plain[] = "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789/._-";
     char absolute[PATH_MAX];
-    if (realpath(path, absolute))
+    if (io_fs_realpath(r->server->fs, path, absolute) == ERR_OK)
         path = absolute;
     const char *quote = path[strspn(path, plain)] ? "'" : "";
     logger_log(&r->server->logger, LOGLEVEL_WARNING, "%sRepair the AOF with: basalt-server --fix-aof %s%s%s",

@@ -29,9 +29,10 @@
 
 enum { PRELOAD_PREFIX_CHARS = sizeof "aof:" - 1 };
 
-static bool preload_is_file(const char *value, const char *path) {
+static bool preload_is_file(struct io_fs *fs, const char *value, const char *path) {
     struct stat a, b;
-    return stat(value + PRELOAD_PREFIX_CHARS, &a) == 0 && stat(path, &b) == 0 && runtime_file_is_same(&a, &b);
+    return io_fs_stat(fs, value + PRELOAD_PREFIX_CHARS, &a) == ERR_OK && io_fs_stat(fs, path, &b) == ERR_OK &&
+           runtime_file_is_same(&a, &b);
 }
 
 static void preload_own_manifest(const struct config *config, char path_out[MANIFEST_PATH_MAX]) {
@@ -48,11 +49,12 @@ static bool preload_has_newer_files(const struct recovery *r, const char *record
     char manifest[MANIFEST_PATH_MAX];
     struct stat own, restored;
     preload_own_manifest(r->config, manifest);
-    if (r->is_aof && stat(manifest, &own) == 0)
+    if (r->is_aof && io_fs_exists(r->server->fs, manifest))
         return true;
     const char *snapshot = config_snapshots(r->config)->dbfilename;
-    if (preload_is_file(config_aof(r->config)->preload_file, snapshot) || stat(snapshot, &own) != 0 ||
-        stat(record, &restored) != 0)
+    if (preload_is_file(r->server->fs, config_aof(r->config)->preload_file, snapshot) ||
+        io_fs_stat(r->server->fs, snapshot, &own) != ERR_OK ||
+        io_fs_stat(r->server->fs, record, &restored) != ERR_OK)
         return false;
     return own.st_mtim.tv_sec != restored.st_mtim.tv_sec ? own.st_mtim.tv_sec > restored.st_mtim.tv_sec
                                                          : own.st_mtim.tv_nsec >= restored.st_mtim.tv_nsec;
@@ -63,7 +65,7 @@ static bool preload_refuse_repeat(struct recovery *r) {
     char record[MANIFEST_PATH_MAX], why[RECOVERY_WHY_MAX];
     struct buf last = {0};
     preload_record_path(r->config, record);
-    bool is_repeat = whole_file_read(record, &last) &&
+    bool is_repeat = whole_file_read(r->server->fs, record, &last) &&
                      bytes_equal(buf_bytes(&last), bytes_cstr(config_aof(r->config)->preload_file));
     buf_deinit(&last);
     if (!is_repeat || !preload_has_newer_files(r, record))
@@ -83,7 +85,7 @@ bool recovery_has_preload(const struct server *server) {
     if (value == NULL || value[0] == '\0' || server->recovery != NULL)
         return false;
     preload_own_manifest(config, own);
-    return !config_aof(config)->appendonly || !preload_is_file(value, own);
+    return !config_aof(config)->appendonly || !preload_is_file(server->fs, value, own);
 }
 
 void recovery__preload_open(struct recovery *r) {
@@ -101,8 +103,8 @@ void recovery__preload_open(struct recovery *r) {
     }
     r->server->loading->is_copy = true; /* I3 */
     recovery__redis_find(r);
-    r->has_snapshot =
-        preload_is_file(config_aof(r->config)->preload_file, config_snapshots(r->config)->dbfilename);
+    r->has_snapshot = preload_is_file(r->server->fs, config_aof(r->config)->preload_file,
+                                      config_snapshots(r->config)->dbfilename);
 }
 
 const char *recovery__preload_path(const struct recovery *r) {
@@ -117,10 +119,9 @@ static bool preload_check_single(const struct recovery *r, char *why, size_t why
     if (!is_increment && fnmatch("*.[0-9]*.base.???", name, 0) != 0)
         return true;
     char manifest[MANIFEST_PATH_MAX];
-    struct stat found;
     const char *number = memrchr(name, '.', strlen(name) - strlen(".incr.aof"));
     snprintf(manifest, sizeof manifest, "%.*s.manifest", (int)(number - path), path);
-    if (is_increment || stat(manifest, &found) == 0) {
+    if (is_increment || io_fs_exists(r->server->fs, manifest)) {
         snprintf(
             why, why_size,
             "it is only one part of a backup or an AOF. Use aof:%.300s. To load this part alone, copy it "
@@ -174,7 +175,7 @@ enum err recovery__preload_keep_aof(struct recovery *r, uint64_t number) {
     if (e == ERR_OK)
         e = aof_repl_state_remove(&r->location);
     if (e == ERR_OK)
-        e = aof_dir_set_aside(&r->location, AT_FDCWD, number, aside, &has_moved); /* I2 */
+        e = aof_dir_set_aside(&r->location, number, aside, &has_moved); /* I2 */
     if (has_moved)
         logger_log(&r->server->logger, LOGLEVEL_WARNING, "The previous AOF is kept in %s/%s", r->location.dir,
                    aside);
@@ -184,7 +185,8 @@ enum err recovery__preload_keep_aof(struct recovery *r, uint64_t number) {
 bool recovery__preload_commit(struct recovery *r) {
     char record[MANIFEST_PATH_MAX], why[RECOVERY_WHY_MAX];
     preload_record_path(r->config, record);
-    if (r->is_read_only || whole_file_replace(record, bytes_cstr(config_aof(r->config)->preload_file)))
+    if (r->is_read_only ||
+        whole_file_replace(r->server->fs, record, bytes_cstr(config_aof(r->config)->preload_file)))
         return true;
     if (!r->is_aof && config_snapshots(r->config)->save.count == 0 && (errno == EROFS || errno == EACCES)) {
         logger_log(&r->server->logger, LOGLEVEL_WARNING,

@@ -10,6 +10,7 @@
 #include "core/config/sections/process.h"
 #include "core/config/sections/replication.h"
 #include "core/config/sections/snapshots.h"
+#include "core/io/io_system.h"
 #include "core/search/catalog/search_persist.h"
 #include "persist/aof/redis_replay.h"
 #include "persist/rdb/rdb_compressed.h"
@@ -22,7 +23,6 @@
 #include <fcntl.h>
 #include <inttypes.h>
 #include <stdio.h>
-#include <time.h>
 
 enum { EMPTY_LOGGED_MAX = 10 }; /* empty keys logged */
 
@@ -96,7 +96,7 @@ static void rdb_log_aux(struct server *server, const struct rdb_file_reader *f) 
         logger_log(&server->logger, LOGLEVEL_NOTICE, "Loading RDB produced by version %.*s", (int)value.len,
                    value.ptr);
     else if (bytes_is_word(name, "ctime") && is_number) {
-        int64_t age = (int64_t)time(NULL) - number;
+        int64_t age = io_clock_ns(CLOCK_REALTIME) / NS_PER_S - number;
         logger_log(&server->logger, LOGLEVEL_NOTICE, "RDB age %" PRId64 " second%s", MAX_OF(age, 0),
                    num_plural((uint64_t)age));
     } else if (bytes_is_word(name, "used-mem") && is_number)

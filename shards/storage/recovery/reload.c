@@ -12,7 +12,7 @@
 #include "core/base/time_units.h"
 #include "core/config/sections/aof.h"
 #include "core/config/sections/process.h"
-#include "core/io/io_fs_at.h"
+#include "core/io/io_fs.h"
 #include "persist/aof/aof_dir.h"
 #include "shards/request/gate/gate.h"
 #include "shards/request/inflight/deferred.h"
@@ -35,8 +35,6 @@ static bool reload_is_aof_elsewhere(const struct server *server) {
     struct manifest_location location;
     if (aof_rewrite_resolve(server, config_process(server->config)->dir, path, &location) != ERR_OK)
         return true;
-    if (!io_fs_is_real(location.fs))
-        return false;
     if (aof_dir_open(&location, server->aof->lock, &fd, why, sizeof why) != ERR_OK)
         return true;
     io_fs_close(location.fs, fd);

@@ -15,12 +15,12 @@
 #include "core/config/sections/aof.h"
 #include "core/config/sections/basalt.h"
 #include "core/config/sections/snapshots.h"
+#include "core/io/io_system.h"
 #include "core/os/address_space.h"
 #include "core/os/runtime_file.h"
 #include "persist/aof/manifest.h"
 #include "shards/runtime/server.h"
 #include "shards/storage/persistence/aof_state.h"
-#include "shards/storage/persistence/disk_stall.h"
 #include "shards/storage/persistence/rdb_save.h"
 #include "shards/storage/persistence/snapshot_path.h"
 #include "shards/storage/recovery/rdb_write.h"
@@ -30,8 +30,6 @@
 #include <semaphore.h>
 #include <stdio.h>
 #include <sys/stat.h>
-#include <time.h>
-#include <unistd.h>
 
 enum {
     WARM_CHUNKS_PER_FSYNC = 256, /* of about 1 MiB; one fsync of a large file would look like a stall */
@@ -51,11 +49,11 @@ static uint64_t warm_hash_aof(uint64_t hash, const struct manifest_location *loc
         return server_random();
     }
     manifest_base_path(location, manifest.base.number, path);
-    hash = runtime_file_hash(hash, path);
+    hash = runtime_file_hash(location->fs, hash, path);
     for (size_t i = 0; i < manifest.count; i++)
         for (unsigned k = 0; k < manifest.generations[i].shard_count; k++) {
             manifest_segment_path(location, &manifest.generations[i], k, path);
-            hash = runtime_file_hash(hash + manifest.generations[i].segments[k].id, path);
+            hash = runtime_file_hash(location->fs, hash + manifest.generations[i].segments[k].id, path);
         }
     manifest_deinit(&manifest);
     return hash;
@@ -64,13 +62,13 @@ static uint64_t warm_hash_aof(uint64_t hash, const struct manifest_location *loc
 struct tier_restart_context warm_context(const struct server *server, const char *node_id) {
     const struct config *config = server->config;
     char dir[PATH_MAX];
-    uint64_t settings =
-        keyhash_hash(bytes_cstr(getcwd(dir, sizeof dir) != NULL ? dir : ""), server->gossip != NULL);
+    uint64_t settings = keyhash_hash(bytes_cstr(io_fs_realpath(server->fs, ".", dir) == ERR_OK ? dir : ""),
+                                     server->gossip != NULL);
     settings = keyhash_hash(bytes_cstr(node_id), settings);
     if (!config_aof(config)->appendonly) {
         const char *name = config_snapshots(config)->dbfilename;
         return (struct tier_restart_context){keyhash_hash(bytes_cstr(name), settings),
-                                             runtime_file_hash(0, name)};
+                                             runtime_file_hash(server->fs, 0, name)};
     }
     struct manifest_location location = {server->fs, config_aof(config)->appenddirname,
                                          config_aof(config)->appendfilename};
@@ -168,17 +166,16 @@ static const char *warm_find_objection(const struct warm_run *run, bool is_only_
 
 /* Adds a second to the modification time of an outdated snapshot. A backup of that file which `cp -p` puts back would
  * otherwise have the same inode, size and time (I2). */
-static void warm_mark_outdated(const char *path) {
+static void warm_mark_outdated(struct io_fs *fs, const char *path) {
     struct stat s;
-    int fd = open(path, O_RDONLY | O_NONBLOCK | O_CLOEXEC);
-    if (fd < 0)
+    int fd;
+    if (io_fs_open(fs, path, O_RDONLY | O_NONBLOCK, 0, &fd) != ERR_OK)
         return;
-    if (fstat(fd, &s) == 0) {
+    if (io_fs_fstat(fs, fd, &s) == ERR_OK) {
         s.st_mtim.tv_sec++;
-        if (futimens(fd, (struct timespec[]){s.st_atim, s.st_mtim}) == 0)
-            (void)fsync(fd);
+        io_fs_set_times(fs, fd, &s);
     }
-    close(fd);
+    io_fs_close(fs, fd);
 }
 
 static enum err warm_try(struct warm_run *run, struct tier_restart_note *note) {
@@ -203,7 +200,7 @@ static enum err warm_try_until_saved(struct warm_run *run, struct tier_restart_n
             "%s cannot be saved: %s. Trying again, because no snapshot or AOF has the data. Correct the "
             "error, or give up the data with SIGKILL",
             tier_restart_path(run->restart), err_explain(e));
-        nanosleep(&(struct timespec){pause_ms / MS_PER_S, pause_ms % MS_PER_S * NS_PER_MS}, NULL);
+        io_sleep_ns(pause_ms * NS_PER_MS);
     }
 }
 
@@ -218,7 +215,7 @@ static void warm_run_save(struct warm_run *run) {
     atomic_store(&run->must_succeed, note.is_only_copy != 0 && !run->options->is_forced);
     bool is_contested = note.is_only_copy != 0 && warm_has_foreign_snapshot(run->server);
     if (note.is_only_copy != 0 && !is_contested)
-        warm_mark_outdated(config_snapshots(config)->dbfilename);
+        warm_mark_outdated(run->server->fs, config_snapshots(config)->dbfilename);
     note.context = warm_context(run->server, run->options->node_id);
     if (is_contested)
         note.context.files = 0; /* I2: the next start finds the snapshot new, and lets the operator choose */
@@ -241,9 +238,7 @@ static void warm_await(struct warm_run *run, pthread_t thread) {
     int64_t timeout_ms = config_basalt(run->server->config)->disk_stall_timeout, idle_ms = 0;
     uint64_t seen = 0;
     for (unsigned seconds = 1;; seconds++) {
-        struct timespec until;
-        clock_gettime(CLOCK_MONOTONIC, &until);
-        until.tv_sec++;
+        struct timespec until = io_timespec(io_clock_ns(CLOCK_MONOTONIC) + NS_PER_S);
         if (sem_clockwait(&run->ended, CLOCK_MONOTONIC, &until) == 0) {
             pthread_join(thread, NULL);
             return;
@@ -262,7 +257,7 @@ static void warm_await(struct warm_run *run, pthread_t thread) {
 
 bool warm_save(struct server *server, const struct warm_save_options *options) {
     struct warm_run run = {.server = server, .options = options, .restart = tier_restart_find(server)};
-    int64_t begun_ms = disk_stall_now_ms();
+    int64_t begun_ms = io_clock_ms(CLOCK_MONOTONIC);
     pthread_t thread;
     for (unsigned i = 0; i < server->shard_count; i++) {
         run.keys += server->shards[i]->engine.totals.count;
@@ -283,7 +278,8 @@ bool warm_save(struct server *server, const struct warm_save_options *options) {
     else
         logger_log(&server->logger, LOGLEVEL_NOTICE,
                    "Saved %s for a warm start: %.3f seconds (%" PRIu64 " key%s, %.1f MB)",
-                   tier_restart_path(run.restart), (double)(disk_stall_now_ms() - begun_ms) / MS_PER_S,
-                   run.keys, num_plural(run.keys), (double)run.file.bytes / 1e6);
+                   tier_restart_path(run.restart),
+                   (double)(io_clock_ms(CLOCK_MONOTONIC) - begun_ms) / MS_PER_S, run.keys,
+                   num_plural(run.keys), (double)run.file.bytes / 1e6);
     return !run.is_lost;
 }

@@ -11,13 +11,12 @@
 #include "core/base/budget.h"
 #include "core/base/mem.h"
 #include "core/base/time_units.h"
+#include "core/io/io_system.h"
 #include "core/log/logger.h"
 #include "core/rdb/rdb_dump.h"
 #include "core/rdb/rdb_reader.h"
 #include "core/resp/resp_parse.h"
 #include "shards/storage/script_store/function_index.h"
-
-#include <time.h>
 
 enum {
     STORE_LOAD_MS_MAX = 500,
@@ -52,15 +51,9 @@ struct validator {
     const struct logger *logger;
 };
 
-static int64_t validator_now_ms(void) {
-    struct timespec t;
-    clock_gettime(CLOCK_MONOTONIC, &t);
-    return (int64_t)t.tv_sec * MS_PER_S + t.tv_nsec / NS_PER_MS;
-}
-
 static bool validator_is_due(void *ctx) {
     const struct validator *validator = ctx;
-    return validator->deadline_ms != 0 && validator_now_ms() > validator->deadline_ms;
+    return validator->deadline_ms != 0 && io_clock_ms(CLOCK_MONOTONIC) > validator->deadline_ms;
 }
 
 static bool validator_must_stop(void *ctx, ATTR_UNUSED struct script_run *run) {
@@ -78,7 +71,7 @@ static void validator_log(void *ctx, int level, struct bytes text) {
  * if it fails or registers none. */
 static bool validate_library(struct function_library *library, const struct function_store *store,
                              struct function_limits limits, struct buf *error) {
-    struct validator validator = {limits.is_replay ? 0 : validator_now_ms() + STORE_LOAD_MS_MAX,
+    struct validator validator = {limits.is_replay ? 0 : io_clock_ms(CLOCK_MONOTONIC) + STORE_LOAD_MS_MAX,
                                   store->logger};
     struct script_host host = {.ctx = &validator,
                                .must_stop = validator_must_stop,

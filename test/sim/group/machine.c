@@ -9,7 +9,6 @@
 #include "core/base/time_units.h"
 #include "core/config/sections/cluster.h"
 #include "core/io/atomic_file.h"
-#include "core/io/io_sim_internal.h"
 #include "shards/cluster/gossip/gossip_host.h"
 #include "shards/cluster/sentinel/sentinel_host.h"
 #include "shards/execute/acl/acl_update.h"
@@ -18,6 +17,8 @@
 #include "shards/server/lifecycle/server_lifecycle.h"
 #include "shards/server/process/shutdown.h"
 #include "test/sim/harness/coro.h"
+#include "core/io/io_sim_internal.h"
+#include "test/sim/io/io_sim_server.h"
 
 #include <errno.h>
 #include <fcntl.h>
@@ -42,6 +43,8 @@ static struct {
     unsigned preempt_one_in, points_left; /* of the yield points */
     uint64_t ticks;
     bool is_stopped;
+    const struct io_ops *sim_ops; /* of io_sim.h */
+    struct io_ops loop_ops;       /* the same, but a poll sleeps */
 } scheduler;
 
 int64_t simulation_now_ns(void) {
@@ -234,7 +237,7 @@ void yield_spin(void) {
     thread_sleep_ns(SPIN_NS);
 }
 
-/* The thread sleeps in io_poll instead (system_calls.c). */
+/* The thread sleeps in loop_poll instead. */
 void yield_sleep(void) {
 }
 
@@ -253,6 +256,49 @@ uintptr_t yield_thread(void) {
 void yield_exit(void) {
     _exit(1);
 }
+
+/* ---- event loops ---- */
+
+static struct io **loop_find(const struct io *io) {
+    struct io **ios = simulation.current->machine->ios;
+    unsigned i = 0;
+    while (ios[i] != io)
+        must(++i < MACHINE_IOS_MAX);
+    return &ios[i];
+}
+
+static void loop_close(struct io *io) {
+    *loop_find(io) = NULL;
+    scheduler.sim_ops->close(io);
+}
+
+/* A poll of io_sim.h never sleeps, so the thread sleeps here. Queued sends leave before that. */
+static unsigned loop_poll(struct io *io, int64_t timeout_ns) {
+    bool *is_woken = &CONTAINER_OF(io, struct sim_io, base)->is_awake;
+    int64_t until_ns = timeout_ns < 0 ? MACHINE_NEVER : simulation_now_ns() + timeout_ns;
+    for (;;) {
+        simulation.current->io = io;
+        thread_wait(until_ns);
+        bool is_over = *is_woken || simulation_now_ns() >= until_ns;
+        unsigned events = scheduler.sim_ops->poll(io, 0);
+        *is_woken = false;
+        if (events != 0 || is_over)
+            return events;
+    }
+}
+
+static enum err loop_open(ATTR_UNUSED const struct io_options *options, struct io **io_out) {
+    must(io_open(&(struct io_options){.backend = io_sim_backend(simulation.sim)}, io_out) == ERR_OK);
+    struct io *io = *loop_find(NULL) = *io_out;
+    scheduler.sim_ops = io->ops;
+    scheduler.loop_ops = *io->ops;
+    scheduler.loop_ops.poll = loop_poll;
+    scheduler.loop_ops.close = loop_close;
+    io->ops = &scheduler.loop_ops;
+    return ERR_OK;
+}
+
+static const struct io_backend loop_backend = {loop_open};
 
 /* ---- processes ---- */
 
@@ -308,7 +354,8 @@ static void *process_main(void *ctx) {
         process_require((gossip = gossip_host_open(&config, &error)) != NULL, &error);
     struct server *server = server_new_empty(&config, name, why, sizeof why);
     must(server != NULL && logger_open(&server->logger, &config));
-    server_use_simulator(server, simulation.sim, machine->host);
+    io_sim_attach_server(server, simulation.sim, machine->host);
+    server->backend = &loop_backend;
     server->names = names;
     server->gossip = gossip;
     process_require(acl_update_load(server, &error), &error);
@@ -391,14 +438,8 @@ void machine_set_power(struct machine *machine, bool is_on) {
 /* ---- files ---- */
 
 static bool read_file(struct io_fs *fs, const char *path, struct buf *text) {
-    uint64_t bytes;
-    int fd;
-    if (io_fs_open(fs, path, O_RDONLY, 0, &fd) != ERR_OK)
-        return false;
-    must(io_fs_size(fs, fd, &bytes) == ERR_OK);
-    must(io_fs_read(fs, fd, buf_room(text, bytes + 1), bytes, 0, &text->len) == ERR_OK);
-    (void)io_fs_close(fs, fd);
-    return true;
+    (void)buf_room(text, 1); /* an empty file has an address too */
+    return io_fs_read_file(fs, path, text) == ERR_OK;
 }
 
 static enum err write_file(struct io_fs *fs, const char *path, struct bytes text) {

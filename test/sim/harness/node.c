@@ -12,7 +12,6 @@
 #include "core/config/sections/process.h"
 #include "core/config/sections/replication.h"
 #include "core/config/sections/security.h"
-#include "core/io/io_sim_internal.h"
 #include "shards/execute/acl/acl_enforce.h"
 #include "shards/frontend/clients/accept.h"
 #include "shards/frontend/clients/listeners.h"
@@ -31,6 +30,8 @@
 #include "shards/storage/recovery/recovery.h"
 #include "test/sim/harness/coro.h"
 #include "test/sim/harness/node_tier.h"
+#include "core/io/io_sim_internal.h"
+#include "test/sim/io/io_sim_server.h"
 
 #include <stdlib.h>
 #include <unistd.h>
@@ -71,6 +72,8 @@ static void node_task(void *ctx) {
         event_loop_run_once(shard, true);
         replication_load(shard);
     }
+    if (shard->tier != NULL)
+        node_tier_ignore_stalls(shard);
     server_end_shard(shard);
 }
 
@@ -148,11 +151,11 @@ bool node_open(struct node *node, struct io_sim *sim, struct sched *sched,
     *node = (struct node){
         .sim = sim, .sched = sched, .disk = options->disk, .has_tier = options->tier != NODE_TIER_NONE};
     node->port = options->is_other ? NODE_OTHER_PORT : options->is_replica ? NODE_REPLICA_PORT : NODE_PORT;
-    node_configure(&node->config, options);
     sched_use(sched);
+    node_configure(&node->config, options);
     node->server = server_new(&node->config, "sim", why, sizeof why);
     must(node->server != NULL);
-    server_use_simulator(node->server, sim, node->disk);
+    io_sim_attach_server(node->server, sim, node->disk);
     node->server->ticks_per_us = 1e9; /* real durations must not influence a run */
     node->server->logger.fd = getenv("SIM_LOG") ? STDERR_FILENO : -1;
     if (node->has_tier)

@@ -2,6 +2,7 @@
 #include "test/sim/harness/node_tier.h"
 
 #include "core/base/mem.h"
+#include "core/config/sections/basalt.h"
 #include "core/config/sections/flash.h"
 #include "core/config/sections/memory.h"
 #include "core/config/sections/replication.h"
@@ -96,4 +97,9 @@ void node_tier_report(const struct node *node, const char *end) {
     printf("tier: %s 1 spills %" PRIu64 " hits %" PRIu64 " reads %" PRIu64 " blocking_reads %" PRIu64
            " collections %" PRIu64 " read_errors %" PRIu64 " write_errors %" PRIu64 "\n",
            end, c.spills, c.hits, c.reads, c.blocking_reads, c.collections, c.read_errors, c.write_errors);
+}
+
+void node_tier_ignore_stalls(struct shard *shard) {
+    config_basalt_mut(shard->server->snapshot)->disk_stall_timeout = 0;
+    shard->tier->is_stalled = false;
 }

@@ -22,3 +22,7 @@ struct tier_status node_tier_status(const struct node *node);
 
 /* With SIM_COUNTERS in the environment, prints how a server with a tier has ended, and what its tier has done. */
 void node_tier_report(const struct node *node, const char *end);
+
+/* Makes a stopping shard wait for a stalled disk. It would otherwise leave its event loop open for the process's exit,
+ * and node_close could not free it. */
+void node_tier_ignore_stalls(struct shard *shard);

@@ -5,6 +5,7 @@
 #include "test/sim/harness/sched.h"
 
 #include "core/base/attr.h"
+#include "core/io/io_system.h"
 #include "shards/runtime/yield.h"
 #include "test/sim/harness/coro.h"
 
@@ -118,7 +119,24 @@ bool sched_step(struct sched *sched) {
     return true;
 }
 
-/* ---- hooks ---- */
+/* ---- io_system.h ---- */
+
+/* Servers reach their own disks through server->fs. */
+struct io_fs *io_system_fs(void) {
+    return io_sim_fs(sched_active->sim, 0);
+}
+
+int64_t io_clock_ns(clockid_t clock) {
+    return io_sim_clock_ns(sched_active->sim, clock);
+}
+
+/* Outside a task, a server is being set up, which takes no time. */
+void io_sleep_ns(int64_t ns) {
+    if (sched_running)
+        io_sim_advance(sched_active->sim, ns);
+}
+
+/* ---- yield.h ---- */
 
 void yield_point(void) {
     if (!sched_running)

@@ -1,4 +1,4 @@
-/* sched.h: a seeded scheduler that runs shard threads as coroutines. Implements the hooks of yield.h.
+/* sched.h: a seeded scheduler that runs shard threads as coroutines. Implements yield.h and io_system.h.
  *
  * At a yield point a task may be preempted briefly or stalled for many steps. The rates depend on the seed, because
  * different bugs need different rates. */

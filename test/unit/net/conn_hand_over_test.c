@@ -83,7 +83,7 @@ static void step(void) {
     } while (0)
 
 /* Connects a peer and has it send `input`. */
-static void begin(enum io_backend backend, const char *input) {
+static void begin(const struct io_backend *backend, const char *input) {
     w = (struct world){.host = {.on_prefetch = on_prefetch,
                                 .on_commands = on_commands,
                                 .on_gone = on_gone,
@@ -95,7 +95,9 @@ static void begin(enum io_backend backend, const char *input) {
                                 .query_max_bytes = 1 << 20}};
     link_init_head(&w.host.with_output);
     w.sim = backend == IO_SIM ? io_sim_new(&(struct io_sim_options){.seed = 1}) : NULL;
-    cr_assert_eq(io_open(&(struct io_options){.backend = backend, .sim = w.sim}, &w.host.io), ERR_OK);
+    cr_assert_eq(
+        io_open(&(struct io_options){.backend = w.sim ? io_sim_backend(w.sim) : backend}, &w.host.io),
+        ERR_OK);
     if (w.sim) {
         struct io_listener listener = {.on_accept = on_accept, .fd = io_sim_listen(w.sim, 7000)};
         cr_assert_eq(io_listener_start(w.host.io, &listener), ERR_OK);
@@ -124,7 +126,7 @@ static void end(void) {
         close(w.peer);
 }
 
-static const enum io_backend backends[] = {IO_URING, IO_EPOLL, IO_SIM};
+static const struct io_backend *const backends[] = {IO_URING, IO_EPOLL, IO_SIM};
 
 #define COMMAND(letter) "*1\r\n$1\r\n" #letter "\r\n"
 

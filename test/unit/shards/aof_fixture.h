@@ -4,7 +4,6 @@
 #include "core/base/mem.h"
 #include "core/config/sections/aof.h"
 #include "core/config/sections/basalt.h"
-#include "core/io/io_sim.h"
 #include "core/value/str.h"
 #include "shards/execute/txn/execute.h"
 #include "shards/runtime/server.h"
@@ -15,6 +14,7 @@
 #include "shards/storage/persistence/aof.h"
 #include "shards/storage/recovery/recovery.h"
 #include "shards/storage/recovery/recovery_internal.h"
+#include "test/sim/io/io_sim_server.h"
 
 #include <criterion/criterion.h>
 #include <stdio.h>
@@ -63,7 +63,7 @@ static inline bool fixture_start(struct aof_fixture *fixture, int shards) {
     cr_assert_lt(killed_count, COUNT_OF(killed_servers));
     killed_servers[killed_count].server = fixture->server;
     killed_servers[killed_count++].config = fixture->config;
-    server_use_simulator(fixture->server, fixture->sim, 0);
+    io_sim_attach_server(fixture->server, fixture->sim, 0);
     fixture->server->logger = (struct logger){.fd = -1};
     for (int i = 0; i < shards; i++) {
         server_set_up_shard(fixture->server->shards[i]);
@@ -88,6 +88,7 @@ static inline void fixture_iterate(struct aof_fixture *fixture) {
 
 /* Simulates a kill. Tables are freed, because leak detection cannot follow their tagged pointers. */
 static inline void fixture_kill(struct aof_fixture *fixture) {
+    io_sim_unlock_files(fixture->sim, 0);
     for (unsigned k = 0; k < fixture->server->shard_count; k++) {
         io_sim_kill(fixture->server->shards[k]->io, false);
         engine_deinit(&fixture->server->shards[k]->engine);

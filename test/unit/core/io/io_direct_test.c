@@ -40,7 +40,9 @@ static void end(void) {
 static bool begin(struct io_options options) {
     char real_path[] = "/var/tmp/basalt-direct-XXXXXX";
     unsigned alignment;
-    t.sim = options.sim = options.backend == IO_SIM ? io_sim_new(&(struct io_sim_options){.seed = 1}) : NULL;
+    t.sim = options.backend == IO_SIM ? io_sim_new(&(struct io_sim_options){.seed = 1}) : NULL;
+    if (t.sim)
+        options.backend = io_sim_backend(t.sim);
     t.fs = t.sim ? io_sim_fs(t.sim, 0) : io_fs_real();
     const char *path = t.sim ? "file" : real_path;
     if (!t.sim)

@@ -10,7 +10,7 @@
 #include <sys/resource.h>
 #include <unistd.h>
 
-static const enum io_backend backends[] = {IO_URING, IO_EPOLL};
+static const struct io_backend *const backends[] = {IO_URING, IO_EPOLL};
 
 struct file_op {
     struct io_file_op op;
@@ -26,7 +26,7 @@ static void on_done(struct io_file_op *op, enum err result, size_t written) {
     f->written = written;
 }
 
-static struct io *open_io(enum io_backend backend) {
+static struct io *open_io(const struct io_backend *backend) {
     struct io_options options = {.backend = backend};
     struct io *io;
     cr_assert_eq(io_open(&options, &io), ERR_OK);

@@ -218,13 +218,13 @@ static inline bool fixture_open(struct fixture *fixture, struct io_options optio
     if (options.backend == IO_SIM) {
         struct io_sim_options sim_options = {.seed = 1, .net_window_bytes = 256 << 10};
         fixture->sim = io_sim_new(&sim_options);
+        options.backend = io_sim_backend(fixture->sim);
     }
     char why[200];
-    options.sim = fixture->sim;
     options.why = why;
     options.why_size = sizeof why;
     enum err e = io_open(&options, &fixture->io);
-    cr_assert_eq(e, ERR_OK, "cannot open backend %d: %s", (int)options.backend, why);
+    cr_assert_eq(e, ERR_OK, "cannot open the backend: %s", why);
     cr_assert_str_empty(why);
     fixture->name = io_backend_name(fixture->io);
     fixture->listener =

@@ -17,7 +17,7 @@ static struct io_sim *new_sim(uint64_t seed) {
 }
 
 static struct io *open_io(struct io_sim *sim) {
-    struct io_options options = {.backend = IO_SIM, .sim = sim};
+    struct io_options options = {.backend = io_sim_backend(sim)};
     struct io *io;
     cr_assert_eq(io_open(&options, &io), ERR_OK);
     return io;

@@ -534,7 +534,7 @@ static void *wake_later(void *arg) {
     return NULL;
 }
 
-static const enum io_backend real_backends[] = {IO_URING, IO_EPOLL};
+static const struct io_backend *const real_backends[] = {IO_URING, IO_EPOLL};
 
 Test(io, a_wake_from_another_thread_ends_the_sleep) {
     for (unsigned i = 0; i < COUNT_OF(real_backends); i++) {
@@ -644,7 +644,7 @@ Test(io, a_failed_accept_is_reported_and_accepting_goes_on_later) {
     }
 }
 
-static void stop_listener_before_dispatch(enum io_backend backend) {
+static void stop_listener_before_dispatch(const struct io_backend *backend) {
     cr_assert(fixture_open(fixture, (struct io_options){.backend = backend}));
     struct peer p = peer_connect(fixture);
     while (io_poll(fixture->io, 2000000) == 0) {

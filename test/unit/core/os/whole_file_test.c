@@ -1,19 +1,17 @@
-/* whole_file_test.c: power cuts and a full disk while a file is overwritten in place. This program replaces
- * renameat, fsync and write. */
+/* whole_file_test.c: power cuts and a full disk while a file is overwritten in place. */
+#include "core/base/min_max.h"
+#include "core/io/io_fs_ops.h"
 #include "core/os/whole_file.h"
 
 #include <criterion/criterion.h>
-#include <errno.h>
 #include <fcntl.h>
 #include <stdio.h>
-#include <sys/syscall.h>
 #include <unistd.h>
 
 enum { SECTOR_BYTES = 512, IMAGES_MAX = 16 };
 
 static struct disk {
     char path[32], crashed_path[32];
-    bool is_on;
     size_t size_max;               /* a file cannot grow beyond this */
     struct buf images[IMAGES_MAX]; /* what was durable, in order */
     size_t image_count;
@@ -29,26 +27,21 @@ static void take_image(void) {
 }
 
 /* Fails, so that the file is overwritten in place. */
-int renameat(int from_dir, const char *from, int to_dir, const char *to) {
-    errno = disk.size_max == SIZE_MAX ? EACCES : ENOSPC;
-    return disk.is_on ? -1 : (int)syscall(SYS_renameat2, from_dir, from, to_dir, to, 0);
+static enum err refuse_rename(struct io_fs *fs, const char *from, const char *to) {
+    (void)fs, (void)from, (void)to;
+    return disk.size_max == SIZE_MAX ? ERR_ACCESS : ERR_NOSPACE;
 }
 
-int fsync(int fd) {
-    (void)fd;
-    if (disk.is_on)
+static enum err note_fsync(struct io_fs *fs, int fd) {
+    if (io_fs_check_name(fs, disk.path, fd) == ERR_OK)
         take_image();
-    return 0;
+    return ERR_OK;
 }
 
-ssize_t write(int fd, const void *data, size_t len) {
-    off_t at = disk.is_on ? lseek(fd, 0, SEEK_CUR) : -1;
-    if (at >= 0 && (size_t)at >= disk.size_max) {
-        errno = ENOSPC;
-        return -1;
-    }
-    return syscall(SYS_write, fd, data,
-                   at >= 0 && len > disk.size_max - (size_t)at ? disk.size_max - (size_t)at : len);
+static enum err write_what_fits(ATTR_UNUSED struct io_fs *fs, int fd, struct bytes data, uint64_t offset) {
+    size_t len = offset < disk.size_max ? MIN_OF(data.len, disk.size_max - offset) : 0;
+    cr_assert_eq(io_fs_write(io_fs_real(), fd, bytes_of(data.ptr, len), offset), ERR_OK);
+    return len < data.len ? ERR_NOSPACE : ERR_OK;
 }
 
 static void set_up(void) {
@@ -78,7 +71,7 @@ struct text {
 
 static bool has_text(const char *path, struct text text) {
     struct buf found = {0};
-    bool is_same = whole_file_read(path, &found) && found.len >= text.len;
+    bool is_same = whole_file_read(io_fs_real(), path, &found) && found.len >= text.len;
     for (size_t i = 0; is_same && i < found.len; i++)
         is_same = found.ptr[i] == (i < text.len ? text.letter : '\n');
     buf_deinit(&found);
@@ -90,9 +83,12 @@ static bool save(struct text text) {
     memset(letters, text.letter, text.len);
     disk.image_count = 0;
     take_image();
-    disk.is_on = true;
-    bool is_saved = whole_file_save_state(disk.path, bytes_of(letters, text.len));
-    disk.is_on = false;
+    struct io_fs_ops ops = *io_fs_real()->ops;
+    struct io_fs fs = {&ops, AT_FDCWD, &fs};
+    ops.rename = refuse_rename;
+    ops.fsync = note_fsync;
+    ops.write = write_what_fits;
+    bool is_saved = whole_file_save_state(&fs, disk.path, bytes_of(letters, text.len));
     return is_saved;
 }
 
@@ -153,6 +149,6 @@ Test(whole_file, a_full_disk_leaves_the_old_text_unless_the_new_one_fits) {
 Test(whole_file, zeros_are_not_taken_for_a_record) {
     struct buf found = {0};
     put_file(disk.path, BYTES_LIT("text\n\0\0\0"));
-    cr_expect(whole_file_read(disk.path, &found) && found.len == 8);
+    cr_expect(whole_file_read(io_fs_real(), disk.path, &found) && found.len == 8);
     buf_deinit(&found);
 }

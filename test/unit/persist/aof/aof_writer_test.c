@@ -63,7 +63,7 @@ static struct writer_fixture *fixture_new_sim(uint64_t seed) {
     fixture = (struct writer_fixture){.sim = io_sim_new(&(struct io_sim_options){.seed = seed}),
                                       .step_ns = 5000000};
     fixture.fs = io_sim_fs(fixture.sim, 0);
-    cr_assert_eq(io_open(&(struct io_options){.backend = IO_SIM, .sim = fixture.sim}, &fixture.io), ERR_OK);
+    cr_assert_eq(io_open(&(struct io_options){.backend = io_sim_backend(fixture.sim)}, &fixture.io), ERR_OK);
     fixture_init(&fixture, "s");
     cr_assert_eq(io_fs_sync_dir(fixture.fs, "."), ERR_OK);
     return &fixture;
@@ -96,7 +96,7 @@ static uint64_t fixture_last_seq(struct writer_fixture *fixture, const char *pat
 }
 
 Test(aof_writer, on_real_files_every_frame_becomes_durable) {
-    static const enum io_backend backends[] = {IO_URING, IO_EPOLL};
+    static const struct io_backend *const backends[] = {IO_URING, IO_EPOLL};
     static const enum aof_sync syncs[] = {AOF_SYNC_ALWAYS, AOF_SYNC_EVERYSEC};
     for (size_t b = 0; b < COUNT_OF(backends) * COUNT_OF(syncs); b++) {
         static struct writer_fixture fixture;

@@ -1,8 +1,8 @@
 /* segment_fixture.h: segment files on a simulated disk. */
 #pragma once
 
-#include "core/io/io_sim.h"
 #include "persist/aof/segment_reader.h"
+#include "core/io/io_sim.h"
 
 #include <criterion/criterion.h>
 #include <fcntl.h>

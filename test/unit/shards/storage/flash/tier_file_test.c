@@ -1,8 +1,8 @@
 /* tier_file_test.c: geometry, the life of a region, and swapped databases. test/stress has a test with threads. */
 #include "core/base/rng.h"
 #include "core/io/io_fs_ops.h"
-#include "core/io/io_sim.h"
 #include "shards/storage/flash/tier_file.h"
+#include "core/io/io_sim.h"
 
 #include <criterion/criterion.h>
 

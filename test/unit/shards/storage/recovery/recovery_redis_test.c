@@ -108,8 +108,8 @@ static enum err crashing_fs_unlink(struct io_fs *fs, const char *path) {
     return has_crashed() ? ERR_IO : crashing_fs.real->unlink(fs, path);
 }
 
-static enum err crashing_fs_mkdir(struct io_fs *fs, const char *path) {
-    return has_crashed() ? ERR_IO : crashing_fs.real->mkdir(fs, path);
+static enum err crashing_fs_mkdir(struct io_fs *fs, const char *path, mode_t mode) {
+    return has_crashed() ? ERR_IO : crashing_fs.real->mkdir(fs, path, mode);
 }
 
 static enum err crashing_fs_sync_dir(struct io_fs *fs, const char *path) {
