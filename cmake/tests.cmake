@@ -42,6 +42,7 @@ endif()
 
 file(GLOB support CONFIGURE_DEPENDS ${CMAKE_SOURCE_DIR}/test/support/*.c)
 add_library(test_support INTERFACE)
+target_link_libraries(test_support INTERFACE sim_io)
 if(support)
     add_library(test_support_objects STATIC ${support})
     target_include_directories(test_support_objects PRIVATE ${CMAKE_SOURCE_DIR})

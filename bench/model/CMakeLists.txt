@@ -29,6 +29,6 @@ target_compile_options(shards_runtime PRIVATE "SHELL:-include ${CMAKE_CURRENT_SO
 add_executable(basalt-model ../load/keys.c ../load/reply.c ../load/template.c)
 set_target_properties(basalt-model PROPERTIES RUNTIME_OUTPUT_DIRECTORY ${CMAKE_BINARY_DIR})
 target_include_directories(basalt-model PRIVATE ${CMAKE_SOURCE_DIR})
-target_link_libraries(basalt-model PRIVATE bench_model shards_server_lifecycle basalt_flags m)
+target_link_libraries(basalt-model PRIVATE bench_model sim_io shards_server_lifecycle basalt_flags m)
 target_link_options(basalt-model PRIVATE -no-pie -Wl,--wrap=listener_open_tcp
                     -Wl,--wrap=io_stream_send_now,--wrap=io_stream_sendv_now)

@@ -10,7 +10,7 @@
 #include "core/io/io_fs_ops.h"
 #include "core/io/io_reaped.h"
 #include "net/listener.h"
-#include "core/io/io_sim.h"
+#include "test/sim/io/io_sim.h"
 
 #include <stdio.h>
 #include <stdlib.h>

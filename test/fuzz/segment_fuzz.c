@@ -9,7 +9,7 @@
 #include "persist/aof/manifest.h"
 #include "persist/aof/redis_files.h"
 #include "shards/server/lifecycle/dispatch.h"
-#include "core/io/io_sim.h"
+#include "test/sim/io/io_sim.h"
 
 #include <fcntl.h>
 

@@ -12,7 +12,7 @@
 #include "shards/storage/recovery/loading.h"
 #include "test/sim/harness/seeds.h"
 #include "test/sim/harness/workload_ledger.h"
-#include "core/io/io_sim_internal.h"
+#include "test/sim/io/io_sim_internal.h"
 
 enum { AOF_ONE_IN = 4, RUN_STEPS_MAX = 12000, STALL_STEPS = 1500, WAIT_STEPS_MAX = 1000000 };
 

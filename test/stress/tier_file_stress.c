@@ -4,7 +4,7 @@
  * handed out while it is in use. */
 #include "core/base/rng.h"
 #include "shards/storage/flash/tier_file.h"
-#include "core/io/io_sim.h"
+#include "test/sim/io/io_sim.h"
 #include "test/stress/stress.h"
 
 enum { THREADS = 4, ROUNDS = STRESS_IS_TSAN ? 10000 : 100000, HELD = 5, REGIONS_MAX = 16, RECORD_BYTES = 64 };

@@ -17,7 +17,7 @@
 #include "shards/server/lifecycle/server_lifecycle.h"
 #include "shards/server/process/shutdown.h"
 #include "test/sim/harness/coro.h"
-#include "core/io/io_sim_internal.h"
+#include "test/sim/io/io_sim_internal.h"
 #include "test/sim/io/io_sim_server.h"
 
 #include <errno.h>

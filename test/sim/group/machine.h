@@ -10,7 +10,7 @@
 #include "core/base/buf.h"
 #include "core/base/dynarray.h"
 #include "core/base/rng.h"
-#include "core/io/io_sim.h"
+#include "test/sim/io/io_sim.h"
 
 enum { MACHINES_MAX = 16, MACHINE_IOS_MAX = 8, MACHINE_FIRST_PORT = 7000 };
 

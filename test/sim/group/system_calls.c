@@ -7,7 +7,7 @@
 #include "shards/storage/recovery/loading.h"
 #include "shards/storage/recovery/recovery.h"
 #include "test/sim/group/wrap.h"
-#include "core/io/io_sim.h"
+#include "test/sim/io/io_sim.h"
 
 #include <arpa/inet.h>
 #include <errno.h>

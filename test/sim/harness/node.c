@@ -30,7 +30,7 @@
 #include "shards/storage/recovery/recovery.h"
 #include "test/sim/harness/coro.h"
 #include "test/sim/harness/node_tier.h"
-#include "core/io/io_sim_internal.h"
+#include "test/sim/io/io_sim_internal.h"
 #include "test/sim/io/io_sim_server.h"
 
 #include <stdlib.h>

@@ -5,7 +5,7 @@
 #pragma once
 
 #include "core/base/rng.h"
-#include "core/io/io_sim.h"
+#include "test/sim/io/io_sim.h"
 
 #include <pthread.h>
 #include <stdbool.h>

@@ -5,7 +5,7 @@
 #include "shards/storage/persistence/aof_state.h"
 #include "shards/storage/persistence/snapshot_budget.h"
 #include "shards/storage/persistence/snapshot_path.h"
-#include "core/io/io_sim.h"
+#include "test/sim/io/io_sim.h"
 
 /* Makes a new server use the network, the clock and one disk of `sim`, which it borrows. Call it before any shard is
  * set up. */

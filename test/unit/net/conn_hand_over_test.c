@@ -2,7 +2,7 @@
 #include "net/conn.h"
 
 #include "core/io/io_sender.h"
-#include "core/io/io_sim.h"
+#include "test/sim/io/io_sim.h"
 
 #include <criterion/criterion.h>
 #include <sys/socket.h>

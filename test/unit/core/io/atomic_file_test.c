@@ -2,7 +2,7 @@
 #include "core/io/atomic_file.h"
 
 #include "core/io/io_fs_ops.h"
-#include "core/io/io_sim.h"
+#include "test/sim/io/io_sim.h"
 
 #include <criterion/criterion.h>
 #include <fcntl.h>

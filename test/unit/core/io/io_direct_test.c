@@ -1,7 +1,7 @@
 /* io_direct_test.c: direct I/O on every backend, its failpoints and the simulator's faults. */
 #include "core/base/time_units.h"
 #include "core/io/failpoint.h"
-#include "core/io/io_sim.h"
+#include "test/sim/io/io_sim.h"
 
 #include <criterion/criterion.h>
 #include <fcntl.h>

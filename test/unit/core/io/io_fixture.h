@@ -7,7 +7,7 @@
 #include "core/base/buf.h"
 #include "core/base/mem.h"
 #include "core/io/io.h"
-#include "core/io/io_sim.h"
+#include "test/sim/io/io_sim.h"
 
 #include <arpa/inet.h>
 #include <criterion/criterion.h>

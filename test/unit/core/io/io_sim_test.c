@@ -1,5 +1,5 @@
 /* io_sim_test.c: the simulator's scheduler, determinism, disk and power loss. */
-#include "core/io/io_sim.h"
+#include "test/sim/io/io_sim.h"
 
 #include "core/base/buf.h"
 #include "core/base/mem.h"

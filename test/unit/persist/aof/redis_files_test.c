@@ -1,7 +1,7 @@
 /* redis_files_test.c: parsing and detection of Redis manifests. */
 #include "persist/aof/redis_files.h"
 
-#include "core/io/io_sim.h"
+#include "test/sim/io/io_sim.h"
 
 #include <criterion/criterion.h>
 

@@ -2,7 +2,7 @@
 #pragma once
 
 #include "persist/aof/segment_reader.h"
-#include "core/io/io_sim.h"
+#include "test/sim/io/io_sim.h"
 
 #include <criterion/criterion.h>
 #include <fcntl.h>

@@ -2,7 +2,7 @@
 #include "core/base/rng.h"
 #include "core/io/io_fs_ops.h"
 #include "shards/storage/flash/tier_file.h"
-#include "core/io/io_sim.h"
+#include "test/sim/io/io_sim.h"
 
 #include <criterion/criterion.h>
 

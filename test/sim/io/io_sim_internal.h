@@ -5,7 +5,7 @@
 #include "core/base/dynarray.h"
 #include "core/io/io_fs_ops.h"
 #include "core/io/io_reaped.h"
-#include "core/io/io_sim.h"
+#include "test/sim/io/io_sim.h"
 
 #include "core/base/rng.h"
 

@@ -7,7 +7,7 @@
  *       file operation.
  *
  * This scheduler interleaves whole event loop iterations. test/sim and test/model cover finer interleavings. */
-#include "core/io/io_sim_internal.h"
+#include "test/sim/io/io_sim_internal.h"
 
 #include "core/base/mem.h"
 #include "core/base/min_max.h"

@@ -1,5 +1,5 @@
 /* io_sim_names.c: an unsorted array; a simulated disk has only a few dozen paths. */
-#include "core/io/io_sim_names.h"
+#include "test/sim/io/io_sim_names.h"
 
 #include "core/base/mem.h"
 

@@ -12,8 +12,8 @@
  *   I1  Unless an fsync failed, data and stable agree on every clean page.
  *   I2  A file lives while a map, a change or a descriptor refers to it (refs).
  *   I3  Applying all changes in order to the stable map yields the current map. */
-#include "core/io/io_sim_internal.h"
-#include "core/io/io_sim_names.h"
+#include "test/sim/io/io_sim_internal.h"
+#include "test/sim/io/io_sim_names.h"
 
 #include "core/base/buf.h"
 #include "core/base/mem.h"

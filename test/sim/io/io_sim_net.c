@@ -6,7 +6,7 @@
  *   I1  sim_pipe.bytes is the total of its unread bytes and at most the window.
  *   I2  The arrival times of the chunks and the final EOF do not decrease.
  *   I3  A connection is freed when both endpoints are closed. */
-#include "core/io/io_sim_internal.h"
+#include "test/sim/io/io_sim_internal.h"
 
 #include "core/base/mem.h"
 #include "core/base/min_max.h"
