@@ -247,9 +247,10 @@ endfunction()
 # A simulator must find each bug of shards/runtime/injected_bugs.h. These may corrupt memory, so not under sanitizers.
 if(BASALT_YIELD AND NOT BASALT_SANITIZE)
     set(rare_bugs 8 9 12 15 16 17 18 35 49 51 55 60 61 64) # these take seconds to find
-    foreach(bug RANGE 1 71)
+    foreach(bug RANGE 1 76)
         set(program shards_sim)
-        if((bug GREATER 5 AND bug LESS 10) OR bug EQUAL 52 OR bug EQUAL 65 OR bug EQUAL 66 OR bug EQUAL 71)
+        if((bug GREATER 5 AND bug LESS 10) OR bug EQUAL 52 OR bug EQUAL 65 OR bug EQUAL 66 OR bug EQUAL 71 OR bug EQUAL 72
+           OR bug GREATER 74)
             set(program crash_sim)
         elseif(bug GREATER 40 AND bug LESS 51)
             set(program replica_sim)
@@ -273,6 +274,8 @@ if(BASALT_YIELD AND NOT BASALT_SANITIZE)
                          "SIM_LAYOUTS=cluster;SIM_STEPS=import-slot;SIM_FAULTS=hung-disk,failover;SIM_PERSISTENCE=none")
     set_tests_properties(sim/injected_67 PROPERTIES ENVIRONMENT "SIM_LAYOUTS=sentinel;SIM_STEPS=nothing;SIM_FAULTS=power-cut-of-all;SIM_PERSISTENCE=always")
     set_tests_properties(sim/injected_68 sim/injected_69 sim/injected_70 sim/injected_71 PROPERTIES ENVIRONMENT "SIM_TIER=flash")
+    set_tests_properties(sim/injected_72 sim/injected_73 sim/injected_74 PROPERTIES ENVIRONMENT "SIM_FAULT=busy")
+    set_tests_properties(sim/injected_75 sim/injected_76 PROPERTIES ENVIRONMENT "SIM_FAULT=replaced-dir")
     set_tests_properties(sim/injected_62 PROPERTIES ENVIRONMENT "SIM_LAYOUTS=cluster;SIM_STEPS=move-slot-key-by-key;SIM_FAULTS=failover")
 endif()
 

@@ -78,6 +78,11 @@ enum injected {
     INJECTED_UNDO_STUB_UNPINNED,   /* 69: a stub in an undo log does not pin its record */
     INJECTED_COLLECTION_KEEPS_PIN, /* 70: a collection does not unpin its region */
     INJECTED_STUB_NOT_KEPT,        /* 71: a snapshot omits a cold value that changes before it is saved */
+    INJECTED_BUSY_EFFECTS_WRITTEN, /* 72: the AOF gets the effects of a busy script before it ends */
+    INJECTED_KILL_AFTER_WRITE,     /* 73: a busy script can still be killed after its first write */
+    INJECTED_NO_HANDOFF,        /* 74: a shard serves no clients while a visitor runs a busy script on it */
+    INJECTED_ORPHANED_AOF_KEPT, /* 75: an AOF whose directory was replaced is not written again */
+    INJECTED_FOREIGN_SNAPSHOT_LOST, /* 76: a save overwrites the snapshot that came with a new directory */
 };
 
 /* Defined only by the simulators, the server of the preset `injected`, and the benchmark that models many cores. */

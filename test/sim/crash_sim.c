@@ -1,8 +1,8 @@
 /* crash_sim.c: runs the workloads across process crashes and power losses, with the AOF enabled.
  *
  * A crash can occur at any yield point, and the restart may change the shard count. After each recovery,
- * each workload compares the data with the replies that clients received. Some runs inject disk faults, or
- * crash again immediately to check that recovery is idempotent.
+ * each workload compares the data with the replies that clients received. Some runs have disk faults, busy scripts
+ * or a replaced directory, or crash again immediately to check that recovery is idempotent.
  *
  * See seeds.h for usage. SIM_WORKLOAD=name runs a single workload. */
 #include "test/sim/harness/harness.h"
@@ -21,6 +21,10 @@ enum {
 };
 
 static void add_workloads(struct harness *h) {
+    if (h->options.has_slow_scripts) {
+        harness_add_workload(h, &workload_busy, 500);
+        return;
+    }
     if (seeds_tier_of(h->seed) == SEEDS_TIER_FLASH) {
         if (workload_flash_add(h, 500) && h->options.tier == NODE_TIER_SPILL_ALL)
             harness_add_workload(h, &workload_walks, 500);
@@ -139,6 +143,8 @@ static bool run_seed(uint64_t seed) {
     struct node_options options = {
         .shards = 1 + (unsigned)rng_below(&rng, 5),
         .is_visiting_on = rng_below(&rng, 4) != 0,
+        .dir = seeds_fault_of(seed) == SEEDS_FAULT_REPLACED_DIR ? REPLACED_DIR : NULL,
+        .has_slow_scripts = seeds_fault_of(seed) == SEEDS_FAULT_BUSY,
         .has_aof = true,
         .appendfsync = rng_below(&rng, 2) ? APPENDFSYNC_ALWAYS : APPENDFSYNC_EVERYSEC,
         .is_ticking_fast = rng_below(&rng, 3) == 0,
@@ -147,6 +153,8 @@ static bool run_seed(uint64_t seed) {
     must(harness_open(&h, seed, &options));
     h.step_ns_max = step_ns[rng_below(&rng, COUNT_OF(step_ns))];
     add_workloads(&h);
+    if (options.dir != NULL)
+        replaced_dir_run(&h);
     if (seed % FAILED_FSYNC_EVERY == 0)
         run_failed_fsync(&h);
     unsigned cycles = 2 + (unsigned)rng_below(&rng, CYCLES_MAX - 1);

@@ -254,16 +254,20 @@ static bool shards_one(uint64_t seed) {
     struct harness h;
     rng_init(&rng, seed ^ 0x09710115);
     bool is_flash = seeds_tier_of(seed) == SEEDS_TIER_FLASH;
+    bool is_busy = seeds_fault_of(seed) == SEEDS_FAULT_BUSY;
     struct node_options options = {
         .shards = (is_walking(seed) && !is_flash ? 4 : 1) + (unsigned)rng_below(&rng, is_flash ? 3 : 5),
         .is_visiting_on = rng_below(&rng, 4) != 0,
         .is_ticking_fast = seed % SHARDS_MOVES_ONE_IN == 3,
-        .is_cluster = seed % SHARDS_CLUSTER_ONE_IN == 1 && !is_flash,
+        .is_cluster = seed % SHARDS_CLUSTER_ONE_IN == 1 && !is_flash && !is_busy,
+        .has_slow_scripts = is_busy,
     };
     options.tier = harness_choose_tier(seed, &rng);
     must(harness_open(&h, seed, &options));
     if (is_flash)
         begin_flash_run(&h);
+    else if (is_busy)
+        harness_add_workload(&h, &workload_busy, 30);
     else
         begin_usual_run(&h, &rng);
     h.disconnect_one_in = rng_below(&rng, 3) == 0 ? 3 + (unsigned)rng_below(&rng, 30) : 0;

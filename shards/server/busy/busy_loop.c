@@ -26,6 +26,7 @@
 #include "shards/request/waiting/busy.h"
 #include "shards/request/waiting/conn_suspend.h"
 #include "shards/runtime/delivery.h"
+#include "shards/runtime/injected_bugs.h"
 #include "shards/runtime/server.h"
 #include "shards/runtime/yield.h"
 #include "shards/server/busy/busy_commands.h"
@@ -291,7 +292,7 @@ struct shard *busy_loop_begin(struct shard *actor) {
     for (unsigned i = 0; i < server->shard_count; i++)
         if (pthread_equal(server->shards[i]->thread, pthread_self()))
             host = server->shards[i];
-    if (host && host != actor)
+    if (host && host != actor && !INJECTED(NO_HANDOFF))
         atomic_store_explicit(&actor->busy_loop->handoff, HANDOFF_OPEN, memory_order_release);
     return host;
 }

@@ -111,6 +111,16 @@ extern const struct workload workload_registers, workload_causal, workload_repli
  * seed has chosen heavy faults or an eviction policy. */
 bool workload_flash_add(struct harness *harness, unsigned pipelines);
 
+/* Needs node_options.has_slow_scripts. It must run alone, because the other workloads do not expect -BUSY. */
+extern const struct workload workload_busy;
+
+/* The node_options.dir that replaced_dir_run needs. */
+#define REPLACED_DIR "/data"
+
+/* Replaces the directory of a server with an AOF, or only that of the AOF, while the clients go on. Returns once the
+ * server has a new AOF and has saved a snapshot. From then on, a crash may lose no more than usual. */
+void replaced_dir_run(struct harness *harness);
+
 /* ---- running (harness.c) ---- */
 
 /* Fails the run; prints the seed and message of the first failure. */

@@ -11,7 +11,9 @@
 #include "core/config/sections/network.h"
 #include "core/config/sections/process.h"
 #include "core/config/sections/replication.h"
+#include "core/config/sections/scripts.h"
 #include "core/config/sections/security.h"
+#include "core/io/io_system.h"
 #include "shards/execute/acl/acl_enforce.h"
 #include "shards/frontend/clients/accept.h"
 #include "shards/frontend/clients/listeners.h"
@@ -77,6 +79,14 @@ static void node_task(void *ctx) {
     server_end_shard(shard);
 }
 
+static void node_enter_dir(struct config *config, const char *dir) {
+    struct io_fs *fs = io_system_fs();
+    if (io_fs_mkdir(fs, dir) == ERR_OK)
+        must(io_fs_sync_dir(fs, "/") == ERR_OK);
+    must(io_fs_chdir(fs, dir) == ERR_OK);
+    must(config_put(config, config_id_of("dir"), bytes_cstr(dir), &(struct buf){0}));
+}
+
 static void node_configure(struct config *config, const struct node_options *options) {
     config_init_defaults(config);
     config_network_mut(config)->protected_mode = false; /* simulated clients have no address */
@@ -97,6 +107,10 @@ static void node_configure(struct config *config, const struct node_options *opt
         must(config_put(config, config_id_of("replicaof"), buf_bytes(&address), &error));
         buf_deinit(&address);
     }
+    if (options->dir != NULL)
+        node_enter_dir(config, options->dir);
+    if (options->has_slow_scripts)
+        config_scripts_mut(config)->busy_reply_threshold = 10;
     if (options->tier != NODE_TIER_NONE)
         node_tier_configure(config, options);
     if (!options->is_ticking_fast)
@@ -156,7 +170,8 @@ bool node_open(struct node *node, struct io_sim *sim, struct sched *sched,
     node->server = server_new(&node->config, "sim", why, sizeof why);
     must(node->server != NULL);
     io_sim_attach_server(node->server, sim, node->disk);
-    node->server->ticks_per_us = 1e9; /* real durations must not influence a run */
+    /* Each command is one tick, which counts as a millisecond or as no time. */
+    node->server->ticks_per_us = options->has_slow_scripts ? 1e-3 : 1e9;
     node->server->logger.fd = getenv("SIM_LOG") ? STDERR_FILENO : -1;
     if (node->has_tier)
         node_tier_open(node);

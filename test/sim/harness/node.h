@@ -16,12 +16,14 @@ enum node_tier {
 struct node_options {
     unsigned shards;
     bool is_visiting_on;
-    bool is_replica;     /* of the server on NODE_PORT */
-    bool is_other;       /* a second replica, on NODE_OTHER_PORT */
-    bool is_chained;     /* it replicates the first replica instead */
-    bool is_cluster;     /* cluster-enabled, without a bus: the workload installs the views */
-    unsigned disk;       /* of io_sim_fs */
-    enum node_tier tier; /* a server with a tier needs a disk of its own */
+    bool is_replica;       /* of the server on NODE_PORT */
+    bool is_other;         /* a second replica, on NODE_OTHER_PORT */
+    bool is_chained;       /* it replicates the first replica instead */
+    bool is_cluster;       /* cluster-enabled, without a bus: the workload installs the views */
+    unsigned disk;         /* of io_sim_fs */
+    enum node_tier tier;   /* a server with a tier needs a disk of its own */
+    const char *dir;       /* the directive, on disk 0; it is created. NULL: the root */
+    bool has_slow_scripts; /* a few dozen calls make a script busy */
     bool has_aof;
     enum appendfsync appendfsync;
     bool is_ticking_fast;     /* hz 500 and continuous AOF rewrites */

@@ -44,6 +44,24 @@ bool seeds_has_members(uint64_t seed) {
     return seed % PERIOD == 4 && seeds_injected == INJECTED_NOTHING;
 }
 
+enum seeds_fault seeds_fault_of(uint64_t seed) {
+    enum { PERIOD = 29 }; /* the simulators choose nothing else by this modulus */
+    static const enum seeds_fault shares[PERIOD] = {[7] = SEEDS_FAULT_BUSY,
+                                                    [9] = SEEDS_FAULT_REPLACED_DIR,
+                                                    [18] = SEEDS_FAULT_BUSY,
+                                                    [25] = SEEDS_FAULT_REPLACED_DIR};
+    static const char *const names[] = {"none", "busy", "replaced-dir"};
+    const char *name = getenv("SIM_FAULT");
+    if (seeds_tier_of(seed) == SEEDS_TIER_FLASH)
+        return SEEDS_FAULT_NONE;
+    if (name == NULL)
+        return seeds_injected == INJECTED_NOTHING ? shares[seed % PERIOD] : SEEDS_FAULT_NONE;
+    unsigned fault = 0;
+    while (strcmp(name, names[fault]) != 0)
+        must(++fault < COUNT_OF(names));
+    return (enum seeds_fault)fault;
+}
+
 static void seeds_child(struct seeds_progress *progress, uint64_t end, const struct seeds_options *options) {
     while (progress->seed < end) {
         alarm(SEEDS_ALARM_S);

@@ -30,3 +30,9 @@ enum seeds_tier seeds_tier_of(uint64_t seed);
 /* Whether a seed runs the workload `members`. None does while a bug is injected, so that the seeds in
  * cmake/tests.cmake keep their runs. */
 bool seeds_has_members(uint64_t seed);
+
+enum seeds_fault { SEEDS_FAULT_NONE, SEEDS_FAULT_BUSY, SEEDS_FAULT_REPLACED_DIR };
+
+/* Whether a seed has busy scripts or a replaced directory. SIM_FAULT=none, busy or replaced-dir decides that for all
+ * seeds. Without it, no seed has either while a bug is injected. Seeds of SEEDS_TIER_FLASH never do. */
+enum seeds_fault seeds_fault_of(uint64_t seed);
