@@ -151,6 +151,8 @@ static void *churn(void *ctx) {
         "PUBSUB CHANNELS\r\nPUBSUB NUMSUB a b c\r\nPUBSUB NUMPAT\r\n",
         "CONFIG SET notify-keyspace-events KEA\r\n",
         "CONFIG SET notify-keyspace-events \"\"\r\n",
+        "CONFIG SET tracking-table-max-keys 3\r\n",
+        "CONFIG SET tracking-table-max-keys 1000000\r\n",
         "BLPOP q1 q2 0.001\r\n",
         "CLIENT LIST\r\nINFO\r\n",
         "RESET\r\nHELLO 3\r\n",

@@ -26,6 +26,9 @@ static struct tier_region *fill(struct tier_run *run, bool may_use_reserve) {
     if (region == NULL)
         return NULL;
     run->contents[region - run->file->regions] = atomic_load(&region->generation);
+    if (tier_file_put_spare(run->file, region) && (region = tier_file_take_spare(run->file)) == NULL)
+        return NULL; /* another thread continues in it */
+    verify(run, region);
     tier_file_retain(region, RECORD_BYTES);
     atomic_store(&region->workers, 0);
     tier_file_release(run->file, region, TIER_PIN);

@@ -54,7 +54,7 @@ struct scatter_gather {
 };
 
 /* server->gather_gate counts scatter-gathers in its low half and exclusions in its high half. Both sides add first and
- * look afterwards, so at least one sees the other. */
+ * look afterwards, so at least one sees the other. Invariant: no scatter-gather runs during an exclusion. */
 #define GATE_EXCLUSION (UINT64_C(1) << 32)
 
 bool scatter_gather_try_exclude(struct server *server) {

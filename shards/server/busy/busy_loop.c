@@ -3,7 +3,9 @@
  *   I1  Only PING and CMD_ALLOW_BUSY handlers run, and they access no keys.
  *   I2  The state that the outer command uses (struct saved_state) is restored before returning to it.
  *   I3  Earlier output of the connection being read is not sent: the outer command may be writing to it.
- *   I4  Postponed messages keep their order. Only a message that its run_while_busy takes overtakes them. */
+ *   I4  Postponed messages keep their order. Only a message that its run_while_busy takes overtakes them.
+ *   I5  During a visit, the shard's own thread uses the shard only while the handoff is granted, and the visitor only
+ *       while it is not. */
 #include "shards/server/busy/busy_loop.h"
 
 #include "core/base/time_units.h"

@@ -180,6 +180,7 @@ struct tier_region *tier_file_take(struct tier_file *file, bool may_use_reserve)
     }
 }
 
+/* Invariant: a spare is in one slot of `spares`, and only the thread that empties that slot gets it. */
 bool tier_file_put_spare(struct tier_file *file, struct tier_region *region) {
     for (unsigned i = 0; i < file->shard_count; i++) {
         struct tier_region *none = NULL;
