@@ -11,7 +11,6 @@ function(pkg_lib name module)
 endfunction()
 
 pkg_lib(uring liburing>=2.3)
-pkg_lib(ck ck)
 pkg_lib(lzf liblzf)
 pkg_lib(lz4 liblz4)
 pkg_lib(zstd libzstd)
@@ -47,6 +46,13 @@ target_link_libraries(lib_stemmer INTERFACE ${STEMMER_LIBRARY})
 
 # xxhash is used header-only (XXH_INLINE_ALL): the header must be there, nothing is linked.
 find_path(XXHASH_INCLUDE xxhash.h REQUIRED)
+
+# Only libck's inline functions are used, through core/base/sync.h, which any layer may include.
+pkg_check_modules(ck REQUIRED ck)
+target_include_directories(basalt_flags SYSTEM INTERFACE ${ck_INCLUDE_DIRS})
+if(BASALT_SANITIZE MATCHES thread)
+    target_compile_definitions(basalt_flags INTERFACE CK_USE_CC_BUILTINS=1)
+endif()
 
 # mimalloc's shared library replaces malloc in the whole process, which blinds ASan and TSan: they run without it, and
 # BASALT_LIBC_MALLOC tells core/base/mem.c so.

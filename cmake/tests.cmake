@@ -18,7 +18,7 @@ set(asan_traps handle_sigill=1:handle_sigtrap=1) # in CI, a failed check of UBSa
 set(sanitizer_env
     "ASAN_OPTIONS=log_path=${sanitizer_logs}/asan:detect_stack_use_after_return=1:${asan_traps}:${asan_savings}"
     "UBSAN_OPTIONS=log_path=${sanitizer_logs}/ubsan:print_stacktrace=1"
-    "TSAN_OPTIONS=log_path=${sanitizer_logs}/tsan:suppressions=${CMAKE_SOURCE_DIR}/test/ci/sanitizers/tsan.supp")
+    "TSAN_OPTIONS=log_path=${sanitizer_logs}/tsan")
 # This check takes a third of the unit tests' time. The simulators and servers, which pass data between stacks, always have it.
 option(BASALT_UNIT_USE_AFTER_RETURN "ASan looks for uses of a stack frame after its return in unit tests too" ON)
 if(BASALT_SANITIZE)

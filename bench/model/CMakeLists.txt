@@ -24,7 +24,6 @@ foreach(layer ${instrumented})
                            --param=tsan-instrument-func-entry-exit=0 --param=tsan-distinguish-volatile=1
                            "SHELL:-include ${CMAKE_CURRENT_SOURCE_DIR}/instrument.h")
 endforeach()
-target_compile_options(shards_runtime PRIVATE "SHELL:-include ${CMAKE_CURRENT_SOURCE_DIR}/instrument_ck.h")
 
 add_executable(basalt-model ../load/keys.c ../load/reply.c ../load/template.c)
 set_target_properties(basalt-model PROPERTIES RUNTIME_OUTPUT_DIRECTORY ${CMAKE_BINARY_DIR})

@@ -24,7 +24,7 @@ static inline void charge_atomic(enum cache_access access, const volatile void *
         cache_atomic(machine.running, access, address, site);
 }
 
-/* libck's loads and stores are volatile accesses. */
+/* A volatile access counts as atomic, as libck intends for its loads and stores of integers. */
 #define ACCESS_HOOKS(bytes)                                                                                  \
     void __tsan_read##bytes(void *address) {                                                                 \
         if (machine.traced)                                                                                  \

@@ -21,7 +21,7 @@
  *   I1  A class lists exactly its slabs that are not full, and free_blocks is their total room.
  *   I2  Only the last slab of a list may be empty.
  *   I3  If a slab's free list is empty, its first `used` blocks are the allocated ones. The rest are not touched.
- *   I4  Other threads write only the atomic fields and the blocks that they push on remote_frees. Such a block is
+ *   I4  Other threads write only the atomic fields, remote_frees and the blocks that they push on it. Such a block is
  *       allocated until the heap's user takes the whole stack, so its span stays valid and there is no ABA problem.
  *   I5  A recycled block is allocated in its slab, until it is reused or heap_age frees it.
  *   I6  A block leaves the count when it is freed or recycled, not when it returns to its slab. Otherwise a shard that
@@ -31,6 +31,7 @@
 #include "core/base/mem.h"
 #include "core/base/min_max.h"
 #include "core/base/page_heap.h"
+#include "core/base/sync.h"
 
 #include <string.h>
 #include <sys/resource.h>
@@ -67,7 +68,7 @@ struct heap {
     size_t releasable_pages; /* idle pages that heap_release_idle has yet to return */
     _Alignas(CACHE_LINE_BYTES) struct heap_class classes[CLASS_COUNT];
     /* A stack of this heap's blocks that other heaps' users have freed (I4). */
-    _Alignas(CACHE_LINE_BYTES) _Atomic(void *) remote_frees;
+    _Alignas(CACHE_LINE_BYTES) struct ck_stack remote_frees;
     /* The total size of this heap's counted blocks that threads without a heap have freed. Rarely written. */
     _Alignas(CACHE_LINE_BYTES) atomic_size_t heapless_freed_bytes;
     /* The heap's reference count: one reference until heap_delete, and one for each counted block from malloc. */
@@ -321,11 +322,8 @@ ATTR_NOINLINE static void heap_free_remote(struct heap *current, struct heap *he
     prefetch_write(&heap->remote_frees);
     prefetch_write(block);
     heap_uncount(current, heap, page_heap_span_of(block)->counted_bytes);
-    void *top = atomic_load_explicit(&heap->remote_frees, memory_order_relaxed);
-    do
-        memcpy(block, &top, sizeof top);
-    while (!atomic_compare_exchange_weak_explicit(&heap->remote_frees, &top, block, memory_order_release,
-                                                  memory_order_relaxed));
+    while (!sync_try_push(&heap->remote_frees, block))
+        prefetch_write(&heap->remote_frees);
 }
 
 void heap_free(struct heap *current, void *block) {
@@ -340,9 +338,9 @@ void heap_free(struct heap *current, void *block) {
 }
 
 void heap_collect(struct heap *heap) {
-    if (!heap || LIKELY(atomic_load_explicit(&heap->remote_frees, memory_order_relaxed) == NULL))
+    if (!heap || LIKELY(sync_is_empty(&heap->remote_frees, memory_order_relaxed)))
         return;
-    void *block = atomic_exchange_explicit(&heap->remote_frees, NULL, memory_order_acquire);
+    void *block = sync_take_all(&heap->remote_frees);
     while (block) {
         void *next = block_next(block);
         heap_free_local(heap, block);

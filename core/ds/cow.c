@@ -13,6 +13,7 @@
 #include "core/ds/cow.h"
 
 #include "core/base/min_max.h"
+#include "core/base/sync.h"
 #include "core/ds/hashtable.h"
 
 #include <sched.h>
@@ -30,7 +31,7 @@ struct cow_account {
 };
 
 struct cow {
-    atomic_bool is_locked;
+    struct ck_spinlock_fas lock;
     atomic_uint refs;
     bool is_finished;
     bool is_abandoned;
@@ -49,12 +50,12 @@ static uint64_t hash_of_address(const void *block) {
 }
 
 void cow_lock(struct cow *cow) {
-    while (atomic_exchange_explicit(&cow->is_locked, true, memory_order_acquire))
+    while (!sync_try_lock(&cow->lock))
         sched_yield();
 }
 
 void cow_unlock(struct cow *cow) {
-    atomic_store_explicit(&cow->is_locked, false, memory_order_release);
+    sync_unlock(&cow->lock);
 }
 
 static void release(struct cow *cow) {

@@ -459,13 +459,13 @@ void tracking_configure(struct shard *shard) {
 static void tracking_enforce_small_limit(struct shard *shard, uint64_t max) {
     struct server *server = shard->server;
     uint64_t sum = 0;
-    if (atomic_exchange_explicit(&server->tracking->is_evicting, true, memory_order_acquire))
+    if (!sync_try_lock(&server->tracking->evict_lock))
         return; /* the next tick retries */
     for (unsigned i = 0; i < server->shard_count; i++)
         sum += atomic_load_explicit(&server->shards[i]->tracking->published_tracked, memory_order_relaxed);
     if (sum > max)
         tracking_evict(shard, sum - max);
-    atomic_store_explicit(&server->tracking->is_evicting, false, memory_order_release);
+    sync_unlock(&server->tracking->evict_lock);
 }
 
 void tracking_enforce_limit(struct shard *shard) {

@@ -14,6 +14,7 @@
 
 #include "core/base/buf.h"
 #include "core/base/link.h"
+#include "core/base/sync.h"
 #include "shards/pubsub/tracking_table.h"
 #include "shards/runtime/request.h"
 #include "shards/runtime/shard_conn.h"
@@ -74,7 +75,7 @@ struct tracking {
 struct tracking_shared {
     /* The size of all tables. A shard adds its changes in batches, so that a read rarely writes here. */
     atomic_uint_fast64_t total_keys, total_bytes;
-    atomic_bool is_evicting; /* a shard is enforcing tracking-table-max-keys */
+    struct ck_spinlock_fas evict_lock; /* held by the one shard that is enforcing tracking-table-max-keys */
 };
 
 void tracking_init(struct tracking *tracking);

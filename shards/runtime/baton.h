@@ -5,7 +5,7 @@
  * safe.
  *
  * A shard's thread holds its baton while awake and releases it before sleeping. A sender that has pushed to a sleeping
- * shard takes the baton with one compare-and-swap, processes that shard's inbox and releases the baton. This is a
+ * shard takes the baton with one atomic exchange, processes that shard's inbox and releases the baton. This is a
  * *visit*, and the sender is the *visitor*. Where a contract says "the owner's thread", it means whichever thread holds
  * the baton; "the shard's own thread" excludes visitors.
  *
@@ -25,17 +25,19 @@
 
 #include "core/base/attr.h"
 #include "core/base/mem.h"
+#include "core/base/sync.h"
 #include "shards/runtime/yield.h"
 
 #include <stdatomic.h>
 #include <stdbool.h>
 #include <stdint.h>
 
-/* Who holds the baton: the shard's own thread, nobody, or the thread of another shard. */
-enum baton_state { BATON_OWNER, BATON_FREE, BATON_VISITOR };
+/* Who holds the baton: the shard's own thread, or the thread of another shard. */
+enum baton_role { BATON_OWNER, BATON_VISITOR };
 
 struct baton {
-    _Alignas(CACHE_LINE_BYTES) atomic_int state;
+    _Alignas(CACHE_LINE_BYTES) struct ck_spinlock_fas lock;
+    atomic_int role;   /* enum baton_role of the last holder, for crash reports */
     struct heap *heap; /* the shard's heap, or NULL; constant while the shard runs */
     /* The thread that holds the baton, and the shard's own thread. They serve assertions and are set only in debug
      * builds. Before baton_claim any thread passes the checks. */
@@ -44,10 +46,8 @@ struct baton {
 };
 
 static inline void baton_init(struct baton *baton) {
-    atomic_init(&baton->state, BATON_OWNER);
-    baton->heap = NULL;
-    atomic_init(&baton->holder, 0);
-    atomic_init(&baton->own_thread, 0);
+    *baton = (struct baton){.role = BATON_OWNER};
+    must(sync_try_lock(&baton->lock));
 }
 
 /* The shard's own thread calls this when it starts, holding the baton since baton_init. */
@@ -75,7 +75,7 @@ bool baton_is_own_thread(const struct baton *baton);
  * same ordering on the machines they run on. */
 static inline void baton_fence(struct baton *baton) {
 #if defined(__SANITIZE_THREAD__)
-    atomic_fetch_add_explicit(&baton->state, 0, memory_order_seq_cst);
+    atomic_fetch_add_explicit(&baton->role, 0, memory_order_seq_cst);
 #else
     (void)baton;
     atomic_thread_fence(memory_order_seq_cst);
@@ -85,25 +85,23 @@ static inline void baton_fence(struct baton *baton) {
 /* Fences, then returns true if the shard is asleep and has no visitor. Call it after a push. Any thread. */
 static inline bool baton_is_free(struct baton *baton) {
     baton_fence(baton);
-    return atomic_load_explicit(&baton->state, memory_order_acquire) == BATON_FREE;
+    return !sync_is_locked(&baton->lock, memory_order_acquire);
 }
 
 /* Takes the baton. Returns false if another thread holds it. Any thread. */
-static inline bool baton_try_take(struct baton *baton, enum baton_state as) {
-    int expected = BATON_FREE;
-    bool is_taken = atomic_compare_exchange_strong_explicit(&baton->state, &expected, (int)as,
-                                                            memory_order_seq_cst, memory_order_relaxed);
-    if (is_taken)
-        baton_note_holder(baton);
-    if (is_taken && as == BATON_OWNER)
+static inline bool baton_try_take(struct baton *baton, enum baton_role as) {
+    if (!sync_try_lock(&baton->lock))
+        return false;
+    atomic_store_explicit(&baton->role, (int)as, memory_order_relaxed);
+    baton_note_holder(baton);
+    if (as == BATON_OWNER)
         mem_use_heap(baton->heap);
-    return is_taken;
+    return true;
 }
 
 /* baton_try_take for a spin loop: writes the cache line only if the baton looks free. */
-static inline bool baton_poll(struct baton *baton, enum baton_state as) {
-    return atomic_load_explicit(&baton->state, memory_order_relaxed) == BATON_FREE &&
-           baton_try_take(baton, as);
+static inline bool baton_poll(struct baton *baton, enum baton_role as) {
+    return !sync_is_locked(&baton->lock, memory_order_relaxed) && baton_try_take(baton, as);
 }
 
 /* Releases the baton and fences, so the caller's next loads are ordered after the release. */
@@ -113,14 +111,14 @@ static inline void baton_release(struct baton *baton) {
 #ifndef NDEBUG
     atomic_store_explicit(&baton->holder, 0, memory_order_relaxed);
 #endif
-    atomic_store_explicit(&baton->state, BATON_FREE, memory_order_release);
+    sync_unlock(&baton->lock);
     baton_fence(baton);
     YIELD_POINT();
 }
 
 /* True if some thread holds the baton. A sender must call baton_fence between its pushes and this. */
 static inline bool baton_is_held(struct baton *baton) {
-    return atomic_load_explicit(&baton->state, memory_order_relaxed) != BATON_FREE;
+    return sync_is_locked(&baton->lock, memory_order_relaxed);
 }
 
 /* Backs off once while waiting for a baton. `spins` is the number of attempts so far. */

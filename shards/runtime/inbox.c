@@ -14,39 +14,17 @@
  *   producer   pushes A onto the stack            finds the stack empty, pushes B to its lane
  *   consumer                            takes A                                                takes B; gives B, A
  *
- * So the stack does not count as drained until the lanes have been read (is_taking).
- *
- * The consumer must see the writes that filled a message: the push releases and the take acquires. ThreadSanitizer
- * does not see libck's fences, so this file annotates that ordering on the message's address. */
+ * So the stack does not count as drained until the lanes have been read (is_taking). */
 #include "shards/runtime/inbox.h"
 
 #include "core/base/mem.h"
 #include "core/base/shard_set.h"
+#include "core/base/sync.h"
 #include "shards/runtime/injected_bugs.h"
 #include "shards/runtime/spin.h"
 #include "shards/runtime/yield.h"
 
-#include <ck_pr.h>
-#include <ck_stack.h>
 #include <stdatomic.h>
-
-#if defined(__SANITIZE_THREAD__)
-#define INBOX_TSAN 1
-#elif defined(__has_feature)
-#if __has_feature(thread_sanitizer)
-#define INBOX_TSAN 1
-#endif
-#endif
-
-#ifdef INBOX_TSAN
-void __tsan_acquire(void *address);
-void __tsan_release(void *address);
-#define INBOX_RELEASE(address) __tsan_release(address)
-#define INBOX_ACQUIRE(address) __tsan_acquire(address)
-#else
-#define INBOX_RELEASE(address) ((void)(address))
-#define INBOX_ACQUIRE(address) ((void)(address))
-#endif
 
 /* The bounds of the backoff after a failed push, in calls of spin_pause. The longest wait must leave every other shard
  * time for one attempt. Otherwise an inbox that many senders reach at once accepts ever fewer pushes, until all shards
@@ -90,7 +68,6 @@ struct inbox *inbox_new(unsigned lane_count) {
     struct inbox *inbox =
         mem_zalloc_aligned(sizeof *inbox + lane_count * sizeof *inbox->lanes, CACHE_LINE_BYTES);
     inbox->word_count = (lane_count + INBOX_WORD_LANES - 1) / INBOX_WORD_LANES;
-    ck_stack_init(&inbox->stack);
     return inbox;
 }
 
@@ -100,10 +77,6 @@ void inbox_free(struct inbox *inbox) {
 
 void inbox_prefetch(const struct inbox *inbox) {
     prefetch_write(inbox);
-}
-
-static bool inbox_try_push(struct inbox *inbox, struct message *message) {
-    return ck_stack_trypush_upmc(&inbox->stack, (struct ck_stack_entry *)(void *)message);
 }
 
 /* Every failed attempt takes the cache line away from a producer that would have succeeded, so producers that collide
@@ -117,14 +90,12 @@ ATTR_COLD static void inbox_retry_push(struct inbox *inbox, struct message *mess
             spin_pause();
         limit = limit < INBOX_BACKOFF_MAX ? limit * 2 : limit;
         inbox_prefetch(inbox);
-    } while (!inbox_try_push(inbox, message));
+    } while (!sync_try_push(&inbox->stack, message));
 }
 
 void inbox_push(struct inbox *inbox, struct message *message) {
-    INBOX_RELEASE(message);
-    ck_pr_fence_release(); /* libck's own fence orders earlier stores, but not loads */
     inbox_prefetch(inbox);
-    if (UNLIKELY(!inbox_try_push(inbox, message)))
+    if (UNLIKELY(!sync_try_push(&inbox->stack, message)))
         inbox_retry_push(inbox, message);
     ck_pr_fence_atomic_load();
 }
@@ -137,21 +108,16 @@ void inbox_push_lane(struct inbox *inbox, unsigned lane, uint8_t position, struc
                           (uint8_t)(position + 1), memory_order_release);
 }
 
-static bool inbox_is_stack_empty(const struct inbox *inbox) {
-    return ck_pr_load_ptr(&inbox->stack.head) == NULL;
-}
-
 bool inbox_is_stack_drained(const struct inbox *inbox) {
-    return __atomic_load_n(&inbox->stack.head, __ATOMIC_ACQUIRE) == NULL &&
+    return sync_is_empty(&inbox->stack, memory_order_acquire) &&
            (!atomic_load_explicit(&inbox->is_taking, memory_order_acquire) || INJECTED(LANE_DURING_TAKE));
 }
 
 /* Gives the stack's messages, oldest first. */
 static struct message *inbox_take_stack(struct inbox *inbox) {
-    struct message *newest = (void *)__atomic_exchange_n(&inbox->stack.head, NULL, __ATOMIC_ACQ_REL);
+    struct message *newest = sync_take_all(&inbox->stack);
     struct message *oldest = NULL;
     while (newest) {
-        INBOX_ACQUIRE(newest);
         struct message *next = newest->next;
         newest->next = oldest;
         oldest = newest;
@@ -200,7 +166,7 @@ static struct message *inbox_take_lanes(struct inbox *inbox, struct message *fir
 }
 
 struct message *inbox_take(struct inbox *inbox) {
-    if (inbox_is_stack_empty(inbox))
+    if (sync_is_empty(&inbox->stack, memory_order_relaxed))
         return inbox_take_lanes(inbox, NULL);
     atomic_store_explicit(&inbox->is_taking, true, memory_order_relaxed);
     struct message *first = inbox_take_lanes(inbox, inbox_take_stack(inbox));
@@ -213,9 +179,5 @@ bool inbox_is_empty(const struct inbox *inbox) {
         if (atomic_load_explicit(&inbox->tails[w].all, memory_order_relaxed) !=
             atomic_load_explicit(&inbox->heads[w], memory_order_relaxed))
             return false;
-    return inbox_is_stack_empty(inbox);
+    return sync_is_empty(&inbox->stack, memory_order_relaxed);
 }
-
-#undef INBOX_TSAN
-#undef INBOX_RELEASE
-#undef INBOX_ACQUIRE

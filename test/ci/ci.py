@@ -377,7 +377,7 @@ def stage_tsan(tier, tally):
 def stage_tsan_e2e(tier, tally):
     """TSan: the end-to-end tests of features whose threads the stress tests cannot run"""
     # The watchdog ends the process without joining a stuck shard, which TSan would report as a leaked thread.
-    options = f"suppressions={ROOT}/test/ci/sanitizers/tsan.supp:report_thread_leaks=0"
+    options = "report_thread_leaks=0"
     pytest(tally, *TSAN_E2E_TESTS, "--matrix=1", env=servers("tsan", tier) | {"TSAN_OPTIONS": options})
 
 

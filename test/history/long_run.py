@@ -1,8 +1,7 @@
 """Soak test: runs all workloads against servers with 1 to 8 shards.
 
     python3 test/history/long_run.py --minutes 60
-    BASALT_SERVER=build/tsan/basalt-server TSAN_OPTIONS=suppressions=$PWD/test/ci/sanitizers/tsan.supp \
-        python3 test/history/long_run.py --minutes 10
+    BASALT_SERVER=build/tsan/basalt-server python3 test/history/long_run.py --minutes 10
 
 Each workload runs for a few seconds per server, in rotation. Every second round enables the AOF. In two rounds of
 three, administrative commands run beside the workloads, with saves and rewrites among them. The first anomaly, error

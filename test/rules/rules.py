@@ -195,10 +195,12 @@ def has_prefix(name, prefixes):
     return name == "main" or any(name == prefix or name.startswith(prefix + "_") for prefix in prefixes)
 
 
+ATOMIC_USERS = r"shards/.*|core/io/.*|core/base/((blob|heap|page_heap)\.[ch]|mem\.c|sync\.h)|core/ds/cow\.c|net/conn\.h|core/log/logger\.[ch]"
+
 # header pattern -> where it may be included, within the layers
 INCLUDERS = [
     (r"liburing(/.*)?\.h|linux/io_uring\.h", r"core/io/io_uring\w*\.[ch]"),
-    (r"ck_\w+\.h", r"shards/runtime/inbox\.c"),
+    (r"ck_\w+\.h", r"core/base/sync\.h"),
     (r"shards/runtime/stamp\.h", r"shards/runtime/.*"),
     (r"mimalloc.*\.h", r"core/base/mem\.c"),
     (r"openssl/.*", r"core/base/digest/sha\d+\.[ch]|core/io/io_tls\.c|net/tls_context\.c"),
@@ -213,7 +215,7 @@ INCLUDERS = [
     (r"utf8proc\.h", r"core/search/text/\w+\.c|core/types/suggest/suggest_text\.c"),
     (r"pcre2\.h", r"core/ds/regex\.c"),
     (r"(lua|lauxlib|lualib|luaconf|lua-cjson)\.h", r"core/script/.*"),
-    (r"stdatomic\.h", r"shards/.*|core/io/.*|core/base/blob\.[ch]|core/ds/cow\.c|net/conn\.h|core/log/logger\.[ch]|core/base/(page_)?heap\.[ch]|core/base/mem\.c"),
+    (r"stdatomic\.h|core/base/sync\.h", ATOMIC_USERS),
     (r"pthread\.h|threads\.h|sys/socket\.h|sys/epoll\.h|netinet/.*|arpa/.*",
      r"core/(io|log|os)/.*|net/.*|persist/.*|cluster/.*|shards/.*"),
 ]
@@ -239,11 +241,30 @@ def rule_includes(tree):
 
 def rule_atomics(tree):
     """Atomics belong to shards, core/io, blobs, cow.c, struct conn, the log level and core/base/mem.c."""
-    where = re.compile(r"shards/.*|core/io/.*|core/base/blob\.[ch]|core/ds/cow\.c|net/conn\.h|core/log/logger\.[ch]|core/base/(page_)?heap\.[ch]|core/base/mem\.c")
+    where = re.compile(ATOMIC_USERS)
     for source in tree:
         if source.is_c and source.in_layer and not where.fullmatch(source.path):
             for match in ATOMIC.finditer(source.code):
                 yield source.path, source.line_of(match.start()), f"{match[0]}: only {where.pattern} may use atomics"
+
+
+# what the code builds, the operation that reveals it, and the files that may have that operation
+OWN_SYNC = [
+    ("a spin lock", r"\batomic_flag\b|\bpthread_spin_|_test_and_set\b|atomic_exchange\w*\([^;{]*, (true|1),\s*memory_order_acquire", ()),
+    ("a spin lock", r"\bwhile \((__)?atomic_exchange", ("core/io/io_worker.c",)),  # parks an abandoned thread for good
+    ("a lock-free stack", r"atomic_exchange\w*\([^,;]*,\s*NULL\b", ("shards/storage/flash/tier_file.c",)),  # an array of slots
+    ("a sequence lock or ring", r"atomic_thread_fence|\bck_pr_fence_", ("shards/runtime/baton.h", "shards/runtime/inbox.c")),
+    ("a use of libck that TSan may not understand", r"\bck_(?!pr_fence_)\w+\(", ()),
+]
+
+
+def rule_own_sync(tree):
+    """Spin locks and lock-free structures come from libck, through core/base/sync.h."""
+    for source in tree:
+        if source.is_c and source.in_layer and source.path != "core/base/sync.h":
+            for what, pattern, allowed in OWN_SYNC:
+                if source.path not in allowed and (match := re.search(pattern, source.code)):
+                    yield source.path, source.line_of(match.start()), f"this looks like {what}: use or extend core/base/sync.h"
 
 
 BANNED = ("strcpy", "strcat", "sprintf", "vsprintf", "gets", "strtok", "atoi", "atol", "atof", "rand", "srand", "alloca",
@@ -360,7 +381,7 @@ def rule_dead_headers(tree):
 
 
 RULES = [rule_top_level,
-         rule_file_size, rule_function_size, rule_comment_width, rule_prefix, rule_includes, rule_atomics, rule_calls, rule_prefetch, rule_nested_loops,
+         rule_file_size, rule_function_size, rule_comment_width, rule_prefix, rule_includes, rule_atomics, rule_own_sync, rule_calls, rule_prefetch, rule_nested_loops,
          rule_markers, rule_sleeps, rule_paths, rule_opening, rule_typedefs, rule_dead_headers]
 RULES += rules_structure.RULES + rules_call_cycles.RULES + rules_commands.RULES + rules_docs.RULES + rules_gate.RULES
 RULES += [*rules_tier.RULES, *rules_readability.RULES, *rules_bench.RULES]

@@ -18,7 +18,7 @@
 
 enum { SHARDS = 3, SENDERS = 3, FLUSHES = STRESS_IS_TSAN ? 30000 : 150000, FLUSHES_BROKEN = 300 };
 
-enum order_rule { RULE_NONE, RULE_MULTICAST, RULE_RECHECK, RULE_CAS };
+enum order_rule { RULE_NONE, RULE_MULTICAST, RULE_RECHECK, RULE_EXCHANGE };
 
 struct order_message {
     struct message message;
@@ -75,10 +75,10 @@ static void order_run_one(struct order_run *run, struct order_shard *s, struct o
     s->log[s->log_count++] = m;
 }
 
-/* Without the compare-and-swap a baton gets two holders, which would corrupt the sequencer's lists, and the test would
+/* Without the atomic exchange a baton gets two holders, which would corrupt the sequencer's lists, and the test would
  * crash or spin instead of reporting them. That control alone therefore uses the sequencer under a mutex. */
 static void order_guard(struct order_run *run, struct order_shard *s, int (*action)(pthread_mutex_t *)) {
-    if (run->broken == RULE_CAS)
+    if (run->broken == RULE_EXCHANGE)
         must(action(&s->guard) == 0);
 }
 
@@ -86,7 +86,7 @@ static void order_guard(struct order_run *run, struct order_shard *s, int (*acti
 static void order_drain(struct order_run *run, struct order_shard *s) {
     if (atomic_fetch_add(&s->inside, 1) != 0)
         order_fail(run, "two holders of a baton");
-    if (run->broken == RULE_CAS)
+    if (run->broken == RULE_EXCHANGE)
         stress_pause(); /* let a second holder in, even on one CPU */
     order_guard(run, s, pthread_mutex_lock);
     s->entered++;
@@ -124,12 +124,12 @@ static void *order_owner_main(void *ctx) {
 }
 
 static bool order_take_for_visit(struct order_run *run, struct order_shard *s) {
-    if (run->broken != RULE_CAS)
+    if (run->broken != RULE_EXCHANGE)
         return baton_try_take(&s->shard.baton, BATON_VISITOR);
-    if (atomic_load(&s->shard.baton.state) != BATON_FREE)
+    if (!baton_is_free(&s->shard.baton))
         return false;
     stress_pause();
-    atomic_store(&s->shard.baton.state, BATON_VISITOR);
+    (void)sync_try_lock(&s->shard.baton.lock);
     return true;
 }
 
@@ -227,7 +227,7 @@ static void order_wait_asleep(struct order_run *run) {
         do {
             stress_pause();
             sem_getvalue(&s->wake, &value);
-        } while (value > 0 || atomic_load(&s->shard.baton.state) != BATON_FREE);
+        } while (value > 0 || !baton_is_free(&s->shard.baton));
     }
     for (unsigned i = 0; i < SHARDS; i++) {
         struct shard *shard = &run->shards[i].shard;
@@ -288,6 +288,6 @@ int main(void) {
     stress_expect(&tally, "all rules", order_holds(RULE_NONE), true);
     stress_expect_broken(&tally, "without stamps", order_holds, RULE_MULTICAST);
     stress_expect_broken(&tally, "without rechecking the inbox", order_holds, RULE_RECHECK);
-    stress_expect_broken(&tally, "without compare-and-swap of the baton", order_holds, RULE_CAS);
+    stress_expect_broken(&tally, "without an atomic exchange of the baton", order_holds, RULE_EXCHANGE);
     return stress_end(&tally);
 }

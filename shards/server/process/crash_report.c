@@ -90,17 +90,16 @@ static void crash_print_command(int fd, const struct shard *shard) {
 }
 
 static void crash_print_shards(int fd, struct server *server) {
-    static const char *const states[] = {
-        [BATON_OWNER] = "awake", [BATON_FREE] = "asleep", [BATON_VISITOR] = "visited"};
     for (unsigned i = 0; i < server->shard_count; i++) {
         struct shard *shard = server->shards[i];
-        int state = atomic_load_explicit(&shard->baton.state, memory_order_relaxed);
+        bool is_held = baton_is_held(&shard->baton);
+        bool is_visited = is_held && atomic_load(&shard->baton.role) == BATON_VISITOR;
+        const char *state = is_visited ? "visited" : is_held ? "awake" : "asleep";
         bool is_here = pthread_equal(shard->thread, pthread_self()) != 0;
-        crash_print(fd, "shard %u: %s, iteration %llu, %llu clients, %u keys lent, %u waiters%s\n", i,
-                    state >= BATON_OWNER && state <= BATON_VISITOR ? states[state] : "?",
+        crash_print(fd, "shard %u: %s, iteration %llu, %llu clients, %u keys lent, %u waiters%s\n", i, state,
                     (unsigned long long)shard->iteration, (unsigned long long)shard->conn_count,
                     (unsigned)shard->locks.keys.count, shard->locks.waiters, is_here ? " <- crashed" : "");
-        if (is_here || state == BATON_VISITOR)
+        if (is_here || is_visited)
             crash_print_command(fd, shard);
     }
 }

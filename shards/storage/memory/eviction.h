@@ -7,6 +7,7 @@
  * wherever the best victims are. The caller holds the shard's baton. */
 #pragma once
 
+#include "core/base/sync.h"
 #include "core/keyspace/evict_pool.h"
 #include "shards/storage/memory/held_usage.h"
 
@@ -58,7 +59,7 @@ struct eviction_shared {
     atomic_uint_fast64_t expire_bytes; /* what first TTLs have asked for since full_bytes was set */
     /* The remaining fields are the shared statistics of allkeys-auto (eviction_model.c). */
     _Alignas(CACHE_LINE_BYTES) atomic_uint_fast64_t model_clock;
-    _Alignas(CACHE_LINE_BYTES) atomic_bool is_merging;
+    _Alignas(CACHE_LINE_BYTES) struct ck_spinlock_fas merge_lock;
     uint32_t merged_clock;
     struct hit_counts counts;
 };

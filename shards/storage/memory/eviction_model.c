@@ -8,8 +8,8 @@
  * The clock advances with the mean of the bytes created and the bytes evicted. Created bytes alone would miss
  * collections, which grow after their creation. Evicted bytes alone would stop the clock while the cache fills.
  *
- *   I1  Only the thread that has set is_merging accesses the shared counts and merged_clock. Nobody waits for that
- *       flag: a shard that finds it set keeps its counts, and tries again at a later tick of the clock. */
+ *   I1  Only the thread that holds merge_lock accesses the shared counts and merged_clock. Nobody waits for that
+ *       lock: a shard that finds it held keeps its counts, and tries again at a later tick of the clock. */
 #include "shards/storage/memory/eviction_model.h"
 
 #include "core/config/sections/memory.h"
@@ -54,14 +54,14 @@ static uint32_t model_advance_clock(struct shard *shard) {
 /* Merges this shard's counts into the shared ones, and recomputes the shard's scores from the sum. */
 ATTR_NOINLINE static void model_rank(struct shard *shard, uint32_t clock) {
     struct eviction_shared *shared = shard->server->eviction;
-    if (atomic_exchange_explicit(&shared->is_merging, true, memory_order_acquire)) /* I1 */
+    if (!sync_try_lock(&shared->merge_lock)) /* I1 */
         return;
     YIELD_POINT();
     uint32_t ticks = (int32_t)(clock - shared->merged_clock) > 0 ? clock - shared->merged_clock : 0;
     shared->merged_clock += ticks;
     hit_model_merge(shard->engine.evict.model, &shared->counts, ticks);
     struct hit_counts total = shared->counts;
-    atomic_store_explicit(&shared->is_merging, false, memory_order_release);
+    sync_unlock(&shared->merge_lock);
     hit_model_rank(shard->engine.evict.model, &total);
     shard->eviction->ranked_clock = clock;
     shard->eviction->pool.count = 0; /* the scores of the pooled victims are outdated */
