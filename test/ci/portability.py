@@ -215,7 +215,7 @@ def check_tarball(root, suite):
 
 # Naming the backend turns a fallback to epoll into a failure. QEMU does not emulate io_uring.
 RUN = "cmake/run.sh --io-backend io_uring"
-NEON_TEST = ("aarch64-linux-gnu-gcc -O2 -ffp-contract=off -static -I. -o /tmp/simd test/stress/simd_stress.c core/base/simd*.c "
+NEON_TEST = ("aarch64-linux-gnu-gcc -O2 -ffp-contract=off -static -I. -o /tmp/simd test/stress/simd_stress.c core/base/simd/simd*.c "
              "core/base/rng.c core/base/attr.c && qemu-aarch64 /tmp/simd")
 CROSS_COMPILE = (f"cmake/setup.sh aarch64 && {NEON_TEST} && "
                  "cmake --preset aarch64 && cmake --build build/aarch64 --target basalt-server && "

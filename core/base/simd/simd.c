@@ -4,7 +4,7 @@
 #include "core/base/simd.h"
 
 #include "core/base/min_max.h"
-#include "core/base/simd_vector.h"
+#include "core/base/simd/simd_vector.h"
 
 #ifdef VECTOR_IS_USABLE
 
