@@ -7,6 +7,7 @@
 #include "core/base/heap.h"
 #include "core/base/min_max.h"
 #include "core/config/sections/aof.h"
+#include "core/exec/engine_counters.h"
 #include "shards/frontend/clients/listeners.h"
 #include "shards/replication/history/repl_wake.h"
 #include "shards/replication/primary/repl_primary_state.h"
@@ -14,6 +15,7 @@
 #include "shards/replication/replica/replica_state.h"
 #include "shards/runtime/injected_bugs.h"
 #include "shards/runtime/server.h"
+#include "shards/runtime/traffic_counters.h"
 #include "shards/server/lifecycle/event_loop.h"
 #include "shards/server/lifecycle/server_hooks.h"
 #include "shards/server/lifecycle/server_lifecycle.h"
@@ -143,10 +145,10 @@ static void on_mark(const struct clients_progress *progress) {
         for (int on = 0; on < SPENT_COUNT; on++)
             t->spent[on] += machine.cores[i].spent[on];
         t->transfers += machine.cores[i].transfers;
-        t->messages += shard->counters.messages;
-        t->visits += shard->counters.visits;
-        t->wakes += shard->counters.wakes;
-        t->evicted += shard->engine.stats.evicted;
+        t->messages += shard->engine.counters[COUNTER_messages];
+        t->visits += shard->engine.counters[COUNTER_visits];
+        t->wakes += shard->engine.counters[COUNTER_wakes];
+        t->evicted += shard->engine.counters[COUNTER_evicted_keys];
     }
     for (unsigned i = 0; replica != NULL && i < replica->shard_count; i++) {
         t->progress.replicated += replica->shards[i]->engine.stats.dirty;

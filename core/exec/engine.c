@@ -10,6 +10,7 @@
 #include "core/config/sections/memory.h"
 #include "core/config/sections/process.h"
 #include "core/exec/cold.h"
+#include "core/exec/engine_counters.h"
 #include "core/exec/engine_snapshot.h"
 #include "core/keyspace/expire_schedule.h"
 #include "core/value/hash_names.h"
@@ -170,7 +171,7 @@ static void free_dropped_step(struct engine *e, struct budget *budget) {
     e->dropped_bytes -= db_bytes(last);
     bool is_clear = keyspace_clear_step(last, budget);
     e->dropped_bytes += is_clear ? 0 : db_bytes(last);
-    e->stats.lazyfreed += keys - keyspace_unfreed_count(last);
+    e->counters[COUNTER_lazyfreed_objects] += keys - keyspace_unfreed_count(last);
     if (is_clear) {
         budget_charge(budget, 4 * BUDGET_BLOCK_WORK);
         keyspace_free(last);
@@ -181,7 +182,7 @@ static void free_dropped_step(struct engine *e, struct budget *budget) {
 bool engine_free_step(struct engine *e, struct budget *budget) {
     size_t waiting = e->lazyfree.queued.count;
     (void)lazyfree_step(&e->lazyfree, budget);
-    e->stats.lazyfreed += waiting - e->lazyfree.queued.count;
+    e->counters[COUNTER_lazyfreed_objects] += waiting - e->lazyfree.queued.count;
     while (e->indexes.has_garbage && budget_has_left(budget))
         e->indexes.ops->free_step(e->indexes.catalog, budget);
     while (e->dropped.count != 0 && budget_has_left(budget))
@@ -208,6 +209,16 @@ static enum evict_policy engine_evict_policy(enum maxmemory_policy policy) {
         [MAXMEMORY_ALLKEYS_AUTO] = EVICT_ALLKEYS_AUTO,
     };
     return map[policy];
+}
+
+void engine_save_stats(const struct engine *e, struct engine_saved_stats *saved_out) {
+    saved_out->stats = e->stats;
+    memcpy(saved_out->counters, e->counters, sizeof saved_out->counters);
+}
+
+void engine_restore_stats(struct engine *e, const struct engine_saved_stats *saved) {
+    e->stats = saved->stats;
+    memcpy(e->counters, saved->counters, sizeof saved->counters);
 }
 
 void engine_set_clock(struct engine *e, int64_t wall_us) {

@@ -8,6 +8,7 @@
 #include "core/config/sections/clients.h"
 #include "core/config/sections/scripts.h"
 #include "core/exec/cold.h"
+#include "core/exec/command_counters.h"
 #include "core/resp/resp_read.h"
 
 void exec_part_record_key(struct exec_part *part, const struct entry *e, int64_t now_ms) {
@@ -36,7 +37,7 @@ void exec_block(struct exec *x, const struct exec_block *how) {
 void exec_set_failures(struct exec *x, uint64_t failures) {
     x->out->errors = failures;
     x->out->error_code[0] = '\0';
-    x->engine->stats.errors -= failures; /* exec_run adds them */
+    x->engine->counters[COUNTER_error_replies] -= failures; /* exec_run adds them */
 }
 
 /* ---- long commands ----
@@ -127,7 +128,7 @@ ATTR_LINK_INLINE void exec_run_in_ram(struct exec *x) {
         dcheck(resp_reply_skip(bytes_of(buf->ptr + before, buf->len - before)) == buf->len - before);
 #endif
     engine->stats.commands++;
-    engine->stats.errors += x->out->errors - errors_before;
+    engine->counters[COUNTER_error_replies] += x->out->errors - errors_before;
 }
 
 ATTR_LINK_INLINE void exec_run(struct exec *x) {
@@ -138,7 +139,7 @@ ATTR_LINK_INLINE void exec_run(struct exec *x) {
     }
     resp_err(x->out, error);
     x->engine->stats.commands++;
-    x->engine->stats.errors++;
+    x->engine->counters[COUNTER_error_replies]++;
 }
 
 void exec_run_task(struct exec *x, struct exec_task *task, unsigned first_steps) {

@@ -34,6 +34,7 @@
 #include "core/base/shard_set.h"
 #include "core/command/command_names.h"
 #include "core/config/config.h"
+#include "core/exec/counters.h"
 #include "core/keyspace/evict.h"
 #include "core/resp/reply_err.h"
 #include "core/resp/resp_write.h"
@@ -52,18 +53,10 @@ struct undo;
 
 typedef void exec_handler(struct exec *x);
 
-/* Per-engine counters. INFO sums them over all shards. */
+/* Sequence numbers of an engine. Unlike its counters (counters.h), CONFIG RESETSTAT does not reset them. */
 struct engine_stats {
-    uint64_t commands;
-    uint64_t hits; /* key lookups by reads that found the key */
-    uint64_t misses;
-    uint64_t expired;          /* keys */
-    uint64_t expired_fields;   /* expired hash fields */
-    uint64_t restore_payloads; /* payloads that RESTORE has validated */
-    uint64_t evicted;
-    uint64_t dirty;     /* changes since the last save */
-    uint64_t errors;    /* error replies */
-    uint64_t lazyfreed; /* values and keys that engine_free_step has freed */
+    uint64_t commands; /* commands run */
+    uint64_t dirty;    /* changes to the data */
 };
 
 /* Shard clocks differ slightly, but a multi-shard reply must apply one expiry time to all keys. Each shard's part of
@@ -285,6 +278,7 @@ struct engine {
     int64_t now_us;                             /* now_ms in microseconds, for TIME */
     struct rng rng;
     struct engine_stats stats;
+    uint64_t counters[COUNTERS_MAX];
     struct engine_ops ops;
     struct buf effects;        /* RESP commands for the AOF, from this event loop iteration */
     int effects_db;            /* database last SELECTed in `effects`; -1: none */
@@ -333,6 +327,15 @@ void engine_deinit(struct engine *e);
 /* Sets the time seen by subsequent commands (Unix time in microseconds) and refreshes the eviction settings. Called
  * once per event loop iteration. */
 void engine_set_clock(struct engine *e, int64_t wall_us);
+
+/* The numbers that replayed commands must leave unchanged. Save them before a replay, and restore them after it. */
+struct engine_saved_stats {
+    struct engine_stats stats;
+    uint64_t counters[COUNTERS_NOT_REPLAYED];
+};
+
+void engine_save_stats(const struct engine *e, struct engine_saved_stats *saved_out);
+void engine_restore_stats(struct engine *e, const struct engine_saved_stats *saved);
 
 /* Return the keyspace of database `db`. If it has none yet, get creates one and find returns NULL. */
 struct keyspace *engine_get_db(struct engine *e, int db);

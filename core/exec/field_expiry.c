@@ -7,6 +7,7 @@
  *   I2  An emptied hash is deleted before any other command can see it. No DEL is needed, because replaying the last
  *       HDEL deletes the key. */
 #include "core/exec/field_expiry.h"
+#include "core/exec/command_counters.h"
 
 enum { FIELD_EXPIRY_STEP = 64, FIELD_PURGE_STEP = 4096, FIELD_PURGE_WORK = 100 };
 
@@ -19,7 +20,7 @@ static void flush_expired(struct effect_batch *fields, struct key_view *kv) {
     struct bytes *argv = effect_batch_argv(fields, field_kind_of(kv->entry)->remove.command, kv->key);
     effect_put_implicit(kv, (int)(2 + fields->count), argv);
     mem_free(argv);
-    kv->x->engine->stats.expired_fields += fields->count;
+    kv->x->engine->counters[COUNTER_expired_subkeys] += fields->count;
     effect_batch_clear(fields);
 }
 

@@ -14,6 +14,8 @@
 
 #include "core/base/mem.h"
 #include "core/exec/cold.h"
+#include "core/exec/command_counters.h"
+#include "core/exec/engine_counters.h"
 #include "core/exec/lent.h"
 #include "core/value/hash.h"
 
@@ -96,13 +98,12 @@ bool key_open_no_effects(struct exec *x, struct bytes key, struct key_view *kv) 
 }
 
 void key_report_expiry(struct key_view *kv, const struct entry *e) {
-    struct engine_stats *stats = &kv->x->engine->stats;
     effect_put_implicit_del(kv);
     if (UNLIKELY(cold_is_lost(e))) {
-        stats->evicted++;
+        kv->x->engine->counters[COUNTER_evicted_keys]++;
         exec_event(kv, EVENT_EVICTED, "evicted");
     } else {
-        stats->expired++;
+        kv->x->engine->counters[COUNTER_expired_keys]++;
         exec_event(kv, EVENT_EXPIRED, "expired");
     }
 }
@@ -127,10 +128,10 @@ ATTR_HOT_INLINE bool key_count_read(struct exec *x, struct key_view *kv) {
     if (UNLIKELY(key_is_expired(kv)))
         key_expire_for_read(kv);
     if (!kv->entry) {
-        x->engine->stats.misses++;
+        x->engine->counters[COUNTER_keyspace_misses]++;
         return false;
     }
-    x->engine->stats.hits++;
+    x->engine->counters[COUNTER_keyspace_hits]++;
     return true;
 }
 

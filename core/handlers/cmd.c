@@ -6,6 +6,7 @@
 
 #include "core/base/mem.h"
 #include "core/base/time_units.h"
+#include "core/exec/command_counters.h"
 #include "core/rdb/rdb_dump.h"
 
 #include <limits.h>
@@ -143,10 +144,10 @@ void cmd_reply_help(struct exec *x, const char *name, const char *const *lines, 
 
 bool cmd_open_counted(struct exec *x, struct bytes key, struct key_view *kv_out) {
     if (key_open_write(x, key, kv_out)) {
-        x->engine->stats.hits++;
+        x->engine->counters[COUNTER_keyspace_hits]++;
         return true;
     }
-    x->engine->stats.misses++;
+    x->engine->counters[COUNTER_keyspace_misses]++;
     exec_event(kv_out, EVENT_KEY_MISS, "keymiss");
     return false;
 }

@@ -1,4 +1,4 @@
-"""Writes docs/reference/STATS.md from shards/server/admin/stats.def.
+"""Writes docs/reference/STATS.md from shards/server/admin/stats.def and the tables that it includes.
 
     docs/tools/gen_stats_docs.py           writes the page
     docs/tools/gen_stats_docs.py --check   fails if the page is out of date
@@ -16,7 +16,7 @@ PAGE = ROOT / "docs/reference/STATS.md"
 PREAMBLE = """\
 # The fields of INFO
 
-*Generated from shards/server/admin/stats.def by docs/tools/gen_stats_docs.py; edit the table, not this page.*
+*Generated from shards/server/admin/stats.def and the tables that it includes, by docs/tools/gen_stats_docs.py; edit those, not this page.*
 
 `INFO` prints the sections marked *default*. `INFO all` adds those marked *all*, and `INFO everything` prints every section.
 You can also name sections: `INFO memory keyspace`. Numbers are summed over the shards, which are sampled at slightly
@@ -31,7 +31,12 @@ Some fields describe Redis features that Basalt lacks. They exist because tools 
 reports when the feature is unused.
 """
 
-KINDS = {"GAUGE": "gauge", "COUNTER": "counter"}
+# For each macro that makes a field: the field's kind and unit, either as a word or as the position of an argument.
+KIND_AND_UNIT = {
+    "COUNTER": ("counter", 2), "SERVER_COUNTER": ("counter", 2), "TIMER": ("counter", "us"), "SAMPLED": (3, 2),
+    "INT": (3, 2), "REAL": (4, 3), "TEXT": ("text", ""), "HUMAN": ("text", "bytes"), "PERCENT": ("gauge", "%"),
+    "LINES": ("lines", ""),
+}
 
 
 def arguments(text):
@@ -56,22 +61,15 @@ def unquoted(text):
 
 def page():
     sections, rows = [], {}
-    for line in ROWS.read_text().splitlines():
-        found = re.fullmatch(r"STAT_(\w+)\((.*)\)", line)
-        if not found:
-            continue
-        kind, args = found[1], arguments(found[2])
-        if kind == "SECTION":
+    tables = re.sub(r'^#include "(.*_counters\.def)"', lambda include: (ROOT / include[1]).read_text(), ROWS.read_text(), flags=re.MULTILINE)
+    for macro, inside in re.findall(r"^STAT_(\w+)\(((?:.*,\n)*.*)\)", tables, re.MULTILINE):
+        args = arguments(inside)
+        if macro == "SECTION":
             sections.append((args[0], unquoted(args[1]), args[2].lower()))
             rows[args[0]] = []
-        elif kind == "INT":
-            rows[args[0]].append((args[1], KINDS[args[3]], unquoted(args[2]), unquoted(args[5])))
-        elif kind == "REAL":
-            rows[args[0]].append((args[1], KINDS[args[4]], unquoted(args[3]), unquoted(args[6])))
         else:
-            word = {"TEXT": "text", "HUMAN": "text", "PERCENT": "gauge", "LINES": "lines"}[kind]
-            unit = {"TEXT": "", "HUMAN": "bytes", "PERCENT": "%", "LINES": ""}[kind]
-            rows[args[0]].append((args[1], word, unit, unquoted(args[3])))
+            kind, unit = (args[column].strip('"') if isinstance(column, int) else column for column in KIND_AND_UNIT[macro])
+            rows[args[0]].append((args[1], kind.lower(), unit, unquoted(args[-1])))
     text = PREAMBLE
     for section, title, shown in sections:
         text += f"\n## {title} ({shown})\n\n"

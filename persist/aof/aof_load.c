@@ -35,7 +35,7 @@ struct aof_loader {
     unsigned count; /* effects in the window */
     struct aof_effect window[AOF_WINDOW];
     struct bytes args[AOF_WINDOW][AOF_WINDOW_ARGC_MAX];
-    struct engine_stats stats; /* without the replayed commands */
+    struct engine_saved_stats stats; /* without the replayed commands */
     struct aof_load_host host;
     char *why;
     size_t why_size;
@@ -50,10 +50,10 @@ static enum err aof_refuse(struct aof_loader *l, const char *what, uint64_t offs
 /* Calls on_progress. Replayed commands must not count in the statistics, but the clients' commands that the callback
  * serves must, so the counters are restored before the call and saved after it. */
 static void aof_report(struct aof_loader *l, const struct aof_effect *effect) {
-    l->engine->stats = l->stats;
+    engine_restore_stats(l->engine, &l->stats);
     if (l->host.on_progress)
         l->host.on_progress(l->host.ctx, effect->source.offset);
-    l->stats = l->engine->stats;
+    engine_save_stats(l->engine, &l->stats);
 }
 
 static enum err aof_run(struct aof_loader *l, const struct aof_effect *effect) {
@@ -102,7 +102,7 @@ static bool aof_is_quick(const struct command *command) {
 
 static enum err aof_run_window(struct aof_loader *l) {
     enum err e = ERR_OK;
-    l->stats = l->engine->stats;
+    engine_save_stats(l->engine, &l->stats);
     aof_prefetch(l);
     for (unsigned i = 0; i < l->count && e == ERR_OK; i++) {
         e = aof_run(l, &l->window[i]);

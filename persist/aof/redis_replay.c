@@ -19,12 +19,12 @@ struct replay {
     char *why;
     size_t why_size;
     /* The engine's state before the replay. */
-    struct engine_stats stats;
+    struct engine_saved_stats stats;
     bool effects_on, is_replaying;
 };
 
 static void replay_begin(struct replay *r) {
-    r->stats = r->engine->stats;
+    engine_save_stats(r->engine, &r->stats);
     r->effects_on = r->engine->effects_on;
     r->is_replaying = r->engine->is_replaying;
     r->engine->effects_on = false;
@@ -35,7 +35,7 @@ static void replay_begin(struct replay *r) {
 static void replay_end(struct replay *r) {
     r->engine->effects_on = r->effects_on;
     r->engine->is_replaying = r->is_replaying;
-    r->engine->stats = r->stats;
+    engine_restore_stats(r->engine, &r->stats);
     buf_deinit(&r->reply);
 }
 

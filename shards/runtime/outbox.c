@@ -5,6 +5,7 @@
 #include "shards/runtime/batch.h"
 #include "shards/runtime/delivery.h"
 #include "shards/runtime/server.h"
+#include "shards/runtime/traffic_counters.h"
 #include "shards/runtime/visit.h"
 
 static size_t outbox_batch_bytes(const struct batch *batch) {
@@ -59,7 +60,7 @@ static inline struct batch *outbox_get_batch(struct shard *shard, unsigned to) {
     struct outbox *outbox = &shard->outbox;
     if (UNLIKELY(outbox->to[to] == NULL))
         outbox_begin_batch(shard, to);
-    shard->counters.hops += to != shard->index;
+    shard->engine.counters[COUNTER_hops] += to != shard->index;
     return outbox->to[to];
 }
 
@@ -120,7 +121,7 @@ static struct message *outbox_take_batch(struct shard *shard, unsigned to, int64
     outbox->to[to] = NULL;
     outbox->outstanding++;
     batch->sent_ns = now_ns;
-    shard->counters.batches++;
+    shard->engine.counters[COUNTER_batches]++;
     turn_note_pushed(shard, batch);
     return &batch->message;
 }
@@ -137,7 +138,7 @@ static void outbox_push_ordered(struct shard *shard, const struct shard_set *set
         shard->outbox.to[to]->writers = writers > 1 && shard_set_has(writing, to) ? writers : 0;
         messages[to] = outbox_take_batch(shard, to, now_ns);
     }
-    shard->counters.multicasts++;
+    shard->engine.counters[COUNTER_multicasts]++;
     delivery_multicast_requests(shard, set, messages);
 }
 

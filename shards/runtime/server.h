@@ -180,3 +180,8 @@ void server_set_primary(struct server *server, const char *host, int port);
 
 /* On a replica, appends the error "REDIRECT host:port" and returns true. Any thread. */
 bool server_put_redirect(struct server *server, struct buf *error);
+
+/* The array that has the counters of the whole server, which is shard 0's. For the holder of that shard's baton. */
+static inline uint64_t *server_counters(const struct server *server) {
+    return server->shards[0]->engine.counters;
+}

@@ -8,6 +8,7 @@
 #include "shards/runtime/cycles.h"
 #include "shards/runtime/delivery.h"
 #include "shards/runtime/server.h"
+#include "shards/runtime/traffic_counters.h"
 #include "shards/runtime/yield.h"
 
 static const int64_t SHARD_CLOCK_STEP_US = US_PER_S;
@@ -46,7 +47,7 @@ static void shard_run_messages(struct shard *shard, struct message *oldest) {
         shard->taken = message->next;
         shard->running = (struct running_message){message, message->run};
         message->run_while_busy = NULL;
-        shard->counters.messages++;
+        shard->engine.counters[COUNTER_messages]++;
         shard->ticks = cycles_now();
         message->run(shard, message);
         YIELD_POINT();

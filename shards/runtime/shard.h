@@ -16,7 +16,6 @@
 #include "core/io/io.h"
 #include "net/conn.h"
 #include "shards/runtime/baton.h"
-#include "shards/runtime/counters.h"
 #include "shards/runtime/delivery.h"
 #include "shards/runtime/key_locks.h"
 #include "shards/runtime/outbox.h"
@@ -125,7 +124,6 @@ struct shard {
     size_t large_output_bytes; /* compared with a connection's output buffer */
 
     size_t large_request_bytes;
-    struct shard_counters counters;
     uint64_t txn_count;                     /* transactions coordinated so far; source of their IDs */
     struct aof *aof;                        /* NULL: appendonly no */
     bool has_lsns;                          /* replies may have to wait (commit.h) */

@@ -14,6 +14,7 @@
 #include "shards/runtime/batch.h"
 #include "shards/runtime/cycles.h"
 #include "shards/runtime/server.h"
+#include "shards/runtime/traffic_counters.h"
 
 enum {
     MINIMUM_PER_SLICE = 5,
@@ -144,7 +145,7 @@ static void join_queue(struct shard *shard, struct conn *conn, unsigned owner) {
 ATTR_NOINLINE static void end_turn(struct shard *shard, struct conn *conn, unsigned owner) {
     shard_assert_own_thread(shard);
     join_queue(shard, conn, owner);
-    shard->counters.cut_turns++;
+    shard->engine.counters[COUNTER_interrupted_pipelines]++;
 }
 
 void turn_enqueue(struct shard *shard, struct conn *conn) {

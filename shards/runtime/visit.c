@@ -12,6 +12,7 @@
 #include "core/base/min_max.h"
 #include "shards/runtime/cycles.h"
 #include "shards/runtime/server.h"
+#include "shards/runtime/traffic_counters.h"
 #include "shards/runtime/yield.h"
 
 enum { VISIT_PASSES_MAX = 4 };
@@ -20,7 +21,7 @@ void visit_wake_owner(struct shard *shard, struct shard *target) {
     if (!atomic_load_explicit(&target->wants_owner, memory_order_relaxed) ||
         !atomic_exchange_explicit(&target->wants_owner, false, memory_order_acq_rel))
         return;
-    shard->counters.wakes++;
+    shard->engine.counters[COUNTER_wakes]++;
     io_wake(target->io);
 }
 
@@ -36,7 +37,7 @@ void visit_finish(struct shard *shard, struct shard *target) {
 }
 
 static void visit_act(struct shard *shard, struct shard *target) {
-    shard->counters.visits++;
+    shard->engine.counters[COUNTER_visits]++;
     target->host.now_ms =
         MAX_OF(target->host.now_ms, shard->host.now_ms); /* it stands still during a sleep */
     struct heap *outer = mem_use_heap(target->engine.heap);
@@ -50,7 +51,7 @@ void visit_wake(struct shard *shard, struct shard *target) {
     if (!baton_is_free(&target->baton))
         return;
     atomic_store_explicit(&target->is_waking, true, memory_order_relaxed);
-    shard->counters.wakes++;
+    shard->engine.counters[COUNTER_wakes]++;
     io_wake(target->io);
 }
 
@@ -80,7 +81,7 @@ void visit(struct shard *shard, struct shard *target) {
         if (UNLIKELY(atomic_load_explicit(&target->is_waking, memory_order_relaxed)))
             return; /* the woken thread will process the inbox; see visit_wake_ack */
         if (!atomic_load_explicit(&shard->server->is_visiting_on, memory_order_relaxed)) {
-            shard->counters.wakes++;
+            shard->engine.counters[COUNTER_wakes]++;
             io_wake(target->io);
             return;
         }

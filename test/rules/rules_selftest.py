@@ -100,6 +100,10 @@ CASES = [
     (rules_structure.rule_commit_state, "shards/storage/persistence/aof_a.c", "commit_set_limit(shard, 0, shard->commit->lsn);", 1),
     (rules_structure.rule_commit_state, "shards/execute/command/commit_command.c", "commit_set_limit(shard, 0, shard->commit->lsn);", 0),
     (rules_structure.rule_effect_log, "shards/replication/primary/a.c", "n = shard->repl_log->bytes;", 0),
+    (rules_structure.rule_generated_sums, "shards/server/admin/info.c", "sum->figures.hits += a->figures.hits;", 1),
+    (rules_structure.rule_generated_sums, "shards/server/admin/info.c", "void info_add_db(void) {\nsum->keys += a->keys;\n}", 0),
+    (rules_structure.rule_generated_sums, "shards/pubsub/a.c", "s->a += p->a; s->b += p->b; s->c = MAX_OF(s->c, p->c);", 1),
+    (rules_structure.rule_generated_sums, "shards/pubsub/a.c", "s->a += p->a; s->b += p->b; s->c += p->d;\n}\ns->c += p->c;", 0),
     (rules_structure.rule_inbox_push, "shards/execute/txn/a.c", "inbox_push(to, m); inbox_push_lane(to, 0, 0, m);", 2),
     (rules_structure.rule_inbox_push, "shards/runtime/delivery.c", "inbox_push(to, m);", 0),
     (rules_structure.rule_commit_journal, "persist/tools/a.c", "e = segment_scan(r, &scan, why, size);", 1),
@@ -256,6 +260,7 @@ CASES += [(rules_structure.rule_table_reach, table,
            {table: "", "net/a.h": '#include "net/b.h"', "net/b.h": line, "net/other.c": "",
             **{f"test/a{i}.c": '#include "net/a.h"' for i in range(rules_structure.TABLE_REACH_MAX + excess)}}, excess)
           for excess in (0, 1) for table, line in [
+              ("net/a_counters.def", '#define COUNTERS_TABLE "net/a_counters.def"'),
               ("core/command/table/a.def", '#include "core/command/table/a.def"'),
               ("core/types/a/errors.def", '#include "types_errors.inc"'),
               ("core/config/sections/a.def", '#define CONFIG_TABLE "core/config/sections/a.def"')]]

@@ -75,9 +75,9 @@ def rule_module_cycles(tree):
 
 
 TABLE_REACH_MAX = 60
-# The tables that get a row for a new command or directive.
-GROWING_TABLE = re.compile(r"core/command/(table|docs)/\w+\.def|core/config/sections/\w+\.def|\w+/types/\w+/(commands|docs|config|errors)\.def")
-ANY_INCLUDE = re.compile(r'^[ \t]*#[ \t]*(?:include|define CONFIG_TABLE)[ \t]*"([^"]+)"', re.MULTILINE)
+# The tables that get a row for a new command, directive or counter.
+GROWING_TABLE = re.compile(r"core/command/(table|docs)/\w+\.def|core/config/sections/\w+\.def|\w+/types/\w+/(commands|docs|config|errors)\.def|.*_counters\.def")
+ANY_INCLUDE = re.compile(r'^[ \t]*#[ \t]*(?:include|define (?:CONFIG|COUNTERS)_TABLE)[ \t]*"([^"]+)"', re.MULTILINE)
 TYPE_FILE = re.compile(r"\w+/types/\w+/(\w+)\.(def|h)")
 
 
@@ -95,11 +95,31 @@ def table_reach(tree):
 
 
 def rule_table_reach(tree):
-    """A new command or directive recompiles at most 60 source files, tests included (docs/design/tables-and-build.md)."""
+    """A new command, directive or counter recompiles at most 60 source files, tests included (docs/design/tables-and-build.md)."""
     for table, count in table_reach(tree).items():
         if count > TABLE_REACH_MAX:
             yield table, 1, (f"{count} source files depend on this table; the limit is {TABLE_REACH_MAX}: "
                              "keep its header out of other headers, name fewer IDs, or split the section")
+
+
+# A statement such as `sum->hits += a->hits;` or `sum->peak = MAX_OF(sum->peak, a->peak);`.
+FIELD_SUM = re.compile(r"[.>](\w+) (?:\+= [^\s;]*[.>]\1|= MAX_OF\([^\s;]*[.>]\1,\s+[^\s;]*[.>]\1\));")
+FIELD_SUMS_MAX = 2
+# These functions add up the items of an array by database, error code, command or slot, which a row cannot declare.
+ITEM_SUMS = re.compile(r"^\w.* (info_read_dbs|info_add_(db|errors|commands)|slot_stats_add)\(", re.MULTILINE)
+
+
+def rule_generated_sums(tree):
+    """INFO adds no figure of the shards by hand, and no other function in shards/ adds up a struct field by field."""
+    for source in tree:
+        if source.is_c and source.path.startswith("shards/"):
+            limit = 0 if source.path.startswith("shards/server/admin/info") else FIELD_SUMS_MAX
+            start = 0
+            for function in source.code.split("\n}"):
+                sums = list(FIELD_SUM.finditer(function))
+                if len(sums) > limit and not ITEM_SUMS.search(function):
+                    yield source.path, source.line_of(start + sums[0].start()), "a hand-written sum: make the figure a row (core/exec/stat_rows_begin.def)"
+                start += len(function) + len("\n}")
 
 
 OTHER_UNIT = re.compile(r"\b(?:work_left|effort_left|effort_max)\b|\bstep\w*\)?\([^;{]*?\bint64_t deadline_ns\b|_step\([^;{]*?\bint64_t deadline_ns\b")
@@ -319,4 +339,4 @@ def rule_node_calls(tree):
 RULES = [rule_node_calls, rule_os_calls, rule_no_simulator, rule_effect_log, rule_commit_state, rule_struct_fields, rule_atomic_file, rule_tenant_loops, rule_one_budget, rule_counted_memory,
          rule_transit_memory,
          rule_inbox_push, rule_commit_journal,
-         rule_directory_size, rule_shards_drawing, rule_directory_cycles, rule_module_cycles, rule_table_reach]
+         rule_directory_size, rule_shards_drawing, rule_directory_cycles, rule_module_cycles, rule_table_reach, rule_generated_sums]

@@ -2,6 +2,7 @@
  *
  * Clients on all shards take turns at writing to all shards. Each write is one round, and no client waits for it. The
  * counters of shard 0 are then compared with those of the others. See seeds.h for usage. */
+#include "shards/runtime/traffic_counters.h"
 #include "test/sim/harness/harness.h"
 #include "test/sim/harness/seeds.h"
 
@@ -20,9 +21,9 @@ static struct excess take_excess(const struct node *node) {
     for (unsigned i = 0; i < SHARDS; i++) {
         struct shard *shard = node->server->shards[i];
         double weight = (i == 0 ? 1.0 : -1.0 / (SHARDS - 1)) / ROUNDS;
-        excess.messages += weight * (double)shard->counters.messages;
-        excess.wakes += weight * (double)shard->counters.wakes;
-        shard->counters.messages = shard->counters.wakes = 0;
+        excess.messages += weight * (double)shard->engine.counters[COUNTER_messages];
+        excess.wakes += weight * (double)shard->engine.counters[COUNTER_wakes];
+        shard->engine.counters[COUNTER_messages] = shard->engine.counters[COUNTER_wakes] = 0;
     }
     return excess;
 }

@@ -7,6 +7,7 @@
  * (Redis revives that of a hash.) */
 #include "core/handlers/fields/cmd_fields_ttl.h"
 
+#include "core/exec/command_counters.h"
 #include "core/handlers/cmd_memory.h"
 
 enum { EFFECT_EXTRA_ARGS = 3 /* time, FIELDS, the number of fields */ };
@@ -88,7 +89,8 @@ enum cmd_fields_ttl_result cmd_fields_ttl_update_field(struct cmd_fields_ttl_upd
         return CMD_FIELDS_NOT_MET;
     if (update->is_past) {
         cmd_fields_batch_remove(&update->batch);
-        kv->x->engine->stats.expired_fields += entry_type(kv->entry) == VALUE_HASH; /* as in Redis */
+        kv->x->engine->counters[COUNTER_expired_subkeys] +=
+            entry_type(kv->entry) == VALUE_HASH; /* as in Redis */
     } else {
         cmd_fields_batch_set_expire(&update->batch, update->expire_ms);
     }

@@ -8,6 +8,7 @@
 #include "core/config/sections/cluster.h"
 #include "core/config/sections/encodings.h"
 #include "core/config/sections/snapshots.h"
+#include "core/exec/engine_counters.h"
 #include "core/exec/key_links.h"
 #include "core/handlers/cmd_memory.h"
 #include "core/handlers/opts.h"
@@ -273,7 +274,7 @@ void cmd_restore(struct exec *x) {
     }
     if (!parse_ttl(x, &args))
         return;
-    x->engine->stats.restore_payloads++;
+    x->engine->counters[COUNTER_restore_payloads]++;
     struct entry *e = read_payload(&kv, &args);
     if (e == NULL)
         return;

@@ -2,6 +2,7 @@
  *
  * HSETEX is propagated as HSET if the fields get no TTL, otherwise as HSETEX with PXAT or KEEPTTL. An expire time in
  * the past deletes the fields, as if they had been set and had expired immediately. */
+#include "core/exec/command_counters.h"
 #include "core/handlers/fields/cmd_fields_ttl.h"
 #include "core/handlers/hash/cmd_hash.h"
 
@@ -155,7 +156,7 @@ static void hsetex_delete(struct key_view *kv, const struct hsetex_request *r) {
         cmd_fields_effect_add(&effect, kv->x->argv[r->pairs.first + 2 * (int)i]);
     cmd_fields_effect_end(&effect, kv, true);
     *effect_dirty_counter(kv) += r->pairs.count - 1;
-    kv->x->engine->stats.expired_fields += r->pairs.count;
+    kv->x->engine->counters[COUNTER_expired_subkeys] += r->pairs.count;
     resp_int(kv->x->out, 1);
     bool existed = kv->entry != NULL;
     if (!existed)

@@ -9,6 +9,7 @@
  *
  * An expire time in the past deletes the key instead. */
 #include "core/base/keyhash.h"
+#include "core/exec/command_counters.h"
 #include "core/handlers/cmd_memory.h"
 #include "core/handlers/opts.h"
 
@@ -103,7 +104,7 @@ ATTR_HOT_INLINE void set_key(struct exec *x, const struct set_request *r) {
         return;
 
     if (r->expire_ms != ENTRY_NO_EXPIRE && UNLIKELY(r->expire_ms <= exec_now_ms(x)) && !exec_is_replay(x)) {
-        x->engine->stats.expired++;
+        x->engine->counters[COUNTER_expired_keys]++;
         if (kv.entry != NULL)
             cmd_delete(&kv);
         return;

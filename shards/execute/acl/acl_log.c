@@ -13,6 +13,7 @@
 #include "core/base/time_units.h"
 #include "core/config/sections/security.h"
 #include "net/conn_describe.h"
+#include "shards/execute/acl/acl_counters.h"
 #include "shards/execute/acl/acl_enforce.h"
 #include "shards/runtime/server.h"
 
@@ -154,12 +155,12 @@ static struct acl_log_entry *acl_log_find(const struct acl_log *log, const struc
 
 static void acl_log_count(struct shard *shard, enum acl_verdict reason) {
     switch (reason) {
-    case ACL_DENIED_DATABASE: shard->counters.denied_databases++; break;
-    case ACL_DENIED_COMMAND: shard->counters.denied_commands++; break;
-    case ACL_DENIED_KEY: shard->counters.denied_keys++; break;
-    case ACL_DENIED_CHANNEL: shard->counters.denied_channels++; break;
-    case ACL_DENIED_LOGIN: shard->counters.denied_logins++; break;
-    case ACL_DENIED_CERTIFICATE: shard->counters.denied_certificates++; break;
+    case ACL_DENIED_DATABASE: shard->engine.counters[COUNTER_acl_access_denied_db]++; break;
+    case ACL_DENIED_COMMAND: shard->engine.counters[COUNTER_acl_access_denied_cmd]++; break;
+    case ACL_DENIED_KEY: shard->engine.counters[COUNTER_acl_access_denied_key]++; break;
+    case ACL_DENIED_CHANNEL: shard->engine.counters[COUNTER_acl_access_denied_channel]++; break;
+    case ACL_DENIED_LOGIN: shard->engine.counters[COUNTER_acl_access_denied_auth]++; break;
+    case ACL_DENIED_CERTIFICATE: shard->engine.counters[COUNTER_acl_access_denied_tls_cert]++; break;
     case ACL_ALLOWED:
     case ACL_VERDICT_COUNT: break;
     }

@@ -18,6 +18,7 @@
 #include "shards/execute/command/call.h"
 
 #include "core/base/keyhash.h"
+#include "core/exec/command_counters.h"
 #include "core/exec/lent.h"
 #include "shards/pubsub/tracking.h"
 #include "shards/request/gate/gate.h"
@@ -117,7 +118,7 @@ ATTR_HOT_INLINE void call_end_part(struct shard *shard, const struct request *r,
                                    uint64_t ticks) {
     fanout_clock_append(x->part, shard->engine.now_ms, ticks, x->out->buf);
     if (r->to.part != 0 && r->command->scope != SCOPE_MULTI) /* count only part 0's error */
-        shard->engine.stats.errors -= x->out->errors;
+        shard->engine.counters[COUNTER_error_replies] -= x->out->errors;
 }
 
 /* Does all of call_run but the slot statistics. */

@@ -12,6 +12,7 @@
 #include "shards/execute/command/effect_reservation.h"
 #include "shards/execute/txn/execute.h"
 #include "shards/execute/txn/keys.h"
+#include "shards/execute/txn/txn_counters.h"
 #include "shards/execute/txn/txn_retry.h"
 #include "shards/pubsub/publish_txn.h"
 #include "shards/request/inflight/deferred.h"
@@ -238,7 +239,7 @@ static void on_arrival(struct shard *shard, struct callback *callback) {
 void lock_wait_send(struct shard *shard, unsigned owner, struct deferred *deferred, unsigned part) {
     struct arrival *arrival = mem_alloc_uncounted(sizeof *arrival);
     *arrival = (struct arrival){{on_arrival}, deferred};
-    shard->counters.txns++;
+    shard->engine.counters[COUNTER_txns]++;
     outbox_add_callback(shard, owner, &arrival->callback, part,
                         deferred->request.flags & REQUEST_MAY_BE_LONG);
 }

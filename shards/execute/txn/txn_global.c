@@ -33,6 +33,7 @@
 #include "shards/execute/command/effect_reservation.h"
 #include "shards/execute/txn/execute.h"
 #include "shards/execute/txn/keys.h"
+#include "shards/execute/txn/txn_counters.h"
 #include "shards/execute/txn/txn_retry.h"
 #include "shards/pubsub/tracking.h"
 #include "shards/request/gate/client_pause.h"
@@ -149,7 +150,7 @@ void txn_global_begin(struct shard *shard, const struct request *request, const 
     txn->request.argv = txn->argv = request_copy_args(request->argc, request->argv);
     txn->accesses_keys = request->multi == NULL || request->multi->keys.count != 0 ||
                          request_has_undeclared_keys(shard, request);
-    shard->counters.txns++;
+    shard->engine.counters[COUNTER_txns]++;
     if (!INJECTED(MOVE_IN_GLOBAL))
         scatter_gather_enter_gate(shard->server); /* I6 */
     txn->begun_ticks = cycles_now();
@@ -202,7 +203,7 @@ static void txn_global_on_arrival(struct shard *shard, struct callback *arrival)
     const struct txn_global *txn = part->txn;
     effect_reservation_reserve_part(shard, &part->reservation, &txn->request, txn->id,
                                     request_may_write(&txn->request) ? &txn->stop.shards : NULL); /* I4 */
-    shard->counters.stops++;
+    shard->engine.counters[COUNTER_stops]++;
     part->claim.request = &txn->request;
     part->claim.on_ready = txn_global_on_locked;
     keys_acquire(shard, &part->claim, NULL, 0); /* I1 */
@@ -473,23 +474,30 @@ static void txn_global_resume(struct shard *shard, struct shard *owner) {
     shard_send(shard, owner->index, message);
 }
 
+static void txn_global_count_as(struct shard *shard, unsigned stops_id, unsigned ticks_id, uint64_t ticks) {
+    shard->engine.counters[stops_id]++;
+    shard->engine.counters[ticks_id] += ticks;
+}
+
 static void txn_global_count(struct shard *shard, const struct txn_global *txn) {
     const struct command *command = txn->request.command;
-    enum global_stop_cause cause = GLOBAL_STOP_ADMIN;
+    uint64_t ticks = cycles_now() - txn->begun_ticks;
+    if (txn->stop.is_partial) {
+        txn_global_count_as(shard, COUNTER_partial_stops, COUNTER_partial_stops_ticks, ticks);
+        shard->engine.counters[COUNTER_partial_stops_shards] += txn->part_count;
+        return;
+    }
+    txn_global_count_as(shard, COUNTER_global_stops, COUNTER_global_stops_ticks, ticks);
     if (txn->request.multi != NULL)
-        cause = GLOBAL_STOP_MULTI;
+        txn_global_count_as(shard, COUNTER_global_stops_multi, COUNTER_global_stops_multi_ticks, ticks);
     else if (command->group == GROUP_SCRIPTING && command->scope != SCOPE_NODE)
-        cause = GLOBAL_STOP_SCRIPT;
+        txn_global_count_as(shard, COUNTER_global_stops_script, COUNTER_global_stops_script_ticks, ticks);
     else if (command_has(command, TRAIT_KEY_PATTERNS))
-        cause = GLOBAL_STOP_SORT;
+        txn_global_count_as(shard, COUNTER_global_stops_sort, COUNTER_global_stops_sort_ticks, ticks);
     else if (command_has(command, TRAIT_FINDS_KEYS | TRAIT_FOLLOWS_LINKS))
-        cause = GLOBAL_STOP_INDIRECT;
-    struct shard_counters *counters = &shard->counters;
-    struct global_stop_stats *stops =
-        txn->stop.is_partial ? &counters->partial_stops : &counters->global_stops[cause];
-    stops->count++;
-    stops->ticks += cycles_now() - txn->begun_ticks;
-    counters->partial_stop_shards += txn->stop.is_partial ? txn->part_count : 0;
+        txn_global_count_as(shard, COUNTER_global_stops_indirect, COUNTER_global_stops_indirect_ticks, ticks);
+    else
+        txn_global_count_as(shard, COUNTER_global_stops_admin, COUNTER_global_stops_admin_ticks, ticks);
 }
 
 static void txn_global_free(struct txn_global *txn) {

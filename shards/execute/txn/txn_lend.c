@@ -27,6 +27,7 @@
 #include "shards/execute/command/effect_reservation.h"
 #include "shards/execute/txn/keys.h"
 #include "shards/execute/txn/lock_wait.h"
+#include "shards/execute/txn/txn_counters.h"
 #include "shards/execute/txn/txn_retry.h"
 #include "shards/execute/txn/watch.h"
 #include "shards/pubsub/publish_txn.h"
@@ -211,7 +212,7 @@ static void txn_start(struct shard *shard, const struct request *r, struct block
     txn->cause = (struct push_cause){r->to.conn->id, r->to.position, shard->index};
     txn->request = *r;
     txn->request.argv = txn->argv = request_share_args(r->argc, r->argv, shard->host.arg_blobs, &txn->blobs);
-    shard->counters.txns++;
+    shard->engine.counters[COUNTER_txns]++;
     for (unsigned part = 0; part < txn->set.owner_count; part++) {
         struct lend *lend = &txn->lends[part];
         lend->arrival.run = txn_on_request;

@@ -14,6 +14,7 @@
 #include "shards/execute/blocking/wait_queue.h"
 #include "shards/execute/txn/escalations.h"
 #include "shards/execute/txn/lock_wait.h"
+#include "shards/execute/txn/txn_counters.h"
 #include "shards/execute/txn/txn_pop.h"
 #include "shards/pubsub/notify.h"
 #include "shards/pubsub/publish_txn.h"
@@ -62,7 +63,7 @@ static void pass_on_random(struct shard *shard, const struct shard_random *befor
 static void roll_back(struct undo *undo, struct bytes key) {
     struct shard *shard = undo->x->host;
     undo_rollback(undo);
-    shard->counters.rollbacks++;
+    shard->engine.counters[COUNTER_script_rollbacks]++;
     shard->retry_shards = txn_retry_find_shards(undo);
     if (undo->needs_all_shards && !shard_set_is_empty(&shard->retry_shards))
         escalations_put(shard, undo->subject, key, ESCALATIONS_TTL_MS);

@@ -31,6 +31,7 @@
 #include "shards/runtime/background_io.h"
 #include "shards/runtime/server.h"
 #include "shards/runtime/shard_loads.h"
+#include "shards/runtime/traffic_counters.h"
 
 #include <limits.h>
 #include <stdio.h>
@@ -67,7 +68,7 @@ struct pending_conn {
 /* Writes the error `text` to a socket that was not admitted, and closes it. A TLS client gets no text, because there
  * has been no handshake. */
 static void accept_refuse(struct server *server, int fd, bool is_tls, const char *text) {
-    server->shards[0]->counters.rejected_connections++;
+    server->shards[0]->engine.counters[COUNTER_rejected_connections]++;
     ssize_t written = is_tls ? 0 : write(fd, text, strlen(text));
     (void)written;
     close(fd);
@@ -113,11 +114,11 @@ static void accept_open(struct shard *shard, struct accepted_socket socket) {
     if (socket.is_tls)
         conn_secure(conn);
     if (accept_is_protected(shard, conn)) { /* a TLS client is told after its handshake */
-        shard->counters.rejected_connections++;
+        shard->engine.counters[COUNTER_rejected_connections]++;
         BUF_PUT_LIT(&conn->out, PROTECTED_MODE_ERROR);
         conn_close_after_reply(conn, CONN_CLOSED_BY_LIMIT);
     } else {
-        shard->counters.connections += !socket.is_over_limit;
+        shard->engine.counters[COUNTER_total_connections_received] += !socket.is_over_limit;
     }
     conn_user_begin(conn);
     accept_add_conn(shard, conn);
@@ -185,7 +186,7 @@ bool accept_awaits_node(const struct conn *conn) {
 
 void accept_dismiss(struct shard *shard, struct conn *conn, struct buf *error) {
     must(accept_awaits_node(conn));
-    shard->counters.rejected_connections++;
+    shard->engine.counters[COUNTER_rejected_connections]++;
     BUF_PUT_LIT(error, CLUSTER_MAXCLIENTS_ERROR);
     conn_close_after_reply(conn, CONN_CLOSED_BY_LIMIT);
 }
@@ -262,7 +263,7 @@ void accept_on_closed(struct conn *conn) {
     shard->conn_count--;
     if (accept_awaits_node(conn) &&
         conn->close_reason != CONN_CLOSED_BY_LIMIT) /* it has left before its error */
-        shard->counters.rejected_connections++;
+        shard->engine.counters[COUNTER_rejected_connections]++;
     accept_uncount(shard, conn->login.is_over_limit);
     conn_free(conn);
 }

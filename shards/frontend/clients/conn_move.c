@@ -36,6 +36,7 @@
 #include "shards/runtime/injected_bugs.h"
 #include "shards/runtime/server.h"
 #include "shards/runtime/shard_loads.h"
+#include "shards/runtime/traffic_counters.h"
 #include "shards/runtime/yield.h"
 #include "shards/storage/memory/client_eviction.h"
 
@@ -73,7 +74,7 @@ void conn_move_tick(struct shard *shard) {
     struct conn_move *move = shard->conn_move;
     int64_t now_ns = io_now_ns(shard->io);
     uint64_t work_ns = shard->host.reads * WORK_READ_NS + shard->engine.stats.commands * WORK_COMMAND_NS +
-                       shard->counters.hops * WORK_HOP_NS;
+                       shard->engine.counters[COUNTER_hops] * WORK_HOP_NS;
     if (work_ns >= move->work_ns && now_ns > move->tick_ns) /* CONFIG RESETSTAT lowers the counters */
         move->work =
             (unsigned)((double)(work_ns - move->work_ns) * US_PER_S / (double)(now_ns - move->tick_ns));
@@ -136,7 +137,7 @@ static void on_arrival(struct shard *shard, struct message *message) {
         (struct shard_conn_votes){0}; /* the old votes count this shard as a remote one */
     if (!INJECTED(MOVE_LISTED_LATE))
         accept_add_conn(shard, conn); /* I1 */
-    shard->counters.moved_clients++;
+    shard->engine.counters[COUNTER_moved_clients]++;
     if (atomic_load_explicit(&shard->server->is_stopping, memory_order_acquire)) {
         conn_close(conn, CONN_CLOSED_BY_SHUTDOWN); /* the shard may have closed its clients already */
         close(conn->stream.fd);

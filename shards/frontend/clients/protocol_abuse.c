@@ -6,6 +6,7 @@
 #include "net/listener.h"
 #include "shards/request/stats/stats.h"
 #include "shards/runtime/server.h"
+#include "shards/runtime/traffic_counters.h"
 
 enum { PROTOCOL_ABUSE_ATTACK_PAUSE_MS = 60000, PROTOCOL_ABUSE_ACCEPT_PAUSE_MS = 10000 };
 
@@ -21,7 +22,7 @@ void protocol_abuse_report(struct conn *conn, enum conn_error what, const char *
                    (int)line.len, line.ptr);
         break;
     case CONN_ERROR_QUERY_LIMIT:
-        shard->counters.query_limit_closes++;
+        shard->engine.counters[COUNTER_query_limit_closes]++;
         logger_log(&shard->server->logger, LOGLEVEL_WARNING,
                    "Closing client that reached max query buffer length: %.*s", (int)line.len, line.ptr);
         break;

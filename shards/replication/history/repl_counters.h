@@ -1,9 +1,6 @@
-/* repl_counters.h: the replication counters of INFO, which both roles add to. */
+/* repl_counters.h: the index COUNTER_name of each counter in repl_counters.def. */
 #pragma once
 
-#include <stdint.h>
-
-/* Since the start or CONFIG RESETSTAT. */
-struct repl_counters {
-    uint64_t full_syncs, partial_syncs, partial_sync_errors, output_bytes, input_bytes, apply_errors;
-};
+#define COUNTERS_BLOCK REPL
+#define COUNTERS_TABLE "shards/replication/history/repl_counters.def"
+#include "core/exec/counter_ids.def"

@@ -24,7 +24,6 @@
 
 #include "cluster/replication/repl_backlog.h"
 #include "cluster/replication/repl_version.h"
-#include "shards/replication/history/repl_counters.h"
 #include "shards/runtime/server.h"
 
 /* A snapshot for this server's replicas must start at a known offset. Until it has, a server that follows a primary
@@ -58,8 +57,6 @@ struct repl_history {
     atomic_uint name_conflicts;
     unsigned earlier_name_conflicts;
     int64_t conflict_period_ms; /* when the current period began */
-
-    struct repl_counters counters;
 };
 
 /* Create and free server->repl.history. A new history has a random ID and is not active. */

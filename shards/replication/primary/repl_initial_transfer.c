@@ -13,6 +13,7 @@
 #include "core/base/mem.h"
 #include "core/base/min_max.h"
 #include "core/config/sections/replication.h"
+#include "shards/replication/history/repl_counters.h"
 #include "shards/replication/history/repl_history.h"
 #include "shards/replication/history/repl_wake.h"
 #include "shards/replication/primary/repl_primary_state.h"
@@ -134,7 +135,7 @@ void repl_initial_transfer__share_gap(struct shard *shard, struct repl_session *
         const struct repl_held_round *round = set->gap.rounds[i];
         for (const struct repl_held_part *part = round->parts; part < round->parts + round->count; part++) {
             set->senders[part->stream].frames.seq += repl_frames_count(buf_span_all(&part->records));
-            shard->server->repl.history->counters.output_bytes += buf_size(&part->records);
+            server_counters(shard->server)[COUNTER_repl_output_bytes] += buf_size(&part->records);
         }
     }
 }

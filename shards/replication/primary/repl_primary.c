@@ -12,6 +12,7 @@
 #include "core/base/time_units.h"
 #include "core/config/sections/clients.h"
 #include "core/config/sections/replication.h"
+#include "shards/replication/history/repl_counters.h"
 #include "shards/replication/history/repl_history.h"
 #include "shards/replication/history/repl_wake.h"
 #include "shards/replication/primary/repl_commit.h"
@@ -24,6 +25,7 @@
 #include "shards/replication/primary/repl_sync.h"
 #include "shards/request/gate/gate.h"
 #include "shards/request/gate/gate_cause.h"
+#include "shards/runtime/traffic_counters.h"
 #include "shards/storage/memory/output_limit.h"
 #include "shards/storage/persistence/rdb_save.h"
 
@@ -139,9 +141,9 @@ void repl_primary_attach(struct shard *shard, struct repl_session *session) {
     bool is_partial = is_known && may_continue &&
                       repl_replica_continue(&session->replica, &history->backlog, history->id,
                                             session->wanted_byte, &session->out);
-    history->counters.partial_syncs += is_partial;
-    history->counters.full_syncs += !is_partial;
-    history->counters.partial_sync_errors += !is_partial && session->wanted_id[0] != '?';
+    server_counters(shard->server)[COUNTER_sync_partial_ok] += is_partial;
+    server_counters(shard->server)[COUNTER_sync_full] += !is_partial;
+    server_counters(shard->server)[COUNTER_sync_partial_err] += !is_partial && session->wanted_id[0] != '?';
     primary->getack_end = -1;
     if (is_partial && repl_sender__is_waiting(session)) {
         primary->urgent_round = history->started_round + 1; /* in case of a drain */
@@ -220,7 +222,7 @@ static void serve(struct shard *shard, struct repl_session *session, bool is_sta
     if (fault == NULL)
         fault = repl_sender__find_fault(session);
     if (fault == NULL && is_over_limit(shard, session, now_ms)) {
-        shard->counters.output_limit_closes++;
+        shard->engine.counters[COUNTER_output_limit_closes]++;
         fault = "its unsent stream exceeds client-output-buffer-limit";
     }
     if (fault != NULL) {
@@ -235,7 +237,7 @@ static void serve(struct shard *shard, struct repl_session *session, bool is_sta
     int64_t end = stream_limit(shard->server);
     repl_replica_poll(&session->replica, &history->backlog, MIN_OF(end, history->backlog.end), now_ms,
                       &session->out);
-    history->counters.output_bytes += session->out.len;
+    server_counters(shard->server)[COUNTER_repl_output_bytes] += session->out.len;
     if (session->out.len != 0)
         repl_link__send(shard, session);
     if (session->replica.state == REPL_STATE_SENDING && !session->is_reading)

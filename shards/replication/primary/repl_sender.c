@@ -36,6 +36,7 @@
 #include "core/config/sections/replication.h"
 #include "core/handlers/cmd.h"
 #include "net/conn_user.h"
+#include "shards/replication/history/repl_counters.h"
 #include "shards/replication/history/repl_history.h"
 #include "shards/replication/history/repl_wake.h"
 #include "shards/replication/primary/repl_primary_state.h"
@@ -388,15 +389,14 @@ void repl_sender__start(struct shard *shard, struct repl_session *session, uint6
 
 void repl_sender_describe(struct shard *shard, uint64_t number, int64_t start,
                           const struct repl_descriptor *descriptor) {
-    struct repl_history *history = shard->server->repl.history;
     struct repl_primary *primary = shard->server->repl.primary;
     REPL_EACH_SESSION(session, primary) {
         if (!repl_sender__carries(session, number) || !repl_replica_needs_stream(&session->replica))
             continue;
         repl_replica_add_descriptor(&session->replica, start, descriptor);
-        history->counters.output_bytes += descriptor->value_bytes;
+        server_counters(shard->server)[COUNTER_repl_output_bytes] += descriptor->value_bytes;
         for (unsigned i = 0; i < descriptor->count; i++)
-            history->counters.output_bytes += descriptor->parts[i].bytes;
+            server_counters(shard->server)[COUNTER_repl_output_bytes] += descriptor->parts[i].bytes;
     }
 }
 

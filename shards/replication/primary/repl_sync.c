@@ -20,6 +20,7 @@
 #include "core/config/sections/replication.h"
 #include "core/config/sections/snapshots.h"
 #include "core/search/schema/search_rdb.h"
+#include "shards/replication/history/repl_counters.h"
 #include "shards/replication/history/repl_history.h"
 #include "shards/replication/history/repl_wake.h"
 #include "shards/replication/primary/repl_initial_transfer.h"
@@ -138,7 +139,7 @@ static void end_transfer(struct shard *shard, struct repl_session *session) {
 static void end_block_transfer(struct shard *shard, struct repl_session *session) {
     const struct repl_sync *sync = session->sync;
     uint64_t bytes = sync->pipe.snapshot.frame.end - sync->blocks_offset;
-    shard->server->repl.history->counters.output_bytes += bytes;
+    server_counters(shard->server)[COUNTER_repl_output_bytes] += bytes;
     repl_replica_end_block_transfer(&session->replica, sync->blocks_offset, bytes, buf_bytes(&sync->rest),
                                     &session->out);
     end_transfer(shard, session);

@@ -9,6 +9,7 @@
 #include "core/command/command_id.h"
 #include "core/config/sections/replication.h"
 #include "shards/execute/txn/multi.h"
+#include "shards/replication/history/repl_counters.h"
 #include "shards/replication/history/repl_history.h"
 #include "shards/replication/replica/replica_policy.h"
 #include "shards/replication/replica/replica_rounds.h"
@@ -28,7 +29,7 @@ enum { REPLIES_KEEP_BYTES = 64 << 10 };
 static bool may_skip_failure(void *ctx, const char *failure) {
     struct shard *shard = ctx;
     bool may_skip = replica_policy__may_skip(shard, failure);
-    shard->server->repl.history->counters.apply_errors += may_skip;
+    server_counters(shard->server)[COUNTER_repl_apply_errors] += may_skip;
     return may_skip;
 }
 

@@ -23,6 +23,7 @@
 #include "core/config/sections/network.h"
 #include "core/config/sections/replication.h"
 #include "core/config/sections/tls.h"
+#include "shards/replication/history/repl_counters.h"
 #include "shards/replication/history/repl_history.h"
 #include "shards/replication/history/repl_wake.h"
 #include "shards/replication/replica/replica_apply.h"
@@ -122,7 +123,7 @@ static void on_data(void *ctx, struct bytes data) {
     repl_compressed_feed(&replica->compressed, &replica->stream, data); /* I1 */
     replica->last_input_ms = repl_now_ms(shard);
     replica->quiet_polls = 0;
-    shard->server->repl.history->counters.input_bytes += data.len;
+    server_counters(shard->server)[COUNTER_repl_input_bytes] += data.len;
     note_buffered(replica);
     if (is_input_full(shard->server)) {
         outbound_set_paused(replica->socket, true);
@@ -401,7 +402,7 @@ static void finish_closing(struct shard *shard) {
     if (has_failed || (replica->stream.is_corrupt && replica->compressed.has_unverified_output))
         replica_set_data(replica, replica_is_emptied(replica) ? REPLICA_DATA_LOST : REPLICA_DATA_DIVERGED);
     if (has_failed) {
-        server->repl.history->counters.apply_errors++;
+        server_counters(server)[COUNTER_repl_apply_errors]++;
         replica_link__report(shard, replica->stream.error);
     }
     bool is_propagation_error = has_failed && !replica_policy__is_flash_failure(replica->stream.error);

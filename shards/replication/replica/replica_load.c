@@ -29,6 +29,7 @@
 #include "core/rdb/rdb_writer.h"
 #include "core/search/catalog/search_persist.h"
 #include "persist/rdb/rdb_load.h"
+#include "shards/replication/history/repl_counters.h"
 #include "shards/replication/history/repl_history.h"
 #include "shards/replication/history/repl_wake.h"
 #include "shards/replication/replica/replica_blocks.h"
@@ -610,7 +611,7 @@ static void await_blocks(struct shard *shard, struct replica_load *load) {
                                repl_frames_range_sum(load->file.gap_offset, load->file.gap_bytes);
         load->blocks = NULL;
         wake_hosts(shard);
-        load->server->repl.history->counters.input_bytes += bytes;
+        server_counters(load->server)[COUNTER_repl_input_bytes] += bytes;
         if (!load->has_all_blocks)
             fail(shard, "the RDB file is corrupt", "its blocks overlap or lie outside their range");
     } else if ((repl_now_ms(shard) - load->block_ms) / MS_PER_S >

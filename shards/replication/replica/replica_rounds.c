@@ -34,6 +34,7 @@
 #include "core/base/dynarray.h"
 #include "core/base/mem.h"
 #include "core/base/min_max.h"
+#include "shards/replication/history/repl_counters.h"
 #include "shards/replication/history/repl_history.h"
 #include "shards/replication/history/repl_wake.h"
 #include "shards/replication/replica/replica_route.h"
@@ -561,7 +562,7 @@ static void keep_applied(struct shard *shard, const struct replica_rounds *round
     struct replica *replica = shard->server->repl.replica;
     struct repl_history *history = shard->server->repl.history;
     const struct replica_outcome *outcome = &rounds->outcome;
-    history->counters.apply_errors += outcome->skipped;
+    server_counters(shard->server)[COUNTER_repl_apply_errors] += outcome->skipped;
     if (outcome->error[0] != '\0')
         memcpy(replica->stream.error, outcome->error, sizeof outcome->error);
     if (replica->stream.error[0] != '\0')
@@ -611,7 +612,7 @@ void replica_rounds__collect(struct shard *shard) {
         replica->has_stream_start &= is_incomplete;
     }
     for (unsigned i = 0; i < rounds->parts.count; i++)
-        shard->server->repl.history->counters.input_bytes +=
+        server_counters(shard->server)[COUNTER_repl_input_bytes] +=
             rounds->parts.items[i].bytes + rounds->parts.items[i].value_bytes;
     free_rounds(rounds);
 }

@@ -282,7 +282,6 @@ struct replication_info replication_info(const struct server *server) {
         .is_syncing = replica->load != NULL,
         .is_async_loading =
             replica->load != NULL && replica_load_is_loading(replica->load) && !gate_is_loading(server),
-        .counters = history->counters,
         .acking_count = history->is_following ? 0 : atomic_load(&server->acking_replicas),
         .has_backlog = history->is_active,
         .offset = history->backlog.end,
@@ -297,10 +296,6 @@ struct replication_info replication_info(const struct server *server) {
         info.unsent_bytes += (int64_t)repl_sender_unsent_bytes(session);
     }
     return info;
-}
-
-void replication_reset_counters(struct server *server) {
-    server->repl.history->counters = (struct repl_counters){0};
 }
 
 /* These are not in slaveN, because some clients parse that by position. */

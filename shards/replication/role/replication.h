@@ -9,7 +9,6 @@
 #pragma once
 
 #include "core/base/buf.h"
-#include "shards/replication/history/repl_counters.h"
 
 #include <stdint.h>
 
@@ -161,7 +160,6 @@ void replication_note_slots_saved(struct shard *shard);
 void replication_change_id(struct server *server);
 
 struct replication_info {
-    struct repl_counters counters;
     unsigned replica_count;
     int acking_count; /* the replicas that count for min-replicas-to-ack */
     bool has_backlog;
@@ -179,7 +177,6 @@ struct replication_info {
 };
 
 struct replication_info replication_info(const struct server *server);
-void replication_reset_counters(struct server *server);
 
 /* Appends INFO's lines min_slaves_good_slaves, slaveN and repl_linkN. */
 void replication_describe(const struct server *server, struct buf *text);

@@ -10,6 +10,7 @@
 #include "shards/request/stats/stats.h"
 #include "shards/request/waiting/reply_limit.h"
 #include "shards/runtime/server.h"
+#include "shards/runtime/traffic_counters.h"
 
 enum { EXTENDED_BYTES_MAX = 512 }; /* keeps the limit on positions a limit on memory */
 
@@ -73,7 +74,7 @@ bool pending_replies_extend(struct pending_replies *pending, unsigned from, uint
  * errors are added. */
 static void count_replaced(struct shard *shard, const char *error, uint32_t count) {
     if (error == replica_error)
-        shard->counters.unconfirmed_replies += count;
+        shard->engine.counters[COUNTER_unconfirmed_replies] += count;
     for (uint32_t i = 0; i < count; i++)
         stats_record_rejected(shard, NULL, bytes_cstr(error + 1));
 }

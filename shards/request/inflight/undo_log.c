@@ -63,7 +63,7 @@ void undo_begin(struct undo *undo, struct exec *x, uint64_t subject) {
     x->undo = undo;
     shard->undo = undo;
     shard->stats->undo = &undo->stats_undo;
-    undo->before = x->engine->stats;
+    memcpy(undo->counters, x->engine->counters, sizeof undo->counters);
     undo->repl_savepoint = effect_log_savepoint(shard);
     unsigned count = x->lent ? x->lent->owner_count : shard_set_count(&undo->owners);
     struct undo_position *position = undo->positions = mem_alloc(count * sizeof *undo->positions);
@@ -198,13 +198,8 @@ void undo_shift_effects(struct undo *undo, size_t bytes) {
 
 /* Rolls back the statistics, because the retry counts the commands again. */
 static void undo_counts(const struct undo *undo) {
-    struct engine_stats *stats = &undo->x->engine->stats;
     stats_rollback(undo->x->host, &undo->stats_undo);
-    stats->errors = undo->before.errors;
-    stats->hits = undo->before.hits;
-    stats->misses = undo->before.misses;
-    stats->expired = undo->before.expired;
-    stats->expired_fields = undo->before.expired_fields;
+    memcpy(undo->x->engine->counters, undo->counters, sizeof undo->counters);
 }
 
 /* Discards the reply, and the lines for MONITOR, which shows the retry instead. */

@@ -44,8 +44,8 @@ struct undo {
     struct undo_position *positions; /* per owner: the end of its effects at the start */
     struct stats_undo stats_undo;    /* undo records of command statistics (stats.h) */
     struct buf log_lines;            /* held by undo_hold_log_line */
-    struct engine_stats before;      /* the engine's statistics at the start */
-    struct shard_random random;      /* the random number generators at the start */
+    uint64_t counters[COUNTERS_ROLLED_BACK]; /* the engine's counters at the start */
+    struct shard_random random;              /* the random number generators at the start */
     size_t repl_savepoint;
     size_t reply_bytes;     /* the length of the output at the start */
     size_t monitor_bytes;   /* the length of the MONITOR lines at the start */

@@ -18,11 +18,14 @@
 #include "core/base/min_max.h"
 #include "core/base/time_units.h"
 #include "core/config/sections/monitoring.h"
+#include "core/exec/command_counters.h"
 #include "shards/request/stats/commandlog.h"
 #include "shards/request/stats/error_codes.h"
 #include "shards/request/stats/hotkeys.h"
 #include "shards/request/stats/latency.h"
+#include "shards/request/stats/slowlog_counters.h"
 #include "shards/runtime/server.h"
+#include "shards/runtime/traffic_counters.h"
 
 enum { STATS_UNDO_ENTRIES_MAX = 1 << 19 }; /* the counts of later commands cannot be rolled back */
 
@@ -108,14 +111,14 @@ void stats_rollback(struct shard *shard, const struct stats_undo *undo) {
             continue;
         }
         command->calls--;
-        stats->calls--;
+        shard->engine.counters[COUNTER_total_commands_processed]--;
         command->failed -= entry.failed;
         command->ticks -= entry.ticks;
         if (command->times)
             histogram_remove(command->times, entry.ticks);
         if (entry.is_slow) {
-            shard->counters.slow_commands--;
-            shard->counters.slow_sum_us -= stats_us(shard, entry.ticks);
+            shard->engine.counters[COUNTER_slowlog_commands_count]--;
+            shard->engine.counters[COUNTER_slow_sum_us] -= stats_us(shard, entry.ticks);
         }
     }
 }
@@ -131,9 +134,9 @@ ATTR_COLD static void stats_record_slow(struct shard *shard, const struct reques
     bool is_fast = (r->command->flags & CMD_FAST) != 0;
     latency_record(shard, is_fast ? LATENCY_FAST_COMMAND : LATENCY_COMMAND, us / US_PER_MS);
     if (commandlog_applies(shard->engine.config, COMMANDLOG_SLOW, r->command, us)) {
-        shard->counters.slow_commands++;
-        shard->counters.slow_sum_us += us;
-        shard->counters.slow_max_us = MAX_OF(us, shard->counters.slow_max_us);
+        shard->engine.counters[COUNTER_slowlog_commands_count]++;
+        shard->engine.counters[COUNTER_slow_sum_us] += us;
+        shard->engine.counters[COUNTER_slow_max_us] = MAX_OF(us, shard->engine.counters[COUNTER_slow_max_us]);
     }
     commandlog_record(shard, COMMANDLOG_SLOW, r, us, args);
 }
@@ -184,13 +187,13 @@ ATTR_HOT_INLINE void stats_count(struct shard *shard, const struct request *r, c
     if (!is_part || r->to.part == 0) { /* I1 */
         if (!is_part || !(r->flags & REQUEST_IS_REPEATED)) {
             command->calls++;
-            shard->stats->calls++;
+            shard->engine.counters[COUNTER_total_commands_processed]++;
         }
         if (UNLIKELY(reply->errors != 0))
             error = stats_count_failed(shard, command, reply);
     }
     command->ticks += ticks;
-    shard->counters.command_ticks += ticks;
+    shard->engine.counters[COUNTER_command_ticks] += ticks;
     if (UNLIKELY(shard->stats->undo != NULL)) {
         uint32_t failed = error != 0 ? 1 : stats_is_first_part(r) ? (uint32_t)reply->errors : 0;
         bool is_slow =
@@ -215,7 +218,7 @@ void stats_record_merged(struct shard *shard, const struct request *r, struct st
     struct command_stats *command = &shard->stats->commands[r->command->id];
     uint64_t ticks = merged.part_ticks + merged.merge_ticks;
     command->ticks += merged.merge_ticks;
-    shard->counters.command_ticks += merged.merge_ticks;
+    shard->engine.counters[COUNTER_command_ticks] += merged.merge_ticks;
     stats_add_to_histogram(shard->stats, command, ticks);
     if (UNLIKELY(ticks >= shard->stats->slow_ticks))
         stats_record_slow(shard, r, merged.args, ticks);
@@ -224,7 +227,7 @@ void stats_record_merged(struct shard *shard, const struct request *r, struct st
 /* Counts an error line that no handler has counted. Returns the index of its code in stats.errors. */
 static unsigned stats_record_error(struct shard *shard, struct bytes error) {
     const char *space = error.len ? memchr(error.ptr, ' ', error.len) : NULL;
-    shard->engine.stats.errors++;
+    shard->engine.counters[COUNTER_error_replies]++;
     return stats_count_error(shard->stats, bytes_of(error.ptr, space ? (size_t)(space - error.ptr) : 0));
 }
 
@@ -241,7 +244,7 @@ void stats_record_failure(struct shard *shard, const struct command *command, st
     unsigned index = stats_record_error(shard, error);
     shard->stats->commands[command->id].calls++;
     shard->stats->commands[command->id].failed++;
-    shard->stats->calls++;
+    shard->engine.counters[COUNTER_total_commands_processed]++;
     if (UNLIKELY(shard->stats->undo != NULL))
         stats_undo_append(shard->stats, command, 0,
                           (struct stats_undo_entry){.error = (uint8_t)(1 + index), .failed = 1});
@@ -287,11 +290,11 @@ void stats_tick(struct shard *shard) {
     struct stats *stats = shard->stats;
     struct stats_sample *sample = &stats->samples[stats->sample_count++ % STATS_SAMPLES];
     *sample = (struct stats_sample){.at_ms = shard->host.now_ms,
-                                    .commands = stats->calls,
+                                    .commands = shard->engine.counters[COUNTER_total_commands_processed],
                                     .net_in_bytes = shard->host.net_in_bytes,
                                     .net_out_bytes = shard->host.net_out_bytes,
-                                    .iterations = shard->counters.iterations,
-                                    .iteration_ticks = shard->counters.iteration_ticks};
+                                    .iterations = shard->engine.counters[COUNTER_eventloop_cycles],
+                                    .iteration_ticks = shard->engine.counters[COUNTER_iteration_ticks]};
     stats->cpu_times = cpu_thread_times();
     if (config_monitoring(shard->engine.config)->metrics_port != 0)
         stats->cpu_wait_ns = cpu_run_delay_ns();
@@ -309,7 +312,7 @@ void stats_tick_server(struct shard *shard, const struct stats_server_sample *no
     stats_update_peak(shard, (uint64_t)MAX_OF(used_bytes, 0));
     bool was_over_limit = stats->over_limit_at_ms != 0 && sample->at_ms > stats->over_limit_at_ms;
     uint64_t over_ms = was_over_limit ? (uint64_t)(sample->at_ms - stats->over_limit_at_ms) : 0;
-    shard->counters.over_limit_ms += over_ms;
+    shard->engine.counters[COUNTER_over_limit_ms] += over_ms;
     stats->over_limit_ms = now->is_over_limit ? stats->over_limit_ms + over_ms : 0;
     stats->over_limit_at_ms = now->is_over_limit ? sample->at_ms : 0;
 }
@@ -322,7 +325,6 @@ void stats_reset(struct shard *shard) {
     }
     memset(stats->errors, 0, STATS_ERRORS_MAX * sizeof *stats->errors);
     stats->error_count = 0;
-    stats->calls = 0;
     stats->sample_count = 0;
     stats->over_limit_ms = 0;
     stats->net_in_before = shard->host.net_in_bytes;
@@ -330,8 +332,5 @@ void stats_reset(struct shard *shard) {
     stats->reads_before = shard->host.reads;
     stats->writes_before = shard->host.writes;
     stats->protocol_errors_before = shard->host.protocol_errors;
-    /* `commands` is kept: it is a sequence number, which INFO does not show. */
-    struct engine_stats *engine = &shard->engine.stats;
-    *engine = (struct engine_stats){.dirty = engine->dirty, .commands = engine->commands};
-    shard->counters = (struct shard_counters){0};
+    memset(shard->engine.counters, 0, sizeof shard->engine.counters);
 }

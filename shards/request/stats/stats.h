@@ -84,7 +84,6 @@ struct stats {
     bool is_timing;          /* latency-tracking is on */
     uint64_t slow_ticks;     /* the lower of the slow log and latency monitor thresholds */
     uint64_t inspect_ticks;  /* duration from which a command is slow or tracked; 0 during HOTKEYS */
-    uint64_t calls;          /* calls of all commands */
     struct stats_undo *undo; /* if set, receives an entry per command */
     uint64_t net_in_before;  /* the *_before fields are the counters of shard->host at the last reset */
     uint64_t net_out_before;

@@ -10,6 +10,7 @@
 #include "shards/request/waiting/busy.h"
 #include "shards/request/waiting/conn_suspend.h"
 #include "shards/runtime/server.h"
+#include "shards/runtime/traffic_counters.h"
 
 /* A hold, on the owner that has placed it. */
 struct placed_hold {
@@ -157,7 +158,7 @@ void writer_hold_add(struct shard *shard, struct link *writers) {
         .node.hash = writer.conn_id, .writers = writers, .coordinator = writer.coordinator};
     hashtable_add(&holds->placed, &hold->node);
     link_push_back(writers, &hold->link);
-    shard->counters.writer_holds++;
+    shard->engine.counters[COUNTER_writer_holds]++;
     send_change(shard, hold, 1);
 }
 

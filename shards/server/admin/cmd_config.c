@@ -244,7 +244,6 @@ static void config_reset_collect(struct shard *shard, const void *input, void *r
     struct server *server = shard->server;
     if (shard == server->shards[0]) { /* shard 0 owns the server-wide counters */
         server->save->saves = 0;
-        replication_reset_counters(server);
         server->rewrite->count = 0;
         atomic_store(&server->scripts->evicted, 0);
     }

@@ -70,30 +70,31 @@ static void memory_stats_put(struct shard *shard, const struct info *info, struc
     PUT_INT("startup.allocated", info->server->base_bytes);
     PUT_INT("replication.backlog", (uint64_t)(replication.backlog_bytes - replication.lagging_bytes));
     PUT_INT("clients.slaves", (uint64_t)(replication.lagging_bytes + replication.unsent_bytes));
-    PUT_INT("clients.normal", info->sum.client_bytes);
+    PUT_INT("clients.normal", info->sum.figures.mem_clients_normal);
     PUT_INT("cluster.links", gossip_host_link_stats(shard->server).bytes);
-    PUT_INT("aof.buffer", info->sum.aof_buffered_bytes);
+    PUT_INT("aof.buffer", info->sum.figures.mem_aof_buffer);
     PUT_INT("lua.caches", atomic_load(&info->server->scripts->bytes));
     PUT_INT("functions.caches", atomic_load(&info->server->functions->bytes));
     count += memory_put_dbs(info, out);
-    PUT_INT("tables.bytes", info->sum.table_bytes);
+    PUT_INT("tables.bytes", info->sum.figures.table_bytes);
     PUT_INT("overhead.total", sums.overhead);
-    PUT_INT("keys.count", info->sum.keys);
-    PUT_INT("keys.bytes-per-key", info->sum.keys ? sums.since_start / info->sum.keys : 0);
+    PUT_INT("keys.count", info->sum.figures.keys);
+    PUT_INT("keys.bytes-per-key", info->sum.figures.keys ? sums.since_start / info->sum.figures.keys : 0);
     PUT_INT("dataset.bytes", sums.dataset);
     PUT_RATIO("dataset.percentage", sums.dataset, sums.since_start, 100);
     PUT_RATIO("peak.percentage", info->used_bytes, info->server->used_peak.bytes, 100);
-    const struct heap_stats *heap = &info->sum.heap;
-    PUT_INT("allocator.allocated", heap->allocated);
-    PUT_INT("allocator.active", heap->active);
-    PUT_INT("allocator.resident", heap->resident);
+    const struct info_figures *sum = &info->sum.figures;
+    PUT_INT("allocator.allocated", sum->allocator_allocated);
+    PUT_INT("allocator.active", sum->allocator_active);
+    PUT_INT("allocator.resident", sum->allocator_resident);
     PUT_INT("allocator.muzzy", 0);
-    PUT_RATIO("allocator-fragmentation.ratio", heap->allocated + heap->reclaimable, heap->allocated, 1);
-    PUT_INT("allocator-fragmentation.bytes", heap->reclaimable);
-    PUT_RATIO("allocator-rss.ratio", heap->resident, heap->active, 1);
-    PUT_INT("allocator-rss.bytes", heap->resident - heap->active);
-    PUT_RATIO("rss-overhead.ratio", info->rss_bytes, heap->resident, 1);
-    PUT_INT("rss-overhead.bytes", info->rss_bytes - heap->resident); /* may be negative */
+    PUT_RATIO("allocator-fragmentation.ratio", sum->allocator_allocated + sum->allocator_frag_bytes,
+              sum->allocator_allocated, 1);
+    PUT_INT("allocator-fragmentation.bytes", sum->allocator_frag_bytes);
+    PUT_RATIO("allocator-rss.ratio", sum->allocator_resident, sum->allocator_active, 1);
+    PUT_INT("allocator-rss.bytes", sum->allocator_resident - sum->allocator_active);
+    PUT_RATIO("rss-overhead.ratio", info->rss_bytes, sum->allocator_resident, 1);
+    PUT_INT("rss-overhead.bytes", info->rss_bytes - sum->allocator_resident); /* may be negative */
     PUT_RATIO("fragmentation", info->rss_bytes, info->used_bytes, 1);
     PUT_INT("fragmentation.bytes", info->rss_bytes - info->used_bytes); /* may be negative */
 #undef PUT_INT
@@ -109,10 +110,10 @@ enum {
 };
 
 static void memory_doctor_put_flash(const struct info *info, struct buf *text) {
-    const struct tier_status *flash = &info->sum.flash;
+    const struct info_figures *sum = &info->sum.figures;
     uint64_t maxmemory = config_memory(info->config)->maxmemory;
-    if (maxmemory != 0 && flash->live_bytes < flash->capacity_bytes / 10 * 9 &&
-        info->used_bytes - info->uncounted_bytes > flash->movable_bytes + maxmemory / 10 * 9)
+    if (maxmemory != 0 && sum->flash_live_bytes < sum->flash_capacity_bytes / 10 * 9 &&
+        info->used_bytes - info->uncounted_bytes > sum->flash_movable_bytes + maxmemory / 10 * 9)
         BUF_PUT_LIT(text, "* Flash: keys, and values that cannot move, take over 90% of maxmemory, so the "
                           "flash file cannot fill. Raise maxmemory.\n");
 }
@@ -134,7 +135,8 @@ static void memory_doctor_put(struct shard *shard, const struct info *info, stru
             BUF_PUT_LIT(&text,
                         "* Fragmentation: the process holds over 1.4 times the memory that is accounted for. "
                         "If allocator_frag_bytes is high, set activedefrag to yes.\n");
-        if (info->sum.clients && info->sum.client_bytes / info->sum.clients > DOCTOR_CLIENT_BYTES)
+        if (info->sum.figures.connected_clients &&
+            info->sum.figures.mem_clients_normal / info->sum.figures.connected_clients > DOCTOR_CLIENT_BYTES)
             BUF_PUT_LIT(&text,
                         "* Clients: their buffers hold more than 200 kB each on average. Look for slow "
                         "readers with CLIENT LIST, and limit them with client-output-buffer-limit.\n");

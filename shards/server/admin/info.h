@@ -2,15 +2,12 @@
  * at different moments, so the result is not an atomic snapshot. info.c describes the steps. */
 #pragma once
 
-#include "core/base/heap.h"
 #include "core/exec/exec.h"
 #include "net/conn.h"
 #include "shards/cluster/migration/migration.h"
 #include "shards/replication/role/replication.h"
 #include "shards/request/inflight/scatter_gather.h"
 #include "shards/request/stats/stats.h"
-#include "shards/runtime/counters.h"
-#include "shards/storage/flash/tier_status.h"
 
 struct server;
 
@@ -32,71 +29,17 @@ struct info_length {
     uint32_t count;
 };
 
-/* Rates per second over the last STATS_SAMPLES ticks. */
-struct info_rates {
-    double commands;
-    double net_in_bytes;
-    double net_out_bytes;
-    double repl_in_bytes;
-    double repl_out_bytes;
-    double iterations;
-    double iteration_ticks;
+/* A field for each figure of stats.def. It holds no pointers, so a copy is complete. */
+struct info_figures {
+#define SHARD_COUNTER(name, combine)              uint64_t name;
+#define SHARD_SAMPLE(type, name, combine, sample) type name;
+#include "shards/server/admin/stats.def"
 };
 
-/* One shard's counters, or the sum over all shards. */
+/* What one shard reports, or the sum over all shards. */
 struct info_shard {
-    struct engine_stats engine;
-    struct shard_counters shard;
-    struct global_stop_stats all_global_stops; /* of all causes; only in a sum */
-    struct info_rates rates;
-    uint64_t calls;
-    uint64_t net_in_bytes;
-    uint64_t net_out_bytes;
-    uint64_t reads;
-    uint64_t writes;
-    uint64_t protocol_errors;
-    uint64_t waiting_clients; /* blocked on keys or by CLIENT PAUSE */
-    uint64_t held_replies;    /* replies that wait for the AOF or for replicas */
-    uint64_t timed_clients;   /* blocked with a timeout */
-    uint64_t blocking_keys;
-    uint64_t blocking_keys_on_nokey; /* keys whose deletion also unblocks a client */
-    uint64_t clients;
-    uint64_t watching_clients;
-    uint64_t watched_keys;
-    /* The next four count topics with subscribers. Each topic is counted by its home shard (pubsub.h). */
-    uint64_t channels;
-    uint64_t patterns;
-    uint64_t shard_channels;
-    uint64_t tracking_prefixes;
-    uint64_t pubsub_clients;
-    uint64_t tracking_clients;
-    uint64_t tracked_keys;
-    uint64_t tracked_items;
-    uint64_t keys;
-    uint64_t entry_bytes;
-    uint64_t table_bytes;
-    uint64_t client_bytes;
-    uint64_t lazyfree_bytes;
-    struct heap_stats heap;
-    struct tier_status flash;
-    unsigned defrag_percent;   /* in a sum, the maximum */
-    int64_t defrag_running_ms; /* in a sum, the maximum */
-    uint64_t index_bytes;
-    uint64_t index_count, scanning_indexes; /* in a sum, the maximum: every shard has each index */
-    uint64_t script_bytes;                  /* Lua VM for EVAL */
-    uint64_t function_bytes;                /* Lua VM for FCALL */
-    uint64_t input_max_bytes;
-    uint64_t output_max_bytes;
-    uint64_t dropped_keys; /* deleted or flushed, and still to be freed */
-    uint64_t blessed_keys;
-    uint64_t locked_keys;
-    uint64_t waiters; /* requests in the queues of the key locks */
-    uint64_t aof_bytes;
-    uint64_t aof_buffered_bytes;
-    uint64_t aof_pending_fsyncs;
-    int64_t cpu_us;
-    struct cpu_times cpu_times; /* in a sum, the maximum of each field */
-    uint64_t hotkeys_ticks;     /* cycles spent on HOTKEYS tracking; not summed */
+    struct info_figures figures;
+    struct histogram *flash_latencies; /* of fetches, in microseconds; NULL without a flash tier */
     struct error_stats *errors;
     unsigned error_count;
     struct DYNARRAY(struct info_length) lengths; /* the counts that are not 0; empty in a sum */
@@ -144,7 +87,8 @@ void info_release(struct info *info, const struct scatter_gather *gather);
 
 /* The part of used_bytes that is not keys and values. */
 static inline uint64_t info_overhead(const struct info *info) {
-    return info->used_bytes > info->sum.entry_bytes ? info->used_bytes - info->sum.entry_bytes : 0;
+    return info->used_bytes > info->sum.figures.entry_bytes ? info->used_bytes - info->sum.figures.entry_bytes
+                                                            : 0;
 }
 
 static inline double info_ratio(uint64_t part, uint64_t whole) {

@@ -62,16 +62,16 @@ void info_put_loading(const struct info *info, struct buf *text) {
 
 void info_put_shards(const struct info *info, struct buf *text) {
     for (unsigned s = 0; s < scatter_gather_count(info->results); s++) {
-        const struct info_shard *a = info_of_shard(info, s);
+        const struct info_figures *a = &info_of_shard(info, s)->figures;
         buf_printf(text,
                    "shard_%u:cpu_usec=%" PRId64 ",clients=%" PRIu64 ",key_count=%" PRIu64 ",calls=%" PRIu64
                    ",iterations=%" PRIu64 ",messages=%" PRIu64 ",batches=%" PRIu64 ",hops=%" PRIu64
                    ",visits=%" PRIu64 ",wakes=%" PRIu64 ",multicasts=%" PRIu64 ",txns=%" PRIu64
                    ",locked_key_count=%" PRIu64 ",waiters=%" PRIu64 ",moved_clients=%" PRIu64
                    ",stops=%" PRIu64 ",cpu=%d,node=%u\r\n",
-                   s, a->cpu_us, a->clients, a->keys, a->calls, a->shard.iterations, a->shard.messages,
-                   a->shard.batches, a->shard.hops, a->shard.visits, a->shard.wakes, a->shard.multicasts,
-                   a->shard.txns, a->locked_keys, a->waiters, a->shard.moved_clients, a->shard.stops,
+                   s, a->cpu_us, a->connected_clients, a->keys, a->total_commands_processed,
+                   a->eventloop_cycles, a->messages, a->batches, a->hops, a->visits, a->wakes, a->multicasts,
+                   a->txns, a->locked_keys, a->waiters, a->moved_clients, a->stops,
                    info->server->cpus.cpus[s].id, info->server->cpus.cpus[s].node);
     }
 }
@@ -100,7 +100,7 @@ void info_put_hotkeys(const struct info *info, struct buf *text) {
         return;
     uint64_t ticks = 0;
     for (unsigned s = 0; s < scatter_gather_count(info->results); s++)
-        ticks += info_of_shard(info, s)->hotkeys_ticks;
+        ticks += info_of_shard(info, s)->figures.hotkeys_ticks;
     buf_printf(text, "hotkeys-tracking-active:%d\r\nhotkeys-cmd-cpu-time:%.0f\r\n",
                hotkeys_is_tracking(hotkeys), info_ticks_us(info, ticks) / US_PER_MS);
 }

@@ -21,13 +21,16 @@
 #include "shards/cluster/gossip/gossip_host.h"
 #include "shards/cluster/sentinel/sentinel_host.h"
 #include "shards/replication/backup/backup.h"
+#include "shards/replication/history/repl_counters.h"
 #include "shards/request/gate/gate.h"
 #include "shards/request/gate/gate_cause.h"
 #include "shards/runtime/server.h"
+#include "shards/runtime/traffic_counters.h"
 #include "shards/server/admin/info.h"
 #include "shards/server/process/shutdown.h"
 #include "shards/server/process/version.h"
 #include "shards/storage/flash/tier_health.h"
+#include "shards/storage/flash/tier_status.h"
 #include "shards/storage/health/health.h"
 #include "shards/storage/persistence/aof_rewrite.h"
 #include "shards/storage/persistence/aof_state.h"
@@ -121,7 +124,12 @@ static double info_stale_percent(const struct info *i) {
 }
 
 static uint64_t info_aof_bytes(const struct info *i) {
-    return config_aof(i->config)->appendonly ? i->server->rewrite->closed_bytes + i->sum.aof_bytes : 0;
+    return config_aof(i->config)->appendonly ? i->server->rewrite->closed_bytes + i->sum.figures.aof_bytes
+                                             : 0;
+}
+
+static uint64_t info_flash_latency_us(const struct info *i, double percentile) {
+    return i->sum.flash_latencies != NULL ? histogram_percentile(i->sum.flash_latencies, percentile) : 0;
 }
 
 static int64_t info_is_loading(const struct info *i) {
@@ -251,11 +259,7 @@ void info_put_sections(struct info *info, unsigned sections, struct buf *text) {
                                  1u << INFO_CPU | 1u << INFO_SENTINEL;
     bool is_first = true;
     sections &= info->server->sentinel ? of_sentinel : ~(1u << INFO_SENTINEL);
-    const struct info_field *end = info_fields;
     for (unsigned s = 0; s < INFO_SECTION_COUNT; s++) {
-        const struct info_field *f = end;
-        while (end < info_fields + COUNT_OF(info_fields) && end->section == s)
-            end++;
         if (!(sections & (1u << s)))
             continue;
         if (!is_first)
@@ -263,8 +267,12 @@ void info_put_sections(struct info *info, unsigned sections, struct buf *text) {
         is_first = false;
         buf_printf(text, "# %s\r\n", info_sections[s].title);
         bool is_off = s == INFO_FLASH && info->server->shards[0]->tier == NULL; /* the first row says so */
-        for (const struct info_field *last = is_off ? f + 1 : end; f < last; f++)
+        for (const struct info_field *f = info_fields; f < info_fields + COUNT_OF(info_fields); f++) {
+            if (f->section != s)
+                continue;
             info_put_field(info, f, text);
+            if (is_off)
+                break;
+        }
     }
-    dcheck(end == info_fields + COUNT_OF(info_fields)); /* the rows are in the order of their sections */
 }

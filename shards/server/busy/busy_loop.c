@@ -30,6 +30,7 @@
 #include "shards/runtime/delivery.h"
 #include "shards/runtime/injected_bugs.h"
 #include "shards/runtime/server.h"
+#include "shards/runtime/traffic_counters.h"
 #include "shards/runtime/yield.h"
 #include "shards/server/busy/busy_commands.h"
 #include "shards/storage/persistence/aof.h"
@@ -264,7 +265,7 @@ static void handoff_grant(struct shard *shard, struct shard *actor) {
     if (!atomic_compare_exchange_strong_explicit(handoff, &requested, HANDOFF_GRANTED, memory_order_acq_rel,
                                                  memory_order_relaxed)) {
         if (!actor->busy_loop->is_on || sequencer_has_work(&actor->sequencer)) {
-            shard->counters.wakes++;
+            shard->engine.counters[COUNTER_wakes]++;
             io_wake(actor->io);
         }
         return;

@@ -23,6 +23,7 @@
 #include "shards/pubsub/notify.h"
 #include "shards/pubsub/notify_pace.h"
 #include "shards/pubsub/tracking.h"
+#include "shards/replication/history/repl_counters.h"
 #include "shards/replication/role/replication.h"
 #include "shards/request/gate/gate.h"
 #include "shards/request/inflight/linked_keys.h"
@@ -35,6 +36,7 @@
 #include "shards/server/process/shutdown.h"
 #include "shards/storage/memory/active_expire.h"
 #include "shards/storage/memory/eviction.h"
+#include "shards/storage/memory/memory_counters.h"
 #include "shards/storage/memory/output_limit.h"
 #include "shards/storage/persistence/aof.h"
 #include "shards/storage/persistence/aof_epoch.h"
@@ -58,7 +60,8 @@ enum {
 };
 
 static uint64_t cron_count_expired(const struct shard *shard) {
-    return shard->counters.expiry_keys + shard->counters.expiry_fields;
+    return shard->engine.counters[COUNTER_expired_keys_active] +
+           shard->engine.counters[COUNTER_expired_subkeys_active];
 }
 
 void cron_remove_keys(struct shard *shard) {
@@ -154,8 +157,8 @@ static void cron_sample_memory(struct shard *shard) {
 }
 
 static void cron_sample_server(struct shard *shard) {
-    struct repl_counters replication = replication_info(shard->server).counters;
-    struct stats_server_sample now = {replication.input_bytes, replication.output_bytes,
+    const uint64_t *counters = server_counters(shard->server);
+    struct stats_server_sample now = {counters[COUNTER_repl_input_bytes], counters[COUNTER_repl_output_bytes],
                                       !eviction_fits(shard, 0)};
     stats_tick_server(shard, &now);
 }

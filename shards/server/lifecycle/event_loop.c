@@ -57,6 +57,7 @@
 #include "shards/runtime/cycles.h"
 #include "shards/runtime/server.h"
 #include "shards/runtime/spin.h"
+#include "shards/runtime/traffic_counters.h"
 #include "shards/runtime/visit.h"
 #include "shards/runtime/yield.h"
 #include "shards/search/query/search_indexing.h"
@@ -172,7 +173,7 @@ static void event_loop_poll(struct shard *shard, bool may_sleep) {
     int64_t wait_ns = event_loop_wait_ns(shard);
     bool may_coalesce =
         shard->coalesce.events != 0 && shard->outbox.outstanding == 0 && wait_ns >= WAKE_COALESCING_NS;
-    shard->counters.coalesced_wakes += may_coalesce;
+    shard->engine.counters[COUNTER_coalesced_wakes] += may_coalesce;
     if (sequencer_release_baton(&shard->sequencer, &shard->baton) &&
         baton_try_take(&shard->baton, BATON_OWNER)) {
         io_poll(shard->io, 0);
@@ -194,7 +195,7 @@ static void event_loop_begin(struct shard *shard) {
     if (UNLIKELY(atomic_load_explicit(&shard->wants_owner, memory_order_relaxed)))
         atomic_store_explicit(&shard->wants_owner, false, memory_order_relaxed);
     shard->iteration++;
-    shard->counters.iterations++;
+    shard->engine.counters[COUNTER_eventloop_cycles]++;
     busy_beat(shard->busy);
     shard->ticks = cycles_now();
     shard->host.now_ms = io_now_ns(shard->io) / NS_PER_MS;
@@ -251,13 +252,15 @@ static void event_loop_exchange(struct shard *shard) {
     uint64_t begun = shard->ticks;
     bool has_backlog = true;
     for (int pass = 0; pass < EVENT_LOOP_EXCHANGE_PASSES; pass++) {
-        uint64_t visits = shard->counters.visits, messages = shard->counters.messages;
+        uint64_t visits = shard->engine.counters[COUNTER_visits],
+                 messages = shard->engine.counters[COUNTER_messages];
         outbox_push(shard);
         outbox_notify(shard);
-        if ((!has_backlog && shard->counters.visits == visits) || !sequencer_has_work(&shard->sequencer))
+        if ((!has_backlog && shard->engine.counters[COUNTER_visits] == visits) ||
+            !sequencer_has_work(&shard->sequencer))
             return;
         shard_run_inbox(shard);
-        has_backlog = shard->counters.messages - messages >= EVENT_LOOP_BACKLOG_MESSAGES;
+        has_backlog = shard->engine.counters[COUNTER_messages] - messages >= EVENT_LOOP_BACKLOG_MESSAGES;
         if (turn_is_slice_over(shard, begun, shard->ticks))
             break;
     }
@@ -323,7 +326,7 @@ void event_loop_run_once(struct shard *shard, bool may_sleep) {
     event_loop_exchange(shard);
     event_loop_run_background(shard);
     event_loop_flush(shard);
-    shard->counters.iteration_ticks += cycles_now() - begun;
+    shard->engine.counters[COUNTER_iteration_ticks] += cycles_now() - begun;
 }
 
 void event_loop_close_conns(struct shard *shard) {

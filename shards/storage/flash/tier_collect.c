@@ -19,6 +19,7 @@
 #include "core/base/time_units.h"
 #include "shards/runtime/injected_bugs.h"
 #include "shards/runtime/yield.h"
+#include "shards/storage/flash/tier_counters.h"
 #include "shards/storage/flash/tier_fetch.h"
 #include "shards/storage/flash/tier_snapshot.h"
 #include "shards/storage/flash/tier_walk.h"
@@ -106,7 +107,7 @@ static void collect_pass_on(struct tier *tier, struct collection *c) {
         shard_send(tier->shard, next, &c->message);
         return;
     }
-    tier->counters.collections++;
+    tier->shard->engine.counters[COUNTER_flash_collections]++;
     atomic_store(&c->region->collected_ms, collect_now_ms(tier)); /* I3 */
     if (atomic_load(&c->region->collections) < COLLECT_DOUBLINGS_MAX)
         atomic_fetch_add(&c->region->collections, 1);

@@ -19,6 +19,7 @@
 #include "core/base/mem.h"
 #include "core/config/sections/memory.h"
 #include "shards/request/inflight/multi_batch.h"
+#include "shards/storage/flash/tier_counters.h"
 #include "shards/storage/flash/tier_health.h"
 #include "shards/storage/flash/tier_read.h"
 #include "shards/storage/flash/tier_spill.h"
@@ -414,9 +415,9 @@ static bool ops_note_hit(struct cold_tier *cold, const struct entry *stub, enum 
     bool is_wanted = fetch_note_recent(tier, entry_location(stub)) ||
                      (use == COLD_INDEX && tier_spill__keeps_documents(tier));
     bool is_promoted = tier_spill__may_promote(tier, is_wanted);
-    tier->counters.hits++;
-    tier->counters.read_hits += use == COLD_READ;
-    tier->counters.promotions += is_promoted;
+    tier->shard->engine.counters[COUNTER_flash_hits]++;
+    tier->shard->engine.counters[COUNTER_flash_read_hits] += use == COLD_READ;
+    tier->shard->engine.counters[COUNTER_flash_promotions] += is_promoted;
     return is_promoted;
 }
 

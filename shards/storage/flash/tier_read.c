@@ -10,6 +10,7 @@
 #include "core/base/time_units.h"
 #include "core/io/failpoint.h"
 #include "shards/runtime/server.h"
+#include "shards/storage/flash/tier_counters.h"
 #include "shards/storage/flash/tier_health.h"
 #include "shards/storage/flash/tier_write.h"
 
@@ -69,8 +70,8 @@ static enum err read_verify(struct tier_read *read) {
 
 /* Takes the outcome of one attempt. Returns false if there must be another. */
 static bool read_end_attempt(struct tier_read *read, enum err result, size_t bytes) {
-    read->tier->counters.reads++;
-    read->tier->counters.read_bytes += bytes;
+    read->tier->shard->engine.counters[COUNTER_flash_reads]++;
+    read->tier->shard->engine.counters[COUNTER_flash_read_bytes] += bytes;
     if (result == ERR_OK)
         result = bytes == read->op.data.len ? read_verify(read) : ERR_TRUNCATED;
     if (result != ERR_OK && ++read->tries < READ_TRIES)
@@ -91,8 +92,8 @@ static void read_on_done(struct io_file_op *op, enum err result, size_t bytes) {
     if (!read->is_range) {
         uint64_t elapsed_us = (uint64_t)(io_now_ns(tier->shard->io) - read->started_ns) / NS_PER_US;
         histogram_add(tier->read.latencies, elapsed_us, 1);
-        tier->counters.fetches++;
-        tier->counters.fetch_us += elapsed_us;
+        tier->shard->engine.counters[COUNTER_flash_fetches]++;
+        tier->shard->engine.counters[COUNTER_flash_fetch_time_us] += elapsed_us;
     }
     link_remove(&read->in_flight);
     tier->read.in_flight_bytes -= op->data.len + READ_OVERHEAD_BYTES;
@@ -135,7 +136,7 @@ void tier_read__now(struct tier_read *read) {
     size_t bytes = 0;
     if (!read_prepare(read))
         return;
-    read->tier->counters.blocking_reads++;
+    read->tier->shard->engine.counters[COUNTER_flash_blocking_reads]++;
     atomic_fetch_add_explicit(&read->tier->read.blocking_edges, 1, memory_order_relaxed);
     do {
         result = failpoint_path(FAILPOINT_DIRECT_READ, "");
@@ -203,6 +204,6 @@ enum err tier_read__decode(const struct tier_read *read, const struct entry *stu
         result = loaded == RDB_LOAD_NO_MEMORY ? ERR_NOMEM : ERR_CORRUPT;
     if (result == ERR_OK || result == ERR_STALLED || result == ERR_NOMEM)
         return result;
-    read->tier->counters.read_errors++;
+    read->tier->shard->engine.counters[COUNTER_flash_read_errors]++;
     return ERR_IO;
 }

@@ -23,6 +23,7 @@
 #include "shards/request/gate/gate.h"
 #include "shards/request/gate/gate_cause.h"
 #include "shards/runtime/server.h"
+#include "shards/storage/flash/tier_counters.h"
 #include "shards/storage/flash/tier_write.h"
 #include "shards/storage/memory/eviction.h"
 #include "shards/storage/memory/memory_reclaim.h"
@@ -158,9 +159,9 @@ static unsigned spill_value(struct tier *tier, struct engine *engine, const stru
     if (location == 0)
         return 0;
     tier->spill.refused_count = 0;
-    tier->counters.spills++;
+    tier->shard->engine.counters[COUNTER_flash_spills]++;
     tier__note_progress(tier);
-    tier->counters.spilled_bytes += record.len;
+    tier->shard->engine.counters[COUNTER_flash_spilled_bytes] += record.len;
     keyspace_tier_exchange(engine->dbs[victim->db], victim->hash, victim->entry,
                            entry_new_stub(victim->entry, location));
     return work;
@@ -185,7 +186,7 @@ static unsigned spill_best(struct shard *shard, uint64_t score_min) {
     evict_pool_pop(&tier->spill.pool, &search.rules);
     if ((verdict == SPILL_DROP || tier_write__is_over_limit(tier)) &&
         eviction_victim_try_evict(shard, &victim)) {
-        tier->counters.dropped++;
+        tier->shard->engine.counters[COUNTER_flash_dropped]++;
         tier__note_progress(tier);
         return 1;
     }
@@ -320,12 +321,12 @@ bool tier_spill__admit_write(struct tier *tier) {
     if (!spill_lacks_room(tier->shard))
         return true;
     int64_t now_ns = io_now_ns(tier->shard->io);
-    bool has_progress =
-        spill_verdict(tier) == SPILL_WAIT || tier->counters.spills != tier->spill.progress_spills;
+    bool has_progress = spill_verdict(tier) == SPILL_WAIT ||
+                        tier->shard->engine.counters[COUNTER_flash_spills] != tier->spill.progress_spills;
     if (!has_progress && now_ns - tier->spill.progress_ns < SPILL_TRICKLE_MS * NS_PER_MS)
         return false;
     tier->spill.progress_ns = now_ns;
-    tier->spill.progress_spills = tier->counters.spills;
+    tier->spill.progress_spills = tier->shard->engine.counters[COUNTER_flash_spills];
     return !has_progress;
 }
 

@@ -42,7 +42,6 @@ struct tier {
     struct shard *shard;
     struct tier_file *file;
     struct DYNARRAY(struct engine *) engines; /* the shard's engine, and then those that it is loading */
-    struct tier_counters counters;
     int64_t reset_ms; /* monotonic time of the last CONFIG RESETSTAT, or else of the first tick */
     /* The change of the live bytes that file->live_bytes lacks. Atomic, because one thread frees the engines of a
      * failed load. */
@@ -99,7 +98,7 @@ struct tier {
         unsigned published_verdict;
         int64_t
             progress_ns; /* when tier_spill__admit_write last saw progress, or let a write pass without room */
-        uint64_t progress_spills; /* counters.spills at that time */
+        uint64_t progress_spills; /* flash_spills at that time */
         bool holds_gate;          /* this shard has closed GATE_BACKPRESSURE */
         struct DYNARRAY(struct tier_changed_key) changed;
     } spill;

@@ -11,6 +11,7 @@
 #include "core/config/sections/memory.h"
 #include "core/io/failpoint.h"
 #include "shards/runtime/server.h"
+#include "shards/storage/flash/tier_counters.h"
 
 enum {
     WRITE_BLOCK_BYTES_MIN = 32 << 10,
@@ -174,10 +175,10 @@ static void write_on_done(struct io_file_op *op, enum err result, size_t written
     struct tier_block *block = CONTAINER_OF(op, struct tier_block, op);
     struct tier *tier = block->tier;
     tier->write.in_flight--;
-    tier->counters.written_bytes += written;
+    tier->shard->engine.counters[COUNTER_flash_written_bytes] += written;
     tier->has_progress = true;
     if (result != ERR_OK) {
-        tier->counters.write_errors++;
+        tier->shard->engine.counters[COUNTER_flash_write_errors]++;
         tier->write.failing_count += ++block->failures == WRITE_TRIES;
         if (block->failures >= WRITE_TRIES)
             write_set_fault(tier, result);

@@ -3,6 +3,7 @@
 
 #include "core/base/time_units.h"
 #include "core/config/sections/replication.h"
+#include "core/exec/command_counters.h"
 #include "core/exec/exec.h"
 #include "core/exec/field_expiry.h"
 #include "core/exec/hidden_slots.h"
@@ -12,6 +13,7 @@
 #include "shards/request/stats/latency.h"
 #include "shards/runtime/key_locks.h"
 #include "shards/runtime/shard.h"
+#include "shards/storage/memory/memory_counters.h"
 
 /* Charged for each step, because a step in a very small database counts no work of its own. */
 enum { DB_WORK = BUDGET_ALLOWANCE / 4 };
@@ -26,7 +28,7 @@ struct cycle {
 static void cycle_on_expired(void *ctx, struct entry *e, uint64_t hash) {
     struct cycle *t = ctx;
     struct key_view kv = {.x = &t->x, .key = entry_key(e), .hash = hash, .db = t->db};
-    t->shard->counters.expiry_keys++;
+    t->shard->engine.counters[COUNTER_expired_keys_active]++;
     key_report_expiry(&kv, e);
     exec_ready(&kv);
 }
@@ -34,9 +36,10 @@ static void cycle_on_expired(void *ctx, struct entry *e, uint64_t hash) {
 /* Expires hash fields or set members. Returns true if the value is now empty. */
 static bool cycle_expire_fields(void *ctx, struct entry *e, uint64_t hash) {
     struct cycle *t = ctx;
-    uint64_t before = t->shard->engine.stats.expired_fields;
+    uint64_t before = t->shard->engine.counters[COUNTER_expired_subkeys];
     bool is_empty = field_expiry_step(&t->x, t->db, e, hash);
-    t->shard->counters.expiry_fields += t->shard->engine.stats.expired_fields - before;
+    t->shard->engine.counters[COUNTER_expired_subkeys_active] +=
+        t->shard->engine.counters[COUNTER_expired_subkeys] - before;
     return is_empty;
 }
 
@@ -78,8 +81,8 @@ bool active_expire_cycle(struct shard *shard, int64_t begun_ns, struct budget *b
     }
     int64_t end_ns = io_fresh_ns(shard->io);
     latency_record(shard, LATENCY_EXPIRE_CYCLE, (uint64_t)(end_ns - begun_ns) / NS_PER_MS);
-    shard->counters.expiry_ns += (uint64_t)(end_ns - begun_ns);
-    shard->counters.expiry_overruns += budget_has_ended(budget);
+    shard->engine.counters[COUNTER_expiry_ns] += (uint64_t)(end_ns - begun_ns);
+    shard->engine.counters[COUNTER_expired_time_cap_reached_count] += budget_has_ended(budget);
     return budget_has_ended(budget) &&
            (!is_replica || removed != 0); /* on a replica, the primary's expired keys are always left over */
 }

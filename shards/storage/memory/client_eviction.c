@@ -16,6 +16,7 @@
 #include "core/config/sections/memory.h"
 #include "net/conn_describe.h"
 #include "shards/runtime/server.h"
+#include "shards/storage/memory/memory_counters.h"
 #include "shards/storage/memory/output_limit.h"
 
 enum {
@@ -128,7 +129,7 @@ static void client_eviction_close(struct shard *shard, struct conn *conn) {
     conn_describe_for_log(conn, shard->engine.config, &line);
     logger_log(&shard->server->logger, LOGLEVEL_NOTICE, "Evicting client: %.*s", (int)line.len, line.ptr);
     buf_deinit(&line);
-    shard->counters.evicted_clients++;
+    shard->engine.counters[COUNTER_evicted_clients]++;
     conn_close(conn, CONN_CLOSED_BY_LIMIT);
 }
 

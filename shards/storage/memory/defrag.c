@@ -14,6 +14,7 @@
 #include "core/config/sections/memory.h"
 #include "shards/request/gate/gate.h"
 #include "shards/runtime/server.h"
+#include "shards/storage/memory/defrag_counters.h"
 
 enum {
     DEFRAG_SLICE_STEPS_MAX = 1024,
@@ -91,10 +92,10 @@ static void defrag_step(struct shard *shard) {
     }
     d->pass_hits += step.hits;
     d->pass_misses += step.misses;
-    shard->counters.defrag_hits += step.hits;
-    shard->counters.defrag_misses += step.misses;
-    shard->counters.defrag_key_hits += d->pass.key_hits;
-    shard->counters.defrag_key_misses += d->pass.key_misses;
+    shard->engine.counters[COUNTER_active_defrag_hits] += step.hits;
+    shard->engine.counters[COUNTER_active_defrag_misses] += step.misses;
+    shard->engine.counters[COUNTER_active_defrag_key_hits] += d->pass.key_hits;
+    shard->engine.counters[COUNTER_active_defrag_key_misses] += d->pass.key_misses;
     d->pass.key_hits = d->pass.key_misses = 0;
 }
 
@@ -118,7 +119,7 @@ static bool defrag_slice(struct shard *shard, struct task *task, struct budget *
     }
     int64_t now_ns = io_fresh_ns(shard->io);
     d->pass_ns += now_ns - begun_ns;
-    shard->counters.defrag_ns += (uint64_t)(now_ns - begun_ns);
+    shard->engine.counters[COUNTER_defrag_ns] += (uint64_t)(now_ns - begun_ns);
     if (!is_on || d->is_complete) {
         defrag_end_pass(d, now_ns);
         return false;

@@ -31,8 +31,10 @@
 #include "core/base/min_max.h"
 #include "core/config/sections/memory.h"
 #include "core/config/sections/replication.h"
+#include "core/exec/engine_counters.h"
 #include "shards/request/gate/gate.h"
 #include "shards/runtime/server.h"
+#include "shards/runtime/traffic_counters.h"
 #include "shards/storage/memory/eviction_model.h"
 #include "shards/storage/memory/eviction_victim.h"
 #include "shards/storage/memory/memory_reclaim.h"
@@ -98,7 +100,7 @@ static void eviction_publish_bytes(struct shard *shard) {
     eviction->published_bytes += change;
     /* While the shard grows, it samples a key for its pool of victims. It stops once it evicts, because each eviction
      * takes its own samples, and under LFU more samples than configured would leave new keys less room. */
-    if (change > 0 && shard->engine.stats.evicted == eviction->evicted_at_tick)
+    if (change > 0 && shard->engine.counters[COUNTER_evicted_keys] == eviction->evicted_at_tick)
         evict_pool_advance(&eviction->pool, &shard->engine.evict, 1);
     YIELD_POINT();
 }
@@ -124,7 +126,7 @@ uint64_t eviction_total_bytes(struct shard *shard) {
         eviction_publish(shard);
         change = 0;
     }
-    uint64_t now = shard->iteration + shard->counters.messages;
+    uint64_t now = shard->iteration + shard->engine.counters[COUNTER_messages];
     if (eviction->seen_at != now || !eviction->is_evictable) {
         eviction->seen_at = now;
         eviction->seen_bytes = atomic_load_explicit(&shard->server->used_bytes, memory_order_relaxed);
@@ -197,7 +199,7 @@ bool eviction_has_grown_while_full(struct shard *shard) {
 
 void eviction_tick(struct shard *shard) {
     evict_pool_advance(&shard->eviction->pool, &shard->engine.evict, EVICT_POOL_MAX);
-    shard->eviction->evicted_at_tick = shard->engine.stats.evicted;
+    shard->eviction->evicted_at_tick = shard->engine.counters[COUNTER_evicted_keys];
     eviction_model_size_ghosts(shard, false);
     eviction_publish(shard);
     if (!eviction_is_allowed(shard) || !eviction_is_possible(shard))

@@ -35,7 +35,7 @@ struct eviction {
     /* On shard 0: the part of the replication backlog that counts towards maxmemory, as of the last tick. */
     int64_t backlog_bytes;
     uint64_t limit_bytes;     /* maxmemory at the last eviction_configure */
-    uint64_t evicted_at_tick; /* engine.stats.evicted at the last tick */
+    uint64_t evicted_at_tick; /* the counter evicted_keys at the last tick */
     uint64_t inherited_bytes; /* the lowest total since maxmemory changed or eviction was last impossible */
     bool is_evictable;        /* counted in server->eviction->evictable_shards */
     unsigned best_shard;      /* the last result of eviction_victim_choose */

@@ -11,6 +11,7 @@
 #include "core/base/min_max.h"
 #include "core/config/sections/memory.h"
 #include "core/config/sections/replication.h"
+#include "core/exec/engine_counters.h"
 #include "core/exec/hidden_slots.h"
 #include "core/exec/key_view.h"
 #include "core/value/hash_names.h"
@@ -196,7 +197,7 @@ static void victim_remove(struct shard *shard, const struct evict_victim *victim
         commit_note_eviction(shard, victim->hash);
     exec_event(&kv, EVENT_EVICTED, "evicted");
     exec_ready(&kv);
-    engine->stats.evicted++;
+    engine->counters[COUNTER_evicted_keys]++;
     if (engine->evict.policy == EVICT_ALLKEYS_AUTO)
         eviction_model_note_evicted(shard, victim);
     struct entry *taken = keyspace_take(engine->dbs[victim->db], kv.key, victim->hash);

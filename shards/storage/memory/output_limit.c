@@ -15,6 +15,7 @@
 #include "net/conn_describe.h"
 #include "shards/request/inflight/fanout_clock.h"
 #include "shards/runtime/server.h"
+#include "shards/runtime/traffic_counters.h"
 #include "shards/storage/memory/client_eviction.h"
 
 bool output_limit_is_over(const struct config_output_limit *limit, size_t bytes, int64_t now_ms,
@@ -66,7 +67,7 @@ void output_limit_check(struct conn *conn) {
     logger_log(&shard->server->logger, LOGLEVEL_WARNING,
                "Client %.*s closed for overcoming of output buffer limits.", (int)line.len, line.ptr);
     buf_deinit(&line);
-    shard->counters.output_limit_closes++;
+    shard->engine.counters[COUNTER_output_limit_closes]++;
     conn_close(conn, CONN_CLOSED_BY_LIMIT);
 }
 

@@ -15,6 +15,7 @@
 #include "persist/rdb/rdb_load.h"
 #include "shards/request/gate/gate_cause.h"
 #include "shards/runtime/server.h"
+#include "shards/runtime/traffic_counters.h"
 #include "shards/storage/flash/tier.h"
 
 /* A time slice of loading lasts at least as long as the event loop iteration before it, up to SLICE_MAX_NS, so clients
@@ -42,7 +43,7 @@ bool loading_is_due(const struct shard *shard) {
 }
 
 static uint64_t count_work(const struct shard *shard) {
-    return shard->host.reads + shard->counters.messages;
+    return shard->host.reads + shard->engine.counters[COUNTER_messages];
 }
 
 /* Runs one event loop iteration and sets the length of the next slice. An iteration that had work is soon followed by

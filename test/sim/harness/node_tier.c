@@ -8,6 +8,8 @@
 #include "core/config/sections/replication.h"
 #include "shards/request/commit/commit.h"
 #include "shards/storage/flash/tier.h"
+#include "shards/storage/flash/tier_counters.h"
+#include "shards/storage/flash/tier_status.h"
 #include "shards/storage/flash/tier_write.h"
 
 #include <inttypes.h>
@@ -78,25 +80,29 @@ struct entry *node_tier_load(const struct node *node, const struct entry **entry
     return copy;
 }
 
-struct tier_status node_tier_status(const struct node *node) {
-    struct tier_status sum = {0};
-    for (unsigned i = 0; i < node->server->shard_count; i++) {
-        struct tier_status status = tier_status_get(node->server->shards[i]);
-        tier_status_add(&sum, &status);
-        tier_status_deinit(&status);
-    }
-    tier_status_deinit(&sum);
-    sum.latencies = NULL;
+uint64_t node_tier_count(const struct node *node, unsigned counter) {
+    uint64_t sum = 0;
+    for (unsigned i = 0; i < node->server->shard_count; i++)
+        sum += node->server->shards[i]->engine.counters[counter];
     return sum;
+}
+
+unsigned node_tier_full_percent(const struct node *node) {
+    uint64_t live_bytes = 0;
+    for (unsigned i = 0; i < node->server->shard_count; i++)
+        live_bytes += tier_status_get(node->server->shards[i]).live_bytes;
+    return (unsigned)(100 * live_bytes / tier_status_get(node->server->shards[0]).capacity_bytes);
 }
 
 void node_tier_report(const struct node *node, const char *end) {
     if (!node->has_tier || getenv("SIM_COUNTERS") == NULL)
         return;
-    struct tier_counters c = node_tier_status(node).counters;
     printf("tier: %s 1 spills %" PRIu64 " hits %" PRIu64 " reads %" PRIu64 " blocking_reads %" PRIu64
            " collections %" PRIu64 " read_errors %" PRIu64 " write_errors %" PRIu64 "\n",
-           end, c.spills, c.hits, c.reads, c.blocking_reads, c.collections, c.read_errors, c.write_errors);
+           end, node_tier_count(node, COUNTER_flash_spills), node_tier_count(node, COUNTER_flash_hits),
+           node_tier_count(node, COUNTER_flash_reads), node_tier_count(node, COUNTER_flash_blocking_reads),
+           node_tier_count(node, COUNTER_flash_collections), node_tier_count(node, COUNTER_flash_read_errors),
+           node_tier_count(node, COUNTER_flash_write_errors));
 }
 
 void node_tier_ignore_stalls(struct shard *shard) {

@@ -1,7 +1,6 @@
 /* node_tier.h: the flash tier of a simulated server. */
 #pragma once
 
-#include "shards/storage/flash/tier_status.h"
 #include "test/sim/harness/node.h"
 
 /* Sets the directives, before the server is created. */
@@ -17,8 +16,11 @@ void node_tier_set_faults(const struct node *node, unsigned read_one_in, unsigne
  * any other entry, and if the record is gone because its shard is preempted while it replaces the stub. */
 struct entry *node_tier_load(const struct node *node, const struct entry **entry);
 
-/* The sum over all shards, without the latencies, so that nothing needs to be freed. */
-struct tier_status node_tier_status(const struct node *node);
+/* The sum over all shards of a counter, such as COUNTER_flash_reads. */
+uint64_t node_tier_count(const struct node *node, unsigned counter);
+
+/* How full the flash file is. */
+unsigned node_tier_full_percent(const struct node *node);
 
 /* With SIM_COUNTERS in the environment, prints how a server with a tier has ended, and what its tier has done. */
 void node_tier_report(const struct node *node, const char *end);

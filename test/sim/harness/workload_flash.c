@@ -6,6 +6,7 @@
  * With faults, a command may fail with IOERR or OOM, and has then changed nothing. With an eviction policy, a key may
  * go missing. Otherwise no command may fail, because the data takes at most two thirds of the file. After a crash,
  * the data must be the result of all acknowledged commands and some of the others. */
+#include "shards/storage/flash/tier_counters.h"
 #include "test/sim/harness/harness.h"
 #include "test/sim/harness/node_tier.h"
 
@@ -332,17 +333,15 @@ static void flash_check(struct client *c) {
             is_right = flash_try_apply(&own->model, op, evicted, reply);
         if (is_right)
             continue;
-        struct tier_status status = node_tier_status(&c->harness->node);
         harness_fail(c->harness, "flash: %s on the values %u and %u, with the file %u%% full: %.*s",
                      flash_kinds[op->kind].words[0],
                      (unsigned)(own->model.versions[op->db][op->a] >> FLASH_TAIL_BITS),
                      (unsigned)(own->model.versions[op->db][op->b] >> FLASH_TAIL_BITS),
-                     (unsigned)(100 * status.live_bytes / status.capacity_bytes), (int)MIN_OF(reply.len, 60),
-                     reply.ptr);
+                     node_tier_full_percent(&c->harness->node), (int)MIN_OF(reply.len, 60), reply.ptr);
     }
     own->op_count = 0;
     if (c->ops_left == 0 && !f->has_faults && !c->harness->options.has_aof &&
-        ++f->done_count == FLASH_CLIENTS && node_tier_status(&c->harness->node).counters.reads == 0)
+        ++f->done_count == FLASH_CLIENTS && node_tier_count(&c->harness->node, COUNTER_flash_reads) == 0)
         harness_fail(c->harness, "flash: nothing has been read from the device");
 }
 

@@ -3,6 +3,7 @@
 #include "core/handlers/cmd.h"
 #include "test/unit/core/handlers/cmd_harness.h"
 
+#include "core/exec/command_counters.h"
 #include "core/exec/field_expiry.h"
 #include "core/keyspace/expire.h"
 
@@ -388,9 +389,9 @@ static void active_expiry_with(int64_t listpack_entries) {
     struct keyspace *ks = engine_find_db(&h.engine, 0);
     cr_assert_eq(keyspace_subexpiring_count(ks), 2);
     expire_actively(&h, HARNESS_START_MS + 9);
-    cr_assert_eq(h.engine.stats.expired_fields, 0);
+    cr_assert_eq(h.engine.counters[COUNTER_expired_subkeys], 0);
     expire_actively(&h, HARNESS_START_MS + 10 + EXPIRE_LATENESS_MS);
-    cr_assert_eq(h.engine.stats.expired_fields, 4);
+    cr_assert_eq(h.engine.counters[COUNTER_expired_subkeys], 4);
     cr_assert_eq(keyspace_subexpiring_count(ks), 1);
     harness_steps(&h, after, COUNT_OF(after));
     expire_actively(&h, HARNESS_START_MS + 5000 + EXPIRE_LATENESS_MS);
@@ -421,7 +422,7 @@ Test(cmd_hash, active_expiry_is_incremental_and_deletes_the_empty_hash) {
         cr_assert_str_eq(harness_run(&h, line, &effects), ":1");
     }
     expire_actively(&h, HARNESS_START_MS + 16 + EXPIRE_LATENESS_MS);
-    cr_assert_eq(h.engine.stats.expired_fields, 1000);
+    cr_assert_eq(h.engine.counters[COUNTER_expired_subkeys], 1000);
     cr_assert_eq(keyspace_count(engine_find_db(&h.engine, 0)), 0);
     buf_deinit(&effects);
     harness_deinit(&h);

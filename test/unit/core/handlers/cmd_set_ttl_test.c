@@ -1,5 +1,6 @@
 /* TTLs of set members: replies, effects and events. Replies and events follow the source of Redis 8.12 (t_set.c) and
  * its page on sets; they were not compared with a running server. */
+#include "core/exec/command_counters.h"
 #include "test/unit/core/handlers/cmd_harness.h"
 
 /* clang-format off */
@@ -128,7 +129,7 @@ Test(cmd_set_ttl, the_removal_of_many_expired_members_can_be_killed) {
         h.engine.ops.on_check_in = kill_command;
         h.engine.ops.on_check_out = ignore_check_out;
         cr_expect(strstr(harness_run(&h, rows[i].sample, NULL), "killed"), "%s", rows[i].sample);
-        cr_expect_lt(h.engine.stats.expired_fields, MEMBERS);
+        cr_expect_lt(h.engine.counters[COUNTER_expired_subkeys], MEMBERS);
         h.engine.ops.on_check_in = NULL;
         h.engine.ops.on_check_out = NULL;
         cr_expect_str_eq(harness_run(&h, rows[i].sample, NULL), "$-1");

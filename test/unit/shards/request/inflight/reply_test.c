@@ -2,6 +2,7 @@
 #include "shards/request/inflight/reply.h"
 
 #include "shards/request/commit/pending_replies.h"
+#include "shards/runtime/traffic_counters.h"
 #include "test/unit/shards/aof_fixture.h"
 
 enum { ABANDONED = 20 | LSN_IS_REPLICATED };
@@ -43,7 +44,7 @@ Test(reply, a_late_reply_to_an_abandoned_write_is_an_error_although_its_lsn_is_c
         cr_expect_not(deliver(shard, is_merged, ABANDONED + 2, "-UNCONFIRMED "));
         cr_expect_not(deliver(shard, is_merged, ABANDONED - LSN_IS_REPLICATED, "-UNCONFIRMED "));
     }
-    cr_expect_eq(shard->counters.unconfirmed_replies, 2);
+    cr_expect_eq(shard->engine.counters[COUNTER_unconfirmed_replies], 2);
     fixture_kill(&fixture);
     fixture_end(&fixture);
 }

@@ -2,6 +2,7 @@
 #include "shards/storage/memory/eviction.h"
 
 #include "core/config/sections/memory.h"
+#include "core/exec/engine_counters.h"
 #include "shards/server/admin/live_config.h"
 #include "shards/storage/memory/memory_reclaim.h"
 #include "test/unit/shards/aof_fixture.h"
@@ -111,9 +112,9 @@ static void write_keys(struct aof_fixture *fixture, int first, int count) {
 }
 
 static uint64_t evicted_by_next_run(struct shard *shard) {
-    uint64_t before = shard->engine.stats.evicted;
+    uint64_t before = shard->engine.counters[COUNTER_evicted_keys];
     memory_reclaim_continue(shard);
-    return shard->engine.stats.evicted - before;
+    return shard->engine.counters[COUNTER_evicted_keys] - before;
 }
 
 Test(eviction, an_unfinished_run_continues_with_a_budget_for_the_writes_since) {
@@ -127,7 +128,7 @@ Test(eviction, an_unfinished_run_continues_with_a_budget_for_the_writes_since) {
     config_memory_mut(&config)->maxmemory_policy = MAXMEMORY_VOLATILE_LRU;
     live_config_install(shard, &config);
     eviction_enforce(shard);
-    cr_assert_eq(shard->engine.stats.evicted, 256);
+    cr_assert_eq(shard->engine.counters[COUNTER_evicted_keys], 256);
     write_keys(&fixture, 1000, 500);
     cr_assert_eq(evicted_by_next_run(shard), 256 + 500);
     cr_assert_eq(evicted_by_next_run(shard), 256);
