@@ -22,7 +22,7 @@ FAULT_SECONDS = 3  # before the primary is killed
 def measure(cell, patience_s):
     """Returns the downtime and the lost writes, as text."""
     with fault_matrix.site_of(cell, is_timed=True) as site:
-        site.inject()
+        site.begin_fault()
         if cell.victim != "primary":
             time.sleep(FAULT_SECONDS)
         site.finish()

@@ -1,5 +1,5 @@
 """A full, read-only, hung or deleted disk, or a stuck script, on a primary, a replica or two voters, under Sentinel and in a
-cluster (support/fault_matrix.py; some cells need root).
+cluster (support/fault_matrix.py; all cells need network namespaces, and some need root).
 
 As with Redis 8.8, a primary that cannot serve is replaced, a replica that has stopped is passed over, and voters with full or
 deleted disks still elect. docs/guides/HIGH_AVAILABILITY.md lists the differences. The cells mostly wait, so several run at once.
@@ -11,8 +11,9 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
+from support import network
 from support.fault_matrix import CELLS, Cell, NoVolume, ask, info, site_of
-from support.server import NEWER_PEERS, REDIS
+from support.server import NEWER_PEERS, REDIS, has_fatal_text
 from support.wait import wait_until
 
 STOCK = (NEWER_PEERS or [REDIS])[0]
@@ -32,7 +33,7 @@ def has_healed(site):
 def has_exited(site):
     """A cluster node exits if it has news to save in nodes.conf, such as the role of another node. So does Redis."""
     victim = site.victims[0]
-    return (site.cell.mode, site.cell.fault) == ("cluster", "read-only") and not victim.is_alive() and "Cannot save" in victim.log()
+    return (site.cell.mode, site.cell.fault) == ("cluster", "read-only") and victim.has_failed() and "Cannot save" in victim.log()
 
 
 def wait_for_symptom(site, condition):
@@ -42,13 +43,13 @@ def wait_for_symptom(site, condition):
 def check_primary(site):
     if site.cell.fault in DISK_ERRORS:
         wait_for_symptom(site, lambda: info(site.primary).get("health_status") == "aof-error"
-                         and str(ask(site.primary.port, "PING")).startswith("MISCONF"))
+                         and str(ask(site.primary, "PING")).startswith("MISCONF"))
 
 
 def check_replica(site):
     victim = site.victims[0]
-    lagging = rf"port={victim.port},.*lag=([2-9]|\d\d)"
-    wait_for_symptom(site, lambda: re.search(lagging, ask(site.primary.port, "INFO", "replication").decode()))
+    lagging = rf"ip={victim},.*lag=([2-9]|\d\d)"
+    wait_for_symptom(site, lambda: re.search(lagging, ask(site.primary, "INFO", "replication").decode()))
     if site.cell.fault in DISK_ERRORS:
         expected = {"health_status": "replica-aof-error", "master_link_status": "down", "slave_priority": "0"}
         wait_for_symptom(site, lambda: expected.items() <= info(victim).items())
@@ -57,17 +58,17 @@ def check_replica(site):
 def check_voters(site):
     if (site.cell.mode, site.cell.fault) == ("sentinel", "read-only"):
         wait_until(lambda: all(info(victim)["health_status"] == "config-error" for victim in site.victims))
-        site.detect_quickly(site.voters[-1])
-        wait_until(lambda: all(voter("SENTINEL", "CKQUORUM", "m").startswith("NOQUORUM 1 usable") for voter in site.voters))
+        site.detect_quickly(site.electors[-1])
+        wait_until(lambda: all(str(ask(voter, "SENTINEL", "CKQUORUM", "m")).startswith("NOQUORUM 1 usable") for voter in site.electors))
 
 
 def run(cell):
     with site_of(cell) as site:
-        site.inject()
+        site.begin_fault()
         {"primary": check_primary, "replica": check_replica, "voters": check_voters}[cell.victim](site)
         site.finish()
         if (cell.victim, cell.fault) == ("voters", "read-only"):  # a vote must be durable
-            wait_until(lambda: cell.mode == "sentinel" or not any(victim.is_alive() for victim in site.victims))
+            wait_until(lambda: cell.mode == "sentinel" or all(victim.has_failed() for victim in site.victims))
             return
         if (cell.victim, cell.fault) == ("voters", "hung"):  # as in Redis, a voter waits for its disk
             wait_until(lambda: any(info(victim, timeout=1).get("health_status") != "ok" for victim in site.victims))
@@ -75,17 +76,19 @@ def run(cell):
                 volume.thaw()
         wait_until(lambda: site.has_failed_over() or (cell.victim == "primary" and has_healed(site) and site.is_writable()), FAILOVER_SECONDS_MAX)
         if cell.victim == "replica" and not has_healed(site):
-            assert site.victims[0].port not in {port for writer in site.writers for _, port, _ in writer.acks}
+            assert site.victims[0].ip not in {ip for writer in site.writers for _, ip, _ in writer.acks}
         if cell.victim == "voters":
-            files = [next(volume.data.glob("*.conf"), None) for volume in site.volumes]
-            assert any(re.search(rb"(leader-epoch m|lastVoteEpoch) [1-9]", file.read_bytes()) for file in files if file)
+            files = [file for volume in site.volumes for file in volume.data.glob("*.conf")]
+            assert any(re.search(rb"(leader-epoch m|lastVoteEpoch) [1-9]", file.read_bytes()) for file in files)
         assert not site.lost() & site.replicated
-        assert not any(server.error_reports() for server in site.servers)
+        assert not any(has_fatal_text(node.log()) for node in site.machines)
 
 
 @pytest.fixture(scope="module")
 def runs(request):
     """Starts the cells of all selected tests."""
+    if not network.is_available():
+        pytest.skip("needs network namespaces")
     cells = [item.callspec.params["cell"] for item in request.session.items if item.module is request.module]
     threads = ThreadPoolExecutor(CONCURRENCY)
     yield {cell: threads.submit(run, cell) for cell in cells}

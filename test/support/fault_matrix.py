@@ -1,7 +1,8 @@
 """One fault in one deployment, with any server program: the driver of test_fault_matrix.py and bench/compare/faults.py.
 
 A deployment has a primary, two replicas and three *voters*: sentinels, or in a cluster the primary and two more primaries.
-Clients write throughout. A full, read-only or hung disk is a loop-mounted ext4, which needs root.
+It is a group of sync_failover.py, in network namespaces, but replicates asynchronously. Clients write throughout.
+A full, read-only or hung disk is a loop-mounted ext4, which needs root.
 
     victim    what happens
     primary   it gets the fault
@@ -21,10 +22,12 @@ import threading
 import time
 from pathlib import Path
 
-from support import cluster, sentinel
+from support import cluster, many_shards, sentinel
+from support.network import Network
 from support.placement import keys_of
-from support.resp import Client, Closed, Error, info_dict
-from support.server import Server, program_under_test
+from support.resp import WAIT_SECONDS_MAX, Client, Closed, Error, info_dict
+from support.server import REDIS, is_redis, program_under_test
+from support.sync_failover import DATA, ClusterGroup, Group, SentinelGroup, Setup
 from support.wait import wait_until
 
 DISK_FAULTS = ("full", "read-only", "hung", "deleted")
@@ -32,6 +35,7 @@ VOLUME_BYTES = 16 << 20
 WRITER_COUNT = 4
 WRITE_PERIOD_S = 0.02
 TIMEOUT_MS = 1500  # down-after-milliseconds and cluster-node-timeout
+SLOW_TIMEOUT_MS = 30000  # those timeouts before the fault
 STUCK_SCRIPTS = {"primary": "redis.call('set', KEYS[1], 1) while true do end", "replica": "while true do end"}
 SENTINEL_DEFAULTS = "info-period 10000 ping-period 1000 ask-period 1000 publish-period 2000 tilt-period 30000".split()
 
@@ -107,14 +111,14 @@ class Volume:
         shutil.rmtree(self.home)
 
 
-def ask(port, *command, timeout=10):
+def ask(node, *command, timeout=10):
     """The reply on a new connection; None if there is none."""
-    with contextlib.suppress(OSError, Closed), Client(port, timeout=timeout) as client:
+    with contextlib.suppress(OSError, Closed), Client(node.port, host=node.ip, timeout=timeout) as client:
         return client(*command)
 
 
 def info(node, timeout=10):
-    return info_dict(ask(node.port, "INFO", timeout=timeout) or b"")
+    return info_dict(ask(node, "INFO", timeout=timeout) or b"")
 
 
 class Writer(threading.Thread):
@@ -123,70 +127,71 @@ class Writer(threading.Thread):
     def __init__(self, site, key):
         super().__init__(daemon=True)
         self.site, self.key, self.numbers = site, key, itertools.count()
-        self.acks = []  # (monotonic time, port, number)
+        self.acks = []  # (monotonic time, IP address, number)
         self.stopping = threading.Event()
         self.start()
 
     def run(self):
         while not self.stopping.wait(WRITE_PERIOD_S):
             with contextlib.suppress(OSError, Closed):
-                if port := self.site.primary_port():
-                    self.write_to(port)
+                if ip := self.site.primary_ip():
+                    self.write_to(ip)
 
-    def write_to(self, port):
-        with Client(port, timeout=0.3) as client:
+    def write_to(self, ip):
+        with Client(DATA, host=ip, timeout=0.3) as client:
             while client("SADD", self.key, number := next(self.numbers)) == 1:
-                self.acks.append((time.monotonic(), port, number))
+                self.acks.append((time.monotonic(), ip, number))
                 if self.stopping.wait(WRITE_PERIOD_S):
                     return
 
 
-class Site:
-    """A context that runs one cell. `primary`, `replicas`, `voters` and `victims` are support.server.Server objects.
+class Site(Group):
+    """A context that runs one cell. `primary`, `replicas`, `electors` and `victims` are nodes of the group.
     The last replica and the last sentinel are never victims. Without `is_timed`, heartbeats are faster than by default."""
 
-    def __init__(self, cell, is_timed=False):
-        self.cell, self.is_timed = cell, is_timed
-        self.servers, self.victims, self.volumes, self.writers = [], [], [], []
+    def __init__(self, cell, is_timed, network):
+        super().__init__(Setup(cell.program or program_under_test(), None, timeout_ms=SLOW_TIMEOUT_MS, settings=list), network)
+        self.cell, self.is_timed, self.volumes, self.writers = cell, is_timed, [], []
+        self.primary, *self.replicas = self.nodes
+        self.victims = {"primary": [self.primary], "replica": self.replicas[:1], "voters": self.electors[:2]}[cell.victim]
+        self.keys, self.cleanup = self.choose_keys(), contextlib.ExitStack()
 
-    def __enter__(self):
-        try:
-            self.deploy()
-            self.writers = [Writer(self, key) for key in self.keys]
-            wait_until(lambda: all(writer.acks for writer in self.writers))
-            self.replicate()
-        except BaseException as error:
-            self.__exit__(type(error), error, None)
-            raise
-        return self
+    def data_settings(self):
+        return [line for line in super().data_settings() if not line.startswith("min-replicas-to-ack")]
 
-    def __exit__(self, _kind, error, _traceback):
+    def prepare(self, node):
+        """Chooses the node's program, directory and settings."""
+        is_victim = node in self.victims
+        if is_victim:
+            self.volumes.append(Volume(self.cell.fault))
+            self.cleanup.callback(self.volumes[-1].remove)
+            node.directory = self.volumes[-1].data
+        elif self.cell.others:
+            node.program = self.cell.others
+        if node.port == DATA and is_victim:
+            node.settings += ["appendonly yes", "auto-aof-rewrite-percentage 0"]
+        if node.port == DATA and not is_redis(node.program):
+            node.settings.append(f"shards {many_shards.count(self.cell.shards if is_victim and node in self.nodes else 1)}")
+
+    def deploy(self):
+        for node in self.machines:
+            self.prepare(node)
+        super().deploy()
+        self.wait_for("one primary", self.agreed_primary)
+        for node in self.machines * self.is_timed:
+            self.use_default_heartbeats(node)
+        self.writers = [Writer(self, key) for key in self.keys]
+        wait_until(lambda: all(writer.acks for writer in self.writers))
+        self.replicate()
+
+    def __exit__(self, kind, error, _traceback):
         self.stop_writers()
         for volume in self.volumes:
             volume.thaw()
-        for server in self.servers:
-            if error:
-                error.add_note(f"---- port {server.port}{', a victim' * (server in self.victims)}\n{server.log(15)}")
-            server.stop()
-        for volume in self.volumes:
-            volume.remove()
-
-    def options(self, role):
-        """Returns the program, the shard count and the volume, or None, of a new process."""
-        program = self.cell.program or program_under_test()
-        if role != self.cell.victim:
-            return self.cell.others or program, 1, None
-        self.volumes.append(Volume(self.cell.fault))
-        return program, self.cell.shards, self.volumes[-1]
-
-    def add(self, server, volume):
-        self.servers.append(server)
-        self.victims += [server] * bool(volume)
-        return server
-
-    @staticmethod
-    def persistence(volume):
-        return {"dir": volume.data, "appendonly": "yes", "auto-aof-rewrite-percentage": 0} if volume else {}
+        for node in self.machines * bool(error):
+            error.add_note("\n".join([f"---- {node}{', a victim' * (node in self.victims)}", *node.log().splitlines()[-15:]]))
+        with self.cleanup:
+            super().__exit__(None if kind is NoVolume else kind)
 
     def stop_writers(self):
         for writer in self.writers:
@@ -197,8 +202,8 @@ class Site:
     def acknowledged(self):
         return {(writer.key, number) for writer in self.writers for _, _, number in list(writer.acks)}
 
-    def stored(self, port):
-        with Client(port) as client:
+    def stored(self, ip):
+        with Client(DATA, host=ip) as client:
             client("READONLY")
             replies = {key: wait_until(lambda: not isinstance(reply := client("SMEMBERS", key), Error) and [reply])[0] for key in self.keys}
         return {(key, int(number)) for key, numbers in replies.items() for number in numbers}
@@ -207,15 +212,15 @@ class Site:
         """Waits until the replicas that are not victims have the writes so far, which become `replicated`."""
         self.replicated = self.acknowledged()
         for replica in set(self.replicas) - set(self.victims):
-            wait_until(lambda: self.replicated <= self.stored(replica.port))
+            wait_until(lambda: self.replicated <= self.stored(replica.ip))
 
-    def inject(self):
-        """Begins the fault. Failure detection is slow until `finish`, so that a loaded machine causes no failover before."""
+    def begin_fault(self):
+        """Failure detection is slow until `finish`, so that a loaded machine causes no failover before."""
         for victim in self.victims:
             self.detect_quickly(victim)
         self.began = time.monotonic()
         if self.cell.fault == "script":
-            client = self.victims[0].client()
+            client = self.cleanup.enter_context(Client(DATA, host=self.victims[0].ip))
             if self.cell.victim == "replica":
                 client.pipeline("READONLY", "CONFIG SET busy-reply-threshold 600000")  # or a sentinel kills the script
             client.send("EVAL_RO" if self.cell.victim == "replica" else "EVAL", STUCK_SCRIPTS[self.cell.victim], 1, f"{{{self.keys[-1]}}}")
@@ -224,8 +229,8 @@ class Site:
             volume.inject(self.cell.fault)
         if self.cell.fault == "full" and self.cell.victim != "voters":  # use up the space that the AOF has reserved
             for _ in range(VOLUME_BYTES >> 17):
-                ask(self.primary.port, "SET", f"{{{self.keys[0]}}}", bytes(1 << 17))
-                if ask(self.victims[0].port, "PING") != "PONG":
+                ask(self.primary, "SET", f"{{{self.keys[0]}}}", bytes(1 << 17))
+                if ask(self.victims[0], "PING") != "PONG":
                     break
 
     def finish(self):
@@ -234,12 +239,12 @@ class Site:
             if self.cell.victim == "replica":
                 self.replicate()
             self.primary.kill()
-        for server in self.servers:
-            if server not in self.victims and server.is_alive():
-                self.detect_quickly(server)
+        for node in self.machines:
+            if node not in self.victims and node.process:
+                self.detect_quickly(node)
 
     def has_failed_over(self):
-        return all(writer.acks[-1][1] != self.primary.port for writer in self.writers)
+        return all(writer.acks[-1][1] != self.primary.ip for writer in self.writers)
 
     def is_writable(self):
         return all(time.monotonic() - writer.acks[-1][0] < 1 for writer in self.writers)
@@ -254,72 +259,59 @@ class Site:
         return self.acknowledged() - self.stored(max(writer.acks[-1] for writer in self.writers)[1])
 
 
-class SentinelSite(Site):
-    def deploy(self):
-        self.keys = [keys_of(i, WRITER_COUNT)[0] for i in range(WRITER_COUNT)]
-        self.primary = self.add_data("primary")
-        upstream = {"replicaof": ["127.0.0.1", self.primary.port]}
-        self.replicas = [self.add_data("replica", upstream | {"replica-priority": 1}), self.add_data(None, upstream)]
-        wait_until(lambda: all(info(replica).get("master_link_status") == "up" for replica in self.replicas))
-        self.voters = [self.add_sentinel(role) for role in ("voters", "voters", None)]
-        deployment = sentinel.Deployment()
-        deployment.data, deployment.sentinels = [self.primary, *self.replicas], self.voters
-        deployment.wait_for_discovery()
-        for voter in self.voters * self.is_timed:
-            assert voter("SENTINEL", "DEBUG", *SENTINEL_DEFAULTS) == "OK"
+class SentinelSite(Site, SentinelGroup):
+    sentinel_timing = sentinel.FAST
 
-    def add_data(self, role, args=None):
-        program, shards, volume = self.options(role)
-        args = {"repl-diskless-sync-delay": 0} | self.persistence(volume) | (args or {})
-        return self.add(Server(program, shards=shards, args=args), volume).start()
+    def choose_keys(self):
+        return [keys_of(i, WRITER_COUNT)[0] for i in range(WRITER_COUNT)]
 
-    def add_sentinel(self, role):
-        program, _, volume = self.options(role)
-        lines = [f"sentinel monitor m 127.0.0.1 {self.primary.port} 2", "sentinel failover-timeout m 3000"]
-        node = self.add(sentinel.Node(lines, program, flags=["--sentinel"]), volume)
-        if volume:
-            node.file = Path(shutil.move(node.file, volume.data))
-        assert node.start()("SENTINEL", "DEBUG", *sentinel.FAST) == "OK"
-        return node
+    def prepare(self, node):
+        super().prepare(node)
+        if node is self.replicas[0]:
+            node.settings.append("replica-priority 1")
 
-    def detect_quickly(self, server):
-        if server in self.voters:
-            assert server("SENTINEL", "SET", "m", "down-after-milliseconds", TIMEOUT_MS) == "OK"
+    def use_default_heartbeats(self, node):
+        if node in self.electors:
+            node("SENTINEL", "DEBUG", *SENTINEL_DEFAULTS)
 
-    def primary_port(self):
-        reply = ask(self.voters[-1].port, "SENTINEL", "GET-MASTER-ADDR-BY-NAME", "m")
-        return reply and int(reply[1])
+    def detect_quickly(self, node):
+        if node in self.electors:
+            node("SENTINEL", "SET", "m", "down-after-milliseconds", TIMEOUT_MS, timeout=WAIT_SECONDS_MAX)
+
+    def primary_ip(self):
+        reply = ask(self.electors[-1], "SENTINEL", "GET-MASTER-ADDR-BY-NAME", "m")
+        return reply and reply[0].decode()
 
 
-class ClusterSite(Site):
-    def deploy(self):
+class ClusterSite(Site, ClusterGroup):
+    def choose_keys(self):
         slots = {key: binascii.crc_hqx(key.encode(), 0) % cluster.SLOT_COUNT for key in map("key{}".format, range(200))}
-        self.keys = [next(key for key, slot in slots.items() if slot < 16000 and slot % WRITER_COUNT == i) for i in range(WRITER_COUNT)]
-        nodes = [self.add_node(role) for role in ("primary", "voters", "voters", "replica", None)]
-        for i, (node, slot_range) in enumerate(zip(nodes, ((0, 15999), (16000, 16099), (16100, 16383)))):
-            assert node("CLUSTER", "SET-CONFIG-EPOCH", i + 1) == node("CLUSTER", "ADDSLOTSRANGE", *slot_range) == "OK"
-        for i, node in enumerate(nodes[3:]):
-            assert node("CLUSTER", "SET-CONFIG-EPOCH", i + 4) == "OK"
-        cluster.meet(nodes)
-        for node in nodes[3:]:
-            cluster.replicate(node, nodes[0])
-        cluster.wait_for_agreement(nodes)
-        self.primary, self.voters, self.replicas = self.servers[0], self.servers[1:3], self.servers[3:]
-        for node in nodes * self.is_timed:
-            assert node("CONFIG", "SET", "cluster-ping-interval", 0) == "OK"
+        return [next(key for key, slot in slots.items() if slot < cluster.SLOT_COUNT // 3 and slot % WRITER_COUNT == i) for i in range(WRITER_COUNT)]
 
-    def add_node(self, role):
-        program, shards, volume = self.options(role)
-        args = self.persistence(volume) | {"cluster-allow-replica-migration": "no"}
-        return cluster.Node(lambda start, **options: self.add(Server(**options), volume), args, 1 if role == "voters" else shards, program=program)
+    def prepare(self, node):
+        super().prepare(node)
+        if node.program != REDIS:  # the directive is new in Redis 7.2
+            node.settings.append("cluster-ping-interval 100")
 
-    def detect_quickly(self, server):
-        assert ask(server.port, "CONFIG", "SET", "cluster-node-timeout", TIMEOUT_MS) == "OK"
+    def electors_name(self, primary, replica_count):
+        """Also waits for all links: a node with a read-only disk would exit when it meets another."""
+        views = [node("CLUSTER", "NODES") for node in self.machines]
+        return all(view.count(b" connected") == len(views) and b"handshake" not in view for view in views) and super().electors_name(primary, replica_count)
 
-    def primary_port(self):
-        ranges = ask(self.replicas[-1].port, "CLUSTER", "SLOTS")
-        return next((owner[1] for first, _, owner, *_ in ranges if first == 0), None) if isinstance(ranges, list) else None
+    def use_default_heartbeats(self, node):
+        if node.program != REDIS:
+            node("CONFIG", "SET", "cluster-ping-interval", 0)
+
+    def detect_quickly(self, node):
+        node("CONFIG", "SET", "cluster-node-timeout", TIMEOUT_MS, timeout=WAIT_SECONDS_MAX)
+
+    def primary_ip(self):
+        ranges = ask(self.replicas[-1], "CLUSTER", "SLOTS")
+        return next((owner[0].decode() for first, _, owner, *_ in ranges if first == 0), None) if isinstance(ranges, list) else None
 
 
+@contextlib.contextmanager
 def site_of(cell, is_timed=False):
-    return (SentinelSite if cell.mode == "sentinel" else ClusterSite)(cell, is_timed)
+    kind = SentinelSite if cell.mode == "sentinel" else ClusterSite
+    with Network() as network, network.router.entered(), kind(cell, is_timed, network) as site:
+        yield site

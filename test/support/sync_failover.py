@@ -7,7 +7,7 @@ Each process has its own host. The *electors* are three sentinels, or the two ot
 One client stays with the old primary, on its host; another, outside, writes to whichever node accepts. A transaction swaps two
 registers for its own number and adds that to a set. The set shows lost writes, and test/history checks the registers.
 
-operator_rounds.py uses the same groups and clients for an operator's procedures.
+operator_rounds.py uses the same groups and clients for an operator's procedures, and fault_matrix.py the same groups for bad disks.
 """
 
 import contextlib
@@ -72,6 +72,7 @@ class Node:
     def __init__(self, group, port):
         self.group, self.port, self.host, self.program = group, port, group.network.add_host(), group.setup.program
         self.ip, self.process = self.host.ip, None
+        self.settings = []  # lines of configuration that only this node has
         self.is_enabled = False  # the process should run
         self.lock = threading.RLock()  # held to change the process or the files, and throughout a crash
         self.directory = group.directory / self.ip
@@ -104,7 +105,7 @@ class Node:
 
     def deploy(self, *lines):
         """Starts the process with this configuration and no other files."""
-        text = "\n".join([f"bind {self.ip}", f"port {self.port}", "protected-mode no", *lines, ""])
+        text = "\n".join([f"bind {self.ip}", f"port {self.port}", "protected-mode no", *lines, *self.settings, ""])
         self.change_files(delete=["*"], write=[("node.conf", text.encode())])
         self.start()
 
@@ -128,6 +129,10 @@ class Node:
             if process:
                 process.kill()
                 process.wait()
+
+    def log(self):
+        path = self.group.directory / f"{self}.log"
+        return path.read_text(errors="replace") if path.exists() else ""
 
     def has_failed(self):
         """Whether the process has exited unasked, or with an error. SIGTERM kills one that has not yet installed its handler."""
