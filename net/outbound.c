@@ -76,20 +76,21 @@ static struct outbound *start_stream(struct outbound_set *set, int fd, const str
     return conn;
 }
 
-/* Starts TLS if the set uses it. Accepts NULL. */
-static struct outbound *secure(struct outbound *conn, enum tls_role role, const char *ip, int port) {
-    if (!conn || !conn->set->tls)
+/* Starts TLS if `to` asks for it. Accepts a NULL connection. */
+static struct outbound *secure(struct outbound *conn, enum tls_role role, const struct outbound_target *to) {
+    if (!conn || !to->tls)
         return conn;
-    conn->tls = conn->set->tls;
-    snprintf(conn->peer, sizeof conn->peer, port ? "%s:%d" : "%s", ip, port);
-    tls_context_secure(conn->tls, conn->set->io, &conn->stream, role, conn->set->tls_host);
+    conn->tls = to->tls;
+    snprintf(conn->peer, sizeof conn->peer, to->port ? "%.*s:%d" : "%.*s", INET6_ADDRSTRLEN, to->host,
+             (uint16_t)to->port);
+    tls_context_secure(conn->tls, conn->set->io, &conn->stream, role, to->tls_host);
     return conn;
 }
 
-struct outbound *outbound_open(struct outbound_set *set, const char *ip, int port, void *ctx) {
+struct outbound *outbound_open(struct outbound_set *set, const struct outbound_target *to, void *ctx) {
     struct sockaddr_storage local = {0};
-    int fd = io_connect(set->io, set->source_ip, ip, port, &local);
-    return fd < 0 ? NULL : secure(start_stream(set, fd, &local, ctx), TLS_ROLE_CONNECT, ip, port);
+    int fd = io_connect(set->io, to->source_ip[0] ? to->source_ip : NULL, to->host, to->port, &local);
+    return fd < 0 ? NULL : secure(start_stream(set, fd, &local, ctx), TLS_ROLE_CONNECT, to);
 }
 
 static void format_ip(const struct sockaddr_storage *address, char *ip_out) {
@@ -98,15 +99,18 @@ static void format_ip(const struct sockaddr_storage *address, char *ip_out) {
         ip_out[0] = '\0';
 }
 
-struct outbound *outbound_adopt(struct outbound_set *set, int fd, char *peer_ip_out) {
+struct outbound *outbound_adopt(struct outbound_set *set, int fd, struct tls_context *tls,
+                                char *peer_ip_out) {
     struct sockaddr_storage local, peer;
     if (getsockname(fd, (struct sockaddr *)&local, &(socklen_t){sizeof local}) != 0 ||
         getpeername(fd, (struct sockaddr *)&peer, &(socklen_t){sizeof peer}) != 0) {
         close(fd);
         return NULL;
     }
-    format_ip(&peer, peer_ip_out);
-    return secure(start_stream(set, fd, &local, NULL), TLS_ROLE_ACCEPT_NODE, peer_ip_out, 0);
+    struct outbound_target from = {.tls = tls};
+    format_ip(&peer, from.host);
+    memcpy(peer_ip_out, from.host, INET6_ADDRSTRLEN);
+    return secure(start_stream(set, fd, &local, NULL), TLS_ROLE_ACCEPT_NODE, &from);
 }
 
 void outbound_set_ctx(struct outbound *conn, void *ctx) {

@@ -20,18 +20,25 @@ struct outbound_ops {
 struct outbound_set {
     struct io *io;
     const struct outbound_ops *ops;
-    const char *source_ip;   /* local address to bind; NULL: any */
-    struct tls_context *tls; /* the TLS settings of new connections; NULL: plain text */
-    const char *tls_host;    /* the name or address that a new connection's peer must prove; NULL: any */
-    struct link all;         /* all connections, also closing ones; must be empty before the io is closed */
+    struct link all; /* all connections, also closing ones; must be empty before the io is closed */
 };
 
-/* Starts connecting to an IP address without blocking, and gives the connection. NULL on failure. */
-struct outbound *outbound_open(struct outbound_set *set, const char *ip, int port, void *ctx);
+/* Where and how to connect. */
+struct outbound_target {
+    char host[256];
+    int port;
+    char source_ip[64];      /* local address to bind, which may name an IPv6 zone; empty: any */
+    struct tls_context *tls; /* NULL: plain text */
+    const char *tls_host;    /* the name or address that the peer's certificate must have; NULL: any */
+};
+
+/* Starts connecting without blocking, and gives the connection. NULL on failure, or if the host is not an IP address.
+ * Only peer_connect calls it. */
+struct outbound *outbound_open(struct outbound_set *set, const struct outbound_target *to, void *ctx);
 
 /* Takes an accepted socket of a protocol between equals, writes the peer's IP address (INET6_ADDRSTRLEN) and gives the
- * connection; NULL on failure. Call outbound_set_ctx before the next poll. */
-struct outbound *outbound_adopt(struct outbound_set *set, int fd, char *peer_ip_out);
+ * connection; NULL on failure. `tls` is NULL for plain text. Call outbound_set_ctx before the next poll. */
+struct outbound *outbound_adopt(struct outbound_set *set, int fd, struct tls_context *tls, char *peer_ip_out);
 void outbound_set_ctx(struct outbound *conn, void *ctx);
 
 /* The number of written bytes that wait for room in the socket. */

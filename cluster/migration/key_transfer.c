@@ -11,7 +11,7 @@
 #include "core/base/keyhash.h"
 #include "core/base/mem.h"
 #include "core/base/min_max.h"
-#include "core/resp/resp_write.h"
+#include "core/resp/resp_auth.h"
 
 enum { DEFAULT_TIMEOUT_MS = 1000, PIECE_BYTES = 256 << 10, REPLY_BYTES_MAX = 64 << 10 };
 
@@ -34,8 +34,8 @@ struct bytes key_transfer_parse(int argc, const struct bytes *argv,
         } else if (bytes_is_word(argv[i], "replace")) {
             o->is_replace = true;
         } else if (auth_count != 0 && i + auth_count < argc) {
-            o->auth = &argv[i + 1];
-            i += o->auth_count = auth_count;
+            o->user = auth_count == 2 ? argv[++i] : BYTES_NONE;
+            o->password = argv[++i];
         } else if (!bytes_is_word(argv[i], "keys")) {
             return reply_err_text(REPLY_ERR_SYNTAX);
         } else if (argv[3].len != 0) {
@@ -109,13 +109,9 @@ void key_transfer_begin(struct key_transfer *t, bool needs_select, struct buf *o
     t->sent = t->answered = next_serialized(t, 0);
     t->sent_bytes = t->input.len = t->next_blessed = 0;
     t->has_input = false;
-    t->setup_replies = (t->options.auth_count != 0) + needs_select;
-    if (t->options.auth_count != 0) {
-        resp_array(&resp, 1 + (size_t)t->options.auth_count);
-        resp_bulk_cstr(&resp, "AUTH");
-        for (int i = 0; i < t->options.auth_count; i++)
-            resp_bulk(&resp, t->options.auth[i]);
-    }
+    t->setup_replies = (t->options.password.ptr != NULL) + needs_select;
+    if (t->options.password.ptr != NULL)
+        resp_auth_put(out, "AUTH", t->options.user, t->options.password);
     if (needs_select) {
         resp_array(&resp, 2);
         resp_bulk_cstr(&resp, "SELECT");

@@ -17,8 +17,7 @@ struct key_transfer_options {
     int64_t db;
     int64_t timeout_ms; /* the longest time without progress */
     bool is_copy, is_replace;
-    const struct bytes *auth; /* [user] password */
-    int auth_count;
+    struct bytes user, password; /* each is BYTES_NONE if it is not given */
     const struct bytes *keys;
     int key_count;
 };

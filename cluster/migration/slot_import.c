@@ -26,7 +26,9 @@
 #include "core/command/repl_level.h"
 #include "core/config/sections/cluster.h"
 #include "core/config/sections/replication.h"
+#include "core/resp/resp_auth.h"
 #include "core/resp/resp_read.h"
+#include "net/conn_user.h"
 
 #include <stdio.h>
 
@@ -56,7 +58,7 @@ static int quoted_length(struct bytes text) {
 /* ---- handshake ---- */
 
 static void put_auth(const struct slot_import *import, struct buf *out) {
-    slot_task_put_auth(out, import->secret);
+    resp_auth_put(out, "AUTH", CONN_USER_INTERNAL, bytes_cstr(import->secret));
 }
 
 static void put_node_id(const struct slot_import *import, struct buf *out) {

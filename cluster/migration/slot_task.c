@@ -46,14 +46,6 @@ struct resp_out slot_task_put_command(struct buf *out, const char *subcommand, s
     return resp;
 }
 
-void slot_task_put_auth(struct buf *out, const char *secret) {
-    struct resp_out resp = {.buf = out, .proto = 2};
-    resp_array(&resp, 3);
-    resp_bulk_cstr(&resp, "AUTH");
-    resp_bulk_cstr(&resp, "internal connection");
-    resp_bulk_cstr(&resp, secret);
-}
-
 /* ---- ranges ---- */
 
 size_t slot_task_put_ranges(const struct slot_set *slots, struct resp_out *out) {

@@ -76,9 +76,6 @@ bool slot_task_parse_id(struct bytes text, char *id_out) ATTR_MUST_USE;
 /* Starts a CLUSTER SYNCSLOTS command. The caller writes `argc` more arguments to the result. */
 struct resp_out slot_task_put_command(struct buf *out, const char *subcommand, size_t argc);
 
-/* Appends the AUTH that makes a connection an internal one. */
-void slot_task_put_auth(struct buf *out, const char *secret);
-
 /* ---- slot ranges; on failure these write a message of at most SLOT_TASK_ERROR_SIZE bytes ---- */
 
 /* Parses pairs of first and last slot; `argc` must be even. */

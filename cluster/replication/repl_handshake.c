@@ -5,7 +5,7 @@
 #include "core/base/num.h"
 #include "core/base/shard_set.h"
 #include "core/command/repl_level.h"
-#include "core/resp/resp_write.h"
+#include "core/resp/resp_auth.h"
 
 #include <ctype.h>
 #include <stdio.h>
@@ -44,10 +44,7 @@ static void put_version_capabilities(struct repl_handshake *h) {
 static bool put_auth(const struct repl_handshake_options *options, struct buf *out) {
     if (options->password.len == 0)
         return false;
-    struct resp_out auth = begin_command(out, options->user ? 3 : 2, "AUTH");
-    if (options->user)
-        resp_bulk_cstr(&auth, options->user);
-    resp_bulk(&auth, options->password);
+    resp_auth_put(out, "AUTH", options->user ? bytes_cstr(options->user) : BYTES_NONE, options->password);
     return true;
 }
 

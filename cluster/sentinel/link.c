@@ -4,6 +4,7 @@
 
 #include "cluster/sentinel/parse.h"
 #include "core/base/mem.h"
+#include "core/resp/resp_auth.h"
 #include "core/resp/resp_read.h"
 
 #include <stdio.h>
@@ -65,21 +66,25 @@ static const char *command_name(const struct sentinel_node *node, const char *na
     return name;
 }
 
+/* Takes `text`, which is one command. */
+static void send_encoded(struct sentinel_link *link, struct sentinel_pending pending, struct buf *text) {
+    must(link->socket);
+    DYNARRAY_PUSH(&link->pending, pending);
+    link->sentinel->env->send(link->sentinel->ctx, link->socket, buf_bytes(text));
+    buf_deinit(text);
+}
+
 void sentinel_link_send(struct sentinel_link *link, struct sentinel_node *node, sentinel_reply_fn *on_reply,
                         const char *const *args) {
-    const struct sentinel *s = link->sentinel;
     struct buf text = {0};
     struct resp_out out;
     size_t count = 1;
-    must(link->socket);
     resp_out_init(&out, &text, 2);
     resp_bulk_cstr(&out, command_name(node, args[0]));
     for (; args[count]; count++)
         resp_bulk_cstr(&out, args[count]);
     resp_defer_array(&out, 0, count);
-    DYNARRAY_PUSH(&link->pending, (struct sentinel_pending){node, on_reply});
-    s->env->send(s->ctx, link->socket, buf_bytes(&text));
-    buf_deinit(&text);
+    send_encoded(link, (struct sentinel_pending){node, on_reply}, &text);
 }
 
 static void authenticate(struct sentinel_link *link, struct sentinel_node *node) {
@@ -90,9 +95,12 @@ static void authenticate(struct sentinel_link *link, struct sentinel_node *node)
         user = s->peer_pass ? s->peer_user : NULL;
         password = s->peer_pass ? s->peer_pass : s->requirepass;
     }
-    if (password)
-        sentinel_link_send(link, node, NULL,
-                           user ? SENTINEL_ARGS("AUTH", user, password) : SENTINEL_ARGS("AUTH", password));
+    if (!password)
+        return;
+    struct buf text = {0};
+    resp_auth_put(&text, command_name(node, "AUTH"), user ? bytes_cstr(user) : BYTES_NONE,
+                  bytes_cstr(password));
+    send_encoded(link, (struct sentinel_pending){node, NULL}, &text);
 }
 
 bool sentinel_link_open(struct sentinel_link *link, struct sentinel_node *node) {

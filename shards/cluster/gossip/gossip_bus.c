@@ -13,6 +13,7 @@
 #include "shards/storage/health/health.h"
 
 #include <errno.h>
+#include <stdio.h>
 #include <unistd.h>
 
 enum { KEEPALIVE_S = 30 };
@@ -37,9 +38,10 @@ static const char *find_ip(struct gossip_host *host, const char *name) {
 
 static void *env_connect(void *ctx, struct gossip_link *link, const struct bus_address *to) {
     struct gossip_host *host = ctx;
-    host->sockets.source_ip = host->source_ip[0] ? host->source_ip : NULL;
-    host->sockets.tls = host->is_tls ? host->server->tls : NULL;
-    return outbound_open(&host->sockets, find_ip(host, to->ip), to->bus_port, link);
+    struct peer peer = host->any_node;
+    snprintf(peer.target.host, sizeof peer.target.host, "%s", find_ip(host, to->ip));
+    peer.target.port = to->bus_port;
+    return peer_connect(&host->sockets, &peer, NULL, link);
 }
 
 static size_t env_send(ATTR_UNUSED void *ctx, void *socket, struct bytes data) {
@@ -77,8 +79,7 @@ static void on_accept(struct io_listener *listener, int fd) {
     struct gossip_host *host = CONTAINER_OF(listener, struct listener, io)->ctx;
     char peer_ip[INET6_ADDRSTRLEN], local_ip[INET6_ADDRSTRLEN];
     listener_tune(fd, KEEPALIVE_S);
-    host->sockets.tls = host->is_tls ? host->server->tls : NULL;
-    struct outbound *conn = outbound_adopt(&host->sockets, fd, peer_ip);
+    struct outbound *conn = outbound_adopt(&host->sockets, fd, host->any_node.target.tls, peer_ip);
     if (!conn)
         return;
     outbound_local_ip(conn, local_ip);

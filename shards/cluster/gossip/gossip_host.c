@@ -115,7 +115,6 @@ struct gossip_host *gossip_host_open(struct config *config, struct buf *error_ou
     link_init_head(&host->waiting);
     host->file = (struct gossip_file){.fs = io_system_fs(), .lock_fd = -1};
     snprintf(host->dir, sizeof host->dir, "%s", config_process(config)->dir);
-    host->is_tls = config_tls(config)->tls_cluster;
     host->bus_port = gossip_host_bus_port(config);
     host->clock_offset_ms = io_clock_ms(CLOCK_REALTIME) - io_clock_ms(CLOCK_BOOTTIME);
     host->gossip = gossip_new(&(struct gossip_options){
@@ -124,7 +123,7 @@ struct gossip_host *gossip_host_open(struct config *config, struct buf *error_ou
         .seed = server_random(),
         .secret = secret,
         .bus_port = (uint16_t)host->bus_port,
-        .is_tls = host->is_tls,
+        .is_tls = config_tls(config)->tls_cluster,
         .now_ms = gossip_host__now_ms(host),
     });
     if (gossip_host_check(config, error_out) &&
@@ -249,15 +248,14 @@ void gossip_host_stop(struct shard *shard, bool wants_failover) {
 
 /* ---- calls from the shards ---- */
 
-void gossip_host_configure(struct server *server, const struct config *config) {
-    struct gossip_host *host = server->gossip;
+void gossip_host_configure(struct shard *shard) {
+    const struct config *config = shard->engine.config;
+    struct gossip_host *host = shard->server->gossip;
     gossip_configure(gossip_host__lock(host), config);
     if (strcmp(host->dir, config_process(config)->dir) != 0)
         gossip_request_save(host->gossip);
     snprintf(host->dir, sizeof host->dir, "%s", config_process(config)->dir);
-    host->is_tls = config_tls(config)->tls_cluster;
-    snprintf(host->source_ip, sizeof host->source_ip, "%s",
-             config_network(config)->bind_source_addr ? config_network(config)->bind_source_addr : "");
+    host->any_node = peer_at(shard, PEER_BUS, "", 0);
     gossip_host__unlock(host);
     gossip_host__wake(host);
 }

@@ -47,8 +47,8 @@ void gossip_host_stop(struct shard *shard, bool wants_failover);
 
 /* ---- any thread ---- */
 
-/* Copies the directives that the state machine and the bus thread need. */
-void gossip_host_configure(struct server *server, const struct config *config);
+/* Copies the directives that the state machine and the bus thread need. The caller holds the shard's baton. */
+void gossip_host_configure(struct shard *shard);
 
 /* Has nodes.conf written again, without waiting for that. On shard 0. */
 void gossip_host_request_save(struct server *server);

@@ -27,11 +27,10 @@
 #include "cluster/gossip/gossip.h"
 #include "core/base/dynarray.h"
 #include "net/listener.h"
-#include "net/outbound.h"
 #include "shards/cluster/gossip/gossip_file.h"
 #include "shards/cluster/gossip/gossip_host.h"
 #include "shards/replication/primary/repl_ack_wait.h"
-#include "shards/runtime/resolver.h"
+#include "shards/runtime/peer.h"
 #include "shards/runtime/server.h"
 
 #include <limits.h>
@@ -80,8 +79,7 @@ struct gossip_host {
     struct gossip_update saved;                /* not yet taken by shard 0 */
     struct link waiting;                       /* the replies that wait for I3 (struct gossip_call) */
     struct DYNARRAY(struct gossip_name) names; /* the hostnames that the bus thread has asked for */
-    char source_ip[BUS_IP_SIZE];
-    bool is_tls; /* tls-cluster */
+    struct peer any_node;                      /* the settings of new links, without a host and port */
     char dir[PATH_MAX];
 
     /* `queue_mutex` guards this group of fields. */

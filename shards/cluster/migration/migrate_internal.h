@@ -16,11 +16,10 @@
 #pragma once
 
 #include "cluster/migration/key_transfer.h"
-#include "net/outbound.h"
 #include "shards/cluster/migration/key_pause.h"
 #include "shards/cluster/migration/migration.h"
+#include "shards/cluster/rpc/peer_pool.h"
 #include "shards/replication/primary/repl_ack_wait.h"
-#include "shards/runtime/resolver.h"
 #include "shards/runtime/server.h"
 
 enum migrate_step {
@@ -61,18 +60,18 @@ struct migrate_job {
     unsigned pending_dumps; /* shards that are still serializing values */
     struct repl_ack_wait ack_wait;
     int64_t polled_ms; /* when `ack_wait` was last advanced */
-    struct migrate_socket *socket;
-    int64_t progress_ms; /* when the transfer last made progress, for its timeout */
+    struct peer_pool_conn *socket;
+    bool is_broken, has_new_input; /* the state of `socket` */
+    int64_t progress_ms;           /* when the transfer last made progress, for its timeout */
     uint64_t begun_ticks;
 };
 
 /* All jobs of the server, and their connections to the targets. It belongs to shard 0. */
 struct migrate_queue {
-    struct link jobs; /* oldest first */
-    struct link idle; /* struct migrate_socket, least recently used first */
-    unsigned idle_count;
+    struct link jobs;      /* oldest first */
     int64_t held_since_ns; /* when jobs began to wait for slots_hold_keys; 0: they do not */
     int64_t free_until_ns; /* before this time, they ignore it */
+    struct peer_pool pool;
     struct outbound_set sockets;
     struct resolver resolver;
 };

@@ -1,103 +1,35 @@
-/* migrate_queue.c: runs the MIGRATE jobs on shard 0 and keeps their connections for reuse.
+/* migrate_queue.c: runs the MIGRATE jobs on shard 0.
  *
  * Jobs run concurrently, each on its own connection. One that shares a key with an older job waits for it. */
 #include "core/base/mem.h"
-#include "core/config/sections/network.h"
 #include "core/config/sections/replication.h"
-#include "core/config/sections/tls.h"
 #include "shards/cluster/migration/migrate_internal.h"
 #include "shards/execute/acl/acl_enforce.h"
 #include "shards/request/gate/gate_cause.h"
 #include "shards/request/slots/slots.h"
 #include "shards/runtime/cycles.h"
 
-enum { IDLE_SOCKETS_MAX = 64, IDLE_MS_MAX = 10000 }; /* as in Redis */
+enum { IDLE_SOCKETS_MAX = 64 }; /* as in Redis */
 enum { STALL_MS = 500, HELD_MS_MAX = 2000 };
-
-struct migrate_socket {
-    struct link link; /* while idle */
-    struct outbound *outbound;
-    struct migrate_job *job; /* NULL while idle */
-    char host[KEY_TRANSFER_HOST_SIZE];
-    int port;
-    int64_t db; /* the database that is selected on the target */
-    int64_t idle_since_ms;
-    bool is_reused, is_broken, has_new_input;
-};
 
 /* ---- connections ---- */
 
 static void on_target_data(void *ctx, struct bytes data) {
-    struct migrate_socket *socket = ctx;
-    socket->has_new_input = true;
-    if (socket->job != NULL)
-        key_transfer_feed(&socket->job->transfer, data);
-    else
-        socket->is_broken = true;
+    struct migrate_job *job = ctx;
+    job->has_new_input = true;
+    key_transfer_feed(&job->transfer, data);
 }
 
 static void on_target_end(void *ctx) {
-    struct migrate_socket *socket = ctx;
-    socket->is_broken = true;
+    struct migrate_job *job = ctx;
+    job->is_broken = true;
 }
 
-static void close_socket(struct migrate_queue *queue, struct migrate_socket *socket) {
-    queue->idle_count -= link_is_linked(&socket->link);
-    link_remove(&socket->link);
-    outbound_close(socket->outbound);
-    mem_free(socket);
-}
-
-static void close_idle_sockets(struct shard *shard, struct migrate_queue *queue) {
-    LINK_FOR_EACH_SAFE (struct migrate_socket, socket, &queue->idle, link) {
-        if (socket->is_broken || queue->idle_count > IDLE_SOCKETS_MAX ||
-            atomic_load(&shard->server->is_stopping) ||
-            migration__now_ms(shard) - socket->idle_since_ms > IDLE_MS_MAX)
-            close_socket(queue, socket);
-    }
-}
-
-/* Gives an idle or new connection; NULL on failure, or while the hostname is being resolved. */
-static struct migrate_socket *take_socket(struct migrate_queue *queue,
-                                          const struct key_transfer_options *to) {
-    struct migrate_socket *socket;
-    for (struct link *node = queue->idle.prev; node != &queue->idle; node = node->prev) {
-        socket = CONTAINER_OF(node, struct migrate_socket, link);
-        if (socket->port == to->port && strcmp(socket->host, to->host) == 0) {
-            link_remove(node);
-            queue->idle_count--;
-            socket->is_reused = true;
-            return socket;
-        }
-    }
-    socket = mem_zalloc(sizeof *socket);
-    memcpy(socket->host, to->host, sizeof socket->host);
-    socket->port = to->port;
-    socket->outbound = outbound_open(&queue->sockets, to->host, to->port, socket);
-    if (socket->outbound == NULL) {
-        char ip[INET6_ADDRSTRLEN] = "";
-        resolver_find_cached(&queue->resolver, to->host, ip);
-        socket->outbound = outbound_open(&queue->sockets, ip, to->port, socket);
-    }
-    if (socket->outbound != NULL)
-        return socket;
-    mem_free(socket);
-    return NULL;
-}
-
-static void release_socket(struct shard *shard, struct migrate_job *job) {
-    struct migrate_queue *queue = shard->migration->queue;
-    struct migrate_socket *socket = job->socket;
+static void release_socket(struct migrate_job *job) {
+    job->socket->db = job->transfer.options.db;
+    peer_pool_release(job->socket, !job->is_broken && !job->transfer.is_failed);
     job->socket = NULL;
-    if (socket->is_broken || job->transfer.is_failed) {
-        close_socket(queue, socket);
-        return;
-    }
-    socket->job = NULL;
-    socket->db = job->transfer.options.db;
-    socket->idle_since_ms = migration__now_ms(shard);
-    link_push_back(&queue->idle, &socket->link);
-    queue->idle_count++;
+    job->is_broken = false;
 }
 
 /* ---- the pause ---- */
@@ -180,7 +112,8 @@ static enum migrate_step connect_job(struct shard *shard, struct migrate_job *jo
     struct key_transfer *t = &job->transfer;
     if (key_transfer_count(t, TRANSFER_KEY_SERIALIZED) == 0)
         return return_job(shard, job);
-    struct migrate_socket *socket = job->socket = take_socket(queue, &t->options);
+    struct peer target = peer_at(shard, PEER_MIGRATE, t->options.host, t->options.port);
+    struct peer_pool_conn *socket = job->socket = peer_pool_take(&queue->pool, target, job);
     if (socket == NULL && queue->resolver.pending != 0 && !is_timed_out(shard, job))
         return MIGRATE_CONNECTING;
     if (socket == NULL) {
@@ -188,7 +121,6 @@ static enum migrate_step connect_job(struct shard *shard, struct migrate_job *jo
         return return_job(shard, job);
     }
     struct buf out = {0};
-    socket->job = job;
     key_transfer_begin(t, !socket->is_reused || socket->db != t->options.db, &out);
     send_to_target(shard, job, &out);
     return MIGRATE_SENDING;
@@ -219,24 +151,24 @@ static enum migrate_step confirm_values(struct shard *shard, struct migrate_job 
 
 static enum migrate_step exchange(struct shard *shard, struct migrate_job *job) {
     struct key_transfer *t = &job->transfer;
-    struct migrate_socket *socket = job->socket;
+    struct peer_pool_conn *socket = job->socket;
     struct buf out = {0};
     /* If the target had closed the idle connection, start again on another. */
-    if (socket->is_broken && socket->is_reused && !t->has_input) {
-        release_socket(shard, job);
+    if (job->is_broken && socket->is_reused && !t->has_input) {
+        release_socket(job);
         return MIGRATE_CONNECTING;
     }
-    if (socket->has_new_input)
+    if (job->has_new_input)
         note_transfer(shard, job);
-    socket->has_new_input = false;
+    job->has_new_input = false;
     if (!outbound_has_queued(socket->outbound))
         key_transfer_poll(t, shard->engine.now_ms, &out);
     send_to_target(shard, job, &out);
-    if (!key_transfer_is_done(t) && (socket->is_broken || is_timed_out(shard, job)))
+    if (!key_transfer_is_done(t) && (job->is_broken || is_timed_out(shard, job)))
         key_transfer_fail(t, outbound_was_connected(socket->outbound));
     if (!key_transfer_is_done(t))
         return MIGRATE_SENDING;
-    release_socket(shard, job);
+    release_socket(job);
     if (t->is_failed || key_transfer_count(t, TRANSFER_KEY_WANTED) == 0)
         return return_job(shard, job);
     /* The target has refused hashes with field TTLs in Redis's format, so they are sent again in Valkey's. */
@@ -329,13 +261,10 @@ void migrate_queue__end(struct shard *shard, struct message *message) {
 
 void migrate_queue__run(struct shard *shard) {
     struct migrate_queue *queue = shard->migration->queue;
-    if (LIKELY(link_is_empty(&queue->jobs) && queue->idle_count == 0))
+    if (LIKELY(link_is_empty(&queue->jobs) && queue->pool.idle_count == 0))
         return;
-    queue->sockets.io = shard->io;
-    queue->sockets.tls = config_tls(shard->server->config)->tls_cluster ? shard->server->tls : NULL;
-    queue->sockets.source_ip = config_network(shard->server->config)->bind_source_addr;
     outbound_flush(&queue->sockets);
-    close_idle_sockets(shard, queue);
+    peer_pool_trim(&queue->pool, IDLE_SOCKETS_MAX);
     LINK_FOR_EACH_SAFE (struct migrate_job, job, &queue->jobs, link)
         run_job(shard, job);
 }
@@ -344,9 +273,13 @@ struct migrate_queue *migrate_queue__new(struct shard *shard) {
     static const struct outbound_ops ops = {on_target_data, on_target_end};
     struct migrate_queue *queue = mem_zalloc(sizeof *queue);
     link_init_head(&queue->jobs);
-    link_init_head(&queue->idle);
+    queue->pool = (struct peer_pool){.shard = shard,
+                                     .kind = PEER_MIGRATE,
+                                     .ops = &ops,
+                                     .sockets = &queue->sockets,
+                                     .resolver = &queue->resolver};
+    link_init_head(&queue->pool.idle);
     link_init_head(&queue->sockets.all);
-    queue->sockets.ops = &ops;
     resolver_init(&queue->resolver, shard);
     return queue;
 }
@@ -363,5 +296,5 @@ void migration_stop_jobs(struct shard *shard) {
 }
 
 unsigned migration_cached_sockets(const struct server *server) {
-    return server->shards[0]->migration->queue->idle_count;
+    return server->shards[0]->migration->queue->pool.idle_count;
 }

@@ -13,15 +13,13 @@
 #include "core/base/min_max.h"
 #include "core/base/time_units.h"
 #include "core/config/sections/memory.h"
-#include "core/config/sections/network.h"
 #include "core/config/sections/replication.h"
-#include "core/config/sections/tls.h"
-#include "net/outbound.h"
 #include "shards/cluster/migration/slot_internal.h"
 #include "shards/request/gate/gate.h"
 #include "shards/request/inflight/reply.h"
 #include "shards/request/inflight/scatter_gather.h"
 #include "shards/request/waiting/writer_hold.h"
+#include "shards/runtime/peer.h"
 #include "shards/storage/memory/eviction.h"
 #include "shards/storage/persistence/aof.h"
 #include "shards/storage/recovery/loading.h"
@@ -45,8 +43,7 @@ struct import_socket {
 
 struct slot_importer {
     struct slot_import import;
-    struct cluster_view_node source;
-    int source_port;
+    struct peer source;
     struct outbound_set set;
     struct import_socket sockets[SLOT_IMPORT_CHANNELS];
     struct conn_host conn_host;
@@ -73,7 +70,7 @@ static void on_source_end(void *ctx) {
 static void run_socket(struct slot_importer *importer, struct import_socket *socket, size_t buffer_bytes) {
     struct slot_import_channel *channel = socket->channel;
     if (socket->outbound == NULL && channel->output.len != 0) {
-        socket->outbound = outbound_open(&importer->set, importer->source.ip, importer->source_port, socket);
+        socket->outbound = peer_connect(&importer->set, &importer->source, NULL, socket);
         channel->is_closed = socket->outbound == NULL;
     }
     if (socket->outbound != NULL && !channel->is_closed) {
@@ -215,18 +212,15 @@ struct slot_importer *slot_importer__new(struct shard *shard, struct slot_task *
     shard->server->hooks->get_cluster_secret(shard->server, secret);
     slot_import_init(&importer->import, task, secret, migration__now_ms(shard));
     importer->import.needs_basalt = repl_names_are_exchanged(&shard->engine);
-    importer->source = *source;
-    bool is_tls = config_tls(shard->server->config)->tls_replication;
-    importer->source_port = is_tls ? source->tls_port : source->port;
-    importer->set =
-        (struct outbound_set){.io = shard->io, .ops = &ops, .tls = is_tls ? shard->server->tls : NULL};
+    importer->source = peer_of_node(shard, PEER_SLOT_SOURCE, source);
+    importer->set = (struct outbound_set){.io = shard->io, .ops = &ops};
     link_init_head(&importer->set.all);
     for (int i = 0; i < SLOT_IMPORT_CHANNELS; i++)
         importer->sockets[i] =
             (struct import_socket){.import = &importer->import, .channel = &importer->import.channels[i]};
     struct conn *conn = importer->conn = shard_new_primary_conn(
         shard, &importer->conn_host, atomic_fetch_add(&shard->server->next_conn_id, 1) + 1);
-    snprintf(conn->addr, sizeof conn->addr, "%s:%d", source->ip, importer->source_port);
+    snprintf(conn->addr, sizeof conn->addr, "%s:%d", source->ip, importer->source.target.port);
     (void)slot_tasks__change(shard, (struct slot_change){.kind = SLOT_CHANGE_RECEIVE, .slots = &task->slots});
     slot_trim__update(shard, &task->slots, &task->slots);
     return importer;
@@ -287,7 +281,6 @@ bool slot_importer__run(struct shard *shard, struct slot_importer *importer) {
         slot_import_poll(import, shard->engine.config, migration__now_ms(shard));
     if (slot_task_has_ended(import->task))
         return try_end_import(shard, importer, is_idle);
-    importer->set.source_ip = config_network(shard->server->config)->bind_source_addr;
     run_socket(importer, &importer->sockets[SLOT_IMPORT_MAIN], STREAM_BUFFER_BYTES);
     run_socket(importer, &importer->sockets[SLOT_IMPORT_SNAPSHOT], SNAPSHOT_BUFFER_BYTES);
     outbound_flush(&importer->set);

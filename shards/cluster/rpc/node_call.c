@@ -8,25 +8,23 @@
  *
  *   I1  A started call is in `unsent` or `waiting`, or has a socket, or is in `ended`.
  *   I2  Only node_call_run calls on_end, and not while it iterates over sockets or peers.
- *   I3  An idle socket has authenticated, and expects no reply.
- *   I4  Each socket counts towards maxclients or the reserve beyond it, so calls leave descriptors for files. */
+ *   I3  An idle connection has authenticated, and expects no reply.
+ *   I4  Each connection counts towards maxclients or the reserve beyond it, so calls leave descriptors for files. */
 #include "shards/cluster/rpc/node_call.h"
 
-#include "cluster/migration/slot_task.h"
 #include "core/base/mem.h"
 #include "core/base/min_max.h"
 #include "core/base/num.h"
 #include "core/base/time_units.h"
 #include "core/config/sections/cluster.h"
-#include "core/config/sections/network.h"
-#include "core/config/sections/tls.h"
 #include "core/os/process.h"
+#include "core/resp/resp_auth.h"
 #include "core/resp/resp_read.h"
-#include "net/outbound.h"
+#include "net/conn_user.h"
+#include "shards/cluster/rpc/peer_pool.h"
 #include "shards/runtime/server.h"
 
 enum {
-    IDLE_MS_MAX = 10000,
     PROBE_AFTER_MS = 200,
     SHORT_REPLY_BYTES = 64 << 10, /* always accepted, also for AUTH and for an unwanted call */
     RESERVED_BYTES_MAX = 1 << 30,
@@ -36,11 +34,10 @@ enum {
 /* The shard's connections of one pool to one address. */
 struct node_peer {
     struct link link;
-    char ip[CLUSTER_VIEW_IP_BYTES];
-    int port;
-    bool is_tls;
+    struct peer address;
     enum node_call_pool pool;
-    struct link idle, busy; /* struct node_socket, the most recently used last */
+    struct peer_pool conns;
+    struct link busy; /* struct node_socket, oldest first */
     unsigned busy_count;
     struct link waiting; /* struct node_call, held back by its running_max; oldest first */
     int64_t heard_ms;    /* when data last arrived */
@@ -48,15 +45,16 @@ struct node_peer {
     struct node_call probe;
 };
 
+/* A connection while it awaits the reply to one call. */
 struct node_socket {
     struct link link;
     struct shard *shard;
     struct node_peer *peer;
-    struct outbound *outbound;
-    struct node_call *call; /* NULL while idle, and after the call has been cancelled */
+    struct peer_pool_conn *conn;
+    struct node_call *call; /* NULL after the call has been cancelled */
     struct buf input;
-    int64_t since_ms; /* when it became busy or idle */
-    bool is_busy, is_authenticated;
+    int64_t since_ms; /* when the call was sent */
+    bool is_authenticated;
 };
 
 /* shard->node_calls */
@@ -85,30 +83,18 @@ static void end_call(struct shard *shard, struct node_call *call, enum node_call
     link_push_back(&shard->node_calls->ended, &call->link); /* I2 */
 }
 
-static void set_busy(struct node_socket *socket, bool is_busy) {
-    socket->peer->busy_count += (unsigned)is_busy - socket->is_busy;
-    socket->shard->node_calls->has_turns |= !is_busy && !link_is_empty(&socket->peer->waiting);
-    socket->is_busy = is_busy;
-    socket->since_ms = now_ms(socket->shard);
-    link_remove(&socket->link);
-    link_push_back(is_busy ? &socket->peer->busy : &socket->peer->idle, &socket->link);
-}
-
-/* Ends the socket's call, if it has one. The socket is freed unless it has been answered (I3). */
+/* Frees the socket, and ends its call if it has one. The connection is kept only if it has been answered (I3). */
 static void release_socket(struct node_socket *socket, enum node_call_status status) {
     if (socket->call != NULL) {
         socket->call->reply = socket->input;
         buf_init(&socket->input);
         end_call(socket->shard, socket->call, status);
-        socket->call = NULL;
     }
     buf_deinit(&socket->input);
-    set_busy(socket, false);
-    if (status == NODE_CALL_ANSWERED)
-        return;
-    atomic_fetch_sub(&socket->shard->server->conn_count, 1); /* I4 */
+    socket->peer->busy_count--;
+    socket->shard->node_calls->has_turns |= !link_is_empty(&socket->peer->waiting);
     link_remove(&socket->link);
-    outbound_close(socket->outbound);
+    peer_pool_release(socket->conn, status == NODE_CALL_ANSWERED);
     mem_free(socket);
 }
 
@@ -165,8 +151,7 @@ static void on_socket_data(void *ctx, struct bytes data) {
         reserve_bulk(&socket->input, socket->call->reserved_bytes_max);
     if (is_unwanted(socket->shard, socket->call) && socket->input.cap > SHORT_REPLY_BYTES) {
         release_socket(socket, NODE_CALL_UNWANTED);
-    } else if (!socket->is_busy || bytes == RESP_REPLY_BROKEN || has_excess ||
-               socket->input.len > bytes_max) {
+    } else if (bytes == RESP_REPLY_BROKEN || has_excess || socket->input.len > bytes_max) {
         release_socket(socket, NODE_CALL_INVALID);
     } else if (bytes != 0) {
         socket->input.len = bytes;
@@ -219,47 +204,51 @@ void node_call_put_failure(const struct node_call *call, struct buf *why) {
 
 /* ---- sending ---- */
 
-static struct node_peer *open_peer(const struct shard *shard, const struct node_call *call) {
-    const struct cluster_view_node *node = &call->node;
-    const struct config *config = shard->engine.config;
-    bool is_tls = config_tls(config)->tls_cluster || config_tls(config)->tls_replication;
-    int port = is_tls ? node->tls_port : node->port;
-    LINK_FOR_EACH (struct node_peer, known, &shard->node_calls->peers, link)
-        if (known->pool == call->pool && known->port == port && known->is_tls == is_tls &&
-            strcmp(known->ip, node->ip) == 0)
+static struct node_peer *open_peer(struct shard *shard, const struct node_call *call) {
+    static const struct outbound_ops ops = {on_socket_data, on_socket_end};
+    struct peer address = peer_of_node(shard, PEER_NODE_CALL, &call->node);
+    LINK_FOR_EACH (struct node_peer, known, &shard->node_calls->peers, link) {
+        const struct outbound_target *old = &known->address.target, *now = &address.target;
+        if (known->pool == call->pool && old->port == now->port && old->tls == now->tls &&
+            strcmp(old->host, now->host) == 0) {
+            known->address = address; /* bind-source-addr may have changed */
             return known;
+        }
+    }
     struct node_peer *peer = mem_alloc(sizeof *peer);
     *peer = (struct node_peer){
-        .port = port, .is_tls = is_tls, .pool = call->pool, .probe = {.node = *node, .pool = call->pool}};
-    memcpy(peer->ip, node->ip, sizeof peer->ip);
-    link_init_head(&peer->idle);
+        .address = address, .pool = call->pool, .probe = {.node = call->node, .pool = call->pool}};
+    peer->conns = (struct peer_pool){.shard = shard,
+                                     .kind = PEER_NODE_CALL,
+                                     .ops = &ops,
+                                     .sockets = &shard->node_calls->sockets,
+                                     .counts_as_clients = true}; /* I4 */
+    link_init_head(&peer->conns.idle);
     link_init_head(&peer->busy);
     link_init_head(&peer->waiting);
     link_push_back(&shard->node_calls->peers, &peer->link);
     return peer;
 }
 
-/* Returns an idle socket, or a new one to which AUTH has been written. NULL on failure. */
+/* Gives a socket with an idle connection, or with a new one to which AUTH has been written. NULL on failure. */
 static struct node_socket *open_socket(struct shard *shard, struct node_peer *peer) {
-    if (!link_is_empty(&peer->idle))
-        return CONTAINER_OF(peer->idle.prev, struct node_socket, link);
-    struct outbound_set *set = &shard->node_calls->sockets;
-    set->io = shard->io;
-    set->tls = peer->is_tls ? shard->server->tls : NULL;
-    set->source_ip = config_network(shard->engine.config)->bind_source_addr;
     struct node_socket *socket = mem_alloc(sizeof *socket);
-    *socket = (struct node_socket){.shard = shard, .peer = peer};
-    socket->outbound = outbound_open(set, peer->ip, peer->port, socket);
-    if (socket->outbound == NULL) {
+    *socket = (struct node_socket){.shard = shard, .peer = peer, .since_ms = now_ms(shard)};
+    socket->conn = peer_pool_take(&peer->conns, peer->address, socket);
+    if (socket->conn == NULL) {
         mem_free(socket);
         return NULL;
     }
-    atomic_fetch_add(&shard->server->conn_count, 1); /* I4 */
+    link_push_back(&peer->busy, &socket->link);
+    peer->busy_count++;
+    socket->is_authenticated = socket->conn->is_reused; /* I3 */
+    if (socket->is_authenticated)
+        return socket;
     char secret[RUN_ID_CHARS + 1];
     struct buf auth = {0};
     shard->server->hooks->get_cluster_secret(shard->server, secret);
-    slot_task_put_auth(&auth, secret);
-    outbound_write(socket->outbound, buf_bytes(&auth));
+    resp_auth_put(&auth, "AUTH", CONN_USER_INTERNAL, bytes_cstr(secret));
+    outbound_write(socket->conn->outbound, buf_bytes(&auth));
     buf_deinit(&auth);
     return socket;
 }
@@ -267,7 +256,7 @@ static struct node_socket *open_socket(struct shard *shard, struct node_peer *pe
 /* Shards may ask at the same time, so each may exceed the reserve by one socket. */
 static bool can_get_socket(const struct shard *shard, const struct node_peer *peer,
                            const struct node_call *call) {
-    return !link_is_empty(&peer->idle) || call->ignores_maxclients ||
+    return peer->conns.idle_count != 0 || call->ignores_maxclients ||
            process_has_room_for_node(shard->engine.config, atomic_load(&shard->server->conn_count));
 }
 
@@ -281,8 +270,7 @@ static void send_call(struct shard *shard, struct node_peer *peer, struct node_c
         return;
     }
     call->socket->call = call;
-    set_busy(call->socket, true);
-    outbound_write(call->socket->outbound, buf_bytes(&call->request));
+    outbound_write(call->socket->conn->outbound, buf_bytes(&call->request));
     buf_deinit(&call->request);
 }
 
@@ -403,10 +391,8 @@ void node_call_tick(struct shard *shard) {
         LINK_FOR_EACH_SAFE (struct node_call, call, &peer->waiting, link)
             if (must_end(shard, peer, call, at_ms - MAX_OF(peer->probed_ms, call->send_at_ms), &status))
                 end_call(shard, call, status);
-        LINK_FOR_EACH_SAFE (struct node_socket, socket, &peer->idle, link)
-            if (at_ms - socket->since_ms > IDLE_MS_MAX || atomic_load(&shard->server->is_stopping))
-                release_socket(socket, NODE_CALL_UNREACHABLE);
-        if (link_is_empty(&peer->busy) && link_is_empty(&peer->idle) && link_is_empty(&peer->waiting)) {
+        peer_pool_trim(&peer->conns, UINT32_MAX);
+        if (link_is_empty(&peer->busy) && peer->conns.idle_count == 0 && link_is_empty(&peer->waiting)) {
             node_call_deinit(&peer->probe);
             link_remove(&peer->link);
             mem_free(peer);
@@ -419,7 +405,6 @@ void node_call_tick(struct shard *shard) {
 /* ---- life cycle ---- */
 
 void node_call_init_shard(struct shard *shard) {
-    static const struct outbound_ops ops = {on_socket_data, on_socket_end};
     if (!config_cluster(shard->engine.config)->cluster_enabled)
         return;
     struct node_calls *calls = shard->node_calls = mem_zalloc(sizeof *calls);
@@ -427,7 +412,6 @@ void node_call_init_shard(struct shard *shard) {
     link_init_head(&calls->ended);
     link_init_head(&calls->peers);
     link_init_head(&calls->sockets.all);
-    calls->sockets.ops = &ops;
     calls->alarm.step = ring_alarm;
 }
 

@@ -21,19 +21,16 @@
 #include "core/base/time_units.h"
 #include "core/config/sections/aof.h"
 #include "core/config/sections/basalt.h"
-#include "core/config/sections/network.h"
 #include "core/config/sections/process.h"
 #include "core/config/sections/security.h"
 #include "core/config/sections/snapshots.h"
-#include "core/config/sections/tls.h"
 #include "core/io/io_system.h"
 #include "core/os/whole_file.h"
-#include "net/outbound.h"
 #include "shards/cluster/sentinel/script_process.h"
 #include "shards/execute/acl/acl_update.h"
 #include "shards/pubsub/pubsub.h"
 #include "shards/runtime/background_io.h"
-#include "shards/runtime/resolver.h"
+#include "shards/runtime/peer.h"
 #include "shards/runtime/server.h"
 #include "shards/storage/health/health.h"
 
@@ -87,9 +84,9 @@ static const struct outbound_ops link_ops = {.on_data = on_link_data, .on_end = 
 static void *env_connect(void *ctx, struct sentinel_link *link, const char *ip, int port,
                          const char *tls_host, char *local_ip_out) {
     struct sentinel_host *host = ctx;
-    host->links.tls_host = tls_host;
-    struct outbound *conn = outbound_open(&host->links, ip, port, link);
-    host->links.tls_host = NULL;
+    struct peer peer = peer_at(host->server->shards[0], PEER_SENTINEL_LINK, ip, port);
+    peer.target.tls_host = tls_host;
+    struct outbound *conn = peer_connect(&host->links, &peer, NULL, link);
     if (conn)
         outbound_local_ip(conn, local_ip_out);
     return conn;
@@ -220,9 +217,7 @@ bool sentinel_host_start(struct shard *shard) {
     dcheck(server->shard_count == 1); /* I1 */
     config->sentinel_lines = (struct config_lines){0};
     host->server = server;
-    host->links = (struct outbound_set){
-        .io = shard->io, .ops = &link_ops, .source_ip = config_network(config)->bind_source_addr};
-    host->links.tls = config_tls(config)->tls_replication ? server->tls : NULL;
+    host->links = (struct outbound_set){.io = shard->io, .ops = &link_ops};
     link_init_head(&host->links.all);
     resolver_init(&host->resolver, shard);
     host->sentinel = sentinel_new(&(struct sentinel_options){

@@ -20,9 +20,7 @@
 #include "core/base/time_units.h"
 #include "core/config/sections/aof.h"
 #include "core/config/sections/clients.h"
-#include "core/config/sections/network.h"
 #include "core/config/sections/replication.h"
-#include "core/config/sections/tls.h"
 #include "shards/replication/history/repl_counters.h"
 #include "shards/replication/history/repl_history.h"
 #include "shards/replication/history/repl_wake.h"
@@ -220,28 +218,17 @@ static bool is_attempt_due(const struct shard *shard) {
 bool replica_link_connect(struct shard *shard) {
     struct server *server = shard->server;
     struct replica *replica = server->repl.replica;
-    const struct config *config = server->config;
-    char ip[INET6_ADDRSTRLEN] = "";
     if (!is_attempt_due(shard))
         return false;
     replica->sockets.io = shard->io;
-    replica->sockets.tls = config_tls(config)->tls_replication ? server->tls : NULL;
-    replica->sockets.source_ip = config_network(config)->bind_source_addr;
-    replica->socket = outbound_open(&replica->sockets, replica->host, replica->port, shard);
-    if (replica->socket == NULL) {
-        resolver_find_cached(&replica->resolver, replica->host, ip);
-        if (replica->resolver.pending != 0)
-            return false;
-        replica->socket = outbound_open(&replica->sockets, ip, replica->port, shard);
-    }
-    if (replica->socket == NULL) {
+    replica->primary = peer_at(shard, PEER_PRIMARY, replica->host, replica->port);
+    replica->socket = peer_connect(&replica->sockets, &replica->primary, &replica->resolver, shard);
+    if (replica->socket == NULL && replica->resolver.pending == 0) {
         replica->connect_at_ms = repl_now_ms(shard) + RETRY_MS;
-        replica_link__report(shard, ip[0] ? "cannot connect" : "cannot resolve the hostname");
-        return false;
+        replica_link__report(shard, replica->primary.target.host[0] ? "cannot connect"
+                                                                    : "cannot resolve the hostname");
     }
-    snprintf(replica->ip, sizeof replica->ip, "%.*s", (int)sizeof replica->ip - 1,
-             ip[0] ? ip : replica->host);
-    return true;
+    return replica->socket != NULL;
 }
 
 void replica_link_begin_handshake(struct shard *shard, struct repl_handshake_options *options) {
@@ -468,9 +455,7 @@ static void maintain_promotion(struct shard *shard) {
 static void open_streams(struct shard *shard) {
     struct replica *replica = shard->server->repl.replica;
     struct repl_handshake_options options = credentials(shard->server->config);
-    replica->sockets.source_ip = config_network(shard->server->config)->bind_source_addr;
-    replica->streams = replica_streams__open(shard, &replica->handshake, &options, &replica->sockets,
-                                             replica->ip, replica->port);
+    replica->streams = replica_streams__open(shard, &replica->handshake, &options, &replica->primary);
     replica->state_since_ms = repl_now_ms(shard);
 }
 

@@ -4,11 +4,10 @@
 
 #include "cluster/replication/repl_compressed.h"
 #include "cluster/replication/repl_stream.h"
-#include "net/outbound.h"
 #include "shards/replication/replica/replica_log.h"
 #include "shards/replication/replica/replica_route.h"
 #include "shards/replication/replica/replica_unapplied.h"
-#include "shards/runtime/resolver.h"
+#include "shards/runtime/peer.h"
 #include "shards/runtime/server.h"
 
 /* A connection that must close first receives what is on its way. A primary that has died has closed it, and a live one
@@ -119,7 +118,7 @@ struct replica {
     struct outbound_set sockets;
     struct outbound *socket; /* NULL unless the state is HANDSHAKE, SYNC or UP */
     struct resolver resolver;
-    char ip[INET6_ADDRSTRLEN]; /* of the primary on this link */
+    struct peer primary; /* as this link has reached it, by IP address */
     struct repl_handshake handshake;
     struct repl_compressed compressed; /* the input before `stream` */
     struct repl_stream stream;

@@ -21,8 +21,7 @@ enum {
 };
 
 struct replica_streams {
-    char ip[INET6_ADDRSTRLEN], source_ip[INET6_ADDRSTRLEN];
-    int port;
+    struct peer primary;
     unsigned count;
     /* Shard 0 only, except that `must_drain` is constant once the stop messages are sent. */
     unsigned open_count;
@@ -104,7 +103,7 @@ static void on_stream_end(void *ctx) {
 }
 
 static void connect_stream(struct replica_stream *stream) {
-    stream->socket = outbound_open(&stream->sockets, stream->set->ip, stream->set->port, stream);
+    stream->socket = peer_connect(&stream->sockets, &stream->set->primary, NULL, stream);
     if (stream->socket == NULL)
         replica_streams__fail(stream, "cannot connect");
     else
@@ -202,13 +201,11 @@ struct replica_stream *replica_streams__get(struct replica_streams *set, unsigne
 
 struct replica_streams *replica_streams__open(struct shard *shard, const struct repl_handshake *handshake,
                                               const struct repl_handshake_options *options,
-                                              const struct outbound_set *like, const char *ip, int port) {
+                                              const struct peer *primary) {
     static const struct outbound_ops ops = {.on_data = on_stream_data, .on_end = on_stream_end};
     struct replica_streams *set =
         mem_zalloc_aligned(sizeof *set + handshake->stream_count * sizeof set->streams[0], CACHE_LINE_BYTES);
-    snprintf(set->ip, sizeof set->ip, "%s", ip);
-    snprintf(set->source_ip, sizeof set->source_ip, "%s", like->source_ip ? like->source_ip : "");
-    set->port = port;
+    set->primary = *primary;
     set->count = set->open_count = handshake->stream_count;
     for (unsigned i = 0; i < set->count; i++) {
         struct replica_stream *stream = &set->streams[i];
@@ -219,11 +216,7 @@ struct replica_streams *replica_streams__open(struct shard *shard, const struct 
         stream->frames.on_block = replica_blocks__add;
         stream->frames.ctx = &stream->snapshot;
         replica_blocks__init_queue(&stream->snapshot, &set->snapshot, stream->host);
-        stream->sockets = (struct outbound_set){.io = stream->host->io,
-
-                                                .ops = &ops,
-                                                .source_ip = like->source_ip ? set->source_ip : NULL,
-                                                .tls = like->tls};
+        stream->sockets = (struct outbound_set){.io = stream->host->io, .ops = &ops};
         link_init_head(&stream->sockets.all);
         stream->replies_left = repl_handshake_put_stream(handshake, options, i, &stream->request);
         stream->open.run = on_open;

@@ -6,9 +6,9 @@
 
 #include "cluster/replication/repl_frames.h"
 #include "cluster/replication/repl_handshake.h"
-#include "net/outbound.h"
 #include "shards/replication/replica/replica_blocks.h"
 #include "shards/runtime/message.h"
+#include "shards/runtime/peer.h"
 
 #include <stdatomic.h>
 
@@ -45,10 +45,10 @@ struct replica_stream {
 
 /* ---- shard 0 ---- */
 
-/* Starts connecting the streams that `handshake` has been offered. `like` has the settings for their sockets. */
+/* Starts connecting the streams that `handshake` has been offered. Copies `primary`, whose host is an IP address. */
 struct replica_streams *replica_streams__open(struct shard *shard, const struct repl_handshake *handshake,
                                               const struct repl_handshake_options *options,
-                                              const struct outbound_set *like, const char *ip, int port);
+                                              const struct peer *primary);
 
 unsigned replica_streams_count(const struct replica_streams *set);
 

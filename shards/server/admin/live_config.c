@@ -73,7 +73,7 @@ void live_config_install(struct shard *shard, const struct config *config) {
         shutdown_publish(shard->server, config);
     }
     if (shard->index == 0 && shard->server->gossip)
-        gossip_host_configure(shard->server, config);
+        gossip_host_configure(shard);
 }
 
 /* ---- directives with side effects ---- */
