@@ -219,6 +219,10 @@ CASES += [(rules_commands.rule_command_ids, "shards/a.c", AT_ID_LIMIT + more, ex
     ("parent == COMMAND_NONE /* id == COMMAND_SET */ || REPL_COMMAND_EXEC == kind", 0)]]
 CASES += [
     (rules_commands.rule_command_ids, "core/handlers/a.c", AT_ID_LIMIT + "id == COMMAND_SET", 0),
+    (rules_structure.rule_peer_connect, "shards/cluster/rpc/a.c", "ip = c->bind_source_addr; p.target.tls = NULL; outbound_open(s, t, x);", 3),
+    (rules_structure.rule_peer_connect, "shards/runtime/peer.c", "ip = c->bind_source_addr; outbound_open(s, t, x);", 0),
+    (rules_structure.rule_peer_connect, "cluster/sentinel/a.c", 'resp_bulk_cstr(o, "AUTH");\nput("$4\\r\\nAUTH\\r\\n");', 2),
+    (rules_structure.rule_peer_connect, "cluster/sentinel/a.c", 'resp_auth_put(o, "AUTH", u, p);\nbytes_is_word(a, "AUTH");', 0),
     (rules_structure.rule_node_calls, "shards/search/query/a.c", "hooks->get_cluster_secret(server, secret);", 1),
     (rules_structure.rule_node_calls, "shards/cluster/rpc/a.c", "hooks->get_cluster_secret(server, secret);", 0),
     (rules_tier.rule_stubs, "core/handlers/string/a.c", "if (entry_is_stub(e))", 1),

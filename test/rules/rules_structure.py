@@ -336,7 +336,24 @@ def rule_node_calls(tree):
                 yield source.path, source.line_of(match.start()), "use shards/cluster/rpc/node_call.h to send a command to another node"
 
 
+# Each step of connecting to a peer, the only files that may take it, and what the others use.
+PEER_STEPS = [
+    (r"\b(?:outbound_open|io_connect)\(", r"net/outbound\.[ch]|shards/runtime/peer\.c", "connect with peer_connect"),
+    (r"->bind_source_addr\b|\btarget\.tls = ", r"shards/runtime/peer\.c", "peer_at chooses TLS and the source address"),
+    (r'^(?!.*\b(?:resp_auth_put|bytes_is_word)\().*(?:"|\\n)AUTH(?:"|\\r)', r"core/resp/resp_auth\.h", "encode AUTH with resp_auth_put"),
+]
+
+
+def rule_peer_connect(tree):
+    """Connections to other servers are opened through shards/runtime/peer.h, and log in with core/resp/resp_auth.h."""
+    for step, owners, advice in PEER_STEPS:
+        for source in tree:
+            if source.is_c and source.path.startswith(("net/", "cluster/", "shards/", "core/resp/")) and not re.fullmatch(owners, source.path):
+                for match in re.finditer(step, source.text, re.MULTILINE):
+                    yield source.path, source.line_of(match.start()), advice
+
+
 RULES = [rule_node_calls, rule_os_calls, rule_no_simulator, rule_effect_log, rule_commit_state, rule_struct_fields, rule_atomic_file, rule_tenant_loops, rule_one_budget, rule_counted_memory,
          rule_transit_memory,
-         rule_inbox_push, rule_commit_journal,
+         rule_inbox_push, rule_commit_journal, rule_peer_connect,
          rule_directory_size, rule_shards_drawing, rule_directory_cycles, rule_module_cycles, rule_table_reach, rule_generated_sums]
