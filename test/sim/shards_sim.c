@@ -267,7 +267,7 @@ static bool shards_one(uint64_t seed) {
     if (is_flash)
         begin_flash_run(&h);
     else if (is_busy)
-        harness_add_workload(&h, &workload_busy, 30);
+        harness_add_workload(&h, &workload_busy, 12);
     else
         begin_usual_run(&h, &rng);
     h.disconnect_one_in = rng_below(&rng, 3) == 0 ? 3 + (unsigned)rng_below(&rng, 30) : 0;

@@ -15,7 +15,7 @@
 /* Turns the effects of earlier commands into a frame, leaving only the running command's in the buffer. */
 static void split_effects(struct aof *aof) {
     struct engine *engine = &aof->shard->engine;
-    size_t before = INJECTED(BUSY_EFFECTS_WRITTEN) ? engine->effects.len : aof->seen;
+    size_t before = INJECTED(BUSY_EFFECTS_WRITTEN) && !aof->shard->undo ? engine->effects.len : aof->seen;
     if (before == 0)
         return;
     int db = engine->effects_db;

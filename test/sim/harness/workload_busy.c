@@ -10,9 +10,10 @@
 
 enum {
     BUSY_KILLER_ROLE = 0,
+    BUSY_REQUEST_ONE_IN = 40,
     BUSY_STEP_NS = 500000,
     BUSY_CALLS_MAX = 400,
-    BUSY_ENDLESS_CALLS = 300000, /* far more than run before a kill arrives, under any schedule */
+    BUSY_ENDLESS_CALLS = 100000, /* far more than run before a kill arrives, under any schedule */
 };
 
 enum busy_key { BUSY_SINGLE, BUSY_FIRST, BUSY_SECOND, BUSY_KEYS };
@@ -55,13 +56,17 @@ static void busy_request_kill(struct client *c) {
     c->ops_left = 0;
     for (const struct client *other = h->clients; other < h->clients + h->client_count; other++)
         c->ops_left |= other->ops_left != 0 || other->due != 0;
-    client_command(c, client_pick(c, 3) == 0 ? "SCRIPT KILL" : "ECHO waiting");
+    client_command(c, "SCRIPT KILL");
 }
 
 static void busy_request(struct client *c) {
     struct busy_client *own = c->own;
     char keys[BUSY_KEYS][HARNESS_KEY_MAX];
     const char *first = keys[BUSY_FIRST], *second = keys[BUSY_SECOND];
+    if (client_pick(c, BUSY_REQUEST_ONE_IN) != 0) { /* a pause, so that shards sleep and are visited */
+        c->ops_left++;
+        return;
+    }
     if (c->role == BUSY_KILLER_ROLE) {
         busy_request_kill(c);
         return;
@@ -85,6 +90,7 @@ static void busy_request(struct client *c) {
         client_command(c, "EXEC");
         break;
     case BUSY_OP_ENDLESS:
+        busy_name_keys(&c->harness->clients[client_pick(c, c->harness->client_count)], keys);
         client_command(c, "EVAL " BUSY_SPIN("ARGV[1]") " 2 %s %s %d", first, second, BUSY_ENDLESS_CALLS);
         break;
     case BUSY_OP_READ:
@@ -119,6 +125,7 @@ static void busy_check(struct client *c) {
         return;
     if (!busy_is_refusal(client_reply(c, 0)))
         busy_check_increment(c, &own->single, client_reply(c, 0));
+    c->ops_left += busy_has(reply, "-BUSY "); /* or one script would use up the operations of all clients */
     if (busy_is_refusal(reply))
         return;
     if (own->op == BUSY_OP_ENDLESS)
