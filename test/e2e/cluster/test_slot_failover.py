@@ -293,7 +293,7 @@ def test_a_silent_destination_does_not_hold_up_the_import_of_another_node(new_se
         wait_until(lambda: other("DBSIZE") == len(KEYS))
 
 
-def test_the_successor_of_a_source_loses_no_write_to_an_earlier_hand_over(new_server, start_until):
+def test_the_successor_of_a_source_loses_no_write_to_an_earlier_handoff(new_server, start_until):
     source, dest, _, successor = create_cluster(new_server, 3, 1, args=PATIENT)
     gate = start_until(source, dest, "STREAM-EOF", slots=(3000, 4000), replicas=[successor])
     with deaf(dest):

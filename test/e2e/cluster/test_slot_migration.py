@@ -249,7 +249,7 @@ def test_limits_for_clients_do_not_end_a_migration(new_server, limit):
     assert (status(dest)["last_error"], dest("STRLEN", "{b}")) == ("", 20 << 20)
 
 
-def test_the_hand_over_pauses_only_its_slots_and_a_late_destination_does_not_claim_them(new_server, start_until):
+def test_the_handoff_pauses_only_its_slots_and_a_late_destination_does_not_claim_them(new_server, start_until):
     source, dest = create_cluster(new_server, 2, args={"cluster-slot-migration-write-pause-timeout": 600000})
     gate, writer = start_until(source, dest, "STREAM-EOF"), source.server.client()
     send_and_confirm(source.client, writer, "INCR", KEYS[0])
@@ -472,7 +472,7 @@ def test_a_primary_without_slots_follows_the_indexes(new_server, start_until, ca
     assert home("EXISTS", "{b}") == 1
 
 
-def test_a_temporary_index_does_not_expire_during_the_hand_over(new_server, start_until):
+def test_a_temporary_index_does_not_expire_during_the_handoff(new_server, start_until):
     """The destination would miss that, and keep the index and a part of its keys."""
     source, dest = with_empty_node(new_server)
     clock, create = new_server().client(), "FT.CREATE brief TEMPORARY {} SCHEMA t TAG".format
