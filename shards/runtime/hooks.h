@@ -7,6 +7,7 @@
 #pragma once
 
 #include "core/base/bytes.h"
+#include "shards/runtime/feature_event.h"
 
 struct command;
 struct conn;
@@ -20,6 +21,8 @@ struct slot_change;
 struct snapshot;
 
 struct hooks {
+    /* Tells the features of a change of the configuration; see features_run. */
+    bool (*run_features)(enum feature_event event, struct feature_args args);
     /* Makes the final snapshot record its position in the replication stream; see replication_put_position. */
     void (*put_repl_position)(struct shard *shard, struct snapshot *snapshot, struct rdb_file_info *info);
     /* Starts a replication round; see replication_collect. */

@@ -45,6 +45,7 @@ struct server_replication {
     struct repl_primary *primary;
     struct replica *replica;
     struct repl_role *role;
+    bool is_configured_as_primary; /* the configuration file has no `replicaof` */
 };
 
 struct server {
@@ -71,39 +72,11 @@ struct server {
     /* The threads of background_io.h. They exist only during server_run. */
     struct io_worker *background_workers[BACKGROUND_QUEUE_COUNT];
 
-    /* Feature state, opaque here: only code that may include a feature's header can look inside. The pointers are
-     * constant. */
-    struct gate_shared *gate;
-    struct stats_shared *stats;
-    struct script_store *scripts;
-    struct function_store *functions;
-    struct escalations *escalations;
-    struct subscriber_index *subscribers;
-    struct tracking_shared *tracking;
-    struct eviction_shared *eviction;
-    struct defrag_shared *defrag;
-    struct aof_shared *aof;
-    struct disk_stall *aof_stall;
-    struct disk_stall *rdb_stall;
-    struct health_shared *health;
-    struct rdb_save *save;
-    struct snapshot_budget *snapshot_budget;
-    struct aof_rewrite *rewrite;
-    struct dir_watch *dir_watch;
-    struct loading *loading;
-    struct reload *reload;
-    struct acl_shared *acl;
-    struct search_shared *search;
-    struct script_busy_shared *scripting;
-    struct listeners *listeners;
-    struct tls_context *tls;
-    struct shard_loads *loads;
-    struct port_history *port_history;
+    /* Feature state, opaque here: only code that may include a feature's header can look inside. */
+#define SERVER_POINTER(field, tag) struct tag *field;
+#include "shards/runtime/features.def"
     _Atomic(struct linked_keys *) linked_keys; /* NULL until first needed (linked_keys.h) */
-    struct protocol_abuse *abuse;
-    struct shutdown *shutdown;
     struct server_replication repl;
-    struct gossip_host *gossip; /* NULL unless cluster-enabled */
 
     /* The configuration that CONFIG SET changes. Only shard 0 uses it; the other shards read an immutable copy through
      * their engine. */
@@ -112,7 +85,6 @@ struct server {
     struct config *snapshot;
 
     struct oom_score oom_score;
-    struct sentinel_host *sentinel; /* NULL unless a sentinel is running */
     struct process_title title;
     struct server_peak used_peak;
 
@@ -136,8 +108,7 @@ struct server {
     atomic_bool is_visiting_on;   /* the directive `visiting` */
     pthread_mutex_t start_mutex;  /* guards each shard's is_open, and the progress of the start-up */
     pthread_cond_t start_changed; /* signalled when something that start_mutex guards has changed */
-    bool has_failed;              /* shard 0: could not listen, or the data could not be loaded */
-    struct recovery *recovery;    /* the latest load of the data set; NULL: there was none */
+    bool has_failed;              /* the exit code is 1; set by shard 0, or after it has ended */
     atomic_uint busy_shards;      /* shards running a busy script; see busy.h */
     atomic_uint slow_scripts;     /* see script_wait.h */
 };

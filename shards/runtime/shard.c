@@ -5,6 +5,7 @@
 #include "core/base/mem.h"
 #include "core/base/time_units.h"
 #include "core/config/sections/clients.h"
+#include "core/config/sections/process.h"
 #include "shards/runtime/cycles.h"
 #include "shards/runtime/delivery.h"
 #include "shards/runtime/server.h"
@@ -147,4 +148,8 @@ struct conn *shard_new_primary_conn(struct shard *shard, struct conn_host *host,
     shard_conn_init(conn);
     conn->is_primary = conn->is_authenticated = true;
     return conn;
+}
+
+int shard_hz(const struct shard *shard) {
+    return config_process(shard->engine.config)->hz > 0 ? config_process(shard->engine.config)->hz : 10;
 }

@@ -83,11 +83,8 @@ struct shard {
     /* Feature state, opaque here: only code that may include a feature's header can look inside. The pointers are
      * constant. */
     _Alignas(CACHE_LINE_BYTES) struct {
-#define FEATURE(field, tag, ...) struct tag *field;
-#define FEATURE_POINTER          FEATURE
+#define SHARD_POINTER(field, tag) struct tag *field;
 #include "shards/runtime/features.def"
-#undef FEATURE
-#undef FEATURE_POINTER
     };
 
     /* Baton holder only. */
@@ -150,7 +147,7 @@ struct shard {
     uint64_t ticks;
     uint64_t iteration;      /* the number of the current event loop iteration */
     int64_t next_tick_ns;    /* when cron_run is due, on the clock of io_now_ns */
-    int64_t next_removal_ns; /* next cron_remove_keys; at most next_tick_ns */
+    int64_t next_removal_ns; /* next active_expire_run; at most next_tick_ns */
     struct wake_coalescing coalesce;
     bool has_spun_for_replies; /* the spin found no replies, so the shard may sleep */
     bool is_cron_paused;       /* DEBUG PAUSE-CRON 1 */
@@ -183,6 +180,9 @@ static inline bool shard_stops_all(const struct shard *shard) {
 static inline void shard_set_heap(struct shard *shard, struct heap *heap) {
     shard->engine.heap = shard->baton.heap = heap;
 }
+
+/* The number of ticks per second; at least 1. The caller holds the baton. */
+int shard_hz(const struct shard *shard);
 
 /* The shard that owns a slot. */
 unsigned shard_of_slot(const struct server *server, unsigned slot);

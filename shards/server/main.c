@@ -84,10 +84,7 @@ static int main_run_shards(struct server *server, int parent_fd) {
     main_probe_syscalls(server);
     snapshot_path_note_initial(server);
     server_add_shards(server);
-    if (config_process(server->config)->crash_log_enabled)
-        crash_start(server);
-    else
-        crash_stop();
+    crash_configure(server);
     int code = 1;
     if (signals_start(server)) {
         code = server_run(server, parent_fd);

@@ -280,11 +280,12 @@ static void probe_if_due(struct sentinel_host *host) {
     background_io_submit(host->server->shards[0], &host->probe);
 }
 
-int64_t sentinel_host_tick(struct sentinel_host *host) {
+void sentinel_host_tick(struct shard *shard) {
+    struct sentinel_host *host = shard->server->sentinel;
     probe_if_due(host);
     int64_t delay_ms = sentinel_tick(host->sentinel);
     outbound_flush(&host->links);
-    return delay_ms * NS_PER_MS;
+    shard->next_tick_ns = io_now_ns(shard->io) + delay_ms * NS_PER_MS;
 }
 
 void sentinel_host_execute(struct exec *x) {

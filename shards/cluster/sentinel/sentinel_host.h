@@ -23,8 +23,8 @@ bool sentinel_host_start(struct shard *shard);
  * the clients are closed. */
 void sentinel_host_stop(struct shard *shard);
 
-/* Runs the timers and sends the queued commands. Returns the nanoseconds until the next call. */
-int64_t sentinel_host_tick(struct sentinel_host *host);
+/* Runs the timers and sends the queued commands. Sets the time of the shard's next tick, whatever `hz` is. */
+void sentinel_host_tick(struct shard *shard);
 
 /* Runs the current command in the state machine. */
 void sentinel_host_execute(struct exec *x);

@@ -160,12 +160,19 @@ int listeners_accept_waiting(struct server *server, bool *is_tls_out) {
     return fd;
 }
 
-bool listeners_reopen(struct server *server) {
+bool listeners_apply(struct server *server, unsigned directive, struct buf *error_out) {
+    if (directive != config_id_of("port") && directive != config_id_of("tls-port") &&
+        directive != config_id_of("bind") &&
+        !(directive == config_id_of("tls-cluster") && config_basalt(server->config)->shard_ports))
+        return true;
     listeners_close(server);
-    bool ok = listeners_open(server);
-    if (ok)
+    if (listeners_open(server)) {
         listeners_report_ready(server);
-    else
-        listeners_close(server);
-    return ok;
+        return true;
+    }
+    listeners_close(server);
+    buf_printf(error_out, "%s",
+               directive == config_id_of("bind") ? "Failed to bind to specified addresses."
+                                                 : "Unable to listen on this port. Check server logs.");
+    return false;
 }

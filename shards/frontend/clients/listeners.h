@@ -8,6 +8,7 @@
 #include <pthread.h>
 #include <stdbool.h>
 
+struct buf;
 struct server;
 
 /* Per server. */
@@ -41,6 +42,6 @@ int listeners_accept_waiting(struct server *server, bool *is_tls_out);
 /* Reports readiness to the log and to systemd. */
 void listeners_report_ready(const struct server *server);
 
-/* Reopens the listeners with the current configuration; connections stay open. Returns false, with all listeners
- * closed, if one cannot be opened. */
-bool listeners_reopen(struct server *server);
+/* Reopens the listeners if they depend on the changed directive; connections stay open. If one cannot be opened, closes
+ * all, appends the reason and returns false. live_config_needs_thread must name each directive that reopens them. */
+bool listeners_apply(struct server *server, unsigned directive, struct buf *error_out);

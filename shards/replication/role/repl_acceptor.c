@@ -361,7 +361,7 @@ void repl_acceptor__stop(struct shard *shard) {
     struct repl_acceptor_stop stop = {.is_replica = atomic_load(&server->is_replica),
                                       .acked_offset = MIN_OF(limit, file.record.offset)};
     memcpy(stop.id, server->repl.history->id, RUN_ID_CHARS);
-    if (server->repl.role->is_configured_as_primary && server->gossip == NULL)
+    if (server->repl.is_configured_as_primary && server->gossip == NULL)
         stop.upstream =
             acceptor_address_of(bytes_cstr(server->repl.replica->host), server->repl.replica->port);
     if (acceptor_find_prior(&host->state) != NULL)

@@ -54,7 +54,6 @@ struct repl_role {
     struct repl_acceptor *acceptor;
     struct repl_election election;
     struct repl_sentinels *sentinels;
-    bool is_configured_as_primary; /* the configuration file has no `replicaof` */
 };
 
 /* Create and free server->repl.role. The first also starts following the primary that the configuration names. */

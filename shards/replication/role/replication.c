@@ -29,6 +29,7 @@
 #include "shards/replication/role/repl_sentinels.h"
 #include "shards/request/gate/gate.h"
 #include "shards/storage/health/health.h"
+#include "shards/storage/memory/eviction.h"
 
 #include <inttypes.h>
 
@@ -412,4 +413,9 @@ void replication_describe_link(const struct server *server, struct buf *text) {
                health.effects ? 0 : config_replication(config)->replica_priority);
     buf_printf(text, "slave_read_only:%d\r\nreplica_announced:%d\r\n",
                config_replication(config)->replica_read_only, config_replication(config)->replica_announced);
+}
+
+void replication_count_backlog(struct shard *shard) {
+    struct replication_info replication = replication_info(shard->server);
+    shard->eviction->backlog_bytes = (int64_t)(replication.backlog_bytes - replication.lagging_bytes);
 }

@@ -159,6 +159,11 @@ void replication_note_slots_saved(struct shard *shard);
 /* DEBUG CHANGE-REPL-ID: takes a new replication ID, and tells nobody. */
 void replication_change_id(struct server *server);
 
+/* Tells eviction how much of the replication backlog counts as used memory. The backlog shares its blocks with the
+ * streams of replicas, so they are allocated uncounted. As in Redis, it counts up to its configured size. What it holds
+ * beyond that for lagging replicas does not count, because evictions would add to it. */
+void replication_count_backlog(struct shard *shard);
+
 struct replication_info {
     unsigned replica_count;
     int acking_count; /* the replicas that count for min-replicas-to-ack */

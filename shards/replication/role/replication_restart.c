@@ -143,6 +143,7 @@ void replication_restore_role(struct server *server) {
     const struct config *config = server->config;
     bool needs_acks = config_replication(config)->min_replicas_to_ack != 0;
     bool has_role = config_replication(config)->replicaof.count != 0 || server->gossip != NULL;
+    replication_note_configured_role(server, config_replication(config)->replicaof.count != 0);
     if (config->is_sentinel || (needs_acks && has_role))
         return;
     struct acceptor_file saved;
@@ -171,7 +172,7 @@ void replication_restore_role(struct server *server) {
 }
 
 void replication_note_configured_role(struct server *server, bool is_replica) {
-    server->repl.role->is_configured_as_primary = !is_replica;
+    server->repl.is_configured_as_primary = !is_replica;
 }
 
 void replication_describe_stop(const struct server *server, struct bytes state, struct buf *text) {

@@ -9,9 +9,7 @@
 #include "cluster/view/redirect.h"
 #include "core/base/mem.h"
 #include "core/base/num.h"
-#include "core/config/sections/basalt.h"
 #include "core/config/sections/cluster.h"
-#include "core/config/sections/process.h"
 #include "core/keyspace/keyspace_slots.h"
 #include "shards/request/gate/gate.h"
 #include "shards/request/slots/slot_stats.h"
@@ -27,22 +25,6 @@ struct slots_update {
     void (*done)(struct shard *shard, void *ctx);
     void *ctx;
 };
-
-const char *slots_prepare_config(struct config *config) {
-    if (config_basalt(config)->shard_ports &&
-        (config_cluster(config)->cluster_enabled || config->is_sentinel))
-        return "shard-ports works only on a standalone server: set it to no";
-    const char *prefixes =
-        config_basalt(config)->key_placement_prefixes ? config_basalt(config)->key_placement_prefixes : "";
-    if (prefixes[0] != '\0' &&
-        (config_cluster(config)->cluster_enabled || config_basalt(config)->shard_ports))
-        return "key-placement-prefixes cannot be used with cluster-enabled or shard-ports, whose clients "
-               "place keys "
-               "by hash slot: remove it and use hash tags";
-    if (config_cluster(config)->cluster_enabled)
-        config_process_mut(config)->databases = 1;
-    return placement_check_prefixes(prefixes);
-}
 
 bool slots_parse(struct bytes text, unsigned *slot_out) {
     int64_t slot;

@@ -26,9 +26,6 @@ struct slots {
     uint64_t last_sequence; /* on shard 0: the number of the latest update that it has started */
 };
 
-/* At start-up: adapts the configuration to cluster mode. Returns why it is contradictory, or NULL. */
-const char *slots_prepare_config(struct config *config);
-
 /* Parses a slot number; false if it is none. */
 bool slots_parse(struct bytes text, unsigned *slot_out);
 

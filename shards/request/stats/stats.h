@@ -159,7 +159,7 @@ void stats_record_failure(struct shard *shard, const struct command *command, st
 void stats_record_deferred(struct shard *shard, const struct request *request, struct buf *reply,
                            uint64_t ticks);
 
-/* Samples one client's buffer sizes; called from the client scan in shards/server/lifecycle/cron.c. */
+/* Samples one client's buffer sizes; called from the client scan in shards/frontend/clients/client_cron.c. */
 void stats_sample_client(struct shard *shard, struct conn *conn);
 
 /* Samples the rates and publishes the largest client buffers. Call at each tick. */

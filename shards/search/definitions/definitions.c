@@ -239,7 +239,7 @@ void definitions_tick(struct shard *shard) {
     /* The first view after a start has no ID and no slots, whatever nodes.conf says. */
     if (d == NULL || slots_view(shard)->nodes[CLUSTER_VIEW_MYSELF].id[0] == '\0')
         return;
-    if (shard->index != 0 || gate_is_loading(shard->server) || atomic_load(&shard->server->is_stopping))
+    if (atomic_load(&shard->server->is_stopping))
         return;
     const struct cluster_view *view = slots_view(shard);
     struct search_state state = search_definitions_state(&shard->engine);

@@ -11,7 +11,8 @@ struct shard;
 void definitions_init(struct shard *shard);
 void definitions_deinit(struct shard *shard);
 
-/* On shard 0, compares the definitions with those of the other primaries when that is due. Call at each tick. */
+/* On shard 0, compares the definitions with those of the other primaries when that is due. Call at each tick,
+ * except while loading. */
 void definitions_tick(struct shard *shard);
 
 bool definitions__takes(const struct conn *conn, const struct command *command);

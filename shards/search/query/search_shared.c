@@ -11,7 +11,6 @@
 #include "core/base/time_units.h"
 #include "core/config/sections/memory.h"
 #include "core/config/sections/search.h"
-#include "shards/request/gate/gate.h"
 #include "shards/runtime/server.h"
 #include "shards/storage/memory/eviction.h"
 
@@ -209,7 +208,6 @@ size_t search_cursor_collect(const struct shard *shard, const struct search_curs
 }
 
 void search_shared_tick(struct shard *shard) {
-    if (shard->index == 0 && atomic_load(&shard->server->search->cursor_bytes) != 0 &&
-        !gate_is_loading(shard->server))
+    if (atomic_load(&shard->server->search->cursor_bytes) != 0)
         (void)search_cursor_collect(shard, NULL);
 }

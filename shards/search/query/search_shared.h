@@ -67,5 +67,5 @@ size_t search_cursor_collect(const struct shard *shard, const struct search_curs
 /* search_catalog_ops.count_cursors; `ctx` is a shard. */
 struct search_cursor_counts search_cursor_count(void *ctx, uint64_t index_id);
 
-/* On shard 0, frees the cursors that have been idle for too long or have lost their index. */
+/* On shard 0, frees the cursors that have been idle for too long or have lost their index. Not while loading. */
 void search_shared_tick(struct shard *shard);

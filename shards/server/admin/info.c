@@ -325,3 +325,13 @@ void info_release(struct info *info, const struct scatter_gather *gather) {
     for (unsigned s = 0; s < scatter_gather_count(gather); s++)
         info_release_shard(scatter_gather_result(gather, s), (int)config_process(info->config)->databases);
 }
+
+void info_tick(struct shard *shard) {
+    stats_tick(shard);
+    if (shard->index != 0)
+        return;
+    const uint64_t *counters = server_counters(shard->server);
+    struct stats_server_sample now = {counters[COUNTER_repl_input_bytes], counters[COUNTER_repl_output_bytes],
+                                      !eviction_fits(shard, 0)};
+    stats_tick_server(shard, &now);
+}

@@ -136,3 +136,6 @@ void info_put_shutdown(const struct info *info, struct buf *text);
 void info_put_primary(const struct info *info, struct buf *text);
 void info_put_forecast(const struct info *info, struct buf *text);
 void info_put_replicas(const struct info *info, struct buf *text);
+
+/* Samples the rates and peaks that INFO reports. Call it at each tick, on the shard's own thread. */
+void info_tick(struct shard *shard);

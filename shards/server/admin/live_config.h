@@ -20,6 +20,6 @@ bool live_config_needs_thread(unsigned id);
  * failure. On shard 0. */
 bool live_config_apply(void *server, const struct config *config, unsigned id, struct buf *error_out);
 
-/* Ends a series of live_config_apply calls. If `is_accepted`, puts the TLS context that they have prepared into use;
- * otherwise drops it. On shard 0. */
+/* Ends a series of live_config_apply calls. If `is_accepted`, puts what they have prepared into use, such as a TLS
+ * context; otherwise drops it. On shard 0. */
 void live_config_finish(struct server *server, bool is_accepted);

@@ -17,11 +17,22 @@
 #include "shards/request/waiting/busy.h"
 #include "shards/runtime/server.h"
 #include "shards/runtime/shard_loads.h"
+#include "shards/server/busy/fallback_server.h"
 #include "shards/server/process/shutdown.h"
 #include "shards/storage/flash/tier_health.h"
 #include "shards/storage/persistence/disk_stall.h"
 
 enum { THRESHOLD_MS_IF_OFF = 5000 }; /* busy-reply-threshold 0 does not turn the watchdog off */
+
+struct watchdog {
+    struct server *server;
+    uint64_t heartbeats[SHARDS_MAX];    /* each shard's heartbeat at the last sample */
+    int64_t silent_samples[SHARDS_MAX]; /* samples since each shard's heartbeat last changed */
+    int64_t request_samples;            /* samples since a SHUTDOWN NOSAVE that may be waiting; 0: none */
+    bool was_stopping;                  /* server->is_stopping at the last sample */
+    bool has_logged_stall;              /* the log says that the shutdown waits for a stalled operation */
+    struct fallback_server fallback;
+};
 
 /* Takes a sample of the heartbeats. Returns the largest number of consecutive samples for which a shard has been
  * silent. */
@@ -76,7 +87,7 @@ static void end_if_stalled(struct watchdog *watchdog) {
     watchdog->has_logged_stall = is_stalled;
 }
 
-void watchdog_sample(void *ctx) {
+static void watchdog_sample(void *ctx) {
     struct watchdog *watchdog = ctx;
     struct server *server = watchdog->server;
     int64_t threshold_ms = atomic_load(&server->shutdown->busy_threshold_ms);
@@ -102,6 +113,8 @@ void watchdog_sample(void *ctx) {
         fallback_server_end(&watchdog->fallback, server);
 }
 
-void watchdog_deinit(struct watchdog *watchdog) {
-    fallback_server_end(&watchdog->fallback, watchdog->server);
+void watchdog_run(struct server *server) {
+    struct watchdog watchdog = {.server = server};
+    disk_stall_monitor(server, watchdog_sample, &watchdog);
+    fallback_server_end(&watchdog.fallback, server);
 }

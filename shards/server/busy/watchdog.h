@@ -14,23 +14,9 @@
  * stuck. */
 #pragma once
 
-#include "core/base/shard_set.h"
-#include "shards/server/busy/fallback_server.h"
+struct server;
 
 enum { WATCHDOG_MARGIN_MS = 2000 }; /* an idle shard wakes at least once a second */
 
-/* Used by the main thread only. Zero it and set `server`. The other fields are private. */
-struct watchdog {
-    struct server *server;
-    uint64_t heartbeats[SHARDS_MAX];    /* each shard's heartbeat at the last sample */
-    int64_t silent_samples[SHARDS_MAX]; /* samples since each shard's heartbeat last changed */
-    int64_t request_samples;            /* samples since a SHUTDOWN NOSAVE that may be waiting; 0: none */
-    bool was_stopping;                  /* server->is_stopping at the last sample */
-    bool has_logged_stall;              /* the log says that the shutdown waits for a stalled operation */
-    struct fallback_server fallback;
-};
-
-/* Takes one sample; the argument is a struct watchdog. Call it every DISK_STALL_SAMPLE_MS. It may end the process. */
-void watchdog_sample(void *watchdog);
-
-void watchdog_deinit(struct watchdog *watchdog);
+/* Watches the shards and their file I/O until every shard has closed. It may end the process. On the main thread. */
+void watchdog_run(struct server *server);

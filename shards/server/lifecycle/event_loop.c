@@ -64,12 +64,14 @@
 #include "shards/server/busy/busy_loop.h"
 #include "shards/server/lifecycle/cron.h"
 #include "shards/storage/flash/tier.h"
+#include "shards/storage/memory/active_expire.h"
 #include "shards/storage/memory/client_eviction.h"
 #include "shards/storage/memory/eviction.h"
 #include "shards/storage/memory/memory_reclaim.h"
 #include "shards/storage/memory/memory_trim.h"
 #include "shards/storage/persistence/aof.h"
 #include "shards/storage/persistence/aof_toggle.h"
+#include "shards/storage/recovery/reload.h"
 
 #include <stdio.h>
 
@@ -281,7 +283,7 @@ static void event_loop_run_background(struct shard *shard) {
     if (io_now_ns(shard->io) >= shard->next_tick_ns)
         cron_run(shard);
     else if (io_now_ns(shard->io) >= shard->next_removal_ns)
-        cron_remove_keys(shard);
+        active_expire_run(shard);
     if (wake_coalescing_is_due(&shard->coalesce, io_now_ns(shard->io)))
         event_loop_plan_coalescing(shard);
     search_indexing_run(shard);
@@ -327,6 +329,19 @@ void event_loop_run_once(struct shard *shard, bool may_sleep) {
     event_loop_run_background(shard);
     event_loop_flush(shard);
     shard->engine.counters[COUNTER_iteration_ticks] += cycles_now() - begun;
+}
+
+void event_loop_run(struct shard *shard) {
+    atomic_store(&shard->busy->is_watched, true);
+    while (!atomic_load_explicit(&shard->server->is_stopping, memory_order_acquire)) {
+        event_loop_run_once(shard, true);
+        if (UNLIKELY(reload_is_requested(shard->server->reload)))
+            reload_run(shard);
+        replication_load(shard);
+    }
+    atomic_store(&shard->busy->is_watched, false);
+    if (shard->index == 0)
+        reload_refuse(shard);
 }
 
 void event_loop_close_conns(struct shard *shard) {

@@ -1,25 +1,45 @@
-/* features.c: expands features.def into the layout of a shard's allocation, and into the calls of each column. */
+/* features.c: expands features.def into the allocations of a shard and a server, and into the calls of each event. */
 #include "shards/server/lifecycle/features.h"
 
 #include "core/base/mem.h"
+#include "core/base/time_units.h"
+#include "core/config/config_id.h"
+#include "core/config/sections/basalt.h"
+#include "net/tls_context.h"
+#include "shards/cluster/gossip/gossip_host.h"
 #include "shards/cluster/migration/migration.h"
 #include "shards/cluster/rpc/node_call.h"
+#include "shards/cluster/sentinel/sentinel_host.h"
+#include "shards/execute/acl/acl_enforce.h"
 #include "shards/execute/acl/acl_log.h"
+#include "shards/execute/acl/acl_update.h"
 #include "shards/execute/blocking/blocking.h"
 #include "shards/execute/blocking/wait_queue.h"
 #include "shards/execute/scripts/functions.h"
+#include "shards/execute/scripts/script_busy.h"
 #include "shards/execute/scripts/scripting.h"
+#include "shards/execute/txn/escalations.h"
 #include "shards/execute/txn/txn_global.h"
+#include "shards/execute/txn/txn_retry.h"
 #include "shards/execute/txn/watch.h"
+#include "shards/frontend/clients/client_cron.h"
 #include "shards/frontend/clients/conn_move.h"
+#include "shards/frontend/clients/listeners.h"
+#include "shards/frontend/clients/protocol_abuse.h"
 #include "shards/frontend/route/prefetch.h"
+#include "shards/pubsub/notify.h"
 #include "shards/pubsub/pubsub.h"
+#include "shards/pubsub/subscriber_index.h"
 #include "shards/pubsub/tracking.h"
 #include "shards/replication/backup/backup.h"
 #include "shards/replication/role/replication.h"
 #include "shards/request/commit/commit.h"
 #include "shards/request/commit/pending_replies.h"
+#include "shards/request/gate/gate.h"
 #include "shards/request/gate/gate_state.h"
+#include "shards/request/inflight/linked_keys.h"
+#include "shards/request/inflight/port_request.h"
+#include "shards/request/slots/slot_stats.h"
 #include "shards/request/slots/slots.h"
 #include "shards/request/stats/commandlog.h"
 #include "shards/request/stats/latency.h"
@@ -29,65 +49,88 @@
 #include "shards/request/waiting/conn_suspend.h"
 #include "shards/request/waiting/writer_hold.h"
 #include "shards/runtime/server.h"
+#include "shards/runtime/shard_loads.h"
 #include "shards/search/definitions/definitions.h"
 #include "shards/search/query/search_indexing.h"
 #include "shards/search/query/search_shared.h"
+#include "shards/server/admin/info.h"
 #include "shards/server/busy/busy_loop.h"
+#include "shards/server/busy/watchdog.h"
+#include "shards/server/lifecycle/server_lifecycle.h"
+#include "shards/server/metrics/metrics_http.h"
+#include "shards/server/process/crash_report.h"
+#include "shards/server/process/shutdown.h"
 #include "shards/storage/flash/tier.h"
+#include "shards/storage/health/health.h"
+#include "shards/storage/memory/active_expire.h"
 #include "shards/storage/memory/client_eviction.h"
 #include "shards/storage/memory/defrag.h"
 #include "shards/storage/memory/eviction.h"
 #include "shards/storage/memory/memory_reclaim.h"
 #include "shards/storage/memory/memory_trim.h"
+#include "shards/storage/memory/output_limit.h"
+#include "shards/storage/persistence/aof.h"
+#include "shards/storage/persistence/aof_epoch.h"
+#include "shards/storage/persistence/aof_listing.h"
+#include "shards/storage/persistence/aof_rewrite.h"
 #include "shards/storage/persistence/aof_state.h"
-
-/* The first two expansions skip the FEATURE_POINTER rows, whose state is not allocated with the shard. */
-#define FEATURE_POINTER(...)
+#include "shards/storage/persistence/aof_toggle.h"
+#include "shards/storage/persistence/dir_watch.h"
+#include "shards/storage/persistence/disk_stall.h"
+#include "shards/storage/persistence/rdb_save.h"
+#include "shards/storage/persistence/snapshot_budget.h"
+#include "shards/storage/recovery/loading.h"
+#include "shards/storage/recovery/recovery.h"
+#include "shards/storage/recovery/reload.h"
+#include "shards/storage/recovery/warm.h"
+#include "shards/storage/script_store/function_store.h"
+#include "shards/storage/script_store/script_store.h"
 
 struct shard_block {
     struct shard shard;
-#define FEATURE(field, tag, ...) struct tag field;
+#define SHARD_STATE(field, tag) struct tag field;
 #include "shards/runtime/features.def"
-#undef FEATURE
+};
+
+/* All threads use this state, so no two features share a cache line. */
+struct server_block {
+    struct server server;
+#define SERVER_STATE(field, tag) _Alignas(CACHE_LINE_BYTES) struct tag field;
+#include "shards/runtime/features.def"
 };
 
 struct shard *features_alloc_shard(void) {
     struct shard_block *block = mem_zalloc_aligned(sizeof *block, CACHE_LINE_BYTES);
-#define FEATURE(field, ...) block->shard.field = &block->field;
+#define SHARD_STATE(field, tag) block->shard.field = &block->field;
 #include "shards/runtime/features.def"
-#undef FEATURE
     return &block->shard;
 }
 
-/* The remaining expansions make the calls of all rows. */
-#undef FEATURE_POINTER
-#define FEATURE_POINTER FEATURE
-#define NONE            ((void)0)
-#define CALL(field, tag, call)                                                                               \
-    {                                                                                                        \
-        struct tag *state = shard->field;                                                                    \
-        (void)state;                                                                                         \
-        call;                                                                                                \
+struct server *features_alloc_server(void) {
+    struct server_block *block = mem_zalloc_aligned(sizeof *block, CACHE_LINE_BYTES);
+#define SERVER_STATE(field, tag) block->server.field = &block->field;
+#include "shards/runtime/features.def"
+    return &block->server;
+}
+
+bool features_run(enum feature_event event, struct feature_args args) {
+    struct server *server = args.server;
+    struct shard *shard = args.shard;
+    unsigned directive = args.directive;
+    struct buf *error = args.error;
+    bool ok = true;
+#define ON(name, ...)                                                                                        \
+    if (event == FEATURE_##name && ok) {                                                                     \
+        __VA_ARGS__;                                                                                         \
     }
-
-void features_init(struct shard *shard) {
-#define FEATURE(field, tag, init, deinit, tick) CALL(field, tag, init)
 #include "shards/runtime/features.def"
-#undef FEATURE
+    return ok;
 }
 
-void features_deinit(struct shard *shard) {
-#define FEATURE(field, tag, init, deinit, tick) CALL(field, tag, deinit)
-#include "shards/runtime/features.def"
-#undef FEATURE
+bool features_run_shard(enum feature_event event, struct shard *shard) {
+    return features_run(event, (struct feature_args){.server = shard->server, .shard = shard});
 }
 
-void features_tick(struct shard *shard) {
-#define FEATURE(field, tag, init, deinit, tick) CALL(field, tag, tick)
-#include "shards/runtime/features.def"
-#undef FEATURE
+bool features_run_main(enum feature_event event, struct server *server) {
+    return features_run(event, (struct feature_args){.server = server});
 }
-
-#undef FEATURE_POINTER
-#undef NONE
-#undef CALL

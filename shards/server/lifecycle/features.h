@@ -1,14 +1,18 @@
-/* features.h: allocates the state of a shard's features and makes the calls of shards/runtime/features.def. */
+/* features.h: allocates the state of the features and makes the calls of shards/runtime/features.def. */
 #pragma once
 
-#include <stddef.h>
+#include "shards/runtime/feature_event.h"
 
-struct shard;
+#include <stdbool.h>
 
-/* Gives a zeroed shard in one allocation with the state of its features; mem_free releases all of it. */
+/* Give a zeroed shard or server in one allocation with the state of its features; mem_free releases all of it. */
 struct shard *features_alloc_shard(void);
+struct server *features_alloc_server(void);
 
-/* Make the calls of the init, deinit and tick column of features.def, respectively, in the order of the rows. */
-void features_init(struct shard *shard);
-void features_deinit(struct shard *shard);
-void features_tick(struct shard *shard);
+/* Makes the calls for `event` in the order of the rows, on the thread that feature_event.h names. Returns false at the
+ * first call that fails, and undoes nothing. */
+bool features_run(enum feature_event event, struct feature_args args);
+
+/* Call features_run for an event of a shard, or of the main thread. */
+bool features_run_shard(enum feature_event event, struct shard *shard);
+bool features_run_main(enum feature_event event, struct server *server);

@@ -32,6 +32,7 @@
 #include "shards/server/busy/busy_commands.h"
 #include "shards/server/busy/busy_loop.h"
 #include "shards/server/lifecycle/event_loop.h"
+#include "shards/server/lifecycle/features.h"
 #include "shards/storage/flash/tier.h"
 #include "shards/storage/memory/client_eviction.h"
 #include "shards/storage/memory/eviction.h"
@@ -74,6 +75,7 @@ static bool server_end_visit(struct shard *shard) {
 
 const struct hooks *server_hooks(void) {
     static const struct hooks hooks = {
+        .run_features = features_run,
         .publish_to_cluster = gossip_host_publish,
         .await_all = commit_await_all,
         .attach_commit_group = commit_attach_group,

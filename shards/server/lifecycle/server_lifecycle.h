@@ -1,6 +1,9 @@
 /* server_lifecycle.h: creates, runs and frees a server. */
 #pragma once
 
+#include "core/base/shard_set.h"
+
+#include <stdatomic.h>
 #include <stdbool.h>
 #include <stddef.h>
 
@@ -8,6 +11,19 @@ struct command_names;
 struct config;
 struct server;
 struct shard;
+
+/* How far the shards have got in starting and stopping. Private to server_lifecycle.c. server->start_mutex guards the
+ * first three fields. */
+struct server_lifecycle {
+    unsigned started;            /* shards whose event loop is open */
+    unsigned failed;             /* shards that could not start */
+    bool may_serve;              /* all shard threads have opened their event loop or failed, and may go on */
+    atomic_bool has_fallen_back; /* a shard uses epoll because it could not use io_uring */
+    atomic_uint shards_without_clients;  /* shards that have reached the first wait of server_end_shard */
+    atomic_uint shards_without_messages; /* shards that have reached the second wait of server_end_shard */
+    struct heap *heaps[SHARDS_MAX];      /* freed last: any object may have blocks of any heap */
+    int parent_fd;                       /* see server_run */
+};
 
 /* Gives the command names that result from the configuration's rename-command lines or from Sentinel mode; *names_out
  * is NULL if there are none. The caller frees them even on failure, which is reported on standard error. */

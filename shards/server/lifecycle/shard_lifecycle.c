@@ -149,7 +149,7 @@ struct shard *shard_new(struct server *server, unsigned index) {
         .on_link = linked_keys_note,
         .on_flushed = index == 0 ? rdb_save_on_flushed : NULL,
     };
-    features_init(shard);
+    features_run_shard(FEATURE_INIT_SHARD, shard);
     link_init_head(&shard->host.with_output);
     shard->host.extra_bytes = SHARD_CONN_EXTRA_BYTES;
     return shard;
@@ -160,7 +160,7 @@ void shard_free(struct shard *shard) {
     engine_deinit(&shard->engine);
     outbox_deinit(&shard->outbox, shard->server->shard_count);
     turn_deinit(shard);
-    features_deinit(shard);
+    features_run_shard(FEATURE_DEINIT_SHARD, shard);
     key_locks_deinit(&shard->locks);
     hashtable_deinit(&shard->conns_by_id);
     link_groups_deinit(&shard->host.conns_by_user);

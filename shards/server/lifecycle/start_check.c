@@ -6,6 +6,7 @@
 
 #include "core/base/buf.h"
 #include "core/base/min_max.h"
+#include "core/base/placement.h"
 #include "core/config/config.h"
 #include "core/config/sections/aof.h"
 #include "core/config/sections/basalt.h"
@@ -129,4 +130,20 @@ void start_check_wait_for_ports(const struct config *config, unsigned shard_coun
             }
         }
     }
+}
+
+const char *start_check_placement(struct config *config) {
+    if (config_basalt(config)->shard_ports &&
+        (config_cluster(config)->cluster_enabled || config->is_sentinel))
+        return "shard-ports works only on a standalone server: set it to no";
+    const char *prefixes =
+        config_basalt(config)->key_placement_prefixes ? config_basalt(config)->key_placement_prefixes : "";
+    if (prefixes[0] != '\0' &&
+        (config_cluster(config)->cluster_enabled || config_basalt(config)->shard_ports))
+        return "key-placement-prefixes cannot be used with cluster-enabled or shard-ports, whose clients "
+               "place keys "
+               "by hash slot: remove it and use hash tags";
+    if (config_cluster(config)->cluster_enabled)
+        config_process_mut(config)->databases = 1;
+    return placement_check_prefixes(prefixes);
 }

@@ -14,3 +14,7 @@ void start_check_ports(const struct config *config, unsigned shard_count, struct
 /* Blocks until no other process has one of the TCP ports, for at most ten seconds in all (docs/design/packaging.md). */
 void start_check_wait_for_ports(const struct config *config, unsigned shard_count,
                                 const struct logger *logger);
+
+/* Returns why the directives that place keys contradict each other, as static text, or NULL. In cluster mode, also sets
+ * `databases` to 1. */
+const char *start_check_placement(struct config *config);

@@ -322,8 +322,10 @@ static void destroy(struct metrics_http *http, struct shard *shard) {
     mem_free(http);
 }
 
-struct metrics_http *metrics_http_start(struct server *server) {
+bool metrics_http_start(struct server *server) {
     const struct config *config = server->config;
+    if (config_monitoring(config)->metrics_port == 0)
+        return true;
     const char *address =
         config_monitoring(config)->metrics_bind ? config_monitoring(config)->metrics_bind : "";
     struct listener listener = {0};
@@ -332,7 +334,7 @@ struct metrics_http *metrics_http_start(struct server *server) {
                           sizeof why) != ERR_OK) {
         logger_log(&server->logger, LOGLEVEL_WARNING,
                    "Cannot listen for metrics (metrics-bind, metrics-port): %s", why);
-        return NULL;
+        return false;
     }
     struct metrics_http *http = mem_zalloc(sizeof *http);
     http->server = server;
@@ -350,11 +352,12 @@ struct metrics_http *metrics_http_start(struct server *server) {
         logger_log(&server->logger, LOGLEVEL_WARNING,
                    "Cannot start the thread for metrics-port: check the limits on threads and open files");
         destroy(http, server->shards[0]);
-        return NULL;
+        return false;
     }
     logger_log(&server->logger, LOGLEVEL_NOTICE, "Serving metrics and the status page on %s, port %d",
                address, config_monitoring(config)->metrics_port);
-    return http;
+    server->metrics = http;
+    return true;
 }
 
 void metrics_http_stop(struct metrics_http *http, struct shard *shard) {

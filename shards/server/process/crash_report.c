@@ -7,6 +7,7 @@
 
 #include "core/base/min_max.h"
 #include "core/base/num.h"
+#include "core/config/sections/process.h"
 #include "core/config/sections/testing.h"
 #include "core/io/io_map.h"
 #include "shards/runtime/server.h"
@@ -160,10 +161,12 @@ static void crash_set(struct server *server) {
 #endif
 }
 
-void crash_start(struct server *server) {
+void crash_configure(struct server *server) {
+    bool is_on = config_process(server->config)->crash_log_enabled;
     void *frame[1];
-    backtrace(frame, 1); /* loads the unwinder now: it allocates the first time */
-    crash_set(server);
+    if (is_on)
+        backtrace(frame, 1); /* loads the unwinder now: it allocates the first time */
+    crash_set(is_on ? server : NULL);
 }
 
 void crash_stop(void) {

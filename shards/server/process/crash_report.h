@@ -5,9 +5,9 @@
 
 struct server;
 
-/* Makes SIGSEGV, SIGBUS, SIGFPE, SIGILL and SIGABRT log a report before their default action. Signal handlers are
- * process-wide, so a later call replaces `server`. */
-void crash_start(struct server *server);
+/* Makes SIGSEGV, SIGBUS, SIGFPE, SIGILL and SIGABRT log a report before their default action, if crash-log-enabled is
+ * set. Signal handlers are process-wide, so a later call replaces `server`. */
+void crash_configure(struct server *server);
 
 /* Disables the report. */
 void crash_stop(void);

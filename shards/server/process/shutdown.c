@@ -47,8 +47,10 @@
 #include "core/config/sections/scripts.h"
 #include "core/config/sections/snapshots.h"
 #include "core/config/sections/tls.h"
+#include "shards/cluster/gossip/gossip_host.h"
 #include "shards/execute/scripts/script_busy.h"
 #include "shards/frontend/clients/listeners.h"
+#include "shards/replication/backup/backup.h"
 #include "shards/replication/role/replication.h"
 #include "shards/request/gate/gate.h"
 #include "shards/request/inflight/deferred.h"
@@ -57,6 +59,7 @@
 #include "shards/request/waiting/busy.h"
 #include "shards/runtime/background_io.h"
 #include "shards/runtime/server.h"
+#include "shards/storage/flash/tier.h"
 #include "shards/storage/flash/tier_health.h"
 #include "shards/storage/flash/tier_restart.h"
 #include "shards/storage/health/health.h"
@@ -67,12 +70,15 @@
 #include "shards/storage/persistence/dir_watch.h"
 #include "shards/storage/persistence/disk_stall.h"
 #include "shards/storage/persistence/rdb_save.h"
+#include "shards/storage/recovery/recovery.h"
+#include "shards/storage/recovery/warm.h"
 
 #include <inttypes.h>
 #include <signal.h>
 #include <unistd.h>
 
-_Noreturn void shutdown_exit(struct server *server, int status) {
+/* Removes the pid file and the Unix socket, and ends the process without freeing anything. Any thread. */
+static _Noreturn void shutdown_exit(struct server *server, int status) {
     runtime_file_remove(&server->listeners->unix_file);
     if (server->pid_file)
         runtime_file_remove(&server->pid_file->file);
@@ -95,11 +101,6 @@ _Noreturn void shutdown_exit_stalled(struct server *server) {
     shutdown_exit(server, 1);
 }
 
-_Noreturn void shutdown_exit_without_flash(struct server *server) {
-    logger_log(&server->logger, LOGLEVEL_WARNING, "Exiting without waiting for the stalled flash device.");
-    shutdown_exit(server, 1);
-}
-
 void shutdown_while_busy(struct server *server) {
     if (!script_busy_kill_all(server))
         shutdown_exit_now(server);
@@ -119,7 +120,8 @@ bool shutdown_must_save(const struct server *server, unsigned options) {
     return (options & CONFIG_SHUTDOWN_SAVE) || config_snapshots(server->config)->save.count > 0;
 }
 
-bool shutdown_may_keep_data(const struct server *server) {
+/* Whether a server whose shards have ended should save for a warm restart. On the main thread. */
+static bool shutdown_may_keep_data(const struct server *server) {
     return has_data_set(server) && !atomic_load(&server->shutdown->is_nosave);
 }
 
@@ -627,10 +629,10 @@ void shutdown_tick(struct shard *shard) {
     int number = atomic_load(&server->stop_signal);
     if (UNLIKELY(number != 0) && !is_requested && !is_busy && rdb_save_can_stop(server) &&
         !atomic_load(&server->is_stopping))
-        stop_request(
-            shard,
-            atomic_load(number == SIGTERM ? &server->shutdown->on_sigterm : &server->shutdown->on_sigint),
-            number, NULL);
+        stop_request(shard,
+                     number == SIGTERM ? config_process(server->config)->shutdown_on_sigterm
+                                       : config_process(server->config)->shutdown_on_sigint,
+                     number, NULL);
 }
 
 /* ---- signals ---- */
@@ -649,4 +651,37 @@ void shutdown_by_signal(struct server *server, int number) {
         return;
     mem_free(message);
     server_stop(server);
+}
+
+/* Saves what the next start continues from, once all other threads have ended. Returns false if data is lost. */
+static bool save_for_restart(struct server *server, bool has_failed) {
+    bool has_aof = server->shutdown->has_aof;
+    bool is_warm = tier_restart_find(server) != NULL && !has_failed &&
+                   !recovery_has_failed(server->recovery) && shutdown_may_keep_data(server);
+    struct buf state = {0};
+    if (has_aof || is_warm)
+        replication_save_state(server, has_aof, &state);
+    struct warm_save_options options = {.node_id = gossip_host_node_id(server),
+                                        .has_aof = has_aof,
+                                        .is_forced = atomic_load(&server->shutdown->is_forced),
+                                        .repl_state = buf_bytes(&state),
+                                        .exit_stalled = shutdown_exit_stalled};
+    bool is_kept = !is_warm || warm_save(server, &options);
+    buf_deinit(&state);
+    return is_kept;
+}
+
+void shutdown_finish(struct server *server) {
+    bool is_drained = true;
+    for (unsigned i = 0; i < server->shard_count; i++)
+        is_drained &= tier_is_drained(server->shards[i]);
+    if (!save_for_restart(server, server->has_failed || !is_drained))
+        server->has_failed = true;
+    if (!is_drained) {
+        logger_log(&server->logger, LOGLEVEL_WARNING,
+                   "Exiting without waiting for the stalled flash device.");
+        shutdown_exit(server, 1);
+    }
+    if (backup_is_abandoned(server))
+        shutdown_exit(server, server->has_failed ? 1 : 0);
 }

@@ -19,8 +19,6 @@ enum { SHUTDOWN_ABORT = CONFIG_SHUTDOWN_FAILOVER << 1 }; /* extends enum config_
 
 /* Per server. Any thread may use the atomic fields. */
 struct shutdown {
-    atomic_uint on_sigint;  /* enum config_shutdown bits: the directive shutdown-on-sigint */
-    atomic_uint on_sigterm; /* enum config_shutdown bits: the directive shutdown-on-sigterm */
     /* Copies of what the watchdog (watchdog.h) needs to know, since it cannot ask a shard that is stuck.
      * shutdown_publish writes them. */
     _Atomic int64_t busy_threshold_ms;
@@ -40,6 +38,7 @@ struct shutdown {
     bool is_checking;    /* shard 0: dir_watch_check is running for the requests in `draining` */
     enum err keys_fault; /* shard 0: the result of that check while it is acted on; otherwise ERR_OK */
     bool wants_failover; /* shard 0: the last shutdown that began had FAILOVER */
+    bool has_aof;        /* shard 0, then the main thread: the AOF was loadable when replication stopped */
 };
 
 /* Parses the options of SHUTDOWN into enum config_shutdown bits, or SHUTDOWN_ABORT. Returns false on a syntax error. */
@@ -60,11 +59,9 @@ _Noreturn void shutdown_exit_now(struct server *server);
  * nothing, because that could stall too. Any thread. */
 _Noreturn void shutdown_exit_stalled(struct server *server);
 
-/* Exits with status 1, after a shutdown that has closed everything but the stalled flash file. */
-_Noreturn void shutdown_exit_without_flash(struct server *server);
-
-/* Removes the pid file and the Unix socket, and ends the process without freeing anything. Any thread. */
-_Noreturn void shutdown_exit(struct server *server, int status);
+/* Saves what the next start continues from, and sets server->has_failed if data is lost. Ends the process if flash I/O
+ * or a backup is stalled, since the server cannot be freed then. On the main thread, after the shards have ended. */
+void shutdown_finish(struct server *server);
 
 /* Shuts down gracefully once no script is busy, saving a snapshot if configured. Called by the signal thread. */
 void shutdown_by_signal(struct server *server, int number);
@@ -87,9 +84,6 @@ bool shutdown_must_save(const struct server *server, unsigned options);
 
 /* Whether this signal, or 0 for none, may end a stuck server, because waiting would save nothing. On any thread. */
 bool shutdown_may_exit_on_signal(const struct server *server, int number);
-
-/* Whether a server whose shards have ended should save for a warm restart. On the main thread. */
-bool shutdown_may_keep_data(const struct server *server);
 
 /* True if SAFE forbids the shutdown: this cluster node owns slots, and FORCE is not set. The caller holds the baton. */
 bool shutdown_is_unsafe(const struct shard *shard, unsigned options);

@@ -14,7 +14,6 @@
 #include "shards/cluster/gossip/gossip_host.h"
 #include "shards/cluster/sentinel/sentinel_host.h"
 #include "shards/execute/acl/acl_update.h"
-#include "shards/request/slots/slots.h"
 #include "shards/runtime/server.h"
 #include "shards/server/admin/config_warnings.h"
 #include "shards/server/lifecycle/server_lifecycle.h"
@@ -128,7 +127,7 @@ static void check_flash(const struct config *config, unsigned shard_count, struc
 static void check_layout(struct config *config, struct buf *errors) {
     char why[512];
     struct cpu_plan plan;
-    const char *conflict = slots_prepare_config(config);
+    const char *conflict = start_check_placement(config);
     if (conflict)
         buf_printf(errors, "%s\n", conflict);
     if (config_cluster(config)->cluster_enabled && !gossip_host_check(config, errors))

@@ -1,7 +1,13 @@
-/* active_expire.c: deletes expired keys and hash fields in the background, skipping locked keys. */
+/* active_expire.c: deletes expired keys and hash fields in the background, skipping locked keys.
+ *
+ * Active expiration runs in slices. While expired keys remain, the next slice does not wait for a tick but is timed
+ * to use a quarter of the CPU; otherwise a cache could gain keys faster than it loses them. Databases with nothing
+ * due are not visited. */
 #include "shards/storage/memory/active_expire.h"
 
+#include "core/base/min_max.h"
 #include "core/base/time_units.h"
+#include "core/config/sections/memory.h"
 #include "core/config/sections/replication.h"
 #include "core/exec/command_counters.h"
 #include "core/exec/exec.h"
@@ -10,6 +16,9 @@
 #include "core/io/io.h"
 #include "core/keyspace/expire.h"
 #include "core/keyspace/expire_schedule.h"
+#include "shards/pubsub/notify.h"
+#include "shards/pubsub/notify_pace.h"
+#include "shards/request/gate/gate.h"
 #include "shards/request/stats/latency.h"
 #include "shards/runtime/key_locks.h"
 #include "shards/runtime/shard.h"
@@ -17,6 +26,12 @@
 
 /* Charged for each step, because a step in a very small database counts no work of its own. */
 enum { DB_WORK = BUDGET_ALLOWANCE / 4 };
+
+enum {
+    EXPIRE_SLICE_NS = 500 * NS_PER_US,      /* a slice of expiry is this times active-expire-effort */
+    EXPIRE_PACED_SLICE_NS = 25 * NS_PER_US, /* while a subscriber lags (notify_pace.h) */
+    EXPIRE_PAUSE_NS = 3 * EXPIRE_SLICE_NS,  /* between two slices while expired keys remain */
+};
 
 struct cycle {
     struct shard *shard;
@@ -56,7 +71,9 @@ static bool cycle_may_expire(void *ctx, const struct entry *e, uint64_t hash) {
            !key_locks_is_locked(&t->shard->locks, hash) && !hidden_slots_has_entry(&t->shard->engine, e);
 }
 
-bool active_expire_cycle(struct shard *shard, int64_t begun_ns, struct budget *budget) {
+/* Deletes expired keys until none is left or the budget ends. `begun_ns` is the current time, from io_fresh_ns. Returns
+ * true if the budget ended first, so that another cycle should follow soon. */
+static bool active_expire_cycle(struct shard *shard, int64_t begun_ns, struct budget *budget) {
     struct cycle t = {.shard = shard, .x = {.engine = &shard->engine}};
     bool is_replica = shard->engine.is_replica;
     if (is_replica && config_replication(shard->engine.config)->replica_read_only &&
@@ -85,4 +102,32 @@ bool active_expire_cycle(struct shard *shard, int64_t begun_ns, struct budget *b
     shard->engine.counters[COUNTER_expired_time_cap_reached_count] += budget_has_ended(budget);
     return budget_has_ended(budget) &&
            (!is_replica || removed != 0); /* on a replica, the primary's expired keys are always left over */
+}
+
+static uint64_t cycle_count_expired(const struct shard *shard) {
+    return shard->engine.counters[COUNTER_expired_keys_active] +
+           shard->engine.counters[COUNTER_expired_subkeys_active];
+}
+
+void active_expire_run(struct shard *shard) {
+    shard->next_removal_ns = shard->next_tick_ns;
+    if (shard->is_cron_paused || gate_check(shard, GATE_FOR_EXPIRY, CMD_WRITE, NULL) != GATE_RUN)
+        return;
+    int64_t begun_ns = io_fresh_ns(shard->io);
+    uint64_t expired_before = cycle_count_expired(shard);
+    bool is_paced = notify_pace_begin_cycle(shard);
+    int64_t slice_ns =
+        is_paced ? EXPIRE_PACED_SLICE_NS
+                 : (int64_t)EXPIRE_SLICE_NS * config_memory(shard->engine.config)->active_expire_effort;
+    struct task_slice slice = task_slice_until(shard, begun_ns + slice_ns);
+    notify_begin_batch(shard);
+    bool is_behind =
+        !shard->engine.is_active_expiry_off && active_expire_cycle(shard, begun_ns, &slice.budget);
+    notify_end_batch(shard);
+    notify_pace_end_cycle(shard, is_behind);
+    int64_t pause_ns =
+        is_paced ? notify_pace_pause_ns(shard, cycle_count_expired(shard) - expired_before) : 0;
+    int64_t again_ns = io_fresh_ns(shard->io) + MAX_OF(pause_ns, EXPIRE_PAUSE_NS);
+    if (is_behind && again_ns < shard->next_tick_ns)
+        shard->next_removal_ns = again_ns;
 }

@@ -13,7 +13,9 @@
 #include "core/base/time_units.h"
 #include "core/config/sections/clients.h"
 #include "net/conn_describe.h"
+#include "net/conn_user.h"
 #include "shards/request/inflight/fanout_clock.h"
+#include "shards/request/stats/monitor.h"
 #include "shards/runtime/server.h"
 #include "shards/runtime/traffic_counters.h"
 #include "shards/storage/memory/client_eviction.h"
@@ -85,7 +87,8 @@ static size_t output_limit_lower(const struct shard *shard, enum config_client_c
     return hard_bytes == 0 ? clients_bytes : MIN_OF(hard_bytes, clients_bytes);
 }
 
-size_t output_limit_of_normal_clients(const struct shard *shard) {
+/* The output size at which the hard limit or maxmemory-clients closes a normal client, or SIZE_MAX. */
+static size_t output_limit_of_normal_clients(const struct shard *shard) {
     size_t bytes = shard->client_eviction->limit_bytes;
     return output_limit_lower(shard, CONFIG_CLASS_NORMAL, bytes != 0 ? bytes : SIZE_MAX);
 }
@@ -155,4 +158,10 @@ size_t output_limit_count_reply(const struct shard *shard, struct conn *conn, st
         buf_truncate(reply, reply->len - fanout_clock_trailer_bytes(buf_span_from(reply, begin).text));
     buf_replace_with_gap(reply, begin, 0);
     return bytes;
+}
+
+void output_limit_configure(struct shard *shard) {
+    shard->host.output_check_bytes =
+        output_limit_check_bytes(shard->engine.config, !conn_user_is_open(shard->host.users));
+    shard->monitor->limit_bytes = output_limit_of_normal_clients(shard);
 }

@@ -39,12 +39,12 @@ size_t output_limit_counted_bytes(struct buf_span reply, bool is_part);
 size_t output_limit_count_reply(const struct shard *shard, struct conn *conn, struct buf *reply, size_t begin,
                                 bool is_part);
 
-/* The output size at which the hard limit or maxmemory-clients closes a normal client, or SIZE_MAX. */
-size_t output_limit_of_normal_clients(const struct shard *shard);
-
 /* resp_client.limit_bytes of shard->reply_client: the output size at which the client of the running command is closed,
  * or SIZE_MAX. */
 size_t output_limit_of_current(const struct resp_client *client);
 
 /* True if the connection has more output than the hard client-output-buffer-limit, so that the next flush closes it. */
 bool output_limit_is_exceeded(const struct shard *shard, const struct conn *conn);
+
+/* Recomputes the limits that the shard's connections and MONITOR cache. The caller holds the baton. */
+void output_limit_configure(struct shard *shard);

@@ -204,8 +204,9 @@ struct aof_sizes {
 
 struct aof_sizes aof_sizes(const struct shard *shard);
 
-/* Call at each tick. While the AOF cannot be written under everysec or no, answers all held replies with an error. */
-void aof_fail_held_replies(struct shard *shard);
+/* Call at each tick. Publishes the size of the segment. While the AOF cannot be written under everysec or no, answers
+ * all held replies with an error. */
+void aof_tick(struct shard *shard);
 
 /* Call on shard 0 when a failed AOF has been replaced or disabled. Writes are accepted again unless the new AOF has
  * failed too. */
@@ -214,3 +215,6 @@ void aof_clear_errors(struct server *server);
 /* Appends a final marker, waits until everything is durable and closes the segment. No request may be in progress on
  * any shard. Returns ERR_OK or the I/O error; shard->aof is NULL either way. */
 enum err aof_close(struct shard *shard, uint64_t last_epoch) ATTR_MUST_USE;
+
+/* Calls aof_close if the shard has a segment. If writes are lost, logs that and sets aof_shared.is_lost. */
+void aof_close_at_shutdown(struct shard *shard);

@@ -59,7 +59,8 @@ bool aof_is_stored(const struct shard *shard, uint64_t seq) {
     return seq <= last_stored(shard->aof) || seq > shard->aof->last_seq;
 }
 
-void aof_fail_held_replies(struct shard *shard) {
+void aof_tick(struct shard *shard) {
+    atomic_store_explicit(&shard->aof_status->file_bytes, aof_sizes(shard).file_bytes, memory_order_relaxed);
     /* An AOF that is being disabled releases its replies despite an error, but not while a write hangs. */
     bool has_error = aof_holds_replies(shard) && gate_aof_fault(shard->server) != ERR_OK;
     if ((has_error || gate_is_closed(shard->server, GATE_AOF_STALL)) && !aof_is_always(shard))

@@ -342,3 +342,16 @@ enum err aof_close(struct shard *shard, uint64_t last_epoch) {
     commit_set_quiet(shard, false);
     return e;
 }
+
+void aof_close_at_shutdown(struct shard *shard) {
+    struct server *server = shard->server;
+    bool is_lost = atomic_load(&server->aof->is_lost);
+    if (shard->aof && aof_close(shard, server->aof->epoch + 1) != ERR_OK)
+        is_lost = true;
+    if (is_lost) {
+        atomic_store(&server->aof->is_lost, true);
+        logger_log(&server->logger, LOGLEVEL_WARNING,
+                   "Shard %u: the AOF could not be flushed at shutdown, the latest writes are lost",
+                   shard->index);
+    }
+}

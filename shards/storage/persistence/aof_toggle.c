@@ -107,11 +107,6 @@ void aof_toggle_try_close(struct shard *shard) {
     shard_send(shard, 0, message);
 }
 
-void aof_toggle_tick(struct shard *shard) {
-    if (shard->index == 0 && !gate_is_loading(shard->server))
-        aof_toggle_apply(shard);
-}
-
 bool aof_toggle_suspend(struct shard *shard) {
     struct server *server = shard->server;
     server->rewrite->is_suspended = server->rewrite->is_replacing = true;

@@ -20,9 +20,6 @@ bool aof_toggle_is_pending(const struct server *server);
 /* Frees the AOF of a shard that has disabled it, if possible. Once per iteration, on each shard's thread. */
 void aof_toggle_try_close(struct shard *shard);
 
-/* Once a tick, on each shard's thread. */
-void aof_toggle_tick(struct shard *shard);
-
 /* Close and restart the AOF around a replacement of the data set, such as a full sync. On shard 0. Call
  * aof_toggle_suspend until it returns true: the AOF is then closed, and its files are kept. aof_toggle_resume starts a
  * new AOF if appendonly is yes. */

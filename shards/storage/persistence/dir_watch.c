@@ -121,7 +121,7 @@ void dir_watch_check(struct shard *shard, uint64_t keys_bytes, dir_watch_done *d
     background_io_submit(shard, &check->bg_io);
 }
 
-bool dir_watch_tick(struct shard *shard) {
+void dir_watch_tick(struct shard *shard) {
     const struct server *server = shard->server;
     struct dir_watch *watch = server->dir_watch;
     bool uses_dir = config_aof(server->config)->appendonly ||
@@ -130,8 +130,11 @@ bool dir_watch_tick(struct shard *shard) {
     if (uses_dir && watch->pending == 0 && io_now_ns(shard->io) >= watch->next_ns &&
         dir_watch_can_check(server))
         dir_watch_check(shard, 0, NULL);
-    bool has_entered = watch->has_entered;
-    watch->has_entered = false;
+}
+
+bool dir_watch_take_change(struct server *server) {
+    bool has_entered = server->dir_watch->has_entered;
+    server->dir_watch->has_entered = false;
     return has_entered;
 }
 

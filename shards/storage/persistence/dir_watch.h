@@ -23,7 +23,7 @@ struct dir_watch {
     int64_t next_ns;  /* of the next periodic check, on the io_now_ns clock */
     bool is_suspect;  /* the last check found the AOF orphaned */
     bool is_foreign;  /* the last check found another user's directory at `dir` */
-    bool has_entered; /* the working directory has changed since the last tick */
+    bool has_entered; /* the working directory has changed since dir_watch_take_change */
     /* Set before the working directory first changes, so a thread that sees the new directory sees this flag too. */
     atomic_bool has_ever_entered;
     /* The snapshot file that this server last found or wrote, and how many foreign ones it has kept. Both belong to the
@@ -35,9 +35,11 @@ struct dir_watch {
     char home_path[PATH_MAX + NAME_MAX + 1];
 };
 
-/* Starts the periodic check when it is due. Call at each tick. Returns true if the working directory has been
- * replaced since the last call. */
-bool dir_watch_tick(struct shard *shard);
+/* Starts the periodic check when it is due. Call at each tick. */
+void dir_watch_tick(struct shard *shard);
+
+/* True if the working directory has been replaced since the last call. */
+bool dir_watch_take_change(struct server *server);
 
 /* True if the server has started its shards, and is not stopping. */
 bool dir_watch_can_check(const struct server *server);

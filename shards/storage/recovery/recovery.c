@@ -120,8 +120,17 @@ void recovery_set_serving(struct recovery *r) {
     r->is_startup = r->server->reload->deferred == NULL;
 }
 
-void recovery_set_describe_stop(struct recovery *r, recovery_describe_stop_fn *describe_stop) {
-    r->describe_stop = describe_stop;
+void recovery_prepare_start(struct server *server, recovery_describe_stop_fn *describe_stop) {
+    if (server->config->is_sentinel)
+        return;
+    if (!recovery_has_preload(server))
+        recovery_report_unused_aof(server);
+    if (!recovery_is_needed(server))
+        return;
+    server->recovery = recovery_new(server);
+    server->recovery->describe_stop = describe_stop;
+    recovery_set_serving(server->recovery);
+    gate_close(server, GATE_LOADING);
 }
 
 void recovery_set_read_only(struct recovery *r) {

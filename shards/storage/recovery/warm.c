@@ -14,16 +14,19 @@
 #include "core/base/time_units.h"
 #include "core/config/sections/aof.h"
 #include "core/config/sections/basalt.h"
+#include "core/config/sections/flash.h"
 #include "core/config/sections/snapshots.h"
 #include "core/io/io_system.h"
 #include "core/os/address_space.h"
 #include "core/os/runtime_file.h"
 #include "persist/aof/manifest.h"
 #include "shards/runtime/server.h"
+#include "shards/storage/flash/tier.h"
 #include "shards/storage/persistence/aof_state.h"
 #include "shards/storage/persistence/rdb_save.h"
 #include "shards/storage/persistence/snapshot_path.h"
 #include "shards/storage/recovery/rdb_write.h"
+#include "shards/storage/recovery/recovery.h"
 
 #include <fcntl.h>
 #include <inttypes.h>
@@ -59,7 +62,8 @@ static uint64_t warm_hash_aof(uint64_t hash, const struct manifest_location *loc
     return hash;
 }
 
-struct tier_restart_context warm_context(const struct server *server, const char *node_id) {
+/* Describes what a start without the tier would load now. */
+static struct tier_restart_context warm_context(const struct server *server, const char *node_id) {
     const struct config *config = server->config;
     char dir[PATH_MAX];
     uint64_t settings = keyhash_hash(bytes_cstr(io_fs_realpath(server->fs, ".", dir) == ERR_OK ? dir : ""),
@@ -282,4 +286,13 @@ bool warm_save(struct server *server, const struct warm_save_options *options) {
                    (double)(io_clock_ms(CLOCK_MONOTONIC) - begun_ms) / MS_PER_S, run.keys,
                    num_plural(run.keys), (double)run.file.bytes / 1e6);
     return !run.is_lost;
+}
+
+bool warm_open_tier(struct server *server, const char *node_id) {
+    struct tier_restart_context context = {0};
+    if (config_flash(server->config)->flash_dir != NULL)
+        context = warm_context(server, node_id);
+    if (recovery_has_preload(server)) /* other files than those of the shutdown */
+        context.files = server_random();
+    return tier_open(server, &context);
 }

@@ -8,8 +8,9 @@
 /* The AUX field with the replication state. With an AOF, the state is beside that instead (aof_repl_state.h). */
 #define WARM_REPL_STATE_FIELD "basalt-repl-state"
 
-/* Describes what a start without the tier would load now. `node_id` is the ID in the cluster, or empty. */
-struct tier_restart_context warm_context(const struct server *server, const char *node_id);
+/* Opens the flash tier, if one is configured, with its saved keys if they match the data files. `node_id` is the ID in
+ * the cluster, or empty. Returns false after logging the reason. */
+bool warm_open_tier(struct server *server, const char *node_id);
 
 struct warm_save_options {
     const char *node_id;

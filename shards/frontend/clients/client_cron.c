@@ -1,0 +1,90 @@
+/* client_cron.c: closes idle clients and frees their unused buffers.
+ *
+ * Each tick checks only part of the client list, so ten thousand connections cause no latency spike. A client is
+ * checked about once a second for its timeout and for unused buffers. */
+#include "shards/frontend/clients/client_cron.h"
+
+#include "core/base/min_max.h"
+#include "core/base/time_units.h"
+#include "core/config/sections/network.h"
+#include "core/config/sections/tls.h"
+#include "shards/frontend/clients/accept.h"
+#include "shards/frontend/clients/conn_move.h"
+#include "shards/request/stats/stats.h"
+#include "shards/request/waiting/busy.h"
+#include "shards/request/waiting/conn_suspend.h"
+#include "shards/runtime/server.h"
+#include "shards/storage/memory/output_limit.h"
+#include "shards/storage/persistence/disk_stall.h"
+
+enum {
+    CRON_CLIENTS_MIN = 50, /* clients checked per tick; more if needed to check all in a second */
+    CRON_CLIENTS_MAX = 1000,
+    CRON_QUIET_MS = 2000, /* idle time before a client's buffers are freed */
+};
+
+static bool cron_client_is_idle(const struct shard *shard, const struct conn *conn) {
+    int64_t limit_ms = (int64_t)config_network(shard->engine.config)->timeout * MS_PER_S;
+    return limit_ms != 0 && !conn->is_monitor && !conn->is_internal &&
+           conn->client_class == CONFIG_CLASS_NORMAL && !conn->is_blocked && conn->in_flight == 0 &&
+           !link_is_linked(&conn->output_link) && shard->host.now_ms - conn->activity.last_ms > limit_ms;
+}
+
+static void cron_client(struct shard *shard, struct conn *conn) {
+    if (conn->close_asap)
+        return;
+    if (conn->stream.unsent_bytes !=
+        shard_conn_of(conn)->last_unsent_bytes) { /* it is reading a large reply */
+        shard_conn_of(conn)->last_unsent_bytes = conn->stream.unsent_bytes;
+        conn->activity.last_ms = shard->host.now_ms;
+    }
+    if (io_stream_awaits_handshake(&conn->stream) &&
+        shard->host.now_ms - conn->activity.created_ms >
+            (int64_t)config_tls(shard->engine.config)->tls_handshake_timeout * MS_PER_S) {
+        logger_log(&shard->server->logger, LOGLEVEL_VERBOSE, "TLS handshake with %s timed out", conn->addr);
+        conn_close(conn, CONN_CLOSED_BY_TIMEOUT);
+        return;
+    }
+    if (accept_awaits_node(conn)) {
+        accept_dismiss_if_late(shard, conn);
+        return;
+    }
+    if (cron_client_is_idle(shard, conn)) {
+        logger_log(&shard->server->logger, LOGLEVEL_VERBOSE, "Closing idle client");
+        conn_close(conn, CONN_CLOSED_BY_TIMEOUT);
+        return;
+    }
+    if (shard->host.now_ms - conn->activity.last_ms >= CRON_QUIET_MS && !shard->is_trimming_off)
+        conn_trim(conn);
+    if (conn->soft_limit_since_ms)
+        output_limit_check(conn);
+    conn_move_consider(shard, conn);
+}
+
+/* Checks the clients at the front of the list, and moves them to its end. */
+static void cron_clients(struct shard *shard, int hz) {
+    uint64_t count = CLAMP(shard->conn_count / (uint64_t)hz + 1, CRON_CLIENTS_MIN, CRON_CLIENTS_MAX);
+    for (uint64_t i = 0; i < count && i < shard->conn_count; i++) {
+        struct conn *conn = LINK_POP(struct conn, &shard->conns, all_link);
+        link_push_back(&shard->conns, &conn->all_link);
+        cron_client(shard, conn);
+        stats_sample_client(shard, conn);
+        if (shard->host.on_memory_change != NULL) /* an unread reply may now keep a deleted value alive */
+            shard->host.on_memory_change(conn);
+    }
+}
+
+/* Resumes the connections that wait for buffer space or for an index, if their commands are now to get an error
+ * instead. */
+static void cron_stalled(struct shard *shard) {
+    if (busy_is_any(shard->server) || disk_stall_is_any(shard->server))
+        conn_suspend_end(shard, SUSPEND_WRITE_BUFFER);
+    if (busy_is_any(shard->server))
+        conn_suspend_end(shard, SUSPEND_WRITER_HOLD);
+}
+
+void client_cron_run(struct shard *shard) {
+    if (!shard->is_cron_paused)
+        cron_clients(shard, shard_hz(shard));
+    cron_stalled(shard);
+}
