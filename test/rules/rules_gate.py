@@ -3,8 +3,8 @@
 import re
 
 GATE = "shards/request/gate/"
-# These allocate the state.
-ALLOCATORS = ("shards/server/lifecycle/features.c", "shards/server/lifecycle/server_lifecycle.c")
+# This file allocates the state.
+ALLOCATOR = "shards/server/lifecycle/features.c"
 # These set a reason, or report it. All other code asks the gate's table, so that it cannot forget a reason.
 READERS = (
     "shards/server/admin/", "shards/storage/health/", "shards/server/metrics/",
@@ -26,7 +26,7 @@ def rule_gate_state(tree):
     """Only shards/request/gate looks inside the gate's state."""
     for source in outside_gate(tree):
         matches = list(STATE.finditer(source.text))
-        if source.path not in ALLOCATORS:
+        if source.path != ALLOCATOR:
             matches += STATE_HEADER.finditer(source.text)
         for match in matches:
             yield source.path, source.line_of(match.start()), "the gate's state is private: use shards/request/gate/gate.h"

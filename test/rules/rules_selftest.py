@@ -167,7 +167,7 @@ def numbered(count):
 def conn_header(more, fields=""):
     """A net/conn.h with `fields`, and as many plain fields as the limit plus `more`."""
     count = rules_structure.FIELDS_MAX["conn"][1] + more
-    return {"net/conn.h": "struct conn {\n" + "    int a; /* b, c; */\n" * count + fields + "};\nstruct other {\n    int a;\n};\n"}
+    return {"net/conn.h": "struct conn {\n" + "    int a; /* b, c; */\n" * count + fields + "};\nstruct other {\n    int a, b;\n};\n"}
 
 
 # Cases of several files: rule, description, {path: text}, expected number of findings
@@ -178,6 +178,18 @@ CASES += [
     (rules_structure.rule_struct_fields, "two in one declaration", conn_header(-1, "    int b, c;\n"), 1),
     (rules_structure.rule_struct_fields, "a callback is one field", conn_header(-1, "    void (*f)(int a, void (*g)(int, int));\n"), 0),
     (rules_structure.rule_struct_fields, "an anonymous struct", conn_header(-2, "    struct { int b; int c; };\n"), 0),
+    (rules_structure.rule_struct_fields, "an embedded struct", conn_header(-1, "    struct other b;\n"), 1),
+    (rules_structure.rule_struct_fields, "pointers and results", conn_header(-4, "    struct other *b, c[2 * N];\n    struct other (*f)(void);\n"), 0),
+    (rules_structure.rule_struct_fields, "embedded twice over",
+     conn_header(-3, "    struct x b;\n") | {"net/x.h": "struct x {\n    struct other a;\n    int b;\n};\n"}, 0),
+    (rules_structure.rule_struct_fields, "a basic struct",
+     conn_header(-1, "    struct x b;\n") | {"core/base/x.h": "struct x {\n    int a, b;\n};\n"}, 0),
+    (rules_structure.rule_struct_fields, "the rows of a table", conn_header(0, '#define ROW(a, b) \\\n    int a;\n#include "net/a.def"\n'), 0),
+    (rules_structure.rule_feature_rows, "a feature's header", {"shards/server/lifecycle/cron.c": '#include "shards/pubsub/a.h"\n'}, 1),
+    (rules_structure.rule_feature_rows, "a call without the header",
+     {"shards/server/admin/live_config.c": "    a_tick();\n", "shards/pubsub/a.h": "void a_tick(void);\n"}, 1),
+    (rules_structure.rule_feature_rows, "the runtime",
+     {"shards/server/lifecycle/cron.c": '#include "shards/runtime/a.h"\n    a_tick();\n', "shards/runtime/a.h": "void a_tick(void);\n"}, 0),
     (rules_structure.rule_struct_fields, "the struct has moved", {"net/conn.h": "struct conn;\n"}, 1),
     (rules_structure.rule_directory_size, "31 modules", chain(numbered(31), False), 1),
     (rules_structure.rule_directory_size, "30 and a subdirectory", chain(numbered(30) + ["net/sub/a"], False), 0),

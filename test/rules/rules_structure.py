@@ -136,7 +136,7 @@ def rule_one_budget(tree):
 TENANT_LOOP = re.compile(r"\bfor \([^(){]*?(?:< [\w.>-]*(?:\bdb_count|\bdb_end|>databases)\b|->conns\.next)|\bLINK_FOR_EACH\w* \([^()]*->conns,")
 # What every command, loop iteration or tick runs.
 FREQUENT_CODE = ("net/", "shards/execute/acl/", "shards/execute/blocking/", "shards/execute/command/", "shards/frontend/route/", "shards/runtime/", "shards/execute/txn/",
-                 "shards/storage/memory/active_expire.c", "shards/server/lifecycle/cron.c")
+                 "shards/storage/memory/active_expire.c", "shards/frontend/clients/client_cron.c", "shards/server/lifecycle/cron.c")
 
 
 def rule_tenant_loops(tree):
@@ -298,34 +298,69 @@ def rule_commit_state(tree):
 
 # The number of fields of each central struct, and its header. A count may only fall.
 FIELDS_MAX = {
-    "conn": ("net/conn.h", 52),
-    "shard_conn": ("shards/runtime/shard_conn.h", 21),
-    "server": ("shards/runtime/server.h", 79),
-    "exec": ("core/exec/exec.h", 33),
+    "conn": ("net/conn.h", 111),
+    "shard_conn": ("shards/runtime/shard_conn.h", 34),
+    "shard": ("shards/runtime/shard.h", 210),
+    "server": ("shards/runtime/server.h", 68),
     "hooks": ("shards/runtime/hooks.h", 26),
+    "exec": ("core/exec/exec.h", 33),
+    "engine": ("core/exec/exec.h", 72),
+    "engine_ops": ("core/exec/exec.h", 26),
 }
+# The structs of these directories, such as buffers, lists and streams, are general tools and count as one field.
+BASIC_STRUCTS = ("core/base/", "core/ds/", "core/io/")
+STRUCT = re.compile(r"^struct (\w+) \{\n(.*?)^\};", re.DOTALL | re.MULTILINE)
 
 
-def field_count(body):
-    """The fields in the body of a struct. `int a, b;` has two, and the fields of a struct defined in place count too."""
-    body = re.sub(r"\}\s*;", "}", body)  # an anonymous member is not a field itself
+def field_count(body, bodies):
+    """The fields in the body of a struct. `int a, b;` has two, and those that a table generates do not count.
+
+    An embedded struct, or an array of them, counts as its fields if it is defined in place or in `bodies`, {tag: body}."""
+    body = re.sub(r"^[ \t]*#(?:.*\\\n)*.*", "", body, flags=re.MULTILINE)
+    body = re.sub(r"\}[\w\s\[\]]*;", "", body)  # the end of a struct that is defined in place
     while re.search(r"\([^()]*\)", body):
-        body = re.sub(r"\([^()]*\)", "", body)
-    return body.count(";") + body.count(",")
+        body = re.sub(r"\([^()]*\)", "@", body)
+    count = 0
+    for declaration in body.split(";")[:-1]:
+        tag = re.search(r"\bstruct (\w+) +[\w*]", declaration)
+        for name in declaration.split(","):
+            is_embedded = tag and tag[1] in bodies and "*" not in name.split("[")[0]
+            count += field_count(bodies[tag[1]], bodies) if is_embedded else 1
+    return count
 
 
 def rule_struct_fields(tree):
-    """The central structs do not grow. When one shrinks, its limit follows."""
-    sources = {source.path: source for source in tree}
+    """The central structs do not grow, nor do the structs that they embed. When one shrinks, its limit follows."""
+    headers = {source.path: source for source in tree if source.in_layer and source.suffix == ".h"}
+    bodies = {tag: body for path, source in headers.items() if not path.startswith(BASIC_STRUCTS)
+              for tag, body in STRUCT.findall(source.code) if tag not in FIELDS_MAX}
     for name, (path, limit) in FIELDS_MAX.items():
-        if path not in sources:
+        if path not in headers:
             continue
-        match = re.search(rf"^struct {name} \{{(.*?)^\}};", sources[path].code, re.DOTALL | re.MULTILINE)
+        match = next((match for match in STRUCT.finditer(headers[path].code) if match[1] == name), None)
         if not match:
             yield path, 1, f"struct {name} is not defined here: correct FIELDS_MAX in test/rules/rules_structure.py"
-        elif (count := field_count(match[1])) != limit:
+        elif (count := field_count(match[2], bodies)) != limit:
             advice = "keep the state in a struct of its feature" if count > limit else f"lower FIELDS_MAX in test/rules/rules_structure.py to {count}"
-            yield path, sources[path].line_of(match.start()), f"struct {name} has {count} fields; the limit is {limit}: {advice}"
+            yield path, headers[path].line_of(match.start()), f"struct {name} has {count} fields, embedded ones included; the limit is {limit}: {advice}"
+
+
+FEATURE_FREE = ("shards/server/lifecycle/cron.c", "shards/server/lifecycle/server_lifecycle.c", "shards/server/admin/live_config.c")
+FEATURE_MODULE = re.compile(r"net/tls_context|shards/(?!runtime/|server/lifecycle/|server/admin/live_config\b)")
+
+
+def rule_feature_rows(tree):
+    """Start-up, shutdown, the tick and a change of the configuration reach the features only through features.def.
+
+    Calls are checked too, because in a unity build they compile without the include."""
+    functions = {name for source in tree if source.suffix == ".h" and FEATURE_MODULE.match(source.path)
+                 for name in re.findall(r"^\w[\w *]*[ *](\w+)\(", source.code, re.MULTILINE)}
+    for source in tree:
+        if source.path in FEATURE_FREE:
+            uses = [match for match in INCLUDE.finditer(source.text) if FEATURE_MODULE.match(match[1])]
+            uses += [match for match in re.finditer(r"\b(\w+)\(", source.code) if match[1] in functions]
+            for match in uses:
+                yield source.path, source.line_of(match.start()), f"{match[1]}: add the call to the feature's row in shards/runtime/features.def"
 
 
 def rule_node_calls(tree):
@@ -355,5 +390,5 @@ def rule_peer_connect(tree):
 
 RULES = [rule_node_calls, rule_os_calls, rule_no_simulator, rule_effect_log, rule_commit_state, rule_struct_fields, rule_atomic_file, rule_tenant_loops, rule_one_budget, rule_counted_memory,
          rule_transit_memory,
-         rule_inbox_push, rule_commit_journal, rule_peer_connect,
+         rule_inbox_push, rule_commit_journal, rule_feature_rows, rule_peer_connect,
          rule_directory_size, rule_shards_drawing, rule_directory_cycles, rule_module_cycles, rule_table_reach, rule_generated_sums]
