@@ -28,7 +28,7 @@ struct key_group {
 };
 
 struct client {
-    struct peer peer;
+    struct kernel_peer peer;
     struct key_group *keys;
     struct reply_state reply;
     uint64_t awaited; /* replies */
@@ -48,8 +48,8 @@ static struct {
     uint64_t filled, fill_count;
     uint64_t replies; /* to the workload, in this phase */
 
-    struct peer admin;
-    struct peer replica;
+    struct kernel_peer admin;
+    struct kernel_peer replica;
     struct buf snapshot; /* what the replica has received, until the stream starts */
     bool is_replica_online;
     struct reply_state stream;
@@ -111,7 +111,7 @@ static void advance_phase(int64_t now) {
     run.phase += run.phase == PHASE_FILL && !s->is_cache_full ? 2 : 1;
 }
 
-static void on_replies(struct peer *peer, struct bytes data, int64_t now) {
+static void on_replies(struct kernel_peer *peer, struct bytes data, int64_t now) {
     struct client *client = CONTAINER_OF(peer, struct client, peer);
     struct reply_counts counts = {0};
     reply_feed(&client->reply, data.ptr, data.len, &counts);
@@ -132,7 +132,7 @@ void clients_begin(int64_t now) {
         send_request(&run.clients[i], now);
 }
 
-static void on_limit_set(struct peer *peer, struct bytes data, int64_t now) {
+static void on_limit_set(struct kernel_peer *peer, struct bytes data, int64_t now) {
     (void)peer;
     must(bytes_equal(data, BYTES_LIT("+OK\r\n")));
     run.phase = PHASE_WARM_UP;
@@ -140,7 +140,7 @@ static void on_limit_set(struct peer *peer, struct bytes data, int64_t now) {
 }
 
 /* Skips "+FULLRESYNC ...\r\n$LENGTH\r\n" and the snapshot, then counts commands. */
-static void on_replica_data(struct peer *peer, struct bytes data, int64_t now) {
+static void on_replica_data(struct kernel_peer *peer, struct bytes data, int64_t now) {
     (void)peer;
     if (!run.is_replica_online) {
         buf_put_bytes(&run.snapshot, data);

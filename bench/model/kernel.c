@@ -42,7 +42,7 @@ struct kernel_io {
 };
 
 static struct {
-    struct peer *peers[PEERS_MAX];
+    struct kernel_peer *peers[PEERS_MAX];
     unsigned peer_count;
     struct kernel_io *ios[MACHINE_CORES_MAX];
     unsigned io_count;
@@ -56,20 +56,20 @@ static struct kernel_io *kernel_of(const struct io *io) {
     return CONTAINER_OF(io, struct kernel_io, base);
 }
 
-static struct peer *peer_of(const struct io_stream *stream) {
+static struct kernel_peer *peer_of(const struct io_stream *stream) {
     return kernel.peers[stream->fd - PEER_FD_BASE];
 }
 
 /* ---- the client's side ---- */
 
-void kernel_connect(struct peer *peer, int port) {
+void kernel_connect(struct kernel_peer *peer, int port) {
     must(kernel.peer_count < PEERS_MAX);
     peer->port = port;
     peer->arrives = NEVER;
     kernel.peers[kernel.peer_count++] = peer;
 }
 
-void kernel_deliver(struct peer *peer, int64_t arrives) {
+void kernel_deliver(struct kernel_peer *peer, int64_t arrives) {
     peer->arrives = arrives;
     if (peer->stream == NULL)
         return;
@@ -81,12 +81,12 @@ void kernel_deliver(struct peer *peer, int64_t arrives) {
 /* ---- connections between modelled servers ---- */
 
 struct end {
-    struct peer peer;
+    struct kernel_peer peer;
     struct end *other;
 };
 
-static void pass_on(struct peer *peer, struct bytes data, int64_t now) {
-    struct peer *to = &CONTAINER_OF(peer, struct end, peer)->other->peer;
+static void pass_on(struct kernel_peer *peer, struct bytes data, int64_t now) {
+    struct kernel_peer *to = &CONTAINER_OF(peer, struct end, peer)->other->peer;
     buf_put_bytes(&to->request, data);
     kernel_deliver(to, MIN_OF(to->arrives, now + DELAY_ROUND_TRIP / 2));
 }
@@ -111,7 +111,7 @@ static int kernel_connect_to_self(struct io *io, int port, struct sockaddr_stora
 
 static void accept_waiting(struct kernel_io *k, struct io_listener *listener) {
     for (unsigned i = 0; i < kernel.peer_count; i++) {
-        struct peer *peer = kernel.peers[i];
+        struct kernel_peer *peer = kernel.peers[i];
         if (peer->is_accepted || LISTENER_FD_BASE + peer->port != listener->fd)
             continue;
         peer->is_accepted = true;
@@ -126,7 +126,7 @@ uint64_t kernel_send_count(void) {
 /* ---- sending and polling ---- */
 
 static void transmit(struct core *core, int fd, const struct iovec *pieces, size_t count) {
-    struct peer *peer = kernel.peers[fd - PEER_FD_BASE];
+    struct kernel_peer *peer = kernel.peers[fd - PEER_FD_BASE];
     machine_spend(core, SPENT_KERNEL, COST_SEND);
     kernel.send_count++;
     for (const struct iovec *piece = pieces; piece < pieces + count; piece++) {
@@ -177,7 +177,7 @@ static enum err sender_write(struct io_sender *sender, struct bytes data, size_t
 }
 
 static void receive(struct kernel_io *k, struct io_stream *stream) {
-    struct peer *peer = peer_of(stream);
+    struct kernel_peer *peer = peer_of(stream);
     size_t len;
     char *to = io_reaped__free_space(&k->reaped, &len);
     if (len == 0)

@@ -6,9 +6,9 @@
 #include "core/io/io.h"
 
 /* The client's end of a connection. It must stay at its address. */
-struct peer {
+struct kernel_peer {
     /* The server has sent `data` at time `now`. The machine is suspended. */
-    void (*on_data)(struct peer *peer, struct bytes data, int64_t now);
+    void (*on_data)(struct kernel_peer *peer, struct bytes data, int64_t now);
     struct buf request; /* filled by the client; the kernel consumes it */
 
     /* Private to the kernel. */
@@ -26,10 +26,10 @@ extern const struct io_backend kernel_backend;
 void kernel_init(struct io_sim *sim);
 
 /* Connects before machine_run. */
-void kernel_connect(struct peer *peer, int port);
+void kernel_connect(struct kernel_peer *peer, int port);
 
 /* Makes `request` readable for the server at time `arrives`. */
-void kernel_deliver(struct peer *peer, int64_t arrives);
+void kernel_deliver(struct kernel_peer *peer, int64_t arrives);
 
 /* Sends by all cores so far. */
 uint64_t kernel_send_count(void);
