@@ -65,7 +65,7 @@ static enum err check_first_block(const struct snapshot_frame *frame, struct io_
     return e == ERR_OK && opcode != RDB_OP_SELECT_DB ? ERR_TRUNCATED : e;
 }
 
-static enum err write_header_and_trailer(struct snapshot_frame *frame, struct io_fs *fs, int fd) {
+enum err snapshot_frame_write_unsynced(struct snapshot_frame *frame, struct io_fs *fs, int fd) {
     struct buf text = {0};
     snapshot_frame_put_header(frame, &text);
     enum err e = io_fs_write(fs, fd, buf_bytes(&text), 0);
@@ -78,14 +78,14 @@ static enum err write_header_and_trailer(struct snapshot_frame *frame, struct io
 }
 
 enum err snapshot_frame_write(struct snapshot_frame *frame, struct io_fs *fs, int fd) {
-    enum err e = write_header_and_trailer(frame, fs, fd);
+    enum err e = snapshot_frame_write_unsynced(frame, fs, fd);
     if (e == ERR_OK)
         e = io_fs_fsync(fs, fd);
     return e == ERR_OK ? check_first_block(frame, fs, fd) : e;
 }
 
 enum err snapshot_frame_write_atomic(struct snapshot_frame *frame, struct atomic_file *file) {
-    enum err e = write_header_and_trailer(frame, file->fs, file->fd);
+    enum err e = snapshot_frame_write_unsynced(frame, file->fs, file->fd);
     if (e == ERR_OK)
         e = atomic_file_sync(file);
     return e == ERR_OK ? check_first_block(frame, file->fs, file->fd) : e;

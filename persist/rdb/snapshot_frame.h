@@ -39,5 +39,8 @@ void snapshot_frame_put_trailer(struct snapshot_frame *frame, struct buf *out);
  * program has emptied the file since its first block was written. */
 enum err snapshot_frame_write(struct snapshot_frame *frame, struct io_fs *fs, int fd) ATTR_MUST_USE;
 
+/* Like snapshot_frame_write, but neither fsyncs nor reads the file. */
+enum err snapshot_frame_write_unsynced(struct snapshot_frame *frame, struct io_fs *fs, int fd) ATTR_MUST_USE;
+
 /* Like snapshot_frame_write, for a file that the caller then passes to atomic_file_commit. */
 enum err snapshot_frame_write_atomic(struct snapshot_frame *frame, struct atomic_file *file) ATTR_MUST_USE;

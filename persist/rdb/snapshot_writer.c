@@ -32,6 +32,7 @@
 
 #include "core/base/digest/crc64.h"
 #include "core/base/mem.h"
+#include "core/rdb/rdb_stub.h"
 #include "persist/rdb/rdb_access.h"
 #include "persist/rdb/rdb_index.h"
 
@@ -168,9 +169,8 @@ static void fill_seal(struct snapshot_writer *w, struct snapshot_buffer *fill, u
 
 /* ---- records ---- */
 
-/* Writes the record up to the value. */
-static void begin_record(struct snapshot_writer *w, struct snapshot_buffer *fill,
-                         struct snapshot_record *record) {
+/* Selects the record's database in the block, and returns a writer that appends to the block. */
+static struct rdb_writer fill_select(struct snapshot_buffer *fill, const struct snapshot_record *record) {
     struct rdb_writer rdb;
     rdb_writer_init(&rdb, &fill->buf, record->is_compressing);
     if (fill->buf.cap == 0)
@@ -178,6 +178,13 @@ static void begin_record(struct snapshot_writer *w, struct snapshot_buffer *fill
     if (fill->db != record->db)
         rdb_file_put_db(&rdb, record->db);
     fill->db = record->db;
+    return rdb;
+}
+
+/* Writes the record up to the value. */
+static void begin_record(struct snapshot_writer *w, struct snapshot_buffer *fill,
+                         struct snapshot_record *record) {
+    struct rdb_writer rdb = fill_select(fill, record);
     if (record->frozen != NULL)
         rdb_saver_begin_frozen(&record->saver, record->frozen);
     else
@@ -365,6 +372,18 @@ void snapshot_writer_save(struct snapshot_writer *w, int db, const struct entry 
 void snapshot_writer_scan(struct snapshot_writer *w, int db, const struct entry *e, uint32_t skip_mark) {
     must(w->scan.record.entry == NULL);
     put_entry(w, &w->scan.fill, db, e, skip_mark);
+}
+
+void snapshot_writer_scan_stub(struct snapshot_writer *w, int db, const struct entry *stub,
+                               uint32_t skip_mark) {
+    struct snapshot_record record;
+    must(w->scan.record.entry == NULL);
+    open_record(w, &record, db, stub, skip_mark);
+    struct rdb_writer rdb = fill_select(&w->scan.fill, &record);
+    rdb_stub_put(&rdb, stub, record.access);
+    if (record.access.is_blessed && w->version < RDB_VERSION_8_12)
+        w->version = RDB_VERSION_8_12;
+    end_buffered_record(w, &w->scan.fill, &record);
 }
 
 void snapshot_writer_finish(struct snapshot_writer *w) {

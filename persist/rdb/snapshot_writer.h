@@ -8,7 +8,8 @@
  * as large: frozen, it takes only the memory of the blocks that change.
  *
  * No call blocks on I/O: complete blocks stay in memory until snapshot_writer_submit writes them. Thread: the holder
- * of the shard's baton; snapshot_writer_submit only on the shard's own thread. */
+ * of the shard's baton; snapshot_writer_submit only on the shard's own thread. Any one thread may save an idle
+ * engine. */
 #pragma once
 
 #include "core/base/buf.h"
@@ -96,7 +97,7 @@ void snapshot_writer_init(struct snapshot_writer *w, const struct snapshot_write
 void snapshot_writer_deinit(struct snapshot_writer *w);
 
 /* Notes how many keys of a database this writer will save. Any writer's block may come first, so the RESIZEDB hint is
- * extrapolated to `writer_count`. Call before the first entry. */
+ * extrapolated to `writer_count`. Requires !snapshot_writer_has_frozen. */
 void snapshot_writer_put_resizedb(struct snapshot_writer *w, int db, uint64_t keys, uint64_t expiring,
                                   unsigned writer_count);
 
@@ -105,6 +106,10 @@ void snapshot_writer_save(struct snapshot_writer *w, int db, const struct entry 
 
 /* Saves an entry that the scan has reached. Requires !snapshot_writer_has_frozen. */
 void snapshot_writer_scan(struct snapshot_writer *w, int db, const struct entry *e, uint32_t skip_mark);
+
+/* Like snapshot_writer_scan, but saves a stub as such (core/rdb/rdb_stub.h). Only a warm start loads that. */
+void snapshot_writer_scan_stub(struct snapshot_writer *w, int db, const struct entry *stub,
+                               uint32_t skip_mark);
 
 /* True while snapshot_writer_step has work. */
 static inline bool snapshot_writer_has_frozen(const struct snapshot_writer *w) {
@@ -122,7 +127,7 @@ void snapshot_writer_step(struct snapshot_writer *w);
 /* Seals the partly filled blocks after the last entry. */
 void snapshot_writer_finish(struct snapshot_writer *w);
 
-/* Reserves file ranges for complete blocks and starts a bounded number of writes. */
+/* Reserves file ranges for complete blocks and starts a bounded number of writes. With options.send, `io` is unused. */
 void snapshot_writer_submit(struct snapshot_writer *w, struct io *io, int fd);
 
 /* Discards all data that is not in flight, to abort the snapshot. */

@@ -91,6 +91,8 @@ CASES = [
     (rules_structure.rule_counted_memory, "core/search/a.c", "void *a(void) { return mem_alloc_uncounted(1); }\n", 1),
     (rules_structure.rule_counted_memory, "shards/search/query/a.c", "void a(void) { mem_adjust_count(-1); }\n", 1),
     (rules_structure.rule_counted_memory, "core/script/script_vm.c", "void *a(void) { return mem_alloc_uncounted(1); }\n", 0),
+    (rules_structure.rule_one_rdb_writer, "shards/storage/recovery/a.c", "void a(void) { rdb_file_put_head(w, s, x); rdb_index_add_block(i, 0); }\n", 2),
+    (rules_structure.rule_one_rdb_writer, "persist/rdb/snapshot_writer.c", "void a(void) { rdb_index_add_block(i, 0); }\n", 0),
     (rules_structure.rule_atomic_file, "shards/server/lifecycle/a.c", "void a(void) { e = io_fs_rename(fs, from, to); }\n", 1),
     (rules_structure.rule_atomic_file, "core/os/a.c", "void a(void) { rename(from, to); renameat2(0, from, 0, to, 0); }\n", 2),
     (rules_structure.rule_atomic_file, "core/io/atomic_file.c", "void a(void) { e = io_fs_rename(fs, from, to); }\n", 0),

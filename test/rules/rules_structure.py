@@ -214,6 +214,14 @@ def rule_atomic_file(tree):
                 yield source.path, source.line_of(match.start()), f"{match[1]}: replace the file with core/io/atomic_file.h"
 
 
+def rule_one_rdb_writer(tree):
+    """Only the snapshot writer and its frame put keys and their index into an RDB file."""
+    for source in tree:
+        if source.is_c and source.in_layer and not re.fullmatch(r"core/rdb/.*|persist/rdb/(rdb_index|snapshot_writer|snapshot_frame)\.[ch]", source.path):
+            for match in re.finditer(r"\b(rdb_index_(?:add|put)\w*|rdb_file_put_(?:head|key)|rdb_file_begin_entry|rdb_stub_put)\s*\(", source.code):
+                yield source.path, source.line_of(match.start()), f"{match[1]}: write keys with persist/rdb/snapshot_writer.h"
+
+
 def rule_inbox_push(tree):
     """Only delivery.c pushes to an inbox. It numbers the messages, and keeps the credits that bound each lane."""
     for source in tree:
@@ -390,5 +398,5 @@ def rule_peer_connect(tree):
 
 RULES = [rule_node_calls, rule_os_calls, rule_no_simulator, rule_effect_log, rule_commit_state, rule_struct_fields, rule_atomic_file, rule_tenant_loops, rule_one_budget, rule_counted_memory,
          rule_transit_memory,
-         rule_inbox_push, rule_commit_journal, rule_feature_rows, rule_peer_connect,
+         rule_one_rdb_writer, rule_inbox_push, rule_commit_journal, rule_feature_rows, rule_peer_connect,
          rule_directory_size, rule_shards_drawing, rule_directory_cycles, rule_module_cycles, rule_table_reach, rule_generated_sums]

@@ -133,7 +133,7 @@ static int export_report(struct export *x, bool is_loaded) {
     else if (is_loaded && x->path != NULL)
         logger_log(logger, LOGLEVEL_NOTICE, "%" PRIuFAST64 " key%s exported to %s, RDB version %u",
                    atomic_load(&x->file.keys), num_plural(atomic_load(&x->file.keys)), x->path,
-                   (unsigned)atomic_load(&x->file.version));
+                   x->file.frame.version);
     return e == ERR_OK && is_loaded ? 0 : 1;
 }
 

@@ -9,7 +9,7 @@
 
 #include "core/exec/exec.h"
 #include "core/io/io.h"
-#include "core/rdb/rdb_file_writer.h"
+#include "persist/rdb/snapshot_frame.h"
 
 #include <pthread.h>
 #include <stdatomic.h>
@@ -19,15 +19,9 @@ struct rdb_write_file {
     int fd;
     enum rdb_target target;
     bool is_compressing, keeps_stubs;
-    struct buf head;              /* AUX fields and function libraries */
-    atomic_uint_fast64_t end;     /* file offset of the next block */
-    atomic_uint_fast64_t sum;     /* snapshot_sum_of_block of all blocks */
-    atomic_uint_fast64_t version; /* lowest RDB version that supports the saved values */
-    atomic_uint_fast64_t keys;    /* written so far */
-    pthread_mutex_t mutex;        /* guards `index` */
-    struct buf index;             /* the sections of all engines (rdb_index.h) */
-    uint64_t bytes;               /* file size; rdb_write_end sets it and `crc` */
-    uint64_t crc;
+    atomic_uint_fast64_t keys;   /* written so far */
+    pthread_mutex_t mutex;       /* guards `frame` while engines are written */
+    struct snapshot_frame frame; /* after rdb_write_end, it has the file's version, size and checksum */
 };
 
 /* Borrows `fd`, an empty file that is open for writing. Serializes the engine's functions and index definitions. */

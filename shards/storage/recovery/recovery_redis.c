@@ -370,7 +370,7 @@ void recovery__redis_commit(struct recovery *r) {
         e = recovery__preload_keep_aof(r, redis->number);
     else if (e == ERR_OK && redis->files.kind == REDIS_FILES_MULTI_PART)
         e = redis_create_backup_dir(r, dir);
-    r->manifest.base = (struct manifest_base){redis->number, redis->file.bytes, redis->file.crc};
+    r->manifest.base = (struct manifest_base){redis->number, redis->file.frame.bytes, redis->file.frame.crc};
     if (e == ERR_OK)
         e = aof_files_add(&r->location, &r->manifest, r->server->placement, why, sizeof why); /* I1 */
     if (e == ERR_OK) {

@@ -35,7 +35,7 @@
 #include <sys/stat.h>
 
 enum {
-    WARM_CHUNKS_PER_FSYNC = 256, /* of about 1 MiB; one fsync of a large file would look like a stall */
+    WARM_CHUNKS_PER_FSYNC = 1024, /* of about 256 KiB; one fsync of a large file would seem to stall */
     WARM_REPORT_S = 2,
     WARM_PAUSE_MS_MIN = 100, /* between two attempts; it doubles each time */
     WARM_PAUSE_MS_MAX = 10000,
@@ -186,8 +186,8 @@ static enum err warm_try(struct warm_run *run, struct tier_restart_note *note) {
     struct atomic_file keys;
     enum err e = tier_restart_begin_save(run->restart, &keys);
     if (e == ERR_OK && (e = warm_write_rdb(run, keys.fd)) == ERR_OK) {
-        note->rdb_bytes = run->file.bytes;
-        note->rdb_crc = run->file.crc;
+        note->rdb_bytes = run->file.frame.bytes;
+        note->rdb_crc = run->file.frame.crc;
         e = tier_restart_end_save(run->restart, &keys, note);
     }
     atomic_file_close(&keys);
@@ -284,7 +284,7 @@ bool warm_save(struct server *server, const struct warm_save_options *options) {
                    "Saved %s for a warm start: %.3f seconds (%" PRIu64 " key%s, %.1f MB)",
                    tier_restart_path(run.restart),
                    (double)(io_clock_ms(CLOCK_MONOTONIC) - begun_ms) / MS_PER_S, run.keys,
-                   num_plural(run.keys), (double)run.file.bytes / 1e6);
+                   num_plural(run.keys), (double)run.file.frame.bytes / 1e6);
     return !run.is_lost;
 }
 
