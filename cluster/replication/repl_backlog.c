@@ -11,6 +11,12 @@
 /* A held part costs about as much memory as this many bytes of the stream. */
 enum { BLOCK_BYTES = 64 << 10, HELD_PART_BYTES_MIN = 256 };
 
+struct repl_held_round {
+    struct repl_extent extent;
+    unsigned count;
+    struct buf parts[]; /* as in struct repl_round_records */
+};
+
 /* Fills the stream from `offset` on. Ignores what falls outside [backlog->start, end). */
 struct writer {
     struct repl_backlog *backlog;
@@ -93,18 +99,22 @@ static void free_parts(struct repl_round_records round) {
         buf_deinit(&round.parts[i]);
 }
 
-static void release_round(struct repl_held_round *round) {
-    if (round == NULL || --round->use_count != 0)
-        return;
-    for (unsigned i = 0; i < round->count; i++)
-        buf_deinit(&round->parts[i].records);
+static struct repl_round_records records_of(struct repl_held_round *round) {
+    return (struct repl_round_records){.parts = round->parts, .count = round->count};
+}
+
+static void free_held(struct repl_held_round *round) {
+    if (round != NULL)
+        free_parts(records_of(round));
     mem_free(round);
 }
 
-static void merge_views(struct repl_backlog *backlog, int64_t start, const struct repl_extent *extent,
-                        const struct buf_span *views, unsigned count) {
+static void merge_at(struct repl_backlog *backlog, int64_t start, const struct repl_extent *extent,
+                     struct repl_round_records round) {
+    struct buf_span views[SHARDS_MAX];
     struct writer w = {backlog, start, start + extent->bytes};
-    if (repl_merge_into((struct repl_sink){write_next, &w}, views, count, extent))
+    view_parts(round, views);
+    if (repl_merge_into((struct repl_sink){write_next, &w}, views, round.count, extent))
         return;
     while (w.offset < w.end)
         write_next(&w, BYTES_LIT("\n"));
@@ -113,14 +123,10 @@ static void merge_views(struct repl_backlog *backlog, int64_t start, const struc
 }
 
 static void merge_held(struct repl_backlog *backlog, struct repl_held_range *held) {
-    struct buf_span views[SHARDS_MAX];
     if (held->round == NULL)
         return;
-    views[0] = buf_span_plain(BYTES_NONE);
-    for (unsigned i = 0; i < held->round->count; i++)
-        views[i] = buf_span_all(&held->round->parts[i].records);
-    merge_views(backlog, held->start, &held->round->extent, views, held->round->count);
-    release_round(held->round);
+    merge_at(backlog, held->start, &held->round->extent, records_of(held->round));
+    free_held(held->round);
     held->round = NULL;
 }
 
@@ -147,43 +153,18 @@ struct repl_extent repl_backlog_merge(struct repl_backlog *backlog, struct repl_
 }
 
 void repl_backlog_hold(struct repl_backlog *backlog, struct repl_round_records round,
-                       const struct repl_descriptor *descriptor) {
-    const struct repl_extent *extent = &descriptor->extent;
+                       const struct repl_extent *extent) {
     int64_t start = backlog->end;
     end_round(backlog, extent, round.levels);
     if (round.count == 0 || extent->bytes < (int64_t)round.count * HELD_PART_BYTES_MIN) {
-        struct buf_span views[SHARDS_MAX];
-        view_parts(round, views);
-        merge_views(backlog, start, extent, views, round.count);
+        merge_at(backlog, start, extent, round);
         free_parts(round);
         return;
     }
     struct repl_held_round *held = mem_alloc_uncounted(sizeof *held + round.count * sizeof held->parts[0]);
-    *held = (struct repl_held_round){.start = start, .extent = *extent, .use_count = 1, .count = round.count};
-    for (unsigned i = 0; i < round.count; i++)
-        held->parts[i] = (struct repl_held_part){descriptor->parts[i].stream, round.parts[i]};
+    *held = (struct repl_held_round){.extent = *extent, .count = round.count};
+    memcpy(held->parts, round.parts, round.count * sizeof held->parts[0]);
     DYNARRAY_PUSH(&backlog->held, (struct repl_held_range){start, backlog->end, held});
-}
-
-struct repl_round_refs repl_backlog_retain(struct repl_backlog *backlog, int64_t offset) {
-    struct repl_round_refs refs = {0};
-    for (size_t i = count_held_before(backlog, offset); i < held_count(backlog); i++) {
-        struct repl_held_round *round = held_of(backlog)[i].round;
-        if (round == NULL || round->start < offset)
-            continue;
-        if (refs.rounds == NULL)
-            refs.rounds = mem_alloc_uncounted((held_count(backlog) - i) * sizeof(struct repl_held_round *));
-        round->use_count++;
-        refs.rounds[refs.count++] = round;
-    }
-    return refs;
-}
-
-void repl_backlog_release(struct repl_round_refs *refs) {
-    for (size_t i = 0; i < refs->count; i++)
-        release_round(refs->rounds[i]);
-    mem_free(refs->rounds);
-    *refs = (struct repl_round_refs){0};
 }
 
 /* ---- reading and trimming ---- */
@@ -212,7 +193,7 @@ void repl_backlog_trim(struct repl_backlog *backlog, int64_t offset) {
     size_t blocks = block_index(backlog, offset), rounds = count_held_before(backlog, offset); /* I2 */
     free_blocks(backlog, MIN_OF(blocks, backlog->blocks.count));
     for (size_t i = 0; i < rounds; i++)
-        release_round(held_of(backlog)[i].round);
+        free_held(held_of(backlog)[i].round);
     backlog->held_start += rounds;
     if (backlog->held_start > backlog->held.count / 2) { /* more often would take quadratic time */
         DYNARRAY_DROP_FRONT(&backlog->held, backlog->held_start);

@@ -52,31 +52,7 @@ static inline int repl_backlog_db(const struct repl_backlog *backlog) {
  * pay. If a held round turns out not to fit its extent, no replica is compatible with it. */
 struct repl_extent repl_backlog_merge(struct repl_backlog *backlog, struct repl_round_records round);
 void repl_backlog_hold(struct repl_backlog *backlog, struct repl_round_records round,
-                       const struct repl_descriptor *descriptor);
-
-/* Constant, so any thread may read one that has been retained. */
-struct repl_held_round {
-    int64_t start; /* offset */
-    struct repl_extent extent;
-    unsigned use_count; /* private */
-    unsigned count;
-    struct repl_held_part {
-        unsigned stream; /* as in its descriptor */
-        struct buf records;
-    } parts[];
-};
-
-/* Counted references to held rounds, in the order of their offsets. Initially all zero. */
-struct repl_round_refs {
-    struct repl_held_round **rounds;
-    size_t count;
-};
-
-/* Gives the rounds from `offset` on that are still held. They outlive any change of the backlog. */
-struct repl_round_refs repl_backlog_retain(struct repl_backlog *backlog, int64_t offset);
-
-/* Drops the references. Only the backlog's owner may call it. */
-void repl_backlog_release(struct repl_round_refs *refs);
+                       const struct repl_extent *extent);
 
 /* Appends to `out` up to bytes_max bytes from `offset`, which must be in [start, end]. Returns their number. */
 size_t repl_backlog_read(struct repl_backlog *backlog, int64_t offset, size_t bytes_max, struct buf *out);

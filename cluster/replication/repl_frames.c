@@ -33,11 +33,6 @@ void repl_frames_put(struct repl_frame_writer *writer, struct buf_span records, 
     buf_put_bytes(to, records.text);
 }
 
-size_t repl_frames_count(struct buf_span records) {
-    struct buf_ref_range values = buf_ref_range_of(records);
-    return 1 + (values.first != values.end ? (size_t)(values.end - values.first) : 0);
-}
-
 void repl_frames_put_blocks(struct repl_frame_writer *writer, uint64_t offset, uint64_t block_end,
                             struct bytes data, struct buf *to) {
     for (size_t at = 0; at < data.len; at += REPL_BLOCK_BYTES_MAX) {

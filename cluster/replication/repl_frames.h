@@ -29,9 +29,6 @@ void repl_frames_put(struct repl_frame_writer *writer, struct buf_span records, 
 /* Like repl_frames_put, but leaves out the text of the records. The caller sends that next. */
 void repl_frames_put_head(struct repl_frame_writer *writer, struct buf_span records, struct buf *to);
 
-/* The number of frames that those two functions make. */
-size_t repl_frames_count(struct buf_span records);
-
 /* Appends frames with a copy of the part of a snapshot that begins at `offset`, in a block that ends at `block_end`.
  * They must precede all records. */
 void repl_frames_put_blocks(struct repl_frame_writer *writer, uint64_t offset, uint64_t block_end,

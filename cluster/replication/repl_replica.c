@@ -10,7 +10,7 @@
 
 #include <inttypes.h>
 
-enum { KEEPALIVE_MS = 1000, GAP_PIECE_BYTES = 256 << 10 };
+enum { KEEPALIVE_MS = 1000 };
 
 /* In replica->descriptors, unaligned and followed by the command. */
 struct queued_descriptor {
@@ -36,7 +36,6 @@ void repl_replica_init(struct repl_replica *replica, const struct repl_peer *pee
 
 void repl_replica_deinit(struct repl_replica *replica) {
     buf_deinit(&replica->descriptors);
-    repl_backlog_release(&replica->gap);
 }
 
 bool repl_replica_continue(struct repl_replica *replica, const struct repl_backlog *backlog, const char *id,
@@ -47,6 +46,7 @@ bool repl_replica_continue(struct repl_replica *replica, const struct repl_backl
         return false;
     replica->state = REPL_STATE_ONLINE;
     replica->offset = first_byte - 1;
+    replica->missed_end = backlog->end;
     if (replica->peer.has_psync2)
         buf_printf(out, "+CONTINUE %s\r\n", id);
     else
@@ -151,27 +151,6 @@ static void put_bytes(struct repl_replica *replica, struct repl_backlog *backlog
         out->len = before;
 }
 
-/* Returns false if some of the gap is left. */
-static bool put_gap(struct repl_replica *replica, struct repl_backlog *backlog, int64_t end,
-                    struct buf *out) {
-    struct repl_descriptor descriptor;
-    for (; replica->gap_described < replica->gap.count; replica->gap_described++) {
-        const struct repl_held_round *round = replica->gap.rounds[replica->gap_described];
-        put_bytes(replica, backlog, MIN_OF(round->start, end), out);
-        if (replica->offset != round->start || round->start + round->extent.bytes > end ||
-            out->len >= GAP_PIECE_BYTES)
-            return false;
-        descriptor.extent = round->extent;
-        descriptor.count = round->count;
-        for (unsigned i = 0; i < round->count; i++)
-            descriptor.parts[i] =
-                (struct repl_descriptor_part){round->parts[i].stream, round->parts[i].records.len};
-        repl_descriptor_put(out, &descriptor);
-        replica->offset += round->extent.bytes;
-    }
-    return true;
-}
-
 static void put_stream(struct repl_replica *replica, struct repl_backlog *backlog, int64_t end,
                        struct buf *out) {
     struct buf *queue = &replica->descriptors;
@@ -195,9 +174,10 @@ void repl_replica_poll(struct repl_replica *replica, struct repl_backlog *backlo
                        int64_t now_ms, struct buf *out) {
     if (repl_replica_is_streaming(replica)) {
         int64_t from = replica->offset;
-        if (put_gap(replica, backlog, end, out))
-            put_stream(replica, backlog, end, out);
+        put_stream(replica, backlog, end, out);
         int64_t bytes = replica->offset - from;
+        if (from < replica->missed_end)
+            replica->resent_bytes += (uint64_t)bytes;
         replica->owed_bytes -= MIN_OF(bytes, replica->owed_bytes); /* I3 */
     } else if ((replica->state < REPL_STATE_SENDING || replica->awaits_blocks) &&
                now_ms - replica->keepalive_ms >= KEEPALIVE_MS) { /* I1 */
@@ -287,7 +267,7 @@ bool repl_replica_note_senders(struct repl_replica *replica, uint64_t unsent_byt
     replica->senders_drained_bytes = drained_bytes;
     if (credit_ms <= 0 || !repl_replica_is_streaming(replica))
         *allowed = unsent_bytes;
-    else if (replica->gap.count != 0) /* which is sent first, and is not part of unsent_bytes */
+    else if (replica->offset < replica->missed_end) /* the replica applies the missed writes first */
         *allowed = MAX_OF(*allowed, REPL_OWED_BYTES) + half_bytes;
     else
         *allowed = *allowed <= half_bytes ? 0 : MIN_OF(*allowed - half_bytes, unsent_bytes);

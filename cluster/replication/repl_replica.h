@@ -38,9 +38,6 @@ struct repl_replica {
     int64_t attached_ms;
     int64_t offset;         /* of the next stream byte to send; from SAVING on */
     struct buf descriptors; /* private: those that have not been sent */
-    /* Set by the owner: rounds between `offset` and those descriptors that the shard streams also carry. */
-    struct repl_round_refs gap;
-    size_t gap_described; /* how many of them have been sent as descriptors */
     struct repl_ack ack;
     int64_t alive_ms;     /* last input, or progress of the transfer */
     int64_t keepalive_ms; /* last newline sent */
@@ -51,6 +48,8 @@ struct repl_replica {
     int64_t blocked_ms;             /* since when its socket is full; -1: it is not */
     bool was_blocked;               /* during the piece that is being sent */
     bool is_current;                /* it has caught up, and its socket has not been full since */
+    int64_t missed_end;             /* where the backlog ended at its partial resync; otherwise 0 */
+    uint64_t resent_bytes;          /* of the pieces that began before missed_end */
     int64_t senders_due_ms;         /* when the credit of its shard streams ends; 0: they are not behind */
     uint64_t senders_drained_bytes; /* in total */
     uint64_t senders_allowed_bytes; /* unsent, before writes wait */
@@ -138,9 +137,9 @@ void repl_replica_note_blocked(struct repl_replica *replica, bool is_blocked, in
 void repl_replica_note_sent(struct repl_replica *replica, const struct repl_backlog *backlog);
 
 /* For a replica with shard streams: `unsent_bytes` wait for room in their sockets, and `drained_bytes` have waited and
- * been sent so far. Beyond REPL_OWED_BYTES they use up a credit of their own. Returns true while that lasts: writes
- * must wait, except that they go at half the replica's rate while it makes up an earlier lag. Delaying the next round
- * would make it large, and the replica reads nothing while it applies one. */
+ * been sent so far, with resent_bytes included. Beyond REPL_OWED_BYTES they use up a credit of their own. Returns true
+ * while that lasts: writes must wait, except that they go at half the replica's rate while it makes up an earlier lag.
+ * Delaying the next round would make it large, and the replica reads nothing while it applies one. */
 bool repl_replica_note_senders(struct repl_replica *replica, uint64_t unsent_bytes, uint64_t drained_bytes,
                                int64_t now_ms);
 

@@ -26,7 +26,7 @@ FIXED_COUNTS = {
         "test_shard_streams.py::test_a_stream_needs_the_token_and_the_user_of_its_link",
         "test_shard_streams.py::test_bad_input_closes_the_link_and_is_repaired",
         "test_shard_streams.py::test_streams_that_are_exchanged_are_refused",
-        "test_shard_streams.py::test_the_streams_share_the_gap_of_a_partial_resync",
+        "test_partial_resync.py::test_the_link_carries_the_gap_of_a_partial_resync",
         "test_sync_per_shard.py::test_a_damaged_block_is_reported_although_the_primary_then_closes_the_link",
         "test_sync_per_shard.py::test_blocks_that_do_not_fill_their_range_leave_the_old_data",
         "test_sync_per_shard.py::test_the_streams_share_the_snapshot_and_the_replica_keeps_it",

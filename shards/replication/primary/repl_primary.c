@@ -17,7 +17,6 @@
 #include "shards/replication/history/repl_wake.h"
 #include "shards/replication/primary/repl_commit.h"
 #include "shards/replication/primary/repl_export.h"
-#include "shards/replication/primary/repl_initial_transfer.h"
 #include "shards/replication/primary/repl_link.h"
 #include "shards/replication/primary/repl_primary_state.h"
 #include "shards/replication/primary/repl_round.h"
@@ -229,9 +228,6 @@ static void serve(struct shard *shard, struct repl_session *session, bool is_sta
         repl_primary_drop(shard, session, fault);
         return;
     }
-    if (!repl_initial_transfer__has_gap(session->senders) &&
-        session->replica.gap_described >= session->replica.gap.count)
-        repl_backlog_release(&session->replica.gap);
     if (session->is_sending) /* I2 */
         return;
     int64_t end = stream_limit(shard->server);
@@ -252,8 +248,6 @@ static void trim_backlog(struct server *server, const struct config *config, int
         const struct repl_replica *replica = &session->replica;
         if (repl_replica_needs_stream(replica) && replica->offset < keep_from)
             keep_from = replica->offset; /* I1 */
-        if (replica->gap.count != 0 && replica->gap.rounds[0]->start < keep_from)
-            keep_from = replica->gap.rounds[0]->start; /* so that its memory is accounted for */
     }
     keep_from = MIN_OF(keep_from, repl_export__kept_offset(server));
     keep_from = MIN_OF(keep_from, kept_offset);

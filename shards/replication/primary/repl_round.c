@@ -131,7 +131,7 @@ static void add_to_backlog(struct shard *shard, uint64_t number, struct repl_log
         descriptor.extent = repl_backlog_merge(&history->backlog, round);
     } else {
         descriptor.extent = repl_merge_estimate(&sum, repl_backlog_db(&history->backlog));
-        repl_backlog_hold(&history->backlog, round, &descriptor);
+        repl_backlog_hold(&history->backlog, round, &descriptor.extent);
     }
     repl_sender_describe(shard, number, start, &descriptor);
 }

@@ -15,9 +15,10 @@
  *
  *   the link's shard --PSYNC--> shard 0 --marker of round 7--> sender i on shard i --close--> shard 0 frees the set
  *
- * The senders now carry round 8 and all later ones. What the replica lacks before that comes first, either on the link
- * or as the senders' initial transfer (repl_initial_transfer.h). A send never blocks. What a full socket does not take
- * stays in the sender, and writes are paused for a short time if that grows large (repl_replica.h, "pacing").
+ * The senders now carry round 8 and all later ones. What the replica lacks before that comes first: missed writes as
+ * standard stream on the link, and a snapshot on the link or in blocks (repl_initial_transfer.h). A send never blocks.
+ * What a full socket does not take stays in the sender, and writes are paused for a short time if that grows large
+ * (repl_replica.h, "pacing").
  *
  * A sender's output is kept like a connection's. New frames go to the buffer `out`, which is reused if the socket takes
  * all of it. Otherwise it becomes a block of the queue `waiting`, so the output of a slow replica is never moved. Large
@@ -218,7 +219,7 @@ struct repl_senders *repl_sender_take(struct repl_link *link) {
 
 void repl_sender__adopt(struct shard *shard, struct repl_senders *senders) {
     struct repl_sender *sender = &senders->senders[shard->index];
-    repl_initial_transfer__begin(shard, sender);
+    sender->phase = senders->first_phase;
     link_push_back(&shard->as_primary->senders, &sender->link);
 }
 
@@ -348,9 +349,9 @@ static void on_close(struct shard *shard, struct message *message) {
 void repl_sender_run(struct shard *shard) {
     struct link *senders = &shard->as_primary->senders;
     LINK_FOR_EACH_SAFE (struct repl_sender, sender, senders, link) {
-        if (UNLIKELY(sender->phase != SENDER_RECORDS || sender->holds_ref))
+        if (UNLIKELY(sender->phase != SENDER_RECORDS))
             repl_initial_transfer__run(shard, sender);
-        if (LIKELY(!sender->is_closed) || sender->holds_ref)
+        if (LIKELY(!sender->is_closed))
             continue;
         link_remove(&sender->link);
         sender->message.run = on_sender_closed;
@@ -382,8 +383,6 @@ bool repl_sender__have_taken_over(const struct repl_session *session) {
 
 void repl_sender__start(struct shard *shard, struct repl_session *session, uint64_t number) {
     session->senders->first_round = number;
-    if (session->replica.state == REPL_STATE_ONLINE)
-        repl_initial_transfer__share_gap(shard, session);
     shard->server->repl.primary->sender_count++;
 }
 
@@ -429,7 +428,8 @@ void repl_sender_pace(struct shard *shard) {
     REPL_EACH_SESSION(session, primary) {
         if (session->senders == NULL || history->is_following)
             continue;
-        uint64_t drained = atomic_load_explicit(&session->senders->drained_bytes, memory_order_relaxed);
+        uint64_t drained = atomic_load_explicit(&session->senders->drained_bytes, memory_order_relaxed) +
+                           session->replica.resent_bytes;
         if (drained != session->replica.senders_drained_bytes)
             gate_cause_note_progress(shard->server, GATE_CAUSE_REPLICA);
         must_wait |= repl_replica_note_senders(&session->replica, repl_sender_unsent_bytes(session), drained,

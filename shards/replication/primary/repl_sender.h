@@ -71,7 +71,7 @@ void repl_sender__adopt(struct shard *shard, struct repl_senders *senders);
 /* Copies whole records of round `number` to the senders that carry it. The senders share the large values. */
 void repl_sender_put(struct shard *shard, uint64_t number, struct buf_span records);
 
-/* Sends initial transfers (repl_initial_transfer.h), and releases closed senders. On the shard's own thread. */
+/* Sends the blocks of a snapshot (repl_initial_transfer.h), and releases closed senders. On the shard's own thread. */
 void repl_sender_run(struct shard *shard);
 
 /* Hands what has been put to the kernel. Returns false if a socket is full, so that the call must be repeated. */

@@ -1,7 +1,6 @@
 /* repl_sender_internal.h: what repl_sender.c and repl_initial_transfer.c share. repl_sender.c states who owns it. */
 #pragma once
 
-#include "cluster/replication/repl_backlog.h"
 #include "cluster/replication/repl_frames.h"
 #include "cluster/replication/repl_handshake.h"
 #include "core/io/io_sender.h"
@@ -10,15 +9,12 @@
 
 #include <stdatomic.h>
 
-struct repl_session;
 struct server;
 
 enum sender_phase {
     SENDER_RECORDS,
-    /* The phases of an initial transfer. */
     SENDER_BLOCKS, /* of the running snapshot */
-    SENDER_GAP,
-    SENDER_ENDING, /* the output has the last of it */
+    SENDER_ENDING, /* the output has the last block */
 };
 
 struct repl_sender {
@@ -32,14 +28,10 @@ struct repl_sender {
     size_t reported_bytes;
     bool is_closed;
 
-    /* The initial transfer. */
+    /* For a snapshot that precedes the records. */
     enum sender_phase phase;
     struct buf held;    /* frames of records */
     int64_t stalled_ms; /* since when the socket has taken none of it; 0: it has */
-    struct repl_frame_writer gap_frames;
-    struct message ref_message; /* releases the reference to the gap */
-    bool holds_ref;
-    size_t next; /* index of the next round of the gap */
 };
 
 struct repl_senders {
@@ -51,10 +43,7 @@ struct repl_senders {
     enum repl_streams_use use;
     uint64_t first_round; /* the senders carry the rounds after this one; 0: not started */
     int64_t first_offset; /* where that round has ended; -1: not known yet */
-
     enum sender_phase first_phase;
-    unsigned ref_count; /* the senders that may still read `gap` */
-    struct repl_round_refs gap;
 
     _Alignas(CACHE_LINE_BYTES) atomic_size_t unsent_bytes;
     atomic_uint_fast64_t drained_bytes; /* sent after they were part of those */
@@ -77,14 +66,7 @@ void repl_sender__fail(struct shard *shard, struct repl_sender *sender, const ch
 
 /* ---- repl_initial_transfer.c ---- */
 
-/* On shard 0, when the senders of a partial resync start: gives them references to the held rounds that the replica
- * lacks. */
-void repl_initial_transfer__share_gap(struct shard *shard, struct repl_session *session);
-
-/* At the marker at which the sender starts. */
-void repl_initial_transfer__begin(struct shard *shard, struct repl_sender *sender);
-
-/* Sends a piece of the initial transfer, ends it, or releases its reference. On the shard's own thread. */
+/* Sends output that precedes the sender's records, and then releases those. On the shard's own thread. */
 void repl_initial_transfer__run(struct shard *shard, struct repl_sender *sender);
 
 /* Sends blocks of the running snapshot, at the pace of the slowest sender. On the shard's own thread. */

@@ -555,7 +555,7 @@ static void keep_round(struct shard *shard, const struct replica_rounds *rounds,
     }
     shard->as_replica->events->on_round(shard, rounds->number, backlog->end, &descriptor);
     repl_backlog_hold(backlog, (struct repl_round_records){records, round->part_count, round->levels},
-                      &descriptor);
+                      &descriptor.extent);
 }
 
 static void keep_applied(struct shard *shard, const struct replica_rounds *rounds) {

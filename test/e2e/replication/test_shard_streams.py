@@ -579,47 +579,6 @@ def test_a_broken_connection_leads_to_a_partial_resync(proxied, name, seed):
     assert_same(primary, replica)
 
 
-def leave_gap(primary, proxy, replica, seed):
-    """Cuts the link for about 8 MB of writes, of which the first are unapplied writes. With a seed, some are random."""
-    proxy.edits[LINK] = lambda data: b"" if b"ROUND" in data else data
-    assert [primary("INCR", key) for key in KEYS] == [1] * 4
-    wait_until(lambda: int(info(replica, "master_streams_buffered_bytes")) >= 4 * 70)
-    assert primary("ACL", "SETUSER", "default", "-psync") == "OK"
-    proxy.cut(LINK)
-    wait_until(lambda: int(info(replica, "repl_unapplied_bytes")) > 0)
-    for turn in range(8):
-        primary.pipeline(*(("SET", f"large{turn}:{i}", b"v" * (20000 if i % 10 == 0 else 9000)) for i in range(100)))
-        if seed is not None:
-            write(primary, seed + turn, 1)
-    proxy.edits.clear()
-
-
-@pytest.mark.parametrize("is_chained", [False, True])
-def test_the_streams_share_the_gap_of_a_partial_resync(proxied, node, is_chained, seed):
-    primary, proxy, replica = proxied
-    last = follow(node(2), follow(replica, primary, proxy.port)) if is_chained else follow(replica, primary, proxy.port)
-    leave_gap(primary, proxy, replica, seed)
-    sizes = dict.fromkeys([LINK, *range(4)], 0)
-    for name in sizes:
-        proxy.edits[name] = lambda data, name=name: sizes.update({name: sizes[name] + len(data)}) or data
-    assert primary("ACL", "SETUSER", "default", "+psync") == "OK"
-    assert_same(primary, replica, last)
-    assert syncs(primary) == (1, 1) and info(replica, "repl_unapplied_bytes") == "0"
-    assert sizes.pop(LINK) < 1_000_000 < min(sizes.values())
-
-
-def test_a_primary_that_dies_in_the_middle_of_the_gap_loses_no_unapplied_write(proxied, seed):
-    primary, proxy, replica = proxied
-    leave_gap(primary, proxy, follow(replica, primary, proxy.port), None)
-    offset, limit, frames = info(replica, "master_repl_offset"), seed % 3 + 1, itertools.count()
-    proxy.edits[3] = lambda frame: frame if not frame.startswith(b"#e") or next(frames) < limit else b""
-    assert primary("ACL", "SETUSER", "default", "+psync") == "OK"
-    wait_until(lambda: syncs(primary) == (1, 1) and info(replica, "master_repl_offset") != offset)
-    primary.server.kill()
-    promote(replica)
-    assert counts_of(replica, KEYS) == [1] * 4
-
-
 def test_a_broken_stream_ends_the_link_while_a_round_waits_for_another(proxied):
     primary, proxy, replica = proxied
     assert replica("CONFIG", "SET", "repl-timeout", 3600) == "OK"

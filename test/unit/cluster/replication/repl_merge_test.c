@@ -120,7 +120,7 @@ static size_t check_round(unsigned seed, bool is_held) {
     struct repl_round_records round = {parts, m.shard_count, sum.levels};
     struct repl_extent estimate = repl_merge_estimate(&sum, 0);
     if (is_held)
-        repl_backlog_hold(&backlog, round, &(struct repl_descriptor){.extent = estimate});
+        repl_backlog_hold(&backlog, round, &estimate);
     else
         cr_assert_leq(repl_backlog_merge(&backlog, round).bytes, estimate.bytes);
     while (backlog.start < backlog.end) {

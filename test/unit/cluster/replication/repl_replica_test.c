@@ -130,3 +130,22 @@ Test(repl_replica, writes_go_at_half_the_rate_of_shard_streams_that_make_up_a_la
     }
     cr_assert(written > drained / 3 && written < 2 * drained / 3, "%zu", (size_t)written);
 }
+
+Test(repl_replica, writes_go_at_half_the_rate_of_a_link_that_carries_missed_writes) {
+    struct repl_backlog backlog = {0};
+    struct repl_replica r = {0};
+    struct buf out = {0};
+    uint64_t unsent = REPL_OWED_BYTES;
+    while (backlog.end < 8 * REPL_PIECE_BYTES)
+        repl_backlog_append(&backlog, bytes_of((char[4096]){0}, 4096));
+    cr_assert(repl_replica_continue(&r, &backlog, "id", 1, &out));
+    for (int i = 0; i < 7; i++) {
+        int64_t now_ms = 5000 + i * (REPL_PIECE_BYTES / REPL_BYTES_PER_MS);
+        out.len = 0;
+        repl_replica_poll(&r, &backlog, backlog.end, now_ms, &out);
+        cr_assert(!repl_replica_note_senders(&r, unsent += REPL_PIECE_BYTES / 2, r.resent_bytes, now_ms));
+        cr_assert(repl_replica_note_senders(&r, unsent + 1, r.resent_bytes, now_ms));
+    }
+    buf_deinit(&out);
+    repl_backlog_clear(&backlog);
+}

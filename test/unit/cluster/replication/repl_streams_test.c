@@ -235,8 +235,7 @@ static void hold(struct repl_backlog *backlog, int64_t bytes) {
     for (unsigned i = 0; i < HELD_COMMANDS; i++)
         put_request(&log, "a");
     buf_put_bytes(&part, repl_log_take_records(&log, false).text);
-    repl_backlog_hold(backlog, (struct repl_round_records){&part, 1, 1},
-                      &(struct repl_descriptor){.extent = {bytes, 0, 0}});
+    repl_backlog_hold(backlog, (struct repl_round_records){&part, 1, 1}, &(struct repl_extent){bytes, 0, 0});
     repl_log_deinit(&log);
 }
 
@@ -264,36 +263,16 @@ Test(repl_backlog, nobody_resumes_in_a_round_that_does_not_fit_its_extent) {
     repl_backlog_clear(&backlog);
 }
 
-Test(repl_backlog, retained_rounds_outlive_a_merge_and_the_backlog) {
-    struct repl_backlog backlog = {.has_db = true};
-    struct buf out = {0};
-    for (int i = 0; i < 4; i++)
-        hold(&backlog, HELD_COMMANDS * COMMAND_BYTES);
-    (void)repl_backlog_read(&backlog, backlog.end - 1, 1, &out);
-    struct repl_round_refs refs = repl_backlog_retain(&backlog, 1);
-    (void)repl_backlog_read(&backlog, 0, 2 * HELD_COMMANDS * COMMAND_BYTES, &out);
-    repl_backlog_clear(&backlog);
-    cr_assert(refs.count == 2 && refs.rounds[0]->start == HELD_COMMANDS * COMMAND_BYTES);
-    for (size_t i = 0; i < refs.count; i++) {
-        struct repl_summary summary = {0};
-        cr_assert(repl_summary_add_records(&summary, buf_span_all(&refs.rounds[i]->parts[0].records)));
-        cr_assert_eq(summary.commands, HELD_COMMANDS);
-    }
-    repl_backlog_release(&refs);
-    buf_deinit(&out);
-}
-
 /* A backlog of 64 MB under a light load. Moving all rounds at each step would copy more than a terabyte. */
 Test(repl_backlog, trimming_one_round_does_not_move_the_others, .timeout = 60) {
     enum { ROUNDS = 250000, BYTES = 256 };
     struct repl_backlog backlog = {0};
     for (int64_t i = 1; i <= 3 * ROUNDS; i++) {
         repl_backlog_hold(&backlog, (struct repl_round_records){&(struct buf){0}, 1, 1},
-                          &(struct repl_descriptor){.extent = {BYTES, 0, 0}});
+                          &(struct repl_extent){BYTES, 0, 0});
         repl_backlog_trim(&backlog, (i - ROUNDS) * BYTES);
     }
-    struct repl_round_refs refs = repl_backlog_retain(&backlog, backlog.start);
-    cr_assert(refs.count == ROUNDS && refs.rounds[0]->start == backlog.start);
-    repl_backlog_release(&refs);
+    cr_assert_eq(backlog.held.count - backlog.held_start, ROUNDS);
+    cr_assert_eq(backlog.held.items[backlog.held_start].start, backlog.start);
     repl_backlog_clear(&backlog);
 }

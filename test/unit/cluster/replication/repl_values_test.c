@@ -102,8 +102,8 @@ Test(repl_values, frames_and_a_held_round_give_the_standard_stream) {
         repl_frames_feed(&reader, BYTES_NONE); /* drops what has been taken, once that is most of it */
         struct buf part = repl_frames_take(&reader, text_bytes[i]);
         cr_assert(repl_summary_add_records(&summary, buf_span_all(&part)));
-        repl_backlog_hold(&backlog, (struct repl_round_records){&part, 1, 1},
-                          &(struct repl_descriptor){.extent = repl_merge_estimate(&summary, 0)});
+        struct repl_extent extent = repl_merge_estimate(&summary, 0);
+        repl_backlog_hold(&backlog, (struct repl_round_records){&part, 1, 1}, &extent);
     }
     cr_assert_eq(repl_frames_buffered_bytes(&reader), 0);
     (void)repl_backlog_read(&backlog, 0, SIZE_MAX, &stream);
