@@ -115,11 +115,7 @@ static bool advance_handshake(struct slot_import *import, int64_t now_ms) {
     line.len = (size_t)(end - line.ptr);
     repl_stream_skip(&channel->input, line.len + 1);
     import->is_from_basalt |= bytes_starts_with(line, BYTES_LIT("+OK basalt"));
-    if (step->put == put_node_id && bytes_starts_with(line, bytes_cstr(step->reply)) &&
-        import->needs_basalt && !import->is_from_basalt) {
-        import->is_permanent = true;
-        slot_task_fail(import->task, SLOT_TASK_NAMES_ERROR);
-    } else if (bytes_starts_with(line, bytes_cstr(step->reply))) {
+    if (bytes_starts_with(line, bytes_cstr(step->reply))) {
         import->send_at_ms = now_ms;
         if (++import->step == COUNT_OF(steps))
             import->task->state = SLOT_TASK_ACCUMULATE_BUFFER;

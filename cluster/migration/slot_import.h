@@ -31,7 +31,6 @@ struct slot_import {
     bool has_everything; /* STREAM-EOF has been reached */
     bool is_permanent;   /* the task has failed in a way that a retry would repeat */
     bool is_from_basalt; /* the source has acknowledged CAPA basalt */
-    bool needs_basalt;   /* set by the caller: the names of any other source would be ambiguous */
     bool has_progress;   /* the caller sets it on input */
 
     /* Private. */

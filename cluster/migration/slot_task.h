@@ -11,11 +11,6 @@ enum { SLOT_TASK_ID_CHARS = 40, SLOT_TASK_ERROR_SIZE = 256 };
     "ERR Valkey's atomic slot migration is not supported; use CLUSTER MIGRATION IMPORT between Basalt and "  \
     "Redis nodes, or --cluster reshard with any node"
 
-/* Why a migration with a peer that may misread or misname commands is refused (docs/design/full-sync.md). */
-#define SLOT_TASK_NAMES_ERROR                                                                                \
-    "rename-command gives one command the name of another; use Basalt later than 0.1.0 on both nodes, or "   \
-    "MIGRATE"
-
 enum slot_task_state {
     /* On the destination. */
     SLOT_TASK_CONNECTING,

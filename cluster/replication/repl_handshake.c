@@ -65,7 +65,7 @@ static void put_compression(struct repl_handshake *h, const struct repl_handshak
 void repl_handshake_init(struct repl_handshake *h, const struct repl_handshake_options *options,
                          struct buf *out) {
     *h = (struct repl_handshake){
-        .total_bytes = -1, .streams = options->streams, .basalt_writer = options->old_writer};
+        .total_bytes = -1, .streams = options->streams, .basalt_writer = REPL_NAMES_PEER_OTHER};
     h->has_auth = put_auth(options, &h->options);
     char port[NUM_INT_TEXT_MAX];
     snprintf(port, sizeof port, "%d", options->announced_port);
@@ -231,8 +231,6 @@ static enum repl_event on_option(struct repl_handshake *h, struct bytes line, st
     h->is_basalt |= bytes_is_word(line, "+OK basalt");
     if (bytes_is_word(line, "+OK names"))
         h->basalt_writer = REPL_NAMES_PEER_SAME;
-    if (bytes_is_word(line, "+OK other-names"))
-        h->basalt_writer = REPL_NAMES_PEER_OTHER;
     if (take_prefix(&line, "-NOAUTH "))
         return fail(h, "the primary needs a password; set masterauth", line);
     if (take_prefix(&line, "+OK shard-streams ") && !take_offer(h, line))

@@ -60,14 +60,13 @@ struct repl_handshake_options {
     int announced_port;
     const char *id; /* of the history to continue, up to `offset`; NULL: ask for a full sync */
     int64_t offset;
-    bool is_uncompressed;            /* ask for an RDB file without LZF */
-    bool accepts_lz4, accepts_zstd;  /* from Valkey, for the RDB file and the stream */
-    int compression_level;           /* to ask Redis for; 0: none */
-    enum repl_streams_use streams;   /* to ask for */
-    bool is_failover;                /* ask the peer to become the primary */
-    uint32_t names_digest;           /* from repl_names_digest */
-    enum repl_names_peer old_writer; /* from repl_names_old_writer */
-    const char *acceptor;            /* this node's record, for REPLCONF ACCEPTOR */
+    bool is_uncompressed;           /* ask for an RDB file without LZF */
+    bool accepts_lz4, accepts_zstd; /* from Valkey, for the RDB file and the stream */
+    int compression_level;          /* to ask Redis for; 0: none */
+    enum repl_streams_use streams;  /* to ask for */
+    bool is_failover;               /* ask the peer to become the primary */
+    uint32_t names_digest;          /* from repl_names_digest */
+    const char *acceptor;           /* this node's record, for REPLCONF ACCEPTOR */
     /* Optional; kept. Gets the reply to the last option. Returns NULL, or why PSYNC must not be sent. */
     const char *(*check)(void *ctx, struct bytes reply);
     void *ctx;

@@ -1,9 +1,8 @@
 /* repl_names.c: applies repl-command-names.
  *
- *   I1  Basalt writes no original name for another command. It relays one from a stock primary to no Basalt replica.
+ *   I1  Basalt writes no original name for another command. A server with exchanged names has no primary.
  *   I2  A replica applies a new name of a Basalt primary only if their digests are equal. So each new name in its own
- *       backlog means what its own lines say, also over a chain and after a promotion. Basalt 0.1.0 has no
- *       digest, so as a primary it is trusted to have the same lines, like a stock one. */
+ *       backlog means what its own lines say, also over a chain and after a promotion. */
 #include "cluster/replication/repl_names.h"
 
 #include "core/base/keyhash.h"
@@ -61,15 +60,6 @@ bool repl_names_can_relay(const struct engine *engine, const struct conn_request
     return !is_needed || repl_names_is_known(engine, command, request->argv[0]);
 }
 
-static bool is_misread(const struct engine *engine, enum repl_names_peer reader,
-                       const struct conn_request *request) {
-    return request->command != repl_names_find(engine, reader, request->argc, request->argv);
-}
-
-bool repl_names_is_ambiguous(const struct engine *engine, const struct conn_request *request) {
-    return request->command != NULL && is_misread(engine, REPL_NAMES_PEER_SAME, request);
-}
-
 static unsigned conflict_bit(const struct engine *engine, enum repl_names_peer replica) {
     unsigned setting = config_replication(engine->config)->repl_command_names;
     return 1U << (setting * REPL_NAMES_PEER_COUNT + replica);
@@ -81,27 +71,25 @@ unsigned repl_names_find_conflicts(const struct engine *engine, const struct con
     if (command == NULL || command->id == COMMAND_FLUSHALL || command->id == COMMAND_FLUSHDB)
         return 0;
     unsigned conflicts = is_known ? 0 : conflict_bit(engine, REPL_NAMES_PEER_STOCK);
-    if (is_misread(engine, REPL_NAMES_PEER_OTHER, request))
+    if (command != repl_names_find(engine, REPL_NAMES_PEER_OTHER, request->argc, request->argv))
         conflicts |= conflict_bit(engine, REPL_NAMES_PEER_OTHER);
-    if (is_misread(engine, REPL_NAMES_PEER_SAME, request))
-        conflicts |= conflict_bit(engine, REPL_NAMES_PEER_SAME);
     return conflicts;
+}
+
+static bool has_two_meanings(const struct command_names *names, struct bytes name) {
+    return name.len != 0 && command_names_find_either(names, true, 1, &name) !=
+                                command_names_find_either(names, false, 1, &name);
 }
 
 bool repl_names_are_exchanged(const struct engine *engine) {
     for (int id = COMMAND_NONE + 1; id < COMMAND_COUNT && engine->names != NULL; id++) {
         const struct command *command = command_get((enum command_id)id);
-        struct bytes name = original_name(command);
-        if (is_in_stream(command) && repl_names_find(engine, REPL_NAMES_PEER_STOCK, 1, &name) !=
-                                         repl_names_find(engine, REPL_NAMES_PEER_OTHER, 1, &name))
+        if (is_in_stream(command) &&
+            (has_two_meanings(engine->names, original_name(command)) ||
+             has_two_meanings(engine->names, command_names_current(engine->names, command))))
             return true;
     }
     return false;
-}
-
-/* True if a replica of Basalt 0.1.0 with this configuration would take an original name for another command. */
-static bool misleads_old_replica(const struct engine *engine) {
-    return repl_names_old_writer(engine) == REPL_NAMES_PEER_STOCK && repl_names_are_exchanged(engine);
 }
 
 const char *repl_names_find_refusal(const struct engine *engine, unsigned conflicts,
@@ -110,25 +98,11 @@ const char *repl_names_find_refusal(const struct engine *engine, unsigned confli
         [REPL_NAMES_PEER_OTHER] =
             "NOMASTERLINK Can't SYNC: the stream has renamed commands; give the replica "
             "its primary's rename-command lines",
-        [REPL_NAMES_PEER_SAME] =
-            "NOMASTERLINK Can't SYNC: rename-command gives one command the name of another; "
-            "follow this server's primary directly",
         [REPL_NAMES_PEER_STOCK] = "NOMASTERLINK Can't SYNC: the replica may not know a renamed or disabled "
                                   "command of the stream; set repl-command-names on its primary; if both "
                                   "disable the command, give it a secret name instead",
     };
-    if (replica == REPL_NAMES_PEER_OTHER && misleads_old_replica(engine))
-        return "NOMASTERLINK Can't SYNC: rename-command gives one command the name of another, and the "
-               "replica "
-               "has other lines or is Basalt 0.1.0; set repl-command-names to unknown on both";
     return conflicts & conflict_bit(engine, replica) ? refusals[replica] : NULL;
-}
-
-enum repl_names_peer repl_names_old_writer(const struct engine *engine) {
-    if (repl_names_digest(engine) == 0)
-        return REPL_NAMES_PEER_OTHER;
-    bool is_renamed = config_replication(engine->config)->repl_command_names == REPL_NAMES_RENAMED;
-    return is_renamed ? REPL_NAMES_PEER_STOCK : REPL_NAMES_PEER_SAME;
 }
 
 const struct command *repl_names_find(const struct engine *engine, enum repl_names_peer writer, int argc,

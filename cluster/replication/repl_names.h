@@ -21,8 +21,12 @@ enum repl_names_peer {
 /* Identifies the new names of the commands that a stream can have; 0: there are none. engine->names may be NULL. */
 uint32_t repl_names_digest(const struct engine *engine);
 
-/* True if another command has the original name of one that a stream can have. engine->names may be NULL. */
+/* True if one command has the original name of another, and a stream can have either. Such a server must refuse
+ * primaries, replicas and slot migrations with REPL_NAMES_EXCHANGED_ERROR. engine->names may be NULL. */
 bool repl_names_are_exchanged(const struct engine *engine);
+
+#define REPL_NAMES_EXCHANGED_ERROR                                                                           \
+    "rename-command gives one command the name of another; choose a name that no command has"
 
 /* ---- writing and relaying ---- */
 
@@ -37,9 +41,6 @@ bool repl_names_is_known(const struct engine *engine, const struct command *comm
  * skipped. */
 bool repl_names_can_relay(const struct engine *engine, const struct conn_request *request);
 
-/* True if a Basalt replica with this server's lines would take the relayed command for another one. */
-bool repl_names_is_ambiguous(const struct engine *engine, const struct conn_request *request);
-
 /* Returns the *conflicts* of a command that enters the stream: a set of bits for the kinds of replicas that cannot read
  * its name under the current repl-command-names. `is_known`: stock replicas can. FLUSHALL and FLUSHDB have
  * none: they are often renamed and rarely run, so a full sync takes the place of each. */
@@ -51,10 +52,6 @@ const char *repl_names_find_refusal(const struct engine *engine, unsigned confli
                                     enum repl_names_peer replica);
 
 /* ---- reading; engine->names may be NULL ---- */
-
-/* How to read a primary of Basalt 0.1.0, which does not answer the digest. It must have this server's lines. With
- * `renamed`, which it then has too, it writes the names of its clients as Redis does, also exchanged ones. */
-enum repl_names_peer repl_names_old_writer(const struct engine *engine);
 
 /* Looks up a command of a stream. */
 const struct command *repl_names_find(const struct engine *engine, enum repl_names_peer writer, int argc,

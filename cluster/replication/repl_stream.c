@@ -284,21 +284,15 @@ void repl_stream_note_routed(struct repl_stream *s, const struct conn_request *r
                              enum repl_command_kind kind) {
     struct repl_pending_command command = {.bytes = request->end - s->routed, .kind = kind, .db = -1};
     int64_t db;
-    if (s->engine != NULL && UNLIKELY(s->engine->names != NULL)) {
+    if (s->engine != NULL && UNLIKELY(s->engine->names != NULL))
         command.needs_basalt = !repl_names_can_relay(s->engine, request);
-        if (repl_names_is_ambiguous(s->engine, request)) {
-            command.needs_basalt = true;
-            command.excluded_levels = 1u << REPL_LEVEL_BASALT | 1u << REPL_LEVEL_BASALT_0_1;
-        }
-    }
     if (request->command != NULL && command_arity_ok(request->command, request->argc)) {
         enum repl_level level =
             s->engine != NULL ? repl_types_level_of_call(s->engine->config, request->command, request->argv)
                               : REPL_LEVEL_REDIS_7;
         command.needs_basalt |= level == REPL_LEVEL_BASALT;
-        command.excluded_levels |=
-            repl_relay_excluded_levels(request->command, request->argc, request->argv) |
-            repl_level_excluded_by(level);
+        command.excluded_levels = repl_relay_excluded_levels(request->command, request->argc, request->argv) |
+                                  repl_level_excluded_by(level);
         if (request->command->id == COMMAND_SELECT && num_parse_int(request->argv[1], &db) && db >= 0 &&
             db <= INT32_MAX)
             command.db = (int)db;

@@ -26,6 +26,8 @@ static unsigned read_slots(struct exec *x, int first, struct slot_task *task) {
     unsigned owner = CLUSTER_VIEW_NONE;
     if (x->argc <= first || (x->argc - first) % 2 != 0)
         cmd_reply_arity(x);
+    else if (repl_names_are_exchanged(x->engine))
+        resp_errorf(x->out, "ERR " REPL_NAMES_EXCHANGED_ERROR);
     else if (!slot_task_parse_ranges(x->argc - first, x->argv + first, &task->slots, error) ||
              (owner = slot_task_find_owner(&task->slots, view, error)) == CLUSTER_VIEW_NONE)
         resp_errorf(x->out, "ERR %s", error);
@@ -157,9 +159,6 @@ static void on_sync(struct exec *x, struct slot_tasks *tasks) {
     if (!slot_task_parse_id(x->argv[3], task.id) || peer == NULL ||
         !slot_task_parse_id(bytes_cstr(peer->node_id), task.dest)) {
         resp_errorf(x->out, "ERR Invalid task id, or no SYNCSLOTS CONF NODE-ID");
-    } else if (peer->is_basalt && !peer->can_renounce && repl_names_are_exchanged(x->engine)) {
-        /* Basalt 0.1.0 may read an original name by its own lines. For Redis, the exporter checks each command. */
-        resp_errorf(x->out, "ERR " SLOT_TASK_NAMES_ERROR);
     } else if (owner != CLUSTER_VIEW_MYSELF) {
         resp_errorf(x->out, "ERR This node is not the owner of the slots");
     } else if (!slot_tasks__knows_dest(x->host, &task)) {

@@ -211,7 +211,6 @@ struct slot_importer *slot_importer__new(struct shard *shard, struct slot_task *
     char secret[SLOT_IMPORT_SECRET_CHARS + 1];
     shard->server->hooks->get_cluster_secret(shard->server, secret);
     slot_import_init(&importer->import, task, secret, migration__now_ms(shard));
-    importer->import.needs_basalt = repl_names_are_exchanged(&shard->engine);
     importer->source = peer_of_node(shard, PEER_SLOT_SOURCE, source);
     importer->set = (struct outbound_set){.io = shard->io, .ops = &ops};
     link_init_head(&importer->set.all);

@@ -174,8 +174,7 @@ const char *repl_export_find_fault(const struct shard *shard, const struct repl_
         (!source->is_file && (history->is_following || history->first_round != source->first_round)))
         return "the replication stream has ended";
     if (source->is_file && !repl_backlog_is_compatible(&history->backlog, source->offset, source->level))
-        return "the primary's stream cannot be passed on; see whether rename-command gives one command the "
-               "name of another";
+        return "the primary's stream cannot be passed on";
     if (fault == ERR_LIMIT)
         return "keys change faster than the snapshot is read (snapshot-buffer-limit)";
     if (limit_bytes(shard) != 0 && unread_bytes > 0 && (size_t)unread_bytes > limit_bytes(shard))

@@ -220,6 +220,11 @@ bool replica_link_connect(struct shard *shard) {
     struct replica *replica = server->repl.replica;
     if (!is_attempt_due(shard))
         return false;
+    if (repl_names_are_exchanged(&shard->engine)) {
+        replica->connect_at_ms = repl_now_ms(shard) + RETRY_MS;
+        replica_link__report(shard, REPL_NAMES_EXCHANGED_ERROR);
+        return false;
+    }
     replica->sockets.io = shard->io;
     replica->primary = peer_at(shard, PEER_PRIMARY, replica->host, replica->port);
     replica->socket = peer_connect(&replica->sockets, &replica->primary, &replica->resolver, shard);
@@ -245,7 +250,6 @@ void replica_link_begin_handshake(struct shard *shard, struct repl_handshake_opt
     options->id = history->is_active ? history->id : NULL;
     options->offset = history->backlog.end;
     options->names_digest = repl_names_digest(&shard->engine);
-    options->old_writer = repl_names_old_writer(&shard->engine);
     options->is_uncompressed = config_replication(config)->repl_diskless_load == REPL_DISKLESS_LOAD_SWAPDB ||
                                config_flushes_before_sync(config);
     options->accepts_lz4 = config_replication(config)->repl_compression.accepts_lz4;

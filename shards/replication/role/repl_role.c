@@ -384,14 +384,16 @@ static const char *find_refusal(const struct server *server, const struct repl_s
     if (!session->is_failover && replica->host[0] != '\0' &&
         (!atomic_load(&server->is_link_up) || (!session->replica.is_tool && repl_role__is_stale(server))))
         return "NOMASTERLINK Can't SYNC while not connected with my master";
+    if (session->replica.is_tool || session->is_failover)
+        return NULL;
+    if (repl_names_are_exchanged(&server->shards[0]->engine))
+        return "NOMASTERLINK Can't SYNC: " REPL_NAMES_EXCHANGED_ERROR;
     const struct repl_peer *peer = &session->replica.peer;
     enum repl_names_peer kind = !repl_level_is_basalt(peer->level) ? REPL_NAMES_PEER_STOCK
                                 : peer->has_same_names             ? REPL_NAMES_PEER_SAME
                                                                    : REPL_NAMES_PEER_OTHER;
     const struct repl_history *history = server->repl.history;
-    unsigned conflicts = session->replica.is_tool || session->is_failover
-                             ? 0
-                             : atomic_load(&history->name_conflicts) | history->earlier_name_conflicts;
+    unsigned conflicts = atomic_load(&history->name_conflicts) | history->earlier_name_conflicts;
     return repl_names_find_refusal(&server->shards[0]->engine, conflicts, kind);
 }
 

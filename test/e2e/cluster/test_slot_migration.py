@@ -76,28 +76,15 @@ def test_writes_under_a_new_name_are_migrated(new_server, start_until):
     assert dest("GET", KEYS[0]) == b"2"
 
 
-EXCHANGED = {"rename-command": "INCR tmp --rename-command DECR INCR --rename-command tmp DECR".split()}
-
-
-@pytest.mark.parametrize("marker, old", [("+OK| basalt", b"       "), ("renounce", b"whatever")], ids=["source", "destination"])
-def test_a_migration_with_version_0_1_0_is_refused_under_exchanged_names(new_server, start_until, marker, old):
-    """The gate removes what that version does not say. As a source it then looks like Redis."""
-    source, dest = create_cluster(new_server, 2, args=EXCHANGED)
-    gate = start_until(source, dest, marker)
-    gate.edit = lambda data: data.replace(marker.split("|")[-1].encode(), old)
-    gate.opened.set()
-    wait_until(lambda: "the name of another; use Basalt later than 0.1.0 on both nodes, or MIGRATE" in status(dest)["last_error"])
-    assert source("GET", KEYS[0]) == b"1" and stored_keys(dest) == 0
-
-
-def test_a_migration_keeps_the_meaning_of_exchanged_names(new_server, start_until):
-    source, dest = create_cluster(new_server, 2, args=EXCHANGED)
-    assert dest("CONFIG", "SET", "repl-command-names", "renamed") == "OK"
-    gate = start_until(source, dest, "SNAPSHOT-EOF")
-    assert source("DECR", KEYS[0]) == 2
-    gate.opened.set()
-    wait_for_state(dest, "completed")
-    assert dest("GET", KEYS[0]) == b"2"
+def test_a_node_with_exchanged_names_neither_exports_nor_imports(new_server):
+    source, dest = create_cluster(new_server, 2)
+    assert source.server.terminate() == 0
+    source.server.args["rename-command"] = "INCR tmp --rename-command DECR INCR".split()
+    source.start()
+    wait_for_agreement([source, dest])
+    assert "choose a name that no command has" in source("CLUSTER", "MIGRATION", "IMPORT", 16383, 16383)
+    start(dest)
+    wait_until(lambda: "choose a name that no command has" in status(dest)["last_error"])
 
 
 @pytest.mark.parametrize("peer", [None, *REDIS_8])

@@ -2,7 +2,6 @@
 that it does not have, and acknowledges it."""
 
 import random
-import socket
 
 import pytest
 
@@ -81,16 +80,6 @@ def test_replicas_with_the_same_lines_follow_when_every_write_is_renamed(new_ser
     assert_equal_data(server.start().client(), replicas[0])
 
 
-@pytest.mark.parametrize("program", [None, REDIS], ids=["basalt", "redis"])
-def test_a_basalt_replica_understands_exchanged_names(new_server, program):
-    server = new_server(program=program, args=ARGS | renames(*SWAP))
-    client, replica = server.client(), start_replica(new_server, server, None, renames(*SWAP))
-    wait_for_info(replica, "replication", "master_link_status", "up")
-    client.do("LPUSH l 1 2 3")
-    wait_for_replicas(client)
-    assert replica.do("LRANGE l 0 -1") == [b"1", b"2", b"3"] and info(client, "sync_full") == "1"
-
-
 def follow(new_server, primary, args, **options):
     """Returns a new Basalt replica and its client, once it is in sync."""
     server = new_server(args=ARGS | args, **options)
@@ -104,13 +93,22 @@ def wait_for_refusal(replica, remedy):
     wait_until(lambda: remedy in replica("INFO", "replication").decode())
 
 
-@pytest.mark.parametrize("ours, theirs, lines", [("renamed", "unknown", SWAP), ("unknown", "renamed", SWAP), ("renamed", "renamed", ["KEYS"])])
-def test_exchanged_names_mean_the_same_whatever_the_settings(new_server, ours, theirs, lines):
-    server = new_server(args=ARGS | renames(*SWAP))
-    client, (_, replica) = server.client(), follow(new_server, server, renames(*lines) | {"repl-command-names": theirs})
-    client.pipeline(f"CONFIG SET repl-command-names {ours}", "LPUSH l 1 2 3")
-    wait_for_replicas(client)
-    assert replica.do("LRANGE l 0 -1") == [b"1", b"2", b"3"] and info(client, "sync_full") == "1"
+@pytest.mark.parametrize("lines", [SWAP, ["KEYS", "RPUSH KEYS"], ["RPUSH", "KEYS RPUSH"]], ids=["two writes", "to a write", "from a write"])
+def test_a_server_with_exchanged_names_is_neither_primary_nor_replica(new_server, lines):
+    exchanged, plain = new_server(args=ARGS | renames(*lines)), new_server(args=ARGS)
+    for primary, replica in (exchanged, plain.client()), (plain, exchanged.client()):
+        assert replica.pipeline("SET own 1", f"REPLICAOF 127.0.0.1 {primary.port}") == ["OK", "OK"]
+        wait_for_refusal(replica, "the name of another; choose a name that no command has")
+        assert replica.pipeline("REPLICAOF NO ONE", "GETDEL own") == ["OK", b"1"] and info(primary.client(), "sync_full") == "0"
+    assert "the name of another" in RawReplica(exchanged).reply
+    assert RawReplica(exchanged, announces=("rdb-only", 1)).rdb
+
+
+def test_names_that_no_stream_has_may_be_exchanged(new_server):
+    names = renames("KEYS", "SCAN KEYS", "DEL DEL", "FLUSHALL")
+    server = new_server(args=ARGS | names)
+    client, (_, replica) = server.client(), follow(new_server, server, names)
+    assert client.pipeline("SET a 1", "WAIT 1 0") == ["OK", 1] and replica.do("GET a") == b"1"
 
 
 @pytest.mark.parametrize("shards", [1, 4])
@@ -124,48 +122,19 @@ def test_a_replica_with_other_new_names_is_refused_while_the_stream_has_them(new
     wait_until(lambda: replica.do("LRANGE l 0 -1") == [b"1", b"2", b"3"])
 
 
-@pytest.mark.parametrize("program, lines, chained_lines, push, remedy", [
-    (REDIS, SWAP, SWAP, "LPUSH", "follow this server's primary directly"),
-    (REDIS, NEW, CROSSED, "back", "its primary's rename-command lines"),
-    (None, NEW, CROSSED, "back", "its primary's rename-command lines"),
-], ids=["exchanged", "redis", "basalt"])
-def test_a_chained_replica_that_cannot_read_a_name_is_refused_until_a_promotion(new_server, program, lines, chained_lines, push, remedy):
+@pytest.mark.parametrize("program", [REDIS, None], ids=["redis", "basalt"])
+def test_a_chained_replica_that_cannot_read_a_name_is_refused_until_a_promotion(new_server, program):
     """The promoted node's backlog still has the command."""
     setting = {"repl-command-names": "renamed"} if program is None else {}
-    server = new_server(program=program, args=ARGS | renames(*lines) | setting)
-    middle, relay = follow(new_server, server, renames(*lines))
-    _, chained = follow(new_server, middle, renames(*chained_lines))
-    server.client().pipeline("MULTI", "SET a 1", f"{push} l 1 2 3", "EXEC")
-    wait_for_refusal(chained, remedy)
+    server = new_server(program=program, args=ARGS | renames(*NEW) | setting)
+    middle, relay = follow(new_server, server, renames(*NEW))
+    _, chained = follow(new_server, middle, renames(*CROSSED))
+    server.client().pipeline("MULTI", "SET a 1", "back l 1 2 3", "EXEC")
+    wait_for_refusal(chained, "its primary's rename-command lines")
     assert chained.do("EXISTS a l") == 0 and info(relay, "sync_full") == "1"
     relay.do("REPLICAOF NO ONE")
     wait_until(lambda: chained.do("LLEN l") == 3)
     assert chained.do("LRANGE l 0 -1") == [b"1", b"2", b"3"]
-
-
-@pytest.mark.parametrize("lines, push", [(NEW, "back"), (SWAP, "LPUSH")])
-def test_a_primary_of_version_0_1_0_is_read_by_the_lines_of_its_replica(new_server, lines, push):
-    """It answers the digest with a plain OK, and under `renamed` writes the names of its clients."""
-    server = new_server(args=ARGS | renames(*lines) | {"repl-command-names": "renamed"})
-    replica, rdb = server.client(), RawReplica(server).rdb
-    with socket.create_server(("127.0.0.1", 0)) as listener:
-        replica("REPLICAOF", *listener.getsockname())
-        with listener.accept()[0] as link, link.makefile("rb") as requests:
-            while (words := [requests.readline() and requests.readline().strip() for _ in range(int(requests.readline()[1:]))])[0] != b"PSYNC":
-                link.sendall(b"+PONG\r\n" if words == [b"PING"] else b"+OK basalt\r\n" if words[-1] == b"basalt" else b"+OK\r\n")
-            link.sendall(b"+FULLRESYNC %s 0\r\n$%d\r\n%s" % (b"a" * 40, len(rdb), rdb))
-            link.sendall(b"*4\r\n" + "".join(f"${len(word)}\r\n{word}\r\n" for word in (push, "l", "1", "2")).encode())
-            wait_until(lambda: replica.do("LLEN l") == 2)
-            assert replica.do("LRANGE l 0 -1") == [b"1", b"2"]
-
-
-def test_a_replica_of_version_0_1_0_is_refused_if_it_would_misread_exchanged_names(new_server):
-    """It sends no digest, and under `renamed` reads the names as its clients use them."""
-    server = new_server(args=ARGS | renames(*SWAP) | {"repl-command-names": "renamed"})
-    announces = ("listening-port", 7000, "capa", "psync2", "capa", "basalt")
-    assert "set repl-command-names to unknown" in RawReplica(server, announces=announces).reply
-    server.client().do("CONFIG SET repl-command-names unknown")
-    assert RawReplica(server, announces=announces).reply.startswith("+FULLRESYNC")
 
 
 def test_a_flush_under_a_secret_name_reaches_a_chained_replica_without_that_name(new_server):

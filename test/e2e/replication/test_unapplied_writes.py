@@ -9,7 +9,7 @@ import shutil
 import time
 
 import pytest
-from test_replica_names import CROSSED, NEW, SWAP, renames
+from test_replica_names import CROSSED, NEW, renames
 from test_shard_streams import KEYS, assert_same, connect, counts_of, follow, node, proxied, syncs  # noqa: F401
 
 from support import cluster, stall
@@ -82,11 +82,11 @@ def test_a_replica_that_is_behind_on_the_standard_stream_keeps_what_it_has_recei
 
 
 @pytest.mark.parametrize("event", ["promotion", "lost link", "resumed"])
-def test_the_unapplied_writes_of_a_stock_primary_keep_their_meaning_under_exchanged_names(new_server, event):
-    server = new_server(program=REDIS, args=renames(*SWAP) | {"repl-diskless-sync-delay": 0})
-    primary, replica = server.client(), start_replica(new_server, server, None, renames(*SWAP))
+def test_the_unapplied_writes_of_a_stock_primary_keep_their_meaning_under_new_names(new_server, event):
+    server = new_server(program=REDIS, args=renames(*NEW) | {"repl-diskless-sync-delay": 0})
+    primary, replica = server.client(), start_replica(new_server, server, None, renames(*NEW))
     hold_back(primary, replica)
-    assert primary("LPUSH", "list", 1, 2) == 2
+    assert primary("back", "list", 1, 2) == 2
     wait_until_received(replica, primary)
     if event != "promotion":
         assert replica("CLIENT", "KILL", "TYPE", "master") == 1
