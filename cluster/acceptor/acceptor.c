@@ -283,17 +283,8 @@ void acceptor__clear_membership(struct acceptor *w) {
 }
 
 void acceptor__name_group(struct acceptor *w) {
-    struct acceptor_record *r = &w->self;
-    if (r->group != 0)
-        return;
-    if (r->promised == 0) {
-        r->group = acceptor__random_name(w);
-        return;
-    }
-    r->group = r->id;
-    for (unsigned i = 0; i < r->count; i++)
-        if (!(r->members[i] & ACCEPTOR_ANONYMOUS))
-            r->group = MIN_OF(r->group, r->members[i]);
+    if (w->self.group == 0)
+        w->self.group = acceptor__random_name(w);
 }
 
 void acceptor__seize_term(struct acceptor *w, uint64_t term, unsigned steps) {

@@ -37,10 +37,7 @@ static bool parse_lines(struct bytes text, struct acceptor_file *file, struct by
     uint64_t checksum;
     if (!take_until(&rest, '\n', &record) || !acceptor_record_parse(record, &file->record))
         return false;
-    bool has_position = take_until(&rest, '\n', position);
-    if (memchr(record.ptr, ',', record.len) == NULL) /* 0.1.0 */
-        return rest.len == 0;
-    if (!has_position || !take_number(&rest, ' ', &file->previous.group) ||
+    if (!take_until(&rest, '\n', position) || !take_number(&rest, ' ', &file->previous.group) ||
         !take_number(&rest, ' ', &file->previous.id) || !take_number(&rest, ' ', &file->previous.promised) ||
         !take_number(&rest, '\n', &file->upstream) || !take_number(&rest, '\n', &file->incarnation))
         return false;

@@ -4,9 +4,7 @@
  *   POSITION                    the host's description of the data, after a clean stop; otherwise an empty line
  *   GROUP ID PROMISED UPSTREAM  `previous` and `upstream`
  *   INCARNATION
- *   CHECKSUM                    the CRC-64 of the lines above; the host may append a line of its own
- *
- * A file of 0.1.0 has only a record without a group, and after a clean stop the position. */
+ *   CHECKSUM                    the CRC-64 of the lines above; the host may append a line of its own */
 #pragma once
 
 #include "cluster/acceptor/acceptor_record.h"

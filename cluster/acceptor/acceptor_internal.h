@@ -71,8 +71,7 @@ void acceptor__drop_term(struct acceptor *w);
 /* Every ID and group name has 19 digits, so that the sizes of messages do not depend on it. */
 uint64_t acceptor__random_name(struct acceptor *w);
 
-/* Gives a primary's group a name if it has none. A new group gets a random one. A group from the files of 0.1.0 gets
- * its smallest member ID, because a successor that is promoted before it has learned the name must choose the same. */
+/* Gives a primary's group a random name if it has none. */
 void acceptor__name_group(struct acceptor *w);
 
 /* Takes a new ID, which belongs to no group. */

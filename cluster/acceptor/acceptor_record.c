@@ -108,7 +108,7 @@ bool acceptor_record_parse(struct bytes text, struct acceptor_record *record_out
             return false;
         r.members[r.count++] = n[i];
     }
-    if (text.ptr != NULL && !parse_group_and_addresses(text, &r))
+    if (text.ptr == NULL || !parse_group_and_addresses(text, &r))
         return false;
     *record_out = r;
     return true;

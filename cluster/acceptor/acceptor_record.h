@@ -35,7 +35,7 @@ bool acceptor_address_equal(const struct acceptor_address *a, const struct accep
 
 /* All zeros: no record. It has over 4 KiB, so frequent code should not copy it. */
 struct acceptor_record {
-    uint64_t group;    /* 0: none, or one from a state file of 0.1.0, which has no name yet */
+    uint64_t group;    /* 0: none */
     uint64_t id;       /* a node has a different one in each group */
     uint64_t promised; /* it takes no part in acknowledging the writes of an earlier term */
     /* The node's data has every write acknowledged before this version of this term's membership, and ends at this
@@ -55,8 +55,8 @@ static inline struct acceptor_record acceptor_record_of_starting(unsigned needed
     return (struct acceptor_record){.id = needed != 0 ? ACCEPTOR_STARTING : 0, .needed = needed};
 }
 
-/* The text is "id-promised-term-version-offset-needed-settled[-member...],group[,address...]", with decimal numbers. In
- * a state file of 0.1.0 it ends before the first comma. Failure writes all zeros. */
+/* The text is "id-promised-term-version-offset-needed-settled[-member...],group[,address...]", with decimal numbers.
+ * Failure writes all zeros. */
 void acceptor_record_put(const struct acceptor_record *record, struct buf *text);
 bool acceptor_record_parse(struct bytes text, struct acceptor_record *record_out);
 

@@ -27,7 +27,7 @@ void slot_export_convert(struct slot_export_snapshot *snapshot, bool is_complete
 void slot_export_filter(const struct engine *engine, struct repl_stream *stream, const struct slot_set *slots,
                         bool has_indexes, struct buf *out);
 
-/* Returns the first of these complete commands that a destination of this level may not know, by its version, its name
+/* Returns the first of these complete commands that a Redis of this level may not know, by its version, its name
  * (repl_names.h) or its type (repl_types.h), or NULL. *why_out is a static text that can follow its name. */
 const struct command *slot_export_find_unknown(const struct engine *engine, enum repl_level level,
                                                struct bytes commands, const char **why_out);

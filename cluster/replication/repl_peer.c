@@ -37,15 +37,13 @@ static const char *set_capability(struct repl_peer *peer, struct bytes value) {
         peer->has_psync2 = true;
     if (bytes_is_word(value, "rdb-channel-repl"))
         peer->level = REPL_LEVEL_REDIS_8;
-    if (bytes_is_word(value, "basalt")) {
-        peer->level = REPL_LEVEL_BASALT_0_1;
+    if (bytes_is_word(value, REPL_LEVEL_CAPABILITY)) {
+        peer->level = REPL_LEVEL_BASALT;
         peer->is_identified = true;
         peer->has_current_listpacks = false; /* the version that Basalt sends is Valkey's */
     }
     if (bytes_is_word(value, REPL_LISTPACKS_CAPABILITY))
         peer->has_current_listpacks = true;
-    if (bytes_is_word(value, REPL_LEVEL_CAPABILITY) && peer->level == REPL_LEVEL_BASALT_0_1)
-        peer->level = REPL_LEVEL_BASALT;
     if (bytes_is_word(value, "eof"))
         peer->has_eof = true;
     return NULL;
@@ -151,8 +149,6 @@ static const struct {
                             "this replica cannot receive a relayed command that Redis 8.8 lacks"},
     [REPL_LEVEL_REDIS_8_12] = {RDB_VERSION_8_12,
                                "this replica cannot receive a relayed command that Redis 8.12 lacks"},
-    [REPL_LEVEL_BASALT_0_1] = {RDB_VERSION_REDIS_8_8,
-                               "Basalt 0.1 cannot receive a relayed command; upgrade this replica"},
     [REPL_LEVEL_BASALT] = {RDB_VERSION_REDIS_8_8, "this replica cannot receive the data; upgrade it"},
 };
 

@@ -1,8 +1,8 @@
 /* repl_peer.h: what a replica announces with REPLCONF, and what it can therefore understand. Thread: any.
  *
  * Source: the handshakes of Redis 7.0.15, Redis 8.8.0 and Valkey 9.1.0. Only Valkey sends its version; Redis 8 is
- * recognized by `capa rdb-channel-repl` and Basalt by `capa basalt`. Servers send `capa psync2`; redis-cli and
- * RedisShake do not. */
+ * recognized by `capa rdb-channel-repl` and Basalt by REPL_LEVEL_CAPABILITY. Servers send `capa psync2`;
+ * redis-cli and RedisShake do not. */
 #pragma once
 
 #include "cluster/acceptor/acceptor.h"

@@ -13,8 +13,7 @@ enum {
     NEEDS_8_2 = (1 << REPL_LEVEL_REDIS_8_2) - 1,
     NEEDS_8_8 = (1 << REPL_LEVEL_REDIS_8) - 1,
     NEEDS_8_10 = (1 << REPL_LEVEL_REDIS_8_12) - 1,
-    NEEDS_BASALT = (1 << REPL_LEVEL_BASALT) - 1,
-    NEEDS_VALKEY_9_2 = NEEDS_BASALT | 1 << REPL_LEVEL_BASALT_0_1, /* Valkey 9.0 to 9.2 have one level */
+    NEEDS_BASALT = (1 << REPL_LEVEL_BASALT) - 1, /* also for Valkey 9.2, which has the level of 9.0 */
 };
 
 enum { DUMP_FOOTER_BYTES = 10 };
@@ -82,7 +81,7 @@ static unsigned check_payload(struct bytes dump) {
     unsigned version =
         dump.len < DUMP_FOOTER_BYTES ? 0 : (unsigned char)dump.ptr[dump.len - DUMP_FOOTER_BYTES];
     if (version >= RDB_VERSION_VALKEY)
-        return version == RDB_VERSION_VALKEY ? NEEDS_BASALT & ~VALKEY : NEEDS_VALKEY_9_2;
+        return version == RDB_VERSION_VALKEY ? NEEDS_BASALT & ~VALKEY : NEEDS_BASALT;
     if (version >= RDB_VERSION_8_10)
         return repl_level_excluded_by(REPL_LEVEL_REDIS_8_12);
     if (version > RDB_VERSION_SHARED)
@@ -175,7 +174,7 @@ unsigned repl_relay_excluded_levels(const struct command *command, int argc, con
     case COMMAND_XACKDEL: return NEEDS_8_2;
     case COMMAND_MSETEX: return NEEDS_8_8 & ~VALKEY;
     case COMMAND_DELIFEQ: return NEEDS_BASALT & ~VALKEY;
-    case COMMAND_MOVE: return argc == 3 ? 0 : NEEDS_VALKEY_9_2; /* REPLACE */
+    case COMMAND_MOVE: return argc == 3 ? 0 : NEEDS_BASALT; /* REPLACE */
     case COMMAND_FT_CREATE:
     case COMMAND_FT_ALTER: /* Basalt's own effects leave these options out */
         return has_vector_compression(argc, argv) ? repl_level_excluded_by(REPL_LEVEL_REDIS_8_12) : 0;

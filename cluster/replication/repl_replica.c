@@ -199,8 +199,7 @@ bool repl_replica_can_follow(const struct repl_replica *replica, const struct re
 const char *repl_replica_find_fault(const struct repl_replica *replica, const struct repl_backlog *backlog,
                                     int64_t now_ms, int64_t timeout_ms) {
     if (!repl_replica_can_follow(replica, backlog)) /* I2 */
-        return backlog->level_end[REPL_LEVEL_BASALT] > replica->offset &&
-                       replica->peer.level != REPL_LEVEL_BASALT_0_1
+        return backlog->level_end[REPL_LEVEL_BASALT] > replica->offset
                    ? "it may not know a command that rename-command has changed here, or one of a module "
                      "type; set repl-command-names or repl-redis-modules to avoid "
                      "this"

@@ -60,13 +60,6 @@ static void put_unchanged(const struct rewrite *r, enum repl_level level) {
     put(r, level, r->effect->argc, r->effect->argv);
 }
 
-/* The level of a feature of Redis 8.12 in a type of level `of_type`. No level excludes both Basalt 0.1 and a Redis 8.12
- * without the type's module. If there is such a Redis, it is excluded, because it would skip the write silently. */
-static enum repl_level level_with_8_12(const struct rewrite *r, enum repl_level of_type) {
-    bool lacks_module = of_type == REPL_LEVEL_BASALT && r->log->oldest_reader == REPL_LEVEL_REDIS_8_12;
-    return lacks_module ? REPL_LEVEL_BASALT : REPL_LEVEL_REDIS_8_12;
-}
-
 /* XADD|XTRIM key [MAXLEN|MINID = threshold [DELREF|ACKED]] ... */
 static void check_trim(const struct rewrite *r) {
     const struct bytes *argv = r->effect->argv;
@@ -199,7 +192,7 @@ static enum repl_level level_of_payload(const struct rewrite *r, struct bytes du
         return of_type;
     if (version == RDB_VERSION_FIELD_TTL)
         return REPL_LEVEL_REDIS_8_0;
-    return version >= RDB_VERSION_8_10 ? level_with_8_12(r, of_type) : REPL_LEVEL_REDIS_8;
+    return version >= RDB_VERSION_8_10 ? MAX_OF(of_type, REPL_LEVEL_REDIS_8_12) : REPL_LEVEL_REDIS_8;
 }
 
 /* An rdb_command_sink.put for the struct rewrite `ctx`. */
@@ -298,7 +291,7 @@ static rewrite_fn *const rewrites[COMMAND_COUNT] = {
 static enum repl_level level_of(const struct rewrite *r, const struct command *command) {
     enum repl_level of_type = repl_types_level_of_call(r->engine->config, command, r->effect->argv);
     if (repl_relay_needs_8_12(command, r->effect->argc, r->effect->argv))
-        return level_with_8_12(r, of_type);
+        return MAX_OF(of_type, REPL_LEVEL_REDIS_8_12);
     return of_type > command->repl_level ? of_type : (enum repl_level)command->repl_level;
 }
 

@@ -183,14 +183,9 @@ bool sentinel_fencing_is_acceptor(const struct sentinel_node *node) {
     return (node->role == SENTINEL_REPLICA || !node->report.is_primary) && !sentinel_fencing_is_foreign(node);
 }
 
-/* A membership from 0.1.0 has no addresses, so it cannot show whose name the replica has learned since. */
 bool sentinel_fencing_is_of_group(const struct sentinel_node *node) {
     const struct acceptor_record *record = &node->report.acceptor;
-    bool has_address = false;
-    for (unsigned i = 0; i < record->count; i++)
-        has_address |= record->addresses[i].port != 0;
-    return record->group == 0 || record->group == node->group->data_group ||
-           (!has_address && !sentinel_fencing_is_foreign(node));
+    return record->group == 0 || record->group == node->group->data_group;
 }
 
 /* Every report since the start of the failover counts, even from a node that is down: a replica that fails PING because

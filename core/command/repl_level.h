@@ -13,26 +13,24 @@ enum repl_level {
     REPL_LEVEL_REDIS_8,    /* 8.8: adds IDMP, XNACK and arrays */
     REPL_LEVEL_REDIS_8_12, /* adds BLESS and TTLs of set members */
     REPL_LEVEL_BASALT, /* adds all module types, what only Valkey sends, and the original names of renamed commands */
-    /* The exception to the order: Basalt 0.1 has all but what REPL_LEVEL_REDIS_8_12 adds. No command needs it. */
-    REPL_LEVEL_BASALT_0_1,
     REPL_LEVEL_COUNT,
 };
 
-/* The capability by which Basalt 0.2 and later differ from 0.1, in replication and in slot migration. */
+/* The capability by which a replica or the destination of a slot migration gets REPL_LEVEL_BASALT. */
 #define REPL_LEVEL_CAPABILITY "basalt-0.2"
 
-/* Follows `capa basalt` if the replica loads both formats of listpacks. */
+/* Follows REPL_LEVEL_CAPABILITY if the replica loads both formats of listpacks. */
 #define REPL_LISTPACKS_CAPABILITY "current-listpacks"
 
 static inline bool repl_level_is_basalt(enum repl_level level) {
-    return level >= REPL_LEVEL_BASALT;
+    return level == REPL_LEVEL_BASALT;
 }
 
 /* The levels that cannot apply a command of the level `needed`, as bits 1 << enum repl_level. */
 static inline unsigned repl_level_excluded_by(enum repl_level needed) {
-    return ((1u << needed) - 1) | (needed == REPL_LEVEL_REDIS_8_12 ? 1u << REPL_LEVEL_BASALT_0_1 : 0);
+    return (1u << needed) - 1;
 }
 
 static inline bool repl_level_can_apply(enum repl_level level, enum repl_level needed) {
-    return (repl_level_excluded_by(needed) >> level & 1) == 0;
+    return level >= needed;
 }

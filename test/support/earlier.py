@@ -6,8 +6,8 @@ import tempfile
 
 from support.server import ROOT
 
-# Version 0.1.0 has no tag. These commits are the one that wrote its golden files, and the last that has its number.
-EARLIER_VERSIONS = ("2d6e0317", "67408bbe")
+# The versions from which a rolling upgrade works. Version 0.2.0 has no tag, so its last commit stands for it.
+EARLIER_VERSIONS = ("75687047",)
 
 
 def earlier_server(commit):

@@ -40,7 +40,7 @@ def start(r, node):
 def await_links(r):
     """Returns the primary, once all other nodes follow it and a failover is possible. The guides require that before a node is stopped."""
     def can_fail_over():
-        states = replication_states(node for node in r.nodes if node.program == r.program)  # 0.1.0 gives no answer
+        states = replication_states(r.nodes)
         return all(state.get("failover_possible") == "1" for state in states.values())
 
     def linked():

@@ -5,6 +5,14 @@ import struct
 LETTERS = "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_"
 
 
+def crc64(data):
+    """The checksum of RDB files, which Basalt's own files also use. Slow."""
+    crc = 0
+    for bit in (byte >> i & 1 for byte in data for i in range(8)):
+        crc = crc >> 1 ^ 0x95AC9329AC4BC9B5 * (crc & 1 ^ bit)
+    return crc
+
+
 def length(n):
     return bytes([n]) if n < 64 else b"\x80" + struct.pack(">I", n) if n < 1 << 32 else b"\x81" + struct.pack(">Q", n)
 

@@ -336,7 +336,7 @@ class Group:
         """The primary, if all other nodes are its replicas and members, and the electors know that."""
         states = replication_states(nodes or self.nodes)
         primary, count = working_primary(states), len(states) - 1
-        members = {state.get("witness_replicas", str(count)) for state in states.values()}  # the name of member_replicas that 0.1.0 has too
+        members = {state.get("member_replicas", str(count)) for state in states.values()}
         return primary and len(followers(states, primary)) == count and members == {str(count)} and self.electors_name(primary, count) and primary
 
     def inject(self, fault, node):

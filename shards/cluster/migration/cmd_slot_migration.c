@@ -121,12 +121,8 @@ static void on_conf(struct exec *x, ATTR_UNUSED struct slot_tasks *tasks) {
     if (state->slot_peer == NULL)
         state->slot_peer = mem_zalloc(sizeof *state->slot_peer);
     for (int i = 3; i + 1 < x->argc; i += 2) {
-        if (bytes_is_word(x->argv[i], "capa") && bytes_is_word(x->argv[i + 1], "basalt"))
-            state->slot_peer->is_basalt = true;
         if (bytes_is_word(x->argv[i], "capa") && bytes_is_word(x->argv[i + 1], REPL_LEVEL_CAPABILITY))
-            state->slot_peer->is_basalt_0_2 = true;
-        if (bytes_is_word(x->argv[i], "capa") && bytes_is_word(x->argv[i + 1], "renounce"))
-            state->slot_peer->can_renounce = true;
+            state->slot_peer->is_basalt = true;
         if (bytes_is_word(x->argv[i], "node-id") &&
             !slot_task_parse_id(x->argv[i + 1], state->slot_peer->node_id)) {
             resp_errorf(x->out, "ERR Invalid node id");

@@ -59,7 +59,6 @@ struct slot_exporter {
     int64_t ack_ms;        /* when the destination last made progress, for repl-timeout */
     struct key_pause pause;
     unsigned handoff_steps;
-    bool can_renounce;       /* the destination can be asked for the outcome */
     uint64_t pause_revision; /* of the slot record, from the pause until STREAM-EOF; otherwise 0 */
 };
 
@@ -132,7 +131,7 @@ static struct export_channel channel_of(const struct request *request) {
 
 static enum repl_level find_peer_level(const struct config *config, const struct slot_peer *peer) {
     if (peer->is_basalt)
-        return peer->is_basalt_0_2 ? REPL_LEVEL_BASALT : REPL_LEVEL_BASALT_0_1;
+        return REPL_LEVEL_BASALT;
     return config_replication(config)->repl_redis8_version == REPL_VERSION_8_12 ? REPL_LEVEL_REDIS_8_12
                                                                                 : REPL_LEVEL_REDIS_8;
 }
@@ -144,7 +143,6 @@ struct slot_exporter *slot_exporter__new(const struct config *config, struct slo
         (struct slot_exporter){.task = task,
                                .main = channel_of(request),
                                .level = find_peer_level(config, shard_conn_of(request->to.conn)->slot_peer),
-                               .can_renounce = shard_conn_of(request->to.conn)->slot_peer->can_renounce,
                                .acked_bytes = -1,
                                .pause.has_key = export_has_key,
                                .has_new_ack = true};
@@ -222,10 +220,8 @@ static void offer_indexes(struct shard *shard, void *commands) {
 
 static void begin_snapshot(struct shard *shard, struct slot_exporter *exporter) {
     static const struct scatter_gather_ops ops = {.collect = count_keys, .finish = on_counted};
-    void (*put_indexes)(struct shard *shard, void *commands) = describe_indexes;
-    /* Basalt 0.1.0, which cannot renounce, accepts indexes in neither form. It copies them after its upgrade. */
-    if (repl_level_is_basalt(exporter->level))
-        put_indexes = exporter->can_renounce ? offer_indexes : NULL;
+    void (*put_indexes)(struct shard *shard, void *commands) =
+        repl_level_is_basalt(exporter->level) ? offer_indexes : describe_indexes;
     exporter->source =
         repl_export_open(shard, &exporter->task->slots, exporter->level, put_indexes, &exporter->indexes);
     exporter->key_counts = mem_zalloc(KEYHASH_SLOT_COUNT * sizeof *exporter->key_counts);
@@ -293,8 +289,9 @@ static bool confirm_pause(struct shard *shard, struct slot_exporter *exporter) {
     if (INJECTED(EXPORT_UNCHECKED))
         return true;
     if (exporter->pause_revision == 0)
-        exporter->pause_revision = slot_tasks__change(
-            shard, (struct slot_change){SLOT_CHANGE_PAUSE, &task->slots, task->dest, exporter->can_renounce});
+        exporter->pause_revision =
+            slot_tasks__change(shard, (struct slot_change){SLOT_CHANGE_PAUSE, &task->slots, task->dest,
+                                                           repl_level_is_basalt(exporter->level)});
     if (exporter->pause_revision == 0)
         slot_task_fail(task, "the slots have changed their owner or state");
     return exporter->pause_revision != 0 && shard->migration->tasks->confirmed >= exporter->pause_revision;

@@ -17,8 +17,6 @@
 struct slot_peer {
     char node_id[SLOT_TASK_ID_CHARS + 1]; /* from NODE-ID; empty until then */
     bool is_basalt;                       /* from CAPA */
-    bool is_basalt_0_2;                   /* from CAPA: that version or a later one */
-    bool can_renounce;                    /* from CAPA */
 };
 
 /* migration.slot_pause, on every shard. */

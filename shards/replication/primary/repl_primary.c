@@ -105,8 +105,6 @@ static void note_reader(struct repl_history *history, const struct repl_replica 
         repl_backlog_note_reader(&history->backlog, REPL_LEVEL_REDIS_7);
     else if (!replica->peer.is_rdb_only)
         repl_backlog_note_reader(&history->backlog, MIN_OF(newest, replica->peer.level));
-    if (replica->peer.level == REPL_LEVEL_BASALT_0_1 && !replica->peer.is_rdb_only)
-        repl_backlog_note_reader(&history->backlog, REPL_LEVEL_BASALT_0_1);
 }
 
 void repl_primary_free_session(struct repl_session *session) {

@@ -360,9 +360,7 @@ struct repl_round *repl_round_new(struct shard *shard, void (*on_merged)(struct 
     enum repl_level export_level = has_export ? REPL_LEVEL_REDIS_8 : REPL_LEVEL_BASALT;
     enum repl_level level =
         repl_backlog_oldest_reader(&history->backlog, has_export ? export_level : REPL_LEVEL_REDIS_7);
-    /* Basalt 0.1.0 lacks CLUSTER TRIMKEY, so it does not count as Basalt here. */
-    bool has_old_basalt = history->backlog.reader_end[REPL_LEVEL_BASALT_0_1] > history->backlog.start;
-    round->has_only_basalt_replicas = level == REPL_LEVEL_BASALT && !has_old_basalt;
+    round->has_only_basalt_replicas = level == REPL_LEVEL_BASALT;
     round->oldest_reader = MIN_OF(level, export_level);
     atomic_init(&round->pending, server->shard_count);
     round->on_merged = on_merged;

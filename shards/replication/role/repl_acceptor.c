@@ -541,8 +541,7 @@ void repl_acceptor__describe(const struct server *server, struct buf *text) {
     BUF_PUT_LIT(text, "acceptor:");
     acceptor_record_put(&record, text);
     unsigned replicas = record.settled ? record.settled - 1 : 0;
-    buf_printf(text, "\r\ngroup_name:%" PRIu64 "\r\nmember_replicas:%u\r\nwitness_replicas:%u\r\n",
-               record.group, replicas, replicas);
+    buf_printf(text, "\r\ngroup_name:%" PRIu64 "\r\nmember_replicas:%u\r\n", record.group, replicas);
     buf_printf(text, "group_state_save_status:%s\r\n", repl_acceptor_has_save_error(server) ? "err" : "ok");
 }
 

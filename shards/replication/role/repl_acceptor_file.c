@@ -1,8 +1,8 @@
 /* repl_acceptor_file.c: a node's identity belongs to its data, so the state file is named after dbfilename.
  *
  * That name survives a change of the port, and differs between servers that share a directory for their snapshots.
- * Servers without snapshots may share both. The first of them locks the name. Each of the others uses the name of
- * 0.1.0, which has the port, and keeps it for as long as the first one's file exists.
+ * Servers without snapshots may share both. The first of them locks the name. Each of the others uses a name
+ * with its port, and keeps it for as long as the first one's file exists.
  *
  * A clean stop writes two more lines. The *trailer* identifies the file itself, so it is appended after the rest, and
  * may be missing.

@@ -2,12 +2,14 @@
 #include "shards/replication/role/repl_state_file.h"
 
 #include "cluster/replication/repl_names.h"
-#include "core/base/min_max.h"
 #include "core/base/num.h"
 #include "core/config/sections/process.h"
 #include "shards/replication/history/repl_history.h"
 #include "shards/replication/replica/replica_load.h"
 #include "shards/replication/replica/replica_state.h"
+
+enum { SAVED_LEVELS_MAX = 9 };
+_Static_assert((int)REPL_LEVEL_COUNT <= SAVED_LEVELS_MAX, "the file has room for every level");
 
 /* The start of the state. The bytes of the unapplied writes and of the backlog follow it. */
 struct saved_state {
@@ -17,7 +19,7 @@ struct saved_state {
     int64_t start;
     int64_t db;
     uint64_t unapplied_bytes;
-    int64_t level_end[REPL_LEVEL_COUNT], excluded_end[REPL_LEVEL_COUNT];
+    int64_t level_end[SAVED_LEVELS_MAX], excluded_end[SAVED_LEVELS_MAX];
 };
 
 void repl_state_file__encode(const struct server *server, int64_t start, struct bytes unapplied,
@@ -29,8 +31,8 @@ void repl_state_file__encode(const struct server *server, int64_t start, struct 
                                 .db = backlog->db,
                                 .unapplied_bytes = unapplied.len};
     memcpy(state.id, server->repl.history->id, sizeof state.id);
-    memcpy(state.level_end, backlog->level_end, sizeof state.level_end);
-    memcpy(state.excluded_end, backlog->excluded_end, sizeof state.excluded_end);
+    memcpy(state.level_end, backlog->level_end, sizeof backlog->level_end);
+    memcpy(state.excluded_end, backlog->excluded_end, sizeof backlog->excluded_end);
     buf_put(out, &state, sizeof state);
     buf_put_bytes(out, unapplied);
     if (start != backlog->end)
@@ -53,36 +55,14 @@ bool repl_state_file__adopt_position(struct server *server, const char *id, int6
     return true;
 }
 
-/* Basalt 0.1 had the levels up to REPL_LEVEL_REDIS_8, and then one for Basalt. */
-enum {
-    OLD_LEVEL_COUNT = REPL_LEVEL_REDIS_8 + 2,
-    OLD_STATE_BYTES = offsetof(struct saved_state, level_end) + sizeof(int64_t[2][OLD_LEVEL_COUNT]),
-};
-
-static void convert_old_levels(const char *saved, struct saved_state *state) {
-    int64_t old[2][OLD_LEVEL_COUNT];
-    memcpy(old, saved + offsetof(struct saved_state, level_end), sizeof old);
-    for (unsigned level = 0; level < REPL_LEVEL_COUNT; level++) {
-        unsigned from = level >= REPL_LEVEL_BASALT ? OLD_LEVEL_COUNT - 1 : MIN_OF(level, REPL_LEVEL_REDIS_8);
-        state->level_end[level] =
-            level <= REPL_LEVEL_REDIS_8 || level == REPL_LEVEL_BASALT ? old[0][from] : 0;
-        state->excluded_end[level] = old[1][from];
-    }
-}
-
 /* Returns false if `data` is not valid. */
 static bool take_saved_state(struct bytes *data, struct saved_state *state_out) {
     *state_out = (struct saved_state){0};
-    if (data->len < OLD_STATE_BYTES)
+    if (data->len < sizeof *state_out)
         return false;
-    memcpy(state_out, data->ptr, MIN_OF(data->len, sizeof *state_out));
-    size_t bytes = state_out->format;
-    if (bytes == OLD_STATE_BYTES)
-        convert_old_levels(data->ptr, state_out);
-    else if (bytes != sizeof *state_out || bytes > data->len)
-        return false;
-    *data = bytes_of(data->ptr + bytes, data->len - bytes);
-    return state_out->unapplied_bytes <= data->len;
+    memcpy(state_out, data->ptr, sizeof *state_out);
+    *data = bytes_of(data->ptr + sizeof *state_out, data->len - sizeof *state_out);
+    return state_out->format == sizeof *state_out && state_out->unapplied_bytes <= data->len;
 }
 
 int64_t repl_state_file__find_end(struct bytes data, char *id_out) {
@@ -106,7 +86,7 @@ bool repl_state_file__adopt(struct server *server, struct bytes data) {
     backlog->write_end = backlog->end;
     if (state.names_digest != repl_names_digest(&server->shards[0]->engine))
         repl_backlog_trim(backlog, backlog->end);
-    memcpy(backlog->level_end, state.level_end, sizeof state.level_end);
-    memcpy(backlog->excluded_end, state.excluded_end, sizeof state.excluded_end);
+    memcpy(backlog->level_end, state.level_end, sizeof backlog->level_end);
+    memcpy(backlog->excluded_end, state.excluded_end, sizeof backlog->excluded_end);
     return true;
 }

@@ -360,7 +360,7 @@ def test_one_packet_cannot_use_up_the_terms(new_server):
     args = {"min-replicas-to-ack": 1, "cluster-manual-failover-timeout": 600000}
     old, new, sibling = nodes = create_cluster(new_server, 1, 2, args=args)
     wait_until(lambda: all(info_dict(node("INFO", "replication")).get("member_replicas") == "2" for node in nodes))
-    forge_heartbeat(new, sibling, primary=old, acceptor=b"m2-%d-0-0-0-1-0" % (2**64 - 1))  # asks for a promise of the last term
+    forge_heartbeat(new, sibling, primary=old, acceptor=b"m2-%d-0-0-0-1-0,0" % (2**64 - 1))  # asks for a promise of the last term
     assert new("CLUSTER", "FAILOVER") == "OK"
     wait_until(lambda: old.follows(new))
 

@@ -166,8 +166,7 @@ def test_flash_takes_blessed_values_and_drops_none(new_server, flash_dir, device
     assert blessed(client) == keys and all(client("GET", key) == value for key in keys)
 
 
-@pytest.mark.parametrize("options", [(), ("version", "9.1.0"), ("capa", "rdb-channel-repl"), ("capa", "basalt")],
-                         ids=["redis-7", "valkey", "redis-8", "basalt-0.1"])
+@pytest.mark.parametrize("options", [(), ("version", "9.1.0"), ("capa", "rdb-channel-repl")], ids=["redis-7", "valkey", "redis-8"])
 def test_an_older_replica_stops_the_write_or_is_refused(new_server, options):
     server = new_server(shards=2, args=ARGS | {"repl-redis8-version": "8.8"})
     client, replica = server.client(), RawReplica(server, options=options)
@@ -192,13 +191,13 @@ def test_a_pinned_level_lets_a_disconnected_older_replica_return(new_server):
     client = server.client()
     payload = client.pipeline("SET k v", bless("k"), "SADDEX s EX 99 MEMBERS 1 a", "DUMP s")[-1]
     assert client.pipeline("CONFIG SET repl-feature-level 8.8", "BLESS CLEAR k NO-EVICT", "SPERSIST s MEMBERS 1 a") == ["OK", 1, [1]]
-    (old := RawReplica(server, options=("capa", "basalt"))).close()
+    (old := RawReplica(server)).close()
     wait_until(lambda: client.pipeline("BLESS CLEAR k NO-EVICT", "SPERSIST s MEMBERS 1 a") == [0, [-1]])
     for write in bless("k"), ("SEXPIRE", "s", 99, "MEMBERS", 1, "a"), ("RESTORE", "t", 0, payload), ("CMS.INITBYDIM", "c", 9, 9, "CELL_SIZE", 1):
         replies = client.pipeline(write, ("EVAL", "return redis.call(unpack(ARGV))", 0, *write), "MULTI", write, "EXEC")
         assert all("repl-feature-level does not allow" in replies[i] for i in (0, 1, 3))
-    assert "CONTINUE" in RawReplica(server, old.replid, old.offset + 1, ("capa", "basalt")).reply
-    assert RawReplica(server, options=("capa", "basalt")).rdb
+    assert "CONTINUE" in RawReplica(server, old.replid, old.offset + 1).reply
+    assert RawReplica(server).rdb
 
 
 @pytest.mark.parametrize("shards", [1, 4])
@@ -233,7 +232,7 @@ def test_the_full_sync_of_an_older_replica_stops_the_write_unless_the_last_was_r
     client.pipeline("SET k v", bless("k"))
     assert not was_refused or "need Basalt 0.2" in RawReplica(server).reply
     client.pipeline("BLESS CLEAR k NO-EVICT", "CONFIG SET rdb-key-save-delay 100000000")
-    replica = RawReplica(server, options=("capa", "basalt"), wait=False)
+    replica = RawReplica(server, wait=False)
     wait_until(lambda: server.log().count("Starting a snapshot") == 1 + was_refused)
     wait_until(lambda: ("cannot apply" in client(*bless("none"))) != was_refused)
     client.do("CONFIG SET rdb-key-save-delay 0")
@@ -246,7 +245,7 @@ def test_redis_8_12_gets_the_mark_and_an_older_replica_in_a_chain_does_not(new_s
     client = server.client()
     middle.client()("REPLICAOF", "127.0.0.1", server.port)
     wait_for_info(middle.client(), "replication", "master_link_status", "up")
-    new, old = RawReplica(server, options=("capa", "rdb-channel-repl")), RawReplica(middle, options=("capa", "basalt"))
+    new, old = RawReplica(server, options=("capa", "rdb-channel-repl")), RawReplica(middle)
     assert client.pipeline("SET k v", bless("k")) == ["OK", 1]
     assert new.rdb.startswith(b"REDIS0017") and new.writes(client)[-1] == "BLESS SET k NO-EVICT"
     assert b"BLESS" not in old.file.read()
@@ -303,7 +302,8 @@ def test_migrate_drops_the_mark_if_the_target_forbids_bless(new_server):
         assert target("BLESS", "GET", key) == []
 
 
-def test_slots_with_blessed_keys_do_not_move_to_basalt_0_1(new_server, start_until):
+def test_slots_with_blessed_keys_do_not_move_to_redis_8_8(new_server, start_until):
+    """Without its capability, the destination is taken for that version."""
     source, dest = create_cluster(new_server, 2)
     source.client.pipeline("SET {b}k v", bless("{b}k"))
     gate = start_until(source, dest, "basalt-0.2")

@@ -12,6 +12,7 @@ from support.no_reply import has_no_reply, send_and_confirm
 from support.failpoints import failpoint_program
 from support.metrics import get, scrape, start_with_metrics
 from support.placement import client_on, keys_of
+from support.rdb_bytes import crc64
 from support.resp import info_dict
 from support.sentinel import Deployment, Node
 from support.wait import wait_for_info, wait_until
@@ -347,10 +348,8 @@ def test_a_sentinel_starts_after_a_power_cut_has_torn_its_file(site):
     """The record that core/config/config_redo.h describes holds the new text."""
     node = Node(["sentinel monitor m 127.0.0.1 1 1", "sentinel current-epoch 7"], flags=["--sentinel"])
     site.sentinels.append(node)
-    record, crc = b"\0basalt-update:\n" + node.file.read_bytes(), 0
-    for bit in (byte >> i & 1 for byte in record for i in range(8)):
-        crc = crc >> 1 ^ 0x95AC9329AC4BC9B5 * (crc & 1 ^ bit)
-    node.file.write_bytes(b"sentinel moniinel current-ep\n" + record + crc.to_bytes(8, "little"))
+    record = b"\0basalt-update:\n" + node.file.read_bytes()
+    node.file.write_bytes(b"sentinel moniinel current-ep\n" + record + crc64(record).to_bytes(8, "little"))
     assert node.start()("SENTINEL", "GET-MASTER-ADDR-BY-NAME", "m") == [b"127.0.0.1", b"1"]
     assert "current-epoch 7" in node.file.read_text() and "\0" not in node.file.read_text()
 

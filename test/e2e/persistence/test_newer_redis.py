@@ -347,13 +347,14 @@ def test_a_sketch_of_the_default_size_keeps_the_old_form(client):
 # ---- older replicas ----
 
 NEW_OPTIONS = ["CMS.INITBYDIM small 1 1 CELL_SIZE 1", "CMS.INCRBY k x -1", ("RESTORE", "restored", 0, dump(KEY_META + sketch(2, 1), 17))]
+REDIS_8_8 = {"repl-redis8-version": "8.8", "repl-redis-modules": "bf search"}
 OLD_OPTIONS = ["CMS.INITBYDIM k 1 1", "CMS.INCRBY k -x 1 x 1", ("RESTORE", "bits", 0, dump(BITS, 17))]
 
 
-def test_new_options_are_refused_while_a_replica_of_version_0_1_is_online(new_server):
-    client = (server := new_server(shards=2)).client()
+def test_new_options_are_refused_while_a_replica_of_redis_8_8_is_online(new_server):
+    client = (server := new_server(shards=2, args=REDIS_8_8)).client()
     with_ttl = client.pipeline("SADD s m", "SEXPIRE s 1000 MEMBERS 1 m", "DUMP s", "DEL s")[2]
-    with closing(RawReplica(server, options=("capa", "basalt"))) as old:
+    with closing(RawReplica(server, options=("capa", "rdb-channel-repl"))) as old:
         old.ack()
         wait_until(lambda: "cannot apply" in str(client.do("BLESS SET missing NO-EVICT")))
         assert not any(isinstance(reply, Error) for reply in client.pipeline(*OLD_OPTIONS))
@@ -363,13 +364,13 @@ def test_new_options_are_refused_while_a_replica_of_version_0_1_is_online(new_se
 
 
 @pytest.mark.parametrize("write", NEW_OPTIONS[::2], ids=["sketch", "restore"])
-def test_new_options_reach_neither_version_0_1_nor_a_redis_without_modules(new_server, write):
+def test_new_options_reach_neither_an_older_replica_nor_a_redis_without_modules(new_server, write):
     client = (server := new_server(shards=1, args={"repl-redis8-version": "8.12"})).client()
     with closing(RawReplica(server, options=("capa", "basalt", "capa", "basalt-0.2"))) as new:
         new.ack()
         assert client.pipeline(write, "FLUSHALL") == ["OK", "OK"]
         wait_until(lambda: int(info(client, "master_repl_offset")) > new.offset + 80)
-        with closing(RawReplica(server, new.replid, new.offset + 1, ("capa", "basalt"))) as old:
+        with closing(RawReplica(server, new.replid, new.offset + 1)) as old:
             assert old.reply.startswith("+FULLRESYNC")
     with closing(RawReplica(server, options=("capa", "rdb-channel-repl"))) as redis:
         redis.ack()
@@ -378,11 +379,11 @@ def test_new_options_reach_neither_version_0_1_nor_a_redis_without_modules(new_s
         assert (write.split() if isinstance(write, str) else write)[1].encode() not in redis.file.read()
 
 
-def test_vector_compression_is_not_relayed_to_version_0_1(new_server):
-    server, vector = new_server(shards=1), "VECTOR HNSW 8 TYPE FLOAT32 DIM 2 DISTANCE_METRIC L2"
+def test_vector_compression_is_not_relayed_to_redis_8_8(new_server):
+    server, vector = new_server(shards=1, args=REDIS_8_8), "VECTOR HNSW 8 TYPE FLOAT32 DIM 2 DISTANCE_METRIC L2"
     with closing(FakePrimary()) as fake:
         follow(server, fake, rdb_file(17))
-        with closing(RawReplica(server, options=("capa", "basalt"))) as old:
+        with closing(RawReplica(server, options=("capa", "rdb-channel-repl"))) as old:
             fake.apply(f"_FT._CREATEIFNX plain SCHEMA v {vector} M 4 compression TAG")
             assert "plain" in old.command() and "GETACK" in old.command()
             fake.apply(f"_FT._CREATEIFNX small SCHEMA v {vector} COMPRESSION SQ8")

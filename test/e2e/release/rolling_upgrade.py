@@ -172,7 +172,6 @@ def test_full_syncs_work_between_the_versions(earlier, group, start_load):
     assert second("FT._LIST") == third("FT._LIST") == ["index"]
 
 
-@pytest.mark.parametrize("earlier", EARLIER_VERSIONS[1:], indirect=True)
 def test_data_that_is_only_on_flash_survives(earlier, new_server, flash_dir, seed):
     server = new_server(program=earlier, shards=2, args=flash.SPILL_ALL | flash_dir() | {"enable-debug-command": "yes"})
     samples = samples_known_to(client := server.client(), "", random.Random(seed))
@@ -190,7 +189,6 @@ def test_a_pair_with_sentinels(earlier, group, start_load):
     upgrade_replica(second, first, load)
     group.wait_for_discovery()
     assert first.terminate() == 0
-    group.detect_quickly()  # an early 0.1.0 does not hand over
     group.wait_for_primary(second)
     load.ports = itertools.repeat(second.port)  # clients ask the sentinels
     upgrade_replica(first, second, load)
@@ -207,8 +205,7 @@ def import_slots(node, first, last):
 
 
 def start_cluster(group, program):
-    """Returns three pairs of a primary and its replica. An early 0.1.0 creates an index only while one primary has all slots,
-    and the other primaries get it only after the upgrade."""
+    """Returns three pairs of a primary and its replica."""
     bus_ports = [free_port() for _ in range(6)]
     for i, port in enumerate(bus_ports):
         group.data.append(node := sentinel.Node([*SETTINGS, "repl-diskless-sync-delay 0", "cluster-enabled yes", f"cluster-port {port}", "cluster-ping-interval 100"], program))

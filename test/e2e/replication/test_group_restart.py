@@ -294,7 +294,7 @@ def test_a_node_has_a_checkpoint_only_while_its_writes_are_durable(site, name, o
 
 @pytest.mark.parametrize("failpoint", ["dir_fsync", "aof_write"])
 def test_a_crash_during_the_first_start_with_checkpoints_keeps_the_evidence_of_the_clean_stop(site, monkeypatch, failpoint):
-    """A stop under everysec leaves no checkpoint, as one of 0.1.0 does. The start also changes the number of shards."""
+    """A stop under everysec leaves no checkpoint. The start also changes the number of shards."""
     primary, replica, _ = deploy(site, ["repl-ping-replica-period 3600"], ["appendonly yes"])
     assert write_to_all(primary, 1) == 1
     wait_for_aofs(primary, 1)
@@ -309,23 +309,6 @@ def test_a_crash_during_the_first_start_with_checkpoints_keeps_the_evidence_of_t
             replica.start().kill()
     monkeypatch.delenv("BASALT_FAILPOINT")
     assert term_of(replica.start()) == term != 0
-    site.detect_quickly()
-    site.wait_for_primary(replica)
-
-
-def test_a_failover_works_if_the_first_handshake_after_0_1_0_is_cut_short(site):
-    """The replica has learned the group's name, but not the membership with addresses. The sentinel knows neither."""
-    primary, replica, sentinel = deploy(site, ALWAYS, ALWAYS)
-    assert write_to_all(primary, 1) == 1 and [node.terminate() for node in (sentinel, primary, replica)] == [0] * 3
-    for node in primary, replica:
-        record, position, *_ = (node.data_dir / STATE_FILE).read_text().splitlines()
-        (node.data_dir / STATE_FILE).write_text(f"{record.partition(',')[0]}\n{position}\n")
-    primary.flags = ["--rename-command", "psync", "unknown"]
-    primary.start()
-    replica.start()
-    wait_until(lambda: state(replica)["group_name"] != "0")
-    primary.kill()
-    assert sentinel.start()("SENTINEL", "DEBUG", *FAST) == "OK"
     site.detect_quickly()
     site.wait_for_primary(replica)
 
@@ -587,7 +570,7 @@ def identity(server):
 
 
 def test_a_node_keeps_its_identity_on_another_port(site):
-    """Its file first has the name of 0.1.0. An offline tool, which runs without the setting, leaves the file alone."""
+    """Its file first has the name for a shared directory. An offline tool, which runs without the setting, leaves the file alone."""
     primary, replica, _ = deploy(site, [], ["appendonly yes"])
     assert increment(primary) == 1
     before = identity(replica)

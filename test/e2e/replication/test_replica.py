@@ -369,7 +369,7 @@ def test_a_loading_replica_buffers_the_stream_up_to_its_limit(node, peer):
     ("HPEXPIREAT h 1 FIELDS 1 f GT", "redis"), ("XADD s MINID = 0-1 ACKED 1-1 f v", "redis"), ("XADD s 1-1 acked v", "old valkey redis")])
 def test_a_chained_replica_is_dropped_before_a_command_that_it_lacks(node, fake, line, capable):
     replica = follow_fake(node(shards=1, repl_redis8_version="8.8"), fake)
-    brands = {"old": (), "valkey": ("version", "9.1.0"), "redis": ("capa", "rdb-channel-repl"), "basalt": ("capa", "basalt")}
+    brands = {"old": (), "valkey": ("version", "9.1.0"), "redis": ("capa", "rdb-channel-repl"), "basalt": ("capa", "basalt-0.2")}
     chained = {name: RawReplica(replica.server, REPLID, fake.offset + 1, options) for name, options in brands.items()}
     fake.apply("MULTI", line, "EXEC")
     assert [name for name, raw in chained.items() if raw.file.readline()] == [*capable.split(), "basalt"]

@@ -10,6 +10,7 @@ import pytest
 from support import network, operator_rounds
 from support.cluster import Node, create_cluster, meet, replicate
 from support.mounts import mounted
+from support.rdb_bytes import crc64
 from support.resp import Closed, Error, info_dict
 from support.sentinel import FAST, PEER, Deployment, fields
 from support.server import can_listen_on, program_under_test
@@ -290,7 +291,7 @@ def test_a_forged_record_changes_nothing(site, permissions):
     with primary.client() as client:
         assert client("AUTH", "copy", "c") == "OK"
         for caller, later in itertools.product((2, own_id, member_id), (term + (1 << 32), 2**64 - 1)):
-            for record in (f"{caller}-{later}-0-0-0-1-0", f"{caller}-{later}-{later}-1-0-1-1-{own_id}"):
+            for record in (f"{caller}-{later}-0-0-0-1-0,0", f"{caller}-{later}-{later}-1-0-1-1-{own_id},0,"):
                 reply = client("REPLCONF", "acceptor", record)
                 assert reply.startswith(f"primary {own_id}-{term}-{term}-" if "+psync" in permissions else "NOPERM")
     assert increment(primary) == 2 and primary("PING") == "PONG"
@@ -318,7 +319,8 @@ def test_a_replica_with_a_damaged_promise_does_not_use_up_the_terms(site, new_se
     assert sentinel.terminate() == 0
     site.sentinels.clear()
     damaged = new_server(args={"replica-priority": 0})
-    (damaged.data_dir / STATE_FILE).write_text(f"2-{2**64 - 1}-0-0-0-0-0\n")
+    text = b"2-%d-0-0-0-0-0,0\n\n0 0 0 0\n0\n" % (2**64 - 1)
+    (damaged.data_dir / STATE_FILE).write_bytes(b"%s%d\n" % (text, crc64(text)))
     assert damaged.client().pipeline("REPLICAOF 127.0.0.1 1", "CONFIG SET min-replicas-to-ack 1") == ["OK", "OK"]
     assert state(damaged.client())["acceptor"].startswith(f"2-{2**64 - 1}-")
     sentinel = site.add_sentinel(f"sentinel known-replica m 127.0.0.1 {damaged.port}", "sentinel failover-timeout m 600000", quorum=1)
@@ -509,7 +511,8 @@ def test_stock_sentinels_and_failover_still_work(site):
     assert increment(old) == 2
 
 
-@pytest.mark.parametrize("argument", ["acceptor 1-2", "acceptor 2-0-0-0-0-0-1", "acceptor 2-0-0-0-0-0-1-4-4", "fence 0", "lead x", "supervise no"])
+@pytest.mark.parametrize("argument", ["acceptor 1-2,0", "acceptor 2-0-0-0-0-0-0", "acceptor 2-0-0-0-0-0-1,0", "acceptor 2-0-0-0-0-0-1-4-4,0,,",
+                                      "fence 0", "lead x", "supervise no"])
 def test_malformed_election_commands_are_refused(client, argument):
     assert client("REPLCONF", *argument.split()) == "ERR syntax error"
 

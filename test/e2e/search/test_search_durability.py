@@ -101,7 +101,7 @@ def test_a_write_that_was_rolled_back_does_not_end_the_skipping(new_server):
 
 
 def test_effects_lack_the_options_for_which_older_servers_refuse_an_index(new_server):
-    """As a replica, Basalt 0.1.0 drops the whole index for COMPRESSION, which is from Redis 8.12."""
+    """COMPRESSION is from Redis 8.12."""
     server = new_server(shards=2, args=DEBUG | AOF)
     client, vector = server.client(), "VECTOR HNSW 8 TYPE FLOAT32 DIM 2 DISTANCE_METRIC L2 COMPRESSION SQ8"
     run(client, "FT.CREATE idx TEMPORARY 9000 SCHEMA t TAG", f"FT.ALTER idx SCHEMA ADD w {vector} n AS m NUMERIC SORTABLE")

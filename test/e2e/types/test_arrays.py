@@ -264,7 +264,7 @@ def test_a_replica_without_arrays_is_disconnected(new_server, write):
     client.do("ARMSET w 0 a 20 b")
     server.client().do("CONFIG SET repl-unidentified-version 7.0")
     assert "arrays" in RawReplica(server).reply
-    newer = RawReplica(server, options=("capa", "psync2", "capa", "basalt"))
+    newer = RawReplica(server, options=("capa", "psync2", "capa", "basalt-0.2"))
     older = RawReplica(server, newer.replid, newer.offset + 1)
     assert older.reply.startswith("+CONTINUE")
     client.pipeline(write)

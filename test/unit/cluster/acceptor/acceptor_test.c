@@ -640,38 +640,6 @@ Test(acceptor, a_file_with_any_wrong_or_missing_byte_is_refused) {
     buf_deinit(&text);
 }
 
-Test(acceptor, a_group_continues_from_the_files_of_version_0_1_0) {
-    static const char *const texts[] = {"2-7-7-3-0-1-3-2-4-6\nid primary\n",
-                                        "4-7-7-3-0-1-3-2-4-6\nid replica\n", "6-7-0-0-0-0-0\n"};
-    struct group g;
-    start(&g, 0, 1);
-    for (int i = 0; i < 3; i++) {
-        struct acceptor_file file;
-        struct bytes position;
-        cr_assert(acceptor_file_parse(bytes_cstr(texts[i]), &file, &position));
-        restart(&g.nodes[i], &file, position.len != 0);
-        g.nodes[i].is_down = false;
-    }
-    expect_undisturbed(&g, 7, 2);
-    struct acceptor_record record = record_of(&g, 2);
-    cr_assert(record.id == 6 && record.group != 0 && record.group == record_of(&g, 0).group);
-    for (unsigned i = 0; i < 3; i++)
-        cr_assert_eq(record.addresses[i].port, (int)i + 1);
-}
-
-Test(acceptor, a_failover_during_the_upgrade_from_0_1_0_does_not_split_the_group) {
-    static const char *const texts[] = {"2-7-7-3-0-1-3-2-4-6\n", "4-7-7-3-0-1-3-2-4-6\n"};
-    struct group g;
-    start(&g, 0, 1);
-    for (int i = 0; i < 2; i++) {
-        struct acceptor_file file;
-        cr_assert(acceptor_file_parse(bytes_cstr(texts[i]), &file, &(struct bytes){0}));
-        restart(&g.nodes[i], &file, true);
-        point(&g, i, NONE);
-    }
-    cr_assert_eq(record_of(&g, 0).group, record_of(&g, 1).group);
-}
-
 /* ---- min-replicas-to-ack 0 ---- */
 
 Test(acceptor, a_member_needs_a_proof_until_it_has_synced_with_a_primary_without_acks) {
