@@ -262,7 +262,7 @@ SIMULATOR_NAMES = [
     (r"(?i:io_sim(?:_\w*)?|is_sim(?:ulated)?)", ()),
     (r"io_fs__is_real", ("core/io/",)),
     (r"io_fs_real", ("core/io/", "persist/tools/", "shards/server/tools/")),
-    (r"YIELD_IS_ON", ("shards/runtime/yield.h", "shards/frontend/clients/conn_move.c")),
+    (r"YIELD_IS_ON", ("shards/runtime/yield.h",)),
 ]
 
 

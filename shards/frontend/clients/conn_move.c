@@ -37,7 +37,6 @@
 #include "shards/runtime/server.h"
 #include "shards/runtime/shard_loads.h"
 #include "shards/runtime/traffic_counters.h"
-#include "shards/runtime/yield.h"
 #include "shards/storage/memory/client_eviction.h"
 
 #include <limits.h>
@@ -45,7 +44,6 @@
 
 enum {
     MOVE_VOTES_MIN = 256,
-    SIMULATED_MOVE_VOTES_MIN = 4, /* the simulator's clients send few commands */
     /* Rough costs, as timed by bench/compare. A shard's work is estimated from them, because its measured CPU time
      * would include spinning. */
     WORK_READ_NS = 5500, /* one read from a socket, and the send of its replies */
@@ -65,6 +63,7 @@ struct moved_conn {
 
 void conn_move_init(struct conn_move *move) {
     *move = (struct conn_move){0};
+    move->votes_min = MOVE_VOTES_MIN;
     link_init_head(&move->arrivals);
 }
 
@@ -115,7 +114,7 @@ static bool reserve_target(struct shard *shard, unsigned to) {
 void conn_move_consider(struct shard *shard, struct conn *conn) {
     struct shard_conn_votes votes = shard_conn_of(conn)->votes;
     uint64_t count = (uint64_t)votes.local + votes.remote;
-    if (count < (YIELD_IS_ON ? SIMULATED_MOVE_VOTES_MIN : MOVE_VOTES_MIN))
+    if (count < shard->conn_move->votes_min)
         return;
     shard_conn_of(conn)->votes = (struct shard_conn_votes){0};
     bool has_majority = votes.lead >= votes.local + count / 2; /* three quarters of the commands */

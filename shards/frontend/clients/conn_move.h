@@ -11,12 +11,13 @@
 
 struct shard;
 
-/* Per shard. Fields are private. */
+/* Per shard. Fields are private, except that a test may lower `votes_min`. */
 struct conn_move {
-    uint64_t conn_id; /* the connection that is to leave; 0: none */
-    unsigned to;      /* the shard that the connection is to move to */
-    bool is_holding;  /* the move has begun: the connection's input is not parsed */
-    bool is_forced;   /* conn_move_force has started the move, so load is ignored */
+    unsigned votes_min; /* the commands that a connection must have sent before it can be moved */
+    uint64_t conn_id;   /* the connection that is to leave; 0: none */
+    unsigned to;        /* the shard that the connection is to move to */
+    bool is_holding;    /* the move has begun: the connection's input is not parsed */
+    bool is_forced;     /* conn_move_force has started the move, so load is ignored */
     /* Connections that have moved here and whose sockets are not started yet; a visiting thread may add to this
      * list. */
     struct link arrivals;

@@ -12,6 +12,7 @@
 #include "shards/cluster/gossip/gossip_host.h"
 #include "shards/cluster/sentinel/sentinel_host.h"
 #include "shards/execute/acl/acl_update.h"
+#include "shards/frontend/clients/conn_move.h"
 #include "shards/runtime/server.h"
 #include "shards/runtime/yield.h"
 #include "shards/server/lifecycle/server_lifecycle.h"
@@ -360,6 +361,8 @@ static void *process_main(void *ctx) {
     server->gossip = gossip;
     process_require(acl_update_load(server, &error), &error);
     server_add_shards(server);
+    for (unsigned i = 0; i < server->shard_count; i++)
+        server->shards[i]->conn_move->votes_min = 4; /* the clients send few commands */
     server->ticks_per_us = 1;
     machine->server = server;
     _exit(server_run(server, -1));
