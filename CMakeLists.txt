@@ -1,9 +1,9 @@
 # A layer can include only the layers in its USES list; cmake/layers.cmake enforces this.
 # New source files are found automatically, and so are the directories of data types (cmake/types.cmake).
 cmake_minimum_required(VERSION 3.25)
-file(READ shards/server/process/version.h version_header)
+file(READ core/config/version.h version_header)
 string(REGEX MATCH "[0-9]+\\.[0-9]+\\.[0-9]+" version "${version_header}")
-set_property(DIRECTORY APPEND PROPERTY CMAKE_CONFIGURE_DEPENDS shards/server/process/version.h)
+set_property(DIRECTORY APPEND PROPERTY CMAKE_CONFIGURE_DEPENDS core/config/version.h)
 project(basalt VERSION ${version} LANGUAGES C DESCRIPTION "A Redis-compatible in-memory store, one pinned thread per core")
 
 option(BASALT_WERROR "Treat compiler warnings as errors" OFF)

@@ -5,9 +5,9 @@
 #include <limits.h>
 
 #include "core/base/mem.h"
-#include "core/config/sections/basalt.h"
 #include "core/config/sections/cluster.h"
 #include "core/config/sections/process.h"
+#include "core/config/version.h"
 #include "core/exec/exec.h"
 #include "core/exec/modules.h"
 #include "net/conn.h"
@@ -170,7 +170,7 @@ void cmd_hello(struct exec *x) {
     resp_bulk_cstr(x->out, "server");
     resp_bulk_cstr(x->out, "redis");
     resp_bulk_cstr(x->out, "version");
-    resp_bulk_cstr(x->out, config_basalt(x->engine->config)->redis_version);
+    resp_bulk_cstr(x->out, COMPATIBLE_REDIS_VERSION);
     resp_bulk_cstr(x->out, "proto");
     resp_int(x->out, h.proto);
     resp_bulk_cstr(x->out, "id");

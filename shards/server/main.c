@@ -1,9 +1,9 @@
 /* main.c: the entry point of basalt-server: reads the configuration and runs one server. */
 #include "core/base/mem.h"
-#include "core/config/sections/basalt.h"
 #include "core/config/sections/cluster.h"
 #include "core/config/sections/network.h"
 #include "core/config/sections/process.h"
+#include "core/config/version.h"
 #include "core/io/failpoint.h"
 #include "core/io/io_system.h"
 #include "core/os/address_space.h"
@@ -20,7 +20,6 @@
 #include "shards/server/lifecycle/start_check.h"
 #include "shards/server/process/crash_report.h"
 #include "shards/server/process/signals.h"
-#include "shards/server/process/version.h"
 #include "shards/server/tools/tool.h"
 #include "shards/storage/persistence/snapshot_path.h"
 
@@ -241,8 +240,8 @@ int main(int argc, char **argv) {
     case CONFIG_ARGS_RUN: code = main_run(&config, argc, argv); break;
     case CONFIG_ARGS_VERSION:
         /* Launchers take the first number for the version of Redis. */
-        printf("%s v=%s basalt_version=%s bits=%d\n", tool_version_title(argv[0]),
-               config_basalt(&config)->redis_version, BASALT_VERSION, (int)sizeof(void *) * 8);
+        printf("%s v=%s basalt_version=%s bits=%d\n", tool_version_title(argv[0]), COMPATIBLE_REDIS_VERSION,
+               BASALT_VERSION, (int)sizeof(void *) * 8);
         code = 0;
         break;
     case CONFIG_ARGS_HELP:

@@ -28,6 +28,7 @@
 #include "core/config/sections/basalt.h"
 #include "core/config/sections/memory.h"
 #include "core/config/sections/scripts.h"
+#include "core/config/version.h"
 #include "core/exec/lent.h"
 #include "net/fieldsets.h"
 #include "shards/execute/acl/acl_enforce.h"
@@ -256,8 +257,7 @@ struct script_vm *scripting_new_vm(struct shard *shard) {
         .is_due = scripting_is_due,
         .refused = scripting_refused,
     };
-    return script_vm_new(&host, config_basalt(shard->engine.config)->redis_version,
-                         scripting_memory_limit(shard->engine.config));
+    return script_vm_new(&host, COMPATIBLE_REDIS_VERSION, scripting_memory_limit(shard->engine.config));
 }
 
 struct scripting *scripting_of(struct shard *shard) {

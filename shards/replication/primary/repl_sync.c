@@ -16,9 +16,9 @@
 #include "core/base/mem.h"
 #include "core/base/min_max.h"
 #include "core/base/time_units.h"
-#include "core/config/sections/basalt.h"
 #include "core/config/sections/replication.h"
 #include "core/config/sections/snapshots.h"
+#include "core/config/version.h"
 #include "core/search/schema/search_rdb.h"
 #include "shards/replication/history/repl_counters.h"
 #include "shards/replication/history/repl_history.h"
@@ -455,7 +455,7 @@ static bool is_due(struct shard *shard, const struct repl_session *leader) {
 /* A file without keys, as for redis-cli --functions-rdb and --replica, needs no snapshot. */
 static void send_filtered(struct shard *shard, struct repl_session *session) {
     struct server *server = shard->server;
-    struct rdb_file_info info = {.redis_version = config_basalt(server->config)->redis_version,
+    struct rdb_file_info info = {.redis_version = COMPATIBLE_REDIS_VERSION,
                                  .created_s = shard->engine.now_ms / MS_PER_S};
     struct snapshot_frame frame;
     struct rdb_writer w;

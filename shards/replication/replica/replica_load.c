@@ -20,7 +20,6 @@
 #include "core/base/mem.h"
 #include "core/base/min_max.h"
 #include "core/base/time_units.h"
-#include "core/config/sections/basalt.h"
 #include "core/config/sections/process.h"
 #include "core/config/sections/replication.h"
 #include "core/config/sections/snapshots.h"
@@ -454,7 +453,7 @@ void replica_load__begin(struct shard *shard) {
     }
     load->streams = server->repl.replica->streams;
     replica_file__init(&load->file, shard->server, load->config);
-    function_store_init(&load->functions, config_basalt(load->config)->redis_version);
+    function_store_init(&load->functions);
     if (server->repl.replica->handshake.streams ==
         REPL_STREAMS_STORE_BLOCKS) /* the setting may have changed since */
         config_replication_mut(load->config)->repl_diskless_load = REPL_DISKLESS_LOAD_DISABLED;

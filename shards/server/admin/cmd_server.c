@@ -1,12 +1,11 @@
 /* cmd_server.c: TIME, LASTSAVE, LOLWUT, MODULE, SHUTDOWN. */
 #include "core/base/time_units.h"
-#include "core/config/sections/basalt.h"
+#include "core/config/version.h"
 #include "core/exec/modules.h"
 #include "core/handlers/cmd.h"
 #include "shards/request/inflight/deferred.h"
 #include "shards/runtime/server.h"
 #include "shards/server/process/shutdown.h"
-#include "shards/server/process/version.h"
 #include "shards/storage/persistence/rdb_save.h"
 
 /* TIME returns the clock by which keys expire, so no later command runs at an earlier time. That clock stands still
@@ -60,7 +59,7 @@ void cmd_lolwut(struct exec *x) {
     buf_init(&text);
     lolwut_draw(&x->engine->rng, &text);
     buf_printf(&text, "Basalt ver. %s, compatible with Redis ver. %s\n", BASALT_VERSION,
-               config_basalt(x->engine->config)->redis_version);
+               COMPATIBLE_REDIS_VERSION);
     resp_verbatim(x->out, "txt", buf_bytes(&text));
     buf_deinit(&text);
 }

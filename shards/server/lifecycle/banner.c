@@ -10,12 +10,12 @@
 #include "core/config/sections/process.h"
 #include "core/config/sections/replication.h"
 #include "core/config/sections/snapshots.h"
+#include "core/config/version.h"
 #include "core/os/address_space.h"
 #include "core/os/kernel_file.h"
 #include "shards/runtime/server.h"
 #include "shards/server/admin/config_warnings.h"
 #include "shards/server/admin/info.h"
-#include "shards/server/process/version.h"
 
 #include <inttypes.h>
 #include <stdio.h>

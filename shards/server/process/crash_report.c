@@ -9,9 +9,9 @@
 #include "core/base/num.h"
 #include "core/config/sections/process.h"
 #include "core/config/sections/testing.h"
+#include "core/config/version.h"
 #include "core/io/io_map.h"
 #include "shards/runtime/server.h"
-#include "shards/server/process/version.h"
 
 #include <execinfo.h>
 #include <signal.h>

@@ -8,9 +8,9 @@
 
 #include "core/base/num.h"
 #include "core/base/time_units.h"
-#include "core/config/sections/basalt.h"
 #include "core/config/sections/flash.h"
 #include "core/config/sections/snapshots.h"
+#include "core/config/version.h"
 #include "core/io/atomic_file.h"
 #include "core/io/io_worker.h"
 #include "shards/runtime/server.h"
@@ -57,7 +57,7 @@ static enum err export_on_piece(void *ctx) {
 
 static void export_begin(struct export *x) {
     const struct config *config = x->server->config;
-    struct rdb_file_info info = {.redis_version = config_basalt(config)->redis_version,
+    struct rdb_file_info info = {.redis_version = COMPATIBLE_REDIS_VERSION,
                                  .created_s = io_wall_ms(x->server->shards[0]->io) / MS_PER_S};
     x->output = (struct atomic_file){
         .fs = io_fs_real(), .path = x->path, .temporary = x->temporary, .kind = ATOMIC_FILE_KEEP_OWNER};

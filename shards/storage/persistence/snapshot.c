@@ -25,9 +25,9 @@
 #include "core/base/min_max.h"
 #include "core/base/slot_set.h"
 #include "core/base/time_units.h"
-#include "core/config/sections/basalt.h"
 #include "core/config/sections/snapshots.h"
 #include "core/config/sections/testing.h"
+#include "core/config/version.h"
 #include "core/search/catalog/search_persist.h"
 #include "shards/request/gate/gate_cause.h"
 #include "shards/runtime/barrier.h"
@@ -454,7 +454,7 @@ void snapshot_begin(struct shard *shard, struct snapshot *s) {
         search_persist_save(&shard->engine, &indexes);
     s->indexes_version = search_persist_version(&shard->engine);
     struct rdb_file_info info = {
-        .redis_version = config_basalt(server->config)->redis_version,
+        .redis_version = COMPATIBLE_REDIS_VERSION,
         .created_s = shard->engine.now_ms / MS_PER_S,
         .used_bytes = eviction_published_bytes(server),
         .stream_db = s->stream_db,

@@ -14,8 +14,8 @@
 #include "core/base/min_max.h"
 #include "core/base/time_units.h"
 #include "core/config/sections/aof.h"
-#include "core/config/sections/basalt.h"
 #include "core/config/sections/snapshots.h"
+#include "core/config/version.h"
 #include "persist/aof/aof_files.h"
 #include "persist/aof/redis_replay.h"
 #include "persist/rdb/rdb_compressed.h"
@@ -253,7 +253,7 @@ void recovery__redis_begin(struct recovery *r) {
     struct recovery_redis *redis = r->redis;
     const struct config *config = r->server->config;
     struct number_search search = {r->location.name, 0};
-    struct rdb_file_info info = {.redis_version = config_basalt(config)->redis_version,
+    struct rdb_file_info info = {.redis_version = COMPATIBLE_REDIS_VERSION,
                                  .created_s = r->server->shards[0]->engine.now_ms / MS_PER_S,
                                  .is_aof_base = true};
     enum err e = io_fs_list(r->location.fs, r->location.dir, redis_on_name, &search);

@@ -16,6 +16,7 @@
 #include "core/config/sections/basalt.h"
 #include "core/config/sections/flash.h"
 #include "core/config/sections/snapshots.h"
+#include "core/config/version.h"
 #include "core/io/io_system.h"
 #include "core/os/address_space.h"
 #include "core/os/runtime_file.h"
@@ -120,7 +121,7 @@ static void *warm_part_main(void *ctx) {
 static enum err warm_write_rdb(struct warm_run *run, int fd) {
     struct server *server = run->server;
     struct warm_part parts[SHARDS_MAX];
-    struct rdb_file_info info = {.redis_version = config_basalt(server->config)->redis_version,
+    struct rdb_file_info info = {.redis_version = COMPATIBLE_REDIS_VERSION,
                                  .created_s = server->shards[0]->engine.now_ms / MS_PER_S,
                                  .used_bytes = (uint64_t)atomic_load(&server->used_bytes)};
     rdb_write_begin(&run->file, server->fs, fd, server->config, info, &server->shards[0]->engine);

@@ -11,6 +11,7 @@
 #include "core/base/budget.h"
 #include "core/base/mem.h"
 #include "core/base/time_units.h"
+#include "core/config/version.h"
 #include "core/io/io_system.h"
 #include "core/log/logger.h"
 #include "core/rdb/rdb_dump.h"
@@ -78,7 +79,7 @@ static bool validate_library(struct function_library *library, const struct func
                                .is_due = validator_is_due,
                                .log = validator_log};
     struct script_vm *vm =
-        script_vm_new(&host, store->redis_version, limits.is_replay ? SIZE_MAX : limits.memory_bytes);
+        script_vm_new(&host, COMPATIBLE_REDIS_VERSION, limits.is_replay ? SIZE_MAX : limits.memory_bytes);
     struct script_run run = {0};
     struct bytes code = bytes_of(library->text.ptr + library->skip, library->text.len - library->skip);
     bool ok = script_library_run(vm, &run, code, &library->compiled, error);
@@ -265,8 +266,8 @@ static bool store_change(struct function_store *store, struct function_list *add
 
 /* ---- the store ---- */
 
-void function_store_init(struct function_store *store, const char *redis_version) {
-    *store = (struct function_store){.redis_version = redis_version};
+void function_store_init(struct function_store *store) {
+    *store = (struct function_store){0};
     pthread_mutex_init(&store->mutex, NULL);
     link_init_head(&store->libraries);
     function_index_init(&store->index);

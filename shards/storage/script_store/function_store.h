@@ -33,7 +33,6 @@ struct function_library {
 
 struct function_store {
     pthread_mutex_t mutex;
-    const char *redis_version;   /* what libraries see as redis.REDIS_VERSION; borrowed */
     const struct logger *logger; /* gets redis.log of libraries that load; borrowed; NULL after init */
     struct link libraries;       /* in load order; the store holds a reference to each */
     struct function_index index;
@@ -44,7 +43,7 @@ struct function_store {
     atomic_uint_fast64_t drops; /* libraries removed so far; shards sweep their caches when it grows */
 };
 
-void function_store_init(struct function_store *store, const char *redis_version);
+void function_store_init(struct function_store *store);
 void function_store_deinit(struct function_store *store);
 
 /* Gives a reference to the library that defines this function (case-insensitive), or NULL. */

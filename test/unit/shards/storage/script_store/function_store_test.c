@@ -13,7 +13,7 @@ static struct buf error;
 static const struct function_limits limits = {.memory_bytes = 64 << 20, .held_bytes = UINT64_MAX};
 
 static void begin(void) {
-    function_store_init(&store, "7.0.15");
+    function_store_init(&store);
     buf_init(&error);
 }
 
