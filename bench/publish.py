@@ -6,7 +6,7 @@
 
 It takes two hours or more on two idle cores. It needs root, for network namespaces, memtier_benchmark with TLS, memcached, fio and valgrind on PATH,
 python3-matplotlib, and the packages of `cmake/setup.sh test` and `long`. FOLDER is that of bench/suite. BASALT_PEER_MODULES lists the files of Redis's modules.
-Earlier versions of Basalt, with which some tables compare, are built from the git history.
+The earlier version of Basalt, from which one benchmark upgrades, is built from the git history.
 A benchmark whose data in docs/perf is of this commit is skipped, so the same command continues an interrupted run."""
 
 import argparse
@@ -25,18 +25,19 @@ ALL = "--server {redis} --server {valkey} --server basalt --write"
 REDIS_ONLY = "--server {redis} --server basalt --write"
 MODULE_FAMILIES = [path.stem for path in sorted(host.ROOT.glob("bench/compare/families/*.py")) if "\nMODULE = " in host.read(path)]
 ROWS = {"vectorset": "--rows Q8"}  # each set takes minutes to build
-BASELINES = {"without_turns": "54b3eb36", "without_flash": "d0592bcc", "last_version": EARLIER_VERSIONS[-1]}  # commits
 MODELLED = "'^(8 connections(, 250 ns|, no pipeline)?|Zipf|MGET of 10|64 connections(, (shard ports|full cache|AOF everysec|a .* replica))?)$'"
 
 # name of the data file: the command that writes it, relative to bench/
 RUNS = {
     "memtier": "compare/memtier.py --server {redis} --server {valkey} --server memcached --server basalt --write --rounds 5",
+    "equal_threads": "compare/equal_threads.py --server {redis} --server memcached --server basalt --write",
+    "mechanisms": "compare/mechanisms.py --write",
     "many_shards": "compare/many_shards.py --server {redis} --server {one_shard} --server basalt --write",
     "applications": f"compare/application_costs.py {REDIS_ONLY} --rounds 3",
     "defaults": "compare/defaults.py --server {redis} --server {valkey} --server {threaded} --server memcached --server basalt --write",
     "disks_shards": f"compare/disks.py {REDIS_ONLY} --shards 1 16 64 --disk local --disk 4000 --rounds 3 --seconds 1",
     "latency": f"compare/latency.py {ALL}",
-    "noisy_neighbour": f"compare/noisy_neighbour.py {REDIS_ONLY} --baseline {{without_turns}} --rounds 5",
+    "noisy_neighbour": f"compare/noisy_neighbour.py {REDIS_ONLY} --alone --rounds 5",
     "tenants": f"compare/tenants.py {REDIS_ONLY}",
     "suite": f"suite/suite.py {{suite}} {ALL} --seconds 0.3 --state {{state}}",
     "everysec": f"compare/compare.py everysec {ALL}",
@@ -51,7 +52,7 @@ RUNS = {
     "miss_ratio": f"compare/miss_ratio.py {ALL} --requests 200000",
     **{f"flash_{part}": f"compare/flash.py --only {part} --write --rounds 9" for part in ("memory", "reads", "fill", "overwrites", "restart")},
     "flash_misses": "compare/flash.py --only misses --write --trace {traces}",
-    "flash_instructions": "compare/flash.py --only instructions --write --baseline {without_flash}",
+    "flash_instructions": "compare/flash.py --only instructions --write",
     "replication": f"replication/replication.py {ALL}",
     "replication_losses": f"replication/losses.py {ALL} --shards 4",
     **{f"{mode.lower()}_failover": f"compare/sync_failover.py {REDIS_ONLY} --mode {mode} --groups 6" for mode in ("Sentinel", "cluster")},
@@ -91,7 +92,8 @@ def main():
     if "suite" in pending and not options.suite:
         parser.error("give --suite, or select other benchmarks with --only")
     build(pending)
-    words |= {word: earlier_server(old) for word, old in BASELINES.items() if any(word in RUNS[name] for name in pending)}
+    if "operator_rounds" in pending:
+        words["last_version"] = earlier_server(EARLIER_VERSIONS[-1])
     quoted = {word: shlex.quote(str(value)) for word, value in words.items()} | {"traces": shlex.join(options.trace)}
     for done, name in enumerate(pending, 1):
         print(f"==== {time.strftime('%T')} {name} ({done} of {len(pending)})", flush=True)

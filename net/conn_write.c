@@ -12,6 +12,7 @@
 #include "net/conn.h"
 
 #include "core/base/mem.h"
+#include "core/base/optimization.h"
 #include "core/base/time_units.h"
 #include "net/conn_read.h"
 
@@ -251,7 +252,7 @@ void conn_note_long_output(struct conn *conn) {
         return;
     host->long_output_bytes = 0;
     LINK_FOR_EACH_SAFE (struct conn, other, &host->with_output, output_link)
-        if (other->out.len >= CONN_LONG_OUTPUT_BYTES)
+        if (OPTIMIZATION(early_send) && other->out.len >= CONN_LONG_OUTPUT_BYTES)
             conn_send_early(other);
 }
 

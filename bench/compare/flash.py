@@ -1,7 +1,7 @@
 #!/usr/bin/python3
 """Measures the flash tier beside memcached's extstore and fio. Requires those, memtier_benchmark and valgrind.
 
-    bench/compare/flash.py --baseline PATH --trace web.trace.xz --write
+    bench/compare/flash.py --trace web.trace.xz --write
     bench/compare/flash.py --server basalt --only reads --shards 1 --scale 0.2 --rounds 1
 
 Keys have 16 bytes, and values 1,024 random bytes. The page cache is excluded, and misses are counted at the client.
@@ -52,15 +52,12 @@ def parse_options():
     parser.add_argument("--rounds", type=launch.count, default=3, help="of `reads`")
     parser.add_argument("--policy", help="maxmemory-policy (allkeys-auto for `misses`, otherwise allkeys-lru)")
     parser.add_argument("--trace", nargs="+", help="files or generators, as for miss_ratio.py (zipf and recency)")
-    parser.add_argument("--baseline", type=launch.Program, help="a build of Basalt without the tier; `instructions` is skipped without one")
     options = parser.parse_args()
     if options.write and (options.scale < 1 or options.shards[0] != 1):
         parser.error("--write is for runs at full scale whose first shard count is 1")
     for source in options.trace or ():
         if source not in traces.GENERATORS and not pathlib.Path(source).is_file():
             parser.error(f"{source} is no file, nor one of: {', '.join(traces.GENERATORS)}")
-    if options.baseline:
-        options.baseline.is_basalt = True  # whatever its file name
     return options
 
 
@@ -73,8 +70,8 @@ def main():
     for name in options.only or PARTS:
         part, started = PARTS[name], time.monotonic()
         selected = {label: program for label, program in programs.items() if program.is_basalt or part not in BASALT_ONLY}
-        if not selected or (part is instructions and not options.baseline):
-            print(f"# {name} is skipped: it needs {'--baseline' if selected else 'Basalt'}", file=sys.stderr)
+        if not selected:
+            print(f"# {name} is skipped: it needs Basalt", file=sys.stderr)
             continue
         report.publish_table(f"flash_{name}", *tabulate(part(selected, options)), selected, options)
         print(f"# {name} took {time.monotonic() - started:.0f} s", file=sys.stderr)

@@ -101,18 +101,17 @@ def count_hot(server, directory, command, has_tier):
 
 
 def instructions(programs, options):
-    """Instructions per hot SET and GET as in instructions.py, 4 x 16, against --baseline. With the tier off, there is no
-    maxmemory. With it on, both are at the same maxmemory: the baseline has evicted what the other has on flash."""
-    rows = {}
-    for state, ram in ("off", 0), ("on", 24):
-        for name, original in ({REFERENCE: options.baseline} | programs).items():
-            program, flash = copy.deepcopy(original), 0 if name == REFERENCE else 10 * ram
-            with tempfile.TemporaryDirectory(prefix="bench-") as profiles:
-                use_callgrind(program, profiles)
-                with start(program, options, ram, flash) as server:
-                    server.write(range(tiered.keys_in(48)))
-                    time.sleep(1)  # LRU's clock counts whole seconds
-                    for command in "SET __key__ __data__", "GET __key__":
-                        title = f"Instructions per hot {command[:3]}, tier {state}, against a build without it"
-                        rows.setdefault(title, {})[name] = count_hot(server, pathlib.Path(profiles), command, bool(flash))
+    """Instructions per hot SET and GET as in instructions.py, 4 x 16, against the same server without the tier.
+    Both are at the same maxmemory: one has evicted what the other has on flash."""
+    rows, ram = {}, 24
+    for name, original in ({REFERENCE: list(programs.values())[-1]} | programs).items():
+        program, flash = copy.deepcopy(original), 0 if name == REFERENCE else 10 * ram
+        with tempfile.TemporaryDirectory(prefix="bench-") as profiles:
+            use_callgrind(program, profiles)
+            with start(program, options, ram, flash) as server:
+                server.write(range(tiered.keys_in(48)))
+                time.sleep(1)  # LRU's clock counts whole seconds
+                for command in "SET __key__ __data__", "GET __key__":
+                    title = f"Instructions per hot {command[:3]}, against a full cache without the tier"
+                    rows.setdefault(title, {})[name] = count_hot(server, pathlib.Path(profiles), command, bool(flash))
     return rows

@@ -1,10 +1,10 @@
 #!/usr/bin/python3
 """Measures the longest wait of one client's GET beside another client's load, in the server's CPU time.
 
-    bench/compare/noisy_neighbour.py --server 'Redis 8.8=PATH' --server basalt --baseline OLD/basalt-server
+    bench/compare/noisy_neighbour.py --server 'Redis 8.8=PATH' --server basalt --alone
     bench/compare/noisy_neighbour.py --server basalt --only vector --shards 1 --rounds 1
 
-Redis runs only beside the streams. With --baseline, each load also runs alone on both builds of Basalt, and the table
+Redis runs only beside the streams. With --alone, each load also runs alone on Basalt, with the default turns and with turns of a second. The table
 gives the ratios of their throughput and CPU time. Figures are medians over the rounds. It takes about five minutes.
 With fewer CPUs than shards, a wait includes the time for which the kernel runs another shard in place of the GET's."""
 
@@ -26,7 +26,7 @@ from support.resp import encode  # noqa: E402
 
 TAGS = ["{b}", "{c}", "{d}", "{a}"]  # one on each of four shards
 END = b"end of the stream"
-WAIT, THROUGHPUT, CPU = "worst GET, ms", "throughput alone / baseline", "CPU alone / baseline"
+WAIT, THROUGHPUT, CPU = "worst GET, ms", "throughput alone / long turns", "CPU alone / long turns"
 CATCH_UP = ["FT.SEARCH", "i", "*", "LIMIT", 0, 0, "TIMEOUT", 0]  # it waits until the index has all earlier writes
 
 
@@ -159,8 +159,8 @@ def worst_wait(name, program, shards, load, options):
 
 
 def ratios_alone(name, program, shards, load, options):
-    """The two builds take turns at being first."""
-    builds, ratios = [(name, program), ("baseline", options.baseline)], []
+    """The two settings alternate in being first."""
+    builds, ratios = [(name, program), ("baseline", launch.Program(program.path, *program.extra, "--client-turn-us", "1000000"))], []
     for number in range(options.rounds):
         figures = {label: measure(label, build, shards, load, False) for label, build in builds[::-1 if number % 2 else 1]}
         ratios.append({key: figures[name][key] / figures["baseline"][key] for key in (THROUGHPUT, CPU)})
@@ -169,7 +169,7 @@ def ratios_alone(name, program, shards, load, options):
 
 def main():
     parser = launch.argument_parser(__doc__)
-    parser.add_argument("--baseline", type=launch.Program, help="an earlier basalt-server, to compare each load alone")
+    parser.add_argument("--alone", action="store_true", help="also measure what short turns cost each load")
     parser.add_argument("--only", type=launch.pattern, default="", help="regular expression that selects loads by title")
     parser.add_argument("--shards", type=launch.count, action="append", help="may be repeated; default: 1 and 4")
     parser.add_argument("--rounds", type=launch.count, default=3)
@@ -187,8 +187,8 @@ def main():
                  for name, program in programs.items() if not program.is_basalt}  # fmt: skip
         for shards in options.shards or (1, 4):
             waits = [peers[name] if name in peers else worst_wait(name, program, shards, load, options) for name, program in programs.items()]
-            rows.append([title, shards, *waits, *(ratios_alone(*last, shards, load, options) if options.baseline else [])])
-    header = [WAIT, "shards", *programs, *([THROUGHPUT, CPU] if options.baseline else [])]
+            rows.append([title, shards, *waits, *(ratios_alone(*last, shards, load, options) if options.alone else [])])
+    header = [WAIT, "shards", *programs, *([THROUGHPUT, CPU] if options.alone else [])]
     report.publish_table("noisy_neighbour", header, rows, programs, options)
 
 

@@ -12,7 +12,6 @@ For KNN, the first server gets the smallest EF_RUNTIME that has a recall of 0.95
 The part `groups` aggregates all documents. The part `cluster` needs only Basalt: it compares the CPU time of three primaries
 together with that of a standalone server. All four share one core. In both parts the whole replies must be equal."""
 
-import binascii
 import contextlib
 import itertools
 import os
@@ -26,11 +25,9 @@ sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1]))
 
 from lib import launch, report  # noqa: E402
 from lib.client import Client  # noqa: E402
-from support.server import free_port  # noqa: E402
 
 from data_types import PIPELINE, TIMEOUT_SECONDS, flush, programs_with_module, row, send, started, used_bytes  # noqa: E402
 from families.vectorset import vector  # noqa: E402
-from slot_migration import start_node, wait_until  # noqa: E402
 
 TURNS = 10  # while loading
 PRICE_MAX = 1000
@@ -44,7 +41,6 @@ SHARES = {"half": 2, "tenth": 10, "hundredth": 100}  # tag fields, and the numbe
 BRANDS = 20_000
 SLOW_DIVISOR = 40  # a query that reads all documents is sent this many times less often
 PRIMARIES = 3
-SLOTS = 16384
 
 
 def vocabulary(size):
@@ -289,25 +285,12 @@ def groups_rows(programs, options):
         yield from grouping_rows([[server] for server in servers], options)
 
 
-def start_cluster(stack, name, program):
-    """Returns primaries with equal ranges of slots."""
-    nodes, bus_port = [], free_port()
-    for nth in range(PRIMARIES):
-        nodes.append(node := stack.enter_context(start_node(name, program, 0, free_port() if nth else bus_port)))
-        node.wait_ready()
-        node.call("CLUSTER", "ADDSLOTS", *(slot for slot in range(SLOTS) if slot * PRIMARIES // SLOTS == nth))
-    for node in nodes[1:]:
-        node.call("CLUSTER", "MEET", "127.0.0.1", nodes[0].port, bus_port)
-    wait_until(lambda: all("cluster_state:ok" in node.call("CLUSTER", "INFO") for node in nodes))
-    return nodes
-
-
 def distribute(servers, documents, schema):
     """Creates the index, and sends each document to the server that has its slot."""
     servers[0].call("FT.CREATE", "products", "PREFIX", 1, "product:", "SCHEMA", *schema.split())
-    wait_until(lambda: all(server.call("FT._LIST") for server in servers))
+    launch.wait_until(lambda: all(server.call("FT._LIST") for server in servers))
     for nth, server in enumerate(servers):
-        send(server, (document for document in documents if binascii.crc_hqx(document[1].encode(), 0) % SLOTS * len(servers) // SLOTS == nth))
+        send(server, (document for document in documents if launch.owner(document[1], len(servers)) == nth))
         idle_cpu_seconds(server)
 
 
@@ -325,7 +308,7 @@ def cluster_rows(programs, options):
 
     rng, (name, program) = random.Random("documents"), list(programs.items())[-1]
     with contextlib.ExitStack() as stack:
-        deployments = [stack.enter_context(started(name, program, None))], start_cluster(stack, name, program)
+        deployments = [stack.enter_context(started(name, program, None))], stack.enter_context(launch.Cluster(name, program, PRIMARIES, cpus=[0])).nodes
         fill([product(rng, number) for number in range(options.count)], SCHEMA)
         for title in "word", "tag", "range":
             yield equal_replies_row(title, deployments, lambda rng, title=title: search(QUERIES[title](rng)), options.requests, options)

@@ -8,7 +8,7 @@ try:
 except ImportError:
     raise SystemExit("matplotlib is missing: apt-get install python3-matplotlib") from None
 
-COLORS = {"basalt": "#1f6091", "redis": "#d9776f", "valkey": "#e3bd6b", "ceiling": "#8a8f98"}
+COLORS = {"basalt": "#1f6091", "redis": "#d9776f", "valkey": "#e3bd6b", "memcached": "#7fb08a", "ceiling": "#8a8f98"}
 SECOND_COLOR = "#8fb8d6"  # for a second configuration of a server
 
 

@@ -1,6 +1,8 @@
 """Selects, starts and stops the servers under test. Each runs in its own directory, pinned to the given CPUs."""
 
 import argparse
+import binascii
+import contextlib
 import ctypes
 import getpass
 import os
@@ -49,7 +51,7 @@ class Program:
     def argv(self, port, directory, shards, cpus, persistence, value_bytes):
         if self.is_memcached:  # its default limits are 64 MB in all, and 1 MB for an item with its header
             args = ["--listen", "127.0.0.1", "--user", getpass.getuser(), "--memory-limit", 16384, "--max-item-size", "2m"]
-            args += ["--threads", len(cpus)] if shards is not None else []
+            args += ["--threads", shards] if shards is not None else []
         elif self.is_ceiling:
             args = ["--cpu", cpus[0], "--value-bytes", value_bytes]
         else:
@@ -113,6 +115,14 @@ def by_shards(programs, counts):
         for shards in counts if program.is_basalt else ():
             expanded[f"{name}, {shards} shard{'s' * (shards > 1)}"] = Program(program.path, *program.extra, "--shards", str(shards))
     return expanded
+
+
+def wait_until(condition):
+    deadline = time.monotonic() + 120
+    while not condition():
+        if time.monotonic() > deadline:
+            raise SystemExit("the servers made no progress")
+        time.sleep(0.05)
 
 
 def is_loading(client):
@@ -208,3 +218,35 @@ class Server(support_server.Server):
 
     def __exit__(self, *_):
         self.stop()
+
+
+SLOTS = 16384
+
+
+def owner(key, node_count):
+    """Returns the index of the node of a Cluster that has a key without a hash tag."""
+    return binascii.crc_hqx(key.encode(), 0) % SLOTS * node_count // SLOTS
+
+
+class Cluster(contextlib.ExitStack):
+    """Primaries with equal ranges of slots, which all share `cpus`. It is ready once created, and can be measured like a Server."""
+
+    def __init__(self, name, program, node_count, *, cpus):
+        super().__init__()
+        self.name, self.program, self.nodes, bus_ports = name, program, [], []
+        with contextlib.ExitStack() as stack:
+            for nth in range(node_count):
+                bus_ports.append(support_server.free_port())
+                node = stack.enter_context(Server(name, program, cpus=cpus, options=["--cluster-enabled", "yes", "--cluster-port", str(bus_ports[-1])]))
+                node.wait_ready()
+                node.call("CLUSTER", "SET-CONFIG-EPOCH", nth + 1)
+                node.call("CLUSTER", "ADDSLOTS", *(slot for slot in range(SLOTS) if slot * node_count // SLOTS == nth))
+                for other, bus_port in zip(self.nodes, bus_ports):
+                    node.call("CLUSTER", "MEET", "127.0.0.1", other.port, bus_port)
+                self.nodes.append(node)
+            wait_until(lambda: all("cluster_state:ok" in node.call("CLUSTER", "INFO") for node in self.nodes))
+            self.push(stack.pop_all())
+        self.port = self.nodes[0].port
+
+    def cpu_seconds(self):
+        return sum(node.cpu_seconds() for node in self.nodes)

@@ -4,6 +4,8 @@
  * dcheck(c)  debug builds only; for checks that are too expensive for a hot path. */
 #pragma once
 
+#include "core/base/optimization.h"
+
 #include <stddef.h>
 #include <stdint.h>
 
@@ -42,7 +44,8 @@
  * GCC treats a function that only calls __builtin_prefetch as pure and removes calls to it. The empty asm statement
  * prevents that. */
 static inline void prefetch_line(const void *address) {
-    __builtin_prefetch(address);
+    if (OPTIMIZATION(prefetch))
+        __builtin_prefetch(address);
     __asm__ volatile("" : : "r"(address));
 }
 

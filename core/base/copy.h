@@ -4,6 +4,8 @@
  * Measured with 4 KiB SETs over 200 MB of values, this saves 15% of the server's time per command. */
 #pragma once
 
+#include "core/base/optimization.h"
+
 #include <stddef.h>
 #include <stdint.h>
 #include <string.h>
@@ -23,7 +25,7 @@ enum {
 /* memcpy for a destination that is probably not cached and not needed soon. The ranges must not overlap. */
 static inline void copy_cold(char *to, const char *from, size_t len) {
 #ifdef __SSE2__
-    if (len < COPY_COLD_MIN) {
+    if (len < COPY_COLD_MIN || !OPTIMIZATION(non_temporal_copy)) {
         memcpy(to, from, len);
         return;
     }
@@ -36,6 +38,7 @@ static inline void copy_cold(char *to, const char *from, size_t len) {
         to += COPY_LINE_BYTES;
         from += COPY_LINE_BYTES;
     }
+    _mm_sfence(); /* a release store does not order streaming stores */
 #endif
     memcpy(to, from, len);
 }
@@ -43,7 +46,7 @@ static inline void copy_cold(char *to, const char *from, size_t len) {
 /* Call before writing all of a new block. One system call then replaces a page fault for each page. Before Linux 5.14,
  * or on any other failure, the pages just fault. */
 static inline void copy_prefault(char *to, size_t len) {
-    if (len < COPY_PREFAULT_MIN)
+    if (len < COPY_PREFAULT_MIN || !OPTIMIZATION(prefault))
         return;
     size_t head = (size_t)(-(uintptr_t)to & ((uintptr_t)sysconf(_SC_PAGESIZE) - 1));
     (void)madvise(to + head, len - head, MADV_POPULATE_WRITE);

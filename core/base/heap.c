@@ -30,6 +30,7 @@
 
 #include "core/base/mem.h"
 #include "core/base/min_max.h"
+#include "core/base/optimization.h"
 #include "core/base/page_heap.h"
 #include "core/base/sync.h"
 
@@ -356,7 +357,8 @@ static inline bool class_is_dense(const struct heap_class *c) {
 
 void heap_recycle(struct heap *current, void *block, size_t bytes) {
     dcheck(page_heap_span_of(block)->counted_bytes >= size_class_round(bytes));
-    bool is_eligible = heap_of(block) == current && bytes <= RECYCLED_BLOCK_BYTES_MAX;
+    bool is_eligible =
+        OPTIMIZATION(entry_recycling) && heap_of(block) == current && bytes <= RECYCLED_BLOCK_BYTES_MAX;
     struct heap_class *c = is_eligible ? &current->classes[size_class_of(bytes)] : NULL;
     if (c == NULL || c->recycled_count == RECYCLED_COUNT_MAX || !class_is_dense(c)) {
         heap_free(current, block);

@@ -19,6 +19,7 @@
 
 #include "core/base/bytes.h"
 #include "core/base/num.h"
+#include "core/base/optimization.h"
 
 #include <endian.h>
 
@@ -112,7 +113,7 @@ struct listpack_finder { /* private */
 
 /* Prepares `f` for about `lookups` searches and returns it, or NULL if they are too few. */
 static inline struct listpack_finder *listpack_finder_init(struct listpack_finder *f, size_t lookups) {
-    if (LIKELY(lookups < LISTPACK_FINDER_LOOKUPS_MIN))
+    if (LIKELY(lookups < LISTPACK_FINDER_LOOKUPS_MIN) || !OPTIMIZATION(listpack_finder))
         return NULL;
     f->lookups = lookups;
     f->mask = 0;

@@ -23,6 +23,7 @@
 #include <liburing.h>
 
 #include "core/base/mem.h"
+#include "core/base/optimization.h"
 #include "core/io/io_uring_ring.h"
 
 #include <errno.h>
@@ -77,7 +78,7 @@ static void rewind_buffer(struct uring *u) {
 }
 
 void io_uring_recv__publish(struct uring *u) {
-    if (u->buf_incremental && is_all_read(u))
+    if (OPTIMIZATION(buffer_rewind) && u->buf_incremental && is_all_read(u))
         rewind_buffer(u);
     if (u->buf_unpublished == 0)
         return;

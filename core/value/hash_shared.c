@@ -24,6 +24,7 @@
 #include "core/value/hash_internal.h"
 
 #include "core/base/mem.h"
+#include "core/base/optimization.h"
 
 enum {
     VALUE_BYTES_MAX = 125,
@@ -50,6 +51,8 @@ static inline bool draft_add(struct draft *draft, struct bytes name) {
 
 static struct hash_names *draft_intern(const struct draft *draft, size_t count, const struct entry *e,
                                        struct hash_names_pool *pool) {
+    if (!OPTIMIZATION(shared_field_names))
+        return NULL;
     return hash_names_pool_intern(pool, bytes_of(draft->text, draft->bytes), count, entry_key(e));
 }
 

@@ -16,6 +16,7 @@
 #include "shards/runtime/delivery.h"
 
 #include "core/base/min_max.h"
+#include "core/base/optimization.h"
 #include "core/base/shard_set.h"
 #include "core/io/io.h"
 #include "shards/runtime/injected_bugs.h"
@@ -84,7 +85,8 @@ void delivery_post(struct shard *to, struct message *message) {
 static void push_part(struct shard *from, unsigned to, struct message *part, struct stamp *stamp,
                       enum stamp_release release) {
     struct delivery_lane *lane = &from->lanes[to];
-    bool has_credit = release == STAMP_RELEASE_ON_RETURN && lane->credits_used < DELIVERY_CREDITS;
+    bool has_credit =
+        OPTIMIZATION(lanes) && release == STAMP_RELEASE_ON_RETURN && lane->credits_used < DELIVERY_CREDITS;
     lane->credits_used += has_credit;
     part->stamp = stamp;
     part->number = STAMP_OPEN;

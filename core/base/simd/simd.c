@@ -4,6 +4,7 @@
 #include "core/base/simd.h"
 
 #include "core/base/min_max.h"
+#include "core/base/optimization.h"
 #include "core/base/simd/simd_vector.h"
 
 #ifdef VECTOR_IS_USABLE
@@ -330,7 +331,7 @@ static const struct simd_kernels vector_kernels = {
 
 const struct simd_kernels *simd(void) {
 #ifdef VECTOR_IS_USABLE
-    if (LIKELY(VECTOR_IS_USABLE))
+    if (LIKELY(VECTOR_IS_USABLE) && OPTIMIZATION(simd))
         return &vector_kernels;
 #endif
     return &simd_portable;

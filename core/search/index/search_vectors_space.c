@@ -11,6 +11,7 @@
 
 #include "core/base/mem.h"
 #include "core/base/min_max.h"
+#include "core/base/optimization.h"
 #include "core/search/index/search_vectors.h"
 
 #include <float.h>
@@ -179,7 +180,7 @@ void search_vectors__init_space(struct search_space *space, const struct search_
     hnsw_init(&space->graph, inner, MAX_OF(options->degree, HNSW_DEGREE_MIN));
     space->graph.choices_max = space->graph.degree;
     space->options = options;
-    if (options->is_hnsw && options->component == SEARCH_FLOAT32 &&
+    if (OPTIMIZATION(quantized_vectors) && options->is_hnsw && options->component == SEARCH_FLOAT32 &&
         options->dimension >= QUANTIZED_DIMENSION_MIN && options->dimension <= QUANTIZED_DIMENSION_MAX) {
         space->graph.quantized_bytes =
             ((uint32_t)sizeof(struct quantized_copy) + options->dimension + 7) / 8 * 8;

@@ -4,6 +4,7 @@
 #include "core/base/keyhash.h"
 #include "core/base/min_max.h"
 #include "core/base/num.h"
+#include "core/base/optimization.h"
 #include "core/command/command_id.h"
 #include "shards/execute/acl/acl_enforce.h"
 #include "shards/execute/scripts/scripting.h"
@@ -207,7 +208,7 @@ static void find_exec_needs(struct shard *shard, struct planned *p) {
     /* MIGRATE would mistake a script's rollback for a concurrent write. */
     needs->all_shards |= has_migrate && subject != 0;
     add_exec_keys(shard, needs, r);
-    if (needs->split == PLAN_ONE_PHASE && !is_allowed_in_advance(shard, r))
+    if (needs->split == PLAN_ONE_PHASE && !(OPTIMIZATION(one_phase_exec) && is_allowed_in_advance(shard, r)))
         needs->split = PLAN_ONE_SHARD;
     needs->watches = batch->watcher != NULL;
     needs->keeps_keys = shard->slots != NULL;

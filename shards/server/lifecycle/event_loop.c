@@ -27,6 +27,7 @@
 
 #include "core/base/heap.h"
 #include "core/base/min_max.h"
+#include "core/base/optimization.h"
 #include "core/base/time_units.h"
 #include "core/config/sections/basalt.h"
 #include "shards/cluster/gossip/gossip_host.h"
@@ -118,7 +119,7 @@ static bool event_loop_is_busy(const struct shard *shard) {
 
 /* Spins briefly on the inbox. Returns true if a message has arrived. */
 static bool event_loop_spin(const struct shard *shard) {
-    for (int i = 0; i < EVENT_LOOP_SPINS; i++) {
+    for (int i = 0; OPTIMIZATION(reply_spin) && i < EVENT_LOOP_SPINS; i++) {
         if (sequencer_has_work(&shard->sequencer))
             return true;
         spin_pause();

@@ -11,6 +11,7 @@
  *   I2  A marker counts as durable only by an fsync of the segment, which starts as soon as it is written. So no frame
  *       before a settled marker depends on the journal. */
 #include "core/base/min_max.h"
+#include "core/base/optimization.h"
 #include "core/base/time_units.h"
 #include "shards/request/commit/commit.h"
 #include "shards/request/gate/gate.h"
@@ -94,8 +95,8 @@ static void copy_to_journal(struct aof_writer *writer, uint64_t offset, struct b
 }
 
 void aof__write_journaled(struct aof *aof) {
-    if (aof->journal_queue == NULL || aof->overlap_score < OVERLAP_SCORE_FOR_JOURNAL ||
-        !aof_writer_can_copy(&aof->writer) ||
+    if (!OPTIMIZATION(commit_journal) || aof->journal_queue == NULL ||
+        aof->overlap_score < OVERLAP_SCORE_FOR_JOURNAL || !aof_writer_can_copy(&aof->writer) ||
         !aof_journal_has_room(aof->journal_queue, aof_writer_buffered(&aof->writer)))
         return;
     aof_writer_write_copied(&aof->writer, copy_to_journal);

@@ -1,0 +1,158 @@
+#!/usr/bin/python3
+"""Switches off each optional mechanism in turn, and measures the workload that it exists for.
+
+    bench/compare/mechanisms.py --write
+    bench/compare/mechanisms.py --only prefetch --rounds 9
+
+A switch is a directive, or a name of core/base/optimization.h. For the latter, the script builds the server and the model in build/switches.
+Every figure is a cost, and the gain is the cost without the mechanism divided by the cost with it: the median over interleaved rounds.
+With --only and --write, the other rows stay as they were saved."""
+
+import contextlib
+import json
+import os
+import pathlib
+import random
+import re
+import statistics
+import subprocess
+import sys
+import unittest.mock
+
+sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1]))
+
+from lib import host, launch, load, report  # noqa: E402
+from model import model  # noqa: E402
+
+import defaults  # noqa: E402
+import noisy_neighbour  # noqa: E402
+import search  # noqa: E402
+from data_types import send, used_bytes  # noqa: E402
+
+BUILD = host.ROOT / "build" / "switches"
+SERVER, MODEL = str(BUILD / "release/basalt-server"), str(BUILD / "model/basalt-model")
+SET, GET = "SET __key__ __data__", "GET __key__"
+
+# A workload takes an ExitStack and the server's directives. It prepares a server, and returns a function that measures one round.
+
+
+def start(stack, directives, cpus=(0,), **settings):
+    server = stack.enter_context(launch.Server("basalt", launch.Program(SERVER, *directives), cpus=cpus, **settings))
+    server.wait_ready()
+    return server
+
+
+def timed(command, *, keys=100000, data_bytes=32, setup=(), shards=1, persistence="none", figure="server_cpu_us", **clients):
+    def prepare(stack, directives):
+        server, data = start(stack, directives, shards=shards, persistence=persistence), {"cpus": [1], "keys": keys, "data_bytes": data_bytes}
+        load.fill(server, **data)
+        send(server, setup)
+        settings = {"connections": 50, "pipeline": 16, "seconds": 0.25, "warmup": 0.05} | clients
+        return lambda: load.run(server, commands=[(command, 1)], seed=random.getrandbits(30), **data, **settings)[figure]
+
+    return prepare
+
+
+def modelled(arguments):
+    def prepare(_, directives):
+        words = " ".join(directives)
+        if words == "--shard-ports yes":  # as an option of the model, it also makes the clients use the ports
+            words = f"--shard-ports {arguments}"
+        else:
+            words = f"{arguments} {'' if ' -- ' in arguments else '--'} {words}"
+        cost = 1000 / model.run(MODEL, words)["million_ops_per_s"]
+        return lambda: cost
+
+    return prepare
+
+
+def shared_cpus(stack, directives):
+    server = start(stack, directives, sorted(os.sched_getaffinity(0)), shards=None)
+    return lambda: defaults.run(server, "memtier's defaults", 1)["cpu"]
+
+
+def worst_get(_, directives):
+    streams, _ = noisy_neighbour.LOADS["10 such streams"]
+    return lambda: noisy_neighbour.measure("basalt", launch.Program(SERVER, *directives), 1, streams, True)[noisy_neighbour.WAIT]
+
+
+def hash_bytes(stack, directives):
+    server, count = start(stack, directives), 20000
+    send(server, (("HSET", f"user:{n}", *(word for field in ("name", "email", "country", "created", "visits") for word in (field, f"value{n}")))
+                  for n in range(count)))  # fmt: skip
+    return lambda: used_bytes(server) / count
+
+
+def nearest_vectors(stack, directives):
+    server, rng = start(stack, directives), random.Random(1)
+    server.call(*"FT.CREATE products SCHEMA v VECTOR HNSW 6 TYPE FLOAT32 DIM 128 DISTANCE_METRIC COSINE".split())
+    send(server, (("HSET", f"product:{n}", "v", search.vector(rng, 128)) for n in range(20000)))
+    search.idle_cpu_seconds(server)
+    return lambda: search.ask(server, [["*=>[KNN 10 @v $v EF_RUNTIME 100]", "PARAMS", 2, "v", search.vector(rng, 128), "NOCONTENT"] for _ in range(500)])[0]
+
+
+FIELDS = [f"field{n}" for n in range(100)]
+BITMAPS = [("SETBIT", name, 8 << 20, 1) for name in "ab"]
+UNDECLARED = "EVAL return(redis.call('INCR',KEYS[1]..':count')) 1 queue:jobs:__key__"
+# switch: (the cost, its workload). The switch of a directive is "NAME ON OFF".
+MECHANISMS = {
+    "prefetch": ("CPU µs per GET, 2 million keys, 50 x 16", timed(GET, keys=2000000)),
+    "simd": ("CPU µs per BITCOUNT of 1 MiB", timed("BITCOUNT a", setup=BITMAPS, pipeline=1)),
+    "listpack_finder": ("CPU µs per SMISMEMBER of 100 members", timed(f"SMISMEMBER s {' '.join(FIELDS)}", setup=[("SADD", "s", *FIELDS)])),
+    "non_temporal_copy": ("CPU µs per SET of 4 KiB, 200 MB of values, 50 x 16", timed(SET, keys=50000, data_bytes=4096)),
+    "prefault": ("CPU µs per BITOP of 64 MiB", timed("BITOP OR c a b", setup=[("SETBIT", name, 512 << 20, 1) for name in "ab"], connections=1, pipeline=1)),
+    "entry_recycling": ("CPU µs per SET of 10 to 500 B, 1 million keys, 50 x 16", timed(SET, keys=1000000, data_bytes="10-500")),
+    "buffer_rewind": ("CPU µs per SET of 1 KiB, 50 x 16", timed(SET, keys=10000, data_bytes=1024)),
+    "early_send": ("CPU µs per GET of 4 KiB, 50 x 16", timed(GET, keys=10000, data_bytes=4096)),
+    "shared_field_names": ("B per hash of 5 fields", hash_bytes),
+    "quantized_vectors": ("CPU µs per KNN among 20,000 vectors of 128 dimensions", nearest_vectors),
+    "one_phase_exec": ("CPU µs per EXEC of three SETs, 16 shards, 50 x 1", timed(f"MULTI ; {SET} ; {SET} ; {SET} ; EXEC", shards=16, pipeline=1)),
+    "commit_journal": ("median µs per SET, `appendfsync always`, 64 shards, 256 x 1",
+                       timed(SET, keys=10000, shards=64, persistence="always", figure="p50_us", connections=256, pipeline=1)),
+    "lanes": ("modelled ns per SET, 64 shards", modelled("--shards 64")),
+    "reply_spin": ("modelled ns per SET, 16 shards, no pipeline", modelled("--shards 16 --pipeline 1 --operations 30000")),
+    "io-backend io_uring epoll": ("CPU µs per GET, 50 x 1", timed(GET, pipeline=1)),
+    "visiting yes no": ("CPU µs per GET, 16 shards, 1 x 1", timed(GET, shards=16, connections=1, pipeline=1)),
+    "wake-coalescing yes no": ("CPU µs per command, memtier's defaults on the same CPUs", shared_cpus),
+    "client-turn-us 250 1000000": ("ms of the worst GET beside ten streams", worst_get),
+    "key-placement-prefixes queue:*: unused:": ("CPU µs per script with an undeclared key, 16 shards, 50 x 1", timed(UNDECLARED, shards=16, pipeline=1)),
+    "move-clients yes no": ("modelled ns per SET, 8 shards, each client using one shard's keys", modelled(f"--shards 8 {model.MOVES['affinity']} -- --hz 500")),
+    "shard-ports yes no": ("modelled ns per SET, 16 shards", modelled("--shards 16 --connections 64")),
+    "repl-shard-streams yes no": ("modelled ns per SET with a replica, 16 shards", modelled("--shards 16 --connections 64 --basalt-replica --operations 1000000")),
+}  # fmt: skip
+
+
+def build():
+    for preset, target in ("release", "basalt-server"), ("model", "basalt-model"):
+        subprocess.run(["cmake", "--preset", preset, "-B", BUILD / preset, "-DBASALT_EXTRA_FLAGS=-DBASALT_SWITCHES"], cwd=host.ROOT, check=True, stdout=subprocess.DEVNULL)
+        subprocess.run(["cmake", "--build", BUILD / preset, "--target", target], check=True)
+
+
+def measure(switch, rounds):
+    (name, *values), (title, workload) = switch.split(), MECHANISMS[switch]
+    on, off = [[f"--{name}", value] for value in values] or ([], [])
+    with contextlib.ExitStack() as stack:
+        with_it = workload(stack, on)
+        with unittest.mock.patch.dict(os.environ, BASALT_WITHOUT=name):
+            without = workload(stack, off)
+        pairs = [(with_it(), without()) for _ in range(rounds)]
+    gains = sorted(after / before for before, after in pairs)
+    print(f"# {name}: {' '.join(f'{gain:.2f}' for gain in gains)}", file=sys.stderr, flush=True)
+    return [name, title, *(report.number(statistics.median(column)) for column in zip(*pairs)), f"{statistics.median(gains):.2f}"]
+
+
+def main():
+    parser = launch.argument_parser(__doc__)
+    parser.add_argument("--only", type=launch.pattern, default="", help="regular expression that selects switches")
+    parser.add_argument("--rounds", type=launch.count, default=7)
+    options = parser.parse_args()
+    build()
+    saved = json.loads(host.read(report.DIRECTORY / "mechanisms.json", "{}")).get("rows", []) if options.write else []
+    rows = []
+    for switch in MECHANISMS:
+        rows += [measure(switch, options.rounds)] if re.search(options.only, switch) else [row for row in saved if row[0] == switch.split()[0]]
+    report.publish_table("mechanisms", ["Switch", "Cost", "With", "Without", "Gain"], rows, {}, options)
+
+
+if __name__ == "__main__":
+    main()
