@@ -17,7 +17,6 @@ import re
 import statistics
 import subprocess
 import sys
-import unittest.mock
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1]))
 
@@ -133,8 +132,9 @@ def measure(switch, rounds):
     on, off = [[f"--{name}", value] for value in values] or ([], [])
     with contextlib.ExitStack() as stack:
         with_it = workload(stack, on)
-        with unittest.mock.patch.dict(os.environ, BASALT_WITHOUT=name):
-            without = workload(stack, off)
+        os.environ["BASALT_WITHOUT"] = name
+        without = workload(stack, off)
+        del os.environ["BASALT_WITHOUT"]
         pairs = [(with_it(), without()) for _ in range(rounds)]
     gains = sorted(after / before for before, after in pairs)
     print(f"# {name}: {' '.join(f'{gain:.2f}' for gain in gains)}", file=sys.stderr, flush=True)

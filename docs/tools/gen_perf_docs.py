@@ -107,6 +107,16 @@ def block_memcached():
     return memtier_table(["memcached"])
 
 
+def block_equal_threads():
+    table = data("equal_threads")
+    return report.table(table["header"], [[*row[:-2], *(ratio_cell(float(ratio)) for ratio in row[-2:])] for row in table["rows"]])
+
+
+def block_mechanisms():
+    table = data("mechanisms")
+    return report.table(table["header"], [[f"`{name}`", *cells] for name, *cells in table["rows"]])
+
+
 def block_many_shards():
     table = data("many_shards")
     columns = [SERVERS["redis"], "one shard", "basalt", "basalt / one shard", f"basalt / {SERVERS['redis']}"]

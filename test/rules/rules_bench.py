@@ -1,10 +1,13 @@
-"""The rule that something runs each script of bench/, run by rules.py. It yields (path, line, message)."""
+"""Rules about benchmarks and what they must justify, run by rules.py. Each yields (path, line, message)."""
 
 import ast
+import json
 import posixpath
 import re
 
 PUBLISH = "bench/publish.py"
+MECHANISM_RESULTS = "docs/perf/mechanisms.json"
+GAIN_MIN = 1.03
 # Scripts that only a person runs, each with the reason.
 RUN_BY_HAND = {
     "bench/compare/faults.py": "times the faults of docs/guides/HIGH_AVAILABILITY.md on any server; the tests check only the outcomes",
@@ -54,4 +57,34 @@ def rule_bench_scripts(tree):
         yield "test/rules/rules_bench.py", 1, f"{path} is gone, or something runs it: remove it from RUN_BY_HAND"
 
 
-RULES = [rule_bench_scripts]
+def rule_mechanisms(tree):
+    """Each optional mechanism has a published gain."""
+    gains = {row[0]: float(row[-1]) for source in tree if source.path == MECHANISM_RESULTS for row in json.loads(source.text)["rows"]}
+    for source in tree:
+        for match in re.finditer(r"(?<!#define )\bOPTIMIZATION\((\w+)\)", source.code if source.in_layer and source.is_c else ""):
+            if match[1] not in gains:
+                yield source.path, source.line_of(match.start()), f"add {match[1]} to bench/compare/mechanisms.py, and publish its result"
+    for name, gain in gains.items():
+        if gain < GAIN_MIN:
+            yield MECHANISM_RESULTS, 1, f"{name} gains less than {GAIN_MIN}: delete the mechanism"
+
+
+def rule_own_directives(tree):
+    """A guide says when to use each directive that Redis does not have. Hidden directives are for tests."""
+    words = {word for source in tree if source.path.startswith("docs/guides/") for word in re.findall(r"[a-z][a-z0-9-]*", source.text)}
+    for source in tree:
+        for match in re.finditer(r'^ROW_\w+\(\w+, "([\w-]+)".*\bCONFIG_OWN\b.*', source.text if source.suffix == ".def" else "", re.MULTILINE):
+            if match[1] not in words and "CONFIG_HIDDEN" not in match[0]:
+                yield source.path, source.line_of(match.start()), f"no guide needs {match[1]}: say in docs/guides when to use it, or delete it"
+
+
+def rule_commit_hashes(tree):
+    """Benchmarks and their page compare with a peer or a switch. Only generated results name a commit."""
+    for source in tree:
+        if source.path == "docs/PERF.md" or (source.path.startswith("bench/") and source.suffix in (".py", ".md")):
+            written = re.sub(r"<!-- \w+ -->.*?<!-- end -->", lambda block: " " * len(block[0]), source.text, flags=re.DOTALL)
+            for match in re.finditer(r"\b(?=\d*[a-f])(?=[a-f]*\d)[0-9a-f]{7,40}\b", written):
+                yield source.path, source.line_of(match.start()), f"{match[0]} looks like a commit: compare with a peer or a switch instead"
+
+
+RULES = [rule_bench_scripts, rule_mechanisms, rule_own_directives, rule_commit_hashes]

@@ -295,6 +295,17 @@ CASES += [(rules_bench.rule_bench_scripts, name,
               ("imported", {"bench/publish.py": 'RUNS = ["y/b.py"]', "bench/y/b.py": "import c", "bench/y/c.py": "from x import a"}, 0),
               ("imported by an unused script", {"bench/x/b.py": "import a\n" + SCRIPT}, 2),
               ("needless exception", {"bench/publish.py": 'RUNS = ["x/a.py", "memory/soak.py"]'}, 1)]]
+SWITCHED = {"core/a.c": "if (OPTIMIZATION(fast)) f();"}
+OWN_DIRECTIVE = {"core/config/sections/a.def": 'ROW_BOOL(go_fast, "go-fast", NULL, true, CONFIG_OWN,'}
+CASES += [
+    (rules_bench.rule_mechanisms, "not measured", SWITCHED, 1),
+    (rules_bench.rule_mechanisms, "no gain", SWITCHED | {rules_bench.MECHANISM_RESULTS: '{"rows": [["fast", "1.01"]]}'}, 1),
+    (rules_bench.rule_mechanisms, "a gain", SWITCHED | {rules_bench.MECHANISM_RESULTS: '{"rows": [["fast", "1.20"]]}'}, 0),
+    (rules_bench.rule_own_directives, "only in the reference", OWN_DIRECTIVE | {"docs/reference/CONFIG.md": "`go-fast`"}, 1),
+    (rules_bench.rule_own_directives, "in a guide", OWN_DIRECTIVE | {"docs/guides/A.md": "Set `go-fast no`."}, 0),
+    (rules_bench.rule_commit_hashes, "a baseline", {"bench/a.py": 'OLD = "1234abcd"'}, 1),
+    (rules_bench.rule_commit_hashes, "a result", {"docs/PERF.md": "<!-- machine -->\n1234abcd\n<!-- end -->\n10000000 keys"}, 0),
+]
 
 # Documentation
 CASES += [
