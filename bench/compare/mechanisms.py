@@ -52,13 +52,11 @@ def timed(command, *, keys=100000, data_bytes=32, setup=(), shards=1, persistenc
     return prepare
 
 
-def modelled(arguments):
+def modelled(arguments, **options):
+    """`options` maps a directive's values to options of the model that replace it, because they also change the clients."""
+
     def prepare(_, directives):
-        words = " ".join(directives)
-        if words == "--shard-ports yes":  # as an option of the model, it also makes the clients use the ports
-            words = f"--shard-ports {arguments}"
-        else:
-            words = f"{arguments} {'' if ' -- ' in arguments else '--'} {words}"
+        words = f"{arguments} {options[directives[1]] if options else ' '.join(directives)}"
         cost = 1000 / model.run(MODEL, words)["million_ops_per_s"]
         return lambda: cost
 
@@ -67,7 +65,7 @@ def modelled(arguments):
 
 def shared_cpus(stack, directives):
     server = start(stack, directives, sorted(os.sched_getaffinity(0)), shards=None)
-    return lambda: defaults.run(server, "memtier's defaults", 1)["cpu"]
+    return lambda: defaults.run(server, "memtier's defaults", 1)["p99"]
 
 
 def worst_get(_, directives):
@@ -98,8 +96,6 @@ MECHANISMS = {
     "prefetch": ("CPU µs per GET, 2 million keys, 50 x 16", timed(GET, keys=2000000)),
     "simd": ("CPU µs per BITCOUNT of 1 MiB", timed("BITCOUNT a", setup=BITMAPS, pipeline=1)),
     "listpack_finder": ("CPU µs per SMISMEMBER of 100 members", timed(f"SMISMEMBER s {' '.join(FIELDS)}", setup=[("SADD", "s", *FIELDS)])),
-    "non_temporal_copy": ("CPU µs per SET of 4 KiB, 200 MB of values, 50 x 16", timed(SET, keys=50000, data_bytes=4096)),
-    "prefault": ("CPU µs per BITOP of 64 MiB", timed("BITOP OR c a b", setup=[("SETBIT", name, 512 << 20, 1) for name in "ab"], connections=1, pipeline=1)),
     "entry_recycling": ("CPU µs per SET of 10 to 500 B, 1 million keys, 50 x 16", timed(SET, keys=1000000, data_bytes="10-500")),
     "buffer_rewind": ("CPU µs per SET of 1 KiB, 50 x 16", timed(SET, keys=10000, data_bytes=1024)),
     "early_send": ("CPU µs per GET of 4 KiB, 50 x 16", timed(GET, keys=10000, data_bytes=4096)),
@@ -112,12 +108,13 @@ MECHANISMS = {
     "reply_spin": ("modelled ns per SET, 16 shards, no pipeline", modelled("--shards 16 --pipeline 1 --operations 30000")),
     "io-backend io_uring epoll": ("CPU µs per GET, 50 x 1", timed(GET, pipeline=1)),
     "visiting yes no": ("CPU µs per GET, 16 shards, 1 x 1", timed(GET, shards=16, connections=1, pipeline=1)),
-    "wake-coalescing yes no": ("CPU µs per command, memtier's defaults on the same CPUs", shared_cpus),
+    "wake-coalescing yes no": ("p99 in ms, memtier's defaults on the same CPUs", shared_cpus),
     "client-turn-us 250 1000000": ("ms of the worst GET beside ten streams", worst_get),
     "key-placement-prefixes queue:*: unused:": ("CPU µs per script with an undeclared key, 16 shards, 50 x 1", timed(UNDECLARED, shards=16, pipeline=1)),
     "move-clients yes no": ("modelled ns per SET, 8 shards, each client using one shard's keys", modelled(f"--shards 8 {model.MOVES['affinity']} -- --hz 500")),
-    "shard-ports yes no": ("modelled ns per SET, 16 shards", modelled("--shards 16 --connections 64")),
-    "repl-shard-streams yes no": ("modelled ns per SET with a replica, 16 shards", modelled("--shards 16 --connections 64 --basalt-replica --operations 1000000")),
+    "shard-ports yes no": ("modelled ns per SET, 16 shards", modelled("--shards 16 --connections 64", yes="--shard-ports", no="")),
+    "repl-shard-streams yes no": ("modelled ns per SET with a replica, 16 shards",
+                                  modelled("--shards 16 --connections 64 --operations 2000000", yes="--basalt-replica", no="--replica")),
 }  # fmt: skip
 
 
@@ -144,7 +141,7 @@ def measure(switch, rounds):
 def main():
     parser = launch.argument_parser(__doc__)
     parser.add_argument("--only", type=launch.pattern, default="", help="regular expression that selects switches")
-    parser.add_argument("--rounds", type=launch.count, default=7)
+    parser.add_argument("--rounds", type=launch.count, default=15)
     options = parser.parse_args()
     build()
     saved = json.loads(host.read(report.DIRECTORY / "mechanisms.json", "{}")).get("rows", []) if options.write else []

@@ -11,7 +11,6 @@
  * I5  A frozen blob (frozen_entry.h) is preserved in pages, and is never reallocated or shortened. */
 #include "core/value/str.h"
 
-#include "core/base/copy.h"
 #include "core/base/min_max.h"
 #include "core/value/entry_internal.h"
 
@@ -89,7 +88,7 @@ static struct entry *str_replace_big(struct entry *e, struct bytes value) {
         big = entry__big(e);
     }
     dcheck(big.blob != NULL);
-    copy_cold(big.blob->data, value.ptr, value.len);
+    memcpy(big.blob->data, value.ptr, value.len);
     big.len = value.len;
     entry__put_big(e, big);
     return e;

@@ -4,7 +4,6 @@
  * that neither changes the bit nor extends the string is not propagated. */
 #include "core/handlers/string/cmd_bit.h"
 
-#include "core/base/copy.h"
 #include "core/base/mem.h"
 #include "core/base/min_max.h"
 #include "core/ds/bitops.h"
@@ -340,7 +339,6 @@ static bool store_result(struct key_view *kv, enum bitops_op op, struct bytes *v
     struct blob *block = blob_try_new(len);
     if (!cmd_require(kv->x, block != NULL, REPLY_ERR_OOM))
         return false;
-    copy_prefault(block->data, len);
     bitops_combine(op, views, count, block->data, len);
     if (len > ENTRY_INLINE_MAX) {
         key_put(kv, entry_new_big(kv->key, block, len, ENTRY_NO_EXPIRE));
