@@ -233,6 +233,7 @@ int main(int argc, char **argv) {
     if (tool_run(argc, argv, &code))
         return code;
     address_space_prepare(argv);
+    signals_ignore_file_limit();
     tls_context_count_memory();
     buf_init(&error);
     config_init_defaults(&config);

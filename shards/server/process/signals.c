@@ -36,6 +36,10 @@ static void *signals_main(void *context) {
     }
 }
 
+void signals_ignore_file_limit(void) {
+    signal(SIGXFSZ, SIG_IGN);
+}
+
 void signals_block(void) {
     sigset_t set;
     signals_set(&set);

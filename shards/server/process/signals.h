@@ -5,6 +5,10 @@
 
 struct server;
 
+/* Makes a write beyond RLIMIT_FSIZE fail with EFBIG instead of killing the process. Call it before the first log
+ * line. */
+void signals_ignore_file_limit(void);
+
 /* Keeps shutdown signals pending for the signal thread. Call it before any thread is created. */
 void signals_block(void);
 

@@ -1,4 +1,4 @@
-"""System call filters, thread limits and CPU quotas (docs/guides/HOSTS.md).
+"""System call filters, resource limits and CPU quotas (docs/guides/HOSTS.md).
 
 Redis 8.8.0 runs under the filter of Debian's redis-server.service, and at the thread limit it keeps writing its AOF
 and saves on SIGTERM.
@@ -6,12 +6,13 @@ and saves on SIGTERM.
 
 import os
 import random
+import resource
 import subprocess
 from pathlib import Path
 
 import pytest
 
-from support.resp import info_dict
+from support.resp import Error, info_dict
 from support.restricted import debian_unit_filter, restrict
 from support.wait import wait_for_info
 
@@ -147,3 +148,21 @@ def test_the_quota_of_a_parent_cgroup_sets_the_shard_count(new_server):
         server.stop()
         (parent / "child").rmdir()
         parent.rmdir()
+
+
+@pytest.mark.parametrize("backend", ["io_uring", "epoll"])
+def test_writes_beyond_the_file_size_limit_fail_until_it_is_raised(new_server, backend):
+    server = new_server(backend=backend, args={"appendonly": "yes"})
+    client, value = server.client(), os.urandom(2 << 20)
+    original = resource.getrlimit(resource.RLIMIT_FSIZE)
+    resource.prlimit(server.process.pid, resource.RLIMIT_FSIZE, (1 << 20, original[1]))
+    (writer := server.client()).send("SET", "large", value)
+    wait_for_info(client, "persistence", "aof_last_write_status", "err")
+    assert "MISCONF" in str(client("SET", "large", "refused"))
+    assert isinstance(client("SAVE"), Error)
+    resource.prlimit(server.process.pid, resource.RLIMIT_FSIZE, original)
+    wait_for_info(client, "persistence", "aof_last_write_status", "ok")
+    writer.close()
+    assert client("SAVE") == "OK"
+    assert server.terminate() == 0
+    assert server.start().client()("GET", "large") == value
