@@ -23,7 +23,6 @@
 #include "core/config/sections/snapshots.h"
 #include "core/io/io_worker.h"
 #include "core/os/workdir.h"
-#include "shards/replication/history/repl_counters.h"
 #include "shards/replication/history/repl_history.h"
 #include "shards/replication/history/repl_wake.h"
 #include "shards/replication/primary/repl_export.h"
@@ -262,7 +261,7 @@ static void submit(struct shard *shard, struct backup_job *job, enum backup_step
 /* ---- each event loop iteration ---- */
 
 static uint64_t count_skipped(const struct server *server) {
-    return server_counters(server)[COUNTER_repl_apply_errors] + atomic_load(&server->loading->skipped);
+    return server->repl.history->apply_errors + atomic_load(&server->loading->skipped);
 }
 
 static void begin_job(struct shard *shard, struct backup *backup) {

@@ -2,6 +2,7 @@
 #include "shards/replication/history/repl_history.h"
 
 #include "core/base/mem.h"
+#include "shards/replication/history/repl_counters.h"
 
 #include <strings.h>
 
@@ -41,6 +42,11 @@ bool repl_history_is_known(const struct repl_history *history, const char *id, i
 /* ---- the slot record ---- */
 
 static const char slot_record_prefix[] = "slot-record=";
+
+void repl_history_add_apply_errors(struct server *server, uint64_t count) {
+    server->repl.history->apply_errors += count;
+    server_counters(server)[COUNTER_repl_apply_errors] += count;
+}
 
 void repl_history_clear_conflicts(struct repl_history *history) {
     atomic_store(&history->name_conflicts, 0);

@@ -43,6 +43,7 @@ struct repl_history {
     bool is_following;       /* the backlog is filled by this server's own primary, and the logs are off */
     bool is_stopped;         /* the server is shutting down, so it starts no more links or syncs */
     uint64_t adoptions;      /* counts repl_history_adopt, after which the data continues no earlier state */
+    uint64_t apply_errors;   /* commands of a primary that have failed here; CONFIG RESETSTAT keeps it */
     enum repl_offset_hold offset_hold;
     struct repl_backlog backlog; /* backlog.end is this server's offset */
     struct repl_versions versions;
@@ -72,6 +73,9 @@ void repl_history_retire_id(struct repl_history *history);
 
 /* True if a replica that asks to continue `id` at `first_byte`, counted from 1, has an earlier state of this data. */
 bool repl_history_is_known(const struct repl_history *history, const char *id, int64_t first_byte);
+
+/* Adds to history->apply_errors and to the counter that INFO shows. */
+void repl_history_add_apply_errors(struct server *server, uint64_t count);
 
 /* Adds to history->name_conflicts, on any shard. */
 static inline void repl_history_note_conflicts(struct repl_history *history, unsigned conflicts) {

@@ -9,7 +9,6 @@
 #include "core/command/command_id.h"
 #include "core/config/sections/replication.h"
 #include "shards/execute/txn/multi.h"
-#include "shards/replication/history/repl_counters.h"
 #include "shards/replication/history/repl_history.h"
 #include "shards/replication/replica/replica_policy.h"
 #include "shards/replication/replica/replica_rounds.h"
@@ -29,7 +28,7 @@ enum { REPLIES_KEEP_BYTES = 64 << 10 };
 static bool may_skip_failure(void *ctx, const char *failure) {
     struct shard *shard = ctx;
     bool may_skip = replica_policy__may_skip(shard, failure);
-    server_counters(shard->server)[COUNTER_repl_apply_errors] += may_skip;
+    repl_history_add_apply_errors(shard->server, may_skip);
     return may_skip;
 }
 

@@ -393,7 +393,7 @@ static void finish_closing(struct shard *shard) {
     if (has_failed || (replica->stream.is_corrupt && replica->compressed.has_unverified_output))
         replica_set_data(replica, replica_is_emptied(replica) ? REPLICA_DATA_LOST : REPLICA_DATA_DIVERGED);
     if (has_failed) {
-        server_counters(server)[COUNTER_repl_apply_errors]++;
+        repl_history_add_apply_errors(server, 1);
         replica_link__report(shard, replica->stream.error);
     }
     bool is_propagation_error = has_failed && !replica_policy__is_flash_failure(replica->stream.error);

@@ -562,7 +562,7 @@ static void keep_applied(struct shard *shard, const struct replica_rounds *round
     struct replica *replica = shard->server->repl.replica;
     struct repl_history *history = shard->server->repl.history;
     const struct replica_outcome *outcome = &rounds->outcome;
-    server_counters(shard->server)[COUNTER_repl_apply_errors] += outcome->skipped;
+    repl_history_add_apply_errors(shard->server, outcome->skipped);
     if (outcome->error[0] != '\0')
         memcpy(replica->stream.error, outcome->error, sizeof outcome->error);
     if (replica->stream.error[0] != '\0')

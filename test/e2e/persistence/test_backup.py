@@ -5,6 +5,7 @@ a running 8.10. Its backups are multi-part AOFs, so older versions stand in for 
 """
 
 import shutil
+import signal
 import threading
 from pathlib import Path
 
@@ -17,7 +18,7 @@ from support.mounts import mounted
 from support.replication import info, wait_for_replicas
 from support.resp import Error
 from support.server import REDIS, ServerDied, tool
-from support.wait import wait_for_info, wait_until
+from support.wait import suspend, wait_for_info, wait_until
 
 DEBUG = {"enable-debug-command": "yes"}
 MANIFEST = "appendonly.aof.manifest"
@@ -408,3 +409,21 @@ def test_a_bad_preload_stops_the_start_and_changes_nothing(new_server, tmp_path)
             server.start(args={"preload-file": value})
         assert error in server.log_since_start()
     assert server.start(args={"preload-file": ""}).client()("GET", "key") == b"1"
+
+
+@pytest.mark.parametrize("resets_stats", [False, True])
+def test_a_command_that_a_replica_skips_fails_its_backup(new_server, resets_stats):
+    primary = new_server(args={"repl-diskless-sync-delay": 0})
+    replica = new_server(shards=1, args={"propagation-error-behavior": "ignore", "replica-read-only": "no"})
+    writer, client = primary.client(), follow(replica, primary)
+    assert client.pipeline(("SET", "key", "text"), ("CONFIG", "SET", "replica-read-only", "yes")) == ["OK", "OK"]
+    start(client)
+    suspend(replica.process)  # so that the write arrives while every iteration resets the counters
+    writer("INCR", "key")
+    offset = int(info(writer, "master_repl_offset"))
+    operator = replica.client()
+    for _ in range(1000 * resets_stats):
+        client.send("CONFIG", "RESETSTAT")
+    replica.process.send_signal(signal.SIGCONT)
+    wait_until(lambda: int(info(operator, "master_repl_offset")) >= offset)
+    assert isinstance(operator("BACKUP", "SEAL"), Error) and "could not apply" in str(status(operator))
