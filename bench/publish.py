@@ -58,6 +58,8 @@ RUNS = {
     **{f"{mode.lower()}_failover": f"compare/sync_failover.py {REDIS_ONLY} --mode {mode} --groups 6" for mode in ("Sentinel", "cluster")},
     "operator_rounds": "replication/operator_rounds.py --write --old {last_version}",
     "model": f"model/model.py table --only {MODELLED} --shards 1 --shards 4 --shards 16 --shards 64 --write model",
+    "model_scaling": "model/model.py scaling --write model_scaling",
+    "instructions_hop": "compare/instructions.py hop --requests 2000 --write",
 }
 
 
@@ -66,7 +68,7 @@ def measured_commit(name):
 
 
 def build(pending):
-    presets = {"release": ["basalt-server", "basalt-load", "basalt-slow-disk"]} | ({"model": ["basalt-model"]} if "model" in pending else {})
+    presets = {"release": ["basalt-server", "basalt-load", "basalt-slow-disk"]} | ({"model": ["basalt-model"]} if {"model", "model_scaling"} & set(pending) else {})
     for preset, targets in presets.items():
         subprocess.run(["cmake", "--preset", preset], cwd=host.ROOT, check=True, stdout=subprocess.DEVNULL)
         subprocess.run(["cmake", "--build", f"build/{preset}", "--target", *targets], cwd=host.ROOT, check=True)

@@ -3,6 +3,7 @@
 
     bench/compare/instructions.py                       scenario types: Redis, Basalt
     bench/compare/instructions.py one_core --only '50 x 16' --server basalt
+    bench/compare/instructions.py hop --requests 2000   16 shards beside one
     bench/compare/instructions.py --keep DIR            keeps the profiles for callgrind_annotate
 
 The counts exclude cache misses and system calls. The server runs about fifty times slower, so its batches are as large
@@ -12,6 +13,7 @@ import json
 import pathlib
 import re
 import shutil
+import statistics
 import subprocess
 import sys
 import tempfile
@@ -88,21 +90,23 @@ def main():
     for program in programs.values():
         use_callgrind(program, directory)
     pool = ServerPool(scenario, programs)
-    rows = []
+    counts = {}
     try:
         for command_name, case, data_bytes, settings in cases_of(scenario):
             if not re.search(options.only, case):
                 continue
-            row = []
+            row = counts[case] = []
             for label, variant in variants.items():
                 server = pool.get(label, *variant, data_bytes)
                 pool.prepare(label, server, command_name, data_bytes)
                 row.append(count(server, label, directory, dict(settings), case, options.requests))
-            rows.append([case, *(f"{n:,.0f}" for n in row), *(f"{row[-1] / n:.3f}" for n in row[:-1])])
     finally:
         pool.stop()
         if not options.keep:
             shutil.rmtree(directory)
+    if len(counts) > 1:
+        counts["geometric mean"] = [statistics.geometric_mean(column) for column in zip(*counts.values())]
+    rows = [[case, *(f"{n:,.0f}" for n in row), *(f"{row[-1] / n:.3f}" for n in row[:-1])] for case, row in counts.items()]
     *others, last = variants
     header = ["instructions per operation", *variants, *(f"{last} / {other}" for other in others)]
     report.publish_table(f"instructions_{options.scenario}", header, rows, programs, options)

@@ -3,10 +3,12 @@
 
     bench/model/model.py table [--only REGEX] [--shards N ...] [--seeds N] [--write NAME]
     bench/model/model.py compare --baseline PROGRAM [--only REGEX] [--shards N ...] [--seeds N] [--write NAME]
+    bench/model/model.py scaling [--only REGEX] [--shards N] [--seeds N] [--write NAME]
     bench/model/model.py calibrate [--write NAME]
 
 `table` prints the throughput of each workload by shard count, the median over the seeds. `compare` runs eight workloads
-with small batches on 64 shards, beside the basalt-model of another commit. `calibrate` compares the model's CPU time
+with small batches on 64 shards, beside the basalt-model of another commit. `scaling` prints their share of perfect
+scaling: the rate of 64 shards, divided by 64 times that of one. `calibrate` compares the model's CPU time
 per operation with that of the real server on one and two cores; it needs the release build."""
 
 import argparse
@@ -53,7 +55,7 @@ MOVES = {
 for moves in ("yes", "no"):
     for name, options in MOVES.items():
         WORKLOADS[f"move-clients {moves}, {name}"] = (f"{options} -- --hz 500 --move-clients {moves}", [2, 8])
-SMALL_BATCHES = {  # for `compare` (docs/design/messages.md)
+SMALL_BATCHES = {  # for `compare` and `scaling` (docs/design/messages.md)
     "GET": "--command 'GET __key__'",
     "SET": "",
     "GET, Zipf": "--command 'GET __key__' --zipf",
@@ -120,6 +122,20 @@ def compare(options):
     return report.table(header, rows), data
 
 
+def scaling(options):
+    workloads = {title: arguments for title, arguments in SMALL_BATCHES.items() if re.search(options.only, title)}
+    shards = max(options.shards or [64])
+    rows, shares = [], []
+    for title, arguments in workloads.items():
+        one, many = (run_seeds(options.model, title, arguments, n, options.seeds)["million_ops_per_s"] for n in (1, shards))
+        shares.append(many / (shards * one))
+        rows.append([title, report.number(one), report.number(many), f"{shares[-1]:.2f}"])
+    rows += [["mean", "", "", f"{statistics.mean(shares):.2f}"], ["lowest", "", "", f"{min(shares):.2f}"]]
+    header = ["Modelled, million commands/s", "1 shard", f"{shards} shards", "Share of perfect scaling"]
+    data = {"modelled": True, "seeds": options.seeds, "arguments": workloads, "header": header, "rows": rows}
+    return report.table(header, rows), data
+
+
 def timed_cpu_us(shards, pipeline):
     """With two shards on a two-core machine, the load generator has to share a core."""
     settings = {"cpus": [min(shards, int(host.describe()["cores"]) - 1)], "keys": 100000, "data_bytes": 32}
@@ -142,7 +158,7 @@ def calibrate(options):
 
 
 def main():
-    actions = {"table": table, "compare": compare, "calibrate": calibrate}
+    actions = {"table": table, "compare": compare, "scaling": scaling, "calibrate": calibrate}
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("action", choices=actions)
     parser.add_argument("--model", default=str(host.ROOT / "build" / "model" / "basalt-model"), help="the program")
