@@ -32,6 +32,12 @@ static inline void buf_init(struct buf *b) {
 /* Frees the block; the buffer is empty and usable afterwards. */
 void buf_deinit(struct buf *b);
 
+/* Frees the block of an empty buffer. */
+static inline void buf_trim(struct buf *b) {
+    if (b->len == 0 && b->cap != 0)
+        buf_deinit(b);
+}
+
 void buf__grow(struct buf *b, size_t more, bool is_counted);
 void buf__reserve(struct buf *b, size_t cap, bool is_counted);
 

@@ -7,7 +7,7 @@
  *       bucket does not exist yet.
  *   I2  count <= bucket_count <= max(16, 2 * count), so chains stay short and memory is released.
  *
- * Buckets are stored in chunks. Chunk 0 has 16 and each later one doubles the total, so growing never copies the
+ * Buckets are stored in chunks. The first has 16 and each later one doubles the total, so growing never copies the
  * bucket array. Nor does it clear a chunk: each split writes its own bucket. */
 #include "core/ds/hashtable.h"
 
@@ -21,9 +21,9 @@ static unsigned top_bit(size_t n) {
 
 static struct hashtable_node **bucket_at(const struct hashtable *table, size_t bucket) {
     if (bucket < HASHTABLE_FIRST)
-        return &table->chunks[0][bucket];
+        return &table->first[bucket];
     unsigned top = top_bit(bucket);
-    return &table->chunks[top - HASHTABLE_FIRST_BITS + 1][bucket - ((size_t)1 << top)];
+    return &table->later[top - HASHTABLE_FIRST_BITS][bucket - ((size_t)1 << top)];
 }
 
 static size_t bucket_of(const struct hashtable *table, uint64_t hash) {
@@ -32,13 +32,20 @@ static size_t bucket_of(const struct hashtable *table, uint64_t hash) {
     return bucket < table->bucket_count ? bucket : bucket & (mask >> 1); /* I1 */
 }
 
+static unsigned later_count(const struct hashtable *table) {
+    return table->bucket_count > HASHTABLE_FIRST ? top_bit(table->bucket_count - 1) + 1 - HASHTABLE_FIRST_BITS
+                                                 : 0;
+}
+
 void hashtable_init(struct hashtable *table) {
     *table = (struct hashtable){0};
 }
 
 void hashtable_deinit(struct hashtable *table) {
-    for (int s = 0; s < HASHTABLE_CHUNKS; s++)
-        mem_free(table->chunks[s]);
+    for (unsigned i = 0; i < later_count(table); i++)
+        mem_free(table->later[i]);
+    mem_free(table->later);
+    mem_free(table->first);
     hashtable_init(table);
 }
 
@@ -63,8 +70,8 @@ static void hashtable_split(struct hashtable *table) {
     size_t fresh = table->bucket_count;
     unsigned top = top_bit(fresh);
     if (fresh == (size_t)1 << top) {
-        must(top - HASHTABLE_FIRST_BITS + 1 < HASHTABLE_CHUNKS);
-        table->chunks[top - HASHTABLE_FIRST_BITS + 1] = mem_alloc(fresh * sizeof(struct hashtable_node *));
+        table->later = mem_realloc(table->later, (later_count(table) + 1) * sizeof *table->later);
+        table->later[top - HASHTABLE_FIRST_BITS] = mem_alloc(fresh * sizeof(struct hashtable_node *));
     }
     table->bucket_count++;
     struct hashtable_node **from = bucket_at(table, fresh - ((size_t)1 << top));
@@ -92,8 +99,11 @@ static void hashtable_merge(struct hashtable *table) {
     *to = *bucket_at(table, last);
     *bucket_at(table, last) = NULL;
     if (last == (size_t)1 << top) {
-        mem_free(table->chunks[top - HASHTABLE_FIRST_BITS + 1]);
-        table->chunks[top - HASHTABLE_FIRST_BITS + 1] = NULL;
+        mem_free(table->later[top - HASHTABLE_FIRST_BITS]);
+    }
+    if (last == HASHTABLE_FIRST) {
+        mem_free(table->later);
+        table->later = NULL;
     }
 }
 
@@ -105,7 +115,7 @@ static void hashtable_shrink(struct hashtable *table) {
 
 void hashtable_add(struct hashtable *table, struct hashtable_node *node) {
     if (table->bucket_count == 0) {
-        table->chunks[0] = mem_zalloc(HASHTABLE_FIRST * sizeof(struct hashtable_node *));
+        table->first = mem_zalloc(HASHTABLE_FIRST * sizeof(struct hashtable_node *));
         table->bucket_count = HASHTABLE_FIRST;
     }
     struct hashtable_node **bucket = bucket_at(table, bucket_of(table, node->hash));
@@ -171,8 +181,12 @@ void hashtable_note_moved(struct hashtable *table, uintptr_t old_address, struct
 }
 
 void hashtable_defrag(struct hashtable *table, struct mem_defrag *defrag) {
-    for (int s = 0; s < HASHTABLE_CHUNKS && table->chunks[s] != NULL; s++)
-        table->chunks[s] = mem_defrag(defrag, table->chunks[s]);
+    if (table->first != NULL)
+        table->first = mem_defrag(defrag, table->first);
+    if (table->later != NULL)
+        table->later = mem_defrag(defrag, table->later);
+    for (unsigned i = 0; i < later_count(table); i++)
+        table->later[i] = mem_defrag(defrag, table->later[i]);
 }
 
 size_t hashtable_bytes(const struct hashtable *table) {

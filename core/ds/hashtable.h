@@ -18,8 +18,6 @@
 
 struct mem_defrag;
 
-enum { HASHTABLE_CHUNKS = 40 };
-
 struct hashtable_node {
     struct hashtable_node *next; /* in the same bucket */
     uint64_t hash;
@@ -28,7 +26,9 @@ struct hashtable_node {
 struct hashtable {
     size_t count;
     size_t bucket_count;
-    struct hashtable_node **chunks[HASHTABLE_CHUNKS];
+    struct hashtable_node **first; /* the first chunk of buckets */
+    struct hashtable_node **
+        *later; /* the other chunks; NULL in a small table, of which each shard has many */
 };
 
 void hashtable_init(struct hashtable *table);

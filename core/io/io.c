@@ -68,7 +68,7 @@ enum err io_open(const struct io_options *options, struct io **io_out) {
     struct io *io = *io_out;
     if (e != ERR_OK || io->ops->file_submit)
         return e;
-    io->pool = io_pool_new(io);
+    io->pool = io_pool_new(io, options);
     if (io->pool)
         return ERR_OK;
     io__set_why(options, "cannot create a file I/O thread (%s): " IO_WORKER_LIMIT_ADVICE, strerror(errno));

@@ -59,10 +59,21 @@ extern const struct io_backend io_backend_auto, io_backend_uring, io_backend_epo
 #define IO_EPOLL        (&io_backend_epoll)
 #define IO_EPOLL_NO_AIO (&io_backend_epoll_no_aio) /* where a system call filter forbids Linux AIO */
 
+/* The threads that run the file operations of several ios. Their number is bounded (docs/design/budgets.md). */
+struct io_threads;
+
+/* Gives a reference to threads for `io_count` ios. NULL: a thread cannot be created, and errno says why. */
+struct io_threads *io_threads_new(unsigned io_count);
+
+/* Takes the reference, which may be NULL. The threads end once their ios are closed too. Any thread. */
+void io_threads_release(struct io_threads *threads);
+
 struct io_options {
     const struct io_backend *backend;
     size_t recv_memory_bytes; /* limit for all receive buffers, at least 256 KiB; 0: the backend's default */
     unsigned io_count;        /* ios in the process, which share RLIMIT_MEMLOCK; 0 means one */
+    struct io_threads *threads; /* NULL: the io creates its own */
+    unsigned index;             /* among the ios that share `threads` */
 
     /* io_uring only; 0 selects the default. Tests use small values to reach the overflow paths. */
     unsigned ring_entries;   /* submission queue size; the completion queue is 8 times larger */
@@ -286,7 +297,8 @@ enum io_file_kind {
     IO_FILE_READ, /* fill the writable memory of `data` from offset; less only at the end of the file */
 };
 
-/* The first two queues have a thread each, so the AOF never waits behind a snapshot.
+/* The first two queues have a thread each, which may serve the same queue of other ios too. So the AOF never waits
+ * behind a snapshot.
  *
  * IO_QUEUE_DIRECT takes IO_FILE_READ and IO_FILE_WRITE, without `prepare`, on a descriptor with O_DIRECT. The offset,
  * address and length are multiples of io_fs_direct_alignment, and the length is neither 0 nor above 1 GiB. Only the
@@ -316,6 +328,7 @@ struct io_file_op {
     bool fsync_failed; /* tells which half of WRITE_FSYNC failed */
 
     /* Private to the backend. */
+    struct io_pool *pool;
     size_t done_bytes;
     enum err result;
     struct link link;
@@ -328,16 +341,16 @@ struct io_file_op {
  * in any order: only the two halves of IO_FILE_WRITE_FSYNC are ordered. Borrows op until on_done. */
 void io_file_submit(struct io *io, struct io_file_op *op);
 
-/* How long the queue's current operation has been running; 0 when idle, and in a simulation. Any thread.
+/* How long the queue's thread has been in its current operation; 0 when idle, and in a simulation. Any thread.
  *
  * For IO_QUEUE_DIRECT it is the age of the oldest unfinished operation as of the last poll, also in a simulation. A
  * pause between two polls of a real backend counts as 100 ms at most, so a long command does not look like a hung
  * disk. */
 int64_t io_file_busy_ns(const struct io *io, enum io_file_queue queue);
 
-/* If an operation with is_abandonable is running, completes all such operations with ERR_CANCELED, and gives their
- * queue a new thread. The old thread is lost and may still write anything to the file, so never use the file or
- * close its descriptor. */
+/* If an operation with is_abandonable is running, completes all such operations of its thread with ERR_CANCELED, also
+ * those of other ios, and starts a new thread. The old one is lost and may still write anything to the file, so never
+ * use the file or close its descriptor. */
 void io_file_abandon_snapshot(struct io *io);
 
 /* Bracket synchronous AOF I/O, so that io_file_busy_ns counts it for IO_QUEUE_AOF. One thread at a time; no nesting. */

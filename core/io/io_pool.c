@@ -6,7 +6,10 @@
  *
  * I1. An operation is with its worker, on `done` (under the lock) or on `reaped` (owner only).
  * I2. done_count is the length of `done`. A worker raises it before io_wake and the owner reads it after polling, so
- *     no completion is missed. */
+ *     no completion is missed.
+ * I3. Each queue of an io has one worker, so its operations run in order. A worker serves only one kind of queue.
+ * I4. pending_count, under the lock, counts the operations for which a worker may still access the pool or its io.
+ *     Closing waits for those alone, so another io's hung operation does not delay an idle io. */
 #include "core/io/io_pool.h"
 
 #include "core/base/mem.h"
@@ -26,17 +29,35 @@
 /* Snapshot writes of this size start writeback at once, so that the next fsync holds up their queue only briefly. */
 enum { WRITEBACK_BYTES_MIN = 64 * 1024 };
 
-static const char *const thread_names[] = {
-    [IO_QUEUE_AOF] = "basalt-aof", [IO_QUEUE_SNAPSHOT] = "basalt-snapshot"};
+/* Segments are separate files, whose fsyncs overlap. A snapshot is one file, whose writes the kernel serializes. */
+enum { AOF_THREADS_MAX = 16, SNAPSHOT_THREADS_MAX = 8 };
+
+static const struct {
+    const char *name;
+    unsigned count_max;
+} thread_kinds[] = {
+    [IO_QUEUE_AOF] = {"basalt-aof", AOF_THREADS_MAX},
+    [IO_QUEUE_SNAPSHOT] = {"basalt-snapshot", SNAPSHOT_THREADS_MAX},
+};
+
+struct io_threads {
+    atomic_uint refs;
+    pthread_mutex_t abandon_lock; /* held while a thread is replaced */
+    unsigned counts[COUNT_OF(thread_kinds)];
+    struct io_worker *workers[COUNT_OF(thread_kinds)][AOF_THREADS_MAX];
+};
 
 struct io_pool {
     struct io *io;
-    struct io_worker *workers[COUNT_OF(thread_names)];
+    struct io_threads *threads;                        /* a reference */
+    struct io_worker *workers[COUNT_OF(thread_kinds)]; /* I3 */
     struct link reaped;
     unsigned reaped_count;
     pthread_mutex_t lock;
     struct link done;
     atomic_uint done_count;
+    unsigned pending_count; /* I4 */
+    pthread_cond_t drained;
 };
 
 /* ---- worker threads ---- */
@@ -97,19 +118,29 @@ static void perform_abandonable(struct io_pool *pool, struct io_file_op *op) {
     op->fsync_failed = copy.fsync_failed;
 }
 
+/* The pool may be freed as soon as this has unlocked it (I4). */
+static void end_pending(struct io_pool *pool) {
+    pthread_mutex_lock(&pool->lock);
+    if (--pool->pending_count == 0)
+        pthread_cond_signal(&pool->drained);
+    pthread_mutex_unlock(&pool->lock);
+}
+
 static void put_done(struct io_pool *pool, struct io_file_op *op) {
     pthread_mutex_lock(&pool->lock);
     link_push_back(&pool->done, &op->link);
     atomic_fetch_add(&pool->done_count, 1); /* I2 */
     pthread_mutex_unlock(&pool->lock);
-    io_wake(pool->io); /* still open: io_close joins the workers first */
+    io_wake(pool->io);
+    end_pending(pool);
 }
 
-static void run_task(void *ctx, struct link *task) {
-    struct io_pool *pool = ctx;
+static void run_task(ATTR_UNUSED void *ctx, struct link *task) {
     struct io_file_op *op = CONTAINER_OF(task, struct io_file_op, link);
+    struct io_pool *pool = op->pool;
     if (op->prepare) {
         run_shared(op);
+        end_pending(pool);
         return;
     }
     if (op->is_abandonable)
@@ -119,50 +150,90 @@ static void run_task(void *ctx, struct link *task) {
     put_done(pool, op);
 }
 
-/* ---- the owner ---- */
-
-struct io_pool *io_pool_new(struct io *io) {
-    struct io_pool *pool = mem_zalloc(sizeof *pool);
-    pool->io = io;
-    must(pthread_mutex_init(&pool->lock, NULL) == 0);
-    link_init_head(&pool->done);
-    link_init_head(&pool->reaped);
-    for (size_t i = 0; i < COUNT_OF(pool->workers); i++) {
-        pool->workers[i] = io_worker_new(thread_names[i], run_task, pool);
-        if (!pool->workers[i]) {
-            int error = errno;
-            io_pool_free(pool);
-            errno = error;
-            return NULL;
+struct io_threads *io_threads_new(unsigned io_count) {
+    struct io_threads *threads = mem_zalloc(sizeof *threads);
+    atomic_init(&threads->refs, 1);
+    must(pthread_mutex_init(&threads->abandon_lock, NULL) == 0);
+    for (size_t kind = 0; kind < COUNT_OF(thread_kinds); kind++) {
+        while (threads->counts[kind] < MIN_OF(io_count, thread_kinds[kind].count_max)) {
+            struct io_worker *worker = io_worker_new(thread_kinds[kind].name, run_task, NULL);
+            if (worker == NULL) {
+                int error = errno;
+                io_threads_release(threads);
+                errno = error;
+                return NULL;
+            }
+            threads->workers[kind][threads->counts[kind]++] = worker;
         }
     }
+    return threads;
+}
+
+void io_threads_release(struct io_threads *threads) {
+    if (threads == NULL || atomic_fetch_sub(&threads->refs, 1) != 1)
+        return;
+    for (size_t kind = 0; kind < COUNT_OF(thread_kinds); kind++)
+        for (unsigned i = 0; i < threads->counts[kind]; i++)
+            io_worker_free(threads->workers[kind][i]);
+    pthread_mutex_destroy(&threads->abandon_lock);
+    mem_free(threads);
+}
+
+/* ---- the owner ---- */
+
+struct io_pool *io_pool_new(struct io *io, const struct io_options *options) {
+    struct io_threads *threads = options->threads;
+    if (threads != NULL)
+        atomic_fetch_add(&threads->refs, 1);
+    else if ((threads = io_threads_new(1)) == NULL)
+        return NULL;
+    struct io_pool *pool = mem_zalloc(sizeof *pool);
+    pool->io = io;
+    pool->threads = threads;
+    must(pthread_mutex_init(&pool->lock, NULL) == 0);
+    must(pthread_cond_init(&pool->drained, NULL) == 0);
+    link_init_head(&pool->done);
+    link_init_head(&pool->reaped);
+    for (size_t kind = 0; kind < COUNT_OF(thread_kinds); kind++)
+        pool->workers[kind] = threads->workers[kind][options->index % threads->counts[kind]]; /* I3 */
     return pool;
 }
 
 void io_pool_free(struct io_pool *pool) {
-    for (size_t i = 0; i < COUNT_OF(pool->workers); i++)
-        io_worker_free(pool->workers[i]);
+    pthread_mutex_lock(&pool->lock);
+    while (pool->pending_count != 0) /* I4 */
+        pthread_cond_wait(&pool->drained, &pool->lock);
+    pthread_mutex_unlock(&pool->lock);
     must(io_pool_reap(pool) == 0);
+    io_threads_release(pool->threads);
+    pthread_cond_destroy(&pool->drained);
     pthread_mutex_destroy(&pool->lock);
     mem_free(pool);
 }
 
 void io_pool_submit(struct io_pool *pool, struct io_file_op *op) {
     enum io_file_queue queue = op->queue == IO_QUEUE_DIRECT ? IO_QUEUE_SNAPSHOT : op->queue;
+    op->pool = pool;
+    pthread_mutex_lock(&pool->lock);
+    pool->pending_count++;
+    pthread_mutex_unlock(&pool->lock);
     io_worker_submit(pool->workers[queue], &op->link);
 }
 
 void io_pool_abandon(struct io_pool *pool) {
+    struct io_worker *worker = pool->workers[IO_QUEUE_SNAPSHOT];
     struct link unfinished;
     link_init_head(&unfinished);
-    io_worker_abandon(pool->workers[IO_QUEUE_SNAPSHOT], &unfinished);
-    io_worker_resume(pool->workers[IO_QUEUE_SNAPSHOT]);
+    pthread_mutex_lock(&pool->threads->abandon_lock);
+    io_worker_abandon(worker, &unfinished);
+    io_worker_resume(worker);
+    pthread_mutex_unlock(&pool->threads->abandon_lock);
     LINK_POP_EACH (struct io_file_op, op, &unfinished, link) {
         if (op->is_abandonable) {
             op->result = ERR_CANCELED;
-            put_done(pool, op);
+            put_done(op->pool, op);
         } else {
-            io_pool_submit(pool, op);
+            io_worker_submit(worker, &op->link);
         }
     }
 }

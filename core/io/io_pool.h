@@ -1,4 +1,4 @@
-/* io_pool.h: asynchronous file operations for the io_uring and epoll backends: one worker per buffered queue.
+/* io_pool.h: asynchronous file operations for the io_uring and epoll backends.
  * Private to this directory. Functions are for the io's owner unless they say otherwise. */
 #pragma once
 
@@ -7,7 +7,7 @@
 struct io_pool;
 
 /* Gives a pool that wakes `io` after each operation. NULL: a thread cannot be created, and errno says why. */
-struct io_pool *io_pool_new(struct io *io);
+struct io_pool *io_pool_new(struct io *io, const struct io_options *options);
 
 /* Takes the pool. Every operation must have been dispatched. */
 void io_pool_free(struct io_pool *pool);

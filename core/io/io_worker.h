@@ -10,9 +10,8 @@
 
 /* Advice for the operator when a thread cannot be created. */
 #define IO_WORKER_LIMIT_ADVICE                                                                               \
-    "the server needs 3 threads per shard plus 5; raise the limit (ulimit -u, TasksMax, pids.max; for "      \
-    "their "                                                                                                 \
-    "stacks, ulimit -v) or lower 'shards'"
+    "the server needs a thread per shard and up to 31 more; raise the limit (ulimit -u, TasksMax, "          \
+    "pids.max; for their stacks, ulimit -v) or lower 'shards'"
 
 struct io_worker;
 
@@ -35,8 +34,8 @@ void io_worker_submit(struct io_worker *worker, struct link *task);
 void io_worker_call_abandonable(struct io_worker *worker, void (*call)(void *arg), void *arg);
 
 /* Stops waiting for abandonable calls, now and later. If such a call is running, the worker's thread is given up, and
- * the running task and the queued ones are appended to `unfinished`. Submit nothing until io_worker_resume. Only one
- * thread may call this, but it can be any thread. */
+ * the running task and the queued ones are appended to `unfinished`. Later tasks wait for io_worker_resume. Any thread,
+ * but one at a time until that call. */
 void io_worker_abandon(struct io_worker *worker, struct link *unfinished);
 
 /* Undoes io_worker_abandon, on the same thread, and replaces a thread that was given up. If no thread can be created,

@@ -282,7 +282,7 @@ void script_vm_run(struct script_vm *vm, struct script_run *run, int function, i
     vm->run = NULL;
 }
 
-static void vm_collect(struct script_vm *vm) {
+void script_vm_collect(struct script_vm *vm) {
     lua_pushnil(vm->L);
     vm_set_global(vm, "KEYS");
     lua_pushnil(vm->L);
@@ -298,7 +298,7 @@ bool script_vm_set_limit(struct script_vm *vm, size_t memory_max_bytes) {
     vm->max_bytes = memory_max_bytes;
     if (LIKELY(vm->used_bytes <= memory_max_bytes / 2))
         return true;
-    vm_collect(vm);
+    script_vm_collect(vm);
     return vm->used_bytes <= memory_max_bytes / 4;
 }
 
@@ -310,5 +310,5 @@ void script_vm_trim(struct script_vm *vm) {
     buf_clear(&vm->reply, VM_REPLY_KEEP_BYTES);
     vm->trimmed_bytes = MIN_OF(vm->used_bytes, vm->trimmed_bytes);
     if (vm->used_bytes > 2 * vm->trimmed_bytes + VM_GARBAGE_KEEP_BYTES)
-        vm_collect(vm);
+        script_vm_collect(vm);
 }

@@ -126,5 +126,8 @@ void script_vm_run(struct script_vm *vm, struct script_run *run, int function, i
  * periodically, between runs. `vm` may be NULL. */
 void script_vm_trim(struct script_vm *vm);
 
+/* Frees all garbage, in time proportional to the heap. No script may be running. */
+void script_vm_collect(struct script_vm *vm);
+
 /* Size of the Lua heap in bytes. */
 size_t script_vm_used_bytes(const struct script_vm *vm);

@@ -60,6 +60,11 @@ void aof_writer_close(struct aof_writer *w) {
     w->fd = -1;
 }
 
+void aof_writer_trim(struct aof_writer *w) {
+    buf_trim(&w->fill);
+    buf_trim(&w->flight);
+}
+
 uint64_t aof_writer_append(struct aof_writer *w, struct segment_frame *frame, struct bytes payload) {
     uint64_t known = frame->is_always ? frame->known : w->durable;
     frame->seq = ++w->appended - w->base_seq;

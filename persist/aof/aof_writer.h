@@ -90,6 +90,9 @@ static inline size_t aof_writer_buffered(const struct aof_writer *w) {
 /* Takes options->fd. If it is -1, frames are counted and discarded. */
 void aof_writer_open(struct aof_writer *w, const struct aof_writer_options *options);
 
+/* Frees the empty buffers. */
+void aof_writer_trim(struct aof_writer *w);
+
 /* Closes the file. The writer must be idle. */
 void aof_writer_close(struct aof_writer *w);
 

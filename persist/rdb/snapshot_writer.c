@@ -1,7 +1,7 @@
 /* snapshot_writer.c: lets all shards write one ordinary RDB file at the same time.
  *
  * An RDB file is a single sequence of records with one checksum, and a single writer would be the bottleneck. So each
- * shard fills blocks of about 256 KiB with whole records. When a block is complete, the shard reserves the next free
+ * shard fills blocks of up to 256 KiB with whole records. When a block is complete, the shard reserves the next free
  * range of the file and writes it there. Each block starts with SELECTDB, so their order does not matter. With two
  * shards:
  *
@@ -20,7 +20,7 @@
  * Compression. Images and encrypted data do not compress, and the attempt dominates the cost. After INCOMPRESSIBLE_MAX
  * consecutive failures only one record in TRY_EVERY is tried, until one shrinks.
  *
- * I/O. An fsync every SYNC_EVERY_BYTES starts writeback early and keeps the final fsync short. Each also drops the
+ * I/O. An fsync for every SYNC_EVERY_BYTES of the file keeps the final fsync short. Each also drops the
  * written pages from the page cache: they will not be read soon, and writing to recently used memory is three times as
  * fast (0.1 instead of 0.3 ms per block on a virtual machine).
  *
@@ -32,19 +32,20 @@
 
 #include "core/base/digest/crc64.h"
 #include "core/base/mem.h"
+#include "core/base/min_max.h"
 #include "core/rdb/rdb_stub.h"
 #include "persist/rdb/rdb_access.h"
 #include "persist/rdb/rdb_index.h"
 
 enum {
-    BLOCK_BYTES = 256 * 1024,
-    STEP_BYTES = 32 * 1024,     /* serialized per step */
-    RECORD_BYTES_MAX = 1 << 20, /* longer records are written in chunks */
-    SUM_BYTES = 16 * 1024,      /* minimum bytes per checksum update */
+    BLOCK_BYTES_MAX = 256 * 1024,
+    BACKLOG_BLOCKS_MIN = 4,
+    STEP_BYTES = 32 * 1024, /* serialized per step */
+    RECORD_BLOCKS_MAX = 4,  /* longer records are written in chunks */
+    SUM_BYTES = 16 * 1024,  /* minimum bytes per checksum update */
     /* Below this backlog, entries that a client waits for are saved uncompressed. */
-    UNCOMPRESSED_BYTES_MAX = 8 << 20,
-    FREEZE_OBJECT_BYTES = 64 << 10, /* smaller values take at most about 100 microseconds to serialize */
-    FREEZE_STRING_BYTES = 256 << 10,
+    UNCOMPRESSED_BLOCKS_MAX = 32,
+    FREEZE_OBJECT_BYTES = 64 << 10,  /* smaller values take at most about 100 microseconds to serialize */
     FREEZE_CHANGING_BYTES = 4 << 10, /* for a value about to change; freezing takes about 600 bytes */
     IN_FLIGHT_MAX = 4,
     SYNC_EVERY_BYTES = 32 << 20,
@@ -61,6 +62,7 @@ struct snapshot_block {
     uint64_t crc;
     uint64_t offset;      /* in the file; NO_OFFSET until a range is reserved */
     uint64_t later_bytes; /* for a chunk of a large record: the bytes that follow it */
+    bool is_early;        /* it holds entries that were about to change */
     bool is_scan_chunk;   /* it is a chunk of a large record */
 };
 
@@ -92,6 +94,8 @@ static void fill_reset(struct snapshot_buffer *fill) {
 void snapshot_writer_init(struct snapshot_writer *w, const struct snapshot_writer_options *options) {
     *w = (struct snapshot_writer){
         .options = *options, .kept = cow_account_new(), .version = RDB_VERSION_COMMON};
+    size_t block_bytes = options->backlog_bytes / BACKLOG_BLOCKS_MIN;
+    w->block_bytes = block_bytes != 0 ? MIN_OF(block_bytes, BLOCK_BYTES_MAX) : BLOCK_BYTES_MAX;
     fill_reset(&w->scan.fill);
     fill_reset(&w->early);
     link_init_head(&w->frozen);
@@ -164,17 +168,26 @@ static void fill_seal(struct snapshot_writer *w, struct snapshot_buffer *fill, u
     fill->buf = empty;
     fill_reset(fill);
     w->buffered_bytes += block->data.len;
+    block->is_early = fill == &w->early;
+    w->early_bytes += block->is_early ? block->data.len : 0;
     link_push_back(&w->ready, &block->link);
+}
+
+/* Call when a complete block has been written or dropped. */
+static void uncount_block(struct snapshot_writer *w, const struct snapshot_block *block) {
+    w->buffered_bytes -= block->data.len;
+    w->early_bytes -= block->is_early ? block->data.len : 0;
 }
 
 /* ---- records ---- */
 
 /* Selects the record's database in the block, and returns a writer that appends to the block. */
-static struct rdb_writer fill_select(struct snapshot_buffer *fill, const struct snapshot_record *record) {
+static struct rdb_writer fill_select(const struct snapshot_writer *w, struct snapshot_buffer *fill,
+                                     const struct snapshot_record *record) {
     struct rdb_writer rdb;
     rdb_writer_init(&rdb, &fill->buf, record->is_compressing);
-    if (fill->buf.cap == 0)
-        buf_grow(&fill->buf, BLOCK_BYTES + STEP_BYTES);
+    if (fill->buf.cap < w->block_bytes)
+        buf_grow(&fill->buf, w->block_bytes + w->block_bytes / 8);
     if (fill->db != record->db)
         rdb_file_put_db(&rdb, record->db);
     fill->db = record->db;
@@ -184,7 +197,7 @@ static struct rdb_writer fill_select(struct snapshot_buffer *fill, const struct 
 /* Writes the record up to the value. */
 static void begin_record(struct snapshot_writer *w, struct snapshot_buffer *fill,
                          struct snapshot_record *record) {
-    struct rdb_writer rdb = fill_select(fill, record);
+    struct rdb_writer rdb = fill_select(w, fill, record);
     if (record->frozen != NULL)
         rdb_saver_begin_frozen(&record->saver, record->frozen);
     else
@@ -242,11 +255,17 @@ static void end_buffered_record(struct snapshot_writer *w, struct snapshot_buffe
                                 struct snapshot_record *record) {
     end_record(w, record);
     fill_sum(w, fill, fill->buf.len, SUM_BYTES);
-    if (fill->buf.len >= BLOCK_BYTES)
+    if (fill->buf.len >= w->block_bytes)
         fill_seal(w, fill, NO_OFFSET);
 }
 
 /* ---- frozen entries ---- */
+
+/* Measuring a string only copies it, so a writer that is short of memory does that sooner. */
+static size_t record_bytes_max(const struct snapshot_writer *w, const struct snapshot_record *record) {
+    bool is_sooner = w->block_bytes < BLOCK_BYTES_MAX && entry_type(record->entry) == VALUE_STRING;
+    return is_sooner ? w->block_bytes : RECORD_BLOCKS_MAX * w->block_bytes;
+}
 
 /* Serializes into the current block; switches to two passes if the record grows too large. */
 static bool try_step(struct snapshot_writer *w, struct snapshot_buffer *fill,
@@ -255,7 +274,7 @@ static bool try_step(struct snapshot_writer *w, struct snapshot_buffer *fill,
         end_buffered_record(w, fill, record);
         return true;
     }
-    if (fill->buf.len - record->begin <= RECORD_BYTES_MAX)
+    if (fill->buf.len - record->begin <= record_bytes_max(w, record))
         return false;
     fill->buf.len = record->begin; /* restart in a range of its own, beginning with SELECTDB */
     fill_seal(w, fill, NO_OFFSET);
@@ -284,7 +303,7 @@ static bool write_step(struct snapshot_writer *w, struct snapshot_buffer *fill,
                        struct snapshot_record *record) {
     bool is_complete = step_record(fill, record);
     fill_sum(w, fill, fill->buf.len, SUM_BYTES);
-    if (!is_complete && fill->buf.len < BLOCK_BYTES)
+    if (!is_complete && fill->buf.len < w->block_bytes)
         return false;
     uint64_t bytes = fill->buf.len;
     fill_seal(w, fill, record->next);
@@ -339,7 +358,8 @@ void snapshot_writer_step(struct snapshot_writer *w) {
 static bool try_freeze(struct snapshot_writer *w, int db, const struct entry *e, uint32_t skip_mark,
                        bool is_changing) {
     struct rdb_frozen rdb;
-    size_t bytes_min = entry_type(e) == VALUE_STRING ? FREEZE_STRING_BYTES : FREEZE_OBJECT_BYTES;
+    size_t bytes_min =
+        entry_type(e) == VALUE_STRING ? MAX_OF(w->block_bytes, STEP_BYTES) : FREEZE_OBJECT_BYTES;
     if (LIKELY(entry_external_bytes(e) < (is_changing ? FREEZE_CHANGING_BYTES : bytes_min)) ||
         !rdb_freeze(&rdb, e, w->options.target, w->kept))
         return false;
@@ -357,7 +377,7 @@ static void put_entry(struct snapshot_writer *w, struct snapshot_buffer *fill, i
         return;
     struct snapshot_record record;
     open_record(w, &record, db, e, skip_mark);
-    if (fill == &w->early && w->buffered_bytes <= UNCOMPRESSED_BYTES_MAX)
+    if (fill == &w->early && w->buffered_bytes <= UNCOMPRESSED_BLOCKS_MAX * w->block_bytes)
         record.is_compressing = false;
     begin_record(w, fill, &record);
     while (!step_record(fill, &record)) {
@@ -379,7 +399,7 @@ void snapshot_writer_scan_stub(struct snapshot_writer *w, int db, const struct e
     struct snapshot_record record;
     must(w->scan.record.entry == NULL);
     open_record(w, &record, db, stub, skip_mark);
-    struct rdb_writer rdb = fill_select(&w->scan.fill, &record);
+    struct rdb_writer rdb = fill_select(w, &w->scan.fill, &record);
     rdb_stub_put(&rdb, stub, record.access);
     if (record.access.is_blessed && w->version < RDB_VERSION_8_12)
         w->version = RDB_VERSION_8_12;
@@ -399,12 +419,12 @@ static void on_block_written(struct io_file_op *op, enum err result, size_t writ
     struct snapshot_writer *w = block->writer;
     (void)written;
     w->in_flight--;
-    w->buffered_bytes -= block->data.len;
+    uncount_block(w, block);
     w->written_bytes += block->data.len;
     w->scan_chunks -= block->is_scan_chunk;
     if (result != ERR_OK && w->fault == ERR_OK)
         w->fault = result;
-    buf_clear(&block->data, 2 * BLOCK_BYTES);
+    buf_clear(&block->data, 3 * w->block_bytes);
     if (w->spare_count < SPARE_MAX) {
         w->spare_count++;
         link_push_back(&w->spare, &block->link);
@@ -425,9 +445,9 @@ static void on_synced(struct io_file_op *op, enum err result, size_t written) {
 }
 
 static void sync_if_due(struct snapshot_writer *w, struct io *io, int fd) {
-    if (w->unsynced_bytes < SYNC_EVERY_BYTES || w->is_syncing)
+    if (!w->is_sync_due || w->is_syncing)
         return;
-    w->unsynced_bytes = 0;
+    w->is_sync_due = false;
     w->is_syncing = true;
     w->in_flight++;
     w->sync = (struct io_file_op){
@@ -462,7 +482,7 @@ void snapshot_writer_submit(struct snapshot_writer *w, struct io *io, int fd) {
             w->options.send(w->options.ctx, &block->op, block->offset + block->data.len + block->later_bytes);
             continue;
         }
-        w->unsynced_bytes += block->data.len;
+        w->is_sync_due |= block->offset % SYNC_EVERY_BYTES + block->data.len >= SYNC_EVERY_BYTES;
         io_file_submit(io, &block->op);
     }
     sync_if_due(w, io, fd);
@@ -470,7 +490,7 @@ void snapshot_writer_submit(struct snapshot_writer *w, struct io *io, int fd) {
 
 void snapshot_writer_drop(struct snapshot_writer *w) {
     LINK_FOR_EACH (const struct snapshot_block, block, &w->ready, link)
-        w->buffered_bytes -= block->data.len;
+        uncount_block(w, block);
     free_blocks(&w->ready);
     w->scan.record.entry = NULL;
     while (!link_is_empty(&w->frozen))

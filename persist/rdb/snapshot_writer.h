@@ -29,8 +29,9 @@ struct snapshot_writer_options {
     void *ctx;
     struct evict_rules access; /* eviction policy and clock at the snapshot point */
     enum rdb_target target;
-    unsigned shard;      /* for the index */
-    bool is_abandonable; /* see struct io_file_op */
+    size_t backlog_bytes; /* what the caller lets the scan buffer, which sizes the blocks; 0: the largest */
+    unsigned shard;       /* for the index */
+    bool is_abandonable;  /* see struct io_file_op */
     bool is_compressing;
     bool has_checksum;
 };
@@ -74,11 +75,12 @@ struct snapshot_writer {
     struct link ready;            /* complete blocks not yet submitted */
     struct link spare;            /* empty blocks for reuse */
     size_t buffered_bytes;        /* of complete blocks in memory */
+    size_t early_bytes;           /* the part of buffered_bytes that comes from `early` */
+    size_t block_bytes;           /* a block is complete at this size; constant */
     uint64_t written_bytes;       /* of blocks whose write has completed */
     unsigned in_flight;           /* writes and fsyncs in flight */
-    size_t unsynced_bytes;        /* submitted since the last fsync */
     struct io_file_op sync;
-    bool is_syncing;
+    bool is_sync_due, is_syncing;
     unsigned scan_chunks; /* unwritten blocks of the scan's large records */
     unsigned spare_count;
 
@@ -142,6 +144,11 @@ static inline bool snapshot_writer_must_continue(const struct snapshot_writer *w
 /* Serialized bytes in memory. */
 static inline size_t snapshot_writer_memory(const struct snapshot_writer *w) {
     return w->buffered_bytes + w->scan.fill.buf.len + w->early.buf.len;
+}
+
+/* The part of snapshot_writer_memory that snapshot_writer_save has added. */
+static inline size_t snapshot_writer_early_bytes(const struct snapshot_writer *w) {
+    return w->early_bytes + w->early.buf.len;
 }
 
 /* Order-independent checksums. `crc` is the CRC64 of one block and `end` its end offset. XOR the results for blocks

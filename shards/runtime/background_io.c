@@ -39,10 +39,13 @@ bool background_io_start(struct server *server) {
         if (server->background_workers[queue] == NULL)
             return false;
     }
-    return true;
+    server->file_threads = io_threads_new(server->shard_count);
+    return server->file_threads != NULL;
 }
 
 void background_io_stop(struct server *server) {
+    io_threads_release(server->file_threads);
+    server->file_threads = NULL;
     for (unsigned queue = 0; queue < BACKGROUND_QUEUE_COUNT; queue++) {
         io_worker_free(server->background_workers[queue]);
         server->background_workers[queue] = NULL;

@@ -31,8 +31,8 @@ struct background_io {
     struct link link;
 };
 
-/* Creates server->background_workers. Returns false and sets errno if a thread cannot be created. In either case, call
- * background_io_stop later, which waits for the queued operations. On the main thread. */
+/* Creates server->background_workers and server->file_threads. Returns false and sets errno if a thread cannot be
+ * created. In either case, call background_io_stop later, which waits for the queued operations. On the main thread. */
 bool background_io_start(struct server *server);
 void background_io_stop(struct server *server);
 

@@ -53,7 +53,6 @@ struct server {
     struct shard **shards;
     unsigned shard_count;
     struct placement placement;
-    size_t write_buffer_bytes; /* per shard: the amount of unwritten AOF data at which writes wait */
     uint64_t hash_seed;
     char run_id[RUN_ID_CHARS + 1];
     char *executable;
@@ -71,6 +70,7 @@ struct server {
     struct logger logger;
     /* The threads of background_io.h. They exist only during server_run. */
     struct io_worker *background_workers[BACKGROUND_QUEUE_COUNT];
+    struct io_threads *file_threads; /* for the file operations of all event loops */
 
     /* Feature state, opaque here: only code that may include a feature's header can look inside. */
 #define SERVER_POINTER(field, tag) struct tag *field;

@@ -264,3 +264,12 @@ def test_shards_do_not_read_the_list_of_mounts(new_server, tmp_path):
         held.run([("DEL", key) for key in keys])
         assert held.number("current_cow_size") > 20 * MB
     held.check_image()
+
+
+def test_the_limit_holds_when_many_shards_each_keep_little(new_server):
+    held = Held(new_server, 64, snapshot_buffer_limit="16mb")
+    held.run([("SETRANGE", i, 20_000, "x") for i in range(2000)])
+    held.begin()
+    held.write_until_waiting(("DEL", *range(at, at + 50)) for at in range(0, 2000, 50))
+    assert held.number("current_cow_peak") < 22 * MB
+    held.check_image()

@@ -226,7 +226,10 @@ void gossip_bus__main(void *ctx, ATTR_UNUSED struct link *task) {
     static const struct outbound_ops ops = {.on_data = on_data, .on_end = on_end};
     struct gossip_host *host = ctx;
     char why[256] = "";
-    struct io_options options = {.backend = host->server->backend, .why = why, .why_size = sizeof why};
+    struct io_options options = {.backend = host->server->backend,
+                                 .threads = host->server->file_threads,
+                                 .why = why,
+                                 .why_size = sizeof why};
     host->sockets.ops = &ops;
     link_init_head(&host->sockets.all);
     if (io_open(&options, &host->sockets.io) == ERR_OK) {

@@ -11,7 +11,7 @@ static bool eval_read_keys(struct exec *x, struct scripting_call *call_out) {
     return scripting_read_keys(x, call_out, BYTES_LIT("ERR value is not an integer or out of range"));
 }
 
-static void eval_run(struct exec *x, const struct script_entry *entry, struct scripting_call *call,
+static void eval_run(struct exec *x, struct script_entry *entry, struct scripting_call *call,
                      bool is_read_only) {
     struct script_run run = {
         .x = x,
@@ -19,7 +19,10 @@ static void eval_run(struct exec *x, const struct script_entry *entry, struct sc
         .flags = entry->text->flags,
         .is_read_only = is_read_only,
     };
-    call->vm = ((struct shard *)x->host)->scripting->vm;
+    struct scripting *scripting = ((struct shard *)x->host)->scripting;
+    if (!script_cache_begin_run(&scripting->cache, entry, x->out))
+        return;
+    call->vm = scripting->vm;
     call->function = entry->function;
     call->source = entry->text->text;
     call->text = entry->text;

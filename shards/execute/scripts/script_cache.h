@@ -1,4 +1,6 @@
-/* script_cache.h: one shard's compiled scripts, indexed by SHA-1 (EVALSHA) and by source (EVAL).
+/* script_cache.h: the scripts that one shard knows, indexed by SHA-1 (EVALSHA) and by source (EVAL).
+ *
+ * A script is compiled where it runs. The caches of all shards share one budget.
  *
  * Scripts dropped from the store (script_store.h) are not found here either. The caller holds the shard's baton. */
 #pragma once
@@ -8,7 +10,10 @@
 
 struct script_entry {
     struct script_text *text; /* a reference */
-    int function;             /* in the shard's VM */
+    int function;             /* in the shard's VM; 0: not compiled */
+    bool has_run;
+    int64_t used_ms; /* cache->clock_ms at its last use */
+    struct link by_use;
     struct hashtable_node sha_node;
     struct hashtable_node text_node;
 };
@@ -19,6 +24,13 @@ struct script_cache {
     const struct engine *engine;
     struct hashtable by_sha;
     struct hashtable by_text;
+    struct link by_use;                /* all entries, lowest used_ms first */
+    struct script_entry *on_probation; /* compiled last, and has not run twice; or NULL */
+    int64_t clock_ms;    /* advances with the ticks, by a second at most: a use may just have ended a rest */
+    int64_t ticked_ms;   /* monotonic */
+    int64_t bytes;       /* estimated, of the entries and their functions */
+    int64_t freed_bytes; /* estimated, of the functions dropped since the last full collection */
+    struct shared_budget_loan loan;
     uint64_t dropped_bytes; /* store->dropped_bytes at the last sweep */
 };
 
@@ -27,13 +39,20 @@ void script_cache_init(struct script_cache *cache, struct script_store *store, s
                        const struct engine *engine);
 void script_cache_deinit(struct script_cache *cache);
 
-/* Frees the scripts that the store has dropped, once they are large or many. No script may be running. */
-void script_cache_sweep(struct script_cache *cache);
+/* Frees the scripts that the store has dropped, and unused ones beyond the budget. No script may be running. */
+void script_cache_tick(struct script_cache *cache, int64_t now_ms);
 
-/* Returns the compiled script with this SHA-1, or NULL if it is not in the store. */
+/* True while the cache borrows from an exceeded budget, so that further ticks may free scripts. */
+bool script_cache_is_over_budget(const struct script_cache *cache);
+
+/* Call before each run. Sets entry->function, and may free other entries. Returns false, after replying with an error,
+ * if the VM has no memory to compile the script. */
+bool script_cache_begin_run(struct script_cache *cache, struct script_entry *entry, struct resp_out *out);
+
+/* Returns the script with this SHA-1, or NULL if it is not in the store. */
 struct script_entry *script_cache_find(struct script_cache *cache, struct bytes sha);
 
-/* Returns the compiled script for this source, and adds it to the store if needed. `is_loaded` (SCRIPT LOAD) exempts it
+/* Returns the script for this source, and adds it to the store if needed. `is_loaded` (SCRIPT LOAD) exempts it
  * from eviction. Returns NULL, with the text of the error reply in `error`, if the source is invalid or
  * does not fit into the store. */
 struct script_entry *script_cache_get(struct script_cache *cache, const struct exec *x, struct bytes text,

@@ -281,7 +281,7 @@ void scripting_deinit(struct shard *shard) {
 void scripting_tick(struct shard *shard) {
     struct scripting *scripting = shard->scripting;
     if (scripting->vm != NULL)
-        script_cache_sweep(&scripting->cache);
+        script_cache_tick(&scripting->cache, shard->host.now_ms);
     script_vm_trim(scripting->vm);
     unsigned flushes = atomic_load_explicit(&shard->server->scripts->flushes, memory_order_acquire);
     if (LIKELY(flushes == scripting->flushes))

@@ -1,11 +1,13 @@
 /* repl_primary_state.h: the state of the primary's side of replication. A replica that has replicas uses it too.
  *
- * Each structure here belongs to the holder of one baton, or travels in a message. Only `reported_round` is shared. */
+ * Each structure here belongs to the holder of one baton, or travels in a message. Only `reported_round` and
+ * `unsealed` are shared. */
 #pragma once
 
 #include "cluster/replication/repl_log.h"
 #include "cluster/replication/repl_replica.h"
 #include "core/base/dynarray.h"
+#include "shards/request/gate/shared_budget.h"
 #include "shards/runtime/background_io.h"
 #include "shards/runtime/server.h"
 
@@ -14,6 +16,7 @@ struct repl_ack_array DYNARRAY(struct repl_ack);
 /* shard->as_primary */
 struct repl_primary_shard {
     struct repl_log log;
+    struct shared_budget_loan unsealed;
     uint64_t sealed_round;      /* the last marker seen */
     uint64_t taken_round;       /* the last one whose log batch has gone to shard 0 */
     uint64_t written_round;     /* no command that ran here has effects in a later round */
@@ -74,6 +77,7 @@ struct repl_session {
 
 /* server->repl.primary; shard 0. */
 struct repl_primary {
+    struct shared_budget unsealed; /* the shards' records since their last markers */
     struct link sessions;
     struct link parked; /* struct repl_session: replicas that are attached when a change of role has ended */
     unsigned sender_count; /* sets of senders that have been started and not closed */

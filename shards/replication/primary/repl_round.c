@@ -60,8 +60,8 @@ static const struct interval {
     int64_t base_ns, per_shard_ns;
 } merged_interval = {200000, 12500}, held_interval = {1000000, 50000};
 
-/* Writes wait when a shard's log exceeds its share. This bounds a round, during whose merge shard 0 serves nobody. */
-enum { LOG_PROCESS_BYTES = 64 << 20, LOG_BYTES_MIN = 2 << 20 };
+/* Writes wait when the logs together exceed this. This bounds a round, during whose merge shard 0 serves nobody. */
+enum { LOGS_BYTES_MAX = 64 << 20, LOG_STEP_BYTES = 256 << 10 };
 
 /* After a round with records of this many shards, shard 0 leaves the wake-ups for the next marker to another shard. */
 enum { MANY_PARTS = 4 };
@@ -265,6 +265,7 @@ void repl_round_seal(struct shard *shard, struct repl_round *round) {
     must(round->number == local->sealed_round + 1); /* I1 */
     local->sealed_round = round->number;
     atomic_store_explicit(&round->parts[shard->index].is_sealed, true, memory_order_relaxed);
+    shared_budget_return(&shard->server->repl.primary->unsealed, &local->unsealed);
     if (local->is_full)
         gate_cause_set(shard->server, GATE_CAUSE_REPL_LOG, false);
     local->is_full = local->is_reported = false;
@@ -329,8 +330,9 @@ void repl_round_report_log(struct shard *shard) {
     if (LIKELY(!has_new_lsns && local->log.batch == NULL && local->written_round <= local->sealed_round) ||
         atomic_load_explicit(&shard->server->is_stopping, memory_order_relaxed))
         return;
-    if (local->log.bytes > LOG_BYTES_MIN && !local->is_full &&
-        local->log.bytes > server_budget_share(shard->server, LOG_PROCESS_BYTES, LOG_BYTES_MIN)) {
+    struct shared_budget *budget = &shard->server->repl.primary->unsealed;
+    shared_budget_borrow(budget, &local->unsealed, (int64_t)local->log.bytes, LOG_STEP_BYTES);
+    if (shared_budget_is_exceeded(budget, &local->unsealed, LOGS_BYTES_MAX) && !local->is_full) {
         local->is_full = true;
         gate_cause_set(shard->server, GATE_CAUSE_REPL_LOG, true);
     }

@@ -346,6 +346,11 @@ static void on_close(struct shard *shard, struct message *message) {
     repl_wake(shard);
 }
 
+void repl_sender_trim(struct shard *shard) {
+    LINK_FOR_EACH (struct repl_sender, sender, &shard->as_primary->senders, link)
+        buf_trim(&sender->out);
+}
+
 void repl_sender_run(struct shard *shard) {
     struct link *senders = &shard->as_primary->senders;
     LINK_FOR_EACH_SAFE (struct repl_sender, sender, senders, link) {

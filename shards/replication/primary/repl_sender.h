@@ -74,5 +74,8 @@ void repl_sender_put(struct shard *shard, uint64_t number, struct buf_span recor
 /* Sends the blocks of a snapshot (repl_initial_transfer.h), and releases closed senders. On the shard's own thread. */
 void repl_sender_run(struct shard *shard);
 
+/* Frees the empty buffers. Call at each tick. */
+void repl_sender_trim(struct shard *shard);
+
 /* Hands what has been put to the kernel. Returns false if a socket is full, so that the call must be repeated. */
 bool repl_sender__send(struct shard *shard);

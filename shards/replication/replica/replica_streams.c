@@ -170,6 +170,12 @@ static void run_stream(struct shard *shard, struct replica_stream *stream) {
     }
 }
 
+void replica_streams_trim(struct shard *shard) {
+    LINK_FOR_EACH (struct replica_stream, stream, &shard->as_replica->streams, link)
+        buf_trim(&stream->frames.records);
+    buf_trim(&shard->as_replica->input_frame);
+}
+
 void replica_streams_run(struct shard *shard) {
     struct link *streams = &shard->as_replica->streams;
     LINK_FOR_EACH_SAFE (struct replica_stream, stream, streams, link)

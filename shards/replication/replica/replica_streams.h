@@ -94,5 +94,8 @@ void replica_streams__fail(struct replica_stream *stream, const char *reason);
 /* True once replica_streams__follow has been called. */
 bool replica_streams__is_followed(const struct replica_stream *stream);
 
+/* Frees the empty buffers of the shard's streams. Call at each tick. */
+void replica_streams_trim(struct shard *shard);
+
 /* Connects, resumes and closes the shard's streams. On its own thread. */
 void replica_streams_run(struct shard *shard);

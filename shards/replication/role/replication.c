@@ -80,6 +80,8 @@ void replication_configure(struct shard *shard) {
 
 void replication_tick(struct shard *shard) {
     repl_commit_tick(shard);
+    repl_sender_trim(shard);
+    replica_streams_trim(shard);
     if (shard->index == 0 && shard->engine.names != NULL)
         repl_history_age_conflicts(shard->server->repl.history, repl_now_ms(shard),
                                    (int64_t)config_replication(shard->engine.config)->repl_timeout *

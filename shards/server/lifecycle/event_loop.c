@@ -85,7 +85,8 @@ enum {
 
 bool event_loop_open(struct shard *shard, char *why, size_t why_size) {
     struct io_options options = {.backend = shard->server->backend,
-
+                                 .threads = shard->server->file_threads,
+                                 .index = shard->index,
                                  .recv_memory_bytes = memory_trim_receive_bytes(shard),
                                  .io_count = shard->server->shard_count,
                                  .why = why,

@@ -40,8 +40,6 @@
 #include <stdio.h>
 #include <string.h>
 
-enum { WRITE_BUFFER_PROCESS_BYTES = 64 << 20, WRITE_BUFFER_BYTES_MIN = 6 << 20 };
-
 static const struct io_backend *server_backend(const struct config *config) {
     switch (config_basalt(config)->io_backend) {
     case IO_BACKEND_URING: return IO_URING;
@@ -86,8 +84,6 @@ struct server *server_new_empty(struct config *config, const char *executable, c
     server->snapshot = config_clone(config);
     server->shard_count = server->cpus.shard_count;
     server->placement = engine_placement(config, server->shard_count);
-    server->write_buffer_bytes =
-        server_budget_share(server, WRITE_BUFFER_PROCESS_BYTES, WRITE_BUFFER_BYTES_MIN);
     server->hash_seed = config_process(config)->hash_seed
                             ? keyhash_hash(bytes_cstr(config_process(config)->hash_seed), 0)
                             : server_random();

@@ -21,6 +21,9 @@ enum {
     /* A small file gets smaller regions, because each shard keeps about four of them open or in reserve. */
     REGIONS_WANTED = 256,
     REGIONS_WANTED_PER_SHARD = 64,
+    /* Regions up to this size would keep common values in RAM if they were smaller, so they shrink only as needed. */
+    REGION_BYTES_SMALL = 256 << 10,
+    REGIONS_NEEDED_PER_SHARD = 16,
     FILE_BYTES_PER_SHARD_MIN = 1 << 20,
     RECORDS_PER_REGION_MIN = 4,
     GARBAGE_DIVISOR = 16, /* a full file has this fraction of garbage, or collections would only copy */
@@ -29,10 +32,12 @@ enum {
 /* ---- opening ---- */
 
 static uint32_t file_choose_region_bytes(const struct tier_file_options *options) {
-    uint32_t wanted = MAX_OF(REGIONS_WANTED, REGIONS_WANTED_PER_SHARD * options->shard_count);
     uint32_t bytes = REGION_BYTES_MAX;
-    while (bytes > REGION_BYTES_MIN && options->bytes / bytes < wanted)
-        bytes /= 2;
+    for (; bytes > REGION_BYTES_MIN; bytes /= 2) {
+        uint32_t per_shard = bytes > REGION_BYTES_SMALL ? REGIONS_WANTED_PER_SHARD : REGIONS_NEEDED_PER_SHARD;
+        if (options->bytes / bytes >= MAX_OF(REGIONS_WANTED, per_shard * options->shard_count))
+            break;
+    }
     return bytes;
 }
 

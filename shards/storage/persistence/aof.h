@@ -205,7 +205,7 @@ struct aof_sizes {
 struct aof_sizes aof_sizes(const struct shard *shard);
 
 /* Call at each tick. Publishes the size of the segment. While the AOF cannot be written under everysec or no, answers
- * all held replies with an error. */
+ * all held replies with an error. Frees the empty buffers. */
 void aof_tick(struct shard *shard);
 
 /* Call on shard 0 when a failed AOF has been replaced or disabled. Writes are accepted again unless the new AOF has

@@ -61,6 +61,10 @@ bool aof_is_stored(const struct shard *shard, uint64_t seq) {
 }
 
 void aof_tick(struct shard *shard) {
+    if (shard->aof != NULL) {
+        aof_writer_trim(&shard->aof->writer);
+        buf_trim(&shard->engine.effects);
+    }
     atomic_store_explicit(&shard->aof_status->file_bytes, aof_sizes(shard).file_bytes, memory_order_relaxed);
     /* An AOF that is being disabled releases its replies despite an error, but not while a write hangs. */
     bool has_error = aof_holds_replies(shard) && gate_aof_fault(shard->server) != ERR_OK;

@@ -31,6 +31,9 @@
  * So at a low hz the limit is MARKER_LAG_MAX_TICKS instead, if that is longer. */
 enum { MARKER_LAG_MAX_NS = 800 * NS_PER_MS, MARKER_LAG_MAX_TICKS = 3 };
 
+/* Writes wait while all shards together have more than this to write. */
+enum { UNWRITTEN_BYTES_MAX = 64 << 20, UNWRITTEN_STEP_BYTES = 256 << 10 };
+
 /* ---- durability ---- */
 
 /* Publishes the oldest tracked marker if an fsync has covered it, and then tracks the newest one in its place. */
@@ -197,6 +200,20 @@ void aof_open(struct shard *shard, const struct aof_options *options) {
     commit_set_limit(shard, COMMIT_AOF, commit_cut(shard));
 }
 
+static void update_backpressure(struct aof *aof) {
+    struct shard *shard = aof->shard;
+    struct shared_budget *budget = &shard->server->aof->unwritten;
+    shared_budget_borrow(budget, &aof->unwritten,
+                         (int64_t)(aof_writer_buffered(&aof->writer) + aof->queued_bytes),
+                         UNWRITTEN_STEP_BYTES);
+    bool is_full =
+        aof->is_marker_overdue || shared_budget_is_exceeded(budget, &aof->unwritten, UNWRITTEN_BYTES_MAX);
+    if (is_full == aof->is_full)
+        return;
+    aof->is_full = is_full;
+    gate_cause_set(shard->server, GATE_CAUSE_AOF, is_full);
+}
+
 void aof_write(struct shard *shard) {
     struct aof *aof = shard->aof;
     bool is_always = aof__write_policy(aof) == AOF_SYNC_ALWAYS;
@@ -206,12 +223,14 @@ void aof_write(struct shard *shard) {
         aof__write_journaled(aof);
     if (is_always || aof->writer.written == aof->writer.appended) {
         aof__commit(aof);
-        return;
+    } else {
+        uint64_t begun = cycles_now();
+        aof_writer_write(&aof->writer);
+        on_writer_latency(
+            &aof->writer, IO_FILE_WRITE,
+            (int64_t)((double)(cycles_now() - begun) * NS_PER_US / shard->server->ticks_per_us));
     }
-    uint64_t begun = cycles_now();
-    aof_writer_write(&aof->writer);
-    on_writer_latency(&aof->writer, IO_FILE_WRITE,
-                      (int64_t)((double)(cycles_now() - begun) * NS_PER_US / shard->server->ticks_per_us));
+    update_backpressure(aof); /* visits add frames while the shard sleeps */
 }
 
 bool aof_needs_flush(const struct shard *shard) {
@@ -264,12 +283,7 @@ void aof_flush(struct shard *shard) {
     bool is_held_up = aof->sync != AOF_SYNC_ALWAYS && aof_writer_buffered(&aof->writer) != 0;
     if (UNLIKELY(is_held_up != atomic_load_explicit(&shard->aof_status->is_held_up, memory_order_relaxed)))
         atomic_store(&shard->aof_status->is_held_up, is_held_up);
-    bool is_full = aof->is_marker_overdue || aof_writer_buffered(&aof->writer) + aof->queued_bytes >
-                                                 aof->shard->server->write_buffer_bytes;
-    if (is_full == aof->is_full)
-        return;
-    aof->is_full = is_full;
-    gate_cause_set(shard->server, GATE_CAUSE_AOF, is_full);
+    update_backpressure(aof);
 }
 
 static int64_t marker_lag_limit_ns(const struct shard *shard) {
@@ -289,6 +303,7 @@ void aof_check_marker_lag(struct shard *shard, uint64_t common_epoch, bool is_aw
 
 void aof__free(struct aof *aof) {
     struct shard *shard = aof->shard;
+    shared_budget_return(&shard->server->aof->unwritten, &aof->unwritten);
     if (aof->is_full)
         gate_cause_set(shard->server, GATE_CAUSE_AOF, false);
     aof_journal_close(aof->journal_queue, aof->writer.durable);

@@ -5,6 +5,7 @@
 #include "core/base/dynarray.h"
 #include "core/base/link.h"
 #include "persist/aof/aof_writer.h"
+#include "shards/request/gate/shared_budget.h"
 #include "shards/storage/persistence/aof.h"
 #include "shards/storage/persistence/aof_journal.h"
 #include "shards/storage/persistence/fsync_delay.h"
@@ -37,7 +38,8 @@ struct aof {
     int seen_db;         /* the database selected after those bytes */
     bool is_own_frame;   /* the running command gets its own frame */
     bool is_dirty;       /* a frame was appended since the last marker */
-    bool is_full;        /* this AOF has closed GATE_BACKPRESSURE, so writes wait */
+    struct shared_budget_loan unwritten;
+    bool is_full; /* this AOF has closed GATE_BACKPRESSURE, so writes wait */
     /* The age of the frames after the last marker that all shards have appended (aof_check_marker_lag). */
     bool is_marker_overdue; /* such frames have waited too long for the next marker */
     uint64_t common_epoch;  /* of that marker */

@@ -2,6 +2,7 @@
 #pragma once
 
 #include "core/base/err.h"
+#include "shards/request/gate/shared_budget.h"
 #include "shards/runtime/background_io.h"
 #include "shards/storage/persistence/aof_journal.h"
 
@@ -59,6 +60,7 @@ struct aof_listing {
 
 /* Per server. Any thread may use the atomic fields; the others belong to shard 0. */
 struct aof_shared {
+    struct shared_budget unwritten;     /* frames and effects that wait for their segments */
     atomic_bool is_lost;                /* gate_aof_fault lasts until a new AOF is complete (aof_toggle.h) */
     atomic_bool is_dirty;               /* a frame was appended since the last marker */
     atomic_uint_fast64_t epoch;         /* the last marker sent by shard 0 */

@@ -44,7 +44,6 @@ enum {
     COMMAND_PAUSE_NS = 30 * NS_PER_US, /* a few times the cost of a command that is not pipelined */
     CLOCK_CHECK_ENTRIES = 16,          /* entries between clock reads */
     CLOCK_CHECK_BYTES = 2048,          /* each this many bytes of a value count as one more entry */
-    SCAN_BACKLOG_BYTES_MAX = 2 << 20,  /* the scan waits for the disk at this backlog */
     POLL_NS = 10 * NS_PER_MS,          /* how often a waiting scan checks its memory, and for cancellation */
 };
 
@@ -89,9 +88,15 @@ static void part_on_done(struct shard *shard, struct message *message) {
 
 /* ---- entries about to change ---- */
 
-static size_t part_held_bytes(const struct snapshot_part *part) {
-    return snapshot_writer_memory(&part->writer) + cow_account_bytes(part->writer.kept) +
+/* The memory that is held because keys have changed. */
+static size_t part_changed_bytes(const struct snapshot_part *part) {
+    return snapshot_writer_early_bytes(&part->writer) + cow_account_bytes(part->writer.kept) +
            part->retained_bytes + (part->cold != NULL ? tier_snapshot_bytes(part->cold) : 0);
+}
+
+static size_t part_held_bytes(const struct snapshot_part *part) {
+    const struct snapshot_writer *w = &part->writer;
+    return part_changed_bytes(part) + snapshot_writer_memory(w) - snapshot_writer_early_bytes(w);
 }
 
 /* Pauses or resumes all writes, like a full AOF. */
@@ -107,14 +112,14 @@ static void part_throttle(struct snapshot_part *part, bool is_throttling) {
                    "Writes wait for the snapshot: keys change faster than the disk takes their old values, "
                    "which fill "
                    "%lld MiB. Add memory, use a faster disk or set snapshot-buffer-limit.",
-                   (long long)atomic_load(&server->snapshot_budget->held_bytes) >> 20);
+                   (long long)shared_budget_bytes(&server->snapshot_budget->held) >> 20);
 }
 
 static void part_check_memory(struct snapshot_part *part) {
     part->retained_bytes = engine_snapshot_retained_bytes(&part->scan);
     size_t bytes = part_held_bytes(part);
     part->peak_bytes = MAX_OF(part->peak_bytes, bytes);
-    bool is_over = !snapshot_budget_update(part->shard, &part->share, bytes);
+    bool is_over = !snapshot_budget_update(part->shard, &part->share, bytes, part_changed_bytes(part));
     if (part->snapshot->send_block == NULL)
         part_throttle(part, is_over && !has_failed(part->snapshot));
     else if (is_over) /* writes never wait for the reader of a pipe */
@@ -161,13 +166,13 @@ static void part_wake(void *ctx) {
     task_add(part->shard, &part->task);
 }
 
-/* True if the scan may go on. It buffers no more than it has already written, and at most SCAN_BACKLOG_BYTES_MAX.
+/* True if the scan may go on. It buffers no more than it has already written, and at most its share.
  * Otherwise all shards would fill their backlogs at the start, which takes CPU time from commands and gains nothing on
- * a slow disk. An aborted scan only frees memory (I3). */
+ * a slow disk. Without a complete block, there is no write to wait for. An aborted scan only frees memory (I3). */
 static bool may_scan(const struct snapshot_part *part) {
     const struct snapshot_writer *w = &part->writer;
-    return (w->buffered_bytes <= w->written_bytes && snapshot_writer_memory(w) < SCAN_BACKLOG_BYTES_MAX) ||
-           snapshot_writer_must_continue(w) || has_failed(part->snapshot);
+    return (w->buffered_bytes <= w->written_bytes && snapshot_writer_memory(w) < part->share.scan_bytes) ||
+           w->buffered_bytes == 0 || snapshot_writer_must_continue(w) || has_failed(part->snapshot);
 }
 
 static bool part_must_yield(struct snapshot_part *part) {
@@ -309,8 +314,8 @@ static void part_delay(struct snapshot_part *part, uint64_t keys) {
 }
 
 static bool part_is_urgent(const struct snapshot_part *part) {
-    return part->is_throttling ||
-           (snapshot_writer_is_behind(&part->writer) && part_held_bytes(part) > SNAPSHOT_BUDGET_SCAN_BYTES);
+    return part->is_throttling || (snapshot_writer_is_behind(&part->writer) &&
+                                   snapshot_budget_is_borrowing(&part->share, part_changed_bytes(part)));
 }
 
 /* Returns the start time of the next slice. The scan pauses if the shard has run commands since the last one. */
@@ -406,6 +411,7 @@ static void part_begin(struct shard *shard, void *ctx) {
     struct snapshot *s = ctx;
     struct snapshot_part *part = &s->parts[shard->index];
     struct engine_snapshot_ops ops = {part_save, part_visit, part};
+    snapshot_budget_begin_share(shard, &part->share);
     struct snapshot_writer_options options = {
         .reserve = part_reserve,
         .on_written = part_on_written,
@@ -414,12 +420,12 @@ static void part_begin(struct shard *shard, void *ctx) {
         .access = shard->engine.evict,
         .target = s->target,
         .shard = shard->index,
+        .backlog_bytes = part->share.scan_bytes,
         .is_abandonable = s->is_abandonable,
         .is_compressing = config_snapshots(shard->engine.config)->rdbcompression && !s->is_uncompressed,
         .has_checksum = s->has_checksum,
     };
     snapshot_writer_init(&part->writer, &options);
-    snapshot_budget_begin_share(shard, &part->share);
     engine_snapshot_begin(&part->scan, &shard->engine, &ops);
     part_pin_skipping(part, true);
     part->cold =

@@ -11,7 +11,7 @@
  * A large value is frozen instead and saved in slices, while commands keep changing it (docs/design/snapshots.md). The
  * parts that they change are kept until then.
  *
- * Memory: a few blocks per shard, plus what changes faster than the disk accepts it. While that exceeds the budget
+ * Memory: the blocks of the scans, plus what changes faster than the disk accepts it. While that exceeds the budget
  * (snapshot_budget.h), all writes wait.
  *
  * One snapshot runs at a time, for rdb_save.h, aof_rewrite.h, a full sync or repl_export.h. It begins and ends on

@@ -19,7 +19,11 @@
 #include "shards/storage/memory/eviction.h"
 
 enum {
-    STEP_BYTES = 1 << 20,
+    STEP_BYTES = 128 << 10,
+    SCANS_DATA_DIVISOR = 128, /* all scans together buffer this fraction of the data */
+    SCANS_BYTES_MIN = 6 << 20,
+    SCAN_BYTES_MIN = 32 << 10,
+    SCAN_BYTES_MAX = 2 << 20, /* one scan gains nothing from more */
     SAMPLE_PERIOD_NS = 250 * NS_PER_MS,
     UNKNOWN_ROOM_BYTES = 512 << 20, /* without /proc */
     ABOVE_MAXMEMORY_BYTES_MIN = 256 << 20,
@@ -45,29 +49,32 @@ void snapshot_budget_begin(struct shard *shard) {
     store(&budget->next_sample_ns, 0);
 }
 
+/* A shard gets the part of the scans' budget that it has of the data, and at least an equal part. */
+static size_t scan_share_bytes(const struct server *server, int64_t used_bytes) {
+    int64_t all_bytes = MAX_OF(server->snapshot_budget->used_bytes, SCANS_BYTES_MIN);
+    int64_t budget_bytes = MAX_OF(all_bytes / SCANS_DATA_DIVISOR, SCANS_BYTES_MIN);
+    int64_t bytes = (int64_t)((double)used_bytes / (double)all_bytes * (double)budget_bytes);
+    int64_t equal_bytes = (int64_t)server_budget_share(server, (size_t)budget_bytes, SCAN_BYTES_MIN);
+    return (size_t)MIN_OF(MAX_OF(bytes, equal_bytes), SCAN_BYTES_MAX);
+}
+
 void snapshot_budget_begin_share(struct shard *shard, struct snapshot_budget_share *share) {
     *share = (struct snapshot_budget_share){.used_bytes = eviction_used_bytes(shard)};
-}
-
-static int64_t round_to_step(int64_t bytes) {
-    return bytes / STEP_BYTES * STEP_BYTES;
-}
-
-/* Replaces one share of a sum, and returns the sum. */
-static int64_t publish(atomic_int_fast64_t *sum, int64_t *share, int64_t bytes) {
-    int64_t change = round_to_step(bytes) - *share;
-    *share += change;
-    return change == 0 ? load(sum) : atomic_fetch_add_explicit(sum, change, memory_order_relaxed) + change;
+    share->scan_bytes = scan_share_bytes(shard->server, share->used_bytes);
 }
 
 void snapshot_budget_end_share(struct shard *shard, struct snapshot_budget_share *share) {
     struct snapshot_budget *budget = shard->server->snapshot_budget;
-    (void)publish(&budget->held_bytes, &share->held_bytes, 0);
-    (void)publish(&budget->grown_bytes, &share->grown_bytes, 0);
+    shared_budget_return(&budget->held, &share->held);
+    shared_budget_return(&budget->grown, &share->grown);
 }
 
 bool snapshot_budget_is_stale(const struct snapshot_budget_share *share, size_t held_bytes) {
-    return round_to_step((int64_t)held_bytes) != share->held_bytes;
+    return (int64_t)held_bytes / STEP_BYTES != share->held.bytes / STEP_BYTES;
+}
+
+bool snapshot_budget_is_borrowing(const struct snapshot_budget_share *share, size_t changed_bytes) {
+    return changed_bytes > 2 * share->scan_bytes;
 }
 
 /* A sample that fails, for lack of file descriptors, leaves the previous one. */
@@ -98,16 +105,18 @@ static bool is_within_maxmemory(const struct server *server, int64_t held_bytes,
     return maxmemory == 0 || used + held_bytes - margin <= MAX_OF(at_start, maxmemory);
 }
 
-bool snapshot_budget_update(struct shard *shard, struct snapshot_budget_share *share, size_t held_bytes) {
+bool snapshot_budget_update(struct shard *shard, struct snapshot_budget_share *share, size_t held_bytes,
+                            size_t changed_bytes) {
     struct snapshot_budget *budget = shard->server->snapshot_budget;
     const struct config *config = shard->engine.config;
-    int64_t held = publish(&budget->held_bytes, &share->held_bytes, (int64_t)held_bytes);
-    int64_t grown = publish(&budget->grown_bytes, &share->grown_bytes,
-                            (int64_t)held_bytes + eviction_used_bytes(shard) - share->used_bytes);
+    shared_budget_borrow(&budget->held, &share->held, (int64_t)held_bytes, STEP_BYTES);
+    shared_budget_borrow(&budget->grown, &share->grown,
+                         (int64_t)held_bytes + eviction_used_bytes(shard) - share->used_bytes, STEP_BYTES);
+    int64_t held = shared_budget_bytes(&budget->held), grown = shared_budget_bytes(&budget->grown);
     for (int_fast64_t peak = load(&budget->peak_bytes); peak < held;)
         if (atomic_compare_exchange_weak(&budget->peak_bytes, &peak, held))
             break;
-    if (held_bytes <= SNAPSHOT_BUDGET_SCAN_BYTES)
+    if (!snapshot_budget_is_borrowing(share, changed_bytes))
         return true;
     if (config_basalt(config)->snapshot_buffer_limit != 0)
         return held <= (int64_t)config_basalt(config)->snapshot_buffer_limit;
@@ -117,5 +126,6 @@ bool snapshot_budget_update(struct shard *shard, struct snapshot_budget_share *s
 }
 
 void snapshot_budget_end(struct shard *shard) {
+    must(shared_budget_bytes(&shard->server->snapshot_budget->held) == 0);
     store(&shard->server->snapshot_budget->peak_bytes, 0);
 }

@@ -6,11 +6,14 @@
  * maxmemory, it may also not pass that limit by more than half of it or 256 MiB, whichever is more. A deleted value
  * that the snapshot keeps is therefore no growth.
  *
+ * The scans have a budget of their own, for the blocks that wait for the disk. It is divided by the shards' data.
+ *
  * The memory held is not part of used_memory: evicting a key that the snapshot needs would free nothing. */
 #pragma once
 
 #include "core/base/attr.h"
 #include "core/os/cgroup.h"
+#include "shards/request/gate/shared_budget.h"
 
 #include <stdatomic.h>
 #include <stdbool.h>
@@ -18,21 +21,21 @@
 
 struct shard;
 
-/* Per server, for its one running snapshot. Invariant: held_bytes and grown_bytes are the sums of the shards' shares,
- * and 0 without a snapshot. The fields are independent hints that publish no other data. */
+/* Per server, for its one running snapshot. The fields are independent hints that publish no other data. */
 struct snapshot_budget {
-    _Alignas(CACHE_LINE_BYTES) atomic_int_fast64_t held_bytes;
-    atomic_int_fast64_t peak_bytes;      /* of held_bytes */
-    atomic_int_fast64_t grown_bytes;     /* of accounted and held memory since the start; may be negative */
+    struct shared_budget held;
+    struct shared_budget grown;          /* accounted and held memory since the start; may be negative */
+    atomic_int_fast64_t peak_bytes;      /* of `held` */
     atomic_int_fast64_t grown_bytes_max; /* what the system's free memory allows */
     atomic_int_fast64_t next_sample_ns;  /* of free memory; the shard that advances it takes the sample */
     int64_t resident_bytes, used_bytes;  /* at the start; constant while the snapshot runs */
     struct cgroup_mounts cgroups;        /* constant */
 };
 
-/* A shard's share of the sums, in steps of a mebibyte, so that they rarely change. Thread: the holder of its baton. */
+/* A shard's share of the sums. Thread: the holder of its baton. */
 struct snapshot_budget_share {
-    int64_t held_bytes, grown_bytes;
+    struct shared_budget_loan held, grown;
+    size_t scan_bytes;  /* the scan waits for the disk at this backlog; constant */
     int64_t used_bytes; /* of the shard, at the start */
 };
 
@@ -50,9 +53,10 @@ void snapshot_budget_end_share(struct shard *shard, struct snapshot_budget_share
 /* True if `held_bytes` differs enough from the share to call for snapshot_budget_update. */
 bool snapshot_budget_is_stale(const struct snapshot_budget_share *share, size_t held_bytes);
 
-/* Publishes what the shard holds. Returns false if the budget is exceeded and the shard holds more than a scan needs by
- * itself. Reads the system's free memory a few times a second at most, and only once a shard holds that much. */
-bool snapshot_budget_update(struct shard *shard, struct snapshot_budget_share *share, size_t held_bytes);
+/* True if the old values of changed keys take more than the shard may always hold. */
+bool snapshot_budget_is_borrowing(const struct snapshot_budget_share *share, size_t changed_bytes);
 
-/* More than one shard's scan holds while no key changes. */
-enum { SNAPSHOT_BUDGET_SCAN_BYTES = 6 << 20 };
+/* Publishes what the shard holds, of which `changed_bytes` are old values. Returns false if the budget is exceeded and
+ * the shard is borrowing. Reads the system's free memory a few times a second at most, and only while it borrows. */
+bool snapshot_budget_update(struct shard *shard, struct snapshot_budget_share *share, size_t held_bytes,
+                            size_t changed_bytes);

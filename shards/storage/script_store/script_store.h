@@ -13,6 +13,7 @@
 #include "core/base/link.h"
 #include "core/ds/hashtable.h"
 #include "core/script/script_keys.h"
+#include "shards/request/gate/shared_budget.h"
 
 #include <pthread.h>
 #include <stdatomic.h>
@@ -54,6 +55,7 @@ static inline void script_text_note_run(struct script_text *text, bool was_quick
 }
 
 struct script_store {
+    struct shared_budget cached; /* what the shards' caches hold (script_cache.h) */
     pthread_mutex_t mutex;
     struct hashtable by_sha;
     struct link evals; /* the scripts from EVAL, lowest placed_at first */

@@ -29,7 +29,7 @@
 #include <stdlib.h>
 #include <unistd.h>
 
-enum { THREADS_MAX = 160, STEP_NS = 2000, SPIN_NS = 50000, PREEMPTION_NS_MAX = NS_PER_MS };
+enum { THREADS_MAX = 320, STEP_NS = 2000, SPIN_NS = 50000, PREEMPTION_NS_MAX = NS_PER_MS };
 
 /* A round number, so that the servers' logs show the simulated time in their last digits. */
 #define WALL_BASE_MS INT64_C(1000000000000)

@@ -62,6 +62,14 @@ Test(tier_file, regions_fit_the_file_and_the_locations) {
     }
 }
 
+Test(tier_file, common_values_fit_with_many_shards) {
+    for (unsigned shards = 1; shards <= 128; shards *= 2) {
+        struct tier_file *file = open_file(640 * MIB, shards);
+        cr_assert_geq(file->record_bytes_max, 64 << 10);
+        tier_file_close(file);
+    }
+}
+
 Test(tier_file, refuses_impossible_sizes_and_a_second_user) {
     cr_assert_null(open_file(4 * MIB - 1, 4));
     cr_assert_not_null(strstr(why, "4mb"));

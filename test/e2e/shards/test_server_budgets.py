@@ -1,0 +1,76 @@
+"""Budgets belong to the server: their sum does not grow with the shards, and one hash tag can use a whole one."""
+
+from collections import Counter
+from pathlib import Path
+
+import pytest
+
+from support.failpoints import failpoint_program
+from support.placement import keys_of
+from support.resp import Error, encode, info_dict
+from support.wait import wait_until
+
+MB = 1 << 20
+
+
+def number(client, field):
+    return int(info_dict(client("INFO", "everything"))[field])
+
+
+def run(client, commands):
+    for at in range(0, len(commands), 200):
+        assert not [reply for reply in client.pipeline(*commands[at:at + 200]) if isinstance(reply, Error)]
+
+
+def load_scripts(client, count):
+    body = "".join(f"if ARGV[1] == 'x{i}' then redis.call('SET', KEYS[1], {i}) end " for i in range(20))
+    return client.pipeline(*[("SCRIPT", "LOAD", f"{body} return {i}") for i in range(count)])
+
+
+def test_the_shards_share_their_file_threads_and_snapshot_buffers(new_server):
+    server = new_server(shards=64, args={"rdbcompression": "no", "enable-debug-command": "yes"})
+    names = Counter(path.read_text().strip() for path in Path(f"/proc/{server.process.pid}/task").glob("*/comm"))
+    assert (names["basalt-aof"], names["basalt-snapshot"]) == (16, 8)
+    client = server.client()
+    client("DEBUG", "POPULATE", 20000, "key", 1900)
+    run(client, [("SETRANGE", f"large{i}", 1000 * i, i) for i in range(200)])
+    digest = client("DEBUG", "DIGEST")
+    client("BGSAVE")
+    wait_until(lambda: number(client, "rdb_bgsave_in_progress") == 0)
+    assert 0 < number(client, "rdb_last_cow_size") < 10 * MB
+    server.kill()
+    assert server.start().client()("DEBUG", "DIGEST") == digest
+
+
+@pytest.mark.parametrize("tag", ["", "{one}"])
+def test_writes_wait_at_one_limit_for_unwritten_aof_data(new_server, tag):
+    args = {"appendonly": "yes", "appendfsync": "always", "enable-debug-command": "yes", "disk-stall-timeout": 0}
+    server = new_server(program=failpoint_program(), shards=64, args=args)
+    client, writers = server.client(), [server.client() for _ in range(40)]
+    client("DEBUG", "FAILPOINT", "aof_fsync", "hang")
+    for i, writer in enumerate(writers[:33]):
+        writer.send_raw(encode("SET", f"{tag}{i}", b"x" * 2 * MB))
+        wait_until(lambda: number(client, "aof_buffer_length") > 2 * MB * (i + 1))
+    for i, writer in enumerate(writers[33:]):
+        writer.send_raw(encode("SETRANGE", f"{tag}late{i}", 0, b"x" * (MB // 4)))
+    assert writers[-1].is_silent(0.1) and number(client, "aof_buffer_length") < 67 * MB
+    client("DEBUG", "FAILPOINT", "aof_fsync", "off")
+    assert [writer.reply() for writer in writers] == ["OK"] * 33 + [MB // 4] * 7
+
+
+def test_scripts_that_run_once_are_not_kept_on_every_shard(new_server):
+    client = new_server(shards=4).client()
+    shas, keys = load_scripts(client, 2000), [keys_of(shard, 4)[0] for shard in range(4)]
+    run(client, [("EVALSHA", sha, 1, key) for sha in shas for key in keys])
+    wait_until(lambda: number(client, "used_memory_lua") < 7 * MB)
+    assert client.pipeline(*[("EVALSHA", sha, 1, keys[1]) for sha in shas[::50]]) == list(range(0, 2000, 50))
+
+
+@pytest.mark.slow
+def test_scripts_stay_compiled_while_they_are_in_use(new_server):
+    client = new_server(shards=4).client()
+    shas, keys = load_scripts(client, 2000), [keys_of(shard, 4)[0] for shard in range(4)]
+    run(client, [("EVALSHA", sha, 1, key) for sha in shas for key in keys * 2])
+    wait_until(lambda: number(client, "used_memory_lua") > 10 * MB)
+    wait_until(lambda: number(client, "used_memory_lua") < 5 * MB, 60)
+    assert client.pipeline(*[("EVALSHA", sha, 1, keys[1]) for sha in shas]) == list(range(2000))
