@@ -188,8 +188,7 @@ void conn_set_host(struct conn *conn, struct conn_host *host) {
 }
 
 bool conn_attach(struct conn *conn) {
-    if (io_stream_start(conn_host_io(conn->host), &conn->stream, &conn_stream_ops, conn->stream.fd) !=
-        ERR_OK) {
+    if (io_stream_attach(conn_host_io(conn->host), &conn->stream) != ERR_OK) {
         conn_close(conn, CONN_CLOSED_BY_LIMIT);
         conn_on_closed(&conn->stream);
         return false;

@@ -215,19 +215,22 @@ def client(server, resp):
 class ServerFactory:
     """Starts servers for one test."""
 
-    def __init__(self):
-        self.made = []
+    def __init__(self, keeps_clients=False):
+        self.made, self.keeps_clients = [], keeps_clients
 
     def __call__(self, start=True, **options):
+        if self.keeps_clients and "program" not in options:
+            options["args"] = {"move-clients": "no"} | (options.get("args") or {})
         server = Server(**options)
         self.made.append(server)
         return server.start() if start else server
 
 
 @pytest.fixture
-def new_server():
-    """Starts servers private to this test: new_server(shards=2, args={"appendonly": "yes"})."""
-    factory = ServerFactory()
+def new_server(request):
+    """Starts servers private to this test: new_server(shards=2, args={"appendonly": "yes"}).
+    In a module that places clients with client_on, load does not move them unless the test sets move-clients."""
+    factory = ServerFactory(keeps_clients=hasattr(request.module, "client_on"))
     yield factory
     try:
         for server in factory.made:

@@ -111,7 +111,7 @@ MECHANISMS = {
     "wake-coalescing yes no": ("p99 in ms, memtier's defaults on the same CPUs", shared_cpus),
     "client-turn-us 250 1000000": ("ms of the worst GET beside ten streams", worst_get),
     "key-placement-prefixes queue:*: unused:": ("CPU µs per script with an undeclared key, 16 shards, 50 x 1", timed(UNDECLARED, shards=16, pipeline=1)),
-    "move-clients yes no": ("modelled ns per SET, 8 shards, each client using one shard's keys", modelled(f"--shards 8 {model.MOVES['affinity']} -- --hz 500")),
+    "move-clients yes no": ("modelled ns per GET, 16 shards, no pipeline, one busy connection in four", modelled(f"--shards 16 {model.POOLS}")),
     "shard-ports yes no": ("modelled ns per SET, 16 shards", modelled("--shards 16 --connections 64", yes="--shard-ports", no="")),
     "repl-shard-streams yes no": ("modelled ns per SET with a replica, 16 shards",
                                   modelled("--shards 16 --connections 64 --operations 2000000", yes="--basalt-replica", no="--replica")),

@@ -199,6 +199,8 @@ void clients_start(const struct settings *s, const struct server *server,
         client->keys = &run.groups[is_by_shard ? shard : 0];
         kernel_connect(&client->peer, s->has_shard_ports ? shard_ports_port(server->config, shard)
                                                          : config_network(server->config)->port);
+        for (uint64_t j = 0; j < s->idle_connections; j++)
+            kernel_connect(mem_zalloc(sizeof(struct kernel_peer)), config_network(server->config)->port);
     }
     run.admin.on_data = on_limit_set;
     if (s->is_cache_full)

@@ -8,6 +8,7 @@
 #include "core/base/min_max.h"
 #include "core/config/sections/aof.h"
 #include "core/exec/engine_counters.h"
+#include "shards/frontend/clients/conn_balance.h"
 #include "shards/frontend/clients/listeners.h"
 #include "shards/replication/history/repl_wake.h"
 #include "shards/replication/primary/repl_primary_state.h"
@@ -207,6 +208,8 @@ int main(int argc, char **argv) {
     struct io_sim *sim = io_sim_new(&(struct io_sim_options){0});
     kernel_init(sim);
     server = open_server(&config, sim);
+    for (unsigned i = 0; settings.balance_ms != 0 && i < server->shard_count; i++)
+        server->shards[i]->conn_balance->period_min_ms = (int64_t)settings.balance_ms;
     if (settings.has_basalt_replica)
         open_replica(&settings, sim);
     clients_start(&settings, server, on_mark);

@@ -45,16 +45,11 @@ WORKLOADS = {  # SET of random keys; 8 connections per shard, pipeline 16 and 75
     "64 connections, a stock replica": ("--connections 64 --replica --operations 2000000", POINTS),
     "64 connections, a Basalt replica": ("--connections 64 --basalt-replica --operations 4000000", POINTS),
 }
-# Moving connections (docs/design/connections.md). With affinity each client uses the keys of one shard; with one tag all use the same shard.
-# A shard takes one connection per tick, so fast ticks and a long warm-up let the moves finish before the measurement.
-MOVES = {
-    "affinity": "--affinity --operations 1000000",
-    "affinity, no pipeline": "--affinity --pipeline 1 --operations 100000",
-    "one tag": "--command 'SET {t}__key__ __data__' --operations 500000",
-}
+# Balancing connections (docs/design/connections.md). Each client opens four and uses the first, so a quarter of the shards get all the work.
+# A run is far shorter than a real survey, so fast ticks and short periods let the moves finish during the warm-up.
+POOLS = "--command 'GET __key__' --idle 3 --pipeline 1 --keys 10000 --operations 100000 --balance-ms 2 -- --hz 500"
 for moves in ("yes", "no"):
-    for name, options in MOVES.items():
-        WORKLOADS[f"move-clients {moves}, {name}"] = (f"{options} -- --hz 500 --move-clients {moves}", [2, 8])
+    WORKLOADS[f"move-clients {moves}, one busy connection in four"] = (f"{POOLS} --move-clients {moves}", [8, 16])
 SMALL_BATCHES = {  # for `compare` and `scaling` (docs/design/messages.md)
     "GET": "--command 'GET __key__'",
     "SET": "",

@@ -24,6 +24,8 @@ static const struct option options[] = {
     {"--shards", OPTION_NUMBER, AT(shards), "modelled cores (64)"},
     {"--transfer-ns", OPTION_NUMBER, AT(transfer_ns), "time to move a cache line (75)"},
     {"--connections", OPTION_NUMBER, AT(connections), "per shard (8)"},
+    {"--idle", OPTION_NUMBER, AT(idle_connections), "unused connections that each client opens too (0)"},
+    {"--balance-ms", OPTION_NUMBER, AT(balance_ms), "a shorter period for balancing connections"},
     {"--pipeline", OPTION_NUMBER, AT(pipeline), "operations per request (16)"},
     {"--command", OPTION_TEXT, AT(command), "one operation, as for basalt-load ('SET __key__ __data__')"},
     {"--keys", OPTION_NUMBER, AT(keys), "written once before the run (100000)"},

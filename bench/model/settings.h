@@ -17,6 +17,8 @@ struct settings {
     const char *command;
     bool has_shard_ports;
     bool has_affinity;
+    uint64_t idle_connections; /* opened after each client's own */
+    uint64_t balance_ms;       /* 0: as in the server */
     bool is_zipf;
     bool is_cache_full;
     bool has_aof;

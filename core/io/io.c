@@ -322,8 +322,30 @@ bool io__detach(struct io *io, struct io_stream *stream) {
 }
 
 bool io_stream_detach(struct io *io, struct io_stream *stream) {
-    must(stream->tls == NULL);
-    return io__detach(io, stream);
+    struct io_stream kept = {.ops = stream->ops, .fd = stream->fd, .tls = stream->tls};
+    if ((stream->tls && !io_tls__is_settled(stream->tls)) || !io__detach(io, stream))
+        return false;
+    *stream = kept;
+    return true;
+}
+
+enum err io_stream_attach(struct io *io, struct io_stream *stream) {
+    struct io_tls_stream *tls = stream->tls;
+    enum err e = io_stream_start(io, stream, stream->ops, stream->fd);
+    if (tls && e == ERR_OK) {
+        io_tls__prepare(io);
+        stream->tls = tls;
+    } else if (tls) {
+        io_tls__free_stream(tls);
+    }
+    return e;
+}
+
+void io_stream_close_detached(struct io_stream *stream) {
+    close(stream->fd);
+    if (stream->tls)
+        io_tls__free_stream(stream->tls);
+    stream->tls = NULL;
 }
 
 void io_stream_close(struct io *io, struct io_stream *stream) {

@@ -246,11 +246,17 @@ size_t io_stream_send_now(struct io *io, struct io_stream *stream, struct bytes 
 /* io_stream_send_now for `count` pieces, at most IOV_MAX. */
 size_t io_stream_sendv_now(struct io *io, struct io_stream *stream, struct iovec *pieces, size_t count);
 
-/* Removes a paused stream without TLS from this io, but leaves its socket open, so that stream->fd can be passed to
- * io_stream_start of any io. No handler is called afterwards. While the backend is still receiving or sending, it does
+/* Removes a paused stream from this io, but keeps its socket, handlers and TLS session for io_stream_attach. No handler
+ * is called meanwhile. While the backend is still receiving or sending, or TLS has work pending, it does
  * nothing and returns false; a poll returns when that operation ends, so try again then. Call it between io_dispatch
  * and io_poll, outside handlers. */
 bool io_stream_detach(struct io *io, struct io_stream *stream) ATTR_MUST_USE;
+
+/* Continues a detached stream in any io, and begins receiving. Fails like io_stream_start. */
+enum err io_stream_attach(struct io *io, struct io_stream *stream) ATTR_MUST_USE;
+
+/* Closes the socket of a detached stream, and frees its TLS session. No handler is called. Any thread. */
+void io_stream_close_detached(struct io_stream *stream);
 
 /* Closes the socket. A send queued earlier in this iteration is attempted once, without blocking. on_closed follows
  * in a later dispatch. */

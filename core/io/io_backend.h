@@ -135,7 +135,7 @@ bool io__process_cpus(cpu_set_t *cpus_out);
 void io__queue_send(struct io_stream *stream, struct bytes data);
 size_t io__send_now(struct io_stream *stream, struct bytes data);
 
-/* Like io_stream_detach, but also for a TLS stream, whose TLS state the caller takes over. */
+/* Like io_stream_detach, but the stream keeps only its socket. The caller takes over any TLS state. */
 bool io__detach(struct io *io, struct io_stream *stream);
 
 /* After a short send of `sent` bytes, copies the remainder of stream->sending and marks the stream busy. */

@@ -423,6 +423,19 @@ void io_tls__dispatch(struct io *io) {
         run_due(t);
 }
 
+void io_tls__prepare(struct io *io) {
+    if (io->tls)
+        return;
+    io->tls = mem_zalloc(sizeof *io->tls);
+    link_init_head(&io->tls->handshakes);
+    link_init_head(&io->tls->due);
+}
+
+bool io_tls__is_settled(const struct io_tls_stream *t) {
+    return !link_is_linked(&t->handshake_link) && !link_is_linked(&t->due_link) && t->out.len == 0 &&
+           t->end == ERR_OK;
+}
+
 void io_tls__free(struct io_tls *all) {
     must(!io_tls__is_due(all));
     free_lent(all, UINT64_MAX);
@@ -487,11 +500,7 @@ bool io_tls_direct_write(struct io_stream *stream, struct bytes data) {
 void io_stream_secure(struct io *io, struct io_stream *stream, struct ssl_st *ssl, unsigned steps_max) {
     static const struct io_stream_ops ops = {
         .on_data = on_data, .on_end = on_end, .on_drained = on_drained, .on_closed = on_closed};
-    if (!io->tls) {
-        io->tls = mem_zalloc(sizeof *io->tls);
-        link_init_head(&io->tls->handshakes);
-        link_init_head(&io->tls->due);
-    }
+    io_tls__prepare(io);
     struct io_tls_stream *t = mem_alloc(sizeof *t);
     *t = (struct io_tls_stream){.stream = stream, .owner = stream->ops, .ssl = ssl, .steps_max = steps_max};
     stream->tls = t;

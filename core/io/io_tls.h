@@ -9,6 +9,12 @@ bool io_tls__is_due(const struct io_tls *all);
 /* After the backend's dispatch: frees sent ciphertext, makes the postponed calls and advances handshakes. */
 void io_tls__dispatch(struct io *io);
 
+/* Creates io->tls, unless it exists. */
+void io_tls__prepare(struct io *io);
+
+/* True if the session has nothing to send or to report, so that its io does not refer to it. */
+bool io_tls__is_settled(const struct io_tls_stream *t);
+
 void io_tls__free(struct io_tls *all);
 
 /* io_stream_send and io_stream_sendv_now for a TLS stream. */

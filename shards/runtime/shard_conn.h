@@ -26,12 +26,10 @@ struct shard_conn_route {
     uint64_t denials_until; /* commands up to this position may still add to ACL LOG, as a script can */
 };
 
-/* Where a connection's recent commands went (shards/frontend/clients/conn_move.h). */
-struct shard_conn_votes {
-    uint32_t local;  /* commands for the connection's own shard */
-    uint32_t remote; /* commands for other shards */
-    uint32_t lead;   /* the lead of `shard` over all other remote shards together */
-    uint32_t shard;  /* the remote shard that may have the majority */
+/* Limits how often a connection changes its shard (shards/frontend/clients/conn_balance.h). */
+struct shard_conn_moves {
+    int64_t next_ms; /* the connection is not chosen for a move before this time; monotonic */
+    unsigned count;  /* how often it has been chosen */
 };
 
 /* The large replies on their way to a connection. Any shard adds to it. */
@@ -50,7 +48,7 @@ struct shard_conn {
     bool is_asking;            /* ASKING applies to the next command or transaction */
     bool is_exempt_from_pause; /* CLIENT PAUSE does not suspend the connection */
     bool is_pinned;            /* another shard has recorded the connection's shard, so it must not move */
-    struct shard_conn_votes votes;
+    struct shard_conn_moves moves;
     struct shard_conn_route route;
 
     /* Opaque state. Each pointer is NULL while the connection does not use the feature. */

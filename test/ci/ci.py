@@ -52,7 +52,7 @@ SOAK_MINUTES = "10"
 TSAN_E2E_TESTS = [f"test/e2e/{name}.py" for name in (
     "clients/test_reply_limits", "clients/test_turns", "memory/test_expiry_pace", "persistence/test_skip_unloadable",
     "scripts/test_busy_command", "scripts/test_stuck_command", "search/test_search_deletion", "search/test_search_indexing",
-    "search/test_search_definitions", "search/test_search_nodes", "search/test_search_nodes_limits",
+    "search/test_search_definitions", "search/test_search_nodes", "search/test_search_nodes_limits", "shards/test_moving_clients",
     "search/test_search_skipping", "persistence/test_backup",
     "server/test_name_lookups", "server/test_write_gate", "shards/test_tenants", "types/test_label_queries", "types/test_work_limit",
     "memory/test_script_memory", "replication/test_replicated_blobs", "replication/test_unapplied_writes")]

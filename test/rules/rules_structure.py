@@ -307,7 +307,7 @@ def rule_commit_state(tree):
 # The number of fields of each central struct, and its header. A count may only fall.
 FIELDS_MAX = {
     "conn": ("net/conn.h", 111),
-    "shard_conn": ("shards/runtime/shard_conn.h", 34),
+    "shard_conn": ("shards/runtime/shard_conn.h", 32),
     "shard": ("shards/runtime/shard.h", 210),
     "server": ("shards/runtime/server.h", 68),
     "hooks": ("shards/runtime/hooks.h", 26),

@@ -1,6 +1,7 @@
 /* embedded.h: runs a real multi-threaded server inside a stress test, on a UNIX socket. */
 #pragma once
 
+#include "shards/frontend/clients/conn_balance.h"
 #include "shards/runtime/server.h"
 #include "shards/server/lifecycle/server_lifecycle.h"
 #include "test/stress/stress.h"
@@ -49,6 +50,10 @@ static inline void embedded_start(struct embedded *h, const char *shards, const 
     h->server = server_new(&h->config, "server", why, sizeof why);
     must(h->server != NULL);
     h->server->logger.fd = -1;
+    for (unsigned i = 0; i < h->server->shard_count; i++) { /* connections move often, some of them by load */
+        h->server->shards[i]->conn_balance->is_shuffling = i % 2 == 0;
+        h->server->shards[i]->conn_balance->period_min_ms = 1;
+    }
     must(pthread_create(&h->thread, NULL, embedded_serve, h) == 0);
 }
 

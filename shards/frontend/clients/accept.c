@@ -2,7 +2,7 @@
  *
  * Shard 0 accepts on all listening sockets, and gives each connection to the shard that has the fewest. For example, if
  * four shards have 12, 9, 11 and 9 connections, the next client goes to shard 1. A connection to a shard port goes to
- * the shard of that port. Later, conn_move.c may move a connection to the shard that owns most of its keys.
+ * the shard of that port. Later, conn_balance.c may move a connection to a shard with less load.
  *
  *   shard 0                                  shard 1
  *   accept_admit    checks maxclients

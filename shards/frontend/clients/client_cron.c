@@ -9,7 +9,6 @@
 #include "core/config/sections/network.h"
 #include "core/config/sections/tls.h"
 #include "shards/frontend/clients/accept.h"
-#include "shards/frontend/clients/conn_move.h"
 #include "shards/request/stats/stats.h"
 #include "shards/request/waiting/busy.h"
 #include "shards/request/waiting/conn_suspend.h"
@@ -58,7 +57,6 @@ static void cron_client(struct shard *shard, struct conn *conn) {
         conn_trim(conn);
     if (conn->soft_limit_since_ms)
         output_limit_check(conn);
-    conn_move_consider(shard, conn);
 }
 
 /* Checks the clients at the front of the list, and moves them to its end. */

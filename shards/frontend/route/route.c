@@ -41,7 +41,6 @@
 #include "shards/execute/txn/himport.h"
 #include "shards/execute/txn/lock_wait.h"
 #include "shards/execute/txn/multi.h"
-#include "shards/frontend/clients/conn_move.h"
 #include "shards/frontend/clients/protocol_abuse.h"
 #include "shards/frontend/route/admission.h"
 #include "shards/frontend/route/route_scan.h"
@@ -203,7 +202,6 @@ static void route_note_destination(struct shard *shard, struct conn *conn, unsig
  * (I2). */
 ATTR_HOT_INLINE bool route_try_batch(struct shard *shard, struct conn *conn, unsigned owner,
                                      struct request *r) {
-    conn_move_vote(conn, shard->index, owner);
     if (owner == shard->index &&
         (shard_conn_of(conn)->route.iteration != shard->iteration || INJECTED(LOCAL_OVERTAKES)))
         return false;

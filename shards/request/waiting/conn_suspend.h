@@ -26,7 +26,8 @@ enum suspend_reason {
     SUSPEND_RECLAIM,      /* eviction is behind (memory_reclaim.h) */
     SUSPEND_SUBSCRIBERS,  /* a transaction has counted the shard's subscribers (publish_txn.h) */
     SUSPEND_MIGRATION,    /* a write to a key or slot that is being migrated (migration.h) */
-    SUSPEND_MOVE,         /* the input was held for a move to another shard (conn_move.h) */
+    SUSPEND_LEAVING,      /* the connection is about to move to another shard (conn_move.h) */
+    SUSPEND_MOVE,         /* a move has ended, and the inbox must run before the input (conn_move.h) */
     SUSPEND_SCRIPT,       /* a script runs and is not busy yet (script_wait.h) */
     SUSPEND_WRITER_HOLD,  /* the indexing of its earlier writes is behind (writer_hold.h) */
     SUSPEND_REASON_COUNT,

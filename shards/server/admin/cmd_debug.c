@@ -334,17 +334,35 @@ static void debug_pause_cron(struct exec *x) {
     debug_switch(x, true);
 }
 
-/* DEBUG MOVE-CLIENT id shard */
+struct debug_move {
+    struct message message;
+    uint64_t conn_id;
+    unsigned to;
+};
+
+static void debug_on_move(struct shard *shard, struct message *message) {
+    struct debug_move *move = CONTAINER_OF(message, struct debug_move, message);
+    conn_move_request(shard, move->conn_id, move->to);
+    mem_free(move);
+}
+
+/* DEBUG MOVE-CLIENT id shard. A scatter-gather would delay the move, and wait for a shard that a test has stopped. */
 static void debug_move_client(struct exec *x) {
     struct shard *shard = x->host;
     int64_t id, to;
     if (!cmd_arg_int(x, 2, &id) || !cmd_arg_int(x, 3, &to))
         return;
-    if (to < 0 || to >= shard->server->shard_count || !pthread_equal(pthread_self(), shard->thread) ||
-        !conn_move_force(shard, (uint64_t)id, (unsigned)to))
-        resp_errorf(x->out, "ERR needs an idle client of this shard, and the number of another shard");
-    else
-        resp_ok(x->out);
+    if (to < 0 || to >= shard->server->shard_count) {
+        resp_errorf(x->out, "ERR no such shard");
+        return;
+    }
+    for (unsigned i = 0; i < shard->server->shard_count; i++) {
+        struct debug_move *move = mem_alloc(sizeof *move);
+        *move = (struct debug_move){
+            {.run = debug_on_move, .run_while_busy = shard_run_while_busy}, (uint64_t)id, (unsigned)to};
+        shard_send(shard, i, &move->message);
+    }
+    resp_ok(x->out);
 }
 
 static void debug_replybuffer(struct exec *x) {
@@ -451,7 +469,7 @@ static const char *const debug_help_lines[] = {
     "LOG <message>",
     "    Write a message to the server's log.",
     "MOVE-CLIENT <id> <shard>",
-    "    Move a client of shard 0 to another shard. The caller must be on shard 0 too.",
+    "    Try to move a client to that shard. Does not wait for the move.",
     "OBJECT <key>",
     "    Describe the representation of a key's value.",
     "OOM",

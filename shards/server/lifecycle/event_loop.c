@@ -145,7 +145,8 @@ static int64_t event_loop_wait_ns(const struct shard *shard) {
         at_ns = MIN_OF(task_next_ns(shard), at_ns);
     if (shard->aof)
         at_ns = MIN_OF(aof_next_ns(shard), at_ns);
-    if (conn_suspend_has_any(shard, SUSPEND_WRITE_BUFFER) || conn_suspend_has_any(shard, SUSPEND_SCRIPT))
+    if (conn_suspend_has_any(shard, SUSPEND_WRITE_BUFFER) || conn_suspend_has_any(shard, SUSPEND_SCRIPT) ||
+        conn_move_has_work(shard))
         at_ns = MIN_OF(now_ns + EVENT_LOOP_STALLED_NS, at_ns);
     return MIN_OF(replication_next_ns(shard), at_ns) - now_ns;
 }
@@ -237,9 +238,9 @@ static void event_loop_run_inbox(struct shard *shard) {
 
 /* Step 3, for clients and for the streams from a primary or a migrating node. */
 static void event_loop_run_input(struct shard *shard) {
-    conn_move_before_dispatch(shard);
     io_dispatch(shard->io);
-    conn_move_after_dispatch(shard);
+    if (conn_move_has_work(shard))
+        conn_move_run(shard);
     tier_run_completions(shard);
     if (shard->node_calls != NULL)
         node_call_run(shard);

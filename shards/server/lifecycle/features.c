@@ -23,6 +23,7 @@
 #include "shards/execute/txn/txn_retry.h"
 #include "shards/execute/txn/watch.h"
 #include "shards/frontend/clients/client_cron.h"
+#include "shards/frontend/clients/conn_balance.h"
 #include "shards/frontend/clients/conn_move.h"
 #include "shards/frontend/clients/listeners.h"
 #include "shards/frontend/clients/protocol_abuse.h"

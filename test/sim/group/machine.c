@@ -12,7 +12,7 @@
 #include "shards/cluster/gossip/gossip_host.h"
 #include "shards/cluster/sentinel/sentinel_host.h"
 #include "shards/execute/acl/acl_update.h"
-#include "shards/frontend/clients/conn_move.h"
+#include "shards/frontend/clients/conn_balance.h"
 #include "shards/runtime/server.h"
 #include "shards/runtime/yield.h"
 #include "shards/server/lifecycle/server_lifecycle.h"
@@ -362,7 +362,7 @@ static void *process_main(void *ctx) {
     process_require(acl_update_load(server, &error), &error);
     server_add_shards(server);
     for (unsigned i = 0; i < server->shard_count; i++)
-        server->shards[i]->conn_move->votes_min = 4; /* the clients send few commands */
+        server->shards[i]->conn_balance->is_shuffling = true; /* the clients send few commands */
     server->ticks_per_us = 1;
     machine->server = server;
     _exit(server_run(server, -1));

@@ -16,7 +16,7 @@
 #include "core/io/io_system.h"
 #include "shards/execute/acl/acl_enforce.h"
 #include "shards/frontend/clients/accept.h"
-#include "shards/frontend/clients/conn_move.h"
+#include "shards/frontend/clients/conn_balance.h"
 #include "shards/frontend/clients/listeners.h"
 #include "shards/replication/role/replication.h"
 #include "shards/request/gate/gate.h"
@@ -142,8 +142,8 @@ static void node_open_shards(struct node *node, unsigned tick_us) {
         shard_set_heap(shard, node_heap(node, i));
         shard->defrag->mode = MEM_DEFRAG_ALL;
         server_set_up_shard(shard);
-        shard->engine.allowance = 10;    /* so that commands on a few vectors are long */
-        shard->conn_move->votes_min = 4; /* the clients send few commands */
+        shard->engine.allowance = 10;             /* so that commands on a few vectors are long */
+        shard->conn_balance->is_shuffling = true; /* the clients send few commands */
         shard->turns.tick_work = (uint64_t)tick_us * NS_PER_US << TURN_TICK_SHIFT;
         must(event_loop_open(shard, why, sizeof why));
         shard->is_open = true;

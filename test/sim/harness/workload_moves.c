@@ -1,4 +1,4 @@
-/* workload_moves.c: clients that use the keys of one shard for a while, so that their connections move. No command may
+/* workload_moves.c: clients with pipelines, whose connections the fast ticks of these seeds move. No command may
  * be lost, repeated or reordered, and CLIENT LIST and INFO must count each connection exactly once. */
 #include "test/sim/harness/harness.h"
 
