@@ -427,6 +427,10 @@ bool heap_release_idle(struct heap *heap, size_t bytes_max) {
     return heap->releasable_pages != 0;
 }
 
+bool heap_needs_aging(const struct heap *heap) {
+    return heap->pages.dirty_pages != 0 || !sync_is_empty(&heap->remote_frees, memory_order_relaxed);
+}
+
 void heap_purge(struct heap *heap) {
     heap_age(heap);
     heap->releasable_pages = 0;

@@ -102,6 +102,9 @@ void heap_set_retained_max(struct heap *heap, size_t bytes);
  * between the last two calls of heap_age. The result is true if idle pages remain. */
 bool heap_release_idle(struct heap *heap, size_t bytes_max);
 
+/* True if heap_age has work: there are free pages, or blocks that other threads have freed. */
+bool heap_needs_aging(const struct heap *heap);
+
 /* Frees the recycled blocks, and ends an observation period for heap_release_idle. */
 void heap_age(struct heap *heap);
 

@@ -41,6 +41,11 @@ static inline bool sync_try_lock(struct ck_spinlock_fas *lock) {
     return ck_spinlock_fas_trylock(lock);
 }
 
+/* Orders the caller's earlier loads before its later ones. */
+static inline void sync_order_loads(void) {
+    ck_pr_fence_load();
+}
+
 static inline void sync_unlock(struct ck_spinlock_fas *lock) {
     ck_spinlock_fas_unlock(lock);
 }

@@ -119,6 +119,13 @@ int64_t io_wall_ms(const struct io *io) {
     return atomic_load_explicit(&io->wall_ms, memory_order_relaxed);
 }
 
+void io_catch_up_clocks(struct io *io, const struct io *from) {
+    int64_t old_ms = io_wall_ms(io), old_ns = io_now_ns(io), now_ns = io_now_ns(from);
+    /* If an exchange fails, a poll has just stored a later time. */
+    if (now_ns - old_ns > 10 * NS_PER_MS && atomic_compare_exchange_strong(&io->now_ns, &old_ns, now_ns))
+        atomic_compare_exchange_strong(&io->wall_ms, &old_ms, io_wall_ms(from));
+}
+
 int64_t io_fresh_ns(const struct io *io) {
     return io->ops->fresh_ns(io);
 }

@@ -123,6 +123,9 @@ int64_t io_now_ns(const struct io *io);
 int64_t io_wall_ms(const struct io *io);
 int64_t io_fresh_ns(const struct io *io);
 
+/* Copies the cached clocks of `from`, if those of `io` are more than 10 ms behind. Any thread. */
+void io_catch_up_clocks(struct io *io, const struct io *from);
+
 /* Reads the wall clock, in Unix microseconds. Any thread may call it. */
 int64_t io_fresh_wall_us(const struct io *io);
 

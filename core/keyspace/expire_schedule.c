@@ -113,3 +113,7 @@ int expire_schedule_next(struct expire_schedule *schedule, int64_t now_ms, uint6
     schedule->cursor = (db + 1) & mask;
     return (int)db;
 }
+
+int64_t expire_schedule_next_ms(const struct expire_schedule *schedule) {
+    return schedule->times_ms[1];
+}

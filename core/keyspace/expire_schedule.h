@@ -28,3 +28,6 @@ bool expire_schedule_has_seen_records(const struct expire_schedule *schedule);
  * For fairness, the search continues after the previous result and wraps around. Start a pass with *passed = 0, and
  * call until the result is -1. One pass returns no database twice. */
 int expire_schedule_next(struct expire_schedule *schedule, int64_t now_ms, uint64_t *passed);
+
+/* The earliest time at which expire_schedule_next returns a database; INT64_MAX: never. */
+int64_t expire_schedule_next_ms(const struct expire_schedule *schedule);

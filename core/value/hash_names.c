@@ -122,7 +122,8 @@ size_t hash_names_pool_bytes(const struct hash_names_pool *pool) {
     return pool->bytes;
 }
 
-void hash_names_pool_sweep(struct hash_names_pool *pool, size_t count) {
+bool hash_names_pool_sweep(struct hash_names_pool *pool, size_t count) {
+    size_t before = pool->table.count;
     for (size_t left = MIN_OF(count, pool->table.count); left > 0; left--) {
         struct hash_names *names = LINK_POP(struct hash_names, &pool->lists, link);
         if (blob_is_shared(blob_of(names))) {
@@ -133,6 +134,7 @@ void hash_names_pool_sweep(struct hash_names_pool *pool, size_t count) {
         pool->bytes -= name_list_bytes(names);
         name_list_leave_pool(names);
     }
+    return pool->table.count != before;
 }
 
 void hash_names_pool_trim(struct hash_names_pool *pool) {

@@ -84,8 +84,8 @@ void hash_names_pool_free(struct hash_names_pool *pool);
 /* The memory of the pool's lists, at most HASH_NAMES_POOL_BYTES_MAX. */
 size_t hash_names_pool_bytes(const struct hash_names_pool *pool);
 
-/* Examines up to `count` lists, in rotation, and frees those that no hash uses. */
-void hash_names_pool_sweep(struct hash_names_pool *pool, size_t count);
+/* Examines up to `count` lists, in rotation, and frees those that no hash uses. Returns true if it freed any. */
+bool hash_names_pool_sweep(struct hash_names_pool *pool, size_t count);
 
 /* Sweeps a few lists, unless the pool is small. Call it after an operation that may have left a list unused. */
 void hash_names_pool_trim(struct hash_names_pool *pool);

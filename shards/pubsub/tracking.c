@@ -468,6 +468,12 @@ static void tracking_enforce_small_limit(struct shard *shard, uint64_t max) {
     sync_unlock(&server->tracking->evict_lock);
 }
 
+/* The tracked keys of all shards, as far as the others have published theirs. */
+static uint64_t tracking_estimate_keys(const struct shard *shard) {
+    return atomic_load_explicit(&shard->server->tracking->total_keys, memory_order_relaxed) -
+           shard->tracking->summed_keys + shard->tracking->table.keys.count;
+}
+
 void tracking_enforce_limit(struct shard *shard) {
     for (int i = 0; i < TRACKING_EVICT_MAX && tracking_excess_bytes(shard) != 0; i++)
         tracking_evict(shard, 1);
@@ -480,10 +486,19 @@ void tracking_enforce_limit(struct shard *shard) {
         tracking_enforce_small_limit(shard, max);
         return;
     }
-    uint64_t total = atomic_load_explicit(&shard->server->tracking->total_keys, memory_order_relaxed) -
-                     shard->tracking->summed_keys + own;
+    uint64_t total = tracking_estimate_keys(shard);
     if (total > max)
         tracking_evict(shard, MIN_OF(own - share, total - max));
+}
+
+bool tracking_is_over_limit(const struct shard *shard) {
+    uint64_t own = shard->tracking->table.keys.count;
+    if (LIKELY(own == 0))
+        return false;
+    uint64_t max = (uint64_t)config_clients(shard->engine.config)->tracking_table_max_keys;
+    uint64_t share = max / shard->server->shard_count;
+    return tracking_excess_bytes(shard) != 0 ||
+           (max != 0 && own > share && (share < TRACKING_SHARE_MIN || tracking_estimate_keys(shard) > max));
 }
 
 /* ---- blocked reads, and turning tracking on and off ---- */

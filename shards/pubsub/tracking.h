@@ -138,6 +138,9 @@ void tracking_note_served(struct shard *shard, const struct request *request, bo
 /* Evicts and invalidates tracked keys in excess of tracking-table-max-keys, or of the table's share of maxmemory. */
 void tracking_enforce_limit(struct shard *shard);
 
+/* True if tracking_enforce_limit may have keys to evict. */
+bool tracking_is_over_limit(const struct shard *shard);
+
 /* Applies a new configuration. If the table exceeds its share of a lowered maxmemory, all keys are invalidated. */
 void tracking_configure(struct shard *shard);
 

@@ -4,6 +4,9 @@
  * creates and runs the server; it has no shard. Where an event may fail, the feature that fails reports the reason. */
 #pragma once
 
+#include <stdbool.h>
+#include <stdint.h>
+
 struct buf;
 struct server;
 struct shard;
@@ -20,9 +23,8 @@ enum feature_event {
     FEATURE_LOAD,      /* may fail, on all shards alike; the whole shutdown then follows */
     FEATURE_READY,     /* shard 0: the data is loaded, and the server is not stopping */
 
-    /* `hz` times a second, also while loading and stopping. */
-    FEATURE_TICK_SHARD,
-    FEATURE_TICK_SERVER, /* shard 0, after its TICK_SHARD; the gate's row ends it while loading */
+    /* Shard 0, `hz` times a second, after its TICK_SHARD columns. The gate's row ends it while loading. */
+    FEATURE_TICK_SERVER,
 
     /* CONFIG SET, under shard 0's baton, with the new values in server->config. Each changed directive gets VALIDATE
      * and APPLY. If one fails, the old values are restored, and each directive so far gets both events again. */
@@ -45,6 +47,21 @@ enum feature_event {
     FEATURE_DEINIT_SHARD,  /* for each shard, without its thread: its engine has been freed */
     FEATURE_DEINIT_SERVER, /* main: the shards have been freed */
 };
+
+/* In how many milliseconds a feature needs a shard's next tick (features.def). Any other number is allowed too. */
+enum {
+    DUE_NOW = 0,     /* `hz` times a second */
+    DUE_SOON = 1000, /* for work that no client waits for */
+    DUE_NEVER = INT32_MAX,
+};
+
+static inline int64_t due_now_if(bool condition) {
+    return condition ? DUE_NOW : DUE_NEVER;
+}
+
+static inline int64_t due_soon_if(bool condition) {
+    return condition ? DUE_SOON : DUE_NEVER;
+}
 
 /* What an event applies to. All pointers are borrowed. */
 struct feature_args {

@@ -153,3 +153,8 @@ struct conn *shard_new_primary_conn(struct shard *shard, struct conn_host *host,
 int shard_hz(const struct shard *shard) {
     return config_process(shard->engine.config)->hz > 0 ? config_process(shard->engine.config)->hz : 10;
 }
+
+uint64_t shard_activity(const struct shard *shard) {
+    return shard->iteration + shard->host.reads + shard->engine.counters[COUNTER_messages] +
+           shard->engine.stats.commands;
+}

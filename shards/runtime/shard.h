@@ -146,7 +146,7 @@ struct shard {
      * from here, so each needs only one clock read. */
     uint64_t ticks;
     uint64_t iteration;      /* the number of the current event loop iteration */
-    int64_t next_tick_ns;    /* when cron_run is due, on the clock of io_now_ns */
+    int64_t next_tick_ns;    /* when cron_run is due, by io_now_ns; a visitor may lower it (cron.h) */
     int64_t next_removal_ns; /* next active_expire_run; at most next_tick_ns */
     struct wake_coalescing coalesce;
     bool has_spun_for_replies; /* the spin found no replies, so the shard may sleep */
@@ -183,6 +183,11 @@ static inline void shard_set_heap(struct shard *shard, struct heap *heap) {
 
 /* The number of ticks per second; at least 1. The caller holds the baton. */
 int shard_hz(const struct shard *shard);
+
+/* A count that changes with each use of the shard: its iterations, reads, messages and commands. From one tick to the
+ * next, an unused shard's count grows by SHARD_TICK_ACTIVITY. The caller holds the baton. */
+uint64_t shard_activity(const struct shard *shard);
+enum { SHARD_TICK_ACTIVITY = 1 };
 
 /* The shard that owns a slot. */
 unsigned shard_of_slot(const struct server *server, unsigned slot);

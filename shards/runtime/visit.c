@@ -9,7 +9,6 @@
 #include "shards/runtime/visit.h"
 
 #include "core/base/heap.h"
-#include "core/base/min_max.h"
 #include "shards/runtime/cycles.h"
 #include "shards/runtime/server.h"
 #include "shards/runtime/traffic_counters.h"
@@ -25,6 +24,13 @@ void visit_wake_owner(struct shard *shard, struct shard *target) {
     io_wake(target->io);
 }
 
+void visit_set_clocks(const struct shard *shard, struct shard *target) {
+    if (LIKELY(target->host.now_ms >= shard->host.now_ms))
+        return;
+    target->host.now_ms = shard->host.now_ms;
+    io_catch_up_clocks(target->io, shard->io);
+}
+
 void visit_finish(struct shard *shard, struct shard *target) {
     bool has_pending_io = target->server->hooks->end_visit(target);
     for (unsigned w = 0; w < SHARD_SET_WORDS; w++) {
@@ -38,8 +44,7 @@ void visit_finish(struct shard *shard, struct shard *target) {
 
 static void visit_act(struct shard *shard, struct shard *target) {
     shard->engine.counters[COUNTER_visits]++;
-    target->host.now_ms =
-        MAX_OF(target->host.now_ms, shard->host.now_ms); /* it stands still during a sleep */
+    visit_set_clocks(shard, target);
     struct heap *outer = mem_use_heap(target->engine.heap);
     shard_run_inbox(target);
     heap_collect(target->engine.heap);
@@ -100,4 +105,15 @@ void visit(struct shard *shard, struct shard *target) {
             break;
     }
     visit_wake(shard, target);
+}
+
+void visit_inspect(struct shard *shard, struct shard *target, bool (*needs_owner)(struct shard *target)) {
+    if (!baton_poll(&target->baton, BATON_VISITOR))
+        return;
+    visit_set_clocks(shard, target);
+    bool must_wake = needs_owner(target);
+    if (sequencer_release_baton(&target->sequencer, &target->baton) || must_wake) {
+        shard->engine.counters[COUNTER_wakes]++;
+        io_wake(target->io);
+    }
 }

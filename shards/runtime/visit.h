@@ -1,11 +1,17 @@
 /* visit.h: gets a possibly sleeping shard's inbox processed, by a visit (baton.h) or a wake-up. */
 #pragma once
 
+#include <stdbool.h>
+
 struct shard;
 
 /* Call after sending to `target` and then baton_fence, holding the baton of `shard`. If the target is asleep, processes
  * its inbox, or wakes it when visiting is disabled. */
 void visit(struct shard *shard, struct shard *target);
+
+/* If `target` is asleep, calls `needs_owner` under its baton, and wakes it if that returns true. The function must not
+ * allocate or send messages. */
+void visit_inspect(struct shard *shard, struct shard *target, bool (*needs_owner)(struct shard *target));
 
 /* Like visit, for work that may be slow: wakes the target's thread and prevents visits until it runs. */
 void visit_wake(struct shard *shard, struct shard *target);
@@ -19,3 +25,6 @@ void visit_finish(struct shard *shard, struct shard *target);
 
 /* Wakes the target's own thread if a visitor left it work that only the thread can do. */
 void visit_wake_owner(struct shard *shard, struct shard *target);
+
+/* Advances the clocks of `target`, which stand still while its thread sleeps. Call it after taking its baton. */
+void visit_set_clocks(const struct shard *shard, struct shard *target);

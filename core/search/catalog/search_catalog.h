@@ -165,3 +165,6 @@ bool search_catalog_is_rebuilding(const struct search_catalog *catalog);
 
 /* Retries the scans that have paused for lack of memory. Call it regularly. */
 void search_catalog_resume(struct search_catalog *catalog);
+
+/* True if search_catalog_resume has scans to resume. */
+bool search_catalog_has_paused_scans(const struct search_catalog *catalog);

@@ -150,3 +150,7 @@ bool search_catalog_is_rebuilding(const struct search_catalog *catalog) {
 void search_catalog_resume(struct search_catalog *catalog) {
     link_move_all(&catalog->scans, &catalog->paused_scans);
 }
+
+bool search_catalog_has_paused_scans(const struct search_catalog *catalog) {
+    return !link_is_empty(&catalog->paused_scans);
+}

@@ -402,6 +402,15 @@ void node_call_tick(struct shard *shard) {
         wake(shard);
 }
 
+int64_t node_call_due_ms(const struct shard *shard) {
+    if (shard->node_calls == NULL)
+        return DUE_NEVER;
+    LINK_FOR_EACH (const struct node_peer, peer, &shard->node_calls->peers, link)
+        if (!link_is_empty(&peer->busy) || !link_is_empty(&peer->waiting))
+            return DUE_NOW;
+    return due_soon_if(!link_is_empty(&shard->node_calls->peers));
+}
+
 /* ---- life cycle ---- */
 
 void node_call_init_shard(struct shard *shard) {

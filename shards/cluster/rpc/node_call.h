@@ -95,5 +95,8 @@ void node_call_run(struct shard *shard);
 /* Checks the waiting calls, and closes idle connections. */
 void node_call_tick(struct shard *shard);
 
+/* When node_call_tick is next due (features.def). */
+int64_t node_call_due_ms(const struct shard *shard);
+
 /* When the server is stopping: runs the event loop until all calls have ended and their connections are closed. */
 void node_call_stop(struct shard *shard);

@@ -144,6 +144,11 @@ void functions_tick(struct shard *shard) {
     }
 }
 
+int64_t functions_due_ms(const struct shard *shard) {
+    return due_now_if(shard->functions->drops !=
+                      atomic_load_explicit(&shard->server->functions->drops, memory_order_relaxed));
+}
+
 void functions_deinit(struct shard *shard) {
     struct functions *f = shard->functions;
     functions_evict_all(f, false);

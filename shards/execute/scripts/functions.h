@@ -43,3 +43,6 @@ uint32_t functions_flags(struct shard *shard, struct bytes name);
 /* Frees the VM's garbage and the libraries that the store has dropped. Frees the VM too if no library is left. Must not
  * be called while a function runs. */
 void functions_tick(struct shard *shard);
+
+/* When functions_tick is next due (features.def). */
+int64_t functions_due_ms(const struct shard *shard);

@@ -107,11 +107,15 @@ void script_cache_deinit(struct script_cache *cache) {
     hashtable_deinit(&cache->by_text);
 }
 
+bool script_cache_needs_sweep(const struct script_cache *cache) {
+    return atomic_load_explicit(&cache->store->dropped_bytes, memory_order_relaxed) - cache->dropped_bytes >=
+           CACHE_SWEEP_AFTER_BYTES;
+}
+
 static void cache_sweep(struct script_cache *cache) {
-    uint64_t dropped_bytes = atomic_load_explicit(&cache->store->dropped_bytes, memory_order_relaxed);
-    if (dropped_bytes - cache->dropped_bytes < CACHE_SWEEP_AFTER_BYTES)
+    if (!script_cache_needs_sweep(cache))
         return;
-    cache->dropped_bytes = dropped_bytes;
+    cache->dropped_bytes = atomic_load_explicit(&cache->store->dropped_bytes, memory_order_relaxed);
     hashtable_remove_if(&cache->by_sha, cache_free_if_dropped, cache);
 }
 

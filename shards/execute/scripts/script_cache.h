@@ -42,6 +42,9 @@ void script_cache_deinit(struct script_cache *cache);
 /* Frees the scripts that the store has dropped, and unused ones beyond the budget. No script may be running. */
 void script_cache_tick(struct script_cache *cache, int64_t now_ms);
 
+/* True if the store has dropped enough scripts for the next tick to free them. */
+bool script_cache_needs_sweep(const struct script_cache *cache);
+
 /* True while the cache borrows from an exceeded budget, so that further ticks may free scripts. */
 bool script_cache_is_over_budget(const struct script_cache *cache);
 

@@ -291,6 +291,14 @@ void scripting_tick(struct shard *shard) {
     scripting->vm = NULL;
 }
 
+int64_t scripting_due_ms(const struct shard *shard) {
+    const struct scripting *scripting = shard->scripting;
+    return due_now_if(
+        scripting->flushes != atomic_load_explicit(&shard->server->scripts->flushes, memory_order_relaxed) ||
+        (scripting->vm != NULL &&
+         (script_cache_needs_sweep(&scripting->cache) || script_cache_is_over_budget(&scripting->cache))));
+}
+
 /* Applies the script's flags in cluster mode. Returns false after replying with an error. */
 static bool scripting_admit_in_cluster(struct shard *shard, const struct script_run *run) {
     const struct request *r = shard->current;

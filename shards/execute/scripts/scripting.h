@@ -31,6 +31,9 @@ void scripting_deinit(struct shard *shard);
 /* Frees the VM's garbage, and the VM itself after a SCRIPT FLUSH. Must not be called while a script runs. */
 void scripting_tick(struct shard *shard);
 
+/* When scripting_tick is next due (features.def). */
+int64_t scripting_due_ms(const struct shard *shard);
+
 /* The value of script-memory-limit in force, in bytes. By default, a run may exceed it while more memory is free. */
 size_t scripting_memory_limit(const struct config *config);
 

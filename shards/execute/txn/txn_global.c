@@ -286,6 +286,7 @@ static bool txn_global_take_batons(struct shard *shard, struct txn_global *txn) 
             txn_global_release_batons(shard, txn, i);
             return false;
         }
+        visit_set_clocks(shard, owner);
         owner->stop = &txn->stop;
     }
     shard->stop = &txn->stop;

@@ -251,6 +251,10 @@ void txn_retry_free(struct txn_retry *retry) {
 }
 
 void txn_retry_tick(struct shard *shard) {
-    if (!link_is_empty(&shard->postponed_retries) || blocking_has_postponed_retries(shard))
+    if (txn_retry_has_postponed(shard))
         client_pause_recheck_retries(shard);
+}
+
+bool txn_retry_has_postponed(const struct shard *shard) {
+    return !link_is_empty(&shard->postponed_retries) || blocking_has_postponed_retries(shard);
 }

@@ -79,3 +79,6 @@ bool txn_retry_may_start(struct shard *shard, struct request *request);
 
 /* Checks again the requests that wait because writes are paused. Once per tick. */
 void txn_retry_tick(struct shard *shard);
+
+/* True if txn_retry_tick has such requests to check. */
+bool txn_retry_has_postponed(const struct shard *shard);

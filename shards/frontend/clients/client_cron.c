@@ -59,13 +59,33 @@ static void cron_client(struct shard *shard, struct conn *conn) {
         output_limit_check(conn);
 }
 
+/* The milliseconds until a client that has just been checked, and stays silent, needs another check. */
+static int64_t cron_client_due_ms(const struct shard *shard, struct conn *conn) {
+    if (conn->soft_limit_since_ms != 0 || conn->stream.unsent_bytes != 0 || accept_awaits_node(conn) ||
+        io_stream_awaits_handshake(&conn->stream))
+        return DUE_NOW;
+    int64_t idle_ms = shard->host.now_ms - conn->activity.last_ms;
+    int64_t limit_ms = (int64_t)config_network(shard->engine.config)->timeout * MS_PER_S;
+    int64_t due_ms = limit_ms != 0 && idle_ms <= limit_ms ? limit_ms + 1 - idle_ms : DUE_NEVER;
+    return idle_ms < CRON_QUIET_MS ? MIN_OF(CRON_QUIET_MS - idle_ms, due_ms) : due_ms;
+}
+
 /* Checks the clients at the front of the list, and moves them to its end. */
-static void cron_clients(struct shard *shard, int hz) {
-    uint64_t count = CLAMP(shard->conn_count / (uint64_t)hz + 1, CRON_CLIENTS_MIN, CRON_CLIENTS_MAX);
+static void cron_clients(struct shard *shard) {
+    struct client_cron *cron = shard->client_cron;
+    int64_t now_ms = shard->host.now_ms;
+    uint64_t elapsed_ms = (uint64_t)CLAMP(now_ms - cron->tick_ms, 0, MS_PER_S);
+    uint64_t count = CLAMP(shard->conn_count * elapsed_ms / MS_PER_S + 1, CRON_CLIENTS_MIN, CRON_CLIENTS_MAX);
+    if (cron->unchecked == 0 || shard_activity(shard) != cron->activity + SHARD_TICK_ACTIVITY)
+        *cron = (struct client_cron){.unchecked = shard->conn_count, .next_ms = INT64_MAX};
+    cron->activity = shard_activity(shard);
+    cron->tick_ms = now_ms;
+    cron->unchecked -= MIN_OF(count, cron->unchecked);
     for (uint64_t i = 0; i < count && i < shard->conn_count; i++) {
         struct conn *conn = LINK_POP(struct conn, &shard->conns, all_link);
         link_push_back(&shard->conns, &conn->all_link);
         cron_client(shard, conn);
+        cron->next_ms = MIN_OF(now_ms + cron_client_due_ms(shard, conn), cron->next_ms);
         stats_sample_client(shard, conn);
         if (shard->host.on_memory_change != NULL) /* an unread reply may now keep a deleted value alive */
             shard->host.on_memory_change(conn);
@@ -83,6 +103,16 @@ static void cron_stalled(struct shard *shard) {
 
 void client_cron_run(struct shard *shard) {
     if (!shard->is_cron_paused)
-        cron_clients(shard, shard_hz(shard));
+        cron_clients(shard);
     cron_stalled(shard);
+}
+
+int64_t client_cron_due_ms(const struct shard *shard) {
+    const struct client_cron *cron = shard->client_cron;
+    if (shard->conn_count == 0)
+        return DUE_NEVER;
+    for (enum suspend_reason reason = 0; reason < SUSPEND_REASON_COUNT; reason++)
+        if (conn_suspend_has_any(shard, reason))
+            return DUE_NOW;
+    return cron->unchecked != 0 ? DUE_NOW : cron->next_ms - shard->host.now_ms;
 }

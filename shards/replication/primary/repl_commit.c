@@ -214,6 +214,10 @@ void repl_commit_tick(struct shard *shard) {
                                config_replication(shard->engine.config)->min_replicas_ack_timeout);
 }
 
+bool repl_commit_has_timeouts(const struct shard *shard) {
+    return is_holding(shard, COMMIT_REPLICAS) && shard->conn_count != 0 && pending_replies_count(shard) != 0;
+}
+
 /* `is_inherited`: the data may hold writes that were never acknowledged, and that the next failover would lose. */
 static void switch_acks(struct shard *shard, bool is_inherited) {
     struct repl_commit *local = shard->as_primary->commit;

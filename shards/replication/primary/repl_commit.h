@@ -20,6 +20,9 @@ void repl_commit_configure(struct shard *shard);
 /* Ends the wait of replies after min-replicas-ack-timeout. */
 void repl_commit_tick(struct shard *shard);
 
+/* True if repl_commit_tick has replies to watch. */
+bool repl_commit_has_timeouts(const struct shard *shard);
+
 /* On shard 0, deinit also frees primary->goals. */
 void repl_commit__init(struct shard *shard);
 void repl_commit__deinit(struct shard *shard);

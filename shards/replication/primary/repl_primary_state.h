@@ -1,6 +1,6 @@
 /* repl_primary_state.h: the state of the primary's side of replication. A replica that has replicas uses it too.
  *
- * Each structure here belongs to the holder of one baton, or travels in a message. Only `reported_round` and
+ * Each structure here belongs to the holder of one baton, or travels in a message. Only the atomics and
  * `unsealed` are shared. */
 #pragma once
 
@@ -13,19 +13,29 @@
 
 struct repl_ack_array DYNARRAY(struct repl_ack);
 
+/* What a marker sets in each shard's struct repl_log. */
+struct repl_log_settings {
+    bool is_logging;
+    enum repl_level oldest_reader;
+    bool has_only_basalt_replicas;
+};
+
 /* shard->as_primary */
 struct repl_primary_shard {
     struct repl_log log;
     struct shared_budget_loan unsealed;
     uint64_t sealed_round;      /* the last marker seen */
     uint64_t taken_round;       /* the last one whose log batch has gone to shard 0 */
-    uint64_t written_round;     /* no command that ran here has effects in a later round */
+    uint64_t written_round;     /* no command that ran here has effects in a later round; may be UINT64_MAX */
     bool is_reported;           /* some shard has asked for the round of the newest records */
     bool is_full;               /* the log is so long that writes are paused */
     struct link links;          /* struct repl_link, after SYNC or PSYNC */
     bool is_subscribed;         /* to acknowledgements, for WAIT */
     struct repl_ack_array acks; /* one per online replica, while subscribed */
     struct repl_commit *commit;
+    /* The shard has no writes since its last marker, and its sequencer keeps no messages. Valid while the log is on and
+     * the baton is free. */
+    atomic_bool may_be_skipped;
 
     /* Shard streams. */
     struct link senders;
@@ -91,7 +101,8 @@ struct repl_primary {
     uint64_t urgent_round; /* a client waits for it */
     uint64_t drain_round;  /* holds the last writes before the pause; 0: not draining */
     int64_t next_round_ns;
-    unsigned last_part_count; /* shards that had records in the last merged round */
+    struct repl_log_settings settings; /* of the last round that was started */
+    unsigned last_part_count;          /* shards that had records in the last merged round */
 
     struct repl_sync *sync;                  /* whose snapshot is running, or NULL */
     unsigned sync_count;                     /* including those that are being sent or closed */
@@ -113,7 +124,16 @@ struct repl_primary {
 
     /* The last round that a shard has asked shard 0 for. Each shard accesses it at most once per round. */
     _Alignas(CACHE_LINE_BYTES) atomic_uint_fast64_t reported_round;
+    atomic_uint_fast64_t
+        sparse_round; /* the last round that may have skipped shards; set before its markers are sent */
 };
+
+/* A round that ends after all writes that the shard has run or answered. It is the first one whose marker has neither
+ * reached nor skipped the shard, or a later one. */
+static inline uint64_t repl_primary__open_round(const struct shard *shard) {
+    uint64_t sparse = atomic_load(&shard->server->repl.primary->sparse_round);
+    return MAX_OF(sparse, shard->as_primary->sealed_round) + 1;
+}
 
 /* Iterates over the sessions; the body may drop the current one. */
 #define REPL_EACH_SESSION(session, primary)                                                                  \

@@ -27,17 +27,31 @@
  * While many shards are writing, the other shards also take turns at waking the sleeping ones for the marker.
  * That delays a round by one message, so it is not done if a client or the standard stream waits for the round.
  *
- *   I1  Markers are broadcast in the order of their numbers, each at one point of the global order.
+ * A lone write must not involve every shard. A shard is *quiet* if it is asleep, has no messages, and has logged
+ * nothing since its last marker. A marker would only make it leave an empty batch, so a *sparse* round skips it. But
+ * the shard may get a message while the markers are being sent:
+ *
+ *   shard 0   finds shard 2 quiet                                    sends the marker to shard 1
+ *   a client                        sends an MSET to shards 1 and 2
+ *
+ * The round would hold half of the MSET. So the markers of a sparse round are *tentative*: they count only if the
+ * skipped shards are found quiet again afterwards. Otherwise they are ignored, and shard 0 broadcasts ordinary ones.
+ *
+ *   I1  Markers are sent in the order of their numbers, each at one point of the global order.
  *   I2  Rounds are merged in that order, although a later one may be complete first.
  *   I3  A part belongs to its shard from the broadcast until that shard decrements `pending`. The round may then be
  *       freed at any time, unless that was the last decrement. The fields before `pending` are constant.
- *   I4  The logs are turned on and off only at a marker, so all participants of a multicast log it, or none. */
+ *   I4  The logs are turned on and off only at a marker, so all participants of a multicast log it, or none.
+ *   I5  A skipped shard was quiet at some moment after the marker had its place in the global order, and before any
+ *       shard acted on it. That is the same as if it had run the marker at that moment.
+ *   I6  A round that changes the shards' settings or starts senders skips no shard. */
 #include "shards/replication/primary/repl_round.h"
 
 #include "cluster/replication/repl_rewrite.h"
 #include "core/base/dynarray.h"
 #include "core/base/mem.h"
 #include "core/base/min_max.h"
+#include "core/base/sync.h"
 #include "core/base/time_units.h"
 #include "core/config/sections/replication.h"
 #include "shards/replication/history/repl_history.h"
@@ -52,6 +66,7 @@
 #include "shards/request/stats/stats.h"
 #include "shards/runtime/delivery.h"
 #include "shards/runtime/injected_bugs.h"
+#include "shards/runtime/yield.h"
 #include "shards/storage/persistence/aof_state.h"
 
 /* The minimum time between rounds grows with their cost. For replicas of the standard stream it bounds what a crash
@@ -63,14 +78,17 @@ static const struct interval {
 /* Writes wait when the logs together exceed this. This bounds a round, during whose merge shard 0 serves nobody. */
 enum { LOGS_BYTES_MAX = 64 << 20, LOG_STEP_BYTES = 256 << 10 };
 
-/* After a round with records of this many shards, shard 0 leaves the wake-ups for the next marker to another shard. */
+/* After a round with records of this many shards, the next is not sparse, and another shard may do its wake-ups. */
 enum { MANY_PARTS = 4 };
+
+/* Whether the tentative markers of a sparse round count. */
+enum verdict { VERDICT_OPEN, VERDICT_CONFIRMED, VERDICT_CANCELED };
 
 struct round_part {
     struct message message;
+    struct message tentative; /* the marker of a sparse round */
     struct repl_round *round;
-    struct shard *shard;
-    struct repl_log_batch *batch;
+    struct repl_log_batch *batch; /* stays NULL if the shard is skipped */
     atomic_bool
         is_sealed; /* the shard has seen the marker, and need not be woken for it; any shard may read this */
 };
@@ -78,11 +96,11 @@ struct round_part {
 struct repl_round {
     struct link link;
     uint64_t number;
-    bool is_logging;               /* after the marker */
-    enum repl_level oldest_reader; /* this and the next are for struct repl_log */
-    bool has_only_basalt_replicas;
+    struct repl_log_settings settings;                  /* after the marker */
+    struct shard_set skipped;                           /* the shards without a tentative marker */
     struct DYNARRAY(struct repl_senders *) new_senders; /* the senders that start after the marker */
     atomic_uint pending;                                /* shards that have not left their batch */
+    _Atomic enum verdict verdict;                       /* changes once */
     bool is_complete;                                   /* shard 0 has been told that `pending` is 0 */
     void (*on_merged)(struct shard *shard);             /* may be NULL */
     struct round_part parts[];
@@ -102,7 +120,7 @@ static bool needs_merge(const struct server *server) {
            repl_backlog_oldest_reader(&history->backlog, REPL_LEVEL_BASALT) != REPL_LEVEL_BASALT;
 }
 
-/* Takes the log batches, one per shard. */
+/* Takes the log batches, one per shard. That of a skipped shard is NULL. */
 static void add_to_backlog(struct shard *shard, uint64_t number, struct repl_log_batch *const *batches) {
     struct repl_history *history = shard->server->repl.history;
     struct buf parts[SHARDS_MAX];
@@ -111,7 +129,8 @@ static void add_to_backlog(struct shard *shard, uint64_t number, struct repl_log
     descriptor.count = 0;
     descriptor.value_bytes = 0;
     for (unsigned i = 0; i < shard->server->shard_count; i++) {
-        dcheck(batches[i] != NULL);
+        if (batches[i] == NULL)
+            continue;
         struct buf *records = &batches[i]->head.records;
         if (records->len != 0 && history->is_active) {
             descriptor.parts[descriptor.count] = (struct repl_descriptor_part){i, records->len};
@@ -200,7 +219,7 @@ static enum repl_record_kind kind_of(const struct effect *effect) {
 
 static void on_effect(void *ctx, const struct effect *effect) {
     struct shard *shard = ctx;
-    shard->as_primary->written_round = shard->as_primary->sealed_round + 1;
+    shard->as_primary->written_round = UINT64_MAX;
     commit_note_effect(shard, effect->is_incidental ? COMMIT_EFFECT_INCIDENTAL : COMMIT_EFFECT_DATA);
     shard->repl_log->record.kind = kind_of(effect);
     repl_rewrite(shard->repl_log, &shard->engine, effect);
@@ -227,7 +246,7 @@ static bool take_oldest(struct shard *shard, bool is_in_request) {
     struct round_part *part = batch->ctx;
     local->has_unsent =
         !repl_sender__send(shard); /* a long command may follow, and replicas would wait for it */
-    local->taken_round++;
+    local->taken_round = part->round->number;
     part->batch = batch;
     if (atomic_fetch_sub_explicit(&part->round->pending, 1, memory_order_acq_rel) == 1) { /* I3 */
         part->message.run = on_round_complete;
@@ -262,22 +281,23 @@ bool repl_round_flush(struct shard *shard, bool is_in_request) {
 
 void repl_round_seal(struct shard *shard, struct repl_round *round) {
     struct repl_primary_shard *local = shard->as_primary;
-    must(round->number == local->sealed_round + 1); /* I1 */
+    must(round->number > local->sealed_round); /* I1 */
+    local->written_round = MIN_OF(round->number, local->written_round);
     local->sealed_round = round->number;
     atomic_store_explicit(&round->parts[shard->index].is_sealed, true, memory_order_relaxed);
     shared_budget_return(&shard->server->repl.primary->unsealed, &local->unsealed);
     if (local->is_full)
         gate_cause_set(shard->server, GATE_CAUSE_REPL_LOG, false);
     local->is_full = local->is_reported = false;
-    local->log.is_on = shard->outbox.is_timestamping = round->is_logging; /* I4 */
-    local->log.oldest_reader = round->oldest_reader;
-    local->log.has_only_basalt_replicas = round->has_only_basalt_replicas;
-    shard->engine.ops.on_effect = round->is_logging ? on_effect : NULL;
-    commit_set_replicated(shard, round->is_logging);
+    local->log.is_on = shard->outbox.is_timestamping = round->settings.is_logging; /* I4 */
+    local->log.oldest_reader = round->settings.oldest_reader;
+    local->log.has_only_basalt_replicas = round->settings.has_only_basalt_replicas;
+    shard->engine.ops.on_effect = round->settings.is_logging ? on_effect : NULL;
+    commit_set_replicated(shard, round->settings.is_logging);
     repl_commit__seal(shard, round->number);
     for (size_t i = 0; i < round->new_senders.count; i++)
         repl_sender__adopt(shard, round->new_senders.items[i]);
-    if (round->is_logging && round->new_senders.count != 0 &&
+    if (round->settings.is_logging && round->new_senders.count != 0 &&
         commit_get_limit(shard->commit, COMMIT_STREAMS) == UINT64_MAX)
         commit_set_limit(shard, COMMIT_STREAMS, commit_cut(shard));
     repl_log_seal(&local->log, &round->parts[shard->index]);
@@ -295,6 +315,40 @@ static void on_waking_marker(struct shard *shard, struct message *message) {
         if (!atomic_load_explicit(&round->parts[i].is_sealed, memory_order_relaxed))
             shard_set_add(&shard->outbox.to_notify, i);
     repl_round_seal(shard, round);
+}
+
+/* Any thread. The order of the reads matters: whoever has emptied the inbox holds the baton, and updates
+ * `may_be_skipped` before it releases that. */
+static bool is_quiet(struct shard *other) {
+    if (!inbox_is_empty(other->inbox))
+        return false;
+    YIELD_POINT();
+    sync_order_loads();
+    if (sync_is_locked(&other->baton.lock, memory_order_acquire))
+        return false;
+    YIELD_POINT();
+    return atomic_load_explicit(&other->as_primary->may_be_skipped, memory_order_acquire);
+}
+
+/* I5. Call it after the tentative markers have been sent. Whichever shard is first decides, so none has to wait. */
+static bool confirm_sparse(struct shard *shard, struct repl_round *round) {
+    enum verdict verdict = atomic_load(&round->verdict), own = VERDICT_CONFIRMED;
+    if (verdict != VERDICT_OPEN)
+        return verdict == VERDICT_CONFIRMED;
+    baton_fence(&shard->baton);
+    SHARD_SET_FOR_EACH (i, &round->skipped) {
+        if (!is_quiet(shard->server->shards[i]) && !INJECTED(SKIP_UNCONFIRMED))
+            own = VERDICT_CANCELED;
+    }
+    YIELD_POINT();
+    return (atomic_compare_exchange_strong(&round->verdict, &verdict, own) ? own : verdict) ==
+           VERDICT_CONFIRMED;
+}
+
+static void on_tentative_marker(struct shard *shard, struct message *message) {
+    struct repl_round *round = CONTAINER_OF(message, struct round_part, tentative)->round;
+    if (confirm_sparse(shard, round))
+        repl_round_seal(shard, round);
 }
 
 struct log_report {
@@ -326,9 +380,14 @@ static bool claim_report(struct repl_primary *primary, uint64_t round) {
 
 void repl_round_report_log(struct shard *shard) {
     struct repl_primary_shard *local = shard->as_primary;
-    bool has_new_lsns = repl_commit__check(shard);
-    if (LIKELY(!has_new_lsns && local->log.batch == NULL && local->written_round <= local->sealed_round) ||
-        atomic_load_explicit(&shard->server->is_stopping, memory_order_relaxed))
+    bool has_writes =
+        repl_commit__check(shard) || local->log.batch != NULL || local->written_round > local->sealed_round;
+    if (UNLIKELY(local->log.is_on)) {
+        bool may_be_skipped = !has_writes && !sequencer_has_kept(&shard->sequencer);
+        if (may_be_skipped != atomic_load_explicit(&local->may_be_skipped, memory_order_relaxed))
+            atomic_store_explicit(&local->may_be_skipped, may_be_skipped, memory_order_release);
+    }
+    if (LIKELY(!has_writes) || atomic_load_explicit(&shard->server->is_stopping, memory_order_relaxed))
         return;
     struct shared_budget *budget = &shard->server->repl.primary->unsealed;
     shared_budget_borrow(budget, &local->unsealed, (int64_t)local->log.bytes, LOG_STEP_BYTES);
@@ -339,10 +398,11 @@ void repl_round_report_log(struct shard *shard) {
     if (local->is_reported)
         return;
     local->is_reported = true;
-    if (!claim_report(shard->server->repl.primary, local->sealed_round + 1))
+    uint64_t round = repl_primary__open_round(shard);
+    if (!claim_report(shard->server->repl.primary, round))
         return;
     struct log_report *report = mem_alloc_uncounted(sizeof *report);
-    *report = (struct log_report){.message.run = on_log_report, .round = local->sealed_round + 1};
+    *report = (struct log_report){.message.run = on_log_report, .round = round};
     shard_send(shard, 0, &report->message);
 }
 
@@ -356,19 +416,19 @@ struct repl_round *repl_round_new(struct shard *shard, void (*on_merged)(struct 
         mem_zalloc_uncounted(sizeof *round + server->shard_count * sizeof round->parts[0]);
     round->number = ++history->started_round;
     primary->may_save_state = false;
-    round->is_logging = history->is_active && !history->is_following;
+    round->settings.is_logging = history->is_active && !history->is_following;
     bool has_export = !link_is_empty(&primary->exports);
     /* The reader of an export stream may be Redis 8.8. */
     enum repl_level export_level = has_export ? REPL_LEVEL_REDIS_8 : REPL_LEVEL_BASALT;
     enum repl_level level =
         repl_backlog_oldest_reader(&history->backlog, has_export ? export_level : REPL_LEVEL_REDIS_7);
-    round->has_only_basalt_replicas = level == REPL_LEVEL_BASALT;
-    round->oldest_reader = MIN_OF(level, export_level);
+    round->settings.has_only_basalt_replicas = level == REPL_LEVEL_BASALT;
+    round->settings.oldest_reader = MIN_OF(level, export_level);
+    primary->settings = round->settings;
     atomic_init(&round->pending, server->shard_count);
     round->on_merged = on_merged;
     for (unsigned i = 0; i < server->shard_count; i++)
-        round->parts[i] =
-            (struct round_part){.message.run = on_marker, .round = round, .shard = server->shards[i]};
+        round->parts[i] = (struct round_part){.message.run = on_marker, .round = round};
     link_push_back(&primary->rounds, &round->link);
     struct interval interval = needs_merge(shard->server) ? merged_interval : held_interval;
     primary->next_round_ns =
@@ -415,6 +475,43 @@ static void start_with_waker(struct shard *shard) {
     shard->outbox.to_notify = to_notify;
 }
 
+/* Sends tentative markers to the shards that are not quiet. Returns false if the round still needs a broadcast. While
+ * most shards are in use, the others are unlikely to stay quiet, so it is not tried. */
+static bool try_sparse(struct shard *shard, struct repl_round *round) {
+    struct server *server = shard->server;
+    struct message *markers[SHARDS_MAX];
+    struct shard_set members = {{0}};
+    for (unsigned i = 0; i < server->shard_count; i++)
+        shard_set_add(is_quiet(server->shards[i]) ? &round->skipped : &members, i);
+    unsigned count = shard_set_count(&members);
+    if (count == server->shard_count || count > server->shard_count / 2 + 1)
+        return false;
+    SHARD_SET_FOR_EACH (i, &members) {
+        markers[i] = &round->parts[i].tentative;
+        markers[i]->run = on_tentative_marker;
+    }
+    atomic_store(&round->pending, count);
+    atomic_store(&server->repl.primary->sparse_round, round->number);
+    delivery_multicast(shard, &members, markers);
+    if (confirm_sparse(shard, round))
+        return true;
+    atomic_store(&round->pending, server->shard_count);
+    return false;
+}
+
+/* Starts a round that skips the quiet shards, if it can. */
+static void start_sparse(struct shard *shard) {
+    const struct repl_primary *primary = shard->server->repl.primary;
+    struct repl_log_settings old = primary->settings;
+    struct repl_round *round = repl_round_new(shard, NULL);
+    bool is_plain = old.is_logging && round->settings.is_logging &&
+                    old.oldest_reader == round->settings.oldest_reader &&
+                    old.has_only_basalt_replicas == round->settings.has_only_basalt_replicas &&
+                    round->new_senders.count == 0 && primary->drain_round == 0; /* I6 */
+    if (!is_plain || !try_sparse(shard, round))
+        broadcast_markers(shard, round);
+}
+
 static bool is_next_round_urgent(const struct server *server) {
     const struct repl_primary *primary = server->repl.primary;
     return MAX_OF(primary->urgent_round, primary->drain_round) > server->repl.history->started_round;
@@ -425,7 +522,9 @@ void repl_round_start_due(struct shard *shard) {
     if (repl_round_next_ns(shard) > io_now_ns(shard->io))
         return;
     bool is_loaded = server->repl.primary->last_part_count >= MANY_PARTS;
-    if (is_loaded && !is_next_round_urgent(server) && !needs_merge(server))
+    if (!is_loaded)
+        start_sparse(shard);
+    else if (!is_next_round_urgent(server) && !needs_merge(server))
         start_with_waker(shard);
     else
         repl_round_start(shard);

@@ -366,6 +366,13 @@ void repl_sender_run(struct shard *shard) {
         repl_initial_transfer__send_blocks(shard);
 }
 
+bool repl_sender_has_timeouts(const struct shard *shard) {
+    LINK_FOR_EACH (const struct repl_sender, sender, &shard->as_primary->senders, link)
+        if (sender->phase != SENDER_RECORDS)
+            return true;
+    return false;
+}
+
 /* ---- shard 0 ---- */
 
 enum repl_streams_use repl_sender__use(const struct repl_session *session) {

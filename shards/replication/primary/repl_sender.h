@@ -77,5 +77,8 @@ void repl_sender_run(struct shard *shard);
 /* Frees the empty buffers. Call at each tick. */
 void repl_sender_trim(struct shard *shard);
 
+/* True while a sender of the shard is in its initial transfer, which can time out. */
+bool repl_sender_has_timeouts(const struct shard *shard);
+
 /* Hands what has been put to the kernel. Returns false if a socket is full, so that the call must be repeated. */
 bool repl_sender__send(struct shard *shard);

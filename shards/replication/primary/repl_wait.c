@@ -3,8 +3,8 @@
  * Writes get their offsets only when they are merged, so a client first waits for a round and then for the offset
  * of the last write merged by then. Nothing is tracked per write.
  *
- *   I1  every write that a shard has answered is in a round up to sealed_round + 1: a marker that preceded the write on
- *       its owner reached this shard before the reply did. */
+ *   I1  every write that a shard has answered is in a round up to repl_primary__open_round: a marker that preceded
+ *       the write on its owner has reached this shard before the reply, or is that of a sparse round. */
 #include "shards/replication/primary/repl_wait.h"
 
 #include "core/base/mem.h"
@@ -113,7 +113,7 @@ static void subscribe(struct shard *shard, uint64_t round) {
 }
 
 void repl_wait__begin(struct shard *shard, struct blocked_client *client) {
-    client->repl_round = shard->as_primary->sealed_round + 1; /* I1 */
+    client->repl_round = repl_primary__open_round(shard); /* I1 */
     subscribe(shard, client->repl_round);
 }
 

@@ -113,7 +113,9 @@ static void connect_stream(struct replica_stream *stream) {
 
 static void check_time(struct replica_stream *stream, int64_t now_ms) {
     bool is_awaited = repl_frames_records(&stream->frames).text.len < stream->wanted_bytes;
-    if (!is_awaited && stream->stop_ms == 0)
+    bool was_timed = stream->is_timed; /* if not, the last check may be long ago */
+    stream->is_timed = is_awaited || stream->stop_ms != 0;
+    if (!stream->is_timed || !was_timed)
         stream->last_input_ms = now_ms;
     int64_t quiet_ms = now_ms - stream->last_input_ms;
     if (quiet_ms / MS_PER_S > config_replication(stream->host->engine.config)->repl_timeout)
@@ -128,8 +130,8 @@ static void check_time(struct replica_stream *stream, int64_t now_ms) {
 
 /* While rounds keep coming, records are of no use before their descriptor, so each frame need not wake the shard. */
 static void update_low_water(struct replica_stream *stream, int64_t now_ms) {
-    bool may_wait = stream->taken_ms != 0 && now_ms - stream->taken_ms < LOW_WATER_MS &&
-                    stream->stop_ms == 0 &&
+    stream->has_frequent_rounds &= now_ms - stream->taken_ms < LOW_WATER_MS;
+    bool may_wait = stream->has_frequent_rounds && stream->stop_ms == 0 &&
                     repl_frames_records(&stream->frames).text.len >= stream->wanted_bytes;
     outbound_set_low_water(stream->socket, may_wait ? LOW_WATER_BYTES : 1);
 }
@@ -137,7 +139,9 @@ static void update_low_water(struct replica_stream *stream, int64_t now_ms) {
 struct buf replica_streams__take(struct replica_stream *stream, size_t bytes) {
     stream->wanted_bytes = 0;
     stream->taken_bytes += bytes;
-    stream->taken_ms = io_now_ns(stream->host->io) / NS_PER_MS;
+    int64_t now_ms = io_now_ns(stream->host->io) / NS_PER_MS;
+    stream->has_frequent_rounds = now_ms - stream->taken_ms < LOW_WATER_MS;
+    stream->taken_ms = now_ms;
     return repl_frames_take(&stream->frames, bytes);
 }
 
@@ -180,6 +184,15 @@ void replica_streams_run(struct shard *shard) {
     struct link *streams = &shard->as_replica->streams;
     LINK_FOR_EACH_SAFE (struct replica_stream, stream, streams, link)
         run_stream(shard, stream);
+}
+
+bool replica_streams_has_timeouts(const struct shard *shard) {
+    LINK_FOR_EACH (const struct replica_stream, stream, &shard->as_replica->streams, link)
+        if (stream->is_timed || stream->has_frequent_rounds || stream->replies_left != 0 ||
+            repl_frames_buffered_bytes(&stream->frames) >= BLOCK_BYTES ||
+            !link_is_empty(&stream->snapshot.waiting) || replica_blocks__is_full(&stream->snapshot))
+            return true;
+    return false;
 }
 
 bool replica_streams__is_followed(const struct replica_stream *stream) {

@@ -22,9 +22,11 @@ struct replica_stream {
     size_t wanted_bytes; /* of records' text; it is not paused while it has fewer. Set by the user. */
     bool has_ended;      /* nothing more will arrive */
     unsigned index;
-    uint64_t taken_bytes;  /* of records' text, since the stream began */
-    uint64_t logged_bytes; /* of that text, how much replica_log.h has appended to the AOF */
-    struct buf last_taken; /* with an AOF: a copy of the records that the last rounds have taken */
+    uint64_t taken_bytes;     /* of records' text, since the stream began */
+    uint64_t logged_bytes;    /* of that text, how much replica_log.h has appended to the AOF */
+    struct buf last_taken;    /* with an AOF: a copy of the records that the last rounds have taken */
+    bool is_timed;            /* at the last check, records or the end of the stream were awaited */
+    bool has_frequent_rounds; /* the last two rounds were close together, and the last one is recent */
     /* How much of the text was applied at the last tick. Shard 0 sets it. */
     atomic_uint_fast64_t applied_bytes;
 
@@ -99,3 +101,6 @@ void replica_streams_trim(struct shard *shard);
 
 /* Connects, resumes and closes the shard's streams. On its own thread. */
 void replica_streams_run(struct shard *shard);
+
+/* True if replica_streams_run waits for a time, or for room in the buffers that all streams share. */
+bool replica_streams_has_timeouts(const struct shard *shard);

@@ -90,6 +90,11 @@ void replication_tick(struct shard *shard) {
         shard->server->repl.replica->log.is_position_due = true;
 }
 
+int64_t replication_due_ms(const struct shard *shard) {
+    return due_now_if(repl_commit_has_timeouts(shard) || repl_sender_has_timeouts(shard) ||
+                      replica_streams_has_timeouts(shard));
+}
+
 bool replication_flush(struct shard *shard, bool is_in_request) {
     return repl_round_flush(shard, is_in_request);
 }

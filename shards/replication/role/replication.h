@@ -43,6 +43,9 @@ void replication_configure(struct shard *shard);
 /* At each cron tick: ends the wait of replies after min-replicas-ack-timeout. */
 void replication_tick(struct shard *shard);
 
+/* When replication_tick is next due, or a check of the time in replication_run (features.def). */
+int64_t replication_due_ms(const struct shard *shard);
+
 /* Does all pending work. On the shard's own thread, after the connections have been flushed. */
 void replication_run(struct shard *shard);
 

@@ -48,6 +48,10 @@ void client_pause_check(struct shard *shard) {
         client_pause_end(shard);
 }
 
+bool client_pause_has_deadline(const struct shard *shard) {
+    return shard->gate->pause_until_ms != 0;
+}
+
 int64_t client_pause_until_ms(const struct shard *shard) {
     return shard->gate->pause_until_ms;
 }

@@ -26,6 +26,9 @@ void client_pause_end(struct shard *shard);
 /* Ends the pause if it has expired. Called once per event loop iteration. */
 void client_pause_check(struct shard *shard);
 
+/* True while client_pause_check waits for a time. */
+bool client_pause_has_deadline(const struct shard *shard);
+
 /* When the pause ends, on the monotonic clock; 0 if there is none. For reports. */
 int64_t client_pause_until_ms(const struct shard *shard);
 

@@ -20,6 +20,7 @@
 #include "core/base/mem.h"
 #include "core/base/min_max.h"
 #include "core/config/sections/cluster.h"
+#include "shards/runtime/traffic_counters.h"
 
 enum { MARK_BITS = 2, MARKS_PER_WORD = 64 / MARK_BITS, WORDS = 1 << 14, SCAN_KEYS_PER_TICK = 2048 };
 
@@ -31,6 +32,8 @@ struct marks {
     atomic_uint_fast64_t fresh[WORDS]; /* I2; atomic because any thread may load a shard's keys */
     int db; /* `db` and `position` are the cursor of the scan, under the shard's baton */
     uint64_t position;
+    uint64_t changes;    /* count_changes at the last tick */
+    unsigned scan_count; /* scans that have ended since that count changed */
 };
 
 struct linked_keys {
@@ -137,12 +140,21 @@ static void replace_marks(struct marks *marks) {
     }
 }
 
+/* Changes whenever a key may have been unlinked. A lent key is written elsewhere, and returns in a message. */
+static uint64_t count_changes(const struct shard *shard) {
+    return shard->engine.stats.dirty + shard->engine.counters[COUNTER_messages] +
+           shard->engine.totals.count * UINT32_MAX;
+}
+
 void linked_keys_tick(struct shard *shard) {
     struct marks *marks = find_marks(shard->server, shard->index);
     /* I2: no key may be out of its table. A replica may be loading keys into other tables. */
     if (marks == NULL || !key_locks_may_pass(&shard->locks, LOCK_PASS_READS) || shard->undo != NULL ||
         shard->engine.is_replica)
         return;
+    if (marks->changes != count_changes(shard))
+        marks->scan_count = 0;
+    marks->changes = count_changes(shard);
     for (; marks->db < shard->engine.db_end; marks->db++, marks->position = 0) {
         const struct keyspace *ks = engine_find_db(&shard->engine, marks->db);
         if (ks == NULL)
@@ -156,7 +168,14 @@ void linked_keys_tick(struct shard *shard) {
         return;
     }
     replace_marks(marks);
+    marks->scan_count++;
     marks->db = 0;
+}
+
+/* The scan that was running at the last change may have marked the key already, so it takes a second one. */
+int64_t linked_keys_due_ms(const struct shard *shard) {
+    const struct marks *marks = find_marks(shard->server, shard->index);
+    return due_now_if(marks != NULL && !shard->engine.is_replica && marks->scan_count < 2);
 }
 
 void linked_keys_note_replaced(struct shard *shard, int db) {

@@ -44,6 +44,9 @@ void linked_keys_free(struct linked_keys *table);
  * tick, but not while loading. The caller holds the baton. */
 void linked_keys_tick(struct shard *shard);
 
+/* When linked_keys_tick is next due (features.def). */
+int64_t linked_keys_due_ms(const struct shard *shard);
+
 /* engine_ops.on_db_replaced: makes the scan visit the database again. The caller holds the baton. */
 void linked_keys_note_replaced(struct shard *shard, int db);
 

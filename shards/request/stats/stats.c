@@ -303,6 +303,16 @@ void stats_tick(struct shard *shard) {
         stats_configure(shard);
 }
 
+int64_t stats_due_ms(const struct shard *shard) {
+    const struct stats *stats = shard->stats;
+    if (hotkeys_is_tracking(stats->hotkeys))
+        return DUE_NOW;
+    const struct stats_sample *oldest = &stats->samples[stats->sample_count % STATS_SAMPLES];
+    return due_now_if(oldest->commands != shard->engine.counters[COUNTER_total_commands_processed] ||
+                      oldest->net_in_bytes != shard->host.net_in_bytes ||
+                      oldest->net_out_bytes != shard->host.net_out_bytes);
+}
+
 void stats_tick_server(struct shard *shard, const struct stats_server_sample *now) {
     struct stats *stats = shard->stats;
     struct stats_sample *sample = &stats->samples[(stats->sample_count - 1) % STATS_SAMPLES];

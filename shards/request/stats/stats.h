@@ -165,6 +165,9 @@ void stats_sample_client(struct shard *shard, struct conn *conn);
 /* Samples the rates and publishes the largest client buffers. Call at each tick. */
 void stats_tick(struct shard *shard);
 
+/* When stats_tick is next due (features.def). */
+int64_t stats_due_ms(const struct shard *shard);
+
 /* Adds the server-wide values to the tick's sample. Call it on shard 0, after stats_tick. */
 void stats_tick_server(struct shard *shard, const struct stats_server_sample *now);
 

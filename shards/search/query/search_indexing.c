@@ -48,7 +48,7 @@ enum {
 struct search_indexing {
     struct task backlog, scans; /* each task's list node is linked while it is queued */
     bool is_observing;
-    int64_t slotless_at_ms; /* the unix time of the last tick as a primary without slots, or 0 */
+    int64_t slotless_at_ms; /* the unix time until which it was a primary without slots; INT64_MAX: it is */
     int64_t seen_flush_ms;  /* search_definitions_flushed_at_ms at the last tick */
     atomic_bool is_empty;   /* no tick since that flush has found a key; any shard reads it */
 
@@ -437,7 +437,14 @@ static bool is_slotless_primary(const struct cluster_view *view) {
 }
 
 bool search_indexing_was_slotless(const struct shard *shard, int64_t since_ms) {
-    return is_slotless_primary(slots_view(shard)) || since_ms < shard->indexing->slotless_at_ms;
+    return since_ms < shard->indexing->slotless_at_ms;
+}
+
+void search_indexing_note_view(struct shard *shard) {
+    if (is_slotless_primary(slots_view(shard)))
+        shard->indexing->slotless_at_ms = INT64_MAX;
+    else if (shard->indexing->slotless_at_ms == INT64_MAX)
+        shard->indexing->slotless_at_ms = io_wall_ms(shard->io);
 }
 
 /* After a flush that the AOF has replayed, keys may have come and gone without a tick. */
@@ -500,8 +507,6 @@ void search_indexing_deinit(struct shard *shard) {
 }
 
 void search_indexing_tick(struct shard *shard) {
-    if (shard->slots != NULL && is_slotless_primary(slots_view(shard)))
-        shard->indexing->slotless_at_ms = io_wall_ms(shard->io);
     if (LIKELY(shard->engine.indexes.catalog == NULL))
         return;
     if (!gate_is_loading(shard->server))
@@ -510,4 +515,15 @@ void search_indexing_tick(struct shard *shard) {
     search_catalog_resume(shard->engine.indexes.catalog);
     if (shard->index == 0)
         drop_expired(shard);
+}
+
+int64_t search_indexing_due_ms(const struct shard *shard) {
+    const struct search_indexing *indexing = shard->indexing;
+    if (LIKELY(shard->engine.indexes.catalog == NULL))
+        return DUE_NEVER;
+    const struct keyspace *ks = engine_find_db(&shard->engine, 0);
+    return due_now_if(search_catalog_has_scans(shard->engine.indexes.catalog) ||
+                      search_catalog_has_paused_scans(shard->engine.indexes.catalog) ||
+                      indexing->seen_flush_ms != search_definitions_flushed_at_ms(&shard->engine) ||
+                      (atomic_load(&indexing->is_empty) && ks != NULL && keyspace_count(ks) != 0));
 }

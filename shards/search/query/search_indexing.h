@@ -15,6 +15,9 @@ void search_indexing_deinit(struct shard *shard);
  * thread. */
 void search_indexing_tick(struct shard *shard);
 
+/* When search_indexing_tick is next due (features.def). */
+int64_t search_indexing_due_ms(const struct shard *shard);
+
 /* Runs the event loop until the drops of expired indexes are done. Call at shutdown, on the shard's own thread. */
 void search_indexing_stop(struct shard *shard);
 
@@ -31,6 +34,9 @@ bool search_indexing_has_expired(const struct shard *shard, struct search_defini
 /* True if this node has been a primary without slots after that unix time, so that all its keys have come later. In
  * cluster mode. The caller holds the baton. */
 bool search_indexing_was_slotless(const struct shard *shard, int64_t since_ms);
+
+/* Call when the shard has a new cluster view. */
+void search_indexing_note_view(struct shard *shard);
 
 /* True if this node keeps its indexes only for the other primaries: it has been flushed, and has stayed empty or
  * cluster-node-timeout has not passed since. They are dropped if that holds for all primaries with slots

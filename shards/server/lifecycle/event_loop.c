@@ -83,6 +83,9 @@ enum {
     EVENT_LOOP_STALLED_NS = NS_PER_MS, /* between checks whether suspended commands may continue */
 };
 
+static const int64_t EVENT_LOOP_SLEEP_NS_MAX =
+    3600 * (int64_t)NS_PER_S; /* any backend can express this timeout */
+
 bool event_loop_open(struct shard *shard, char *why, size_t why_size) {
     struct io_options options = {.backend = shard->server->backend,
                                  .threads = shard->server->file_threads,
@@ -148,7 +151,8 @@ static int64_t event_loop_wait_ns(const struct shard *shard) {
     if (conn_suspend_has_any(shard, SUSPEND_WRITE_BUFFER) || conn_suspend_has_any(shard, SUSPEND_SCRIPT) ||
         conn_move_has_work(shard))
         at_ns = MIN_OF(now_ns + EVENT_LOOP_STALLED_NS, at_ns);
-    return MIN_OF(replication_next_ns(shard), at_ns) - now_ns;
+    at_ns = MIN_OF(replication_next_ns(shard), at_ns);
+    return MIN_OF(at_ns - now_ns, EVENT_LOOP_SLEEP_NS_MAX);
 }
 
 /* Plans wake coalescing (wake_coalescing.h) for the next period. It is off with the AOF, whose threads also cause run
@@ -192,6 +196,7 @@ static void event_loop_poll(struct shard *shard, bool may_sleep) {
         io_poll(shard->io, MAX_OF(wait_ns, 0));
     }
     busy_loop_take_baton(shard);
+    cron_assert_planned(shard);
 }
 
 /* Starts the iteration's clocks and counters. */
@@ -322,6 +327,7 @@ static void event_loop_flush(struct shard *shard) {
 
 void event_loop_run_once(struct shard *shard, bool may_sleep) {
     shard_assert_own_thread(shard); /* I3 */
+    (void)cron_replan(shard);
     txn_global_safepoint(shard);
     event_loop_poll(shard, may_sleep);
     event_loop_begin(shard);

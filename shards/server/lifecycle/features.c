@@ -124,7 +124,10 @@ bool features_run(enum feature_event event, struct feature_args args) {
     if (event == FEATURE_##name && ok) {                                                                     \
         __VA_ARGS__;                                                                                         \
     }
+#include "core/base/min_max.h"
+#include "shards/request/gate/client_pause.h"
 #include "shards/runtime/features.def"
+#include "shards/server/lifecycle/cron.h"
     return ok;
 }
 
@@ -134,4 +137,22 @@ bool features_run_shard(enum feature_event event, struct shard *shard) {
 
 bool features_run_main(enum feature_event event, struct server *server) {
     return features_run(event, (struct feature_args){.server = server});
+}
+
+void features_tick(struct shard *shard) {
+    struct server *server = shard->server;
+#define TICK_SHARD(statement, due) statement;
+#include "shards/runtime/features.def"
+}
+
+int64_t features_due_ms(struct shard *shard) {
+    struct server *server = shard->server;
+    int64_t earliest_ms = DUE_NEVER, due_ms;
+#define DUE(due)                                                                                             \
+    due_ms = (due);                                                                                          \
+    if (due_ms <= DUE_NOW)                                                                                   \
+        return DUE_NOW;                                                                                      \
+    earliest_ms = MIN_OF(due_ms, earliest_ms);
+#include "shards/runtime/features.def"
+    return earliest_ms;
 }

@@ -16,3 +16,9 @@ bool features_run(enum feature_event event, struct feature_args args);
 /* Call features_run for an event of a shard, or of the main thread. */
 bool features_run_shard(enum feature_event event, struct shard *shard);
 bool features_run_main(enum feature_event event, struct server *server);
+
+/* Runs the statements of the TICK_SHARD columns, on the shard's own thread. */
+void features_tick(struct shard *shard);
+
+/* The milliseconds until some feature needs a tick, from DUE_NOW to DUE_NEVER. The caller holds the baton. */
+int64_t features_due_ms(struct shard *shard);

@@ -31,6 +31,7 @@
 #include "shards/server/admin/live_config.h"
 #include "shards/server/busy/busy_commands.h"
 #include "shards/server/busy/busy_loop.h"
+#include "shards/server/lifecycle/cron.h"
 #include "shards/server/lifecycle/event_loop.h"
 #include "shards/server/lifecycle/features.h"
 #include "shards/storage/flash/tier.h"
@@ -52,6 +53,7 @@ static void shard_on_changed(void *ctx, int db, struct bytes key, uint64_t hash,
 
 static void server_on_view_changed(struct shard *shard) {
     migration_note_view(shard);
+    search_indexing_note_view(shard);
     wait_queue_redirect(shard);
     publish_txn_run_change(shard, &shard->pubsub->view_changed, pubsub_drop_foreign_channels);
 }
@@ -69,8 +71,8 @@ static bool server_end_visit(struct shard *shard) {
     task_end_visit(&shard->tasks);
     bool has_unsent = replication_flush(shard, false);
     replication_report_log(shard);
-    return has_unsent || has_flash_io || aof_needs_flush(shard) || replication_has_replies(shard) ||
-           migration_has_replies(shard);
+    return cron_replan(shard) || has_unsent || has_flash_io || aof_needs_flush(shard) ||
+           replication_has_replies(shard) || migration_has_replies(shard);
 }
 
 const struct hooks *server_hooks(void) {

@@ -1,5 +1,6 @@
 /* metrics_probe.c: a *probe* is an empty message that records when it runs. There is one per shard, and it is reused.
- * Commands pay nothing for the measurement.
+ * Commands pay nothing for the measurement. A sleeping shard without messages is not woken, and counts as no wait.
+ * Shard 0 is the exception, so that a lack of CPU time always shows.
  *
  *   I1  A probe is sent again only after it has run, so a stuck shard's inbox holds at most one.
  *   I2  While ran_ns is 0, `message` belongs to the shard. Storing ran_ns is the shard's last access. Everything else
@@ -54,8 +55,11 @@ void metrics_probe_send(struct metrics_probes *probes) {
             continue;
         probe->message = (struct message){.run = run_probe};
         probe->sent_ns = now_ns;
-        atomic_store(&probe->ran_ns, 0);
-        delivery_post(probes->server->shards[i], &probe->message);
+        struct shard *shard = probes->server->shards[i];
+        bool is_idle = i != 0 && inbox_is_empty(shard->inbox) && !baton_is_held(&shard->baton);
+        atomic_store(&probe->ran_ns, is_idle ? now_ns : 0);
+        if (!is_idle)
+            delivery_post(shard, &probe->message);
     }
 }
 

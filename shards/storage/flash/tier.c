@@ -190,6 +190,23 @@ void tier_tick(struct shard *shard) {
     tier->has_progress = true;
 }
 
+/* Spills and collections depend on the file, which all shards share, so a shard with a tier never rests for long. */
+int64_t tier_due_ms(const struct shard *shard) {
+    const struct tier *tier = shard->tier;
+    if (LIKELY(tier == NULL))
+        return DUE_NEVER;
+    bool has_io = tier->write.in_flight != 0 || !link_is_empty(&tier->write.queue) ||
+                  !link_is_empty(&tier->write.failed) || !link_is_empty(&tier->read.in_flight) ||
+                  !link_is_empty(&tier->collections) || tier->snapshot != NULL;
+    bool is_waiting = tier->spill.holds_gate || tier->spill.refused_count != 0 ||
+                      tier->spill.unreachable_bytes != 0 || tier->spill.changed.count != 0 ||
+                      !link_is_empty(&tier->fetch.held);
+    bool has_fault = tier->is_stalled || tier->health.unreadable.count != 0 ||
+                     tier->health.published[TIER_FAULT_WRITE] != 0;
+    return has_io || is_waiting || has_fault || atomic_load(&tier->unpublished_bytes) != 0 ? DUE_NOW
+                                                                                           : DUE_SOON;
+}
+
 /* ---- loading ---- */
 
 void tier_attach_engine(struct shard *shard, struct engine *engine) {

@@ -34,6 +34,9 @@ static inline void tier_run_background(struct shard *shard) {
 
 void tier_tick(struct shard *shard);
 
+/* When tier_tick is next due (features.def). */
+int64_t tier_due_ms(const struct shard *shard);
+
 /* True if there is I/O to submit or to complete, so that the shard's thread must not sleep. For the baton holder. */
 bool tier_has_work(const struct shard *shard);
 

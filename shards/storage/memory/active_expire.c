@@ -20,6 +20,7 @@
 #include "shards/pubsub/notify_pace.h"
 #include "shards/request/gate/gate.h"
 #include "shards/request/stats/latency.h"
+#include "shards/runtime/feature_event.h"
 #include "shards/runtime/key_locks.h"
 #include "shards/runtime/shard.h"
 #include "shards/storage/memory/memory_counters.h"
@@ -71,13 +72,17 @@ static bool cycle_may_expire(void *ctx, const struct entry *e, uint64_t hash) {
            !key_locks_is_locked(&t->shard->locks, hash) && !hidden_slots_has_entry(&t->shard->engine, e);
 }
 
+static bool cycle_is_left_to_primary(const struct shard *shard) {
+    return shard->engine.is_replica && config_replication(shard->engine.config)->replica_read_only &&
+           !expire_schedule_has_seen_records(shard->engine.expire_schedule);
+}
+
 /* Deletes expired keys until none is left or the budget ends. `begun_ns` is the current time, from io_fresh_ns. Returns
  * true if the budget ended first, so that another cycle should follow soon. */
 static bool active_expire_cycle(struct shard *shard, int64_t begun_ns, struct budget *budget) {
     struct cycle t = {.shard = shard, .x = {.engine = &shard->engine}};
     bool is_replica = shard->engine.is_replica;
-    if (is_replica && config_replication(shard->engine.config)->replica_read_only &&
-        !expire_schedule_has_seen_records(shard->engine.expire_schedule))
+    if (cycle_is_left_to_primary(shard))
         return false;
     size_t removed = 0;
     uint64_t passed = 0;
@@ -130,4 +135,11 @@ void active_expire_run(struct shard *shard) {
     int64_t again_ns = io_fresh_ns(shard->io) + MAX_OF(pause_ns, EXPIRE_PAUSE_NS);
     if (is_behind && again_ns < shard->next_tick_ns)
         shard->next_removal_ns = again_ns;
+}
+
+int64_t active_expire_due_ms(const struct shard *shard) {
+    int64_t at_ms = expire_schedule_next_ms(shard->engine.expire_schedule), now_ms = io_wall_ms(shard->io);
+    if (at_ms == INT64_MAX || cycle_is_left_to_primary(shard))
+        return DUE_NEVER;
+    return MAX_OF(at_ms, now_ms) - now_ms;
 }

@@ -156,6 +156,11 @@ void defrag_tick(struct shard *shard) {
         d->cpu_percent = (unsigned)percent;
 }
 
+int64_t defrag_due_ms(const struct shard *shard) {
+    return due_now_if(config_memory(shard->engine.config)->activedefrag && shard->engine.heap != NULL &&
+                      defrag_wanted_percent(shard) != 0);
+}
+
 void defrag_deinit(struct defrag *defrag) {
     keyspace_defrag_reset(&defrag->pass);
 }

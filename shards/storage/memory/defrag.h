@@ -38,6 +38,9 @@ struct defrag_shared {
 /* Starts a pass, or adjusts its effort. Call at each tick, on the shard's own thread. */
 void defrag_tick(struct shard *shard);
 
+/* When defrag_tick is next due (features.def). */
+int64_t defrag_due_ms(const struct shard *shard);
+
 void defrag_deinit(struct defrag *defrag);
 
 /* Takes an entry that was changed on another shard, and returns it with its blocks in this shard's heap. O(1): a value

@@ -205,9 +205,26 @@ void eviction_tick(struct shard *shard) {
     if (!eviction_is_allowed(shard) || !eviction_is_possible(shard))
         shard->eviction->inherited_bytes = eviction_total_bytes(shard);
     (void)eviction_note_fullness(shard);
+    shard->eviction->total_at_tick = eviction_published_bytes(shard->server);
     memory_reclaim_tick(shard);
     if (!shard->is_cron_paused)
         eviction_enforce(shard);
+}
+
+int64_t eviction_due_ms(struct shard *shard) {
+    const struct eviction *eviction = shard->eviction;
+    if (shard->reclaim->state == RECLAIM_RUNNING)
+        return DUE_NOW;
+    uint64_t limit = config_memory(shard->engine.config)->maxmemory;
+    uint64_t total = limit != 0 ? eviction_published_bytes(shard->server) : 0;
+    if (total <= limit - limit / 8)
+        return due_soon_if(eviction_used_bytes(shard) != eviction->published_bytes);
+    if (eviction_is_allowed(shard) && eviction_is_possible(shard) &&
+        (total > limit || eviction_victim_is_offer_stale(shard)))
+        return DUE_NOW;
+    /* Near the limit, the offer must age and inherited_bytes must follow while other shards are written to. */
+    return due_soon_if(eviction_used_bytes(shard) != eviction->published_bytes ||
+                       total != eviction->total_at_tick);
 }
 
 /* ---- enforcing ---- */

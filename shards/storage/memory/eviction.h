@@ -35,6 +35,7 @@ struct eviction {
     /* On shard 0: the part of the replication backlog that counts towards maxmemory, as of the last tick. */
     int64_t backlog_bytes;
     uint64_t limit_bytes;     /* maxmemory at the last eviction_configure */
+    uint64_t total_at_tick;   /* eviction_published_bytes at the last tick */
     uint64_t evicted_at_tick; /* the counter evicted_keys at the last tick */
     uint64_t inherited_bytes; /* the lowest total since maxmemory changed or eviction was last impossible */
     bool is_evictable;        /* counted in server->eviction->evictable_shards */
@@ -69,6 +70,9 @@ void eviction_configure(struct shard *shard);
 
 /* Refreshes what the shard publishes, and enforces the limit without traffic. Call at each tick. */
 void eviction_tick(struct shard *shard);
+
+/* When eviction_tick is next due (features.def). */
+int64_t eviction_due_ms(struct shard *shard);
 
 /* Publishes this shard's exact usage and its best victim. */
 void eviction_publish(struct shard *shard);

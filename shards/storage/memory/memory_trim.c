@@ -95,7 +95,7 @@ void memory_trim_tick(struct shard *shard) {
         BATCHES_BYTES_MIN);
     /* While data is loaded, another shard's thread may be filling this engine. */
     if (!gate_is_loading(shard->server))
-        hash_names_pool_sweep(shard->engine.hash_names, NAME_LISTS_PER_TICK);
+        shard->trim->has_freed_names = hash_names_pool_sweep(shard->engine.hash_names, NAME_LISTS_PER_TICK);
     if (!heap)
         return;
     if (io_now_ns(shard->io) >= shard->trim->period_end_ns) {
@@ -110,4 +110,11 @@ void memory_trim_tick(struct shard *shard) {
         shard->trim->task.step = release_pages;
         task_add(shard, &shard->trim->task);
     }
+}
+
+int64_t memory_trim_due_ms(const struct shard *shard) {
+    struct heap *heap = shard->engine.heap;
+    if (shard->trim->has_freed_names || (heap != NULL && heap_release_idle(heap, 0)))
+        return DUE_NOW;
+    return due_soon_if(heap != NULL && heap_needs_aging(heap));
 }

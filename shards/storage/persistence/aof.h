@@ -112,6 +112,9 @@ void aof_flush_while_busy(struct shard *shard);
  * and writes wait. `is_awaited` is false while no markers are sent. */
 void aof_check_marker_lag(struct shard *shard, uint64_t common_epoch, bool is_awaited);
 
+/* True while aof_check_marker_lag has frames to watch. */
+bool aof_awaits_marker(const struct shard *shard);
+
 /* The current appendfsync policy. */
 enum aof_sync aof_policy(const struct shard *shard);
 
@@ -207,6 +210,9 @@ struct aof_sizes aof_sizes(const struct shard *shard);
 /* Call at each tick. Publishes the size of the segment. While the AOF cannot be written under everysec or no, answers
  * all held replies with an error. Frees the empty buffers. */
 void aof_tick(struct shard *shard);
+
+/* When aof_tick is next due, or an aof_flush that depends on the time or on other shards (features.def). */
+int64_t aof_due_ms(const struct shard *shard);
 
 /* Call on shard 0 when a failed AOF has been replaced or disabled. Writes are accepted again unless the new AOF has
  * failed too. */

@@ -72,6 +72,19 @@ void aof_tick(struct shard *shard) {
         pending_replies_fail_all(shard);
 }
 
+int64_t aof_due_ms(const struct shard *shard) {
+    const struct aof *aof = shard->aof;
+    if (gate_aof_fault(shard->server) != ERR_OK || gate_is_closed(shard->server, GATE_AOF_STALL))
+        return DUE_NOW;
+    if (aof == NULL)
+        return DUE_NEVER;
+    const struct aof_writer *w = &aof->writer;
+    return due_now_if((aof->sync == AOF_SYNC_NO ? w->written : w->durable) != w->appended || aof->is_full ||
+                      aof->rotation != NULL || aof->synced_rotation != NULL || aof_is_detached(shard) ||
+                      aof_sizes(shard).file_bytes !=
+                          atomic_load_explicit(&shard->aof_status->file_bytes, memory_order_relaxed));
+}
+
 /* ---- the commit journal ---- */
 
 void aof__note_write(struct aof *aof) {

@@ -297,8 +297,18 @@ void aof_check_marker_lag(struct shard *shard, uint64_t common_epoch, bool is_aw
     bool is_covered = !aof->is_dirty && common_epoch >= atomic_load(&shard->aof_status->appended_epoch);
     if (!is_awaited || is_covered || aof->sync == AOF_SYNC_ALWAYS || common_epoch != aof->common_epoch)
         aof->covered_ns = now_ns;
+    else if (
+        aof->was_covered) /* the shard may have rested since, but the frames are at most one period old */
+        aof->covered_ns = MAX_OF(now_ns - NS_PER_S / shard_hz(shard), aof->covered_ns);
+    aof->was_covered = is_covered;
     aof->common_epoch = common_epoch;
     aof->is_marker_overdue = now_ns - aof->covered_ns > marker_lag_limit_ns(shard);
+}
+
+bool aof_awaits_marker(const struct shard *shard) {
+    const struct aof *aof = shard->aof;
+    return aof != NULL &&
+           (aof->is_dirty || aof->common_epoch < atomic_load(&shard->aof_status->appended_epoch));
 }
 
 void aof__free(struct aof *aof) {

@@ -42,6 +42,7 @@ struct aof {
     bool is_full; /* this AOF has closed GATE_BACKPRESSURE, so writes wait */
     /* The age of the frames after the last marker that all shards have appended (aof_check_marker_lag). */
     bool is_marker_overdue; /* such frames have waited too long for the next marker */
+    bool was_covered;       /* there were no such frames at the last check */
     uint64_t common_epoch;  /* of that marker */
     int64_t covered_ns;     /* when common_epoch last advanced, or there were no such frames */
     /* The oldest and the newest marker that are not durable yet; a seq of 0 means none. */

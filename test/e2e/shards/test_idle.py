@@ -1,0 +1,89 @@
+"""Shards without work do none (docs/design/ticks.md), and a lone write is replicated without them."""
+
+from pathlib import Path
+
+import pytest
+
+from support.counts import counting
+from support.placement import client_on, one_key_per_shard
+from support.wait import wait_for_info, wait_until
+
+SHARDS = 16
+KEYS = one_key_per_shard(SHARDS)
+ARGS = {"hz": 100, "repl-diskless-sync-delay": 0, "repl-ping-replica-period": 3600}
+
+
+def count_sleeps(server):
+    """How often each shard's thread has gone to sleep. Asking the server would wake it."""
+    counts = {}
+    for thread in Path(f"/proc/{server.process.pid}/task").iterdir():
+        try:
+            status = dict(line.split(":", 1) for line in (thread / "status").read_text().splitlines())
+        except OSError:  # a helper thread has ended
+            continue
+        if (name := status["Name"].strip()).startswith("shard-"):
+            counts[int(name[6:])] = int(status["voluntary_ctxt_switches"])
+    return counts
+
+
+def wait_for_rest(*servers, awake=()):
+    """Waits until no other shard wakes during more than a second of shard 0's ticks, except one of each server in `awake`."""
+    since = {server: count_sleeps(server) for server in servers}
+
+    def have_rested():
+        for server, before in list(since.items()):
+            now = count_sleeps(server)
+            if sum(now[shard] != before[shard] for shard in now if shard != 0) > (server in awake):
+                since[server] = now
+            elif now[0] - before[0] > 130:
+                del since[server]
+        return not since
+    wait_until(have_rested)
+
+
+def start_pair(new_server, args, replica_args):
+    primary = new_server(shards=SHARDS, args=ARGS | args)
+    replica = new_server(shards=SHARDS, args=ARGS | replica_args)
+    client, reader = primary.client(), replica.client()
+    assert reader("REPLICAOF", "127.0.0.1", primary.port) == "OK"
+    wait_for_info(reader, "replication", "master_link_status", "up")
+    wait_until(lambda: client("SET", "a", 1) == "OK" and client("WAIT", 1, 0) == 1)
+    return primary, replica
+
+
+def test_idle_shards_sleep_until_something_is_due(new_server):
+    args = {"appendonly": "yes", "maxmemory": "1gb", "maxmemory-policy": "allkeys-lru", "timeout": 3600}
+    primary, replica = start_pair(new_server, args, args)
+    node = new_server(shards=SHARDS, args=ARGS | {"cluster-enabled": "yes"})
+    plain = new_server(shards=SHARDS, args=ARGS | {"timeout": 3, "notify-keyspace-events": "Ex"})
+    silent, subscriber = client_on(plain, 1), plain.client()
+    subscriber("SUBSCRIBE", "__keyevent@0__:expired")
+    clients = [primary.client() for _ in KEYS]
+    assert all(client("SET", key, 1, "EX", 3600) == "OK" for client, key in zip(clients, KEYS))
+    wait_for_rest(primary, replica, node, plain, awake=[primary])  # one shard reads the replica's acknowledgements
+    assert silent.is_closed()
+
+    # A visit and a global transaction each give a sleeping shard something to expire.
+    writer = plain.client()
+    assert writer("SET", KEYS[-1], 1, "PX", 20) == "OK"
+    assert writer("EVAL", "for i = 1, 2 do redis.call('SET', ARGV[i], 1, 'PX', 20) end", 0, *KEYS[-3:-1]) is None
+    assert {subscriber.read()[2].decode() for _ in range(3)} == set(KEYS[-3:])
+    assert clients[0].pipeline(("SET", KEYS[-1], 2), ("WAIT", 1, 0)) == ["OK", 1]
+
+
+@pytest.mark.parametrize("streams, acks", [("yes", 0), ("no", 1)])
+def test_a_lone_write_is_replicated_without_the_other_shards(new_server, streams, acks):
+    primary = new_server(shards=64, args=ARGS | {"hz": 10, "min-replicas-to-ack": acks})
+    replica = new_server(shards=SHARDS, args=ARGS | {"repl-shard-streams": streams})
+    client, reader = primary.client(), replica.client()
+    assert reader("REPLICAOF", "127.0.0.1", primary.port) == "OK"
+    wait_until(lambda: client("SET", "a", 1) == "OK" and client("WAIT", 1, 0) == 1)
+
+    def is_cheap():
+        """A shard that happens to be awake gets a marker too, so a busy machine may need another attempt."""
+        with counting(client) as on_primary, counting(reader) as on_replica:
+            for key in KEYS:
+                assert client("INCR", key) > 0 and client("WAIT", 1, 0) == 1
+        return on_primary.messages < 40 * len(KEYS) and on_replica.messages < SHARDS / 2 * len(KEYS)
+    wait_until(is_cheap)
+    assert reader("MGET", *KEYS) == client("MGET", *KEYS)
