@@ -198,16 +198,13 @@ WEAKNESSES = {
         "test_search_limits.py::test_parsing_long_numbers_counts_as_work",
         "test_search_results.py::test_rows_and_memory_are_limited",
     ),
-    "each shard buffers its own part of a snapshot, so that the test's data fits into the buffers": (
-        "test_full_sync.py::test_a_stuck_replica_never_holds_up_writes_and_the_next_sync_uses_a_file",
+    "each shard stream has its own socket buffers, into which the test's data fits": (
         "test_sync_per_shard.py::test_a_replica_that_dies_or_hangs_does_not_stop_the_one_that_shares_its_snapshot",
-        "test_sync_per_shard.py::test_a_stuck_replica_never_holds_up_writes_and_the_next_sync_uses_a_file",
     ),
-    "each shard needs its own threads, stacks and descriptors": (
+    "each shard needs its own stack and descriptors": (
         "test_process.py::test_a_low_limit_of_open_files_lowers_maxclients",
         "test_process.py::test_a_replica_with_all_its_clients_can_write_its_files",
         "test_process.py::test_clients_wait_in_the_backlog_when_descriptors_run_out",
-        "test_restricted_hosts.py::test_a_thread_limit_either_stops_the_start_or_loses_nothing",
         "test_startup_checks.py::test_a_limited_address_space_holds_data",
         "test_startup_checks.py::test_a_value_that_cannot_be_duplicated_gets_an_error",
     ),

@@ -183,6 +183,13 @@ static void commandlog_push(const struct shard *shard, struct commandlog_list *l
     commandlog_trim_to(list, commandlog_max_len(shard->engine.config, entry->kind));
 }
 
+/* Frees the entries that those of all shards have displaced. IDs are consecutive in the server. */
+static void commandlog_drop_displaced(struct commandlog_list *list, uint64_t newest_id, uint64_t count_max) {
+    while (list->count != 0 &&
+           CONTAINER_OF(list->entries.prev, struct commandlog_entry, link)->id + count_max <= newest_id)
+        commandlog_trim_to(list, list->count - 1);
+}
+
 /* On the coordinator: adds the client's address and name and stores the entry. */
 static void commandlog_store(struct shard *shard, struct commandlog_entry *entry) {
     const struct conn *conn = entry->to.conn;
@@ -194,7 +201,9 @@ static void commandlog_store(struct shard *shard, struct commandlog_entry *entry
             memcpy(entry->name, conn->labels.name, bytes);
         }
     }
-    commandlog_push(shard, &shard->commandlog->of[entry->kind], entry);
+    struct commandlog_list *list = &shard->commandlog->of[entry->kind];
+    commandlog_drop_displaced(list, entry->id, commandlog_max_len(shard->engine.config, entry->kind));
+    commandlog_push(shard, list, entry);
 }
 
 static void commandlog_on_entry(struct shard *shard, struct message *message) {

@@ -42,6 +42,7 @@ def test_the_shards_share_their_file_threads_and_snapshot_buffers(new_server):
     assert server.start().client()("DEBUG", "DIGEST") == digest
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("tag", ["", "{one}"])
 def test_writes_wait_at_one_limit_for_unwritten_aof_data(new_server, tag):
     args = {"appendonly": "yes", "appendfsync": "always", "enable-debug-command": "yes", "disk-stall-timeout": 0}
@@ -56,6 +57,16 @@ def test_writes_wait_at_one_limit_for_unwritten_aof_data(new_server, tag):
     assert writers[-1].is_silent(0.1) and number(client, "aof_buffer_length") < 67 * MB
     client("DEBUG", "FAILPOINT", "aof_fsync", "off")
     assert [writer.reply() for writer in writers] == ["OK"] * 33 + [MB // 4] * 7
+
+
+def test_the_slow_log_keeps_its_length_for_the_server(new_server):
+    server = new_server(shards=16, args={"slowlog-log-slower-than": 0})
+    clients = [server.client() for _ in range(16)]
+    before = number(clients[0], "used_memory")
+    for client in clients * 16:
+        client.pipeline(*[("EXISTS", *["k" * 120] * 30)] * 8)
+    assert clients[0]("SLOWLOG", "LEN") == 128
+    wait_until(lambda: number(clients[0], "used_memory") - before < 3 * MB)
 
 
 def test_scripts_that_run_once_are_not_kept_on_every_shard(new_server):
