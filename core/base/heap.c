@@ -338,6 +338,10 @@ void heap_free(struct heap *current, void *block) {
     heap_free_local(heap, block);
 }
 
+bool heap_has_remote_frees(const struct heap *heap) {
+    return heap != NULL && !sync_is_empty(&heap->remote_frees, memory_order_relaxed);
+}
+
 void heap_collect(struct heap *heap) {
     if (!heap || LIKELY(sync_is_empty(&heap->remote_frees, memory_order_relaxed)))
         return;

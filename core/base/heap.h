@@ -94,6 +94,9 @@ bool heap_should_move(const struct heap *heap, const void *block);
  * none. `heap` may be NULL. */
 void heap_collect(struct heap *heap);
 
+/* True if heap_collect has work. `heap` may be NULL. Any thread. */
+bool heap_has_remote_frees(const struct heap *heap);
+
 /* Limits the free pages that stay resident for reuse. The excess goes back to the operating system whenever pages are
  * freed. */
 void heap_set_retained_max(struct heap *heap, size_t bytes);

@@ -42,12 +42,6 @@ uint64_t histogram_bucket_end(unsigned precision, unsigned bucket);
 /* Records `value` `count` times. */
 void histogram_add(struct histogram *h, uint64_t value, uint32_t count);
 
-/* Removes one occurrence of `value`. */
-static inline void histogram_remove(struct histogram *h, uint64_t value) {
-    uint64_t *slot = &h->counts[histogram_bucket(h->precision, value)];
-    *slot -= *slot != 0;
-}
-
 /* The number of values recorded. */
 uint64_t histogram_count(const struct histogram *h);
 

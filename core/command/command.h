@@ -128,6 +128,8 @@ enum command_trait {
     TRAIT_IGNORES_VALUES = 1 << 28,
     TRAIT_ASKS_PERMISSION =
         1 << 29, /* the handler calls engine_ops.may_call, so its request must keep its user */
+    TRAIT_ANY_SHARD =
+        1 << 30, /* SCOPE_NODE, but only reads what every shard can, so it runs on the coordinator */
 };
 
 /* Where the arguments begin that logs and MONITOR must hide. */

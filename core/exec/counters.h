@@ -7,7 +7,7 @@
  * Only the thread that is running the shard may use the array. CONFIG RESETSTAT zeroes it.
  *
  * Each table has a block of the array, with room to spare. A new counter therefore changes neither this header nor the
- * users of other tables. A new table needs a block here, and an include in stats.def and in info.c. */
+ * users of other tables. A new table needs a block here, and an include in stats.def and in info_sample.c. */
 #pragma once
 
 #define COUNTERS__BLOCK(name, count)                                                                         \

@@ -68,6 +68,7 @@ void engine_deinit(struct engine *e) {
 
 static void engine_set_db(struct engine *e, int db, struct keyspace *ks) {
     e->dbs[db] = ks;
+    e->totals.changed_dbs |= keyspace_db_bit(db);
     expire_schedule_attach(e->expire_schedule, db, ks);
     if (ks != NULL)
         keyspace_set_totals(ks, &e->totals);

@@ -84,6 +84,7 @@ static bool expire_scan_fields(struct keyspace *ks, struct expire_scan *v, struc
     keyspace__move_length(ks, length_bin, entry_length_update_bin(e));
     if (entry_field_expire_ms(e) == ENTRY_NO_EXPIRE) {
         ks->subexpiring--;
+        keyspace__note_change(ks);
         subtable_replace(&handle->subtable, subtable_pos_of_slot(&handle->subtable, slot), e);
     }
     return is_empty;

@@ -117,3 +117,7 @@ int expire_schedule_next(struct expire_schedule *schedule, int64_t now_ms, uint6
 int64_t expire_schedule_next_ms(const struct expire_schedule *schedule) {
     return schedule->times_ms[1];
 }
+
+int expire_schedule_find_due(const struct expire_schedule *schedule, int64_t now_ms) {
+    return schedule->times_ms[1] > now_ms ? -1 : (int)find_due(schedule, schedule->cursor, now_ms);
+}

@@ -20,6 +20,9 @@ void expire_schedule_free(struct expire_schedule *schedule);
 void expire_schedule_attach(struct expire_schedule *schedule, int db, struct keyspace *ks);
 void expire_schedule_detach(struct keyspace *ks);
 
+/* Returns the database that expire_schedule_next would return first, or -1, and changes nothing. */
+int expire_schedule_find_due(const struct expire_schedule *schedule, int64_t now_ms);
+
 /* True if an attached keyspace has ever had a value with timed records (value_ops.drop_records). */
 bool expire_schedule_has_seen_records(const struct expire_schedule *schedule);
 

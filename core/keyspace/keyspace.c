@@ -49,10 +49,13 @@ struct keyspace *keyspace_new(const struct keyspace_options *options) {
     return ks;
 }
 
-/* Call when a key gains or loses its TTL. A new key had none before, and a removed one has none afterwards. */
-static inline void update_expiring_count(struct keyspace *ks, bool had_ttl, bool has_ttl) {
-    if (had_ttl == has_ttl)
+/* Call when a key's expiry time changes. A new key had ENTRY_NO_EXPIRE before, and a removed one has it afterwards. */
+static inline void update_expiring_count(struct keyspace *ks, int64_t old_ms, int64_t new_ms) {
+    if (old_ms == new_ms)
         return;
+    bool had_ttl = old_ms != ENTRY_NO_EXPIRE, has_ttl = new_ms != ENTRY_NO_EXPIRE;
+    keyspace__note_change(ks);
+    ks->deadline_sum += (keyspace_time_sum)(has_ttl ? new_ms : 0) - (had_ttl ? old_ms : 0);
     ks->expiring += (size_t)has_ttl - (size_t)had_ttl;
     ks->totals->expiring += (size_t)has_ttl - (size_t)had_ttl;
 }
@@ -133,6 +136,7 @@ static bool has_field_expiry(const struct entry *e) {
 /* Adds `change` to the count of values with field TTLs or with timed records, whichever the entry's type has. */
 static void count_due(struct keyspace *ks, const struct entry *e, int change) {
     if (!entry_may_have_records(e)) {
+        keyspace__note_change(ks);
         ks->subexpiring += (size_t)change;
         return;
     }
@@ -199,7 +203,7 @@ static void keyspace_insert(struct keyspace *ks, struct directory_handle *handle
     ks->count++;
     ks->totals->count++;
     length_counts_add(&ks->length_counts, entry_length_update_bin(e));
-    update_expiring_count(ks, false, entry_has_expire(e));
+    update_expiring_count(ks, ENTRY_NO_EXPIRE, entry_expire_ms(e));
     update_blessed_count(ks, s, e, 1);
     if (UNLIKELY(entry_payload(e) == ENTRY_OBJECT))
         add_object(ks, e, hash);
@@ -242,7 +246,7 @@ bool keyspace_put(struct keyspace *ks, uint64_t hash, struct entry *e) {
         keyspace__before_change(ks, old);
         keyspace__add_bytes(ks, e, entry_bytes(e) - entry_bytes(old));
         keyspace__move_length(ks, entry_length_known_bin(old), entry_length_update_bin(e));
-        update_expiring_count(ks, entry_has_expire(old), entry_has_expire(e));
+        update_expiring_count(ks, entry_expire_ms(old), entry_expire_ms(e));
         update_blessed_count(ks, &handle.subtable, old, -1);
         update_blessed_count(ks, &handle.subtable, e, 1);
         if (UNLIKELY(entry_payload(old) == ENTRY_OBJECT))
@@ -269,7 +273,7 @@ struct entry *keyspace__remove(struct keyspace *ks, struct directory_handle *han
     ks->count--;
     ks->totals->count--;
     length_counts_remove(&ks->length_counts, entry_length_known_bin(e));
-    update_expiring_count(ks, entry_has_expire(e), false);
+    update_expiring_count(ks, entry_expire_ms(e), ENTRY_NO_EXPIRE);
     update_blessed_count(ks, &handle->subtable, e, -1);
     if (UNLIKELY(entry_payload(e) == ENTRY_OBJECT))
         remove_object(ks, e);
@@ -377,7 +381,7 @@ static void keyspace_edit_update(struct keyspace *ks, const struct keyspace_edit
     must(pos.found);
     subtable_replace(&handle.subtable, pos, now);
     prefetch_cache_invalidate(ks->prefetched, edit->before);
-    update_expiring_count(ks, edit->expire_ms != ENTRY_NO_EXPIRE, expire_ms != ENTRY_NO_EXPIRE);
+    update_expiring_count(ks, edit->expire_ms, expire_ms);
     if (edit->is_blessed)
         keyspace_blessed__count(ks, &handle.subtable, edit->expire_ms != ENTRY_NO_EXPIRE, -1);
     update_blessed_count(ks, &handle.subtable, now, 1);
@@ -432,6 +436,10 @@ size_t keyspace_subexpiring_count(const struct keyspace *ks) {
 
 void keyspace_length_counts(const struct keyspace *ks, uint32_t *counts_out) {
     length_counts_get(&ks->length_counts, counts_out);
+}
+
+keyspace_time_sum keyspace_deadline_sum(const struct keyspace *ks) {
+    return ks->deadline_sum;
 }
 
 size_t keyspace_bytes(const struct keyspace *ks) {
@@ -500,6 +508,7 @@ struct keyspace_sums {
     const struct keyspace *ks;
     size_t count;
     size_t expiring;
+    keyspace_time_sum deadline_sum;
     size_t subexpiring;
     size_t with_terms;
     size_t stubs;
@@ -515,6 +524,7 @@ static void check_visit(void *ctx, struct entry *e, uint64_t hash) {
     sums->blessed_expiring += entry_is_blessed(e) && entry_has_expire(e);
     sums->stubs += entry_is_stub(e);
     sums->length_counts[entry_length_bin(e)]++;
+    sums->deadline_sum += entry_has_expire(e) ? entry_expire_ms(e) : 0;
     sums->expiring += entry_has_expire(e);
     sums->subexpiring += has_field_expiry(e);
     sums->with_terms += term_index_check_entry(sums->ks->terms, e, hash, sums->ks->env.seed);
@@ -530,6 +540,7 @@ void keyspace_check(const struct keyspace *ks) {
     must(sums.blessed == ks->blessed);
     must(sums.blessed_expiring == ks->blessed_expiring);
     must(sums.stubs == ks->stubs);
+    must(sums.deadline_sum == ks->deadline_sum);
     must(sums.expiring == ks->expiring);
     must(sums.subexpiring == ks->subexpiring + ks->with_records);
     must(sums.with_terms == term_index_key_count(ks->terms)); /* I3 */

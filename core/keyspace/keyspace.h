@@ -49,6 +49,16 @@ struct keyspace_link_observer {
     void *ctx;
 };
 
+/* A sum of Unix times in milliseconds. */
+__extension__ typedef __int128 keyspace_time_sum;
+
+enum { KEYSPACE_DB_BITS = 64 };
+
+/* The bit that stands for a database in keyspace_totals.changed_dbs. Databases share the bits. */
+static inline uint64_t keyspace_db_bit(int db) {
+    return UINT64_C(1) << (unsigned)db % KEYSPACE_DB_BITS;
+}
+
 /* Key counts summed over several keyspaces. Each keyspace updates the sums as it changes; see keyspace_set_totals. */
 struct keyspace_totals {
     size_t count;            /* of keyspace_count */
@@ -57,7 +67,9 @@ struct keyspace_totals {
     size_t movable_bytes;    /* of the entries whose value could move there */
     size_t blessed;          /* keys with entry_is_blessed */
     size_t blessed_expiring; /* blessed keys with a TTL */
-    struct link emptied;     /* for keyspace_pop_emptied; unused unless it is initialised as a list */
+    uint64_t
+        changed_dbs; /* has keyspace_db_bit of each database whose figures have changed; the reader clears it */
+    struct link emptied; /* for keyspace_pop_emptied; unused unless it is initialised as a list */
 };
 
 struct keyspace_options {
@@ -183,6 +195,9 @@ size_t keyspace_subexpiring_count(const struct keyspace *ks);
 
 /* Writes the number of entries for each entry_length_bin, up to and including ENTRY_LENGTH_NO_BIN. */
 void keyspace_length_counts(const struct keyspace *ks, uint32_t *counts_out);
+
+/* The sum of the expiry times of the keys with a TTL. O(1). */
+keyspace_time_sum keyspace_deadline_sum(const struct keyspace *ks);
 
 /* Bytes of all entries, and of the table itself with its indexes. */
 size_t keyspace_bytes(const struct keyspace *ks);

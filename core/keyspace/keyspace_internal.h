@@ -13,6 +13,7 @@ struct keyspace {
     struct subtable_env env;
     size_t count;                   /* entries */
     size_t expiring;                /* entries whose key has a TTL */
+    keyspace_time_sum deadline_sum; /* of the entries in `expiring` */
     struct keyspace_totals *totals; /* never NULL */
     size_t subexpiring;             /* hashes and sets with field TTLs */
     size_t with_records;            /* values with timed records */
@@ -40,10 +41,16 @@ struct keyspace {
     size_t blessed, blessed_expiring; /* see struct keyspace_totals */
 };
 
+/* Records that a count, size or expiry time of the keyspace has changed. */
+static inline void keyspace__note_change(struct keyspace *ks) {
+    ks->totals->changed_dbs |= keyspace_db_bit(ks->scheduled_db);
+}
+
 /* Accounts for an entry whose entry_length_bin has changed. */
 static inline void keyspace__move_length(struct keyspace *ks, unsigned from, unsigned to) {
     if (from == to)
         return;
+    keyspace__note_change(ks);
     length_counts_remove(&ks->length_counts, from);
     length_counts_add(&ks->length_counts, to);
 }
@@ -56,6 +63,9 @@ bool keyspace_prefetch__wants_cache(const struct keyspace *ks);
 
 /* Accounts for a change in the size of `e`; a decrease wraps around. */
 static inline void keyspace__add_bytes(struct keyspace *ks, const struct entry *e, size_t delta) {
+    if (delta == 0)
+        return;
+    keyspace__note_change(ks);
     ks->bytes += delta;
     if (UNLIKELY(ks->slot_bytes != NULL))
         ks->slot_bytes[keyhash_slot(entry_key(e))] += delta;

@@ -35,7 +35,7 @@ reports when the feature is unused.
 KIND_AND_UNIT = {
     "COUNTER": ("counter", 2), "SERVER_COUNTER": ("counter", 2), "TIMER": ("counter", "us"), "SAMPLED": (3, 2),
     "INT": (3, 2), "REAL": (4, 3), "TEXT": ("text", ""), "HUMAN": ("text", "bytes"), "PERCENT": ("gauge", "%"),
-    "LINES": ("lines", ""),
+    "LINES": ("lines", ""), "SERVER_LINES": ("lines", ""), "SERVER_SAMPLED": (3, 2),
 }
 
 

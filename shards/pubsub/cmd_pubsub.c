@@ -391,23 +391,13 @@ void cmd_pubsub_shardnumsub(struct exec *x) {
     scatter_gather_start_with_request(x, &numsub_ops);
 }
 
-static void numpat_collect(struct shard *shard, const void *input, void *result) {
-    *(uint32_t *)result = (uint32_t)report_topics(shard, input, TOPIC_PATTERNS, NULL, NULL);
-}
-
-static void numpat_finish(struct shard *shard, struct scatter_gather *gather, struct resp_out *out) {
-    int64_t sum = 0;
-    (void)shard;
-    for (unsigned i = 0; i < scatter_gather_count(gather); i++)
-        sum += *(const uint32_t *)scatter_gather_result(gather, i);
-    resp_int(out, sum);
-}
-
-static const struct scatter_gather_ops numpat_ops = {
-    .result_bytes = sizeof(uint32_t), .collect = numpat_collect, .finish = numpat_finish, .is_report = true};
-
 void cmd_pubsub_numpat(struct exec *x) {
-    scatter_gather_start_with_request(x, &numpat_ops);
+    struct shard *shard = x->host;
+    const struct request *r = shard->current;
+    if (port_request_is(r))
+        resp_int(x->out, (int64_t)report_topics(shard, r, TOPIC_PATTERNS, NULL, NULL));
+    else
+        resp_int(x->out, pubsub_count_topics(shard->server, TOPIC_PATTERNS));
 }
 
 void cmd_pubsub_help(struct exec *x) {

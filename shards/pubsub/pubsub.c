@@ -66,21 +66,21 @@ void pubsub_deinit(struct pubsub *pubsub) {
 /* ---- topics of the whole server ---- */
 
 /* Adds one shard to the topic's count on its home, or removes one. Any thread. */
-static void pubsub_count_shard(struct pubsub *home, enum topic_kind kind, const struct topic *local,
-                               bool is_added) {
+static void pubsub_count_shard(const struct shard *home_shard, enum topic_kind kind,
+                               const struct topic *local, bool is_added) {
+    struct pubsub *home = home_shard->pubsub;
     pthread_mutex_lock(&home->home_mutex);
     struct topic *topic = topics_get(&home->home[kind], topic_name(local), local->node.hash);
     must(is_added || topic->shards != 0);
     topic->shards += is_added ? 1 : UINT32_MAX;
+    if (topic->shards == (is_added ? 1 : 0))
+        atomic_fetch_add(&home_shard->server->subscribers->topic_counts[kind], is_added ? 1 : UINT32_MAX);
     topics_release(&home->home[kind], topic);
     pthread_mutex_unlock(&home->home_mutex);
 }
 
-uint32_t pubsub_count_home_topics(struct pubsub *pubsub, enum topic_kind kind) {
-    pthread_mutex_lock(&pubsub->home_mutex);
-    uint32_t count = (uint32_t)pubsub->home[kind].names.count;
-    pthread_mutex_unlock(&pubsub->home_mutex);
-    return count;
+uint32_t pubsub_count_topics(const struct server *server, enum topic_kind kind) {
+    return atomic_load(&server->subscribers->topic_counts[kind]);
 }
 
 /* Registers or unregisters this shard for the topic, in the index and on the topic's home. */
@@ -95,7 +95,7 @@ static void pubsub_set_registered(struct shard *shard, enum topic_kind kind, str
     else
         subscriber_index_remove(server->subscribers, kind, topic_name(topic), shard->index);
     unsigned home = (unsigned)(hash >> 32) % server->shard_count;
-    pubsub_count_shard(server->shards[home]->pubsub, kind, topic, is_added); /* I2 */
+    pubsub_count_shard(server->shards[home], kind, topic, is_added); /* I2 */
 }
 
 /* ---- subscriptions ---- */

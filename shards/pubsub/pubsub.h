@@ -20,6 +20,7 @@
 #include <pthread.h>
 
 struct exec;
+struct server;
 struct shard;
 
 /* A change of subscriptions that happens outside a running command, and may have to wait (publish_txn_run_change). */
@@ -62,8 +63,8 @@ struct pubsub {
 void pubsub_init(struct pubsub *pubsub);
 void pubsub_deinit(struct pubsub *pubsub);
 
-/* The number of subscribed topics whose home is this shard. */
-uint32_t pubsub_count_home_topics(struct pubsub *pubsub, enum topic_kind kind);
+/* The number of topics that have subscribers on any shard. O(1); any thread. */
+uint32_t pubsub_count_topics(const struct server *server, enum topic_kind kind);
 
 /* Registers this shard for a topic before a client subscribes, until pubsub_unpin. Returns true if all shards already
  * send the topic's messages here. Otherwise the caller must complete a scatter-gather before it subscribes, or the

@@ -32,12 +32,13 @@
 #include <stdbool.h>
 #include <stdint.h>
 
-/* Who holds the baton: the shard's own thread, or the thread of another shard. */
-enum baton_role { BATON_OWNER, BATON_VISITOR };
+/* Who holds the baton: the shard's own thread, or the thread of another shard. Taking the baton overwrites
+ * BATON_PUBLISHER, so that role also says that the shard has done nothing since its figures were published. */
+enum baton_role { BATON_OWNER, BATON_VISITOR, BATON_PUBLISHER };
 
 struct baton {
     _Alignas(CACHE_LINE_BYTES) struct ck_spinlock_fas lock;
-    atomic_int role;   /* enum baton_role of the last holder, for crash reports */
+    atomic_int role;   /* enum baton_role of the last holder that may have changed the shard */
     struct heap *heap; /* the shard's heap, or NULL; constant while the shard runs */
     /* The thread that holds the baton, and the shard's own thread. They serve assertions and are set only in debug
      * builds. Before baton_claim any thread passes the checks. */
@@ -96,6 +97,14 @@ static inline bool baton_try_take(struct baton *baton, enum baton_role as) {
     baton_note_holder(baton);
     if (as == BATON_OWNER)
         mem_use_heap(baton->heap);
+    return true;
+}
+
+/* Like baton_try_take, for a thread that will change no figure of INFO. It leaves `role` as it is. */
+static inline bool baton_try_take_to_read(struct baton *baton) {
+    if (sync_is_locked(&baton->lock, memory_order_relaxed) || !sync_try_lock(&baton->lock))
+        return false;
+    baton_note_holder(baton);
     return true;
 }
 

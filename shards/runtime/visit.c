@@ -108,7 +108,7 @@ void visit(struct shard *shard, struct shard *target) {
 }
 
 void visit_inspect(struct shard *shard, struct shard *target, bool (*needs_owner)(struct shard *target)) {
-    if (!baton_poll(&target->baton, BATON_VISITOR))
+    if (!baton_try_take_to_read(&target->baton))
         return;
     visit_set_clocks(shard, target);
     bool must_wake = needs_owner(target);

@@ -10,7 +10,7 @@ struct shard;
 void visit(struct shard *shard, struct shard *target);
 
 /* If `target` is asleep, calls `needs_owner` under its baton, and wakes it if that returns true. The function must not
- * allocate or send messages. */
+ * allocate, send messages or change a figure of INFO. */
 void visit_inspect(struct shard *shard, struct shard *target, bool (*needs_owner)(struct shard *target));
 
 /* Like visit, for work that may be slow: wakes the target's thread and prevents visits until it runs. */

@@ -106,7 +106,7 @@ def rule_table_reach(tree):
 FIELD_SUM = re.compile(r"[.>](\w+) (?:\+= [^\s;]*[.>]\1|= MAX_OF\([^\s;]*[.>]\1,\s+[^\s;]*[.>]\1\));")
 FIELD_SUMS_MAX = 2
 # These functions add up the items of an array by database, error code, command or slot, which a row cannot declare.
-ITEM_SUMS = re.compile(r"^\w.* (info_read_dbs|info_add_(db|errors|commands)|slot_stats_add)\(", re.MULTILINE)
+ITEM_SUMS = re.compile(r"^\w.* (info_dbs_add|command_stats_add_delta|slot_stats_add)\(", re.MULTILINE)
 
 
 def rule_generated_sums(tree):
@@ -120,6 +120,18 @@ def rule_generated_sums(tree):
                 if len(sums) > limit and not ITEM_SUMS.search(function):
                     yield source.path, source.line_of(start + sums[0].start()), "a hand-written sum: make the figure a row (core/exec/stat_rows_begin.def)"
                 start += len(function) + len("\n}")
+
+
+# The fields of struct server that are constant, or that INFO reads only by address, as atomics.
+SERVER_FIELD = re.compile(r"(?<!&)\bi->server->(?!run_id|executable|shard_count|start_ms|base_bytes|shards\[0\]->io\b)")
+
+
+def rule_published_state(tree):
+    """Any shard formats INFO, so its rows read the state of shard 0 only from the published copy."""
+    for source in tree:
+        if source.path.endswith(("/stats.def", "_counters.def")):
+            for match in SERVER_FIELD.finditer(source.code):
+                yield source.path, source.line_of(match.start()), "only shard 0 may read this: use STAT_SERVER_SAMPLED"
 
 
 OTHER_UNIT = re.compile(r"\b(?:work_left|effort_left|effort_max)\b|\bstep\w*\)?\([^;{]*?\bint64_t deadline_ns\b|_step\([^;{]*?\bint64_t deadline_ns\b")
@@ -170,6 +182,7 @@ UNCOUNTED_MEMORY = [
     (r"core/ds/cow\.c|core/exec/engine_snapshot\.c|persist/rdb/snapshot_writer\.c|shards/storage/persistence/snapshot_pipe\.c", "snapshots have their own budget"),
     (r"core/rdb/rdb_window\.c|persist/rdb/rdb_load\.c", "the file that is being loaded"),
     (r"shards/storage/flash/tier_(read|fetch|snapshot)\.c", "records in transit, which have their own limit; the stubs that a snapshot keeps"),
+    (r"shards/request/stats/stats\.c|shards/server/admin/info_request\.c", "statistics on their way to the totals, and their readers"),
     (r"core/script/script_vm\.c", "the Lua interpreters, as in Redis"),
     (r"core/script/script_library\.c|shards/storage/script_store/function_index\.c|shards/execute/scripts/(functions|script_cache)\.c",
      "each interpreter's records of its scripts and functions; their sources count once, not once for each shard"),
@@ -312,7 +325,7 @@ FIELDS_MAX = {
     "server": ("shards/runtime/server.h", 68),
     "hooks": ("shards/runtime/hooks.h", 26),
     "exec": ("core/exec/exec.h", 33),
-    "engine": ("core/exec/exec.h", 72),
+    "engine": ("core/exec/exec.h", 73),
     "engine_ops": ("core/exec/exec.h", 26),
 }
 # The structs of these directories, such as buffers, lists and streams, are general tools and count as one field.
@@ -399,4 +412,5 @@ def rule_peer_connect(tree):
 RULES = [rule_node_calls, rule_os_calls, rule_no_simulator, rule_effect_log, rule_commit_state, rule_struct_fields, rule_atomic_file, rule_tenant_loops, rule_one_budget, rule_counted_memory,
          rule_transit_memory,
          rule_one_rdb_writer, rule_inbox_push, rule_commit_journal, rule_feature_rows, rule_peer_connect,
-         rule_directory_size, rule_shards_drawing, rule_directory_cycles, rule_module_cycles, rule_table_reach, rule_generated_sums]
+         rule_directory_size, rule_shards_drawing, rule_directory_cycles, rule_module_cycles, rule_table_reach, rule_generated_sums,
+         rule_published_state]

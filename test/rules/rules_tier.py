@@ -15,7 +15,8 @@ STUB_READERS = [
 # The files that may take key locks directly.
 LOCKERS = [
     (r"shards/runtime/key_locks\.[ch]|shards/execute/txn/keys\.c", "the mechanism"),
-    (r"shards/runtime/(barrier|task)\.c|shards/pubsub/publish_txn\.c|shards/execute/txn/txn_pop\.c", "they read no value of a named key"),
+    (r"shards/runtime/(barrier|task)\.c|shards/pubsub/publish_txn\.c|shards/execute/txn/txn_pop\.c|shards/server/admin/info_request\.c",
+     "they read no value of a named key"),
     (r"shards/execute/txn/incremental\.c|shards/execute/blocking/wait_queue_serve\.c", "the key has just been used, so its value is in RAM"),
     (r"shards/cluster/migration/migrate_dump\.c", "it has no request, and reads one value at a time"),
 ]

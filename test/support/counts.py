@@ -19,7 +19,7 @@ def read_counters(client):
 @contextmanager
 def counting(client):
     """Afterwards the result has `messages`, `global_stops`, `rollbacks`, `stopped`, a set of shards, and `shard_stops`,
-    which counts a stop once for each of its shards. The messages of INFO itself are subtracted.
+    which counts a stop once for each of its shards. INFO does not count its own messages.
 
     Turns the slow log off and leaves it off. Any command is slow if its thread is preempted, and the key's owner then sends
     the entry to the client's shard, which would count as a message."""
@@ -27,10 +27,10 @@ def counting(client):
         assert client("CONFIG", "SET", "slowlog-log-slower-than", -1) == "OK"
         read_counters(client)  # every shard has now received the messages of CONFIG SET
     result = SimpleNamespace()
-    first, before = read_counters(client), read_counters(client)
+    before = read_counters(client)
     yield result
     after = read_counters(client)
-    result.messages = after.messages - before.messages - (before.messages - first.messages)
+    result.messages = after.messages - before.messages
     result.global_stops = after.global_stops - before.global_stops
     result.rollbacks = after.rollbacks - before.rollbacks
     result.shard_stops = sum(after.stops) - sum(before.stops)

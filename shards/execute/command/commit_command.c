@@ -184,7 +184,7 @@ uint64_t commit_end(struct shard *shard, const struct request *r) {
     struct commit *commit = shard->commit;
     bool is_data, has_begun = commit->is_running;
     uint64_t own = end_effects(shard, r, &is_data), lsn = own;
-    if (own == 0 && commit->newest[0] <= MIN_OF(commit->stored_limit, commit->limits[COMMIT_REPLICAS]))
+    if (own == 0 && commit_is_complete(commit))
         return 0;
     if (LIKELY(r->command->scope == SCOPE_KEY && r->hash != 0 && r->multi == NULL)) {
         commit->hash_count = 1;

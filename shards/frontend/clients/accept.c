@@ -98,6 +98,7 @@ static void accept_uncount(const struct shard *shard, bool is_over_limit) {
     if (is_over_limit) /* first, so that accept_admit never sees a place that is not free */
         atomic_fetch_sub(&server->loads->reserve_conns, 1);
     atomic_fetch_sub(&server->loads->conns[shard->index], 1);
+    atomic_fetch_sub(&server->loads->conns_sum, 1);
     atomic_fetch_sub(&server->conn_count, 1);
 }
 
@@ -212,6 +213,7 @@ static void accept_assign(struct shard *self, int fd, bool is_tls, struct shard 
         return;
     struct shard *target = port_shard ? port_shard : accept_choose(server);
     atomic_fetch_add(&server->loads->conns[target->index], 1); /* I2 */
+    atomic_fetch_add(&server->loads->conns_sum, 1);
     socket.id = atomic_fetch_add_explicit(&server->next_conn_id, 1, memory_order_relaxed) + 1;
     if (target == self) {
         accept_open(self, socket);
@@ -240,6 +242,7 @@ static void accept_on_posted(struct shard *shard, struct message *message) {
     posted->socket.id = atomic_fetch_add_explicit(&shard->server->next_conn_id, 1, memory_order_relaxed) + 1;
     if (accept_admit(shard->server, &posted->socket)) {
         atomic_fetch_add(&shard->server->loads->conns[shard->index], 1);
+        atomic_fetch_add(&shard->server->loads->conns_sum, 1);
         accept_on_handoff(shard, message);
     } else {
         mem_free(posted);

@@ -1,6 +1,6 @@
 /* cmd_client_list.c: CLIENT LIST and CLIENT HELP.
  *
- * Every shard describes its connections, on its own thread because that reads socket state. The lines are then
+ * Each shard with connections describes them, on its own thread because that reads socket state. The lines are then
  * sorted by client id, which is the order of arrival. */
 #include "core/base/dynarray.h"
 #include "core/base/mem.h"
@@ -9,7 +9,9 @@
 #include "shards/frontend/clients/client_filter.h"
 #include "shards/request/inflight/port_request.h"
 #include "shards/request/inflight/scatter_gather.h"
+#include "shards/runtime/server.h"
 #include "shards/runtime/shard.h"
+#include "shards/runtime/shard_loads.h"
 
 #include <stdlib.h>
 
@@ -52,6 +54,12 @@ static void list_collect(struct shard *shard, const void *input, void *result) {
     }
     if (shard->primary_conn != NULL)
         list_add(input, shard->primary_conn, result);
+}
+
+/* True if the shard has no connection, and none is on its way there. */
+static bool list_has_no_clients(const struct shard *shard, const void *input ATTR_UNUSED) {
+    return shard->conn_count == 0 && shard->primary_conn == NULL &&
+           atomic_load(&shard->server->loads->conns[shard->index]) == 0;
 }
 
 static int list_compare(const void *left, const void *right) {
@@ -97,6 +105,7 @@ static const struct scatter_gather_ops list_ops = {
     .is_report = true,
     .free_input = mem_free,
     .needs_thread = true,
+    .may_visit = list_has_no_clients,
 };
 
 void cmd_client_list(struct exec *x) {

@@ -43,6 +43,7 @@
 #include "shards/execute/txn/multi.h"
 #include "shards/frontend/clients/protocol_abuse.h"
 #include "shards/frontend/route/admission.h"
+#include "shards/frontend/route/route_inspect.h"
 #include "shards/frontend/route/route_scan.h"
 #include "shards/frontend/route/route_write_steps.h"
 #include "shards/pubsub/publish_txn.h"
@@ -252,9 +253,13 @@ static void route_all(struct shard *shard, struct conn *conn, struct request *r)
         route_scan(shard, r);
         return;
     }
-    struct shard_set all = {{0}};
-    for (unsigned i = 0; i < shard->server->shard_count; i++)
-        shard_set_add(&all, i);
+    r->to = (struct reply_to){.conn = conn, .coordinator = (uint16_t)shard->index};
+    buf_clear(&shard->scratch, REPLY_SCRATCH_KEEP_BYTES);
+    if (reply_order_is_idle(&conn->order) && route_inspect_reply(shard, r, &shard->scratch)) {
+        route_reply_scratch(shard, conn, 0);
+        return;
+    }
+    struct shard_set all = server_all_shards(shard->server);
     route_open_ordered(shard, conn, r);
     fanout_multicast(shard, r, &all);
 }
@@ -441,7 +446,7 @@ ATTR_NOINLINE static void route_node(struct shard *shard, struct conn *conn, str
         return;
     }
     r->user = conn_user_get_id(conn); /* for acl_update_admits */
-    route_to(shard, conn, 0, r);
+    route_to(shard, conn, command_has(r->command, TRAIT_ANY_SHARD) ? shard->index : 0, r);
 }
 
 /* Sends an admitted command where it runs, and records what the connection's later commands must wait for. */

@@ -1,7 +1,7 @@
 /* route_scan.c: SCAN as a fan-out that grows by one part whenever a shard ends before COUNT is used up.
  *
  * Most calls have one part. Asking all later shards at once would save round trips in a small database, but each of
- * them would scan COUNT keys in a large one.
+ * them would scan COUNT keys in a large one. Sleeping shards without keys are skipped, except the last.
  *
  * The first part is routed like any command. The others are plain messages, because a reply may arrive during a visit,
  * which cannot route. They follow the connection's earlier commands, which were pushed no later than the first part. */
@@ -11,6 +11,7 @@
 #include "core/handlers/generic/cmd_scan.h"
 #include "shards/execute/acl/acl_enforce.h"
 #include "shards/execute/txn/execute.h"
+#include "shards/frontend/route/route_inspect.h"
 #include "shards/request/inflight/deferred.h"
 #include "shards/request/inflight/fanout.h"
 #include "shards/request/inflight/fanout_merge.h"
@@ -43,6 +44,8 @@ static void scan_extend(struct shard *shard, struct fanout *f) {
         return;
     unsigned next = last->shard + 1;
     must(next < shard->server->shard_count);
+    while (next + 1 < shard->server->shard_count && route_inspect_is_empty(shard, next, r.db))
+        next++;
     char cursor[NUM_INT_TEXT_MAX];
     char count[NUM_INT_TEXT_MAX];
     struct bytes *argv = mem_alloc((size_t)(r.argc + 2) * sizeof *argv);

@@ -215,7 +215,8 @@ void repl_commit_tick(struct shard *shard) {
 }
 
 bool repl_commit_has_timeouts(const struct shard *shard) {
-    return is_holding(shard, COMMIT_REPLICAS) && shard->conn_count != 0 && pending_replies_count(shard) != 0;
+    return is_holding(shard, COMMIT_REPLICAS) && shard->conn_count != 0 &&
+           pending_replies_count(shard->pending_replies) != 0;
 }
 
 /* `is_inherited`: the data may hold writes that were never acknowledged, and that the next failover would lose. */

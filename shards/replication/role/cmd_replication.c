@@ -14,6 +14,7 @@
 #include "shards/replication/role/repl_role.h"
 #include "shards/replication/role/repl_sentinels.h"
 #include "shards/replication/role/replication.h"
+#include "shards/request/inflight/inspect.h"
 #include "shards/request/inflight/scatter_gather.h"
 
 #include <stdio.h>
@@ -181,12 +182,26 @@ static void role_finish(struct shard *shard, ATTR_UNUSED struct scatter_gather *
     resp_defer_array(out, list, count);
 }
 
+/* True if the offset is known to include the writes of all shards. */
+static bool role_has_current_offset(struct shard *shard) {
+    const struct server *server = shard->server;
+    bool is_current = true;
+    for (unsigned s = 0; s < server->shard_count && is_current; s++) {
+        if (!inspect_begin(shard, server->shards[s]))
+            return false;
+        is_current = replication_written_round(server->shards[s]) <= server->repl.history->merged_round;
+        inspect_end(shard, server->shards[s]);
+    }
+    return is_current;
+}
+
 /* The offset is current once the round that replication_collect starts has passed all shards. */
 void cmd_role(struct exec *x) {
     static const struct scatter_gather_ops ops = {
         .finish = role_finish, .is_barrier = true, .only_counts = true};
     struct shard *shard = x->host;
-    if (x->is_nested || !shard->server->repl.history->is_active || atomic_load(&shard->server->is_replica)) {
+    if (x->is_nested || !shard->server->repl.history->is_active || atomic_load(&shard->server->is_replica) ||
+        role_has_current_offset(shard)) {
         role_finish(shard, NULL, x->out);
         return;
     }

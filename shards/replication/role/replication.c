@@ -103,6 +103,10 @@ void replication_report_log(struct shard *shard) {
     repl_round_report_log(shard);
 }
 
+uint64_t replication_written_round(const struct shard *shard) {
+    return shard->as_primary->written_round;
+}
+
 void replication_collect(struct shard *shard) {
     repl_round_collect(shard);
 }
@@ -291,6 +295,7 @@ struct replication_info replication_info(const struct server *server) {
         .is_async_loading =
             replica->load != NULL && replica_load_is_loading(replica->load) && !gate_is_loading(server),
         .acking_count = history->is_following ? 0 : atomic_load(&server->acking_replicas),
+        .merged_round = history->merged_round,
         .has_backlog = history->is_active,
         .offset = history->backlog.end,
         .first_byte = history->is_active ? history->backlog.start + 1 : 0,

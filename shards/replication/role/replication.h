@@ -87,6 +87,9 @@ void replication_log_flush(struct shard *shard);
 /* Starts merging what the shards have logged, so that a scatter-gather started next ends with a current offset. */
 void replication_collect(struct shard *shard);
 
+/* The round that has the shard's latest write; UINT64_MAX until it starts. The caller holds the baton. */
+uint64_t replication_written_round(const struct shard *shard);
+
 /* Pauses writes so that the replicas can catch up, and with `may_hand_over` begins a primary's handover.
  * Returns false, and does nothing, if no replica is online and this server is not applying writes of its own
  * primary. */
@@ -171,7 +174,8 @@ struct replication_info {
     unsigned replica_count;
     int acking_count; /* the replicas that count for min-replicas-to-ack */
     bool has_backlog;
-    bool is_syncing; /* a full sync from the primary is being received or loaded */
+    uint64_t merged_round; /* `offset` includes the writes up to this replication_written_round */
+    bool is_syncing;       /* a full sync from the primary is being received or loaded */
     bool is_async_loading;
     const char *failover_state;
     const char *id;          /* master_replid; borrowed */

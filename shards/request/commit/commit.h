@@ -129,6 +129,11 @@ static inline uint64_t commit_stored_lsn(const struct commit *commit) {
     return commit->stored_limit;
 }
 
+/* True if no read has to wait for any of the shard's effects. */
+static inline bool commit_is_complete(const struct commit *commit) {
+    return commit->newest[0] <= commit->stored_limit && commit->newest[0] <= commit->limits[COMMIT_REPLICAS];
+}
+
 /* ---- effects ---- */
 
 static inline void commit_raise(uint64_t *lsn, uint64_t at_least) {

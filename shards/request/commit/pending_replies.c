@@ -52,6 +52,7 @@ void pending_replies_add(struct pending_replies *pending, unsigned from, const s
     if (q->tail - q->head == q->cap)
         pending_replies_grow(q);
     *entry_at(q, q->tail++) = *entry;
+    pending->count += entry->count;
     entry->conn->in_flight++;
 }
 
@@ -67,6 +68,7 @@ bool pending_replies_extend(struct pending_replies *pending, unsigned from, uint
         return false;
     last->reply_bytes += reply.len;
     last->count++;
+    pending->count++;
     return true;
 }
 
@@ -97,6 +99,7 @@ static void release_replies(struct shard *shard, struct pending_source *source, 
         uint32_t count = 0;
         for (const struct pending_reply *p; q->head < end && (p = entry_at(q, q->head))->conn == conn;
              q->head++, count++) {
+            shard->pending_replies->count -= p->count;
             const char *text = UNLIKELY(p->lsn <= abandoned) ? replica_error : error;
             if (UNLIKELY(text != NULL) &&
                 reply_order_replace(&conn->order, p->position, p->reply_bytes, p->count, bytes_cstr(text)))
@@ -148,15 +151,4 @@ void pending_replies_expire(struct shard *shard, int64_t now_ms, int64_t timeout
         if (end != q->tail) /* I1 */
             pending_replies_commit(shard, from, &source->progress, false);
     }
-}
-
-uint64_t pending_replies_count(const struct shard *shard) {
-    uint64_t count = 0;
-    for (unsigned from = 0; from < shard->server->shard_count; from++)
-        for (unsigned level = 0; level < 2; level++) {
-            const struct pending_reply_queue *q = &shard->pending_replies->from[from].queues[level];
-            for (uint64_t i = q->head; i != q->tail; i++)
-                count += entry_at(q, i)->count;
-        }
-    return count;
 }

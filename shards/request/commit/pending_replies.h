@@ -59,6 +59,7 @@ struct pending_source {
 
 struct pending_replies {
     struct pending_source *from; /* per shard */
+    uint64_t count;              /* see pending_replies_count */
 };
 
 void pending_replies_init(struct pending_replies *pending, unsigned shard_count);
@@ -107,4 +108,6 @@ void pending_replies_expire(struct shard *shard, int64_t now_ms, int64_t timeout
 const char *pending_replies_note_failed(struct shard *shard, unsigned from, uint64_t lsn);
 
 /* The number of held replies; one that waits for several shards counts once for each. */
-uint64_t pending_replies_count(const struct shard *shard);
+static inline uint64_t pending_replies_count(const struct pending_replies *pending) {
+    return pending->count;
+}

@@ -1,11 +1,11 @@
 /* report_queue.h: bounds the reports that a shard has in flight.
  *
- * A *report* is a read for which every shard builds a result, such as INFO or a search query. The results take
+ * A *report* is a read for which every shard builds a result, such as SLOWLOG GET or a search query. The results take
  * megabytes on 64 shards, and are kept until the slowest shard has answered. So a shard runs only a few reports of each
  * kind at a time, and the others wait in arrival order without any results. A connection has at most one report, so
  * maxclients bounds the queues.
  *
- * Each kind has its own queue, so that an INFO that waits for a key lock does not delay CLIENT LIST. `kind` is an
+ * Each kind has its own queue, so that a query that waits for a key lock does not delay CLIENT LIST. `kind` is an
  * address that is only compared. The caller holds the shard's baton. */
 #pragma once
 

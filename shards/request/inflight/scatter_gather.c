@@ -13,12 +13,13 @@
 #include "core/base/mem.h"
 #include "shards/request/inflight/deferred.h"
 #include "shards/request/inflight/drain.h"
+#include "shards/request/inflight/inspect.h"
 #include "shards/request/inflight/report_queue.h"
 #include "shards/runtime/barrier.h"
 #include "shards/runtime/injected_bugs.h"
 #include "shards/runtime/server.h"
 
-/* The results of one INFO on 64 shards can take megabytes, and thousands of clients may send it as they connect. A few
+/* The results of one CLIENT LIST can take megabytes, and thousands of clients may send it at the same time. A few
  * at a time are enough for the shards to collect one while another is formatted. */
 enum { REPORTS_RUNNING_MAX = 4 };
 
@@ -209,6 +210,22 @@ static void scatter_gather_collect_inline(struct shard *shard, struct scatter_ga
     scatter_gather_finish(shard, g);
 }
 
+/* Collects a report's part at once, if its shard is settled. The origin's own part stays a message, so that `finish`
+ * never runs inside the handler. */
+static bool scatter_gather_try_inspect(struct shard *shard, struct scatter_gather_part *part) {
+    struct scatter_gather *g = part->gather;
+    struct shard *target = shard->server->shards[part->shard];
+    if (!g->ops->is_report || target == shard || !inspect_begin(shard, target))
+        return false;
+    bool may_collect = !g->ops->needs_thread || scatter_gather_may_visit(target, part);
+    if (may_collect) {
+        scatter_gather_collect_once(target, part);
+        g->pending--;
+    }
+    inspect_end(shard, target);
+    return may_collect;
+}
+
 static void scatter_gather_send(struct shard *shard, struct deferred *deferred,
                                 const struct scatter_gather_ops *ops, void *input, bool is_inline) {
     unsigned count = ops->is_first_only ? 1 : shard->server->shard_count;
@@ -241,7 +258,8 @@ static void scatter_gather_send(struct shard *shard, struct deferred *deferred,
     }
     link_push_back(&shard->gathers, &g->link);
     for (unsigned i = 0; i < count; i++)
-        shard_send(shard, i, &g->parts[i].message);
+        if (!scatter_gather_try_inspect(shard, &g->parts[i]))
+            shard_send(shard, i, &g->parts[i].message);
 }
 
 static void scatter_gather_start_report(struct shard *shard, struct report_waiter *waiter) {

@@ -1,6 +1,6 @@
 /* scatter_gather.h: runs a callback on every shard and combines the results.
  *
- * INFO, CONFIG SET, CLIENT LIST and similar commands need something from each shard. The handler sends one input
+ * SLOWLOG GET, CONFIG SET, CLIENT LIST and similar commands need something from each shard. The handler sends one input
  * to all shards, including its own. Each fills its own result, and the initiating shard
  * writes the reply when all are back.
  *
@@ -52,7 +52,8 @@ struct scatter_gather_ops {
     /* With is_barrier: `collect` neither changes keys nor reads values, so it does not wait for long commands. */
     bool only_counts;
     /* `collect` changes nothing, and copies figures into the result. What it allocates does not count towards
-     * maxmemory. Only a few with the same ops run at a time (report_queue.h). */
+     * maxmemory. Only a few with the same ops run at a time (report_queue.h). Without is_barrier, sleeping shards
+     * get no message (inspect.h). It excludes is_first_only. */
     bool is_report;
     /* Only shard 0 is asked. */
     bool is_first_only;

@@ -3,7 +3,7 @@
  * A script can return any word, even a stored value, as a code. Such codes cannot crowd out the server's own. */
 #pragma once
 
-#include "shards/request/stats/stats.h"
+#include "shards/request/stats/command_stats.h"
 
 /* True for a code that the server itself replies with, such as OOM. */
 bool error_codes_is_own(struct bytes code);

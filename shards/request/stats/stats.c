@@ -1,8 +1,8 @@
 /* stats.c: updates one shard's counters. Read this file first.
  *
- * A counter shared by all threads would cost a cache miss on every command. So each shard counts what it runs, and INFO
- * adds the shards up. The hot path is stats_record_call: a few additions to the command's counters and one to its
- * histogram. Rare cases (errors, slow commands) cost one comparison each.
+ * A counter shared by all threads would cost a cache miss on every command. So each shard counts what it runs, and
+ * adds that to the totals later. The hot path is stats_record_call: a few additions to the command's counters and one
+ * to its histogram. Rare cases (errors, slow commands) cost one comparison each.
  *
  * The sums must look as if one thread had run each command once. For example, an MGET over three shards whose parts
  * take 2, 3 and 4 microseconds is one call of 9 microseconds plus the time of the merge.
@@ -17,6 +17,7 @@
 #include "core/base/mem.h"
 #include "core/base/min_max.h"
 #include "core/base/time_units.h"
+#include "core/config/sections/basalt.h"
 #include "core/config/sections/monitoring.h"
 #include "core/exec/command_counters.h"
 #include "shards/request/stats/commandlog.h"
@@ -30,17 +31,82 @@
 enum { STATS_UNDO_ENTRIES_MAX = 1 << 19 }; /* the counts of later commands cannot be rolled back */
 
 void stats_init(struct shard *shard) {
-    shard->stats->commands = mem_zalloc(command_id_end * sizeof *shard->stats->commands);
-    shard->stats->errors = mem_zalloc(STATS_ERRORS_MAX * sizeof *shard->stats->errors);
+    struct stats *stats = shard->stats;
+    stats->commands = mem_zalloc(command_id_end * sizeof(struct command_delta *));
+    if (config_basalt(shard->engine.config)->shard_ports) {
+        stats->port_totals = mem_alloc(sizeof *stats->port_totals);
+        command_stats_init(stats->port_totals);
+    }
     stats_configure(shard);
 }
 
+/* The error codes keep their positions, which stats.undo refers to. */
+static void stats_clear_deltas(struct stats *stats) {
+    for (struct command_delta *delta; (delta = stats->deltas.first) != NULL;) {
+        stats->deltas.first = delta->next;
+        stats->commands[delta->command] = NULL;
+        mem_free(delta->by_bucket);
+        mem_free(delta);
+    }
+    for (unsigned e = 0; e < stats->deltas.error_count; e++)
+        stats->deltas.errors[e].count = 0;
+    stats->has_new_errors = false;
+}
+
 void stats_deinit(struct shard *shard) {
-    for (unsigned i = 0; i < command_id_end; i++)
-        mem_free(shard->stats->commands[i].times);
-    mem_free(shard->stats->commands);
-    mem_free(shard->stats->errors);
-    hotkeys_free(shard->stats->hotkeys);
+    struct stats *stats = shard->stats;
+    stats_clear_deltas(stats);
+    if (stats->port_totals != NULL)
+        command_stats_deinit(stats->port_totals);
+    mem_free(stats->port_totals);
+    mem_free(stats->commands);
+    mem_free(stats->deltas.errors);
+    hotkeys_free(stats->hotkeys);
+}
+
+static void stats_add_to_totals(const struct shard *shard) {
+    command_stats_add(&shard->server->stats->totals, &shard->stats->deltas);
+    if (shard->stats->port_totals != NULL)
+        command_stats_add(shard->stats->port_totals, &shard->stats->deltas);
+}
+
+void stats_flush(struct shard *shard) {
+    if (shard->stats->deltas.first == NULL && !shard->stats->has_new_errors)
+        return;
+    stats_add_to_totals(shard);
+    stats_clear_deltas(shard->stats);
+}
+
+ATTR_COLD static struct command_delta *stats_new_delta(struct stats *stats, unsigned command) {
+    struct command_delta *delta = mem_alloc_uncounted(sizeof *delta);
+    *delta = (struct command_delta){.next = stats->deltas.first, .command = (uint16_t)command};
+    return stats->commands[command] = stats->deltas.first = delta;
+}
+
+ATTR_HOT_INLINE struct command_delta *stats_get_delta(struct stats *stats, unsigned command) {
+    return LIKELY(stats->commands[command] != NULL) ? stats->commands[command]
+                                                    : stats_new_delta(stats, command);
+}
+
+/* Adds a time to a delta without `by_bucket`. */
+ATTR_NOINLINE static void stats_list_time(struct command_delta *delta, unsigned bucket) {
+    delta->listed[delta->listed_count++] = (uint16_t)bucket;
+    if (delta->listed_count == STATS_LISTED_MAX)
+        delta->by_bucket =
+            mem_zalloc_uncounted(histogram_bucket_count(STATS_PRECISION) * sizeof *delta->by_bucket);
+}
+
+static void stats_remove_time(struct command_delta *delta, unsigned bucket) {
+    if (delta->by_bucket != NULL && delta->by_bucket[bucket] != 0) {
+        delta->by_bucket[bucket]--;
+        return;
+    }
+    for (unsigned i = 0; i < delta->listed_count; i++) {
+        if (delta->listed[i] == bucket) {
+            delta->listed[i] = delta->listed[--delta->listed_count];
+            return;
+        }
+    }
 }
 
 void stats_configure(struct shard *shard) {
@@ -59,21 +125,25 @@ void stats_configure(struct shard *shard) {
     stats->inspect_ticks = hotkeys_is_tracking(stats->hotkeys) ? 0 : stats->slow_ticks;
 }
 
-/* Counts one error with this code. Returns the index of the code in stats.errors. */
+/* Counts one error with this code. Returns the index of the code in deltas.errors. */
 static unsigned stats_count_error(struct stats *stats, struct bytes code) {
     if (code.len > RESP_ERROR_CODE_MAX || code.len == 0)
         code = BYTES_LIT("ERR");
     char name[RESP_ERROR_CODE_MAX];
     for (size_t at = 0; at < code.len; at++) /* as in Redis, these would break the syntax of INFO */
         name[at] = strchr(":#\r\n", code.ptr[at]) != NULL ? '_' : code.ptr[at];
-    unsigned i = error_codes_find_or_add(stats->errors, &stats->error_count, bytes_of(name, code.len));
-    stats->errors[i].count++;
+    if (stats->deltas.errors == NULL)
+        stats->deltas.errors = mem_zalloc_uncounted(STATS_ERRORS_MAX * sizeof *stats->deltas.errors);
+    stats->has_new_errors = true;
+    unsigned i =
+        error_codes_find_or_add(stats->deltas.errors, &stats->deltas.error_count, bytes_of(name, code.len));
+    stats->deltas.errors[i].count++;
     return i;
 }
 
-/* Counts a command's error replies as failed calls. Returns 1 + the index of the error code in stats.errors, or 0 if no
- * code was counted here. */
-ATTR_COLD static unsigned stats_count_failed(struct shard *shard, struct command_stats *command,
+/* Counts a command's error replies as failed calls. Returns 1 + the index of the error code in deltas.errors, or 0 if
+ * no code was counted here. */
+ATTR_COLD static unsigned stats_count_failed(struct shard *shard, struct command_delta *command,
                                              const struct resp_out *reply) {
     if (reply->error_code[0]) {
         command->failed++;
@@ -102,10 +172,10 @@ void stats_rollback(struct shard *shard, const struct stats_undo *undo) {
     for (size_t i = 0; i < undo->count; i++) {
         struct stats_undo_entry entry = undo->items[i];
         if (entry.error)
-            stats->errors[entry.error - 1].count--;
+            stats->deltas.errors[entry.error - 1].count--;
         if (entry.command == command_id_end)
             continue;
-        struct command_stats *command = &shard->stats->commands[entry.command];
+        struct command_delta *command = stats_get_delta(shard->stats, entry.command);
         if (entry.is_rejected) {
             command->rejected--;
             continue;
@@ -114,8 +184,7 @@ void stats_rollback(struct shard *shard, const struct stats_undo *undo) {
         shard->engine.counters[COUNTER_total_commands_processed]--;
         command->failed -= entry.failed;
         command->ticks -= entry.ticks;
-        if (command->times)
-            histogram_remove(command->times, entry.ticks);
+        stats_remove_time(command, histogram_bucket(STATS_PRECISION, entry.ticks));
         if (entry.is_slow) {
             shard->engine.counters[COUNTER_slowlog_commands_count]--;
             shard->engine.counters[COUNTER_slow_sum_us] -= stats_us(shard, entry.ticks);
@@ -166,20 +235,21 @@ ATTR_COLD static void stats_inspect(struct shard *shard, const struct request *r
                        reply_at < reply->len ? buf_span_size(buf_span_from(reply, reply_at)) : 0);
 }
 
-ATTR_HOT_INLINE void stats_add_to_histogram(const struct stats *stats, struct command_stats *command,
+ATTR_HOT_INLINE void stats_add_to_histogram(const struct stats *stats, struct command_delta *command,
                                             uint64_t ticks) {
     if (UNLIKELY(!stats->is_timing))
         return;
-    if (UNLIKELY(!command->times))
-        command->times = histogram_new(STATS_PRECISION);
-    /* Like histogram_add, with the precision as a constant. */
-    command->times->counts[histogram_bucket(STATS_PRECISION, ticks)]++;
+    unsigned bucket = histogram_bucket(STATS_PRECISION, ticks);
+    if (LIKELY(command->by_bucket != NULL))
+        command->by_bucket[bucket]++;
+    else
+        stats_list_time(command, bucket);
 }
 
 ATTR_HOT_INLINE void stats_count(struct shard *shard, const struct request *r, const struct resp_out *reply,
                                  uint64_t ticks) {
     shard_assert_baton(shard); /* I3 */
-    struct command_stats *command = &shard->stats->commands[r->command->id];
+    struct command_delta *command = stats_get_delta(shard->stats, r->command->id);
     unsigned error = 0;
     bool is_part = UNLIKELY(r->flags & REQUEST_IS_PART);
     if (!is_part)
@@ -215,7 +285,7 @@ ATTR_LINK_INLINE void stats_record_call(struct shard *shard, const struct reques
 }
 
 void stats_record_merged(struct shard *shard, const struct request *r, struct stats_merged merged) {
-    struct command_stats *command = &shard->stats->commands[r->command->id];
+    struct command_delta *command = stats_get_delta(shard->stats, r->command->id);
     uint64_t ticks = merged.part_ticks + merged.merge_ticks;
     command->ticks += merged.merge_ticks;
     shard->engine.counters[COUNTER_command_ticks] += merged.merge_ticks;
@@ -224,7 +294,7 @@ void stats_record_merged(struct shard *shard, const struct request *r, struct st
         stats_record_slow(shard, r, merged.args, ticks);
 }
 
-/* Counts an error line that no handler has counted. Returns the index of its code in stats.errors. */
+/* Counts an error line that no handler has counted. Returns the index of its code in deltas.errors. */
 static unsigned stats_record_error(struct shard *shard, struct bytes error) {
     const char *space = error.len ? memchr(error.ptr, ' ', error.len) : NULL;
     shard->engine.counters[COUNTER_error_replies]++;
@@ -234,7 +304,7 @@ static unsigned stats_record_error(struct shard *shard, struct bytes error) {
 void stats_record_rejected(struct shard *shard, const struct command *command, struct bytes error) {
     unsigned index = stats_record_error(shard, error);
     if (command)
-        shard->stats->commands[command->id].rejected++;
+        stats_get_delta(shard->stats, command->id)->rejected++;
     if (UNLIKELY(shard->stats->undo != NULL))
         stats_undo_append(shard->stats, command, 0,
                           (struct stats_undo_entry){.error = (uint8_t)(1 + index), .is_rejected = true});
@@ -242,8 +312,8 @@ void stats_record_rejected(struct shard *shard, const struct command *command, s
 
 void stats_record_failure(struct shard *shard, const struct command *command, struct bytes error) {
     unsigned index = stats_record_error(shard, error);
-    shard->stats->commands[command->id].calls++;
-    shard->stats->commands[command->id].failed++;
+    stats_get_delta(shard->stats, command->id)->calls++;
+    stats_get_delta(shard->stats, command->id)->failed++;
     shard->engine.counters[COUNTER_total_commands_processed]++;
     if (UNLIKELY(shard->stats->undo != NULL))
         stats_undo_append(shard->stats, command, 0,
@@ -279,22 +349,8 @@ static void stats_end_client_scan(struct shard *shard) {
     *walk = (struct stats_client_scan){0};
 }
 
-void stats_update_peak(struct shard *shard, uint64_t used_bytes) {
-    if (used_bytes <= shard->server->used_peak.bytes)
-        return;
-    shard->server->used_peak.bytes = used_bytes;
-    shard->server->used_peak.at_ms = shard->engine.now_ms;
-}
-
 void stats_tick(struct shard *shard) {
     struct stats *stats = shard->stats;
-    struct stats_sample *sample = &stats->samples[stats->sample_count++ % STATS_SAMPLES];
-    *sample = (struct stats_sample){.at_ms = shard->host.now_ms,
-                                    .commands = shard->engine.counters[COUNTER_total_commands_processed],
-                                    .net_in_bytes = shard->host.net_in_bytes,
-                                    .net_out_bytes = shard->host.net_out_bytes,
-                                    .iterations = shard->engine.counters[COUNTER_eventloop_cycles],
-                                    .iteration_ticks = shard->engine.counters[COUNTER_iteration_ticks]};
     stats->cpu_times = cpu_thread_times();
     if (config_monitoring(shard->engine.config)->metrics_port != 0)
         stats->cpu_wait_ns = cpu_run_delay_ns();
@@ -304,38 +360,27 @@ void stats_tick(struct shard *shard) {
 }
 
 int64_t stats_due_ms(const struct shard *shard) {
-    const struct stats *stats = shard->stats;
-    if (hotkeys_is_tracking(stats->hotkeys))
-        return DUE_NOW;
-    const struct stats_sample *oldest = &stats->samples[stats->sample_count % STATS_SAMPLES];
-    return due_now_if(oldest->commands != shard->engine.counters[COUNTER_total_commands_processed] ||
-                      oldest->net_in_bytes != shard->host.net_in_bytes ||
-                      oldest->net_out_bytes != shard->host.net_out_bytes);
+    return due_now_if(hotkeys_is_tracking(shard->stats->hotkeys));
 }
 
-void stats_tick_server(struct shard *shard, const struct stats_server_sample *now) {
+void stats_tick_server(struct shard *shard, bool is_over_limit) {
     struct stats *stats = shard->stats;
-    struct stats_sample *sample = &stats->samples[(stats->sample_count - 1) % STATS_SAMPLES];
-    sample->repl_in_bytes = now->repl_in_bytes;
-    sample->repl_out_bytes = now->repl_out_bytes;
-    int64_t used_bytes = atomic_load_explicit(&shard->server->used_bytes, memory_order_relaxed);
-    stats_update_peak(shard, (uint64_t)MAX_OF(used_bytes, 0));
-    bool was_over_limit = stats->over_limit_at_ms != 0 && sample->at_ms > stats->over_limit_at_ms;
-    uint64_t over_ms = was_over_limit ? (uint64_t)(sample->at_ms - stats->over_limit_at_ms) : 0;
+    int64_t now_ms = shard->host.now_ms;
+    bool was_over_limit = stats->over_limit_at_ms != 0 && now_ms > stats->over_limit_at_ms;
+    uint64_t over_ms = was_over_limit ? (uint64_t)(now_ms - stats->over_limit_at_ms) : 0;
     shard->engine.counters[COUNTER_over_limit_ms] += over_ms;
-    stats->over_limit_ms = now->is_over_limit ? stats->over_limit_ms + over_ms : 0;
-    stats->over_limit_at_ms = now->is_over_limit ? sample->at_ms : 0;
+    stats->over_limit_ms = is_over_limit ? stats->over_limit_ms + over_ms : 0;
+    stats->over_limit_at_ms = is_over_limit ? now_ms : 0;
 }
 
 void stats_reset(struct shard *shard) {
     struct stats *stats = shard->stats;
-    for (unsigned i = 0; i < command_id_end; i++) {
-        mem_free(shard->stats->commands[i].times);
-        shard->stats->commands[i] = (struct command_stats){0};
-    }
-    memset(stats->errors, 0, STATS_ERRORS_MAX * sizeof *stats->errors);
-    stats->error_count = 0;
-    stats->sample_count = 0;
+    stats_clear_deltas(stats);
+    if (stats->deltas.errors != NULL)
+        memset(stats->deltas.errors, 0, stats->deltas.error_count * sizeof *stats->deltas.errors);
+    stats->deltas.error_count = 0;
+    stats->deltas.reset_count++;
+    stats_add_to_totals(shard);
     stats->over_limit_ms = 0;
     stats->net_in_before = shard->host.net_in_bytes;
     stats->net_out_before = shard->host.net_out_bytes;

@@ -1,14 +1,14 @@
 /* stats.h: per-shard command and error statistics.
  *
- * Each shard has its own counters, so updates need no atomics. Readers collect copies with
- * shards/request/inflight/scatter_gather. The INFO fields are defined in stats.def. Owner: the holder of the shard's
- * baton. */
+ * Each shard has its own counters, so updates need no atomics. stats_flush moves them into the totals of
+ * the server (command_stats.h). The INFO fields are defined in stats.def. Owner: the holder of the shard's baton. */
 #pragma once
 
 #include "core/base/dynarray.h"
 #include "core/base/histogram.h"
 #include "core/exec/exec.h"
 #include "core/os/cpu.h"
+#include "shards/request/stats/command_stats.h"
 #include "shards/request/stats/commandlog.h"
 #include "shards/runtime/request.h"
 
@@ -16,47 +16,6 @@
 
 struct conn;
 struct shard;
-
-/* Statistics of one command on one shard. A fanned-out command counts as a call where its first part runs, and
- * enters `times` where its replies are merged. */
-struct command_stats {
-    uint64_t calls;
-    uint64_t ticks;          /* of shards/runtime/cycles; converted when shown */
-    uint64_t rejected;       /* not run: wrong arity, not authenticated, no memory ... */
-    uint64_t failed;         /* answered with an error */
-    struct histogram *times; /* in ticks; NULL before the first call */
-};
-
-/* Count of the error replies with one prefix, such as WRONGTYPE. */
-struct error_stats {
-    char code[RESP_ERROR_CODE_MAX + 1];
-    uint64_t count;
-};
-
-enum {
-    STATS_ERRORS_MAX = 128, /* distinct codes per shard; see error_codes.h */
-    STATS_PRECISION = 4,    /* the precision of command_stats.times, in bits */
-    STATS_SAMPLES = 16,     /* samples for the instantaneous rates, one per tick */
-};
-
-/* Counter values at one tick, for the instantaneous rates. */
-struct stats_sample {
-    int64_t at_ms;
-    uint64_t commands;
-    uint64_t net_in_bytes;
-    uint64_t net_out_bytes;
-    uint64_t iterations;
-    uint64_t iteration_ticks;
-    uint64_t repl_in_bytes; /* the two replication counters are set on shard 0 only */
-    uint64_t repl_out_bytes;
-};
-
-/* What shard 0 samples for the whole server. */
-struct stats_server_sample {
-    uint64_t repl_in_bytes;
-    uint64_t repl_out_bytes;
-    bool is_over_limit; /* maxmemory is exceeded */
-};
 
 /* Partial results of the incremental scan over the clients. */
 struct stats_client_scan {
@@ -68,7 +27,7 @@ struct stats_client_scan {
 /* The counter updates of one command, for stats_rollback. */
 struct stats_undo_entry {
     uint16_t command;
-    uint8_t error; /* 1 + index in stats.errors; 0: none */
+    uint8_t error; /* 1 + index in deltas.errors; 0: none */
     bool is_rejected : 1;
     bool is_slow : 1;
     uint32_t failed; /* added to the command's failed calls; a script can return several errors */
@@ -79,25 +38,24 @@ struct stats_undo DYNARRAY(struct stats_undo_entry);
 
 /* A shard's counters. Only this module updates them. */
 struct stats {
-    struct error_stats *errors; /* error_count entries, in order of appearance */
-    unsigned error_count;
-    bool is_timing;          /* latency-tracking is on */
-    uint64_t slow_ticks;     /* the lower of the slow log and latency monitor thresholds */
-    uint64_t inspect_ticks;  /* duration from which a command is slow or tracked; 0 during HOTKEYS */
-    struct stats_undo *undo; /* if set, receives an entry per command */
-    uint64_t net_in_before;  /* the *_before fields are the counters of shard->host at the last reset */
+    struct command_delta **commands; /* by command ID: its item of `deltas`, or NULL */
+    bool is_timing;                  /* latency-tracking is on */
+    uint64_t slow_ticks;             /* the lower of the slow log and latency monitor thresholds */
+    uint64_t inspect_ticks;          /* duration from which a command is slow or tracked; 0 during HOTKEYS */
+    struct stats_undo *undo;         /* if set, receives an entry per command */
+    uint64_t net_in_before; /* the *_before fields are the counters of shard->host at the last reset */
     uint64_t net_out_before;
     uint64_t reads_before;
     uint64_t writes_before;
     uint64_t protocol_errors_before;
     int64_t over_limit_at_ms; /* on shard 0: the last tick, if maxmemory was exceeded then; else 0 */
     uint64_t over_limit_ms;   /* how long maxmemory had been exceeded at over_limit_at_ms */
-    struct stats_sample samples[STATS_SAMPLES];
-    uint64_t sample_count;
     struct stats_client_scan walk;
     size_t recent_max_input_bytes; /* largest client buffers in the last scan */
     size_t recent_max_output_bytes;
-    struct command_stats *commands; /* command_id_end entries, by command ID */
+    struct command_deltas deltas;
+    bool has_new_errors;                /* some count in deltas.errors may not be 0 */
+    struct command_totals *port_totals; /* of this shard alone; NULL without shard-ports */
     struct hotkeys *hotkeys;
     /* The CPU times of the shard's thread as of its last tick. They are stored because a visitor cannot measure
      * them. */
@@ -111,6 +69,7 @@ struct stats_shared {
         opened_ms; /* monotonic time at which shard 0 opened its event loop; constant while shards serve */
     atomic_uint_fast64_t next_commandlog_ids[COMMANDLOG_KINDS];
     atomic_uint monitor_count; /* MONITOR clients on all shards */
+    _Alignas(CACHE_LINE_BYTES) struct command_totals totals;
 };
 
 void stats_init(struct shard *shard);
@@ -162,17 +121,17 @@ void stats_record_deferred(struct shard *shard, const struct request *request, s
 /* Samples one client's buffer sizes; called from the client scan in shards/frontend/clients/client_cron.c. */
 void stats_sample_client(struct shard *shard, struct conn *conn);
 
-/* Samples the rates and publishes the largest client buffers. Call at each tick. */
+/* Samples the thread's CPU times and the largest client buffers. Call at each tick. */
 void stats_tick(struct shard *shard);
 
 /* When stats_tick is next due (features.def). */
 int64_t stats_due_ms(const struct shard *shard);
 
-/* Adds the server-wide values to the tick's sample. Call it on shard 0, after stats_tick. */
-void stats_tick_server(struct shard *shard, const struct stats_server_sample *now);
+/* Counts the time during which maxmemory is exceeded. Call it at each tick of shard 0. */
+void stats_tick_server(struct shard *shard, bool is_over_limit);
 
-/* On shard 0: raises the memory peak to `used_bytes`, if that is higher. */
-void stats_update_peak(struct shard *shard, uint64_t used_bytes);
+/* Adds the shard's deltas to the totals, and frees them. */
+void stats_flush(struct shard *shard);
 
 /* CONFIG RESETSTAT for one shard. */
 void stats_reset(struct shard *shard);

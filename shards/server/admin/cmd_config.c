@@ -19,6 +19,7 @@
 #include "shards/runtime/server.h"
 #include "shards/server/admin/cmd_debug_state.h"
 #include "shards/server/admin/config_warnings.h"
+#include "shards/server/admin/info_publish.h"
 #include "shards/server/admin/live_config.h"
 #include "shards/storage/flash/tier_status.h"
 #include "shards/storage/persistence/aof_rewrite.h"
@@ -241,6 +242,7 @@ static void config_reset_collect(struct shard *shard, const void *input, void *r
     stats_reset(shard);
     slot_stats_reset(shard);
     tier_status_reset(shard);
+    info_publish_reset(shard);
     struct server *server = shard->server;
     if (shard == server->shards[0]) { /* shard 0 owns the server-wide counters */
         server->save->saves = 0;

@@ -8,6 +8,7 @@
 #include "shards/request/stats/latency.h"
 #include "shards/request/stats/stats.h"
 #include "shards/runtime/server.h"
+#include "shards/server/admin/info_request.h"
 #include "shards/server/admin/latency_graph.h"
 
 /* ---- the events ---- */
@@ -180,47 +181,13 @@ void cmd_latency_reset(struct exec *x) {
 /* Bucket bounds double from 1024 ns. Each is 1/128 higher, to match Redis's histograms with two significant digits. */
 enum { HISTOGRAM_STEPS = 21, HISTOGRAM_FIRST_NS = 1024 };
 
-struct histogram_result {
-    struct command_stats *commands;
-};
-
-static void latency_histogram_collect(struct shard *shard, const void *input, void *result) {
-    (void)input;
-    struct histogram_result *a = result;
-    a->commands = mem_zalloc(COMMAND_COUNT * sizeof *a->commands);
-    for (unsigned c = COMMAND_NONE + 1; c < COMMAND_COUNT; c++) {
-        if (!shard->stats->commands[c].times)
-            continue;
-        struct command_stats *to = &a->commands[command_visible(command_get((enum command_id)c))->id];
-        to->times = histogram_sum(to->times, shard->stats->commands[c].times);
-    }
-}
-
-static void latency_histogram_free(struct scatter_gather *gather) {
-    for (unsigned s = 0; s < scatter_gather_count(gather); s++) {
-        struct histogram_result *a = scatter_gather_result(gather, s);
-        for (unsigned c = 0; c < COMMAND_COUNT; c++)
-            mem_free(a->commands[c].times);
-        mem_free(a->commands);
-    }
-}
-
 /* Writes one command's call count and cumulative counts for 1, 2, 4 ... microseconds, omitting empty buckets.
  * Returns false and writes nothing if it was never called. */
-static bool latency_histogram_put(const struct scatter_gather *gather, double ticks_per_us, unsigned c,
+static bool latency_histogram_put(const struct histogram *sum, double ticks_per_us, unsigned c,
                                   struct resp_out *out) {
-    struct histogram *sum = NULL;
-    for (unsigned s = 0; s < scatter_gather_count(gather); s++) {
-        const struct command_stats *stats =
-            &((struct histogram_result *)scatter_gather_result(gather, s))->commands[c];
-        if (stats->times)
-            sum = histogram_sum(sum, stats->times);
-    }
     uint64_t calls = sum ? histogram_count(sum) : 0;
-    if (calls == 0) {
-        mem_free(sum);
+    if (calls == 0)
         return false;
-    }
     resp_bulk_cstr(out, command_get((enum command_id)c)->fullname);
     resp_map(out, 2);
     resp_bulk_cstr(out, "calls");
@@ -243,7 +210,6 @@ static bool latency_histogram_put(const struct scatter_gather *gather, double ti
         steps++;
     }
     resp_defer_map(out, mark, steps);
-    mem_free(sum);
     return true;
 }
 
@@ -260,27 +226,17 @@ static bool latency_histogram_is_wanted(const struct request *r, unsigned c) {
     return false;
 }
 
-static void latency_histogram_finish(struct shard *shard, struct scatter_gather *gather,
-                                     struct resp_out *out) {
-    const struct request *r = scatter_gather_request(gather);
+static void latency_histogram_reply(struct info *info, const struct request *r, struct resp_out *out) {
     size_t mark = resp_defer(out);
     size_t count = 0;
     for (unsigned c = COMMAND_NONE + 1; c < COMMAND_COUNT; c++)
         if (latency_histogram_is_wanted(r, c))
-            count += latency_histogram_put(gather, shard->server->ticks_per_us, c, out);
+            count += latency_histogram_put(info->calls.commands[c].times, info->server->ticks_per_us, c, out);
     resp_defer_map(out, mark, count);
-    latency_histogram_free(gather);
 }
 
-static const struct scatter_gather_ops latency_histogram_ops = {
-    .result_bytes = sizeof(struct histogram_result),
-    .collect = latency_histogram_collect,
-    .finish = latency_histogram_finish,
-    .is_report = true,
-};
-
 void cmd_latency_histogram(struct exec *x) {
-    scatter_gather_start(x, &latency_histogram_ops, NULL);
+    info_request_run(x, (struct info_query){.sections = 1u << INFO_LATENCYSTATS}, latency_histogram_reply);
 }
 
 void cmd_latency_help(struct exec *x) {

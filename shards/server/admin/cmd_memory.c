@@ -1,13 +1,9 @@
 /* cmd_memory.c: MEMORY STATS, DOCTOR and MALLOC-STATS. USAGE and PURGE need no shard state and are in core/handlers. */
 #include "core/base/mem.h"
-#include "core/command/command_id.h"
 #include "core/config/sections/memory.h"
-#include "core/config/sections/process.h"
 #include "core/handlers/cmd.h"
-#include "shards/cluster/gossip/gossip_host.h"
-#include "shards/request/inflight/scatter_gather.h"
 #include "shards/runtime/server.h"
-#include "shards/server/admin/info.h"
+#include "shards/server/admin/info_request.h"
 #include "shards/storage/script_store/function_store.h"
 #include "shards/storage/script_store/script_store.h"
 
@@ -42,36 +38,33 @@ static void memory_put_ratio(struct resp_out *out, const char *name, uint64_t pa
 
 /* Writes the table overhead of each non-empty database and returns their count. There is no separate expires table. */
 static size_t memory_put_dbs(const struct info *info, struct resp_out *out) {
-    size_t count = 0;
-    for (int db = 0; db < config_process(info->config)->databases; db++) {
-        if (info->sum.dbs[db].keys == 0)
-            continue;
+    for (size_t i = 0; i < info->sum.dbs.sorted.count; i++) {
+        const struct info_db *db = &info->sum.dbs.sorted.items[i];
         char name[16];
-        snprintf(name, sizeof name, "db.%d", db);
+        snprintf(name, sizeof name, "db.%d", db->number);
         resp_bulk_cstr(out, name);
         resp_map(out, 3);
-        memory_put_int(out, "overhead.hashtable.main", info->sum.dbs[db].table_bytes);
+        memory_put_int(out, "overhead.hashtable.main", db->table_bytes);
         memory_put_int(out, "overhead.hashtable.expires", 0);
         memory_put_int(out, "overhead.hashtable.slot-to-keys", 0);
-        count++;
     }
-    return count;
+    return info->sum.dbs.sorted.count;
 }
 
-static void memory_stats_put(struct shard *shard, const struct info *info, struct resp_out *out) {
+static void memory_stats_put(struct info *info, const struct request *r ATTR_UNUSED, struct resp_out *out) {
     struct memory_sums sums = memory_sums(info);
     size_t mark = resp_defer(out);
     size_t count = 0;
-    struct replication_info replication = replication_info(shard->server);
+    struct replication_info replication = info->node.replication;
 #define PUT_INT(name, value)                (memory_put_int(out, name, value), count++)
 #define PUT_RATIO(name, part, whole, times) (memory_put_ratio(out, name, part, whole, times), count++)
-    PUT_INT("peak.allocated", info->server->used_peak.bytes);
+    PUT_INT("peak.allocated", info->peak.bytes);
     PUT_INT("total.allocated", info->used_bytes);
     PUT_INT("startup.allocated", info->server->base_bytes);
     PUT_INT("replication.backlog", (uint64_t)(replication.backlog_bytes - replication.lagging_bytes));
     PUT_INT("clients.slaves", (uint64_t)(replication.lagging_bytes + replication.unsent_bytes));
     PUT_INT("clients.normal", info->sum.figures.mem_clients_normal);
-    PUT_INT("cluster.links", gossip_host_link_stats(shard->server).bytes);
+    PUT_INT("cluster.links", info->node.links.bytes);
     PUT_INT("aof.buffer", info->sum.figures.mem_aof_buffer);
     PUT_INT("lua.caches", atomic_load(&info->server->scripts->bytes));
     PUT_INT("functions.caches", atomic_load(&info->server->functions->bytes));
@@ -82,7 +75,7 @@ static void memory_stats_put(struct shard *shard, const struct info *info, struc
     PUT_INT("keys.bytes-per-key", info->sum.figures.keys ? sums.since_start / info->sum.figures.keys : 0);
     PUT_INT("dataset.bytes", sums.dataset);
     PUT_RATIO("dataset.percentage", sums.dataset, sums.since_start, 100);
-    PUT_RATIO("peak.percentage", info->used_bytes, info->server->used_peak.bytes, 100);
+    PUT_RATIO("peak.percentage", info->used_bytes, info->peak.bytes, 100);
     const struct info_figures *sum = &info->sum.figures;
     PUT_INT("allocator.allocated", sum->allocator_allocated);
     PUT_INT("allocator.active", sum->allocator_active);
@@ -93,10 +86,10 @@ static void memory_stats_put(struct shard *shard, const struct info *info, struc
     PUT_INT("allocator-fragmentation.bytes", sum->allocator_frag_bytes);
     PUT_RATIO("allocator-rss.ratio", sum->allocator_resident, sum->allocator_active, 1);
     PUT_INT("allocator-rss.bytes", sum->allocator_resident - sum->allocator_active);
-    PUT_RATIO("rss-overhead.ratio", info->rss_bytes, sum->allocator_resident, 1);
-    PUT_INT("rss-overhead.bytes", info->rss_bytes - sum->allocator_resident); /* may be negative */
-    PUT_RATIO("fragmentation", info->rss_bytes, info->used_bytes, 1);
-    PUT_INT("fragmentation.bytes", info->rss_bytes - info->used_bytes); /* may be negative */
+    PUT_RATIO("rss-overhead.ratio", info->process.rss_bytes, sum->allocator_resident, 1);
+    PUT_INT("rss-overhead.bytes", info->process.rss_bytes - sum->allocator_resident); /* may be negative */
+    PUT_RATIO("fragmentation", info->process.rss_bytes, info->used_bytes, 1);
+    PUT_INT("fragmentation.bytes", info->process.rss_bytes - info->used_bytes); /* may be negative */
 #undef PUT_INT
 #undef PUT_RATIO
     resp_defer_map(out, mark, count);
@@ -118,20 +111,20 @@ static void memory_doctor_put_flash(const struct info *info, struct buf *text) {
                           "flash file cannot fill. Raise maxmemory.\n");
 }
 
-static void memory_doctor_put(struct shard *shard, const struct info *info, struct resp_out *out) {
+static void memory_doctor_put(struct info *info, const struct request *r ATTR_UNUSED, struct resp_out *out) {
     struct memory_sums sums = memory_sums(info);
     struct buf text;
-    (void)shard;
     buf_init(&text);
     if (sums.since_start < DOCTOR_SMALL_BYTES) {
         BUF_PUT_LIT(&text, "There is too little data to analyze.\n");
     } else {
-        if (info->server->used_peak.bytes > info->used_bytes / 2 * 3)
+        if (info->peak.bytes > info->used_bytes / 2 * 3)
             BUF_PUT_LIT(&text,
                         "* Peak: memory was in use in the past that is free now. Partly used pages stay "
                         "resident unless activedefrag is on.\n");
-        if (info->rss_bytes > info->used_bytes / 10 * 14 &&
-            info->rss_bytes - info->used_bytes > (uint64_t)DOCTOR_SMALL_BYTES * info->server->shard_count)
+        if (info->process.rss_bytes > info->used_bytes / 10 * 14 &&
+            info->process.rss_bytes - info->used_bytes >
+                (uint64_t)DOCTOR_SMALL_BYTES * info->server->shard_count)
             BUF_PUT_LIT(&text,
                         "* Fragmentation: the process holds over 1.4 times the memory that is accounted for. "
                         "If allocator_frag_bytes is high, set activedefrag to yes.\n");
@@ -148,32 +141,13 @@ static void memory_doctor_put(struct shard *shard, const struct info *info, stru
     buf_deinit(&text);
 }
 
-static void memory_finish(struct shard *shard, struct scatter_gather *gather, struct resp_out *out) {
-    struct info info;
-    info_collect(shard, gather, &info);
-    if (scatter_gather_request(gather)->command->id == COMMAND_MEMORY_STATS)
-        memory_stats_put(shard, &info, out);
-    else
-        memory_doctor_put(shard, &info, out);
-    info_release(&info, gather);
-}
-
-static const struct scatter_gather_ops memory_ops = {
-    .result_bytes = sizeof(struct info_shard),
-    .collect = info_query_shard,
-    .finish = memory_finish,
-    .is_report = true,
-    .is_barrier = true,
-    .only_counts = true,
-    .free_input = mem_free,
-};
-
 void cmd_memory_stats(struct exec *x) {
-    scatter_gather_start(x, &memory_ops, mem_zalloc_uncounted(sizeof(struct info_query)));
+    info_request_run(x, (struct info_query){.sections = 1u << INFO_MEMORY | 1u << INFO_KEYSPACE},
+                     memory_stats_put);
 }
 
 void cmd_memory_doctor(struct exec *x) {
-    scatter_gather_start(x, &memory_ops, mem_zalloc_uncounted(sizeof(struct info_query)));
+    info_request_run(x, (struct info_query){.sections = 1u << INFO_MEMORY}, memory_doctor_put);
 }
 
 /* ---- MALLOC-STATS, HELP ---- */

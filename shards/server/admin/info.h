@@ -1,89 +1,100 @@
-/* info.h: collects the data for INFO and MEMORY STATS from all shards, and formats INFO. The shards read their counters
- * at different moments, so the result is not an atomic snapshot. info.c describes the steps. */
+/* info.h: a copy of the published statistics (info_publish.h), and its formatting as INFO. The shards publish at
+ * different moments, so the copy is not an atomic snapshot. Any shard may use these functions. */
 #pragma once
 
 #include "core/exec/exec.h"
-#include "net/conn.h"
-#include "shards/cluster/migration/migration.h"
+#include "shards/cluster/gossip/gossip_host.h"
 #include "shards/replication/role/replication.h"
-#include "shards/request/inflight/scatter_gather.h"
+#include "shards/request/stats/hotkeys.h"
 #include "shards/request/stats/stats.h"
+#include "shards/runtime/server.h"
+#include "shards/server/admin/info_dbs.h"
 
-struct server;
-
-/* The figures of one database, on one shard or summed over all. */
-struct info_db {
-    uint64_t keys;
-    uint64_t expires;   /* keys with a TTL */
-    uint64_t subexpiry; /* hashes and sets with fields or members that expire */
-    uint64_t table_bytes;
-    double ttl_sum_ms;       /* the sum of the remaining TTLs, estimated from a sample */
-    double stale;            /* keys that have expired but still exist, estimated from a sample */
-    uint64_t *length_counts; /* by entry_length_bin; only in a sum, and NULL without keys */
-};
-
-/* The number of a shard's keys in one database and entry_length_bin. */
-struct info_length {
-    int db;
-    unsigned bin;
-    uint32_t count;
-};
-
-/* A field for each figure of stats.def. It holds no pointers, so a copy is complete. */
+/* A field for each figure of stats.def that every shard has. */
 struct info_figures {
-#define SHARD_COUNTER(name, combine)              uint64_t name;
-#define SHARD_SAMPLE(type, name, combine, sample) type name;
+#define SHARD_COUNTER(name, combine)        uint64_t name;
+#define SHARD_SAMPLE(name, combine, sample) uint64_t name;
 #include "shards/server/admin/stats.def"
 };
 
-/* What one shard reports, or the sum over all shards. */
-struct info_shard {
+/* The rows of STAT_SERVER_LINES. */
+enum info_lines {
+#define STAT_SERVER_LINES(section, name, function, help) INFO_LINES_##name,
+#include "shards/server/admin/stats.def"
+    INFO_LINES_COUNT
+};
+
+/* The server-wide state that shard 0 owns. It points to nothing that changes. */
+struct info_node {
+#define SERVER_SAMPLE(type, name, sample) type name;
+#include "shards/server/admin/stats.def"
+    char replid[RUN_ID_CHARS + 1], replid2[RUN_ID_CHARS + 1];
+    struct buf lines;
+    size_t lines_at[INFO_LINES_COUNT + 1]; /* where each enum info_lines begins in `lines` */
+};
+
+/* The counters whose rate INFO shows. */
+enum info_rate {
+    INFO_RATE_COMMANDS,
+    INFO_RATE_ITERATIONS,
+    INFO_RATE_ITERATION_TICKS,
+    INFO_RATE_NET_IN_BYTES,
+    INFO_RATE_NET_OUT_BYTES,
+    INFO_RATE_REPL_IN_BYTES,
+    INFO_RATE_REPL_OUT_BYTES,
+    INFO_RATE_COUNT
+};
+
+/* What one shard has published, or the sum over all shards. */
+struct info_totals {
     struct info_figures figures;
-    struct histogram *flash_latencies; /* of fetches, in microseconds; NULL without a flash tier */
-    struct error_stats *errors;
-    unsigned error_count;
-    struct DYNARRAY(struct info_length) lengths; /* the counts that are not 0; empty in a sum */
-    struct info_db *dbs;                         /* one per configured database; NULL with omits_databases */
-    struct command_stats *commands;              /* command_id_end items; NULL without wants_commands */
+    struct info_dbs dbs;
+    struct histogram *flash_latencies; /* of fetches, in microseconds; may be NULL */
+};
+
+/* What the kernel reports about the process. */
+struct info_process {
+    int64_t at_ms; /* monotonic time of the reading; 0: none yet */
+    uint64_t rss_bytes;
+    uint64_t system_bytes;
+    int64_t cpu_user_us, cpu_sys_us;
+    int64_t cpu_user_children_us, cpu_sys_children_us;
 };
 
 /* What the expressions in stats.def read. */
 struct info {
     const struct server *server;
     const struct config *config;
-    const struct scatter_gather *results; /* of the single shards; see info_of_shard */
-    struct info_shard sum;
+    struct info_totals sum;
+    struct info_node node;
+    struct command_table calls;
+    struct info_figures *shards;   /* of each shard; NULL without INFO_THREADS */
+    double rates[INFO_RATE_COUNT]; /* per second */
+    struct server_peak peak;
     bool is_shard_port; /* the client uses a shard port, so for INFO `sum` covers only that shard */
     int port;
     int64_t now_us;
     int64_t monotonic_ms;
     uint64_t used_bytes;
-    uint64_t rss_bytes;
-    uint64_t system_bytes;
     uint64_t uncounted_bytes; /* the part of used_bytes that does not count towards maxmemory */
-    int64_t cpu_user_us, cpu_sys_us;
-    int64_t cpu_user_children_us, cpu_sys_children_us;
+    struct info_process process;
     char word[256]; /* scratch space for a text field */
 };
 
-/* Selects the optional data to copy: command statistics and latency histograms. */
+/* Selects what to read. */
 struct info_query {
-    bool wants_commands;
-    bool wants_times;
-    /* Each of these flags saves work that grows with the number of databases. */
-    bool omits_databases; /* `dbs` stays NULL, and the totals of keys and their bytes 0 */
-    bool omits_ttls;      /* ttl_sum_ms and stale stay 0 */
-    bool omits_lengths;   /* length_counts stays NULL */
+    unsigned sections;        /* a bit for each enum info_section whose data is needed */
+    const struct shard *port; /* the shard whose port the client uses, to read only its figures; or NULL */
+    bool may_reuse_process;   /* struct info_process may be 100 ms old, as the resident size is in Redis */
 };
 
-/* Scatter-gather callback: reads a struct info_query and fills a struct info_shard. */
-void info_query_shard(struct shard *shard, const void *input, void *result);
+/* Copies what has been published, and adds the figures of the process. Free the copy with info_release. Commands use
+ * info_request.h, which first brings the published statistics up to date. */
+void info_read(struct shard *shard, struct info_query query, struct info *info_out);
+void info_release(struct info *info);
 
-/* Sums the shards' results and adds process statistics. Free with info_release. On shard 0. */
-void info_collect(struct shard *shard, const struct scatter_gather *gather, struct info *info_out);
-
-/* Frees the arrays of the per-shard results and of the sum. */
-void info_release(struct info *info, const struct scatter_gather *gather);
+/* The CPU time of a shard's thread. It takes a system call. */
+int64_t info_cpu_us(const struct shard *shard);
 
 /* The part of used_bytes that is not keys and values. */
 static inline uint64_t info_overhead(const struct info *info) {
@@ -93,10 +104,6 @@ static inline uint64_t info_overhead(const struct info *info) {
 
 static inline double info_ratio(uint64_t part, uint64_t whole) {
     return whole ? (double)part / (double)whole : 0;
-}
-
-static inline const struct info_shard *info_of_shard(const struct info *info, unsigned shard) {
-    return scatter_gather_result(info->results, shard);
 }
 
 /* ---- formatting (info_text.c) ---- */
@@ -123,7 +130,6 @@ void info_put_human(struct buf *text, uint64_t bytes);
 
 void info_put_zone(const struct info *info, struct buf *text);
 void info_put_listeners(const struct info *info, struct buf *text);
-void info_put_loading(const struct info *info, struct buf *text);
 void info_put_shards(const struct info *info, struct buf *text);
 void info_put_commandstats(const struct info *info, struct buf *text);
 void info_put_modules(const struct info *info, struct buf *text);
@@ -132,10 +138,3 @@ void info_put_latencystats(const struct info *info, struct buf *text);
 void info_put_hotkeys(const struct info *info, struct buf *text);
 void info_put_keyspace(const struct info *info, struct buf *text);
 void info_put_keysizes(const struct info *info, struct buf *text);
-void info_put_shutdown(const struct info *info, struct buf *text);
-void info_put_primary(const struct info *info, struct buf *text);
-void info_put_forecast(const struct info *info, struct buf *text);
-void info_put_replicas(const struct info *info, struct buf *text);
-
-/* Samples the rates and peaks that INFO reports. Call it at each tick, on the shard's own thread. */
-void info_tick(struct shard *shard);

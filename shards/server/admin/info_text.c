@@ -19,24 +19,13 @@
 #include "core/config/version.h"
 #include "core/os/process.h"
 #include "net/tls_context.h"
-#include "shards/cluster/gossip/gossip_host.h"
-#include "shards/cluster/sentinel/sentinel_host.h"
-#include "shards/replication/backup/backup.h"
-#include "shards/replication/history/repl_counters.h"
+#include "shards/pubsub/pubsub.h"
 #include "shards/request/gate/gate.h"
 #include "shards/request/gate/gate_cause.h"
 #include "shards/runtime/server.h"
-#include "shards/runtime/traffic_counters.h"
 #include "shards/server/admin/info.h"
-#include "shards/server/process/shutdown.h"
 #include "shards/storage/flash/tier_health.h"
-#include "shards/storage/flash/tier_status.h"
 #include "shards/storage/health/health.h"
-#include "shards/storage/persistence/aof_rewrite.h"
-#include "shards/storage/persistence/aof_state.h"
-#include "shards/storage/persistence/aof_toggle.h"
-#include "shards/storage/persistence/disk_stall.h"
-#include "shards/storage/persistence/rdb_save.h"
 #include "shards/storage/persistence/snapshot_budget.h"
 #include "shards/storage/recovery/loading.h"
 #include "shards/storage/script_store/function_store.h"
@@ -82,10 +71,6 @@ static const char *info_supervisor(const struct info *i) {
     return i->server->supervisor == SUPERVISED_UPSTART ? "upstart" : "no";
 }
 
-static void info_put_sentinel(const struct info *i, struct buf *text) {
-    sentinel_host_put_info(i->server->sentinel, text);
-}
-
 static int64_t info_uptime_s(const struct info *i) {
     return (i->monotonic_ms - i->server->stats->opened_ms) / MS_PER_S;
 }
@@ -114,32 +99,23 @@ static int64_t info_cert_left_s(const struct info *i, enum tls_cert_kind kind) {
     return MAX_OF(left_s, 0);
 }
 
-static double info_stale_percent(const struct info *i) {
-    double stale = 0, expiring = 0;
-    for (int db = 0; db < config_process(i->config)->databases; db++) {
-        stale += i->sum.dbs[db].stale;
-        expiring += (double)i->sum.dbs[db].expires;
-    }
-    return expiring > 0 ? stale * 100 / expiring : 0;
-}
-
 static uint64_t info_aof_bytes(const struct info *i) {
-    return config_aof(i->config)->appendonly ? i->server->rewrite->closed_bytes + i->sum.figures.aof_bytes
-                                             : 0;
+    return config_aof(i->config)->appendonly ? i->node.aof_closed_bytes + i->sum.figures.aof_bytes : 0;
 }
 
 static uint64_t info_flash_latency_us(const struct info *i, double percentile) {
     return i->sum.flash_latencies != NULL ? histogram_percentile(i->sum.flash_latencies, percentile) : 0;
 }
 
-static int64_t info_is_loading(const struct info *i) {
-    return gate_is_loading(i->server);
-}
-
 static const char *info_aof_status(const struct info *i) {
     if (gate_is_closed(i->server, GATE_AOF_STALL))
         return "err";
     return gate_aof_fault(i->server) == ERR_OK ? "ok" : "err";
+}
+
+static void info_put_node_lines(const struct info_node *node, enum info_lines row, struct buf *text) {
+    if (node->lines_at[row + 1] != node->lines_at[row])
+        buf_put(text, node->lines.ptr + node->lines_at[row], node->lines_at[row + 1] - node->lines_at[row]);
 }
 
 /* ---- the table ---- */
@@ -154,6 +130,10 @@ static const char *info_aof_status(const struct info *i) {
 #define STAT_REAL(section, field, decimals, unit, kind, source, help) INFO_READER(double, field, source)
 #define STAT_HUMAN(section, field, source, help)                      INFO_READER(uint64_t, field, source)
 #define STAT_PERCENT(section, field, source, help)                    INFO_READER(double, field, source)
+#define STAT_SERVER_LINES(section, field, function, help)                                                    \
+    static void info_read_##field(const struct info *i, struct buf *text) {                                  \
+        info_put_node_lines(&i->node, INFO_LINES_##field, text);                                             \
+    }
 #include "shards/server/admin/stats.def"
 #undef INFO_READER
 
@@ -163,7 +143,7 @@ struct info_field {
     enum info_section section;
     enum info_kind kind;
     unsigned decimals;
-    const char *name;
+    struct bytes label; /* the name and a colon */
     const char *(*text)(struct info *i);
     int64_t (*whole)(struct info *i);
     double (*real)(struct info *i);
@@ -174,17 +154,18 @@ struct info_field {
 /* clang-format off */
 static const struct info_field info_fields[] = {
 #define STAT_TEXT(s, field, source, help) \
-    {.section = INFO_##s, .kind = INFO_IS_TEXT, .name = #field, .text = info_read_##field},
+    {.section = INFO_##s, .kind = INFO_IS_TEXT, .label = {.ptr = #field ":", .len = sizeof #field}, .text = info_read_##field},
 #define STAT_INT(s, field, unit, kind_, source, help) \
-    {.section = INFO_##s, .kind = INFO_IS_INT, .name = #field, .whole = info_read_##field},
+    {.section = INFO_##s, .kind = INFO_IS_INT, .label = {.ptr = #field ":", .len = sizeof #field}, .whole = info_read_##field},
 #define STAT_REAL(s, field, places, unit, kind_, source, help) \
-    {.section = INFO_##s, .kind = INFO_IS_REAL, .decimals = places, .name = #field, .real = info_read_##field},
+    {.section = INFO_##s, .kind = INFO_IS_REAL, .decimals = places, .label = {.ptr = #field ":", .len = sizeof #field}, .real = info_read_##field},
 #define STAT_HUMAN(s, field, source, help) \
-    {.section = INFO_##s, .kind = INFO_IS_HUMAN, .name = #field, .bytes = info_read_##field},
+    {.section = INFO_##s, .kind = INFO_IS_HUMAN, .label = {.ptr = #field ":", .len = sizeof #field}, .bytes = info_read_##field},
 #define STAT_PERCENT(s, field, source, help) \
-    {.section = INFO_##s, .kind = INFO_IS_PERCENT, .name = #field, .real = info_read_##field},
+    {.section = INFO_##s, .kind = INFO_IS_PERCENT, .label = {.ptr = #field ":", .len = sizeof #field}, .real = info_read_##field},
 #define STAT_LINES(s, field, function, help) \
-    {.section = INFO_##s, .kind = INFO_IS_LINES, .name = #field, .lines = function},
+    {.section = INFO_##s, .kind = INFO_IS_LINES, .label = {.ptr = #field ":", .len = sizeof #field}, .lines = function},
+#define STAT_SERVER_LINES(s, field, function, help) STAT_LINES(s, field, info_read_##field, help)
 #include "shards/server/admin/stats.def"
 };
 /* clang-format on */
@@ -237,10 +218,8 @@ void info_put_human(struct buf *text, uint64_t bytes) {
 
 static void info_put_field(struct info *info, const struct info_field *f, struct buf *text) {
     char number[NUM_DOUBLE_TEXT_MAX];
-    if (f->kind != INFO_IS_LINES) {
-        buf_put_bytes(text, bytes_cstr(f->name));
-        buf_put_char(text, ':');
-    }
+    if (f->kind != INFO_IS_LINES)
+        buf_put_bytes(text, f->label);
     switch (f->kind) {
     case INFO_IS_TEXT: buf_put_bytes(text, bytes_cstr(f->text(info))); break;
     case INFO_IS_INT: buf_put(text, number, num_from_int(number, f->whole(info))); break;
@@ -258,6 +237,12 @@ void info_put_sections(struct info *info, unsigned sections, struct buf *text) {
     const unsigned of_sentinel = 1u << INFO_SERVER | 1u << INFO_TLS | 1u << INFO_CLIENTS | 1u << INFO_STATS |
                                  1u << INFO_CPU | 1u << INFO_SENTINEL;
     bool is_first = true;
+    size_t begin[INFO_SECTION_COUNT] = {0},
+           end[INFO_SECTION_COUNT] = {0}; /* the range that has a section's rows */
+    for (size_t row = 0; row < COUNT_OF(info_fields); row++) {
+        begin[info_fields[COUNT_OF(info_fields) - 1 - row].section] = COUNT_OF(info_fields) - 1 - row;
+        end[info_fields[row].section] = row + 1;
+    }
     sections &= info->server->sentinel ? of_sentinel : ~(1u << INFO_SENTINEL);
     for (unsigned s = 0; s < INFO_SECTION_COUNT; s++) {
         if (!(sections & (1u << s)))
@@ -265,9 +250,11 @@ void info_put_sections(struct info *info, unsigned sections, struct buf *text) {
         if (!is_first)
             BUF_PUT_LIT(text, "\r\n");
         is_first = false;
-        buf_printf(text, "# %s\r\n", info_sections[s].title);
+        BUF_PUT_LIT(text, "# ");
+        buf_put_bytes(text, bytes_cstr(info_sections[s].title));
+        BUF_PUT_LIT(text, "\r\n");
         bool is_off = s == INFO_FLASH && info->server->shards[0]->tier == NULL; /* the first row says so */
-        for (const struct info_field *f = info_fields; f < info_fields + COUNT_OF(info_fields); f++) {
+        for (const struct info_field *f = info_fields + begin[s]; f < info_fields + end[s]; f++) {
             if (f->section != s)
                 continue;
             info_put_field(info, f, text);

@@ -1,7 +1,7 @@
-/* metrics_source.c: posts a message to shard 0, which runs INFO's scatter-gather and hands the report back.
+/* metrics_source.c: posts a message to shard 0, which has every shard's statistics published and hands the report back.
  *
  *   I1  At most one request is outstanding, so requests cannot pile up in the inbox of a stalled shard.
- *   I2  `message`, `query` and `report` belong to the shards while is_pending is set, else to the requester. */
+ *   I2  `message`, `is_full` and `report` belong to the shards while is_pending is set, else to the requester. */
 #include "shards/server/metrics/metrics_source.h"
 
 #include "core/base/mem.h"
@@ -20,7 +20,7 @@
 struct metrics_source {
     struct message message;
     struct server *server;
-    struct info_query query;
+    bool is_full;
     int wake_fd;
     atomic_bool is_pending;
     struct metrics_report *report;
@@ -51,7 +51,8 @@ static void put_slot_owners(const struct cluster_view *view, struct buf *lines) 
     mem_free(slots);
 }
 
-static void fill_report(struct shard *shard, struct info *info, struct metrics_report *report) {
+static void fill_report(struct shard *shard, struct info *info, const struct scatter_gather *states,
+                        struct metrics_report *report) {
     const unsigned copied = 1u << INFO_COMMANDSTATS | 1u << INFO_ERRORSTATS | 1u << INFO_LATENCYSTATS;
     struct server *server = shard->server;
     struct buf *lines = &report->lines;
@@ -60,33 +61,32 @@ static void fill_report(struct shard *shard, struct info *info, struct metrics_r
                server->start_ms / MS_PER_S);
     if (atomic_load(&server->is_replica))
         BUF_PUT_LIT(lines, "is_replica:1\r\n");
-    metrics_state_put(info, lines);
+    metrics_state_put(info, states, lines);
     if (server->gossip) {
         gossip_host_put_info(server, lines);
         put_slot_owners(slots_view(shard), lines);
     }
-    status_figures_read(shard, info, lines, &report->figures);
-    report->commands = info->sum.commands;
-    report->errors = info->sum.errors;
-    report->error_count = info->sum.error_count;
+    status_figures_read(shard, info, states, lines, &report->figures);
+    report->commands = info->calls.commands;
+    report->errors = info->calls.errors;
+    report->error_count = info->calls.error_count;
     report->ticks_per_s = server->ticks_per_us * US_PER_S;
-    info->sum.commands = NULL;
-    info->sum.errors = NULL;
+    info->calls.commands = NULL;
+    info->calls.errors = NULL;
 }
 
 static void finish_report(struct shard *shard, struct scatter_gather *gather,
                           ATTR_UNUSED struct resp_out *out) {
-    struct metrics_source *source = CONTAINER_OF(scatter_gather_input(gather), struct metrics_source, query);
+    struct metrics_source *source = scatter_gather_input(gather);
     struct metrics_report *report = mem_zalloc(sizeof *report);
     /* After a failed start, the cluster or sentinel state that INFO reads may not exist. */
-    report->is_full = source->query.wants_commands && !atomic_load(&shard->server->is_stopping);
+    report->is_full = source->is_full && !atomic_load(&shard->server->is_stopping);
     report->not_ready = health_check(shard->server).text;
-    if (source->query.wants_commands) {
+    if (report->is_full) {
         struct info info;
-        info_collect(shard, gather, &info);
-        if (report->is_full)
-            fill_report(shard, &info, report);
-        info_release(&info, gather);
+        info_read(shard, (struct info_query){.sections = INFO_SECTIONS_ALL}, &info);
+        fill_report(shard, &info, gather, report);
+        info_release(&info);
     }
     source->report = report;
     atomic_store(&source->is_pending, false); /* I2; only this shard frees the source */
@@ -98,9 +98,9 @@ static void start_report(struct shard *shard, struct message *message) {
                                                    .collect = metrics_state_collect,
                                                    .finish = finish_report,
                                                    .is_report = true};
-    static const struct scatter_gather_ops readiness = {.finish = finish_report};
+    static const struct scatter_gather_ops readiness = {.finish = finish_report, .is_report = true};
     struct metrics_source *source = CONTAINER_OF(message, struct metrics_source, message);
-    scatter_gather_start_silent(shard, source->query.wants_commands ? &full : &readiness, &source->query);
+    scatter_gather_start_silent(shard, source->is_full ? &full : &readiness, source);
 }
 
 /* ---- on other threads ---- */
@@ -116,7 +116,7 @@ struct metrics_source *metrics_source_new(struct server *server, int wake_fd) {
 void metrics_source_request(struct metrics_source *source, bool is_full) {
     bool was_pending = atomic_exchange(&source->is_pending, true);
     must(!was_pending); /* I1 */
-    source->query = (struct info_query){.wants_commands = is_full, .wants_times = is_full};
+    source->is_full = is_full;
     delivery_post(source->server->shards[0], &source->message);
 }
 

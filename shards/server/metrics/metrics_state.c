@@ -7,16 +7,25 @@
 #include "core/config/sections/monitoring.h"
 #include "core/config/sections/process.h"
 #include "net/tls_context.h"
+#include "shards/cluster/migration/migration.h"
 #include "shards/cluster/sentinel/sentinel_host.h"
 #include "shards/runtime/server.h"
+#include "shards/server/admin/info_publish.h"
 
 #include <inttypes.h>
 
 enum { EMPTY_DBS_MAX = 16 }; /* later databases have series only while they have keys */
 
-void metrics_state_collect(struct shard *shard, const void *input, void *result) {
+void metrics_state_collect(struct shard *shard, const void *input ATTR_UNUSED, void *result) {
     struct metrics_state *state = result;
-    info_query_shard(shard, input, &state->info);
+    if (atomic_load(&shard->server->is_stopping)) /* after a failed start, some of the state may not exist */
+        return;
+    if (key_locks_may_pass(&shard->locks, LOCK_PASS_TO_LIST))
+        info_publish(shard);
+    else /* keys may be lent, and a scrape must not wait for them */
+        info_publish_counters(shard);
+    state->commands = shard->info->published.figures.total_commands_processed;
+    state->cpu_us = info_cpu_us(shard);
     state->cpu_wait_ns = shard->stats->cpu_wait_ns;
     state->at_ns = io_fresh_ns(shard->io);
     for (unsigned kind = 0; kind < COMMANDLOG_KINDS; kind++)
@@ -28,11 +37,11 @@ void metrics_state_collect(struct shard *shard, const void *input, void *result)
     }
 }
 
-static const struct metrics_state *state_of(const struct info *info, unsigned shard) {
-    return scatter_gather_result(info->results, shard);
+static const struct metrics_state *state_of(const struct scatter_gather *states, unsigned shard) {
+    return scatter_gather_result(states, shard);
 }
 
-static void put_logs(const struct info *info, struct buf *lines) {
+static void put_logs(const struct info *info, const struct scatter_gather *states, struct buf *lines) {
     static const char *const names[COMMANDLOG_KINDS] = {"slow", "request", "reply"};
     const struct config *config = info->config;
     const int64_t thresholds[COMMANDLOG_KINDS] = {config_monitoring(config)->slowlog_log_slower_than,
@@ -41,22 +50,22 @@ static void put_logs(const struct info *info, struct buf *lines) {
     for (unsigned kind = 0; kind < COMMANDLOG_KINDS; kind++) {
         uint64_t length = 0, max_len = commandlog_max_len(config, (enum commandlog_kind)kind);
         for (unsigned s = 0; s < info->server->shard_count; s++)
-            length += state_of(info, s)->log_lengths[kind];
+            length += state_of(states, s)->log_lengths[kind];
         buf_printf(lines, "log_%s:length=%" PRIu64 ",max_len=%" PRIu64 ",threshold=%" PRId64 "\r\n",
                    names[kind], MIN_OF(length, max_len), max_len, thresholds[kind]);
     }
     struct commandlog_brief last = {0};
     for (unsigned s = 0; s < info->server->shard_count; s++)
-        if (state_of(info, s)->log_lengths[COMMANDLOG_SLOW] && state_of(info, s)->last_slow.id >= last.id)
-            last = state_of(info, s)->last_slow;
+        if (state_of(states, s)->log_lengths[COMMANDLOG_SLOW] && state_of(states, s)->last_slow.id >= last.id)
+            last = state_of(states, s)->last_slow;
     buf_printf(lines, "last_slow:id=%" PRIu64 ",usec=%" PRIu64 "\r\n", last.id, last.value);
 }
 
-static void put_spikes(const struct info *info, struct buf *lines) {
+static void put_spikes(const struct info *info, const struct scatter_gather *states, struct buf *lines) {
     for (unsigned e = 0; e < LATENCY_EVENT_COUNT; e++) {
         struct latency_sample last = {0};
         for (unsigned s = 0; s < info->server->shard_count; s++) {
-            struct latency_sample spike = state_of(info, s)->spikes[e];
+            struct latency_sample spike = state_of(states, s)->spikes[e];
             if (spike.unix_s > last.unix_s || (spike.unix_s == last.unix_s && spike.ms > last.ms))
                 last = spike;
         }
@@ -81,7 +90,7 @@ static void put_directives(const struct config *config, struct buf *lines) {
 static void put_empty_dbs(const struct info *info, struct buf *lines) {
     int count = config_cluster(info->config)->cluster_enabled ? 1 : config_process(info->config)->databases;
     for (int db = 0; db < count && db < EMPTY_DBS_MAX; db++)
-        if (info->sum.dbs[db].keys == 0)
+        if (info_dbs_find(&info->sum.dbs, db) == NULL)
             buf_printf(lines, "db%d:keys=0,expires=0\r\n", db);
 }
 
@@ -95,14 +104,14 @@ static void put_certs(const struct info *info, struct buf *lines) {
     }
 }
 
-void metrics_state_put(const struct info *info, struct buf *lines) {
+void metrics_state_put(const struct info *info, const struct scatter_gather *states, struct buf *lines) {
     put_certs(info, lines);
     if (info->server->sentinel) {
         sentinel_host_put_groups(info->server->sentinel, lines);
         return;
     }
-    put_logs(info, lines);
-    put_spikes(info, lines);
+    put_logs(info, states, lines);
+    put_spikes(info, states, lines);
     put_directives(info->config, lines);
     put_empty_dbs(info, lines);
     if (info->server->gossip)

@@ -17,15 +17,15 @@
 
 #include <inttypes.h>
 
-void status_figures_read(struct shard *shard, const struct info *i, struct buf *lines,
-                         struct status_figures *figures_out) {
+void status_figures_read(struct shard *shard, const struct info *i, const struct scatter_gather *states,
+                         struct buf *lines, struct status_figures *figures_out) {
 #define FIGURE(name, is_counter, value)  figures_out->values[STATUS_FIGURE_##name] = (double)(value);
 #define REFUSAL(id, name, text, applies) figures_out->refusals[STATUS_REFUSAL_##id] = (applies);
 #include "shards/server/metrics/status.def"
     for (unsigned s = 0; s < shard->server->shard_count; s++) {
-        const struct metrics_state *state = scatter_gather_result(i->results, s);
-        figures_out->shards[s].commands = (double)state->info.figures.total_commands_processed;
-        figures_out->shards[s].cpu_s = (double)state->info.figures.cpu_us / US_PER_S;
+        const struct metrics_state *state = scatter_gather_result(states, s);
+        figures_out->shards[s].commands = (double)state->commands;
+        figures_out->shards[s].cpu_s = (double)state->cpu_us / US_PER_S;
         figures_out->shards[s].cpu_wait_s = (double)state->cpu_wait_ns / NS_PER_S;
         figures_out->shards[s].at_s = (double)state->at_ns / NS_PER_S;
         figures_out->at_s += figures_out->shards[s].at_s / shard->server->shard_count;

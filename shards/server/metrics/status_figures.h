@@ -5,6 +5,7 @@
 
 struct buf;
 struct info;
+struct scatter_gather;
 struct shard;
 
 enum status_figure {
@@ -31,5 +32,5 @@ struct status_figures {
 
 /* Fills zeroed figures from the results of metrics_state_collect. Also appends the LINE rows that INFO lacks to
  * `lines`. The caller holds shard 0's baton. */
-void status_figures_read(struct shard *shard, const struct info *info, struct buf *lines,
-                         struct status_figures *figures_out);
+void status_figures_read(struct shard *shard, const struct info *info, const struct scatter_gather *states,
+                         struct buf *lines, struct status_figures *figures_out);

@@ -28,8 +28,7 @@ struct tier_status tier_status_get(const struct shard *shard) {
         .movable_bytes = shard->engine.totals.movable_bytes,
         .buffer_bytes = tier_write__buffer_bytes(tier) + tier->read.in_flight_bytes +
                         tier->fetch.recent_count * sizeof *tier->fetch.recent,
-        .daily_bytes = (uint64_t)((double)shard->engine.counters[COUNTER_flash_written_bytes] *
-                                  STATUS_DAY_MS / (double)MAX_OF(counted_ms, MS_PER_S)),
+        .counted_days = (double)MAX_OF(counted_ms, MS_PER_S) / STATUS_DAY_MS,
         .latencies = tier->read.latencies,
     };
 }

@@ -16,6 +16,7 @@
 #include "shards/request/stats/latency.h"
 #include "shards/runtime/cycles.h"
 #include "shards/runtime/server.h"
+#include "shards/runtime/traffic_counters.h"
 #include "shards/runtime/yield.h"
 #include "shards/storage/persistence/aof_internal.h"
 #include "shards/storage/persistence/aof_state.h"
@@ -33,6 +34,8 @@ enum { MARKER_LAG_MAX_NS = 800 * NS_PER_MS, MARKER_LAG_MAX_TICKS = 3 };
 
 /* Writes wait while all shards together have more than this to write. */
 enum { UNWRITTEN_BYTES_MAX = 64 << 20, UNWRITTEN_STEP_BYTES = 256 << 10 };
+
+enum { SLOW_FSYNC_MS = 2000 }; /* for aof_delayed_fsync, as in Redis */
 
 /* ---- durability ---- */
 
@@ -148,7 +151,10 @@ static void on_writer_latency(struct aof_writer *writer, enum io_file_kind kind,
         fsync_delay_end(&aof->fsync_delay, io_now_ns(aof->shard->io), ns);
         break;
     case IO_FILE_READ: break;
-    case IO_FILE_FSYNC: latency_record(aof->shard, LATENCY_AOF_FSYNC, ms); break;
+    case IO_FILE_FSYNC:
+        aof->shard->engine.counters[COUNTER_slow_fsyncs] += ms > SLOW_FSYNC_MS;
+        latency_record(aof->shard, LATENCY_AOF_FSYNC, ms);
+        break;
     }
 }
 

@@ -103,6 +103,7 @@ void aof_rotate_commit(struct shard *shard, const struct aof_options *next) {
     aof->journal_queue = next->queue;
     aof_writer_close(&aof->writer);
     aof_writer_open(&aof->writer, &writer);
+    atomic_store_explicit(&shard->aof_status->file_bytes, aof->writer.offset, memory_order_relaxed);
     aof->generation = next->generation;
     aof__reset_errors(shard);
     aof__commit(aof);

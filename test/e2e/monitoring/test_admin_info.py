@@ -9,7 +9,7 @@ from support.placement import keys_of
 from support.resp import Error, Map, Verbatim, info_dict
 from support.wait import wait_for_info, wait_until
 
-DEFAULT = ["Server", "Clients", "Memory", "Flash", "Persistence", "Threads", "Stats", "Replication", "CPU", "Hotkeys", "Modules",
+DEFAULT = ["Server", "Clients", "Memory", "Flash", "Persistence", "Stats", "Replication", "CPU", "Hotkeys", "Modules",
            "Search", "Errorstats", "Cluster", "Keyspace", "Keysizes"]
 
 
@@ -36,7 +36,7 @@ def test_default_section_order(client):
 
 def test_all_and_everything_add_sections(client):
     everything = list(info(client, "everything"))
-    assert set(everything) == set(DEFAULT) | {"TLS", "Commandstats", "Latencystats"}
+    assert set(everything) == set(DEFAULT) | {"TLS", "Threads", "Commandstats", "Latencystats"}
     assert set(everything) - set(info(client, "ALL")) == set()
 
 

@@ -91,7 +91,7 @@ def test_lent_keys(sharded, first):
 
 @pytest.mark.parametrize("section", ["server", "cpu", "cluster", "replication"])
 def test_info_sections_that_need_no_other_shard(first, section):
-    assert messages(first, lambda: first("INFO", section)) == 3
+    assert messages(first, lambda: first("INFO", section)) == 0
 
 
 def test_a_new_connection(sharded, first):

@@ -1,0 +1,92 @@
+"""The commands that applications and exporters poll cost no more messages or memory on a server with many shards."""
+
+import re
+from concurrent.futures import ThreadPoolExecutor
+
+import pytest
+
+from support.placement import keys_of
+from support.resp import info_dict
+from support.wait import wait_for_info, wait_until
+
+SHARDS = 64
+
+# The most messages that each command may cause while the other shards sleep.
+MESSAGES_MAX = {
+    "INFO": 0, "INFO everything": 0, "MEMORY STATS": 0, "LATENCY HISTOGRAM": 0, "DBSIZE": 0, "RANDOMKEY": 0, "PUBSUB NUMPAT": 0,
+    "LASTSAVE": 0, "ROLE": 2, "CONFIG GET maxmemory": 2, "SLOWLOG LEN": 3, "SLOWLOG GET": 3, "LATENCY LATEST": 3, "CLIENT LIST": 3,
+    "PUBSUB CHANNELS": 3, "PUBSUB NUMSUB a": 3, "SCAN 0": 8,
+}
+
+
+def total(client, *names):
+    """The sum of these counters over all shards."""
+    return sum(map(int, re.findall(rf",(?:{'|'.join(names)})=(\d+)", client("INFO", "threads").decode())))
+
+
+def cost(client, command):
+    before = total(client, "messages", "stats_requests", "wakes")
+    client.do(command)
+    return total(client, "messages", "stats_requests", "wakes") - before
+
+
+def test_polling_leaves_sleeping_shards_alone(new_server):
+    client = new_server(shards=SHARDS).client()
+    client.do("SET a 1 EX 1000")
+    for command, limit in MESSAGES_MAX.items():  # a shard that is awake for its tick gets a message
+        wait_until(lambda command=command, limit=limit: cost(client, command) <= limit)
+    assert b"shard_0" not in client("INFO")
+
+
+def test_command_statistics_take_no_memory_per_shard(new_server):
+    client = new_server(shards=SHARDS).client()
+    keys = [keys_of(shard, SHARDS)[0] for shard in range(SHARDS)]
+    names = "GET STRLEN TTL PTTL TYPE LLEN SCARD ZCARD HLEN XLEN HKEYS HVALS HGETALL SMEMBERS LPOP RPOP SPOP DUMP PERSIST GETDEL".split()
+
+    def allocated_after(commands):
+        for name in commands:
+            client.pipeline(*((name, key) for key in keys))
+        client("INFO")
+        return int(info_dict(client("INFO", "memory"))["allocator_allocated"])
+
+    before = allocated_after(["GET"])
+    assert allocated_after(names) - before < 300 * SHARDS * len(names)
+    assert info_dict(client("INFO", "commandstats"))["cmdstat_hlen"].startswith(f"calls={SHARDS},")
+    assert client.do("LATENCY HISTOGRAM hlen")[1][1] == SHARDS
+
+
+@pytest.mark.parametrize("visiting", ["yes", "no"])
+def test_concurrent_readers_see_every_answered_command(new_server, visiting):
+    server = new_server(shards=7, args={"visiting": visiting, "databases": 200})
+
+    def work(db):
+        with server.client() as writer, server.client() as reader:
+            assert writer("SELECT", db) == reader("SELECT", db) == "OK"
+            for count in range(1, 60):
+                *_, own = writer.pipeline("SET new v EX 1000", f"RENAME new k{count}", "INFO keyspace")
+                assert f"db{db}:keys={count},expires=1," in own.decode()
+                writer.do(f"PERSIST k{count}")
+                assert f"db{db}:keys={count},expires=0," in reader("INFO").decode()
+                assert reader("DBSIZE") == count
+
+    with ThreadPoolExecutor() as pool:
+        list(pool.map(work, [0, 1, 65, 129]))
+
+
+def test_avg_ttl_is_exact(client):
+    deadlines = [4 * 10**12 + n**3 * 1000 for n in range(200)]
+    client.pipeline(*(("SET", n, 1, "EX", 10_000) for n in range(200)), *(("PEXPIREAT", n, at) for n, at in enumerate(deadlines)))
+    info = info_dict(client("INFO"))
+    assert f"avg_ttl={sum(deadlines) // 200 - int(info['server_time_usec']) // 1000}," in info["db0"]
+
+
+def test_aof_sizes_after_a_rewrite(new_server):
+    client = new_server(shards=4, args={"appendonly": "yes"}).client()
+    for rewrites in (1, 2, 3):
+        client.pipeline(*[("SET", "k", "v" * 1000)] * 100)
+        client.do("WAITAOF 1 0 150")  # a tick records the segment's size meanwhile
+        client("BGREWRITEAOF")
+        wait_for_info(client, "persistence", "aof_rewrites", rewrites)
+        info = info_dict(client("INFO", "persistence"))
+        assert int(info["aof_base_size"]) <= int(info["aof_current_size"])
+    assert info["aof_pending_rewrite"] == "0" and "aof_delayed_fsync" in info
