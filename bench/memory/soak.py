@@ -1,5 +1,5 @@
 #!/usr/bin/python3
-"""Runs a full cache with activedefrag under a shifting workload, and reports RSS relative to maxmemory.
+"""Runs a full cache under a shifting workload, and reports RSS relative to maxmemory.
 
     bench/memory/soak.py --server basalt                              30 minutes, 1 GiB
     bench/memory/soak.py --seconds 60 --maxmemory-mb 256 --shards 16
@@ -138,7 +138,7 @@ def main():
     options = parser.parse_args()
     programs = launch.parse(options.server)
     limit = options.maxmemory_mb * MB
-    settings = ["--maxmemory", str(limit), "--maxmemory-policy", options.policy, "--activedefrag", "yes"]
+    settings = ["--maxmemory", str(limit), "--maxmemory-policy", options.policy]
     cpus = sorted(os.sched_getaffinity(0))
     rows, is_over = [], False
     for name, program in programs.items():

@@ -1,4 +1,4 @@
-/* heap.h: the memory of one shard: slabs with fine size classes (size_class.h), in regions from mimalloc.
+/* heap.h: the memory of one shard: blocks of fine size classes (page_heap.h), in regions from mimalloc.
  *
  * Unlike a mimalloc heap, this heap is not tied to a thread, and it can tell which blocks defragmentation should move
  * (docs/design/memory.md). Most code reaches it through mem.h, after mem_use_heap.
@@ -17,11 +17,12 @@
 #include <stdbool.h>
 #include <stdint.h>
 
+struct block_cache;
 struct heap;
 
 /* The sizes that a heap reports, in bytes. */
 struct heap_stats {
-    size_t allocated;   /* blocks in use, including those awaiting heap_collect */
+    size_t allocated;   /* blocks in use, including those awaiting heap_collect or in the block cache */
     size_t active;      /* pages that hold such blocks */
     size_t resident;    /* active pages, free pages not yet returned to the operating system, and metadata */
     size_t reclaimable; /* active pages that moving blocks could free */
@@ -39,6 +40,10 @@ struct heap *heap_new(void);
 struct heap *heap_new_without_slabs(void);
 
 bool heap_has_slabs(const struct heap *heap);
+
+/* Makes the heap exchange large uncounted blocks through `cache`, or through none if it is NULL. The cache must stay
+ * valid until the next call. */
+void heap_set_cache(struct heap *heap, struct block_cache *cache);
 
 /* Frees a heap, which may be NULL. If blocks are still allocated, they stay valid and the heap is never freed. */
 void heap_delete(struct heap *heap);
@@ -60,11 +65,18 @@ void heap_uncount_malloc(struct heap *current, struct heap *owner, size_t bytes)
 /* ---- blocks ---- */
 
 /* Returns a counted block of size_class_round(bytes) bytes, or NULL when there is no memory. `bytes` is not 0. The
- * address is a multiple of 8 and of any power of two up to 4096 that divides `bytes`. */
+ * address is a multiple of 8, and of 16 if `bytes` is. */
 void *heap_alloc(struct heap *heap, size_t bytes) ATTR_MUST_USE;
 
 /* Like heap_alloc, for a block that is not counted. Such blocks have their own slabs. */
 void *heap_alloc_uncounted(struct heap *heap, size_t bytes) ATTR_MUST_USE;
+
+/* Like heap_alloc or heap_alloc_uncounted. `alignment` is a power of two up to 4096 that divides `bytes`. */
+void *heap_alloc_aligned(struct heap *heap, size_t bytes, size_t alignment, bool is_counted) ATTR_MUST_USE;
+
+/* The usable size of a block of any heap, and whether it is counted. Any thread. */
+size_t heap_block_bytes(const void *block);
+bool heap_is_counted(const void *block);
 
 /* Tries to enlarge a block in place to size_class_round(bytes), which must exceed its size. This succeeds only for a
  * large block that belongs to `current` and has free pages after it. Otherwise it changes nothing and returns false.
@@ -82,20 +94,26 @@ void heap_recycle(struct heap *current, void *block, size_t bytes);
 /* Like heap_alloc, but prefers the block of that size class that was recycled last. */
 void *heap_alloc_recycled(struct heap *heap, size_t bytes) ATTR_MUST_USE;
 
-/* True if `block` is in a slab of another heap. */
+/* Like heap_free, for an uncounted block. A large one goes to the block cache of `current`, if that has room. */
+void heap_pass_on(struct heap *current, void *block);
+
+/* True if `block` belongs to another heap, and is small enough to keep much more than its own size resident there. */
 bool heap_is_foreign(const struct heap *heap, const void *block);
 
-/* True if reallocating `block`, a block of any heap, in `heap` helps to empty a sparse slab. */
+/* True if reallocating `block`, a block of any heap, in `heap` helps to free pages. */
 bool heap_should_move(const struct heap *heap, const void *block);
 
 /* ---- maintenance ---- */
 
-/* Returns to their slabs the blocks of this heap that other heaps' users have freed. It costs one load if there are
+/* Takes back the blocks of this heap that other heaps' users have freed. It costs one load if there are
  * none. `heap` may be NULL. */
 void heap_collect(struct heap *heap);
 
 /* True if heap_collect has work. `heap` may be NULL. Any thread. */
 bool heap_has_remote_frees(const struct heap *heap);
+
+/* The size of the free pages that are resident. */
+size_t heap_retained_bytes(const struct heap *heap);
 
 /* Limits the free pages that stay resident for reuse. The excess goes back to the operating system whenever pages are
  * freed. */
@@ -111,14 +129,11 @@ bool heap_needs_aging(const struct heap *heap);
 /* Frees the recycled blocks, and ends an observation period for heap_release_idle. */
 void heap_age(struct heap *heap);
 
-/* Returns all free pages to the operating system. */
+/* Empties the block cache, and returns all free pages to the operating system. */
 void heap_purge(struct heap *heap);
 
-/* Measures the heap. It takes time in proportion to the number of size classes. */
+/* Reads the heap's running sums. O(1). */
 struct heap_stats heap_stats(const struct heap *heap);
-
-/* Returns heap_stats(heap).active in constant time. */
-size_t heap_active_bytes(const struct heap *heap);
 
 /* Asserts all invariants. O(spans + free blocks). */
 void heap_check(const struct heap *heap);

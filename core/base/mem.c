@@ -294,12 +294,11 @@ static inline void *mem_raw_alloc(size_t bytes, bool is_counted) {
 }
 
 static bool mem_is_counted(const void *block) {
-    return mem_is_in_heap(block) ? page_heap_span_of(block)->counted_bytes != 0
-                                 : mem_read_label(block).counter != NULL;
+    return mem_is_in_heap(block) ? heap_is_counted(block) : mem_read_label(block).counter != NULL;
 }
 
 static void *mem_heap_realloc(void *block, size_t bytes) {
-    size_t usable = page_heap_span_of(block)->block_bytes;
+    size_t usable = heap_block_bytes(block);
     /* A large block is rounded up only to a whole page. Moving it with 1/32 of slack keeps the total cost of growing it
      * in small steps linear. */
     size_t slack = usable > SIZE_CLASS_BYTES_MAX ? usable >> SIZE_CLASS_STEP_BITS : 0;
@@ -394,23 +393,29 @@ void *mem_try_alloc_aligned(size_t bytes, size_t alignment) {
     return mem_malloc_aligned(bytes, alignment, false);
 }
 
-static inline void *mem_raw_zalloc_aligned(size_t bytes, size_t alignment, bool is_counted) {
+static inline void *mem_raw_alloc_aligned(size_t bytes, size_t alignment, bool is_counted) {
     must(alignment <= PAGE_HEAP_PAGE_BYTES);
     size_t rounded_bytes = ((bytes - (bytes != 0)) | (alignment - 1)) + 1;
-    if (mem_has_heap())
-        return is_counted ? mem_zalloc(rounded_bytes) : mem_zalloc_uncounted(rounded_bytes);
-    void *block = mem_should_abort() ? NULL : mem_malloc_aligned(bytes, alignment, is_counted);
+    void *block = NULL;
+    if (!mem_should_abort())
+        block = mem_has_heap()
+                    ? heap_alloc_aligned(mem_heap, mem_good_size(rounded_bytes), alignment, is_counted)
+                    : mem_malloc_aligned(bytes, alignment, is_counted);
     if (UNLIKELY(!block))
         mem_exhausted(bytes);
-    return memset(block, 0, bytes);
+    return block;
+}
+
+void *mem_alloc_aligned(size_t bytes, size_t alignment) {
+    return mem_raw_alloc_aligned(bytes, alignment, true);
 }
 
 void *mem_zalloc_aligned(size_t bytes, size_t alignment) {
-    return mem_raw_zalloc_aligned(bytes, alignment, true);
+    return memset(mem_alloc_aligned(bytes, alignment), 0, bytes);
 }
 
 void *mem_zalloc_aligned_uncounted(size_t bytes, size_t alignment) {
-    return mem_raw_zalloc_aligned(bytes, alignment, false);
+    return memset(mem_raw_alloc_aligned(bytes, alignment, false), 0, bytes);
 }
 
 void *mem_try_alloc(size_t bytes) {
@@ -437,9 +442,16 @@ void mem_free_tight(void *block, size_t bytes) {
         mem_malloc_free(block);
 }
 
+void mem_pass_on(void *block) {
+    if (mem_is_in_heap(block))
+        heap_pass_on(mem_heap, block);
+    else
+        mem_malloc_free(block);
+}
+
 size_t mem_usable(const void *block) {
     if (mem_is_in_heap(block))
-        return page_heap_span_of(block)->block_bytes;
+        return heap_block_bytes(block);
     return mem_malloc_usable(block);
 }
 
@@ -532,10 +544,8 @@ void mem_discard(void *from, size_t bytes) {
     mem_drop_pages(from, bytes, &begin, &end); /* after a failure, the pages stay resident */
 }
 
-void *mem_try_zalloc_tight(size_t bytes) {
-    if (mem_should_fail())
-        return NULL;
-    char *block = mem_has_heap() ? heap_alloc(mem_heap, bytes) : mem_malloc(mem_tight_size(bytes), true);
+/* Fills a new block, which may be NULL, with zeros, without touching most pages of a large one. Returns the block. */
+static void *mem_zero_lazily(char *block, size_t bytes) {
     if (!block)
         return NULL;
     size_t begin = 0, end = 0;
@@ -544,6 +554,17 @@ void *mem_try_zalloc_tight(size_t bytes) {
     memset(block, 0, begin);
     memset(block + end, 0, bytes - end);
     return block;
+}
+
+void *mem_zalloc_sparse(size_t bytes) {
+    return mem_zero_lazily(mem_alloc(bytes), bytes);
+}
+
+void *mem_try_zalloc_tight(size_t bytes) {
+    if (mem_should_fail())
+        return NULL;
+    return mem_zero_lazily(
+        mem_has_heap() ? heap_alloc(mem_heap, bytes) : mem_malloc(mem_tight_size(bytes), true), bytes);
 }
 
 void mem_report(void (*put)(const char *text, void *ctx), void *ctx) {

@@ -50,10 +50,15 @@ void mem_free_tight(void *block, size_t bytes);
 /* Like mem_alloc, but zero-filled. */
 void *mem_zalloc(size_t bytes) ATTR_MUST_USE;
 
+/* Like mem_zalloc, for a table that may stay almost empty. The pages of a large one become resident when written. */
+void *mem_zalloc_sparse(size_t bytes) ATTR_MUST_USE;
+
 /* Resizes `block` (may be NULL) and returns its new address; aborts when out of memory. */
 void *mem_realloc(void *block, size_t bytes) ATTR_MUST_USE;
 
-/* Like mem_zalloc, with a power-of-two alignment up to 4096. Free with mem_free. */
+/* Like mem_alloc and mem_zalloc, with a power-of-two alignment up to 4096. Free with mem_free. Resizing or moving the
+ * block loses the alignment. */
+void *mem_alloc_aligned(size_t bytes, size_t alignment) ATTR_MUST_USE;
 void *mem_zalloc_aligned(size_t bytes, size_t alignment) ATTR_MUST_USE;
 
 /* As mem_alloc and mem_realloc, but NULL when there is no memory (mem_try_realloc then leaves `block` as it was). */
@@ -70,6 +75,9 @@ void *mem_try_alloc_aligned(size_t bytes, size_t alignment) ATTR_MUST_USE;
 /* Frees `block`; NULL is allowed. */
 void mem_free(void *block);
 
+/* Like mem_free, for an uncounted block of a kind that any shard may need next (block_cache.h). Not for NULL. */
+void mem_pass_on(void *block);
+
 /* Usable size of the block in bytes: the requested size rounded up to its size class. */
 size_t mem_usable(const void *block);
 
@@ -78,8 +86,8 @@ size_t mem_usable(const void *block);
  * heap might not round up. */
 size_t mem_good_size(size_t bytes);
 
-/* True if `block` lies in a slab of another shard's heap. Keeping such a block prevents that shard from freeing the
- * slab, so copy the block if it must live for long. */
+/* True if `block` is below 64 KiB and in another shard's heap. Keeping such a block prevents that shard from freeing
+ * the pages around it, so copy the block if it must live for long. */
 bool mem_is_foreign(const void *block);
 
 /* ---- counting ----
@@ -127,8 +135,8 @@ void mem_library_free(void *block);
 /* ---- defragmentation and maintenance ---- */
 
 enum mem_defrag_mode {
-    MEM_DEFRAG_SPARSE,  /* move blocks out of sparse slabs */
-    MEM_DEFRAG_FOREIGN, /* move blocks out of the slabs of other heaps */
+    MEM_DEFRAG_SPARSE,  /* move blocks out of sparsely used pages */
+    MEM_DEFRAG_FOREIGN, /* move the blocks for which mem_is_foreign holds */
     MEM_DEFRAG_ALL,     /* move every heap block; for tests */
 };
 

@@ -82,9 +82,9 @@ static void span_delete(struct page_span *span) {
 
 /* Makes span_of_page point to a used span from its leading pages, so that page_heap_span_of finds the span of any block
  * in it (I2). */
-static void span_index_leading_pages(const struct page_span *span) {
+static void span_index_leading_pages(const struct page_span *span, size_t count_max) {
     uint16_t *index = &page_heap_region_of(span)->span_of_page[span->first_page];
-    for (size_t i = 1; i < span->page_count && i < PAGE_HEAP_INDEXED_PAGES; i++)
+    for (size_t i = 1; i < span->page_count && i < count_max; i++)
         index[i] = index[0];
 }
 
@@ -228,7 +228,7 @@ struct page_span *page_heap_alloc(struct page_heap *heap, size_t page_count) {
         span_take(heap, span, page_count);
     else
         span->page_count = (uint32_t)page_count; /* I1 */
-    span_index_leading_pages(span);
+    span_index_leading_pages(span, PAGE_HEAP_INDEXED_PAGES);
     heap->used_pages += page_count;
     return span;
 }
@@ -246,7 +246,7 @@ bool page_heap_grow(struct page_heap *heap, struct page_span *span, size_t page_
             return false;
         span_take(heap, next, added);
         span_set_range(span, span->first_page, span_end(next));
-        span_index_leading_pages(span);
+        span_index_leading_pages(span, PAGE_HEAP_INDEXED_PAGES);
         span_delete(next);
     }
     heap->used_pages += added;
@@ -262,8 +262,6 @@ void page_heap_free(struct page_heap *heap, struct page_span *span) {
     }
     span_coalesce(heap, span, PAGE_SPAN_DIRTY);
     bin_add(heap, span, PAGE_SPAN_DIRTY);
-    if (heap->dirty_pages > heap->dirty_pages_max)
-        page_heap_release(heap, heap->dirty_pages - heap->dirty_pages_max);
 }
 
 /* Makes a span clean. A system page may be larger than ours, and is released once all its parts are clean. */
@@ -278,6 +276,30 @@ static void span_release(struct page_heap *heap, struct page_span *span) {
     }
     region_discard(page_heap_region_of(span), MAX_OF(from, span->first_page), MIN_OF(to, span_end(span)));
     bin_add(heap, span, PAGE_SPAN_CLEAN);
+}
+
+struct page_span *page_heap_reserve(struct page_heap *heap, size_t page_count) {
+    must(page_count < HUGE_PAGES);
+    struct page_span *span = bin_find(&heap->bins[PAGE_SPAN_CLEAN], page_count);
+    if (!span) {
+        span = region_new(heap, page_count);
+        if (!span)
+            return NULL;
+        bin_add(heap, span, PAGE_SPAN_CLEAN);
+    }
+    span_take(heap, span, page_count);
+    span_index_leading_pages(span, page_count);
+    *span = (struct page_span){.page_count = span->page_count,
+                               .first_page = span->first_page,
+                               .state = PAGE_SPAN_USED,
+                               .size_class = NULL};
+    heap->reserved_pages += page_count;
+    return span;
+}
+
+void page_heap_unreserve(struct page_heap *heap, struct page_span *span) {
+    heap->reserved_pages -= span->page_count;
+    span_release(heap, span);
 }
 
 void page_heap_release(struct page_heap *heap, size_t page_count) {
@@ -307,6 +329,6 @@ void page_heap_check(const struct page_heap *heap) {
             previous = span->state;
         }
     }
-    must(pages[PAGE_SPAN_USED] == heap->used_pages);
+    must(pages[PAGE_SPAN_USED] == heap->used_pages + heap->reserved_pages);
     must(pages[PAGE_SPAN_DIRTY] == heap->dirty_pages);
 }

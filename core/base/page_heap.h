@@ -8,9 +8,48 @@
 #pragma once
 
 #include "core/base/link.h"
-#include "core/base/size_class.h"
 
 #include <stdatomic.h>
+
+/* ---- size classes: the block sizes of a heap, and the bins of its free memory ----
+ *
+ * Sizes advance by 8 bytes up to 512, by 32 steps per doubling up to 128 KiB, and by one page from there. For example,
+ * 100 bytes become 104, and 1,000 become 1,008. Rounding therefore adds at most 7 bytes or 1/32. Every step is a power
+ * of two, so rounding preserves a size's alignment. */
+
+enum {
+    SIZE_CLASS_COUNT = 320,
+    SIZE_CLASS_LINEAR_MAX = 512,
+    SIZE_CLASS_BYTES_MAX = 128 * 1024,
+    SIZE_CLASS_STEP_BITS = 5, /* log2 of the steps per doubling */
+    SIZE_CLASS_PAGE_BYTES = 4096,
+};
+
+/* floor(log2(n)) for n > 0. */
+static inline unsigned size_class_log2(size_t n) {
+    return 63 ^ (unsigned)__builtin_clzll(n);
+}
+
+/* The index of the smallest class that holds `bytes`, which is in 1 .. SIZE_CLASS_BYTES_MAX. */
+static inline unsigned size_class_of(size_t bytes) {
+    unsigned words = (unsigned)(bytes - 1) >> 3;
+    if (LIKELY(bytes <= SIZE_CLASS_LINEAR_MAX))
+        return words;
+    unsigned shift = size_class_log2(words) - SIZE_CLASS_STEP_BITS;
+    return (shift << SIZE_CLASS_STEP_BITS) + (words >> shift);
+}
+
+/* The size of the block that a heap returns for `bytes` > 0. */
+static inline size_t size_class_round(size_t bytes) {
+    size_t step = 8;
+    if (UNLIKELY(bytes > SIZE_CLASS_LINEAR_MAX))
+        step = bytes > SIZE_CLASS_BYTES_MAX
+                   ? SIZE_CLASS_PAGE_BYTES
+                   : (size_t)1 << (size_class_log2(bytes - 1) - SIZE_CLASS_STEP_BITS);
+    return (bytes + step - 1) & ~(step - 1);
+}
+
+/* ---- spans ---- */
 
 enum {
     PAGE_HEAP_PAGE_BYTES = SIZE_CLASS_PAGE_BYTES,
@@ -32,9 +71,9 @@ struct page_span {
         struct link age_link;              /* a dirty span: in page_heap.dirty_by_age */
         struct page_span *next_spare;      /* an unused descriptor: the next in page_region.spares */
         struct {                           /* a used span: these fields belong to heap.c */
-            struct heap_class *size_class; /* NULL: the span is one large block */
+            struct heap_class *size_class; /* NULL: the span is one large block, or reserved */
             void *free_list;
-            size_t block_bytes;
+            size_t block_bytes;   /* 0: the span is reserved */
             size_t counted_bytes; /* what one block adds to the count: block_bytes or 0 */
             atomic_uint used;     /* allocated blocks; other threads read it only as a hint */
             unsigned capacity;    /* blocks that fit into the span */
@@ -58,11 +97,11 @@ struct page_bins {
 };
 
 struct page_heap {
-    size_t used_pages;
+    size_t used_pages; /* without those of reserved spans */
     size_t dirty_pages;
-    size_t dirty_pages_max; /* freeing releases the pages above this number */
-    size_t idle_pages;      /* the minimum of dirty_pages since heap_age last reset this field */
     size_t metadata_bytes;
+    size_t reserved_pages;
+    size_t idle_pages; /* the minimum of dirty_pages since heap_age last reset this field */
     size_t system_page_bytes;
     struct link regions;
     struct link dirty_by_age; /* oldest first */
@@ -103,6 +142,13 @@ bool page_heap_grow(struct page_heap *heap, struct page_span *span, size_t page_
 
 /* Frees a used span, which must not be linked. */
 void page_heap_free(struct page_heap *heap, struct page_span *span);
+
+/* Returns a used span of clean pages, whose residency the caller accounts for, or NULL when there is no memory.
+ * page_heap_span_of works for all its pages, and the fields that belong to heap.c are zero. */
+struct page_span *page_heap_reserve(struct page_heap *heap, size_t page_count);
+
+/* Frees a reserved span, and returns its pages to the operating system. */
+void page_heap_unreserve(struct page_heap *heap, struct page_span *span);
 
 /* Returns at least `page_count` dirty pages to the operating system, oldest first, or all if there are fewer. */
 void page_heap_release(struct page_heap *heap, size_t page_count);

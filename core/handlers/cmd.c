@@ -179,9 +179,7 @@ bool cmd_open_no_touch(struct exec *x, struct bytes key, struct key_view *kv_out
 ATTR_NOINLINE static bool str_try_adopt(struct key_view *kv, struct bytes value, int64_t expire_ms) {
     const struct engine_ops *ops = &kv->x->engine->ops;
     struct blob *blob = ops->find_arg_blob ? ops->find_arg_blob(ops->ctx, value) : NULL;
-    /* A blob from another shard's heap pins a slab there. From this size on, a slab has at most two blocks. */
-    enum { FOREIGN_BYTES_MIN = 64 << 10 };
-    if (blob == NULL || (value.len < FOREIGN_BYTES_MIN && mem_is_foreign(blob)))
+    if (blob == NULL || mem_is_foreign(blob))
         return false;
     if (kv->entry != NULL && entry_type(kv->entry) == VALUE_STRING)
         key_swap(kv, entry_set_expire(str_replace_blob(kv->entry, blob_retain(blob), value.len), expire_ms));

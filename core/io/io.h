@@ -70,8 +70,9 @@ void io_threads_release(struct io_threads *threads);
 
 struct io_options {
     const struct io_backend *backend;
-    size_t recv_memory_bytes; /* limit for all receive buffers, at least 256 KiB; 0: the backend's default */
-    unsigned io_count;        /* ios in the process, which share RLIMIT_MEMLOCK; 0 means one */
+    /* The limit for all receive buffers, and again for io_uring's queues. At least 64 KiB; 0: the backend's default. */
+    size_t recv_memory_bytes;
+    unsigned io_count;          /* ios in the process, which share RLIMIT_MEMLOCK; 0 means one */
     struct io_threads *threads; /* NULL: the io creates its own */
     unsigned index;             /* among the ios that share `threads` */
 

@@ -33,16 +33,18 @@
 #define PBUF_RING_INC  2U        /* registration flag: consume buffers incrementally */
 #define CQE_F_BUF_MORE (1U << 4) /* completion flag: the kernel keeps using the buffer */
 
-#define INCREMENTAL_COUNT 8
-#define INCREMENTAL_BYTES (1U << 20)
-#define WHOLE_COUNT       256
-#define WHOLE_BYTES       (64U << 10)
+#define INCREMENTAL_COUNT     8
+#define INCREMENTAL_BYTES     (1U << 20)
+#define INCREMENTAL_BYTES_MIN (32U << 10)
+#define WHOLE_COUNT           256
+#define WHOLE_BYTES           (64U << 10)
 
 #define BACKLOG_RECV_BYTES (256U << 10)
 /* A stream's backlog ends with a receive of fewer bytes than this that empties the socket. A longer receive may have
  * emptied the socket only by outrunning the sender. */
 #define BACKLOG_END_BYTES (16U << 10)
 
+#define BUF_COUNT_MIN 4
 #define BUF_COUNT_MAX (1U << 15)
 #define BUF_ALIGNMENT 4096
 #define BUF_GROUP     0
@@ -121,11 +123,21 @@ static unsigned power_of_two(unsigned count) {
     return p;
 }
 
+/* The number of buffers: `count`, or fewer if the memory limit would make them shorter than `bytes_min`. */
+static unsigned fit_buffer_count(const struct io_options *options, unsigned count, size_t bytes_min) {
+    if (options->recv_buf_count != 0)
+        return power_of_two(options->recv_buf_count);
+    while (options->recv_memory_bytes != 0 && count > BUF_COUNT_MIN &&
+           count * bytes_min > options->recv_memory_bytes)
+        count /= 2;
+    return count;
+}
+
 enum err io_uring_recv__init(struct uring *u, const struct io_options *options) {
-    unsigned count = options->recv_buf_count ? power_of_two(options->recv_buf_count) : 0;
     u->buf_incremental =
-        !options->recv_buf_whole && register_ring(u, count ? count : INCREMENTAL_COUNT, PBUF_RING_INC);
-    if (!u->buf_incremental && !register_ring(u, count ? count : WHOLE_COUNT, 0)) {
+        !options->recv_buf_whole &&
+        register_ring(u, fit_buffer_count(options, INCREMENTAL_COUNT, INCREMENTAL_BYTES_MIN), PBUF_RING_INC);
+    if (!u->buf_incremental && !register_ring(u, fit_buffer_count(options, WHOLE_COUNT, BUF_ALIGNMENT), 0)) {
         io__set_why(options, "this kernel's io_uring has no rings of provided buffers");
         return ERR_UNSUPPORTED;
     }

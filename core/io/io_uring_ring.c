@@ -58,10 +58,13 @@ enum { FEATURE_NO_IOWAIT = 1 << 17, ENTER_NO_IOWAIT = 1 << 7 };
 
 /* Chooses the size of the submission queue. Recent kernels charge rings to their user's RLIMIT_MEMLOCK, whose default
  * of 8 MiB holds ten rings of full size. All `ring_count` rings get the same size, so that the first cannot use up the
- * limit. Half of the limit is left for the user's other processes. */
-static unsigned fit_entries(unsigned ring_count) {
+ * limit. Half of the limit is left for the user's other processes. A ring is always resident, so `bytes_max` limits it
+ * too, unless that is 0. */
+static unsigned fit_entries(unsigned ring_count, size_t bytes_max) {
     const rlim_t entry_bytes = sizeof(struct io_uring_sqe) + CQ_PER_SQ * sizeof(struct io_uring_cqe);
     unsigned entries = SQ_ENTRIES;
+    while (entries > SQ_ENTRIES_MIN && bytes_max != 0 && entries * entry_bytes > bytes_max)
+        entries /= 2;
     struct rlimit limit;
     if (getrlimit(RLIMIT_MEMLOCK, &limit) != 0)
         return entries;
@@ -85,7 +88,9 @@ static int setup(unsigned entries, struct io_uring *ring) {
 
 enum err io_uring_ring__init(struct uring *u, const struct io_options *options) {
     struct io_uring *ring = mem_zalloc(sizeof *ring);
-    int error = setup(options->ring_entries ? options->ring_entries : fit_entries(options->io_count), ring);
+    int error = setup(options->ring_entries ? options->ring_entries
+                                            : fit_entries(options->io_count, options->recv_memory_bytes),
+                      ring);
     if (error < 0) {
         mem_free(ring);
         explain_refusal(options, -error);

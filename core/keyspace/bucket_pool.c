@@ -13,16 +13,6 @@
 
 #include "core/base/mem.h"
 
-/* Cache-line aligned memory that is not zeroed. */
-static void *aligned_alloc_lines(size_t bytes) {
-    void *block = mem_alloc(bytes);
-    if (LIKELY(((uintptr_t)block & (CACHE_LINE_BYTES - 1)) == 0))
-        return block;
-    /* Heaps and mimalloc align these sizes already; this is the fallback for other allocators. */
-    mem_free(block);
-    return mem_zalloc_aligned(bytes, CACHE_LINE_BYTES);
-}
-
 static size_t block_bytes(uint32_t bucket_count) {
     return (size_t)bucket_count * sizeof(struct bucket);
 }
@@ -71,7 +61,7 @@ static void page_add(struct bucket_pool *pool, struct bucket_pool_class *c) {
         c->pages = mem_realloc(c->pages, c->page_cap * sizeof(struct bucket_pool_page *));
     }
     struct bucket_pool_page *page = mem_alloc(sizeof(*page));
-    page->memory = aligned_alloc_lines(BUCKET_POOL_PAGE_BYTES);
+    page->memory = mem_alloc_aligned(BUCKET_POOL_PAGE_BYTES, CACHE_LINE_BYTES);
     c->pages[c->page_count++] = page;
 }
 
@@ -93,7 +83,7 @@ struct bucket *bucket_pool_take(struct bucket_pool *pool, uint32_t bucket_count,
     if (bucket_count < BUCKET_POOL_BLOCK_MIN || pool->separate_count < BUCKET_POOL_SEPARATE_MAX) {
         pool->separate_count += bucket_count >= BUCKET_POOL_BLOCK_MIN;
         *block_out = BUCKET_POOL_SEPARATE;
-        return memset(aligned_alloc_lines(bytes), 0, bytes);
+        return memset(mem_alloc_aligned(bytes, CACHE_LINE_BYTES), 0, bytes);
     }
 
     if (pool->classes == NULL)

@@ -23,7 +23,7 @@ void subscriber_index_init(struct subscriber_index *index, unsigned shard_count,
     *index = (struct subscriber_index){.seed = seed, .shard_count = shard_count, .row_bits = 1};
     while (index->row_bits < shard_count)
         index->row_bits *= 2;
-    index->words = mem_zalloc((size_t)SUBSCRIBER_INDEX_ROWS / 8 * index->row_bits);
+    index->words = mem_zalloc_sparse((size_t)SUBSCRIBER_INDEX_ROWS / 8 * index->row_bits);
     index->counts = mem_zalloc(shard_count * sizeof *index->counts);
 }
 

@@ -195,7 +195,7 @@ def has_prefix(name, prefixes):
     return name == "main" or any(name == prefix or name.startswith(prefix + "_") for prefix in prefixes)
 
 
-ATOMIC_USERS = r"shards/.*|core/io/.*|core/base/((blob|heap|page_heap)\.[ch]|mem\.c|sync\.h)|core/ds/cow\.c|net/conn\.h|core/log/logger\.[ch]"
+ATOMIC_USERS = r"shards/.*|core/io/.*|core/base/((blob|block_cache|heap|page_heap)\.[ch]|mem\.c|sync\.h)|core/ds/cow\.c|net/conn\.h|core/log/logger\.[ch]"
 
 # header pattern -> where it may be included, within the layers
 INCLUDERS = [

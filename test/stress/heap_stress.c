@@ -1,8 +1,9 @@
-/* heap_stress.c: threads take turns on heaps through batons, and free and move each other's blocks.
+/* heap_stress.c: threads take turns on heaps through batons, and free, move and pass on each other's blocks.
  *
  * Every block keeps its contents, and in the end all heaps are empty. */
 #include "test/stress/stress.h"
 
+#include "core/base/block_cache.h"
 #include "core/base/heap.h"
 #include "core/base/rng.h"
 #include "shards/runtime/baton.h"
@@ -12,6 +13,7 @@ enum { HEAPS = 3, THREADS = 4, SLOTS = 512, STEPS = 20000 };
 struct heap_run {
     struct baton batons[HEAPS];
     _Atomic(size_t *) slots[SLOTS]; /* the first and last word of a block hold its length in words */
+    struct block_cache *cache;
     atomic_uint seed;
 };
 
@@ -25,6 +27,17 @@ static void exchange_block(struct heap_run *run, struct rng *rng) {
     mem_free(block);
 }
 
+static void pass_on_block(struct heap_run *run, struct rng *rng) {
+    size_t words = BLOCK_CACHE_BLOCK_BYTES_MIN / sizeof(size_t) << rng_below(rng, 3);
+    size_t *block = mem_alloc_uncounted(words * sizeof *block);
+    block[0] = block[words - 1] = (uintptr_t)rng;
+    if (rng_below(rng, 64) == 0)
+        block_cache_age(run->cache);
+    exchange_block(run, rng);
+    must(block[0] == (uintptr_t)rng && block[words - 1] == block[0]);
+    mem_pass_on(block);
+}
+
 static void *work(void *ctx) {
     struct heap_run *run = ctx;
     struct rng rng;
@@ -32,7 +45,7 @@ static void *work(void *ctx) {
     for (int step = 0; step < STEPS; step++) {
         struct baton *baton = &run->batons[rng_below(&rng, HEAPS)];
         bool is_taken = baton_try_take(baton, BATON_OWNER);
-        exchange_block(run, &rng);
+        (step % 4 == 0 ? pass_on_block : exchange_block)(run, &rng);
         if (is_taken)
             baton_release(baton);
     }
@@ -40,11 +53,13 @@ static void *work(void *ctx) {
 }
 
 int main(void) {
-    struct heap_run run = {0};
+    struct heap_run run = {.cache = block_cache_new()};
+    block_cache_set_limit(run.cache, 1 << 20);
     struct stress_threads threads = {0};
     struct stress_tally tally = {0};
     for (int i = 0; i < HEAPS; i++) {
         run.batons[i].heap = heap_new();
+        heap_set_cache(run.batons[i].heap, run.cache);
         baton_release(&run.batons[i]);
     }
     for (int i = 0; i < THREADS; i++)
@@ -58,5 +73,6 @@ int main(void) {
         stress_expect(&tally, "the heap is empty", heap_stats(run.batons[i].heap).resident == 0, true);
         heap_delete(run.batons[i].heap);
     }
+    block_cache_free(run.cache);
     return stress_end(&tally);
 }

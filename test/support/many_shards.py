@@ -50,6 +50,8 @@ FIXED_COUNTS = {
         "test_restricted_hosts.py::test_the_quota_of_a_parent_cgroup_sets_the_shard_count",
         "test_startup.py::test_no_logo_without_a_terminal",
         "test_startup.py::test_the_log_says_where_the_files_are_what_is_evicted_and_what_is_saved",
+        "test_memory_per_shard.py::test_the_default_shard_count_respects_maxmemory",
+        "test_startup_checks.py::test_the_shard_count_is_compared_with_the_limit_of_the_cgroup",
         "test_startup_checks.py::test_more_shards_than_cpus_give_a_warning",
         "test_key_placement.py::test_each_aof_generation_is_replayed_with_its_own_prefixes",
         "test_key_placement.py::test_which_keys_stay_together",

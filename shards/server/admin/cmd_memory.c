@@ -1,11 +1,15 @@
 /* cmd_memory.c: MEMORY STATS, DOCTOR and MALLOC-STATS. USAGE and PURGE need no shard state and are in core/handlers. */
 #include "core/base/mem.h"
+#include "core/base/num.h"
 #include "core/config/sections/memory.h"
 #include "core/handlers/cmd.h"
+#include "core/os/shard_sizing.h"
 #include "shards/runtime/server.h"
 #include "shards/server/admin/info_request.h"
 #include "shards/storage/script_store/function_store.h"
 #include "shards/storage/script_store/script_store.h"
+
+#include <inttypes.h>
 
 /* ---- STATS ---- */
 
@@ -111,6 +115,37 @@ static void memory_doctor_put_flash(const struct info *info, struct buf *text) {
                           "flash file cannot fill. Raise maxmemory.\n");
 }
 
+static void memory_doctor_put_resident(const struct info *info, struct buf *text) {
+    unsigned shard_count = info->server->shard_count;
+    uint64_t maxmemory = config_memory(info->config)->maxmemory;
+    uint64_t overhead = shard_sizing_overhead_bytes(shard_count);
+    uint64_t fragmented = info->sum.figures.allocator_frag_bytes;
+    if (fragmented > MAX_OF(info->used_bytes / 4, DOCTOR_SMALL_BYTES))
+        buf_printf(
+            text,
+            "* Fragmentation: moving data could free %" PRIu64
+            " MiB. That happens by itself above maxmemory. "
+            "To free it earlier, set activedefrag to yes, and lower active-defrag-ignore-bytes if need be.\n",
+            fragmented >> 20);
+    bool is_over_limit =
+        maxmemory != 0 &&
+        info->process.rss_bytes > maxmemory + MAX_OF(maxmemory / 4, shard_sizing_overhead_bytes(1));
+    if (is_over_limit || info->process.rss_bytes > info->used_bytes / 10 * 14 + overhead + fragmented)
+        buf_printf(
+            text,
+            "* Resident memory: the process holds %" PRIu64
+            " MiB, far more than %s. The program and its %u shard%s "
+            "take up to %" PRIu64
+            " MiB. See also current_cow_size, mem_not_counted_for_evict and used_memory_vm_total in INFO.\n",
+            info->process.rss_bytes >> 20, is_over_limit ? "maxmemory" : "used_memory", shard_count,
+            num_plural(shard_count), overhead >> 20);
+    struct buf warning = {0};
+    shard_sizing_warn(shard_count, maxmemory, UINT64_MAX, &warning);
+    if (warning.len != 0)
+        buf_printf(text, "* Shards: %.*s\n", (int)warning.len, warning.ptr);
+    buf_deinit(&warning);
+}
+
 static void memory_doctor_put(struct info *info, const struct request *r ATTR_UNUSED, struct resp_out *out) {
     struct memory_sums sums = memory_sums(info);
     struct buf text;
@@ -121,13 +156,8 @@ static void memory_doctor_put(struct info *info, const struct request *r ATTR_UN
         if (info->peak.bytes > info->used_bytes / 2 * 3)
             BUF_PUT_LIT(&text,
                         "* Peak: memory was in use in the past that is free now. Partly used pages stay "
-                        "resident unless activedefrag is on.\n");
-        if (info->process.rss_bytes > info->used_bytes / 10 * 14 &&
-            info->process.rss_bytes - info->used_bytes >
-                (uint64_t)DOCTOR_SMALL_BYTES * info->server->shard_count)
-            BUF_PUT_LIT(&text,
-                        "* Fragmentation: the process holds over 1.4 times the memory that is accounted for. "
-                        "If allocator_frag_bytes is high, set activedefrag to yes.\n");
+                        "resident, up to maxmemory, unless activedefrag is on.\n");
+        memory_doctor_put_resident(info, &text);
         if (info->sum.figures.connected_clients &&
             info->sum.figures.mem_clients_normal / info->sum.figures.connected_clients > DOCTOR_CLIENT_BYTES)
             BUF_PUT_LIT(&text,

@@ -12,6 +12,7 @@
 #include "core/config/sections/replication.h"
 #include "core/config/sections/snapshots.h"
 #include "core/os/cgroup.h"
+#include "core/os/shard_sizing.h"
 #include "shards/runtime/server.h"
 #include "shards/storage/flash/tier_status.h"
 #include "shards/storage/persistence/snapshot_budget.h"
@@ -27,6 +28,7 @@ enum { FLASH_SAVE_S_MIN = 3600 };
 
 struct setup {
     const struct config *config;
+    unsigned shard_count;
     uint64_t host_bytes;
     uint64_t cgroup_bytes; /* UINT64_MAX: no limit */
 };
@@ -53,6 +55,12 @@ static void check_maxmemory(const struct setup *setup, struct buf *text) {
                    " MiB of memory, so the server may swap or be killed "
                    "before it reaches the limit. Set maxmemory to about %" PRIu64 "mb.",
                    setup->host_bytes >> 20, setup->host_bytes / 4 * 3 >> 20);
+}
+
+static void check_shard_memory(const struct setup *setup, struct buf *text) {
+    uint64_t maxmemory = config_memory(setup->config)->maxmemory;
+    if (maxmemory == 0 || maxmemory >= MAXMEMORY_PLAUSIBLE_MIN)
+        shard_sizing_warn(setup->shard_count, maxmemory, setup->cgroup_bytes, text);
 }
 
 static void check_policy(const struct setup *setup, struct buf *text) {
@@ -168,6 +176,7 @@ static const struct warning {
     unsigned reads[2];
 } warnings[] = {
     {check_maxmemory, {CONFIG_maxmemory, CONFIG_maxmemory}},
+    {check_shard_memory, {CONFIG_maxmemory, CONFIG_maxmemory}},
     {check_policy, {CONFIG_maxmemory, CONFIG_maxmemory_policy}},
     {check_client_memory, {CONFIG_maxmemory, CONFIG_maxmemory_clients}},
     {check_backlog, {CONFIG_maxmemory, CONFIG_repl_backlog_size}},
@@ -180,10 +189,10 @@ static const struct warning {
     {check_flash_save, {CONFIG_save, CONFIG_flash_dir}},
 };
 
-void config_warnings_find(const struct config *config, const struct config_ids *changed,
+void config_warnings_find(const struct config *config, unsigned shard_count, const struct config_ids *changed,
                           const struct cgroup_mounts *cgroups, config_warnings_report *report,
                           const void *ctx) {
-    struct setup setup = {config, UINT64_MAX, UINT64_MAX};
+    struct setup setup = {config, shard_count, UINT64_MAX, UINT64_MAX};
     if (config->is_sentinel)
         return;
     /* Reading the limits needs file I/O, so do it only if needed. */
@@ -206,6 +215,6 @@ static void log_warning(const void *logger, struct bytes text) {
 }
 
 void config_warnings_log(const struct server *server, const struct config_ids *changed) {
-    config_warnings_find(server->config, changed, &server->snapshot_budget->cgroups, log_warning,
-                         &server->logger);
+    config_warnings_find(server->config, server->shard_count, changed, &server->snapshot_budget->cgroups,
+                         log_warning, &server->logger);
 }

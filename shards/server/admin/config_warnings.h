@@ -15,8 +15,9 @@ struct server;
 typedef void config_warnings_report(const void *ctx, struct bytes text);
 
 /* Calls `report` for each warning. With `changed`, only for those that depend on one of these directives; with NULL,
- * for all. Reads the memory limits of the host and of `cgroups`. Any thread. */
-void config_warnings_find(const struct config *config, const struct config_ids *changed,
+ * for all. Reads the memory limits of the host and of `cgroups`. Any thread.
+ * `shard_count` is 0 if the server has yet to choose it. */
+void config_warnings_find(const struct config *config, unsigned shard_count, const struct config_ids *changed,
                           const struct cgroup_mounts *cgroups, config_warnings_report *report,
                           const void *ctx);
 

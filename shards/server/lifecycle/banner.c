@@ -13,9 +13,11 @@
 #include "core/config/version.h"
 #include "core/os/address_space.h"
 #include "core/os/kernel_file.h"
+#include "core/os/shard_sizing.h"
 #include "shards/runtime/server.h"
 #include "shards/server/admin/config_warnings.h"
 #include "shards/server/admin/info.h"
+#include "shards/storage/persistence/snapshot_budget.h"
 
 #include <inttypes.h>
 #include <stdio.h>
@@ -50,6 +52,13 @@ static const char *banner_action_at_limit(enum maxmemory_policy policy) {
     case MAXMEMORY_ALLKEYS_AUTO: break;
     }
     return "any key can be evicted";
+}
+
+static void banner_log_shards(const struct server *server) {
+    struct buf text = {0};
+    shard_sizing_explain(&server->cpus, server->config, cgroup_limit_bytes(&server->snapshot_budget->cgroups),
+                         &text);
+    banner_log_text(server, &text);
 }
 
 static void banner_log_memory(const struct server *server) {
@@ -142,6 +151,7 @@ void banner_log_start(const struct server *server) {
                    config_process(config)->dir);
         banner_log_memory(server);
         banner_log_persistence(server);
+        banner_log_shards(server);
     }
     banner_check_backlog(server);
     char warning[256];

@@ -23,6 +23,7 @@
 #include "core/os/address_space.h"
 #include "core/os/cpu.h"
 #include "core/os/process.h"
+#include "core/os/shard_sizing.h"
 #include "shards/runtime/background_io.h"
 #include "shards/runtime/cycles.h"
 #include "shards/runtime/server.h"
@@ -74,8 +75,7 @@ struct server *server_new_empty(struct config *config, const char *executable, c
     }
     struct server *server = features_alloc_server();
     server->supervisor = SUPERVISED_NONE;
-    if (!cpu_plan_make(&server->cpus, (unsigned)config_basalt(config)->shards,
-                       config_basalt(config)->cpu_list, SHARDS_MAX, why, why_size)) {
+    if (!shard_sizing_plan(&server->cpus, config, why, why_size)) {
         mem_free(server);
         return NULL;
     }
@@ -138,7 +138,10 @@ static void server_add_shard(void *ctx) {
     shard_set_heap(server->shards[place->index], heap);
     int64_t bytes = heap_counted_bytes(heap);
     heap_count(heap, -bytes);
-    server_add_base_bytes(server, bytes);
+    /* The fixed state of further shards is a cost of their threads, like their stacks. If it counted, the same
+     * maxmemory would hold fewer keys on a larger machine. */
+    if (place->index == 0)
+        server_add_base_bytes(server, bytes);
     mem_use_heap(outer);
 }
 

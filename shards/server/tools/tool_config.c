@@ -7,6 +7,7 @@
 #include "core/config/sections/process.h"
 #include "core/io/io_system.h"
 #include "core/os/cgroup.h"
+#include "core/os/shard_sizing.h"
 #include "core/os/syscall_probe.h"
 #include "core/os/workdir.h"
 #include "net/listener.h"
@@ -133,8 +134,7 @@ static void check_layout(struct config *config, struct buf *errors) {
     if (config_cluster(config)->cluster_enabled && !gossip_host_check(config, errors))
         buf_put_char(errors, '\n');
     unsigned shard_count = 1;
-    if (cpu_plan_make(&plan, (unsigned)config_basalt(config)->shards, config_basalt(config)->cpu_list,
-                      SHARDS_MAX, why, sizeof why)) {
+    if (shard_sizing_plan(&plan, config, why, sizeof why)) {
         shard_count = plan.shard_count;
         if (cpu_plan_is_overcommitted(&plan, why, sizeof why))
             printf("warning: %s\n", why);
@@ -201,7 +201,8 @@ int tool_check_config(int argc, char **argv) {
     config_init_defaults(&config);
     config_check_args(&config, argc - 1, argv + 1, stdin, &(struct config_checker){print_finding, &findings});
     cgroup_find_memory(&cgroups, "");
-    config_warnings_find(&config, NULL, &cgroups, print_warning, NULL);
+    config_warnings_find(&config, (unsigned)config_basalt(&config)->shards, NULL, &cgroups, print_warning,
+                         NULL);
     check_whole(&config, argv[0], &errors);
     for (size_t at = 0, end = 0; end < errors.len; end++) {
         if (errors.ptr[end] != '\n')

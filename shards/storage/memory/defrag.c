@@ -1,12 +1,12 @@
 /* defrag.c: decides when to defragment, and how fast.
  *
- * The active-defrag-* directives work as in Redis, on the bytes that moving blocks can free. In addition, a pass runs
- * at full effort while fragmentation keeps the heaps above maxmemory, because the default thresholds alone would let a
- * full cache exceed its limit by 100 MB or more. If writes outpace even that, maxmemory takes precedence over
+ * With activedefrag, the active-defrag-* directives work as in Redis, on the bytes that moving blocks can free. With or
+ * without it, a pass runs at full effort while fragmentation keeps the heaps above maxmemory, because a container is
+ * sized by that limit. If writes outpace even that, maxmemory takes precedence over
  * active-defrag-cycle-max: the time slices stay as short as before, but there is almost no pause between them.
  *
  * Blocks that are not part of a key or an index cannot move. A pass that has moved almost nothing is *futile*, and
- * delays the next pass unless fragmentation grows again. */
+ * delays the next pass unless fragmentation grows again. Without activedefrag, only such growth starts another. */
 #include "shards/storage/memory/defrag.h"
 
 #include "core/base/min_max.h"
@@ -19,9 +19,10 @@
 enum {
     DEFRAG_SLICE_STEPS_MAX = 1024,
     DEFRAG_PAUSE_NS_MAX = 100 * NS_PER_MS,
-    DEFRAG_STEP_BLOCKS_MAX = 256,  /* between two clock reads */
-    DEFRAG_MAXMEMORY_DIVISOR = 40, /* this fraction of maxmemory is tolerated above it */
-    DEFRAG_URGENT_DIVISOR = 25,    /* fragmentation above this fraction of maxmemory is urgent */
+    DEFRAG_STEP_BLOCKS_MAX = 256,       /* between two clock reads */
+    DEFRAG_MAXMEMORY_DIVISOR = 40,      /* this fraction of maxmemory is tolerated above it */
+    DEFRAG_UNASKED_BYTES_MIN = 1 << 20, /* and without activedefrag, at least this much */
+    DEFRAG_URGENT_DIVISOR = 25,         /* fragmentation above this fraction of maxmemory is urgent */
     DEFRAG_URGENT_PERCENT = 99,
     DEFRAG_GROWTH_DIVISOR = 16, /* growth by this fraction ends the delay after a futile pass */
     DEFRAG_FUTILE_MISSES_PER_HIT = 200,
@@ -38,21 +39,33 @@ static void defrag_publish(struct shard *shard) {
     atomic_fetch_add_explicit(&total->reclaimable, now.reclaimable - was.reclaimable, memory_order_relaxed);
 }
 
+static bool defrag_is_enabled(const struct shard *shard) {
+    const struct config *config = shard->engine.config;
+    return shard->engine.heap != NULL &&
+           (config_memory(config)->activedefrag || config_memory(config)->maxmemory != 0);
+}
+
 /* The percentage of CPU time that the current fragmentation calls for, or 0. */
 static int defrag_wanted_percent(const struct shard *shard) {
     const struct config *config = shard->engine.config;
     const struct defrag_shared *total = shard->server->defrag;
     uint64_t bytes = atomic_load_explicit(&total->reclaimable, memory_order_relaxed);
-    uint64_t tolerated = config_memory(config)->maxmemory / DEFRAG_MAXMEMORY_DIVISOR;
+    /* The data itself can be far above maxmemory, as on a replica. No pass helps against that. */
+    uint64_t allocated = atomic_load_explicit(&total->allocated, memory_order_relaxed);
+    uint64_t room = MAX_OF(config_memory(config)->maxmemory, allocated);
+    uint64_t tolerated = room / DEFRAG_MAXMEMORY_DIVISOR;
+    if (!config_memory(config)->activedefrag)
+        tolerated = MAX_OF(tolerated, DEFRAG_UNASKED_BYTES_MIN);
     bool is_over_limit = config_memory(config)->maxmemory != 0 && bytes > tolerated &&
                          atomic_load_explicit(&total->resident, memory_order_relaxed) >
                              config_memory(config)->maxmemory + tolerated;
-    if (is_over_limit && bytes > config_memory(config)->maxmemory / DEFRAG_URGENT_DIVISOR)
+    if (!is_over_limit && !config_memory(config)->activedefrag)
+        return 0;
+    if (is_over_limit && bytes > room / DEFRAG_URGENT_DIVISOR)
         return DEFRAG_URGENT_PERCENT;
     if (is_over_limit || shard->defrag->mode == MEM_DEFRAG_ALL)
         return config_memory(config)->active_defrag_cycle_max;
-    int64_t percent =
-        (int64_t)(bytes * 100 / (atomic_load_explicit(&total->allocated, memory_order_relaxed) + 1));
+    int64_t percent = (int64_t)(bytes * 100 / (allocated + 1));
     int lower = config_memory(config)->active_defrag_threshold_lower;
     int upper = config_memory(config)->active_defrag_threshold_upper;
     if (bytes < config_memory(config)->active_defrag_ignore_bytes || percent < lower)
@@ -100,8 +113,8 @@ static void defrag_step(struct shard *shard) {
 }
 
 static void defrag_end_pass(struct defrag *d, int64_t now_ns) {
-    bool is_futile = d->pass_hits <= d->pass_misses / DEFRAG_FUTILE_MISSES_PER_HIT;
-    d->next_pass_ns = now_ns + (is_futile ? d->pass_ns * DEFRAG_FUTILE_DELAY_FACTOR : 0);
+    d->was_futile = d->pass_hits <= d->pass_misses / DEFRAG_FUTILE_MISSES_PER_HIT;
+    d->next_pass_ns = now_ns + (d->was_futile ? d->pass_ns * DEFRAG_FUTILE_DELAY_FACTOR : 0);
     d->cpu_percent = 0;
     keyspace_defrag_reset(&d->pass);
 }
@@ -109,7 +122,8 @@ static void defrag_end_pass(struct defrag *d, int64_t now_ns) {
 /* task.step: runs one time slice of the pass, and schedules the next so that the pass uses cpu_percent of the CPU. */
 static bool defrag_slice(struct shard *shard, struct task *task, struct budget *budget) {
     struct defrag *d = shard->defrag;
-    bool is_on = config_memory(shard->engine.config)->activedefrag;
+    bool is_on =
+        defrag_is_enabled(shard) && (!d->is_asked || config_memory(shard->engine.config)->activedefrag);
     bool is_paused = defrag_is_paused(shard);
     int64_t begun_ns = io_fresh_ns(shard->io);
     for (int steps = 0; is_on && !is_paused && steps < DEFRAG_SLICE_STEPS_MAX && !d->is_complete; steps++) {
@@ -129,21 +143,33 @@ static bool defrag_slice(struct shard *shard, struct task *task, struct budget *
     return false;
 }
 
+/* The time for which a futile pass still delays the next one, as a due time. */
+static int64_t defrag_delay_ms(const struct shard *shard) {
+    const struct defrag *d = shard->defrag;
+    size_t bytes = atomic_load_explicit(&shard->server->defrag->reclaimable, memory_order_relaxed);
+    if (!d->was_futile || bytes > d->reclaimable_min + d->reclaimable_min / DEFRAG_GROWTH_DIVISOR)
+        return DUE_NOW;
+    if (!config_memory(shard->engine.config)->activedefrag)
+        return DUE_NEVER;
+    int64_t delay_ms = (d->next_pass_ns - io_now_ns(shard->io)) / NS_PER_MS;
+    return MAX_OF(delay_ms, DUE_NOW);
+}
+
 void defrag_tick(struct shard *shard) {
     struct defrag *d = shard->defrag;
-    if (!config_memory(shard->engine.config)->activedefrag || !shard->engine.heap)
+    if (!defrag_is_enabled(shard))
         return;
     defrag_publish(shard);
     int percent = defrag_wanted_percent(shard);
     size_t bytes = atomic_load_explicit(&shard->server->defrag->reclaimable, memory_order_relaxed);
     d->reclaimable_min = MIN_OF(d->reclaimable_min, bytes);
-    bool has_grown = bytes > d->reclaimable_min + d->reclaimable_min / DEFRAG_GROWTH_DIVISOR;
-    if (percent == 0 || (io_now_ns(shard->io) < d->next_pass_ns && !has_grown))
+    if (percent == 0 || defrag_delay_ms(shard) != DUE_NOW)
         return;
     if (d->cpu_percent == 0) {
         *d = (struct defrag){.task = {.step = defrag_slice, .task_class = TASK_CLASS_DEFRAG},
                              .pass = {.is_pinned = defrag_is_pinned, .ctx = shard},
                              .mode = d->mode,
+                             .is_asked = config_memory(shard->engine.config)->activedefrag,
                              .published = d->published,
                              .reclaimable_min = bytes,
                              .pass_begun_ms = shard->host.now_ms};
@@ -157,8 +183,7 @@ void defrag_tick(struct shard *shard) {
 }
 
 int64_t defrag_due_ms(const struct shard *shard) {
-    return due_now_if(config_memory(shard->engine.config)->activedefrag && shard->engine.heap != NULL &&
-                      defrag_wanted_percent(shard) != 0);
+    return defrag_is_enabled(shard) && defrag_wanted_percent(shard) != 0 ? defrag_delay_ms(shard) : DUE_NEVER;
 }
 
 void defrag_deinit(struct defrag *defrag) {

@@ -16,6 +16,8 @@ struct defrag {
     struct keyspace_defrag pass;
     int db;                      /* the database being scanned */
     bool is_complete;            /* the pass has visited all databases, and then the search indexes */
+    bool is_asked;               /* the pass began with activedefrag, and ends if that is turned off */
+    bool was_futile;             /* the last pass has ended, and moved almost nothing */
     unsigned cpu_percent;        /* 0: no pass is running */
     enum mem_defrag_mode mode;   /* changed only by tests */
     struct heap_stats published; /* this shard's part of defrag_shared */

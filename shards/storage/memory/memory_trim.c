@@ -3,12 +3,13 @@
  * Releasing a page and faulting it in again costs more than copying it, so a heap keeps free pages for reuse. A page is
  * released after two periods of 500 ms without use, or when the heap keeps too many. Each shard may keep an equal part
  * of a budget for the process, plus a fraction of what it has allocated. That budget is 128 MiB, and shrinks to 1 MiB
- * as used_memory approaches maxmemory.
+ * as used_memory approaches maxmemory. The block cache, which shard 0 ages, may hold half as much again.
  *
  * Spare buffers are simply freed once per period, because allocating them again is cheap. Each tick also frees some of
  * the shared lists of field names that no hash uses any more (hash_names.h). */
 #include "shards/storage/memory/memory_trim.h"
 
+#include "core/base/block_cache.h"
 #include "core/base/heap.h"
 #include "core/base/min_max.h"
 #include "core/base/time_units.h"
@@ -27,10 +28,13 @@ enum {
     RETAINED_PROCESS_BYTES_MIN = 1 << 20,
     RETAINED_HEADROOM_DIVISOR = 8,
     RETAINED_ACTIVE_DIVISOR = 48,
+    CACHED_USED_DIVISOR = 256, /* the block cache may also hold this fraction of used_memory */
     RECEIVE_PROCESS_BYTES = 64 << 20,
     RECEIVE_MAXMEMORY_DIVISOR = 64,
     RECEIVE_ADDRESS_SPACE_DIVISOR = 32,
-    RECEIVE_BYTES_MIN = 256 << 10,
+    RECEIVE_PROCESS_BYTES_MIN = 4 << 20,
+    RECEIVE_BYTES_WANTED = 256 << 10, /* for each shard, as far as RECEIVE_PROCESS_BYTES_MIN goes */
+    RECEIVE_BYTES_MIN = 64 << 10,
     RECEIVE_IDLE_BYTES = 64 << 10, /* a shard that receives less in a period trims its receive buffers */
     BATCHES_PROCESS_BYTES = 32 << 20,
     BATCHES_MAXMEMORY_DIVISOR = 256,
@@ -55,7 +59,9 @@ static size_t trim_scale(const struct shard *shard, size_t bytes, unsigned divis
 size_t memory_trim_receive_bytes(const struct shard *shard) {
     size_t bytes = trim_scale(shard, RECEIVE_PROCESS_BYTES, RECEIVE_MAXMEMORY_DIVISOR);
     uint64_t bytes_max = heap_address_limit_bytes() / RECEIVE_ADDRESS_SPACE_DIVISOR;
-    return server_budget_share(shard->server, MIN_OF(bytes, bytes_max), RECEIVE_BYTES_MIN);
+    size_t bytes_min = server_budget_share(shard->server, RECEIVE_PROCESS_BYTES_MIN, RECEIVE_BYTES_MIN);
+    return server_budget_share(shard->server, MIN_OF(bytes, bytes_max),
+                               MIN_OF(bytes_min, RECEIVE_BYTES_WANTED));
 }
 
 static void trim_buffers(struct shard *shard) {
@@ -88,11 +94,40 @@ static bool release_pages(struct shard *shard, ATTR_UNUSED struct task *task, st
     return true;
 }
 
-void memory_trim_tick(struct shard *shard) {
+void memory_trim_init_server(struct server *server) {
+    server->trim->cache = server->shard_count > 1 ? block_cache_new() : NULL;
+}
+
+void memory_trim_deinit_server(struct server *server) {
+    block_cache_free(server->trim->cache);
+}
+
+void memory_trim_deinit(struct shard *shard) {
+    if (shard->engine.heap != NULL)
+        heap_set_cache(shard->engine.heap, NULL);
+}
+
+void memory_trim_configure(struct shard *shard) {
+    struct block_cache *cache = shard->server->trim->cache;
     struct heap *heap = shard->engine.heap;
     shard->outbox.free_bytes_max = server_budget_share(
         shard->server, trim_scale(shard, BATCHES_PROCESS_BYTES, BATCHES_MAXMEMORY_DIVISOR),
         BATCHES_BYTES_MIN);
+    if (!heap)
+        return;
+    uint64_t budget = trim_process_budget(shard);
+    heap_set_cache(heap, cache);
+    heap_set_retained_max(heap, budget / shard->server->shard_count +
+                                    heap_stats(heap).active / RETAINED_ACTIVE_DIVISOR);
+    if (shard->index == 0 && cache != NULL) {
+        budget = budget / 2 + eviction_published_bytes(shard->server) / CACHED_USED_DIVISOR;
+        block_cache_set_limit(cache, MIN_OF(budget, RETAINED_PROCESS_BYTES_MAX));
+    }
+}
+
+void memory_trim_tick(struct shard *shard) {
+    struct heap *heap = shard->engine.heap;
+    memory_trim_configure(shard);
     /* While data is loaded, another shard's thread may be filling this engine. */
     if (!gate_is_loading(shard->server))
         shard->trim->has_freed_names = hash_names_pool_sweep(shard->engine.hash_names, NAME_LISTS_PER_TICK);
@@ -101,10 +136,10 @@ void memory_trim_tick(struct shard *shard) {
     if (io_now_ns(shard->io) >= shard->trim->period_end_ns) {
         shard->trim->period_end_ns = io_now_ns(shard->io) + TRIM_PERIOD_NS;
         trim_buffers(shard);
+        if (shard->index == 0 && shard->server->trim->cache != NULL)
+            block_cache_age(shard->server->trim->cache);
         heap_age(heap);
     }
-    heap_set_retained_max(heap, trim_process_budget(shard) / shard->server->shard_count +
-                                    heap_active_bytes(heap) / RETAINED_ACTIVE_DIVISOR);
     shard->trim->tick_bytes_left = TRIM_BYTES_PER_TICK;
     if (!link_is_linked(&shard->trim->task.link) && heap_release_idle(heap, 0)) {
         shard->trim->task.step = release_pages;

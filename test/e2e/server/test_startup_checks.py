@@ -105,24 +105,47 @@ def test_the_environment_changes_only_the_default_of_protected_mode(new_server, 
 # ---- a container's memory limit
 
 
-@pytest.mark.skipif(os.geteuid() != 0, reason="needs root")
-@pytest.mark.parametrize("shards", [1, 4, 16])
-def test_maxmemory_is_compared_with_the_limit_of_the_cgroup(new_server, tmp_path, shards):
-    """Redis 8.8.0 says nothing and is killed. A directory stands in for the cgroup mounts, in both versions' format."""
+def in_cgroup(new_server, tmp_path, **options):
+    """A server, not yet started, for which a directory stands in for the cgroup mounts."""
     mounts = [line.split()[1] for line in Path("/proc/mounts").read_text().splitlines() if re.search(r" cgroup2 | cgroup .*memory", line)]
     if not mounts:
         pytest.skip("needs a cgroup mount")
     script = "".join(f"mount --bind {tmp_path} {mount} && " for mount in mounts) + 'exec "$0" "$@"'
-    server = new_server(start=False, shards=shards)
+    server = new_server(start=False, **options)
     server.command = lambda: ["unshare", "--mount", "sh", "-c", script, *type(server).command(server)]
+    return server
+
+
+def set_cgroup_limit(tmp_path, megabytes):
+    for name in ("memory.max", "memory.limit_in_bytes"):  # of both versions
+        (tmp_path / name).write_text(str(megabytes << 20))
+
+
+@pytest.mark.skipif(os.geteuid() != 0, reason="needs root")
+def test_the_shard_count_is_compared_with_the_limit_of_the_cgroup(new_server, tmp_path):
+    set_cgroup_limit(tmp_path, 40)
+    log = in_cgroup(new_server, tmp_path, shards=0).start().log()
+    assert re.search("The number of shards is 1: one for each (usable CPU|16 MiB of three quarters)", log) and "too many" not in log
+    log = in_cgroup(new_server, tmp_path, shards=16, args={"maxmemory": "30mb"}).start().log()
+    assert re.search("16 shards are too many for the memory.* allows 40 MiB. Set shards to 1,", log)
+    server = in_cgroup(new_server, tmp_path, shards=192)
+    server.port = 0
+    result = subprocess.run(server.command(), capture_output=True, text=True, timeout=20)
+    assert result.returncode == 1 and "192 shards need over 48 MiB without any data" in result.stdout + result.stderr
+
+
+@pytest.mark.skipif(os.geteuid() != 0, reason="needs root")
+@pytest.mark.parametrize("shards", [1, 4, 16])
+def test_maxmemory_is_compared_with_the_limit_of_the_cgroup(new_server, tmp_path, shards):
+    """Redis 8.8.0 says nothing and is killed."""
+    server = in_cgroup(new_server, tmp_path, shards=shards)
 
     def warnings():
         return re.findall(r"limits memory to 400 MiB, but maxmemory is (.*?),.* about 300mb", server.log_since_start())
 
     assert server.start().terminate() == 0
     assert "limits memory" not in server.log_since_start()
-    for name in ("memory.max", "memory.limit_in_bytes"):
-        (tmp_path / name).write_text(str(400 << 20))
+    set_cgroup_limit(tmp_path, 400)
     client = server.start().client()
     assert warnings() == ["not set"]
     for value in ("300mb", "400mb", "399mb", "0"):

@@ -1,8 +1,9 @@
 /* heap_test.c: size classes, slabs, frees from other heaps and the return of pages. */
 #include "core/base/heap.h"
 
+#include "core/base/block_cache.h"
+#include "core/base/page_heap.h"
 #include "core/base/rng.h"
-#include "core/base/size_class.h"
 
 #include <criterion/criterion.h>
 #include <string.h>
@@ -110,12 +111,12 @@ Test(heap, recycled_blocks_are_reused_first_and_are_few_and_short_lived) {
     struct heap *heap = heap_new(), *other = heap_new();
     for (size_t i = 0; i < COUNT; i++)
         blocks[i] = heap_alloc_recycled(heap, BYTES);
-    heap_recycle(heap, blocks[0], BYTES);
-    heap_recycle(other, blocks[1], BYTES); /* goes back to its own heap */
+    heap_recycle(heap, blocks[COUNT / 2], BYTES);
+    heap_recycle(other, blocks[COUNT / 2 + 1], BYTES); /* goes back to its own heap */
     heap_collect(heap);
     cr_assert_eq(heap_stats(heap).allocated, (COUNT - 2) * size_class_round(BYTES));
-    cr_assert_eq(heap_alloc_recycled(heap, BYTES - 1), blocks[0]);
-    cr_assert_eq(heap_alloc_recycled(heap, BYTES), blocks[1]);
+    cr_assert_eq(heap_alloc_recycled(heap, BYTES - 1), blocks[COUNT / 2]);
+    cr_assert_eq(heap_alloc_recycled(heap, BYTES), blocks[COUNT / 2 + 1]);
     size_t full_bytes = heap_stats(heap).active;
     for (size_t i = 0; i < COUNT; i++)
         heap_recycle(heap, blocks[i], BYTES);
@@ -123,6 +124,10 @@ Test(heap, recycled_blocks_are_reused_first_and_are_few_and_short_lived) {
     cr_assert_eq(heap_stats(heap).allocated, 0);
     cr_assert_lt(heap_stats(heap).active, full_bytes / 8);
     heap_age(heap);
+    cr_assert_leq(heap_stats(heap).active,
+                  SIZE_CLASS_PAGE_BYTES); /* the header of a chunk whose pages are retained */
+    heap_age(heap);
+    heap_release_idle(heap, SIZE_MAX);
     cr_assert_eq(heap_stats(heap).active, 0);
     heap_delete(heap);
     heap_delete(other);
@@ -150,4 +155,104 @@ Test(heap, sparse_slabs_drain_while_blocks_are_replaced) {
     for (size_t i = 0; i < COUNT; i++)
         heap_free(heap, kept[i]);
     heap_delete(heap);
+}
+
+Test(heap, a_few_blocks_of_every_size_share_their_pages) {
+    void *blocks[2][SIZE_CLASS_COUNT];
+    struct heap *heap = heap_new();
+    for (size_t i = 0, bytes = 8; i < SIZE_CLASS_COUNT; i++, bytes = size_class_round(bytes + 1)) {
+        blocks[0][i] = heap_alloc(heap, bytes);
+        blocks[1][i] = heap_alloc_uncounted(heap, bytes);
+        must(heap_is_counted(blocks[0][i]) && !heap_is_counted(blocks[1][i]));
+        must(heap_block_bytes(blocks[0][i]) == bytes);
+        cr_assert_lt(heap_stats(heap).active, heap_stats(heap).allocated + (32 << 10));
+    }
+    for (size_t i = 0; i < (size_t)2 * SIZE_CLASS_COUNT; i++)
+        heap_free(heap, blocks[i % 2][i / 2]);
+    cr_assert_eq(heap_counted_bytes(heap), 0);
+    heap_delete(heap);
+}
+
+Test(heap, aligned_blocks_survive_the_release_of_the_pages_beside_them) {
+    enum { SLOTS = 200, STEPS = 10000 };
+    unsigned char *blocks[SLOTS] = {0};
+    struct heap *heap = heap_new();
+    struct rng rng;
+    rng_init(&rng, 2);
+    heap_set_retained_max(heap, 32 << 10);
+    for (size_t step = 0; step < STEPS + SLOTS; step++) {
+        size_t i = step < STEPS ? rng_below(&rng, SLOTS) : step - STEPS;
+        if (blocks[i]) {
+            must(blocks[i][0] == i + 1 &&
+                 memcmp(blocks[i], blocks[i] + 1, heap_block_bytes(blocks[i]) - 1) == 0);
+            heap_free(heap, blocks[i]);
+            must(heap_retained_bytes(heap) <= 32 << 10);
+        }
+        if (step < STEPS) {
+            size_t alignment = (size_t)8 << rng_below(&rng, 10);
+            blocks[i] = heap_alloc_aligned(heap, alignment * (1 + rng_below(&rng, 34)), alignment, step % 2);
+            must((uintptr_t)blocks[i] % alignment == 0);
+            memset(blocks[i], (int)i + 1, heap_block_bytes(blocks[i]));
+        }
+        if (step % 20 == 0)
+            heap_check(heap);
+    }
+    heap_purge(heap);
+    cr_assert_eq(heap_stats(heap).resident, 0);
+    heap_delete(heap);
+}
+
+Test(heap, moving_closes_gaps_that_no_block_fits_into_and_comes_to_an_end) {
+    enum { COUNT = 1000, PASSES_NEEDED = 10, PASSES_MAX = 200 };
+    void *kept[COUNT], *dropped[COUNT];
+    struct heap *heap = heap_new();
+    for (size_t i = 0; i < COUNT; i++) {
+        kept[i] = heap_alloc(heap, 9000 + i * 7 % 3000);
+        dropped[i] = heap_alloc(heap, 4200);
+    }
+    for (size_t i = 0; i < COUNT; i++)
+        heap_free(heap, dropped[i]);
+    cr_assert_gt(heap_stats(heap).reclaimable, heap_stats(heap).allocated / 4);
+    for (size_t pass = 0, moves = 1; moves != 0; pass++) {
+        cr_assert_lt(pass, PASSES_MAX);
+        moves = 0;
+        for (size_t i = 0; i < COUNT; i++) {
+            void **slot = &kept[i * 617 % COUNT], *block = *slot;
+            if (heap_should_move(heap, block)) {
+                *slot = heap_alloc(heap, heap_block_bytes(block));
+                heap_free(heap, block);
+                moves++;
+            }
+        }
+        if (pass + 1 >= PASSES_NEEDED || moves == 0)
+            cr_assert_lt(heap_stats(heap).active, heap_stats(heap).allocated / 100 * 107);
+    }
+    for (size_t i = 0; i < COUNT; i++)
+        heap_free(heap, kept[i]);
+    heap_delete(heap);
+}
+
+Test(heap, large_blocks_pass_between_heaps_within_a_limit_and_for_a_while) {
+    enum { BYTES = 1 << 20 };
+    struct heap *heap = heap_new(), *other = heap_new();
+    struct block_cache *cache = block_cache_new();
+    block_cache_set_limit(cache, BYTES);
+    heap_set_cache(heap, cache);
+    heap_set_cache(other, cache);
+    void *first = heap_alloc_uncounted(heap, BYTES), *second = heap_alloc_uncounted(heap, BYTES);
+    heap_pass_on(heap, first);
+    heap_pass_on(heap, second);
+    cr_assert_eq(heap_stats(heap).allocated, BYTES);
+    for (int period = 0; period < 3; period++) {
+        cr_assert_eq(heap_alloc_uncounted(other, BYTES - 1), first);
+        heap_pass_on(other, first);
+        block_cache_age(cache);
+    }
+    block_cache_age(cache);
+    cr_assert_eq(block_cache_bytes(cache), 0);
+    heap_collect(heap);
+    cr_assert_eq(heap_stats(heap).allocated, 0);
+    heap_delete(heap);
+    heap_delete(other);
+    block_cache_free(cache);
 }
