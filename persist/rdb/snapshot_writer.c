@@ -151,6 +151,12 @@ static struct snapshot_block *block_new(struct snapshot_writer *w) {
     return block;
 }
 
+/* The scan's blocks have room for one more step, because a block that grows leaves its old pages in the heap. Early
+ * blocks can be many, and have short records. */
+static void fill_reserve(const struct snapshot_writer *w, struct snapshot_buffer *fill) {
+    buf_reserve(&fill->buf, w->block_bytes + FREEZE_CHANGING_BYTES + (fill == &w->early ? 0 : STEP_BYTES));
+}
+
 /* Queues the block for writing and swaps its buffer with an empty one. */
 static void fill_seal(struct snapshot_writer *w, struct snapshot_buffer *fill, uint64_t offset) {
     if (fill->buf.len == 0)
@@ -168,6 +174,7 @@ static void fill_seal(struct snapshot_writer *w, struct snapshot_buffer *fill, u
     fill->buf = empty;
     fill_reset(fill);
     w->buffered_bytes += block->data.len;
+    w->allocated_bytes += block->data.cap;
     block->is_early = fill == &w->early;
     w->early_bytes += block->is_early ? block->data.len : 0;
     link_push_back(&w->ready, &block->link);
@@ -176,6 +183,7 @@ static void fill_seal(struct snapshot_writer *w, struct snapshot_buffer *fill, u
 /* Call when a complete block has been written or dropped. */
 static void uncount_block(struct snapshot_writer *w, const struct snapshot_block *block) {
     w->buffered_bytes -= block->data.len;
+    w->allocated_bytes -= block->data.cap;
     w->early_bytes -= block->is_early ? block->data.len : 0;
 }
 
@@ -187,7 +195,7 @@ static struct rdb_writer fill_select(const struct snapshot_writer *w, struct sna
     struct rdb_writer rdb;
     rdb_writer_init(&rdb, &fill->buf, record->is_compressing);
     if (fill->buf.cap < w->block_bytes)
-        buf_grow(&fill->buf, w->block_bytes + w->block_bytes / 8);
+        fill_reserve(w, fill);
     if (fill->db != record->db)
         rdb_file_put_db(&rdb, record->db);
     fill->db = record->db;
@@ -301,6 +309,7 @@ static bool measure_step(struct snapshot_writer *w, struct snapshot_buffer *fill
 
 static bool write_step(struct snapshot_writer *w, struct snapshot_buffer *fill,
                        struct snapshot_record *record) {
+    fill_reserve(w, fill);
     bool is_complete = step_record(fill, record);
     fill_sum(w, fill, fill->buf.len, SUM_BYTES);
     if (!is_complete && fill->buf.len < w->block_bytes)
@@ -424,7 +433,7 @@ static void on_block_written(struct io_file_op *op, enum err result, size_t writ
     w->scan_chunks -= block->is_scan_chunk;
     if (result != ERR_OK && w->fault == ERR_OK)
         w->fault = result;
-    buf_clear(&block->data, 3 * w->block_bytes);
+    buf_clear(&block->data, 2 * (w->block_bytes + STEP_BYTES));
     if (w->spare_count < SPARE_MAX) {
         w->spare_count++;
         link_push_back(&w->spare, &block->link);

@@ -75,6 +75,7 @@ struct snapshot_writer {
     struct link ready;            /* complete blocks not yet submitted */
     struct link spare;            /* empty blocks for reuse */
     size_t buffered_bytes;        /* of complete blocks in memory */
+    size_t allocated_bytes;       /* the capacity of the complete blocks */
     size_t early_bytes;           /* the part of buffered_bytes that comes from `early` */
     size_t block_bytes;           /* a block is complete at this size; constant */
     uint64_t written_bytes;       /* of blocks whose write has completed */

@@ -168,11 +168,11 @@ static void part_wake(void *ctx) {
 
 /* True if the scan may go on. It buffers no more than it has already written, and at most its share.
  * Otherwise all shards would fill their backlogs at the start, which takes CPU time from commands and gains nothing on
- * a slow disk. Without a complete block, there is no write to wait for. An aborted scan only frees memory (I3). */
+ * a slow disk. An aborted scan only frees memory (I3). */
 static bool may_scan(const struct snapshot_part *part) {
     const struct snapshot_writer *w = &part->writer;
-    return (w->buffered_bytes <= w->written_bytes && snapshot_writer_memory(w) < part->share.scan_bytes) ||
-           w->buffered_bytes == 0 || snapshot_writer_must_continue(w) || has_failed(part->snapshot);
+    return (w->buffered_bytes <= w->written_bytes && w->allocated_bytes < part->share.scan_bytes) ||
+           snapshot_writer_must_continue(w) || has_failed(part->snapshot);
 }
 
 static bool part_must_yield(struct snapshot_part *part) {
