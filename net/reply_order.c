@@ -109,7 +109,7 @@ bool reply_order_release(struct reply_order *ro, struct buf *out) {
     bool grew = false;
     while (ro->head != ro->next) {
         struct reply_entry *entry = reply_order_entry(ro, ro->head);
-        if (entry->pending_commits != 0)
+        if (entry->pending_commits != 0 || (!entry->is_filled && entry->small_len == 0))
             break;
         size_t len = reply_entry_move(entry, out);
         if (UNLIKELY(entry->has_after) && entry->is_filled)

@@ -49,7 +49,14 @@ static inline bool shard_set_is_empty(const struct shard_set *set) {
 }
 
 /* The first member >= from, or SHARDS_MAX. */
-static inline unsigned shard_set_next(const struct shard_set *set, unsigned from) {
+ATTR_HOT_INLINE unsigned shard_set_next(const struct shard_set *set, unsigned from) {
+    if (LIKELY(from < 64)) { /* most sets have no other word */
+        uint64_t bits = set->words[0] >> from;
+        if (bits)
+            return from + (unsigned)__builtin_ctzll(bits);
+        if (LIKELY((set->words[1] | set->words[2] | set->words[3]) == 0))
+            return SHARDS_MAX;
+    }
     for (; from < SHARDS_MAX; from = (from | 63) + 1) {
         uint64_t bits = set->words[from / 64] >> (from % 64);
         if (bits)

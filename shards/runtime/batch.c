@@ -2,6 +2,7 @@
 #include "shards/runtime/batch.h"
 
 #include "core/base/mem.h"
+#include "core/base/min_max.h"
 
 struct batch *batch_new(unsigned from) {
     struct batch *batch = mem_zalloc_aligned_uncounted(sizeof *batch, CACHE_LINE_BYTES);
@@ -19,7 +20,7 @@ void batch_free(struct batch *batch) {
     mem_free(batch);
 }
 
-void batch_reset(struct batch *batch) {
+ATTR_LINK_INLINE void batch_reset(struct batch *batch) {
     batch->count = 0;
     batch->is_prefetched = batch->has_large_replies = false;
     batch->commit_member = NULL;
@@ -33,42 +34,40 @@ void batch_reset(struct batch *batch) {
     buf_clear(&batch->replies, BATCH_KEEP_BYTES);
 }
 
-static char *batch_put_u32(char *to, size_t value) {
-    must(value <= UINT32_MAX);
-    uint32_t word = (uint32_t)value;
-    memcpy(to, &word, sizeof word);
-    return to + sizeof word;
-}
-
-ATTR_NOINLINE static void batch_put_long_args(struct batch *batch, int argc, const struct bytes *argv,
-                                              const struct blob_list *blobs) {
-    char word[sizeof(uint32_t)];
-    batch_put_u32(word, (size_t)argc);
-    buf_put(&batch->args, word, sizeof word);
-    for (int i = 0; i < argc; i++) {
-        batch_put_u32(word, argv[i].len);
-        buf_put(&batch->args, word, sizeof word);
-        if (argv[i].len < BLOB_SHARE_MIN_BYTES) {
-            buf_put_bytes(&batch->args, argv[i]);
+/* Appends the arguments [arg, end), of any size, and makes room for them. */
+ATTR_NOINLINE static void batch_put_any_args(struct batch *batch, const struct bytes *arg,
+                                             const struct bytes *end, const struct blob_list *blobs) {
+    for (; arg != end; arg++) {
+        must(arg->len <= UINT32_MAX);
+        uint32_t len = (uint32_t)arg->len;
+        buf_put(&batch->args, &len, sizeof len);
+        if (len < BLOB_SHARE_MIN_BYTES) {
+            buf_put_bytes(&batch->args, *arg);
             continue;
         }
-        const char *data = blob_list_keep(&batch->blobs, blobs, argv[i]).ptr;
+        const char *data = blob_list_keep(&batch->blobs, blobs, *arg).ptr;
         buf_put(&batch->args, &data, sizeof data);
     }
 }
 
-static void batch_put_args(struct batch *batch, const struct request *r, const struct blob_list *blobs) {
-    size_t need = sizeof(uint32_t);
-    for (int i = 0; i < r->argc; i++)
-        need += sizeof(uint32_t) + r->argv[i].len;
-    if (UNLIKELY(need >= BLOB_SHARE_MIN_BYTES)) {
-        batch_put_long_args(batch, r->argc, r->argv, blobs);
-        return;
+/* One comparison per argument shows both that it fits, and that it is too short for a blob. */
+ATTR_HOT_INLINE void batch_put_args(struct batch *batch, const struct request *r,
+                                    const struct blob_list *blobs) {
+    const struct bytes *arg = r->argv, *end = arg + r->argc;
+    char *text = batch->args.ptr;
+    size_t at = batch->args.len, limit = MIN_OF(batch->args.cap, at + BLOB_SHARE_MIN_BYTES);
+    for (; arg != end; arg++) {
+        uint32_t len = (uint32_t)arg->len;
+        size_t next = at + sizeof len + arg->len;
+        if (UNLIKELY(next > limit))
+            break;
+        bytes_copy_short(text + at + sizeof len, *arg);
+        memcpy(text + at, &len, sizeof len);
+        at = next;
     }
-    char *to = batch_put_u32(buf_room(&batch->args, need), (size_t)r->argc);
-    for (int i = 0; i < r->argc; i++)
-        to = bytes_copy_short(batch_put_u32(to, r->argv[i].len), r->argv[i]);
-    buf_commit(&batch->args, need);
+    batch->args.len = at;
+    if (UNLIKELY(arg != end))
+        batch_put_any_args(batch, arg, end, blobs);
 }
 
 ATTR_COLD static void batch_grow(struct batch *batch) {
@@ -77,7 +76,8 @@ ATTR_COLD static void batch_grow(struct batch *batch) {
     batch->results = mem_realloc_uncounted(batch->results, batch->cap * sizeof *batch->results);
 }
 
-ATTR_LINK_INLINE void batch_add(struct batch *batch, const struct request *r, const struct blob_list *blobs) {
+ATTR_LINK_INLINE void batch_add(struct batch *batch, const struct request *r, uint32_t sequence,
+                                const struct blob_list *blobs) {
     if (UNLIKELY(batch->count == batch->cap))
         batch_grow(batch);
     struct batch_item *item = &batch->items[batch->count++];
@@ -88,13 +88,16 @@ ATTR_LINK_INLINE void batch_add(struct batch *batch, const struct request *r, co
         .to.fanout = r->to.fanout,
         .to.part = r->to.part,
         .to.coordinator = r->to.coordinator,
+        .to.sequence = sequence,
         .hash = r->hash,
+        .argc = r->argc,
         .db = r->db,
         .user = r->user,
         .command = r->command->id,
         .proto = r->proto,
         .flags = r->flags,
         .slot_check = r->slot_check,
+        .kind = BATCH_COMMAND,
     };
     if (UNLIKELY(r->multi != NULL)) {
         item->kind = BATCH_EXEC;
@@ -103,8 +106,9 @@ ATTR_LINK_INLINE void batch_add(struct batch *batch, const struct request *r, co
     batch_put_args(batch, r, blobs);
 }
 
-void batch_add_callback(struct batch *batch, struct callback *callback) {
+void batch_add_callback(struct batch *batch, struct callback *callback, uint32_t sequence) {
     if (UNLIKELY(batch->count == batch->cap))
         batch_grow(batch);
-    batch->items[batch->count++] = (struct batch_item){.kind = BATCH_CALLBACK, .callback = callback};
+    batch->items[batch->count++] =
+        (struct batch_item){.to.sequence = sequence, .kind = BATCH_CALLBACK, .callback = callback};
 }

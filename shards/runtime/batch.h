@@ -36,6 +36,7 @@ struct batch_item {
         struct multi_batch *multi;
         struct callback *callback;
     };
+    int32_t argc;
     int32_t db;
     uint32_t user;
     uint16_t command;
@@ -81,10 +82,11 @@ struct batch {
     uint32_t timings_done;  /* how many of `timings` the owner has filled in */
 
     /* The owner only reads the rest, unless there are blobs. */
-    struct buf args; /* per item: u32 argc, then a u32 length and the bytes or address of each argument */
+    struct buf args; /* a u32 length and the bytes or address of each argument of each item */
     struct commit_member *commit_member; /* set if the batch has parts of cross-shard writes (commit.h) */
     int64_t sent_ns;                     /* monotonic time before the push; 0 without replication */
     struct batch *next_free;             /* in outbox.free */
+    size_t spare_bytes;                  /* in outbox.free: the memory of the batch */
     unsigned writers;                    /* with is_multicast: see struct repl_position */
     uint32_t cap;                        /* the capacity of both `items` and `results` */
     struct blob_list blobs; /* keeps arguments of at least BLOB_SHARE_MIN_BYTES alive until they have run */
@@ -98,11 +100,13 @@ _Static_assert(sizeof(struct batch) <= MESSAGE_PREFETCH_BYTES, "message_prefetch
 struct batch *batch_new(unsigned from);
 void batch_free(struct batch *batch);
 
-/* Copies the request into the batch, sharing the arguments that are in `blobs` (may be NULL). */
-void batch_add(struct batch *batch, const struct request *request, const struct blob_list *blobs);
+/* Copies the request into the batch, sharing the arguments that are in `blobs` (may be NULL). `sequence`
+ * replaces to.sequence. */
+void batch_add(struct batch *batch, const struct request *request, uint32_t sequence,
+               const struct blob_list *blobs);
 
 /* Adds a callback as an item. Borrows the callback until it has run. */
-void batch_add_callback(struct batch *batch, struct callback *callback);
+void batch_add_callback(struct batch *batch, struct callback *callback, uint32_t sequence);
 
 /* Empties a returned batch for reuse. */
 void batch_reset(struct batch *batch);

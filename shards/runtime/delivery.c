@@ -26,7 +26,7 @@ enum { DELIVERY_CREDITS = INBOX_LANE_SLOTS / 2 };
 
 enum delivery_way { DELIVERY_STACK, DELIVERY_LANE };
 
-static inline void push(struct shard *from, unsigned to, struct message *message, enum delivery_way way) {
+ATTR_HOT_INLINE void push(struct shard *from, unsigned to, struct message *message, enum delivery_way way) {
     struct shard *target = from->server->shards[to];
     shard_assert_baton(from);
     prefetch_line(&target->baton); /* for outbox_notify */
@@ -43,7 +43,7 @@ void delivery_send(struct shard *from, unsigned to, struct message *message) {
     shard_send_collected(from);
     inbox_prefetch(from->server->shards[to]->inbox); /* overlaps with the miss on the clock */
     message->stamp = NULL;
-    message->has_credit = false;
+    message->has_credit = message->is_reply = false;
     message->number = INJECTED(STALE_NUMBER) ? STAMP_READY : stamp_clock_read(&from->server->stamp_clock);
     push(from, to, message, DELIVERY_STACK);
 }
@@ -56,8 +56,9 @@ void delivery_prefetch_reply(const struct shard *from, unsigned to, const struct
         inbox_prefetch(inbox);
 }
 
-void delivery_reply(struct shard *from, unsigned to, struct message *message) {
+ATTR_LINK_INLINE void delivery_reply(struct shard *from, unsigned to, struct message *message) {
     shard_send_collected(from);
+    message->is_reply = true;
     message->number = MAX_OF(from->sequencer.highest, from->last_stamp);
     bool takes_lane = message->has_credit &&
                       (inbox_is_stack_drained(from->server->shards[to]->inbox) || INJECTED(LANE_OVERTAKES));
@@ -77,13 +78,14 @@ bool delivery_is_posted(const struct message *message) {
 void delivery_post(struct shard *to, struct message *message) {
     message->run_while_busy = postpone_posted;
     message->stamp = NULL;
+    message->is_reply = false;
     message->number = stamp_clock_read(&to->server->stamp_clock);
     inbox_push(to->inbox, message);
     io_wake(to->io);
 }
 
-static void push_part(struct shard *from, unsigned to, struct message *part, struct stamp *stamp,
-                      enum stamp_release release) {
+ATTR_HOT_INLINE void push_part(struct shard *from, unsigned to, struct message *part, struct stamp *stamp,
+                               enum stamp_release release) {
     struct delivery_lane *lane = &from->lanes[to];
     bool has_credit =
         OPTIMIZATION(lanes) && release == STAMP_RELEASE_ON_RETURN && lane->credits_used < DELIVERY_CREDITS;
@@ -91,11 +93,12 @@ static void push_part(struct shard *from, unsigned to, struct message *part, str
     part->stamp = stamp;
     part->number = STAMP_OPEN;
     part->has_credit = has_credit;
+    part->is_reply = false;
     push(from, to, part, has_credit ? DELIVERY_LANE : DELIVERY_STACK);
 }
 
-static void multicast(struct shard *from, const struct shard_set *set, struct message *const *messages,
-                      enum stamp_release release) {
+ATTR_HOT_INLINE void multicast(struct shard *from, const struct shard_set *set,
+                               struct message *const *messages, enum stamp_release release) {
     shard_send_collected(from);
     unsigned count = shard_set_count(set);
     struct stamp *stamp = count > 1 && !INJECTED(NO_STAMP) ? stamp_new(count, release) : NULL;

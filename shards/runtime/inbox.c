@@ -32,6 +32,7 @@
 enum { INBOX_BACKOFF_MIN = 32, INBOX_BACKOFF_MAX = 2048 };
 
 enum { INBOX_WORD_LANES = sizeof(uint64_t), INBOX_WORDS_MAX = SHARDS_MAX / INBOX_WORD_LANES };
+enum { INBOX_SLOTS_MAX = SHARDS_MAX * INBOX_LANE_SLOTS };
 
 /* The tails of eight lanes. C does not define atomic accesses of mixed sizes, but x86-64 and aarch64 do
  * (docs/design/messages.md). */
@@ -40,33 +41,24 @@ union inbox_tails {
     _Atomic uint64_t all;
 };
 
-struct inbox_lane {
-    _Alignas(CACHE_LINE_BYTES) _Atomic(struct message *) slots[INBOX_LANE_SLOTS];
-};
-
 struct inbox {
     _Alignas(CACHE_LINE_BYTES) struct ck_stack stack;
     atomic_bool is_taking; /* the consumer has emptied the stack, and is reading the lanes */
     _Alignas(CACHE_LINE_BYTES) unsigned word_count; /* the entries of `heads` and `tails` in use */
     _Atomic uint64_t heads[INBOX_WORDS_MAX];        /* `tails` as of the last take */
     _Alignas(CACHE_LINE_BYTES) union inbox_tails tails[INBOX_WORDS_MAX];
-    struct inbox_lane lanes[];
-};
-
-/* The positions [head, tail) of a lane, which a take has found filled. */
-struct inbox_span {
-    uint8_t lane, head, tail;
+    _Alignas(CACHE_LINE_BYTES) _Atomic(struct message *) slots[]; /* INBOX_LANE_SLOTS for each lane */
 };
 
 _Static_assert(__BYTE_ORDER__ == __ORDER_LITTLE_ENDIAN__, "the first lane of a word is its lowest byte");
-_Static_assert(SHARDS_MAX <= UINT8_MAX + 1, "a lane's index fits in a byte");
+_Static_assert(INBOX_SLOTS_MAX <= UINT16_MAX, "a slot's index fits in two bytes");
 _Static_assert(offsetof(struct message, next) == 0, "a message is linked through its first field");
 _Static_assert(sizeof(struct ck_stack_entry) == sizeof(struct message *), "and that field is a stack entry");
 
 struct inbox *inbox_new(unsigned lane_count) {
     must(lane_count <= SHARDS_MAX);
-    struct inbox *inbox =
-        mem_zalloc_aligned(sizeof *inbox + lane_count * sizeof *inbox->lanes, CACHE_LINE_BYTES);
+    struct inbox *inbox = mem_zalloc_aligned(
+        sizeof *inbox + sizeof *inbox->slots * INBOX_LANE_SLOTS * lane_count, CACHE_LINE_BYTES);
     inbox->word_count = (lane_count + INBOX_WORD_LANES - 1) / INBOX_WORD_LANES;
     return inbox;
 }
@@ -102,7 +94,7 @@ void inbox_push(struct inbox *inbox, struct message *message) {
 
 void inbox_push_lane(struct inbox *inbox, unsigned lane, uint8_t position, struct message *message) {
     /* The tail's release would suffice, but ThreadSanitizer pairs only accesses to the same address. */
-    atomic_store_explicit(&inbox->lanes[lane].slots[position % INBOX_LANE_SLOTS], message,
+    atomic_store_explicit(&inbox->slots[lane * INBOX_LANE_SLOTS + position % INBOX_LANE_SLOTS], message,
                           memory_order_release);
     atomic_store_explicit(&inbox->tails[lane / INBOX_WORD_LANES].of[lane % INBOX_WORD_LANES],
                           (uint8_t)(position + 1), memory_order_release);
@@ -118,6 +110,7 @@ static struct message *inbox_take_stack(struct inbox *inbox) {
     struct message *newest = sync_take_all(&inbox->stack);
     struct message *oldest = NULL;
     while (newest) {
+        message_prefetch(newest);
         struct message *next = newest->next;
         newest->next = oldest;
         oldest = newest;
@@ -126,46 +119,56 @@ static struct message *inbox_take_stack(struct inbox *inbox) {
     return oldest;
 }
 
-/* Advances the heads to the tails, lists the spans between them, and prefetches those. Returns their number. */
-static unsigned inbox_find_spans(struct inbox *inbox, struct inbox_span *spans_out) {
-    unsigned count = 0;
-    for (unsigned w = 0, word_count = inbox->word_count; w < word_count; w++) {
+/* The first word whose lanes have a message, or word_count. */
+ATTR_HOT_INLINE size_t inbox_find_word(const struct inbox *inbox, size_t word_count) {
+    size_t w = 0;
+    while (w < word_count && atomic_load_explicit(&inbox->tails[w].all, memory_order_relaxed) ==
+                                 atomic_load_explicit(&inbox->heads[w], memory_order_relaxed))
+        w++;
+    return w;
+}
+
+/* Advances the heads to the tails, from word `w` on. Gives the messages between them, followed by the list `first`. */
+ATTR_NOINLINE static struct message *inbox_take_words(struct inbox *inbox, size_t w, struct message *first) {
+    uint16_t filled[INBOX_SLOTS_MAX], *end = filled;
+    for (size_t word_count = inbox->word_count; w < word_count; w++) {
         uint64_t tails = atomic_load_explicit(&inbox->tails[w].all, memory_order_acquire);
         uint64_t heads = atomic_load_explicit(&inbox->heads[w], memory_order_relaxed);
         if (tails == heads)
             continue;
         atomic_store_explicit(&inbox->heads[w], tails, memory_order_relaxed);
-        for (uint64_t changed = tails ^ heads; changed != 0;) {
-            unsigned shift = (unsigned)__builtin_ctzll(changed) / 8 * 8;
-            unsigned lane = w * INBOX_WORD_LANES + shift / 8;
-            changed &= ~((uint64_t)UINT8_MAX << shift);
-            prefetch_line(&inbox->lanes[lane].slots[(heads >> shift) % INBOX_LANE_SLOTS]);
-            spans_out[count++] =
-                (struct inbox_span){(uint8_t)lane, (uint8_t)(heads >> shift), (uint8_t)(tails >> shift)};
+        for (size_t lane = w * INBOX_WORD_LANES; tails != heads; lane++, tails >>= 8, heads >>= 8) {
+            unsigned shift = (unsigned)__builtin_ctzll(tails ^ heads) / 8 * 8;
+            tails >>= shift;
+            heads >>= shift;
+            lane += shift / 8;
+            must((uint8_t)(tails - heads) <= INBOX_LANE_SLOTS);
+            uint8_t position = (uint8_t)heads;
+            do {
+                size_t slot = lane * INBOX_LANE_SLOTS + position % INBOX_LANE_SLOTS;
+                prefetch_line(&inbox->slots[slot]);
+                *end++ = (uint16_t)slot;
+            } while (++position != (uint8_t)tails);
         }
     }
-    return count;
-}
-
-/* Gives the lanes' messages, followed by the list `first`. */
-static struct message *inbox_take_lanes(struct inbox *inbox, struct message *first) {
-    struct inbox_span spans[SHARDS_MAX];
-    YIELD_POINT();
-    for (unsigned count = inbox_find_spans(inbox, spans); count > 0; count--) {
-        struct inbox_span span = spans[count - 1];
-        must((uint8_t)(span.tail - span.head) <= INBOX_LANE_SLOTS);
-        while (span.tail != span.head) {
-            struct message *message = atomic_load_explicit(
-                &inbox->lanes[span.lane].slots[--span.tail % INBOX_LANE_SLOTS], memory_order_acquire);
-            message_prefetch(message);
-            message->next = first;
-            first = message;
-        }
+    while (end != filled) {
+        struct message *message = atomic_load_explicit(&inbox->slots[*--end], memory_order_acquire);
+        message_prefetch(message);
+        message->next = first;
+        first = message;
     }
     return first;
 }
 
-struct message *inbox_take(struct inbox *inbox) {
+/* Gives the lanes' messages, followed by the list `first`. */
+ATTR_HOT_INLINE struct message *inbox_take_lanes(struct inbox *inbox, struct message *first) {
+    YIELD_POINT();
+    size_t word_count = inbox->word_count, w = inbox_find_word(inbox, word_count);
+    return w == word_count ? first : inbox_take_words(inbox, w, first);
+}
+
+ATTR_LINK_INLINE struct message *inbox_take(struct inbox *inbox) {
+    prefetch_line(inbox->tails); /* overlaps with the miss on the stack */
     if (sync_is_empty(&inbox->stack, memory_order_relaxed))
         return inbox_take_lanes(inbox, NULL);
     atomic_store_explicit(&inbox->is_taking, true, memory_order_relaxed);
@@ -174,10 +177,8 @@ struct message *inbox_take(struct inbox *inbox) {
     return first;
 }
 
-bool inbox_is_empty(const struct inbox *inbox) {
-    for (unsigned w = 0, word_count = inbox->word_count; w < word_count; w++)
-        if (atomic_load_explicit(&inbox->tails[w].all, memory_order_relaxed) !=
-            atomic_load_explicit(&inbox->heads[w], memory_order_relaxed))
-            return false;
-    return sync_is_empty(&inbox->stack, memory_order_relaxed);
+ATTR_LINK_INLINE bool inbox_is_empty(const struct inbox *inbox) {
+    size_t word_count = inbox->word_count;
+    return inbox_find_word(inbox, word_count) == word_count &&
+           sync_is_empty(&inbox->stack, memory_order_relaxed);
 }

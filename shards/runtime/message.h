@@ -31,6 +31,7 @@ struct message {
     struct stamp *stamp; /* the stamp of the multicast that the message is part of, or NULL */
     uint64_t number;     /* STAMP_OPEN: a part whose stamp has not been read */
     bool has_credit;     /* a request, or its reply, for which the lanes have room (delivery.c) */
+    bool is_reply;       /* sent by delivery_reply, so its handler runs no command */
 };
 
 enum { MESSAGE_WRITTEN_BYTES = 128, MESSAGE_PREFETCH_BYTES = 256 };

@@ -38,12 +38,12 @@ void outbox_trim(struct outbox *outbox) {
 }
 
 /* Starts this iteration's batch for shard `to`. */
-ATTR_COLD static void outbox_begin_batch(struct shard *shard, unsigned to) {
+ATTR_HOT_INLINE struct batch *outbox_begin_batch(struct shard *shard, unsigned to) {
     struct outbox *outbox = &shard->outbox;
     struct batch *batch = outbox->free;
-    if (batch) {
+    if (LIKELY(batch != NULL)) {
         outbox->free = batch->next_free;
-        outbox->free_bytes -= outbox_batch_bytes(batch);
+        outbox->free_bytes -= batch->spare_bytes;
     } else {
         batch = batch_new(shard->index);
     }
@@ -51,23 +51,20 @@ ATTR_COLD static void outbox_begin_batch(struct shard *shard, unsigned to) {
     batch->is_multicast = false;
     batch->message.run = outbox->run_batch;
     batch->message.run_while_busy = outbox->run_batch_while_busy;
-    outbox->to[to] = batch;
     shard_set_add(&outbox->filled, to);
+    return outbox->to[to] = batch;
 }
 
 /* Returns this iteration's batch for shard `to`. */
-static inline struct batch *outbox_get_batch(struct shard *shard, unsigned to) {
-    struct outbox *outbox = &shard->outbox;
-    if (UNLIKELY(outbox->to[to] == NULL))
-        outbox_begin_batch(shard, to);
+ATTR_HOT_INLINE struct batch *outbox_get_batch(struct shard *shard, unsigned to) {
+    struct batch *batch = shard->outbox.to[to];
     shard->engine.counters[COUNTER_hops] += to != shard->index;
-    return outbox->to[to];
+    return batch != NULL ? batch : outbox_begin_batch(shard, to);
 }
 
-/* Gives the batch's last item its number in routing order. All parts of a command get the number of part 0. */
-static inline void outbox_number_last(struct outbox *outbox, struct batch *batch, unsigned part) {
-    outbox->sequence += part == 0;
-    batch->items[batch->count - 1].to.sequence = outbox->sequence;
+/* The next item's number in routing order. All parts of a command get the number of part 0. */
+static inline uint32_t outbox_next_sequence(struct outbox *outbox, unsigned part) {
+    return outbox->sequence += part == 0;
 }
 
 static void outbox_note_part(struct outbox *outbox, unsigned to, bool may_write) {
@@ -88,8 +85,7 @@ ATTR_NOINLINE static void outbox_note_cost(struct shard *shard, struct batch *ba
 
 void outbox_add(struct shard *shard, unsigned to, const struct request *request) {
     struct batch *batch = outbox_get_batch(shard, to);
-    batch_add(batch, request, shard->host.arg_blobs);
-    outbox_number_last(&shard->outbox, batch, request->to.part);
+    batch_add(batch, request, outbox_next_sequence(&shard->outbox, request->to.part), shard->host.arg_blobs);
     if (UNLIKELY(request->flags & (REQUEST_MAY_BE_LONG | REQUEST_IS_TIMED)))
         outbox_note_cost(shard, batch, request);
 }
@@ -99,14 +95,19 @@ void outbox_add_part(struct shard *shard, unsigned to, const struct request *req
     outbox_note_part(&shard->outbox, to, request_may_write(request));
 }
 
+void outbox_order_parts(struct outbox *outbox, const struct shard_set *owners, bool may_write) {
+    shard_set_add_all(&outbox->ordered, owners);
+    if (may_write)
+        shard_set_add_all(&outbox->writing, owners);
+}
+
 void outbox_add_callback(struct shard *shard, unsigned to, struct callback *callback, unsigned part,
                          uint16_t flags) {
     shard_assert_own_thread(shard);
     struct batch *batch = outbox_get_batch(shard, to);
     if (flags & REQUEST_MAY_BE_LONG)
         shard_set_add(&shard->outbox.to_wake, to);
-    batch_add_callback(batch, callback);
-    outbox_number_last(&shard->outbox, batch, part);
+    batch_add_callback(batch, callback, outbox_next_sequence(&shard->outbox, part));
     outbox_note_part(&shard->outbox, to, flags & REQUEST_MAY_WRITE);
 }
 
@@ -115,7 +116,7 @@ static int64_t outbox_now_ns(const struct shard *shard) {
 }
 
 /* Gives the filled batch for shard `to` and counts it as sent. */
-static struct message *outbox_take_batch(struct shard *shard, unsigned to, int64_t now_ns) {
+ATTR_HOT_INLINE struct message *outbox_take_batch(struct shard *shard, unsigned to, int64_t now_ns) {
     struct outbox *outbox = &shard->outbox;
     struct batch *batch = outbox->to[to];
     outbox->to[to] = NULL;
@@ -160,10 +161,8 @@ void outbox_take(struct shard *shard, void (*on_batch)(void *ctx, struct batch *
     }
 }
 
-void outbox_push(struct shard *shard) {
+ATTR_NOINLINE static void outbox_push_filled(struct shard *shard) {
     struct outbox *outbox = &shard->outbox;
-    if (shard_set_is_empty(&outbox->filled))
-        return;
     struct shard_set unordered = outbox->filled, ordered = outbox->ordered, writing = outbox->writing;
     for (unsigned w = 0; w < SHARD_SET_WORDS; w++)
         unordered.words[w] &= ~ordered.words[w];
@@ -176,6 +175,11 @@ void outbox_push(struct shard *shard) {
         delivery_send(shard, to, outbox_take_batch(shard, to, now_ns));
     if (!shard_set_is_empty(&ordered))
         outbox_push_ordered(shard, &ordered, &writing);
+}
+
+void outbox_push(struct shard *shard) {
+    if (!shard_set_is_empty(&shard->outbox.filled))
+        outbox_push_filled(shard);
 }
 
 /* Wake-ups come before visits, so that the woken shards work meanwhile. */
@@ -192,40 +196,48 @@ ATTR_NOINLINE static void outbox_wake_first(struct shard *shard) {
     }
 }
 
-void outbox_notify(struct shard *shard) {
+/* Notifies the destinations of the messages so far. The caller holds the baton of `shard`, which needs no notice. */
+ATTR_NOINLINE static void outbox_notify_once(struct shard *shard) {
     struct outbox *outbox = &shard->outbox;
-    while (!shard_set_is_empty(&outbox->to_notify)) { /* visits can send further messages */
-        struct shard_set *set = &outbox->notifying;
-        *set = outbox->to_notify;
-        outbox->to_notify = (struct shard_set){{0}};
-        if (UNLIKELY(!shard_set_is_empty(&outbox->to_wake)))
-            outbox_wake_first(shard);
-        baton_fence(&shard->baton); /* one for all pushes so far */
-        for (unsigned to = shard_set_next(set, 0); to < SHARDS_MAX; to = shard_set_next(set, to + 1)) {
-            shard_set_remove(set, to);
-            struct shard *target = shard->server->shards[to];
+    struct shard *const *shards = shard->server->shards;
+    struct shard_set *set = &outbox->notifying;
+    *set = outbox->to_notify;
+    outbox->to_notify = (struct shard_set){{0}};
+    if (UNLIKELY(!shard_set_is_empty(&outbox->to_wake)))
+        outbox_wake_first(shard);
+    baton_fence(&shard->baton); /* one for all pushes so far */
+    for (unsigned w = 0; w < SHARD_SET_WORDS; w++) {
+        for (uint64_t bits; (bits = set->words[w]) != 0;) {
+            set->words[w] = bits & (bits - 1);
+            struct shard *target = shards[w * 64 + (unsigned)__builtin_ctzll(bits)];
             if (!baton_is_held(&target->baton))
                 visit(shard, target);
         }
     }
+    shard_set_remove(&outbox->to_notify, shard->index);
+}
+
+void outbox_notify(struct shard *shard) {
+    while (!shard_set_is_empty(&shard->outbox.to_notify)) /* visits can send further messages */
+        outbox_notify_once(shard);
 }
 
 void outbox_wake(struct shard *shard) {
     struct outbox *outbox = &shard->outbox;
     shard_send_collected(shard);
-    for (unsigned to = 0; to < shard->server->shard_count; to++)
-        if (to != shard->index &&
-            (shard_set_has(&outbox->to_notify, to) || shard_set_has(&outbox->notifying, to)))
+    shard_set_add_all(&outbox->to_notify, &outbox->notifying);
+    SHARD_SET_FOR_EACH (to, &outbox->to_notify)
+        if (to != shard->index)
             visit_wake(shard, shard->server->shards[to]);
     outbox->to_notify = outbox->notifying = outbox->to_wake = (struct shard_set){{0}};
 }
 
-void outbox_recycle(struct shard *shard, struct batch *batch) {
+ATTR_LINK_INLINE void outbox_recycle(struct shard *shard, struct batch *batch) {
     struct outbox *outbox = &shard->outbox;
     must(outbox->outstanding > 0);
     outbox->outstanding--;
     delivery_end_request(shard, batch->to, &batch->message);
-    size_t bytes = outbox_batch_bytes(batch);
+    size_t bytes = batch->spare_bytes = outbox_batch_bytes(batch);
     if (outbox->free_bytes + bytes > outbox->free_bytes_max) {
         batch_free(batch);
         return;

@@ -51,6 +51,9 @@ void outbox_add(struct shard *shard, unsigned to, const struct request *request)
 /* Like outbox_add, for one part of a cross-shard transaction. Also calls outbox_order. */
 void outbox_add_part(struct shard *shard, unsigned to, const struct request *request);
 
+/* Makes the requests that outbox_add has just added for `owners` the parts of one cross-shard transaction. */
+void outbox_order_parts(struct outbox *outbox, const struct shard_set *owners, bool may_write);
+
 /* Adds the callback to this iteration's ordered multicast. The callbacks of one transaction are sent together, part 0
  * first. `flags` may have REQUEST_MAY_BE_LONG, and REQUEST_MAY_WRITE if shard `to` will write a part of the transaction
  * to the AOF. Only on the shard's own thread. */

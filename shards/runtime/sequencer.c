@@ -37,7 +37,7 @@ static void note_number(struct sequencer *sequencer, uint64_t number) {
 }
 
 /* Moves the inbox's messages to `open` if they are parts of a multicast, and otherwise to `singles`. */
-static void read_inbox(struct sequencer *sequencer) {
+ATTR_HOT_INLINE void read_inbox(struct sequencer *sequencer) {
     for (struct message *message = inbox_take(sequencer->inbox), *next; message; message = next) {
         next = message->next;
         if (message->number == STAMP_OPEN) {
@@ -61,7 +61,7 @@ static void insert_part(struct sequencer *sequencer, struct message *part) {
 }
 
 /* Moves the parts whose stamp has got its number from `open` to `parts`. */
-static void read_stamps(struct sequencer *sequencer) {
+ATTR_HOT_INLINE void read_stamps(struct sequencer *sequencer) {
     struct message *part = sequencer->open.first;
     sequencer->open.first = NULL;
     for (struct message *next; part; part = next) {
@@ -123,7 +123,7 @@ ATTR_COLD static struct message *take_requeued(struct sequencer *sequencer, stru
     return first;
 }
 
-struct message *sequencer_take(struct sequencer *sequencer) {
+ATTR_LINK_INLINE struct message *sequencer_take(struct sequencer *sequencer) {
     uint64_t known = sequencer->highest;
     read_inbox(sequencer);
     if (!sequencer_has_kept(sequencer))
@@ -159,7 +159,7 @@ bool sequencer_has_work(const struct sequencer *sequencer) {
     return has_kept_work(sequencer) || !inbox_is_empty(sequencer->inbox);
 }
 
-bool sequencer_release_baton(const struct sequencer *sequencer, struct baton *baton) {
+ATTR_LINK_INLINE bool sequencer_release_baton(const struct sequencer *sequencer, struct baton *baton) {
     const struct inbox *inbox = sequencer->inbox;
     const struct stamp_clock *clock = sequencer->clock;
     bool has_open = sequencer->open.first != NULL && !INJECTED(NO_CLOCK_RECHECK);

@@ -39,17 +39,19 @@ bool shard_run_while_busy(struct shard *shard, struct message *message, const st
     return true;
 }
 
-static void shard_run_messages(struct shard *shard, struct message *oldest) {
+/* A message's commands are timed from shard->ticks. A batch leaves that up to date, and a reply does not need it, so a
+ * series of batches takes one reading. */
+static void shard_run_messages(struct shard *shard, struct message *message) {
     struct message *outer = shard->taken; /* nested call from a global transaction */
     struct running_message outer_running = shard->running;
-    shard->taken = oldest;
-    while (shard->taken) {
-        struct message *message = shard->taken;
+    for (bool has_ticks = false; message != NULL; message = shard->taken) {
         shard->taken = message->next;
         shard->running = (struct running_message){message, message->run};
         message->run_while_busy = NULL;
         shard->engine.counters[COUNTER_messages]++;
-        shard->ticks = cycles_now();
+        if (!has_ticks && !message->is_reply)
+            shard->ticks = cycles_now();
+        has_ticks = message->run == shard->outbox.run_batch;
         message->run(shard, message);
         YIELD_POINT();
     }
@@ -62,7 +64,7 @@ static void shard_run_messages(struct shard *shard, struct message *oldest) {
  * early, or an expired key be returned. */
 static void shard_catch_up_clock(struct shard *shard) {
     int64_t wall_us = io_fresh_wall_us(shard->io);
-    if (wall_us / US_PER_MS != shard->engine.now_ms)
+    if ((uint64_t)(wall_us - shard->engine.now_ms * US_PER_MS) >= US_PER_MS)
         shard_set_clock(shard, wall_us);
 }
 

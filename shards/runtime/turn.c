@@ -302,10 +302,13 @@ void turn_note_request(struct shard *shard, struct batch *batch, const struct re
     (void)add_estimate(shard, batch, request);
 }
 
-ATTR_LINK_INLINE bool turn_is_cheap_part(const struct shard *shard, const struct command *command,
-                                         unsigned key_count, unsigned owner) {
-    return command_has(command, TRAIT_CONSTANT_COST) && key_count <= CHEAP_PART_KEYS &&
-           shard->engine.ops.on_event == NULL && !is_full(shard, owner);
+unsigned turn_cheap_part_keys(const struct shard *shard, const struct command *command) {
+    return command_has(command, TRAIT_CONSTANT_COST) && shard->engine.ops.on_event == NULL ? CHEAP_PART_KEYS
+                                                                                           : 0;
+}
+
+ATTR_LINK_INLINE bool turn_is_owner_full(const struct shard *shard, unsigned owner) {
+    return is_full(shard, owner);
 }
 
 void turn_note_txn(struct shard *shard, const struct request *request, unsigned owner) {

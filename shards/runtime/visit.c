@@ -16,7 +16,7 @@
 
 enum { VISIT_PASSES_MAX = 4 };
 
-void visit_wake_owner(struct shard *shard, struct shard *target) {
+ATTR_LINK_INLINE void visit_wake_owner(struct shard *shard, struct shard *target) {
     if (!atomic_load_explicit(&target->wants_owner, memory_order_relaxed) ||
         !atomic_exchange_explicit(&target->wants_owner, false, memory_order_acq_rel))
         return;
@@ -31,12 +31,11 @@ void visit_set_clocks(const struct shard *shard, struct shard *target) {
     io_catch_up_clocks(target->io, shard->io);
 }
 
-void visit_finish(struct shard *shard, struct shard *target) {
+ATTR_LINK_INLINE void visit_finish(struct shard *shard, struct shard *target) {
     bool has_pending_io = target->server->hooks->end_visit(target);
-    for (unsigned w = 0; w < SHARD_SET_WORDS; w++) {
-        shard->outbox.to_notify.words[w] |= target->outbox.to_notify.words[w];
-        target->outbox.to_notify.words[w] = 0;
-    }
+    struct shard_set sent = target->outbox.to_notify;
+    target->outbox.to_notify = (struct shard_set){{0}};
+    shard_set_add_all(&shard->outbox.to_notify, &sent);
     if (!link_is_empty(&target->host.with_output) || !link_is_empty(&target->resume) || task_is_due(target) ||
         has_pending_io || (turn_has_waiting(&target->turns) && turn_is_due(target, false)))
         atomic_store_explicit(&target->wants_owner, true, memory_order_release);

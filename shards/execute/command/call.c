@@ -85,6 +85,21 @@ ATTR_HOT_INLINE void call_fill(struct shard *shard, const struct call *call, str
     x->is_block_retry = call->retry_at_ms != NULL;
 }
 
+enum { CALL_RARE_FLAGS = REQUEST_NO_TOUCH | REQUEST_FROM_PRIMARY | REQUEST_MAY_RETRY };
+
+ATTR_HOT_INLINE void call_apply_flags(struct exec *x, unsigned flags, struct exec_part *part) {
+    *part = (struct exec_part){0};
+    x->part = flags & REQUEST_IS_PART ? part : NULL;
+    if (!(flags & CALL_RARE_FLAGS))
+        return;
+    x->is_no_touch = flags & REQUEST_NO_TOUCH;
+    x->is_from_primary = flags & REQUEST_FROM_PRIMARY;
+    x->may_retry = flags & REQUEST_MAY_RETRY;
+    x->is_streamed = flags & REQUEST_IS_STREAMED;
+    if (x->is_from_primary)
+        x->out->client = NULL;
+}
+
 /* Records the keys that a tracking client has read, so that it is told when they change. A lent key is recorded by its
  * owner, when the key returns. */
 ATTR_NOINLINE static void track(const struct shard *shard, const struct request *r, const struct exec *x) {
@@ -117,7 +132,8 @@ ATTR_HOT_INLINE enum call_result call_result_of(const struct exec *x) {
 ATTR_HOT_INLINE void call_end_part(struct shard *shard, const struct request *r, const struct exec *x,
                                    uint64_t ticks) {
     fanout_clock_append(x->part, shard->engine.now_ms, ticks, x->out->buf);
-    if (r->to.part != 0 && r->command->scope != SCOPE_MULTI) /* count only part 0's error */
+    /* Only the error of part 0 counts. */
+    if (UNLIKELY(x->out->errors != 0) && r->to.part != 0 && r->command->scope != SCOPE_MULTI)
         shard->engine.counters[COUNTER_error_replies] -= x->out->errors;
 }
 
@@ -136,16 +152,8 @@ ATTR_HOT_INLINE enum call_result call_handler(struct shard *shard, const struct 
                      .db = r->db,
                      .host = shard};
     call_fill(shard, call, &x);
-    if (UNLIKELY(r->flags &
-                 (REQUEST_IS_PART | REQUEST_NO_TOUCH | REQUEST_FROM_PRIMARY | REQUEST_MAY_RETRY))) {
-        part = (struct exec_part){0};
-        x.part = r->flags & REQUEST_IS_PART ? &part : NULL;
-        x.is_no_touch = r->flags & REQUEST_NO_TOUCH;
-        x.is_from_primary = r->flags & REQUEST_FROM_PRIMARY;
-        x.may_retry = r->flags & REQUEST_MAY_RETRY;
-        x.is_streamed = r->flags & REQUEST_IS_STREAMED;
-        out.client = x.is_from_primary ? NULL : out.client;
-    }
+    if (UNLIKELY(r->flags & (REQUEST_IS_PART | CALL_RARE_FLAGS)))
+        call_apply_flags(&x, r->flags, &part);
     const struct request *previous = shard->current;
     shard->current = r;
     x.begun_ticks = call->outer != NULL ? cycles_now() : shard->ticks;

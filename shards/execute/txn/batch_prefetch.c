@@ -1,5 +1,5 @@
-/* batch_prefetch.c: three passes over a group of batches, each of which needs what the one before has fetched: the
- * batches, the blocks that they point to, and the keys. */
+/* batch_prefetch.c: two passes over a group of batches, which inbox_take has begun to fetch. The first fetches the
+ * blocks that the batches point to, and the second, which needs those, the keys. */
 #include "shards/execute/txn/batch_prefetch.h"
 
 #include "core/base/min_max.h"
@@ -9,36 +9,33 @@
 
 enum {
     BATCH_PREFETCH_BATCHES = 16,
-    BATCH_PREFETCH_BYTES = 2048, /* of the arguments, replies or timings of one window */
+    BATCH_PREFETCH_BYTES = 2048, /* of the items, arguments, replies or timings of one window */
 };
 
 static uint32_t window_count(const struct batch *batch, uint32_t from) {
     return MIN_OF(batch->count - from, BATCH_PREFETCH_ITEMS);
 }
 
-static void prefetch_text(const char *text, size_t len) {
-    prefetch_lines(text, MIN_OF(len, BATCH_PREFETCH_BYTES));
+/* Prefetches the start of a block that begins at a cache line, or is NULL. Most have only one line in use. */
+ATTR_HOT_INLINE void prefetch_block(const void *block, size_t len) {
+    prefetch_line(block);
+    for (size_t at = CACHE_LINE_BYTES; UNLIKELY(at < len) && at < BATCH_PREFETCH_BYTES;
+         at += CACHE_LINE_BYTES)
+        prefetch_line((const char *)block + at);
 }
 
 /* Prefetches the next timings, which the owner fills in and the sender later overwrites. */
-static void prefetch_timings(const struct batch *batch, uint32_t from) {
+ATTR_HOT_INLINE void prefetch_timings(const struct batch *batch, uint32_t from) {
     if (LIKELY(batch->estimated_work == 0) || from == batch->timings.count)
         return;
     size_t bytes = (batch->timings.count - from) * sizeof *batch->timings.items;
     prefetch_write_lines(&batch->timings.items[from], MIN_OF(bytes, BATCH_PREFETCH_BYTES));
 }
 
-static void prefetch_items(const struct batch *batch, uint32_t from, const char *args) {
-    prefetch_lines(&batch->items[from], window_count(batch, from) * sizeof *batch->items);
-    prefetch_timings(batch, batch->timings_done);
-    if (args != NULL) /* a batch of callbacks has no arguments */
-        prefetch_text(args, (size_t)(batch->args.ptr + batch->args.len - args));
-}
-
 /* Adds the keys of a window that are in database `db`; nearly always, all are. A write is assumed to touch as much of
  * the old value as it supplies, estimated from the batch's average argument size. A callback has no key here, and
  * is itself prefetched. */
-static void plan_keys(struct keyspace_plan *plan, const struct batch *batch, uint32_t from, int db) {
+ATTR_HOT_INLINE void plan_keys(struct keyspace_plan *plan, const struct batch *batch, uint32_t from, int db) {
     bool has_long_values = batch->args.len / KEYSPACE_LONG_VALUE_BYTES >= batch->count;
     const struct batch_item *end = &batch->items[from + window_count(batch, from)];
     for (const struct batch_item *item = &batch->items[from]; item < end; item++) {
@@ -60,54 +57,62 @@ void batch_prefetch_window(const struct shard *shard, const struct batch *batch,
                            const char *args) {
     struct keyspace_plan plan;
     keyspace_plan_init(&plan);
-    prefetch_items(batch, from, args);
+    prefetch_lines(&batch->items[from], window_count(batch, from) * sizeof *batch->items);
+    prefetch_timings(batch, batch->timings_done);
+    if (args != NULL) /* a batch of callbacks has no arguments */
+        prefetch_lines(args,
+                       MIN_OF((size_t)(batch->args.ptr + batch->args.len - args), BATCH_PREFETCH_BYTES));
     plan_keys(&plan, batch, from, batch->items[from].db);
     prefetch_keys(shard, &plan, batch->items[from].db);
 }
 
-/* Lists the batches among the next messages, and starts to fetch them. Returns their number. */
-static unsigned find_batches(const struct shard *shard, struct batch *first, struct batch **batches_out) {
-    unsigned count = 0;
-    struct message *message = &first->message;
-    for (unsigned i = 0; message && i < BATCH_PREFETCH_BATCHES; i++) {
-        if (message->run == batch_run || message->run == batch_run_return) {
-            batches_out[count++] = CONTAINER_OF(message, struct batch, message);
-            if (!message->has_credit) /* inbox_take has prefetched the messages of the lanes */
-                message_prefetch(message);
-        }
-        message = i == 0 ? shard->taken : message->next;
+/* Prefetches the blocks of a batch that is to run, or has returned. */
+ATTR_HOT_INLINE void prefetch_blocks(const struct batch *batch) {
+    if (batch->message.run == batch_run) {
+        prefetch_block(batch->items, batch->count * sizeof *batch->items);
+        prefetch_block(batch->args.ptr, batch->args.len);
+        prefetch_write(batch->results);
+        if (batch->replies.ptr != NULL)
+            prefetch_write(batch->replies.ptr);
+    } else {
+        prefetch_block(batch->results, batch->count * sizeof *batch->results);
+        prefetch_block(batch->replies.ptr, batch->replies.len);
     }
-    return count;
+    prefetch_timings(batch, 0);
 }
 
-void batch_prefetch_arrivals(struct shard *shard, struct batch *first) {
-    struct batch *batches[BATCH_PREFETCH_BATCHES];
-    unsigned count = find_batches(shard, first, batches);
-    unsigned request_count = 0;
-    for (unsigned i = 0, item_count = 0; i < count; i++) {
-        struct batch *batch = batches[i];
-        if (batch->message.run == batch_run) {
-            item_count += window_count(batch, 0);
-            if (item_count > BATCH_PREFETCH_ITEMS)
-                break;
-            batches[request_count++] = batch;
-            prefetch_items(batch, 0, batch->args.ptr);
-            prefetch_write(batch->results);
-            if (batch->replies.ptr)
-                prefetch_write(batch->replies.ptr);
-        } else {
-            prefetch_lines(batch->results, window_count(batch, 0) * sizeof *batch->results);
-            prefetch_timings(batch, 0);
-            if (batch->replies.ptr)
-                prefetch_text(batch->replies.ptr, batch->replies.len);
+ATTR_NOINLINE static void prefetch_group(struct shard *shard, struct batch *first) {
+    struct batch *requests[BATCH_PREFETCH_BATCHES];
+    unsigned request_count = 0, item_count = 0;
+    struct message *message = &first->message, *next = shard->taken;
+    for (unsigned left = BATCH_PREFETCH_BATCHES;; message = next, next = next->next) {
+        if (message->run == batch_run || message->run == batch_run_return) {
+            struct batch *batch = CONTAINER_OF(message, struct batch, message);
+            if (message->run == batch_run) {
+                item_count += window_count(batch, 0);
+                if (item_count > BATCH_PREFETCH_ITEMS)
+                    break;
+                requests[request_count++] = batch;
+            }
+            prefetch_blocks(batch);
+            batch->is_prefetched = true;
         }
-        batch->is_prefetched = true;
+        if (next == NULL || --left == 0)
+            break;
     }
-    if (request_count == 0)
+    if (request_count == 0 || item_count == 1)
         return;
+    int db = requests[0]->items[0].db;
     struct keyspace_plan plan;
     keyspace_plan_init(&plan);
     for (unsigned i = 0; i < request_count; i++)
-        plan_keys(&plan, batches[i], 0, batches[0]->items[0].db);
-    prefetch_keys(shard, &plan, batches[0]->items[0].db);
+        plan_keys(&plan, requests[i], 0, db);
+    prefetch_keys(shard, &plan, db);
+}
+
+ATTR_LINK_INLINE void batch_prefetch_arrivals(struct shard *shard, struct batch *first) {
+    if (shard->taken == NULL && first->count == 1) /* a lone key overlaps with nothing */
+        prefetch_blocks(first);
+    else
+        prefetch_group(shard, first);
 }

@@ -11,6 +11,8 @@
 #include "shards/execute/txn/batch_run.h"
 
 #include "core/base/mem.h"
+#include "core/base/min_max.h"
+#include "core/config/sections/memory.h"
 #include "shards/execute/txn/batch_prefetch.h"
 #include "shards/execute/txn/execute.h"
 #include "shards/execute/txn/lock_wait.h"
@@ -18,10 +20,12 @@
 #include "shards/request/commit/commit.h"
 #include "shards/request/commit/effect_log.h"
 #include "shards/request/commit/pending_replies.h"
+#include "shards/request/inflight/fanout.h"
 #include "shards/request/inflight/reply.h"
 #include "shards/request/stats/commandlog.h"
 #include "shards/runtime/batch.h"
 #include "shards/runtime/callback.h"
+#include "shards/runtime/cycles.h"
 #include "shards/runtime/delivery.h"
 #include "shards/runtime/server.h"
 #include "shards/storage/memory/eviction.h"
@@ -31,28 +35,24 @@ enum { BATCH_DELIVER_BYTES = 16 * 1024 }; /* a local batch delivers after this m
 
 #define BATCH_NO_TIMING UINT32_MAX
 
-static const char *batch_get_u32(const char *at, uint32_t *value_out) {
-    memcpy(value_out, at, sizeof *value_out);
-    return at + sizeof *value_out;
+ATTR_COLD static void batch_grow_argv(struct shard *shard, int argc) {
+    shard->argv_cap = argc * 2;
+    shard->argv = mem_realloc_uncounted(shard->argv, (size_t)shard->argv_cap * sizeof *shard->argv);
 }
 
-/* Decodes the arguments at `at` into shard->argv, pointing into the batch. Returns the start of the next item's
+/* Decodes `argc` arguments at `at` into shard->argv, pointing into the batch. Returns the start of the next item's
  * arguments. */
-static const char *batch_get_args(struct shard *shard, const char *at, int *argc_out) {
-    uint32_t argc;
-    at = batch_get_u32(at, &argc);
-    *argc_out = (int)argc;
-    if (shard->argv_cap < *argc_out) {
-        shard->argv_cap = *argc_out * 2;
-        shard->argv = mem_realloc_uncounted(shard->argv, (size_t)shard->argv_cap * sizeof *shard->argv);
-    }
-    for (uint32_t i = 0; i < argc; i++) {
+ATTR_HOT_INLINE const char *batch_get_args(struct shard *shard, const char *at, int argc) {
+    if (UNLIKELY(shard->argv_cap < argc))
+        batch_grow_argv(shard, argc);
+    for (struct bytes *arg = shard->argv, *end = arg + argc; arg != end; arg++) {
         uint32_t len;
-        at = batch_get_u32(at, &len);
-        shard->argv[i] = bytes_of(at, len);
+        memcpy(&len, at, sizeof len);
+        at += sizeof len;
+        *arg = bytes_of(at, len);
         if (UNLIKELY(len >= BLOB_SHARE_MIN_BYTES)) {
-            memcpy(&shard->argv[i].ptr, at, sizeof(const char *));
-            len = sizeof(const char *);
+            memcpy(&arg->ptr, at, sizeof arg->ptr);
+            len = sizeof arg->ptr;
         }
         at += len;
     }
@@ -90,39 +90,55 @@ ATTR_NOINLINE static void batch_deliver_large(struct shard *shard, const struct 
 
 /* Delivers the replies of items [from, end) from batch->replies. Consecutive replies to one connection are grouped,
  * so per-connection work is done once. */
-static void batch_deliver(struct shard *shard, const struct batch *batch, uint32_t from, uint32_t end) {
+ATTR_HOT_INLINE void batch_deliver(struct shard *shard, const struct batch *batch, uint32_t from,
+                                   uint32_t end) {
     if (UNLIKELY(batch->has_large_replies)) {
         batch_deliver_large(shard, batch, from, end);
         return;
     }
-    const char *reply = batch->replies.ptr != NULL ? batch->replies.ptr : "";
+    const char *reply = batch->replies.ptr;
+    const struct batch_result *result = batch->results + from;
     struct reply_group group = {0};
-    for (uint32_t i = from; i < end; i++) {
-        const struct batch_item *item = &batch->items[i];
-        const struct batch_result *result = &batch->results[i];
-        struct bytes text = bytes_of(reply, result->reply_bytes == BATCH_DEFERRED ? 0 : result->reply_bytes);
+    for (const struct batch_item *item = batch->items + from, *stop = batch->items + end; item != stop;
+         item++, result++) {
+        struct bytes text = {reply, result->reply_bytes};
+        if (UNLIKELY(text.len == BATCH_DEFERRED))
+            continue;
         reply += text.len;
-        if (LIKELY(result->reply_bytes != BATCH_DEFERRED && item->to.fanout == NULL)) {
-            dcheck(item->to.conn != NULL);
-            if (item->to.conn != group.conn) {
-                reply_group_end(&group);
-                group = (struct reply_group){.conn = item->to.conn};
-            }
-            if (LIKELY(!pending_replies_must_hold(shard->pending_replies, batch->to, result->lsn)))
-                reply_group_put(&group, item->to.position, text);
-            else
-                reply_group_hold(shard, &group, item->to.position, text,
-                                 (struct reply_source){batch->to, result->lsn});
-        } else if (result->reply_bytes != BATCH_DEFERRED) {
-            reply_deliver(shard, &item->to, buf_span_plain(text), batch->to, result->lsn);
+        if (item->to.fanout != NULL) {
+            fanout_collect(shard, item->to.fanout, item->to.part, buf_span_plain(text), batch->to,
+                           result->lsn);
+            continue;
         }
+        dcheck(item->to.conn != NULL);
+        if (item->to.conn != group.conn) {
+            if (group.conn != NULL)
+                reply_group_end(&group);
+            group = (struct reply_group){.conn = item->to.conn};
+        }
+        if (LIKELY(!pending_replies_must_hold(shard->pending_replies, batch->to, result->lsn)))
+            reply_group_put(&group, item->to.position, text);
+        else
+            reply_group_hold(shard, &group, item->to.position, text,
+                             (struct reply_source){batch->to, result->lsn});
     }
-    reply_group_end(&group);
+    if (group.conn != NULL)
+        reply_group_end(&group);
+}
+
+/* Delivers the replies that a local batch has so far, those of items [from, end). No command is charged for that. */
+ATTR_NOINLINE static void batch_deliver_local(struct shard *shard, struct batch *batch, uint32_t from,
+                                              uint32_t end) {
+    batch_deliver(shard, batch, from, end);
+    buf_truncate(&batch->replies, 0);
+    shard->ticks = cycles_now();
 }
 
 static inline struct request batch_request_of(const struct batch_item *item) {
     return (struct request){
         .command = command_get(item->command),
+        .argv = NULL,
+        .argc = 0,
         .db = item->db,
         .hash = item->hash,
         .proto = item->proto,
@@ -130,21 +146,27 @@ static inline struct request batch_request_of(const struct batch_item *item) {
         .slot_check = item->slot_check,
         .user = item->user,
         .to = item->to,
+        .tried_key = 0, /* naming every field spares clearing the struct first */
+        .stop_count = 0,
+        .multi = NULL,
+        .publish = NULL,
     };
 }
 
 /* Runs item `at`, advances *args past its arguments, and appends its reply to batch->replies. */
-static void batch_run_item(struct shard *shard, struct batch *batch, uint32_t at, const char **args) {
+ATTR_HOT_INLINE void batch_run_item(struct shard *shard, struct batch *batch, uint32_t at,
+                                    const char **args) {
     const struct batch_item *item = &batch->items[at];
     struct batch_result *result = &batch->results[at];
     result->reply_bytes = BATCH_DEFERRED;
-    effect_log_set_request(shard, item->to.sequence);
     if (UNLIKELY(item->kind == BATCH_CALLBACK)) {
         item->callback->run(shard, item->callback);
+        shard->ticks = cycles_now();
         return;
     }
     struct request request = batch_request_of(item);
-    *args = batch_get_args(shard, *args, &request.argc);
+    request.argc = item->argc;
+    *args = batch_get_args(shard, *args, request.argc);
     request.argv = shard->argv;
     if (UNLIKELY(item->kind != BATCH_COMMAND)) {
         if (item->kind == BATCH_REFUSED)
@@ -185,26 +207,27 @@ ATTR_NOINLINE static uint32_t batch_begin_timing(struct shard *shard, const stru
     return 0;
 }
 
-static void batch_recycle(struct shard *shard, struct batch *batch) {
+ATTR_HOT_INLINE void batch_recycle(struct shard *shard, struct batch *batch) {
     turn_note_returned(shard, batch);
     batch_reset(batch);
     outbox_recycle(shard, batch);
 }
 
 /* Returns a finished batch to its sender. */
-static void batch_finish(struct shard *shard, struct batch *batch) {
+ATTR_HOT_INLINE void batch_finish(struct shard *shard, struct batch *batch) {
     blob_list_deinit(&batch->blobs);
     if (batch->from == shard->index) {
         batch_recycle(shard, batch);
         return;
     }
-    eviction_publish_change(shard); /* the client's next command must see this batch's memory use */
+    if (config_memory(shard->engine.config)->maxmemory != 0)
+        eviction_publish_change(shard); /* the client's next command must see this batch's memory use */
     batch->message.run = batch_run_return;
     batch->message.run_while_busy = batch_run_while_busy;
     delivery_reply(shard, batch->from, &batch->message);
 }
 
-static struct batch *batch_arrive(struct shard *shard, struct message *message) {
+ATTR_HOT_INLINE struct batch *batch_arrive(struct shard *shard, struct message *message) {
     struct batch *batch = CONTAINER_OF(message, struct batch, message);
     if (!batch->is_prefetched)
         batch_prefetch_arrivals(shard, batch);
@@ -212,53 +235,87 @@ static struct batch *batch_arrive(struct shard *shard, struct message *message) 
     return batch;
 }
 
-/* A local batch delivers replies as it goes, so that large replies are not buffered twice. */
-void batch_run(struct shard *shard, struct message *message) {
-    struct batch *batch = batch_arrive(shard, message);
-    dcheck(batch->to == shard->index);
-    bool is_local = batch->from == shard->index;
-    if (!is_local)
-        delivery_prefetch_reply(shard, batch->from, message);
-    const char *args = batch->args.ptr;
-    uint32_t delivered = 0;
-    const struct blob_list *outer_blobs = shard->host.arg_blobs;
-    shard->host.arg_blobs = &batch->blobs;
-    if (UNLIKELY(shard->has_lsns))
+/* Begins a batch on a shard with an AOF or replicas. */
+ATTR_NOINLINE static void batch_begin_effects(struct shard *shard, const struct batch *batch) {
+    if (shard->has_lsns)
         commit_check_alarm(shard, batch->sent_ns);
-    effect_log_advance(shard, message->number, batch->sent_ns);
-    if (batch->is_multicast && UNLIKELY(effect_log_is_on(shard)))
+    effect_log_advance(shard, batch->message.number, batch->sent_ns);
+    if (batch->is_multicast && effect_log_is_on(shard))
         effect_log_begin_group(shard, batch->writers, batch->writers ? commit_cut(shard) : 0);
     if (batch->commit_member)
         commit_begin_group(shard, batch->commit_member);
-    uint32_t timed_at =
-        UNLIKELY(batch->estimated_work != 0) ? batch_begin_timing(shard, batch) : BATCH_NO_TIMING;
+}
+
+ATTR_NOINLINE static void batch_end_effects(struct shard *shard, const struct batch *batch) {
+    if (batch->commit_member)
+        commit_end_group(shard);
+    effect_log_end_group(shard);
+}
+
+/* How far the work between the items of a running batch has got. */
+struct batch_progress {
+    uint32_t timed_at;  /* the next `at` for batch_time */
+    uint32_t delivered; /* of a local batch: the items whose replies have been delivered */
+};
+
+/* Does what is due before item `at`, whose arguments begin at `args`. Returns the next item before which something may
+ * be due. A local batch delivers replies as it goes, so that large replies are not buffered twice, and do not wait for a
+ * long command. */
+ATTR_HOT_INLINE uint32_t batch_prepare_item(struct shard *shard, struct batch *batch, uint32_t at,
+                                            const char *args, struct batch_progress *progress) {
+    bool is_local = batch->from == shard->index;
+    if (at % BATCH_PREFETCH_ITEMS == 0 && at != 0)
+        batch_prefetch_window(shard, batch, at, args);
+    if (is_local &&
+        (batch->replies.len >= BATCH_DELIVER_BYTES || (batch->items[at].flags & REQUEST_MAY_BE_LONG))) {
+        batch_deliver_local(shard, batch, progress->delivered, at);
+        progress->delivered = at;
+    }
+    if (at == progress->timed_at)
+        progress->timed_at = batch_time(shard, batch, at);
+    return is_local ? at + 1
+                    : MIN_OF(progress->timed_at, at - at % BATCH_PREFETCH_ITEMS + BATCH_PREFETCH_ITEMS);
+}
+
+void batch_run(struct shard *shard, struct message *message) {
+    struct batch *batch = batch_arrive(shard, message);
+    dcheck(batch->to == shard->index);
+    uint32_t due_at = 1;
+    if (batch->from != shard->index) {
+        delivery_prefetch_reply(shard, batch->from, message);
+        due_at = BATCH_PREFETCH_ITEMS;
+    }
+    const struct blob_list *outer_blobs = shard->host.arg_blobs;
+    shard->host.arg_blobs = &batch->blobs;
+    bool has_logs = shard->has_lsns || effect_log_is_on(shard) || batch->commit_member != NULL;
+    if (UNLIKELY(has_logs))
+        batch_begin_effects(shard, batch);
+    else
+        effect_log_advance(shard, message->number, batch->sent_ns); /* an item may turn the log on */
+    struct batch_progress progress = {.timed_at = BATCH_NO_TIMING};
+    if (UNLIKELY(batch->estimated_work != 0))
+        due_at = progress.timed_at = batch_begin_timing(shard, batch);
     bool has_events = shard->engine.ops.on_event != NULL;
     if (UNLIKELY(has_events))
         notify_begin_batch(shard);
+    const char *args = batch->args.ptr;
     for (uint32_t i = 0; i < batch->count; i++) {
         batch->at = i;
-        if (i % BATCH_PREFETCH_ITEMS == 0 && i != 0)
-            batch_prefetch_window(shard, batch, i, args);
-        bool may_be_long = batch->items[i].flags & REQUEST_MAY_BE_LONG; /* deliver earlier replies first */
-        if (is_local && (batch->replies.len >= BATCH_DELIVER_BYTES || UNLIKELY(may_be_long))) {
-            batch_deliver(shard, batch, delivered, i);
-            buf_truncate(&batch->replies, 0);
-            delivered = i;
-        }
-        if (UNLIKELY(i == timed_at))
-            timed_at = batch_time(shard, batch, i);
+        if (UNLIKELY(i == due_at))
+            due_at = batch_prepare_item(shard, batch, i, args, &progress);
+        if (UNLIKELY(has_logs))
+            effect_log_set_request(shard, batch->items[i].to.sequence);
         batch_run_item(shard, batch, i, &args);
     }
-    if (UNLIKELY(timed_at != BATCH_NO_TIMING))
+    if (UNLIKELY(progress.timed_at != BATCH_NO_TIMING))
         (void)batch_time(shard, batch, batch->count);
     if (UNLIKELY(has_events))
         notify_end_batch(shard);
     shard->host.arg_blobs = outer_blobs;
-    if (batch->commit_member)
-        commit_end_group(shard);
-    effect_log_end_group(shard);
-    if (is_local)
-        batch_deliver(shard, batch, delivered, batch->count);
+    if (UNLIKELY(has_logs))
+        batch_end_effects(shard, batch);
+    if (batch->from == shard->index)
+        batch_deliver_local(shard, batch, progress.delivered, batch->count);
     batch_finish(shard, batch);
 }
 
@@ -275,7 +332,7 @@ ATTR_NOINLINE static void batch_poll_commit(struct shard *shard, const struct ba
     }
 }
 
-static void batch_end(struct shard *shard, struct batch *batch) {
+ATTR_HOT_INLINE void batch_end(struct shard *shard, struct batch *batch) {
     dcheck(batch->from == shard->index);
     if (UNLIKELY(shard->has_lsns))
         batch_poll_commit(shard, batch);

@@ -211,26 +211,28 @@ ATTR_NOINLINE static enum nested_result nested_fail(struct shard *shard, struct 
 static void nested_run_all(struct shard *shard, const struct call *whole) {
     struct request r = *whole->request;
     unsigned count = shard->server->shard_count;
-    struct fanout f = {.command = r.command, .proto = r.proto, .part_count = count};
+    struct fanout f = {.command = r.command, .proto = r.proto, .part_count = count, .has_copies = true};
+    struct buf *replies = mem_zalloc(count * sizeof *replies);
     f.parts = mem_zalloc(count * sizeof *f.parts);
     r.flags |= REQUEST_IS_PART;
     for (r.to.part = 0; r.to.part < (uint16_t)count; r.to.part++) {
         struct fanout_part *part = &f.parts[r.to.part];
+        part->copy = &replies[r.to.part];
         struct call call = {
-            .request = &r, .reply = &part->reply, .outer = whole->outer, .is_oom_out = whole->is_oom_out};
+            .request = &r, .reply = part->copy, .outer = whole->outer, .is_oom_out = whole->is_oom_out};
         must(call_run(shard->server->shards[r.to.part], &call) == CALL_DONE);
-        part->text = buf_span_all(&part->reply).text; /* it may be a gap */
+        fanout_note_reply(&f, part, buf_span_all(part->copy).text); /* it may be a gap */
     }
     struct resp_out out;
     resp_out_init(&out, whole->reply, r.proto);
-    uint64_t part_ticks = fanout_part_ticks(&f);
     uint64_t begun = cycles_now();
     fanout_merge(&f, &out, &shard->engine.rng);
-    stats_record_merged(shard, whole->request, (struct stats_merged){part_ticks, cycles_now() - begun, NULL});
+    stats_record_merged(shard, whole->request, (struct stats_merged){f.ticks, cycles_now() - begun, NULL});
     if (whole->outer->command->group != GROUP_SCRIPTING)
         commandlog_measure_reply(shard, whole->request, whole->reply, out.begin);
     for (unsigned i = 0; i < count; i++)
-        buf_deinit(&f.parts[i].reply);
+        buf_deinit(&replies[i]);
+    mem_free(replies);
     mem_free(f.parts);
 }
 

@@ -52,12 +52,14 @@ enum { TXN_PREFETCH_KEYS = 16 };
 /* One owner's part of a transaction. Owners write their parts at the same time, so these share no cache line. */
 struct lend {
     _Alignas(CACHE_LINE_BYTES) struct message message;
-    struct callback arrival;
+    /* The cache line that a batch prefetches has all the addresses for txn_prefetch_for_owner. */
+    _Alignas(CACHE_LINE_BYTES) struct callback arrival;
     struct txn_lend *txn; /* owners may read only its constant fields */
     unsigned owner;
     unsigned key_count;
     struct lent_key *keys; /* a range of the transaction's set */
     uint64_t *hashes;      /* of `keys` */
+    const char *names;     /* of `keys` */
     struct lent_effects *effects;
     /* Set on return: the client that is now, or still, blocked on these keys; or NULL. */
     struct blocked_client_part *blocked_part;
@@ -93,21 +95,30 @@ struct txn_lend {
     struct lend lends[];
 };
 
+/* Starts to fetch the first `len` bytes of a lend, for writing. */
+ATTR_HOT_INLINE void txn_prefetch_lend(const struct lend *lend, size_t len) {
+#pragma GCC unroll 8
+    for (size_t at = 0; at < len; at += CACHE_LINE_BYTES)
+        prefetch_write((const char *)lend + at);
+}
+
 /* Starts to fetch what an owner needs of a lend and its transaction. The coordinator has just written these cache
  * lines, and their misses would otherwise follow one another. */
 static void txn_prefetch_for_owner(const struct lend *lend) {
-    prefetch_write_lines(lend, sizeof *lend);
+    txn_prefetch_lend(lend, sizeof *lend);
     prefetch_lines(lend->txn, offsetof(struct txn_lend, argv));
     prefetch_write(&lend->txn->pending);
     prefetch_write(lend->keys);
+    prefetch_write(&lend->keys->is_ready);
     prefetch_line(lend->hashes);
+    prefetch_line(lend->names);
     prefetch_line(lend->effects);
 }
 
 /* Starts to fetch the lends and the first keys, which the owners have written. */
 static void txn_prefetch_for_coordinator(const struct txn_lend *txn) {
     for (const struct lend *lend = txn->lends; lend < txn->lends + txn->set.owner_count; lend++)
-        prefetch_write_lines(lend, offsetof(struct lend, claim));
+        txn_prefetch_lend(lend, offsetof(struct lend, claim));
     unsigned count = MIN_OF(txn->set.key_count, TXN_PREFETCH_KEYS);
     prefetch_write_lines(txn->set.keys, count * sizeof *txn->set.keys);
     for (unsigned k = 0; k < count; k++)
@@ -160,6 +171,7 @@ static void txn_add_keys(struct txn_lend *txn, const struct key_list *keys, uint
         lend->owner = keys->items[hashes[at]].owner;
         lend->keys = txn->set.keys + txn->set.key_count;
         lend->hashes = hashes + at;
+        lend->names = name;
         for (; at < keys->count && keys->items[hashes[at]].owner == lend->owner; at++) {
             const struct key_ref *ref = &keys->items[hashes[at]];
             struct lent_key *key = lent_set_add(&txn->set, ref->db, ref->name, part);
@@ -278,14 +290,17 @@ ATTR_NOINLINE static void txn_drop_copy(const struct engine *engine, struct lent
 
 /* Moves one key's entry out of the table. An expired key is deleted instead, or left in the table if the transaction
  * only reads. */
-static void txn_take_key(struct shard *shard, const struct lend *lend, struct lent_key *key) {
+static void txn_take_key(struct shard *shard, struct lend *lend, struct lent_key *key) {
     struct engine *engine = &shard->engine;
     dcheck(key_locks_is_held_by(&shard->locks, key->hash, &lend->claim.waiter)); /* I1 */
     struct keyspace *ks = engine_find_db(engine, key->db);
     if (!ks)
         return;
-    if (UNLIKELY(engine->totals.stubs != 0))
+    if (UNLIKELY(engine->totals.stubs != 0)) {
+        effect_reservation_enter(shard, &lend->reservation, REPL_PHASE_BEFORE);
         txn_warm_key(engine, lend, key);
+        effect_reservation_leave(shard);
+    }
     if (!lend->is_write) {
         const struct entry *e = keyspace_find(ks, key->key, key->hash);
         if (e == NULL || key->is_copy || entry_is_expired(e, engine->now_ms))
@@ -299,7 +314,9 @@ static void txn_take_key(struct shard *shard, const struct lend *lend, struct le
         return;
     struct exec x = {.engine = engine, .db = key->db};
     struct key_view kv = {.x = &x, .key = key->key, .hash = key->hash, .db = key->db};
+    effect_reservation_enter(shard, &lend->reservation, REPL_PHASE_BEFORE);
     key_report_expiry(&kv, key->entry);
+    effect_reservation_leave(shard);
     lazyfree_put(&engine->lazyfree, key->entry);
     key->entry = NULL;
     key->is_ready = true;
@@ -314,13 +331,11 @@ static void txn_lend_ready(struct shard *shard, struct key_claim *claim) {
         lend->has_changed = !watch_take_all(lend->txn->request.multi, shard);
     if (UNLIKELY(lend->txn->request.flags & REQUEST_MAY_BLOCK) && lend->txn->retried == NULL)
         lend->would_overtake = wait_queue_would_overtake(shard, &lend->txn->request);
-    effect_reservation_enter(shard, &lend->reservation, REPL_PHASE_BEFORE);
-    for (unsigned i = 0; i < lend->key_count; i++)
-        txn_take_key(shard, lend, &lend->keys[i]);
-    effect_reservation_leave(shard);
-    for (unsigned i = 0; i < lend->key_count; i++)
-        if (lend->keys[i].entry != NULL && !entry_is_blessed(lend->keys[i].entry))
-            lend->bytes += entry_bytes(lend->keys[i].entry);
+    for (struct lent_key *key = lend->keys, *end = key + lend->key_count; key != end; key++) {
+        txn_take_key(shard, lend, key);
+        if (key->entry != NULL && !entry_is_blessed(key->entry))
+            lend->bytes += entry_bytes(key->entry);
+    }
     shard->eviction->lent_bytes += lend->bytes;
     if (INJECTED(EARLY_UNLOCK))
         keys_release(shard, &lend->claim);

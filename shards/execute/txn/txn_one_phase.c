@@ -36,7 +36,7 @@ struct one_phase {
     struct multi_batch *whole;
     atomic_uint unreported; /* parts with keys that have not reported their time */
     unsigned part_count;
-    struct one_phase_part *parts;
+    struct one_phase_part parts[]; /* followed by their keys */
 };
 
 /* ---- merging ---- */
@@ -48,8 +48,8 @@ static bool take_reply(struct one_phase_part *part, struct fanout_part *from, un
     if (part->merged_count == part->batch.count || part->batch.items[part->merged_count].position != position)
         return false;
     size_t bytes = part->batch.items[part->merged_count++].reply_bytes;
-    *reply_out = buf_span_in(&from->reply, bytes_of(from->text.ptr + from->merged_bytes, bytes));
-    from->merged_bytes += bytes;
+    *reply_out = fanout_part_span(from, bytes_of(from->text.ptr, bytes));
+    from->text = bytes_of(from->text.ptr + bytes, from->text.len - bytes);
     return true;
 }
 
@@ -73,19 +73,17 @@ static void merge_publish(struct one_phase *txn, struct fanout *f, unsigned posi
 }
 
 static void one_phase_free(struct one_phase *txn) {
-    for (unsigned i = 0; i < txn->part_count; i++) {
-        key_list_deinit(&txn->parts[i].batch.keys);
+    for (unsigned i = 0; i < txn->part_count; i++)
         mem_free(txn->parts[i].batch.items);
-    }
     multi_batch_free(txn->whole);
-    mem_free(txn->parts);
     mem_free(txn);
 }
 
 static void merge_items(struct one_phase *txn, struct fanout *f, struct resp_out *out) {
     for (unsigned i = 0; i < f->part_count; i++) { /* skips the array headers */
-        const char *end = memchr(f->parts[i].text.ptr, '\n', f->parts[i].text.len);
-        f->parts[i].merged_bytes = (size_t)(end + 1 - f->parts[i].text.ptr);
+        struct bytes *text = &f->parts[i].text;
+        const char *first = (const char *)memchr(text->ptr, '\n', text->len) + 1;
+        *text = bytes_of(first, text->len - (size_t)(first - text->ptr));
     }
     resp_array(out, txn->whole->count);
     for (unsigned position = 0; position < txn->whole->count; position++) {
@@ -112,7 +110,7 @@ static void add_item(struct one_phase_part *part, unsigned position, bool is_cop
     struct multi_batch *batch = &part->batch;
     const struct multi_batch_item *item = &part->txn->whole->items[position];
     if (batch->count == batch->cap) {
-        batch->cap = batch->cap ? batch->cap * 2 : 4;
+        batch->cap = batch->cap ? batch->cap * 2 : MAX_OF(batch->keys.cap, 4);
         batch->items = mem_realloc_uncounted(batch->items, batch->cap * sizeof *batch->items);
     }
     batch->items[batch->count] = *item;
@@ -125,9 +123,12 @@ static void add_item(struct one_phase_part *part, unsigned position, bool is_cop
 struct split {
     struct shard *shard;
     struct one_phase *txn;
-    struct fanout *fanout;        /* fanout->key_part holds the part of each item */
-    struct shard_set shards;      /* the shards that have a part */
-    uint16_t part_of[SHARDS_MAX]; /* the part of each shard; valid for members of `shards` */
+    struct fanout *fanout;           /* fanout->key_part holds the part of each item */
+    struct shard_set shards;         /* the shards that have a part */
+    uint16_t part_of[SHARDS_MAX];    /* the part of each shard; valid for members of `shards` */
+    unsigned key_counts[SHARDS_MAX]; /* the keys of each shard that may get a part */
+    unsigned next_key;               /* the first key of the next item, in the whole */
+    struct key_ref *key_room;        /* for the keys of the next part */
 };
 
 static struct one_phase_part *get_part(struct split *split, unsigned shard) {
@@ -135,36 +136,44 @@ static struct one_phase_part *get_part(struct split *split, unsigned shard) {
     if (!shard_set_has(&split->shards, shard)) {
         shard_set_add(&split->shards, shard);
         split->part_of[shard] = (uint16_t)fanout_add_part(split->fanout, shard);
-        txn->parts[txn->part_count++] = (struct one_phase_part){
-            .batch = {.blobs = txn->whole->blobs, .db = txn->whole->db}, .txn = txn, .shard = shard};
+        txn->parts[txn->part_count++] =
+            (struct one_phase_part){.batch = {.blobs = txn->whole->blobs,
+                                              .db = txn->whole->db,
+                                              .keys = {split->key_room, 0, split->key_counts[shard]}},
+                                    .txn = txn,
+                                    .shard = shard};
+        split->key_room += split->key_counts[shard];
     }
     return &txn->parts[split->part_of[shard]];
 }
 
-static void split_item(struct split *split, unsigned position, const struct shard_set *subscribers) {
-    struct one_phase *txn = split->txn;
-    const struct multi_batch_item *item = &txn->whole->items[position];
-    const struct server *server = split->shard->server;
-    struct one_phase_part *part = &txn->parts[0];
-    struct key_list keys;
-    key_list_init(&keys);
+/* Gives a copy of a PUBLISH to the other parts with subscribers (I4). Subscribers outside `shards` have come later, and
+ * follow the transaction. */
+static void split_publish(struct split *split, unsigned position, const struct shard_set *shards) {
+    const struct multi_batch_item *item = &split->txn->whole->items[position];
+    struct shard_set subscribers;
+    (void)pubsub_find_shards(split->shard, item->command, item->argv[1], &subscribers);
+    SHARD_SET_FOR_EACH (to, &subscribers)
+        if (to != split->txn->parts[0].shard && shard_set_has(shards, to))
+            add_item(get_part(split, to), position, true);
+}
+
+/* Adds the next item to its part, with the keys that planning has found. */
+static void split_item(struct split *split, unsigned position, const struct shard_set *shards) {
+    const struct multi_batch_item *item = &split->txn->whole->items[position];
+    struct one_phase_part *part = &split->txn->parts[0];
     if (item->command->scope == SCOPE_SUBSCRIBERS) {
-        for (unsigned to = shard_set_next(subscribers, 0); to < SHARDS_MAX;
-             to = shard_set_next(subscribers, to + 1))
-            if (to != part->shard)
-                add_item(get_part(split, to), position, true); /* I4 */
-    } else {
-        key_list_add_command(&keys, server, item->command, item->argc, item->argv, txn->whole->db);
+        split_publish(split, position, shards);
+    } else if (item->key_count != 0) {
+        const struct key_ref *keys = &split->txn->whole->keys.items[split->next_key];
+        part = get_part(split, keys->owner);
+        must(part->batch.keys.count + item->key_count <= part->batch.keys.cap);
+        for (unsigned k = 0; k < item->key_count; k++)
+            part->batch.keys.items[part->batch.keys.count++] = keys[k];
     }
-    if (keys.count != 0)
-        part = get_part(split, keys.items[0].owner);
-    for (unsigned k = 0; k < keys.count; k++) {
-        key_list_add(&part->batch.keys, server, keys.items[k].name, keys.items[k].db);
-        part->batch.keys.items[part->batch.keys.count - 1].needs_value = keys.items[k].needs_value;
-    }
+    split->next_key += item->key_count;
     add_item(part, position, false);
     split->fanout->key_part[position] = split->part_of[part->shard];
-    key_list_deinit(&keys);
 }
 
 static void send_parts(struct shard *shard, struct one_phase *txn, struct fanout *f,
@@ -197,22 +206,19 @@ void txn_one_phase_begin(struct shard *shard, const struct request *request,
     for (unsigned k = 0; k < whole->keys.count; k++)
         shard_set_add(&shards, whole->keys.items[k].owner);
     unsigned part_max = shard_set_count(&shards);
-    struct one_phase *txn = mem_alloc_uncounted(sizeof *txn);
-    *txn = (struct one_phase){.whole = whole, .parts = mem_alloc_uncounted(part_max * sizeof *txn->parts)};
+    struct one_phase *txn = mem_alloc_uncounted(sizeof *txn + part_max * sizeof *txn->parts +
+                                                whole->keys.count * sizeof *whole->keys.items);
+    *txn = (struct one_phase){.whole = whole};
     struct fanout *f = fanout_new(shard, request, part_max, (int)whole->count);
     f->merge = merge;
     f->ctx = txn;
-    struct split split = {.shard = shard, .txn = txn, .fanout = f};
+    struct split split = {
+        .shard = shard, .txn = txn, .fanout = f, .key_room = (void *)(txn->parts + part_max)};
+    for (unsigned k = 0; k < whole->keys.count; k++)
+        split.key_counts[whole->keys.items[k].owner]++;
     (void)get_part(&split, whole->keys.count != 0 ? whole->keys.items[0].owner : shard_set_next(&shards, 0));
-    for (unsigned position = 0; position < whole->count; position++) {
-        const struct multi_batch_item *item = &whole->items[position];
-        struct shard_set subscribers = {{0}};
-        if (item->command->scope == SCOPE_SUBSCRIBERS)
-            (void)pubsub_find_shards(shard, item->command, item->argv[1], &subscribers);
-        for (unsigned w = 0; w < SHARD_SET_WORDS; w++) /* later subscribers follow the transaction */
-            subscribers.words[w] &= shards.words[w];
-        split_item(&split, position, &subscribers);
-    }
+    for (unsigned position = 0; position < whole->count; position++)
+        split_item(&split, position, &shards);
     send_parts(shard, txn, f, request);
 }
 

@@ -144,8 +144,8 @@ static void add_exec_keys(const struct shard *shard, struct plan_needs *needs, c
     bool has_script = false;
     keys->count = 0;
     needs->split = PLAN_ONE_PHASE;
-    for (const struct multi_batch_item *item = batch->items;
-         item != NULL && item < batch->items + batch->count; item++) {
+    for (struct multi_batch_item *item = batch->items; item != NULL && item < batch->items + batch->count;
+         item++) {
         if (item->command->id == COMMAND_SELECT) {
             if (num_parse_int(item->argv[1], &selected) && selected >= 0 && selected < shard->engine.db_count)
                 db = selected;
@@ -155,6 +155,7 @@ static void add_exec_keys(const struct shard *shard, struct plan_needs *needs, c
         has_script |= item->command->group == GROUP_SCRIPTING;
         unsigned first = keys->count;
         key_list_add_command(keys, shard->server, item->command, item->argc, item->argv, (int)db);
+        item->key_count = keys->count - first;
         for (unsigned k = first + 1; k < keys->count; k++)
             if (keys->items[k].owner != keys->items[first].owner)
                 needs->split = PLAN_ONE_SHARD;

@@ -31,7 +31,6 @@ static bool find_next_step(const struct fanout *f, struct exec_write_step *next_
         int64_t number;
         if (text.len == 0 || text.ptr[0] != ':')
             return false;
-        text = fanout_clock_split(text, &(struct fanout_clock){0});
         must(num_parse_int(bytes_of(text.ptr + 1, text.len - 3), &number));
         next_out->subject = (uint64_t)(number < 0 ? -number : number);
         next_out->is_last &= number > 0;
@@ -48,7 +47,7 @@ static bool repeat_step(struct shard *shard, struct fanout *f) {
         deferred_free(deferred);
         return false;
     }
-    deferred->ticks = fanout_part_ticks(f);
+    deferred->ticks = f->ticks;
     deferred->request.flags &= (uint16_t)~REQUEST_IS_TIMED;
     deferred->request.flags |= REQUEST_IS_REPEATED;
     txn_retry_write_step(shard, deferred, next);
@@ -75,7 +74,7 @@ void route_write_steps_send(struct shard *shard, const struct request *request, 
     f->ctx = deferred_new(shard, &r);
     f->repeat = repeat_step;
     f->write_step = step;
-    f->earlier_ticks = earlier_ticks;
+    f->ticks = earlier_ticks;
     for (unsigned i = 0; i < shard->server->shard_count; i++)
         (void)fanout_add_part(f, i);
     for (unsigned part = 0; part < f->part_count; part++)

@@ -7,13 +7,14 @@
 #include "core/base/keyhash.h"
 #include "core/base/mem.h"
 #include "core/base/min_max.h"
+#include "core/resp/resp_read.h"
 #include "shards/request/inflight/fanout_merge.h"
 #include "shards/request/inflight/reply.h"
 #include "shards/request/stats/stats.h"
 #include "shards/runtime/cycles.h"
 #include "shards/runtime/server.h"
 
-/* The sizes of fanout.spare: the room per part for its header and trailer, the room per key for a short value, and the
+/* The sizes of fanout.spare: the room per part for its header and a TTL, the room per key for a short value, and the
  * most in total. */
 enum { SPARE_PART_BYTES = 32, SPARE_KEY_BYTES = 64, SPARE_BYTES_MAX = 16 * 1024 };
 
@@ -47,7 +48,7 @@ struct fanout *fanout_new(struct shard *shard, const struct request *request, un
     return f;
 }
 
-unsigned fanout_add_part(struct fanout *f, unsigned owner) {
+ATTR_LINK_INLINE unsigned fanout_add_part(struct fanout *f, unsigned owner) {
     unsigned part = f->part_count++;
     f->parts[part] = (struct fanout_part){.shard = owner};
     f->pending++;
@@ -56,9 +57,11 @@ unsigned fanout_add_part(struct fanout *f, unsigned owner) {
 }
 
 static void fanout_free(struct fanout *f) {
-    for (struct fanout_part *part = f->parts, *end = part + f->part_count; part < end; part++)
-        if (part->reply.ptr != NULL)
-            buf_deinit(&part->reply);
+    for (unsigned i = 0; f->has_copies && i < f->part_count; i++) {
+        if (f->parts[i].copy != NULL)
+            buf_deinit(f->parts[i].copy);
+        mem_free(f->parts[i].copy);
+    }
     mem_free(f);
 }
 
@@ -78,54 +81,69 @@ void fanout_send(struct shard *shard, struct fanout *f, unsigned part, const str
     outbox_add_part(shard, f->parts[part].shard, &r);
 }
 
-/* Makes a part for each owner of keys and notes the part of each key. */
-static void fanout_find_parts(struct shard *shard, struct fanout *f, const struct request *request,
-                              const struct command_keys *keys) {
-    uint16_t part_of[SHARDS_MAX]; /* valid for participants only */
-    for (int k = 0; k < keys->count; k++) {
-        unsigned owner = shard_of_key(shard->server, request->argv[keys->index[k]]);
-        if (!shard_set_has(&f->participants, owner))
-            part_of[owner] = (uint16_t)fanout_add_part(f, owner);
-        f->key_part[k] = part_of[owner];
-        f->parts[part_of[owner]].key_count++;
+/* Makes a part for each owner of keys, and notes the part of each key. Links the keys of a part in their order:
+ * first_out[part] is its first key, and next_out[k] the one after key k. */
+static void fanout_find_parts(const struct server *server, struct fanout *f, struct value_elements keys,
+                              uint32_t *first_out, uint32_t *next_out) {
+    uint32_t last[SHARDS_MAX]; /* by owner; valid for participants only */
+    struct fanout_part *parts = f->parts;
+    uint16_t *key_part = f->key_part;
+    unsigned count = 0;
+    for (uint32_t k = 0; k < keys.count; k++) {
+        unsigned owner = placement_owner(&server->placement, keys.at[k * keys.stride]);
+        if (shard_set_has(&f->participants, owner)) {
+            next_out[last[owner]] = k;
+            parts[key_part[k] = key_part[last[owner]]].key_count++;
+        } else {
+            shard_set_add(&f->participants, owner);
+            parts[count] = (struct fanout_part){.shard = owner, .key_count = 1};
+            first_out[count] = k;
+            key_part[k] = (uint16_t)count++;
+        }
+        last[owner] = k;
     }
+    f->part_count = f->pending = count;
 }
 
-/* The arguments of all parts are written side by side, in one pass over the keys. */
-void fanout_split(struct shard *shard, const struct request *request, const struct command_keys *keys) {
-    unsigned part_max = MIN_OF((unsigned)keys->count, shard->server->shard_count);
-    struct fanout *f = fanout_new(shard, request, part_max, keys->count);
-    fanout_find_parts(shard, f, request, keys);
-    int first = request->command->keys[0].first;
-    int step = request->command->keys[0].step;
-    size_t arg_count = (size_t)keys->count * (size_t)step + f->part_count * (size_t)first;
-    struct bytes few[SPLIT_STACK_ARGS];
-    struct bytes *argv = arg_count <= SPLIT_STACK_ARGS ? few : mem_alloc_uncounted(arg_count * sizeof *argv);
-    struct bytes *ends[SHARDS_MAX]; /* end of each part's arguments */
-    struct bytes *at = argv;
-    for (unsigned part = 0; part < f->part_count; part++) {
-        for (int i = 0; i < first; i++)
-            at[i] = request->argv[i];
-        ends[part] = at + first;
-        at += first + (int)f->parts[part].key_count * step;
+void fanout_split(struct shard *shard, const struct request *request, const struct command_keys *found) {
+    size_t argc = (size_t)request->argc, prefix = (size_t)found->index[0];
+    struct value_elements keys = {request->argv + prefix, (size_t)found->count,
+                                  (size_t)request->command->keys[0].step};
+    must(prefix + keys.count * keys.stride <= argc);
+    struct fanout *f =
+        fanout_new(shard, request, MIN_OF((unsigned)keys.count, shard->server->shard_count), found->count);
+    struct bytes few_args[SPLIT_STACK_ARGS], *argv = few_args;
+    uint32_t first[SHARDS_MAX], few_next[SPLIT_STACK_ARGS], *next = few_next;
+    if (argc > SPLIT_STACK_ARGS) {
+        argv = mem_alloc_uncounted(argc * (sizeof *argv + sizeof *next));
+        next = (void *)(argv + argc);
     }
-    for (int k = 0; k < keys->count; k++)
-        for (int i = 0; i < step; i++)
-            /* NOLINTNEXTLINE(clang-analyzer-core.uninitialized.Assign): each key has a part */
-            *ends[f->key_part[k]]++ = request->argv[keys->index[k] + i];
+    fanout_find_parts(shard->server, f, keys, first, next);
+    for (size_t i = 0; i < prefix; i++)
+        argv[i] = request->argv[i];
     struct request r = fanout_request_of(shard, f, request);
     uint16_t flags = r.flags, untimed = flags & (uint16_t)~REQUEST_IS_TIMED;
+    unsigned cheap_keys = turn_cheap_part_keys(shard, r.command);
     r.argv = argv;
-    for (unsigned part = 0, part_count = f->part_count; part < part_count; part++) {
-        unsigned owner = f->parts[part].shard, key_count = f->parts[part].key_count;
-        r.to.part = (uint16_t)part;
-        r.argc = first + (int)key_count * step;
-        r.hash = keyhash_hash(r.argv[first], shard->engine.hash_seed);
-        r.flags = turn_is_cheap_part(shard, r.command, key_count, owner) ? untimed : flags;
-        outbox_add_part(shard, owner, &r);
-        r.argv += r.argc;
+    const struct fanout_part *part = f->parts;
+    for (unsigned i = 0, count = f->part_count; i < count; i++, part++) {
+        struct bytes *to = argv + prefix;
+        for (uint32_t k = first[i], left = part->key_count;; k = next[k]) {
+            const struct bytes *from = keys.at + k * keys.stride, *end = from + keys.stride;
+            do
+                *to++ = *from++;
+            while (from != end);
+            if (--left == 0)
+                break;
+        }
+        r.to.part = (uint16_t)i;
+        r.argc = (int)(to - argv);
+        r.hash = keyhash_hash(argv[prefix], shard->engine.hash_seed);
+        r.flags = part->key_count <= cheap_keys && !turn_is_owner_full(shard, part->shard) ? untimed : flags;
+        outbox_add(shard, part->shard, &r);
     }
-    if (argv != few)
+    outbox_order_parts(&shard->outbox, &f->participants, request_may_write(&r));
+    if (argv != few_args)
         mem_free(argv);
 }
 
@@ -137,65 +155,52 @@ void fanout_multicast(struct shard *shard, const struct request *request, const 
         fanout_send(shard, f, part, request);
 }
 
-uint64_t fanout_part_ticks(const struct fanout *f) {
-    uint64_t sum = f->earlier_ticks;
-    for (unsigned i = 0, count = f->part_count; i < count; i++) {
-        uint64_t ticks = fanout_clock_ticks(f->parts[i].text);
-        if (ticks != FANOUT_CLOCK_NOT_RUN)
-            sum += ticks;
-        else if (i == 0) /* part 0 decides how the call is counted */
-            return ticks;
-    }
-    return sum;
+ATTR_LINK_INLINE void fanout_note_reply(struct fanout *f, struct fanout_part *part, struct bytes reply) {
+    struct fanout_clock clock = fanout_clock_read(reply);
+    if (UNLIKELY(resp_reply_is_error(reply)))
+        f->has_error = true;
+    if (clock.now_ms > f->now_ms)
+        f->now_ms = clock.now_ms;
+    if (LIKELY(clock.ticks != FANOUT_CLOCK_NOT_RUN))
+        f->ticks += clock.ticks;
+    else if (part == f->parts)
+        f->is_rejected = true;
+    part->text = bytes_of(reply.ptr, clock.text_bytes);
+    part->expiring_count = clock.expiring_count;
 }
 
 /* Merges the replies, and records the command as a whole. */
 static void fanout_finish(struct shard *shard, struct fanout *f, struct resp_out *out) {
     struct request r = {.command = f->command,
                         .to = {.conn = f->conn, .coordinator = (uint16_t)shard->index}};
-    uint64_t part_ticks = fanout_part_ticks(f);
     uint64_t begun = cycles_now();
     if (UNLIKELY(f->merge != NULL))
         f->merge(f, out);
     else
         fanout_merge(f, out, &shard->engine.rng);
-    if (LIKELY(part_ticks != FANOUT_CLOCK_NOT_RUN))
-        stats_record_merged(shard, &r, (struct stats_merged){part_ticks, cycles_now() - begun, &f->args});
+    if (LIKELY(!f->is_rejected))
+        stats_record_merged(shard, &r, (struct stats_merged){f->ticks, cycles_now() - begun, &f->args});
     if (UNLIKELY(buf_size(out->buf) >= shard->large_output_bytes))
         commandlog_record(shard, COMMANDLOG_LARGE_REPLY, &r, buf_size(out->buf), &f->args);
 }
 
-/* Copies a part's reply, which must outlast its batch. */
-static void fanout_keep(struct fanout *f, struct fanout_part *part, struct buf_span reply) {
-    if (reply.source != NULL || reply.text.len > f->spare_bytes) {
-        buf_put_span(&part->reply, reply);
-        part->text = buf_span_all(&part->reply).text;
-        return;
-    }
-    part->text = bytes_of(f->spare, reply.text.len);
-    f->spare = bytes_copy_short(f->spare, reply.text);
-    f->spare_bytes -= reply.text.len;
+/* Copies a reply that has references, or for which `spare` has no room. */
+ATTR_NOINLINE static void fanout_copy(struct fanout *f, struct fanout_part *part, struct buf_span reply) {
+    part->copy = mem_zalloc_uncounted(sizeof *part->copy);
+    buf_put_span(part->copy, reply);
+    part->text.ptr = buf_span_all(part->copy).text.ptr;
+    f->has_copies = true;
 }
 
-void fanout_collect(struct shard *shard, struct fanout *f, unsigned part, struct buf_span reply,
-                    unsigned from, uint64_t lsn) {
-    must(part < f->part_count && f->pending > 0);
-    dcheck(f->parts[part].shard == from);
-    f->parts[part].lsn = lsn;
-    f->parts[part].text = reply.text;
-    if (UNLIKELY(f->extend != NULL))
-        f->extend(shard, f);
-    if (--f->pending != 0 || reply.source != NULL)
-        fanout_keep(f, &f->parts[part], reply);
-    if (f->pending != 0)
-        return;
+/* Replies, unless the command is repeated, and frees the fan-out. */
+ATTR_NOINLINE static void fanout_end(struct shard *shard, struct fanout *f) {
     if (UNLIKELY(f->repeat != NULL) && f->repeat(shard, f)) {
         fanout_free(f);
         return;
     }
     struct reply_source sources[SHARDS_MAX];
     unsigned source_count = 0;
-    for (const struct fanout_part *p = f->parts, *end = p + f->part_count; p < end; p++)
+    for (const struct fanout_part *p = f->parts, *end = p + f->part_count; f->has_lsns && p < end; p++)
         if (p->lsn != 0)
             sources[source_count++] = (struct reply_source){p->shard, p->lsn};
     struct resp_out out;
@@ -205,4 +210,32 @@ void fanout_collect(struct shard *shard, struct fanout *f, unsigned part, struct
     reply_deliver_merged(shard, f->conn, f->position, buf_span_all(&shard->scratch), sources, source_count);
     buf_clear(&shard->scratch, REPLY_SCRATCH_KEEP_BYTES);
     fanout_free(f);
+}
+
+/* Each reply but the last must outlast its batch, and so is copied. */
+ATTR_LINK_INLINE void fanout_collect(struct shard *shard, struct fanout *f, unsigned index,
+                                     struct buf_span reply, unsigned from, uint64_t lsn) {
+    must(index < f->part_count);
+    struct fanout_part *part = &f->parts[index];
+    dcheck(f->pending > 0);
+    dcheck(part->shard == from);
+    if (lsn != 0) {
+        part->lsn = lsn;
+        f->has_lsns = true;
+    }
+    fanout_note_reply(f, part, reply.text);
+    size_t bytes = part->text.len + part->expiring_count * sizeof(struct exec_expiring_key);
+    if (UNLIKELY(f->extend != NULL))
+        f->extend(shard, f);
+    bool is_last = --f->pending == 0;
+    if (UNLIKELY(reply.source != NULL || (!is_last && bytes > f->spare_bytes))) {
+        fanout_copy(f, part, reply);
+    } else if (!is_last) {
+        f->spare_bytes -= bytes;
+        char *to = f->spare + f->spare_bytes;
+        part->text.ptr = to;
+        bytes_copy_short(to, bytes_of(reply.text.ptr, bytes));
+    }
+    if (is_last)
+        fanout_end(shard, f);
 }

@@ -26,15 +26,20 @@ enum { FANOUT_QUESTIONS_MAX = 4 };
 struct shard;
 
 struct fanout_part {
-    struct buf reply;  /* copy of the reply, unless it is plain text that arrived last or fits in `spare` */
-    struct bytes text; /* the reply, with the trailer of fanout_clock.h until it is merged */
-    struct fanout_clock clock;
-    unsigned shard;       /* the shard that runs the part */
-    uint64_t lsn;         /* the LSN of that shard that the reply depends on; 0: none */
-    size_t merged_bytes;  /* bytes of `text` consumed by the merge */
-    uint32_t merged_keys; /* keys of this part whose element has been merged */
-    uint32_t key_count;   /* set by fanout_split */
+    /* The RESP text of the reply. A merge may consume it from the front. The trailer's keys follow its end. */
+    struct bytes text;
+    struct buf *copy; /* holds `text`, unless that is plain and arrived last or fits in `spare`; else NULL */
+    uint64_t lsn;     /* the LSN of the part's shard that the reply depends on; 0: none */
+    uint32_t expiring_count; /* see struct fanout_clock */
+    unsigned shard;          /* the shard that runs the part */
+    uint32_t merged_keys;    /* keys of this part whose element has been merged */
+    uint32_t key_count;      /* set by fanout_split */
 };
+
+/* Returns a piece of part->text with the blobs that it references. */
+static inline struct buf_span fanout_part_span(const struct fanout_part *part, struct bytes text) {
+    return LIKELY(part->copy == NULL) ? buf_span_plain(text) : buf_span_in(part->copy, text);
+}
 
 struct fanout {
     struct conn *conn;
@@ -46,12 +51,17 @@ struct fanout {
     atomic_schar verdicts[FANOUT_QUESTIONS_MAX]; /* the answers of fanout_agree: 1 or -1; 0: not asked yet */
     unsigned part_count;
     unsigned pending; /* parts whose reply has not arrived */
+    /* A summary of the replies so far, so that the merge need not look at every part for these. */
+    bool has_copies, has_lsns, has_error;
+    bool is_rejected; /* part 0 has not run, so the command counts as rejected */
+    int64_t now_ms;   /* the latest clock */
+    uint64_t ticks;   /* the sum of the execution times, with those of earlier write steps */
     /* A copy of the arguments for the slow log, since the parts take the originals. */
     struct commandlog_args args;
     int key_count;
     struct fanout_part *parts;
     uint16_t *key_part; /* MERGE_KEYS: which part holds the n-th key */
-    char *spare;        /* room for replies in the fan-out's own allocation */
+    char *spare;        /* room for replies in the fan-out's own allocation, used from its end */
     size_t spare_bytes;
     /* If not NULL, writes the reply instead of fanout_merge. */
     void (*merge)(struct fanout *fanout, struct resp_out *out);
@@ -62,13 +72,12 @@ struct fanout {
      * nothing is merged. For a command that runs in write steps. */
     bool (*repeat)(struct shard *shard, struct fanout *fanout);
     struct exec_write_step write_step; /* with `repeat` */
-    uint64_t earlier_ticks;            /* with `repeat`: the time of the earlier write steps */
     void *ctx;                         /* for `merge`, `extend` and `repeat` */
 };
 
-/* Routes a SCOPE_SPLIT command whose keys (argv positions in `keys`) have several owners. The reply goes to
+/* Routes a SCOPE_SPLIT command whose keys (argv positions in `found`) have several owners. The reply goes to
  * request->to. */
-void fanout_split(struct shard *shard, const struct request *request, const struct command_keys *keys);
+void fanout_split(struct shard *shard, const struct request *request, const struct command_keys *found);
 
 /* Routes a command to every shard of the set, with all its arguments. The reply goes to request->to. */
 void fanout_multicast(struct shard *shard, const struct request *request, const struct shard_set *shards);
@@ -89,10 +98,9 @@ static inline bool fanout_agree(struct fanout *fanout, unsigned question, bool p
                                                                                                   : first > 0;
 }
 
-/* The sum of the parts' execution times, or FANOUT_CLOCK_NOT_RUN if the command counts as rejected. Call when all have
- * replied, before merging. */
-uint64_t fanout_part_ticks(const struct fanout *fanout);
+/* Sets the text of a part from its reply, which it borrows, and adds the trailer to the fan-out's summary. */
+void fanout_note_reply(struct fanout *fanout, struct fanout_part *part, struct bytes reply);
 
 /* Records the reply of one part. The last one sends the merged reply and frees the fan-out. Coordinator only. */
-void fanout_collect(struct shard *shard, struct fanout *fanout, unsigned part, struct buf_span reply,
+void fanout_collect(struct shard *shard, struct fanout *fanout, unsigned index, struct buf_span reply,
                     unsigned from, uint64_t lsn);

@@ -23,23 +23,28 @@
 /* On the owner: appends the trailer to a part's reply. Takes what `part` has collected. */
 void fanout_clock_append(struct exec_part *part, int64_t now_ms, uint64_t ticks, struct buf *reply);
 
-/* The execution time in the trailer that ends a part's reply; 0 if a gap (buf_ref.h) has replaced reply and trailer. */
-uint64_t fanout_clock_ticks(struct bytes reply);
-
 /* The size of the trailer that ends a part's reply; 0 if a gap (buf_ref.h) has replaced reply and trailer. */
 size_t fanout_clock_trailer_bytes(struct bytes reply);
 
-/* A decoded trailer, which borrows from the reply. fanout_clock_split fills it and returns the RESP text. */
+/* A decoded trailer. */
 struct fanout_clock {
+    size_t text_bytes;       /* the length of the RESP text before the trailer */
+    uint32_t expiring_count; /* the keys that directly follow that text */
     int64_t now_ms;
-    uint32_t expiring_count;
-    const char *expiring; /* packed struct exec_expiring_key */
+    uint64_t ticks;
 };
 
-struct bytes fanout_clock_split(struct bytes reply, struct fanout_clock *clock_out);
+/* Decodes the trailer that ends a part's reply. If a gap has replaced reply and trailer, all of it counts as text. */
+struct fanout_clock fanout_clock_read(struct bytes reply);
+
+/* The live keys of a part that have a TTL. It borrows from the reply. */
+struct fanout_expiring {
+    const char *packed; /* struct exec_expiring_key, not aligned */
+    uint32_t count;
+};
 
 /* True if the nth key of the part, found alive, has expired by `now_ms`. */
-bool fanout_clock_is_expired(const struct fanout_clock *clock, uint32_t nth, int64_t now_ms);
+bool fanout_clock_is_expired(struct fanout_expiring keys, uint32_t nth, int64_t now_ms);
 
 /* How many keys of the part have expired by `now_ms`. */
-uint32_t fanout_clock_expired_count(const struct fanout_clock *clock, int64_t now_ms);
+uint32_t fanout_clock_expired_count(struct fanout_expiring keys, int64_t now_ms);

@@ -3,7 +3,6 @@
  * The server produced them, so they are valid RESP. They are split with resp_reply_skip and copied without decoding. */
 #include "shards/request/inflight/fanout_merge.h"
 
-#include "core/base/min_max.h"
 #include "core/resp/resp_read.h"
 #include "shards/request/inflight/fanout_clock.h"
 
@@ -18,12 +17,16 @@ static int64_t merge_number(struct bytes reply, size_t *header_bytes_out) {
     return value;
 }
 
+static struct fanout_expiring expiring_of(const struct fanout_part *part) {
+    return (struct fanout_expiring){part->text.ptr + part->text.len, part->expiring_count};
+}
+
 static void merge_sum(const struct fanout *f, int64_t now_ms, struct resp_out *out) {
     int64_t sum = 0;
     size_t header;
     for (unsigned i = 0; i < f->part_count; i++) {
         sum += merge_number(f->parts[i].text, &header);
-        sum -= fanout_clock_expired_count(&f->parts[i].clock, now_ms);
+        sum -= fanout_clock_expired_count(expiring_of(&f->parts[i]), now_ms);
     }
     resp_int(out, sum);
 }
@@ -32,7 +35,7 @@ static void merge_sum(const struct fanout *f, int64_t now_ms, struct resp_out *o
 static void merge_elements(const struct fanout_part *part, int64_t now_ms, struct resp_out *out) {
     size_t at;
     int64_t count = merge_number(part->text, &at);
-    if (LIKELY(part->clock.expiring_count == 0)) {
+    if (LIKELY(part->expiring_count == 0)) {
         resp_raw(out, bytes_of(part->text.ptr + at, part->text.len - at));
         return;
     }
@@ -40,7 +43,7 @@ static void merge_elements(const struct fanout_part *part, int64_t now_ms, struc
         struct bytes rest = bytes_of(part->text.ptr + at, part->text.len - at);
         size_t len = resp_reply_skip(rest);
         must(len != 0 && len != RESP_REPLY_BROKEN);
-        if (!fanout_clock_is_expired(&part->clock, nth, now_ms))
+        if (!fanout_clock_is_expired(expiring_of(part), nth, now_ms))
             resp_raw(out, bytes_of(rest.ptr, len));
         at += len;
     }
@@ -51,7 +54,7 @@ static void merge_concat(const struct fanout *f, int64_t now_ms, struct resp_out
     size_t header;
     for (unsigned i = 0; i < f->part_count; i++) {
         count += merge_number(f->parts[i].text, &header);
-        count -= fanout_clock_expired_count(&f->parts[i].clock, now_ms);
+        count -= fanout_clock_expired_count(expiring_of(&f->parts[i]), now_ms);
     }
     resp_array(out, (size_t)count);
     for (unsigned i = 0; i < f->part_count; i++)
@@ -60,10 +63,10 @@ static void merge_concat(const struct fanout *f, int64_t now_ms, struct resp_out
 
 /* The text length of the element at the front of `rest`. A referenced string has only its header and CR LF there. */
 static size_t merge_element_len(const struct fanout_part *part, struct bytes rest) {
-    if (UNLIKELY(part->reply.refs != NULL) && rest.ptr[0] == RESP_BULK) {
+    if (UNLIKELY(part->copy != NULL) && rest.ptr[0] == RESP_BULK) {
         size_t header;
         if (merge_number(rest, &header) > 0 &&
-            buf_span_size(buf_span_in(&part->reply, bytes_of(rest.ptr + header, 1))) > 1)
+            buf_span_size(fanout_part_span(part, bytes_of(rest.ptr + header, 1))) > 1)
             return header + 2;
     }
     return resp_reply_skip(rest);
@@ -71,26 +74,30 @@ static size_t merge_element_len(const struct fanout_part *part, struct bytes res
 
 /* One element per key: the n-th element of the command is the next one of the part that holds the n-th key. */
 static void merge_keys(struct fanout *f, int64_t now_ms, struct resp_out *out) {
-    for (struct fanout_part *part = f->parts, *end = part + f->part_count; part < end; part++) {
-        size_t at = sizeof "*1\r" - 1; /* skips the array's header */
-        while (part->text.ptr[at] != '\n')
-            at++;
-        part->merged_bytes = at + 1;
-    }
     resp_array(out, (size_t)f->key_count);
-    for (int k = 0; k < f->key_count; k++) {
-        struct fanout_part *part = &f->parts[f->key_part[k]];
-        struct bytes rest =
-            bytes_of(part->text.ptr + part->merged_bytes, part->text.len - part->merged_bytes);
+    struct fanout_part *parts = f->parts;
+    struct buf *buf = out->buf;
+    for (const uint16_t *index = f->key_part, *end = index + f->key_count; index != end; index++) {
+        struct fanout_part *part = &parts[*index];
+        struct bytes element = part->text;
+        uint32_t nth = part->merged_keys++;
+        if (nth == 0) {
+            size_t header = sizeof "*1\r\n" - 1;
+            while (element.ptr[header - 1] != '\n')
+                header++;
+            element = bytes_of(element.ptr + header, element.len - header);
+        }
         /* A part's last element need not be parsed. With many shards, it is usually the only one. */
-        size_t len = part->merged_keys + 1 == part->key_count ? rest.len : merge_element_len(part, rest);
-        must(len != 0 && len != RESP_REPLY_BROKEN);
-        if (UNLIKELY(fanout_clock_is_expired(&part->clock, part->merged_keys, now_ms)))
+        if (nth + 1 != part->key_count) {
+            size_t len = merge_element_len(part, element);
+            must(len != 0 && len != RESP_REPLY_BROKEN);
+            part->text = bytes_of(element.ptr + len, element.len - len);
+            element.len = len;
+        }
+        if (part->expiring_count != 0 && fanout_clock_is_expired(expiring_of(part), nth, now_ms))
             resp_null(out);
         else
-            buf_put_span(out->buf, buf_span_in(&part->reply, bytes_of(rest.ptr, len)));
-        part->merged_bytes += len;
-        part->merged_keys++;
+            buf_put_span(buf, fanout_part_span(part, element));
     }
 }
 
@@ -148,14 +155,13 @@ static void merge_cursor(struct fanout *f, int64_t now_ms, struct resp_out *out)
 bool fanout_merge_gaps(const struct fanout *f, struct resp_out *out) {
     const struct fanout_part *end = f->parts + f->part_count;
     bool has_gap = false;
-    for (const struct fanout_part *part = f->parts; part < end; part++)
-        has_gap |=
-            UNLIKELY(part->reply.refs != NULL) && buf_span_has_gap(buf_span_in(&part->reply, part->text));
+    for (const struct fanout_part *part = f->parts; f->has_copies && part < end; part++)
+        has_gap |= buf_span_has_gap(fanout_part_span(part, part->text));
     if (LIKELY(!has_gap))
         return false;
     size_t bytes = 0;
     for (const struct fanout_part *part = f->parts; part < end; part++)
-        bytes += buf_span_size(buf_span_in(&part->reply, part->text));
+        bytes += buf_span_size(fanout_part_span(part, part->text));
     buf_replace_with_gap(out->buf, out->buf->len, bytes);
     return true;
 }
@@ -163,10 +169,9 @@ bool fanout_merge_gaps(const struct fanout *f, struct resp_out *out) {
 void fanout_merge(struct fanout *f, struct resp_out *out, struct rng *rng) {
     if (fanout_merge_gaps(f, out))
         return;
-    int64_t now_ms = 0; /* the latest clock of the parts */
-    for (struct fanout_part *part = f->parts, *end = part + f->part_count; part < end; part++) {
-        struct bytes text = part->text = fanout_clock_split(part->text, &part->clock);
-        now_ms = MAX_OF(part->clock.now_ms, now_ms);
+    int64_t now_ms = f->now_ms;
+    for (unsigned i = 0; UNLIKELY(f->has_error) && i < f->part_count; i++) {
+        struct bytes text = f->parts[i].text;
         if (resp_reply_is_error(text)) {
             resp_error(out, bytes_of(text.ptr + 1, text.len - 3)); /* this also counts the error */
             return;

@@ -17,6 +17,7 @@ struct shard;
 struct multi_batch_item {
     const struct command *command;
     int argc;
+    unsigned key_count; /* set at EXEC: how many of multi_batch.keys belong to the command */
     struct bytes *argv; /* one allocation, including the short arguments */
     unsigned position;  /* in a part of a one-phase EXEC: the index in the whole transaction; else 0 */
     bool is_copy;       /* a PUBLISH that another part of a one-phase EXEC counts and propagates */

@@ -18,8 +18,6 @@ static void reply_note_size(struct conn *conn, size_t bytes, uint32_t count) {
 
 void reply_group_end(const struct reply_group *group) {
     struct conn *conn = group->conn;
-    if (!conn)
-        return;
     reply_note_size(conn, group->largest, group->count);
     reply_order_release(&conn->order, &conn->out);
     if (conn->out.len != 0 && !conn->close_asap)

@@ -50,7 +50,7 @@ static inline void reply_group_put(struct reply_group *group, uint64_t position,
         conn_schedule_flush(group->conn);
 }
 
-/* Releases the group's replies for sending. This may free the connection. */
+/* Releases the replies of a group that is not empty for sending. This may free the connection. */
 void reply_group_end(const struct reply_group *group);
 
 /* What a reply depends on: an LSN of shard `from`, or 0 for nothing. */

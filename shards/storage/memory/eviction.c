@@ -119,10 +119,14 @@ ATTR_NOINLINE void eviction_publish(struct shard *shard) {
         atomic_fetch_sub_explicit(&shard->server->eviction->evictable_shards, 1, memory_order_release);
 }
 
+static inline bool eviction_exceeds_slack(const struct eviction *eviction, int64_t change) {
+    return UNLIKELY((uint64_t)change + eviction->slack_bytes > 2 * eviction->slack_bytes);
+}
+
 uint64_t eviction_total_bytes(struct shard *shard) {
     struct eviction *eviction = shard->eviction;
     int64_t change = eviction_used_bytes(shard) - eviction->published_bytes;
-    if (UNLIKELY((uint64_t)change + eviction->slack_bytes > 2 * eviction->slack_bytes)) {
+    if (eviction_exceeds_slack(eviction, change)) {
         eviction_publish(shard);
         change = 0;
     }
@@ -137,7 +141,7 @@ uint64_t eviction_total_bytes(struct shard *shard) {
     return total;
 }
 
-void eviction_publish_change(struct shard *shard) {
+ATTR_NOINLINE static void eviction_review_change(struct shard *shard) {
     uint64_t total = eviction_total_bytes(shard);
     if (LIKELY(!eviction_has_target(shard)))
         return;
@@ -149,6 +153,13 @@ void eviction_publish_change(struct shard *shard) {
         eviction_publish(shard);
     else
         eviction_model_update(shard);
+}
+
+ATTR_LINK_INLINE void eviction_publish_change(struct shard *shard) {
+    if (config_memory(shard->engine.config)->maxmemory != 0 ||
+        eviction_exceeds_slack(shard->eviction,
+                               eviction_used_bytes(shard) - shard->eviction->published_bytes))
+        eviction_review_change(shard);
 }
 
 void eviction_configure(struct shard *shard) {
