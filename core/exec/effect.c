@@ -146,6 +146,9 @@ static bool keys_share_shard(const struct exec *x, struct bytes dest) {
         return false;
     if (x->lent == NULL && x->engines == NULL)
         return true;
+    if (x->lent != NULL && !x->is_nested &&
+        x->lent->owner_count > 1) /* the set has just the command's keys */
+        return false;
     unsigned owner = placement_owner(&x->engine->placement, dest);
     struct command_keys keys;
     command_keys_init(&keys);

@@ -32,7 +32,7 @@ void lent_set_init(struct lent_set *set, struct lent_size size, void *memory, ui
 }
 
 static bool lent_key_equals(const struct lent_key *lent, int db, struct bytes key) {
-    return lent->db == db && bytes_equal(lent->key, key);
+    return lent->db == db && bytes_equal_short(lent->key, key);
 }
 
 /* The slot that has the key, or else the empty one where it belongs. */

@@ -186,6 +186,10 @@ size_t expire_step(struct keyspace *ks, const struct expire_job *job) {
     return v.removed;
 }
 
+bool expire_has_due_times(const struct keyspace *ks) {
+    return ks->expiring + ks->subexpiring + ks->with_records > 0;
+}
+
 int64_t expire_next_ms(const struct keyspace *ks) {
-    return ks->expiring + ks->subexpiring + ks->with_records > 0 ? ks->directory.scan_ms : INT64_MAX;
+    return expire_has_due_times(ks) ? ks->directory.scan_ms : INT64_MAX;
 }

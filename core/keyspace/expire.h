@@ -33,3 +33,6 @@ size_t expire_step(struct keyspace *ks, const struct expire_job *job);
 
 /* The earliest time at which expire_step may have work; INT64_MAX if nothing has a TTL. */
 int64_t expire_next_ms(const struct keyspace *ks);
+
+/* True if some entry has a due time (entry_due_ms). */
+bool expire_has_due_times(const struct keyspace *ks);

@@ -1,6 +1,7 @@
 /* batch.c: allocates batches and encodes requests into them; batch_run.c decodes and executes them. */
 #include "shards/runtime/batch.h"
 
+#include "core/base/buf_ref.h"
 #include "core/base/mem.h"
 #include "core/base/min_max.h"
 
@@ -30,6 +31,10 @@ ATTR_LINK_INLINE void batch_reset(struct batch *batch) {
         if (batch->timings.capacity * sizeof *batch->timings.items > BATCH_KEEP_BYTES)
             DYNARRAY_DEINIT(&batch->timings);
     }
+    batch->args.len = 0;
+    buf_truncate(&batch->replies, 0);
+    if (LIKELY(batch->args.cap + batch->replies.cap <= BATCH_KEEP_BYTES))
+        return;
     buf_clear(&batch->args, BATCH_KEEP_BYTES);
     buf_clear(&batch->replies, BATCH_KEEP_BYTES);
 }
@@ -51,9 +56,9 @@ ATTR_NOINLINE static void batch_put_any_args(struct batch *batch, const struct b
 }
 
 /* One comparison per argument shows both that it fits, and that it is too short for a blob. */
-ATTR_HOT_INLINE void batch_put_args(struct batch *batch, const struct request *r,
-                                    const struct blob_list *blobs) {
-    const struct bytes *arg = r->argv, *end = arg + r->argc;
+ATTR_LINK_INLINE void batch_add_args(struct batch *batch, const struct bytes *args, size_t count,
+                                     const struct blob_list *blobs) {
+    const struct bytes *arg = args, *end = args + count;
     char *text = batch->args.ptr;
     size_t at = batch->args.len, limit = MIN_OF(batch->args.cap, at + BLOB_SHARE_MIN_BYTES);
     for (; arg != end; arg++) {
@@ -76,39 +81,29 @@ ATTR_COLD static void batch_grow(struct batch *batch) {
     batch->results = mem_realloc_uncounted(batch->results, batch->cap * sizeof *batch->results);
 }
 
-ATTR_LINK_INLINE void batch_add(struct batch *batch, const struct request *r, uint32_t sequence,
-                                const struct blob_list *blobs) {
-    if (UNLIKELY(batch->count == batch->cap))
+ATTR_LINK_INLINE struct batch_item *batch_add_item(struct batch *batch) {
+    uint32_t at = batch->count++;
+    if (UNLIKELY(at == batch->cap))
         batch_grow(batch);
-    struct batch_item *item = &batch->items[batch->count++];
+    return &batch->items[at];
+}
+
+/* Copies field by field, as the request was just written: a load that spans two recent stores stalls the CPU. */
+ATTR_LINK_INLINE void batch_item_init(struct batch_item *item, const struct request *r) {
     *item = (struct batch_item){
-        /* Copy field by field, as just written: a load that spans two recent stores stalls the CPU. */
-        .to.conn = r->to.conn,
-        .to.position = r->to.position,
-        .to.fanout = r->to.fanout,
-        .to.part = r->to.part,
-        .to.coordinator = r->to.coordinator,
-        .to.sequence = sequence,
+        .to = {r->to.conn, r->to.position, r->to.fanout, r->to.part, r->to.coordinator, 0},
         .hash = r->hash,
         .argc = r->argc,
         .db = r->db,
         .user = r->user,
-        .command = r->command->id,
-        .proto = r->proto,
-        .flags = r->flags,
         .slot_check = r->slot_check,
+        .flags = r->flags,
+        .proto = r->proto,
         .kind = BATCH_COMMAND,
+        .command = r->command->id,
     };
     if (UNLIKELY(r->multi != NULL)) {
         item->kind = BATCH_EXEC;
         item->multi = r->multi;
     }
-    batch_put_args(batch, r, blobs);
-}
-
-void batch_add_callback(struct batch *batch, struct callback *callback, uint32_t sequence) {
-    if (UNLIKELY(batch->count == batch->cap))
-        batch_grow(batch);
-    batch->items[batch->count++] =
-        (struct batch_item){.to.sequence = sequence, .kind = BATCH_CALLBACK, .callback = callback};
 }

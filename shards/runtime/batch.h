@@ -39,12 +39,22 @@ struct batch_item {
     int32_t argc;
     int32_t db;
     uint32_t user;
-    uint16_t command;
     uint16_t slot_check;
     uint16_t flags;
     uint8_t proto;
     uint8_t kind; /* enum batch_item_kind */
+    uint16_t command;
 };
+
+/* An item begins like a request, so that the owner copies these bytes as one block. */
+enum { BATCH_REQUEST_BYTES = offsetof(struct request, proto) };
+#define BATCH_HAS_SAME(field) (offsetof(struct batch_item, field) == offsetof(struct request, field))
+_Static_assert(BATCH_HAS_SAME(to) && BATCH_HAS_SAME(hash) && BATCH_HAS_SAME(argc) && BATCH_HAS_SAME(db) &&
+                   BATCH_HAS_SAME(user) && BATCH_HAS_SAME(slot_check) && BATCH_HAS_SAME(flags) &&
+                   BATCH_HAS_SAME(proto),
+               "an item begins like a request");
+#undef BATCH_HAS_SAME
+_Static_assert(sizeof(struct batch_item) == CACHE_LINE_BYTES, "an item is one cache line");
 
 /* The result of an item. It is separate from the item so that few cache lines travel back: fetching one from another
  * core takes as long as running a command. */
@@ -100,13 +110,15 @@ _Static_assert(sizeof(struct batch) <= MESSAGE_PREFETCH_BYTES, "message_prefetch
 struct batch *batch_new(unsigned from);
 void batch_free(struct batch *batch);
 
-/* Copies the request into the batch, sharing the arguments that are in `blobs` (may be NULL). `sequence`
- * replaces to.sequence. */
-void batch_add(struct batch *batch, const struct request *request, uint32_t sequence,
-               const struct blob_list *blobs);
+/* Fills an item from a request, apart from to.sequence. */
+void batch_item_init(struct batch_item *item, const struct request *request);
 
-/* Adds a callback as an item. Borrows the callback until it has run. */
-void batch_add_callback(struct batch *batch, struct callback *callback, uint32_t sequence);
+/* Appends an item and returns it. The caller must fill it, and then add its arguments. */
+struct batch_item *batch_add_item(struct batch *batch);
+
+/* Copies `count` more arguments of the last item, or shares those that are in `blobs` (may be NULL). */
+void batch_add_args(struct batch *batch, const struct bytes *args, size_t count,
+                    const struct blob_list *blobs);
 
 /* Empties a returned batch for reuse. */
 void batch_reset(struct batch *batch);

@@ -71,6 +71,10 @@ void inbox_prefetch(const struct inbox *inbox) {
     prefetch_write(inbox);
 }
 
+void inbox_prefetch_lanes(const struct inbox *inbox) {
+    prefetch_line(inbox->tails);
+}
+
 /* Every failed attempt takes the cache line away from a producer that would have succeeded, so producers that collide
  * wait for a random time, which doubles. The message's address seeds the generator. */
 ATTR_COLD static void inbox_retry_push(struct inbox *inbox, struct message *message) {
@@ -168,7 +172,7 @@ ATTR_HOT_INLINE struct message *inbox_take_lanes(struct inbox *inbox, struct mes
 }
 
 ATTR_LINK_INLINE struct message *inbox_take(struct inbox *inbox) {
-    prefetch_line(inbox->tails); /* overlaps with the miss on the stack */
+    inbox_prefetch_lanes(inbox); /* overlaps with the miss on the stack */
     if (sync_is_empty(&inbox->stack, memory_order_relaxed))
         return inbox_take_lanes(inbox, NULL);
     atomic_store_explicit(&inbox->is_taking, true, memory_order_relaxed);

@@ -34,6 +34,9 @@ void inbox_push(struct inbox *inbox, struct message *message);
 /* Starts to fetch the cache line that inbox_push writes. */
 void inbox_prefetch(const struct inbox *inbox);
 
+/* Starts to fetch the cache line that shows the consumer whether the first 64 lanes have messages. */
+void inbox_prefetch_lanes(const struct inbox *inbox);
+
 /* Takes the message and appends it to a lane, without a load or a fence. `position` is the number of earlier pushes to
  * the lane, modulo 256. The caller is the lane's only producer, and must know that the message at `position` minus
  * INBOX_LANE_SLOTS has been taken. */

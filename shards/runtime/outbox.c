@@ -1,6 +1,7 @@
 /* outbox.c: sends an iteration's batches and notifies their destinations. */
 #include "shards/runtime/outbox.h"
 
+#include "core/base/keyhash.h"
 #include "core/base/mem.h"
 #include "shards/runtime/batch.h"
 #include "shards/runtime/delivery.h"
@@ -85,7 +86,10 @@ ATTR_NOINLINE static void outbox_note_cost(struct shard *shard, struct batch *ba
 
 void outbox_add(struct shard *shard, unsigned to, const struct request *request) {
     struct batch *batch = outbox_get_batch(shard, to);
-    batch_add(batch, request, outbox_next_sequence(&shard->outbox, request->to.part), shard->host.arg_blobs);
+    struct batch_item *item = batch_add_item(batch);
+    batch_item_init(item, request);
+    item->to.sequence = outbox_next_sequence(&shard->outbox, request->to.part);
+    batch_add_args(batch, request->argv, (size_t)request->argc, shard->host.arg_blobs);
     if (UNLIKELY(request->flags & (REQUEST_MAY_BE_LONG | REQUEST_IS_TIMED)))
         outbox_note_cost(shard, batch, request);
 }
@@ -95,10 +99,48 @@ void outbox_add_part(struct shard *shard, unsigned to, const struct request *req
     outbox_note_part(&shard->outbox, to, request_may_write(request));
 }
 
-void outbox_order_parts(struct outbox *outbox, const struct shard_set *owners, bool may_write) {
-    shard_set_add_all(&outbox->ordered, owners);
-    if (may_write)
-        shard_set_add_all(&outbox->writing, owners);
+/* A part is the last item of its batch throughout, so each key goes straight to its owner's arguments. */
+void outbox_add_split(struct shard *shard, const struct request *whole, struct outbox_split *split) {
+    const struct placement *placement = &shard->server->placement;
+    const struct blob_list *blobs = shard->host.arg_blobs;
+    const struct bytes *argv = whole->argv, *end = argv + whole->argc;
+    size_t first = (size_t)whole->command->keys[0].first, step = (size_t)whole->command->keys[0].step;
+    uint64_t seed = shard->engine.hash_seed;
+    uint16_t *key_part = split->key_part, count = 0;
+    struct batch_item model;
+    batch_item_init(&model, whole);
+    model.to.sequence = outbox_next_sequence(&shard->outbox, 0);
+    model.flags &= (uint16_t)~REQUEST_IS_TIMED;
+    const struct batch_item *previous = &model;
+    split->owners = (struct shard_set){{0}};
+    for (const struct bytes *key = argv + first; key < end; key += step) {
+        unsigned owner = placement_slot_owner(placement, placement_slot(placement, *key));
+        struct batch *batch;
+        if (shard_set_has(&split->owners, owner)) {
+            batch = shard->outbox.to[owner];
+            struct batch_item *item = &batch->items[batch->count - 1];
+            item->argc += (int32_t)step;
+            split->parts[ *key_part++ = item->to.part].key_count++;
+        } else {
+            shard_set_add(&split->owners, owner);
+            split->parts[count] = (struct outbox_part){owner, 1};
+            batch = outbox_get_batch(shard, owner);
+            struct batch_item *item = batch_add_item(batch);
+            *item = *previous;
+            previous = item;
+            item->argc = (int32_t)(first + step);
+            item->to.part = *key_part++ = count++;
+            item->hash = keyhash_hash(*key, seed);
+            batch_add_args(batch, argv, first, blobs);
+        }
+        batch_add_args(batch, key, step, blobs);
+    }
+    split->part_count = count;
+    shard_set_add_all(&shard->outbox.ordered, &split->owners);
+    if (request_may_write(whole))
+        shard_set_add_all(&shard->outbox.writing, &split->owners);
+    if (whole->flags & REQUEST_IS_TIMED)
+        turn_note_split(shard, whole, split);
 }
 
 void outbox_add_callback(struct shard *shard, unsigned to, struct callback *callback, unsigned part,
@@ -107,7 +149,9 @@ void outbox_add_callback(struct shard *shard, unsigned to, struct callback *call
     struct batch *batch = outbox_get_batch(shard, to);
     if (flags & REQUEST_MAY_BE_LONG)
         shard_set_add(&shard->outbox.to_wake, to);
-    batch_add_callback(batch, callback, outbox_next_sequence(&shard->outbox, part));
+    *batch_add_item(batch) = (struct batch_item){.to.sequence = outbox_next_sequence(&shard->outbox, part),
+                                                 .kind = BATCH_CALLBACK,
+                                                 .callback = callback};
     outbox_note_part(&shard->outbox, to, flags & REQUEST_MAY_WRITE);
 }
 
@@ -205,7 +249,8 @@ ATTR_NOINLINE static void outbox_notify_once(struct shard *shard) {
     outbox->to_notify = (struct shard_set){{0}};
     if (UNLIKELY(!shard_set_is_empty(&outbox->to_wake)))
         outbox_wake_first(shard);
-    baton_fence(&shard->baton); /* one for all pushes so far */
+    inbox_prefetch_lanes(shard->inbox); /* the miss of the next take overlaps with the fence */
+    baton_fence(&shard->baton);         /* one for all pushes so far */
     for (unsigned w = 0; w < SHARD_SET_WORDS; w++) {
         for (uint64_t bits; (bits = set->words[w]) != 0;) {
             set->words[w] = bits & (bits - 1);

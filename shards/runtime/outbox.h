@@ -51,8 +51,19 @@ void outbox_add(struct shard *shard, unsigned to, const struct request *request)
 /* Like outbox_add, for one part of a cross-shard transaction. Also calls outbox_order. */
 void outbox_add_part(struct shard *shard, unsigned to, const struct request *request);
 
-/* Makes the requests that outbox_add has just added for `owners` the parts of one cross-shard transaction. */
-void outbox_order_parts(struct outbox *outbox, const struct shard_set *owners, bool may_write);
+/* The parts of a split command, in the order of their first keys. */
+struct outbox_split {
+    uint16_t *key_part; /* the part of each key; the caller provides the array */
+    struct shard_set owners;
+    unsigned part_count;
+    struct outbox_part {
+        unsigned owner, key_count;
+    } parts[SHARDS_MAX];
+};
+
+/* Like outbox_add_part, for each owner of the keys of a valid SCOPE_SPLIT command. A part is the `whole` request with
+ * only that owner's keys, and with its index in to.part. Fills `split`. */
+void outbox_add_split(struct shard *shard, const struct request *whole, struct outbox_split *split);
 
 /* Adds the callback to this iteration's ordered multicast. The callbacks of one transaction are sent together, part 0
  * first. `flags` may have REQUEST_MAY_BE_LONG, and REQUEST_MAY_WRITE if shard `to` will write a part of the transaction

@@ -56,19 +56,21 @@ enum request_slot_mode {
 /* A command with all that its handler needs from the connection, so that any shard can run it. The struct is copied
  * freely; `argv` is borrowed, so whoever keeps a request copies the arguments too (deferred.h). */
 struct request {
-    const struct command *command;
-    const struct bytes *argv;
+    /* The first fields travel in a batch as they are (struct batch_item). */
+    struct reply_to to;
+    uint64_t hash; /* the hash of the first key; 0 when there is none */
     int argc;
     int db;
-    uint64_t hash;       /* the hash of the first key; 0 when there is none */
-    uint8_t proto;       /* the RESP version of the reply: 2 or 3 */
-    uint8_t tried_key;   /* with REQUEST_ONE_KEY: the index of the key to try; in a batch always 0 */
-    uint16_t flags;      /* enum request_flag */
+    uint32_t user;       /* conn->acl_user_id, for nested commands (acl_enforce.h) */
     uint16_t slot_check; /* in cluster mode: the slot and enum request_slot_mode; 0: never redirected */
+    uint16_t flags;      /* enum request_flag */
+
+    uint8_t proto;     /* the RESP version of the reply: 2 or 3 */
+    uint8_t tried_key; /* with REQUEST_ONE_KEY: the index of the key to try; in a batch always 0 */
     /* How often the request has run as a global transaction, or has restarted as a long read. In a batch always 0. */
     uint16_t stop_count;
-    uint32_t user; /* conn->acl_user_id, for nested commands (acl_enforce.h) */
-    struct reply_to to;
+    const struct command *command;
+    const struct bytes *argv;
     /* The queued commands of EXEC, which frees them when it runs. NULL for any other command. */
     struct multi_batch *multi;
     struct publish_txn *publish; /* the subscribers that nested commands can reach; may be NULL */

@@ -96,7 +96,7 @@ static struct message *take_parts(struct sequencer *sequencer, uint64_t watermar
 }
 
 /* Gives the messages up to `watermark` in order. */
-static struct message *merge(struct sequencer *sequencer, uint64_t watermark) {
+ATTR_HOT_INLINE struct message *merge(struct sequencer *sequencer, uint64_t watermark) {
     struct message *first;
     struct message **end = &first;
     struct message *part = take_parts(sequencer, watermark);
@@ -146,7 +146,7 @@ void sequencer_requeue(struct sequencer *sequencer, struct message *first) {
 }
 
 /* True if a message that has left the inbox could run now, which excludes a part whose stamp is still open. */
-static bool has_kept_work(const struct sequencer *sequencer) {
+ATTR_HOT_INLINE bool has_kept_work(const struct sequencer *sequencer) {
     if (sequencer->requeued || sequencer->singles.first || sequencer->parts)
         return true;
     for (const struct message *part = sequencer->open.first; part; part = part->next)

@@ -302,13 +302,22 @@ void turn_note_request(struct shard *shard, struct batch *batch, const struct re
     (void)add_estimate(shard, batch, request);
 }
 
-unsigned turn_cheap_part_keys(const struct shard *shard, const struct command *command) {
-    return command_has(command, TRAIT_CONSTANT_COST) && shard->engine.ops.on_event == NULL ? CHEAP_PART_KEYS
-                                                                                           : 0;
-}
-
-ATTR_LINK_INLINE bool turn_is_owner_full(const struct shard *shard, unsigned owner) {
-    return is_full(shard, owner);
+void turn_note_split(struct shard *shard, const struct request *whole, const struct outbox_split *split) {
+    bool is_constant = command_has(whole->command, TRAIT_CONSTANT_COST) && shard->engine.ops.on_event == NULL;
+    unsigned cheap_keys = is_constant ? CHEAP_PART_KEYS : 0;
+    const struct turn_owner *owners = shard->turns.owners;
+    struct batch *const *batches = shard->outbox.to;
+    int64_t slice = slice_work(shard);
+    for (const struct outbox_part *part = split->parts, *end = part + split->part_count; part != end;
+         part++) {
+        struct batch *batch = batches[part->owner];
+        const struct turn_owner *owner = &owners[part->owner];
+        if (LIKELY(part->key_count <= cheap_keys &&
+                   owner->sent_work + batch_work(batch) - owner->returned_work < slice))
+            continue;
+        batch->items[batch->count - 1].flags |= REQUEST_IS_TIMED;
+        (void)add_estimate(shard, batch, whole);
+    }
 }
 
 void turn_note_txn(struct shard *shard, const struct request *request, unsigned owner) {

@@ -34,7 +34,7 @@
 #include "net/conn.h"
 
 struct batch;
-struct command;
+struct outbox_split;
 struct request;
 struct shard;
 
@@ -141,12 +141,10 @@ bool turn_awaits_owner(const struct shard *shard, const struct conn *conn);
 /* Adds the estimate of a request to the batch whose last item it is. The batch keeps the connection alive. */
 void turn_note_request(struct shard *shard, struct batch *batch, const struct request *request);
 
-/* The most keys with which a part of this split command needs no estimate, and may count like a GET: a few, if their
- * cost is constant. With keyspace notifications it never is, because each event is matched against all patterns. */
-unsigned turn_cheap_part_keys(const struct shard *shard, const struct command *command);
-
-/* True if the owner is full. Even a cheap part then needs an estimate, since only that ends the turn (I2). */
-bool turn_is_owner_full(const struct shard *shard, unsigned owner);
+/* Like turn_note_request, for the parts of a split command. A part with a few keys of constant cost needs no estimate,
+ * and counts like a GET, unless its owner is full: only an estimate then ends the turn (I2). With keyspace
+ * notifications, no cost is constant, because each event is matched against all patterns. */
+void turn_note_split(struct shard *shard, const struct request *whole, const struct outbox_split *split);
 
 /* Adds the estimate of a transaction that has just been started with callbacks (callback.h), the first of them in the
  * batch for `owner`. The transaction itself will run after that batch has returned. */

@@ -24,7 +24,7 @@ ATTR_LINK_INLINE void visit_wake_owner(struct shard *shard, struct shard *target
     io_wake(target->io);
 }
 
-void visit_set_clocks(const struct shard *shard, struct shard *target) {
+ATTR_LINK_INLINE void visit_set_clocks(const struct shard *shard, struct shard *target) {
     if (LIKELY(target->host.now_ms >= shard->host.now_ms))
         return;
     target->host.now_ms = shard->host.now_ms;

@@ -134,23 +134,15 @@ ATTR_NOINLINE static void batch_deliver_local(struct shard *shard, struct batch 
     shard->ticks = cycles_now();
 }
 
-static inline struct request batch_request_of(const struct batch_item *item) {
-    return (struct request){
-        .command = command_get(item->command),
-        .argv = NULL,
-        .argc = 0,
-        .db = item->db,
-        .hash = item->hash,
-        .proto = item->proto,
-        .flags = item->flags,
-        .slot_check = item->slot_check,
-        .user = item->user,
-        .to = item->to,
-        .tried_key = 0, /* naming every field spares clearing the struct first */
-        .stop_count = 0,
-        .multi = NULL,
-        .publish = NULL,
-    };
+/* Fills a request from an item, apart from `argv` and the commands of an EXEC. */
+ATTR_HOT_INLINE void batch_get_request(const struct batch_item *item, struct request *request) {
+    memcpy(request, item, BATCH_REQUEST_BYTES);
+    request->proto = item->proto;
+    request->command = command_get(item->command);
+    request->tried_key = 0;
+    request->stop_count = 0;
+    request->multi = NULL;
+    request->publish = NULL;
 }
 
 /* Runs item `at`, advances *args past its arguments, and appends its reply to batch->replies. */
@@ -164,9 +156,9 @@ ATTR_HOT_INLINE void batch_run_item(struct shard *shard, struct batch *batch, ui
         shard->ticks = cycles_now();
         return;
     }
-    struct request request = batch_request_of(item);
-    request.argc = item->argc;
-    *args = batch_get_args(shard, *args, request.argc);
+    struct request request;
+    batch_get_request(item, &request);
+    *args = batch_get_args(shard, *args, item->argc);
     request.argv = shard->argv;
     if (UNLIKELY(item->kind != BATCH_COMMAND)) {
         if (item->kind == BATCH_REFUSED)
@@ -259,8 +251,8 @@ struct batch_progress {
 };
 
 /* Does what is due before item `at`, whose arguments begin at `args`. Returns the next item before which something may
- * be due. A local batch delivers replies as it goes, so that large replies are not buffered twice, and do not wait for a
- * long command. */
+ * be due. A local batch delivers replies as it goes, so that large replies are not buffered twice, and do not wait for
+ * a long command. */
 ATTR_HOT_INLINE uint32_t batch_prepare_item(struct shard *shard, struct batch *batch, uint32_t at,
                                             const char *args, struct batch_progress *progress) {
     bool is_local = batch->from == shard->index;
@@ -299,7 +291,7 @@ void batch_run(struct shard *shard, struct message *message) {
     if (UNLIKELY(has_events))
         notify_begin_batch(shard);
     const char *args = batch->args.ptr;
-    for (uint32_t i = 0; i < batch->count; i++) {
+    for (uint32_t i = 0, count = batch->count; i < count; i++) {
         batch->at = i;
         if (UNLIKELY(i == due_at))
             due_at = batch_prepare_item(shard, batch, i, args, &progress);
@@ -314,6 +306,8 @@ void batch_run(struct shard *shard, struct message *message) {
     shard->host.arg_blobs = outer_blobs;
     if (UNLIKELY(has_logs))
         batch_end_effects(shard, batch);
+    if (UNLIKELY(has_logs || has_events))
+        shard->ticks = cycles_now();
     if (batch->from == shard->index)
         batch_deliver_local(shard, batch, progress.delivered, batch->count);
     batch_finish(shard, batch);
@@ -353,7 +347,9 @@ static bool batch_refuse(struct shard *shard, struct batch *batch, uint32_t firs
             is_over &= item->kind == BATCH_REFUSED;
             continue;
         }
-        struct request request = batch_request_of(item);
+        struct request request = {0};
+        batch_get_request(item, &request);
+        request.argc = 0; /* the arguments are not decoded */
         if (!lock_wait_may_refuse(shard, &request)) {
             is_over = false;
             continue;

@@ -7,7 +7,8 @@ struct message;
 struct message_busy;
 struct shard;
 
-/* The message handler of a batch. Runs its requests in order and returns it to the sender. */
+/* The message handler of a batch. Runs its requests in order and returns it to the sender. Leaves shard->ticks up to
+ * date for the next batch. */
 void batch_run(struct shard *shard, struct message *message);
 
 /* The handler of a batch that is back at its sender: delivers the replies and recycles it. */

@@ -124,18 +124,18 @@ void multi_unwatch(struct conn *conn) {
     if (!multi || multi->watched.count == 0)
         return;
     struct shard *shard = conn->host->ctx;
-    struct multi_batch **of_owner = mem_zalloc(shard->server->shard_count * sizeof(struct multi_batch *));
+    struct shard_set owners = {{0}};
+    struct multi_batch *of_owner[SHARDS_MAX]; /* valid for `owners` only */
     for (unsigned i = 0; i < multi->watched.count; i++) {
         const struct key_ref *ref = &multi->watched.items[i];
-        if (!of_owner[ref->owner]) {
+        if (!shard_set_has(&owners, ref->owner)) {
+            shard_set_add(&owners, ref->owner);
             of_owner[ref->owner] = multi_batch_new();
             of_owner[ref->owner]->watcher = conn;
         }
         key_list_add(&of_owner[ref->owner]->watched, shard->server, ref->name, ref->db);
     }
-    for (unsigned i = 0; i < shard->server->shard_count; i++) {
-        if (!of_owner[i])
-            continue;
+    SHARD_SET_FOR_EACH (i, &owners) {
         struct unwatch_message *unwatch = mem_zalloc_uncounted(sizeof *unwatch);
         unwatch->message.run = multi_on_unwatch;
         unwatch->batch = of_owner[i];
@@ -144,7 +144,6 @@ void multi_unwatch(struct conn *conn) {
         else
             shard_send(shard, i, &unwatch->message); /* I2 */
     }
-    mem_free(of_owner);
     multi->watched.count = 0;
     multi_sync_conn(conn);
 }

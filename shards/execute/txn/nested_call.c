@@ -66,6 +66,8 @@ static enum access nested_access_keys(const struct shard *shard, const struct ex
     struct undo *undo = outer->undo;
     if (undo == NULL && outer->lent != NULL)
         return ACCESS_HERE; /* the request has declared all its keys, which opening each one asserts */
+    if (undo == NULL && outer->part != NULL)
+        return ACCESS_HERE; /* a one-phase EXEC has given the command to the owner of its keys */
     if (undo != NULL && linked_keys_find(shard, call->command, call->argc, call->argv) == LINKED_NEW)
         return ACCESS_NEEDS_ALL; /* linking keys also needs the clients held back */
     struct key_list keys;

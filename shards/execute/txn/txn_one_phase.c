@@ -12,6 +12,7 @@
 
 #include "core/base/mem.h"
 #include "core/base/min_max.h"
+#include "core/keyspace/expire.h"
 #include "shards/execute/txn/lock_wait.h"
 #include "shards/pubsub/pubsub.h"
 #include "shards/request/inflight/deferred.h"
@@ -235,7 +236,9 @@ static bool needs_agreed_time(const struct shard *shard, const struct one_phase_
     for (unsigned i = 0; i < part->batch.keys.count; i++) {
         const struct key_ref *key = &part->batch.keys.items[i];
         const struct keyspace *ks = engine_find_db(&shard->engine, key->db);
-        const struct entry *e = ks ? keyspace_find(ks, key->name, keyspace_hash(ks, key->name)) : NULL;
+        if (ks == NULL || !expire_has_due_times(ks))
+            continue;
+        const struct entry *e = keyspace_find(ks, key->name, keyspace_hash(ks, key->name));
         if (e != NULL && entry_due_ms(e) != ENTRY_NO_EXPIRE)
             return true;
     }

@@ -280,7 +280,7 @@ static void start(struct shard *shard, struct planned *p, enum plan_method metho
     switch (method) {
     case PLAN_ONE_SHARD: lock_wait_send(shard, p->needs.owner, deferred_new(shard, r), 0); break;
     case PLAN_POP: txn_pop_begin(shard, r, &p->keys, p->pop_key); break;
-    case PLAN_FAN_OUT: fanout_split(shard, r, &p->keys); break;
+    case PLAN_FAN_OUT: fanout_split(shard, r, p->keys.count); break;
     case PLAN_ONE_PHASE:
         r->user = 0; /* the parts check no permissions; see is_allowed_in_advance */
         txn_one_phase_begin(shard, r, &p->needs.subscribers);

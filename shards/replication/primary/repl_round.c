@@ -261,10 +261,8 @@ void repl_round__take_sealed(void *ctx) {
         continue;
 }
 
-bool repl_round_flush(struct shard *shard, bool is_in_request) {
+ATTR_NOINLINE static bool flush_to_senders(struct shard *shard, bool is_in_request) {
     struct repl_primary_shard *local = shard->as_primary;
-    if (LIKELY(!local->log.is_on && link_is_empty(&local->senders)))
-        return false;
     while (take_oldest(shard, is_in_request))
         continue;
     local->has_unsent = !repl_sender__send(shard);
@@ -277,6 +275,12 @@ bool repl_round_flush(struct shard *shard, bool is_in_request) {
     if (limit != commit_get_limit(shard->commit, COMMIT_STREAMS))
         commit_set_limit(shard, COMMIT_STREAMS, limit);
     return local->has_unsent;
+}
+
+bool repl_round_flush(struct shard *shard, bool is_in_request) {
+    const struct repl_primary_shard *local = shard->as_primary;
+    return UNLIKELY(local->log.is_on || !link_is_empty(&local->senders)) &&
+           flush_to_senders(shard, is_in_request);
 }
 
 void repl_round_seal(struct shard *shard, struct repl_round *round) {

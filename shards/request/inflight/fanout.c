@@ -4,7 +4,6 @@
  * that the other parts run after. */
 #include "shards/request/inflight/fanout.h"
 
-#include "core/base/keyhash.h"
 #include "core/base/mem.h"
 #include "core/base/min_max.h"
 #include "core/resp/resp_read.h"
@@ -18,15 +17,14 @@
  * most in total. */
 enum { SPARE_PART_BYTES = 32, SPARE_KEY_BYTES = 64, SPARE_BYTES_MAX = 16 * 1024 };
 
-enum { SPLIT_STACK_ARGS = 256 }; /* the parts of a command with more arguments are built on the heap */
-
 /* Makes one allocation for the fan-out, `part_max` parts, the arguments to log, a part index for each key, and spare
  * room. */
 struct fanout *fanout_new(struct shard *shard, const struct request *request, unsigned part_max,
                           int key_count) {
     struct commandlog_args args = commandlog_args_of(shard->engine.config, request);
     size_t args_bytes = (commandlog_args_bytes(&args) + 1) & ~(size_t)1; /* aligns key_part */
-    size_t value_count = request->command->merge == MERGE_KEYS ? (size_t)key_count : 0;
+    size_t value_count =
+        request->command->merge == MERGE_KEYS || request->multi != NULL ? (size_t)key_count : 0;
     size_t spare_bytes = (size_t)part_max * SPARE_PART_BYTES + value_count * SPARE_KEY_BYTES;
     spare_bytes = MIN_OF(spare_bytes, SPARE_BYTES_MAX);
     struct fanout *f = mem_alloc_uncounted(sizeof *f + part_max * sizeof *f->parts + args_bytes +
@@ -48,7 +46,7 @@ struct fanout *fanout_new(struct shard *shard, const struct request *request, un
     return f;
 }
 
-ATTR_LINK_INLINE unsigned fanout_add_part(struct fanout *f, unsigned owner) {
+unsigned fanout_add_part(struct fanout *f, unsigned owner) {
     unsigned part = f->part_count++;
     f->parts[part] = (struct fanout_part){.shard = owner};
     f->pending++;
@@ -81,70 +79,19 @@ void fanout_send(struct shard *shard, struct fanout *f, unsigned part, const str
     outbox_add_part(shard, f->parts[part].shard, &r);
 }
 
-/* Makes a part for each owner of keys, and notes the part of each key. Links the keys of a part in their order:
- * first_out[part] is its first key, and next_out[k] the one after key k. */
-static void fanout_find_parts(const struct server *server, struct fanout *f, struct value_elements keys,
-                              uint32_t *first_out, uint32_t *next_out) {
-    uint32_t last[SHARDS_MAX]; /* by owner; valid for participants only */
-    struct fanout_part *parts = f->parts;
-    uint16_t *key_part = f->key_part;
-    unsigned count = 0;
-    for (uint32_t k = 0; k < keys.count; k++) {
-        unsigned owner = placement_owner(&server->placement, keys.at[k * keys.stride]);
-        if (shard_set_has(&f->participants, owner)) {
-            next_out[last[owner]] = k;
-            parts[key_part[k] = key_part[last[owner]]].key_count++;
-        } else {
-            shard_set_add(&f->participants, owner);
-            parts[count] = (struct fanout_part){.shard = owner, .key_count = 1};
-            first_out[count] = k;
-            key_part[k] = (uint16_t)count++;
-        }
-        last[owner] = k;
-    }
-    f->part_count = f->pending = count;
-}
-
-void fanout_split(struct shard *shard, const struct request *request, const struct command_keys *found) {
-    size_t argc = (size_t)request->argc, prefix = (size_t)found->index[0];
-    struct value_elements keys = {request->argv + prefix, (size_t)found->count,
-                                  (size_t)request->command->keys[0].step};
-    must(prefix + keys.count * keys.stride <= argc);
+void fanout_split(struct shard *shard, const struct request *request, int key_count) {
+    must(request->command->keys[0].first + key_count * request->command->keys[0].step == request->argc);
     struct fanout *f =
-        fanout_new(shard, request, MIN_OF((unsigned)keys.count, shard->server->shard_count), found->count);
-    struct bytes few_args[SPLIT_STACK_ARGS], *argv = few_args;
-    uint32_t first[SHARDS_MAX], few_next[SPLIT_STACK_ARGS], *next = few_next;
-    if (argc > SPLIT_STACK_ARGS) {
-        argv = mem_alloc_uncounted(argc * (sizeof *argv + sizeof *next));
-        next = (void *)(argv + argc);
-    }
-    fanout_find_parts(shard->server, f, keys, first, next);
-    for (size_t i = 0; i < prefix; i++)
-        argv[i] = request->argv[i];
+        fanout_new(shard, request, MIN_OF((unsigned)key_count, shard->server->shard_count), key_count);
     struct request r = fanout_request_of(shard, f, request);
-    uint16_t flags = r.flags, untimed = flags & (uint16_t)~REQUEST_IS_TIMED;
-    unsigned cheap_keys = turn_cheap_part_keys(shard, r.command);
-    r.argv = argv;
-    const struct fanout_part *part = f->parts;
-    for (unsigned i = 0, count = f->part_count; i < count; i++, part++) {
-        struct bytes *to = argv + prefix;
-        for (uint32_t k = first[i], left = part->key_count;; k = next[k]) {
-            const struct bytes *from = keys.at + k * keys.stride, *end = from + keys.stride;
-            do
-                *to++ = *from++;
-            while (from != end);
-            if (--left == 0)
-                break;
-        }
-        r.to.part = (uint16_t)i;
-        r.argc = (int)(to - argv);
-        r.hash = keyhash_hash(argv[prefix], shard->engine.hash_seed);
-        r.flags = part->key_count <= cheap_keys && !turn_is_owner_full(shard, part->shard) ? untimed : flags;
-        outbox_add(shard, part->shard, &r);
-    }
-    outbox_order_parts(&shard->outbox, &f->participants, request_may_write(&r));
-    if (argv != few_args)
-        mem_free(argv);
+    struct outbox_split split;
+    split.key_part = f->key_part;
+    outbox_add_split(shard, &r, &split);
+    f->participants = split.owners;
+    f->part_count = f->pending = split.part_count;
+    struct fanout_part *to = f->parts;
+    for (const struct outbox_part *part = split.parts, *end = part + split.part_count; part != end; part++)
+        *to++ = (struct fanout_part){.shard = part->owner, .key_count = part->key_count};
 }
 
 void fanout_multicast(struct shard *shard, const struct request *request, const struct shard_set *shards) {

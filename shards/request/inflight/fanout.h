@@ -75,9 +75,8 @@ struct fanout {
     void *ctx;                         /* for `merge`, `extend` and `repeat` */
 };
 
-/* Routes a SCOPE_SPLIT command whose keys (argv positions in `found`) have several owners. The reply goes to
- * request->to. */
-void fanout_split(struct shard *shard, const struct request *request, const struct command_keys *found);
+/* Routes a SCOPE_SPLIT command whose `key_count` keys have several owners. The reply goes to request->to. */
+void fanout_split(struct shard *shard, const struct request *request, int key_count);
 
 /* Routes a command to every shard of the set, with all its arguments. The reply goes to request->to. */
 void fanout_multicast(struct shard *shard, const struct request *request, const struct shard_set *shards);

@@ -19,7 +19,8 @@ static void reply_note_size(struct conn *conn, size_t bytes, uint32_t count) {
 void reply_group_end(const struct reply_group *group) {
     struct conn *conn = group->conn;
     reply_note_size(conn, group->largest, group->count);
-    reply_order_release(&conn->order, &conn->out);
+    if (!reply_order_is_idle(&conn->order))
+        reply_order_release(&conn->order, &conn->out);
     if (conn->out.len != 0 && !conn->close_asap)
         conn_schedule_flush(conn);
     reply_check_resume(conn);

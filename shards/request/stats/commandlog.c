@@ -131,12 +131,13 @@ size_t commandlog_args_bytes(const struct commandlog_args *args) {
 }
 
 void commandlog_args_move(struct commandlog_args *args, void *memory) {
+    struct commandlog_args old = *args; /* a local copy, which the stores below cannot change */
     struct bytes *argv = memory;
-    char *at = (char *)(argv + args->count);
-    for (int i = 0; i < args->count; i++) {
-        size_t bytes = commandlog_shown_bytes(args, i);
-        argv[i] = bytes_of(at, args->argv[i].len);
-        at = bytes_copy_short(at, bytes_of(args->argv[i].ptr, bytes));
+    char *at = (char *)(argv + old.count);
+    for (int i = 0; i < old.count; i++) {
+        struct bytes shown = bytes_of(old.argv[i].ptr, commandlog_shown_bytes(&old, i));
+        argv[i] = bytes_of(at, old.argv[i].len);
+        at = bytes_copy_short(at, shown);
     }
     args->argv = argv;
 }

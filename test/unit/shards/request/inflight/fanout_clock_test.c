@@ -14,6 +14,11 @@ static void note(struct exec_part *part, int64_t expire_ms) {
     entry_free(e);
 }
 
+static struct fanout_expiring expiring_of(const struct buf *reply) {
+    struct fanout_clock clock = fanout_clock_read(buf_bytes(reply));
+    return (struct fanout_expiring){reply->ptr + clock.text_bytes, clock.expiring_count};
+}
+
 Test(fanout_clock, a_part_without_ttls_has_an_empty_trailer) {
     struct exec_part part = {0};
     struct buf reply;
@@ -22,13 +27,13 @@ Test(fanout_clock, a_part_without_ttls_has_an_empty_trailer) {
     note(&part, ENTRY_NO_EXPIRE);
     exec_part_record_key(&part, NULL, NOW_MS);
     fanout_clock_append(&part, NOW_MS, 7, &reply);
-    struct fanout_clock clock;
-    struct bytes text = fanout_clock_split(buf_bytes(&reply), &clock);
+    struct fanout_clock clock = fanout_clock_read(buf_bytes(&reply));
+    struct bytes text = bytes_of(reply.ptr, clock.text_bytes);
     cr_assert(bytes_equal(text, BYTES_LIT("*1\r\n$1\r\nv\r\n")));
     cr_assert_eq(clock.now_ms, NOW_MS);
     cr_assert_eq(clock.expiring_count, 0);
-    cr_assert_eq(fanout_clock_expired_count(&clock, INT64_MAX), 0);
-    cr_assert_eq(fanout_clock_ticks(buf_bytes(&reply)), 7);
+    cr_assert_eq(fanout_clock_expired_count(expiring_of(&reply), INT64_MAX), 0);
+    cr_assert_eq(clock.ticks, 7);
     buf_deinit(&reply);
 }
 
@@ -43,8 +48,6 @@ Test(fanout_clock, expiration_depends_on_key_index_and_the_given_clock) {
     note(&part, ENTRY_NO_EXPIRE);              /* 3 */
     note(&part, NOW_MS + 2);                   /* 4 */
     fanout_clock_append(&part, NOW_MS, 7, &reply);
-    struct fanout_clock clock;
-    fanout_clock_split(buf_bytes(&reply), &clock);
     static const struct {
         int64_t at_ms;
         uint32_t gone;
@@ -56,10 +59,10 @@ Test(fanout_clock, expiration_depends_on_key_index_and_the_given_clock) {
         {NOW_MS + 3, 3, {true, false, true, false, true, false}},
     };
     for (size_t i = 0; i < COUNT_OF(table); i++) {
-        cr_assert_eq(fanout_clock_expired_count(&clock, table[i].at_ms), table[i].gone);
+        cr_assert_eq(fanout_clock_expired_count(expiring_of(&reply), table[i].at_ms), table[i].gone);
         for (uint32_t nth = 0; nth < 6; nth++)
-            cr_assert_eq(fanout_clock_is_expired(&clock, nth, table[i].at_ms), table[i].is_gone[nth],
-                         "row %zu key %u", i, nth);
+            cr_assert_eq(fanout_clock_is_expired(expiring_of(&reply), nth, table[i].at_ms),
+                         table[i].is_gone[nth], "row %zu key %u", i, nth);
     }
     buf_deinit(&reply);
 }
@@ -70,8 +73,6 @@ Test(fanout_clock, a_distant_expiry_is_recorded) {
     struct buf reply = {0};
     note(&part, INT64_C(1000) * NOW_MS);
     fanout_clock_append(&part, NOW_MS, 7, &reply);
-    struct fanout_clock clock;
-    fanout_clock_split(buf_bytes(&reply), &clock);
-    cr_assert(fanout_clock_is_expired(&clock, 0, INT64_C(1000) * NOW_MS));
+    cr_assert(fanout_clock_is_expired(expiring_of(&reply), 0, INT64_C(1000) * NOW_MS));
     buf_deinit(&reply);
 }
