@@ -500,7 +500,8 @@ void heap_free(struct heap *current, void *block) {
 void heap_pass_on(struct heap *current, void *block) {
     dcheck(!heap_is_counted(block));
     size_t bytes = heap_block_bytes(block);
-    bool is_eligible = bytes >= BLOCK_CACHE_BLOCK_BYTES_MIN && current != NULL && current->cache != NULL;
+    bool is_eligible = OPTIMIZATION(block_cache) && bytes >= BLOCK_CACHE_BLOCK_BYTES_MIN && current != NULL &&
+                       current->cache != NULL;
     if (!is_eligible || !block_cache_put(current->cache, block, bytes))
         heap_free(current, block);
 }
