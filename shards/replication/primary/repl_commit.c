@@ -317,7 +317,7 @@ static bool reads_merged_stream(const struct repl_session *session) {
     return repl_replica_is_streaming(&session->replica) && !repl_sender__have_taken_over(session);
 }
 
-static void advance_sent(struct shard *shard) {
+void repl_commit__advance_sent(struct shard *shard) {
     struct repl_history *history = shard->server->repl.history;
     struct repl_primary *primary = shard->server->repl.primary;
     struct mark_array *ends = &primary->goals->ends[GOAL_SENT];
@@ -411,7 +411,7 @@ void repl_commit_run(struct shard *shard, struct repl_commit_facts facts) {
         set_leading(shard, false); /* I4 */
     if (!goals->is_leading || !history->is_active)
         goals->ends[GOAL_SENT].count = goals->ends[GOAL_ACKED].count = 0; /* I2 */
-    advance_sent(shard);
+    repl_commit__advance_sent(shard);
     if (!goals->is_leading)
         set_acking_replicas(server, INT_MAX); /* keeps a replica's reads on the fast path */
     else if (is_overdue(shard))

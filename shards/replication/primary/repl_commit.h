@@ -40,6 +40,9 @@ struct repl_goals *repl_commit__new_goals(const struct shard *shard);
 /* The writes of history->merged_round have just got their offsets. */
 void repl_commit__note_round(struct shard *shard);
 
+/* Releases the replies that wait for the merged stream, as far as it has reached the sockets. */
+void repl_commit__advance_sent(struct shard *shard);
+
 /* The number of replicas that count for min-replicas-to-ack and have acknowledged `offset`. */
 int repl_commit__count_acks(const struct server *server, int64_t offset);
 

@@ -7,6 +7,7 @@
 #include "core/base/mem.h"
 #include "shards/replication/history/repl_history.h"
 #include "shards/replication/history/repl_wake.h"
+#include "shards/replication/primary/repl_commit.h"
 #include "shards/replication/primary/repl_primary.h"
 #include "shards/replication/primary/repl_primary_state.h"
 #include "shards/replication/primary/repl_sender.h"
@@ -66,6 +67,15 @@ struct progress {
     bool is_closed;
 };
 
+/* True if the report only says that a replica which keeps up has been sent all there is. */
+static bool is_final_receipt(const struct server *server, const struct repl_session *session,
+                             const struct progress *progress) {
+    const struct repl_replica *replica = &session->replica;
+    return progress->has_sent && !progress->has_input && !progress->is_blocked && replica->is_current &&
+           replica->offset == server->repl.history->backlog.end && replica->descriptors.len == 0 &&
+           session->out.len == 0;
+}
+
 static void apply_progress(struct shard *shard, struct repl_session *session,
                            const struct progress *progress) {
     if (progress->is_closed) {
@@ -75,6 +85,7 @@ static void apply_progress(struct shard *shard, struct repl_session *session,
         repl_primary_drop(shard, session, NULL);
         return;
     }
+    bool is_done = is_final_receipt(shard->server, session, progress);
     repl_replica_note_blocked(&session->replica, progress->is_blocked, repl_now_ms(shard));
     if (progress->has_sent) {
         session->is_sending = false;
@@ -93,7 +104,10 @@ static void apply_progress(struct shard *shard, struct repl_session *session,
         session->replica.alive_ms = repl_now_ms(shard);
         shard->server->repl.primary->has_news = true;
     }
-    repl_wake(shard);
+    if (is_done) /* a visitor can do what is left, which saves a lone write one wake-up */
+        repl_commit__advance_sent(shard);
+    else
+        repl_wake(shard);
 }
 
 static void on_progress(struct shard *shard, struct message *message) {
