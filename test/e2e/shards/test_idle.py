@@ -6,6 +6,7 @@ import pytest
 
 from support.counts import counting
 from support.placement import client_on, one_key_per_shard
+from support.server import free_port
 from support.wait import wait_for_info, wait_until
 
 SHARDS = 16
@@ -54,7 +55,7 @@ def start_pair(new_server, args, replica_args):
 def test_idle_shards_sleep_until_something_is_due(new_server):
     args = {"appendonly": "yes", "maxmemory": "1gb", "maxmemory-policy": "allkeys-lru", "timeout": 3600}
     primary, replica = start_pair(new_server, args, args)
-    node = new_server(shards=SHARDS, args=ARGS | {"cluster-enabled": "yes"})
+    node = new_server(shards=SHARDS, args=ARGS | {"cluster-enabled": "yes", "metrics-port": free_port()})
     plain = new_server(shards=SHARDS, args=ARGS | {"timeout": 3, "notify-keyspace-events": "Ex"})
     silent, subscriber = client_on(plain, 1), plain.client()
     subscriber("SUBSCRIBE", "__keyevent@0__:expired")
