@@ -59,9 +59,10 @@ bool cron__replan(struct shard *shard) {
     return true;
 }
 
+/* The counter may have been reset since the plan. */
 void cron_assert_planned(ATTR_UNUSED const struct shard *shard) {
     dcheck(!shard->cron->is_resting ||
-           shard->cron->planned_messages == shard->engine.counters[COUNTER_messages]); /* I1 */
+           shard->engine.counters[COUNTER_messages] <= shard->cron->planned_messages); /* I1 */
 }
 
 /* I3 */
