@@ -504,10 +504,10 @@ static bool try_sparse(struct shard *shard, struct repl_round *round) {
 }
 
 /* Starts a round that skips the quiet shards, if it can. */
-static void start_sparse(struct shard *shard) {
+static void start_sparse(struct shard *shard, void (*on_merged)(struct shard *shard)) {
     const struct repl_primary *primary = shard->server->repl.primary;
     struct repl_log_settings old = primary->settings;
-    struct repl_round *round = repl_round_new(shard, NULL);
+    struct repl_round *round = repl_round_new(shard, on_merged);
     bool is_plain = old.is_logging && round->settings.is_logging &&
                     old.oldest_reader == round->settings.oldest_reader &&
                     old.has_only_basalt_replicas == round->settings.has_only_basalt_replicas &&
@@ -527,7 +527,7 @@ void repl_round_start_due(struct shard *shard) {
         return;
     bool is_loaded = server->repl.primary->last_part_count >= MANY_PARTS;
     if (!is_loaded)
-        start_sparse(shard);
+        start_sparse(shard, NULL);
     else if (!is_next_round_urgent(server) && !needs_merge(server))
         start_with_waker(shard);
     else
@@ -540,6 +540,18 @@ void repl_round_collect(struct shard *shard) {
     const struct repl_primary *primary = shard->server->repl.primary;
     if (history->is_active && primary->drain_round == 0) /* the rounds of a drain must not overlap */
         repl_round_start(shard);
+}
+
+bool repl_round_collect_then(struct shard *shard, void (*on_merged)(struct shard *shard)) {
+    const struct repl_history *history = shard->server->repl.history;
+    const struct repl_primary *primary = shard->server->repl.primary;
+    if (!history->is_active || history->is_following || primary->drain_round != 0)
+        return false;
+    if (link_is_empty(&primary->rounds))
+        start_sparse(shard, on_merged);
+    else
+        repl_round_start_then(shard, on_merged);
+    return true;
 }
 
 int64_t repl_round_next_ns(const struct shard *shard) {

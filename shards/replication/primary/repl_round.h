@@ -18,6 +18,10 @@ void repl_round_start_then(struct shard *shard, void (*on_merged)(struct shard *
 /* Starts a round, unless the history is not active or writes are being drained. */
 void repl_round_collect(struct shard *shard);
 
+/* On shard 0: starts a round, which skips the quiet shards if it can, and calls `on_merged` once the offset includes
+ * it. Returns false and does nothing if no round may start now. */
+bool repl_round_collect_then(struct shard *shard, void (*on_merged)(struct shard *shard));
+
 /* Gives a round whose marker the caller broadcasts at once. Each shard must pass it to repl_round_seal. */
 struct repl_round *repl_round_new(struct shard *shard, void (*on_merged)(struct shard *shard));
 

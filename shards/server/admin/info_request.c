@@ -85,30 +85,30 @@ static bool request_needs_round(const struct server *server, struct info_query q
     return is_behind;
 }
 
-static void request_start_round(struct shard *shard);
-
-static void request_on_round_done(struct shard *shard, void *ctx ATTR_UNUSED) {
+static void request_on_merged(struct shard *shard) {
+    struct info_requests *all = shard->server->info_requests;
     info_publish_node(shard);
-    LINK_POP_EACH (struct info_request, r, &shard->server->info_requests->in_round, link)
+    LINK_POP_EACH (struct info_request, r, &all->in_round, link)
         request_return(shard, r);
-    request_start_round(shard);
+    struct link *next = link_pop_front(&all->after_round);
+    if (next != NULL) /* it arrives again and starts the next round, which must not happen inside a merge */
+        shard_send(shard, 0, &CONTAINER_OF(next, struct info_request, link)->message);
 }
 
-static void request_start_round(struct shard *shard) {
-    static const struct barrier_ops ops = {.on_done = request_on_round_done, .passing = LOCK_PASS_TO_LIST};
-    struct info_requests *all = shard->server->info_requests;
-    if (!link_is_empty(&all->in_round) || link_is_empty(&all->after_round))
-        return;
-    link_move_all(&all->in_round, &all->after_round);
-    replication_collect(shard);
-    barrier_broadcast(shard, &ops, NULL);
+static void request_on_barrier(struct shard *shard, void *ctx ATTR_UNUSED) {
+    request_on_merged(shard);
 }
 
 static void request_on_first_shard(struct shard *shard, struct message *message) {
+    static const struct barrier_ops ops = {.on_done = request_on_barrier, .passing = LOCK_PASS_TO_LIST};
+    struct info_requests *all = shard->server->info_requests;
     shard->engine.counters[COUNTER_stats_messages]++;
-    link_push_back(&shard->server->info_requests->after_round,
-                   &CONTAINER_OF(message, struct info_request, message)->link);
-    request_start_round(shard);
+    link_push_back(&all->after_round, &CONTAINER_OF(message, struct info_request, message)->link);
+    if (!link_is_empty(&all->in_round))
+        return;
+    link_move_all(&all->in_round, &all->after_round);
+    if (!replication_collect_then(shard, request_on_merged))
+        barrier_broadcast(shard, &ops, NULL); /* it follows the rounds that are running */
 }
 
 /* Takes a command for which all shards have published. */

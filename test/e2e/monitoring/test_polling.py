@@ -38,6 +38,22 @@ def test_polling_leaves_sleeping_shards_alone(new_server):
     assert b"shard_0" not in client("INFO")
 
 
+def test_the_offset_includes_a_write_without_a_message_to_every_shard(new_server):
+    primary = new_server(shards=SHARDS, args={"repl-diskless-sync-delay": 0})
+    client, replica = primary.client(), new_server(shards=1).client()
+    replica("REPLICAOF", "127.0.0.1", primary.port)
+    wait_for_info(replica, "replication", "master_link_status", "up")
+
+    def is_cheap():
+        before = total(client, "messages", "stats_requests")
+        replies = client.pipeline(*["SET a 1", "INFO"] * 3)
+        first, second, third = (int(info_dict(text)["master_repl_offset"]) for text in replies[1::2])
+        assert first < second < third
+        return total(client, "messages", "stats_requests") - before < SHARDS
+
+    wait_until(is_cheap)
+
+
 def test_command_statistics_take_no_memory_per_shard(new_server):
     client = new_server(shards=SHARDS).client()
     keys = [keys_of(shard, SHARDS)[0] for shard in range(SHARDS)]
