@@ -8,6 +8,7 @@
  * I2. done_count is the length of `done`. A worker raises it before io_wake and the owner reads it after polling, so
  *     no completion is missed.
  * I3. Each queue of an io has one worker, so its operations run in order. A worker serves only one kind of queue.
+ *     That of the AOF is replaced at most once, under the lock and before its first operation.
  * I4. pending_count, under the lock, counts the operations for which a worker may still access the pool or its io.
  *     Closing waits for those alone, so another io's hung operation does not delay an idle io. */
 #include "core/io/io_pool.h"
@@ -29,7 +30,8 @@
 /* Snapshot writes of this size start writeback at once, so that the next fsync holds up their queue only briefly. */
 enum { WRITEBACK_BYTES_MIN = 64 * 1024 };
 
-/* Segments are separate files, whose fsyncs overlap. A snapshot is one file, whose writes the kernel serializes. */
+/* The threads that exist from the start. A snapshot is one file, whose writes the kernel serializes. For the AOF, see
+ * start_aof_worker. */
 enum { AOF_THREADS_MAX = 16, SNAPSHOT_THREADS_MAX = 8 };
 
 static const struct {
@@ -49,8 +51,10 @@ struct io_threads {
 
 struct io_pool {
     struct io *io;
-    struct io_threads *threads;                        /* a reference */
-    struct io_worker *workers[COUNT_OF(thread_kinds)]; /* I3 */
+    struct io_threads *threads;                                  /* a reference */
+    _Atomic(struct io_worker *) workers[COUNT_OF(thread_kinds)]; /* I3 */
+    struct io_worker *own_worker;                                /* from start_aof_worker, or NULL */
+    bool wants_own_worker;                                       /* under the lock */
     struct link reaped;
     unsigned reaped_count;
     pthread_mutex_t lock;
@@ -196,6 +200,7 @@ struct io_pool *io_pool_new(struct io *io, const struct io_options *options) {
     link_init_head(&pool->reaped);
     for (size_t kind = 0; kind < COUNT_OF(thread_kinds); kind++)
         pool->workers[kind] = threads->workers[kind][options->index % threads->counts[kind]]; /* I3 */
+    pool->wants_own_worker = options->index >= threads->counts[IO_QUEUE_AOF];
     return pool;
 }
 
@@ -205,16 +210,28 @@ void io_pool_free(struct io_pool *pool) {
         pthread_cond_wait(&pool->drained, &pool->lock);
     pthread_mutex_unlock(&pool->lock);
     must(io_pool_reap(pool) == 0);
+    io_worker_free(pool->own_worker);
     io_threads_release(pool->threads);
     pthread_cond_destroy(&pool->drained);
     pthread_mutex_destroy(&pool->lock);
     mem_free(pool);
 }
 
+/* A write survives a power cut only once all segments are fsynced, so their fsyncs must not wait for each other. At the
+ * thread limit, the io keeps sharing a worker. */
+static void start_aof_worker(struct io_pool *pool) {
+    pool->wants_own_worker = false;
+    pool->own_worker = io_worker_new(thread_kinds[IO_QUEUE_AOF].name, run_task, NULL);
+    if (pool->own_worker != NULL)
+        pool->workers[IO_QUEUE_AOF] = pool->own_worker; /* I3 */
+}
+
 void io_pool_submit(struct io_pool *pool, struct io_file_op *op) {
     enum io_file_queue queue = op->queue == IO_QUEUE_DIRECT ? IO_QUEUE_SNAPSHOT : op->queue;
     op->pool = pool;
     pthread_mutex_lock(&pool->lock);
+    if (queue == IO_QUEUE_AOF && pool->wants_own_worker)
+        start_aof_worker(pool);
     pool->pending_count++;
     pthread_mutex_unlock(&pool->lock);
     io_worker_submit(pool->workers[queue], &op->link);

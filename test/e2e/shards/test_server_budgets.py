@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from support.failpoints import failpoint_program
+from support.failpoints import failpoint_program, hits
 from support.placement import keys_of
 from support.resp import Error, encode, info_dict
 from support.wait import wait_until
@@ -43,6 +43,19 @@ def test_the_shards_share_their_file_threads_and_snapshot_buffers(new_server):
 
 
 @pytest.mark.slow
+def test_the_fsyncs_of_all_segments_overlap(new_server):
+    args = {"appendonly": "yes", "enable-debug-command": "yes", "disk-stall-timeout": 0}
+    client = new_server(program=failpoint_program(), shards=64, args=args).client()
+    before = hits(client, "aof_fsync")
+    client("DEBUG", "FAILPOINT", "aof_fsync", "hang")
+    client("SET", "key", 1)
+    try:
+        wait_until(lambda: hits(client, "aof_fsync") >= before + 64)
+    finally:
+        client("DEBUG", "FAILPOINT", "aof_fsync", "off")
+    assert client("WAITAOF", 1, 0, 0) == [1, 0]
+
+
 @pytest.mark.parametrize("tag", ["", "{one}"])
 def test_writes_wait_at_one_limit_for_unwritten_aof_data(new_server, tag):
     args = {"appendonly": "yes", "appendfsync": "always", "enable-debug-command": "yes", "disk-stall-timeout": 0}
