@@ -13,6 +13,7 @@ import pytest
 from support.placement import client_on, keys_of
 from support.preload import build_library
 from support.resp import encode, info_dict
+from support.resting import wait_for_rest
 from support.server import tool
 from support.wait import wait_for_info, wait_until
 
@@ -247,3 +248,18 @@ def test_a_cut_between_generations_reports_writes_without_timestamps(new_server,
     assert server.client()("SET", "a", 2) == "OK" and server.terminate() == 0
     output = tool("--cut-aof", int(time.time()) - 3600, server.data_dir / "appendonlydir")
     assert "was off are kept" in output
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("policy", ["allkeys-lfu", "allkeys-auto"])
+def test_the_keys_of_sleeping_shards_age_for_eviction(new_server, set_clock, policy):
+    server = new_server(shards=32, args={"hz": 2, "maxmemory": "1gb", "maxmemory-policy": policy})
+    client, value = server.client(), "x" * 8000
+    for i in range(2000):
+        client.pipeline(("SET", i, value), ("TOUCH", i))
+    client("CONFIG", "SET", "maxmemory", int(info_dict(client("INFO", "memory"))["used_memory"]) + 300000)
+    wait_for_rest(server, awake=[server], hz=2)
+    set_clock(DAY)
+    keys = [f"{{tag}}{i}" for i in range(600)]
+    assert all(client("SET", key, value) == "OK" for key in keys)
+    assert client("EXISTS", *keys) > 500

@@ -58,6 +58,7 @@ struct eviction_shared {
     /* The lowest total seen since the server became full or maxmemory changed; 0: not full. Only a hint. */
     atomic_uint_fast64_t full_bytes;
     atomic_uint_fast64_t expire_bytes; /* what first TTLs have asked for since full_bytes was set */
+    atomic_uint offer_period; /* in which the sleeping shards were last asked for new offers. Only a hint. */
     /* The remaining fields are the shared statistics of allkeys-auto (eviction_model.c). */
     _Alignas(CACHE_LINE_BYTES) atomic_uint_fast64_t model_clock;
     _Alignas(CACHE_LINE_BYTES) struct ck_spinlock_fas merge_lock;

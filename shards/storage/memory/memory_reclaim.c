@@ -12,7 +12,7 @@
  * clients that receive notifications. The notifications about the evicted keys reach the inbox ahead of the returning
  * run.
  *
- *   I1  A shard has at most one run under way, so at most one message per shard is in flight. A run goes only to shards
+ *   I1  A shard has at most one run under way, and that is a single message. A run goes only to shards
  *       that offer a victim, and then back.
  *   I2  A run carries no amount to free. It reads the total before every eviction, so concurrent runs do not add up.
  *   I3  Clients begin to wait only in the states RUNNING and UNFINISHED, and the end of every run resumes them. */
@@ -38,7 +38,9 @@ enum {
     RECLAIM_ROOM_DIVISOR = 1024, /* a run frees this fraction of maxmemory in advance */
     /* Limits what a run frees in advance, so that freed blocks are reused while they are in the CPU cache. */
     RECLAIM_ROOM_BYTES_PER_SHARD = 32 * 1024,
-    RECLAIM_WAIT_MS = 1000, /* clients wait at most this long for a run */
+    RECLAIM_WAIT_MS = 1000,           /* clients wait at most this long for a run */
+    RECLAIM_OFFER_MS = 60 * MS_PER_S, /* LFU counters decay at the start of a minute */
+    RECLAIM_OFFER_MODEL_TICKS = 16,   /* allkeys-auto recomputes its scores this often */
 };
 
 /* Returns the keys that one run may evict. The number grows linearly up to the default tenacity and by 15 % per step
@@ -139,6 +141,34 @@ static void reclaim_on_arrival(struct shard *shard, struct message *message) {
     reclaim_advance(shard, run);
 }
 
+static void reclaim_on_offer_request(struct shard *shard, struct message *message) {
+    mem_free(message);
+    eviction_publish(shard);
+}
+
+/* Under LFU and allkeys-auto, the score of an unused key rises, but a sleeping shard's offer does not. Busy shards
+ * would then lose their new keys first. So the first run of each period asks the sleeping ones for new offers. */
+static void reclaim_request_offers(struct shard *shard) {
+    struct server *server = shard->server;
+    const struct evict_rules *rules = &shard->engine.evict;
+    bool is_auto = rules->policy == EVICT_ALLKEYS_AUTO;
+    if (!is_auto && !evict_policy_is_lfu(rules->policy))
+        return;
+    unsigned period = is_auto ? rules->model_clock / RECLAIM_OFFER_MODEL_TICKS
+                              : (unsigned)(rules->now_ms / RECLAIM_OFFER_MS);
+    unsigned last = atomic_load_explicit(&server->eviction->offer_period, memory_order_relaxed);
+    if (last - period <= 1 || /* this shard's clock may be slightly behind */
+        !atomic_compare_exchange_strong(&server->eviction->offer_period, &last, period))
+        return;
+    for (unsigned i = 0; i < server->shard_count; i++) {
+        if (baton_is_held(&server->shards[i]->baton))
+            continue;
+        struct message *message = mem_zalloc(sizeof *message);
+        message->run = reclaim_on_offer_request;
+        shard_send(shard, i, message);
+    }
+}
+
 static void reclaim_begin(struct shard *shard) {
     struct memory_reclaim *reclaim = shard->reclaim;
     dcheck(reclaim->state != RECLAIM_RUNNING && reclaim->state != RECLAIM_LATE); /* I1 */
@@ -150,6 +180,7 @@ static void reclaim_begin(struct shard *shard) {
     reclaim->state = RECLAIM_RUNNING;
     reclaim->started_ms = shard->host.now_ms;
     eviction_publish(shard);
+    reclaim_request_offers(shard);
     reclaim_advance(shard, &reclaim->run);
     int64_t used = shard->eviction->published_bytes;
     shard->eviction->growth = (struct eviction_growth){.start_bytes = used, .last_bytes = used};

@@ -1,45 +1,16 @@
 """Shards without work do none (docs/design/ticks.md), and a lone write is replicated without them."""
 
-from pathlib import Path
-
 import pytest
 
 from support.counts import counting
 from support.placement import client_on, one_key_per_shard
+from support.resting import wait_for_rest
 from support.server import free_port
 from support.wait import wait_for_info, wait_until
 
 SHARDS = 16
 KEYS = one_key_per_shard(SHARDS)
 ARGS = {"hz": 100, "repl-diskless-sync-delay": 0, "repl-ping-replica-period": 3600}
-
-
-def count_sleeps(server):
-    """How often each shard's thread has gone to sleep. Asking the server would wake it."""
-    counts = {}
-    for thread in Path(f"/proc/{server.process.pid}/task").iterdir():
-        try:
-            status = dict(line.split(":", 1) for line in (thread / "status").read_text().splitlines())
-        except OSError:  # a helper thread has ended
-            continue
-        if (name := status["Name"].strip()).startswith("shard-"):
-            counts[int(name[6:])] = int(status["voluntary_ctxt_switches"])
-    return counts
-
-
-def wait_for_rest(*servers, awake=()):
-    """Waits until no other shard wakes during more than a second of shard 0's ticks, except one of each server in `awake`."""
-    since = {server: count_sleeps(server) for server in servers}
-
-    def have_rested():
-        for server, before in list(since.items()):
-            now = count_sleeps(server)
-            if sum(now[shard] != before[shard] for shard in now if shard != 0) > (server in awake):
-                since[server] = now
-            elif now[0] - before[0] > 130:
-                del since[server]
-        return not since
-    wait_until(have_rested)
 
 
 def start_pair(new_server, args, replica_args):
