@@ -85,7 +85,9 @@ static void cron_clients(struct shard *shard) {
         struct conn *conn = LINK_POP(struct conn, &shard->conns, all_link);
         link_push_back(&shard->conns, &conn->all_link);
         cron_client(shard, conn);
-        cron->next_ms = MIN_OF(now_ms + cron_client_due_ms(shard, conn), cron->next_ms);
+        int64_t due_ms = cron_client_due_ms(shard, conn);
+        if (due_ms != DUE_NEVER)
+            cron->next_ms = MIN_OF(now_ms + due_ms, cron->next_ms);
         stats_sample_client(shard, conn);
         if (shard->host.on_memory_change != NULL) /* an unread reply may now keep a deleted value alive */
             shard->host.on_memory_change(conn);

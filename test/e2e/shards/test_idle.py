@@ -32,8 +32,9 @@ def test_idle_shards_sleep_until_something_is_due(new_server):
     subscriber("SUBSCRIBE", "__keyevent@0__:expired")
     clients = [primary.client() for _ in KEYS]
     assert all(client("SET", key, 1, "EX", 3600) == "OK" for client, key in zip(clients, KEYS))
+    without_timeout = client_on(node, 1)
     wait_for_rest(primary, replica, node, plain, awake=[primary])  # one shard reads the replica's acknowledgements
-    assert silent.is_closed()
+    assert silent.is_closed() and without_timeout("PING") == "PONG"
 
     # A visit and a global transaction each give a sleeping shard something to expire.
     writer = plain.client()
