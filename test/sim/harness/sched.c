@@ -5,6 +5,7 @@
 #include "test/sim/harness/sched.h"
 
 #include "core/base/attr.h"
+#include "core/base/time_units.h"
 #include "core/io/io_system.h"
 #include "shards/runtime/yield.h"
 #include "test/sim/harness/coro.h"
@@ -69,6 +70,7 @@ static void sched_run(struct sched_task *task) {
     sched_running = task;
     *task->thread = pthread_self();
     coro_resume(task->coro);
+    task->yielded_ns = io_sim_now_ns(sched_active->sim);
     *task->thread = 0;
     sched_running = NULL;
 }
@@ -83,6 +85,10 @@ static struct sched_task *sched_choose_awake(struct sched *sched, bool *are_any_
         if (task->is_asleep || sched_is_done(task))
             continue;
         *are_any_out = true;
+        /* A resting shard has no timer that would keep the clock from jumping on while it is preempted. */
+        if (task->stalled_until != UINT64_MAX &&
+            io_sim_now_ns(sched->sim) - task->yielded_ns > 200 * NS_PER_MS)
+            task->stalled_until = 0;
         if (task->stalled_until <= sched->step && rng_below(&sched->rng, ++seen) == 0)
             chosen = task;
     }

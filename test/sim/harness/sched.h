@@ -20,6 +20,7 @@ struct sched_task {
     pthread_t *thread;
     bool is_asleep;         /* waiting for an io event */
     uint64_t stalled_until; /* step number */
+    int64_t yielded_ns;     /* when it last ran */
 };
 
 struct sched {

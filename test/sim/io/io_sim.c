@@ -363,7 +363,9 @@ static unsigned sim_poll(struct io *io, int64_t timeout_ns) {
     atomic_store_explicit(&io->direct_busy_ns, oldest_direct_ns(s), memory_order_relaxed);
     update_clock(s);
     events += io_reaped__waiting(&s->reaped);
-    s->is_awake = events > 0 || timeout_ns == 0;
+    /* A task sleeps by the timeout of its last poll. A resting shard that is woken needs another to shorten that. */
+    bool ends_rest = timeout_ns > 2 * (int64_t)NS_PER_S && atomic_load(&io->is_wake_pending);
+    s->is_awake = events > 0 || timeout_ns == 0 || ends_rest;
     s->sleeps_until_ns = timeout_ns < 0 ? SIM_NEVER : s->sim->now_ns + timeout_ns;
     return events;
 }
