@@ -77,7 +77,7 @@ def test_random_eviction_gives_every_key_a_similar_chance(server, db, prefix):
 
 def test_a_large_new_key_is_kept(server):
     client = full_cache(server, "allkeys-lru")
-    run(client, [("SET", "{big}1", VALUE), ("SETRANGE", "big", 2 * MB, "x"), ("SET", "{big}2", VALUE)])
+    run(client, [("SET", "{big}1", VALUE), ("SETRANGE", "big", KEYS * len(VALUE) // 4, "x"), ("SET", "{big}2", VALUE)])
     fill(client, "new", 100)
     assert client("EXISTS", "big", "{big}1", "{big}2") == 3
     assert kept(client, "old", KEYS) < KEYS * 0.8
