@@ -44,6 +44,7 @@
 
 enum {
     EVICTION_SLACK_DIVISOR = 1024, /* the slack of all shards together is maxmemory divided by this */
+    EVICTION_SLACK_BYTES_UNLIMITED = 4 << 20, /* the slack of all shards together without maxmemory */
     EVICTION_SLACK_BYTES_MIN = 512,
     EVICTION_SLACK_BYTES_MAX = 1 << 20,
     EVICTION_ONE_COMMAND_DIVISOR = 4, /* see eviction_room_bytes */
@@ -165,10 +166,9 @@ ATTR_LINK_INLINE void eviction_publish_change(struct shard *shard) {
 void eviction_configure(struct shard *shard) {
     struct eviction *eviction = shard->eviction;
     uint64_t limit = config_memory(shard->engine.config)->maxmemory;
-    uint64_t slack = limit / EVICTION_SLACK_DIVISOR / shard->server->shard_count;
-    if (limit == 0 || slack > EVICTION_SLACK_BYTES_MAX)
-        slack = EVICTION_SLACK_BYTES_MAX;
-    eviction->slack_bytes = MAX_OF(slack, EVICTION_SLACK_BYTES_MIN);
+    size_t all_slack = limit != 0 ? limit / EVICTION_SLACK_DIVISOR : EVICTION_SLACK_BYTES_UNLIMITED;
+    size_t slack = server_budget_share(shard->server, all_slack, EVICTION_SLACK_BYTES_MIN);
+    eviction->slack_bytes = MIN_OF(slack, EVICTION_SLACK_BYTES_MAX);
     eviction->evicted_score = 0;
     eviction_model_configure(shard);
     eviction_publish(shard);
