@@ -26,7 +26,7 @@ static void moves_request(struct client *c) {
         for (unsigned i = 0; i < MOVES_CLIENTS_MAX; i++)
             own->known_count += shared->ids[i] != 0;
         client_command(c, "MULTI");
-        client_command(c, "INFO clients");
+        client_command(c, "INFO clients threads");
         client_command(c, "EXEC");
         return;
     }
@@ -52,12 +52,25 @@ static void moves_check_list(struct client *c) {
         harness_fail(c->harness, "client %lld is listed %u times", (long long)own->listed_id, lines);
 }
 
+/* The sum of the clients of each shard in INFO threads. Unlike connected_clients, it misses a connection in transit. */
+static unsigned long moves_sum_shards(struct bytes text) {
+    static const char field[] = ",clients=";
+    const char *at = text.ptr, *end = text.ptr + text.len;
+    unsigned long sum = 0;
+    while ((at = memmem(at, (size_t)(end - at), field, sizeof field - 1)) != NULL) {
+        at += sizeof field - 1;
+        sum += strtoul(at, NULL, 10);
+    }
+    return sum;
+}
+
 static void moves_check_info(struct client *c) {
     static const char field[] = "connected_clients:";
     const struct moves_client *own = c->own;
     struct bytes text = client_reply(c, 2);
     const char *line = memmem(text.ptr, text.len, field, sizeof field - 1);
-    if (line == NULL || strtoul(line + sizeof field - 1, NULL, 10) < own->known_count)
+    if (line == NULL || strtoul(line + sizeof field - 1, NULL, 10) < own->known_count ||
+        moves_sum_shards(text) < own->known_count)
         harness_fail(c->harness, "INFO inside EXEC misses one of %u clients", own->known_count);
 }
 
