@@ -524,6 +524,12 @@ def stage_tenant_costs(_tier, tally):
     pytest(tally, "test/generators/tenant_costs.py", env={"BASALT_SERVER": str(ROOT / "build/counting/basalt-server")})
 
 
+def stage_shard_costs(_tier, tally):
+    """The counted work of commands and background jobs does not grow with the shards"""
+    call(PYTHON, "test/generators/work_counter.py")
+    pytest(tally, "test/generators/test_generators.py", "-k", "test_growth", env={"BASALT_SERVER": str(ROOT / "build/counting/basalt-server")})
+
+
 def stage_model(tier, tally):
     """The scaling model builds and runs"""
     build("model", tier, "basalt-model")
@@ -613,7 +619,7 @@ STAGES = {
     **by_name(stage_failpoints, stage_soak_sim, stage_soak_rdb, stage_soak_history, stage_soak_pipelines, stage_soak_operator),
     "encodings": pytest_stage("Values around every threshold of the encodings, to and from all peers",
                               "test/generators/test_formats.py", "-n0", BASALT_LONG="10"),
-    **by_name(stage_round_trip, stage_non_interference, stage_amplification, stage_tenant_costs, stage_model),
+    **by_name(stage_round_trip, stage_non_interference, stage_amplification, stage_tenant_costs, stage_shard_costs, stage_model),
     **{f"bare-{target}": portability_stage(target) for target in portability.TARGETS},
 }
 IDLE_BUILDS = ("asan", "tsan", "fuzz")

@@ -119,8 +119,8 @@ class Session:
         return reply.removeprefix(b"+OK\r\n" if self.login else b"")
 
     def send_unread(self, request):
-        """Runs encoded commands and discards their replies."""
-        self.exchange(self.sock, request + SEPARATOR_REQUEST, 1)
+        """Runs encoded commands, and returns their replies as one piece."""
+        return self.exchange(self.sock, request + SEPARATOR_REQUEST, 1)
 
     def run(self, steps):
         """Sends the steps in as few pipelines as possible."""

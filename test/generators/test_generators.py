@@ -2,7 +2,7 @@
 
 import pytest
 
-from generators import amplification, transit
+from generators import amplification, growth, growth_jobs, transit
 from generators.amplification import Amplification
 from generators.examples import LEFT_OUT, Knowledge, is_left_out
 from generators.generator import Generator
@@ -112,6 +112,34 @@ def test_no_request_in_transit_makes_a_write_fail(lab, knowledge, tiered):
     cases = [find_accepted(lab, small, knowledge, knowledge.commands[name])[0] for name in names]
     counted = [show_step(steps[-1]) for steps in cases + transit.MORE_CASES if check.is_counted(steps)]
     assert not counted, "\n".join(counted)
+
+
+def test_growth_of_each_command_with_the_shards(lab, knowledge):
+    """If this fails, make the command involve only the shards that it needs, or give the reason in growth.GROWING."""
+    small = lab.start()
+    cases = {name: find_accepted(lab, small, knowledge, command)[0] for name, command in knowledge.commands.items()
+             if name not in growth.WRITTEN_FORMS and name not in growth.NOT_COMPARED}
+    found = growth.compare_commands(lab, cases | growth.written_cases(growth.WRITTEN_FORMS))
+    found += growth.compare_commands(lab, growth.written_cases(growth.CLUSTER_FORMS), {"cluster-enabled": "yes"})
+    assert not found, "\n".join(found)
+
+
+@pytest.mark.parametrize("name", growth_jobs.JOBS)
+def test_growth_of_a_job_with_the_shards(lab, tmp_path_factory, name):
+    job, settings = growth_jobs.JOBS[name]
+
+    def measure(shards):
+        lab.stop_servers()
+        meter = growth.Meter(lab, shards, settings(tmp_path_factory.mktemp("job")))
+        return meter.job_cost(job(meter))
+
+    assert not growth.compare(f"job:{name}", measure, growth.JOB_BOUND)
+
+
+def test_growth_is_noticed_without_its_reason(lab, monkeypatch):
+    monkeypatch.setattr(growth, "GROWING", {})
+    found = growth.compare_commands(lab, growth.written_cases({"flushall": "FLUSHALL SYNC", "ping": "PING"}))
+    assert len(found) == 1 and found[0].startswith("flushall: messages")
 
 
 def findings_around(check, name):

@@ -4,7 +4,7 @@
  * a basic block. The C library is not instrumented, so its functions on memory count one unit for each 16 bytes.
  * Threads that never poll, such as those that write files, are not counted.
  *
- * The file that WORK_COUNTER names holds a `struct work`. The server must have one shard and use epoll. */
+ * The file that WORK_COUNTER names holds a `struct work`. The server must use epoll, and for `step_max` have one shard. */
 #define _GNU_SOURCE
 #include <fcntl.h>
 #include <stdbool.h>
@@ -15,7 +15,7 @@
 
 enum { BYTES_PER_UNIT = 16, PUBLISH_EVERY = 1 << 16 };
 
-/* The shard's thread writes both fields. The test reads them, and clears `step_max` between commands. */
+/* The shards' threads write both fields. The test reads them, and clears `step_max` between commands. */
 struct work {
     uint64_t total;    /* of the finished steps */
     uint64_t step_max; /* includes the running step, so that an endless one is seen */
@@ -48,7 +48,7 @@ int __real_epoll_wait(int fd, struct epoll_event *events, int count, int timeout
 int __wrap_epoll_wait(int fd, struct epoll_event *events, int count, int timeout_ms) {
     publish();
     if (has_polled)
-        work->total += step;
+        __atomic_fetch_add(&work->total, step, __ATOMIC_RELAXED);
     has_polled = work != NULL;
     step = 0;
     return __real_epoll_wait(fd, events, count, timeout_ms);
