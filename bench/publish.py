@@ -6,7 +6,7 @@
 
 It takes two hours or more on two idle cores. It needs root, for network namespaces, memtier_benchmark with TLS, memcached, fio and valgrind on PATH,
 python3-matplotlib, and the packages of `cmake/setup.sh test` and `long`. FOLDER is that of bench/suite. BASALT_PEER_MODULES lists the files of Redis's modules.
-The earlier version of Basalt, from which one benchmark upgrades, is built from the git history.
+The earlier version of Basalt, which some benchmarks need, is built from the git history.
 A benchmark whose data in docs/perf is of this commit is skipped, so the same command continues an interrupted run."""
 
 import argparse
@@ -32,6 +32,7 @@ RUNS = {
     "memtier": "compare/memtier.py --server {redis} --server {valkey} --server memcached --server basalt --write --rounds 5",
     "equal_threads": "compare/equal_threads.py --server {redis} --server memcached --server basalt --write",
     "mechanisms": "compare/mechanisms.py --write",
+    "large_machine": "compare/large_machine.py --server {redis} --server 'Basalt 0.2='{last_version} --server basalt --write",
     "many_shards": "compare/many_shards.py --server {redis} --server {one_shard} --server basalt --write",
     "applications": f"compare/application_costs.py {REDIS_ONLY} --rounds 3",
     "defaults": "compare/defaults.py --server {redis} --server {valkey} --server {threaded} --server memcached --server basalt --write",
@@ -94,7 +95,7 @@ def main():
     if "suite" in pending and not options.suite:
         parser.error("give --suite, or select other benchmarks with --only")
     build(pending)
-    if "operator_rounds" in pending:
+    if any("{last_version}" in RUNS[name] for name in pending):
         words["last_version"] = earlier_server(EARLIER_VERSIONS[-1])
     quoted = {word: shlex.quote(str(value)) for word, value in words.items()} | {"traces": shlex.join(options.trace)}
     for done, name in enumerate(pending, 1):

@@ -21,6 +21,7 @@ sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1]))
 from lib import host, launch, load, report  # noqa: E402
 from lib.client import Client  # noqa: E402
 
+from balance import imbalance  # noqa: E402
 from data_types import send  # noqa: E402
 
 SHARDS = 64
@@ -105,6 +106,7 @@ def large_set(start, value_bytes, keys, connections):
 
 
 TUNED = "--activedefrag", "yes", "--maxmemory-clients", "5%"
+BALANCE = "Socket reads, busiest shard / mean, with every fourth connection in use"
 SHIFTING = [(110, median, 0.5) for median in (500, 8000, 1500, 30000)]
 # The rows in µs are also divided by Redis's figure.
 WORKLOADS = {
@@ -147,6 +149,9 @@ def main():
         ratio = f"{statistics.median(figures[-1] / figures[0] for figures in rounds):.2f}" if title.endswith("µs") else ""
         rows.append([title, *(report.number(statistics.median(column)) for column in zip(*rounds)), ratio])
         print("#", *rows[-1], file=sys.stderr, flush=True)
+    if re.search(options.only, BALANCE):
+        os.sched_setaffinity(0, [0, 1])
+        rows.append([BALANCE, *(f"{imbalance(program, SHARDS):.2f}" if program.is_basalt else "" for program in programs.values()), ""])
     report.publish_table("large_machine", [f"{SHARDS} shards", *programs, "Ratio"], rows, programs, options)
 
 

@@ -10,7 +10,6 @@ MECHANISM_RESULTS = "docs/perf/mechanisms.json"
 GAIN_MIN = 1.03
 # Scripts that only a person runs, each with the reason.
 RUN_BY_HAND = {
-    "bench/compare/balance.py": "compares the balance of connections with another build",
     "bench/compare/faults.py": "times the faults of docs/guides/HIGH_AVAILABILITY.md on any server; the tests check only the outcomes",
     "bench/loading/progress.py": "measures how long INFO waits during a load, which is too noisy for a test",
     "bench/memory/soak.py": "runs for half an hour to show whether resident memory stays near maxmemory",
