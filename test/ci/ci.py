@@ -527,7 +527,8 @@ def stage_tenant_costs(_tier, tally):
 def stage_shard_costs(_tier, tally):
     """The counted work of commands and background jobs does not grow with the shards"""
     call(PYTHON, "test/generators/work_counter.py")
-    pytest(tally, "test/generators/test_generators.py", "-k", "test_growth", env={"BASALT_SERVER": str(ROOT / "build/counting/basalt-server")})
+    pytest(tally, "test/generators/test_generators.py", "test/generators/growth_jobs.py", "-k", "test_growth",
+           env={"BASALT_SERVER": str(ROOT / "build/counting/basalt-server")})
 
 
 def stage_model(tier, tally):

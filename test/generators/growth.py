@@ -39,6 +39,13 @@ GROWING = {
     "changes a setting that each shard reads without synchronisation": (
         "messages work", "config|set config|resetstat acl|set* acl|del* client|pause client|unpause hotkeys|* *|reset"),
     "every shard must know of a new channel before it is confirmed": ("messages work", "subscribe psubscribe ssubscribe"),
+    "each shard knows only its own clients": ("messages work", "client|kill client|unblock acl|log"),
+    "reads a published figure of each shard": (
+        "work", "info info|all dbsize randomkey scan client|list slowlog|* commandlog|* latency|* pubsub|* memory|stats memory|doctor job:metrics job:idle"),
+    "each shard serializes its own keys, in some memory of its own": ("messages memory", "job:snapshot job:aof-rewrite job:full-sync job:loading job:spilling"),
+    "goes through the keys of every shard": ("messages", "job:eviction job:defragmentation"),
+    "recovery needs each epoch marker in every segment": ("messages work", "job:aof-writes"),
+    "each shard compiles the scripts that it runs": ("messages work memory", "job:compiling"),
     "follows rules through any shards, to refuse a cycle": ("messages work", "ts.createrule"),
 }
 

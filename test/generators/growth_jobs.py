@@ -1,8 +1,14 @@
-"""The background jobs of growth.py. Each takes a Meter, prepares its server, and returns the function to be measured."""
+"""The background jobs of growth.py. Each takes a Meter, prepares its server, and returns the function to be measured.
+
+They take a minute, so pytest runs them only if this file is named."""
 
 import random
 import urllib.request
 
+import pytest
+
+from generators import growth
+from generators.session import Lab
 from support.resp import encode
 from support.server import free_port
 from support.wait import let_time_pass, wait_until
@@ -117,3 +123,21 @@ JOBS = {
     "metrics": (scrape, lambda _: {"metrics-port": free_port()}),
     "compiling": (scripts, lambda _: {}),
 }
+
+
+@pytest.fixture
+def lab():
+    with Lab(None, seconds_max=60) as own:
+        yield own
+
+
+@pytest.mark.parametrize("name", JOBS)
+def test_growth_of_a_job_with_the_shards(lab, tmp_path_factory, name):
+    job, settings = JOBS[name]
+
+    def measure(shards):
+        lab.stop_servers()
+        meter = growth.Meter(lab, shards, settings(tmp_path_factory.mktemp("job")))
+        return meter.job_cost(job(meter))
+
+    assert not growth.compare(f"job:{name}", measure, growth.JOB_BOUND)

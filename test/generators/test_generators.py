@@ -2,7 +2,7 @@
 
 import pytest
 
-from generators import amplification, growth, growth_jobs, transit
+from generators import amplification, growth, transit
 from generators.amplification import Amplification
 from generators.examples import LEFT_OUT, Knowledge, is_left_out
 from generators.generator import Generator
@@ -122,18 +122,6 @@ def test_growth_of_each_command_with_the_shards(lab, knowledge):
     found = growth.compare_commands(lab, cases | growth.written_cases(growth.WRITTEN_FORMS))
     found += growth.compare_commands(lab, growth.written_cases(growth.CLUSTER_FORMS), {"cluster-enabled": "yes"})
     assert not found, "\n".join(found)
-
-
-@pytest.mark.parametrize("name", growth_jobs.JOBS)
-def test_growth_of_a_job_with_the_shards(lab, tmp_path_factory, name):
-    job, settings = growth_jobs.JOBS[name]
-
-    def measure(shards):
-        lab.stop_servers()
-        meter = growth.Meter(lab, shards, settings(tmp_path_factory.mktemp("job")))
-        return meter.job_cost(job(meter))
-
-    assert not growth.compare(f"job:{name}", measure, growth.JOB_BOUND)
 
 
 def test_growth_is_noticed_without_its_reason(lab, monkeypatch):
