@@ -247,7 +247,7 @@ def test_a_dataset_at_maxmemory_is_fully_recovered(new_server):
         stored += 1
     assert reply.code == "OOM" and stored > 100
     assert client("WAITAOF", 1, 0, 0) == [1, 0]
-    for shards, limit in ((7, "8mb"), (1, "4mb"), (2, "64mb")):
+    for shards, limit in ((7, "7mb"), (1, "4mb"), (2, "64mb")):
         server.kill()
         server.start(shards=shards, args={"maxmemory": limit})
         client = server.client(timeout=60)
