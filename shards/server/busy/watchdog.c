@@ -3,7 +3,7 @@
  * A shard changes its heartbeat in each event loop iteration, and the main thread takes a sample every 100 ms. With the
  * default busy-reply-threshold of 5 s, a shard is stuck after 70 samples without a change. Time is counted in samples
  * and not read from a clock, so a process that has been paused as a whole does not look stuck. Nor does a shard
- * whose baton is free: it is asleep, possibly for a long time.
+ * that rests (cron.c).
  *
  *   I1  The watchdog learns about the shards only through atomics that publish no other data. A shard may continue at
  *       any moment after it has been found stuck. An exit is then like a process crash, which the AOF survives.
@@ -35,6 +35,11 @@ struct watchdog {
     struct fallback_server fallback;
 };
 
+/* True if the shard is asleep and nothing waits for it. Shard 0 never rests. */
+static bool may_be_resting(struct shard *shard) {
+    return shard->index != 0 && !baton_is_held(&shard->baton) && inbox_is_empty(shard->inbox);
+}
+
 /* Takes a sample of the heartbeats. Returns the largest number of consecutive samples for which a shard has been
  * silent. */
 static int64_t count_silence(struct watchdog *watchdog) {
@@ -45,7 +50,7 @@ static int64_t count_silence(struct watchdog *watchdog) {
         const struct busy *busy = server->shards[i]->busy;
         uint64_t heartbeat = atomic_load_explicit(&busy->heartbeat, memory_order_relaxed);
         bool is_silent = heartbeat == watchdog->heartbeats[i] && atomic_load(&busy->is_watched) &&
-                         !awaits_disk && baton_is_held(&server->shards[i]->baton);
+                         !awaits_disk && !may_be_resting(server->shards[i]);
         watchdog->heartbeats[i] = heartbeat;
         watchdog->silent_samples[i] = is_silent ? watchdog->silent_samples[i] + 1 : 0;
         most = MAX_OF(watchdog->silent_samples[i], most);

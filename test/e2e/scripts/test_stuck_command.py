@@ -74,7 +74,9 @@ def test_a_writing_script_that_is_not_yet_busy_does_not_outlast_the_shutdown(new
 
 def test_new_clients_avoid_a_stuck_shard(new_server):
     server = new_server(shards=2, args=ARGS)
+    waiting = client_on(server, 0)
     with stall.stalled(server, 1):
+        waiting.send("GET", *keys_of(1, 2))  # a shard without work would only be resting
         await_stuck(server, 1)
         assert [server.client()("PING") for _ in range(4)] == ["PONG"] * 4
 
