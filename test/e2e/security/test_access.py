@@ -176,13 +176,13 @@ def test_a_retried_script_has_the_permissions_of_its_retry(site, change, is_tran
 
 def test_scan_does_not_continue_on_the_next_shard_after_losing_its_permission(site):
     user = site.user(0)
-    site.admin("SET", site.keys[2], 1)
+    site.admin("MSET", site.keys[1], 1, site.keys[2], 1)  # SCAN would skip an empty shard
     with stalled(site.server, 1):
         for client, command in ((user, "SCAN 0"), (site.admin, "ACL SETUSER u -scan")):
             client.send(*command.split())
             settle(site.witnesses[0])
     assert site.admin.read() == "OK"
-    assert user.read()[1] == []
+    assert user.read()[1] == [site.keys[1].encode()]
 
 
 def test_a_queued_migrate_sends_nothing_after_losing_its_permission(site, new_server):
