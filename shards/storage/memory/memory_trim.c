@@ -103,8 +103,8 @@ void memory_trim_deinit_server(struct server *server) {
 }
 
 void memory_trim_deinit(struct shard *shard) {
-    if (shard->engine.heap != NULL)
-        heap_set_cache(shard->engine.heap, NULL);
+    if (shard->trim->heap != NULL)
+        heap_set_cache(shard->trim->heap, NULL);
 }
 
 void memory_trim_configure(struct shard *shard) {
@@ -116,6 +116,7 @@ void memory_trim_configure(struct shard *shard) {
     if (!heap)
         return;
     uint64_t budget = trim_process_budget(shard);
+    shard->trim->heap = heap;
     heap_set_cache(heap, cache);
     heap_set_retained_max(heap, budget / shard->server->shard_count +
                                     heap_stats(heap).active / RETAINED_ACTIVE_DIVISOR);
