@@ -222,7 +222,7 @@ Test(aof, is_full_while_too_much_waits_for_the_disk) {
         for (unsigned k = 0; k < 2; k++)
             event_loop_run_once(fixture.server->shards[k], false);
     }
-    cr_assert(taken > 28 && taken < 36, "each of two shards gets half of 64 MiB, not %d", taken);
+    cr_assert(taken > 60 && taken < 68, "one of two shards may use all 64 MiB, not %d", taken);
     cr_assert(gate_is_in_force(fixture.server->shards[1], GATE_BACKPRESSURE), "all shards must know");
     io_sim_faults(fixture.sim, 0)->stall_until_ns = 0;
     io_sim_advance(fixture.sim, 3600000000000);
