@@ -4,7 +4,8 @@
  * a basic block. The C library is not instrumented, so its functions on memory count one unit for each 16 bytes.
  * Threads that never poll, such as those that write files, are not counted.
  *
- * The file that WORK_COUNTER names holds a `struct work`. The server must use epoll, and for `step_max` have one shard. */
+ * The file that WORK_COUNTER names holds a `struct work`. The server must use epoll.
+ * `step_max` is meaningful only with one shard. */
 #define _GNU_SOURCE
 #include <fcntl.h>
 #include <stdbool.h>
