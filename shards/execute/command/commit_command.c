@@ -53,7 +53,7 @@ uint64_t commit_read_lsn(const struct shard *shard, uint64_t hash) {
     const struct commit *commit = shard->commit;
     if (commit->newest[0] <= MIN_OF(commit->stored_limit, commit->limits[COMMIT_REPLICAS]))
         return 0;
-    uint64_t last = commit->last_write != NULL ? commit->last_write[hash & (COMMIT_LAST_WRITES - 1)] : 0;
+    uint64_t last = last_writes_find(&commit->last_writes, hash);
     return lsn_later(wait_for_seen(shard, last), wait_for_both(shard, commit->floor));
 }
 

@@ -12,8 +12,8 @@
  *
  * Example: appendfsync everysec, no replicas. `lsn` is 10, and everything up to 9 is committed.
  *
- *   client A   SET a 1      the effect gets LSN 10, noted in last_write; the reply waits for 10
- *   client B   GET a        finds 10 in last_write; the reply waits for 10
+ *   client A   SET a 1      the effect gets LSN 10, noted in last_writes; the reply waits for 10
+ *   client B   GET a        finds 10 in last_writes; the reply waits for 10
  *   client C   GET b        finds no recent write; the reply leaves at once
  *   then       commit_cut   ends the AOF frame with both levels of LSN 10: returns 11, and `lsn` becomes 12
  *              write()      returns; the AOF sets its limit to 11, and A and B get their replies
@@ -43,7 +43,7 @@
  *   I1  `lsn` is even and goes to the next effect. A cut is odd, so it covers both levels of every earlier LSN.
  *   I2  `committed` only rises and stays below `lsn`. A coordinator in to_notify gets a notice of every rise until its
  *       LSN is reached.
- *   I3  A write whose keys are not known raises `floor`, which all later reads wait for. A hash collision in last_write
+ *   I3  A write whose keys are not known raises `floor`, which all later reads wait for. A collision in last_writes
  *       can make a read wait unnecessarily, but never makes it skip a required wait.
  *   I4  `abandoned` is stored before `committed` passes it, and loaded after. Otherwise a coordinator could see an
  *       abandoned LSN as committed and acknowledge it.
@@ -70,7 +70,7 @@ void commit_init(struct commit *commit, unsigned shard_count, const atomic_bool 
 void commit_deinit(struct commit *commit) {
     commit_queue_deinit(&commit->groups);
     mem_free(commit->notify_lsn);
-    mem_free(commit->last_write);
+    last_writes_clear(&commit->last_writes);
 }
 
 /* ---- LSNs ---- */
@@ -191,8 +191,7 @@ static void switch_lsns(struct shard *shard) {
         return;
     commit->is_running = commit->is_part = false;
     commit->effects = 0;
-    mem_free(commit->last_write);
-    commit->last_write = NULL;
+    last_writes_clear(&commit->last_writes);
 }
 
 void commit_set_limit(struct shard *shard, enum commit_condition condition, uint64_t lsn) {
@@ -258,18 +257,14 @@ void commit_end_group(struct shard *shard) {
 
 void commit_track_write(struct shard *shard, uint64_t hash, uint64_t lsn) {
     struct commit *commit = shard->commit;
-    if (lsn == 0)
-        return;
-    if (UNLIKELY(commit->last_write == NULL))
-        commit->last_write = mem_zalloc(COMMIT_LAST_WRITES * sizeof *commit->last_write);
-    uint64_t *last = &commit->last_write[hash & (COMMIT_LAST_WRITES - 1)];
-    /* No entry is later than the newest LSN, so the common case avoids a load that would miss the cache. */
-    if (LIKELY(lsn >= commit->lsn) &&
-        ((lsn & LSN_IS_REPLICATED) || commit->limits[COMMIT_REPLICAS] == UINT64_MAX))
-        *last = lsn;
-    else
-        *last = *last > MIN_OF(commit->stored_limit, commit->limits[COMMIT_REPLICAS]) ? lsn_later(*last, lsn)
-                                                                                      : lsn;
+    struct pending_progress progress = load_progress(commit);
+    if (lsn != 0)
+        last_writes_put(&commit->last_writes, hash, lsn, progress.committed);
+}
+
+void commit_tick(struct commit *commit) {
+    struct pending_progress progress = load_progress(commit);
+    last_writes_trim(&commit->last_writes, progress.committed);
 }
 
 void commit_track_write_all(struct shard *shard, uint64_t lsn) {

@@ -3,7 +3,7 @@
  *
  * While the shard has an AOF or is replicated, each effect (the command that is logged for a change) gets a log
  * sequence number (LSN). A reply carries the LSN it depends on. For a write that is its own LSN. For a read it is the
- * LSN of the last write to the same key, found in a small hash table. The shard that has the client's connection, the
+ * LSN of the last write to the same key, found in last_writes.h. The shard that has the client's connection, the
  * coordinator, holds the reply (pending_replies.h) until every condition has reached that LSN.
  *
  * LSNs never restart, and rise in the order in which requests arrived. A cut (commit_cut) ends the current LSN, for
@@ -15,6 +15,7 @@
 #pragma once
 
 #include "shards/request/commit/commit_group.h"
+#include "shards/request/commit/last_writes.h"
 #include "shards/request/commit/pending_replies.h"
 #include "shards/runtime/request.h"
 
@@ -42,10 +43,7 @@ enum commit_effect {
     COMMIT_EFFECT_DATA = 2,       /* a change that a client has asked for */
 };
 
-enum {
-    COMMIT_HASHES_MAX = 64,
-    COMMIT_LAST_WRITES = 32768, /* entries of last_write; a power of two */
-};
+enum { COMMIT_HASHES_MAX = 64 };
 
 /* Fields are private to shards/request/commit. Arrays of two are indexed by LSN_IS_REPLICATED. The invariants are in
  * commit.c. */
@@ -63,8 +61,8 @@ struct commit {
     uint8_t effects;                         /* of the running command: enum commit_effect */
     uint64_t newest[2];                      /* the highest LSN of any effect */
     uint64_t floor[2];                       /* the last write with unknown keys (I3) */
-    uint64_t *last_write;  /* the LSN of the last write, by key hash; NULL until a write has to wait */
-    uint64_t stored_limit; /* see commit_stored_lsn */
+    struct last_writes last_writes;
+    uint64_t stored_limit;                   /* see commit_stored_lsn */
     uint64_t limits[COMMIT_CONDITION_COUNT]; /* see commit_set_limit */
     int64_t alarm_ns;                        /* see commit_set_alarm */
     void (*on_alarm)(struct shard *shard, int64_t now_ns);
@@ -80,6 +78,9 @@ struct commit {
 /* Borrows `is_aof_lost`. While that is true, replies that are committed become errors, because the AOF lacks them. */
 void commit_init(struct commit *commit, unsigned shard_count, const atomic_bool *is_aof_lost);
 void commit_deinit(struct commit *commit);
+
+/* Frees the memory that committed writes have used. */
+void commit_tick(struct commit *commit);
 
 /* ---- conditions ---- */
 

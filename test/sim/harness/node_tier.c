@@ -6,7 +6,6 @@
 #include "core/config/sections/flash.h"
 #include "core/config/sections/memory.h"
 #include "core/config/sections/replication.h"
-#include "shards/request/commit/commit.h"
 #include "shards/storage/flash/tier.h"
 #include "shards/storage/flash/tier_counters.h"
 #include "shards/storage/flash/tier_status.h"
@@ -40,9 +39,6 @@ void node_tier_open(const struct node *node) {
     struct server *server = node->server;
     must(tier_open(server, NULL));
     node_tier_set_faults(node, 0, 0);
-    /* These tables would otherwise be allocated at some write, and take most of a small maxmemory. */
-    for (unsigned i = 0; i < server->shard_count; i++)
-        server->shards[i]->commit->last_write = mem_zalloc(COMMIT_LAST_WRITES * sizeof(uint64_t));
 }
 
 void node_tier_set_faults(const struct node *node, unsigned read_one_in, unsigned write_one_in) {
