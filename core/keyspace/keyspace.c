@@ -44,7 +44,7 @@ struct keyspace *keyspace_new(const struct keyspace_options *options) {
     if (options->has_slot_index)
         ks->slot_index = slot_index_new();
     if (options->has_slot_bytes)
-        ks->slot_bytes = mem_zalloc(KEYHASH_SLOT_COUNT * sizeof *ks->slot_bytes);
+        ks->slot_bytes = slot_map_new(sizeof(size_t));
     directory_init(&ks->directory, &ks->env);
     return ks;
 }
@@ -79,7 +79,7 @@ void keyspace_free(struct keyspace *ks) {
     link_remove(&ks->emptied_link);
     if (ks->owns_totals)
         mem_free(ks->totals);
-    mem_free(ks->slot_bytes);
+    slot_map_free(ks->slot_bytes);
     mem_free(ks);
 }
 
@@ -448,7 +448,8 @@ size_t keyspace_bytes(const struct keyspace *ks) {
 
 size_t keyspace_table_bytes(const struct keyspace *ks) {
     return sizeof(*ks) + ks->directory.bytes + bucket_pool_spare_bytes(&ks->env.pool) +
-           (ks->slot_index ? ks->slot_index->bytes : 0) + term_index_bytes(ks->terms);
+           (ks->slot_index ? ks->slot_index->bytes + ks->slot_index->slots->bytes : 0) +
+           term_index_bytes(ks->terms);
 }
 
 /* Frees a removed entry, leaving the rest of a large one for the next step. */

@@ -7,6 +7,7 @@
 #include "core/keyspace/length_counts.h"
 #include "core/keyspace/prefetch_cache.h"
 #include "core/keyspace/slot_index.h"
+#include "core/keyspace/slot_map.h"
 
 struct keyspace {
     struct directory directory;
@@ -19,7 +20,7 @@ struct keyspace {
     size_t with_records;            /* values with timed records */
     size_t bytes;                   /* the sum of entry_bytes */
     struct slot_index *slot_index;  /* NULL without has_slot_index */
-    size_t *slot_bytes;             /* `bytes` by slot; NULL without has_slot_bytes */
+    struct slot_map *slot_bytes;    /* `bytes` by slot; NULL without has_slot_bytes */
     struct lazyfree *lazyfree;      /* not owned; may be NULL */
     struct entry *partly_freed;     /* large entry partly freed by keyspace_clear_step */
     /* The size of partly_freed, which stays in `bytes` until all is freed. */
@@ -68,7 +69,7 @@ static inline void keyspace__add_bytes(struct keyspace *ks, const struct entry *
     keyspace__note_change(ks);
     ks->bytes += delta;
     if (UNLIKELY(ks->slot_bytes != NULL))
-        ks->slot_bytes[keyhash_slot(entry_key(e))] += delta;
+        *(size_t *)slot_map_open(ks->slot_bytes, keyhash_slot(entry_key(e))) += delta;
 }
 
 /* With ks->tier: accounts for an entry that has left the table and one that has entered it. Either may be NULL. */

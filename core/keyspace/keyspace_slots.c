@@ -40,7 +40,8 @@ bool keyspace_slots_are_within(const struct keyspace *ks, const struct slot_set 
 }
 
 size_t keyspace_slot_bytes(const struct keyspace *ks, unsigned slot) {
-    return ks && ks->slot_bytes ? ks->slot_bytes[slot] : 0;
+    const size_t *bytes = ks && ks->slot_bytes ? slot_map_find(ks->slot_bytes, slot) : NULL;
+    return bytes != NULL ? *bytes : 0;
 }
 
 /* Selects the chunk's `count_max` lowest prefixes that are at least `from`. */

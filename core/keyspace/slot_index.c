@@ -70,15 +70,15 @@ static size_t keys_size(uint32_t chunk_count) {
 }
 
 /* Adds or removes the last chunk, and redistributes the one chunk that this affects. */
-static void keys_resize(struct slot_index *index, unsigned slot, uint32_t chunk_count) {
-    struct slot_keys *keys = index->slots[slot];
+static void keys_resize(struct slot_index *index, struct slot_keys **place, uint32_t chunk_count) {
+    struct slot_keys *keys = *place;
     uint32_t old_count = keys->chunk_count;
     bool is_split = chunk_count > old_count;
     uint32_t affected = is_split ? old_count - chunk_span(chunk_count) / 2 : chunk_count;
     struct slot_chunk old = keys->chunks[affected];
     keys->chunks[affected] = (struct slot_chunk){0};
     if (keys_size(chunk_count) != keys_size(old_count))
-        keys = index->slots[slot] = index_resize(index, keys, keys_size(old_count), keys_size(chunk_count));
+        keys = *place = index_resize(index, keys, keys_size(old_count), keys_size(chunk_count));
     dcheck(keys != NULL);
     if (is_split)
         keys->chunks[old_count] = (struct slot_chunk){0};
@@ -97,15 +97,21 @@ static bool keys_should_merge(const struct slot_keys *keys) {
     return keys->chunks[last].count + keys->chunks[last - chunk_span(last + 1) / 2].count <= SLOT_SPLIT_ABOVE;
 }
 
+static struct slot_keys *keys_find(const struct slot_index *index, unsigned slot) {
+    struct slot_keys **place = slot_map_find(index->slots, slot);
+    return place != NULL ? *place : NULL;
+}
+
 struct slot_index *slot_index_new(void) {
     struct slot_index *index = mem_zalloc(sizeof *index);
     index->bytes = sizeof *index;
+    index->slots = slot_map_new(sizeof(struct slot_keys *));
     return index;
 }
 
 bool slot_index_free_step(struct slot_index *index, struct budget *budget) {
-    for (; index->freed_slots < KEYHASH_SLOT_COUNT; index->freed_slots++) {
-        struct slot_keys *keys = index->slots[index->freed_slots];
+    SLOT_SET_EACH(slot, &index->used) {
+        struct slot_keys *keys = keys_find(index, slot);
         while (keys && keys->chunk_count > 0) {
             if (!budget_has_left(budget))
                 return false;
@@ -113,15 +119,17 @@ bool slot_index_free_step(struct slot_index *index, struct budget *budget) {
             budget_charge(budget, BUDGET_BLOCK_WORK);
         }
         mem_free(keys);
+        slot_set_remove(&index->used, slot);
     }
+    slot_map_free(index->slots);
     mem_free(index);
     return true;
 }
 
 static void apply_add(struct slot_index *index, unsigned slot, uint32_t prefix) {
-    struct slot_keys *keys = index->slots[slot];
+    struct slot_keys **place = slot_map_open(index->slots, slot), *keys = *place;
     if (UNLIKELY(!keys)) {
-        keys = index->slots[slot] = index_resize(index, NULL, 0, keys_size(1));
+        keys = *place = index_resize(index, NULL, 0, keys_size(1));
         dcheck(keys != NULL);
         *keys = (struct slot_keys){.chunk_count = 1};
         keys->chunks[0] = (struct slot_chunk){0};
@@ -131,11 +139,11 @@ static void apply_add(struct slot_index *index, unsigned slot, uint32_t prefix) 
     if (prefix < keys->lower_bound)
         keys->lower_bound = prefix;
     if (++keys->count > (size_t)keys->chunk_count * SLOT_SPLIT_ABOVE)
-        keys_resize(index, slot, keys->chunk_count + 1);
+        keys_resize(index, place, keys->chunk_count + 1);
 }
 
 static void apply_remove(struct slot_index *index, unsigned slot, uint32_t prefix) {
-    struct slot_keys *keys = index->slots[slot];
+    struct slot_keys **place = slot_map_open(index->slots, slot), *keys = *place;
     struct slot_chunk *chunk = &keys->chunks[chunk_number(keys, prefix)];
     uint32_t *found = (uint32_t *)wmemchr((wchar_t *)chunk->prefixes, (wchar_t)prefix, chunk->count);
     must(found != NULL);
@@ -146,9 +154,9 @@ static void apply_remove(struct slot_index *index, unsigned slot, uint32_t prefi
         chunk_resize(index, chunk, chunk->cap - SLOT_CHUNK_STEP);
     if (--keys->count == 0) {
         slot_set_remove(&index->used, slot);
-        index->slots[slot] = index_resize(index, keys, keys_size(keys->chunk_count), 0);
+        *place = index_resize(index, keys, keys_size(keys->chunk_count), 0);
     } else if (keys_should_merge(keys)) {
-        keys_resize(index, slot, keys->chunk_count - 1);
+        keys_resize(index, place, keys->chunk_count - 1);
     }
 }
 
@@ -162,13 +170,14 @@ static void prefetch_chunk(const struct slot_keys *keys, const struct slot_chang
 }
 
 static void apply_pending(struct slot_index *index) {
-    const struct slot_change *end = index->pending + index->pending_count;
-    for (const struct slot_change *c = index->pending; c < end; c++)
-        if (index->slots[c->slot])
-            prefetch_line(index->slots[c->slot]);
-    for (const struct slot_change *c = index->pending; c < end; c++)
-        prefetch_chunk(index->slots[c->slot], c);
-    for (const struct slot_change *c = index->pending; c < end; c++)
+    const struct slot_keys *keys[SLOT_INDEX_PENDING_MAX];
+    unsigned count = index->pending_count;
+    for (unsigned i = 0; i < count; i++)
+        if ((keys[i] = keys_find(index, index->pending[i].slot)) != NULL)
+            prefetch_line(keys[i]);
+    for (unsigned i = 0; i < count; i++)
+        prefetch_chunk(keys[i], &index->pending[i]);
+    for (const struct slot_change *c = index->pending; c < index->pending + count; c++)
         (c->is_added ? apply_add : apply_remove)(index, c->slot, c->prefix);
     index->pending_count = 0;
 }
@@ -189,7 +198,7 @@ void slot_index_remove(struct slot_index *index, unsigned slot, uint32_t prefix)
 
 struct slot_keys *slot_index_keys(struct slot_index *index, unsigned slot) {
     apply_pending(index);
-    return index->slots[slot];
+    return keys_find(index, slot);
 }
 
 const struct slot_set *slot_index_used(struct slot_index *index) {
@@ -217,9 +226,11 @@ bool slot_index_defrag(struct slot_index *index, uint64_t *cursor, struct mem_de
     while (*cursor >> 32 < KEYHASH_SLOT_COUNT) {
         if (!budget_has_left(defrag->budget))
             return false;
-        struct slot_keys **keys = &index->slots[*cursor >> 32];
+        struct slot_keys **keys = slot_map_find(index->slots, (unsigned)(*cursor >> 32));
         uint32_t chunk = (uint32_t)*cursor;
-        if (*keys && chunk < (*keys)->chunk_count) {
+        if (keys == NULL) {
+            *cursor |= UINT32_MAX;
+        } else if (*keys && chunk < (*keys)->chunk_count) {
             (*keys)->chunks[chunk].prefixes = mem_defrag(defrag, (*keys)->chunks[chunk].prefixes);
         } else {
             *keys = mem_defrag(defrag, *keys);

@@ -6,7 +6,7 @@
 
 #include "core/base/keyhash.h"
 #include "core/base/mem.h"
-#include "core/base/slot_set.h"
+#include "core/keyspace/slot_map.h"
 
 /* The prefixes in one aligned range, unordered. */
 struct slot_chunk {
@@ -32,12 +32,11 @@ struct slot_change {
 };
 
 struct slot_index {
-    size_t bytes;         /* of the index itself */
-    unsigned freed_slots; /* cursor of slot_index_free_step */
+    size_t bytes; /* of the index itself, without `slots` */
     unsigned pending_count;
     struct slot_change pending[SLOT_INDEX_PENDING_MAX]; /* not yet applied to `slots` */
     struct slot_set used;                               /* the slots that have keys */
-    struct slot_keys *slots[KEYHASH_SLOT_COUNT];        /* NULL: no keys */
+    struct slot_map *slots;                             /* struct slot_keys *; NULL: no keys */
 };
 
 static inline uint32_t slot_index_prefix(uint64_t hash) {

@@ -50,8 +50,8 @@ static void stats_collect(struct shard *shard, const void *input, void *result) 
     struct row_array *rows = result;
     const struct keyspace *ks = engine_find_db(&shard->engine, 0);
     for (unsigned slot = q->first; slot <= q->last; slot++) {
-        struct slot_counters c =
-            slot_stats_is_on(shard) ? shard->slots->counters[slot] : (struct slot_counters){0};
+        const struct slot_counters *found = slot_stats_find(shard, slot);
+        struct slot_counters c = found != NULL ? *found : (struct slot_counters){0};
         if (keyspace_slot_count(ks, slot) == 0 && (c.ticks | c.in_bytes | c.out_bytes) == 0)
             continue;
         uint64_t us = (uint64_t)((double)c.ticks / shard->server->ticks_per_us);

@@ -1,8 +1,8 @@
-/* slot_stats.c: per-slot counters. They exist only while enabled, and take 384 KiB per shard. */
+/* slot_stats.c: per-slot counters. They exist only while enabled. */
 #include "shards/request/slots/slot_stats.h"
 
-#include "core/base/mem.h"
 #include "core/config/sections/cluster.h"
+#include "core/keyspace/slot_map.h"
 #include "shards/request/inflight/multi_batch.h"
 #include "shards/request/stats/stats.h"
 
@@ -12,13 +12,19 @@ void slot_stats_configure(struct shard *shard) {
                      (CONFIG_SLOT_STATS_CPU | CONFIG_SLOT_STATS_NET);
     if (!slots || is_wanted == slot_stats_is_on(shard))
         return;
-    mem_free(slots->counters);
-    slots->counters = is_wanted ? mem_zalloc(KEYHASH_SLOT_COUNT * sizeof *slots->counters) : NULL;
+    slot_map_free(slots->counters);
+    slots->counters = is_wanted ? slot_map_new(sizeof(struct slot_counters)) : NULL;
 }
 
 void slot_stats_reset(struct shard *shard) {
-    if (slot_stats_is_on(shard))
-        memset(shard->slots->counters, 0, KEYHASH_SLOT_COUNT * sizeof(struct slot_counters));
+    if (!slot_stats_is_on(shard))
+        return;
+    slot_map_free(shard->slots->counters);
+    shard->slots->counters = slot_map_new(sizeof(struct slot_counters));
+}
+
+struct slot_counters *slot_stats_find(const struct shard *shard, unsigned slot) {
+    return slot_stats_is_on(shard) ? slot_map_find(shard->slots->counters, slot) : NULL;
 }
 
 uint64_t slot_stats_request_bytes(const struct request *r) {
@@ -34,7 +40,7 @@ uint64_t slot_stats_request_bytes(const struct request *r) {
 void slot_stats_add(struct shard *shard, unsigned slot, struct slot_counters amounts) {
     if (!slot_stats_is_on(shard))
         return;
-    struct slot_counters *counters = &shard->slots->counters[slot];
+    struct slot_counters *counters = slot_map_open(shard->slots->counters, slot);
     counters->ticks += amounts.ticks;
     counters->in_bytes += amounts.in_bytes;
     counters->out_bytes += amounts.out_bytes;

@@ -20,6 +20,9 @@ void slot_stats_configure(struct shard *shard);
 /* Zeroes the shard's counters, for CONFIG RESETSTAT. */
 void slot_stats_reset(struct shard *shard);
 
+/* Borrows the shard's counters of a slot until the next addition. Returns NULL if it has counted nothing for it. */
+struct slot_counters *slot_stats_find(const struct shard *shard, unsigned slot);
+
 /* The request's size in RESP, for EXEC that of the whole transaction. */
 uint64_t slot_stats_request_bytes(const struct request *r);
 

@@ -11,6 +11,7 @@
 #include "core/base/num.h"
 #include "core/config/sections/cluster.h"
 #include "core/keyspace/keyspace_slots.h"
+#include "core/keyspace/slot_map.h"
 #include "shards/request/gate/gate.h"
 #include "shards/request/slots/slot_stats.h"
 #include "shards/runtime/barrier.h"
@@ -77,7 +78,12 @@ void slots_init(struct shard *shard) {
     if (!config_cluster(shard->engine.config)->cluster_enabled)
         return;
     struct slots *slots = shard->slots = mem_zalloc(sizeof *slots);
-    slots->update = update_new(slots, cluster_view_new(1));
+    if (shard->index == 0) {
+        slots->update = update_new(slots, cluster_view_new(1));
+    } else {
+        slots->update = shard->server->shards[0]->slots->update;
+        atomic_fetch_add(&slots->update->refs, 1); /* I3 */
+    }
     slots->view = slots->update->view;
     slots->stable = slots->update->stable;
 }
@@ -86,7 +92,7 @@ void slots_deinit(struct shard *shard) {
     if (!shard->slots)
         return;
     update_release(shard->slots->update);
-    mem_free(shard->slots->counters);
+    slot_map_free(shard->slots->counters);
     mem_free(shard->slots);
 }
 
@@ -149,9 +155,13 @@ static void slots_apply(struct shard *shard, void *ctx) {
     if (has_gained_slot(update->view, old->view))
         slots->gained_at_ms = io_wall_ms(shard->io);
     slots->is_alone = !cluster_view_has_other_primary(update->view);
-    for (unsigned slot = 0; slots->counters && slot < KEYHASH_SLOT_COUNT; slot++)
-        if (old->view->owner[slot] == CLUSTER_VIEW_MYSELF && update->view->owner[slot] != CLUSTER_VIEW_MYSELF)
-            slots->counters[slot] = (struct slot_counters){0};
+    for (unsigned slot = 0; slots->counters && slot < KEYHASH_SLOT_COUNT; slot++) {
+        bool is_lost =
+            old->view->owner[slot] == CLUSTER_VIEW_MYSELF && update->view->owner[slot] != CLUSTER_VIEW_MYSELF;
+        struct slot_counters *counters = is_lost ? slot_stats_find(shard, slot) : NULL;
+        if (counters != NULL)
+            *counters = (struct slot_counters){0};
+    }
     note_reassigned(slots, old->view);
     update_release(old);
     shard->server->hooks->on_view_changed(shard);

@@ -14,8 +14,8 @@ struct slots_update;
 struct slots {
     struct slots_update *update; /* owns `view` */
     const struct cluster_view *view;
-    const uint64_t *stable;         /* bitmap of the slots in which `view` lets every command run */
-    struct slot_counters *counters; /* by slot; NULL while slot statistics are off */
+    const uint64_t *stable;     /* bitmap of the slots in which `view` lets every command run */
+    struct slot_map *counters;  /* struct slot_counters; NULL while slot statistics are off */
     struct slot_set reassigned; /* slots whose owner has changed; cleared by pubsub_drop_foreign_channels */
     bool is_alone;     /* the cluster has no primary besides this node or the one that it replicates */
     uint64_t sequence; /* identifies `view` */

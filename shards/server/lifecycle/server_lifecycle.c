@@ -139,7 +139,8 @@ static void server_add_shard(void *ctx) {
     int64_t bytes = heap_counted_bytes(heap);
     heap_count(heap, -bytes);
     /* The fixed state of further shards is a cost of their threads, like their stacks. If it counted, the same
-     * maxmemory would hold fewer keys on a larger machine. */
+     * maxmemory would hold fewer keys on a larger machine. That state must last as long as the shard: freeing
+     * it would lower used_memory by bytes that were never added. */
     if (place->index == 0)
         server_add_base_bytes(server, bytes);
     mem_use_heap(outer);
