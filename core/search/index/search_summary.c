@@ -27,7 +27,7 @@ uint64_t search_summary_select(const struct search_index *index, uint32_t word, 
         return bits;
     const struct search_summary *summaries = search_summary_get(index, word * 64);
     uint64_t selected = 0;
-    for (unsigned i = 64; i-- > 0;)
+    for (unsigned i = MIN_OF(index->documents.page_slots, 64u); i-- > 0;)
         selected = 2 * selected + slot_set_has(slots, summaries[i].hash_slot);
     budget_charge(budget, 64 * SUMMARY_WORK);
     return bits & selected;

@@ -20,7 +20,7 @@ static inline uint32_t search_summary_bit(const struct search_term *word) {
     return UINT32_C(1) << (word->stem != SEARCH_NO_STEM ? word->stem : word->number) % 32;
 }
 
-/* The summary of a document. The number, or another of its page, must be in use. */
+/* The summary of a document. The number must be in use. */
 static inline struct search_summary *search_summary_get(const struct search_index *index, uint32_t number) {
     struct search_summary *page = search_table_extra(&index->documents, number);
     return &page[number % SEARCH_TABLE_PAGE_SLOTS];

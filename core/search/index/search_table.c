@@ -3,12 +3,16 @@
  * The least free number is used first, which keeps bitmaps dense and varints short.
  *
  *   I1  A page is allocated only while one of its numbers is in use.
- *   I2  open_pages lists the pages below page_count that have a free number. */
+ *   I2  open_pages lists the pages below page_count that have a free number.
+ *   I3  The first page doubles until it has its full size, and only then is there another. Every shard has its own
+ *       tables, so most of those of a small index hold only a few objects. */
 #include "core/search/index/search_table.h"
 
 #include "core/base/min_max.h"
 #include "core/search/index/search_defrag.h"
 #include "core/search/index/search_memory.h"
+
+enum { PAGE_SLOTS_MIN = 4 };
 
 static bool is_filled_with(const struct search_table_page *page, uint64_t bits) {
     for (unsigned word = 0; word < SEARCH_TABLE_PAGE_WORDS; word++)
@@ -24,6 +28,8 @@ static void extend(struct search_table *table) {
         table->pages =
             search_memory_resize(table->bytes, table->pages, (count ? 2 * count : 1) * sizeof *table->pages);
     table->pages[count] = NULL;
+    if (count == 0)
+        table->page_slots = PAGE_SLOTS_MIN;
     search_postings_add(&table->open_pages, (struct search_posting){0, count}, table->bytes); /* I2 */
 }
 
@@ -37,18 +43,36 @@ static void rehash(struct search_table *table, void (*change)(struct hashtable *
     *table->bytes += hashtable_bytes(&table->by_hash);
 }
 
+static struct search_table_page *new_page(struct search_table *table) {
+    size_t slot_bytes = sizeof(struct hashtable_node *) + table->extra_bytes;
+    return search_memory_count(table->bytes,
+                               mem_zalloc(sizeof(struct search_table_page) + table->page_slots * slot_bytes));
+}
+
+static struct search_table_page *double_first_page(struct search_table *table) {
+    dcheck(table->page_count == 1); /* I3 */
+    size_t count = table->page_slots;
+    table->page_slots *= 2;
+    struct search_table_page *old = table->pages[0], *page = new_page(table);
+    memcpy(page, old, sizeof *old + count * sizeof(struct hashtable_node *));
+    memcpy(page->slots + table->page_slots, old->slots + count, count * table->extra_bytes);
+    search_memory_free(table->bytes, old);
+    return table->pages[0] = page;
+}
+
 uint32_t search_table_add(struct search_table *table, struct hashtable_node *node) {
     if (table->open_pages.count == 0)
         extend(table);
     struct search_posting open = search_postings_first(&table->open_pages);
     struct search_table_page *page = table->pages[open.number];
     if (page == NULL)
-        page = table->pages[open.number] = search_memory_count(
-            table->bytes, mem_zalloc(sizeof *page + (size_t)SEARCH_TABLE_PAGE_SLOTS * table->extra_bytes));
+        page = table->pages[open.number] = new_page(table);
     unsigned word = 0;
     while (page->used[word] == UINT64_MAX)
         word++;
     unsigned slot = word * 64 + (unsigned)__builtin_ctzll(~page->used[word]);
+    if (slot == table->page_slots)
+        page = double_first_page(table);
     page->used[word] |= UINT64_C(1) << slot % 64;
     page->slots[slot] = node;
     if (is_filled_with(page, UINT64_MAX))

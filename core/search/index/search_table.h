@@ -11,14 +11,15 @@ enum { SEARCH_TABLE_PAGE_SLOTS = 256, SEARCH_TABLE_PAGE_WORDS = SEARCH_TABLE_PAG
 
 struct search_table_page {
     uint64_t used[SEARCH_TABLE_PAGE_WORDS];
-    struct hashtable_node *slots[SEARCH_TABLE_PAGE_SLOTS];
-    uint64_t extra[]; /* search_table.extra_bytes for each number */
+    struct hashtable_node *slots[]; /* search_table.page_slots, and then extra_bytes for each of them */
 };
 
 struct search_table {
     size_t *bytes;        /* borrowed counter, to which the table adds its allocations */
     uint32_t end;         /* the greatest number + 1 */
     uint32_t extra_bytes; /* room for the caller with each number; set it while the table is empty */
+    uint32_t
+        page_slots; /* the numbers for which a page has room; SEARCH_TABLE_PAGE_SLOTS unless the table is small */
     /* private */
     uint32_t page_count;
     struct search_table_page **pages;
@@ -42,7 +43,7 @@ static inline void *search_table_find(const struct search_table *table, uint32_t
 
 /* The caller's room for all numbers of the page that has `number`, as an array. One of them must be in use. */
 static inline void *search_table_extra(const struct search_table *table, uint32_t number) {
-    return table->pages[number / SEARCH_TABLE_PAGE_SLOTS]->extra;
+    return table->pages[number / SEARCH_TABLE_PAGE_SLOTS]->slots + table->page_slots;
 }
 
 /* One bit for each of the 64 numbers that begin at 64 * word, set if the number is in use. */
