@@ -137,8 +137,8 @@ bool hash_names_pool_sweep(struct hash_names_pool *pool, size_t count) {
     return pool->table.count != before;
 }
 
-void hash_names_pool_trim(struct hash_names_pool *pool) {
-    if (UNLIKELY(pool->bytes > IDLE_BYTES))
+void hash_names_pool_trim(struct hash_names_pool *pool, size_t small_bytes) {
+    if (UNLIKELY(pool->bytes > MIN_OF(small_bytes, IDLE_BYTES)))
         hash_names_pool_sweep(pool, SWEEP_PER_LIST);
 }
 
@@ -176,7 +176,7 @@ static struct hash_names *pool_find(const struct hash_names_pool *pool, struct b
 /* Creates a list and adds it to the pool. Returns NULL if there is no room. */
 static struct hash_names *pool_add(struct hash_names_pool *pool, struct bytes text, size_t count,
                                    uint64_t hash) {
-    hash_names_pool_trim(pool);
+    hash_names_pool_trim(pool, IDLE_BYTES);
     /* The list, its tags and offsets, and the allocator's rounding take less than this. */
     if (pool->bytes + 8 * HASH_NAMES_TEXT_BYTES_MAX > HASH_NAMES_POOL_BYTES_MAX)
         return NULL;

@@ -87,8 +87,9 @@ size_t hash_names_pool_bytes(const struct hash_names_pool *pool);
 /* Examines up to `count` lists, in rotation, and frees those that no hash uses. Returns true if it freed any. */
 bool hash_names_pool_sweep(struct hash_names_pool *pool, size_t count);
 
-/* Sweeps a few lists, unless the pool is small. Call it after an operation that may have left a list unused. */
-void hash_names_pool_trim(struct hash_names_pool *pool);
+/* Sweeps a few lists, if the pool has more than `small_bytes` or 64 KiB. Call it after an operation that may have left
+ * a list unused. */
+void hash_names_pool_trim(struct hash_names_pool *pool, size_t small_bytes);
 
 /* Notes a hash of `count` fields whose last field is `last`, and returns whether such a hash was noted recently. This
  * test takes O(1). It spares most hashes with unique names the work of collecting the names for

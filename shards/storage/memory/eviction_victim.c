@@ -32,6 +32,7 @@ enum {
     VICTIM_TIE_DIVISOR = 64, /* one choice takes at most this fraction of an average tied shard */
     VICTIM_LAZY_FREE_WORK = 256 * BUDGET_BLOCK_WORK,
     VICTIM_LAZY_FREE_KEYS = 16, /* one step of lazy free counts as this many evictions */
+    VICTIM_NAMES_DIVISOR = 32,  /* unused field names may keep this fraction of maxmemory until a tick */
 };
 
 /* True if the key with this hash must not be evicted now. The DEL of an eviction must reach the AOF in execution order.
@@ -206,7 +207,8 @@ static void victim_remove(struct shard *shard, const struct evict_victim *victim
         engine->indexes.ops->on_evicted(engine->indexes.catalog, entry_key(taken), victim->hash);
     lazyfree_put(&engine->lazyfree, taken);
     /* Free unused field names now, or more keys would be evicted for them. */
-    hash_names_pool_trim(engine->hash_names);
+    size_t names_bytes = config_memory(engine->config)->maxmemory / VICTIM_NAMES_DIVISOR;
+    hash_names_pool_trim(engine->hash_names, server_budget_share(shard->server, names_bytes, 0));
 }
 
 static void victim_remove_at_end(struct shard *shard, const struct evict_victim *victim) {
