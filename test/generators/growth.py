@@ -25,7 +25,7 @@ WRITTEN_FORMS = {
     "acl|setuser": "ACL SETUSER other on", "acl|deluser": "ACL SETUSER other; ACL DELUSER other", "config|set": "CONFIG SET maxmemory-samples 6; CONFIG SET maxmemory-samples 5",
     "client|kill": "CLIENT KILL ID 99999999", "client|pause": "CLIENT PAUSE 0 WRITE", "debug": "DEBUG SLEEP 0", "replconf": "REPLCONF listening-port 1",
     "wait": "WAIT 0 0", "waitaof": "WAITAOF 0 0 0", "hotkeys|start": "HOTKEYS STOP; HOTKEYS START METRICS 1 CPU", "info": "INFO", "info|all": "INFO all",
-    "blpop|timeout": "BLPOP key0 0.001",
+    "acl|log": "ACL LOG", "acl|log|reset": "ACL LOG RESET", "blpop|timeout": "BLPOP key0 0.001",
 }
 CLUSTER_FORMS = {f"cluster|{form.split()[0].lower()}": f"CLUSTER ADDSLOTSRANGE 0 16383; CLUSTER {form}" for form in (
     "INFO", "NODES", "SLOTS", "SHARDS", "MYID", "LINKS", "KEYSLOT a", "COUNTKEYSINSLOT 1", "GETKEYSINSLOT 1 10", "SLOT-STATS SLOTSRANGE 0 100")}
@@ -39,9 +39,9 @@ GROWING = {
     "changes a setting that each shard reads without synchronisation": (
         "messages work", "config|set config|resetstat acl|set* acl|del* client|pause client|unpause hotkeys|* *|reset"),
     "every shard must know of a new channel before it is confirmed": ("messages work", "subscribe psubscribe ssubscribe"),
-    "each shard knows only its own clients": ("messages work", "client|kill client|unblock acl|log"),
+    "each shard knows only its own clients": ("messages work", "client|kill client|unblock"),
     "reads a published figure of each shard": (
-        "work", "info info|all dbsize randomkey scan client|list slowlog|* commandlog|* latency|* pubsub|* memory|stats memory|doctor job:metrics job:idle"),
+        "work", "info info|all dbsize randomkey scan client|list acl|log slowlog|* commandlog|* latency|* pubsub|* memory|stats memory|doctor job:metrics job:idle"),
     "each shard serializes its own keys, in some memory of its own": ("messages memory", "job:snapshot job:aof-rewrite job:full-sync job:loading job:spilling"),
     "goes through the keys of every shard": ("messages", "job:eviction job:defragmentation"),
     "recovery needs each epoch marker in every segment": ("messages work", "job:aof-writes"),

@@ -65,6 +65,8 @@ FIXED_COUNTS = {
         "test_shard_ports.py::test_whole_keyspace_reads_cover_the_ports_keys",
     ),
     "needs its keys or clients on certain shards": (
+        "test_server_budgets.py::test_writes_wait_at_one_limit_for_the_replication_logs",
+        "test_replica_formats.py::test_a_refused_full_sync_says_why_and_keeps_the_data",
         "test_turns.py::test_a_get_does_not_wait_for_a_stream_of_cheap_commands",
         "test_turns.py::test_a_get_does_not_wait_for_a_stream_on_its_shard",
         "test_search_indexing.py::test_released_writers_take_turns",
@@ -112,6 +114,12 @@ FIXED_COUNTS = {
         "test_label_queries.py::test_the_copies_of_a_query_count_towards_its_memory_limit",
     ),
     "needs a flash file that is too small for 64 shards": (
+        "test_bless.py::test_flash_takes_blessed_values_and_drops_none",
+        "test_flash_reports.py::test_the_file_survives_a_second_server_and_a_change_of_dir",
+        "test_flash.py::test_overwrites_of_several_times_the_file_lose_nothing",
+        "test_flash.py::test_one_hash_tag_fills_the_file_and_then_gets_oom",
+        "test_flash.py::test_a_full_cache_keeps_the_keys_that_are_used",
+        "test_bad_device.py::test_failed_writes_lose_nothing",
         "test_bad_device.py::test_a_ruined_file_fails_the_server_until_it_is_readable_again",
         "test_warm_restart.py::test_a_save_under_another_name_is_no_restore",
         "test_warm_restart.py::test_failed_starts_keep_the_only_copy",
@@ -122,35 +130,8 @@ FIXED_COUNTS = {
 
 # Tests that fail with 64 shards because of a weakness of the server. Remove a row together with its weakness.
 WEAKNESSES = {
-    "what each shard takes once it is used exceeds the test's small maxmemory or its bound": (
-        "test_bad_device.py::test_failed_writes_lose_nothing",
-        "test_flash.py::test_a_full_cache_keeps_the_keys_that_are_used",
-        "test_flash.py::test_a_replica_has_its_own_tier_or_none",
-        "test_flash.py::test_one_hash_tag_fills_the_file_and_then_gets_oom",
-        "test_flash.py::test_overwrites_of_several_times_the_file_lose_nothing",
-        "test_flash_limits.py::test_the_policy_applies_while_all_movable_values_stay_locked",
-        "test_flash_limits.py::test_values_of_all_databases_spill_during_writes_and_loads",
-        "test_flash_reports.py::test_info_metrics_and_status_follow_the_load",
-        "test_flash_reports.py::test_the_doctor_says_when_the_file_cannot_fill",
-        "test_flash_reports.py::test_the_file_survives_a_second_server_and_a_change_of_dir",
-        "test_bless.py::test_flash_takes_blessed_values_and_drops_none",
-        "test_memory_account.py::test_a_definition_that_does_not_fit_is_refused_on_all_shards",
-        "test_memory_account.py::test_a_replica_leaves_out_the_document_that_its_primary_has_left_out",
-        "test_memory_account.py::test_indexing_waits_for_eviction",
-        "test_memory_account.py::test_many_indexes_do_not_multiply_what_a_small_document_may_add",
-        "test_memory_account.py::test_many_indexes_do_not_multiply_the_size_of_a_large_document",
-        "test_memory_account.py::test_the_documents_of_a_backlog_do_not_each_get_an_overdraft",
+    "the fixed memory of the shards exceeds the test's bound": (
         "test_resident_memory.py::test_script_garbage_returns_to_the_operating_system",
-        "test_cache_restart.py::test_a_crash_keeps_the_keys_that_were_hot_at_the_last_rewrite",
-        "test_cache_restart.py::test_a_planned_restart_with_the_aof_keeps_the_hot_keys",
-        "test_cache_restart.py::test_a_promoted_replica_has_not_learned_from_evictions",
-        "test_cache_restart.py::test_allkeys_auto_keeps_its_hot_keys",
-        "test_cache_restart.py::test_an_urgent_shutdown_does_not_wait_for_the_rewrite",
-        "test_cache_restart.py::test_keys_that_are_read_after_a_crash_are_hot_again",
-        "test_cache_restart.py::test_shutdown_timeout_limits_the_wait_for_the_rewrite",
-        "test_stalls.py::test_a_stall_is_named_until_it_ends_but_a_pause_or_a_slow_disk_is_not",
-        "test_search_catalog.py::test_the_scan_waits_for_memory",
-        "test_hash_shared_names.py::test_eviction_frees_names_instead_of_further_keys",
     ),
     "eviction is less exact": (
         "test_eviction.py::test_a_key_that_a_pipeline_keeps_locked_is_evicted",
@@ -166,6 +147,12 @@ WEAKNESSES = {
         "test_hash_shared_names.py::test_names_are_shared_however_a_hash_is_written",
     ),
     "each shard has its own copy of search definitions, queries and best rows": (
+        "test_search_catalog.py::test_the_scan_waits_for_memory",
+        "test_memory_account.py::test_the_documents_of_a_backlog_do_not_each_get_an_overdraft",
+        "test_memory_account.py::test_many_indexes_do_not_multiply_the_size_of_a_large_document",
+        "test_memory_account.py::test_many_indexes_do_not_multiply_what_a_small_document_may_add",
+        "test_memory_account.py::test_a_replica_leaves_out_the_document_that_its_primary_has_left_out",
+        "test_memory_account.py::test_a_definition_that_does_not_fit_is_refused_on_all_shards",
         "test_search_catalog.py::test_no_more_definitions_are_accepted_than_a_restart_loads",
         "test_search_limits.py::test_comparing_long_words_counts_as_work",
         "test_search_limits.py::test_parsing_long_numbers_counts_as_work",
@@ -185,6 +172,10 @@ WEAKNESSES = {
         "test_busy_script.py::test_shutdown_by_signal_can_be_aborted",
     ),
     "the flash tier needs RAM and regions for each shard, so that it moves fewer and only smaller values": (
+        "test_stalls.py::test_a_stall_is_named_until_it_ends_but_a_pause_or_a_slow_disk_is_not",
+        "test_flash_reports.py::test_the_doctor_says_when_the_file_cannot_fill",
+        "test_flash_reports.py::test_info_metrics_and_status_follow_the_load",
+        "test_flash_limits.py::test_the_policy_applies_while_all_movable_values_stay_locked",
         "test_flash.py::test_a_command_cannot_pull_the_whole_file_into_ram",
         "test_flash_limits.py::test_a_command_with_too_many_cold_values_fails_without_blocking_its_shard",
         "test_flash_limits.py::test_a_pipeline_of_transactions_on_many_cold_values_waits_for_the_disk",
@@ -202,10 +193,6 @@ WEAKNESSES = {
     "each shard has its own connections to other nodes": (
         "test_search_definitions.py::test_many_clients_ask_for_info_while_a_slot_arrives",
         "test_search_nodes_limits.py::test_a_burst_of_queries_leaves_descriptors_and_connections",
-    ),
-    "the cause is not known, and may be in the test": (
-        "test_warm_restart.py::test_a_hanging_bgsave_costs_no_data_without_force",
-        "test_replica_formats.py::test_a_refused_full_sync_says_why_and_keeps_the_data",
     ),
 }
 

@@ -12,6 +12,7 @@ import pytest
 from support.cluster import Node, meet, replicate as replicate_node
 from support.failpoints import failpoint_program, hits
 from support.matrix import BACKENDS
+from support.placement import client_on
 from support.replication import info
 from support.resp import Error
 from support.server import ROOT, tool
@@ -273,7 +274,8 @@ def test_a_backup_whose_disk_hangs_costs_no_data(new_server, point, save):
 
 @pytest.mark.parametrize("point, option", [("snapshot_write", "NOW"), ("snapshot_fsync", "NOW"), ("snapshot_write", "FORCE")])
 def test_a_hanging_bgsave_costs_no_data_without_force(new_server, point, option):
-    server, client = filled(new_server, program=failpoint_program())
+    server, _ = filled(new_server, program=failpoint_program())
+    client = client_on(server, 0)  # the other shards close their clients while the shutdown waits
     client.pipeline(f"DEBUG FAILPOINT {point} hang", "BGSAVE")
     wait_until(lambda: hits(client, point) > 0)
     write(client, 1)

@@ -7,9 +7,9 @@ from pathlib import Path
 
 import pytest
 
-from support.memory import has_sanitizer, status_bytes
+from support.memory import growth_below, has_sanitizer, status_bytes
 from support.resp import info_dict
-from support.wait import wait_until
+from support.wait import wait_for_info, wait_until
 
 MB = 1 << 20
 
@@ -61,6 +61,58 @@ def test_empty_shards_are_small_and_take_no_room_from_the_keys(start):
         client("MSET", *(word for i in range(first, first + 500) for word in (f"key:{i}", bytes(1000))))
     wait_until(lambda: int(info_dict(client("INFO", "memory"))["used_memory"]) <= 32 * MB)
     assert client("DBSIZE") >= 28500
+
+
+def used_bytes(client):
+    return int(info_dict(client("INFO", "memory"))["used_memory"])
+
+
+@pytest.mark.parametrize("args", [{"appendonly": "yes"}, {"cluster-enabled": "yes"}], ids=["aof", "cluster"])
+def test_a_feature_neither_takes_nor_hides_memory_on_each_shard(start, args):
+    client = start(64, 8, **args, **{"cluster-slot-stats-enabled": "yes"}).client()
+    if "cluster-enabled" in args:
+        client.do("CLUSTER ADDSLOTSRANGE 0 16383")
+        wait_until(lambda: b"cluster_state:ok" in client.do("CLUSTER INFO"))
+    assert set(client.pipeline(*(("SET", i, bytes(1000)) for i in range(1000)))) == {"OK"}
+    assert client("DBSIZE") == 1000 and MB < used_bytes(client) < 3 * MB
+    assert client.pipeline("CONFIG SET cluster-slot-stats-enabled mem", "FLUSHALL SYNC") == ["OK", "OK"]
+    wait_until(lambda: 0 < used_bytes(client) < 2 * MB)
+
+
+def test_the_first_documents_of_an_index_take_little_on_each_shard(start):
+    client = start(64, 0).client()
+    client.pipeline(*(f"FT.CREATE {i} SCHEMA text TEXT tag TAG" for i in range(10)))
+    before = used_bytes(client)
+    client.pipeline(*(f"HSET {i} text running tag a" for i in range(200)))
+    assert [client.do(f"FT.SEARCH {i} run LIMIT 0 0") for i in range(10)] == [[200]] * 10
+    assert used_bytes(client) - before < 10 * 64 * 4000
+
+
+def test_a_compressed_snapshot_takes_little_on_each_shard(start):
+    server, rng = start(64, 0), random.Random(1)
+    client = server.client()
+    for first in range(0, 1000, 50):
+        client.pipeline(*(("SET", first + i, rng.randbytes(1900)) for i in range(50)))
+    with growth_below(server, 10 * MB):
+        assert client("SAVE") == "OK"
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("megabytes, writes, peak_max", [
+    pytest.param(192, [(500, 3000, 1.3)], 1.33 * 192, id="192mb"),
+    pytest.param(768, [(1500, 3000, 1.3)], 1.15 * 768, id="768mb"),
+    pytest.param(96, [(110, median, 0.5) for median in (500, 8000, 1500, 30000)], 201, id="shifting")])
+def test_the_peak_of_a_full_cache_with_a_snapshot(start, tiered, megabytes, writes, peak_max):
+    """Redis 8.8.0 peaks at 233, 826 and 201 MB, without the snapshot."""
+    if tiered(True, False):
+        pytest.skip("runs in the long tier")
+    server = start(64, megabytes)
+    clients = [server.client() for _ in range(64)]
+    for sizes in writes:
+        write_log_normal(clients, *sizes)
+    clients[0]("BGSAVE")
+    wait_for_info(clients[0], "persistence", "rdb_bgsave_in_progress", 0)
+    assert status_bytes(server, "VmHWM") < peak_max * MB
 
 
 def test_a_shard_reuses_the_large_blocks_that_another_has_received(start):

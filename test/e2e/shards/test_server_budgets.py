@@ -5,8 +5,9 @@ from pathlib import Path
 
 import pytest
 
+from support import stall
 from support.failpoints import failpoint_program, hits
-from support.placement import keys_of
+from support.placement import client_on, keys_of
 from support.resp import Error, encode, info_dict
 from support.wait import wait_until
 
@@ -72,6 +73,26 @@ def test_writes_wait_at_one_limit_for_unwritten_aof_data(new_server, tag):
     assert [writer.reply() for writer in writers] == ["OK"] * 33 + [MB // 4] * 7
 
 
+@pytest.mark.parametrize("owners", [1, 11])
+def test_writes_wait_at_one_limit_for_the_replication_logs(new_server, owners):
+    """The logs grow while shard 0 sends no markers. The replica has left, so that no reply waits for it."""
+    server, replica = new_server(shards=16, args=stall.ARGS | {"repl-diskless-sync-delay": 0}), new_server(shards=1)
+    writer, reader = client_on(server, 1), client_on(server, 1)
+    replica.client()("REPLICAOF", "127.0.0.1", server.port)
+    wait_until(lambda: b"state=online" in writer("INFO", "replication"))
+    replica.kill()
+    wait_until(lambda: number(writer, "connected_slaves") == 0)
+    keys = [keys_of(1 + i % owners, 16)[0] for i in range(22)]
+    stall.wait_until_idle(server)
+    with stall.stalled(server, 0):
+        assert {writer("SET", key, bytes(3 * MB)) for key in keys} == {"OK"}
+        stall.wait_until_idle(server)
+        writer.send_raw(encode("DEL", keys[0]))
+        stall.wait_until_idle(server)
+        assert reader("EXISTS", keys[0]) == 1
+    assert writer.reply() == 1
+
+
 def test_the_slow_log_keeps_its_length_for_the_server(new_server):
     server = new_server(shards=16, args={"slowlog-log-slower-than": 0})
     clients = [server.client() for _ in range(16)]
@@ -88,6 +109,22 @@ def test_scripts_that_run_once_are_not_kept_on_every_shard(new_server):
     run(client, [("EVALSHA", sha, 1, key) for sha in shas for key in keys])
     wait_until(lambda: number(client, "used_memory_lua") < 7 * MB)
     assert client.pipeline(*[("EVALSHA", sha, 1, keys[1]) for sha in shas[::50]]) == list(range(0, 2000, 50))
+
+
+def test_scripts_in_use_have_one_limit_which_one_shard_can_fill(new_server):
+    """The limit is 64 MiB here, and a compiled script counts as twice its source."""
+    client = new_server(shards=4, args={"maxmemory": "1gb"}).client()
+    shas = [client("SCRIPT", "LOAD", f"return {i} + #[[{'x' * (MB // 2)}]] * 0") for i in range(56)]
+
+    def run_twice_on(shard):
+        for i, sha in enumerate(shas):
+            assert client.pipeline(*[("EVALSHA", sha, 1, keys_of(shard, 4)[0])] * 2) == [i, i]
+
+    run_twice_on(0)
+    assert number(client, "used_memory_lua") > 28 * MB
+    for shard in (1, 2, 3):
+        run_twice_on(shard)
+    assert number(client, "used_memory_lua") < 84 * MB  # with garbage; 112 MB if all stayed compiled
 
 
 @pytest.mark.slow
