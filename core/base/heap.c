@@ -33,7 +33,9 @@
  *   I5  A recycled block stays allocated, until it is reused or heap_age frees it.
  *   I6  A block leaves the count when it is freed or recycled, not when it returns to its slab. Otherwise a shard that
  *       evicts a key with blocks of a sleeping shard would see no progress, and evict more.
- *   I7  counted_bytes + other_bytes is the size of the heap's blocks in use, so an allocation updates only one sum. */
+ *   I7  counted_bytes + other_bytes is the size of the heap's blocks in use, so an allocation updates only one sum.
+ *   I8  An uncounted block of 64, 128, ... 8,192 bytes begins at a cache line. These are the buffers that travel
+ *       between cores, where a line that is straddled, or shared with a neighbour, costs one more transfer. */
 #include "core/base/heap.h"
 
 #include "core/base/block_cache.h"
@@ -52,6 +54,7 @@ enum {
     SLAB_WASTE_DIVISOR = 64, /* at most this fraction of a slab is too short for a block */
     SLAB_BLOCK_BYTES_MAX = 4096,
     SLAB_CLASS_COUNT = 160, /* the size classes up to SLAB_BLOCK_BYTES_MAX */
+    ALIGNED_BUFFER_BYTES_MAX = 8192,
     POPULAR_BLOCKS_MIN = 256,
     POPULAR_WINDOW = 1024, /* allocations by best fit; a class with POPULAR_RECENT_MIN of them is popular */
     POPULAR_RECENT_MIN = 64,
@@ -289,8 +292,14 @@ static inline void *class_pop(struct heap_class *c) {
     return block;
 }
 
+static bool is_buffer_size(size_t bytes) {
+    return bytes >= CACHE_LINE_BYTES && bytes <= ALIGNED_BUFFER_BYTES_MAX && (bytes & (bytes - 1)) == 0;
+}
+
 static void *heap_alloc_fit(struct heap *heap, size_t block_bytes, size_t alignment, bool is_counted) {
     dcheck(heap->has_slabs);
+    if (!is_counted && is_buffer_size(block_bytes))
+        alignment = MAX_OF(alignment, CACHE_LINE_BYTES); /* I8 */
     void *block = fit_heap_alloc(&heap->fit, block_bytes, alignment);
     if (block == NULL)
         return NULL;

@@ -16,7 +16,7 @@ static uint32_t window_count(const struct batch *batch, uint32_t from) {
     return MIN_OF(batch->count - from, BATCH_PREFETCH_ITEMS);
 }
 
-/* Prefetches the start of a block that begins at a cache line, or is NULL. Most have only one line in use. */
+/* Prefetches the start of a block that begins at a cache line (heap.c, I8), or is NULL. Most use only one line. */
 ATTR_HOT_INLINE void prefetch_block(const void *block, size_t len) {
     prefetch_line(block);
     for (size_t at = CACHE_LINE_BYTES; UNLIKELY(at < len) && at < BATCH_PREFETCH_BYTES;

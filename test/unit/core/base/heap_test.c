@@ -173,6 +173,21 @@ Test(heap, a_few_blocks_of_every_size_share_their_pages) {
     heap_delete(heap);
 }
 
+Test(heap, buffers_begin_at_a_cache_line_before_and_after_their_class_is_popular) {
+    void *blocks[300];
+    struct heap *heap = heap_new();
+    for (size_t bytes = CACHE_LINE_BYTES; bytes <= 8192; bytes *= 2) {
+        for (size_t i = 0; i < COUNT_OF(blocks); i++) {
+            blocks[i] = heap_alloc_uncounted(heap, bytes);
+            must((uintptr_t)blocks[i] % CACHE_LINE_BYTES == 0);
+        }
+        heap_check(heap);
+        for (size_t i = 0; i < COUNT_OF(blocks); i++)
+            heap_free(heap, blocks[i]);
+    }
+    heap_delete(heap);
+}
+
 Test(heap, aligned_blocks_survive_the_release_of_the_pages_beside_them) {
     enum { SLOTS = 200, STEPS = 10000 };
     unsigned char *blocks[SLOTS] = {0};
