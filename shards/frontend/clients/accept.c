@@ -143,23 +143,28 @@ void accept_open_pending(struct shard *shard) {
     }
 }
 
-/* Returns the shard with the fewest connections, skipping shards that are stuck (watchdog.h). With more than
- * CANDIDATES_MAX shards, only those that follow the previous choice are compared, so that each is considered in
- * time. */
+/* The connections of a shard, or UINT_MAX if it is stuck (watchdog.h). */
+static unsigned accept_load(const struct shard_loads *loads, unsigned index) {
+    if (UNLIKELY(atomic_load_explicit(&loads->is_stuck[index], memory_order_relaxed)))
+        return UINT_MAX;
+    return atomic_load_explicit(&loads->conns[index], memory_order_relaxed);
+}
+
+/* Returns the shard with the fewest connections. With more than CANDIDATES_MAX shards, only those that follow the
+ * previous best are compared, so that each is considered in time. Shard 0 always competes, and wins a tie, because its
+ * thread need not be woken. */
 static struct shard *accept_choose(struct server *server) {
     struct shard_loads *loads = server->loads;
     unsigned best = 0, fewest = UINT_MAX;
     for (unsigned i = 0; i < server->shard_count && i < CANDIDATES_MAX; i++) {
         unsigned index = (loads->first_candidate + i) % server->shard_count;
-        unsigned count = atomic_load_explicit(&loads->conns[index], memory_order_relaxed);
-        if (UNLIKELY(atomic_load_explicit(&loads->is_stuck[index], memory_order_relaxed)))
-            continue;
+        unsigned count = accept_load(loads, index);
         best = count < fewest ? index : best;
         fewest = MIN_OF(count, fewest);
     }
     if (server->shard_count > CANDIDATES_MAX)
         loads->first_candidate = best + 1;
-    return server->shards[best];
+    return server->shards[accept_load(loads, 0) <= fewest ? 0 : best];
 }
 
 /* Counts the socket towards maxclients (I1). If the limit is reached, closes the socket and returns false. */

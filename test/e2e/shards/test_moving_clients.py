@@ -225,6 +225,16 @@ def test_new_clients_spread_evenly_over_more_shards_than_are_compared(new_server
     assert len(counts) == 40 and max(counts.values()) <= 4
 
 
+def test_the_accepting_shard_keeps_a_new_client_unless_another_has_fewer(new_server):
+    server = new_server(shards=40)
+    admin = client_on(server, 1)
+    for _ in range(5):
+        wait_until(lambda: b"connected_clients:1\r" in bytes(admin("INFO", "clients")))
+        client = server.client()
+        assert shard_of(client) == 0
+        client.close()
+
+
 @pytest.mark.smoke
 @every_backend
 def test_a_client_that_arrives_at_a_busy_script_can_kill_it(start, backend):
