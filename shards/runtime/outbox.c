@@ -105,6 +105,7 @@ void outbox_add_split(struct shard *shard, const struct request *whole, struct o
     const struct blob_list *blobs = shard->host.arg_blobs;
     const struct bytes *argv = whole->argv, *end = argv + whole->argc;
     size_t first = (size_t)whole->command->keys[0].first, step = (size_t)whole->command->keys[0].step;
+    struct batch *const *batches = shard->outbox.to;
     uint64_t seed = shard->engine.hash_seed;
     uint16_t *key_part = split->key_part, count = 0;
     struct batch_item model;
@@ -115,16 +116,16 @@ void outbox_add_split(struct shard *shard, const struct request *whole, struct o
     split->owners = (struct shard_set){{0}};
     for (const struct bytes *key = argv + first; key < end; key += step) {
         unsigned owner = placement_slot_owner(placement, placement_slot(placement, *key));
-        struct batch *batch;
+        struct batch *batch = batches[owner];
         if (shard_set_has(&split->owners, owner)) {
-            batch = shard->outbox.to[owner];
             struct batch_item *item = &batch->items[batch->count - 1];
             item->argc += (int32_t)step;
             split->parts[ *key_part++ = item->to.part].key_count++;
         } else {
             shard_set_add(&split->owners, owner);
             split->parts[count] = (struct outbox_part){owner, 1};
-            batch = outbox_get_batch(shard, owner);
+            if (batch == NULL)
+                batch = outbox_begin_batch(shard, owner);
             struct batch_item *item = batch_add_item(batch);
             *item = *previous;
             previous = item;
@@ -136,6 +137,7 @@ void outbox_add_split(struct shard *shard, const struct request *whole, struct o
         batch_add_args(batch, key, step, blobs);
     }
     split->part_count = count;
+    shard->engine.counters[COUNTER_hops] += split->part_count - shard_set_has(&split->owners, shard->index);
     shard_set_add_all(&shard->outbox.ordered, &split->owners);
     if (request_may_write(whole))
         shard_set_add_all(&shard->outbox.writing, &split->owners);

@@ -9,10 +9,13 @@
 /* MGET key [key ...] */
 void cmd_mget(struct exec *x) {
     resp_array(x->out, (size_t)x->argc - 1);
-    for (int i = 1; i < x->argc; i++) {
+    struct value_elements keys = cmd_arg_elements(x, 1, 1);
+    for (size_t i = 0; i < keys.count; i++) {
         struct key_view kv;
-        cmd_prefetch_keys(x, cmd_arg_elements(x, 1, 1), (size_t)i - 1);
-        if (key_open_read(x, x->argv[i], &kv) && entry_type(kv.entry) == VALUE_STRING)
+        cmd_prefetch_keys(x, keys, i);
+        /* With many shards, most parts have only a first key. */
+        bool exists = i == 0 ? key_open_first_read(x, &kv) : key_open_read(x, x->argv[1 + i], &kv);
+        if (exists && entry_type(kv.entry) == VALUE_STRING)
             cmd_reply_str(x, kv.entry);
         else
             resp_null(x->out);
