@@ -4,11 +4,12 @@
     bench/compare/mechanisms.py --write
     bench/compare/mechanisms.py --only prefetch --rounds 9
 
-A switch is a directive, or a name of core/base/optimization.h. For the latter, the script builds the server and the model in build/switches.
+A switch is a directive, or a name of core/base/optimization.h. For the latter, the script builds the server or the model in build/switches.
 Every figure is a cost, and the gain is the cost without the mechanism divided by the cost with it: the median over interleaved rounds.
-With --only and --write, the other rows stay as they were saved."""
+With --only and --write, the other rows stay as they were saved, and the data names their run."""
 
 import contextlib
+import functools
 import json
 import os
 import pathlib
@@ -28,15 +29,29 @@ import noisy_neighbour  # noqa: E402
 import search  # noqa: E402
 from data_types import send, used_bytes  # noqa: E402
 
-BUILD = host.ROOT / "build" / "switches"
-SERVER, MODEL = str(BUILD / "release/basalt-server"), str(BUILD / "model/basalt-model")
+TARGETS = {"release": "basalt-server", "model": "basalt-model"}
 SET, GET = "SET __key__ __data__", "GET __key__"
+
+
+@functools.cache
+def build(preset, has_switches):
+    """Returns the path of the preset's program."""
+    directory = host.ROOT / ("build/switches" if has_switches else "build") / preset
+    flags = ["-DBASALT_EXTRA_FLAGS=-DBASALT_SWITCHES"] if has_switches else []
+    subprocess.run(["cmake", "--preset", preset, "-B", directory, *flags], cwd=host.ROOT, check=True, stdout=subprocess.DEVNULL)
+    subprocess.run(["cmake", "--build", directory, "--target", TARGETS[preset]], check=True)
+    return str(directory / TARGETS[preset])
+
+
+def program(directives):
+    return launch.Program(build("release", has_switches=not directives), *directives)
+
 
 # A workload takes an ExitStack and the server's directives. It prepares a server, and returns a function that measures one round.
 
 
 def start(stack, directives, cpus=(0,), **settings):
-    server = stack.enter_context(launch.Server("basalt", launch.Program(SERVER, *directives), cpus=cpus, **settings))
+    server = stack.enter_context(launch.Server("basalt", program(directives), cpus=cpus, **settings))
     server.wait_ready()
     return server
 
@@ -57,7 +72,7 @@ def modelled(arguments, **options):
 
     def prepare(_, directives):
         words = f"{arguments} {options[directives[1]] if options else ' '.join(directives)}"
-        cost = 1000 / model.run(MODEL, words)["million_ops_per_s"]
+        cost = 1000 / model.run(build("model", has_switches=not directives), words)["million_ops_per_s"]
         return lambda: cost
 
     return prepare
@@ -70,7 +85,7 @@ def shared_cpus(stack, directives):
 
 def worst_get(_, directives):
     streams, _ = noisy_neighbour.LOADS["10 such streams"]
-    return lambda: noisy_neighbour.measure("basalt", launch.Program(SERVER, *directives), 1, streams, True)[noisy_neighbour.WAIT]
+    return lambda: noisy_neighbour.measure("basalt", program(directives), 1, streams, True)[noisy_neighbour.WAIT]
 
 
 def hash_bytes(stack, directives):
@@ -119,12 +134,6 @@ MECHANISMS = {
 }  # fmt: skip
 
 
-def build():
-    for preset, target in ("release", "basalt-server"), ("model", "basalt-model"):
-        subprocess.run(["cmake", "--preset", preset, "-B", BUILD / preset, "-DBASALT_EXTRA_FLAGS=-DBASALT_SWITCHES"], cwd=host.ROOT, check=True, stdout=subprocess.DEVNULL)
-        subprocess.run(["cmake", "--build", BUILD / preset, "--target", target], check=True)
-
-
 def measure(switch, rounds):
     (name, *values), (title, workload) = switch.split(), MECHANISMS[switch]
     on, off = [[f"--{name}", value] for value in values] or ([], [])
@@ -144,12 +153,16 @@ def main():
     parser.add_argument("--only", type=launch.pattern, default="", help="regular expression that selects switches")
     parser.add_argument("--rounds", type=launch.count, default=15)
     options = parser.parse_args()
-    build()
-    saved = json.loads(host.read(report.DIRECTORY / "mechanisms.json", "{}")).get("rows", []) if options.write else []
-    rows = []
+    saved = json.loads(host.read(report.DIRECTORY / "mechanisms.json", "{}")) if options.write else {}
+    rows, kept = [], {}
     for switch in MECHANISMS:
-        rows += [measure(switch, options.rounds)] if re.search(options.only, switch) else [row for row in saved if row[0] == switch.split()[0]]
-    report.publish_table("mechanisms", ["Switch", "Cost", "With", "Without", "Gain"], rows, {}, options)
+        name = switch.split()[0]
+        if re.search(options.only, switch):
+            rows.append(measure(switch, options.rounds))
+        elif old := [row for row in saved.get("rows", []) if row[0] == name]:
+            rows += old
+            kept[name] = saved.get("rows_of_other_runs", {}).get(name, "{commit}, {CPU}".format_map(saved["machine"]))
+    report.publish_table("mechanisms", ["Switch", "Cost", "With", "Without", "Gain"], rows, {}, options, rows_of_other_runs=kept)
 
 
 if __name__ == "__main__":

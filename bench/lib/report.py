@@ -27,9 +27,9 @@ def publish(name, text, data, programs, write):
         (DIRECTORY / f"{name}.json").write_text(json.dumps({"machine": machine, **data}, indent=1) + "\n", encoding="utf-8")
 
 
-def publish_table(name, header, rows, programs, options):
-    """publish() for a result that is one table. Saves the script's numeric options with it."""
+def publish_table(name, header, rows, programs, options, **more):
+    """publish() for a result that is one table. Saves the script's numeric options and `more` with it."""
     if not rows:
         raise SystemExit("nothing was measured: check the options that select cases")
     settings = {key: value for key, value in vars(options).items() if type(value) in (int, float)}
-    publish(name, table(header, rows), {"settings": settings, "header": header, "rows": rows}, programs, options.write)
+    publish(name, table(header, rows), {"settings": settings, "header": header, "rows": rows, **more}, programs, options.write)
