@@ -12,6 +12,7 @@
 
 #include "core/base/buf.h"
 #include "core/exec/exec.h"
+#include "core/keyspace/keyspace.h"
 
 /* The order in which a lent key was changed, and read by a client with tracking enabled. The sequence is: perhaps a
  * change, then `cycles` times a read and a change, then perhaps a read. When the key returns, its owner repeats the
@@ -41,8 +42,9 @@ struct lent_key {
     /* If `entry` is a stub although needs_value is set: why the value could not be read. */
     const struct reply_err *read_error;
     uint64_t pinned_location; /* of the stub that was lent; else 0 */
-    bool needs_value;         /* see cold_needs_values */
-    bool is_copy;             /* `entry` is a copy of a cold value, whose stub has stayed in the table */
+    struct keyspace_loan loan;
+    bool needs_value; /* see cold_needs_values */
+    bool is_copy;     /* `entry` is a copy of a cold value, whose stub has stayed in the table */
     struct lent_uses uses;
     bool is_ready; /* the owner must serve blocked clients once the key is returned */
 };

@@ -293,7 +293,7 @@ static void keyspace_list_if_empty(struct keyspace *ks) {
 
 int keyspace_pop_emptied(struct keyspace_totals *totals) {
     LINK_POP_EACH (struct keyspace, ks, &totals->emptied, emptied_link)
-        if (ks->count == 0)
+        if (ks->count + ks->lent.count == 0)
             return ks->scheduled_db;
     return -1;
 }
@@ -324,7 +324,7 @@ void keyspace__compact(struct keyspace *ks, struct directory_handle *handle, uin
     directory_close(&ks->directory, handle);
     if (used < KEYSPACE_MERGE_BELOW)
         directory_merge(&ks->directory, hash, &ks->env);
-    if (UNLIKELY(ks->count <= LENGTH_COUNTS_LISTED_MAX / 2))
+    if (UNLIKELY(ks->count + ks->lent.count <= LENGTH_COUNTS_LISTED_MAX / 2))
         keyspace_shrink_tiny(ks);
 }
 
@@ -336,6 +336,48 @@ struct entry *keyspace_take(struct keyspace *ks, struct bytes key, uint64_t hash
     struct entry *e = keyspace__remove(ks, &handle, pos);
     keyspace__compact(ks, &handle, hash);
     return e;
+}
+
+static inline void count_loan(struct keyspace *ks, const struct keyspace_loan *loan, int change) {
+    ks->lent.count += (uint32_t)change;
+    if (UNLIKELY(loan->is_subexpiring))
+        ks->lent.subexpiring += (uint32_t)change;
+    if (loan->expire_ms == ENTRY_NO_EXPIRE)
+        return;
+    ks->lent.expiring += (uint32_t)change;
+    ks->deadline_sum += (keyspace_time_sum)loan->expire_ms * change;
+}
+
+struct entry *keyspace_lend(struct keyspace *ks, struct bytes key, uint64_t hash,
+                            struct keyspace_loan *loan_out) {
+    size_t subexpiring = ks->subexpiring;
+    struct entry *e = keyspace_take(ks, key, hash);
+    if (e == NULL) {
+        *loan_out = (struct keyspace_loan){0};
+        return NULL;
+    }
+    *loan_out = (struct keyspace_loan){.expire_ms = entry_expire_ms(e),
+                                       .length_bin = (uint8_t)entry_length_known_bin(e),
+                                       .is_counted = true,
+                                       .is_subexpiring = ks->subexpiring != subexpiring};
+    length_counts_add(&ks->length_counts, loan_out->length_bin);
+    count_loan(ks, loan_out, 1);
+    return e;
+}
+
+void keyspace_end_loan(struct keyspace *ks, const struct keyspace_loan *loan) {
+    if (!loan->is_counted)
+        return;
+    must(ks->lent.count != 0);
+    length_counts_remove(&ks->length_counts, loan->length_bin);
+    count_loan(ks, loan, -1);
+    keyspace__note_change(ks);
+    if (UNLIKELY(ks->count + ks->lent.count == 0))
+        keyspace_shrink_tiny(ks);
+}
+
+struct keyspace_lent keyspace_count_lent(const struct keyspace *ks) {
+    return ks->lent;
 }
 
 bool keyspace_delete(struct keyspace *ks, struct bytes key, uint64_t hash) {
@@ -541,13 +583,13 @@ void keyspace_check(const struct keyspace *ks) {
     must(sums.blessed == ks->blessed);
     must(sums.blessed_expiring == ks->blessed_expiring);
     must(sums.stubs == ks->stubs);
-    must(sums.deadline_sum == ks->deadline_sum);
+    must(ks->lent.count != 0 || sums.deadline_sum == ks->deadline_sum);
     must(sums.expiring == ks->expiring);
     must(sums.subexpiring == ks->subexpiring + ks->with_records);
     must(sums.with_terms == term_index_key_count(ks->terms)); /* I3 */
     uint32_t length_counts[LENGTH_COUNTS_BINS];
     keyspace_length_counts(ks, length_counts);
-    must(memcmp(sums.length_counts, length_counts, sizeof sums.length_counts) == 0);
+    must(ks->lent.count != 0 || memcmp(sums.length_counts, length_counts, sizeof sums.length_counts) == 0);
     for (unsigned i = 0; i < KEYSPACE_PLAN_MAX; i++) {
         const struct entry *e = keyspace_prefetched_entry(ks, i);
         /* I1 of prefetch_cache.h */

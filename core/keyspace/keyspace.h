@@ -67,8 +67,8 @@ struct keyspace_totals {
     size_t movable_bytes;    /* of the entries whose value could move there */
     size_t blessed;          /* keys with entry_is_blessed */
     size_t blessed_expiring; /* blessed keys with a TTL */
-    uint64_t
-        changed_dbs; /* has keyspace_db_bit of each database whose figures have changed; the reader clears it */
+    /* Has keyspace_db_bit of each database whose figures have changed. The reader clears it. */
+    uint64_t changed_dbs;
     struct link emptied; /* for keyspace_pop_emptied; unused unless it is initialised as a list */
 };
 
@@ -103,6 +103,29 @@ bool keyspace_put(struct keyspace *ks, uint64_t hash, struct entry *e);
 
 /* Removes a key and returns its entry, which the caller then owns; NULL if not found. */
 struct entry *keyspace_take(struct keyspace *ks, struct bytes key, uint64_t hash);
+
+/* What the statistics still count for a key that is out of its table. Zeroed: nothing. */
+struct keyspace_loan {
+    int64_t expire_ms;
+    uint8_t length_bin;
+    bool is_counted, is_subexpiring;
+};
+
+/* Numbers of keys on loan, which keyspace_count and the like leave out. */
+struct keyspace_lent {
+    uint32_t count, expiring, subexpiring;
+};
+
+/* Like keyspace_take, for a key that another thread borrows. Until keyspace_end_loan, the key stays in
+ * keyspace_deadline_sum and keyspace_length_counts, and the keyspace must not be dropped. */
+struct entry *keyspace_lend(struct keyspace *ks, struct bytes key, uint64_t hash,
+                            struct keyspace_loan *loan_out);
+
+/* Call once the key has been put back or deleted. `ks` may be NULL if the loan is zeroed. */
+void keyspace_end_loan(struct keyspace *ks, const struct keyspace_loan *loan);
+
+/* Counts the loans that have not ended. */
+struct keyspace_lent keyspace_count_lent(const struct keyspace *ks);
 
 /* Removes and frees the entry of a key. False if there is none. */
 bool keyspace_delete(struct keyspace *ks, struct bytes key, uint64_t hash);

@@ -14,7 +14,7 @@ struct keyspace {
     struct subtable_env env;
     size_t count;                   /* entries */
     size_t expiring;                /* entries whose key has a TTL */
-    keyspace_time_sum deadline_sum; /* of the entries in `expiring` */
+    keyspace_time_sum deadline_sum; /* of the entries in `expiring` and lent.expiring */
     struct keyspace_totals *totals; /* never NULL */
     size_t subexpiring;             /* hashes and sets with field TTLs */
     size_t with_records;            /* values with timed records */
@@ -40,6 +40,7 @@ struct keyspace {
     struct keyspace_tier *tier;       /* not owned; may be NULL */
     size_t stubs, movable_bytes;      /* see struct keyspace_totals; 0 without `tier` */
     size_t blessed, blessed_expiring; /* see struct keyspace_totals */
+    struct keyspace_lent lent;
 };
 
 /* Records that a count, size or expiry time of the keyspace has changed. */

@@ -15,7 +15,7 @@
  *   queue of b     M                                           M heads this queue, but not that of a
  *   shard lock     F (FLUSHALL), S (SET c 1)                   F waits for T, G and M; S waits for F
  *
- * A shard lock that only looks at keys (SCAN, INFO, a snapshot) *passes* the older waiters that cannot change what it
+ * A shard lock that only looks at keys (SCAN, DBSIZE, a snapshot) *passes* the older waiters that cannot change what it
  * sees. Otherwise it would wait for a long command, and make all later commands of the shard wait too.
  *
  * A key lock is identified by the key's 64-bit hash, regardless of the database. A collision only causes extra waiting.

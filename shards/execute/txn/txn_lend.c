@@ -306,7 +306,7 @@ static void txn_take_key(struct shard *shard, struct lend *lend, struct lent_key
         if (e == NULL || key->is_copy || entry_is_expired(e, engine->now_ms))
             return;
     }
-    key->entry = keyspace_take(ks, key->key, key->hash); /* I2 */
+    key->entry = keyspace_lend(ks, key->key, key->hash, &key->loan); /* I2 */
     bool is_expired = key->entry != NULL && entry_is_expired(key->entry, engine->now_ms);
     /* On a replica an expired key is lent, because the primary's commands must see it. During a pause its deletion is
      * left to the handler, since a script may only read. */
@@ -568,6 +568,7 @@ static void txn_return_arrive(struct shard *shard, struct message *message) {
             hash_adopt(key->entry, engine->hash_names);
         if (key->entry)
             keyspace_put(engine_get_db(engine, key->db), key->hash, key->entry); /* I3 */
+        keyspace_end_loan(engine_find_db(engine, key->db), &key->loan);
         cold_unpin(engine, key->pinned_location);
         txn_repeat_uses(shard, key);
     }

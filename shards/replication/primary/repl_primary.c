@@ -47,6 +47,8 @@ void repl_primary_init(struct shard *shard) {
     link_init_head(&primary->parked);
     link_init_head(&primary->exports);
     link_init_head(&primary->rounds);
+    link_init_head(&primary->in_round);
+    link_init_head(&primary->after_round);
     primary->final_offset = INT64_MAX;
     primary->goals = repl_commit__new_goals(shard);
     shard->server->repl.primary = primary;

@@ -101,6 +101,7 @@ struct repl_primary {
     uint64_t urgent_round; /* a client waits for it */
     uint64_t drain_round;  /* holds the last writes before the pause; 0: not draining */
     int64_t next_round_ns;
+    struct link in_round, after_round; /* struct repl_offset_waiter: for a running round, and the next */
     struct repl_log_settings settings; /* of the last round that was started */
     unsigned last_part_count;          /* shards that had records in the last merged round */
 

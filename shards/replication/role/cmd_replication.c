@@ -7,6 +7,7 @@
 #include "core/handlers/cmd.h"
 #include "shards/replication/history/repl_history.h"
 #include "shards/replication/history/repl_wake.h"
+#include "shards/replication/primary/repl_offset.h"
 #include "shards/replication/primary/repl_primary_state.h"
 #include "shards/replication/primary/repl_sender.h"
 #include "shards/replication/replica/replica_state.h"
@@ -14,8 +15,8 @@
 #include "shards/replication/role/repl_role.h"
 #include "shards/replication/role/repl_sentinels.h"
 #include "shards/replication/role/replication.h"
+#include "shards/request/inflight/deferred.h"
 #include "shards/request/inflight/inspect.h"
-#include "shards/request/inflight/scatter_gather.h"
 
 #include <stdio.h>
 
@@ -157,8 +158,7 @@ static void reply_replica_role(const struct server *server, struct resp_out *out
 }
 
 /* ROLE */
-static void role_finish(struct shard *shard, ATTR_UNUSED struct scatter_gather *gather,
-                        struct resp_out *out) {
+static void role_put_reply(const struct shard *shard, struct resp_out *out) {
     const struct repl_history *history = shard->server->repl.history;
     const struct repl_primary *primary = shard->server->repl.primary;
     if (atomic_load(&shard->server->is_replica)) {
@@ -195,16 +195,27 @@ static bool role_has_current_offset(struct shard *shard) {
     return is_current;
 }
 
-/* The offset is current once the round that replication_collect starts has passed all shards. */
+struct waiting_role {
+    struct repl_offset_waiter waiter;
+    struct deferred *deferred;
+};
+
+static void role_on_current(struct shard *shard, struct repl_offset_waiter *waiter) {
+    struct waiting_role *role = CONTAINER_OF(waiter, struct waiting_role, waiter);
+    role_put_reply(shard, &role->deferred->out);
+    deferred_reply(shard, role->deferred);
+    mem_free(role);
+}
+
 void cmd_role(struct exec *x) {
-    static const struct scatter_gather_ops ops = {
-        .finish = role_finish, .is_barrier = true, .only_counts = true};
     struct shard *shard = x->host;
     if (x->is_nested || !shard->server->repl.history->is_active || atomic_load(&shard->server->is_replica) ||
         role_has_current_offset(shard)) {
-        role_finish(shard, NULL, x->out);
+        role_put_reply(shard, x->out);
         return;
     }
-    replication_collect(shard);
-    scatter_gather_start(x, &ops, NULL);
+    struct waiting_role *role = mem_alloc_uncounted(sizeof *role);
+    *role = (struct waiting_role){{.on_current = role_on_current}, deferred_begin(x)};
+    deferred_pause(role->deferred); /* waiting is not execution time */
+    repl_offset_await(shard, &role->waiter);
 }

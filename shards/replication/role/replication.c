@@ -107,10 +107,6 @@ uint64_t replication_written_round(const struct shard *shard) {
     return shard->as_primary->written_round;
 }
 
-bool replication_collect_then(struct shard *shard, void (*on_merged)(struct shard *shard)) {
-    return repl_round_collect_then(shard, on_merged);
-}
-
 void replication_collect(struct shard *shard) {
     repl_round_collect(shard);
 }

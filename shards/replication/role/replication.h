@@ -87,10 +87,6 @@ void replication_log_flush(struct shard *shard);
 /* Starts merging what the shards have logged, so that a scatter-gather started next ends with a current offset. */
 void replication_collect(struct shard *shard);
 
-/* On shard 0: starts a round, which skips the quiet shards if it can, and calls `on_merged` once the offset includes
- * it. Returns false and does nothing if no round may start now. */
-bool replication_collect_then(struct shard *shard, void (*on_merged)(struct shard *shard));
-
 /* The round that has the shard's latest write; UINT64_MAX until it starts. The caller holds the baton. */
 uint64_t replication_written_round(const struct shard *shard);
 

@@ -248,12 +248,10 @@ static void scatter_gather_send(struct shard *shard, struct deferred *deferred,
         return;
     }
     if (ops->is_barrier && !INJECTED(NO_GATHER_BARRIER)) {
-        static const struct barrier_ops barriers[] = {
-            {NULL, scatter_gather_on_exclusive, scatter_gather_on_passed, LOCK_PASS_NONE},
-            {NULL, scatter_gather_on_exclusive, scatter_gather_on_passed, LOCK_PASS_TO_LIST},
-        };
+        static const struct barrier_ops barrier = {NULL, scatter_gather_on_exclusive,
+                                                   scatter_gather_on_passed, LOCK_PASS_NONE};
         must(!ops->needs_thread && !ops->is_first_only);
-        barrier_broadcast(shard, &barriers[ops->only_counts], g);
+        barrier_broadcast(shard, &barrier, g);
         return;
     }
     link_push_back(&shard->gathers, &g->link);

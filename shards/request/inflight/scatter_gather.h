@@ -49,8 +49,6 @@ struct scatter_gather_ops {
     /* `collect` runs in a barrier (barrier.h): at one point of the serial order, when no key is lent. Set it if
      * `collect` uses keys. It excludes needs_thread and is_first_only. */
     bool is_barrier;
-    /* With is_barrier: `collect` neither changes keys nor reads values, so it does not wait for long commands. */
-    bool only_counts;
     /* `collect` changes nothing, and copies figures into the result. What it allocates does not count towards
      * maxmemory. Only a few with the same ops run at a time (report_queue.h). Without is_barrier, sleeping shards
      * get no message (inspect.h). It excludes is_first_only. */

@@ -75,11 +75,12 @@ void info_dbs_update(struct info_dbs *own, struct info_dbs *sum, int number, con
     const struct info_db *found = info_dbs_find(own, number);
     struct info_db old = found != NULL ? *found : (struct info_db){0};
     struct info_length lengths[ENTRY_LENGTH_NO_BIN];
+    struct keyspace_lent lent = ks ? keyspace_count_lent(ks) : (struct keyspace_lent){0};
     struct info_db change = {
         .number = number,
-        .keys = (ks ? keyspace_count(ks) : 0) - old.keys,
-        .expires = (ks ? keyspace_expiring_count(ks) : 0) - old.expires,
-        .subexpiry = (ks ? keyspace_subexpiring_count(ks) : 0) - old.subexpiry,
+        .keys = (ks ? keyspace_count(ks) : 0) + lent.count - old.keys,
+        .expires = (ks ? keyspace_expiring_count(ks) : 0) + lent.expiring - old.expires,
+        .subexpiry = (ks ? keyspace_subexpiring_count(ks) : 0) + lent.subexpiring - old.subexpiry,
         .entry_bytes = (ks ? keyspace_bytes(ks) : 0) - old.entry_bytes,
         .table_bytes = (ks ? keyspace_table_bytes(ks) : 0) - old.table_bytes,
         .deadline_sum = (ks ? keyspace_deadline_sum(ks) : 0) - old.deadline_sum,

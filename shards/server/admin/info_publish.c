@@ -103,17 +103,22 @@ static void publish_dbs(struct shard *shard) {
     }
 }
 
-/* For dcheck: true if no change of a database has been left out of keyspace_totals.changed_dbs. */
+/* For dcheck: true if no change of a database has been left out of keyspace_totals.changed_dbs, and no loan
+ * has outlasted its key lock. */
 static inline bool publish_has_all_dbs(struct shard *shard) {
     const struct info_dbs *own = &shard->info->published.dbs;
+    uint64_t lent_keys = 0;
     for (size_t i = 0; i < own->sorted.count; i++) {
         const struct info_db *db = &own->sorted.items[i];
         const struct keyspace *ks = engine_find_db(&shard->engine, db->number);
         if (ks == NULL || db->entry_bytes != keyspace_bytes(ks) ||
-            db->deadline_sum != keyspace_deadline_sum(ks) || db->subexpiry != keyspace_subexpiring_count(ks))
+            db->deadline_sum != keyspace_deadline_sum(ks) ||
+            db->subexpiry != keyspace_subexpiring_count(ks) + keyspace_count_lent(ks).subexpiring)
             return false;
+        lent_keys += keyspace_count_lent(ks).count;
     }
-    return own->keys == shard->engine.totals.count;
+    return own->keys == shard->engine.totals.count + lent_keys &&
+           (lent_keys == 0 || !key_locks_is_empty(&shard->locks));
 }
 
 void info_publish_node(struct shard *shard) {
@@ -128,23 +133,18 @@ void info_publish_node(struct shard *shard) {
     pthread_mutex_unlock(&shared->mutex);
 }
 
-void info_publish_counters(struct shard *shard) {
+void info_publish(struct shard *shard) {
     shard_assert_baton(shard);
     if (shard->index == 0)
         info_publish_node(shard);
-    struct heap *outer = mem_use_heap(shard->engine.heap);
+    struct heap *outer = mem_use_heap(NULL); /* I3 */
+    publish_dbs(shard);
+    dcheck(publish_has_all_dbs(shard));
+    mem_use_heap(shard->engine.heap);
     heap_collect(shard->engine.heap);
     eviction_publish(shard);
     publish_figures(shard);
     mem_use_heap(outer);
-}
-
-void info_publish(struct shard *shard) {
-    struct heap *outer = mem_use_heap(NULL); /* I3 */
-    publish_dbs(shard);
-    dcheck(publish_has_all_dbs(shard));
-    mem_use_heap(outer);
-    info_publish_counters(shard);
 }
 
 /* True if the shard has nothing new to publish. Any thread. */

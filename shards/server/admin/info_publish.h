@@ -39,11 +39,8 @@ void info_publish_init(struct server *server);
 void info_publish_deinit(struct server *server);
 void info_publish_deinit_shard(struct shard *shard);
 
-/* Publishes all that the shard has. Keys that it has lent are missing. */
+/* Publishes all that the shard has. Keys that it has lent count as they were then. */
 void info_publish(struct shard *shard);
-
-/* Like info_publish, but leaves the databases as they were last published. */
-void info_publish_counters(struct shard *shard);
 
 /* On shard 0: publishes only the server-wide state. */
 void info_publish_node(struct shard *shard);

@@ -5,31 +5,31 @@
  * inbox, however many clients send INFO.
  *
  * Writes get their replication offset in a later round (repl_round.c). If a published write has none yet, a command
- * that shows the offset also waits for a round, which it shares in the same way.
+ * that shows the offset also waits for a round, which it shares in the same way (repl_offset.h).
  *
  *   I1  A shard has at most one ask outstanding.
  *   I2  An ask serves only the commands that began before it was sent, and so follows the messages that they must see.
- *   I3  An ask waits for the shard's running transactions, whose lent keys are in no table. */
+ *   I3  An ask takes no key lock. It would wait for a slow transaction, and all later commands of the shard with it. */
 #include "shards/server/admin/info_request.h"
 
 #include "core/base/mem.h"
+#include "shards/replication/primary/repl_offset.h"
 #include "shards/request/commit/effect_log.h"
 #include "shards/request/inflight/deferred.h"
-#include "shards/runtime/barrier.h"
 #include "shards/runtime/traffic_counters.h"
 #include "shards/server/admin/info_publish.h"
 
 /* The message that asks one shard to publish. */
 struct info_ask {
     struct message message;
-    struct lock_waiter waiter;
     uint64_t ticket; /* the last one that had been issued when the message was sent */
 };
 
 /* A waiting command. */
 struct info_request {
     struct message message;
-    struct link link; /* in a list of struct info_requests */
+    struct link link; /* in info_requests.waiting */
+    struct repl_offset_waiter offset;
     uint64_t ticket;
     struct shard_set missing; /* the shards that have yet to publish */
     struct info_query query;
@@ -41,8 +41,6 @@ void info_request_init(struct server *server) {
     struct info_requests *all = server->info_requests;
     pthread_mutex_init(&all->mutex, NULL);
     link_init_head(&all->waiting);
-    link_init_head(&all->in_round);
-    link_init_head(&all->after_round);
     all->asks = mem_zalloc(server->shard_count * sizeof *all->asks);
 }
 
@@ -85,30 +83,9 @@ static bool request_needs_round(const struct server *server, struct info_query q
     return is_behind;
 }
 
-static void request_on_merged(struct shard *shard) {
-    struct info_requests *all = shard->server->info_requests;
+static void request_on_offset(struct shard *shard, struct repl_offset_waiter *waiter) {
     info_publish_node(shard);
-    LINK_POP_EACH (struct info_request, r, &all->in_round, link)
-        request_return(shard, r);
-    struct link *next = link_pop_front(&all->after_round);
-    if (next != NULL) /* it arrives again and starts the next round, which must not happen inside a merge */
-        shard_send(shard, 0, &CONTAINER_OF(next, struct info_request, link)->message);
-}
-
-static void request_on_barrier(struct shard *shard, void *ctx ATTR_UNUSED) {
-    request_on_merged(shard);
-}
-
-static void request_on_first_shard(struct shard *shard, struct message *message) {
-    static const struct barrier_ops ops = {.on_done = request_on_barrier, .passing = LOCK_PASS_TO_LIST};
-    struct info_requests *all = shard->server->info_requests;
-    shard->engine.counters[COUNTER_stats_messages]++;
-    link_push_back(&all->after_round, &CONTAINER_OF(message, struct info_request, message)->link);
-    if (!link_is_empty(&all->in_round))
-        return;
-    link_move_all(&all->in_round, &all->after_round);
-    if (!replication_collect_then(shard, request_on_merged))
-        barrier_broadcast(shard, &ops, NULL); /* it follows the rounds that are running */
+    request_return(shard, CONTAINER_OF(waiter, struct info_request, offset));
 }
 
 /* Takes a command for which all shards have published. */
@@ -117,8 +94,8 @@ static void request_continue(struct shard *shard, struct info_request *r) {
         request_return(shard, r);
         return;
     }
-    r->message.run = request_on_first_shard;
-    shard_send(shard, 0, &r->message);
+    r->offset.on_current = request_on_offset;
+    repl_offset_await(shard, &r->offset);
 }
 
 /* ---- shards that are awake ---- */
@@ -151,23 +128,10 @@ static void ask_finish(struct shard *shard, struct info_ask *ask) {
         request_continue(shard, r);
 }
 
-static void ask_on_locked(struct shard *shard, struct lock_waiter *waiter) {
-    key_locks_leave(&shard->locks, waiter);
-    info_publish(shard);
-    ask_finish(shard, CONTAINER_OF(waiter, struct info_ask, waiter));
-}
-
 static void ask_on_arrival(struct shard *shard, struct message *message) {
-    struct info_ask *ask = CONTAINER_OF(message, struct info_ask, message);
     shard->engine.counters[COUNTER_stats_messages]++;
-    if (key_locks_may_pass(&shard->locks, LOCK_PASS_TO_LIST)) {
-        info_publish(shard);
-        ask_finish(shard, ask);
-        return;
-    }
-    ask->waiter = (struct lock_waiter){.on_ready = ask_on_locked, .passing = LOCK_PASS_TO_LIST}; /* I3 */
-    key_locks_enter(&shard->locks, &ask->waiter, NULL, 0, shard->host.now_ms);
-    key_locks_run_ready(shard, &shard->locks);
+    info_publish(shard); /* I3 */
+    ask_finish(shard, CONTAINER_OF(message, struct info_ask, message));
 }
 
 /* Takes a command, and asks its missing shards. */

@@ -11,8 +11,6 @@ struct info_requests {
     uint64_t last_ticket;
     struct shard_set asked; /* the shards whose item of `asks` is in use */
     struct info_ask *asks;  /* one per shard */
-    /* Under shard 0's baton: the commands that wait for the running replication round, and for the next one. */
-    struct link in_round, after_round;
 };
 
 void info_request_init(struct server *server);

@@ -38,6 +38,7 @@
 #include "shards/storage/flash/tier_status.h"
 #include "shards/storage/memory/defrag.h"
 #include "shards/storage/memory/defrag_counters.h"
+#include "shards/storage/memory/eviction.h"
 #include "shards/storage/memory/memory_counters.h"
 #include "shards/storage/persistence/aof.h"
 #include "shards/storage/persistence/aof_rewrite.h"

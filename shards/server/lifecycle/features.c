@@ -2,6 +2,7 @@
 #include "shards/server/lifecycle/features.h"
 
 #include "core/base/mem.h"
+#include "core/base/min_max.h"
 #include "core/base/time_units.h"
 #include "core/config/config_id.h"
 #include "core/config/sections/basalt.h"
@@ -127,10 +128,7 @@ bool features_run(enum feature_event event, struct feature_args args) {
     if (event == FEATURE_##name && ok) {                                                                     \
         __VA_ARGS__;                                                                                         \
     }
-#include "core/base/min_max.h"
-#include "shards/request/gate/client_pause.h"
 #include "shards/runtime/features.def"
-#include "shards/server/lifecycle/cron.h"
     return ok;
 }
 

@@ -20,10 +20,7 @@ void metrics_state_collect(struct shard *shard, const void *input ATTR_UNUSED, v
     struct metrics_state *state = result;
     if (atomic_load(&shard->server->is_stopping)) /* after a failed start, some of the state may not exist */
         return;
-    if (key_locks_may_pass(&shard->locks, LOCK_PASS_TO_LIST))
-        info_publish(shard);
-    else /* keys may be lent, and a scrape must not wait for them */
-        info_publish_counters(shard);
+    info_publish(shard);
     state->commands = shard->info->published.figures.total_commands_processed;
     state->cpu_us = info_cpu_us(shard);
     state->cpu_wait_ns = shard->stats->cpu_wait_ns;

@@ -5,7 +5,8 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
-from support.placement import keys_of
+from support import stall
+from support.placement import client_on, keys_of
 from support.resp import info_dict
 from support.wait import wait_for_info, wait_until
 
@@ -87,6 +88,38 @@ def test_concurrent_readers_see_every_answered_command(new_server, visiting):
 
     with ThreadPoolExecutor() as pool:
         list(pool.map(work, [0, 1, 65, 129]))
+
+
+@pytest.mark.parametrize("poll", ["INFO", "ROLE"])
+def test_polling_stops_no_shard_that_has_lent_a_key(new_server, poll):
+    server = new_server(shards=4, args=stall.ARGS)
+    replica = new_server(shards=1).client()
+    replica("REPLICAOF", "127.0.0.1", server.port)
+    wait_for_info(replica, "replication", "master_link_status", "up")
+    writer, poller, first, bystander = (client_on(server, shard) for shard in (0, 0, 0, 1))
+    (lent, other), (far,) = keys_of(1, 4, 2), keys_of(3, 4)
+    writer("MSET", lent, 1, other, 2)
+    with stall.stalled(server, 3):
+        for client, command in (writer, ("RENAME", lent, far)), (poller, (poll,)):
+            client.send(*command)
+            stall.settle(first, bystander)
+        assert bystander("GET", other) == b"2"
+    assert writer.reply() == "OK" and b"master" in poller.reply()
+
+
+def test_lent_keys_are_counted(new_server):
+    server = new_server(shards=4, args=stall.ARGS)
+    borrower, poller, first, lender = (client_on(server, shard) for shard in (0, 0, 0, 1))
+    (text, fields), (far,) = keys_of(1, 4, 2), keys_of(3, 4)
+    borrower.pipeline("SELECT 5", f"SET {text} abc EX 1000", f"HSETEX {fields} EX 1000 FIELDS 1 f v")
+    sizes = poller("INFO", "keysizes")
+    with stall.stalled(server, 3):
+        borrower.send("MSETNX", text, 1, fields, 1, far, 1)
+        stall.settle(first, lender)
+        poller.send("INFO", "keyspace", "keysizes")
+        stall.settle(first, lender)
+    reply = poller.reply()
+    assert re.search(rb"db5:keys=2,expires=1,avg_ttl=\d{6,7},subexpiry=1", reply) and sizes in reply
 
 
 def test_avg_ttl_is_exact(client):
