@@ -382,6 +382,13 @@ static bool claim_report(struct repl_primary *primary, uint64_t round) {
     return false;
 }
 
+void repl_round_assert_reported(const struct shard *shard) {
+    ATTR_UNUSED const struct repl_primary_shard *local = shard->as_primary;
+    dcheck(shard->index == 0 || !local->log.is_on || !atomic_load(&local->may_be_skipped) ||
+           (local->log.batch == NULL && local->written_round <= local->sealed_round &&
+            !sequencer_has_kept(&shard->sequencer))); /* I5 */
+}
+
 void repl_round_report_log(struct shard *shard) {
     struct repl_primary_shard *local = shard->as_primary;
     bool has_writes =

@@ -48,3 +48,7 @@ void repl_round__take_sealed(void *shard);
 /* See replication_flush and replication_report_log. */
 bool repl_round_flush(struct shard *shard, bool is_in_request);
 void repl_round_report_log(struct shard *shard);
+
+/* In debug builds, aborts if a sparse round could skip the shard although it has writes or messages. Call it before and
+ * after a sleep. */
+void repl_round_assert_reported(const struct shard *shard);

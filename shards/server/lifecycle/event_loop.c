@@ -44,6 +44,7 @@
 #include "shards/pubsub/publish_txn.h"
 #include "shards/pubsub/tracking.h"
 #include "shards/replication/backup/backup.h"
+#include "shards/replication/primary/repl_round.h"
 #include "shards/replication/role/replication.h"
 #include "shards/request/commit/commit.h"
 #include "shards/request/commit/effect_log.h"
@@ -183,6 +184,7 @@ static void event_loop_poll(struct shard *shard, bool may_sleep) {
     bool may_coalesce =
         shard->coalesce.events != 0 && shard->outbox.outstanding == 0 && wait_ns >= WAKE_COALESCING_NS;
     shard->engine.counters[COUNTER_coalesced_wakes] += may_coalesce;
+    repl_round_assert_reported(shard);
     if (sequencer_release_baton(&shard->sequencer, &shard->baton) &&
         baton_try_take(&shard->baton, BATON_OWNER)) {
         io_poll(shard->io, 0);
@@ -197,6 +199,7 @@ static void event_loop_poll(struct shard *shard, bool may_sleep) {
     }
     busy_loop_take_baton(shard);
     cron_assert_planned(shard);
+    repl_round_assert_reported(shard);
 }
 
 /* Starts the iteration's clocks and counters. */
