@@ -41,7 +41,7 @@ static void defrag_publish(struct shard *shard) {
 
 static bool defrag_is_enabled(const struct shard *shard) {
     const struct config *config = shard->engine.config;
-    return shard->engine.heap != NULL &&
+    return shard->engine.heap != NULL && config_memory(config)->active_defrag_cycle_max != 0 &&
            (config_memory(config)->activedefrag || config_memory(config)->maxmemory != 0);
 }
 
@@ -163,6 +163,10 @@ void defrag_tick(struct shard *shard) {
     int percent = defrag_wanted_percent(shard);
     size_t bytes = atomic_load_explicit(&shard->server->defrag->reclaimable, memory_order_relaxed);
     d->reclaimable_min = MIN_OF(d->reclaimable_min, bytes);
+    /* Most slabs become empty only near the end of a pass. So a running pass may speed up, but slows down only to
+     * active-defrag-cycle-max. */
+    d->cpu_percent =
+        MIN_OF(d->cpu_percent, (unsigned)config_memory(shard->engine.config)->active_defrag_cycle_max);
     if (percent == 0 || defrag_delay_ms(shard) != DUE_NOW)
         return;
     if (d->cpu_percent == 0) {
@@ -175,11 +179,7 @@ void defrag_tick(struct shard *shard) {
                              .pass_begun_ms = shard->host.now_ms};
         task_add(shard, &d->task);
     }
-    /* Most slabs become empty only near the end of a pass. So a running pass may speed up, but slows down only if it is
-     * above active-defrag-cycle-max. */
-    if ((unsigned)percent > d->cpu_percent ||
-        d->cpu_percent > (unsigned)config_memory(shard->engine.config)->active_defrag_cycle_max)
-        d->cpu_percent = (unsigned)percent;
+    d->cpu_percent = MAX_OF(d->cpu_percent, (unsigned)percent);
 }
 
 int64_t defrag_due_ms(const struct shard *shard) {

@@ -30,6 +30,12 @@ def write_log_normal(clients, megabytes, median, sigma):
         left -= sum(sizes)
 
 
+def await_tick(client):
+    """Only a tick deletes an expired key that nobody reads."""
+    client.pipeline("SELECT 1", ("EVAL", "#!lua flags=allow-oom\nredis.call('SET', KEYS[1], 1, 'PX', 1)", 1, "brief"))
+    wait_until(lambda: client("DBSIZE") == 0)
+
+
 def documented_bytes(shards, megabytes):
     """The rule of docs/guides/MEMORY.md and shard_sizing.c."""
     return (1.1 * megabytes + 16 + shards / 2) * MB
@@ -49,6 +55,24 @@ def test_shifting_sizes_are_defragmented_with_the_configuration_of_redis(start):
     write_log_normal([client], 24, 1000, 0.1)
     write_log_normal([client], 24, 30000, 0.5)
     wait_until(lambda: int(info_dict(client("INFO", "memory"))["allocator_active"]) < 1.2 * 24 * MB)
+
+
+def test_defragmentation_can_be_turned_off_and_is_urgent_only_above_maxmemory(start):
+    client = start(1, 0, "noeviction", **{"hz": 500, "active-defrag-cycle-max": 0, "enable-debug-command": "yes"}).client()
+
+    def field(name):
+        return int(info_dict(client("INFO"))[name])
+
+    client("DEBUG", "POPULATE", 300_000)
+    client("EVAL", "for i = 0, 299999, 3 do redis.call('DEL', 'key:' .. i) end", 0)
+    client("CONFIG", "SET", "maxmemory", field("used_memory"))
+    await_tick(client)
+    assert field("active_defrag_hits") == 0
+    client.do("CONFIG SET active-defrag-cycle-max 1")
+    wait_until(lambda: field("active_defrag_hits") > 0)
+    client.do("CONFIG SET maxmemory 1gb")
+    await_tick(client)
+    assert field("active_defrag_running") <= 1
 
 
 def test_empty_shards_are_small_and_take_no_room_from_the_keys(start):
