@@ -24,10 +24,11 @@ def directory():
     return path
 
 
-@functools.cache
 def identity(name, authority="ca", days=30):
     """Returns the paths `cert` and `key` for a common name. Without an authority, it is one itself."""
     files = SimpleNamespace(cert=str(directory() / f"{name}-{authority}-{days}.crt"), key=str(directory() / f"{name}-{authority}-{days}.key"))
+    if Path(files.cert).exists():
+        return files
     signing = ["-addext", "keyUsage=keyCertSign"]
     if authority:
         signer = identity(authority, None)
