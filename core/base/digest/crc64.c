@@ -98,6 +98,16 @@ SIMD_TARGET("pclmul") static uint64_t feed_by_folding(uint64_t crc, const unsign
     _mm_storeu_si128((__m128i *)left, sum);
     return feed_by_tables(feed_by_tables(0, left, sizeof left), at, len);
 }
+
+/* The shifts correct the product by one power. The tables reduce its first word, which has x^127 to x^64. */
+SIMD_TARGET("pclmul") static uint64_t multiply_by_instruction(uint64_t a, uint64_t b) {
+    uint64_t words[2];
+    _mm_storeu_si128((__m128i *)words, _mm_clmulepi64_si128(_mm_cvtsi64_si128((long long)a),
+                                                            _mm_cvtsi64_si128((long long)b), 0));
+    uint64_t high_powers = words[0] << 1;
+    return feed_by_tables(0, (const unsigned char *)&high_powers, sizeof high_powers) ^
+           (words[1] << 1 | words[0] >> 63);
+}
 #endif
 
 uint64_t crc64_feed(uint64_t crc, const void *data, size_t len) {
@@ -108,8 +118,12 @@ uint64_t crc64_feed(uint64_t crc, const void *data, size_t len) {
     return feed_by_tables(crc, data, len);
 }
 
-/* a * b modulo P. */
+/* a * b modulo P. A snapshot needs over 100 products for each block, and its blocks are small with many shards. */
 static uint64_t multiply(uint64_t a, uint64_t b) {
+#ifdef __x86_64__
+    if (SIMD_HAS("pclmul"))
+        return multiply_by_instruction(a, b);
+#endif
     uint64_t product = 0;
     for (; a; a <<= 1) { /* branchless, because the bits are unpredictable */
         product ^= b & -(a >> 63);
