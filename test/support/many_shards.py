@@ -133,11 +133,6 @@ WEAKNESSES = {
     "the fixed memory of the shards exceeds the test's bound": (
         "test_resident_memory.py::test_script_garbage_returns_to_the_operating_system",
     ),
-    "eviction is less exact": (
-        "test_eviction.py::test_a_key_that_a_pipeline_keeps_locked_is_evicted",
-        "test_eviction.py::test_new_keys_under_one_tag_replace_the_old_keys_of_all_shards",
-        "test_eviction.py::test_old_keys_of_one_tag_and_database_make_room_everywhere",
-    ),
     "each shard learns the shared field names of hashes for itself": (
         "test_newer_redis.py::test_a_primary_and_the_aof_of_its_replica",
         "test_newer_redis.py::test_a_snapshot",

@@ -211,6 +211,7 @@ bool eviction_has_grown_while_full(struct shard *shard) {
 void eviction_tick(struct shard *shard) {
     evict_pool_advance(&shard->eviction->pool, &shard->engine.evict, EVICT_POOL_MAX);
     shard->eviction->evicted_at_tick = shard->engine.counters[COUNTER_evicted_keys];
+    shard->eviction->has_ranked_all = false;
     eviction_model_size_ghosts(shard, false);
     eviction_publish(shard);
     if (!eviction_is_allowed(shard) || !eviction_is_possible(shard))

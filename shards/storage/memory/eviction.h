@@ -39,6 +39,7 @@ struct eviction {
     uint64_t evicted_at_tick; /* the counter evicted_keys at the last tick */
     uint64_t inherited_bytes; /* the lowest total since maxmemory changed or eviction was last impossible */
     bool is_evictable;        /* counted in server->eviction->evictable_shards */
+    bool has_ranked_all;      /* eviction_victim_choose has compared all offers since the last tick */
     unsigned best_shard;      /* the last result of eviction_victim_choose */
     struct eviction_growth {  /* this shard's usage since its last reclaim run started */
         int64_t start_bytes, last_bytes, largest_step_bytes;

@@ -166,14 +166,17 @@ static void victim_rank(struct shard *shard, unsigned other, struct victim_ranki
 }
 
 /* With more than VICTIM_OFFERS_MAX shards, this compares only the previous winner and a random range of the others.
+ * The first choice after a tick compares all, because a range would mostly miss one shard that has all the old keys.
  * With a flash tier it goes on until it has found a shard that can spill. */
 struct eviction_choice eviction_victim_choose(struct shard *shard) {
     unsigned count = shard->server->shard_count, previous = shard->eviction->best_shard;
     unsigned first = (unsigned)rng_below(&shard->engine.rng, count);
+    unsigned offers_max = shard->eviction->has_ranked_all ? VICTIM_OFFERS_MAX : count;
+    shard->eviction->has_ranked_all = true;
     struct victim_ranking ranking = {0};
     victim_rank(shard, previous, &ranking);
     for (unsigned i = 0;
-         i < count && (i < VICTIM_OFFERS_MAX || ranking.second == 0 ||
+         i < count && (i < offers_max || ranking.second == 0 ||
                        (shard->eviction->spill != NULL && ranking.best <= VICTIM_SPILL_SCORE));
          i++)
         if ((first + i) % count != previous)
