@@ -17,7 +17,8 @@ from support.resp import encode, info_dict
 FEW, MANY = 4, 64
 SETTINGS = {"move-clients": "no", "slowlog-log-slower-than": -1, "client-turn-us": 1000000, "maxmemory": 0}
 TAGS = [b"{%s}" % key.encode() for key in one_key_per_shard(FEW)[1:]]  # with either count, on three shards other than shard 0
-TRIES = 5  # a tick or a preempted thread only ever adds to a cost, so the least of several counts
+# A tick or a preempted thread only ever adds to a cost, so the least of several tries counts. One tick outweighs a command.
+COMMAND_TRIES, JOB_TRIES = 20, 5
 
 NOT_COMPARED = ("quit", "save", "bgsave", "bgrewriteaof")  # the first ends the session, and the others are jobs
 # Forms that replace generated ones, which could lock the check out or wait for ever, and forms that are not generated.
@@ -35,14 +36,17 @@ GROWING = {
     "works on all keys, at one point of the serial order": (
         "messages work", "flushall flushdb swapdb keys bless|scan debug memory|purge ts.mget ts.mrange ts.mrevrange ts.queryindex job:lazy-freeing"),
     "each shard indexes its own documents, with its own copy of the definition": (
-        "messages work memory", "ft.create ft.alter ft.alias* ft.drop* ft._list ft.info ft.search ft.aggregate ft.hybrid ft.profile ft.tagvals job:indexing"),
+        "messages work memory", "ft.create ft.alter ft.alias* ft.drop* ft._list ft.info ft.search ft.aggregate ft.hybrid ft.profile ft.tagvals ft.cursor|del job:indexing"),
     "changes a setting that each shard reads without synchronisation": (
         "messages work", "config|set config|resetstat acl|set* acl|del* client|pause client|unpause hotkeys|* *|reset"),
     "every shard must know of a new channel before it is confirmed": ("messages work", "subscribe psubscribe ssubscribe"),
     "each shard knows only its own clients": ("messages work", "client|kill client|unblock"),
     "reads a published figure of each shard": (
-        "work", "info info|all dbsize randomkey scan client|list acl|log slowlog|* commandlog|* latency|* pubsub|* memory|stats memory|doctor job:metrics job:idle"),
-    "each shard serializes its own keys, in some memory of its own": ("messages memory", "job:snapshot job:aof-rewrite job:full-sync job:loading job:spilling"),
+        "work", "info info|all dbsize randomkey scan client|list acl|log slowlog|* commandlog|* latency|* pubsub|* memory|stats memory|doctor "
+                "function|stats cluster|slot-stats job:metrics job:replicated-writes"),
+    "each shard serializes its own keys": ("messages", "job:snapshot job:aof-rewrite job:loading"),
+    "each shard has its own stream or region, with a buffer": ("messages memory", "job:full-sync job:spilling"),
+    "each shard tries 64 values before it takes its data for incompressible": ("messages work", "job:compressed-snapshot"),
     "goes through the keys of every shard": ("messages", "job:eviction job:defragmentation"),
     "recovery needs each epoch marker in every segment": ("messages work", "job:aof-writes"),
     "each shard compiles the scripts that it runs": ("messages work memory", "job:compiling"),
@@ -75,11 +79,11 @@ def listed(name):
             if any(fnmatch.fnmatchcase(name, pattern) for pattern in patterns.split())}
 
 
-def compare(name, measure, bound):
+def compare(name, measure, bound, tries):
     """`measure` returns the Cost for a number of shards. Returns a list with the fault, if there is one.
     What is listed may grow in proportion to the shards, but no faster."""
     linear_bound, pairs = (2 * MANY / FEW, Cost(*(10 * extra for extra in bound[1]))), []
-    for _ in range(TRIES):
+    for _ in range(tries):
         pairs.append((measure(FEW), measure(MANY)))
         few, many = map(least, zip(*pairs))
         kinds = (excesses(few, many, *bound) - listed(name)) | excesses(few, many, *linear_bound)
@@ -145,11 +149,13 @@ def written_cases(forms):
     return {name: [plain(*line.split()) for line in text.split(";")] for name, text in forms.items()}
 
 
-def compare_commands(lab, cases, args=None):
-    """`cases` maps the name of each command to steps that end with it. Returns the faults."""
-    meters, found = {shards: Meter(lab, shards, args) for shards in (FEW, MANY)}, []
+def compare_commands(lab, cases, args=None, repeats=1):
+    """`cases` maps the name of each command to steps that end with it. Returns the faults.
+    The work of a command also depends on what earlier ones have left in the heaps, so a fault must repeat on new servers."""
+    meters, found = {shards: Meter(lab, shards, args) for shards in (FEW, MANY)}, {}
     for name, steps in cases.items():
         placed = list(map(tagged, steps))
         steps = placed if meters[FEW].command_cost(placed)[1] else steps  # a script, for example, may name its keys itself
-        found += compare(name, lambda shards, steps=steps: meters[shards].command_cost(steps)[0], COMMAND_BOUND)
-    return found
+        found[name] = compare(name, lambda shards, steps=steps: meters[shards].command_cost(steps)[0], COMMAND_BOUND, COMMAND_TRIES)
+    suspects = {name: cases[name] for name in cases if found[name]}
+    return compare_commands(lab, suspects, args, repeats - 1) if suspects and repeats else sum(found.values(), [])

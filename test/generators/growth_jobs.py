@@ -15,6 +15,7 @@ from support.wait import let_time_pass, wait_until
 
 KEYS, VALUE_BYTES = 30_000, 1000
 AOF = {"appendonly": "yes", "auto-aof-rewrite-percentage": 0}
+UNCOMPRESSED = {"rdbcompression": "no"}  # or the work of compression would hide all other work
 
 
 def fill(meter, command="SET", *words, after=(), count=KEYS):
@@ -114,10 +115,11 @@ JOBS = {
     "eviction": (reclaim, lambda _: {"maxmemory-policy": "allkeys-lru"}),
     "spilling": (reclaim, lambda directory: {"maxmemory": "1gb", "flash-dir": directory, "flash-size": "256mb"}),
     "lazy-freeing": (after_fill("FLUSHALL ASYNC", "memory", "lazyfree_pending_objects"), lambda _: {}),
-    "snapshot": (after_fill("BGSAVE", "persistence", "rdb_bgsave_in_progress"), lambda _: {}),
-    "aof-rewrite": (after_fill("BGREWRITEAOF", "persistence", "aof_rewrite_in_progress"), lambda _: AOF),
-    "loading": (after_fill("DEBUG RELOAD", "persistence", "loading"), lambda _: {}),
-    "full-sync": (full_sync, lambda _: {}),
+    "snapshot": (after_fill("BGSAVE", "persistence", "rdb_bgsave_in_progress"), lambda _: UNCOMPRESSED),
+    "compressed-snapshot": (after_fill("BGSAVE", "persistence", "rdb_bgsave_in_progress"), lambda _: {}),
+    "aof-rewrite": (after_fill("BGREWRITEAOF", "persistence", "aof_rewrite_in_progress"), lambda _: AOF | UNCOMPRESSED),
+    "loading": (after_fill("DEBUG RELOAD", "persistence", "loading"), lambda _: UNCOMPRESSED),
+    "full-sync": (full_sync, lambda _: UNCOMPRESSED),
     "defragmentation": (defragmentation, lambda _: {"activedefrag": "no"}),
     "indexing": (indexing, lambda _: {}),
     "metrics": (scrape, lambda _: {"metrics-port": free_port()}),
@@ -140,4 +142,4 @@ def test_growth_of_a_job_with_the_shards(lab, tmp_path_factory, name):
         meter = growth.Meter(lab, shards, settings(tmp_path_factory.mktemp("job")))
         return meter.job_cost(job(meter))
 
-    assert not growth.compare(f"job:{name}", measure, growth.JOB_BOUND)
+    assert not growth.compare(f"job:{name}", measure, growth.JOB_BOUND, growth.JOB_TRIES)
