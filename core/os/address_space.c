@@ -72,11 +72,20 @@ bool address_space_fits_heaps(unsigned shard_count) {
     return heap_address_limit_bytes() / BYTES_PER_HEAP > shard_count;
 }
 
+size_t address_space_shard_stack_bytes(void) {
+    size_t bytes = SHARD_STACK_BYTES;
+    pthread_attr_t defaults;
+    pthread_attr_init(&defaults);
+    if (heap_address_limit_bytes() >= LOW_LIMIT_BYTES)
+        pthread_attr_getstacksize(&defaults, &bytes);
+    pthread_attr_destroy(&defaults);
+    return bytes;
+}
+
 int address_space_create_shard_thread(pthread_t *thread_out, void *(*run)(void *ctx), void *ctx) {
     pthread_attr_t attributes;
     pthread_attr_init(&attributes);
-    if (heap_address_limit_bytes() < LOW_LIMIT_BYTES)
-        pthread_attr_setstacksize(&attributes, SHARD_STACK_BYTES);
+    pthread_attr_setstacksize(&attributes, address_space_shard_stack_bytes());
     int error = pthread_create(thread_out, &attributes, run, ctx);
     pthread_attr_destroy(&attributes);
     return error;

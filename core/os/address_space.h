@@ -14,5 +14,8 @@ void address_space_prepare(char **argv);
 /* False if the limit is too low to give each shard a heap (heap.h). Any thread. */
 bool address_space_fits_heaps(unsigned shard_count);
 
+/* The size of a stack on which commands run. Any thread. */
+size_t address_space_shard_stack_bytes(void);
+
 /* pthread_create for a thread that runs commands, which needs a larger stack. Returns 0 or an error number. */
 int address_space_create_shard_thread(pthread_t *thread_out, void *(*run)(void *ctx), void *ctx);

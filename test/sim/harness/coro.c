@@ -54,6 +54,9 @@ struct coro {
     void *main_fake;
     const void *main_bottom;
     size_t main_bytes;
+    /* ASan: the stack on which it has yielded, which may be that of a fiber (core/os/fiber.h). */
+    const void *bottom;
+    size_t bytes;
 };
 
 enum { CORO_SPARE_STACKS = 16 };
@@ -117,8 +120,8 @@ struct coro *coro_new(void (*body)(void *ctx), void *ctx) {
     coro->ctx = ctx;
     coro->stack = coro_take_stack();
     must(getcontext(&coro->start) == 0);
-    coro->start.uc_stack.ss_sp = coro->stack + CORO_GUARD_BYTES;
-    coro->start.uc_stack.ss_size = CORO_STACK_BYTES - CORO_GUARD_BYTES;
+    coro->bottom = coro->start.uc_stack.ss_sp = coro->stack + CORO_GUARD_BYTES;
+    coro->bytes = coro->start.uc_stack.ss_size = CORO_STACK_BYTES - CORO_GUARD_BYTES;
     makecontext(&coro->start, coro_main, 0);
     return coro;
 }
@@ -133,9 +136,9 @@ void coro_resume(struct coro *coro) {
     must(coro_running == NULL && !coro->is_done);
     coro_running = coro;
     struct heap *outer = mem_use_heap(coro->heap);
-    CORO_LEAVE(&coro->main_fake, coro->stack + CORO_GUARD_BYTES, CORO_STACK_BYTES - CORO_GUARD_BYTES);
+    CORO_LEAVE(&coro->main_fake, coro->bottom, coro->bytes);
     coro_switch(coro->main, coro->is_started ? coro->own : NULL, &coro->start);
-    CORO_ARRIVE(coro->main_fake, NULL, NULL);
+    CORO_ARRIVE(coro->main_fake, &coro->bottom, &coro->bytes);
     coro->heap = mem_use_heap(outer);
 }
 
