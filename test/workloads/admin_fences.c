@@ -17,6 +17,8 @@ enum effect {
     STOPS_REPLICATION = 1 << 2,   /* the offset is final */
     STOPS_SUBSCRIPTIONS = 1 << 3, /* of the user */
     STOPS_CONNECTIONS = 1 << 4,   /* of the user */
+    /* Writes that have their place in the order may end after the reply. Reads wait for them, but INFO does not. */
+    SKIPS_DRAIN = 1 << 5,
     STOPS_USER = STOPS_WRITES | STOPS_SUBSCRIPTIONS | STOPS_CONNECTIONS,
 };
 
@@ -36,7 +38,7 @@ static const struct fence {
     {"ACL SETUSER fenced resetkeys", CREATE_USER, STOPS_WRITES, NULL},
     {"ACL SETUSER fenced resetchannels", CREATE_USER, STOPS_SUBSCRIPTIONS, NULL},
     {"ACL DELUSER fenced", CREATE_USER, STOPS_USER, NULL},
-    {"ACL SETUSER fenced off; CLIENT KILL USER fenced", CREATE_USER, STOPS_USER, NULL},
+    {"ACL SETUSER fenced off; CLIENT KILL USER fenced", CREATE_USER, STOPS_USER | SKIPS_DRAIN, NULL},
 };
 
 /* $0 and $1 are always written together, and so are $2 and $3. Elements move from list $6 to list $7. */
@@ -105,7 +107,8 @@ static void add_observation(struct traffic_client *client, const struct fence *f
         add_gauge(client, GAUGE_OFFSET, "INFO replication");
     if (!(fence->effects & STOPS_WRITES))
         return;
-    add_gauge(client, GAUGE_CHANGES, "INFO persistence");
+    if (!(fence->effects & SKIPS_DRAIN))
+        add_gauge(client, GAUGE_CHANGES, "INFO persistence");
     add_gauge(client, GAUGE_STRINGS, "MGET $0 $1 $2 $3 $4 $5");
     add_gauge(client, GAUGE_LIST, "LLEN $7");
 }

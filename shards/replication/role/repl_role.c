@@ -20,7 +20,7 @@
  *   I1  The backlog has one source at a time: the shards' logs or, while history->is_following, the link.
  *   I2  Client writes wait from the command until the role is reached, so none falls between the two sources.
  *   I3  Reads wait too if there may be unapplied writes, so a server that reports the primary role shows all it has.
- *   I4  A failover drains before the demotion. Clients still see a primary then, so no write may get READONLY.
+ *   I4  A drain precedes the demotion. So no write that a primary has admitted gets READONLY, or follows the OK.
  *   I5  The state is not STEADY during a FAILOVER. */
 #include "shards/replication/role/repl_role.h"
 
@@ -481,10 +481,8 @@ void repl_role__run(struct shard *shard) {
         return;
     bool is_failover = role->is_paused || role->failover != REPL_FAILOVER_NONE;
     bool must_follow = replica->host[0] != '\0' || is_failover;
-    if (is_failover && !history->is_following)
+    if (must_follow && !history->is_following)
         drain_then_demote(shard);
-    else if (must_follow && !history->is_following)
-        demote(shard);
     else if (!must_follow && history->is_following)
         promote(shard);
     else if (!is_failover)

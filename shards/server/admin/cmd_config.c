@@ -57,7 +57,7 @@ struct config_change {
     struct config *before; /* the copy that is replaced; owned */
     const struct config *after;
     struct mem_exemption exemption; /* only one of the two copies counts towards maxmemory */
-    bool has_password;              /* requirepass changed, so an ACL update is also in flight */
+    bool changes_admission; /* the reply must follow a drain, and the ACL update that a new password causes */
 };
 
 static void config_swap_collect(struct shard *shard, const void *input, void *result) {
@@ -69,7 +69,7 @@ static void config_swap_finish(struct shard *shard, struct scatter_gather *gathe
     const struct config_change *change = scatter_gather_input(gather);
     if (!out)
         return;
-    if (change && change->has_password)
+    if (change && change->changes_admission)
         acl_update_reply_when_installed(shard, gather);
     else
         resp_ok(out);
@@ -146,7 +146,8 @@ static void config_change_master(struct shard *shard, const struct conn *conn, c
         outcome->change->before = server->snapshot;
         outcome->change->after = server->snapshot = config_clone(server->config);
         mem_exemption_add(&outcome->change->exemption, counted_before);
-        outcome->change->has_password = config_ids_has(&changed, config_id_of("requirepass"));
+        outcome->change->changes_admission = config_ids_has(&changed, config_id_of("requirepass")) ||
+                                             config_ids_has(&changed, config_id_of("min-replicas-to-write"));
     }
     mem_free(pairs);
 }
