@@ -20,6 +20,7 @@ sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1]))
 
 from lib import host, launch, load, report  # noqa: E402
 from lib.client import Client  # noqa: E402
+from support import resp  # noqa: E402
 
 from balance import imbalance  # noqa: E402
 from data_types import send  # noqa: E402
@@ -82,7 +83,10 @@ def peak(start, limit_mb, phases, *options, has_snapshot=False):
         left = megabytes << 20
         while left > 0:
             sizes = [min(int(rng.lognormvariate(math.log(median), sigma)), len(noise)) for _ in range(16)]
-            clients[batches % len(clients)].pipeline(*(("SET", f"key{batches}:{n}", noise[:size]) for n, size in enumerate(sizes)))
+            client = clients[batches % len(clients)]
+            client.send_raw(b"".join(resp.encode("SET", f"key{batches}:{n}", noise[:size]) for n, size in enumerate(sizes)))
+            replies = {resp.Client.reply(client) for _ in sizes}
+            assert replies == {"OK"} or not server.program.is_basalt, replies  # Redis 8.8 refuses some writes when sizes shift
             left, batches = left - sum(sizes), batches + 1
     if has_snapshot:
         server.call("BGSAVE")
