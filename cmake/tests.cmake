@@ -224,13 +224,13 @@ endif()
 # The search for an injected bug starts at seed 1, or at the seed given here, which is known to find it. If a change to the
 # server makes that seed miss the bug, the search continues with the following seeds.
 set(first_seeds
-    injected_2=38 injected_3=8 injected_4=13 injected_5=18 injected_6=297 injected_8=217 injected_9=152 injected_12=37
+    injected_2=38 injected_3=8 injected_4=13 injected_5=18 injected_6=349 injected_8=217 injected_9=152 injected_12=37
     injected_13=62 injected_15=215 injected_16=142 injected_17=1146 injected_18=357 injected_20=50 injected_22=12
     injected_23=12 injected_24=4 injected_25=4 injected_26=78 injected_27=13
     injected_31=6 injected_33=4 injected_35=42 injected_37=15 injected_40=48 injected_41=15 injected_42=901 injected_43=85
     injected_44=12 injected_45=6 injected_48=73 injected_49=1033 injected_50=345 injected_51=95 injected_52=6 injected_55=6
-    injected_56=6 injected_60=25 injected_61=148 injected_62=18 injected_63=136 injected_64=1693 injected_65=8 injected_66=80
-    injected_67=13 injected_68=13 injected_69=30 injected_70=7 injected_71=6 injected_72=5 injected_74=27 injected_77=2399
+    injected_56=6 injected_60=25 injected_61=148 injected_62=32 injected_63=213 injected_64=1693 injected_65=8 injected_66=80
+    injected_67=13 injected_68=13 injected_69=225 injected_70=7 injected_71=6 injected_72=5 injected_74=137 injected_77=2399
     cluster_injected_1=8 cluster_injected_3=11 cluster_injected_4=128 cluster_injected_7=178 cluster_injected_8=556
     cluster_injected_9=49 sentinel_injected_1=8 sentinel_injected_2=16 sentinel_injected_4=55 sentinel_injected_7=32
     sentinel_injected_8=194 sentinel_injected_9=112 sentinel_injected_10=1437 sentinel_injected_11=158)

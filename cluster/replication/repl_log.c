@@ -84,6 +84,7 @@ void repl_log_end_group(struct repl_log *log) {
 
 void repl_log_put(struct repl_log *log, int db, enum repl_level level, int argc, const struct bytes *argv) {
     dcheck(log->is_on);
+    log->written_round = UINT64_MAX;
     struct repl_chunk *reservation = log->target.reservation;
     if (log->target.is_reserved && reservation == NULL)
         return;
@@ -98,6 +99,22 @@ void repl_log_put(struct repl_log *log, int db, enum repl_level level, int argc,
     size_t value_bytes = repl_record_put(&chunk->records, record, argc, argv, *log->arg_blobs);
     log->bytes += chunk->records.len - start + value_bytes;
     log->value_bytes += value_bytes;
+}
+
+void repl_log_put_draft(struct repl_log *log, const struct repl_chunk *draft) {
+    const struct blob_list *const *arg_blobs = log->arg_blobs;
+    struct repl_cursor cursor = {.rest = buf_span_all(&draft->records).text};
+    while (repl_cursor_next_command(&cursor)) {
+        const struct repl_record *record = &cursor.record;
+        struct repl_record_args args = {0};
+        must(repl_record_parse_args(buf_span_in(&draft->records, record->command), &args));
+        const struct blob_list *blobs = &args.blobs;
+        log->arg_blobs = &blobs;
+        log->record.kind = record->kind;
+        repl_log_put(log, record->db, record->level, (int)args.argv.count, args.argv.items);
+        repl_record_deinit_args(&args);
+    }
+    log->arg_blobs = arg_blobs;
 }
 
 /* Without a tail the next record goes to the head, or to a new chunk. */

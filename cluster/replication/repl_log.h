@@ -47,6 +47,8 @@ struct repl_log {
     enum repl_level oldest_reader; /* where an effect has several forms, the one for this level is logged */
     struct repl_record record;     /* the template of the next record; the owner sets `kind` and `step` */
     unsigned name_conflicts;       /* of the commands appended (repl_names.h); the owner clears it */
+    /* No command that was appended here is in a later round. Appending raises it to UINT64_MAX; the owner lowers it. */
+    uint64_t written_round;
     uint32_t local_sequence;
     struct repl_target target;
     struct link batches;          /* not taken yet, oldest first */
@@ -113,6 +115,10 @@ struct repl_target repl_log_enter_tail(struct repl_log *log);
 static inline void repl_log_leave(struct repl_log *log, struct repl_target previous) {
     log->target = previous;
 }
+
+/* Appends the commands of a *draft* to the current target. A draft is a zeroed chunk that was entered like a
+ * reservation, by a request that had no place in the log yet. The caller frees its records. */
+void repl_log_put_draft(struct repl_log *log, const struct repl_chunk *draft);
 
 /* Takes the reservation, which may be NULL. */
 void repl_log_close(struct repl_log *log, struct repl_chunk *reservation);

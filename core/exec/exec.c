@@ -38,6 +38,14 @@ void exec_block(struct exec *x, const struct exec_block *how) {
         resp_null(x->out);
 }
 
+enum exec_reach exec_reach(struct exec *x, const struct bytes *keys, size_t count, bool is_write) {
+    const struct engine_ops *ops = &x->engine->ops;
+    enum exec_reach reach =
+        ops->reach_keys != NULL ? ops->reach_keys(ops->ctx, x, keys, count, is_write) : EXEC_REACH_HERE;
+    x->needs_retry |= reach == EXEC_REACH_RETRY;
+    return reach;
+}
+
 void exec_set_failures(struct exec *x, uint64_t failures) {
     x->out->errors = failures;
     x->out->error_code[0] = '\0';

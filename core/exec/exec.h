@@ -143,7 +143,7 @@ struct key_event {
 /* Whether the running command can open a key that its arguments do not name, such as a linked key (key_links.h). */
 enum exec_reach {
     EXEC_REACH_HERE,  /* the command may open the key now */
-    EXEC_REACH_RETRY, /* the command must be run again, with access to the key's shard */
+    EXEC_REACH_RETRY, /* the command must be run again, with access to the key */
     /* The keys were linked after the command was routed, or the key may be on another node. */
     EXEC_REACH_NEVER,
 };
@@ -198,8 +198,9 @@ struct engine_ops {
     /* Receives the effects of the commands that this engine runs, in order, whichever shard owns the keys. NULL
      * without a replication backlog. */
     void (*on_effect)(void *ctx, const struct effect *effect);
-    /* Decides whether the command may open a key that it does not name; see key_links_try. If NULL, it always may. */
-    enum exec_reach (*reach_key)(void *ctx, struct exec *x, struct bytes key, bool is_write);
+    /* See exec_reach. If NULL, every key can be reached. */
+    enum exec_reach (*reach_keys)(void *ctx, struct exec *x, const struct bytes *keys, size_t count,
+                                  bool is_write);
     /* True if the client of the running command has the permission for this other call. If NULL, it has. */
     bool (*may_call)(void *ctx, int db, int argc, const struct bytes *argv);
     /* Learns of linked keys; see struct keyspace_link_observer. Each keyspace copies this pointer when it is created,
@@ -307,7 +308,7 @@ struct engine {
     /* The skip marks of loaded keys, until their indexes are defined: a packed text and a u32 for each. */
     struct buf skip_marks;
     struct engine_work work;
-    struct {
+    struct engine_fieldsets {
         struct fieldset *list;
         size_t bytes, bytes_max;
     } script_fieldsets; /* of the running script (net/fieldsets.h) */
@@ -402,7 +403,7 @@ struct exec {
     struct exec_part *part; /* non-NULL for one shard's part of a SCOPE_SPLIT or SCOPE_ALL command */
     struct lent_set *lent;  /* if non-NULL, keys are looked up here instead of in `engine` */
     /* In a global transaction, which stops other shards to use their data (shards/execute/txn/txn_global.h): the
-     * engines by shard index, with NULL for a shard that is not stopped. NULL outside a global transaction. */
+     * engines by shard index. NULL outside a global transaction. */
     struct engine *const *engines;
     /* Undo log of a script or EXEC that may have to be rolled back and restarted; otherwise NULL. */
     struct undo *undo;
@@ -420,14 +421,14 @@ struct exec {
     bool is_in_exec : 1;   /* called directly by EXEC */
     bool is_in_script : 1; /* called by a script */
     bool is_implicit : 1;  /* inside effect_put_implicit */
-    bool may_retry;        /* the command may be run again with more shards; see key_links_reach */
+    bool may_retry;        /* the command may be run again with more keys; see exec_reach */
     /* The command came on a per-shard replication stream, which only a Basalt primary sends. */
     bool is_streamed;
     uint8_t omitted_sinks; /* mask of enum effect_sink that redis.set_repl has turned off */
 
     /* Outputs, set by the handler. */
     bool is_deferred; /* no reply yet: the client is blocked, or an upper layer replies later */
-    /* The handler changed nothing and must be restarted with access to more shards. */
+    /* The handler changed nothing and must be restarted with access to more keys. */
     bool needs_retry;
     bool is_own_effect;        /* replayed from Basalt's AOF, not from one written by Redis */
     bool has_hidden_key;       /* a read treated an expired key or field as missing without deleting it */
@@ -484,6 +485,11 @@ uint64_t exec_string_bytes_max(const struct exec *x);
 static inline bool exec_is_shard_only(const struct exec *x) {
     return x->engine->ops.is_shard_only != NULL && x->engine->ops.is_shard_only(x->engine->ops.ctx);
 }
+
+/* Asks whether the command may open these keys, which its arguments do not name. Other commands may run on this engine
+ * before the call returns, but none that uses a key of this command. Sets x->needs_retry if the result is
+ * EXEC_REACH_RETRY. */
+enum exec_reach exec_reach(struct exec *x, const struct bytes *keys, size_t count, bool is_write);
 
 /* Calls the command's handler and updates the command and error counters. Debug builds check that it wrote exactly
  * one reply. If a value that the command needs cannot be read from flash, it replies with an error instead. */

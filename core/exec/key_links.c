@@ -50,22 +50,14 @@ bool key_links_can_join(const struct exec *x, struct bytes a, struct bytes b) {
     return !config_cluster(x->engine->config)->cluster_enabled || keyhash_slot(a) == keyhash_slot(b);
 }
 
-enum exec_reach key_links_try(struct exec *x, struct bytes key, bool is_write) {
-    const struct engine_ops *ops = &x->engine->ops;
-    enum exec_reach reach =
-        ops->reach_key != NULL ? ops->reach_key(ops->ctx, x, key, is_write) : EXEC_REACH_HERE;
-    x->needs_retry |= reach == EXEC_REACH_RETRY;
-    return reach;
-}
-
 bool key_links_reach(struct exec *x, struct bytes key, bool is_write) {
-    enum exec_reach reach = key_links_try(x, key, is_write);
+    enum exec_reach reach = exec_reach(x, &key, 1, is_write);
     if (reach == EXEC_REACH_NEVER)
         resp_err(x->out, REPLY_ERR_LINK_UNREACHED);
     return reach == EXEC_REACH_HERE;
 }
 
-/* The loop continues after a key that needs a retry, so that one retry gets all the shards. */
+/* The loop continues after a key that needs a retry, so that one retry gets all the keys. */
 bool key_links_reach_all(const struct key_view *kv, bool is_write) {
     struct exec *x = kv->x;
     struct bytes other;

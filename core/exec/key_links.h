@@ -30,9 +30,6 @@ void key_links_clear(struct entry *e);
 /* False if the two keys can never have a valid link. */
 bool key_links_can_join(const struct exec *x, struct bytes a, struct bytes b);
 
-/* Asks whether the command may open this key. Sets x->needs_retry if the result is EXEC_REACH_RETRY. */
-enum exec_reach key_links_try(struct exec *x, struct bytes key, bool is_write);
-
 /* Returns true if the command may open this key. Otherwise the handler must return without changing anything. Then
  * either x->needs_retry is set and the handler must leave no reply, or this function has written an error reply. */
 bool key_links_reach(struct exec *x, struct bytes key, bool is_write) ATTR_MUST_USE;

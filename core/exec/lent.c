@@ -43,6 +43,12 @@ static uint32_t *lent_probe(const struct lent_set *set, int db, struct bytes key
     return &set->slots[slot];
 }
 
+ATTR_NOINLINE static struct lent_key *lent_find_late(const struct lent_set *set, int db, struct bytes key) {
+    struct hashtable_node *node = hashtable_find(set->late_keys, keyhash_hash(key, set->hash_seed));
+    struct lent_key *late = node != NULL ? &CONTAINER_OF(node, struct lent_late_key, node)->key : NULL;
+    return late != NULL && lent_key_equals(late, db, key) ? late : NULL;
+}
+
 struct lent_key *lent_set_find(struct lent_set *set, int db, struct bytes key) {
     if (set->slot_count != 0) {
         uint32_t at = *lent_probe(set, db, key, keyhash_hash(key, set->hash_seed));
@@ -51,7 +57,7 @@ struct lent_key *lent_set_find(struct lent_set *set, int db, struct bytes key) {
     for (unsigned at = 0; at < set->key_count; at++)
         if (lent_key_equals(&set->keys[at], db, key))
             return &set->keys[at];
-    return NULL;
+    return UNLIKELY(set->late_keys != NULL) ? lent_find_late(set, db, key) : NULL;
 }
 
 struct lent_key *lent_set_add(struct lent_set *set, int db, struct bytes key, unsigned owner) {

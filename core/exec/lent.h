@@ -11,6 +11,7 @@
 #pragma once
 
 #include "core/base/buf.h"
+#include "core/ds/hashtable.h"
 #include "core/exec/exec.h"
 #include "core/keyspace/keyspace.h"
 
@@ -49,6 +50,12 @@ struct lent_key {
     bool is_ready; /* the owner must serve blocked clients once the key is returned */
 };
 
+/* A key that has joined a set after its command has begun. No two such keys of a set have the same hash. */
+struct lent_late_key {
+    struct hashtable_node node; /* has the key's hash */
+    struct lent_key key;
+};
+
 /* Effects to append to one owner's AOF segment. */
 struct lent_effects {
     struct buf text;
@@ -64,7 +71,8 @@ struct lent_set {
     unsigned slot_count;
     uint32_t *slots;
     uint64_t hash_seed;
-    struct lent_effects *effects; /* one for each of the owner_count owners */
+    const struct hashtable *late_keys; /* of struct lent_late_key, in place of `keys`; may be NULL */
+    struct lent_effects *effects;      /* one for each of the owner_count owners */
     unsigned owner_count;
     /* If non-NULL, nothing is lent: this key is looked up locally and all others appear to be missing. A blocking pop
      * on several shards uses this to try one key on its owner. */

@@ -13,6 +13,8 @@
 #include <stdbool.h>
 #include <stdint.h>
 
+struct buf;
+
 int lib_bit_open(lua_State *L);
 int lib_cjson_open(lua_State *L);
 int lib_cmsgpack_open(lua_State *L);
@@ -50,3 +52,10 @@ void lib_push_float(lua_State *L, uint64_t bits, bool is_double);
 
 /* lib_cjson_open with a lower limit on the size of encoded JSON. cjson.new() uses the default again. */
 int lib_cjson_open_limited(lua_State *L, size_t text_max_bytes);
+
+/* Copy the settings of the first cjson library that was opened in this state to a buffer, or from such a copy. */
+void lib_cjson_get_settings(lua_State *L, struct buf *copy_out);
+void lib_cjson_set_settings(lua_State *L, const struct buf *copy);
+
+/* True if the settings equal the copy. */
+bool lib_cjson_has_settings(lua_State *L, const struct buf *copy);

@@ -9,6 +9,7 @@
  *
  * A wrapper calls the library function in its own Lua frame, so errors name the script's line, as in Redis. */
 #include "core/base/attr.h"
+#include "core/base/buf.h"
 #include "core/base/bytes.h"
 #include "core/base/min_max.h"
 #include "core/base/num.h"
@@ -320,6 +321,48 @@ static int cjson_keep_buffer(lua_State *L) {
     return 1;
 }
 
+static const char cjson_first_decoder = 0; /* in the registry: cjson.decode of the first library */
+
+/* Pushes the function decode_array_with_array_mt of the first library, and its setting. Returns lua-cjson's settings,
+ * which own no memory (cjson_keep_buffer). */
+static void *cjson_push_settings(lua_State *L, size_t *bytes_out) {
+    lua_rawgetp(L, LUA_REGISTRYINDEX, &cjson_first_decoder);
+    lua_getupvalue(L, -1, CJSON_SETTINGS);
+    void *settings = lua_touserdata(L, -1);
+    *bytes_out = lua_rawlen(L, -1);
+    lua_getupvalue(L, -2, CJSON_OWN);
+    lua_replace(L, -3);
+    lua_pop(L, 1);
+    lua_getupvalue(L, -1, 1);
+    return settings;
+}
+
+void lib_cjson_get_settings(lua_State *L, struct buf *copy_out) {
+    size_t bytes;
+    const void *settings = cjson_push_settings(L, &bytes);
+    copy_out->len = 0;
+    buf_put(copy_out, settings, bytes);
+    buf_put_char(copy_out, (char)lua_toboolean(L, -1));
+    lua_pop(L, 2);
+}
+
+void lib_cjson_set_settings(lua_State *L, const struct buf *copy) {
+    size_t bytes;
+    void *settings = cjson_push_settings(L, &bytes);
+    memcpy(settings, copy->ptr, bytes);
+    lua_pushboolean(L, copy->ptr[bytes]);
+    lua_setupvalue(L, -3, 1);
+    lua_pop(L, 2);
+}
+
+bool lib_cjson_has_settings(lua_State *L, const struct buf *copy) {
+    size_t bytes;
+    const void *settings = cjson_push_settings(L, &bytes);
+    bool is_equal = memcmp(settings, copy->ptr, bytes) == 0 && lua_toboolean(L, -1) == copy->ptr[bytes];
+    lua_pop(L, 2);
+    return is_equal;
+}
+
 /* Wraps function `name` of the table at index -2. Pops the value for the upvalue CJSON_OWN. */
 static void cjson_guard(lua_State *L, const char *name, lua_CFunction guard, size_t text_max_bytes) {
     lua_getfield(L, -2, name);
@@ -352,6 +395,11 @@ int lib_cjson_open_limited(lua_State *L, size_t text_max_bytes) {
     lua_pushvalue(L, -1);
     lua_setfield(L, -3, "decode_array_with_array_mt");
     cjson_guard(L, "decode", cjson_decode, text_max_bytes);
+    if (lua_rawgetp(L, LUA_REGISTRYINDEX, &cjson_first_decoder) == LUA_TNIL) {
+        lua_getfield(L, -2, "decode");
+        lua_rawsetp(L, LUA_REGISTRYINDEX, &cjson_first_decoder);
+    }
+    lua_pop(L, 1);
     lua_pushnil(L);
     cjson_guard(L, "encode_max_depth", cjson_set_depth, text_max_bytes);
     lua_pushnil(L);

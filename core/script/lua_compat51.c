@@ -166,8 +166,23 @@ static int base_gcinfo(lua_State *L) {
     return 1;
 }
 
+/* The registry maps each thread of lua_compat51_set_main to true. */
+void lua_compat51_set_main(lua_State *L, lua_State *thread, bool is_main) {
+    if (is_main)
+        lua_pushboolean(L, true);
+    else
+        lua_pushnil(L);
+    lua_rawsetp(L, LUA_REGISTRYINDEX, thread);
+}
+
+static bool coroutine_is_main(lua_State *L) {
+    bool is_main = lua_rawgetp(L, LUA_REGISTRYINDEX, L) != LUA_TNIL;
+    lua_pop(L, 1);
+    return is_main;
+}
+
 static int coroutine_running(lua_State *L) {
-    if (lua_pushthread(L))
+    if (lua_pushthread(L) || coroutine_is_main(L))
         lua_pushnil(L); /* 5.1 returns nil for the main thread */
     return 1;
 }

@@ -39,14 +39,6 @@ struct lua_state_head {
 /* A stack's block has this many slots beyond its size. */
 enum { STACK_RESERVED_SLOTS = 5 };
 
-/* The start of CallInfo, which script_lua_sees_discarded_results verifies. */
-struct lua_call_head {
-    void *function, *top, *previous, *next;
-    void *continuation[3];
-    int transfer;
-    short result_count; /* how many results the caller takes, or LUA_MULTRET */
-};
-
 /* Metamethods. The arithmetic ones are in the order of LUA_OPADD and its successors. */
 enum lua_event { EVENT_LEN = 4, EVENT_EQ = 5, EVENT_ADD = 6, EVENT_UNM = 18, EVENT_LT = 20, EVENT_LE = 21 };
 

@@ -91,7 +91,8 @@ static uint64_t random_seeded(uint32_t seed) {
     return (uint64_t)seed << 16 | 0x330E;
 }
 
-uint64_t lua_math_random_skip(uint64_t state, unsigned log2_count) {
+/* The state after 2^log2_count steps. */
+static uint64_t random_skip(uint64_t state, unsigned log2_count) {
     uint64_t factor = RANDOM_FACTOR;
     uint64_t addend = RANDOM_ADDEND;
     for (unsigned i = 0; i < log2_count; i++) { /* one step composed with itself is two steps */
@@ -105,7 +106,7 @@ uint64_t lua_math_random_state(unsigned stream) {
     enum { STREAM_LOG2_LENGTH = 40 };
     uint64_t state = random_seeded(0x1234ABCD);
     for (unsigned i = 0; i < stream; i++)
-        state = lua_math_random_skip(state, STREAM_LOG2_LENGTH);
+        state = random_skip(state, STREAM_LOG2_LENGTH);
     return state;
 }
 

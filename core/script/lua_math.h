@@ -11,6 +11,3 @@ int lua_math_open(lua_State *L);
 /* The state of math.random before any math.randomseed. Stream 0 is that of a new Redis server. Streams up to 255
  * are parts of the same cycle, 2^40 numbers apart, and so do not overlap. */
 uint64_t lua_math_random_state(unsigned stream);
-
-/* Returns the state that math.random reaches from `state` after 2^log2_count calls. */
-uint64_t lua_math_random_skip(uint64_t state, unsigned log2_count);

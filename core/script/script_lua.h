@@ -5,6 +5,7 @@
  * VM-owned buffers, because Lua errors unwind with longjmp. */
 #pragma once
 
+#include "core/base/link.h"
 #include "core/script/lib.h"
 #include "core/script/script_vm.h"
 
@@ -19,8 +20,34 @@
     X("struct", lib_struct_open)                                                                             \
     X("bit", lib_bit_open)
 
+/* Buffers for the current redis.call. They are not on the C stack, so that a Lua error cannot leak them. */
+struct script_buffers {
+    struct bytes *argv;
+    int argv_cap;
+    struct buf numbers; /* the texts of numeric arguments */
+    struct buf reply;
+};
+
+/* A Lua thread for runs that may be suspended. The main thread stays free, because the VM itself uses its stack. */
+struct script_thread {
+    lua_State *L;
+    int anchor;              /* registry reference of `L` */
+    int lists[2];            /* registry references that hold KEYS and ARGV while the run is suspended */
+    struct link link;        /* in script_vm.idle_threads */
+    struct buf cjson_before; /* the settings of cjson when the run began */
+    struct buf cjson_own; /* while the run is suspended: its settings, if it has changed them; else empty */
+    /* The fields of the VM while the run is suspended. At other times `buffers` has spare ones. */
+    struct script_run *run;
+    size_t max_bytes;
+    struct script_buffers buffers;
+};
+
 struct script_vm {
     lua_State *L;
+    struct script_thread *thread; /* of the current run; NULL: it uses `L` */
+    struct link idle_threads;
+    unsigned suspended_count;
+    bool is_retired; /* script_vm_free has been called */
     struct script_host host;
     struct script_run *run; /* NULL: no script is running */
     /* Gets what redis.register_function registers; NULL: no library is loading. */
@@ -28,19 +55,14 @@ struct script_vm {
     const void *no_fields; /* the address that all empty hash parts share (lua_readonly_hash_part) */
     size_t used_bytes;     /* size of the Lua heap */
     size_t trimmed_bytes;  /* the lowest used_bytes that script_vm_trim has seen since it last collected */
-    size_t max_bytes;
-    bool is_limited; /* true while a script is compiled or runs: only then may an allocation fail */
-    bool can_skip;   /* commands whose reply is discarded may be skipped (script_run.may_skip) */
+    size_t max_bytes;      /* includes what the current run may use beyond limit_bytes */
+    size_t limit_bytes;    /* max_bytes between two runs; valid during a run */
+    bool is_limited;       /* true while a script is compiled or runs: only then may an allocation fail */
     int globals;     /* registry reference of the real globals table; scripts see a read-only view of it */
     int on_error;    /* registry reference of the message handler */
     int unchecked;   /* instructions since the last call of must_stop */
     uint64_t random; /* the state of math.random if the host supplies none */
-
-    /* Buffers for the current redis.call. They belong to the VM so that a Lua error cannot leak them. */
-    struct bytes *argv;
-    int argv_cap;
-    struct buf numbers; /* the texts of numeric arguments */
-    struct buf reply;
+    struct script_buffers buffers;
 };
 
 /* The interpreter that L belongs to. */
@@ -71,10 +93,6 @@ int script_lua_stop(lua_State *L, enum script_stop why);
 
 /* Builds the global environment and makes it read-only. */
 void script_lua_open(struct script_vm *vm, const char *version);
-
-/* True if redis.call can tell that the script discards its result, which needs the call frame layout of
- * lua_internals.h. If it cannot, no command is skipped (script_run.may_skip). */
-bool script_lua_sees_discarded_results(lua_State *L);
 
 /* Pushes the `redis` table. */
 void script_lua_open_redis(lua_State *L, const char *version);

@@ -6,7 +6,6 @@
 #include "core/base/mem.h"
 #include "core/base/num.h"
 #include "core/command/command_names.h"
-#include "core/script/lua_internals.h"
 #include "core/script/script_lua.h"
 
 #include <math.h>
@@ -66,32 +65,33 @@ static size_t number_text(char *text, double number) {
     return num_from_double(text, number);
 }
 
-/* Fills vm->argv with views of the arguments on the stack. Returns NULL or an error message. */
+/* Fills vm->buffers.argv with views of the arguments on the stack. Returns NULL or an error message. */
 static const char *take_arguments(struct script_vm *vm, lua_State *L, int argc) {
     if (argc == 0)
         return "Please specify at least one argument for this redis lib call";
-    if (UNLIKELY(argc > vm->argv_cap)) {
-        vm->argv_cap = 2 * argc;
-        vm->argv = mem_realloc(vm->argv, (size_t)vm->argv_cap * sizeof *vm->argv);
+    if (UNLIKELY(argc > vm->buffers.argv_cap)) {
+        vm->buffers.argv_cap = 2 * argc;
+        vm->buffers.argv =
+            mem_realloc(vm->buffers.argv, (size_t)vm->buffers.argv_cap * sizeof *vm->buffers.argv);
     }
-    buf_clear(&vm->numbers, NUMBERS_KEEP_BYTES);
+    buf_clear(&vm->buffers.numbers, NUMBERS_KEEP_BYTES);
     size_t bytes = 0;
     for (int i = 0; i < argc; i++) {
         switch (lua_type(L, i + 1)) {
         case LUA_TSTRING: {
-            struct bytes *arg = &vm->argv[i];
+            struct bytes *arg = &vm->buffers.argv[i];
             arg->ptr = lua_tolstring(L, i + 1, &arg->len);
             bytes += arg->len;
             break;
         }
         case LUA_TNUMBER: {
             /* Reserve space for all remaining numbers at once, so that the buffer does not move. */
-            if (vm->numbers.len == 0)
-                (void)buf_room(&vm->numbers, (size_t)(argc - i) * NUMBER_TEXT_MAX);
-            char *text = buf_room(&vm->numbers, NUMBER_TEXT_MAX);
+            if (vm->buffers.numbers.len == 0)
+                (void)buf_room(&vm->buffers.numbers, (size_t)(argc - i) * NUMBER_TEXT_MAX);
+            char *text = buf_room(&vm->buffers.numbers, NUMBER_TEXT_MAX);
             size_t len = number_text(text, lua_tonumber(L, i + 1));
-            vm->argv[i] = bytes_of(text, len);
-            buf_commit(&vm->numbers, len);
+            vm->buffers.argv[i] = bytes_of(text, len);
+            buf_commit(&vm->buffers.numbers, len);
             break;
         }
         default: return "Lua redis lib command arguments must be strings or integers";
@@ -122,34 +122,6 @@ static const char *rejection_reason(const struct script_run *run, const struct c
     return NULL;
 }
 
-/* True if the running C function was called by a statement, which takes none of its results. */
-static bool is_result_discarded(lua_State *L) {
-    lua_Debug at;
-    short wanted = LUA_MULTRET;
-    if (lua_getstack(L, 0, &at))
-        memcpy(&wanted, (const char *)at.i_ci + offsetof(struct lua_call_head, result_count), sizeof wanted);
-    return wanted == 0;
-}
-
-static int note_is_discarded(lua_State *L) {
-    lua_pushboolean(L, is_result_discarded(L));
-    lua_setfield(L, 1, "is_discarded");
-    return 0;
-}
-
-bool script_lua_sees_discarded_results(lua_State *L) {
-    static const char script[] = "local f, t = ..., {} "
-                                 "f(t) local none = t.is_discarded "
-                                 "local a = f(t) local one = t.is_discarded "
-                                 "local b = {f(t)} return none and not one and not t.is_discarded";
-    must(luaL_loadbufferx(L, script, sizeof script - 1, "=check", "t") == LUA_OK);
-    lua_pushcfunction(L, note_is_discarded);
-    must(lua_pcall(L, 1, 1, 0) == LUA_OK);
-    bool is_seen = lua_toboolean(L, -1);
-    lua_pop(L, 1);
-    return is_seen;
-}
-
 static int call_command(lua_State *L, bool raises) {
     struct script_vm *vm = script_lua_vm(L);
     struct script_run *run = vm->run;
@@ -161,24 +133,22 @@ static int call_command(lua_State *L, bool raises) {
     const char *refusal = take_arguments(vm, L, argc);
     if (UNLIKELY(refusal != NULL))
         return refuse(L, refusal, raises);
-    const struct command *command = command_names_find(vm->run->x->engine->names, argc, vm->argv);
+    const struct command *command = command_names_find(vm->run->x->engine->names, argc, vm->buffers.argv);
     refusal = rejection_reason(run, command, argc);
     if (UNLIKELY(refusal != NULL))
         return refuse_command(L, command, refusal, raises);
 
-    buf_clear(&vm->reply, REPLY_KEEP_BYTES);
-    if (UNLIKELY(!vm->host.call(vm->host.ctx, run, command, argc, vm->argv, &vm->reply)))
-        return run->may_skip && vm->can_skip && is_result_discarded(L)
-                   ? 0
-                   : script_lua_stop(L, SCRIPT_NEEDS_RETRY);
+    buf_clear(&vm->buffers.reply, REPLY_KEEP_BYTES);
+    if (UNLIKELY(!vm->host.call(vm->host.ctx, run, command, argc, vm->buffers.argv, &vm->buffers.reply)))
+        return script_lua_stop(L, SCRIPT_NEEDS_RETRY);
     if (UNLIKELY(run->is_due)) {
         run->is_due = false;
         if (vm->host.must_stop(vm->host.ctx, run))
             return script_lua_stop(L, SCRIPT_KILLED);
     }
     lua_settop(L, 0);
-    script_lua_push_reply(L, buf_bytes(&vm->reply));
-    if (raises && vm->reply.ptr[0] == RESP_FAILURE)
+    script_lua_push_reply(L, buf_bytes(&vm->buffers.reply));
+    if (raises && vm->buffers.reply.ptr[0] == RESP_FAILURE)
         return lua_error(L);
     return 1;
 }
@@ -250,20 +220,20 @@ static int redis_log(lua_State *L) {
     lua_Number level = lua_tonumber(L, 1);
     if (!(level > -1 && level < LOG_WARNING_LEVEL + 1))
         return script_lua_fail(L, "Invalid log level.");
-    buf_clear(&vm->reply, REPLY_KEEP_BYTES);
+    buf_clear(&vm->buffers.reply, REPLY_KEEP_BYTES);
     for (int i = 2; i <= argc; i++) {
         size_t len;
         const char *text = lua_tolstring(L, i, &len);
         if (!text)
             continue;
-        if (vm->reply.len + len > vm->max_bytes)
+        if (vm->buffers.reply.len + len > vm->max_bytes)
             return script_lua_fail(L, too_long);
         if (i > 2)
-            buf_put_char(&vm->reply, ' ');
-        buf_put(&vm->reply, text, len);
+            buf_put_char(&vm->buffers.reply, ' ');
+        buf_put(&vm->buffers.reply, text, len);
     }
     if (vm->run) /* without a run, this is a reload of a library that logged when it was validated */
-        vm->host.log(vm->host.ctx, (int)level, buf_bytes(&vm->reply));
+        vm->host.log(vm->host.ctx, (int)level, buf_bytes(&vm->buffers.reply));
     return 0;
 }
 
@@ -302,10 +272,10 @@ static int redis_acl_check_cmd(lua_State *L) {
     const char *refusal = take_arguments(vm, L, argc);
     if (refusal)
         return refuse(L, refusal, true);
-    const struct command *command = command_names_find(vm->run->x->engine->names, argc, vm->argv);
+    const struct command *command = command_names_find(vm->run->x->engine->names, argc, vm->buffers.argv);
     if (!command)
         return script_lua_fail(L, "Invalid command passed to redis.acl_check_cmd()");
-    lua_pushboolean(L, vm->host.may_call(vm->host.ctx, vm->run, command, argc, vm->argv));
+    lua_pushboolean(L, vm->host.may_call(vm->host.ctx, vm->run, command, argc, vm->buffers.argv));
     return 1;
 }
 

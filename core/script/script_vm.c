@@ -2,7 +2,7 @@
  *
  * Lua raises errors with longjmp, so code that can raise runs inside lua_pcall, and buffers belong to the VM.
  *
- *   I1  A VM runs at most one script at a time.
+ *   I1  A VM runs at most one script at a time. A suspended run has nothing in the VM's fields or globals.
  *   I2  The memory limit (is_limited) applies only while a script is compiled or its code runs. At other times
  *       nothing raises an error: allocations do not fail and no metamethods run.
  *   I3  A script cannot catch an abort (kill or retry). The hook then raises at every instruction, redis.call fails,
@@ -14,6 +14,8 @@
 
 #include "core/base/mem.h"
 #include "core/base/min_max.h"
+#include "core/script/lua_compat51.h"
+#include "core/script/lua_internals.h"
 #include "core/script/lua_math.h"
 #include "core/script/lua_messages.h"
 #include "core/script/lua_numbers.h"
@@ -64,9 +66,10 @@ static void vm_hook(lua_State *L, lua_Debug *at) {
 
 int script_lua_stop(lua_State *L, enum script_stop why) {
     struct script_vm *vm = script_lua_vm(L);
-    vm->run->stop = why;
+    if (vm->run->stop == SCRIPT_RUNNING)
+        vm->run->stop = why;
     lua_sethook(L, vm_hook, LUA_MASKCOUNT, 1); /* I3 */
-    lua_sethook(vm->L, vm_hook, LUA_MASKCOUNT, 1);
+    lua_sethook(vm->thread != NULL ? vm->thread->L : vm->L, vm_hook, LUA_MASKCOUNT, 1);
     return script_lua_fail(L, "Script killed by user with SCRIPT KILL...");
 }
 
@@ -102,6 +105,7 @@ struct script_vm *script_vm_new(const struct script_host *host, const char *vers
                                 size_t memory_max_bytes) {
     struct script_vm *vm = mem_zalloc(sizeof *vm);
     vm->host = *host;
+    link_init_head(&vm->idle_threads);
     vm->random = lua_math_random_state(0);
     if (!host->random)
         vm->host.random = &vm->random;
@@ -113,7 +117,6 @@ struct script_vm *script_vm_new(const struct script_host *host, const char *vers
     lua_numbers_check(vm->L);
     lua_operators_check(vm->L);
     lua_messages_check(vm->L);
-    vm->can_skip = script_lua_sees_discarded_results(vm->L);
     lua_translate_open(vm->L);
     lua_newtable(vm->L);
     vm->no_fields = lua_readonly_hash_part(vm->L, -1);
@@ -125,23 +128,39 @@ struct script_vm *script_vm_new(const struct script_host *host, const char *vers
     return vm;
 }
 
+static void vm_deinit_buffers(struct script_buffers *buffers) {
+    buf_deinit(&buffers->numbers);
+    buf_deinit(&buffers->reply);
+    mem_free(buffers->argv);
+}
+
+static void vm_free_idle_threads(struct script_vm *vm) {
+    LINK_POP_EACH (struct script_thread, thread, &vm->idle_threads, link) {
+        lua_compat51_set_main(vm->L, thread->L, false);
+        luaL_unref(vm->L, LUA_REGISTRYINDEX, thread->anchor);
+        for (size_t i = 0; i < COUNT_OF(thread->lists); i++)
+            luaL_unref(vm->L, LUA_REGISTRYINDEX, thread->lists[i]);
+        vm_deinit_buffers(&thread->buffers);
+        buf_deinit(&thread->cjson_before);
+        buf_deinit(&thread->cjson_own);
+        mem_free(thread);
+    }
+}
+
 void script_vm_free(struct script_vm *vm) {
     if (!vm)
         return;
+    vm->is_retired = true;
+    if (vm->suspended_count != 0)
+        return;
+    vm_free_idle_threads(vm);
     lua_close(vm->L);
-    buf_deinit(&vm->numbers);
-    buf_deinit(&vm->reply);
-    mem_free(vm->argv);
+    vm_deinit_buffers(&vm->buffers);
     mem_free(vm);
 }
 
 uint64_t script_vm_random_state(unsigned stream) {
     return lua_math_random_state(stream);
-}
-
-uint64_t script_vm_random_skip(uint64_t state) {
-    enum { LOG2_COUNT = 12 };
-    return lua_math_random_skip(state, LOG2_COUNT);
 }
 
 size_t script_vm_used_bytes(const struct script_vm *vm) {
@@ -192,9 +211,8 @@ static bool vm_put_field(lua_State *L, const char *name, struct buf *text) {
 }
 
 /* Replies with the uncaught error on top of the stack. */
-static void vm_reply_error(struct script_vm *vm, struct script_run *run) {
-    lua_State *L = vm->L;
-    struct buf *text = &vm->reply;
+static void vm_reply_error(struct script_vm *vm, lua_State *L, struct script_run *run) {
+    struct buf *text = &vm->buffers.reply;
     buf_clear(text, VM_REPLY_KEEP_BYTES);
     if (!lua_istable(L, -1)) {
         const char *why = lua_tostring(L, -1);
@@ -227,16 +245,113 @@ bool script_lua_is_counted(lua_State *L) {
 }
 
 /* Pops a value and assigns it to a global, bypassing the read-only view that scripts see. */
-static void vm_set_global(const struct script_vm *vm, const char *name) {
+static void vm_set_global(const struct script_vm *vm, lua_State *L, const char *name) {
+    lua_rawgeti(L, LUA_REGISTRYINDEX, vm->globals);
+    lua_insert(L, -2);
+    lua_setfield(L, -2, name);
+    lua_pop(L, 1);
+}
+
+/* ---- suspended runs ---- */
+
+static const char *const vm_list_names[] = {"KEYS", "ARGV"};
+
+static struct script_thread *vm_new_thread(const struct script_vm *vm) {
+    struct script_thread *thread = mem_zalloc_uncounted(sizeof *thread);
+    thread->L = lua_newthread(vm->L);
+    thread->anchor = luaL_ref(vm->L, LUA_REGISTRYINDEX);
+    lua_compat51_set_main(vm->L, thread->L, true);
+    for (size_t i = 0; i < COUNT_OF(thread->lists); i++) {
+        lua_pushboolean(vm->L, false);
+        thread->lists[i] = luaL_ref(vm->L, LUA_REGISTRYINDEX);
+    }
+    return thread;
+}
+
+static struct script_thread *vm_take_thread(struct script_vm *vm) {
+    struct script_thread *thread = LINK_POP(struct script_thread, &vm->idle_threads, link);
+    if (thread == NULL)
+        thread = vm_new_thread(vm);
+    lib_cjson_get_settings(vm->L, &thread->cjson_before);
+    return thread;
+}
+
+static void vm_swap_buffers(struct script_vm *vm, struct script_thread *thread) {
+    struct script_buffers own = thread->buffers;
+    thread->buffers = vm->buffers;
+    vm->buffers = own;
+}
+
+struct script_thread *script_vm_suspend(struct script_vm *vm) {
+    struct script_thread *thread = vm->thread;
+    must(thread != NULL);
+    void *ctx;
+    if (vm->used_bytes > vm->limit_bytes / 4 || lib_get_allocator_real(vm->L, &ctx) != vm_allocate ||
+        lua_gc(vm->L, LUA_GCISRUNNING) != 1)
+        return NULL;
+    vm->is_limited = false;
     lua_rawgeti(vm->L, LUA_REGISTRYINDEX, vm->globals);
-    lua_insert(vm->L, -2);
-    lua_setfield(vm->L, -2, name);
+    for (size_t i = 0; i < COUNT_OF(thread->lists) && !vm->run->is_function; i++) {
+        lua_getfield(vm->L, -1, vm_list_names[i]);
+        lua_rawseti(vm->L, LUA_REGISTRYINDEX, thread->lists[i]);
+    }
     lua_pop(vm->L, 1);
+    if (UNLIKELY(!lib_cjson_has_settings(vm->L, &thread->cjson_before))) { /* I1 */
+        lib_cjson_get_settings(vm->L, &thread->cjson_own);
+        lib_cjson_set_settings(vm->L, &thread->cjson_before);
+    }
+    thread->run = vm->run;
+    thread->max_bytes = vm->max_bytes;
+    vm_swap_buffers(vm, thread);
+    vm->max_bytes = vm->limit_bytes;
+    vm->run = NULL;
+    vm->thread = NULL;
+    vm->suspended_count++;
+    return thread;
+}
+
+bool script_vm_resume(struct script_vm *vm, struct script_thread *thread) {
+    must(!vm->run); /* I1 */
+    for (size_t i = 0; i < COUNT_OF(thread->lists) && !thread->run->is_function; i++) {
+        lua_rawgeti(vm->L, LUA_REGISTRYINDEX, thread->lists[i]);
+        vm_set_global(vm, vm->L, vm_list_names[i]);
+        lua_pushboolean(vm->L, false);
+        lua_rawseti(vm->L, LUA_REGISTRYINDEX, thread->lists[i]);
+    }
+    bool has_same_settings = lib_cjson_has_settings(vm->L, &thread->cjson_before);
+    if (UNLIKELY(thread->cjson_own.len != 0) && has_same_settings)
+        lib_cjson_set_settings(vm->L, &thread->cjson_own);
+    thread->cjson_own.len = 0;
+    vm->suspended_count--;
+    vm->thread = thread;
+    vm->run = thread->run;
+    vm->limit_bytes = vm->max_bytes;
+    vm->max_bytes = thread->max_bytes;
+    vm_swap_buffers(vm, thread);
+    vm->is_limited = true;
+    return has_same_settings;
+}
+
+/* ---- running ---- */
+
+/* Makes the VM idle after a run on `L`. This may free the VM. */
+static void vm_end_run(struct script_vm *vm, lua_State *L) {
+    lua_settop(L, 0);
+    if (UNLIKELY(vm->run->stop != SCRIPT_RUNNING))
+        lua_sethook(L, vm_hook, LUA_MASKCOUNT, VM_HOOK_INTERVAL);
+    vm->max_bytes = vm->limit_bytes;
+    vm->run = NULL;
+    if (LIKELY(vm->thread == NULL))
+        return;
+    link_push_front(&vm->idle_threads, &vm->thread->link);
+    vm->thread = NULL;
+    if (vm->is_retired)
+        script_vm_free(vm);
 }
 
 void script_vm_run(struct script_vm *vm, struct script_run *run, int function, int key_count,
                    const struct bytes *keys, int arg_count, const struct bytes *args) {
-    lua_State *L = vm->L;
+    lua_State *L = LIKELY(!run->may_suspend) ? vm->L : (vm->thread = vm_take_thread(vm))->L;
     must(!vm->run);          /* I1 */
     dcheck(!vm->is_limited); /* I2 */
     run->db = run->x->db;
@@ -247,15 +362,16 @@ void script_vm_run(struct script_vm *vm, struct script_run *run, int function, i
     run->stop = SCRIPT_RUNNING;
     vm->run = run;
 
-    size_t limit_bytes = vm->max_bytes, held_bytes = vm->used_bytes;
+    size_t held_bytes = vm->used_bytes;
+    vm->limit_bytes = vm->max_bytes;
     lua_rawgeti(L, LUA_REGISTRYINDEX, vm->on_error);
     lua_rawgeti(L, LUA_REGISTRYINDEX, function);
     vm_push_list(L, key_count, keys);
     if (!run->is_function)
-        vm_set_global(vm, "KEYS");
+        vm_set_global(vm, L, "KEYS");
     vm_push_list(L, arg_count, args);
     if (!run->is_function)
-        vm_set_global(vm, "ARGV");
+        vm_set_global(vm, L, "ARGV");
     if (vm->used_bytes > held_bytes) /* what the client has sent does not count */
         vm->max_bytes += vm->used_bytes - held_bytes;
     vm->max_bytes += run->spare_bytes;
@@ -271,22 +387,18 @@ void script_vm_run(struct script_vm *vm, struct script_run *run, int function, i
             script_lua_push_error(L, BYTES_LIT("ERR Script killed by user with SCRIPT KILL..."));
         }
         bool is_counted = run->stop == SCRIPT_RUNNING && script_lua_is_counted(L);
-        vm_reply_error(vm, run);
+        vm_reply_error(vm, L, run);
         if (is_counted)
             exec_set_failures(run->x, 1);
     }
-    lua_settop(L, 0);
-    if (UNLIKELY(run->stop != SCRIPT_RUNNING))
-        lua_sethook(L, vm_hook, LUA_MASKCOUNT, VM_HOOK_INTERVAL);
-    vm->max_bytes = limit_bytes;
-    vm->run = NULL;
+    vm_end_run(vm, L);
 }
 
 void script_vm_collect(struct script_vm *vm) {
     lua_pushnil(vm->L);
-    vm_set_global(vm, "KEYS");
+    vm_set_global(vm, vm->L, "KEYS");
     lua_pushnil(vm->L);
-    vm_set_global(vm, "ARGV");
+    vm_set_global(vm, vm->L, "ARGV");
     lua_gc(vm->L, LUA_GCCOLLECT);
     vm->trimmed_bytes = vm->used_bytes;
 }
@@ -307,7 +419,8 @@ void script_vm_trim(struct script_vm *vm) {
     if (!vm)
         return;
     must(!vm->run);
-    buf_clear(&vm->reply, VM_REPLY_KEEP_BYTES);
+    vm_free_idle_threads(vm);
+    buf_clear(&vm->buffers.reply, VM_REPLY_KEEP_BYTES);
     vm->trimmed_bytes = MIN_OF(vm->used_bytes, vm->trimmed_bytes);
     if (vm->used_bytes > 2 * vm->trimmed_bytes + VM_GARBAGE_KEEP_BYTES)
         script_vm_collect(vm);

@@ -16,6 +16,9 @@
  *
  * The caller maps SHA-1 digests to handles. This header exposes no Lua types. script_vm.c lists the invariants.
  *
+ * A run that waits inside host.call can be *suspended*, so that others can use the VM meanwhile. It keeps its C stack,
+ * so the caller runs it on a fiber.
+ *
  * Thread: one at a time, normally the shard's. Not reentrant. */
 #pragma once
 
@@ -25,6 +28,7 @@
 
 struct script_vm;
 struct script_run;
+struct script_thread;
 
 enum {
     SCRIPT_PROTO = 2,                  /* RESP version of replies until redis.setresp */
@@ -45,7 +49,7 @@ enum script_flag {
 enum script_stop {
     SCRIPT_RUNNING,
     SCRIPT_KILLED,      /* must_stop returned true */
-    SCRIPT_NEEDS_RETRY, /* a command needs another shard; see script_host.call */
+    SCRIPT_NEEDS_RETRY, /* the host must start the script again; see script_host.call */
 };
 
 /* One execution of a script or function. The caller owns it and sets the first group of fields. */
@@ -56,14 +60,14 @@ struct script_run {
     bool is_function;   /* keys and arguments are its parameters instead of KEYS and ARGV */
     bool is_read_only;  /* commands that write are refused */
     size_t spare_bytes; /* what this run may use beyond the VM's memory limit */
+    bool may_suspend;   /* the host may call script_vm_suspend */
 
-    /* script_vm_run initializes the remaining fields, except may_skip. */
+    /* script_vm_run initializes the remaining fields. */
     int db;           /* the script's current database, which SELECT changes */
     uint8_t proto;    /* RESP version of the replies to its commands: set by redis.setresp */
     uint8_t repl;     /* enum effect_sink: set by redis.set_repl */
     bool has_written; /* set by the host after a write command */
     bool is_due;      /* set by the host after slow commands: call must_stop now */
-    bool may_skip; /* set by the host when a call returns false: continue if the script discards the reply */
     enum script_stop stop;
 };
 
@@ -72,8 +76,8 @@ struct script_host {
     void *ctx;
     uint64_t *random; /* state of math.random, which may outlive the VM; NULL: the VM has its own */
     /* Runs a command whose name, arity and script permission were checked. Appends exactly one reply in
-     * run->proto and updates run->db. Returns false, having done nothing, if it needs another shard; the run
-     * then aborts with SCRIPT_NEEDS_RETRY, unless it skips the command. */
+     * run->proto and updates run->db. Returns false if the script must be started again; the run then
+     * aborts with SCRIPT_NEEDS_RETRY. */
     bool (*call)(void *ctx, struct script_run *run, const struct command *command, int argc,
                  const struct bytes *argv, struct buf *reply);
     /* The ACL check of redis.acl_check_cmd. */
@@ -82,7 +86,7 @@ struct script_host {
     /* A line for the server's log; level 0 (debug) to 3 (warning). */
     void (*log)(void *ctx, int level, struct bytes text);
     /* Called every SCRIPT_HOOK_INSTRUCTIONS instructions, when is_due says so, and after a command that set
-     * run->is_due. Returning true kills the script. */
+     * run->is_due. Returning true aborts the run, with SCRIPT_KILLED unless the host has set run->stop. */
     bool (*must_stop)(void *ctx, struct script_run *run);
     /* True if so much time has passed that must_stop should be called early. One instruction can be slow, such as the
      * comparison of two long strings. Called very often, so it must be cheap. May be NULL. */
@@ -96,6 +100,8 @@ struct script_host {
  * heap ("not enough memory") and, separately, the arguments of one call and the size of the script's reply. A run may
  * exceed it by the size of its keys and arguments. */
 struct script_vm *script_vm_new(const struct script_host *host, const char *version, size_t memory_max_bytes);
+
+/* Frees the VM, or leaves that to the last of its suspended runs. `vm` may be NULL. */
 void script_vm_free(struct script_vm *vm);
 
 /* Changes memory_max_bytes, and makes sure that half of it is free for the next run. Returns false if the VM keeps too
@@ -105,10 +111,6 @@ bool script_vm_set_limit(struct script_vm *vm, size_t memory_max_bytes) ATTR_MUS
 
 /* An initial value for script_host.random. The sequences of streams 0 to 255 do not overlap. */
 uint64_t script_vm_random_state(unsigned stream);
-
-/* Returns the state of math.random 4,096 numbers after `state`. This reserves those numbers for a script that runs in
- * another VM. */
-uint64_t script_vm_random_skip(uint64_t state);
 
 /* Compiles source from which the shebang was removed. Returns a function handle, or 0 after appending Lua's
  * message to `error`. */
@@ -121,6 +123,15 @@ void script_vm_drop(struct script_vm *vm, int function);
  * Copies keys and arguments. */
 void script_vm_run(struct script_vm *vm, struct script_run *run, int function, int key_count,
                    const struct bytes *keys, int arg_count, const struct bytes *args);
+
+/* From inside host.call: makes the VM free for other runs, and gives what script_vm_resume needs. Returns NULL if that
+ * is not possible, because the VM holds much memory, or Lua is in the middle of a collection or a pinned call
+ * (lua_stack.h). */
+struct script_thread *script_vm_suspend(struct script_vm *vm);
+
+/* Takes the thread and makes its run the current one again. No other script may be running. Returns false if the run
+ * must be started again, because another one has changed the settings of cjson. */
+bool script_vm_resume(struct script_vm *vm, struct script_thread *thread) ATTR_MUST_USE;
 
 /* Frees large leftovers of finished runs, which Lua would collect only when a later run allocates as much again. Call
  * periodically, between runs. `vm` may be NULL. */

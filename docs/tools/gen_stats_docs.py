@@ -24,7 +24,7 @@ different times.
 
 A *gauge* is a current value. A *counter* accumulates since startup or the last `CONFIG RESETSTAT`. *Lines* stands for several fields, or for a field that is not always there.
 
-A *tick* is one run of the periodic work, of which there are `hz` (10) per second. A *global stop* and a *partial stop* are
+A *tick* is one run of the periodic work, of which there are `hz` (10) per second. A *global stop* serves
 [commands that stop shards](../guides/COMPATIBILITY.md#commands-that-stop-shards).
 
 Some fields describe Redis features that Basalt lacks. They exist because tools expect them, and show the value that Redis

@@ -207,25 +207,33 @@ static void propagate_message(const struct exec *x) {
     }
 }
 
-/* Publishes from inside EXEC or a script, and returns the number of receivers. There are three cases:
+/* Publishes from inside EXEC or a script, and returns the number of receivers. There are four cases:
  *
  *   - A transaction that has stopped all shards delivers directly.
- *   - A script with an undo log keeps the message until it commits. If some subscribers are on a shard that it has not
- *     locked, it is retried.
+ *   - A borrower (txn_borrow.h) keeps the message. It locks the subscribers at its end, and counts them again then.
+ *   - Any other attempt keeps the message too. It fails if some subscribers are on a shard that it has not locked.
  *   - Otherwise this is a command of EXEC. It was routed to all shards that had subscribers by then (route_plan.c), and
  *     later subscribers do not get the message. */
 static uint64_t publish_nested(const struct exec *x) {
     const struct server *server = ((const struct shard *)x->host)->server;
-    struct shard_set later_subscribers = {{0}};
+    struct shard_set missed = {{0}};
     uint64_t count = 0;
     if (shard_stops_all(x->host)) {
         for (unsigned i = 0; i < server->shard_count; i++)
             count += pubsub_deliver(server->shards[i], pubsub_kind(x->command), x->argv[1], x->argv[2]);
+    } else if (x->undo != NULL && x->undo->borrower != NULL) {
+        (void)pubsub_find_shards(x->host, x->command, x->argv[1], &missed);
+        SHARD_SET_FOR_EACH (i, &missed)
+            count += pubsub_count(server->shards[i], pubsub_kind(x->command), x->argv[1]);
+        shard_set_add_all(&x->undo->subscribers, &missed);
+        notify_hold_message(x->undo, x->command, x->argv, count);
     } else if (x->undo != NULL) {
-        count = publish_txn_count(x, x->command, x->argv[1], &x->undo->missed_subscribers);
-        notify_hold_message(x->undo, x->command, x->argv);
+        count = publish_txn_count(x, x->command, x->argv[1], &missed);
+        notify_hold_message(x->undo, x->command, x->argv, count);
+        if (!shard_set_is_empty(&missed))
+            undo_fail(x->undo, UNDO_NEEDS_KEY);
     } else {
-        count = publish_txn_count(x, x->command, x->argv[1], &later_subscribers);
+        count = publish_txn_count(x, x->command, x->argv[1], &missed);
         publish_txn_send(x, x->command, x->argv[1], x->argv[2]);
     }
     return count;

@@ -242,7 +242,7 @@ static void notify_publish(struct shard *shard, const struct key_event *event) {
     SHARD_SET_FOR_EACH (to, &subscribed) {
         if (to == shard->index)
             continue;
-        if (shard_is_held_with(shard, to) && !INJECTED(GLOBAL_EVENTS_QUEUE))
+        if (shard_stops_all(shard) && !INJECTED(GLOBAL_EVENTS_QUEUE))
             notify_deliver(shard->server->shards[to], event);
         else
             must_send |= notify_collect(shard, to, header, event->key, event->fields);
@@ -261,10 +261,13 @@ struct held_message {
     int db;
     size_t first_len;
     size_t text_len;
+    uint64_t receivers; /* of a message: what PUBLISH has replied */
 };
 
-void notify_hold_message(struct undo *undo, const struct command *command, const struct bytes *argv) {
-    struct held_message m = {.command = command, .first_len = argv[1].len, .text_len = argv[2].len};
+void notify_hold_message(struct undo *undo, const struct command *command, const struct bytes *argv,
+                         uint64_t receivers) {
+    struct held_message m = {
+        .command = command, .first_len = argv[1].len, .text_len = argv[2].len, .receivers = receivers};
     buf_put(&undo->messages, &m, sizeof m);
     buf_put_bytes(&undo->messages, argv[1]);
     buf_put_bytes(&undo->messages, argv[2]);
@@ -276,6 +279,18 @@ static void notify_hold_event(struct undo *undo, const struct key_event *e) {
     buf_put(&undo->messages, &m, sizeof m);
     buf_put_bytes(&undo->messages, e->key);
     buf_put_bytes(&undo->messages, e->fields);
+}
+
+bool notify_has_same_receivers(const struct undo *undo) {
+    struct shard_set missed = {{0}};
+    struct held_message m;
+    for (size_t at = 0; at < undo->messages.len; at += sizeof m + m.first_len + m.text_len) {
+        memcpy(&m, undo->messages.ptr + at, sizeof m);
+        struct bytes channel = bytes_of(undo->messages.ptr + at + sizeof m, m.first_len);
+        if (m.command && publish_txn_count(undo->x, m.command, channel, &missed) != m.receivers)
+            return false;
+    }
+    return shard_set_is_empty(&missed);
 }
 
 void notify_release_held(const struct undo *undo) {

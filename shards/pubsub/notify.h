@@ -42,7 +42,11 @@ void notify_collect_last(struct shard *shard, unsigned to, struct message *messa
 void notify_configure(struct shard *shard);
 
 /* Keeps a copy of a PUBLISH or SPUBLISH in the undo log, because a script that is rolled back must publish nothing. */
-void notify_hold_message(struct undo *undo, const struct command *command, const struct bytes *argv);
+void notify_hold_message(struct undo *undo, const struct command *command, const struct bytes *argv,
+                         uint64_t receivers);
+
+/* True if the running request has locked all subscribers of the held messages, and their numbers are as before. */
+bool notify_has_same_receivers(const struct undo *undo);
 
 /* Delivers the messages and events that were held and not rolled back. Call it before undo_end. */
 void notify_release_held(const struct undo *undo);

@@ -38,6 +38,7 @@ struct publish_txn {
     struct shard_set shards;
     struct publish_txn_runner runner;
     unsigned pending; /* parts that do not hold their lock yet */
+    bool has_ended;   /* publish_txn_end came before the last lock */
     atomic_uint refs;
     unsigned part_count;
     struct publish_part parts[];
@@ -50,11 +51,6 @@ struct publish_txn *publish_txn_new(const struct shard_set *shards) {
     return txn;
 }
 
-void publish_txn_get_shards(const struct publish_txn *txn, struct shard_set *shards) {
-    if (txn != NULL)
-        shard_set_add_all(shards, &txn->shards);
-}
-
 static void release(struct publish_txn *txn) {
     if (atomic_fetch_sub_explicit(&txn->refs, 1, memory_order_acq_rel) == 1)
         mem_free(txn);
@@ -64,7 +60,11 @@ static void release(struct publish_txn *txn) {
 
 static void on_granted(struct shard *shard, struct message *message) {
     struct publish_txn *txn = CONTAINER_OF(message, struct publish_part, message)->txn;
-    if (--txn->pending == 0)
+    if (--txn->pending != 0)
+        return;
+    if (txn->has_ended)
+        publish_txn_end(shard, txn);
+    else
         txn->runner.on_locked(shard, txn->runner.ctx); /* I1 */
 }
 
@@ -101,13 +101,11 @@ bool publish_txn_lock(struct shard *shard, struct publish_txn *txn, struct publi
 
 /* ---- running ---- */
 
-/* True if the running transaction may count and serve the subscribers of this shard, because it has stopped the shard,
+/* True if the running transaction may count and serve the subscribers of this shard, because it has stopped all shards,
  * runs on its keys, or has locked its subscribers. */
 static bool can_reach(const struct exec *x, unsigned shard) {
     const struct publish_txn *txn = ((const struct shard *)x->host)->current->publish;
-    if (x->engines != NULL)
-        return x->engines[shard] != NULL;
-    return (x->lent == NULL && shard == x->engine->shard_index) ||
+    return x->engines != NULL || (x->lent == NULL && shard == x->engine->shard_index) ||
            (txn != NULL && shard_set_has(&txn->shards, shard));
 }
 
@@ -174,6 +172,9 @@ static void on_delivered(struct shard *shard, struct message *message) {
 
 void publish_txn_end(struct shard *shard, struct publish_txn *txn) {
     if (LIKELY(txn == NULL))
+        return;
+    txn->has_ended = true;
+    if (txn->pending != 0)
         return;
     for (unsigned i = 0; i < txn->part_count; i++) {
         txn->parts[i].message.run = on_delivered;

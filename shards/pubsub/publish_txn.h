@@ -9,7 +9,7 @@
  *   deliver  each shard delivers the messages and unlocks
  *
  * A runner that owns the keys serves its own subscribers directly, under the request's locks. A global transaction
- * serves the shards that it has stopped directly, and needs no struct publish_txn. That object is in request.publish.
+ * serves all shards directly, and needs no struct publish_txn. That object is in request.publish.
  * It belongs to the coordinator until publish_txn_lock, and then to the runner. */
 #pragma once
 
@@ -24,9 +24,6 @@ struct shard;
 /* Gives an object for the subscribers of these shards. */
 struct publish_txn *publish_txn_new(const struct shard_set *shards);
 
-/* Adds the object's shards to `shards`. `txn` may be NULL. */
-void publish_txn_get_shards(const struct publish_txn *txn, struct shard_set *shards);
-
 struct publish_txn_runner {
     unsigned shard;
     bool owns_keys; /* the request runs on the owner of its keys, and not on lent keys */
@@ -39,7 +36,8 @@ struct publish_txn_runner {
  * not called then. Only on the coordinator's own thread. */
 bool publish_txn_lock(struct shard *shard, struct publish_txn *txn, struct publish_txn_runner runner);
 
-/* Takes the object, which may be NULL, and has its messages delivered. Call it before sending the reply. */
+/* Takes the object, which may be NULL, and has its messages delivered. Call it before sending the reply. A
+ * runner that gives up may call it before on_locked, which is then not called. */
 void publish_txn_end(struct shard *shard, struct publish_txn *txn);
 
 /* ---- while the request runs, with or without an object; `x` is the script or EXEC ---- */

@@ -228,7 +228,7 @@ static struct tracking_change *tracking_change_new(const struct tracked_key *key
 
 /* Runs the message at once if this thread holds shard `to`, so that no later reply overtakes it. Otherwise sends it. */
 static void tracking_deliver(struct shard *shard, unsigned to, struct message *message) {
-    if (to == shard->index || shard_is_held_with(shard, to))
+    if (to == shard->index || shard_stops_all(shard))
         message->run(shard->server->shards[to], message);
     else
         shard_send(shard, to, message);

@@ -57,10 +57,10 @@ enum injected {
     INJECTED_NO_ROUND_TXN,         /* 48: a replica's AOF does not keep a round together */
     INJECTED_NO_ROUND_GROUP,       /* 49: a replica shows a round before all its shards have stored it */
     INJECTED_NO_MESSAGE_SLICE,     /* 50: a replica does not order the messages of different streams */
-    INJECTED_NO_BACK_OFF,          /* 51: two coordinators wait for each other's baton */
-    INJECTED_KEEP_STOP_EFFECTS, /* 52: the rollback of a global transaction leaves its effects in the AOF */
-    INJECTED_IGNORE_SKIPPED,    /* 53: an attempt that has skipped a command succeeds */
-    INJECTED_NO_KEPT_LOCK,      /* 54: a long command locks another key than its own */
+    INJECTED_NO_WOUND,             /* 51: borrowers that wait for each other all keep their keys */
+    INJECTED_KEEP_LENT_EFFECTS,    /* 52: a rollback of lent keys leaves its effects in the AOF */
+    INJECTED_IGNORE_RECALL, /* 53: a borrower commits although a request waits for a key that it has used */
+    INJECTED_NO_KEPT_LOCK,  /* 54: a long command locks another key than its own */
     INJECTED_UNORDERED_FIRST, /* 55: a write that has waited unordered runs before those that are logged earlier */
     INJECTED_NO_RESTART_WAIT,   /* 56: the next command of a pipeline overtakes a long read */
     INJECTED_OWN_TERM_COUNTS,   /* 57: the term of a forced promotion is evidence of data at once */

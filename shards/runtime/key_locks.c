@@ -55,11 +55,15 @@ bool key_locks_may_pass(const struct key_locks *locks, enum lock_passing passing
     return !key_locks_has_shard_lock(locks) && key_locks_passes_queues(locks, passing);
 }
 
+static bool key_locks_is_ordered(const struct lock_waiter *waiter) {
+    return waiter->use != LOCK_USE_UNORDERED && waiter->use != LOCK_USE_BORROW;
+}
+
 bool key_locks_has_ordered_follower(const struct key_locks *locks, const struct lock_waiter *waiter) {
     for (const struct lock_entry *own = waiter->entries; own < waiter->entries + waiter->entry_count; own++) {
         const struct lock_entry *later = own;
         while ((later = LINK_NEXT(const struct lock_entry, later, &own->link, link)) != NULL)
-            if (later->waiter->use != LOCK_USE_UNORDERED)
+            if (key_locks_is_ordered(later->waiter))
                 return true;
     }
     return key_locks_has_shard_lock(locks);
@@ -68,6 +72,11 @@ bool key_locks_has_ordered_follower(const struct key_locks *locks, const struct 
 bool key_locks_is_held_by(const struct key_locks *locks, uint64_t hash, const struct lock_waiter *waiter) {
     const struct lock_entry *first = key_locks_find(locks, hash);
     return first && first->waiter == waiter;
+}
+
+bool key_locks_is_borrowed(const struct key_locks *locks, uint64_t hash) {
+    const struct lock_entry *first = key_locks_find(locks, hash);
+    return first && first->waiter->use == LOCK_USE_BORROW;
 }
 
 uint64_t key_locks_hash(const struct lock_entry *entry) {
@@ -84,6 +93,8 @@ static bool key_locks_enqueue(struct key_locks *locks, struct lock_waiter *waite
     if (first) {
         link_push_back(&first->link, &entry->link);
         waiter->waiting++; /* I2 */
+        if (UNLIKELY(first->waiter->use == LOCK_USE_BORROW) && key_locks_is_ordered(waiter))
+            first->waiter->on_recall(first->waiter);
     } else {
         link_init_head(&entry->link);
         hashtable_add(&locks->keys, &entry->node); /* I1 */
@@ -102,7 +113,17 @@ static void key_locks_enter_queues(struct key_locks *locks, struct lock_waiter *
         link_push_back(&locks->ready, &waiter->link);
 }
 
+static void key_locks_recall_all(const struct key_locks *locks) {
+    for (struct hashtable_node *n = hashtable_first(&locks->keys); n; n = hashtable_next(&locks->keys, n)) {
+        struct lock_waiter *holder = CONTAINER_OF(n, struct lock_entry, node)->waiter;
+        if (holder->use == LOCK_USE_BORROW)
+            holder->on_recall(holder);
+    }
+}
+
 static void key_locks_enter_shard_lock(struct key_locks *locks, struct lock_waiter *waiter) {
+    if (locks->uses[LOCK_USE_BORROW] != 0 && !key_locks_has_shard_lock(locks))
+        key_locks_recall_all(locks);
     waiter->is_shard_lock = true;
     link_push_back(&locks->shard_lock_queue, &waiter->link); /* I3 */
     if (key_locks_passes_queues(locks, waiter->passing) && locks->shard_lock_queue.next == &waiter->link) {

@@ -21,7 +21,8 @@
  * A key lock is identified by the key's 64-bit hash, regardless of the database. A collision only causes extra waiting.
  *
  * There is no deadlock: transactions enter in the same order on every shard (delivery.h), so each waits only for older
- * ones. The caller holds the shard's baton. */
+ * ones. A waiter with LOCK_USE_BORROW is outside that order, and is *recalled* when another one has to wait for it.
+ * The caller holds the shard's baton. */
 #pragma once
 
 #include "core/base/buf.h"
@@ -38,13 +39,14 @@ struct lock_waiter;
 /* The hash of a pseudo-key that orders the messages to this shard's subscribers. */
 #define KEY_LOCKS_SUBSCRIBERS UINT64_C(0x7375627363726962)
 
-/* What a waiter does with its keys, which decides whether a shard lock may pass it. Only with LOCK_USE_ANY may the keys
- * leave their table. */
+/* What a waiter does with its keys, which decides whether a shard lock may pass it. Only with LOCK_USE_ANY and
+ * LOCK_USE_BORROW may the keys leave their table. */
 enum lock_use {
     LOCK_USE_ANY,       /* the waiter may change or lend its keys */
     LOCK_USE_READ,      /* a read that has not begun, or that checks its value before each slice */
     LOCK_USE_REARRANGE, /* the rest of a command that points into its value (struct exec_task) */
     LOCK_USE_UNORDERED, /* a write that has no place in the serial order yet (lock_wait.h) */
+    LOCK_USE_BORROW,    /* a loan to a request that has no place in the serial order yet (loan.h) */
     LOCK_USE_COUNT,
 };
 
@@ -67,6 +69,9 @@ struct lock_entry {
 struct lock_waiter {
     /* Called on the shard when the waiter heads all its queues. It holds the locks until key_locks_leave. */
     void (*on_ready)(struct shard *shard, struct lock_waiter *waiter);
+    /* With LOCK_USE_BORROW: called when a request that has its place in the serial order begins to wait for the lock.
+     * It must not use the locks. */
+    void (*on_recall)(struct lock_waiter *waiter);
     enum lock_use use;          /* of a waiter with keys; constant until it leaves */
     enum lock_passing passing;  /* of a waiter for the shard lock */
     struct lock_entry *entries; /* entry_count items: `only_entry`, or allocated for several keys */
@@ -111,11 +116,15 @@ static inline bool key_locks_has_shard_lock(const struct key_locks *locks) {
 bool key_locks_may_pass(const struct key_locks *locks, enum lock_passing passing);
 
 /* For a ready waiter: true if a request that already has its place in the serial order waits for it. That is any waiter
- * for the shard lock, or a later waiter for one of its keys that is not LOCK_USE_UNORDERED. */
+ * for the shard lock, or a later waiter for one of its keys that is neither LOCK_USE_UNORDERED nor
+ * LOCK_USE_BORROW. */
 bool key_locks_has_ordered_follower(const struct key_locks *locks, const struct lock_waiter *waiter);
 
 /* True if the waiter heads the queue of this key. */
 bool key_locks_is_held_by(const struct key_locks *locks, uint64_t hash, const struct lock_waiter *waiter);
+
+/* True if the key's queue is headed by a waiter with LOCK_USE_BORROW. */
+bool key_locks_is_borrowed(const struct key_locks *locks, uint64_t hash);
 
 /* The hash of the key whose queue the entry is in. */
 uint64_t key_locks_hash(const struct lock_entry *entry);

@@ -53,13 +53,6 @@ struct effect_reservation {
     struct effect_target outer_target;
 };
 
-/* The shards that a global transaction stops (txn_global.h). Constant. */
-struct shard_stop {
-    struct shard_set shards;
-    unsigned coordinator; /* the shard that runs the transaction; it need not be in `shards` */
-    bool is_partial;      /* some shards keep running, so the transaction may have to be rolled back */
-};
-
 /* The states of a shard's random number generators, which a retry reuses (txn_retry.h). A state of all zeros means that
  * it was not saved. */
 struct shard_random {
@@ -75,9 +68,9 @@ struct shard {
     struct io *io; /* other threads may only pass it to io_wake */
     bool is_open;  /* io may be woken; under server->start_mutex */
     struct baton baton;
-    atomic_bool wants_owner;        /* a visitor left work for the shard's own thread */
-    atomic_bool is_waking;          /* the shard's thread was woken for slow work: do not visit */
-    atomic_uint_fast64_t wanted_by; /* ticket of the global transaction that waits for the baton; 0: none */
+    atomic_bool wants_owner;              /* a visitor left work for the shard's own thread */
+    atomic_bool is_waking;                /* the shard's thread was woken for slow work: do not visit */
+    atomic_bool is_wanted;                /* a global transaction waits for the baton, or holds it */
     atomic_uint_fast64_t published_dirty; /* engine.stats.dirty as of the last tick */
 
     /* Feature state, opaque here: only code that may include a feature's header can look inside. The pointers are
@@ -101,12 +94,9 @@ struct shard {
     struct effect_reservation *reservation; /* where effects go now; NULL: to the end of the logs */
     struct undo *undo;                      /* undo log of the running script or EXEC, or NULL */
     struct nested_memory *nested_memory;    /* what the running script or EXEC may add, or NULL */
-    const struct shard_stop *stop;          /* the global transaction that holds the baton, or NULL */
-    /* What the retry of a failed attempt needs. Set between the rollback and txn_retry. */
-    struct shard_set retry_subscribers, retry_shards;
-    struct shard_random retry_random;
-    uint64_t script_random;        /* state of math.random, for scripts and functions */
-    struct link retries;           /* requests to start again (txn_retry.h) */
+    struct shard *stopped_by; /* the coordinator of the global transaction that holds the baton, or NULL */
+    uint64_t script_random;   /* state of math.random, for scripts and functions */
+    struct link retries;      /* requests to start again (txn_retry.h) */
     struct link postponed_retries; /* retries that wait for the end of a pause */
     const struct request *current; /* the request that is running, for handlers that answer later */
 
@@ -165,15 +155,9 @@ static inline void shard_assert_own_thread(const struct shard *shard) {
     dcheck(baton_is_own_thread(&shard->baton));
 }
 
-/* True inside a global transaction that holds the batons of both `shard` and shard number `other`. */
-static inline bool shard_is_held_with(const struct shard *shard, unsigned other) {
-    return shard->stop != NULL &&
-           (other == shard->stop->coordinator || shard_set_has(&shard->stop->shards, other));
-}
-
-/* True inside a global transaction that has stopped every shard. */
+/* True inside a global transaction, which holds the batons of all shards. */
 static inline bool shard_stops_all(const struct shard *shard) {
-    return shard->stop != NULL && !shard->stop->is_partial;
+    return shard->stopped_by != NULL;
 }
 
 /* Sets the heap of a shard that is not running yet. The shard borrows it. Without a heap it allocates from mimalloc. */

@@ -32,7 +32,6 @@ class Application:
     operation: str  # what the step `work` repeats
     count: int  # operations in one round of the benchmark, which should take up to a second
     is_in_ci: bool = False  # otherwise only `cmake/setup.sh long` installs the package
-    stops_shards: bool = False  # otherwise a stop fails the test
 
     def version(self):
         """The upstream version of the package, or None if it is not installed."""
@@ -45,15 +44,15 @@ class Application:
 
 
 APPLICATIONS = {
-    "BullMQ": Application("bullmq_driver.js", "bullmq", "a job", 600, is_in_ci=True, stops_shards=True),
+    "BullMQ": Application("bullmq_driver.js", "bullmq", "a job", 600, is_in_ci=True),
     "Sidekiq": Application("sidekiq_driver.rb", "ruby-sidekiq", "a job", 600, is_in_ci=True),
     "Celery": Application("celery_driver.py", "python3-celery", "a job", 150, is_in_ci=True),
     "RQ": Application("rq_driver.py", "python3-rq", "a job", 40),
     "Laravel queue": Application("laravel_driver.php", "php-illuminate-queue", "a job", 1000),
-    "Symfony Cache": Application("symfony_driver.php", "php-symfony-cache", "10 reads, 1 invalidation", 400, stops_shards=True),
-    "django-cacheops": Application("cacheops_driver.py", "python3-django-cacheops", "5 queries, 1 save", 150, stops_shards=True),
-    "channels_redis": Application("channels_driver.py", "python3-channels-redis", "a message to 8 receivers", 60, stops_shards=True),
-    "Nchan": Application("nchan_driver.py", "libnginx-mod-nchan", "a message to 3 subscribers", 800, stops_shards=True),
+    "Symfony Cache": Application("symfony_driver.php", "php-symfony-cache", "10 reads, 1 invalidation", 400),
+    "django-cacheops": Application("cacheops_driver.py", "python3-django-cacheops", "5 queries, 1 save", 150),
+    "channels_redis": Application("channels_driver.py", "python3-channels-redis", "a message to 8 receivers", 60),
+    "Nchan": Application("nchan_driver.py", "libnginx-mod-nchan", "a message to 3 subscribers", 800),
     "Socket.IO": Application("socket_io_driver.js", "socket.io", "an acknowledged broadcast", 600, is_in_ci=True),
     "rspamd": Application("rspamd_driver.py", "rspamd", "a scanned mail", 150),
     "rate-limiter-flexible": Application("rate_limiter_driver.js", "rate-limiter-flexible", "a request", 8000, is_in_ci=True),

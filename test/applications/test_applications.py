@@ -34,7 +34,7 @@ def test_application(start_server, name, tiered):
     with running(application, server.port) as step:
         step("features")
         step("work", tiered(20, application.count))
-    if server.shards > 1 and not application.stops_shards:
+    if server.shards > 1:
         assert stop_count(server.client()) == 0
 
 

@@ -51,7 +51,7 @@ SOAK_COSTS = {"sim_group_sim": 5}  # a simulator with slow seeds runs that many 
 SOAK_MINUTES = "10"
 TSAN_E2E_TESTS = [f"test/e2e/{name}.py" for name in (
     "clients/test_reply_limits", "clients/test_turns", "memory/test_expiry_pace", "persistence/test_skip_unloadable",
-    "scripts/test_busy_command", "scripts/test_stuck_command", "search/test_search_deletion", "search/test_search_indexing",
+    "scripts/test_borrowing", "scripts/test_busy_command", "scripts/test_stuck_command", "search/test_search_deletion", "search/test_search_indexing",
     "search/test_search_definitions", "search/test_search_nodes", "search/test_search_nodes_limits", "shards/test_moving_clients",
     "search/test_search_skipping", "persistence/test_backup",
     "server/test_name_lookups", "server/test_write_gate", "shards/test_tenants", "types/test_label_queries", "types/test_work_limit",

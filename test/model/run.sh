@@ -132,9 +132,13 @@ if [ "$tier" = long ]; then
     done
 fi
 
-model=stops.pml
-start stops holds
-for name in NO_BACK_OFF CLEAR_LATE; do
+model=loans.pml
+if [ "$tier" = long ]; then
+    start loans holds
+else
+    start loans holds -DALTERNATE_ORDERS
+fi
+for name in NO_WOUND NO_RECALL CHECK_EARLY KEEP_UNUSED YOUNGEST_FIRST; do
     start $name found -D$name
 done
 

@@ -163,7 +163,7 @@ def rule_tenant_loops(tree):
 TRANSIT_CODE = (r"shards/runtime/(barrier|batch|key_locks|request|stamp)\.c"
                 r"|shards/request/inflight/(deferred|drain|fanout\w*|key_list|multi_batch|report_queue|scatter_gather)\.c"
                 r"|shards/request/commit/(commit_group|last_writes|pending_replies)\.c|shards/pubsub/publish_txn\.c"
-                r"|shards/execute/txn/(batch_run|incremental|lock_wait|txn_\w+)\.c|shards/search/query/search_(owner|phase|run|scope)\.c")
+                r"|shards/execute/txn/(batch_run|incremental|loan|lock_wait|txn_\w+)\.c|shards/search/query/search_(owner|phase|run|scope)\.c")
 COUNTED_CALL = re.compile(r"\b(mem_(?:try_)?(?:z|re)?alloc(?:_aligned|_tight)?)\s*\(")
 # The only files that may keep memory out of used_memory, or add to it by hand (core/base/mem.h), and why.
 UNCOUNTED_MEMORY = [
@@ -172,7 +172,7 @@ UNCOUNTED_MEMORY = [
     (r"core/io/io(_reaped)?\.c", "data in transit"),
     (r"net/(conn|conn_memory|out_queue|reply_order)\.c", "a client's buffers count only while it holds them"),
     (TRANSIT_CODE, "requests and replies in transit"),
-    (r"shards/(request/commit/commit|storage/persistence/aof|pubsub/(notify|tracking)|request/stats/monitor|execute/txn/multi)\.c",
+    (r"shards/(request/commit/commit|storage/persistence/aof|pubsub/(notify|tracking)|request/stats/monitor|execute/txn/(multi|watch))\.c",
      "the messages that a request causes"),
     (r"shards/[\w/]+/(cmd_\w+|acl_update|client_filter|definitions|migrate_dump)\.c",
      "the input of a command that waits for other shards or nodes"),
@@ -183,6 +183,7 @@ UNCOUNTED_MEMORY = [
     (r"core/rdb/rdb_window\.c|persist/rdb/rdb_load\.c", "the file that is being loaded"),
     (r"shards/storage/flash/tier_(read|fetch|snapshot)\.c", "records in transit, which have their own limit; the stubs that a snapshot keeps"),
     (r"shards/request/stats/stats\.c|shards/server/admin/info_request\.c", "statistics on their way to the totals, and their readers"),
+    (r"shards/request/stats/commandlog\.c", "the entries of an attempt, until it commits"),
     (r"core/script/script_vm\.c", "the Lua interpreters, as in Redis"),
     (r"core/script/script_library\.c|shards/storage/script_store/function_index\.c|shards/execute/scripts/(functions|script_cache)\.c",
      "each interpreter's records of its scripts and functions; their sources count once, not once for each shard"),
@@ -321,7 +322,7 @@ def rule_commit_state(tree):
 FIELDS_MAX = {
     "conn": ("net/conn.h", 111),
     "shard_conn": ("shards/runtime/shard_conn.h", 32),
-    "shard": ("shards/runtime/shard.h", 210),
+    "shard": ("shards/runtime/shard.h", 207),
     "server": ("shards/runtime/server.h", 68),
     "hooks": ("shards/runtime/hooks.h", 26),
     "exec": ("core/exec/exec.h", 33),

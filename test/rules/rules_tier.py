@@ -7,7 +7,7 @@ STUB_READERS = [
     (r"shards/storage/flash/.*|persist/flash/.*|core/exec/(cold|key_view)\.[ch]|core/value/.*|core/keyspace/.*", "the mechanism"),
     (r"shards/storage/persistence/snapshot\.c|shards/storage/recovery/rdb_write\.c|shards/cluster/migration/migrate_dump\.c", "they serialize values outside a command"),
     (r"shards/server/admin/cmd_debug\.c|core/handlers/(server/cmd_debug_reload|generic/cmd_object)\.c", "DEBUG walks the tables"),
-    (r"shards/execute/txn/txn_lend\.c|persist/aof/reshard\.c", "they move entries between threads"),
+    (r"shards/execute/txn/lend_key\.c|persist/aof/reshard\.c", "they move entries between threads"),
     (r"core/search/catalog/search_catalog\.c", "indexing reads documents outside a command"),
     (r"core/search/index/search_index_update\.c", "an unreadable document is an indexing failure"),
     (r"shards/storage/memory/eviction_model\.c", "an evicted stub frees flash too"),

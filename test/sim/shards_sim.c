@@ -44,7 +44,7 @@ static bool is_acked(uint64_t seed) {
     return seed % SHARDS_ACKED_ONE_IN == SHARDS_REPLICA_ONE_IN;
 }
 
-/* These seeds have more shards, so that scripts use up their partial stops. */
+/* These seeds have more shards, so that scripts borrow keys of many. */
 static bool is_walking(uint64_t seed) {
     return seed % SHARDS_WALKS_ONE_IN == 4;
 }
@@ -238,8 +238,8 @@ static uint64_t shards_focus(uint64_t seed) {
         {INJECTED_NO_GATHER_BARRIER, 28, 21}, {INJECTED_RETRY_AFTER_KILL, 28, 14},
         {INJECTED_NO_READ_ACK_WAIT, 20, 5},   {INJECTED_ACK_ON_DEMOTION, 20, 5},
         {INJECTED_ACK_LATER_ROUND, 20, 5},    {INJECTED_ACK_TOO_FEW, 20, 5},
-        {INJECTED_ACK_INHERITED, 20, 5},      {INJECTED_NO_BACK_OFF, 12, 4},
-        {INJECTED_IGNORE_SKIPPED, 12, 4},     {INJECTED_NO_KEPT_LOCK, 20, 10},
+        {INJECTED_ACK_INHERITED, 20, 5},      {INJECTED_NO_WOUND, 12, 4},
+        {INJECTED_IGNORE_RECALL, 12, 4},      {INJECTED_NO_KEPT_LOCK, 20, 10},
         {INJECTED_UNORDERED_FIRST, 20, 10},   {INJECTED_NO_RESTART_WAIT, 20, 10},
     };
     for (size_t i = 0; i < COUNT_OF(rows); i++)

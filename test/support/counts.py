@@ -12,13 +12,14 @@ def read_counters(client):
     lines = [line for name, line in info.items() if re.fullmatch(r"shard_\d+", name)]
     return SimpleNamespace(messages=sum(int(re.search(r"messages=(\d+)", line)[1]) for line in lines),
                            wakes=sum(int(re.search(r"wakes=(\d+)", line)[1]) for line in lines),
+                           txns=sum(int(re.search(r"txns=(\d+)", line)[1]) for line in lines),
                            stops=[int(re.search(r"stops=(\d+)", line)[1]) for line in lines],
-                           global_stops=int(info["global_stops"]), rollbacks=int(info["script_rollbacks"]))
+                           global_stops=int(info["global_stops"]), rollbacks=int(info["script_rollbacks"]), borrowers=int(info.get("borrowers", 0)))
 
 
 @contextmanager
 def counting(client):
-    """Afterwards the result has `messages`, `global_stops`, `rollbacks`, `stopped`, a set of shards, and `shard_stops`,
+    """Afterwards the result has `messages`, `txns`, `global_stops`, `rollbacks`, `borrowers`, `stopped`, a set of shards, and `shard_stops`,
     which counts a stop once for each of its shards. INFO does not count its own messages.
 
     Turns the slow log off and leaves it off. Any command is slow if its thread is preempted, and the key's owner then sends
@@ -31,13 +32,17 @@ def counting(client):
     yield result
     after = read_counters(client)
     result.messages = after.messages - before.messages
+    result.txns = after.txns - before.txns
     result.global_stops = after.global_stops - before.global_stops
     result.rollbacks = after.rollbacks - before.rollbacks
+    result.borrowers = after.borrowers - before.borrowers
     result.shard_stops = sum(after.stops) - sum(before.stops)
     result.stopped = {shard for shard, count in enumerate(after.stops) if count != before.stops[shard]}
 
 
 def stop_count(client):
-    """Global and partial stops so far."""
-    info = info_dict(client("INFO", "stats"))
-    return int(info["global_stops"]) + int(info["partial_stops"])
+    return int(info_dict(client("INFO", "stats"))["global_stops"])
+
+
+def rollback_count(client):
+    return int(info_dict(client("INFO", "stats"))["script_rollbacks"])

@@ -81,8 +81,6 @@ FIXED_COUNTS = {
         "test_unapplied_writes.py::test_a_new_aof_gets_no_link_note_while_a_round_is_in_flight",
         "test_busy_script.py::test_busy_replies_match_redis",
         "test_busy_script.py::test_earlier_pipeline_replies_are_sent_while_a_script_runs",
-        "test_partial_stops.py::test_a_streak_of_calls_on_all_shards_skips_most_attempts",
-        "test_script_retry.py::test_the_log_names_a_script_that_stops_all_shards",
         "test_settings.py::test_tenacity_limits_evictions_per_command",
         "test_shortcuts.py::test_an_exec_has_one_time_although_a_shard_is_late",
         "test_work_limit.py::test_pubsub_channels_limits_the_work_of_a_long_pattern",

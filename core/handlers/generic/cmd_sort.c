@@ -1,5 +1,5 @@
-/* cmd_sort.c: the SORT and SORT_RO handlers. The router ensures that all keys, including those named by patterns,
- * are accessible. */
+/* cmd_sort.c: the SORT and SORT_RO handlers. They ask for the keys that patterns name before they reply or store
+ * (exec_reach). */
 #include "core/handlers/generic/sort_job.h"
 
 static void sort(struct exec *x) {

@@ -23,7 +23,7 @@
 #include <math.h>
 #include <stdlib.h>
 
-enum { COMPARED_BYTES_PER_NS = 16 };
+enum { COMPARED_BYTES_PER_NS = 16, REACHED_KEYS_MAX = 128, REACHED_BYTES_MAX = 64 << 10 };
 
 struct sort_item {
     struct bytes text;
@@ -76,16 +76,44 @@ static bool read_lookup(struct exec *x, const struct sort_lookup *lookup, char s
     return true;
 }
 
+static void put_key_name(struct buf *to, const struct sort_pattern *pattern, struct bytes element) {
+    buf_reserve(to, 1); /* an empty key needs a pointer too */
+    buf_put_bytes(to, pattern->prefix);
+    buf_put_bytes(to, element);
+    buf_put_bytes(to, pattern->suffix);
+}
+
+/* Asks for access to the keys that a pattern names for the items from `first` up to `end`, many at a time. Returns
+ * false if the command must be retried or must stop. */
+static bool reach_pattern(struct sort_job *job, struct exec *x, struct bytes text, size_t first, size_t end) {
+    struct sort_pattern pattern = sort_pattern_of(text);
+    if (!sort_pattern_has_keys(&pattern) || x->engines != NULL ||
+        (x->engine->shard_count == 1 && x->engine->tier == NULL))
+        return true;
+    while (first < end) {
+        struct bytes names[REACHED_KEYS_MAX];
+        size_t count = 0, at = job->key.len = 0;
+        for (; count < REACHED_KEYS_MAX && first < end && job->key.len < REACHED_BYTES_MAX; count++) {
+            size_t before = job->key.len;
+            put_key_name(&job->key, &pattern, job->items[first++].text);
+            names[count].len = job->key.len - before;
+        }
+        for (size_t i = 0; i < count; at += names[i++].len)
+            names[i].ptr = job->key.ptr + at;
+        if (!exec_spend(x, (int64_t)(count * CMD_ELEMENT_WORK + at)) ||
+            exec_reach(x, names, count, false) == EXEC_REACH_RETRY)
+            return false;
+    }
+    return true;
+}
+
 /* Looks up the key or field that `pattern` names for `element`, as read_lookup does. Sets x->has_remote_source if that
  * key is on another shard than the destination of STORE, so that the result is propagated instead of the command. */
 static bool run_lookup(struct sort_job *job, struct exec *x, const struct sort_pattern *pattern,
                        struct bytes element, char scratch[NUM_INT_TEXT_MAX], struct bytes *text_out) {
     const struct placement *placement = &x->engine->placement;
     job->key.len = 0;
-    buf_reserve(&job->key, 1); /* an empty key needs a pointer too */
-    buf_put_bytes(&job->key, pattern->prefix);
-    buf_put_bytes(&job->key, element);
-    buf_put_bytes(&job->key, pattern->suffix);
+    put_key_name(&job->key, pattern, element);
     struct sort_lookup lookup = {
         .key = buf_bytes(&job->key), .field = pattern->field, .has_field = pattern->kind == SORT_FIELD};
     if (job->plan.store_at && !x->has_remote_source)
@@ -98,6 +126,8 @@ static bool run_lookup(struct sort_job *job, struct exec *x, const struct sort_p
 static bool find_weights(struct sort_job *job, struct exec *x) {
     struct sort_pattern by = sort_pattern_of(x->argv[job->plan.by_at]);
     char scratch[NUM_INT_TEXT_MAX];
+    if (!reach_pattern(job, x, x->argv[job->plan.by_at], 0, job->item_count))
+        return false;
     for (struct sort_item *item = job->items; item < job->items + job->item_count; item++) {
         item->has_weight = run_lookup(job, x, &by, item->text, scratch, &item->weight);
         if (item->has_weight && item->weight.len <= sizeof scratch) /* I1, I2 */
@@ -406,6 +436,9 @@ static bool store(struct sort_job *job, struct exec *x, size_t count) {
 void sort_job_finish(struct sort_job *job, struct exec *x) {
     size_t per_item = job->plan.get_count == 0 ? 1 : (size_t)job->plan.get_count;
     size_t count = (job->to - job->from) * per_item;
+    for (int g = 0; g < job->plan.get_count; g++)
+        if (!reach_pattern(job, x, x->argv[job->plan.gets[g]], job->from, job->to))
+            return;
     if (job->plan.store_at) {
         if (store(job, x, count))
             resp_int(x->out, (int64_t)count);

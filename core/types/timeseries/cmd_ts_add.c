@@ -261,7 +261,7 @@ static void add_all(struct exec *x) {
         if (UNLIKELY(a.is_late)) /* a late sample encodes a chunk of unknown size again */
             exec_spend_unstoppable(x, BUDGET_ALLOWANCE);
     }
-    if (x->needs_retry) { /* in a script, which is rolled back */
+    if (x->needs_retry) { /* in an attempt, which is rolled back */
         dcheck(x->undo != NULL);
         resp_undo(x->out, mark);
     }

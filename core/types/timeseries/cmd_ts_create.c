@@ -194,7 +194,7 @@ static bool reach_dests(const struct key_view *kv, struct ts_policy *policy, str
     struct exec *x = kv->x;
     for (unsigned i = 0; i < policy->count; i++) {
         struct bytes name = dest_name(kv->key, &policy->rules[i], text);
-        if (!key_links_can_join(x, kv->key, name) || key_links_try(x, name, true) != EXEC_REACH_NEVER)
+        if (!key_links_can_join(x, kv->key, name) || exec_reach(x, &name, 1, true) != EXEC_REACH_NEVER)
             continue;
         if (config_cluster(x->engine->config)->cluster_enabled)
             return cmd_ts_fail(x, REPLY_ERR_LINK_UNREACHED);

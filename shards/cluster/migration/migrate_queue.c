@@ -50,7 +50,7 @@ static void on_changed(struct key_pause *pause, const struct shard *shard, int d
         return;
     const struct keyspace *ks = engine_find_db(&shard->engine, db);
     const struct entry *e = ks == NULL ? NULL : keyspace_find(ks, name, hash);
-    if (e == NULL || !entry_has_field_ttls(e) || entry_may_have_records(e) || shard->stop != NULL)
+    if (e == NULL || !entry_has_field_ttls(e) || entry_may_have_records(e) || shard_stops_all(shard))
         key->is_modified = true;
 }
 

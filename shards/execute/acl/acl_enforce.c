@@ -14,7 +14,6 @@
 #include "shards/execute/blocking/blocked_client.h"
 #include "shards/execute/blocking/blocking.h"
 #include "shards/pubsub/topics.h"
-#include "shards/request/inflight/undo_log.h"
 #include "shards/runtime/server.h"
 #include "shards/storage/memory/output_limit.h"
 
@@ -110,10 +109,7 @@ static bool acl_enforce_check_user(struct shard *shard, const struct conn *conn,
         .object = at ? request->argv[at] : bytes_cstr(command_visible(request->command)->fullname),
         .user = user ? acl_user_name(user) : BYTES_LIT(""),
     };
-    /* A script that is about to be rolled back may be acting on a guessed reply (nested_call.h), so its denials are not
-     * logged. Its retry logs the real ones. */
-    if (shard->undo == NULL || !undo_has_failed(shard->undo))
-        acl_log_record(shard, conn, &denial);
+    acl_log_record(shard, conn, &denial);
     acl_enforce_put_error(request->command, &denial, error);
     return false;
 }

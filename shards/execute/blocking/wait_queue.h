@@ -65,7 +65,7 @@ static inline bool wait_queue_is_due(const struct wait_queue *queue) {
 void wait_queue_serve(struct shard *shard);
 
 /* Like wait_queue_serve, inside a global transaction that has entered its reservations for writing on all its shards.
- * `engines` has their engines by shard index, and NULL for the others. A move between them, such as BLMOVE, is served
+ * `engines` has their engines by shard index. A move between them, such as BLMOVE, is served
  * at once. That may make keys of the other shards ready. */
 void wait_queue_serve_stopped(struct shard *shard, struct engine *const *engines);
 

@@ -82,6 +82,7 @@ ATTR_HOT_INLINE void call_fill(struct shard *shard, const struct call *call, str
     x->is_nested = call->keys.engines != NULL && call->retry_at_ms == NULL;
     x->engines = call->keys.engines;
     x->lent = call->keys.lent;
+    x->undo = call->keys.undo;
     x->is_block_retry = call->retry_at_ms != NULL;
 }
 
@@ -205,7 +206,7 @@ ATTR_LINK_INLINE enum call_result call_run(struct shard *shard, const struct cal
     if (call->outer == NULL && UNLIKELY(call->request->slot_check != 0) && slot_stats_is_on(shard))
         return run_in_slot(shard, &(struct call){call->request,
                                                  call->reply,
-                                                 {call->keys.lent, call->keys.engines},
+                                                 {call->keys.lent, call->keys.engines, call->keys.undo},
                                                  NULL,
                                                  call->db,
                                                  call->retry_at_ms,

@@ -12,6 +12,7 @@
 struct call_keys {
     struct lent_set *lent;         /* lent keys, or one key of this shard (lent.h) */
     struct engine *const *engines; /* in a global transaction; see struct exec */
+    struct undo *undo; /* with `lent`, if the caller has begun an attempt around the whole request */
 };
 
 /* Everything is borrowed. */
@@ -31,7 +32,7 @@ enum call_result {
     CALL_DONE,     /* the reply was appended; with REQUEST_IS_PART also the trailer of fanout_clock.h */
     CALL_BLOCKED,  /* the command waits for a key (exec_block) */
     CALL_DEFERRED, /* the handler has copied the request and replies later */
-    CALL_RETRY,    /* the command changed nothing and needs more shards (txn_retry.h) */
+    CALL_RETRY,    /* the command changed nothing and needs more keys (txn_retry.h) */
 };
 
 /* Runs an admitted request. The caller holds the shard's baton, and with keys.engines their batons.

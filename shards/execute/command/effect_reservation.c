@@ -71,6 +71,18 @@ void effect_reservation_append(struct effect_reservation *reservation, struct by
         aof_append_reserved(reservation->aof, effects);
 }
 
+void effect_reservation_init_draft(struct effect_draft *draft) {
+    *draft = (struct effect_draft){.reservation.repl = &draft->chunk};
+}
+
+void effect_reservation_end_draft(struct shard *shard, struct effect_draft *draft, bool is_kept) {
+    if (is_kept) {
+        shard->reservation->noted_in->effects |= draft->reservation.effects;
+        effect_log_put_draft(shard, &draft->chunk);
+    }
+    buf_deinit(&draft->chunk.records);
+}
+
 uint64_t effect_reservation_finish(struct shard *shard, struct effect_reservation *reservation) {
     dcheck(shard->reservation != reservation);
     effect_log_close(shard, reservation->repl);

@@ -42,6 +42,18 @@ void effect_reservation_leave(struct shard *shard);
  * replication log already has them. */
 void effect_reservation_append(struct effect_reservation *reservation, struct bytes effects);
 
+/* A *draft* collects the effects for replicas of a transaction that runs before it has a place. Pass its `reservation`
+ * to effect_reservation_enter_txn as `first`. It must not move. */
+struct effect_draft {
+    struct effect_reservation reservation;
+    struct repl_chunk chunk;
+};
+
+void effect_reservation_init_draft(struct effect_draft *draft);
+
+/* With `is_kept`, appends the draft's effects to the reservation that is entered. Frees them in any case. */
+void effect_reservation_end_draft(struct shard *shard, struct effect_draft *draft, bool is_kept);
+
 /* Completes the reservation. Returns the LSN that a reply to its effects must wait for, or 0. */
 uint64_t effect_reservation_finish(struct shard *shard, struct effect_reservation *reservation);
 

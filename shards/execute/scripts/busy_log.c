@@ -55,7 +55,7 @@ static void busy_log_work(struct shard *shard, const struct exec *x, bool is_scr
     buf_deinit(&client);
     if (to->conn == NULL)
         return;
-    if (to->coordinator == shard->index || shard_is_held_with(shard, to->coordinator)) {
+    if (to->coordinator == shard->index || shard_stops_all(shard)) {
         busy_log_identity(shard->server->shards[to->coordinator], to->conn->id);
         return;
     }

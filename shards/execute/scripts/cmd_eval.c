@@ -26,8 +26,8 @@ static void eval_run(struct exec *x, struct script_entry *entry, struct scriptin
     call->function = entry->function;
     call->source = entry->text->text;
     call->text = entry->text;
-    call->is_reported = &entry->text->is_reported;
     scripting_run(x->host, &run, call);
+    script_cache_end_run(entry);
 }
 
 static void eval_text(struct exec *x, bool is_read_only) {

@@ -7,12 +7,11 @@
 static void fcall_run(struct exec *x, bool is_read_only) {
     struct functions_found found;
     struct scripting_call call = {0};
-    if (!functions_find(x->host, x->argv[1], &found, x->out) ||
-        !scripting_read_keys(x, &call, BYTES_LIT("ERR Bad number of keys provided")))
+    if (!functions_find(x->host, x->argv[1], &found, x->out))
         return;
     struct script_run run = {
         .x = x,
-        .name = found.function->name,
+        .name = found.name,
         .flags = found.function->flags | SCRIPT_HAS_FLAGS,
         .is_function = true,
         .is_read_only = is_read_only,
@@ -20,8 +19,10 @@ static void fcall_run(struct exec *x, bool is_read_only) {
     call.vm = found.vm;
     call.function = found.function->function;
     call.source = found.source;
-    call.is_reported = found.is_reported;
-    scripting_run(x->host, &run, &call);
+    call.library_calls = found.library_calls;
+    if (scripting_read_keys(x, &call, BYTES_LIT("ERR Bad number of keys provided")))
+        scripting_run(x->host, &run, &call);
+    functions_release(&found);
 }
 
 void cmd_fcall(struct exec *x) {

@@ -14,6 +14,9 @@ struct cached_library {
     struct function_library *library; /* a reference */
     struct script_library compiled;   /* empty until loaded into this shard's VM */
     struct link link;
+    uint64_t calls;
+    unsigned
+        refs; /* the cache's, and one for each call, which may be suspended while the cache drops the library */
 };
 
 void functions_init(struct functions *f) {
@@ -25,6 +28,13 @@ static bool cached_is_dropped(const struct cached_library *cached) {
     return atomic_load_explicit(&cached->library->is_dropped, memory_order_acquire);
 }
 
+static void functions_unref(struct cached_library *cached) {
+    if (--cached->refs != 0)
+        return;
+    function_library_release(cached->library);
+    mem_free(cached);
+}
+
 static void functions_evict(struct functions *f, struct cached_library *cached) {
     const struct script_library *names = &cached->library->compiled;
     for (int i = 0; i < names->count; i++) {
@@ -33,9 +43,8 @@ static void functions_evict(struct functions *f, struct cached_library *cached) 
             function_index_remove(&f->index, entry);
     }
     script_library_drop(f->vm, &cached->compiled);
-    function_library_release(cached->library);
     link_remove(&cached->link);
-    mem_free(cached);
+    functions_unref(cached);
 }
 
 static void functions_evict_all(struct functions *f, bool only_dropped) {
@@ -50,6 +59,7 @@ static void functions_evict_all(struct functions *f, bool only_dropped) {
 static void functions_cache(struct functions *f, struct function_library *library) {
     struct cached_library *cached = mem_zalloc_uncounted(sizeof *cached);
     cached->library = library;
+    cached->refs = 1;
     link_push_back(&f->cached, &cached->link);
     for (int i = 0; i < library->compiled.count; i++) {
         struct bytes name = library->compiled.functions[i].name;
@@ -119,9 +129,17 @@ bool functions_find(struct shard *shard, struct bytes name, struct functions_fou
         .vm = f->vm,
         .function = &cached->compiled.functions[function],
         .source = cached->library->text,
-        .is_reported = &cached->library->is_reported[function],
+        .name = cached->library->compiled.functions[function].name,
+        .library_calls = &cached->calls,
+        .library = cached,
     };
+    cached->calls++;
+    cached->refs++;
     return true;
+}
+
+void functions_release(struct functions_found *found) {
+    functions_unref(found->library);
 }
 
 uint32_t functions_flags(struct shard *shard, struct bytes name) {

@@ -9,8 +9,6 @@
 #include "core/base/link.h"
 #include "shards/storage/script_store/function_index.h"
 
-#include <stdatomic.h>
-
 struct resp_out;
 struct shard;
 
@@ -25,17 +23,21 @@ struct functions {
 struct functions_found {
     struct script_vm *vm;
     const struct script_function *function; /* compiled in `vm` */
+    struct bytes name;                      /* stays valid while the call is suspended, unlike `function` */
     struct bytes source;                    /* of its library */
-    atomic_bool *is_reported;               /* shared by all shards; see scripting_call */
+    const uint64_t *library_calls;          /* see scripting_call */
+    struct cached_library *library;         /* private */
 };
 
 void functions_init(struct functions *f);
 void functions_deinit(struct shard *shard);
 
 /* Finds a function and loads its library if needed. Returns false after writing an error if it does not exist or the
- * library fails to load (out of memory). */
+ * library fails to load (out of memory). Otherwise call functions_release once the function has run. */
 bool functions_find(struct shard *shard, struct bytes name, struct functions_found *found_out,
                     struct resp_out *out);
+
+void functions_release(struct functions_found *found);
 
 /* Returns the function's flags (enum script_flag), or 0 if it does not exist. */
 uint32_t functions_flags(struct shard *shard, struct bytes name);

@@ -15,8 +15,8 @@
  * client's command, which may be EXEC. So many short scripts or commands in one EXEC add up. Only a script's own time
  * counts for the server's health: a long command is load, which a failover would only move (health.h).
  *
- * A script or command in a global transaction holds the batons of the shards that it has stopped. It periodically
- * yields to those shards (txn_global_yield), so that they can receive SCRIPT KILL. They access no keys meanwhile.
+ * A script or command in a global transaction holds the batons of all shards. It periodically
+ * yields to them (txn_global_yield), so that they can receive SCRIPT KILL. They access no keys meanwhile.
  *
  *   I1  Only the running work changes the word from or to 0, and server->busy_shards counts the nonzero words.
  *   I2  The first write and the kill both compare-and-swap the whole word, including the run number. So a script is
@@ -83,7 +83,7 @@ static void busy_refuse_arrive(struct shard *shard, struct message *message) {
 static void busy_refuse_waiting(struct shard *shard) {
     struct server *server = shard->server;
     for (unsigned i = 0; i < server->shard_count; i++) {
-        if (i == shard->index || shard_is_held_with(shard, i)) {
+        if (i == shard->index || shard_stops_all(shard)) {
             lock_wait_refuse_all(server->shards[i]);
             continue;
         }
@@ -169,15 +169,9 @@ struct yield_timer {
     int64_t until_ns;
 };
 
-/* True once the time of a yield has passed. The yield may last much longer, if another script has meanwhile started on
- * the thread of a stopped shard. This shard's clients are then served from here. */
 static bool yield_is_over(const void *ctx) {
     const struct yield_timer *yield_timer = ctx;
-    struct shard *shard = yield_timer->shard;
-    int64_t late_ns = io_fresh_ns(shard->io) - yield_timer->until_ns;
-    if (late_ns >= BUSY_YIELD_NS && busy_of(shard)->host != NULL)
-        shard->server->hooks->busy_loop.poll(busy_of(shard)->host, shard);
-    return late_ns >= 0;
+    return io_fresh_ns(yield_timer->shard->io) >= yield_timer->until_ns;
 }
 
 bool script_busy_is_due(struct shard *shard) {
@@ -289,8 +283,6 @@ bool script_busy_must_stop(struct shard *shard, struct script_run *run) {
  * be killed. Returns true if it has been. */
 static bool busy_is_call_killed(struct shard *shard, const struct exec *x) {
     struct script_run *run = busy_of(shard)->script;
-    if (run->x->undo != NULL && undo_has_failed(run->x->undo))
-        return false; /* the script ends soon */
     run->has_written |= (x->command->flags & CMD_WRITE) != 0;
     run->is_due |= script_busy_must_stop(shard, run); /* so that the script ends right after the call */
     return run->is_due;
@@ -299,7 +291,7 @@ static bool busy_is_call_killed(struct shard *shard, const struct exec *x) {
 /* Returns the shard that keeps the busy state. In a global transaction this is the coordinator, although the command
  * may be running on the engine of a stopped shard. */
 static struct shard *busy_find_coordinator(struct shard *shard) {
-    return shard->stop != NULL ? shard->server->shards[shard->stop->coordinator] : shard;
+    return shard_stops_all(shard) ? shard->stopped_by : shard;
 }
 
 bool script_busy_check_command(void *ctx, struct exec *x, bool may_stop) {
@@ -348,6 +340,34 @@ void script_busy_end(struct shard *shard, struct exec *x) {
     health_end_script(shard);
     if (!(atomic_load_explicit(&shard->busy->word, memory_order_relaxed) & BUSY_IS_COMMAND))
         busy_withdraw(shard);
+}
+
+bool script_busy_pause(struct shard *shard, struct script_busy_paused *paused_out) {
+    struct script_busy *busy = busy_of(shard);
+    *paused_out = (struct script_busy_paused){busy->script, busy->seen_ns, busy->script_seen_ns, 0};
+    if (UNLIKELY(busy->seen_ns != 0)) {
+        if (atomic_load_explicit(&shard->busy->word, memory_order_relaxed) != 0 || busy->killed_ns != 0 ||
+            busy->is_command_killed)
+            return false;
+        paused_out->paused_ns = io_fresh_ns(shard->io);
+        health_end_script(shard);
+    }
+    script_wait_end(shard);
+    busy->script = NULL;
+    busy->seen_ns = busy->script_seen_ns = 0;
+    return true;
+}
+
+void script_busy_continue(struct shard *shard, const struct script_busy_paused *paused) {
+    struct script_busy *busy = busy_of(shard);
+    busy->script = paused->script;
+    if (paused->script != NULL)
+        script_wait_begin(shard, paused->script->x);
+    if (LIKELY(paused->seen_ns == 0))
+        return;
+    int64_t waited_ns = io_fresh_ns(shard->io) - paused->paused_ns;
+    busy->seen_ns = paused->seen_ns + waited_ns;
+    busy->script_seen_ns = paused->script_seen_ns != 0 ? paused->script_seen_ns + waited_ns : 0;
 }
 
 /* ---- other shards ---- */

@@ -54,6 +54,17 @@ bool script_busy_may_write(struct shard *shard);
 /* Call when a script ends for which script_busy_is_noticed is true. `x` is the command that has run the script. */
 void script_busy_end(struct shard *shard, struct exec *x);
 
+/* What script_busy_pause has taken out of the shard. */
+struct script_busy_paused {
+    struct script_run *script; /* NULL: no script was running */
+    int64_t seen_ns, script_seen_ns, paused_ns;
+};
+
+/* Call around a wait of the running command, in which other commands run. That time does not count towards
+ * busy-reply-threshold. script_busy_pause returns false, and does nothing, if the command is or has been busy. */
+bool script_busy_pause(struct shard *shard, struct script_busy_paused *paused_out) ATTR_MUST_USE;
+void script_busy_continue(struct shard *shard, const struct script_busy_paused *paused);
+
 /* engine_ops.on_check_in and on_check_out; `ctx` is the shard. The first is the periodic check of a long command, and
  * returns false if the command must stop. The second is called when such a command ends. */
 bool script_busy_check_command(void *ctx, struct exec *x, bool may_stop);

@@ -75,12 +75,18 @@ static void cache_set_function(struct script_cache *cache, struct script_entry *
     cache_count(cache, function_bytes(entry));
 }
 
+static void cache_unref(struct script_entry *entry) {
+    if (--entry->refs != 0)
+        return;
+    script_store_release(entry->text);
+    mem_free(entry);
+}
+
 static void cache_free_entry(struct script_cache *cache, struct script_entry *entry) {
     cache_drop_function(cache, entry);
     cache_count(cache, -(int64_t)sizeof *entry);
     link_remove(&entry->by_use);
-    script_store_release(entry->text);
-    mem_free(entry);
+    cache_unref(entry);
 }
 
 static bool entry_is_live(const struct script_entry *entry) {
@@ -157,6 +163,7 @@ static struct script_entry *cache_add(struct script_cache *cache, struct script_
     cache_sweep(cache);
     struct script_entry *entry = mem_zalloc_uncounted(sizeof *entry);
     entry->text = text;
+    entry->refs = 1;
     entry->used_ms = cache->clock_ms;
     link_push_back(&cache->by_use, &entry->by_use);
     cache_count(cache, sizeof *entry);
@@ -209,7 +216,12 @@ bool script_cache_begin_run(struct script_cache *cache, struct script_entry *ent
     if (UNLIKELY(cache->on_probation == entry) && entry->has_run)
         cache->on_probation = NULL;
     entry->has_run = true;
+    entry->refs += entry->function != 0;
     return entry->function != 0;
+}
+
+void script_cache_end_run(struct script_entry *entry) {
+    cache_unref(entry);
 }
 
 static struct script_entry *cache_find_sha(struct script_cache *cache, struct bytes sha) {

@@ -12,6 +12,8 @@ struct script_entry {
     struct script_text *text; /* a reference */
     int function;             /* in the shard's VM; 0: not compiled */
     bool has_run;
+    unsigned
+        refs; /* the cache's, and one for each run, which may be suspended while the cache drops the entry */
     int64_t used_ms; /* cache->clock_ms at its last use */
     struct link by_use;
     struct hashtable_node sha_node;
@@ -51,6 +53,9 @@ bool script_cache_is_over_budget(const struct script_cache *cache);
 /* Call before each run. Sets entry->function, and may free other entries. Returns false, after replying with an error,
  * if the VM has no memory to compile the script. */
 bool script_cache_begin_run(struct script_cache *cache, struct script_entry *entry, struct resp_out *out);
+
+/* Call after each run for which script_cache_begin_run has returned true. */
+void script_cache_end_run(struct script_entry *entry);
 
 /* Returns the script with this SHA-1, or NULL if it is not in the store. */
 struct script_entry *script_cache_find(struct script_cache *cache, struct bytes sha);

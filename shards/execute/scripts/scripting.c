@@ -1,17 +1,18 @@
 /* scripting.c: admits and runs a script, and implements redis.call for it.
  *
  * A script must be atomic, but it may compute the names of its keys, so nobody knows in advance which shards it needs.
- * Stopping all shards for every script would be too slow. A script therefore first runs where its declared keys are, as
- * an *attempt* that can be rolled back:
+ * Stopping all shards for every script would be too slow. A script therefore runs as an *attempt* that can be rolled
+ * back. At first it does so where its declared keys are:
  *
  *   EVAL "redis.call('SET', KEYS[1], 1); return redis.call('GET', 'other')" 1 a
  *
  *   1. The script runs on shard 0, which owns `a`. Before the SET, the old value goes into an undo log (undo_log.h).
  *   2. `other` belongs to shard 3, so the GET cannot run. The attempt ends, and the SET is undone.
- *   3. The coordinator stops shards 0 and 3, and runs the script again from the start (txn_retry.h).
+ *   3. The coordinator runs the script again, and borrows each key when the script needs it (txn_borrow.h). The next
+ *      calls of this script skip steps 1 and 2.
  *
  * A script needs no undo log if its source proves that it uses only its declared keys (script_keys.h), or if the server
- * has only one shard.
+ * has one shard and no flash tier.
  *
  * A command that redis.call may not run gets an ordinary error reply: redis.call raises it, and redis.pcall returns it.
  *
@@ -25,11 +26,11 @@
 
 #include "core/base/keyhash.h"
 #include "core/base/min_max.h"
-#include "core/config/sections/basalt.h"
 #include "core/config/sections/memory.h"
 #include "core/config/sections/scripts.h"
 #include "core/config/version.h"
 #include "core/exec/lent.h"
+#include "core/os/fiber.h"
 #include "net/fieldsets.h"
 #include "shards/execute/acl/acl_enforce.h"
 #include "shards/execute/scripts/functions.h"
@@ -38,6 +39,7 @@
 #include "shards/execute/txn/escalations.h"
 #include "shards/execute/txn/nested_call.h"
 #include "shards/execute/txn/nested_memory.h"
+#include "shards/execute/txn/txn_borrow.h"
 #include "shards/execute/txn/txn_retry.h"
 #include "shards/request/commit/effect_log.h"
 #include "shards/request/gate/gate.h"
@@ -96,7 +98,8 @@ static size_t scripting_effect_bytes(struct shard *shard, const struct exec *x) 
 /* Call before each write. True if the script's effects exceed script-memory-limit. They are propagated as one unit, so
  * a loop that overwrites one key would otherwise fill the memory. What the client has sent does not count. */
 static bool scripting_has_too_many_effects(struct shard *shard, const struct script_run *run) {
-    size_t bytes = scripting_effect_bytes(shard, run->x), *before = &shard->scripting->effect_bytes_before;
+    size_t bytes = scripting_effect_bytes(shard, run->x),
+           *before = &shard->scripting->run.effect_bytes_before;
     if (!run->has_written || bytes < *before) /* a busy shard flushes the effects of earlier requests */
         *before = bytes;
     size_t limit = scripting_memory_limit(shard->engine.config) + run->spare_bytes;
@@ -122,7 +125,7 @@ static bool scripting_refuses(struct shard *shard, const struct script_run *run,
         BUF_PUT_LIT(error, "ERR Script killed by user with SCRIPT KILL...");
         return true;
     }
-    if (!shard->scripting->is_full || !(command->flags & CMD_DENYOOM) || (run->flags & SCRIPT_ALLOW_OOM))
+    if (!shard->scripting->run.is_full || !(command->flags & CMD_DENYOOM) || (run->flags & SCRIPT_ALLOW_OOM))
         return false;
     buf_put_bytes(error, reply_err_text(REPLY_ERR_OOM));
     return true;
@@ -134,7 +137,7 @@ static bool scripting_serves_slot(const struct script_run *run, const struct acl
     if (LIKELY(!shard->slots) || run->x->is_from_primary)
         return true;
     struct request r = {.command = call->command, .argc = call->argc, .argv = call->argv};
-    return slot_check_script_call(run->x, &shard->scripting->slots, &r, error);
+    return slot_check_script_call(run->x, &shard->scripting->run.slots, &r, error);
 }
 
 /* Records the slots of a write that redis.set_repl keeps from the AOF or the replicas. */
@@ -166,8 +169,8 @@ ATTR_COLD static void scripting_replace_gap(struct shard *shard, const struct ne
     stats_record_rejected(shard, call->command, error);
 }
 
-/* script_host.call: runs one command for redis.call or redis.pcall, and appends its reply. Returns false if the command
- * could not run on this shard, so that the script must be retried. */
+/* script_host.call: runs one command for redis.call or redis.pcall, and appends its reply. Returns false if the attempt
+ * has failed. */
 static bool scripting_call(void *ctx, struct script_run *run, const struct command *command, int argc,
                            const struct bytes *argv, struct buf *reply) {
     struct shard *shard = ctx;
@@ -191,14 +194,12 @@ static bool scripting_call(void *ctx, struct script_run *run, const struct comma
     }
     if (UNLIKELY(atomic_load_explicit(&shard->server->stats->monitor_count, memory_order_relaxed)))
         monitor_feed_script_call(shard, run->db, command, argc, argv);
-    /* After its attempt has failed, a script may get guessed replies (nested_call.h). A function gets none, because it
-     * could keep one in a variable of its library. */
-    struct nested_call call = {command, argc, argv, &run->db, run->proto, .may_guess = !run->is_function};
+    struct nested_call call = {command, argc, argv, &run->db, run->proto};
     if (UNLIKELY(run->repl != EFFECT_SINK_ALL) && effect_is_wanted(&shard->engine) &&
         (command->flags & CMD_WRITE))
         note_unpropagated_write(shard->server, &call);
     run->x->omitted_sinks = run->repl ^ EFFECT_SINK_ALL;
-    enum nested_result end = nested_run(run->x, &call, reply);
+    bool has_run = nested_run(run->x, &call, reply);
     run->x->omitted_sinks = 0;
     if (UNLIKELY(reply->refs != NULL))
         scripting_replace_gap(shard, &call, reply);
@@ -207,10 +208,8 @@ static bool scripting_call(void *ctx, struct script_run *run, const struct comma
         /* A long script's keyspace events must not pile up in the inbox of a sleeping shard. */
         outbox_wake(shard);
     }
-    run->may_skip = end == NESTED_SKIPPED;
-    if (end == NESTED_DONE && (command->flags & CMD_WRITE))
-        run->has_written = true;
-    return end == NESTED_DONE;
+    run->has_written |= has_run && (command->flags & CMD_WRITE);
+    return has_run;
 }
 
 static bool scripting_may_call(void *ctx, struct script_run *run, const struct command *command, int argc,
@@ -229,13 +228,12 @@ static void scripting_log(void *ctx, int level, struct bytes text) {
         logger_log(&shard->server->logger, loglevel, "%.*s", (int)text.len, text.ptr);
 }
 
-/* script_host.must_stop. An attempt that has failed continues only to show which other shards it needs. It is stopped
- * at its second check after the failure, because the first may come at once. */
 static bool scripting_must_stop(void *ctx, struct script_run *run) {
-    struct undo *undo = run->x->undo;
-    if (undo != NULL && undo_has_failed(undo))
-        return undo->late_checks++ != 0;
-    return script_busy_must_stop(ctx, run);
+    const struct undo *undo = run->x->undo;
+    if (undo == NULL || undo->borrower == NULL || txn_borrow_check(undo->borrower))
+        return script_busy_must_stop(ctx, run);
+    run->stop = SCRIPT_NEEDS_RETRY;
+    return true;
 }
 
 static bool scripting_is_due(void *ctx) {
@@ -302,7 +300,7 @@ int64_t scripting_due_ms(const struct shard *shard) {
 /* Applies the script's flags in cluster mode. Returns false after replying with an error. */
 static bool scripting_admit_in_cluster(struct shard *shard, const struct script_run *run) {
     const struct request *r = shard->current;
-    shard->scripting->slots = (struct slot_check_script){
+    shard->scripting->run.slots = (struct slot_check_script){
         .slot = r->slot_check ? (int)request_slot(r) : -1,
         .allows_cross_slot = !(run->flags & SCRIPT_HAS_FLAGS) || (run->flags & SCRIPT_ALLOW_CROSS_SLOT),
     };
@@ -337,7 +335,7 @@ static bool scripting_pass_gate(struct shard *shard, const struct script_run *ru
  * replying with an error. */
 static bool scripting_admit(struct shard *shard, struct script_run *run) {
     struct resp_out *out = run->x->out;
-    shard->scripting->is_full = !eviction_free_memory(shard);
+    shard->scripting->run.is_full = !eviction_free_memory(shard);
     if (!scripting_pass_gate(shard, run))
         return false;
     if (!(run->flags & SCRIPT_HAS_FLAGS))
@@ -350,8 +348,9 @@ static bool scripting_admit(struct shard *shard, struct script_run *run) {
         resp_error(out, BYTES_LIT("ERR Can not execute a script with write flag using *_ro command."));
         return false;
     }
-    shard->scripting->is_full &= !run->x->is_nested; /* as in Redis, admission has decided for all of EXEC */
-    if (shard->scripting->is_full && !(run->flags & SCRIPT_ALLOW_OOM)) {
+    shard->scripting->run.is_full &=
+        !run->x->is_nested; /* as in Redis, admission has decided for all of EXEC */
+    if (shard->scripting->run.is_full && !(run->flags & SCRIPT_ALLOW_OOM)) {
         resp_err(out, REPLY_ERR_OOM);
         return false;
     }
@@ -386,32 +385,6 @@ static uint64_t scripting_subject(const struct shard *shard, struct bytes name) 
     return keyhash_hash(name, shard->engine.hash_seed) | 1;
 }
 
-/* True if an attempt has failed although its shard has all its keys (lock_wait_needs_shard_lock). */
-static bool scripting_lacks_only_locks(const struct shard *shard, const struct undo *undo) {
-    return undo->x->lent == NULL && !undo->needs_all_shards && shard_set_count(&undo->shards) == 1 &&
-           shard_set_has(&undo->shards, shard->index);
-}
-
-/* Logs once per script why it stops shards. */
-static void scripting_report(struct shard *shard, const struct script_run *run,
-                             const struct scripting_call *call) {
-    const struct undo *undo = run->x->undo;
-    if (!undo->has_missed_keys || undo->has_refused || scripting_lacks_only_locks(shard, undo) ||
-        atomic_load_explicit(call->is_reported, memory_order_relaxed) || !escalations_may_log(shard))
-        return;
-    struct shard_set stopped = txn_retry_find_shards(undo);
-    atomic_store_explicit(call->is_reported, true, memory_order_relaxed);
-    bool has_slots = shard->slots != NULL || config_basalt(shard->engine.config)->shard_ports;
-    logger_log(&shard->server->logger, LOGLEVEL_NOTICE,
-               "%s %.*s stops %s while it runs, because it needs more than the shards of its declared keys. "
-               "Declare all its keys%s",
-               run->is_function ? "Function" : "Script", (int)run->name.len, run->name.ptr,
-               shard_set_count(&stopped) == shard->server->shard_count ? "all shards"
-                                                                       : "the shards that it uses",
-               has_slots ? " or give them one hash tag."
-                         : ", give them one hash tag, or set key-placement-prefixes (for BullMQ: bull:*:).");
-}
-
 /* Logs a script whose error, at `reply_at` in its output, names script-memory-limit. Redis has no such error, and
  * applications may ignore it. */
 ATTR_COLD static void scripting_report_limit(struct shard *shard, const struct script_run *run,
@@ -440,8 +413,8 @@ void scripting_run(struct shard *shard, struct script_run *run, const struct scr
     if (!x->is_nested)
         shard_update_clock(shard);
     struct undo undo;
-    bool is_attempt = x->engines != NULL ? !shard_stops_all(shard) && x->undo == NULL : !x->is_nested;
-    bool has_undo = is_attempt && shard->server->shard_count > 1 && !has_proof(shard, call->text);
+    bool has_undo =
+        x->undo == NULL && !x->is_nested && txn_retry_is_possible(shard) && !has_proof(shard, call->text);
     if (has_undo)
         undo_begin(&undo, x, scripting_subject(shard, run->is_function ? x->argv[1] : run->name));
     if (!x->is_in_exec)
@@ -452,10 +425,13 @@ void scripting_run(struct shard *shard, struct script_run *run, const struct scr
     run->spare_bytes = scripting_spare_bytes(shard);
     size_t reply_at = x->out->buf->len;
     shard->scripting->busy.script = run;
+    shard->scripting->run.call = call;
+    run->may_suspend = x->undo != NULL && x->undo->borrower != NULL;
     shard->engine.script_fieldsets.bytes_max = scripting_memory_limit(shard->engine.config);
     script_vm_run(call->vm, run, call->function, call->key_count, call->keys, call->arg_count, call->args);
     (void)fieldsets_drop_all(fieldsets_of_script(&shard->engine));
     shard->scripting->busy.script = NULL;
+    shard->scripting->run.call = NULL;
     if (UNLIKELY(x->out->errors != 0))
         scripting_report_limit(shard, run, reply_at);
     nested_memory_end(&memory, x);
@@ -465,16 +441,50 @@ void scripting_run(struct shard *shard, struct script_run *run, const struct scr
         script_busy_end(shard, x);
     if (call->text)
         script_text_note_run(call->text, was_quick);
-    if (x->undo != NULL)
-        scripting_report(shard, run, call);
-    if (has_undo) {
+    if (UNLIKELY(run->stop == SCRIPT_KILLED) && x->undo != NULL && !x->is_in_exec)
+        x->undo->is_killed = true;
+    if (has_undo)
         txn_retry_end_attempt(&undo, call->key_count ? call->keys[0] : BYTES_NONE);
-    } else if (x->undo != NULL) { /* the undo log is that of the surrounding EXEC */
+    else if (x->undo != NULL) /* the undo log is that of the surrounding EXEC or borrower */
         x->needs_retry = run->stop == SCRIPT_NEEDS_RETRY;
-        x->undo->has_diverged |= run->stop == SCRIPT_KILLED && undo_has_failed(x->undo);
-    } else {
+    else
         monitor_flush(shard);
-    }
+}
+
+/* Like scripting_suspend, from inside a script. */
+static bool scripting_suspend_script(struct shard *shard, struct fiber *fiber, const struct script_run *run) {
+    struct scripting *scripting = shard->scripting;
+    struct scripting_run own = scripting->run;
+    struct script_thread *thread = script_vm_suspend(own.call->vm);
+    if (thread == NULL)
+        return false;
+    uint64_t library_calls = own.call->library_calls != NULL ? *own.call->library_calls : 0;
+    size_t effect_bytes = scripting_effect_bytes(shard, run->x);
+    struct engine_fieldsets fieldsets = shard->engine.script_fieldsets;
+    shard->engine.script_fieldsets = (struct engine_fieldsets){0};
+    scripting->run.call = NULL;
+    fiber_suspend(fiber);
+    shard->engine.script_fieldsets = fieldsets;
+    own.effect_bytes_before +=
+        scripting_effect_bytes(shard, run->x) - effect_bytes; /* those of other commands */
+    scripting->run = own;
+    if (!script_vm_resume(own.call->vm, thread))
+        return false;
+    /* Another call may have changed the variables of the library under this one. */
+    return own.call->library_calls == NULL || *own.call->library_calls == library_calls;
+}
+
+bool scripting_suspend(struct shard *shard, struct fiber *fiber) {
+    struct script_busy_paused paused;
+    if (!script_busy_pause(shard, &paused))
+        return false;
+    bool may_go_on = true;
+    if (paused.script != NULL)
+        may_go_on = scripting_suspend_script(shard, fiber, paused.script);
+    else
+        fiber_suspend(fiber);
+    script_busy_continue(shard, &paused);
+    return may_go_on;
 }
 
 /* ---- routing ---- */
@@ -493,9 +503,8 @@ struct scripting_plan scripting_plan(struct shard *shard, const struct command *
                                      const struct bytes *argv) {
     struct scripting_plan plan = {0};
     int64_t keys;
-    if (command->group != GROUP_SCRIPTING || command->scope != SCOPE_LEND ||
-        shard->server->shard_count == 1 || argc < 3 || !num_parse_int(argv[2], &keys) || keys < 0 ||
-        keys > argc - 3)
+    if (command->group != GROUP_SCRIPTING || command->scope != SCOPE_LEND || !txn_retry_is_possible(shard) ||
+        argc < 3 || !num_parse_int(argv[2], &keys) || keys < 0 || keys > argc - 3)
         return plan; /* with an invalid numkeys it fails without running */
     plan.first_key = keys != 0 ? argv[3] : BYTES_NONE;
     bool is_function = command_has(command, TRAIT_CALLS_FUNCTION);

@@ -1,8 +1,8 @@
 /* scripting.h: runs scripts on a shard: its Lua VM, its script cache and redis.call.
  *
  * The VM is created on first use. The EVAL commands are ordinary handlers (cmd_eval.c), routed to the owner of the
- * declared keys or run on lent keys. A script that needs an inaccessible key is rolled back and retried
- * (txn_retry.h). The caller holds the shard's baton. */
+ * declared keys or run on lent keys. A script that needs another key borrows it (txn_borrow.h), or is rolled back and
+ * retried (txn_retry.h). The caller holds the shard's baton. */
 #pragma once
 
 #include "shards/execute/scripts/script_busy.h"
@@ -10,17 +10,24 @@
 #include "shards/execute/scripts/script_wait.h"
 #include "shards/request/slots/slot_check.h"
 
+struct fiber;
 struct shard;
+
+/* The state of the running script. */
+struct scripting_run {
+    const struct scripting_call *call; /* NULL: no script is running */
+    struct slot_check_script slots;    /* in cluster mode */
+    size_t effect_bytes_before;        /* unpropagated effects at its first write */
+    bool is_full;                      /* memory was beyond maxmemory when it began */
+};
 
 struct scripting {
     struct script_vm *vm; /* created on first use */
     struct script_cache cache;
     struct script_busy busy;
     struct script_wait wait;
-    struct slot_check_script slots; /* of the running script, in cluster mode */
-    size_t effect_bytes_before;     /* unpropagated effects at the running script's first write */
-    unsigned flushes;               /* last seen value of store->flushes */
-    bool is_full;                   /* memory was beyond maxmemory when the running script began */
+    struct scripting_run run;
+    unsigned flushes; /* last seen value of store->flushes */
 };
 
 /* Returns the shard's scripting state, creating the VM if needed. It replaces an idle VM that keeps too much memory
@@ -53,7 +60,8 @@ struct scripting_call {
     const struct bytes *args;
     struct bytes source;      /* of the script, or of the function's library */
     struct script_text *text; /* NULL: a function */
-    atomic_bool *is_reported; /* set once the log has reported that the script needs a global transaction */
+    /* For a function: counts the calls of its library on this shard. Else NULL. */
+    const uint64_t *library_calls;
 };
 
 /* Parses `<command> <name> <numkeys> key ... arg ...`. Returns false after writing an error if numkeys is invalid;
@@ -64,7 +72,10 @@ bool scripting_read_keys(struct exec *x, struct scripting_call *call_out,
 /* Runs a script or function after the same checks as Redis. Either writes exactly one reply or sets x->needs_retry. */
 void scripting_run(struct shard *shard, struct script_run *run, const struct scripting_call *call);
 
-/* What routing needs to know about a command. All zero if it is not a script, or if there is only one shard. */
+/* txn_borrow_options.suspend */
+bool scripting_suspend(struct shard *shard, struct fiber *fiber);
+
+/* What routing needs to know about a command. All zero if it is not a script, or unless txn_retry_is_possible. */
 struct scripting_plan {
     /* If the script may need a retry, the number that identifies it in escalations.h; else 0. The connection's later
      * commands must wait for such a script. */

@@ -63,7 +63,7 @@ static bool exec_is_clean(struct exec *x, const struct multi_batch *batch) {
     if (x->engines == NULL)
         return watch_take_all(batch, shard);
     bool is_clean = true;
-    SHARD_SET_FOR_EACH (i, &shard->stop->shards)
+    for (unsigned i = 0; i < shard->server->shard_count; i++)
         is_clean &= watch_take_all(batch, shard->server->shards[i]);
     return is_clean;
 }
@@ -133,7 +133,7 @@ static bool exec_run_items(struct exec *x, struct multi_batch *batch) {
     struct shard *shard = x->host;
     int db = x->db;
     bool is_last_denied = false;
-    enum nested_result end = NESTED_DONE;
+    bool has_run = true;
     const struct request *outer = shard->current;
     struct request request = *outer;
     /* A subscription would outlast an ACL change since admission, so check the user's current permissions. */
@@ -147,7 +147,7 @@ static bool exec_run_items(struct exec *x, struct multi_batch *batch) {
     struct nested_memory memory;
     nested_memory_begin(&memory, x, BYTES_NONE);
     resp_array(x->out, batch->count);
-    for (unsigned i = 0; i < batch->count && end == NESTED_DONE; i++) {
+    for (unsigned i = 0; i < batch->count && has_run; i++) {
         struct multi_batch_item *item = &batch->items[i];
         struct nested_call call = {.command = item->command,
                                    .argc = item->argc,
@@ -163,9 +163,7 @@ static bool exec_run_items(struct exec *x, struct multi_batch *batch) {
         if (item->is_copy)
             exec_deliver_copy(x, item);
         else if (!is_last_denied)
-            end = nested_run(x, &call, x->out->buf);
-        if (x->undo != NULL && x->undo->has_diverged)
-            end = NESTED_FAILED;
+            has_run = nested_run(x, &call, x->out->buf);
         item->reply_bytes = x->out->buf->len - before;
         resp_check_nested(x->out, before);
         dcheck(x->conn != NULL || !batch->uses_conn);
@@ -183,10 +181,10 @@ static bool exec_run_items(struct exec *x, struct multi_batch *batch) {
     if (UNLIKELY(x->out->errors != 0))
         exec_set_failures(x, is_last_denied); /* as in Redis, only the last command's error counts */
 
-    return end == NESTED_DONE;
+    return has_run;
 }
 
-/* Runs a transaction under an undo log, because it has a script that may need other shards. Before a retry it watches
+/* Runs a transaction under an undo log, because it may need keys that it does not name. Before a retry it watches
  * the keys again, which is possible because none of them is lent. */
 static void exec_attempt(struct exec *x, struct multi_batch *batch) {
     const struct shard *shard = x->host;
@@ -229,15 +227,21 @@ static bool exec_refuse_late(struct exec *x, const struct multi_batch *batch) {
 }
 
 static void exec_run_batch(struct exec *x, struct multi_batch *batch) {
-    if (batch->retry_subject != 0 && !shard_stops_all(x->host))
+    size_t mark = x->out->buf->len;
+    if (x->undo != NULL) { /* a borrower's, which ends the attempt itself */
+        x->needs_retry = !exec_run_items(x, batch);
+        if (x->needs_retry)
+            resp_undo(x->out, mark);
+    } else if (batch->retry_subject != 0 && !shard_stops_all(x->host)) {
         exec_attempt(x, batch);
-    else if (batch->clock_us != 0)
+    } else if (batch->clock_us != 0) {
         exec_run_at(x, batch);
-    else
+    } else {
         must(exec_run_items(x, batch)); /* route_plan.c has provided all keys */
+    }
 }
 
-/* EXEC. Frees the queued commands, unless they are a part of a one-phase EXEC or will be retried. */
+/* EXEC. Frees the queued commands, unless they are a part of a one-phase EXEC or may be retried. */
 void cmd_exec(struct exec *x) {
     struct shard *shard = x->host;
     struct multi_batch *batch = shard->current->multi;
@@ -250,6 +254,6 @@ void cmd_exec(struct exec *x) {
         exec_run_batch(x, batch);
     if (batch->uses_conn)
         tracking_end_caching(x->conn);
-    if (x->part == NULL && !x->needs_retry)
+    if (x->part == NULL && !x->needs_retry && x->undo == NULL)
         multi_batch_free(batch);
 }

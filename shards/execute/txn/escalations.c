@@ -33,17 +33,12 @@ static bool exists(const struct shard *shard, uint64_t hash) {
     return (record ^ hash) >> TIME_BITS == 0 && ttl_ms_of(shard, record) != 0;
 }
 
-/* Stores a record, unless its place has one that lasts longer. Returns false in that case. */
-static bool put(const struct shard *shard, uint64_t hash, int64_t ttl_ms) {
+void escalations_put(const struct shard *shard, uint64_t subject, struct bytes key, int64_t ttl_ms) {
+    uint64_t hash = hash_of(shard, subject, key);
     if (ttl_ms_of(shard, atomic_load_explicit(record_of(shard, hash), memory_order_relaxed)) > ttl_ms)
-        return false;
+        return;
     uint64_t record = (hash & ~TIME_MASK) | ((uint64_t)(record_clock_ms(shard) + ttl_ms) & TIME_MASK);
     atomic_store_explicit(record_of(shard, hash), record, memory_order_relaxed);
-    return true;
-}
-
-void escalations_put(const struct shard *shard, uint64_t subject, struct bytes key, int64_t ttl_ms) {
-    (void)put(shard, hash_of(shard, subject, key), ttl_ms);
 }
 
 void escalations_remove(const struct shard *shard, uint64_t subject, struct bytes key) {
@@ -54,64 +49,6 @@ void escalations_remove(const struct shard *shard, uint64_t subject, struct byte
 
 bool escalations_has(const struct shard *shard, uint64_t subject, struct bytes key) {
     return exists(shard, hash_of(shard, subject, key));
-}
-
-void escalations_put_subscribers(const struct shard *shard, uint64_t subject, struct bytes key,
-                                 const struct shard_set *shards) {
-    uint64_t hash = hash_of(shard, ~subject, key);
-    atomic_uint_fast64_t *words = shard->server->escalations->subscribers[hash % ESCALATIONS_RECORDS];
-    bool is_known = exists(shard, hash);
-    if (!put(shard, hash, ESCALATIONS_TTL_MS) && !is_known)
-        return;
-    for (unsigned w = 0; w < SHARD_SET_WORDS; w++) {
-        uint64_t before = is_known ? atomic_load_explicit(&words[w], memory_order_relaxed) : 0;
-        atomic_store_explicit(&words[w], before | shards->words[w], memory_order_relaxed);
-    }
-}
-
-void escalations_get_subscribers(const struct shard *shard, uint64_t subject, struct bytes key,
-                                 struct shard_set *shards) {
-    uint64_t hash = hash_of(shard, ~subject, key);
-    if (LIKELY(!exists(shard, hash)))
-        return;
-    const atomic_uint_fast64_t *words = shard->server->escalations->subscribers[hash % ESCALATIONS_RECORDS];
-    for (unsigned w = 0; w < SHARD_SET_WORDS; w++)
-        shards->words[w] |= atomic_load_explicit(&words[w], memory_order_relaxed);
-}
-
-static atomic_uint_fast64_t *streak_of(const struct shard *shard, uint64_t subject) {
-    return &shard->server->escalations->streaks[(subject >> 1) % ESCALATIONS_STREAKS]; /* subjects are odd */
-}
-
-static unsigned streak_get(const struct shard *shard, uint64_t subject) {
-    uint64_t streak = atomic_load_explicit(streak_of(shard, subject), memory_order_relaxed);
-    return (streak ^ subject) > UINT8_MAX ? 0 : (uint8_t)streak;
-}
-
-/* Stores a streak's count. A concurrent change may be lost, and the next attempt makes up for it. */
-static void streak_set(const struct shard *shard, uint64_t subject, unsigned calls) {
-    atomic_store_explicit(streak_of(shard, subject), (subject & ~(uint64_t)UINT8_MAX) | calls,
-                          memory_order_relaxed);
-}
-
-void escalations_extend_streak(const struct shard *shard, uint64_t subject) {
-    unsigned calls = streak_get(shard, subject);
-    if (calls < ESCALATIONS_STREAK_CALLS)
-        streak_set(shard, subject, calls + 1);
-}
-
-void escalations_end_streak(const struct shard *shard, uint64_t subject) {
-    if (UNLIKELY(streak_get(shard, subject) != 0))
-        streak_set(shard, subject, 0);
-}
-
-bool escalations_follow_streak(const struct shard *shard, uint64_t subject) {
-    unsigned calls = streak_get(shard, subject);
-    if (LIKELY(calls < ESCALATIONS_STREAK_CALLS))
-        return false;
-    unsigned skipped = (calls + 1) % ESCALATIONS_STREAK_CALLS;
-    streak_set(shard, subject, ESCALATIONS_STREAK_CALLS + skipped);
-    return skipped != 0;
 }
 
 bool escalations_may_log(const struct shard *shard) {

@@ -9,11 +9,12 @@
  * maxmemory. Other files explain the baton and visits (baton.h), multicasts and the serial order (delivery.h), and log
  * sequence numbers, or LSNs (commit.c).
  *
- * The txn_* files are for requests that need several shards at once. plan.c chooses one of three main ways, listed here
+ * The txn_* files are for requests that need several shards at once. plan.c chooses one of four main ways, listed here
  * from the cheapest:
  *
  *   txn_one_phase.h   each owner runs its own commands      an EXEC of INCR a and INCR b
  *   txn_lend.h        the keys move to the coordinator      RENAME a b; the same EXEC after WATCH a
+ *   txn_borrow.h      they move when they are needed        a script that computes the names of its keys
  *   txn_global.h      the coordinator stops the shards      an EXEC with DBSIZE
  *
  * Such requests lock keys (key_locks.h), and so make other requests wait. Suppose `RENAME a b` has lent `a` to its
@@ -61,7 +62,7 @@ enum { EXECUTE_HASHES = 64 };
 
 /* True if the request must wait for a lock (I1). */
 static bool execute_must_wait(struct shard *shard, const struct request *r) {
-    if (lock_wait_needs_shard_lock(shard, r))
+    if (lock_wait_needs_shard_lock(shard, r, false))
         return !key_locks_may_pass(&shard->locks, lock_wait_passing(r));
     /* FUNCTION DELETE must not overtake a snapshot or a global transaction, nor ACL SETUSER interrupt one. */
     if (r->command->scope == SCOPE_NODE)

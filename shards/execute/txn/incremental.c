@@ -8,7 +8,7 @@
  * wait, as for a lent key. A read that can resume *gives way* to them after each slice, by moving to the end of the
  * key's queue. If they change its value, the read restarts as a new request, which is possible because its connection
  * waits for it. After INCREMENTAL_RESTARTS_MAX restarts it keeps the lock, so that it ends even under a stream of
- * changes. request.stop_count counts the restarts. */
+ * changes. request.retry_count counts the restarts. */
 #include "shards/execute/txn/incremental.h"
 
 #include "core/base/attr.h"
@@ -69,7 +69,7 @@ static bool incremental_can_resume(const struct incremental *p) {
 static bool incremental_must_give_way(struct shard *shard, const struct incremental *p) {
     const struct request *r = &p->deferred->request;
     return key_locks_has_ordered_follower(&shard->locks, &p->waiter) &&
-           (r->stop_count < INCREMENTAL_RESTARTS_MAX ||
+           (r->retry_count < INCREMENTAL_RESTARTS_MAX ||
             gate_request_check(shard, GATE_FOR_UNORDERED, r, NULL) != GATE_RUN);
 }
 
@@ -83,9 +83,9 @@ static bool incremental_read(struct shard *shard, struct incremental *p, struct 
         deferred_reply(shard, p->deferred);
         incremental_free(shard, p);
     } else if (!p->rest->resume(p->rest, ks != NULL ? keyspace_find(ks, r->argv[1], p->hash) : NULL)) {
-        if (r->stop_count < INCREMENTAL_RESTARTS_MAX)
-            r->stop_count++;
-        txn_retry(shard, r);
+        if (r->retry_count < INCREMENTAL_RESTARTS_MAX)
+            r->retry_count++;
+        txn_retry_as_planned(shard, r);
         deferred_free(p->deferred);
         incremental_free(shard, p);
     } else if (incremental_run(shard, p, budget)) {

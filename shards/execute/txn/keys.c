@@ -4,8 +4,7 @@
 #include "shards/runtime/shard.h"
 #include "shards/storage/flash/tier_fetch.h"
 
-static void keys_on_fetched(struct shard *shard, void *ctx) {
-    struct key_claim *claim = ctx;
+static void keys_on_fetched(struct shard *shard, struct key_claim *claim) {
     claim->is_ready = true;
     claim->on_ready(shard, claim);
 }
@@ -13,7 +12,7 @@ static void keys_on_fetched(struct shard *shard, void *ctx) {
 static void keys_on_locked(struct shard *shard, struct lock_waiter *waiter) {
     struct key_claim *claim = CONTAINER_OF(waiter, struct key_claim, waiter);
     if (UNLIKELY(shard->tier != NULL))
-        claim->fetch = tier_fetch_begin(shard, claim->request, keys_on_fetched, claim);
+        claim->fetch = tier_fetch_begin(shard, claim, keys_on_fetched);
     if (LIKELY(claim->fetch == NULL))
         keys_on_fetched(shard, claim);
 }

@@ -152,7 +152,7 @@ static bool lock_wait_take_turn(struct shard *shard, struct task *task, ATTR_UNU
     struct deferred *p = turn->deferred;
     mem_free(turn);
     if (!p->is_refused && !lock_wait_may_take_place(shard, p)) {
-        txn_retry(shard, &p->request);
+        txn_retry_as_planned(shard, &p->request);
         link_remove(&p->link);
         keys_release(shard, &p->claim);
         deferred_free(p);
@@ -185,12 +185,12 @@ void lock_wait_meet_condition(struct shard *shard, struct deferred *p) {
     key_locks_run_ready(shard, &shard->locks);
 }
 
-bool lock_wait_needs_shard_lock(struct shard *shard, const struct request *r) {
+bool lock_wait_needs_shard_lock(struct shard *shard, const struct request *r, bool has_to_wait) {
     bool may_retry = r->command->group == GROUP_SCRIPTING && r->command->keyspec_count != 0 &&
-                     shard->server->shard_count > 1 && r->publish == NULL;
+                     txn_retry_is_possible(shard) && r->retry_count == 0 &&
+                     !(r->flags & REQUEST_FROM_PRIMARY);
     return request_has_undeclared_keys(shard, r) &&
-           !(shard->tier != NULL && may_retry && !key_locks_has_shard_lock(&shard->locks) &&
-             !(r->flags & REQUEST_FROM_PRIMARY));
+           (!may_retry || key_locks_has_shard_lock(&shard->locks) || (has_to_wait && shard->tier == NULL));
 }
 
 /* Puts the request into the queues of its keys, or into that of the shard lock if it may use undeclared keys. */
@@ -201,7 +201,7 @@ static void lock_wait_queue(struct shard *shard, struct deferred *p, enum lock_u
     uint64_t few[LOCK_WAIT_HASHES];
     uint64_t *hashes = few;
     bool is_shard_lock =
-        lock_wait_needs_shard_lock(shard, &p->request) ||
+        lock_wait_needs_shard_lock(shard, &p->request, true) ||
         (shard->tier != NULL && use == LOCK_USE_ANY && wait_queue_needs_shard_lock(shard, &p->request));
     unsigned count = is_shard_lock ? 0 : request_key_hashes(shard, &p->request, few, LOCK_WAIT_HASHES);
     if (count > LOCK_WAIT_HASHES) {
@@ -244,8 +244,16 @@ void lock_wait_send(struct shard *shard, unsigned owner, struct deferred *deferr
                         deferred->request.flags & REQUEST_MAY_BE_LONG);
 }
 
-static enum lock_use lock_wait_use_of(const struct request *r) {
-    if (lock_wait_is_unordered(r) && request_may_write(r))
+/* True for a blocking command whose only key is borrowed. With more keys it could be part of a cycle of waiting
+ * requests that no recall ends. */
+static bool lock_wait_follows_loan(struct shard *shard, const struct request *r) {
+    uint64_t hash;
+    return (r->flags & (REQUEST_IS_AWAITED | REQUEST_ONE_KEY)) == REQUEST_IS_AWAITED &&
+           request_key_hashes(shard, r, &hash, 1) == 1 && key_locks_is_borrowed(&shard->locks, hash);
+}
+
+static enum lock_use lock_wait_use_of(struct shard *shard, const struct request *r) {
+    if ((lock_wait_is_unordered(r) && request_may_write(r)) || lock_wait_follows_loan(shard, r))
         return LOCK_USE_UNORDERED;
     bool is_plain = r->command->scope == SCOPE_KEY || r->command->scope == SCOPE_SPLIT;
     return is_plain && (r->command->flags & CMD_READONLY) && !request_may_write(r) ? LOCK_USE_READ
@@ -262,6 +270,6 @@ void lock_wait_begin(struct shard *shard, const struct request *request) {
         buf_deinit(&error);
         return;
     }
-    lock_wait_queue(shard, deferred_new(shard, request), lock_wait_use_of(request));
+    lock_wait_queue(shard, deferred_new(shard, request), lock_wait_use_of(shard, request));
     key_locks_run_ready(shard, &shard->locks);
 }

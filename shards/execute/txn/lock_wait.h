@@ -7,7 +7,8 @@
  * the replies to all later writes of the shard (docs/design/aof.md), which is too costly behind a long command. So a
  * write with TRAIT_WAITS_UNORDERED waits *unordered*: it takes its place only when it gets its lock, as if it arrived
  * then. That is possible because its connection routes nothing more until it has run. If it cannot take a place then,
- * it is retried (txn_retry.h).
+ * it is retried (txn_retry.h). A blocking command waits for a borrowed key in the same way. The workers of a job queue
+ * would otherwise keep recalling the loans of its scripts (loan.h).
  *
  * The caller holds the shard's baton. */
 #pragma once
@@ -32,10 +33,12 @@ static inline enum lock_passing lock_wait_passing(const struct request *r) {
 }
 
 /* True if the request may use undeclared keys, and must therefore wait for all older requests and hold up all newer
- * ones. With a flash tier, some request nearly always waits for the disk. A script that can be retried (txn_retry.h)
- * then waits only for its declared keys, and is retried if it turns out to need another lock, of a key or of the
- * subscribers. One that is known to publish to other shards takes the shard lock at once. */
-bool lock_wait_needs_shard_lock(struct shard *shard, const struct request *request);
+ * ones. `has_to_wait`: it cannot run at once in any case.
+ *
+ * The first attempt of a script (txn_retry.h) runs at once if its declared keys are unlocked, and is retried if it
+ * turns out to need another lock. Under the shard lock it would recall every loan of the shard (loan.h). With a flash
+ * tier, some request nearly always waits for the disk, so there the attempt waits for its declared keys only. */
+bool lock_wait_needs_shard_lock(struct shard *shard, const struct request *request, bool has_to_wait);
 
 /* Copies the request, and runs it and replies once it has its keys (keys.h). While a script is busy, rejects it instead
  * if lock_wait_may_refuse. */

@@ -107,44 +107,11 @@ bool multi_open(struct conn *conn) {
 
 /* ---- UNWATCH and DISCARD ---- */
 
-struct unwatch_message {
-    struct message message;
-    struct multi_batch *batch; /* the keys to unwatch on one owner */
-};
-
-static void multi_on_unwatch(struct shard *shard, struct message *message) {
-    struct unwatch_message *unwatch = CONTAINER_OF(message, struct unwatch_message, message);
-    (void)watch_take_all(unwatch->batch, shard);
-    multi_batch_free(unwatch->batch);
-    mem_free(unwatch);
-}
-
 void multi_unwatch(struct conn *conn) {
     struct multi *multi = shard_conn_of(conn)->multi;
     if (!multi || multi->watched.count == 0)
         return;
-    struct shard *shard = conn->host->ctx;
-    struct shard_set owners = {{0}};
-    struct multi_batch *of_owner[SHARDS_MAX]; /* valid for `owners` only */
-    for (unsigned i = 0; i < multi->watched.count; i++) {
-        const struct key_ref *ref = &multi->watched.items[i];
-        if (!shard_set_has(&owners, ref->owner)) {
-            shard_set_add(&owners, ref->owner);
-            of_owner[ref->owner] = multi_batch_new();
-            of_owner[ref->owner]->watcher = conn;
-        }
-        key_list_add(&of_owner[ref->owner]->watched, shard->server, ref->name, ref->db);
-    }
-    SHARD_SET_FOR_EACH (i, &owners) {
-        struct unwatch_message *unwatch = mem_zalloc_uncounted(sizeof *unwatch);
-        unwatch->message.run = multi_on_unwatch;
-        unwatch->batch = of_owner[i];
-        if (i == shard->index) /* I4 */
-            multi_on_unwatch(shard, &unwatch->message);
-        else
-            shard_send(shard, i, &unwatch->message); /* I2 */
-    }
-    multi->watched.count = 0;
+    watch_forget(conn->host->ctx, conn, &multi->watched); /* I2, I4 */
     multi_sync_conn(conn);
 }
 

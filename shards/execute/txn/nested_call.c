@@ -4,8 +4,8 @@
  *
  *   - On a key owner: the outer command's keys, and any other unlocked key of that shard.
  *   - In a cross-shard transaction: the lent keys.
- *   - In a global transaction: the keys of the shards that it has stopped.
- *   - With all shards stopped, or a single shard: everything.
+ *   - In a borrower: any key, after a wait.
+ *   - In a global transaction, or with a single shard: everything.
  *
  * Whole-keyspace commands run once per shard, synchronously, and their replies are merged like a fan-out's
  * (fanout.h). SCAN walks over the engines itself. */
@@ -17,19 +17,20 @@
 #include "shards/execute/command/call.h"
 #include "shards/execute/txn/himport.h"
 #include "shards/execute/txn/nested_memory.h"
+#include "shards/execute/txn/told_times.h"
+#include "shards/execute/txn/txn_borrow.h"
 #include "shards/execute/txn/txn_retry.h"
 #include "shards/request/inflight/fanout.h"
 #include "shards/request/inflight/fanout_merge.h"
 #include "shards/request/inflight/key_list.h"
 #include "shards/request/inflight/linked_keys.h"
 #include "shards/request/inflight/port_request.h"
-#include "shards/request/inflight/request_keys.h"
 #include "shards/request/inflight/undo_log.h"
 #include "shards/request/slots/slot_check.h"
 #include "shards/request/stats/stats.h"
 #include "shards/runtime/cycles.h"
-#include "shards/runtime/injected_bugs.h"
 #include "shards/runtime/server.h"
+#include "shards/storage/flash/tier_fetch.h"
 #include "shards/storage/memory/held_usage.h"
 
 /* True if a request that runs on this shard's own keys may use what the lock guards. One that has waited for single
@@ -44,97 +45,95 @@ static bool nested_can_access_key(const struct shard *shard, const struct exec *
                                   const struct key_ref *key) {
     if (outer->lent != NULL)
         return lent_set_find(outer->lent, key->db, key->name) != NULL;
-    if (outer->engines != NULL)
-        return outer->engines[key->owner] != NULL;
     return key->owner == shard->index &&
            (LIKELY(key_locks_is_empty(&shard->locks)) ||
             nested_can_pass_lock(shard, keyhash_hash(key->name, shard->engine.hash_seed)));
 }
 
-/* How a call can run. */
-enum access {
-    ACCESS_HERE,      /* the call can run here */
-    ACCESS_SOME_KEYS, /* only some of its keys are accessible */
-    ACCESS_NO_KEYS,   /* none of its keys is accessible */
-    ACCESS_NEEDS_ALL, /* the call must stop all shards */
-};
+/* What a request that does not borrow lacks to use a key now. One that can be retried does not wait for the device,
+ * because its whole shard would wait too. */
+static enum undo_failure nested_find_lack(const struct shard *shard, const struct exec *x,
+                                          const struct key_ref *key) {
+    if (!nested_can_access_key(shard, x, key))
+        return x->lent == NULL && key->owner == shard->index ? UNDO_NEEDS_LOCK : UNDO_NEEDS_KEY;
+    bool would_block = UNLIKELY(shard->tier != NULL) && key->needs_value && x->lent == NULL &&
+                       (x->undo != NULL || x->may_retry) && !x->is_from_primary &&
+                       tier_fetch_would_block(shard, shard->current, key->db, key->name);
+    return would_block ? UNDO_NEEDS_KEY : UNDO_NOT_FAILED;
+}
 
-/* Finds how a call with keys can run. If the result is ACCESS_HERE, the keys of a write have been saved in the undo
- * log. */
-static enum access nested_access_keys(const struct shard *shard, const struct exec *outer,
-                                      const struct nested_call *call) {
-    struct undo *undo = outer->undo;
-    if (undo == NULL && outer->lent != NULL)
-        return ACCESS_HERE; /* the request has declared all its keys, which opening each one asserts */
-    if (undo == NULL && outer->part != NULL)
-        return ACCESS_HERE; /* a one-phase EXEC has given the command to the owner of its keys */
-    if (undo != NULL && linked_keys_find(shard, call->command, call->argc, call->argv) == LINKED_NEW)
-        return ACCESS_NEEDS_ALL; /* linking keys also needs the clients held back */
-    struct key_list keys;
-    key_list_init(&keys);
-    key_list_add_command(&keys, shard->server, call->command, call->argc, call->argv, *call->db);
-    unsigned accessible = 0;
-    for (unsigned i = 0; i < keys.count; i++) {
-        accessible += nested_can_access_key(shard, outer, &keys.items[i]);
-        if (undo != NULL)
-            shard_set_add(&undo->shards, keys.items[i].owner);
-    }
-    enum access access = accessible == keys.count ? ACCESS_HERE
-                         : accessible != 0        ? ACCESS_SOME_KEYS
-                                                  : ACCESS_NO_KEYS;
-    /* command_may_write also covers PFCOUNT. A script is left out, because its own calls save its keys. */
-    if (access == ACCESS_HERE && undo != NULL && command_may_write(call->command) &&
-        call->command->group != GROUP_SCRIPTING)
-        access = undo->has_diverged            ? ACCESS_NO_KEYS
-                 : undo_save_keys(undo, &keys) ? ACCESS_HERE
-                                               : ACCESS_NEEDS_ALL;
-    key_list_deinit(&keys);
-    return access;
+/* Gets access to keys for the attempt of `x`, and saves them if they may be written. Returns false if the attempt has
+ * failed. */
+static bool nested_get_keys(const struct shard *shard, struct exec *x, const struct key_list *keys,
+                            bool is_write) {
+    struct undo *undo = x->undo;
+    if (undo->borrower != NULL && !txn_borrow_use_keys(undo->borrower, keys))
+        return false;
+    for (unsigned i = 0; undo->borrower == NULL && i < keys->count; i++)
+        undo_fail(undo, nested_find_lack(shard, x, &keys->items[i]));
+    return is_write ? undo_save_keys(undo, keys) : !undo_has_failed(undo);
 }
 
 static bool nested_can_access_all(const struct shard *shard, const struct exec *outer) {
-    return shard_stops_all(shard) || (shard->server->shard_count == 1 && outer->lent == NULL);
+    return outer->undo == NULL &&
+           (shard_stops_all(shard) || (shard->server->shard_count == 1 && outer->lent == NULL));
 }
 
-static enum exec_reach nested_reach(struct shard *shard, struct exec *x, struct key_ref ref, bool is_write) {
-    if (nested_can_access_all(shard, x))
-        return EXEC_REACH_HERE;
-    bool is_here = nested_can_access_key(shard, x, &ref);
-    if (x->undo != NULL) {
-        if (x->undo->has_diverged)
-            return EXEC_REACH_NEVER; /* the reply is a guess */
-        is_here = is_here && (!is_write || undo_save_keys(x->undo, &(struct key_list){&ref, 1, 1}));
-        return is_here ? EXEC_REACH_HERE : EXEC_REACH_RETRY;
+/* nested_reach_keys for a command without an undo log. It has changed nothing yet, so it can simply be run again. A
+ * request that has waited for single keys has an earlier AOF position than later changes to other keys, so it must not
+ * use those. */
+static enum exec_reach nested_reach_alone(struct shard *shard, const struct exec *x,
+                                          const struct key_list *keys) {
+    bool may_use_others = x->lent != NULL || shard->holder == NULL || shard->holder->is_shard_lock;
+    enum exec_reach reach = EXEC_REACH_HERE;
+    for (const struct key_ref *key = keys->items; key < keys->items + keys->count; key++) {
+        if (may_use_others && nested_find_lack(shard, x, key) == UNDO_NOT_FAILED)
+            continue;
+        if (!x->may_retry)
+            return EXEC_REACH_NEVER;
+        txn_retry_add_key(shard, x, key);
+        reach = EXEC_REACH_RETRY;
     }
-    /* A request that has waited for single keys has an earlier AOF position than later changes to this key, so it must
-     * not use the key. */
-    if (is_here &&
-        (x->lent != NULL || x->engines != NULL || shard->holder == NULL || shard->holder->is_shard_lock))
-        return EXEC_REACH_HERE;
-    if (!x->may_retry)
-        return EXEC_REACH_NEVER;
-    txn_retry_add_shard(shard, ref.owner);
-    return EXEC_REACH_RETRY;
+    return reach;
 }
 
-enum exec_reach nested_reach_key(void *ctx, struct exec *x, struct bytes key, bool is_write) {
+enum exec_reach nested_reach_keys(void *ctx, struct exec *x, const struct bytes *names, size_t count,
+                                  bool is_write) {
     struct shard *shard = ctx;
     if (x->host == NULL) /* loading, with all keys in one engine */
         return EXEC_REACH_HERE;
-    struct key_ref ref = {.name = key, .db = x->db, .owner = shard_of_key(shard->server, key)};
-    enum exec_reach reach = nested_reach(shard, x, ref, is_write);
-    /* A command would conclude from a key that has been migrated that the keys are no longer linked. */
-    bool is_split = reach == EXEC_REACH_HERE && !x->is_from_primary &&
-                    slot_check_may_be_elsewhere(shard->server->shards[ref.owner], key);
-    return is_split ? EXEC_REACH_NEVER : reach;
+    struct key_list keys;
+    key_list_init(&keys);
+    for (size_t i = 0; i < count; i++) {
+        key_list_add(&keys, shard->server, names[i], x->db);
+        keys.items[i].needs_value = command_has(x->command, TRAIT_KEY_PATTERNS);
+    }
+    enum exec_reach reach = EXEC_REACH_HERE;
+    if (x->undo != NULL) {
+        struct undo_caller caller = {x, x->undo->callers};
+        x->undo->callers = &caller;
+        reach = nested_get_keys(shard, x, &keys, is_write) ? EXEC_REACH_HERE : EXEC_REACH_RETRY;
+        x->undo->callers = caller.outer;
+    } else if (x->engines == NULL && (x->may_retry || !nested_can_access_all(shard, x))) {
+        reach = nested_reach_alone(shard, x, &keys);
+    }
+    /* A command would conclude from a key that has been migrated that the keys are no longer linked. No key of an open
+     * slot is lent. */
+    bool may_be_split =
+        x->lent == NULL && !x->is_from_primary && command_has(x->command, TRAIT_FOLLOWS_LINKS);
+    for (unsigned i = 0; may_be_split && reach == EXEC_REACH_HERE && i < keys.count; i++)
+        if (slot_check_may_be_elsewhere(shard->server->shards[keys.items[i].owner], names[i]))
+            reach = EXEC_REACH_NEVER;
+    key_list_deinit(&keys);
+    return reach;
 }
 
-/* True if the command may use other shards than the owners of its keys. */
-static bool nested_needs_all(const struct command *command, int argc, const struct bytes *argv) {
+/* True if the command may use any shard, and cannot say which keys it needs. */
+static bool nested_needs_all(const struct command *command) {
     switch ((enum command_scope)command->scope) {
     case SCOPE_KEY:
     case SCOPE_SPLIT:
-    case SCOPE_LEND: return request_needs_all_shards(command, argc, argv);
+    case SCOPE_LEND: return command_has(command, TRAIT_FINDS_KEYS);
     case SCOPE_CONN: return command_queries_all_shards(command);
     case SCOPE_SUBSCRIBERS: return false;
     case SCOPE_ALL:
@@ -144,69 +143,28 @@ static bool nested_needs_all(const struct command *command, int argc, const stru
     return true;
 }
 
-static enum access nested_access(const struct shard *shard, const struct exec *outer,
-                                 const struct nested_call *call) {
-    if (nested_can_access_all(shard, outer))
-        return ACCESS_HERE;
-    if (outer->undo != NULL && !undo_may_hold_messages(outer->undo))
-        return ACCESS_NEEDS_ALL;
-    if (nested_needs_all(call->command, call->argc, call->argv))
-        return ACCESS_NEEDS_ALL;
-    if (call->command->scope == SCOPE_SUBSCRIBERS && outer->undo != NULL && outer->lent == NULL &&
-        outer->engines == NULL && !nested_can_pass_lock(shard, KEY_LOCKS_SUBSCRIBERS)) {
-        shard_set_add(&outer->undo->shards, shard->index);
-        return ACCESS_NO_KEYS;
-    }
-    bool has_keys = call->command->scope != SCOPE_CONN && call->command->scope != SCOPE_SUBSCRIBERS;
-    return has_keys ? nested_access_keys(shard, outer, call) : ACCESS_HERE;
-}
-
-/* Produces a guessed reply (nested_call.h): runs the call on lent keys that do not exist, and discards them. The
- * rollback discards the rest. */
-static void nested_guess(struct shard *shard, struct call call) {
-    const struct request *r = call.request;
+/* Gets an attempt what its next call needs. Returns false if the attempt has failed. */
+static bool nested_prepare(const struct shard *shard, struct exec *outer, const struct nested_call *call) {
+    struct undo *undo = outer->undo;
+    const struct command *command = call->command;
+    /* Linking keys also needs the clients held back. */
+    if (nested_needs_all(command) || linked_keys_find(shard, command, call->argc, call->argv) == LINKED_NEW)
+        undo_fail(undo, UNDO_NEEDS_ALL_SHARDS);
+    if (command->scope == SCOPE_SUBSCRIBERS && outer->lent == NULL &&
+        !nested_can_pass_lock(shard, KEY_LOCKS_SUBSCRIBERS))
+        undo_fail(undo, UNDO_NEEDS_LOCK);
+    if (!undo_may_hold_messages(undo))
+        return false;
+    /* A script is left out, because its own calls get its keys. */
+    if (command->scope == SCOPE_CONN || command->scope == SCOPE_SUBSCRIBERS ||
+        command->group == GROUP_SCRIPTING)
+        return true;
     struct key_list keys;
     key_list_init(&keys);
-    key_list_add_command(&keys, shard->server, r->command, r->argc, r->argv, r->db);
-    struct lent_set set;
-    struct lent_size size = {keys.count, 1};
-    void *memory = mem_zalloc(lent_set_bytes(size));
-    lent_set_init(&set, size, memory, shard->engine.hash_seed);
-    for (unsigned i = 0; i < keys.count; i++)
-        (void)lent_set_add(&set, keys.items[i].db, keys.items[i].name, 0);
-    struct exec outer = *call.outer;
-    outer.engines = NULL;
-    outer.lent = &set;
-    outer.undo->has_diverged = true;
-    call.outer = &outer;
-    (void)call_run(shard, &call);
-    for (unsigned i = 0; i < set.key_count; i++)
-        entry_free(set.keys[i].entry);
-    buf_deinit(&set.effects->text);
-    mem_free(memory);
+    key_list_add_command(&keys, shard->server, command, call->argc, call->argv, *call->db);
+    bool has_keys = nested_get_keys(shard, outer, &keys, command_may_write(command)); /* includes PFCOUNT */
     key_list_deinit(&keys);
-}
-
-/* Records that the attempt has failed because this call cannot run here, and decides whether a script may go on. */
-ATTR_NOINLINE static enum nested_result nested_fail(struct shard *shard, struct call call, enum access access,
-                                                    bool may_guess) {
-    struct undo *undo = call.outer->undo;
-    /* A command without an undo log can access everything, or is proven to use only its declared keys
-     * (script_keys.h). */
-    must(undo != NULL);
-    bool may_skip =
-        access == ACCESS_NO_KEYS || (access == ACCESS_SOME_KEYS && !command_may_write(call.request->command));
-    if (may_skip && INJECTED(IGNORE_SKIPPED) && call.outer->engines != NULL &&
-        command_may_write(call.request->command))
-        return NESTED_SKIPPED;
-    undo->has_missed_keys = true;
-    undo->needs_all_shards = access == ACCESS_NEEDS_ALL && !undo->has_diverged;
-    if (shard_set_count(&undo->shards) == shard->server->shard_count || access == ACCESS_NEEDS_ALL)
-        return NESTED_FAILED; /* there is nothing more to learn */
-    if (!may_guess || shard->current->stop_count != TXN_RETRY_GUESSING_STOP)
-        return may_skip ? NESTED_SKIPPED : NESTED_FAILED;
-    nested_guess(shard, call);
-    return NESTED_DONE;
+    return has_keys;
 }
 
 /* Runs a whole-keyspace command inside a global transaction. */
@@ -243,7 +201,7 @@ static enum call_result nested_dispatch(struct shard *shard, const struct call *
     const struct request *r = call->request;
     bool is_global = call->outer->engines != NULL;
     enum call_result result = CALL_DONE;
-    if (is_global && nested_needs_all(r->command, r->argc, r->argv))
+    if (is_global && nested_needs_all(r->command))
         held_usage_note_all(shard);
     if (is_global && r->command->scope == SCOPE_ALL && r->command->merge != MERGE_CURSOR &&
         !(port_request_is(r) && port_request_is_local(shard, r->command)))
@@ -257,12 +215,11 @@ static enum call_result nested_dispatch(struct shard *shard, const struct call *
 }
 
 /* Runs a call that can access its keys. `r` is the call's request. */
-static enum nested_result nested_run_here(struct shard *shard, const struct call *call, struct request *r) {
+static void nested_run_here(struct shard *shard, const struct call *call, struct request *r) {
     if (LIKELY(!himport_is_set(r->command))) {
-        if (LIKELY(nested_dispatch(shard, call) != CALL_RETRY))
-            return NESTED_DONE;
-        return r->command->group == GROUP_SCRIPTING ? NESTED_FAILED
-                                                    : nested_fail(shard, *call, ACCESS_NEEDS_ALL, false);
+        if (UNLIKELY(nested_dispatch(shard, call) == CALL_RETRY))
+            must(call->outer->undo != NULL && undo_has_failed(call->outer->undo));
+        return;
     }
     /* A transaction with HIMPORT SET runs on the connection's shard, which holds the fieldsets. */
     struct request sent = *r;
@@ -282,19 +239,16 @@ static enum nested_result nested_run_here(struct shard *shard, const struct call
     }
     himport_close(&import);
     *r = sent;
-    return NESTED_DONE;
 }
 
 /* Like nested_run_here, for a write under maxmemory (nested_memory.h). */
-ATTR_NOINLINE static enum nested_result nested_run_limited(struct shard *shard, struct call *call,
-                                                           struct request *r) {
-    enum nested_result end = NESTED_DONE;
+ATTR_NOINLINE static void nested_run_limited(struct shard *shard, struct call *call, struct request *r) {
     enum nested_memory_verdict verdict = nested_memory_admit(call->outer, r);
     bool is_refused = verdict != NESTED_MEMORY_RUN;
     if (LIKELY(!is_refused)) {
         call->is_oom_out =
             &is_refused; /* the reply cannot tell, because it may be dropped over the output limit */
-        end = nested_run_here(shard, call, r);
+        nested_run_here(shard, call, r);
         call->is_oom_out = NULL;
     } else {
         const struct reply_err *error = verdict == NESTED_MEMORY_FULL ? REPLY_ERR_OOM : REPLY_ERR_OOM_EARLIER;
@@ -305,17 +259,14 @@ ATTR_NOINLINE static enum nested_result nested_run_limited(struct shard *shard, 
     }
     nested_memory_record(call->outer, r, is_refused);
     struct undo *undo = call->outer->undo;
-    if (LIKELY(!is_refused) || undo == NULL || !shard->nested_memory->has_written ||
-        verdict == NESTED_MEMORY_DEPENDS)
-        return end;
     /* The undo log keeps what the earlier writes have deleted. The write may fit in a retry, which has no undo log. */
-    undo->has_refused = true;
-    return nested_fail(shard, *call, ACCESS_NEEDS_ALL, false);
+    if (UNLIKELY(is_refused) && undo != NULL && shard->nested_memory->has_written &&
+        verdict != NESTED_MEMORY_DEPENDS)
+        undo_fail(undo, UNDO_NEEDS_ALL_SHARDS);
 }
 
-enum nested_result nested_run(struct exec *outer, const struct nested_call *nested, struct buf *reply) {
+static void nested_run_prepared(struct exec *outer, const struct nested_call *nested, struct buf *reply) {
     struct shard *shard = outer->host;
-    enum access access = nested_access(shard, outer, nested);
     struct request r = *shard->current;
     r.command = nested->command;
     r.argc = nested->argc;
@@ -325,8 +276,64 @@ enum nested_result nested_run(struct exec *outer, const struct nested_call *nest
     r.flags &= (uint16_t)~REQUEST_IS_PART;
     r.multi = NULL;
     struct call call = {.request = &r, .reply = reply, .outer = outer, .db = nested->db};
-    if (UNLIKELY(access != ACCESS_HERE))
-        return nested_fail(shard, call, access, nested->may_guess && !himport_is_set(r.command));
-    return nested_memory_applies(outer, r.command) ? nested_run_limited(shard, &call, &r)
-                                                   : nested_run_here(shard, &call, &r);
+    if (nested_memory_applies(outer, r.command))
+        nested_run_limited(shard, &call, &r);
+    else
+        nested_run_here(shard, &call, &r);
+}
+
+/* True if a request without an undo log can run the call. Such a request can access everything, or has
+ * declared all its keys, or is a script that is proven to use only those (script_keys.h). */
+static bool nested_is_provided(const struct exec *outer, const struct nested_call *call) {
+    const struct shard *shard = outer->host;
+    if (nested_can_access_all(shard, outer) || outer->part != NULL)
+        return true;
+    bool is_provided = !nested_needs_all(call->command);
+    struct key_list keys;
+    key_list_init(&keys);
+    if (call->command->scope != SCOPE_CONN && call->command->scope != SCOPE_SUBSCRIBERS)
+        key_list_add_command(&keys, shard->server, call->command, call->argc, call->argv, *call->db);
+    for (unsigned i = 0; i < keys.count; i++)
+        is_provided &= nested_can_access_key(shard, outer, &keys.items[i]);
+    key_list_deinit(&keys);
+    return is_provided;
+}
+
+/* Notes a call of TIME, or the keys of a later call. A borrower records its keys when it commits. */
+ATTR_NOINLINE static void nested_note_time(struct exec *outer, const struct nested_call *call) {
+    const struct shard *shard = outer->host;
+    if (outer->undo != NULL && outer->undo->borrower != NULL) {
+        if (call->command->scope == SCOPE_CONN)
+            txn_borrow_note_time(outer->undo->borrower);
+        return;
+    }
+    if (!told_times_are_recorded(shard->server->told_times))
+        return;
+    shard->borrowers->told_us = shard->engine.now_us; /* each request reads the clock anew */
+    struct key_list keys;
+    key_list_init(&keys);
+    key_list_add_command(&keys, shard->server, call->command, call->argc, call->argv, *call->db);
+    for (unsigned i = 0; i < keys.count; i++)
+        told_times_record(shard->server->told_times,
+                          keyhash_hash(keys.items[i].name, shard->engine.hash_seed), shard->engine.now_us);
+    key_list_deinit(&keys);
+}
+
+bool nested_run(struct exec *outer, const struct nested_call *nested, struct buf *reply) {
+    const struct shard *shard = outer->host;
+    struct undo *undo = outer->undo;
+    if (UNLIKELY(shard->borrowers->told_us == shard->engine.now_us ||
+                 (nested->command->scope == SCOPE_CONN && command_has(nested->command, TRAIT_USES_CLOCK))))
+        nested_note_time(outer, nested);
+    if (undo == NULL) {
+        must(outer->lent != NULL || nested_is_provided(outer, nested)); /* opening a lent key asserts it */
+        nested_run_prepared(outer, nested, reply);
+        return true;
+    }
+    struct undo_caller caller = {outer, undo->callers};
+    undo->callers = &caller;
+    if (nested_prepare(shard, outer, nested))
+        nested_run_prepared(outer, nested, reply);
+    undo->callers = caller.outer;
+    return !undo_has_failed(undo);
 }

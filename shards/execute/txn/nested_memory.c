@@ -54,6 +54,11 @@ void nested_memory_end(struct nested_memory *memory, const struct exec *x) {
     ((struct shard *)x->host)->nested_memory = NULL;
 }
 
+void nested_memory_exclude(struct shard *shard, int64_t bytes) {
+    shard->nested_memory->growth.start_bytes += bytes;
+    shard->nested_memory->growth.last_bytes += bytes;
+}
+
 bool nested_memory_applies(const struct exec *outer, const struct command *command) {
     return (command->flags & CMD_WRITE) && eviction_has_limit(outer->host) && !exec_is_replay(outer);
 }
@@ -105,7 +110,8 @@ static bool names_adding_command(struct bytes source) {
 
 /* Frees some of the deleted values. Returns false if there were none. */
 static bool free_some_garbage(struct shard *shard) {
-    struct shard_set shards = shard->stop != NULL ? shard->stop->shards : (struct shard_set){{0}};
+    struct shard_set shards =
+        shard_stops_all(shard) ? server_all_shards(shard->server) : (struct shard_set){{0}};
     shard_set_add(&shards, shard->index);
     SHARD_SET_FOR_EACH (i, &shards) {
         struct engine *engine = &shard->server->shards[i]->engine;
@@ -135,7 +141,7 @@ static bool match_keys(struct shard *shard, const struct request *r, bool must_a
     struct key_list keys;
     key_list_init(&keys);
     key_list_add_command(&keys, shard->server, r->command, r->argc, r->argv, r->db);
-    bool has_others = keys.count == 0 || request_needs_all_shards(r->command, r->argc, r->argv);
+    bool has_others = keys.count == 0 || request_finds_keys(r->command, r->argc, r->argv);
     bool has_match = has_others;
     for (unsigned i = 0; i < keys.count; i++) {
         uint64_t hash = keyhash_hash(keys.items[i].name, shard->engine.hash_seed);

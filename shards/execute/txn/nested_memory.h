@@ -56,6 +56,9 @@ struct nested_memory {
 void nested_memory_begin(struct nested_memory *memory, const struct exec *x, struct bytes source);
 void nested_memory_end(struct nested_memory *memory, const struct exec *x);
 
+/* Call after a wait, in which other commands have changed the shard's memory usage by `bytes`. */
+void nested_memory_exclude(struct shard *shard, int64_t bytes);
+
 /* True if the functions below must be called for this nested command. */
 bool nested_memory_applies(const struct exec *outer, const struct command *command);
 

@@ -1,31 +1,24 @@
-/* txn_global.c: stops shards, runs one command and resumes them. txn_global.h has the steps.
+/* txn_global.c: stops all shards, runs one command and resumes them. txn_global.h has the steps.
  *
- *   I1  From grant to release, the transaction holds the shard lock of each of its shards: no other command accesses a
+ *   I1  From grant to release, the transaction holds the shard lock of each shard: no other command accesses a
  *       key there, and none is lent.
- *   I2  The coordinator's own thread holds the batons of those shards exactly while it runs the handler and finishes
- *       the parts. It sets each shard's wanted_by first. By I1 no other transaction writes that word until it is
+ *   I2  The coordinator's own thread holds all batons exactly while it runs the handler and finishes
+ *       the parts. It sets each shard's is_wanted first. By I1 no other transaction writes that flag until it is
  *       cleared.
  *   I3  The shards and the coordinator have the same time while the handler runs.
  *   I4  A command that may write reserves an AOF frame on each shard on arrival. The frames are filled together, and
  *       recovery keeps all parts or none.
  *   I5  The handler delivers Pub/Sub messages and keyspace events directly, so no older event may be in transit. With
- *       events on, one more message therefore passes through each shard's inbox after the grants. Events for shards
- *       that are not stopped are sent as usual.
+ *       events on, one more message therefore passes through each shard's inbox after the grants.
  *   I6  No connection is moving between shards: moves are excluded from before the shard locks are requested.
  *   I7  Transactions that hold back the clients do not hold back each other, and a drain does not wait for them. Each
  *       is therefore checked like a retry when it is about to run.
- *   I8  A coordinator that is not stopped works as for lent keys: it uses none of its own keys, and has no frame.
- *   I9  In a partial stop, each engine's effects buffer holds exactly the effects of the attempt, so that a rollback
- *       can truncate it.
  *
- * A thread that wakes during the handler cannot use its engine, because it must first reacquire its baton (I2).
- *
- * Fetching each key by message instead would cost a round trip per key and need handlers that can be suspended. */
+ * A thread that wakes during the handler cannot use its engine, because it must first reacquire its baton (I2). */
 #include "shards/execute/txn/txn_global.h"
 
 #include "core/base/mem.h"
 #include "core/base/min_max.h"
-#include "core/base/time_units.h"
 #include "core/exec/key_view.h"
 #include "shards/execute/blocking/wait_queue.h"
 #include "shards/execute/command/call.h"
@@ -35,7 +28,6 @@
 #include "shards/execute/txn/keys.h"
 #include "shards/execute/txn/txn_counters.h"
 #include "shards/execute/txn/txn_retry.h"
-#include "shards/pubsub/tracking.h"
 #include "shards/request/gate/client_pause.h"
 #include "shards/request/gate/gate.h"
 #include "shards/request/inflight/drain.h"
@@ -51,17 +43,10 @@
 #include "shards/runtime/visit.h"
 #include "shards/storage/memory/held_usage.h"
 #include "shards/storage/memory/output_limit.h"
-#include "shards/storage/persistence/aof.h"
 
 #include <sched.h>
 
-/* While a script is slow: how long to wait for a baton, and then before the next try. */
-enum { TXN_GLOBAL_PATIENCE_NS = 10 * NS_PER_MS };
-
-/* The ticket of a transaction that has yielded. It cannot reach a safepoint, so it counts as the oldest. */
-enum { TXN_GLOBAL_RUNNING = 1 };
-
-/* The state of a transaction on one of its shards. */
+/* The state of a transaction on one shard. */
 struct txn_global_part {
     struct callback arrival;
     struct message message;
@@ -69,8 +54,6 @@ struct txn_global_part {
     struct txn_global *txn;
     struct shard *owner;
     struct effect_reservation reservation; /* I4 */
-    struct buf effects;                    /* the engine's effects, set aside during a yield (I9) */
-    int effects_db;                        /* the selected database at the end of `effects` */
     uint64_t lsn;                          /* the LSN of this shard that the reply depends on */
 };
 
@@ -80,9 +63,6 @@ struct txn_global {
     struct bytes *argv;
     uint64_t id;
     uint64_t begun_ticks;
-    uint64_t ticket;     /* not 0; differs between coordinators, and is lower for an older transaction */
-    int64_t next_try_ns; /* when to try again to take the batons; 0: now */
-    struct shard_stop stop;
     struct shard_random random; /* the generators that the handler uses instead of the coordinator's */
     unsigned part_count;
     atomic_uint pending; /* parts without a grant */
@@ -92,7 +72,6 @@ struct txn_global {
     bool accesses_keys;       /* false for the transaction with which a sentinel changes the role */
     bool has_requested_locks; /* step 1 of txn_global.h is done */
     struct txn_global_part *parts;
-    struct effect_reservation no_frame; /* I8 */
     struct buf reply;
     struct drain drain; /* with holds_clients, precedes the requests for the shard locks */
 };
@@ -128,25 +107,20 @@ static void txn_global_hold(struct shard *shard, ATTR_UNUSED const void *input, 
     client_pause_hold(shard);
 }
 
-void txn_global_begin(struct shard *shard, const struct request *request, const struct shard_set *shards,
-                      const struct shard_random *random, bool is_linking) {
+void txn_global_begin(struct shard *shard, const struct request *request, const struct shard_random *random,
+                      bool is_linking) {
     struct txn_global *txn = mem_zalloc_uncounted(sizeof *txn);
     txn->id = shard_next_txn_id(shard);
-    txn->part_count = shard_set_count(shards);
-    must(txn->part_count != 0);
+    txn->part_count = shard->server->shard_count;
     atomic_init(&txn->pending, txn->part_count);
-    txn->stop = (struct shard_stop){*shards, shard->index, txn->part_count != shard->server->shard_count};
-    struct txn_global_part *part = txn->parts = mem_alloc_uncounted(txn->part_count * sizeof *txn->parts);
-    SHARD_SET_FOR_EACH (i, shards)
-        *part++ = (struct txn_global_part){.arrival.run = txn_global_on_arrival,
-                                           .txn = txn,
-                                           .owner = shard->server->shards[i],
-                                           .effects_db = -1};
+    txn->parts = mem_alloc_uncounted(txn->part_count * sizeof *txn->parts);
+    for (unsigned i = 0; i < txn->part_count; i++)
+        txn->parts[i] = (struct txn_global_part){
+            .arrival.run = txn_global_on_arrival, .txn = txn, .owner = shard->server->shards[i]};
     if (random != NULL)
         txn->random = *random;
     txn->is_linking = is_linking;
     txn->request = *request;
-    txn->request.stop_count++;
     txn->request.argv = txn->argv = request_copy_args(request->argc, request->argv);
     txn->accesses_keys = request->multi == NULL || request->multi->keys.count != 0 ||
                          request_has_undeclared_keys(shard, request);
@@ -154,10 +128,8 @@ void txn_global_begin(struct shard *shard, const struct request *request, const 
     if (!INJECTED(MOVE_IN_GLOBAL))
         scatter_gather_enter_gate(shard->server); /* I6 */
     txn->begun_ticks = cycles_now();
-    txn->ticket = (uint64_t)shard->engine.now_us << TXN_ID_SHARD_BITS | shard->index;
     static const struct scatter_gather_ops hold = {.collect = txn_global_hold, .finish = txn_global_on_held};
     txn->holds_clients = (request->flags & REQUEST_HOLDS_CLIENTS) && !INJECTED(NO_HOLD);
-    must(!txn->holds_clients || !txn->stop.is_partial);
     if (txn->holds_clients)
         scatter_gather_start_silent(shard, &hold, txn);
     else
@@ -191,7 +163,7 @@ static void txn_global_grant(struct shard *shard, struct message *message) {
     if (atomic_fetch_sub(&part->txn->pending, 1) != 1)
         return;
     part->message.run = txn_global_on_granted;
-    shard_send(shard, part->txn->stop.coordinator, &part->message);
+    shard_send(shard, part->txn->request.to.coordinator, &part->message);
 }
 
 static void txn_global_on_locked(struct shard *shard, struct key_claim *claim) {
@@ -201,8 +173,9 @@ static void txn_global_on_locked(struct shard *shard, struct key_claim *claim) {
 static void txn_global_on_arrival(struct shard *shard, struct callback *arrival) {
     struct txn_global_part *part = CONTAINER_OF(arrival, struct txn_global_part, arrival);
     const struct txn_global *txn = part->txn;
+    struct shard_set all = server_all_shards(shard->server);
     effect_reservation_reserve_part(shard, &part->reservation, &txn->request, txn->id,
-                                    request_may_write(&txn->request) ? &txn->stop.shards : NULL); /* I4 */
+                                    request_may_write(&txn->request) ? &all : NULL); /* I4 */
     shard->engine.counters[COUNTER_stops]++;
     part->claim.request = &txn->request;
     part->claim.on_ready = txn_global_on_locked;
@@ -213,33 +186,30 @@ static void txn_global_on_arrival(struct shard *shard, struct callback *arrival)
 /* ---- batons ---- */
 
 void txn_global_safepoint(struct shard *shard) {
-    if (LIKELY(atomic_load_explicit(&shard->wanted_by, memory_order_relaxed) == 0))
+    if (LIKELY(!atomic_load_explicit(&shard->is_wanted, memory_order_relaxed)))
         return;
     baton_release(&shard->baton);
-    for (unsigned spins = 0; atomic_load_explicit(&shard->wanted_by, memory_order_acquire) != 0; spins++)
+    for (unsigned spins = 0; atomic_load_explicit(&shard->is_wanted, memory_order_acquire); spins++)
         baton_pause(spins);
     baton_reacquire(&shard->baton);
 }
 
-/* Asks the transaction's shards to release their batons at their next safepoint, or withdraws that with a ticket of
- * 0. */
-static void txn_global_want(const struct shard *shard, const struct txn_global *txn, uint64_t ticket) {
+/* Asks the other shards to release their batons at their next safepoint, or withdraws that. */
+static void txn_global_want(const struct shard *shard, const struct txn_global *txn, bool is_wanted) {
     for (unsigned i = 0; i < txn->part_count; i++)
         if (txn->parts[i].owner != shard)
-            atomic_store(&txn->parts[i].owner->wanted_by, ticket); /* I2 */
+            atomic_store(&txn->parts[i].owner->is_wanted, is_wanted); /* I2 */
 }
 
-/* Releases the batons of the first `count` parts. Shards that have work are woken instead of visited, so that they do
- * it in parallel. */
-static void txn_global_release_batons(struct shard *shard, const struct txn_global *txn, unsigned count) {
+/* Shards that have work are woken instead of visited, so that they do it in parallel. */
+static void txn_global_release_batons(struct shard *shard, const struct txn_global *txn) {
     mem_use_heap(shard->engine.heap);
-    shard->stop = NULL;
-    txn_global_want(shard, txn, 0); /* before the next transaction can get its grants */
-    for (unsigned i = 0; i < count; i++) {
+    txn_global_want(shard, txn, false); /* before the next transaction can get its grants */
+    for (unsigned i = 0; i < txn->part_count; i++) {
         struct shard *other = txn->parts[i].owner;
+        other->stopped_by = NULL;
         if (other == shard)
             continue;
-        other->stop = NULL;
         visit_finish(shard, other);
         bool has_work = sequencer_release_baton(&other->sequencer, &other->baton);
         visit_wake_owner(shard, other);
@@ -248,116 +218,50 @@ static void txn_global_release_batons(struct shard *shard, const struct txn_glob
     }
 }
 
-static bool txn_global_has_slow_script(const struct server *server) {
-    return atomic_load_explicit(&server->slow_scripts, memory_order_relaxed) != 0 ||
-           atomic_load_explicit(&server->busy_shards, memory_order_relaxed) != 0;
-}
-
-/* Waits for one baton. Returns false if the transaction must back off, for one of two reasons. An older transaction may
- * want this coordinator's baton. Or a script on other keys may occupy the owner's thread; it may not end before SCRIPT
- * KILL, which the shards that wait here must be able to receive. */
-static bool txn_global_take_baton(struct shard *shard, struct txn_global *txn, struct shard *owner) {
-    int64_t deadline_ns = 0;
-    for (unsigned spins = 0; !baton_poll(&owner->baton, BATON_VISITOR); spins++) {
-        uint64_t rival = atomic_load_explicit(&shard->wanted_by, memory_order_relaxed);
-        if (rival != 0 && rival < txn->ticket && !INJECTED(NO_BACK_OFF))
-            return false;
-        if (txn->stop.is_partial && txn_global_has_slow_script(shard->server)) {
-            int64_t now_ns = io_fresh_ns(shard->io);
-            deadline_ns = deadline_ns != 0 ? deadline_ns : now_ns + TXN_GLOBAL_PATIENCE_NS;
-            if (now_ns >= deadline_ns) {
-                txn->next_try_ns = now_ns + TXN_GLOBAL_PATIENCE_NS;
-                return false;
-            }
-        }
-        baton_pause(spins);
-    }
-    return true;
-}
-
-/* Takes all the batons, or none. */
-static bool txn_global_take_batons(struct shard *shard, struct txn_global *txn) {
-    if (UNLIKELY(txn->next_try_ns != 0) && io_fresh_ns(shard->io) < txn->next_try_ns)
-        return false;
-    txn_global_want(shard, txn, txn->ticket);
+static void txn_global_take_batons(struct shard *shard, const struct txn_global *txn) {
+    txn_global_want(shard, txn, true);
     for (unsigned i = 0; i < txn->part_count; i++) {
         struct shard *owner = txn->parts[i].owner;
-        if (owner != shard && !txn_global_take_baton(shard, txn, owner)) {
-            txn_global_release_batons(shard, txn, i);
-            return false;
-        }
+        for (unsigned spins = 0; owner != shard && !baton_poll(&owner->baton, BATON_VISITOR); spins++)
+            baton_pause(spins);
         visit_set_clocks(shard, owner);
-        owner->stop = &txn->stop;
+        owner->stopped_by = shard;
     }
-    shard->stop = &txn->stop;
     held_usage_begin(shard);
-    if (!txn->stop.is_partial)
-        shard->server->actor = shard;
-    return true;
+    shard->server->actor = shard;
 }
 
 /* ---- running ---- */
 
-static void txn_global_enter_reservations(struct shard *shard, struct txn_global *txn) {
-    struct effect_reservation *first = &txn->parts[0].reservation;
-    for (struct txn_global_part *part = txn->parts; part < txn->parts + txn->part_count; part++) {
-        if (txn->stop.is_partial && part->owner->aof != NULL)
-            aof_end_frame(part->owner); /* I9 */
-        effect_reservation_enter_txn(part->owner, &part->reservation, first);
-    }
-    if (!shard_set_has(&txn->stop.shards, shard->index))
-        effect_reservation_enter_txn(shard, &txn->no_frame, first); /* I8 */
+static void txn_global_enter_reservations(struct txn_global *txn) {
+    for (struct txn_global_part *part = txn->parts; part < txn->parts + txn->part_count; part++)
+        effect_reservation_enter_txn(part->owner, &part->reservation, &txn->parts[0].reservation);
 }
 
-static void txn_global_set_cause(struct shard *shard, const struct txn_global *txn, struct push_cause cause) {
-    shard->cause = cause;
+static void txn_global_set_cause(const struct txn_global *txn, struct push_cause cause) {
     for (unsigned i = 0; i < txn->part_count; i++)
         txn->parts[i].owner->cause = cause;
-}
-
-/* Swaps the attempt's effects and undo log out of its shards, or back in. During a yield, the threads of those shards
- * may coordinate other transactions. `undo` is NULL to swap out. */
-static void txn_global_swap_attempt(const struct shard *shard, struct txn_global *txn, struct undo *undo) {
-    for (struct txn_global_part *part = txn->parts; part < txn->parts + txn->part_count; part++) {
-        struct engine *engine = &part->owner->engine;
-        struct buf effects = engine->effects; /* I9 */
-        int effects_db = engine->effects_db;
-        engine->effects = part->effects;
-        engine->effects_db = part->effects_db;
-        part->effects = effects;
-        part->effects_db = effects_db;
-        if (part->owner == shard)
-            continue;
-        part->owner->undo = undo;
-        tracking_end_attempt(part->owner, true); /* a rollback then causes needless invalidations at worst */
-    }
 }
 
 void txn_global_yield(struct shard *shard, bool (*is_over)(const void *ctx), const void *ctx) {
     struct txn_global *txn = shard->global_txns->running;
     struct push_cause cause = shard->cause;
-    txn->ticket = TXN_GLOBAL_RUNNING;
-    if (txn->stop.is_partial)
-        txn_global_swap_attempt(shard, txn, NULL);
-    txn_global_set_cause(shard, txn, (struct push_cause){0});
+    txn_global_set_cause(txn, (struct push_cause){0});
     for (unsigned i = 0; i < txn->part_count; i++)
         effect_reservation_leave(txn->parts[i].owner);
-    if (shard->reservation == &txn->no_frame)
-        effect_reservation_leave(shard);
-    txn_global_release_batons(shard, txn, txn->part_count);
-    while (!is_over(ctx) || !txn_global_take_batons(shard, txn)) {
+    txn_global_release_batons(shard, txn);
+    while (!is_over(ctx)) {
         outbox_notify(shard);
         shard->server->hooks->busy_loop.run_inbox(shard);
         sched_yield();
         YIELD_SPIN();
     }
-    txn_global_enter_reservations(shard, txn);
-    txn_global_set_cause(shard, txn, cause);
-    if (txn->stop.is_partial)
-        txn_global_swap_attempt(shard, txn, shard->undo);
+    txn_global_take_batons(shard, txn);
+    txn_global_enter_reservations(txn);
+    txn_global_set_cause(txn, cause);
 }
 
-/* Reads the time, and gives it to the coordinator and the stopped shards (I3). */
+/* Reads the time, and gives it to all shards (I3). */
 static void txn_global_set_clock(struct shard *shard, const struct txn_global *txn) {
     int64_t wall_us = io_fresh_wall_us(shard->io);
     shard_set_clock(shard, wall_us);
@@ -374,26 +278,19 @@ static void txn_global_set_clock(struct shard *shard, const struct txn_global *t
 /* Calls the handler. A retry gets the random numbers of its failed attempt. */
 static enum call_result txn_global_replay(struct shard *shard, struct txn_global *txn,
                                           struct engine *const *engines) {
-    const struct shard_random own = {shard->engine.rng, shard->script_random}, *given = &txn->random;
-    bool has_commands = given->commands.state[0] != 0, has_script = given->script != 0;
-    shard->engine.rng = has_commands ? given->commands : own.commands;
-    shard->script_random = has_script ? given->script : own.script;
+    txn_retry_swap_random(shard, &txn->random);
     struct shard *host = txn->request.command->scope == SCOPE_NODE ? shard->server->shards[0] : shard;
     host->ticks = shard->ticks;
     enum call_result result = call_run(
         host, &(struct call){.request = &txn->request, .reply = &txn->reply, .keys.engines = engines});
     shard->ticks = host->ticks;
-    shard->engine.rng = has_commands ? own.commands : shard->engine.rng;
-    shard->script_random = has_script ? own.script : shard->script_random;
+    txn_retry_swap_random(shard, &txn->random);
     return result;
 }
 
-/* Writes the engine of each stopped shard at its index, and NULL for the others. */
-static void txn_global_list_engines(const struct shard *shard, const struct txn_global *txn,
-                                    struct engine **engines_out) {
-    memset(engines_out, 0, shard->server->shard_count * sizeof(struct engine *));
+static void txn_global_list_engines(const struct txn_global *txn, struct engine **engines_out) {
     for (unsigned i = 0; i < txn->part_count; i++)
-        engines_out[txn->parts[i].owner->index] = &txn->parts[i].owner->engine;
+        engines_out[i] = &txn->parts[i].owner->engine;
 }
 
 /* Runs the handler. Returns false if the request is retried. */
@@ -406,14 +303,14 @@ static bool txn_global_call(struct shard *shard, struct txn_global *txn) {
     if (!execute_check_slot(shard, r, &txn->reply))
         return true;
     struct engine *engines[SHARDS_MAX];
-    txn_global_list_engines(shard, txn, engines);
-    txn_global_set_cause(shard, txn, (struct push_cause){r->to.conn->id, r->to.position, r->to.coordinator});
+    txn_global_list_engines(txn, engines);
+    txn_global_set_cause(txn, (struct push_cause){r->to.conn->id, r->to.position, r->to.coordinator});
     uint64_t begun = shard->ticks = cycles_now();
     enum call_result result = txn_global_replay(shard, txn, engines);
-    must(result == CALL_DONE || (result == CALL_RETRY && txn->stop.is_partial));
-    txn_global_set_cause(shard, txn, (struct push_cause){0});
+    must(result == CALL_DONE);
+    txn_global_set_cause(txn, (struct push_cause){0});
     turn_learn(shard, r, shard->ticks - begun);
-    return result == CALL_DONE;
+    return true;
 }
 
 /* Serves the clients that a write has unblocked while all its reservations are entered, so that no later command can
@@ -426,7 +323,7 @@ static void txn_global_serve_together(const struct shard *shard, const struct tx
             if (!wait_queue_is_due(part->owner->wait_queue))
                 continue;
             if (!has_served)
-                txn_global_list_engines(shard, txn, engines);
+                txn_global_list_engines(txn, engines);
             has_served = true;
             mem_use_heap(part->owner->engine.heap);
             wait_queue_serve_stopped(part->owner, engines);
@@ -483,11 +380,6 @@ static void txn_global_count_as(struct shard *shard, unsigned stops_id, unsigned
 static void txn_global_count(struct shard *shard, const struct txn_global *txn) {
     const struct command *command = txn->request.command;
     uint64_t ticks = cycles_now() - txn->begun_ticks;
-    if (txn->stop.is_partial) {
-        txn_global_count_as(shard, COUNTER_partial_stops, COUNTER_partial_stops_ticks, ticks);
-        shard->engine.counters[COUNTER_partial_stops_shards] += txn->part_count;
-        return;
-    }
     txn_global_count_as(shard, COUNTER_global_stops, COUNTER_global_stops_ticks, ticks);
     if (txn->request.multi != NULL)
         txn_global_count_as(shard, COUNTER_global_stops_multi, COUNTER_global_stops_multi_ticks, ticks);
@@ -502,8 +394,6 @@ static void txn_global_count(struct shard *shard, const struct txn_global *txn) 
 }
 
 static void txn_global_free(struct txn_global *txn) {
-    for (unsigned i = 0; i < txn->part_count; i++)
-        buf_deinit(&txn->parts[i].effects);
     buf_deinit(&txn->reply);
     mem_free(txn->argv);
     mem_free(txn->parts);
@@ -519,12 +409,13 @@ static void txn_global_reply(struct shard *shard, struct txn_global *txn) {
     reply_deliver_merged(shard, to->conn, to->position, buf_span_all(&txn->reply), sources, txn->part_count);
 }
 
-/* Steps 4 and 5 of txn_global.h. The caller has taken the batons. Releases them, and frees the transaction. */
+/* Steps 3 to 5 of txn_global.h. Frees the transaction. */
 static void txn_global_run(struct shard *shard, struct txn_global *txn) {
     struct server *server = shard->server;
+    txn_global_take_batons(shard, txn);
     txn_global_set_clock(shard, txn);
     shard->global_txns->running = txn;
-    txn_global_enter_reservations(shard, txn);
+    txn_global_enter_reservations(txn);
     bool is_done = txn_global_call(shard, txn);
     shard->global_txns->running = NULL;
     held_usage_note_all(shard); /* each shard now serves its blocked clients */
@@ -532,8 +423,6 @@ static void txn_global_run(struct shard *shard, struct txn_global *txn) {
         linked_keys_end_script(server);
     if (!is_done)
         txn_retry(shard, &txn->request);
-    if (shard->reservation == &txn->no_frame)
-        effect_reservation_leave(shard);
     txn_global_set_clock(shard, txn);                /* for the clients that it has unblocked */
     if (is_done && request_may_write(&txn->request)) /* I4 */
         txn_global_serve_together(shard, txn);
@@ -546,9 +435,8 @@ static void txn_global_run(struct shard *shard, struct txn_global *txn) {
             client_pause_release(txn->parts[i].owner);
         txn_global_resume(shard, txn->parts[i].owner);
     }
-    if (!txn->stop.is_partial)
-        server->actor = NULL;
-    txn_global_release_batons(shard, txn, txn->part_count);
+    server->actor = NULL;
+    txn_global_release_batons(shard, txn);
     if (!INJECTED(MOVE_IN_GLOBAL))
         scatter_gather_leave_gate(server);
     txn_global_count(shard, txn);
@@ -558,18 +446,10 @@ static void txn_global_run(struct shard *shard, struct txn_global *txn) {
 }
 
 void txn_global_run_due(struct shard *shard) {
-    struct link *ready = &shard->global_txns->ready;
-    if (LIKELY(link_is_empty(ready)))
-        return;
-    struct link backed_off;
-    link_init_head(&backed_off);
-    LINK_POP_EACH (struct txn_global, txn, ready, due) {
-        if (!txn->has_requested_locks)
-            txn_global_request_locks(shard, txn);
-        else if (txn_global_take_batons(shard, txn))
+    LINK_POP_EACH (struct txn_global, txn, &shard->global_txns->ready, due) {
+        if (txn->has_requested_locks)
             txn_global_run(shard, txn);
         else
-            link_push_back(&backed_off, &txn->due);
+            txn_global_request_locks(shard, txn);
     }
-    link_move_all(ready, &backed_off);
 }

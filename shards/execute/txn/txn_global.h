@@ -1,10 +1,9 @@
-/* txn_global.h: global transactions, which stop a set of shards and can access all their keys.
+/* txn_global.h: global transactions, which stop all shards and can access all keys.
  *
- * They serve commands whose keys are not known in advance, or that mix single keys with server-wide operations. SORT
- * with patterns and EXEC containing FLUSHALL stop all shards. A script that uses undeclared keys stops those that it is
- * known to need, and is rolled back if it needs more (txn_retry.h). The coordinator's thread runs the command:
+ * They serve requests that mix single keys with server-wide operations, such as an EXEC or a script with FLUSHALL. They
+ * are also the last resort of a request that keeps failing (txn_retry.h). The coordinator's thread runs the command:
  *
- *   1. It requests the shard lock (key_locks.h) of each of the shards, in one multicast.
+ *   1. It requests the shard lock (key_locks.h) of each shard, in one multicast.
  *   2. It waits until each shard has *granted* the lock. Then all older work has finished there, no key is lent, and
  *      newer commands wait.
  *   3. It takes the shards' batons (baton.h). A shard that is awake releases its baton at a *safepoint*, between two
@@ -13,18 +12,16 @@
  *   5. It appends each shard's effects to that shard's AOF, and releases the shard locks and batons. Each shard runs
  *      the commands that have waited on its own thread.
  *
- * The requests for the shard locks have the same order everywhere, so step 2 cannot deadlock, and the transactions that
- * reach step 3 together have no shard in common. But one may need the baton of another's coordinator. The younger of
- * the two then *backs off*: it releases its batons, keeps its shard locks, and tries again after its own safepoint. So
- * the oldest always runs.
+ * The requests for the shard locks have the same order everywhere, so step 2 cannot deadlock, and only one transaction
+ * at a time reaches step 3.
  *
  * An EXEC with administrative commands may change how commands are admitted: CLIENT PAUSE, ACL SETUSER, REPLICAOF. A
  * command that was admitted under the old rules must not follow it. Before step 1, all shards therefore hold back their
  * clients (client_pause.h) and drain (drain.h). They also do so for a request that links keys (linked_keys.h), or that
  * sets a directive with CONFIG_ROUTING.
  *
- * A global transaction costs two messages per shard and one more, and pauses those shards. Prefer txn_lend.h where
- * possible. */
+ * A global transaction costs two messages per shard and one more, and pauses all shards. Prefer txn_lend.h and
+ * txn_borrow.h where possible. */
 #pragma once
 
 #include "core/base/link.h"
@@ -34,7 +31,6 @@ struct scatter_gather;
 struct server;
 struct shard;
 struct shard_random;
-struct shard_set;
 
 /* The global transactions that a shard coordinates; owned by the holder of its baton. */
 struct txn_global_queue {
@@ -42,13 +38,12 @@ struct txn_global_queue {
     struct txn_global *running; /* the transaction whose handler is running; NULL: none */
 };
 
-/* Starts a global transaction on the coordinator. Copies the request and `shards`, which must include the owners of the
- * request's declared keys. Unless `shards` has all shards, the handler must use an undo log (undo_log.h).
+/* Starts a global transaction on the coordinator. Copies the request.
  *
  * The handler draws random numbers from copies of the generators in `random`, or from the coordinator's if that is
  * NULL. With is_linking, linked_keys_end_script is called after the handler. */
-void txn_global_begin(struct shard *shard, const struct request *request, const struct shard_set *shards,
-                      const struct shard_random *random, bool is_linking);
+void txn_global_begin(struct shard *shard, const struct request *request, const struct shard_random *random,
+                      bool is_linking);
 
 /* Runs the ready transactions. Called once per event loop iteration, before any command is added to the outbox:
  * a transaction may process the inbox, and so pass a drain that those commands must precede. Only on the shard's own
@@ -58,6 +53,6 @@ void txn_global_run_due(struct shard *shard);
 /* Releases the baton for as long as a global transaction wants it. Call it between iterations. */
 void txn_global_safepoint(struct shard *shard);
 
-/* Inside a global transaction: lets its shards run, with their keys still locked, until `is_over` returns true and
+/* Inside a global transaction: lets the shards run, with their keys still locked, until `is_over` returns true and
  * their batons are free. For scatter-gathers that need each shard's own thread, and for busy scripts. */
 void txn_global_yield(struct shard *shard, bool (*is_over)(const void *ctx), const void *ctx);

@@ -15,10 +15,7 @@
 
 #include "core/base/mem.h"
 #include "core/base/min_max.h"
-#include "core/exec/cold.h"
-#include "core/exec/key_view.h"
 #include "core/exec/lent.h"
-#include "core/value/hash.h"
 #include "shards/execute/blocking/blocked_client.h"
 #include "shards/execute/blocking/blocking.h"
 #include "shards/execute/blocking/wait_queue.h"
@@ -26,6 +23,8 @@
 #include "shards/execute/command/commit_command.h"
 #include "shards/execute/command/effect_reservation.h"
 #include "shards/execute/txn/keys.h"
+#include "shards/execute/txn/lend_key.h"
+#include "shards/execute/txn/loan.h"
 #include "shards/execute/txn/lock_wait.h"
 #include "shards/execute/txn/txn_counters.h"
 #include "shards/execute/txn/txn_retry.h"
@@ -33,7 +32,6 @@
 #include "shards/pubsub/publish_txn.h"
 #include "shards/pubsub/tracking.h"
 #include "shards/pubsub/tracking_table.h"
-#include "shards/request/gate/gate.h"
 #include "shards/request/inflight/key_list.h"
 #include "shards/request/inflight/linked_keys.h"
 #include "shards/request/inflight/multi_batch.h"
@@ -43,7 +41,6 @@
 #include "shards/runtime/injected_bugs.h"
 #include "shards/runtime/outbox.h"
 #include "shards/runtime/shard.h"
-#include "shards/storage/memory/defrag.h"
 #include "shards/storage/memory/eviction.h"
 #include "shards/storage/memory/output_limit.h"
 
@@ -58,6 +55,7 @@ struct lend {
     unsigned owner;
     unsigned key_count;
     struct lent_key *keys; /* a range of the transaction's set */
+    struct loan *loans;    /* if the keys have been borrowed: their loans */
     uint64_t *hashes;      /* of `keys` */
     const char *names;     /* of `keys` */
     struct lent_effects *effects;
@@ -88,6 +86,10 @@ struct txn_lend {
     struct buf reply;
     size_t undelivered_bytes;       /* what `reply` adds to shard_conn.undelivered */
     struct blocked_client *retried; /* the blocked client being retried; NULL on the first run */
+    struct txn_lend_placed *placed; /* the borrower that has run already; else NULL */
+    struct shard_random random;     /* the generators of a failed attempt */
+    bool awaits_subscribers;        /* the borrower's subscribers are not locked yet */
+    bool has_place;                 /* all owners know the borrower's place */
     /* I6. Before the handler runs: the owners that have not lent yet; the subscribers' locks count as one more.
      * Afterwards: the owners that do not have their keys back; without wants_done, the coordinator is one more. */
     atomic_uint pending;
@@ -187,12 +189,14 @@ static void txn_add_keys(struct txn_lend *txn, const struct key_list *keys, uint
     }
 }
 
-/* Gives a transaction that has copies of the keys, and a lend for each of their owners. */
+/* Gives a transaction that has copies of the keys, and a lend for each of their owners. Without any key it has one
+ * lend, on the coordinator. */
 static struct txn_lend *txn_new(const struct shard *shard, const struct key_list *keys) {
     struct shard_set owners = {{0}};
     size_t key_bytes = keys->count * sizeof(uint64_t);
-    must(keys->count != 0);
-    for (const struct key_ref *key = keys->items; key < keys->items + keys->count; key++) {
+    if (UNLIKELY(keys->count == 0))
+        shard_set_add(&owners, shard->index);
+    for (const struct key_ref *key = keys->items; key != NULL && key < keys->items + keys->count; key++) {
         dcheck((unsigned)key->db < (unsigned)shard->engine.db_count);
         shard_set_add(&owners, key->owner);
         key_bytes += key->name.len;
@@ -203,7 +207,9 @@ static struct txn_lend *txn_new(const struct shard *shard, const struct key_list
         sizeof *txn + size.owner_count * sizeof *txn->lends + set_bytes + key_bytes, CACHE_LINE_BYTES);
     char *set_memory = (char *)(txn->lends + size.owner_count);
     txn->participants = owners;
+    txn->lends[0].owner = shard->index;
     lent_set_init(&txn->set, size, set_memory, shard->engine.hash_seed);
+    txn->lends[0].keys = txn->set.keys;
     txn_add_keys(txn, keys, (void *)(set_memory + set_bytes));
     return txn;
 }
@@ -212,115 +218,138 @@ static void txn_on_subscribers_locked(struct shard *shard, void *txn) {
     txn_report(shard, txn, txn_run);
 }
 
-static void txn_start(struct shard *shard, const struct request *r, struct blocked_client *retried) {
-    struct key_list keys;
-    key_list_init(&keys);
-    key_list_add_command(&keys, shard->server, r->command, r->argc, r->argv, r->db);
-    struct txn_lend *txn = txn_new(shard, r->multi != NULL ? &r->multi->keys : &keys);
-    key_list_deinit(&keys);
-    txn->retried = retried;
+/* Adds the transaction's parts to the outbox. Sets txn->request, apart from its arguments. */
+ATTR_HOT_INLINE void txn_send(struct shard *shard, struct txn_lend *txn, const struct request *r,
+                              void (*on_part)(struct shard *shard, struct callback *arrival)) {
     txn->id = shard_next_txn_id(shard);
     dcheck(r->to.coordinator == shard->index);
     txn->cause = (struct push_cause){r->to.conn->id, r->to.position, shard->index};
     txn->request = *r;
-    txn->request.argv = txn->argv = request_share_args(r->argc, r->argv, shard->host.arg_blobs, &txn->blobs);
     shard->engine.counters[COUNTER_txns]++;
     for (unsigned part = 0; part < txn->set.owner_count; part++) {
         struct lend *lend = &txn->lends[part];
-        lend->arrival.run = txn_on_request;
+        lend->arrival.run = on_part;
         lend->txn = txn;
         lend->effects = &txn->set.effects[part];
         lend->is_write = request_may_write(r);
         outbox_add_callback(shard, lend->owner, &lend->arrival, part, lend->is_write ? REQUEST_MAY_WRITE : 0);
     }
+}
+
+static void txn_start(struct shard *shard, const struct request *r, struct blocked_client *retried,
+                      const struct retry_needs *needs) {
+    struct key_list keys;
+    key_list_init(&keys);
+    key_list_add_command(&keys, shard->server, r->command, r->argc, r->argv, r->db);
+    if (UNLIKELY(needs != NULL)) {
+        for (unsigned i = 0; r->multi != NULL && i < r->multi->keys.count; i++)
+            key_list_push(&keys, r->multi->keys.items[i]);
+        txn_retry_list_keys(&needs->keys, shard->server, &keys);
+    }
+    struct txn_lend *txn = txn_new(shard, r->multi != NULL && needs == NULL ? &r->multi->keys : &keys);
+    key_list_deinit(&keys);
+    txn->retried = retried;
+    if (UNLIKELY(needs != NULL))
+        txn->random = needs->random;
+    txn_send(shard, txn, r, txn_on_request);
+    txn->request.argv = txn->argv = request_share_args(r->argc, r->argv, shard->host.arg_blobs, &txn->blobs);
     struct publish_txn_runner runner = {shard->index, false, txn_on_subscribers_locked, txn};
     bool locks_subscribers = r->publish != NULL && publish_txn_lock(shard, r->publish, runner);
     atomic_init(&txn->pending, txn->set.owner_count + locks_subscribers);
 }
 
-void txn_lend_begin(struct shard *shard, const struct request *request) {
-    txn_start(shard, request, NULL);
+void txn_lend_begin(struct shard *shard, const struct request *request, const struct retry_needs *needs) {
+    txn_start(shard, request, NULL, needs);
 }
 
 /* Lends the keys of each blocked command that is due. If another client was faster, the command stays blocked. */
 void txn_lend_retry_blocked(struct shard *shard) {
     struct blocked_client *retried;
     while ((retried = blocking_take_due(shard)) != NULL)
-        txn_start(shard, &retried->request, retried);
+        txn_start(shard, &retried->request, retried, NULL);
+}
+
+/* ---- the place of a borrower ---- */
+
+/* Continues once the borrower has its place and its subscribers. One that has been recalled does not wait for the
+ * subscribers, because the request that has recalled it may hold them. */
+static void txn_on_placed(struct shard *shard, struct message *message) {
+    struct txn_lend *txn = CONTAINER_OF(message, struct txn_lend, message);
+    txn->has_place = true;
+    if (!txn->awaits_subscribers || loan_set_is_recalled(txn->placed->loans))
+        txn_run(shard, message);
+}
+
+static void txn_on_borrowed_subscribers(struct shard *shard, void *ctx) {
+    struct txn_lend *txn = ctx;
+    txn->awaits_subscribers = false;
+    if (txn->has_place)
+        txn_run(shard, &txn->message);
+}
+
+/* On the owner: reserves the borrower's place in the logs. It has its locks already. */
+static void txn_on_place(struct shard *shard, struct callback *arrival) {
+    struct lend *lend = CONTAINER_OF(arrival, struct lend, arrival);
+    effect_reservation_reserve_part(shard, &lend->reservation, &lend->txn->request, lend->txn->id,
+                                    lend->is_write ? &lend->txn->participants : NULL);
+    for (struct loan *loan = lend->loans; loan != NULL; loan = loan->next_in_part) {
+        loan_place(shard, loan);
+        lend->bytes += loan->bytes;
+    }
+    txn_report(shard, lend->txn, txn_on_placed);
+}
+
+void txn_lend_place(struct shard *shard, struct txn_lend_placed *placed,
+                    const struct shard_set *subscribers) {
+    struct key_list keys;
+    key_list_init(&keys);
+    for (const struct loan *loan = placed->loans->first; loan != NULL; loan = loan->next)
+        if (loan->is_used)
+            key_list_push(&keys,
+                          (struct key_ref){loan->late.key.key, loan->late.key.db, loan->lender->index, true});
+    struct txn_lend *txn = txn_new(shard, &keys);
+    key_list_deinit(&keys);
+    for (const struct lent_key *key = txn->set.keys; key < txn->set.keys + txn->set.key_count; key++) {
+        struct loan *loan = loan_find(placed->loans, key->db, key->key);
+        loan->next_in_part = txn->lends[key->owner].loans;
+        txn->lends[key->owner].loans = loan;
+    }
+    txn->placed = placed;
+    placed->request.publish = shard_set_is_empty(subscribers) ? NULL : publish_txn_new(subscribers);
+    txn_send(shard, txn, &placed->request, txn_on_place);
+    struct publish_txn_runner runner = {shard->index, false, txn_on_borrowed_subscribers, txn};
+    txn->awaits_subscribers =
+        txn->request.publish != NULL && publish_txn_lock(shard, txn->request.publish, runner);
+    atomic_init(&txn->pending, txn->set.owner_count);
+}
+
+/* Commits or rolls back the borrower, and takes over its keys, effects and reply. */
+ATTR_NOINLINE static enum call_result txn_finish_borrower(struct shard *shard, struct txn_lend *txn) {
+    struct txn_lend_placed *placed = txn->placed;
+    struct effect_reservation none = {0};
+    effect_reservation_enter_txn(shard, &none, &txn->lends[0].reservation);
+    enum call_result result = placed->finish(shard, placed);
+    effect_reservation_leave(shard);
+    for (struct lend *lend = txn->lends; lend < txn->lends + txn->set.owner_count && lend->loans != NULL;
+         lend++) {
+        struct lent_key *key = lend->keys + lend->key_count;
+        for (const struct loan *loan = lend->loans; loan != NULL; loan = loan->next_in_part) {
+            *--key = loan->late.key; /* the name stays in the loan */
+            key->uses = result == CALL_DONE ? key->uses : (struct lent_uses){0};
+        }
+        struct lent_effects *effects = &placed->loans->lent.effects[key->owner];
+        *lend->effects = *effects;
+        effects->text = (struct buf){0};
+    }
+    txn->reply = placed->reply;
+    placed->reply = (struct buf){0};
+    return result;
 }
 
 /* ---- owner: lending ---- */
 
 static void txn_return_arrive(struct shard *shard, struct message *message);
 static void txn_done_arrive(struct shard *shard, struct message *message);
-
-/* Prepares a key for lending if it is cold. A write gets the value promoted, and a read gets a copy. If the value is
- * not needed or cannot be read, the stub will be lent. */
-ATTR_NOINLINE static void txn_warm_key(struct engine *engine, const struct lend *lend, struct lent_key *key) {
-    struct keyspace *ks = engine_find_db(engine, key->db);
-    struct cold_key cold = {engine, ks, key->hash, keyspace_find(ks, key->key, key->hash)};
-    if (cold.entry == NULL || !entry_is_stub(cold.entry))
-        return;
-    bool is_replay = lend->txn->request.flags & REQUEST_FROM_PRIMARY;
-    if (key->needs_value &&
-        (!entry_is_expired(cold.entry, engine->now_ms) || (is_replay && lend->is_write))) {
-        key->read_error = cold_prepare(&cold, is_replay        ? COLD_REPLAY
-                                              : lend->is_write ? COLD_WRITE
-                                                               : COLD_READ);
-        bool has_copy = key->read_error == NULL && entry_is_stub(cold.entry);
-        key->is_copy = has_copy && !lend->is_write;
-        if (key->is_copy)
-            key->entry = cold_take(&cold);
-        else if (has_copy)
-            cold_promote(&cold);
-    }
-    key->pinned_location = INJECTED(LENT_STUB_UNPINNED) ? 0 : cold_pin(engine, cold.entry);
-}
-
-/* Frees the copy of a cold value, and records its use in the stub. */
-ATTR_NOINLINE static void txn_drop_copy(const struct engine *engine, struct lent_key *key) {
-    must(key->entry != NULL);
-    const struct keyspace *ks = engine_find_db(engine, key->db);
-    struct entry *stub = ks != NULL ? keyspace_find(ks, key->key, key->hash) : NULL;
-    if (stub != NULL)
-        entry_set_lru(stub, entry_lru(key->entry));
-    entry_free(key->entry);
-    key->entry = NULL;
-}
-
-/* Moves one key's entry out of the table. An expired key is deleted instead, or left in the table if the transaction
- * only reads. */
-static void txn_take_key(struct shard *shard, struct lend *lend, struct lent_key *key) {
-    struct engine *engine = &shard->engine;
-    dcheck(key_locks_is_held_by(&shard->locks, key->hash, &lend->claim.waiter)); /* I1 */
-    struct keyspace *ks = engine_find_db(engine, key->db);
-    if (!ks)
-        return;
-    if (UNLIKELY(engine->totals.stubs != 0)) {
-        effect_reservation_enter(shard, &lend->reservation, REPL_PHASE_BEFORE);
-        txn_warm_key(engine, lend, key);
-        effect_reservation_leave(shard);
-    }
-    if (!lend->is_write) {
-        const struct entry *e = keyspace_find(ks, key->key, key->hash);
-        if (e == NULL || key->is_copy || entry_is_expired(e, engine->now_ms))
-            return;
-    }
-    key->entry = keyspace_lend(ks, key->key, key->hash, &key->loan); /* I2 */
-    bool is_expired = key->entry != NULL && entry_is_expired(key->entry, engine->now_ms);
-    /* On a replica an expired key is lent, because the primary's commands must see it. During a pause its deletion is
-     * left to the handler, since a script may only read. */
-    if (!is_expired || engine->is_replica || gate_stops_lazy_expiry(shard))
-        return;
-    struct exec x = {.engine = engine, .db = key->db};
-    struct key_view kv = {.x = &x, .key = key->key, .hash = key->hash, .db = key->db};
-    effect_reservation_enter(shard, &lend->reservation, REPL_PHASE_BEFORE);
-    key_report_expiry(&kv, key->entry);
-    effect_reservation_leave(shard);
-    lazyfree_put(&engine->lazyfree, key->entry);
-    key->entry = NULL;
-    key->is_ready = true;
-}
 
 /* On the owner, once it has locked the keys: moves their entries from its table to the lent set. */
 static void txn_lend_ready(struct shard *shard, struct key_claim *claim) {
@@ -332,9 +361,8 @@ static void txn_lend_ready(struct shard *shard, struct key_claim *claim) {
     if (UNLIKELY(lend->txn->request.flags & REQUEST_MAY_BLOCK) && lend->txn->retried == NULL)
         lend->would_overtake = wait_queue_would_overtake(shard, &lend->txn->request);
     for (struct lent_key *key = lend->keys, *end = key + lend->key_count; key != end; key++) {
-        txn_take_key(shard, lend, key);
-        if (key->entry != NULL && !entry_is_blessed(key->entry))
-            lend->bytes += entry_bytes(key->entry);
+        dcheck(key_locks_is_held_by(&shard->locks, key->hash, &claim->waiter));            /* I1 */
+        lend->bytes += lend_key_take(shard, &lend->txn->request, key, &lend->reservation); /* I2 */
     }
     shard->eviction->lent_bytes += lend->bytes;
     if (INJECTED(EARLY_UNLOCK))
@@ -350,6 +378,8 @@ static void txn_on_request(struct shard *shard, struct callback *arrival) {
     effect_reservation_reserve_part(shard, &lend->reservation, &lend->txn->request, lend->txn->id,
                                     lend->is_write ? &lend->txn->participants : NULL);
     lend->claim.request = &lend->txn->request;
+    lend->claim.lent = lend->keys;
+    lend->claim.lent_count = lend->key_count;
     lend->claim.on_ready = txn_lend_ready;
     keys_acquire(shard, &lend->claim, lend->hashes, lend->key_count); /* I1 */
     key_locks_run_ready(shard, &shard->locks);
@@ -377,6 +407,8 @@ static void txn_return_keys(struct shard *shard, struct txn_lend *txn, bool want
 
 /* Frees what only the coordinator uses. */
 static void txn_end_request(struct txn_lend *txn) {
+    if (UNLIKELY(txn->placed != NULL))
+        txn->placed->free(txn->placed);
     buf_deinit(&txn->reply);
     blob_list_deinit(&txn->blobs);
     mem_free(txn->argv);
@@ -416,7 +448,12 @@ static enum call_result txn_call(struct shard *shard, struct txn_lend *txn, int6
     const struct blob_list *outer_blobs = shard->host.arg_blobs;
     shard->host.arg_blobs = &txn->blobs;
     uint64_t begun = shard->ticks = cycles_now();
+    bool is_retry = UNLIKELY(txn->request.retry_count != 0);
+    if (is_retry)
+        txn_retry_swap_random(shard, &txn->random);
     enum call_result result = call_run(shard, &call);
+    if (is_retry)
+        txn_retry_swap_random(shard, &txn->random);
     if (retry_at_ms == NULL)
         turn_learn(shard, &txn->request, shard->ticks - begun);
     shard->host.arg_blobs = outer_blobs;
@@ -469,7 +506,9 @@ static void txn_run(struct shard *shard, struct message *message) {
     txn_set_clock(shard, txn);
     const struct lend *overtaken = txn_find_overtaken(txn);
     enum call_result result = CALL_RETRY;
-    if (LIKELY(overtaken == NULL))
+    if (UNLIKELY(txn->placed != NULL))
+        result = txn_finish_borrower(shard, txn);
+    else if (LIKELY(overtaken == NULL))
         result = retried ? txn_call_again(shard, txn) : txn_call(shard, txn, NULL);
     struct blocked_client *newly_blocked =
         !retried && result == CALL_BLOCKED ? wait_queue_take_newly_blocked(shard->wait_queue) : NULL;
@@ -548,6 +587,18 @@ static void txn_repeat_uses(struct shard *shard, const struct lent_key *key) {
     }
 }
 
+static void txn_unlock(struct shard *shard, struct lend *lend) {
+    if (LIKELY(lend->arrival.run == txn_on_request)) {
+        if (!INJECTED(EARLY_UNLOCK))
+            keys_release(shard, &lend->claim);
+        return;
+    }
+    for (struct loan *loan = lend->loans, *next; loan != NULL; loan = next) {
+        next = loan->next_in_part;
+        loan_end(shard, loan);
+    }
+}
+
 /* On the owner: puts the keys back, logs their effects, serves blocked clients and unlocks the keys. */
 static void txn_return_arrive(struct shard *shard, struct message *message) {
     struct lend *lend = CONTAINER_OF(message, struct lend, message);
@@ -558,18 +609,7 @@ static void txn_return_arrive(struct shard *shard, struct message *message) {
     shard->cause = lend->txn->cause;
     for (unsigned i = 0; i < lend->key_count; i++) {
         struct lent_key *key = &lend->keys[i];
-        dcheck(key->entry == NULL ||
-               linked_keys_note_entry(shard->server, key->entry)); /* linked_keys.c, I1 */
-        if (UNLIKELY(key->is_copy))
-            txn_drop_copy(engine, key);
-        if (key->entry && lend->is_write && shard->cause.coordinator != shard->index)
-            key->entry = defrag_adopt(key->entry);
-        if (key->entry && lend->is_write)
-            hash_adopt(key->entry, engine->hash_names);
-        if (key->entry)
-            keyspace_put(engine_get_db(engine, key->db), key->hash, key->entry); /* I3 */
-        keyspace_end_loan(engine_find_db(engine, key->db), &key->loan);
-        cold_unpin(engine, key->pinned_location);
+        lend_key_return(shard, &lend->txn->request, key, lend->is_write); /* I3 */
         txn_repeat_uses(shard, key);
     }
     shard->eviction->lent_bytes -= lend->bytes;
@@ -582,8 +622,7 @@ static void txn_return_arrive(struct shard *shard, struct message *message) {
     txn_serve_blocked(shard, lend);
     txn_finish_effects(shard, lend);
     wait_queue_send_replies(shard, lend->lsn);
-    if (!INJECTED(EARLY_UNLOCK))
-        keys_release(shard, &lend->claim);
+    txn_unlock(shard, lend);
     if (lend->blocked_part && INJECTED(LATE_ENQUEUE)) {
         key_locks_run_ready(shard, &shard->locks);
         wait_queue_enqueue(shard, lend->blocked_part);

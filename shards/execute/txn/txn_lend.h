@@ -22,13 +22,34 @@
  * A transaction with k owners takes 3k + 1 messages, or one more if its reply waits (docs/design/messages.md). */
 #pragma once
 
+#include "shards/execute/command/call.h"
 #include "shards/runtime/request.h"
 
+struct loan_set;
+struct retry_needs;
 struct shard;
+struct shard_set;
 
-/* Starts a command or EXEC whose keys have several owners. Copies the request and takes request->publish. Only on the
- * coordinator's own thread. */
-void txn_lend_begin(struct shard *shard, const struct request *request);
+/* Starts a command or EXEC whose keys have several owners. Copies the request and takes request->publish. A retry also
+ * gets the keys in `needs`, which is NULL otherwise. Only on the coordinator's own thread. */
+void txn_lend_begin(struct shard *shard, const struct request *request, const struct retry_needs *needs);
+
+/* A request that has run on borrowed keys (txn_borrow.h). */
+struct txn_lend_placed {
+    struct request request; /* request.argv points to the copy in `argv` */
+    struct bytes *argv;
+    struct blob_list blobs; /* keeps the long arguments alive */
+    struct buf reply;
+    struct loan_set *loans;
+    /* Called on the coordinator in place of the handler, inside the transaction's reservation. Returns CALL_DONE, or
+     * CALL_RETRY after a rollback, which it must do if loan_set_is_recalled. */
+    enum call_result (*finish)(struct shard *shard, struct txn_lend_placed *placed);
+    void (*free)(struct txn_lend_placed *placed);
+};
+
+/* Gives the request its place in the serial order, as a transaction whose keys are lent already. Takes the request and
+ * the loans that it has used, and locks the subscribers of these shards. Only on the coordinator's own thread. */
+void txn_lend_place(struct shard *shard, struct txn_lend_placed *placed, const struct shard_set *subscribers);
 
 /* Retries the blocked commands that are due and need keys of several shards. Once per event loop iteration. */
 void txn_lend_retry_blocked(struct shard *shard);

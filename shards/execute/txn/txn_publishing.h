@@ -1,4 +1,4 @@
-/* txn_publishing.h: starts a script or EXEC that publishes to subscribers on other shards (publish_txn.h). */
+/* txn_publishing.h: starts an EXEC that publishes to subscribers on other shards (publish_txn.h). */
 #pragma once
 
 struct request;

@@ -1,12 +1,11 @@
 /* txn_retry.c: rolls back a failed attempt and starts the next.
  *
- * A request is not retried for ever. Each attempt locks more subscribers than the one before, is one of a limited
- * number of global transactions, or is of a kind that cannot fail. A blocking command fails again only after another
- * client has been served. */
+ * A request is not retried for ever. Its failures are counted, unless it has given way to older borrowers (loan.h) or
+ * to the gate. A blocking command fails again only after another client has been served. */
 #include "shards/execute/txn/txn_retry.h"
 
 #include "core/base/mem.h"
-#include "core/script/script_vm.h"
+#include "core/exec/lent.h"
 #include "core/search/catalog/search_catalog.h"
 #include "net/conn_user.h"
 #include "shards/execute/acl/acl_enforce.h"
@@ -17,7 +16,6 @@
 #include "shards/execute/txn/txn_counters.h"
 #include "shards/execute/txn/txn_pop.h"
 #include "shards/pubsub/notify.h"
-#include "shards/pubsub/publish_txn.h"
 #include "shards/pubsub/tracking.h"
 #include "shards/request/gate/client_pause.h"
 #include "shards/request/gate/gate_request.h"
@@ -29,51 +27,70 @@
 
 /* ---- where the attempt ran ---- */
 
-struct shard_set txn_retry_find_shards(const struct undo *undo) {
-    const struct shard *shard = undo->x->host;
-    struct shard_set shards = {{0}};
-    if (!undo->has_missed_keys && undo->x->engines == NULL)
-        return shards;
-    if (undo->needs_all_shards || shard->current->stop_count >= TXN_RETRY_STOPS_MAX)
-        return server_all_shards(shard->server);
-    shards = undo->x->engines != NULL ? shard->stop->shards : shards;
-    shard_set_add_all(&shards, &undo->shards);
-    shard_set_add_all(&shards, &undo->missed_subscribers);
-    publish_txn_get_shards(shard->current->publish, &shards);
-    return shards;
+bool txn_retry_is_possible(const struct shard *shard) {
+    return shard->server->shard_count > 1 || shard->tier != NULL;
+}
+
+/* The header of a key in a packed list. Its name follows. */
+struct packed_key {
+    size_t len;
+    int db;
+};
+
+void txn_retry_put_key(struct buf *packed, const struct key_ref *key) {
+    buf_put(packed, &(struct packed_key){key->name.len, key->db}, sizeof(struct packed_key));
+    buf_put_bytes(packed, key->name);
+}
+
+void txn_retry_list_keys(const struct buf *packed, const struct server *server, struct key_list *keys) {
+    struct packed_key key;
+    for (size_t at = 0; at < packed->len; at += sizeof key + key.len) {
+        memcpy(&key, packed->ptr + at, sizeof key);
+        key_list_add(keys, server, bytes_of(packed->ptr + at + sizeof key, key.len), key.db);
+        keys->items[keys->count - 1].needs_value = true;
+    }
+}
+
+void txn_retry_swap_random(struct shard *shard, struct shard_random *random) {
+    const struct shard_random given = *random;
+    if (given.commands.state[0] != 0) {
+        random->commands = shard->engine.rng;
+        shard->engine.rng = given.commands;
+    }
+    if (given.script != 0) {
+        random->script = shard->script_random;
+        shard->script_random = given.script;
+    }
 }
 
 /* Gives the retry the random numbers that the attempt has drawn, and lets the shard continue with others. With new
- * numbers a script would choose other keys, and would succeed more often with those of the shards that it has stopped
+ * numbers a script would choose other keys, and would succeed more often with those that it has
  * already. Its choice would then be biased. */
 static void pass_on_random(struct shard *shard, const struct shard_random *before) {
     struct rng *rng = &shard->engine.rng;
     if (memcmp(rng, &before->commands, sizeof *rng) != 0) {
-        shard->retry_random.commands = before->commands;
+        shard->next_retry->random.commands = before->commands;
         rng_init(rng, rng_next(rng));
     }
     if (shard->script_random != before->script) {
-        shard->retry_random.script = before->script;
-        shard->script_random = script_vm_random_skip(shard->script_random);
+        shard->next_retry->random.script = before->script;
+        shard->script_random = rng_next(rng) | 1;
     }
 }
 
-/* Rolls back a failed attempt and notes what its retry needs. A partial set of shards is not recorded as an escalation,
- * because the next call is likely to use other shards. */
+/* Rolls back a failed attempt and notes what its retry needs. */
 static void roll_back(struct undo *undo, struct bytes key) {
+    static const enum retry_method methods[] = {[UNDO_NEEDS_LOCK] = RETRY_AS_PLANNED,
+                                                [UNDO_NEEDS_KEY] = RETRY_BORROW,
+                                                [UNDO_NEEDS_ALL_SHARDS] = RETRY_STOP};
     struct shard *shard = undo->x->host;
     undo_rollback(undo);
     shard->engine.counters[COUNTER_script_rollbacks]++;
-    shard->retry_shards = txn_retry_find_shards(undo);
-    if (undo->needs_all_shards && !shard_set_is_empty(&shard->retry_shards))
+    shard->next_retry->method = methods[undo->failure];
+    shard->next_retry->is_killed = undo->is_killed;
+    if (undo->failure == UNDO_NEEDS_ALL_SHARDS)
         escalations_put(shard, undo->subject, key, ESCALATIONS_TTL_MS);
-    if (!shard_set_is_empty(&shard->retry_shards)) {
-        pass_on_random(shard, &undo->random);
-        return;
-    }
-    shard->retry_subscribers = undo->missed_subscribers;
-    publish_txn_get_shards(shard->current->publish, &shard->retry_subscribers);
-    escalations_put_subscribers(shard, undo->subject, key, &undo->missed_subscribers);
+    pass_on_random(shard, &undo->random);
 }
 
 static void tell_observers(struct shard *shard, bool is_kept) {
@@ -90,17 +107,12 @@ void txn_retry_end_attempt(struct undo *undo, struct bytes key) {
     struct shard *shard = undo->x->host;
     bool is_kept = !undo_has_failed(undo);
     undo->x->needs_retry = !is_kept;
-    if (is_kept) {
+    if (is_kept)
         notify_release_held(undo);
-        escalations_end_streak(shard, undo->subject);
-    } else {
+    else
         roll_back(undo, key);
-    }
     undo_end(undo);
     tell_observers(shard, is_kept);
-    if (UNLIKELY(shard->stop != NULL))
-        SHARD_SET_FOR_EACH (i, &shard->stop->shards)
-            tell_observers(shard->server->shards[i], is_kept);
     monitor_flush(shard);
 }
 
@@ -110,29 +122,38 @@ static void on_retry(struct shard *shard, struct message *message) {
     atomic_store_explicit(&shard->wants_owner, true, memory_order_release);
 }
 
-void txn_retry_add_shard(struct shard *shard, unsigned index) {
-    if (shard->current->stop_count >= TXN_RETRY_STOPS_MAX)
-        shard->retry_shards = server_all_shards(shard->server);
-    else if (shard->stop != NULL)
-        shard_set_add_all(&shard->retry_shards, &shard->stop->shards);
-    shard_set_add(&shard->retry_shards, index);
+/* A SORT may name a great many keys, and other ones each time. Linked keys are few, and stay the same. */
+void txn_retry_add_key(struct shard *shard, const struct exec *x, const struct key_ref *key) {
+    struct retry_needs *needs = shard->next_retry;
+    if (command_has(x->command, TRAIT_KEY_PATTERNS)) {
+        needs->method = RETRY_BORROW;
+        return;
+    }
+    for (unsigned i = 0; needs->method == RETRY_UNSAID && x->lent != NULL && i < x->lent->key_count; i++)
+        txn_retry_put_key(&needs->keys,
+                          &(struct key_ref){.name = x->lent->keys[i].key, .db = x->lent->keys[i].db});
+    needs->method = RETRY_LEND;
+    txn_retry_put_key(&needs->keys, key);
 }
 
 void txn_retry(struct shard *shard, const struct request *request) {
     struct txn_retry *retry = mem_alloc_uncounted(sizeof *retry);
-    *retry = (struct txn_retry){.message.run = on_retry,
-                                .deferred = deferred_new(shard, request),
-                                .subscribers = shard->retry_subscribers,
-                                .shards = shard->retry_shards,
-                                .random = shard->retry_random};
-    if (shard_set_is_empty(&retry->subscribers) && shard_set_is_empty(&retry->shards) &&
-        !(request->flags & REQUEST_ONE_KEY) && !lock_wait_is_unordered(request))
-        /* The attempt had no undo log to say what it needs. */
-        retry->shards = server_all_shards(shard->server);
-    shard->retry_subscribers = shard->retry_shards = (struct shard_set){{0}};
-    shard->retry_random = (struct shard_random){0};
+    *retry = (struct txn_retry){
+        .message.run = on_retry, .deferred = deferred_new(shard, request), .needs = *shard->next_retry};
+    *shard->next_retry = (struct retry_needs){0};
+    struct retry_needs *needs = &retry->needs;
+    if (needs->method == RETRY_UNSAID)
+        needs->method = request->flags & REQUEST_ONE_KEY ? RETRY_AS_PLANNED : RETRY_STOP;
+    else if ((!needs->is_blameless && ++retry->deferred->request.retry_count > TXN_RETRY_COUNT_MAX) ||
+             (needs->method == RETRY_BORROW && (request->flags & REQUEST_FROM_PRIMARY)))
+        needs->method = RETRY_STOP;
     retry->deferred->request.publish = NULL;
     shard_send(shard, request->to.coordinator, &retry->message);
+}
+
+void txn_retry_as_planned(struct shard *shard, const struct request *request) {
+    *shard->next_retry = (struct retry_needs){.method = RETRY_AS_PLANNED, .is_blameless = true};
+    txn_retry(shard, request);
 }
 
 /* A retry that first waits for blocked clients. */
@@ -232,7 +253,9 @@ struct txn_retry *txn_retry_take_due(struct shard *shard) {
     LINK_POP_EACH (struct txn_retry, retry, &shard->retries, link) {
         struct request *r = &retry->deferred->request;
         struct buf refusal = {0};
-        if (gate_request_check(shard, GATE_FOR_RETRY, r, &refusal) == GATE_WAIT) {
+        if (retry->needs.is_killed) {
+            BUF_PUT_LIT(&refusal, "ERR Script killed by user with SCRIPT KILL...");
+        } else if (gate_request_check(shard, GATE_FOR_RETRY, r, &refusal) == GATE_WAIT) {
             link_push_back(&shard->postponed_retries, &retry->link);
             continue;
         }
@@ -247,6 +270,7 @@ struct txn_retry *txn_retry_take_due(struct shard *shard) {
 
 void txn_retry_free(struct txn_retry *retry) {
     deferred_free(retry->deferred);
+    buf_deinit(&retry->needs.keys);
     mem_free(retry);
 }
 

@@ -1,17 +1,20 @@
-/* txn_retry.h: runs a request where it is likely to succeed, and starts it again if it needs more shards
+/* txn_retry.h: runs a request where it is likely to succeed, and starts it again if it needs more
  * (docs/design/scripts.md).
  *
- *   first attempt                                 fails if                     retry
- *   a script, or an EXEC with one, on its keys    it uses another shard's key  global transaction on its shards
- *                                                 it misses subscribers        again, with those locked (publish_txn.h)
- *   a command with linked keys (linked_keys.h)    it needs one elsewhere       global transaction on their shards
+ *   attempt                                       fails if                     retry
+ *   a script, or an EXEC with one, on its keys    it needs another shard       as a borrower (txn_borrow.h)
+ *                                                 it needs a cold value        as a borrower
+ *                                                 it needs a locked key        on its owner, under the shard lock
+ *   a borrower                                    a used key is recalled       as a borrower; then on lent keys
+ *   either of these                               it needs all keys            as a global transaction
+ *   a SORT with patterns, on its keys             it needs another key         as a borrower
+ *   a command with linked keys (linked_keys.h)    it needs one elsewhere       with those keys lent too
  *   a blocking pop on one key (txn_pop.h)         that key cannot serve it     with all keys lent
  *   a write that may block (wait_queue.h)         it would overtake a client   after that client has been served
  *   a write that waits unordered (lock_wait.h)    it cannot take a place       on its owner, waiting in order
  *   a long read (incremental.c)                   its value has changed        on its owner
  *
- * A global transaction on some shards is an attempt too. The next one stops the same shards and those that it has
- * missed, or all after TXN_RETRY_STOPS_MAX (docs/design/scripts.md).
+ * After TXN_RETRY_COUNT_MAX failures of the first seven kinds, the request stops all shards, which cannot fail.
  *
  * A failed attempt changes nothing. Its connection must not route a later command until the request has a reply. A
  * retry has a new place in the serial order, so it waits like a new command while writes are paused. The caller holds
@@ -23,12 +26,29 @@
 #include "shards/runtime/request.h"
 
 struct conn;
+struct server;
 struct shard;
 
-enum {
-    TXN_RETRY_STOPS_MAX = 4,
-    /* The number of the global transaction in which a script gets guessed replies (nested_call.h). */
-    TXN_RETRY_GUESSING_STOP = 3,
+enum { TXN_RETRY_COUNT_MAX = 8 };
+
+enum retry_method {
+    RETRY_UNSAID,     /* the request has not said what it needs */
+    RETRY_AS_PLANNED, /* where it ran before */
+    RETRY_BORROW,
+    RETRY_LEND, /* with its declared keys and retry_needs.keys lent */
+    RETRY_STOP, /* as a global transaction */
+};
+
+/* What a failed attempt says about its retry. Each shard has one, which is all zero except between a failure and
+ * txn_retry. */
+struct retry_needs {
+    enum retry_method method;
+    bool is_blameless;            /* the failure does not count towards TXN_RETRY_COUNT_MAX */
+    bool is_killed;               /* reply with the error of SCRIPT KILL instead */
+    struct buf keys;              /* the keys that the attempt has asked for; see txn_retry_put_key */
+    struct shard_set subscribers; /* the shards that it has published to */
+    struct shard_random random;   /* the random number generators that it has used, as it found them */
+    uint64_t age;                 /* of a borrower (loan.h); else 0 */
 };
 
 /* A request that is back on its coordinator. */
@@ -36,28 +56,34 @@ struct txn_retry {
     struct message message;
     struct link link; /* in shard->retries */
     struct deferred *deferred;
-    /* What the attempt lacked. If both sets are empty, it was a blocking command, an unordered write or a long read. */
-    struct shard_set subscribers;
-    struct shard_set shards;    /* the shards to stop, besides the owners of the declared keys */
-    struct shard_random random; /* the random number generators that the attempt has used, as it found them */
+    struct retry_needs needs;
     struct exec_write_step write_step; /* with REQUEST_IS_REPEATED */
 };
 
-/* The shards that the retry of a failed attempt would stop; none if it needs no global transaction. */
-struct shard_set txn_retry_find_shards(const struct undo *undo);
+/* False if no request can lack a key, because there is one shard and all values are in RAM. */
+bool txn_retry_is_possible(const struct shard *shard);
 
 /* Ends an attempt that has an undo log. `key` is the request's first key.
  *
- * If the attempt has succeeded, delivers its held messages and ends the streak of its subject (escalations.h). If it
- * has failed, rolls it back and sets undo->x->needs_retry. It then also records an escalation for `key`, if the attempt
- * needed a command on all keys, a larger undo log or more subscribers. */
+ * If the attempt has succeeded, delivers its held messages. If it has failed, rolls it back, sets undo->x->needs_retry
+ * and fills shard->next_retry. If it needed all shards, it also records an escalation for `key` (escalations.h). */
 void txn_retry_end_attempt(struct undo *undo, struct bytes key);
 
-/* Records a shard that the running command, which has no undo log, needs in its retry. */
-void txn_retry_add_shard(struct shard *shard, unsigned index);
+/* Records a key that the running command, which has no undo log, needs in its retry. */
+void txn_retry_add_key(struct shard *shard, const struct exec *x, const struct key_ref *key);
+
+/* Append a key's name and database to a packed list, and add all keys of such a list to `keys`, which borrows them. */
+void txn_retry_put_key(struct buf *packed, const struct key_ref *key);
+void txn_retry_list_keys(const struct buf *packed, const struct server *server, struct key_list *keys);
+
+/* Exchanges the shard's random number generators with those in `random` that are not all zero. */
+void txn_retry_swap_random(struct shard *shard, struct shard_random *random);
 
 /* Sends a copy of the running request, which has set exec.needs_retry, back to its coordinator. */
 void txn_retry(struct shard *shard, const struct request *request);
+
+/* Like txn_retry, for a request that needs nothing but a new place in the serial order. */
+void txn_retry_as_planned(struct shard *shard, const struct request *request);
 
 /* Like txn_retry, for a request that has not run because wait_queue_would_overtake was true on shard `owner`. The copy
  * waits there until the blocked clients have been served. */

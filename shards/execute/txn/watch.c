@@ -109,14 +109,26 @@ void watch_add(struct shard *shard, const struct conn *client, int db, struct by
     watched->watcher_count++;
 }
 
+static bool watch_entry_is_clean(const struct shard *shard, const struct watch_entry *entry) {
+    const struct watched_key *key = entry->key;
+    return link_is_linked(&entry->clean) &&
+           (!entry->existed || watch_key_exists(shard, key->db, bytes_of(key->name, key->len), key->hash));
+}
+
+bool watch_is_clean(const struct shard *shard, const struct conn *client, int db, struct bytes key,
+                    uint64_t hash) {
+    const struct watched_key *watched = watch_lookup(shard->watch, db, key, hash);
+    const struct watch_entry *entry = watched ? watch_find_entry(shard->watch, watched, client) : NULL;
+    return !entry || watch_entry_is_clean(shard, entry);
+}
+
 bool watch_take(struct shard *shard, const struct conn *client, int db, struct bytes key, uint64_t hash) {
     struct watch *watch = shard->watch;
     struct watched_key *watched = watch_lookup(watch, db, key, hash);
     struct watch_entry *entry = watched ? watch_find_entry(watch, watched, client) : NULL;
     if (!entry)
         return true;
-    bool is_clean =
-        link_is_linked(&entry->clean) && (!entry->existed || watch_key_exists(shard, db, key, hash));
+    bool is_clean = watch_entry_is_clean(shard, entry);
     link_remove(&entry->clean);
     hashtable_remove(&watch->entries, &entry->node);
     mem_free(entry);
@@ -167,4 +179,40 @@ bool watch_take_all(const struct multi_batch *batch, struct shard *shard) {
         is_clean &= watch_take(shard, batch->watcher, ref->db, ref->name, hash);
     }
     return is_clean;
+}
+
+struct unwatch_message {
+    struct message message;
+    struct multi_batch *batch; /* the keys to unwatch on one owner */
+};
+
+static void watch_on_forget(struct shard *shard, struct message *message) {
+    struct unwatch_message *unwatch = CONTAINER_OF(message, struct unwatch_message, message);
+    (void)watch_take_all(unwatch->batch, shard);
+    multi_batch_free(unwatch->batch);
+    mem_free(unwatch);
+}
+
+void watch_forget(struct shard *shard, const struct conn *client, struct key_list *keys) {
+    struct shard_set owners = {{0}};
+    struct multi_batch *of_owner[SHARDS_MAX]; /* valid for `owners` only */
+    for (unsigned i = 0; i < keys->count; i++) {
+        const struct key_ref *ref = &keys->items[i];
+        if (!shard_set_has(&owners, ref->owner)) {
+            shard_set_add(&owners, ref->owner);
+            of_owner[ref->owner] = multi_batch_new();
+            of_owner[ref->owner]->watcher = client;
+        }
+        key_list_push(&of_owner[ref->owner]->watched, *ref);
+    }
+    keys->count = 0;
+    SHARD_SET_FOR_EACH (i, &owners) {
+        struct unwatch_message *unwatch = mem_zalloc_uncounted(sizeof *unwatch);
+        unwatch->message.run = watch_on_forget;
+        unwatch->batch = of_owner[i];
+        if (i == shard->index)
+            watch_on_forget(shard, &unwatch->message);
+        else
+            shard_send(shard, i, &unwatch->message);
+    }
 }

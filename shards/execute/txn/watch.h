@@ -8,6 +8,7 @@
  * the EXEC, so both keys are lent (txn_lend.h). The owner of `a` checks the watch once it has locked `a`. The lock
  * lasts until the EXEC has run, so `a` cannot change after the check. If it has changed before, no command runs and the
  * reply is null. An EXEC that runs on one owner, or as a global transaction, checks its watches in cmd_exec instead.
+ * One that borrows its keys (txn_borrow.h) may be retried, so it removes its watches only when it has committed.
  *
  * A client is identified by its connection's address, which is never dereferenced here.
  *
@@ -17,6 +18,7 @@
 #include "core/base/bytes.h"
 #include "core/ds/link_groups.h"
 
+struct key_list;
 struct multi_batch;
 struct conn;
 struct shard;
@@ -34,6 +36,10 @@ void watch_deinit(struct watch *watch);
 /* Starts watching a key for the client. Copies the name. Idempotent. */
 void watch_add(struct shard *shard, const struct conn *client, int db, struct bytes key, uint64_t hash);
 
+/* False if the client watches the key, and it has changed or expired since watch_add. */
+bool watch_is_clean(const struct shard *shard, const struct conn *client, int db, struct bytes key,
+                    uint64_t hash);
+
 /* Stops watching a key. Returns false if it has changed or expired since watch_add. */
 bool watch_take(struct shard *shard, const struct conn *client, int db, struct bytes key, uint64_t hash);
 
@@ -49,3 +55,7 @@ void watch_check(const struct watch *watch);
 
 /* Calls watch_take for the batch's watched keys on this shard. Returns false if any has changed. */
 bool watch_take_all(const struct multi_batch *batch, struct shard *shard);
+
+/* On the client's shard: stops watching these keys, at once here and by message on the other owners. Takes the names,
+ * and empties the list. */
+void watch_forget(struct shard *shard, const struct conn *client, struct key_list *keys);

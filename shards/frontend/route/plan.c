@@ -8,12 +8,16 @@ static bool mixes_messages_and_events(const struct plan_needs *n) {
 }
 
 static enum plan_method choose_method(const struct plan_needs *n) {
-    if (n->shard_count == 1 && !(n->all_shards && n->has_tier))
+    if (n->shard_count == 1 && !n->has_tier)
         return PLAN_ONE_SHARD;
     bool fits_owner = !n->has_other_owners && (!n->conn || n->owner == n->coordinator);
-    /* A rollback restores neither the connection's state nor the watches of lent keys. */
-    if (n->all_shards || (n->may_retry && (n->conn || (n->watches && !fits_owner))))
+    if (n->all_shards || (n->may_retry && n->conn)) /* a rollback does not restore the connection's state */
         return PLAN_GLOBAL;
+    if (n->lends && !n->keeps_keys && !n->uses_owners)
+        return PLAN_LEND;
+    if (n->borrows || n->lends ||
+        (n->may_retry && n->watches && !fits_owner)) /* lending would end the watches */
+        return PLAN_BORROW;
     if (fits_owner && shard_set_count(&n->subscribers) == shard_set_has(&n->subscribers, n->owner))
         return PLAN_ONE_SHARD;
     if (n->keeps_keys)
@@ -26,16 +30,12 @@ static enum plan_method choose_method(const struct plan_needs *n) {
     return fits_owner ? PLAN_PUBLISHING : PLAN_LEND;
 }
 
-bool plan_stops_all(const struct plan_needs *n) {
-    return n->all_shards || n->conn || !n->may_retry;
-}
-
 struct plan plan_choose(const struct plan_needs *n) {
     enum plan_method method = choose_method(n);
     /* The keyspace event of a later command does not wait for the subscribers' lock, and could overtake the request's
      * messages. */
     bool may_be_overtaken =
         (method == PLAN_PUBLISHING || method == PLAN_LEND) && mixes_messages_and_events(n);
-    bool may_fail = n->may_retry && (method != PLAN_GLOBAL || !plan_stops_all(n));
+    bool may_fail = n->may_retry && method != PLAN_GLOBAL;
     return (struct plan){method, n->conn || n->may_link || may_be_overtaken || may_fail};
 }

@@ -7,7 +7,8 @@
  *   MGET a b                          PLAN_FAN_OUT
  *   MULTI; INCR a; INCR b; EXEC       PLAN_ONE_PHASE
  *   RENAME a b                        PLAN_LEND
- *   SORT a BY weight_*                PLAN_GLOBAL
+ *   SORT a BY weight_*                PLAN_BORROW, once an attempt has missed a key
+ *   MULTI; INCR a; DBSIZE; EXEC       PLAN_GLOBAL
  *
  * A failed attempt (txn_retry.h) adds what it lacked to the needs and plans again. Any thread. */
 #pragma once
@@ -24,7 +25,8 @@ enum plan_method {
     PLAN_ONE_PHASE, /* each command of EXEC on its own shard (txn_one_phase.h) */
     PLAN_PUBLISHING, /* on the owner of all its keys, with other shards' subscribers locked (txn_publishing.h) */
     PLAN_LEND,       /* on the coordinator, with lent keys and any subscribers locked (txn_lend.h) */
-    PLAN_GLOBAL,     /* with its shards, or all, stopped (txn_global.h) */
+    PLAN_BORROW,     /* on the coordinator, which borrows each key when it is needed (txn_borrow.h) */
+    PLAN_GLOBAL,     /* with all shards stopped (txn_global.h) */
 };
 
 struct plan_needs {
@@ -36,11 +38,13 @@ struct plan_needs {
      * PLAN_ONE_SHARD means that it cannot be split. */
     enum plan_method split;
     bool has_other_owners; /* some key does not belong to `owner` */
-    bool all_shards;       /* the keys are not known, or the request has a server-wide command */
+    bool all_shards;       /* the request has a server-wide command, or is known to need one */
     bool conn;             /* the request uses its connection, or changes how later commands are admitted */
     bool watches;          /* the request depends on WATCH */
     bool has_tier;     /* requests wait for flash, so even a single shard does not run them in their order */
-    bool may_retry;    /* the request has a script or linked keys, and may turn out to need more */
+    bool may_retry;    /* the request has a script, patterns or linked keys, and may turn out to need more */
+    bool borrows;      /* with may_retry: the request is known to need more */
+    bool lends;        /* with may_retry: a failed attempt has found all the keys */
     bool keeps_keys;   /* keys may not leave their owner, which checks and counts their slot */
     bool uses_owners;  /* the request may use other keys of its keys' owners, so none may be lent */
     bool may_link;     /* the request may link keys, which changes how later commands are routed */
@@ -53,6 +57,3 @@ struct plan {
 };
 
 struct plan plan_choose(const struct plan_needs *needs);
-
-/* With PLAN_GLOBAL: true if all shards must stop, false if it is an attempt on those that it is known to need. */
-bool plan_stops_all(const struct plan_needs *needs);

@@ -452,9 +452,9 @@ ATTR_NOINLINE static void route_node(struct shard *shard, struct conn *conn, str
 /* Sends an admitted command where it runs, and records what the connection's later commands must wait for. */
 static void route_send(struct shard *shard, struct conn *conn, struct request *r,
                        const struct conn_request *parsed) {
-    if (UNLIKELY(r->command->flags & CMD_BLOCKING) && (r->command->flags & CMD_WRITE) &&
-        !(r->flags & REQUEST_FROM_PRIMARY) && route_sets_wait_position(r))
-        r->flags |= REQUEST_MAY_BLOCK;
+    if (UNLIKELY(r->command->flags & CMD_BLOCKING) && !(r->flags & REQUEST_FROM_PRIMARY) &&
+        route_sets_wait_position(r))
+        r->flags |= REQUEST_IS_AWAITED | (r->command->flags & CMD_WRITE ? REQUEST_MAY_BLOCK : 0);
     switch ((enum command_scope)r->command->scope) {
     case SCOPE_KEY:
         if (UNLIKELY(command_has(r->command, TRAIT_FOLLOWS_LINKS)))

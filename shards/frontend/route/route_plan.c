@@ -11,6 +11,7 @@
 #include "shards/execute/txn/escalations.h"
 #include "shards/execute/txn/himport.h"
 #include "shards/execute/txn/lock_wait.h"
+#include "shards/execute/txn/txn_borrow.h"
 #include "shards/execute/txn/txn_global.h"
 #include "shards/execute/txn/txn_lend.h"
 #include "shards/execute/txn/txn_one_phase.h"
@@ -31,22 +32,22 @@
 
 /* A *subject* identifies a script in escalations.h, and is odd. Flipping this bit distinguishes a transaction with the
  * script from the script alone. */
-enum { SUBJECT_IN_EXEC = 2 };
+enum { SUBJECT_IN_EXEC = 2, SUBJECT_OF_SORT = 1 };
 
 /* A request being planned. */
 struct planned {
     struct request *request;
     struct plan_needs needs;
-    struct command_keys keys;          /* the keys of a single command; those of EXEC are in its batch */
-    struct shard_set shards;           /* the shards that a failed attempt has used or missed */
-    const struct shard_random *random; /* the random number generators of a failed attempt, or NULL */
-    uint64_t subject;                  /* for escalations.h, if a script may need a retry; else 0 */
-    int pop_key;                       /* with PLAN_POP: the key to try */
+    struct command_keys keys;  /* the keys of a single command; those of EXEC are in its batch */
+    struct retry_needs *retry; /* what a failed attempt has said, or NULL */
+    uint64_t subject; /* for escalations.h, if the request may need keys that it does not name; else 0 */
+    uint64_t hint_id; /* with a subject: see borrow_hints.h */
+    int pop_key;      /* with PLAN_POP: the key to try */
 };
 
 /* ---- what a request needs ---- */
 
-/* Adds the shards that recent calls of a script have turned out to need. */
+/* Adds what recent calls of a script or SORT have turned out to need. */
 static void add_escalations(const struct shard *shard, struct planned *p, uint64_t subject,
                             struct bytes first_key) {
     struct plan_needs *needs = &p->needs;
@@ -55,7 +56,20 @@ static void add_escalations(const struct shard *shard, struct planned *p, uint64
     /* A primary's script may link keys without holding back the clients. */
     needs->may_link |= (p->request->flags & REQUEST_FROM_PRIMARY) != 0;
     needs->all_shards |= escalations_has(shard, subject, first_key);
-    escalations_get_subscribers(shard, subject, first_key, &needs->subscribers);
+    p->hint_id = borrow_hints_id(subject, first_key);
+    const struct borrow_hint *hint = borrow_hints_find(&shard->borrowers->hints, p->hint_id);
+    needs->borrows = hint != NULL && hint->credit != 0 && !(p->request->flags & REQUEST_FROM_PRIMARY);
+}
+
+/* Returns the subject of a SORT with patterns, and 0 for any other command. A primary's commands are not retried, and a
+ * command that finds keys by itself cannot name them. Both need all shards. */
+static uint64_t add_patterns(struct planned *p, const struct command *command, int argc,
+                             const struct bytes *argv) {
+    if (LIKELY(!request_finds_keys(command, argc, argv)) || (p->needs.shard_count == 1 && !p->needs.has_tier))
+        return 0;
+    bool can_name = command_has(command, TRAIT_KEY_PATTERNS) && !(p->request->flags & REQUEST_FROM_PRIMARY);
+    p->needs.all_shards |= !can_name;
+    return can_name ? SUBJECT_OF_SORT : 0;
 }
 
 /* Adds what a command needs because of linked keys (linked_keys.h). Only a command on its own can be retried without an
@@ -92,11 +106,14 @@ static void find_command_needs(struct shard *shard, struct planned *p) {
         needs->owner = shard_of_key(shard->server, r->argv[p->keys.index[0]]);
     }
     needs->all_shards = r->command->scope == SCOPE_NODE;
-    if (needs->shard_count == 1)
+    if (needs->shard_count == 1 && !needs->has_tier)
         return;
     for (int k = 1; k < p->keys.count && !needs->has_other_owners; k++)
         needs->has_other_owners = shard_of_key(shard->server, r->argv[p->keys.index[k]]) != needs->owner;
-    needs->all_shards |= request_needs_all_shards(r->command, r->argc, r->argv);
+    if (UNLIKELY(add_patterns(p, r->command, r->argc, r->argv) != 0)) {
+        r->flags |= REQUEST_MAY_RETRY;
+        add_escalations(shard, p, SUBJECT_OF_SORT, r->argv[1]);
+    }
     if (UNLIKELY(command_has(r->command, TRAIT_FOLLOWS_LINKS)))
         add_links(shard, p, r->command, r->argc, r->argv);
     if (r->command->merge != MERGE_NONE)
@@ -118,10 +135,7 @@ static void add_scope(const struct shard *shard, struct plan_needs *needs,
     switch ((enum command_scope)item->command->scope) {
     case SCOPE_KEY:
     case SCOPE_SPLIT:
-    case SCOPE_LEND:
-        needs->all_shards |= request_needs_all_shards(item->command, item->argc, item->argv);
-        needs->conn |= himport_is_set(item->command);
-        break;
+    case SCOPE_LEND: needs->conn |= himport_is_set(item->command); break;
     case SCOPE_CONN:
         needs->all_shards |= command_queries_all_shards(item->command);
         needs->conn = true;
@@ -198,13 +212,17 @@ static void find_exec_needs(struct shard *shard, struct planned *p) {
         struct scripting_plan script = scripting_plan(shard, item->command, item->argc, item->argv);
         r->flags |= script.may_be_long ? REQUEST_MAY_BE_LONG : 0;
         subject = MAX_OF(script.retry_subject, subject);
+        if (item->command->scope != SCOPE_CONN) {
+            uint64_t of_patterns = add_patterns(p, item->command, item->argc, item->argv);
+            subject = MAX_OF(of_patterns, subject);
+        }
         /* A rollback does not unload the script of an EVAL, so a retry could find the missing one. */
         needs->all_shards |= has_missing_script && command_has(item->command, TRAIT_SCRIPT_SOURCE);
         has_missing_script |= script.is_missing;
         has_migrate |= item->command->id == COMMAND_MIGRATE;
     }
     r->flags |= batch->flags & CMD_ADMIN ? REQUEST_HOLDS_CLIENTS : 0;
-    /* An administrative command holds back the clients of all shards, so its transaction cannot stop only some. */
+    /* An administrative command holds back the clients of all shards, so its transaction must stop them. */
     needs->all_shards |= subject != 0 && (batch->flags & CMD_ADMIN);
     /* MIGRATE would mistake a script's rollback for a concurrent write. */
     needs->all_shards |= has_migrate && subject != 0;
@@ -225,9 +243,8 @@ static void find_exec_needs(struct shard *shard, struct planned *p) {
 static void find_needs(struct shard *shard, struct request *r, struct planned *p) {
     p->request = r;
     p->pop_key = -1;
-    p->random = NULL;
-    p->subject = 0;
-    p->shards = (struct shard_set){{0}};
+    p->retry = NULL;
+    p->subject = p->hint_id = 0;
     p->needs = (struct plan_needs){.shard_count = shard->server->shard_count,
                                    .coordinator = shard->index,
                                    .owner = shard->index,
@@ -245,30 +262,17 @@ static void find_needs(struct shard *shard, struct request *r, struct planned *p
 
 /* True if a script that stops all shards may link keys. It has no undo log then, so nothing keeps it from doing so. */
 static bool script_may_link(const struct shard *shard, const struct planned *p) {
-    return p->subject != 0 && shard->slots == NULL && !shard->engine.is_replica &&
-           request_may_write(p->request);
+    return (p->subject & ~(uint64_t)SUBJECT_IN_EXEC) > SUBJECT_OF_SORT && shard->slots == NULL &&
+           !shard->engine.is_replica && request_may_write(p->request);
 }
 
 static void start_global(struct shard *shard, const struct planned *p) {
     struct request *r = p->request;
-    struct shard_set shards = plan_stops_all(&p->needs) ? server_all_shards(shard->server) : p->shards;
-    shard_set_add_all(&shards, &p->needs.subscribers);
-    for (int k = 0; k < p->keys.count; k++)
-        shard_set_add(&shards, shard_of_key(shard->server, r->argv[p->keys.index[k]]));
-    for (unsigned k = 0; r->multi != NULL && k < r->multi->keys.count; k++)
-        shard_set_add(&shards, r->multi->keys.items[k].owner);
-    if (r->slot_check != 0) /* the slot may be that of a shard channel, and not of a key */
-        shard_set_add(&shards, shard_of_slot(shard->server, request_slot(r)));
-    /* True if the failed attempts of a script have found this set of shards. */
-    bool is_found = p->random != NULL && p->subject != 0 && !plan_stops_all(&p->needs);
-    bool stops_all = shard_set_count(&shards) == shard->server->shard_count;
-    if (is_found && stops_all)
-        escalations_extend_streak(shard, p->subject);
-    bool may_link = stops_all && script_may_link(shard, p) && !(r->flags & REQUEST_HOLDS_CLIENTS);
+    bool may_link = script_may_link(shard, p) && !(r->flags & REQUEST_HOLDS_CLIENTS);
     bool is_linking = may_link && linked_keys_begin_script(shard->server);
     if (may_link && !is_linking)
         r->flags |= REQUEST_HOLDS_CLIENTS;
-    txn_global_begin(shard, r, &shards, p->random, is_linking);
+    txn_global_begin(shard, r, p->retry != NULL ? &p->retry->random : NULL, is_linking);
 }
 
 /* Sends the request in this iteration's multicast. Its reply position must be open. This may free the request's
@@ -286,7 +290,11 @@ static void start(struct shard *shard, struct planned *p, enum plan_method metho
         txn_one_phase_begin(shard, r, &p->needs.subscribers);
         break;
     case PLAN_PUBLISHING: txn_publishing_begin(shard, r, p->needs.owner); break;
-    case PLAN_LEND: txn_lend_begin(shard, r); break;
+    case PLAN_LEND: txn_lend_begin(shard, r, p->retry); break;
+    case PLAN_BORROW:
+        txn_borrow_begin(shard, r,
+                         (struct txn_borrow_options){p->subject, p->hint_id, p->retry, scripting_suspend});
+        break;
     case PLAN_GLOBAL: start_global(shard, p); break;
     }
 }
@@ -294,8 +302,6 @@ static void start(struct shard *shard, struct planned *p, enum plan_method metho
 void route_planned(struct shard *shard, struct conn *conn, struct request *r) {
     struct planned p;
     find_needs(shard, r, &p);
-    if (UNLIKELY(p.subject != 0) && !p.needs.all_shards)
-        p.needs.all_shards = escalations_follow_streak(shard, p.subject);
     struct plan plan = plan_choose(&p.needs);
     bool tries_first_key = plan.method == PLAN_POP && p.pop_key == 0; /* no other owner has to be asked */
     if (plan.method == PLAN_ONE_SHARD || tries_first_key) {
@@ -304,7 +310,8 @@ void route_planned(struct shard *shard, struct conn *conn, struct request *r) {
     } else {
         route_open_ordered(shard, conn, r);
         start(shard, &p, plan.method);
-        turn_note_txn(shard, r, p.needs.owner);
+        if (plan.method != PLAN_BORROW) /* the connection waits for it */
+            turn_note_txn(shard, r, p.needs.owner);
         plan.sets_wait_position |= (r->flags & REQUEST_HOLDS_CLIENTS) != 0;
     }
     if (plan.sets_wait_position && !(INJECTED(NO_RETRY_WAIT) && r->command->group == GROUP_SCRIPTING))
@@ -316,12 +323,14 @@ static void start_again(struct shard *shard, struct txn_retry *retry) {
     struct planned p;
     find_needs(shard, &retry->deferred->request, &p);
     p.needs.split = PLAN_ONE_SHARD;
-    shard_set_add_all(&p.needs.subscribers, &retry->subscribers);
-    p.shards = retry->shards;
-    p.random = &retry->random;
-    /* An attempt that has asked for shards gets a global transaction even if there is only one. Its handler would
-     * otherwise ask again. */
-    start(shard, &p, shard_set_is_empty(&p.shards) ? plan_choose(&p.needs).method : PLAN_GLOBAL);
+    p.retry = &retry->needs;
+    shard_set_add_all(&p.needs.subscribers, &retry->needs.subscribers);
+    p.needs.all_shards |= retry->needs.method == RETRY_STOP;
+    p.needs.borrows = retry->needs.method == RETRY_BORROW;
+    p.needs.lends = retry->needs.method == RETRY_LEND;
+    if (p.needs.borrows) /* the calls that arrive before this one has succeeded need not fail too */
+        borrow_hints_get(&shard->borrowers->hints, p.hint_id)->credit = BORROW_HINTS_CREDIT;
+    start(shard, &p, retry->needs.method == RETRY_STOP ? PLAN_GLOBAL : plan_choose(&p.needs).method);
     command_keys_deinit(&p.keys);
 }
 

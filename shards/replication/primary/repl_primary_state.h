@@ -26,7 +26,6 @@ struct repl_primary_shard {
     struct shared_budget_loan unsealed;
     uint64_t sealed_round;      /* the last marker seen */
     uint64_t taken_round;       /* the last one whose log batch has gone to shard 0 */
-    uint64_t written_round;     /* no command that ran here has effects in a later round; may be UINT64_MAX */
     bool is_reported;           /* some shard has asked for the round of the newest records */
     bool is_full;               /* the log is so long that writes are paused */
     struct link links;          /* struct repl_link, after SYNC or PSYNC */

@@ -219,7 +219,6 @@ static enum repl_record_kind kind_of(const struct effect *effect) {
 
 static void on_effect(void *ctx, const struct effect *effect) {
     struct shard *shard = ctx;
-    shard->as_primary->written_round = UINT64_MAX;
     commit_note_effect(shard, effect->is_incidental ? COMMIT_EFFECT_INCIDENTAL : COMMIT_EFFECT_DATA);
     shard->repl_log->record.kind = kind_of(effect);
     repl_rewrite(shard->repl_log, &shard->engine, effect);
@@ -286,7 +285,7 @@ bool repl_round_flush(struct shard *shard, bool is_in_request) {
 void repl_round_seal(struct shard *shard, struct repl_round *round) {
     struct repl_primary_shard *local = shard->as_primary;
     must(round->number > local->sealed_round); /* I1 */
-    local->written_round = MIN_OF(round->number, local->written_round);
+    local->log.written_round = MIN_OF(round->number, local->log.written_round);
     local->sealed_round = round->number;
     atomic_store_explicit(&round->parts[shard->index].is_sealed, true, memory_order_relaxed);
     shared_budget_return(&shard->server->repl.primary->unsealed, &local->unsealed);
@@ -385,14 +384,14 @@ static bool claim_report(struct repl_primary *primary, uint64_t round) {
 void repl_round_assert_reported(const struct shard *shard) {
     ATTR_UNUSED const struct repl_primary_shard *local = shard->as_primary;
     dcheck(shard->index == 0 || !local->log.is_on || !atomic_load(&local->may_be_skipped) ||
-           (local->log.batch == NULL && local->written_round <= local->sealed_round &&
+           (local->log.batch == NULL && local->log.written_round <= local->sealed_round &&
             !sequencer_has_kept(&shard->sequencer))); /* I5 */
 }
 
 void repl_round_report_log(struct shard *shard) {
     struct repl_primary_shard *local = shard->as_primary;
-    bool has_writes =
-        repl_commit__check(shard) || local->log.batch != NULL || local->written_round > local->sealed_round;
+    bool has_writes = repl_commit__check(shard) || local->log.batch != NULL ||
+                      local->log.written_round > local->sealed_round;
     if (UNLIKELY(local->log.is_on)) {
         bool may_be_skipped = !has_writes && !sequencer_has_kept(&shard->sequencer);
         if (may_be_skipped != atomic_load_explicit(&local->may_be_skipped, memory_order_relaxed))

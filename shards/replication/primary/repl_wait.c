@@ -137,7 +137,7 @@ int64_t repl_wait__count_now(const struct server *server, bool needs_fsync) {
     const struct repl_primary *primary = server->repl.primary;
     int64_t count = 0;
     for (unsigned i = 0; i < server->shard_count; i++)
-        if (server->shards[i]->as_primary->written_round > history->merged_round)
+        if (server->shards[i]->as_primary->log.written_round > history->merged_round)
             return 0;
     REPL_EACH_SESSION(session, primary) {
         const struct repl_ack *ack = &session->replica.ack;

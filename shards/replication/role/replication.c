@@ -104,7 +104,7 @@ void replication_report_log(struct shard *shard) {
 }
 
 uint64_t replication_written_round(const struct shard *shard) {
-    return shard->as_primary->written_round;
+    return shard->as_primary->log.written_round;
 }
 
 void replication_collect(struct shard *shard) {

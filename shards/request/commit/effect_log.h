@@ -20,6 +20,12 @@ static inline bool effect_log_is_on(const struct shard *shard) {
     return shard->repl_log->is_on;
 }
 
+/* A number that changes whenever effects must be written in another way, for example because a replica has joined. */
+static inline unsigned effect_log_format(const struct shard *shard) {
+    const struct repl_log *log = shard->repl_log;
+    return (unsigned)log->oldest_reader << 2 | (unsigned)log->has_only_basalt_replicas << 1 | log->is_on;
+}
+
 /* ---- begin and end ---- */
 
 /* The next requests follow multicast `number`, and were not sent before `time_ns` (docs/design/replication.md). */
@@ -79,6 +85,11 @@ static inline struct repl_chunk *effect_log_reserve(struct shard *shard, bool is
 /* Takes a reserved place, which may be NULL. What follows it may then be sent. */
 static inline void effect_log_close(struct shard *shard, struct repl_chunk *chunk) {
     repl_log_close(shard->repl_log, chunk);
+}
+
+/* Moves the effects of a chunk that has no place in the log to the current place. */
+static inline void effect_log_put_draft(struct shard *shard, struct repl_chunk *draft) {
+    repl_log_put_draft(shard->repl_log, draft);
 }
 
 /* Where effects go now. */

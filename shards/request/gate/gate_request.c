@@ -122,7 +122,7 @@ void gate_request_resume(struct shard *shard) {
 static uint32_t find_retry_exemptions(const struct shard *shard, const struct request *r) {
     const struct conn *conn = r->to.conn;
     /* A request inside a global transaction is the one that has placed the hold. */
-    uint32_t exempt = shard->stop != NULL ? GATE_BIT(GATE_HOLD) : 0;
+    uint32_t exempt = shard_stops_all(shard) ? GATE_BIT(GATE_HOLD) : 0;
     if ((r->flags & REQUEST_FROM_PRIMARY) || INJECTED(RETRY_IN_PAUSE) ||
         (conn->close_asap && atomic_load(&shard->server->is_stopping)))
         return exempt | ~GATE_BIT(GATE_HOLD);

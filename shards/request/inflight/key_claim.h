@@ -3,11 +3,15 @@
 
 #include "shards/runtime/key_locks.h"
 
+struct lent_key;
 struct request;
 
 struct key_claim {
-    struct lock_waiter waiter;     /* the user sets only `use` and `passing` */
+    struct lock_waiter waiter;     /* the user sets only `use`, `passing` and on_recall */
     const struct request *request; /* borrowed; its arguments and queued commands are read until on_ready */
+    /* If not NULL, the keys that are about to be lent. They are fetched instead of those that the request names. */
+    const struct lent_key *lent;
+    unsigned lent_count;
     void (*on_ready)(struct shard *shard, struct key_claim *claim);
     struct tier_fetch *fetch; /* private: the records of the cold values; NULL if there are none */
     bool is_ready;            /* on_ready was called */

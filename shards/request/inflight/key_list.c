@@ -16,13 +16,16 @@ void key_list_deinit(struct key_list *list) {
     key_list_init(list);
 }
 
-void key_list_add(struct key_list *list, const struct server *server, struct bytes name, int db) {
+void key_list_push(struct key_list *list, struct key_ref key) {
     if (list->count == list->cap) {
         list->cap = list->cap ? list->cap * 2 : 8;
         list->items = mem_realloc_uncounted(list->items, list->cap * sizeof *list->items);
     }
-    list->items[list->count++] =
-        (struct key_ref){.name = name, .db = db, .owner = shard_of_key(server, name)};
+    list->items[list->count++] = key;
+}
+
+void key_list_add(struct key_list *list, const struct server *server, struct bytes name, int db) {
+    key_list_push(list, (struct key_ref){.name = name, .db = db, .owner = shard_of_key(server, name)});
 }
 
 /* Parses a database index; returns `otherwise` if it is invalid. */

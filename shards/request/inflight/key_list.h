@@ -25,6 +25,9 @@ struct key_list {
 void key_list_init(struct key_list *list);
 void key_list_deinit(struct key_list *list);
 
+/* Appends a key whose owner is known. */
+void key_list_push(struct key_list *list, struct key_ref key);
+
 /* Adds one key, and finds its owner. Borrows `name` for as long as the list has the key. */
 void key_list_add(struct key_list *list, const struct server *server, struct bytes name, int db);
 

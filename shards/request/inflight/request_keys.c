@@ -31,14 +31,14 @@ unsigned request_key_hashes(const struct shard *shard, const struct request *r, 
     return count;
 }
 
-bool request_needs_all_shards(const struct command *command, int argc, const struct bytes *argv) {
+bool request_finds_keys(const struct command *command, int argc, const struct bytes *argv) {
     return UNLIKELY(command_has(command, TRAIT_FINDS_KEYS | TRAIT_KEY_PATTERNS)) &&
            (command_has(command, TRAIT_FINDS_KEYS) || sort_plan_has_patterns(command, argc, argv));
 }
 
 static bool has_undeclared_keys(struct shard *shard, const struct command *command, int argc,
                                 const struct bytes *argv) {
-    return command->scope == SCOPE_ALL || request_needs_all_shards(command, argc, argv) ||
+    return command->scope == SCOPE_ALL || request_finds_keys(command, argc, argv) ||
            linked_keys_find(shard, command, argc, argv) != LINKED_NONE ||
            (command->group == GROUP_SCRIPTING &&
             !shard->server->hooks->has_declared_keys(shard, command, argv));

@@ -19,4 +19,4 @@ unsigned request_key_hashes(const struct shard *shard, const struct request *req
 bool request_has_undeclared_keys(struct shard *shard, const struct request *request);
 
 /* True for a command that may read keys on any shard: SORT with patterns, or one with TRAIT_FINDS_KEYS. */
-bool request_needs_all_shards(const struct command *command, int argc, const struct bytes *argv);
+bool request_finds_keys(const struct command *command, int argc, const struct bytes *argv);

@@ -28,55 +28,47 @@ struct undo_key {
     char name[];
 };
 
-/* The end of one owner's effects when the attempt began: their length, their selected database, and the count of
- * changes. */
-struct undo_position {
-    size_t len;
-    int db;
-    uint64_t dirty;
-};
-
-static struct shard_set undo_owners(const struct exec *x) {
-    const struct shard *shard = x->host;
-    struct shard_set owners = {{0}};
-    if (x->engines != NULL)
-        return shard->stop->shards;
-    if (x->lent == NULL)
-        shard_set_add(&owners, shard->index);
-    return owners;
-}
-
-static struct shard *undo_shard(const struct exec *x, unsigned index) {
-    struct shard *shard = x->host;
-    return index == shard->index ? shard : shard->server->shards[index];
+static void undo_attach(struct shard *shard, struct undo *undo) {
+    shard->undo = undo;
+    shard->stats->undo = undo != NULL ? &undo->stats_undo : NULL;
 }
 
 void undo_begin(struct undo *undo, struct exec *x, uint64_t subject) {
     struct shard *shard = x->host;
+    const struct engine *engine = x->engine;
+    dcheck(x->engines == NULL);
     *undo = (struct undo){.x = x,
                           .subject = subject,
-                          .owners = undo_owners(x),
-                          .random = {x->engine->rng, shard->script_random},
+                          .position = {engine->effects.len, engine->effects_db, engine->stats.dirty},
+                          .random = {engine->rng, shard->script_random},
+                          .repl_savepoint = effect_log_savepoint(shard),
                           .reply_bytes = x->out->buf->len,
                           .monitor_bytes = shard->monitor->lines.len,
                           .had_dropped_lines = shard->monitor->has_dropped};
     x->undo = undo;
-    shard->undo = undo;
-    shard->stats->undo = &undo->stats_undo;
-    memcpy(undo->counters, x->engine->counters, sizeof undo->counters);
-    undo->repl_savepoint = effect_log_savepoint(shard);
-    unsigned count = x->lent ? x->lent->owner_count : shard_set_count(&undo->owners);
-    struct undo_position *position = undo->positions = mem_alloc(count * sizeof *undo->positions);
-    SHARD_SET_FOR_EACH (i, &undo->owners) {
-        struct shard *owner = undo_shard(x, i);
-        const struct engine *e = &owner->engine;
-        *position++ = (struct undo_position){e->effects.len, e->effects_db, e->stats.dirty};
-        owner->undo = undo;
+    undo_attach(shard, undo);
+    memcpy(undo->counters, engine->counters, sizeof undo->counters);
+}
+
+void undo_suspend(struct undo *undo) {
+    struct shard *shard = undo->x->host;
+    dcheck(undo->x->lent != NULL);
+    stats_withdraw(shard, &undo->stats_undo);
+    for (size_t i = 0; i < COUNTERS_ROLLED_BACK; i++) {
+        undo->counters[i] = shard->engine.counters[i] - undo->counters[i];
+        shard->engine.counters[i] -= undo->counters[i];
     }
-    for (unsigned i = 0; x->lent && i < count; i++) {
-        const struct lent_effects *e = &x->lent->effects[i];
-        *position++ = (struct undo_position){e->text.len, e->db, e->dirty};
+    undo_attach(shard, NULL);
+}
+
+void undo_resume(struct undo *undo) {
+    struct shard *shard = undo->x->host;
+    for (size_t i = 0; i < COUNTERS_ROLLED_BACK; i++) {
+        uint64_t others = shard->engine.counters[i];
+        shard->engine.counters[i] += undo->counters[i];
+        undo->counters[i] = others;
     }
+    undo_attach(shard, undo);
 }
 
 static struct bytes undo_name(const struct undo_key *key) {
@@ -106,8 +98,7 @@ static bool undo_save_value(struct undo *undo, struct undo_key *key, struct key_
 }
 
 static bool undo_save_key(struct undo *undo, const struct key_ref *ref) {
-    struct exec x = {
-        .engine = undo->x->engine, .engines = undo->x->engines, .lent = undo->x->lent, .db = ref->db};
+    struct exec x = {.engine = undo->x->engine, .lent = undo->x->lent, .db = ref->db};
     struct key_view kv;
     /* An expired key must be restored too, because a rollback discards its DEL effect. */
     if (!key_open_no_effects(&x, ref->name, &kv))
@@ -128,20 +119,21 @@ static bool undo_save_key(struct undo *undo, const struct key_ref *ref) {
 }
 
 bool undo_save_keys(struct undo *undo, const struct key_list *keys) {
-    for (unsigned i = 0; i < keys->count && !undo->has_refused; i++)
-        undo->has_refused = !undo_save_key(undo, &keys->items[i]);
-    return !undo->has_refused;
+    for (unsigned i = 0; i < keys->count && !undo_has_failed(undo); i++)
+        if (!undo_save_key(undo, &keys->items[i]))
+            undo_fail(undo, UNDO_NEEDS_ALL_SHARDS);
+    return !undo_has_failed(undo);
 }
 
 bool undo_may_hold_messages(struct undo *undo) {
-    bool is_full = undo->messages.len > UNDO_MESSAGE_BYTES_MAX;
-    undo->has_refused |= is_full;
-    return !is_full;
+    if (undo->messages.len > UNDO_MESSAGE_BYTES_MAX)
+        undo_fail(undo, UNDO_NEEDS_ALL_SHARDS);
+    return !undo_has_failed(undo);
 }
 
 /* Restores the saved values. All keys are deleted first, because a large value may have been renamed to any of them. */
 static void undo_restore_keys(struct undo *undo) {
-    struct exec x = {.engine = undo->x->engine, .engines = undo->x->engines, .lent = undo->x->lent};
+    struct exec x = {.engine = undo->x->engine, .lent = undo->x->lent};
     struct key_view kv;
     for (struct hashtable_node *n = hashtable_first(&undo->keys); n; n = hashtable_next(&undo->keys, n)) {
         const struct undo_key *key = CONTAINER_OF(n, struct undo_key, node);
@@ -188,18 +180,12 @@ void undo_write_log_lines(struct undo *undo) {
 }
 
 void undo_shift_effects(struct undo *undo, size_t bytes) {
-    if (undo->x->lent != NULL || undo->x->engines != NULL)
-        return; /* the attempt's effects follow no others in the shard's buffer */
-    must(undo->positions[0].len >= bytes);
-    undo->positions[0].len -= bytes;
-    if (undo->positions[0].len == 0)
-        undo->positions[0].db = -1;
-}
-
-/* Rolls back the statistics, because the retry counts the commands again. */
-static void undo_counts(const struct undo *undo) {
-    stats_rollback(undo->x->host, &undo->stats_undo);
-    memcpy(undo->x->engine->counters, undo->counters, sizeof undo->counters);
+    if (undo->x->lent != NULL)
+        return; /* the attempt's effects are not in the shard's buffer */
+    must(undo->position.len >= bytes);
+    undo->position.len -= bytes;
+    if (undo->position.len == 0)
+        undo->position.db = -1;
 }
 
 /* Discards the reply, and the lines for MONITOR, which shows the retry instead. */
@@ -212,44 +198,39 @@ static void undo_output(const struct undo *undo) {
     shard->monitor->has_dropped = undo->had_dropped_lines;
 }
 
+/* Truncates the effects (I2). */
+static void undo_effects(const struct undo *undo) {
+    struct engine *engine = undo->x->engine;
+    struct lent_set *lent = undo->x->lent;
+    effect_log_rollback(undo->x->host, undo->repl_savepoint);
+    if (lent == NULL) {
+        engine->effects.len = undo->position.len;
+        engine->effects_db = undo->position.db;
+        engine->stats.dirty = undo->position.dirty;
+        return;
+    }
+    for (unsigned i = 0; i < lent->key_count; i++)
+        lent->keys[i].uses = (struct lent_uses){0};
+    for (unsigned i = 0; i < lent->owner_count && !INJECTED(KEEP_LENT_EFFECTS); i++) {
+        buf_deinit(&lent->effects[i].text);
+        lent->effects[i] = (struct lent_effects){.db = -1};
+    }
+}
+
 void undo_rollback(struct undo *undo) {
-    struct exec *x = undo->x;
-    undo_counts(undo);
+    dcheck(undo_has_failed(undo));
     undo_output(undo);
     if (!INJECTED(NO_ROLLBACK))
         undo_restore_keys(undo);
     undo->messages.len = 0; /* including events caused by the rollback */
-    effect_log_rollback(x->host, undo->repl_savepoint);
-    const struct undo_position *position = undo->positions;
-    SHARD_SET_FOR_EACH (i, &undo->owners) { /* I2 */
-        struct engine *engine = &undo_shard(x, i)->engine;
-        if (x->engines == NULL || !INJECTED(KEEP_STOP_EFFECTS)) {
-            engine->effects.len = position->len;
-            engine->effects_db = position->db;
-        }
-        engine->stats.dirty = position++->dirty;
-    }
-    if (x->engines != NULL)
-        mem_use_heap(x->engine->heap); /* opening a key has selected its owner's heap */
-    if (!x->lent)
-        return;
-    for (unsigned i = 0; i < x->lent->key_count; i++)
-        x->lent->keys[i].uses = (struct lent_uses){0};
-    for (unsigned i = 0; i < x->lent->owner_count; i++) {
-        x->lent->effects[i].text.len = undo->positions[i].len;
-        x->lent->effects[i].db = undo->positions[i].db;
-        x->lent->effects[i].dirty = undo->positions[i].dirty;
-    }
+    memcpy(undo->x->engine->counters, undo->counters, sizeof undo->counters);
+    undo_effects(undo);
 }
 
 void undo_end(struct undo *undo) {
     struct shard *shard = undo->x->host;
-    shard->undo = NULL;
-    SHARD_SET_FOR_EACH (i, &undo->owners)
-        undo_shard(undo->x, i)->undo = NULL;
-    shard->stats->undo = NULL;
-    commandlog_add_held(shard);
-    DYNARRAY_DEINIT(&undo->stats_undo);
+    undo_attach(shard, NULL);
+    stats_end_attempt(shard, &undo->stats_undo, !undo_has_failed(undo));
     buf_deinit(&undo->messages);
     undo_write_log_lines(undo);
     buf_deinit(&undo->log_lines);
@@ -263,6 +244,5 @@ void undo_end(struct undo *undo) {
         mem_free(key);
     }
     hashtable_deinit(&undo->keys);
-    mem_free(undo->positions);
     undo->x->undo = NULL;
 }

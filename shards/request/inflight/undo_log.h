@@ -1,16 +1,16 @@
-/* undo_log.h: rolls back a script, or an EXEC with scripts, so that it can be retried with more shards
- * (docs/design/scripts.md).
+/* undo_log.h: rolls back a script, or an EXEC with scripts, so that it can be started again (docs/design/scripts.md).
  *
- * The router sends a script to the owner of its declared keys. If the script then calls `redis.call('GET', 'other')`
- * for a key of another shard, it may already have written. The *attempt* fails: the undo log restores the keys, and the
- * script runs again with both shards (txn_retry.h).
+ * A run with an undo log is an *attempt*. It fails if it needs a key that it cannot get, or if a key that it has
+ * borrowed is recalled (txn_borrow.h). It may already have written by then. The undo log restores the keys, and the
+ * request is retried (txn_retry.h).
  *
  * Each value is saved before the first write to it. A small one is copied. A large one gets an undo buffer
  * (core/value/entry_undo.h), so the commit and the rollback take time proportional to the changes.
  *
- * Only multi-shard servers need this. The undo log lives on the stack of the thread that runs the script. */
+ * The undo log belongs to the holder of the baton of the shard that runs the attempt. */
 #pragma once
 
+#include "core/base/min_max.h"
 #include "core/base/shard_set.h"
 #include "core/ds/hashtable.h"
 #include "core/exec/exec.h"
@@ -19,6 +19,8 @@
 #include "shards/request/stats/stats.h"
 #include "shards/runtime/shard.h"
 
+struct txn_borrow;
+
 enum {
     UNDO_BUFFER_BYTES_MIN = 4096,       /* smaller values are copied */
     UNDO_BYTES_MAX = 64 << 20,          /* the most for all copies together */
@@ -26,47 +28,73 @@ enum {
     UNDO_LOG_LINE_BYTES_MAX = 64 << 10, /* the most for the held lines of the server's log */
 };
 
+/* What a failed attempt has lacked. Each value asks for more than the one before. */
+enum undo_failure {
+    UNDO_NOT_FAILED,
+    UNDO_NEEDS_LOCK,       /* a key of the shard that runs it, which was locked */
+    UNDO_NEEDS_KEY,        /* a cold value, or a key or the subscribers of another shard */
+    UNDO_NEEDS_ALL_SHARDS, /* all keys, or more memory for this log */
+};
+
+/* A command of an attempt that has not returned yet. */
+struct undo_caller {
+    struct exec *x;
+    const struct undo_caller *outer;
+};
+
 struct undo {
     struct exec *x;
-    uint64_t subject;                    /* identifies the scripts in escalations.h */
-    struct hashtable keys;               /* the saved values */
-    size_t bytes;                        /* the memory of the saved keys and copies */
-    bool has_refused;                    /* the attempt has failed because this log takes too much memory */
-    bool has_missed_keys;                /* a command could not run here */
-    bool has_diverged;                   /* a reply was guessed (nested_call.h), or a script cut short */
-    bool needs_all_shards;               /* the retry must stop all shards, whatever its keys are */
-    unsigned late_checks;                /* checks of a script's running time since the attempt has failed */
-    struct shard_set shards;             /* the owners of the keys that the attempt has used or missed */
-    struct shard_set missed_subscribers; /* shards whose subscribers a message could not reach */
+    uint64_t subject;                  /* identifies the scripts in escalations.h */
+    struct txn_borrow *borrower;       /* NULL: the attempt has a fixed set of keys */
+    const struct undo_caller *callers; /* innermost first */
+    struct hashtable keys;             /* the saved values */
+    size_t bytes;                      /* the memory of the saved keys and copies */
+    enum undo_failure failure;
+    bool is_killed; /* the request is a script that has been killed, so it must not run again */
     /* Pub/Sub messages and keyspace events, in order. They cannot be undone, so they are held until the end. */
     struct buf messages;
-    struct shard_set owners;         /* the shards on whose engines the attempt works; none with lent keys */
-    struct undo_position *positions; /* per owner: the end of its effects at the start */
-    struct stats_undo stats_undo;    /* undo records of command statistics (stats.h) */
-    struct buf log_lines;            /* held by undo_hold_log_line */
-    uint64_t counters[COUNTERS_ROLLED_BACK]; /* the engine's counters at the start */
-    struct shard_random random;              /* the random number generators at the start */
+    struct shard_set subscribers; /* with a borrower: the shards that may have subscribers to the messages */
+    /* Without lent keys: the shard's effects at the start. */
+    struct undo_position {
+        size_t len;
+        int db;         /* the selected database at the end of the effects */
+        uint64_t dirty; /* the count of changes */
+    } position;
+    struct stats_undo stats_undo; /* undo records of command statistics (stats.h) */
+    struct buf log_lines;         /* held by undo_hold_log_line */
+    /* The engine's counters without the attempt's part. While the attempt is suspended: that part. */
+    uint64_t counters[COUNTERS_ROLLED_BACK];
+    struct shard_random random; /* the random number generators at the start */
     size_t repl_savepoint;
     size_t reply_bytes;     /* the length of the output at the start */
     size_t monitor_bytes;   /* the length of the MONITOR lines at the start */
     bool had_dropped_lines; /* monitor.has_dropped at the start */
 };
 
-/* Starts an undo log before the first write or reply, and sets x->undo, and shard->undo on each shard whose
- * engine it can change. Borrows `x` until undo_end. */
+/* Starts an undo log before the first write or reply, and sets x->undo and shard->undo. Borrows `x` until undo_end.
+ * The attempt runs on this shard's keys, or on lent keys that have no effects yet. */
 void undo_begin(struct undo *undo, struct exec *x, uint64_t subject);
 
-/* True once the result must be discarded. The script may still continue, to show what else it needs. */
+/* Let other commands run on the shard in the middle of an attempt on lent keys, and continue that attempt. */
+void undo_suspend(struct undo *undo);
+void undo_resume(struct undo *undo);
+
+/* True once the result must be discarded. */
 static inline bool undo_has_failed(const struct undo *undo) {
-    return undo->has_missed_keys || !shard_set_is_empty(&undo->missed_subscribers);
+    return undo->failure != UNDO_NOT_FAILED;
 }
 
-/* Saves the values of keys that are about to be written. Returns false if the command must stop all shards
- * instead: the copies exceed UNDO_BYTES_MAX. */
+static inline void undo_fail(struct undo *undo, enum undo_failure failure) {
+    undo->failure = MAX_OF(failure, undo->failure);
+}
+
+/* Saves the values of keys that are about to be written. Returns false, and makes the attempt fail, if the copies
+ * exceed UNDO_BYTES_MAX. */
 bool undo_save_keys(struct undo *undo, const struct key_list *keys) ATTR_MUST_USE;
 
-/* Call before each command. Returns false if it must stop all shards instead: the held messages exceed
- * UNDO_MESSAGE_BYTES_MAX. Messages are then delivered at once, under their subscribers' output limits. */
+/* Call before each command. Returns false, and makes the attempt fail, if the held messages exceed
+ * UNDO_MESSAGE_BYTES_MAX. With all shards stopped they are delivered at once, under their subscribers' output
+ * limits. */
 bool undo_may_hold_messages(struct undo *undo) ATTR_MUST_USE;
 
 /* Holds a line for the server's log until undo_end or the limit. A failed attempt drops it. */
@@ -78,8 +106,8 @@ void undo_write_log_lines(struct undo *undo);
 /* Records that `bytes` were removed from the front of the shard's effects buffer. */
 void undo_shift_effects(struct undo *undo, size_t bytes);
 
-/* Undoes all writes, and discards the reply, effects, held messages and statistics. Call undo_end next. */
+/* Undoes all writes of a failed attempt, and discards its reply, effects and held messages. Call undo_end next. */
 void undo_rollback(struct undo *undo);
 
-/* Frees the saved values; x->undo is NULL again. */
+/* Frees the saved values, and discards the statistics of a failed attempt. x->undo is NULL again. */
 void undo_end(struct undo *undo);

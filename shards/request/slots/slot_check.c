@@ -1,6 +1,6 @@
 /* slot_check.c: describes a request to cluster/view/redirect.h.
  *
- * Keys are never lent in cluster mode, so a key that is not in its owner's table does not exist. */
+ * The keys of an open slot are never lent, so a key that is not in its owner's table does not exist. */
 #include "shards/request/slots/slot_check.h"
 
 #include "cluster/view/redirect.h"
@@ -161,6 +161,12 @@ bool slot_check_is_served(const struct shard *shard, const struct request *r, ui
     return r->slot_check == 0 || check_passes(shard, &check, error);
 }
 
+bool slot_check_is_settled(const struct shard *shard, const struct request *r) {
+    return r->slot_check == 0 ||
+           (!redirect_is_open(slots_view(shard), request_slot(r)) &&
+            slot_check_is_served(shard, r, r->multi != NULL ? r->multi->flags : 0, NULL));
+}
+
 bool slot_check_may_stay_blocked(const struct shard *shard, const struct request *r, struct buf *error) {
     if (r->slot_check == 0 || slots_view(shard)->is_ok)
         return slot_check_is_served(shard, r, 0, error);
@@ -197,7 +203,7 @@ static void put_script_error(enum redirect redirect, const struct command *comma
         buf_printf(error, "ERR Script attempted to %s", attempts[redirect]);
 }
 
-/* A script that needs another shard's slot is rerun as a global transaction, and checked again then. */
+/* A script that needs an open slot of another shard is rerun as a global transaction, and checked again then. */
 bool slot_check_script_call(const struct exec *outer, struct slot_check_script *script,
                             const struct request *call, struct buf *error) {
     const struct shard *shard = outer->host;
@@ -208,9 +214,9 @@ bool slot_check_script_call(const struct exec *outer, struct slot_check_script *
         return true;
     unsigned slot = check.query.slot;
     unsigned owner = shard_of_slot(shard->server, slot);
-    if (outer->engines != NULL && outer->engines[owner] != NULL)
+    if (outer->engines != NULL)
         shard = shard->server->shards[owner];
-    if (shard->index == owner && redirect_is_open(slots_view(shard), slot)) {
+    if (shard->index == owner && outer->lent == NULL && redirect_is_open(slots_view(shard), slot)) {
         check.engine = &shard->engine;
         check_add_keys(&check, call, NULL);
     }

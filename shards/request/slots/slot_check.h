@@ -47,6 +47,9 @@ bool slot_check_allows(struct shard *shard, const struct request *r, struct resp
 bool slot_check_is_served(const struct shard *shard, const struct request *r, uint32_t flags,
                           struct buf *error);
 
+/* True if this shard's view lets the request run, whichever keys exist, so that the check needs no owner. */
+bool slot_check_is_settled(const struct shard *shard, const struct request *r);
+
 /* Like slot_check_is_served, for a blocked request. As in Redis, no client stays blocked while the cluster is down. */
 bool slot_check_may_stay_blocked(const struct shard *shard, const struct request *r, struct buf *error);
 

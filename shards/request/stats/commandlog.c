@@ -37,8 +37,7 @@ struct commandlog_entry {
 void commandlog_init(struct commandlog *log) {
     for (unsigned kind = 0; kind < COMMANDLOG_KINDS; kind++) {
         link_init_head(&log->of[kind].entries);
-        link_init_head(&log->held[kind].entries);
-        log->of[kind].count = log->held[kind].count = 0;
+        log->of[kind].count = 0;
     }
 }
 
@@ -223,6 +222,12 @@ static void commandlog_add(struct shard *shard, struct commandlog_entry *entry) 
     }
 }
 
+static struct commandlog *commandlog_get_held(struct commandlog_held *held) {
+    if (held->log == NULL)
+        commandlog_init(held->log = mem_alloc_uncounted(sizeof *held->log));
+    return held->log;
+}
+
 void commandlog_record(struct shard *shard, enum commandlog_kind kind, const struct request *r,
                        uint64_t value, const struct commandlog_args *args) {
     const struct config *config = shard->engine.config;
@@ -235,24 +240,23 @@ void commandlog_record(struct shard *shard, enum commandlog_kind kind, const str
     entry->to = r->to;
     commandlog_copy_args(entry, args != NULL ? *args : commandlog_args_of(config, r));
     if (shard->stats->undo != NULL)
-        commandlog_push(shard, &shard->commandlog->held[kind], entry);
+        commandlog_push(shard, &commandlog_get_held(&shard->stats->undo->held)->of[kind], entry);
     else
         commandlog_add(shard, entry);
 }
 
-void commandlog_add_held(struct shard *shard) {
-    for (unsigned kind = 0; kind < COMMANDLOG_KINDS; kind++) {
-        for (struct commandlog_list *held = &shard->commandlog->held[kind]; held->count != 0; held->count--) {
-            struct link *oldest = held->entries.prev;
+void commandlog_end_held(struct shard *shard, struct commandlog_held *held, bool is_kept) {
+    if (LIKELY(held->log == NULL))
+        return;
+    for (unsigned kind = 0; is_kept && kind < COMMANDLOG_KINDS; kind++) {
+        for (struct commandlog_list *list = &held->log->of[kind]; list->count != 0; list->count--) {
+            struct link *oldest = list->entries.prev;
             link_remove(oldest);
             commandlog_add(shard, CONTAINER_OF(oldest, struct commandlog_entry, link));
         }
     }
-}
-
-void commandlog_drop_held(struct shard *shard) {
-    for (unsigned kind = 0; kind < COMMANDLOG_KINDS; kind++)
-        commandlog_reset(&shard->commandlog->held[kind]);
+    commandlog_deinit(held->log);
+    mem_free(held->log);
 }
 
 ATTR_COLD static void commandlog_record_reply(struct shard *shard, const struct request *r,

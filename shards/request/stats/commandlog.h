@@ -21,8 +21,11 @@ struct commandlog_list {
 
 struct commandlog {
     struct commandlog_list of[COMMANDLOG_KINDS];
-    /* Entries of commands that may yet be rolled back (stats.undo). */
-    struct commandlog_list held[COMMANDLOG_KINDS];
+};
+
+/* Entries of commands that may yet be rolled back (stats.undo). Initially all zero. */
+struct commandlog_held {
+    struct commandlog *log; /* NULL until there is an entry */
 };
 
 /* The part of a command's arguments that an entry shows. */
@@ -60,10 +63,8 @@ bool commandlog_applies(const struct config *config, enum commandlog_kind kind, 
 void commandlog_record(struct shard *shard, enum commandlog_kind kind, const struct request *request,
                        uint64_t value, const struct commandlog_args *args);
 
-/* Add or discard the entries that were held back during an attempt (undo_log.h). Call one of the two before the reply
- * is sent. */
-void commandlog_add_held(struct shard *shard);
-void commandlog_drop_held(struct shard *shard);
+/* Frees the entries that were held back during an attempt, or with `is_kept` adds them to the logs. */
+void commandlog_end_held(struct shard *shard, struct commandlog_held *held, bool is_kept);
 
 /* Logs the reply at offset `begin` if it is large. The reply of one part of a command is ignored, because the merged
  * reply is measured. */

@@ -10,7 +10,7 @@
  *   I1  A command that runs in parts counts as one call, on part 0. Every part adds its time. The histogram and the
  *       slow log get the total, which only the coordinator knows (stats_record_merged).
  *   I2  A script that is rolled back and retried counts once. During an attempt, each update is also written to
- *       stats.undo, from which stats_rollback takes it back.
+ *       stats.undo, from which stats_withdraw takes it back.
  *   I3  Only the holder of a shard's baton updates its counters, so they need no atomics. */
 #include "shards/request/stats/stats.h"
 
@@ -158,38 +158,66 @@ ATTR_COLD static void stats_undo_append(struct stats *stats, const struct comman
                                         struct stats_undo_entry entry) {
     entry.command = command ? command->id : command_id_end;
     entry.ticks = (uint32_t)MIN_OF(ticks, UINT32_MAX);
-    if (stats->undo->count < STATS_UNDO_ENTRIES_MAX)
-        DYNARRAY_PUSH(stats->undo, entry);
+    if (stats->undo->entries.count < STATS_UNDO_ENTRIES_MAX)
+        DYNARRAY_PUSH(&stats->undo->entries, entry);
 }
 
 static uint64_t stats_us(const struct shard *shard, uint64_t ticks) {
     return (uint64_t)((double)ticks / shard->server->ticks_per_us);
 }
 
-void stats_rollback(struct shard *shard, const struct stats_undo *undo) {
+ATTR_HOT_INLINE void stats_add_to_histogram(const struct stats *stats, struct command_delta *command,
+                                            uint64_t ticks) {
+    if (UNLIKELY(!stats->is_timing))
+        return;
+    unsigned bucket = histogram_bucket(STATS_PRECISION, ticks);
+    if (LIKELY(command->by_bucket != NULL))
+        command->by_bucket[bucket]++;
+    else
+        stats_list_time(command, bucket);
+}
+
+/* Adds an entry to the counters if `sign` is 1, and subtracts it if that is -1. */
+static void stats_apply(struct shard *shard, struct stats_undo_entry entry, int64_t sign) {
     struct stats *stats = shard->stats;
-    commandlog_drop_held(shard);
-    for (size_t i = 0; i < undo->count; i++) {
-        struct stats_undo_entry entry = undo->items[i];
-        if (entry.error)
-            stats->deltas.errors[entry.error - 1].count--;
-        if (entry.command == command_id_end)
-            continue;
-        struct command_delta *command = stats_get_delta(shard->stats, entry.command);
-        if (entry.is_rejected) {
-            command->rejected--;
-            continue;
-        }
-        command->calls--;
-        shard->engine.counters[COUNTER_total_commands_processed]--;
-        command->failed -= entry.failed;
-        command->ticks -= entry.ticks;
-        stats_remove_time(command, histogram_bucket(STATS_PRECISION, entry.ticks));
-        if (entry.is_slow) {
-            shard->engine.counters[COUNTER_slowlog_commands_count]--;
-            shard->engine.counters[COUNTER_slow_sum_us] -= stats_us(shard, entry.ticks);
-        }
+    uint64_t *counters = shard->engine.counters, step = (uint64_t)sign;
+    if (entry.error) {
+        stats->deltas.errors[entry.error - 1].count += step;
+        stats->has_new_errors = true;
     }
+    if (entry.command == command_id_end)
+        return;
+    struct command_delta *command = stats_get_delta(stats, entry.command);
+    if (entry.is_rejected) {
+        command->rejected += step;
+        return;
+    }
+    command->calls += step;
+    counters[COUNTER_total_commands_processed] += step;
+    command->failed += step * entry.failed;
+    command->ticks += step * entry.ticks;
+    if (sign > 0)
+        stats_add_to_histogram(stats, command, entry.ticks);
+    else
+        stats_remove_time(command, histogram_bucket(STATS_PRECISION, entry.ticks));
+    if (entry.is_slow) {
+        counters[COUNTER_slowlog_commands_count] += step;
+        counters[COUNTER_slow_sum_us] += step * stats_us(shard, entry.ticks);
+    }
+}
+
+void stats_withdraw(struct shard *shard, struct stats_undo *undo) {
+    while (undo->withdrawn_count < undo->entries.count)
+        stats_apply(shard, undo->entries.items[undo->withdrawn_count++], -1);
+}
+
+void stats_end_attempt(struct shard *shard, struct stats_undo *undo, bool is_kept) {
+    if (!is_kept)
+        stats_withdraw(shard, undo);
+    for (size_t i = 0; is_kept && i < undo->withdrawn_count; i++)
+        stats_apply(shard, undo->entries.items[i], 1);
+    commandlog_end_held(shard, &undo->held, is_kept);
+    DYNARRAY_DEINIT(&undo->entries);
 }
 
 static bool stats_is_first_part(const struct request *r) {
@@ -233,17 +261,6 @@ ATTR_COLD static void stats_inspect(struct shard *shard, const struct request *r
     if (reply && hotkeys_is_tracking(shard->stats->hotkeys))
         hotkeys_record(shard, r, ticks,
                        reply_at < reply->len ? buf_span_size(buf_span_from(reply, reply_at)) : 0);
-}
-
-ATTR_HOT_INLINE void stats_add_to_histogram(const struct stats *stats, struct command_delta *command,
-                                            uint64_t ticks) {
-    if (UNLIKELY(!stats->is_timing))
-        return;
-    unsigned bucket = histogram_bucket(STATS_PRECISION, ticks);
-    if (LIKELY(command->by_bucket != NULL))
-        command->by_bucket[bucket]++;
-    else
-        stats_list_time(command, bucket);
 }
 
 ATTR_HOT_INLINE void stats_count(struct shard *shard, const struct request *r, const struct resp_out *reply,

@@ -24,7 +24,7 @@ struct stats_client_scan {
     size_t output_max;
 };
 
-/* The counter updates of one command, for stats_rollback. */
+/* The counter updates of one command, for stats_withdraw. */
 struct stats_undo_entry {
     uint16_t command;
     uint8_t error; /* 1 + index in deltas.errors; 0: none */
@@ -34,7 +34,12 @@ struct stats_undo_entry {
     uint32_t ticks;  /* saturates; longer durations are not fully rolled back */
 };
 
-struct stats_undo DYNARRAY(struct stats_undo_entry);
+/* The updates of an attempt. Initially all zero. */
+struct stats_undo {
+    struct DYNARRAY(struct stats_undo_entry) entries;
+    size_t withdrawn_count;      /* the first entries, which the counters do not include (stats_withdraw) */
+    struct commandlog_held held; /* the attempt's entries for the command logs */
+};
 
 /* A shard's counters. Only this module updates them. */
 struct stats {
@@ -106,9 +111,13 @@ uint64_t stats_command_bytes(int argc, const struct bytes *argv);
 /* Records a command rejected before execution. `command` is NULL if its name is unknown. */
 void stats_record_rejected(struct shard *shard, const struct command *command, struct bytes error);
 
-/* Undoes the calls, errors and durations in `undo`, and drops their log entries. Latency events stay, because the
- * shard was really delayed. */
-void stats_rollback(struct shard *shard, const struct stats_undo *undo);
+/* Takes the calls, errors and durations in `undo` out of the counters, so that other commands may run before the
+ * attempt ends. Latency events stay, because the shard was really delayed. */
+void stats_withdraw(struct shard *shard, struct stats_undo *undo);
+
+/* Ends an attempt, whose commands count only with `is_kept`. Call it before the reply is sent. Frees what `undo`
+ * holds. */
+void stats_end_attempt(struct shard *shard, struct stats_undo *undo, bool is_kept);
 
 /* Records a call that failed outside a command handler, for example in the router. */
 void stats_record_failure(struct shard *shard, const struct command *command, struct bytes error);

@@ -90,7 +90,8 @@ static void log_displaced(void *ctx, const struct search_schema *schema) {
 
 static bool may_be_lent(void *ctx, uint64_t hash) {
     const struct shard *shard = ctx;
-    return shard->locks.uses[LOCK_USE_ANY] != 0 && key_locks_is_locked(&shard->locks, hash);
+    return (shard->locks.uses[LOCK_USE_ANY] != 0 || shard->locks.uses[LOCK_USE_BORROW] != 0) &&
+           key_locks_is_locked(&shard->locks, hash);
 }
 
 static bool may_roll_back(void *ctx) {
@@ -144,7 +145,7 @@ static size_t growth_bytes_max(void *ctx, size_t document_bytes, size_t index_co
  * ordinary command agree on one answer (fanout_agree). A global transaction has no such parts, so it always uses the
  * table of shard 0. */
 static const struct acl_users *deciding_users(const struct shard *shard) {
-    return (shard->stop != NULL ? shard->server->shards[0] : shard)->host.users;
+    return (shard_stops_all(shard) ? shard->server->shards[0] : shard)->host.users;
 }
 
 static bool may_use_prefix(void *ctx, const struct exec *x, struct bytes prefix, bool is_write) {
@@ -164,7 +165,7 @@ static bool agree(void *ctx, enum search_question question, bool proposal) {
     _Static_assert((int)SEARCH_QUESTION_COUNT <= (int)FANOUT_QUESTIONS_MAX, "each has a verdict");
     const struct shard *shard = ctx;
     struct fanout *fanout = shard->current->to.fanout;
-    if (shard->stop == NULL)
+    if (!shard_stops_all(shard))
         return fanout != NULL ? fanout_agree(fanout, question, proposal) : proposal;
     bool *verdict = &shard->server->shards[0]->indexing->verdicts[question];
     if (shard->index == 0)

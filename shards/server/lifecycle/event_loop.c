@@ -8,6 +8,7 @@
  *      wait for their turn (turn.h).
  *   3. Dispatch the completions: parse commands, and run them or add them to the outbox.
  *   4. Push the outbox, visit or wake the destinations (baton.h), and process the replies that are already back.
+ *      Continue the scripts that have got a key from another shard (txn_borrow.h).
  *   5. Run cron and incremental tasks, within a budget.
  *   6. Flush the AOF and send the replies.
  *
@@ -36,6 +37,7 @@
 #include "shards/execute/blocking/blocking.h"
 #include "shards/execute/blocking/wait_queue.h"
 #include "shards/execute/scripts/script_wait.h"
+#include "shards/execute/txn/txn_borrow.h"
 #include "shards/execute/txn/txn_global.h"
 #include "shards/execute/txn/txn_lend.h"
 #include "shards/frontend/clients/accept.h"
@@ -119,6 +121,7 @@ static bool event_loop_is_busy(const struct shard *shard) {
     return event_loop_has_due_turn(shard) || !link_is_empty(&shard->resume) ||
            sequencer_has_work(&shard->sequencer) || task_is_due(shard) || tier_has_work(shard) ||
            !link_is_empty(&shard->global_txns->ready) || !link_is_empty(&shard->retries) ||
+           txn_borrow_is_due(shard->borrowers) ||
            atomic_load_explicit(&shard->wants_owner, memory_order_relaxed);
 }
 
@@ -281,6 +284,16 @@ static void event_loop_exchange(struct shard *shard) {
     outbox_notify(shard);
 }
 
+/* The rest of step 4. A borrower waits for each of its keys, which a visit gets at once. So it continues here, and not
+ * an iteration later, for one slice. */
+ATTR_NOINLINE static void event_loop_run_borrowers(struct shard *shard) {
+    uint64_t begun = cycles_now();
+    do {
+        txn_borrow_run_due(shard);
+        event_loop_exchange(shard);
+    } while (txn_borrow_is_due(shard->borrowers) && !turn_is_slice_over(shard, begun, shard->ticks));
+}
+
 /* Serves the clients blocked on keys that background work has deleted or marked ready. */
 static void event_loop_serve_blocked(struct shard *shard) {
     if (LIKELY(!wait_queue_is_due(shard->wait_queue)))
@@ -338,6 +351,8 @@ void event_loop_run_once(struct shard *shard, bool may_sleep) {
     event_loop_run_inbox(shard); /* I1 */
     event_loop_run_input(shard);
     event_loop_exchange(shard);
+    if (UNLIKELY(txn_borrow_is_due(shard->borrowers)))
+        event_loop_run_borrowers(shard);
     event_loop_run_background(shard);
     event_loop_flush(shard);
     shard->engine.counters[COUNTER_iteration_ticks] += cycles_now() - begun;

@@ -11,6 +11,7 @@
 #include "shards/execute/command/commit_command.h"
 #include "shards/execute/scripts/scripting.h"
 #include "shards/execute/txn/multi.h"
+#include "shards/execute/txn/txn_borrow.h"
 #include "shards/execute/txn/txn_global.h"
 #include "shards/execute/txn/watch.h"
 #include "shards/frontend/clients/accept.h"
@@ -72,7 +73,8 @@ static bool server_end_visit(struct shard *shard) {
     bool has_unsent = replication_flush(shard, false);
     replication_report_log(shard);
     return cron_replan(shard) || has_unsent || has_flash_io || aof_needs_flush(shard) ||
-           replication_has_replies(shard) || migration_has_replies(shard);
+           replication_has_replies(shard) || migration_has_replies(shard) ||
+           txn_borrow_is_due(shard->borrowers);
 }
 
 const struct hooks *server_hooks(void) {

@@ -144,7 +144,7 @@ struct shard *shard_new(struct server *server, unsigned index) {
         .on_check_in = script_busy_check_command,
         .on_check_out = script_busy_end_command,
         .may_call = shard_may_call,
-        .reach_key = nested_reach_key,
+        .reach_keys = nested_reach_keys,
         .run_query = search_run_keys,
         .on_link = linked_keys_note,
         .on_flushed = index == 0 ? rdb_save_on_flushed : NULL,

@@ -18,6 +18,8 @@
 #include "core/base/keyhash.h"
 #include "core/base/mem.h"
 #include "core/config/sections/memory.h"
+#include "core/exec/lent.h"
+#include "shards/request/inflight/key_claim.h"
 #include "shards/request/inflight/multi_batch.h"
 #include "shards/storage/flash/tier_counters.h"
 #include "shards/storage/flash/tier_health.h"
@@ -51,13 +53,12 @@ struct tier_fetch {
     struct link values;
     struct link in_queue; /* in fetch.postponed or fetch.held */
     struct link in_oversized;
-    const struct request *request;
+    struct key_claim *claim;
     bool is_partial;     /* a limit has ended the search for its cold values */
     unsigned pending;    /* reads that have not ended */
     unsigned admissions; /* by tier_spill__admit_write, still needed: one per value, up to a limit */
     size_t bytes, large_bytes;
-    void (*on_done)(struct shard *shard, void *ctx);
-    void *ctx;
+    void (*on_done)(struct shard *shard, struct key_claim *claim);
 };
 
 void tier_fetch__init(struct tier *tier) {
@@ -203,6 +204,13 @@ ATTR_LINK_INLINE bool tier_fetch_is_needed(struct shard *shard, const struct req
     return shard->engine.totals.stubs != 0 && fetch_search(shard, r, fetch_stop_at_first, NULL);
 }
 
+bool tier_fetch_would_block(const struct shard *shard, const struct request *r, int db, struct bytes name) {
+    uint64_t location = shard->engine.totals.stubs != 0 ? fetch_locate(&shard->engine, r, db, name) : 0;
+    const struct fetched_value *value = location != 0 ? value_find(shard->tier, location) : NULL;
+    return location != 0 &&
+           (value == NULL || (value->copy == NULL && (value->read == NULL || !value->read->is_done)));
+}
+
 /* ---- fetching ---- */
 
 /* True if an older oversized fetch must end first (I3). */
@@ -233,6 +241,18 @@ static bool fetch_add(struct tier *tier, uint64_t location, void *ctx) {
     return false;
 }
 
+/* Like fetch_search with fetch_add, for keys that are about to be lent. */
+static bool fetch_add_lent(struct tier *tier, struct tier_fetch *fetch) {
+    const struct key_claim *claim = fetch->claim;
+    for (const struct lent_key *key = claim->lent; key < claim->lent + claim->lent_count; key++) {
+        uint64_t location =
+            key->needs_value ? fetch_locate(&tier->shard->engine, claim->request, key->db, key->key) : 0;
+        if (location != 0 && fetch_add(tier, location, fetch))
+            return true;
+    }
+    return false;
+}
+
 /* True if the request may promote its values or lend copies of them. */
 static bool fetch_keeps_values(const struct request *r) {
     return request_may_write(r) || r->command->scope == SCOPE_LEND || r->multi != NULL;
@@ -244,10 +264,13 @@ static void fetch_on_read(struct tier *tier, void *ctx);
 static void fetch_advance(struct tier *tier, struct tier_fetch *fetch) {
     static const enum tier_queue queues[2][2] = {{TIER_QUEUE_SMALL, TIER_QUEUE_LARGE},
                                                  {TIER_QUEUE_SMALL_WRITES, TIER_QUEUE_LARGE_WRITES}};
-    fetch->is_partial = fetch_search(tier->shard, fetch->request, fetch_add, fetch);
+    fetch->is_partial = fetch->claim->lent != NULL
+                            ? fetch_add_lent(tier, fetch)
+                            : fetch_search(tier->shard, fetch->claim->request, fetch_add, fetch);
     if (fetch_is_behind(tier, fetch))
         return;
-    enum tier_queue queue = queues[fetch_keeps_values(fetch->request)][fetch->pending > FETCH_SMALL_COUNT];
+    enum tier_queue queue =
+        queues[fetch_keeps_values(fetch->claim->request)][fetch->pending > FETCH_SMALL_COUNT];
     LINK_FOR_EACH (struct fetched_value, value, &fetch->values, in_fetch)
         if (!value->read->is_done)
             tier_read__start(value->read, queue, fetch_on_read, fetch);
@@ -260,7 +283,7 @@ static void fetch_complete(struct tier *tier, struct tier_fetch *fetch) {
         next = LINK_NEXT(struct tier_fetch, fetch, &tier->fetch.oversized, in_oversized);
         link_remove(&fetch->in_oversized);
     }
-    fetch->on_done(tier->shard, fetch->ctx);
+    fetch->on_done(tier->shard, fetch->claim);
     key_locks_run_ready(tier->shard, &tier->shard->locks);
     if (next != NULL)
         fetch_advance(tier, next);
@@ -272,16 +295,16 @@ static void fetch_on_read(struct tier *tier, void *ctx) {
         fetch_advance(tier, fetch); /* another shard may have freed memory */
     if (fetch->pending != 0)
         return;
-    if (fetch_keeps_values(fetch->request))
+    if (fetch_keeps_values(fetch->claim->request))
         link_push_back(&tier->fetch.held, &fetch->in_queue);
     else
         fetch_complete(tier, fetch);
 }
 
-struct tier_fetch *tier_fetch_begin(struct shard *shard, const struct request *request,
-                                    void (*on_done)(struct shard *shard, void *ctx), void *ctx) {
+struct tier_fetch *tier_fetch_begin(struct shard *shard, struct key_claim *claim,
+                                    void (*on_done)(struct shard *shard, struct key_claim *claim)) {
     struct tier_fetch *fetch = mem_alloc_uncounted(sizeof *fetch);
-    *fetch = (struct tier_fetch){.request = request, .on_done = on_done, .ctx = ctx};
+    *fetch = (struct tier_fetch){.claim = claim, .on_done = on_done};
     link_init_head(&fetch->values);
     fetch_advance(shard->tier, fetch);
     if (fetch->pending != 0)

@@ -4,6 +4,7 @@
 
 #include "core/exec/cold.h"
 
+struct key_claim;
 struct request;
 struct shard;
 struct tier;
@@ -12,14 +13,18 @@ struct tier_fetch;
 /* True if the request needs a cold value of a key that it declares. The shard must have a tier. */
 bool tier_fetch_is_needed(struct shard *shard, const struct request *request);
 
-/* Starts to read those values. Returns NULL if there are none. Otherwise it gives the fetch, and the shard's event loop
- * calls on_done when all reads have ended, with or without success, and then key_locks_run_ready. The request is
- * borrowed until then.
+/* True if a command that opened this key now would block the thread while the value is read. */
+bool tier_fetch_would_block(const struct shard *shard, const struct request *request, int db,
+                            struct bytes name);
+
+/* Starts to read the cold values of a claim. Returns NULL if there are none. Otherwise it gives the fetch, and the
+ * shard's event loop calls on_done when all reads have ended, with or without success, and then key_locks_run_ready.
+ * The claim is borrowed until then.
  *
  * A whole pipeline may have queued up behind one read. So that it does not run all at once, a request without cold
  * values also gets a fetch when those before it have used up a slice (turn.h). That fetch is *postponed*. */
-struct tier_fetch *tier_fetch_begin(struct shard *shard, const struct request *request,
-                                    void (*on_done)(struct shard *shard, void *ctx), void *ctx);
+struct tier_fetch *tier_fetch_begin(struct shard *shard, struct key_claim *claim,
+                                    void (*on_done)(struct shard *shard, struct key_claim *claim));
 
 /* Takes a fetch whose on_done has been called, and frees its values. */
 void tier_fetch_end(struct shard *shard, struct tier_fetch *fetch);

@@ -298,7 +298,7 @@ bool eviction_claim(struct shard *shard, uint64_t bytes, uint64_t allocated_byte
             return false;
         int64_t other = eviction_used_bytes(shard) - eviction->published_bytes - (int64_t)allocated_bytes;
         change = (int64_t)MIN_OF(bytes, EVICTION_CLAIM_BYTES_MAX) + MIN_OF(other, 0);
-        if (change <= (int64_t)eviction->slack_bytes || shard->stop != NULL)
+        if (change <= (int64_t)eviction->slack_bytes || shard_stops_all(shard))
             return true;
         YIELD_POINT();
     } while (!atomic_compare_exchange_weak(&shard->server->used_bytes, &total, total + change)); /* I2 */

@@ -27,7 +27,7 @@ static void held_replace(struct held_usage *sum, struct held_usage before, struc
 
 void held_usage_begin(struct shard *shard) {
     shard->eviction->stopped_usage = (struct held_usage){0};
-    SHARD_SET_FOR_EACH (i, &shard->stop->shards)
+    for (unsigned i = 0; i < shard->server->shard_count; i++)
         shard->server->shards[i]->eviction->recorded_usage = (struct held_usage){0}; /* I1 */
     held_usage_note_all(shard);
 }
@@ -37,13 +37,13 @@ void held_usage_note(struct shard *shard, unsigned index) {
 }
 
 void held_usage_note_all(struct shard *shard) {
-    shard->engine.used_shards = shard->stop->shards;
+    shard->engine.used_shards = server_all_shards(shard->server);
 }
 
 struct held_usage held_usage_get(const struct shard *shard) {
-    if (LIKELY(shard->stop == NULL))
+    if (LIKELY(!shard_stops_all(shard)))
         return held_measure(shard);
-    const struct shard *coordinator = shard->server->shards[shard->stop->coordinator];
+    const struct shard *coordinator = shard->stopped_by;
     struct held_usage sum = coordinator->eviction->stopped_usage;
     held_replace(&sum, (struct held_usage){0}, held_measure(coordinator));
     SHARD_SET_FOR_EACH (i, &coordinator->engine.used_shards) { /* I2 */
@@ -56,9 +56,9 @@ struct held_usage held_usage_get(const struct shard *shard) {
 }
 
 struct held_usage held_usage_update(struct shard *shard) {
-    if (LIKELY(shard->stop == NULL))
+    if (LIKELY(!shard_stops_all(shard)))
         return held_measure(shard);
-    dcheck(shard->stop->coordinator == shard->index);
+    dcheck(shard->stopped_by == shard);
     shard_set_remove(&shard->engine.used_shards, shard->index);
     SHARD_SET_FOR_EACH (i, &shard->engine.used_shards) {
         const struct shard *used = shard->server->shards[i];

@@ -31,7 +31,6 @@ void function_library_release(struct function_library *library) {
     if (atomic_fetch_sub_explicit(&library->refs, 1, memory_order_acq_rel) != 1)
         return;
     script_library_drop(NULL, &library->compiled);
-    mem_free(library->is_reported);
     mem_free(library);
 }
 
@@ -115,7 +114,6 @@ static struct function_library *library_make(const struct function_store *store,
         function_library_release(library);
         return NULL;
     }
-    library->is_reported = mem_zalloc((size_t)library->compiled.count * sizeof *library->is_reported);
     return library;
 }
 

@@ -25,10 +25,9 @@ struct function_library {
     size_t skip;       /* length of the shebang line */
     /* The names and flags of the functions; the VM references are not valid. */
     struct script_library compiled;
-    atomic_bool *is_reported; /* per function: the log has reported that it needs a global transaction */
-    atomic_uint refs;         /* the store's, and one for each shard that keeps it */
-    atomic_bool is_dropped;   /* removed from the store */
-    struct link link;         /* in store->libraries, in load order */
+    atomic_uint refs;       /* the store's, and one for each shard that keeps it */
+    atomic_bool is_dropped; /* removed from the store */
+    struct link link;       /* in store->libraries, in load order */
 };
 
 struct function_store {

@@ -31,7 +31,6 @@ struct script_text {
     size_t skip;                  /* length of the shebang line */
     enum script_proof proof;      /* whether the source proves that it uses only its declared keys */
     atomic_bool is_visible;       /* EVAL or SCRIPT LOAD has run; until then only routing knows it */
-    atomic_bool is_reported;      /* the log has reported that the script needs a global transaction */
     atomic_uint quick_runs;       /* consecutive fast runs, up to SCRIPT_STORE_QUICK_RUNS */
     atomic_uint refs;             /* the store's, and one for each shard that keeps it */
     atomic_bool is_dropped;       /* removed from the store */

@@ -170,6 +170,7 @@ def test_a_read_is_tried_three_times(start):
     for command in (("GET", BAD), ("EVAL", UNDECLARED, 0, BAD)):
         fail(client, "read", "eio", 2)
         assert client(*command) == value(BAD)
+    wait_until_cold(client)  # a script may write, so its key has moved to RAM
     fail(client, "read", "eio", 3)
     assert is_ioerr(client("GET", BAD)) and info(client, "flash_read_errors") == "1"
 
@@ -333,13 +334,29 @@ def test_a_shutdown_closes_the_aof_and_leaves_a_hung_device(start, point):
 
 
 @pytest.mark.slow
+@pytest.mark.parametrize("shards", [1, 2])
+@pytest.mark.parametrize("command", [("EVAL", UNDECLARED, 0, BAD), ("SORT", "names", "BY", "nosort", "GET", "*")])
+def test_an_undeclared_cold_key_does_not_stall_its_shard(start, shards, command):
+    server, client = start(failpoints=True, shards=shards)
+    others = [server.client() for _ in range(shards)]
+    store(client, BAD)
+    client("RPUSH", "names", BAD)
+    wait_until_cold(client)
+    fail(client, "read", "delay=300", 2)
+    client.send(*command)
+    wait_until(lambda: info(others[0], "borrowers") == "1")
+    assert [other("INCR", f"{{{BAD}}}warm") for other in others] == list(range(1, shards + 1))
+    assert client.reply() in (value(BAD), [value(BAD)])
+    assert info(client, "flash_blocking_reads") == "0"
+
+
 def test_a_hung_blocking_read_shows_in_health_and_allows_a_shutdown(start):
     servers = []
     for action in (["delay=1500", 1], ["hang"], ["hang"]):
         server, client = start({"disk-stall-timeout": 100, "busy-reply-threshold": 100, "metrics-port": free_port()}, failpoints=True)
         store(client, BAD)
         fail(client, "read", *action)
-        client.send("EVAL", UNDECLARED, 0, BAD)
+        client.send("EVAL", f"redis.call('DBSIZE') {UNDECLARED}", 0, BAD)  # only a script that stops all shards reads in this way
         servers.append(server)
     slow, signaled, commanded = servers
     wait_until(lambda: "flash-stalled" in get(signaled, "/status.json")[1])

@@ -257,11 +257,12 @@ def test_database_stats_follow_swapdb(new_server):
 
 def test_global_stops_are_counted_by_cause(new_server):
     client = new_server(shards=4).client()
-    client("SORT", "list", "BY", "weight:*")
+    client("RPUSH", "list", *range(5000))
+    client("SORT", "list", "BY", "weight:*")  # too many keys to borrow
     for _ in range(2):
         client.pipeline(("MULTI",), ("DBSIZE",), ("EXEC",))
     for _ in range(3):
-        client("EVAL", "for i = 1, 20 do redis.call('GET', 'key:' .. i) end", 0)
+        client("EVAL", "redis.call('DBSIZE')", 0)
     stats = {name: int(value) for name, value in info(client, "stats")["Stats"].items() if "global_stops" in name}
     causes = ("sort", "multi", "script", "admin")
     assert [stats[f"global_stops_{cause}"] for cause in causes] == [1, 2, 3, 0]

@@ -42,7 +42,7 @@ def test_the_series_agree_with_the_commands_sent(new_server, backend):
     for i in range(40, 70):
         client("GET", i)
     client("LPUSH", 1, "x")
-    client("SORT", "list", "BY", "weight*")
+    client.pipeline("MULTI", "DBSIZE", "EXEC")
     found = scrape(server)
     assert found['redis_commands_total{cmd="set"}'] == found['redis_db_keys_expiring{db="db0"}'] == 50
     assert (found["redis_keyspace_hits_total"], found["redis_memory_max_bytes"]) == (10, 100 << 20)

@@ -206,18 +206,11 @@ def test_a_read_only_disk(disk, tmp_path):
 
 
 def test_a_script_stops_shards(new_server):
-    def stops(server, *words):
-        client = server.client()
-        assert client("EVAL", "for _, key in ipairs(ARGV) do redis.call('incr', key) end", *words) is None
-        fields = info_dict(client("INFO", "stats"))
-        return int(fields["partial_stops"]) + int(fields["global_stops_script"])
-
-    server = new_server(shards=4, args={"key-placement-prefixes": "queue:*:"})
-    keys = [keys_of(shard, 4)[0] for shard in range(4)]
-    assert stops(server, 4, *keys, *keys) == 0
-    for prefix in ("{tag}", "queue:mail:"):
-        assert stops(server, 1, prefix, *(f"{prefix}{i}" for i in range(20))) == 0
-    assert stops(server, 1, keys[0], *keys) > 0 and logs(server, "declared keys")
+    client = new_server(shards=4).client()
+    client("EVAL", "for _, key in ipairs(ARGV) do redis.call('incr', key) end", 0, *(keys_of(shard, 4)[0] for shard in range(4)))
+    client("EVAL", "return redis.call('keys', '*')", 0)
+    fields = info_dict(client("INFO", "stats"))
+    assert fields["global_stops"] == fields["global_stops_script"] == "1"
 
 
 def test_a_replica_does_not_sync(new_server):

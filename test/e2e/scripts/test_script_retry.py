@@ -6,7 +6,7 @@ import random
 import pytest
 
 from support import flash
-from support.counts import stop_count
+from support.counts import rollback_count, stop_count
 from support.placement import client_on, keys_of
 from support.resp import encode, info_dict
 from support.wait import wait_for_info, wait_until
@@ -14,14 +14,17 @@ from support.wait import wait_for_info, wait_until
 pytestmark = pytest.mark.smoke
 
 # Runs the commands in ARGV, each preceded by its length. Then reads keys of all shards, if the last argument is 1.
-# With 2 it uses the replies, and so finds one shard per attempt.
+# With 2 it also counts all keys, so it is rolled back twice: on its first shard, and with borrowed keys.
 RUN = """local at = 1
 while at < #ARGV do
     redis.pcall(unpack(ARGV, at + 1, at + ARGV[at]))
     at = at + ARGV[at] + 1
 end
 for i = 1, 30 * ARGV[#ARGV] do
-    if ARGV[#ARGV] == '1' then redis.call('get', 'other:' .. i) else local _ = redis.call('get', 'other:' .. i) end
+    redis.call('get', 'other:' .. i)
+end
+if ARGV[#ARGV] == '2' then
+    redis.call('dbsize')
 end"""
 
 FAR = 4102444800000
@@ -76,13 +79,13 @@ def test_changes_to_a_large_value_are_applied_once(new_server, kind, seed, long)
         commands = random_commands(rng, kind)
         client.pipeline(("COPY", "original", key), ("COPY", "original", key + "plain"))
         client.pipeline(*(with_key(command, key + "plain") for command in commands))
-        stops, escalates = stop_count(client), i % 3
+        rollbacks, escalates = rollback_count(client), i % 3
         declared = [key, key + ":2", "lent"] if i % 2 else [key]
         arguments = [word for command in commands for word in (len(command), *with_key(command, key))]
-        assert client("EVAL", RUN, len(declared), *declared, *arguments, escalates) is None
+        assert client("EVAL", f"{RUN} -- {i}", len(declared), *declared, *arguments, escalates) is None
         # A script that has waited for flash holds only its declared keys, so another key can cause a retry too (docs/design/flash.md).
         if not (flash.default_args and key + ":2" in set(arguments) - set(declared)):
-            assert (stop_count(client) > stops) == (escalates != 0)
+            assert rollback_count(client) - rollbacks >= escalates and (escalates or i % 2 or rollback_count(client) == rollbacks)
         assert describe(client, key) == describe(client, key + "plain"), commands
     server.kill()
     client = server.start().client()
@@ -108,9 +111,8 @@ def test_a_rollback_after_the_busy_threshold_keeps_earlier_writes_in_the_aof(new
         return redis.call('incr', ARGV[1])"""
     client = client_on(server, 0)
     client("SELECT", 11)
-    stops = stop_count(client)
     assert client.pipeline(("APPEND", key, "before:"), ("EVAL", script, 1, key, remote))[1] == 1
-    assert stop_count(client) > stops and "Slow script" in server.log()
+    assert rollback_count(client) > 0 and "Slow script" in server.log()
     client("APPEND", key, ":after")
     expected = ["OK", [b"before:" + b"e" * early + b"l" * late + b":after", b"1"]]
     assert client.pipeline("SELECT 11", ("MGET", key, remote)) == expected
@@ -125,11 +127,11 @@ def test_a_snapshot_keeps_the_value_from_before_the_script(new_server):
     client("MSET", *[word for i in range(200) for word in (f"{{q}}{i}", i)])
     client("CONFIG", "SET", "rdb-key-save-delay", 100_000)
     client("BGSAVE")
-    for escalates in (0, 1, 0):
-        stops = stop_count(client)
-        client("EVAL", f"{RUN} -- {stops}", 1, "{q}", 3, "LPOP", "{q}", 100, escalates)
-        assert stop_count(client) == stops + escalates
-    assert client("LLEN", "{q}") == 200
+    for escalates in (0, 1, 2, 0):
+        rollbacks = rollback_count(client)
+        client("EVAL", f"{RUN} -- {rollbacks}", 1, "{q}", 3, "LPOP", "{q}", 100, escalates)
+        assert rollback_count(client) == rollbacks + escalates
+    assert client("LLEN", "{q}") == 100
     client("CONFIG", "SET", "rdb-key-save-delay", 0)
     wait_for_info(client, "persistence", "rdb_bgsave_in_progress", 0)
     server.kill()
@@ -146,7 +148,7 @@ def test_an_escalation_applies_to_one_slot_and_expires(new_server):
         client("EVAL", RUN, 1, key, 4, "SETRANGE", key, 0, "y", escalates)
         return stop_count(client) != before
 
-    assert stops_all_shards("a", 1)
+    assert stops_all_shards("a", 2)
     assert not stops_all_shards("b", 0)
     wait_until(lambda: not stops_all_shards("a", 0))
 
@@ -173,7 +175,7 @@ def test_bitop_in_place_is_rolled_back(new_server, size):
     client = new_server(shards=4).client()
     client("SETRANGE", "k", size - 1, "\0")
     client("EVAL", RUN, 1, "k", 4, "BITOP", "NOT", "k", "k", 1)
-    assert stop_count(client) > 0 and client("BITCOUNT", "k") == 8 * size
+    assert rollback_count(client) > 0 and client("BITCOUNT", "k") == 8 * size
 
 
 def test_the_count_that_pfcount_caches_is_rolled_back(new_server):
@@ -225,16 +227,6 @@ def test_a_global_transaction_replies_before_other_shards_run_their_backlog(new_
         ["MULTI"], ["DBSIZE"], ["EXEC"], ["EVAL", "while true do end", 1, key])))
     assert [client.reply() for _ in range(3)][-1] == [0]
     server.kill()
-
-
-def test_the_log_names_a_script_that_stops_all_shards(new_server):
-    server = new_server(shards=4)
-    client = server.client()
-    sha = client("SCRIPT", "LOAD", RUN).decode()
-    for key in "ab":
-        client("EVALSHA", sha, 1, key, 1)
-    wait_until(lambda: f"Script {sha} stops all shards" in server.log())
-    assert server.log().count("key-placement-prefixes (") == 1
 
 
 @pytest.mark.parametrize("script, words, reply", [

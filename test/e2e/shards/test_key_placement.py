@@ -4,7 +4,7 @@ import re
 
 import pytest
 
-from support.counts import stop_count
+from support.counts import counting
 from support.resp import info_dict
 
 PREFIXES = "key-placement-prefixes"
@@ -26,17 +26,12 @@ def test_which_keys_stay_together(new_server, names, is_together):
     assert client("GET", names % 7) == b"7"
 
 
-def test_the_log_names_a_script_that_stops_all_shards_once(new_server):
-    server = new_server(shards=4, args={PREFIXES: "bull:*:"})
-    client = server.client()
-    sha = client("SCRIPT", "LOAD", SCRIPT).decode()
-    client("EVALSHA", sha, 1, "bull:mail:id", "bull:mail:")
-    assert stop_count(client) == 0 and sha not in server.log()
-    for queue in ("a:", "b:", "c:"):
-        client("EVALSHA", sha, 1, queue + "id", queue)
-    assert stop_count(client) == 3
-    lines = [line for line in server.log().splitlines() if sha in line]
-    assert len(lines) == 1 and PREFIXES in lines[0]
+def test_a_script_on_keys_with_one_prefix_borrows_nothing(new_server):
+    client = new_server(shards=4, args={PREFIXES: "bull:*:"}).client()
+    for prefix, borrowers in (("bull:mail:", 0), ("other:", 1)):
+        with counting(client) as counted:
+            client("EVAL", SCRIPT, 1, prefix + "id", prefix)
+        assert counted.borrowers == borrowers
 
 
 def test_each_aof_generation_is_replayed_with_its_own_prefixes(new_server):

@@ -72,10 +72,10 @@ def test_multi_with_sadd_and_lpush(client):
                 lambda reply: reply[1] > 0)
 
 
-def test_tagged_script_after_the_same_script_stopped_shards(client):
+def test_tagged_script_after_the_same_script_borrowed_keys(client):
     with counting(client) as counted:
         client("EVAL", UNDECLARED, 1, "a", "b")
-    assert len(counted.stopped) == 2
+    assert counted.borrowers == 1
     check_count(client, "tagged script", 4, [("EVAL", UNDECLARED, 1, "{q}a", "{q}b")], lambda reply: reply > 0)
 
 

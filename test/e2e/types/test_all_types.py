@@ -3,7 +3,7 @@
 import pytest
 
 from support.cluster import create_cluster
-from support.counts import stop_count
+from support.counts import rollback_count
 from support.data_types import change, filled_samples, run, type_names
 from support.replication import DEBUG, info, start_replica, wait_for_replicas
 from support.server import tool
@@ -87,9 +87,9 @@ def test_aof_replication_and_script_rollback(new_server, seed):
     replica = start_replica(new_server, server, None)
     wait_for_info(replica, "replication", "master_link_status", "up")
     for sample in samples:
-        wanted, stops = sample.state(client), stop_count(client)
-        before = client("EVAL", RERUN, 1, sample.key, *(word for command in sample.commands("change") for word in (len(command), *command)))
-        assert stop_count(client) > stops, "it was not rerun"
+        wanted, rollbacks = sample.state(client), rollback_count(client)
+        before = client("EVAL", f"{RERUN} -- {sample.key}", 1, sample.key, *(word for command in sample.commands("change") for word in (len(command), *command)))
+        assert rollback_count(client) > rollbacks, "it was not rerun"
         run(client, [("RESTORE", "before", max(0, wanted[1]), before, "ABSTTL", "REPLACE")])
         assert sample.state(client, "before") == wanted, sample.key
     wait_for_replicas(client)

@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from support.cluster import create_cluster
-from support.counts import stop_count
+from support.counts import rollback_count
 from support.fake_primary import FakePrimary
 from support.replication import DEBUG, RawReplica, info
 from support.resp import Error
@@ -117,9 +117,9 @@ def test_a_replaced_root_is_still_saved_and_rolled_back(new_server):
                     "DEBUG POPULATE 4000", "CONFIG SET rdb-key-save-delay 100000000", "BGSAVE")
     wait_until(lambda: info(client, "current_save_keys_processed") != "0")
     for key, (old, new) in pairs.items():
-        stops = stop_count(client)
+        rollbacks = rollback_count(client)
         assert client("EVAL", script + f" -- {key}", 1, key, compact(new)) == compact(old)
-        assert stop_count(client) > stops and get(client, key) == new
+        assert rollback_count(client) > rollbacks and get(client, key) == new
     client.do("CONFIG SET rdb-key-save-delay 0")
     wait_for_info(client, "persistence", "rdb_bgsave_in_progress", 0)
     server.kill()

@@ -80,17 +80,17 @@ def random_writes(rng, count, ttl_ms):
         yield from commands
 
 
-def test_only_a_write_that_closes_a_remote_bucket_stops_shards(new_server):
+def test_only_a_write_that_closes_a_remote_bucket_is_retried(new_server):
     client = new_server(shards=SHARDS).client()
     create_rule(client)
     create_rule(client, "{t}source", "{t}dest")
     with counting(client) as inside:
         run(client, [f"TS.ADD {SOURCE} 1 1", f"TS.ADD {SOURCE} 9 2", f"TS.ADD {SOURCE} 5 4", f"TS.GET {FAR}",
                      "TS.ADD {t}source 1 1", "TS.ADD {t}source 11 1", "TS.GET {t}dest LATEST"])
-    assert inside.stopped == set()
+    assert (inside.stopped, inside.txns) == (set(), 0)
     with counting(client) as closing:
         assert client.pipeline(f"TS.ADD {SOURCE} 10 8", f"TS.GET {FAR}", f"TS.GET {FAR} LATEST") == [10, [0, "7"], [10, "8"]]
-    assert (closing.stopped, closing.global_stops) == ({0, 1}, 0)
+    assert closing.stopped == set() and closing.txns > 0
 
 
 @pytest.mark.parametrize("shard_streams", ["yes", "no"])

@@ -12,7 +12,14 @@
 #include <stdio.h>
 #include <stdlib.h>
 
-enum { WRITERS = 2 * TAGS, HURRY_MS = 2500, FAST_MS = 60, SLOW_MS = 1200, REDIRECTS_MAX = 3 };
+enum {
+    WRITERS = 2 * TAGS,
+    HURRY_MS = 2500,
+    FAST_MS = 60,
+    SLOW_MS = 1200,
+    REDIRECTS_MAX = 3,
+    SCRIPT_ONE_IN = 4
+};
 
 /* In a cluster, the first and the third begin in the first group. */
 static const char *const tag_names[TAGS] = {"b", "a", "c", "d"};
@@ -88,6 +95,16 @@ static void list_acknowledge(struct list *list, size_t known_count, size_t lengt
     *place = number;
 }
 
+/* Some writes are scripts that declare no key. Outside a cluster, they all compete for one more key. */
+static void writer_format(char *command, size_t size, const struct list *list, unsigned number) {
+    if (number % SCRIPT_ONE_IN != 0)
+        snprintf(command, size, "RPUSH %s %u", list->key, number);
+    else
+        snprintf(command, size,
+                 "EVAL \"local n = redis.call('rpush', ARGV[1], ARGV[2]) %s return n\" 0 %s %u",
+                 deployment_has(TRAIT_SENTINEL) ? "redis.call('incr', 'scripts')" : "", list->key, number);
+}
+
 static void writer_write(struct writer *writer) {
     if (writer->connection.port == deployment.groups[writer->tag % deployment.group_count].visiting_port) {
         writer_try_another_node(writer); /* that node has another group's data */
@@ -97,8 +114,8 @@ static void writer_write(struct writer *writer) {
     size_t known_count = list->acknowledged.count;
     unsigned number = ++workload.last_number;
     int64_t begun_ms = simulation_now_ms();
-    char command[64];
-    snprintf(command, sizeof command, "RPUSH %s %u", list->key, number);
+    char command[192];
+    writer_format(command, sizeof command, list, number);
     const char *reply = writer_ask(writer, command);
     if (reply[0] != ':') {
         if (!reply_has(reply, "-TRYAGAIN"))

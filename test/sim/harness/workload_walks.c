@@ -1,7 +1,7 @@
-/* workload_walks.c: scripts walk over counters on many shards, and each value chooses the next counter. So the shards
- * of a script change between its attempts.
+/* workload_walks.c: scripts walk over counters on many shards, and each value chooses the next counter. So the keys
+ * of a script are not known in advance, and scripts borrow them in all orders.
  *
- * A walk increments some counters, and adds their number to a total without using the reply. The total therefore equals
+ * A walk increments some counters, and adds their number to a total. The total therefore equals
  * the sum of the counters, also after a crash, and lies between the acknowledged and the requested steps. */
 #include "test/sim/harness/harness.h"
 

@@ -196,7 +196,7 @@ static void wait_for_keys(struct model *t, struct model_client *c) {
     if (is_one)
         outbox_add(c->home, owner, &r);
     else
-        txn_lend_begin(c->home, &r);
+        txn_lend_begin(c->home, &r, NULL);
 }
 
 static void expect_unserved(struct model_client *c, const char *reply) {

@@ -22,7 +22,7 @@ static const struct {
     {"MGET", {.has_other_owners = true, .split = PLAN_FAN_OUT}, {PLAN_FAN_OUT, false}},
     {"BLPOP", {.has_other_owners = true, .split = PLAN_POP}, {PLAN_POP, false}},
     {"RENAME, or a pop that has missed", {.has_other_owners = true}, {PLAN_LEND, false}},
-    {"SORT BY", {.all_shards = true}, {PLAN_GLOBAL, false}},
+    {"a new link", {.all_shards = true}, {PLAN_GLOBAL, false}},
     {"one shard has everything", {.shard_count = 1, .all_shards = true}, {PLAN_ONE_SHARD, false}},
 
     {"EXEC", {.has_other_owners = true, .split = PLAN_ONE_PHASE}, {PLAN_ONE_PHASE, false}},
@@ -37,7 +37,10 @@ static const struct {
     {"one that needs all shards", {.owner = 2, .may_retry = true, .all_shards = true}, {PLAN_GLOBAL, false}},
     {"no rollback of the connection", {.may_retry = true, .conn = true}, {PLAN_GLOBAL, true}},
     {"a rollback of local watches", {.owner = 2, .may_retry = true, .watches = true}, {PLAN_ONE_SHARD, true}},
-    {"remote ones need a partial stop", {.has_other_owners = true, .may_retry = true, .watches = true}, {PLAN_GLOBAL, true}},
+    {"remote ones are borrowed", {.has_other_owners = true, .may_retry = true, .watches = true}, {PLAN_BORROW, true}},
+    {"a script that has needed other shards", {.owner = 2, .may_retry = true, .borrows = true}, {PLAN_BORROW, true}},
+    {"a retry with known keys", {.owner = 2, .may_retry = true, .lends = true}, {PLAN_LEND, true}},
+    {"the same in cluster mode", {.owner = 2, .may_retry = true, .lends = true, .keeps_keys = true}, {PLAN_BORROW, true}},
 
     {"subscribers on the owner", {.owner = 2, .subscribers = ON(2)}, {PLAN_ONE_SHARD, false}},
     {"subscribers elsewhere", {.owner = 2, .subscribers = ON(3), .may_retry = true}, {PLAN_PUBLISHING, true}},

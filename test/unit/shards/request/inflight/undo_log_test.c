@@ -51,7 +51,7 @@ static void stage_begin(struct stage *s) {
                      &s->client.conn);
     s->x = (struct exec){.engine = &s->shard->engine, .out = &s->out, .host = s->shard};
     undo_begin(&s->undo, &s->x, 1);
-    notify_hold_message(&s->undo, command_find_name(BYTES_LIT("publish")), publish);
+    notify_hold_message(&s->undo, command_find_name(BYTES_LIT("publish")), publish, 1);
     cr_expect_eq(s->client.conn.out.len, 0);
 }
 
@@ -80,6 +80,7 @@ Test(undo, a_message_is_sent_when_the_script_has_ended) {
 Test(undo, a_rolled_back_message_is_never_sent) {
     struct stage s;
     stage_begin(&s);
+    undo_fail(&s.undo, UNDO_NEEDS_KEY);
     undo_rollback(&s.undo);
     notify_release_held(&s.undo);
     undo_end(&s.undo);

@@ -19,10 +19,9 @@ Test(held_usage, only_the_coordinator_and_the_owners_of_opened_keys_are_measured
     cr_assert(fixture_start(&fixture, SHARD_COUNT));
     struct server *server = fixture.server;
     struct shard *coordinator = server->shards[0];
-    struct shard_stop stop = {.shards = server_all_shards(server)};
     struct engine *engines[SHARD_COUNT];
     for (unsigned i = 0; i < SHARD_COUNT; i++) {
-        server->shards[i]->stop = &stop;
+        server->shards[i]->stopped_by = coordinator;
         engines[i] = &server->shards[i]->engine;
     }
     held_usage_begin(coordinator);
