@@ -33,6 +33,7 @@ RUNS = {
     "equal_threads": "compare/equal_threads.py --server {redis} --server memcached --server basalt --write",
     "mechanisms": "compare/mechanisms.py --write",
     "large_machine": "compare/large_machine.py --server {redis} --server 'Basalt 0.2='{last_version} --server basalt --write",
+    "undeclared_keys": "compare/undeclared_keys.py --server {redis} --server 'Basalt 0.2='{last_version} --server basalt --write",
     "many_shards": "compare/many_shards.py --server {redis} --server {one_shard} --server basalt --write",
     "applications": f"compare/application_costs.py {REDIS_ONLY} --rounds 3",
     "defaults": "compare/defaults.py --server {redis} --server {valkey} --server {threaded} --server memcached --server basalt --write",
@@ -60,6 +61,7 @@ RUNS = {
     "operator_rounds": "replication/operator_rounds.py --write --old {last_version}",
     "model": f"model/model.py table --only {MODELLED} --shards 1 --shards 4 --shards 16 --shards 64 --write model",
     "model_scaling": "model/model.py scaling --write model_scaling",
+    "model_queues": "model/model.py queues --write model_queues",
     "instructions_hop": "compare/instructions.py hop --requests 2000 --write",
 }
 
@@ -69,7 +71,7 @@ def measured_commit(name):
 
 
 def build(pending):
-    presets = {"release": ["basalt-server", "basalt-load", "basalt-slow-disk"]} | ({"model": ["basalt-model"]} if {"model", "model_scaling"} & set(pending) else {})
+    presets = {"release": ["basalt-server", "basalt-load", "basalt-slow-disk"]} | ({"model": ["basalt-model"]} if {"model", "model_scaling", "model_queues"} & set(pending) else {})
     for preset, targets in presets.items():
         subprocess.run(["cmake", "--preset", preset], cwd=host.ROOT, check=True, stdout=subprocess.DEVNULL)
         subprocess.run(["cmake", "--build", f"build/{preset}", "--target", *targets], cwd=host.ROOT, check=True)

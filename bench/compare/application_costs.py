@@ -25,7 +25,7 @@ from lib import launch, report  # noqa: E402
 from support.counts import counting  # noqa: E402
 from support.resp import Client  # noqa: E402
 
-COLUMNS = {"cpu_us": "CPU, µs", "ratio": "Ratio", "messages": "Messages", "stopped_shards": "Stopped shards"}
+COLUMNS = {"cpu_us": "CPU, µs", "ratio": "Ratio", "messages": "Messages", "stopped_shards": "Stopped shards", "rollbacks": "Rollbacks"}
 
 
 def measure_turn(server, step, count):
@@ -34,7 +34,7 @@ def measure_turn(server, step, count):
         step("work", count)
         totals = {"cpu_us": (server.cpu_seconds() - before) * 1e6}
     if counted:
-        totals |= {"messages": counted.messages, "stopped_shards": counted.shard_stops}
+        totals |= {"messages": counted.messages, "stopped_shards": counted.shard_stops, "rollbacks": counted.rollbacks}
     return {field: total / count for field, total in totals.items()}
 
 

@@ -3,7 +3,7 @@
 file(GLOB sources CONFIGURE_DEPENDS *.c)
 add_library(bench_model OBJECT ${sources})
 target_include_directories(bench_model PRIVATE ${CMAKE_SOURCE_DIR})
-target_link_libraries(bench_model PRIVATE basalt_flags)
+target_link_libraries(bench_model PRIVATE basalt_flags lib_lua)
 target_compile_definitions(bench_model PRIVATE BASALT_INJECT_AT_RUN_TIME=1)
 if(NOT BASALT_MODEL)
     return()
@@ -29,5 +29,5 @@ add_executable(basalt-model ../load/keys.c ../load/reply.c ../load/template.c)
 set_target_properties(basalt-model PROPERTIES RUNTIME_OUTPUT_DIRECTORY ${CMAKE_BINARY_DIR})
 target_include_directories(basalt-model PRIVATE ${CMAKE_SOURCE_DIR})
 target_link_libraries(basalt-model PRIVATE bench_model sim_io shards_server_lifecycle basalt_flags m)
-target_link_options(basalt-model PRIVATE -no-pie -Wl,--wrap=listener_open_tcp
+target_link_options(basalt-model PRIVATE -no-pie -Wl,--wrap=listener_open_tcp,--wrap=lua_sethook
                     -Wl,--wrap=io_stream_send_now,--wrap=io_stream_sendv_now)

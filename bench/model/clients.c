@@ -17,7 +17,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 
-enum { KEY_BYTES = 16, FILL_PIPELINE = 32 };
+enum { KEY_BYTES = 16, FILL_PIPELINE = 32, CLIENTS_PER_QUEUE = 4 };
 
 enum phase { PHASE_FILL, PHASE_LIMIT, PHASE_WARM_UP, PHASE_MEASURE };
 
@@ -35,6 +35,11 @@ struct client {
     bool is_filling;
 };
 
+struct queue_client {
+    struct kernel_peer peer;
+    unsigned queue;
+};
+
 static struct {
     const struct settings *settings;
     const struct server *server;
@@ -44,6 +49,8 @@ static struct {
     struct template fill, workload;
     struct key_group groups[MACHINE_CORES_MAX];
     struct client *clients;
+    struct queue_client *queue_clients;
+    uint64_t jobs; /* added so far */
     enum phase phase;
     uint64_t filled, fill_count;
     uint64_t replies; /* to the workload, in this phase */
@@ -64,6 +71,11 @@ static uint64_t next_key(void *owner) {
     return client->keys->numbers.items[index];
 }
 
+static void deliver(struct kernel_peer *peer, int64_t now) {
+    kernel_deliver(peer,
+                   now + DELAY_ROUND_TRIP * 9 / 10 + (int64_t)rng_below(&run.rng, DELAY_ROUND_TRIP / 5));
+}
+
 static void send_request(struct client *client, int64_t now) {
     struct template_source source = {next_key, client, &run.rng};
     struct buf *request = &client->peer.request;
@@ -76,8 +88,7 @@ static void send_request(struct client *client, int64_t now) {
     for (uint64_t i = 0; i < count; i++)
         request->len += template_render(template, buf_room(request, template->bytes_max), &source);
     client->awaited = count * template->reply_count;
-    kernel_deliver(&client->peer,
-                   now + DELAY_ROUND_TRIP * 9 / 10 + (int64_t)rng_below(&run.rng, DELAY_ROUND_TRIP / 5));
+    deliver(&client->peer, now);
 }
 
 /* Makes the cache exactly full with the keys written so far, whatever the shards and connections need beside them. */
@@ -91,7 +102,8 @@ static void set_limit(int64_t now) {
 
 static void advance_phase(int64_t now) {
     const struct settings *s = run.settings;
-    struct clients_progress progress = {now, run.replies / run.workload.reply_count, run.replicated.replies};
+    struct clients_progress progress = {now, run.replies / run.workload.reply_count, run.replicated.replies,
+                                        run.jobs};
     const bool is_done[] = {
         [PHASE_FILL] = run.filled == run.fill_count,
         [PHASE_LIMIT] = false,
@@ -127,16 +139,56 @@ static void on_replies(struct kernel_peer *peer, struct bytes data, int64_t now)
         send_request(client, now);
 }
 
-void clients_begin(int64_t now) {
+/* The script names the job's key after a counter, as BullMQ does. With --declared, the client names it. */
+static void add_job(struct queue_client *client, int64_t now) {
+    bool is_declared = run.settings->has_declared_jobs;
+    unsigned queue = client->queue;
+    buf_printf(&client->peer.request,
+               "EVAL \"local id = redis.call('incr', KEYS[1]) redis.call('hset', %s, 'data', id) "
+               "return redis.call('lpush', KEYS[2], id)\" %d q%u:id q%u:wait q%u:job:",
+               is_declared ? "KEYS[3]" : "ARGV[1] .. id", is_declared ? 3 : 2, queue, queue, queue);
+    if (is_declared)
+        buf_printf(&client->peer.request, "%u", (unsigned)rng_next(&run.rng));
+    BUF_PUT_LIT(&client->peer.request, "\r\n");
+    deliver(&client->peer, now);
+}
+
+static void on_job_added(struct kernel_peer *peer, struct bytes data, int64_t now) {
+    must(data.ptr[0] == ':');
+    run.jobs++;
+    if (run.settings->connections == 0) {
+        run.replies++;
+        advance_phase(now);
+    }
+    add_job(CONTAINER_OF(peer, struct queue_client, peer), now);
+}
+
+/* The clients of one queue are on different shards. */
+static void connect_queues(const struct settings *s) {
+    run.queue_clients = mem_zalloc((s->queues * CLIENTS_PER_QUEUE + 1) * sizeof *run.queue_clients);
+    for (unsigned i = 0; i < s->queues * CLIENTS_PER_QUEUE; i++) {
+        run.queue_clients[i] =
+            (struct queue_client){.peer.on_data = on_job_added, .queue = i / CLIENTS_PER_QUEUE};
+        kernel_connect(&run.queue_clients[i].peer, config_network(run.server->config)->port);
+    }
+}
+
+static void begin_workload(int64_t now) {
     for (uint64_t i = 0; i < run.settings->shards * run.settings->connections; i++)
         send_request(&run.clients[i], now);
+}
+
+void clients_begin(int64_t now) {
+    for (uint64_t i = 0; i < run.settings->queues * CLIENTS_PER_QUEUE; i++)
+        add_job(&run.queue_clients[i], now);
+    begin_workload(now);
 }
 
 static void on_limit_set(struct kernel_peer *peer, struct bytes data, int64_t now) {
     (void)peer;
     must(bytes_equal(data, BYTES_LIT("+OK\r\n")));
     run.phase = PHASE_WARM_UP;
-    clients_begin(now);
+    begin_workload(now);
 }
 
 /* Skips "+FULLRESYNC ...\r\n$LENGTH\r\n" and the snapshot, then counts commands. */
@@ -190,8 +242,9 @@ void clients_start(const struct settings *s, const struct server *server,
     key_format_init(&run.format, &load);
     template_init(&run.fill, "SET __key__ __data__", &load, &run.format);
     template_init(&run.workload, s->command, &load, &run.format);
-    make_key_groups(server, is_by_shard);
-    run.clients = mem_zalloc(s->shards * s->connections * sizeof *run.clients);
+    if (s->connections != 0)
+        make_key_groups(server, is_by_shard);
+    run.clients = mem_zalloc((s->shards * s->connections + 1) * sizeof *run.clients);
     for (uint64_t i = 0; i < s->shards * s->connections; i++) {
         struct client *client = &run.clients[i];
         unsigned shard = (unsigned)(i / s->connections);
@@ -202,6 +255,7 @@ void clients_start(const struct settings *s, const struct server *server,
         for (uint64_t j = 0; j < s->idle_connections; j++)
             kernel_connect(mem_zalloc(sizeof(struct kernel_peer)), config_network(server->config)->port);
     }
+    connect_queues(s);
     run.admin.on_data = on_limit_set;
     if (s->is_cache_full)
         kernel_connect(&run.admin, config_network(server->config)->port);

@@ -13,6 +13,7 @@ struct clients_progress {
     int64_t now; /* picoseconds */
     uint64_t operations;
     uint64_t replicated; /* commands that the replica has received */
+    uint64_t jobs;       /* added to the queues so far */
 };
 
 /* Connects the clients. `on_mark` is called at the start and at the end of the measurement, with the machine

@@ -12,6 +12,10 @@
 #define COST_PAUSE  (40 * NS)
 #define COST_CLOCK  (10 * NS)
 
+/* An instruction of Lua's virtual machine, whose library is not instrumented. It is fitted to a short script, so it
+ * also pays for the library's side of each redis.call. */
+#define COST_LUA_INSTRUCTION (90 * NS)
+
 /* The kernel. */
 #define COST_ENTER        (300 * NS)
 #define COST_YIELD        (500 * NS)

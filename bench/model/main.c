@@ -188,6 +188,7 @@ static void report(const struct settings *s) {
         {"evictions_per_op", CHANGE(evicted) / operations},
         {"replicated_per_op", CHANGE(progress.replicated) / operations},
         {"replica_busy_percent", CHANGE(replica_spent) * percent},
+        {"thousand_jobs_per_s", CHANGE(progress.jobs) / us * 1000},
         {"duration_ms", us / 1000},
     };
     printf(s->is_json ? "{\"modelled\": true, \"shards\": %u" : "modelled: shards=%u", (unsigned)s->shards);

@@ -4,11 +4,12 @@
     bench/model/model.py table [--only REGEX] [--shards N ...] [--seeds N] [--write NAME]
     bench/model/model.py compare --baseline PROGRAM [--only REGEX] [--shards N ...] [--seeds N] [--write NAME]
     bench/model/model.py scaling [--only REGEX] [--shards N] [--seeds N] [--write NAME]
+    bench/model/model.py queues [--baseline PROGRAM] [--shards N] [--seeds N] [--write NAME]
     bench/model/model.py calibrate [--write NAME]
 
 `table` prints the throughput of each workload by shard count, the median over the seeds. `compare` runs eight workloads
 with small batches on 64 shards, beside the basalt-model of another commit. `scaling` prints their share of perfect
-scaling: the rate of 64 shards, divided by 64 times that of one. `calibrate` compares the model's CPU time
+scaling: the rate of 64 shards, divided by 64 times that of one. `queues` runs scripts with undeclared keys. `calibrate` compares the model's CPU time
 per operation with that of the real server on one and two cores; it needs the release build."""
 
 import argparse
@@ -60,6 +61,14 @@ SMALL_BATCHES = {  # for `compare` and `scaling` (docs/design/messages.md)
     "MSET of 10, no pipeline": f"--command 'MSET{' __key__ __data__' * 10}' --operations 20000 --pipeline 1",
     "COPY, no pipeline": "--command 'COPY __key__ __key__ REPLACE' --operations 20000 --pipeline 1",
 }
+QUEUES = {
+    "1 queue": "--connections 0 --queues 1 --operations 2000",
+    "32 queues": "--connections 0 --queues 32 --operations 20000",
+    "SET": "",
+    "SET beside 1 queue": "--queues 1",
+}
+# The last two are the best that predicting the keys, and sending each call to one shard, could reach (docs/design/scripts.md).
+QUEUE_VARIANTS = {"Basalt": "", "Keys declared": "--declared", "Each queue on one shard": "-- --key-placement-prefixes q*:"}
 CALIBRATION_CONNECTIONS = 50
 
 
@@ -131,6 +140,22 @@ def scaling(options):
     return report.table(header, rows), data
 
 
+def queues(options):
+    shards = max(options.shards or [64])
+    programs = {"Baseline": (options.baseline, "")} if options.baseline else {}
+    programs |= {title: (options.model, more) for title, more in QUEUE_VARIANTS.items()}
+    columns = []
+    for program, more in programs.values():
+        one, many, alone, beside = (run_seeds(program, title, f"{arguments} {more}", shards, options.seeds) for title, arguments in QUEUES.items())
+        rates = [one["thousand_jobs_per_s"], many["thousand_jobs_per_s"], beside["thousand_jobs_per_s"]]
+        columns.append([*map(report.number, rates[:2]), f"{rates[1] / rates[0]:.1f}", report.number(rates[2]),
+                        f"{beside['million_ops_per_s'] / alone['million_ops_per_s']:.2f}"])  # fmt: skip
+    titles = ["1 queue, thousand jobs/s", "32 queues, thousand jobs/s", "32 queues / 1 queue",
+              "1 queue beside saturating SETs, thousand jobs/s", "Rate of those SETs / their rate without the queue"]  # fmt: skip
+    header, rows = [f"Modelled, {shards} shards", *programs], [list(row) for row in zip(titles, *columns)]
+    return report.table(header, rows), {"modelled": True, "seeds": options.seeds, "arguments": QUEUES, "header": header, "rows": rows}
+
+
 def timed_cpu_us(shards, pipeline):
     """With two shards on a two-core machine, the load generator has to share a core."""
     settings = {"cpus": [min(shards, int(host.describe()["cores"]) - 1)], "keys": 100000, "data_bytes": 32}
@@ -153,11 +178,11 @@ def calibrate(options):
 
 
 def main():
-    actions = {"table": table, "compare": compare, "scaling": scaling, "calibrate": calibrate}
+    actions = {"table": table, "compare": compare, "scaling": scaling, "queues": queues, "calibrate": calibrate}
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("action", choices=actions)
     parser.add_argument("--model", default=str(host.ROOT / "build" / "model" / "basalt-model"), help="the program")
-    parser.add_argument("--baseline", metavar="PROGRAM", help="for compare: the basalt-model of another commit")
+    parser.add_argument("--baseline", metavar="PROGRAM", help="for compare and queues: the basalt-model of another commit")
     parser.add_argument("--only", default="", help="run only the workloads whose title matches")
     parser.add_argument("--shards", type=int, action="append", help="instead of each workload's own counts")
     parser.add_argument("--seeds", type=int, default=1)

@@ -23,11 +23,15 @@ struct option {
 static const struct option options[] = {
     {"--shards", OPTION_NUMBER, AT(shards), "modelled cores (64)"},
     {"--transfer-ns", OPTION_NUMBER, AT(transfer_ns), "time to move a cache line (75)"},
-    {"--connections", OPTION_NUMBER, AT(connections), "per shard (8)"},
+    {"--connections", OPTION_NUMBER, AT(connections),
+     "per shard (8); with 0, the calls of --queues are the operations"},
     {"--idle", OPTION_NUMBER, AT(idle_connections), "unused connections that each client opens too (0)"},
     {"--balance-ms", OPTION_NUMBER, AT(balance_ms), "a shorter period for balancing connections"},
     {"--pipeline", OPTION_NUMBER, AT(pipeline), "operations per request (16)"},
     {"--command", OPTION_TEXT, AT(command), "one operation, as for basalt-load ('SET __key__ __data__')"},
+    {"--queues", OPTION_NUMBER, AT(queues),
+     "job queues, to each of which four more clients add by script (0)"},
+    {"--declared", OPTION_FLAG, AT(has_declared_jobs), "those scripts declare all their keys"},
     {"--keys", OPTION_NUMBER, AT(keys), "written once before the run (100000)"},
     {"--zipf", OPTION_FLAG, AT(is_zipf), "keys follow a Zipf distribution with exponent 0.99"},
     {"--value-bytes", OPTION_NUMBER, AT(value_bytes), "(32)"},
@@ -84,7 +88,8 @@ void settings_read(struct settings *s, int argc, char **argv) {
     s->server_argc = argc - i;
     s->server_argv = argv + i;
     if (s->shards == 0 || s->shards * (1U + s->has_basalt_replica) > MACHINE_CORES_MAX ||
-        s->connections == 0 || s->pipeline == 0 || s->keys < 20 * s->shards || s->keys > UINT32_MAX)
+        s->connections + s->queues == 0 || s->pipeline == 0 || s->keys < 20 * s->shards ||
+        s->keys > UINT32_MAX)
         usage();
     uint64_t rounds = OPERATIONS_ROUNDS * s->shards * s->connections * s->pipeline;
     if (s->operations == 0)

@@ -15,6 +15,8 @@ struct settings {
     uint64_t seed;
     uint64_t profile; /* sites to print */
     const char *command;
+    uint64_t queues; /* job queues, each with clients of its own */
+    bool has_declared_jobs;
     bool has_shard_ports;
     bool has_affinity;
     uint64_t idle_connections; /* opened after each client's own */

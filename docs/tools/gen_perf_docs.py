@@ -7,6 +7,7 @@ Each function in BLOCKS produces the text between the comments `<!-- NAME -->` a
 written by hand, and has no measured figures."""
 
 import argparse
+import functools
 import json
 import re
 import statistics
@@ -117,6 +118,12 @@ def block_mechanisms():
     return report.table(table["header"], [[f"`{name}`", *cells] for name, *cells in table["rows"]])
 
 
+def saved_table(name):
+    """A table as its benchmark has printed it, and the commit that it is from."""
+    saved = data(name)
+    return f"This table is from commit {saved['machine']['commit'][:8]}.\n\n" + report.table(saved["header"], saved["rows"])
+
+
 def block_many_shards():
     table = data("many_shards")
     columns = [SERVERS["redis"], "one shard", "basalt", "basalt / one shard", f"basalt / {SERVERS['redis']}"]
@@ -142,13 +149,13 @@ def block_applications():
     for name, result in saved["results"].items():
         redis, *own = ({field: statistics.median(rounds) for field, rounds in figures.items()} for figures in result["servers"].values())
         ratios.append([figures["ratio"] for figures in own])
-        counts = [" / ".join(report.number(figures[field]) if figures[field] else "0" for figures in own) for field in ("messages", "stopped_shards")]
+        counts = [" / ".join(report.number(figures[field]) if figures[field] else "0" for figures in own) for field in ("messages", "stopped_shards", "rollbacks")]
         lines.append([f"{name} {result['version']}: {result['operation']}", report.number(redis["cpu_us"]),
                       " / ".join(map(ratio_cell, ratios[-1])), *counts])  # fmt: skip
-    lines.append(["Geometric mean", "", " / ".join(ratio_cell(statistics.geometric_mean(column)) for column in zip(*ratios)), "", ""])
+    lines.append(["Geometric mean", "", " / ".join(ratio_cell(statistics.geometric_mean(column)) for column in zip(*ratios)), "", "", ""])
     source = (f"This table is from {saved['settings']['rounds']} rounds of commit {machine['commit'][:8]}, on {machine['cores']} cores of an {machine['CPU']}. "
               f"Basalt's figures are for {shards} shards.")  # fmt: skip
-    return source + "\n\n" + report.table(["Per operation", f"{SERVERS['redis']}: CPU, µs", RATIO, "Messages", "Stopped shards"], lines)
+    return source + "\n\n" + report.table(["Per operation", f"{SERVERS['redis']}: CPU, µs", RATIO, "Messages", "Stopped shards", "Rollbacks"], lines)
 
 
 def block_balance():
@@ -351,6 +358,7 @@ def block_machine():
 
 
 BLOCKS = {name.removeprefix("block_"): function for name, function in list(globals().items()) if name.startswith("block_")}
+BLOCKS |= {name: functools.partial(saved_table, name) for name in ("large_machine", "instructions_hop", "undeclared_keys", "model_scaling", "model_queues")}
 
 
 def main():
