@@ -5,7 +5,7 @@ from write_model import PipelineWriter, contents, keys_with_prefix, prefix_lengt
 from support.resp import info_dict
 from support.wait import let_time_pass, wait_until
 
-BUSY_TIER = {"appendonly": "yes", "maxmemory": "4mb", "flash-size": "10mb", "auto-aof-rewrite-percentage": 20, "auto-aof-rewrite-min-size": 1}
+BUSY_TIER = {"appendonly": "yes", "maxmemory": "3mb", "flash-size": "10mb", "auto-aof-rewrite-percentage": 20, "auto-aof-rewrite-min-size": 1}
 
 
 def crash_repeatedly(server, rng, count, crash, policies):
