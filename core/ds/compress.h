@@ -11,6 +11,9 @@ enum {
 /* Compresses `data` into `to`. Returns the compressed size, or 0 if it would exceed `capacity` bytes. */
 size_t compress_pack(struct bytes data, void *to, size_t capacity);
 
+/* Like compress_pack, but gives the same bytes as Redis 8.8. It uses 256 KiB of the stack. */
+size_t compress_pack_as_redis(struct bytes data, void *to, size_t capacity);
+
 #define COMPRESS_ZEROS_BYTES_MAX(len) ((len) + (len) / 32 + 1)
 
 /* Like compress_pack, but it shortens only runs of zeros, and is many times faster. `to` must have room for

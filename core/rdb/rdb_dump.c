@@ -45,6 +45,7 @@ void rdb_dump(const struct entry *e, enum rdb_target target, bool is_compressing
     struct rdb_saver saver;
     size_t from = out->len;
     rdb_writer_init(&w, out, is_compressing);
+    w.is_for_reply = true;
     rdb_saver_begin(&saver, e, target);
     rdb_writer_byte(&w, saver.type);
     while (!rdb_saver_step(&saver, &w, SIZE_MAX)) {

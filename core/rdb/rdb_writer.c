@@ -77,7 +77,9 @@ static bool write_compressed(struct rdb_writer *w, struct bytes text) {
     struct buf packed;
     buf_init(&packed);
     size_t scratch = text.len - PACKED_GAIN;
-    size_t len = compress_pack(text, buf_room(&packed, scratch), scratch);
+    char *room = buf_room(&packed, scratch);
+    size_t len =
+        w->is_for_reply ? compress_pack_as_redis(text, room, scratch) : compress_pack(text, room, scratch);
     w->tried++;
     if (len != 0) {
         w->packed++;

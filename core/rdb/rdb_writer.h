@@ -11,6 +11,7 @@ struct cow;
 struct rdb_writer {
     struct buf *out;     /* borrowed */
     bool is_compressing; /* try LZF on strings longer than 20 bytes */
+    bool is_for_reply;   /* a client sees the bytes, so they are compressed as in Redis; false after init */
     unsigned tried;      /* compression attempts */
     unsigned packed;     /* successful attempts */
 };

@@ -109,6 +109,7 @@ static size_t serialized_bytes(const struct exec *x, const struct entry *e) {
     bool is_done = false;
     buf_init(&body);
     rdb_writer_init(&w, &body, config_snapshots(x->engine->config)->rdbcompression);
+    w.is_for_reply = true;
     rdb_saver_begin(&saver, e, RDB_TARGET_PORTABLE);
     while (!is_done) {
         is_done = rdb_saver_step(&saver, &w, SIZE_MAX);

@@ -152,6 +152,7 @@ void cmd_function_dump(struct exec *x) {
     struct rdb_writer w;
     buf_init(&dump);
     rdb_writer_init(&w, &dump, config_snapshots(x->engine->config)->rdbcompression);
+    w.is_for_reply = true;
     function_store_save(function_store_of(x), &w);
     rdb_dump_put_footer(&dump, 0, RDB_VERSION_COMMON);
     resp_bulk(x->out, buf_bytes(&dump));

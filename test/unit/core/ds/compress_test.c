@@ -109,3 +109,20 @@ Test(compress, runs_of_zeros_of_every_length) {
         cr_assert(memcmp(back, data, len) == 0 && memcmp(back + len, data, len) == 0, "%zu", zeros);
     }
 }
+
+Test(compress, needs_no_spare_capacity_and_reaches_back_8_kib) {
+    enum { WINDOW = 8192 };
+    static char data[2 * WINDOW + 2], packed[3 * WINDOW], back[sizeof data];
+    struct rng rng;
+    rng_init(&rng, 1);
+    for (size_t period = WINDOW; period <= WINDOW + 1; period++) {
+        for (size_t i = 0; i < sizeof data; i++)
+            data[i] = i < period ? (char)rng_next(&rng) : data[i - period];
+        size_t len = compress_pack(bytes_of(data, sizeof data), packed, sizeof packed);
+        cr_assert_eq(len < WINDOW * 5 / 4, period == WINDOW);
+        cr_assert_eq(compress_pack(bytes_of(data, sizeof data), packed, len - 1), 0);
+        cr_assert_eq(compress_pack(bytes_of(data, sizeof data), packed, len), len);
+        cr_assert(compress_unpack(bytes_of(packed, len), back, sizeof back));
+        cr_assert_arr_eq(back, data, sizeof data);
+    }
+}
