@@ -147,8 +147,8 @@ bool aof_is_detached(const struct shard *shard) {
 void aof_try_close_detached(struct shard *shard) {
     struct aof *aof = shard->aof;
     aof_flush(shard); /* also discards this iteration's effects */
-    /* key_locks_may_pass ignores some waiting requests, but those have no reservation. */
-    if (!key_locks_may_pass(&shard->locks, LOCK_PASS_TO_LIST) || !link_is_empty(&aof->queue))
+    /* The waiting requests that are passed have no reservation, except for a placed loan, whose is in the queue. */
+    if (!key_locks_may_pass(&shard->locks, LOCK_PASS_UNRESERVED) || !link_is_empty(&aof->queue))
         return;
     aof__free(aof);
 }
