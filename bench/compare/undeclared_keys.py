@@ -23,7 +23,7 @@ CONNECTIONS, CALLS = 8, 2000
 
 
 def tags(n):
-    return [f"tag:{(n * 7 + t * 13) % 100}" for t in range(8)]
+    return [(n * 7 + t * 13) % 100 for t in range(8)]
 
 
 # title: the script with undeclared keys and with declared ones, each with the keys and arguments of call number n.
@@ -42,8 +42,8 @@ SCRIPTS = {
         ("return redis.call('incr', ARGV[1])", lambda n: ([], [f"k{n % 1000}"])),
         ("return redis.call('incr', KEYS[1])", lambda n: ([f"k{n % 1000}"], []))),
     "A key is added to eight tags": (
-        ("redis.call('set', KEYS[1], 'v') for i = 1, 8 do redis.call('sadd', ARGV[i], KEYS[1]) end", lambda n: ([f"k{n % 1000}"], tags(n))),
-        ("redis.call('set', KEYS[1], 'v') for i = 2, 9 do redis.call('sadd', KEYS[i], KEYS[1]) end", lambda n: ([f"k{n % 1000}", *tags(n)], []))),
+        ("redis.call('set', KEYS[1], 'v') for i = 1, 8 do redis.call('sadd', 'tag:' .. ARGV[i], KEYS[1]) end", lambda n: ([f"k{n % 1000}"], tags(n))),
+        ("redis.call('set', KEYS[1], 'v') for i = 2, 9 do redis.call('sadd', KEYS[i], KEYS[1]) end", lambda n: ([f"k{n % 1000}", *[f"tag:{tag}" for tag in tags(n)]], []))),
 }  # fmt: skip
 
 

@@ -441,7 +441,7 @@ void scripting_run(struct shard *shard, struct script_run *run, const struct scr
         script_busy_end(shard, x);
     if (call->text)
         script_text_note_run(call->text, was_quick);
-    if (UNLIKELY(run->stop == SCRIPT_KILLED) && x->undo != NULL && !x->is_in_exec)
+    if (UNLIKELY(run->stop == SCRIPT_KILLED) && x->undo != NULL)
         x->undo->is_killed = true;
     if (has_undo)
         txn_retry_end_attempt(&undo, call->key_count ? call->keys[0] : BYTES_NONE);

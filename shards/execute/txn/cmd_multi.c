@@ -127,6 +127,20 @@ static bool exec_skips(struct exec *x, const struct command *command, bool may_s
     return true;
 }
 
+/* Returns false if the attempt has failed. A killed script has not written, so a retry only repeats its error. */
+static bool exec_run_item(struct exec *x, struct multi_batch_item *item, const struct nested_call *call) {
+    if (UNLIKELY(item->is_killed)) {
+        resp_error(x->out, BYTES_LIT(TXN_RETRY_KILLED));
+        return true;
+    }
+    bool has_run = nested_run(x, call, x->out->buf);
+    if (UNLIKELY(x->undo != NULL && x->undo->is_killed)) {
+        item->is_killed = true;
+        x->undo->is_killed = false;
+    }
+    return has_run;
+}
+
 /* Runs the queued commands and writes the array of their replies. Returns false if it stopped early because the attempt
  * has failed (txn_retry.h). */
 static bool exec_run_items(struct exec *x, struct multi_batch *batch) {
@@ -163,7 +177,7 @@ static bool exec_run_items(struct exec *x, struct multi_batch *batch) {
         if (item->is_copy)
             exec_deliver_copy(x, item);
         else if (!is_last_denied)
-            has_run = nested_run(x, &call, x->out->buf);
+            has_run = exec_run_item(x, item, &call);
         item->reply_bytes = x->out->buf->len - before;
         resp_check_nested(x->out, before);
         dcheck(x->conn != NULL || !batch->uses_conn);

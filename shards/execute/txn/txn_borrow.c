@@ -261,9 +261,18 @@ void txn_borrow_note_time(struct txn_borrow *b) {
     b->has_fixed_time = b->knows_time = true;
 }
 
+/* The request's ARGV as far as it has bits in a hint. Empty unless the request is the call of a script. */
+static unsigned borrow_find_args(const struct txn_borrow *b, const struct bytes **args_out) {
+    const struct request *r = &b->placed.request;
+    unsigned first = BORROW_HINTS_FIRST_KEY + b->declared.count;
+    bool has_args = r->command->group == GROUP_SCRIPTING && (unsigned)r->argc > first;
+    *args_out = has_args ? r->argv + first : NULL;
+    return has_args ? MIN_OF((unsigned)r->argc - first, 64) : 0;
+}
+
 /* Lists the keys to borrow before the request begins. They arrive in parallel, and calls that share one wait for each
  * other before they have done any work. A script may declare words that are no keys, so only those that earlier calls
- * have used are listed. */
+ * have used are listed. So are the arguments that have been keys in all earlier calls. */
 static void borrow_list_first_keys(const struct txn_borrow *b, struct key_list *keys) {
     const struct shard *shard = b->shard;
     const struct request *r = &b->placed.request;
@@ -272,6 +281,10 @@ static void borrow_list_first_keys(const struct txn_borrow *b, struct key_list *
     for (unsigned i = 0; i < b->declared.count; i++)
         if (wanted & borrow_hints_bit(i))
             key_list_push(keys, b->declared.items[i]);
+    const struct bytes *args;
+    for (unsigned i = 0, count = borrow_find_args(b, &args); i < count; i++)
+        if (borrow_hints_key_args(hint) & borrow_hints_bit(i))
+            key_list_add(keys, shard->server, args[i], r->db);
     txn_retry_list_keys(&b->known_keys, shard->server, keys);
     if (keys->count == 0 && key_locks_has_shard_lock(&shard->locks)) /* I5: any key will do */
         key_list_add(keys, shard->server, r->argv[0], r->db);
@@ -330,11 +343,25 @@ static bool borrow_has_valid_time(const struct txn_borrow *b) {
     return next_due_ms > latest_ms;
 }
 
+static void borrow_learn_args(const struct txn_borrow *b, struct borrow_hint *hint) {
+    const struct bytes *args;
+    for (unsigned i = 0, count = borrow_find_args(b, &args); i < count; i++) {
+        if (hint->other_args & borrow_hints_bit(i))
+            continue;
+        const struct loan *loan = loan_find(b->placed.loans, b->placed.request.db, args[i]);
+        *(loan != NULL && loan->is_used ? &hint->key_args : &hint->other_args) |= borrow_hints_bit(i);
+    }
+}
+
 /* Updates the hint after a call that has succeeded. */
 static void borrow_learn(struct txn_borrow *b) {
     struct loan_set *loans = b->placed.loans;
     struct borrow_hint *hint = borrow_hints_get(&b->shard->borrowers->hints, b->options.hint_id);
-    unsigned home = b->shard->index, undeclared = 0;
+    const struct request *r = &b->placed.request;
+    borrow_learn_args(b, hint);
+    int home_arg = b->declared.count == 0 ? borrow_hints_find_home(hint, r->argc) : 0;
+    unsigned home = home_arg != 0 ? shard_of_key(b->shard->server, r->argv[home_arg]) : b->shard->index;
+    unsigned undeclared = 0;
     bool has_home = b->declared.count == 0 || key_list_has_one_owner(&b->declared, &home), is_home = has_home;
     for (const struct loan *loan = loans->first; loan != NULL; loan = loan->next) {
         undeclared += loan->is_used;

@@ -254,7 +254,7 @@ struct txn_retry *txn_retry_take_due(struct shard *shard) {
         struct request *r = &retry->deferred->request;
         struct buf refusal = {0};
         if (retry->needs.is_killed) {
-            BUF_PUT_LIT(&refusal, "ERR Script killed by user with SCRIPT KILL...");
+            BUF_PUT_LIT(&refusal, TXN_RETRY_KILLED);
         } else if (gate_request_check(shard, GATE_FOR_RETRY, r, &refusal) == GATE_WAIT) {
             link_push_back(&shard->postponed_retries, &retry->link);
             continue;

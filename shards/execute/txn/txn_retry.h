@@ -31,6 +31,8 @@ struct shard;
 
 enum { TXN_RETRY_COUNT_MAX = 8 };
 
+#define TXN_RETRY_KILLED "ERR Script killed by user with SCRIPT KILL..."
+
 enum retry_method {
     RETRY_UNSAID,     /* the request has not said what it needs */
     RETRY_AS_PLANNED, /* where it ran before */

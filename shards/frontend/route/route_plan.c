@@ -59,6 +59,9 @@ static void add_escalations(const struct shard *shard, struct planned *p, uint64
     p->hint_id = borrow_hints_id(subject, first_key);
     const struct borrow_hint *hint = borrow_hints_find(&shard->borrowers->hints, p->hint_id);
     needs->borrows = hint != NULL && hint->credit != 0 && !(p->request->flags & REQUEST_FROM_PRIMARY);
+    int home_arg = p->keys.count == 0 ? borrow_hints_find_home(hint, p->request->argc) : 0;
+    if (home_arg != 0)
+        needs->owner = shard_of_key(shard->server, p->request->argv[home_arg]);
 }
 
 /* Returns the subject of a SORT with patterns, and 0 for any other command. A primary's commands are not retried, and a

@@ -21,6 +21,7 @@ struct multi_batch_item {
     struct bytes *argv; /* one allocation, including the short arguments */
     unsigned position;  /* in a part of a one-phase EXEC: the index in the whole transaction; else 0 */
     bool is_copy;       /* a PUBLISH that another part of a one-phase EXEC counts and propagates */
+    bool is_killed;     /* a script that has been killed in an attempt, and does not run in a retry */
     size_t reply_bytes; /* the length of the reply's text, once the command has run */
 };
 

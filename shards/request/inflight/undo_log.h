@@ -50,7 +50,7 @@ struct undo {
     struct hashtable keys;             /* the saved values */
     size_t bytes;                      /* the memory of the saved keys and copies */
     enum undo_failure failure;
-    bool is_killed; /* the request is a script that has been killed, so it must not run again */
+    bool is_killed; /* the latest script has been killed, so it must not run again */
     /* Pub/Sub messages and keyspace events, in order. They cannot be undone, so they are held until the end. */
     struct buf messages;
     struct shard_set subscribers; /* with a borrower: the shards that may have subscribers to the messages */

@@ -2,6 +2,7 @@
 Replies and data are those of Redis 8.8."""
 
 import random
+import threading
 import time
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
@@ -20,6 +21,7 @@ WRITES = "for i = 1, #ARGV do redis.call('incr', ARGV[i]) end return #ARGV"
 READS = "local n = 0 for i = 1, #ARGV do n = n + (redis.call('incr', ARGV[i]) > 0 and 1 or 0) end return n"
 CHAIN = "local key, n = ARGV[1], 0 while key ~= 'end' do key, n = redis.call('getset', key, 'seen'), n + 1 end return n"
 SHAPES = {"writes": WRITES, "reads": READS, "chain": CHAIN}
+REVEAL = "for i, word in ipairs(ARGV) do ARGV[i] = word:sub(2) end "
 KEYS_MAX = 4096  # TXN_BORROW_KEYS_MAX
 CREDIT = 32  # BORROW_HINTS_CREDIT
 
@@ -46,6 +48,11 @@ def prepare(client, shape, keys):
     client("DEL", *keys)
     if shape == "chain":
         client("MSET", *[word for pair in zip(keys, [*keys[1:], "end"]) for word in pair])
+
+
+def hidden(*keys):
+    """Arguments that are keys would be borrowed before the script begins. REVEAL restores these."""
+    return [f"_{key}" for key in keys]
 
 
 def unique(script):
@@ -117,12 +124,35 @@ def test_a_script_that_no_longer_needs_other_shards_stops_borrowing(wide):
     assert (counted.borrowers, counted.rollbacks) == (CREDIT, 0)
 
 
+def test_a_script_without_declared_keys_runs_on_the_owner_of_its_argument(wide):
+    script, keys = unique("return redis.call('incr', ARGV[2])"), keys_on(range(64))
+    assert wide.pipeline(*[("EVAL", script, 0, "word", key) for key in keys]) == [1] * 64
+    with counting(wide) as counted:
+        assert wide.pipeline(*[("EVAL", script, 0, "word", key) for key in keys]) == [2] * 64
+    assert (counted.borrowers, counted.rollbacks) == (0, 0)
+    assert wide("EVAL", script, 0, "word").startswith("ERR")
+
+
 def test_keys_with_a_hash_tag_are_not_borrowed_for_the_sake_of_others(wide):
     script = unique(WRITES)
     assert wide("EVAL", script, 1, *keys_on([3, 4])) == 1
     with counting(wide) as counted:
         assert wide("EVAL", script, 1, "{queue}ids", "{queue}7") == 1
     assert (counted.borrowers, counted.rollbacks) == (0, 0)
+
+
+def test_arguments_that_are_always_keys_are_borrowed_together(new_server):
+    """One by one and in random orders, concurrent calls would roll each other back."""
+    server, script = new_server(shards=8), "for i = 2, #ARGV do redis.call('sadd', ARGV[i], ARGV[1]) end"
+    clients, rng, tags = [server.client() for _ in range(16)], random.Random(1), [f"tag{i}" for i in range(10)]
+    for client in clients:
+        client("EVAL", script, 0, "first", *tags[:6])
+    with counting(server.client()) as counted:
+        for client in clients:
+            for i in range(50):
+                client.send("EVAL", script, 0, i, *rng.sample(tags, 6))
+        assert [client.reply() for client in clients for _ in range(50)] == [None] * 800
+    assert counted.rollbacks == 0
 
 
 def test_thousands_of_keys_stop_all_shards(wide):
@@ -222,7 +252,7 @@ class Suspended:
             yield
 
     def script(self, before="", after="nil"):
-        return self("EVAL", f"{before} local n = redis.call('incr', ARGV[1]) redis.call('set', ARGV[2], n) return {{n, {after}}}", 0, self.held, self.late)
+        return self("EVAL", f"{REVEAL} {before} local n = redis.call('incr', ARGV[1]) redis.call('set', ARGV[2], n) return {{n, {after}}}", 0, *hidden(self.held, self.late))
 
     def rollbacks(self):
         return int(info_dict(self.other("INFO", "stats"))["script_rollbacks"])
@@ -253,7 +283,7 @@ def test_a_command_that_needs_a_held_key_goes_first(suspended):
 
 def test_a_blocking_command_waits_for_a_held_key(suspended):
     s = suspended
-    with s("EVAL", "redis.call('rpush', ARGV[1], 'job') return redis.call('incr', ARGV[2])", 0, s.held, s.late):
+    with s("EVAL", REVEAL + "redis.call('rpush', ARGV[1], 'job') return redis.call('incr', ARGV[2])", 0, *hidden(s.held, s.late)):
         s.other.send("BLPOP", s.held, 0)
         stall.settle(s.beside)
     assert s.runner.reply() == 1 and s.other.reply() == [s.held.encode(), b"job"]
@@ -279,9 +309,9 @@ def test_another_call_does_not_change_the_variables_of_a_waiting_function(suspen
     s = suspended
     s.other("FUNCTION", "LOAD", """#!lua name=lib
         local current
-        redis.register_function('slow', function(_, names) current = 'slow' redis.call('incr', names[1]) redis.call('incr', names[2]) return current end)
+        redis.register_function('slow', function(_, names) current = 'slow' redis.call('incr', names[1]:sub(2)) redis.call('incr', names[2]:sub(2)) return current end)
         redis.register_function('quick', function() current = 'quick' return current end)""")
-    with s("FCALL", "slow", 0, s.held, s.late):
+    with s("FCALL", "slow", 0, *hidden(s.held, s.late)):
         assert s.beside("FCALL", "quick", 0) == b"quick"
     assert s.runner.reply() == b"slow" and s.other("MGET", s.held, s.late) == [b"1"] * 2
 
@@ -305,9 +335,9 @@ def test_other_scripts_do_not_see_the_cjson_settings_of_a_waiting_one(suspended,
 def test_a_waiting_function_is_not_older_than_the_data_that_it_reads(suspended):
     """As in Redis 8.8, a call that sees a write runs the code that was loaded before that write."""
     s = suspended
-    library = "#!lua name=lib\nredis.register_function('f', function(_, names) redis.call('get', names[1]) return {%d, redis.call('get', names[2])} end)"
+    library = "#!lua name=lib\nredis.register_function('f', function(_, names) redis.call('get', names[1]:sub(2)) return {%d, redis.call('get', names[2]:sub(2))} end)"
     s.other("FUNCTION", "LOAD", library % 1)
-    with s("FCALL", "f", 0, s.late, s.free):
+    with s("FCALL", "f", 0, *hidden(s.late, s.free)):
         s.other.pipeline(("FUNCTION", "LOAD", "REPLACE", library % 2), ("SET", s.free, "new"))
     assert s.runner.reply() == [2, b"new"]
 
@@ -315,11 +345,11 @@ def test_a_waiting_function_is_not_older_than_the_data_that_it_reads(suspended):
 def test_a_script_does_not_see_a_key_that_has_expired_before_a_later_one(suspended):
     """Both keys expire at the same time, while the script waits for the second."""
     s = suspended
-    script = "return {redis.call('exists', ARGV[1]), redis.call('exists', ARGV[2])}"
-    s.runner("EVAL_RO", script, 0, s.held, s.late)
+    script = REVEAL + "return {redis.call('exists', ARGV[1]), redis.call('exists', ARGV[2])}"
+    s.runner("EVAL_RO", script, 0, *hidden(s.held, s.late))
     s.other("MSETEX", 2, s.held, 1, s.late, 1, "PX", 300)
     with stall.stalled(s.server, 3):
-        s.runner.send("EVAL_RO", script, 0, s.held, s.late)
+        s.runner.send("EVAL_RO", script, 0, *hidden(s.held, s.late))
         let_time_pass(0.4, "the keys expire")
     assert s.runner.reply() == [0, 0]
 
@@ -327,24 +357,24 @@ def test_a_script_does_not_see_a_key_that_has_expired_before_a_later_one(suspend
 def test_a_cold_key_expires_while_a_script_waits_for_it(new_server):
     """Its owner lends it without its value, although the script's time is earlier."""
     s = Suspended(new_server(shards=4, args={"move-clients": "no", "enable-debug-command": "yes", **stall.ARGS}, tier=flash.SPILL_ALL))
-    script = "redis.call('incr', ARGV[1]) return redis.call('get', ARGV[2])"
-    s.runner("EVAL", script, 0, s.held, s.late)
+    script = REVEAL + "redis.call('incr', ARGV[1]) return redis.call('get', ARGV[2])"
+    s.runner("EVAL", script, 0, *hidden(s.held, s.late))
     s.other.pipeline("DEBUG SET-ACTIVE-EXPIRE 0", ("DEL", s.held), ("SET", s.late, "x" * 300, "PX", 500))
     wait_until(lambda: int(info_dict(s.other("INFO", "flash"))["flash_keys"]) == s.other("DBSIZE"))
     with stall.stalled(s.server, 3):
-        s.runner.send("EVAL", script, 0, s.held, s.late)
+        s.runner.send("EVAL", script, 0, *hidden(s.held, s.late))
         let_time_pass(0.6, "the key expires")
     assert s.runner.reply() is None and s.other("GET", s.held) == b"1"
 
 
 def test_time_never_goes_back_for_the_users_of_a_key(new_server):
     server = new_server(shards=8)
-    script = "local t = redis.call('time') t = t[1] * 1e6 + t[2] return tonumber(redis.call('getset', ARGV[1], t) or 0) <= t"
+    script = REVEAL + "local t = redis.call('time') t = t[1] * 1e6 + t[2] return tonumber(redis.call('getset', ARGV[1], t) or 0) <= t"
     clients = [server.client() for _ in range(8)]
     for client in clients:
-        client("EVAL", script, 0, "a"), client("EVAL", script, 0, "b")
+        client("EVAL", script, 0, "_a"), client("EVAL", script, 0, "_b")
     with ThreadPoolExecutor(8) as pool:
-        replies = list(pool.map(lambda client: client.pipeline(*[("EVAL", script, 0, "clock")] * 30), clients))
+        replies = list(pool.map(lambda client: client.pipeline(*[("EVAL", script, 0, "_clock")] * 30), clients))
     assert replies == [[1] * 30] * 8
 
 
@@ -362,13 +392,13 @@ def test_scripts_that_take_keys_in_opposite_orders_all_end(new_server, rival):
     """They move units between accounts, beside plain commands on the same keys."""
     server = new_server(shards=8, args={"appendonly": "yes"})
     keys = keys_on(range(4), 8)
-    script = "for i, key in ipairs(ARGV) do redis.call('incrby', key, i % 2 * 2 - 1) end"
+    script = REVEAL + "for i, key in ipairs(ARGV) do redis.call('incrby', key, i % 2 * 2 - 1) end"
     plain = {"none": "PING", "reads": ("MGET", *keys), "writes": ("INCRBY", keys[0], 0)}[rival]
 
     def work(number):
         client, rng = server.client(), random.Random(number)
         if number < 6:
-            return client.pipeline(*[("EVAL", script, 0, *rng.sample(keys, 4)) for _ in range(100)])
+            return client.pipeline(*[("EVAL", script, 0, *hidden(*rng.sample(keys, 4))) for _ in range(100)])
         return [client(*plain) if rival != "none" else None for _ in range(300)]
 
     with ThreadPoolExecutor(8) as pool:
@@ -378,6 +408,39 @@ def test_scripts_that_take_keys_in_opposite_orders_all_end(new_server, rival):
     totals = server.client()("MGET", *keys)
     server.kill()
     assert sum(map(int, totals)) == 0 and server.start().client()("MGET", *keys) == totals
+
+
+@contextmanager
+def always_borrowed(server, key):
+    """A context in which scripts queue for one key, so that some script always holds it."""
+    script = "redis.call('incr', KEYS[1]) for i = 1, 200 do redis.call('get', 'other' .. i) end"
+    clients, done = [server.client() for _ in range(16)], threading.Event()
+
+    def send(client):
+        for _ in range(20):
+            client.send("EVAL", script, 1, key)
+        while not done.is_set():
+            assert client.reply() is None
+            client.send("EVAL", script, 1, key)
+
+    with ThreadPoolExecutor(16) as pool:
+        senders = [pool.submit(send, client) for client in clients]
+        try:
+            observer = server.client()
+            wait_until(lambda: int(info_dict(observer("INFO", "stats"))["total_commands_processed"]) > 20000)
+            yield
+        finally:
+            done.set()
+    assert [sender.result() for sender in senders]
+
+
+def test_the_aof_is_turned_off_and_on_while_a_key_is_always_borrowed(new_server):
+    server = new_server(shards=4, args={"appendonly": "yes"})
+    client = server.client()
+    with always_borrowed(server, "hot"):
+        rewrites = int(info_dict(client("INFO", "persistence"))["aof_rewrites"])
+        client.pipeline("CONFIG SET appendonly no", "CONFIG SET appendonly yes")
+        wait_for_info(client, "persistence", "aof_rewrites", rewrites + 1)
 
 
 def test_a_large_value_reaches_a_replica(new_server):
@@ -515,3 +578,15 @@ def test_a_killed_script_is_not_retried(new_server):
     wait_until(lambda: "Slow script" in server.log())
     assert killer("SCRIPT", "KILL") == Status("OK")
     assert "Script killed" in busy.reply()
+
+
+def test_a_script_that_is_killed_in_a_transaction_does_not_run_in_its_retry(new_server):
+    server = new_server(shards=8, args={"busy-reply-threshold": 20})
+    busy, killer = client_on(server, 0), client_on(server, 3)
+    home, other = keys_on([1, 2], 8)
+    for command in "MULTI", ("EVAL", "redis.call('get', ARGV[1]) while true do end", 1, home, home), ("EVAL", WRITES, 0, other), "EXEC":
+        busy.send(*([command] if isinstance(command, str) else command))
+    wait_until(lambda: "Slow script" in server.log())
+    assert killer("SCRIPT", "KILL") == Status("OK")
+    killed, written = [busy.reply() for _ in range(4)][-1]
+    assert "Script killed" in killed and written == 1
