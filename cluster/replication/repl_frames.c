@@ -90,6 +90,8 @@ static bool is_valid_block(const struct repl_frame_reader *reader, const struct 
 
 /* Returns the number of bytes used. */
 static size_t read_line(struct repl_frame_reader *reader, struct bytes data) {
+    if (reader->line_bytes == 0 && data.ptr[0] == REPL_FRAMES_HEARTBEAT)
+        return 1;
     struct segment_frame frame;
     size_t before = reader->line_bytes, room = sizeof reader->line - before, line_bytes;
     size_t used = MIN_OF(data.len, room);

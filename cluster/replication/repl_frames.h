@@ -14,6 +14,9 @@
 
 enum { REPL_BLOCK_BYTES_MAX = 128 << 10 };
 
+/* A byte that may precede any frame, and that the reader skips. */
+enum { REPL_FRAMES_HEARTBEAT = '\n' };
+
 /* The ID of a link's `index`-th stream. `token` is the one that the primary has given to the link. */
 uint64_t repl_frames_id(struct bytes token, unsigned index);
 

@@ -33,7 +33,7 @@ enum repl_handshake_state {
 
 /* The capability with which a replica asks for shard streams. Raise its number with every change of their format: two
  * servers that differ in it use the standard stream, and so never misread each other during an upgrade. */
-#define REPL_STREAMS_CAPABILITY "shard-streams-3"
+#define REPL_STREAMS_CAPABILITY "shard-streams-4"
 
 /* The argument of REPLCONF SHARD-STREAMS. */
 enum repl_streams_use {

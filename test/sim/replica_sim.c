@@ -14,7 +14,13 @@
 #include "test/sim/harness/workload_ledger.h"
 #include "test/sim/io/io_sim_internal.h"
 
-enum { AOF_ONE_IN = 4, RUN_STEPS_MAX = 12000, STALL_STEPS = 1500, WAIT_STEPS_MAX = 1000000 };
+enum {
+    AOF_ONE_IN = 4,
+    FORGET_ONE_IN = 25,
+    RUN_STEPS_MAX = 12000,
+    STALL_STEPS = 1500,
+    WAIT_STEPS_MAX = 1000000
+};
 
 struct run {
     struct harness h;
@@ -70,6 +76,18 @@ static void add_other(struct run *run) {
     harness_await_sync(h, &run->other);
 }
 
+/* A firewall forgets an idle stream. The replica must notice that without a write, and connect again. */
+static void forget_stream(struct run *run) {
+    const struct server *server = run->h.node.server;
+    struct io *io = server->shards[rng_below(&run->h.rng, server->shard_count)]->io;
+    const struct link *senders = &CONTAINER_OF(io, struct sim_io, base)->senders;
+    if (link_is_empty(senders))
+        return;
+    io_sim_partition(run->h.sim, CONTAINER_OF(senders->next, struct io_sender, link)->fd, true);
+    STEP_UNTIL(run, !link_of(&run->h.replica)->has_stream_start);
+    STEP_UNTIL(run, link_of(&run->h.replica)->has_stream_start);
+}
+
 static void set_up(struct run *run, bool has_aof) {
     struct harness *h = &run->h;
     struct buf push = {0};
@@ -79,6 +97,8 @@ static void set_up(struct run *run, bool has_aof) {
     run->replica_options.appendfsync = one_in(run, 2) ? APPENDFSYNC_ALWAYS : APPENDFSYNC_EVERYSEC;
     harness_add_replica(h, &run->replica_options);
     STEP_UNTIL(run, link_of(&h->replica)->has_stream_start);
+    if (h->seed % FORGET_ONE_IN == 1)
+        forget_stream(run);
     if (!has_aof && one_in(run, 2))
         add_other(run);
     buf_printf(&push, "RPUSH tok%s a b c%c", h->keys[0], '\0');

@@ -6,11 +6,13 @@ import socket
 import threading
 
 LINK = "link"
+HEARTBEAT = b"\n"
 
 
 class StreamProxy:
-    """Connections are named LINK or by their stream index. `edits` maps a name to a function that gets each frame of a stream,
-    or each piece read from the link, and returns what to forward. Streams go to `stream_port`; None closes them at once."""
+    """Connections are named LINK or by their stream index. `edits` maps a name to a function that gets each frame or heartbeat
+    of a stream, or each piece read from the link, and returns what to forward.
+    Streams go to `stream_port`; None closes them at once."""
 
     def __init__(self, port):
         self.listener = socket.create_server(("127.0.0.1", 0))

@@ -42,6 +42,7 @@ struct repl_primary_shard {
     uint64_t block_offset;           /* of the write that must be next, to continue its block; 0: any */
     const struct snapshot *snapshot; /* that they belong to */
     bool has_unsent;                 /* a sender waits for room in its socket */
+    int64_t last_heartbeat_ms;
 };
 
 /* A replica on the shard of its connection: shard_conn.repl_link. */

@@ -7,7 +7,7 @@
  * The replica opens these connections like any client, so they arrive on arbitrary shards. A token in their first
  * command names the link that they belong to. Example, for a primary with two shards and a link on shard 1:
  *
- *   link        REPLCONF capa shard-streams-3    shard 1 creates the set of senders, and replies with the token
+ *   link        REPLCONF capa shard-streams-4    shard 1 creates the set of senders, and replies with the token
  *   stream 0    REPLCONF STREAM token INDEX 0    the socket stops being a client's, and moves to shard 1
  *   stream 1    REPLCONF STREAM token INDEX 1    so does this one
  *   link        REPLCONF SHARD-STREAMS use       the replica confirms them (enum repl_streams_use)
@@ -34,6 +34,7 @@
 #include "cluster/replication/repl_handshake.h"
 #include "core/base/mem.h"
 #include "core/base/min_max.h"
+#include "core/base/time_units.h"
 #include "core/config/sections/replication.h"
 #include "core/handlers/cmd.h"
 #include "net/conn_user.h"
@@ -346,9 +347,35 @@ static void on_close(struct shard *shard, struct message *message) {
     repl_wake(shard);
 }
 
-void repl_sender_trim(struct shard *shard) {
-    LINK_FOR_EACH (struct repl_sender, sender, &shard->as_primary->senders, link)
+static int64_t heartbeat_due_ms(const struct shard *shard) {
+    int64_t period_ms =
+        (int64_t)config_replication(shard->engine.config)->repl_ping_replica_period * MS_PER_S;
+    return MAX_OF(shard->as_primary->last_heartbeat_ms + period_ms - io_now_ns(shard->io) / NS_PER_MS,
+                  DUE_NOW);
+}
+
+static void send_heartbeat(struct shard *shard, struct repl_sender *sender) {
+    if (sender->socket == NULL || repl_sender__output_bytes(sender) != 0)
+        return;
+    buf_put_char(&sender->out, REPL_FRAMES_HEARTBEAT);
+    repl_sender__send_some(shard, sender);
+}
+
+void repl_sender_tick(struct shard *shard) {
+    bool is_due = heartbeat_due_ms(shard) == DUE_NOW;
+    if (is_due)
+        shard->as_primary->last_heartbeat_ms = io_now_ns(shard->io) / NS_PER_MS;
+    LINK_FOR_EACH (struct repl_sender, sender, &shard->as_primary->senders, link) {
+        if (is_due)
+            send_heartbeat(shard, sender);
         buf_trim(&sender->out);
+    }
+    if (!is_due || shard->index != 0)
+        return;
+    REPL_EACH_SESSION(session, shard->server->repl.primary) { /* I1; a full sync may wait long for its turn */
+        for (unsigned i = 0; repl_sender__is_waiting(session) && i < session->senders->count; i++)
+            send_heartbeat(shard, &session->senders->senders[i]);
+    }
 }
 
 void repl_sender_run(struct shard *shard) {
@@ -366,11 +393,11 @@ void repl_sender_run(struct shard *shard) {
         repl_initial_transfer__send_blocks(shard);
 }
 
-bool repl_sender_has_timeouts(const struct shard *shard) {
+int64_t repl_sender_due_ms(const struct shard *shard) {
     LINK_FOR_EACH (const struct repl_sender, sender, &shard->as_primary->senders, link)
-        if (sender->phase != SENDER_RECORDS)
-            return true;
-    return false;
+        if (sender->phase != SENDER_RECORDS) /* an initial transfer can time out */
+            return DUE_NOW;
+    return link_is_empty(&shard->as_primary->senders) ? DUE_NEVER : heartbeat_due_ms(shard);
 }
 
 /* ---- shard 0 ---- */

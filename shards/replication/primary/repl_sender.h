@@ -74,11 +74,11 @@ void repl_sender_put(struct shard *shard, uint64_t number, struct buf_span recor
 /* Sends the blocks of a snapshot (repl_initial_transfer.h), and releases closed senders. On the shard's own thread. */
 void repl_sender_run(struct shard *shard);
 
-/* Frees the empty buffers. Call at each tick. */
-void repl_sender_trim(struct shard *shard);
+/* Frees the empty buffers, and sends a heartbeat on each stream once per repl-ping-replica-period. */
+void repl_sender_tick(struct shard *shard);
 
-/* True while a sender of the shard is in its initial transfer, which can time out. */
-bool repl_sender_has_timeouts(const struct shard *shard);
+/* In how many milliseconds the senders need the shard's next tick. */
+int64_t repl_sender_due_ms(const struct shard *shard);
 
 /* Hands what has been put to the kernel. Returns false if a socket is full, so that the call must be repeated. */
 bool repl_sender__send(struct shard *shard);

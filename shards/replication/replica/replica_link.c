@@ -10,7 +10,8 @@
  *   I1  Socket callbacks only buffer, because they also run inside a busy script.
  *   I2  A link is DOWN only when all its work has finished.
  *   I3  After a failed command the data matches no offset, since later commands may have run. The history is dropped.
- *   I4  Failures that can repeat delay the next link, so that the primary does not take snapshots in a loop. */
+ *   I4  Failures that can repeat delay the next link, so that the primary does not take snapshots in a loop.
+ *   I5  While rounds run, only their progress counts as input, so a stalled shard stream looks like a stalled link. */
 #include "shards/replication/replica/replica_link.h"
 
 #include "cluster/replication/repl_cut.h"
@@ -27,6 +28,7 @@
 #include "shards/replication/replica/replica_apply.h"
 #include "shards/replication/replica/replica_load.h"
 #include "shards/replication/replica/replica_policy.h"
+#include "shards/replication/replica/replica_rounds.h"
 #include "shards/replication/replica/replica_route.h"
 #include "shards/replication/replica/replica_state.h"
 #include "shards/replication/replica/replica_streams.h"
@@ -119,7 +121,8 @@ static void on_data(void *ctx, struct bytes data) {
     struct shard *shard = ctx;
     struct replica *replica = shard->server->repl.replica;
     repl_compressed_feed(&replica->compressed, &replica->stream, data); /* I1 */
-    replica->last_input_ms = repl_now_ms(shard);
+    if (!replica_rounds__are_started(replica->rounds))
+        replica->last_input_ms = repl_now_ms(shard); /* I5 */
     replica->quiet_polls = 0;
     server_counters(shard->server)[COUNTER_repl_input_bytes] += data.len;
     note_buffered(replica);
@@ -586,8 +589,10 @@ static bool track_fsync(struct server *server, bool may_request) {
 
 /* A replica that has stopped applying is silent, so that its primary shows the lag and does not count it as good. */
 static bool is_stuck(const struct server *server) {
-    return server->repl.replica->acked_offset == server->repl.history->backlog.end &&
-           (health_check(server).effects & HEALTH_STOPS_STREAM);
+    const struct replica *replica = server->repl.replica;
+    return replica->acked_offset == server->repl.history->backlog.end &&
+           ((replica->rounds != NULL && replica->last_input_ms <= replica->last_ack_ms) || /* I5 */
+            (health_check(server).effects & HEALTH_STOPS_STREAM));
 }
 
 static bool is_relaying(const struct server *server) {
@@ -703,7 +708,10 @@ bool replica_link_maintain(struct shard *shard, const char *objection) {
         close_link(shard, fault);
         return false;
     }
-    if (!replica->stream.is_starved && replica->input != REPLICA_INPUT_DRAINING)
+    if (replica_rounds__are_started(replica->rounds)) /* I5 */
+        replica->last_input_ms =
+            MAX_OF(replica_streams__progress_ms(replica->streams), replica->last_input_ms);
+    else if (!replica->stream.is_starved && replica->input != REPLICA_INPUT_DRAINING)
         replica->last_input_ms = now_ms; /* the primary is not the one that is late */
     /* Only a socket that is read reports its end. */
     if (needs_input(replica) || !is_input_full(shard->server) || outbound_is_broken(replica->socket))

@@ -598,6 +598,7 @@ void replica_rounds__collect(struct shard *shard) {
     if (rounds == NULL || !rounds->has_returned)
         return;
     replica->rounds = NULL;
+    replica->last_input_ms = repl_now_ms(shard); /* I5 of replica_link.c */
     if (rounds->check == REPLICA_CHECK_PARALLEL) {
         note_duration(shard, rounds);
         keep_applied(shard, rounds);

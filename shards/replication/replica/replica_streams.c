@@ -7,6 +7,8 @@
 #include "shards/replication/replica/replica_streams.h"
 
 #include "core/base/mem.h"
+#include "core/base/min_max.h"
+#include "core/base/time_units.h"
 #include "core/config/sections/replication.h"
 #include "shards/replication/history/repl_wake.h"
 #include "shards/replication/replica/replica_blocks.h"
@@ -18,6 +20,7 @@ enum {
     BLOCK_BYTES = 64 << 10, /* the shared count is in whole blocks, and a stream with less is never paused */
     LOW_WATER_BYTES = 32 << 10,
     LOW_WATER_MS = 20,
+    PROGRESS_STEP_MS = 100, /* the hosts write the shared time of progress no more often */
 };
 
 struct replica_streams {
@@ -32,6 +35,7 @@ struct replica_streams {
     atomic_bool has_filled, is_followed;
     struct replica_blocks snapshot;
     _Alignas(CACHE_LINE_BYTES) atomic_size_t blocks; /* that all streams have buffered */
+    atomic_int_fast64_t progress_ms;                 /* see replica_streams__progress_ms */
     struct replica_stream streams[];
 };
 
@@ -66,6 +70,11 @@ static void read_replies(struct replica_stream *stream, struct bytes *data) {
     }
 }
 
+/* True if a round waits for records of this stream. */
+static bool is_awaited(const struct replica_stream *stream) {
+    return repl_frames_records(&stream->frames).text.len < stream->wanted_bytes;
+}
+
 static void update_pause(struct replica_stream *stream) {
     struct replica_streams *set = stream->set;
     size_t bytes = repl_frames_buffered_bytes(&stream->frames);
@@ -73,14 +82,14 @@ static void update_pause(struct replica_stream *stream) {
     size_t counted = atomic_load_explicit(&stream->buffered_bytes, memory_order_relaxed) / BLOCK_BYTES;
     if (blocks != counted)
         atomic_fetch_add_explicit(&set->blocks, blocks - counted, memory_order_relaxed);
-    bool is_full = blocks != 0 && stream->stop_ms == 0 &&
-                   repl_frames_records(&stream->frames).text.len >= stream->wanted_bytes &&
+    bool is_full = blocks != 0 && stream->stop_ms == 0 && !is_awaited(stream) &&
                    atomic_load_explicit(&set->blocks, memory_order_relaxed) >=
                        atomic_load_explicit(&set->blocks_max, memory_order_relaxed);
     if (is_full && !atomic_load_explicit(&set->has_filled, memory_order_relaxed))
         atomic_store_explicit(&set->has_filled, true, memory_order_relaxed);
     atomic_store_explicit(&stream->buffered_bytes, bytes, memory_order_relaxed);
-    outbound_set_paused(stream->socket, is_full || replica_blocks__is_full(&stream->snapshot));
+    stream->is_paused = is_full || replica_blocks__is_full(&stream->snapshot);
+    outbound_set_paused(stream->socket, stream->is_paused);
 }
 
 static void on_stream_data(void *ctx, struct bytes data) {
@@ -88,10 +97,16 @@ static void on_stream_data(void *ctx, struct bytes data) {
     read_replies(stream, &data);
     if (stream->has_ended)
         return;
+    int64_t now_ms = io_now_ns(stream->host->io) / NS_PER_MS;
+    bool was_awaited = is_awaited(stream);
+    /* A heartbeat cannot overtake records, so it is no sign of life while those are missing. */
+    if (!was_awaited || data.len != 1)
+        stream->last_input_ms = now_ms;
+    if (was_awaited && stream->last_input_ms - atomic_load(&stream->set->progress_ms) >= PROGRESS_STEP_MS)
+        atomic_store(&stream->set->progress_ms, stream->last_input_ms);
     repl_frames_feed(&stream->frames, data); /* I1 */
     if (stream->frames.error != NULL)
         replica_streams__fail(stream, stream->frames.error);
-    stream->last_input_ms = io_now_ns(stream->host->io) / NS_PER_MS;
     update_pause(stream);
     if (stream->frames.seq == 0) /* or a fast primary fills all receive buffers before a pause applies */
         outbound_limit_receive(stream->socket, 2 * REPL_BLOCK_BYTES_MAX);
@@ -111,14 +126,26 @@ static void connect_stream(struct replica_stream *stream) {
     buf_deinit(&stream->request);
 }
 
+/* The milliseconds until a stream has missed too many heartbeats. A busy link survives a repl-timeout that is shorter
+ * than the period of pings, so its idle streams must too. A full sync has its own timeouts. */
+static int64_t heartbeat_left_ms(const struct replica_stream *stream, int64_t now_ms) {
+    const struct config *config = stream->host->engine.config;
+    int64_t limit_s = MAX_OF(config_replication(config)->repl_timeout,
+                             2 * (int64_t)config_replication(config)->repl_ping_replica_period);
+    return replica_streams__is_followed(stream) ? stream->last_input_ms + (limit_s + 1) * MS_PER_S - now_ms
+                                                : DUE_NEVER;
+}
+
 static void check_time(struct replica_stream *stream, int64_t now_ms) {
-    bool is_awaited = repl_frames_records(&stream->frames).text.len < stream->wanted_bytes;
     bool was_timed = stream->is_timed; /* if not, the last check may be long ago */
-    stream->is_timed = is_awaited || stream->stop_ms != 0;
+    stream->is_timed = is_awaited(stream) || stream->stop_ms != 0;
     if (!stream->is_timed || !was_timed)
+        stream->timed_since_ms = now_ms;
+    if (stream->is_paused)
         stream->last_input_ms = now_ms;
-    int64_t quiet_ms = now_ms - stream->last_input_ms;
-    if (quiet_ms / MS_PER_S > config_replication(stream->host->engine.config)->repl_timeout)
+    int64_t quiet_ms = now_ms - MAX_OF(stream->last_input_ms, stream->timed_since_ms);
+    if (quiet_ms / MS_PER_S > config_replication(stream->host->engine.config)->repl_timeout ||
+        heartbeat_left_ms(stream, now_ms) <= 0)
         replica_streams__fail(stream, "no data within repl-timeout");
     if (quiet_ms >= REPLICA_DRAIN_MS_MAX &&
         atomic_load(&stream->set->failed) != NULL) /* the link waits for the round */
@@ -131,8 +158,7 @@ static void check_time(struct replica_stream *stream, int64_t now_ms) {
 /* While rounds keep coming, records are of no use before their descriptor, so each frame need not wake the shard. */
 static void update_low_water(struct replica_stream *stream, int64_t now_ms) {
     stream->has_frequent_rounds &= now_ms - stream->taken_ms < LOW_WATER_MS;
-    bool may_wait = stream->has_frequent_rounds && stream->stop_ms == 0 &&
-                    repl_frames_records(&stream->frames).text.len >= stream->wanted_bytes;
+    bool may_wait = stream->has_frequent_rounds && stream->stop_ms == 0 && !is_awaited(stream);
     outbound_set_low_water(stream->socket, may_wait ? LOW_WATER_BYTES : 1);
 }
 
@@ -186,13 +212,16 @@ void replica_streams_run(struct shard *shard) {
         run_stream(shard, stream);
 }
 
-bool replica_streams_has_timeouts(const struct shard *shard) {
-    LINK_FOR_EACH (const struct replica_stream, stream, &shard->as_replica->streams, link)
+int64_t replica_streams_due_ms(const struct shard *shard) {
+    int64_t due_ms = DUE_NEVER;
+    LINK_FOR_EACH (const struct replica_stream, stream, &shard->as_replica->streams, link) {
         if (stream->is_timed || stream->has_frequent_rounds || stream->replies_left != 0 ||
             repl_frames_buffered_bytes(&stream->frames) >= BLOCK_BYTES ||
             !link_is_empty(&stream->snapshot.waiting) || replica_blocks__is_full(&stream->snapshot))
-            return true;
-    return false;
+            return DUE_NOW;
+        due_ms = MIN_OF(heartbeat_left_ms(stream, io_now_ns(shard->io) / NS_PER_MS), due_ms);
+    }
+    return MAX_OF(due_ms, DUE_NOW);
 }
 
 bool replica_streams__is_followed(const struct replica_stream *stream) {
@@ -275,6 +304,10 @@ size_t replica_streams_buffered_bytes(const struct replica_streams *set) {
     for (unsigned i = 0; i < set->count; i++)
         bytes += atomic_load_explicit(&set->streams[i].buffered_bytes, memory_order_relaxed);
     return bytes;
+}
+
+int64_t replica_streams__progress_ms(const struct replica_streams *set) {
+    return atomic_load(&set->progress_ms);
 }
 
 struct replica_blocks *replica_streams__snapshot(struct replica_streams *set) {

@@ -41,7 +41,8 @@ struct replica_stream {
     unsigned replies_left;
     char line[REPL_ERROR_SIZE / 2]; /* the reply so far; then why the stream has ended */
     size_t line_bytes;
-    int64_t last_input_ms, taken_ms, stop_ms;
+    bool is_paused;
+    int64_t last_input_ms, timed_since_ms, taken_ms, stop_ms;
     atomic_size_t buffered_bytes; /* also read by shard 0 */
 };
 
@@ -65,10 +66,14 @@ bool replica_streams__limit(struct shard *shard, struct replica_streams *set, ui
 
 size_t replica_streams_buffered_bytes(const struct replica_streams *set);
 
+/* About when a stream has last received data that a round was waiting for. */
+int64_t replica_streams__progress_ms(const struct replica_streams *set);
+
 /* Where the hosts write the blocks of a snapshot. Valid as long as the set. */
 struct replica_blocks *replica_streams__snapshot(struct replica_streams *set);
 
-/* Call it when the link is up: the records on the streams then belong to the history of the replica's data. */
+/* Call it when the link is up: the records on the streams then belong to the history of the replica's data, and
+ * a stream fails if its heartbeats stay away. */
 void replica_streams__follow(struct shard *shard, struct replica_streams *set);
 
 /* Starts closing; only the first call counts. With `must_drain` the hosts first receive what is on its way. */
@@ -102,5 +107,5 @@ void replica_streams_trim(struct shard *shard);
 /* Connects, resumes and closes the shard's streams. On its own thread. */
 void replica_streams_run(struct shard *shard);
 
-/* True if replica_streams_run waits for a time, or for room in the buffers that all streams share. */
-bool replica_streams_has_timeouts(const struct shard *shard);
+/* In how many milliseconds replica_streams_run must check a timeout, or the room in the streams' shared buffers. */
+int64_t replica_streams_due_ms(const struct shard *shard);

@@ -80,7 +80,7 @@ void replication_configure(struct shard *shard) {
 
 void replication_tick(struct shard *shard) {
     repl_commit_tick(shard);
-    repl_sender_trim(shard);
+    repl_sender_tick(shard);
     replica_streams_trim(shard);
     if (shard->index == 0 && shard->engine.names != NULL)
         repl_history_age_conflicts(shard->server->repl.history, repl_now_ms(shard),
@@ -91,8 +91,8 @@ void replication_tick(struct shard *shard) {
 }
 
 int64_t replication_due_ms(const struct shard *shard) {
-    return due_now_if(repl_commit_has_timeouts(shard) || repl_sender_has_timeouts(shard) ||
-                      replica_streams_has_timeouts(shard));
+    int64_t due_ms = MIN_OF(repl_sender_due_ms(shard), replica_streams_due_ms(shard));
+    return repl_commit_has_timeouts(shard) ? DUE_NOW : due_ms;
 }
 
 bool replication_flush(struct shard *shard, bool is_in_request) {

@@ -77,4 +77,4 @@ def test_unsent_values_count_against_the_output_limit(node):
 def test_a_replica_with_another_format_is_offered_no_streams(new_server):
     """It could read a value frame as records. It uses the standard stream instead."""
     client = new_server(shards=2).client()
-    assert client("REPLCONF", "capa", "shard-streams") == "OK" and len(client("REPLCONF", "capa", "shard-streams-3").split()) == 4
+    assert client("REPLCONF", "capa", "shard-streams") == "OK" and len(client("REPLCONF", "capa", "shard-streams-4").split()) == 4

@@ -486,7 +486,7 @@ def test_a_replication_user_and_announce_settings(node):
 
 
 def offer(client):
-    return client("REPLCONF", "capa", "shard-streams-3").split()[3]
+    return client("REPLCONF", "capa", "shard-streams-4").split()[3]
 
 
 def test_a_stream_needs_the_token_and_the_user_of_its_link(node):

@@ -177,6 +177,20 @@ Test(repl_frames, records_count_only_when_their_frame_is_complete) {
     repl_frames_deinit(&reader);
 }
 
+Test(repl_frames, heartbeats_between_frames_are_skipped) {
+    size_t first;
+    struct buf wire = two_frames(1, &first);
+    struct repl_frame_reader reader = {.id = 1};
+    for (size_t at = 0; at < wire.len; at++) {
+        if (at == 0 || at == first)
+            repl_frames_feed(&reader, BYTES_LIT("\n\n"));
+        repl_frames_feed(&reader, bytes_of(wire.ptr + at, 1));
+    }
+    cr_assert(reader.error == NULL && bytes_equal(repl_frames_records(&reader).text, BYTES_LIT("abcde")));
+    buf_deinit(&wire);
+    repl_frames_deinit(&reader);
+}
+
 static void assert_refused(uint64_t id, struct bytes before, struct bytes data, const char *word) {
     struct repl_frame_reader reader = {.id = id};
     repl_frames_feed(&reader, before);
