@@ -2,6 +2,7 @@
 
 import os
 import re
+import resource
 import shutil
 import struct
 import subprocess
@@ -203,6 +204,21 @@ def test_a_shutdown_that_cannot_replace_the_manifest_loses_nothing(server, failp
     server.wait_for_exit()
     assert not blocks(server)
     assert action == "exit" or "The commit journal cannot be removed" in server.log()
+    assert set(server.start().client()("MGET", *KEYS)) == {value}
+    assert server.terminate() == 0 and not is_listed(server)
+
+
+def test_a_rewrite_replaces_a_journal_that_cannot_be_written(server):
+    """The journal has the writes of all shards, so it reaches a limit on file sizes before the segments do."""
+    write_until(server, lambda: blocks(server))
+    unlimited = resource.RLIM_INFINITY
+    resource.prlimit(server.process.pid, resource.RLIMIT_FSIZE, (16384, unlimited))
+    write_until(server, lambda: "commit journal cannot be written" in server.log())
+    resource.prlimit(server.process.pid, resource.RLIMIT_FSIZE, (unlimited, unlimited))
+    assert "started" in server.client()("BGREWRITEAOF")
+    wait_until(lambda: "rewrite finished successfully" in server.log())
+    value = write_until(server, lambda: blocks(server))
+    server.kill()
     assert set(server.start().client()("MGET", *KEYS)) == {value}
 
 

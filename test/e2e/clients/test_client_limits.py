@@ -271,7 +271,10 @@ def test_protected_mode_rejects_remote_clients(new_server):
     with Client(server.port, host=address) as remote:
         assert remote.read().code == "DENIED"
         assert remote.is_closed()
-    assert server.client()("CONFIG", "SET", "protected-mode", "no") == "OK"
+    assert (admin := server.client())("CONFIG", "SET", "requirepass", "secret") == "OK"
+    with Client(server.port, host=address) as remote:
+        assert remote("AUTH", "secret") == "OK"
+    assert admin("CONFIG", "SET", "protected-mode", "no", "requirepass", "") == "OK"
     with Client(server.port, host=address) as allowed_remote:
         assert allowed_remote("PING") == "PONG"
 

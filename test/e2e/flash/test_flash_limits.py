@@ -148,6 +148,7 @@ def test_a_command_with_too_many_cold_values_fails_without_blocking_its_shard(st
     client = start({"maxmemory": "4mb"}, shards=shards)
     run(client, (("SET", i, NOISE) for i in range(300)), depth=5)
     assert "Use fewer keys" in str(client("MGET", *range(300)))[:200]
+    assert client("MGET", *range(5)) == [NOISE] * 5
     assert info_dict(client("INFO", "flash"))["flash_blocking_reads"] == "0"
 
 

@@ -77,6 +77,7 @@ def test_the_start_and_the_check_refuse_with_a_remedy(new_server, tmp_path):
             assert remedy in check_config(tmp_path, args, code=1)
             with pytest.raises(ServerDied, match=remedy):
                 new_server(shards=2, args=args)
+    assert new_server(shards=2, args=FLASH).client()("PING") == "PONG"
 
 
 def test_the_file_survives_a_second_server_and_a_change_of_dir(new_server, tmp_path):

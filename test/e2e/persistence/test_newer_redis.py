@@ -271,9 +271,13 @@ def test_a_replica_keeps_its_data_if_the_expanded_values_do_not_fit(new_server, 
     with closing(FakePrimary()) as fake:
         client.pipeline("SET old v", f"REPLICAOF 127.0.0.1 {fake.port}")
         fake.accept()
-        fake.send_rdb(rdb_file(17, template(5, [bytes(MB)]), record(b"padding", b"\0" + string(bytes(3 * MB))), *(record(b"%d" % i, value) for i in range(34))))
+        fake.send_rdb(rdb := rdb_file(17, template(5, [bytes(MB)]), record(b"padding", b"\0" + string(bytes(3 * MB))), *(record(b"%d" % i, value) for i in range(34))))
         wait_for_info(client, "replication", "master_link_failures", 1)
         assert why in info(client, "master_link_error") and client("GET", "old") == b"v"
+        client.pipeline("CONFIG SET maxmemory 256mb", f"REPLICAOF 127.0.0.1 {fake.port}")
+        fake.accept()
+        fake.send_rdb(rdb)
+        wait_for_info(client, "replication", "master_link_status", "up")
 
 
 def test_the_expansion_of_a_bitmap_can_be_killed(new_server):

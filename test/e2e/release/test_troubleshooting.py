@@ -1,6 +1,6 @@
 """Provokes the messages of docs/guides/TROUBLESHOOTING.md and applies its remedies.
 
-Faults that need failpoints, cgroups or an election are tested with their features; test/rules/rules.py checks that their messages exist."""
+test/rules/remedies.txt names the tests of each entry. The others are in test_quick_remedies.py, or with their features."""
 
 import contextlib
 import re
@@ -19,7 +19,7 @@ from support.sentinel import Deployment
 from support.server import ROOT, free_port, tool
 from support.wait import suspend, wait_for_info, wait_until
 
-QUOTES = re.findall(r'"([^"\n]+)"', (ROOT / "docs/guides/TROUBLESHOOTING.md").read_text())
+QUOTES = set(re.findall(r'"([^"\n]+)"', (ROOT / "docs/guides/TROUBLESHOOTING.md").read_text()))
 MEGABYTE = "x" * (1 << 20)
 
 
