@@ -11,6 +11,7 @@ import rules_commands
 import rules_docs
 import rules_gate
 import rules_readability
+import rules_remedies
 import rules_structure
 import rules_tier
 from rules import Source
@@ -321,6 +322,11 @@ CASES += [
     (rules_docs.rule_identifiers, "present", {"net/README.md": "`conn_open` `conn_read` `is_`", "net/conn_read.c": "conn_open();"}, 0),
     (rules_docs.rule_messages, "reworded", {rules_docs.TROUBLESHOOTING: '"no disk", "a comment"', "net/a.c": '/* "a comment" */ f("no space");'}, 2),
     (rules_docs.rule_messages, "present", {rules_docs.TROUBLESHOOTING: '"port … is in use"', "net/a.c": 'f("port %d is "\n  "in use.");'}, 0),
+    *((rules_remedies.rule_remedies, name, {rules_docs.TROUBLESHOOTING: "# A\n\nRun:\n\n    fix\n\n| Sign | Do |\n|---|---|\n| full | free |\n",
+                                            "test/test_a.py": "def test_b():\n", rules_remedies.REMEDIES: lines}, count)
+      for name, lines, count in [("tied", "# A\nfix -> no remedy\nfull -> test_a.py::test_b\n", 0), ("untied", "", 2),
+                                 ("stale", "fix -> test_a.py::test_c\nfull -> no remedy\ngone -> test_a.py::test_b\n", 3),
+                                 ("ambiguous", "f -> test_a.py::test_b\n", 1)]),
     (rules_docs.rule_readmes, "net/x/a.c", "", 2),
     (rules_docs.rule_readmes, "present", {"net/a.c": "", "net/README.md": "", "net/data/a.txt": ""}, 0),
     (rules_docs.rule_readmes, "unit tests", {"test/unit/net/a.c": "", "test/README.md": "", "test/unit/README.md": ""}, 0),
