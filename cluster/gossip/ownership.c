@@ -81,19 +81,23 @@ static bool keeps_keys(const struct gossip *g, unsigned slot, const struct gossi
 }
 
 /* Returns another primary of our shard that has slots, or NULL. It has replaced `ours`, and may have given slots away
- * before we heard of it. */
+ * before we heard of it. An UPDATE does not name the shard, which that primary may have joined while we were away. */
 static struct gossip_node *find_our_successor(const struct gossip *g, const struct gossip_node *ours) {
+    struct gossip_node *guess = NULL;
     GOSSIP_EACH_NODE(node, g) {
-        if (node->slot_count != 0 && gossip_node_shares_shard(ours, node) &&
-            node->config_epoch > ours->config_epoch)
+        if (node->slot_count == 0 || node->config_epoch <= ours->config_epoch)
+            continue;
+        if (gossip_node_shares_shard(ours, node))
             return node;
+        guess = node->may_be_successor ? node : guess;
     }
-    return NULL;
+    return guess;
 }
 
 static void apply_claim(struct gossip *g, struct gossip_node *owner, const struct bus_claim *claim) {
     const struct gossip_node *ours = gossip_primary_of(g->myself);
     unsigned count_before = ours->slot_count;
+    bool is_new = owner->slot_count == 0;
     bool may_have_keys = false; /* that a sync from the claimant would delete */
     struct slot_set slots;
     gossip_node_make_primary(g, owner);
@@ -109,6 +113,8 @@ static void apply_claim(struct gossip *g, struct gossip_node *owner, const struc
             slot_set_add(keeps_keys(g, slot, owner) ? &g->moves.kept : &g->lost, slot);
         gossip_slot_assign(g, slot, owner);
     }
+    owner->may_be_successor |=
+        is_new && !may_have_keys && ours->slot_count != 0 && ours->slot_count < count_before;
     bool is_sibling = gossip_node_shares_shard(ours, owner);
     bool is_elected = is_sibling && claim->epoch > ours->config_epoch;
     if (owner == ours || (ours->slot_count != 0 && !(is_elected && gossip_moves_has_only_claimed_slots(g))))

@@ -85,6 +85,7 @@ static void on_forgotten(struct gossip *g, const struct gossip_node *sender, str
 /* A replica gets its primary's shard ID, whatever it announces. A Redis 7.0 primary has no shard ID, so each of its
  * newer replicas invents one. */
 static void on_shard_id(struct gossip *g, struct gossip_node *sender, struct bytes id) {
+    sender->may_be_successor = false;
     if (sender->primary || bytes_equal(id, bytes_cstr(sender->shard_id)))
         return;
     memcpy(sender->shard_id, id.ptr, id.len);
