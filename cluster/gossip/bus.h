@@ -40,7 +40,7 @@ enum bus_node_flag {
     NODE_MYSELF = 16,
     NODE_HANDSHAKE = 32, /* the node has a placeholder ID until it answers */
     NODE_NO_ADDRESS = 64,
-    NODE_MEET = 128,           /* greet it with MEET instead of PING */
+    NODE_MEET = 128,           /* greet it with MEET instead of PING, until it shows that it knows us */
     NODE_WANTS_REPLICAS = 256, /* a target for replica migration */
     NODE_NO_FAILOVER = 512,
     NODE_VALKEY = 2048, /* a capability of Valkey 8 and later; never stored or sent */

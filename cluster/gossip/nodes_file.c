@@ -1,11 +1,11 @@
 /* nodes_file.c: reads and writes nodes.conf. It has one line per node, then the epochs, as in Redis:
  *
  *   ID IP:PORT@BUS[,HOSTNAME[,KEY=VALUE...]] FLAGS PRIMARY|- PING PONG EPOCH connected|disconnected [SLOTS...]
- *   vars currentEpoch N lastVoteEpoch N [hasMoved 1] [slotMoves TEXT]
+ *   vars currentEpoch N lastVoteEpoch N [hasMoved 1] [meeting ID]... [slotMoves TEXT]
  *
  * SLOTS are `5`, `0-5460`, `[5->-ID]` (migrating) or `[5-<-ID]` (importing). A line may refer to a later one, so the
- * first pass only creates the nodes, and the second relates them. Redis and Valkey skip hasMoved (state.h) and
- * slotMoves (moves_record.c).
+ * first pass only creates the nodes, and the second relates them. Redis and Valkey skip hasMoved (state.h),
+ * meeting (NODE_MEET) and slotMoves (moves_record.c).
  *
  * If the vars line is missing or may be truncated, the node assumes that it has voted in the highest epoch that the
  * file shows. Otherwise it could vote twice in that epoch. */
@@ -87,6 +87,10 @@ void gossip_export(const struct gossip *g, struct buf *text) {
                g->last_vote_epoch);
     if (g->has_moved)
         BUF_PUT_LIT(text, " hasMoved 1");
+    GOSSIP_EACH_NODE(node, g) {
+        if ((node->flags & (NODE_MEET | NODE_HANDSHAKE)) == NODE_MEET)
+            buf_printf(text, " meeting %s", node->id);
+    }
     struct buf moves = {0};
     gossip_moves_put_saved(g, &moves);
     if (moves.len != 0)
@@ -182,6 +186,8 @@ static const char *load_epochs(struct loader *l, struct bytes line) {
             has_vote = num_parse_uint(value, &l->gossip->last_vote_epoch);
         else if (bytes_is_word(name, "hasMoved"))
             l->gossip->has_moved = true;
+        else if (bytes_is_word(name, "meeting") && gossip_node_find(l->gossip, value))
+            gossip_node_find(l->gossip, value)->flags |= NODE_MEET;
         else if (bytes_is_word(name, "slotMoves"))
             l->moves = value;
     }

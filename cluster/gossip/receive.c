@@ -1,5 +1,9 @@
 /* receive.c: splits the input of a bus link into packets, identifies the sender and dispatches. An unknown node gets a
- * PONG and, after MEET, a handshake; nothing else that it says is believed. */
+ * PONG and, after MEET, a handshake; nothing else that it says is believed.
+ *
+ * The handshake that a MEET starts at its receiver can time out. So the node that got CLUSTER MEET keeps NODE_MEET,
+ * also in nodes.conf, and repeats MEET until a second packet arrives on one inbound bus link: a node in a handshake
+ * gets only one. MEET is never sent after that, because it would undo CLUSTER FORGET and CLUSTER RESET. */
 #include "cluster/gossip/failover.h"
 #include "cluster/gossip/fencing.h"
 #include "cluster/gossip/health.h"
@@ -23,12 +27,14 @@ static struct gossip_node *identify_sender(struct gossip *g, struct gossip_link 
             memcpy(link->sender, p->sender, sizeof link->sender);
     } else if ((expected->flags & NODE_HANDSHAKE) && !sender) {
         gossip_node_rename(g, expected, p->sender);
-        expected->flags = p->primary[0] ? NODE_REPLICA : NODE_PRIMARY;
+        expected->flags = (expected->flags & NODE_MEET) | (p->primary[0] ? NODE_REPLICA : NODE_PRIMARY);
         gossip_log(g, LOGLEVEL_NOTICE, "Met node %s at %s:%d", p->sender, expected->address.ip,
                    p->address.port);
     } else if (expected->flags & NODE_HANDSHAKE) {
         if (is_peer && (sender->flags & (NODE_FAILING | NODE_NO_ADDRESS)))
             gossip_node_set_address(g, sender, &expected->address);
+        if (is_peer)
+            gossip_node_set_flags(g, sender, expected->flags & NODE_MEET, NODE_MEET);
         gossip_node_remove(g, expected);
     } else if (expected != sender) {
         gossip_log(g, LOGLEVEL_NOTICE, "Node %s now has the address of %s", p->sender, expected->id);
@@ -143,9 +149,14 @@ static void on_packet(struct gossip *g, struct gossip_link *link, const struct b
     if (p->type >= BUS_TYPE_COUNT || p->type == g->dropped_type || g->dropped_type == DROP_ALL_TYPES)
         return;
     g->received[p->type]++;
+    link->packet_count++;
     struct gossip_node *sender = identify_sender(g, link, p);
     if (sender)
         on_peer_packet(g, sender, p);
+    if (sender && sender->inbound && sender->inbound->packet_count > 1)
+        gossip_node_set_flags(g, sender, NODE_MEET, 0);
+    if (sender && !link->is_inbound && link->packet_count == 1) /* ends the sender's MEETs */
+        gossip_heartbeat_send(link, BUS_PONG);
     if (sender && !link->is_inbound && p->type == BUS_PONG)
         gossip_health_on_pong(g, sender);
     if (link->is_inbound && (p->type == BUS_PING || p->type == BUS_MEET)) {

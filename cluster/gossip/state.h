@@ -41,6 +41,7 @@ struct gossip_link {
     struct link anonymous;    /* on gossip.anonymous_links */
     bool is_inbound, is_closed;
     int64_t created_ms, input_ms;
+    uint64_t packet_count;   /* received */
     int64_t created_wall_ms; /* converted once, because the offset between the clocks varies */
     struct buf in, out;
     size_t unsent_bytes;                              /* what the socket had yet to send at the last flush */

@@ -228,15 +228,11 @@ static void cluster_meet_all(struct node *node) {
     }
 }
 
-/* As with Redis, the others forget a MEET if the node goes down before they have called it back, although it may know
- * them by then. So the operator checks that the primary lists it. */
 static bool join_cluster(struct group *group, struct node *node) {
     bool is_done;
     cluster_meet_all(node);
     POLL(is_done, 2,
          node_replicate(node, group_size(group) > 2 ? group_find_primary(group) : group->primary));
-    if (is_done)
-        POLL(is_done, 2, reply_has(ask(group->primary->machine, "CLUSTER NODES"), node->id));
     return is_done;
 }
 
