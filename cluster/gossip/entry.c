@@ -21,7 +21,7 @@
 
 #include <stdio.h>
 
-enum { TICK_MS = 100, MANUAL_FAILOVER_TICK_MS = 10 };
+enum { TICK_MS = 100, FAILOVER_TICK_MS = 10, FAILOVER_MS = 2000 };
 
 struct gossip *gossip_new(const struct gossip_options *options) {
     struct gossip *g = mem_zalloc(sizeof *g);
@@ -150,7 +150,11 @@ void gossip_tick(struct gossip *g) {
 }
 
 int gossip_tick_ms(const struct gossip *g) {
-    return g->manual.deadline_ms != 0 || gossip_handover_is_running(g) ? MANUAL_FAILOVER_TICK_MS : TICK_MS;
+    const struct gossip_node *primary = g->myself->primary;
+    bool is_electing =
+        primary && (primary->flags & NODE_FAIL) && g->now_ms - primary->failed_ms < FAILOVER_MS;
+    return is_electing || g->manual.deadline_ms != 0 || gossip_handover_is_running(g) ? FAILOVER_TICK_MS
+                                                                                      : TICK_MS;
 }
 
 /* Derives the replication role that the host must take, and gives it a new serial if it has changed. */

@@ -6,11 +6,16 @@
  *   I3  Under min-replicas-to-ack, the epoch follows the term (docs/design/failover.md). Unless an operator forces it,
  *       a replica asks for an epoch only with a proof for a term, and takes both in one step.
  *
- * A replica waits 0.5 to 1 s before it asks, and another second for each sibling with more data. Safety does not
- * depend on these delays. They only make it likely that the replica with the most data asks first, and alone. */
+ * A replica waits 0.5 to 1 s before it asks, and another second for each sibling with more data. The first election
+ * after a failure is *prompt*: a replica that has heard from all siblings, and has the most data, only waits for its
+ * turn. Safety does not depend on these delays. They make it likely that the best replica asks first, and alone.
+ *
+ * A request that is lost is repeated in a new epoch, for two node timeouts. An equally long silence follows, because a
+ * Redis voter refuses a shard for that long after each vote. */
 #include "cluster/gossip/failover.h"
 
 #include "cluster/gossip/fencing.h"
+#include "cluster/gossip/health.h"
 #include "cluster/gossip/heartbeat.h"
 #include "cluster/gossip/link.h"
 #include "cluster/gossip/moves.h"
@@ -21,8 +26,12 @@
 #include <inttypes.h>
 
 enum {
-    ELECTION_DELAY_MS = 500, /* lets FAIL reach the voters; a random delay up to this is added */
+    ELECTION_DELAY_MS = 500, /* a random delay up to this is added */
     RANK_DELAY_MS = 1000,
+    TURN_MS = 200,
+    RETRY_MS = 100, /* doubles with each request; a random delay up to the same is added */
+    RETRY_DOUBLINGS_MAX = 6,
+    VOTE_HOLD_MS = 1000, /* lets a winner announce itself before a sibling gets votes */
     ELECTION_MS_MIN = 2000,
     ORPHAN_MS = 5000,
     RESIGN_DOUBLINGS_MAX = 6, /* of the pause between two attempts */
@@ -43,7 +52,8 @@ static const char *find_refusal(struct gossip *g, const struct gossip_node *cand
         return "it is not a replica of a known primary";
     if (!is_manual && !(primary->flags & NODE_FAIL) && !(primary == g->myself && g->fitness.is_superseded))
         return "its primary is up";
-    if (!is_manual && primary->voted_ms && g->now_ms - primary->voted_ms < 2 * g->settings.timeout_ms)
+    if (!is_manual && primary->voted_ms != candidate->backed_ms &&
+        g->now_ms - primary->voted_ms < VOTE_HOLD_MS)
         return "recently voted to replace its primary";
     return gossip_ownership_refute(g, candidate, &p->claim) ? "its slots have a newer owner" : NULL; /* I2 */
 }
@@ -56,7 +66,7 @@ static void on_vote_request(struct gossip *g, struct gossip_node *candidate, con
         return;
     struct bus_packet vote;
     gossip_raise_epoch(g, &g->last_vote_epoch, g->current_epoch);
-    candidate->primary->voted_ms = g->now_ms;
+    candidate->primary->voted_ms = candidate->backed_ms = g->now_ms;
     gossip_packet_init(g, BUS_VOTE, &vote);
     gossip_link_send(candidate->outbound, &vote);
 }
@@ -91,8 +101,34 @@ static void update_rank(struct gossip *g) {
         g->election.start_ms += RANK_DELAY_MS;
 }
 
+/* The number of siblings that ask before this replica: those with more data, or with as much and a smaller ID. */
+static unsigned count_better_siblings(const struct gossip *g) {
+    const struct gossip_node *me = g->myself;
+    unsigned count = 0;
+    GOSSIP_EACH_REPLICA(node, me->primary) {
+        count += !(node->flags & (NODE_FAILING | NODE_NO_FAILOVER)) &&
+                 (node->offset != me->offset ? node->offset > me->offset : strcmp(node->id, me->id) < 0);
+    }
+    return count;
+}
+
+/* Starts a prompt election once every sibling has sent its offset. Shards that fail together take turns by ID. */
+static void hasten_election(struct gossip *g) {
+    const struct gossip_node *primary = g->myself->primary;
+    int64_t turn = count_better_siblings(g);
+    GOSSIP_EACH_NODE(node, g) {
+        if (node->primary == primary && !(node->flags & (NODE_MYSELF | NODE_FAILING)) &&
+            node->input_ms < primary->failed_ms)
+            return;
+        turn +=
+            node->slot_count != 0 && gossip_health_is_doubtful(g, node) && strcmp(node->id, primary->id) < 0;
+    }
+    g->election.start_ms = g->now_ms + turn * TURN_MS;
+    g->election.is_prompt = false;
+}
+
 static void schedule_election(struct gossip *g) {
-    g->election = (struct gossip_election){.start_ms = g->now_ms};
+    g->election = (struct gossip_election){.start_ms = g->now_ms, .is_prompt = g->is_failure_new};
     if (g->manual.is_ready)
         return;
     g->election.start_ms += ELECTION_DELAY_MS + (int64_t)rng_below(&g->rng, ELECTION_DELAY_MS);
@@ -105,6 +141,9 @@ static void request_votes(struct gossip *g) {
     struct bus_packet packet;
     must(gossip_fencing_is_done(g)); /* I3 */
     g->election.epoch = ++g->current_epoch;
+    g->election.votes = 0;
+    g->election.retry_ms = 0;
+    g->election.request_count++;
     g->version++;
     gossip_log(g, LOGLEVEL_NOTICE, "Requesting votes in epoch %" PRIu64 " (rank %u, offset %" PRId64 ")",
                g->election.epoch, g->election.rank, g->myself->offset);
@@ -112,6 +151,28 @@ static void request_votes(struct gossip *g) {
     if (g->manual.is_ready)
         packet.options |= BUS_FORCE_VOTE;
     gossip_link_broadcast(g, &packet);
+    GOSSIP_EACH_NODE(node, g) {
+        if (node->slot_count != 0)
+            gossip_heartbeat_ping(g, node);
+    }
+}
+
+/* A refusal is silent, but the PONG that follows it shows the epoch of the request. A vote travels on the other bus
+ * link, and so may still arrive before the retry. */
+static void retry_if_lost(struct gossip *g) {
+    struct gossip_election *e = &g->election;
+    unsigned possible = 0, delay_ms = RETRY_MS << MIN_OF(e->request_count - 1, RETRY_DOUBLINGS_MAX);
+    GOSSIP_EACH_NODE(node, g) {
+        possible += node->slot_count != 0 && (node->vote_epoch == e->epoch ||
+                                              (node->seen_epoch < e->epoch && !(node->flags & NODE_FAILING)));
+    }
+    if (possible >= gossip_quorum(g))
+        e->retry_ms = 0;
+    else if (e->retry_ms == 0)
+        e->retry_ms = g->now_ms + delay_ms + (int64_t)rng_below(&g->rng, delay_ms) +
+                      (!g->manual.is_ready && count_better_siblings(g) != 0 ? 2 * VOTE_HOLD_MS : 0);
+    else if (g->now_ms >= e->retry_ms)
+        request_votes(g);
 }
 
 /* True if the replica would not stand for election, because it needs a proof and has none. One that announces data but
@@ -173,16 +234,22 @@ static bool is_candidate(struct gossip *g) {
 static void run_election(struct gossip *g) {
     struct gossip_election *e = &g->election;
     int64_t duration_ms = MAX_OF(2 * g->settings.timeout_ms, ELECTION_MS_MIN);
-    if (e->start_ms == 0 || g->now_ms - e->start_ms > 2 * duration_ms)
+    if (e->start_ms == 0 || g->now_ms - e->start_ms > 2 * duration_ms ||
+        (g->is_failure_new && e->epoch != 0 && !g->manual.is_ready))
         schedule_election(g);
+    g->is_failure_new = false;
     if (e->epoch == 0 && !g->manual.is_ready)
         update_rank(g);
+    if (e->is_prompt && e->rank == 0 && g->now_ms < e->start_ms)
+        hasten_election(g);
     if (g->now_ms < e->start_ms || g->now_ms - e->start_ms > duration_ms || !gossip_fencing_run(g))
         return;
     if (e->epoch == 0)
         request_votes(g);
     else if (e->votes >= gossip_quorum(g))
         promote(g, e->epoch);
+    else
+        retry_if_lost(g);
 }
 
 static void on_vote(struct gossip *g, struct gossip_node *voter, uint64_t epoch) {

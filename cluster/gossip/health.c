@@ -2,7 +2,11 @@
  *
  * A node is suspected (PFAIL) after a node timeout without an answer. Heartbeats spread these suspicions as failure
  * reports. The node has failed (FAIL) once a majority of the voters, the primaries with slots, has reported it within
- * two node timeouts. Only FAIL allows an automatic election. */
+ * two node timeouts. Only FAIL allows an automatic election.
+ *
+ * The nodes send their PINGs at different times, so the first suspicion of a primary is not left to the next
+ * heartbeats. A replica tells all nodes, and a voter tells one other voter, which is the same for all. A node that
+ * hears of a suspicion shares it if its own PING is overdue, and the last sign of life is a node timeout old. */
 #include "cluster/gossip/health.h"
 
 #include "cluster/gossip/heartbeat.h"
@@ -30,6 +34,14 @@ unsigned gossip_health_count_reports(const struct gossip *g, const struct gossip
     return count;
 }
 
+bool gossip_health_is_doubtful(const struct gossip *g, const struct gossip_node *node) {
+    return (node->flags & NODE_FAILING) ||
+           (node->ping_ms != 0 &&
+            g->now_ms - MAX_OF(node->ping_ms, node->input_ms) > g->settings.timeout_ms / 4);
+}
+
+/* A replica repeats the news, so that it precedes its request for votes on every bus link, and so that its siblings
+ * learn its offset. */
 void gossip_health_mark_failed(struct gossip *g, struct gossip_node *node,
                                const struct gossip_node *reporter) {
     if (!node || (node->flags & (NODE_FAIL | NODE_MYSELF)))
@@ -37,21 +49,42 @@ void gossip_health_mark_failed(struct gossip *g, struct gossip_node *node,
     gossip_log(g, LOGLEVEL_NOTICE, "Node %s%s%.*s has failed, according to %s", node->id,
                node->nodename.len ? " named " : "", (int)node->nodename.len,
                node->nodename.len ? node->nodename.ptr : "",
-               reporter == g->myself ? "a majority" : reporter->id);
+               reporter == g->myself ? "this node" : reporter->id);
     gossip_node_set_flags(g, node, NODE_FAILING, NODE_FAIL);
     node->failed_ms = g->now_ms;
-}
-
-/* If we suspect the node and a majority of the voters agrees, marks it as failed and tells all nodes. */
-static void check_quorum(struct gossip *g, struct gossip_node *node) {
-    if (!(node->flags & NODE_PFAIL) ||
-        gossip_health_count_reports(g, node) + (g->myself->slot_count != 0) < gossip_quorum(g))
+    g->is_failure_new |= node == g->myself->primary;
+    if (reporter != g->myself && node != g->myself->primary)
         return;
     struct bus_packet packet;
-    gossip_health_mark_failed(g, node, g->myself);
     gossip_packet_init(g, BUS_FAIL, &packet);
     memcpy(packet.subject, node->id, BUS_ID_CHARS);
     gossip_link_broadcast(g, &packet);
+}
+
+/* If we suspect the node and a majority of the voters agrees, marks it as failed. */
+static void check_quorum(struct gossip *g, struct gossip_node *node) {
+    if ((node->flags & NODE_PFAIL) &&
+        gossip_health_count_reports(g, node) + (g->myself->slot_count != 0) >= gossip_quorum(g))
+        gossip_health_mark_failed(g, node, g->myself);
+}
+
+static void suspect(struct gossip *g, struct gossip_node *node) {
+    const struct gossip_node *collector = NULL; /* the working voter with the smallest ID */
+    if (node->flags & NODE_FAILING)
+        return;
+    gossip_log(g, LOGLEVEL_VERBOSE, "Node %s does not answer", node->id);
+    gossip_node_set_flags(g, node, NODE_PFAIL, NODE_PFAIL);
+    g->has_suspects = true;
+    if (node == g->myself->primary)
+        gossip_heartbeat_broadcast(g);
+    GOSSIP_EACH_NODE(other, g) {
+        if (other->slot_count != 0 && other->outbound && !gossip_health_is_doubtful(g, other) &&
+            (!collector || strcmp(other->id, collector->id) < 0))
+            collector = other;
+    }
+    if (collector && node->slot_count != 0 && g->myself->slot_count != 0)
+        gossip_heartbeat_send(collector->outbound, BUS_PONG);
+    check_quorum(g, node);
 }
 
 /* A primary with slots stays failed for a while, so that an election in progress can finish. */
@@ -70,11 +103,15 @@ void gossip_health_on_entry(struct gossip *g, const struct gossip_node *sender, 
                             const struct bus_entry *entry) {
     gossip_node_report(g, node, sender, sender->slot_count != 0 && (entry->flags & NODE_FAILING));
     if (entry->flags & NODE_FAILING) {
+        if (gossip_health_is_doubtful(g, node) && node->pong_ms != 0 &&
+            g->now_ms - MAX_OF(node->input_ms, node->pong_ms) > g->settings.timeout_ms)
+            suspect(g, node);
         check_quorum(g, node);
     } else if (node->flags & NODE_FAILING) {
-        if (!(entry->flags & NODE_NO_ADDRESS) && entry->address.ip[0])
+        if (!(entry->flags & NODE_NO_ADDRESS) && entry->address.ip[0] && entry->ping_s == 0)
             gossip_node_set_address(g, node, &entry->address);
-    } else if (node->ping_ms == 0 && gossip_health_count_reports(g, node) == 0) {
+    } else if (node->ping_ms == 0 && !(node->flags & NODE_MEET) &&
+               gossip_health_count_reports(g, node) == 0) {
         /* A recent PONG that another node has received saves us a PING. Without this, traffic would grow with the
          * square of the number of nodes. */
         int64_t pong_ms = (int64_t)entry->pong_s * MS_PER_S - g->wall_offset_ms;
@@ -114,11 +151,8 @@ static void monitor(struct gossip *g, struct gossip_node *node) {
     if ((silent_ms > timeout_ms / 2 && age_ms > timeout_ms) ||
         (waited_ms > 4 * timeout_ms && age_ms > 4 * timeout_ms))
         gossip_link_close(node->outbound);
-    if (silent_ms > timeout_ms && !(node->flags & NODE_FAILING)) {
-        gossip_log(g, LOGLEVEL_VERBOSE, "Node %s does not answer", node->id);
-        gossip_node_set_flags(g, node, NODE_PFAIL, NODE_PFAIL);
-        check_quorum(g, node);
-    }
+    if (silent_ms > timeout_ms)
+        suspect(g, node);
 }
 
 void gossip_health_tick(struct gossip *g) {

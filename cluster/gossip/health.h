@@ -13,7 +13,10 @@ void gossip_health_on_pong(struct gossip *g, struct gossip_node *node);
 void gossip_health_on_entry(struct gossip *g, const struct gossip_node *sender, struct gossip_node *node,
                             const struct bus_entry *entry);
 
-/* Sets FAIL, if `node` is another node; it may be NULL. */
+/* True if the node is suspected, has failed, or has left a PING unanswered for a quarter of the node timeout. */
+bool gossip_health_is_doubtful(const struct gossip *g, const struct gossip_node *node);
+
+/* Sets FAIL, if `node` is another node; it may be NULL. Tells all nodes if we are the reporter, or its replica. */
 void gossip_health_mark_failed(struct gossip *g, struct gossip_node *node,
                                const struct gossip_node *reporter);
 

@@ -22,8 +22,9 @@ struct draft {
 
 static void add_entry(struct draft *d, struct gossip_node *node) {
     const struct gossip *g = d->gossip;
-    if (node == d->to || (node->flags & (NODE_MYSELF | NODE_HANDSHAKE | NODE_NO_ADDRESS)) ||
-        node->heartbeat == g->heartbeat_count)
+    if (node == d->to || (node->flags & (NODE_MYSELF | NODE_HANDSHAKE)) ||
+        node->heartbeat == g->heartbeat_count ||
+        (node->flags & (NODE_NO_ADDRESS | NODE_FAILING)) == NODE_NO_ADDRESS)
         return;
     struct bus_entry entry = {
         .address = gossip_wire_address(g, node->address),

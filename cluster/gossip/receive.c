@@ -15,6 +15,12 @@
 
 enum { DROP_ALL_TYPES = -2, EPOCH_STEP_BITS = 32 };
 
+/* True if our primary has lost its files: it spoke recently, closed its bus link, and a stranger has its address. */
+static bool is_lost_primary(const struct gossip *g, const struct gossip_node *node) {
+    return node == g->myself->primary && !node->inbound && node->input_ms != 0 &&
+           g->now_ms - node->input_ms <= 2 * g->settings.timeout_ms;
+}
+
 /* Returns the sender, or NULL if it is unknown or this node itself. May close the bus link. */
 static struct gossip_node *identify_sender(struct gossip *g, struct gossip_link *link,
                                            const struct bus_packet *p) {
@@ -40,6 +46,8 @@ static struct gossip_node *identify_sender(struct gossip *g, struct gossip_link 
         gossip_log(g, LOGLEVEL_NOTICE, "Node %s now has the address of %s", p->sender, expected->id);
         if (!link->is_inbound)
             gossip_node_set_address(g, expected, &(struct bus_address){0});
+        if (!sender && is_lost_primary(g, expected))
+            gossip_health_mark_failed(g, expected, g->myself);
         gossip_link_close(link);
     }
     if (link->node && !link->node->inbound)

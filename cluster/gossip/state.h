@@ -7,9 +7,9 @@
  *
  * Example: A, B and C are primaries, B1 is a replica of B, and cluster-node-timeout is 15 s. B stops.
  *
- *   1. A gets no PONG from B for 15 s and marks it PFAIL. So does C. Their heartbeats say so.             health.c
+ *   1. A gets no PONG from B for 15 s and marks it PFAIL. So does C, and tells A at once.                 health.c
  *   2. A now knows two of three voters that suspect B. It marks B as FAIL and tells all nodes.            health.c
- *   3. After 0.5 to 1 s, B1 raises the current epoch from 7 to 8 and asks for votes.                      failover.c
+ *   3. B1 raises the current epoch from 7 to 8 and asks for votes.                                        failover.c
  *   4. A and C each save that they have voted in epoch 8, and then answer.                                failover.c
  *   5. B1 claims the slots of B with config epoch 8. All nodes accept that, also B when it returns.       ownership.c
  *
@@ -86,7 +86,7 @@ struct gossip_node {
 
     struct DYNARRAY(struct gossip_failure_report) reports; /* about this node, at most one per reporter */
     uint64_t vote_epoch;                                   /* the last epoch in which it voted for us */
-    int64_t voted_ms;                                      /* when we last voted to replace it */
+    int64_t voted_ms, backed_ms;                           /* when we last voted to replace it, and for it */
     int64_t orphaned_ms;                                   /* since when it has had no working replica */
     uint64_t heartbeat; /* the heartbeat_count of our last heartbeat that described it */
 };
@@ -103,7 +103,9 @@ struct gossip_election {
     uint64_t epoch;   /* of the request for votes; 0 before it is sent */
     uint64_t term;    /* the term that fences the old primary first (fencing.h); 0: none */
     unsigned rank;    /* the number of sibling replicas that should go first */
-    unsigned votes;
+    unsigned votes, request_count;
+    int64_t retry_ms; /* when votes are requested again; 0 unless the request in `epoch` looks lost */
+    bool is_prompt;   /* the first request may precede start_ms (failover.c) */
     bool is_refusal_logged;
 };
 
@@ -199,10 +201,11 @@ struct gossip {
     int64_t dropped_type; /* DEBUG DROP-CLUSTER-PACKET-FILTER; -1: none, -2: all */
     uint64_t sent[BUS_TYPE_COUNT], received[BUS_TYPE_COUNT], overflow_count;
 
-    bool is_up;         /* cluster_state */
-    bool is_restarting; /* from loading a file with other nodes until the first tick */
-    bool has_suspects;  /* false: no node has NODE_PFAIL */
-    unsigned size;      /* primaries with slots; they are the voters */
+    bool is_up;          /* cluster_state */
+    bool is_restarting;  /* from loading a file with other nodes until the first tick */
+    bool is_failure_new; /* our primary was marked FAIL, and this node has not been a candidate since */
+    bool has_suspects;   /* false: no node has NODE_PFAIL */
+    unsigned size;       /* primaries with slots; they are the voters */
     /* After a restart or partition, a primary stays down until then, to learn whether it was replaced. */
     int64_t down_until_ms;
     unsigned reset_count;  /* see struct cluster_view */
