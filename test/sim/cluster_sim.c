@@ -10,7 +10,9 @@
  *
  * Checked: no node votes twice in an epoch, even across restarts; every saved file loads; after the faults all nodes
  * agree on one owner per slot; a minority stops serving; the best replica is promoted; spare replicas migrate.
+ * A failover takes little more than the node timeout, also after a split vote; a replaced primary finds its successor.
  * In every third seed the first shard has min-replicas-to-ack (sync_group.h), and must lose no acknowledged write. */
+#include "cluster/gossip/health.h"
 #include "cluster/gossip/node.h"
 #include "cluster/gossip/ownership.h"
 #include "core/base/mem.h"
@@ -542,13 +544,74 @@ static void check_late_successor(struct world *w) {
     expect(w, last->g->myself->slot_count != 0, "the replica of the last rank to replace an unfit primary");
 }
 
+/* A pause that is shorter than the node timeout causes no failover. A longer one does so without further waits. */
+static void check_downtime(struct world *w, unsigned primaries) {
+    struct host *first = w->hosts, *best = first + primaries;
+    first->paused_until_ms = w->now_ms + TIMEOUT_MS - 100;
+    run_for(w, 2 * TIMEOUT_MS + pick(w, TIMEOUT_MS));
+    expect(w, w->votes == 0, "no election after a short pause");
+    kill_host(first);
+    run_for(w, TIMEOUT_MS + 400);
+    expect(w, best->g->myself->slot_count != 0, "a successor right after the node timeout");
+}
+
+/* Two replicas ask for votes in one epoch: siblings if there is a spare, and otherwise those of two shards. */
+static void check_split_vote(struct world *w, unsigned primaries) {
+    struct host *one = w->hosts + primaries, *other = one + (w->count > 2 * primaries ? primaries : 1);
+    command(one, COMMAND_CLUSTER_FAILOVER, "failover force");
+    command(other, COMMAND_CLUSTER_FAILOVER, "failover force");
+    w->delay_steps = 3;
+    run_for(w, TIMEOUT_MS);
+    expect(w, one->g->myself->slot_count != 0 || other->g->myself->slot_count != 0, "a winner");
+    expect(w, other != one + 1 || (!one->g->myself->primary && !other->g->myself->primary), "two winners");
+}
+
+/* The voters refuse the first request, because they do not know yet that node 0 has failed. */
+static void check_refused_vote(struct world *w, unsigned primaries) {
+    struct host *best = w->hosts + primaries;
+    kill_host(w->hosts);
+    run_for(w, TIMEOUT_MS / 2);
+    for (unsigned i = 1; i < primaries; i++)
+        w->hosts[i].g->dropped_type = BUS_FAIL;
+    gossip_health_mark_failed(best->g, best->g->myself->primary, best->g->myself);
+    run_for(w, 100);
+    for (unsigned i = 1; i < primaries; i++)
+        w->hosts[i].g->dropped_type = -1;
+    expect(w, settle(w, "a failover") * 1000 < 2 * TIMEOUT_MS, "a refused election to be repeated");
+}
+
+/* While node 0 is down, its shard may get a primary from another shard, and gives a slot away. */
+static void check_return(struct world *w, unsigned primaries) {
+    struct host *first = w->hosts, *successor = first + primaries;
+    kill_host(first);
+    settle(w, "a failover");
+    if (pick(w, 4)) {
+        command(successor + 1, COMMAND_CLUSTER_REPLICATE, "replicate %s", successor->g->myself->id);
+        settle(w, "a replica to move");
+        command(++successor, COMMAND_CLUSTER_FAILOVER, "failover takeover");
+        settle(w, "a second failover");
+    }
+    import_slot(first + 2, pick(w, 2)); /* an UPDATE describes the owner of the first slot */
+    settle(w, "a slot to move");
+    successor->paused_until_ms = w->now_ms + pick(w, TIMEOUT_MS / 2);
+    w->delay_steps = 1 + pick(w, 20);
+    start(first);
+    while (!first->g->myself->primary)
+        run_for(w, STEP_MS);
+    expect(w, host_of(w, first->g->myself->primary) == successor, "a primary to follow its successor");
+}
+
 /* Node 0 has two replicas if there is a spare, and every other primary has one. */
 static void check_failover(struct world *w, unsigned primaries) {
+    static void (*const checks[])(struct world *, unsigned) = {check_downtime, check_split_vote,
+                                                               check_refused_vote, check_return};
     struct host *first = w->hosts, *best = first + primaries;
     run_for(w, TIMEOUT_MS);
     expect(w, w->votes == 0, "no election without a fault");
     expect(w, strcmp(first->g->secret, best->g->secret) == 0, "one internal secret");
-    if (w->count > 2 * primaries && pick(w, 3) == 0) {
+    if (w->seed % 3 == 1) {
+        checks[w->seed / 3 % COUNT_OF(checks)](w, primaries);
+    } else if (w->count > 2 * primaries && pick(w, 3) == 0) {
         kill_host(best + 1);
         run_for(w, 5000 + 4 * TIMEOUT_MS);
         expect(w,

@@ -518,16 +518,56 @@ def test_a_replica_that_has_never_synchronized_does_not_stand_under_if_empty(new
     wait_until(replica.is_primary)
 
 
-@pytest.mark.parametrize("program", BASALT_AND_REDIS_8)
-def test_a_second_meet_completes_a_handshake_that_has_timed_out_on_one_side(new_server, program):
-    old, new = Node(new_server, program=program), Node(new_server, program=program)
-    assert old("DEBUG", "DROP-CLUSTER-PACKET-FILTER", PONG) == new("CLUSTER", "MEET", "127.0.0.1", old.port, old.bus_port) == "OK"
+@pytest.mark.parametrize("program", [None, *PEERS])
+@pytest.mark.parametrize("restarts", [False, True])
+def test_a_handshake_that_has_timed_out_on_one_side_completes(new_server, program, restarts):
+    """Valkey 9.1 repeats MEET too. Redis 8.8 needs a second CLUSTER MEET."""
+    old = Node(new_server, program=program, args={"cluster-node-timeout": 1000})
+    new = Node(new_server, args={"cluster-announce-bus-port": free_port()})
+    assert new("CLUSTER", "MEET", "127.0.0.1", old.port, old.bus_port) == "OK"
     wait_until(lambda: old.id in new.nodes())
-    set_everywhere([old], "cluster-node-timeout", 1000)
-    wait_until(lambda: set(old.nodes()) == {old.id})
-    set_everywhere([old], "cluster-node-timeout", 15000)
-    assert old("DEBUG", "DROP-CLUSTER-PACKET-FILTER", -1) == "OK"
-    pings = int(old.info("cluster_stats_messages_ping_received"))
-    wait_until(lambda: int(old.info("cluster_stats_messages_ping_received")) > pings + 1)
-    assert set(old.nodes()) == {old.id}
+    first_attempt = set(old.nodes()) - {old.id}
+    if restarts:
+        new.server.kill()
+    wait_until(lambda: not first_attempt & set(old.nodes()))
+    if restarts:
+        new.start()
+    assert new("CONFIG", "SET", "cluster-announce-bus-port", 0) == "OK"
+    wait_until(lambda: new.id in old.nodes())
+
+
+@pytest.mark.parametrize("program", BASALT_AND_REDIS_8)
+@pytest.mark.parametrize("command", ["FORGET", "RESET"])
+def test_a_complete_meet_is_not_repeated(new_server, program, command):
+    old, new = Node(new_server, program=program), Node(new_server)
     meet([old, new])
+    wait_until(lambda: "meeting" not in (new.server.data_dir / "nodes.conf").read_text())
+    assert old("CLUSTER", command, *[new.id] * (command == "FORGET")) == "OK"
+    answers = int(new.info("cluster_stats_messages_pong_received"))
+    wait_until(lambda: int(new.info("cluster_stats_messages_pong_received")) > answers + 3)
+    assert set(old.nodes()) == {old.id}
+
+
+def return_blank(node):
+    node.server.kill()
+    (node.server.data_dir / "nodes.conf").unlink()
+    node.start()
+
+
+@pytest.mark.parametrize("voter", [None, *PEERS])
+def test_a_primary_that_returns_with_a_new_id_is_replaced_at_once(new_server, voter):
+    """As in Valkey 9.1. Redis 8.8 never replaces it."""
+    a, b, _, replica = create_cluster(new_server, [None, voter, voter], 1, args={"cluster-node-timeout": 600000})
+    write_replicated(a, 1)
+    return_blank(a)
+    wait_until(lambda: replica("GET", KEY) == b"1" and b("GET", KEY) == f"MOVED 5061 {replica.address}")
+    assert list(a.nodes()) == [a.id]
+
+
+def test_a_node_whose_address_is_taken_fails_after_the_node_timeout(new_server):
+    a, b, c = create_cluster(new_server, 3)
+    old_id = a.id
+    return_blank(a)
+    wait_until(lambda: all("noaddr" in node.nodes()[old_id].flags for node in (b, c)))
+    set_everywhere([b, c], "cluster-node-timeout", 500)
+    wait_until(lambda: "fail" in b.nodes()[old_id].flags)
