@@ -19,6 +19,7 @@ EXEMPT = {
         "test_hash_shared_names.py::test_invented_names_are_accounted_and_freed",
     ),
     "expects eviction or OOM at maxmemory, where the tier makes room instead": (
+        "test_quick_remedies.py::test_a_full_server_runs_scripts_once_it_has_room",
         "test_blocking.py::test_maxmemory_is_rechecked_when_a_move_unblocks",
         "test_cache_restart.py::test_allkeys_auto_keeps_its_hot_keys",
         "test_client_tracking.py::test_eviction_invalidations_precede_the_reply",

@@ -65,6 +65,8 @@ FIXED_COUNTS = {
         "test_shard_ports.py::test_whole_keyspace_reads_cover_the_ports_keys",
     ),
     "needs its keys or clients on certain shards": (
+        "test_quick_remedies.py::test_writes_resume_when_a_script_is_killed_or_a_busy_shard_goes_on",
+        "test_stream_heartbeats.py::test_a_replica_with_a_stalled_stream_lags_until_the_stream_moves",
         "test_server_budgets.py::test_writes_wait_at_one_limit_for_the_replication_logs",
         "test_replica_formats.py::test_a_refused_full_sync_says_why_and_keeps_the_data",
         "test_turns.py::test_a_get_does_not_wait_for_a_stream_of_cheap_commands",
@@ -112,6 +114,7 @@ FIXED_COUNTS = {
         "test_label_queries.py::test_the_copies_of_a_query_count_towards_its_memory_limit",
     ),
     "needs a flash file that is too small for 64 shards": (
+        "test_quick_remedies.py::test_the_flash_tier_gets_more_room",
         "test_bless.py::test_flash_takes_blessed_values_and_drops_none",
         "test_flash_reports.py::test_the_file_survives_a_second_server_and_a_change_of_dir",
         "test_flash.py::test_overwrites_of_several_times_the_file_lose_nothing",
@@ -155,6 +158,7 @@ WEAKNESSES = {
         "test_sync_per_shard.py::test_a_replica_that_dies_or_hangs_does_not_stop_the_one_that_shares_its_snapshot",
     ),
     "each shard needs its own stack and descriptors": (
+        "test_quick_remedies.py::test_a_higher_limit_of_open_files_admits_more_clients",
         "test_process.py::test_a_low_limit_of_open_files_lowers_maxclients",
         "test_process.py::test_a_replica_with_all_its_clients_can_write_its_files",
         "test_process.py::test_clients_wait_in_the_backlog_when_descriptors_run_out",
