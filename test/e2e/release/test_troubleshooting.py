@@ -128,7 +128,7 @@ def test_too_many_clients(new_server):
     server = new_server()
     admin = server.client()
     configure(admin, "maxclients", 1)
-    assert shows(server.client().read(), "max number")
+    assert shows(server.client().read(), "clients reached")
     configure(admin, "maxclients", 100, "timeout", 1)
     forgotten = server.client()
     assert forgotten("PING") == "PONG" and forgotten.is_closed()
