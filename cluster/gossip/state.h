@@ -78,7 +78,7 @@ struct gossip_node {
     struct slot_set *slots;        /* NULL until it has owned one */
     uint64_t config_epoch;         /* of its claim; the higher one wins a slot */
     int64_t promoted_ms;           /* when we learned that it is no longer a replica */
-    bool may_be_successor; /* its first slots were our shard's, and it has not named its shard since */
+    bool may_be_successor; /* the node took its first slots from our shard, and has not named its own since */
     uint64_t seen_epoch;   /* the highest current epoch that it has sent */
     int64_t offset;
     struct acceptor_record acceptor; /* known only for the nodes of our own shard */
