@@ -208,9 +208,7 @@ if(BASALT_YIELD)
                 "cluster_sim;1;11231472" # a replica calls its demoted primary, and is then needed to vouch
                 "crash_sim;1;2239227438" # a write gets its lock while the AOF closes after a failed fsync
                 "group_sim;1;8" # an older AOF is put back before a start that could be warm
-                "sentinel_sim;1;2239227302" # an anonymous member returns with an ID before the term is confirmed
-                "group_sim;1;2239227661" # a failover finds a member that has returned to another group
-                "group_sim;1;3110000110" # the primary crashes when only a joining replica has its last write
+                "cluster_sim;1;15" # a replica that has been removed stands without a proof
                 "shards_sim;1;128" # flash writes fail while the shard lock prevents evictions
                 "power_sim;1;1548701574") # a process crash keeps the second half of an unacknowledged pipeline
         string(REPLACE ";1;" "_" name "${run}")
@@ -229,11 +227,10 @@ set(first_seeds
     injected_23=12 injected_24=4 injected_25=4 injected_26=78 injected_27=13
     injected_31=6 injected_33=4 injected_35=42 injected_37=15 injected_40=48 injected_41=15 injected_42=901 injected_43=85
     injected_44=12 injected_45=6 injected_48=73 injected_49=1033 injected_50=345 injected_51=95 injected_52=6 injected_55=6
-    injected_56=6 injected_60=25 injected_61=148 injected_62=32 injected_63=213 injected_64=1693 injected_65=8 injected_66=80
-    injected_67=13 injected_68=13 injected_69=225 injected_70=7 injected_71=6 injected_72=5 injected_74=137 injected_77=2399
-    cluster_injected_1=8 cluster_injected_3=11 cluster_injected_4=128 cluster_injected_7=178 cluster_injected_8=556
-    cluster_injected_9=49 sentinel_injected_1=8 sentinel_injected_2=16 sentinel_injected_4=55 sentinel_injected_7=32
-    sentinel_injected_8=194 sentinel_injected_9=112 sentinel_injected_10=1437 sentinel_injected_11=158)
+    injected_56=6 injected_58=9 injected_60=3 injected_61=56 injected_62=4 injected_63=213 injected_64=1693 injected_65=8 injected_66=80
+    injected_68=13 injected_69=225 injected_70=7 injected_71=6 injected_72=5 injected_74=137 injected_77=2399
+    cluster_injected_5=779 cluster_injected_7=11 sentinel_injected_4=26 sentinel_injected_5=213 sentinel_injected_7=54
+    sentinel_injected_10=26 sentinel_injected_11=33)
 
 # injected_test(name label program bug seeds): a test that passes if one of that many seeds finds the bug.
 function(injected_test name label program bug seeds)
@@ -268,16 +265,16 @@ if(BASALT_YIELD AND NOT BASALT_SANITIZE)
         injected_test(injected_${bug} ${label} ${program} ${bug} 3000)
     endforeach()
     # Without these filters, the search takes about ten times as many seeds.
-    set_tests_properties(sim/injected_57 PROPERTIES ENVIRONMENT "SIM_LAYOUTS=sentinel;SIM_STEPS=detach-replica")
-    set_tests_properties(sim/injected_58 PROPERTIES ENVIRONMENT "SIM_LAYOUTS=sentinel-with-two-groups;SIM_STEPS=visit-other-group")
-    set_tests_properties(sim/injected_59 PROPERTIES ENVIRONMENT "SIM_LAYOUTS=cluster;SIM_STEPS=import-slot;SIM_FAULTS=crash;SIM_PERSISTENCE=none")
+    set_tests_properties(sim/injected_57 PROPERTIES ENVIRONMENT "SIM_ACKS=yes;SIM_LAYOUTS=sentinel;SIM_STEPS=detach-replica")
+    set_tests_properties(sim/injected_58 PROPERTIES ENVIRONMENT "SIM_ACKS=yes;SIM_LAYOUTS=sentinel-with-two-groups;SIM_STEPS=visit-other-group")
+    set_tests_properties(sim/injected_59 PROPERTIES ENVIRONMENT "SIM_ACKS=yes;SIM_LAYOUTS=cluster;SIM_STEPS=import-slot;SIM_FAULTS=crash;SIM_PERSISTENCE=none")
     set_tests_properties(sim/injected_60 sim/injected_61 PROPERTIES ENVIRONMENT
-                         "SIM_LAYOUTS=cluster;SIM_STEPS=import-slot;SIM_FAULTS=hung-disk,failover;SIM_PERSISTENCE=none")
-    set_tests_properties(sim/injected_67 PROPERTIES ENVIRONMENT "SIM_LAYOUTS=sentinel;SIM_STEPS=nothing;SIM_FAULTS=power-cut-of-all;SIM_PERSISTENCE=always")
+                         "SIM_ACKS=yes;SIM_LAYOUTS=cluster;SIM_STEPS=import-slot;SIM_FAULTS=hung-disk,failover;SIM_PERSISTENCE=none")
+    set_tests_properties(sim/injected_67 PROPERTIES ENVIRONMENT "SIM_ACKS=yes;SIM_LAYOUTS=sentinel;SIM_STEPS=nothing;SIM_FAULTS=power-cut-of-all;SIM_PERSISTENCE=always")
     set_tests_properties(sim/injected_68 sim/injected_69 sim/injected_70 sim/injected_71 PROPERTIES ENVIRONMENT "SIM_TIER=flash")
     set_tests_properties(sim/injected_72 sim/injected_73 sim/injected_74 PROPERTIES ENVIRONMENT "SIM_FAULT=busy")
     set_tests_properties(sim/injected_75 sim/injected_76 PROPERTIES ENVIRONMENT "SIM_FAULT=replaced-dir")
-    set_tests_properties(sim/injected_62 PROPERTIES ENVIRONMENT "SIM_LAYOUTS=cluster;SIM_STEPS=move-slot-key-by-key;SIM_FAULTS=failover")
+    set_tests_properties(sim/injected_62 PROPERTIES ENVIRONMENT "SIM_ACKS=yes;SIM_LAYOUTS=cluster;SIM_STEPS=move-slot-key-by-key;SIM_FAULTS=failover")
 endif()
 
 # The same for test/sim/sync_group.h. The last two bugs need faults that are rare in cluster_sim.

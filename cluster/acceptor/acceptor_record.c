@@ -1,9 +1,4 @@
-/* acceptor_record.c: a write is acknowledged once the primary and `needed` other members hold it. Any
- * acceptor_quorum members include one of those. If all of them have promised a new term, the old primary is short of
- * one acknowledgement from now on; and if none has more data than the candidate, the candidate has every such write.
- *
- * Data is ordered by term, then membership version, then offset. Offsets alone cannot be compared, because a replaced
- * primary and its replicas may have gone on with writes that were never acknowledged. */
+/* acceptor_record.c: addresses, the text of a record, and the order of terms and of data. */
 #include "cluster/acceptor/acceptor_record.h"
 
 #include "core/base/min_max.h"
@@ -71,6 +66,11 @@ static struct bytes take_field(struct bytes *rest, char separator) {
     return field;
 }
 
+bool acceptor_order_parse(struct bytes text, uint64_t *term_out, struct acceptor_address *source_out) {
+    return num_parse_uint(take_field(&text, '@'), term_out) && text.len != 0 &&
+           acceptor_address_parse(text, source_out);
+}
+
 /* Returns their number; 0 if the text is malformed. */
 static unsigned split_numbers(struct bytes text, uint64_t *numbers, unsigned count_max) {
     unsigned count = 0;
@@ -93,8 +93,8 @@ bool acceptor_record_parse(struct bytes text, struct acceptor_record *record_out
     uint64_t n[FIXED_FIELDS + ACCEPTOR_MEMBERS_MAX];
     unsigned count = split_numbers(take_field(&text, ','), n, COUNT_OF(n));
     *record_out = (struct acceptor_record){0};
-    if (count < FIXED_FIELDS || n[0] == 0 || (n[0] & ACCEPTOR_ANONYMOUS) || n[4] > INT64_MAX ||
-        n[5] > INT32_MAX || n[6] > count - FIXED_FIELDS)
+    if (count < FIXED_FIELDS || n[0] == 0 || n[4] > INT64_MAX || n[5] > INT32_MAX ||
+        n[6] > count - FIXED_FIELDS)
         return false;
     struct acceptor_record r = {.id = n[0],
                                 .promised = n[1],
@@ -112,6 +112,25 @@ bool acceptor_record_parse(struct bytes text, struct acceptor_record *record_out
         return false;
     *record_out = r;
     return true;
+}
+
+static const char *const sender_names[] = {"primary", "replica", "source"};
+
+void acceptor_answer_put(const struct acceptor_answer *answer, struct buf *text) {
+    buf_printf(text, "%s ", sender_names[answer->from]);
+    if (answer->from == ACCEPTOR_FROM_SOURCE)
+        buf_printf(text, "%" PRId64 " ", answer->end);
+    acceptor_record_put(&answer->record, text);
+}
+
+void acceptor_answer_parse(struct bytes text, struct acceptor_answer *answer_out) {
+    struct bytes name = take_field(&text, ' ');
+    *answer_out = (struct acceptor_answer){0};
+    for (unsigned from = 0; from < COUNT_OF(sender_names); from++)
+        if (bytes_is_word(name, sender_names[from]) &&
+            (from != ACCEPTOR_FROM_SOURCE || num_parse_int(take_field(&text, ' '), &answer_out->end)) &&
+            acceptor_record_parse(text, &answer_out->record))
+            answer_out->from = from;
 }
 
 int acceptor_record_find(const struct acceptor_record *record, uint64_t id) {
@@ -132,7 +151,7 @@ void acceptor_record_put_member(const struct acceptor_record *record, unsigned i
     acceptor_address_put(&record->addresses[index], text);
 }
 
-/* ---- terms and proofs ---- */
+/* ---- terms and data ---- */
 
 uint64_t acceptor_term_after(uint64_t term, unsigned steps, struct rng *rng) {
     uint64_t elections = (term >> TERM_RANDOM_BITS) + steps;
@@ -147,96 +166,13 @@ uint64_t acceptor_term_steps(uint64_t from, uint64_t to) {
     return acceptor_term_is_later(to, from) ? (to >> TERM_RANDOM_BITS) - (from >> TERM_RANDOM_BITS) : 0;
 }
 
-static bool has_more_data(const struct acceptor_record *a, const struct acceptor_record *b) {
-    if (a->term != b->term)
-        return a->term > b->term;
-    return a->version != b->version ? a->version > b->version : a->offset > b->offset;
-}
-
-struct acceptor_proof acceptor_proof_begin(const struct acceptor_record *candidate, uint64_t term) {
-    struct acceptor_proof proof = {.candidate = candidate, .term = term};
-    acceptor_proof_add(&proof, candidate);
-    return proof;
-}
-
-/* True if the record has a later membership without the candidate. After an ordinary change, such a candidate has no
- * quorum anyway. But an operator can drop a whole quorum, whose members then still vouch for each other. */
-static bool shows_removal(const struct acceptor_record *record, const struct acceptor_record *candidate) {
-    return record->group != 0 && record->group == candidate->group && has_more_data(record, candidate) &&
-           acceptor_record_find(record, candidate->id) < 0;
-}
-
-void acceptor_proof_add(struct acceptor_proof *proof, const struct acceptor_record *record) {
-    int index = acceptor_record_find(proof->candidate, record->id);
-    proof->is_removed |= record->term != 0 && shows_removal(record, proof->candidate);
-    if (index < 0 || record->term == 0 || (proof->term != 0 && record->promised != proof->term) ||
-        acceptor_record_is_foreign(record, proof->candidate->group))
-        return;
-    *(has_more_data(record, proof->candidate) ? &proof->ahead : &proof->supporting) |= 1U << index;
-    proof->supporting &=
-        ~proof->ahead; /* a node with a copy of the member's state file does not speak for it */
-}
-
-/* A member that is joining or leaving may have the most data, so it must be able to win. It acknowledges nothing until
- * it has settled itself (I3). But only settled members are sure to hear of a later membership (I4), and a quorum can
- * miss them all if there are no more than `needed`. */
-static bool has_settled_support(const struct acceptor_proof *proof) {
-    const struct acceptor_record *c = proof->candidate;
-    return acceptor_record_is_settled(c, c->id) ||
-           (acceptor_record_find(c, c->id) >= 0 && (proof->supporting & ((1U << c->settled) - 1)) != 0);
-}
-
-bool acceptor_proof_holds(const struct acceptor_proof *proof) {
-    const struct acceptor_record *c = proof->candidate;
-    return c->term != 0 && !proof->is_foreign && !proof->is_removed && has_settled_support(proof) &&
-           (proof->term == 0 || c->promised == proof->term) &&
-           (unsigned)__builtin_popcount(proof->supporting) >= acceptor_quorum(c->count, c->needed);
-}
-
-static void put_members(const struct acceptor_record *record, unsigned set, const char *label,
-                        struct buf *text) {
-    if (set != 0)
-        buf_printf(text, "; %s:", label);
-    for (unsigned i = 0; i < record->count; i++) {
-        if (set >> i & 1) {
-            buf_put_char(text, ' ');
-            acceptor_record_put_member(record, i, text);
-        }
-    }
-}
-
-void acceptor_proof_explain(const struct acceptor_proof *proof, struct buf *text) {
-    const struct acceptor_record *c = proof->candidate;
-    unsigned anonymous = 0;
-    for (unsigned i = 0; i < c->count; i++)
-        anonymous |= (unsigned)(c->members[i] & ACCEPTOR_ANONYMOUS) << i;
-    if (c->id == 0) {
-        BUF_PUT_LIT(text, "the candidate is not Basalt or lacks min-replicas-to-ack");
-        return;
-    }
-    if (c->id == ACCEPTOR_STARTING) {
-        BUF_PUT_LIT(text, "the candidate is still loading its data");
-        return;
-    }
-    if (c->term == 0) {
-        BUF_PUT_LIT(text, "the candidate has not caught up with a primary since it started or lost its data");
-        return;
-    }
-    if (proof->is_foreign) {
-        BUF_PUT_LIT(text, "the candidate is not known to be of this primary's group");
-        return;
-    }
-    if (proof->is_removed || !has_settled_support(proof)) {
-        BUF_PUT_LIT(text, "the candidate is not a settled member");
-        return;
-    }
-    buf_printf(text, "%u of the %u members must vouch for the candidate but only %d can",
-               acceptor_quorum(c->count, c->needed), c->count, __builtin_popcount(proof->supporting));
-    unsigned missing = ((1U << c->count) - 1) & ~(proof->supporting | proof->ahead | anonymous);
-    int primary = acceptor_record_find(c, proof->primary_id);
-    if (primary >= 0)
-        missing &= ~(1U << primary);
-    put_members(c, missing, "missing or not caught up", text);
-    put_members(c, proof->ahead, "possibly with more data than the candidate", text);
-    put_members(c, anonymous, "not Basalt or without min-replicas-to-ack", text);
+/* Offsets alone cannot be compared, because a replaced primary and its replicas may have gone on with writes that were
+ * never acknowledged. */
+bool acceptor_record_is_ahead(const struct acceptor_record *a, const struct acceptor_record *b) {
+    uint64_t term_a = a->term != 0 ? a->term : a->version, term_b = b->term != 0 ? b->term : b->version;
+    if (term_a != term_b)
+        return term_a > term_b;
+    if (a->term != 0 && b->term != 0 && a->version != b->version)
+        return a->version > b->version;
+    return a->offset > b->offset;
 }

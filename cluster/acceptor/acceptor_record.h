@@ -1,5 +1,4 @@
-/* acceptor_record.h: what a data node states about its data, and when such statements prove that a node holds every
- * acknowledged write (docs/design/failover.md). Pure functions.
+/* acceptor_record.h: what a data node states about its data (docs/design/failover.md). Pure functions.
  *
  * A *group* is a primary and its replicas. It gets a random name with its first term. A *term* is one primary's time
  * in office. Its high half counts elections and its low half is random, so that no two electors choose the same. Terms
@@ -13,8 +12,7 @@
 enum {
     ACCEPTOR_MEMBERS_MAX = 16,    /* of a membership; further replicas are not counted */
     ACCEPTOR_STEPS_MAX = 1 << 16, /* elections that a node can plausibly have missed */
-    ACCEPTOR_ANONYMOUS = 1, /* the bit in the ID of a member that keeps no record, such as a stock replica */
-    ACCEPTOR_STARTING = 2,  /* the ID of a node that has not read its state file yet; no member has it */
+    ACCEPTOR_STARTING = 2, /* the ID of a node that has not read its state file yet; no member has it */
 };
 
 /* Where a member listens. All zeros: unknown. A forecast may name a node by a `host` without a port. */
@@ -30,6 +28,9 @@ struct acceptor_address acceptor_address_of(struct bytes host, int64_t port);
 bool acceptor_address_parse(struct bytes text, struct acceptor_address *address_out);
 void acceptor_address_put(const struct acceptor_address *address, struct buf *text);
 
+/* Reads "term@host:port", an order to fetch. */
+bool acceptor_order_parse(struct bytes text, uint64_t *term_out, struct acceptor_address *source_out);
+
 /* False if either is unknown. */
 bool acceptor_address_equal(const struct acceptor_address *a, const struct acceptor_address *b);
 
@@ -38,8 +39,9 @@ struct acceptor_record {
     uint64_t group;    /* 0: none */
     uint64_t id;       /* a node has a different one in each group */
     uint64_t promised; /* it takes no part in acknowledging the writes of an earlier term */
-    /* The node's data has every write acknowledged before this version of this term's membership, and ends at this
-     * offset. With term 0 it proves nothing, and the membership is only the last that it has seen. */
+    /* The *claim*: the node has acknowledged no write beyond this offset of this term and version of the membership,
+     * and its data has all acknowledged writes up to there. With term 0 the node has no claim. `version` and `offset`
+     * are then an *estimate* of its data's term and offset, which proves nothing. */
     uint64_t term, version;
     int64_t offset;
     unsigned needed; /* min-replicas-to-ack; 0: a failover needs no proof */
@@ -60,6 +62,17 @@ static inline struct acceptor_record acceptor_record_of_starting(unsigned needed
 void acceptor_record_put(const struct acceptor_record *record, struct buf *text);
 bool acceptor_record_parse(struct bytes text, struct acceptor_record *record_out);
 
+/* The answer to a handshake. All zeros: the peer has given none. */
+struct acceptor_answer {
+    enum { ACCEPTOR_FROM_PRIMARY, ACCEPTOR_FROM_REPLICA, ACCEPTOR_FROM_SOURCE } from;
+    struct acceptor_record record;
+    int64_t end; /* from a source: the offset of its data, which may be beyond its claim */
+};
+
+/* The text is "primary RECORD", "replica RECORD" or "source END RECORD". Any other gives all zeros. */
+void acceptor_answer_put(const struct acceptor_answer *answer, struct buf *text);
+void acceptor_answer_parse(struct bytes text, struct acceptor_answer *answer_out);
+
 /* The member's index, or -1. */
 int acceptor_record_find(const struct acceptor_record *record, uint64_t id);
 bool acceptor_record_is_settled(const struct acceptor_record *record, uint64_t id);
@@ -73,10 +86,8 @@ static inline bool acceptor_record_is_pending(const struct acceptor_record *reco
 /* Appends the member's address, or its ID if the address is unknown. */
 void acceptor_record_put_member(const struct acceptor_record *record, unsigned index, struct buf *text);
 
-/* True if the node is in the term that it has promised. Only then can a primary acknowledge writes. */
-static inline bool acceptor_record_is_leading(const struct acceptor_record *record) {
-    return record->term != 0 && record->term == record->promised;
-}
+/* True if `a` describes later data than `b`. Either may be an estimate. */
+bool acceptor_record_is_ahead(const struct acceptor_record *a, const struct acceptor_record *b);
 
 /* True if the record belongs to another group than the named one. */
 static inline bool acceptor_record_is_foreign(const struct acceptor_record *record, uint64_t group) {
@@ -105,24 +116,3 @@ static inline bool acceptor_term_is_allowed(uint64_t term, uint64_t promised) {
 static inline unsigned acceptor_quorum(unsigned count, unsigned needed) {
     return count > needed ? count - needed : 1;
 }
-
-/* The evidence for one candidate. It is collected by acceptor_proof_begin and acceptor_proof_add. */
-struct acceptor_proof {
-    const struct acceptor_record *candidate; /* borrowed */
-    uint64_t term;
-    uint64_t primary_id; /* the elector may set this, so that the failed primary is not named as missing */
-    bool
-        is_foreign; /* the elector sets this if it cannot tell that the candidate is of the failed primary's group */
-    bool is_removed;            /* another node has a later membership without the candidate */
-    unsigned supporting, ahead; /* a bit per member: it has no more data than the candidate; it has more */
-};
-
-/* Only records that have promised `term` count. With 0 all do, which predicts whether fencing would succeed. */
-struct acceptor_proof acceptor_proof_begin(const struct acceptor_record *candidate, uint64_t term);
-void acceptor_proof_add(struct acceptor_proof *proof, const struct acceptor_record *record);
-
-/* True if the candidate holds every acknowledged write and, unless the term is 0, no earlier term can add one. */
-bool acceptor_proof_holds(const struct acceptor_proof *proof);
-
-/* Appends why it does not hold, as a phrase without ',' or '='. It names the members that do not vouch. */
-void acceptor_proof_explain(const struct acceptor_proof *proof, struct buf *text);

@@ -1,151 +1,209 @@
-/* acceptor_replica.c: which primary a replica may follow, under which identity, and when it may acknowledge. acceptor.c
+/* acceptor_replica.c: which node a replica may follow, under which identity, and when it may acknowledge. acceptor.c
  * states the invariants. */
 #include "cluster/acceptor/acceptor_internal.h"
 
-/* A primary may have believed several claims (I10) while its replica was away. */
+/* A primary may have believed several calls (I9) while its replica was away. */
 enum { ANSWER_STEPS_MAX = 256 * ACCEPTOR_STEPS_MAX };
 
+#define MAY_LACK_WRITES                                                                                      \
+    "it may lack acknowledged writes; to keep its data anyway, send it REPLGROUP ACCEPT-DATA, or send "      \
+    "REPLGROUP LEAVE here"
+
 bool acceptor_may_connect(const struct acceptor *w) {
-    return w->facts.now_ms >= w->fenced_until_ms;
+    return w->source.port != 0 || w->facts.now_ms >= w->fenced_until_ms;
 }
 
-static uint64_t active_id(const struct acceptor *w) {
-    return acceptor_is_active(w) ? w->self.id : 0;
+bool acceptor_is_awaited(const struct acceptor *w) {
+    return w->owes_call && (acceptor__is_saved(w) || w->kept.record.group == 0);
 }
 
 struct acceptor_record acceptor_call(struct acceptor *w) {
-    w->link_id = active_id(w);
-    w->link_promised = w->self.promised;
-    w->offer.term = 0;
     struct acceptor_record call = acceptor_publish(w);
-    if (call.term == 0 &&
-        call.promised == w->crash.promised) /* it proves nothing, but its files may have writes (I13) */
-        call.version = w->crash.version;
+    call.id = w->link.id = w->kept.record.id;
+    call.needed = is_member(w) ? call.needed : w->facts.needed;
+    w->link.promised = w->kept.record.promised;
+    w->link.peer_id = w->offer.id = 0;
+    w->link.is_fetch = w->source.port != 0;
+    w->link.is_trusted = w->is_current = w->owes_call = false;
     return call;
 }
 
-/* True if the answer is from the group that this node has left last, which still lists it. By I4, the membership might
- * never admit a new ID. But the old ID is of no use if its promise would force the primary into a re-election. */
-static bool is_returning(const struct acceptor *w, const struct acceptor_record *answer) {
-    return answer->group == w->previous.group && acceptor_record_find(answer, w->previous.id) >= 0 &&
-           acceptor_record_find(answer, w->self.id) < 0 &&
-           acceptor_term_is_allowed(latest_term(answer), w->previous.promised);
+static void promise(struct acceptor *w, uint64_t term) {
+    w->has_changed |= w->kept.record.promised != term;
+    w->kept.record.promised = term;
 }
 
-/* True if only a promise keeps this node from following a primary that does not list it. By I9, that primary will not
- * start a re-election for it. The node may take a new ID, like one that has lost its file: the old ID never
- * acknowledges again, and the data has no acknowledged write of a later term than the primary's. A chained replica does
- * the same, because its upstream may have dropped their common promise in this way. `term` is the one that following
- * would promise. */
-static bool needs_new_id(const struct acceptor *w, const struct acceptor_record *answer, uint64_t term) {
-    return answer->term != 0 && acceptor_record_find(answer, w->self.id) < 0 &&
-           !acceptor_term_is_allowed(term, w->self.promised) &&
-           acceptor_term_is_allowed(answer->term, evidence(w)->term);
+static const char *take_new_id(struct acceptor *w, const char *why) {
+    acceptor__forget(w);
+    w->owes_call = true;
+    return why;
 }
 
-/* I11. Returns NULL if the node already has the right identity for the answer's group. A primary that has lost its file
- * may have founded another group at the old address, and must not empty its former replicas. Nor must
- * a primary that has been made a replica of another group by mistake. */
-static const char *choose_identity(struct acceptor *w, const struct acceptor_record *answer,
-                                   bool is_from_primary) {
-    struct acceptor_identity previous = w->previous;
-    bool is_foreign =
-        acceptor_record_is_foreign(answer, w->self.group) && !w->facts.injects_any_claim_deposes;
-    bool resumes = is_returning(w, answer) && (is_foreign || evidence(w)->term == 0);
-    if (is_foreign && (is_from_primary ? w->facts.upstream == w->upstream : evidence(w)->term != 0))
+/* I10. A primary that has lost its file may have founded another group at the old address, and must not empty its
+ * former replicas. */
+static const char *change_group(struct acceptor *w, const struct acceptor_record *primary) {
+    if (is_member(w) && w->facts.upstream == w->kept.upstream)
         return "it belongs to another group; to give up this node's data for that group's, send "
                "REPLGROUP LEAVE here";
-    if (is_foreign && is_from_primary && answer->term == 0)
-        return "it belongs to another group, and is waiting for a failover";
-    if (is_from_primary && answer->id == w->self.id) {
-        acceptor__forget(w);
-        return "this node had a copy of its state file; reconnecting with a new ID";
-    }
-    if (!is_foreign && !resumes)
-        return NULL;
-    if (resumes)
-        w->previous = (struct acceptor_identity){0};
-    acceptor__leave_group(w);
-    if (!resumes)
-        return "it belongs to another group; reconnecting as a new member of that group";
-    w->self = with_identity(&w->self, previous);
-    return "this node has returned to its previous group; reconnecting with the ID that it had there";
+    if (primary->term == 0)
+        return "it belongs to another group, and is waiting for an election";
+    return take_new_id(w, "it belongs to another group; reconnecting as a new member of that group");
 }
 
-/* Begins to follow the sender of an acceptable answer, under a promise of `term`. */
-static void follow(struct acceptor *w, const struct acceptor_record *answer, uint64_t term, bool gives_term) {
-    struct acceptor_identity identity = {answer->group ? answer->group : w->self.group, w->self.id, term};
-    if (w->is_async || term == 0)
-        identity.group = identity.promised = 0;
-    if (!gives_term && w->self.term != 0) { /* I7: the writes that it receives now are not of its term */
-        w->prior = w->self;
-        acceptor__leave_term(w);
+/* The primary has no current term. If it stands for one, this node promises that, and its next call says so. */
+static const char *support_primary(struct acceptor *w, const struct acceptor_record *primary) {
+    const struct acceptor_record *self = &w->kept.record;
+    if (primary->term == 0)
+        return MAY_LACK_WRITES;
+    if (self->promised != 0 && acceptor_term_is_later(primary->promised, self->promised)) {
+        promise(w, primary->promised);
+        w->owes_call = true;
     }
-    if (w->is_async || (evidence(w)->term == 0 && answer->count != 0)) {
-        w->self = *answer; /* for the membership */
-        acceptor__drop_term(w);
-    }
-    w->self = with_identity(&w->self, identity);
-    w->link_promised = identity.promised;
-    w->upstream = w->facts.upstream;
-    w->has_moved = false;
-    if (gives_term && !w->is_async)
-        w->offer = with_identity(answer, identity);
+    return "the primary is renewing its term";
 }
 
-const char *acceptor_accept(struct acceptor *w, const struct acceptor_record *answer, bool is_from_primary) {
-    bool is_candidate = is_from_primary && is_fenced(answer);
-    uint64_t term = is_from_primary ? answer->term : answer->promised;
-    if (!acceptor_may_keep_link(w))
-        return "an election has begun";
-    if (w->link_id == 0)
-        return NULL;
-    const char *change = choose_identity(w, answer, is_from_primary);
-    if (change != NULL)
-        return change;
-    if (w->self.promised != 0 &&
-        acceptor_term_steps(w->self.promised, latest_term(answer)) > ANSWER_STEPS_MAX)
+/* The primary's term is before this node's promise. A primary elects itself again for a member, but by I8 not for any
+ * other node. That one may do without its promise (I5), unless its data is of a later term too. */
+static const char *outrank_primary(struct acceptor *w, const struct acceptor_record *primary) {
+    const struct acceptor_record *self = &w->kept.record;
+    if (is_listed(primary, self->id) ||
+        !acceptor_term_is_allowed(primary->term, self->term != 0 ? self->term : self->version))
+        return MAY_LACK_WRITES;
+    return take_new_id(w, "this node has left its membership; reconnecting with a new ID");
+}
+
+static void follow_primary(struct acceptor *w, const struct acceptor_record *primary) {
+    struct acceptor_record *self = &w->kept.record;
+    w->has_changed |= self->group != primary->group || w->kept.upstream != w->facts.upstream;
+    self->group = primary->group;
+    w->kept.upstream = w->facts.upstream;
+    promise(w, primary->term);
+    w->link.promised = primary->term;
+    w->link.is_trusted = !is_provisional(primary); /* I6 */
+    w->is_current = false;
+    w->offer.id = 0;
+    if (!is_listed(primary, self->id)) {
+        acceptor__end_membership(w);
+    } else if (w->link.is_trusted) {
+        w->offer = *primary;
+        w->offer_end = primary->offset;
+    }
+}
+
+static const char *accept_primary(struct acceptor *w, const struct acceptor_record *primary) {
+    const struct acceptor_record *self = &w->kept.record;
+    if (primary->group == 0)
+        return is_member(w) ? MAY_LACK_WRITES : NULL;
+    if (primary->id == self->id)
+        return take_new_id(w, "this node had a copy of its state file; reconnecting with a new ID");
+    if (acceptor_record_is_foreign(primary, self->group))
+        return change_group(w, primary);
+    if (self->promised != 0 &&
+        acceptor_term_steps(self->promised, MAX_OF(primary->term, primary->promised)) > ANSWER_STEPS_MAX)
         return "its term is implausibly far ahead; to follow it anyway, send REPLGROUP LEAVE here";
-    if (is_candidate && w->self.promised != 0 && acceptor_term_is_allowed(answer->promised, w->self.promised))
-        w->self.promised = answer->promised;
-    if (is_candidate)
-        return "the primary is renewing its term after a failed election";
-    if (needs_new_id(w, answer, term)) {
-        acceptor__leave_group(w);
-        return "this node has left its membership; reconnecting with a new ID";
-    }
-    if (!acceptor_term_is_allowed(term, w->self.promised)) /* I1 */
-        return "it may lack acknowledged writes; to keep its data anyway, send it REPLGROUP ACCEPT-DATA, or "
-               "send REPLGROUP LEAVE here";
-    w->is_async = answer->needed == 0;
-    w->awaits_async_sync |= w->is_async && w->self.promised != 0;
-    /* Only a settled member helps to confirm a term. Another replica stays free to follow this node back. */
-    if (is_from_primary && is_provisional(answer) && !acceptor_record_is_settled(answer, w->self.id))
-        term = w->self.promised;
-    follow(w, answer, term, is_from_primary && !is_provisional(answer));
+    if (primary->term == 0 || primary->term < primary->promised)
+        return support_primary(w, primary);
+    if (!acceptor_term_is_allowed(primary->term, self->promised)) /* I1 */
+        return outrank_primary(w, primary);
+    follow_primary(w, primary);
     return NULL;
 }
 
-bool acceptor_may_keep_link(const struct acceptor *w) {
-    return w->link_id == active_id(w) && w->link_promised == w->self.promised;
+/* A chained replica acknowledges nothing to a primary, so it only keeps its claim from being replaced by older data. */
+static const char *accept_replica(const struct acceptor *w, const struct acceptor_record *replica) {
+    const struct acceptor_record *self = &w->kept.record;
+    bool is_recent = replica->group == self->group && replica->promised >= self->term;
+    return self->term == 0 || is_recent ? NULL : MAY_LACK_WRITES;
 }
 
-bool acceptor_may_ack(const struct acceptor *w) {
-    return acceptor_may_keep_link(w) && w->offer.term == 0 && /* I2 */
-           (w->self.promised == 0 || acceptor_is_saved(w));
+static const char *accept_source(struct acceptor *w, const struct acceptor_answer *answer) {
+    const struct acceptor_record *source = &answer->record;
+    struct acceptor_record own = acceptor_publish(w);
+    if (answer->from != ACCEPTOR_FROM_SOURCE || source->group != own.group || !is_listed(source, own.id) ||
+        source->promised != w->kept.record.promised || is_provisional(source) ||
+        !acceptor_record_is_ahead(source, &own))
+        return "it has no writes that this node could fetch";
+    w->link.is_trusted = source->term != 0;
+    w->offer = *source;
+    w->offer_end = answer->end;
+    return NULL;
 }
 
-void acceptor__update_replica(struct acceptor *w) {
-    const struct acceptor_facts *facts = &w->facts;
-    w->accepted_until_ms = 0;
-    w->awaits_async_sync &= !facts->is_link_up;
-    if (is_provisional(&w->self)) /* I8 */
-        acceptor__leave_term(w);
-    if (facts->data == ACCEPTOR_DATA_LOST) /* I2 */
-        acceptor__drop_term(w);
-    if (w->offer.term == 0 || !acceptor_may_keep_link(w) || !facts->is_link_up ||
-        facts->data != ACCEPTOR_DATA_INTACT || facts->offset < w->offer.offset) /* I2 */
+/* A node that is no member must not be promoted without a proof either. */
+static void note_needed(struct acceptor *w, const struct acceptor_record *peer) {
+    w->has_followed = true;
+    if (is_member(w) || w->kept.record.needed == peer->needed)
         return;
-    w->self = w->offer;
-    w->offer.term = w->prior.term = 0;
+    w->kept.record.needed = peer->needed;
+    w->has_changed |= w->kept.record.group != 0;
+}
+
+const char *acceptor_accept(struct acceptor *w, const struct acceptor_answer *answer) {
+    if (!acceptor_may_keep_link(w))
+        return "an election has begun";
+    const char *refusal = w->link.is_fetch                        ? accept_source(w, answer)
+                          : answer->from == ACCEPTOR_FROM_PRIMARY ? accept_primary(w, &answer->record)
+                                                                  : accept_replica(w, &answer->record);
+    if (refusal == NULL)
+        note_needed(w, &answer->record);
+    w->link.peer_id = answer->record.id;
+    w->link.offset = answer->record.offset;
+    return refusal;
+}
+
+/* The stream also has the announcements of other primaries, and those from before the handshake. */
+void acceptor_hear(struct acceptor *w, const struct acceptor_record *announcement) {
+    if (announcement->id != w->link.peer_id || announcement->offset < w->link.offset || w->link.is_fetch ||
+        !acceptor_may_keep_link(w))
+        return;
+    if (accept_primary(w, announcement) == NULL)
+        note_needed(w, announcement);
+    else
+        w->link.id = 0;
+}
+
+bool acceptor_may_keep_link(const struct acceptor *w) {
+    const struct acceptor_record *self = &w->kept.record;
+    return w->link.id == self->id && w->link.is_fetch == (w->source.port != 0) &&
+           (w->link.is_fetch || w->link.promised == self->promised);
+}
+
+/* Only the acknowledgements of a node that was told of its own place in the membership can count. */
+bool acceptor_may_ack(const struct acceptor *w) {
+    bool may_count =
+        w->kept.record.group != 0 && (is_member(w) || w->facts.needed != 0 || !w->link.is_trusted);
+    return acceptor_may_keep_link(w) && w->offer.id == 0 &&
+           (!may_count || acceptor__is_saved(w)); /* I1, I2 */
+}
+
+/* The source's claim covers the writes that this node has acknowledged only as that election has found both nodes. */
+void acceptor_fetch(struct acceptor *w, uint64_t term, const struct acceptor_address *source) {
+    const struct acceptor_record *self = &w->kept.record;
+    if (!is_member(w) || self->promised != term || self->term == term || term == w->void_term ||
+        has_office(w))
+        return;
+    if (w->source.port == 0 || (!w->facts.is_link_up && w->facts.data != ACCEPTOR_DATA_SYNCING))
+        w->source = *source;
+    w->fetch_until_ms = w->facts.now_ms + FENCE_MS;
+}
+
+void acceptor__update_link(struct acceptor *w) {
+    const struct acceptor_facts *facts = &w->facts;
+    bool is_whole = facts->is_link_up && facts->data == ACCEPTOR_DATA_INTACT;
+    if (w->source.port != 0 && w->link.is_fetch && (is_whole || facts->data == ACCEPTOR_DATA_SYNCING))
+        w->fetch_until_ms = facts->now_ms + FENCE_MS;
+    if (w->source.port != 0 && facts->now_ms >= w->fetch_until_ms)
+        w->source = (struct acceptor_address){0};
+    if (w->offer.id == 0 || !acceptor_may_keep_link(w) || !is_whole || facts->offset < w->offer_end) /* I2 */
+        return;
+    if (w->offer.term == 0) /* the record of a node without a claim does not say who is settled */
+        w->offer.settled = w->offer.count;
+    acceptor__adopt(w, &w->offer);
+    w->offer.id = 0;
+    w->is_current = !w->link.is_fetch;
+    if (w->link.is_fetch) {
+        w->void_term = 0;
+        w->source = (struct acceptor_address){0};
+        w->fenced_until_ms = is_primary(w) ? 0 : facts->now_ms + FENCE_MS;
+    }
 }

@@ -111,9 +111,7 @@ void gossip_configure(struct gossip *g, const struct config *config) {
     s->allows_migration = config_cluster(config)->cluster_allow_replica_migration;
     s->requires_coverage = config_cluster(config)->cluster_require_full_coverage;
     s->send_bytes_max = config_cluster(config)->cluster_link_sendbuf_limit;
-    s->is_persistent = config_is_persistent(config) ||
-                       (config_flash(config)->flash_dir != NULL &&
-                        !(config_process(config)->shutdown_on_sigterm & CONFIG_SHUTDOWN_NOSAVE));
+    s->is_persistent = config_keeps_data(config);
     s->good_replicas_needed = config_replication(config)->min_replicas_max_lag != 0
                                   ? (unsigned)config_replication(config)->min_replicas_to_write
                                   : 0;
@@ -182,24 +180,11 @@ void gossip_flush(struct gossip *g) {
     gossip_link_flush_all(g);
 }
 
-/* True if a restart can no longer bring back the record from the shard that this node has left. A node publishes a
- * promise only once its state file has the ID that has made it. */
-static bool is_past_move(const struct gossip *g, const struct acceptor_record *record) {
-    if (record->id == 0 || !g->role.is_replica)
-        return record->id != ACCEPTOR_STARTING;
-    return record->term != 0 && record->promised != 0;
-}
-
 void gossip_report(struct gossip *g, const struct gossip_progress *progress) {
     update_role(g);
     if (progress->role_serial != g->role.serial)
         return;
     g->myself->acceptor = progress->acceptor;
-    if (g->has_moved && is_past_move(g, &progress->acceptor)) {
-        g->has_moved = false;
-        g->version++;
-    }
-    g->myself->is_electable = progress->is_electable;
     g->has_save_error = progress->has_save_error;
     g->is_link_up = progress->link_idle_ms >= 0;
     if (!g->role.is_replica || !progress->is_complete)
@@ -255,7 +240,13 @@ uint64_t gossip_version(const struct gossip *g) {
 
 struct gossip_role gossip_role(const struct gossip *g) {
     struct gossip_role role = g->role;
-    role.decisions.has_moved = g->has_moved;
+    role.decisions.shard = keyhash_hash(bytes_cstr(g->myself->shard_id), 0) | 1;
+    role.decisions.resets = g->reset_count;
+    role.decisions.may_stand = !(g->myself->flags & NODE_NO_FAILOVER);
+    GOSSIP_EACH_NODE(node, g) {
+        role.decisions.shard_size += gossip_node_shares_shard(node, g->myself) ||
+                                     gossip_primary_of(node) == gossip_primary_of(g->myself);
+    }
     return role;
 }
 

@@ -313,8 +313,6 @@ void gossip_failover_run(struct gossip *g) {
     }
     if (is_candidate(g))
         run_election(g);
-    else if (!gossip_is_replica(g->myself) && !g->is_restarting)
-        gossip_fencing_run_as_primary(g);
 }
 
 /* ---- resigning ---- */
@@ -372,15 +370,16 @@ void gossip_failover_make_way(struct gossip *g) {
         return;
     }
     int64_t failing_ms = r->failing_ms ? g->now_ms - r->failing_ms : 0;
-    if ((failing_ms <= timeout_ms && g->fitness.stuck_ms <= timeout_ms) || g->manual.replica ||
-        !is_election_likely(g))
+    if ((failing_ms <= timeout_ms && g->fitness.stuck_ms <= timeout_ms && !g->fitness.is_superseded) ||
+        g->manual.replica || !is_election_likely(g))
         return;
     int64_t delay_ms = election_delay_max_ms(g);
     int64_t pause_ms = MAX_OF(2 * timeout_ms, delay_ms)
                        << (1 + MIN_OF(r->attempt_count, RESIGN_DOUBLINGS_MAX));
     if (r->attempt_count == 0 || g->now_ms - r->attempt_ms > pause_ms) {
         gossip_log(g, LOGLEVEL_WARNING,
-                   "This node has been unable to serve for longer than cluster-node-timeout: asking the "
+                   "This node is superseded, or has been unable to serve for longer than "
+                   "cluster-node-timeout: asking the "
                    "replicas to fail over. See health_status in INFO for the cause");
         r->attempt_ms = g->now_ms;
         r->attempt_count++;

@@ -7,7 +7,7 @@
 /* True if the nodes of this shard report min-replicas-to-ack, and the election is not forced. */
 bool gossip_fencing_is_needed(const struct gossip *g);
 
-/* True if the last records of this shard's replicas would give `replica` a proof. */
+/* True if an election needs a proof, and by the last records of this shard `replica` would win it. */
 bool gossip_fencing_is_provable(const struct gossip *g, const struct gossip_node *replica);
 
 /* On a primary: true if a manual failover would give `replica` a proof, or needs none. */
@@ -21,9 +21,6 @@ bool gossip_fencing_is_done(const struct gossip *g);
 
 /* Starts or continues fencing for g->election. Returns gossip_fencing_is_done. */
 bool gossip_fencing_run(struct gossip *g);
-
-/* On a primary: begins a term, if the node is electable and can get a proof. */
-void gossip_fencing_run_as_primary(struct gossip *g);
 
 /* Once per tick: repeats a candidate's request. */
 void gossip_fencing_tick(struct gossip *g);

@@ -1,11 +1,10 @@
-/* forecast.c: describes this node's shard to acceptor_forecast.h, and counts the voters.
+/* forecast.c: describes this node's shard to the elector, and counts the voters.
  *
  * Each replica decides by itself whether it stands for election. It announces that decision in its marks (enum
  * bus_mark), so that all nodes of the shard give the same answer. A Redis or Valkey replica has no marks. It is assumed
  * to stand, and without min-replicas-to-ack also to have its link. */
 #include "cluster/gossip/forecast.h"
 
-#include "cluster/acceptor/acceptor_forecast.h"
 #include "cluster/gossip/failover.h"
 #include "cluster/gossip/fencing.h"
 #include "cluster/gossip/heartbeat.h"
@@ -45,15 +44,17 @@ bool gossip_forecast_is_silent(const struct gossip *g, const struct gossip_node 
 }
 
 static const char *why_ineligible(const struct gossip *g, const struct gossip_node *node) {
+    if (!node->primary)
+        return "is the node to be replaced";
     if (gossip_forecast_is_silent(g, node))
-        return ACCEPTOR_WHY_SILENT;
+        return ELECTOR_WHY_SILENT;
     if (node->flags & NODE_NO_FAILOVER)
         return "has cluster-replica-no-failover";
     return node->marks & BUS_MARK_ABSTAINS ? "is unhealthy or has no recent data" : NULL;
 }
 
 /* A node loses its address when another node answers there. It is then shown by its ID, which CLUSTER FORGET takes. */
-static struct acceptor_address shown_address(const struct gossip *g, const struct gossip_node *node) {
+struct acceptor_address gossip_forecast_address(const struct gossip *g, const struct gossip_node *node) {
     int port = g->settings.replicates_with_tls ? node->address.tls_port : node->address.port;
     struct acceptor_address address = acceptor_address_of(bytes_cstr(node->address.ip), port);
     if (address.port == 0)
@@ -61,26 +62,36 @@ static struct acceptor_address shown_address(const struct gossip *g, const struc
     return address;
 }
 
-static bool has_candidate(const struct gossip *g, struct buf *why) {
+struct elector gossip_forecast_describe(const struct gossip *g) {
     const struct gossip_node *primary = gossip_primary_of(g->myself);
-    struct acceptor_forecast forecast = {.needs_proof = gossip_fencing_is_needed(g),
-                                         .is_writing = !(primary->flags & NODE_FAIL),
-                                         .primary_id = primary->acceptor.id,
-                                         .primary = shown_address(g, primary)};
-    GOSSIP_EACH_REPLICA(node, primary) {
-        struct acceptor_forecast_replica replica = {
-            .address = shown_address(g, node),
+    struct elector e = {.needs_proof = gossip_fencing_is_needed(g),
+                        .primary_id = primary->acceptor.id,
+                        .primary = gossip_forecast_address(g, primary)};
+    for (struct gossip_node *node = NULL; (node = gossip_next_in_shard(g, node));) {
+        bool is_superseded =
+            node == g->myself ? g->fitness.is_superseded : node->is_superseded && node->inbound;
+        struct elector_node described = {
+            .owner = node,
+            .address = gossip_forecast_address(g, node),
             .record = node->acceptor,
             .why_ineligible = why_ineligible(g, node),
-            .can_vouch = !gossip_forecast_is_silent(g, node),
+            .can_vouch = node == primary ? is_superseded : !gossip_forecast_is_silent(g, node),
+            .is_primary = node == primary,
             .is_foreign = acceptor_record_is_foreign(&node->acceptor, g->myself->acceptor.group),
-            .is_linked = (node->marks & BUS_MARK_RECEIVING) || (node->marks == 0 && !forecast.needs_proof),
+            .is_linked = (node->marks & BUS_MARK_RECEIVING) || (node->marks == 0 && !e.needs_proof),
             .has_save_error = node->marks & BUS_MARK_SAVE_ERROR,
             .good_replicas_needed = g->settings.good_replicas_needed, /* the bus does not carry it */
         };
-        DYNARRAY_PUSH(&forecast.replicas, replica);
+        DYNARRAY_PUSH(&e.nodes, described);
     }
-    return acceptor_forecast_decide(&forecast, why);
+    return e;
+}
+
+static bool has_candidate(const struct gossip *g, struct buf *why) {
+    struct elector e = gossip_forecast_describe(g);
+    bool is_possible = elector_forecast(&e, !(gossip_primary_of(g->myself)->flags & NODE_FAIL), why);
+    DYNARRAY_DEINIT(&e.nodes);
+    return is_possible;
 }
 
 static bool is_other_voter(const struct gossip *g, const struct gossip_node *node) {
@@ -106,10 +117,10 @@ static void put_obstacles(const struct gossip *g, struct buf *why) {
     GOSSIP_EACH_NODE(node, g) {
         if (!is_other_voter(g, node) || !gossip_forecast_is_silent(g, node))
             continue;
-        struct acceptor_address address = shown_address(g, node);
+        struct acceptor_address address = gossip_forecast_address(g, node);
         BUF_PUT_LIT(why, "; ");
         acceptor_address_put(&address, why);
-        BUF_PUT_LIT(why, " " ACCEPTOR_WHY_SILENT);
+        BUF_PUT_LIT(why, " " ELECTOR_WHY_SILENT);
     }
 }
 
@@ -118,7 +129,7 @@ void gossip_put_forecast(const struct gossip *g, struct buf *text) {
     if (!gossip_moves_need_primary(g))
         return;
     put_obstacles(g, &why);
-    acceptor_forecast_put_info("", buf_bytes(&why), text);
+    elector_put_forecast("", buf_bytes(&why), text);
     buf_deinit(&why);
 }
 
@@ -131,6 +142,6 @@ void gossip_forecast_put_cluster_info(const struct gossip *g, struct buf *text) 
     for (size_t i = 0; i < why.len; i++)
         if (why.ptr[i] == ':')
             why.ptr[i] = ' ';
-    acceptor_forecast_put_info("cluster_", buf_bytes(&why), text);
+    elector_put_forecast("cluster_", buf_bytes(&why), text);
     buf_deinit(&why);
 }

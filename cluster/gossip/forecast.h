@@ -1,6 +1,7 @@
 /* forecast.h: whether this node's shard could fail over now (docs/design/failover.md). */
 #pragma once
 
+#include "cluster/acceptor/elector.h"
 #include "cluster/gossip/state.h"
 
 /* Once per tick: keeps what the nodes of this shard know about each other up to date. */
@@ -14,3 +15,9 @@ bool gossip_forecast_is_silent(const struct gossip *g, const struct gossip_node 
 
 /* The primaries of other shards that can vote. */
 unsigned gossip_forecast_count_voters(const struct gossip *g);
+
+/* Describes this node's shard, each node with itself as the owner. */
+struct elector gossip_forecast_describe(const struct gossip *g);
+
+/* Where the node accepts replicas. */
+struct acceptor_address gossip_forecast_address(const struct gossip *g, const struct gossip_node *node);

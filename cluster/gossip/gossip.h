@@ -108,7 +108,6 @@ struct gossip_progress {
     struct acceptor_record acceptor;
     bool has_stock_primary; /* the replication link is up, and leads to Redis or Valkey */
     bool has_save_error;    /* the acceptor cannot save its state file */
-    bool is_electable;      /* see acceptor_is_electable */
 };
 
 void gossip_report(struct gossip *g, const struct gossip_progress *progress);

@@ -24,11 +24,13 @@ bool gossip_handover_request(struct gossip *g, int64_t offset) {
     return g->handover.state != GOSSIP_HANDOVER_DECLINED;
 }
 
-/* The whole cluster may be stopping. A successor without persistence would then restart empty, and empty this node. */
 static bool is_suitable_successor(const struct gossip *g, const struct gossip_node *node) {
-    return (node->marks & BUS_MARK_WILLING) && (node->marks & BUS_MARK_RECEIVING) &&
-           !(g->settings.is_persistent && (node->marks & BUS_MARK_VOLATILE)) &&
-           gossip_fencing_can_hand_over(g, node);
+    struct elector_successor successor = {.record = &node->acceptor,
+                                          .is_linked = node->marks & BUS_MARK_RECEIVING,
+                                          .is_stopping = !(node->marks & BUS_MARK_WILLING),
+                                          .is_persistent = !(node->marks & BUS_MARK_VOLATILE),
+                                          .is_primary_persistent = g->settings.is_persistent};
+    return elector_why_unfit(successor) == NULL && gossip_fencing_can_hand_over(g, node);
 }
 
 /* Chooses the replica if it is ready. Returns false if it is not worth waiting for. */

@@ -140,7 +140,7 @@ void gossip_node_set_address(struct gossip *g, struct gossip_node *node, const s
 /* Detaches a replica from its primary. A primary that loses its last replica this way, and not by a failure, stops
  * being a target for replica migration. */
 static void leave_primary(struct gossip_node *node) {
-    dcheck((node->primary != NULL) == link_is_linked(&node->sibling)); /* I2 */
+    dcheck((node->primary != NULL) == link_is_linked(&node->sibling)); /* I2 of state.h */
     link_remove(&node->sibling);
     if (node->primary && link_is_empty(&node->primary->replicas))
         node->primary->flags &= ~(unsigned)NODE_WANTS_REPLICAS;
@@ -212,13 +212,13 @@ static void add_voter(struct gossip *g, struct gossip_node *node) {
 void gossip_slot_assign(struct gossip *g, unsigned slot, struct gossip_node *owner) {
     struct gossip_node *old = g->owners[slot];
     if (old) {
-        dcheck(slot_set_has(old->slots, slot)); /* I1 */
+        dcheck(slot_set_has(old->slots, slot)); /* I1 of state.h */
         slot_set_remove(old->slots, slot);
         slot_set_remove(&g->disowned, slot);
         g->size -= --old->slot_count == 0;
     }
     if (owner) {
-        dcheck(owner->flags & NODE_PRIMARY); /* I1 */
+        dcheck(owner->flags & NODE_PRIMARY); /* I1 of state.h */
         if (owner->slot_count++ == 0)
             add_voter(g, owner);
         slot_set_add(owner->slots, slot);

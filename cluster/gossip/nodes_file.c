@@ -1,10 +1,10 @@
 /* nodes_file.c: reads and writes nodes.conf. It has one line per node, then the epochs, as in Redis:
  *
  *   ID IP:PORT@BUS[,HOSTNAME[,KEY=VALUE...]] FLAGS PRIMARY|- PING PONG EPOCH connected|disconnected [SLOTS...]
- *   vars currentEpoch N lastVoteEpoch N [hasMoved 1] [meeting ID]... [slotMoves TEXT]
+ *   vars currentEpoch N lastVoteEpoch N [meeting ID]... [slotMoves TEXT]
  *
  * SLOTS are `5`, `0-5460`, `[5->-ID]` (migrating) or `[5-<-ID]` (importing). A line may refer to a later one, so the
- * first pass only creates the nodes, and the second relates them. Redis and Valkey skip hasMoved (state.h),
+ * first pass only creates the nodes, and the second relates them. Redis and Valkey skip
  * meeting (NODE_MEET) and slotMoves (moves_record.c).
  *
  * If the vars line is missing or may be truncated, the node assumes that it has voted in the highest epoch that the
@@ -85,8 +85,6 @@ void gossip_export(const struct gossip *g, struct buf *text) {
     }
     buf_printf(text, "vars currentEpoch %" PRIu64 " lastVoteEpoch %" PRIu64, g->current_epoch,
                g->last_vote_epoch);
-    if (g->has_moved)
-        BUF_PUT_LIT(text, " hasMoved 1");
     GOSSIP_EACH_NODE(node, g) {
         if ((node->flags & (NODE_MEET | NODE_HANDSHAKE)) == NODE_MEET)
             buf_printf(text, " meeting %s", node->id);
@@ -184,8 +182,6 @@ static const char *load_epochs(struct loader *l, struct bytes line) {
             has_current = num_parse_uint(value, &l->gossip->current_epoch);
         else if (bytes_is_word(name, "lastVoteEpoch"))
             has_vote = num_parse_uint(value, &l->gossip->last_vote_epoch);
-        else if (bytes_is_word(name, "hasMoved"))
-            l->gossip->has_moved = true;
         else if (bytes_is_word(name, "meeting") && gossip_node_find(l->gossip, value))
             gossip_node_find(l->gossip, value)->flags |= NODE_MEET;
         else if (bytes_is_word(name, "slotMoves"))
@@ -302,7 +298,6 @@ bool gossip_load(struct gossip *g, struct bytes text, struct buf *error_out) {
         buf_printf(error_out, "%s", l.has_myself ? "the end is missing" : "no node has the flag myself");
         return false;
     }
-    g->role.decisions.group += g->has_moved; /* the acceptor must leave the old shard again */
     g->is_restarting = g->node_count > 1;
     if (!load_lines(&l, text, load_relations, error_out))
         return false;

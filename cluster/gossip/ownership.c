@@ -15,11 +15,7 @@
 #include <inttypes.h>
 
 void gossip_ownership_leave_shard(struct gossip *g) {
-    const struct acceptor_record *record = &g->myself->acceptor;
-    bool is_unknown = record->id == 0 || record->id == ACCEPTOR_STARTING;
-    g->has_moved |= g->settings.needs_acks && (is_unknown || record->promised != 0);
     g->myself->acceptor = (struct acceptor_record){0};
-    g->role.decisions.group++;
     g->role.decisions.fence = 0;
     g->version++;
 }

@@ -82,7 +82,7 @@ struct gossip_node {
     uint64_t seen_epoch;   /* the highest current epoch that it has sent */
     int64_t offset;
     struct acceptor_record acceptor; /* known only for the nodes of our own shard */
-    bool is_electable;               /* as of that record; see acceptor_is_electable */
+    bool is_superseded;              /* as of that record */
 
     struct DYNARRAY(struct gossip_failure_report) reports; /* about this node, at most one per reporter */
     uint64_t vote_epoch;                                   /* the last epoch in which it voted for us */
@@ -97,7 +97,7 @@ struct gossip_ban {
     int64_t until_ms;
 };
 
-/* This replica's attempt to replace its primary. An electable primary (fencing.c) uses only `term`. */
+/* This replica's attempt to replace its primary. */
 struct gossip_election {
     int64_t start_ms; /* when votes are requested */
     uint64_t epoch;   /* of the request for votes; 0 before it is sent */
@@ -106,7 +106,8 @@ struct gossip_election {
     unsigned votes, request_count;
     int64_t retry_ms; /* when votes are requested again; 0 unless the request in `epoch` looks lost */
     bool is_prompt;   /* the first request may precede start_ms (failover.c) */
-    bool is_refusal_logged;
+    int64_t fetch_ms; /* when the acceptor was last told to fetch; 0: never */
+    bool is_refusal_logged, is_loss_logged;
 };
 
 struct gossip_manual_failover {
@@ -170,7 +171,7 @@ struct gossip_settings {
     bool allows_migration, requires_coverage, announces_ip;
     bool is_tls, replicates_with_tls;
     unsigned good_replicas_needed; /* min-replicas-to-write, if it is in effect */
-    bool is_persistent;            /* config_is_persistent, or a flash tier restarts warm */
+    bool is_persistent;            /* config_keeps_data */
     bool needs_acks;               /* min-replicas-to-ack is set */
     uint64_t send_bytes_max;       /* 0: no limit */
     enum cluster_endpoint endpoint;
@@ -212,9 +213,6 @@ struct gossip {
     int64_t replicated_ms; /* when a replica's data was last known to be current */
     bool has_save_error;   /* see gossip_progress */
     bool is_link_up;       /* the replication link, as last reported */
-    /* This replica has left a shard and has no term in its new one yet. Its files may have the old shard's record,
-     * which must prove nothing here, so nodes.conf keeps this flag. */
-    bool has_moved;
     struct gossip_role role;
     struct gossip_election election;
     struct gossip_manual_failover manual;

@@ -1,6 +1,7 @@
 /* repl_handshake.c: one handler per state for the primary's reply lines, and the two framings of the RDB file. */
 #include "cluster/replication/repl_handshake.h"
 
+#include "cluster/replication/repl_peer.h"
 #include "core/base/min_max.h"
 #include "core/base/num.h"
 #include "core/base/shard_set.h"
@@ -31,7 +32,8 @@ static void put_option(struct repl_handshake *h, const char *name, const char *v
 
 /* Tells a Basalt primary what this version has added. */
 static void put_version_capabilities(struct repl_handshake *h) {
-    static const char *const names[] = {REPL_LEVEL_CAPABILITY, REPL_LISTPACKS_CAPABILITY};
+    static const char *const names[] = {REPL_LEVEL_CAPABILITY, REPL_LISTPACKS_CAPABILITY,
+                                        REPL_ANNOUNCEMENTS_CAPABILITY};
     struct resp_out out = begin_command(&h->options, 1 + 2 * COUNT_OF(names), "REPLCONF");
     for (size_t i = 0; i < COUNT_OF(names); i++) {
         resp_bulk_cstr(&out, "capa");
@@ -87,8 +89,10 @@ void repl_handshake_init(struct repl_handshake *h, const struct repl_handshake_o
         put_option(h, "capa", names);
     if (options->streams != REPL_STREAMS_UNUSED)
         put_option(h, "capa", REPL_STREAMS_CAPABILITY);
+    if (options->keeps_data)
+        put_option(h, "capa", REPL_KEEPS_DATA_CAPABILITY);
     if (options->acceptor) /* last, for `check` */
-        put_option(h, "acceptor", options->acceptor);
+        put_option(h, options->is_fetch ? "source" : "acceptor", options->acceptor);
     h->check = options->check;
     h->ctx = options->ctx;
 

@@ -46,6 +46,8 @@ static const char *set_capability(struct repl_peer *peer, struct bytes value) {
         peer->has_current_listpacks = true;
     if (bytes_is_word(value, "eof"))
         peer->has_eof = true;
+    peer->reads_announcements |= bytes_is_word(value, REPL_ANNOUNCEMENTS_CAPABILITY);
+    peer->keeps_data |= bytes_is_word(value, REPL_KEEPS_DATA_CAPABILITY);
     return NULL;
 }
 

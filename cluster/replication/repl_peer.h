@@ -13,6 +13,9 @@
 
 enum { REPL_PEER_HOST_MAX = 256 };
 
+#define REPL_ANNOUNCEMENTS_CAPABILITY "announcements"
+#define REPL_KEEPS_DATA_CAPABILITY    "keeps-data"
+
 /* Initially all zero. */
 struct repl_peer {
     char host[REPL_PEER_HOST_MAX]; /* NUL-terminated */
@@ -29,7 +32,10 @@ struct repl_peer {
         REPL_FILTER_NONE,
         REPL_FILTER_FUNCTIONS,
         REPL_FILTER_EMPTY
-    } filter; /* other than NONE: wants no keys */
+    } filter;                 /* other than NONE: wants no keys */
+    bool reads_announcements; /* it takes changes of the membership from the stream */
+    bool keeps_data;          /* it has this server's earlier data, and a failover could promote it */
+    bool is_fetching;         /* it is a candidate, to which this server has answered as a source */
     struct acceptor_ticket ticket;
 };
 

@@ -27,7 +27,7 @@
 
 #include <inttypes.h>
 
-enum { TICK_MIN_MS = 50, TICK_JITTER_MS = 50 };
+enum { TICK_MIN_MS = 50, TICK_JITTER_MS = 50, LAST_PRIMARY_MS = 10000 };
 
 static void update_clock(struct sentinel *s) {
     s->now = SENTINEL_CLOCK_START + s->env->now_ms(s->ctx);
@@ -79,11 +79,29 @@ void sentinel_request_save(struct sentinel *s) {
     s->is_dirty = true;
 }
 
+/* Basalt nodes keep their roles through a restart. A sentinel whose file is generated at each start does not, so it may
+ * have been given a former primary. That node names its successor. If it runs as a primary again, it takes writes, so
+ * the successor must turn up soon. */
+static void find_last_primary(struct sentinel_group *group) {
+    const struct sentinel_report *report = &group->primary->report;
+    if (group->config_epoch != 0 || group->has_found_primary || report->last_primary.port == 0 ||
+        !report->last_primary.ip[0] ||
+        (report->is_primary && group->sentinel->now - report->role_at > LAST_PRIMARY_MS))
+        return;
+    struct sentinel_node *node = sentinel_group_find_data_node(group, &report->last_primary);
+    if (!node && (node = sentinel_group_add_replica(group, &report->last_primary)))
+        node->is_unconfirmed = true;
+    group->has_found_primary = node && node->report.received_at && node->report.is_primary;
+    if (group->has_found_primary)
+        sentinel_group_switch(group, node);
+}
+
 static void tick_group(struct sentinel_group *group) {
     struct sentinel_node *node;
     dcheck(group->sentinel->current_epoch >= group->config_epoch); /* I1 of state.h */
     dcheck(group->sentinel->current_epoch >= group->vote.epoch);
-    dcheck((group->failover.promoted != NULL) == (group->failover.phase >= FAILOVER_PROMOTE)); /* I2 */
+    dcheck(!group->failover.promoted == (group->failover.phase < FAILOVER_PROMOTE)); /* I2 of state.h */
+    find_last_primary(group);
     sentinel_handover_tick(group);
     if (!group->sentinel->tilt_at) {
         for (size_t i = 0; (node = sentinel_group_node(group, i)); i++)

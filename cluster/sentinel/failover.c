@@ -5,7 +5,7 @@
  * aborts the failover. After it, the new configuration is advertised and a timeout completes the failover.
  *
  *   I1  Under min-replicas-to-ack, the epoch follows the term (docs/design/failover.md). Unless an operator forces it,
- *       a replica is chosen only with a proof for the failover's term, and is advertised only once it reports that
+ *       a replica is chosen only by the elector for the failover's term, and is advertised only once it reports that
  *       term. */
 #include "cluster/sentinel/failover.h"
 
@@ -52,8 +52,7 @@ static bool follows_term(const struct sentinel_group *group, enum sentinel_phase
         return phase != FAILOVER_PROMOTE || failover->may_lose_writes || !sentinel_fencing_is_needed(group);
     if (phase != FAILOVER_PROMOTE)
         return phase != FAILOVER_RECONFIGURE || failover->promoted->report.acceptor.term == failover->term;
-    struct acceptor_proof proof = sentinel_fencing_prove(failover->promoted, failover->term);
-    return acceptor_proof_holds(&proof);
+    return failover->promoted->report.acceptor.promised == failover->term;
 }
 
 static void enter(struct sentinel_group *group, enum sentinel_phase phase) {
@@ -131,10 +130,10 @@ bool sentinel_failover_start(struct sentinel_group *group, enum sentinel_failove
     return true;
 }
 
-/* True if the replicas that this sentinel's last attempt has missed are back. That attempt has changed no node, and the
+/* True if the replicas that this sentinel's last attempt has missed are back. That attempt has promoted nobody, and the
  * other sentinels are still waiting for it, so the next one disturbs nothing. */
 static bool has_refusal_ended(const struct sentinel_group *group) {
-    return group->refused_at != 0 && sentinel_replicas_select(group, &(uint64_t){0}) != NULL;
+    return group->refused_at != 0 && sentinel_replicas_select(group, &(uint64_t){0}).candidate != NULL;
 }
 
 static void await_odown(struct sentinel_group *group) {
@@ -201,6 +200,7 @@ static void refuse_after(struct sentinel_group *group, int64_t timeout_ms) {
                           group->name);
     buf_deinit(&why);
     give_up(group);
+    group->refused_at = group->sentinel->now;
 }
 
 static void choose(struct sentinel_group *group, struct sentinel_node *replica) {
@@ -222,20 +222,21 @@ static void select_replica(struct sentinel_group *group) {
         return;
     group->failover.needs_proof |= !group->failover.may_lose_writes && sentinel_fencing_is_needed(group);
     bool needs_proof = group->failover.needs_proof;
-    struct sentinel_node *best = sentinel_replicas_select(group, needs_proof ? &(uint64_t){0} : NULL);
+    struct sentinel_node *best =
+        sentinel_replicas_select(group, needs_proof ? &(uint64_t){0} : NULL).candidate;
     if (needs_proof && is_primary_back(group)) {
         sentinel_event_warning(group->primary, "-failover-abort-master-is-back");
         give_up(group);
         group->refused_at = group->sentinel->now; /* so that another failure need not wait */
     } else if (best && needs_proof) {
-        group->failover.term = sentinel_fencing_next_term(best);
+        struct elector e = sentinel_replicas_describe(group, true, 0);
+        group->failover.term = elector_next_term(&e, &best->report.acceptor, &group->sentinel->rng);
+        DYNARRAY_DEINIT(&e.nodes);
         enter(group, FAILOVER_FENCE);
     } else if (best) {
         choose(group, best);
     } else if (needs_proof) {
         refuse_after(group, 2 * wait_ms);
-        if (group->failover.phase == FAILOVER_NONE)
-            group->refused_at = group->sentinel->now;
     } else {
         abort_after(group, wait_ms, "-failover-abort-no-good-slave");
     }
@@ -246,10 +247,22 @@ static void select_replica(struct sentinel_group *group) {
 static void fence(struct sentinel_group *group) {
     const struct sentinel_timing *timing = &group->sentinel->timing;
     bool is_complete = sentinel_fencing_request(group);
-    struct sentinel_node *best = sentinel_replicas_select(group, &group->failover.term);
-    if (best && (is_complete || phase_age_ms(group) > patience_ms(group)))
-        choose(group, best);
-    else if (!best)
+    struct sentinel_failover *failover = &group->failover;
+    struct elector_choice choice = sentinel_replicas_select(group, &failover->term);
+    bool is_decided = choice.candidate && (is_complete || phase_age_ms(group) > patience_ms(group));
+    failover->is_unproven |= is_decided && choice.may_lose_writes;
+    if (is_decided && !choice.source) {
+        if (failover->is_unproven)
+            sentinel_event_detail(group->primary, LOGLEVEL_WARNING, "+failover-may-lose-writes", " #%s",
+                                  ELECTOR_LOSS_WARNING);
+        choose(group, choice.candidate);
+        return;
+    }
+    if (is_decided)
+        sentinel_fencing_fetch(choice.candidate, choice.source);
+    if (failover->fetch_at != 0)
+        refuse_after(group, group->failover_timeout_ms);
+    else if (!choice.candidate)
         refuse_after(group, is_complete ? timing->ping_ms
                                         : MIN_OF(timing->election_timeout_ms, group->failover_timeout_ms));
 }
@@ -333,6 +346,10 @@ static void reconfigure(struct sentinel_group *group) {
         (is_complete || is_late || phase_age_ms(group) > SENTINEL_HANDOVER_PATIENCE_MS) &&
         sentinel_replica_reconfigure(group->primary, promoted))
         group->primary->handover = HANDOVER_RELEASED;
+    /* A superseded primary serves nobody, and its successor may need it as a replica. */
+    if (group->primary->report.is_superseded && promoted != group->primary &&
+        group->primary->reconf == RECONF_NONE && sentinel_replica_reconfigure(group->primary, promoted))
+        group->primary->reconf = RECONF_SENT;
     if (is_complete || is_late) {
         sentinel_event_warning(group->primary, "+failover-end");
         sentinel_group_switch(group, promoted);

@@ -2,8 +2,8 @@
  *
  * The leader picks a new term and sends it to the replicas with REPLCONF FENCE. A replica that has promised the term no
  * longer acknowledges the writes of an earlier one, which *fences* the old primary. The replicas' acceptor records
- * (cluster/acceptor) then show whether a candidate has every acknowledged write: that is the *proof*. REPLCONF LEAD
- * promotes the candidate.
+ * (cluster/acceptor/elector.h) then show which candidate has every acknowledged write, or can get them with REPLCONF
+ * FETCH. REPLCONF LEAD promotes the candidate.
  *
  * As in replicas.c, results are read from INFO, not from replies. A sentinel keeps no state about memberships, the sets
  * of nodes whose acknowledgements count. The replicas report them, so a replica that this sentinel has never seen still
@@ -177,44 +177,10 @@ static bool is_reachable(const struct sentinel_node *node) {
     return !node->sdown_at && node->link->is_established;
 }
 
-/* A working primary is left out: it has writes that no replica has, so it
- * would support no candidate. */
 bool sentinel_fencing_is_acceptor(const struct sentinel_node *node) {
-    return (node->role == SENTINEL_REPLICA || !node->report.is_primary) && !sentinel_fencing_is_foreign(node);
-}
-
-bool sentinel_fencing_is_of_group(const struct sentinel_node *node) {
-    const struct acceptor_record *record = &node->report.acceptor;
-    return record->group == 0 || record->group == node->group->data_group;
-}
-
-/* Every report since the start of the failover counts, even from a node that is down: a replica that fails PING because
- * of its disk may still answer INFO. */
-struct acceptor_proof sentinel_fencing_prove(const struct sentinel_node *candidate, uint64_t term) {
-    const struct sentinel_group *group = candidate->group;
-    int64_t since = MAX_OF(group->failover.started_at, group->primary->handover_at);
-    since = MAX_OF(since, group->refused_at);
-    struct acceptor_proof proof = acceptor_proof_begin(&candidate->report.acceptor, term);
-    proof.is_foreign = !sentinel_fencing_is_of_group(candidate);
-    for (size_t i = 0; i <= group->replicas.count; i++) {
-        const struct sentinel_node *node = sentinel_group_node(group, i);
-        if (sentinel_fencing_is_acceptor(node) && node->report.received_at >= since)
-            acceptor_proof_add(&proof, &node->report.acceptor);
-    }
-    return proof;
-}
-
-uint64_t sentinel_fencing_next_term(const struct sentinel_node *candidate) {
-    const struct sentinel_group *group = candidate->group;
-    uint64_t latest = 0;
-    for (size_t i = 0; i <= group->replicas.count; i++) {
-        const struct sentinel_node *node = sentinel_group_node(group, i);
-        uint64_t promised = node->report.acceptor.promised;
-        if (!sentinel_fencing_is_foreign(node) &&
-            acceptor_term_is_plausible(promised, candidate->report.acceptor.promised))
-            latest = MAX_OF(promised, latest);
-    }
-    return acceptor_term_after(latest, 1, &group->sentinel->rng);
+    bool takes_writes = node->role == SENTINEL_PRIMARY && node->report.is_primary &&
+                        !node->report.is_superseded && node->handover != HANDOVER_ACCEPTED;
+    return !takes_writes && !sentinel_fencing_is_foreign(node);
 }
 
 bool sentinel_fencing_request(const struct sentinel_group *group) {
@@ -231,6 +197,20 @@ bool sentinel_fencing_request(const struct sentinel_group *group) {
         is_complete &= !is_reachable(node);
     }
     return is_complete;
+}
+
+void sentinel_fencing_fetch(struct sentinel_node *candidate, const struct sentinel_node *source) {
+    struct sentinel_group *group = candidate->group;
+    char order[SENTINEL_HOST_SIZE + 2 * NUM_INT_TEXT_MAX];
+    snprintf(order, sizeof order, "%" PRIu64 "@%s:%d", group->failover.term,
+             sentinel_address_host(group->sentinel, &source->address), source->address.port);
+    if (group->sentinel->now - group->failover.fetch_at < group->sentinel->timing.ping_ms ||
+        !sentinel_fencing_send(candidate, "FETCH", order))
+        return;
+    if (group->failover.fetch_at == 0)
+        sentinel_event_detail(candidate, LOGLEVEL_WARNING, "+slave-fetch", " #from %s",
+                              strchr(order, '@') + 1);
+    group->failover.fetch_at = group->sentinel->now;
 }
 
 bool sentinel_fencing_promote(struct sentinel_node *node) {

@@ -17,14 +17,8 @@ void sentinel_fencing_forget_foreign(struct sentinel_group *group);
 /* True if the data nodes report min-replicas-to-ack. */
 bool sentinel_fencing_is_needed(const struct sentinel_group *group);
 
-/* The evidence for promoting this replica, as acceptor_proof_begin describes it. */
-struct acceptor_proof sentinel_fencing_prove(const struct sentinel_node *candidate, uint64_t term);
-
 /* True if the node's record counts as evidence. */
 bool sentinel_fencing_is_acceptor(const struct sentinel_node *node);
-
-/* False if the node's record names a group that is not known to be the primary's. */
-bool sentinel_fencing_is_of_group(const struct sentinel_node *node);
 
 /* True if the node is known to have joined another group. */
 bool sentinel_fencing_is_foreign(const struct sentinel_node *node);
@@ -32,12 +26,12 @@ bool sentinel_fencing_is_foreign(const struct sentinel_node *node);
 /* Sends REPLCONF with these arguments. False: the sentinel link cannot take it now. */
 bool sentinel_fencing_send(struct sentinel_node *node, const char *option, const char *argument);
 
-/* A term that follows every promise in the candidate's group, except one that is implausibly far beyond its own. */
-uint64_t sentinel_fencing_next_term(const struct sentinel_node *candidate);
-
 /* Asks the replicas that have not promised the failover's term to do so. Returns false if it has asked a reachable one,
  * whose answer is then worth waiting for. */
 bool sentinel_fencing_request(const struct sentinel_group *group);
+
+/* Tells the candidate to fetch the source's data, unless it has just been told. */
+void sentinel_fencing_fetch(struct sentinel_node *candidate, const struct sentinel_node *source);
 
 /* Promotes the replica under the failover's term, if its promise still stands. False: the sentinel link cannot take it
  * now. */

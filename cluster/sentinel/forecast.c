@@ -1,7 +1,6 @@
-/* forecast.c: describes a group to acceptor_forecast.h, with the tests of replicas.c and fencing.c. */
+/* forecast.c: adds the sentinels' own votes to the elector's forecast, and sends that to the data nodes. */
 #include "cluster/sentinel/forecast.h"
 
-#include "cluster/acceptor/acceptor_forecast.h"
 #include "cluster/sentinel/address.h"
 #include "cluster/sentinel/election.h"
 #include "cluster/sentinel/fencing.h"
@@ -10,41 +9,17 @@
 
 #include <inttypes.h>
 
-static struct acceptor_address shown_address(const struct sentinel_node *node) {
-    return acceptor_address_of(bytes_cstr(sentinel_address_host(node->group->sentinel, &node->address)),
-                               node->address.port);
-}
-
 /* `is_attempt`: see sentinel_forecast_attempt. */
 static bool has_candidate(const struct sentinel_group *group, bool is_attempt, struct buf *why) {
     const struct sentinel_node *primary = sentinel_group_current_primary(group);
     bool is_paused = primary == group->primary && sentinel_group_is_handing_over(group);
     bool is_writing = !is_attempt && !primary->sdown_at && !is_paused;
-    struct acceptor_forecast forecast = {.needs_proof = sentinel_fencing_is_needed(group),
-                                         .is_writing = is_writing,
-                                         .term = is_attempt ? group->failover.term : 0,
-                                         .primary_id = primary->report.acceptor.id,
-                                         .primary = shown_address(primary)};
-    for (size_t i = 0; i <= group->replicas.count; i++) {
-        const struct sentinel_node *node = sentinel_group_node(group, i);
-        bool is_denied = forecast.needs_proof && node->replconf_denied_at;
-        bool has_answered = sentinel_replica_is_answering(node) &&
-                            (!is_attempt || node->report.received_at >= group->failover.started_at);
-        struct acceptor_forecast_replica replica = {
-            .address = shown_address(node),
-            .record = node->report.acceptor,
-            .why_ineligible = is_denied ? "needs +replconf for the sentinel's ACL user"
-                                        : sentinel_replica_why_ineligible(node, forecast.needs_proof),
-            .can_vouch = has_answered && !is_denied && sentinel_fencing_is_acceptor(node),
-            .is_foreign = !sentinel_fencing_is_of_group(node),
-            .is_linked = node->report.is_link_up && sentinel_replica_follows(node, primary),
-            .has_save_error = node->report.has_save_error && !is_attempt, /* it may have promised already */
-            .good_replicas_needed = (unsigned)node->report.good_replicas_needed,
-        };
-        if (node != primary || (replica.can_vouch && !node->report.is_primary))
-            DYNARRAY_PUSH(&forecast.replicas, replica);
-    }
-    return acceptor_forecast_decide(&forecast, why);
+    struct elector e = sentinel_replicas_describe(group, sentinel_fencing_is_needed(group),
+                                                  is_attempt ? group->failover.started_at : 0);
+    e.term = is_attempt ? group->failover.term : 0;
+    bool is_possible = elector_forecast(&e, is_writing, why);
+    DYNARRAY_DEINIT(&e.nodes);
+    return is_possible;
 }
 
 bool sentinel_forecast_attempt(const struct sentinel_group *group, struct buf *why) {
@@ -68,9 +43,10 @@ bool sentinel_forecast(const struct sentinel_group *group, struct buf *why) {
     buf_printf(why, "%s%" PRId64 " of the sentinels must vote but only %d can", can_promote ? "" : "; ",
                needed, voters);
     for (size_t i = 0; i < group->peers.count; i++) {
-        struct acceptor_address address = shown_address(group->peers.items[i]);
-        if (group->peers.items[i]->sdown_at)
-            buf_printf(why, "; the sentinel %s:%d is down", address.host, address.port);
+        const struct sentinel_node *peer = group->peers.items[i];
+        if (peer->sdown_at)
+            buf_printf(why, "; the sentinel %s:%d is down",
+                       sentinel_address_host(group->sentinel, &peer->address), peer->address.port);
     }
     return false;
 }

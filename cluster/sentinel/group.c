@@ -226,8 +226,8 @@ bool sentinel_group_is_handing_over(const struct sentinel_group *group) {
 
 void sentinel_group_clear_failover(struct sentinel_group *group) {
     group->failover = (struct sentinel_failover){0};
-    for (size_t i = 0; i < group->replicas.count; i++)
-        group->replicas.items[i]->reconf = RECONF_NONE;
+    for (size_t i = 0; i <= group->replicas.count; i++)
+        sentinel_group_node(group, i)->reconf = RECONF_NONE;
 }
 
 void sentinel_group_reset(struct sentinel_group *group) {

@@ -132,10 +132,12 @@ static const char *find_obstacle(const struct sentinel_group *group, bool *may_w
         return "too few sentinels are reachable for an election";
     *may_wait_out = is_any_awaited(&group->replicas);
     if (sentinel_fencing_is_needed(group))
-        return sentinel_replicas_select(group, &(uint64_t){0})
+        return sentinel_replicas_select(group, &(uint64_t){0}).candidate
                    ? NULL
                    : "no eligible replica can prove that it has every acknowledged write";
-    return sentinel_replicas_select(group, NULL) ? NULL : "no eligible replica has the last write";
+    return sentinel_replicas_select(group, NULL).candidate
+               ? NULL
+               : "no eligible replica has the last write, and persistence if the primary has";
 }
 
 static void consider_request(struct sentinel_group *group) {

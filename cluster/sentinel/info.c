@@ -13,7 +13,8 @@ enum { LATE_DISCOVERY_MS = 30000 };
 
 struct fields {
     struct bytes run_id, role, host, port, link_status, link_down_s, priority, offset, announced, acceptor;
-    struct bytes handover_offset, database, health, save_status, good_replicas_needed;
+    struct bytes handover_offset, database, health, save_status, good_replicas_needed, persistent;
+    struct bytes last_host, last_port;
 };
 
 static const struct {
@@ -33,6 +34,9 @@ static const struct {
     {"health_status:", offsetof(struct fields, health)},
     {"group_state_save_status:", offsetof(struct fields, save_status)},
     {"good_replicas_needed:", offsetof(struct fields, good_replicas_needed)},
+    {"last_master_host:", offsetof(struct fields, last_host)},
+    {"last_master_port:", offsetof(struct fields, last_port)},
+    {"repl_persistent:", offsetof(struct fields, persistent)},
     {"db", offsetof(struct fields, database)}, /* such as db0:keys=1; an empty database has no line */
     {"acceptor:", offsetof(struct fields, acceptor)},
 };
@@ -154,6 +158,7 @@ bool sentinel_info_read(struct sentinel_node *node, struct bytes reply) {
     report->has_unresolved_replica = false;
     report->is_stopping = bytes_is_word(fields.health, "shutting-down");
     report->is_basalt = fields.health.len != 0;
+    report->is_volatile = bytes_is_word(fields.persistent, "0");
     report->has_keys = fields.database.len != 0;
     report->has_save_error = bytes_is_word(fields.save_status, "err");
     report->good_replicas_needed = 0;
@@ -161,6 +166,8 @@ bool sentinel_info_read(struct sentinel_node *node, struct bytes reply) {
     report->handover_offset = -1;
     sentinel_parse_range(fields.handover_offset, 0, INT64_MAX, &report->handover_offset);
     (void)acceptor_record_parse(fields.acceptor, &report->acceptor);
+    if (!sentinel_address_parse(s, fields.last_host, fields.last_port, &report->last_primary))
+        report->last_primary.port = 0;
     read_run_id(node, fields.run_id);
     read_role(node, is_primary);
     if (!is_primary)

@@ -105,7 +105,7 @@ static void authenticate(struct sentinel_link *link, struct sentinel_node *node)
 
 bool sentinel_link_open(struct sentinel_link *link, struct sentinel_node *node) {
     const struct sentinel *s = link->sentinel;
-    char name[sizeof "sentinel-01234567-pubsub"];
+    char name[sizeof SENTINEL_LINK_PREFIX "01234567-pubsub"];
     must(!link->socket);
     link->opened_at = link->input_at = s->now;
     link->ping_sent_at = 0;
@@ -117,7 +117,7 @@ bool sentinel_link_open(struct sentinel_link *link, struct sentinel_node *node) 
     if (!link->socket)
         return false;
     authenticate(link, node);
-    snprintf(name, sizeof name, "sentinel-%.8s-%s", s->id, link == node->link ? "cmd" : "pubsub");
+    snprintf(name, sizeof name, SENTINEL_LINK_PREFIX "%.8s-%s", s->id, link == node->link ? "cmd" : "pubsub");
     sentinel_link_send(link, node, NULL, SENTINEL_ARGS("CLIENT", "SETNAME", name));
     return true;
 }

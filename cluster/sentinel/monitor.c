@@ -27,6 +27,7 @@ static bool may_load(const struct sentinel_node *node) {
 static void on_ping_reply(struct sentinel_node *node, struct bytes reply) {
     struct sentinel_link *link = node->link;
     bool is_pong = sentinel_parse_prefix(&reply, "+PONG");
+    bool was_ok = link->ping_reply_at == link->ping_ok_at;
     link->ping_reply_at = link->sentinel->now;
     if (is_pong)
         node->rebooted_at = 0;
@@ -38,6 +39,8 @@ static void on_ping_reply(struct sentinel_node *node, struct bytes reply) {
         node->is_script_kill_sent = true;
         sentinel_link_send(link, node, NULL, SENTINEL_ARGS("SCRIPT", "KILL"));
     }
+    if (was_ok != (link->ping_reply_at == link->ping_ok_at) && node->report.is_basalt)
+        node->info_sent_at = 0; /* it may show that the node is superseded, or no longer is */
 }
 
 /* True while a failover or a handover waits for a change in the reports of the group's nodes. */
@@ -132,8 +135,8 @@ void sentinel_monitor_probe(struct sentinel_node *node) {
         sentinel_hello_send(node);
 }
 
-/* Any node is down if it has not answered for down-after-milliseconds. A primary is also down if it has restarted and
- * stays unready for too long, or if it keeps reporting that it is a replica. */
+/* Any node is down if it has not answered for down-after-milliseconds. A primary is also down if it says that it is
+ * superseded, if it has restarted and stays unready for too long, or if it keeps reporting that it is a replica. */
 static bool is_down(const struct sentinel_node *node) {
     const struct sentinel_group *group = node->group;
     const struct sentinel *s = group->sentinel;
@@ -141,6 +144,8 @@ static bool is_down(const struct sentinel_node *node) {
         return true;
     if (node->role != SENTINEL_PRIMARY)
         return false;
+    if (node->report.is_superseded && node->report.received_at >= node->link->ping_ok_at)
+        return true;
     if (group->reboot_down_after_ms && node->rebooted_at &&
         s->now - node->rebooted_at > group->reboot_down_after_ms)
         return true;

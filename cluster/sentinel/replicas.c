@@ -2,7 +2,7 @@
  * ignored; its result is read from the next INFO. */
 #include "cluster/sentinel/replicas.h"
 
-#include "cluster/acceptor/acceptor_forecast.h"
+#include "cluster/acceptor/elector.h"
 #include "cluster/sentinel/address.h"
 #include "cluster/sentinel/event.h"
 #include "cluster/sentinel/fencing.h"
@@ -20,16 +20,20 @@ enum {
     REPAIR_HELLO_PERIODS = 4, /* time for a newer configuration to reach us before we undo a promotion */
 };
 
-/* True if a primary that hands over would lose nothing to this replica, and the replica is not about to stop too. */
-static bool can_take_over(const struct sentinel_node *node, bool is_proven) {
+/* A fenced replica closes its link, so with a proof it need not have one. A stock replica is taken to be persistent. */
+static const char *why_unfit(const struct sentinel_node *node, bool is_proven) {
     const struct sentinel_node *primary = node->group->primary;
     const struct sentinel_report *report = &node->report;
-    if (report->received_at < primary->handover_at || report->is_stopping ||
-        report->offset < primary->report.handover_offset)
-        return false;
-    if (is_proven)
-        return !acceptor_record_is_pending(&report->acceptor);
-    return sentinel_replica_follows(node, primary) && report->is_link_up;
+    bool has_last_write =
+        report->received_at >= primary->handover_at && report->offset >= primary->report.handover_offset;
+    return elector_why_unfit((struct elector_successor){
+        .record = &report->acceptor,
+        .is_linked =
+            has_last_write && (is_proven || (sentinel_replica_follows(node, primary) && report->is_link_up)),
+        .is_stopping = report->is_stopping,
+        .is_persistent = !report->is_volatile,
+        .is_primary_persistent = !primary->report.is_volatile,
+    });
 }
 
 bool sentinel_replica_is_answering(const struct sentinel_node *node) {
@@ -44,7 +48,9 @@ bool sentinel_replica_is_answering(const struct sentinel_node *node) {
            s->now - node->report.received_at <= info_age_max;
 }
 
-const char *sentinel_replica_why_ineligible(const struct sentinel_node *node, bool is_proven) {
+/* With a proof, the age of the data does not matter, and the group's primary may be promoted again if it has been made
+ * a replica. */
+static const char *why_ineligible(const struct sentinel_node *node, bool is_proven) {
     const struct sentinel_group *group = node->group;
     const struct sentinel *s = group->sentinel;
     int64_t down_at = group->primary->sdown_at;
@@ -52,7 +58,7 @@ const char *sentinel_replica_why_ineligible(const struct sentinel_node *node, bo
     if (node == group->primary && (!is_proven || node->report.is_primary))
         return "is the node to be replaced";
     if (!sentinel_replica_is_answering(node))
-        return ACCEPTOR_WHY_SILENT;
+        return ELECTOR_WHY_SILENT;
     if ((node != group->primary && node->sdown_at) ||
         s->now - node->link->ping_ok_at > FRESH_PING_PERIODS * s->timing.ping_ms)
         return "fails PING";
@@ -64,47 +70,55 @@ const char *sentinel_replica_why_ineligible(const struct sentinel_node *node, bo
         return "is not known to be of this group";
     if (!is_proven && node->report.link_down_ms > link_down_max)
         return "has been without its primary for too long";
-    if (sentinel_group_is_handing_over(group) && !can_take_over(node, is_proven))
-        return "lacks the last write or is joining or stopping";
-    return NULL;
+    return sentinel_group_is_handing_over(group) ? why_unfit(node, is_proven) : NULL;
 }
 
-/* A replica that has loaded its AOF after a crash reports offset 0 (Redis: 1), as an empty one does. If it has a
- * checkpoint, its record has the offset. */
-static int64_t known_offset(const struct sentinel_node *node) {
-    return MAX_OF(node->report.offset, node->report.acceptor.offset);
+static struct acceptor_address shown_address(const struct sentinel_node *node) {
+    return acceptor_address_of(bytes_cstr(sentinel_address_host(node->group->sentinel, &node->address)),
+                               node->address.port);
 }
 
-static bool is_better(const struct sentinel_node *a, const struct sentinel_node *b, bool is_proven) {
-    const struct acceptor_record *of_a = &a->report.acceptor, *of_b = &b->report.acceptor;
-    if (is_proven && acceptor_record_is_pending(of_a) != acceptor_record_is_pending(of_b))
-        return acceptor_record_is_pending(of_b);
-    if (a->report.priority != b->report.priority)
-        return a->report.priority < b->report.priority;
-    /* The offsets of different terms cannot be compared. */
-    if (of_a->term != of_b->term && of_a->term != 0 && of_b->term != 0 && of_a->group == of_b->group)
-        return of_a->term > of_b->term;
-    if (known_offset(a) != known_offset(b))
-        return known_offset(a) > known_offset(b);
-    if (known_offset(a) <= 1 && a->report.has_keys != b->report.has_keys)
-        return a->report.has_keys;
-    return strcmp(a->id, b->id) < 0;
-}
-
-static bool has_proof(const struct sentinel_node *node, uint64_t term) {
-    struct acceptor_proof proof = sentinel_fencing_prove(node, term);
-    return acceptor_proof_holds(&proof);
-}
-
-struct sentinel_node *sentinel_replicas_select(const struct sentinel_group *group, const uint64_t *term) {
-    struct sentinel_node *best = NULL;
+struct elector sentinel_replicas_describe(const struct sentinel_group *group, bool needs_proof,
+                                          int64_t since) {
+    const struct sentinel_node *primary = sentinel_group_current_primary(group);
+    struct elector e = {.needs_proof = needs_proof,
+                        .primary_id = primary->report.acceptor.id,
+                        .primary = shown_address(primary)};
     for (size_t i = 0; i <= group->replicas.count; i++) {
         struct sentinel_node *node = sentinel_group_node(group, i);
-        if (!sentinel_replica_why_ineligible(node, term != NULL) &&
-            (!best || is_better(node, best, term != NULL)) && (!term || has_proof(node, *term)))
-            best = node;
+        const struct sentinel_report *report = &node->report;
+        bool is_denied = needs_proof && node->replconf_denied_at;
+        struct elector_node described = {
+            .owner = node,
+            .address = shown_address(node),
+            .record = report->acceptor,
+            .why_ineligible = node == primary && node != group->primary ? "has been promoted"
+                              : is_denied ? "needs +replconf for the sentinel's ACL user"
+                                          : why_ineligible(node, needs_proof),
+            .can_vouch = sentinel_replica_is_answering(node) && report->received_at >= since && !is_denied &&
+                         sentinel_fencing_is_acceptor(node) && (node != primary || node == group->primary),
+            .is_primary = node == primary && report->is_primary,
+            .is_foreign = report->acceptor.group != 0 && report->acceptor.group != group->data_group,
+            .is_linked = report->is_link_up && sentinel_replica_follows(node, primary),
+            .has_save_error = report->has_save_error && since == 0, /* or it may have promised already */
+            .good_replicas_needed = (unsigned)report->good_replicas_needed,
+            .priority = report->priority,
+            .offset = report->offset,
+            .has_keys = report->has_keys,
+            .name = node->id,
+        };
+        DYNARRAY_PUSH(&e.nodes, described);
     }
-    return best;
+    return e;
+}
+
+struct elector_choice sentinel_replicas_select(const struct sentinel_group *group, const uint64_t *term) {
+    int64_t since = MAX_OF(group->failover.started_at, group->primary->handover_at);
+    struct elector e = sentinel_replicas_describe(group, term != NULL, MAX_OF(since, group->refused_at));
+    e.term = term != NULL ? *term : 0;
+    struct elector_choice choice = elector_choose(&e, NULL);
+    DYNARRAY_DEINIT(&e.nodes);
+    return choice;
 }
 
 bool sentinel_replica_follows(const struct sentinel_node *node, const struct sentinel_node *primary) {
@@ -121,7 +135,7 @@ void sentinel_replica_complete_change(struct sentinel_node *node) {
         sentinel_link_send(link, node, NULL, SENTINEL_ARGS("CLIENT", "KILL", "TYPE", "normal"));
         sentinel_link_send(link, node, NULL, SENTINEL_ARGS("CLIENT", "KILL", "TYPE", "pubsub"));
     }
-    /* A Basalt node knows a sentinel by the name of this link, and saves only its role. */
+    /* A Basalt node knows this sentinel by the name of the link, and saves its role in its state file instead. */
     sentinel_link_send(link, node, NULL, SENTINEL_ARGS("CONFIG", "REWRITE"));
 }
 
@@ -143,11 +157,14 @@ bool sentinel_replica_reconfigure(struct sentinel_node *node, const struct senti
     return true;
 }
 
-static bool is_primary_healthy(const struct sentinel_group *group) {
-    const struct sentinel *s = group->sentinel;
-    const struct sentinel_node *primary = group->primary;
-    return !primary->sdown_at && primary->report.is_primary &&
-           s->now - primary->report.received_at < 2 * s->timing.info_ms;
+/* A superseded primary may need the node's call to elect itself, and is worth following if it has later data. */
+static bool is_worth_following(const struct sentinel_node *primary, const struct sentinel_node *node) {
+    const struct sentinel *s = primary->group->sentinel;
+    const struct sentinel_report *report = &primary->report;
+    bool is_ahead =
+        report->is_superseded && acceptor_record_is_ahead(&report->acceptor, &node->report.acceptor);
+    return (!primary->sdown_at || is_ahead) && report->is_primary &&
+           s->now - report->received_at < 2 * s->timing.info_ms;
 }
 
 void sentinel_replica_repair(struct sentinel_node *node) {
@@ -156,7 +173,7 @@ void sentinel_replica_repair(struct sentinel_node *node) {
     /* A replaced primary under min-replicas-to-ack may fail PING until it is a replica. */
     bool is_down = node->sdown_at && !(node->report.is_primary && node->report.acceptor.id != 0);
     /* A superseded node serves nobody, and only as a replica can it succeed a primary that is down too. */
-    bool may_change = is_primary_healthy(group) || node->report.is_superseded;
+    bool may_change = is_worth_following(group->primary, node) || node->report.is_superseded;
     if (sentinel_replica_follows(node, group->primary) || is_down || !may_change || node->is_unconfirmed)
         return;
     /* The primary itself, known under a second address, must not be made its own replica. */

@@ -22,6 +22,9 @@ enum {
 };
 
 struct sentinel;
+/* Begins the names of a sentinel's connections. A data node knows a Basalt sentinel by it. */
+#define SENTINEL_LINK_PREFIX "sentinel-basalt-"
+
 struct sentinel_link;
 
 struct sentinel_script_exit {

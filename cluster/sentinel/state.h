@@ -85,10 +85,11 @@ struct sentinel_report {
     struct buf text;
     int64_t received_at;
     bool is_primary;
-    int64_t role_at;                  /* when is_primary last changed */
-    struct sentinel_address upstream; /* the primary that a replica follows */
-    int64_t upstream_at;              /* when upstream last changed */
-    bool is_link_up;                  /* a replica's replication link is up */
+    int64_t role_at;                      /* when is_primary last changed */
+    struct sentinel_address upstream;     /* the primary that a replica follows */
+    struct sentinel_address last_primary; /* that it followed before its restart; port 0: it reports none */
+    int64_t upstream_at;                  /* when upstream last changed */
+    bool is_link_up;                      /* a replica's replication link is up */
     int64_t link_down_ms;
     int64_t priority; /* replica-priority: lower is preferred; 0: never promote */
     int64_t offset;
@@ -97,6 +98,7 @@ struct sentinel_report {
     bool is_stopping;    /* the node is shutting down */
     bool is_basalt;
     bool has_keys;
+    bool is_volatile;             /* a restart loses its data; Redis and Valkey do not report this */
     bool has_save_error;          /* of its state file */
     int64_t good_replicas_needed; /* min-replicas-to-write, which Redis and Valkey do not report */
     bool is_announced;
@@ -187,6 +189,8 @@ struct sentinel_failover {
     bool is_planned;                /* the primary has asked for it (handover.h) */
     bool may_lose_writes;           /* with FORCE: needs no proof of the data (fencing.h) */
     bool needs_proof;               /* stays set if min-replicas-to-ack is turned off during the attempt */
+    int64_t fetch_at;               /* when a candidate was last told to fetch; 0: never */
+    bool is_unproven;               /* the choice is only the best data that exists (elector.h) */
     uint64_t term;                  /* the term that the replicas must promise (fencing.h); 0: none */
     struct sentinel_node *promoted; /* a data node, from FAILOVER_PROMOTE on */
 };
@@ -209,6 +213,7 @@ struct sentinel_group {
     bool lacks_proof;    /* that forecast was a refusal under min-replicas-to-ack */
 
     uint64_t data_group;     /* the name that the data nodes give their group (fencing.c); 0: unknown */
+    bool has_found_primary;  /* see find_last_primary in entry.c */
     bool has_sought_members; /* this process has added the members of a primary that lacked replicas */
 
     /* SENTINEL SET. */

@@ -9,6 +9,7 @@
 #include "core/config/config_internal.h"
 #include "core/config/sections/aof.h"
 #include "core/config/sections/cluster.h"
+#include "core/config/sections/flash.h"
 #include "core/config/sections/memory.h"
 #include "core/config/sections/network.h"
 #include "core/config/sections/process.h"
@@ -174,6 +175,12 @@ const char *config_mode_name(const struct config *cfg, bool is_shard_port) {
     if (cfg->is_sentinel)
         return "sentinel";
     return config_cluster(cfg)->cluster_enabled || is_shard_port ? "cluster" : "standalone";
+}
+
+bool config_keeps_data(const struct config *cfg) {
+    return config_is_persistent(cfg) ||
+           (config_flash(cfg)->flash_dir != NULL &&
+            !(config_process(cfg)->shutdown_on_sigterm & CONFIG_SHUTDOWN_NOSAVE));
 }
 
 bool config_is_persistent(const struct config *cfg) {

@@ -162,9 +162,6 @@ void config_rewrite_all(const struct config *cfg, struct bytes old_text, struct 
 /* Like config_rewrite, but only for what a sentinel can change: loglevel, acl_lines and sentinel_lines. */
 void config_rewrite_sentinel(const struct config *cfg, struct bytes old_text, struct buf *text_out);
 
-/* Like config_rewrite, but only for `replicaof`. */
-void config_rewrite_role(const struct config *cfg, struct bytes old_text, struct buf *text_out);
-
 /* Gives the *external* lines, which the next start will load but no rewrite can change: those of the files that `text`
  * includes, as they are now, of the standard input and of the command line. Each has at least two words. Skips what it
  * cannot read. Free them with config_lines_clear. */
@@ -209,6 +206,9 @@ const char *config_mode_name(const struct config *cfg, bool is_shard_port);
 
 /* True if the server saves its data without being asked: in the AOF, at save points, or on SIGTERM. */
 bool config_is_persistent(const struct config *cfg);
+
+/* True if the data survives a stop by SIGTERM: the server is persistent, or its flash tier restarts warm. */
+bool config_keeps_data(const struct config *cfg);
 
 /* True if a replica frees its data before it loads a full sync from the socket. */
 bool config_flushes_before_sync(const struct config *cfg);

@@ -310,15 +310,3 @@ void config_rewrite_sentinel(const struct config *cfg, struct bytes old_text, st
     free_lines(&rewrite);
     buf_deinit(&text);
 }
-
-void config_rewrite_role(const struct config *cfg, struct bytes old_text, struct buf *text_out) {
-    struct rewrite rewrite = {0};
-    struct buf text = {0};
-    read_lines(&rewrite, old_text);
-    for (size_t i = 0; i < rewrite.lines.count; i++)
-        rewrite.lines.items[i].is_used = rewrite.lines.items[i].owner != CONFIG_replicaof;
-    put_role(&rewrite, cfg, old_text, &text);
-    write_lines(&rewrite, text_out);
-    free_lines(&rewrite);
-    buf_deinit(&text);
-}

@@ -4,6 +4,7 @@
  * that follows it. Moving the environment elsewhere makes both areas available for the title. */
 #include "core/os/process.h"
 
+#include "core/base/digest/crc64.h"
 #include "core/base/err.h"
 #include "core/base/mem.h"
 #include "core/base/min_max.h"
@@ -14,6 +15,7 @@
 #include "core/config/sections/network.h"
 #include "core/config/sections/process.h"
 #include "core/config/sections/tls.h"
+#include "core/io/io_fs.h"
 #include "core/log/logger.h"
 
 #include <endian.h>
@@ -344,4 +346,12 @@ uint64_t process_build_id(void) {
     uint64_t id = 0;
     dl_iterate_phdr(find_build_id, &id);
     return be64toh(id);
+}
+
+uint64_t process_boot_id(struct io_fs *fs) {
+    struct buf text = {0};
+    bool is_read = io_fs_read_file(fs, "/proc/sys/kernel/random/boot_id", &text) == ERR_OK;
+    uint64_t id = is_read ? crc64_feed(0, text.ptr, text.len) : 0;
+    buf_deinit(&text);
+    return id;
 }

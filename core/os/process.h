@@ -5,6 +5,7 @@
 #pragma once
 
 #include "core/config/config.h"
+#include "core/io/io_fs.h"
 #include "core/os/runtime_file.h"
 
 struct logger;
@@ -74,3 +75,6 @@ bool process_title_show(const struct process_title *title, const struct config *
 
 /* The first eight bytes of the executable's GNU build ID, as a big-endian number; 0 if it has none. Any thread. */
 uint64_t process_build_id(void);
+
+/* Identifies the machine's current boot, and so the contents of its page cache; 0 if it is unknown. Blocks. */
+uint64_t process_boot_id(struct io_fs *fs);

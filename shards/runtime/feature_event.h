@@ -21,6 +21,7 @@ enum feature_event {
     FEATURE_SUPERVISE, /* main, beside the following events: its one call returns when all shards have closed */
     FEATURE_LISTEN,    /* shard 0. May fail; LOAD and the whole shutdown then follow */
     FEATURE_LOAD,      /* may fail, on all shards alike; the whole shutdown then follows */
+    FEATURE_RESUME,    /* shard 0, within LOAD: all saved data is in memory, and no client is served yet */
     FEATURE_READY,     /* shard 0: the data is loaded, and the server is not stopping */
 
     /* Shard 0, `hz` times a second, after its TICK_SHARD columns. The gate's row ends it while loading. */

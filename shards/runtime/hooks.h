@@ -21,14 +21,14 @@ struct slot_change;
 struct snapshot;
 
 struct hooks {
-    /* Tells the features of a change of the configuration; see features_run. */
+    /* Tells the features of a change of the configuration, or of the loaded data; see features_run. */
     bool (*run_features)(enum feature_event event, struct feature_args args);
+    /* Does what CONFIG SET does; see cmd_config_set_one. */
+    void (*set_directive)(struct shard *shard, struct bytes name, struct bytes value);
     /* Makes the final snapshot record its position in the replication stream; see replication_put_position. */
     void (*put_repl_position)(struct shard *shard, struct snapshot *snapshot, struct rdb_file_info *info);
     /* Starts a replication round; see replication_collect. */
     void (*collect_replication)(struct shard *shard);
-    /* Restores the saved replication state at start-up; see replication_restore. */
-    void (*restore_replication)(struct shard *shard, struct bytes state);
     /* Makes a reply wait for earlier writes; see commit_await_all. */
     uint64_t (*await_all)(struct shard *shard, const struct request *request);
     /* Called before a multicast with cross-shard writes is sent; see commit_attach_group. */

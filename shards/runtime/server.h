@@ -45,7 +45,7 @@ struct server_replication {
     struct repl_primary *primary;
     struct replica *replica;
     struct repl_role *role;
-    bool is_configured_as_primary; /* the configuration file has no `replicaof` */
+    uint64_t configured_role; /* identifies the value of `replicaof` that the next start would read */
 };
 
 struct server {

@@ -143,16 +143,20 @@ for name in NO_WOUND NO_RECALL CHECK_EARLY KEEP_UNUSED YOUNGEST_FIRST; do
 done
 
 model=election.pml
-start one_election holds -DTERMS=2 -DCHANGES=1
+start one_election holds -DTERMS=2 -DPROGRESS
+for name in FETCH_UNPROVEN FETCH_UNREPORTED LATE_FETCH BEST_OF_SOME NO_FETCH NO_BEST_DATA NO_SELF_ELECTION PRIMARY_ABSTAINS SYNC_ENDS_CLAIM; do
+    start $name found -D$name -DTERMS=2 -DPROGRESS
+done
 if [ "$tier" = long ]; then
     start two_elections holds
-    start power_cuts holds -DCHECKPOINTS -DTERMS=2
-    for name in ACK_UNSAVED COUNT_UNSAVED LEAD_AFTER_CRASH; do
-        start $name found -D$name -DCHECKPOINTS -DTERMS=2
+    start crashes holds -DCRASHES -DTERMS=2 -DPROGRESS
+    start crashes_and_losses holds -DCRASHES -DLOSSES -DTERMS=2 -DWRITES=1 -DPROGRESS
+    for name in ACK_UNSAVED COUNT_UNSAVED LEAD_AFTER_CRASH RESUME_AFTER_CRASH; do
+        start $name found -D$name -DCRASHES -DTERMS=2
     done
     start member_leaves holds -DTERMS=2 -DCHANGES=2
     start member_joins holds -DTERMS=2 -DCHANGES=2 -DMEMBERS=3
-    for name in NO_FENCE SMALL_QUORUM IGNORE_OFFSET FOLLOW_ANY TERM_AFTER_CRASH VOLATILE_PROMISE; do
+    for name in NO_FENCE SMALL_QUORUM IGNORE_OFFSET FOLLOW_ANY CLAIM_AFTER_LOSS VOLATILE_PROMISE; do
         start $name found -D$name -DTERMS=2
     done
     for name in COUNT_STRANGERS CHANGE_UNTOLD; do

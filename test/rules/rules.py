@@ -21,6 +21,7 @@ import rules_call_cycles
 import rules_commands
 import rules_docs
 import rules_gate
+import rules_invariants
 import rules_readability
 import rules_remedies
 import rules_structure
@@ -385,7 +386,7 @@ RULES = [rule_top_level,
          rule_file_size, rule_function_size, rule_comment_width, rule_prefix, rule_includes, rule_atomics, rule_own_sync, rule_calls, rule_prefetch, rule_nested_loops,
          rule_markers, rule_sleeps, rule_paths, rule_opening, rule_typedefs, rule_dead_headers]
 RULES += rules_structure.RULES + rules_call_cycles.RULES + rules_commands.RULES + rules_docs.RULES + rules_gate.RULES
-RULES += [*rules_tier.RULES, *rules_readability.RULES, *rules_remedies.RULES, *rules_bench.RULES]
+RULES += [*rules_tier.RULES, *rules_readability.RULES, *rules_remedies.RULES, *rules_invariants.RULES, *rules_bench.RULES]
 
 
 # ---- rules over compiled objects

@@ -9,6 +9,21 @@ REMEDIES = "test/rules/remedies.txt"
 NO_REMEDY = "no remedy"
 # A row of a table, or a paragraph with the commands that follow it. The head of a table matches without the group.
 ENTRY = re.compile(r"^\|.*\n\|-.*|^(\|.*|[^|#\s].*(?:\n[^|#\s].*|\n+ {4}.*)*)", re.MULTILINE)
+TEST = {".py": re.compile(r"^def (test_\w+)", re.MULTILINE), ".c": re.compile(r"^Test\(\w+,\s+(\w+)", re.MULTILINE)}
+
+
+def known_tests(tree):
+    """All Python and Criterion tests, as file::test."""
+    return {f"{PurePosixPath(source.path).name}::{name}" for source in tree if source.suffix in TEST
+            for name in TEST[source.suffix].findall(source.text)}
+
+
+def read_ties(table):
+    """(line number, subject, tests) for each line `subject -> tests` of a table, which may be None."""
+    for number, line in enumerate(table.lines if table else [], 1):
+        if line and not line.startswith("#"):
+            subject, _, tests = line.partition(" -> ")
+            yield number, subject, tests
 
 
 def rule_remedies(tree):
@@ -16,14 +31,10 @@ def rule_remedies(tree):
     sources = {source.path: source for source in tree}
     if (guide := sources.get(TROUBLESHOOTING)) is None:
         return
-    tests = {f"{PurePosixPath(source.path).name}::{name}" for source in tree if source.suffix == ".py"
-             for name in re.findall(r"^def (test_\w+)", source.text, re.MULTILINE)}
+    tests = known_tests(tree)
     entries = {guide.line_of(match.start()): match[1] for match in ENTRY.finditer(guide.text) if match[1]}
     untied = set(entries)
-    for number, line in enumerate(sources[REMEDIES].lines if REMEDIES in sources else [], 1):
-        if not line or line.startswith("#"):
-            continue
-        words, _, names = line.partition(" -> ")
+    for number, words, names in read_ties(sources.get(REMEDIES)):
         found = [at for at, text in entries.items() if words in text]
         untied -= set(found)
         if len(found) != 1:

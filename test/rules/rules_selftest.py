@@ -10,6 +10,7 @@ import rules_call_cycles
 import rules_commands
 import rules_docs
 import rules_gate
+import rules_invariants
 import rules_readability
 import rules_remedies
 import rules_structure
@@ -94,6 +95,12 @@ CASES = [
     (rules_structure.rule_counted_memory, "core/script/script_vm.c", "void *a(void) { return mem_alloc_uncounted(1); }\n", 0),
     (rules_structure.rule_one_rdb_writer, "shards/storage/recovery/a.c", "void a(void) { rdb_file_put_head(w, s, x); rdb_index_add_block(i, 0); }\n", 2),
     (rules_structure.rule_one_rdb_writer, "persist/rdb/snapshot_writer.c", "void a(void) { rdb_index_add_block(i, 0); }\n", 0),
+    (rules_structure.rule_state_file, "shards/replication/role/a.c", "node_state_encode(s, b); node_state_decode(f, 0, s);", 2),
+    (rules_structure.rule_state_file, "persist/tools/a.c", 'f("group-%s.state", name); f(name, ".state");', 2),
+    (rules_structure.rule_state_file, "cluster/acceptor/node_state.c", 'void node_state_encode(void) { f("a.state"); }', 1),
+    (rules_structure.rule_state_file, "shards/a.c", 'f("a", b.state, "c"); /* node_state_decode reads "a.state" */', 0),
+    (rules_structure.rule_state_file, rules_structure.STATE_FILE_OWNER, 'node_state_encode(s, b); f("group-%s.state");', 0),
+    (rules_structure.rule_state_file, "test/unit/a_test.c", 'node_state_encode(s, b); f("group-%s.state");', 0),
     (rules_structure.rule_atomic_file, "shards/server/lifecycle/a.c", "void a(void) { e = io_fs_rename(fs, from, to); }\n", 1),
     (rules_structure.rule_atomic_file, "core/os/a.c", "void a(void) { rename(from, to); renameat2(0, from, 0, to, 0); }\n", 2),
     (rules_structure.rule_atomic_file, "core/io/atomic_file.c", "void a(void) { e = io_fs_rename(fs, from, to); }\n", 0),
@@ -331,6 +338,36 @@ CASES += [
     (rules_docs.rule_readmes, "present", {"net/a.c": "", "net/README.md": "", "net/data/a.txt": ""}, 0),
     (rules_docs.rule_readmes, "unit tests", {"test/unit/net/a.c": "", "test/README.md": "", "test/unit/README.md": ""}, 0),
 ]
+
+# Invariants: a.c has I1, and the given code. As many others are untested as the limit allows.
+UNTESTED = range(1, rules_invariants.UNTESTED_MAX + 1)
+INVARIANT_TREE = {
+    "cluster/gossip/b.h": "/* B.\n" + "".join(f" *   I{number}  Holds.\n" for number in UNTESTED) + " */\n",
+    "core/ds/a.c": "/* I1  Another directory needs no test. */\n",
+    "test/test_a.py": "def test_b():\n",
+    "test/unit/a_test.c": "Test(a, holds, .timeout = 1) {\n",
+    "test/sim/a_sim.c": '/* "a comment" */\nexpect(w, is_ok, "one leader per epoch");\n',
+    "shards/runtime/injected_bugs.h": "enum injected {\n    INJECTED_NO_CUT, /* 1 */\n};\n",
+}
+CASES += [(rules_invariants.rule_invariants, name,
+           INVARIANT_TREE | {"cluster/gossip/a.c": "/* A.\n *   I1  Holds.\n *\n * I2 of b.h is not defined here. */\n" + code,
+                             rules_invariants.INVARIANTS: "".join(f"b.h I{number} -> untested\n" for number in UNTESTED) + lines}, count)
+          for name, code, lines, count in [
+              ("neither", "", "", 1),
+              ("asserted", "    must(a); /* I1 */\n", "", 0),
+              ("asserted in two lines", "    dcheck(a ||\n           b); /* I1 of a.c */\n", "", 0),
+              ("only cited", "    must(a);\n    f(); /* I1 */\n    /* must(a); I1 */\n", "", 1),
+              ("an assertion of no invariant", "    must(a); /* I1, I2 */\n", "", 1),
+              ("asserted and untested", "    must(a); /* I1 */\n    must(b); /* I1 of b.h */\n", "", 1),
+              ("tests", "", "a.c I1 -> test_a.py::test_b a_test.c::holds\n", 0),
+              ("a simulator", "", 'a.c I1 -> a_sim.c::INJECTED_NO_CUT a_sim.c::"one leader"\n', 0),
+              ("stale tests", "", "a.c I1 -> test_a.py::test_c a_test.c::gone\n", 2),
+              ("stale simulators", "", 'a.c I1 -> a_sim.c::INJECTED_GONE b_sim.c::INJECTED_NO_CUT a_sim.c::"a comment"\n', 3),
+              ("no tests", "", "a.c I1\n", 1),
+              ("a stale invariant", "    must(a); /* I1 */\n", "a.c I2 -> a_test.c::holds\n", 1),
+              ("listed twice", "", "a.c I1 -> a_test.c::holds\n" * 2, 1),
+              ("too many untested", "", "a.c I1 -> untested\n", 1)]]
+CASES += [(rules_invariants.rule_invariants, "the limit must follow", {rules_invariants.INVARIANTS: ""}, 1)]
 
 # C source, allow-list, expected number of findings
 OBJECT_CASES = [

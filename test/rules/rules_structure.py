@@ -4,6 +4,8 @@ import re
 from collections import Counter, defaultdict
 from posixpath import basename, dirname, splitext
 
+from rules_docs import C_STRING
+
 DIRECTORY_MODULES_MAX = 30
 CYCLE_MODULES_MAX = 10
 SHARDS_DIRECTORIES_MAX = 10
@@ -214,7 +216,7 @@ RENAMES = [
     (r"persist/aof/aof_dir\.c|shards/storage/persistence/snapshot_path\.c", "moves another server's files aside where hard links fail"),
     (r"persist/tools/tool_fix\.c", "keeps a damaged original under a backup name"),
     (r"shards/storage/recovery/recovery_redis\.c", "moves the imported files of Redis to a backup directory"),
-    (r"shards/replication/role/repl_acceptor_file\.c", "gives a state file its current name; a start finds it under either"),
+    (r"shards/replication/role/repl_node_state\.c", "gives a state file its current name; a start finds it under either"),
     (r"persist/backup/backup_files\.c", "unseals a backup before it deletes the files"),
 ]
 RENAME_CALL = re.compile(r"\b(io_fs_rename|rename|renameat2?)\s*\(")
@@ -234,6 +236,22 @@ def rule_one_rdb_writer(tree):
         if source.is_c and source.in_layer and not re.fullmatch(r"core/rdb/.*|persist/rdb/(rdb_index|snapshot_writer|snapshot_frame)\.[ch]", source.path):
             for match in re.finditer(r"\b(rdb_index_(?:add|put)\w*|rdb_file_put_(?:head|key)|rdb_file_begin_entry|rdb_stub_put)\s*\(", source.code):
                 yield source.path, source.line_of(match.start()), f"{match[1]}: write keys with persist/rdb/snapshot_writer.h"
+
+
+STATE_FILE_OWNER = "shards/replication/role/repl_node_state.c"
+STATE_FILE_CODEC = "cluster/acceptor/node_state."
+STATE_FILE_CALL = re.compile(r"\bnode_state_(?:en|de)code\b")
+STATE_FILE_NAME = re.compile(r"\.state\b")
+
+
+def rule_state_file(tree):
+    """One file names, reads and writes a node's state file, so that no other can bypass its invariants."""
+    for source in tree:
+        if source.is_c and source.in_layer and source.path != STATE_FILE_OWNER:
+            uses = [match for match in C_STRING.finditer(source.text) if STATE_FILE_NAME.search(match[1] or "")] if ".state" in source.text else []
+            uses += [] if source.path.startswith(STATE_FILE_CODEC) else STATE_FILE_CALL.finditer(source.code)
+            for match in uses:
+                yield source.path, source.line_of(match.start()), f"{match[0]}: the state file belongs to {STATE_FILE_OWNER}"
 
 
 def rule_inbox_push(tree):
@@ -412,6 +430,6 @@ def rule_peer_connect(tree):
 
 RULES = [rule_node_calls, rule_os_calls, rule_no_simulator, rule_effect_log, rule_commit_state, rule_struct_fields, rule_atomic_file, rule_tenant_loops, rule_one_budget, rule_counted_memory,
          rule_transit_memory,
-         rule_one_rdb_writer, rule_inbox_push, rule_commit_journal, rule_feature_rows, rule_peer_connect,
+         rule_one_rdb_writer, rule_state_file, rule_inbox_push, rule_commit_journal, rule_feature_rows, rule_peer_connect,
          rule_directory_size, rule_shards_drawing, rule_directory_cycles, rule_module_cycles, rule_table_reach, rule_generated_sums,
          rule_published_state]

@@ -235,8 +235,9 @@ static struct host *host_of(const struct world *w, const struct gossip_node *nod
 
 static void apply_role(struct host *h) {
     const struct host *primary = host_of(h->world, h->g->myself->primary);
-    acceptor_apply_decisions(sync_acceptor(h->world->sync, h->sync), &h->decisions, &h->g->role.decisions);
-    h->decisions = h->g->role.decisions;
+    struct acceptor_decisions decisions = gossip_role(h->g).decisions;
+    acceptor_apply_decisions(sync_acceptor(h->world->sync, h->sync), &h->decisions, &decisions);
+    h->decisions = decisions;
     h->sync->upstream = primary ? (int)(primary->sync - h->world->sync->nodes) : SYNC_NONE;
     h->sync->holds_writes = h->g->role.is_paused;
 }
@@ -634,8 +635,8 @@ static void check_failover(struct world *w, unsigned primaries) {
 static void inject_sync_fault(struct world *w) {
     struct host *h = &w->hosts[pick(w, SYNC_NODES) * w->sync_stride];
     if (w->sync->is_harsh && !w->bug && sync_is_steady(w->sync) && h->g->myself->primary && pick(w, 3) == 0) {
-        gossip_ownership_leave_shard(h->g); /* as if it took its primary for another shard's */
-        apply_role(h);                      /* at once, or a second node could lose its promises too */
+        h->g->reset_count++; /* as if it took its primary for another shard's */
+        apply_role(h);       /* at once, or a second node could lose its promises too */
     }
     switch (pick(w, 11)) {
     case 0: kill_host(h); break;
@@ -672,11 +673,12 @@ static void run_sync_seed(struct world *w, unsigned primaries) {
     w->sync = sync_new(w->seed, w->bug);
     w->sync->now_ms = w->now_ms;
     w->sync_stride = primaries;
+    w->sync->port_step = (int)primaries;
     for (unsigned i = 0; i < SYNC_NODES; i++) {
         struct host *h = &w->hosts[i * primaries];
         h->sync = &w->sync->nodes[i];
         h->sync->is_supervised = true;
-        h->decisions = h->g->role.decisions;
+        h->decisions = gossip_role(h->g).decisions;
         sync_start(w->sync, h->sync);
     }
     settle(w, "a membership");

@@ -3,10 +3,14 @@
  * A run deploys groups under Sentinel or as a cluster, and plays a few rounds while clients write. Each round runs an
  * operator's step (group/steps.c), overlapped with faults (group/faults.c). When these have ended:
  *
- *   1. Every key must accept writes within WRITABLE_S, and the groups must become whole, unless the guide says that
- *      they need help. The run then ends.
+ *   1. Every key must accept writes within WRITABLE_S, and the groups must become whole. The only excuse is that two
+ *      members of a group have lost their data, and one of them cannot answer as that member. The run then ends.
  *   2. The nodes of a group must reach equal data.
- *   3. That data must have every acknowledged write, and no write twice.
+ *   3. That data must have every acknowledged write, unless two members have lost their data, and no write twice.
+ *
+ * That is the guide's promise for min-replicas-to-ack. A quarter of the runs are without it, and check the other two
+ * promises. A step keeps the writes that it keeps in Redis, and no file of the operator is rewritten. After a fault
+ * only the round's own writes may be lost, even if it empties a primary.
  *
  * All the while, group/terms.c checks who acknowledges writes, and whom the epochs name.
  *
@@ -65,7 +69,8 @@ static const struct step *choose_step(void) {
         count++;
     for (unsigned i = 0; i < DRAWS_MAX; i++) {
         const struct step *step = &steps[random_below(count)];
-        if (deployment_has(step->needs) && is_selected("SIM_STEPS", step->name))
+        if (deployment_has(step->needs | (step->without_acks == NEEDS_ACKS ? TRAIT_ACKS : 0)) &&
+            is_selected("SIM_STEPS", step->name))
             return step;
     }
     return &steps[0];
@@ -131,7 +136,7 @@ static void *run_faults(void *ctx) {
     second.delay_ms = random_scale(1, random_one_in(4) ? 2 * first.ms : first.ms);
     round->has_had_fault = true;
     writers_hurry(round->tag);
-    const struct thread *other = random_one_in(3) ? NULL : thread_start(run_fault, &second);
+    const struct thread *other = round->has_two_faults ? thread_start(run_fault, &second) : NULL;
     (void)run_fault(&first);
     if (other != NULL)
         thread_join(other);
@@ -154,16 +159,17 @@ void round_await_faults(struct round *round) {
         thread_join(round->faults);
 }
 
-/* With min-replicas-to-ack 1, a failover needs every replica, so a group survives only one node that has lost data. */
 bool round_may_stay_down(const struct round *round) {
-    unsigned counts[GROUPS_MAX] = {0};
-    for (unsigned i = 0; i < GROUPS_MAX; i++)
-        if ((counts[i] = deployment.groups[i].has_had_visitor + deployment.groups[i].has_had_crash) > 1)
-            return true;
-    for (const struct node *node = deployment.nodes; node < deployment.nodes + deployment.node_count; node++)
-        if (node->is_amnesic && node->group != NULL && ++counts[node->group - deployment.groups] > 1)
-            return true;
-    return round->may_stay_down;
+    return deployment_has(TRAIT_ACKS) && (round->may_stay_down || deployment_count_losses(true) > 1);
+}
+
+/* Without acks, a primary that returns with a part of its data replaces that of its replicas, as in Redis. So does an
+ * empty one, if a second disturbance has hit its replicas or sentinels. */
+static bool may_lose_old_writes(const struct round *round, const struct step *step) {
+    int disturbances = (step != &steps[0]) + (round->faults != NULL) + round->has_two_faults;
+    if (deployment_has(TRAIT_ACKS) || deployment_count_losses(false) != 1)
+        return deployment_count_losses(false) > 1;
+    return disturbances > 1 || (deployment_has(TRAIT_FILES) && deployment_count_losses(true) == 0);
 }
 
 /* Returns false if the groups stay down, which the guide allows. */
@@ -184,11 +190,11 @@ static bool check_recovery(bool may_stay_down) {
     if (!is_met && !may_stay_down)
         deployment_fail("no convergence: %s", deployment.problem);
     writers_resume();
-    terms_allow_force(false);
+    terms_allow_force(!deployment_has(TRAIT_ACKS));
     for (unsigned i = 0; i < deployment.node_count; i++)
-        deployment.nodes[i].is_amnesic = false;
+        deployment.nodes[i].is_amnesic = deployment.nodes[i].has_lost_data = false;
     for (unsigned i = 0; i < GROUPS_MAX; i++)
-        deployment.groups[i].has_had_visitor = deployment.groups[i].has_had_crash = false;
+        deployment.groups[i].has_had_visitor = false;
     return is_met;
 }
 
@@ -213,6 +219,9 @@ static bool play_round(void) {
     round.may_stay_down = has_faults && step->gives_up != NEVER;
     if (applies(step->gives_up, has_faults))
         round_give_up_guarantee();
+    if (!deployment_has(TRAIT_ACKS) && (has_faults || step->without_acks == KEEPS_OLD))
+        writers_expect_recent_loss();
+    round.has_two_faults = has_faults && !random_one_in(3);
     if (has_faults)
         round.faults = thread_start(run_faults, &round);
     step->run(&round);
@@ -221,6 +230,8 @@ static bool play_round(void) {
         if (!node->machine->is_running)
             deployment_fail("%d has exited with status %d", node->machine->port, node->machine->exit_status);
     }
+    if (may_lose_old_writes(&round, step))
+        writers_expect_loss();
     thread_sleep_ms(POLL_MS);
     return check_recovery(round_may_stay_down(&round));
 }
@@ -228,14 +239,21 @@ static bool play_round(void) {
 static void *operate(ATTR_UNUSED void *ctx) {
     const struct layout *layout;
     const struct persistence *persistence;
-    unsigned draws = 0;
+    unsigned draws = 0, traits;
     do {
         must(draws++ < DRAWS_MAX);
         layout = &layouts[random_below(COUNT_OF(layouts))];
         persistence = &persistences[random_below(COUNT_OF(persistences))];
-    } while (!is_selected("SIM_LAYOUTS", layout->name) || !is_selected("SIM_PERSISTENCE", persistence->name));
-    deployment_tell("layout %s, persistence %s", layout->name, persistence->name);
-    deployment_start(layout->traits | persistence->traits, persistence->lines);
+        traits = !random_one_in(4)                                       ? TRAIT_ACKS
+                 : (layout->traits & TRAIT_SENTINEL) && random_one_in(2) ? TRAIT_GENERATED
+                                                                         : 0;
+    } while (!is_selected("SIM_ACKS", traits & TRAIT_ACKS ? "yes" : "no") ||
+             !is_selected("SIM_LAYOUTS", layout->name) || !is_selected("SIM_PERSISTENCE", persistence->name));
+    deployment_tell("layout %s, persistence %s%s%s", layout->name, persistence->name,
+                    traits & TRAIT_ACKS ? "" : ", no acks",
+                    traits & TRAIT_GENERATED ? ", generated files" : "");
+    terms_allow_force(!(traits & TRAIT_ACKS));
+    deployment_start(traits | layout->traits | persistence->traits, persistence->lines);
     writers_start();
     bool is_up = check_recovery(false);
     for (unsigned i = 0; i < ROUNDS && is_up; i++)

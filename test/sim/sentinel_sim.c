@@ -181,7 +181,8 @@ static void reply_info(const struct world *w, const struct host *h, struct resp_
             buf_printf(&text, "slave%d:ip=10.0.0.1,port=%d,state=online\r\n", i, i + 1);
     if (w->sync) {
         struct acceptor_record record = sync_publish(w->sync, sync_node_of(h));
-        BUF_PUT_LIT(&text, "acceptor:");
+        buf_printf(&text, "health_status:%s\r\nacceptor:",
+                   acceptor_is_superseded(&sync_node_of(h)->acceptor) ? "superseded" : "ok");
         acceptor_record_put(&record, &text);
     }
     resp_bulk(out, buf_bytes(&text));
@@ -205,7 +206,11 @@ static void serve_replconf(struct host *h, const struct bytes *argv) {
     struct sync_node *n = sync_node_of(h);
     struct acceptor *acceptor = sync_acceptor(h->world->sync, n);
     uint64_t term = 0;
-    n->is_supervised |= !num_parse_uint(argv[2], &term);
+    struct acceptor_address source;
+    n->is_supervised |= bytes_is_word(argv[1], "supervise");
+    (void)num_parse_uint(argv[2], &term);
+    if (bytes_is_word(argv[1], "fetch") && acceptor_order_parse(argv[2], &term, &source))
+        acceptor_fetch(acceptor, term, &source);
     if (bytes_is_word(argv[1], "fence"))
         (void)acceptor_fence(acceptor, term);
     if (bytes_is_word(argv[1], "lead") && acceptor_can_lead(acceptor, term)) {

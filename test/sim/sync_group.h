@@ -2,23 +2,19 @@
  * cluster/acceptor; their data, links and files are modelled.
  *
  * All writes ever made form a tree, and a node's data is the path to one of them. Checked: all acknowledged writes lie
- * on one path. Since the run ends with an acknowledgement, the last primary has them all. */
+ * on one path. Since the run ends with an acknowledgement, the last primary has them all. Only an election in which too
+ * few members have a claim may start another path. */
 #pragma once
 
 #include "cluster/acceptor/acceptor.h"
+#include "core/base/min_max.h"
 
 #include <stdio.h>
 #include <stdlib.h>
 
-#define SYNC_HOST "10.0.0.1" /* node i listens on port i + 1 */
+#define SYNC_HOST "10.0.0.1" /* node i listens on port i * port_step + 1 */
 
-enum {
-    SYNC_NODES = 3,
-    SYNC_WRITES_MAX = 1 << 16,
-    SYNC_NONE = -1,
-    SYNC_ABSENCE_MS = 10000,
-    SYNC_RETRY_MS = 500
-};
+enum { SYNC_NODES = 3, SYNC_WRITES_MAX = 1 << 16, SYNC_NONE = -1, SYNC_RETRY_MS = 500 };
 
 /* Each leaves out one step of the protocol. */
 enum sync_bug {
@@ -41,8 +37,10 @@ enum sync_link { SYNC_DOWN, SYNC_ANSWERED, SYNC_LOADING, SYNC_UP };
 /* A replica on its primary. */
 struct sync_session {
     bool is_open;
-    struct acceptor_follower follower;
-    int acked, in_flight; /* writes, or SYNC_NONE */
+    struct acceptor_ticket ticket;
+    uint64_t serial;
+    int acked, in_flight, announced;     /* writes, or SYNC_NONE */
+    struct acceptor_record announcement; /* that the write `announced` carries */
 };
 
 struct sync_node {
@@ -52,8 +50,8 @@ struct sync_node {
 
     bool is_alive;
     struct acceptor acceptor;
-    struct acceptor_file file;
-    bool is_file_intact;
+    struct acceptor_state file;
+    bool has_stopped;
     uint64_t history;
     enum acceptor_data data;
     int tip;
@@ -61,13 +59,13 @@ struct sync_node {
 
     enum sync_link link;
     int peer, snapshot;
-    struct acceptor_record answer;
-    bool is_answer_from_primary;
+    struct acceptor_answer answer;
     int64_t connect_at_ms;
 };
 
 struct sync_group {
     unsigned needed;
+    int port_step;
     enum sync_bug bug;
     bool is_harsh; /* nodes crash at any time, so an operator may be needed */
     bool is_cut[SYNC_NODES][SYNC_NODES];
@@ -76,7 +74,7 @@ struct sync_group {
     struct sync_node nodes[SYNC_NODES];
     uint64_t serial;
     int write_count, acked;
-    bool has_lost_write;
+    bool may_lose_writes, has_lost_write;
     struct {
         int parent, offset;
     } writes[SYNC_WRITES_MAX];
@@ -99,11 +97,10 @@ static inline bool sync_contains(const struct sync_group *g, int tip, int write)
 static inline struct acceptor_facts sync_facts(const struct sync_group *g, const struct sync_node *n) {
     return (struct acceptor_facts){.now_ms = g->now_ms,
                                    .needed = g->needed,
-                                   .absence_ms = SYNC_ABSENCE_MS,
                                    .is_supervised = n->is_supervised,
                                    .upstream = (uint64_t)(n->upstream + 1),
                                    .is_link_up = n->link == SYNC_UP,
-                                   .data = n->upstream == SYNC_NONE ? ACCEPTOR_DATA_INTACT : n->data,
+                                   .data = n->data,
                                    .history = n->history,
                                    .offset = g->writes[n->tip].offset};
 }
@@ -129,7 +126,7 @@ static inline struct acceptor_record sync_publish(struct sync_group *g, struct s
 static inline void sync_print(const struct sync_group *g) {
     for (int i = 0; g != NULL && i < SYNC_NODES; i++) {
         struct buf text = {0};
-        acceptor_record_put(&g->nodes[i].acceptor.self, &text);
+        acceptor_record_put(acceptor_view(&g->nodes[i].acceptor), &text);
         printf("data node %d, upstream %d, link %d: %.*s\n", i, g->nodes[i].upstream, g->nodes[i].link,
                (int)text.len, text.ptr);
         buf_deinit(&text);
@@ -141,9 +138,10 @@ static inline void sync_print(const struct sync_group *g) {
 /* True if all nodes know that all are members of one term, so that the group survives the loss of any. */
 static inline bool sync_is_steady(const struct sync_group *g) {
     for (const struct sync_node *n = g->nodes; n < g->nodes + SYNC_NODES; n++) {
-        const struct acceptor_record *r = &n->acceptor.self;
-        if (!n->is_alive || r->term != g->nodes[0].acceptor.self.term || r->promised != r->term ||
-            r->settled != SYNC_NODES || r->count != SYNC_NODES || n->data != ACCEPTOR_DATA_INTACT)
+        const struct acceptor_record *r = acceptor_claim(&n->acceptor);
+        if (!n->is_alive || r->term != acceptor_claim(&g->nodes[0].acceptor)->term ||
+            !acceptor_is_current(&n->acceptor) || r->promised != r->term || r->settled != SYNC_NODES ||
+            r->count != SYNC_NODES || n->data != ACCEPTOR_DATA_INTACT)
             return false;
     }
     return true;
@@ -152,20 +150,23 @@ static inline bool sync_is_steady(const struct sync_group *g) {
 static inline void sync_stop(struct sync_group *g, struct sync_node *n) {
     if (!n->is_alive)
         return;
-    bool is_steady = sync_is_steady(g), is_crash = (g->is_harsh || is_steady) && !sync_chance(g, 4);
-    n->is_file_intact = !is_crash || g->bug == SYNC_TERM_AFTER_CRASH;
-    if (n->is_file_intact)
-        n->file = acceptor_export(sync_acceptor(g, n));
-    if (n->data == ACCEPTOR_DATA_SYNCING)
-        n->data = ACCEPTOR_DATA_INTACT;
-    if (is_crash) { /* it comes back empty, or with an older file */
+    bool is_steady = sync_is_steady(g), loses_data = (g->is_harsh || is_steady) && !sync_chance(g, 3);
+    struct acceptor_record *record = &n->file.record;
+    n->has_stopped = !loses_data && sync_chance(g, 2); /* or it crashes with a whole AOF */
+    if (!loses_data || g->bug == SYNC_TERM_AFTER_CRASH)
+        n->file = *acceptor_export(sync_acceptor(g, n));
+    if (loses_data) /* it comes back empty, or with an older file */
         n->tip = sync_ancestor(g, n->tip, (int)rng_below(&g->rng, 2) * g->writes[n->tip].offset / 2);
-        n->data = ACCEPTOR_DATA_INTACT;
-        if (g->bug == SYNC_VOLATILE_PROMISE)
-            n->file.record.promised = 0;
-        if (is_steady && g->is_harsh && sync_chance(g, 4))
-            n->file = (struct acceptor_file){0};
+    if ((loses_data && g->bug != SYNC_TERM_AFTER_CRASH) || n->data == ACCEPTOR_DATA_LOST) {
+        record->term = record->version = 0;
+        record->offset = record->count != 0 ? g->writes[n->tip].offset : 0;
+        n->has_stopped = false;
     }
+    if (loses_data && g->bug == SYNC_VOLATILE_PROMISE)
+        *record = (struct acceptor_record){.id = record->id};
+    if (loses_data && is_steady && g->is_harsh && sync_chance(g, 4))
+        n->file = (struct acceptor_state){0};
+    n->data = ACCEPTOR_DATA_INTACT;
     n->is_alive = false;
     n->link = SYNC_DOWN;
     memset(n->sessions, 0, sizeof n->sessions);
@@ -175,8 +176,10 @@ static inline void sync_start(struct sync_group *g, struct sync_node *n) {
     struct acceptor_facts facts = sync_facts(g, n);
     if (n->is_alive)
         return;
-    acceptor_init(&n->acceptor, rng_next(&g->rng), &n->file, n->is_file_intact, &facts);
-    acceptor_set_address(&n->acceptor, &(struct acceptor_address){SYNC_HOST, (int)(n - g->nodes) + 1});
+    acceptor_init(&n->acceptor, rng_next(&g->rng), &n->file, n->has_stopped, &facts);
+    acceptor_note_saved(&n->acceptor, acceptor_identity_of(&n->file.record));
+    acceptor_set_address(&n->acceptor,
+                         &(struct acceptor_address){SYNC_HOST, (int)(n - g->nodes) * g->port_step + 1});
     n->is_alive = true;
 }
 
@@ -187,7 +190,7 @@ static inline struct sync_group *sync_new(uint64_t seed, enum sync_bug bug) {
     g->bug = bug;
     g->needed = bug == SYNC_NO_BUG && sync_chance(g, 4) ? 2 : 1;
     g->is_harsh = bug != SYNC_NO_BUG || sync_chance(g, 2);
-    g->write_count = 1;
+    g->write_count = g->port_step = 1;
     g->nodes[0].upstream = SYNC_NONE;
     return g;
 }
@@ -214,34 +217,33 @@ static inline void sync_close(struct sync_group *g, struct sync_node *n) {
         n->data = ACCEPTOR_DATA_INTACT;
 }
 
-static inline void sync_connect(struct sync_group *g, struct sync_node *n, struct sync_node *primary) {
-    struct sync_session *session = &primary->sessions[n - g->nodes];
+static inline void sync_connect(struct sync_group *g, struct sync_node *n, struct sync_node *peer) {
+    struct sync_session *session = &peer->sessions[n - g->nodes];
     struct acceptor_record call = acceptor_call(&n->acceptor);
-    *session = (struct sync_session){
-        .is_open = true,
-        .follower = {.host = SYNC_HOST, .port = (int)(n - g->nodes) + 1, .serial = ++g->serial},
-        .acked = SYNC_NONE,
-        .in_flight = SYNC_NONE};
-    n->answer =
-        acceptor_answer(sync_acceptor(g, primary), &call, &session->follower.ticket, &(const char *){NULL});
-    n->is_answer_from_primary = primary->upstream == SYNC_NONE;
+    *session = (struct sync_session){.is_open = true,
+                                     .serial = ++g->serial,
+                                     .acked = SYNC_NONE,
+                                     .in_flight = SYNC_NONE,
+                                     .announced = SYNC_NONE};
+    n->answer = acceptor_source(&n->acceptor)->port != 0
+                    ? acceptor_answer_fetch(sync_acceptor(g, peer))
+                    : acceptor_answer(sync_acceptor(g, peer), &call, &session->ticket, &(const char *){NULL});
     if (g->bug == SYNC_ADOPT_EARLY)
-        n->answer.offset = 0;
+        n->answer.record.offset = 0;
     n->link = SYNC_ANSWERED;
-    n->peer = n->upstream;
+    n->peer = (int)(peer - g->nodes);
 }
 
-static inline void sync_psync(struct sync_group *g, struct sync_node *n, const struct sync_node *primary) {
-    if (g->bug == SYNC_FOLLOW_ANY_PRIMARY && acceptor_may_keep_link(&n->acceptor))
-        n->acceptor.self.promised = n->acceptor.link_promised = n->acceptor.checked.promised = 0;
-    if (acceptor_accept(&n->acceptor, &n->answer, n->is_answer_from_primary) ||
-        (primary->upstream != SYNC_NONE && primary->link != SYNC_UP)) {
+static inline void sync_psync(struct sync_group *g, struct sync_node *n, const struct sync_node *peer) {
+    struct acceptor *w = &n->acceptor;
+    if ((acceptor_accept(w, &n->answer) && g->bug != SYNC_FOLLOW_ANY_PRIMARY) ||
+        (peer->upstream != SYNC_NONE && peer->link != SYNC_UP && n->answer.from != ACCEPTOR_FROM_SOURCE)) {
         sync_close(g, n);
-    } else if (n->data == ACCEPTOR_DATA_INTACT && sync_contains(g, primary->tip, n->tip)) {
+    } else if (n->data == ACCEPTOR_DATA_INTACT && sync_contains(g, peer->tip, n->tip)) {
         n->link = SYNC_UP;
     } else {
         n->link = SYNC_LOADING;
-        n->snapshot = primary->tip;
+        n->snapshot = peer->tip;
         if (n->data != ACCEPTOR_DATA_LOST)
             n->data = sync_chance(g, 2) && g->is_harsh ? ACCEPTOR_DATA_LOST : ACCEPTOR_DATA_SYNCING;
         if (n->data == ACCEPTOR_DATA_LOST)
@@ -249,84 +251,142 @@ static inline void sync_psync(struct sync_group *g, struct sync_node *n, const s
     }
 }
 
+static inline void sync_receive(struct sync_group *g, struct sync_node *n, struct sync_node *peer) {
+    struct sync_session *session = &peer->sessions[n - g->nodes];
+    int tip = sync_ancestor(g, peer->tip, g->writes[n->tip].offset + 1 + (int)rng_below(&g->rng, 2));
+    if (session->announced != SYNC_NONE && sync_contains(g, tip, session->announced)) {
+        acceptor_hear(&n->acceptor, &session->announcement);
+        session->announced = SYNC_NONE;
+    }
+    n->tip = tip;
+    if (acceptor_may_ack(sync_acceptor(g, n)) ||
+        (g->bug == SYNC_ACK_WHEN_FENCED && n->acceptor.offer.id == 0))
+        session->in_flight = n->tip;
+}
+
 static inline void sync_step_link(struct sync_group *g, struct sync_node *n) {
-    int index = (int)(n - g->nodes);
+    int index = (int)(n - g->nodes), source = acceptor_source(&n->acceptor)->port;
+    int target = source != 0 ? (source - 1) / g->port_step : n->upstream;
     bool ignores_fence = g->bug == SYNC_ACK_WHEN_FENCED && n->link == SYNC_UP;
     if (n->link != SYNC_DOWN &&
-        (n->peer != n->upstream || !(ignores_fence || acceptor_may_keep_link(&n->acceptor))))
+        (n->peer != target || !(ignores_fence || acceptor_may_keep_link(&n->acceptor))))
         sync_close(g, n);
-    if (n->upstream == SYNC_NONE || g->is_cut[n->upstream][index] || g->is_cut[index][n->upstream] ||
-        sync_chance(g, 2))
+    if (target == SYNC_NONE || g->is_cut[target][index] || g->is_cut[index][target] || sync_chance(g, 2))
         return;
-    struct sync_node *primary = &g->nodes[n->upstream];
-    struct sync_session *session = &primary->sessions[index];
-    if (n->link != SYNC_DOWN && !session->is_open)
+    struct sync_node *peer = &g->nodes[target];
+    if (n->link != SYNC_DOWN && !peer->sessions[index].is_open)
         sync_close(g, n);
-    if (!primary->is_alive || !primary->is_running)
+    if (!peer->is_alive || !peer->is_running)
         return;
-    if (n->link == SYNC_DOWN && g->now_ms >= n->connect_at_ms && acceptor_may_connect(&n->acceptor)) {
-        sync_connect(g, n, primary);
+    if (n->link == SYNC_DOWN && (g->now_ms >= n->connect_at_ms || acceptor_is_awaited(&n->acceptor)) &&
+        acceptor_may_connect(&n->acceptor)) {
+        sync_connect(g, n, peer);
     } else if (n->link == SYNC_ANSWERED) {
-        sync_psync(g, n, primary);
+        sync_psync(g, n, peer);
     } else if (n->link == SYNC_LOADING && sync_chance(g, 20)) {
         n->tip = n->snapshot;
         n->history++;
         n->data = ACCEPTOR_DATA_INTACT;
         n->link = SYNC_UP;
-    } else if (n->link == SYNC_UP && !sync_contains(g, primary->tip, n->tip)) {
+        memset(n->sessions, 0, sizeof n->sessions);
+    } else if (n->link == SYNC_UP && !sync_contains(g, peer->tip, n->tip)) {
         sync_close(g, n);
     } else if (n->link == SYNC_UP) {
-        n->tip = sync_ancestor(g, primary->tip, g->writes[n->tip].offset + 1 + (int)rng_below(&g->rng, 2));
-        if (acceptor_may_ack(sync_acceptor(g, n)) || (ignores_fence && n->acceptor.offer.term == 0))
-            session->in_flight = n->tip;
+        sync_receive(g, n, peer);
     }
 }
 
 static inline void sync_acknowledge(struct sync_group *g, int write) {
-    if (sync_contains(g, write, g->acked))
+    if (g->may_lose_writes || sync_contains(g, write, g->acked))
         g->acked = write;
     else
         g->has_lost_write |= !sync_contains(g, g->acked, write);
+    g->may_lose_writes = false;
+}
+
+static inline void sync_write(struct sync_group *g, struct sync_node *n) {
+    g->writes[g->write_count].parent = n->tip;
+    g->writes[g->write_count].offset = g->writes[n->tip].offset + 1;
+    n->tip = g->write_count++;
+}
+
+/* Returns true if the replica's acknowledgements count. */
+static inline bool sync_serve(struct sync_group *g, struct sync_node *n, struct sync_session *s) {
+    struct acceptor *w = &n->acceptor;
+    bool has_input = s->in_flight != SYNC_NONE && sync_chance(g, 2);
+    if (has_input) {
+        s->acked = s->in_flight;
+        s->in_flight = SYNC_NONE;
+    }
+    struct acceptor_follower follower = {.ticket = &s->ticket,
+                                         .host = SYNC_HOST,
+                                         .port = (int)(s - n->sessions) * g->port_step + 1,
+                                         .serial = s->serial,
+                                         .acked_offset =
+                                             s->acked != SYNC_NONE ? g->writes[s->acked].offset : -1,
+                                         .reads_announcements = true};
+    enum acceptor_duty duty = has_input ? acceptor_see(w, &follower) : ACCEPTOR_DUTY_NONE;
+    s->is_open = duty != ACCEPTOR_DUTY_DISCONNECT;
+    if (duty == ACCEPTOR_DUTY_ANNOUNCE && !n->holds_writes && g->write_count < SYNC_WRITES_MAX) {
+        s->announcement = *acceptor_view(w);
+        s->announcement.offset = g->writes[n->tip].offset;
+        sync_write(g, n);
+        s->announced = n->tip;
+        acceptor_note_announced(w, &s->ticket, g->writes[n->tip].offset);
+    }
+    return s->acked != SYNC_NONE && (acceptor_counts(w, &follower) || g->bug == SYNC_COUNT_STRANGERS);
+}
+
+/* An operator sends REPLGROUP REMOVE for a member that returns later. A present one is not removed. */
+static inline void sync_remove_absent(struct sync_group *g, struct acceptor *w) {
+    struct buf address = {0};
+    acceptor_address_put(&acceptor_view(w)->addresses[rng_below(&g->rng, SYNC_NODES)], &address);
+    if (g->is_harsh && acceptor_view(w)->settled == SYNC_NODES && g->needed == 1)
+        (void)acceptor_remove(w, buf_bytes(&address));
+    buf_deinit(&address);
 }
 
 static inline void sync_step_primary(struct sync_group *g, struct sync_node *n) {
     struct acceptor *w = &n->acceptor;
+    struct acceptor_record *self = &w->kept.record;
     int lowest = n->tip, highest = 0;
     unsigned count = 0;
-    if (g->bug == SYNC_RENEW_UNPROVEN && w->self.term != 0 && w->reelection_term != 0 &&
-        w->self.promised == w->reelection_term)
-        w->self.term = w->reelection_term;
+    if (g->bug == SYNC_RENEW_UNPROVEN && self->term != 0 && !w->is_current && w->provisional.term == 0) {
+        self->term = self->promised = acceptor_term_after(self->promised, 2, &g->rng);
+        w->is_current = w->has_changed = true;
+    }
     for (int i = 0; g->bug == SYNC_CHANGE_UNTOLD && i < ACCEPTOR_MEMBERS_MAX; i++)
-        w->presence[i].is_told = true;
+        w->presence[i].is_told = acceptor_view(w)->members[i] != self->id;
     for (struct sync_session *s = n->sessions; s < n->sessions + SYNC_NODES; s++) {
-        if (!s->is_open)
-            continue;
-        bool has_input = s->in_flight != SYNC_NONE && sync_chance(g, 2);
-        if (has_input) {
-            s->acked = s->in_flight;
-            s->in_flight = SYNC_NONE;
-            s->follower.has_acked = true;
-            acceptor_see(w, &s->follower);
-        }
-        if (s->follower.has_acked && (acceptor_counts(w, &s->follower) || g->bug == SYNC_COUNT_STRANGERS)) {
+        if (s->is_open && sync_serve(g, n, s)) {
             count++;
             lowest = g->writes[s->acked].offset < g->writes[lowest].offset ? s->acked : lowest;
             highest = g->writes[s->acked].offset > g->writes[highest].offset ? s->acked : highest;
         }
-        s->is_open = !(s->follower.has_acked && acceptor_is_outdated(w, &s->follower));
     }
-    if (w->self.term != 0 && g->needed != 0 && count >= g->needed)
+    if (self->term != 0 && g->needed != 0 && count >= g->needed)
         sync_acknowledge(g, g->needed == 1 ? highest : lowest);
+    if (count >= g->needed && sync_chance(g, 100))
+        sync_remove_absent(g, w);
     if (!n->holds_writes && !acceptor_is_superseded(w) && g->write_count < SYNC_WRITES_MAX &&
-        sync_chance(g, 8)) {
-        g->writes[g->write_count].parent = n->tip;
-        g->writes[g->write_count].offset = g->writes[n->tip].offset + 1;
-        n->tip = g->write_count++;
+        sync_chance(g, 8))
+        sync_write(g, n);
+}
+
+/* True if no election could have a proof, even with all nodes. */
+static inline bool sync_lacks_claims(const struct sync_group *g) {
+    unsigned claims = 0, needed = g->needed;
+    for (const struct sync_node *n = g->nodes; n < g->nodes + SYNC_NODES; n++) {
+        const struct acceptor_record *r = n->is_alive ? acceptor_claim(&n->acceptor) : &n->file.record;
+        claims += r->term != 0 && n->data != ACCEPTOR_DATA_LOST;
+        needed = r->count != 0 ? MIN_OF(needed, r->needed) : needed;
     }
+    return claims < acceptor_quorum(SYNC_NODES, needed);
 }
 
 static inline void sync_step(struct sync_group *g, int64_t now_ms) {
     g->now_ms = now_ms;
+    g->may_lose_writes |= sync_lacks_claims(g) && (g->bug != SYNC_FOLLOW_ANY_PRIMARY || g->acked == 0);
     if (g->is_harsh && g->needed == 1 && g->bug == SYNC_NO_BUG && sync_chance(g, 10000))
         g->needed = 2;
     for (struct sync_node *n = g->nodes; n < g->nodes + SYNC_NODES; n++) {
@@ -334,11 +394,11 @@ static inline void sync_step(struct sync_group *g, int64_t now_ms) {
             continue;
         struct acceptor *w = sync_acceptor(g, n);
         if (acceptor_should_save(w) && sync_chance(g, 3)) {
-            n->file = acceptor_export(w);
-            acceptor_note_saved(w, &n->file);
+            n->file = *acceptor_export(w);
+            acceptor_note_saved(w, acceptor_identity_of(&n->file.record));
         }
         sync_step_link(g, n);
-        if (n->upstream != SYNC_NONE)
+        if (n->upstream != SYNC_NONE || acceptor_source(w)->port != 0)
             continue;
         n->data = ACCEPTOR_DATA_INTACT;
         sync_step_primary(g, n);

@@ -66,7 +66,7 @@ void cmd_cluster__release(struct shard *shard, uint64_t version) {
     struct link due;
     link_init_head(&due);
     gossip_host__lock(host);
-    dcheck(host->is_stopped || version <= host->saved_version); /* I2 */
+    dcheck(host->is_stopped || version <= host->saved_version); /* I2 of gossip_internal.h */
     host->applied_version = version;
     LINK_FOR_EACH_SAFE (struct gossip_call, call, &host->waiting, link) {
         if (call->version > version || call->revision != 0)

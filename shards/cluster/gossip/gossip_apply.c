@@ -156,12 +156,11 @@ void gossip_host_run(struct shard *shard) {
                                        now.link_idle_ms,
                                        repl_acceptor_record(shard),
                                        now.has_stock_primary,
-                                       repl_acceptor_has_save_error(shard->server),
-                                       repl_acceptor_is_electable(shard->server)};
+                                       repl_acceptor_has_save_error(shard->server)};
     gossip_report(gossip_host__lock(host), &progress);
     resolve_names(host);
     if (host->saved.role.is_replica || !atomic_load(&shard->server->is_replica) ||
-        replication_can_promote(shard->server)) { /* otherwise it restarts as an electable primary */
+        replication_can_promote(shard->server)) { /* otherwise it restarts as a primary out of office */
         host->applying = host->saved;
         host->saved = (struct gossip_update){0};
     }

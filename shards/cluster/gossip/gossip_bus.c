@@ -161,7 +161,7 @@ static void save(struct gossip_host *host) {
     if (!update.role.is_replica) /* a replica leaves the deletion of keys to its primary */
         slot_set_add_all(&update.lost, &host->saved.lost);
     mem_free(host->saved.view);
-    dcheck(update.version >= host->saved_version); /* I2 */
+    dcheck(update.version >= host->saved_version); /* I2 of gossip_internal.h */
     host->saved = update;
     host->saved_version = update.version;
     pthread_cond_broadcast(&host->changed);

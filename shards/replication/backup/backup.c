@@ -252,7 +252,9 @@ static void on_step_done(struct shard *shard, struct background_io *io) {
 }
 
 static void submit(struct shard *shard, struct backup_job *job, enum backup_step step) {
-    must(job->step == STEP_NONE); /* I1 */
+    must(job->step == STEP_NONE);                       /* I1 */
+    dcheck(step != STEP_REMOVE || job->source == NULL); /* I2 */
+    dcheck(!shard->backup->is_abandoned);               /* I4 */
     job->step = step;
     job->io = (struct background_io){.queue = BACKGROUND_BACKUP, .work = run_step, .done = on_step_done};
     background_io_submit(shard, &job->io);
@@ -266,6 +268,7 @@ static uint64_t count_skipped(const struct server *server) {
 
 static void begin_job(struct shard *shard, struct backup *backup) {
     const struct server *server = shard->server;
+    dcheck(backup->job == NULL); /* I3 */
     struct backup_job *job = backup->job = mem_zalloc(sizeof *job);
     snprintf(job->dir, sizeof job->dir, "%s", config_process(server->config)->dir);
     snprintf(job->dirname, sizeof job->dirname, "%s", config_aof(server->config)->backupdirname);

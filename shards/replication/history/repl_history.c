@@ -39,10 +39,6 @@ bool repl_history_is_known(const struct repl_history *history, const char *id, i
            (strcasecmp(id, history->previous_id) == 0 && first_byte <= history->previous_id_end);
 }
 
-/* ---- the slot record ---- */
-
-static const char slot_record_prefix[] = "slot-record=";
-
 void repl_history_add_apply_errors(struct server *server, uint64_t count) {
     server->repl.history->apply_errors += count;
     server_counters(server)[COUNTER_repl_apply_errors] += count;
@@ -65,16 +61,19 @@ void repl_history_keep_slot_record(struct repl_history *history, struct bytes te
     buf_put_bytes(&history->slot_record, text);
 }
 
-void repl_history_put_slot_record(const struct repl_history *history, struct buf *out) {
-    buf_printf(out, "*3\r\n$8\r\nREPLCONF\r\n$4\r\ncapa\r\n$%zu\r\n%s",
-               strlen(slot_record_prefix) + history->slot_record.len, slot_record_prefix);
-    buf_put_bytes(out, buf_bytes(&history->slot_record));
-    BUF_PUT_LIT(out, "\r\n");
+void repl_history_append_notice(struct repl_history *history, const char *prefix, struct bytes text) {
+    struct buf command = {0};
+    buf_printf(&command, "*3\r\n$8\r\nREPLCONF\r\n$4\r\ncapa\r\n$%zu\r\n%s", strlen(prefix) + text.len,
+               prefix);
+    buf_put_bytes(&command, text);
+    BUF_PUT_LIT(&command, "\r\n");
+    repl_backlog_append(&history->backlog, buf_bytes(&command));
+    buf_deinit(&command);
 }
 
-struct bytes repl_history_find_slot_record(int argc, const struct bytes *argv) {
-    size_t len = strlen(slot_record_prefix);
-    if (argc != 3 || argv[2].len <= len || memcmp(argv[2].ptr, slot_record_prefix, len) != 0)
+struct bytes repl_history_find_notice(const char *prefix, int argc, const struct bytes *argv) {
+    size_t len = strlen(prefix);
+    if (argc != 3 || argv[2].len <= len || memcmp(argv[2].ptr, prefix, len) != 0)
         return BYTES_LIT("");
     return bytes_of(argv[2].ptr + len, argv[2].len - len);
 }

@@ -91,9 +91,13 @@ void repl_history_age_conflicts(struct repl_history *history, int64_t now_ms, in
 /* Copies the text to history->slot_record. */
 void repl_history_keep_slot_record(struct repl_history *history, struct bytes text);
 
-/* Appends the command that carries history->slot_record: REPLCONF capa slot-record=TEXT. Every version of Redis and
- * Valkey accepts and ignores a capability that it does not know. */
-void repl_history_put_slot_record(const struct repl_history *history, struct buf *out);
+/* A *notice* is a text that travels in the stream as REPLCONF capa PREFIXTEXT. Every version of Redis and Valkey
+ * accepts and ignores a capability that it does not know. */
+#define REPL_NOTICE_SLOTS "slot-record=" /* history->slot_record */
+#define REPL_NOTICE_GROUP "group="       /* an announcement (cluster/acceptor/acceptor.h) */
 
-/* Returns the slot record in the arguments of a REPLCONF, or an empty text. */
-struct bytes repl_history_find_slot_record(int argc, const struct bytes *argv);
+/* Appends a notice to the backlog. */
+void repl_history_append_notice(struct repl_history *history, const char *prefix, struct bytes text);
+
+/* Returns the text of such a notice in the arguments of a REPLCONF, or an empty text. */
+struct bytes repl_history_find_notice(const char *prefix, int argc, const struct bytes *argv);

@@ -16,18 +16,13 @@
 #include "shards/request/gate/gate.h"
 
 static void append_command(struct repl_history *history, struct bytes slot_record) {
-    struct buf command = {0};
-    struct resp_out out = {.buf = &command, .proto = 2};
     if (slot_record.len == 0) {
-        resp_array(&out, 1);
-        resp_bulk_cstr(&out, "ping");
+        repl_backlog_append(&history->backlog, BYTES_LIT("*1\r\n$4\r\nping\r\n"));
     } else {
         repl_history_keep_slot_record(history, slot_record);
-        repl_history_put_slot_record(history, &command);
+        repl_history_append_notice(history, REPL_NOTICE_SLOTS, slot_record);
     }
-    repl_backlog_append(&history->backlog, buf_bytes(&command));
     history->backlog.write_end = history->backlog.end;
-    buf_deinit(&command);
 }
 
 bool repl_ack_wait_poll(struct shard *shard, struct repl_ack_wait *wait, struct bytes slot_record) {

@@ -66,7 +66,8 @@ struct repl_goals {
 };
 
 static void add_mark(struct mark_array *list, struct mark mark) {
-    if (list->count == MARKS_MAX) { /* I3 */
+    dcheck(list->count == 0 || list->items[list->count - 1].round <= mark.round); /* I3 */
+    if (list->count == MARKS_MAX) {
         mark.since_ns = list->items[MARKS_MAX - 1].since_ns;
         list->count--;
     }

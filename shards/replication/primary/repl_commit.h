@@ -49,7 +49,7 @@ int repl_commit__count_acks(const struct server *server, int64_t offset);
 /* What the role knows, and the commit rule depends on. The role also keeps each session's `may_count` current. */
 struct repl_commit_facts {
     bool is_role_changing; /* a promotion or demotion waits for the shards */
-    bool is_regrouping;    /* replicas are reconnecting on purpose, so writes should wait rather than fail */
+    bool is_regrouping;    /* the membership has just changed, so writes should wait rather than fail */
     int64_t count_limit;   /* no write beyond this offset counts as acknowledged yet */
 };
 

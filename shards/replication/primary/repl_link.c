@@ -49,6 +49,7 @@ void repl_link__send(struct shard *shard, struct repl_session *session) {
         .is_last = session->replica.state == REPL_STATE_CLOSING,
         .must_close = session->is_dropped,
     };
+    dcheck(!session->is_sending || output->is_last || output->must_close); /* I2 of repl_primary.c */
     buf_init(&session->out);
     session->is_sending = true;
     shard_send(shard, session->home, &output->message);

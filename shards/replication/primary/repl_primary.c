@@ -240,7 +240,7 @@ static void serve(struct shard *shard, struct repl_session *session, bool is_sta
         repl_sync__read(shard, session);
 }
 
-static void trim_backlog(struct server *server, const struct config *config, int64_t kept_offset) {
+static void trim_backlog(struct server *server, const struct config *config) {
     struct repl_history *history = server->repl.history;
     struct repl_primary *primary = server->repl.primary;
     int64_t keep_from = history->backlog.end - (int64_t)config_replication(config)->repl_backlog_size;
@@ -250,7 +250,6 @@ static void trim_backlog(struct server *server, const struct config *config, int
             keep_from = replica->offset; /* I1 */
     }
     keep_from = MIN_OF(keep_from, repl_export__kept_offset(server));
-    keep_from = MIN_OF(keep_from, kept_offset);
     repl_backlog_trim(&history->backlog, keep_from);
 }
 
@@ -285,8 +284,10 @@ void repl_primary_run(struct shard *shard, const struct repl_primary_facts *fact
     int64_t now_ms = repl_now_ms(shard);
     if (!link_is_empty(&primary->sessions) || history->is_following) {
         primary->last_replica_ms = now_ms;
-        if (!history->is_following && (now_ms - primary->last_ping_ms) / MS_PER_S >=
-                                          config_replication(config)->repl_ping_replica_period) {
+        /* A primary that drains keeps its offset, so that it can vouch for its successor. */
+        if (!history->is_following && primary->drain_round == 0 &&
+            (now_ms - primary->last_ping_ms) / MS_PER_S >=
+                config_replication(config)->repl_ping_replica_period) {
             primary->last_ping_ms = now_ms;
             repl_backlog_append(&history->backlog, BYTES_LIT("*1\r\n$4\r\nping\r\n"));
         }
@@ -301,7 +302,7 @@ void repl_primary_run(struct shard *shard, const struct repl_primary_facts *fact
     REPL_EACH_SESSION(session, primary) {
         serve(shard, session, facts->is_stale, now_ms);
     }
-    trim_backlog(shard->server, config, facts->kept_offset);
+    trim_backlog(shard->server, config);
     count_good_replicas(shard, now_ms);
     repl_sync__start(shard, facts->is_applying);
     publish_reader_levels(shard->server);

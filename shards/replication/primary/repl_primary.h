@@ -39,7 +39,6 @@ struct repl_primary_facts {
     bool is_role_changing; /* a promotion, demotion or FAILOVER has begun and not ended */
     bool is_applying;      /* commands of this server's own primary are in flight */
     bool is_stale;         /* this server has stopped applying those commands */
-    int64_t kept_offset;   /* the backlog must be kept from here on; INT64_MAX: the role needs none of it */
 };
 
 /* Serves the replicas, trims the backlog, and starts a full sync or a round if one is due. The history must be active.

@@ -167,6 +167,7 @@ static void merge_round(struct shard *shard, struct repl_round *round) {
         if (!repl_sender__carries(session, round->number))
             repl_replica_note_round(&session->replica, history->backlog.end - offset, repl_now_ms(shard));
     }
+    dcheck(round->number > history->merged_round); /* I2 */
     history->merged_round = round->number;
     primary->has_news = true;
     repl_export__note_round(shard);
@@ -496,6 +497,7 @@ static bool try_sparse(struct shard *shard, struct repl_round *round) {
     unsigned count = shard_set_count(&members);
     if (count == server->shard_count || count > server->shard_count / 2 + 1)
         return false;
+    dcheck(round->new_senders.count == 0); /* I6 */
     SHARD_SET_FOR_EACH (i, &members) {
         markers[i] = &round->parts[i].tentative;
         markers[i]->run = on_tentative_marker;

@@ -493,6 +493,7 @@ static void add_sessions(struct server *server, struct repl_sync *sync, const st
 static void begin_sync(struct shard *shard, const struct repl_session *leader) {
     const struct repl_replica *first = &leader->replica;
     struct server *server = shard->server;
+    dcheck(server->repl.history->merged_round >= server->repl.history->first_round); /* I2 */
     struct repl_sync *sync = mem_zalloc(sizeof *sync);
     enum repl_level level = sync->level = first->peer.level;
     sync->is_for_tools = first->is_tool;

@@ -38,7 +38,8 @@ void replica_apply__begin(struct shard *shard) {
     struct conn *conn =
         shard_new_primary_conn(shard, &replica->conn_host, atomic_fetch_add(&server->next_conn_id, 1) + 1);
     conn->db = server->repl.history->backlog.db;
-    snprintf(conn->addr, sizeof conn->addr, "%.100s:%d", replica->host, replica->port);
+    snprintf(conn->addr, sizeof conn->addr, "%.100s:%d", replica_peer_host(replica),
+             replica_peer_port(replica));
     replica->conn = shard->primary_conn = conn;
     replica->stream.may_skip = may_skip_failure;
     replica->stream.ctx = shard;
@@ -137,6 +138,7 @@ static bool take_descriptor(struct shard *shard, const struct conn_request *requ
     if (replica->stream.is_corrupt ||
         (descriptor.count != 0 ? !replica_rounds__add(shard, &descriptor) : replica->rounds != NULL))
         return false;
+    replica->has_applied_writes |= descriptor.count != 0;
     if (descriptor.count == 0) {
         replica->has_stream_start = true;
         replica_unapplied_clear(&replica->unapplied);
@@ -145,10 +147,13 @@ static bool take_descriptor(struct shard *shard, const struct conn_request *requ
     return true;
 }
 
-/* Passes the slot record in a REPLCONF, if it has one, to the cluster. Returns false until the cluster has saved it. */
-static bool take_slot_record(struct shard *shard, const struct conn_request *request) {
+/* Passes on the notice in a REPLCONF, if it has one. Returns false until the cluster has saved a slot record. */
+static bool take_notice(struct shard *shard, const struct conn_request *request) {
     struct server *server = shard->server;
-    struct bytes text = repl_history_find_slot_record(request->argc, request->argv);
+    struct bytes text = repl_history_find_notice(REPL_NOTICE_GROUP, request->argc, request->argv);
+    if (text.len != 0)
+        shard->as_replica->events->on_announcement(shard, text);
+    text = repl_history_find_notice(REPL_NOTICE_SLOTS, request->argc, request->argv);
     if (text.len == 0)
         return true;
     repl_history_keep_slot_record(server->repl.history, text);
@@ -199,7 +204,7 @@ static bool route_one(struct shard *shard, struct conn_request *request) {
     uint64_t position = conn->order.next;
     struct buf absent = {0};
     if (request->command != NULL && request->command->id == COMMAND_REPLCONF) {
-        if (!take_slot_record(shard, request))
+        if (!take_notice(shard, request))
             return false;
         kind = REPL_COMMAND_GETACK;
         answer(conn, BYTES_LIT("+OK\r\n"));
@@ -218,9 +223,10 @@ static bool route_one(struct shard *shard, struct conn_request *request) {
     } else if (request->command->id == COMMAND_EXEC) {
         kind = REPL_COMMAND_EXEC;
     }
+    replica->has_applied_writes |= request->command != NULL && (request->command->flags & CMD_WRITE);
     if (shard->aof != NULL && conn->order.next == position) /* I1 of replica_log.c */
         answer(conn, BYTES_LIT(""));
-    dcheck(conn->order.next - position <= 1);
+    dcheck(conn->order.next - position <= 1); /* I1 of replica_log.c */
     if (shard_conn_of(conn)->is_queueing)
         kind = REPL_COMMAND_QUEUED;
     repl_stream_note_routed(&replica->stream, request,

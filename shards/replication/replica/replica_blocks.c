@@ -21,9 +21,10 @@ struct block {
 };
 
 void replica_blocks__begin(struct replica_blocks *blocks, int fd, bool is_durable) {
+    dcheck(atomic_load(&blocks->state) == NO_FILE); /* I1 */
     blocks->fd = fd;
     blocks->is_durable = is_durable;
-    atomic_store(&blocks->state, OPEN); /* I1 */
+    atomic_store(&blocks->state, OPEN);
 }
 
 bool replica_blocks__end(struct replica_blocks *blocks) {

@@ -183,7 +183,7 @@ void replica_link__report(struct shard *shard, const char *reason) {
         text[i] = isprint((unsigned char)reason[i]) ? reason[i] : '?';
     if (strcmp(text, replica->error) != 0)
         logger_log_detail(&shard->server->logger, LOGLEVEL_WARNING, text, "The link to primary %s:%d is down",
-                          replica->host, replica->port);
+                          replica_peer_host(replica), replica_peer_port(replica));
     memcpy(replica->error, text, sizeof text);
     shard->as_replica->events->on_link_error(shard, text);
 }
@@ -214,7 +214,7 @@ static enum repl_streams_use choose_streams(const struct server *server) {
 static bool is_attempt_due(const struct shard *shard) {
     const struct replica *replica = shard->server->repl.replica;
     return replica->state == REPLICA_LINK_DOWN && !atomic_load(&shard->server->save->has_final) &&
-           replica->host[0] != '\0' && replica->target != REPLICA_TARGET_STOPPED &&
+           replica_peer_host(replica)[0] != '\0' && replica->target != REPLICA_TARGET_STOPPED &&
            repl_now_ms(shard) >= replica->connect_at_ms && !gate_is_loading(shard->server);
 }
 
@@ -229,7 +229,7 @@ bool replica_link_connect(struct shard *shard) {
         return false;
     }
     replica->sockets.io = shard->io;
-    replica->primary = peer_at(shard, PEER_PRIMARY, replica->host, replica->port);
+    replica->primary = peer_at(shard, PEER_PRIMARY, replica_peer_host(replica), replica_peer_port(replica));
     replica->socket = peer_connect(&replica->sockets, &replica->primary, &replica->resolver, shard);
     if (replica->socket == NULL && replica->resolver.pending == 0) {
         replica->connect_at_ms = repl_now_ms(shard) + RETRY_MS;
@@ -493,14 +493,14 @@ static void begin_stream(struct shard *shard, const char *how) {
     replica->loaded_offset = replica->state == REPLICA_LINK_SYNC ? server->repl.history->backlog.end : -1;
     enter_timed_state(shard, REPLICA_LINK_UP);
     replica->error[0] = '\0';
-    replica->stream.is_ack_due = true;
+    replica->stream.is_ack_due = replica->has_synced = true;
     replica->fsynced_offset = replica->acked_offset = -1;
     replica->oldest_fsync = replica->newest_fsync = (struct replica_fsync){0};
     replica_apply__begin(shard);
     server->save->awaits_unapplied = true;
     atomic_store(&server->is_link_up, true);
     logger_log(&server->logger, LOGLEVEL_NOTICE, "%s with primary %s:%d succeeded at offset %" PRId64, how,
-               replica->host, replica->port, server->repl.history->backlog.end);
+               replica_peer_host(replica), replica_peer_port(replica), server->repl.history->backlog.end);
 }
 
 static void handle_event(struct shard *shard, enum repl_event event) {

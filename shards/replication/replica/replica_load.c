@@ -706,6 +706,7 @@ static enum replica_load_result finish(struct replica_load *load) {
                     strcmp(config_snapshots(now)->dbfilename, config_snapshots(before)->dbfilename) == 0;
     if (is_accepted && !is_saved) /* for the save points */
         load->server->shards[0]->engine.stats.dirty += rdb_load_result(load->loader)->keys + 1;
+    dcheck(load->pending == 0); /* I4 */
     load->server->repl.replica->load = NULL;
     function_store_deinit(&load->functions);
     rdb_load_free(load->loader);

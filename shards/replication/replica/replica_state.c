@@ -32,6 +32,7 @@ void replica_set_state(struct replica *replica, enum replica_link_state state) {
     must((replica->socket != NULL) == ((with_socket & BIT(state)) != 0)); /* I1 */
     replica->state = state;
     if (state == REPLICA_LINK_DOWN) {
+        dcheck(!replica->load && !replica->rounds && !replica->streams); /* I2 of replica_link.c */
         replica->input = REPLICA_INPUT_OPEN;
         replica->fault = REPLICA_FAULT_NONE;
     }

@@ -2,6 +2,7 @@
  * reports. */
 #pragma once
 
+#include "cluster/acceptor/acceptor_record.h"
 #include "cluster/replication/repl_compressed.h"
 #include "cluster/replication/repl_stream.h"
 #include "shards/replication/replica/replica_log.h"
@@ -25,6 +26,8 @@ struct replica_events {
     void (*on_history_changed)(struct shard *shard, const char *reason);
     /* The data matches no offset any more. The history is inactive when the call returns. */
     void (*on_history_lost)(struct shard *shard, const char *reason);
+    /* The stream has this announcement of a term and membership. No offset beyond it has been applied yet. */
+    void (*on_announcement)(struct shard *shard, struct bytes text);
     /* The shard is applying these records, which count as part of this server's round `number`. */
     void (*on_records)(struct shard *shard, uint64_t number, struct buf_span records);
     /* One of the primary's rounds has been applied, and enters the backlog at offset `start`. */
@@ -103,9 +106,10 @@ enum replica_buffer {
 /* server->repl.replica: the link to this server's primary. It belongs to the holder of shard 0's baton. Times are those
  * of repl_now_ms. */
 struct replica {
-    /* The role sets these two, and then the target REPLICA_TARGET_CHANGED. */
+    /* The role sets these three, and then the target REPLICA_TARGET_CHANGED. */
     char host[RESOLVER_HOST_SIZE]; /* of the wanted primary or FAILOVER target; empty: none */
     int port;
+    struct acceptor_address source; /* the member to fetch from instead; port 0: none */
 
     /* Only the functions below change these. */
     enum replica_link_state state;
@@ -129,6 +133,8 @@ struct replica {
         failures; /* consecutive links that ended with a fault that may repeat (docs/design/full-sync.md) */
     char error[REPL_ERROR_SIZE]; /* why the link is down; may be empty */
     int64_t connect_at_ms, last_input_ms, last_ack_ms;
+    bool has_synced;           /* with `host`, in this process */
+    bool has_applied_writes;   /* of any stream */
     int64_t draining_since_ms; /* of REPLICA_INPUT_DRAINING */
     unsigned quiet_polls;      /* while draining: the iterations since the last input */
     int64_t down_since_ms;     /* 0: it has never been up */
@@ -164,6 +170,15 @@ void replica_set_data(struct replica *replica, enum replica_data data);
 void replica_set_input(struct replica *replica, enum replica_input input);
 void replica_set_fault(struct replica *replica, enum replica_fault fault);
 void replica_set_buffer(struct replica *replica, enum replica_buffer buffer);
+
+/* Where the link leads. */
+static inline const char *replica_peer_host(const struct replica *replica) {
+    return replica->source.port != 0 ? replica->source.host : replica->host;
+}
+
+static inline int replica_peer_port(const struct replica *replica) {
+    return replica->source.port != 0 ? replica->source.port : replica->port;
+}
 
 static inline bool replica_has_diverged(const struct replica *replica) {
     return replica->data == REPLICA_DATA_DIVERGED || replica->data == REPLICA_DATA_LOST;

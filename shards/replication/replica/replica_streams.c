@@ -45,6 +45,7 @@ void replica_streams__fail(struct replica_stream *stream, const char *reason) {
     struct replica_stream *none = NULL;
     if (stream->has_ended)
         return;
+    dcheck(atomic_load(&stream->set->failed) != stream); /* I3 */
     stream->has_ended = true;
     if (reason != stream->line)
         snprintf(stream->line, sizeof stream->line, "%s", reason);
@@ -341,7 +342,7 @@ void replica_streams__view_rest(const struct replica_streams *set, struct buf_sp
 }
 
 void replica_streams__free(struct replica_streams *set) {
-    must(replica_streams__are_stopped(set));
+    must(replica_streams__are_stopped(set)); /* I2 */
     for (unsigned i = 0; i < set->count; i++) {
         repl_frames_deinit(&set->streams[i].frames);
         buf_deinit(&set->streams[i].last_taken);

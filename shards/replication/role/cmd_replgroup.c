@@ -1,6 +1,5 @@
 /* cmd_replgroup.c: REPLGROUP, an operator's commands for a group under min-replicas-to-ack (docs/design/failover.md).
  * On shard 0. */
-#include "core/config/sections/replication.h"
 #include "core/handlers/cmd.h"
 #include "shards/replication/history/repl_history.h"
 #include "shards/replication/role/repl_acceptor.h"
@@ -9,12 +8,12 @@
 /* Returns the acceptor, or replies with an error and returns NULL. */
 static struct acceptor *find_acceptor(struct exec *x) {
     struct shard *shard = x->host;
-    if (config_replication(x->engine->config)->min_replicas_to_ack == 0)
-        resp_errorf(x->out, "ERR This node keeps no membership, because min-replicas-to-ack is 0");
-    else if (shard->server->repl.role->state != REPL_ROLE_STEADY || shard->server->repl.history->is_stopped)
-        resp_errorf(x->out, "ERR This node is changing its role or shutting down. Try again later");
+    struct acceptor *w = repl_acceptor__refresh(shard);
+    if (w == NULL || (shard->server->repl.role->state != REPL_ROLE_STEADY && acceptor_source(w)->port == 0) ||
+        shard->server->repl.history->is_stopped)
+        resp_errorf(x->out, "ERR This node is loading, changing its role or shutting down. Try again later");
     else
-        return repl_acceptor__refresh(shard);
+        return w;
     return NULL;
 }
 
@@ -26,7 +25,7 @@ static bool report_change(struct exec *x, const char *error, const char *effect)
         return false;
     }
     logger_log(&shard->server->logger, LOGLEVEL_WARNING, "REPLGROUP: %s", effect);
-    repl_acceptor__report_superseded(shard->server);
+    repl_acceptor__report_superseded(shard);
     resp_ok(x->out);
     return true;
 }
@@ -35,6 +34,8 @@ static bool report_change(struct exec *x, const char *error, const char *effect)
 void cmd_replgroup_accept_data(struct exec *x) {
     struct shard *shard = x->host;
     struct acceptor *w = find_acceptor(x);
+    if (w != NULL)
+        repl_acceptor__accept_empty(shard->server);
     if (w == NULL ||
         !report_change(x, acceptor_accept_data(w), "this node's data replaces that of its replicas"))
         return;

@@ -15,7 +15,6 @@ struct shard;
 
 void repl_acceptor_apply_decisions(struct shard *shard, const struct acceptor_decisions *decisions);
 struct acceptor_record repl_acceptor_record(struct shard *shard);
-bool repl_acceptor_is_electable(const struct server *server); /* see acceptor_is_electable */
 
 /* True while the state file cannot be saved. The node then makes no promise, and so cannot take part in a failover. */
 bool repl_acceptor_has_save_error(const struct server *server);
@@ -25,14 +24,6 @@ bool repl_acceptor_has_save_error(const struct server *server);
 void repl_acceptor__init(struct server *server);
 void repl_acceptor__deinit(struct server *server);
 
-/* Appends the record of the last clean stop, if that is evidence for data with this replication ID and offset. Call
- * it while the data is loading. */
-void repl_acceptor__describe_stop(const struct server *server, const char *id, int64_t offset,
-                                  struct buf *text);
-
-/* Copies the text of the checkpoint that was found with the data, which may be empty. */
-void repl_acceptor__restore(struct server *server, struct bytes checkpoint);
-
 /* On the shard's own thread, before the replicas are served. */
 void repl_acceptor__run(struct shard *shard);
 
@@ -41,22 +32,32 @@ void repl_acceptor__stop(struct shard *shard);
 
 const struct acceptor *repl_acceptor__state(const struct server *server);
 
-/* The state machine with the current facts and connections, for a command to change. */
+/* The state machine with the current facts and connections, for a command to change. NULL until the data is loaded. */
 struct acceptor *repl_acceptor__refresh(struct shard *shard);
 
-/* Makes the server refuse or serve data, as acceptor_is_superseded says now. */
-void repl_acceptor__report_superseded(struct server *server);
+/* Makes the server refuse or serve data, according to whether it is superseded now. */
+void repl_acceptor__report_superseded(struct shard *shard);
+
+/* True if this primary has started empty, and the replica has the data that it had before. The primary is then
+ * superseded until a failover replaces it, for at most repl-timeout. */
+bool repl_acceptor__makes_way(struct shard *shard, const struct repl_session *session);
+
+/* An operator has accepted the data, so the primary no longer makes way. */
+void repl_acceptor__accept_empty(struct server *server);
 
 void repl_acceptor__describe(const struct server *server, struct buf *text);
 
-/* False until the data is loaded and min-replicas-to-ack has been set. */
-bool repl_acceptor__is_started(const struct server *server);
+/* Call before acceptor_lead: an elected node without min-replicas-to-ack takes that of its group. */
+void repl_acceptor__inherit_setting(struct shard *shard);
 
 /* A Basalt sentinel watches this primary, so it may begin its first term. */
 void repl_acceptor__note_supervised(struct server *server);
 
 /* Completes the options of a link that is being opened. They stay valid until the next call. */
 void repl_acceptor__call(struct shard *shard, struct repl_handshake_options *options);
+
+/* The link's on_announcement. */
+void repl_acceptor__hear(struct shard *shard, struct bytes text);
 
 /* The offset that a replica may acknowledge; -1: none. */
 int64_t repl_acceptor__ack_offset(struct shard *shard);
@@ -65,10 +66,7 @@ int64_t repl_acceptor__ack_offset(struct shard *shard);
 int64_t repl_acceptor__count_limit(const struct server *server);
 
 /* True if this replica's acknowledgements count for min-replicas-to-ack. */
-bool repl_acceptor__counts(const struct server *server, const struct repl_session *session);
+bool repl_acceptor__counts(const struct server *server, struct repl_session *session);
 
-/* The offset from which the backlog must be kept for replicas that reconnect to learn the membership, or INT64_MAX. */
-int64_t repl_acceptor__kept_offset(const struct repl_acceptor *host);
-
-/* True just after a change of the membership, for which the replicas reconnect. Writes should wait rather than fail. */
+/* True just after a change of the membership, while the replicas adopt it. Writes should wait rather than fail. */
 bool repl_acceptor__is_regrouping(const struct shard *shard);

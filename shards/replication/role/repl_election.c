@@ -13,7 +13,6 @@
 #include "shards/replication/role/repl_role.h"
 #include "shards/replication/role/repl_sentinels.h"
 #include "shards/replication/role/replication.h"
-#include "shards/request/gate/gate.h"
 #include "shards/request/inflight/scatter_gather.h"
 
 #include <stdio.h>
@@ -24,21 +23,21 @@ struct election_command {
     const struct election_command_kind *kind;
     uint64_t conn_id, term;
     struct acceptor_record call;
+    struct acceptor_address source;
     bool is_permitted;
     char sender[CONN_ADDR_MAX], local_host[CONN_ADDR_MAX];
 };
 
 struct outcome {
-    const char *error; /* static */
-    const char *doubt; /* static: why the command was ignored, for the log */
-    const char *role;  /* of the answer; NULL: there is none */
-    struct acceptor_record answer;
+    const char *error;             /* static */
+    const char *doubt;             /* static: why the command was ignored, for the log */
+    struct acceptor_answer answer; /* ID 0: there is none */
     struct acceptor_ticket ticket;
 };
 
 struct election_command_kind {
     const char *name;
-    enum { TAKES_WORD, TAKES_TERM, TAKES_RECORD } argument;
+    enum { TAKES_WORD, TAKES_TERM, TAKES_RECORD, TAKES_ORDER } argument;
     bool (*is_permitted)(const struct exec *x);
     const char *denial;
     void (*run)(struct shard *shard, struct acceptor *w, const struct election_command *command,
@@ -62,15 +61,18 @@ static void announce_address(struct shard *shard, struct acceptor *w,
 
 static void run_acceptor(struct shard *shard, struct acceptor *w, const struct election_command *command,
                          struct outcome *outcome) {
-    if (!repl_acceptor__is_started(shard->server)) {
-        outcome->ticket.id = command->call.id; /* so that the first term makes the caller reconnect */
-        if (gate_is_loading(shard->server))
-            outcome->error = "LOADING This node has no record until it has loaded its data";
-        return;
-    }
     announce_address(shard, w, command);
     outcome->answer = acceptor_answer(w, &command->call, &outcome->ticket, &outcome->doubt);
-    outcome->role = atomic_load(&shard->server->is_replica) ? "replica" : "primary";
+}
+
+static void run_source(ATTR_UNUSED struct shard *shard, struct acceptor *w,
+                       ATTR_UNUSED const struct election_command *command, struct outcome *outcome) {
+    outcome->answer = acceptor_answer_fetch(w);
+}
+
+static void run_fetch(ATTR_UNUSED struct shard *shard, struct acceptor *w,
+                      const struct election_command *command, ATTR_UNUSED struct outcome *outcome) {
+    acceptor_fetch(w, command->term, &command->source);
 }
 
 static void run_supervise(struct shard *shard, ATTR_UNUSED struct acceptor *w,
@@ -95,6 +97,7 @@ static void run_lead(struct shard *shard, struct acceptor *w, const struct elect
             "ERR This node has not promised that term, has lost its data, or cannot be promoted now";
         return;
     }
+    repl_acceptor__inherit_setting(shard);
     acceptor_lead(w, command->term);
     if (atomic_load(&server->is_replica))
         repl_role__set(shard, "", 0);
@@ -119,10 +122,13 @@ static void log_doubt(struct shard *shard, const struct election_command *comman
 static void collect_command(struct shard *shard, const void *input, void *result) {
     const struct election_command *command = input;
     struct outcome *outcome = result;
-    if (command->is_permitted)
-        command->kind->run(shard, repl_acceptor__refresh(shard), command, outcome);
-    else
+    struct acceptor *w = repl_acceptor__refresh(shard);
+    if (!command->is_permitted)
         outcome->error = outcome->doubt = command->kind->denial;
+    else if (w == NULL)
+        outcome->error = "LOADING This node has no record until it has loaded its data";
+    else
+        command->kind->run(shard, w, command, outcome);
     if (outcome->doubt != NULL)
         log_doubt(shard, command, outcome->doubt);
     repl_wake(shard);
@@ -132,13 +138,16 @@ static void finish_command(struct shard *shard, struct scatter_gather *gather, s
     const struct election_command *command = scatter_gather_input(gather);
     const struct outcome *outcome = scatter_gather_result(gather, 0);
     const struct conn *conn = shard_find_conn(shard, command->conn_id);
-    if (outcome->ticket.id != 0 && conn != NULL && shard_conn_of(conn)->repl_link != NULL)
+    const struct acceptor_answer *answer = &outcome->answer;
+    if (answer->record.id != 0 && conn != NULL && shard_conn_of(conn)->repl_link != NULL) {
         shard_conn_of(conn)->repl_link->peer.ticket = outcome->ticket;
+        shard_conn_of(conn)->repl_link->peer.is_fetching = answer->from == ACCEPTOR_FROM_SOURCE;
+    }
     if (outcome->error != NULL) {
         resp_errorf(out, "%s", outcome->error);
-    } else if (outcome->role != NULL) {
-        buf_printf(out->buf, "+%s ", outcome->role);
-        acceptor_record_put(&outcome->answer, out->buf);
+    } else if (answer->record.id != 0) {
+        buf_put_char(out->buf, '+');
+        acceptor_answer_put(answer, out->buf);
         BUF_PUT_LIT(out->buf, "\r\n");
     } else {
         resp_ok(out);
@@ -149,6 +158,7 @@ static bool parse_command(struct bytes text, struct election_command *command) {
     switch (command->kind->argument) {
     case TAKES_WORD: return bytes_is_word(text, "yes");
     case TAKES_TERM: return num_parse_uint(text, &command->term) && command->term != 0;
+    case TAKES_ORDER: return acceptor_order_parse(text, &command->term, &command->source);
     case TAKES_RECORD: return acceptor_record_parse(text, &command->call);
     }
     return false;
@@ -171,6 +181,8 @@ static bool may_sync(const struct exec *x) {
 bool repl_election__command(struct exec *x) {
     static const struct election_command_kind kinds[] = {
         {"acceptor", TAKES_RECORD, may_sync, DENIAL("acceptor", "PSYNC"), run_acceptor},
+        {"source", TAKES_RECORD, may_sync, DENIAL("source", "PSYNC"), run_source},
+        {"fetch", TAKES_ORDER, may_promote, DENIAL("fetch", "REPLICAOF"), run_fetch},
         {"supervise", TAKES_WORD, may_promote, DENIAL("supervise", "REPLICAOF"), run_supervise},
         {"fence", TAKES_TERM, may_promote, DENIAL("fence", "REPLICAOF"), run_fence},
         {"lead", TAKES_TERM, may_promote, DENIAL("lead", "REPLICAOF"), run_lead},

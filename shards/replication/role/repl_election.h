@@ -1,8 +1,10 @@
 /* repl_election.h: the commands that replicas and sentinels send to this node's acceptor (docs/design/failover.md).
  *
  *   REPLCONF ACCEPTOR record   in a replica's handshake; the reply is "+primary record" or "+replica record"
- *   REPLCONF SUPERVISE yes     from a sentinel, as are the next two, whose result it reads in INFO's `acceptor` line
+ *   REPLCONF SOURCE record     instead, from a candidate that fetches; the reply is "+source offset record"
+ *   REPLCONF SUPERVISE yes     from a sentinel, as are the next three, whose result it reads in INFO's `acceptor` line
  *   REPLCONF FENCE term
+ *   REPLCONF FETCH term@host:port
  *   REPLCONF LEAD term */
 #pragma once
 

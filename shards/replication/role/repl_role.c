@@ -40,6 +40,7 @@
 #include "shards/replication/replica/replica_load.h"
 #include "shards/replication/replica/replica_state.h"
 #include "shards/replication/role/repl_acceptor.h"
+#include "shards/replication/role/repl_node_state.h"
 #include "shards/request/gate/gate.h"
 #include "shards/request/gate/gate_cause.h"
 #include "shards/request/inflight/deferred.h"
@@ -64,11 +65,13 @@ void repl_role__init(struct shard *shard) {
         server->repl.history->is_following = true;
         server_set_primary(server, replica->host, replica->port);
     }
+    server->repl.role->state_file = repl_node_state__new(server);
     repl_acceptor__init(server);
 }
 
 void repl_role__deinit(struct server *server) {
     repl_acceptor__deinit(server);
+    repl_node_state__free(server->repl.role->state_file);
     mem_free(server->repl.role);
 }
 
@@ -145,11 +148,14 @@ static void publish_role(struct server *server) {
     logger_log(&server->logger, LOGLEVEL_NOTICE, "Role changed: replica of %.*s", (int)value.len, value.ptr);
     buf_deinit(&value);
     server_set_primary(server, replica->host, replica->port);
+    repl_node_state__note_role(server->repl.role->state_file);
 }
 
 void repl_role__set(struct shard *shard, const char *host, int port) {
     struct replica *replica = shard->server->repl.replica;
     hold_writes(shard);
+    replica->has_synced &= port == replica->port && strcmp(host, replica->host) == 0;
+    replica->source = (struct acceptor_address){0};
     snprintf(replica->host, sizeof replica->host, "%s", host);
     replica->port = port;
     replica_set_target(replica, REPLICA_TARGET_CHANGED);
@@ -160,6 +166,18 @@ void repl_role__set(struct shard *shard, const char *host, int port) {
     if (host[0] == '\0')
         repl_commit_lead(shard);
     publish_role(shard->server);
+}
+
+void repl_role__set_source(struct shard *shard, const struct acceptor_address *source) {
+    struct replica *replica = shard->server->repl.replica;
+    if (source->port != 0)
+        logger_log(&shard->server->logger, LOGLEVEL_NOTICE,
+                   "Fetching the writes that this node lacks from %s:%d, so that it can be elected",
+                   source->host, source->port);
+    hold_writes(shard);
+    replica->source = *source;
+    replica_set_target(replica, REPLICA_TARGET_CHANGED);
+    atomic_store(&shard->server->is_link_up, false);
 }
 
 void repl_role__renew_id(struct shard *shard) {
@@ -381,7 +399,7 @@ static const char *find_refusal(const struct server *server, const struct repl_s
         return "ERR PSYNC FAILOVER can't be sent to a master.";
     if (session->is_failover && strcasecmp(session->wanted_id, server->repl.history->id) != 0)
         return "ERR PSYNC FAILOVER replid must match my replid.";
-    if (!session->is_failover && replica->host[0] != '\0' &&
+    if (!session->is_failover && replica->host[0] != '\0' && !session->replica.peer.is_fetching &&
         (!atomic_load(&server->is_link_up) || (!session->replica.is_tool && repl_role__is_stale(server))))
         return "NOMASTERLINK Can't SYNC while not connected with my master";
     if (session->replica.is_tool || session->is_failover)
@@ -405,6 +423,8 @@ void repl_role__admit(struct shard *shard, struct message *message) {
         return;
     }
     const char *refusal = find_refusal(server, session);
+    if (refusal == NULL && repl_acceptor__makes_way(shard, session))
+        refusal = "NOMASTERLINK This primary has restarted empty, and waits for a failover";
     if (refusal != NULL) {
         repl_primary_refuse(shard, session, refusal);
         return;
@@ -435,6 +455,7 @@ const struct replica_events *repl_role__link_events(void) {
         .on_psync_accepted = on_psync_accepted,
         .on_history_changed = repl_primary_drop_all,
         .on_history_lost = repl_primary_deactivate,
+        .on_announcement = repl_acceptor__hear,
         .on_records = repl_sender_put,
         .on_round = repl_sender_describe,
     };
@@ -452,11 +473,14 @@ static void begin_handshake(struct shard *shard) {
 static void run_link(struct shard *shard, bool may_connect) {
     const struct acceptor *acceptor = repl_acceptor__state(shard->server);
     replica_link_receive(shard);
-    const char *objection =
-        acceptor_may_keep_link(acceptor) ? NULL : "an election has begun or min-replicas-to-ack has changed";
+    const char *objection = acceptor_may_keep_link(acceptor)
+                                ? NULL
+                                : "an election has begun, or this node has left the membership";
     if (replica_link_maintain(shard, objection))
         replica_link_acknowledge(shard, repl_acceptor__ack_offset(shard));
     replica_link_settle(shard);
+    if (acceptor_is_awaited(acceptor))
+        shard->server->repl.replica->connect_at_ms = 0;
     if (may_connect && acceptor_may_connect(acceptor) && replica_link_connect(shard))
         begin_handshake(shard);
     replica_link_flush(shard);
@@ -479,7 +503,8 @@ void repl_role__run(struct shard *shard) {
     if (role->state == REPL_ROLE_STEADY || replica->target == REPLICA_TARGET_CHANGED ||
         (role->has_own_id && replica->state != REPLICA_LINK_DOWN))
         return;
-    bool is_failover = role->is_paused || role->failover != REPL_FAILOVER_NONE;
+    bool is_failover = role->is_paused || role->failover != REPL_FAILOVER_NONE ||
+                       (replica->source.port != 0 && replica->host[0] == '\0');
     bool must_follow = replica->host[0] != '\0' || is_failover;
     if (must_follow && !history->is_following)
         drain_then_demote(shard);

@@ -8,6 +8,7 @@
 #include "shards/request/inflight/drain.h"
 #include "shards/runtime/server.h"
 
+struct acceptor_address;
 struct replica_events;
 
 /* Client writes wait unless the state is STEADY. repl_role.c has the transitions. */
@@ -52,6 +53,7 @@ struct repl_role {
     int64_t search_at_ms;    /* of the next search for a willing sentinel; INT64_MAX while one runs */
 
     struct repl_acceptor *acceptor;
+    struct repl_node_state *state_file;
     struct repl_election election;
     struct repl_sentinels *sentinels;
 };
@@ -65,6 +67,9 @@ const struct replica_events *repl_role__link_events(void);
 
 /* Records the wanted primary, also in the configuration. An empty host means none. */
 void repl_role__set(struct shard *shard, const char *host, int port);
+
+/* Makes the link lead to this member, or with port 0 to the primary again. A primary is paused meanwhile. */
+void repl_role__set_source(struct shard *shard, const struct acceptor_address *source);
 
 /* Holds writes and starts a FAILOVER to replica->host, or to any replica if that is empty. */
 void repl_role__begin_failover(struct shard *shard);

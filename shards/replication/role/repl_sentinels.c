@@ -6,7 +6,7 @@
  * then wait for a long command there. */
 #include "shards/replication/role/repl_sentinels.h"
 
-#include "cluster/acceptor/acceptor_forecast.h"
+#include "cluster/acceptor/elector.h"
 #include "cluster/sentinel/sentinel.h"
 #include "core/base/mem.h"
 #include "core/base/min_max.h"
@@ -101,11 +101,19 @@ bool repl_sentinels__command(struct exec *x) {
     return true;
 }
 
+bool repl_sentinels__are_watching(const struct server *server) {
+    struct repl_sentinels *kept = server->repl.role->sentinels;
+    pthread_mutex_lock(&kept->mutex);
+    bool are_watching = repl_now_ms(server->shards[0]) < kept->until_ms;
+    pthread_mutex_unlock(&kept->mutex);
+    return are_watching;
+}
+
 void repl_sentinels__describe(const struct server *server, struct buf *text) {
     struct repl_sentinels *kept = server->repl.role->sentinels;
     int64_t now_ms = repl_now_ms(server->shards[0]);
     pthread_mutex_lock(&kept->mutex);
     if (now_ms < kept->until_ms)
-        acceptor_forecast_put_info("", buf_bytes(&kept->refusal), text);
+        elector_put_forecast("", buf_bytes(&kept->refusal), text);
     pthread_mutex_unlock(&kept->mutex);
 }

@@ -25,5 +25,8 @@ bool repl_sentinels__offer_handover(const struct shard *shard);
 /* Returns false, without a reply, unless the command is REPLCONF FORECAST. */
 bool repl_sentinels__command(struct exec *x);
 
+/* On shard 0: true if a Basalt sentinel has sent a forecast recently. */
+bool repl_sentinels__are_watching(const struct server *server);
+
 /* On shard 0: appends INFO's lines with the forecast, if a sentinel has sent one recently. */
 void repl_sentinels__describe(const struct server *server, struct buf *text);

@@ -2,7 +2,6 @@
 #include "shards/replication/role/repl_state_file.h"
 
 #include "cluster/replication/repl_names.h"
-#include "core/base/num.h"
 #include "core/config/sections/process.h"
 #include "shards/replication/history/repl_history.h"
 #include "shards/replication/replica/replica_load.h"
@@ -55,29 +54,14 @@ bool repl_state_file__adopt_position(struct server *server, const char *id, int6
     return true;
 }
 
-/* Returns false if `data` is not valid. */
-static bool take_saved_state(struct bytes *data, struct saved_state *state_out) {
-    *state_out = (struct saved_state){0};
-    if (data->len < sizeof *state_out)
-        return false;
-    memcpy(state_out, data->ptr, sizeof *state_out);
-    *data = bytes_of(data->ptr + sizeof *state_out, data->len - sizeof *state_out);
-    return state_out->format == sizeof *state_out && state_out->unapplied_bytes <= data->len;
-}
-
-int64_t repl_state_file__find_end(struct bytes data, char *id_out) {
-    struct saved_state state;
-    int64_t end;
-    bool is_valid = take_saved_state(&data, &state) && state.id[0] != '\0';
-    memcpy(id_out, state.id, RUN_ID_CHARS);
-    id_out[RUN_ID_CHARS] = '\0';
-    return is_valid && num_add(state.start, (int64_t)(data.len - state.unapplied_bytes), &end) ? end : -1;
-}
-
 bool repl_state_file__adopt(struct server *server, struct bytes data) {
     struct repl_backlog *backlog = &server->repl.history->backlog;
     struct saved_state state;
-    if (!take_saved_state(&data, &state) ||
+    if (data.len < sizeof state)
+        return false;
+    memcpy(&state, data.ptr, sizeof state);
+    data = bytes_of(data.ptr + sizeof state, data.len - sizeof state);
+    if (state.format != sizeof state || state.unapplied_bytes > data.len ||
         !repl_state_file__adopt_position(server, state.id, state.start, state.db, BYTES_NONE))
         return false;
     repl_backlog_append(backlog,

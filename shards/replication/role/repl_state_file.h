@@ -11,10 +11,6 @@ struct server;
 void repl_state_file__encode(const struct server *server, int64_t start, struct bytes unapplied,
                              struct buf *out);
 
-/* Returns the offset at which the backlog in `data` ends, or -1 if `data` is not valid. `id_out` gets the replication
- * ID as a C string. */
-int64_t repl_state_file__find_end(struct bytes data, char *id_out);
-
 /* Adopts the history and the unapplied writes in `data`. Returns false, and changes nothing, if it is not valid. */
 bool repl_state_file__adopt(struct server *server, struct bytes data);
 

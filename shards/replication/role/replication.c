@@ -25,6 +25,7 @@
 #include "shards/replication/replica/replica_streams.h"
 #include "shards/replication/role/repl_acceptor.h"
 #include "shards/replication/role/repl_handover.h"
+#include "shards/replication/role/repl_node_state.h"
 #include "shards/replication/role/repl_role.h"
 #include "shards/replication/role/repl_sentinels.h"
 #include "shards/request/gate/gate.h"
@@ -88,6 +89,10 @@ void replication_tick(struct shard *shard) {
                                        MS_PER_S);
     if (shard->index == 0)
         shard->server->repl.replica->log.is_position_due = true;
+    /* A sentinel with a generated file may be given this node, and then needs its last primary. */
+    if (shard->index == 0 && atomic_load(&shard->server->is_replica) &&
+        repl_sentinels__are_watching(shard->server))
+        repl_node_state__keep_role(shard->server->repl.role->state_file);
 }
 
 int64_t replication_due_ms(const struct shard *shard) {
@@ -172,7 +177,6 @@ static ATTR_NOINLINE void run_primary_side(struct shard *shard) {
         .is_role_changing = server->repl.role->state != REPL_ROLE_STEADY,
         .is_applying = !replica_apply_is_idle(server->repl.replica),
         .is_stale = !link_is_empty(&server->repl.primary->sessions) && repl_role__is_stale(server),
-        .kept_offset = repl_acceptor__kept_offset(server->repl.role->acceptor),
     };
     repl_primary_run(shard, &facts);
 }
@@ -253,6 +257,7 @@ void replication_stop(struct shard *shard) {
     role->is_paused = false;
     repl_handover__end(shard->server);
     repl_role__end_failover(shard, "the server is shutting down");
+    replica->source.port = 0;
     replica_set_target(replica, REPLICA_TARGET_CHANGED);
     repl_wake(shard);
     SHARD_WAIT_UNTIL(shard, replica->state == REPLICA_LINK_DOWN && role->state == REPL_ROLE_STEADY &&
@@ -336,6 +341,7 @@ void replication_describe(const struct server *server, struct buf *text) {
     unsigned index = 0;
     repl_acceptor__describe(server, text);
     repl_handover__describe(server, text);
+    buf_printf(text, "repl_persistent:%d\r\n", config_keeps_data(server->config));
     if (config_replication(server->config)->min_replicas_to_write != 0 &&
         config_replication(server->config)->min_replicas_max_lag != 0)
         buf_printf(text, "min_slaves_good_slaves:%d\r\ngood_replicas_needed:%d\r\n",

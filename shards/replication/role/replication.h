@@ -20,16 +20,18 @@ struct snapshot;
 
 /* ---- the role across a restart ---- */
 
-/* Under min-replicas-to-ack, sets `replicaof` if this node was demoted and then stopped cleanly without CONFIG REWRITE.
- * As a primary, it could neither serve nor take part in a failover.
+/* Sets `replicaof` to the role in the node's state file, unless the operator has changed the directive since.
  *
  * Also sets min-replicas-to-ack on a member that last ran with it, if the configuration lacks it. Otherwise the
  * replicas would copy whatever data a primary has found at its start, and a replica could not vouch for a successor.
  * Call it before the shards are created. */
 void replication_restore_role(struct server *server);
 
-/* Records whether the configuration file has `replicaof`. The caller holds shard 0's baton, or no thread is running. */
-void replication_note_configured_role(struct server *server, bool is_replica);
+/* Makes the state file keep the role from now on. The caller holds shard 0's baton. */
+void replication_keep_role(struct server *server);
+
+/* Records that the configuration file now has the current role. The caller holds shard 0's baton. */
+void replication_note_configured_role(struct server *server);
 
 /* ---- every shard ---- */
 
@@ -127,12 +129,9 @@ void replication_put_position(struct shard *shard, struct snapshot *snapshot, st
  * the AOF. On the main thread, after all others have ended. */
 void replication_save_state(struct server *server, bool has_aof, struct buf *state);
 
-/* Continues from that `state`, which may be empty, or from the position in the loaded RDB file. On shard 0's own
- * thread at start-up, while the server is still loading; runs the event loop. */
-void replication_restore(struct shard *shard, struct bytes state);
-
-/* Appends the acceptor's record, if `state` is that of its last clean stop. A recovery_describe_stop_fn. */
-void replication_describe_stop(const struct server *server, struct bytes state, struct buf *text);
+/* Continues from that state (loading.repl_state), which may be empty, or from the position in the loaded RDB file.
+ * On shard 0's own thread at start-up, while the server is still loading; runs the event loop. */
+void replication_restore(struct shard *shard);
 
 /* Ends the handover, if any, and resumes writes. */
 void replication_end_drain(struct server *server);

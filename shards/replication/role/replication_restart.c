@@ -7,6 +7,7 @@
  *   I1  a position is saved only if it describes the saved data exactly.
  *   I2  a restarted primary takes a new ID, because the old one may have continued elsewhere.
  *   I3  its logs are on before any key can change or expire. */
+#include "core/base/keyhash.h"
 #include "core/config/sections/aof.h"
 #include "core/config/sections/replication.h"
 #include "persist/aof/aof_repl_state.h"
@@ -16,8 +17,7 @@
 #include "shards/replication/primary/repl_round.h"
 #include "shards/replication/replica/replica_apply.h"
 #include "shards/replication/replica/replica_state.h"
-#include "shards/replication/role/repl_acceptor.h"
-#include "shards/replication/role/repl_acceptor_file.h"
+#include "shards/replication/role/repl_node_state.h"
 #include "shards/replication/role/repl_role.h"
 #include "shards/replication/role/repl_state_file.h"
 #include "shards/replication/role/replication.h"
@@ -139,47 +139,64 @@ static void override_directive(struct server *server, const char *name, struct b
     must(is_valid);
 }
 
-void replication_restore_role(struct server *server) {
-    const struct config *config = server->config;
-    bool needs_acks = config_replication(config)->min_replicas_to_ack != 0;
-    bool has_role = config_replication(config)->replicaof.count != 0 || server->gossip != NULL;
-    replication_note_configured_role(server, config_replication(config)->replicaof.count != 0);
-    if (config->is_sentinel || (needs_acks && has_role))
-        return;
-    struct acceptor_file saved;
-    struct repl_acceptor_stop stop;
-    repl_acceptor_file__peek(server, &saved, &stop);
+static uint64_t identify_role(const struct config *config) {
+    const struct config_list *replicaof = &config_replication(config)->replicaof;
+    uint64_t id = 0;
+    for (size_t i = 0; i < replicaof->count; i++)
+        id = keyhash_hash(bytes_cstr(replicaof->items[i]), id);
+    return id;
+}
+
+static void restore_primary(struct server *server, const struct node_role *role) {
     struct buf value = {0};
-    if (needs_acks && stop.upstream.port != 0) {
-        buf_printf(&value, "%s %d", stop.upstream.host, stop.upstream.port);
-        override_directive(server, "replicaof", buf_bytes(&value));
-        logger_log(
-            &server->logger, LOGLEVEL_WARNING,
-            "Continuing as a replica of %s:%d, although the configuration has no replicaof. Run CONFIG "
-            "REWRITE to keep that role after a crash too.",
-            stop.upstream.host, stop.upstream.port);
-    } else if (!needs_acks && saved.record.promised != 0 && saved.record.needed != 0 &&
-               !is_configured(config, "min-replicas-to-ack")) {
-        buf_printf(&value, "%u", saved.record.needed);
-        override_directive(server, "min-replicas-to-ack", buf_bytes(&value));
-        logger_log(
-            &server->logger, LOGLEVEL_WARNING,
-            "Continuing with min-replicas-to-ack %u, although the configuration lacks it, so that no "
-            "acknowledged write is lost. Run CONFIG REWRITE to save it, or set it to 0 to turn it off.",
-            saved.record.needed);
-    }
+    if (role->primary.port != 0)
+        buf_printf(&value, "%s %d", role->primary.host, role->primary.port);
+    else
+        BUF_PUT_LIT(&value, "no one");
+    override_directive(server, "replicaof", buf_bytes(&value));
+    if (identify_role(server->config) != role->configured)
+        logger_log(&server->logger, LOGLEVEL_NOTICE,
+                   "Continuing with replicaof %.*s, the role that this node has last had. To change that, "
+                   "send REPLICAOF, or edit replicaof in the configuration.",
+                   (int)value.len, value.ptr);
     buf_deinit(&value);
 }
 
-void replication_note_configured_role(struct server *server, bool is_replica) {
-    server->repl.is_configured_as_primary = !is_replica;
+static void restore_setting(struct server *server, unsigned setting) {
+    char text[NUM_INT_TEXT_MAX];
+    override_directive(server, "min-replicas-to-ack", bytes_of(text, num_from_uint(text, setting)));
+    logger_log(&server->logger, LOGLEVEL_WARNING,
+               "Continuing with min-replicas-to-ack %u, although the configuration lacks it, so that no "
+               "acknowledged write is lost. Run CONFIG REWRITE to save it, or set it to 0 to turn it off.",
+               setting);
 }
 
-void replication_describe_stop(const struct server *server, struct bytes state, struct buf *text) {
-    char id[RUN_ID_CHARS + 1];
-    int64_t offset = repl_state_file__find_end(state, id);
-    if (offset >= 0 && config_replication(server->config)->min_replicas_to_ack != 0)
-        repl_acceptor__describe_stop(server, id, offset, text);
+void replication_restore_role(struct server *server) {
+    const struct config *config = server->config;
+    struct node_state saved;
+    server->repl.configured_role = identify_role(config);
+    if (config->is_sentinel)
+        return;
+    repl_node_state__peek(server, &saved);
+    bool has_role =
+        saved.role.port != 0 && saved.role.port == config_replication_port(config) && server->gossip == NULL;
+    if (has_role && saved.role.configured == server->repl.configured_role)
+        restore_primary(server, &saved.role);
+    unsigned setting =
+        config_replication(config)->replicaof.count == 0 ? saved.acceptor.record.needed : saved.setting;
+    if (setting != 0 && saved.acceptor.record.count != 0 &&
+        config_replication(config)->min_replicas_to_ack == 0 && !is_configured(config, "min-replicas-to-ack"))
+        restore_setting(server, setting);
+}
+
+void replication_keep_role(struct server *server) {
+    repl_node_state__keep_role(server->repl.role->state_file);
+    repl_wake(server->shards[0]);
+}
+
+void replication_note_configured_role(struct server *server) {
+    server->repl.configured_role = identify_role(server->config);
+    repl_node_state__note_role(server->repl.role->state_file);
 }
 
 static bool adopt_fields(struct server *server, const struct loading *saved) {
@@ -188,12 +205,12 @@ static bool adopt_fields(struct server *server, const struct loading *saved) {
                                            buf_bytes(&saved->repl_unapplied));
 }
 
-void replication_restore(struct shard *shard, struct bytes state) {
+void replication_restore(struct shard *shard) {
     struct server *server = shard->server;
     struct repl_history *history = server->repl.history;
     struct repl_primary *primary = server->repl.primary;
-    repl_acceptor__restore(server, buf_bytes(&server->loading->checkpoint));
-    if (!repl_state_file__adopt(server, state) && !adopt_fields(server, server->loading))
+    if (!repl_state_file__adopt(server, server->loading->repl_state) &&
+        !adopt_fields(server, server->loading))
         return;
     logger_log(&server->logger, LOGLEVEL_NOTICE, "Replication continues from offset %" PRId64,
                history->backlog.end);

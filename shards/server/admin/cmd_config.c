@@ -6,6 +6,7 @@
  * step that makes it (scatter_gather.h). */
 #include "shards/server/admin/cmd_config.h"
 
+#include "cluster/sentinel/sentinel.h"
 #include "core/base/mem.h"
 #include "core/ds/glob.h"
 #include "core/handlers/cmd.h"
@@ -28,6 +29,7 @@
 
 #include <errno.h>
 #include <limits.h>
+#include <unistd.h>
 
 /* ---- GET ---- */
 
@@ -152,6 +154,14 @@ static void config_change_master(struct shard *shard, const struct conn *conn, c
     mem_free(pairs);
 }
 
+void cmd_config_set_one(struct shard *shard, struct bytes name, struct bytes value) {
+    struct config_outcome outcome = {0};
+    config_change_master(shard, NULL, (struct bytes[]){name, value}, 2, &outcome);
+    must(outcome.error.len == 0);
+    if (outcome.change)
+        scatter_gather_start_silent(shard, &config_swap, outcome.change);
+}
+
 /* Applies a change that needs shard 0's own thread. Does nothing on other shards. */
 static void config_thread_collect(struct shard *shard, const void *input, void *result) {
     const struct request *r = input;
@@ -261,23 +271,17 @@ void cmd_config_resetstat(struct exec *x) {
 
 /* ---- REWRITE ---- */
 
-/* The sentinels of Basalt, Redis and Valkey all name their connection in this way. The connection may belong to another
- * shard, but it runs no command, and so keeps its name, until it has the reply. */
+/* The connection may belong to another shard, but it runs no command, and so keeps its name, until it has the reply. */
 static bool config_is_from_sentinel(const struct shard *shard) {
     const struct conn *conn = shard->current->to.conn;
     return conn != NULL && conn->labels.name != NULL &&
-           glob_match(BYTES_LIT("sentinel-*-cmd"), bytes_cstr(conn->labels.name), GLOB_NOCASE);
+           strncmp(conn->labels.name, SENTINEL_LINK_PREFIX, strlen(SENTINEL_LINK_PREFIX)) == 0;
 }
 
-/* Makes the new text of the file, or returns false with the reason in `error`. A sentinel needs only the role saved.
- * The rest of the file may have edits that wait for a restart, and that restart is what causes a handover. */
+/* Makes the new text of the file, or returns false with the reason in `error`. */
 static bool config_render(const struct shard *shard, bool is_all, struct bytes before, struct buf *after,
                           struct buf *error) {
     struct config *config = shard->server->config;
-    if (before.len != 0 && config_is_from_sentinel(shard)) {
-        config_rewrite_role(config, before, after);
-        return true;
-    }
     acl_update_put_config(shard->server, before, error);
     (is_all ? config_rewrite_all : config_rewrite)(config, before, after);
     config_lines_clear(&config->acl_lines);
@@ -300,7 +304,7 @@ static void config_rewrite_file(struct exec *x, bool is_all) {
                    conflict.ptr);
         resp_errorf(x->out, "ERR Rewriting config file: %.*s", (int)conflict.len, conflict.ptr);
     } else if (is_read && whole_file_replace(server->fs, path, buf_bytes(&after))) {
-        replication_note_configured_role(server, atomic_load(&server->is_replica));
+        replication_note_configured_role(server);
         logger_log(&server->logger, LOGLEVEL_NOTICE, "CONFIG REWRITE executed with success.");
         resp_ok(x->out);
     } else {
@@ -314,8 +318,17 @@ static void config_rewrite_file(struct exec *x, bool is_all) {
     buf_deinit(&conflict);
 }
 
+/* A Basalt sentinel needs only the role saved, and that goes to the node's state file. The configuration file may have
+ * edits that wait for a restart, and that restart is what causes a handover. A node that cannot write to `dir` does as
+ * Redis does. */
 void cmd_config_rewrite(struct exec *x) {
-    config_rewrite_file(x, false);
+    struct server *server = ((struct shard *)x->host)->server;
+    if (!config_is_from_sentinel(x->host) || io_fs_access(server->fs, ".", W_OK) != ERR_OK) {
+        config_rewrite_file(x, false);
+        return;
+    }
+    replication_keep_role(server);
+    resp_ok(x->out);
 }
 
 void cmd_config_rewrite_all(struct exec *x) {

@@ -1,9 +1,15 @@
-/* cmd_config.h: the part of CONFIG SET that FT.CONFIG SET shares. Thread: the one that runs shard 0. */
+/* cmd_config.h: the parts of CONFIG SET that other features share. Thread: the one that runs shard 0. */
 #pragma once
 
 #include "core/exec/exec.h"
+
+struct shard;
 
 /* Sets directives as CONFIG SET does, and replies once every shard has the new values. Borrows `words`, which are
  * `word_count` names and values in turn. The caller has checked that the directives may change now, and that none
  * needs another thread (live_config_needs_thread). */
 void cmd_config_set_directives(struct exec *x, const struct bytes *words, int word_count);
+
+/* Does what CONFIG SET does, with a valid value of a directive that opens no socket. The master copy changes at once,
+ * and each shard switches before it runs a later message of shard 0. The caller holds shard 0's baton. */
+void cmd_config_set_one(struct shard *shard, struct bytes name, struct bytes value);

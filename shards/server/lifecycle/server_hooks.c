@@ -29,6 +29,7 @@
 #include "shards/runtime/server.h"
 #include "shards/search/definitions/definitions.h"
 #include "shards/search/query/search_indexing.h"
+#include "shards/server/admin/cmd_config.h"
 #include "shards/server/admin/live_config.h"
 #include "shards/server/busy/busy_commands.h"
 #include "shards/server/busy/busy_loop.h"
@@ -92,7 +93,7 @@ const struct hooks *server_hooks(void) {
         .route_streamed = route_streamed,
         .put_repl_position = replication_put_position,
         .collect_replication = replication_collect,
-        .restore_replication = replication_restore,
+        .set_directive = cmd_config_set_one,
         .end_visit = server_end_visit,
         .on_key_changed = shard_on_changed,
         .on_view_changed = server_on_view_changed,

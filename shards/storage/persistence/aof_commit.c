@@ -60,8 +60,17 @@ bool aof_is_stored(const struct shard *shard, uint64_t seq) {
     return seq <= last_stored(shard->aof) || seq > shard->aof->last_seq;
 }
 
+void aof__publish_end(struct aof *aof) {
+    atomic_uint_fast64_t *published = &aof->shard->aof_status->acked_end;
+    uint64_t acked = aof__count_acked(aof), base_seq = aof->writer.base_seq;
+    uint64_t end = aof_position(aof->generation, acked > base_seq ? acked - base_seq : 0);
+    if (end != atomic_load_explicit(published, memory_order_relaxed))
+        atomic_store_explicit(published, end, memory_order_relaxed);
+}
+
 void aof_tick(struct shard *shard) {
     if (shard->aof != NULL) {
+        aof__publish_end(shard->aof);
         aof_writer_trim(&shard->aof->writer);
         buf_trim(&shard->engine.effects);
     }

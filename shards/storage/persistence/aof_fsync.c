@@ -9,7 +9,6 @@
 #include "core/base/time_units.h"
 #include "core/config/sections/aof.h"
 #include "core/config/sections/process.h"
-#include "persist/aof/aof_checkpoint.h"
 #include "shards/request/commit/commit.h"
 #include "shards/request/gate/gate.h"
 #include "shards/request/gate/gate_cause.h"
@@ -266,14 +265,6 @@ static void flush_writer(struct aof *aof) {
         fsync_delay_begin(&aof->fsync_delay);
 }
 
-static void publish_acked_end(struct aof *aof) {
-    atomic_uint_fast64_t *published = &aof->shard->aof_status->acked_end;
-    uint64_t acked = aof__count_acked(aof), base_seq = aof->writer.base_seq;
-    uint64_t end = aof_checkpoint_end(aof->generation, acked > base_seq ? acked - base_seq : 0);
-    if (end != atomic_load_explicit(published, memory_order_relaxed))
-        atomic_store_explicit(published, end, memory_order_relaxed);
-}
-
 void aof_flush(struct shard *shard) {
     struct aof *aof = shard->aof;
     aof_write(shard);
@@ -281,7 +272,7 @@ void aof_flush(struct shard *shard) {
     if (aof__must_sync_journaled(aof))
         aof_writer_sync(&aof->writer);
     if (aof->sync == AOF_SYNC_ALWAYS)
-        publish_acked_end(aof);
+        aof__publish_end(aof);
     if (UNLIKELY(aof->rotation != NULL))
         aof__check_rotation(aof);
     if (UNLIKELY(aof->synced_rotation != NULL))

@@ -101,6 +101,9 @@ void aof__drain(struct aof *aof);
 /* Updates and returns aof->acked. */
 uint64_t aof__count_acked(struct aof *aof);
 
+/* Updates aof_status.acked_end. */
+void aof__publish_end(struct aof *aof);
+
 /* Reports to commit.h what the writer has stored, which may release replies. */
 void aof__commit(struct aof *aof);
 

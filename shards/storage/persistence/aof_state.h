@@ -27,6 +27,11 @@ struct aof_follower {
     bool (*on_new_segment)(struct shard *shard);
 };
 
+/* Combines the numbers of a generation and of a frame in it, so that a later end is a greater number. */
+static inline uint64_t aof_position(uint64_t generation, uint64_t seq) {
+    return (generation << 36) + seq;
+}
+
 /* Per shard. Any thread may read the fields. */
 struct aof_status {
     atomic_int fault;                    /* enum err: why this shard's segment cannot be written */
@@ -35,7 +40,7 @@ struct aof_status {
     atomic_uint_fast64_t durable_epoch;  /* the last marker that is durable */
     atomic_bool is_held_up; /* unwritten frames wait for a file operation, and the policy is not `always` */
     atomic_uint_fast64_t file_bytes; /* published copy of aof_sizes.file_bytes */
-    /* Under appendfsync always: the last frame that any recovery will keep, as an aof_checkpoint_end. */
+    /* The last acknowledged frame, as an aof_position. Without appendfsync always it lags by a tick. */
     atomic_uint_fast64_t acked_end;
 };
 

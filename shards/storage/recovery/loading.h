@@ -41,9 +41,12 @@ struct loading {
     int64_t repl_offset, repl_db;
     struct buf
         repl_unapplied; /* a replica's unapplied writes (docs/design/replication.md); freed when the load ends */
-    struct buf
-        checkpoint; /* the text of the AOF's valid checkpoint (docs/design/failover.md); freed when the load ends */
-    bool is_copy; /* the AOF's files are not those that a server has written, but copies */
+    struct bytes repl_state; /* from replication_save_state; valid during FEATURE_RESUME */
+    /* What the start has found, for the node's state file (docs/design/failover.md). Shard 0. */
+    bool is_doubtful; /* the files are copies of those that a server has written, or writes were left out */
+    uint64_t key_count;
+    unsigned aof_end_count;        /* 0: no AOF was found */
+    uint64_t aof_ends[SHARDS_MAX]; /* of its segments, as values of aof_position */
     struct loading_thread threads[SHARDS_MAX];
 };
 

@@ -93,7 +93,6 @@ void recovery_free(struct recovery *r) {
     buf_deinit(&r->repl_state);
     buf_deinit(&r->indexes);
     buf_deinit(&r->server->loading->repl_unapplied);
-    buf_deinit(&r->server->loading->checkpoint);
     config_free(r->config);
     pthread_barrier_destroy(&r->barrier);
     mem_free(r);
@@ -120,7 +119,7 @@ void recovery_set_serving(struct recovery *r) {
     r->is_startup = r->server->reload->deferred == NULL;
 }
 
-void recovery_prepare_start(struct server *server, recovery_describe_stop_fn *describe_stop) {
+void recovery_prepare_start(struct server *server) {
     if (server->config->is_sentinel)
         return;
     if (!recovery_has_preload(server))
@@ -128,7 +127,6 @@ void recovery_prepare_start(struct server *server, recovery_describe_stop_fn *de
     if (!recovery_is_needed(server))
         return;
     server->recovery = recovery_new(server);
-    server->recovery->describe_stop = describe_stop;
     recovery_set_serving(server->recovery);
     gate_close(server, GATE_LOADING);
 }
@@ -466,18 +464,22 @@ static void recovery_finish(struct recovery *r) {
             if (server->shards[i]->engine.dbs[db])
                 keys += keyspace_count(server->shards[i]->engine.dbs[db]);
     double seconds = (double)(io_fresh_ns(server->shards[0]->io) - r->begun_ns) / NS_PER_S;
+    server->loading->key_count = keys;
+    server->loading->is_doubtful |= atomic_load(&server->loading->skipped) != 0;
     recovery__take_received(r);
     if (r->is_preload)
         recovery__preload_finish(r, keys);
+    server->loading->repl_state = buf_bytes(&r->repl_state);
     /* The data no longer matches the saved replication offset. */
     if (atomic_load(&server->loading->skipped) != 0)
         recovery__finish_skipped(r);
     else if (r->is_startup)
-        server->hooks->restore_replication(server->shards[0], buf_bytes(&r->repl_state));
+        (void)server->hooks->run_features(
+            FEATURE_RESUME, (struct feature_args){.server = server, .shard = server->shards[0]});
+    server->loading->repl_state = BYTES_NONE;
     buf_deinit(&r->repl_state);
     buf_deinit(&r->indexes);
     buf_deinit(&r->server->loading->repl_unapplied);
-    buf_deinit(&r->server->loading->checkpoint);
     /* The published total still has the buffers that were just freed, and other shards would evict keys for them. */
     if (eviction_has_limit(server->shards[0]))
         eviction_publish(server->shards[0]);
@@ -688,7 +690,7 @@ static void recovery_wait_for_threads(struct recovery *r, struct shard *shard) {
 
 static void recovery_take_repl_state(struct recovery *r) {
     aof_repl_state_read(&r->location, &r->repl_state);
-    recovery__load_checkpoint(r);
+    recovery__note_ends(r);
     if (aof_repl_state_remove(&r->location) != ERR_OK)
         buf_deinit(&r->repl_state);
 }

@@ -28,13 +28,9 @@ void recovery_free(struct recovery *recovery);
 /* Makes the shards serve clients while they load (loading.h). Call before recovery_run. */
 void recovery_set_serving(struct recovery *recovery);
 
-/* Appends the text of a checkpoint (docs/design/failover.md) for the data that has this replication state, or nothing.
- * On shard 0. */
-typedef void recovery_describe_stop_fn(const struct server *server, struct bytes state, struct buf *text);
-
-/* If there is anything to load, sets server->recovery and makes clients get -LOADING. The load writes the checkpoint of
- * `describe_stop` before it removes the replication state. On the main thread, before the shard threads start. */
-void recovery_prepare_start(struct server *server, recovery_describe_stop_fn *describe_stop);
+/* If there is anything to load, sets server->recovery and makes clients get -LOADING. On the main thread, before the
+ * shard threads start. */
+void recovery_prepare_start(struct server *server);
 
 /* Loads the data without modifying any file or opening an AOF. Call before recovery_run. */
 void recovery_set_read_only(struct recovery *recovery);

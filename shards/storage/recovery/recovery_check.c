@@ -7,13 +7,13 @@
 #include "core/base/min_max.h"
 #include "core/base/num.h"
 #include "core/config/sections/aof.h"
-#include "persist/aof/aof_checkpoint.h"
 #include "persist/aof/aof_dropped.h"
 #include "persist/aof/journal_file.h"
 #include "persist/aof/tail_table.h"
 #include "shards/runtime/injected_bugs.h"
 #include "shards/runtime/server.h"
 #include "shards/storage/persistence/aof_journal.h"
+#include "shards/storage/persistence/aof_state.h"
 #include "shards/storage/recovery/loading.h"
 #include "shards/storage/recovery/recovery_internal.h"
 
@@ -203,7 +203,7 @@ static bool recovery_cut_open(struct recovery *r) {
     for (unsigned k = 0; k < count; k++) {
         r->segments[k].reader = readers[k]; /* aof_cut may have reallocated the reader's buffer */
         r->segments[k].tail = tails[k];
-        r->server->loading->is_copy |= scans[k].is_copy;
+        r->server->loading->is_doubtful |= scans[k].is_copy;
     }
     mem_free(readers);
     mem_free(scans);
@@ -360,40 +360,10 @@ void recovery__truncate(struct recovery *r, unsigned k) {
         recovery__fail(r, path, err_explain(e));
 }
 
-/* ---- the checkpoint ---- */
-
-/* A start destroys the evidence of a clean stop. Were that not put into a checkpoint first, a node that has run without
- * one would have neither after a power cut. The running node retries a failed write, and logs the error. */
-static void checkpoint_stop(struct recovery *r, const struct aof_checkpoint_ends *ends) {
-    struct buf text = {0};
-    if (r->describe_stop != NULL && config_aof(r->config)->appendfsync == APPENDFSYNC_ALWAYS)
-        r->describe_stop(r->server, buf_bytes(&r->repl_state), &text);
-    if (text.len != 0)
-        (void)!aof_checkpoint_write(&r->location, ends, buf_bytes(&text));
-    buf_deinit(&text);
-}
-
-void recovery__load_checkpoint(struct recovery *r) {
+void recovery__note_ends(struct recovery *r) {
     struct loading *loading = r->server->loading;
-    struct aof_checkpoint_ends ends = {.count = r->segment_count};
-    for (unsigned k = 0; k < ends.count; k++)
-        ends.segments[k] = aof_checkpoint_end(r->generation->number, r->segments[k].tail.seq);
-    bool lacks_writes = r->is_short || atomic_load(&loading->skipped) != 0;
-    if (!lacks_writes && !loading->is_copy)
-        checkpoint_stop(r, &ends);
-    enum err e = aof_checkpoint_read(&r->location, &ends, &loading->checkpoint);
-    lacks_writes |= e == ERR_TRUNCATED;
-    if (e == ERR_NOTFOUND || (e == ERR_OK && !lacks_writes && !loading->is_copy))
-        return;
-    buf_deinit(&loading->checkpoint);
-    logger_log(
-        &r->server->logger, LOGLEVEL_WARNING,
-        "Removing the checkpoint in %s, because %s. This node takes part in failovers again once it has "
-        "synced. If no primary is left, see 'All nodes have crashed' in HIGH_AVAILABILITY.md",
-        r->location.dir,
-        lacks_writes       ? "the AOF has lost writes"
-        : loading->is_copy ? "the AOF is a copy and may be old"
-                           : "it is unreadable");
-    if ((e = aof_checkpoint_remove(&r->location)) != ERR_OK)
-        recovery__fail(r, r->location.dir, err_explain(e));
+    loading->is_doubtful |= r->is_short;
+    loading->aof_end_count = r->segment_count;
+    for (unsigned k = 0; k < r->segment_count; k++)
+        loading->aof_ends[k] = aof_position(r->generation->number, r->segments[k].tail.seq);
 }

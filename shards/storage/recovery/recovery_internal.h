@@ -77,12 +77,11 @@ struct recovery {
     enum recovery_step step;
     struct manifest_location location;
     struct manifest manifest;
-    pthread_barrier_t barrier;                /* separates the steps unless is_serving */
-    atomic_bool has_failed;                   /* I1 of recovery.c */
-    bool is_serving;                          /* clients are served during the load */
-    recovery_describe_stop_fn *describe_stop; /* may be NULL */
-    bool is_startup;                          /* neither a reload nor a tool */
-    struct buf repl_state;                    /* from aof_repl_state.h */
+    pthread_barrier_t barrier;      /* separates the steps unless is_serving */
+    atomic_bool has_failed;         /* I1 of recovery.c */
+    bool is_serving;                /* clients are served during the load */
+    bool is_startup;                /* neither a reload nor a tool */
+    struct buf repl_state;          /* from aof_repl_state.h */
     struct repl_received *received; /* the input frames of a replica; NULL unless a start loads segments */
     struct buf indexes;             /* search index definitions for `engines` (search_persist.h) */
     bool is_single_thread;          /* one thread runs every shard's steps in turn */
@@ -207,7 +206,7 @@ const char *recovery__preload_path(const struct recovery *r);
 enum err recovery__preload_list(const struct recovery *r, struct redis_files *files_out, char *why,
                                 size_t why_size) ATTR_MUST_USE;
 
-/* Before generation `number` replaces the AOF: keeps its files, and removes its replication state and checkpoint. */
+/* Before generation `number` replaces the AOF: keeps its files, and removes its replication state. */
 enum err recovery__preload_keep_aof(struct recovery *r, uint64_t number) ATTR_MUST_USE;
 
 /* Before STEP_FINISH: records the restore durably. If that is not possible, fails the load and returns false. */
@@ -276,9 +275,8 @@ void recovery__keep_dropped(struct recovery *r, unsigned k);
 /* Truncates segment k to the cut and makes the rest durable. */
 void recovery__truncate(struct recovery *r, unsigned k);
 
-/* After the last generation's truncation: writes the checkpoint of a clean stop, if one is due. Then fills
- * loading.checkpoint, or removes a checkpoint that is no longer true. */
-void recovery__load_checkpoint(struct recovery *r);
+/* After the last generation's truncation: tells struct loading how far the AOF reaches. */
+void recovery__note_ends(struct recovery *r);
 
 /* ---- recovery_received.c ---- */
 

@@ -11,7 +11,6 @@
 #include "core/config/sections/snapshots.h"
 #include "core/os/runtime_file.h"
 #include "core/os/whole_file.h"
-#include "persist/aof/aof_checkpoint.h"
 #include "persist/aof/aof_dir.h"
 #include "persist/aof/aof_files.h"
 #include "persist/aof/aof_repl_state.h"
@@ -101,7 +100,7 @@ void recovery__preload_open(struct recovery *r) {
         }
         r->server->aof->lock = lock;
     }
-    r->server->loading->is_copy = true; /* I3 */
+    r->server->loading->is_doubtful = true; /* I3 */
     recovery__redis_find(r);
     r->has_snapshot = preload_is_file(r->server->fs, config_aof(r->config)->preload_file,
                                       config_snapshots(r->config)->dbfilename);
@@ -171,9 +170,7 @@ enum err recovery__preload_keep_aof(struct recovery *r, uint64_t number) {
     char aside[32];
     bool has_moved = false;
     snprintf(aside, sizeof aside, "replaced-%" PRId64, r->server->loading->started_ms);
-    enum err e = aof_checkpoint_remove(&r->location); /* I3 */
-    if (e == ERR_OK)
-        e = aof_repl_state_remove(&r->location);
+    enum err e = aof_repl_state_remove(&r->location); /* I3 */
     if (e == ERR_OK)
         e = aof_dir_set_aside(&r->location, number, aside, &has_moved); /* I2 */
     if (has_moved)

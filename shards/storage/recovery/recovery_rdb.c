@@ -162,7 +162,7 @@ static bool rdb_on_item(void *ctx, enum rdb_item item, struct rdb_file_reader *f
         return rdb_load_library(server, f) || recovery__try_skip(r, r->rdb->path, f->why);
     if (item == RDB_ITEM_AUX && r->warm != NULL && bytes_is_word(f->name.bytes, WARM_REPL_STATE_FIELD))
         buf_put_bytes(&r->repl_state, f->value.bytes);
-    if (item == RDB_ITEM_AUX && !r->is_aof && !r->is_preload)
+    if (item == RDB_ITEM_AUX && (!r->is_aof || r->has_snapshot) && !r->is_preload)
         rdb_note_position(server->loading, f->name.bytes, f->value.bytes);
     if (item == RDB_ITEM_AUX)
         rdb_log_aux(server, f);

@@ -207,6 +207,7 @@ def test_the_saved_backlog_serves_a_lagging_replica_but_only_with_the_same_aof(n
     path = server.data_dir / "appendonlydir/.appendonly.aof.replication"
     state = path.read_bytes()
     client = server.start().client()
+    assert info(client, "master_replid") != info(client, "master_replid2") == raw.replid
     assert RawReplica(server, raw.replid, raw.offset + 1).writes(client)[:2] == ["SELECT 0", "INCR a"]
     client("INCR", "a")
     server.kill()

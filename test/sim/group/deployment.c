@@ -3,6 +3,7 @@
  * The timeouts are about a quarter of the usual ones, because a run costs CPU time for each simulated second. */
 #include "test/sim/group/deployment.h"
 
+#include "core/base/min_max.h"
 #include "core/base/time_units.h"
 #include "test/sim/harness/seeds.h"
 
@@ -48,9 +49,26 @@ bool deployment_has(unsigned traits) {
 
 /* ---- nodes ---- */
 
+/* Does what the start script of a container does. The last `replicaof` in the file counts. */
+static void generate_role(const struct node *node) {
+    const char *reply = ask(deployment.sentinels[0]->machine, "SENTINEL MASTER %s", node->group->name);
+    int64_t port = reply_number(reply, "port\r\n$4\r\n");
+    struct buf text = {0};
+    if (port > 0 && machine_read_file(node->machine, MACHINE_CONFIG_FILE, &text)) {
+        if (port == node->machine->port)
+            BUF_PUT_LIT(&text, "replicaof no one\n");
+        else
+            buf_printf(&text, "replicaof 127.0.0.1 %d\n", (int)port);
+        (void)machine_write_file(node->machine, MACHINE_CONFIG_FILE, buf_bytes(&text));
+    }
+    buf_deinit(&text);
+}
+
 void node_start(struct node *node) {
     struct machine *machine = node->machine;
     bool is_up;
+    if (deployment_has(TRAIT_GENERATED) && !machine->is_running && node->group && deployment.sentinels[0])
+        generate_role(node);
     if (machine->is_running || machine->is_off || node->is_held || !node->is_deployed)
         return;
     simulation_log("%d starts", machine->port);
@@ -68,7 +86,7 @@ void node_stop(struct node *node) {
     int64_t until_ns = simulation_now_ns() + STOP_S * INT64_C(1000000000);
     simulation_log("%d gets SIGTERM", node->machine->port);
     node->is_held = true;
-    node->is_amnesic |= !deployment_has(TRAIT_FILES);
+    node->has_lost_data |= !deployment_has(TRAIT_FILES);
     unsigned end_count = node->machine->end_count; /* another thread may start the node again at once */
     machine_terminate(node->machine);
     while (node->machine->is_running && node->machine->end_count == end_count &&
@@ -192,7 +210,7 @@ bool group_is_whole(struct group *group) {
         if (node != group->primary && !info_follows(info, group->primary))
             return deployment_note("%d does not follow %d", node->machine->port,
                                    group->primary->machine->port);
-        if (members != group_size(group) - 1)
+        if (deployment_has(TRAIT_ACKS) && members != group_size(group) - 1)
             return deployment_note("%d has %d member replicas", node->machine->port, (int)members);
     }
     return true;
@@ -281,6 +299,27 @@ void group_remove(struct node *node) {
     }
 }
 
+/* The removal stands once a replica has it. */
+static bool try_to_retire(struct group *group, const struct node *node) {
+    char address[32];
+    bool is_listed = !group_see_primary(group);
+    snprintf(address, sizeof address, "127.0.0.1:%d", node->machine->port);
+    EACH_NODE(other) {
+        if (other->group != group)
+            continue;
+        (void)ask(other->machine, "REPLGROUP REMOVE %s", address);
+        const char *members = ask(other->machine, "REPLGROUP MEMBERS");
+        is_listed |= members[0] != '*' || reply_has(members, address);
+    }
+    return !is_listed;
+}
+
+void group_retire(struct group *group, const struct node *node) {
+    bool is_done;
+    if (deployment_has(TRAIT_SENTINEL | TRAIT_ACKS))
+        POLL(is_done, PATIENCE_S, try_to_retire(group, node));
+}
+
 bool group_fail_over(struct group *group, const char *option) {
     if (deployment_has(TRAIT_CLUSTER))
         return order(group_pick_replica(group)->machine, "CLUSTER FAILOVER %s", option);
@@ -334,6 +373,20 @@ bool deployment_is_whole(void) {
     return !deployment_has(TRAIT_CLUSTER) || cluster_is_whole();
 }
 
+unsigned deployment_count_losses(bool must_be_amnesic) {
+    unsigned most = 0;
+    for (const struct group *group = deployment.groups; group < deployment.groups + GROUPS_MAX; group++) {
+        unsigned count = group->has_had_visitor;
+        bool is_amnesic = group->has_had_visitor;
+        for (unsigned i = 0; i < GROUP_NODES_MAX && group->nodes[i] != NULL; i++) {
+            count += group->nodes[i]->has_lost_data || group->nodes[i]->is_amnesic;
+            is_amnesic |= group->nodes[i]->is_amnesic;
+        }
+        most = is_amnesic || !must_be_amnesic ? MAX_OF(count, most) : most;
+    }
+    return most;
+}
+
 bool deployment_has_converged(void) {
     char digests[GROUPS_MAX][DIGEST_SIZE] = {""};
     EACH_NODE(node) {
@@ -354,7 +407,8 @@ bool deployment_has_converged(void) {
 static void choose_settings(const char *persistence) {
     static const char *const loads[] = {"disabled", "disabled", "swapdb", "on-empty-db"};
     struct buf *text = &deployment.settings;
-    buf_printf(text, "%s\nmin-replicas-to-ack 1\nenable-debug-command yes\n", persistence);
+    buf_printf(text, "%s\nmin-replicas-to-ack %d\nenable-debug-command yes\n", persistence,
+               deployment_has(TRAIT_ACKS));
     buf_printf(text,
                "repl-timeout 8\nrepl-ping-replica-period 2\nshutdown-timeout 3\naof-timestamp-enabled yes\n");
     buf_printf(text, "repl-diskless-sync-delay 0\nrepl-diskless-sync %s\n", random_one_in(3) ? "no" : "yes");
@@ -363,8 +417,8 @@ static void choose_settings(const char *persistence) {
     if (seeds_tier_of(deployment.seed) == SEEDS_TIER_USUAL)
         buf_printf(text, "flash-dir .\nflash-size 4mb\nflash-spill-all yes\n");
     if (deployment_has(TRAIT_CLUSTER))
-        buf_printf(text,
-                   "cluster-enabled yes\ncluster-node-timeout 1500\ncluster-replica-validity-factor 0\n");
+        buf_printf(text, "cluster-enabled yes\ncluster-node-timeout 1500\ncluster-replica-validity-factor 0\n"
+                         "cluster-migration-barrier 9\n");
 }
 
 void node_deploy_sentinel(struct node *node) {

@@ -1,7 +1,7 @@
 /* deployment.h: the nodes of a run, set up as HIGH_AVAILABILITY.md says, and what an operator can see of them.
  *
- * A *group* is a primary and its replicas, with min-replicas-to-ack 1. Everything here goes through commands, files and
- * signals, so it does not depend on the server's structures. */
+ * A *group* is a primary and its replicas, mostly with min-replicas-to-ack 1. Everything here goes through commands,
+ * files and signals, so it does not depend on the server's structures. */
 #pragma once
 
 #include "test/sim/group/client.h"
@@ -19,6 +19,8 @@ enum trait {
     TRAIT_FILES = 1 << 4, /* a clean restart keeps the data */
     TRAIT_AOF = 1 << 5,
     TRAIT_FSYNC_ALWAYS = 1 << 6,
+    TRAIT_ACKS = 1 << 7,
+    TRAIT_GENERATED = 1 << 8, /* each start writes `replicaof` with the primary that a sentinel names */
 };
 
 struct node {
@@ -27,7 +29,8 @@ struct node {
     char id[NODE_ID_SIZE];    /* in a cluster */
     bool is_deployed;         /* otherwise it is a spare machine */
     bool is_held;             /* the operator has stopped it, so nothing else starts it */
-    bool is_amnesic;          /* it has lost data in this round, and cannot vouch until it has caught up */
+    bool has_lost_data;       /* in this round, but it still answers as the member that it was */
+    bool is_amnesic;          /* in this round, it may also have lost its identity, or been away for good */
     bool has_had_bad_disk;    /* in this run; it may refuse to stop until it has retried a save */
     bool has_had_wrong_clock; /* in this run */
 };
@@ -36,7 +39,6 @@ struct group {
     char name[8]; /* for the sentinels */
     struct node *nodes[GROUP_NODES_MAX];
     struct node *primary; /* as last seen */
-    bool has_had_crash;   /* in this round, under appendfsync always */
     int visiting_port; /* of a node that is in the other group for a while, and may be elected there; or 0 */
     bool has_had_visitor; /* in this round; the member that has left counts like an amnesic node */
 };
@@ -85,6 +87,10 @@ void deployment_start(unsigned traits, const char *persistence);
 /* True if every group has one primary, which all its replicas follow, and all nodes and sentinels agree on that. */
 bool deployment_is_whole(void);
 
+/* The most members of one group that have lost their data in this round. With `must_be_amnesic`, a group counts only
+ * if one of them is. */
+unsigned deployment_count_losses(bool must_be_amnesic);
+
 /* True if the nodes of each group have equal data. */
 bool deployment_has_converged(void);
 
@@ -115,6 +121,9 @@ void group_add(struct group *group, struct node *node);
 
 /* Stops a node for good, and tells the sentinels or the other cluster nodes. */
 void group_remove(struct node *node);
+
+/* Under Sentinel, removes a node that is gone for good from the group's membership. */
+void group_retire(struct group *group, const struct node *node);
 
 /* Asks for a failover with SENTINEL FAILOVER or CLUSTER FAILOVER. `option` may be empty. */
 bool group_fail_over(struct group *group, const char *option);

@@ -1,6 +1,6 @@
 /* faults.c: what can go wrong during a step. To add a fault, write a function and add a row to the table at the end.
  *
- * A fault that takes data from a node sets its is_amnesic. A group with two such nodes need not recover by itself. */
+ * A fault that takes data from a node sets its has_lost_data. A group with two such nodes may lose writes. */
 #include "test/sim/group/round.h"
 
 #include "core/base/time_units.h"
@@ -8,14 +8,6 @@
 #include <limits.h>
 
 enum { LOAD_MS_MAX = 6000, BOOT_MS_MAX = 5000 };
-
-/* With appendfsync always, no node loses data. All crashes in a group then count as one fault. */
-static void note_crash(struct node *victim) {
-    if (!deployment_has(TRAIT_FSYNC_ALWAYS))
-        victim->is_amnesic = true;
-    else if (victim->group != NULL)
-        victim->group->has_had_crash = true;
-}
 
 /* Half of the starts load for a while, often for longer than it takes to detect a failure. */
 static void choose_load_time(const struct node *node) {
@@ -35,14 +27,14 @@ static void start_and_load(struct node *node) {
 }
 
 static void crash(struct node *victim, int64_t ms) {
-    note_crash(victim);
+    victim->has_lost_data |= !deployment_has(TRAIT_AOF);
     machine_kill(victim->machine);
     thread_sleep_ms(random_one_in(2) ? ms : ms / 100);
     start_and_load(victim);
 }
 
 static void cut_power(struct node *victim, int64_t ms) {
-    note_crash(victim);
+    victim->has_lost_data |= !deployment_has(TRAIT_FSYNC_ALWAYS);
     machine_set_power(victim->machine, false);
     thread_sleep_ms(ms);
     machine_set_power(victim->machine, true);
@@ -58,11 +50,7 @@ static void *boot(void *ctx) {
     return NULL;
 }
 
-static void cut_all_power(ATTR_UNUSED struct node *victim, int64_t ms) {
-    EACH_NODE(node) {
-        note_crash(node);
-        machine_set_power(node->machine, false);
-    }
+static void boot_all(int64_t ms) {
     thread_sleep_ms(ms);
     const struct thread *boots[MACHINES_MAX];
     unsigned count = deployment.node_count;
@@ -70,6 +58,22 @@ static void cut_all_power(ATTR_UNUSED struct node *victim, int64_t ms) {
         boots[i] = thread_start(boot, &deployment.nodes[i]);
     for (unsigned i = 0; i < count; i++)
         thread_join(boots[i]);
+}
+
+static void crash_all(ATTR_UNUSED struct node *victim, int64_t ms) {
+    EACH_NODE(node) {
+        node->has_lost_data |= !deployment_has(TRAIT_AOF);
+        machine_kill(node->machine);
+    }
+    boot_all(ms);
+}
+
+static void cut_all_power(ATTR_UNUSED struct node *victim, int64_t ms) {
+    EACH_NODE(node) {
+        node->has_lost_data |= !deployment_has(TRAIT_FSYNC_ALWAYS);
+        machine_set_power(node->machine, false);
+    }
+    boot_all(ms);
 }
 
 static void restart(struct node *victim, int64_t ms) {
@@ -104,7 +108,7 @@ static void break_disk(struct node *victim, int64_t ms, struct io_sim_faults dis
     while (reply_has(ask(victim->machine, "PING"), "-TIMEOUT"))
         thread_sleep_ms(POLL_MS);
     thread_sleep_ms(POLL_MS);
-    victim->is_amnesic |= victim->machine->end_count != end_count;
+    victim->has_lost_data |= victim->machine->end_count != end_count;
     node_start(victim);
 }
 
@@ -180,7 +184,8 @@ static void fail_over_meanwhile(struct node *victim, ATTR_UNUSED int64_t ms) {
 const struct fault faults[] = {
     {.name = "crash", .run = crash},
     {.name = "power-cut", .run = cut_power},
-    {.name = "power-cut-of-all", .run = cut_all_power, .needs = TRAIT_FSYNC_ALWAYS},
+    {.name = "crash-of-all", .run = crash_all},
+    {.name = "power-cut-of-all", .run = cut_all_power},
     {.name = "restart", .run = restart},
     {.name = "pause", .run = pause_process},
     {.name = "stalled-threads", .run = stall_threads},

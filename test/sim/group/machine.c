@@ -434,6 +434,7 @@ void machine_set_power(struct machine *machine, bool is_on) {
     machine_update_partitions(machine);
     if (is_on)
         return;
+    machine->boot_count++;
     io_sim_power_cut(simulation.sim, machine->host);
     machine_kill(machine);
 }

@@ -24,8 +24,9 @@ struct machine {
     bool is_running; /* its process exists */
     bool is_paused;  /* as by SIGSTOP */
     bool is_off;
-    int64_t clock_error_ms;          /* of its wall clock */
-    int64_t loaded_at_ms;            /* a process that has files to load answers -LOADING until then */
+    int64_t clock_error_ms; /* of its wall clock */
+    int64_t loaded_at_ms;   /* a process that has files to load answers -LOADING until then */
+    unsigned boot_count;
     unsigned end_count;              /* of its processes */
     int exit_status;                 /* of the last process that has ended by itself */
     unsigned cuts[IO_SIM_HOSTS_MAX]; /* by host: the number of partitions that separate the two */

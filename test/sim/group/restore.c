@@ -124,7 +124,8 @@ static bool finish_backup(struct backup *backup, const struct node *primary) {
     bool (*edit)(struct backup *) = backup->edit;
     if (edit == NULL)
         return true;
-    if (primary != backup->origin || primary->is_amnesic || primary->has_had_bad_disk)
+    if (primary != backup->origin || primary->is_amnesic || primary->has_lost_data ||
+        primary->has_had_bad_disk)
         return false;
     backup->edit = NULL;
     archive_pack(&backup->aof, machine_disk(primary->machine), AOF_DIR);
@@ -174,7 +175,7 @@ static enum outcome try_to_restore(struct group *group, struct backup *backup) {
     if (!has_backup)
         return NO_BACKUP;
     bool is_accepted = accept_backup(primary);
-    primary->is_amnesic |= !is_accepted;
+    primary->has_lost_data |= !is_accepted;
     return is_accepted ? RESTORED : DISTURBED;
 }
 
@@ -185,7 +186,8 @@ static bool take_backup(struct group *group, struct backup *backup) {
         return false;
     writers_pause();
     writers_mark();
-    return backup->take(backup) && group_is_whole(group) && group->primary == primary && !primary->is_amnesic;
+    return backup->take(backup) && group_is_whole(group) && group->primary == primary &&
+           !primary->is_amnesic && !primary->has_lost_data;
 }
 
 /* The writers are paused. Any restore must succeed in a round without faults. */
@@ -202,7 +204,8 @@ static void restore(struct round *round, struct backup *backup) {
     }
     if (outcome == RESTORED)
         writers_roll_back(round->tags);
-    else if (outcome == NO_BACKUP ? round->has_had_fault : round_may_stay_down(round))
+    else if (outcome == NO_BACKUP ? round->has_had_fault
+                                  : round_may_stay_down(round) || deployment_count_losses(false) > 1)
         writers_expect_loss();
     else
         deployment_fail("the restore fails: %s",

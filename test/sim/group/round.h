@@ -9,7 +9,7 @@ struct round {
     unsigned tags;               /* one bit for each tag that this group has at the start */
     struct group *other;         /* the other group, or the same if there is only one */
     const struct thread *faults; /* runs them; NULL if the round has none */
-    bool has_had_fault;
+    bool has_had_fault, has_two_faults;
     bool is_awaiting_faults; /* the step does nothing more until they have ended */
     bool may_stay_down;      /* the guide does not promise that the groups recover without help */
 };
@@ -17,7 +17,7 @@ struct round {
 /* Returns when the faults have ended. */
 void round_await_faults(struct round *round);
 
-/* True if the round has may_stay_down, or a group has had two amnesic nodes. */
+/* True if the round has may_stay_down, or two members of a group have lost their data and not all can answer. */
 bool round_may_stay_down(const struct round *round);
 
 /* From now until the end of the round, writes may be lost and nodes be promoted without a proof. */
@@ -28,11 +28,15 @@ void round_linger(void);
 
 enum when { NEVER, WITH_FAULTS, ALWAYS };
 
+/* Which acknowledged writes Redis keeps in a step without faults: all, or those from before the round. */
+enum without_acks { NEEDS_ACKS, KEEPS_ALL, KEEPS_OLD };
+
 struct step {
     const char *name;
     void (*run)(struct round *round);
     unsigned needs;     /* enum trait */
     enum when gives_up; /* the guide says that the step gives up the guarantee */
+    enum without_acks without_acks;
 };
 
 struct fault {

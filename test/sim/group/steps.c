@@ -78,7 +78,8 @@ static void abort_exchange(struct round *round) {
 static void point_at_primary(struct node *node) {
     bool is_done;
     POLL(is_done, PATIENCE_S, node_replicate(node, group_find_primary(node->group)));
-    node_insist(node, "CONFIG REWRITE");
+    if (deployment_has(TRAIT_ACKS))
+        node_insist(node, "CONFIG REWRITE");
 }
 
 /* Either the operator or a sentinel corrects the mistake. */
@@ -145,6 +146,7 @@ static void visit_other_group(struct round *round) {
             !node_follows(node, group_find_primary(round->other)))
             point_at_primary(node);
     }
+    group_retire(round->other, replica);
     int64_t since_ms = simulation_now_ms();
     POLL(is_done, PATIENCE_S, writers_have_written(since_ms));
     if (!is_done && !round_may_stay_down(round))
@@ -254,6 +256,7 @@ static void remove_replica(struct group *group) {
     struct node *replica = group_pick_replica(group);
     replica->is_amnesic = true;
     group_remove(replica);
+    group_retire(group, replica);
 }
 
 static void add_or_remove_replica(struct round *round) {
@@ -271,7 +274,7 @@ static void replace_replica(struct round *round) {
     add_replica(round, spare != NULL && random_one_in(2) ? spare : find_spare(round->group));
 }
 
-/* The operator does not wait for repl-timeout. */
+/* In a cluster too, the operator removes the member by its address. */
 static void retire_replica(struct round *round) {
     struct node *replica = group_pick_replica(round->group);
     bool is_done;
@@ -334,7 +337,7 @@ static void interrupt_promotion(struct round *round) {
     struct node *winner = await_winner(round->group);
     if (winner == NULL)
         return;
-    if (!deployment_has(TRAIT_FSYNC_ALWAYS) || random_one_in(3)) {
+    if (!deployment_has(TRAIT_AOF) || random_one_in(3)) {
         machine_disk_faults(winner->machine)->stall_until_ns =
             simulation_now_ns() + random_scale(1, 500) * NS_PER_MS;
         node_stop(winner);
@@ -342,7 +345,6 @@ static void interrupt_promotion(struct round *round) {
         node_release(winner);
         return;
     }
-    round->group->has_had_crash |= round->faults != NULL; /* a disk fault may have removed a checkpoint */
     EACH_NODE(node) {
         if (node->group == round->group && (node == winner || random_one_in(2)))
             machine_kill(node->machine);
@@ -366,6 +368,7 @@ static void replace_primary(struct round *round) {
         return;
     }
     group_remove(old);
+    group_retire(round->group, old);
     add_replica(round, find_spare(round->group));
 }
 
@@ -411,7 +414,7 @@ static void rebuild_from_replica(struct round *round) {
         group_add(group, find_spare(group));
 }
 
-/* "All nodes have crashed" in HIGH_AVAILABILITY.md. */
+/* An impatient operator does not wait for the election after all nodes have crashed. */
 static void accept_after_crashes(struct round *round) {
     const struct node *primary = round->group->primary;
     for (unsigned i = 0; i < GROUP_NODES_MAX; i++)
@@ -455,6 +458,7 @@ static void restart_each(struct round *round, bool keeps_files) {
         if (!await_link(node))
             return;
         node->is_amnesic &= round->faults != NULL;
+        node->has_lost_data &= round->faults != NULL;
     }
     if (deployment_has(TRAIT_CLUSTER) && group_fail_over(round->group, ""))
         thread_sleep_ms(1000);
@@ -481,7 +485,7 @@ static void shut_primary_down(struct round *round) {
     const char *option = options[random_below(COUNT_OF(options))];
     struct node *primary = round->group->primary;
     primary->is_held = true;
-    primary->is_amnesic |= strcmp(option, "NOSAVE") == 0 && !deployment_has(TRAIT_AOF);
+    primary->has_lost_data |= strcmp(option, "NOSAVE") == 0 && !deployment_has(TRAIT_AOF);
     (void)order(primary->machine, "SHUTDOWN %s", option);
     restart_node(primary, true);
 }
@@ -528,7 +532,7 @@ static void restart_all(struct round *round) {
 /* A node that restarts meanwhile loads an old AOF. */
 static void turn_aof_off_and_on(struct round *round) {
     struct node *node = random_one_in(2) ? round->group->primary : group_pick_replica(round->group);
-    node->is_amnesic = true;
+    node->has_lost_data = true;
     (void)order(node->machine, "CONFIG SET appendonly no");
     round_linger();
     group_configure(round->group, "appendonly yes");
@@ -653,53 +657,53 @@ static void grow_and_shrink(struct round *round) {
 
 /* clang-format off */
 const struct step steps[] = {
-    /* name                    run                        needs             gives_up */
-    {"nothing",                do_nothing,                0,                NEVER},
-    {"failover",               fail_over,                 0,                NEVER},
-    {"exclude-replica",        exclude_replica,           0,                NEVER},
-    {"pause-clients",          pause_clients,             0,                NEVER},
-    {"forced-failover",        force_failover,            0,                ALWAYS},
-    {"exchange-roles",         exchange_roles,            TRAIT_SENTINEL,   NEVER},
-    {"abort-exchange",         abort_exchange,            TRAIT_SENTINEL,   ALWAYS},
-    {"detach-replica",         detach_replica,            TRAIT_SENTINEL,   NEVER},
-    {"chain-replica",          chain_replica,             TRAIT_SENTINEL,   NEVER},
-    {"promote-by-hand",        promote_by_hand,           TRAIT_SENTINEL,   ALWAYS},
-    {"visit-other-group",      visit_other_group,         TRAIT_TWO_GROUPS, NEVER},
-    {"reset-sentinels",        reset_sentinels,           TRAIT_SENTINEL,   NEVER},
-    {"replace-sentinel",       replace_sentinel,          TRAIT_SENTINEL,   NEVER},
-    {"set-sentinel-options",   set_sentinel_options,      TRAIT_SENTINEL,   NEVER},
-    {"configure-sentinels",    configure_sentinels,       TRAIT_SENTINEL,   NEVER},
-    {"monitor-again",          monitor_again,             TRAIT_SENTINEL,   NEVER},
-    {"raise-setting",          raise_and_lower_setting,   0,                WITH_FAULTS},
-    {"setting-off-and-on",     turn_setting_off_and_on,   0,                WITH_FAULTS},
-    {"add-or-remove-replica",  add_or_remove_replica,     0,                NEVER},
-    {"replace-replica",        replace_replica,           0,                NEVER},
-    {"retire-replica",         retire_replica,            0,                NEVER},
-    {"replace-all-replicas",   replace_all_replicas,      0,                NEVER},
-    {"replace-primary",        replace_primary,           0,                NEVER},
-    {"take-replica-out",       take_replica_out,          TRAIT_SENTINEL,   NEVER},
-    {"leave",                  make_replica_leave,        0,                NEVER},
-    {"accept-data",            accept_data,               0,                WITH_FAULTS},
-    {"rebuild-from-replica",   rebuild_from_replica,      0,                ALWAYS},
-    {"accept-after-crashes",   accept_after_crashes,      TRAIT_FILES,      ALWAYS},
-    {"upgrade",                upgrade,                   0,                NEVER},
-    {"upgrade-without-files",  upgrade_without_files,     TRAIT_SENTINEL,   NEVER},
-    {"restart-without-files",  restart_one_without_files, TRAIT_SENTINEL,   NEVER},
-    {"shutdown",               shut_primary_down,         0,                NEVER},
-    {"abort-shutdown",         abort_shutdown,            0,                NEVER},
-    {"change-shards",          change_shard_count,        0,                NEVER},
-    {"restart-all",            restart_all,               TRAIT_FILES,      NEVER},
-    {"restore-snapshot",       restore_snapshot,          0,                NEVER},
-    {"restore-aof",            restore_aof,               TRAIT_AOF,        NEVER},
-    {"go-back-in-time",        restore_earlier_time,      TRAIT_AOF,        NEVER},
-    {"undo-flushall",          restore_before_flushall,   TRAIT_AOF,        NEVER},
-    {"aof-off-and-on",         turn_aof_off_and_on,       TRAIT_AOF,        NEVER},
-    {"save",                   save_and_rewrite,          TRAIT_FILES,      NEVER},
-    {"import-slot",            import_slot,               TRAIT_CLUSTER,    NEVER},
-    {"import-and-cancel",      import_and_cancel,         TRAIT_CLUSTER,    NEVER},
-    {"move-slot-key-by-key",   move_slot_key_by_key,      TRAIT_CLUSTER,    NEVER},
-    {"open-and-close-slot",    open_and_close_slot,       TRAIT_CLUSTER,    NEVER},
-    {"grow-and-shrink",        grow_and_shrink,           TRAIT_CLUSTER,    NEVER},
+    /* name                    run                        needs             gives_up     without_acks */
+    {"nothing",                do_nothing,                0,                NEVER,       KEEPS_ALL},
+    {"failover",               fail_over,                 0,                NEVER,       KEEPS_OLD},
+    {"exclude-replica",        exclude_replica,           0,                NEVER,       NEEDS_ACKS},
+    {"pause-clients",          pause_clients,             0,                NEVER,       KEEPS_OLD},
+    {"forced-failover",        force_failover,            0,                ALWAYS,      NEEDS_ACKS},
+    {"exchange-roles",         exchange_roles,            TRAIT_SENTINEL,   NEVER,       NEEDS_ACKS},
+    {"abort-exchange",         abort_exchange,            TRAIT_SENTINEL,   ALWAYS,      NEEDS_ACKS},
+    {"detach-replica",         detach_replica,            TRAIT_SENTINEL,   NEVER,       NEEDS_ACKS},
+    {"chain-replica",          chain_replica,             TRAIT_SENTINEL,   NEVER,       NEEDS_ACKS},
+    {"promote-by-hand",        promote_by_hand,           TRAIT_SENTINEL,   ALWAYS,      NEEDS_ACKS},
+    {"visit-other-group",      visit_other_group,         TRAIT_TWO_GROUPS, NEVER,       NEEDS_ACKS},
+    {"reset-sentinels",        reset_sentinels,           TRAIT_SENTINEL,   NEVER,       NEEDS_ACKS},
+    {"replace-sentinel",       replace_sentinel,          TRAIT_SENTINEL,   NEVER,       KEEPS_ALL},
+    {"set-sentinel-options",   set_sentinel_options,      TRAIT_SENTINEL,   NEVER,       NEEDS_ACKS},
+    {"configure-sentinels",    configure_sentinels,       TRAIT_SENTINEL,   NEVER,       NEEDS_ACKS},
+    {"monitor-again",          monitor_again,             TRAIT_SENTINEL,   NEVER,       NEEDS_ACKS},
+    {"raise-setting",          raise_and_lower_setting,   0,                WITH_FAULTS, NEEDS_ACKS},
+    {"setting-off-and-on",     turn_setting_off_and_on,   0,                WITH_FAULTS, NEEDS_ACKS},
+    {"add-or-remove-replica",  add_or_remove_replica,     0,                NEVER,       KEEPS_ALL},
+    {"replace-replica",        replace_replica,           0,                NEVER,       KEEPS_ALL},
+    {"retire-replica",         retire_replica,            0,                NEVER,       NEEDS_ACKS},
+    {"replace-all-replicas",   replace_all_replicas,      0,                NEVER,       NEEDS_ACKS},
+    {"replace-primary",        replace_primary,           0,                NEVER,       KEEPS_OLD},
+    {"take-replica-out",       take_replica_out,          TRAIT_SENTINEL,   NEVER,       NEEDS_ACKS},
+    {"leave",                  make_replica_leave,        0,                NEVER,       NEEDS_ACKS},
+    {"accept-data",            accept_data,               0,                WITH_FAULTS, NEEDS_ACKS},
+    {"rebuild-from-replica",   rebuild_from_replica,      0,                ALWAYS,      NEEDS_ACKS},
+    {"accept-after-crashes",   accept_after_crashes,      TRAIT_FILES,      ALWAYS,      NEEDS_ACKS},
+    {"upgrade",                upgrade,                   0,                NEVER,       KEEPS_ALL},
+    {"upgrade-without-files",  upgrade_without_files,     TRAIT_SENTINEL,   NEVER,       NEEDS_ACKS},
+    {"restart-without-files",  restart_one_without_files, TRAIT_SENTINEL,   NEVER,       KEEPS_OLD},
+    {"shutdown",               shut_primary_down,         0,                NEVER,       KEEPS_OLD},
+    {"abort-shutdown",         abort_shutdown,            0,                NEVER,       KEEPS_ALL},
+    {"change-shards",          change_shard_count,        0,                NEVER,       KEEPS_ALL},
+    {"restart-all",            restart_all,               0,                NEVER,       KEEPS_ALL},
+    {"restore-snapshot",       restore_snapshot,          0,                NEVER,       NEEDS_ACKS},
+    {"restore-aof",            restore_aof,               TRAIT_AOF,        NEVER,       NEEDS_ACKS},
+    {"go-back-in-time",        restore_earlier_time,      TRAIT_AOF,        NEVER,       NEEDS_ACKS},
+    {"undo-flushall",          restore_before_flushall,   TRAIT_AOF,        NEVER,       NEEDS_ACKS},
+    {"aof-off-and-on",         turn_aof_off_and_on,       TRAIT_AOF,        NEVER,       NEEDS_ACKS},
+    {"save",                   save_and_rewrite,          TRAIT_FILES,      NEVER,       KEEPS_ALL},
+    {"import-slot",            import_slot,               TRAIT_CLUSTER,    NEVER,       KEEPS_ALL},
+    {"import-and-cancel",      import_and_cancel,         TRAIT_CLUSTER,    NEVER,       NEEDS_ACKS},
+    {"move-slot-key-by-key",   move_slot_key_by_key,      TRAIT_CLUSTER,    NEVER,       NEEDS_ACKS},
+    {"open-and-close-slot",    open_and_close_slot,       TRAIT_CLUSTER,    NEVER,       NEEDS_ACKS},
+    {"grow-and-shrink",        grow_and_shrink,           TRAIT_CLUSTER,    NEVER,       NEEDS_ACKS},
     {0},
 };
 /* clang-format on */

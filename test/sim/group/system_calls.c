@@ -1,11 +1,13 @@
 /* system_calls.c: what a simulated process gets instead of threads, clocks, sockets and files. */
 #include "core/base/time_units.h"
 #include "core/io/io_system.h"
+#include "core/os/process.h"
 #include "core/os/whole_file.h"
 #include "net/listener.h"
 #include "shards/runtime/yield.h"
 #include "shards/storage/recovery/loading.h"
 #include "shards/storage/recovery/recovery.h"
+#include "test/sim/group/deployment.h"
 #include "test/sim/group/wrap.h"
 #include "test/sim/io/io_sim.h"
 
@@ -35,6 +37,10 @@ WRAP(void, _exit, (int status), (status)) {
 /* The log shows the port in its place. */
 WRAP(pid_t, getpid, (void), ()) {
     return calling_machine()->port;
+}
+
+WRAP(uint64_t, process_boot_id, (struct io_fs *fs), (fs)) {
+    return 1 + calling_machine()->boot_count;
 }
 
 /* No thread is pinned if this fails. */
@@ -218,6 +224,8 @@ static bool save_small_file(const char *path, struct bytes text, bool may_overwr
 }
 
 WRAP(bool, whole_file_replace, (struct io_fs *fs, const char *path, struct bytes text), (fs, path, text)) {
+    if (!deployment_has(TRAIT_ACKS) && !calling_machine()->is_sentinel) /* no step there sends CONFIG REWRITE */
+        deployment_fail("%d rewrites the operator's file", calling_machine()->port);
     return save_small_file(path, text, false);
 }
 

@@ -120,9 +120,11 @@ WRAP(void, acceptor_lead, (struct acceptor *w, uint64_t term), (w, term)) {
     terms.nodes[calling_machine()->host].unpublished_terms += acceptor_view(w)->term == term;
 }
 
-WRAP(void, acceptor_note_saved, (struct acceptor *w, const struct acceptor_file *saved), (w, saved)) {
+WRAP(void, acceptor_note_saved, (struct acceptor *w, struct acceptor_identity saved), (w, saved)) {
     __real_acceptor_note_saved(w, saved);
-    DYNARRAY_PUSH(&terms.nodes[calling_machine()->host].promises, saved->record.promised);
+    struct watched_node *node = &terms.nodes[calling_machine()->host];
+    if (!has_number(node->promises.items, node->promises.count, saved.promised))
+        DYNARRAY_PUSH(&node->promises, saved.promised);
 }
 
 /* I4. The server reads its role for each version of nodes.conf, before another node can hear of that version. */

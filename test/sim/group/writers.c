@@ -27,7 +27,7 @@ static const char *const tag_names[TAGS] = {"b", "a", "c", "d"};
 struct list {
     char key[16];
     struct DYNARRAY(unsigned) acknowledged; /* the number at each position; 0: unknown */
-    size_t marked_count;
+    size_t marked_count, checked_count;
     unsigned undone_from, undone_to; /* the numbers that a restore has removed */
 };
 
@@ -43,7 +43,7 @@ static struct {
     int64_t written_ms[TAGS]; /* when the last acknowledged write began */
     unsigned last_number, marked_number;
     unsigned in_flight;
-    bool is_paused, is_loss_expected;
+    bool is_paused, is_loss_expected, is_recent_loss_expected;
 } workload;
 
 unsigned writers_slot(unsigned tag) {
@@ -89,10 +89,13 @@ static void list_acknowledge(struct list *list, size_t known_count, size_t lengt
     while (list->acknowledged.count < length)
         DYNARRAY_PUSH(&list->acknowledged, 0);
     unsigned *place = &list->acknowledged.items[length - 1];
-    if ((length <= known_count || *place != 0) && !workload.is_loss_expected)
+    workload.is_loss_expected |= deployment_count_losses(false) > 1;
+    if ((length <= known_count || *place != 0) && !workload.is_loss_expected &&
+        !workload.is_recent_loss_expected)
         deployment_fail("acknowledged writes are lost: %d gave %s the length %zu, but it has had %zu", port,
                         list->key, length, list->acknowledged.count);
-    *place = number;
+    if (length > list->checked_count)
+        *place = number;
 }
 
 /* Some writes are scripts that declare no key. Outside a cluster, they all compete for one more key. */
@@ -183,12 +186,18 @@ void writers_expect_loss(void) {
     workload.is_loss_expected = true;
 }
 
+void writers_expect_recent_loss(void) {
+    workload.is_recent_loss_expected = true;
+}
+
 /* ---- the check ---- */
 
 /* Afterwards all elements count as acknowledged, because a client has read them. */
 static void list_check(struct list *list, const char *reply, bool *is_seen) {
     char *at;
     size_t length = strtoul(reply + 1, &at, 10);
+    if (workload.is_recent_loss_expected)
+        list->acknowledged.count = MIN_OF(list->acknowledged.count, list->checked_count);
     if (workload.is_loss_expected)
         list->acknowledged.count = list->undone_to = 0;
     if (length < list->acknowledged.count)
@@ -211,6 +220,7 @@ static void list_check(struct list *list, const char *reply, bool *is_seen) {
         is_seen[number] = true;
         *place = number;
     }
+    list->checked_count = length;
 }
 
 static bool writer_check(struct writer *writer, bool *is_seen) {
@@ -233,6 +243,7 @@ bool writers_check(void) {
         is_read = writer_check(&workload.writers[tag], is_seen);
     mem_free(is_seen);
     workload.is_loss_expected &= !is_read;
+    workload.is_recent_loss_expected &= !is_read;
     return is_read;
 }
 
@@ -250,6 +261,7 @@ void writers_roll_back(unsigned tags) {
             list->undone_from = workload.marked_number + 1;
             list->undone_to = workload.last_number + 1;
             list->acknowledged.count = list->marked_count;
+            list->checked_count = MIN_OF(list->checked_count, list->marked_count);
         }
     }
 }

@@ -29,6 +29,9 @@ bool writers_have_written(int64_t since_ms);
 /* From now until writers_check, a loss is what the guide predicts, and no failure. */
 void writers_expect_loss(void);
 
+/* The same, but only for the writes since the last writers_check. */
+void writers_expect_recent_loss(void);
+
 /* Reads all lists, and fails the run if an acknowledged write is missing or any write is there twice. The writers must
  * be paused. Returns false if a list cannot be read. */
 bool writers_check(void);

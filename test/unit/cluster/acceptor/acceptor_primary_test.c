@@ -1,149 +1,202 @@
-/* acceptor_primary_test.c: a primary alone, with connections in an order that whole groups rarely produce. */
-#include "cluster/acceptor/acceptor.h"
-#include "core/base/min_max.h"
+/* acceptor_primary_test.c: how a primary gets a term again, and who becomes a member. */
+#include "test/unit/cluster/acceptor/instant_group.h"
 
-#include <criterion/criterion.h>
+/* ---- a primary that elects itself ---- */
 
-/* The primary gets min-replicas-to-ack first, and settles its replicas as anonymous members. They get the setting and
- * return with IDs before they have confirmed the first term. */
-Test(acceptor_primary, a_first_term_replaces_members_that_have_left_before_confirming_it) {
-    struct acceptor w;
-    struct acceptor_facts facts = {.now_ms = 1, .needed = 1, .absence_ms = 60000, .is_supervised = true};
-    acceptor_init(&w, 1, &(struct acceptor_file){0}, false, &facts);
-    for (uint64_t step = 0; step < 50; step++) {
-        for (int port = 1; port <= 2; port++) {
-            struct acceptor_follower follower = {
-                .host = "h", .port = port, .serial = step, .has_acked = true};
-            struct acceptor_record call = {.id = 2 * (uint64_t)port, .needed = 1};
-            if (step != 0)
-                (void)acceptor_answer(&w, &call, &follower.ticket, &(const char *){NULL});
-            acceptor_see(&w, &follower);
-        }
-        facts.now_ms += 100;
-        acceptor_update(&w, &facts);
-        struct acceptor_file file = acceptor_export(&w);
-        acceptor_note_saved(&w, &file);
+Test(acceptor_primary, after_a_clean_stop_it_needs_only_the_replicas_that_a_write_needs) {
+    for (int is_fenced = 0; is_fenced <= 1; is_fenced++) {
+        struct group g;
+        start(&g, 5, 1);
+        uint64_t term = record_of(&g, 0).term;
+        for (int i = 1; i < 5; i++)
+            g.nodes[i].is_down = true;
+        if (is_fenced)
+            cr_assert_null(acceptor_fence(&g.nodes[1].w, acceptor_term_after(term, 1, &g.nodes[0].w.rng)));
+        restart(&g, 0, file_of(&g, 0), true);
+        run(&g, LONG_STEPS);
+        cr_assert(record_of(&g, 0).promised == term && !acceptor_is_superseded(&g.nodes[0].w));
+        point(&g, 1, 0);
+        run(&g, SETTLE_STEPS);
+        cr_assert_eq(counted(&g, 0), !is_fenced);
     }
-    const struct acceptor_record *record = acceptor_view(&w);
-    cr_assert(acceptor_record_is_leading(record));
-    cr_assert(record->count == 3 && acceptor_record_is_settled(record, 2) &&
-              acceptor_record_is_settled(record, 4));
 }
 
-struct caller {
-    struct acceptor_follower follower;
-    struct acceptor_record record;
-    int period_ms; /* at which it can reconnect; 0: its machine is gone, and its connection stays open */
-};
-
-/* Runs the primary for 200 ms. Returns the greatest number of settled members. */
-static unsigned serve(struct acceptor *w, struct caller *callers, unsigned count) {
-    struct acceptor_facts facts = w->facts;
-    unsigned most = 0;
-    for (int step = 0; step < 200; step++, facts.now_ms++) {
-        acceptor_update(w, &facts);
-        struct acceptor_file file = acceptor_export(w);
-        acceptor_note_saved(w, &file);
-        most = MAX_OF(most, file.record.settled);
-        for (unsigned i = 0; i < count; i++) {
-            struct caller *c = &callers[i];
-            if (c->period_ms != 0 && step % c->period_ms == 0 &&
-                (!c->follower.has_acked || acceptor_is_outdated(w, &c->follower))) {
-                c->record.id = 2 * (i + 1);
-                c->record = acceptor_answer(w, &c->record, &c->follower.ticket, &(const char *){NULL});
-                c->follower.serial = (uint64_t)facts.now_ms;
-                c->follower.has_acked = true;
-            }
-            acceptor_see(w, &c->follower);
-        }
-    }
-    return most;
+Test(acceptor_primary, a_fetch_that_empties_it_ends_its_claim) {
+    struct group g;
+    start(&g, 3, 1);
+    restart(&g, 0, file_of(&g, 0), false);
+    g.nodes[0].w.link.is_trusted = true;
+    g.nodes[0].facts.data = ACCEPTOR_DATA_LOST;
+    update(&g.nodes[0]);
+    g.nodes[0].facts.data = ACCEPTOR_DATA_INTACT;
+    run(&g, LONG_STEPS);
+    cr_assert(record_of(&g, 0).term == 0 && acceptor_is_superseded(&g.nodes[0].w));
 }
 
-/* Founds a group with the first two callers. The third has the address of the second. */
-static void found_group(struct acceptor *w, struct caller *callers) {
-    struct acceptor_facts facts = {.now_ms = 1, .needed = 1, .absence_ms = 60000, .is_supervised = true};
-    acceptor_init(w, 1, &(struct acceptor_file){0}, false, &facts);
+Test(acceptor_primary, after_a_crash_it_lets_the_replicas_go_first_only_if_they_are_a_quorum) {
+    for (int replicas = 1; replicas <= 2; replicas++) {
+        struct group g;
+        start(&g, 3, 1);
+        g.nodes[2].is_down = replicas == 1;
+        restart(&g, 0, file_of(&g, 0), false);
+        cr_assert(acceptor_is_superseded(&g.nodes[0].w));
+        run(&g, 50);
+        cr_assert_eq(acceptor_is_superseded(&g.nodes[0].w), replicas == 2);
+        run(&g, 100);
+        cr_assert(counted(&g, 0) == replicas && !acceptor_may_lack_writes(&g.nodes[0].w));
+    }
+}
+
+Test(acceptor_primary, it_fetches_what_a_member_has_beyond_its_claim) {
+    struct group g;
+    start(&g, 3, 1);
+    struct acceptor_state file = file_of(&g, 0);
+    g.nodes[2].is_down = true;
+    add_writes(&g, 0, 1000);
+    g.nodes[0].facts.offset = file.record.offset;
+    restart(&g, 0, file, false);
+    run(&g, 50);
+    cr_assert(acceptor_is_superseded(&g.nodes[0].w) && can_win(&g, 1));
+    run(&g, 150);
+    cr_assert(counted(&g, 0) == 1 && g.nodes[0].facts.offset >= file.record.offset + 1000);
+}
+
+Test(acceptor_primary, with_restored_files_it_waits_for_the_operator_instead_of_fetching) {
+    struct group g;
+    start(&g, 3, 1);
+    crash(&g, 0);
+    run(&g, LONG_STEPS);
+    cr_assert(acceptor_is_superseded(&g.nodes[0].w) && record_of(&g, 0).term == 0 && can_win(&g, 1));
+}
+
+Test(acceptor_primary, a_fetch_needs_both_nodes_as_its_election_has_found_them) {
+    enum { IN_TIME, LATE, SOURCE_CRASHED, VARIANTS };
+    for (int variant = 0; variant < VARIANTS; variant++) {
+        struct group g;
+        start(&g, 3, 1);
+        uint64_t term = acceptor_term_after(record_of(&g, 1).term, 1, &g.nodes[0].w.rng);
+        g.nodes[0].is_down = true;
+        crash(&g, 1);
+        for (int i = 1; i <= 2; i++)
+            cr_assert_null(acceptor_fence(&g.nodes[i].w, term));
+        if (variant != IN_TIME)
+            restart(&g, variant == LATE ? 1 : 2, file_of(&g, variant == LATE ? 1 : 2), false);
+        update(&g.nodes[2]);
+        acceptor_fetch(&g.nodes[1].w, term, &(struct acceptor_address){"h", 3});
+        run(&g, SETTLE_STEPS);
+        cr_assert_eq(record_of(&g, 1).term != 0, variant == IN_TIME);
+    }
+}
+
+Test(acceptor_primary, without_claims_it_waits_for_all_members_and_reports_the_risk) {
+    struct group g;
+    start(&g, 3, 1);
     for (int i = 0; i < 3; i++)
-        callers[i] =
-            (struct caller){.follower = {.host = "h", .port = i == 0 ? 1 : 2}, .period_ms = 1 + 6 * i};
-    cr_assert(serve(w, callers, 2) == 3);
+        crash(&g, i);
+    g.nodes[2].is_down = true;
+    run(&g, LONG_STEPS);
+    cr_assert(acceptor_is_superseded(&g.nodes[0].w));
+    point(&g, 2, 0);
+    run(&g, SETTLE_STEPS);
+    cr_assert(counted(&g, 0) == 2 && acceptor_may_lack_writes(&g.nodes[0].w));
+}
+
+Test(acceptor_primary, an_election_from_before_a_crash_does_not_count) {
+    for (int has_stopped = 0; has_stopped <= 1; has_stopped++) {
+        struct group g;
+        start(&g, 3, 1);
+        uint64_t term = acceptor_term_after(record_of(&g, 1).term, 1, &g.nodes[0].w.rng);
+        cr_assert_null(acceptor_fence(&g.nodes[1].w, term));
+        restart(&g, 1, file_of(&g, 1), has_stopped);
+        cr_assert_eq(acceptor_can_lead(&g.nodes[1].w, term), has_stopped);
+    }
+}
+
+/* ---- the membership ---- */
+
+Test(acceptor_primary, a_change_closes_only_the_link_of_a_replica_that_reads_no_announcements) {
+    struct group g;
+    start(&g, 2, 1);
+    g.nodes[2].is_old = true;
+    point(&g, 2, 0);
+    run(&g, SETTLE_STEPS);
+    unsigned old_links = g.nodes[2].link_count;
+    point(&g, 3, 0);
+    run(&g, SETTLE_STEPS);
+    cr_assert(counted(&g, 0) == 3 && record_of(&g, 1).settled == 4 && record_of(&g, 2).settled == 4);
+    cr_assert(g.nodes[1].link_count == 1 && g.nodes[2].link_count > old_links);
+}
+
+Test(acceptor_primary, a_replica_without_the_setting_joins_only_while_the_group_needs_it) {
+    struct group g;
+    start(&g, 1, 1);
+    for (int i = 1; i <= 3; i++) {
+        set_needed(&g.nodes[i], 0);
+        point(&g, i, 0);
+        run(&g, SETTLE_STEPS);
+    }
+    point(&g, 3, 0); /* it has learned nothing that makes its next call look different */
+    run(&g, SETTLE_STEPS);
+    cr_assert(counted(&g, 0) == 2 && g.nodes[3].facts.is_link_up);
+    cr_assert(record_of(&g, 3).count == 0 && record_of(&g, 3).needed == 1,
+              "it cannot be promoted without a proof");
+    g.nodes[2].is_down = true;
+    run(&g, LONG_STEPS);
+    cr_assert_eq(counted(&g, 0), 1, "no member leaves by a timeout");
+    cr_assert_null(acceptor_remove(&g.nodes[0].w, BYTES_LIT("h:3")));
+    run(&g, SETTLE_STEPS);
+    cr_assert(counted(&g, 0) == 2 && record_of(&g, 3).settled == 3);
+}
+
+Test(acceptor_primary, a_cluster_takes_out_an_absent_member_once_it_has_no_node_that_it_could_be) {
+    struct group g;
+    start(&g, 4, 1);
+    g.nodes[2].is_down = g.nodes[3].is_down = true;
+    acceptor_apply_decisions(&g.nodes[0].w, &(struct acceptor_decisions){0},
+                             &(struct acceptor_decisions){.shard_size = 3});
+    run(&g, SETTLE_STEPS);
+    cr_assert_eq(record_of(&g, 0).count, 4);
+    point(&g, 2, 0);
+    run(&g, SETTLE_STEPS);
+    cr_assert(record_of(&g, 0).count == 3 && counted(&g, 0) == 2);
+}
+
+Test(acceptor_primary, the_setting_can_be_turned_off_and_on_while_a_member_is_away) {
+    struct group g;
+    start(&g, 3, 1);
+    g.nodes[2].is_down = true;
+    set_needed(&g.nodes[0], 0);
+    add_writes(&g, 0, 100);
+    cr_assert(g.nodes[1].link_count == 1 && record_of(&g, 1).needed == 0);
+    set_needed(&g.nodes[0], 1);
+    point(&g, 2, 0);
+    run(&g, SETTLE_STEPS);
+    cr_assert(counted(&g, 0) == 2 && !acceptor_is_superseded(&g.nodes[0].w) && can_win(&g, 2));
+}
+
+/* Node 3 connects from the address of node 2. */
+static void share_address(struct group *g, bool is_first_running) {
+    struct node *first = &g->nodes[2], *second = &g->nodes[3], *primary = &g->nodes[0];
+    start(g, 3, 1);
+    first->is_down = !is_first_running;
+    point(g, 3, 0);
+    open_link(g, second, primary);
+    second->follower.port = first->follower.port;
+    for (int i = 0; i < 2 * SETTLE_STEPS; i++) {
+        (void)acceptor_see(&primary->w, &first->follower); /* its connection stays open either way */
+        run(g, 1);
+        cr_assert(is_first_running || record_of(g, 0).settled <= 3);
+    }
 }
 
 Test(acceptor_primary, a_half_open_connection_never_counts_beside_the_successor_at_its_address) {
-    struct acceptor w;
-    struct caller callers[3];
-    found_group(&w, callers);
-    callers[1].period_ms = 0;
-    cr_assert(serve(&w, callers, 3) == 3);
-    cr_assert(acceptor_view(&w)->count == 3 && acceptor_counts(&w, &callers[2].follower));
+    struct group g;
+    share_address(&g, false);
+    cr_assert(record_of(&g, 0).count == 3 && counted(&g, 0) == 2);
 }
 
 Test(acceptor_primary, two_running_replicas_at_one_address_both_come_to_count) {
-    struct acceptor w;
-    struct caller callers[3];
-    found_group(&w, callers);
-    (void)serve(&w, callers, 3);
-    cr_assert(acceptor_counts(&w, &callers[1].follower) && acceptor_counts(&w, &callers[2].follower));
-}
-
-/* The primary gets min-replicas-to-ack back first, and settles a replica as an anonymous member. That replica gets the
- * setting and returns with an ID before it has confirmed the term. */
-Test(acceptor_primary, a_new_membership_replaces_members_that_have_left_before_confirming_its_term) {
-    struct acceptor w;
-    struct caller callers[3];
-    found_group(&w, callers);
-    struct acceptor_facts facts = w.facts;
-    facts.needed = 0;
-    acceptor_update(&w, &facts);
-    facts.needed = 1;
-    acceptor_update(&w, &facts);
-    acceptor_see(&w, &(struct acceptor_follower){.host = "h", .port = 1, .has_acked = true});
-    acceptor_update(&w, &facts);
-    cr_assert(acceptor_view(&w)->settled == 2 && !acceptor_record_is_leading(acceptor_view(&w)));
-    callers[0].record = (struct acceptor_record){0};
-    (void)serve(&w, callers, 1);
-    cr_assert(acceptor_view(&w)->count == 2 && acceptor_counts(&w, &callers[0].follower));
-}
-
-Test(acceptor_primary, a_forced_promotion_waits_for_the_old_members_even_on_the_founder) {
-    struct acceptor w;
-    struct caller callers[3];
-    found_group(&w, callers);
-    struct acceptor_facts facts = w.facts;
-    facts.upstream = 1;
-    acceptor_update(&w, &facts);
-    facts.upstream = 0;
-    facts.needed = 2;
-    acceptor_update(&w, &facts);
-    callers[1].period_ms = 0;
-    (void)serve(&w, callers, 3);
-    cr_assert(acceptor_view(&w)->count == 4 && !acceptor_record_is_leading(acceptor_view(&w)));
-}
-
-/* The state file has this term and a promise of term 9, and the checkpoint is of term 5. */
-static bool starts_electable(uint64_t saved_term) {
-    struct acceptor w;
-    struct acceptor_facts facts = {.now_ms = 1, .needed = 1, .is_supervised = true};
-    struct acceptor_record checkpoint = {.group = 1,
-                                         .id = 2,
-                                         .promised = 5,
-                                         .term = 5,
-                                         .version = 1,
-                                         .needed = 1,
-                                         .count = 3,
-                                         .settled = 3,
-                                         .members = {2, 4, 6}};
-    struct acceptor_file file = {.record = checkpoint};
-    file.record.promised = 9;
-    file.record.term = saved_term;
-    acceptor_init(&w, 1, &file, false, &facts);
-    cr_assert(acceptor_recover(&w, &checkpoint));
-    acceptor_update(&w, &facts);
-    return acceptor_is_electable(&w);
-}
-
-Test(acceptor_primary, it_is_not_electable_with_an_aof_from_before_a_term_that_it_has_begun) {
-    cr_assert(starts_electable(5));
-    cr_assert_not(starts_electable(9));
+    struct group g;
+    share_address(&g, true);
+    cr_assert_eq(counted(&g, 0), 3);
 }

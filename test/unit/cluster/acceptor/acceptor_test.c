@@ -10,10 +10,10 @@ Test(acceptor, a_detached_replica_returns_without_disturbing_its_primary) {
         start(&g, 3, 1);
         uint64_t term = record_of(&g, 0).term;
         if (variant == CRASHED_BEFORE)
-            crash(&g.nodes[2]);
+            crash(&g, 2);
         point(&g, 2, NONE);
         if (variant == CRASHED_AFTER)
-            crash(&g.nodes[2]);
+            crash(&g, 2);
         for (unsigned needed = 0; variant == SWITCHED_OFF_AND_ON && needed <= 1; needed++)
             set_needed(&g.nodes[2], needed);
         if (variant == DETACHED_TWICE) {
@@ -116,16 +116,15 @@ Test(acceptor, a_fence_ends_a_provisional_term) {
     cr_assert(counted(&g, 2) == 1 && record_of(&g, 1).term == term);
 }
 
-Test(acceptor, a_primary_saves_its_id_before_it_confirms_its_first_term) {
+Test(acceptor, a_primary_saves_its_promise_before_it_confirms_its_first_term) {
     struct group g;
     start(&g, 1, 1);
-    acceptor_note_saved(&g.nodes[0].w, &(struct acceptor_file){0});
     point(&g, 1, 0);
     for (int i = 0; i < SETTLE_STEPS; i++) {
         step_link(&g, &g.nodes[1], &g.nodes[0]);
         acceptor_update(&g.nodes[0].w, &g.nodes[0].facts);
     }
-    cr_assert(!acceptor_is_saved(&g.nodes[0].w) && record_of(&g, 1).term == 0);
+    cr_assert(acceptor_claim(&g.nodes[0].w)->promised != 0 && record_of(&g, 1).term == 0);
     run(&g, SETTLE_STEPS);
     cr_assert_neq(record_of(&g, 1).term, 0);
 }
@@ -224,28 +223,15 @@ Test(acceptor, a_replica_returns_from_a_failed_election_whether_or_not_it_is_sti
         uint64_t term = record_of(&g, 0).term;
         cr_assert_null(acceptor_fence(&g.nodes[2].w, term_after(term, 1)));
         g.nodes[2].is_down = true;
-        run(&g, is_member ? 100 : 700);
+        run(&g, LONG_STEPS);
+        cr_assert(is_member || acceptor_remove(&g.nodes[0].w, BYTES_LIT("h:3")) == NULL);
+        run(&g, SETTLE_STEPS);
         cr_assert_eq(record_of(&g, 0).count, is_member ? 3 : 2);
         point(&g, 2, 0);
         run(&g, SETTLE_STEPS);
         cr_assert_eq(counted(&g, 0), 2);
         cr_assert_eq(record_of(&g, 0).term != term, is_member);
     }
-}
-
-Test(acceptor, a_chained_replica_follows_an_upstream_that_has_dropped_its_promise_with_its_id) {
-    struct group g;
-    start(&g, 3, 1);
-    cr_assert_null(acceptor_fence(&g.nodes[2].w, term_after(record_of(&g, 0).term, 1)));
-    point(&g, 3, 2);
-    run(&g, 1);
-    cr_assert_eq(record_of(&g, 3).promised, record_of(&g, 2).promised);
-    g.nodes[2].is_down = true;
-    run(&g, 700);
-    point(&g, 2, 0);
-    point(&g, 3, 2);
-    run(&g, SETTLE_STEPS);
-    cr_assert(counted(&g, 0) == 2 && g.nodes[3].facts.is_link_up);
 }
 
 Test(acceptor, a_replica_keeps_its_data_from_a_replaced_primary_that_has_never_listed_it) {
@@ -268,21 +254,20 @@ Test(acceptor, a_replaced_primary_does_not_renew_its_term_without_a_proof) {
     start(&g, 3, 1);
     g.nodes[0].is_down = true;
     elect(&g, 1);
-    crash(&g.nodes[2]);
+    crash(&g, 2);
     point(&g, 0, NONE);
     point(&g, 2, 0);
     run(&g, 200);
-    struct acceptor_record record = record_of(&g, 0);
-    cr_assert(counted(&g, 0) == 0 && acceptor_term_is_later(record.promised, record.term));
+    cr_assert(counted(&g, 0) == 0 && !acceptor_is_current(&g.nodes[0].w));
 }
 
 Test(acceptor, a_replica_does_not_promise_the_last_term_to_its_primary) {
     struct group g;
     start(&g, 2, 1);
-    struct acceptor_record answer = record_of(&g, 0);
-    answer.promised = answer.term = UINT64_MAX;
+    struct acceptor_answer answer = {.record = record_of(&g, 0)};
+    answer.record.promised = answer.record.term = UINT64_MAX;
     (void)acceptor_call(&g.nodes[1].w);
-    cr_assert_not_null(acceptor_accept(&g.nodes[1].w, &answer, true));
+    cr_assert_not_null(acceptor_accept(&g.nodes[1].w, &answer));
     cr_assert(!acceptor_should_save(&g.nodes[1].w));
 }
 
@@ -305,30 +290,14 @@ Test(acceptor, a_forced_node_that_dies_before_it_confirms_its_term_leaves_the_ev
 Test(acceptor, a_crashed_node_that_is_forced_needs_an_old_member) {
     struct group g;
     start(&g, 3, 1);
-    crash(&g.nodes[2]);
+    crash(&g, 2);
     point(&g, 2, NONE);
     point(&g, 3, 2);
-    run(&g, 700);
+    run(&g, LONG_STEPS);
     cr_assert_eq(counted(&g, 2), 0);
     point(&g, 1, 2);
     run(&g, SETTLE_STEPS);
     cr_assert_eq(counted(&g, 2), 2);
-}
-
-/* With one follower, the other two members could go on acknowledging, or elect one of themselves. */
-Test(acceptor, a_forced_node_outside_the_membership_needs_one_member_more) {
-    struct group g;
-    start(&g, 3, 1);
-    point(&g, 3, 1);
-    run(&g, SETTLE_STEPS);
-    g.nodes[0].is_down = true;
-    point(&g, 3, NONE);
-    point(&g, 1, 3);
-    run(&g, 700);
-    cr_assert(counted(&g, 3) == 0 && record_of(&g, 1).term == record_of(&g, 0).term);
-    point(&g, 2, 3);
-    run(&g, SETTLE_STEPS);
-    cr_assert(counted(&g, 3) == 2 && !can_win(&g, 0));
 }
 
 /* ---- groups and addresses ---- */
@@ -344,21 +313,16 @@ static int start_other_group(struct group *g) {
 }
 
 Test(acceptor, a_replica_that_visits_another_group_disturbs_neither) {
-    for (int variant = 0; variant < 4; variant++) {
-        struct group g;
-        int replicas = 1 + variant % 2;
-        start(&g, 1 + replicas, 1);
-        int other = start_other_group(&g);
-        struct acceptor_record before = record_of(&g, 1), other_before = record_of(&g, other);
-        point(&g, 1, other);
-        run(&g, SETTLE_STEPS);
-        cr_assert(counted(&g, other) == 2 && record_of(&g, 1).id != before.id);
-        if (variant >= 2)
-            crash(&g.nodes[1]);
-        point(&g, 1, 0);
-        expect_undisturbed(&g, before.term, replicas);
-        cr_assert(record_of(&g, 1).id == before.id && record_of(&g, other).promised == other_before.promised);
-    }
+    struct group g;
+    start(&g, 3, 1);
+    int other = start_other_group(&g);
+    struct acceptor_record before = record_of(&g, 1), other_before = record_of(&g, other);
+    point(&g, 1, other);
+    run(&g, SETTLE_STEPS);
+    cr_assert(counted(&g, other) == 2 && record_of(&g, 1).id != before.id);
+    point(&g, 1, 0);
+    expect_undisturbed(&g, before.term, 2);
+    cr_assert(record_of(&g, 0).count == 3 && record_of(&g, other).promised == other_before.promised);
 }
 
 Test(acceptor, a_primary_that_is_pointed_at_another_group_does_not_take_its_replicas_along) {
@@ -374,30 +338,18 @@ Test(acceptor, a_primary_that_is_pointed_at_another_group_does_not_take_its_repl
 }
 
 /* The cluster tells the node before the handshake does. */
-Test(acceptor, a_replica_that_a_cluster_moves_proves_nothing_until_it_follows_and_returns_with_its_id) {
+Test(acceptor, a_replica_that_a_cluster_moves_proves_nothing_until_it_follows) {
     struct group g;
-    start(&g, 2, 1);
+    start(&g, 3, 1);
     const int primaries[] = {start_other_group(&g), 0};
     for (size_t i = 0; i < COUNT_OF(primaries); i++) {
         acceptor_apply_decisions(&g.nodes[1].w, &(struct acceptor_decisions){0},
-                                 &(struct acceptor_decisions){.group = 1});
+                                 &(struct acceptor_decisions){.resets = 1});
         point(&g, 1, primaries[i]);
-        cr_assert(!can_win(&g, 1));
+        cr_assert_null(choose(&g, 1).candidate);
         run(&g, SETTLE_STEPS);
     }
-    cr_assert_eq(counted(&g, 0), 1);
-}
-
-Test(acceptor, a_replica_that_returns_from_another_group_keeps_its_promise) {
-    struct group g;
-    start(&g, 2, 1);
-    uint64_t id = record_of(&g, 1).id;
-    cr_assert_null(acceptor_fence(&g.nodes[1].w, term_after(record_of(&g, 0).term, 1)));
-    point(&g, 1, start_other_group(&g));
-    run(&g, SETTLE_STEPS);
-    point(&g, 1, 0);
-    run(&g, SETTLE_STEPS);
-    cr_assert(record_of(&g, 1).id != id && counted(&g, 0) == 0);
+    cr_assert(counted(&g, 0) == 2 && record_of(&g, 0).count == 3);
 }
 
 Test(acceptor, a_primary_that_founds_a_group_at_its_old_address_does_not_get_its_old_replicas) {
@@ -405,10 +357,10 @@ Test(acceptor, a_primary_that_founds_a_group_at_its_old_address_does_not_get_its
     start(&g, 3, 1);
     struct acceptor_record before = record_of(&g, 1);
     g.nodes[1].is_down = g.nodes[2].is_down = true;
-    wipe(&g.nodes[0]);
+    wipe(&g, 0);
     point(&g, 3, 0);
     run(&g, SETTLE_STEPS);
-    crash(&g.nodes[2]);
+    crash(&g, 2);
     point(&g, 1, 0);
     point(&g, 2, 0);
     expect_undisturbed(&g, record_of(&g, 0).term, 1);
@@ -424,7 +376,7 @@ Test(acceptor, a_new_primary_knows_that_an_empty_node_has_replaced_the_old_one) 
     for (int old = 0; old < 3; old++) {
         g.nodes[old].is_down = true;
         elect(&g, (old + 1) % 3);
-        wipe(&g.nodes[old]);
+        wipe(&g, old);
         point(&g, old, (old + 1) % 3);
         run(&g, SETTLE_STEPS);
         cr_assert_eq(record_of(&g, old).count, 3);
@@ -434,7 +386,7 @@ Test(acceptor, a_new_primary_knows_that_an_empty_node_has_replaced_the_old_one) 
 Test(acceptor, a_replica_that_restarts_empty_at_once_never_counts_twice) {
     struct group g;
     start(&g, 3, 1);
-    wipe(&g.nodes[2]);
+    wipe(&g, 2);
     for (int i = 0; i < SETTLE_STEPS; i++) {
         run(&g, 1);
         cr_assert_leq(record_of(&g, 0).settled, 3);
@@ -474,44 +426,11 @@ Test(acceptor, a_joining_member_with_the_most_data_wins_and_counts_nobody_until_
     cr_assert_eq(counted(&g, 3), 2);
 }
 
-/* Its primary could have replaced it without telling anyone. */
-Test(acceptor, a_joining_member_does_not_win_alone) {
-    struct acceptor_record own = {
-        .id = 6, .promised = 1, .term = 1, .needed = 1, .count = 2, .settled = 1, .members = {4, 6}};
-    struct acceptor_proof proof = acceptor_proof_begin(&own, 0);
-    cr_assert(!acceptor_proof_holds(&proof));
-    own.settled = 2;
-    cr_assert(acceptor_proof_holds(&proof));
-}
-
-Test(acceptor, a_refusal_names_the_members_that_do_not_vouch) {
-    struct group g;
-    struct buf text = {0};
-    start(&g, 3, 1);
-    struct acceptor_record own = record_of(&g, 1);
-    struct acceptor_proof proof = acceptor_proof_begin(&own, 0);
-    acceptor_proof_explain(&proof, &text);
-    expect_text(
-        &text,
-        "2 of the 3 members must vouch for the candidate but only 1 can; missing or not caught up: h:1 h:3");
-}
-
-Test(acceptor, a_copy_of_a_state_file_does_not_vouch_in_place_of_the_original) {
-    struct group g;
-    start(&g, 3, 1);
-    struct acceptor_record own = record_of(&g, 1), copy = record_of(&g, 2), original = copy;
-    struct acceptor_proof proof = acceptor_proof_begin(&own, 0);
-    original.offset++;
-    acceptor_proof_add(&proof, &original);
-    acceptor_proof_add(&proof, &copy);
-    cr_assert(!acceptor_proof_holds(&proof));
-}
-
 Test(acceptor, a_replica_with_a_copy_of_its_primarys_file_becomes_a_member) {
     struct group g;
     start(&g, 2, 1);
-    struct acceptor_file file = acceptor_export(&g.nodes[0].w);
-    restart(&g.nodes[2], &file, false);
+    struct acceptor_state file = file_of(&g, 0);
+    restart(&g, 2, file, false);
     point(&g, 2, 0);
     expect_undisturbed(&g, file.record.term, 2);
 }
@@ -523,15 +442,15 @@ Test(acceptor, accepted_data_becomes_the_groups_whatever_has_happened_to_the_pri
     for (int variant = 0; variant < VARIANTS; variant++) {
         struct group g;
         start(&g, 3, 1);
-        struct acceptor_file first = acceptor_export(&g.nodes[0].w);
+        struct acceptor_state first = file_of(&g, 0);
         for (int i = 0; i < 2; i++) { /* each goes as far ahead as the last one will */
             cr_assert_null(acceptor_accept_data(&g.nodes[0].w));
             run(&g, SETTLE_STEPS);
         }
         struct acceptor_record before = record_of(&g, 1);
-        crash(&g.nodes[0]);
+        crash(&g, 0);
         if (variant != KEPT)
-            restart(&g.nodes[0], variant == OUTDATED ? &first : &(struct acceptor_file){0}, false);
+            restart(&g, 0, variant == OUTDATED ? first : (struct acceptor_state){0}, false);
         point(&g, 1, 0);
         point(&g, 2, 0);
         run(&g, variant == LOST ? 0 : SETTLE_STEPS);
@@ -583,8 +502,8 @@ Test(acceptor, the_replacement_of_an_only_replica_counts_once_the_old_one_is_rem
     start(&g, 2, 1);
     uint64_t term = record_of(&g, 0).term;
     cr_assert_not_null(acceptor_remove(w, BYTES_LIT("h:2")));
-    wipe(&g.nodes[1]);
-    run(&g, 700);
+    wipe(&g, 1);
+    run(&g, LONG_STEPS);
     cr_assert(counted(&g, 0) == 0 && acceptor_put_awaited(w, &text));
     expect_text(&text, " h:2");
     cr_assert_not_null(acceptor_remove(w, BYTES_LIT("h:1")));
@@ -603,7 +522,7 @@ Test(acceptor, a_replaced_primary_cannot_shrink_its_quorum_by_removing_a_member)
     g.nodes[2].is_down = true;
     cr_assert_null(acceptor_remove(&g.nodes[0].w, BYTES_LIT("h:3")));
     point(&g, 0, NONE);
-    run(&g, 700);
+    run(&g, LONG_STEPS);
     cr_assert(record_of(&g, 0).count == 3 && !can_win(&g, 0));
 }
 
@@ -619,55 +538,17 @@ Test(acceptor, a_primary_that_leaves_founds_no_group_with_a_replica_of_the_old_o
     cr_assert(record_of(&g, 0).group == 0 && acceptor_is_superseded(&g.nodes[0].w) && can_win(&g, 1));
 }
 
-/* ---- the file ---- */
-
-Test(acceptor, a_file_with_any_wrong_or_missing_byte_is_refused) {
-    struct group g;
-    struct buf text = {0};
-    struct bytes position;
-    start(&g, 3, 1);
-    struct acceptor_file file = acceptor_export(&g.nodes[1].w), loaded;
-    acceptor_file_put(&file, BYTES_LIT("id replica"), &text);
-    cr_assert(acceptor_file_parse(buf_bytes(&text), &loaded, &position));
-    cr_assert(bytes_equal(position, BYTES_LIT("id replica")) && loaded.upstream == 1 &&
-              loaded.record.addresses[2].port == 3);
-    for (size_t i = 0; i < text.len; i++) {
-        cr_assert(!acceptor_file_parse(bytes_of(text.ptr, i), &loaded, &position));
-        text.ptr[i] ^= 1;
-        cr_assert(!acceptor_file_parse(buf_bytes(&text), &loaded, &position) && loaded.record.id == 0);
-        text.ptr[i] ^= 1;
-    }
-    buf_deinit(&text);
-}
-
 /* ---- min-replicas-to-ack 0 ---- */
-
-Test(acceptor, a_member_needs_a_proof_until_it_has_synced_with_a_primary_without_acks) {
-    struct group g;
-    start(&g, 3, 1);
-    struct node *primary = &g.nodes[0], *replica = &g.nodes[1];
-    crash(primary);
-    set_needed(primary, 0);
-    point(&g, 1, 0);
-    struct acceptor_record call = acceptor_call(&replica->w);
-    struct acceptor_record answer =
-        acceptor_answer(&primary->w, &call, &replica->follower.ticket, &(const char *){NULL});
-    cr_assert_null(acceptor_accept(&replica->w, &answer, true));
-    update(replica);
-    cr_assert(record_of(&g, 1).needed == 1 && !can_win(&g, 1));
-    run(&g, SETTLE_STEPS);
-    cr_assert_eq(record_of(&g, 1).needed, 0);
-}
 
 Test(acceptor, a_backup_from_a_time_without_acks_does_not_replace_later_writes) {
     struct group g;
     start(&g, 3, 1);
     set_needed(&g.nodes[0], 0);
-    struct acceptor_file backup = acceptor_export(&g.nodes[0].w);
+    struct acceptor_state backup = file_of(&g, 0);
     run(&g, SETTLE_STEPS);
     set_needed(&g.nodes[0], 1);
     add_writes(&g, 0, 100);
-    restart(&g.nodes[0], &backup, false);
+    restart(&g, 0, backup, false);
     point(&g, 1, 0);
     point(&g, 2, 0);
     run(&g, SETTLE_STEPS);

@@ -3,16 +3,21 @@
 #pragma once
 
 #include "cluster/acceptor/acceptor.h"
+#include "cluster/acceptor/elector.h"
 
 #include <criterion/criterion.h>
 
-enum { NODES = 6, NONE = -1, STEP_MS = 100, SETTLE_STEPS = 20 };
+enum { NODES = 6, NONE = -1, STEP_MS = 100, SETTLE_STEPS = 30, LONG_STEPS = 700 };
 
 struct node {
     struct acceptor w;
     struct acceptor_facts facts;
+    struct acceptor_state file;
     int upstream;
     bool is_down;
+    bool is_old; /* of version 0.2: it reconnects instead of reading announcements */
+    unsigned link_count;
+    struct acceptor_ticket ticket;     /* on its primary */
     struct acceptor_follower follower; /* valid while facts.is_link_up */
 };
 
@@ -25,8 +30,9 @@ struct group {
 static inline void update(struct node *n) {
     n->facts.upstream = (uint64_t)(n->upstream + 1);
     acceptor_update(&n->w, &n->facts);
-    struct acceptor_file file = acceptor_export(&n->w);
-    acceptor_note_saved(&n->w, &file);
+    if (acceptor_should_save(&n->w))
+        n->file = *acceptor_export(&n->w);
+    acceptor_note_saved(&n->w, acceptor_identity_of(&n->file.record));
 }
 
 static inline void point(struct group *g, int index, int upstream) {
@@ -35,23 +41,41 @@ static inline void point(struct group *g, int index, int upstream) {
     update(&g->nodes[index]);
 }
 
-static inline void step_link(struct group *g, struct node *n, struct node *primary) {
-    if (!n->facts.is_link_up && acceptor_may_connect(&n->w)) {
-        struct acceptor_record call = acceptor_call(&n->w);
-        n->follower =
-            (struct acceptor_follower){.host = "h", .port = (int)(n - g->nodes) + 1, .serial = ++g->serial};
-        acceptor_set_address(&primary->w, &(struct acceptor_address){"h", (int)(primary - g->nodes) + 1});
-        struct acceptor_record answer =
-            acceptor_answer(&primary->w, &call, &n->follower.ticket, &(const char *){NULL});
-        n->facts.is_link_up = acceptor_accept(&n->w, &answer, primary->upstream == NONE) == NULL;
-    }
+static inline void open_link(struct group *g, struct node *n, struct node *peer) {
+    struct acceptor_record call = acceptor_call(&n->w);
+    n->follower = (struct acceptor_follower){.ticket = &n->ticket,
+                                             .host = "h",
+                                             .port = (int)(n - g->nodes) + 1,
+                                             .serial = ++g->serial,
+                                             .acked_offset = -1,
+                                             .reads_announcements = !n->is_old};
+    n->ticket = (struct acceptor_ticket){0};
+    acceptor_set_address(&peer->w, &(struct acceptor_address){"h", (int)(peer - g->nodes) + 1});
+    struct acceptor_answer answer = acceptor_source(&n->w)->port != 0
+                                        ? acceptor_answer_fetch(&peer->w)
+                                        : acceptor_answer(&peer->w, &call, &n->ticket, &(const char *){NULL});
+    n->facts.is_link_up = acceptor_accept(&n->w, &answer) == NULL;
+    n->link_count++;
+}
+
+static inline void step_link(struct group *g, struct node *n, struct node *peer) {
+    n->facts.is_link_up &= acceptor_may_keep_link(&n->w);
+    if (!n->facts.is_link_up && acceptor_may_connect(&n->w))
+        open_link(g, n, peer);
     if (!n->facts.is_link_up)
         return;
-    n->facts.offset = primary->facts.offset;
+    n->facts.offset = peer->facts.offset;
     update(n);
-    n->follower.has_acked = acceptor_may_ack(&n->w);
-    acceptor_see(&primary->w, &n->follower);
-    n->facts.is_link_up = acceptor_may_keep_link(&n->w) && !acceptor_is_outdated(&primary->w, &n->follower);
+    if (acceptor_may_ack(&n->w))
+        n->follower.acked_offset = n->facts.offset;
+    enum acceptor_duty duty = acceptor_see(&peer->w, &n->follower);
+    n->facts.is_link_up = duty != ACCEPTOR_DUTY_DISCONNECT;
+    if (duty == ACCEPTOR_DUTY_ANNOUNCE) {
+        struct acceptor_record announcement = *acceptor_view(&peer->w);
+        announcement.offset = peer->facts.offset++;
+        acceptor_note_announced(&peer->w, &n->ticket, peer->facts.offset);
+        acceptor_hear(&n->w, &announcement);
+    }
 }
 
 static inline void run(struct group *g, int steps) {
@@ -59,8 +83,11 @@ static inline void run(struct group *g, int steps) {
         for (struct node *n = g->nodes; n < g->nodes + NODES; n++) {
             n->facts.now_ms += STEP_MS;
             update(n);
-            if (!n->is_down && n->upstream != NONE && !g->nodes[n->upstream].is_down)
-                step_link(g, n, &g->nodes[n->upstream]);
+            int peer = acceptor_source(&n->w)->port != 0 ? acceptor_source(&n->w)->port - 1 : n->upstream;
+            if (!n->is_down && peer != NONE && !g->nodes[peer].is_down)
+                step_link(g, n, &g->nodes[peer]);
+            else
+                n->facts.is_link_up = false;
         }
     }
 }
@@ -70,11 +97,10 @@ static inline void start(struct group *g, int count, unsigned needed) {
     *g = (struct group){0};
     for (int i = 0; i < NODES; i++) {
         struct node *n = &g->nodes[i];
-        n->facts = (struct acceptor_facts){
-            .needed = needed, .absence_ms = 60000, .is_supervised = true, .upstream = i != 0};
+        n->facts = (struct acceptor_facts){.needed = needed, .is_supervised = true, .upstream = i != 0};
         n->upstream = i == 0 ? NONE : 0;
         n->is_down = i >= count;
-        acceptor_init(&n->w, (uint64_t)i + 1, &(struct acceptor_file){0}, false, &n->facts);
+        acceptor_init(&n->w, (uint64_t)i + 1, &n->file, false, &n->facts);
     }
     run(g, SETTLE_STEPS);
 }
@@ -92,16 +118,23 @@ static inline int counted(const struct group *g, int primary) {
     return count;
 }
 
+/* What an elector that reaches the nodes that are up decides about this candidate. The owners are struct node. */
+static inline struct elector_choice choose(struct group *g, int candidate) {
+    struct elector e = {.needs_proof = true};
+    for (int i = 0; i < NODES; i++)
+        if (!g->nodes[i].is_down || i == candidate)
+            DYNARRAY_PUSH(
+                &e.nodes,
+                ((struct elector_node){.owner = &g->nodes[i], .record = record_of(g, i), .can_vouch = true}));
+    struct elector_choice choice = elector_choose(&e, &g->nodes[candidate]);
+    DYNARRAY_DEINIT(&e.nodes);
+    return choice;
+}
+
 /* True if the nodes that are up would give this candidate a proof. */
-static inline bool can_win(const struct group *g, int candidate) {
-    struct acceptor_record own = record_of(g, candidate);
-    struct acceptor_proof proof = acceptor_proof_begin(&own, 0);
-    for (int i = 0; i < NODES; i++) {
-        struct acceptor_record record = record_of(g, i);
-        if (!g->nodes[i].is_down)
-            acceptor_proof_add(&proof, &record);
-    }
-    return acceptor_proof_holds(&proof);
+static inline bool can_win(struct group *g, int candidate) {
+    struct elector_choice choice = choose(g, candidate);
+    return choice.candidate != NULL && choice.source == NULL && !choice.may_lose_writes;
 }
 
 static inline void add_writes(struct group *g, int primary, int64_t bytes) {
@@ -114,23 +147,30 @@ static inline void set_needed(struct node *n, unsigned needed) {
     update(n);
 }
 
-static inline void restart(struct node *n, const struct acceptor_file *file, bool is_intact) {
-    n->facts.is_link_up = false;
-    acceptor_init(&n->w, rng_next(&n->w.rng), file, is_intact, &n->facts);
+/* The node starts from this file, and has the data that it describes. Its replicas lose their links. */
+static inline void restart(struct group *g, int index, struct acceptor_state file, bool has_stopped) {
+    struct node *n = &g->nodes[index];
+    for (struct node *other = g->nodes; other < g->nodes + NODES; other++)
+        other->facts.is_link_up &= other != n && other->upstream != index;
+    n->file = file;
+    acceptor_init(&n->w, rng_next(&n->w.rng), &file, has_stopped, &n->facts);
+    update(n);
 }
 
-/* The node keeps its file, but not its term. */
-static inline void crash(struct node *n) {
-    struct acceptor_file file = acceptor_export(&n->w), loaded;
-    struct buf text = {0};
-    acceptor_file_put(&file, BYTES_NONE, &text);
-    cr_assert(acceptor_file_parse(buf_bytes(&text), &loaded, &(struct bytes){0}));
-    restart(n, &loaded, false);
-    buf_deinit(&text);
+static inline struct acceptor_state file_of(struct group *g, int index) {
+    return *acceptor_export(&g->nodes[index].w);
 }
 
-static inline void wipe(struct node *n) {
-    restart(n, &(struct acceptor_file){0}, false);
+/* The node keeps its file, but not its data. */
+static inline void crash(struct group *g, int index) {
+    struct acceptor_state file = file_of(g, index);
+    file.record.term = file.record.version = 0;
+    file.record.offset = 0;
+    restart(g, index, file, false);
+}
+
+static inline void wipe(struct group *g, int index) {
+    restart(g, index, (struct acceptor_state){0}, false);
 }
 
 /* Node 0 must stay in `term`, and count `replicas` in the end. */

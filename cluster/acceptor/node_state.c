@@ -1,0 +1,166 @@
+/* node_state.c: the slots of the state file, and the judgement of a start. */
+#include "cluster/acceptor/node_state.h"
+
+#include "core/base/digest/crc64.h"
+#include "core/base/min_max.h"
+#include "core/base/num.h"
+#include "core/base/pack.h"
+
+#define NODE_STATE_MAGIC "BASALTN1" /* the last character is the version */
+
+/* ---- slots ---- */
+
+void node_state_encode(const struct node_state *s, struct buf *slot) {
+    const uint64_t numbers[] = {s->serial,          s->file_id,
+                                s->boot_id,         s->acceptor.upstream,
+                                s->acceptor.shard,  s->setting,
+                                s->evidence,        (uint64_t)s->role.port,
+                                s->role.configured, (uint64_t)s->stop.offset,
+                                s->aof.count};
+    size_t start = slot->len;
+    struct buf text = {0};
+    BUF_PUT_LIT(slot, NODE_STATE_MAGIC);
+    buf_put(slot, numbers, sizeof numbers);
+    buf_put(slot, s->aof.segments, s->aof.count * sizeof *s->aof.segments);
+    pack_put_text(slot, bytes_cstr(s->stop.id));
+    acceptor_address_put(&s->role.primary, &text);
+    pack_put_text(slot, buf_bytes(&text));
+    text.len = 0;
+    acceptor_record_put(&s->acceptor.record, &text);
+    pack_put_text(slot, buf_bytes(&text));
+    pack_put_u64(slot, crc64_feed(0, slot->ptr + start, slot->len - start));
+    must(slot->len - start <= NODE_STATE_SLOT_BYTES);
+    buf_deinit(&text);
+}
+
+static struct bytes take_text(struct pack_reader *r) {
+    return pack_take_bytes(r, pack_take_u32(r));
+}
+
+static bool decode_slot(struct bytes file, size_t index, struct node_state *s) {
+    size_t start = MIN_OF(index * NODE_STATE_SLOT_BYTES, file.len);
+    struct pack_reader r = {.rest = bytes_of(file.ptr + start, file.len - start)};
+    pack_require(&r, bytes_equal(pack_take_bytes(&r, strlen(NODE_STATE_MAGIC)), BYTES_LIT(NODE_STATE_MAGIC)));
+    *s = (struct node_state){.serial = pack_take_up_to(&r, INT64_MAX)};
+    s->file_id = pack_take_u64(&r);
+    s->boot_id = pack_take_u64(&r);
+    s->acceptor.upstream = pack_take_u64(&r);
+    s->acceptor.shard = pack_take_u64(&r);
+    s->setting = (unsigned)pack_take_up_to(&r, INT32_MAX);
+    s->evidence = (enum node_evidence)pack_take_up_to(&r, NODE_EVIDENCE_AOF);
+    s->role.port = (int)pack_take_up_to(&r, UINT16_MAX);
+    s->role.configured = pack_take_u64(&r);
+    s->stop.offset = (int64_t)pack_take_up_to(&r, INT64_MAX);
+    s->aof.count = (unsigned)pack_take_up_to(&r, SHARDS_MAX);
+    for (unsigned k = 0; k < s->aof.count; k++)
+        s->aof.segments[k] = pack_take_u64(&r);
+    struct bytes id = take_text(&r), primary = take_text(&r), record = take_text(&r);
+    size_t checked_bytes = file.len - start - r.rest.len;
+    if (r.has_failed || pack_take_u64(&r) != crc64_feed(0, file.ptr + start, checked_bytes) ||
+        id.len > NODE_STATE_ID_CHARS)
+        return false;
+    memcpy(s->stop.id, id.ptr, id.len);
+    return acceptor_address_parse(primary, &s->role.primary) &&
+           acceptor_record_parse(record, &s->acceptor.record);
+}
+
+/* Takes the text before `terminator`, and the terminator. Takes nothing and gives an empty text if there is none. */
+static struct bytes take_until(struct bytes *rest, char terminator) {
+    const char *end = rest->len != 0 ? memchr(rest->ptr, terminator, rest->len) : NULL;
+    struct bytes text = bytes_of(rest->ptr, end != NULL ? (size_t)(end - rest->ptr) : 0);
+    if (end != NULL)
+        *rest = bytes_of(end + 1, rest->len - text.len - 1);
+    return text;
+}
+
+/* The five lines of version 0.2: the record, "[PRIMARY@]ID ROLE" after a clean stop, two that are no longer needed, and
+ * the CRC-64 of these. A ';' in the second says that the record is not that of the data. */
+static bool decode_text(struct bytes file, struct node_state *s) {
+    struct acceptor_record *record = &s->acceptor.record;
+    struct bytes rest = file, lines[4];
+    uint64_t checksum;
+    *s = (struct node_state){0};
+    for (size_t i = 0; i < COUNT_OF(lines); i++)
+        lines[i] = take_until(&rest, '\n');
+    size_t checked_bytes = file.len - rest.len;
+    if (!num_parse_uint(take_until(&rest, '\n'), &checksum) ||
+        checksum != crc64_feed(0, file.ptr, checked_bytes) || !acceptor_record_parse(lines[0], record))
+        return false;
+    (void)take_until(&lines[1], '@');
+    struct bytes id = take_until(&lines[1], ' ');
+    if (id.len == NODE_STATE_ID_CHARS && take_until(&lines[1], ';').len == 0)
+        memcpy(s->stop.id, id.ptr, id.len);
+    s->stop.offset = record->offset;
+    s->setting = record->needed;
+    return true;
+}
+
+bool node_state_decode(struct bytes file, uint64_t boot_id, struct node_state *state_out) {
+    struct node_state slot;
+    bool is_found = false;
+    for (size_t i = 0; i < NODE_STATE_MIRROR_SLOT; i++) {
+        if (decode_slot(file, i, &slot) && (!is_found || slot.serial > state_out->serial)) {
+            *state_out = slot;
+            is_found = true;
+        }
+    }
+    if (!is_found && !decode_text(file, state_out)) {
+        *state_out = (struct node_state){0};
+        return false;
+    }
+    struct acceptor_record *record = &state_out->acceptor.record;
+    if (state_out->evidence != NODE_EVIDENCE_MIRROR)
+        return true;
+    if (!decode_slot(file, NODE_STATE_MIRROR_SLOT, &slot) || slot.boot_id != boot_id || boot_id == 0 ||
+        slot.acceptor.record.id != record->id) {
+        state_out->evidence = NODE_EVIDENCE_NONE;
+        return true;
+    }
+    /* A later promise has been seen by nobody, but the claim of its term needs it. */
+    slot.acceptor.record.promised = MAX_OF(slot.acceptor.record.promised, record->promised);
+    *record = slot.acceptor.record;
+    state_out->aof = slot.aof;
+    return true;
+}
+
+/* ---- the judgement ---- */
+
+/* An AOF may grow or be rewritten. Another number of segments means another generation, which any segment shows. */
+static bool reaches(const struct node_aof_ends *loaded, const struct node_aof_ends *recorded) {
+    for (unsigned k = 0; k < recorded->count && loaded->count != 0; k++)
+        if (loaded->segments[k % loaded->count] < recorded->segments[k])
+            return false;
+    return loaded->count != 0;
+}
+
+/* A primary gives its last writes their offsets after it has saved the record. */
+static bool is_data_of_stop(const struct node_position *stop, const struct node_position *loaded) {
+    return stop->id[0] != '\0' && strcmp(stop->id, loaded->id) == 0 && stop->offset <= loaded->offset;
+}
+
+enum node_verdict node_state_judge(struct node_state *state, const struct node_data *data) {
+    struct acceptor_record *r = &state->acceptor.record;
+    bool has_stopped = is_data_of_stop(&state->stop, &data->position);
+    bool is_backed = state->evidence != NODE_EVIDENCE_NONE && reaches(&data->aof, &state->aof);
+    if (has_stopped && r->offset == state->stop.offset)
+        r->offset = data->position.offset;
+    state->stop = (struct node_position){0};
+    state->aof = data->aof;
+    if (acceptor_record_find(r, r->id) < 0 || r->needed == 0 || r->promised == 0) /* it is no member */
+        *r = (struct acceptor_record){
+            .group = r->group, .id = r->group ? r->id : 0, .promised = r->promised, .needed = r->needed};
+    if (r->term != 0 && r->term <= r->promised && !data->is_doubtful && (has_stopped || is_backed)) {
+        if (has_stopped) /* a stop fsyncs the AOF */
+            state->evidence = data->aof.count != 0 ? NODE_EVIDENCE_AOF : NODE_EVIDENCE_NONE;
+        return has_stopped ? NODE_VERDICT_EXACT : NODE_VERDICT_BOUND;
+    }
+    if (r->term != 0)
+        r->version = r->term;
+    r->term = 0;
+    if (!has_stopped && data->aof.count == 0) { /* the record says nothing about a periodic snapshot */
+        r->version = 0;
+        r->offset = r->count != 0 ? data->saved_at_s : 0;
+    }
+    state->evidence = NODE_EVIDENCE_NONE;
+    return NODE_VERDICT_ESTIMATE;
+}
