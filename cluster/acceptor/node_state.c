@@ -16,7 +16,7 @@ void node_state_encode(const struct node_state *s, struct buf *slot) {
                                 s->acceptor.shard,  s->setting,
                                 s->evidence,        (uint64_t)s->role.port,
                                 s->role.configured, (uint64_t)s->stop.offset,
-                                s->aof.count};
+                                s->aof.id,          s->aof.count};
     size_t start = slot->len;
     struct buf text = {0};
     BUF_PUT_LIT(slot, NODE_STATE_MAGIC);
@@ -51,6 +51,7 @@ static bool decode_slot(struct bytes file, size_t index, struct node_state *s) {
     s->role.port = (int)pack_take_up_to(&r, UINT16_MAX);
     s->role.configured = pack_take_u64(&r);
     s->stop.offset = (int64_t)pack_take_up_to(&r, INT64_MAX);
+    s->aof.id = pack_take_u64(&r);
     s->aof.count = (unsigned)pack_take_up_to(&r, SHARDS_MAX);
     for (unsigned k = 0; k < s->aof.count; k++)
         s->aof.segments[k] = pack_take_u64(&r);
@@ -130,7 +131,7 @@ static bool reaches(const struct node_aof_ends *loaded, const struct node_aof_en
     for (unsigned k = 0; k < recorded->count && loaded->count != 0; k++)
         if (loaded->segments[k % loaded->count] < recorded->segments[k])
             return false;
-    return loaded->count != 0;
+    return loaded->count != 0 && loaded->id == recorded->id;
 }
 
 /* A primary gives its last writes their offsets after it has saved the record. */

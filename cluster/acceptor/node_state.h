@@ -24,6 +24,7 @@ enum node_evidence {
 struct node_aof_ends {
     unsigned count;
     uint64_t segments[SHARDS_MAX];
+    uint64_t id; /* identifies the AOF, because the ends of two cannot be compared */
 };
 
 /* A point in a replication stream. An empty ID: none. */

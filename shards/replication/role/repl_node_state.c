@@ -181,6 +181,17 @@ void repl_node_state__free(struct repl_node_state *file) {
     mem_free(file);
 }
 
+/* The directory and the name outlast rewrites. */
+static uint64_t identify_aof(const struct server *server) {
+    const char *name = config_aof(server->config)->appendfilename;
+    int fd;
+    if (io_fs_open(server->fs, config_aof(server->config)->appenddirname, O_RDONLY, 0, &fd) != ERR_OK)
+        return 0;
+    uint64_t id = io_fs_identify(server->fs, fd);
+    io_fs_close(server->fs, fd);
+    return crc64_feed(id, name, strlen(name));
+}
+
 /* A restarted primary continues under a new replication ID, so its files have the previous one. */
 static void describe_data(const struct server *server, struct node_data *data_out) {
     const struct repl_history *history = server->repl.history;
@@ -188,6 +199,7 @@ static void describe_data(const struct server *server, struct node_data *data_ou
     bool is_renewed = history->previous_id_end >= 0;
     struct stat status;
     *data_out = (struct node_data){.is_doubtful = loading->is_doubtful, .aof.count = loading->aof_end_count};
+    data_out->aof.id = identify_aof(server);
     memcpy(data_out->aof.segments, loading->aof_ends, sizeof loading->aof_ends);
     if (history->is_active)
         memcpy(data_out->position.id, is_renewed ? history->previous_id : history->id, RUN_ID_CHARS);
@@ -225,7 +237,8 @@ void repl_node_state__load(struct repl_node_state *file, struct acceptor *w,
                    "The loaded data is not the one that %s describes: %s. This node vouches in failovers "
                    "again once it has synced.",
                    file->path.name,
-                   data.is_doubtful ? "the files are copies or incomplete" : "the AOF has lost writes");
+                   data.is_doubtful ? "the files are copies or incomplete"
+                                    : "the AOF has lost writes, or is another one");
     acceptor_init(w, server_random(), &state->acceptor, verdict == NODE_VERDICT_EXACT, facts);
     state->boot_id = process_boot_id(server->fs);
     file->is_used = is_own_role || state->acceptor.record.group != 0;
@@ -291,6 +304,8 @@ static bool update_ends(struct repl_node_state *file, int64_t now_ms) {
     file->ends_at_ms = now_ms + STATE_ENDS_MS;
     for (unsigned i = 0; i < ends->count; i++) {
         uint64_t end = atomic_load(&file->server->shards[i]->aof_status->acked_end);
+        if (i == 0 && (ends->id == 0 || (end ^ ends->segments[i]) >> AOF_POSITION_SEQ_BITS != 0))
+            ends->id = identify_aof(file->server);
         has_grown |= end != ends->segments[i];
         ends->segments[i] = end;
     }

@@ -27,9 +27,11 @@ struct aof_follower {
     bool (*on_new_segment)(struct shard *shard);
 };
 
+enum { AOF_POSITION_SEQ_BITS = 36 };
+
 /* Combines the numbers of a generation and of a frame in it, so that a later end is a greater number. */
 static inline uint64_t aof_position(uint64_t generation, uint64_t seq) {
-    return (generation << 36) + seq;
+    return (generation << AOF_POSITION_SEQ_BITS) + seq;
 }
 
 /* Per shard. Any thread may read the fields. */

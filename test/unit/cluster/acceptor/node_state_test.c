@@ -24,7 +24,7 @@ static struct node_state member(enum node_evidence evidence) {
                                                    .members = {2, 4}},
                                .role = {6379, 1, {"h", 6380}},
                                .evidence = evidence,
-                               .aof = {2, {10, 20}}};
+                               .aof = {2, {10, 20}, 0}};
 }
 
 static void put_slot(struct buf *file, size_t index, const struct node_state *state) {
@@ -43,18 +43,18 @@ Test(node_state, a_claim_stands_only_with_the_data_that_the_record_names) {
         enum node_verdict verdict;
         int64_t offset;
     } cases[] = {
-        {"current AOF", NODE_EVIDENCE_AOF, NO_STOP, {.aof = {2, {10, 20}}}, NODE_VERDICT_BOUND, OFFSET},
-        {"longer AOF", NODE_EVIDENCE_MIRROR, NO_STOP, {.aof = {2, {11, 20}}}, NODE_VERDICT_BOUND, OFFSET},
-        {"resharded AOF", NODE_EVIDENCE_AOF, NO_STOP, {.aof = {1, {99}}}, NODE_VERDICT_BOUND, OFFSET},
-        {"old AOF", NODE_EVIDENCE_AOF, NO_STOP, {.aof = {2, {10, 19}}}, NODE_VERDICT_ESTIMATE, OFFSET},
+        {"current AOF", NODE_EVIDENCE_AOF, NO_STOP, {.aof = {2, {10, 20}, 0}}, NODE_VERDICT_BOUND, OFFSET},
+        {"longer AOF", NODE_EVIDENCE_MIRROR, NO_STOP, {.aof = {2, {11, 20}, 0}}, NODE_VERDICT_BOUND, OFFSET},
+        {"resharded AOF", NODE_EVIDENCE_AOF, NO_STOP, {.aof = {1, {99}, 0}}, NODE_VERDICT_BOUND, OFFSET},
+        {"old AOF", NODE_EVIDENCE_AOF, NO_STOP, {.aof = {2, {10, 19}, 0}}, NODE_VERDICT_ESTIMATE, OFFSET},
         {"copied AOF",
          NODE_EVIDENCE_AOF,
          NO_STOP,
-         {.is_doubtful = true, .aof = {2, {10, 20}}},
+         {.is_doubtful = true, .aof = {2, {10, 20}, 0}},
          NODE_VERDICT_ESTIMATE,
          OFFSET},
         {"missing AOF", NODE_EVIDENCE_AOF, NO_STOP, {0}, NODE_VERDICT_ESTIMATE, 0},
-        {"power cut", NODE_EVIDENCE_NONE, NO_STOP, {.aof = {2, {10, 20}}}, NODE_VERDICT_ESTIMATE, OFFSET},
+        {"power cut", NODE_EVIDENCE_NONE, NO_STOP, {.aof = {2, {10, 20}, 0}}, NODE_VERDICT_ESTIMATE, OFFSET},
         {"periodic snapshot",
          NODE_EVIDENCE_NONE,
          NO_STOP,
@@ -87,7 +87,12 @@ Test(node_state, a_claim_stands_only_with_the_data_that_the_record_names) {
          {.position = {STREAM_ID, OFFSET}},
          NODE_VERDICT_ESTIMATE,
          0},
-        {"crash in the start", NODE_EVIDENCE_AOF, STOP, {.aof = {2, {10, 20}}}, NODE_VERDICT_BOUND, OFFSET},
+        {"crash in the start",
+         NODE_EVIDENCE_AOF,
+         STOP,
+         {.aof = {2, {10, 20}, 0}},
+         NODE_VERDICT_BOUND,
+         OFFSET},
     };
     for (size_t i = 0; i < COUNT_OF(cases); i++) {
         struct node_state state = member(cases[i].evidence);
@@ -104,7 +109,7 @@ Test(node_state, a_claim_stands_only_with_the_data_that_the_record_names) {
 
 Test(node_state, a_missing_record_claims_nothing) {
     struct node_state state = {0};
-    cr_assert_eq(node_state_judge(&state, &(struct node_data){.aof = {1, {9}}, .saved_at_s = 1}),
+    cr_assert_eq(node_state_judge(&state, &(struct node_data){.aof = {1, {9}, 0}, .saved_at_s = 1}),
                  NODE_VERDICT_ESTIMATE);
     cr_assert(state.acceptor.record.id == 0 && state.acceptor.record.offset == 0);
 }
