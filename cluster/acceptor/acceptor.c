@@ -175,6 +175,9 @@ void acceptor_lead(struct acceptor *w, uint64_t term) {
 
 void acceptor_apply_decisions(struct acceptor *w, const struct acceptor_decisions *done,
                               const struct acceptor_decisions *decisions) {
+    /* I5. Without its data, the node could not help the primary to exceed its promise from a failed election. */
+    if (decisions->resets != done->resets && w->kept.record.promised != w->kept.record.term)
+        acceptor__forget(w);
     bool has_moved =
         (w->kept.shard != decisions->shard && w->kept.shard != 0) || decisions->resets != done->resets;
     if (has_moved && w->kept.record.group != 0) {
