@@ -66,16 +66,18 @@ static void overrule_group(struct acceptor *w, uint64_t term, unsigned steps) {
 
 /* ---- electing itself ---- */
 
-/* Describes this node and the members that have called. A promise of `term` stays true; with 0, only recent calls
- * count. Each owner is the member's address. */
-static struct elector describe_callers(struct acceptor *w, uint64_t term) {
+/* Describes this node and the members that have called. Only recent calls count, unless the caller sets a term:
+ * a promise stays true. Each owner is the member's address. */
+static struct elector describe_callers(struct acceptor *w) {
     struct acceptor_record *self = &w->kept.record;
-    struct elector e = {.needs_proof = true, .term = term};
-    struct elector_node node = {.owner = w, .record = acceptor_publish(w), .can_vouch = true};
+    struct elector e = {.needs_proof = true};
+    struct elector_node node = {
+        .owner = w, .record = acceptor_publish(w), .can_vouch = true, .is_primary = true};
     DYNARRAY_PUSH(&e.nodes, node);
     for (unsigned i = 0; i < self->count; i++) {
         const struct acceptor_presence *p = &w->presence[i];
         node.owner = &self->addresses[i];
+        node.is_primary = false;
         node.can_vouch = w->facts.now_ms - p->call.at_ms < CALLS_MS;
         node.record.id = self->members[i];
         node.record.promised = p->call.promised;
@@ -113,7 +115,7 @@ static struct elector_choice choose_self(const struct acceptor *w, const struct 
 /* Stands only if it would win, because its promise disturbs any primary that has replaced it. */
 static void consider_standing(struct acceptor *w) {
     struct acceptor_record *self = &w->kept.record;
-    struct elector e = describe_callers(w, 0);
+    struct elector e = describe_callers(w);
     struct elector_choice choice = choose_self(w, &e);
     bool is_overtaken = !is_standing(w) || w->void_term == w->standing_term;
     for (size_t i = 1; i < e.nodes.count; i++)
@@ -153,12 +155,14 @@ static void elect_self(struct acceptor *w) {
         consider_standing(w);
     if (!is_standing(w) || !acceptor_can_lead(w, w->standing_term)) /* I7 */
         return;
-    struct elector e = describe_callers(w, w->standing_term);
+    struct elector e = describe_callers(w);
+    bool awaits_source = choose_self(w, &e).source != NULL;
+    e.term = w->standing_term;
     struct elector_choice choice = choose_self(w, &e);
     DYNARRAY_DEINIT(&e.nodes);
     if (choice.source != NULL) {
         acceptor_fetch(w, w->standing_term, choice.source);
-    } else if (choice.candidate != NULL) {
+    } else if (choice.candidate != NULL && !awaits_source) {
         acceptor__begin_term(w, w->standing_term);
         w->may_lack_writes = choice.may_lose_writes;
     }

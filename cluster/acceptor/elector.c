@@ -125,8 +125,9 @@ struct elector_choice elector_choose(const struct elector *e, const void *only) 
         if (only != NULL ? node->owner != only : node->why_ineligible != NULL)
             continue;
         enum way way = e->needs_proof ? find_way(e, node) : WAY_PROOF;
-        if (way == WAY_NONE)
-            way = find_source(e, node, &source);
+        /* A primary's files may have gone back in time, so it fetches from a member that is ahead even with a proof. */
+        enum way fetched = way == WAY_NONE || node->is_primary ? find_source(e, node, &source) : WAY_NONE;
+        way = source != NULL ? fetched : way;
         if (way < best_way || (way == best_way && best != NULL && is_preferred(e, node, best))) {
             best = node;
             best_way = way;
