@@ -188,20 +188,24 @@ static int admit(struct acceptor *w, const struct acceptor_follower *follower) {
     return is_wanted ? (int)acceptor__add_member(w, follower->ticket->id, address) : -1;
 }
 
-static void note_presence(struct acceptor *w, const struct acceptor_follower *follower) {
+/* Returns false if a later connection has displaced this one, and has gone again. */
+static bool note_presence(struct acceptor *w, const struct acceptor_follower *follower) {
     const struct acceptor_record *r = office_of(w);
     bool has_acked = follower->acked_offset >= 0;
     int index = acceptor_record_find(r, follower->ticket->id);
     if (index < 0 && has_acked && !is_outdated(w, follower->ticket))
         index = admit(w, follower);
-    if (index < 0 || r->members[index] == r->id || follower->serial < w->presence[index].serial)
-        return;
+    if (index < 0 || r->members[index] == r->id)
+        return true;
     struct acceptor_presence *p = &w->presence[index];
+    if (follower->serial < p->serial)
+        return acceptor_is_present(w, (unsigned)index);
     p->seen_ms = MAX_OF(w->facts.now_ms, 1);
     p->serial = follower->serial;
     if (has_acked)
         acceptor__note_address(w, (unsigned)index, follower->host, follower->port);
     p->is_told |= has_acked && !is_outdated(w, follower->ticket); /* I2 */
+    return true;
 }
 
 enum acceptor_duty acceptor_see(struct acceptor *w, const struct acceptor_follower *follower) {
@@ -221,7 +225,8 @@ enum acceptor_duty acceptor_see(struct acceptor *w, const struct acceptor_follow
         ticket->version = ticket->sent.version;
         ticket->sent.end = 0;
     }
-    note_presence(w, follower);
+    if (!note_presence(w, follower))
+        return ACCEPTOR_DUTY_DISCONNECT;
     /* A replica that has acknowledged anything gets the rest of the stream, so no snapshot hides the announcement. */
     if (!has_acked || !is_outdated(w, ticket) || ticket->sent.end != 0)
         return ACCEPTOR_DUTY_NONE;
