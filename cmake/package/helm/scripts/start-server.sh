@@ -81,8 +81,21 @@ await_role() {
     done
 }
 
+# If replicaof is the same as at its previous start, the server resumes its last role. Here the sentinels decide. A member of
+# a group with min-replicas-to-ack is never promoted by force.
+correct_role() {
+    until info=$(here INFO replication | tr -d '\r') && [ -n "$info" ]; do sleep 0.1; done
+    if [ "$primary" = "$self" ]; then
+        set -- 'role:master|acceptor:.*' NO ONE
+    else
+        set -- "master_host:$primary" "$primary" $server_port
+    fi
+    echo "$info" | grep -Eqx "$1" || until here REPLICAOF "$2" "$3" | grep -q ^OK; do sleep 0.1; done
+}
+
 # A replica starts with priority 0. If the primary failed before the first sync, it would be promoted with old data or none.
 allow_promotion_after_sync() {
+    correct_role
     until [ -e $force ] || here INFO replication | grep -Eq '^master_link_(status:up|down_since_seconds:[0-9])'; do sleep 0.5; done
     until [ "$(here CONFIG SET replica-priority 100)" = OK ]; do sleep 0.5; done
     rm -f $force
@@ -99,6 +112,7 @@ if [ -n "$sentinels" ]; then
     echo "replica-announce-ip $self" >>$config
     if [ "$primary" = "$self" ]; then
         rm -f $force
+        correct_role &
     else
         printf 'replicaof %s %s\nreplica-priority 0\n' "$primary" $server_port >>$config
         allow_promotion_after_sync &
