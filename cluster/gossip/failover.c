@@ -178,7 +178,8 @@ static void retry_if_lost(struct gossip *g) {
 /* True if the replica would not stand for election, because it needs a proof and has none. One that announces data but
  * no record may be Redis or Valkey, which needs no proof. */
 static bool lacks_proof(const struct gossip *g, const struct gossip_node *replica) {
-    bool may_be_stock = replica->acceptor.id == 0 && replica->offset != 0;
+    bool may_be_stock =
+        replica->acceptor.id == 0 && !(replica->marks & BUS_MARK_ACCEPTOR) && replica->offset != 0;
     return !may_be_stock && gossip_fencing_is_needed(g) && !gossip_fencing_is_provable(g, replica);
 }
 
