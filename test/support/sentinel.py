@@ -4,6 +4,7 @@ Data nodes and stock sentinels run the reference Redis, or the binary that BASAL
 """
 
 import os
+import shlex
 import subprocess
 
 from support.resp import Client, Error, Map, info_dict
@@ -21,17 +22,18 @@ def fields(reply):
 
 
 class Node(Server):
-    """A process that is configured by a file, and keeps its port across restarts."""
+    """A process that is configured by a file, and keeps its port across restarts. Without `has_file`, it gets the lines as arguments."""
 
-    def __init__(self, lines, program=None, flags=(), login=(), backend="io_uring"):
+    def __init__(self, lines, program=None, flags=(), login=(), backend="io_uring", has_file=True):
         super().__init__(program, backend=backend)
-        self.port, self.flags, self.login = free_port(), list(flags), login
+        self.port, self.flags, self.login, self.has_file = free_port(), list(flags), login, has_file
         self.file = self.data_dir / "etc/node.conf"
         self.file.parent.mkdir()
         self.file.write_text("\n".join([f"port {self.port}", "bind 127.0.0.1", *lines, ""]))
 
     def command(self):
-        return [self.program, str(self.file), *self.flags] + ([] if is_redis(self.program) else ["--io-backend", self.backend])
+        words = [str(self.file)] if self.has_file else [word for line in self.file.read_text().splitlines() for word in shlex.split(f"--{line}")]
+        return [self.program, *words, *self.flags] + ([] if is_redis(self.program) else ["--io-backend", self.backend])
 
     def start(self, wait=True):
         wait_until(lambda: can_listen_on(self.port))
@@ -65,10 +67,10 @@ class Deployment:
     def __init__(self):
         self.data, self.sentinels = [], []
 
-    def add_data(self, *lines, login=(), program=PEER):
+    def add_data(self, *lines, program=PEER, **options):
         """The first call starts the primary, later ones its replicas."""
         upstream = [f"replicaof 127.0.0.1 {self.data[0].port}"] if self.data else []
-        node = Node(['save ""', "repl-diskless-sync-delay 0", *upstream, *lines], program, login=login)
+        node = Node(['save ""', "repl-diskless-sync-delay 0", *upstream, *lines], program, **options)
         self.data.append(node)
         node.start()
         wait_until(lambda: not upstream or node.info()["master_link_status"] == "up")

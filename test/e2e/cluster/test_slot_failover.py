@@ -252,6 +252,7 @@ def test_a_crashed_primary_gives_away_no_slot(new_server):
     source, dest, replica, dest_replica = create_cluster(new_server, 2, 2, args=ACKED)
     await_members(source, replica), await_members(dest, dest_replica)
     assert set(source.client.pipeline(*[("SET", key, 1) for key in KEYS])) == {"OK"}
+    assert replica("CONFIG", "SET", "cluster-replica-no-failover", "yes") == "OK"  # or it would take over at once
     source.server.kill()
     source.start()
     wait_until(lambda: "superseded" in info(source, "health_status") and source.address in dest.nodes()[source.id].address)

@@ -236,10 +236,11 @@ def test_a_busy_transaction_causes_no_failover(new_server):
 
 def test_a_superseded_primary_refuses_scripts_like_reads(new_server):
     """Their replies would otherwise wait for replicas, which no longer acknowledge anything."""
-    nodes = primary, _ = cluster.create_cluster(new_server, 1, 1, args={"min-replicas-to-ack": 1})
+    nodes = primary, replica = cluster.create_cluster(new_server, 1, 1, args={"min-replicas-to-ack": 1})
     for node in nodes:
         wait_for_info(node, "replication", "member_replicas", 1)
-    primary.server.kill()
+    for node in replica, primary:  # or the replica would take over
+        node.server.kill()
     primary.start()
     wait_for_info(primary, "server", "health_status", "superseded")
     assert (refusal := primary("DBSIZE")).startswith("MASTERDOWN This primary")

@@ -195,14 +195,15 @@ def diverged(new_server):
 
 
 def superseded(new_server):
-    """The only primary of a cluster restarts after a crash, and nobody can elect its replica."""
-    nodes = primary, _ = create_cluster(new_server, 1, 1, args={"min-replicas-to-ack": 1})
+    """The only primary of a cluster restarts after a crash, while its replica does not answer."""
+    nodes = primary, replica = create_cluster(new_server, 1, 1, args={"min-replicas-to-ack": 1})
     for node in nodes:
         wait_for_info(node, "replication", "member_replicas", 1)
+    suspend(replica.server.process)
     primary.server.kill()
     primary.server.args["metrics-port"] = free_port()
     primary.start()
-    return primary.server, lambda: [node("CONFIG", "SET", "min-replicas-to-ack", 0) for node in nodes]
+    return primary.server, lambda: (primary("CONFIG", "SET", "min-replicas-to-ack", 0), replica.server.kill())
 
 
 def config_stuck(new_server):

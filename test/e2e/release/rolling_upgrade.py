@@ -199,6 +199,61 @@ def test_a_pair_with_sentinels(earlier, group, start_load):
     load.check_index(second)
 
 
+@pytest.mark.parametrize("persistence", [["appendfsync everysec"], ["appendfsync always"], ["appendonly no", "save 3600 1"]], ids=["everysec", "always", "snapshots"])
+def test_a_member_keeps_its_claim(earlier, group, persistence):
+    """The primary is gone when its only replica is upgraded, so only the old state file can justify the promotion."""
+    first, second = (group.add_data(*SETTINGS, "min-replicas-to-ack 1", *persistence, program=earlier) for _ in range(2))
+    watcher = group.add_sentinel(quorum=1, program=earlier)
+    group.wait_for_discovery()
+    wait_until(lambda: second.info().get("member_replicas") == "1" and first("SET", "a", 1) == "OK")
+    wait_until(lambda: (info := second.info())["aof_rewrite_in_progress"] == info["aof_rewrite_scheduled"] == "0")
+    first.kill()
+    record = second.info()["acceptor"].split("-")[:4]
+    for node in second, watcher:
+        upgrade(node)
+    wait_until(lambda: second.info()["acceptor"].split("-")[:4] == record)
+    group.detect_quickly()
+    group.wait_for_primary(second)
+    assert second("CONFIG", "SET", "min-replicas-to-ack", 0) == "OK"
+    assert second("GET", "a") == b"1" and "may-lose-writes" not in watcher.log_since_start()
+
+
+def test_a_group_with_acknowledgements(earlier, group):
+    """Both versions lead the other, and the membership changes under each."""
+    def increment(primary):
+        wait_until(lambda: not isinstance(primary("SET", "b", 1), Error))
+        return primary("INCR", "a")
+
+    def wait_for_members(primary):
+        for node in group.data:
+            if node is not primary:
+                wait_for_link(node, primary)
+        wait_until(lambda: all(node.info().get("member_replicas") == str(len(group.data) - 1) for node in group.data))
+
+    lines = [*SETTINGS, "min-replicas-to-ack 1", "min-replicas-ack-timeout 60000"]
+    first, second = (group.add_data(*lines, f"replica-priority {priority}", program=earlier) for priority in (2, 1))
+    watcher = group.add_sentinel(quorum=1, program=earlier)
+    wait_for_members(first)
+    upgrade(second)
+    third = group.add_data(*lines, program=earlier)
+    wait_for_members(first)
+    assert increment(first) == 1
+    group.wait_for_discovery()
+    assert first.terminate() == 0
+    group.wait_for_primary(second)
+    wait_for_link(third, second)
+    assert increment(second) == 2
+    for value, node in enumerate([first, third, watcher], 3):
+        upgrade(node)
+        wait_for_members(second)
+        assert increment(second) == value
+    second.kill()
+    group.detect_quickly()
+    group.wait_for_primary(first)
+    wait_for_link(third, first)
+    assert increment(first) == 6
+
+
 def import_slots(node, first, last):
     slot_migration.start(node, [first, last])
     slot_migration.wait_for_state(node, "completed")

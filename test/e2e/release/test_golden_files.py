@@ -102,9 +102,14 @@ def describe_crashed(client):
     return [*describe_indexed(client), repr(client("GET", "last"))]
 
 
+def member_record(client):
+    return info_dict(client("INFO", "replication"))["acceptor"].split("-")
+
+
 def describe_member(client):
     """The node's identity, the term that it has promised, and its data."""
-    return [*info_dict(client("INFO", "replication"))["acceptor"].split("-")[:2], str(client("DBSIZE"))]
+    wait_until(lambda: member_record(client)[1] != "0")  # a node shows its promise once it has saved it
+    return [*member_record(client)[:2], str(client("DBSIZE"))]
 
 
 def describe_users(client):
@@ -187,7 +192,8 @@ def test_skip_marks_and_the_commit_journal_load(new_server, files, shards, name,
 def test_the_group_state_loads(new_server, files):
     server = new_server(start=False, args=GROUP | {"replicaof": ["127.0.0.1", 1]})
     shutil.copytree(files / "member", server.data_dir, dirs_exist_ok=True)
-    assert describe_member(server.start().client()) == expected(files / "member")
+    assert describe_member(client := server.start().client()) == expected(files / "member")
+    assert member_record(client)[2] == "0" and "unreadable" not in server.log()  # copies prove nothing
 
 
 @SETS_SINCE_0_2
@@ -340,10 +346,10 @@ def write_crashed(start, files):
 
 
 def write_member(start, files):
-    """The state file and the AOF, with its checkpoint, of a replica under min-replicas-to-ack."""
+    """The state file and the AOF of a replica under min-replicas-to-ack."""
     primary, replica = create_cluster(start, 1, 1, args=GROUP)
     server = replica.server
-    wait_until(lambda: primary("SET", "key", 1) == "OK" and (server.data_dir / "appendonlydir/.appendonly.aof.checkpoint").exists())
+    wait_until(lambda: primary("SET", "key", 1) == "OK")
     wait_until(lambda: replica("DBSIZE") == 1)
     description = describe_member(server.client())
     assert server.terminate() == 0

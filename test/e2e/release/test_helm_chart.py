@@ -250,8 +250,9 @@ def test_a_former_primary_returns_as_a_replica(install, values):
     assert release.ask(third, "SET", "later", 1) == "OK"
     second.create()
     eventually(lambda: second.passes("startup"))
-    assert eventually(lambda: info_dict(release.ask(second, "INFO", "replication")))["role"] == "slave"
+    eventually(lambda: info_dict(release.ask(second, "INFO", "replication")).get("role") == "slave")
     assert release.settle() is third
+    assert not any("+convert-to-slave" in line and second.hostname in line.split("@")[0] for pod in release.sentinels for line in pod.log().splitlines())
     eventually(lambda: release.key_counts() == [1001] * 3)
 
 

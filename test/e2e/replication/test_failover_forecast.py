@@ -1,13 +1,12 @@
 """Every node says beforehand whether a failover would succeed (docs/design/failover.md). Redis and Valkey have no such answer."""
 
 import signal
-import subprocess
 
 import pytest
+from test_sync_election import block_state_file
 
 from support.cluster import Node, create_cluster, meet, replicate
 from support.metrics import fetch
-from support.mounts import mounted
 from support.resp import info_dict
 from support.sentinel import PEER, Deployment
 from support.server import free_port
@@ -59,8 +58,10 @@ def test_all_nodes_name_the_replica_in_the_way_until_it_is_back(site):
     agreed(nodes, "possible")
     wait_until(lambda: all(s("SENTINEL", "CKQUORUM", "m").startswith("OK") and "failover-refusal" not in s.master() for s in sentinels))
 
-    assert bad("CONFIG", "SET", "replica-priority", 0) == "OK"
-    agreed(nodes, f"more data than the candidate: 127.0.0.1:{bad.port}; 127.0.0.1:{bad.port} has replica-priority 0 or is unhealthy")
+    assert all(node("CONFIG", "SET", "replica-priority", 0) == "OK" for node in (good, bad))
+    assert f"127.0.0.1:{bad.port} has replica-priority 0" in agreed(nodes, "has replica-priority 0 or is unhealthy")
+    assert good("CONFIG", "SET", "replica-priority", 100) == "OK"
+    agreed(nodes, "possible")  # it would fetch what it lacks
     assert bad("CONFIG", "SET", "masterauth", "wrong") == "OK" and bad("CLIENT", "KILL", "TYPE", "master") == 1
     agreed(nodes, f"too few replicas to accept writes; 127.0.0.1:{bad.port} has no link to the primary")  # it still vouches
 
@@ -83,10 +84,12 @@ def test_the_leader_of_a_failover_judges_the_new_primary_while_a_replica_cannot_
     wait_until(lambda: answer(sentinel).startswith(f"127.0.0.1:{bad.port} may lack acknowledged writes") and answer(new) == answer(sentinel))
 
 
-def test_a_stock_replica_is_named_and_is_sent_no_forecast(site):
+def test_a_stock_replica_is_no_obstacle_and_is_sent_no_forecast(site):
     nodes = [site.add_data(SYNC, "shards 1", program=None) for _ in range(2)]
     stock = site.add_data(program=PEER)
-    agreed([*nodes, site.add_sentinel(quorum=1)], f"not Basalt or without min-replicas-to-ack: 127.0.0.1:{stock.port}")
+    nodes.append(site.add_sentinel(quorum=1))
+    site.wait_for_discovery()
+    agreed(nodes, "possible")
     assert "errorstat_ERR" not in stock.info()
 
 
@@ -129,28 +132,19 @@ def test_a_cluster_counts_min_replicas_to_write_too(new_server):
 
 
 @pytest.mark.parametrize("mode", ["sentinel", "cluster"])
-def test_a_replica_with_a_read_only_directory_is_named_until_it_can_vote_again(site, new_server, tmp_path, mode):
-    """It has no persistence, so nothing else would notice. The cluster's nodes.conf is on another file system."""
-    def remount(option):  # fails while a file is open for writing
-        wait_until(lambda: subprocess.run(["mount", "-o", f"remount,{option}", directory], check=False).returncode == 0)
-
-    (directory := tmp_path / "data").mkdir()
-    with mounted("-t", "tmpfs", "tmpfs", directory):
-        if mode == "sentinel":
-            primary, replica = (site.add_data(SYNC, "shards 1", *lines, program=None) for lines in ([], [f"dir {directory}"]))
-            site.add_sentinel(quorum=1)
-        else:
-            args = {"min-replicas-to-ack": 1, "cluster-node-timeout": 600000}
-            primary, = create_cluster(new_server, 1, shards=1, args=args)
-            replica = Node(new_server, args | {"dir": directory, "cluster-config-file": tmp_path / "nodes.conf"}, shards=1)
-            meet([primary, replica])
-            replicate(replica, primary)
-        wait_until(lambda: info_dict(replica("INFO")).get("member_replicas") == "1")
-        obstacle = f"127.0.0.1:{replica.port} cannot save its state file"
-        remount("ro")
-        wait_until(lambda: obstacle in (answer(primary) or ""))
-        remount("rw")
-        wait_until(lambda: obstacle not in (answer(primary) or obstacle))
+def test_a_replica_that_cannot_save_its_state_is_named_until_it_can_vote_again(site, new_server, mode):
+    """It has no persistence, so nothing else would notice."""
+    if mode == "sentinel":
+        primary, replica = (site.add_data(SYNC, "shards 1", program=None) for _ in range(2))
+        site.add_sentinel(quorum=1)
+    else:
+        primary, replica = create_cluster(new_server, 1, 1, shards=1, args={"min-replicas-to-ack": 1, "cluster-node-timeout": 600000})
+    wait_until(lambda: info_dict(replica("INFO")).get("member_replicas") == "1")
+    obstacle = f"127.0.0.1:{replica.port} cannot save its state file"
+    unblock = block_state_file((replica if mode == "sentinel" else replica.server).data_dir)
+    wait_until(lambda: obstacle in (answer(primary) or ""))
+    unblock()
+    wait_until(lambda: obstacle not in (answer(primary) or obstacle))
 
 
 def test_a_data_node_believes_any_sentinel_that_could_lead_and_no_replica(new_server):
@@ -177,10 +171,11 @@ def test_the_nodes_of_a_shard_agree(new_server):
 
     assert all(node("CONFIG", "SET", "masterauth", "", "min-replicas-to-ack", 1) == "OK" for node in nodes)
     wait_until(lambda: all(info_dict(node("INFO")).get("member_replicas") == "2" for node in nodes))
-    assert bad("CONFIG", "SET", "cluster-replica-no-failover", "yes") == "OK"
-    agreed(nodes, f"{bad.address} has cluster-replica-no-failover")
+    assert all(node("CONFIG", "SET", "cluster-replica-no-failover", "yes") == "OK" for node in (good, bad))
+    wait_until(lambda: f"{bad.address} has cluster-replica-no-failover" in agreed(nodes, "has cluster-replica-no-failover"))
+    assert good("CONFIG", "SET", "cluster-replica-no-failover", "no") == "OK"
+    agreed(nodes, "possible")  # it would fetch what it lacks
     assert bad("CONFIG", "SET", "cluster-replica-no-failover", "no") == "OK"
-    agreed(nodes, "possible")
     wait_until(lambda: good.info("cluster_failover_possible") == "1")
     assert bad("CONFIG", "SET", "masterauth", "wrong") == "OK"
     wait_until(lambda: bad("CLIENT", "KILL", "TYPE", "master") == 0 and info_dict(primary("INFO"))["connected_slaves"] == "1")

@@ -8,7 +8,8 @@ import signal
 import subprocess
 
 import pytest
-from test_sync_election import STATE_FILE, SYNC_LINES, ask, deploy, force_failover, increment, site, state, term_of, wait_for_membership  # noqa: F401
+from test_sync_election import (SLOT_BYTES, STATE_FILE, SYNC_LINES, ask, block_state_file, deploy, force_failover, increment,  # noqa: F401
+                                site, state, term_of, wait_for_membership)
 
 from support.cluster import create_cluster
 from support.failpoints import failpoint_program
@@ -16,15 +17,22 @@ from support.mounts import mounted
 from support.resp import Closed, Error
 from support.sentinel import FAST
 from support.server import ServerDied, free_port
-from support.wait import let_time_pass, wait_until
+from support.wait import wait_until
 
 ALWAYS = ["appendonly yes", "appendfsync always"]
 KEYS = [f"key{i}" for i in range(8)]
 SCRIPT = "for _, key in ipairs(KEYS) do redis.call('INCR', key) end return tonumber(redis.call('GET', KEYS[1]))"
 
 
-def checkpoint(node):
-    return node.data_dir / "appendonlydir/.appendonly.aof.checkpoint"
+def aof_of(node):
+    return node.data_dir / "appendonlydir"
+
+
+def lose_page_cache(node):
+    """Like a restart of the machine, this invalidates the slot of the state file that is never fsynced."""
+    with open(node.data_dir / STATE_FILE, "r+b") as file:
+        file.seek(2 * SLOT_BYTES)
+        file.write(bytes(SLOT_BYTES))
 
 
 def write_to_all(primary, replicas):
@@ -170,7 +178,7 @@ def test_a_replica_does_not_take_a_loading_primary_for_one_without_the_setting(n
     assert state(replica)["acceptor"].split("-")[5] == "1"
 
 
-def test_a_forced_failover_prefers_a_crashed_replica_to_one_that_is_behind_its_checkpoint(site):
+def test_a_forced_failover_prefers_a_crashed_replica_to_one_that_is_behind_its_claim(site):
     old, behind, current, sentinel = deploy(site, [], [], ALWAYS)
     assert write_to_all(old, 2) == 1 and behind("CONFIG", "SET", "masterauth", "wrong") == "OK"
     wait_until(lambda: behind("CLIENT", "KILL", "TYPE", "master") == 0 and state(old)["connected_slaves"] == "1")
@@ -194,7 +202,7 @@ def test_a_cluster_returns_by_itself_after_all_nodes_have_crashed(new_server, mo
 
 
 def test_a_replica_that_has_moved_to_another_shard_proves_nothing_there_after_a_crash(new_server, monkeypatch):
-    """It was an only replica, so the record in its checkpoint would be a whole proof."""
+    """It was an only replica, so its claim would be a whole proof."""
     args = {"min-replicas-to-ack": 1, "appendonly": "yes", "appendfsync": "always"}
     home, target, voter, moved, own = create_cluster(new_server, 3, 2, args=args)
     for primary, replica, key in (home, moved, "b"), (target, own, "c"):
@@ -211,19 +219,21 @@ def test_a_replica_that_has_moved_to_another_shard_proves_nothing_there_after_a_
     wait_until(lambda: moved.is_primary() or "Not replacing the failed primary" in moved.server.log())
     assert not moved.is_primary() and term_of(moved) == 0
     assert own("CONFIG", "SET", "cluster-replica-no-failover", "no") == "OK"
-    wait_until(lambda: "hasMoved" not in (moved.server.data_dir / "nodes.conf").read_text())
+    wait_until(lambda: moved.follows(own))
 
 
-def test_a_moved_replica_acknowledges_no_write_while_a_crash_would_drop_its_term(new_server):
-    """After a power cut, it could not vouch for that write, and the shard would stay down."""
-    home, target, _, moved, own = create_cluster(new_server, 3, 2, args={"min-replicas-to-ack": 1})
-    for primary, replica, key in (home, moved, "b"), (target, own, "c"):
+def test_a_moved_replica_keeps_its_claim_in_the_new_shard_through_a_crash(new_server):
+    """Otherwise it could not vouch for the writes that it has acknowledged there, and the shard would stay down."""
+    home, target, moved, own = create_cluster(new_server, 2, 2, args={"min-replicas-to-ack": 1, "appendonly": "yes", "appendfsync": "always"})
+    for primary, replica in (home, moved), (target, own):
         wait_for_membership(primary, replica)
-        wait_until(lambda: primary("SET", key, 1) == "OK")
-    let_time_pass(0.3, "the cluster bus learns of the promise")
     assert moved("CLUSTER", "REPLICATE", target.id) == "OK"
-    assert target("WAIT", 2, 0) == 2
-    assert "hasMoved" not in (moved.server.data_dir / "nodes.conf").read_text()
+    wait_for_membership(target, moved, own)
+    assert target.client.pipeline("SET a 1", "WAIT 2 0") == ["OK", 2]
+    term = term_of(target)
+    crash(target.server, moved.server)
+    moved.start()
+    assert term_of(moved) == term
 
 
 def save_as_primary(winner, old):
@@ -235,20 +245,18 @@ def save_as_primary(winner, old):
     path.write_text("".join(" ".join(line) + "\n" for line in lines.values()))
 
 
-@pytest.mark.parametrize("stop, is_behind", [("crash", False), ("crash", True), ("clean", False), ("copy", False), ("snapshot", False)])
+@pytest.mark.parametrize("stop, is_behind", [("crash", False), ("crash", True), ("clean", False), ("copy", False)])
 def test_the_winner_of_an_election_counts_if_it_was_stopped_before_it_took_the_role(new_server, monkeypatch, stop, is_behind):
-    """The old primary does not return. A winner that is behind vouches for the other replica. Copied files do not count, nor do
-    those without the promise, which look like a snapshot of a working primary."""
+    """The old primary does not return. A winner that is behind vouches for the other replica. Copied files do not count."""
     args = {"min-replicas-to-ack": 1, "appendonly": "yes", "appendfsync": "everysec" if stop == "clean" else "always",
             "repl-ping-replica-period": 3600}
     nodes = old, winner, other = create_cluster(new_server, 1, 2, args=args)
     wait_for_membership(*nodes)
     wait_until(lambda: old.client.pipeline("SET a 1", "WAIT 2 0") == ["OK", 2])
     wait_until(lambda: all("aof_rewrite_in_progress:0" in node("INFO").decode() for node in nodes))
-    if stop != "snapshot":
-        term = term_of(winner) + (1 << 32)
-        assert winner("REPLCONF", "fence", term) == "OK"
-        wait_until(lambda: f"-{term}-" in state(winner)["acceptor"])
+    term = term_of(winner) + (1 << 32)
+    assert winner("REPLCONF", "fence", term) == "OK"
+    wait_until(lambda: f"-{term}-" in state(winner)["acceptor"])
     if stop in ("clean", "copy"):
         assert winner.server.terminate() == 0
     else:
@@ -267,7 +275,7 @@ def test_the_winner_of_an_election_counts_if_it_was_stopped_before_it_took_the_r
         monkeypatch.setattr("support.server.free_port", lambda _: node.port)
         node.server.args["cluster-node-timeout"] = 500
         node.start()
-    if stop in ("copy", "snapshot"):
+    if stop == "copy":
         wait_until(lambda: other.nodes()[other.id].primary == winner.id and "fail" in winner.nodes()[old.id].flags)
         assert "Fencing" not in winner.server.log() + other.server.log() and "health_status:superseded" in winner("INFO").decode()
         return
@@ -277,24 +285,27 @@ def test_the_winner_of_an_election_counts_if_it_was_stopped_before_it_took_the_r
         wait_until(lambda: term_of(winner) > term and "health_status:superseded" not in winner("INFO").decode())
 
 
-@pytest.mark.parametrize("name, off, on", [("appendfsync", "everysec", "always"), ("appendonly", "no", "yes")])
-def test_a_node_has_a_checkpoint_only_while_its_writes_are_durable(site, name, off, on):
-    *nodes, _ = deploy(site, ALWAYS, ALWAYS)
-    assert increment(nodes[0]) == 1
-    for node in nodes:
-        assert checkpoint(node).exists() and node("CONFIG", "SET", name, off) == "OK"
-        assert increment(nodes[0]) > 1 and not checkpoint(node).exists()
-    for node in nodes:
-        assert node("CONFIG", "SET", name, on) == "OK"
-        wait_until(checkpoint(node).exists)
-    assert increment(nodes[0]) == 4
-    crash(*nodes)
-    assert term_of(nodes[1].start()) != 0 and nodes[1]("GET", "a") == b"4"
+@pytest.mark.parametrize("changes, is_power_cut, has_claim", [
+    (["appendfsync everysec"], False, True), (["appendfsync no"], False, True), (["appendfsync everysec"], True, False),
+    (["appendfsync everysec", "appendfsync always"], True, True), (["appendonly no"], False, False), (["appendonly no", "appendonly yes"], True, True)],
+    ids=["everysec", "no", "everysec-power-cut", "always-again", "aof-off", "aof-again"])
+def test_a_claim_survives_only_a_crash_that_its_writes_survive(site, changes, is_power_cut, has_claim):
+    primary, replica, _ = deploy(site, [], ALWAYS)
+    last = increment(primary)
+    for change in changes:
+        assert replica("CONFIG", "SET", *change.split()) == "OK"
+        wait_until(lambda: (info := replica.info())["aof_rewrite_in_progress"] == info["aof_rewrite_scheduled"] == "0")
+        last = increment(primary)
+    crash(primary, replica)
+    if is_power_cut:
+        lose_page_cache(replica)
+    assert (term_of(replica.start()) != 0) == has_claim
+    assert not has_claim or replica("GET", "a") == b"%d" % last
 
 
 @pytest.mark.parametrize("failpoint", ["dir_fsync", "aof_write"])
-def test_a_crash_during_the_first_start_with_checkpoints_keeps_the_evidence_of_the_clean_stop(site, monkeypatch, failpoint):
-    """A stop under everysec leaves no checkpoint. The start also changes the number of shards."""
+def test_a_crash_during_the_first_start_with_appendfsync_always_keeps_the_evidence_of_the_clean_stop(site, monkeypatch, failpoint):
+    """The stop was under everysec. The start also changes the number of shards."""
     primary, replica, _ = deploy(site, ["repl-ping-replica-period 3600"], ["appendonly yes"])
     assert write_to_all(primary, 1) == 1
     wait_for_aofs(primary, 1)
@@ -323,18 +334,18 @@ def replace_by_copy(directory):
     shutil.copytree(directory.rename(directory.with_name("original")), directory)
 
 
-def damage_checkpoint(directory):
-    file = directory / ".appendonly.aof.checkpoint"
+def damage_state_file(directory):
+    file = directory.with_name(STATE_FILE)
     file.write_bytes(file.read_bytes().replace(b"127.0.0.1", b"127.0.0.2"))
 
 
-@pytest.mark.parametrize("change, reason", [(truncate, "has lost writes"), (replace_by_copy, "is a copy"), (damage_checkpoint, "is unreadable")])
+@pytest.mark.parametrize("change, reason", [(truncate, "has lost writes"), (replace_by_copy, "are copies"), (damage_state_file, "is unreadable")])
 def test_a_crashed_replica_proves_nothing_with_changed_files(site, change, reason):
     primary, replica, _ = deploy(site, [], [*ALWAYS, "shards 1"])
     assert write_to_all(primary, 1) == 1
     crash(primary, replica)
-    change(checkpoint(replica).parent)
-    assert term_of(replica.start()) == 0 and not checkpoint(replica).exists()
+    change(aof_of(replica))
+    assert term_of(replica.start()) == 0
     wait_until(lambda: reason in replica.log_since_start())
 
 
@@ -363,32 +374,15 @@ def test_a_replica_with_a_full_disk_vouches_after_a_crash(site, tmp_path):
         assert await_failover(site, nodes) is new and increment(new) == 3
 
 
-def test_a_replica_without_room_for_a_checkpoint_acknowledges_without_one(site, tmp_path):
-    """The disk has no free inode, so the AOF can still grow."""
-    with mounted("-t", "tmpfs", "-o", "nr_inodes=64", "tmpfs", tmp_path):
-        primary, replica, _ = deploy(site, [], ["appendonly yes", f"dir {tmp_path}"])
-        with primary.client() as client:
-            wait_until(lambda: client.pipeline("SET b 1", "WAITAOF 0 1 0") == ["OK", [0, 1]])
-        with pytest.raises(OSError):
-            for i in range(64):
-                (tmp_path / str(i)).touch()
-        assert replica("CONFIG", "SET", "appendfsync", "always") == "OK"
-        wait_until(lambda: "Cannot update the checkpoint" in replica.log_since_start())
-        assert increment(primary) == 1
-        (tmp_path / "0").unlink()
-        wait_until((tmp_path / "appendonlydir/.appendonly.aof.checkpoint").exists)
-        assert increment(primary) == 2
-
-
-def test_a_write_waits_for_the_removal_of_a_checkpoint_that_cannot_be_updated(site):
-    """Otherwise the replica would vouch with the old offset after a crash."""
+def test_a_write_waits_while_a_replica_cannot_save_its_claim(site):
+    """The replica could not vouch for it after a crash."""
     primary, replica, _ = deploy(site, [], ALWAYS)
     assert increment(primary) == 1
-    with primary.client() as client, mounted("--bind", checkpoint(replica), checkpoint(replica)):
-        assert replica("CONFIG", "SET", "appendfsync", "no") == client("CONFIG", "SET", "min-replicas-ack-timeout", 300) == "OK"
-        assert client("INCR", "a").code == "UNCONFIRMED"
-        assert client("CONFIG", "SET", "min-replicas-ack-timeout", 60000) == "OK"
-    assert increment(primary) == 3
+    unblock = block_state_file(replica.data_dir)
+    wait_until(lambda: state(replica)["group_state_save_status"] == "err")
+    assert primary("CONFIG", "SET", "min-replicas-ack-timeout", 300) == "OK" and primary("INCR", "a").code == "UNCONFIRMED"
+    unblock()
+    assert primary("CONFIG", "SET", "min-replicas-ack-timeout", 60000) == "OK" and increment(primary) == 3
 
 
 def test_a_primary_that_stops_during_writes_keeps_its_term(site):
@@ -461,16 +455,35 @@ def test_a_primary_with_the_directory_of_an_earlier_stop_erases_nothing(site, li
     wait_until(lambda: replica("GET", "a") == b"1")
 
 
+@pytest.mark.slow
+@pytest.mark.parametrize("is_running", [True, False], ids=["as-after-a-crash", "as-after-a-stop"])
+def test_a_primary_that_no_sentinel_replaces_fetches_what_it_lacks(site, is_running):
+    """Its volume has gone back in time, and its own claim would be a proof. Redis 8.8.0 overwrites the replica."""
+    primary, replica, sentinel = deploy(site, ALWAYS, [])
+    assert increment(primary) == 1 and sentinel.terminate() == 0
+    assert is_running or primary.terminate() == 0
+    restore = snapshot_volume(primary)
+    assert increment(primary if is_running else primary.start()) == 2
+    primary.kill()
+    restore()
+    assert increment(primary.start()) == 3
+    assert state(replica)["role"] == "slave" and "Fetching the writes" in primary.log_since_start()
+
+
 def test_a_replica_keeps_its_writes_if_another_has_followed_the_restored_primary(site):
+    """The replica's term is later than the one that the restored primary begins."""
     primary, behind, current, sentinel = deploy(site, *[["appendonly yes"]] * 3)
     assert write_to_all(primary, 2) == 1 and behind.terminate() == 0
-    stop_and_snapshot(primary, sentinel)()
-    assert current.terminate() == 0
+    restore = stop_and_snapshot(primary, sentinel)
+    primary.start()
+    wait_until(lambda: primary("SET", "b", 2) == "OK")
+    assert primary.terminate() == current.terminate() == 0
+    restore()
     for node in primary, behind:
         node.start()
     wait_until(lambda: primary("SET", "large", "x" * 10000) == "OK")
     wait_for_refusal(current.start())
-    wait_until(lambda: "it has later writes than the files" in primary.log_since_start())
+    wait_until(lambda: "it claims a later term" in primary.log_since_start())
 
 
 def test_a_primary_with_copied_files_waits_for_the_replica_with_later_writes(site):
@@ -480,8 +493,8 @@ def test_a_primary_with_copied_files_waits_for_the_replica_with_later_writes(sit
     assert current.terminate() == 0
     for node in primary, behind:
         node.start()
-    wait_until(lambda: "started from copied files" in primary.log_since_start() or state(behind)["master_link_status"] == "up")
-    assert state(behind)["master_link_status"] == "down"
+    wait_until(lambda: "may lack acknowledged writes" in state(behind).get("master_link_error", "") or state(behind)["master_link_status"] == "up")
+    assert state(behind)["master_link_status"] == "down" and primary("GET", "a").code == "MASTERDOWN"
     for node in current, sentinel:
         node.start()
     assert increment(await_failover(site, [behind, current])) == 3
@@ -508,7 +521,6 @@ def test_a_replica_whose_files_are_overwritten_by_a_backup_proves_nothing(site, 
     primary.kill()
     copy_back()
     assert replica.start()("GET", "a") == b"1" and term_of(replica) == 0
-    wait_until(lambda: not checkpoint(replica).exists())
 
 
 @pytest.mark.parametrize("restored", [0, 1], ids=["primary", "replica"])
@@ -528,9 +540,9 @@ def test_an_aof_that_was_displaced_proves_nothing_when_it_returns(site):
     """The same happens if a file system is mounted over it, and is not mounted again after a power cut."""
     primary, replica, _ = deploy(site, [], ALWAYS)
     assert increment(primary) == 1
-    directory = checkpoint(replica).parent
+    directory = aof_of(replica)
     displaced = directory.rename(directory.with_name("displaced"))
-    wait_until(checkpoint(replica).exists)
+    wait_until((directory / "appendonly.aof.manifest").exists)
     assert increment(primary) == 2
     crash(primary, replica)
     shutil.rmtree(directory)
@@ -556,7 +568,7 @@ def test_a_copy_of_a_stopped_replicas_aof_proves_nothing(site):
     primary, replica, _ = deploy(site, [], ALWAYS)
     assert increment(primary) == 1 and replica.terminate() == 0
     primary.kill()
-    replace_by_copy(checkpoint(replica).parent)
+    replace_by_copy(aof_of(replica))
     assert term_of(replica.start()) == 0
 
 
@@ -564,9 +576,9 @@ def test_a_copy_of_a_stopped_replicas_aof_proves_nothing(site):
 
 
 def identity(server):
-    """The ID and the promise."""
+    """The ID and the promise, which a node shows once it has saved it."""
     with server.client() as client:
-        return state(client)["acceptor"].split("-")[:2]
+        return wait_until(lambda: (numbers := state(client)["acceptor"].split("-"))[1] != "0" and numbers[:2])
 
 
 def test_a_node_keeps_its_identity_on_another_port(site):
@@ -585,10 +597,10 @@ def test_a_node_keeps_its_identity_on_another_port(site):
 
 
 def test_the_state_file_follows_config_set_dir(site, tmp_path):
-    """The old directory keeps an AOF and a checkpoint, which lack the later writes."""
+    """The old directory keeps an AOF, which lacks the later writes."""
     primary, replica, _ = deploy(site, [], [*ALWAYS, "enable-protected-configs yes"])
     assert increment(primary) == 1 and replica("CONFIG", "SET", "dir", str(tmp_path)) == "OK"
-    wait_until((tmp_path / "appendonlydir/.appendonly.aof.checkpoint").exists)
+    wait_until((tmp_path / "appendonlydir/appendonly.aof.manifest").exists)
     wait_until((tmp_path / STATE_FILE).exists)
     assert increment(primary) == 2
     crash(primary, replica)
@@ -602,7 +614,7 @@ def test_nodes_that_share_a_directory_keep_their_own_identities(site, new_server
     primary, *replicas, _ = deploy(site, [], *[[f"dir {tmp_path}"]] * 2)
     assert write_to_all(primary, 2) == 1
     before = [identity(node) for node in replicas]
-    new_server(data_dir=tmp_path)  # it lacks the setting, and so removes its own state file
+    new_server(data_dir=tmp_path)  # it is in no group, and leaves their files alone
     crash(*replicas)
     assert [identity(node.start()) for node in reversed(replicas)] == before[::-1]
 

@@ -20,11 +20,9 @@ def stall_a_removal(primary, kept, leaving):
     """Neither replica can reconnect, so neither learns that one of them is no longer settled."""
     wait_until(lambda: ask(primary, "SET", "{b}old", 1) == "OK")
     for node in kept, leaving:
-        assert node("CONFIG", "SET", "masterauth", "wrong") == "OK"
-    assert leaving("CLIENT", "KILL", "TYPE", "master") == 1
-    assert primary("CONFIG", "SET", "repl-ping-replica-period", 1, "repl-timeout", 3) == "OK"
+        assert node("CONFIG", "SET", "masterauth", "wrong") == "OK" and node("CLIENT", "KILL", "TYPE", "master") == 1
+    wait_until(lambda: primary("REPLGROUP", "REMOVE", f"127.0.0.1:{leaving.port}") == "OK")
     wait_until(lambda: counts(primary) == (2, 3) and state(primary)["connected_slaves"] == "0")
-    assert primary("CONFIG", "SET", "repl-timeout", 60) == "OK"
 
 
 def expect_settled_winner(settled, joining):

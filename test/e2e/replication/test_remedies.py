@@ -1,9 +1,10 @@
-"""The guides' remedies for a primary that has crashed under min-replicas-to-ack while a replica is away.
+"""The guides' remedies for a primary that has lost power under min-replicas-to-ack while a replica is away.
 
 Redis 8.8.0, with min-replicas-to-write in place of that setting, keeps every write that follows the remedy.
 """
 
 import pytest
+from test_group_restart import lose_page_cache
 from test_sync_election import STATE_FILE, ask, deploy, force_failover, increment, site, state, wait_for_membership  # noqa: F401
 
 from support.cluster import create_cluster
@@ -27,6 +28,7 @@ def crash_without_a_replica(site, loses_state=False):
     assert increment(primary) == 1 and away.terminate() == 0
     wait_until(lambda: present("GET", "a") == b"1")
     primary.kill()
+    lose_page_cache(primary)  # or it would vouch, and the group would need no remedy
     if loses_state:
         (primary.data_dir / STATE_FILE).unlink()
     primary.start()

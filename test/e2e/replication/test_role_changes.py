@@ -39,7 +39,7 @@ def test_a_replica_whose_replicaof_line_is_removed_does_not_follow_again(site):
 
 def test_a_sentinel_finds_a_new_replica_of_the_replaced_primary(site):
     """Redis 8.8 leaves it chained. Here it would never become a member."""
-    old, new, other, _ = deploy(site, [], ["replica-priority 1"], [])
+    old, new, other, _ = deploy(site, [], [], ["replica-priority 0"])
     assert old.terminate() == 0
     site.wait_for_primary(new)
     late = Node([*SYNC_LINES, "shards 2", 'save ""', f"replicaof 127.0.0.1 {old.port}"])

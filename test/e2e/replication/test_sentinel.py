@@ -8,6 +8,7 @@ import sys
 from pathlib import Path
 
 import pytest
+from test_sentinel_handover import state
 import redis.sentinel
 
 from support import network
@@ -131,12 +132,15 @@ def test_basalt_data_nodes_fail_over_and_rejoin(site, program):
     site.wait_for_primary(best)
     old.start()
     for node in (other, old):
-        wait_until(lambda: f"replicaof 127.0.0.1 {best.port}" in node.file.read_text())
+        wait_until(lambda: state(node).get("master_port") == str(best.port))
     assert best.client().pipeline("INCR a", "WAIT 2 0") == [2, 2]
     assert (old("GET", "a"), other("GET", "a")) == (b"2", b"2")
-    assert "replicaof 127" not in best.file.read_text()
+    assert (f"replicaof 127.0.0.1 {old.port}" in best.file.read_text()) == (program is None)  # only a stock sentinel has it rewritten
     assert best("CONFIG", "SET", "shutdown-on-sigterm", "now") == "OK"  # no handover
     assert best.terminate() == 0 and best.start().info()["role"] == "master"
+    for node in (other, old):
+        node.kill()
+        assert state(node.start())["master_port"] == str(best.port)
 
 
 def test_a_rejected_password_counts_as_disconnected_and_is_retried(site):

@@ -17,6 +17,7 @@ from support.sentinel import FAST, PEER, Deployment
 from support.wait import suspend, wait_until
 
 NEVER_MS = 600000
+STATE_FILE = "group-dump.rdb.state"
 CHANNEL = "__sentinel__:handover"
 SYNC = ["min-replicas-to-ack 1", f"min-replicas-ack-timeout {NEVER_MS}"]
 
@@ -75,7 +76,7 @@ def count_up(client, key):
 @pytest.mark.parametrize("common", [[], SYNC], ids=["asynchronous", "synchronous"])
 def test_sigterm_hands_over_without_a_loss_and_the_old_primary_rejoins(site, common):
     """Only the first sentinel can lead, because the quorum of the others is out of reach. It needs a vote of theirs."""
-    old, new, other = deploy(site, ["appendonly yes"], [], ["replica-priority 0"], common=common,
+    old, new, other = deploy(site, ["appendonly yes"], ["save 3600 1"], ["replica-priority 0"], common=common,
                              sentinels=[{}, {"quorum": 9}, {"quorum": 9, "program": PEER}])
     wait_until(lambda: old("SET", "ready", 1) == "OK")
     keys = ["a", "b"]
@@ -95,8 +96,7 @@ def test_sigterm_hands_over_without_a_loss_and_the_old_primary_rejoins(site, com
 
 def test_clients_are_sent_away_before_the_final_save_but_not_the_caller(site):
     """The save fails, so the server stays, and only the handover can have closed the connections."""
-    old, new = deploy(site, ["shutdown-on-sigterm save"], [])
-    original = old.file.read_text()
+    old, new = deploy(site, [], [], common=["shutdown-on-sigterm save"])
     (old.data_dir / "dump.rdb").unlink(missing_ok=True)
     (old.data_dir / "dump.rdb").mkdir()
     idle, blocked, subscriber, caller = (old.client() for _ in range(4))
@@ -111,12 +111,28 @@ def test_clients_are_sent_away_before_the_final_save_but_not_the_caller(site):
     assert ask(new, "SET", "a", 1) == "OK" and ask(old, "SET", "a", 2).code == "READONLY"
     wait_until(lambda: ask(old, "GET", "a") == b"1")
 
-    old.kill()  # with its old file it starts as a primary, and the sentinel makes it a replica
+    old.kill()  # without its state file it starts as a primary, and the sentinel makes it a replica
     (old.data_dir / "dump.rdb").rmdir()
-    old.file.write_text(original)
+    (old.data_dir / STATE_FILE).unlink()
     assert site.sentinels[0]("SENTINEL", "DEBUG", *FAST) == "OK"
     old.start()
     wait_until(lambda: ask(old, "GET", "a") == b"1")
+
+
+def test_a_persistent_primary_hands_over_only_to_a_persistent_replica(site):
+    """A successor without persistence would restart empty, and empty the others. Redis 8.8.0 hands nothing over, and keeps the data."""
+    old, volatile, durable = nodes = deploy(site, ["appendonly yes"], ["replica-priority 1"], ["save 3600 1"])
+    (sentinel,) = site.sentinels
+    assert old.client().pipeline("SET a 1", "WAIT 2 0") == ["OK", 2]
+    assert old.terminate() == 0 and named_port(sentinel) == durable.port and sentinel("SENTINEL", "DEBUG", *FAST) == "OK"
+    wait_until(lambda: state(volatile).get("master_port") == str(durable.port) and state(volatile)["master_link_status"] == "up")
+    wait_until(lambda: ask(durable, "PUBSUB", "NUMSUB", CHANNEL)[1] == 1)
+    assert durable.terminate() == 0 and named_port(sentinel) == durable.port
+    assert volatile.terminate() == sentinel.terminate() == 0
+    for node in nodes:
+        node.start()
+    wait_until(lambda: all(state(node)["master_link_status"] == "up" for node in (old, volatile)))
+    assert [node("GET", "a") for node in nodes] == [b"1"] * 3
 
 
 def test_a_preferred_replica_that_lacks_a_write_is_neither_promoted_nor_awaited(site):
@@ -149,11 +165,12 @@ def test_the_handover_waits_for_the_only_replica_and_can_be_aborted_meanwhile(si
 @pytest.mark.parametrize("obstacle, reason", [("priority", "no eligible replica has"), ("majority", "too few sentinels"),
                                               ("proof", "no eligible replica can prove")])
 def test_a_sentinel_that_cannot_fail_over_declines_and_is_ready_again_later(site, obstacle, reason):
-    old, new, third = deploy(site, ["appendonly yes"], [f"replica-priority {int(obstacle != 'priority')}"], ["replica-priority 0"],
+    old, _, *others = deploy(site, ["appendonly yes"], [f"replica-priority {int(obstacle != 'priority')}", "save 3600 1"],
+                             *[["replica-priority 0"]] * (1 + (obstacle == "proof")),  # the primary vouches too
                              common=SYNC * (obstacle == "proof"), sentinels=[{"quorum": 1}] * (1 + (obstacle == "majority")))
     sentinel = site.sentinels[0]
-    if obstacle != "priority":
-        (third if obstacle == "proof" else site.sentinels[1]).kill()
+    for node in others if obstacle == "proof" else site.sentinels[1:]:
+        node.kill()
     if obstacle == "majority":
         wait_until(lambda: "disconnected" in sentinel.members("SENTINELS")[0]["flags"])
     old.process.terminate()
@@ -341,8 +358,8 @@ def test_all_processes_can_be_stopped_at_once(site, common):
     assert wait_until(lambda: increment_on_named_primary(site, "before"), seconds=90) > 1
 
 
-def test_a_successor_that_restarts_with_its_old_file_is_promoted_again(site):
-    """It was stopped before CONFIG REWRITE, or cannot write its file. The old primary stays away, so the proof needs the successor."""
+def test_a_successor_that_restarts_as_a_replica_is_promoted_again(site):
+    """Someone has changed its replicaof. The old primary stays away, so the proof needs the successor."""
     old, new, _ = deploy(site, [], [], ["replica-priority 0"], common=[*SYNC, "appendonly yes"])
     sentinel, original = site.sentinels[0], new.file.read_text()
     wait_until(lambda: state(new)["aof_rewrite_in_progress"] == state(new)["aof_rewrite_scheduled"] == "0")
@@ -351,8 +368,8 @@ def test_a_successor_that_restarts_with_its_old_file_is_promoted_again(site):
     wait_until(lambda: ask(new, "SET", "a", 1) == "OK")
     sentinel.kill()
     assert new.terminate() == 0
-    new.file.write_text(original)
-    new.start()
+    new.file.write_text(original.replace("replicaof 127.0.0.1", "replicaof localhost"))
+    assert state(new.start())["role"] == "slave"
     assert sentinel.start()("SENTINEL", "DEBUG", *FAST) == sentinel("SENTINEL", "SET", "m", "failover-timeout", 3000) == "OK"
     site.detect_quickly()
     wait_until(lambda: state(new)["role"] == "master", seconds=90)
@@ -363,10 +380,6 @@ def test_a_successor_that_restarts_with_its_old_file_is_promoted_again(site):
 # ---- the configuration files ----
 
 
-def settings_in(node):
-    return [line for line in node.file.read_text().splitlines() if line and not line.startswith(("replicaof", "# Generated"))]
-
-
 def test_a_rolling_restart_applies_the_edits_of_every_file(site, tmp_path):
     """So does Redis 8.8.0, where a restart causes no failover. Here the first two nodes each hand over."""
     (tmp_path / "users").write_text("role reader +get\nuser app on >secret role=reader\n")
@@ -374,7 +387,7 @@ def test_a_rolling_restart_applies_the_edits_of_every_file(site, tmp_path):
                    common=["maxmemory 100mb", "user former on >leaked", f"include {tmp_path}/users"])
     for node in nodes:
         node.file.write_text(node.file.read_text().replace("100mb", "200mb").replace("user former on >leaked", "databases 3"))
-    edited, sentinel = [settings_in(node) for node in nodes], site.sentinels[0]
+    edited, sentinel = [node.file.read_text() for node in nodes], site.sentinels[0]
     assert sentinel("SENTINEL", "DEBUG", *FAST) == "OK"
     for node, primary in zip(nodes, [nodes[1], nodes[0], nodes[0]]):
         assert node.terminate() == 0
@@ -383,20 +396,19 @@ def test_a_rolling_restart_applies_the_edits_of_every_file(site, tmp_path):
         wait_until(lambda: sentinel.master()["port"] == str(primary.port) and state(primary)["connected_slaves"] == "2")
         site.wait_for_discovery()
         wait_until(lambda: ask(primary, "PUBSUB", "NUMSUB", CHANNEL)[1] == 1)
-    assert [settings_in(node) for node in nodes] == edited
+    assert [node.file.read_text() for node in nodes] == edited
 
 
-def test_a_stock_sentinel_saves_only_the_role_even_over_an_included_one(site, tmp_path):
-    """Redis 8.8.0 saves all settings. A stock sentinel may also repair a node after a handover, and must not undo edits then."""
+def test_a_stock_sentinel_rewrites_the_file_and_overrides_an_included_role(site, tmp_path):
+    """As in Redis 8.8.0, its CONFIG REWRITE saves all settings."""
     old = site.add_data("shards 1", program=None)
     (tmp_path / "role").write_text(f"replicaof 127.0.0.1 {old.port}\n")
     new = site.add_data("shards 1", f"include {tmp_path}/role", program=None)
     sentinel = site.add_sentinel(quorum=1, program=PEER)
     site.wait_for_discovery()
-    new.file.write_text(new.file.read_text() + "maxmemory 200mb\n")
-    edited = settings_in(new)
+    assert new("CONFIG", "SET", "maxmemory", "200mb") == "OK"
     wait_until(lambda: sentinel("SENTINEL", "FAILOVER", "m") == "OK")
     site.wait_for_primary(new)
     sentinel.kill()
     new.kill()
-    assert settings_in(new) == edited and state(new.start())["role"] == "master"
+    assert state(new.start())["role"] == "master" and new("CONFIG", "GET", "maxmemory")[1] == b"%d" % (200 << 20)

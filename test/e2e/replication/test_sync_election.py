@@ -3,6 +3,7 @@
 import contextlib
 import itertools
 import os
+import re
 import signal
 
 import pytest
@@ -13,11 +14,12 @@ from support.mounts import mounted
 from support.rdb_bytes import crc64
 from support.resp import Closed, Error, info_dict
 from support.sentinel import FAST, PEER, Deployment, fields
-from support.server import can_listen_on, program_under_test
+from support.server import program_under_test
 from support.sync_failover import GROUPS, Setup
-from support.wait import let_time_pass, suspend, wait_until
+from support.wait import suspend, wait_until
 
 STATE_FILE = "group-dump.rdb.state"
+SLOT_BYTES = 8192  # of the state file: two durable slots, and the mirror
 SYNC = {"min-replicas-to-ack": 1, "min-replicas-ack-timeout": 60000}
 SYNC_LINES = [f"{name} {value}" for name, value in SYNC.items()]
 
@@ -42,6 +44,25 @@ def state(node):
 
 def term_of(node):
     return int(state(node)["acceptor"].split("-")[2])
+
+
+def saved_record(node):
+    """The numbers in the latest durable slot of the state file: ID, promise, term, version, offset and so on."""
+    data = (node.data_dir / STATE_FILE).read_bytes()
+    slot = max(data[:SLOT_BYTES], data[SLOT_BYTES:2 * SLOT_BYTES], key=lambda slot: int.from_bytes(slot[8:16], "little"))
+    return re.search(rb"\d{19}(-\d+){6}", slot)[0].decode().split("-")
+
+
+def block_state_file(directory):
+    """Puts a directory in its place, and returns the function that removes that."""
+    def replace():
+        (directory / STATE_FILE).unlink()
+        with contextlib.suppress(FileExistsError):  # the node has written it again
+            (directory / STATE_FILE).mkdir()
+            return True
+
+    wait_until(replace)
+    return (directory / STATE_FILE).rmdir
 
 
 def increment(primary):
@@ -235,14 +256,17 @@ def test_a_detached_replica_vouches_for_the_replica_with_the_writes(site):
     assert increment(current) == 2
 
 
-def test_a_write_after_a_forced_promotion_survives_the_next_failover(site):
-    """The old primary has the greater offset and the better priority. The forced one restarts before any replica follows it."""
+@pytest.mark.parametrize("restarts", [False, pytest.param(True, marks=pytest.mark.slow)])
+def test_a_write_after_a_forced_promotion_survives_the_next_failover(site, restarts):
+    """The old primary has the greater offset and the better priority. If the forced one restarts before any replica follows it,
+    it has to elect itself."""
     old, follower, forced, sentinel = deploy(site, ["replica-priority 1"], [], ["save 3600 1"])
     assert sentinel.terminate() == 0
     site.sentinels.clear()
-    assert forced("REPLICAOF", "NO", "ONE") == forced("CONFIG", "REWRITE") == "OK" and forced.terminate() == 0
+    assert forced("REPLICAOF", "NO", "ONE") == forced("CONFIG", "REWRITE") == "OK"
+    assert not restarts or forced.terminate() == 0
     wait_until(lambda: old("SET", "given-up", "x" * 10000) == "OK")
-    assert forced.start()("PING") == "PONG" and follower("REPLICAOF", "127.0.0.1", forced.port) == "OK"
+    assert (forced.start() if restarts else forced)("PING") == "PONG" and follower("REPLICAOF", "127.0.0.1", forced.port) == "OK"
     assert increment(forced) == 1
     assert old("CONFIG", "SET", "masterauth", "wrong") == old("REPLICAOF", "127.0.0.1", forced.port) == "OK"
     sentinel = site.add_sentinel(f"sentinel known-replica m 127.0.0.1 {old.port}", quorum=1, port=forced.port)
@@ -285,8 +309,7 @@ def test_the_user_of_a_replica_cannot_give_the_orders_of_a_sentinel(site):
 def test_a_forged_record_changes_nothing(site, permissions):
     primary, member, _, sentinel = deploy(site, [f"user copy on >c {permissions}"], [], [])
     assert increment(primary) == 1
-    file = primary.data_dir / STATE_FILE
-    saved, term = file.read_text().split("-")[:3], term_of(primary)  # the membership may still be on its way to the file
+    saved, term = saved_record(primary)[:2], term_of(primary)
     own_id, member_id = (state(node)["acceptor"].split("-")[0] for node in (primary, member))
     with primary.client() as client:
         assert client("AUTH", "copy", "c") == "OK"
@@ -295,7 +318,7 @@ def test_a_forged_record_changes_nothing(site, permissions):
                 reply = client("REPLCONF", "acceptor", record)
                 assert reply.startswith(f"primary {own_id}-{term}-{term}-" if "+psync" in permissions else "NOPERM")
     assert increment(primary) == 2 and primary("PING") == "PONG"
-    assert file.read_text().split("-")[:3] == saved
+    assert saved_record(primary)[:2] == saved and term_of(primary) == term
     wait_until(lambda: "Ignoring REPLCONF acceptor from 127.0.0.1:" in primary.log_since_start())
     assert "change the password" in primary.log_since_start()
     assert member("REPLCONF", "fence", 2**64 - 1) == "ERR That term is implausibly far ahead of this node's"
@@ -318,11 +341,11 @@ def test_a_replica_with_a_damaged_promise_does_not_use_up_the_terms(site, new_se
     _, new, sentinel = deploy(site, [], [])
     assert sentinel.terminate() == 0
     site.sentinels.clear()
-    damaged = new_server(args={"replica-priority": 0})
-    text = b"2-%d-0-0-0-0-0,0\n\n0 0 0 0\n0\n" % (2**64 - 1)
+    damaged = new_server(start=False, args=SYNC | {"replica-priority": 0, "replicaof": ["127.0.0.1", 1]})
+    text = b"4-%d-0-0-0-0-0,%d\n\n0 0 0 0\n0\n" % (2**64 - 1, int(state(new)["group_name"]))  # the format of version 0.2
     (damaged.data_dir / STATE_FILE).write_bytes(b"%s%d\n" % (text, crc64(text)))
-    assert damaged.client().pipeline("REPLICAOF 127.0.0.1 1", "CONFIG SET min-replicas-to-ack 1") == ["OK", "OK"]
-    assert state(damaged.client())["acceptor"].startswith(f"2-{2**64 - 1}-")
+    client = damaged.start().client()
+    wait_until(lambda: state(client)["acceptor"].startswith(f"4-{2**64 - 1}-"))
     sentinel = site.add_sentinel(f"sentinel known-replica m 127.0.0.1 {damaged.port}", "sentinel failover-timeout m 600000", quorum=1)
     wait_until(lambda: [bool(replica["runid"]) for replica in sentinel.members("REPLICAS")] == [True] * 2)
     assert sentinel("SENTINEL", "FAILOVER", "m") == "OK"
@@ -335,10 +358,11 @@ def test_the_setting_can_be_turned_on_in_any_order(site, order):
     nodes = [site.add_data("shards 2", program=None) for _ in range(3)]
     site.add_sentinel(quorum=1)
     for index in order:
-        resyncs = nodes[0].info()["sync_partial_ok"]
         assert nodes[index]("CONFIG", "SET", "min-replicas-to-ack", 1) == "OK"
-        wait_until(lambda: index == 0 or nodes[0].info()["sync_partial_ok"] != resyncs)
-    wait_for_membership(*nodes)
+        if index == 0:
+            wait_for_membership(*nodes)
+    assert increment(nodes[0]) == 1
+    assert (nodes[0].info()["sync_full"], nodes[0].info()["sync_partial_ok"]) == ("2", "0")
 
 
 def test_writes_do_not_fail_while_a_replica_joins(site, new_server):
@@ -358,13 +382,12 @@ def test_a_change_of_the_membership_causes_no_full_sync_however_small_the_backlo
     suspend(slow.process)
     try:
         wait_for_membership(primary, site.add_data(*SYNC_LINES, program=None), replicas=3)
-        wait_until(lambda: state(primary)["connected_slaves"] == "2")
         for _ in range(8):
             wait_until(lambda: primary("SET", "large", "x" * 500000) == "OK")
     finally:
         slow.process.send_signal(signal.SIGCONT)
     wait_for_membership(*site.data)
-    assert primary.info()["sync_full"] == "3"
+    assert (primary.info()["sync_full"], primary.info()["sync_partial_ok"]) == ("3", "0")
 
 
 def test_a_crashed_replica_proves_nothing_even_if_its_file_was_read_only_at_the_start(site):
@@ -381,22 +404,26 @@ def test_a_crashed_replica_proves_nothing_even_if_its_file_was_read_only_at_the_
     assert replica.start()("GET", "a") == b"1" and state(replica)["member_replicas"] == "0"
 
 
-def test_a_stock_replica_counts_but_proves_nothing(site):
-    old, replica = (site.add_data(*SYNC_LINES, program=None) for _ in range(2))
-    site.add_data(program=PEER)
+def test_a_stock_replica_neither_counts_nor_prevents_a_failover(site):
+    """It could not vouch for a write that only it had acknowledged."""
+    old, new = (site.add_data(*SYNC_LINES, program=None) for _ in range(2))
+    stock = site.add_data("replica-priority 1", program=PEER)
     sentinel = site.add_sentinel(quorum=1)
     site.wait_for_discovery()
-    wait_for_membership(old, replica, replicas=2)
+    wait_for_membership(old, new)
     assert sentinel("SENTINEL", "FAILOVER", "m") == "OK"
-    assert "may lack acknowledged writes" in refusal(sentinel)
-    replica.kill()
-    assert increment(old) == 1
+    site.wait_for_primary(new)
+    assert increment(new) == 1
+    wait_until(lambda: ask(stock, "GET", "a") == b"1" and state(stock)["master_port"] == str(new.port))
+    old.kill()
+    assert ask(new, "CONFIG", "SET", "min-replicas-ack-timeout", 300) == "OK"
+    assert ask(new, "INCR", "a").code in ("NOREPLICAS", "UNCONFIRMED")
 
 
 @pytest.mark.parametrize("keeps_files", [True, False], ids=["own-directory", "new-directory"])
 def test_a_primary_that_restarts_empty_is_replaced_and_empties_no_replica(site, keeps_files):
-    old, new, _, _ = deploy(site, [], [], ["replica-priority 200"])
-    assert increment(old) == 1
+    old, new, _, sentinel = deploy(site, [], [], ["replica-priority 200"])
+    assert increment(old) == 1 and sentinel.terminate() == 0  # or it would fail over at once
     wait_until(lambda: new("GET", "a") == b"1")
     old.kill()
     if not keeps_files:
@@ -405,7 +432,7 @@ def test_a_primary_that_restarts_empty_is_replaced_and_empties_no_replica(site, 
     wait_until(lambda: "it may lack acknowledged writes" in state(new).get("master_link_error", ""))
     wait_until(lambda: isinstance(old("PING"), Error))
     assert old("GET", "a").code == "MASTERDOWN" and new("GET", "a") == b"1"
-    site.detect_quickly()
+    assert sentinel.start()("SENTINEL", "DEBUG", *FAST) == "OK"
     wait_until(lambda: ask(old, "GET", "a") == b"1" and state(old)["role"] == "slave", seconds=90)
 
 
@@ -433,8 +460,9 @@ def test_a_fence_survives_a_crash_and_the_primary_recovers_from_an_abandoned_ele
 
 
 def test_accepting_the_primarys_data_releases_a_group_that_has_no_proof(site):
-    *nodes, _ = deploy(site, [], [])
-    for node in nodes:
+    """The member that stays away may have writes that the others have lost."""
+    *nodes, away, _ = deploy(site, [], [], [])
+    for node in *nodes, away:
         node.kill()
     for node in nodes:
         node.start()
@@ -454,7 +482,7 @@ def test_an_attempt_that_waits_for_a_proof_ends_when_the_primarys_data_is_accept
     primary.start()
     assert sentinel("SENTINEL", "DEBUG", "ping-period", 30000) == "OK"  # the attempt waits twice as long
     site.detect_quickly()
-    wait_until(lambda: "+failover-state-select-slave" in sentinel.log_since_start())
+    wait_until(lambda: all(event in sentinel.log_since_start() for event in ("+failover-state-select-slave", "+sdown slave")))
     assert primary("REPLGROUP", "ACCEPT-DATA") == "OK"
     wait_until(lambda: "-sdown master" in sentinel.log_since_start())
     replica.start()
@@ -597,11 +625,14 @@ def test_a_cluster_replica_stays_a_member_under_a_successor_that_it_has_never_se
 
 
 def test_the_only_replica_counts_again_after_a_stay_in_another_shard(new_server):
+    """It returns with a new ID, so its former self must be removed, like a replica that has lost its files."""
     home, other, traveller, resident = create_cluster(new_server, 2, 2, args={"min-replicas-to-ack": 1})
     wait_for_membership(home, traveller)
     replicate(traveller, other)
     wait_for_membership(other, traveller, resident)
     replicate(traveller, home)
+    wait_until(lambda: f"These are away: {traveller.address}." in home.server.log())
+    assert home("REPLGROUP", "REMOVE", traveller.address) == "OK"
     wait_until(lambda: home("SET", "b", 1) == "OK")
 
 
@@ -673,7 +704,7 @@ def test_an_empty_replacement_of_the_only_replica_counts_once_the_old_one_is_rem
     (replica.data_dir / STATE_FILE).write_text("damaged")
     replica.start()
     wait_until(lambda: "is unreadable or damaged" in replica.log_since_start())
-    wait_until(lambda: f"these are away: {address}." in primary.log_since_start())
+    wait_until(lambda: f"These are away: {address}." in primary.log_since_start())
     assert primary("SET", "b", 1).code == "NOREPLICAS"
     assert primary("REPLGROUP", "REMOVE", address) == "OK"
     assert increment(primary) == 2
@@ -683,20 +714,20 @@ def test_an_empty_replacement_of_the_only_replica_counts_once_the_old_one_is_rem
 def test_a_primary_names_two_replicas_that_share_a_state_file(site, new_server):
     primary, original, _ = deploy(site, [], [])
     assert increment(primary) == 1  # so the file has the replica's ID
-    copy = new_server()
+    copy = new_server(start=False, args=SYNC | {"replicaof": ["127.0.0.1", primary.port]})
     (copy.data_dir / STATE_FILE).write_bytes((original.data_dir / STATE_FILE).read_bytes())
-    assert copy.client().pipeline(f"REPLICAOF 127.0.0.1 {primary.port}", "CONFIG SET min-replicas-to-ack 1") == ["OK", "OK"]
+    copy.start()
     line = wait_until(lambda: next((line for line in primary.log_since_start().splitlines() if "have the same ID" in line), None))
     assert f":{original.port} " in line and f":{copy.port} " in line and "REPLGROUP LEAVE" in line
     assert copy.client()("REPLGROUP", "LEAVE") == "OK"
     wait_for_membership(primary, original, replicas=2)
 
 
-def test_replgroup_is_for_administrators_of_a_node_with_the_setting(client):
-    for command in ("REPLGROUP", "ACCEPT-DATA"), ("REPLGROUP", "LEAVE"), ("REPLGROUP", "MEMBERS"), ("REPLGROUP", "REMOVE", "h:1"):
-        assert client(*command) == "ERR This node keeps no membership, because min-replicas-to-ack is 0"
-        for category in "admin", "dangerous":
-            assert f"replgroup|{command[1].lower()}".encode() in client("ACL", "CAT", category)
+def test_replgroup_is_for_administrators_and_needs_no_setting(client):
+    assert client.pipeline("REPLGROUP ACCEPT-DATA", "REPLGROUP LEAVE", "REPLGROUP MEMBERS") == ["OK", "OK", []]
+    assert "has no current term" in client("REPLGROUP", "REMOVE", "h:1")
+    for name, category in itertools.product(("accept-data", "leave", "members", "remove"), ("admin", "dangerous")):
+        assert f"replgroup|{name}".encode() in client("ACL", "CAT", category)
     assert "ACCEPT-DATA" in client("REPLGROUP", "HELP")
 
 
@@ -716,6 +747,8 @@ def test_a_replica_in_another_group_is_not_promoted_and_returns(site):
         assert sentinel("SENTINEL", "FAILOVER", "m") == "OK"
         assert "not known to be of this primary's group" in refusal(sentinel)
         assert visitor("REPLICAOF", "127.0.0.1", primary.port) == "OK"
+        wait_until(lambda: len(members(primary)) == 3)  # it has a new ID
+        wait_until(lambda: primary("REPLGROUP", "REMOVE", f"127.0.0.1:{visitor.port}") == "OK")
         assert increment(primary) == 2 and term_of(primary) == term
     finally:
         other_site.stop()
@@ -752,36 +785,3 @@ def test_a_sentinel_finds_a_member_that_the_primary_has_never_reported(site):
     wait_until(lambda: sentinel.master()["port"] != str(old.port), seconds=90)
     assert sentinel("SENTINEL", "SET", "m", "down-after-milliseconds", 600000) == "OK"
     wait_until(lambda: any(ask(node, "SET", "b", 1) == "OK" and ask(node, "GET", "a") == b"1" for node in (known, added)), seconds=90)
-
-
-def test_a_crashed_cluster_primary_announces_its_failure_only_once_a_replica_can_win(new_server, monkeypatch):
-    """An attempt in vain would take the whole cluster down, and double the wait for the next one."""
-    old, first, late = nodes = create_cluster(new_server, 1, 2, args={"min-replicas-to-ack": 1})
-    wait_for_membership(*nodes)
-    wait_until(lambda: all(node.nodes()[replica.id].primary == old.id for node in nodes for replica in (first, late)))
-    assert old("CLUSTER", "SAVECONFIG") == "OK"
-    suspend(late.server.process)
-    old.server.kill()
-    wait_until(lambda: can_listen_on(old.port))
-    monkeypatch.setattr("support.server.free_port", lambda _: old.port)
-    old.start()
-    assert old("CONFIG", "SET", "cluster-node-timeout", 500) == "OK"
-    let_time_pass(1.5, "the primary has been unable to serve for more than the node timeout")
-    assert "asking the replicas to fail over" not in old.server.log()
-    late.server.process.send_signal(signal.SIGCONT)
-    wait_until(lambda: first.is_primary() or late.is_primary(), seconds=90)
-
-
-def test_a_crashed_primary_of_a_cluster_with_two_shards_votes_for_its_successor(new_server, monkeypatch):
-    old, _, new = nodes = create_cluster(new_server, 2, 1, args={"min-replicas-to-ack": 1})
-    wait_for_membership(old, new)
-    wait_until(lambda: old("SET", "b", 1) == "OK")
-    wait_until(lambda: all(node.nodes()[new.id].primary == old.id for node in nodes))
-    assert old("CLUSTER", "SAVECONFIG") == "OK"
-    old.server.kill()
-    wait_until(lambda: can_listen_on(old.port))
-    monkeypatch.setattr("support.server.free_port", lambda _: old.port)
-    old.start()
-    wait_until(lambda: all(b"disconnected" not in node("CLUSTER", "NODES") for node in nodes))  # or a vote could be lost
-    assert old("CONFIG", "SET", "cluster-node-timeout", 500) == "OK"
-    wait_until(lambda: new("GET", "b") == b"1", seconds=90)

@@ -1,0 +1,119 @@
+"""Without min-replicas-to-ack, which role a restarted node has under Basalt's sentinels or in a cluster (docs/design/failover.md)."""
+
+import contextlib
+import os
+import shutil
+
+import pytest
+from test_sentinel_handover import CHANNEL, STATE_FILE, ask, deploy, named_port, site, state  # noqa: F401
+
+from support.cluster import create_cluster
+from support.mounts import mounted
+from support.sentinel import FAST
+from support.server import can_listen_on
+from support.wait import wait_until
+
+
+def wait_for_replicas(primary, *replicas):
+    wait_until(lambda: all((info := state(node)).get("master_port") == str(primary.port) and info["master_link_status"] == "up" for node in replicas))
+
+
+def swap_roles(site):
+    """Returns the former primary and its successor, after the sentinel and both nodes have stopped."""
+    old, new = deploy(site, [], [])
+    assert old.terminate() == 0
+    assert site.sentinels.pop().terminate() == new.terminate() == 0
+    return old, new
+
+
+@pytest.mark.parametrize("file", ["read-only", "absent"])
+def test_a_rolling_restart_loses_nothing_if_the_configuration_cannot_be_rewritten(site, file):
+    """Nor does Redis 8.8.0, where a restart causes no failover. Here the first two nodes each hand over."""
+    nodes = [site.add_data("shards 2", "appendonly yes", f"replica-priority {priority}", program=None, has_file=file != "absent")
+             for priority in (2, 1, 0)]
+    sentinel = site.add_sentinel("sentinel down-after-milliseconds m 600000", quorum=1)
+    with contextlib.ExitStack() as stack:
+        for node in nodes * (file == "read-only"):
+            stack.enter_context(mounted("--bind", "-o", "ro", node.file.parent, node.file.parent))
+        for value, (node, primary) in enumerate(zip(nodes, [nodes[1], nodes[0], nodes[0]]), 1):
+            site.wait_for_discovery()
+            wait_until(lambda: all(ask(other, "PUBSUB", "NUMSUB", CHANNEL)[1] == 1 for other in nodes if other.port == named_port(sentinel)))
+            assert node.terminate() == 0 and named_port(sentinel) == primary.port
+            assert state(node.start())["master_port"] == str(primary.port)
+            wait_for_replicas(primary, *(other for other in nodes if other is not primary))
+            wait_until(lambda: sentinel.master()["port"] == str(primary.port))
+            assert ask(primary, "INCR", "a") == value
+
+
+def test_a_node_keeps_its_role_until_the_operator_edits_replicaof(site):
+    """Redis 8.8.0 keeps it by rewriting the file, so an edit wins there too."""
+    old, new = swap_roles(site)
+    assert state(old.start())["master_port"] == str(new.port) and state(new.start())["role"] == "master"
+    assert "edit replicaof in the configuration" in old.log_since_start()
+    for node in old, new:
+        node.kill()
+    old.file.write_text(old.file.read_text() + "replicaof 127.0.0.1 1\n")
+    assert state(old.start())["master_port"] == "1" and state(new.start())["role"] == "master"
+
+
+def damage(path):
+    path.write_bytes(path.read_bytes().replace(b"127.0.0.1", b"127.0.0.2"))
+
+
+def replace_by_copy(path):
+    os.replace(shutil.copy(path, f"{path}.copy"), path)
+
+
+@pytest.mark.parametrize("change", [damage, replace_by_copy])
+def test_a_damaged_or_copied_state_file_gives_no_role(site, change):
+    """As in Redis 8.8.0, a server that starts from a copy of a replica's directory does not connect to that replica's primary."""
+    old, _ = swap_roles(site)
+    change(old.data_dir / STATE_FILE)
+    assert state(old.start())["role"] == "master"
+    assert ("has the role of its configuration" in old.log_since_start()) == (change is damage)
+
+
+def test_a_new_sentinel_that_is_given_a_former_primary_finds_its_successor(site):
+    """Its file is generated at each start. Redis 8.8.0 would keep naming the replica."""
+    old, new = swap_roles(site)
+    wait_for_replicas(new.start(), old.start())
+    sentinel = site.add_sentinel(quorum=1)
+    site.wait_for_primary(new)
+    wait_until(lambda: [replica["port"] for replica in sentinel.members("REPLICAS")] == [str(old.port)])
+    assert "+try-failover" not in sentinel.log_since_start()
+
+
+def test_a_cache_primary_that_crashes_is_replaced_and_empties_no_replica(site):
+    """It is back long before down-after-milliseconds. Redis 8.8.0 then empties all nodes."""
+    old, *replicas = nodes = deploy(site, [], [], [])
+    assert site.sentinels[0]("SENTINEL", "DEBUG", *FAST) == "OK"
+    assert old.client().pipeline("SET a 1", "WAIT 2 0") == ["OK", 2]
+    wait_until(lambda: all("failover_possible" in state(node) for node in replicas))
+    old.kill()
+    old.start()
+    wait_until(lambda: all(ask(node, "GET", "a") == b"1" for node in nodes) and state(old)["role"] == "slave")
+
+
+def test_an_operator_can_accept_the_empty_primary(site):
+    """No sentinel is left to replace it. The result is that of Redis 8.8.0."""
+    primary, replica = deploy(site, [], [])
+    assert site.sentinels[0]("SENTINEL", "DEBUG", *FAST) == "OK"
+    assert primary.client().pipeline("SET a 1", "WAIT 1 0") == ["OK", 1]
+    wait_until(lambda: "failover_possible" in state(replica))
+    for node in site.sentinels[0], primary:
+        node.kill()
+    primary.start()
+    wait_until(lambda: state(primary)["health_status"] == "superseded")
+    assert replica("GET", "a") == b"1" and primary("REPLGROUP", "ACCEPT-DATA") == "OK"
+    wait_until(lambda: replica("GET", "a") is None and primary("SET", "b", 1) == "OK")
+
+
+def test_a_cache_primary_that_crashes_in_a_cluster_is_replaced(new_server, monkeypatch):
+    """It is back long before cluster-node-timeout. Redis 8.8.0 then empties the replica."""
+    old, _, _, new = create_cluster(new_server, 3, 1, shards=1, args={"cluster-node-timeout": 600000})
+    assert old.client.pipeline("SET b 1", "WAIT 1 0", "CLUSTER SAVECONFIG") == ["OK", 1, "OK"]
+    old.server.kill()
+    wait_until(lambda: can_listen_on(old.port))
+    monkeypatch.setattr("support.server.free_port", lambda _: old.port)
+    old.start()
+    wait_until(lambda: old.follows(new) and new("GET", "b") == b"1")

@@ -1,0 +1,177 @@
+"""Under min-replicas-to-ack, a group becomes writable by itself, with every acknowledged write, while a majority has its data.
+
+Redis 8.8.0, with min-replicas-to-write in place of that setting, also accepts writes again in each case. Where it loses some, the test says so.
+"""
+
+import signal
+
+import pytest
+from test_group_restart import ALWAYS, await_failover, crash, lose_page_cache, wait_for_aofs, write_to_all
+from test_sync_election import ask, deploy, increment, members, saved_record, site, state, wait_for_membership  # noqa: F401
+
+from support.cluster import create_cluster
+from support.sentinel import FAST
+from support.server import can_listen_on
+from support.wait import let_time_pass, suspend, wait_until
+
+EVERYSEC = ["appendonly yes"]
+LOSS_WARNING = "Acknowledged writes may have been lost"
+
+
+def has_warned(site):
+    return any(LOSS_WARNING in node.log_since_start() for node in site.data + site.sentinels)
+
+
+def start_all(site):
+    for node in site.data:
+        node.start()
+    for node in site.sentinels:
+        assert node.start()("SENTINEL", "DEBUG", *FAST) == "OK"
+
+
+@pytest.mark.parametrize("lines, crashed", [(ALWAYS, 1), (EVERYSEC, 2)], ids=["always", "everysec"])
+def test_crashed_processes_vouch_while_a_member_stays_away(site, lines, crashed):
+    *nodes, away, _ = deploy(site, lines, lines, lines)
+    wait_for_aofs(nodes[0], 2)
+    away.kill()
+    assert increment(nodes[0]) == 1
+    crash(*nodes[:crashed])
+    for node in nodes[:crashed]:
+        node.start()
+    assert increment(await_failover(site, nodes)) == 2 and not has_warned(site)
+
+
+def test_a_cache_is_writable_after_all_nodes_have_stopped_and_started(site):
+    *nodes, sentinel = deploy(site, [], [], [])
+    assert increment(nodes[0]) == 1 and [node.terminate() for node in (sentinel, *nodes)] == [0] * 4
+    start_all(site)
+    assert increment(await_failover(site, nodes)) == 1
+
+
+def test_a_group_with_snapshots_can_be_restarted_with_an_aof(site):
+    """Redis 8.8.0 ignores the snapshots then, and starts empty."""
+    *nodes, sentinel = deploy(site, *[["save 3600 1"]] * 3)
+    assert write_to_all(nodes[0], 2) == 1 and [node.terminate() for node in (sentinel, *nodes)] == [0] * 4
+    for node in nodes:
+        node.flags = ["--appendonly", "yes"]
+    start_all(site)
+    assert increment(await_failover(site, nodes)) == 2 and not has_warned(site)
+
+
+def test_the_best_data_wins_with_a_warning_once_all_members_have_answered(site):
+    """After a power cut under everysec, no node has a claim. Redis 8.8.0 goes on with the primary's data, and does not warn."""
+    *nodes, sentinel = old, behind, best, _ = deploy(site, [], [*EVERYSEC, "replica-priority 1"], EVERYSEC)
+    wait_for_aofs(old, 2)
+    behind.kill()
+    assert increment(old) == 1
+    offset = int(state(best)["slave_repl_offset"])
+    wait_until(lambda: int(saved_record(best)[4]) >= offset)
+    crash(old, best)
+    for node in behind, best:
+        lose_page_cache(node)
+    for node in old, behind:
+        node.start()
+    wait_until(lambda: "-failover-abort-no-proof" in sentinel.log_since_start())
+    assert not has_warned(site) and old("GET", "a").code == "MASTERDOWN"
+    best.start()
+    assert increment(await_failover(site, nodes)) == 2 and has_warned(site)
+
+
+def test_a_stopping_primary_vouches_while_a_replica_waits_for_its_sync(site):
+    """No node has persistence. Redis 8.8.0 returns empty, and empties the replicas."""
+    old, new, syncing, sentinel = deploy(site, [], [], [])
+    assert write_to_all(old, 2) == 1 and old("CONFIG", "SET", "repl-diskless-sync-delay", 600) == "OK"
+    assert syncing.terminate() == 0
+    (syncing.data_dir / "dump.rdb").unlink(missing_ok=True)  # from its first sync
+    syncing.start()
+    assert old.terminate() == 0 and "The handover is complete" in old.log_since_start()
+    old.start()
+    assert increment(new) == 2 and not has_warned(site)
+
+
+def test_a_replica_stays_a_member_however_long_it_is_away(site):
+    old, present, away, _ = deploy(site, [], ALWAYS, ALWAYS)
+    assert write_to_all(old, 2) == 1 and away.terminate() == 0
+    assert old("CONFIG", "SET", "repl-timeout", 1) == "OK"
+    let_time_pass(2, "the replica is away for longer than repl-timeout")
+    assert old("CONFIG", "SET", "repl-timeout", 60) == "OK" and increment(old) == 2 and len(members(old)) == 3
+    old.kill()
+    assert increment(await_failover(site, [present, away.start()])) == 3
+
+
+def test_a_candidate_fetches_from_a_replica_that_may_not_be_promoted(site):
+    """Redis 8.8.0 loses the write that only that replica has."""
+    old, new, backup, sentinel = deploy(site, [], EVERYSEC, ["replica-priority 0"])
+    wait_for_aofs(old, 1)
+    assert new.terminate() == 0 and increment(old) == 1
+    old.kill()
+    assert await_failover(site, [new.start(), backup]) is new and increment(new) == 2
+    assert "+slave-fetch" in sentinel.log_since_start() and not has_warned(site)
+
+
+def test_a_cluster_replica_fetches_from_one_that_may_not_be_promoted(new_server):
+    """Redis 8.8.0 loses the write that only that replica has."""
+    old, *voters, new, backup = nodes = create_cluster(new_server, 3, 2, shards=1)
+    assert backup.client.pipeline("CONFIG SET cluster-replica-no-failover yes", f"CLUSTER REPLICATE {old.id}") == ["OK", "OK"]
+    assert old("CONFIG", "SET", "min-replicas-to-ack", 1) == "OK"
+    wait_for_membership(old, new, backup)
+    wait_until(lambda: all(node.nodes()[backup.id].primary == old.id for node in nodes))
+    assert new.client.pipeline("CONFIG SET masterauth wrong", "CLIENT KILL TYPE master") == ["OK", 1]
+    wait_until(lambda: old("SET", "b", "last") == "OK")
+    old.server.kill()
+    for node in *voters, new, backup:
+        assert node("CONFIG", "SET", "masterauth", "", "cluster-node-timeout", 1000, "cluster-replica-validity-factor", 0) == "OK"
+    wait_until(lambda: new("SET", "{b}next", 1) == "OK", seconds=90)
+    assert new("GET", "b") == b"last" and LOSS_WARNING not in new.server.log()
+
+
+def test_a_replica_without_the_setting_does_not_enlarge_a_full_group(site):
+    """As a fourth member it would have to vouch, although it has gone."""
+    old, *replicas, _ = deploy(site, [], [], [])
+    extra = site.add_data("replica-priority 0", program=None)
+    assert write_to_all(old, 3) == 1 and len(members(old)) == 3
+    crash(old, extra)
+    assert increment(await_failover(site, replicas)) == 2
+
+
+def test_a_change_of_the_membership_closes_no_link(site):
+    """The replica could not connect again, because its password has changed on the primary only."""
+    lines = ["user copy on >old +psync +replconf +ping", "masteruser copy", "masterauth old"]
+    primary, kept, retired, _ = deploy(site, lines, lines, lines)
+    assert primary("ACL", "SETUSER", "copy", "resetpass", ">new") == "OK" and retired.terminate() == 0
+    wait_until(lambda: ask(primary, "REPLGROUP", "REMOVE", f"127.0.0.1:{retired.port}") == "OK")
+    wait_until(lambda: len(members(primary)) == len(members(kept)) == 2)
+    assert increment(primary) == 1
+
+
+def test_a_crashed_cluster_primary_announces_its_failure_only_once_a_replica_can_win(new_server, monkeypatch):
+    """An attempt in vain would take the whole cluster down, and double the wait for the next one."""
+    old, first, late = nodes = create_cluster(new_server, 1, 2, args={"min-replicas-to-ack": 1})
+    wait_for_membership(*nodes)
+    wait_until(lambda: all(node.nodes()[replica.id].primary == old.id for node in nodes for replica in (first, late)))
+    assert old("CLUSTER", "SAVECONFIG") == "OK"
+    suspend(late.server.process)
+    old.server.kill()
+    wait_until(lambda: can_listen_on(old.port))
+    monkeypatch.setattr("support.server.free_port", lambda _: old.port)
+    old.start()
+    assert old("CONFIG", "SET", "cluster-node-timeout", 500) == "OK"
+    let_time_pass(1.5, "the primary has been unable to serve for more than the node timeout")
+    assert "asking the replicas to fail over" not in old.server.log()
+    late.server.process.send_signal(signal.SIGCONT)
+    wait_until(lambda: first.is_primary() or late.is_primary(), seconds=90)
+
+
+def test_a_crashed_primary_of_a_cluster_with_two_shards_votes_for_its_successor(new_server, monkeypatch):
+    old, _, new = nodes = create_cluster(new_server, 2, 1, args={"min-replicas-to-ack": 1})
+    wait_for_membership(old, new)
+    wait_until(lambda: old("SET", "b", 1) == "OK")
+    wait_until(lambda: all(node.nodes()[new.id].primary == old.id for node in nodes))
+    assert old("CLUSTER", "SAVECONFIG") == "OK"
+    old.server.kill()
+    wait_until(lambda: can_listen_on(old.port))
+    monkeypatch.setattr("support.server.free_port", lambda _: old.port)
+    old.start()
+    wait_until(lambda: all(b"disconnected" not in node("CLUSTER", "NODES") for node in nodes))  # or a vote could be lost
+    assert old("CONFIG", "SET", "cluster-node-timeout", 500) == "OK"
+    wait_until(lambda: new("GET", "b") == b"1", seconds=90)
