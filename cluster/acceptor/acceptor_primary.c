@@ -132,14 +132,15 @@ static void consider_standing(struct acceptor *w) {
 }
 
 /* After a clean stop, `needed` members that are still in the primary's term show that nobody has been elected since.
- * In a large group those are fewer than an election needs. */
+ * In a large group those are fewer than an election needs. Any other primary elects itself, because a replica
+ * with a later term can refuse one whose files have gone back in time. */
 static bool can_resume(const struct acceptor *w) {
     const struct acceptor_record *self = &w->kept.record;
     unsigned loyal = 0;
     for (unsigned i = 0; i < self->settled; i++)
         loyal += w->presence[i].call.promised == self->term && w->presence[i].call.term == self->term;
     return w->may_resume && self->term == self->promised && loyal >= self->needed &&
-           !acceptor_is_superseded(w);
+           self->needed + 1 < acceptor_quorum(self->count, self->needed) && !acceptor_is_superseded(w);
 }
 
 static void elect_self(struct acceptor *w) {
