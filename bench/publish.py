@@ -59,6 +59,7 @@ RUNS = {
     "replication_losses": f"replication/losses.py {ALL} --shards 4",
     **{f"{mode.lower()}_failover": f"compare/sync_failover.py {REDIS_ONLY} --mode {mode} --groups 6" for mode in ("Sentinel", "cluster")},
     "operator_rounds": "replication/operator_rounds.py --write --old {last_version}",
+    "operator_pairs": "replication/operator_rounds.py --write --beside {redis_path}",
     "model": f"model/model.py table --only {MODELLED} --shards 1 --shards 4 --shards 16 --shards 64 --write model",
     "model_scaling": "model/model.py scaling --write model_scaling",
     "model_queues": "model/model.py queues --write model_queues",
@@ -92,7 +93,7 @@ def main():
     words = {"redis": f"Redis 8.8={shlex.quote(options.redis.path)}", "valkey": f"Valkey 9.1={shlex.quote(options.valkey.path)}",
              "threaded": f"Valkey 9.1, {threads} I/O threads={shlex.quote(options.valkey.path)} --io-threads {threads}",
              "one_shard": f"one shard={shlex.quote(launch.KNOWN['basalt'])} --shards 1",
-             "suite": options.suite, "state": host.ROOT / "build" / f"suite-{commit}.jsonl"}  # fmt: skip
+             "redis_path": options.redis.path, "suite": options.suite, "state": host.ROOT / "build" / f"suite-{commit}.jsonl"}  # fmt: skip
     pending = [name for name in options.only or RUNS if measured_commit(name) != commit]
     if "suite" in pending and not options.suite:
         parser.error("give --suite, or select other benchmarks with --only")

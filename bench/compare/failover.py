@@ -58,9 +58,6 @@ class Writer(threading.Thread):
 class AsynchronousGroup(SentinelGroup):
     sentinel_timing, failover_timeout_ms = (), 5000
 
-    def data_settings(self):
-        return [line for line in super().data_settings() if not line.startswith("min-replicas-to-ack")]
-
     def sentinel_beside(self, node):
         """The sentinel that stays on the node's side of a partition."""
         return self.electors[self.nodes.index(node)]
@@ -97,7 +94,7 @@ class AsynchronousGroup(SentinelGroup):
 
 def run_group(name, program, faults, options):
     results = []
-    setup = Setup(program.path, None, program.is_basalt, program.extra, timeout_ms=options.down_after, rate=options.rate)
+    setup = Setup(program.path, None, program.is_basalt, program.extra, has_acks=False, timeout_ms=options.down_after, rate=options.rate)
     with Network() as network, network.router.entered(), AsynchronousGroup(setup, network) as group:
         for fault in faults:
             results.append((name, fault, *group.measure(fault)))

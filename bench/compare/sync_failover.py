@@ -59,7 +59,7 @@ def main():
 
     with tempfile.TemporaryDirectory() as directory, ThreadPoolExecutor(options.groups * len(programs) * len(modes)) as threads:
         checker = str(history.build(pathlib.Path(directory)))
-        groups = [threads.submit(run_group, mode, name, Setup(p.path, checker, p.is_basalt, p.extra, options.wait, options.timeout),
+        groups = [threads.submit(run_group, mode, name, Setup(p.path, checker, p.is_basalt, p.extra, uses_wait=options.wait, timeout_ms=options.timeout),
                                  share(mode, i))
                   for i in range(options.groups) for mode in modes for name, p in programs.items()]
         results = [result for group in groups for result in group.result()]

@@ -337,8 +337,8 @@ def block_failover():
 
 
 def block_operator_rounds():
-    rounds = data("operator_rounds")
-    return "\n\n".join(report.table(table["header"], table["rows"]) for table in rounds["tables"])
+    runs = [data(name) for name in ("operator_rounds", "operator_pairs") if is_measured(name)]
+    return "\n\n".join(report.table(table["header"], table["rows"]) for run in runs for table in run["tables"])
 
 
 def block_model():

@@ -150,14 +150,11 @@ class Site(Group):
     The last replica and the last sentinel are never victims. Without `is_timed`, heartbeats are faster than by default."""
 
     def __init__(self, cell, is_timed, network):
-        super().__init__(Setup(cell.program or program_under_test(), None, timeout_ms=SLOW_TIMEOUT_MS, settings=list), network)
+        super().__init__(Setup(cell.program or program_under_test(), None, has_acks=False, timeout_ms=SLOW_TIMEOUT_MS, settings=list), network)
         self.cell, self.is_timed, self.volumes, self.writers = cell, is_timed, [], []
         self.primary, *self.replicas = self.nodes
         self.victims = {"primary": [self.primary], "replica": self.replicas[:1], "voters": self.electors[:2]}[cell.victim]
         self.keys, self.cleanup = self.choose_keys(), contextlib.ExitStack()
-
-    def data_settings(self):
-        return [line for line in super().data_settings() if not line.startswith("min-replicas-to-ack")]
 
     def prepare(self, node):
         """Chooses the node's program, directory and settings."""

@@ -2,15 +2,19 @@
 
     for result in play_all(map(plan_of, range(100)), Setup(program, checker), logs, parallel=10): ...
 
-Each round deploys a new group (sync_failover.py). Its seed decides the plan, but not the timing. A round fails if:
+Each round deploys a new group (sync_failover.py). Its seed decides the plan, but not the timing. A round with acks fails if:
 
 * an acknowledged write is lost, the history checker rejects a history, or the nodes end with different data;
 * no write is acknowledged within WRITABLE_SECONDS of the fault's end, or of its start if the fault lasts until then (Plan.seconds);
-* the procedure cannot be completed, the group does not become whole again, or a server exits.
+* the procedure cannot be completed, the group does not become whole again, or a server exits;
+* a data node's configuration file has changed.
 
-The guide promises that a group survives one failure at a time. A group that stays down is therefore *excused* if two of its
-members have crashed or lost data, and have not caught up since. Under appendfsync always, the crash of a replica is no excuse.
-An excused round forces a failover, and reports what that has lost.
+An outage or a loss is *excused* only if fewer than a majority of the members still had their data. A member keeps its data through a
+clean stop with any persistence, through a kill with an AOF, and through a power cut under appendfsync always. One that has lost its data
+has it again once it is seen to have caught up. If an excused group stays down, the round forces a failover, and reports what that has lost.
+If it goes on by itself and loses writes, it must have logged that.
+
+A round without acks only measures losses and outages. operator_pairs.py compares them with those of Redis.
 """
 
 import collections
@@ -34,7 +38,7 @@ from support.mounts import Disk
 from support.network import LIBC, Network
 from support.procedures import PROCEDURES, rescue
 from support.resp import Closed
-from support.sync_failover import GROUPS, Workload, followers, read_from_all, replication_states, working_primary
+from support.sync_failover import CONFIG_KINDS, DATA, GROUPS, Timeout, Workload, followers, read_from_all, replication_states, working_primary
 from support.wait import let_time_pass, suspend
 
 WRITABLE_SECONDS, EXCUSED_SECONDS, STEP_SECONDS = 30, 12, 50
@@ -43,6 +47,7 @@ CLONE_NEWNS = 0x20000
 PERSISTENCE = {"always": ["appendonly yes", "appendfsync always"], "everysec": ["appendonly yes"], "snapshots": ["save 3600 1"], "none": []}
 SHARDS = (1,) * 12 + (2,) * 8 + (3, 4, 4, 16)
 VICTIMS = ("primary",) * 4 + ("subject",) * 2 + ("replica", "elector")  # the subject is the node that the step concerns
+LOSS_WARNING = "Acknowledged writes may have been lost"
 
 Loss = collections.namedtuple("Loss", "what at")
 
@@ -59,6 +64,15 @@ class Plan:
     delay: float = 0
     seconds: float = None  # how long the fault lasts; None means until another node has acknowledged a write
     has_lag: bool = False  # one replica is cut off from the primary first, so that the two differ
+    config_kind: str = "writable"
+    has_acks: bool = True
+    is_on_peer: bool = False  # Redis plays it, with its own sentinels or cluster
+    repetition: int = 0
+
+    @property
+    def name(self):
+        """Of the directory for its files."""
+        return str(self.seed) if self.has_acks else f"{self.seed}-{self.repetition}-{'redis' if self.is_on_peer else 'basalt'}"
 
 
 @dataclasses.dataclass
@@ -66,10 +80,13 @@ class Result:
     plan: Plan
     acknowledged: int = 0
     lost: int = 0
+    lost_seconds: float = 0  # the time in which those were acknowledged, which does not depend on the server's speed
+    has_wrong_constants: bool = False  # data is lost that all nodes had before the procedure, or a restore is undone
     anomaly: str = ""
     downtime: float = 0  # the longest time without an acknowledged write, including that of the fault and of the procedure
     excuse: str = ""
     failure: str = ""
+    is_stuck: bool = False  # the failure is that the group needs an operator, and nothing worse
 
 
 class Excused(Exception):
@@ -99,11 +116,12 @@ def crash(r, *nodes):
             list(threads.map(lambda disk: (disk.unmount(), disk.mount()), disks))
         yield
         r.group.network.heal()
-        for node in random.sample(running, len(running)):
+        rng = random.Random(f"return {r.plan.seed}")
+        for node in rng.sample(running, len(running)):
             if node.is_enabled:
                 node.start()
-            if len(running) > 1 and random.random() < 0.3:
-                let_time_pass(random.uniform(0, 2 * TIMEOUT_MS / 1000), "machines return at different times")
+            if len(running) > 1 and rng.random() < 0.3:
+                let_time_pass(rng.uniform(0, 2 * TIMEOUT_MS / 1000), "machines return at different times")
 
 
 @contextlib.contextmanager
@@ -150,7 +168,7 @@ def plan_of(seed):
     return Plan(seed, *case, rng.choice([name for name in fault.persistence if name != "none" or not procedure.needs_persistence]), victim,
                 step=rng.randint(1, procedure.steps), delay=round(0.0005 * 400 ** rng.random(), 4),
                 seconds=rng.choice([round(rng.random(), 2), round(rng.uniform(1.5, 4), 2), *[None] * may_last]),
-                has_lag=victim == "primary" and rng.random() < 0.5)
+                has_lag=victim == "primary" and rng.random() < 0.5, config_kind=rng.choice(CONFIG_KINDS))
 
 
 # ---- one round ----
@@ -169,13 +187,16 @@ class Round:
     def __init__(self, plan, setup, old_program):
         self.plan, self.procedure, self.rng, self.result = plan, PROCEDURES[plan.procedure], random.Random(f"round {plan.seed}"), Result(plan)
         self.program, self.is_cluster = setup.program, plan.mode == "cluster"
-        setup = dataclasses.replace(setup, program=self.procedure.starts_old and old_program or setup.program, timeout_ms=TIMEOUT_MS, rate=RATE,
+        self.has_aof = "appendonly yes" in PERSISTENCE[plan.persistence]
+        setup = dataclasses.replace(setup, program=self.procedure.starts_old and setup.is_basalt and old_program or setup.program,
+                                    timeout_ms=TIMEOUT_MS, rate=RATE, has_acks=plan.has_acks, config_kind=plan.config_kind,
                                     settings=self.draw_settings, new_disk=Disk if FAULTS[plan.fault].needs_disks else None)
         self.group = GROUPS[plan.mode](setup, Network())
         self.nodes, self.others, self.spare = self.group.nodes, [], self.group.add_node()
         self.primary = self.nodes[0]  # as the operator has last seen it
         self.visitor = None  # a node that `others` may count as a member
         self.losses = {}  # node: Loss, until the node is seen to have caught up
+        self.excuse_for_losses = ""  # from the first moment at which too few members had their data
         self.loads, self.constants = [], {}  # the second has keys that are written only once, and their values
         self.steps, self.fault, self.is_fault_due, self.watched_since_ns = 0, None, threading.Event(), 0
 
@@ -202,10 +223,13 @@ class Round:
 
     def note_loss(self, node, what):
         self.losses[node] = Loss(what, time.monotonic())
+        self.excuse_for_losses = self.excuse_for_losses or next(filter(None, map(self.find_excuse, self.shards())), "")
 
     def note_crash(self, node):
-        what = "crashed" if node.program == self.program else "crashed before its upgrade"
-        self.note_loss(node, self.losses[node].what if node in self.losses else what)
+        if node in self.losses:
+            self.note_loss(node, self.losses[node].what)
+        elif not (self.plan.persistence == "always" if node.disk else self.has_aof):
+            self.note_loss(node, "lost power" if node.disk else "crashed")
 
     def survey(self, nodes):
         """Returns the working primary and the replicas that follow it, or (None, [])."""
@@ -238,7 +262,7 @@ class Round:
 
     def await_writes(self):
         now = time.monotonic_ns()
-        self.wait("an acknowledged write", lambda: all(load.acknowledged(now) for load in self.loads))
+        self.wait("an acknowledged write", lambda: all(self.served(load, now) for load in self.loads))
 
     def await_fault(self):
         """Begins the fault at once if it is still to come, and waits for its end."""
@@ -276,15 +300,19 @@ class Round:
     # ---- judging ----
 
     def find_excuse(self, nodes):
-        """Why the guide lets this group stay down, or ""."""
-        if self.survey(nodes)[0]:
+        """What has happened to the members of this group, if fewer than a majority still have their data. Otherwise ""."""
+        losses = {node: loss.what for node, loss in list(self.losses.items())}
+        if nodes is self.others:
+            losses = {node: losses[node] for node in nodes if node in losses} | ({self.visitor: "was repointed"} if self.visitor else {})
+        else:  # a retired member is no longer in `nodes`
+            losses = {node: what for node, what in losses.items() if node not in (*self.others, *self.group.electors)}
+        if not self.plan.has_acks or 2 * len(losses) < len({*nodes, *losses}):
             return ""
-        states = replication_states(nodes)
-        durable = [node for node in nodes if self.plan.persistence == "always" and (states[node].get("role") == "slave" or node is self.spare)]
-        members = nodes if nodes is self.others else set(self.group.machines) - {*self.others, *self.group.electors}  # also a retired one
-        lacking = [loss.what for node, loss in self.losses.items() if node in members and not (loss.what == "crashed" and node in durable)]
-        lacking += ["was repointed"] * (nodes is self.others and self.visitor is not None)
-        return ", ".join(f"{count} {what}" for what, count in sorted(collections.Counter(lacking).items())) if len(lacking) > 1 else ""
+        return ", ".join(f"{count} {what}" for what, count in sorted(collections.Counter(losses.values()).items()))
+
+    def served(self, load, sent_after_ns=0):
+        """The writes that show the group to be up. Without acks, a primary that is cut off still serves the client on its host."""
+        return [txn for txn in load.acknowledged(sent_after_ns) if self.plan.has_acks or txn.host is self.group.outside]
 
     def watch(self):
         """Ends the procedure if writes have stopped for too long."""
@@ -292,13 +320,14 @@ class Round:
             return
         since_ns = max(self.watched_since_ns, self.fault.result() if self.fault else 0)
         for load in self.loads:
-            last_ns = next((txn.replied_ns for txn in reversed(load.history) if txn.seen), 0)
+            last_ns = max((txn.replied_ns for txn in self.served(load)), default=0)
             seconds = (time.monotonic_ns() - max(last_ns, since_ns)) / 1e9
             if seconds > EXCUSED_SECONDS and self.fault and load.writers and not self.result.excuse:
                 for nodes in self.shards():
-                    if excuse := self.find_excuse(nodes):
+                    if not self.survey(nodes)[0] and (excuse := self.find_excuse(nodes)):
                         raise Excused(excuse, nodes)
-            assert seconds < WRITABLE_SECONDS, f"not writable for {WRITABLE_SECONDS} s"
+            if seconds > WRITABLE_SECONDS:
+                raise Timeout(f"not writable for {WRITABLE_SECONDS} s")
 
     def await_whole(self):
         for nodes in self.shards():
@@ -315,15 +344,29 @@ class Round:
         for load in self.loads:
             acknowledged, lost, anomaly = from_owner(load.verify)
             result.acknowledged, result.lost, result.anomaly = result.acknowledged + acknowledged, result.lost + lost, result.anomaly + anomaly
-            times = sorted(txn.replied_ns for txn in load.acknowledged())
+            result.lost_seconds += len({txn.replied_ns * RATE // 10**9 for txn in load.lost}) / RATE
+            times = sorted(txn.replied_ns for txn in self.served(load))
             result.downtime = max(result.downtime, *((later - earlier) / 1e9 for earlier, later in itertools.pairwise(times)))
         [values] = from_owner(lambda nodes: read_from_all(nodes, ("MGET", *self.constants)))
         wrong = [key for key, value in zip(self.constants, values) if value != self.constants[key]]
         result.lost += sum(self.constants[key] is not None for key in wrong)
+        result.has_wrong_constants = bool(wrong)
+
+    def judge(self):
+        result = self.result
+        if result.lost and not result.excuse and self.excuse_for_losses:
+            assert any(LOSS_WARNING in node.log() for node in self.group.machines), f"{result.lost} acknowledged writes were lost without a warning"
+            result.excuse = self.excuse_for_losses
         if not result.excuse:
             assert not result.lost, f"{result.lost} acknowledged writes were lost"
-            assert not wrong, "the restore was undone"
+            assert not result.has_wrong_constants, "the restore was undone"
             assert not result.anomaly, f"the history was rejected:\n{result.anomaly}"
+
+    def check_configs(self):
+        """The sentinels of Redis and of earlier versions do rewrite the files."""
+        if self.group.setup.is_basalt and self.group.setup.program == self.program:
+            for node in self.group.machines:
+                assert node.port != DATA or not node.check_config(), f"the configuration file of {node} has changed:\n{node.rewritten_config}"
 
     # ---- the course of a round ----
 
@@ -335,7 +378,7 @@ class Round:
                 group.deploy_data(node)
         for node in self.others[1:]:
             self.wait("a replica", lambda: group.point(node, self.others[0]))
-        if not self.is_cluster:
+        if not self.is_cluster and self.plan.has_acks:
             self.order(self.others[0], "REPLCONF", "SUPERVISE", "yes")  # as its own sentinels would, so that it becomes a named group
 
     def start_clients(self):
@@ -347,6 +390,7 @@ class Round:
         self.loads += [Workload(group.setup, "{c}key", [(group.outside, lambda: self.others)]) for _ in primaries[1:]]  # slot 7365
         self.constants = {self.loads[0].key(f"constant {i}"): self.rng.randbytes(10 if i else 50000) for i in range(20)}
         self.order(self.primary, "MSET", *itertools.chain(*self.constants.items()))
+        self.wait("the replicas to have the constants", lambda: read_from_all(self.nodes, ("MGET", *self.constants)))
         for load in self.loads:
             load.start()
             load.hurry(BURST_SECONDS)
@@ -371,6 +415,9 @@ class Round:
             rescue(self, excused.args[1])
             self.await_writes()
         self.verify()
+        self.check_configs()
+        if self.plan.has_acks:
+            self.judge()
 
     def describe_nodes(self):
         self.tell(f"not seen to have caught up: { {node: loss.what for node, loss in self.losses.items()} }")
@@ -388,21 +435,22 @@ def play_alone(plan, setup, old_program, logs, scratch, pipe):
     for words in ["--make-rprivate", "/"], ["-t", "tmpfs", "none", scratch]:
         subprocess.run(["mount", *words], check=True)
     tempfile.tempdir = scratch
-    r, kept = Round(plan, setup, old_program), logs / str(plan.seed)
+    r, kept = Round(plan, setup, old_program), logs / plan.name
     with r.group.network.router.entered():
         try:
             r.play()
         except Exception as error:
             r.result.failure = (str(error) or repr(error)).replace(str(r.group.directory), str(kept))
+            r.result.is_stuck = isinstance(error, Timeout)
             r.tell(traceback.format_exc())
             r.describe_nodes()
     for process in filter(None, [node.process for node in r.group.machines]):  # a fault may still hold a node's lock
         process.kill()
         process.wait()
-    if r.result.failure or r.result.excuse:
+    if r.result.failure or r.result.excuse or not plan.has_acks:
         shutil.rmtree(kept, ignore_errors=True)
         with contextlib.suppress(shutil.Error):  # a fault may have shut a disk down
-            shutil.copytree(r.group.directory, kept, ignore=shutil.ignore_patterns("disk"))
+            shutil.copytree(r.group.directory, kept, ignore=shutil.ignore_patterns("disk", "read-only"))
     pipe.send(r.result)
     os.killpg(0, signal.SIGKILL)
 
@@ -414,15 +462,16 @@ def end(process):
     process.join()
 
 
-def play_all(plans, setup, logs, parallel=1, old_program=None):
-    """Yields each round's Result when it ends. The files of failed and excused rounds are kept in logs/SEED."""
+def play_all(plans, setup, logs, parallel=1, old_program=None, peer=None):
+    """Yields each round's Result when it ends. `peer` is the Setup of Redis. `plans` may yield None while it waits for a result.
+    The files of a round that has failed, is excused or has no acks are kept in `logs`, under Plan.name."""
     plans, running, context = iter(plans), {}, multiprocessing.get_context("fork")
     with tempfile.TemporaryDirectory() as scratch:
         try:
             while (plan := len(running) < parallel and next(plans, None)) or running:
                 if plan:
                     receiver, sender = context.Pipe(duplex=False)
-                    process = context.Process(target=play_alone, args=(plan, setup, old_program, logs, scratch, sender))
+                    process = context.Process(target=play_alone, args=(plan, peer if plan.is_on_peer else setup, old_program, logs, scratch, sender))
                     process.start()
                     running[receiver] = plan, process
                     sender.close()

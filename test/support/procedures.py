@@ -2,6 +2,7 @@
 
 Each takes the Round as `r`. It calls r.step() before each action, and the fault begins shortly after one of those calls.
 Any command can therefore fail, so r.wait() repeats it, as an operator would.
+Without acks, the same steps must also work on Redis. The operator sends Basalt no CONFIG REWRITE, so its configuration files must not change.
 """
 
 import dataclasses
@@ -38,10 +39,9 @@ def start(r, node):
 
 
 def await_links(r):
-    """Returns the primary, once all other nodes follow it and a failover is possible. The guides require that before a node is stopped."""
+    """Returns the primary, once all other nodes follow it and, with acks, a failover is possible. The guides require that before a node is stopped."""
     def can_fail_over():
-        states = replication_states(r.nodes)
-        return all(state.get("failover_possible") == "1" for state in states.values())
+        return not r.plan.has_acks or all(state.get("failover_possible") == "1" for state in replication_states(r.nodes).values())
 
     def linked():
         primary, replicas = r.survey(r.nodes)
@@ -87,11 +87,14 @@ def deploy(r, node, primary):
 
 
 def remove_member(r, nodes, node):
+    """Under Sentinel, that takes REPLGROUP REMOVE. A cluster removes a member by itself, once it has been forgotten or moved."""
     def is_removed():
         primary, _ = r.survey(nodes)
-        return primary and (f"{node}:{DATA}" not in str(primary("REPLGROUP", "MEMBERS")) or not primary("REPLGROUP", "REMOVE", f"{node}:{DATA}"))
-    r.step(f"remove the member {node}")
-    r.wait(f"the removal of {node}", is_removed)
+        if not primary or f"{node}:{DATA}" not in str(primary("REPLGROUP", "MEMBERS")):
+            return primary
+        return not r.is_cluster and not primary("REPLGROUP", "REMOVE", f"{node}:{DATA}")
+    if r.plan.has_acks:
+        r.wait(f"the removal of {node}", is_removed)
 
 
 def cluster_id(r, node):
@@ -120,14 +123,13 @@ def replace_replica(r):
     r.nodes.remove(old)
     deploy(r, new, primary)
     attach(r, new)
-    if new is not old:
-        remove_member(r, r.nodes, old)
-        r.losses.pop(old, None)
-    r.step("make the electors forget the old replica", new)
+    r.step("remove the old replica, and make the electors forget it", new)
     if r.is_cluster:
         forget(r, name)
-    elif new is not old:
-        for sentinel in r.group.electors:
+    if new is not old:  # otherwise the new one has replaced it, by taking its address
+        remove_member(r, r.nodes, old)
+        r.losses.pop(old, None)
+        for sentinel in [] if r.is_cluster else r.group.electors:
             attach(r, new)
             r.order(sentinel, "SENTINEL", "RESET", "m")
             r.wait("a sentinel to find the others", lambda: b"slaves=2,sentinels=3" in sentinel("INFO", "sentinel"))
@@ -142,8 +144,9 @@ def repoint_replica(r):
     r.step(f"point {replica} at {target}", replica)
     with r.attempt():
         r.group.point(replica, target) if target else replica("REPLICAOF", "NO", "ONE")
-    r.note_loss(replica, "was repointed")
-    r.visitor = replica
+    if target in r.others:
+        r.note_loss(replica, "was repointed")
+        r.visitor = replica
     let_time_pass(r.rng.uniform(0.05, 1), "the mistake goes unnoticed for a while")
     r.step(f"point {replica} back", replica)
     with r.attempt():
@@ -151,19 +154,34 @@ def repoint_replica(r):
     attach_for_good(r, replica)
     if r.is_cluster:
         remove_member(r, r.others, replica)
+    r.visitor = None
 
 
 # ---- restarts: RESTARTING.md and UPGRADING.md ----
 
 def demote(r, node):
-    """In a cluster, replaces the node if it is the primary. An attempt ends after five seconds."""
+    """In a cluster, replaces the node if it is the primary. An attempt ends after five seconds.
+    Only the first is a step, so that the fault meets the same action in each play of a plan."""
+    is_first = True
     while r.is_cluster and await_links(r) is node:
         successor = pick_replica(r)
-        r.step(f"CLUSTER FAILOVER on {successor}", successor)
+        text = f"CLUSTER FAILOVER on {successor}"
+        if is_first:
+            r.step(text, successor)
+        else:
+            r.tell(text)
+        is_first = False
         with r.attempt():
             successor("CLUSTER", "FAILOVER")
         deadline = time.monotonic() + 5
         r.wait("the failover", lambda: r.survey(r.nodes)[0] not in (node, None) or time.monotonic() > deadline)
+
+
+def await_sentinels(r):
+    """A node that returns as a primary is repointed after a delay, but at once by a sentinel of Redis that has missed its time as a replica."""
+    def see_only_replicas():
+        return all(fields(replica)["role-reported"] == "slave" for node in r.group.electors for replica in node("SENTINEL", "REPLICAS", "m"))
+    r.wait("the sentinels to see the roles", see_only_replicas)
 
 
 def restart_each(r, keeps_files=True):
@@ -171,6 +189,8 @@ def restart_each(r, keeps_files=True):
     for node in sorted(r.nodes, key=lambda node: node is first):
         name = cluster_id(r, node)
         demote(r, node)
+        if not r.is_cluster and not r.plan.has_acks and node is first and await_links(r) is not node:
+            await_sentinels(r)
         await_links(r)
         stop(r, node)
         if not keeps_files:
@@ -180,6 +200,10 @@ def restart_each(r, keeps_files=True):
         if r.is_cluster and not keeps_files:
             attach(r, node)
             forget(r, name)
+    if not r.is_cluster and not keeps_files:
+        r.await_fault()
+        if b"slaves=0" in r.order(r.group.electors[0], "INFO", "sentinel"):  # their generated files name it, and it has forgotten its successor
+            attach(r, first)
     await_links(r)
 
 
@@ -205,8 +229,8 @@ def allow_failovers(r, is_allowed):
     for node in r.nodes if r.is_cluster else r.group.electors:
         if r.is_cluster:
             value = "no" if is_allowed else "yes"
-            r.wait("a setting", lambda: node("CONFIG", "SET", "cluster-replica-no-failover", value) and node("CONFIG", "REWRITE")
-                   and node("CONFIG", "GET", "cluster-replica-no-failover")[1] == value.encode())
+            node.add_config(f"cluster-replica-no-failover {value}")
+            r.order(node, "CONFIG", "SET", "cluster-replica-no-failover", value)
         elif is_allowed:
             node.start()
         else:
@@ -217,12 +241,14 @@ def install_backup(r, primary, backup):
     """Returns False if the primary has crashed between accepting its data and passing it on."""
     allow_failovers(r, False)
     stop(r, primary)
-    primary.change_files(delete=["appendonlydir"], write=[("dump.rdb", backup)])
+    needs_aof = r.plan.is_on_peer and r.has_aof  # Redis then ignores dump.rdb, but accepts the same bytes as an AOF
+    primary.change_files(delete=["appendonlydir"], write=[("appendonly.aof" if needs_aof else "dump.rdb", backup)])
     start(r, primary)
     r.resume_load()
     r.wait("the primary to start", lambda: primary("INFO", "server"))
     r.step("accept the data", primary)
-    process = r.wait("the data to be accepted", lambda: (process := primary.process) and primary("REPLGROUP", "ACCEPT-DATA") and process)
+    command = ("REPLGROUP", "ACCEPT-DATA") if r.plan.has_acks else ("PING",)
+    process = r.wait("the data to be accepted", lambda: (process := primary.process) and primary(*command) and process)
     r.wait("the replicas to sync", lambda: primary.process is not process or has_all_members(r, primary))
     if has_crashed := primary.process is not process:
         r.loads[0].stop()
@@ -233,7 +259,7 @@ def install_backup(r, primary, backup):
 
 def has_all_members(r, primary):
     states = replication_states(r.nodes)
-    return len(followers(states, primary)) == 2 and all(state.get("member_replicas") == "2" for state in states.values())
+    return len(followers(states, primary)) == 2 and (not r.plan.has_acks or all(state.get("member_replicas") == "2" for state in states.values()))
 
 
 def restore_backup(r):
@@ -304,7 +330,7 @@ def rescue(r, nodes):
 
     def rank(node):
         loss, offset = r.losses.get(node), int(states[node]["master_repl_offset"])
-        return not loss and offset > 0, bool(loss) and loss.what.startswith("crashed"), offset
+        return not loss and offset > 0, bool(loss) and loss.what in ("crashed", "lost power"), offset
 
     chosen = max(nodes, key=rank)
     r.tell(f"force the group to continue with the data of {chosen}")

@@ -15,6 +15,7 @@ import dataclasses
 import itertools
 import os
 import random
+import shlex
 import shutil
 import signal
 import subprocess
@@ -32,6 +33,13 @@ REGISTERS, UNANSWERED, WAIT_SECONDS_MAX = 4, 2**63 - 1, 180
 FAULTS = ("kill", "pause", "partition", "partition from the electors", "restart")
 SENTINEL_TIMING = (*FAST, "info-period", 1000, "ping-period", 500, "publish-period", 500)
 STOP = "planned stop"  # SIGTERM, while all links are up
+# Kinds of configuration file. A generated one is written again before each start. In place of an absent one, the node gets arguments.
+# A sentinel must be able to write its file, so that is either writable or generated.
+CONFIG_KINDS = ("writable", "read-only", "generated", "absent")
+
+
+class Timeout(AssertionError):
+    """The group has not reached a state in time."""
 
 
 @dataclasses.dataclass
@@ -40,10 +48,12 @@ class Setup:
     checker: str  # test/history
     is_basalt: bool = True
     extra: tuple = ()  # arguments of the data nodes
+    has_acks: bool = True  # Basalt runs with min-replicas-to-ack 1
+    config_kind: str = "writable"  # "read-only" needs a mount namespace
     uses_wait: bool = False  # a write is acknowledged only if the WAIT 1 after it confirms it
     timeout_ms: int = 1500  # down-after-milliseconds or cluster-node-timeout
     rate: int = 20  # transactions per second and client
-    settings: object = lambda: ["shards 2"]  # returns the lines of configuration for one more Basalt data node
+    settings: object = lambda: ["shards 2"]  # returns the lines of configuration for one more data node; only Basalt gets `shards`
     new_disk: object = None  # mounts.Disk, to give each node a file system whose power can be cut
 
 
@@ -53,6 +63,7 @@ class Transaction:
     connection: int
     keys: list
     sent_ns: int
+    host: object  # of the client
     replied_ns: int = UNANSWERED
     seen: tuple = ()
     server: object = None
@@ -73,6 +84,9 @@ class Node:
         self.group, self.port, self.host, self.program = group, port, group.network.add_host(), group.setup.program
         self.ip, self.process = self.host.ip, None
         self.settings = []  # lines of configuration that only this node has
+        self.lines = []  # the whole configuration, as the operator has written it
+        self.config_kind = "writable" if port == SENTINEL and group.setup.config_kind != "generated" else group.setup.config_kind
+        self.rewritten_config = None  # the file's text, once it has been seen to differ from `lines`
         self.is_enabled = False  # the process should run
         self.lock = threading.RLock()  # held to change the process or the files, and throughout a crash
         self.directory = group.directory / self.ip
@@ -105,13 +119,46 @@ class Node:
 
     def deploy(self, *lines):
         """Starts the process with this configuration and no other files."""
-        text = "\n".join([f"bind {self.ip}", f"port {self.port}", "protected-mode no", *lines, *self.settings, ""])
-        self.change_files(delete=["*"], write=[("node.conf", text.encode())])
+        with self.lock:
+            self.check_config()
+            self.change_files(delete=["*"])
+            self.lines = [f"bind {self.ip}", f"port {self.port}", "protected-mode no", *lines, *self.settings]
+            self.write_config(self.lines)
         self.start()
 
+    def config_path(self):
+        return self.group.directory / "configs" / f"{self}.conf" if self.config_kind == "read-only" else self.directory / "node.conf"
+
+    def write_config(self, lines):
+        if self.config_kind != "absent":
+            self.change_files(write=[(self.config_path(), "\n".join([*lines, ""]).encode())])
+
+    def add_config(self, line):
+        """Adds a line to the configuration of all later starts."""
+        with self.lock:
+            self.lines.append(line)
+            if self.config_kind != "absent":
+                self.write_config([*self.config_path().read_text().splitlines(), line])
+
+    def check_config(self):
+        """Updates `rewritten_config`, and returns it."""
+        with self.lock:
+            if self.lines and self.config_kind != "absent" and (text := self.config_path().read_text()).splitlines() != self.lines:
+                self.rewritten_config = text
+            return self.rewritten_config
+
+    def prepare_config(self):
+        """Returns the arguments that give a new process its configuration."""
+        if self.config_kind == "absent":
+            return [word for line in self.lines for word in shlex.split(f"--{line}")]
+        if self.config_kind == "generated":
+            self.check_config()
+            self.write_config(self.lines)
+        return [self.group.read_only_configs / self.config_path().name if self.config_kind == "read-only" else self.config_path()]
+
     def start(self):
-        argv = [self.program, str(self.directory / "node.conf"), *(["--sentinel"] if self.port == SENTINEL else self.group.setup.extra)]
         with self.lock, self.host.entered(), open(self.group.directory / f"{self}.log", "ab") as log:
+            argv = [self.program, *self.prepare_config(), *(["--sentinel"] if self.port == SENTINEL else self.group.setup.extra)]
             process = self.process = subprocess.Popen(argv, cwd=self.directory, stdin=subprocess.DEVNULL, stdout=log, stderr=log)
             self.is_enabled = True
         if self.port == SENTINEL:
@@ -172,7 +219,7 @@ class Writer(threading.Thread):
 
     def write(self, client, server, connection):
         load = self.workload
-        txn = Transaction(next(load.numbers), connection, random.sample(range(REGISTERS), 2), time.monotonic_ns())
+        txn = Transaction(next(load.numbers), connection, random.sample(range(REGISTERS), 2), time.monotonic_ns(), self.host)
         load.history.append(txn)
         swaps = [("SET", load.key(key), txn.number, "GET") for key in txn.keys]
         replies = client.pipeline("MULTI", *swaps, ("SADD", load.key("all"), txn.number), "EXEC", *["WAIT 1 400"] * load.setup.uses_wait)
@@ -202,6 +249,7 @@ class Workload:
     def __init__(self, setup, prefix, clients):
         self.setup, self.prefix, self.clients = setup, prefix, clients
         self.numbers, self.history, self.writers, self.hurried_until = itertools.count(1), [], [], 0
+        self.lost = []  # the acknowledged transactions that verify() has not found
 
     def key(self, name):
         return f"{self.prefix}:{name}"
@@ -245,8 +293,9 @@ class Workload:
         state = read_from_all(nodes, ("SMEMBERS", self.key("all")), ("MGET", *map(self.key, range(REGISTERS))))
         if not state:
             return None
-        kept, acknowledged = set(map(int, state[0])), {txn.number for txn in self.acknowledged()}
-        return len(acknowledged), len(acknowledged - kept), self.check(kept, [int(value or 0) for value in state[1]])
+        kept, acknowledged = set(map(int, state[0])), self.acknowledged()
+        self.lost = [txn for txn in acknowledged if txn.number not in kept]
+        return len(acknowledged), len(self.lost), self.check(kept, [int(value or 0) for value in state[1]])
 
 
 def replication_states(nodes):
@@ -277,6 +326,11 @@ class Group:
     def __init__(self, setup, network):
         self.setup, self.network, self.machines = setup, network, []
         self.directory = Path(tempfile.mkdtemp(prefix="sync-failover-"))
+        self.read_only_configs = self.directory / "read-only"
+        if setup.config_kind == "read-only":  # permissions do not bind root
+            for path in self.directory / "configs", self.read_only_configs:
+                path.mkdir()
+            subprocess.run(["mount", "--bind", "-o", "ro", self.directory / "configs", self.read_only_configs], check=True)
         self.nodes, self.electors = [self.add_node() for _ in range(3)], [self.add_node(port) for port in self.elector_ports]
         self.outside, self.rounds = network.add_host(), itertools.count(1)
 
@@ -316,8 +370,8 @@ class Group:
         return [node for node in self.machines if node.is_enabled]
 
     def data_settings(self):
-        own = ["min-replicas-to-ack 1", *self.setup.settings()] if self.setup.is_basalt else []
-        return ['save ""', "repl-diskless-sync-delay 0", *own]
+        lines = ['save ""', "repl-diskless-sync-delay 0", *["min-replicas-to-ack 1"] * self.setup.has_acks, *self.setup.settings()]
+        return [line for line in lines if self.setup.is_basalt or line.split()[0] not in ("min-replicas-to-ack", "shards")]
 
     def wait_for(self, what, condition, seconds=WAIT_SECONDS_MAX):
         started, last_error = time.monotonic(), None
@@ -330,7 +384,7 @@ class Group:
             except (OSError, Closed) as error:
                 last_error = error
             let_time_pass(min(0.02 + waited / 2, 0.3), "each attempt opens connections, so poll less often")
-        raise AssertionError(f"timed out while waiting for {what} (last error: {last_error}); the logs are in {self.directory}")
+        raise Timeout(f"timed out while waiting for {what} (last error: {last_error}); the logs are in {self.directory}")
 
     def agreed_primary(self, nodes=None):
         """The primary, if all other nodes are its replicas and members, and the electors know that."""
@@ -406,7 +460,9 @@ class SentinelGroup(Group):
         node.deploy(*self.data_settings(), *[f"replicaof {primary} {DATA}"] * bool(primary))
 
     def point(self, node, primary):
-        return node("REPLICAOF", primary, DATA) and node("CONFIG", "REWRITE")
+        """Only Redis needs CONFIG REWRITE to keep its role."""
+        needs_rewrite = not self.setup.is_basalt and node.config_kind == "writable"
+        return node("REPLICAOF", primary, DATA) and (not needs_rewrite or node("CONFIG", "REWRITE"))
 
     def electors_name(self, primary, replica_count):
         for node in self.electors:
