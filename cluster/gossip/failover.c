@@ -295,7 +295,7 @@ void gossip_failover_on_packet(struct gossip *g, struct gossip_node *sender,
     } else if (packet->type == BUS_MANUAL_START && sender->primary == me && !gossip_is_replica(me)) {
         gossip_log(g, LOGLEVEL_NOTICE, "Pausing writes for a manual failover to %s", sender->id);
         g->manual = (struct gossip_manual_failover){
-            .deadline_ms = g->now_ms + 2 * g->settings.manual_timeout_ms, .replica = sender};
+            .deadline_ms = g->now_ms + g->settings.manual_timeout_ms * 11 / 10, .replica = sender};
     }
 }
 

@@ -163,7 +163,7 @@ struct gossip_moves {
 /* Copies of the cluster-* directives, as gossip_configure derives them. */
 struct gossip_settings {
     int64_t timeout_ms, ping_interval_ms;
-    int64_t manual_timeout_ms; /* the primary pauses twice as long, to outlast the replica's attempt */
+    int64_t manual_timeout_ms; /* the primary pauses a tenth longer, to outlast the replica's attempt */
     int64_t ban_s;
     int64_t data_age_max_ms; /* a replica with older data does not stand; 0: no limit */
     bool abstains_if_empty;  /* cluster-replica-no-failover is if-empty */
