@@ -33,67 +33,53 @@ static void put_slot(struct buf *file, size_t index, const struct node_state *st
     node_state_encode(state, file);
 }
 
+enum { NO_STOP, STOP };
+static const struct {
+    const char *name;
+    enum node_evidence evidence;
+    int stop;
+    struct node_data data;
+    enum node_verdict verdict;
+    int64_t offset;
+} cases[] = {
+    {"current AOF", NODE_EVIDENCE_AOF, NO_STOP, {.aof = {2, {10, 20}, 0}}, NODE_VERDICT_BOUND, OFFSET},
+    {"longer AOF", NODE_EVIDENCE_MIRROR, NO_STOP, {.aof = {2, {11, 20}, 0}}, NODE_VERDICT_BOUND, OFFSET},
+    {"resharded AOF", NODE_EVIDENCE_AOF, NO_STOP, {.aof = {1, {99}, 0}}, NODE_VERDICT_BOUND, OFFSET},
+    {"old AOF", NODE_EVIDENCE_AOF, NO_STOP, {.aof = {2, {10, 19}, 0}}, NODE_VERDICT_ESTIMATE, OFFSET},
+    {"copied AOF",
+     NODE_EVIDENCE_AOF,
+     NO_STOP,
+     {.is_doubtful = true, .aof = {2, {10, 20}, 0}},
+     NODE_VERDICT_ESTIMATE,
+     OFFSET},
+    {"missing AOF", NODE_EVIDENCE_AOF, NO_STOP, {0}, NODE_VERDICT_ESTIMATE, 0},
+    {"power cut", NODE_EVIDENCE_NONE, NO_STOP, {.aof = {2, {10, 20}, 0}}, NODE_VERDICT_ESTIMATE, OFFSET},
+    {"periodic snapshot",
+     NODE_EVIDENCE_NONE,
+     NO_STOP,
+     {.saved_at_s = SAVED_AT_S},
+     NODE_VERDICT_ESTIMATE,
+     SAVED_AT_S},
+    {"final snapshot",
+     NODE_EVIDENCE_NONE,
+     STOP,
+     {.position = {STREAM_ID, OFFSET}},
+     NODE_VERDICT_EXACT,
+     OFFSET},
+    {"last writes", NODE_EVIDENCE_NONE, STOP, {.position = {STREAM_ID, 950}}, NODE_VERDICT_EXACT, 950},
+    {"old snapshot", NODE_EVIDENCE_NONE, STOP, {.position = {STREAM_ID, 899}}, NODE_VERDICT_ESTIMATE, 0},
+    {"foreign snapshot", NODE_EVIDENCE_NONE, STOP, {.position = {"other", OFFSET}}, NODE_VERDICT_ESTIMATE, 0},
+    {"copied stop",
+     NODE_EVIDENCE_NONE,
+     STOP,
+     {.is_doubtful = true, .position = {STREAM_ID, OFFSET}},
+     NODE_VERDICT_ESTIMATE,
+     OFFSET},
+    {"old record", NODE_EVIDENCE_NONE, NO_STOP, {.position = {STREAM_ID, OFFSET}}, NODE_VERDICT_ESTIMATE, 0},
+    {"crash in the start", NODE_EVIDENCE_AOF, STOP, {.aof = {2, {10, 20}, 0}}, NODE_VERDICT_BOUND, OFFSET},
+};
+
 Test(node_state, a_claim_stands_only_with_the_data_that_the_record_names) {
-    enum { NO_STOP, STOP };
-    static const struct {
-        const char *name;
-        enum node_evidence evidence;
-        int stop;
-        struct node_data data;
-        enum node_verdict verdict;
-        int64_t offset;
-    } cases[] = {
-        {"current AOF", NODE_EVIDENCE_AOF, NO_STOP, {.aof = {2, {10, 20}, 0}}, NODE_VERDICT_BOUND, OFFSET},
-        {"longer AOF", NODE_EVIDENCE_MIRROR, NO_STOP, {.aof = {2, {11, 20}, 0}}, NODE_VERDICT_BOUND, OFFSET},
-        {"resharded AOF", NODE_EVIDENCE_AOF, NO_STOP, {.aof = {1, {99}, 0}}, NODE_VERDICT_BOUND, OFFSET},
-        {"old AOF", NODE_EVIDENCE_AOF, NO_STOP, {.aof = {2, {10, 19}, 0}}, NODE_VERDICT_ESTIMATE, OFFSET},
-        {"copied AOF",
-         NODE_EVIDENCE_AOF,
-         NO_STOP,
-         {.is_doubtful = true, .aof = {2, {10, 20}, 0}},
-         NODE_VERDICT_ESTIMATE,
-         OFFSET},
-        {"missing AOF", NODE_EVIDENCE_AOF, NO_STOP, {0}, NODE_VERDICT_ESTIMATE, 0},
-        {"power cut", NODE_EVIDENCE_NONE, NO_STOP, {.aof = {2, {10, 20}, 0}}, NODE_VERDICT_ESTIMATE, OFFSET},
-        {"periodic snapshot",
-         NODE_EVIDENCE_NONE,
-         NO_STOP,
-         {.saved_at_s = SAVED_AT_S},
-         NODE_VERDICT_ESTIMATE,
-         SAVED_AT_S},
-        {"final snapshot",
-         NODE_EVIDENCE_NONE,
-         STOP,
-         {.position = {STREAM_ID, OFFSET}},
-         NODE_VERDICT_EXACT,
-         OFFSET},
-        {"last writes", NODE_EVIDENCE_NONE, STOP, {.position = {STREAM_ID, 950}}, NODE_VERDICT_EXACT, 950},
-        {"old snapshot", NODE_EVIDENCE_NONE, STOP, {.position = {STREAM_ID, 899}}, NODE_VERDICT_ESTIMATE, 0},
-        {"foreign snapshot",
-         NODE_EVIDENCE_NONE,
-         STOP,
-         {.position = {"other", OFFSET}},
-         NODE_VERDICT_ESTIMATE,
-         0},
-        {"copied stop",
-         NODE_EVIDENCE_NONE,
-         STOP,
-         {.is_doubtful = true, .position = {STREAM_ID, OFFSET}},
-         NODE_VERDICT_ESTIMATE,
-         OFFSET},
-        {"old record",
-         NODE_EVIDENCE_NONE,
-         NO_STOP,
-         {.position = {STREAM_ID, OFFSET}},
-         NODE_VERDICT_ESTIMATE,
-         0},
-        {"crash in the start",
-         NODE_EVIDENCE_AOF,
-         STOP,
-         {.aof = {2, {10, 20}, 0}},
-         NODE_VERDICT_BOUND,
-         OFFSET},
-    };
     for (size_t i = 0; i < COUNT_OF(cases); i++) {
         struct node_state state = member(cases[i].evidence);
         const struct acceptor_record *r = &state.acceptor.record;
