@@ -161,7 +161,7 @@ static void request_votes(struct gossip *g) {
  * link, and so may still arrive before the retry. */
 static void retry_if_lost(struct gossip *g) {
     struct gossip_election *e = &g->election;
-    unsigned possible = 0, delay_ms = RETRY_MS << MIN_OF(e->request_count - 1, RETRY_DOUBLINGS_MAX);
+    unsigned possible = 0, delay_ms = (unsigned)RETRY_MS << MIN_OF(e->request_count - 1, RETRY_DOUBLINGS_MAX);
     GOSSIP_EACH_NODE(node, g) {
         possible += node->slot_count != 0 && (node->vote_epoch == e->epoch ||
                                               (node->seen_epoch < e->epoch && !(node->flags & NODE_FAILING)));
