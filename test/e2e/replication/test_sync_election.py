@@ -360,7 +360,7 @@ def test_a_replica_with_a_damaged_promise_does_not_use_up_the_terms(site, new_se
     client = damaged.start().client()
     wait_until(lambda: state(client)["acceptor"].startswith(f"4-{2**64 - 1}-"))
     sentinel = site.add_sentinel(f"sentinel known-replica m 127.0.0.1 {damaged.port}", "sentinel failover-timeout m 600000", quorum=1)
-    wait_until(lambda: [bool(replica["runid"]) for replica in sentinel.members("REPLICAS")] == [True] * 2)
+    wait_until(lambda: [replica["runid"] and replica["flags"] for replica in sentinel.members("REPLICAS")] == ["slave"] * 2)
     assert sentinel("SENTINEL", "FAILOVER", "m") == "OK"
     wait_until(lambda: state(new)["role"] == "master")
     assert term_of(new) >> 32 == 1
