@@ -90,7 +90,10 @@ static struct outbound *secure(struct outbound *conn, enum tls_role role, const 
 struct outbound *outbound_open(struct outbound_set *set, const struct outbound_target *to, void *ctx) {
     struct sockaddr_storage local = {0};
     int fd = io_connect(set->io, to->source_ip[0] ? to->source_ip : NULL, to->host, to->port, &local);
-    return fd < 0 ? NULL : secure(start_stream(set, fd, &local, ctx), TLS_ROLE_CONNECT, to);
+    struct outbound *conn = fd < 0 ? NULL : start_stream(set, fd, &local, ctx);
+    if (conn && to->resets_on_close)
+        io_stream_reset_on_close(set->io, &conn->stream);
+    return secure(conn, TLS_ROLE_CONNECT, to);
 }
 
 static void format_ip(const struct sockaddr_storage *address, char *ip_out) {

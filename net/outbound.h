@@ -30,6 +30,7 @@ struct outbound_target {
     char source_ip[64];      /* local address to bind, which may name an IPv6 zone; empty: any */
     struct tls_context *tls; /* NULL: plain text */
     const char *tls_host;    /* the name or address that the peer's certificate must have; NULL: any */
+    bool resets_on_close;    /* see io_stream_reset_on_close */
 };
 
 /* Starts connecting without blocking, and gives the connection. NULL on failure, or if the host is not an IP address.

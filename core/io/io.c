@@ -219,6 +219,12 @@ void io_stream_enable_nagle(struct io *io, const struct io_stream *stream) {
         (void)setsockopt(stream->fd, IPPROTO_TCP, TCP_NODELAY, &(int){0}, sizeof(int));
 }
 
+void io_stream_reset_on_close(struct io *io, const struct io_stream *stream) {
+    struct linger no_wait = {.l_onoff = 1, .l_linger = 0};
+    if (io->ops->has_sockets)
+        (void)setsockopt(stream->fd, SOL_SOCKET, SO_LINGER, &no_wait, sizeof no_wait);
+}
+
 void io_stream_set_low_water(struct io *io, const struct io_stream *stream, int bytes) {
     if (io->ops->has_sockets)
         (void)setsockopt(stream->fd, SOL_SOCKET, SO_RCVLOWAT, &bytes, sizeof bytes);

@@ -220,6 +220,10 @@ void io_stream_plan_receive(struct io_stream *stream, char *to, size_t bytes);
 /* Turns Nagle's algorithm on. Does nothing unless the stream is a real TCP socket. */
 void io_stream_enable_nagle(struct io *io, const struct io_stream *stream);
 
+/* Makes the kernel discard undelivered output when the socket is closed, also by a crash. By default, it goes on
+ * retransmitting for minutes. Only a real TCP socket follows this. */
+void io_stream_reset_on_close(struct io *io, const struct io_stream *stream);
+
 /* Sets SO_RCVLOWAT: input waits in the kernel until `bytes` bytes have arrived or the input has ended. The default is
  * 1. This is a hint, which only a real TCP socket follows. */
 void io_stream_set_low_water(struct io *io, const struct io_stream *stream, int bytes);

@@ -11,12 +11,13 @@
 static const struct {
     bool obeys_tls_replication, obeys_tls_cluster;
     bool needs_fresh_address; /* a cached address is not used while its name is being looked up again */
+    bool resets_on_close;     /* a request that has been given up could overwrite later writes */
 } peer_kinds[] = {
     [PEER_PRIMARY] = {.obeys_tls_replication = true, .needs_fresh_address = true},
     [PEER_SENTINEL_LINK] = {.obeys_tls_replication = true},
     [PEER_SLOT_SOURCE] = {.obeys_tls_replication = true},
     [PEER_BUS] = {.obeys_tls_cluster = true},
-    [PEER_MIGRATE] = {.obeys_tls_cluster = true},
+    [PEER_MIGRATE] = {.obeys_tls_cluster = true, .resets_on_close = true},
     [PEER_NODE_CALL] = {.obeys_tls_replication = true, .obeys_tls_cluster = true},
 };
 
@@ -26,6 +27,7 @@ struct peer peer_at(const struct shard *shard, enum peer_kind kind, const char *
     bool is_tls = (peer_kinds[kind].obeys_tls_replication && config_tls(config)->tls_replication) ||
                   (peer_kinds[kind].obeys_tls_cluster && config_tls(config)->tls_cluster);
     struct peer peer = {kind, {.port = port, .tls = is_tls ? shard->server->tls : NULL}};
+    peer.target.resets_on_close = peer_kinds[kind].resets_on_close;
     snprintf(peer.target.host, sizeof peer.target.host, "%s", host);
     snprintf(peer.target.source_ip, sizeof peer.target.source_ip, "%s", source_ip ? source_ip : "");
     return peer;

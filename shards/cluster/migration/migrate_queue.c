@@ -149,6 +149,12 @@ static enum migrate_step confirm_values(struct shard *shard, struct migrate_job 
     return return_job(shard, job);
 }
 
+/* I5 of migration.h. The successor of a node that is cut off may move the same keys, long before the timeout. */
+static bool may_be_replaced(const struct shard *shard) {
+    return shard->slots != NULL && config_replication(shard->engine.config)->min_replicas_to_ack != 0 &&
+           (!slots_view(shard)->is_ok || shard->engine.is_replica);
+}
+
 static enum migrate_step exchange(struct shard *shard, struct migrate_job *job) {
     struct key_transfer *t = &job->transfer;
     struct peer_pool_conn *socket = job->socket;
@@ -164,7 +170,7 @@ static enum migrate_step exchange(struct shard *shard, struct migrate_job *job) 
     if (!outbound_has_queued(socket->outbound))
         key_transfer_poll(t, shard->engine.now_ms, &out);
     send_to_target(shard, job, &out);
-    if (!key_transfer_is_done(t) && (job->is_broken || is_timed_out(shard, job)))
+    if (!key_transfer_is_done(t) && (job->is_broken || is_timed_out(shard, job) || may_be_replaced(shard)))
         key_transfer_fail(t, outbound_was_connected(socket->outbound));
     if (!key_transfer_is_done(t))
         return MIGRATE_SENDING;

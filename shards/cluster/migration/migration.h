@@ -22,7 +22,8 @@
  *   I1  A node has at most one task (slot_tasks.c), and that task has at most one importer or exporter at a time.
  *   I2  The destination hides the imported keys until it claims the slots, and trims them if the attempt fails.
  *   I3  The source runs no write to the slots from STREAM-EOF until it learns the outcome (slot_pause.c).
- *   I4  No value leaves for good before min-replicas-to-ack replicas have acknowledged it to the current primary. */
+ *   I4  No value leaves for good before min-replicas-to-ack replicas have acknowledged it to the current primary.
+ *   I5  A MIGRATE that has failed sends nothing afterwards, and neither does the kernel on its behalf. */
 #pragma once
 
 #include "core/base/buf.h"
