@@ -3,6 +3,7 @@
 #include "core/config/version.h"
 #include "core/exec/modules.h"
 #include "core/handlers/cmd.h"
+#include "shards/replication/primary/repl_primary.h"
 #include "shards/request/inflight/deferred.h"
 #include "shards/runtime/server.h"
 #include "shards/server/process/shutdown.h"
@@ -122,7 +123,8 @@ void cmd_shutdown(struct exec *x) {
         shutdown_abort(x);
         return;
     }
-    if ((options & CONFIG_SHUTDOWN_FAILOVER) && !shard->server->gossip) {
+    if ((options & CONFIG_SHUTDOWN_FAILOVER) && !shard->server->gossip &&
+        !repl_primary_has_online_replica(shard->server)) {
         resp_errorf(x->out, "ERR SHUTDOWN FAILOVER is only supported in cluster mode.");
         return;
     }

@@ -44,6 +44,7 @@
 #include "core/config/sections/memory.h"
 #include "core/config/sections/network.h"
 #include "core/config/sections/process.h"
+#include "core/config/sections/replication.h"
 #include "core/config/sections/scripts.h"
 #include "core/config/sections/snapshots.h"
 #include "core/config/sections/tls.h"
@@ -350,11 +351,17 @@ static void drain_set_deadline(struct shard *shard) {
         io_fresh_ns(shard->io) + (int64_t)config_process(shard->server->config)->shutdown_timeout * NS_PER_S;
 }
 
-/* After SHUTDOWN SAVE on a server without persistence, its snapshot may be the only one in its group. As a replica, it
- * would discard that snapshot for the data of a successor that has restarted empty. */
+/* A handover can lose what a plain restart keeps: the successor may be stopping too, and may return last or empty. So
+ * unless the operator asks for one, it happens only if this stop keeps nothing, or if elections protect the data. They
+ * do not protect a snapshot that only this node saves. */
 static bool may_hand_over(const struct server *server, const struct stop *stop) {
-    return (stop->options & (CONFIG_SHUTDOWN_SAVE | CONFIG_SHUTDOWN_FAILOVER)) != CONFIG_SHUTDOWN_SAVE ||
-           config_is_persistent(server->config);
+    const struct config *config = server->config;
+    if (stop->options & CONFIG_SHUTDOWN_FAILOVER)
+        return true;
+    if (config_replication(config)->min_replicas_to_ack != 0)
+        return config_is_persistent(config) || !(stop->options & CONFIG_SHUTDOWN_SAVE);
+    return !config_aof(config)->appendonly && !shutdown_must_save(server, stop->options) &&
+           !needs_keys_file(config, stop->options);
 }
 
 /* Pauses writes for the first request `stop`. Returns false if there is no replication to wait for. */

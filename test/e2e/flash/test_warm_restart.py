@@ -450,7 +450,7 @@ def test_sigterm_waits_for_a_long_command(new_server):
 
 @pytest.mark.slow
 def test_no_handover_to_a_replica_that_would_restart_without_the_data(new_server):
-    primary, replica = nodes = [Node(new_server, args=ARGS), Node(new_server)]
+    primary, replica = nodes = [Node(new_server, args=ARGS | {"shutdown-on-sigterm": "failover"}), Node(new_server)]
     primary("CLUSTER", "ADDSLOTSRANGE", 0, 16383)
     meet(nodes)
     replicate_node(replica, primary)

@@ -26,11 +26,25 @@ def swap_roles(site):
     return old, new
 
 
+@pytest.mark.parametrize("persistence", ["appendonly yes", "save 3600 1"])
+def test_a_primary_that_keeps_its_data_hands_over_only_on_request(site, persistence):
+    """In Redis 8.8.0 it never does, so a group whose machines stop one by one has all its writes on the first."""
+    old, new = deploy(site, [], [], common=[persistence])
+    [sentinel] = site.sentinels
+    assert sentinel("SENTINEL", "DEBUG", *FAST) == "OK"
+    assert old.terminate() == 0 and named_port(sentinel) == old.port
+    wait_for_replicas(old.start(), new)
+    wait_until(lambda: old("PUBSUB", "NUMSUB", CHANNEL)[1] == 1 and "online" in state(old).get("slave0", ""))
+    assert sentinel("SENTINEL", "DEBUG", "ping-period", 10000, "info-period", 10000) == "OK"  # so that a stall excludes no replica
+    old.client().send("SHUTDOWN", "FAILOVER")
+    assert old.wait_for_exit() == 0 and named_port(sentinel) == new.port
+
+
 @pytest.mark.parametrize("file", ["read-only", "absent"])
 def test_a_rolling_restart_loses_nothing_if_the_configuration_cannot_be_rewritten(site, file):
     """Nor does Redis 8.8.0, where a restart causes no failover. Here the first two nodes each hand over."""
-    nodes = [site.add_data("shards 2", "appendonly yes", f"replica-priority {priority}", program=None, has_file=file != "absent")
-             for priority in (2, 1, 0)]
+    nodes = [site.add_data("shards 2", "appendonly yes", "shutdown-on-sigterm failover", f"replica-priority {priority}", program=None,
+                           has_file=file != "absent") for priority in (2, 1, 0)]
     sentinel = site.add_sentinel("sentinel down-after-milliseconds m 600000", quorum=1)
     with contextlib.ExitStack() as stack:
         for node in nodes * (file == "read-only"):

@@ -19,6 +19,7 @@ from support.wait import suspend, wait_until
 NEVER_MS = 600000
 STATE_FILE = "group-dump.rdb.state"
 CHANNEL = "__sentinel__:handover"
+ALWAYS = "shutdown-on-sigterm failover"
 SYNC = ["min-replicas-to-ack 1", f"min-replicas-ack-timeout {NEVER_MS}"]
 
 
@@ -76,7 +77,7 @@ def count_up(client, key):
 @pytest.mark.parametrize("common", [[], SYNC], ids=["asynchronous", "synchronous"])
 def test_sigterm_hands_over_without_a_loss_and_the_old_primary_rejoins(site, common):
     """Only the first sentinel can lead, because the quorum of the others is out of reach. It needs a vote of theirs."""
-    old, new, other = deploy(site, ["appendonly yes"], ["save 3600 1"], ["replica-priority 0"], common=common,
+    old, new, other = deploy(site, ["appendonly yes", ALWAYS], ["save 3600 1"], ["replica-priority 0"], common=common,
                              sentinels=[{}, {"quorum": 9}, {"quorum": 9, "program": PEER}])
     wait_until(lambda: old("SET", "ready", 1) == "OK")
     keys = ["a", "b"]
@@ -103,7 +104,7 @@ def test_clients_are_sent_away_before_the_final_save_but_not_the_caller(site):
     assert idle("PING") == "PONG" and subscriber("SUBSCRIBE", "news")[2] == 1
     blocked.send("BLPOP", "queue", 0)
     wait_until(lambda: "cmd=blpop" in old("CLIENT", "LIST").decode())
-    assert caller("SHUTDOWN", "SAVE") == "ERR Errors trying to SHUTDOWN. Check logs."
+    assert caller("SHUTDOWN", "SAVE", "FAILOVER") == "ERR Errors trying to SHUTDOWN. Check logs."
     assert idle.is_closed() and subscriber.is_closed()
     with contextlib.suppress(Closed, ConnectionResetError):
         assert blocked.read().code == "UNBLOCKED"
@@ -121,7 +122,7 @@ def test_clients_are_sent_away_before_the_final_save_but_not_the_caller(site):
 
 def test_a_persistent_primary_hands_over_only_to_a_persistent_replica(site):
     """A successor without persistence would restart empty, and empty the others. Redis 8.8.0 hands nothing over, and keeps the data."""
-    old, volatile, durable = nodes = deploy(site, ["appendonly yes"], ["replica-priority 1"], ["save 3600 1"])
+    old, volatile, durable = nodes = deploy(site, ["appendonly yes", ALWAYS], ["replica-priority 1"], ["save 3600 1"])
     (sentinel,) = site.sentinels
     assert old.client().pipeline("SET a 1", "WAIT 2 0") == ["OK", 2]
     assert old.terminate() == 0 and named_port(sentinel) == durable.port and sentinel("SENTINEL", "DEBUG", *FAST) == "OK"
@@ -165,7 +166,7 @@ def test_the_handover_waits_for_the_only_replica_and_can_be_aborted_meanwhile(si
 @pytest.mark.parametrize("obstacle, reason", [("priority", "no eligible replica has"), ("majority", "too few sentinels"),
                                               ("proof", "no eligible replica can prove")])
 def test_a_sentinel_that_cannot_fail_over_declines_and_is_ready_again_later(site, obstacle, reason):
-    old, _, *others = deploy(site, ["appendonly yes"], [f"replica-priority {int(obstacle != 'priority')}", "save 3600 1"],
+    old, _, *others = deploy(site, ["appendonly yes", ALWAYS], [f"replica-priority {int(obstacle != 'priority')}", "save 3600 1"],
                              *[["replica-priority 0"]] * (1 + (obstacle == "proof")),  # the primary vouches too
                              common=SYNC * (obstacle == "proof"), sentinels=[{"quorum": 1}] * (1 + (obstacle == "majority")))
     sentinel = site.sentinels[0]
@@ -343,7 +344,7 @@ def increment_on_named_primary(site, key):
 @pytest.mark.parametrize("common", [[], SYNC], ids=["asynchronous", "synchronous"])
 def test_all_processes_can_be_stopped_at_once(site, common):
     """The handover may get to any of its steps. No process waits for one that has gone, and the group works after its restart."""
-    nodes = deploy(site, [], [], [], common=[*common, "appendonly yes"], sentinels=[{}, {}, {}])
+    nodes = deploy(site, [], [], [], common=[*common, "appendonly yes", ALWAYS], sentinels=[{}, {}, {}])
     wait_until(lambda: all(state(node)["aof_rewrite_in_progress"] == state(node)["aof_rewrite_scheduled"] == "0" for node in nodes))
     wait_until(lambda: nodes[0]("SET", "before", 1) == "OK")
     wait_until(lambda: all(node("GET", "before") for node in nodes))

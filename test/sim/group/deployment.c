@@ -414,6 +414,8 @@ static void choose_settings(const char *persistence) {
     buf_printf(text, "repl-diskless-sync-delay 0\nrepl-diskless-sync %s\n", random_one_in(3) ? "no" : "yes");
     buf_printf(text, "repl-diskless-load %s\n", loads[random_below(COUNT_OF(loads))]);
     buf_printf(text, "visiting %s\n", random_one_in(4) ? "no" : "yes");
+    if (!deployment_has(TRAIT_ACKS) && random_one_in(2))
+        buf_printf(text, "shutdown-on-sigterm failover\n");
     if (seeds_tier_of(deployment.seed) == SEEDS_TIER_USUAL)
         buf_printf(text, "flash-dir .\nflash-size 4mb\nflash-spill-all yes\n");
     if (deployment_has(TRAIT_CLUSTER))

@@ -106,7 +106,9 @@ rm -f $force
 [ -z "$sentinels" ] || await_role
 (
     umask 077
-    configuration masterauth >$config
+    exec >$config
+    [ -z "$sentinels" ] || echo 'shutdown-on-sigterm failover' # before the user's lines, which may override it
+    configuration masterauth
 )
 if [ -n "$sentinels" ]; then
     echo "replica-announce-ip $self" >>$config
