@@ -57,6 +57,7 @@ enum lock_passing {
     LOCK_PASS_READS = 1 << LOCK_USE_READ,
     LOCK_PASS_TO_SAVE = 1 << LOCK_USE_READ | 1 << LOCK_USE_UNORDERED, /* for a reader of values */
     LOCK_PASS_TO_LIST = LOCK_PASS_TO_SAVE | 1 << LOCK_USE_REARRANGE,  /* for one that reads no vector set */
+    LOCK_PASS_TO_TRIM = LOCK_PASS_TO_SAVE | 1 << LOCK_USE_BORROW,     /* only for key_locks_may_pass */
     LOCK_PASS_UNRESERVED = LOCK_PASS_TO_LIST | 1 << LOCK_USE_BORROW,  /* only for key_locks_may_pass */
 };
 

@@ -5,6 +5,7 @@
 #include "core/base/time_units.h"
 #include "core/exec/hidden_slots.h"
 #include "shards/cluster/migration/slot_internal.h"
+#include "shards/execute/txn/loan.h"
 #include "shards/request/gate/gate.h"
 #include "shards/request/inflight/scatter_gather.h"
 #include "shards/storage/persistence/aof.h"
@@ -20,9 +21,12 @@ struct update {
 static bool trim_step(struct shard *shard, struct task *task, struct budget *budget) {
     if (atomic_load(&shard->server->is_stopping)) /* the server's next start completes the trim */
         return false;
-    /* Trimming may overtake only the requests that LOCK_PASS_TO_SAVE allows. Those have reserved no place in the AOF or
-     * the replication log, and they use other slots (I1). */
-    if (!key_locks_may_pass(&shard->locks, LOCK_PASS_TO_SAVE) ||
+    /* Trimming may overtake the requests that LOCK_PASS_TO_SAVE allows. Those have reserved no place in the AOF or
+     * the replication log, and they use other slots (I1). It also passes the loans of other slots, because a busy key
+     * may always have one. A borrowed key of a trimmed slot is out of its table, and would be missed. */
+    const struct hidden_slots *hidden = shard->engine.hidden_slots;
+    if (!key_locks_may_pass(&shard->locks, LOCK_PASS_TO_TRIM) ||
+        (hidden != NULL && loan_table_has_slots(shard->loans, &hidden->trimming)) ||
         gate_check(shard, GATE_FOR_MIGRATION, CMD_WRITE, NULL) != GATE_RUN) {
         task_add_delayed(shard, task, io_now_ns(shard->io) + RETRY_NS);
         return false;

@@ -41,6 +41,14 @@ void loan_table_deinit(struct loan_table *table) {
     hashtable_deinit(&table->holders);
 }
 
+bool loan_table_has_slots(const struct loan_table *table, const struct slot_set *slots) {
+    const struct hashtable *holders = &table->holders;
+    for (struct hashtable_node *n = hashtable_first(holders); n != NULL; n = hashtable_next(holders, n))
+        if (slot_set_has(slots, keyhash_slot(CONTAINER_OF(n, struct loan, in_table)->late.key.key)))
+            return true;
+    return false;
+}
+
 /* Drops references (I4). */
 static void loan_unref(struct loan_set *set, unsigned count) {
     if (atomic_fetch_sub_explicit(&set->refs, count, memory_order_acq_rel) != count)

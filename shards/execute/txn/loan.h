@@ -27,6 +27,7 @@
 #include <stdatomic.h>
 
 struct loan_set;
+struct slot_set;
 
 struct loan {
     /* The owner fills `late.key` before the grant. It then belongs to the coordinator until the loan ends. */
@@ -84,6 +85,9 @@ struct loan_table {
 };
 
 void loan_table_deinit(struct loan_table *table);
+
+/* True if a key of one of these cluster slots is borrowed, or about to be. */
+bool loan_table_has_slots(const struct loan_table *table, const struct slot_set *slots);
 
 /* ---- the coordinator ---- */
 

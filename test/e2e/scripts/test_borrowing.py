@@ -9,9 +9,10 @@ from contextlib import contextmanager
 
 import pytest
 
-from support import flash, stall
+from support import flash, slot_migration, stall
+from support.cluster import create_cluster
 from support.counts import counting
-from support.placement import client_on, keys_of
+from support.placement import client_on, keys_of, owner_among
 from support.resp import Error, Status, info_dict
 from support.server import Server
 from support.wait import let_time_pass, wait_for_info, wait_until
@@ -411,9 +412,9 @@ def test_scripts_that_take_keys_in_opposite_orders_all_end(new_server, rival):
 
 
 @contextmanager
-def always_borrowed(server, key):
+def always_borrowed(server, key, others=range(200)):
     """A context in which scripts queue for one key, so that some script always holds it."""
-    script = "redis.call('incr', KEYS[1]) for i = 1, 200 do redis.call('get', 'other' .. i) end"
+    script = "redis.call('incr', KEYS[1]) for key in ('%s'):gmatch('%%S+') do redis.call('get', key) end" % " ".join(map(str, others))
     clients, done = [server.client() for _ in range(16)], threading.Event()
 
     def send(client):
@@ -441,6 +442,15 @@ def test_the_aof_is_turned_off_and_on_while_a_key_is_always_borrowed(new_server)
         rewrites = int(info_dict(client("INFO", "persistence"))["aof_rewrites"])
         client.pipeline("CONFIG SET appendonly no", "CONFIG SET appendonly yes")
         wait_for_info(client, "persistence", "aof_rewrites", rewrites + 1)
+
+
+def test_a_lost_slot_is_trimmed_while_a_key_is_always_borrowed(new_server):
+    source, dest = create_cluster(new_server, 2, shards=4)
+    assert set(source.client.pipeline(*[("SET", key, 1) for key in map("k{}".format, range(100000)) if 3300 <= owner_among(key, 16384) <= 7000])) == {"OK"}
+    staying = [key for key in map("k{}".format, range(1500)) if 7000 < owner_among(key, 16384) < 8192]
+    with always_borrowed(source.server, "{c}hot", staying):
+        slot_migration.start(dest)
+        wait_until(lambda: slot_migration.stored_keys(source) <= 1)
 
 
 def test_a_large_value_reaches_a_replica(new_server):
