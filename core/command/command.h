@@ -132,6 +132,14 @@ enum command_trait {
         1 << 30, /* SCOPE_NODE, but only reads what every shard can, so it runs on the coordinator */
 };
 
+/* What a command of SCOPE_CONN does in a request that may be rolled back and run again (docs/design/scripts.md). */
+enum command_attempt {
+    ATTEMPT_IRREVERSIBLE,  /* in EXEC, it may change something that is not restored */
+    ATTEMPT_REPEATS,       /* changes nothing, or only the selected database */
+    ATTEMPT_LOADS_SCRIPT,  /* the script stays loaded */
+    ATTEMPT_FINDS_SCRIPTS, /* looks up the SHA-1s from argv[2] on */
+};
+
 /* Where the arguments begin that logs and MONITOR must hide. */
 enum command_secret {
     SECRET_NONE,
@@ -249,6 +257,7 @@ struct command {
     uint8_t query;  /* enum command_query */
     /* The oldest enum repl_level that can apply the command, if that is newer than the level of its data type. */
     uint8_t repl_level;
+    uint8_t attempt; /* enum command_attempt */
     /* ACL categories that replace those of the command's group, also for its subcommands; 0 keeps the group's. */
     uint32_t categories;
     struct command_keyspec keys[COMMAND_KEYSPECS_MAX];

@@ -503,6 +503,8 @@ struct scripting_plan scripting_plan(struct shard *shard, const struct command *
                                      const struct bytes *argv) {
     struct scripting_plan plan = {0};
     int64_t keys;
+    for (int i = 2; UNLIKELY(command->attempt == ATTEMPT_FINDS_SCRIPTS) && i < argc; i++)
+        plan.is_missing |= script_cache_find(&scripting_of(shard)->cache, argv[i]) == NULL;
     if (command->group != GROUP_SCRIPTING || command->scope != SCOPE_LEND || !txn_retry_is_possible(shard) ||
         argc < 3 || !num_parse_int(argv[2], &keys) || keys < 0 || keys > argc - 3)
         return plan; /* with an invalid numkeys it fails without running */

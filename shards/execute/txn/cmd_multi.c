@@ -18,6 +18,7 @@
 #include "shards/request/inflight/multi_batch.h"
 #include "shards/request/stats/stats.h"
 #include "shards/runtime/server.h"
+#include "shards/storage/script_store/script_store.h"
 
 /* MULTI */
 void cmd_multi(struct exec *x) {
@@ -198,13 +199,22 @@ static bool exec_run_items(struct exec *x, struct multi_batch *batch) {
     return has_run;
 }
 
+/* exec_run_items under an undo log. No SCRIPT FLUSH may come between a SCRIPT LOAD and the EVALSHA that needs it. */
+static bool exec_try_items(struct exec *x, struct multi_batch *batch) {
+    const struct script_store *scripts = ((const struct shard *)x->host)->server->scripts;
+    unsigned flushes = atomic_load(&scripts->flushes);
+    if (exec_run_items(x, batch) && atomic_load(&scripts->flushes) != flushes)
+        undo_fail(x->undo, UNDO_NEEDS_KEY);
+    return !undo_has_failed(x->undo);
+}
+
 /* Runs a transaction under an undo log, because it may need keys that it does not name. Before a retry it watches
  * the keys again, which is possible because none of them is lent. */
 static void exec_attempt(struct exec *x, struct multi_batch *batch) {
     const struct shard *shard = x->host;
     struct undo undo;
     undo_begin(&undo, x, batch->retry_subject);
-    (void)exec_run_items(x, batch);
+    (void)exec_try_items(x, batch);
     txn_retry_end_attempt(&undo, multi_batch_first_key(batch));
     for (unsigned i = 0; x->needs_retry && i < batch->watched.count; i++) {
         const struct key_ref *key = &batch->watched.items[i];
@@ -243,7 +253,7 @@ static bool exec_refuse_late(struct exec *x, const struct multi_batch *batch) {
 static void exec_run_batch(struct exec *x, struct multi_batch *batch) {
     size_t mark = x->out->buf->len;
     if (x->undo != NULL) { /* a borrower's, which ends the attempt itself */
-        x->needs_retry = !exec_run_items(x, batch);
+        x->needs_retry = !exec_try_items(x, batch);
         if (x->needs_retry)
             resp_undo(x->out, mark);
     } else if (batch->retry_subject != 0 && !shard_stops_all(x->host)) {

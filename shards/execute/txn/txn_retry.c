@@ -20,6 +20,7 @@
 #include "shards/request/gate/client_pause.h"
 #include "shards/request/gate/gate_request.h"
 #include "shards/request/inflight/deferred.h"
+#include "shards/request/inflight/multi_batch.h"
 #include "shards/request/slots/slot_check.h"
 #include "shards/request/stats/monitor.h"
 #include "shards/runtime/injected_bugs.h"
@@ -253,6 +254,8 @@ struct txn_retry *txn_retry_take_due(struct shard *shard) {
     LINK_POP_EACH (struct txn_retry, retry, &shard->retries, link) {
         struct request *r = &retry->deferred->request;
         struct buf refusal = {0};
+        if (r->multi != NULL && r->multi->uses_conn) /* undoes SELECT; no later command has been routed */
+            r->to.conn->db = r->multi->db;
         if (retry->needs.is_killed) {
             BUF_PUT_LIT(&refusal, TXN_RETRY_KILLED);
         } else if (gate_request_check(shard, GATE_FOR_RETRY, r, &refusal) == GATE_WAIT) {

@@ -11,12 +11,12 @@ static enum plan_method choose_method(const struct plan_needs *n) {
     if (n->shard_count == 1 && !n->has_tier)
         return PLAN_ONE_SHARD;
     bool fits_owner = !n->has_other_owners && (!n->conn || n->owner == n->coordinator);
-    if (n->all_shards || (n->may_retry && n->conn)) /* a rollback does not restore the connection's state */
+    if (n->all_shards || (n->may_retry && n->is_irreversible))
         return PLAN_GLOBAL;
     if (n->lends && !n->keeps_keys && !n->uses_owners)
         return PLAN_LEND;
-    if (n->borrows || n->lends ||
-        (n->may_retry && n->watches && !fits_owner)) /* lending would end the watches */
+    bool cannot_lend = n->watches || (n->conn && n->keeps_keys); /* lending would end the watches */
+    if (n->borrows || n->lends || (n->may_retry && cannot_lend && !fits_owner))
         return PLAN_BORROW;
     if (fits_owner && shard_set_count(&n->subscribers) == shard_set_has(&n->subscribers, n->owner))
         return PLAN_ONE_SHARD;

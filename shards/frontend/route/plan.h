@@ -40,6 +40,7 @@ struct plan_needs {
     bool has_other_owners; /* some key does not belong to `owner` */
     bool all_shards;       /* the request has a server-wide command, or is known to need one */
     bool conn;             /* the request uses its connection, or changes how later commands are admitted */
+    bool is_irreversible;  /* the request changes something that a rollback does not restore */
     bool watches;          /* the request depends on WATCH */
     bool has_tier;     /* requests wait for flash, so even a single shard does not run them in their order */
     bool may_retry;    /* the request has a script, patterns or linked keys, and may turn out to need more */

@@ -138,9 +138,13 @@ static void add_scope(const struct shard *shard, struct plan_needs *needs,
     switch ((enum command_scope)item->command->scope) {
     case SCOPE_KEY:
     case SCOPE_SPLIT:
-    case SCOPE_LEND: needs->conn |= himport_is_set(item->command); break;
+    case SCOPE_LEND:
+        if (UNLIKELY(himport_is_set(item->command)))
+            needs->conn = needs->is_irreversible = true;
+        break;
     case SCOPE_CONN:
         needs->all_shards |= command_queries_all_shards(item->command);
+        needs->is_irreversible |= item->command->attempt == ATTEMPT_IRREVERSIBLE;
         needs->conn = true;
         break;
     case SCOPE_SUBSCRIBERS:
@@ -166,8 +170,9 @@ static void add_exec_keys(const struct shard *shard, struct plan_needs *needs, c
         if (item->command->id == COMMAND_SELECT) {
             if (num_parse_int(item->argv[1], &selected) && selected >= 0 && selected < shard->engine.db_count)
                 db = selected;
-            /* EXEC checks permissions again. If it denies SELECT, later commands use keys of another database. */
-            needs->all_shards |= r->user != 0 || (batch->flags & CMD_NO_AUTH);
+            /* EXEC checks permissions again. If it denies SELECT, later commands use keys of another database.
+             * Only an attempt can still get those. */
+            needs->all_shards |= (r->user != 0 && batch->retry_subject == 0) || (batch->flags & CMD_NO_AUTH);
         }
         has_script |= item->command->group == GROUP_SCRIPTING;
         unsigned first = keys->count;
@@ -219,16 +224,19 @@ static void find_exec_needs(struct shard *shard, struct planned *p) {
             uint64_t of_patterns = add_patterns(p, item->command, item->argc, item->argv);
             subject = MAX_OF(of_patterns, subject);
         }
-        /* A rollback does not unload the script of an EVAL, so a retry could find the missing one. */
-        needs->all_shards |= has_missing_script && command_has(item->command, TRAIT_SCRIPT_SOURCE);
+        /* A rollback does not unload a script, so a retry could find the missing one. */
+        needs->is_irreversible |= has_missing_script && (command_has(item->command, TRAIT_SCRIPT_SOURCE) ||
+                                                         item->command->attempt == ATTEMPT_LOADS_SCRIPT);
         has_missing_script |= script.is_missing;
         has_migrate |= item->command->id == COMMAND_MIGRATE;
     }
     r->flags |= batch->flags & CMD_ADMIN ? REQUEST_HOLDS_CLIENTS : 0;
     /* An administrative command holds back the clients of all shards, so its transaction must stop them. */
     needs->all_shards |= subject != 0 && (batch->flags & CMD_ADMIN);
-    /* MIGRATE would mistake a script's rollback for a concurrent write. */
-    needs->all_shards |= has_migrate && subject != 0;
+    /* MIGRATE would mistake a script's rollback for a concurrent write. A primary's commands cannot borrow. */
+    needs->is_irreversible |= has_migrate || (needs->conn && (r->flags & REQUEST_FROM_PRIMARY));
+    if (subject != 0)
+        batch->retry_subject = subject ^ SUBJECT_IN_EXEC;
     add_exec_keys(shard, needs, r);
     if (needs->split == PLAN_ONE_PHASE && !(OPTIMIZATION(one_phase_exec) && is_allowed_in_advance(shard, r)))
         needs->split = PLAN_ONE_SHARD;
@@ -236,8 +244,6 @@ static void find_exec_needs(struct shard *shard, struct planned *p) {
     needs->keeps_keys = shard->slots != NULL;
     if (batch->subscribes) /* subscriptions must not change while another transaction counts them */
         shard_set_add(&needs->subscribers, shard->index);
-    if (subject != 0)
-        batch->retry_subject = subject ^ SUBJECT_IN_EXEC;
     if (batch->retry_subject != 0)
         add_escalations(shard, p, batch->retry_subject, multi_batch_first_key(batch));
 }

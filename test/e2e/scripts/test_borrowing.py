@@ -1,6 +1,7 @@
 """A script with undeclared keys borrows them one by one, stops no shard, and normally runs once (docs/design/scripts.md).
 Replies and data are those of Redis 8.8."""
 
+import hashlib
 import random
 import threading
 import time
@@ -189,6 +190,24 @@ def test_a_key_is_borrowed_from_anywhere_in_a_script(wide, caller):
     assert counted.global_stops == 0
 
 
+@pytest.mark.parametrize("command", ["PING", "ECHO x", "TIME", "SELECT 1", "UNWATCH", "SCRIPT LOAD return", "SCRIPT EXISTS none"])
+def test_a_transaction_with_a_command_of_the_connection_stops_nothing(wide, command):
+    keys = keys_on([1, 2, 3])
+    call = ("EVAL", unique(WRITES), 1, keys[0], *keys)
+    with counting(wide) as counted:
+        count, reply, n = wide.pipeline("MULTI", call, command, ("INCR", keys[1]), "EXEC")[-1]
+    assert (count, n, counted.global_stops) == (3, 1 if command == "SELECT 1" else 2, 0) and not isinstance(reply, Error)
+    assert wide("GET", keys[2]) == (None if command == "SELECT 1" else b"1")
+
+
+@pytest.mark.parametrize("command, reply", [("SCRIPT EXISTS {}", "[0]"), ("EVALSHA {} 0", "NOSCRIPT")])
+def test_a_transaction_does_not_find_a_script_that_it_loads_later(wide, command, reply):
+    script = unique(WRITES)
+    sha = hashlib.sha1(script.encode()).hexdigest()
+    first, _, last = wide.pipeline("MULTI", command.format(sha), ("SCRIPT", "LOAD", script), ("EVALSHA", sha, 0, *keys_on([1, 2])), "EXEC")[-1]
+    assert reply in str(first) and last == 2
+
+
 def test_one_name_in_two_databases(wide):
     key, script = *keys_on([5]), unique("redis.call('set', ARGV[1], 1) redis.call('move', ARGV[1], 1) redis.call('select', 1) return redis.call('getdel', ARGV[1])")
     with counting(wide) as counted:
@@ -240,11 +259,14 @@ class Suspended:
         self.runner, self.beside, self.other = client_on(server, 0), client_on(server, 0), client_on(server, 2)
         self.held, self.late, self.free = keys_on([1, 3, 2], 4)
 
-    @contextmanager
     def __call__(self, *call):
         """The call has run once before, with keys that are then deleted."""
         self.runner(*call)
         self.other.pipeline(("DEL", self.held, self.late), "CONFIG RESETSTAT")
+        return self.waiting(*call)
+
+    @contextmanager
+    def waiting(self, *call):
         with stall.stalled(self.server, 3):
             self.runner.send(*call)
             for _ in range(3):
@@ -304,6 +326,22 @@ def test_a_waiting_script_survives_script_flush(suspended):
         assert s.beside("SCRIPT", "FLUSH") == "OK"
         assert s.beside("EVAL", "return ARGV[2]", 0, "a", "b") == b"b"
     assert s.runner.reply() == [1, s.late.encode()]
+
+
+def test_a_transaction_that_is_aborted_in_its_retry_selects_no_database(suspended):
+    s = suspended
+    s.runner.pipeline(("WATCH", s.held), "MULTI", "SELECT 1", ("EVAL", WRITES, 0, s.late))
+    with s.waiting("EXEC"):
+        s.other("SET", s.held, "changed")
+    assert s.runner.reply() is None and s.runner("GET", s.held) == b"changed"
+
+
+def test_a_waiting_transaction_keeps_the_script_that_it_has_loaded(suspended):
+    s = suspended
+    s.runner.pipeline(("WATCH", s.held), "MULTI", ("SCRIPT", "LOAD", "return 7"), ("EVAL", WRITES, 0, s.late), ("EVALSHA", hashlib.sha1(b"return 7").hexdigest(), 0))
+    with s.waiting("EXEC"):
+        s.beside("SCRIPT", "FLUSH")
+    assert s.runner.reply()[1:] == [1, 7]
 
 
 def test_another_call_does_not_change_the_variables_of_a_waiting_function(suspended):
