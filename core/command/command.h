@@ -134,10 +134,11 @@ enum command_trait {
 
 /* What a command of SCOPE_CONN does in a request that may be rolled back and run again (docs/design/scripts.md). */
 enum command_attempt {
-    ATTEMPT_IRREVERSIBLE,  /* in EXEC, it may change something that is not restored */
-    ATTEMPT_REPEATS,       /* changes nothing, or only the selected database */
-    ATTEMPT_LOADS_SCRIPT,  /* the script stays loaded */
-    ATTEMPT_FINDS_SCRIPTS, /* looks up the SHA-1s from argv[2] on */
+    ATTEMPT_IRREVERSIBLE,       /* in EXEC, it may change something that is not restored */
+    ATTEMPT_REPEATS,            /* changes nothing, or only the selected database */
+    ATTEMPT_LOADS_SCRIPT,       /* the script stays loaded */
+    ATTEMPT_FINDS_SCRIPTS,      /* looks up the SHA-1s from argv[2] on */
+    ATTEMPT_COUNTS_SUBSCRIBERS, /* needs only those of its channels, despite TRAIT_QUERIES_SHARDS */
 };
 
 /* Where the arguments begin that logs and MONITOR must hide. */

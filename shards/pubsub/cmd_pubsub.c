@@ -207,11 +207,32 @@ static void propagate_message(const struct exec *x) {
     }
 }
 
-/* Publishes from inside EXEC or a script, and returns the number of receivers. There are four cases:
+/* Returns the number of a channel's subscribers for a command of an attempt, and holds that command.
+ *
+ * A borrower (txn_borrow.h) locks the subscribers at its end, and counts them again then. Any other attempt fails if
+ * some subscribers are on a shard that it has not locked. */
+static uint64_t count_in_attempt(const struct exec *x, struct bytes channel, struct bytes payload) {
+    const struct shard *shard = x->host;
+    struct shard_set missed = {{0}};
+    uint64_t count = 0;
+    if (x->undo->borrower != NULL) {
+        (void)pubsub_find_shards(shard, x->command, channel, &missed);
+        SHARD_SET_FOR_EACH (i, &missed)
+            count += pubsub_count(shard->server->shards[i], x->command, channel);
+        shard_set_add_all(&x->undo->subscribers, &missed);
+    } else {
+        count = publish_txn_count(x, x->command, channel, &missed);
+        if (!shard_set_is_empty(&missed))
+            undo_fail(x->undo, UNDO_NEEDS_KEY);
+    }
+    notify_hold_message(x->undo, x->command, channel, payload, count);
+    return count;
+}
+
+/* Publishes from inside EXEC or a script, and returns the number of receivers. There are three cases:
  *
  *   - A transaction that has stopped all shards delivers directly.
- *   - A borrower (txn_borrow.h) keeps the message. It locks the subscribers at its end, and counts them again then.
- *   - Any other attempt keeps the message too. It fails if some subscribers are on a shard that it has not locked.
+ *   - An attempt keeps the message.
  *   - Otherwise this is a command of EXEC. It was routed to all shards that had subscribers by then (route_plan.c), and
  *     later subscribers do not get the message. */
 static uint64_t publish_nested(const struct exec *x) {
@@ -221,17 +242,8 @@ static uint64_t publish_nested(const struct exec *x) {
     if (shard_stops_all(x->host)) {
         for (unsigned i = 0; i < server->shard_count; i++)
             count += pubsub_deliver(server->shards[i], pubsub_kind(x->command), x->argv[1], x->argv[2]);
-    } else if (x->undo != NULL && x->undo->borrower != NULL) {
-        (void)pubsub_find_shards(x->host, x->command, x->argv[1], &missed);
-        SHARD_SET_FOR_EACH (i, &missed)
-            count += pubsub_count(server->shards[i], pubsub_kind(x->command), x->argv[1]);
-        shard_set_add_all(&x->undo->subscribers, &missed);
-        notify_hold_message(x->undo, x->command, x->argv, count);
     } else if (x->undo != NULL) {
-        count = publish_txn_count(x, x->command, x->argv[1], &missed);
-        notify_hold_message(x->undo, x->command, x->argv, count);
-        if (!shard_set_is_empty(&missed))
-            undo_fail(x->undo, UNDO_NEEDS_KEY);
+        count = count_in_attempt(x, x->argv[1], x->argv[2]);
     } else {
         count = publish_txn_count(x, x->command, x->argv[1], &missed);
         publish_txn_send(x, x->command, x->argv[1], x->argv[2]);
@@ -392,11 +404,19 @@ static const struct scatter_gather_ops numsub_ops = {.result_bytes = sizeof(stru
                                                      .is_report = true};
 
 void cmd_pubsub_numsub(struct exec *x) {
-    scatter_gather_start_with_request(x, &numsub_ops);
+    if (x->undo == NULL) {
+        scatter_gather_start_with_request(x, &numsub_ops);
+        return;
+    }
+    resp_array(x->out, (size_t)(x->argc - 2) * 2);
+    for (int i = 2; i < x->argc; i++) {
+        resp_bulk(x->out, x->argv[i]);
+        resp_int(x->out, (int64_t)count_in_attempt(x, x->argv[i], BYTES_NONE));
+    }
 }
 
 void cmd_pubsub_shardnumsub(struct exec *x) {
-    scatter_gather_start_with_request(x, &numsub_ops);
+    cmd_pubsub_numsub(x);
 }
 
 void cmd_pubsub_numpat(struct exec *x) {

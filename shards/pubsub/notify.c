@@ -264,13 +264,13 @@ struct held_message {
     uint64_t receivers; /* of a message: what PUBLISH has replied */
 };
 
-void notify_hold_message(struct undo *undo, const struct command *command, const struct bytes *argv,
-                         uint64_t receivers) {
+void notify_hold_message(struct undo *undo, const struct command *command, struct bytes channel,
+                         struct bytes payload, uint64_t receivers) {
     struct held_message m = {
-        .command = command, .first_len = argv[1].len, .text_len = argv[2].len, .receivers = receivers};
+        .command = command, .first_len = channel.len, .text_len = payload.len, .receivers = receivers};
     buf_put(&undo->messages, &m, sizeof m);
-    buf_put_bytes(&undo->messages, argv[1]);
-    buf_put_bytes(&undo->messages, argv[2]);
+    buf_put_bytes(&undo->messages, channel);
+    buf_put_bytes(&undo->messages, payload);
 }
 
 static void notify_hold_event(struct undo *undo, const struct key_event *e) {
@@ -300,11 +300,12 @@ void notify_release_held(const struct undo *undo) {
         memcpy(&m, undo->messages.ptr + at, sizeof m);
         struct bytes first = bytes_of(undo->messages.ptr + at + sizeof m, m.first_len);
         struct bytes text = bytes_of(first.ptr + first.len, m.text_len);
-        if (m.command && shard->server->gossip)
+        bool is_message = m.command != NULL && m.command->scope == SCOPE_SUBSCRIBERS;
+        if (is_message && shard->server->gossip)
             shard->server->hooks->publish_to_cluster(shard->server, m.command, first, text);
-        if (m.command)
+        if (is_message)
             publish_txn_send(undo->x, m.command, first, text);
-        else
+        else if (m.command == NULL)
             notify_publish(undo->x->host,
                            &(struct key_event){.db = m.db, .name = m.event, .key = first, .fields = text});
         at += sizeof m + m.first_len + m.text_len;

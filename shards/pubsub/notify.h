@@ -41,9 +41,10 @@ void notify_collect_last(struct shard *shard, unsigned to, struct message *messa
 /* Applies notify-keyspace-events to the shard. */
 void notify_configure(struct shard *shard);
 
-/* Keeps a copy of a PUBLISH or SPUBLISH in the undo log, because a script that is rolled back must publish nothing. */
-void notify_hold_message(struct undo *undo, const struct command *command, const struct bytes *argv,
-                         uint64_t receivers);
+/* Keeps a copy of a PUBLISH or SPUBLISH in the undo log, because a script that is rolled back must publish nothing.
+ * PUBSUB NUMSUB and SHARDNUMSUB are kept too, but only for notify_has_same_receivers. */
+void notify_hold_message(struct undo *undo, const struct command *command, struct bytes channel,
+                         struct bytes payload, uint64_t receivers);
 
 /* True if the running request has locked all subscribers of the held messages, and their numbers are as before. */
 bool notify_has_same_receivers(const struct undo *undo);

@@ -117,7 +117,7 @@ uint64_t publish_txn_count(const struct exec *x, const struct command *command, 
     (void)pubsub_find_shards(shard, command, channel, &subscribed);
     SHARD_SET_FOR_EACH (i, &subscribed) {
         if (can_reach(x, i))
-            count += pubsub_count(shard->server->shards[i], pubsub_kind(command), channel);
+            count += pubsub_count(shard->server->shards[i], command, channel);
         else
             shard_set_add(missed, i);
     }

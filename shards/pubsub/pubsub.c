@@ -258,12 +258,13 @@ static void log_skipped_patterns(struct shard *shard, struct bytes channel) {
         channel.len);
 }
 
-static uint64_t pubsub_count_locked(const struct pubsub *pubsub, enum topic_kind kind, struct bytes channel,
-                                    uint64_t hash) {
+static uint64_t pubsub_count_locked(const struct pubsub *pubsub, const struct command *command,
+                                    struct bytes channel, uint64_t hash) {
+    enum topic_kind kind = pubsub_kind(command);
     const struct topic *topic = topics_find(&pubsub->of[kind], channel, hash);
     uint64_t count = topic ? topic->count : 0;
     const struct topics *patterns = &pubsub->of[TOPIC_PATTERNS];
-    if (kind != TOPIC_CHANNELS || patterns->subscribers == 0)
+    if (kind != TOPIC_CHANNELS || patterns->subscribers == 0 || command->scope != SCOPE_SUBSCRIBERS)
         return count;
     struct topics_candidates candidates = topics_candidates_of(patterns, channel);
     for (const struct topic *pattern; (pattern = topics_next_candidate(&candidates)) != NULL;) {
@@ -273,10 +274,10 @@ static uint64_t pubsub_count_locked(const struct pubsub *pubsub, enum topic_kind
     return count;
 }
 
-uint64_t pubsub_count(const struct shard *shard, enum topic_kind kind, struct bytes channel) {
+uint64_t pubsub_count(const struct shard *shard, const struct command *command, struct bytes channel) {
     uint64_t hash = keyhash_hash(channel, shard->server->hash_seed);
     pthread_mutex_lock(&shard->pubsub->mutex);
-    uint64_t count = pubsub_count_locked(shard->pubsub, kind, channel, hash);
+    uint64_t count = pubsub_count_locked(shard->pubsub, command, channel, hash);
     pthread_mutex_unlock(&shard->pubsub->mutex);
     return count;
 }

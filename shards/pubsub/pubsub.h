@@ -101,8 +101,9 @@ unsigned pubsub_find_shards(const struct shard *shard, const struct command *com
  * replies with an error and returns false. */
 bool pubsub_check_channel(struct exec *x, const struct command *command, struct bytes channel);
 
-/* Returns the number of the shard's subscribers that a message would reach. Any thread. */
-uint64_t pubsub_count(const struct shard *shard, enum topic_kind kind, struct bytes channel);
+/* Returns the number of the shard's subscribers that a message would reach, or that PUBSUB NUMSUB or SHARDNUMSUB
+ * counts. Any thread. */
+uint64_t pubsub_count(const struct shard *shard, const struct command *command, struct bytes channel);
 
 /* Returns the shard's subscribers of the channel, without those of patterns; or NULL. */
 const struct topic *pubsub_find_channel(const struct shard *shard, struct bytes channel);

@@ -143,15 +143,23 @@ static bool nested_needs_all(const struct command *command) {
     return true;
 }
 
+/* True if the command needs only the subscribers of the channels that it names. On a shard port, PUBSUB reports on the
+ * port's shard instead. */
+static bool nested_names_channels(const struct shard *shard, const struct command *command) {
+    return command->scope == SCOPE_SUBSCRIBERS ||
+           (command->attempt == ATTEMPT_COUNTS_SUBSCRIBERS && !port_request_is_running(shard));
+}
+
 /* Gets an attempt what its next call needs. Returns false if the attempt has failed. */
 static bool nested_prepare(const struct shard *shard, struct exec *outer, const struct nested_call *call) {
     struct undo *undo = outer->undo;
     const struct command *command = call->command;
+    bool names_channels = nested_names_channels(shard, command);
     /* Linking keys also needs the clients held back. */
-    if (nested_needs_all(command) || linked_keys_find(shard, command, call->argc, call->argv) == LINKED_NEW)
+    if ((nested_needs_all(command) && !names_channels) ||
+        linked_keys_find(shard, command, call->argc, call->argv) == LINKED_NEW)
         undo_fail(undo, UNDO_NEEDS_ALL_SHARDS);
-    if (command->scope == SCOPE_SUBSCRIBERS && outer->lent == NULL &&
-        !nested_can_pass_lock(shard, KEY_LOCKS_SUBSCRIBERS))
+    if (names_channels && outer->lent == NULL && !nested_can_pass_lock(shard, KEY_LOCKS_SUBSCRIBERS))
         undo_fail(undo, UNDO_NEEDS_LOCK);
     if (!undo_may_hold_messages(undo))
         return false;

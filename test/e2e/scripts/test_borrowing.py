@@ -208,6 +208,16 @@ def test_a_transaction_does_not_find_a_script_that_it_loads_later(wide, command,
     assert reply in str(first) and last == 2
 
 
+@pytest.mark.parametrize("subscribe, count", [("SUBSCRIBE", "NUMSUB"), ("SSUBSCRIBE", "SHARDNUMSUB")])
+def test_counting_subscribers_stops_nothing(wide, many_shards, subscribe, count):
+    subscribers = [many_shards.client() for _ in range(3)]
+    for subscriber, command in zip(subscribers, [subscribe, subscribe, "PSUBSCRIBE"]):
+        subscriber(command, count)
+    with counting(wide) as counted:
+        assert wide("EVAL", "return redis.call('pubsub', ARGV[1], ARGV[1], 'none')", 0, count) == [count.encode(), 2, b"none", 0]
+    assert counted.global_stops == 0 and [subscriber("PING")[0] for subscriber in subscribers] == [b"pong"] * 3
+
+
 def test_one_name_in_two_databases(wide):
     key, script = *keys_on([5]), unique("redis.call('set', ARGV[1], 1) redis.call('move', ARGV[1], 1) redis.call('select', 1) return redis.call('getdel', ARGV[1])")
     with counting(wide) as counted:
@@ -342,6 +352,15 @@ def test_a_waiting_transaction_keeps_the_script_that_it_has_loaded(suspended):
     with s.waiting("EXEC"):
         s.beside("SCRIPT", "FLUSH")
     assert s.runner.reply()[1:] == [1, 7]
+
+
+def test_a_waiting_script_does_not_count_a_subscriber_that_has_left(suspended):
+    s = suspended
+    subscriber = client_on(s.server, 2)
+    subscriber("SUBSCRIBE", "news")
+    with s.script("local count = redis.call('pubsub', 'numsub', 'news')[2]", "count"):
+        subscriber("UNSUBSCRIBE")
+    assert s.runner.reply() == [1, 0]
 
 
 def test_another_call_does_not_change_the_variables_of_a_waiting_function(suspended):
