@@ -512,6 +512,7 @@ struct scripting_plan scripting_plan(struct shard *shard, const struct command *
     bool is_function = command_has(command, TRAIT_CALLS_FUNCTION);
     const struct script_text *text = is_function ? NULL : scripting_find(shard, command, argv);
     plan.is_missing = text == NULL && command_has(command, TRAIT_SCRIPT_SHA);
+    plan.has_undo_log = is_function || (text != NULL && text->proof == SCRIPT_PROOF_NONE);
     plan.may_be_long = text != NULL && !script_text_is_quick(text);
     if (text == NULL) /* an unknown script fails, unless it is loaded before it runs */
         plan.retry_subject = scripting_subject(shard, argv[1]);

@@ -82,7 +82,9 @@ struct scripting_plan {
     uint64_t retry_subject;
     struct bytes first_key; /* empty if the script declares no keys */
     bool may_be_long;       /* the script is not known to be fast */
-    bool is_missing;        /* EVALSHA or SCRIPT EXISTS of a script that is not loaded */
+    bool
+        has_undo_log; /* the script is certain to run with one, so it may be tried without its declared keys */
+    bool is_missing;  /* EVALSHA or SCRIPT EXISTS of a script that is not loaded */
 };
 
 struct scripting_plan scripting_plan(struct shard *shard, const struct command *command, int argc,

@@ -7,29 +7,46 @@
 
 #include "core/base/bytes.h"
 #include "core/base/min_max.h"
+#include "shards/execute/txn/name_templates.h"
+#include "shards/request/inflight/key_list.h"
 
+#include <stdatomic.h>
 #include <stdbool.h>
 #include <stdint.h>
 
+struct loan_set;
+struct request;
+struct shard;
+
 enum {
     BORROW_HINTS = 256,
-    BORROW_HINTS_FIRST_KEY = 3, /* in argv: after the command, the script and the number of keys */
-    BORROW_HINTS_CREDIT =
-        32, /* after this many calls in a row that had no need to borrow, the next one does not */
+    /* After this many calls in a row that had no need to borrow, the next one does not. */
+    BORROW_HINTS_CREDIT = 32,
 };
 
 struct borrow_hint {
     uint64_t id;
     /* Bit i: some call has used declared key i. The last bit stands for all later keys too. */
     uint64_t used_keys;
-    /* Bit i: some call has used ARGV[i + 1] as a key, and some call has not. Only the first 64 have a bit. */
-    uint64_t key_args, other_args;
-    unsigned credit; /* calls borrow while it is not 0 */
+    struct name_templates templates;         /* of its undeclared keys */
+    unsigned learned_calls, predicted_calls; /* may wrap around */
+    unsigned credit;                         /* calls borrow while it is not 0 */
 };
 
 /* Initially all zero. */
 struct borrow_hints {
     struct borrow_hint *items;
+};
+
+/* One for the server, which any shard may use. Initially all zero. */
+struct borrow_recalls {
+    _Atomic int64_t quiet_until_ms; /* see borrow_hints_may_attempt; monotonic */
+};
+
+/* The keys that the call of a script is expected to use. */
+struct expected_keys {
+    struct key_list list; /* the declared keys that earlier calls have used, and then the predicted ones */
+    struct buf predicted; /* packed; empty if no name is predicted */
 };
 
 void borrow_hints_deinit(struct borrow_hints *hints);
@@ -38,23 +55,29 @@ void borrow_hints_deinit(struct borrow_hints *hints);
 uint64_t borrow_hints_id(uint64_t subject, struct bytes first_key);
 
 /* The hint, or NULL. Valid until the next borrow_hints_get. */
-const struct borrow_hint *borrow_hints_find(const struct borrow_hints *hints, uint64_t id);
+struct borrow_hint *borrow_hints_find(const struct borrow_hints *hints, uint64_t id);
 
 /* Like borrow_hints_find, but adds a missing hint, without credit. That may displace another. */
 struct borrow_hint *borrow_hints_get(struct borrow_hints *hints, uint64_t id);
 
-/* The arguments that have been keys in all calls so far, as bits. `hint` may be NULL. */
-static inline uint64_t borrow_hints_key_args(const struct borrow_hint *hint) {
-    return hint != NULL ? hint->key_args & ~hint->other_args : 0;
-}
+/* Fills `keys_out` for the call of a script with `key_count` declared keys. Borrows the request's arguments until
+ * borrow_hints_free_expected. */
+void borrow_hints_expect(const struct shard *shard, const struct borrow_hint *hint,
+                         const struct request *request, unsigned key_count, struct expected_keys *keys_out);
+void borrow_hints_free_expected(struct expected_keys *keys);
 
-/* For the call of a script without declared keys: the index in its argv of the first argument that has always been a
- * key, or 0. Such a call is tried on that key's owner. */
-static inline int borrow_hints_find_home(const struct borrow_hint *hint, int argc) {
-    uint64_t args = borrow_hints_key_args(hint);
-    int index = args != 0 ? BORROW_HINTS_FIRST_KEY + __builtin_ctzll(args) : 0;
-    return index < argc ? index : 0;
-}
+/* Updates the templates from the loans of a script that has succeeded. Returns true if each key that it has used was
+ * declared (loan.is_declared) or predicted. */
+bool borrow_hints_learn_names(struct borrow_hint *hint, const struct request *request, unsigned key_count,
+                              struct loan_set *loans);
+
+/* For a hint without credit: true if the next call may run as an attempt on its expected keys, and false if it should
+ * borrow them. Such an attempt recalls loans, so there is none soon after borrow_hints_note_recall. And only a borrower
+ * notices a predicted key that the script no longer uses, so a few calls always borrow. */
+bool borrow_hints_may_attempt(const struct shard *shard, struct borrow_hint *hint);
+
+/* Records that a borrower with this hint, which may be NULL, has failed because of a recall. */
+void borrow_hints_note_recall(const struct shard *shard, const struct borrow_hint *hint);
 
 /* The bit of used_keys for a declared key. */
 static inline uint64_t borrow_hints_bit(unsigned index) {

@@ -35,6 +35,7 @@
 #include "shards/request/stats/monitor.h"
 #include "shards/runtime/cycles.h"
 #include "shards/runtime/server.h"
+#include "shards/runtime/yield.h"
 #include "shards/storage/memory/eviction.h"
 #include "shards/storage/script_store/function_store.h"
 
@@ -73,6 +74,7 @@ struct txn_borrow {
     struct buf known_keys;  /* those of an earlier attempt */
     struct buf refused_key; /* the one that loan_ask has refused; else empty */
     struct key_list declared;
+    struct expected_keys expected;
     struct fiber *fiber;
     struct exec x; /* stands for the request in its undo log */
     struct resp_out out;
@@ -261,30 +263,19 @@ void txn_borrow_note_time(struct txn_borrow *b) {
     b->has_fixed_time = b->knows_time = true;
 }
 
-/* The request's ARGV as far as it has bits in a hint. Empty unless the request is the call of a script. */
-static unsigned borrow_find_args(const struct txn_borrow *b, const struct bytes **args_out) {
-    const struct request *r = &b->placed.request;
-    unsigned first = BORROW_HINTS_FIRST_KEY + b->declared.count;
-    bool has_args = r->command->group == GROUP_SCRIPTING && (unsigned)r->argc > first;
-    *args_out = has_args ? r->argv + first : NULL;
-    return has_args ? MIN_OF((unsigned)r->argc - first, 64) : 0;
-}
-
 /* Lists the keys to borrow before the request begins. They arrive in parallel, and calls that share one wait for each
  * other before they have done any work. A script may declare words that are no keys, so only those that earlier calls
- * have used are listed. So are the arguments that have been keys in all earlier calls. */
-static void borrow_list_first_keys(const struct txn_borrow *b, struct key_list *keys) {
+ * have used are listed. So are the predicted keys. */
+static void borrow_list_first_keys(struct txn_borrow *b, struct key_list *keys) {
     const struct shard *shard = b->shard;
     const struct request *r = &b->placed.request;
     const struct borrow_hint *hint = borrow_hints_find(&shard->borrowers->hints, b->options.hint_id);
-    uint64_t wanted = r->command->group != GROUP_SCRIPTING ? UINT64_MAX : hint != NULL ? hint->used_keys : 0;
-    for (unsigned i = 0; i < b->declared.count; i++)
-        if (wanted & borrow_hints_bit(i))
-            key_list_push(keys, b->declared.items[i]);
-    const struct bytes *args;
-    for (unsigned i = 0, count = borrow_find_args(b, &args); i < count; i++)
-        if (borrow_hints_key_args(hint) & borrow_hints_bit(i))
-            key_list_add(keys, shard->server, args[i], r->db);
+    bool is_script = r->command->group == GROUP_SCRIPTING;
+    if (is_script && hint != NULL)
+        borrow_hints_expect(shard, hint, r, b->declared.count, &b->expected);
+    const struct key_list *first = is_script ? &b->expected.list : &b->declared;
+    for (unsigned i = 0; i < first->count; i++)
+        key_list_push(keys, first->items[i]);
     txn_retry_list_keys(&b->known_keys, shard->server, keys);
     if (keys->count == 0 && key_locks_has_shard_lock(&shard->locks)) /* I5: any key will do */
         key_list_add(keys, shard->server, r->argv[0], r->db);
@@ -343,42 +334,35 @@ static bool borrow_has_valid_time(const struct txn_borrow *b) {
     return next_due_ms > latest_ms;
 }
 
-static void borrow_learn_args(const struct txn_borrow *b, struct borrow_hint *hint) {
-    const struct bytes *args;
-    for (unsigned i = 0, count = borrow_find_args(b, &args); i < count; i++) {
-        if (hint->other_args & borrow_hints_bit(i))
-            continue;
-        const struct loan *loan = loan_find(b->placed.loans, b->placed.request.db, args[i]);
-        *(loan != NULL && loan->is_used ? &hint->key_args : &hint->other_args) |= borrow_hints_bit(i);
-    }
-}
-
-/* Updates the hint after a call that has succeeded. */
+/* Updates the hint after a call that has succeeded. The call had no need to borrow if an attempt would have had its
+ * keys: all those of their one owner, or else the lent ones. */
 static void borrow_learn(struct txn_borrow *b) {
     struct loan_set *loans = b->placed.loans;
     struct borrow_hint *hint = borrow_hints_get(&b->shard->borrowers->hints, b->options.hint_id);
     const struct request *r = &b->placed.request;
-    borrow_learn_args(b, hint);
-    int home_arg = b->declared.count == 0 ? borrow_hints_find_home(hint, r->argc) : 0;
-    unsigned home = home_arg != 0 ? shard_of_key(b->shard->server, r->argv[home_arg]) : b->shard->index;
-    unsigned undeclared = 0;
-    bool has_home = b->declared.count == 0 || key_list_has_one_owner(&b->declared, &home), is_home = has_home;
-    for (const struct loan *loan = loans->first; loan != NULL; loan = loan->next) {
-        undeclared += loan->is_used;
-        is_home &= !loan->is_used || (loan->lender->index == home && !loan->was_cold);
-    }
     for (unsigned i = 0; i < b->declared.count; i++) {
         struct loan *loan = loan_find(loans, b->declared.items[i].db, b->declared.items[i].name);
         if (loan == NULL)
             continue;
         hint->used_keys |= borrow_hints_bit(i);
-        undeclared -= !loan->is_declared;
         loan->is_declared = true;
     }
+    bool is_expected =
+        r->command->group == GROUP_SCRIPTING && borrow_hints_learn_names(hint, r, b->declared.count, loans);
+    const struct key_list *tried = b->expected.predicted.len != 0 ? &b->expected.list : &b->declared;
+    unsigned home = b->shard->index;
+    bool has_home = tried->count == 0 || key_list_has_one_owner(tried, &home);
+    /* An EXEC with commands of its connection runs on the coordinator. */
+    has_home &= r->multi == NULL || !r->multi->uses_conn || home == b->shard->index;
+    bool has_keys = true;
+    for (const struct loan *loan = loans->first; loan != NULL; loan = loan->next)
+        if (loan->is_used && !loan->is_declared)
+            has_keys &= has_home ? loan->lender->index == home && !loan->was_cold : is_expected;
     if (has_home)
         shard_set_remove(&b->undo.subscribers, home);
-    if ((is_home || undeclared == 0) && shard_set_is_empty(&b->undo.subscribers))
-        hint->credit -= hint->credit != 0;
+    if (has_keys && shard_set_is_empty(&b->undo.subscribers))
+        hint->credit -=
+            YIELD_RANDOM(0) % 4 == 1 ? hint->credit : hint->credit != 0; /* simulations are short */
     else
         hint->credit = BORROW_HINTS_CREDIT;
 }
@@ -394,6 +378,8 @@ static void borrow_plan_retry(struct txn_borrow *b, struct retry_needs *needs) {
         needs->method = RETRY_STOP;
     else if (may_lend && (is_contended || needs_lending))
         needs->method = RETRY_LEND;
+    if (loan_set_is_recalled(b->placed.loans) || b->placed.loans->returned > BORROW_RETURNS_MAX)
+        borrow_hints_note_recall(shard, borrow_hints_find(&shard->borrowers->hints, b->options.hint_id));
     needs->is_blameless = b->is_blameless;
     needs->age = b->placed.loans->age;
     needs->subscribers = b->undo.subscribers;
@@ -420,6 +406,7 @@ static bool borrow_end(struct txn_borrow *b) {
     buf_deinit(&b->known_keys);
     buf_deinit(&b->refused_key);
     key_list_deinit(&b->declared);
+    borrow_hints_free_expected(&b->expected);
     return is_kept;
 }
 

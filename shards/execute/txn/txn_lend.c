@@ -236,6 +236,15 @@ ATTR_HOT_INLINE void txn_send(struct shard *shard, struct txn_lend *txn, const s
     }
 }
 
+/* Asks for the keys and subscribers of a new transaction. */
+ATTR_HOT_INLINE void txn_ask_owners(struct shard *shard, struct txn_lend *txn, const struct request *r) {
+    txn_send(shard, txn, r, txn_on_request);
+    txn->request.argv = txn->argv = request_share_args(r->argc, r->argv, shard->host.arg_blobs, &txn->blobs);
+    struct publish_txn_runner runner = {shard->index, false, txn_on_subscribers_locked, txn};
+    bool locks_subscribers = r->publish != NULL && publish_txn_lock(shard, r->publish, runner);
+    atomic_init(&txn->pending, txn->set.owner_count + locks_subscribers);
+}
+
 static void txn_start(struct shard *shard, const struct request *r, struct blocked_client *retried,
                       const struct retry_needs *needs) {
     struct key_list keys;
@@ -251,15 +260,15 @@ static void txn_start(struct shard *shard, const struct request *r, struct block
     txn->retried = retried;
     if (UNLIKELY(needs != NULL))
         txn->random = needs->random;
-    txn_send(shard, txn, r, txn_on_request);
-    txn->request.argv = txn->argv = request_share_args(r->argc, r->argv, shard->host.arg_blobs, &txn->blobs);
-    struct publish_txn_runner runner = {shard->index, false, txn_on_subscribers_locked, txn};
-    bool locks_subscribers = r->publish != NULL && publish_txn_lock(shard, r->publish, runner);
-    atomic_init(&txn->pending, txn->set.owner_count + locks_subscribers);
+    txn_ask_owners(shard, txn, r);
 }
 
 void txn_lend_begin(struct shard *shard, const struct request *request, const struct retry_needs *needs) {
     txn_start(shard, request, NULL, needs);
+}
+
+void txn_lend_begin_attempt(struct shard *shard, const struct request *request, const struct key_list *keys) {
+    txn_ask_owners(shard, txn_new(shard, keys), request);
 }
 
 /* Lends the keys of each blocked command that is due. If another client was faster, the command stays blocked. */

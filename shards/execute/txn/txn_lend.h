@@ -25,6 +25,7 @@
 #include "shards/execute/command/call.h"
 #include "shards/runtime/request.h"
 
+struct key_list;
 struct loan_set;
 struct retry_needs;
 struct shard;
@@ -33,6 +34,9 @@ struct shard_set;
 /* Starts a command or EXEC whose keys have several owners. Copies the request and takes request->publish. A retry also
  * gets the keys in `needs`, which is NULL otherwise. Only on the coordinator's own thread. */
 void txn_lend_begin(struct shard *shard, const struct request *request, const struct retry_needs *needs);
+
+/* Like txn_lend_begin, for the attempt of a script. It gets these keys, whichever it has declared. */
+void txn_lend_begin_attempt(struct shard *shard, const struct request *request, const struct key_list *keys);
 
 /* A request that has run on borrowed keys (txn_borrow.h). */
 struct txn_lend_placed {

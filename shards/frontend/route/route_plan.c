@@ -40,9 +40,11 @@ struct planned {
     struct plan_needs needs;
     struct command_keys keys;  /* the keys of a single command; those of EXEC are in its batch */
     struct retry_needs *retry; /* what a failed attempt has said, or NULL */
-    uint64_t subject; /* for escalations.h, if the request may need keys that it does not name; else 0 */
-    uint64_t hint_id; /* with a subject: see borrow_hints.h */
-    int pop_key;      /* with PLAN_POP: the key to try */
+    uint64_t subject;  /* for escalations.h, if the request may need keys that it does not name; else 0 */
+    uint64_t hint_id;  /* with a subject: see borrow_hints.h */
+    bool is_predicted; /* the script is tried on `expected`, and not on its declared keys */
+    struct expected_keys expected; /* valid with is_predicted */
+    int pop_key;                   /* with PLAN_POP: the key to try */
 };
 
 /* ---- what a request needs ---- */
@@ -59,9 +61,31 @@ static void add_escalations(const struct shard *shard, struct planned *p, uint64
     p->hint_id = borrow_hints_id(subject, first_key);
     const struct borrow_hint *hint = borrow_hints_find(&shard->borrowers->hints, p->hint_id);
     needs->borrows = hint != NULL && hint->credit != 0 && !(p->request->flags & REQUEST_FROM_PRIMARY);
-    int home_arg = p->keys.count == 0 ? borrow_hints_find_home(hint, p->request->argc) : 0;
-    if (home_arg != 0)
-        needs->owner = shard_of_key(shard->server, p->request->argv[home_arg]);
+}
+
+/* Plans the attempt of a script on the keys that its hint expects, if that predicts any. */
+static void add_prediction(const struct shard *shard, struct planned *p, bool has_undo_log) {
+    struct plan_needs *needs = &p->needs;
+    struct borrow_hint *hint = borrow_hints_find(&shard->borrowers->hints, p->hint_id);
+    if (hint == NULL || hint->templates.count == 0 || needs->borrows ||
+        (p->request->flags & REQUEST_FROM_PRIMARY))
+        return;
+    borrow_hints_expect(shard, hint, p->request, (unsigned)p->keys.count, &p->expected);
+    unsigned owner = 0;
+    bool has_one_owner = key_list_has_one_owner(&p->expected.list, &owner);
+    if (p->expected.predicted.len != 0 &&
+        (!has_one_owner || needs->has_other_owners || owner != needs->owner)) {
+        /* In cluster mode no key is lent, and the owner of the declared keys checks their slot. */
+        bool may_move = has_undo_log && (shard->slots == NULL || (has_one_owner && p->keys.count == 0));
+        p->is_predicted = may_move && borrow_hints_may_attempt(shard, hint);
+        needs->borrows = !p->is_predicted;
+    }
+    if (!p->is_predicted) {
+        borrow_hints_free_expected(&p->expected);
+        return;
+    }
+    needs->owner = p->expected.list.items[0].owner;
+    needs->has_other_owners = !has_one_owner;
 }
 
 /* Returns the subject of a SORT with patterns, and 0 for any other command. A primary's commands are not retried, and a
@@ -127,8 +151,10 @@ static void find_command_needs(struct shard *shard, struct planned *p) {
         return;
     struct scripting_plan script = scripting_plan(shard, r->command, r->argc, r->argv);
     r->flags |= script.may_be_long ? REQUEST_MAY_BE_LONG : 0;
-    if (script.retry_subject != 0)
-        add_escalations(shard, p, script.retry_subject, script.first_key);
+    if (script.retry_subject == 0)
+        return;
+    add_escalations(shard, p, script.retry_subject, script.first_key);
+    add_prediction(shard, p, script.has_undo_log);
 }
 
 /* Adds the needs that follow from the scope of one queued command. */
@@ -248,11 +274,12 @@ static void find_exec_needs(struct shard *shard, struct planned *p) {
         add_escalations(shard, p, batch->retry_subject, multi_batch_first_key(batch));
 }
 
-/* Fills `p` for the request. Call command_keys_deinit on p->keys afterwards. */
+/* Fills `p` for the request. Call planned_deinit afterwards. */
 static void find_needs(struct shard *shard, struct request *r, struct planned *p) {
     p->request = r;
     p->pop_key = -1;
     p->retry = NULL;
+    p->is_predicted = false;
     p->subject = p->hint_id = 0;
     p->needs = (struct plan_needs){.shard_count = shard->server->shard_count,
                                    .coordinator = shard->index,
@@ -265,6 +292,12 @@ static void find_needs(struct shard *shard, struct request *r, struct planned *p
         find_exec_needs(shard, p);
     else
         find_command_needs(shard, p);
+}
+
+static inline void planned_deinit(struct planned *p) {
+    command_keys_deinit(&p->keys);
+    if (UNLIKELY(p->is_predicted))
+        borrow_hints_free_expected(&p->expected);
 }
 
 /* ---- starting ---- */
@@ -299,7 +332,12 @@ static void start(struct shard *shard, struct planned *p, enum plan_method metho
         txn_one_phase_begin(shard, r, &p->needs.subscribers);
         break;
     case PLAN_PUBLISHING: txn_publishing_begin(shard, r, p->needs.owner); break;
-    case PLAN_LEND: txn_lend_begin(shard, r, p->retry); break;
+    case PLAN_LEND:
+        if (p->is_predicted && p->retry == NULL)
+            txn_lend_begin_attempt(shard, r, &p->expected.list);
+        else
+            txn_lend_begin(shard, r, p->retry);
+        break;
     case PLAN_BORROW:
         txn_borrow_begin(shard, r,
                          (struct txn_borrow_options){p->subject, p->hint_id, p->retry, scripting_suspend});
@@ -325,7 +363,7 @@ void route_planned(struct shard *shard, struct conn *conn, struct request *r) {
     }
     if (plan.sets_wait_position && !(INJECTED(NO_RETRY_WAIT) && r->command->group == GROUP_SCRIPTING))
         conn->wait_position = conn->order.next;
-    command_keys_deinit(&p.keys);
+    planned_deinit(&p);
 }
 
 static void start_again(struct shard *shard, struct txn_retry *retry) {
@@ -337,10 +375,11 @@ static void start_again(struct shard *shard, struct txn_retry *retry) {
     p.needs.all_shards |= retry->needs.method == RETRY_STOP;
     p.needs.borrows = retry->needs.method == RETRY_BORROW;
     p.needs.lends = retry->needs.method == RETRY_LEND;
-    if (p.needs.borrows) /* the calls that arrive before this one has succeeded need not fail too */
+    /* An attempt has lacked a key. The calls that arrive before this one has succeeded need not fail too. */
+    if (p.needs.borrows && retry->needs.age == 0)
         borrow_hints_get(&shard->borrowers->hints, p.hint_id)->credit = BORROW_HINTS_CREDIT;
     start(shard, &p, retry->needs.method == RETRY_STOP ? PLAN_GLOBAL : plan_choose(&p.needs).method);
-    command_keys_deinit(&p.keys);
+    planned_deinit(&p);
 }
 
 void route_retry_due(struct shard *shard) {

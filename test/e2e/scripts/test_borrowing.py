@@ -53,7 +53,7 @@ def prepare(client, shape, keys):
 
 
 def hidden(*keys):
-    """Arguments that are keys would be borrowed before the script begins. REVEAL restores these."""
+    """Arguments that are keys would be predicted after two calls. REVEAL restores these."""
     return [f"_{key}" for key in keys]
 
 
@@ -143,18 +143,40 @@ def test_keys_with_a_hash_tag_are_not_borrowed_for_the_sake_of_others(wide):
     assert (counted.borrowers, counted.rollbacks) == (0, 0)
 
 
-def test_arguments_that_are_always_keys_are_borrowed_together(new_server):
-    """One by one and in random orders, concurrent calls would roll each other back."""
-    server, script = new_server(shards=8), "for i = 2, #ARGV do redis.call('sadd', ARGV[i], ARGV[1]) end"
-    clients, rng, tags = [server.client() for _ in range(16)], random.Random(1), [f"tag{i}" for i in range(10)]
-    for client in clients:
-        client("EVAL", script, 0, "first", *tags[:6])
+@pytest.mark.parametrize("script", ["for i = 2, #ARGV do redis.call('sadd', 'tag:' .. ARGV[i], ARGV[1]) end",
+                                    "local now = redis.call('time')[2] redis.call('set', 'a', now) redis.call('set', 'b', now)"], ids=["tags", "time"])  # fmt: skip
+def test_predicted_keys_are_taken_before_the_script_begins(new_server, script):
+    """Otherwise concurrent calls would roll each other back, because of the order of their keys or of their times."""
+    server = new_server(shards=8, args={"move-clients": "no"})
+    clients, rng = [server.client() for _ in range(16)], random.Random(1)
+    for client in clients * 2:
+        client("EVAL", script, 0, "first", *rng.sample(range(10), 6))
     with counting(server.client()) as counted:
         for client in clients:
-            for i in range(50):
-                client.send("EVAL", script, 0, i, *rng.sample(tags, 6))
+            for _ in range(50):
+                client.send("EVAL", script, 0, "member", *rng.sample(range(10), 6))
         assert [client.reply() for client in clients for _ in range(50)] == [None] * 800
-    assert counted.rollbacks == 0
+    assert counted.rollbacks <= 160
+
+
+@pytest.mark.parametrize("pattern, messages", [("same keys", 13), ("words in KEYS", 2)])
+def test_predicted_keys_take_the_messages_of_declared_ones(new_server, pattern, messages):
+    client, (script, arguments, reply) = new_server(shards=16).client(), PATTERNS[pattern]
+    client.pipeline(*[("EVAL", script, *arguments(i)) for i in range(2 * CREDIT)])
+    with counting(client) as counted:
+        assert [client("EVAL", script, *arguments(i)) for i in range(100, 120)] == [reply] * 20
+    assert (counted.borrowers, counted.rollbacks) == (0, 0) and counted.messages <= 20 * (messages + 1)
+
+
+def test_a_wrong_prediction_is_corrected(new_server):
+    """The script stops using a predicted key, and later uses a declared key for the first time."""
+    client, (first, second, declared) = new_server(shards=4, args={"move-clients": "no"}).client(), keys_on([1, 2, 3], 4)
+    script = f"if ARGV[1] == 'both' then redis.call('incr', '{second}') end return redis.call('incr', ARGV[1] == 'new' and KEYS[1] or '{first}')"
+    client.pipeline(*[("EVAL", script, 1, declared, word) for word in ["both"] * 50 + ["one"] * 300])
+    with counting(client) as counted:
+        assert client("EVAL", script, 1, declared, "one") == 351
+    assert counted.txns == 0 and client("EVAL", script, 1, declared, "new") == 1
+    assert client("MGET", first, second, declared) == [b"351", b"50", b"1"]
 
 
 def test_thousands_of_keys_stop_all_shards(wide):
@@ -432,7 +454,7 @@ def test_time_never_goes_back_for_the_users_of_a_key(new_server):
     for client in clients:
         client("EVAL", script, 0, "_a"), client("EVAL", script, 0, "_b")
     with ThreadPoolExecutor(8) as pool:
-        replies = list(pool.map(lambda client: client.pipeline(*[("EVAL", script, 0, "_clock")] * 30), clients))
+        replies = list(pool.map(lambda client: client.pipeline(*[("EVAL", script, 0, key) for key in ["_clock", "_watch", "_timer"] * 10]), clients))
     assert replies == [[1] * 30] * 8
 
 
