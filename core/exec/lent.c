@@ -45,8 +45,12 @@ static uint32_t *lent_probe(const struct lent_set *set, int db, struct bytes key
 
 ATTR_NOINLINE static struct lent_key *lent_find_late(const struct lent_set *set, int db, struct bytes key) {
     struct hashtable_node *node = hashtable_find(set->late_keys, keyhash_hash(key, set->hash_seed));
-    struct lent_key *late = node != NULL ? &CONTAINER_OF(node, struct lent_late_key, node)->key : NULL;
-    return late != NULL && lent_key_equals(late, db, key) ? late : NULL;
+    for (; node != NULL; node = hashtable_find_next(node)) {
+        struct lent_key *late = &CONTAINER_OF(node, struct lent_late_key, node)->key;
+        if (lent_key_equals(late, db, key))
+            return late;
+    }
+    return NULL;
 }
 
 struct lent_key *lent_set_find(struct lent_set *set, int db, struct bytes key) {

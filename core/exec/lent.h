@@ -50,7 +50,7 @@ struct lent_key {
     bool is_ready; /* the owner must serve blocked clients once the key is returned */
 };
 
-/* A key that has joined a set after its command has begun. No two such keys of a set have the same hash. */
+/* A key that has joined a set after its command has begun. */
 struct lent_late_key {
     struct hashtable_node node; /* has the key's hash */
     struct lent_key key;

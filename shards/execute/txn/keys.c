@@ -9,12 +9,15 @@ static void keys_on_fetched(struct shard *shard, struct key_claim *claim) {
     claim->on_ready(shard, claim);
 }
 
-static void keys_on_locked(struct shard *shard, struct lock_waiter *waiter) {
-    struct key_claim *claim = CONTAINER_OF(waiter, struct key_claim, waiter);
+ATTR_LINK_INLINE void keys_fetch(struct shard *shard, struct key_claim *claim) {
     if (UNLIKELY(shard->tier != NULL))
         claim->fetch = tier_fetch_begin(shard, claim, keys_on_fetched);
     if (LIKELY(claim->fetch == NULL))
         keys_on_fetched(shard, claim);
+}
+
+static void keys_on_locked(struct shard *shard, struct lock_waiter *waiter) {
+    keys_fetch(shard, CONTAINER_OF(waiter, struct key_claim, waiter));
 }
 
 void keys_acquire(struct shard *shard, struct key_claim *claim, const uint64_t *hashes, unsigned count) {
@@ -24,9 +27,13 @@ void keys_acquire(struct shard *shard, struct key_claim *claim, const uint64_t *
     key_locks_enter(&shard->locks, &claim->waiter, hashes, count, shard->host.now_ms);
 }
 
-void keys_release(struct shard *shard, struct key_claim *claim) {
+ATTR_LINK_INLINE void keys_end_fetch(struct shard *shard, struct key_claim *claim) {
     dcheck(claim->is_ready);
     if (UNLIKELY(claim->fetch != NULL))
         tier_fetch_end(shard, claim->fetch);
+}
+
+void keys_release(struct shard *shard, struct key_claim *claim) {
+    keys_end_fetch(shard, claim);
     key_locks_leave(&shard->locks, &claim->waiter);
 }

@@ -16,3 +16,8 @@ void keys_acquire(struct shard *shard, struct key_claim *claim, const uint64_t *
 
 /* Releases the locks of a ready claim, and frees what was fetched. key_locks_run_ready must follow. */
 void keys_release(struct shard *shard, struct key_claim *claim);
+
+/* Like keys_acquire and keys_release, for a new claim whose keys the request has locked through another one. That must
+ * last until on_ready, which may be called at once. */
+void keys_fetch(struct shard *shard, struct key_claim *claim);
+void keys_end_fetch(struct shard *shard, struct key_claim *claim);

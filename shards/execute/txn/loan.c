@@ -118,15 +118,19 @@ static void loan_on_recall(struct lock_waiter *waiter) {
 
 static void loan_on_key(struct shard *shard, struct key_claim *claim);
 
-/* Makes a loan the holder of its key. */
-static void loan_hold(struct shard *shard, struct loan *loan) {
-    loan->in_table.hash = loan->late.key.hash;
-    hashtable_add(&shard->loans->holders, &loan->in_table);
+static void loan_init_claim(struct loan *loan) {
     loan->claim = (struct key_claim){.waiter = {.use = LOCK_USE_BORROW, .on_recall = loan_on_recall},
                                      .request = &loan->set->request,
                                      .lent = &loan->late.key,
                                      .lent_count = 1,
                                      .on_ready = loan_on_key};
+}
+
+/* Makes a loan the holder of its key. */
+static void loan_hold(struct shard *shard, struct loan *loan) {
+    loan->in_table.hash = loan->late.key.hash;
+    hashtable_add(&shard->loans->holders, &loan->in_table);
+    loan_init_claim(loan);
     keys_acquire(shard, &loan->claim, &loan->late.key.hash, 1);
 }
 
@@ -141,6 +145,14 @@ static void loan_pass_on(struct shard *shard, struct loan *loan) {
     loan_hold(shard, next);
 }
 
+/* True unless a rider of this loan is waiting for flash. */
+static bool loan_has_ready_riders(const struct loan *loan) {
+    for (const struct loan *rider = loan->next_rider; rider != NULL; rider = rider->next_rider)
+        if (!rider->claim.is_ready)
+            return false;
+    return true;
+}
+
 static void loan_on_key(struct shard *shard, struct key_claim *claim) {
     struct loan *loan = CONTAINER_OF(claim, struct loan, claim);
     struct lent_key *key = &loan->late.key;
@@ -152,7 +164,8 @@ static void loan_on_key(struct shard *shard, struct key_claim *claim) {
     }
     /* Loading has drained the requests that have a place, and uses the tables without locks. */
     bool is_loading = gate_is_loading(shard->server);
-    if (is_loading || key_locks_has_ordered_follower(&shard->locks, &claim->waiter)) { /* I3 */
+    if (is_loading ||
+        (loan->carrier == NULL && key_locks_has_ordered_follower(&shard->locks, &claim->waiter))) { /* I3 */
         atomic_fetch_or(&loan->demands, DEMAND_RECALL);
         atomic_fetch_or(&loan->set->signals, SIGNAL_DEMAND);
     }
@@ -165,6 +178,8 @@ static void loan_on_key(struct shard *shard, struct key_claim *claim) {
     shard_send_collected(shard);
     loan->message.run = loan_on_granted;
     shard_send(shard, r->to.coordinator, &loan->message);
+    if (loan->carrier != NULL && loan->carrier->is_cancelled && loan_has_ready_riders(loan->carrier))
+        shard_send(shard, shard->index, &loan->carrier->end);
 }
 
 /* Adds a loan to the waiters of a holder (I1). */
@@ -194,22 +209,33 @@ static void loan_on_asked(struct shard *shard, struct message *message) {
     key_locks_run_ready(shard, &shard->locks);
 }
 
+static void loan_on_rider_asked(struct shard *shard, struct message *message) {
+    struct loan *loan = CONTAINER_OF(message, struct loan, message), *carrier = loan->carrier;
+    dcheck(carrier->claim.is_ready && !carrier->is_cancelled);
+    loan->next_rider = carrier->next_rider;
+    carrier->next_rider = loan;
+    loan_init_claim(loan);
+    keys_fetch(shard, &loan->claim);
+}
+
 static void loan_on_given_back(struct shard *shard, struct message *message) {
     struct loan *loan = CONTAINER_OF(message, struct loan, end);
-    struct lent_key *key = &loan->late.key;
     loan->is_cancelled = true;
     if (link_is_linked(&loan->in_waiters)) {
         link_remove(&loan->in_waiters);
         loan_unref(loan->set, 2);
         return;
     }
-    if (!loan->claim.is_ready)
+    if (!loan->claim.is_ready || !loan_has_ready_riders(loan))
         return; /* loan_on_key ends it */
-    lend_key_return(shard, &loan->set->request, key, loan->is_used);
-    shard->eviction->lent_bytes -= loan->bytes;
-    wait_queue_note_returned(shard, key->db, key->key, key->hash);
-    loan_pass_on(shard, loan);
-    loan_unref(loan->set, 1);
+    for (struct loan *next; loan != NULL; loan = next) {
+        struct lent_key *key = &loan->late.key;
+        next = loan->next_rider;
+        lend_key_return(shard, &loan->set->request, key, loan->is_used);
+        shard->eviction->lent_bytes -= loan->bytes;
+        wait_queue_note_returned(shard, key->db, key->key, key->hash);
+        loan_end(shard, loan);
+    }
     wait_queue_serve_standalone(shard, false);
     key_locks_run_ready(shard, &shard->locks);
 }
@@ -222,7 +248,10 @@ void loan_place(struct shard *shard, struct loan *loan) {
 }
 
 void loan_end(struct shard *shard, struct loan *loan) {
-    loan_pass_on(shard, loan);
+    if (loan->carrier != NULL)
+        keys_end_fetch(shard, &loan->claim);
+    else
+        loan_pass_on(shard, loan);
     loan_unref(loan->set, 1);
 }
 
@@ -256,12 +285,17 @@ struct loan *loan_find(struct loan_set *set, int db, struct bytes name) {
     return key != NULL ? CONTAINER_OF(key, struct loan, late.key) : NULL;
 }
 
-struct loan *loan_ask(struct shard *shard, struct loan_set *set, const struct key_ref *key, bool is_watched) {
+bool loan_ask(struct shard *shard, struct loan_set *set, const struct key_ref *key, bool is_watched) {
     uint64_t hash = keyhash_hash(key->name, shard->engine.hash_seed);
     struct hashtable_node *node = hashtable_find(&set->keys, hash);
-    if (node != NULL) {
+    struct loan *carrier = NULL;
+    for (; node != NULL; node = hashtable_find_next(node)) {
         struct loan *known = CONTAINER_OF(node, struct loan, late.node);
-        return known->late.key.db == key->db && bytes_equal(known->late.key.key, key->name) ? known : NULL;
+        if (!bytes_equal(known->late.key.key, key->name))
+            return false;
+        carrier = known->carrier != NULL ? known->carrier : known;
+        if (known->late.key.db == key->db || !carrier->is_granted)
+            return true;
     }
     struct loan *loan = mem_zalloc_uncounted(sizeof *loan + key->name.len);
     (void)bytes_copy_short(loan->name, key->name);
@@ -272,6 +306,9 @@ struct loan *loan_ask(struct shard *shard, struct loan_set *set, const struct ke
                                                 .owner = loan_get_part(set, key->owner),
                                                 .needs_value = true}};
     loan->set = set;
+    loan->carrier = carrier;
+    if (carrier != NULL)
+        carrier->is_used = loan->is_used = true;
     loan->lender = shard->server->shards[key->owner];
     loan->is_watched = is_watched;
     loan->next = set->first;
@@ -280,15 +317,17 @@ struct loan *loan_ask(struct shard *shard, struct loan_set *set, const struct ke
     set->pending++;
     hashtable_add(&set->keys, &loan->late.node);
     atomic_fetch_add_explicit(&set->refs, 2, memory_order_relaxed); /* I4 */
-    loan->message.run = loan_on_asked;
+    loan->message.run = carrier != NULL ? loan_on_rider_asked : loan_on_asked;
     shard_send(shard, key->owner, &loan->message);
-    return loan;
+    return true;
 }
 
 static void loan_give_back(struct shard *shard, struct loan *loan) {
     loan->is_ended = true;
     loan->set->pending -= !loan->is_granted;
     hashtable_remove(&loan->set->keys, &loan->late.node);
+    if (loan->carrier != NULL)
+        return; /* the message of its carrier ends it */
     loan->end.run = loan_on_given_back;
     shard_send(shard, loan->lender->index, &loan->end);
 }

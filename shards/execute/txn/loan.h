@@ -14,6 +14,9 @@
  * (Rosenkrantz, Stearns and Lewis, 1978), except that a wounded borrower goes on for as long as it cannot be part of a
  * deadlock. test/model/loans.pml checks these rules for every interleaving.
  *
+ * A lock covers a name in all databases. So a further loan of the same name, a *rider*, shares the lock of the first,
+ * its *carrier*. Both count as used from then on, and end together.
+ *
  * The caller holds the baton of the coordinator, or of the owner where a function says so. */
 #pragma once
 
@@ -54,6 +57,8 @@ struct loan {
     struct hashtable_node in_table;
     struct link waiters, in_waiters;
     struct key_claim claim;
+    struct loan *carrier;    /* of a rider; else NULL. Constant. */
+    struct loan *next_rider; /* the owner's list, which begins at the carrier */
     bool is_placed, is_cancelled;
     char name[];
 };
@@ -94,9 +99,10 @@ bool loan_table_has_slots(const struct loan_table *table, const struct slot_set 
 /* Gives an empty set. Copies *request, but not its arguments. */
 struct loan_set *loan_set_new(const struct shard *shard, const struct request *request, uint64_t age);
 
-/* Returns the set's loan for a key, after asking for it if there is none. Returns NULL if the set has another key with
- * the same lock, such as the same name in another database. outbox_notify must follow. */
-struct loan *loan_ask(struct shard *shard, struct loan_set *set, const struct key_ref *key, bool is_watched);
+/* Asks for a key, unless the set has a loan for it. A rider is asked for only once its carrier has been granted, so
+ * repeat the call until no loan is pending. Returns false if the set has another name with the same hash.
+ * outbox_notify must follow. */
+bool loan_ask(struct shard *shard, struct loan_set *set, const struct key_ref *key, bool is_watched);
 
 /* The set's loan for a key, or NULL. */
 struct loan *loan_find(struct loan_set *set, int db, struct bytes name);

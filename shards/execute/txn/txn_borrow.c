@@ -71,8 +71,7 @@ struct txn_borrow {
     struct shard *shard;
     struct txn_lend_placed placed; /* has the request, its reply and its loans */
     struct txn_borrow_options options;
-    struct buf known_keys;  /* those of an earlier attempt */
-    struct buf refused_key; /* the one that loan_ask has refused; else empty */
+    struct buf known_keys; /* those of an earlier attempt */
     struct key_list declared;
     struct expected_keys expected;
     struct fiber *fiber;
@@ -214,11 +213,7 @@ static bool borrow_ask(struct txn_borrow *b, const struct key_list *keys) {
         /* Whether a key of an open slot is served depends on the other keys of its command (slot_check.h). */
         if (shard->slots != NULL && redirect_is_open(slots_view(shard), keyhash_slot(key->name)))
             return borrow_fail(b, UNDO_NEEDS_ALL_SHARDS);
-        if (loan_ask(shard, loans, key, borrow_is_watched(b, key)) == NULL) {
-            txn_retry_put_key(&b->refused_key, key);
-            return borrow_fail(b, UNDO_NEEDS_KEY);
-        }
-        if (loans->count > TXN_BORROW_KEYS_MAX)
+        if (!loan_ask(shard, loans, key, borrow_is_watched(b, key)) || loans->count > TXN_BORROW_KEYS_MAX)
             return borrow_fail(b, UNDO_NEEDS_ALL_SHARDS);
     }
     return true;
@@ -372,18 +367,16 @@ static void borrow_plan_retry(struct txn_borrow *b, struct retry_needs *needs) {
     const struct shard *shard = b->shard;
     const struct request *r = &b->placed.request;
     bool may_lend = shard->slots == NULL && (r->multi == NULL || r->multi->watcher == NULL);
-    bool needs_lending = b->refused_key.len != 0;
     bool is_contended = !b->is_blameless && r->retry_count != 0;
-    if ((double)b->ticks > shard->server->ticks_per_us * BORROW_LONG_RUN_US || (needs_lending && !may_lend))
+    if ((double)b->ticks > shard->server->ticks_per_us * BORROW_LONG_RUN_US)
         needs->method = RETRY_STOP;
-    else if (may_lend && (is_contended || needs_lending))
+    else if (may_lend && is_contended)
         needs->method = RETRY_LEND;
     if (loan_set_is_recalled(b->placed.loans) || b->placed.loans->returned > BORROW_RETURNS_MAX)
         borrow_hints_note_recall(shard, borrow_hints_find(&shard->borrowers->hints, b->options.hint_id));
     needs->is_blameless = b->is_blameless;
     needs->age = b->placed.loans->age;
     needs->subscribers = b->undo.subscribers;
-    buf_put_bytes(&needs->keys, buf_bytes(&b->refused_key));
     for (const struct loan *loan = b->placed.loans->first; loan != NULL; loan = loan->next)
         if (!loan->is_ended || loan->is_used)
             txn_retry_put_key(&needs->keys,
@@ -404,7 +397,6 @@ static bool borrow_end(struct txn_borrow *b) {
     effect_reservation_end_draft(shard, &b->draft, is_kept);
     buf_deinit(&b->context.monitor_lines);
     buf_deinit(&b->known_keys);
-    buf_deinit(&b->refused_key);
     key_list_deinit(&b->declared);
     borrow_hints_free_expected(&b->expected);
     return is_kept;

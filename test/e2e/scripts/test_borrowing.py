@@ -240,11 +240,32 @@ def test_counting_subscribers_stops_nothing(wide, many_shards, subscribe, count)
     assert counted.global_stops == 0 and [subscriber("PING")[0] for subscriber in subscribers] == [b"pong"] * 3
 
 
-def test_one_name_in_two_databases(wide):
-    key, script = *keys_on([5]), unique("redis.call('set', ARGV[1], 1) redis.call('move', ARGV[1], 1) redis.call('select', 1) return redis.call('getdel', ARGV[1])")
+def test_names_in_two_databases(wide):
+    keys = keys_on([5, 6, 7])
+    script = unique("for _, key in ipairs(ARGV) do redis.call('set', key, 1) redis.call('move', key, 1) end redis.call('select', 1) return redis.call('del', unpack(ARGV))")
     with counting(wide) as counted:
-        assert [wide("EVAL", script, 0, key) for _ in range(2)] == [b"1"] * 2
-    assert counted.global_stops == 0
+        assert [wide("EVAL", script, 0, *keys) for _ in range(3)] == [3] * 3
+    assert (counted.global_stops, counted.rollbacks) == (0, 1)
+
+
+@pytest.mark.parametrize("tier", [{}, flash.SPILL_ALL], ids=["ram", "flash"])
+def test_names_in_three_databases_under_contention(new_server, tier):
+    """Plain commands recall the loans, also while a value of another database is being read."""
+    server, keys = new_server(shards=4, args={"appendonly": "yes"}, tier=tier), keys_on(range(4), 4)
+    script = REVEAL + "for _, key in ipairs(ARGV) do for db = 0, 2 do redis.call('select', db) redis.call('append', key, ('x'):rep(100)) end end"
+
+    def work(number):
+        client, rng = server.client(), random.Random(number)
+        client("SELECT", number % 3)
+        if number < 3:
+            return [client("EVAL", script, 0, *hidden(*rng.sample(keys, 4))) for _ in range(30)] == [None] * 30
+        return all(len(set(client("MGET", *rng.sample(keys, 2)))) == 1 for _ in range(100))
+
+    with ThreadPoolExecutor(5) as pool:
+        assert all(pool.map(work, range(5)))
+    server.kill()
+    client = server.start().client()
+    assert {client.pipeline(("SELECT", db), ("STRLEN", key))[1] for db in range(3) for key in keys} == {9000}
 
 
 @pytest.mark.parametrize("form", ["plain", "multi", "script"])

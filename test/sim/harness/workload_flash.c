@@ -37,6 +37,7 @@ enum flash_kind {
     FLASH_COPY,
     FLASH_RENAME,
     FLASH_MOVE,
+    FLASH_MOVE_SCRIPT,
     FLASH_REPLACE_SCRIPT,
     FLASH_COPY_SCRIPT,
     FLASH_SWAPDB,
@@ -61,6 +62,7 @@ static const struct {
     [FLASH_COPY] = {120, {"COPY", "A", "B", "REPLACE"}},
     [FLASH_RENAME] = {20, {"RENAME", "A", "B"}},
     [FLASH_MOVE] = {20, {"MOVE", "A", "O"}},
+    [FLASH_MOVE_SCRIPT] = {20, {"EVAL", "return redis.call('MOVE', 'f' .. ARGV[1], ARGV[2])", "0", "a", "O"}},
     [FLASH_REPLACE_SCRIPT] = {40,
                               {"EVAL",
                                "local n = redis.call('EXISTS', 'f' .. ARGV[1]) "
@@ -178,6 +180,7 @@ static void flash_apply(struct flash_model *m, const struct flash_op *op, struct
         *b = old_a != 0 ? old_a : old_b;
         *a = 0;
         return;
+    case FLASH_MOVE_SCRIPT:
     case FLASH_MOVE:
         if ((number = old_a != 0 && *moved == 0)) {
             *moved = old_a;
@@ -212,10 +215,11 @@ static bool flash_try_apply(struct flash_model *m, const struct flash_op *op, un
                             struct bytes reply) {
     struct flash_model next = *m;
     struct buf expected = {0};
+    bool is_move = op->kind == FLASH_MOVE || op->kind == FLASH_MOVE_SCRIPT;
     if (evicted & 1)
         next.versions[op->db][op->a] = 0;
     if (evicted & 2)
-        *(op->kind == FLASH_MOVE ? &next.versions[!op->db][op->a] : &next.versions[op->db][op->b]) = 0;
+        *(is_move ? &next.versions[!op->db][op->a] : &next.versions[op->db][op->b]) = 0;
     flash_apply(&next, op, &expected);
     bool is_equal = bytes_equal(buf_bytes(&expected), reply);
     if (is_equal)
