@@ -226,9 +226,9 @@ set(first_seeds
     injected_13=62 injected_15=215 injected_16=142 injected_17=1146 injected_18=357 injected_20=50 injected_22=12
     injected_23=12 injected_24=4 injected_25=4 injected_26=78 injected_27=13
     injected_31=6 injected_33=4 injected_35=42 injected_37=15 injected_40=48 injected_41=15 injected_42=901 injected_43=85
-    injected_44=12 injected_45=6 injected_48=73 injected_49=1033 injected_50=345 injected_51=95 injected_52=6 injected_55=6
-    injected_56=6 injected_58=9 injected_60=3 injected_61=56 injected_62=4 injected_63=213 injected_64=1693 injected_65=8 injected_66=80
-    injected_68=13 injected_69=225 injected_70=7 injected_71=6 injected_72=5 injected_74=137 injected_77=2399
+    injected_44=12 injected_45=6 injected_48=73 injected_49=1033 injected_50=345 injected_51=95 injected_52=6 injected_55=150
+    injected_56=6 injected_58=9 injected_60=3 injected_61=72 injected_62=4 injected_63=213 injected_64=199 injected_65=8 injected_66=80
+    injected_68=13 injected_69=296 injected_70=7 injected_71=6 injected_72=5 injected_74=137 injected_77=2399
     cluster_injected_5=779 cluster_injected_7=11 sentinel_injected_4=26 sentinel_injected_5=213 sentinel_injected_7=54
     sentinel_injected_10=26 sentinel_injected_11=33)
 
