@@ -58,16 +58,8 @@ void acceptor_record_put(const struct acceptor_record *r, struct buf *text) {
     }
 }
 
-/* Takes the text before the next separator, and the separator. `rest->ptr` becomes NULL if there was none. */
-static struct bytes take_field(struct bytes *rest, char separator) {
-    const char *end = rest->len != 0 ? memchr(rest->ptr, separator, rest->len) : NULL;
-    struct bytes field = bytes_of(rest->ptr, end ? (size_t)(end - rest->ptr) : rest->len);
-    *rest = end ? bytes_of(end + 1, rest->len - field.len - 1) : BYTES_NONE;
-    return field;
-}
-
 bool acceptor_order_parse(struct bytes text, uint64_t *term_out, struct acceptor_address *source_out) {
-    return num_parse_uint(take_field(&text, '@'), term_out) && text.len != 0 &&
+    return num_parse_uint(bytes_take_field(&text, '@'), term_out) && text.len != 0 &&
            acceptor_address_parse(text, source_out);
 }
 
@@ -75,23 +67,23 @@ bool acceptor_order_parse(struct bytes text, uint64_t *term_out, struct acceptor
 static unsigned split_numbers(struct bytes text, uint64_t *numbers, unsigned count_max) {
     unsigned count = 0;
     for (; text.ptr != NULL; count++)
-        if (count == count_max || !num_parse_uint(take_field(&text, '-'), &numbers[count]))
+        if (count == count_max || !num_parse_uint(bytes_take_field(&text, '-'), &numbers[count]))
             return 0;
     return count;
 }
 
 static bool parse_group_and_addresses(struct bytes text, struct acceptor_record *r) {
-    if (!num_parse_uint(take_field(&text, ','), &r->group))
+    if (!num_parse_uint(bytes_take_field(&text, ','), &r->group))
         return false;
     for (unsigned i = 0; i < r->count; i++)
-        if (text.ptr == NULL || !acceptor_address_parse(take_field(&text, ','), &r->addresses[i]))
+        if (text.ptr == NULL || !acceptor_address_parse(bytes_take_field(&text, ','), &r->addresses[i]))
             return false;
     return text.ptr == NULL;
 }
 
 bool acceptor_record_parse(struct bytes text, struct acceptor_record *record_out) {
     uint64_t n[FIXED_FIELDS + ACCEPTOR_MEMBERS_MAX];
-    unsigned count = split_numbers(take_field(&text, ','), n, COUNT_OF(n));
+    unsigned count = split_numbers(bytes_take_field(&text, ','), n, COUNT_OF(n));
     *record_out = (struct acceptor_record){0};
     if (count < FIXED_FIELDS || n[0] == 0 || n[4] > INT64_MAX || n[5] > INT32_MAX ||
         n[6] > count - FIXED_FIELDS)
@@ -124,11 +116,11 @@ void acceptor_answer_put(const struct acceptor_answer *answer, struct buf *text)
 }
 
 void acceptor_answer_parse(struct bytes text, struct acceptor_answer *answer_out) {
-    struct bytes name = take_field(&text, ' ');
+    struct bytes name = bytes_take_field(&text, ' ');
     *answer_out = (struct acceptor_answer){0};
     for (unsigned from = 0; from < COUNT_OF(sender_names); from++)
         if (bytes_is_word(name, sender_names[from]) &&
-            (from != ACCEPTOR_FROM_SOURCE || num_parse_int(take_field(&text, ' '), &answer_out->end)) &&
+            (from != ACCEPTOR_FROM_SOURCE || num_parse_int(bytes_take_field(&text, ' '), &answer_out->end)) &&
             acceptor_record_parse(text, &answer_out->record))
             answer_out->from = from;
 }

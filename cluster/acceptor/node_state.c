@@ -33,10 +33,6 @@ void node_state_encode(const struct node_state *s, struct buf *slot) {
     buf_deinit(&text);
 }
 
-static struct bytes take_text(struct pack_reader *r) {
-    return pack_take_bytes(r, pack_take_u32(r));
-}
-
 static bool decode_slot(struct bytes file, size_t index, struct node_state *s) {
     size_t start = MIN_OF(index * NODE_STATE_SLOT_BYTES, file.len);
     struct pack_reader r = {.rest = bytes_of(file.ptr + start, file.len - start)};
@@ -55,7 +51,7 @@ static bool decode_slot(struct bytes file, size_t index, struct node_state *s) {
     s->aof.count = (unsigned)pack_take_up_to(&r, SHARDS_MAX);
     for (unsigned k = 0; k < s->aof.count; k++)
         s->aof.segments[k] = pack_take_u64(&r);
-    struct bytes id = take_text(&r), primary = take_text(&r), record = take_text(&r);
+    struct bytes id = pack_take_text(&r), primary = pack_take_text(&r), record = pack_take_text(&r);
     size_t checked_bytes = file.len - start - r.rest.len;
     if (r.has_failed || pack_take_u64(&r) != crc64_feed(0, file.ptr + start, checked_bytes) ||
         id.len > NODE_STATE_ID_CHARS)
@@ -63,15 +59,6 @@ static bool decode_slot(struct bytes file, size_t index, struct node_state *s) {
     memcpy(s->stop.id, id.ptr, id.len);
     return acceptor_address_parse(primary, &s->role.primary) &&
            acceptor_record_parse(record, &s->acceptor.record);
-}
-
-/* Takes the text before `terminator`, and the terminator. Takes nothing and gives an empty text if there is none. */
-static struct bytes take_until(struct bytes *rest, char terminator) {
-    const char *end = rest->len != 0 ? memchr(rest->ptr, terminator, rest->len) : NULL;
-    struct bytes text = bytes_of(rest->ptr, end != NULL ? (size_t)(end - rest->ptr) : 0);
-    if (end != NULL)
-        *rest = bytes_of(end + 1, rest->len - text.len - 1);
-    return text;
 }
 
 /* The five lines of version 0.2: the record, "[PRIMARY@]ID ROLE" after a clean stop, two that are no longer needed, and
@@ -82,14 +69,14 @@ static bool decode_text(struct bytes file, struct node_state *s) {
     uint64_t checksum;
     *s = (struct node_state){0};
     for (size_t i = 0; i < COUNT_OF(lines); i++)
-        lines[i] = take_until(&rest, '\n');
+        lines[i] = bytes_take_field(&rest, '\n');
     size_t checked_bytes = file.len - rest.len;
-    if (!num_parse_uint(take_until(&rest, '\n'), &checksum) ||
+    if (!num_parse_uint(bytes_take_field(&rest, '\n'), &checksum) || rest.ptr == NULL ||
         checksum != crc64_feed(0, file.ptr, checked_bytes) || !acceptor_record_parse(lines[0], record))
         return false;
-    (void)take_until(&lines[1], '@');
-    struct bytes id = take_until(&lines[1], ' ');
-    if (id.len == NODE_STATE_ID_CHARS && take_until(&lines[1], ';').len == 0)
+    struct bytes id = bytes_take_field(&lines[1], ' '), primary = bytes_take_field(&id, '@');
+    id = id.ptr != NULL ? id : primary;
+    if (id.len == NODE_STATE_ID_CHARS && lines[1].ptr != NULL && !memchr(lines[1].ptr, ';', lines[1].len))
         memcpy(s->stop.id, id.ptr, id.len);
     s->stop.offset = record->offset;
     s->setting = record->needed;

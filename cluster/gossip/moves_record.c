@@ -90,15 +90,15 @@ struct move_entry {
 };
 
 static bool parse_move_entry(struct bytes text, struct move_entry *entry_out) {
-    struct bytes name = gossip_take_field(&text, ':');
-    *entry_out = (struct move_entry){.peer_id = gossip_take_field(&text, ':')};
+    struct bytes name = bytes_take_field(&text, ':');
+    *entry_out = (struct move_entry){.peer_id = bytes_take_field(&text, ':')};
     while (!bytes_is_word(name, move_states[entry_out->state].name))
         if (++entry_out->state == MOVE_STATE_COUNT)
             return false;
     do {
-        struct bytes range = gossip_take_field(&text, ',');
+        struct bytes range = bytes_take_field(&text, ',');
         uint64_t first, last;
-        if (!num_parse_uint(gossip_take_field(&range, '-'), &first) || !num_parse_uint(range, &last) ||
+        if (!num_parse_uint(bytes_take_field(&range, '-'), &first) || !num_parse_uint(range, &last) ||
             first > last || last >= KEYHASH_SLOT_COUNT)
             return false;
         while (first <= last)
@@ -112,7 +112,7 @@ static bool are_valid_entries(struct bytes text) {
     struct move_entry entry;
     bool is_valid = text.len == 0 || text.ptr[text.len - 1] == ';';
     while (is_valid && text.len != 0)
-        is_valid = parse_move_entry(gossip_take_field(&text, ';'), &entry);
+        is_valid = parse_move_entry(bytes_take_field(&text, ';'), &entry);
     return is_valid;
 }
 
@@ -156,7 +156,7 @@ bool gossip_moves_load(struct gossip *g, struct bytes text) {
     struct move_entry entry;
     if (!are_valid_entries(text))
         return false;
-    while (text.len != 0 && parse_move_entry(gossip_take_field(&text, ';'), &entry))
+    while (text.len != 0 && parse_move_entry(bytes_take_field(&text, ';'), &entry))
         apply_move_entry(g, &entry);
     gossip_moves_begin_defense(g);
     return true;
@@ -167,14 +167,14 @@ bool gossip_moves_load(struct gossip *g, struct bytes text) {
 void gossip_moves_follow(struct gossip *g, struct bytes text) {
     struct gossip_moves *m = &g->moves;
     bool is_empty = text.len == 0, is_late = !gossip_is_replica(g->myself);
-    struct bytes head = is_empty ? text : gossip_take_field(&text, ';');
-    if (!is_empty && !(bytes_is_word(gossip_take_field(&head, ':'), "primary") && are_valid_entries(text))) {
+    struct bytes head = is_empty ? text : bytes_take_field(&text, ';');
+    if (!is_empty && !(bytes_is_word(bytes_take_field(&head, ':'), "primary") && are_valid_entries(text))) {
         gossip_log(g, LOGLEVEL_WARNING,
                    "Ignoring an invalid slot record from the primary. Avoid a failover while slots move, and "
                    "run the same version on all nodes");
         return;
     }
-    const struct gossip_node *author = is_empty ? NULL : gossip_node_find(g, gossip_take_field(&head, ':'));
+    const struct gossip_node *author = is_empty ? NULL : gossip_node_find(g, bytes_take_field(&head, ':'));
     if (!is_empty && (!author || !gossip_node_shares_shard(g->myself, author)))
         return;
     gossip_moves_update(g);

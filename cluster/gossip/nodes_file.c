@@ -105,14 +105,6 @@ struct loader {
     struct bytes moves;
 };
 
-struct bytes gossip_take_field(struct bytes *rest, char separator) {
-    const char *end = memchr(rest->ptr, separator, rest->len);
-    struct bytes field = bytes_of(rest->ptr, end ? (size_t)(end - rest->ptr) : rest->len);
-    size_t used = field.len + (end != NULL);
-    *rest = bytes_of(rest->ptr + used, rest->len - used);
-    return field;
-}
-
 static bool parse_below(struct bytes text, unsigned bound, uint16_t *value_out) {
     uint64_t value = 0;
     bool is_valid = num_parse_uint(text, &value) && value < bound;
@@ -127,7 +119,7 @@ static bool parse_port(struct bytes text, uint16_t *port_out) {
 static bool parse_flags(struct bytes text, unsigned *flags_out) {
     *flags_out = 0;
     do {
-        struct bytes name = gossip_take_field(&text, ',');
+        struct bytes name = bytes_take_field(&text, ',');
         size_t i = 0;
         while (!bytes_is_word(name, flag_names[i].name))
             if (++i == COUNT_OF(flag_names))
@@ -139,7 +131,7 @@ static bool parse_flags(struct bytes text, unsigned *flags_out) {
 
 /* Unknown keys belong to other servers and are dropped. */
 static bool parse_attribute(struct gossip *g, struct gossip_node *node, struct bytes value) {
-    struct bytes key = gossip_take_field(&value, '=');
+    struct bytes key = bytes_take_field(&value, '=');
     if (bytes_is_word(key, "tls-port"))
         return parse_port(value, &node->address.tls_port);
     if (bytes_is_word(key, "tcp-port")) {
@@ -157,9 +149,9 @@ static bool parse_attribute(struct gossip *g, struct gossip_node *node, struct b
 }
 
 static bool parse_address(struct gossip *g, struct gossip_node *node, struct bytes text) {
-    struct bytes bus_port = gossip_take_field(&text, ','), hostname = gossip_take_field(&text, ',');
-    struct bytes endpoint = gossip_take_field(&bus_port, '@');
-    const char *colon = memrchr(endpoint.ptr, ':', endpoint.len);
+    struct bytes bus_port = bytes_take_field(&text, ','), hostname = bytes_take_field(&text, ',');
+    struct bytes endpoint = bytes_take_field(&bus_port, '@');
+    const char *colon = endpoint.len != 0 ? memrchr(endpoint.ptr, ':', endpoint.len) : NULL;
     size_t ip_len = colon ? (size_t)(colon - endpoint.ptr) : 0;
     if (!colon || !bus_is_ip(bytes_of(endpoint.ptr, ip_len)) || !bus_is_name(hostname))
         return false;
@@ -170,14 +162,14 @@ static bool parse_address(struct gossip *g, struct gossip_node *node, struct byt
     if (text.len == 0 || !memmem(text.ptr, text.len, "-port=", strlen("-port="))) /* a file of Redis 7.0 */
         node->address = gossip_wire_address(g, node->address);
     while (is_valid && text.len != 0)
-        is_valid = parse_attribute(g, node, gossip_take_field(&text, ','));
+        is_valid = parse_attribute(g, node, bytes_take_field(&text, ','));
     return is_valid && (bus_port.len == 0 || parse_port(bus_port, &node->address.bus_port));
 }
 
 static const char *load_epochs(struct loader *l, struct bytes line) {
     bool has_current = false, has_vote = false;
     while (line.len != 0) {
-        struct bytes name = gossip_take_field(&line, ' '), value = gossip_take_field(&line, ' ');
+        struct bytes name = bytes_take_field(&line, ' '), value = bytes_take_field(&line, ' ');
         if (bytes_is_word(name, "currentEpoch"))
             has_current = num_parse_uint(value, &l->gossip->current_epoch);
         else if (bytes_is_word(name, "lastVoteEpoch"))
@@ -193,14 +185,14 @@ static const char *load_epochs(struct loader *l, struct bytes line) {
 
 static const char *load_node(struct loader *l, struct bytes line) {
     struct gossip *g = l->gossip;
-    struct bytes id = gossip_take_field(&line, ' ');
+    struct bytes id = bytes_take_field(&line, ' ');
     if (bytes_is_word(id, "vars"))
         return load_epochs(l, line);
-    struct bytes address = gossip_take_field(&line, ' ');
+    struct bytes address = bytes_take_field(&line, ' ');
     unsigned flags;
     if (!bus_is_id(id) || gossip_node_find(g, id))
         return "invalid or repeated node ID";
-    if (!parse_flags(gossip_take_field(&line, ' '), &flags) ||
+    if (!parse_flags(bytes_take_field(&line, ' '), &flags) ||
         ((flags & NODE_MYSELF) && (l->has_myself || (flags & NODE_FAILING))))
         return "invalid flags";
     struct gossip_node *node = flags & NODE_MYSELF ? g->myself : gossip_node_add(g, id.ptr, 0);
@@ -215,11 +207,11 @@ static const char *load_node(struct loader *l, struct bytes line) {
 
 static bool load_open_slot(struct gossip *g, struct bytes text) {
     uint16_t slot;
-    gossip_take_field(&text, '[');
-    if (!parse_below(gossip_take_field(&text, '-'), KEYHASH_SLOT_COUNT, &slot))
+    bytes_take_field(&text, '[');
+    if (!parse_below(bytes_take_field(&text, '-'), KEYHASH_SLOT_COUNT, &slot))
         return false;
-    struct bytes arrow = gossip_take_field(&text, '-');
-    struct gossip_node *peer = gossip_node_find(g, gossip_take_field(&text, ']'));
+    struct bytes arrow = bytes_take_field(&text, '-');
+    struct gossip_node *peer = gossip_node_find(g, bytes_take_field(&text, ']'));
     bool is_migrating = bytes_is_word(arrow, ">");
     gossip_slot_open(g, slot, is_migrating ? peer : NULL, is_migrating ? NULL : peer);
     return peer && text.len == 0 && (is_migrating || bytes_is_word(arrow, "<"));
@@ -229,7 +221,7 @@ static bool load_slots(struct gossip *g, struct gossip_node *node, struct bytes 
     uint16_t first, last;
     if (text.len != 0 && text.ptr[0] == '[')
         return node == g->myself && load_open_slot(g, text);
-    struct bytes rest = text, start = gossip_take_field(&rest, '-');
+    struct bytes rest = text, start = bytes_take_field(&rest, '-');
     if (gossip_is_replica(node) || !parse_below(start, KEYHASH_SLOT_COUNT, &first) ||
         !parse_below(start.len == text.len ? start : rest, KEYHASH_SLOT_COUNT, &last))
         return false;
@@ -247,7 +239,7 @@ static const char *load_relations(struct loader *l, struct bytes line) {
     struct bytes fields[FIELD_COUNT];
     int64_t unused;
     for (size_t i = 0; i < FIELD_COUNT; i++)
-        fields[i] = gossip_take_field(&line, ' ');
+        fields[i] = bytes_take_field(&line, ' ');
     struct gossip_node *node = gossip_node_find(g, fields[ID]),
                        *primary = gossip_node_find(g, fields[PRIMARY]);
     if (!node) /* the vars line */
@@ -266,7 +258,7 @@ static const char *load_relations(struct loader *l, struct bytes line) {
     if (primary && node != g->myself)
         node->config_epoch = 0; /* a replica's line shows its primary's epoch */
     while (line.len != 0)
-        if (!load_slots(g, node, gossip_take_field(&line, ' ')))
+        if (!load_slots(g, node, bytes_take_field(&line, ' ')))
             return "invalid or repeated slots";
     return NULL;
 }
@@ -274,7 +266,7 @@ static const char *load_relations(struct loader *l, struct bytes line) {
 static bool load_lines(struct loader *l, struct bytes text,
                        const char *(*load)(struct loader *, struct bytes), struct buf *error_out) {
     for (size_t number = 1; text.len != 0; number++) {
-        struct bytes line = gossip_take_field(&text, '\n');
+        struct bytes line = bytes_take_field(&text, '\n');
         line.len -= line.len != 0 && line.ptr[line.len - 1] == '\r';
         const char *error = line.len != 0 ? load(l, line) : NULL;
         if (error) {

@@ -9,6 +9,3 @@ enum gossip_line { GOSSIP_LINE_FILE, GOSSIP_LINE_PLAIN, GOSSIP_LINE_TLS };
 /* Appends a node's line, without the newline. The file has additional fields after the address. */
 void gossip_put_node(const struct gossip *g, const struct gossip_node *node, enum gossip_line kind,
                      struct buf *text);
-
-/* Removes and returns the text before the separator, or all of it. */
-struct bytes gossip_take_field(struct bytes *rest, char separator);

@@ -179,14 +179,6 @@ void slot_task_put_announcement(const struct slot_task *task, struct buf *out) {
     buf_deinit(&text);
 }
 
-/* Removes and returns the text up to the separator, or all of it. */
-static struct bytes take_field(struct bytes *text, char separator) {
-    const char *end = text->len == 0 ? NULL : memchr(text->ptr, separator, text->len);
-    struct bytes field = bytes_of(text->ptr, end == NULL ? text->len : (size_t)(end - text->ptr));
-    *text = end == NULL ? BYTES_LIT("") : bytes_of(end + 1, text->len - field.len - 1);
-    return field;
-}
-
 bool slot_task_parse_id(struct bytes text, char *id_out) {
     bool is_valid = text.len == SLOT_TASK_ID_CHARS;
     for (size_t i = 0; is_valid && i < text.len; i++)
@@ -200,13 +192,13 @@ bool slot_task_parse_announcement(struct bytes text, struct slot_task *task_out)
     enum { ID, SOURCE, DEST, OPERATION, STATE, RANGES, FIELD_COUNT };
     struct bytes fields[FIELD_COUNT];
     for (int i = 0; i < FIELD_COUNT; i++)
-        fields[i] = take_field(&text, ':');
+        fields[i] = bytes_take_field(&text, ':');
     *task_out = (struct slot_task){.is_import = bytes_is_word(fields[OPERATION], "import")};
     for (size_t state = 0; state < COUNT_OF(state_names); state++)
         if (bytes_is_word(fields[STATE], state_names[state]))
             task_out->state = (enum slot_task_state)state;
     do {
-        struct bytes last = take_field(&fields[RANGES], ' '), first = take_field(&last, '-');
+        struct bytes last = bytes_take_field(&fields[RANGES], ' '), first = bytes_take_field(&last, '-');
         if (!add_range(&task_out->slots, first, last, task_out->last_error))
             return false;
     } while (fields[RANGES].len != 0);
@@ -216,6 +208,6 @@ bool slot_task_parse_announcement(struct bytes text, struct slot_task *task_out)
 }
 
 bool slot_task_parse_count(struct bytes text, uint64_t *slot_out, uint64_t *keys_out) {
-    return num_parse_uint(take_field(&text, ':'), slot_out) && *slot_out < KEYHASH_SLOT_COUNT &&
-           num_parse_uint(take_field(&text, ':'), keys_out);
+    return num_parse_uint(bytes_take_field(&text, ':'), slot_out) && *slot_out < KEYHASH_SLOT_COUNT &&
+           num_parse_uint(bytes_take_field(&text, ':'), keys_out);
 }

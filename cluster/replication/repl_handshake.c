@@ -149,26 +149,14 @@ void repl_handshake_put_ack(struct buf *out, int64_t applied, int64_t fsynced, b
 
 /* ---- replies ---- */
 
-static void skip(struct bytes *text, size_t count) {
-    *text = bytes_of(text->ptr + count, text->len - count);
-}
-
-static bool take_prefix(struct bytes *text, const char *prefix) {
-    size_t len = strlen(prefix);
-    if (text->len < len || memcmp(text->ptr, prefix, len) != 0)
-        return false;
-    skip(text, len);
-    return true;
-}
-
 static bool take_id(struct bytes *text, char *id_out) {
-    if (!take_prefix(text, " ") || text->len < REPL_ID_CHARS)
+    if (!bytes_take_prefix(text, " ") || text->len < REPL_ID_CHARS)
         return false;
     for (size_t i = 0; i < REPL_ID_CHARS; i++)
         if (!isalnum((unsigned char)text->ptr[i]))
             return false;
     memcpy(id_out, text->ptr, REPL_ID_CHARS);
-    skip(text, REPL_ID_CHARS);
+    *text = bytes_after(*text, REPL_ID_CHARS);
     return true;
 }
 
@@ -186,8 +174,8 @@ static enum repl_event fail(struct repl_handshake *h, const char *what, struct b
 
 /* A primary whose disk is failing may hold the only copy of the data. */
 static enum repl_event on_ping(struct repl_handshake *h, struct bytes line, struct buf *out) {
-    if (line.ptr[0] != '+' && !take_prefix(&line, "-NOAUTH") && !take_prefix(&line, "-NOPERM") &&
-        !take_prefix(&line, "-MISCONF"))
+    if (line.ptr[0] != '+' && !bytes_take_prefix(&line, "-NOAUTH") && !bytes_take_prefix(&line, "-NOPERM") &&
+        !bytes_take_prefix(&line, "-MISCONF"))
         return fail(h, "the primary refused PING", line);
     buf_put_bytes(out, buf_bytes(&h->options));
     h->state = h->has_auth ? REPL_HANDSHAKE_AUTH : REPL_HANDSHAKE_OPTIONS;
@@ -203,11 +191,7 @@ static enum repl_event on_auth(struct repl_handshake *h, struct bytes line, ATTR
 
 /* Takes a number and the space after it. */
 static bool take_count(struct bytes *text, int64_t *count_out) {
-    const char *space = memchr(text->ptr, ' ', text->len);
-    if (space == NULL || !parse_count(bytes_of(text->ptr, (size_t)(space - text->ptr)), count_out))
-        return false;
-    skip(text, (size_t)(space + 1 - text->ptr));
-    return true;
+    return parse_count(bytes_take_field(text, ' '), count_out) && text->ptr != NULL;
 }
 
 /* Reads "count token". */
@@ -235,9 +219,9 @@ static enum repl_event on_option(struct repl_handshake *h, struct bytes line, st
     h->is_basalt |= bytes_is_word(line, "+OK basalt");
     if (bytes_is_word(line, "+OK names"))
         h->basalt_writer = REPL_NAMES_PEER_SAME;
-    if (take_prefix(&line, "-NOAUTH "))
+    if (bytes_take_prefix(&line, "-NOAUTH "))
         return fail(h, "the primary needs a password; set masterauth", line);
-    if (take_prefix(&line, "+OK shard-streams ") && !take_offer(h, line))
+    if (bytes_take_prefix(&line, "+OK shard-streams ") && !take_offer(h, line))
         return fail(h, "malformed offer of shard streams", line);
     if (--h->option_replies != 0)
         return REPL_EVENT_MORE;
@@ -254,11 +238,11 @@ static enum repl_event on_option(struct repl_handshake *h, struct bytes line, st
 
 static enum repl_event on_psync(struct repl_handshake *h, struct bytes line, ATTR_UNUSED struct buf *out) {
     struct bytes rest = line;
-    if (take_prefix(&rest, "+FULLRESYNC")) {
+    if (bytes_take_prefix(&rest, "+FULLRESYNC")) {
         h->state = REPL_HANDSHAKE_HEADER;
-        if (take_id(&rest, h->id) && take_prefix(&rest, " ") && parse_count(rest, &h->offset))
+        if (take_id(&rest, h->id) && bytes_take_prefix(&rest, " ") && parse_count(rest, &h->offset))
             return REPL_EVENT_FULL_SYNC;
-    } else if (h->id[0] != '?' && take_prefix(&rest, "+CONTINUE")) {
+    } else if (h->id[0] != '?' && bytes_take_prefix(&rest, "+CONTINUE")) {
         h->state = REPL_HANDSHAKE_DONE;
         if (rest.len == 0 || (take_id(&rest, h->id) && rest.len == 0))
             return REPL_EVENT_CONTINUE;
@@ -269,7 +253,7 @@ static enum repl_event on_psync(struct repl_handshake *h, struct bytes line, ATT
 /* Reads "$offset bytes total". */
 static enum repl_event on_block_range(struct repl_handshake *h, struct bytes line) {
     struct bytes rest = line;
-    if (!take_prefix(&rest, "$") || !take_count(&rest, &h->block_offset) ||
+    if (!bytes_take_prefix(&rest, "$") || !take_count(&rest, &h->block_offset) ||
         !take_count(&rest, &h->block_bytes) || !parse_count(rest, &h->total_bytes) ||
         h->block_offset + h->block_bytes >= h->total_bytes)
         return fail(h, "expected the range of the RDB file's blocks", line);
@@ -285,9 +269,9 @@ static enum repl_event on_header(struct repl_handshake *h, struct bytes line, AT
     h->has_blocks = h->streams != REPL_STREAMS_UNUSED && bytes_is_word(line, "$BLOCKS");
     if (h->has_blocks)
         return REPL_EVENT_MORE;
-    if (take_prefix(&mark, "$EOF:") && mark.len == sizeof h->mark)
+    if (bytes_take_prefix(&mark, "$EOF:") && mark.len == sizeof h->mark)
         memcpy(h->mark, mark.ptr, mark.len);
-    else if (!take_prefix(&size, "$") || !parse_count(size, &h->total_bytes))
+    else if (!bytes_take_prefix(&size, "$") || !parse_count(size, &h->total_bytes))
         return fail(h, "expected an RDB file", line);
     h->state = REPL_HANDSHAKE_PAYLOAD;
     return REPL_EVENT_MORE;
@@ -328,7 +312,7 @@ static enum repl_event end_payload(struct repl_handshake *h, struct bytes *input
     rdb_decompress_deinit(&h->decompressor);
     buf_deinit(&h->decompressed);
     if (h->total_bytes < 0)
-        skip(input, sizeof h->mark);
+        *input = bytes_after(*input, sizeof h->mark);
     h->state = REPL_HANDSHAKE_DONE;
     return REPL_EVENT_PAYLOAD_END;
 }
@@ -346,7 +330,7 @@ static enum repl_event read_payload(struct repl_handshake *h, struct bytes *inpu
     h->payload = piece;
     size_t used = h->is_file_compressed ? decompress_payload(h, piece) : piece.len;
     h->read_bytes += (int64_t)used;
-    skip(input, used);
+    *input = bytes_after(*input, used);
     return REPL_EVENT_PAYLOAD;
 }
 
@@ -364,7 +348,7 @@ enum repl_event repl_handshake_read(struct repl_handshake *h, struct bytes *inpu
             return limit < LINE_BYTES_MAX ? REPL_EVENT_MORE
                                           : fail(h, "reply too long", bytes_of(input->ptr, limit));
         struct bytes line = bytes_of(input->ptr, (size_t)(end - input->ptr));
-        skip(input, line.len + 1);
+        *input = bytes_after(*input, line.len + 1);
         line.len -= line.len != 0 && end[-1] == '\r';
         if (line.len == 0) /* a keepalive */
             continue;

@@ -52,14 +52,12 @@ static const char *set_capability(struct repl_peer *peer, struct bytes value) {
 }
 
 static const char *set_version(struct repl_peer *peer, struct bytes value) {
-    const char *dot = memchr(value.ptr, '.', value.len);
     int64_t major;
-    if (dot == NULL || !num_parse_int(bytes_of(value.ptr, (size_t)(dot - value.ptr)), &major))
+    if (!num_parse_int(bytes_take_field(&value, '.'), &major) || value.ptr == NULL)
         return "ERR REPLCONF version must have the form major.minor.patch";
     if (major >= VALKEY_FIELD_TTL_MAJOR && peer->level < REPL_LEVEL_VALKEY_9)
         peer->level = REPL_LEVEL_VALKEY_9;
-    bool is_9_0 = value.len >= 3 && memcmp(value.ptr, "9.0", 3) == 0;
-    peer->has_current_listpacks = major >= 9 && !is_9_0;
+    peer->has_current_listpacks = major > 9 || (major == 9 && !bytes_take_prefix(&value, "0"));
     peer->is_identified = true;
     return NULL;
 }

@@ -121,31 +121,21 @@ bool repl_cursor_next_command(struct repl_cursor *cursor) {
 
 /* ---- commands with large values ---- */
 
-static bool skip_line_end(struct bytes *rest) {
-    if (rest->len < 2 || rest->ptr[0] != '\r' || rest->ptr[1] != '\n')
-        return false;
-    *rest = bytes_of(rest->ptr + 2, rest->len - 2);
-    return true;
-}
-
 /* Reads a line such as "$5". Returns its number, or a negative one if the line is malformed. */
-static int64_t read_length(struct bytes *rest, char type) {
-    const char *end = rest->len != 0 && rest->ptr[0] == type ? memchr(rest->ptr, '\r', rest->len) : NULL;
+static int64_t read_length(struct bytes *rest, const char *type) {
     int64_t length;
-    if (end == NULL || !num_parse_int(bytes_of(rest->ptr + 1, (size_t)(end - rest->ptr) - 1), &length))
-        return -1;
-    *rest = bytes_of(end, rest->len - (size_t)(end - rest->ptr));
-    return skip_line_end(rest) ? length : -1;
+    bool is_valid = bytes_take_prefix(rest, type) && num_parse_int(bytes_take_field(rest, '\r'), &length);
+    return is_valid && bytes_take_prefix(rest, "\n") ? length : -1;
 }
 
 bool repl_record_parse_args(struct buf_span command, struct repl_record_args *args) {
     struct buf_ref_range refs = buf_ref_range_of(command);
     struct bytes rest = command.text;
-    int64_t argc = read_length(&rest, '*');
+    int64_t argc = read_length(&rest, "*");
     if (argc <= 0 || argc > INT32_MAX)
         return false;
     for (int64_t i = 0; i < argc; i++) {
-        int64_t length = read_length(&rest, '$');
+        int64_t length = read_length(&rest, "$");
         if (refs.first != refs.end && command.source->ptr + refs.first->at == rest.ptr) {
             if (length < 0 || (uint64_t)length != refs.first->data.len)
                 return false;
@@ -157,7 +147,7 @@ bool repl_record_parse_args(struct buf_span command, struct repl_record_args *ar
         } else {
             return false;
         }
-        if (!skip_line_end(&rest))
+        if (!bytes_take_prefix(&rest, "\r\n"))
             return false;
     }
     return rest.len == 0 && refs.first == refs.end;

@@ -252,6 +252,7 @@ void repl_stream_subtract(struct buf *commands, size_t *start, struct bytes appl
             next_write(&own);
     if (own.write.len == 0) {
         buf_deinit(commands);
+        *start = 0;
     } else { /* those in force have preceded the write, so they fit */
         buf_put_bytes(&kept, own.select);
         buf_put_bytes(&kept, own.multi);
@@ -319,12 +320,12 @@ static struct bytes take_reply(struct bytes *replies) {
 struct bytes repl_stream_take_error(struct bytes *replies, bool is_exec) {
     struct bytes reply = take_reply(replies);
     if (is_exec && reply.ptr[0] == '*') {
-        const char *first = (const char *)memchr(reply.ptr, '\n', reply.len) + 1;
-        struct bytes elements = bytes_of(first, reply.len - (size_t)(first - reply.ptr));
+        struct bytes elements = reply;
+        (void)bytes_take_field(&elements, '\n');
         while (elements.len != 0 && !resp_reply_is_error(reply))
             reply = take_reply(&elements);
     }
-    bool has_failed = resp_reply_is_error(reply) && !(reply.len > 8 && memcmp(reply.ptr, "-MISCONF", 8) == 0);
+    bool has_failed = resp_reply_is_error(reply) && !bytes_starts_with(reply, BYTES_LIT("-MISCONF"));
     return has_failed ? bytes_of(reply.ptr + 1, reply.len - 3) : BYTES_NONE;
 }
 

@@ -30,7 +30,7 @@
 enum { FENCE_RETRY_MS = 50 };
 
 static void on_replconf_reply(struct sentinel_node *node, struct bytes reply) {
-    bool is_denied = sentinel_parse_prefix(&reply, "-NOPERM");
+    bool is_denied = bytes_take_prefix(&reply, "-NOPERM");
     if (is_denied && !node->replconf_denied_at && sentinel_fencing_is_needed(node->group))
         sentinel_event_detail(node, LOGLEVEL_WARNING, "-replconf-denied",
                               " #min-replicas-to-ack needs +replconf for the sentinel's ACL user");

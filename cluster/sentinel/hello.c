@@ -116,7 +116,7 @@ void sentinel_hello_receive(struct sentinel *s, struct bytes text) {
     char id[SENTINEL_ID_CHARS + 1];
     int64_t current_epoch, config_epoch;
     for (size_t i = 0; i < FIELD_COUNT; i++)
-        fields[i] = sentinel_parse_field(&text, ',');
+        fields[i] = bytes_take_field(&text, ',');
     struct sentinel_group *group = sentinel_group_find(s, fields[GROUP_NAME]);
     if (text.len || !group || !sentinel_parse_id(fields[PEER_ID], id) || strcmp(id, s->id) == 0 ||
         !num_parse_int(fields[CURRENT_EPOCH], &current_epoch) ||

@@ -42,8 +42,8 @@ static const struct {
 };
 
 static struct bytes next_line(struct bytes *text) {
-    struct bytes line = sentinel_parse_field(text, '\n');
-    return sentinel_parse_field(&line, '\r');
+    struct bytes line = bytes_take_field(text, '\n');
+    return bytes_take_field(&line, '\r');
 }
 
 static struct fields find_fields(struct bytes text) {
@@ -51,7 +51,7 @@ static struct fields find_fields(struct bytes text) {
     while (text.len) {
         struct bytes line = next_line(&text);
         for (size_t i = 0; i < COUNT_OF(field_table); i++) {
-            if (sentinel_parse_prefix(&line, field_table[i].prefix)) {
+            if (bytes_take_prefix(&line, field_table[i].prefix)) {
                 memcpy((char *)&fields + field_table[i].offset, &line, sizeof line);
                 break;
             }
@@ -65,13 +65,13 @@ static void discover_replica(struct sentinel_group *group, struct bytes line) {
     struct bytes host = BYTES_NONE, port = BYTES_NONE;
     struct sentinel_address address;
     uint64_t index;
-    if (!sentinel_parse_prefix(&line, "slave") || !num_parse_uint(sentinel_parse_field(&line, ':'), &index))
+    if (!bytes_take_prefix(&line, "slave") || !num_parse_uint(bytes_take_field(&line, ':'), &index))
         return;
     while (line.len) {
-        struct bytes field = sentinel_parse_field(&line, ',');
-        if (sentinel_parse_prefix(&field, "ip="))
+        struct bytes field = bytes_take_field(&line, ',');
+        if (bytes_take_prefix(&field, "ip="))
             host = field;
-        else if (sentinel_parse_prefix(&field, "port="))
+        else if (bytes_take_prefix(&field, "port="))
             port = field;
     }
     /* Tools such as redis-cli --rdb appear as replicas with port 0. */

@@ -124,7 +124,7 @@ bool sentinel_link_open(struct sentinel_link *link, struct sentinel_node *node) 
 
 static bool dispatch_reply(struct sentinel_link *link, struct bytes reply) {
     struct sentinel_pending next = {link->subscriber, link->on_message};
-    if (sentinel_parse_prefix(&reply, "-NOAUTH")) /* only a new connection authenticates again */
+    if (bytes_take_prefix(&reply, "-NOAUTH")) /* only a new connection authenticates again */
         return false;
     link->is_established |= !resp_reply_is_error(reply);
     if (link->pending.count != 0) {

@@ -26,16 +26,16 @@ static bool may_load(const struct sentinel_node *node) {
 
 static void on_ping_reply(struct sentinel_node *node, struct bytes reply) {
     struct sentinel_link *link = node->link;
-    bool is_pong = sentinel_parse_prefix(&reply, "+PONG");
+    bool is_pong = bytes_take_prefix(&reply, "+PONG");
     bool was_ok = link->ping_reply_at == link->ping_ok_at;
     link->ping_reply_at = link->sentinel->now;
     if (is_pong)
         node->rebooted_at = 0;
-    if (is_pong || (sentinel_parse_prefix(&reply, "-LOADING") && may_load(node)) ||
-        sentinel_parse_prefix(&reply, "-MASTERDOWN")) {
+    if (is_pong || (bytes_take_prefix(&reply, "-LOADING") && may_load(node)) ||
+        bytes_take_prefix(&reply, "-MASTERDOWN")) {
         link->ping_ok_at = link->ping_reply_at;
         link->unanswered_at = 0;
-    } else if (sentinel_parse_prefix(&reply, "-BUSY") && node->sdown_at && !node->is_script_kill_sent) {
+    } else if (bytes_take_prefix(&reply, "-BUSY") && node->sdown_at && !node->is_script_kill_sent) {
         node->is_script_kill_sent = true;
         sentinel_link_send(link, node, NULL, SENTINEL_ARGS("SCRIPT", "KILL"));
     }

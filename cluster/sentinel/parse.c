@@ -3,21 +3,6 @@
 
 #include "core/base/mem.h"
 
-struct bytes sentinel_parse_field(struct bytes *rest, char separator) {
-    const char *end = rest->len ? memchr(rest->ptr, separator, rest->len) : NULL;
-    struct bytes field = end ? bytes_of(rest->ptr, (size_t)(end - rest->ptr)) : *rest;
-    *rest = end ? bytes_of(end + 1, rest->len - field.len - 1) : BYTES_LIT("");
-    return field;
-}
-
-bool sentinel_parse_prefix(struct bytes *text, const char *prefix) {
-    size_t len = strlen(prefix);
-    if (text->len < len || memcmp(text->ptr, prefix, len) != 0)
-        return false;
-    *text = bytes_of(text->ptr + len, text->len - len);
-    return true;
-}
-
 bool sentinel_is_token(struct bytes text, size_t len_max) {
     if (text.len == 0 || text.len > len_max)
         return false;
@@ -45,10 +30,10 @@ bool sentinel_parse_range(struct bytes text, int64_t min, int64_t max, int64_t *
 
 bool sentinel_parse_resp(struct bytes *reply, char type, struct bytes *content_out) {
     int64_t len;
-    if (!sentinel_parse_prefix(reply, (char[]){type, '\0'}))
+    if (!bytes_take_prefix(reply, (char[]){type, '\0'}))
         return false;
-    *content_out = sentinel_parse_field(reply, '\r');
-    sentinel_parse_prefix(reply, "\n");
+    *content_out = bytes_take_field(reply, '\r');
+    bytes_take_prefix(reply, "\n");
     if (type != RESP_BULK)
         return true;
     if (!sentinel_parse_range(*content_out, 0, (int64_t)reply->len - 2, &len))

@@ -3,12 +3,6 @@
 
 #include "cluster/sentinel/state.h"
 
-/* Removes and returns the text before the first separator, or all of it. The separator is dropped. */
-struct bytes sentinel_parse_field(struct bytes *rest, char separator);
-
-/* Removes the prefix if the text starts with it. */
-bool sentinel_parse_prefix(struct bytes *text, const char *prefix);
-
 /* True for 1 to len_max bytes that can stand in a hello, an event and INFO: no comma, space or control character. */
 bool sentinel_is_token(struct bytes text, size_t len_max);
 

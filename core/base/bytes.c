@@ -1,4 +1,4 @@
-/* bytes.c: comparisons of byte views. */
+/* bytes.c: compares and splits byte views. */
 #include "core/base/bytes.h"
 
 #include "core/base/min_max.h"
@@ -33,4 +33,11 @@ bool bytes_equal_secret(struct bytes a, struct bytes b) {
     for (size_t i = 0; i < a.len; i++)
         diff |= (unsigned char)(a.ptr[i] ^ (b.len ? b.ptr[i % b.len] : 1));
     return diff == 0;
+}
+
+struct bytes bytes_take_field(struct bytes *rest, char separator) {
+    const char *end = rest->len != 0 ? memchr(rest->ptr, separator, rest->len) : NULL;
+    struct bytes field = bytes_of(rest->ptr, end != NULL ? (size_t)(end - rest->ptr) : rest->len);
+    *rest = end != NULL ? bytes_after(*rest, field.len + 1) : BYTES_NONE;
+    return field;
 }

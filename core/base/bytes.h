@@ -33,6 +33,23 @@ static inline bool bytes_starts_with(struct bytes text, struct bytes prefix) {
     return text.len >= prefix.len && bytes_equal(bytes_of(text.ptr, prefix.len), prefix);
 }
 
+/* What follows the first `count` bytes, which must exist. */
+static inline struct bytes bytes_after(struct bytes text, size_t count) {
+    return count == 0 ? text : bytes_of(text.ptr + count, text.len - count);
+}
+
+/* Removes `prefix` from the text, and returns true, if the text begins with it. */
+static inline bool bytes_take_prefix(struct bytes *text, const char *prefix) {
+    if (!bytes_starts_with(*text, bytes_cstr(prefix)))
+        return false;
+    *text = bytes_after(*text, strlen(prefix));
+    return true;
+}
+
+/* Removes and returns the text before the next `separator`, which is dropped. If there is none, returns all of the
+ * text, and sets rest->ptr to NULL. */
+struct bytes bytes_take_field(struct bytes *rest, char separator);
+
 /* bytes_equal for short strings that are probably equal, such as keys found by hash. Avoids memcmp, whose 32-byte loads
  * can run past the end and stall on a cache line that was not prefetched. */
 static inline bool bytes_equal_short(struct bytes a, struct bytes b) {

@@ -89,7 +89,7 @@ static void run_subcommand(struct rig *rig, struct bytes text) {
     struct bytes argv[ARGS_MAX] = {BYTES_LIT("sentinel")};
     int argc = 1;
     while (text.len && argc < ARGS_MAX)
-        argv[argc++] = sentinel_parse_field(&text, ' ');
+        argv[argc++] = bytes_take_field(&text, ' ');
     for (const struct command *c = NULL; (c = command_sub_next(command_get(COMMAND_SENTINEL), c));)
         if (c->id != COMMAND_SENTINEL_HELP && command_arity_ok(c, argc) && bytes_is_word(argv[1], c->name))
             run(rig, c->id, argc, argv);
@@ -106,7 +106,7 @@ static void feed(struct sentinel_link **socket, char kind, struct bytes text) {
 }
 
 static void run_step(struct rig *rig, struct bytes text) {
-    struct bytes head = sentinel_parse_field(&text, ' ');
+    struct bytes head = bytes_take_field(&text, ' ');
     char kind = head.len ? head.ptr[0] : 't';
     struct sentinel_link **socket = &rig->sockets[head.len > 1 ? (unsigned char)head.ptr[1] % SOCKETS : 0];
     if (kind == 't') {
@@ -140,7 +140,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size) {
     run_subcommand(&rig, BYTES_LIT("monitor m ::1 1 1"));
     run_subcommand(&rig, BYTES_LIT("set m down-after-milliseconds 3000 failover-timeout 5000"));
     for (int i = 0; i < STEPS_MAX && input.len; i++)
-        run_step(&rig, sentinel_parse_field(&input, ';'));
+        run_step(&rig, bytes_take_field(&input, ';'));
     sentinel_export(rig.sentinel, &lines);
     sentinel_free(rig.sentinel);
     start(&rig, &lines);

@@ -494,7 +494,7 @@ static void add_line(struct host *h, const char *line) {
     struct bytes rest = bytes_cstr(line), words[ARGS_MAX];
     size_t count = 0;
     while (rest.len)
-        words[count++] = sentinel_parse_field(&rest, ' ');
+        words[count++] = bytes_take_field(&rest, ' ');
     config_lines_add(&h->disk, words, count);
 }
 

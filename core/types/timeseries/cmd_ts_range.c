@@ -13,7 +13,7 @@ bool cmd_ts_parse_aggregation(struct cmd_ts_args args, int at, struct ts_query *
         return cmd_ts_fail(args.x, REPLY_ERR_TS_AGGREGATION);
     struct bytes rest = args.x->argv[at + 1];
     do {
-        struct bytes name = ts_policy_split(&rest, ',');
+        struct bytes name = bytes_take_field(&rest, ',');
         enum ts_aggregator aggregator = ts_aggregate_find(name);
         if (name.len == 0 && args.x->argv[at + 1].len != 0)
             return cmd_ts_fail(args.x, REPLY_ERR_TS_AGGREGATOR_EMPTY);

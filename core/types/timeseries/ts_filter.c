@@ -37,7 +37,7 @@ static bool parse_values(struct ts_filter *filter, struct bytes text) {
     if (text.ptr[text.len - 1] != ')')
         return false;
     for (struct bytes rest = bytes_of(text.ptr + 1, text.len - 2); rest.ptr != NULL && text.len > 2;) {
-        struct bytes value = ts_policy_split(&rest, ',');
+        struct bytes value = bytes_take_field(&rest, ',');
         if (value.len == 0)
             return false;
         DYNARRAY_PUSH(&filter->values, value);
@@ -46,7 +46,7 @@ static bool parse_values(struct ts_filter *filter, struct bytes text) {
 }
 
 static bool parse_matcher(struct ts_filter *filter, struct bytes text, struct ts_matcher *matcher) {
-    *matcher = (struct ts_matcher){.name = ts_policy_split(&text, '='), .first = filter->values.count};
+    *matcher = (struct ts_matcher){.name = bytes_take_field(&text, '='), .first = filter->values.count};
     bool is_negated = matcher->name.len != 0 && matcher->name.ptr[matcher->name.len - 1] == '!';
     matcher->name.len -= is_negated;
     matcher->has_values = text.len != 0;

@@ -4,13 +4,6 @@
 #include "core/base/num.h"
 #include "core/types/timeseries/ts_series.h"
 
-struct bytes ts_policy_split(struct bytes *rest, char separator) {
-    const char *end = rest->len != 0 ? memchr(rest->ptr, separator, rest->len) : NULL;
-    struct bytes piece = bytes_of(rest->ptr, end != NULL ? (size_t)(end - rest->ptr) : rest->len);
-    *rest = end != NULL ? bytes_of(end + 1, rest->len - piece.len - 1) : BYTES_NONE;
-    return piece;
-}
-
 static bool parse_duration(struct bytes text, int64_t *ms_out) {
     static const struct {
         char letter;
@@ -25,17 +18,17 @@ static bool parse_duration(struct bytes text, int64_t *ms_out) {
 }
 
 static bool parse_policy_rule(struct bytes text, struct ts_policy_rule *rule) {
-    *rule = (struct ts_policy_rule){.aggregator = ts_aggregate_find(ts_policy_split(&text, ':'))};
+    *rule = (struct ts_policy_rule){.aggregator = ts_aggregate_find(bytes_take_field(&text, ':'))};
     return rule->aggregator != TS_AGGREGATOR_NONE &&
-           parse_duration(ts_policy_split(&text, ':'), &rule->buckets.duration) &&
-           rule->buckets.duration != 0 && parse_duration(ts_policy_split(&text, ':'), &rule->retention_ms) &&
+           parse_duration(bytes_take_field(&text, ':'), &rule->buckets.duration) &&
+           rule->buckets.duration != 0 && parse_duration(bytes_take_field(&text, ':'), &rule->retention_ms) &&
            (text.ptr == NULL || parse_duration(text, &rule->buckets.align));
 }
 
 bool ts_policy_parse(struct bytes text, struct ts_policy *policy) {
     policy->count = 0;
     while (text.ptr != NULL) {
-        struct bytes rule = ts_policy_split(&text, ';');
+        struct bytes rule = bytes_take_field(&text, ';');
         if (rule.len != 0 && (policy->count == TS_POLICY_RULES_MAX ||
                               !parse_policy_rule(rule, &policy->rules[policy->count++])))
             return false;

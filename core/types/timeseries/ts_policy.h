@@ -26,6 +26,3 @@ bool ts_policy_parse(struct bytes text, struct ts_policy *policy_out) ATTR_MUST_
 /* For ROW_CHECK in config.def. */
 bool ts_policy_check(struct bytes text, struct buf *error_out);
 bool ts_policy_check_chunk_size(struct bytes text, struct buf *error_out);
-
-/* Removes and returns the text before the next `separator`, or all of it. After the last piece, rest->ptr is NULL. */
-struct bytes ts_policy_split(struct bytes *rest, char separator);

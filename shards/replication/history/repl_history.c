@@ -70,10 +70,3 @@ void repl_history_append_notice(struct repl_history *history, const char *prefix
     repl_backlog_append(&history->backlog, buf_bytes(&command));
     buf_deinit(&command);
 }
-
-struct bytes repl_history_find_notice(const char *prefix, int argc, const struct bytes *argv) {
-    size_t len = strlen(prefix);
-    if (argc != 3 || argv[2].len <= len || memcmp(argv[2].ptr, prefix, len) != 0)
-        return BYTES_LIT("");
-    return bytes_of(argv[2].ptr + len, argv[2].len - len);
-}

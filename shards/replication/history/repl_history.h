@@ -98,6 +98,3 @@ void repl_history_keep_slot_record(struct repl_history *history, struct bytes te
 
 /* Appends a notice to the backlog. */
 void repl_history_append_notice(struct repl_history *history, const char *prefix, struct bytes text);
-
-/* Returns the text of such a notice in the arguments of a REPLCONF, or an empty text. */
-struct bytes repl_history_find_notice(const char *prefix, int argc, const struct bytes *argv);

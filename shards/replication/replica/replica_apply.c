@@ -150,11 +150,10 @@ static bool take_descriptor(struct shard *shard, const struct conn_request *requ
 /* Passes on the notice in a REPLCONF, if it has one. Returns false until the cluster has saved a slot record. */
 static bool take_notice(struct shard *shard, const struct conn_request *request) {
     struct server *server = shard->server;
-    struct bytes text = repl_history_find_notice(REPL_NOTICE_GROUP, request->argc, request->argv);
-    if (text.len != 0)
-        shard->as_replica->events->on_announcement(shard, text);
-    text = repl_history_find_notice(REPL_NOTICE_SLOTS, request->argc, request->argv);
-    if (text.len == 0)
+    struct bytes text = request->argc == 3 ? request->argv[2] : BYTES_NONE, record = text;
+    if (bytes_take_prefix(&record, REPL_NOTICE_GROUP))
+        shard->as_replica->events->on_announcement(shard, record);
+    if (!bytes_take_prefix(&text, REPL_NOTICE_SLOTS) || text.len == 0)
         return true;
     repl_history_keep_slot_record(server->repl.history, text);
     server->repl.replica->is_saving_slots = !server->hooks->follow_slots(shard, text, NULL);

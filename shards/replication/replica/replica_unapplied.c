@@ -4,9 +4,7 @@
 #include "cluster/replication/repl_stream.h"
 
 struct bytes replica_unapplied_view(const struct replica_unapplied *unapplied) {
-    if (replica_unapplied_is_empty(unapplied))
-        return BYTES_NONE;
-    return bytes_of(unapplied->commands.ptr + unapplied->start, unapplied->commands.len - unapplied->start);
+    return bytes_after(buf_bytes(&unapplied->commands), unapplied->start);
 }
 
 void replica_unapplied_take(struct replica_unapplied *unapplied, struct buf *commands, int64_t offset) {

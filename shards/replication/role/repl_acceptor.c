@@ -357,18 +357,13 @@ void repl_acceptor__describe(const struct server *server, struct buf *text) {
 
 /* ---- a replica's link ---- */
 
-static bool is_error(struct bytes reply, const char *code) {
-    return reply.len >= strlen(code) && memcmp(reply.ptr, code, strlen(code)) == 0;
-}
-
 static const char *check_answer(void *ctx, struct bytes reply) {
     struct acceptor_answer answer;
-    if (is_error(reply, "-LOADING"))
+    if (bytes_take_prefix(&reply, "-LOADING"))
         return "it is still loading its data";
-    acceptor_answer_parse(is_error(reply, "+") ? bytes_of(reply.ptr + 1, reply.len - 1) : BYTES_NONE,
-                          &answer);
+    acceptor_answer_parse(bytes_take_prefix(&reply, "+") ? reply : BYTES_NONE, &answer);
     const char *refusal = acceptor_accept(update_acceptor(ctx), &answer);
-    bool is_denied = is_error(reply, "-NOPERM");
+    bool is_denied = bytes_take_prefix(&reply, "-NOPERM");
     return refusal != NULL && is_denied ? "NOPERM: masteruser needs +psync +replconf +ping there" : refusal;
 }
 
