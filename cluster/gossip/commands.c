@@ -37,10 +37,7 @@ static struct gossip_node *arg_node(const struct gossip *g, const struct gossip_
 }
 
 static bool arg_slot(const struct gossip_request *r, int at, unsigned *slot_out) {
-    uint64_t slot = KEYHASH_SLOT_COUNT;
-    num_parse_uint(r->argv[at], &slot);
-    *slot_out = (unsigned)slot;
-    return !REFUSES(r, slot >= KEYHASH_SLOT_COUNT, "Invalid or out of range slot");
+    return !REFUSES(r, !slot_parse(r->argv[at], slot_out), "Invalid or out of range slot");
 }
 
 /* ---- membership ---- */
@@ -225,7 +222,7 @@ static void hand_over_slot(struct gossip *g, const struct gossip_request *r, uns
     gossip_moves_withdraw_claim(g, slot);
     gossip_slot_open(g, slot, r->has_keys && node == me ? g->migrating[slot] : NULL, g->importing[slot]);
     gossip_slot_assign(g, slot, node);
-    is_leaving |= ends_move && slot_set_next(&g->open, 0) == KEYHASH_SLOT_COUNT;
+    is_leaving |= ends_move && slot_set_is_empty(&g->open);
     if (is_leaving && me->slot_count == 0 && g->settings.allows_migration)
         gossip_ownership_follow(g, node, "it was given our last slot");
 }

@@ -241,7 +241,7 @@ struct cluster_view *gossip_view(const struct gossip *g) {
         return view;
     view->paused = g->moves.paused;
     view->claimed = g->moves.claimed;
-    if (slot_set_next(&view->paused, 0) < KEYHASH_SLOT_COUNT)
+    if (!slot_set_is_empty(&view->paused))
         view->paused_for = (uint16_t)g->moves.destination->index;
     view->can_ask = g->moves.can_ask;
     view->revision = g->moves.revision;

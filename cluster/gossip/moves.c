@@ -53,10 +53,6 @@ enum {
     STALL_MS = 1000,
 };
 
-static bool has_any_slot(const struct slot_set *set) {
-    return slot_set_next(set, 0) < KEYHASH_SLOT_COUNT;
-}
-
 /* Removes the members of `other` from `set`, and returns true if it had any. */
 static bool remove_slots(struct slot_set *set, const struct slot_set *other) {
     uint64_t removed = 0;
@@ -86,7 +82,8 @@ uint64_t gossip_moves_revision(const struct gossip *g) {
 }
 
 bool gossip_moves_exist(const struct gossip *g) {
-    return has_any_slot(&g->open) || has_any_slot(&g->moves.paused) || has_any_slot(&g->moves.claimed);
+    return !slot_set_is_empty(&g->open) || !slot_set_is_empty(&g->moves.paused) ||
+           !slot_set_is_empty(&g->moves.claimed);
 }
 
 /* ---- open slots ---- */
@@ -101,16 +98,16 @@ void gossip_moves_open(struct gossip *g, unsigned slot, struct gossip_node *to, 
 
 /* Valkey sends SETSLOT before it runs the command. So a slot that it takes stays open here until its claim arrives. */
 void gossip_follow_setslot(struct gossip *g, int argc, const struct bytes *argv) {
-    uint64_t slot;
-    if (!num_parse_uint(argv[2], &slot) || slot >= KEYHASH_SLOT_COUNT)
+    unsigned slot;
+    if (!slot_parse(argv[2], &slot))
         return;
     struct gossip_node *node = argc > 4 ? gossip_node_find(g, argv[4]) : NULL;
     bool is_ours = node && gossip_node_shares_shard(g->myself, node);
     if (!is_ours)
-        gossip_slot_open(g, (unsigned)slot, bytes_is_word(argv[3], "migrating") ? node : NULL,
+        gossip_slot_open(g, slot, bytes_is_word(argv[3], "migrating") ? node : NULL,
                          bytes_is_word(argv[3], "importing") ? node : NULL);
     else if (g->owners[slot] == node)
-        gossip_slot_open(g, (unsigned)slot, NULL, NULL);
+        gossip_slot_open(g, slot, NULL, NULL);
 }
 
 /* ---- claims ---- */
@@ -122,7 +119,7 @@ void gossip_moves_begin_defense(struct gossip *g) {
 bool gossip_moves_has_only_claimed_slots(const struct gossip *g) {
     struct slot_set others = *gossip_node_slots(gossip_primary_of(g->myself));
     remove_slots(&others, &g->moves.claimed);
-    return g->settings.needs_acks && !has_any_slot(&others);
+    return g->settings.needs_acks && slot_set_is_empty(&others);
 }
 
 static void take_claimed_slots(struct gossip *g) {
@@ -130,7 +127,7 @@ static void take_claimed_slots(struct gossip *g) {
     must(!g->settings.needs_acks || m->confirmed == m->revision);  /* I1 */
     must(!g->settings.needs_acks || m->epoch == g->current_epoch); /* I4 */
     m->is_claim_due = false;
-    if (!has_any_slot(&m->claimed))
+    if (slot_set_is_empty(&m->claimed))
         return;
     SLOT_SET_EACH(slot, &m->claimed) {
         gossip_slot_open(g, slot, NULL, NULL);
@@ -216,7 +213,7 @@ bool gossip_moves_confirm(struct gossip *g, uint64_t revision) {
         return false;
     }
     m->confirmed = revision;
-    g->version += has_any_slot(&m->unconfirmed);
+    g->version += !slot_set_is_empty(&m->unconfirmed);
     m->unconfirmed = m->released = (struct slot_set){0};
     if (m->is_claim_due)
         take_claimed_slots(g);
@@ -242,7 +239,7 @@ uint64_t gossip_change_slots(struct gossip *g, const struct slot_change *change)
         return 0;
     switch (change->kind) {
     case SLOT_CHANGE_PAUSE:
-        if (!peer || has_any_slot(&m->paused) || !is_sole_owner(g, g->myself, change->slots))
+        if (!peer || !slot_set_is_empty(&m->paused) || !is_sole_owner(g, g->myself, change->slots))
             return 0;
         m->paused = *change->slots;
         m->destination = peer;
@@ -308,8 +305,8 @@ void gossip_moves_note_stock_primary(struct gossip *g) {
     if (!primary || primary->input_ms == 0) /* only a heartbeat tells Valkey from Redis */
         return;
     struct slot_set kept = primary->is_valkey ? m->kept : find_foreign_slots(g);
-    bool is_outdated = has_any_slot(&m->paused) || has_any_slot(&m->claimed) ||
-                       (!primary->is_valkey && has_any_slot(&g->open));
+    bool is_outdated = !slot_set_is_empty(&m->paused) || !slot_set_is_empty(&m->claimed) ||
+                       (!primary->is_valkey && !slot_set_is_empty(&g->open));
     if (is_outdated)
         gossip_moves_clear(g);
     g->version += memcmp(&kept, &m->kept, sizeof kept) != 0;
@@ -362,7 +359,7 @@ void gossip_moves_forget_node(struct gossip *g, const struct gossip_node *forgot
 /* I2. A destination that has joined this shard has dropped its slot record, and as a replica it renounces nothing. */
 static void end_pause_for_own_shard(struct gossip *g) {
     struct gossip_moves *m = &g->moves;
-    if (!has_any_slot(&m->paused) || !gossip_node_shares_shard(g->myself, m->destination))
+    if (slot_set_is_empty(&m->paused) || !gossip_node_shares_shard(g->myself, m->destination))
         return;
     m->paused = (struct slot_set){0};
     gossip_moves_revise(g);
@@ -373,7 +370,7 @@ static void inherit_record(struct gossip *g) {
     struct gossip_moves *m = &g->moves;
     struct slot_set missing = m->claimed;
     remove_slots(&missing, gossip_node_slots(g->myself));
-    m->is_claim_due = has_any_slot(&missing);
+    m->is_claim_due = !slot_set_is_empty(&missing);
     m->defense_count = 0;
     gossip_moves_begin_defense(g);
     gossip_moves_revise(g);
@@ -387,7 +384,7 @@ static void release_lost_slots(struct gossip *g) {
     remove_slots(&m->claimed, m->is_claim_due ? &lost : &foreign);
     remove_slots(&m->released, &m->owned);
     slot_set_add_all(&m->released, &lost);
-    if (remove_slots(&m->paused, &foreign) || has_any_slot(&lost)) /* I2 */
+    if (remove_slots(&m->paused, &foreign) || !slot_set_is_empty(&lost)) /* I2 */
         gossip_moves_revise(g);
 }
 
@@ -408,5 +405,5 @@ void gossip_moves_update(struct gossip *g) {
     if (m->is_claim_due && !g->settings.needs_acks)
         take_claimed_slots(g);
     remove_slots(&m->kept, gossip_node_slots(gossip_primary_of(g->myself)));
-    dcheck(m->destination || !has_any_slot(&m->paused)); /* I7 */
+    dcheck(m->destination || slot_set_is_empty(&m->paused)); /* I7 */
 }

@@ -97,12 +97,10 @@ static bool parse_move_entry(struct bytes text, struct move_entry *entry_out) {
             return false;
     do {
         struct bytes range = bytes_take_field(&text, ',');
-        uint64_t first, last;
-        if (!num_parse_uint(bytes_take_field(&range, '-'), &first) || !num_parse_uint(range, &last) ||
-            first > last || last >= KEYHASH_SLOT_COUNT)
+        unsigned first, last;
+        if (!slot_parse(bytes_take_field(&range, '-'), &first) || !slot_parse(range, &last) || first > last)
             return false;
-        while (first <= last)
-            slot_set_add(&entry_out->slots, (unsigned)first++);
+        slot_set_add_range(&entry_out->slots, first, last);
     } while (text.len != 0);
     return move_states[entry_out->state].has_peer ? bus_is_id(entry_out->peer_id)
                                                   : entry_out->peer_id.len == 0;

@@ -105,15 +105,11 @@ struct loader {
     struct bytes moves;
 };
 
-static bool parse_below(struct bytes text, unsigned bound, uint16_t *value_out) {
-    uint64_t value = 0;
-    bool is_valid = num_parse_uint(text, &value) && value < bound;
-    *value_out = (uint16_t)value;
-    return is_valid;
-}
-
 static bool parse_port(struct bytes text, uint16_t *port_out) {
-    return parse_below(text, UINT16_MAX + 1, port_out);
+    int64_t port = 0;
+    bool is_valid = num_parse_range(text, 0, UINT16_MAX, &port);
+    *port_out = (uint16_t)port;
+    return is_valid;
 }
 
 static bool parse_flags(struct bytes text, unsigned *flags_out) {
@@ -206,9 +202,9 @@ static const char *load_node(struct loader *l, struct bytes line) {
 }
 
 static bool load_open_slot(struct gossip *g, struct bytes text) {
-    uint16_t slot;
+    unsigned slot;
     bytes_take_field(&text, '[');
-    if (!parse_below(bytes_take_field(&text, '-'), KEYHASH_SLOT_COUNT, &slot))
+    if (!slot_parse(bytes_take_field(&text, '-'), &slot))
         return false;
     struct bytes arrow = bytes_take_field(&text, '-');
     struct gossip_node *peer = gossip_node_find(g, bytes_take_field(&text, ']'));
@@ -218,12 +214,11 @@ static bool load_open_slot(struct gossip *g, struct bytes text) {
 }
 
 static bool load_slots(struct gossip *g, struct gossip_node *node, struct bytes text) {
-    uint16_t first, last;
+    unsigned first, last;
     if (text.len != 0 && text.ptr[0] == '[')
         return node == g->myself && load_open_slot(g, text);
     struct bytes rest = text, start = bytes_take_field(&rest, '-');
-    if (gossip_is_replica(node) || !parse_below(start, KEYHASH_SLOT_COUNT, &first) ||
-        !parse_below(start.len == text.len ? start : rest, KEYHASH_SLOT_COUNT, &last))
+    if (gossip_is_replica(node) || !slot_parse(start, &first) || !slot_parse(rest.ptr ? rest : start, &last))
         return false;
     for (unsigned slot = first; slot <= last; slot++) {
         if (g->owners[slot])

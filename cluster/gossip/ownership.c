@@ -158,7 +158,7 @@ bool gossip_ownership_refute(struct gossip *g, const struct gossip_node *sender,
 
 static void on_primary(struct gossip *g, struct gossip_node *sender, const struct bus_claim *claim) {
     struct gossip_node *me = g->myself;
-    if (sender->primary && slot_set_next(&claim->slots, 0) == KEYHASH_SLOT_COUNT)
+    if (sender->primary && slot_set_is_empty(&claim->slots))
         gossip_random_id(g, sender->shard_id); /* it was reset, not promoted */
     apply_claim(g, sender, claim);
     if (gossip_is_replica(me) || claim->epoch != me->config_epoch || strcmp(me->id, sender->id) > 0)

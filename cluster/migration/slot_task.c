@@ -71,17 +71,10 @@ static void put_ranges_text(const struct slot_set *slots, struct buf *text) {
     }
 }
 
-static bool parse_slot(struct bytes text, unsigned *slot_out) {
-    int64_t slot = 0;
-    bool is_valid = num_parse_int(text, &slot) && slot >= 0 && slot < KEYHASH_SLOT_COUNT;
-    *slot_out = (unsigned)slot;
-    return is_valid;
-}
-
 static bool add_range(struct slot_set *slots, struct bytes first_text, struct bytes last_text,
                       char *error_out) {
     unsigned first, last;
-    if (!parse_slot(first_text, &first) || !parse_slot(last_text, &last)) {
+    if (!slot_parse(first_text, &first) || !slot_parse(last_text, &last)) {
         snprintf(error_out, SLOT_TASK_ERROR_SIZE, "Invalid or out of range slot");
         return false;
     }

@@ -28,21 +28,19 @@ bool repl_descriptor_matches(int argc, const struct bytes *argv) {
     return argc > 1 && bytes_is_word(argv[0], "replconf") && bytes_is_word(argv[1], "round");
 }
 
-static bool parse_in(struct bytes text, int64_t min, int64_t end, int64_t *value_out) {
-    return num_parse_int(text, value_out) && *value_out >= min && *value_out < end;
-}
-
 bool repl_descriptor_parse(int argc, const struct bytes *argv, unsigned stream_count,
                            struct repl_descriptor *descriptor_out) {
     int64_t bytes, before, after, stream;
     if (argc < FIXED_ARGS || (argc - FIXED_ARGS) % 2 != 0 || (argc - FIXED_ARGS) / 2 > SHARDS_MAX ||
-        !parse_in(argv[2], 0, BYTES_MAX, &bytes) || !parse_in(argv[3], REPL_DB_UNKNOWN, INT32_MAX, &before) ||
-        !parse_in(argv[4], REPL_DB_UNKNOWN, INT32_MAX, &after))
+        !num_parse_range(argv[2], 0, BYTES_MAX - 1, &bytes) ||
+        !num_parse_range(argv[3], REPL_DB_UNKNOWN, INT32_MAX - 1, &before) ||
+        !num_parse_range(argv[4], REPL_DB_UNKNOWN, INT32_MAX - 1, &after))
         return false;
     descriptor_out->extent = (struct repl_extent){bytes, (int)before, (int)after};
     descriptor_out->count = 0;
     for (int i = FIXED_ARGS; i < argc; i += 2) {
-        if (!parse_in(argv[i], 0, stream_count, &stream) || !parse_in(argv[i + 1], 1, BYTES_MAX, &bytes))
+        if (!num_parse_range(argv[i], 0, (int64_t)stream_count - 1, &stream) ||
+            !num_parse_range(argv[i + 1], 1, BYTES_MAX - 1, &bytes))
             return false;
         descriptor_out->parts[descriptor_out->count++] =
             (struct repl_descriptor_part){(unsigned)stream, (size_t)bytes};

@@ -162,7 +162,7 @@ static bool take_id(struct bytes *text, char *id_out) {
 
 /* The upper limit leaves room to count on without overflow. */
 static bool parse_count(struct bytes text, int64_t *count_out) {
-    return num_parse_int(text, count_out) && *count_out >= 0 && *count_out <= INT64_MAX / 2;
+    return num_parse_range(text, 0, INT64_MAX / 2, count_out);
 }
 
 static enum repl_event fail(struct repl_handshake *h, const char *what, struct bytes line) {

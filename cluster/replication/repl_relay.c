@@ -71,8 +71,7 @@ static unsigned check_geo(int argc, const struct bytes *argv) {
 static unsigned check_fields(int argc, const struct bytes *argv, int args_per_field, unsigned excluded) {
     int64_t count;
     for (int i = 2; i + 1 < argc; i++)
-        if (bytes_is_word(argv[i], "fields") && num_parse_int(argv[i + 1], &count) && count >= 0 &&
-            count < argc)
+        if (bytes_is_word(argv[i], "fields") && num_parse_range(argv[i + 1], 0, argc - 1, &count))
             return i + 2 + count * args_per_field == argc ? excluded : NEEDS_8_8;
     return NEEDS_8_8;
 }

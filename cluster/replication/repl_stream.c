@@ -294,8 +294,7 @@ void repl_stream_note_routed(struct repl_stream *s, const struct conn_request *r
         command.needs_basalt |= level == REPL_LEVEL_BASALT;
         command.excluded_levels = repl_relay_excluded_levels(request->command, request->argc, request->argv) |
                                   repl_level_excluded_by(level);
-        if (request->command->id == COMMAND_SELECT && num_parse_int(request->argv[1], &db) && db >= 0 &&
-            db <= INT32_MAX)
+        if (request->command->id == COMMAND_SELECT && num_parse_range(request->argv[1], 0, INT32_MAX, &db))
             command.db = (int)db;
     }
     command.is_store = command.excluded_levels != 0 && repl_relay_is_store(request->command);

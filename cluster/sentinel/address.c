@@ -10,8 +10,7 @@ bool sentinel_address_parse(const struct sentinel *s, struct bytes host, struct 
                             struct sentinel_address *address_out) {
     int64_t number;
     *address_out = (struct sentinel_address){0};
-    if (!sentinel_is_token(host, SENTINEL_HOST_SIZE - 1) ||
-        !sentinel_parse_range(port, 0, UINT16_MAX, &number))
+    if (!sentinel_is_token(host, SENTINEL_HOST_SIZE - 1) || !num_parse_range(port, 0, UINT16_MAX, &number))
         return false;
     memcpy(address_out->host, host.ptr, host.len);
     address_out->port = (int)number;

@@ -131,10 +131,10 @@ static void read_replica_fields(const struct sentinel *s, struct sentinel_report
             report->upstream_at = s->now;
         report->upstream = upstream;
     }
-    if (sentinel_parse_range(fields->link_down_s, -1, INT64_MAX / MS_PER_S, &down_s))
+    if (num_parse_range(fields->link_down_s, -1, INT64_MAX / MS_PER_S, &down_s))
         report->link_down_ms = down_s * MS_PER_S;
-    sentinel_parse_range(fields->priority, 0, INT64_MAX, &report->priority);
-    sentinel_parse_range(fields->offset, 0, INT64_MAX, &report->offset);
+    num_parse_range(fields->priority, 0, INT64_MAX, &report->priority);
+    num_parse_range(fields->offset, 0, INT64_MAX, &report->offset);
     report->is_announced = !bytes_is_word(fields->announced, "0");
 }
 
@@ -162,9 +162,9 @@ bool sentinel_info_read(struct sentinel_node *node, struct bytes reply) {
     report->has_keys = fields.database.len != 0;
     report->has_save_error = bytes_is_word(fields.save_status, "err");
     report->good_replicas_needed = 0;
-    sentinel_parse_range(fields.good_replicas_needed, 0, INT32_MAX, &report->good_replicas_needed);
+    num_parse_range(fields.good_replicas_needed, 0, INT32_MAX, &report->good_replicas_needed);
     report->handover_offset = -1;
-    sentinel_parse_range(fields.handover_offset, 0, INT64_MAX, &report->handover_offset);
+    num_parse_range(fields.handover_offset, 0, INT64_MAX, &report->handover_offset);
     (void)acceptor_record_parse(fields.acceptor, &report->acceptor);
     if (!sentinel_address_parse(s, fields.last_host, fields.last_port, &report->last_primary))
         report->last_primary.port = 0;

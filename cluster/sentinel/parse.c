@@ -20,14 +20,6 @@ bool sentinel_parse_id(struct bytes text, char *id_out) {
     return true;
 }
 
-bool sentinel_parse_range(struct bytes text, int64_t min, int64_t max, int64_t *value_out) {
-    int64_t value;
-    if (!num_parse_int(text, &value) || value < min || value > max)
-        return false;
-    *value_out = value;
-    return true;
-}
-
 bool sentinel_parse_resp(struct bytes *reply, char type, struct bytes *content_out) {
     int64_t len;
     if (!bytes_take_prefix(reply, (char[]){type, '\0'}))
@@ -36,7 +28,7 @@ bool sentinel_parse_resp(struct bytes *reply, char type, struct bytes *content_o
     bytes_take_prefix(reply, "\n");
     if (type != RESP_BULK)
         return true;
-    if (!sentinel_parse_range(*content_out, 0, (int64_t)reply->len - 2, &len))
+    if (!num_parse_range(*content_out, 0, (int64_t)reply->len - 2, &len))
         return false;
     *content_out = bytes_of(reply->ptr, (size_t)len);
     *reply = bytes_of(reply->ptr + len + 2, reply->len - (size_t)len - 2);

@@ -6,9 +6,8 @@
 /* True for 1 to len_max bytes that can stand in a hello, an event and INFO: no comma, space or control character. */
 bool sentinel_is_token(struct bytes text, size_t len_max);
 
-/* These write their result only on success. An id is a token of at most SENTINEL_ID_CHARS. */
+/* Writes its result only on success. An id is a token of at most SENTINEL_ID_CHARS. */
 bool sentinel_parse_id(struct bytes text, char *id_out);
-bool sentinel_parse_range(struct bytes text, int64_t min, int64_t max, int64_t *value_out);
 
 /* Removes one RESP2 value of this type from the front of a well-formed reply and returns its content. Of an array,
  * only the header is removed. False for another type or a null string. */

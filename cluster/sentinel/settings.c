@@ -88,7 +88,7 @@ static bool is_storable(struct bytes text) {
 
 static bool parse_number(const struct sentinel_setting *row, struct bytes value, int64_t *number_out) {
     if (row->kind == SETTING_NUMBER)
-        return sentinel_parse_range(value, row->min, row->max, number_out);
+        return num_parse_range(value, row->min, row->max, number_out);
     for (*number_out = 0; *number_out <= row->max; ++*number_out)
         if (bytes_is_word(value, row->words[*number_out]))
             return true;

@@ -29,7 +29,7 @@ static const char *read_id(const struct line *line) {
 }
 
 static const char *read_epoch(const struct line *line, int64_t *epoch_out) {
-    if (!sentinel_parse_range(line->args[0], 0, INT64_MAX, epoch_out))
+    if (!num_parse_range(line->args[0], 0, INT64_MAX, epoch_out))
         return "The epoch must be a non-negative integer";
     line->sentinel->current_epoch = MAX_OF(line->sentinel->current_epoch, *epoch_out);
     return NULL;

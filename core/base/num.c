@@ -121,6 +121,14 @@ bool num_parse_int(struct bytes text, int64_t *value_out) {
     return true;
 }
 
+bool num_parse_range(struct bytes text, int64_t min, int64_t max, int64_t *value_out) {
+    int64_t value;
+    if (!num_parse_int(text, &value) || value < min || value > max)
+        return false;
+    *value_out = value;
+    return true;
+}
+
 bool num_parse_memory(struct bytes text, uint64_t *bytes_out) {
     static const struct {
         const char *suffix;

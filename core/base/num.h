@@ -19,6 +19,9 @@ enum {
 bool num_parse_int(struct bytes text, int64_t *value_out);
 bool num_parse_uint(struct bytes text, uint64_t *value_out);
 
+/* Like num_parse_int, but also fails for a number below `min` or above `max`. */
+bool num_parse_range(struct bytes text, int64_t min, int64_t max, int64_t *value_out);
+
 /* Parses all of `text` as strtod does, including hexadecimal and "inf". Returns false for leading space, NaN, overflow,
  * underflow to zero, or input of NUM_DOUBLE_TEXT_MAX bytes or more. */
 bool num_parse_double(struct bytes text, double *value_out);

@@ -2,6 +2,7 @@
 #pragma once
 
 #include "core/base/keyhash.h"
+#include "core/base/num.h"
 
 struct slot_set {
     uint64_t words[KEYHASH_SLOT_COUNT / 64];
@@ -51,6 +52,18 @@ static inline unsigned slot_set__skip(const struct slot_set *set, unsigned from,
 /* The first member that is at least `from`; KEYHASH_SLOT_COUNT if there is none. */
 static inline unsigned slot_set_next(const struct slot_set *set, unsigned from) {
     return slot_set__skip(set, from, 0);
+}
+
+static inline bool slot_set_is_empty(const struct slot_set *set) {
+    return slot_set_next(set, 0) == KEYHASH_SLOT_COUNT;
+}
+
+/* Parses the number of a slot. Failure writes 0. */
+static inline bool slot_parse(struct bytes text, unsigned *slot_out) {
+    int64_t slot = 0;
+    bool is_valid = num_parse_range(text, 0, KEYHASH_SLOT_COUNT - 1, &slot);
+    *slot_out = (unsigned)slot;
+    return is_valid;
 }
 
 /* The last of the consecutive members that start at the member `first`. */

@@ -19,8 +19,8 @@ static struct hidden_slots *hidden_of(struct engine *engine) {
 }
 
 static void free_if_empty(struct engine *engine) {
-    if (slot_set_next(&engine->hidden_slots->importing, 0) < KEYHASH_SLOT_COUNT ||
-        slot_set_next(&engine->hidden_slots->trimming, 0) < KEYHASH_SLOT_COUNT)
+    if (!slot_set_is_empty(&engine->hidden_slots->importing) ||
+        !slot_set_is_empty(&engine->hidden_slots->trimming))
         return;
     mem_free(engine->hidden_slots);
     engine->hidden_slots = NULL;

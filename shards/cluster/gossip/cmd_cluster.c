@@ -146,17 +146,16 @@ void cmd_cluster_query(struct exec *x) {
 /* This shard's part of gossip_request.has_keys: for SETSLOT, whether it has keys in that slot, and otherwise whether it
  * has any. */
 static bool has_keys(struct shard *shard, const struct command *command, const struct bytes *argv) {
-    uint64_t slot;
+    unsigned slot;
     if (command->id != COMMAND_CLUSTER_SETSLOT)
         return hidden_slots_visible_keys(&shard->engine, 0) != 0;
-    return num_parse_uint(argv[2], &slot) && slot < KEYHASH_SLOT_COUNT &&
-           hidden_slots_visible_in_slot(&shard->engine, (unsigned)slot) != 0;
+    return slot_parse(argv[2], &slot) && hidden_slots_visible_in_slot(&shard->engine, slot) != 0;
 }
 
 static bool changes_moving_slot(const struct server *server, const struct gossip_request *request) {
-    uint64_t slot;
-    return request->id == COMMAND_CLUSTER_SETSLOT && num_parse_uint(request->argv[2], &slot) &&
-           slot < KEYHASH_SLOT_COUNT && migration_is_moving(server->shards[0], (unsigned)slot);
+    unsigned slot;
+    return request->id == COMMAND_CLUSTER_SETSLOT && slot_parse(request->argv[2], &slot) &&
+           migration_is_moving(server->shards[0], slot);
 }
 
 /* Runs a subcommand that changes the state, unless a shutdown, a slot migration or replication forbids it. The caller
@@ -233,7 +232,7 @@ static bool gives_away_writable_slot(const struct exec *x) {
     const struct cluster_view *view = slots_view(x->host);
     unsigned slot;
     return x->command->id == COMMAND_CLUSTER_SETSLOT && x->argc == 5 && bytes_is_word(x->argv[3], "node") &&
-           slots_parse(x->argv[2], &slot) && view->owner[slot] == CLUSTER_VIEW_MYSELF &&
+           slot_parse(x->argv[2], &slot) && view->owner[slot] == CLUSTER_VIEW_MYSELF &&
            view->migrating_to[slot] == CLUSTER_VIEW_NONE &&
            !bytes_equal(x->argv[4], bytes_cstr(view->nodes[CLUSTER_VIEW_MYSELF].id));
 }

@@ -47,8 +47,7 @@ static void apply_trim(struct shard *shard, const void *input, void *result) {
     hidden_slots_set_importing(&shard->engine, &update.importing);
     hidden_slots_begin_trim(&shard->engine, &update.trimmed);
     const struct hidden_slots *hidden = shard->engine.hidden_slots;
-    bool is_trimming = *(bool *)result =
-        hidden != NULL && slot_set_next(&hidden->trimming, 0) < KEYHASH_SLOT_COUNT;
+    bool is_trimming = *(bool *)result = hidden != NULL && !slot_set_is_empty(&hidden->trimming);
     if (is_trimming && !link_is_linked(&task->link)) {
         task->step = trim_step;
         task_add(shard, task);
@@ -107,7 +106,7 @@ void migration_trim(struct shard *shard, const struct slot_set *slots) {
     SLOT_SET_EACH(slot, &tasks->importing) { /* the import has trimmed them already */
         slot_set_remove(&trimmed, slot);
     }
-    if (slot_set_next(&trimmed, 0) < KEYHASH_SLOT_COUNT)
+    if (!slot_set_is_empty(&trimmed))
         slot_trim__update(shard, &tasks->importing, &trimmed);
 }
 

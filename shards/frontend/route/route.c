@@ -244,7 +244,7 @@ static void route_all(struct shard *shard, struct conn *conn, struct request *r)
     unsigned slot;
     if ((r->command->id == COMMAND_CLUSTER_COUNTKEYSINSLOT ||
          r->command->id == COMMAND_CLUSTER_GETKEYSINSLOT) &&
-        slots_parse(r->argv[2], &slot)) {
+        slot_parse(r->argv[2], &slot)) {
         route_to(shard, conn, shard_of_slot(shard->server, slot), r);
         return;
     }

@@ -99,9 +99,7 @@ static void offer(struct exec *x, struct repl_link *link) {
 static void confirm(struct exec *x, struct repl_link *link) {
     struct repl_senders *set = link->senders;
     int64_t use = REPL_STREAMS_UNUSED;
-    if (!num_parse_int(x->argv[2], &use) || use < REPL_STREAMS_STORE_BLOCKS ||
-        use > REPL_STREAMS_DECODE_BLOCKS)
-        use = REPL_STREAMS_UNUSED;
+    (void)num_parse_range(x->argv[2], REPL_STREAMS_STORE_BLOCKS, REPL_STREAMS_DECODE_BLOCKS, &use);
     if (use != REPL_STREAMS_UNUSED && (set == NULL || set->open_count != set->count)) {
         resp_errorf(x->out, "ERR not all shard streams are connected");
         return;

@@ -29,17 +29,11 @@ static struct repl_link *get_link(struct conn *conn) {
     return shard_conn_of(conn)->repl_link;
 }
 
-static void raise_offset(int64_t *offset, struct bytes text) {
-    int64_t value;
-    if (num_parse_int(text, &value) && value > *offset)
-        *offset = value;
-}
-
-/* REPLCONF ACK offset [FACK offset] [RELAY stock] */
+/* REPLCONF ACK offset [FACK offset] [RELAY stock]. An offset never falls. */
 static void note_ack(const struct exec *x, struct repl_link *link) {
-    raise_offset(&link->ack.applied, x->argv[2]);
+    (void)num_parse_range(x->argv[2], link->ack.applied, INT64_MAX, &link->ack.applied);
     if (x->argc >= 5 && bytes_is_word(x->argv[3], "fack"))
-        raise_offset(&link->ack.fsynced, x->argv[4]);
+        (void)num_parse_range(x->argv[4], link->ack.fsynced, INT64_MAX, &link->ack.fsynced);
     link->ack.is_relaying = bytes_is_word(x->argv[x->argc - 2], "relay");
     link->has_new_ack = true;
 }

@@ -132,7 +132,7 @@ static bool refuse(struct exec *x, const char *text) {
 }
 
 static bool parse_range(struct exec *x, struct query *q) {
-    if (!slots_parse(x->argv[3], &q->first) || !slots_parse(x->argv[4], &q->last))
+    if (!slot_parse(x->argv[3], &q->first) || !slot_parse(x->argv[4], &q->last))
         return refuse(x, "Invalid or out of range slot");
     if (q->first > q->last)
         resp_errorf(x->out, "ERR Start slot number %u is greater than end slot number %u", q->first, q->last);

@@ -27,13 +27,6 @@ struct slots_update {
     void *ctx;
 };
 
-bool slots_parse(struct bytes text, unsigned *slot_out) {
-    int64_t slot;
-    bool is_slot = num_parse_int(text, &slot) && slot >= 0 && slot < KEYHASH_SLOT_COUNT;
-    *slot_out = is_slot ? (unsigned)slot : 0;
-    return is_slot;
-}
-
 static bool are_alike(const struct cluster_view *view, unsigned a, unsigned b) {
     return view->owner[a] == view->owner[b] && view->migrating_to[a] == view->migrating_to[b] &&
            view->importing_from[a] == view->importing_from[b] &&

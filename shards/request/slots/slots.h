@@ -26,9 +26,6 @@ struct slots {
     uint64_t last_sequence; /* on shard 0: the number of the latest update that it has started */
 };
 
-/* Parses a slot number; false if it is none. */
-bool slots_parse(struct bytes text, unsigned *slot_out);
-
 /* In cluster mode, starts with a view in which no slot is served. */
 void slots_init(struct shard *shard);
 void slots_deinit(struct shard *shard);

@@ -62,17 +62,13 @@ static bool refuse(struct exec *x, const char *why) {
     return false;
 }
 
-static bool parse_positive(struct bytes text, int64_t max, int64_t *value_out) {
-    return num_parse_int(text, value_out) && *value_out >= 1 && *value_out <= max;
-}
-
 /* Parses the METRICS option at argv[*at], and advances *at past it. Returns false after replying with an error. */
 static bool parse_metrics(struct exec *x, int *at, struct hotkeys_session *session) {
     static const char *const names[HOTKEYS_METRICS] = {"CPU", "NET"};
     int64_t count;
     if (x->argc < *at + 2 || !bytes_is_word(x->argv[*at], "metrics"))
         return refuse(x, "METRICS parameter is required");
-    if (!parse_positive(x->argv[*at + 1], HOTKEYS_METRICS, &count))
+    if (!num_parse_range(x->argv[*at + 1], 1, HOTKEYS_METRICS, &count))
         return refuse(x, "METRICS count must be > 0 and <= 2");
     if ((*at += 2) + count > x->argc)
         return refuse(x, "METRICS count does not match number of metric types provided");
@@ -99,12 +95,12 @@ static bool parse_slots(struct exec *x, int *at, struct hotkeys_session *session
         return refuse(x, "SLOTS parameter cannot be used in non-cluster mode");
     if (session->has_slots)
         return refuse(x, "SLOTS parameter already specified");
-    if (!parse_positive(x->argv[*at + 1], KEYHASH_SLOT_COUNT, &count))
+    if (!num_parse_range(x->argv[*at + 1], 1, KEYHASH_SLOT_COUNT, &count))
         return refuse(x, "SLOTS count must be between 1 and 16384");
     if ((*at += 2) + count > x->argc)
         return refuse(x, "not enough slot numbers provided");
     for (unsigned slot; count > 0; count--, ++*at) {
-        if (!slots_parse(x->argv[*at], &slot))
+        if (!slot_parse(x->argv[*at], &slot))
             return refuse(x, "Invalid or out of range slot");
         if (!cluster_view_holds(slots_view(shard), slot)) {
             resp_errorf(x->out, "ERR slot %u not handled by this node", slot);
@@ -137,7 +133,7 @@ static bool parse_option(struct exec *x, int *at, struct hotkeys_session *sessio
         if (!bytes_is_word(x->argv[*at], numbers[i].name))
             continue;
         *at += 2;
-        return parse_positive(x->argv[*at - 1], numbers[i].max, numbers[i].value) ||
+        return num_parse_range(x->argv[*at - 1], 1, numbers[i].max, numbers[i].value) ||
                refuse(x, numbers[i].error);
     }
     return refuse(x, "syntax error");
