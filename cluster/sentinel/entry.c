@@ -43,7 +43,7 @@ struct sentinel *sentinel_new(const struct sentinel_options *options) {
     s->env = options->env;
     s->ctx = options->ctx;
     s->port = options->port;
-    s->requirepass = options->requirepass.len ? sentinel_copy_text(options->requirepass) : NULL;
+    s->requirepass = options->requirepass.len ? mem_dup_text(options->requirepass) : NULL;
     rng_init(&s->rng, options->seed);
     for (size_t i = 0; i < SENTINEL_ID_CHARS; i++)
         s->id[i] = "0123456789abcdef"[rng_below(&s->rng, 16)];

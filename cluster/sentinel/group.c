@@ -180,7 +180,7 @@ struct sentinel_group *sentinel_group_add(struct sentinel *s, const struct bytes
     }
     struct sentinel_group *group = mem_zalloc(sizeof *group);
     group->sentinel = s;
-    group->name = sentinel_copy_text(args[0]);
+    group->name = mem_dup_text(args[0]);
     group->quorum = quorum;
     group->down_after_ms = s->timing.default_down_after_ms;
     group->failover_timeout_ms = s->timing.default_failover_timeout_ms;

@@ -34,10 +34,3 @@ bool sentinel_parse_resp(struct bytes *reply, char type, struct bytes *content_o
     *reply = bytes_of(reply->ptr + len + 2, reply->len - (size_t)len - 2);
     return true;
 }
-
-char *sentinel_copy_text(struct bytes text) {
-    char *copy = mem_zalloc(text.len + 1);
-    if (text.len)
-        memcpy(copy, text.ptr, text.len);
-    return copy;
-}

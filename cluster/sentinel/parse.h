@@ -12,6 +12,3 @@ bool sentinel_parse_id(struct bytes text, char *id_out);
 /* Removes one RESP2 value of this type from the front of a well-formed reply and returns its content. Of an array,
  * only the header is removed. False for another type or a null string. */
 bool sentinel_parse_resp(struct bytes *reply, char type, struct bytes *content_out);
-
-/* Gives a NUL-terminated copy, for mem_free. */
-char *sentinel_copy_text(struct bytes text);

@@ -34,7 +34,7 @@ void sentinel_scripts_add(struct sentinel *s, const char *const *args) {
         count++;
     char **argv = mem_zalloc((count + 1) * sizeof *argv);
     for (size_t i = 0; i < count; i++)
-        argv[i] = sentinel_copy_text(bytes_cstr(args[i]));
+        argv[i] = mem_dup_text(bytes_cstr(args[i]));
     s->scripts[s->script_count++] = (struct sentinel_script){.argv = argv};
 }
 

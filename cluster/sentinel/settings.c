@@ -96,7 +96,7 @@ static bool parse_number(const struct sentinel_setting *row, struct bytes value,
 }
 
 static bool is_executable(const struct sentinel *s, struct bytes value) {
-    char *path = sentinel_copy_text(value);
+    char *path = mem_dup_text(value);
     bool result = s->env->is_executable(s->ctx, path);
     mem_free(path);
     return result;
@@ -118,7 +118,7 @@ void sentinel_setting_put(const struct sentinel_setting *row, void *owner, struc
     void *field = (char *)owner + row->offset;
     if (is_string(row)) {
         mem_free(*(char **)field);
-        *(char **)field = value.len ? sentinel_copy_text(value) : NULL;
+        *(char **)field = value.len ? mem_dup_text(value) : NULL;
     } else {
         must(parse_number(row, value, field));
     }
@@ -170,8 +170,7 @@ bool sentinel_rename_put(struct sentinel_group *group, struct bytes from, struct
         return true;
     if (group->rename_count == SENTINEL_RENAMES_MAX)
         return false;
-    group->renames[group->rename_count++] =
-        (struct config_rename){sentinel_copy_text(from), sentinel_copy_text(to)};
+    group->renames[group->rename_count++] = (struct config_rename){mem_dup_text(from), mem_dup_text(to)};
     return true;
 }
 

@@ -556,6 +556,14 @@ static void *mem_zero_lazily(char *block, size_t bytes) {
     return block;
 }
 
+char *mem_dup_text(struct bytes text) {
+    char *copy = mem_alloc(text.len + 1);
+    if (text.len != 0)
+        memcpy(copy, text.ptr, text.len);
+    copy[text.len] = '\0';
+    return copy;
+}
+
 void *mem_zalloc_sparse(size_t bytes) {
     return mem_zero_lazily(mem_alloc(bytes), bytes);
 }

@@ -22,6 +22,7 @@
 
 #include "core/base/attr.h"
 #include "core/base/budget.h"
+#include "core/base/bytes.h"
 
 #include <stdbool.h>
 #include <stdint.h>
@@ -71,6 +72,9 @@ void *mem_try_zalloc_tight(size_t bytes) ATTR_MUST_USE;
 
 /* Allocates an uncounted block from mimalloc, with any power-of-two alignment. NULL when there is no memory. */
 void *mem_try_alloc_aligned(size_t bytes, size_t alignment) ATTR_MUST_USE;
+
+/* Gives a NUL-terminated copy of the text. */
+char *mem_dup_text(struct bytes text) ATTR_MUST_USE;
 
 /* Frees `block`; NULL is allowed. */
 void mem_free(void *block);

@@ -63,7 +63,7 @@ static void copy_row(const struct config *cfg, unsigned id, struct config *copy_
     text->len = 0;
     config_print(cfg, id, text);
     if (row->kind == CONFIG__STRING) {
-        *(char **)config__field(copy_out, row) = text->len ? config__dup(buf_bytes(text)) : NULL;
+        *(char **)config__field(copy_out, row) = text->len ? mem_dup_text(buf_bytes(text)) : NULL;
         return;
     }
     struct buf error;
@@ -83,9 +83,9 @@ void config_copy(const struct config *cfg, struct config *copy_out) {
     copy_out->renames = cfg->rename_count ? mem_alloc(cfg->rename_count * sizeof(*cfg->renames)) : NULL;
     copy_out->rename_count = cfg->rename_count;
     for (size_t i = 0; i < cfg->rename_count; i++)
-        copy_out->renames[i] = (struct config_rename){config__dup(bytes_cstr(cfg->renames[i].from)),
-                                                      config__dup(bytes_cstr(cfg->renames[i].to))};
-    copy_out->config_file = cfg->config_file ? config__dup(bytes_cstr(cfg->config_file)) : NULL;
+        copy_out->renames[i] = (struct config_rename){mem_dup_text(bytes_cstr(cfg->renames[i].from)),
+                                                      mem_dup_text(bytes_cstr(cfg->renames[i].to))};
+    copy_out->config_file = cfg->config_file ? mem_dup_text(bytes_cstr(cfg->config_file)) : NULL;
     copy_out->is_sentinel = cfg->is_sentinel;
     copy_out->save_is_given = cfg->save_is_given;
 }

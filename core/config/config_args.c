@@ -84,16 +84,16 @@ static void set_defaults(struct config *cfg, bool is_sentinel) {
 /* Gives an absolute version of `path`, without resolving symbolic links. */
 static char *absolute_path(const char *path) {
     if (path[0] == '/')
-        return config__dup(bytes_cstr(path));
+        return mem_dup_text(bytes_cstr(path));
     char directory[PATH_MAX];
     if (io_fs_realpath(io_system_fs(), ".", directory) != ERR_OK)
-        return config__dup(bytes_cstr(path));
+        return mem_dup_text(bytes_cstr(path));
     while (path[0] == '.' && path[1] == '/')
         path += 2;
     struct buf text;
     buf_init(&text);
     buf_printf(&text, "%s%s%s", directory, strcmp(directory, "/") == 0 ? "" : "/", path);
-    char *copy = config__dup(buf_bytes(&text));
+    char *copy = mem_dup_text(buf_bytes(&text));
     buf_deinit(&text);
     return copy;
 }
@@ -147,7 +147,7 @@ enum config_args config_load_args(struct config *cfg, int argc, char *const argv
     buf_put_char(&text, '\n');
     buf_put_bytes(&text, buf_bytes(&lines));
     mem_free(cfg->overrides);
-    cfg->overrides = config__dup(buf_bytes(&text));
+    cfg->overrides = mem_dup_text(buf_bytes(&text));
     buf_deinit(&text);
     buf_deinit(&lines);
     return is_done ? CONFIG_ARGS_RUN : CONFIG_ARGS_ERROR;

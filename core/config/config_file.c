@@ -47,7 +47,7 @@ static bool add_rename(struct parser *parser, const struct config__tokens *token
         return config__reject(why, "No such command in rename-command");
     cfg->renames = mem_realloc(cfg->renames, (cfg->rename_count + 1) * sizeof(*cfg->renames));
     cfg->renames[cfg->rename_count++] =
-        (struct config_rename){config__dup(tokens->items[1]), config__dup(tokens->items[2])};
+        (struct config_rename){mem_dup_text(tokens->items[1]), mem_dup_text(tokens->items[2])};
     return true;
 }
 

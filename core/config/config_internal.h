@@ -36,9 +36,6 @@ void config__put_memory(struct buf *out, uint64_t bytes);
 /* Returns `line` without leading and trailing whitespace. */
 struct bytes config__trim(struct bytes line);
 
-/* Gives a NUL-terminated copy; free it with mem_free. */
-char *config__dup(struct bytes text);
-
 /* ---- files */
 
 /* Appends the rest of the stream. On failure returns false with errno set. */

@@ -93,7 +93,7 @@ static void read_lines(struct rewrite *rewrite, struct bytes text) {
 
 /* Replaces the owner's next unused line. If there is none, appends the line when is_needed. */
 static void put_line(struct rewrite *rewrite, unsigned owner, struct bytes text, bool is_needed) {
-    char *own = config__dup(text);
+    char *own = mem_dup_text(text);
     struct bytes copy = bytes_of(own, text.len);
     for (size_t i = 0; i < rewrite->lines.count; i++) {
         struct line *line = &rewrite->lines.items[i];

@@ -44,7 +44,7 @@ void config__list_deinit(struct config_list *list) {
 struct config_list config__list_of(const struct bytes *items, size_t count) {
     struct config_list list = {count ? mem_alloc(count * sizeof(*list.items)) : NULL, count};
     for (size_t i = 0; i < count; i++)
-        list.items[i] = config__dup(items[i]);
+        list.items[i] = mem_dup_text(items[i]);
     return list;
 }
 
@@ -120,7 +120,7 @@ static bool secret_set(struct config *cfg, void *field, const struct bytes *args
     if (count != 1)
         return config__reject(error_out, "wrong number of arguments");
     struct config_secret *secret = field;
-    char *copy = args[0].len ? config__dup(args[0]) : NULL;
+    char *copy = args[0].len ? mem_dup_text(args[0]) : NULL;
     mem_free(secret->ptr);
     *secret = (struct config_secret){copy, args[0].len};
     return true;

@@ -122,11 +122,3 @@ struct bytes config__trim(struct bytes line) {
         line.len--;
     return line;
 }
-
-char *config__dup(struct bytes text) {
-    char *copy = mem_alloc(text.len + 1);
-    if (text.len)
-        memcpy(copy, text.ptr, text.len);
-    copy[text.len] = 0;
-    return copy;
-}

@@ -212,7 +212,7 @@ static bool set_string(unsigned id, char **field, struct bytes text, enum config
                        struct buf *error_out) {
     if (text.len && memchr(text.ptr, 0, text.len))
         return config__reject(error_out, "argument must not contain a zero byte");
-    char *copy = config__dup(text);
+    char *copy = mem_dup_text(text);
     if (!check_string(id, copy, source, error_out)) {
         mem_free(copy);
         return false;
@@ -304,7 +304,7 @@ void config__set_default(struct config *cfg, unsigned id) {
     case CONFIG__DOUBLE: *(double *)field = row->real->value; break;
     case CONFIG__MEMORY: *(uint64_t *)field = row->number; break;
     case CONFIG__ENUM: *(int *)field = (int)row->number; break;
-    case CONFIG__STRING: *(char **)field = row->text ? config__dup(bytes_cstr(row->text)) : NULL; break;
+    case CONFIG__STRING: *(char **)field = row->text ? mem_dup_text(bytes_cstr(row->text)) : NULL; break;
     case CONFIG__SPECIAL: {
         struct buf error;
         buf_init(&error);
