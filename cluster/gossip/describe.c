@@ -10,16 +10,6 @@
 #include <inttypes.h>
 #include <stdlib.h>
 
-static void put_pair(struct resp_out *out, const char *name, struct bytes value) {
-    resp_bulk_cstr(out, name);
-    resp_bulk(out, value);
-}
-
-static void put_int_pair(struct resp_out *out, const char *name, int64_t value) {
-    resp_bulk_cstr(out, name);
-    resp_int(out, value);
-}
-
 /* The host that clients should connect to. */
 static struct bytes endpoint_of(const struct gossip *g, const struct gossip_node *node) {
     if (g->settings.endpoint == CLUSTER_ENDPOINT_HOSTNAME)
@@ -91,9 +81,9 @@ static void put_range_node(const struct gossip *g, const struct gossip_node *nod
     resp_bulk_cstr(out, node->id);
     resp_map(out, (size_t)adds_ip + adds_hostname);
     if (adds_ip)
-        put_pair(out, "ip", bytes_cstr(node->address.ip));
+        resp_pair(out, "ip", bytes_cstr(node->address.ip));
     if (adds_hostname)
-        put_pair(out, "hostname", buf_bytes(&node->hostname));
+        resp_pair(out, "hostname", buf_bytes(&node->hostname));
 }
 
 void gossip_describe_slots(struct gossip *g, const struct gossip_request *r) {
@@ -125,18 +115,21 @@ static void put_shard_node(const struct gossip *g, const struct gossip_node *nod
     const struct bus_address *address = &node->address;
     bool is_loading = gossip_is_replica(node) && node->offset == 0;
     resp_map(out, (size_t)6 + (address->port != 0) + (address->tls_port != 0) + (node->hostname.len != 0));
-    put_pair(out, "id", bytes_cstr(node->id));
+    resp_pair(out, "id", bytes_cstr(node->id));
     if (address->port != 0)
-        put_int_pair(out, "port", address->port);
+        resp_pair_int(out, "port", address->port);
     if (address->tls_port != 0)
-        put_int_pair(out, "tls-port", address->tls_port);
-    put_pair(out, "ip", bytes_cstr(address->ip));
-    put_pair(out, "endpoint", endpoint_of(g, node));
+        resp_pair_int(out, "tls-port", address->tls_port);
+    resp_pair(out, "ip", bytes_cstr(address->ip));
+    resp_pair(out, "endpoint", endpoint_of(g, node));
     if (node->hostname.len != 0)
-        put_pair(out, "hostname", buf_bytes(&node->hostname));
-    put_pair(out, "role", bytes_cstr(gossip_is_replica(node) ? "replica" : "master"));
-    put_int_pair(out, "replication-offset", node->offset);
-    put_pair(out, "health", bytes_cstr(node->flags & NODE_FAIL ? "fail" : is_loading ? "loading" : "online"));
+        resp_pair(out, "hostname", buf_bytes(&node->hostname));
+    resp_pair(out, "role", bytes_cstr(gossip_is_replica(node) ? "replica" : "master"));
+    resp_pair_int(out, "replication-offset", node->offset);
+    resp_pair(out, "health",
+              bytes_cstr(node->flags & NODE_FAIL ? "fail"
+                         : is_loading            ? "loading"
+                                                 : "online"));
 }
 
 static void put_shard(const struct gossip *g, struct gossip_node *const *nodes, size_t count,
@@ -195,12 +188,12 @@ static bool put_link(const struct gossip_link *link, struct resp_out *out) {
     if (!link)
         return false;
     resp_map(out, 6);
-    put_pair(out, "direction", bytes_cstr(link->is_inbound ? "from" : "to"));
-    put_pair(out, "node", bytes_cstr(link->node->id));
-    put_int_pair(out, "create-time", link->created_wall_ms);
-    put_pair(out, "events", bytes_cstr(link->unsent_bytes != 0 ? "rw" : "r"));
-    put_int_pair(out, "send-buffer-allocated", (int64_t)(link->unsent_bytes + link->out.cap));
-    put_int_pair(out, "send-buffer-used", (int64_t)(link->unsent_bytes + link->out.len));
+    resp_pair(out, "direction", bytes_cstr(link->is_inbound ? "from" : "to"));
+    resp_pair(out, "node", bytes_cstr(link->node->id));
+    resp_pair_int(out, "create-time", link->created_wall_ms);
+    resp_pair(out, "events", bytes_cstr(link->unsent_bytes != 0 ? "rw" : "r"));
+    resp_pair_int(out, "send-buffer-allocated", (int64_t)(link->unsent_bytes + link->out.cap));
+    resp_pair_int(out, "send-buffer-used", (int64_t)(link->unsent_bytes + link->out.len));
     return true;
 }
 

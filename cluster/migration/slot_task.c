@@ -38,9 +38,7 @@ void slot_task_fail(struct slot_task *task, const char *format, ...) {
 }
 
 struct resp_out slot_task_put_command(struct buf *out, const char *subcommand, size_t argc) {
-    struct resp_out resp = {.buf = out, .proto = 2};
-    resp_array(&resp, 3 + argc);
-    resp_bulk_cstr(&resp, "CLUSTER");
+    struct resp_out resp = resp_command(out, 3 + argc, "CLUSTER");
     resp_bulk_cstr(&resp, "SYNCSLOTS");
     resp_bulk_cstr(&resp, subcommand);
     return resp;

@@ -10,10 +10,7 @@ enum { FIXED_ARGS = 5 };
 static const int64_t BYTES_MAX = (int64_t)1 << 40;
 
 void repl_descriptor_put(struct buf *to, const struct repl_descriptor *descriptor) {
-    struct resp_out out;
-    resp_out_init(&out, to, 2);
-    resp_array(&out, FIXED_ARGS + 2 * (size_t)descriptor->count);
-    resp_bulk_cstr(&out, "REPLCONF");
+    struct resp_out out = resp_command(to, FIXED_ARGS + 2 * (size_t)descriptor->count, "REPLCONF");
     resp_bulk_cstr(&out, "ROUND");
     resp_bulk_int(&out, descriptor->extent.bytes);
     resp_bulk_int(&out, descriptor->extent.db_before);

@@ -14,19 +14,9 @@
 enum { LINE_BYTES_MAX = 8192 }; /* enough for an acceptor record with the longest addresses */
 enum { COMPRESSED_SEARCH_BYTES = 16 << 10 };
 
-/* Appends the start of a command with `argc` arguments; the caller writes the others. */
-static struct resp_out begin_command(struct buf *buf, size_t argc, const char *name) {
-    struct resp_out out;
-    resp_out_init(&out, buf, 2);
-    resp_array(&out, argc);
-    resp_bulk_cstr(&out, name);
-    return out;
-}
-
 static void put_option(struct repl_handshake *h, const char *name, const char *value) {
-    struct resp_out out = begin_command(&h->options, 3, "REPLCONF");
-    resp_bulk_cstr(&out, name);
-    resp_bulk_cstr(&out, value);
+    struct resp_out out = resp_command(&h->options, 3, "REPLCONF");
+    resp_pair(&out, name, bytes_cstr(value));
     h->option_replies++;
 }
 
@@ -34,11 +24,9 @@ static void put_option(struct repl_handshake *h, const char *name, const char *v
 static void put_version_capabilities(struct repl_handshake *h) {
     static const char *const names[] = {REPL_LEVEL_CAPABILITY, REPL_LISTPACKS_CAPABILITY,
                                         REPL_ANNOUNCEMENTS_CAPABILITY};
-    struct resp_out out = begin_command(&h->options, 1 + 2 * COUNT_OF(names), "REPLCONF");
-    for (size_t i = 0; i < COUNT_OF(names); i++) {
-        resp_bulk_cstr(&out, "capa");
-        resp_bulk_cstr(&out, names[i]);
-    }
+    struct resp_out out = resp_command(&h->options, 1 + 2 * COUNT_OF(names), "REPLCONF");
+    for (size_t i = 0; i < COUNT_OF(names); i++)
+        resp_pair(&out, "capa", bytes_cstr(names[i]));
     h->option_replies++;
 }
 
@@ -97,12 +85,12 @@ void repl_handshake_init(struct repl_handshake *h, const struct repl_handshake_o
     h->ctx = options->ctx;
 
     snprintf(h->id, sizeof h->id, "%s", options->id ? options->id : "?");
-    struct resp_out psync = begin_command(&h->psync, options->is_failover ? 4 : 3, "PSYNC");
+    struct resp_out psync = resp_command(&h->psync, options->is_failover ? 4 : 3, "PSYNC");
     resp_bulk_cstr(&psync, h->id);
     resp_bulk_int(&psync, options->id ? options->offset + 1 : -1);
     if (options->is_failover)
         resp_bulk_cstr(&psync, "FAILOVER");
-    (void)begin_command(out, 1, "PING");
+    (void)resp_command(out, 1, "PING");
 }
 
 void repl_handshake_deinit(struct repl_handshake *h) {
@@ -114,7 +102,7 @@ void repl_handshake_deinit(struct repl_handshake *h) {
 
 void repl_handshake_end_streams(struct repl_handshake *h, bool is_used, struct buf *out) {
     must(h->state == REPL_HANDSHAKE_STREAMS);
-    struct resp_out option = begin_command(out, 3, "REPLCONF");
+    struct resp_out option = resp_command(out, 3, "REPLCONF");
     resp_bulk_cstr(&option, "shard-streams");
     h->streams = is_used ? h->streams : REPL_STREAMS_UNUSED;
     resp_bulk_int(&option, h->streams);
@@ -125,26 +113,23 @@ unsigned repl_handshake_put_stream(const struct repl_handshake *h,
                                    const struct repl_handshake_options *options, unsigned index,
                                    struct buf *out) {
     bool has_auth = put_auth(options, out);
-    struct resp_out request = begin_command(out, 5, "REPLCONF");
-    resp_bulk_cstr(&request, "stream");
-    resp_bulk_cstr(&request, h->token);
+    struct resp_out request = resp_command(out, 5, "REPLCONF");
+    resp_pair(&request, "stream", bytes_cstr(h->token));
     resp_bulk_cstr(&request, "index");
     resp_bulk_int(&request, index);
     return 1U + has_auth;
 }
 
 void repl_handshake_put_ack(struct buf *out, int64_t applied, int64_t fsynced, bool is_relaying) {
-    struct resp_out ack = begin_command(out, (fsynced < 0 ? 3U : 5U) + (is_relaying ? 2U : 0U), "REPLCONF");
+    struct resp_out ack = resp_command(out, (fsynced < 0 ? 3U : 5U) + (is_relaying ? 2U : 0U), "REPLCONF");
     resp_bulk_cstr(&ack, "ACK");
     resp_bulk_int(&ack, applied);
     if (fsynced >= 0) {
         resp_bulk_cstr(&ack, "FACK");
         resp_bulk_int(&ack, fsynced);
     }
-    if (is_relaying) {
-        resp_bulk_cstr(&ack, "RELAY");
-        resp_bulk_cstr(&ack, "stock");
-    }
+    if (is_relaying)
+        resp_pair(&ack, "RELAY", BYTES_LIT("stock"));
 }
 
 /* ---- replies ---- */

@@ -46,8 +46,7 @@ static void reply_options(const struct sentinel *s, enum sentinel_scope scope, c
             is_wanted = glob_match(patterns[i], bytes_cstr(row->name), GLOB_NOCASE);
         if (!is_wanted || (row->flags & SETTING_FILE_ONLY))
             continue;
-        resp_bulk_cstr(out, row->name);
-        resp_bulk(out, sentinel_setting_get(row, s, scratch));
+        resp_pair(out, row->name, sentinel_setting_get(row, s, scratch));
         pairs++;
     }
     resp_defer_map(out, mark, pairs);

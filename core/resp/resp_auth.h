@@ -7,9 +7,7 @@
  * user; an empty user name is sent as it is. */
 static inline void resp_auth_put(struct buf *out, const char *name, struct bytes user,
                                  struct bytes password) {
-    struct resp_out resp = {.buf = out, .proto = 2};
-    resp_array(&resp, user.ptr != NULL ? 3 : 2);
-    resp_bulk_cstr(&resp, name);
+    struct resp_out resp = resp_command(out, user.ptr != NULL ? 3 : 2, name);
     if (user.ptr != NULL)
         resp_bulk(&resp, user);
     resp_bulk(&resp, password);

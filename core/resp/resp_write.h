@@ -248,6 +248,25 @@ static inline void resp_attribute(struct resp_out *o, size_t pairs) {
     resp__header(o, RESP_ATTRIBUTE, (int64_t)pairs);
 }
 
+/* One pair of a map: the name as a bulk string, and its value. */
+static inline void resp_pair(struct resp_out *o, const char *name, struct bytes value) {
+    resp_bulk_cstr(o, name);
+    resp_bulk(o, value);
+}
+
+static inline void resp_pair_int(struct resp_out *o, const char *name, int64_t value) {
+    resp_bulk_cstr(o, name);
+    resp_int(o, value);
+}
+
+/* Begins a command for another server. `argc` counts the name; the caller writes the other arguments to the result. */
+static inline struct resp_out resp_command(struct buf *to, size_t argc, const char *name) {
+    struct resp_out o = {.buf = to, .proto = 2};
+    resp_array(&o, argc);
+    resp_bulk_cstr(&o, name);
+    return o;
+}
+
 /* ---- Aggregates with a deferred length ----
  *
  * A mark is a buffer offset. Nested marks must be completed innermost first, because inserting a header shifts

@@ -64,14 +64,10 @@ void cmd_backup_status(struct exec *x) {
     };
     const struct backup_status *status = backup_status(server_of(x));
     resp_map(x->out, 4);
-    resp_bulk_cstr(x->out, "state");
-    resp_bulk_cstr(x->out, states[status->state]);
-    resp_bulk_cstr(x->out, "error");
-    resp_bulk_cstr(x->out, status->error);
-    resp_bulk_cstr(x->out, "start_time");
-    resp_int(x->out, status->start_s);
-    resp_bulk_cstr(x->out, "end_time");
-    resp_int(x->out, status->end_s);
+    resp_pair(x->out, "state", bytes_cstr(states[status->state]));
+    resp_pair(x->out, "error", bytes_cstr(status->error));
+    resp_pair_int(x->out, "start_time", status->start_s);
+    resp_pair_int(x->out, "end_time", status->end_s);
 }
 
 void cmd_backup_list(struct exec *x) {

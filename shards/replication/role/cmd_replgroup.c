@@ -78,14 +78,10 @@ void cmd_replgroup_members(struct exec *x) {
         address.len = 0;
         acceptor_address_put(&record->addresses[i], &address);
         resp_map(x->out, 4);
-        resp_bulk_cstr(x->out, "id");
-        resp_bulk(x->out, bytes_of(id, num_from_uint(id, record->members[i])));
-        resp_bulk_cstr(x->out, "address");
-        resp_bulk(x->out, address.len != 0 ? buf_bytes(&address) : BYTES_LIT(""));
-        resp_bulk_cstr(x->out, "state");
-        resp_bulk_cstr(x->out, i < record->settled ? "settled" : "pending");
-        resp_bulk_cstr(x->out, "link");
-        resp_bulk_cstr(x->out, describe_link(x, w, i));
+        resp_pair(x->out, "id", bytes_of(id, num_from_uint(id, record->members[i])));
+        resp_pair(x->out, "address", address.len != 0 ? buf_bytes(&address) : BYTES_LIT(""));
+        resp_pair(x->out, "state", bytes_cstr(i < record->settled ? "settled" : "pending"));
+        resp_pair(x->out, "link", bytes_cstr(describe_link(x, w, i)));
     }
     buf_deinit(&address);
 }

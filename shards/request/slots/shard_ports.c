@@ -114,16 +114,6 @@ static void reply_slots(const struct topology *t, struct resp_out *out) {
     }
 }
 
-static void put_text(struct resp_out *out, const char *name, struct bytes value) {
-    resp_bulk_cstr(out, name);
-    resp_bulk(out, value);
-}
-
-static void put_int(struct resp_out *out, const char *name, int value) {
-    resp_bulk_cstr(out, name);
-    resp_int(out, value);
-}
-
 static void reply_shards(const struct topology *t, struct resp_out *out) {
     resp_array(out, t->server->shard_count);
     for (unsigned i = 0; i < t->server->shard_count; i++) {
@@ -136,13 +126,13 @@ static void reply_shards(const struct topology *t, struct resp_out *out) {
         resp_bulk_cstr(out, "nodes");
         resp_array(out, 1);
         resp_map(out, 7);
-        put_text(out, "id", bytes_cstr(node.id));
-        put_int(out, shard_ports_is_tls(t->config) ? "tls-port" : "port", node.port);
-        put_text(out, "ip", t->host);
-        put_text(out, "endpoint", t->host);
-        put_text(out, "role", BYTES_LIT("master"));
-        put_int(out, "replication-offset", 0);
-        put_text(out, "health", BYTES_LIT("online"));
+        resp_pair(out, "id", bytes_cstr(node.id));
+        resp_pair_int(out, shard_ports_is_tls(t->config) ? "tls-port" : "port", node.port);
+        resp_pair(out, "ip", t->host);
+        resp_pair(out, "endpoint", t->host);
+        resp_pair(out, "role", BYTES_LIT("master"));
+        resp_pair_int(out, "replication-offset", 0);
+        resp_pair(out, "health", BYTES_LIT("online"));
     }
 }
 
