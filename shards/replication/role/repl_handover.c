@@ -83,21 +83,16 @@ static void announce_request(struct shard *shard, ATTR_UNUSED const void *input,
     (void)pubsub_deliver(shard, TOPIC_CHANNELS, BYTES_LIT(SENTINEL_HANDOVER_CHANNEL), BYTES_LIT("stopping"));
 }
 
-static void on_request_announced(struct shard *shard, ATTR_UNUSED struct scatter_gather *gather,
-                                 ATTR_UNUSED struct resp_out *out) {
+static void request_handover(struct shard *shard) {
+    static const struct scatter_gather_ops ops = {.collect = announce_request};
+    struct repl_role *role = shard->server->repl.role;
+    role->handover = REPL_HANDOVER_REQUESTED;
+    role->handover_offset = shard->server->repl.history->backlog.end;
     logger_log(&shard->server->logger, LOGLEVEL_NOTICE,
                "Asking the %s to promote a replica before shutting down. Writes stay paused until "
                "then, for at most shutdown-timeout. SHUTDOWN NOW skips this.",
                shard->server->gossip != NULL ? "cluster" : "sentinels");
     repl_wake(shard);
-}
-
-static void request_handover(struct shard *shard) {
-    static const struct scatter_gather_ops ops = {.collect = announce_request,
-                                                  .finish = on_request_announced};
-    struct repl_role *role = shard->server->repl.role;
-    role->handover = REPL_HANDOVER_REQUESTED;
-    role->handover_offset = shard->server->repl.history->backlog.end;
     scatter_gather_start_silent(shard, &ops, NULL);
 }
 

@@ -112,14 +112,8 @@ static void redirect_shard(struct shard *shard, ATTR_UNUSED const void *input, A
     }
 }
 
-static void on_redirected(struct shard *shard, ATTR_UNUSED struct scatter_gather *gather,
-                          ATTR_UNUSED struct resp_out *out) {
-    repl_wake(shard);
-}
-
 static void release_writes(struct shard *shard) {
-    static const struct scatter_gather_ops redirect = {
-        .collect = redirect_shard, .finish = on_redirected, .needs_thread = true};
+    static const struct scatter_gather_ops redirect = {.collect = redirect_shard, .needs_thread = true};
     struct repl_role *role = shard->server->repl.role;
     must(role->failover == REPL_FAILOVER_NONE); /* I5 */
     change_state(shard, REPL_ROLE_PENDING, REPL_ROLE_STEADY);

@@ -95,7 +95,8 @@ static void scatter_gather_free(struct shard *shard, struct scatter_gather *g) {
 static void scatter_gather_finish(struct shard *shard, struct scatter_gather *g) {
     link_remove(&g->link);
     if (!g->deferred) {
-        g->ops->finish(shard, g, NULL);
+        if (g->ops->finish != NULL)
+            g->ops->finish(shard, g, NULL);
         scatter_gather_free(shard, g);
         return;
     }

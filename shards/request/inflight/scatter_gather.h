@@ -37,7 +37,7 @@ struct scatter_gather_ops {
      * acknowledge. */
     void (*collect)(struct shard *shard, const void *input, void *result);
     /* Called when all results are in. Writes exactly one reply to `out` (NULL if no command waits) or calls
-     * scatter_gather_again. Frees what the results own, but not the results. */
+     * scatter_gather_again. Frees what the results own, but not the results. May be NULL if no command waits. */
     void (*finish)(struct shard *shard, struct scatter_gather *gather, struct resp_out *out);
     /* `collect` must run on the shard's own thread, not by a visitor: the shard is woken for it. */
     bool needs_thread;
