@@ -27,7 +27,7 @@ struct hooks {
     void (*set_directive)(struct shard *shard, struct bytes name, struct bytes value);
     /* Makes the final snapshot record its position in the replication stream; see replication_put_position. */
     void (*put_repl_position)(struct shard *shard, struct snapshot *snapshot, struct rdb_file_info *info);
-    /* Starts a replication round; see replication_collect. */
+    /* Starts a replication round; see repl_round_collect. */
     void (*collect_replication)(struct shard *shard);
     /* Makes a reply wait for earlier writes; see commit_await_all. */
     uint64_t (*await_all)(struct shard *shard, const struct request *request);

@@ -13,6 +13,7 @@
 #include "shards/cluster/gossip/gossip_internal.h"
 #include "shards/cluster/migration/migration.h"
 #include "shards/replication/role/repl_acceptor.h"
+#include "shards/replication/role/repl_handover.h"
 #include "shards/replication/role/replication.h"
 #include "shards/request/gate/gate_cause.h"
 #include "shards/request/slots/slots.h"
@@ -118,7 +119,7 @@ static void end_transaction(struct gossip_host *host) {
 
 /* Passes a shutdown's request for a successor, or its end, to the state machine. */
 static void relay_handover(struct server *server, struct gossip_host *host) {
-    int64_t offset = replication_handover_offset(server);
+    int64_t offset = repl_handover_offset(server);
     if (LIKELY(offset < 0 && !host->is_handing_over))
         return;
     bool is_declined = !gossip_handover_request(gossip_host__lock(host), offset);
@@ -127,7 +128,7 @@ static void relay_handover(struct server *server, struct gossip_host *host) {
         gossip_host__wake(host);
     host->is_handing_over = offset >= 0;
     if (is_declined)
-        replication_decline_handover(server);
+        repl_handover_decline(server);
 }
 
 void gossip_host_run(struct shard *shard) {

@@ -163,14 +163,6 @@ void repl_link_run(struct shard *shard) {
     }
 }
 
-unsigned repl_link_count(const struct shard *shard) {
-    const struct link *links = &shard->as_primary->links;
-    unsigned count = 0;
-    LINK_FOR_EACH (const struct repl_link, link, links, link)
-        count++;
-    return count;
-}
-
 void repl_link_conn_gone(struct conn *conn) {
     struct repl_link *link = shard_conn_of(conn)->repl_link;
     if (link == NULL)

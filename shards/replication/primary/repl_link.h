@@ -11,6 +11,5 @@ void repl_link__send(struct shard *shard, struct repl_session *session);
 /* On any shard's own thread: reports the progress of its replica connections. */
 void repl_link_run(struct shard *shard);
 
-/* See replication_count_links and replication_conn_gone. */
-unsigned repl_link_count(const struct shard *shard);
+/* The connection is about to be freed. The caller holds the baton. */
 void repl_link_conn_gone(struct conn *conn);

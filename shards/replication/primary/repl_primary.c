@@ -68,7 +68,7 @@ void repl_primary__activate(struct shard *shard) {
     history->is_active = true;
     history->previous_id_end = -1;
     server_make_id(history->id); /* I3 */
-    repl_round_start(shard);
+    repl_round_start(shard, NULL);
     history->first_round = history->started_round;
 }
 
@@ -86,7 +86,7 @@ void repl_primary_deactivate(struct shard *shard, const char *reason) {
     gate_set_reader_levels(shard->server, 0);
     history->is_active = false;
     repl_backlog_clear(&history->backlog);
-    repl_round_start(shard);
+    repl_round_start(shard, NULL);
 }
 
 void repl_primary__raise_level(struct shard *shard, struct repl_session *session, int64_t offset) {

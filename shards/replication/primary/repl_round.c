@@ -458,10 +458,6 @@ void repl_round__add_senders(struct shard *shard, struct repl_round *round, stru
     DYNARRAY_PUSH(&round->new_senders, session->senders);
 }
 
-void repl_round_start(struct shard *shard) {
-    repl_round_start_then(shard, NULL);
-}
-
 static void broadcast_markers(struct shard *shard, struct repl_round *round) {
     struct message *markers[SHARDS_MAX];
     for (unsigned i = 0; i < shard->server->shard_count; i++)
@@ -469,7 +465,7 @@ static void broadcast_markers(struct shard *shard, struct repl_round *round) {
     delivery_broadcast(shard, markers);
 }
 
-void repl_round_start_then(struct shard *shard, void (*on_merged)(struct shard *shard)) {
+void repl_round_start(struct shard *shard, void (*on_merged)(struct shard *shard)) {
     broadcast_markers(shard, repl_round_new(shard, on_merged));
 }
 
@@ -539,7 +535,7 @@ void repl_round_start_due(struct shard *shard) {
     else if (!is_next_round_urgent(server) && !needs_merge(server))
         start_with_waker(shard);
     else
-        repl_round_start(shard);
+        repl_round_start(shard, NULL);
 }
 
 void repl_round_collect(struct shard *shard) {
@@ -547,7 +543,7 @@ void repl_round_collect(struct shard *shard) {
     const struct repl_history *history = shard->server->repl.history;
     const struct repl_primary *primary = shard->server->repl.primary;
     if (history->is_active && primary->drain_round == 0) /* the rounds of a drain must not overlap */
-        repl_round_start(shard);
+        repl_round_start(shard, NULL);
 }
 
 bool repl_round_collect_then(struct shard *shard, void (*on_merged)(struct shard *shard)) {
@@ -558,7 +554,7 @@ bool repl_round_collect_then(struct shard *shard, void (*on_merged)(struct shard
     if (link_is_empty(&primary->rounds))
         start_sparse(shard, on_merged);
     else
-        repl_round_start_then(shard, on_merged);
+        repl_round_start(shard, on_merged);
     return true;
 }
 

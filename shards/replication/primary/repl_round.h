@@ -11,9 +11,9 @@ struct shard;
 
 /* ---- shard 0 ---- */
 
-/* Broadcasts a marker, after which the logs are on if the history is active and not following. */
-void repl_round_start(struct shard *shard);
-void repl_round_start_then(struct shard *shard, void (*on_merged)(struct shard *shard));
+/* Broadcasts a marker, after which the logs are on if the history is active and not following.
+ * `on_merged` may be NULL. */
+void repl_round_start(struct shard *shard, void (*on_merged)(struct shard *shard));
 
 /* Starts a round, unless the history is not active or writes are being drained. */
 void repl_round_collect(struct shard *shard);
@@ -45,8 +45,12 @@ void repl_round_seal(struct shard *shard, struct repl_round *round);
 /* Passes the sealed log batches to the senders and to shard 0, as far as they are complete. */
 void repl_round__take_sealed(void *shard);
 
-/* See replication_flush and replication_report_log. */
+/* Hands the log's complete records to the kernel for the replicas with shard streams, and releases the replies that
+ * waited for that. Call between messages, or with `is_in_request` from inside a long command. Returns true if a socket
+ * is full, so that the shard's own thread must try again. */
 bool repl_round_flush(struct shard *shard, bool is_in_request);
+
+/* Tells shard 0 if the log has new records. */
 void repl_round_report_log(struct shard *shard);
 
 /* In debug builds, aborts if a sparse round could skip the shard although it has writes or messages. Call it before and

@@ -419,16 +419,13 @@ static void on_opened(struct shard *shard, struct background_io *io) {
 
 /* ---- starting ---- */
 
-static bool accepts_blocks(const struct repl_session *session) {
-    return repl_sender__is_waiting(session);
-}
-
 static bool can_join(const struct repl_session *session, const struct repl_session *first) {
     const struct repl_replica *a = &session->replica, *b = &first->replica;
     return a->state == REPL_STATE_WAITING && a->peer.level == b->peer.level &&
            a->peer.has_eof == b->peer.has_eof && a->is_tool == b->is_tool &&
            a->peer.has_current_listpacks == b->peer.has_current_listpacks &&
-           a->is_level_assumed == b->is_level_assumed && accepts_blocks(session) == accepts_blocks(first);
+           a->is_level_assumed == b->is_level_assumed &&
+           repl_sender__is_waiting(session) == repl_sender__is_waiting(first);
 }
 
 static bool should_stream(const struct server *server, const struct repl_replica *replica) {
@@ -497,7 +494,7 @@ static void begin_sync(struct shard *shard, const struct repl_session *leader) {
     struct repl_sync *sync = mem_zalloc(sizeof *sync);
     enum repl_level level = sync->level = first->peer.level;
     sync->is_for_tools = first->is_tool;
-    sync->uses_senders = accepts_blocks(leader);
+    sync->uses_senders = repl_sender__is_waiting(leader);
     sync->may_stream = config_replication(server->config)->repl_diskless_sync && first->peer.has_eof;
     sync->fs = server->fs;
     sync->pipe.snapshot.server = server;

@@ -10,7 +10,7 @@
  *   -> CLOSING     the clients are disconnected, so that they look for the primary again
  *   -> DONE        the shutdown goes on
  *
- * Sentinels learn of the request from a message and from INFO, and the cluster bus from replication_handover_offset.
+ * Sentinels learn of the request from a message and from INFO, and the cluster bus from repl_handover_offset.
  * The request is DECLINED when the last sentinel has left the channel, or the cluster bus gives up. The shutdown then
  * goes on, as it does after shutdown-timeout.
  *
@@ -47,7 +47,7 @@ void repl_handover__end(struct server *server) {
     gate_open(server, GATE_HANDOVER);
 }
 
-void repl_handover__decline(struct server *server) {
+void repl_handover_decline(struct server *server) {
     if (server->repl.role->handover == REPL_HANDOVER_REQUESTED)
         server->repl.role->handover = REPL_HANDOVER_DECLINED;
     else if (server->repl.role->handover < REPL_HANDOVER_REQUESTED)
@@ -66,7 +66,7 @@ static void on_searched(struct shard *shard, struct scatter_gather *gather,
         is_found |= *(bool *)scatter_gather_result(gather, i);
     role->search_at_ms = repl_now_ms(shard) + SEARCH_PERIOD_MS;
     if (!is_found)
-        repl_handover__decline(shard->server);
+        repl_handover_decline(shard->server);
     else if (role->handover == REPL_HANDOVER_SEARCHING)
         role->handover = REPL_HANDOVER_DRAINING;
     repl_wake(shard);
@@ -135,7 +135,7 @@ void repl_handover__run(struct shard *shard) {
         search_sentinels(shard);
 }
 
-enum replication_handover repl_handover__progress(const struct server *server) {
+enum replication_handover repl_handover_progress(const struct server *server) {
     switch (server->repl.role->handover) {
     case REPL_HANDOVER_NONE: return REPLICATION_HANDOVER_NONE;
     case REPL_HANDOVER_SEARCHING:
@@ -152,7 +152,6 @@ enum replication_handover repl_handover__progress(const struct server *server) {
     return REPLICATION_HANDOVER_DONE;
 }
 
-void repl_handover__describe(const struct server *server, struct buf *text) {
-    if (server->repl.role->handover == REPL_HANDOVER_REQUESTED && !atomic_load(&server->is_replica))
-        buf_printf(text, "handover_offset:%" PRId64 "\r\n", server->repl.role->handover_offset);
+int64_t repl_handover_offset(const struct server *server) {
+    return server->repl.role->handover == REPL_HANDOVER_REQUESTED ? server->repl.role->handover_offset : -1;
 }

@@ -11,13 +11,13 @@ void repl_handover__begin(struct shard *shard);
 void repl_handover__end(struct server *server);
 
 /* Notes that no elector can replace this primary. */
-void repl_handover__decline(struct server *server);
+void repl_handover_decline(struct server *server);
 
 /* Takes the next step. Call in each event loop iteration in which the state is not REPL_HANDOVER_NONE. */
 void repl_handover__run(struct shard *shard);
 
-/* See replication_handover. */
-enum replication_handover repl_handover__progress(const struct server *server);
+/* How far the handover has come, for the shutdown that waits for it. */
+enum replication_handover repl_handover_progress(const struct server *server);
 
-/* Appends INFO's line handover_offset while the request stands. */
-void repl_handover__describe(const struct server *server, struct buf *text);
+/* The offset that a successor needs while this primary asks for one, and otherwise -1. */
+int64_t repl_handover_offset(const struct server *server);

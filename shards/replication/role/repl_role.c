@@ -212,12 +212,12 @@ static void on_last_writes_merged(struct shard *shard) {
         repl_wake(shard);
     }
     server->repl.history->is_following = true; /* I1 */
-    repl_round_start_then(shard, end_change);
+    repl_round_start(shard, end_change);
 }
 
 static void on_demoted(struct shard *shard, ATTR_UNUSED struct scatter_gather *gather,
                        ATTR_UNUSED struct resp_out *out) {
-    repl_round_start_then(shard, on_last_writes_merged);
+    repl_round_start(shard, on_last_writes_merged);
 }
 
 static void demote_shards(struct shard *shard) {
@@ -225,11 +225,6 @@ static void demote_shards(struct shard *shard) {
         .collect = demote_shard, .finish = on_demoted, .needs_thread = true};
     shard->server->repl.replica->down_since_ms = 0;
     scatter_gather_start_silent(shard, &ops, NULL);
-}
-
-static void demote(struct shard *shard) {
-    begin_change(shard);
-    demote_shards(shard);
 }
 
 static void on_role_drained(struct shard *shard, ATTR_UNUSED struct drain *drain) {
@@ -293,7 +288,7 @@ static void promote(struct shard *shard) {
     history->is_following = history->backlog.has_db = false;
     repl_history_clear_conflicts(history);
     primary->last_replica_ms = repl_now_ms(shard);
-    repl_round_start_then(shard, on_logs_on);
+    repl_round_start(shard, on_logs_on);
     history->first_round = history->started_round;
 }
 
@@ -301,8 +296,10 @@ static void promote(struct shard *shard) {
  * follows. */
 void repl_role__promote_restored(struct shard *shard) {
     hold_writes(shard);
-    if (shard->server->repl.role->state == REPL_ROLE_PENDING) /* or the cluster has begun a demotion */
-        demote(shard);
+    if (shard->server->repl.role->state == REPL_ROLE_PENDING) { /* or the cluster has begun a demotion */
+        begin_change(shard);
+        demote_shards(shard);
+    }
     SHARD_WAIT_UNTIL(shard, shard->server->repl.role->state == REPL_ROLE_STEADY);
 }
 
@@ -353,7 +350,7 @@ static bool advance_failover(struct shard *shard) {
     const struct repl_history *history = shard->server->repl.history;
     if (role->failover_offset < 0) {
         begin_change(shard);
-        repl_round_start_then(shard, on_failover_writes_merged);
+        repl_round_start(shard, on_failover_writes_merged);
         return false;
     }
     const struct repl_peer *target = find_failover_target(

@@ -109,7 +109,7 @@ bool repl_sentinels__are_watching(const struct server *server) {
     return are_watching;
 }
 
-void repl_sentinels__describe(const struct server *server, struct buf *text) {
+void repl_sentinels_describe(const struct server *server, struct buf *text) {
     struct repl_sentinels *kept = server->repl.role->sentinels;
     int64_t now_ms = repl_now_ms(server->shards[0]);
     pthread_mutex_lock(&kept->mutex);

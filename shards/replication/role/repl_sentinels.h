@@ -29,4 +29,4 @@ bool repl_sentinels__command(struct exec *x);
 bool repl_sentinels__are_watching(const struct server *server);
 
 /* On shard 0: appends INFO's lines with the forecast, if a sentinel has sent one recently. */
-void repl_sentinels__describe(const struct server *server, struct buf *text);
+void repl_sentinels_describe(const struct server *server, struct buf *text);

@@ -75,10 +75,6 @@ void replication_deinit(struct shard *shard) {
 
 /* ---- calls that one side handles alone ---- */
 
-void replication_configure(struct shard *shard) {
-    repl_commit_configure(shard);
-}
-
 void replication_tick(struct shard *shard) {
     repl_commit_tick(shard);
     repl_sender_tick(shard);
@@ -100,28 +96,12 @@ int64_t replication_due_ms(const struct shard *shard) {
     return repl_commit_has_timeouts(shard) ? DUE_NOW : due_ms;
 }
 
-bool replication_flush(struct shard *shard, bool is_in_request) {
-    return repl_round_flush(shard, is_in_request);
-}
-
-void replication_report_log(struct shard *shard) {
-    repl_round_report_log(shard);
-}
-
 uint64_t replication_written_round(const struct shard *shard) {
     return shard->as_primary->log.written_round;
 }
 
-void replication_collect(struct shard *shard) {
-    repl_round_collect(shard);
-}
-
 unsigned replication_count_links(const struct shard *shard) {
-    return repl_link_count(shard);
-}
-
-void replication_conn_gone(struct conn *conn) {
-    repl_link_conn_gone(conn);
+    return (unsigned)link_count(&shard->as_primary->links);
 }
 
 void replication_load(struct shard *shard) {
@@ -203,7 +183,7 @@ static void serve_replicas(struct shard *shard) {
 void replication_run(struct shard *shard) {
     replica_rounds_run(shard, false);
     replica_streams_run(shard); /* for the records that those wait for */
-    replication_report_log(shard);
+    repl_round_report_log(shard);
     repl_sender_run(shard);
     repl_link_run(shard);
     repl_wait_run(shard);
@@ -236,10 +216,6 @@ bool replication_begin_drain(struct shard *shard, bool may_hand_over) {
 
 bool replication_is_drained(const struct server *server) {
     return replica_apply_is_idle(server->repl.replica) && repl_primary_is_drained(server);
-}
-
-enum replication_handover replication_handover(const struct server *server) {
-    return repl_handover__progress(server);
 }
 
 void replication_end_drain(struct server *server) {
@@ -340,7 +316,8 @@ void replication_describe(const struct server *server, struct buf *text) {
     };
     unsigned index = 0;
     repl_acceptor__describe(server, text);
-    repl_handover__describe(server, text);
+    if (repl_handover_offset(server) >= 0 && !atomic_load(&server->is_replica))
+        buf_printf(text, "handover_offset:%" PRId64 "\r\n", repl_handover_offset(server));
     buf_printf(text, "repl_persistent:%d\r\n", config_keeps_data(server->config));
     if (config_replication(server->config)->min_replicas_to_write != 0 &&
         config_replication(server->config)->min_replicas_max_lag != 0)
@@ -355,10 +332,6 @@ void replication_describe(const struct server *server, struct buf *text) {
                    r->peer.host, r->peer.port, states[r->state], MAX_OF(r->ack.applied, 0), lag_s);
     }
     describe_links(server, text);
-}
-
-void replication_describe_forecast(const struct server *server, struct buf *text) {
-    repl_sentinels__describe(server, text);
 }
 
 static void describe_sync(const struct repl_handshake *h, int64_t idle_s, struct buf *text) {

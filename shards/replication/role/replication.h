@@ -39,9 +39,6 @@ void replication_note_configured_role(struct server *server);
 void replication_init(struct shard *shard);
 void replication_deinit(struct shard *shard);
 
-/* Applies the shard's configuration, before it runs another command. */
-void replication_configure(struct shard *shard);
-
 /* At each cron tick: ends the wait of replies after min-replicas-ack-timeout. */
 void replication_tick(struct shard *shard);
 
@@ -54,22 +51,11 @@ void replication_run(struct shard *shard);
 /* When replication_run is next due, by io_now_ns; INT64_MAX: the next cron tick is soon enough. */
 int64_t replication_next_ns(const struct shard *shard);
 
-/* Hands the log's complete records to the kernel for the replicas with shard streams, and releases the replies that
- * waited for that. The caller holds the baton. Call between messages, or with `is_in_request` from inside a long
- * command. Returns true if a socket is full, so that the shard's own thread must try again. */
-bool replication_flush(struct shard *shard, bool is_in_request);
-
 /* Routes commands received from the primary. On the shard's own thread, directly before the outbox is pushed. */
 void replication_apply(struct shard *shard);
 
-/* Tells shard 0 if the log has new records. The caller holds the baton. */
-void replication_report_log(struct shard *shard);
-
 /* The number of replicas among the shard's connections. The caller holds the baton. */
 unsigned replication_count_links(const struct shard *shard);
-
-/* The connection is about to be freed. The caller holds the baton. */
-void replication_conn_gone(struct conn *conn);
 
 /* Loads the shard's part of a full sync, if one is due. On its own thread, between event loop iterations. */
 void replication_load(struct shard *shard);
@@ -85,9 +71,6 @@ void replication_note_flush(struct shard *shard, int db);
 void replication_log_flush(struct shard *shard);
 
 /* ---- shard 0 ---- */
-
-/* Starts merging what the shards have logged, so that a scatter-gather started next ends with a current offset. */
-void replication_collect(struct shard *shard);
 
 /* The round that has the shard's latest write; UINT64_MAX until it starts. The caller holds the baton. */
 uint64_t replication_written_round(const struct shard *shard);
@@ -107,15 +90,6 @@ enum replication_handover {
     REPLICATION_HANDOVER_DECLINED,  /* the cluster or every sentinel has declined the request */
     REPLICATION_HANDOVER_DONE,      /* this server is a replica of its successor */
 };
-
-/* The progress of the handover that replication_begin_drain has begun. */
-enum replication_handover replication_handover(const struct server *server);
-
-/* For the cluster bus: the offset that a successor needs while this primary asks for one, and otherwise -1. */
-int64_t replication_handover_offset(const struct server *server);
-
-/* For the cluster bus: no replica can take over. */
-void replication_decline_handover(struct server *server);
 
 /* A promotion changes the replication ID, so it must not overlap the final snapshot, which would then not match the
  * state file. The first is false from that snapshot on; the second is true while a promotion is under way. */
@@ -194,6 +168,3 @@ void replication_describe(const struct server *server, struct buf *text);
 
 /* On a replica, appends INFO's lines from master_host to replica_announced. */
 void replication_describe_link(const struct server *server, struct buf *text);
-
-/* Appends INFO's lines with the sentinels' answer to whether a failover is possible, if they have given one. */
-void replication_describe_forecast(const struct server *server, struct buf *text);

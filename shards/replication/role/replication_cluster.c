@@ -36,14 +36,6 @@ struct replication_progress replication_progress(const struct shard *shard) {
     };
 }
 
-int64_t replication_handover_offset(const struct server *server) {
-    return server->repl.role->handover == REPL_HANDOVER_REQUESTED ? server->repl.role->handover_offset : -1;
-}
-
-void replication_decline_handover(struct server *server) {
-    repl_handover__decline(server);
-}
-
 void replication_note_slots_saved(struct shard *shard) {
     shard->server->repl.replica->is_saving_slots = false;
     repl_wake(shard);

@@ -222,7 +222,7 @@ void replication_restore(struct shard *shard) {
         return;
     }
     repl_role__renew_id(shard); /* I2 */
-    repl_round_start(shard);
+    repl_round_start(shard, NULL);
     history->first_round = history->started_round;
     SHARD_WAIT_UNTIL(shard, history->merged_round >= history->first_round); /* I3 */
 }

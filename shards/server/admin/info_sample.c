@@ -114,7 +114,7 @@ static void info_put_forecast(const struct server *server, struct buf *text) {
     if (server->gossip != NULL)
         gossip_host_put_forecast(server, text);
     else
-        replication_describe_forecast(server, text);
+        repl_sentinels_describe(server, text);
 }
 
 static void info_put_sentinel(const struct server *server, struct buf *text) {
@@ -130,6 +130,7 @@ void info_sample_node(struct shard *shard, struct info_node *node_out) {
 #define STAT_SERVER_LINES(section, name, function, help)                                                     \
     function(server, &node_out->lines);                                                                      \
     node_out->lines_at[INFO_LINES_##name + 1] = node_out->lines.len;
+#include "shards/replication/role/repl_sentinels.h"
 #include "shards/server/admin/stats.def"
     snprintf(node_out->replid, sizeof node_out->replid, "%s", node_out->replication.id);
     snprintf(node_out->replid2, sizeof node_out->replid2, "%s", node_out->replication.previous_id);

@@ -20,6 +20,7 @@
 #include "shards/frontend/clients/protocol_abuse.h"
 #include "shards/frontend/route/admission.h"
 #include "shards/frontend/route/route.h"
+#include "shards/replication/primary/repl_round.h"
 #include "shards/replication/role/replication.h"
 #include "shards/request/gate/client_pause.h"
 #include "shards/request/inflight/reply.h"
@@ -225,7 +226,7 @@ static void run_iteration(struct shard *shard) {
     io_dispatch(shard->io);
     serve_aof(shard);
     replication_tick(shard);
-    (void)replication_flush(shard, true);
+    (void)repl_round_flush(shard, true);
     outbox_wake(shard);
     conn_flush_all(host, false);
     buf_deinit(&shard->scratch);

@@ -327,7 +327,7 @@ static void event_loop_flush(struct shard *shard) {
         aof_flush(shard);
         aof_toggle_try_close(shard);
     }
-    (void)replication_flush(shard, false);
+    (void)repl_round_flush(shard, false);
     eviction_publish_change(shard);
     tracking_flush(shard);
     outbox_notify(shard);

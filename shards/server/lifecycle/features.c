@@ -157,6 +157,7 @@ int64_t features_due_ms(struct shard *shard) {
     if (due_ms <= DUE_NOW)                                                                                   \
         return DUE_NOW;                                                                                      \
     earliest_ms = MIN_OF(due_ms, earliest_ms);
+#include "shards/replication/primary/repl_commit.h"
 #include "shards/runtime/features.def"
     return earliest_ms;
 }

@@ -21,6 +21,8 @@
 #include "shards/pubsub/publish_txn.h"
 #include "shards/pubsub/pubsub.h"
 #include "shards/pubsub/tracking.h"
+#include "shards/replication/primary/repl_link.h"
+#include "shards/replication/primary/repl_round.h"
 #include "shards/replication/role/replication.h"
 #include "shards/request/inflight/multi_batch.h"
 #include "shards/request/stats/monitor.h"
@@ -71,8 +73,8 @@ static bool server_end_visit(struct shard *shard) {
         aof_write(shard);
     }
     task_end_visit(&shard->tasks);
-    bool has_unsent = replication_flush(shard, false);
-    replication_report_log(shard);
+    bool has_unsent = repl_round_flush(shard, false);
+    repl_round_report_log(shard);
     return cron_replan(shard) || has_unsent || has_flash_io || aof_needs_flush(shard) ||
            replication_has_replies(shard) || migration_has_replies(shard) ||
            txn_borrow_is_due(shard->borrowers);
@@ -92,7 +94,7 @@ const struct hooks *server_hooks(void) {
         .route_replicated = route_replicated,
         .route_streamed = route_streamed,
         .put_repl_position = replication_put_position,
-        .collect_replication = replication_collect,
+        .collect_replication = repl_round_collect,
         .set_directive = cmd_config_set_one,
         .end_visit = server_end_visit,
         .on_key_changed = shard_on_changed,
@@ -130,7 +132,7 @@ static void server_conn_closing(struct conn *conn) {
 
 static void server_conn_gone(struct conn *conn) {
     multi_free(conn);
-    replication_conn_gone(conn);
+    repl_link_conn_gone(conn);
     migration_conn_gone(conn);
     accept_on_closed(conn);
 }

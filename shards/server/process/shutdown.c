@@ -52,6 +52,7 @@
 #include "shards/execute/scripts/script_busy.h"
 #include "shards/frontend/clients/listeners.h"
 #include "shards/replication/backup/backup.h"
+#include "shards/replication/role/repl_handover.h"
 #include "shards/replication/role/replication.h"
 #include "shards/request/gate/gate.h"
 #include "shards/request/inflight/deferred.h"
@@ -501,7 +502,7 @@ static void drain_end(struct server *server) {
 /* Returns NULL if the replicas have caught up and any handover has ended. Otherwise returns the warning for a shutdown
  * that goes on regardless. `may_wait_out` is set if waiting can still help. */
 static const char *drain_find_shortfall(const struct server *server, bool *may_wait_out) {
-    enum replication_handover handover = replication_handover(server);
+    enum replication_handover handover = repl_handover_progress(server);
     *may_wait_out = false;
     if (!server->shutdown->draining->has_paused_writes || handover == REPLICATION_HANDOVER_DONE ||
         (server->shutdown->draining->options & CONFIG_SHUTDOWN_NOW))
@@ -565,7 +566,7 @@ void shutdown_describe(const struct server *server, struct buf *text) {
 const char *shutdown_cancel(struct shard *shard) {
     if (!rdb_save_can_abort_stop(shard->server))
         return "ERR It is too late to abort the shutdown: the final snapshot is in its last step.";
-    if (replication_handover(shard->server) == REPLICATION_HANDOVER_RUNNING)
+    if (repl_handover_progress(shard->server) == REPLICATION_HANDOVER_RUNNING)
         return "ERR It is too late to abort the shutdown: a replica is replacing this primary.";
     struct stop *stop = shard->server->shutdown->draining;
     bool is_canceled = server_cancel_stop_signal(shard->server) || stop != NULL;
