@@ -17,31 +17,26 @@
 
 #include <stdio.h>
 
-enum { DOUBT_LOG_MS = 10000 };
+enum { DOUBT_LOG_MS = 10000, DENIAL_SIZE = 80 };
+
+/* The first two come from replicas, and the others from sentinels. */
+enum verb { VERB_ACCEPTOR, VERB_SOURCE, VERB_SUPERVISE, VERB_FENCE, VERB_FETCH, VERB_LEAD };
+static const char *const verbs[] = {"acceptor", "source", "supervise", "fence", "fetch", "lead"};
 
 struct election_command {
-    const struct election_command_kind *kind;
+    enum verb verb;
     uint64_t conn_id, term;
     struct acceptor_record call;
     struct acceptor_address source;
-    bool is_permitted;
+    char denial[DENIAL_SIZE]; /* the error reply if the sender lacks a permission; otherwise empty */
     char sender[CONN_ADDR_MAX], local_host[CONN_ADDR_MAX];
 };
 
 struct outcome {
-    const char *error;             /* static */
-    const char *doubt;             /* static: why the command was ignored, for the log */
+    const char *error;             /* static, or the command's denial */
+    const char *doubt;             /* why the command was ignored, for the log */
     struct acceptor_answer answer; /* ID 0: there is none */
     struct acceptor_ticket ticket;
-};
-
-struct election_command_kind {
-    const char *name;
-    enum { TAKES_WORD, TAKES_TERM, TAKES_RECORD, TAKES_ORDER } argument;
-    bool (*is_permitted)(const struct exec *x);
-    const char *denial;
-    void (*run)(struct shard *shard, struct acceptor *w, const struct election_command *command,
-                struct outcome *outcome);
 };
 
 /* A node announces the same address as a primary and as a replica. Without replica-announce-ip, that is the local
@@ -59,48 +54,35 @@ static void announce_address(struct shard *shard, struct acceptor *w,
     acceptor_set_address(w, &address);
 }
 
-static void run_acceptor(struct shard *shard, struct acceptor *w, const struct election_command *command,
-                         struct outcome *outcome) {
-    announce_address(shard, w, command);
-    outcome->answer = acceptor_answer(w, &command->call, &outcome->ticket, &outcome->doubt);
-}
-
-static void run_source(ATTR_UNUSED struct shard *shard, struct acceptor *w,
-                       ATTR_UNUSED const struct election_command *command, struct outcome *outcome) {
-    outcome->answer = acceptor_answer_fetch(w);
-}
-
-static void run_fetch(ATTR_UNUSED struct shard *shard, struct acceptor *w,
-                      const struct election_command *command, ATTR_UNUSED struct outcome *outcome) {
-    acceptor_fetch(w, command->term, &command->source);
-}
-
-static void run_supervise(struct shard *shard, ATTR_UNUSED struct acceptor *w,
-                          ATTR_UNUSED const struct election_command *command,
-                          ATTR_UNUSED struct outcome *outcome) {
-    repl_acceptor__note_supervised(shard->server);
-}
-
-static void run_fence(ATTR_UNUSED struct shard *shard, struct acceptor *w,
-                      const struct election_command *command, struct outcome *outcome) {
-    outcome->doubt = acceptor_fence(w, command->term);
-    if (outcome->doubt != NULL)
-        outcome->error = "ERR That term is implausibly far ahead of this node's";
-}
-
-static void run_lead(struct shard *shard, struct acceptor *w, const struct election_command *command,
-                     struct outcome *outcome) {
+/* Returns NULL, or the error reply. */
+static const char *lead(struct shard *shard, struct acceptor *w, uint64_t term) {
     const struct server *server = shard->server;
     if (server->gossip != NULL || !replication_can_promote(server) ||
-        server->repl.role->failover != REPL_FAILOVER_NONE || !acceptor_can_lead(w, command->term)) {
-        outcome->error =
-            "ERR This node has not promised that term, has lost its data, or cannot be promoted now";
-        return;
-    }
+        server->repl.role->failover != REPL_FAILOVER_NONE || !acceptor_can_lead(w, term))
+        return "ERR This node has not promised that term, has lost its data, or cannot be promoted now";
     repl_acceptor__inherit_setting(shard);
-    acceptor_lead(w, command->term);
+    acceptor_lead(w, term);
     if (atomic_load(&server->is_replica))
         repl_role__set(shard, "", 0);
+    return NULL;
+}
+
+static void run_verb(struct shard *shard, struct acceptor *w, const struct election_command *command,
+                     struct outcome *outcome) {
+    switch (command->verb) {
+    case VERB_ACCEPTOR:
+        announce_address(shard, w, command);
+        outcome->answer = acceptor_answer(w, &command->call, &outcome->ticket, &outcome->doubt);
+        break;
+    case VERB_SOURCE: outcome->answer = acceptor_answer_fetch(w); break;
+    case VERB_SUPERVISE: repl_acceptor__note_supervised(shard->server); break;
+    case VERB_FENCE:
+        outcome->doubt = acceptor_fence(w, command->term);
+        outcome->error = outcome->doubt ? "ERR That term is implausibly far ahead of this node's" : NULL;
+        break;
+    case VERB_FETCH: acceptor_fetch(w, command->term, &command->source); break;
+    case VERB_LEAD: outcome->error = lead(shard, w, command->term); break;
+    }
 }
 
 static void log_doubt(struct shard *shard, const struct election_command *command, const char *doubt) {
@@ -112,8 +94,8 @@ static void log_doubt(struct shard *shard, const struct election_command *comman
         &shard->server->logger, LOGLEVEL_WARNING,
         "Ignoring REPLCONF %s from %s: %s. If that is no node of this group, change the password that "
         "it has used.%s",
-        command->kind->name, command->sender, doubt,
-        command->is_permitted && command->kind->run == run_acceptor
+        verbs[command->verb], command->sender, doubt,
+        command->denial[0] == '\0' && command->verb == VERB_ACCEPTOR
             ? " If it is a replica that keeps calling without a sync, REPLGROUP LEAVE on it makes it take "
               "this server's data."
             : "");
@@ -123,15 +105,14 @@ static void collect_command(struct shard *shard, const void *input, void *result
     const struct election_command *command = input;
     struct outcome *outcome = result;
     struct acceptor *w = repl_acceptor__refresh(shard);
-    if (!command->is_permitted)
-        outcome->error = outcome->doubt = command->kind->denial;
+    if (command->denial[0] != '\0')
+        outcome->error = outcome->doubt = command->denial;
     else if (w == NULL)
         outcome->error = "LOADING This node has no record until it has loaded its data";
     else
-        command->kind->run(shard, w, command, outcome);
+        run_verb(shard, w, command, outcome);
     if (outcome->doubt != NULL)
         log_doubt(shard, command, outcome->doubt);
-    repl_wake(shard);
 }
 
 static void finish_command(struct shard *shard, struct scatter_gather *gather, struct resp_out *out) {
@@ -155,17 +136,13 @@ static void finish_command(struct shard *shard, struct scatter_gather *gather, s
 }
 
 static bool parse_command(struct bytes text, struct election_command *command) {
-    switch (command->kind->argument) {
-    case TAKES_WORD: return bytes_is_word(text, "yes");
-    case TAKES_TERM: return num_parse_uint(text, &command->term) && command->term != 0;
-    case TAKES_ORDER: return acceptor_order_parse(text, &command->term, &command->source);
-    case TAKES_RECORD: return acceptor_record_parse(text, &command->call);
-    }
-    return false;
-}
-
-static bool may_promote(const struct exec *x) {
-    return repl_sentinels__may_promote(x->host, x->conn);
+    if (command->verb <= VERB_SOURCE)
+        return acceptor_record_parse(text, &command->call);
+    if (command->verb == VERB_SUPERVISE)
+        return bytes_is_word(text, "yes");
+    if (command->verb == VERB_FETCH)
+        return acceptor_order_parse(text, &command->term, &command->source);
+    return num_parse_uint(text, &command->term) && command->term != 0;
 }
 
 /* A record is part of a replica's handshake, so only a user who may go on to sync has reason to send one. */
@@ -176,33 +153,24 @@ static bool may_sync(const struct exec *x) {
     return !acl_enforce_would_deny(x->host, x->conn, &request);
 }
 
-#define DENIAL(option, command) "NOPERM REPLCONF " option " also needs the permission to run " command
-
 bool repl_election__command(struct exec *x) {
-    static const struct election_command_kind kinds[] = {
-        {"acceptor", TAKES_RECORD, may_sync, DENIAL("acceptor", "PSYNC"), run_acceptor},
-        {"source", TAKES_RECORD, may_sync, DENIAL("source", "PSYNC"), run_source},
-        {"fetch", TAKES_ORDER, may_promote, DENIAL("fetch", "REPLICAOF"), run_fetch},
-        {"supervise", TAKES_WORD, may_promote, DENIAL("supervise", "REPLICAOF"), run_supervise},
-        {"fence", TAKES_TERM, may_promote, DENIAL("fence", "REPLICAOF"), run_fence},
-        {"lead", TAKES_TERM, may_promote, DENIAL("lead", "REPLICAOF"), run_lead},
-    };
     static const struct scatter_gather_ops ops = {.result_bytes = sizeof(struct outcome),
                                                   .collect = collect_command,
                                                   .finish = finish_command,
                                                   .is_first_only = true,
                                                   .free_input = mem_free};
     struct election_command command = {.conn_id = x->conn->id};
-    for (size_t i = 0; x->argc == 3 && i < COUNT_OF(kinds); i++)
-        if (bytes_is_word(x->argv[1], kinds[i].name))
-            command.kind = &kinds[i];
-    if (command.kind == NULL)
-        return false;
+    while (x->argc != 3 || !bytes_is_word(x->argv[1], verbs[command.verb]))
+        if (++command.verb == COUNT_OF(verbs))
+            return false;
     if (x->is_nested || !parse_command(x->argv[2], &command)) {
         resp_err(x->out, REPLY_ERR_SYNTAX);
         return true;
     }
-    command.is_permitted = command.kind->is_permitted(x);
+    if (command.verb <= VERB_SOURCE ? !may_sync(x) : !repl_sentinels__may_promote(x->host, x->conn))
+        snprintf(command.denial, sizeof command.denial,
+                 "NOPERM REPLCONF %s also needs the permission to run %s", verbs[command.verb],
+                 command.verb <= VERB_SOURCE ? "PSYNC" : "REPLICAOF");
     snprintf(command.sender, sizeof command.sender, "%s", x->conn->addr);
     if (x->conn->laddr[0] != '/') /* not a UNIX socket */
         repl_peer_copy_host(x->conn->laddr, command.local_host, sizeof command.local_host);
