@@ -11,53 +11,24 @@
 
 enum { LATE_DISCOVERY_MS = 30000 };
 
-struct fields {
-    struct bytes run_id, role, host, port, link_status, link_down_s, priority, offset, announced, acceptor;
-    struct bytes handover_offset, database, health, save_status, good_replicas_needed, persistent;
-    struct bytes last_host, last_port;
-};
-
-static const struct {
-    const char *prefix;
-    size_t offset;
-} field_table[] = {
-    {"run_id:", offsetof(struct fields, run_id)},
-    {"role:", offsetof(struct fields, role)},
-    {"master_host:", offsetof(struct fields, host)},
-    {"master_port:", offsetof(struct fields, port)},
-    {"master_link_status:", offsetof(struct fields, link_status)},
-    {"master_link_down_since_seconds:", offsetof(struct fields, link_down_s)},
-    {"slave_priority:", offsetof(struct fields, priority)},
-    {"slave_repl_offset:", offsetof(struct fields, offset)},
-    {"replica_announced:", offsetof(struct fields, announced)},
-    {"handover_offset:", offsetof(struct fields, handover_offset)},
-    {"health_status:", offsetof(struct fields, health)},
-    {"group_state_save_status:", offsetof(struct fields, save_status)},
-    {"good_replicas_needed:", offsetof(struct fields, good_replicas_needed)},
-    {"last_master_host:", offsetof(struct fields, last_host)},
-    {"last_master_port:", offsetof(struct fields, last_port)},
-    {"repl_persistent:", offsetof(struct fields, persistent)},
-    {"db", offsetof(struct fields, database)}, /* such as db0:keys=1; an empty database has no line */
-    {"acceptor:", offsetof(struct fields, acceptor)},
-};
-
 static struct bytes next_line(struct bytes *text) {
     struct bytes line = bytes_take_field(text, '\n');
     return bytes_take_field(&line, '\r');
 }
 
-static struct fields find_fields(struct bytes text) {
-    struct fields fields = {0};
-    while (text.len) {
-        struct bytes line = next_line(&text);
-        for (size_t i = 0; i < COUNT_OF(field_table); i++) {
-            if (bytes_take_prefix(&line, field_table[i].prefix)) {
-                memcpy((char *)&fields + field_table[i].offset, &line, sizeof line);
-                break;
-            }
-        }
-    }
-    return fields;
+/* Returns the rest of the first line that begins with `prefix`, or an empty text. */
+static struct bytes find_field(struct bytes text, const char *prefix) {
+    for (const char *at = text.ptr, *end = at + text.len;
+         (at = memmem(at, (size_t)(end - at), prefix, strlen(prefix))) != NULL; at++)
+        if (at == text.ptr || at[-1] == '\n')
+            return bytes_after(next_line(&(struct bytes){at, (size_t)(end - at)}), strlen(prefix));
+    return BYTES_NONE;
+}
+
+/* Returns `fallback` unless the field is a number from 0 to `max`. */
+static int64_t find_number(struct bytes text, const char *prefix, int64_t max, int64_t fallback) {
+    (void)num_parse_range(find_field(text, prefix), 0, max, &fallback);
+    return fallback;
 }
 
 /* Handles a line of the form "slave0:ip=10.0.0.2,port=6379,...". */
@@ -122,20 +93,21 @@ static void read_role(struct sentinel_node *node, bool is_primary) {
                           " new reported role is %s", is_primary ? "master" : "slave");
 }
 
-static void read_replica_fields(const struct sentinel *s, struct sentinel_report *report,
-                                const struct fields *fields) {
+static void read_replica_fields(const struct sentinel *s, struct sentinel_report *report, struct bytes text) {
     struct sentinel_address upstream;
     int64_t down_s;
-    if (sentinel_address_parse(s, fields->host, fields->port, &upstream)) {
+    if (sentinel_address_parse(s, find_field(text, "master_host:"), find_field(text, "master_port:"),
+                               &upstream)) {
         if (!sentinel_address_equal(&upstream, &report->upstream))
             report->upstream_at = s->now;
         report->upstream = upstream;
     }
-    if (num_parse_range(fields->link_down_s, -1, INT64_MAX / MS_PER_S, &down_s))
+    if (num_parse_range(find_field(text, "master_link_down_since_seconds:"), -1, INT64_MAX / MS_PER_S,
+                        &down_s))
         report->link_down_ms = down_s * MS_PER_S;
-    num_parse_range(fields->priority, 0, INT64_MAX, &report->priority);
-    num_parse_range(fields->offset, 0, INT64_MAX, &report->offset);
-    report->is_announced = !bytes_is_word(fields->announced, "0");
+    report->priority = find_number(text, "slave_priority:", INT64_MAX, report->priority);
+    report->offset = find_number(text, "slave_repl_offset:", INT64_MAX, report->offset);
+    report->is_announced = !bytes_is_word(find_field(text, "replica_announced:"), "0");
 }
 
 bool sentinel_info_read(struct sentinel_node *node, struct bytes reply) {
@@ -144,34 +116,33 @@ bool sentinel_info_read(struct sentinel_node *node, struct bytes reply) {
     struct bytes text;
     if (!sentinel_parse_resp(&reply, RESP_BULK, &text))
         return false;
-    struct fields fields = find_fields(text);
-    bool is_primary = bytes_is_word(fields.role, "master");
-    if (!is_primary && !bytes_is_word(fields.role, "slave"))
+    struct bytes role = find_field(text, "role:"), health = find_field(text, "health_status:");
+    bool is_primary = bytes_is_word(role, "master");
+    if (!is_primary && !bytes_is_word(role, "slave"))
         return false;
     report->text.len = 0;
     buf_put_bytes(&report->text, text);
     report->received_at = s->now;
-    report->is_link_up = bytes_is_word(fields.link_status, "up");
-    report->is_superseded = bytes_is_word(fields.health, "superseded");
-    report->lacks_replicas = bytes_is_word(fields.health, "too-few-replicas");
+    report->is_link_up = bytes_is_word(find_field(text, "master_link_status:"), "up");
+    report->is_superseded = bytes_is_word(health, "superseded");
+    report->lacks_replicas = bytes_is_word(health, "too-few-replicas");
     report->link_down_ms = 0;
     report->has_unresolved_replica = false;
-    report->is_stopping = bytes_is_word(fields.health, "shutting-down");
-    report->is_basalt = fields.health.len != 0;
-    report->is_volatile = bytes_is_word(fields.persistent, "0");
-    report->has_keys = fields.database.len != 0;
-    report->has_save_error = bytes_is_word(fields.save_status, "err");
-    report->good_replicas_needed = 0;
-    num_parse_range(fields.good_replicas_needed, 0, INT32_MAX, &report->good_replicas_needed);
-    report->handover_offset = -1;
-    num_parse_range(fields.handover_offset, 0, INT64_MAX, &report->handover_offset);
-    (void)acceptor_record_parse(fields.acceptor, &report->acceptor);
-    if (!sentinel_address_parse(s, fields.last_host, fields.last_port, &report->last_primary))
+    report->is_stopping = bytes_is_word(health, "shutting-down");
+    report->is_basalt = health.len != 0;
+    report->is_volatile = bytes_is_word(find_field(text, "repl_persistent:"), "0");
+    report->has_keys = find_field(text, "db").len != 0; /* an empty database has no line */
+    report->has_save_error = bytes_is_word(find_field(text, "group_state_save_status:"), "err");
+    report->good_replicas_needed = find_number(text, "good_replicas_needed:", INT32_MAX, 0);
+    report->handover_offset = find_number(text, "handover_offset:", INT64_MAX, -1);
+    (void)acceptor_record_parse(find_field(text, "acceptor:"), &report->acceptor);
+    if (!sentinel_address_parse(s, find_field(text, "last_master_host:"),
+                                find_field(text, "last_master_port:"), &report->last_primary))
         report->last_primary.port = 0;
-    read_run_id(node, fields.run_id);
+    read_run_id(node, find_field(text, "run_id:"));
     read_role(node, is_primary);
     if (!is_primary)
-        read_replica_fields(s, report, &fields);
+        read_replica_fields(s, report, text);
     discover_replicas(node, text);
     return true;
 }
