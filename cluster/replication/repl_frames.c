@@ -68,16 +68,12 @@ static struct buf_span view(const struct repl_frame_reader *reader, size_t from,
                        : buf_span_in(&reader->records, bytes_of(reader->records.ptr + from, end - from));
 }
 
-static struct buf_ref *last_value(const struct repl_frame_reader *reader) {
-    return &reader->values.items[reader->values.count - 1];
-}
-
 /* I2 */
 static bool is_valid_effects(const struct repl_frame_reader *reader, const struct segment_frame *frame) {
     uint64_t end = frame->known != 0 ? frame->known : frame->payload_bytes;
     return frame->kind == SEGMENT_EFFECTS && frame->payload_bytes <= INT64_MAX &&
            (frame->known == 0 || frame->payload_bytes != 0) &&
-           (reader->values.count == 0 || last_value(reader)->at < end);
+           (reader->values.count == 0 || DYNARRAY_LAST(&reader->values).at < end);
 }
 
 static bool is_valid_block(const struct repl_frame_reader *reader, const struct segment_frame *frame) {
@@ -126,7 +122,7 @@ static size_t read_line(struct repl_frame_reader *reader, struct bytes data) {
 
 /* The announced length is trusted only so far. A longer value grows with the bytes that have arrived. */
 static void add_to_value(struct repl_frame_reader *reader, struct bytes data) {
-    struct buf_ref *value = last_value(reader);
+    struct buf_ref *value = &DYNARRAY_LAST(&reader->values);
     size_t needed = value->data.len + data.len;
     if (value->blob == NULL || blob_capacity(value->blob) < needed) {
         size_t trusted = MAX_OF(needed * VALUE_GROWTH, TRUSTED_BYTES);
@@ -175,7 +171,7 @@ static void accept_records(struct repl_frame_reader *reader) {
 static void end_frame(struct repl_frame_reader *reader) {
     struct bytes payload = reader->kind == REPL_FRAME_BLOCK ? buf_bytes(&reader->block)
                            : reader->kind == REPL_FRAME_VALUE
-                               ? last_value(reader)->data
+                               ? DYNARRAY_LAST(&reader->values).data
                                : view(reader, reader->verified, reader->records.len).text;
     if (!segment_verify(reader->id, bytes_of(reader->line, reader->line_bytes), payload)) {
         reader->error = "a frame is damaged, or belongs to another stream";

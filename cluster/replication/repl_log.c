@@ -195,19 +195,15 @@ void repl_log_seal(struct repl_log *log, void *ctx) {
 }
 
 static struct repl_log_batch *oldest_batch(const struct repl_log *log) {
-    return link_is_empty(&log->batches) ? NULL : CONTAINER_OF(log->batches.next, struct repl_log_batch, link);
-}
-
-static struct repl_chunk *chunk_at(const struct repl_log_batch *batch, struct link *node) {
-    return node == &batch->chunks ? NULL : CONTAINER_OF(node, struct repl_chunk, link);
+    return LINK_FIRST(struct repl_log_batch, &log->batches, link);
 }
 
 /* I2. The chunk that a running request appends to must stay where it is, because of its savepoint. */
 static bool can_move_first(const struct repl_log *log, const struct repl_log_batch *batch,
                            bool is_in_request) {
-    const struct repl_chunk *chunk = chunk_at(batch, batch->chunks.next), *next;
+    const struct repl_chunk *chunk = LINK_FIRST(struct repl_chunk, &batch->chunks, link), *next;
     for (; chunk != NULL && !chunk->is_open; chunk = next) {
-        next = chunk_at(batch, chunk->link.next);
+        next = LINK_NEXT(struct repl_chunk, chunk, &batch->chunks, link);
         if (next == NULL)
             return !is_in_request || batch != log->batch;
         if (!next->continues_group)
@@ -217,7 +213,7 @@ static bool can_move_first(const struct repl_log *log, const struct repl_log_bat
 }
 
 static void move_first_group(struct repl_log *log, struct repl_log_batch *batch) {
-    struct repl_chunk *chunk = chunk_at(batch, batch->chunks.next);
+    struct repl_chunk *chunk = LINK_FIRST(struct repl_chunk, &batch->chunks, link);
     do {
         link_remove(&chunk->link);
         buf_put_span(&batch->head.records, buf_span_all(&chunk->records));
@@ -225,7 +221,7 @@ static void move_first_group(struct repl_log *log, struct repl_log_batch *batch)
             log->tail = NULL; /* I1 */
         buf_deinit(&chunk->records);
         mem_free(chunk);
-        chunk = chunk_at(batch, batch->chunks.next);
+        chunk = LINK_FIRST(struct repl_chunk, &batch->chunks, link);
     } while (chunk != NULL && chunk->continues_group);
     batch->head.has_written = false;
 }
@@ -274,7 +270,7 @@ struct repl_log_batch *repl_log_take_batch(struct repl_log *log) {
 
 uint64_t repl_log_taken_lsn(const struct repl_log *log) {
     const struct repl_log_batch *batch = oldest_batch(log);
-    const struct repl_chunk *chunk = batch ? chunk_at(batch, batch->chunks.next) : NULL;
+    const struct repl_chunk *chunk = batch ? LINK_FIRST(struct repl_chunk, &batch->chunks, link) : NULL;
     return chunk ? chunk->lsn_before : UINT64_MAX;
 }
 

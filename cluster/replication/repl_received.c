@@ -24,29 +24,26 @@
 #include "core/base/mem.h"
 #include "core/base/min_max.h"
 #include "core/base/num.h"
+#include "core/base/pack.h"
 #include "core/command/command.h"
 
 enum input_frame_kind { INPUT_FRAME_LINK = 1, INPUT_FRAME_RECORDS, INPUT_FRAME_ROUND };
 
 /* ---- writing ---- */
 
-static void put_word(struct buf *to, uint64_t word) {
-    buf_put(to, &word, sizeof word);
-}
-
 static void put_ends(struct buf *to, const struct repl_received_ends *ends) {
-    put_word(to, ends->id);
-    put_word(to, ends->count);
+    pack_put_u64(to, ends->id);
+    pack_put_u64(to, ends->count);
     buf_put(to, ends->bytes, ends->count * sizeof *ends->bytes);
 }
 
 void repl_received_put_link(struct buf *to, const struct repl_received_link *link,
                             const struct repl_received_ends *ends, struct bytes unapplied,
                             struct bytes input) {
-    put_word(to, INPUT_FRAME_LINK);
+    pack_put_u64(to, INPUT_FRAME_LINK);
     buf_put(to, link, sizeof *link);
     put_ends(to, ends);
-    put_word(to, unapplied.len);
+    pack_put_u64(to, unapplied.len);
     buf_put_bytes(to, unapplied);
     buf_put_bytes(to, input);
 }
@@ -54,23 +51,23 @@ void repl_received_put_link(struct buf *to, const struct repl_received_link *lin
 void repl_received_put_records(struct buf *to, const struct repl_received_records *head,
                                struct buf_span records) {
     const char *from = records.text.ptr;
-    put_word(to, INPUT_FRAME_RECORDS);
+    pack_put_u64(to, INPUT_FRAME_RECORDS);
     buf_put(to, head, sizeof *head);
     for (struct buf_ref_range r = buf_ref_range_of(records); r.first != r.end; r.first++) {
         const char *at = records.source->ptr + r.first->at;
-        put_word(to, (uint64_t)(at - from));
+        pack_put_u64(to, (uint64_t)(at - from));
         buf_put(to, from, (size_t)(at - from));
-        put_word(to, r.first->data.len);
+        pack_put_u64(to, r.first->data.len);
         buf_put_bytes(to, r.first->data);
         from = at;
     }
     size_t rest_bytes = records.text.len - (size_t)(from - records.text.ptr);
-    put_word(to, rest_bytes);
+    pack_put_u64(to, rest_bytes);
     buf_put(to, from, rest_bytes);
 }
 
 void repl_received_put_round(struct buf *to, const struct repl_received_ends *ends) {
-    put_word(to, INPUT_FRAME_ROUND);
+    pack_put_u64(to, INPUT_FRAME_ROUND);
     put_ends(to, ends);
 }
 
@@ -116,44 +113,32 @@ void repl_received_free(struct repl_received *received) {
     mem_free(received);
 }
 
-static bool take_fixed(struct bytes *payload, void *to, size_t bytes) {
-    if (payload->len < bytes)
-        return false;
-    memcpy(to, payload->ptr, bytes);
-    *payload = bytes_of(payload->ptr + bytes, payload->len - bytes);
-    return true;
+static void take_fixed(struct pack_reader *in, void *to, size_t bytes) {
+    struct bytes field = pack_take_bytes(in, bytes);
+    memcpy(to, field.ptr, field.len);
 }
 
-/* Takes a length, and that many bytes. */
-static bool take_sized(struct bytes *payload, struct bytes *data_out) {
-    uint64_t bytes = 0;
-    *data_out = BYTES_NONE;
-    if (!take_fixed(payload, &bytes, sizeof bytes) || bytes > payload->len)
-        return false;
-    *data_out = bytes_of(payload->ptr, bytes);
-    *payload = bytes_of(payload->ptr + bytes, payload->len - bytes);
-    return true;
+static bool take_ends(struct pack_reader *in, struct repl_received_ends *ends) {
+    ends->id = pack_take_u64(in);
+    ends->count = pack_take_up_to(in, SHARDS_MAX);
+    take_fixed(in, ends->bytes, ends->count * sizeof *ends->bytes);
+    return !in->has_failed;
 }
 
-static bool take_ends(struct bytes *payload, struct repl_received_ends *ends) {
-    return take_fixed(payload, &ends->id, sizeof ends->id) &&
-           take_fixed(payload, &ends->count, sizeof ends->count) && ends->count <= SHARDS_MAX &&
-           take_fixed(payload, ends->bytes, ends->count * sizeof *ends->bytes);
-}
-
-static bool add_link(struct repl_received *r, const struct repl_received_frame *frame, struct bytes payload) {
+static bool add_link(struct repl_received *r, const struct repl_received_frame *frame,
+                     struct pack_reader in) {
     struct repl_received_link link;
     struct repl_received_ends ends;
-    struct bytes earlier;
-    if (frame->shard != 0 || !take_fixed(&payload, &link, sizeof link) || !take_ends(&payload, &ends) ||
-        !take_sized(&payload, &earlier) || link.offset < 0 || link.input_offset < link.offset ||
+    take_fixed(&in, &link, sizeof link);
+    struct bytes earlier = take_ends(&in, &ends) ? pack_take_bytes(&in, pack_take_u64(&in)) : BYTES_NONE;
+    if (frame->shard != 0 || in.has_failed || link.offset < 0 || link.input_offset < link.offset ||
         link.input_offset > INT64_MAX / 2 || link.writer >= REPL_NAMES_PEER_COUNT)
         return false;
     bool replaces = link.flags & REPL_RECEIVED_REPLACES;
     bool continues = !replaces && link.input_offset == r->input_start + (int64_t)r->input.len;
     if (!frame->is_kept) { /* with shard streams, the commands may be records that count as unapplied still */
         if (continues && ends.count == 0 && link.number - r->link.number < REPL_RECEIVED_NUMBER_GAP / 2)
-            buf_put_bytes(&r->input, payload);
+            buf_put_bytes(&r->input, in.rest);
         return true;
     }
     if (!continues) {
@@ -163,7 +148,7 @@ static bool add_link(struct repl_received *r, const struct repl_received_frame *
     }
     if (link.offset < r->input_start)
         return false;
-    buf_put_bytes(&r->input, payload);
+    buf_put_bytes(&r->input, in.rest);
     size_t confirmed = (size_t)(link.offset - r->input_start);
     if (r->earlier.len == 0 && confirmed > r->input.len / 2) { /* more often would take quadratic time */
         buf_consume(&r->input, confirmed);
@@ -176,34 +161,34 @@ static bool add_link(struct repl_received *r, const struct repl_received_frame *
 }
 
 /* The payload alternates between text and large values, and ends with text. */
-static bool take_records(struct bytes payload, struct buf *records) {
-    struct bytes text, value = BYTES_NONE;
-    while (take_sized(&payload, &text) && text.len != 0) {
+static bool take_records(struct pack_reader in, struct buf *records) {
+    for (struct bytes text, value = BYTES_NONE; (text = pack_take_bytes(&in, pack_take_u64(&in))).len != 0;) {
         if (value.len != 0) {
             struct blob *blob = blob_new_copy(value);
             buf_put_ref(records, blob, bytes_of(blob->data, value.len));
             blob_release(blob);
         }
         buf_put_bytes(records, text);
-        if (payload.len == 0)
+        if (in.rest.len == 0)
             return true;
-        if (!take_sized(&payload, &value) || value.len == 0)
-            break;
+        value = pack_take_bytes(&in, pack_take_u64(&in));
+        pack_require(&in, value.len != 0);
     }
     return false;
 }
 
 static bool add_records(struct repl_received *r, const struct repl_received_frame *frame,
-                        struct bytes payload) {
+                        struct pack_reader in) {
     struct repl_received_records head;
-    if (!take_fixed(&payload, &head, sizeof head) || head.index >= SHARDS_MAX ||
+    take_fixed(&in, &head, sizeof head);
+    if (in.has_failed || head.index >= SHARDS_MAX ||
         head.index % frame->placement->shard_count != frame->shard || /* I3 */
         head.applied_bytes > head.position || head.position > INT64_MAX)
         return false;
     struct logged_stream *stream = &r->streams[head.index];
     bool continues = head.id == stream->id && head.position == stream->start + stream->records.len;
     if (!frame->is_kept)
-        return !continues || take_records(payload, &stream->records);
+        return !continues || take_records(in, &stream->records);
     if (!continues) {
         buf_deinit(&stream->records);
         *stream = (struct logged_stream){.id = head.id, .start = head.position};
@@ -213,23 +198,21 @@ static bool add_records(struct repl_received *r, const struct repl_received_fram
         buf_ref_consume(&stream->records, stream->applied_bytes - stream->start);
         stream->start = stream->applied_bytes;
     }
-    return take_records(payload, &stream->records);
+    return take_records(in, &stream->records);
 }
 
 bool repl_received_add(struct repl_received *received, const struct repl_received_frame *frame) {
     struct logged_segment *segment = &received->segments[frame->shard];
-    struct bytes payload = frame->payload;
-    uint64_t kind = 0;
+    struct pack_reader in = {.rest = frame->payload};
     if (frame->is_kept)
         segment->applied = MAX_OF(segment->applied, frame->applied);
-    if (payload.len == 0)
+    if (in.rest.len == 0)
         return false;
-    (void)take_fixed(&payload, &kind, sizeof kind);
-    bool is_valid =
-        kind == INPUT_FRAME_LINK ? add_link(received, frame, payload)
-        : kind == INPUT_FRAME_RECORDS
-            ? add_records(received, frame, payload)
-            : kind == INPUT_FRAME_ROUND && (!frame->is_kept || take_ends(&payload, &segment->round));
+    uint64_t kind = pack_take_u64(&in);
+    bool is_valid = kind == INPUT_FRAME_LINK ? add_link(received, frame, in)
+                    : kind == INPUT_FRAME_RECORDS
+                        ? add_records(received, frame, in)
+                        : kind == INPUT_FRAME_ROUND && (!frame->is_kept || take_ends(&in, &segment->round));
     segment->is_malformed |= !is_valid;
     return is_valid && kind == INPUT_FRAME_LINK && frame->is_kept;
 }

@@ -143,8 +143,8 @@ static void put_bytes(struct repl_replica *replica, struct repl_backlog *backlog
     size_t before = out->len, room = before < REPL_PIECE_BYTES ? REPL_PIECE_BYTES - before : 0;
     if (end <= replica->offset)
         return;
-    size_t wanted = (uint64_t)(end - replica->offset) < room ? (size_t)(end - replica->offset) : room;
-    size_t bytes = repl_backlog_read(backlog, replica->offset, wanted, out);
+    size_t bytes =
+        repl_backlog_read(backlog, replica->offset, MIN_OF((size_t)(end - replica->offset), room), out);
     if (repl_replica_can_follow(replica, backlog)) /* I2 */
         replica->offset += (int64_t)bytes;
     else
@@ -227,9 +227,8 @@ static bool is_keeping_up(const struct repl_replica *replica, int64_t now_ms) {
 void repl_replica_note_round(struct repl_replica *replica, int64_t bytes, int64_t now_ms) {
     if (!is_keeping_up(replica, now_ms))
         return;
-    if (replica->owed_bytes > REPL_OWED_BYTES_MAX) /* INFO and snapshots start rounds that do not wait */
-        replica->owed_bytes = REPL_OWED_BYTES_MAX;
-    replica->owed_bytes += bytes;
+    /* INFO and snapshots start rounds that do not wait. */
+    replica->owed_bytes = MIN_OF(replica->owed_bytes, REPL_OWED_BYTES_MAX) + bytes;
 }
 
 void repl_replica_note_blocked(struct repl_replica *replica, bool is_blocked, int64_t now_ms) {
@@ -241,12 +240,10 @@ void repl_replica_note_blocked(struct repl_replica *replica, bool is_blocked, in
 
 void repl_replica_note_sent(struct repl_replica *replica, const struct repl_backlog *backlog) {
     int64_t bytes = replica->offset - replica->sent_offset, unsent_bytes = backlog->end - replica->offset;
-    if (bytes > REPL_PIECE_BYTES) /* the first piece */
-        bytes = REPL_PIECE_BYTES;
+    bytes = MIN_OF(bytes, REPL_PIECE_BYTES); /* the first piece */
     replica->credit_ms += bytes / REPL_BYTES_PER_MS;
     if (repl_replica_is_streaming(replica)) /* so that it makes up an earlier lag under constant load; I3 */
-        replica->owed_bytes =
-            replica->owed_bytes + bytes / 2 < unsent_bytes ? replica->owed_bytes + bytes / 2 : unsent_bytes;
+        replica->owed_bytes = MIN_OF(replica->owed_bytes + bytes / 2, unsent_bytes);
     if (replica->credit_ms > REPL_CREDIT_MS || !replica->was_blocked)
         replica->credit_ms = REPL_CREDIT_MS;
     if (!replica->was_blocked && unsent_bytes < REPL_PIECE_BYTES)

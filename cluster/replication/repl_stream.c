@@ -55,7 +55,7 @@ void repl_stream_feed(struct repl_stream *s, struct bytes data) {
 }
 
 static struct bytes input_from(const struct repl_stream *s, size_t at) {
-    return at == s->input.len ? BYTES_LIT("") : bytes_of(s->input.ptr + at, s->input.len - at);
+    return at == s->input.len ? BYTES_LIT("") : bytes_after(buf_bytes(&s->input), at);
 }
 
 struct bytes repl_stream_unread(const struct repl_stream *s) {

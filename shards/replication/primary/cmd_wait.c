@@ -21,10 +21,6 @@ static int64_t int_arg(const struct blocked_client *w, int i) {
     return number;
 }
 
-static int64_t known_count(int64_t count) {
-    return MAX_OF(count, 0);
-}
-
 /* True if a request for so many replicas can be answered with 0 at once. */
 static bool needs_no_replicas(const struct exec *x, int64_t replicas) {
     const struct shard *shard = x->host;
@@ -62,7 +58,7 @@ static bool replicas_are_enough(const struct shard *shard, const struct blocked_
 }
 
 static void reply_replicas(const struct shard *shard, const struct blocked_client *w, struct resp_out *out) {
-    resp_int(out, known_count(repl_wait__count(shard, w, false)));
+    resp_int(out, MAX_OF(repl_wait__count(shard, w, false), 0));
 }
 
 /* WAIT numreplicas timeout */
@@ -104,7 +100,7 @@ static void reply_disk(const struct shard *shard, const struct blocked_client *w
         reply_aof_disabled(out);
     else
         reply_acks(out, aof_epoch_is_durable(shard->server, w->epoch),
-                   known_count(repl_wait__count(shard, w, true)));
+                   MAX_OF(repl_wait__count(shard, w, true), 0));
 }
 
 static bool parse_waitaof(struct exec *x, int64_t *local_out, int64_t *replicas_out,

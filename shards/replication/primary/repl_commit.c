@@ -83,8 +83,7 @@ static struct mark take_marks(struct mark_array *list, uint64_t round, uint64_t 
     if (count == 0)
         return (struct mark){0};
     struct mark last = marks[count - 1];
-    list->count -= count;
-    memmove(list->items, list->items + count, list->count * sizeof last);
+    DYNARRAY_DROP_FRONT(list, count);
     return last;
 }
 

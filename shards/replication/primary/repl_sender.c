@@ -120,11 +120,8 @@ static void on_arrival(struct shard *shard, struct message *message) {
     struct repl_senders *set = conn != NULL && shard_conn_of(conn)->repl_link != NULL
                                    ? shard_conn_of(conn)->repl_link->senders
                                    : NULL;
-    unsigned char difference = 0; /* the time must not depend on the secret */
-    for (size_t i = 0; set != NULL && i < sizeof set->token; i++)
-        difference |= (unsigned char)(set->token[i] ^ arrival->token[i]);
-    bool is_wanted = set != NULL && difference == 0 && arrival->user_id == set->user_id &&
-                     arrival->index >= 0 && arrival->index < set->count &&
+    bool is_wanted = set != NULL && bytes_equal_secret(bytes_cstr(set->token), bytes_cstr(arrival->token)) &&
+                     arrival->user_id == set->user_id && arrival->index >= 0 && arrival->index < set->count &&
                      set->senders[arrival->index].socket == NULL;
     struct bytes reply =
         is_wanted ? BYTES_LIT("+OK\r\n") : BYTES_LIT("-ERR no link waits for this stream\r\n");

@@ -97,8 +97,7 @@ void repl_wait_publish(struct shard *shard) {
     if (!primary->has_news)
         return;
     primary->has_news = false;
-    for (unsigned to = shard_set_next(subscribers, 0); to < SHARDS_MAX;
-         to = shard_set_next(subscribers, to + 1))
+    SHARD_SET_FOR_EACH (to, subscribers)
         send_update(shard, to);
 }
 

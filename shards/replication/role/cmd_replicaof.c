@@ -1,4 +1,5 @@
 /* cmd_replicaof.c: REPLICAOF, SLAVEOF and FAILOVER, on shard 0. */
+#include "cluster/acceptor/acceptor_record.h"
 #include "core/config/sections/cluster.h"
 #include "core/handlers/cmd.h"
 #include "shards/replication/history/repl_history.h"
@@ -12,13 +13,8 @@
 
 #include <strings.h>
 
-struct address {
-    char host[RESOLVER_HOST_SIZE];
-    int port;
-};
-
 /* Parses argv[at] and argv[at + 1] into a zeroed address, or replies with an error. */
-static bool parse_address(struct exec *x, int at, struct address *address) {
+static bool parse_address(struct exec *x, int at, struct acceptor_address *address) {
     int64_t port;
     if (!num_parse_int(x->argv[at + 1], &port) || port < 0 || port > UINT16_MAX) {
         resp_errorf(x->out, "ERR Invalid master port");
@@ -42,7 +38,7 @@ void cmd_replicaof(struct exec *x) {
     struct shard *shard = x->host;
     struct repl_role *role = shard->server->repl.role;
     struct replica *replica = shard->server->repl.replica;
-    struct address to = {0};
+    struct acceptor_address to = {0};
     bool is_promotion = bytes_is_word(x->argv[1], "no") && bytes_is_word(x->argv[2], "one");
     if (role->failover != REPL_FAILOVER_NONE || shard->server->repl.history->is_stopped) {
         resp_errorf(x->out, "ERR REPLICAOF not allowed while %s.",
@@ -67,7 +63,7 @@ void cmd_replicaof(struct exec *x) {
 }
 
 struct failover_args {
-    struct address to;
+    struct acceptor_address to;
     int64_t timeout_ms;
     bool is_forced;
 };
