@@ -31,7 +31,7 @@ static const struct resp_limits limits = {
     .bulk_max_bytes = UINT32_MAX, .args_max = INT32_MAX, .inline_max_bytes = 64 << 10, .authenticated = true};
 
 void repl_stream_init(struct repl_stream *s) {
-    *s = (struct repl_stream){.selected_db = -1};
+    *s = (struct repl_stream){0};
     resp_parser_init(&s->parser);
 }
 
@@ -67,7 +67,7 @@ struct bytes repl_stream_unapplied(const struct repl_stream *s) {
 }
 
 size_t repl_stream_routed_count(const struct repl_stream *s) {
-    return s->queued_count + s->pending.count;
+    return s->pending.count;
 }
 
 bool repl_stream_is_answered(const struct repl_stream *s) {
@@ -347,11 +347,25 @@ static void describe_failure(struct repl_stream *s, struct bytes error, int64_t 
     resp_parser_deinit(&parser);
 }
 
+/* Tells the backlog of a command whose transaction has succeeded, and ends at offset `end`. */
+static void note_applied(struct repl_backlog *backlog, const struct repl_pending_command *command,
+                         int64_t end) {
+    if (command->db >= 0)
+        backlog->db = command->db;
+    if (command->needs_basalt)
+        backlog->level_end[REPL_LEVEL_BASALT] = end;
+    if (command->is_store)
+        backlog->store_end = end;
+    for (unsigned level = 0; command->excluded_levels >> level != 0; level++)
+        if (command->excluded_levels >> level & 1)
+            backlog->excluded_end[level] = end;
+}
+
 void repl_stream_confirm(struct repl_stream *s, struct bytes replies, struct repl_backlog *backlog) {
     size_t from = s->applied, taken = 0;
     while (replies.len != 0 && s->error[0] == '\0') {
-        must(taken < s->pending.count);
-        struct repl_pending_command command = s->pending.items[taken++];
+        must(taken + s->queued_count < s->pending.count);
+        struct repl_pending_command command = s->pending.items[taken + s->queued_count];
         struct bytes error = repl_stream_take_error(&replies, command.kind == REPL_COMMAND_EXEC);
         if (error.ptr != NULL) {
             describe_failure(s, error, backlog->end + (int64_t)(s->applied - from));
@@ -361,29 +375,12 @@ void repl_stream_confirm(struct repl_stream *s, struct bytes replies, struct rep
         }
         s->answered += command.bytes;
         s->is_ack_due |= command.kind == REPL_COMMAND_GETACK;
-        s->excluded_levels |= command.excluded_levels;
-        s->needs_basalt |= command.needs_basalt;
-        s->has_store |= command.is_store;
-        if (command.db >= 0)
-            s->selected_db = command.db;
-        if (command.kind == REPL_COMMAND_QUEUED) {
-            s->queued_count++;
+        s->queued_count++;
+        if (command.kind == REPL_COMMAND_QUEUED)
             continue;
-        }
-        s->queued_count = 0;
         s->applied = s->answered;
-        if (s->selected_db >= 0)
-            backlog->db = s->selected_db;
-        s->selected_db = -1;
-        int64_t end = backlog->end + (int64_t)(s->applied - from);
-        if (s->needs_basalt)
-            backlog->level_end[REPL_LEVEL_BASALT] = end;
-        if (s->has_store)
-            backlog->store_end = end;
-        s->needs_basalt = s->has_store = false;
-        for (unsigned level = 0; s->excluded_levels != 0; level++, s->excluded_levels >>= 1)
-            if (s->excluded_levels & 1)
-                backlog->excluded_end[level] = end;
+        for (; s->queued_count != 0; s->queued_count--)
+            note_applied(backlog, &s->pending.items[taken++], backlog->end + (int64_t)(s->applied - from));
     }
     if (taken == 0)
         return;

@@ -35,13 +35,9 @@ struct repl_stream {
     /* Private. */
     struct buf input;
     size_t applied, answered, routed; /* positions in `input`, ascending */
-    /* One item per command between `answered` and `routed`. The item type is private to repl_stream.c. */
+    /* One item per command between `applied` and `routed`. The item type is private to repl_stream.c. */
     struct DYNARRAY(struct repl_pending_command) pending;
-    size_t queued_count;      /* the commands between `applied` and `answered` */
-    unsigned excluded_levels; /* of the commands between `applied` and `answered` (repl_relay.h) */
-    bool needs_basalt;        /* stock replicas may lack the name or the module of one of them */
-    bool has_store;           /* one with excluded levels satisfies repl_relay_is_store */
-    int selected_db;          /* by the last SELECT among them; -1: there is none */
+    size_t queued_count; /* the commands between `applied` and `answered` */
     struct resp_parser parser;
 };
 
