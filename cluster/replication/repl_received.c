@@ -219,18 +219,11 @@ bool repl_received_add(struct repl_received *received, const struct repl_receive
 
 /* ---- the link's commands ---- */
 
-/* A position in the link's commands. */
-struct logged_cursor {
-    struct resp_parser parser;
-    struct bytes rest;
-    uint64_t number; /* of the next command */
-    int64_t db;
-};
-
 /* One command, or a MULTI and all up to its EXEC. */
 struct logged_request {
     struct bytes text;
-    int64_t db; /* in which it begins */
+    int64_t db;           /* in which it begins */
+    uint64_t last_number; /* of the last command that was read */
     bool has_effects;
     bool is_global;          /* it has a write without keys */
     struct shard_set owners; /* of the keys of its writes */
@@ -252,35 +245,29 @@ static void add_owners(const struct resp_parser *call, const struct placement *p
     command_keys_deinit(&keys);
 }
 
-/* Returns false if no whole request is left. */
-static bool next_request(struct logged_cursor *c, const struct placement *placement,
-                         struct logged_request *request_out) {
-    const char *first = c->rest.ptr;
-    bool is_in_multi = false;
-    *request_out = (struct logged_request){.db = c->db};
-    do {
-        if (repl_stream_take_command(&c->parser, &c->rest).len == 0)
-            return false;
-        struct bytes name = c->parser.argv[0];
-        c->number++;
-        if (bytes_is_word(name, "select") && c->parser.argc == 2)
-            (void)num_parse_int(c->parser.argv[1], &c->db);
-        else if (bytes_is_word(name, "multi") || bytes_is_word(name, "exec"))
-            is_in_multi = bytes_is_word(name, "multi");
-        else if (!bytes_is_word(name, "ping") && !bytes_is_word(name, "replconf"))
-            add_owners(&c->parser, placement, request_out);
-    } while (is_in_multi);
-    request_out->text = bytes_of(first, (size_t)(c->rest.ptr - first));
-    return true;
+/* Replaces `request` with the one that follows it. Returns false if no whole one is left. */
+static bool next_request(struct repl_walk *w, const struct placement *placement,
+                         struct logged_request *request) {
+    *request =
+        (struct logged_request){.text.ptr = w->rest.ptr, .db = w->db, .last_number = request->last_number};
+    while (repl_stream_next(w)) {
+        request->last_number++;
+        request->text.len += w->command.len;
+        if (w->has_effect)
+            add_owners(&w->parser, placement, request);
+        if (w->multi.len == 0)
+            return true;
+    }
+    return false;
 }
 
-/* I1. `number` is that of the request's last command, and `highest` the highest that any shard has run. */
-static bool is_in_data(const struct repl_received *r, const struct logged_request *request, uint64_t number,
+/* I1. `highest` is the highest number that any shard has run. */
+static bool is_in_data(const struct repl_received *r, const struct logged_request *request,
                        uint64_t highest) {
     if (request->is_global || shard_set_is_empty(&request->owners))
-        return highest >= number;
+        return highest >= request->last_number;
     SHARD_SET_FOR_EACH (owner, &request->owners) {
-        if (r->segments[owner].applied >= number)
+        if (r->segments[owner].applied >= request->last_number)
             return true;
     }
     return false;
@@ -289,24 +276,20 @@ static bool is_in_data(const struct repl_received *r, const struct logged_reques
 /* Appends the link's writes that the data lacks, and shortens r->input to whole requests, which begin at `confirmed`.
  * Returns the number after that of the last command. */
 static uint64_t copy_unapplied(struct repl_received *r, size_t confirmed, uint64_t highest, struct buf *out) {
-    struct logged_cursor c = {.number = r->link.number, .db = r->link.db};
-    struct logged_request request;
+    struct repl_walk w = repl_stream_walk(bytes_after(buf_bytes(&r->input), confirmed), r->link.db);
+    struct logged_request request = {.last_number = r->link.number - 1};
     int64_t selected = -1;
-    if (confirmed < r->input.len)
-        c.rest = bytes_of(r->input.ptr + confirmed, r->input.len - confirmed);
     r->input.len = confirmed;
-    resp_parser_init(&c.parser);
-    while (next_request(&c, &r->placement, &request)) {
+    while (next_request(&w, &r->placement, &request)) {
         r->input.len += request.text.len;
-        if (!request.has_effects || is_in_data(r, &request, c.number - 1, highest))
+        if (!request.has_effects || is_in_data(r, &request, highest))
             continue;
         if (request.db != selected)
             repl_stream_put_select(out, request.db);
         buf_put_bytes(out, request.text);
-        selected = c.db;
+        selected = w.db;
     }
-    resp_parser_deinit(&c.parser);
-    return c.number;
+    return request.last_number + 1;
 }
 
 /* Gives r->input the names of Basalt. Returns the size of the commands before the confirmed offset. */

@@ -89,7 +89,6 @@ void repl_stream_insert(struct repl_stream *s, struct bytes data) {
     s->applied = s->answered = s->routed = 0;
     s->is_starved = false;
     resp_parser_deinit(&s->parser); /* it may be inside the command that was first */
-    resp_parser_init(&s->parser);
 }
 
 void repl_stream_skip(struct repl_stream *s, size_t count) {
@@ -140,17 +139,36 @@ struct bytes repl_stream_take_command(struct resp_parser *parser, struct bytes *
     return command;
 }
 
+struct repl_walk repl_stream_walk(struct bytes commands, int64_t db) {
+    struct repl_walk walk = {.rest = commands, .db = db};
+    resp_parser_init(&walk.parser);
+    return walk;
+}
+
+bool repl_stream_next(struct repl_walk *w) {
+    if ((w->command = repl_stream_take_command(&w->parser, &w->rest)).len == 0) {
+        resp_parser_deinit(&w->parser);
+        return false;
+    }
+    struct bytes name = w->parser.argv[0];
+    w->is_signal = bytes_is_word(name, "ping") || bytes_is_word(name, "replconf");
+    w->has_effect = false;
+    if (bytes_is_word(name, "select") && w->parser.argc == 2 && num_parse_int(w->parser.argv[1], &w->db))
+        w->select = w->command;
+    else if (bytes_is_word(name, "multi") || bytes_is_word(name, "exec"))
+        w->multi = bytes_is_word(name, "multi") ? w->command : BYTES_NONE;
+    else
+        w->has_effect = !w->is_signal;
+    return true;
+}
+
 int64_t repl_stream_received_bytes(const struct repl_stream *s) {
-    struct resp_parser parser;
     struct repl_descriptor descriptor;
     int64_t bytes = (int64_t)repl_stream_unapplied(s).len;
-    resp_parser_init(&parser);
-    for (struct bytes rest = repl_stream_unread(s), command;
-         (command = repl_stream_take_command(&parser, &rest)).len != 0;)
-        if (repl_descriptor_matches(parser.argc, parser.argv) &&
-            repl_descriptor_parse(parser.argc, parser.argv, SHARDS_MAX, &descriptor))
-            bytes += descriptor.extent.bytes - (int64_t)command.len;
-    resp_parser_deinit(&parser);
+    for (struct repl_walk w = repl_stream_walk(repl_stream_unread(s), 0); repl_stream_next(&w);)
+        if (repl_descriptor_matches(w.parser.argc, w.parser.argv) &&
+            repl_descriptor_parse(w.parser.argc, w.parser.argv, SHARDS_MAX, &descriptor))
+            bytes += descriptor.extent.bytes - (int64_t)w.command.len;
     return bytes;
 }
 
@@ -160,103 +178,73 @@ void repl_stream_put_select(struct buf *out, int64_t db) {
 }
 
 void repl_stream_copy_writes(const struct repl_stream *s, int db, struct buf *out) {
-    struct resp_parser parser;
+    struct repl_walk w = repl_stream_walk(repl_stream_unapplied(s), db);
     size_t end = out->len;
-    bool is_in_multi = false;
-    resp_parser_init(&parser);
     repl_stream_put_select(out, db);
-    for (struct bytes rest = repl_stream_unapplied(s), text;
-         (text = repl_stream_take_command(&parser, &rest)).len != 0 &&
-         !repl_descriptor_matches(parser.argc, parser.argv);) {
-        struct bytes name = parser.argv[0];
-        if (bytes_is_word(name, "ping") || bytes_is_word(name, "replconf"))
+    while (repl_stream_next(&w) && !repl_descriptor_matches(w.parser.argc, w.parser.argv)) {
+        if (w.is_signal)
             continue;
-        buf_put_bytes(out, text);
-        is_in_multi = bytes_is_word(name, "multi") || (is_in_multi && !bytes_is_word(name, "exec"));
-        if (!is_in_multi && !bytes_is_word(name, "select"))
+        buf_put_bytes(out, w.command);
+        if (w.multi.len == 0 && w.command.ptr != w.select.ptr)
             end = out->len;
     }
     out->len = end;
-    resp_parser_deinit(&parser);
+    resp_parser_deinit(&w.parser);
 }
 
 void repl_stream_translate(const struct engine *engine, enum repl_names_peer writer, struct buf *commands,
                            size_t start) {
-    struct resp_parser parser;
     struct buf translated = {0};
-    if (engine->names == NULL || writer == REPL_NAMES_PEER_OTHER || commands->len == start)
+    if (engine->names == NULL || writer == REPL_NAMES_PEER_OTHER)
         return;
-    resp_parser_init(&parser);
-    for (struct bytes rest = bytes_of(commands->ptr + start, commands->len - start);
-         repl_stream_take_command(&parser, &rest).len != 0;) {
-        struct bytes name = repl_names_translate(engine, writer, parser.argc, parser.argv);
-        const char *after_name = parser.argv[0].ptr + parser.argv[0].len;
-        buf_printf(&translated, "*%d\r\n$%zu\r\n", parser.argc, name.len);
+    struct repl_walk w = repl_stream_walk(bytes_after(buf_bytes(commands), start), 0);
+    while (repl_stream_next(&w)) {
+        struct bytes name = repl_names_translate(engine, writer, w.parser.argc, w.parser.argv);
+        const char *after_name = w.parser.argv[0].ptr + w.parser.argv[0].len;
+        buf_printf(&translated, "*%d\r\n$%zu\r\n", w.parser.argc, name.len);
         buf_put_bytes(&translated, name);
-        buf_put(&translated, after_name, (size_t)(rest.ptr - after_name));
+        buf_put(&translated, after_name, (size_t)(w.rest.ptr - after_name));
     }
     commands->len = start;
     buf_put_bytes(commands, buf_bytes(&translated));
     buf_deinit(&translated);
-    resp_parser_deinit(&parser);
 }
 
 void repl_stream_remove_db(struct buf *commands, int db) {
-    struct resp_parser parser;
     struct buf kept = {0};
-    int64_t selected = -1;
-    resp_parser_init(&parser);
-    for (struct bytes rest = buf_bytes(commands), text;
-         (text = repl_stream_take_command(&parser, &rest)).len != 0;) {
-        const struct command *command = command_find(parser.argc, parser.argv);
-        if (command != NULL && command->id == COMMAND_SELECT && parser.argc == 2)
-            (void)num_parse_int(parser.argv[1], &selected);
-        if (selected != db || (command != NULL && command->keyspec_count == 0))
-            buf_put_bytes(&kept, text);
+    for (struct repl_walk w = repl_stream_walk(buf_bytes(commands), -1); repl_stream_next(&w);) {
+        const struct command *command = command_find(w.parser.argc, w.parser.argv);
+        if (w.db != db || (command != NULL && command->keyspec_count == 0))
+            buf_put_bytes(&kept, w.command);
     }
-    resp_parser_deinit(&parser);
     buf_deinit(commands);
     *commands = kept;
 }
 
-/* A position before a write in a standard stream. */
-struct write_cursor {
-    struct resp_parser parser;
-    struct bytes write, rest;   /* the first is empty at the end */
-    struct bytes select, multi; /* the commands that are in force; empty: none */
-};
-
-static void next_write(struct write_cursor *c) {
-    while ((c->write = repl_stream_take_command(&c->parser, &c->rest)).len != 0) {
-        struct bytes name = c->parser.argv[0];
-        if (bytes_is_word(name, "select"))
-            c->select = c->write;
-        else if (bytes_is_word(name, "multi") || bytes_is_word(name, "exec"))
-            c->multi = bytes_is_word(name, "multi") ? c->write : BYTES_NONE;
-        else if (!bytes_is_word(name, "ping"))
-            return;
-    }
+static bool next_write(struct repl_walk *w) {
+    while (repl_stream_next(w))
+        if (w->has_effect)
+            return true;
+    return false;
 }
 
 /* Equal commands have the same keys, and so come from the same shard. `commands` has a prefix of each shard's writes,
  * so the first match is the right one. */
 void repl_stream_subtract(struct buf *commands, size_t *start, struct bytes applied) {
-    struct write_cursor own = {.rest = bytes_of(commands->ptr + *start, commands->len - *start)};
-    struct write_cursor other = {.rest = applied};
+    struct repl_walk own = repl_stream_walk(bytes_after(buf_bytes(commands), *start), 0);
+    struct repl_walk other = repl_stream_walk(applied, 0);
     struct buf kept = {0};
-    resp_parser_init(&own.parser);
-    resp_parser_init(&other.parser);
-    next_write(&own);
-    for (next_write(&other); own.write.len != 0 && other.write.len != 0; next_write(&other))
-        if (bytes_equal(own.write, other.write))
-            next_write(&own);
-    if (own.write.len == 0) {
+    bool has_write = next_write(&own);
+    while (has_write && next_write(&other))
+        if (bytes_equal(own.command, other.command))
+            has_write = next_write(&own);
+    if (!has_write) {
         buf_deinit(commands);
         *start = 0;
     } else { /* those in force have preceded the write, so they fit */
         buf_put_bytes(&kept, own.select);
         buf_put_bytes(&kept, own.multi);
-        *start = (size_t)(own.write.ptr - commands->ptr) - kept.len;
+        *start = (size_t)(own.command.ptr - commands->ptr) - kept.len;
         if (kept.len != 0)
             memcpy(commands->ptr + *start, kept.ptr, kept.len);
     }
@@ -272,13 +260,11 @@ bool repl_stream_parse_one(struct resp_parser *parser, struct bytes data, struct
     *request_out = (struct conn_request){.argc = argc, .argv = fast_args};
     if (LIKELY(argc != 0))
         return used == data.len;
-    if (data.ptr[0] == '*' && resp_parse(parser, &limits, data, &used) == RESP_COMMAND) {
-        *request_out = (struct conn_request){.argc = parser->argc, .argv = parser->argv};
-        return used == data.len && parser->argc != 0;
-    }
-    resp_parser_deinit(parser);
-    resp_parser_init(parser);
-    return false;
+    bool is_command = repl_stream_take_command(parser, &data).len != 0;
+    *request_out = (struct conn_request){.argc = parser->argc, .argv = parser->argv};
+    if (!is_command)
+        resp_parser_deinit(parser);
+    return is_command && data.len == 0;
 }
 
 void repl_stream_note_routed(struct repl_stream *s, const struct conn_request *request,
@@ -338,13 +324,10 @@ void repl_stream_describe(char *text_out, struct bytes name, int64_t offset, str
 }
 
 static void describe_failure(struct repl_stream *s, struct bytes error, int64_t offset) {
-    struct resp_parser parser;
-    size_t used;
-    resp_parser_init(&parser);
-    enum resp_status status = resp_parse(&parser, &limits, input_from(s, s->answered), &used);
-    must(status == RESP_COMMAND);
-    repl_stream_describe(s->error, parser.argv[0], offset, error);
-    resp_parser_deinit(&parser);
+    struct repl_walk w = repl_stream_walk(input_from(s, s->answered), 0);
+    must(repl_stream_next(&w));
+    repl_stream_describe(s->error, w.parser.argv[0], offset, error);
+    resp_parser_deinit(&w.parser);
 }
 
 /* Tells the backlog of a command whose transaction has succeeded, and ends at offset `end`. */

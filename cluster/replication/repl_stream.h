@@ -94,6 +94,20 @@ int64_t repl_stream_received_bytes(const struct repl_stream *s);
 /* Moves the first command of `rest` to `parser`, and returns its bytes; none if it is incomplete or malformed. */
 struct bytes repl_stream_take_command(struct resp_parser *parser, struct bytes *rest);
 
+/* Reads the commands of a standard stream in memory. Unless it has reached the end, deinitialize `parser`. */
+struct repl_walk {
+    struct resp_parser parser; /* has the current command */
+    struct bytes command, rest;
+    struct bytes select, multi; /* the commands that are in force after it; empty: none */
+    int64_t db;
+    bool has_effect; /* it is none of SELECT, MULTI, EXEC, PING and REPLCONF */
+    bool is_signal;  /* it is PING or REPLCONF */
+};
+
+/* Starts before the first command, in database `db`. repl_stream_next returns false if no whole command is left. */
+struct repl_walk repl_stream_walk(struct bytes commands, int64_t db);
+bool repl_stream_next(struct repl_walk *walk);
+
 /* Appends a SELECT. */
 void repl_stream_put_select(struct buf *out, int64_t db);
 
