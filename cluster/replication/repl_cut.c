@@ -33,13 +33,13 @@ static bool is_at(const struct cut_source *source, const struct repl_position *g
     return source->is_at_group && source->cursor.record.position.number == group->number;
 }
 
-void repl_cut(struct bytes *records, unsigned count) {
+void repl_cut(struct buf_span *records, unsigned count) {
     struct cut_source sources[SHARDS_MAX];
     const struct repl_position *earliest;
     must(count <= SHARDS_MAX);
     for (unsigned i = 0; i < count; i++) {
-        sources[i] = (struct cut_source){.cursor.rest = records[i]};
-        advance_to_group(&sources[i], records[i]);
+        sources[i] = (struct cut_source){.cursor.rest = records[i].text};
+        advance_to_group(&sources[i], records[i].text);
     }
     while ((earliest = find_earliest(sources, count)) != NULL) {
         struct repl_position group = *earliest;
@@ -48,11 +48,11 @@ void repl_cut(struct bytes *records, unsigned count) {
             present += is_at(&sources[i], &group);
         for (unsigned i = 0; i < count; i++) {
             if (is_at(&sources[i], &group) && present == group.writers)
-                advance_to_group(&sources[i], records[i]);
+                advance_to_group(&sources[i], records[i].text);
             else if (is_at(&sources[i], &group))
                 sources[i].is_at_group = false;
         }
     }
     for (unsigned i = 0; i < count; i++)
-        records[i].len = sources[i].kept_bytes;
+        records[i].text.len = sources[i].kept_bytes;
 }

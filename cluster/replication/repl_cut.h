@@ -5,8 +5,8 @@
  * dropped. Thread: any. */
 #pragma once
 
-#include "core/base/bytes.h"
+#include "core/base/buf_ref.h"
 
 /* Shortens `count` record sequences, one per shard of the primary and at most SHARDS_MAX. All must start at one marker.
  * A sequence also ends at its first malformed record. */
-void repl_cut(struct bytes *records, unsigned count);
+void repl_cut(struct buf_span *records, unsigned count);

@@ -325,18 +325,14 @@ static bool pass_rounds(struct repl_received *r) {
 static void copy_streams(const struct repl_received *r, const struct engine *engine, struct buf *out) {
     size_t first = out->len;
     struct buf_span records[SHARDS_MAX];
-    struct bytes kept[SHARDS_MAX];
     unsigned count = (unsigned)r->ends.count;
     for (unsigned i = 0; i < count; i++) {
         const struct logged_stream *stream = &r->streams[i];
         uint64_t at = MAX_OF(r->ends.bytes[i], stream->applied_bytes) - stream->start;
         bool has_records = stream->id == r->ends.id + i && at < stream->records.len;
         records[i] = has_records ? buf_span_from(&stream->records, at) : buf_span_plain(BYTES_LIT(""));
-        kept[i] = records[i].text;
     }
-    repl_cut(kept, count);
-    for (unsigned i = 0; i < count; i++)
-        records[i].text = kept[i];
+    repl_cut(records, count);
     (void)repl_merge(repl_sink_of_buf(out), records, count, REPL_DB_UNKNOWN);
     repl_stream_translate(engine, r->link.writer, out, first);
 }
@@ -362,10 +358,9 @@ void repl_received_finish(struct repl_received *r, const struct engine *engine,
     size_t start = 0;
     if (has_all_commands && (r->link.flags & REPL_RECEIVED_STREAM_START)) {
         copy_streams(r, engine, out);
-    } else if (has_all_commands && !has_rounds && r->earlier.len != 0) {
+    } else if (has_all_commands && !has_rounds) {
         repl_stream_subtract(&r->earlier, &start, buf_bytes(&r->input));
-        if (r->earlier.len != 0)
-            buf_put(out, r->earlier.ptr + start, r->earlier.len - start);
+        buf_put_bytes(out, bytes_after(buf_bytes(&r->earlier), start));
     }
     result_out->has_other_names =
         r->link.writer != REPL_NAMES_PEER_OTHER && r->link.names_digest != repl_names_digest(engine);

@@ -114,18 +114,19 @@ static void check_descriptor(struct bytes input) {
 }
 
 static void check_records(struct bytes input) {
-    struct bytes records[STREAMS_MAX], again[STREAMS_MAX];
-    struct buf_span spans[STREAMS_MAX];
+    struct bytes records[STREAMS_MAX];
+    struct buf_span spans[STREAMS_MAX], again[STREAMS_MAX];
     struct repl_summary sum = {0};
     struct buf merged = {0}, padded = {0};
     unsigned count = split(input, BYTES_LIT("||"), records, STREAMS_MAX);
-    repl_cut(records, count);
-    memcpy(again, records, count * sizeof *records);
+    for (unsigned i = 0; i < count; i++)
+        spans[i] = buf_span_plain(records[i]);
+    repl_cut(spans, count);
+    memcpy(again, spans, count * sizeof *spans);
     repl_cut(again, count);
     for (unsigned i = 0; i < count; i++) {
         struct repl_summary one = {0};
-        spans[i] = buf_span_plain(records[i]);
-        must(again[i].len == records[i].len && repl_summary_add_records(&one, spans[i]));
+        must(again[i].text.len == spans[i].text.len && repl_summary_add_records(&one, spans[i]));
         repl_summary_add(&sum, &one);
     }
     struct repl_extent extent = repl_merge(repl_sink_of_buf(&merged), spans, count, 0);

@@ -343,47 +343,28 @@ static void copy_from_streams(const struct server *server, struct buf *out) {
     const struct replica *replica = server->repl.replica;
     int64_t offset = server->repl.history->backlog.end;
     unsigned count = replica_streams_count(replica->streams);
-    size_t first = out->len;
     if (offset < replica->merged_end)
         repl_stream_copy_writes(&replica->stream, server->repl.history->backlog.db, out);
     struct buf_span records[SHARDS_MAX];
-    struct bytes kept[SHARDS_MAX];
-    replica_streams__view_rest(replica->streams, records);
     for (unsigned i = 0; i < count; i++)
-        kept[i] = records[i].text;
+        records[i] = repl_frames_records(&replica_streams__get(replica->streams, i)->frames);
     if (!INJECTED(NO_CUT))
-        repl_cut(kept, count);
-    for (unsigned i = 0; i < count; i++)
-        records[i].text = kept[i];
+        repl_cut(records, count);
     (void)repl_merge(repl_sink_of_buf(out), records, count, REPL_DB_UNKNOWN);
-    repl_stream_translate(&server->shards[0]->engine, repl_handshake_writer(&replica->handshake), out, first);
 }
 
-/* The link's input directly follows the offset, unless a round was lost. It may repeat unapplied writes of an earlier
- * link, whose other writes then follow it. */
-static void copy_from_link(const struct server *server, struct buf *out) {
-    const struct replica *replica = server->repl.replica;
-    struct buf earlier = {0};
-    size_t first = out->len, start = 0;
-    if (replica->conn != NULL && replica->fault == REPLICA_FAULT_NONE)
-        repl_stream_copy_writes(&replica->stream, server->repl.history->backlog.db, out);
-    repl_stream_translate(&server->shards[0]->engine, repl_handshake_writer(&replica->handshake), out, first);
-    buf_put_bytes(&earlier, replica_unapplied_view(&replica->unapplied));
-    if (earlier.len != 0 && out->len != first)
-        repl_stream_subtract(&earlier, &start, bytes_of(out->ptr + first, out->len - first));
-    if (earlier.len != 0)
-        buf_put(out, earlier.ptr + start, earlier.len - start);
-    buf_deinit(&earlier);
-}
-
-static void keep_unapplied(struct server *server) {
-    struct replica *replica = server->repl.replica;
+/* Without the start of the streams, the link's input directly follows the offset, unless a round was lost. It may
+ * repeat unapplied writes of an earlier link, whose other writes then follow it. */
+static void keep_unapplied(struct shard *shard) {
+    struct replica *replica = shard->server->repl.replica;
+    const struct repl_backlog *backlog = &shard->server->repl.history->backlog;
     struct buf commands = {0};
     if (replica->has_stream_start)
-        copy_from_streams(server, &commands);
-    else
-        copy_from_link(server, &commands);
-    replica_unapplied_take(&replica->unapplied, &commands, server->repl.history->backlog.end);
+        copy_from_streams(shard->server, &commands);
+    else if (replica->fault == REPLICA_FAULT_NONE)
+        repl_stream_copy_writes(&replica->stream, backlog->db, &commands);
+    repl_stream_translate(&shard->engine, repl_handshake_writer(&replica->handshake), &commands, 0);
+    replica_unapplied_take(&replica->unapplied, &commands, backlog->end);
 }
 
 /* I2 */
@@ -417,7 +398,7 @@ static void finish_closing(struct shard *shard) {
         replica_unapplied_clear(&replica->unapplied);
     }
     if (replica->conn != NULL && server->repl.history->is_active)
-        keep_unapplied(server);
+        keep_unapplied(shard);
     if (replica->streams != NULL)
         free_streams(replica);
     replica->has_stream_start = false;

@@ -336,11 +336,6 @@ bool replica_streams__are_stopped(const struct replica_streams *set) {
     return set->open_count == 0;
 }
 
-void replica_streams__view_rest(const struct replica_streams *set, struct buf_span *records_out) {
-    for (unsigned i = 0; i < set->count; i++)
-        records_out[i] = repl_frames_records(&set->streams[i].frames);
-}
-
 void replica_streams__free(struct replica_streams *set) {
     must(replica_streams__are_stopped(set)); /* I2 */
     for (unsigned i = 0; i < set->count; i++) {

@@ -82,9 +82,6 @@ void replica_streams__stop(struct shard *shard, struct replica_streams *set, boo
 /* True once all hosts have closed their streams. Shard 0 then owns those that replica_rounds.h does not use. */
 bool replica_streams__are_stopped(const struct replica_streams *set);
 
-/* Writes, per stream, a view of the records that were not taken. Requires replica_streams__are_stopped. */
-void replica_streams__view_rest(const struct replica_streams *set, struct buf_span *records_out);
-
 /* Requires replica_streams__are_stopped. */
 void replica_streams__free(struct replica_streams *set);
 

@@ -8,6 +8,8 @@ struct bytes replica_unapplied_view(const struct replica_unapplied *unapplied) {
 }
 
 void replica_unapplied_take(struct replica_unapplied *unapplied, struct buf *commands, int64_t offset) {
+    repl_stream_subtract(&unapplied->commands, &unapplied->start, buf_bytes(commands));
+    buf_put_bytes(commands, replica_unapplied_view(unapplied));
     replica_unapplied_clear(unapplied);
     *unapplied = (struct replica_unapplied){.commands = *commands, .offset = offset};
     buf_init(commands);

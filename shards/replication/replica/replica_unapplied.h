@@ -46,7 +46,7 @@ static inline size_t replica_unapplied_version(const struct replica_unapplied *u
 /* A view of the commands. */
 struct bytes replica_unapplied_view(const struct replica_unapplied *unapplied);
 
-/* Takes `commands`, which follow the data at `offset`. They replace any earlier ones. */
+/* Takes `commands`, which follow the data at `offset`. The earlier writes that they do not repeat follow them. */
 void replica_unapplied_take(struct replica_unapplied *unapplied, struct buf *commands, int64_t offset);
 
 /* Forgets all commands, and frees their memory. */

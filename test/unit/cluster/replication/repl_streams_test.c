@@ -120,7 +120,7 @@ Test(repl_log, a_flush_inside_a_script_that_has_not_written_keeps_its_savepoint)
 /* Multicast 1 has the shards 0 and 1, and multicast 2 the shards 1 and 2. `groups` is how many shard 0 has got. */
 static void check_cut(unsigned groups, const char *first, const char *second, const char *third) {
     struct repl_log logs[3];
-    struct bytes records[3];
+    struct buf_span records[3];
     for (unsigned i = 0; i < 3; i++) {
         open_log(&logs[i]);
         put_request(&logs[i], "a");
@@ -133,11 +133,11 @@ static void check_cut(unsigned groups, const char *first, const char *second, co
     put_group(&logs[2], 2, 2, "e");
     put_request(&logs[2], "f");
     for (unsigned i = 0; i < 3; i++)
-        records[i] = repl_log_take_records(&logs[i], false).text;
+        records[i] = repl_log_take_records(&logs[i], false);
     repl_cut(records, 3);
-    assert_letters(records[0], first);
-    assert_letters(records[1], second);
-    assert_letters(records[2], third);
+    assert_letters(records[0].text, first);
+    assert_letters(records[1].text, second);
+    assert_letters(records[2].text, third);
     for (unsigned i = 0; i < 3; i++)
         repl_log_deinit(&logs[i]);
 }
