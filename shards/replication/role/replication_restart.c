@@ -7,8 +7,10 @@
  *   I1  a position is saved only if it describes the saved data exactly.
  *   I2  a restarted primary takes a new ID, because the old one may have continued elsewhere.
  *   I3  its logs are on before any key can change or expire. */
+#include "cluster/replication/repl_names.h"
 #include "core/base/keyhash.h"
 #include "core/config/sections/aof.h"
+#include "core/config/sections/process.h"
 #include "core/config/sections/replication.h"
 #include "persist/aof/aof_repl_state.h"
 #include "shards/replication/history/repl_history.h"
@@ -16,10 +18,10 @@
 #include "shards/replication/primary/repl_primary_state.h"
 #include "shards/replication/primary/repl_round.h"
 #include "shards/replication/replica/replica_apply.h"
+#include "shards/replication/replica/replica_load.h"
 #include "shards/replication/replica/replica_state.h"
 #include "shards/replication/role/repl_node_state.h"
 #include "shards/replication/role/repl_role.h"
-#include "shards/replication/role/repl_state_file.h"
 #include "shards/replication/role/replication.h"
 #include "shards/storage/persistence/aof_state.h"
 #include "shards/storage/persistence/rdb_save.h"
@@ -89,7 +91,21 @@ void replication_put_position(struct shard *shard, struct snapshot *snapshot, st
         primary->final_round = repl_round_new(shard, on_final_round_merged);
 }
 
-/* ---- the AOF ---- */
+/* ---- the AOF (persist/aof/aof_repl_state.h) ---- */
+
+enum { SAVED_LEVELS_MAX = 9 };
+_Static_assert((int)REPL_LEVEL_COUNT <= SAVED_LEVELS_MAX, "the file has room for every level");
+
+/* The start of the state. The bytes of the unapplied writes and of the backlog follow it. */
+struct saved_state {
+    uint32_t format;       /* sizeof(struct saved_state) */
+    uint32_t names_digest; /* of the new names that the backlog may have (repl_names.h) */
+    char id[RUN_ID_CHARS];
+    int64_t start;
+    int64_t db;
+    uint64_t unapplied_bytes;
+    int64_t level_end[SAVED_LEVELS_MAX], excluded_end[SAVED_LEVELS_MAX];
+};
 
 void replication_save_state(struct server *server, bool has_aof, struct buf *state) {
     struct repl_history *history = server->repl.history;
@@ -101,7 +117,17 @@ void replication_save_state(struct server *server, bool has_aof, struct buf *sta
         return;
     repl_backlog_trim(backlog, backlog->end - (int64_t)config_replication(config)->repl_backlog_size);
     struct bytes unapplied = replica_unapplied_view(&server->repl.replica->unapplied);
-    repl_state_file__encode(server, backlog->start, unapplied, state);
+    struct saved_state head = {.format = sizeof head,
+                               .names_digest = repl_names_digest(&server->shards[0]->engine),
+                               .start = backlog->start,
+                               .db = backlog->db,
+                               .unapplied_bytes = unapplied.len};
+    memcpy(head.id, history->id, sizeof head.id);
+    memcpy(head.level_end, backlog->level_end, sizeof backlog->level_end);
+    memcpy(head.excluded_end, backlog->excluded_end, sizeof backlog->excluded_end);
+    buf_put(state, &head, sizeof head);
+    buf_put_bytes(state, unapplied);
+    (void)repl_backlog_read(backlog, backlog->start, SIZE_MAX, state);
     if (!has_aof)
         return;
     struct manifest_location location = {server->fs, config_aof(config)->appenddirname,
@@ -199,18 +225,44 @@ void replication_note_configured_role(struct server *server) {
     repl_node_state__note_role(server->repl.role->state_file);
 }
 
-static bool adopt_fields(struct server *server, const struct loading *saved) {
-    return saved->has_repl_offset &&
-           repl_state_file__adopt_position(server, saved->repl_id, saved->repl_offset, saved->repl_db,
-                                           buf_bytes(&saved->repl_unapplied));
+/* `rest` has the unapplied writes and the backlog. Returns false, and changes nothing, if the state is not valid. */
+static bool adopt_state(struct server *server, const struct saved_state *state, struct bytes rest) {
+    struct repl_backlog *backlog = &server->repl.history->backlog;
+    struct buf unapplied = {0};
+    if (state->id[0] == '\0' || state->start < 0 || state->start > INT64_MAX / 2 || state->db < 0 ||
+        state->db >= config_process(server->config)->databases || state->unapplied_bytes > rest.len)
+        return false;
+    replica_load_adopt_history(server, state->id, state->start, (int)state->db);
+    repl_backlog_append(backlog, bytes_after(rest, state->unapplied_bytes));
+    backlog->write_end = backlog->end;
+    if (state->names_digest != repl_names_digest(&server->shards[0]->engine))
+        repl_backlog_trim(backlog, backlog->end);
+    memcpy(backlog->level_end, state->level_end, sizeof backlog->level_end);
+    memcpy(backlog->excluded_end, state->excluded_end, sizeof backlog->excluded_end);
+    buf_put(&unapplied, rest.ptr, state->unapplied_bytes);
+    replica_unapplied_take(&server->repl.replica->unapplied, &unapplied, backlog->end);
+    return true;
+}
+
+/* A position in the loaded data is a state without a backlog. */
+static bool adopt_loaded(struct server *server, const struct loading *loaded) {
+    struct saved_state state = {0};
+    if (loaded->repl_state.len >= sizeof state)
+        memcpy(&state, loaded->repl_state.ptr, sizeof state);
+    if (state.format == sizeof state &&
+        adopt_state(server, &state, bytes_after(loaded->repl_state, sizeof state)))
+        return true;
+    state = (struct saved_state){
+        .start = loaded->repl_offset, .db = loaded->repl_db, .unapplied_bytes = loaded->repl_unapplied.len};
+    memcpy(state.id, loaded->repl_id, sizeof state.id);
+    return loaded->has_repl_offset && adopt_state(server, &state, buf_bytes(&loaded->repl_unapplied));
 }
 
 void replication_restore(struct shard *shard) {
     struct server *server = shard->server;
     struct repl_history *history = server->repl.history;
     struct repl_primary *primary = server->repl.primary;
-    if (!repl_state_file__adopt(server, server->loading->repl_state) &&
-        !adopt_fields(server, server->loading))
+    if (!adopt_loaded(server, server->loading))
         return;
     logger_log(&server->logger, LOGLEVEL_NOTICE, "Replication continues from offset %" PRId64,
                history->backlog.end);
