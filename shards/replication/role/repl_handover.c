@@ -135,21 +135,12 @@ void repl_handover__run(struct shard *shard) {
         search_sentinels(shard);
 }
 
-enum replication_handover repl_handover_progress(const struct server *server) {
-    switch (server->repl.role->handover) {
-    case REPL_HANDOVER_NONE: return REPLICATION_HANDOVER_NONE;
-    case REPL_HANDOVER_SEARCHING:
-    case REPL_HANDOVER_DRAINING:
-        return repl_primary_has_online_replica(server) ? REPLICATION_HANDOVER_PREPARING
-                                                       : REPLICATION_HANDOVER_NONE;
-    case REPL_HANDOVER_DECLINED:
-        return atomic_load(&server->is_replica) ? REPLICATION_HANDOVER_RUNNING
-                                                : REPLICATION_HANDOVER_DECLINED;
-    case REPL_HANDOVER_REQUESTED:
-    case REPL_HANDOVER_CLOSING: return REPLICATION_HANDOVER_RUNNING;
-    case REPL_HANDOVER_DONE: break;
-    }
-    return REPLICATION_HANDOVER_DONE;
+enum repl_handover repl_handover_progress(const struct server *server) {
+    enum repl_handover state = server->repl.role->handover;
+    if (state == REPL_HANDOVER_SEARCHING || state == REPL_HANDOVER_DRAINING)
+        return repl_primary_has_online_replica(server) ? REPL_HANDOVER_DRAINING : REPL_HANDOVER_NONE;
+    bool is_replaced = state == REPL_HANDOVER_DECLINED && atomic_load(&server->is_replica);
+    return is_replaced || state == REPL_HANDOVER_CLOSING ? REPL_HANDOVER_REQUESTED : state;
 }
 
 int64_t repl_handover_offset(const struct server *server) {

@@ -83,14 +83,6 @@ bool replication_begin_drain(struct shard *shard, bool may_hand_over);
 /* True when every online replica has acknowledged every write, and the data matches the offset. */
 bool replication_is_drained(const struct server *server);
 
-enum replication_handover {
-    REPLICATION_HANDOVER_NONE,      /* there is no sentinel to ask, or no replica to promote */
-    REPLICATION_HANDOVER_PREPARING, /* no replica has the last write yet */
-    REPLICATION_HANDOVER_RUNNING,   /* a replica may be promoted at any moment, so writes must not resume */
-    REPLICATION_HANDOVER_DECLINED,  /* the cluster or every sentinel has declined the request */
-    REPLICATION_HANDOVER_DONE,      /* this server is a replica of its successor */
-};
-
 /* A promotion changes the replication ID, so it must not overlap the final snapshot, which would then not match the
  * state file. The first is false from that snapshot on; the second is true while a promotion is under way. */
 bool replication_can_promote(const struct server *server);

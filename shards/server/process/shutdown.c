@@ -502,20 +502,19 @@ static void drain_end(struct server *server) {
 /* Returns NULL if the replicas have caught up and any handover has ended. Otherwise returns the warning for a shutdown
  * that goes on regardless. `may_wait_out` is set if waiting can still help. */
 static const char *drain_find_shortfall(const struct server *server, bool *may_wait_out) {
-    enum replication_handover handover = repl_handover_progress(server);
+    enum repl_handover handover = repl_handover_progress(server);
     *may_wait_out = false;
-    if (!server->shutdown->draining->has_paused_writes || handover == REPLICATION_HANDOVER_DONE ||
+    if (!server->shutdown->draining->has_paused_writes || handover == REPL_HANDOVER_DONE ||
         (server->shutdown->draining->options & CONFIG_SHUTDOWN_NOW))
         return NULL;
     *may_wait_out = true;
     if (!replication_is_drained(server))
         return "Lagging replicas did not catch up within shutdown-timeout. Shutting down anyway, so they may "
                "lack the last writes.";
-    if (handover == REPLICATION_HANDOVER_PREPARING || handover == REPLICATION_HANDOVER_RUNNING)
+    if (handover == REPL_HANDOVER_DRAINING || handover == REPL_HANDOVER_REQUESTED)
         return "No replica has replaced this primary within shutdown-timeout. Shutting down anyway.";
     *may_wait_out = false;
-    return handover == REPLICATION_HANDOVER_DECLINED &&
-                   server->gossip == NULL /* the bus logs its own reason */
+    return handover == REPL_HANDOVER_DECLINED && server->gossip == NULL /* the bus logs its own reason */
                ? "No sentinel can replace this primary now; their logs give the reason after -handover. "
                  "Shutting down anyway."
                : NULL;
@@ -566,7 +565,7 @@ void shutdown_describe(const struct server *server, struct buf *text) {
 const char *shutdown_cancel(struct shard *shard) {
     if (!rdb_save_can_abort_stop(shard->server))
         return "ERR It is too late to abort the shutdown: the final snapshot is in its last step.";
-    if (repl_handover_progress(shard->server) == REPLICATION_HANDOVER_RUNNING)
+    if (repl_handover_progress(shard->server) == REPL_HANDOVER_REQUESTED)
         return "ERR It is too late to abort the shutdown: a replica is replacing this primary.";
     struct stop *stop = shard->server->shutdown->draining;
     bool is_canceled = server_cancel_stop_signal(shard->server) || stop != NULL;
