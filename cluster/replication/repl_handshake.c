@@ -31,24 +31,25 @@ static void put_version_capabilities(struct repl_handshake *h) {
 }
 
 /* Returns false if there is no password. */
-static bool put_auth(const struct repl_handshake_options *options, struct buf *out) {
-    if (options->password.len == 0)
-        return false;
-    resp_auth_put(out, "AUTH", options->user ? bytes_cstr(options->user) : BYTES_NONE, options->password);
-    return true;
+static bool put_auth(const struct config_replication *settings, struct buf *out) {
+    struct bytes user = settings->masteruser ? bytes_cstr(settings->masteruser) : BYTES_NONE;
+    if (settings->masterauth.len != 0)
+        resp_auth_put(out, "AUTH", user, bytes_of(settings->masterauth.ptr, settings->masterauth.len));
+    return settings->masterauth.len != 0;
 }
 
 /* A primary refuses or ignores the other server's form of the request. */
-static void put_compression(struct repl_handshake *h, const struct repl_handshake_options *options) {
+static void put_compression(struct repl_handshake *h, const struct config_replication *settings) {
+    int replies = h->option_replies;
     char level[NUM_INT_TEXT_MAX];
-    snprintf(level, sizeof level, "%d", options->compression_level);
-    if (options->compression_level != 0)
+    snprintf(level, sizeof level, "%d", settings->repl_compression.level);
+    if (settings->repl_compression.level != 0)
         put_option(h, "compression", level);
-    if (options->accepts_lz4)
+    if (settings->repl_compression.accepts_lz4)
         put_option(h, "capa", "lz4");
-    if (options->accepts_zstd)
+    if (settings->repl_compression.accepts_zstd)
         put_option(h, "capa", "zstd");
-    h->accepts_compression = options->compression_level != 0 || options->accepts_lz4 || options->accepts_zstd;
+    h->accepts_compression = h->option_replies != replies;
     h->decompressor.content = RDB_CONTENT_FILE;
 }
 
@@ -56,15 +57,15 @@ void repl_handshake_init(struct repl_handshake *h, const struct repl_handshake_o
                          struct buf *out) {
     *h = (struct repl_handshake){
         .total_bytes = -1, .streams = options->streams, .basalt_writer = REPL_NAMES_PEER_OTHER};
-    h->has_auth = put_auth(options, &h->options);
+    h->has_auth = put_auth(&options->settings, &h->options);
     char port[NUM_INT_TEXT_MAX];
     snprintf(port, sizeof port, "%d", options->announced_port);
     put_option(h, "listening-port", port);
-    if (options->announced_ip)
-        put_option(h, "ip-address", options->announced_ip);
+    if (options->settings.replica_announce_ip)
+        put_option(h, "ip-address", options->settings.replica_announce_ip);
     /* Valkey ends a full sync at a type that is newer than this version, and does not tell the replica why. */
     put_option(h, "version", "9.2.0");
-    put_compression(h, options);
+    put_compression(h, &options->settings);
     if (options->is_uncompressed)
         put_option(h, "rdb-no-compress", "1");
     put_option(h, "capa", "eof");
@@ -109,10 +110,9 @@ void repl_handshake_end_streams(struct repl_handshake *h, bool is_used, struct b
     h->state = REPL_HANDSHAKE_STREAMS_USED;
 }
 
-unsigned repl_handshake_put_stream(const struct repl_handshake *h,
-                                   const struct repl_handshake_options *options, unsigned index,
-                                   struct buf *out) {
-    bool has_auth = put_auth(options, out);
+unsigned repl_handshake_put_stream(const struct repl_handshake *h, const struct config_replication *settings,
+                                   unsigned index, struct buf *out) {
+    bool has_auth = put_auth(settings, out);
     struct resp_out request = resp_command(out, 5, "REPLCONF");
     resp_pair(&request, "stream", bytes_cstr(h->token));
     resp_bulk_cstr(&request, "index");

@@ -13,6 +13,7 @@
 
 #include "cluster/replication/repl_names.h"
 #include "core/base/buf.h"
+#include "core/config/sections/replication.h"
 #include "core/rdb/rdb_decompress.h"
 
 #include <stdint.h>
@@ -54,21 +55,17 @@ enum repl_event {
 
 /* Borrowed for repl_handshake_init only. Any string may be NULL. */
 struct repl_handshake_options {
-    const char *user;
-    struct bytes password; /* empty: no AUTH */
-    const char *announced_ip;
+    struct config_replication settings; /* for the credentials, the announced address and the compression */
     int announced_port;
     const char *id; /* of the history to continue, up to `offset`; NULL: ask for a full sync */
     int64_t offset;
-    bool is_uncompressed;           /* ask for an RDB file without LZF */
-    bool accepts_lz4, accepts_zstd; /* from Valkey, for the RDB file and the stream */
-    int compression_level;          /* to ask Redis for; 0: none */
-    enum repl_streams_use streams;  /* to ask for */
-    bool is_failover;               /* ask the peer to become the primary */
-    uint32_t names_digest;          /* from repl_names_digest */
-    bool keeps_data;                /* see struct repl_peer */
-    const char *acceptor;           /* this node's record, for REPLCONF ACCEPTOR */
-    bool is_fetch;                  /* send it with REPLCONF SOURCE instead */
+    bool is_uncompressed;          /* ask for an RDB file without LZF */
+    enum repl_streams_use streams; /* to ask for */
+    bool is_failover;              /* ask the peer to become the primary */
+    uint32_t names_digest;         /* from repl_names_digest */
+    bool keeps_data;               /* see struct repl_peer */
+    const char *acceptor;          /* this node's record, for REPLCONF ACCEPTOR */
+    bool is_fetch;                 /* send it with REPLCONF SOURCE instead */
     /* Optional; kept. Gets the reply to the last option. Returns NULL, or why PSYNC must not be sent. */
     const char *(*check)(void *ctx, struct bytes reply);
     void *ctx;
@@ -128,10 +125,9 @@ enum repl_event repl_handshake_read(struct repl_handshake *h, struct bytes *inpu
 void repl_handshake_end_streams(struct repl_handshake *h, bool is_used, struct buf *out);
 
 /* Appends the requests that turn a new connection into a stream of this link. Returns the number of replies, each of
- * which is one line and begins with '+' on success. Uses only the user and password of `options`. */
-unsigned repl_handshake_put_stream(const struct repl_handshake *h,
-                                   const struct repl_handshake_options *options, unsigned index,
-                                   struct buf *out);
+ * which is one line and begins with '+' on success.  */
+unsigned repl_handshake_put_stream(const struct repl_handshake *h, const struct config_replication *settings,
+                                   unsigned index, struct buf *out);
 
 /* Appends REPLCONF ACK, with FACK unless `fsynced` is negative. Only Basalt may be told `is_relaying` (repl_ack). */
 void repl_handshake_put_ack(struct buf *out, int64_t applied, int64_t fsynced, bool is_relaying);

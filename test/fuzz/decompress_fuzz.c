@@ -32,7 +32,8 @@ static bool expand_sync(struct bytes data, size_t piece, struct buf *out) {
     struct repl_handshake h;
     struct buf wire = {0}, requests = {0};
     enum repl_event event = REPL_EVENT_MORE;
-    repl_handshake_init(&h, &(struct repl_handshake_options){.accepts_lz4 = true}, &requests);
+    repl_handshake_init(&h, &(struct repl_handshake_options){.settings.repl_compression.accepts_lz4 = true},
+                        &requests);
     h.state = REPL_HANDSHAKE_HEADER;
     if (data.len % 2 && memmem(data.ptr, data.len, MARK, 10) == NULL)
         BUF_PUT_LIT(&wire, "$EOF:" MARK "\r\n");

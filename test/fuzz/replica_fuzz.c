@@ -23,8 +23,7 @@ static void step_handshake(struct rig *rig) {
         buf_put_bytes(&rig->result, rig->handshake.payload);
     if (event == REPL_EVENT_STREAMS) {
         must(rig->handshake.stream_count - 1 < SHARDS_MAX && strlen(rig->handshake.token) < REPL_TOKEN_SIZE);
-        (void)repl_handshake_put_stream(&rig->handshake, &(struct repl_handshake_options){0}, 0,
-                                        &rig->requests);
+        (void)repl_handshake_put_stream(&rig->handshake, &(struct config_replication){0}, 0, &rig->requests);
         repl_handshake_end_streams(&rig->handshake, true, &rig->requests);
     }
     repl_stream_skip(&rig->stream, input.len - rest.len);

@@ -197,20 +197,6 @@ static void send_data(struct replica *replica, struct buf *data) {
 
 /* ---- opening and closing ---- */
 
-static struct repl_handshake_options credentials(const struct config *config) {
-    return (struct repl_handshake_options){.user = config_replication(config)->masteruser,
-                                           .password = bytes_of(config_replication(config)->masterauth.ptr,
-                                                                config_replication(config)->masterauth.len)};
-}
-
-static enum repl_streams_use choose_streams(const struct server *server) {
-    if (!config_replication(server->config)->repl_shard_streams)
-        return REPL_STREAMS_UNUSED;
-    return config_replication(server->config)->repl_diskless_load == REPL_DISKLESS_LOAD_DISABLED
-               ? REPL_STREAMS_STORE_BLOCKS
-               : REPL_STREAMS_DECODE_BLOCKS;
-}
-
 static bool is_attempt_due(const struct shard *shard) {
     const struct replica *replica = shard->server->repl.replica;
     return replica->state == REPLICA_LINK_DOWN && !atomic_load(&shard->server->save->has_final) &&
@@ -243,21 +229,19 @@ void replica_link_begin_handshake(struct shard *shard, struct repl_handshake_opt
     const struct repl_history *history = shard->server->repl.history;
     struct replica *replica = shard->server->repl.replica;
     const struct config *config = shard->server->config;
-    int announced_port = config_replication(config)->replica_announce_port;
+    const struct config_replication *settings = config_replication(config);
+    int announced_port = settings->replica_announce_port;
+    bool is_diskless = settings->repl_diskless_load != REPL_DISKLESS_LOAD_DISABLED;
     struct buf out = {0};
-    options->user = credentials(config).user;
-    options->password = credentials(config).password;
-    options->streams = choose_streams(shard->server);
-    options->announced_ip = config_replication(config)->replica_announce_ip;
+    options->settings = *settings;
+    if (settings->repl_shard_streams)
+        options->streams = is_diskless ? REPL_STREAMS_DECODE_BLOCKS : REPL_STREAMS_STORE_BLOCKS;
     options->announced_port = announced_port != 0 ? announced_port : config_replication_port(config);
     options->id = history->is_active ? history->id : NULL;
     options->offset = history->backlog.end;
     options->names_digest = repl_names_digest(&shard->engine);
-    options->is_uncompressed = config_replication(config)->repl_diskless_load == REPL_DISKLESS_LOAD_SWAPDB ||
-                               config_flushes_before_sync(config);
-    options->accepts_lz4 = config_replication(config)->repl_compression.accepts_lz4;
-    options->accepts_zstd = config_replication(config)->repl_compression.accepts_zstd;
-    options->compression_level = config_replication(config)->repl_compression.level;
+    options->is_uncompressed =
+        settings->repl_diskless_load == REPL_DISKLESS_LOAD_SWAPDB || config_flushes_before_sync(config);
     repl_handshake_init(&replica->handshake, options, &out);
     send_data(replica, &out);
     replica_set_state(replica, REPLICA_LINK_HANDSHAKE);
@@ -440,13 +424,6 @@ static void maintain_promotion(struct shard *shard) {
 
 /* ---- synchronizing ---- */
 
-static void open_streams(struct shard *shard) {
-    struct replica *replica = shard->server->repl.replica;
-    struct repl_handshake_options options = credentials(shard->server->config);
-    replica->streams = replica_streams__open(shard, &replica->handshake, &options, &replica->primary);
-    replica->state_since_ms = repl_now_ms(shard);
-}
-
 /* A proxy may send the streams' connections to another server, or a limit refuse them. The link works without them. */
 static void await_streams(struct shard *shard) {
     struct replica *replica = shard->server->repl.replica;
@@ -490,7 +467,10 @@ static void handle_event(struct shard *shard, enum repl_event event) {
     const struct replica_events *events = shard->as_replica->events;
     const struct repl_handshake *h = &replica->handshake;
     switch (event) {
-    case REPL_EVENT_STREAMS: open_streams(shard); break;
+    case REPL_EVENT_STREAMS:
+        replica->streams = replica_streams__open(shard, h, &replica->primary);
+        replica->state_since_ms = repl_now_ms(shard);
+        break;
     case REPL_EVENT_CONTINUE:
         events->on_psync_accepted(shard, false);
         replica->repeated_syncs = 0;

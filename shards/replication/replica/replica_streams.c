@@ -249,7 +249,6 @@ struct replica_stream *replica_streams__get(struct replica_streams *set, unsigne
 /* ---- shard 0 ---- */
 
 struct replica_streams *replica_streams__open(struct shard *shard, const struct repl_handshake *handshake,
-                                              const struct repl_handshake_options *options,
                                               const struct peer *primary) {
     static const struct outbound_ops ops = {.on_data = on_stream_data, .on_end = on_stream_end};
     struct replica_streams *set =
@@ -267,7 +266,8 @@ struct replica_streams *replica_streams__open(struct shard *shard, const struct 
         replica_blocks__init_queue(&stream->snapshot, &set->snapshot, stream->host);
         stream->sockets = (struct outbound_set){.io = stream->host->io, .ops = &ops};
         link_init_head(&stream->sockets.all);
-        stream->replies_left = repl_handshake_put_stream(handshake, options, i, &stream->request);
+        stream->replies_left = repl_handshake_put_stream(handshake, config_replication(shard->server->config),
+                                                         i, &stream->request);
         stream->open.run = on_open;
         shard_send(shard, stream->host->index, &stream->open);
     }

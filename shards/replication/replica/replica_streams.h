@@ -50,7 +50,6 @@ struct replica_stream {
 
 /* Starts connecting the streams that `handshake` has been offered. Copies `primary`, whose host is an IP address. */
 struct replica_streams *replica_streams__open(struct shard *shard, const struct repl_handshake *handshake,
-                                              const struct repl_handshake_options *options,
                                               const struct peer *primary);
 
 unsigned replica_streams_count(const struct replica_streams *set);
