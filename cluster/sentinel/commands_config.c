@@ -16,7 +16,7 @@
 static bool check_option(const struct sentinel *s, const struct sentinel_request *r,
                          enum sentinel_scope scope, int at) {
     const char *command = scope == SETTINGS_GROUP ? "SET" : "DEBUG";
-    const struct sentinel_setting *row = sentinel_setting_find(scope, r->argv[at], 0);
+    const struct sentinel_setting *row = sentinel_setting_find(scope, r->argv[at], SETTING_FILE_ONLY);
     if (!row || at + 1 == r->argc)
         resp_errorf(r->out, "ERR Unknown option or number of arguments for SENTINEL %s '%.*s'", command,
                     TEXT(r->argv[at]));
@@ -60,7 +60,7 @@ static bool is_rename(const struct sentinel_request *r, int at) {
 
 static bool check_rename(const struct sentinel_request *r, int at, size_t *rename_count) {
     for (int i = at + 1; i <= at + 2; i++) {
-        if (!sentinel_rename_is_valid(r->argv[i])) {
+        if (!sentinel_is_storable(r->argv[i])) {
             resp_errorf(r->out, "ERR Invalid argument '%.*s' for SENTINEL SET 'rename-command'",
                         TEXT(r->argv[i]));
             return false;

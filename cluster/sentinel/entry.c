@@ -47,7 +47,8 @@ struct sentinel *sentinel_new(const struct sentinel_options *options) {
     rng_init(&s->rng, options->seed);
     for (size_t i = 0; i < SENTINEL_ID_CHARS; i++)
         s->id[i] = "0123456789abcdef"[rng_below(&s->rng, 16)];
-    sentinel_settings_reset(s);
+    sentinel_settings_reset(SETTINGS_GLOBAL, s);
+    sentinel_settings_reset(SETTINGS_TIMING, s);
     s->loglevel = options->loglevel;
     return s;
 }
@@ -56,7 +57,7 @@ void sentinel_free(struct sentinel *s) {
     while (s->group_count)
         sentinel_group_remove(s->groups[0]);
     sentinel_scripts_clear(s);
-    sentinel_settings_reset(s);
+    sentinel_settings_reset(SETTINGS_GLOBAL, s);
     mem_free(s->requirepass);
     mem_free(s);
 }

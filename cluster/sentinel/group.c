@@ -6,6 +6,7 @@
 #include "cluster/sentinel/event.h"
 #include "cluster/sentinel/link.h"
 #include "cluster/sentinel/parse.h"
+#include "cluster/sentinel/settings.h"
 #include "core/base/mem.h"
 
 #include <stdio.h>
@@ -208,10 +209,7 @@ void sentinel_group_remove(struct sentinel_group *group) {
         mem_free(group->renames[i].from);
         mem_free(group->renames[i].to);
     }
-    mem_free(group->auth_user);
-    mem_free(group->auth_pass);
-    mem_free(group->notification_script);
-    mem_free(group->reconfig_script);
+    sentinel_settings_reset(SETTINGS_GROUP, group);
     mem_free(group->name);
     mem_free(group);
 }

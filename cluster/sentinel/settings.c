@@ -4,7 +4,7 @@
 #include "cluster/sentinel/parse.h"
 #include "core/base/mem.h"
 
-enum { DOWN_AFTER_MS = 30000, FAILOVER_TIMEOUT_MS = 180000 };
+enum { DOWN_AFTER_MS = 30000, FAILOVER_TIMEOUT_MS = 180000, EPOCH_FLAGS = SETTING_FILE_ONLY | SETTING_STATE };
 
 static const char *const booleans[] = {"no", "yes"};
 static const char *const levels[] = {[LOGLEVEL_DEBUG] = "debug",
@@ -30,10 +30,13 @@ static const struct sentinel_setting group_rows[] = {
     {"client-reconfig-script", GROUP(reconfig_script), .kind = SETTING_SCRIPT},
     {"auth-user", GROUP(auth_user), .kind = SETTING_TEXT, .flags = SETTING_RECONNECTS},
     {"auth-pass", GROUP(auth_pass), .kind = SETTING_TEXT, .flags = SETTING_RECONNECTS | SETTING_SECRET},
+    {"config-epoch", GROUP(config_epoch), NUMBER(0, 0, INT64_MAX), .flags = EPOCH_FLAGS},
+    {"leader-epoch", GROUP(vote.epoch), NUMBER(0, 0, INT64_MAX), .flags = EPOCH_FLAGS},
     {0},
 };
 
 static const struct sentinel_setting global_rows[] = {
+    {"current-epoch", GLOBAL(current_epoch), NUMBER(0, 0, INT64_MAX), .flags = EPOCH_FLAGS},
     {"resolve-hostnames", GLOBAL(resolve_hostnames), WORD(false, booleans)},
     {"announce-hostnames", GLOBAL(announce_hostnames), WORD(false, booleans)},
     {"tls-verify-hostnames", GLOBAL(tls_verify_hostnames), WORD(false, booleans)},
@@ -82,7 +85,7 @@ static bool is_string(const struct sentinel_setting *row) {
     return row->kind >= SETTING_TEXT;
 }
 
-static bool is_storable(struct bytes text) {
+bool sentinel_is_storable(struct bytes text) {
     return text.len > 0 && text.len <= SENTINEL_TEXT_MAX && !memchr(text.ptr, '\0', text.len);
 }
 
@@ -111,7 +114,7 @@ bool sentinel_setting_is_valid(const struct sentinel *s, const struct sentinel_s
         return true;
     if (row->kind == SETTING_HOST)
         return sentinel_is_token(value, SENTINEL_HOST_SIZE - 1);
-    return is_storable(value) && (row->kind != SETTING_SCRIPT || is_executable(s, value));
+    return sentinel_is_storable(value) && (row->kind != SETTING_SCRIPT || is_executable(s, value));
 }
 
 void sentinel_setting_put(const struct sentinel_setting *row, void *owner, struct bytes value) {
@@ -139,22 +142,13 @@ bool sentinel_setting_is_default(const struct sentinel_setting *row, const void 
     return is_string(row) ? !*(char *const *)field : *(const int64_t *)field == row->initial;
 }
 
-static void reset_rows(const struct sentinel_setting *row, void *owner) {
-    for (; row->name; row++) {
+void sentinel_settings_reset(enum sentinel_scope scope, void *owner) {
+    for (const struct sentinel_setting *row = sentinel_settings(scope); row->name; row++) {
         if (is_string(row))
             sentinel_setting_put(row, owner, BYTES_NONE);
         else
             memcpy((char *)owner + row->offset, &row->initial, sizeof row->initial);
     }
-}
-
-void sentinel_settings_reset(struct sentinel *s) {
-    reset_rows(global_rows, s);
-    reset_rows(timing_rows, s);
-}
-
-bool sentinel_rename_is_valid(struct bytes name) {
-    return is_storable(name);
 }
 
 bool sentinel_rename_put(struct sentinel_group *group, struct bytes from, struct bytes to) {

@@ -24,6 +24,7 @@ enum sentinel_setting_flag {
     SETTING_RECONNECTS = 2, /* takes effect on new connections */
     SETTING_FILE_ONLY = 4,
     SETTING_COMMAND_ONLY = 8, /* has no `sentinel` line of its own */
+    SETTING_STATE = 16,       /* not an option, and always saved */
 };
 
 struct sentinel_setting {
@@ -42,8 +43,8 @@ const struct sentinel_setting *sentinel_settings(enum sentinel_scope scope);
 const struct sentinel_setting *sentinel_setting_find(enum sentinel_scope scope, struct bytes name,
                                                      unsigned excluded);
 
-/* Sets the global and timing options to their defaults, and frees their strings. */
-void sentinel_settings_reset(struct sentinel *s);
+/* Sets the scope's options to their defaults, and frees their strings. */
+void sentinel_settings_reset(enum sentinel_scope scope, void *owner);
 
 bool sentinel_setting_is_valid(const struct sentinel *s, const struct sentinel_setting *row,
                                struct bytes value);
@@ -55,6 +56,8 @@ void sentinel_setting_put(const struct sentinel_setting *row, void *owner, struc
 struct bytes sentinel_setting_get(const struct sentinel_setting *row, const void *owner, char *scratch);
 bool sentinel_setting_is_default(const struct sentinel_setting *row, const void *owner);
 
-/* rename-command. A name must be valid; renaming a command to itself removes its entry. False: the table is full. */
-bool sentinel_rename_is_valid(struct bytes name);
+/* True if the text can be a name, a password or a path. */
+bool sentinel_is_storable(struct bytes text);
+
+/* rename-command. The names must be storable; renaming a command to itself removes its entry. False: it is full. */
 bool sentinel_rename_put(struct sentinel_group *group, struct bytes from, struct bytes to);

@@ -28,26 +28,6 @@ static const char *read_id(const struct line *line) {
     return is_valid ? NULL : "The id must have 40 characters; remove the line to get a new one";
 }
 
-static const char *read_epoch(const struct line *line, int64_t *epoch_out) {
-    if (!num_parse_range(line->args[0], 0, INT64_MAX, epoch_out))
-        return "The epoch must be a non-negative integer";
-    line->sentinel->current_epoch = MAX_OF(line->sentinel->current_epoch, *epoch_out);
-    return NULL;
-}
-
-static const char *read_current_epoch(const struct line *line) {
-    int64_t epoch;
-    return read_epoch(line, &epoch);
-}
-
-static const char *read_config_epoch(const struct line *line) {
-    return read_epoch(line, &line->group->config_epoch);
-}
-
-static const char *read_vote_epoch(const struct line *line) {
-    return read_epoch(line, &line->group->vote.epoch);
-}
-
 static const char *read_monitor(const struct line *line) {
     const char *why;
     sentinel_group_add(line->sentinel, line->args, false, &why);
@@ -82,7 +62,7 @@ static const char *read_peer(const struct line *line) {
 }
 
 static const char *read_rename(const struct line *line) {
-    if (!sentinel_rename_is_valid(line->args[0]) || !sentinel_rename_is_valid(line->args[1]))
+    if (!sentinel_is_storable(line->args[0]) || !sentinel_is_storable(line->args[1]))
         return "Invalid command name";
     return sentinel_rename_put(line->group, line->args[0], line->args[1]) ? NULL
                                                                           : "Too many renamed commands";
@@ -107,10 +87,7 @@ static const struct directive {
     const char *(*read)(const struct line *line);
 } directives[] = {
     {"myid", 2, PASS_GLOBAL, read_id},
-    {"current-epoch", 2, PASS_GLOBAL, read_current_epoch},
     {"monitor", 5, PASS_MONITOR, read_monitor},
-    {"config-epoch", 3, PASS_GROUP, read_config_epoch},
-    {"leader-epoch", 3, PASS_GROUP, read_vote_epoch},
     {"known-replica", 4, PASS_GROUP, read_replica},
     {"known-slave", 4, PASS_GROUP, read_replica},
     {"known-sentinel", 5, PASS_GROUP, read_peer},
@@ -160,6 +137,10 @@ bool sentinel_import(struct sentinel *s, const struct config_lines *lines, struc
         }
     }
     mem_free(is_bad);
+    for (size_t i = 0; i < s->group_count; i++) { /* I1 of state.h */
+        s->current_epoch = MAX_OF(s->current_epoch, s->groups[i]->config_epoch);
+        s->current_epoch = MAX_OF(s->current_epoch, s->groups[i]->vote.epoch);
+    }
     return is_valid;
 }
 
@@ -172,12 +153,6 @@ static void put_value(struct config_lines *out, const char *name, const struct s
     config_lines_add(out, words, group ? 3 : 2);
 }
 
-static void put_epoch(struct config_lines *out, const char *name, const struct sentinel_group *group,
-                      int64_t epoch) {
-    char text[NUM_INT_TEXT_MAX];
-    put_value(out, name, group, bytes_of(text, num_from_int(text, epoch)));
-}
-
 static void put_settings(struct config_lines *out, const struct sentinel *s,
                          const struct sentinel_group *group) {
     const void *owner = group ? (const void *)group : (const void *)s;
@@ -187,7 +162,7 @@ static void put_settings(struct config_lines *out, const struct sentinel *s,
          row++, in_file >>= 1) {
         struct bytes value = sentinel_setting_get(row, owner, scratch);
         bool is_needed = !(row->flags & SETTING_COMMAND_ONLY) && !sentinel_setting_is_default(row, owner);
-        if (is_needed || ((in_file & 1) && value.len))
+        if (is_needed || (row->flags & SETTING_STATE) || ((in_file & 1) && value.len))
             put_value(out, row->name, group, value);
     }
 }
@@ -213,8 +188,6 @@ static void put_group(struct config_lines *out, const struct sentinel_group *gro
                                 bytes_cstr(group->renames[i].from), bytes_cstr(group->renames[i].to)};
         config_lines_add(out, words, COUNT_OF(words));
     }
-    put_epoch(out, "config-epoch", group, group->config_epoch);
-    put_epoch(out, "leader-epoch", group, group->vote.epoch);
     for (size_t i = 0; (node = sentinel_group_node(group, i)); i++) {
         if (node->role == SENTINEL_PEER)
             put_node_line(out, "known-sentinel", node, bytes_cstr(node->id));
@@ -225,7 +198,6 @@ static void put_group(struct config_lines *out, const struct sentinel_group *gro
 
 void sentinel_export(const struct sentinel *s, struct config_lines *lines_out) {
     put_value(lines_out, "myid", NULL, bytes_cstr(s->id));
-    put_epoch(lines_out, "current-epoch", NULL, s->current_epoch);
     put_settings(lines_out, s, NULL);
     for (size_t i = 0; i < s->group_count; i++)
         put_group(lines_out, s->groups[i]);
