@@ -81,6 +81,10 @@ void sentinel_free(struct sentinel *s);
  * it once, before any input. False: the reason is appended to error_out and the sentinel must be freed. */
 bool sentinel_load(struct sentinel *s, const struct config_lines *lines, struct buf *error_out);
 
+/* Only applies the lines, to check them. It calls nothing of sentinel_env but `resolve` and `is_executable`. False:
+ * error_out has a line for each bad one, with the reason. */
+bool sentinel_import(struct sentinel *s, const struct config_lines *lines, struct buf *error_out);
+
 /* Appends the persistent state in the form that sentinel_load reads. */
 void sentinel_export(const struct sentinel *s, struct config_lines *lines_out);
 

@@ -3,9 +3,6 @@
 
 #include "cluster/sentinel/state.h"
 
-/* Applies the lines. False: error_out has a line for each bad one, with the reason. */
-bool sentinel_import(struct sentinel *s, const struct config_lines *lines, struct buf *error_out);
-
 /* Saves now. False: the state stays dirty and sentinel_save_if_dirty retries. */
 bool sentinel_save(struct sentinel *s);
 void sentinel_save_if_dirty(struct sentinel *s);

@@ -102,7 +102,7 @@ static void env_close(ATTR_UNUSED void *ctx, void *socket) {
 
 static void env_resolve(void *ctx, const char *name, bool may_block, char *ip_out) {
     struct sentinel_host *host = ctx;
-    if (may_block)
+    if (may_block || host == NULL) /* sentinel_host_check has no host */
         resolver_find_blocking(name, ip_out);
     else
         resolver_find_cached(&host->resolver, name, ip_out);
@@ -185,25 +185,9 @@ bool sentinel_host_configure(struct config *config) {
     return config->config_file != NULL;
 }
 
-static bool skip_save(ATTR_UNUSED void *ctx) {
-    return true;
-}
-
-static void skip_event(ATTR_UNUSED void *ctx, ATTR_UNUSED enum loglevel level, ATTR_UNUSED const char *type,
-                       ATTR_UNUSED struct bytes text) {
-}
-
-static void resolve_now(ATTR_UNUSED void *ctx, const char *name, ATTR_UNUSED bool may_block, char *ip_out) {
-    resolver_find_blocking(name, ip_out);
-}
-
 void sentinel_host_check(const struct config *config, struct buf *errors_out) {
-    struct sentinel_env dry_run = env;
-    dry_run.resolve = resolve_now;
-    dry_run.save = skip_save;
-    dry_run.event = skip_event;
-    struct sentinel *sentinel = sentinel_new(&(struct sentinel_options){.env = &dry_run});
-    if (!sentinel_load(sentinel, &config->sentinel_lines, errors_out))
+    struct sentinel *sentinel = sentinel_new(&(struct sentinel_options){.env = &env});
+    if (!sentinel_import(sentinel, &config->sentinel_lines, errors_out))
         buf_put_char(errors_out, '\n');
     sentinel_free(sentinel);
 }
@@ -299,10 +283,6 @@ void sentinel_host_execute(struct exec *x) {
     tick_soon_if_wanted(host);
 }
 
-void sentinel_host_put_info(const struct sentinel_host *host, struct buf *text) {
-    sentinel_put_info(host->sentinel, text);
-}
-
-void sentinel_host_put_groups(const struct sentinel_host *host, struct buf *text) {
-    sentinel_put_groups(host->sentinel, text);
+const struct sentinel *sentinel_host_state(const struct sentinel_host *host) {
+    return host->sentinel;
 }

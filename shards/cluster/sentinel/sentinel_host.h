@@ -29,8 +29,5 @@ void sentinel_host_tick(struct shard *shard);
 /* Runs the current command in the state machine. */
 void sentinel_host_execute(struct exec *x);
 
-/* Appends the lines of INFO's Sentinel section. */
-void sentinel_host_put_info(const struct sentinel_host *host, struct buf *text);
-
-/* Appends the lines about the monitored primaries that the metrics port needs (sentinel_put_groups). */
-void sentinel_host_put_groups(const struct sentinel_host *host, struct buf *text);
+/* Borrows the state machine, for INFO and the metrics. */
+const struct sentinel *sentinel_host_state(const struct sentinel_host *host);

@@ -1,6 +1,7 @@
 /* info_sample.c: the only part of INFO that reads the state of the features. Its code is generated from stats.def. */
 #include "shards/server/admin/info_sample.h"
 
+#include "cluster/sentinel/sentinel.h"
 #include "core/base/heap.h"
 #include "core/base/min_max.h"
 #include "core/base/time_units.h"
@@ -24,6 +25,7 @@
 #include "shards/pubsub/tracking.h"
 #include "shards/replication/backup/backup.h"
 #include "shards/replication/history/repl_counters.h"
+#include "shards/replication/role/repl_sentinels.h"
 #include "shards/replication/role/replication.h"
 #include "shards/request/commit/pending_replies.h"
 #include "shards/request/gate/gate.h"
@@ -119,7 +121,7 @@ static void info_put_forecast(const struct server *server, struct buf *text) {
 
 static void info_put_sentinel(const struct server *server, struct buf *text) {
     if (server->sentinel != NULL)
-        sentinel_host_put_info(server->sentinel, text);
+        sentinel_put_info(sentinel_host_state(server->sentinel), text);
 }
 
 void info_sample_node(struct shard *shard, struct info_node *node_out) {
@@ -130,7 +132,6 @@ void info_sample_node(struct shard *shard, struct info_node *node_out) {
 #define STAT_SERVER_LINES(section, name, function, help)                                                     \
     function(server, &node_out->lines);                                                                      \
     node_out->lines_at[INFO_LINES_##name + 1] = node_out->lines.len;
-#include "shards/replication/role/repl_sentinels.h"
 #include "shards/server/admin/stats.def"
     snprintf(node_out->replid, sizeof node_out->replid, "%s", node_out->replication.id);
     snprintf(node_out->replid2, sizeof node_out->replid2, "%s", node_out->replication.previous_id);

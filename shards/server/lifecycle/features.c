@@ -37,6 +37,7 @@
 #include "shards/pubsub/subscriber_index.h"
 #include "shards/pubsub/tracking.h"
 #include "shards/replication/backup/backup.h"
+#include "shards/replication/primary/repl_commit.h"
 #include "shards/replication/role/replication.h"
 #include "shards/request/commit/commit.h"
 #include "shards/request/commit/pending_replies.h"
@@ -157,7 +158,6 @@ int64_t features_due_ms(struct shard *shard) {
     if (due_ms <= DUE_NOW)                                                                                   \
         return DUE_NOW;                                                                                      \
     earliest_ms = MIN_OF(due_ms, earliest_ms);
-#include "shards/replication/primary/repl_commit.h"
 #include "shards/runtime/features.def"
     return earliest_ms;
 }

@@ -1,6 +1,7 @@
 /* metrics_state.c: writes the lines that metrics.def turns into series about directives, logs and certificates. */
 #include "shards/server/metrics/metrics_state.h"
 
+#include "cluster/sentinel/sentinel.h"
 #include "core/base/min_max.h"
 #include "core/config/sections/clients.h"
 #include "core/config/sections/cluster.h"
@@ -104,7 +105,7 @@ static void put_certs(const struct info *info, struct buf *lines) {
 void metrics_state_put(const struct info *info, const struct scatter_gather *states, struct buf *lines) {
     put_certs(info, lines);
     if (info->server->sentinel) {
-        sentinel_host_put_groups(info->server->sentinel, lines);
+        sentinel_put_groups(sentinel_host_state(info->server->sentinel), lines);
         return;
     }
     put_logs(info, states, lines);
