@@ -80,7 +80,7 @@ static void put_common(struct map *map, const struct sentinel_node *node) {
     put_int(map, "port", node->address.port);
     put_text(map, "runid", node->id);
     put_flags(map, node);
-    put_int(map, "link-pending-commands", (int64_t)sentinel_link_pending(node->link));
+    put_int(map, "link-pending-commands", (int64_t)node->link->pending.count);
     put_int(map, "link-refcount", node->link->refcount);
     if (node->role == SENTINEL_PRIMARY && group->failover.phase != FAILOVER_NONE)
         put_text(map, "failover-state", sentinel_failover_phase_name(group->failover.phase));
@@ -187,13 +187,6 @@ void sentinel_describe_scripts(const struct sentinel *s, struct resp_out *out) {
     }
 }
 
-static int count_up(const struct sentinel_nodes *nodes) {
-    int count = 0;
-    for (size_t i = 0; i < nodes->count; i++)
-        count += !nodes->items[i]->sdown_at;
-    return count;
-}
-
 /* Without min-replicas-to-ack, the reply is Redis's, which counts only sentinels. */
 bool sentinel_describe_quorum(const struct sentinel_group *group, struct buf *text) {
     struct buf why = {0};
@@ -221,13 +214,14 @@ void sentinel_put_groups(const struct sentinel *s, struct buf *text) {
     for (size_t i = 0; i < s->group_count; i++) {
         const struct sentinel_group *group = s->groups[i];
         const struct sentinel_address *address = &group->primary->address;
-        buf_printf(
-            text,
-            "group%zu:name=%s,address=%s:%d,ok_replicas=%d,ok_sentinels=%d,epoch=%" PRId64 ",ping_ms=%" PRId64
-            ",quorum=%" PRId64 ",down_after=%" PRId64 ",timeout=%" PRId64 ",syncs=%" PRId64 ",message=",
-            i, group->name, sentinel_address_host(s, address), address->port, count_up(&group->replicas),
-            count_up(&group->peers) + 1, group->config_epoch, s->now - group->primary->link->ping_ok_at,
-            group->quorum, group->down_after_ms, group->failover_timeout_ms, group->parallel_syncs);
+        buf_printf(text,
+                   "group%zu:name=%s,address=%s:%d,ok_replicas=%d,ok_sentinels=%d,epoch=%" PRId64
+                   ",ping_ms=%" PRId64 ",quorum=%" PRId64 ",down_after=%" PRId64 ",timeout=%" PRId64
+                   ",syncs=%" PRId64 ",message=",
+                   i, group->name, sentinel_address_host(s, address), address->port,
+                   sentinel_nodes_count_up(&group->replicas), sentinel_nodes_count_up(&group->peers) + 1,
+                   group->config_epoch, s->now - group->primary->link->ping_ok_at, group->quorum,
+                   group->down_after_ms, group->failover_timeout_ms, group->parallel_syncs);
         bool can_elect = sentinel_describe_quorum(group, text);
         buf_printf(text, ",can_elect=%d\r\n", can_elect);
     }

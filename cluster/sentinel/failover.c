@@ -193,7 +193,7 @@ static void refuse_after(struct sentinel_group *group, int64_t timeout_ms) {
     struct buf why = {0};
     if (phase_age_ms(group) <= timeout_ms)
         return;
-    if (sentinel_forecast_attempt(group, &why))
+    if (sentinel_forecast_candidate(group, true, &why))
         BUF_PUT_LIT(&why, "the replicas have not answered in time");
     sentinel_event_detail(group->primary, LOGLEVEL_WARNING, "-failover-abort-no-proof",
                           " #%.*s. SENTINEL FAILOVER %s FORCE overrides this", (int)why.len, why.ptr,

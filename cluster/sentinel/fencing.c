@@ -117,8 +117,7 @@ static bool reports_this_group(const struct sentinel_node *node) {
 }
 
 static bool is_replacing_primary(const struct sentinel_group *group) {
-    return group->primary->sdown_at || group->failover.phase != FAILOVER_NONE ||
-           sentinel_group_is_handing_over(group);
+    return group->primary->sdown_at || sentinel_group_is_changing(group);
 }
 
 void sentinel_fencing_read_report(struct sentinel_node *node) {
@@ -173,10 +172,6 @@ bool sentinel_fencing_is_needed(const struct sentinel_group *group) {
     return false;
 }
 
-static bool is_reachable(const struct sentinel_node *node) {
-    return !node->sdown_at && node->link->is_established;
-}
-
 bool sentinel_fencing_is_acceptor(const struct sentinel_node *node) {
     bool takes_writes = node->role == SENTINEL_PRIMARY && node->report.is_primary &&
                         !node->report.is_superseded && node->handover != HANDOVER_ACCEPTED;
@@ -194,7 +189,7 @@ bool sentinel_fencing_request(const struct sentinel_group *group) {
         bool is_due = node->fenced_at < group->failover.phase_at || now - node->fenced_at >= FENCE_RETRY_MS;
         if (is_due && send_term(node, "FENCE"))
             node->fenced_at = now;
-        is_complete &= !is_reachable(node);
+        is_complete &= node->sdown_at || !node->link->is_established;
     }
     return is_complete;
 }

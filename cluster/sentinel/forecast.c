@@ -9,8 +9,7 @@
 
 #include <inttypes.h>
 
-/* `is_attempt`: see sentinel_forecast_attempt. */
-static bool has_candidate(const struct sentinel_group *group, bool is_attempt, struct buf *why) {
+bool sentinel_forecast_candidate(const struct sentinel_group *group, bool is_attempt, struct buf *why) {
     const struct sentinel_node *primary = sentinel_group_current_primary(group);
     bool is_paused = primary == group->primary && sentinel_group_is_handing_over(group);
     bool is_writing = !is_attempt && !primary->sdown_at && !is_paused;
@@ -22,22 +21,15 @@ static bool has_candidate(const struct sentinel_group *group, bool is_attempt, s
     return is_possible;
 }
 
-bool sentinel_forecast_attempt(const struct sentinel_group *group, struct buf *why) {
-    return has_candidate(group, true, why);
-}
-
 /* A peer that cannot vote fails PING, and so is down. */
 int sentinel_forecast_count_voters(const struct sentinel_group *group) {
-    int count = !group->sentinel->save_failed_at;
-    for (size_t i = 0; i < group->peers.count; i++)
-        count += !group->peers.items[i]->sdown_at;
-    return count;
+    return !group->sentinel->save_failed_at + sentinel_nodes_count_up(&group->peers);
 }
 
 bool sentinel_forecast(const struct sentinel_group *group, struct buf *why) {
     int64_t needed = MAX_OF(group->quorum, sentinel_election_majority(group));
     int voters = sentinel_forecast_count_voters(group);
-    bool can_promote = has_candidate(group, false, why);
+    bool can_promote = sentinel_forecast_candidate(group, false, why);
     if (voters >= needed)
         return can_promote;
     buf_printf(why, "%s%" PRId64 " of the sentinels must vote but only %d can", can_promote ? "" : "; ",

@@ -7,8 +7,9 @@
 /* True if a leader would be elected, and would promote a replica. */
 bool sentinel_forecast(const struct sentinel_group *group, struct buf *why);
 
-/* True if the running failover can promote a replica with the offsets and promises that have been reported. */
-bool sentinel_forecast_attempt(const struct sentinel_group *group, struct buf *why);
+/* True if a leader would promote a replica. `is_attempt`: in the running failover, with the offsets and promises that
+ * have been reported since it began. */
+bool sentinel_forecast_candidate(const struct sentinel_group *group, bool is_attempt, struct buf *why);
 
 /* The sentinels that can vote, including this one. */
 int sentinel_forecast_count_voters(const struct sentinel_group *group);

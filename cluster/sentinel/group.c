@@ -70,11 +70,9 @@ bool sentinel_node_is_connected(const struct sentinel_node *node) {
 }
 
 void sentinel_node_reconnect(struct sentinel_node *node) {
-    struct sentinel_link *links[] = {node->link, node->subscription};
-    for (size_t i = 0; i < COUNT_OF(links) && links[i]; i++) {
-        sentinel_link_close(links[i]);
-        links[i]->opened_at = 0;
-    }
+    sentinel_link_reopen(node->link);
+    if (node->subscription)
+        sentinel_link_reopen(node->subscription);
 }
 
 struct sentinel_node *sentinel_group_node(const struct sentinel_group *group, size_t index) {
@@ -222,6 +220,17 @@ bool sentinel_group_is_handing_over(const struct sentinel_group *group) {
     return group->primary->handover == HANDOVER_ACCEPTED;
 }
 
+bool sentinel_group_is_changing(const struct sentinel_group *group) {
+    return group->failover.phase != FAILOVER_NONE || sentinel_group_is_handing_over(group);
+}
+
+int sentinel_nodes_count_up(const struct sentinel_nodes *nodes) {
+    int count = 0;
+    for (size_t i = 0; i < nodes->count; i++)
+        count += !nodes->items[i]->sdown_at;
+    return count;
+}
+
 void sentinel_group_clear_failover(struct sentinel_group *group) {
     group->failover = (struct sentinel_failover){0};
     for (size_t i = 0; i <= group->replicas.count; i++)
@@ -242,14 +251,12 @@ void sentinel_group_reset(struct sentinel_group *group) {
 void sentinel_group_switch(struct sentinel_group *group, struct sentinel_node *replica) {
     struct sentinel *s = group->sentinel;
     struct sentinel_node *old = group->primary, *node;
-    if (replica == old) {
-        sentinel_group_clear_failover(group);
+    sentinel_group_clear_failover(group);
+    if (replica == old)
         return;
-    }
     sentinel_event(s, group, "+switch-master", "%s %s %d %s %d", group->name,
                    sentinel_address_host(s, &old->address), old->address.port,
                    sentinel_address_host(s, &replica->address), replica->address.port);
-    sentinel_group_clear_failover(group);
     *slot_of(&group->replicas, replica) = old;
     old->role = SENTINEL_REPLICA;
     old->discovery_until = INT64_MAX;

@@ -45,3 +45,9 @@ void sentinel_node_reconnect(struct sentinel_node *node);
 
 /* True while the primary has paused writes and waits for this sentinel to replace it (handover.h). */
 bool sentinel_group_is_handing_over(const struct sentinel_group *group);
+
+/* True while a failover or a handover waits for a change in the reports of the group's nodes. */
+bool sentinel_group_is_changing(const struct sentinel_group *group);
+
+/* The number of nodes that are not SDOWN. */
+int sentinel_nodes_count_up(const struct sentinel_nodes *nodes);

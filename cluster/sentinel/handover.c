@@ -25,16 +25,10 @@
 #include "cluster/sentinel/replicas.h"
 #include "core/base/min_max.h"
 
-/* The next probe opens the sentinel link again. */
-static void reopen_link(struct sentinel_link *link) {
-    sentinel_link_close(link);
-    link->opened_at = 0;
-}
-
 /* I4: a hello that was sent before the announcement may be blocking the sentinel link. */
 static void begin_check(struct sentinel_node *node) {
-    if (sentinel_link_pending(node->link) != 0 || !node->link->socket)
-        reopen_link(node->link);
+    if (node->link->pending.count != 0 || !node->link->socket)
+        sentinel_link_reopen(node->link);
     node->handover = HANDOVER_CHECKING;
     node->info_sent_at = 0;
 }
@@ -54,7 +48,7 @@ static void accept_request(struct sentinel_node *node) {
 static void decline_request(struct sentinel_node *node, const char *reason) {
     node->handover = HANDOVER_DECLINED;
     sentinel_event_detail(node, LOGLEVEL_NOTICE, "-handover", " #%s", reason);
-    reopen_link(node->subscription);
+    sentinel_link_reopen(node->subscription);
 }
 
 void sentinel_handover_read_report(struct sentinel_node *node) {
@@ -131,13 +125,11 @@ static const char *find_obstacle(const struct sentinel_group *group, bool *may_w
     if (!has_voters(group))
         return "too few sentinels are reachable for an election";
     *may_wait_out = is_any_awaited(&group->replicas);
-    if (sentinel_fencing_is_needed(group))
-        return sentinel_replicas_select(group, &(uint64_t){0}).candidate
-                   ? NULL
-                   : "no eligible replica can prove that it has every acknowledged write";
-    return sentinel_replicas_select(group, NULL).candidate
-               ? NULL
-               : "no eligible replica has the last write, and persistence if the primary has";
+    bool needs_proof = sentinel_fencing_is_needed(group);
+    if (sentinel_replicas_select(group, needs_proof ? &(uint64_t){0} : NULL).candidate)
+        return NULL;
+    return needs_proof ? "no eligible replica can prove that it has every acknowledged write"
+                       : "no eligible replica has the last write, and persistence if the primary has";
 }
 
 static void consider_request(struct sentinel_group *group) {

@@ -31,23 +31,19 @@ void sentinel_link_close(struct sentinel_link *link) {
         link->unanswered_at = s->now;
 }
 
+void sentinel_link_reopen(struct sentinel_link *link) {
+    sentinel_link_close(link);
+    link->opened_at = 0;
+}
+
 void *sentinel_link_ctx(const struct sentinel_link *link) {
     return link->sentinel->ctx;
 }
 
-size_t sentinel_link_pending(const struct sentinel_link *link) {
-    return link->pending.count;
-}
-
-static void cancel_replies(struct sentinel_link *link, const struct sentinel_node *node) {
-    struct sentinel_pending *queue = link->pending.items;
-    for (size_t i = 0; i < sentinel_link_pending(link); i++)
-        if (queue[i].node == node)
-            queue[i] = (struct sentinel_pending){0};
-}
-
 void sentinel_link_release(struct sentinel_link *link, const struct sentinel_node *node) {
-    cancel_replies(link, node);
+    for (size_t i = 0; i < link->pending.count; i++)
+        if (link->pending.items[i].node == node)
+            link->pending.items[i] = (struct sentinel_pending){0};
     if (--link->refcount > 0)
         return;
     sentinel_link_close(link);
@@ -55,7 +51,7 @@ void sentinel_link_release(struct sentinel_link *link, const struct sentinel_nod
 }
 
 bool sentinel_link_can_send(const struct sentinel_link *link) {
-    return link->socket && sentinel_link_pending(link) < (size_t)PENDING_PER_NODE_MAX * link->refcount;
+    return link->socket && link->pending.count < (size_t)PENDING_PER_NODE_MAX * link->refcount;
 }
 
 static const char *command_name(const struct sentinel_node *node, const char *name) {
@@ -77,9 +73,8 @@ static void send_encoded(struct sentinel_link *link, struct sentinel_pending pen
 void sentinel_link_send(struct sentinel_link *link, struct sentinel_node *node, sentinel_reply_fn *on_reply,
                         const char *const *args) {
     struct buf text = {0};
-    struct resp_out out;
+    struct resp_out out = {.buf = &text, .proto = 2};
     size_t count = 1;
-    resp_out_init(&out, &text, 2);
     resp_bulk_cstr(&out, command_name(node, args[0]));
     for (; args[count]; count++)
         resp_bulk_cstr(&out, args[count]);

@@ -15,10 +15,12 @@ void sentinel_link_release(struct sentinel_link *link, const struct sentinel_nod
 /* Connects a closed sentinel link of the node, and sends AUTH and CLIENT SETNAME. False: it is still closed. */
 bool sentinel_link_open(struct sentinel_link *link, struct sentinel_node *node);
 
+/* Closes the sentinel link, and lets the next probe open it at once. */
+void sentinel_link_reopen(struct sentinel_link *link);
+
 /* True if the sentinel link is open and below its limit of pending commands. Check once before each batch of
  * commands. */
 bool sentinel_link_can_send(const struct sentinel_link *link);
-size_t sentinel_link_pending(const struct sentinel_link *link);
 
 /* Sends a command on an open sentinel link, applying the group's rename-command. A NULL handler ignores the reply. */
 void sentinel_link_send(struct sentinel_link *link, struct sentinel_node *node, sentinel_reply_fn *on_reply,

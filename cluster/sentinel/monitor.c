@@ -43,20 +43,15 @@ static void on_ping_reply(struct sentinel_node *node, struct bytes reply) {
         node->info_sent_at = 0; /* it may show that the node is superseded, or no longer is */
 }
 
-/* True while a failover or a handover waits for a change in the reports of the group's nodes. */
-static bool is_changing(const struct sentinel_group *group) {
-    return group->failover.phase != FAILOVER_NONE || sentinel_group_is_handing_over(group);
-}
-
 static void on_info_reply(struct sentinel_node *node, struct bytes reply) {
     const struct sentinel_group *group = node->group;
     if (!sentinel_info_read(node, reply))
         return;
     sentinel_handover_read_report(node);
     sentinel_fencing_read_report(node);
-    if (is_changing(group) || node->handover != HANDOVER_NONE)
+    if (sentinel_group_is_changing(group) || node->handover != HANDOVER_NONE)
         sentinel_schedule_tick(group->sentinel, group->sentinel->now);
-    if (group->sentinel->tilt_at || is_changing(group))
+    if (group->sentinel->tilt_at || sentinel_group_is_changing(group))
         return;
     if (node->role == SENTINEL_REPLICA)
         sentinel_replica_repair(node);
@@ -73,7 +68,7 @@ static int64_t info_period_ms(const struct sentinel_node *node) {
     const struct sentinel_report *report = &node->report;
     int64_t period_ms = group->sentinel->timing.info_ms;
     /* A node completes most commands within milliseconds. The longer a phase lasts, the less often it is asked. */
-    if (is_changing(group) && report->received_at >= node->info_sent_at) {
+    if (sentinel_group_is_changing(group) && report->received_at >= node->info_sent_at) {
         int64_t age_ms = group->sentinel->now - MAX_OF(group->failover.phase_at, group->primary->handover_at);
         return MIN_OF(period_ms, CLAMP(age_ms / POLL_AGE_DIVISOR, POLL_MIN_MS, FAST_INFO_MS));
     }
@@ -122,7 +117,7 @@ void sentinel_monitor_probe(struct sentinel_node *node) {
         node->info_sent_at = s->now;
         sentinel_link_send(link, node, on_info_reply, SENTINEL_ARGS("INFO"));
     }
-    if (node->role != SENTINEL_PEER && is_changing(node->group))
+    if (node->role != SENTINEL_PEER && sentinel_group_is_changing(node->group))
         sentinel_schedule_tick(s, node->info_sent_at + info_period_ms(node));
     if (s->now - link->ping_sent_at >= ping_period_ms(node->group)) {
         link->ping_sent_at = s->now;

@@ -36,7 +36,8 @@ static const char *why_unfit(const struct sentinel_node *node, bool is_proven) {
     });
 }
 
-bool sentinel_replica_is_answering(const struct sentinel_node *node) {
+/* True if the node has recently answered INFO and PING, the latter possibly with an error. */
+static bool is_answering(const struct sentinel_node *node) {
     const struct sentinel *s = node->group->sentinel;
     int64_t ping_age_max = FRESH_PING_PERIODS * s->timing.ping_ms;
     int64_t info_age_max =
@@ -57,7 +58,7 @@ static const char *why_ineligible(const struct sentinel_node *node, bool is_prov
     int64_t link_down_max = LINK_DOWN_FACTOR * group->down_after_ms + (down_at ? s->now - down_at : 0);
     if (node == group->primary && (!is_proven || node->report.is_primary))
         return "is the node to be replaced";
-    if (!sentinel_replica_is_answering(node))
+    if (!is_answering(node))
         return ELECTOR_WHY_SILENT;
     if ((node != group->primary && node->sdown_at) ||
         s->now - node->link->ping_ok_at > FRESH_PING_PERIODS * s->timing.ping_ms)
@@ -95,7 +96,7 @@ struct elector sentinel_replicas_describe(const struct sentinel_group *group, bo
             .why_ineligible = node == primary && node != group->primary ? "has been promoted"
                               : is_denied ? "needs +replconf for the sentinel's ACL user"
                                           : why_ineligible(node, needs_proof),
-            .can_vouch = sentinel_replica_is_answering(node) && report->received_at >= since && !is_denied &&
+            .can_vouch = is_answering(node) && report->received_at >= since && !is_denied &&
                          sentinel_fencing_is_acceptor(node) && (node != primary || node == group->primary),
             .is_primary = node == primary && report->is_primary,
             .is_foreign = report->acceptor.group != 0 && report->acceptor.group != group->data_group,

@@ -4,9 +4,6 @@
 #include "cluster/acceptor/elector.h"
 #include "cluster/sentinel/state.h"
 
-/* True if the node has recently answered INFO and PING, the latter possibly with an error. */
-bool sentinel_replica_is_answering(const struct sentinel_node *node);
-
 /* Describes the group's data nodes, each with itself as the owner. Only a node that has reported `since` then can
  * vouch. */
 struct elector sentinel_replicas_describe(const struct sentinel_group *group, bool needs_proof,

@@ -100,7 +100,7 @@ static void feed(struct sentinel_link **socket, char kind, struct bytes text) {
     struct resp_out out;
     resp_out_init(&out, &data, 2);
     (kind == 'a' ? resp_bulk : resp_raw)(&out, text);
-    for (size_t count = kind == 'r' ? 1 : sentinel_link_pending(*socket); count && *socket; count--)
+    for (size_t count = kind == 'r' ? 1 : (*socket)->pending.count; count && *socket; count--)
         sentinel_link_receive(*socket, buf_bytes(&data));
     buf_deinit(&data);
 }
