@@ -58,7 +58,7 @@ static void put_flags(struct map *map, const struct sentinel_node *node) {
         {"reconf_sent", node->reconf == RECONF_SENT},
         {"reconf_inprog", node->reconf == RECONF_SYNCING},
         {"reconf_done", node->reconf == RECONF_DONE},
-        {"force_failover", is_primary && group->failover.is_forced},
+        {"force_failover", is_primary && group->failover.kind >= FAILOVER_MANUAL},
         {"script_kill_sent", node->is_script_kill_sent},
         {"master_reboot", is_primary && group->reboot_down_after_ms && node->rebooted_at},
     };

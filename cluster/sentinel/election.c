@@ -45,7 +45,7 @@ bool sentinel_election_vote(struct sentinel_group *group, const char *candidate,
     sentinel_election_observe_epoch(group, epoch);
     if (epoch <= previous.epoch || epoch != s->current_epoch) /* I1 */
         return false;
-    if (group->failover.phase > FAILOVER_ELECTION && !group->failover.is_forced) /* I4 */
+    if (group->failover.phase > FAILOVER_ELECTION && group->failover.kind < FAILOVER_MANUAL) /* I4 */
         return false;
     group->vote.epoch = epoch;
     snprintf(group->vote.leader, sizeof group->vote.leader, "%s", candidate);
@@ -83,7 +83,7 @@ void sentinel_election_ask_peers(struct sentinel_group *group) {
     bool is_candidate = group->failover.phase != FAILOVER_NONE;
     char port[NUM_INT_TEXT_MAX], epoch[NUM_INT_TEXT_MAX];
     if (!group->primary->sdown_at &&
-        !(group->failover.is_planned && group->failover.phase == FAILOVER_ELECTION))
+        !(group->failover.kind == FAILOVER_PLANNED && group->failover.phase == FAILOVER_ELECTION))
         return;
     snprintf(port, sizeof port, "%d", address->port);
     snprintf(epoch, sizeof epoch, "%" PRId64, is_candidate ? group->failover.epoch : s->current_epoch);

@@ -49,7 +49,8 @@ const char *sentinel_failover_phase_name(enum sentinel_phase phase) {
 static bool follows_term(const struct sentinel_group *group, enum sentinel_phase phase) {
     const struct sentinel_failover *failover = &group->failover;
     if (failover->term == 0)
-        return phase != FAILOVER_PROMOTE || failover->may_lose_writes || !sentinel_fencing_is_needed(group);
+        return phase != FAILOVER_PROMOTE || failover->kind == FAILOVER_UNPROVEN ||
+               !sentinel_fencing_is_needed(group);
     if (phase != FAILOVER_PROMOTE)
         return phase != FAILOVER_RECONFIGURE || failover->promoted->report.acceptor.term == failover->term;
     return failover->promoted->report.acceptor.promised == failover->term;
@@ -71,7 +72,7 @@ static int64_t phase_age_ms(const struct sentinel_group *group) {
 
 /* A handover that has promoted nobody must not delay the failover that follows when the primary has stopped. */
 static void give_up(struct sentinel_group *group) {
-    if (group->failover.is_planned && group->failover.phase < FAILOVER_PROMOTE)
+    if (group->failover.kind == FAILOVER_PLANNED && group->failover.phase < FAILOVER_PROMOTE)
         group->attempt_at = 0;
     sentinel_group_clear_failover(group);
 }
@@ -85,7 +86,8 @@ static void abort_after(struct sentinel_group *group, int64_t timeout_ms, const 
 
 /* How long a phase that could go on waits for the replicas that have not answered yet. */
 static int64_t patience_ms(const struct sentinel_group *group) {
-    return group->failover.is_planned ? SENTINEL_HANDOVER_PATIENCE_MS : group->sentinel->timing.ping_ms;
+    return group->failover.kind == FAILOVER_PLANNED ? SENTINEL_HANDOVER_PATIENCE_MS
+                                                    : group->sentinel->timing.ping_ms;
 }
 
 static void crash_if_asked(const struct sentinel *s, enum sentinel_crash_point point) {
@@ -96,7 +98,8 @@ static void crash_if_asked(const struct sentinel *s, enum sentinel_crash_point p
 bool sentinel_failover_may_start(const struct sentinel_group *group, enum sentinel_failover_kind kind) {
     const struct sentinel_failover *running = &group->failover;
     return running->phase == FAILOVER_NONE ||
-           (kind == FAILOVER_UNPROVEN && !running->may_lose_writes && running->phase < FAILOVER_PROMOTE);
+           (kind == FAILOVER_UNPROVEN && running->kind != FAILOVER_UNPROVEN &&
+            running->phase < FAILOVER_PROMOTE);
 }
 
 bool sentinel_failover_is_too_soon(const struct sentinel_group *group) {
@@ -111,13 +114,8 @@ bool sentinel_failover_start(struct sentinel_group *group, enum sentinel_failove
     if (!num_add(s->current_epoch, 1, &epoch))
         return false;
     sentinel_election_observe_epoch(group, epoch);
-    group->failover =
-        (struct sentinel_failover){.epoch = epoch,
-                                   .split_epoch = group->failover.split_epoch,
-                                   .started_at = s->now,
-                                   .is_forced = kind == FAILOVER_MANUAL || kind == FAILOVER_UNPROVEN,
-                                   .is_planned = kind == FAILOVER_PLANNED,
-                                   .may_lose_writes = kind == FAILOVER_UNPROVEN};
+    group->failover = (struct sentinel_failover){
+        .epoch = epoch, .split_epoch = group->failover.split_epoch, .started_at = s->now, .kind = kind};
     enter(group, FAILOVER_ELECTION);
     if (!sentinel_election_vote(group, s->id, epoch)) {
         sentinel_event_warning(group->primary, "-failover-abort-not-elected");
@@ -164,7 +162,7 @@ static void retry_split_vote(struct sentinel_group *group) {
 
 static void await_votes(struct sentinel_group *group) {
     const struct sentinel *s = group->sentinel;
-    if (!group->failover.is_forced && !sentinel_election_is_won(group)) {
+    if (group->failover.kind < FAILOVER_MANUAL && !sentinel_election_is_won(group)) {
         if (group->vote.epoch == group->failover.epoch && sentinel_election_is_split(group))
             retry_split_vote(group);
         else
@@ -211,7 +209,7 @@ static void choose(struct sentinel_group *group, struct sentinel_node *replica) 
 
 /* True if an automatic failover has lost its reason, for example by REPLGROUP ACCEPT-DATA. */
 static bool is_primary_back(const struct sentinel_group *group) {
-    return !group->failover.is_forced && !group->failover.is_planned && !group->primary->sdown_at &&
+    return group->failover.kind == FAILOVER_AUTOMATIC && !group->primary->sdown_at &&
            !sentinel_group_is_handing_over(group);
 }
 
@@ -220,7 +218,8 @@ static void select_replica(struct sentinel_group *group) {
     int64_t wait_ms = group->sentinel->timing.ping_ms;
     if (!are_reports_fresh(group) && phase_age_ms(group) <= patience_ms(group))
         return;
-    group->failover.needs_proof |= !group->failover.may_lose_writes && sentinel_fencing_is_needed(group);
+    group->failover.needs_proof |=
+        group->failover.kind != FAILOVER_UNPROVEN && sentinel_fencing_is_needed(group);
     bool needs_proof = group->failover.needs_proof;
     struct sentinel_node *best =
         sentinel_replicas_select(group, needs_proof ? &(uint64_t){0} : NULL).candidate;
@@ -358,7 +357,7 @@ static void reconfigure(struct sentinel_group *group) {
 
 void sentinel_failover_tick(struct sentinel_group *group) {
     enum sentinel_phase phase;
-    if (group->failover.is_planned && group->failover.phase <= FAILOVER_SELECT &&
+    if (group->failover.kind == FAILOVER_PLANNED && group->failover.phase <= FAILOVER_SELECT &&
         !sentinel_group_is_handing_over(group)) { /* I3 of handover.c */
         sentinel_event_warning(group->primary, "-failover-abort-handover-ended");
         give_up(group);

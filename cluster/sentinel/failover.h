@@ -3,13 +3,6 @@
 
 #include "cluster/sentinel/state.h"
 
-enum sentinel_failover_kind {
-    FAILOVER_AUTOMATIC,
-    FAILOVER_PLANNED,  /* at the request of the primary (handover.h) */
-    FAILOVER_MANUAL,   /* without an election */
-    FAILOVER_UNPROVEN, /* also without the proof that min-replicas-to-ack calls for */
-};
-
 /* True if no failover is running, or if FAILOVER_UNPROVEN can replace one that has not chosen a replica. */
 bool sentinel_failover_may_start(const struct sentinel_group *group, enum sentinel_failover_kind kind);
 

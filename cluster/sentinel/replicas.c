@@ -65,7 +65,8 @@ static const char *why_ineligible(const struct sentinel_node *node, bool is_prov
         return "fails PING";
     if (node->report.priority == 0)
         return "has replica-priority 0 or is unhealthy";
-    if (group->failover.may_lose_writes && sentinel_fencing_is_foreign(node)) /* otherwise its proof fails */
+    if (group->failover.kind == FAILOVER_UNPROVEN &&
+        sentinel_fencing_is_foreign(node)) /* otherwise its proof fails */
         return "has joined another group";
     if (node->is_unconfirmed)
         return "is not known to be of this group";

@@ -178,16 +178,21 @@ enum sentinel_phase {
     FAILOVER_RECONFIGURE,
 };
 
+enum sentinel_failover_kind {
+    FAILOVER_AUTOMATIC,
+    FAILOVER_PLANNED,  /* at the request of the primary (handover.h) */
+    FAILOVER_MANUAL,   /* by SENTINEL FAILOVER; from here on, there is no election */
+    FAILOVER_UNPROVEN, /* with FORCE: also without the proof that min-replicas-to-ack calls for */
+};
+
 struct sentinel_failover {
+    enum sentinel_failover_kind kind;
     enum sentinel_phase phase;
     int64_t started_at;
     int64_t phase_at;
     int64_t epoch;
     int64_t split_epoch;            /* of the split vote that this election repeats, or will; 0: none */
     int64_t retry_at;               /* our turn to repeat an election whose vote was split; 0: it was not */
-    bool is_forced;                 /* by SENTINEL FAILOVER: needs no election */
-    bool is_planned;                /* the primary has asked for it (handover.h) */
-    bool may_lose_writes;           /* with FORCE: needs no proof of the data (fencing.h) */
     bool needs_proof;               /* stays set if min-replicas-to-ack is turned off during the attempt */
     int64_t fetch_at;               /* when a candidate was last told to fetch; 0: never */
     bool is_unproven;               /* the choice is only the best data that exists (elector.h) */
