@@ -214,7 +214,7 @@ static int compare_addresses(const void *left, const void *right) {
     return order != 0 ? order : a->address.port - b->address.port;
 }
 
-static void put_obstacle(const struct acceptor_address *address, const char *words, struct buf *why) {
+void elector_put_obstacle(const struct acceptor_address *address, const char *words, struct buf *why) {
     BUF_PUT_LIT(why, "; ");
     acceptor_address_put(address, why);
     buf_printf(why, " %s", words);
@@ -242,7 +242,7 @@ static void put_refusal(const struct elector *e, struct buf *why) {
     }
     EACH_NODE(node, e) {
         if (node->why_ineligible != NULL && !node->is_primary)
-            put_obstacle(&node->address, node->why_ineligible, why);
+            elector_put_obstacle(&node->address, node->why_ineligible, why);
     }
 }
 
@@ -259,7 +259,7 @@ static bool has_links(const struct elector *e, unsigned needed, struct buf *why)
     BUF_PUT_LIT(why, "the new primary may have too few replicas to accept writes");
     EACH_NODE(node, e) {
         if (!node->is_primary && (!node->can_vouch || !node->is_linked))
-            put_obstacle(&node->address, "has no link to the primary", why);
+            elector_put_obstacle(&node->address, "has no link to the primary", why);
     }
     return false;
 }
@@ -272,7 +272,7 @@ static bool has_settled_members(const struct acceptor_record *record, struct buf
         return true;
     BUF_PUT_LIT(why, "the new primary may have too few replicas to accept writes");
     for (unsigned i = record->settled; i < record->count; i++)
-        put_obstacle(&record->addresses[i], "is still joining or leaving", why);
+        elector_put_obstacle(&record->addresses[i], "is still joining or leaving", why);
     return false;
 }
 

@@ -75,5 +75,8 @@ const char *elector_why_unfit(struct elector_successor successor);
  * writing. Otherwise appends why not, without ',' or '='. `is_writing`: the primary still works. Changes `nodes`. */
 bool elector_forecast(struct elector *e, bool is_writing, struct buf *why);
 
+/* Adds "; ADDRESS WORDS" to such a refusal. */
+void elector_put_obstacle(const struct acceptor_address *address, const char *words, struct buf *why);
+
 /* Appends INFO's line failover_possible, and failover_refusal unless `refusal` is empty. */
 void elector_put_forecast(const char *prefix, struct bytes refusal, struct buf *text);

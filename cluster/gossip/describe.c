@@ -44,7 +44,7 @@ void gossip_put_info(const struct gossip *g, struct buf *text) {
     put_counters(text, g->sent, "sent");
     put_counters(text, g->received, "received");
     buf_printf(text, "total_cluster_links_buffer_limit_exceeded:%" PRIu64 "\r\n", g->overflow_count);
-    gossip_forecast_put_cluster_info(g, text);
+    gossip_put_forecast(g, true, text);
 }
 
 void gossip_describe_info(struct gossip *g, const struct gossip_request *r) {

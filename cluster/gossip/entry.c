@@ -203,31 +203,25 @@ void gossip_report_fitness(struct gossip *g, struct gossip_fitness fitness) {
     g->fitness = fitness;
     if (gossip_announced_offset(g) == offset || !g->myself->primary)
         return;
-    gossip_heartbeat_send(g->myself->primary->outbound, BUS_PONG);
-    GOSSIP_EACH_REPLICA(node, g->myself->primary) {
+    for (struct gossip_node *node = NULL; (node = gossip_next_in_shard(g, node));)
         gossip_heartbeat_send(node->outbound, BUS_PONG);
-    }
 }
 
 void gossip_publish(struct gossip *g, const struct gossip_message *message) {
-    struct bus_packet packet;
-    const struct gossip_node *primary = gossip_primary_of(g->myself);
     if (message->channel.len + message->payload.len > BUS_PAYLOAD_BYTES_MAX) {
         gossip_log(g, LOGLEVEL_WARNING,
                    "A published message exceeds 1 GiB and reaches only this node's subscribers");
         return;
     }
-    gossip_packet_init(g, message->is_sharded ? BUS_PUBLISH_SHARD : BUS_PUBLISH, &packet);
+    struct bus_packet packet = gossip_packet_of(g, message->is_sharded ? BUS_PUBLISH_SHARD : BUS_PUBLISH);
     packet.channel = message->channel;
     packet.message = message->payload;
     if (!message->is_sharded) {
         gossip_link_broadcast(g, &packet);
         return;
     }
-    gossip_link_send(primary->outbound, &packet);
-    GOSSIP_EACH_REPLICA(node, primary) {
+    for (struct gossip_node *node = NULL; (node = gossip_next_in_shard(g, node));)
         gossip_link_send(node->outbound, &packet);
-    }
 }
 
 void gossip_request_save(struct gossip *g) {

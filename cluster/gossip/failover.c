@@ -64,10 +64,9 @@ static void on_vote_request(struct gossip *g, struct gossip_node *candidate, con
                refusal ? "refused: " : "granted", refusal ? refusal : "");
     if (refusal)
         return;
-    struct bus_packet vote;
     gossip_raise_epoch(g, &g->last_vote_epoch, g->current_epoch);
     candidate->primary->voted_ms = candidate->backed_ms = g->now_ms;
-    gossip_packet_init(g, BUS_VOTE, &vote);
+    struct bus_packet vote = gossip_packet_of(g, BUS_VOTE);
     gossip_link_send(candidate->outbound, &vote);
 }
 
@@ -138,7 +137,6 @@ static void schedule_election(struct gossip *g) {
 }
 
 static void request_votes(struct gossip *g) {
-    struct bus_packet packet;
     must(gossip_fencing_is_done(g)); /* I3 */
     g->election.epoch = ++g->current_epoch;
     g->election.votes = 0;
@@ -147,7 +145,7 @@ static void request_votes(struct gossip *g) {
     g->version++;
     gossip_log(g, LOGLEVEL_NOTICE, "Requesting votes in epoch %" PRIu64 " (rank %u, offset %" PRId64 ")",
                g->election.epoch, g->election.rank, g->myself->offset);
-    gossip_packet_init(g, BUS_VOTE_REQUEST, &packet);
+    struct bus_packet packet = gossip_packet_of(g, BUS_VOTE_REQUEST);
     if (g->manual.is_ready)
         packet.options |= BUS_FORCE_VOTE;
     gossip_link_broadcast(g, &packet);
@@ -270,8 +268,7 @@ void gossip_failover_start(struct gossip *g, enum gossip_failover_mode mode) {
     if (mode == FAILOVER_TAKEOVER) {
         promote(g, ++g->current_epoch);
     } else if (mode == FAILOVER_COORDINATED) {
-        struct bus_packet packet;
-        gossip_packet_init(g, BUS_MANUAL_START, &packet);
+        struct bus_packet packet = gossip_packet_of(g, BUS_MANUAL_START);
         gossip_link_send(g->myself->primary->outbound, &packet);
     }
 }
@@ -326,8 +323,7 @@ static bool is_needed_primary(const struct gossip *g) {
 bool gossip_resign(struct gossip *g) {
     if (!is_needed_primary(g) || !has_successor(g, INT64_MIN))
         return false;
-    struct bus_packet packet;
-    gossip_packet_init(g, BUS_FAIL, &packet);
+    struct bus_packet packet = gossip_packet_of(g, BUS_FAIL);
     memcpy(packet.subject, g->myself->id, BUS_ID_CHARS);
     gossip_link_broadcast(g, &packet);
     return true;

@@ -87,13 +87,6 @@ struct elector gossip_forecast_describe(const struct gossip *g) {
     return e;
 }
 
-static bool has_candidate(const struct gossip *g, struct buf *why) {
-    struct elector e = gossip_forecast_describe(g);
-    bool is_possible = elector_forecast(&e, !(gossip_primary_of(g->myself)->flags & NODE_FAIL), why);
-    DYNARRAY_DEINIT(&e.nodes);
-    return is_possible;
-}
-
 static bool is_other_voter(const struct gossip *g, const struct gossip_node *node) {
     return node->slot_count != 0 && node != gossip_primary_of(g->myself);
 }
@@ -108,40 +101,30 @@ unsigned gossip_forecast_count_voters(const struct gossip *g) {
 
 /* Appends nothing if a failover is possible. */
 static void put_obstacles(const struct gossip *g, struct buf *why) {
-    bool can_promote = has_candidate(g, why);
+    struct elector e = gossip_forecast_describe(g);
+    bool can_promote = elector_forecast(&e, !(gossip_primary_of(g->myself)->flags & NODE_FAIL), why);
+    DYNARRAY_DEINIT(&e.nodes);
     unsigned voters = gossip_forecast_count_voters(g);
     if (voters >= gossip_quorum(g))
         return;
     buf_printf(why, "%s%u of the other primaries must vote but only %u can", can_promote ? "" : "; ",
                gossip_quorum(g), voters);
     GOSSIP_EACH_NODE(node, g) {
-        if (!is_other_voter(g, node) || !gossip_forecast_is_silent(g, node))
-            continue;
         struct acceptor_address address = gossip_forecast_address(g, node);
-        BUF_PUT_LIT(why, "; ");
-        acceptor_address_put(&address, why);
-        BUF_PUT_LIT(why, " " ELECTOR_WHY_SILENT);
+        if (is_other_voter(g, node) && gossip_forecast_is_silent(g, node))
+            elector_put_obstacle(&address, ELECTOR_WHY_SILENT, why);
     }
 }
 
-void gossip_put_forecast(const struct gossip *g, struct buf *text) {
-    struct buf why = {0};
-    if (!gossip_moves_need_primary(g))
-        return;
-    put_obstacles(g, &why);
-    elector_put_forecast("", buf_bytes(&why), text);
-    buf_deinit(&why);
-}
-
 /* redis-py fails on a line of CLUSTER INFO that has a second colon. */
-void gossip_forecast_put_cluster_info(const struct gossip *g, struct buf *text) {
+void gossip_put_forecast(const struct gossip *g, bool is_cluster_info, struct buf *text) {
     struct buf why = {0};
     if (!gossip_moves_need_primary(g))
         return;
     put_obstacles(g, &why);
-    for (size_t i = 0; i < why.len; i++)
+    for (size_t i = 0; is_cluster_info && i < why.len; i++)
         if (why.ptr[i] == ':')
             why.ptr[i] = ' ';
-    elector_put_forecast("cluster_", buf_bytes(&why), text);
+    elector_put_forecast(is_cluster_info ? "cluster_" : "", buf_bytes(&why), text);
     buf_deinit(&why);
 }

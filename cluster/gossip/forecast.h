@@ -7,9 +7,6 @@
 /* Once per tick: keeps what the nodes of this shard know about each other up to date. */
 void gossip_forecast_tick(struct gossip *g);
 
-/* Appends the forecast's lines of CLUSTER INFO. gossip_put_forecast has those of INFO. */
-void gossip_forecast_put_cluster_info(const struct gossip *g, struct buf *text);
-
 /* True if the node does not answer. This does not wait for the node timeout. */
 bool gossip_forecast_is_silent(const struct gossip *g, const struct gossip_node *node);
 

@@ -208,8 +208,9 @@ struct gossip_link_stats gossip_link_stats(const struct gossip *g);
 /* Appends the lines of CLUSTER INFO. */
 void gossip_put_info(const struct gossip *g, struct buf *text);
 
-/* Appends INFO's lines that say whether this node's shard could fail over now. A shard without slots has none. */
-void gossip_put_forecast(const struct gossip *g, struct buf *text);
+/* Appends the lines of INFO or CLUSTER INFO that say whether this node's shard could fail over now. A shard without
+ * slots has none. */
+void gossip_put_forecast(const struct gossip *g, bool is_cluster_info, struct buf *text);
 
 /* The ID of this node. Borrowed until the next input. */
 const char *gossip_own_id(const struct gossip *g);

@@ -55,8 +55,7 @@ void gossip_health_mark_failed(struct gossip *g, struct gossip_node *node,
     g->is_failure_new |= node == g->myself->primary;
     if (reporter != g->myself && node != g->myself->primary)
         return;
-    struct bus_packet packet;
-    gossip_packet_init(g, BUS_FAIL, &packet);
+    struct bus_packet packet = gossip_packet_of(g, BUS_FAIL);
     memcpy(packet.subject, node->id, BUS_ID_CHARS);
     gossip_link_broadcast(g, &packet);
 }

@@ -83,8 +83,8 @@ static void add_extensions(struct draft *d) {
 void gossip_heartbeat_send(struct gossip_link *link, enum bus_type type) {
     if (!link)
         return;
-    struct draft d = {.gossip = link->gossip, .to = link->node};
-    gossip_packet_init(d.gossip, type, &d.packet);
+    struct draft d = {
+        .gossip = link->gossip, .to = link->node, .packet = gossip_packet_of(link->gossip, type)};
     if (d.gossip->handover.state == GOSSIP_HANDOVER_ASKING && !d.gossip->manual.replica && d.to &&
         strcmp(d.to->id, d.gossip->handover.successor) == 0)
         d.packet.marks |= BUS_MARK_TAKE_OVER;

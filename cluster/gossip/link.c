@@ -97,9 +97,9 @@ void gossip_link_close_anonymous(struct gossip *g, int64_t before_ms) {
     }
 }
 
-void gossip_packet_init(const struct gossip *g, enum bus_type type, struct bus_packet *packet_out) {
+struct bus_packet gossip_packet_of(const struct gossip *g, enum bus_type type) {
     const struct gossip_node *me = g->myself, *primary = gossip_primary_of(me);
-    *packet_out = (struct bus_packet){
+    struct bus_packet packet = {
         .type = (uint16_t)type,
         .flags = (uint16_t)me->flags,
         .options =
@@ -111,11 +111,12 @@ void gossip_packet_init(const struct gossip *g, enum bus_type type, struct bus_p
         .offset = gossip_announced_offset(g),
         .claim = {primary->config_epoch, *gossip_node_slots(primary)},
     };
-    memcpy(packet_out->sender, me->id, BUS_ID_CHARS);
+    memcpy(packet.sender, me->id, BUS_ID_CHARS);
     if (me->primary)
-        memcpy(packet_out->primary, primary->id, BUS_ID_CHARS);
+        memcpy(packet.primary, primary->id, BUS_ID_CHARS);
     if (!g->settings.announces_ip)
-        packet_out->address.ip[0] = '\0';
+        packet.address.ip[0] = '\0';
+    return packet;
 }
 
 void gossip_link_send(struct gossip_link *link, const struct bus_packet *packet) {

@@ -18,8 +18,8 @@ void gossip_link_identify_earlier(struct gossip *g, struct gossip_node *node);
  * 64 MiB, it also closes those that exceed an equal share of that. */
 void gossip_link_close_anonymous(struct gossip *g, int64_t before_ms);
 
-/* Fills in the header that describes this node, with an empty body. */
-void gossip_packet_init(const struct gossip *g, enum bus_type type, struct bus_packet *packet_out);
+/* A packet with the header that describes this node, and an empty body. */
+struct bus_packet gossip_packet_of(const struct gossip *g, enum bus_type type);
 
 /* Queues a packet. It is lost if the bus link is NULL or closed. */
 void gossip_link_send(struct gossip_link *link, const struct bus_packet *packet);

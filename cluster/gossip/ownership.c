@@ -131,8 +131,7 @@ void gossip_ownership_on_update(struct gossip *g, struct gossip_node *owner, con
 }
 
 static void send_update(struct gossip *g, const struct gossip_node *to, const struct gossip_node *owner) {
-    struct bus_packet packet;
-    gossip_packet_init(g, BUS_UPDATE, &packet);
+    struct bus_packet packet = gossip_packet_of(g, BUS_UPDATE);
     memcpy(packet.subject, owner->id, BUS_ID_CHARS);
     packet.update.epoch = owner->config_epoch;
     for (size_t i = 0; i < COUNT_OF(owner->slots->words); i++)

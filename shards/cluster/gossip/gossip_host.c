@@ -284,7 +284,7 @@ void gossip_host_put_info(struct server *server, struct buf *text) {
 }
 
 void gossip_host_put_forecast(const struct server *server, struct buf *text) {
-    gossip_put_forecast(gossip_host__lock(server->gossip), text);
+    gossip_put_forecast(gossip_host__lock(server->gossip), false, text);
     gossip_host__unlock(server->gossip);
 }
 
