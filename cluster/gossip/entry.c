@@ -64,61 +64,55 @@ static struct bytes optional_text(const char *text) {
     return bytes_cstr(text ? text : "");
 }
 
+static uint16_t choose_port(int announced, int actual) {
+    return (uint16_t)(announced != 0 ? announced : actual);
+}
+
 static void configure_myself(struct gossip *g, const struct config *config) {
+    const struct config_cluster *cluster = config_cluster(config);
     struct gossip_node *me = g->myself;
     struct bus_address address = me->address;
-    struct bytes ip = optional_text(config_cluster(config)->cluster_announce_ip);
+    struct bytes ip = optional_text(cluster->cluster_announce_ip);
     uint64_t version = g->version;
     if (ip.len != 0 || g->settings.announces_ip)
         snprintf(address.ip, sizeof address.ip, "%s", ip.ptr);
     g->settings.announces_ip = ip.len != 0;
-    address.port = (uint16_t)(config_cluster(config)->cluster_announce_port
-                                  ? config_cluster(config)->cluster_announce_port
-                                  : config_network(config)->port);
-    address.tls_port = (uint16_t)(config_cluster(config)->cluster_announce_tls_port
-                                      ? config_cluster(config)->cluster_announce_tls_port
-                                      : config_tls(config)->tls_port);
-    address.bus_port = config_cluster(config)->cluster_announce_bus_port
-                           ? (uint16_t)config_cluster(config)->cluster_announce_bus_port
-                           : g->bus_port;
+    address.port = choose_port(cluster->cluster_announce_port, config_network(config)->port);
+    address.tls_port = choose_port(cluster->cluster_announce_tls_port, config_tls(config)->tls_port);
+    address.bus_port = choose_port(cluster->cluster_announce_bus_port, g->bus_port);
     gossip_node_set_address(g, me, &address);
-    gossip_node_set_name(g, &me->hostname, optional_text(config_cluster(config)->cluster_announce_hostname));
-    gossip_node_set_name(g, &me->nodename,
-                         optional_text(config_cluster(config)->cluster_announce_human_nodename));
-    gossip_node_set_flags(
-        g, me, NODE_NO_FAILOVER,
-        config_cluster(config)->cluster_replica_no_failover == NO_FAILOVER_YES ? NODE_NO_FAILOVER : 0);
+    gossip_node_set_name(g, &me->hostname, optional_text(cluster->cluster_announce_hostname));
+    gossip_node_set_name(g, &me->nodename, optional_text(cluster->cluster_announce_human_nodename));
+    gossip_node_set_flags(g, me, NODE_NO_FAILOVER,
+                          cluster->cluster_replica_no_failover == NO_FAILOVER_YES ? NODE_NO_FAILOVER : 0);
     if (g->version != version)
         gossip_heartbeat_broadcast(g);
 }
 
 void gossip_configure(struct gossip *g, const struct config *config) {
+    const struct config_cluster *cluster = config_cluster(config);
+    const struct config_replication *replication = config_replication(config);
     struct gossip_settings *s = &g->settings;
-    int64_t factor = config_cluster(config)->cluster_replica_validity_factor;
-    g->version += s->requires_coverage != config_cluster(config)->cluster_require_full_coverage;
-    s->timeout_ms =
-        CLAMP(config_cluster(config)->cluster_node_timeout, 0, INT32_MAX); /* products cannot overflow */
-    s->ping_interval_ms = config_cluster(config)->cluster_ping_interval
-                              ? config_cluster(config)->cluster_ping_interval
-                              : s->timeout_ms / 2;
-    s->manual_timeout_ms = config_cluster(config)->cluster_manual_failover_timeout;
-    s->ban_s = config_cluster(config)->cluster_blacklist_ttl;
-    s->data_age_max_ms = factor ? (int64_t)config_replication(config)->repl_ping_replica_period * MS_PER_S +
-                                      s->timeout_ms * (factor + 1)
-                                : 0;
-    s->abstains_if_empty = config_cluster(config)->cluster_replica_no_failover == NO_FAILOVER_IF_EMPTY;
-    s->migration_barrier = (unsigned)config_cluster(config)->cluster_migration_barrier;
-    s->allows_migration = config_cluster(config)->cluster_allow_replica_migration;
-    s->requires_coverage = config_cluster(config)->cluster_require_full_coverage;
-    s->send_bytes_max = config_cluster(config)->cluster_link_sendbuf_limit;
+    int64_t factor = cluster->cluster_replica_validity_factor;
+    g->version += s->requires_coverage != cluster->cluster_require_full_coverage;
+    s->timeout_ms = CLAMP(cluster->cluster_node_timeout, 0, INT32_MAX); /* products cannot overflow */
+    s->ping_interval_ms = cluster->cluster_ping_interval ? cluster->cluster_ping_interval : s->timeout_ms / 2;
+    s->manual_timeout_ms = cluster->cluster_manual_failover_timeout;
+    s->ban_s = cluster->cluster_blacklist_ttl;
+    s->data_age_max_ms =
+        factor ? (int64_t)replication->repl_ping_replica_period * MS_PER_S + s->timeout_ms * (factor + 1) : 0;
+    s->abstains_if_empty = cluster->cluster_replica_no_failover == NO_FAILOVER_IF_EMPTY;
+    s->migration_barrier = (unsigned)cluster->cluster_migration_barrier;
+    s->allows_migration = cluster->cluster_allow_replica_migration;
+    s->requires_coverage = cluster->cluster_require_full_coverage;
+    s->send_bytes_max = cluster->cluster_link_sendbuf_limit;
     s->is_persistent = config_keeps_data(config);
-    s->good_replicas_needed = config_replication(config)->min_replicas_max_lag != 0
-                                  ? (unsigned)config_replication(config)->min_replicas_to_write
-                                  : 0;
-    s->needs_acks = config_replication(config)->min_replicas_to_ack != 0;
+    s->good_replicas_needed =
+        replication->min_replicas_max_lag != 0 ? (unsigned)replication->min_replicas_to_write : 0;
+    s->needs_acks = replication->min_replicas_to_ack != 0;
     s->is_tls = config_tls(config)->tls_cluster;
     s->replicates_with_tls = config_tls(config)->tls_replication;
-    s->endpoint = config_cluster(config)->cluster_preferred_endpoint_type;
+    s->endpoint = cluster->cluster_preferred_endpoint_type;
     configure_myself(g, config);
 }
 

@@ -244,8 +244,7 @@ static void follow_setslot(struct exec *x) {
     if (!host)
         return;
     gossip_follow_setslot(gossip_host__lock(host), x->argc, x->argv);
-    gossip_host__unlock(host);
-    gossip_host__wake(host);
+    gossip_host__unlock_and_wake(host);
 }
 
 void cmd_cluster_change(struct exec *x) {
@@ -271,8 +270,7 @@ void gossip_host_debug(struct exec *x) {
     if (!host)
         return;
     gossip_debug(gossip_host__lock(host), &request);
-    gossip_host__unlock(host);
-    gossip_host__wake(host);
+    gossip_host__unlock_and_wake(host);
 }
 
 void cmd_cluster_help(struct exec *x) {

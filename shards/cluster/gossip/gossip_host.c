@@ -40,6 +40,11 @@ void gossip_host__wake(struct gossip_host *host) {
     pthread_mutex_unlock(&host->queue_mutex);
 }
 
+void gossip_host__unlock_and_wake(struct gossip_host *host) {
+    gossip_host__unlock(host);
+    gossip_host__wake(host);
+}
+
 /* ---- nodes.conf ---- */
 
 int gossip_host_bus_port(const struct config *config) {
@@ -62,9 +67,7 @@ bool gossip_host_check(const struct config *config, struct buf *error_out) {
     const char *error = NULL;
     if (config->is_sentinel || (config_network(config)->port == 0 && config_tls(config)->tls_port == 0))
         error = "cluster-enabled needs a TCP port and cannot be used by a sentinel";
-    else if (!config_cluster(config)->cluster_port &&
-             (config_tls(config)->tls_cluster ? config_tls(config)->tls_port
-                                              : config_network(config)->port) == 0)
+    else if (!config_cluster(config)->cluster_port && gossip_host_bus_port(config) == BUS_PORT_OFFSET)
         error = "The cluster bus has no port: set cluster-port, or else port (tls-port with tls-cluster yes)";
     else if (config_replication(config)->replicaof.count != 0)
         error = "replicaof directive not allowed in cluster mode: use CLUSTER REPLICATE";
@@ -211,8 +214,7 @@ static void on_used_slots(struct shard *shard, struct scatter_gather *gather,
     gossip_adopt_keys(gossip_host__lock(host), &used);
     if (host->state == GOSSIP_BUS_LOADING)
         host->state = GOSSIP_BUS_JOINED;
-    gossip_host__unlock(host);
-    gossip_host__wake(host);
+    gossip_host__unlock_and_wake(host);
     host->busy_count--;
 }
 
@@ -232,8 +234,7 @@ void gossip_host_stop(struct shard *shard, bool wants_failover) {
                                     : "No replica needs to or can fail over.");
     host->state = GOSSIP_BUS_STOPPED;
     pthread_cond_broadcast(&host->changed);
-    gossip_host__unlock(host);
-    gossip_host__wake(host);
+    gossip_host__unlock_and_wake(host);
     io_worker_free(host->worker);
     host->is_stopped = true;
     for (unsigned i = 0; i < host->listener_count; i++)
@@ -256,14 +257,12 @@ void gossip_host_configure(struct shard *shard) {
         gossip_request_save(host->gossip);
     snprintf(host->dir, sizeof host->dir, "%s", config_process(config)->dir);
     host->any_node = peer_at(shard, PEER_BUS, "", 0);
-    gossip_host__unlock(host);
-    gossip_host__wake(host);
+    gossip_host__unlock_and_wake(host);
 }
 
 void gossip_host_request_save(struct server *server) {
     gossip_request_save(gossip_host__lock(server->gossip));
-    gossip_host__unlock(server->gossip);
-    gossip_host__wake(server->gossip);
+    gossip_host__unlock_and_wake(server->gossip);
 }
 
 struct gossip_link_stats gossip_host_link_stats(const struct server *server) {

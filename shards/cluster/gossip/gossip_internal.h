@@ -128,6 +128,7 @@ void gossip_host__unlock(struct gossip_host *host);
 
 /* Makes the bus thread start another iteration. */
 void gossip_host__wake(struct gossip_host *host);
+void gossip_host__unlock_and_wake(struct gossip_host *host);
 
 /* The address that a replica connects to. */
 static inline const char *gossip_role_host(const struct gossip_role *role) {

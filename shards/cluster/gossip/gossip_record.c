@@ -48,8 +48,7 @@ uint64_t gossip_host_change_slots(struct server *server, const struct slot_chang
     uint64_t revision = gossip_change_slots(g, change);
     if (INJECTED(CLAIM_UNREPLICATED) && change->kind == SLOT_CHANGE_CLAIM)
         (void)gossip_moves_confirm(g, revision);
-    gossip_host__unlock(server->gossip);
-    gossip_host__wake(server->gossip);
+    gossip_host__unlock_and_wake(server->gossip);
     return revision;
 }
 
@@ -72,8 +71,7 @@ bool gossip_host_follow_slots(struct shard *shard, struct bytes text, const stru
     gossip_moves_follow(g, text);
     if (config_replication(shard->engine.config)->min_replicas_to_ack != 0)
         record->unsaved_version = gossip_version(g);
-    gossip_host__unlock(host);
-    gossip_host__wake(host);
+    gossip_host__unlock_and_wake(host);
     atomic_store(&shard->wants_owner, true);
     return record->unsaved_version == 0;
 }
