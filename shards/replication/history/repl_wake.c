@@ -9,7 +9,7 @@ static void on_wake(struct shard *shard, struct message *message) {
 }
 
 void repl_wake_shard(struct shard *shard, unsigned to) {
-    struct message *message = mem_zalloc(sizeof *message);
+    struct message *message = mem_zalloc_uncounted(sizeof *message);
     message->run = on_wake;
     shard_send(shard, to, message);
 }

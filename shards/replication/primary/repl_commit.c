@@ -362,9 +362,11 @@ int repl_commit__count_acks(const struct server *server, int64_t offset) {
 static void advance_acked(struct shard *shard, int64_t limit) {
     struct server *server = shard->server;
     const struct config *config = shard->engine.config;
-    struct mark_array *ends = &server->repl.primary->goals->ends[GOAL_ACKED];
+    struct repl_primary *primary = server->repl.primary;
+    struct mark_array *ends = &primary->goals->ends[GOAL_ACKED];
     int needed = config_replication(config)->min_replicas_to_ack - INJECTED(ACK_TOO_FEW);
-    uint64_t round = 0;
+    uint64_t round = 0, reported = atomic_load(&primary->reported_round);
+    primary->urgent_round = MAX_OF(primary->urgent_round, reported); /* replies wait for it */
     while (ends->count != 0 && (int64_t)ends->items[0].end <= limit &&
            repl_commit__count_acks(server, (int64_t)ends->items[0].end) >= needed)
         round = take_marks(ends, UINT64_MAX, ends->items[0].end).round;

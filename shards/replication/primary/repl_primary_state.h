@@ -97,7 +97,6 @@ struct repl_primary {
 
     /* Rounds. The history has the numbers of the last ones that were started and merged. */
     struct link rounds;    /* started and not yet merged, oldest first */
-    uint64_t wanted_round; /* a shard has records for it */
     uint64_t urgent_round; /* a client waits for it */
     uint64_t drain_round;  /* holds the last writes before the pause; 0: not draining */
     int64_t next_round_ns;
@@ -123,7 +122,7 @@ struct repl_primary {
     struct repl_goals *goals;     /* repl_commit.c */
     int64_t getack_end;           /* offset after the last GETACK */
 
-    /* The last round that a shard has asked shard 0 for. Each shard accesses it at most once per round. */
+    /* The last round that a shard has asked shard 0 for. Each other shard accesses it at most once per round. */
     _Alignas(CACHE_LINE_BYTES) atomic_uint_fast64_t reported_round;
     atomic_uint_fast64_t
         sparse_round; /* the last round that may have skipped shards; set before its markers are sent */

@@ -53,7 +53,6 @@
 #include "core/base/min_max.h"
 #include "core/base/sync.h"
 #include "core/base/time_units.h"
-#include "core/config/sections/replication.h"
 #include "shards/replication/history/repl_history.h"
 #include "shards/replication/history/repl_wake.h"
 #include "shards/replication/primary/repl_commit.h"
@@ -355,25 +354,7 @@ static void on_tentative_marker(struct shard *shard, struct message *message) {
         repl_round_seal(shard, round);
 }
 
-struct log_report {
-    struct message message;
-    uint64_t round;
-};
-
-static void on_log_report(struct shard *shard, struct message *message) {
-    struct log_report *report = CONTAINER_OF(message, struct log_report, message);
-    struct repl_primary *primary = shard->server->repl.primary;
-    if (report->round > primary->wanted_round) {
-        primary->wanted_round = report->round;
-        if (config_replication(shard->engine.config)->min_replicas_to_ack != 0 &&
-            report->round > primary->urgent_round)
-            primary->urgent_round = report->round;
-        repl_wake(shard);
-    }
-    mem_free(report);
-}
-
-/* Returns true if no shard has asked for this round or a later one. The caller must then send the report. */
+/* Returns true if no shard has asked for this round or a later one. The caller must then wake shard 0. */
 static bool claim_report(struct repl_primary *primary, uint64_t round) {
     uint_fast64_t reported = atomic_load(&primary->reported_round);
     while (reported < round)
@@ -409,12 +390,8 @@ void repl_round_report_log(struct shard *shard) {
     if (local->is_reported)
         return;
     local->is_reported = true;
-    uint64_t round = repl_primary__open_round(shard);
-    if (!claim_report(shard->server->repl.primary, round))
-        return;
-    struct log_report *report = mem_alloc_uncounted(sizeof *report);
-    *report = (struct log_report){.message.run = on_log_report, .round = round};
-    shard_send(shard, 0, &report->message);
+    if (claim_report(shard->server->repl.primary, repl_primary__open_round(shard)))
+        repl_wake_shard(shard, 0);
 }
 
 /* ---- shard 0: starting ---- */
@@ -564,7 +541,7 @@ int64_t repl_round_next_ns(const struct shard *shard) {
     if (shard->index != 0 || !history->is_active || !link_is_empty(&primary->rounds))
         return INT64_MAX;
     bool is_urgent = is_next_round_urgent(shard->server);
-    if (!is_urgent && primary->wanted_round <= history->started_round)
+    if (!is_urgent && atomic_load(&primary->reported_round) <= history->started_round)
         return INT64_MAX;
     int64_t at_ns = is_urgent ? 0 : primary->next_round_ns;
     REPL_EACH_SESSION(session, primary) {
