@@ -11,12 +11,6 @@
 /* A held part costs about as much memory as this many bytes of the stream. */
 enum { BLOCK_BYTES = 64 << 10, HELD_PART_BYTES_MIN = 256 };
 
-struct repl_held_round {
-    struct repl_extent extent;
-    unsigned count;
-    struct buf parts[]; /* as in struct repl_round_records */
-};
-
 /* Fills the stream from `offset` on. Ignores what falls outside [backlog->start, end). */
 struct writer {
     struct repl_backlog *backlog;
@@ -67,7 +61,7 @@ void repl_backlog_append(struct repl_backlog *backlog, struct bytes data) {
 
 /* ---- rounds ---- */
 
-static struct repl_held_range *held_of(const struct repl_backlog *backlog) {
+static struct repl_held_round *held_of(const struct repl_backlog *backlog) {
     return backlog->held_start ? backlog->held.items + backlog->held_start : backlog->held.items;
 }
 
@@ -79,8 +73,8 @@ static size_t held_count(const struct repl_backlog *backlog) {
 static size_t count_held_before(const struct repl_backlog *backlog, int64_t offset) {
     size_t low = 0;
     for (size_t high = held_count(backlog); low < high;) {
-        const struct repl_held_range *middle = &held_of(backlog)[low + (high - low) / 2];
-        if (middle->end <= offset)
+        const struct repl_held_round *middle = &held_of(backlog)[low + (high - low) / 2];
+        if (middle->start + middle->extent.bytes <= offset)
             low += (high - low) / 2 + 1;
         else
             high = low + (high - low) / 2;
@@ -99,14 +93,10 @@ static void free_parts(struct repl_round_records round) {
         buf_deinit(&round.parts[i]);
 }
 
-static struct repl_round_records records_of(struct repl_held_round *round) {
-    return (struct repl_round_records){.parts = round->parts, .count = round->count};
-}
-
-static void free_held(struct repl_held_round *round) {
-    if (round != NULL)
-        free_parts(records_of(round));
-    mem_free(round);
+static void free_held(struct repl_held_round *held) {
+    free_parts(held->records);
+    mem_free(held->records.parts);
+    held->records = (struct repl_round_records){0};
 }
 
 static void merge_at(struct repl_backlog *backlog, int64_t start, const struct repl_extent *extent,
@@ -122,12 +112,10 @@ static void merge_at(struct repl_backlog *backlog, int64_t start, const struct r
         backlog->excluded_end[level] = backlog->end;
 }
 
-static void merge_held(struct repl_backlog *backlog, struct repl_held_range *held) {
-    if (held->round == NULL)
-        return;
-    merge_at(backlog, held->start, &held->round->extent, records_of(held->round));
-    free_held(held->round);
-    held->round = NULL;
+static void merge_held(struct repl_backlog *backlog, struct repl_held_round *held) {
+    if (held->records.count != 0)
+        merge_at(backlog, held->start, &held->extent, held->records);
+    free_held(held);
 }
 
 static void end_round(struct repl_backlog *backlog, const struct repl_extent *extent, unsigned levels) {
@@ -161,10 +149,9 @@ void repl_backlog_hold(struct repl_backlog *backlog, struct repl_round_records r
         free_parts(round);
         return;
     }
-    struct repl_held_round *held = mem_alloc_uncounted(sizeof *held + round.count * sizeof held->parts[0]);
-    *held = (struct repl_held_round){.extent = *extent, .count = round.count};
-    memcpy(held->parts, round.parts, round.count * sizeof held->parts[0]);
-    DYNARRAY_PUSH(&backlog->held, (struct repl_held_range){start, backlog->end, held});
+    size_t bytes = round.count * sizeof *round.parts;
+    round.parts = memcpy(mem_alloc_uncounted(bytes), round.parts, bytes);
+    DYNARRAY_PUSH(&backlog->held, (struct repl_held_round){start, *extent, round});
 }
 
 /* ---- reading and trimming ---- */
@@ -193,7 +180,7 @@ void repl_backlog_trim(struct repl_backlog *backlog, int64_t offset) {
     size_t blocks = block_index(backlog, offset), rounds = count_held_before(backlog, offset); /* I2 */
     free_blocks(backlog, MIN_OF(blocks, backlog->blocks.count));
     for (size_t i = 0; i < rounds; i++)
-        free_held(held_of(backlog)[i].round);
+        free_held(&held_of(backlog)[i]);
     backlog->held_start += rounds;
     if (backlog->held_start > backlog->held.count / 2) { /* more often would take quadratic time */
         DYNARRAY_DROP_FRONT(&backlog->held, backlog->held_start);

@@ -8,16 +8,23 @@
 #include "cluster/replication/repl_peer.h"
 #include "core/base/dynarray.h"
 
-/* The range of the stream that a held round covers. */
-struct repl_held_range {
-    int64_t start, end;
-    struct repl_held_round *round; /* NULL: merged */
+/* The records of one round, one buffer per shard that has any. */
+struct repl_round_records {
+    struct buf *parts;
+    unsigned count;
+    unsigned levels; /* as in struct repl_summary */
+};
+
+struct repl_held_round {
+    int64_t start;
+    struct repl_extent extent;
+    struct repl_round_records records; /* owned; none once it is merged */
 };
 
 /* Initially all zero. */
 struct repl_backlog {
     struct DYNARRAY(char *) blocks;               /* all of one size */
-    struct DYNARRAY(struct repl_held_range) held; /* oldest first */
+    struct DYNARRAY(struct repl_held_round) held; /* oldest first */
     size_t held_start;                            /* in `held`; the items before it are unused */
     int64_t start;                                /* offset of the oldest byte kept */
     int64_t end;
@@ -36,13 +43,6 @@ void repl_backlog_clear(struct repl_backlog *backlog);
 
 /* Copies `data` to the end. */
 void repl_backlog_append(struct repl_backlog *backlog, struct bytes data);
-
-/* The records of one round, one buffer per shard that has any. */
-struct repl_round_records {
-    struct buf *parts;
-    unsigned count;
-    unsigned levels; /* as in struct repl_summary */
-};
 
 static inline int repl_backlog_db(const struct repl_backlog *backlog) {
     return backlog->has_db ? backlog->db : REPL_DB_UNKNOWN;
