@@ -22,11 +22,10 @@ static void put_option(struct repl_handshake *h, const char *name, const char *v
 
 /* Tells a Basalt primary what this version has added. */
 static void put_version_capabilities(struct repl_handshake *h) {
-    static const char *const names[] = {REPL_LEVEL_CAPABILITY, REPL_LISTPACKS_CAPABILITY,
-                                        REPL_ANNOUNCEMENTS_CAPABILITY};
-    struct resp_out out = resp_command(&h->options, 1 + 2 * COUNT_OF(names), "REPLCONF");
-    for (size_t i = 0; i < COUNT_OF(names); i++)
-        resp_pair(&out, "capa", bytes_cstr(names[i]));
+    struct resp_out out = resp_command(&h->options, 7, "REPLCONF");
+    resp_pair(&out, "capa", BYTES_LIT(REPL_LEVEL_CAPABILITY));
+    resp_pair(&out, "capa", BYTES_LIT(REPL_LISTPACKS_CAPABILITY));
+    resp_pair(&out, "capa", BYTES_LIT(REPL_ANNOUNCEMENTS_CAPABILITY));
     h->option_replies++;
 }
 

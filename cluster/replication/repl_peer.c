@@ -33,8 +33,7 @@ static const char *set_host(struct repl_peer *peer, struct bytes value) {
 }
 
 static const char *set_capability(struct repl_peer *peer, struct bytes value) {
-    if (bytes_is_word(value, "psync2"))
-        peer->has_psync2 = true;
+    peer->has_psync2 |= bytes_is_word(value, "psync2");
     if (bytes_is_word(value, "rdb-channel-repl"))
         peer->level = REPL_LEVEL_REDIS_8;
     if (bytes_is_word(value, REPL_LEVEL_CAPABILITY)) {
@@ -42,10 +41,8 @@ static const char *set_capability(struct repl_peer *peer, struct bytes value) {
         peer->is_identified = true;
         peer->has_current_listpacks = false; /* the version that Basalt sends is Valkey's */
     }
-    if (bytes_is_word(value, REPL_LISTPACKS_CAPABILITY))
-        peer->has_current_listpacks = true;
-    if (bytes_is_word(value, "eof"))
-        peer->has_eof = true;
+    peer->has_current_listpacks |= bytes_is_word(value, REPL_LISTPACKS_CAPABILITY);
+    peer->has_eof |= bytes_is_word(value, "eof");
     peer->reads_announcements |= bytes_is_word(value, REPL_ANNOUNCEMENTS_CAPABILITY);
     peer->keeps_data |= bytes_is_word(value, REPL_KEEPS_DATA_CAPABILITY);
     return NULL;
