@@ -40,10 +40,8 @@ static bool put_auth(const struct config_replication *settings, struct buf *out)
 /* A primary refuses or ignores the other server's form of the request. */
 static void put_compression(struct repl_handshake *h, const struct config_replication *settings) {
     int replies = h->option_replies;
-    char level[NUM_INT_TEXT_MAX];
-    snprintf(level, sizeof level, "%d", settings->repl_compression.level);
     if (settings->repl_compression.level != 0)
-        put_option(h, "compression", level);
+        put_option(h, "compression", NUM_TEXT(settings->repl_compression.level).ptr);
     if (settings->repl_compression.accepts_lz4)
         put_option(h, "capa", "lz4");
     if (settings->repl_compression.accepts_zstd)
@@ -57,9 +55,7 @@ void repl_handshake_init(struct repl_handshake *h, const struct repl_handshake_o
     *h = (struct repl_handshake){
         .total_bytes = -1, .streams = options->streams, .basalt_writer = REPL_NAMES_PEER_OTHER};
     h->has_auth = put_auth(&options->settings, &h->options);
-    char port[NUM_INT_TEXT_MAX];
-    snprintf(port, sizeof port, "%d", options->announced_port);
-    put_option(h, "listening-port", port);
+    put_option(h, "listening-port", NUM_TEXT(options->announced_port).ptr);
     if (options->settings.replica_announce_ip)
         put_option(h, "ip-address", options->settings.replica_announce_ip);
     /* Valkey ends a full sync at a type that is newer than this version, and does not tell the replica why. */
@@ -103,9 +99,8 @@ void repl_handshake_deinit(struct repl_handshake *h) {
 void repl_handshake_end_streams(struct repl_handshake *h, bool is_used, struct buf *out) {
     must(h->state == REPL_HANDSHAKE_STREAMS);
     struct resp_out option = resp_command(out, 3, "REPLCONF");
-    resp_bulk_cstr(&option, "shard-streams");
     h->streams = is_used ? h->streams : REPL_STREAMS_UNUSED;
-    resp_bulk_int(&option, h->streams);
+    resp_pair(&option, "shard-streams", NUM_TEXT(h->streams));
     h->state = REPL_HANDSHAKE_STREAMS_USED;
 }
 
@@ -114,19 +109,15 @@ unsigned repl_handshake_put_stream(const struct repl_handshake *h, const struct 
     bool has_auth = put_auth(settings, out);
     struct resp_out request = resp_command(out, 5, "REPLCONF");
     resp_pair(&request, "stream", bytes_cstr(h->token));
-    resp_bulk_cstr(&request, "index");
-    resp_bulk_int(&request, index);
+    resp_pair(&request, "index", NUM_TEXT(index));
     return 1U + has_auth;
 }
 
 void repl_handshake_put_ack(struct buf *out, int64_t applied, int64_t fsynced, bool is_relaying) {
     struct resp_out ack = resp_command(out, (fsynced < 0 ? 3U : 5U) + (is_relaying ? 2U : 0U), "REPLCONF");
-    resp_bulk_cstr(&ack, "ACK");
-    resp_bulk_int(&ack, applied);
-    if (fsynced >= 0) {
-        resp_bulk_cstr(&ack, "FACK");
-        resp_bulk_int(&ack, fsynced);
-    }
+    resp_pair(&ack, "ACK", NUM_TEXT(applied));
+    if (fsynced >= 0)
+        resp_pair(&ack, "FACK", NUM_TEXT(fsynced));
     if (is_relaying)
         resp_pair(&ack, "RELAY", BYTES_LIT("stock"));
 }

@@ -81,9 +81,8 @@ static void put_to_sink(struct merge *m, struct bytes data) {
 }
 
 static struct bytes format_select(char text[SELECT_BYTES_MAX + 1], int db) {
-    char digits[NUM_INT_TEXT_MAX];
     return bytes_of(text, (size_t)snprintf(text, SELECT_BYTES_MAX + 1, "*2\r\n$6\r\nSELECT\r\n$%zu\r\n%d\r\n",
-                                           num_from_int(digits, db), db));
+                                           NUM_TEXT(db).len, db));
 }
 
 static void put_select(struct merge *m, int db) {
@@ -180,9 +179,8 @@ struct repl_extent repl_merge_estimate(const struct repl_summary *summary, int d
 
 /* The length of the argument that makes a PING `bytes` long; -1 if there is none. */
 static int64_t ping_argument_bytes(int64_t bytes) {
-    char text[NUM_INT_TEXT_MAX];
     for (int64_t digits = 1, length; (length = bytes - (PING_BYTES_MIN - 1) - digits) >= 0; digits++)
-        if ((int64_t)num_from_int(text, length) == digits)
+        if ((int64_t)NUM_TEXT(length).len == digits)
             return length;
     return -1;
 }

@@ -116,16 +116,13 @@ static size_t key_repeats_max(const struct rewrite *r, enum repl_level compact) 
 }
 
 static void put_field(const struct rewrite *r, const struct hash_item *item) {
-    char time[NUM_INT_TEXT_MAX];
     if (item->expire_ms == HASH_NO_EXPIRE) {
         struct bytes argv[] = {BYTES_LIT("HSET"), r->effect->key, item->field, item->value};
         put(r, REPL_LEVEL_REDIS_7, COUNT_OF(argv), argv);
         return;
     }
-    struct bytes argv[] = {BYTES_LIT("HSETEX"), r->effect->key,
-                           BYTES_LIT("PXAT"),   bytes_of(time, num_from_int(time, item->expire_ms)),
-                           BYTES_LIT("FIELDS"), BYTES_LIT("1"),
-                           item->field,         item->value};
+    struct bytes argv[] = {BYTES_LIT("HSETEX"), r->effect->key, BYTES_LIT("PXAT"), NUM_TEXT(item->expire_ms),
+                           BYTES_LIT("FIELDS"), BYTES_LIT("1"), item->field,       item->value};
     put_hsetex(r, COUNT_OF(argv), argv);
 }
 
@@ -204,8 +201,7 @@ static void put_part(const void *ctx, int argc, const struct bytes *argv) {
 /* Serializes the value again, because the payload of a RESTORE effect may have any RDB version. */
 static void put_value(const struct rewrite *r) {
     const struct entry *e = r->effect->entry;
-    char time[NUM_INT_TEXT_MAX];
-    struct bytes expire_ms = bytes_of(time, num_from_int(time, entry_has_expire(e) ? entry_expire_ms(e) : 0));
+    struct bytes expire_ms = NUM_TEXT(entry_has_expire(e) ? entry_expire_ms(e) : 0);
     bool has_field_ttls = entry_type(e) == VALUE_HASH && hash_has_ttls(e);
     if (has_field_ttls && hash_count(e) <= key_repeats_max(r, REPL_LEVEL_REDIS_8_0)) {
         put_hash(r, expire_ms);

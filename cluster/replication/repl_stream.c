@@ -173,8 +173,7 @@ int64_t repl_stream_received_bytes(const struct repl_stream *s) {
 }
 
 void repl_stream_put_select(struct buf *out, int64_t db) {
-    char number[NUM_INT_TEXT_MAX];
-    buf_printf(out, "*2\r\n$6\r\nSELECT\r\n$%zu\r\n%" PRId64 "\r\n", num_from_int(number, db), db);
+    buf_printf(out, "*2\r\n$6\r\nSELECT\r\n$%zu\r\n%" PRId64 "\r\n", NUM_TEXT(db).len, db);
 }
 
 void repl_stream_copy_writes(const struct repl_stream *s, int db, struct buf *out) {

@@ -81,12 +81,11 @@ void sentinel_election_ask_peers(struct sentinel_group *group) {
     const struct sentinel *s = group->sentinel;
     const struct sentinel_address *address = &group->primary->address;
     bool is_candidate = group->failover.phase != FAILOVER_NONE;
-    char port[NUM_INT_TEXT_MAX], epoch[NUM_INT_TEXT_MAX];
     if (!group->primary->sdown_at &&
         !(group->failover.kind == FAILOVER_PLANNED && group->failover.phase == FAILOVER_ELECTION))
         return;
-    snprintf(port, sizeof port, "%d", address->port);
-    snprintf(epoch, sizeof epoch, "%" PRId64, is_candidate ? group->failover.epoch : s->current_epoch);
+    const char *port = NUM_TEXT(address->port).ptr;
+    const char *epoch = NUM_TEXT(is_candidate ? group->failover.epoch : s->current_epoch).ptr;
     for (size_t i = 0; i < group->peers.count; i++) {
         struct sentinel_node *peer = group->peers.items[i];
         if (s->now - peer->asked_at < s->timing.ask_ms || !sentinel_link_can_send(peer->link))

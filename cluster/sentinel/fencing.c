@@ -60,10 +60,8 @@ void sentinel_fencing_supervise(struct sentinel_node *primary) {
 static bool member_address(const struct sentinel *s, const struct acceptor_record *record, unsigned index,
                            struct sentinel_address *address_out) {
     const struct acceptor_address *address = &record->addresses[index];
-    char port[NUM_INT_TEXT_MAX];
     return address->port != 0 &&
-           sentinel_address_parse(s, bytes_cstr(address->host),
-                                  bytes_of(port, num_from_int(port, address->port)), address_out);
+           sentinel_address_parse(s, bytes_cstr(address->host), NUM_TEXT(address->port), address_out);
 }
 
 static bool lists_primary(const struct sentinel_group *group, const struct acceptor_record *record) {

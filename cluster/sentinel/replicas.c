@@ -145,11 +145,9 @@ bool sentinel_replica_reconfigure(struct sentinel_node *node, const struct senti
     const struct sentinel *s = node->group->sentinel;
     struct sentinel_link *link = node->link;
     const char *host = primary ? sentinel_address_host(s, &primary->address) : "NO";
-    char port[NUM_INT_TEXT_MAX] = "ONE";
+    const char *port = primary ? NUM_TEXT(primary->address.port).ptr : "ONE";
     if (!link->is_established || !sentinel_link_can_send(link))
         return false;
-    if (primary)
-        snprintf(port, sizeof port, "%d", primary->address.port);
     sentinel_link_send(link, node, NULL, SENTINEL_ARGS("MULTI"));
     sentinel_link_send(link, node, NULL, SENTINEL_ARGS("SLAVEOF", host, port));
     sentinel_replica_complete_change(node);

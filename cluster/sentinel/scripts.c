@@ -42,14 +42,11 @@ void sentinel_scripts_add_reconfig(const struct sentinel_group *group, const cha
                                    const struct sentinel_address *to) {
     struct sentinel *s = group->sentinel;
     const struct sentinel_address *from = &group->primary->address;
-    char from_port[NUM_INT_TEXT_MAX], to_port[NUM_INT_TEXT_MAX];
     if (!group->reconfig_script)
         return;
-    snprintf(from_port, sizeof from_port, "%d", from->port);
-    snprintf(to_port, sizeof to_port, "%d", to->port);
     sentinel_scripts_add(s, SENTINEL_ARGS(group->reconfig_script, group->name, role, "start",
-                                          sentinel_address_host(s, from), from_port,
-                                          sentinel_address_host(s, to), to_port));
+                                          sentinel_address_host(s, from), NUM_TEXT(from->port).ptr,
+                                          sentinel_address_host(s, to), NUM_TEXT(to->port).ptr));
 }
 
 size_t sentinel_scripts_running(const struct sentinel *s) {

@@ -171,17 +171,15 @@ static void put_node_line(struct config_lines *out, const char *name, const stru
                           struct bytes last) {
     const struct sentinel_address *address = &node->address;
     bool keeps_hostname = node->group->sentinel->resolve_hostnames || !address->ip[0];
-    char port[NUM_INT_TEXT_MAX];
     struct bytes words[] = {bytes_cstr(name), bytes_cstr(node->group->name),
-                            bytes_cstr(keeps_hostname ? address->host : address->ip),
-                            bytes_of(port, num_from_int(port, address->port)), last};
+                            bytes_cstr(keeps_hostname ? address->host : address->ip), NUM_TEXT(address->port),
+                            last};
     config_lines_add(out, words, COUNT_OF(words) - (last.len == 0));
 }
 
 static void put_group(struct config_lines *out, const struct sentinel_group *group) {
     const struct sentinel_node *primary = sentinel_group_current_primary(group), *node;
-    char quorum[NUM_INT_TEXT_MAX];
-    put_node_line(out, "monitor", primary, bytes_of(quorum, num_from_int(quorum, group->quorum)));
+    put_node_line(out, "monitor", primary, NUM_TEXT(group->quorum));
     put_settings(out, group->sentinel, group);
     for (size_t i = 0; i < group->rename_count; i++) {
         struct bytes words[] = {BYTES_LIT("rename-command"), bytes_cstr(group->name),

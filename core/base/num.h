@@ -41,6 +41,15 @@ extern const char num_two_digits[];
 size_t num_from_int(char *text, int64_t value);
 size_t num_from_uint(char *text, uint64_t value);
 
+/* The decimal text of an int64_t, as a struct bytes that a NUL follows. It lives until the enclosing block ends. */
+#define NUM_TEXT(value) num__text((char[NUM_INT_TEXT_MAX]){0}, value)
+
+static inline struct bytes num__text(char *text, int64_t value) {
+    size_t len = num_from_int(text, value);
+    text[len] = '\0';
+    return bytes_of(text, len);
+}
+
 /* Writes the first `digits` lower-case hex digits of `bytes`, high nibble first, without a NUL. */
 void num_hex(char *text, const void *bytes, size_t digits);
 

@@ -140,12 +140,10 @@ static void route_words(const struct pass *pass, enum command_id id, int argc, c
 
 static void select_db(struct pass *pass, int db) {
     struct conn *conn = pass->router->conn;
-    char digits[NUM_INT_TEXT_MAX];
     if (!shard_conn_of(conn)->is_queueing)
         conn->db = db;
     else if (db != pass->queued_db)
-        route_words(pass, COMMAND_SELECT, 2,
-                    (struct bytes[]){BYTES_LIT("SELECT"), bytes_of(digits, num_from_int(digits, db))});
+        route_words(pass, COMMAND_SELECT, 2, (struct bytes[]){BYTES_LIT("SELECT"), NUM_TEXT(db)});
     pass->queued_db = db;
 }
 

@@ -412,15 +412,13 @@ bool repl_acceptor_has_save_error(const struct server *server) {
 void repl_acceptor__inherit_setting(struct shard *shard) {
     struct server *server = shard->server;
     unsigned needed = acceptor_claim(repl_acceptor__state(server))->needed;
-    char text[NUM_INT_TEXT_MAX];
     if (needed == 0 || config_replication(server->config)->min_replicas_to_ack != 0)
         return;
     logger_log(
         &server->logger, LOGLEVEL_WARNING,
         "Setting min-replicas-to-ack to %u, the value of this node's group. Add it to the configuration.",
         needed);
-    server->hooks->set_directive(shard, BYTES_LIT("min-replicas-to-ack"),
-                                 bytes_of(text, num_from_uint(text, needed)));
+    server->hooks->set_directive(shard, BYTES_LIT("min-replicas-to-ack"), NUM_TEXT(needed));
 }
 
 void repl_acceptor_apply_decisions(struct shard *shard, const struct acceptor_decisions *decisions) {

@@ -38,11 +38,6 @@ static void put_field(struct snapshot_frame *frame, const char *name, struct byt
     rdb_file_put_aux(&w, name, value);
 }
 
-static void put_number(struct snapshot_frame *frame, const char *name, int64_t value) {
-    char text[NUM_INT_TEXT_MAX];
-    put_field(frame, name, bytes_of(text, num_from_int(text, value)));
-}
-
 static void put_unapplied(struct shard *shard, struct snapshot *snapshot) {
     if (shard->index == 0 && !replica_unapplied_is_empty(&shard->server->repl.replica->unapplied))
         put_field(&snapshot->frame, "basalt-repl-tail",
@@ -61,8 +56,8 @@ static void on_final_round_merged(struct shard *shard) {
         return;
     primary->final_offset = history->backlog.end;
     struct snapshot_frame *frame = &shard->server->save->run->snapshot.frame;
-    put_number(frame, "repl-offset", history->backlog.end);
-    put_number(frame, "repl-stream-db", history->backlog.db);
+    put_field(frame, "repl-offset", NUM_TEXT(history->backlog.end));
+    put_field(frame, "repl-stream-db", NUM_TEXT(history->backlog.db));
 }
 
 bool replication_can_promote(const struct server *server) {
@@ -189,8 +184,7 @@ static void restore_primary(struct server *server, const struct node_role *role)
 }
 
 static void restore_setting(struct server *server, unsigned setting) {
-    char text[NUM_INT_TEXT_MAX];
-    override_directive(server, "min-replicas-to-ack", bytes_of(text, num_from_uint(text, setting)));
+    override_directive(server, "min-replicas-to-ack", NUM_TEXT(setting));
     logger_log(&server->logger, LOGLEVEL_WARNING,
                "Continuing with min-replicas-to-ack %u, although the configuration lacks it, so that no "
                "acknowledged write is lost. Run CONFIG REWRITE to save it, or set it to 0 to turn it off.",
