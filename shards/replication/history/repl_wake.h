@@ -12,8 +12,9 @@ static inline void repl_wake(struct shard *shard) {
     atomic_store_explicit(&shard->wants_owner, true, memory_order_release);
 }
 
-/* Like repl_wake, for shard `to`. */
+/* Like repl_wake, for shard `to`, or for up to `count` shards from 0 on. */
 void repl_wake_shard(struct shard *shard, unsigned to);
+void repl_wake_shards(struct shard *shard, unsigned count);
 
 /* Milliseconds of a monotonic clock. */
 static inline int64_t repl_now_ms(const struct shard *shard) {

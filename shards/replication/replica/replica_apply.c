@@ -132,8 +132,7 @@ static bool take_descriptor(struct shard *shard, const struct conn_request *requ
     replica->stream.is_corrupt =
         replica->streams == NULL || shard_conn_of(conn)->is_queueing ||
         shard->server->repl.history->backlog.end < replica->merged_end ||
-        !repl_descriptor_parse(request->argc, request->argv, replica_streams_count(replica->streams),
-                               &descriptor) ||
+        !repl_descriptor_parse(request->argc, request->argv, replica->streams->count, &descriptor) ||
         (descriptor.count == 0 && descriptor.extent.bytes != 0);
     if (replica->stream.is_corrupt ||
         (descriptor.count != 0 ? !replica_rounds__add(shard, &descriptor) : replica->rounds != NULL))

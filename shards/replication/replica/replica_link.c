@@ -326,12 +326,12 @@ static void free_streams(struct replica *replica) {
 static void copy_from_streams(const struct server *server, struct buf *out) {
     const struct replica *replica = server->repl.replica;
     int64_t offset = server->repl.history->backlog.end;
-    unsigned count = replica_streams_count(replica->streams);
+    unsigned count = replica->streams->count;
     if (offset < replica->merged_end)
         repl_stream_copy_writes(&replica->stream, server->repl.history->backlog.db, out);
     struct buf_span records[SHARDS_MAX];
     for (unsigned i = 0; i < count; i++)
-        records[i] = repl_frames_records(&replica_streams__get(replica->streams, i)->frames);
+        records[i] = repl_frames_records(&replica->streams->items[i].frames);
     if (!INJECTED(NO_CUT))
         repl_cut(records, count);
     (void)repl_merge(repl_sink_of_buf(out), records, count, REPL_DB_UNKNOWN);
@@ -670,8 +670,7 @@ bool replica_link_maintain(struct shard *shard, const char *objection) {
         return false;
     }
     if (replica_rounds__are_started(replica->rounds)) /* I5 */
-        replica->last_input_ms =
-            MAX_OF(replica_streams__progress_ms(replica->streams), replica->last_input_ms);
+        replica->last_input_ms = MAX_OF(atomic_load(&replica->streams->progress_ms), replica->last_input_ms);
     else if (!replica->stream.is_starved && replica->input != REPLICA_INPUT_DRAINING)
         replica->last_input_ms = now_ms; /* the primary is not the one that is late */
     /* Only a socket that is read reports its end. */

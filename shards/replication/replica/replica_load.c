@@ -222,17 +222,16 @@ static enum err read_input(void *ctx, void *to, size_t len, uint64_t offset, siz
 /* The shard's streams take turns. */
 static enum rdb_arrival next_block(void *ctx, unsigned index, uint64_t *offset_out, uint64_t *end_out) {
     struct replica_load *load = ctx;
-    unsigned count = replica_streams_count(load->streams), step = load->server->shard_count;
+    unsigned count = load->streams->count, step = load->server->shard_count;
     unsigned *stream = &load->parts[index].stream;
     for (unsigned turn = index; turn < count; turn += step) {
         *stream = *stream + step < count ? *stream + step : index;
-        if (replica_blocks__peek(&replica_streams__get(load->streams, *stream)->snapshot, offset_out,
-                                 end_out))
+        if (replica_blocks__peek(&load->streams->items[*stream].snapshot, offset_out, end_out))
             return RDB_ARRIVED;
     }
     if (index >= count)
         return RDB_ALL_ARRIVED;
-    if (!replica_blocks__have_ended(&replica_streams__get(load->streams, index)->snapshot))
+    if (!replica_blocks__have_ended(&load->streams->items[index].snapshot))
         return RDB_NOT_ARRIVED;
     if (index == 0) {
         const struct repl_handshake *h = &load->server->repl.replica->handshake;
@@ -245,8 +244,7 @@ static enum rdb_arrival next_block(void *ctx, unsigned index, uint64_t *offset_o
 static enum err read_block(void *ctx, unsigned index, void *to, size_t len, uint64_t offset,
                            size_t *read_out) {
     struct replica_load *load = ctx;
-    struct replica_block_queue *queue =
-        &replica_streams__get(load->streams, load->parts[index].stream)->snapshot;
+    struct replica_block_queue *queue = &load->streams->items[load->parts[index].stream].snapshot;
     uint64_t at, end;
     for (*read_out = 0; *read_out < len;) {
         bool has_piece = replica_blocks__peek(queue, &at, &end);
@@ -575,15 +573,10 @@ bool replica_load__awaits_blocks(const struct replica_load *load) {
     return load->server->repl.replica->handshake.has_blocks && !load->has_all_blocks;
 }
 
-static void wake_hosts(struct shard *shard) {
-    for (unsigned i = 0; i < shard->server->shard_count; i++)
-        repl_wake_shard(shard, i);
-}
-
 static void lend_file(struct shard *shard, struct replica_load *load) {
-    load->blocks = replica_streams__snapshot(load->streams);
+    load->blocks = &load->streams->snapshot;
     replica_blocks__begin(load->blocks, load->file.fd, load->file.is_kept);
-    wake_hosts(shard);
+    repl_wake_shards(shard, SHARDS_MAX);
 }
 
 static void await_blocks(struct shard *shard, struct replica_load *load) {
@@ -609,7 +602,7 @@ static void await_blocks(struct shard *shard, struct replica_load *load) {
         load->has_all_blocks = atomic_load(&load->blocks->sum) ==
                                repl_frames_range_sum(load->file.gap_offset, load->file.gap_bytes);
         load->blocks = NULL;
-        wake_hosts(shard);
+        repl_wake_shards(shard, SHARDS_MAX);
         server_counters(load->server)[COUNTER_repl_input_bytes] += bytes;
         if (!load->has_all_blocks)
             fail(shard, "the RDB file is corrupt", "its blocks overlap or lie outside their range");

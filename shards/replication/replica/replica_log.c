@@ -84,9 +84,8 @@ void replica_log__begin_link(struct shard *shard) {
     replica->log.names_digest = repl_names_digest(&shard->engine);
     if (replica->streams == NULL)
         return;
-    replica->log.ends =
-        (struct repl_received_ends){.id = replica_streams__get(replica->streams, 0)->frames.id,
-                                    .count = replica_streams_count(replica->streams)};
+    replica->log.ends = (struct repl_received_ends){.id = replica->streams->items[0].frames.id,
+                                                    .count = replica->streams->count};
     replica_streams__follow(shard, replica->streams);
 }
 
@@ -228,7 +227,7 @@ static void publish_applied(const struct server *server) {
     if (server->repl.history->backlog.end < replica->merged_end)
         return;
     for (unsigned i = 0; i < replica->log.ends.count; i++)
-        atomic_store(&replica_streams__get(replica->streams, i)->applied_bytes, replica->log.ends.bytes[i]);
+        atomic_store(&replica->streams->items[i].applied_bytes, replica->log.ends.bytes[i]);
 }
 
 /* At a tick, an input frame without commands follows any progress. If nothing is applied after it, a restart can

@@ -477,7 +477,7 @@ bool replica_rounds__add(struct shard *shard, const struct repl_descriptor *desc
     rounds->bytes += descriptor->extent.bytes;
     for (unsigned i = 0; i < descriptor->count; i++) {
         const struct repl_descriptor_part *from = &descriptor->parts[i];
-        struct part part = {.stream = replica_streams__get(replica->streams, from->stream),
+        struct part part = {.stream = &replica->streams->items[from->stream],
                             .round = number,
                             .host = from->stream % shard_count,
                             .bytes = from->bytes,
@@ -518,7 +518,7 @@ void replica_rounds__start(struct shard *shard) {
     rounds->like = replica->conn;
     rounds->offset = server->repl.history->backlog.end;
     rounds->number = server->repl.history->started_round + 1;
-    rounds->may_run_at_once = server->shard_count == 1 && replica_streams_count(replica->streams) == 1 &&
+    rounds->may_run_at_once = server->shard_count == 1 && replica->streams->count == 1 &&
                               rounds->parts.count == rounds->rounds.count;
     /* Recovery subtracts from the unapplied writes only what has passed through the link's input. */
     if (shard->aof != NULL && !replica_unapplied_is_empty(&replica->unapplied))

@@ -23,22 +23,6 @@ enum {
     PROGRESS_STEP_MS = 100, /* the hosts write the shared time of progress no more often */
 };
 
-struct replica_streams {
-    struct peer primary;
-    unsigned count;
-    /* Shard 0 only, except that `must_drain` is constant once the stop messages are sent. */
-    unsigned open_count;
-    bool is_stopping, must_drain;
-    atomic_uint ready_count;
-    _Atomic(struct replica_stream *) failed; /* the first that has ended */
-    atomic_uint_fast64_t blocks_max;
-    atomic_bool has_filled, is_followed;
-    struct replica_blocks snapshot;
-    _Alignas(CACHE_LINE_BYTES) atomic_size_t blocks; /* that all streams have buffered */
-    atomic_int_fast64_t progress_ms;                 /* see replica_streams__progress_ms */
-    struct replica_stream streams[];
-};
-
 /* ---- the host ---- */
 
 void replica_streams__fail(struct replica_stream *stream, const char *reason) {
@@ -242,21 +226,17 @@ static void on_stop(struct shard *shard, struct message *message) {
     repl_wake(shard);
 }
 
-struct replica_stream *replica_streams__get(struct replica_streams *set, unsigned index) {
-    return &set->streams[index];
-}
-
 /* ---- shard 0 ---- */
 
 struct replica_streams *replica_streams__open(struct shard *shard, const struct repl_handshake *handshake,
                                               const struct peer *primary) {
     static const struct outbound_ops ops = {.on_data = on_stream_data, .on_end = on_stream_end};
     struct replica_streams *set =
-        mem_zalloc_aligned(sizeof *set + handshake->stream_count * sizeof set->streams[0], CACHE_LINE_BYTES);
+        mem_zalloc_aligned(sizeof *set + handshake->stream_count * sizeof set->items[0], CACHE_LINE_BYTES);
     set->primary = *primary;
     set->count = set->open_count = handshake->stream_count;
     for (unsigned i = 0; i < set->count; i++) {
-        struct replica_stream *stream = &set->streams[i];
+        struct replica_stream *stream = &set->items[i];
         stream->set = set;
         stream->index = i;
         stream->host = shard->server->shards[i % shard->server->shard_count];
@@ -274,10 +254,6 @@ struct replica_streams *replica_streams__open(struct shard *shard, const struct 
     return set;
 }
 
-unsigned replica_streams_count(const struct replica_streams *set) {
-    return set->count;
-}
-
 bool replica_streams__are_ready(const struct replica_streams *set) {
     return atomic_load(&set->ready_count) == set->count;
 }
@@ -285,7 +261,7 @@ bool replica_streams__are_ready(const struct replica_streams *set) {
 bool replica_streams__find_error(const struct replica_streams *set, char *text_out) {
     const struct replica_stream *failed = atomic_load(&set->failed);
     if (failed != NULL)
-        snprintf(text_out, REPL_ERROR_SIZE, "shard stream %td: %s", failed - set->streams, failed->line);
+        snprintf(text_out, REPL_ERROR_SIZE, "shard stream %td: %s", failed - set->items, failed->line);
     return failed != NULL;
 }
 
@@ -293,9 +269,8 @@ bool replica_streams__limit(struct shard *shard, struct replica_streams *set, ui
     uint64_t before = atomic_load_explicit(&set->blocks_max, memory_order_relaxed);
     if (bytes / BLOCK_BYTES != before)
         atomic_store(&set->blocks_max, bytes / BLOCK_BYTES);
-    bool may_resume = bytes / BLOCK_BYTES > before && atomic_load(&set->blocks) >= before;
-    for (unsigned i = 0; may_resume && i < set->count && i < shard->server->shard_count; i++)
-        repl_wake_shard(shard, i);
+    if (bytes / BLOCK_BYTES > before && atomic_load(&set->blocks) >= before)
+        repl_wake_shards(shard, set->count);
     return atomic_load_explicit(&set->has_filled, memory_order_relaxed) &&
            atomic_exchange(&set->has_filled, false);
 }
@@ -303,22 +278,13 @@ bool replica_streams__limit(struct shard *shard, struct replica_streams *set, ui
 size_t replica_streams_buffered_bytes(const struct replica_streams *set) {
     size_t bytes = 0;
     for (unsigned i = 0; i < set->count; i++)
-        bytes += atomic_load_explicit(&set->streams[i].buffered_bytes, memory_order_relaxed);
+        bytes += atomic_load_explicit(&set->items[i].buffered_bytes, memory_order_relaxed);
     return bytes;
-}
-
-int64_t replica_streams__progress_ms(const struct replica_streams *set) {
-    return atomic_load(&set->progress_ms);
-}
-
-struct replica_blocks *replica_streams__snapshot(struct replica_streams *set) {
-    return &set->snapshot;
 }
 
 void replica_streams__follow(struct shard *shard, struct replica_streams *set) {
     atomic_store(&set->is_followed, true);
-    for (unsigned i = 0; i < set->count && i < shard->server->shard_count; i++)
-        repl_wake_shard(shard, i);
+    repl_wake_shards(shard, set->count);
 }
 
 void replica_streams__stop(struct shard *shard, struct replica_streams *set, bool must_drain) {
@@ -326,7 +292,7 @@ void replica_streams__stop(struct shard *shard, struct replica_streams *set, boo
         return;
     set->is_stopping = true;
     set->must_drain = must_drain;
-    for (struct replica_stream *stream = set->streams; stream < set->streams + set->count; stream++) {
+    for (struct replica_stream *stream = set->items; stream < set->items + set->count; stream++) {
         stream->stop.run = on_stop;
         shard_send(shard, stream->host->index, &stream->stop);
     }
@@ -339,9 +305,9 @@ bool replica_streams__are_stopped(const struct replica_streams *set) {
 void replica_streams__free(struct replica_streams *set) {
     must(replica_streams__are_stopped(set)); /* I2 */
     for (unsigned i = 0; i < set->count; i++) {
-        repl_frames_deinit(&set->streams[i].frames);
-        buf_deinit(&set->streams[i].last_taken);
-        replica_blocks__deinit_queue(&set->streams[i].snapshot);
+        repl_frames_deinit(&set->items[i].frames);
+        buf_deinit(&set->items[i].last_taken);
+        replica_blocks__deinit_queue(&set->items[i].snapshot);
     }
     mem_free(set);
 }

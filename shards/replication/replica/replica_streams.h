@@ -12,7 +12,6 @@
 
 #include <stdatomic.h>
 
-struct replica_streams;
 struct shard;
 
 /* Belongs to the holder of its host's baton. */
@@ -46,13 +45,32 @@ struct replica_stream {
     atomic_size_t buffered_bytes; /* also read by shard 0 */
 };
 
+/* The streams of one link. */
+struct replica_streams {
+    struct peer primary;
+    unsigned count;
+    struct replica_blocks snapshot; /* where the hosts write the blocks of a snapshot */
+
+    /* Shard 0 only, except that `must_drain` is constant once the stop messages are sent. */
+    unsigned open_count;
+    bool is_stopping, must_drain;
+
+    atomic_uint ready_count;
+    _Atomic(struct replica_stream *) failed; /* the first that has ended */
+    atomic_uint_fast64_t blocks_max;
+    atomic_bool has_filled, is_followed;
+    _Alignas(CACHE_LINE_BYTES) atomic_size_t blocks; /* that all streams have buffered */
+    atomic_int_fast64_t
+        progress_ms; /* about when a stream has last received data that a round was waiting for */
+
+    struct replica_stream items[];
+};
+
 /* ---- shard 0 ---- */
 
 /* Starts connecting the streams that `handshake` has been offered. Copies `primary`, whose host is an IP address. */
 struct replica_streams *replica_streams__open(struct shard *shard, const struct repl_handshake *handshake,
                                               const struct peer *primary);
-
-unsigned replica_streams_count(const struct replica_streams *set);
 
 /* True once the primary has accepted all of them. */
 bool replica_streams__are_ready(const struct replica_streams *set);
@@ -64,12 +82,6 @@ bool replica_streams__find_error(const struct replica_streams *set, char *text_o
 bool replica_streams__limit(struct shard *shard, struct replica_streams *set, uint64_t bytes);
 
 size_t replica_streams_buffered_bytes(const struct replica_streams *set);
-
-/* About when a stream has last received data that a round was waiting for. */
-int64_t replica_streams__progress_ms(const struct replica_streams *set);
-
-/* Where the hosts write the blocks of a snapshot. Valid as long as the set. */
-struct replica_blocks *replica_streams__snapshot(struct replica_streams *set);
 
 /* Call it when the link is up: the records on the streams then belong to the history of the replica's data, and
  * a stream fails if its heartbeats stay away. */
@@ -85,8 +97,6 @@ bool replica_streams__are_stopped(const struct replica_streams *set);
 void replica_streams__free(struct replica_streams *set);
 
 /* ---- any shard ---- */
-
-struct replica_stream *replica_streams__get(struct replica_streams *set, unsigned index);
 
 /* Gives the first records of one of the shard's streams, and resets wanted_bytes. On its own thread. */
 struct buf replica_streams__take(struct replica_stream *stream, size_t bytes);

@@ -377,7 +377,7 @@ void replication_describe_link(const struct server *server, struct buf *text) {
                offset + (is_connected ? received_bytes(replica) : 0));
     buf_printf(text, "slave_repl_offset:%" PRId64 "\r\n", offset);
     buf_printf(text, "master_streams:%u\r\nmaster_streams_buffered_bytes:%zu\r\n",
-               is_connected && replica->streams ? replica_streams_count(replica->streams) : 0,
+               is_connected && replica->streams ? replica->streams->count : 0,
                replica->streams ? replica_streams_buffered_bytes(replica->streams) : 0);
     if (is_connected && replica->handshake.accepts_compression)
         buf_printf(text, "master_link_compression:%s\r\n",
