@@ -86,10 +86,11 @@ void repl_replica_end_transfer(struct repl_replica *replica) {
     replica->state = replica->peer.is_rdb_only ? REPL_STATE_CLOSING : REPL_STATE_ONLINE;
 }
 
-void repl_replica_begin_eof_transfer(struct repl_replica *replica, const char *id, const char *mark,
-                                     int64_t now_ms, struct buf *out) {
+void repl_replica_begin_streamed(struct repl_replica *replica, const char *id, const char *mark,
+                                 int64_t now_ms, struct buf *out) {
     begin_sending(replica, id, now_ms, out);
-    buf_printf(out, "$EOF:%s\r\n", mark);
+    replica->awaits_blocks = mark[0] == '\0';
+    buf_printf(out, "$%s%s\r\n", replica->awaits_blocks ? "BLOCKS" : "EOF:", mark);
 }
 
 /* A stock replica recognizes the mark only at the end of what it has received. */
@@ -97,13 +98,6 @@ void repl_replica_end_eof_transfer(struct repl_replica *replica, const char *mar
     repl_replica_end_transfer(replica);
     replica->is_awaiting_ack = true;
     buf_put_bytes(out, bytes_cstr(mark));
-}
-
-void repl_replica_begin_block_transfer(struct repl_replica *replica, const char *id, int64_t now_ms,
-                                       struct buf *out) {
-    begin_sending(replica, id, now_ms, out);
-    replica->awaits_blocks = true;
-    BUF_PUT_LIT(out, "$BLOCKS\r\n");
 }
 
 void repl_replica_end_block_transfer(struct repl_replica *replica, uint64_t offset, uint64_t bytes,

@@ -76,14 +76,13 @@ void repl_replica_begin_transfer(struct repl_replica *replica, const char *id, u
                                  int64_t now_ms, struct buf *out);
 void repl_replica_end_transfer(struct repl_replica *replica);
 
-/* Like repl_replica_begin_transfer, for a file of unknown length. `mark` is a string of 40 random characters. */
-void repl_replica_begin_eof_transfer(struct repl_replica *replica, const char *id, const char *mark,
-                                     int64_t now_ms, struct buf *out);
+/* Like repl_replica_begin_transfer, for a file of unknown length. `mark` is a string of 40 random characters, or
+ * empty if the file's blocks travel on the shard streams. */
+void repl_replica_begin_streamed(struct repl_replica *replica, const char *id, const char *mark,
+                                 int64_t now_ms, struct buf *out);
 void repl_replica_end_eof_transfer(struct repl_replica *replica, const char *mark, struct buf *out);
 
-/* For a file whose blocks travel on the shard streams. They fill `bytes` from `offset` on; `rest` surrounds them. */
-void repl_replica_begin_block_transfer(struct repl_replica *replica, const char *id, int64_t now_ms,
-                                       struct buf *out);
+/* Ends such a transfer without a mark. The blocks fill `bytes` from `offset` on; `rest` surrounds them. */
 void repl_replica_end_block_transfer(struct repl_replica *replica, uint64_t offset, uint64_t bytes,
                                      struct bytes rest, struct buf *out);
 

@@ -52,7 +52,7 @@ struct repl_sync {
         uses_senders; /* if it is streamed, the senders carry the blocks, and the link gets only the `rest` */
     struct buf rest;  /* the header and the trailer */
     uint64_t blocks_offset;      /* where the blocks begin */
-    char mark[RUN_ID_CHARS + 1]; /* ends the stream */
+    char mark[RUN_ID_CHARS + 1]; /* ends the stream; empty if the senders carry it */
     bool has_offset;             /* the round at which the sync begins has been merged */
     unsigned session_count;
 };
@@ -322,9 +322,9 @@ static void read_pipe(struct shard *shard, struct repl_sync *sync) {
     buf_deinit(&piece);
 }
 
-static void put_rest(struct repl_sync *sync) {
-    snapshot_frame_put_header(&sync->pipe.snapshot.frame, &sync->rest);
-    snapshot_frame_put_trailer(&sync->pipe.snapshot.frame, &sync->rest);
+static void put_frame(struct snapshot_frame *frame, struct buf *out) {
+    snapshot_frame_put_header(frame, out);
+    snapshot_frame_put_trailer(frame, out);
 }
 
 void repl_sync_stream(struct shard *shard) {
@@ -334,7 +334,7 @@ void repl_sync_stream(struct shard *shard) {
     if (!sync->uses_senders)
         read_pipe(shard, sync);
     else if (sync->pipe.snapshot.left == 0 && atomic_load(&sync->pipe.snapshot.fault) == ERR_OK)
-        put_rest(sync);
+        put_frame(&sync->pipe.snapshot.frame, &sync->rest);
     sync->result = (enum err)atomic_load(&sync->pipe.snapshot.fault);
     if (sync->pipe.snapshot.left == 0)
         on_finished(shard, &sync->io);
@@ -365,12 +365,9 @@ static void on_merged(struct shard *shard) {
         if (session->sync != primary->sync)
             continue;
         repl_replica_begin_snapshot(&session->replica, &history->backlog); /* I1 */
-        if (session->sync->is_streaming && session->sync->uses_senders)
-            repl_replica_begin_block_transfer(&session->replica, history->id, repl_now_ms(shard),
-                                              &session->out);
-        else if (session->sync->is_streaming)
-            repl_replica_begin_eof_transfer(&session->replica, history->id, session->sync->mark,
-                                            repl_now_ms(shard), &session->out);
+        if (session->sync->is_streaming)
+            repl_replica_begin_streamed(&session->replica, history->id, session->sync->mark,
+                                        repl_now_ms(shard), &session->out);
     }
 }
 
@@ -461,8 +458,7 @@ static void send_filtered(struct shard *shard, struct repl_session *session) {
     rdb_writer_init(&w, &frame.late_info, false);
     if (session->replica.peer.filter == REPL_FILTER_FUNCTIONS)
         function_store_save(server->functions, &w);
-    snapshot_frame_put_header(&frame, &file);
-    snapshot_frame_put_trailer(&frame, &file);
+    put_frame(&frame, &file);
     repl_replica_begin_snapshot(&session->replica, &server->repl.history->backlog);
     repl_replica_begin_transfer(&session->replica, server->repl.history->id, file.len, repl_now_ms(shard),
                                 &session->out);
