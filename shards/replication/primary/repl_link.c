@@ -117,11 +117,8 @@ static void on_progress(struct shard *shard, struct message *message) {
         if (session->conn_id == progress->conn_id) /* I1 */
             apply_progress(shard, session, progress);
     }
-    struct link *parked = &shard->server->repl.primary->parked;
-    LINK_FOR_EACH_SAFE (struct repl_session, session, parked, link) {
-        if (!progress->is_closed)
-            break;
-        if (session->conn_id == progress->conn_id)
+    LINK_FOR_EACH_SAFE (struct repl_session, session, &shard->server->repl.primary->parked, link) {
+        if (progress->is_closed && session->conn_id == progress->conn_id)
             apply_progress(shard, session, progress);
     }
     mem_free(progress);

@@ -22,6 +22,7 @@
 #include "shards/replication/primary/repl_round.h"
 #include "shards/replication/primary/repl_sender.h"
 #include "shards/replication/primary/repl_sync.h"
+#include "shards/replication/primary/repl_wait.h"
 #include "shards/request/gate/gate.h"
 #include "shards/request/gate/gate_cause.h"
 #include "shards/runtime/traffic_counters.h"
@@ -344,15 +345,8 @@ bool repl_primary_is_drained(const struct server *server) {
 }
 
 bool repl_primary_has_drained_replica(const struct server *server) {
-    const struct repl_history *history = server->repl.history;
-    if (history->merged_round < server->repl.primary->drain_round)
-        return false;
-    REPL_EACH_SESSION(session, server->repl.primary) {
-        const struct repl_replica *replica = &session->replica;
-        if (replica->state == REPL_STATE_ONLINE && replica->ack.applied >= history->backlog.write_end)
-            return true;
-    }
-    return false;
+    return server->repl.history->merged_round >= server->repl.primary->drain_round &&
+           repl_wait__count_current(server, false) != 0;
 }
 
 void repl_primary_end_drain(struct server *server) {

@@ -131,17 +131,19 @@ int64_t repl_wait__count(const struct shard *shard, const struct blocked_client 
     return count;
 }
 
-int64_t repl_wait__count_now(const struct server *server, bool needs_fsync) {
-    const struct repl_history *history = server->repl.history;
-    const struct repl_primary *primary = server->repl.primary;
+int64_t repl_wait__count_current(const struct server *server, bool needs_fsync) {
     int64_t count = 0;
-    for (unsigned i = 0; i < server->shard_count; i++)
-        if (server->shards[i]->as_primary->log.written_round > history->merged_round)
-            return 0;
-    REPL_EACH_SESSION(session, primary) {
+    REPL_EACH_SESSION(session, server->repl.primary) {
         const struct repl_ack *ack = &session->replica.ack;
         count += session->replica.state == REPL_STATE_ONLINE &&
-                 (needs_fsync ? ack->fsynced : ack->applied) >= history->backlog.write_end;
+                 (needs_fsync ? ack->fsynced : ack->applied) >= server->repl.history->backlog.write_end;
     }
     return count;
+}
+
+int64_t repl_wait__count_now(const struct server *server, bool needs_fsync) {
+    for (unsigned i = 0; i < server->shard_count; i++)
+        if (server->shards[i]->as_primary->log.written_round > server->repl.history->merged_round)
+            return 0;
+    return repl_wait__count_current(server, needs_fsync);
 }

@@ -19,6 +19,9 @@ void repl_wait_request_acks(struct server *server);
 /* Appends GETACK to the stream, unless one follows the last write already or the stream is another server's. */
 void repl_wait__need_acks(struct server *server);
 
+/* The number of replicas that have applied, or fsynced, all writes that have an offset. */
+int64_t repl_wait__count_current(const struct server *server, bool needs_fsync);
+
 /* ---- the client's shard ---- */
 
 /* Makes `client` wait for all writes that have been answered so far. */
