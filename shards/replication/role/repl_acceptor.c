@@ -26,37 +26,6 @@
 
 enum { REGROUP_MS = 1000, AWAITED_LOG_MS = 60000, COPIES_CHECK_MS = 1000, COPIES_LOG_MS = 60000 };
 
-struct repl_acceptor {
-    struct acceptor state;
-    bool is_started, is_supervised;
-    bool owes_ack;        /* the last one was withheld, or was behind the offset */
-    int64_t acked_offset; /* in the last one */
-    struct acceptor_decisions decisions;
-    struct {
-        uint64_t promised, term, version;
-    } logged;
-    int64_t awaited_log_at_ms;   /* the earliest time for the next line about absent members */
-    int64_t copies_check_at_ms;  /* the next search for replicas with the same ID */
-    int64_t regrouping_until_ms; /* 0: the membership has never changed */
-    int64_t
-        empty_until_ms; /* for a primary that has started without keys: the end of its first repl-timeout */
-    bool is_making_way; /* until then */
-    struct buf call;    /* the text in the handshake */
-};
-
-void repl_acceptor__init(struct server *server) {
-    server->repl.role->acceptor = mem_zalloc(sizeof *server->repl.role->acceptor);
-}
-
-void repl_acceptor__deinit(struct server *server) {
-    buf_deinit(&server->repl.role->acceptor->call);
-    mem_free(server->repl.role->acceptor);
-}
-
-const struct acceptor *repl_acceptor__state(const struct server *server) {
-    return &server->repl.role->acceptor->state;
-}
-
 /* ---- facts ---- */
 
 static enum acceptor_data classify_data(const struct server *server) {
@@ -76,7 +45,7 @@ static struct acceptor_facts gather_facts(const struct shard *shard) {
     return (struct acceptor_facts){
         .now_ms = repl_now_ms(shard),
         .needed = (unsigned)config_replication(server->config)->min_replicas_to_ack,
-        .is_supervised = server->gossip != NULL || server->repl.role->acceptor->is_supervised,
+        .is_supervised = server->gossip != NULL || server->repl.role->acceptor.is_supervised,
         .upstream = atomic_load(&server->is_replica) ? upstream : 0,
         .is_link_up = replica->state == REPLICA_LINK_UP,
         .data = classify_data(server),
@@ -88,12 +57,13 @@ static struct acceptor_facts gather_facts(const struct shard *shard) {
 }
 
 int64_t repl_acceptor__count_limit(const struct server *server) {
-    return repl_node_state__limit(server->repl.role->state_file, repl_acceptor__state(server));
+    return repl_node_state__limit(server->repl.role->state_file, &server->repl.role->acceptor.state);
 }
 
 /* The offset that a replica may acknowledge as of the last update; -1: none. */
 static int64_t find_ack_offset(const struct server *server) {
-    int64_t limit = acceptor_may_ack(repl_acceptor__state(server)) ? repl_acceptor__count_limit(server) : -1;
+    int64_t limit =
+        acceptor_may_ack(&server->repl.role->acceptor.state) ? repl_acceptor__count_limit(server) : -1;
     return MIN_OF(limit, server->repl.history->backlog.end);
 }
 
@@ -113,7 +83,7 @@ static struct acceptor_follower follower_of(const struct server *server, struct 
 
 static ATTR_NOINLINE void start_acceptor(struct shard *shard, const struct acceptor_facts *facts) {
     struct server *server = shard->server;
-    struct repl_acceptor *host = server->repl.role->acceptor;
+    struct repl_acceptor *host = &server->repl.role->acceptor;
     repl_node_state__load(server->repl.role->state_file, &host->state, facts);
     if (host->decisions.shard != 0) /* the cluster has decided during the load */
         acceptor_apply_decisions(&host->state, &(struct acceptor_decisions){0}, &host->decisions);
@@ -125,7 +95,7 @@ static ATTR_NOINLINE void start_acceptor(struct shard *shard, const struct accep
 
 /* Returns the state machine with the current facts, or NULL until the data is loaded. */
 static struct acceptor *update_acceptor(struct shard *shard) {
-    struct repl_acceptor *host = shard->server->repl.role->acceptor;
+    struct repl_acceptor *host = &shard->server->repl.role->acceptor;
     struct acceptor_facts facts = gather_facts(shard);
     if (!host->is_started && (gate_is_loading(shard->server) || shard->server->config->is_sentinel))
         return NULL;
@@ -145,7 +115,7 @@ void repl_acceptor__stop(struct shard *shard) {
     struct node_position stop = {.offset = MIN_OF(history->backlog.end, server->repl.primary->final_offset)};
     if (history->is_active)
         memcpy(stop.id, history->id, RUN_ID_CHARS);
-    if (server->repl.role->acceptor->is_started)
+    if (server->repl.role->acceptor.is_started)
         repl_node_state__stop(server->repl.role->state_file, update_acceptor(shard), classify_data(server),
                               &stop);
 }
@@ -155,7 +125,7 @@ void repl_acceptor__stop(struct shard *shard) {
 /* True if a failover could promote this replica, and should if its primary has lost the data. */
 static bool keeps_data(const struct server *server) {
     const struct replica *replica = server->repl.replica;
-    bool may_stand = server->gossip != NULL ? server->repl.role->acceptor->decisions.may_stand
+    bool may_stand = server->gossip != NULL ? server->repl.role->acceptor.decisions.may_stand
                                             : config_replication(server->config)->replica_priority != 0 &&
                                                   repl_sentinels__are_watching(server);
     bool may_have_keys = replica->has_applied_writes || server->loading->key_count != 0 ||
@@ -164,7 +134,7 @@ static bool keeps_data(const struct server *server) {
 }
 
 bool repl_acceptor__makes_way(struct shard *shard, const struct repl_session *session) {
-    struct repl_acceptor *host = shard->server->repl.role->acceptor;
+    struct repl_acceptor *host = &shard->server->repl.role->acceptor;
     if (repl_now_ms(shard) >= host->empty_until_ms || !session->replica.peer.keeps_data ||
         config_replication(shard->engine.config)->min_replicas_to_ack != 0 || session->wanted_id[0] == '?' ||
         repl_history_is_known(shard->server->repl.history, session->wanted_id, 0))
@@ -175,12 +145,12 @@ bool repl_acceptor__makes_way(struct shard *shard, const struct repl_session *se
 }
 
 void repl_acceptor__accept_empty(struct server *server) {
-    server->repl.role->acceptor->empty_until_ms = 0;
+    server->repl.role->acceptor.empty_until_ms = 0;
 }
 
 void repl_acceptor__report_superseded(struct shard *shard) {
     struct server *server = shard->server;
-    struct repl_acceptor *host = server->repl.role->acceptor;
+    struct repl_acceptor *host = &server->repl.role->acceptor;
     host->is_making_way &= repl_now_ms(shard) < host->empty_until_ms;
     bool is_superseded = acceptor_is_superseded(&host->state) || host->is_making_way;
     if (gate_is_closed(server, GATE_SUPERSEDED) == is_superseded)
@@ -325,8 +295,8 @@ static ATTR_NOINLINE void run_acceptor_host(struct shard *shard, struct repl_acc
 }
 
 void repl_acceptor__run(struct shard *shard) {
-    const struct repl_role *role = shard->server->repl.role;
-    struct repl_acceptor *host = role->acceptor;
+    struct repl_role *role = shard->server->repl.role;
+    struct repl_acceptor *host = &role->acceptor;
     if (UNLIKELY(!host->is_started || config_replication(shard->engine.config)->min_replicas_to_ack != 0 ||
                  acceptor_is_active(&host->state) || host->is_making_way ||
                  repl_node_state__is_used(role->state_file)))
@@ -335,11 +305,11 @@ void repl_acceptor__run(struct shard *shard) {
 
 bool repl_acceptor__counts(const struct server *server, struct repl_session *session) {
     struct acceptor_follower follower = follower_of(server, session);
-    return acceptor_counts(repl_acceptor__state(server), &follower);
+    return acceptor_counts(&server->repl.role->acceptor.state, &follower);
 }
 
 bool repl_acceptor__is_regrouping(const struct shard *shard) {
-    int64_t until_ms = shard->server->repl.role->acceptor->regrouping_until_ms;
+    int64_t until_ms = shard->server->repl.role->acceptor.regrouping_until_ms;
     return until_ms != 0 && repl_now_ms(shard) < until_ms;
 }
 
@@ -368,7 +338,7 @@ static const char *check_answer(void *ctx, struct bytes reply) {
 }
 
 void repl_acceptor__call(struct shard *shard, struct repl_handshake_options *options) {
-    struct buf *text = &shard->server->repl.role->acceptor->call;
+    struct buf *text = &shard->server->repl.role->acceptor.call;
     struct acceptor_record record = acceptor_call(update_acceptor(shard));
     text->len = 0;
     acceptor_record_put(&record, text);
@@ -387,7 +357,7 @@ void repl_acceptor__hear(struct shard *shard, struct bytes text) {
 }
 
 int64_t repl_acceptor__ack_offset(struct shard *shard) {
-    struct repl_acceptor *host = shard->server->repl.role->acceptor;
+    struct repl_acceptor *host = &shard->server->repl.role->acceptor;
     if (acceptor_is_active(&host->state))
         (void)update_acceptor(shard);
     host->acked_offset = find_ack_offset(shard->server);
@@ -411,7 +381,7 @@ bool repl_acceptor_has_save_error(const struct server *server) {
 
 void repl_acceptor__inherit_setting(struct shard *shard) {
     struct server *server = shard->server;
-    unsigned needed = acceptor_claim(repl_acceptor__state(server))->needed;
+    unsigned needed = acceptor_claim(&server->repl.role->acceptor.state)->needed;
     if (needed == 0 || config_replication(server->config)->min_replicas_to_ack != 0)
         return;
     logger_log(
@@ -422,7 +392,7 @@ void repl_acceptor__inherit_setting(struct shard *shard) {
 }
 
 void repl_acceptor_apply_decisions(struct shard *shard, const struct acceptor_decisions *decisions) {
-    struct repl_acceptor *host = shard->server->repl.role->acceptor;
+    struct repl_acceptor *host = &shard->server->repl.role->acceptor;
     if (memcmp(decisions, &host->decisions, sizeof *decisions) == 0)
         return;
     struct acceptor *w = update_acceptor(shard);
@@ -444,8 +414,4 @@ struct acceptor *repl_acceptor__refresh(struct shard *shard) {
     }
     repl_wake(shard);
     return w;
-}
-
-void repl_acceptor__note_supervised(struct server *server) {
-    server->repl.role->acceptor->is_supervised = true;
 }

@@ -7,9 +7,27 @@
 
 struct repl_handshake_options;
 struct repl_session;
-struct repl_acceptor;
 struct server;
 struct shard;
+
+/* Starts as all zeros. Other files read `state`, and set `is_supervised` when a Basalt sentinel watches this primary. */
+struct repl_acceptor {
+    struct acceptor state;
+    bool is_started, is_supervised;
+    bool owes_ack;        /* the last one was withheld, or was behind the offset */
+    int64_t acked_offset; /* in the last one */
+    struct acceptor_decisions decisions;
+    struct {
+        uint64_t promised, term, version;
+    } logged;
+    int64_t awaited_log_at_ms;   /* the earliest time for the next line about absent members */
+    int64_t copies_check_at_ms;  /* the next search for replicas with the same ID */
+    int64_t regrouping_until_ms; /* 0: the membership has never changed */
+    int64_t
+        empty_until_ms; /* for a primary that has started without keys: the end of its first repl-timeout */
+    bool is_making_way; /* until then */
+    struct buf call;    /* the text in the handshake */
+};
 
 /* ---- for the cluster bus ---- */
 
@@ -21,16 +39,11 @@ bool repl_acceptor_has_save_error(const struct server *server);
 
 /* ---- private to this directory ---- */
 
-void repl_acceptor__init(struct server *server);
-void repl_acceptor__deinit(struct server *server);
-
 /* On the shard's own thread, before the replicas are served. */
 void repl_acceptor__run(struct shard *shard);
 
 /* Saves the position of the data, which no longer changes. Runs the event loop. */
 void repl_acceptor__stop(struct shard *shard);
-
-const struct acceptor *repl_acceptor__state(const struct server *server);
 
 /* The state machine with the current facts and connections, for a command to change. NULL until the data is loaded. */
 struct acceptor *repl_acceptor__refresh(struct shard *shard);
@@ -49,9 +62,6 @@ void repl_acceptor__describe(const struct server *server, struct buf *text);
 
 /* Call before acceptor_lead: an elected node without min-replicas-to-ack takes that of its group. */
 void repl_acceptor__inherit_setting(struct shard *shard);
-
-/* A Basalt sentinel watches this primary, so it may begin its first term. */
-void repl_acceptor__note_supervised(struct server *server);
 
 /* Completes the options of a link that is being opened. They stay valid until the next call. */
 void repl_acceptor__call(struct shard *shard, struct repl_handshake_options *options);

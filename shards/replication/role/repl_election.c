@@ -75,7 +75,7 @@ static void run_verb(struct shard *shard, struct acceptor *w, const struct elect
         outcome->answer = acceptor_answer(w, &command->call, &outcome->ticket, &outcome->doubt);
         break;
     case VERB_SOURCE: outcome->answer = acceptor_answer_fetch(w); break;
-    case VERB_SUPERVISE: repl_acceptor__note_supervised(shard->server); break;
+    case VERB_SUPERVISE: shard->server->repl.role->acceptor.is_supervised = true; break;
     case VERB_FENCE:
         outcome->doubt = acceptor_fence(w, command->term);
         outcome->error = outcome->doubt ? "ERR That term is implausibly far ahead of this node's" : NULL;

@@ -66,11 +66,13 @@ void repl_role__init(struct shard *shard) {
         server_set_primary(server, replica->host, replica->port);
     }
     server->repl.role->state_file = repl_node_state__new(server);
-    repl_acceptor__init(server);
+    pthread_mutex_init(&server->repl.role->sentinels.mutex, NULL);
 }
 
 void repl_role__deinit(struct server *server) {
-    repl_acceptor__deinit(server);
+    buf_deinit(&server->repl.role->acceptor.call);
+    buf_deinit(&server->repl.role->sentinels.refusal);
+    pthread_mutex_destroy(&server->repl.role->sentinels.mutex);
     repl_node_state__free(server->repl.role->state_file);
     mem_free(server->repl.role);
 }
@@ -462,7 +464,7 @@ static void begin_handshake(struct shard *shard) {
 }
 
 static void run_link(struct shard *shard, bool may_connect) {
-    const struct acceptor *acceptor = repl_acceptor__state(shard->server);
+    const struct acceptor *acceptor = &shard->server->repl.role->acceptor.state;
     replica_link_receive(shard);
     const char *objection = acceptor_may_keep_link(acceptor)
                                 ? NULL

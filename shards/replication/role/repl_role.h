@@ -4,11 +4,12 @@
  * Commands only record the wanted role. repl_role__run, on shard 0's own thread, then moves towards it. */
 #pragma once
 
+#include "shards/replication/role/repl_acceptor.h"
 #include "shards/replication/role/repl_election.h"
+#include "shards/replication/role/repl_sentinels.h"
 #include "shards/request/inflight/drain.h"
 #include "shards/runtime/server.h"
 
-struct acceptor_address;
 struct replica_events;
 
 /* Client writes wait unless the state is STEADY. repl_role.c has the transitions. */
@@ -52,10 +53,10 @@ struct repl_role {
     int64_t handover_offset; /* the end of the stream when REPL_HANDOVER_REQUESTED began */
     int64_t search_at_ms;    /* of the next search for a willing sentinel; INT64_MAX while one runs */
 
-    struct repl_acceptor *acceptor;
+    struct repl_acceptor acceptor;
     struct repl_node_state *state_file;
     struct repl_election election;
-    struct repl_sentinels *sentinels;
+    struct repl_sentinels sentinels;
 };
 
 /* Create and free server->repl.role. The first also starts following the primary that the configuration names. */

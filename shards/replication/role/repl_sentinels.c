@@ -18,28 +18,7 @@
 #include "shards/replication/history/repl_wake.h"
 #include "shards/replication/role/repl_role.h"
 
-#include <pthread.h>
-
 enum { FORECAST_LIFETIME_MS = 10000, REFUSAL_BYTES_MAX = 2048 };
-
-struct repl_sentinels {
-    pthread_mutex_t mutex;
-    uint64_t conn_id; /* of the forecast's sender */
-    int64_t until_ms;
-    struct buf refusal; /* empty: a failover is possible; truncated to REFUSAL_BYTES_MAX */
-};
-
-struct repl_sentinels *repl_sentinels__new(void) {
-    struct repl_sentinels *sentinels = mem_zalloc(sizeof *sentinels);
-    pthread_mutex_init(&sentinels->mutex, NULL);
-    return sentinels;
-}
-
-void repl_sentinels__free(struct repl_sentinels *sentinels) {
-    pthread_mutex_destroy(&sentinels->mutex);
-    buf_deinit(&sentinels->refusal);
-    mem_free(sentinels);
-}
 
 bool repl_sentinels__may_promote(const struct shard *shard, const struct conn *conn) {
     static const enum command_id ids[] = {COMMAND_REPLICAOF, COMMAND_SLAVEOF};
@@ -75,7 +54,7 @@ static bool is_info_value(struct bytes text) {
 }
 
 static void note_forecast(const struct shard *shard, uint64_t conn_id, struct bytes refusal) {
-    struct repl_sentinels *kept = shard->server->repl.role->sentinels;
+    struct repl_sentinels *kept = &shard->server->repl.role->sentinels;
     int64_t now_ms = repl_now_ms(shard);
     pthread_mutex_lock(&kept->mutex);
     if (refusal.len == 0 || kept->refusal.len != 0 || conn_id == kept->conn_id || now_ms >= kept->until_ms) {
@@ -102,7 +81,7 @@ bool repl_sentinels__command(struct exec *x) {
 }
 
 bool repl_sentinels__are_watching(const struct server *server) {
-    struct repl_sentinels *kept = server->repl.role->sentinels;
+    struct repl_sentinels *kept = &server->repl.role->sentinels;
     pthread_mutex_lock(&kept->mutex);
     bool are_watching = repl_now_ms(server->shards[0]) < kept->until_ms;
     pthread_mutex_unlock(&kept->mutex);
@@ -110,7 +89,7 @@ bool repl_sentinels__are_watching(const struct server *server) {
 }
 
 void repl_sentinels_describe(const struct server *server, struct buf *text) {
-    struct repl_sentinels *kept = server->repl.role->sentinels;
+    struct repl_sentinels *kept = &server->repl.role->sentinels;
     int64_t now_ms = repl_now_ms(server->shards[0]);
     pthread_mutex_lock(&kept->mutex);
     if (now_ms < kept->until_ms)

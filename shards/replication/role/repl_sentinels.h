@@ -3,17 +3,22 @@
  *   REPLCONF FORECAST refusal   from a sentinel: why a failover would not succeed now; otherwise empty */
 #pragma once
 
-#include <stdbool.h>
+#include "core/base/buf.h"
 
-struct buf;
+#include <pthread.h>
+
 struct conn;
 struct exec;
-struct repl_sentinels;
 struct server;
 struct shard;
 
-struct repl_sentinels *repl_sentinels__new(void);
-void repl_sentinels__free(struct repl_sentinels *sentinels);
+/* The latest forecast. */
+struct repl_sentinels {
+    pthread_mutex_t mutex;
+    uint64_t conn_id; /* of its sender */
+    int64_t until_ms;
+    struct buf refusal; /* empty: a failover is possible; may be truncated */
+};
 
 /* True if the user of this connection of the shard could promote a replica. Only such a client is believed to be a
  * sentinel. The permission for REPLCONF is not enough, because every replica has it. */

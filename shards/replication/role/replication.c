@@ -58,14 +58,12 @@ void replication_init(struct shard *shard) {
         return;
     repl_history_init(server);
     repl_role__init(shard);
-    server->repl.role->sentinels = repl_sentinels__new();
     if (shard->engine.is_replica)
         report_health(server);
 }
 
 void replication_deinit(struct shard *shard) {
     if (shard->index == 0) {
-        repl_sentinels__free(shard->server->repl.role->sentinels);
         repl_role__deinit(shard->server);
         repl_history_deinit(shard->server);
     }
