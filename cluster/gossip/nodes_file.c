@@ -203,7 +203,6 @@ static const char *load_node(struct loader *l, struct bytes line) {
 
 static bool load_open_slot(struct gossip *g, struct bytes text) {
     unsigned slot;
-    bytes_take_field(&text, '[');
     if (!slot_parse(bytes_take_field(&text, '-'), &slot))
         return false;
     struct bytes arrow = bytes_take_field(&text, '-');
@@ -215,7 +214,7 @@ static bool load_open_slot(struct gossip *g, struct bytes text) {
 
 static bool load_slots(struct gossip *g, struct gossip_node *node, struct bytes text) {
     unsigned first, last;
-    if (text.len != 0 && text.ptr[0] == '[')
+    if (bytes_take_prefix(&text, "["))
         return node == g->myself && load_open_slot(g, text);
     struct bytes rest = text, start = bytes_take_field(&rest, '-');
     if (gossip_is_replica(node) || !slot_parse(start, &first) || !slot_parse(rest.ptr ? rest : start, &last))

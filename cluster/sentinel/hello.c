@@ -18,18 +18,6 @@
 
 #include <inttypes.h>
 
-enum {
-    PEER_HOST,
-    PEER_PORT,
-    PEER_ID,
-    CURRENT_EPOCH,
-    GROUP_NAME,
-    PRIMARY_HOST,
-    PRIMARY_PORT,
-    PRIMARY_EPOCH,
-    FIELD_COUNT
-};
-
 static const char *announced_host(const struct sentinel *s, const struct sentinel_node *to) {
     return s->announce_ip ? s->announce_ip : to->link->local_ip;
 }
@@ -111,18 +99,18 @@ static void adopt_config(const struct sentinel_node *peer, const struct sentinel
 }
 
 void sentinel_hello_receive(struct sentinel *s, struct bytes text) {
-    struct bytes fields[FIELD_COUNT];
     struct sentinel_address sender, primary;
     char id[SENTINEL_ID_CHARS + 1];
     int64_t current_epoch, config_epoch;
-    for (size_t i = 0; i < FIELD_COUNT; i++)
-        fields[i] = bytes_take_field(&text, ',');
-    struct sentinel_group *group = sentinel_group_find(s, fields[GROUP_NAME]);
-    if (text.len || !group || !sentinel_parse_id(fields[PEER_ID], id) || strcmp(id, s->id) == 0 ||
-        !num_parse_int(fields[CURRENT_EPOCH], &current_epoch) ||
-        !num_parse_int(fields[PRIMARY_EPOCH], &config_epoch) ||
-        !sentinel_address_parse(s, fields[PEER_HOST], fields[PEER_PORT], &sender) ||
-        !sentinel_address_parse(s, fields[PRIMARY_HOST], fields[PRIMARY_PORT], &primary))
+    struct bytes sender_host = bytes_take_field(&text, ','), sender_port = bytes_take_field(&text, ',');
+    if (!sentinel_parse_id(bytes_take_field(&text, ','), id) || strcmp(id, s->id) == 0 ||
+        !num_parse_int(bytes_take_field(&text, ','), &current_epoch))
+        return;
+    struct sentinel_group *group = sentinel_group_find(s, bytes_take_field(&text, ','));
+    struct bytes primary_host = bytes_take_field(&text, ','), primary_port = bytes_take_field(&text, ',');
+    if (!group || !num_parse_int(bytes_take_field(&text, ','), &config_epoch) || text.len ||
+        !sentinel_address_parse(s, sender_host, sender_port, &sender) ||
+        !sentinel_address_parse(s, primary_host, primary_port, &primary))
         return;
     struct sentinel_node *peer = find_or_add_peer(group, &sender, id);
     if (!peer)
