@@ -24,19 +24,11 @@ static void run_master(struct sentinel_group *group, const struct sentinel_reque
     sentinel_describe_node(group->primary, r->out);
 }
 
-static void run_replicas(struct sentinel_group *group, const struct sentinel_request *r) {
-    sentinel_describe_nodes(&group->replicas, r->out);
-}
-
-static void run_sentinels(struct sentinel_group *group, const struct sentinel_request *r) {
-    sentinel_describe_nodes(&group->peers, r->out);
-}
-
 static void run_remove(struct sentinel_group *group, const struct sentinel_request *r) {
     struct sentinel *s = group->sentinel;
     sentinel_event_warning(group->primary, "-monitor");
     sentinel_group_remove(group);
-    sentinel_save_and_reply(s, r->out);
+    sentinel_save_and_reply(s, r);
 }
 
 static void run_failover(struct sentinel_group *group, const struct sentinel_request *r) {
@@ -127,7 +119,7 @@ static void run_monitor(struct sentinel *s, const struct sentinel_request *r) {
         return;
     }
     sentinel_event_detail(group->primary, LOGLEVEL_WARNING, "+monitor", " quorum %" PRId64, group->quorum);
-    sentinel_save_and_reply(s, r->out);
+    sentinel_save_and_reply(s, r);
 }
 
 static void run_reset(struct sentinel *s, const struct sentinel_request *r) {
@@ -143,16 +135,8 @@ static void run_reset(struct sentinel *s, const struct sentinel_request *r) {
     resp_int(r->out, count);
 }
 
-static void run_flushconfig(struct sentinel *s, const struct sentinel_request *r) {
-    sentinel_save_and_reply(s, r->out);
-}
-
 static void run_myid(struct sentinel *s, const struct sentinel_request *r) {
     resp_bulk_cstr(r->out, s->id);
-}
-
-static void run_pending_scripts(struct sentinel *s, const struct sentinel_request *r) {
-    sentinel_describe_scripts(s, r->out);
 }
 
 static void run_info_cache(struct sentinel *s, const struct sentinel_request *r) {
@@ -219,7 +203,7 @@ static const struct {
     [COMMAND_SENTINEL_CONFIG] = {.run = sentinel_command_config},
     [COMMAND_SENTINEL_DEBUG] = {.run = sentinel_command_debug},
     [COMMAND_SENTINEL_FAILOVER] = {.run_on_group = run_failover},
-    [COMMAND_SENTINEL_FLUSHCONFIG] = {.run = run_flushconfig},
+    [COMMAND_SENTINEL_FLUSHCONFIG] = {.run = sentinel_save_and_reply},
     [COMMAND_SENTINEL_GET_MASTER_ADDR_BY_NAME] = {.run = run_get_address},
     [COMMAND_SENTINEL_INFO_CACHE] = {.run = run_info_cache},
     [COMMAND_SENTINEL_IS_MASTER_DOWN_BY_ADDR] = {.run = run_is_down},
@@ -227,14 +211,14 @@ static const struct {
     [COMMAND_SENTINEL_MASTERS] = {.run = run_masters},
     [COMMAND_SENTINEL_MONITOR] = {.run = run_monitor},
     [COMMAND_SENTINEL_MYID] = {.run = run_myid},
-    [COMMAND_SENTINEL_PENDING_SCRIPTS] = {.run = run_pending_scripts},
+    [COMMAND_SENTINEL_PENDING_SCRIPTS] = {.run = sentinel_describe_scripts},
     [COMMAND_SENTINEL_REMOVE] = {.run_on_group = run_remove},
-    [COMMAND_SENTINEL_REPLICAS] = {.run_on_group = run_replicas},
+    [COMMAND_SENTINEL_REPLICAS] = {.run_on_group = sentinel_describe_nodes},
     [COMMAND_SENTINEL_RESET] = {.run = run_reset},
-    [COMMAND_SENTINEL_SENTINELS] = {.run_on_group = run_sentinels},
+    [COMMAND_SENTINEL_SENTINELS] = {.run_on_group = sentinel_describe_nodes},
     [COMMAND_SENTINEL_SET] = {.run_on_group = sentinel_command_set},
     [COMMAND_SENTINEL_SIMULATE_FAILURE] = {.run = run_simulate_failure},
-    [COMMAND_SENTINEL_SLAVES] = {.run_on_group = run_replicas},
+    [COMMAND_SENTINEL_SLAVES] = {.run_on_group = sentinel_describe_nodes},
 };
 
 void sentinel_commands_dispatch(struct sentinel *s, const struct sentinel_request *r) {

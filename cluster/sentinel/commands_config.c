@@ -96,7 +96,7 @@ void sentinel_command_set(struct sentinel_group *group, const struct sentinel_re
             set_option(group, r->argv[i], r->argv[i + 1]);
         }
     }
-    sentinel_save_and_reply(group->sentinel, r->out);
+    sentinel_save_and_reply(group->sentinel, r);
 }
 
 /* ---- CONFIG GET pattern [pattern ...], CONFIG SET option value [option value ...] ---- */
@@ -138,7 +138,7 @@ static void set_globals(struct sentinel *s, const struct sentinel_request *r) {
             reconnect_peers(s);
     }
     s->env->set_loglevel(s->ctx, (enum loglevel)s->loglevel);
-    sentinel_save_and_reply(s, r->out);
+    sentinel_save_and_reply(s, r);
 }
 
 void sentinel_command_config(struct sentinel *s, const struct sentinel_request *r) {

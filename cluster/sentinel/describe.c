@@ -12,6 +12,7 @@
 #include "cluster/sentinel/scripts.h"
 #include "core/base/min_max.h"
 #include "core/base/time_units.h"
+#include "core/command/command_id.h"
 
 #include <inttypes.h>
 
@@ -142,15 +143,17 @@ void sentinel_describe_node(const struct sentinel_node *node, struct resp_out *o
     resp_defer_map(out, mark, map.count);
 }
 
-void sentinel_describe_nodes(const struct sentinel_nodes *nodes, struct resp_out *out) {
-    size_t mark = resp_defer(out), count = 0;
+void sentinel_describe_nodes(struct sentinel_group *group, const struct sentinel_request *r) {
+    const struct sentinel_nodes *nodes =
+        r->id == COMMAND_SENTINEL_SENTINELS ? &group->peers : &group->replicas;
+    size_t mark = resp_defer(r->out), count = 0;
     for (size_t i = 0; i < nodes->count; i++) {
         if (nodes->items[i]->report.is_announced) {
-            sentinel_describe_node(nodes->items[i], out);
+            sentinel_describe_node(nodes->items[i], r->out);
             count++;
         }
     }
-    resp_defer_array(out, mark, count);
+    resp_defer_array(r->out, mark, count);
 }
 
 void sentinel_describe_info_cache(const struct sentinel_group *group, struct resp_out *out) {
@@ -166,16 +169,16 @@ void sentinel_describe_info_cache(const struct sentinel_group *group, struct res
     }
 }
 
-void sentinel_describe_scripts(const struct sentinel *s, struct resp_out *out) {
-    resp_array(out, s->script_count);
+void sentinel_describe_scripts(struct sentinel *s, const struct sentinel_request *r) {
+    resp_array(r->out, s->script_count);
     for (size_t i = 0; i < s->script_count; i++) {
         const struct sentinel_script *script = &s->scripts[i];
-        struct map map = {out, s->now, 0};
-        size_t mark = resp_defer(out);
+        struct map map = {r->out, s->now, 0};
+        size_t mark = resp_defer(r->out);
         size_t argv_mark = resp_defer(put_key(&map, "argv")), argc = 0;
         for (; script->argv[argc]; argc++)
-            resp_bulk_cstr(out, script->argv[argc]);
-        resp_defer_array(out, argv_mark, argc);
+            resp_bulk_cstr(r->out, script->argv[argc]);
+        resp_defer_array(r->out, argv_mark, argc);
         put_text(&map, "flags", script->pid ? "running" : "scheduled");
         put_int(&map, "pid", script->pid);
         if (script->pid)
@@ -183,7 +186,7 @@ void sentinel_describe_scripts(const struct sentinel *s, struct resp_out *out) {
         else
             put_int(&map, "run-delay", MAX_OF(script->start_at - s->now, 0));
         put_int(&map, "retry-num", script->attempts);
-        resp_defer_map(out, mark, map.count);
+        resp_defer_map(r->out, mark, map.count);
     }
 }
 

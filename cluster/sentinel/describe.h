@@ -6,15 +6,14 @@
 /* The map of SENTINEL MASTER. */
 void sentinel_describe_node(const struct sentinel_node *node, struct resp_out *out);
 
-/* An array with the map of sentinel_describe_node for each node, without the replicas that have replica-announced
- * off. */
-void sentinel_describe_nodes(const struct sentinel_nodes *nodes, struct resp_out *out);
+/* The reply of SENTINEL SENTINELS or REPLICAS, without the replicas that have replica-announced off. */
+void sentinel_describe_nodes(struct sentinel_group *group, const struct sentinel_request *r);
 
 /* An array of [age in milliseconds, last INFO or null] for the primary and each replica. */
 void sentinel_describe_info_cache(const struct sentinel_group *group, struct resp_out *out);
 
 /* The reply of SENTINEL PENDING-SCRIPTS. */
-void sentinel_describe_scripts(const struct sentinel *s, struct resp_out *out);
+void sentinel_describe_scripts(struct sentinel *s, const struct sentinel_request *r);
 
 /* Appends the text of SENTINEL CKQUORUM. True if enough sentinels are up for a failover. */
 bool sentinel_describe_quorum(const struct sentinel_group *group, struct buf *text);

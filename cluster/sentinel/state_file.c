@@ -212,10 +212,10 @@ void sentinel_save_if_dirty(struct sentinel *s) {
         sentinel_save(s);
 }
 
-void sentinel_save_and_reply(struct sentinel *s, struct resp_out *out) {
+void sentinel_save_and_reply(struct sentinel *s, const struct sentinel_request *r) {
     if (sentinel_save(s))
-        resp_ok(out);
+        resp_ok(r->out);
     else
-        resp_errorf(out,
+        resp_errorf(r->out,
                     "ERR Failed to save config file: changes are in effect but not durable; see the log");
 }

@@ -8,4 +8,4 @@ bool sentinel_save(struct sentinel *s);
 void sentinel_save_if_dirty(struct sentinel *s);
 
 /* Saves now and replies +OK, or an error that says the change is in effect but not saved. */
-void sentinel_save_and_reply(struct sentinel *s, struct resp_out *out);
+void sentinel_save_and_reply(struct sentinel *s, const struct sentinel_request *r);
