@@ -71,17 +71,16 @@ static int64_t phase_age_ms(const struct sentinel_group *group) {
 }
 
 /* A handover that has promoted nobody must not delay the failover that follows when the primary has stopped. */
-static void give_up(struct sentinel_group *group) {
+static void give_up(struct sentinel_group *group, const char *event, const char *detail) {
+    sentinel_event_detail(group->primary, LOGLEVEL_WARNING, event, "%s", detail);
     if (group->failover.kind == FAILOVER_PLANNED && group->failover.phase < FAILOVER_PROMOTE)
         group->attempt_at = 0;
     sentinel_group_clear_failover(group);
 }
 
 static void abort_after(struct sentinel_group *group, int64_t timeout_ms, const char *event) {
-    if (phase_age_ms(group) <= timeout_ms)
-        return;
-    sentinel_event_warning(group->primary, event);
-    give_up(group);
+    if (phase_age_ms(group) > timeout_ms)
+        give_up(group, event, "");
 }
 
 /* How long a phase that could go on waits for the replicas that have not answered yet. */
@@ -154,9 +153,8 @@ static void retry_split_vote(struct sentinel_group *group) {
     sentinel_schedule_tick(s, group->failover.retry_at);
     if (s->now < group->failover.retry_at)
         return;
-    sentinel_event_detail(group->primary, LOGLEVEL_WARNING, "-failover-abort-not-elected", " #split vote");
+    give_up(group, "-failover-abort-not-elected", " #split vote");
     group->attempt_at = 0;
-    sentinel_group_clear_failover(group);
     group->failover.split_epoch = group->vote.epoch;
 }
 
@@ -191,13 +189,12 @@ static void refuse_after(struct sentinel_group *group, int64_t timeout_ms) {
     struct buf why = {0};
     if (phase_age_ms(group) <= timeout_ms)
         return;
+    BUF_PUT_LIT(&why, " #");
     if (sentinel_forecast_candidate(group, true, &why))
         BUF_PUT_LIT(&why, "the replicas have not answered in time");
-    sentinel_event_detail(group->primary, LOGLEVEL_WARNING, "-failover-abort-no-proof",
-                          " #%.*s. SENTINEL FAILOVER %s FORCE overrides this", (int)why.len, why.ptr,
-                          group->name);
+    buf_printf(&why, ". SENTINEL FAILOVER %s FORCE overrides this", group->name);
+    give_up(group, "-failover-abort-no-proof", why.ptr);
     buf_deinit(&why);
-    give_up(group);
     group->refused_at = group->sentinel->now;
 }
 
@@ -224,8 +221,7 @@ static void select_replica(struct sentinel_group *group) {
     struct sentinel_node *best =
         sentinel_replicas_select(group, needs_proof ? &(uint64_t){0} : NULL).candidate;
     if (needs_proof && is_primary_back(group)) {
-        sentinel_event_warning(group->primary, "-failover-abort-master-is-back");
-        give_up(group);
+        give_up(group, "-failover-abort-master-is-back", "");
         group->refused_at = group->sentinel->now; /* so that another failure need not wait */
     } else if (best && needs_proof) {
         struct elector e = sentinel_replicas_describe(group, true, 0);
@@ -358,10 +354,8 @@ static void reconfigure(struct sentinel_group *group) {
 void sentinel_failover_tick(struct sentinel_group *group) {
     enum sentinel_phase phase;
     if (group->failover.kind == FAILOVER_PLANNED && group->failover.phase <= FAILOVER_SELECT &&
-        !sentinel_group_is_handing_over(group)) { /* I3 of handover.c */
-        sentinel_event_warning(group->primary, "-failover-abort-handover-ended");
-        give_up(group);
-    }
+        !sentinel_group_is_handing_over(group)) /* I3 of handover.c */
+        give_up(group, "-failover-abort-handover-ended", "");
     do {
         phase = group->failover.phase;
         phases[phase].step(group);
