@@ -23,10 +23,6 @@ struct block_write {
     uint64_t block_end;
 };
 
-void repl_initial_transfer__expect_blocks(struct repl_senders *senders) {
-    senders->first_phase = SENDER_BLOCKS;
-}
-
 void repl_initial_transfer__add_block(struct shard *shard, struct snapshot *snapshot, struct io_file_op *op,
                                       uint64_t block_end) {
     struct block_write *write = mem_alloc(sizeof *write);

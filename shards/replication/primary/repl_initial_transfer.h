@@ -9,11 +9,6 @@ struct repl_senders;
 struct shard;
 struct snapshot;
 
-/* ---- shard 0 ---- */
-
-/* Makes senders begin with the blocks of the streamed snapshot at whose marker they start. */
-void repl_initial_transfer__expect_blocks(struct repl_senders *senders);
-
 /* ---- every shard; the caller holds the baton ---- */
 
 /* For snapshot.send_block and snapshot.on_part_end. */

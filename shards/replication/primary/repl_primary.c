@@ -21,6 +21,7 @@
 #include "shards/replication/primary/repl_primary_state.h"
 #include "shards/replication/primary/repl_round.h"
 #include "shards/replication/primary/repl_sender.h"
+#include "shards/replication/primary/repl_sender_internal.h"
 #include "shards/replication/primary/repl_sync.h"
 #include "shards/replication/primary/repl_wait.h"
 #include "shards/request/gate/gate.h"
@@ -219,8 +220,8 @@ static void serve(struct shard *shard, struct repl_session *session, bool is_sta
     const char *fault = repl_replica_find_fault(&session->replica, &history->backlog, now_ms, timeout_ms);
     if (fault == NULL && session->replica.state == REPL_STATE_ONLINE && is_stale && !session->replica.is_tool)
         fault = "this server has stopped applying the writes of its own primary";
-    if (fault == NULL)
-        fault = repl_sender__find_fault(session);
+    if (fault == NULL && session->senders != NULL)
+        fault = atomic_load(&session->senders->fault);
     if (fault == NULL && is_over_limit(shard, session, now_ms)) {
         shard->engine.counters[COUNTER_output_limit_closes]++;
         fault = "its unsent stream exceeds client-output-buffer-limit";

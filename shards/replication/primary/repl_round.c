@@ -59,6 +59,7 @@
 #include "shards/replication/primary/repl_export.h"
 #include "shards/replication/primary/repl_primary_state.h"
 #include "shards/replication/primary/repl_sender.h"
+#include "shards/replication/primary/repl_sender_internal.h"
 #include "shards/request/commit/commit.h"
 #include "shards/request/gate/gate_cause.h"
 #include "shards/request/slots/slot_stats.h"
@@ -431,7 +432,8 @@ struct repl_round *repl_round_new(struct shard *shard, void (*on_merged)(struct 
 void repl_round__add_senders(struct shard *shard, struct repl_round *round, struct repl_session *session) {
     if (!repl_sender__is_waiting(session))
         return;
-    repl_sender__start(shard, session, round->number);
+    session->senders->first_round = round->number;
+    shard->server->repl.primary->sender_count++;
     DYNARRAY_PUSH(&round->new_senders, session->senders);
 }
 

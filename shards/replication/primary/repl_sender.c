@@ -397,10 +397,6 @@ int64_t repl_sender_due_ms(const struct shard *shard) {
 
 /* ---- shard 0 ---- */
 
-enum repl_streams_use repl_sender__use(const struct repl_session *session) {
-    return session->senders != NULL ? session->senders->use : REPL_STREAMS_UNUSED;
-}
-
 bool repl_sender__is_waiting(const struct repl_session *session) {
     return session->senders != NULL && session->senders->first_round == 0;
 }
@@ -413,11 +409,6 @@ bool repl_sender__carries(const struct repl_session *session, uint64_t number) {
 bool repl_sender__have_taken_over(const struct repl_session *session) {
     const struct repl_senders *set = session->senders;
     return set != NULL && set->first_offset >= 0 && session->replica.sent_offset >= set->first_offset;
-}
-
-void repl_sender__start(struct shard *shard, struct repl_session *session, uint64_t number) {
-    session->senders->first_round = number;
-    shard->server->repl.primary->sender_count++;
 }
 
 void repl_sender_describe(struct shard *shard, uint64_t number, int64_t start,
@@ -449,10 +440,6 @@ void repl_sender__announce(struct shard *shard, uint64_t number) {
 
 size_t repl_sender_unsent_bytes(const struct repl_session *session) {
     return session->senders ? atomic_load_explicit(&session->senders->unsent_bytes, memory_order_relaxed) : 0;
-}
-
-const char *repl_sender__find_fault(const struct repl_session *session) {
-    return session->senders != NULL ? atomic_load(&session->senders->fault) : NULL;
 }
 
 void repl_sender_pace(struct shard *shard) {

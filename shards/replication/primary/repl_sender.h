@@ -31,7 +31,7 @@ void repl_sender__free(struct repl_senders *senders);
 
 /* ---- shard 0 ---- */
 
-/* True if the session has senders that repl_sender__start has not been called for. */
+/* True if the session has senders that no round has started yet (repl_round__add_senders). */
 bool repl_sender__is_waiting(const struct repl_session *session);
 
 /* True if the session's senders have all records of round `number`. */
@@ -40,13 +40,6 @@ bool repl_sender__carries(const struct repl_session *session, uint64_t number);
 /* True if the session has been sent all that precedes its senders. */
 bool repl_sender__have_taken_over(const struct repl_session *session);
 
-/* What the session's replica accepts on its streams. */
-enum repl_streams_use repl_sender__use(const struct repl_session *session);
-
-/* Marks the session's senders as started. Every shard must pass them to repl_sender__adopt at the marker of round
- * `number`. */
-void repl_sender__start(struct shard *shard, struct repl_session *session, uint64_t number);
-
 /* Gives a descriptor to each session whose senders carry round `number`, which begins at offset `start`. */
 void repl_sender_describe(struct shard *shard, uint64_t number, int64_t start,
                           const struct repl_descriptor *descriptor);
@@ -54,9 +47,8 @@ void repl_sender_describe(struct shard *shard, uint64_t number, int64_t start,
 /* Round `number` has been added to the backlog. Tells the replicas whose senders begin after it. */
 void repl_sender__announce(struct shard *shard, uint64_t number);
 
-/* The bytes that wait for room in the session's sockets, and why one of those has failed, or NULL. */
+/* The bytes that wait for room in the session's sockets. */
 size_t repl_sender_unsent_bytes(const struct repl_session *session);
-const char *repl_sender__find_fault(const struct repl_session *session);
 
 /* Makes writes wait while the senders of a replica that keeps up are behind (repl_replica_note_senders). */
 void repl_sender_pace(struct shard *shard);

@@ -1,4 +1,4 @@
-/* repl_sender_internal.h: what repl_sender.c and repl_initial_transfer.c share. repl_sender.c states who owns it. */
+/* repl_sender_internal.h: the state of the stream senders, for this directory. repl_sender.c states who owns it. */
 #pragma once
 
 #include "cluster/replication/repl_frames.h"

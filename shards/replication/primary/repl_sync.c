@@ -28,6 +28,7 @@
 #include "shards/replication/primary/repl_primary_state.h"
 #include "shards/replication/primary/repl_round.h"
 #include "shards/replication/primary/repl_sender.h"
+#include "shards/replication/primary/repl_sender_internal.h"
 #include "shards/request/gate/gate.h"
 #include "shards/storage/persistence/aof_rewrite.h"
 #include "shards/storage/persistence/rdb_save.h"
@@ -379,7 +380,7 @@ static void begin_round(struct shard *shard, struct repl_sync *sync) {
     sync->round = repl_round_new(shard, on_merged);
     REPL_EACH_SESSION(session, shard->server->repl.primary) {
         if (session->sync == sync && sync->is_streaming && sync->uses_senders)
-            repl_initial_transfer__expect_blocks(session->senders);
+            session->senders->first_phase = SENDER_BLOCKS;
         if (session->sync == sync)
             repl_round__add_senders(shard, sync->round, session);
     }
@@ -473,7 +474,8 @@ static void send_filtered(struct shard *shard, struct repl_session *session) {
 static void add_sessions(struct server *server, struct repl_sync *sync, const struct repl_session *leader) {
     bool has_decoder = false;
     REPL_EACH_SESSION(session, server->repl.primary) {
-        bool is_decoder = sync->may_stream && repl_sender__use(session) == REPL_STREAMS_DECODE_BLOCKS;
+        bool is_decoder =
+            sync->may_stream && session->senders && session->senders->use == REPL_STREAMS_DECODE_BLOCKS;
         if (!can_join(session, leader) || (is_decoder && has_decoder))
             continue;
         has_decoder |= is_decoder;

@@ -58,7 +58,7 @@ enum { APPLY_SLICES = 4, SHARD_BYTES_MAX = 256 << 10, ROUNDS_MAX = 256 };
  * is cheap, and saves the two messages between shard 0 and the coordinator. */
 enum { MANY_HOSTS = 8 };
 
-enum rounds_step { ROUNDS_STEP_CHECK, ROUNDS_STEP_ROUTE, ROUNDS_STEP_APPLY, ROUNDS_STEP_DONE };
+enum rounds_step { ROUNDS_STEP_CHECK, ROUNDS_STEP_ROUTE, ROUNDS_STEP_APPLY };
 
 struct round {
     struct repl_extent extent;
@@ -440,7 +440,6 @@ static void coordinate(struct shard *shard, struct replica_rounds *rounds) {
     if (rounds->step == ROUNDS_STEP_ROUTE)
         merge_rounds(rounds);
     end_tasks(rounds);
-    rounds->step = ROUNDS_STEP_DONE;
     shard->as_replica->coordinated = NULL;
     rounds->message.run = on_returned;
     if (shard->index == 0)
