@@ -3,7 +3,6 @@
 #include "cluster/gossip/describe.h"
 #include "cluster/gossip/failover.h"
 #include "cluster/gossip/health.h"
-#include "cluster/gossip/heartbeat.h"
 #include "cluster/gossip/moves.h"
 #include "cluster/gossip/node.h"
 #include "cluster/gossip/nodes_file.h"

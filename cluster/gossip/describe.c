@@ -2,7 +2,6 @@
  * the server's threads redirect commands. */
 #include "cluster/gossip/describe.h"
 
-#include "cluster/gossip/forecast.h"
 #include "cluster/gossip/node.h"
 #include "cluster/gossip/nodes_file.h"
 #include "core/base/mem.h"

@@ -13,9 +13,7 @@
 #include "core/base/min_max.h"
 #include "core/base/time_units.h"
 #include "core/config/sections/cluster.h"
-#include "core/config/sections/flash.h"
 #include "core/config/sections/network.h"
-#include "core/config/sections/process.h"
 #include "core/config/sections/replication.h"
 #include "core/config/sections/tls.h"
 

@@ -10,7 +10,6 @@
 #include "cluster/gossip/moves.h"
 
 #include "cluster/gossip/node.h"
-#include "cluster/gossip/nodes_file.h"
 
 #include <inttypes.h>
 

@@ -9,8 +9,6 @@
 #include "core/base/buf.h"
 #include "core/command/repl_level.h"
 
-#include <stdint.h>
-
 enum { REPL_PEER_HOST_MAX = 256 };
 
 #define REPL_ANNOUNCEMENTS_CAPABILITY "announcements"

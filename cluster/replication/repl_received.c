@@ -23,7 +23,6 @@
 #include "core/base/buf_ref_range.h"
 #include "core/base/mem.h"
 #include "core/base/min_max.h"
-#include "core/base/num.h"
 #include "core/base/pack.h"
 #include "core/command/command.h"
 

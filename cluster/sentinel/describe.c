@@ -8,7 +8,6 @@
 #include "cluster/sentinel/fencing.h"
 #include "cluster/sentinel/forecast.h"
 #include "cluster/sentinel/group.h"
-#include "cluster/sentinel/link.h"
 #include "cluster/sentinel/scripts.h"
 #include "core/base/min_max.h"
 #include "core/base/time_units.h"

@@ -19,7 +19,6 @@
 #include "cluster/sentinel/handover.h"
 #include "cluster/sentinel/link.h"
 #include "cluster/sentinel/monitor.h"
-#include "cluster/sentinel/parse.h"
 #include "cluster/sentinel/scripts.h"
 #include "cluster/sentinel/settings.h"
 #include "cluster/sentinel/state_file.h"

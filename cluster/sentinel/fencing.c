@@ -21,8 +21,6 @@
 #include "cluster/sentinel/event.h"
 #include "cluster/sentinel/group.h"
 #include "cluster/sentinel/link.h"
-#include "cluster/sentinel/parse.h"
-#include "core/base/min_max.h"
 
 #include <inttypes.h>
 #include <stdio.h>

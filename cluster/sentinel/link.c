@@ -2,7 +2,6 @@
  * them to their commands. */
 #include "cluster/sentinel/link.h"
 
-#include "cluster/sentinel/parse.h"
 #include "core/base/mem.h"
 #include "core/resp/resp_auth.h"
 #include "core/resp/resp_read.h"

@@ -12,7 +12,6 @@
 #include "cluster/sentinel/hello.h"
 #include "cluster/sentinel/info.h"
 #include "cluster/sentinel/link.h"
-#include "cluster/sentinel/parse.h"
 #include "cluster/sentinel/replicas.h"
 #include "core/base/min_max.h"
 

@@ -1,8 +1,6 @@
 /* parse.c: text helpers that work on views and never read past them. */
 #include "cluster/sentinel/parse.h"
 
-#include "core/base/mem.h"
-
 bool sentinel_is_token(struct bytes text, size_t len_max) {
     if (text.len == 0 || text.len > len_max)
         return false;

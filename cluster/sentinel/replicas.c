@@ -10,8 +10,6 @@
 #include "cluster/sentinel/link.h"
 #include "core/base/min_max.h"
 
-#include <stdio.h>
-
 enum {
     FRESH_PING_PERIODS = 5,
     FRESH_INFO_PERIODS = 3,

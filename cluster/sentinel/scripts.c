@@ -5,10 +5,7 @@
 #include "cluster/sentinel/address.h"
 #include "cluster/sentinel/event.h"
 #include "cluster/sentinel/link.h"
-#include "cluster/sentinel/parse.h"
 #include "core/base/mem.h"
-
-#include <stdio.h>
 
 enum { RUNNING_MAX = 16, ATTEMPTS_MAX = 10, EXIT_RETRY = 1 };
 

@@ -1,6 +1,5 @@
 /* gossip_host.c: start-up, shutdown and the calls that only need the mutex. */
 #include "core/base/mem.h"
-#include "core/base/time_units.h"
 #include "core/config/sections/cluster.h"
 #include "core/config/sections/network.h"
 #include "core/config/sections/process.h"

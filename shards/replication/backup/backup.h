@@ -7,7 +7,6 @@
  * shard->backup is NULL except on shard 0 after START or CLEANUP. The caller holds shard 0's baton. */
 #pragma once
 
-#include "core/base/link.h"
 #include "persist/backup/backup_files.h"
 
 struct deferred;

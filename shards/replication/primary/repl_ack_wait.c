@@ -6,7 +6,6 @@
 
 #include "core/base/min_max.h"
 #include "core/config/sections/replication.h"
-#include "core/resp/resp_write.h"
 #include "shards/replication/history/repl_history.h"
 #include "shards/replication/history/repl_wake.h"
 #include "shards/replication/primary/repl_commit.h"

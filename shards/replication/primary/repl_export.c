@@ -14,7 +14,6 @@
 #include "shards/replication/primary/repl_round.h"
 #include "shards/replication/primary/repl_sync.h"
 #include "shards/request/gate/gate.h"
-#include "shards/storage/persistence/aof.h"
 #include "shards/storage/persistence/rdb_save.h"
 #include "shards/storage/persistence/snapshot_pipe.h"
 

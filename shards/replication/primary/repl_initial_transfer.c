@@ -8,8 +8,6 @@
 #include "core/base/mem.h"
 #include "core/base/min_max.h"
 #include "core/config/sections/replication.h"
-#include "shards/replication/history/repl_counters.h"
-#include "shards/replication/history/repl_history.h"
 #include "shards/replication/history/repl_wake.h"
 #include "shards/replication/primary/repl_primary_state.h"
 #include "shards/replication/primary/repl_sender_internal.h"

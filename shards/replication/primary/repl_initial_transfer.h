@@ -5,7 +5,6 @@
 #include <stdint.h>
 
 struct io_file_op;
-struct repl_senders;
 struct shard;
 struct snapshot;
 

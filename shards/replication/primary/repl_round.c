@@ -67,7 +67,6 @@
 #include "shards/runtime/delivery.h"
 #include "shards/runtime/injected_bugs.h"
 #include "shards/runtime/yield.h"
-#include "shards/storage/persistence/aof_state.h"
 
 /* The minimum time between rounds grows with their cost. For replicas of the standard stream it bounds what a crash
  * loses: 1 ms at 64 shards. With shard streams it only delays what readers of the replica see. */

@@ -36,7 +36,6 @@
 #include "core/base/min_max.h"
 #include "core/base/time_units.h"
 #include "core/config/sections/replication.h"
-#include "core/handlers/cmd.h"
 #include "net/conn_user.h"
 #include "shards/replication/history/repl_counters.h"
 #include "shards/replication/history/repl_history.h"

@@ -7,14 +7,12 @@
 #pragma once
 
 #include "cluster/replication/repl_descriptor.h"
-#include "cluster/replication/repl_handshake.h"
 #include "core/base/buf_ref.h"
 #include "core/base/link.h"
 
 struct exec;
 struct repl_senders;
 struct repl_link;
-struct repl_round;
 struct repl_session;
 struct shard;
 

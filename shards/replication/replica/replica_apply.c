@@ -4,7 +4,6 @@
  * own conn_host and is in no list of the shard, so no timeout, limit or ACL change can affect it. */
 #include "shards/replication/replica/replica_apply.h"
 
-#include "cluster/replication/repl_names.h"
 #include "cluster/replication/repl_types.h"
 #include "core/command/command_id.h"
 #include "core/config/sections/replication.h"
@@ -18,7 +17,6 @@
 #include "shards/request/inflight/reply.h"
 #include "shards/request/waiting/writer_hold.h"
 #include "shards/storage/memory/eviction.h"
-#include "shards/storage/persistence/aof.h"
 #include "shards/storage/persistence/rdb_save.h"
 
 #include <stdio.h>

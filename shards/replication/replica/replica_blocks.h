@@ -5,7 +5,6 @@
 #pragma once
 
 #include "cluster/replication/repl_frames.h"
-#include "core/base/err.h"
 #include "core/base/link.h"
 
 #include <stdatomic.h>

@@ -11,7 +11,6 @@
 struct repl_handshake_options;
 struct replica;
 struct replica_events;
-struct server;
 struct shard;
 
 /* On every shard: create and free shard->as_replica, and for shard 0 server->repl.replica. Borrows `events`. */

@@ -6,7 +6,6 @@
 
 #include "cluster/acceptor/elector.h"
 #include "core/base/keyhash.h"
-#include "core/base/mem.h"
 #include "core/base/min_max.h"
 #include "core/base/num.h"
 #include "core/config/sections/replication.h"

@@ -6,7 +6,6 @@
 #include "core/config/sections/replication.h"
 #include "core/handlers/cmd.h"
 #include "shards/execute/acl/acl_enforce.h"
-#include "shards/replication/history/repl_history.h"
 #include "shards/replication/history/repl_wake.h"
 #include "shards/replication/primary/repl_primary_state.h"
 #include "shards/replication/role/repl_acceptor.h"

@@ -29,8 +29,6 @@
 #include "shards/request/gate/gate.h"
 #include "shards/request/inflight/scatter_gather.h"
 
-#include <inttypes.h>
-
 enum { SEARCH_PERIOD_MS = 20 };
 
 void repl_handover__begin(struct shard *shard) {

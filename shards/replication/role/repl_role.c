@@ -47,7 +47,6 @@
 #include "shards/request/inflight/scatter_gather.h"
 #include "shards/runtime/injected_bugs.h"
 #include "shards/storage/health/health.h"
-#include "shards/storage/persistence/aof_state.h"
 
 #include <stdio.h>
 #include <stdlib.h>

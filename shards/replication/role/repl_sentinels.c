@@ -8,13 +8,11 @@
 
 #include "cluster/acceptor/elector.h"
 #include "cluster/sentinel/sentinel.h"
-#include "core/base/mem.h"
 #include "core/base/min_max.h"
 #include "core/command/command_id.h"
 #include "core/handlers/cmd.h"
 #include "shards/execute/acl/acl_enforce.h"
 #include "shards/pubsub/pubsub.h"
-#include "shards/replication/history/repl_history.h"
 #include "shards/replication/history/repl_wake.h"
 #include "shards/replication/role/repl_role.h"
 

@@ -1,7 +1,6 @@
 /* replication.c: the interface for the layers above: the life cycle, the order of each iteration's work, and INFO. */
 #include "shards/replication/role/replication.h"
 
-#include "core/base/mem.h"
 #include "core/base/min_max.h"
 #include "core/base/time_units.h"
 #include "core/config/sections/replication.h"

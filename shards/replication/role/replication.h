@@ -12,7 +12,6 @@
 
 #include <stdint.h>
 
-struct conn;
 struct rdb_file_info;
 struct server;
 struct shard;

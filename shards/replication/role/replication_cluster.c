@@ -4,7 +4,6 @@
 #include "shards/replication/history/repl_wake.h"
 #include "shards/replication/replica/replica_link.h"
 #include "shards/replication/replica/replica_state.h"
-#include "shards/replication/role/repl_handover.h"
 #include "shards/replication/role/repl_role.h"
 #include "shards/replication/role/replication.h"
 #include "shards/request/gate/gate.h"
