@@ -1,9 +1,9 @@
-/* repl_initial_transfer.c: takes a stream sender through the phases BLOCKS, ENDING and RECORDS.
+/* repl_initial_transfer.c: lets a stream sender send its shard's blocks of a snapshot, as they are made
+ * (docs/design/full-sync.md). It holds its records back through the phases BLOCKS and ENDING.
  *
  *   I1  The blocks precede the sender's records, so a replica that has no room for records still gets the whole
  *       snapshot. Until they are sent, the sender's output has nothing else.
  *   I2  The pieces of a block follow each other, so a replica can decode a stream as it arrives. */
-#include "shards/replication/primary/repl_initial_transfer.h"
 
 #include "core/base/mem.h"
 #include "core/base/min_max.h"

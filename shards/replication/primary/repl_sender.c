@@ -16,7 +16,7 @@
  *   the link's shard --PSYNC--> shard 0 --marker of round 7--> sender i on shard i --close--> shard 0 frees the set
  *
  * The senders now carry round 8 and all later ones. What the replica lacks before that comes first: missed writes as
- * standard stream on the link, and a snapshot on the link or in blocks (repl_initial_transfer.h). A send never blocks.
+ * standard stream on the link, and a snapshot on the link or in blocks (repl_initial_transfer.c). A send never blocks.
  * What a full socket does not take stays in the sender, and writes are paused for a short time if that grows large
  * (repl_replica.h, "pacing").
  *

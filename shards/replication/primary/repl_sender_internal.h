@@ -9,7 +9,9 @@
 
 #include <stdatomic.h>
 
+struct io_file_op;
 struct server;
+struct snapshot;
 
 enum sender_phase {
     SENDER_RECORDS,
@@ -65,6 +67,11 @@ void repl_sender__send_some(struct shard *shard, struct repl_sender *sender);
 void repl_sender__fail(struct shard *shard, struct repl_sender *sender, const char *reason);
 
 /* ---- repl_initial_transfer.c ---- */
+
+/* For snapshot.send_block and snapshot.on_part_end. The caller holds the baton. */
+void repl_initial_transfer__add_block(struct shard *shard, struct snapshot *snapshot, struct io_file_op *op,
+                                      uint64_t block_end);
+void repl_initial_transfer__end_blocks(struct shard *shard);
 
 /* Sends output that precedes the sender's records, and then releases those. On the shard's own thread. */
 void repl_initial_transfer__run(struct shard *shard, struct repl_sender *sender);

@@ -23,7 +23,6 @@
 #include "shards/replication/history/repl_counters.h"
 #include "shards/replication/history/repl_history.h"
 #include "shards/replication/history/repl_wake.h"
-#include "shards/replication/primary/repl_initial_transfer.h"
 #include "shards/replication/primary/repl_primary.h"
 #include "shards/replication/primary/repl_primary_state.h"
 #include "shards/replication/primary/repl_round.h"
