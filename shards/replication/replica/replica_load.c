@@ -145,9 +145,13 @@ static void close_file(struct background_io *io) {
     replica_file__close(&load->file, load->is_accepted);
 }
 
-static void on_io_done(struct shard *shard, struct background_io *io) {
-    CONTAINER_OF(io, struct replica_load, io)->pending--;
+static void on_step_done(struct shard *shard, void *load) {
+    ((struct replica_load *)load)->pending--;
     repl_wake(shard);
+}
+
+static void on_io_done(struct shard *shard, struct background_io *io) {
+    on_step_done(shard, CONTAINER_OF(io, struct replica_load, io));
 }
 
 static void submit(struct shard *shard, struct replica_load *load, enum load_step step,
@@ -161,8 +165,7 @@ static void submit(struct shard *shard, struct replica_load *load, enum load_ste
 /* ---- every shard ---- */
 
 static void on_part_returned(struct shard *shard, struct message *message) {
-    CONTAINER_OF(message, struct replica_load_part, message)->load->pending--;
-    repl_wake(shard);
+    on_step_done(shard, CONTAINER_OF(message, struct replica_load_part, message)->load);
 }
 
 static void return_part(struct shard *shard, struct replica_load_part *part) {
@@ -264,7 +267,8 @@ static bool on_item(void *ctx, enum rdb_item item, struct rdb_file_reader *f) {
     struct function_load how = {.is_replacing = true, .limits.is_replay = true};
     struct buf name = {0}, error = {0};
     bool is_valid = true;
-    if (search_persist_take_item(item, f, &load->indexes))
+    bool is_seen = load->step == STEP_LOAD && !load->is_diskless; /* by the check of the file */
+    if (is_seen || search_persist_take_item(item, f, &load->indexes))
         return true;
     if (item == RDB_ITEM_FUNCTION) {
         is_valid = function_store_load(&load->functions, f->value.bytes, how, &name, &error);
@@ -293,11 +297,6 @@ static bool on_item(void *ctx, enum rdb_item item, struct rdb_file_reader *f) {
     buf_deinit(&name);
     buf_deinit(&error);
     return is_valid;
-}
-
-static bool on_loaded_item(void *ctx, enum rdb_item item, struct rdb_file_reader *f) {
-    const struct replica_load *load = ctx;
-    return !load->is_diskless || on_item(ctx, item, f); /* the check has seen the items of a file */
 }
 
 static void prepare_engine(struct shard *shard, struct replica_load_part *part) {
@@ -389,15 +388,8 @@ static void run_exclusive_step(struct shard *shard, void *ctx) {
 
 /* ---- shard 0 ---- */
 
-static void on_exclusive_step_done(struct shard *shard, void *ctx) {
-    struct replica_load *load = ctx;
-    load->pending--;
-    repl_wake(shard);
-}
-
 static void start_exclusive_step(struct shard *shard, struct replica_load *load, enum load_step step) {
-    static const struct barrier_ops ops = {.on_exclusive = run_exclusive_step,
-                                           .on_done = on_exclusive_step_done};
+    static const struct barrier_ops ops = {.on_exclusive = run_exclusive_step, .on_done = on_step_done};
     load->step = step;
     load->pending = 1;
     barrier_broadcast(shard, &ops, load); /* I2 */
@@ -424,7 +416,7 @@ static void new_loader(struct replica_load *load, enum load_step step) {
         .next_block =
             load->is_diskless && load->server->repl.replica->handshake.has_blocks ? next_block : NULL,
         .read_block = read_block,
-        .on_item = step == STEP_LOAD ? on_loaded_item : on_item,
+        .on_item = on_item,
     });
 }
 
@@ -518,7 +510,7 @@ static void end_loading(struct shard *shard, struct replica_load *load) {
 }
 
 static void on_drained(struct shard *shard, struct drain *drain) {
-    on_exclusive_step_done(shard, CONTAINER_OF(drain, struct replica_load, drain));
+    on_step_done(shard, CONTAINER_OF(drain, struct replica_load, drain));
 }
 
 static void begin_flush(struct shard *shard, struct replica_load *load) {
@@ -665,15 +657,16 @@ static void note_skipped_keys(struct server *server, const struct rdb_load_resul
 
 static void adopt_history(struct server *server, const struct replica_load *load) {
     const struct repl_handshake *h = &server->repl.replica->handshake;
+    const struct rdb_load_result *result = rdb_load_result(load->loader);
     replica_load_adopt_history(server, h->id, h->offset, (int)load->stream_db);
     tier_health_note_full_sync(server);
-    loading_note_writer(server->loading, h->is_basalt, rdb_load_result(load->loader)->version);
+    loading_note_writer(server->loading, h->is_basalt, result->version);
     if (!h->is_basalt)
-        repl_version_inherit(&server->repl.history->versions, rdb_load_result(load->loader)->version);
-    server->loading->rdb_keys_loaded = rdb_load_result(load->loader)->keys;
+        repl_version_inherit(&server->repl.history->versions, result->version);
+    server->loading->rdb_keys_loaded = result->keys;
     server->loading->rdb_keys_expired = 0;
-    note_skipped_keys(server, rdb_load_result(load->loader));
-    loading_log_index(server, rdb_load_result(load->loader));
+    note_skipped_keys(server, result);
+    loading_log_index(server, result);
 }
 
 static void after_load(struct shard *shard, struct replica_load *load) {
