@@ -22,7 +22,6 @@ enum { STREAM_PIECE_BYTES = 1 << 20 };
 struct repl_export {
     struct link link;          /* in repl_primary.exports */
     struct snapshot_pipe pipe; /* a file uses only its `snapshot` */
-    struct repl_round *round;  /* of the snapshot point; valid until merged */
     enum repl_level level;     /* of the reader */
     bool is_file, is_canceled;
     int64_t offset; /* of the next byte; INT64_MAX before the snapshot point, and once canceled */
@@ -40,10 +39,6 @@ static size_t limit_bytes(const struct shard *shard) {
     return config_clients(shard->engine.config)
         ->client_output_buffer_limit.of[CONFIG_CLASS_REPLICA]
         .hard_bytes;
-}
-
-static void on_snapshot_point(struct shard *shard, struct snapshot *snapshot) {
-    repl_round_seal(shard, CONTAINER_OF(snapshot, struct repl_export, pipe.snapshot)->round);
 }
 
 static void on_snapshot_begin(struct shard *shard, struct snapshot *snapshot) {
@@ -92,7 +87,6 @@ static struct repl_export *add_export(struct shard *shard, enum repl_level level
     source->level = level;
     source->first_round = history->first_round;
     source->pipe.snapshot.server = shard->server;
-    source->pipe.snapshot.on_snapshot_point = on_snapshot_point;
     source->pipe.snapshot.on_end = on_export_snapshot_end;
     return source;
 }
@@ -186,7 +180,7 @@ const char *repl_export_find_fault(const struct shard *shard, const struct repl_
 /* The caller begins the snapshot at once. */
 static void begin_export_round(struct shard *shard, struct repl_export *source) {
     const struct repl_history *history = shard->server->repl.history;
-    source->round = repl_round_new(shard, NULL);
+    repl_round_at_snapshot(shard, &source->pipe.snapshot, NULL);
     source->snapshot_round = history->started_round;
     memcpy(source->id, history->id, sizeof source->id);
     shard->server->save->sync_snapshot = &source->pipe.snapshot;

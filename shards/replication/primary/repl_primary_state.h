@@ -100,6 +100,7 @@ struct repl_primary {
     uint64_t urgent_round; /* a client waits for it */
     uint64_t drain_round;  /* holds the last writes before the pause; 0: not draining */
     int64_t next_round_ns;
+    struct repl_round *snapshot_round; /* of the one snapshot that runs; constant while the shards read it */
     struct link in_round, after_round; /* struct repl_offset_waiter: for a running round, and the next */
     struct repl_log_settings settings; /* of the last round that was started */
     unsigned last_part_count;          /* shards that had records in the last merged round */
@@ -112,9 +113,8 @@ struct repl_primary {
         has_8_12_keys; /* such a key has failed the snapshot for an older replica, and none has succeeded since */
 
     /* Shutting down. */
-    struct repl_round *final_round; /* marks the final save; constant while the shards read it */
-    int64_t final_offset;           /* of that round, or INT64_MAX */
-    bool may_save_state;            /* the backlog and the logs describe the data */
+    int64_t final_offset; /* of the final save, or INT64_MAX */
+    bool may_save_state;  /* the backlog and the logs describe the data */
 
     struct shard_set subscribers; /* shards with clients in WAIT */
     bool has_news;                /* `subscribers` need an update */

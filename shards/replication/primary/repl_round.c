@@ -67,6 +67,7 @@
 #include "shards/runtime/delivery.h"
 #include "shards/runtime/injected_bugs.h"
 #include "shards/runtime/yield.h"
+#include "shards/storage/persistence/snapshot.h"
 
 /* The minimum time between rounds grows with their cost. For replicas of the standard stream it bounds what a crash
  * loses: 1 ms at 64 shards. With shard streams it only delays what readers of the replica see. */
@@ -282,7 +283,8 @@ bool repl_round_flush(struct shard *shard, bool is_in_request) {
            flush_to_senders(shard, is_in_request);
 }
 
-void repl_round_seal(struct shard *shard, struct repl_round *round) {
+/* Ends the shard's part of the round, at its marker. */
+static void seal_round(struct shard *shard, struct repl_round *round) {
     struct repl_primary_shard *local = shard->as_primary;
     must(round->number > local->sealed_round); /* I1 */
     local->log.written_round = MIN_OF(round->number, local->log.written_round);
@@ -308,7 +310,7 @@ void repl_round_seal(struct shard *shard, struct repl_round *round) {
 }
 
 static void on_marker(struct shard *shard, struct message *message) {
-    repl_round_seal(shard, CONTAINER_OF(message, struct round_part, message)->round);
+    seal_round(shard, CONTAINER_OF(message, struct round_part, message)->round);
 }
 
 /* The marker of the shard that wakes the others in place of shard 0. */
@@ -317,7 +319,7 @@ static void on_waking_marker(struct shard *shard, struct message *message) {
     for (unsigned i = 1; i < shard->server->shard_count; i++)
         if (!atomic_load_explicit(&round->parts[i].is_sealed, memory_order_relaxed))
             shard_set_add(&shard->outbox.to_notify, i);
-    repl_round_seal(shard, round);
+    seal_round(shard, round);
 }
 
 /* Any thread. The order of the reads matters: whoever has emptied the inbox holds the baton, and updates
@@ -351,7 +353,7 @@ static bool confirm_sparse(struct shard *shard, struct repl_round *round) {
 static void on_tentative_marker(struct shard *shard, struct message *message) {
     struct repl_round *round = CONTAINER_OF(message, struct round_part, tentative)->round;
     if (confirm_sparse(shard, round))
-        repl_round_seal(shard, round);
+        seal_round(shard, round);
 }
 
 /* Returns true if no shard has asked for this round or a later one. The caller must then wake shard 0. */
@@ -396,7 +398,8 @@ void repl_round_report_log(struct shard *shard) {
 
 /* ---- shard 0: starting ---- */
 
-struct repl_round *repl_round_new(struct shard *shard, void (*on_merged)(struct shard *shard)) {
+/* The caller sends the markers at once. */
+static struct repl_round *new_round(struct shard *shard, void (*on_merged)(struct shard *shard)) {
     struct server *server = shard->server;
     struct repl_history *history = server->repl.history;
     struct repl_primary *primary = server->repl.primary;
@@ -436,6 +439,16 @@ void repl_round__add_senders(struct shard *shard, struct repl_round *round, stru
     DYNARRAY_PUSH(&round->new_senders, session->senders);
 }
 
+static void on_snapshot_marker(struct shard *shard, ATTR_UNUSED struct snapshot *snapshot) {
+    seal_round(shard, shard->server->repl.primary->snapshot_round);
+}
+
+void repl_round_at_snapshot(struct shard *shard, struct snapshot *snapshot,
+                            void (*on_merged)(struct shard *shard)) {
+    snapshot->on_snapshot_point = on_snapshot_marker;
+    shard->server->repl.primary->snapshot_round = new_round(shard, on_merged);
+}
+
 static void broadcast_markers(struct shard *shard, struct repl_round *round) {
     struct message *markers[SHARDS_MAX];
     for (unsigned i = 0; i < shard->server->shard_count; i++)
@@ -444,13 +457,13 @@ static void broadcast_markers(struct shard *shard, struct repl_round *round) {
 }
 
 void repl_round_start(struct shard *shard, void (*on_merged)(struct shard *shard)) {
-    broadcast_markers(shard, repl_round_new(shard, on_merged));
+    broadcast_markers(shard, new_round(shard, on_merged));
 }
 
 /* Starts a round, but notifies only one other shard, which notifies the rest. If that shard is busy, sleeping shards
  * see their markers late, but the round could not be complete without it anyway. */
 static void start_with_waker(struct shard *shard) {
-    struct repl_round *round = repl_round_new(shard, NULL);
+    struct repl_round *round = new_round(shard, NULL);
     unsigned waker = 1 + (unsigned)(round->number % (shard->server->shard_count - 1));
     round->parts[waker].message.run = on_waking_marker;
     shard_send_collected(shard); /* the destinations of all other messages stay in `to_notify` */
@@ -489,7 +502,7 @@ static bool try_sparse(struct shard *shard, struct repl_round *round) {
 static void start_sparse(struct shard *shard, void (*on_merged)(struct shard *shard)) {
     const struct repl_primary *primary = shard->server->repl.primary;
     struct repl_log_settings old = primary->settings;
-    struct repl_round *round = repl_round_new(shard, on_merged);
+    struct repl_round *round = new_round(shard, on_merged);
     bool is_plain = old.is_logging && round->settings.is_logging &&
                     old.oldest_reader == round->settings.oldest_reader &&
                     old.has_only_basalt_replicas == round->settings.has_only_basalt_replicas &&

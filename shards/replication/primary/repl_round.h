@@ -8,6 +8,7 @@ struct repl_round;
 struct repl_session;
 struct server;
 struct shard;
+struct snapshot;
 
 /* ---- shard 0 ---- */
 
@@ -22,10 +23,11 @@ void repl_round_collect(struct shard *shard);
  * it. Returns false and does nothing if no round may start now. */
 bool repl_round_collect_then(struct shard *shard, void (*on_merged)(struct shard *shard));
 
-/* Gives a round whose marker the caller broadcasts at once. Each shard must pass it to repl_round_seal. */
-struct repl_round *repl_round_new(struct shard *shard, void (*on_merged)(struct shard *shard));
+/* Makes the start of the snapshot the marker of a round, primary->snapshot_round. The caller begins it at once. */
+void repl_round_at_snapshot(struct shard *shard, struct snapshot *snapshot,
+                            void (*on_merged)(struct shard *shard));
 
-/* Before that broadcast: makes the session's senders, if they wait, start after the round. */
+/* Before that start: makes the session's senders, if they wait, start after the round. */
 void repl_round__add_senders(struct shard *shard, struct repl_round *round, struct repl_session *session);
 
 /* When the next round is due, by io_now_ns; or INT64_MAX. */
@@ -38,9 +40,6 @@ void repl_round_start_due(struct shard *shard);
 bool repl_round_merge_rest(struct server *server);
 
 /* ---- every shard; the caller holds the baton ---- */
-
-/* Ends the shard's part of the round, at its marker. */
-void repl_round_seal(struct shard *shard, struct repl_round *round);
 
 /* Passes the sealed log batches to the senders and to shard 0, as far as they are complete. */
 void repl_round__take_sealed(void *shard);

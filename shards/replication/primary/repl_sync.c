@@ -371,12 +371,9 @@ static void on_merged(struct shard *shard) {
     }
 }
 
-static void on_snapshot_start(struct shard *shard, struct snapshot *snapshot) {
-    repl_round_seal(shard, CONTAINER_OF(snapshot, struct repl_sync, pipe.snapshot)->round);
-}
-
 static void begin_round(struct shard *shard, struct repl_sync *sync) {
-    sync->round = repl_round_new(shard, on_merged);
+    repl_round_at_snapshot(shard, &sync->pipe.snapshot, on_merged);
+    sync->round = shard->server->repl.primary->snapshot_round;
     REPL_EACH_SESSION(session, shard->server->repl.primary) {
         if (session->sync == sync && sync->is_streaming && sync->uses_senders)
             session->senders->first_phase = SENDER_BLOCKS;
@@ -510,7 +507,6 @@ static void begin_sync(struct shard *shard, const struct repl_session *leader) {
                                       : SNAPSHOT_INDEXES_REFUSED;
     sync->pipe.snapshot.is_uncompressed = should_stream(server, first);
     sync->pipe.snapshot.has_checksum = config_snapshots(server->config)->rdbchecksum;
-    sync->pipe.snapshot.on_snapshot_point = on_snapshot_start;
     sync->pipe.snapshot.on_end = on_snapshot_end;
     add_sessions(server, sync, leader);
     server->repl.primary->sync = sync;

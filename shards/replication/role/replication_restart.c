@@ -44,10 +44,6 @@ static void put_unapplied(struct shard *shard, struct snapshot *snapshot) {
                   replica_unapplied_view(&shard->server->repl.replica->unapplied));
 }
 
-static void on_final_marker(struct shard *shard, struct snapshot *snapshot) {
-    repl_round_seal(shard, snapshot->server->repl.primary->final_round);
-}
-
 /* Every shard returns its log batch before it starts to save, so the save is still running. */
 static void on_final_round_merged(struct shard *shard) {
     struct repl_history *history = shard->server->repl.history;
@@ -74,16 +70,16 @@ void replication_put_position(struct shard *shard, struct snapshot *snapshot, st
     const struct server *server = shard->server;
     const struct replica *replica = server->repl.replica;
     struct repl_history *history = server->repl.history;
-    struct repl_primary *primary = server->repl.primary;
     if (!history->is_active || !replication_progress(shard).has_role || replica->load != NULL ||
         replica->stream.error[0] != '\0' || !replica_apply_is_idle(replica)) /* I1 */
         return;
     info->repl_id = history->id;
     info->stream_db = history->backlog.db;
     info->repl_offset = history->is_following ? history->backlog.end : -1; /* -1: the trailer has it */
-    snapshot->on_snapshot_point = history->is_following ? put_unapplied : on_final_marker;
-    if (!history->is_following)
-        primary->final_round = repl_round_new(shard, on_final_round_merged);
+    if (history->is_following)
+        snapshot->on_snapshot_point = put_unapplied;
+    else
+        repl_round_at_snapshot(shard, snapshot, on_final_round_merged);
 }
 
 /* ---- the AOF (persist/aof/aof_repl_state.h) ---- */
