@@ -53,7 +53,7 @@ void gossip_moves_update(struct gossip *g);
 /* ---- moves_record.c ---- */
 
 /* Appends the value of the variable slotMoves in nodes.conf, which may be empty. */
-void gossip_moves_put_saved(const struct gossip *g, struct buf *text);
+void gossip_moves_put(const struct gossip *g, bool has_open_slots, struct buf *text);
 
 /* Reads that value, once all nodes are known. Returns false if it is invalid. */
 bool gossip_moves_load(struct gossip *g, struct bytes text);

@@ -60,7 +60,7 @@ static void put_entries(const struct gossip *g, enum move_state state, const str
     }
 }
 
-static void put_moves(const struct gossip *g, bool has_open_slots, struct buf *text) {
+void gossip_moves_put(const struct gossip *g, bool has_open_slots, struct buf *text) {
     if (has_open_slots) {
         put_entries(g, MIGRATING, &g->open, text);
         put_entries(g, IMPORTING, &g->open, text);
@@ -72,12 +72,8 @@ static void put_moves(const struct gossip *g, bool has_open_slots, struct buf *t
 
 void gossip_moves_put_record(const struct gossip *g, struct buf *text) {
     buf_printf(text, "primary:%s:%" PRIu64 ";", g->myself->id, g->moves.revision);
-    put_moves(g, true, text);
+    gossip_moves_put(g, true, text);
     put_entries(g, RELEASED, &g->moves.released, text);
-}
-
-void gossip_moves_put_saved(const struct gossip *g, struct buf *text) {
-    put_moves(g, gossip_is_replica(g->myself), text);
 }
 
 /* ---- reading ---- */

@@ -90,7 +90,7 @@ void gossip_export(const struct gossip *g, struct buf *text) {
             buf_printf(text, " meeting %s", node->id);
     }
     struct buf moves = {0};
-    gossip_moves_put_saved(g, &moves);
+    gossip_moves_put(g, gossip_is_replica(g->myself), &moves);
     if (moves.len != 0)
         buf_printf(text, " slotMoves %.*s", (int)moves.len, moves.ptr);
     buf_put_char(text, '\n');

@@ -746,7 +746,3 @@ void replica_link_settle(struct shard *shard) {
         replica->error[0] = '\0';
     }
 }
-
-void replica_link_flush(struct shard *shard) {
-    outbound_flush(&shard->server->repl.replica->sockets);
-}

@@ -3,7 +3,7 @@
  * The role drives the link, because only the role knows whether elections allow a connection or an acknowledgement. In
  * each iteration of the event loop it makes these calls:
  *
- *   receive -> maintain [-> acknowledge] -> settle -> [connect [-> begin_handshake]] -> flush */
+ *   receive -> maintain [-> acknowledge] -> settle -> [connect [-> begin_handshake]] -> outbound_flush */
 #pragma once
 
 #include "core/base/bytes.h"
@@ -38,9 +38,6 @@ bool replica_link_connect(struct shard *shard);
 /* Completes `options`, in which the role has set the fields about failovers and elections, and sends the first
  * request. */
 void replica_link_begin_handshake(struct shard *shard, struct repl_handshake_options *options);
-
-/* Hands the link's output to the socket. */
-void replica_link_flush(struct shard *shard);
 
 /* ---- a promotion ---- */
 

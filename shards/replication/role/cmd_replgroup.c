@@ -34,10 +34,10 @@ static bool report_change(struct exec *x, const char *error, const char *effect)
 void cmd_replgroup_accept_data(struct exec *x) {
     struct shard *shard = x->host;
     struct acceptor *w = find_acceptor(x);
-    if (w != NULL)
-        repl_acceptor__accept_empty(shard->server);
-    if (w == NULL ||
-        !report_change(x, acceptor_accept_data(w), "this node's data replaces that of its replicas"))
+    if (w == NULL)
+        return;
+    shard->server->repl.role->acceptor.empty_until_ms = 0; /* it no longer makes way */
+    if (!report_change(x, acceptor_accept_data(w), "this node's data replaces that of its replicas"))
         return;
     repl_role__renew_id(shard);
     shard->server->repl.history->previous_id_end = -1;

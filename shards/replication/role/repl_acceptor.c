@@ -143,10 +143,6 @@ bool repl_acceptor__makes_way(struct shard *shard, const struct repl_session *se
     return true;
 }
 
-void repl_acceptor__accept_empty(struct server *server) {
-    server->repl.role->acceptor.empty_until_ms = 0;
-}
-
 void repl_acceptor__report_superseded(struct shard *shard) {
     struct server *server = shard->server;
     struct repl_acceptor *host = &server->repl.role->acceptor;

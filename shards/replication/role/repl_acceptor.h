@@ -10,7 +10,7 @@ struct repl_session;
 struct server;
 struct shard;
 
-/* Starts as all zeros. Other files read `state`, and set `is_supervised` when a Basalt sentinel watches this primary. */
+/* Starts as all zeros. Commands set `is_supervised` and clear `empty_until_ms`; other files only read `state`. */
 struct repl_acceptor {
     struct acceptor state;
     bool is_started, is_supervised;
@@ -54,9 +54,6 @@ void repl_acceptor__report_superseded(struct shard *shard);
 /* True if this primary has started empty, and the replica has the data that it had before. The primary is then
  * superseded until a failover replaces it, for at most repl-timeout. */
 bool repl_acceptor__makes_way(struct shard *shard, const struct repl_session *session);
-
-/* An operator has accepted the data, so the primary no longer makes way. */
-void repl_acceptor__accept_empty(struct server *server);
 
 void repl_acceptor__describe(const struct server *server, struct buf *text);
 

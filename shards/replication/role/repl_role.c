@@ -221,20 +221,16 @@ static void on_demoted(struct shard *shard, ATTR_UNUSED struct scatter_gather *g
     repl_round_start(shard, on_last_writes_merged);
 }
 
-static void demote_shards(struct shard *shard) {
+static void demote_shards(struct shard *shard, ATTR_UNUSED struct drain *drain) {
     static const struct scatter_gather_ops ops = {
         .collect = demote_shard, .finish = on_demoted, .needs_thread = true};
     shard->server->repl.replica->down_since_ms = 0;
     scatter_gather_start_silent(shard, &ops, NULL);
 }
 
-static void on_role_drained(struct shard *shard, ATTR_UNUSED struct drain *drain) {
-    demote_shards(shard);
-}
-
 static void on_writes_held(struct shard *shard, ATTR_UNUSED struct scatter_gather *gather,
                            ATTR_UNUSED struct resp_out *out) {
-    shard->server->repl.role->drain.on_done = on_role_drained;
+    shard->server->repl.role->drain.on_done = demote_shards;
     drain_start(shard, &shard->server->repl.role->drain);
 }
 
@@ -299,7 +295,7 @@ void repl_role__promote_restored(struct shard *shard) {
     hold_writes(shard);
     if (shard->server->repl.role->state == REPL_ROLE_PENDING) { /* or the cluster has begun a demotion */
         begin_change(shard);
-        demote_shards(shard);
+        demote_shards(shard, NULL);
     }
     SHARD_WAIT_UNTIL(shard, shard->server->repl.role->state == REPL_ROLE_STEADY);
 }
@@ -475,7 +471,7 @@ static void run_link(struct shard *shard, bool may_connect) {
         shard->server->repl.replica->connect_at_ms = 0;
     if (may_connect && acceptor_may_connect(acceptor) && replica_link_connect(shard))
         begin_handshake(shard);
-    replica_link_flush(shard);
+    outbound_flush(&shard->server->repl.replica->sockets);
 }
 
 /* ---- each event loop iteration ---- */
