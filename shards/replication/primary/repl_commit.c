@@ -387,8 +387,7 @@ static bool is_overdue(const struct shard *shard) {
 
 void repl_commit__note_round(struct shard *shard) {
     struct repl_history *history = shard->server->repl.history;
-    struct repl_primary *primary = shard->server->repl.primary;
-    struct mark_array *ends = primary->goals->ends;
+    struct mark_array *ends = shard->server->repl.primary->goals->ends;
     if (!history->is_active || history->is_following || history->merged_round < history->first_round)
         return;
     struct mark mark = {history->merged_round, (uint64_t)history->backlog.write_end, io_fresh_ns(shard->io)};
@@ -403,8 +402,7 @@ void repl_commit__note_round(struct shard *shard) {
 void repl_commit_run(struct shard *shard, struct repl_commit_facts facts) {
     struct server *server = shard->server;
     struct repl_history *history = server->repl.history;
-    struct repl_primary *primary = server->repl.primary;
-    struct repl_goals *goals = primary->goals;
+    struct repl_goals *goals = server->repl.primary->goals;
     if (config_replication(shard->engine.config)->min_replicas_to_ack != 0)
         advance_acked(shard, facts.count_limit);
     else if (goals->ends[GOAL_ACKED].count != 0) /* not overdue when the setting is turned on */

@@ -236,9 +236,8 @@ bool repl_export_read_stream(struct shard *shard, struct repl_export *source, st
 }
 
 void repl_export_collect(struct shard *shard, struct repl_export *source) {
-    struct repl_history *history = shard->server->repl.history;
     struct repl_primary *primary = shard->server->repl.primary;
-    source->collected_round = history->started_round + 1;
+    source->collected_round = shard->server->repl.history->started_round + 1;
     primary->urgent_round = MAX_OF(primary->urgent_round, source->collected_round);
 }
 
@@ -248,11 +247,10 @@ bool repl_export_is_collected(const struct shard *shard, const struct repl_expor
 
 bool repl_export_announce(struct shard *shard, struct bytes command) {
     struct repl_history *history = shard->server->repl.history;
-    struct repl_primary *primary = shard->server->repl.primary;
     bool is_wanted = history->is_active && !history->is_following;
     if (gate_check(shard, GATE_FOR_MIGRATION, CMD_WRITE, NULL) != GATE_RUN)
         return false;
-    REPL_EACH_SESSION(session, primary) {
+    REPL_EACH_SESSION(session, shard->server->repl.primary) {
         is_wanted &= session->replica.peer.level >= REPL_LEVEL_REDIS_8;
     }
     if (is_wanted)

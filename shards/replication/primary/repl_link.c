@@ -151,8 +151,7 @@ static void report_link_progress(struct repl_link *link) {
 }
 
 void repl_link_run(struct shard *shard) {
-    struct link *links = &shard->as_primary->links;
-    LINK_FOR_EACH_SAFE (struct repl_link, link, links, link) {
+    LINK_FOR_EACH_SAFE (struct repl_link, link, &shard->as_primary->links, link) {
         if (link->must_close)
             conn_close(link->conn, CONN_CLOSED_BY_KILL);
         else

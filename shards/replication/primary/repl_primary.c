@@ -157,13 +157,12 @@ void repl_primary_attach(struct shard *shard, struct repl_session *session) {
 }
 
 void repl_primary_drop(struct shard *shard, struct repl_session *session, const char *reason) {
-    struct repl_primary *primary = shard->server->repl.primary;
     if (reason != NULL)
         logger_log(&shard->server->logger, LOGLEVEL_WARNING, "Disconnecting replica %s:%d: %s",
                    session->replica.peer.host, session->replica.peer.port, reason);
     link_remove(&session->link);
     session->is_dropped = true;
-    primary->has_news = true;
+    shard->server->repl.primary->has_news = true;
     repl_link__send(shard, session);
     repl_sender__stop(shard, session);
     repl_sync__free_session(shard, session);
@@ -244,9 +243,8 @@ static void serve(struct shard *shard, struct repl_session *session, bool is_sta
 
 static void trim_backlog(struct server *server, const struct config *config) {
     struct repl_history *history = server->repl.history;
-    struct repl_primary *primary = server->repl.primary;
     int64_t keep_from = history->backlog.end - (int64_t)config_replication(config)->repl_backlog_size;
-    REPL_EACH_SESSION(session, primary) {
+    REPL_EACH_SESSION(session, server->repl.primary) {
         const struct repl_replica *replica = &session->replica;
         if (repl_replica_needs_stream(replica) && replica->offset < keep_from)
             keep_from = replica->offset; /* I1 */
@@ -330,11 +328,10 @@ bool repl_primary_has_online_replica(const struct server *server) {
 
 /* A shard may admit writes until it sees the first marker, and they may arrive after it. The second collects them. */
 void repl_primary_begin_drain(struct shard *shard) {
-    struct repl_history *history = shard->server->repl.history;
     struct repl_primary *primary = shard->server->repl.primary;
     must(primary->drain_round == 0);
     gate_cause_set(shard->server, GATE_CAUSE_FINAL_SYNC, true);
-    primary->drain_round = history->started_round + 2;
+    primary->drain_round = shard->server->repl.history->started_round + 2;
     repl_wake(shard);
 }
 

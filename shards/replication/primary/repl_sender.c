@@ -302,8 +302,7 @@ static void put_long_text(struct shard *shard, struct repl_sender *sender, struc
 }
 
 void repl_sender_put(struct shard *shard, uint64_t number, struct buf_span records) {
-    struct link *senders = &shard->as_primary->senders;
-    LINK_FOR_EACH (struct repl_sender, sender, senders, link) {
+    LINK_FOR_EACH (struct repl_sender, sender, &shard->as_primary->senders, link) {
         if (sender->socket == NULL || number <= sender->set->first_round)
             continue;
         if (sender->phase == SENDER_RECORDS && records.text.len >= LONG_TEXT_BYTES)
@@ -315,9 +314,8 @@ void repl_sender_put(struct shard *shard, uint64_t number, struct buf_span recor
 }
 
 bool repl_sender__send(struct shard *shard) {
-    struct link *senders = &shard->as_primary->senders;
     bool is_all_sent = link_is_empty(&shard->as_primary->blocks);
-    LINK_FOR_EACH (struct repl_sender, sender, senders, link) {
+    LINK_FOR_EACH (struct repl_sender, sender, &shard->as_primary->senders, link) {
         if (!is_sent(sender))
             repl_sender__send_some(shard, sender);
         is_all_sent &= is_sent(sender) && sender->phase != SENDER_ENDING;
@@ -373,8 +371,7 @@ void repl_sender_tick(struct shard *shard) {
 }
 
 void repl_sender_run(struct shard *shard) {
-    struct link *senders = &shard->as_primary->senders;
-    LINK_FOR_EACH_SAFE (struct repl_sender, sender, senders, link) {
+    LINK_FOR_EACH_SAFE (struct repl_sender, sender, &shard->as_primary->senders, link) {
         if (UNLIKELY(sender->phase != SENDER_RECORDS))
             repl_initial_transfer__run(shard, sender);
         if (LIKELY(!sender->is_closed))
@@ -412,8 +409,7 @@ bool repl_sender__have_taken_over(const struct repl_session *session) {
 
 void repl_sender_describe(struct shard *shard, uint64_t number, int64_t start,
                           const struct repl_descriptor *descriptor) {
-    struct repl_primary *primary = shard->server->repl.primary;
-    REPL_EACH_SESSION(session, primary) {
+    REPL_EACH_SESSION(session, shard->server->repl.primary) {
         if (!repl_sender__carries(session, number) || !repl_replica_needs_stream(&session->replica))
             continue;
         repl_replica_add_descriptor(&session->replica, start, descriptor);
@@ -426,8 +422,7 @@ void repl_sender_describe(struct shard *shard, uint64_t number, int64_t start,
 /* A relay's senders mix the records of several shards, so what they hold beyond the last descriptor is of no use. */
 void repl_sender__announce(struct shard *shard, uint64_t number) {
     struct repl_history *history = shard->server->repl.history;
-    struct repl_primary *primary = shard->server->repl.primary;
-    REPL_EACH_SESSION(session, primary) {
+    REPL_EACH_SESSION(session, shard->server->repl.primary) {
         if (session->senders == NULL || session->senders->first_round != number || history->is_following ||
             !repl_replica_needs_stream(&session->replica))
             continue;
@@ -442,11 +437,10 @@ size_t repl_sender_unsent_bytes(const struct repl_session *session) {
 }
 
 void repl_sender_pace(struct shard *shard) {
-    struct repl_history *history = shard->server->repl.history;
     struct repl_primary *primary = shard->server->repl.primary;
     bool must_wait = false;
     REPL_EACH_SESSION(session, primary) {
-        if (session->senders == NULL || history->is_following)
+        if (session->senders == NULL || shard->server->repl.history->is_following)
             continue;
         uint64_t drained = atomic_load_explicit(&session->senders->drained_bytes, memory_order_relaxed) +
                            session->replica.resent_bytes;

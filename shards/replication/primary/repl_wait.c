@@ -30,8 +30,7 @@ struct update {
 
 static void on_update(struct shard *shard, struct message *message) {
     struct update *update = CONTAINER_OF(message, struct update, message);
-    struct link *clients = &shard->blocking->ack_waits;
-    LINK_FOR_EACH (struct blocked_client, client, clients, link) {
+    LINK_FOR_EACH (struct blocked_client, client, &shard->blocking->ack_waits, link) {
         if (client->repl_round != 0 && client->repl_round <= update->merged_round) {
             client->repl_round = 0;
             client->repl_offset = update->write_end;
@@ -61,12 +60,11 @@ static void on_subscription(struct shard *shard, struct message *message) {
 
 static void send_update(struct shard *shard, unsigned to) {
     const struct repl_history *history = shard->server->repl.history;
-    const struct repl_primary *primary = shard->server->repl.primary;
     struct update *update = mem_alloc(sizeof *update);
     *update = (struct update){.message.run = on_update,
                               .merged_round = history->merged_round,
                               .write_end = history->backlog.write_end};
-    REPL_EACH_SESSION(session, primary) {
+    REPL_EACH_SESSION(session, shard->server->repl.primary) {
         if (session->replica.state == REPL_STATE_ONLINE)
             DYNARRAY_PUSH(&update->acks, session->replica.ack);
     }

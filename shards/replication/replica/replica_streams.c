@@ -192,8 +192,7 @@ void replica_streams_trim(struct shard *shard) {
 }
 
 void replica_streams_run(struct shard *shard) {
-    struct link *streams = &shard->as_replica->streams;
-    LINK_FOR_EACH_SAFE (struct replica_stream, stream, streams, link)
+    LINK_FOR_EACH_SAFE (struct replica_stream, stream, &shard->as_replica->streams, link)
         run_stream(shard, stream);
 }
 

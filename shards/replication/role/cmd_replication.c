@@ -153,17 +153,15 @@ static void reply_replica_role(const struct server *server, struct resp_out *out
 
 /* ROLE */
 static void role_put_reply(const struct shard *shard, struct resp_out *out) {
-    const struct repl_history *history = shard->server->repl.history;
-    const struct repl_primary *primary = shard->server->repl.primary;
     if (atomic_load(&shard->server->is_replica)) {
         reply_replica_role(shard->server, out);
         return;
     }
     resp_array(out, 3);
     resp_bulk_cstr(out, "master");
-    resp_int(out, history->backlog.end);
+    resp_int(out, shard->server->repl.history->backlog.end);
     size_t list = resp_defer(out), count = 0;
-    REPL_EACH_SESSION(session, primary) {
+    REPL_EACH_SESSION(session, shard->server->repl.primary) {
         const struct repl_replica *replica = &session->replica;
         if (replica->state != REPL_STATE_ONLINE)
             continue;

@@ -259,7 +259,6 @@ void replication_change_id(struct server *server) {
 
 struct replication_info replication_info(const struct server *server) {
     const struct repl_history *history = server->repl.history;
-    const struct repl_primary *primary = server->repl.primary;
     const struct repl_role *role = server->repl.role;
     const struct replica *replica = server->repl.replica;
     static const char *const failover_states[] = {"no-failover", "waiting-for-sync", "failover-in-progress"};
@@ -282,7 +281,7 @@ struct replication_info replication_info(const struct server *server) {
     if (info.backlog_bytes > (int64_t)config_replication(server->config)->repl_backlog_size)
         info.lagging_bytes =
             info.backlog_bytes - (int64_t)config_replication(server->config)->repl_backlog_size;
-    REPL_EACH_SESSION(session, primary) {
+    REPL_EACH_SESSION(session, server->repl.primary) {
         info.replica_count++;
         info.unsent_bytes += (int64_t)repl_sender_unsent_bytes(session);
     }

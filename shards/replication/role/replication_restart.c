@@ -47,10 +47,9 @@ static void put_unapplied(struct shard *shard, struct snapshot *snapshot) {
 /* Every shard returns its log batch before it starts to save, so the save is still running. */
 static void on_final_round_merged(struct shard *shard) {
     struct repl_history *history = shard->server->repl.history;
-    struct repl_primary *primary = shard->server->repl.primary;
     if (!history->is_active)
         return;
-    primary->final_offset = history->backlog.end;
+    shard->server->repl.primary->final_offset = history->backlog.end;
     struct snapshot_frame *frame = &shard->server->save->run->snapshot.frame;
     put_field(frame, "repl-offset", NUM_TEXT(history->backlog.end));
     put_field(frame, "repl-stream-db", NUM_TEXT(history->backlog.db));
@@ -100,10 +99,9 @@ struct saved_state {
 
 void replication_save_state(struct server *server, bool has_aof, struct buf *state) {
     struct repl_history *history = server->repl.history;
-    struct repl_primary *primary = server->repl.primary;
     struct repl_backlog *backlog = &history->backlog;
     const struct config *config = server->config;
-    if (!primary->may_save_state || (has_aof && atomic_load(&server->aof->is_lost)) ||
+    if (!server->repl.primary->may_save_state || (has_aof && atomic_load(&server->aof->is_lost)) ||
         atomic_load(&server->unpropagated.has_writes) || !repl_round_merge_rest(server)) /* I1 */
         return;
     repl_backlog_trim(backlog, backlog->end - (int64_t)config_replication(config)->repl_backlog_size);
@@ -251,12 +249,11 @@ static bool adopt_loaded(struct server *server, const struct loading *loaded) {
 void replication_restore(struct shard *shard) {
     struct server *server = shard->server;
     struct repl_history *history = server->repl.history;
-    struct repl_primary *primary = server->repl.primary;
     if (!adopt_loaded(server, server->loading))
         return;
     logger_log(&server->logger, LOGLEVEL_NOTICE, "Replication continues from offset %" PRId64,
                history->backlog.end);
-    primary->last_replica_ms = repl_now_ms(shard);
+    server->repl.primary->last_replica_ms = repl_now_ms(shard);
     if (history->is_following)
         return;
     if (!replica_unapplied_is_empty(&server->repl.replica->unapplied)) {
