@@ -6,6 +6,8 @@
 #include "core/base/num.h"
 #include "core/base/shard_set.h"
 #include "core/command/repl_level.h"
+#include "core/config/config.h"
+#include "core/config/sections/replication.h"
 #include "core/resp/resp_auth.h"
 
 #include <ctype.h>
@@ -30,21 +32,21 @@ static void put_version_capabilities(struct repl_handshake *h) {
 }
 
 /* Returns false if there is no password. */
-static bool put_auth(const struct config_replication *settings, struct buf *out) {
-    struct bytes user = settings->masteruser ? bytes_cstr(settings->masteruser) : BYTES_NONE;
-    if (settings->masterauth.len != 0)
-        resp_auth_put(out, "AUTH", user, bytes_of(settings->masterauth.ptr, settings->masterauth.len));
-    return settings->masterauth.len != 0;
+static bool put_auth(const struct config_replication *replication, struct buf *out) {
+    struct bytes user = replication->masteruser ? bytes_cstr(replication->masteruser) : BYTES_NONE;
+    if (replication->masterauth.len != 0)
+        resp_auth_put(out, "AUTH", user, bytes_of(replication->masterauth.ptr, replication->masterauth.len));
+    return replication->masterauth.len != 0;
 }
 
 /* A primary refuses or ignores the other server's form of the request. */
-static void put_compression(struct repl_handshake *h, const struct config_replication *settings) {
+static void put_compression(struct repl_handshake *h, const struct config_replication *replication) {
     int replies = h->option_replies;
-    if (settings->repl_compression.level != 0)
-        put_option(h, "compression", NUM_TEXT(settings->repl_compression.level).ptr);
-    if (settings->repl_compression.accepts_lz4)
+    if (replication->repl_compression.level != 0)
+        put_option(h, "compression", NUM_TEXT(replication->repl_compression.level).ptr);
+    if (replication->repl_compression.accepts_lz4)
         put_option(h, "capa", "lz4");
-    if (settings->repl_compression.accepts_zstd)
+    if (replication->repl_compression.accepts_zstd)
         put_option(h, "capa", "zstd");
     h->accepts_compression = h->option_replies != replies;
     h->decompressor.content = RDB_CONTENT_FILE;
@@ -52,16 +54,20 @@ static void put_compression(struct repl_handshake *h, const struct config_replic
 
 void repl_handshake_init(struct repl_handshake *h, const struct repl_handshake_options *options,
                          struct buf *out) {
+    const struct config_replication *replication = config_replication(options->config);
+    int port = replication->replica_announce_port;
     *h = (struct repl_handshake){
         .total_bytes = -1, .streams = options->streams, .basalt_writer = REPL_NAMES_PEER_OTHER};
-    h->has_auth = put_auth(&options->settings, &h->options);
-    put_option(h, "listening-port", NUM_TEXT(options->announced_port).ptr);
-    if (options->settings.replica_announce_ip)
-        put_option(h, "ip-address", options->settings.replica_announce_ip);
+    h->has_auth = put_auth(replication, &h->options);
+    put_option(h, "listening-port",
+               NUM_TEXT(port != 0 ? port : config_replication_port(options->config)).ptr);
+    if (replication->replica_announce_ip)
+        put_option(h, "ip-address", replication->replica_announce_ip);
     /* Valkey ends a full sync at a type that is newer than this version, and does not tell the replica why. */
     put_option(h, "version", "9.2.0");
-    put_compression(h, &options->settings);
-    if (options->is_uncompressed)
+    put_compression(h, replication);
+    if (replication->repl_diskless_load == REPL_DISKLESS_LOAD_SWAPDB ||
+        config_flushes_before_sync(options->config))
         put_option(h, "rdb-no-compress", "1");
     put_option(h, "capa", "eof");
     put_option(h, "capa", "psync2");
@@ -104,9 +110,9 @@ void repl_handshake_end_streams(struct repl_handshake *h, bool is_used, struct b
     h->state = REPL_HANDSHAKE_STREAMS_USED;
 }
 
-unsigned repl_handshake_put_stream(const struct repl_handshake *h, const struct config_replication *settings,
+unsigned repl_handshake_put_stream(const struct repl_handshake *h, const struct config *config,
                                    unsigned index, struct buf *out) {
-    bool has_auth = put_auth(settings, out);
+    bool has_auth = put_auth(config_replication(config), out);
     struct resp_out request = resp_command(out, 5, "REPLCONF");
     resp_pair(&request, "stream", bytes_cstr(h->token));
     resp_pair(&request, "index", NUM_TEXT(index));

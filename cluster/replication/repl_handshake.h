@@ -13,10 +13,11 @@
 
 #include "cluster/replication/repl_names.h"
 #include "core/base/buf.h"
-#include "core/config/sections/replication.h"
 #include "core/rdb/rdb_decompress.h"
 
 #include <stdint.h>
+
+struct config;
 
 enum { REPL_ID_CHARS = 40, REPL_ERROR_SIZE = 320, REPL_TOKEN_SIZE = 80 };
 
@@ -55,11 +56,9 @@ enum repl_event {
 
 /* Borrowed for repl_handshake_init only. Any string may be NULL. */
 struct repl_handshake_options {
-    struct config_replication settings; /* for the credentials, the announced address and the compression */
-    int announced_port;
-    const char *id; /* of the history to continue, up to `offset`; NULL: ask for a full sync */
+    const struct config *config; /* for the credentials, the announced address and the compression */
+    const char *id;              /* of the history to continue, up to `offset`; NULL: ask for a full sync */
     int64_t offset;
-    bool is_uncompressed;          /* ask for an RDB file without LZF */
     enum repl_streams_use streams; /* to ask for */
     bool is_failover;              /* ask the peer to become the primary */
     uint32_t names_digest;         /* from repl_names_digest */
@@ -126,7 +125,7 @@ void repl_handshake_end_streams(struct repl_handshake *h, bool is_used, struct b
 
 /* Appends the requests that turn a new connection into a stream of this link. Returns the number of replies, each of
  * which is one line and begins with '+' on success.  */
-unsigned repl_handshake_put_stream(const struct repl_handshake *h, const struct config_replication *settings,
+unsigned repl_handshake_put_stream(const struct repl_handshake *h, const struct config *config,
                                    unsigned index, struct buf *out);
 
 /* Appends REPLCONF ACK, with FACK unless `fsynced` is negative. Only Basalt may be told `is_relaying` (repl_ack). */

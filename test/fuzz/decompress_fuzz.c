@@ -1,6 +1,7 @@
 /* decompress_fuzz.c: untrusted compressed data, as a file, a full sync and a replication stream. Each reader must end,
  * and what it accepts must expand to the same bytes however the input is split. */
 #include "cluster/replication/repl_compressed.h"
+#include "core/config/sections/config_struct.h"
 #include "persist/rdb/rdb_compressed.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
@@ -32,8 +33,9 @@ static bool expand_sync(struct bytes data, size_t piece, struct buf *out) {
     struct repl_handshake h;
     struct buf wire = {0}, requests = {0};
     enum repl_event event = REPL_EVENT_MORE;
-    repl_handshake_init(&h, &(struct repl_handshake_options){.settings.repl_compression.accepts_lz4 = true},
-                        &requests);
+    struct config config = {0};
+    repl_handshake_init(&h, &(struct repl_handshake_options){.config = &config}, &requests);
+    h.accepts_compression = true;
     h.state = REPL_HANDSHAKE_HEADER;
     if (data.len % 2 && memmem(data.ptr, data.len, MARK, 10) == NULL)
         BUF_PUT_LIT(&wire, "$EOF:" MARK "\r\n");

@@ -5,6 +5,9 @@
 #include "cluster/replication/repl_stream.h"
 #include "core/base/shard_set.h"
 #include "core/command/command_names.h"
+#include "core/config/sections/config_struct.h"
+
+static const struct config config;
 
 struct rig {
     struct repl_handshake handshake;
@@ -23,7 +26,7 @@ static void step_handshake(struct rig *rig) {
         buf_put_bytes(&rig->result, rig->handshake.payload);
     if (event == REPL_EVENT_STREAMS) {
         must(rig->handshake.stream_count - 1 < SHARDS_MAX && strlen(rig->handshake.token) < REPL_TOKEN_SIZE);
-        (void)repl_handshake_put_stream(&rig->handshake, &(struct config_replication){0}, 0, &rig->requests);
+        (void)repl_handshake_put_stream(&rig->handshake, &config, 0, &rig->requests);
         repl_handshake_end_streams(&rig->handshake, true, &rig->requests);
     }
     repl_stream_skip(&rig->stream, input.len - rest.len);
@@ -64,7 +67,8 @@ static void step_stream(struct rig *rig) {
 static struct buf run(const uint8_t *data, size_t size, size_t piece) {
     struct rig rig = {0};
     repl_handshake_init(&rig.handshake,
-                        &(struct repl_handshake_options){.id = "id",
+                        &(struct repl_handshake_options){.config = &config,
+                                                         .id = "id",
                                                          .streams = size % 2 ? REPL_STREAMS_STORE_BLOCKS
                                                                              : REPL_STREAMS_UNUSED},
                         &rig.requests);

@@ -228,20 +228,14 @@ bool replica_link_connect(struct shard *shard) {
 void replica_link_begin_handshake(struct shard *shard, struct repl_handshake_options *options) {
     const struct repl_history *history = shard->server->repl.history;
     struct replica *replica = shard->server->repl.replica;
-    const struct config *config = shard->server->config;
-    const struct config_replication *settings = config_replication(config);
-    int announced_port = settings->replica_announce_port;
-    bool is_diskless = settings->repl_diskless_load != REPL_DISKLESS_LOAD_DISABLED;
+    const struct config *config = options->config = shard->server->config;
+    bool is_diskless = config_replication(config)->repl_diskless_load != REPL_DISKLESS_LOAD_DISABLED;
     struct buf out = {0};
-    options->settings = *settings;
-    if (settings->repl_shard_streams)
+    if (config_replication(config)->repl_shard_streams)
         options->streams = is_diskless ? REPL_STREAMS_DECODE_BLOCKS : REPL_STREAMS_STORE_BLOCKS;
-    options->announced_port = announced_port != 0 ? announced_port : config_replication_port(config);
     options->id = history->is_active ? history->id : NULL;
     options->offset = history->backlog.end;
     options->names_digest = repl_names_digest(&shard->engine);
-    options->is_uncompressed =
-        settings->repl_diskless_load == REPL_DISKLESS_LOAD_SWAPDB || config_flushes_before_sync(config);
     repl_handshake_init(&replica->handshake, options, &out);
     send_data(replica, &out);
     replica_set_state(replica, REPLICA_LINK_HANDSHAKE);

@@ -245,8 +245,8 @@ struct replica_streams *replica_streams__open(struct shard *shard, const struct 
         replica_blocks__init_queue(&stream->snapshot, &set->snapshot, stream->host);
         stream->sockets = (struct outbound_set){.io = stream->host->io, .ops = &ops};
         link_init_head(&stream->sockets.all);
-        stream->replies_left = repl_handshake_put_stream(handshake, config_replication(shard->server->config),
-                                                         i, &stream->request);
+        stream->replies_left =
+            repl_handshake_put_stream(handshake, shard->server->config, i, &stream->request);
         stream->open.run = on_open;
         shard_send(shard, stream->host->index, &stream->open);
     }

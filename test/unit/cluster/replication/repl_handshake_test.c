@@ -1,5 +1,6 @@
 /* repl_handshake_test.c: a primary's replies, split at every size. */
 #include "cluster/replication/repl_handshake.h"
+#include "core/config/sections/config_struct.h"
 
 #include <criterion/criterion.h>
 
@@ -14,7 +15,8 @@ static void expect(const char *id, const char *text, enum repl_event last, const
         struct buf out = {0}, file = {0};
         struct bytes input = bytes_of(text, 0);
         enum repl_event event = REPL_EVENT_MORE;
-        repl_handshake_init(&h, &(struct repl_handshake_options){.id = id}, &out);
+        static const struct config config;
+        repl_handshake_init(&h, &(struct repl_handshake_options){.config = &config, .id = id}, &out);
         while (event != REPL_EVENT_ERROR && h.state != REPL_HANDSHAKE_DONE) {
             size_t left = len - (size_t)(input.ptr - text) - input.len;
             cr_assert(event != REPL_EVENT_MORE || left != 0, "%s", text);
