@@ -208,7 +208,10 @@ def fields_in_use():
         for path in (ROOT / directory).rglob("*.[ch]"):
             if path.is_relative_to(ROOT / "core/config") and path.name != "config_set.c":
                 continue
-            used.update(re.findall(r"\bconfig_\w+\((?:[^()]|\([^()]*\))*\)\s*->(\w+)", path.read_text()))
+            text = path.read_text()
+            used.update(re.findall(r"\bconfig_\w+\((?:[^()]|\([^()]*\))*\)\s*->(\w+)", text))
+            for section in set(re.findall(r"\bconst struct config_(\w+) \*\1\b", text)):  # a variable with its section's name
+                used.update(re.findall(rf"\b{section}->(\w+)", text))
     return used - ONLY_REPORTED
 
 
