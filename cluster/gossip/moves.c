@@ -53,8 +53,7 @@ enum {
     STALL_MS = 1000,
 };
 
-/* Removes the members of `other` from `set`, and returns true if it had any. */
-static bool remove_slots(struct slot_set *set, const struct slot_set *other) {
+bool gossip_remove_slots(struct slot_set *set, const struct slot_set *other) {
     uint64_t removed = 0;
     for (size_t i = 0; i < COUNT_OF(set->words); i++) {
         removed |= set->words[i] & other->words[i];
@@ -118,7 +117,7 @@ void gossip_moves_begin_defense(struct gossip *g) {
 
 bool gossip_moves_has_only_claimed_slots(const struct gossip *g) {
     struct slot_set others = *gossip_node_slots(gossip_primary_of(g->myself));
-    remove_slots(&others, &g->moves.claimed);
+    gossip_remove_slots(&others, &g->moves.claimed);
     return g->settings.needs_acks && slot_set_is_empty(&others);
 }
 
@@ -143,7 +142,7 @@ void gossip_moves_claim(struct gossip *g, const struct slot_set *slots) {
     must(!gossip_is_replica(g->myself));
     gossip_moves_update(g); /* a slot that has just been lost must not be taken back with these */
     slot_set_add_all(&m->claimed, slots);
-    remove_slots(&m->paused, slots); /* I3 */
+    gossip_remove_slots(&m->paused, slots); /* I3 */
     m->is_claim_due = true;
     m->defense_count = 0;
     gossip_moves_revise(g);
@@ -198,7 +197,7 @@ void gossip_moves_tick(struct gossip *g) {
     if (m->is_claim_due || (g->settings.needs_acks && !is_in_touch))
         gossip_moves_begin_defense(g);
     else if (g->now_ms > m->defend_until_ms)
-        g->version += remove_slots(&m->claimed, gossip_node_slots(gossip_primary_of(g->myself)));
+        g->version += gossip_remove_slots(&m->claimed, gossip_node_slots(gossip_primary_of(g->myself)));
 }
 
 /* ---- the host's requests ---- */
@@ -244,11 +243,11 @@ uint64_t gossip_change_slots(struct gossip *g, const struct slot_change *change)
         m->paused = *change->slots;
         m->destination = peer;
         m->can_ask = change->can_ask;
-        remove_slots(&m->claimed, change->slots); /* I3 */
+        gossip_remove_slots(&m->claimed, change->slots); /* I3 */
         break;
     case SLOT_CHANGE_RESUME: m->paused = (struct slot_set){0}; break;
     case SLOT_CHANGE_RECEIVE:
-        if (!remove_slots(&m->kept, change->slots))
+        if (!gossip_remove_slots(&m->kept, change->slots))
             return m->revision;
         break;
     case SLOT_CHANGE_CLAIM: gossip_moves_claim(g, change->slots); return m->revision;
@@ -369,7 +368,7 @@ static void end_pause_for_own_shard(struct gossip *g) {
 static void inherit_record(struct gossip *g) {
     struct gossip_moves *m = &g->moves;
     struct slot_set missing = m->claimed;
-    remove_slots(&missing, gossip_node_slots(g->myself));
+    gossip_remove_slots(&missing, gossip_node_slots(g->myself));
     m->is_claim_due = !slot_set_is_empty(&missing);
     m->defense_count = 0;
     gossip_moves_begin_defense(g);
@@ -380,11 +379,11 @@ static void release_lost_slots(struct gossip *g) {
     struct gossip_moves *m = &g->moves;
     struct slot_set lost = m->owned, foreign = find_foreign_slots(g);
     m->owned = *gossip_node_slots(g->myself);
-    remove_slots(&lost, &m->owned);
-    remove_slots(&m->claimed, m->is_claim_due ? &lost : &foreign);
-    remove_slots(&m->released, &m->owned);
+    gossip_remove_slots(&lost, &m->owned);
+    gossip_remove_slots(&m->claimed, m->is_claim_due ? &lost : &foreign);
+    gossip_remove_slots(&m->released, &m->owned);
     slot_set_add_all(&m->released, &lost);
-    if (remove_slots(&m->paused, &foreign) || !slot_set_is_empty(&lost)) /* I2 */
+    if (gossip_remove_slots(&m->paused, &foreign) || !slot_set_is_empty(&lost)) /* I2 */
         gossip_moves_revise(g);
 }
 
@@ -404,6 +403,6 @@ void gossip_moves_update(struct gossip *g) {
     }
     if (m->is_claim_due && !g->settings.needs_acks)
         take_claimed_slots(g);
-    remove_slots(&m->kept, gossip_node_slots(gossip_primary_of(g->myself)));
+    gossip_remove_slots(&m->kept, gossip_node_slots(gossip_primary_of(g->myself)));
     dcheck(m->destination || slot_set_is_empty(&m->paused)); /* I7 */
 }

@@ -3,6 +3,9 @@
 
 #include "cluster/gossip/state.h"
 
+/* Removes the members of `other` from `set`, and returns true if it had any. */
+bool gossip_remove_slots(struct slot_set *set, const struct slot_set *other);
+
 /* Starts a new revision of the slot record. */
 void gossip_moves_revise(struct gossip *g);
 

@@ -45,14 +45,6 @@ bool gossip_ownership_bump_epoch(struct gossip *g) {
     return true;
 }
 
-/* Writes the claimed slots that we do not attribute to the node. */
-static void find_new_slots(const struct gossip_node *node, const struct bus_claim *claim,
-                           struct slot_set *slots_out) {
-    const struct slot_set *known = gossip_node_slots(node);
-    for (size_t i = 0; i < COUNT_OF(known->words); i++)
-        slots_out->words[i] = claim->slots.words[i] & ~known->words[i];
-}
-
 /* A slot that its owner stops claiming stays assigned, which keeps the cluster up until the next owner's claim arrives.
  * That claim then wins even if the old owner's epoch has grown in the meantime. */
 static void note_disowned(struct gossip *g, const struct gossip_node *owner, const struct bus_claim *claim) {
@@ -95,12 +87,12 @@ static void apply_claim(struct gossip *g, struct gossip_node *owner, const struc
     unsigned count_before = ours->slot_count;
     bool is_new = owner->slot_count == 0;
     bool may_have_keys = false; /* that a sync from the claimant would delete */
-    struct slot_set slots;
+    struct slot_set slots = claim->slots;
     gossip_node_make_primary(g, owner);
     gossip_raise_epoch(g, &owner->config_epoch, claim->epoch);
     gossip_raise_epoch(g, &g->current_epoch, claim->epoch);
     note_disowned(g, owner, claim);
-    find_new_slots(owner, claim, &slots);
+    gossip_remove_slots(&slots, gossip_node_slots(owner));
     SLOT_SET_EACH(slot, &slots) {
         if (!yields_to(g, slot, claim->epoch) || !gossip_moves_yield(g, slot, owner))
             continue;
@@ -133,9 +125,8 @@ void gossip_ownership_on_update(struct gossip *g, struct gossip_node *owner, con
 static void send_update(struct gossip *g, const struct gossip_node *to, const struct gossip_node *owner) {
     struct bus_packet packet = gossip_packet_of(g, BUS_UPDATE);
     memcpy(packet.subject, owner->id, BUS_ID_CHARS);
-    packet.update.epoch = owner->config_epoch;
-    for (size_t i = 0; i < COUNT_OF(owner->slots->words); i++)
-        packet.update.slots.words[i] = owner->slots->words[i] & ~g->disowned.words[i];
+    packet.update = (struct bus_claim){owner->config_epoch, *owner->slots};
+    gossip_remove_slots(&packet.update.slots, &g->disowned);
     gossip_link_send(to->outbound, &packet);
 }
 
@@ -144,7 +135,7 @@ bool gossip_ownership_refute(struct gossip *g, const struct gossip_node *sender,
     const struct gossip_node *claimant = gossip_primary_of(sender);
     struct slot_set slots = claim->slots;
     if (claimant->config_epoch <= claim->epoch)
-        find_new_slots(claimant, claim, &slots);
+        gossip_remove_slots(&slots, gossip_node_slots(claimant));
     SLOT_SET_EACH(slot, &slots) {
         const struct gossip_node *owner = g->owners[slot];
         if (owner && owner->config_epoch > claim->epoch && !slot_set_has(&g->disowned, slot)) {
