@@ -10,7 +10,7 @@ INVARIANTS = "test/rules/invariants.txt"
 DIRECTORIES = ("cluster/acceptor/", "cluster/gossip/", "cluster/replication/", "cluster/sentinel/", "shards/cluster/gossip/",
                "shards/cluster/sentinel/", "shards/replication/")
 UNTESTED = "untested"
-UNTESTED_MAX = 24
+UNTESTED_MAX = 15
 BUG_LISTS = ("shards/runtime/injected_bugs.h", "test/sim/sync_group.h")
 DEFINITION = re.compile(r"^(?:/\*| \*) +(I\d+)\b(?! of\b)", re.MULTILINE)
 ASSERTION = re.compile(r"\b(?:must|dcheck)\([^;]*;")

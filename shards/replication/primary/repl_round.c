@@ -168,6 +168,7 @@ static void merge_round(struct shard *shard, struct repl_round *round) {
             repl_replica_note_round(&session->replica, history->backlog.end - offset, repl_now_ms(shard));
     }
     dcheck(round->number > history->merged_round); /* I2 */
+    dcheck(atomic_load(&round->pending) == 0);     /* I3 */
     history->merged_round = round->number;
     primary->has_news = true;
     repl_export__note_round(shard);

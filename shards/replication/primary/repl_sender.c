@@ -274,6 +274,7 @@ static enum err send_out(struct repl_sender *sender, size_t *sent) {
 }
 
 void repl_sender__send_some(struct shard *shard, struct repl_sender *sender) {
+    dcheck(sender->set->first_round == 0 || sender == &sender->set->senders[shard->index]); /* I1 */
     bool was_empty = repl_sender__output_bytes(sender) == 0;
     size_t sent = 0;
     if (sender->out.refs != NULL || (sender->waiting.count != 0 && sender->out.len >= SENDER_BLOCK_BYTES))
@@ -334,6 +335,7 @@ static void on_sender_closed(struct shard *shard, struct message *message) {
 
 static void on_close(struct shard *shard, struct message *message) {
     struct repl_sender *sender = CONTAINER_OF(message, struct repl_sender, message);
+    dcheck(link_is_linked(&sender->link)); /* I2 */
     close_socket(sender);
     sender->is_closed = true;
     repl_wake(shard);

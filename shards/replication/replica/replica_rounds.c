@@ -280,6 +280,7 @@ static void on_apply(struct shard *shard, struct message *message) {
 /* Returns true if the task has ended its step. */
 static bool run_task(struct shard *shard, struct replica_task *task, bool may_route) {
     enum rounds_step step = task->rounds->step;
+    dcheck(task == task_of(task->rounds, shard->index)); /* I1 */
     if (step == ROUNDS_STEP_ROUTE && may_route)
         route_parts(shard, task);
     else if (step == ROUNDS_STEP_ROUTE)

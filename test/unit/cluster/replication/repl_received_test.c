@@ -83,3 +83,13 @@ Test(repl_received, a_changed_input_frame_is_read_within_its_bounds) {
     for (size_t i = 0; i < COUNT_OF(payloads); i++)
         buf_deinit(&payloads[i]);
 }
+
+Test(repl_received, a_stream_counts_only_in_the_segment_of_its_host) {
+    for (uint64_t index = 0; index < 4; index++) {
+        struct buf payload = {0};
+        repl_received_put_records(&payload, &(struct repl_received_records){.index = index},
+                                  buf_span_plain(BYTES_LIT("records")));
+        cr_assert_eq(read_input_frame(buf_bytes(&payload), 0, 0).is_malformed, index % 2 != 0);
+        buf_deinit(&payload);
+    }
+}

@@ -115,6 +115,23 @@ Test(repl_log, a_flush_inside_a_script_that_has_not_written_keeps_its_savepoint)
     repl_log_deinit(&log);
 }
 
+Test(repl_log, equal_places_are_merged_in_shard_order) {
+    struct repl_log logs[3];
+    struct buf_span records[3];
+    struct buf merged = {0};
+    for (unsigned i = 0; i < 3; i++) {
+        open_log(&logs[i]);
+        put_group(&logs[i], 1, 0, (char[]){(char)('a' + i), '\0'});
+        records[i] = repl_log_take_records(&logs[i], false);
+    }
+    (void)repl_merge(repl_sink_of_buf(&merged), records, 3, 0);
+    cr_assert(
+        bytes_equal(buf_bytes(&merged), BYTES_LIT("*1\r\n$1\r\na\r\n*1\r\n$1\r\nb\r\n*1\r\n$1\r\nc\r\n")));
+    buf_deinit(&merged);
+    for (unsigned i = 0; i < 3; i++)
+        repl_log_deinit(&logs[i]);
+}
+
 /* ---- the cut ---- */
 
 /* Multicast 1 has the shards 0 and 1, and multicast 2 the shards 1 and 2. `groups` is how many shard 0 has got. */
