@@ -2,6 +2,7 @@
 #include "core/base/dynarray.h"
 #include "core/base/link.h"
 #include "core/base/min_max.h"
+#include "core/base/num.h"
 
 #include <criterion/criterion.h>
 
@@ -92,4 +93,25 @@ Test(link, loops_visit_the_objects_in_order) {
     LINK_POP_EACH (struct digit, digit, &head, link)
         popped = popped * 10 + digit->value;
     cr_assert(popped == 13 && link_is_empty(&head));
+}
+
+Test(bytes, a_missing_last_field_differs_from_an_empty_one) {
+    struct bytes rest = BYTES_LIT("+a,");
+    cr_assert_not(bytes_take_prefix(&rest, "+a,b"));
+    cr_assert(bytes_take_prefix(&rest, "+"));
+    cr_assert(bytes_equal(bytes_take_field(&rest, ','), BYTES_LIT("a")));
+    cr_assert_not_null(rest.ptr);
+    for (int i = 0; i < 2; i++) {
+        cr_assert_eq(bytes_take_field(&rest, ',').len, 0);
+        cr_assert_null(rest.ptr);
+    }
+}
+
+Test(bytes, a_number_outside_its_range_is_not_written) {
+    int64_t value = 7;
+    cr_assert_not(num_parse_range(NUM_TEXT(-1), 0, 5, &value));
+    cr_assert_not(num_parse_range(NUM_TEXT(6), 0, 5, &value));
+    cr_assert_eq(value, 7);
+    cr_assert(num_parse_range(NUM_TEXT(INT64_MIN), INT64_MIN, INT64_MIN, &value));
+    cr_assert_eq(value, INT64_MIN);
 }
