@@ -61,7 +61,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size) {
         run_step(&w, &facts, at[0], &record);
         acceptor_update(&w, &facts);
         if (node_state_decode(bytes_of(at + 1, len - 1), 1, &state))
-            (void)node_state_judge(&state, &(struct node_data){.aof = {1, {1}}});
+            (void)node_state_judge(&state, &(struct node_data){.aof = {.count = 1, .segments = {1}}});
         state = (struct node_state){.acceptor = *acceptor_export(&w)};
         acceptor_note_saved(&w, acceptor_identity_of(&state.acceptor.record));
         struct elector e = {.needs_proof = true};
