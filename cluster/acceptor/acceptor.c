@@ -129,7 +129,7 @@ struct acceptor_record acceptor_publish(const struct acceptor *w) {
 
 const char *acceptor_fence(struct acceptor *w, uint64_t term) {
     struct acceptor_record *self = &w->kept.record;
-    if (self->promised == 0 || !acceptor_term_is_allowed(term, self->promised) || term == self->term)
+    if (!takes_part(w) || !acceptor_term_is_allowed(term, self->promised) || term == self->term)
         return NULL;
     if (!acceptor_term_is_plausible(term, self->promised)) /* I9 */
         return TOO_FAR_AHEAD;

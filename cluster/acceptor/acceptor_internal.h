@@ -21,6 +21,11 @@ static inline bool is_member(const struct acceptor *w) {
     return w->kept.record.count != 0;
 }
 
+/* True if the node promises the terms of elections. See elector_is_turned_off. */
+static inline bool takes_part(const struct acceptor *w) {
+    return w->kept.record.promised != 0 && w->kept.record.needed != 0;
+}
+
 static inline bool is_provisional(const struct acceptor_record *record) {
     return record->term > record->promised;
 }

@@ -55,7 +55,7 @@ static const char *support_primary(struct acceptor *w, const struct acceptor_rec
     const struct acceptor_record *self = &w->kept.record;
     if (primary->term == 0)
         return MAY_LACK_WRITES;
-    if (self->promised != 0 && acceptor_term_is_later(primary->promised, self->promised)) {
+    if (takes_part(w) && acceptor_term_is_later(primary->promised, self->promised)) {
         promise(w, primary->promised);
         w->owes_call = true;
     }

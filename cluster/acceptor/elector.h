@@ -45,6 +45,14 @@ struct elector {
     struct DYNARRAY(struct elector_node) nodes; /* the caller frees it */
 };
 
+/* True if `other` shows that min-replicas-to-ack was turned off after `record` was made. That begins a term, and a node
+ * that has heard of it promises no election's term. */
+static inline bool elector_is_turned_off(const struct acceptor_record *record,
+                                         const struct acceptor_record *other) {
+    return other->needed == 0 && other->group == record->group &&
+           acceptor_term_is_later(other->promised, record->promised) && record->promised != 0;
+}
+
 /* The pointers are owners. */
 struct elector_choice {
     void *candidate;      /* NULL: no node may be promoted */

@@ -17,6 +17,7 @@
  * promoted or saved, and no hello passes through it. */
 #include "cluster/sentinel/fencing.h"
 
+#include "cluster/acceptor/elector.h"
 #include "cluster/sentinel/address.h"
 #include "cluster/sentinel/event.h"
 #include "cluster/sentinel/group.h"
@@ -162,7 +163,13 @@ bool sentinel_fencing_is_foreign(const struct sentinel_node *node) {
 bool sentinel_fencing_is_needed(const struct sentinel_group *group) {
     for (size_t i = 0; i <= group->replicas.count; i++) {
         const struct sentinel_node *node = sentinel_group_node(group, i);
-        if (node->report.acceptor.needed != 0 && (node == group->primary || !node->sdown_at))
+        const struct acceptor_record *record = &node->report.acceptor;
+        bool is_on = record->needed != 0 && (node == group->primary || !node->sdown_at);
+        for (size_t k = 0; k <= group->replicas.count && is_on; k++) {
+            const struct sentinel_node *other = sentinel_group_node(group, k);
+            is_on = other->sdown_at || !elector_is_turned_off(record, &other->report.acceptor);
+        }
+        if (is_on)
             return true;
     }
     return false;

@@ -134,6 +134,17 @@ def test_a_replica_without_the_setting_does_not_enlarge_a_full_group(site):
     assert increment(await_failover(site, replicas)) == 2
 
 
+def test_outdated_records_hold_up_no_failover_after_the_setting_is_turned_off(site):
+    """Neither the sentinel nor the absent member hears of the change from the primary."""
+    old, new, away, sentinel = deploy(site, [], [], [*EVERYSEC, "replica-priority 0"])
+    wait_until(lambda: str(sentinel("SENTINEL", "INFO-CACHE", "m")).count("member_replicas:2") == 3)
+    assert away.terminate() == 0 and sentinel("SENTINEL", "DEBUG", "info-period", 600000) == "OK"
+    assert [node("CONFIG", "SET", "min-replicas-to-ack", 0) for node in (old, new)] == ["OK", "OK"]
+    wait_until(lambda: state(new)["member_replicas"] == "0")
+    old.kill()
+    assert sentinel("SENTINEL", "DEBUG", *FAST) == "OK" and await_failover(site, [new, away.start()]) is new
+
+
 def test_a_change_of_the_membership_closes_no_link(site):
     """The replica could not connect again, because its password has changed on the primary only."""
     lines = ["user copy on >old +psync +replconf +ping", "masteruser copy", "masterauth old"]
