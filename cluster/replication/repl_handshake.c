@@ -83,6 +83,7 @@ void repl_handshake_init(struct repl_handshake *h, const struct repl_handshake_o
         put_option(h, "capa", REPL_KEEPS_DATA_CAPABILITY);
     if (options->acceptor) /* last, for `check` */
         put_option(h, options->is_fetch ? "source" : "acceptor", options->acceptor);
+    h->is_fetch = options->is_fetch;
     h->check = options->check;
     h->ctx = options->ctx;
 
@@ -156,7 +157,7 @@ static enum repl_event fail(struct repl_handshake *h, const char *what, struct b
 /* A primary whose disk is failing may hold the only copy of the data. */
 static enum repl_event on_ping(struct repl_handshake *h, struct bytes line, struct buf *out) {
     if (line.ptr[0] != '+' && !bytes_take_prefix(&line, "-NOAUTH") && !bytes_take_prefix(&line, "-NOPERM") &&
-        !bytes_take_prefix(&line, "-MISCONF"))
+        !bytes_take_prefix(&line, "-MISCONF") && !(h->is_fetch && bytes_take_prefix(&line, "-MASTERDOWN")))
         return fail(h, "the primary refused PING", line);
     buf_put_bytes(out, buf_bytes(&h->options));
     h->state = h->has_auth ? REPL_HANDSHAKE_AUTH : REPL_HANDSHAKE_OPTIONS;

@@ -91,7 +91,7 @@ struct repl_handshake {
 
     /* Private. */
     struct buf options, psync; /* requests not sent yet */
-    bool has_auth;
+    bool has_auth, is_fetch;
     int option_replies;
     const char *(*check)(void *ctx, struct bytes reply);
     void *ctx;

@@ -13,6 +13,7 @@
 #include "shards/execute/scripts/scripting.h"
 #include "shards/execute/txn/multi.h"
 #include "shards/frontend/clients/accept.h"
+#include "shards/replication/role/replication.h"
 #include "shards/request/gate/gate.h"
 #include "shards/request/inflight/multi_batch.h"
 #include "shards/runtime/injected_bugs.h"
@@ -272,7 +273,8 @@ static bool admission_write(struct shard *shard, const struct conn *conn, const 
  * same reason it moves no slots. */
 static bool admission_stale(struct shard *shard, const struct conn *conn, const struct conn_request *request,
                             struct buf *error) {
-    if (LIKELY(!admission_gate_refuses(shard, CMD_STALE, 0, NULL)))
+    if (LIKELY(!admission_gate_refuses(shard, CMD_STALE, 0, NULL)) ||
+        (request->command->id == COMMAND_PSYNC && replication_is_fetching(conn)))
         return true;
     if (admission_gate_refuses(shard, CMD_STALE, admission_find_flags(shard, conn, request).of_all, error))
         return false;

@@ -72,6 +72,10 @@ void replication_deinit(struct shard *shard) {
 
 /* ---- calls that one side handles alone ---- */
 
+bool replication_is_fetching(const struct conn *conn) {
+    return shard_conn_of(conn)->repl_link != NULL && shard_conn_of(conn)->repl_link->peer.is_fetching;
+}
+
 void replication_tick(struct shard *shard) {
     repl_commit_tick(shard);
     repl_sender_tick(shard);

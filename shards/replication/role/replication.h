@@ -56,6 +56,9 @@ void replication_apply(struct shard *shard);
 /* The number of replicas among the shard's connections. The caller holds the baton. */
 unsigned replication_count_links(const struct shard *shard);
 
+/* True for the connection of a candidate, which may sync even from a stale replica. */
+bool replication_is_fetching(const struct conn *conn);
+
 /* Loads the shard's part of a full sync, if one is due. On its own thread, between event loop iterations. */
 void replication_load(struct shard *shard);
 

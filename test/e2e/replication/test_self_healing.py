@@ -101,7 +101,7 @@ def test_a_replica_stays_a_member_however_long_it_is_away(site):
 
 def test_a_candidate_fetches_from_a_replica_that_may_not_be_promoted(site):
     """Redis 8.8.0 loses the write that only that replica has."""
-    old, new, backup, sentinel = deploy(site, [], EVERYSEC, ["replica-priority 0"])
+    old, new, backup, sentinel = deploy(site, [], EVERYSEC, ["replica-priority 0", "replica-serve-stale-data no"])
     wait_for_aofs(old, 1)
     assert new.terminate() == 0 and increment(old) == 1
     old.kill()
