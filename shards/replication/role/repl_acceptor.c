@@ -80,13 +80,21 @@ static struct acceptor_follower follower_of(const struct server *server, struct 
     };
 }
 
+/* An AOF without keys is the true data, as of a queue that has run empty. A node that saves nothing may find the
+ * snapshot of an old full sync, which unlike a backup has a position. */
+static bool may_have_lost_data(const struct server *server) {
+    const struct loading *loaded = server->loading;
+    bool is_left_over = loaded->has_repl_offset && !config_keeps_data(server->config);
+    return (loaded->key_count == 0 || is_left_over) && loaded->aof_command_count == 0;
+}
+
 static ATTR_NOINLINE void start_acceptor(struct shard *shard, const struct acceptor_facts *facts) {
     struct server *server = shard->server;
     struct repl_acceptor *host = &server->repl.role->acceptor;
     repl_node_state__load(server->repl.role->state_file, &host->state, facts);
     if (host->decisions.shard != 0) /* the cluster has decided during the load */
         acceptor_apply_decisions(&host->state, &(struct acceptor_decisions){0}, &host->decisions);
-    if (facts->upstream == 0 && server->loading->key_count == 0)
+    if (facts->upstream == 0 && may_have_lost_data(server))
         host->empty_until_ms =
             facts->now_ms + (int64_t)config_replication(server->config)->repl_timeout * MS_PER_S;
     host->is_started = true;

@@ -44,7 +44,7 @@ struct loading {
     struct bytes repl_state; /* from replication_save_state; valid during FEATURE_RESUME */
     /* What the start has found, for the node's state file (docs/design/failover.md). Shard 0. */
     bool is_doubtful; /* the files are copies of those that a server has written, or writes were left out */
-    uint64_t key_count;
+    uint64_t key_count, aof_command_count;
     unsigned aof_end_count;        /* 0: no AOF was found */
     uint64_t aof_ends[SHARDS_MAX]; /* of its segments, as values of aof_position */
     struct loading_thread threads[SHARDS_MAX];

@@ -465,6 +465,7 @@ static void recovery_finish(struct recovery *r) {
                 keys += keyspace_count(server->shards[i]->engine.dbs[db]);
     double seconds = (double)(io_fresh_ns(server->shards[0]->io) - r->begun_ns) / NS_PER_S;
     server->loading->key_count = keys;
+    server->loading->aof_command_count = r->effects;
     server->loading->is_doubtful |= atomic_load(&server->loading->skipped) != 0;
     recovery__take_received(r);
     if (r->is_preload)

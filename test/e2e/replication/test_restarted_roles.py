@@ -97,23 +97,54 @@ def test_a_new_sentinel_that_is_given_a_former_primary_finds_its_successor(site)
     assert "+try-failover" not in sentinel.log_since_start()
 
 
-def test_a_cache_primary_that_crashes_is_replaced_and_empties_no_replica(site):
+@pytest.mark.parametrize("appendonly", ["no", "yes"])
+def test_a_cache_primary_that_crashes_is_replaced_and_empties_no_replica(site, appendonly):
     """It is back long before down-after-milliseconds. Redis 8.8.0 then empties all nodes."""
-    old, *replicas = nodes = deploy(site, [], [], [])
-    assert site.sentinels[0]("SENTINEL", "DEBUG", *FAST) == "OK"
-    assert old.client().pipeline("SET a 1", "WAIT 2 0") == ["OK", 2]
-    wait_until(lambda: all("failover_possible" in state(node) for node in replicas))
+    old, *_ = nodes = deploy_watched(site, [f"appendonly {appendonly}"], [], [])
     old.kill()
+    shutil.rmtree(old.data_dir / "appendonlydir", ignore_errors=True)
     old.start()
     wait_until(lambda: all(ask(node, "GET", "a") == b"1" for node in nodes) and state(old)["role"] == "slave")
 
 
+def deploy_watched(site, *lines_of_each):
+    """Returns the data nodes, once all have a key and know of the sentinel."""
+    primary, *replicas = nodes = deploy(site, *lines_of_each)
+    assert site.sentinels[0]("SENTINEL", "DEBUG", *FAST) == "OK"
+    assert primary.client().pipeline("SET a 1", f"WAIT {len(replicas)} 0") == ["OK", len(replicas)]
+    wait_until(lambda: all("failover_possible" in state(node) for node in replicas))
+    return nodes
+
+
+def test_a_primary_whose_aof_has_no_keys_keeps_the_writes_after_its_crash(site):
+    """So does Redis 8.8.0."""
+    primary, replica = deploy_watched(site, ["appendonly yes"], [])
+    assert primary.client().pipeline("DEL a", "WAIT 1 0") == [1, 1]
+    primary.kill()
+    assert primary.start()("SET", "b", 1) == "OK"
+    wait_until(lambda: ask(replica, "GET", "b") == b"1")
+
+
+def test_a_cache_primary_that_returns_with_the_snapshot_of_its_last_sync_is_replaced(site):
+    """Redis 8.8.0 takes all nodes back to that snapshot."""
+    first, second = nodes = deploy_watched(site, [], [])
+    second.kill()
+    (second.data_dir / "dump.rdb").unlink()
+    wait_for_replicas(first, second.start())
+    site.wait_for_discovery()
+    assert first.terminate() == 0
+    site.wait_for_primary(second)
+    wait_for_replicas(second, first.start())
+    assert ask(second, "SET", "a", 2) == "OK"
+    wait_until(lambda: ask(first, "GET", "a") == b"2" and "failover_possible" in state(first))
+    second.kill()
+    second.start()
+    wait_until(lambda: all(ask(node, "GET", "a") == b"2" for node in nodes))
+
+
 def test_an_operator_can_accept_the_empty_primary(site):
     """No sentinel is left to replace it. The result is that of Redis 8.8.0."""
-    primary, replica = deploy(site, [], [])
-    assert site.sentinels[0]("SENTINEL", "DEBUG", *FAST) == "OK"
-    assert primary.client().pipeline("SET a 1", "WAIT 1 0") == ["OK", 1]
-    wait_until(lambda: "failover_possible" in state(replica))
+    primary, replica = deploy_watched(site, [], [])
     for node in site.sentinels[0], primary:
         node.kill()
     primary.start()
