@@ -70,6 +70,10 @@ static const char *why_ineligible(const struct sentinel_node *node, bool is_prov
         return "is not known to be of this group";
     if (!is_proven && node->report.link_down_ms > link_down_max)
         return "has been without its primary for too long";
+    /* A primary that has returned empty refuses the replicas that have its former data. */
+    if (!is_proven && group->primary->report.is_superseded && group->failover.kind < FAILOVER_MANUAL &&
+        (node->report.is_link_up || node->report.link_down_ms < 0))
+        return "has no recent data";
     return sentinel_group_is_handing_over(group) ? why_unfit(node, is_proven) : NULL;
 }
 

@@ -142,6 +142,17 @@ def test_a_cache_primary_that_returns_with_the_snapshot_of_its_last_sync_is_repl
     wait_until(lambda: all(ask(node, "GET", "a") == b"2" for node in nodes))
 
 
+def test_a_preferred_replica_that_has_crashed_with_the_primary_is_not_promoted(site):
+    """Redis 8.8.0 empties all nodes."""
+    old, preferred, _ = nodes = deploy_watched(site, [], ["replica-priority 1"], [])
+    for node in old, preferred:
+        node.kill()
+    preferred.start()
+    wait_until(lambda: "+reboot slave" in site.sentinels[0].log_since_start())
+    old.start()
+    wait_until(lambda: all(ask(node, "GET", "a") == b"1" for node in nodes))
+
+
 def test_an_operator_can_accept_the_empty_primary(site):
     """No sentinel is left to replace it. The result is that of Redis 8.8.0."""
     primary, replica = deploy_watched(site, [], [])
