@@ -38,6 +38,7 @@
 #include "shards/storage/persistence/aof_rewrite.h"
 #include "shards/storage/persistence/aof_state.h"
 #include "shards/storage/persistence/aof_toggle.h"
+#include "shards/storage/persistence/rdb_save.h"
 #include "shards/storage/recovery/loading.h"
 
 #include <errno.h>
@@ -70,6 +71,8 @@ struct repl_node_state {
     struct slot_claim durable, writing, mirror;
     int64_t retry_at_ms; /* after a failure, until a write has succeeded; otherwise 0 */
     int64_t estimate_at_ms, ends_at_ms, check_at_ms;
+    uint64_t snapshot_events; /* the saves and full syncs that note_snapshot has seen */
+    int64_t snapshot_ns;      /* when the snapshot that it has seen was written */
     struct buf mirror_slot;
     struct acceptor_address last_primary; /* see repl_node_state__describe */
 
@@ -192,20 +195,24 @@ static uint64_t identify_aof(const struct server *server) {
     return crc64_feed(id, name, strlen(name));
 }
 
+static int64_t find_snapshot_ns(const struct server *server) {
+    struct stat status;
+    (void)!io_fs_stat(server->fs, config_snapshots(server->config)->dbfilename, &status);
+    return CLAMP(status.st_mtime, 0, (int64_t)UINT32_MAX) * NS_PER_S + status.st_mtim.tv_nsec;
+}
+
 /* A restarted primary continues under a new replication ID, so its files have the previous one. */
 static void describe_data(const struct server *server, struct node_data *data_out) {
     const struct repl_history *history = server->repl.history;
     const struct loading *loading = server->loading;
     bool is_renewed = history->previous_id_end >= 0;
-    struct stat status;
     *data_out = (struct node_data){.is_doubtful = loading->is_doubtful, .aof.count = loading->aof_end_count};
     data_out->aof.id = identify_aof(server);
     memcpy(data_out->aof.segments, loading->aof_ends, sizeof loading->aof_ends);
     if (history->is_active)
         memcpy(data_out->position.id, is_renewed ? history->previous_id : history->id, RUN_ID_CHARS);
     data_out->position.offset = is_renewed ? history->previous_id_end - 1 : history->backlog.end;
-    (void)!io_fs_stat(server->fs, config_snapshots(server->config)->dbfilename, &status);
-    data_out->saved_at_s = loading->key_count != 0 ? MAX_OF(status.st_mtime, 1) : 0;
+    data_out->saved_at_s = loading->key_count != 0 ? MAX_OF(find_snapshot_ns(server) / NS_PER_S, 1) : 0;
 }
 
 static struct slot_claim claim_of(const struct node_state *state) {
@@ -230,6 +237,7 @@ void repl_node_state__load(struct repl_node_state *file, struct acceptor *w,
     bool is_own_role = (origin == STATE_OWN || state->role.primary.port == 0) && state->role.port != 0 &&
                        state->role.port == config_replication_port(server->config);
     describe_data(server, &data);
+    file->snapshot_ns = find_snapshot_ns(server);
     data.is_doubtful |= origin == STATE_COPIED;
     enum node_verdict verdict = node_state_judge(state, &data);
     if (had_evidence && verdict == NODE_VERDICT_ESTIMATE)
@@ -355,6 +363,23 @@ static bool update_claim(struct repl_node_state *file, const struct acceptor *w,
     if (is_given_up && state->evidence != NODE_EVIDENCE_NONE)
         drop_evidence(state, claim);
     return false;
+}
+
+/* Without an AOF, the estimate is the position at the end of the last snapshot. A full sync may have kept none. */
+static void note_snapshot(struct repl_node_state *file, const struct acceptor *w) {
+    const struct server *server = file->server;
+    uint64_t events = server->save->saves + server->repl.history->adoptions;
+    if (events == file->snapshot_events || !acceptor_is_current(w) ||
+        file->state.evidence != NODE_EVIDENCE_NONE || config_aof(server->config)->appendonly)
+        return;
+    int64_t written_ns = find_snapshot_ns(server);
+    if (written_ns != file->snapshot_ns) {
+        file->state.acceptor.record = *acceptor_claim(w);
+        file->state.aof.count = 0;
+        file->is_due = true;
+    }
+    file->snapshot_events = events;
+    file->snapshot_ns = written_ns;
 }
 
 /* Completes file->state for a durable slot. */
@@ -514,6 +539,8 @@ static bool prepare_write(struct repl_node_state *file, struct acceptor *w, enum
     if (!file->is_busy && (file->retry_at_ms != 0 || is_misplaced(file, now_ms)))
         close_state(file);
     bool has_changed = update_claim(file, w, data);
+    if (data == ACCEPTOR_DATA_INTACT)
+        note_snapshot(file, w);
     file->is_due |= has_changed && file->state.evidence == NODE_EVIDENCE_AOF;
     if (file->state.evidence == NODE_EVIDENCE_MIRROR && file->fd >= 0 &&
         (has_changed || !is_position_of(file->mirror, &file->state.acceptor.record)))

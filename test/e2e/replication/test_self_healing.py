@@ -77,6 +77,18 @@ def test_the_best_data_wins_with_a_warning_once_all_members_have_answered(site):
     assert increment(await_failover(site, nodes)) == 2 and has_warned(site)
 
 
+def test_a_recent_snapshot_is_better_data_than_an_old_claim(site):
+    *nodes, _ = old, other, away, _ = deploy(site, *[["save 3600 1"]] * 3)
+    assert write_to_all(old, 2) == 1 and away.terminate() == 0 and increment(old) == 2
+    offset = int(state(other)["slave_repl_offset"])
+    assert other("SAVE") == "OK"
+    wait_until(lambda: int(saved_record(other)[4]) >= offset)
+    crash(old, other)
+    for node in nodes:
+        node.start()
+    assert increment(await_failover(site, nodes)) == 3 and has_warned(site)
+
+
 def test_a_stopping_primary_vouches_while_a_replica_waits_for_its_sync(site):
     """No node has persistence. Redis 8.8.0 returns empty, and empties the replicas."""
     old, new, syncing, sentinel = deploy(site, [], [], [])
