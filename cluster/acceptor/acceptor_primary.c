@@ -106,10 +106,11 @@ static bool is_standing(const struct acceptor *w) {
     return w->kept.record.promised == w->standing_term && w->standing_term != w->kept.record.term;
 }
 
-/* A primary without a claim does not fetch. Its files may be a backup, which an operator is about to accept. */
+/* A primary without a claim fetches only if it is empty. Its files may be a backup that an operator will accept. */
 static struct elector_choice choose_self(const struct acceptor *w, const struct elector *e) {
     struct elector_choice choice = elector_choose(e, w);
-    return choice.source != NULL && w->kept.record.term == 0 ? (struct elector_choice){0} : choice;
+    bool may_be_backup = w->kept.record.term == 0 && w->kept.record.offset != 0;
+    return choice.source != NULL && may_be_backup ? (struct elector_choice){0} : choice;
 }
 
 /* Stands only if it would win, because its promise disturbs any primary that has replaced it. */

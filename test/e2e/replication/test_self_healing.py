@@ -121,6 +121,15 @@ def test_a_candidate_fetches_from_a_replica_that_may_not_be_promoted(site):
     assert "+slave-fetch" in sentinel.log_since_start() and not has_warned(site)
 
 
+@pytest.mark.slow
+def test_an_empty_primary_fetches_if_no_replica_may_be_promoted(site):
+    """Redis 8.8.0 empties the replicas."""
+    primary, *_ = deploy(site, [], *[["replica-priority 0"]] * 2)
+    assert increment(primary) == 1
+    primary.kill()
+    assert increment(await_failover(site, [primary.start()])) == 2 and not has_warned(site)
+
+
 def test_a_cluster_replica_fetches_from_one_that_may_not_be_promoted(new_server):
     """Redis 8.8.0 loses the write that only that replica has."""
     old, *voters, new, backup = nodes = create_cluster(new_server, 3, 2, shards=1)

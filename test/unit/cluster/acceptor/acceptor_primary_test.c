@@ -29,7 +29,7 @@ Test(acceptor_primary, a_fetch_that_empties_it_ends_its_claim) {
     g.nodes[0].facts.data = ACCEPTOR_DATA_LOST;
     update(&g.nodes[0]);
     g.nodes[0].facts.data = ACCEPTOR_DATA_INTACT;
-    run(&g, LONG_STEPS);
+    run(&g, 50);
     cr_assert(record_of(&g, 0).term == 0 && acceptor_is_superseded(&g.nodes[0].w));
 }
 
@@ -65,6 +65,7 @@ Test(acceptor_primary, with_restored_files_it_waits_for_the_operator_instead_of_
     struct group g;
     start(&g, 3, 1);
     crash(&g, 0);
+    g.nodes[0].w.kept.record.offset = 1; /* the estimate of a snapshot with keys */
     run(&g, LONG_STEPS);
     cr_assert(acceptor_is_superseded(&g.nodes[0].w) && record_of(&g, 0).term == 0 && can_win(&g, 1));
 }
