@@ -130,6 +130,7 @@ enum node_verdict node_state_judge(struct node_state *state, const struct node_d
     struct acceptor_record *r = &state->acceptor.record;
     bool has_stopped = is_data_of_stop(&state->stop, &data->position);
     bool is_backed = state->evidence != NODE_EVIDENCE_NONE && reaches(&data->aof, &state->aof);
+    bool is_of_aof = data->aof.count != 0 && data->aof.id == state->aof.id;
     bool is_of_snapshot =
         state->stop.id[0] == '\0' && state->aof.count == 0 && data->saved_at_s != 0 && r->version != 0;
     if (has_stopped && r->offset == state->stop.offset)
@@ -147,7 +148,7 @@ enum node_verdict node_state_judge(struct node_state *state, const struct node_d
     if (r->term != 0)
         r->version = r->term;
     r->term = 0;
-    if (!has_stopped && data->aof.count == 0 && !is_of_snapshot) { /* only its age ranks the data */
+    if (r->offset == 0 || !(has_stopped || is_of_aof || is_of_snapshot)) { /* only its age ranks the data */
         r->version = 0;
         r->offset = r->count != 0 ? data->saved_at_s : 0;
     }

@@ -239,6 +239,8 @@ void repl_node_state__load(struct repl_node_state *file, struct acceptor *w,
     describe_data(server, &data);
     file->snapshot_ns = find_snapshot_ns(server);
     data.is_doubtful |= origin == STATE_COPIED;
+    if (origin == STATE_COPIED) /* presumably together with the AOF, so the estimate holds */
+        state->aof.id = data.aof.id;
     enum node_verdict verdict = node_state_judge(state, &data);
     if (had_evidence && verdict == NODE_VERDICT_ESTIMATE)
         logger_log(&server->logger, LOGLEVEL_WARNING,

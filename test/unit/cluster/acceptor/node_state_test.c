@@ -52,6 +52,7 @@ static const struct {
      {.is_doubtful = true, .aof = {2, {10, 20}, 0}},
      NODE_VERDICT_ESTIMATE,
      OFFSET},
+    {"another AOF", NODE_EVIDENCE_AOF, NO_STOP, {.aof = {2, {10, 20}, 1}}, NODE_VERDICT_ESTIMATE, 0},
     {"missing AOF", NODE_EVIDENCE_AOF, NO_STOP, {0}, NODE_VERDICT_ESTIMATE, 0},
     {"power cut", NODE_EVIDENCE_NONE, NO_STOP, {.aof = {2, {10, 20}, 0}}, NODE_VERDICT_ESTIMATE, OFFSET},
     {"periodic snapshot",
