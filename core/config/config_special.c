@@ -92,12 +92,12 @@ bool config_is_host(struct bytes text) {
 
 static bool replicaof_set(struct config *cfg, void *field, const struct bytes *args, size_t count,
                           enum config__source source, struct buf *error_out) {
-    (void)cfg;
     (void)source;
     count = effective_count(args, count);
     if (count != 0 && count != 2)
         return config__reject(error_out, "wrong number of arguments");
-    if (count == 2 && bytes_is_word(args[0], "no") && bytes_is_word(args[1], "one"))
+    cfg->says_no_one = count == 2 && bytes_is_word(args[0], "no") && bytes_is_word(args[1], "one");
+    if (cfg->says_no_one)
         count = 0;
     int64_t port;
     if (count == 2 && (!num_parse_int(args[1], &port) || port < 0 || port > 65535))

@@ -180,6 +180,7 @@ struct config {
     /* The `sentinel` lines, which cluster/sentinel interprets. config_copy leaves them out. */
     struct config_lines sentinel_lines;
     bool is_sentinel; /* started with --sentinel, or under a name that ends in -sentinel */
+    bool says_no_one; /* `replicaof` is empty because it was set so, and not by default */
 
     /* For config_find_external. Either may be NULL, and config_copy leaves them out. */
     char *start_dir; /* the directory that relative `include` paths start from, with a final slash */

@@ -256,7 +256,7 @@ void repl_node_state__load(struct repl_node_state *file, struct acceptor *w,
         release_name(server->fs, &file->path);
     struct acceptor_address last_primary = state->role.primary;
     repl_node_state__note_role(file);
-    if (is_own_role && server->repl.configured_role == 0)
+    if (is_own_role && server->repl.configured_role <= REPL_ROLE_NO_ONE)
         file->last_primary = last_primary;
 }
 

@@ -8,6 +8,9 @@
 
 #include "cluster/acceptor/node_state.h"
 
+/* The configured role of a node with `replicaof no one`. Without any `replicaof`, it is 0. */
+enum { REPL_ROLE_NO_ONE = 1 };
+
 struct repl_node_state;
 struct server;
 

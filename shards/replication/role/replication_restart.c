@@ -188,7 +188,7 @@ static void restore_setting(struct server *server, unsigned setting) {
 void replication_restore_role(struct server *server) {
     const struct config *config = server->config;
     struct node_state saved;
-    server->repl.configured_role = identify_role(config);
+    server->repl.configured_role = config->says_no_one ? REPL_ROLE_NO_ONE : identify_role(config);
     if (config->is_sentinel)
         return;
     repl_node_state__peek(server, &saved);

@@ -59,15 +59,16 @@ def test_a_rolling_restart_loses_nothing_if_the_configuration_cannot_be_rewritte
             assert ask(primary, "INCR", "a") == value
 
 
-def test_a_node_keeps_its_role_until_the_operator_edits_replicaof(site):
+@pytest.mark.parametrize("value, port", [("127.0.0.1 1", "1"), ("no one", None)])
+def test_a_node_keeps_its_role_until_the_operator_edits_replicaof(site, value, port):
     """Redis 8.8.0 keeps it by rewriting the file, so an edit wins there too."""
     old, new = swap_roles(site)
     assert state(old.start())["master_port"] == str(new.port) and state(new.start())["role"] == "master"
     assert "edit replicaof in the configuration" in old.log_since_start()
     for node in old, new:
         node.kill()
-    old.file.write_text(old.file.read_text() + "replicaof 127.0.0.1 1\n")
-    assert state(old.start())["master_port"] == "1" and state(new.start())["role"] == "master"
+    old.file.write_text(old.file.read_text() + f"replicaof {value}\n")
+    assert state(old.start()).get("master_port") == port and state(new.start())["role"] == "master"
 
 
 def damage(path):
