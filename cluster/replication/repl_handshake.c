@@ -31,8 +31,8 @@ static void put_version_capabilities(struct repl_handshake *h) {
     h->option_replies++;
 }
 
-/* Returns false if there is no password. */
-static bool put_auth(const struct config_replication *replication, struct buf *out) {
+bool repl_handshake_put_auth(const struct config *config, struct buf *out) {
+    const struct config_replication *replication = config_replication(config);
     struct bytes user = replication->masteruser ? bytes_cstr(replication->masteruser) : BYTES_NONE;
     if (replication->masterauth.len != 0)
         resp_auth_put(out, "AUTH", user, bytes_of(replication->masterauth.ptr, replication->masterauth.len));
@@ -58,7 +58,7 @@ void repl_handshake_init(struct repl_handshake *h, const struct repl_handshake_o
     int port = replication->replica_announce_port;
     *h = (struct repl_handshake){
         .total_bytes = -1, .streams = options->streams, .basalt_writer = REPL_NAMES_PEER_OTHER};
-    h->has_auth = put_auth(replication, &h->options);
+    h->has_auth = repl_handshake_put_auth(options->config, &h->options);
     put_option(h, "listening-port",
                NUM_TEXT(port != 0 ? port : config_replication_port(options->config)).ptr);
     if (replication->replica_announce_ip)
@@ -113,7 +113,7 @@ void repl_handshake_end_streams(struct repl_handshake *h, bool is_used, struct b
 
 unsigned repl_handshake_put_stream(const struct repl_handshake *h, const struct config *config,
                                    unsigned index, struct buf *out) {
-    bool has_auth = put_auth(config_replication(config), out);
+    bool has_auth = repl_handshake_put_auth(config, out);
     struct resp_out request = resp_command(out, 5, "REPLCONF");
     resp_pair(&request, "stream", bytes_cstr(h->token));
     resp_pair(&request, "index", NUM_TEXT(index));

@@ -130,3 +130,6 @@ unsigned repl_handshake_put_stream(const struct repl_handshake *h, const struct 
 
 /* Appends REPLCONF ACK, with FACK unless `fsynced` is negative. Only Basalt may be told `is_relaying` (repl_ack). */
 void repl_handshake_put_ack(struct buf *out, int64_t applied, int64_t fsynced, bool is_relaying);
+
+/* Appends AUTH with masteruser and masterauth. Returns false, and appends nothing, if there is no password. */
+bool repl_handshake_put_auth(const struct config *config, struct buf *out);

@@ -26,7 +26,7 @@
 
 #include <inttypes.h>
 
-enum { TICK_MIN_MS = 50, TICK_JITTER_MS = 50, LAST_PRIMARY_MS = 10000 };
+enum { TICK_MIN_MS = 50, TICK_JITTER_MS = 50 };
 
 static void update_clock(struct sentinel *s) {
     s->now = SENTINEL_CLOCK_START + s->env->now_ms(s->ctx);
@@ -80,20 +80,24 @@ void sentinel_request_save(struct sentinel *s) {
 }
 
 /* Basalt nodes keep their roles through a restart. A sentinel whose file is generated at each start does not, so it may
- * have been given a former primary. That node names its successor. If it runs as a primary again, it takes writes, so
- * the successor must turn up soon. */
-static void find_last_primary(struct sentinel_group *group) {
+ * have been given a former primary. It retraces the failovers, from each such node to its successor. Each step takes
+ * an epoch, as that failover did. So it outranks a peer that knows of fewer failovers, and no peer that knows of all.
+ * A successor that does not answer is then replaced like any primary. */
+static void retrace_failover(struct sentinel_group *group) {
     const struct sentinel_report *report = &group->primary->report;
-    if (group->config_epoch != 0 || group->has_found_primary || report->last_primary.port == 0 ||
-        !report->last_primary.ip[0] ||
-        (report->is_primary && group->sentinel->now - report->role_at > LAST_PRIMARY_MS))
+    if (group->config_epoch != group->retraced_epoch || !report->received_at ||
+        (report->has_other_primary && !report->upstream.ip[0]))
         return;
-    struct sentinel_node *node = sentinel_group_find_data_node(group, &report->last_primary);
-    if (!node && (node = sentinel_group_add_replica(group, &report->last_primary)))
-        node->is_unconfirmed = true;
-    group->has_found_primary = node && node->report.received_at && node->report.is_primary;
-    if (group->has_found_primary)
-        sentinel_group_switch(group, node);
+    group->retraced_epoch = -1;
+    if (!report->has_other_primary)
+        return;
+    group->primary->is_retraced = true;
+    struct sentinel_node *node = sentinel_group_find_data_node(group, &report->upstream);
+    if (node ? node->is_retraced : !(node = sentinel_group_add_replica(group, &report->upstream)))
+        return;
+    group->retraced_epoch = ++group->config_epoch;
+    sentinel_election_observe_epoch(group, group->config_epoch);
+    sentinel_group_switch(group, node);
 }
 
 static void tick_group(struct sentinel_group *group) {
@@ -101,7 +105,7 @@ static void tick_group(struct sentinel_group *group) {
     dcheck(group->sentinel->current_epoch >= group->config_epoch); /* I1 of state.h */
     dcheck(group->sentinel->current_epoch >= group->vote.epoch);
     dcheck(!group->failover.promoted == (group->failover.phase < FAILOVER_PROMOTE)); /* I2 of state.h */
-    find_last_primary(group);
+    retrace_failover(group);
     sentinel_handover_tick(group);
     if (!group->sentinel->tilt_at) {
         for (size_t i = 0; (node = sentinel_group_node(group, i)); i++)

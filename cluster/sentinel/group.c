@@ -19,7 +19,7 @@ static void reset_observations(struct sentinel_node *node) {
     node->report.role_at = node->report.upstream_at = node->group->sentinel->now;
     node->report.received_at = node->info_sent_at = node->hello_sent_at = node->rebooted_at = 0;
     node->sees_primary_down = false;
-    node->asked_at = 0;
+    node->asked_at = node->stray_at = 0;
 }
 
 static struct sentinel_node *node_new(struct sentinel_group *group, enum sentinel_role role,

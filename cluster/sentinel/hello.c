@@ -121,6 +121,23 @@ void sentinel_hello_receive(struct sentinel *s, struct bytes text) {
         adopt_config(peer, &primary, config_epoch);
 }
 
+/* A restarted node that no sentinel has found sends "host:port" to the primary of its configuration, which passes that
+ * on. Returns false for any other text. */
+static bool receive_introduction(struct sentinel_group *group, struct bytes text) {
+    struct acceptor_address named;
+    struct sentinel_address address;
+    struct sentinel_node *node;
+    if (!acceptor_address_parse(text, &named) || named.port == 0)
+        return false;
+    if (sentinel_address_parse(group->sentinel, bytes_cstr(named.host), NUM_TEXT(named.port), &address) &&
+        address.ip[0] && !sentinel_group_find_data_node(group, &address) &&
+        (node = sentinel_group_add_replica(group, &address))) {
+        node->stray_at = group->sentinel->now;
+        sentinel_event_notice(node, "+slave");
+    }
+    return true;
+}
+
 static void on_message(struct sentinel_node *node, struct bytes reply) {
     struct bytes count, kind, channel, text;
     struct sentinel *s = node->group->sentinel;
@@ -129,7 +146,8 @@ static void on_message(struct sentinel_node *node, struct bytes reply) {
         !bytes_is_word(kind, "message") || node->is_unconfirmed)
         return;
     if (!bytes_equal(channel, BYTES_LIT(SENTINEL_HANDOVER_CHANNEL))) {
-        sentinel_hello_receive(s, text);
+        if (!receive_introduction(node->group, text))
+            sentinel_hello_receive(s, text);
     } else if (node->handover == HANDOVER_NONE) {
         node->handover = HANDOVER_ANNOUNCED;
         sentinel_schedule_tick(s, s->now);

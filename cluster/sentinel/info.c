@@ -2,6 +2,7 @@
 #include "cluster/sentinel/info.h"
 
 #include "cluster/sentinel/address.h"
+#include "cluster/sentinel/election.h"
 #include "cluster/sentinel/event.h"
 #include "cluster/sentinel/group.h"
 #include "cluster/sentinel/parse.h"
@@ -75,11 +76,22 @@ static void discover_replicas(struct sentinel_node *node, struct bytes text) {
         discover_replica(node->group, next_line(&text));
 }
 
+/* True if this sentinel would know of any failover that is older than the restart of a node. */
+static bool hears_majority(const struct sentinel_group *group) {
+    const struct sentinel *s = group->sentinel;
+    int count = 1;
+    for (size_t i = 0; i < group->peers.count; i++)
+        count += s->now - group->peers.items[i]->hello_at <= s->timing.hello_ms * 3 / 2;
+    return count >= sentinel_election_majority(group) && group->vote.epoch <= group->config_epoch;
+}
+
 static void read_run_id(struct sentinel_node *node, struct bytes run_id) {
     bool has_changed = node->id[0] && !bytes_equal(bytes_cstr(node->id), run_id);
     if (!sentinel_parse_id(run_id, node->id) || !has_changed)
         return;
     node->rebooted_at = node->group->sentinel->now;
+    if (node->report.is_basalt && node->report.acceptor.id == 0 && hears_majority(node->group))
+        node->stray_at = node->rebooted_at;
     sentinel_event_notice(node, "+reboot");
 }
 
@@ -136,9 +148,7 @@ bool sentinel_info_read(struct sentinel_node *node, struct bytes reply) {
     report->good_replicas_needed = find_number(text, "good_replicas_needed:", INT32_MAX, 0);
     report->handover_offset = find_number(text, "handover_offset:", INT64_MAX, -1);
     (void)acceptor_record_parse(find_field(text, "acceptor:"), &report->acceptor);
-    if (!sentinel_address_parse(s, find_field(text, "last_master_host:"),
-                                find_field(text, "last_master_port:"), &report->last_primary))
-        report->last_primary.port = 0;
+    report->has_other_primary = !is_primary && find_field(text, "replicaof_overridden:").len != 0;
     read_run_id(node, find_field(text, "run_id:"));
     read_role(node, is_primary);
     if (!is_primary)

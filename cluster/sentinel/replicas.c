@@ -172,8 +172,10 @@ static bool is_worth_following(const struct sentinel_node *primary, const struct
 void sentinel_replica_repair(struct sentinel_node *node) {
     const struct sentinel_group *group = node->group;
     const struct sentinel *s = group->sentinel;
+    /* A stray that runs as a primary accepts writes that will be lost, and no newer configuration can justify it. */
+    bool is_stray = s->now - node->stray_at <= s->timing.hello_ms;
     /* A replaced primary under min-replicas-to-ack may fail PING until it is a replica. */
-    bool is_down = node->sdown_at && !(node->report.is_primary && node->report.acceptor.id != 0);
+    bool is_down = node->sdown_at && !is_stray && !(node->report.is_primary && node->report.acceptor.id != 0);
     /* A superseded node serves nobody, and only as a replica can it succeed a primary that is down too. */
     bool may_change = is_worth_following(group->primary, node) || node->report.is_superseded;
     if (sentinel_replica_follows(node, group->primary) || is_down || !may_change || node->is_unconfirmed)
@@ -186,8 +188,9 @@ void sentinel_replica_repair(struct sentinel_node *node) {
     bool is_awaited = group->primary->report.lacks_replicas && group->primary->report.acceptor.needed != 0;
     int64_t wait_ms = node->report.is_primary || is_awaited ? REPAIR_HELLO_PERIODS * s->timing.hello_ms
                                                             : group->failover_timeout_ms;
-    if (s->now - node->report.upstream_at <= wait_ms || s->now - node->up_at <= wait_ms ||
-        s->now - node->reconf_at < s->timing.info_ms)
+    bool must_wait = s->now - MAX_OF(node->report.upstream_at, node->up_at) <= wait_ms ||
+                     s->now - node->reconf_at < s->timing.info_ms;
+    if (must_wait && !is_stray)
         return;
     if (sentinel_replica_reconfigure(node, group->primary))
         sentinel_event_notice(node, node->report.is_primary ? "+convert-to-slave" : "+fix-slave-config");

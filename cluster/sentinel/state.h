@@ -85,11 +85,11 @@ struct sentinel_report {
     struct buf text;
     int64_t received_at;
     bool is_primary;
-    int64_t role_at;                      /* when is_primary last changed */
-    struct sentinel_address upstream;     /* the primary that a replica follows */
-    struct sentinel_address last_primary; /* that it followed before its restart; port 0: it reports none */
-    int64_t upstream_at;                  /* when upstream last changed */
-    bool is_link_up;                      /* a replica's replication link is up */
+    int64_t role_at;                  /* when is_primary last changed */
+    struct sentinel_address upstream; /* the primary that a replica follows */
+    bool has_other_primary;           /* it is a replica, but not of the primary in its configuration */
+    int64_t upstream_at;              /* when upstream last changed */
+    bool is_link_up;                  /* a replica's replication link is up */
     int64_t link_down_ms;
     int64_t priority; /* replica-priority: lower is preferred; 0: never promote */
     int64_t offset;
@@ -147,6 +147,8 @@ struct sentinel_node {
     /* Until then, the replicas of this former primary are discovered. INT64_MAX: it has not synced yet. */
     int64_t discovery_until;
     bool is_unconfirmed; /* only a membership has named its address: see fencing.c */
+    bool is_retraced;    /* retrace_failover has passed this node */
+    int64_t stray_at;    /* when it turned out that no recent failover has given it its role, or 0 */
     bool is_script_kill_sent;
     int64_t replconf_denied_at; /* when the last REPLCONF got NOPERM; 0: it did not */
     enum sentinel_reconf reconf;
@@ -218,7 +220,7 @@ struct sentinel_group {
     bool lacks_proof;    /* that forecast was a refusal under min-replicas-to-ack */
 
     uint64_t data_group;     /* the name that the data nodes give their group (fencing.c); 0: unknown */
-    bool has_found_primary;  /* see find_last_primary in entry.c */
+    int64_t retraced_epoch;  /* see retrace_failover in entry.c; -1: that has ended */
     bool has_sought_members; /* this process has added the members of a primary that lacked replicas */
 
     /* SENTINEL SET. */

@@ -318,7 +318,6 @@ bool repl_acceptor__is_regrouping(const struct shard *shard) {
 
 void repl_acceptor__describe(const struct server *server, struct buf *text) {
     struct acceptor_record record = repl_acceptor_record(server->shards[0]);
-    repl_node_state__describe(server->repl.role->state_file, text);
     if (record.id == 0)
         return;
     BUF_PUT_LIT(text, "acceptor:");

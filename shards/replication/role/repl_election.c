@@ -9,6 +9,7 @@
 #include "shards/replication/history/repl_wake.h"
 #include "shards/replication/primary/repl_primary_state.h"
 #include "shards/replication/role/repl_acceptor.h"
+#include "shards/replication/role/repl_introduction.h"
 #include "shards/replication/role/repl_role.h"
 #include "shards/replication/role/repl_sentinels.h"
 #include "shards/replication/role/replication.h"
@@ -18,9 +19,9 @@
 
 enum { DOUBT_LOG_MS = 10000, DENIAL_SIZE = 80 };
 
-/* The first two come from replicas, and the others from sentinels. */
-enum verb { VERB_ACCEPTOR, VERB_SOURCE, VERB_SUPERVISE, VERB_FENCE, VERB_FETCH, VERB_LEAD };
-static const char *const verbs[] = {"acceptor", "source", "supervise", "fence", "fetch", "lead"};
+/* The first three come from replicas, and the others from sentinels. */
+enum verb { VERB_INTRODUCE, VERB_ACCEPTOR, VERB_SOURCE, VERB_SUPERVISE, VERB_FENCE, VERB_FETCH, VERB_LEAD };
+static const char *const verbs[] = {"introduce", "acceptor", "source", "supervise", "fence", "fetch", "lead"};
 
 struct election_command {
     enum verb verb;
@@ -38,18 +39,19 @@ struct outcome {
     struct acceptor_ticket ticket;
 };
 
-/* A node announces the same address as a primary and as a replica. Without replica-announce-ip, that is the local
- * address of a connection to another node. */
+struct acceptor_address repl_election__own_address(const struct config *config, const char *local_ip) {
+    const char *ip = config_replication(config)->replica_announce_ip;
+    int port = config_replication(config)->replica_announce_port;
+    return acceptor_address_of(bytes_cstr(ip != NULL ? ip : local_ip),
+                               port != 0 ? port : config_replication_port(config));
+}
+
 static void announce_address(struct shard *shard, struct acceptor *w,
                              const struct election_command *command) {
     struct repl_election *election = &shard->server->repl.role->election;
-    const struct config *config = shard->engine.config;
-    const char *ip = config_replication(config)->replica_announce_ip;
-    int port = config_replication(config)->replica_announce_port;
     if (election->local_host[0] == '\0')
         memcpy(election->local_host, command->local_host, sizeof election->local_host);
-    struct acceptor_address address = acceptor_address_of(bytes_cstr(ip != NULL ? ip : election->local_host),
-                                                          port != 0 ? port : config_replication_port(config));
+    struct acceptor_address address = repl_election__own_address(shard->engine.config, election->local_host);
     acceptor_set_address(w, &address);
 }
 
@@ -69,6 +71,7 @@ static const char *lead(struct shard *shard, struct acceptor *w, uint64_t term) 
 static void run_verb(struct shard *shard, struct acceptor *w, const struct election_command *command,
                      struct outcome *outcome) {
     switch (command->verb) {
+    case VERB_INTRODUCE: break; /* comes to shard 0 only to be denied */
     case VERB_ACCEPTOR:
         announce_address(shard, w, command);
         outcome->answer = acceptor_answer(w, &command->call, &outcome->ticket, &outcome->doubt);
@@ -135,6 +138,8 @@ static void finish_command(struct shard *shard, struct scatter_gather *gather, s
 }
 
 static bool parse_command(struct bytes text, struct election_command *command) {
+    if (command->verb == VERB_INTRODUCE)
+        return acceptor_address_parse(text, &command->source) && command->source.port != 0;
     if (command->verb <= VERB_SOURCE)
         return acceptor_record_parse(text, &command->call);
     if (command->verb == VERB_SUPERVISE)
@@ -173,6 +178,9 @@ bool repl_election__command(struct exec *x) {
     snprintf(command.sender, sizeof command.sender, "%s", x->conn->addr);
     if (x->conn->laddr[0] != '/') /* not a UNIX socket */
         repl_peer_copy_host(x->conn->laddr, command.local_host, sizeof command.local_host);
-    scatter_gather_start(x, &ops, memcpy(mem_alloc(sizeof command), &command, sizeof command));
+    if (command.verb == VERB_INTRODUCE && command.denial[0] == '\0')
+        repl_introduction__relay(x);
+    else
+        scatter_gather_start(x, &ops, memcpy(mem_alloc(sizeof command), &command, sizeof command));
     return true;
 }

@@ -2,14 +2,17 @@
  *
  *   REPLCONF ACCEPTOR record   in a replica's handshake; the reply is "+primary record" or "+replica record"
  *   REPLCONF SOURCE record     instead, from a candidate that fetches; the reply is "+source offset record"
+ *   REPLCONF INTRODUCE address see repl_introduction.h
  *   REPLCONF SUPERVISE yes     from a sentinel, as are the next three, whose result it reads in INFO's `acceptor` line
  *   REPLCONF FENCE term
  *   REPLCONF FETCH term@host:port
  *   REPLCONF LEAD term */
 #pragma once
 
+#include "cluster/acceptor/acceptor_record.h"
 #include "net/conn.h"
 
+struct config;
 struct exec;
 
 /* Private; starts as all zeros. It belongs to the holder of shard 0's baton. */
@@ -20,3 +23,7 @@ struct repl_election {
 
 /* On any shard. Returns false, without a reply, unless this REPLCONF is one of the above. */
 bool repl_election__command(struct exec *x);
+
+/* The address that the node announces, as a primary and as a replica. Without replica-announce-ip, its host is
+ * `local_ip`, the local address of a connection to another node. */
+struct acceptor_address repl_election__own_address(const struct config *config, const char *local_ip);

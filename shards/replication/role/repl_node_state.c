@@ -74,7 +74,6 @@ struct repl_node_state {
     uint64_t snapshot_events; /* the saves and full syncs that note_snapshot has seen */
     int64_t snapshot_ns;      /* when the snapshot that it has seen was written */
     struct buf mirror_slot;
-    struct acceptor_address last_primary; /* see repl_node_state__describe */
 
     bool is_busy, is_creating; /* a write runs, and owns the remaining fields */
     struct state_path path;
@@ -254,10 +253,7 @@ void repl_node_state__load(struct repl_node_state *file, struct acceptor *w,
     file->is_used = is_own_role || state->acceptor.record.group != 0;
     if (!file->is_used)
         release_name(server->fs, &file->path);
-    struct acceptor_address last_primary = state->role.primary;
     repl_node_state__note_role(file);
-    if (is_own_role && server->repl.configured_role <= REPL_ROLE_NO_ONE)
-        file->last_primary = last_primary;
 }
 
 /* ---- the next record ---- */
@@ -276,14 +272,7 @@ void repl_node_state__note_role(struct repl_node_state *file) {
     role->configured = server->repl.configured_role;
     bool has_role = server->gossip == NULL && is_replica == (role->primary.port != 0);
     role->port = has_role ? config_replication_port(server->config) : 0;
-    file->last_primary.port = 0;
     file->is_due = true;
-}
-
-void repl_node_state__describe(const struct repl_node_state *file, struct buf *text) {
-    if (file->last_primary.port != 0)
-        buf_printf(text, "last_master_host:%s\r\nlast_master_port:%d\r\n", file->last_primary.host,
-                   file->last_primary.port);
 }
 
 bool repl_node_state__is_used(const struct repl_node_state *file) {

@@ -8,9 +8,6 @@
 
 #include "cluster/acceptor/node_state.h"
 
-/* The configured role of a node with `replicaof no one`. Without any `replicaof`, it is 0. */
-enum { REPL_ROLE_NO_ONE = 1 };
-
 struct repl_node_state;
 struct server;
 
@@ -30,10 +27,6 @@ void repl_node_state__keep_role(struct repl_node_state *file);
 
 /* Call when the role, or the role in the configuration, has changed. */
 void repl_node_state__note_role(struct repl_node_state *file);
-
-/* For a node that is configured as a primary, but was a replica when it last ran: appends INFO's lines with the primary
- * that it had then, until its role changes. */
-void repl_node_state__describe(const struct repl_node_state *file, struct buf *text);
 
 /* False if repl_node_state__run would do nothing for an acceptor that is not active. */
 bool repl_node_state__is_used(const struct repl_node_state *file);

@@ -40,6 +40,7 @@
 #include "shards/replication/replica/replica_load.h"
 #include "shards/replication/replica/replica_state.h"
 #include "shards/replication/role/repl_acceptor.h"
+#include "shards/replication/role/repl_introduction.h"
 #include "shards/replication/role/repl_node_state.h"
 #include "shards/request/gate/gate.h"
 #include "shards/request/gate/gate_cause.h"
@@ -73,6 +74,7 @@ void repl_role__deinit(struct server *server) {
     buf_deinit(&server->repl.role->sentinels.refusal);
     pthread_mutex_destroy(&server->repl.role->sentinels.mutex);
     repl_node_state__free(server->repl.role->state_file);
+    mem_free(server->repl.introduction);
     mem_free(server->repl.role);
 }
 
@@ -143,6 +145,7 @@ static void publish_role(struct server *server) {
     logger_log(&server->logger, LOGLEVEL_NOTICE, "Role changed: replica of %.*s", (int)value.len, value.ptr);
     buf_deinit(&value);
     server_set_primary(server, replica->host, replica->port);
+    repl_introduction__cancel(server);
     repl_node_state__note_role(server->repl.role->state_file);
 }
 

@@ -24,6 +24,7 @@
 #include "shards/replication/replica/replica_streams.h"
 #include "shards/replication/role/repl_acceptor.h"
 #include "shards/replication/role/repl_handover.h"
+#include "shards/replication/role/repl_introduction.h"
 #include "shards/replication/role/repl_node_state.h"
 #include "shards/replication/role/repl_role.h"
 #include "shards/replication/role/repl_sentinels.h"
@@ -80,16 +81,17 @@ void replication_tick(struct shard *shard) {
     repl_commit_tick(shard);
     repl_sender_tick(shard);
     replica_streams_trim(shard);
-    if (shard->index == 0 && shard->engine.names != NULL)
+    if (shard->index != 0)
+        return;
+    if (shard->engine.names != NULL)
         repl_history_age_conflicts(shard->server->repl.history, repl_now_ms(shard),
                                    (int64_t)config_replication(shard->engine.config)->repl_timeout *
                                        MS_PER_S);
-    if (shard->index == 0)
-        shard->server->repl.replica->log.is_position_due = true;
-    /* A sentinel with a generated file may be given this node, and then needs its last primary. */
-    if (shard->index == 0 && atomic_load(&shard->server->is_replica) &&
-        repl_sentinels__are_watching(shard->server))
+    shard->server->repl.replica->log.is_position_due = true;
+    /* Under Basalt's sentinels, a replica also keeps a role that an operator has given it. */
+    if (atomic_load(&shard->server->is_replica) && repl_sentinels__are_watching(shard->server))
         repl_node_state__keep_role(shard->server->repl.role->state_file);
+    (void)repl_introduction__tick(shard);
 }
 
 int64_t replication_due_ms(const struct shard *shard) {
@@ -237,6 +239,7 @@ void replication_stop(struct shard *shard) {
     replica->source.port = 0;
     replica_set_target(replica, REPLICA_TARGET_CHANGED);
     repl_wake(shard);
+    SHARD_WAIT_UNTIL(shard, !repl_introduction__tick(shard));
     SHARD_WAIT_UNTIL(shard, replica->state == REPLICA_LINK_DOWN && role->state == REPL_ROLE_STEADY &&
                                 replica->resolver.pending == 0 && link_is_empty(&replica->sockets.all));
     repl_primary_drop_all(shard, NULL);
@@ -318,6 +321,8 @@ void replication_describe(const struct server *server, struct buf *text) {
     repl_acceptor__describe(server, text);
     if (repl_handover_offset(server) >= 0 && !atomic_load(&server->is_replica))
         buf_printf(text, "handover_offset:%" PRId64 "\r\n", repl_handover_offset(server));
+    if (replication_has_other_primary(server))
+        BUF_PUT_LIT(text, "replicaof_overridden:1\r\n");
     buf_printf(text, "repl_persistent:%d\r\n", config_keeps_data(server->config));
     if (config_replication(server->config)->min_replicas_to_write != 0 &&
         config_replication(server->config)->min_replicas_max_lag != 0)

@@ -32,6 +32,9 @@ void replication_keep_role(struct server *server);
 /* Records that the configuration file now has the current role. The caller holds shard 0's baton. */
 void replication_note_configured_role(struct server *server);
 
+/* True for a standalone replica whose configuration names another primary, or none. */
+bool replication_has_other_primary(const struct server *server);
+
 /* ---- every shard ---- */
 
 /* Create and free the shard's replication state, and for shard 0 the server's. No thread is running. */

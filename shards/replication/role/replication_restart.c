@@ -20,6 +20,7 @@
 #include "shards/replication/replica/replica_apply.h"
 #include "shards/replication/replica/replica_load.h"
 #include "shards/replication/replica/replica_state.h"
+#include "shards/replication/role/repl_introduction.h"
 #include "shards/replication/role/repl_node_state.h"
 #include "shards/replication/role/repl_role.h"
 #include "shards/replication/role/replication.h"
@@ -154,6 +155,9 @@ static void override_directive(struct server *server, const char *name, struct b
     must(is_valid);
 }
 
+/* The configured role of a node with `replicaof no one`. Without any `replicaof`, it is 0. */
+enum { REPL_ROLE_NO_ONE = 1 };
+
 static uint64_t identify_role(const struct config *config) {
     const struct config_list *replicaof = &config_replication(config)->replicaof;
     uint64_t id = 0;
@@ -168,8 +172,12 @@ static void restore_primary(struct server *server, const struct node_role *role)
         buf_printf(&value, "%s %d", role->primary.host, role->primary.port);
     else
         BUF_PUT_LIT(&value, "no one");
+    uint64_t configured = identify_role(server->config);
+    repl_introduction__begin(server);
     override_directive(server, "replicaof", buf_bytes(&value));
-    if (identify_role(server->config) != role->configured)
+    if (identify_role(server->config) == configured)
+        repl_introduction__cancel(server);
+    else
         logger_log(&server->logger, LOGLEVEL_NOTICE,
                    "Continuing with replicaof %.*s, the role that this node has last had. To change that, "
                    "send REPLICAOF, or edit replicaof in the configuration.",
@@ -208,7 +216,13 @@ void replication_keep_role(struct server *server) {
     repl_wake(server->shards[0]);
 }
 
+bool replication_has_other_primary(const struct server *server) {
+    return server->gossip == NULL && config_replication(server->config)->replicaof.count != 0 &&
+           identify_role(server->config) != server->repl.configured_role;
+}
+
 void replication_note_configured_role(struct server *server) {
+    repl_introduction__cancel(server);
     server->repl.configured_role = identify_role(server->config);
     repl_node_state__note_role(server->repl.role->state_file);
 }

@@ -98,6 +98,53 @@ def test_a_new_sentinel_that_is_given_a_former_primary_finds_its_successor(site)
     assert "+try-failover" not in sentinel.log_since_start()
 
 
+def test_a_new_sentinel_retraces_several_failovers_of_running_nodes(site):
+    first, second, third = (site.add_data("shards 1", program=None) for _ in range(3))
+    assert third("REPLICAOF", "NO", "ONE") == second("REPLICAOF", "127.0.0.1", third.port) == first("REPLICAOF", "127.0.0.1", second.port) == "OK"
+    sentinel = site.add_sentinel(quorum=1)
+    site.wait_for_primary(third)
+    assert sentinel.master()["config-epoch"] == "2"
+
+
+def test_a_new_sentinel_promotes_a_former_primary_whose_successor_never_answers(site):
+    """All addresses may have changed. With generated files, Redis 8.8.0 starts in the configured roles."""
+    old, _ = swap_roles(site)
+    old.start()
+    site.add_sentinel(quorum=1)
+    site.detect_quickly()
+    wait_until(lambda: ask(old, "SET", "a", 1) == "OK", seconds=90)
+
+
+@pytest.mark.slow
+def test_a_node_that_new_sentinels_cannot_find_introduces_itself(site):
+    """With generated files, Redis 8.8.0 starts in the configured roles, and keeps the first node's writes."""
+    old, new = swap_roles(site)
+    old.file.write_text(old.file.read_text() + "replicaof no one\n")
+    assert old.start()("SET", "a", 1) == "OK" and state(new.start())["role"] == "master"
+    sentinel = site.add_sentinel(quorum=1)
+    wait_for_replicas(old, new)
+    assert named_port(sentinel) == old.port and ask(new, "GET", "a") == b"1"
+
+
+def test_only_a_replica_s_user_may_introduce_a_node_and_cannot_forge_a_hello(new_server):
+    client = new_server().client()
+    assert client("REPLCONF", "INTRODUCE", "127.0.0.1:1") == "OK"
+    assert client("REPLCONF", "INTRODUCE", "127.0.0.1,1,a:1").code == "ERR"
+    assert client("ACL", "SETUSER", "default", "-psync") == "OK"
+    assert client("REPLCONF", "INTRODUCE", "127.0.0.1:1").code == "NOPERM"
+
+
+def test_a_former_primary_that_has_lost_its_state_file_is_made_a_replica_at_once(site):
+    """Redis 8.8.0 has the role in its configuration file, and so accepts no write that would be lost."""
+    old, new = deploy(site, [], [])
+    [sentinel] = site.sentinels
+    assert old.terminate() == 0
+    wait_until(lambda: (primary := sentinel.master())["port"] == str(new.port) and int(primary["info-refresh"]) > 0)
+    assert sentinel("SENTINEL", "DEBUG", "ping-period", 100, "publish-period", 600000) == "OK"
+    (old.data_dir / STATE_FILE).unlink()
+    wait_for_replicas(new, old.start())
+
+
 @pytest.mark.parametrize("appendonly", ["no", "yes"])
 def test_a_cache_primary_that_crashes_is_replaced_and_empties_no_replica(site, appendonly):
     """It is back long before down-after-milliseconds. Redis 8.8.0 then empties all nodes."""

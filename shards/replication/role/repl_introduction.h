@@ -1,0 +1,25 @@
+/* repl_introduction.h: makes a restarted node known to sentinels that have forgotten its role (docs/design/failover.md).
+ *
+ * Sentinels find nodes only through their primary. A node whose recorded role overrides its `replicaof` does not
+ * connect there. So until a sentinel has found it, it sends this to the primary of its configuration:
+ *
+ *   REPLCONF INTRODUCE host:port   the receiver passes the address on to its subscribers of SENTINEL_HELLO_CHANNEL */
+#pragma once
+
+#include <stdbool.h>
+
+struct exec;
+struct server;
+struct shard;
+
+/* Before the shards start, and before `replicaof` is overridden. Does nothing if that names no primary. */
+void repl_introduction__begin(struct server *server);
+
+/* On shard 0's thread: repeats the command if it is due. Returns false once the introduction has ended. */
+bool repl_introduction__tick(struct shard *shard);
+
+/* Ends the introduction, if any, at the next tick. The caller holds shard 0's baton. */
+void repl_introduction__cancel(struct server *server);
+
+/* On any shard: runs the command, whose syntax and permissions have been checked. */
+void repl_introduction__relay(struct exec *x);
