@@ -22,6 +22,7 @@
 #include "cluster/sentinel/event.h"
 #include "cluster/sentinel/group.h"
 #include "cluster/sentinel/link.h"
+#include "cluster/sentinel/replicas.h"
 
 #include <inttypes.h>
 #include <stdio.h>
@@ -50,8 +51,16 @@ static bool send_term(struct sentinel_node *node, const char *option) {
     return sentinel_fencing_send(node, option, term);
 }
 
+/* Nodes that have all lost their files take their configured roles, and no failover is possible before they have a
+ * membership. An absent node may still have the former group's data. */
 void sentinel_fencing_supervise(struct sentinel_node *primary) {
+    const struct sentinel_group *group = primary->group;
     const struct sentinel_report *report = &primary->report;
+    for (size_t i = 0; primary != group->primary && i <= group->replicas.count; i++) {
+        const struct sentinel_node *node = sentinel_group_node(group, i);
+        if (node != primary && !(node->report.is_link_up && sentinel_replica_follows(node, primary)))
+            return;
+    }
     if (report->is_primary && report->acceptor.needed != 0 && report->acceptor.promised == 0)
         (void)sentinel_fencing_send(primary, "SUPERVISE", "yes");
 }

@@ -4,7 +4,8 @@
 
 #include "cluster/sentinel/state.h"
 
-/* Called with a fresh report of the primary: asks it to keep a membership, if it needs one and has none. */
+/* Called with a fresh report of a node. If it is the group's primary, or all other nodes follow it, asks it to keep a
+ * membership, if it needs one and has none. */
 void sentinel_fencing_supervise(struct sentinel_node *primary);
 
 /* Called with every fresh report. Notes the name of the data nodes' group. While the primary is down or being replaced,

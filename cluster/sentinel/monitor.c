@@ -38,7 +38,7 @@ static void on_ping_reply(struct sentinel_node *node, struct bytes reply) {
         node->is_script_kill_sent = true;
         sentinel_link_send(link, node, NULL, SENTINEL_ARGS("SCRIPT", "KILL"));
     }
-    if (was_ok != (link->ping_reply_at == link->ping_ok_at) && node->report.is_basalt)
+    if ((!was_ok || link->ping_reply_at != link->ping_ok_at) && node->report.is_basalt)
         node->info_sent_at = 0; /* it may show that the node is superseded, or no longer is */
 }
 
@@ -54,8 +54,7 @@ static void on_info_reply(struct sentinel_node *node, struct bytes reply) {
         return;
     if (node->role == SENTINEL_REPLICA)
         sentinel_replica_repair(node);
-    else
-        sentinel_fencing_supervise(node);
+    sentinel_fencing_supervise(node);
 }
 
 static int64_t ping_period_ms(const struct sentinel_group *group) {

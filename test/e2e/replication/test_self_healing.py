@@ -207,3 +207,31 @@ def test_a_crashed_primary_of_a_cluster_with_two_shards_votes_for_its_successor(
     wait_until(lambda: all(b"disconnected" not in node("CLUSTER", "NODES") for node in nodes))  # or a vote could be lost
     assert old("CONFIG", "SET", "cluster-node-timeout", 500) == "OK"
     wait_until(lambda: new("GET", "b") == b"1", seconds=90)
+
+
+def test_a_group_that_has_lost_all_files_heals_although_the_sentinel_names_a_replica(site):
+    *nodes, sentinel = old, new, _, _ = deploy(site, [], [], ["replica-priority 0"])
+    old.kill()
+    await_failover(site, [new])
+    crash(sentinel, *nodes[1:])
+    for node in nodes:
+        (node.data_dir / "group-dump.rdb.state").unlink()
+    start_all(site)
+    site.detect_quickly()
+    wait_until(lambda: any(sentinel.master()["port"] == str(node.port) and ask(node, "SET", "a", 1) == "OK" for node in nodes), seconds=90)
+
+
+def test_a_crashed_primary_is_replaced_as_soon_as_it_has_loaded(site):
+    """No timeout of the sentinel ends during the test."""
+    old, *replicas, sentinel = deploy(site, [], [], [])
+    assert increment(old) == 1 and old("MSET", *range(20000)) == old("SAVE") == "OK"
+    assert sentinel("SENTINEL", "SET", "m", "down-after-milliseconds", 600000) == "OK"
+    wait_until(lambda: state(old).get("failover_possible") == "1")  # after a refusal, the sentinel would poll
+    assert sentinel("SENTINEL", "DEBUG", "info-period", 600000, "publish-period", 600000) == "OK"
+    old.kill()
+    old.flags = ["--key-load-delay", "50000"]
+    old.start(wait=False)
+    wait_until(lambda: "+reboot master" in sentinel.log_since_start())
+    wait_until(lambda: int((seen := sentinel.master())["last-ok-ping-reply"]) > 1000 > int(seen["last-ping-reply"]))
+    assert old("CONFIG", "SET", "key-load-delay", 0) == "OK"
+    wait_until(lambda: any(state(node)["role"] == "master" for node in replicas))
