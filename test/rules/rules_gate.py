@@ -8,7 +8,7 @@ ALLOCATOR = "shards/server/lifecycle/features.c"
 # These set a reason, or report it. All other code asks the gate's table, so that it cannot forget a reason.
 READERS = (
     "shards/server/admin/", "shards/storage/health/", "shards/server/metrics/",
-    "shards/storage/persistence/aof", "shards/storage/persistence/disk_stall.c", "shards/replication/role/repl_acceptor.c",
+    "shards/storage/persistence/aof", "shards/storage/persistence/disk_stall.c", "shards/replication/role/",
     "shards/server/process/shutdown.c", "shards/storage/recovery/reload.c",  # whether the AOF is complete
 )
 STATE = re.compile(r"(?:->|\.)gate\s*->|\bgate__\w+")

@@ -544,6 +544,8 @@ static enum gate_verdict route_admit(struct shard *shard, struct conn *conn,
             verdict = route_admit_here(shard, conn, r, admission_redirect_flags(shard, conn, parsed));
         if (verdict != GATE_RUN || admission_check_server(shard, conn, parsed, &error))
             return verdict;
+        if (!health_is_probe(r->command) && gate_disconnects(shard, r->command->flags))
+            conn_close(conn, CONN_CLOSED_BY_KILL);
     }
     route_reject(shard, conn, r->command, &error);
     return GATE_REFUSE;

@@ -201,6 +201,10 @@ static void demote_shard(struct shard *shard, ATTR_UNUSED const void *input, ATT
     LINK_FOR_EACH_SAFE (struct conn, conn, &shard->conns, all_link) {
         if (conn->blocked_client == NULL || redirect_blocked(shard, conn) || awaits_redirect(shard, conn))
             continue;
+        if (gate_is_closed(shard->server, GATE_HANDOVER)) { /* as by an exit; some workers end on an error */
+            conn_close(conn, CONN_CLOSED_BY_KILL);
+            continue;
+        }
         conn_close_after_reply(conn, CONN_CLOSED_BY_KILL);
         blocking_refuse(shard, conn->blocked_client,
                         BYTES_LIT("UNBLOCKED force unblock from blocking operation, instance state changed "

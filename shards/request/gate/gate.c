@@ -381,6 +381,11 @@ bool gate_refuses(const struct shard *shard, enum gate_caller caller, uint32_t f
     return UNLIKELY(reasons != 0) && refuse(word, reasons, caller, flags, error);
 }
 
+bool gate_disconnects(const struct shard *shard, uint32_t flags) {
+    return !(flags & CMD_ADMIN) && gate_is_closed(shard->server, GATE_SUPERSEDED) &&
+           config_replication(shard->engine.config)->min_replicas_to_ack == 0;
+}
+
 enum gate_verdict gate_check(const struct shard *shard, enum gate_caller caller, uint32_t flags,
                              struct buf *error) {
     uint64_t word = load_word(shard->server);

@@ -87,6 +87,10 @@ enum gate_verdict gate_check(const struct shard *shard, enum gate_caller caller,
 /* True if some reason refuses the work. For a caller that cannot wait at this point, or has waited already. */
 bool gate_refuses(const struct shard *shard, enum gate_caller caller, uint32_t flags, struct buf *error);
 
+/* True if a refused command must close its connection instead, because this primary has returned empty and makes way.
+ * Redis would serve the client, and some workers end on an error. */
+bool gate_disconnects(const struct shard *shard, uint32_t flags);
+
 /* True if the call is a write of Redis 8.12 that repl-feature-level forbids, or that an online replica or the
  * destination of a slot migration cannot apply. This is not a reason, because it must leave the fast path open for
  * other commands. A write that is in flight when such a reader attaches disconnects that reader instead

@@ -9,6 +9,7 @@ from test_sentinel_handover import CHANNEL, STATE_FILE, ask, deploy, named_port,
 
 from support.cluster import create_cluster
 from support.mounts import mounted
+from support.resp import Closed
 from support.sentinel import FAST
 from support.server import can_listen_on
 from support.wait import wait_until
@@ -208,6 +209,9 @@ def test_an_operator_can_accept_the_empty_primary(site):
         node.kill()
     primary.start()
     wait_until(lambda: state(primary)["health_status"] == "superseded")
+    for lines in ["BRPOP queue 1"], ["MULTI", "SET a 2", "EXEC", "GET a"]:
+        with pytest.raises((Closed, ConnectionResetError)):
+            primary.client().pipeline(*lines)
     assert replica("GET", "a") == b"1" and primary("REPLGROUP", "ACCEPT-DATA") == "OK"
     wait_until(lambda: replica("GET", "a") is None and primary("SET", "b", 1) == "OK")
 

@@ -106,9 +106,8 @@ def test_clients_are_sent_away_before_the_final_save_but_not_the_caller(site):
     wait_until(lambda: "cmd=blpop" in old("CLIENT", "LIST").decode())
     assert caller("SHUTDOWN", "SAVE", "FAILOVER") == "ERR Errors trying to SHUTDOWN. Check logs."
     assert idle.is_closed() and subscriber.is_closed()
-    with contextlib.suppress(Closed, ConnectionResetError):
-        assert blocked.read().code == "UNBLOCKED"
-    assert blocked.is_closed()
+    with pytest.raises((Closed, ConnectionResetError)):
+        blocked.read()
     assert ask(new, "SET", "a", 1) == "OK" and ask(old, "SET", "a", 2).code == "READONLY"
     wait_until(lambda: ask(old, "GET", "a") == b"1")
 
