@@ -15,6 +15,7 @@
 #include "shards/replication/replica/replica_streams.h"
 #include "shards/request/gate/gate.h"
 #include "shards/request/inflight/reply.h"
+#include "shards/request/inflight/scatter_gather.h"
 #include "shards/request/waiting/writer_hold.h"
 #include "shards/storage/memory/eviction.h"
 #include "shards/storage/persistence/rdb_save.h"
@@ -135,7 +136,6 @@ static bool take_descriptor(struct shard *shard, const struct conn_request *requ
     if (replica->stream.is_corrupt ||
         (descriptor.count != 0 ? !replica_rounds__add(shard, &descriptor) : replica->rounds != NULL))
         return false;
-    replica->has_applied_writes |= descriptor.count != 0;
     if (descriptor.count == 0) {
         replica->has_stream_start = true;
         replica_unapplied_clear(&replica->unapplied);
@@ -219,7 +219,6 @@ static bool route_one(struct shard *shard, struct conn_request *request) {
     } else if (request->command->id == COMMAND_EXEC) {
         kind = REPL_COMMAND_EXEC;
     }
-    replica->has_applied_writes |= request->command != NULL && (request->command->flags & CMD_WRITE);
     if (shard->aof != NULL && conn->order.next == position) /* I1 of replica_log.c */
         answer(conn, BYTES_LIT(""));
     dcheck(conn->order.next - position <= 1); /* I1 of replica_log.c */
@@ -253,4 +252,27 @@ static void route_input(struct shard *shard) {
 void replica_apply_run(struct shard *shard) {
     route_input(shard);
     replica_rounds__start(shard);
+}
+
+/* A locked key may be on loan, and is then not counted. */
+static void find_keys(struct shard *shard, ATTR_UNUSED const void *input, void *result) {
+    *(bool *)result = gate_is_loading(shard->server) || shard->engine.totals.count != 0 ||
+                      !key_locks_is_empty(&shard->locks);
+}
+
+static void on_keys_found(struct shard *shard, struct scatter_gather *gather,
+                          ATTR_UNUSED struct resp_out *out) {
+    struct replica *replica = shard->server->repl.replica;
+    bool may_have_keys =
+        replica->state == REPLICA_LINK_UP || !replica_unapplied_is_empty(&replica->unapplied);
+    for (unsigned i = 0; i < scatter_gather_count(gather); i++)
+        may_have_keys |= *(bool *)scatter_gather_result(gather, i);
+    replica->has_synced_keys &= may_have_keys;
+}
+
+void replica_apply__check_keys(struct shard *shard) {
+    static const struct scatter_gather_ops ops = {
+        .result_bytes = sizeof(bool), .collect = find_keys, .finish = on_keys_found};
+    if (!atomic_load(&shard->server->is_stopping))
+        scatter_gather_start_silent(shard, &ops, NULL);
 }

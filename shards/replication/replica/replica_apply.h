@@ -24,3 +24,6 @@ bool replica_apply_is_idle(const struct replica *replica);
 
 /* See replication_has_replies. On any shard. */
 bool replica_apply_has_replies(const struct shard *shard);
+
+/* Call when a link has ended. Clears replica->has_synced_keys a little later, if the server has no keys. */
+void replica_apply__check_keys(struct shard *shard);

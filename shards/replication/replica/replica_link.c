@@ -377,6 +377,8 @@ static void finish_closing(struct shard *shard) {
     }
     if (replica->conn != NULL && server->repl.history->is_active)
         keep_unapplied(shard);
+    if (replica->conn != NULL)
+        replica_apply__check_keys(shard);
     if (replica->streams != NULL)
         free_streams(replica);
     replica->has_stream_start = false;
@@ -445,7 +447,7 @@ static void begin_stream(struct shard *shard, const char *how) {
     replica->loaded_offset = replica->state == REPLICA_LINK_SYNC ? server->repl.history->backlog.end : -1;
     enter_timed_state(shard, REPLICA_LINK_UP);
     replica->error[0] = '\0';
-    replica->stream.is_ack_due = replica->has_synced = true;
+    replica->stream.is_ack_due = replica->has_synced_keys = true;
     replica->fsynced_offset = replica->acked_offset = -1;
     replica->oldest_fsync = replica->newest_fsync = (struct replica_fsync){0};
     replica_apply__begin(shard);

@@ -135,9 +135,7 @@ static bool keeps_data(const struct server *server) {
     bool may_stand = server->gossip != NULL ? server->repl.role->acceptor.decisions.may_stand
                                             : config_replication(server->config)->replica_priority != 0 &&
                                                   repl_sentinels__are_watching(server);
-    bool may_have_keys = replica->has_applied_writes || server->loading->key_count != 0 ||
-                         server->loading->rdb_keys_loaded != 0;
-    return may_stand && may_have_keys && replica->has_synced && replica->data == REPLICA_DATA_INTACT;
+    return may_stand && replica->has_synced_keys && replica->data == REPLICA_DATA_INTACT;
 }
 
 bool repl_acceptor__makes_way(struct shard *shard, const struct repl_session *session) {

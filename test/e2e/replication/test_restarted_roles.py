@@ -165,9 +165,10 @@ def deploy_watched(site, *lines_of_each):
     return nodes
 
 
-def test_a_primary_whose_aof_has_no_keys_keeps_the_writes_after_its_crash(site):
+@pytest.mark.parametrize("appendonly", ["no", "yes"])
+def test_a_primary_that_had_no_keys_keeps_the_writes_after_its_crash(site, appendonly):
     """So does Redis 8.8.0."""
-    primary, replica = deploy_watched(site, ["appendonly yes"], [])
+    primary, replica = deploy_watched(site, [f"appendonly {appendonly}"], [])
     assert primary.client().pipeline("DEL a", "WAIT 1 0") == [1, 1]
     primary.kill()
     assert primary.start()("SET", "b", 1) == "OK"
