@@ -50,7 +50,8 @@ struct elector {
 static inline bool elector_is_turned_off(const struct acceptor_record *record,
                                          const struct acceptor_record *other) {
     return other->needed == 0 && other->group == record->group &&
-           acceptor_term_is_later(other->promised, record->promised) && record->promised != 0;
+           acceptor_term_is_later(other->promised, record->promised) && record->promised != 0 &&
+           acceptor_term_is_plausible(other->promised, record->promised);
 }
 
 /* The pointers are owners. */
