@@ -72,7 +72,7 @@ static enum way find_way(const struct elector *e, const struct elector_node *nod
     if (c->term != 0 && has_settled_support(c, tally) && count_bits(tally.claiming & ~tally.ahead) >= quorum)
         return WAY_PROOF;
     bool is_best = count_bits(tally.answered) == c->count && tally.ahead == 0;
-    return is_best && count_bits(tally.claiming) < quorum ? WAY_BEST : WAY_NONE;
+    return is_best && (count_bits(tally.claiming) < quorum || c->term != 0) ? WAY_BEST : WAY_NONE;
 }
 
 /* The primary is no source. If its data is needed, it elects itself. */
@@ -125,8 +125,9 @@ struct elector_choice elector_choose(const struct elector *e, const void *only) 
         if (only != NULL ? node->owner != only : node->why_ineligible != NULL)
             continue;
         enum way way = e->needs_proof ? find_way(e, node) : WAY_PROOF;
-        /* A primary's files may have gone back in time, so it fetches from a member that is ahead even with a proof. */
-        enum way fetched = way == WAY_NONE || node->is_primary ? find_source(e, node, &source) : WAY_NONE;
+        /* A primary's files may have gone back in time, so it fetches from a member that is ahead even with a proof.
+         * The best of an old membership fetches from a member that has joined since. */
+        enum way fetched = way != WAY_PROOF || node->is_primary ? find_source(e, node, &source) : WAY_NONE;
         way = source != NULL ? fetched : way;
         if (way < best_way || (way == best_way && best != NULL && is_preferred(e, node, best))) {
             best = node;

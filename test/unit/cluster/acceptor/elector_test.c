@@ -138,3 +138,17 @@ Test(elector, a_successor_has_persistence_if_the_primary_has) {
     successor.is_persistent = true;
     cr_expect_null(elector_why_unfit(successor));
 }
+
+Test(elector, a_joining_member_has_the_best_data_after_the_settled_ones_have_lost_theirs) {
+    struct elector_node nodes[3];
+    struct elector e = describe(nodes, (struct member[]){{0, 0, 0}, {0, 10, 0}, {5, 20, 0}});
+    e.nodes.items[1].record.count = 2; /* it has not heard of the third */
+    e.nodes.items[2].record.settled = 2;
+    for (unsigned needed = 1; needed <= 2; needed++) {
+        for (unsigned i = 0; i < 3; i++)
+            e.nodes.items[i].record.needed = needed;
+        cr_expect(elector_choose(&e, NULL).candidate == &nodes[2]);
+        cr_expect(elector_choose(&e, &nodes[1]).source == &nodes[2]);
+    }
+    DYNARRAY_DEINIT(&e.nodes);
+}
