@@ -45,8 +45,6 @@ struct server_replication {
     struct repl_primary *primary;
     struct replica *replica;
     struct repl_role *role;
-    struct repl_introduction *introduction; /* NULL unless the recorded role has overridden a `replicaof` */
-    uint64_t configured_role; /* identifies the value of `replicaof` that the next start would read */
 };
 
 struct server {

@@ -341,7 +341,7 @@ FIELDS_MAX = {
     "conn": ("net/conn.h", 111),
     "shard_conn": ("shards/runtime/shard_conn.h", 32),
     "shard": ("shards/runtime/shard.h", 207),
-    "server": ("shards/runtime/server.h", 68),
+    "server": ("shards/runtime/server.h", 67),
     "hooks": ("shards/runtime/hooks.h", 26),
     "exec": ("core/exec/exec.h", 33),
     "engine": ("core/exec/exec.h", 73),

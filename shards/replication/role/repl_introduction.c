@@ -5,7 +5,6 @@
 #include "cluster/replication/repl_handshake.h"
 #include "cluster/sentinel/sentinel.h"
 #include "core/base/mem.h"
-#include "core/config/sections/replication.h"
 #include "shards/pubsub/pubsub.h"
 #include "shards/replication/history/repl_wake.h"
 #include "shards/replication/replica/replica_state.h"
@@ -30,20 +29,19 @@ static void ignore_replies(ATTR_UNUSED void *ctx, ATTR_UNUSED struct bytes data)
 static void ignore_end(ATTR_UNUSED void *ctx) {
 }
 
-void repl_introduction__begin(struct server *server) {
+void repl_introduction__begin(struct server *server, const struct config_list *replicaof) {
     static const struct outbound_ops ops = {ignore_replies, ignore_end};
-    const struct config_list *replicaof = &config_replication(server->config)->replicaof;
     if (replicaof->count == 0)
         return;
-    struct repl_introduction *intro = server->repl.introduction = mem_zalloc(sizeof *intro);
+    struct repl_introduction *intro = server->repl.role->introduction = mem_zalloc(sizeof *intro);
     intro->to = acceptor_address_of(bytes_cstr(replicaof->items[0]), strtol(replicaof->items[1], NULL, 10));
     intro->sockets.ops = &ops;
     link_init_head(&intro->sockets.all);
 }
 
 void repl_introduction__cancel(struct server *server) {
-    if (server->repl.introduction != NULL)
-        server->repl.introduction->to.port = 0;
+    if (server->repl.role->introduction != NULL)
+        server->repl.role->introduction->to.port = 0;
 }
 
 static void send_introduction(struct shard *shard, struct repl_introduction *intro) {
@@ -69,7 +67,7 @@ static void send_introduction(struct shard *shard, struct repl_introduction *int
 
 bool repl_introduction__tick(struct shard *shard) {
     struct server *server = shard->server;
-    struct repl_introduction *intro = server->repl.introduction;
+    struct repl_introduction *intro = server->repl.role->introduction;
     if (intro == NULL)
         return false;
     if (repl_sentinels__are_watching(server) || atomic_load(&server->is_stopping))

@@ -1,4 +1,4 @@
-/* repl_introduction.h: makes a restarted node known to sentinels that have forgotten its role (docs/design/failover.md).
+/* repl_introduction.h: makes a restarted node known to sentinels that have forgotten its role.
  *
  * Sentinels find nodes only through their primary. A node whose recorded role overrides its `replicaof` does not
  * connect there. So until a sentinel has found it, it sends this to the primary of its configuration:
@@ -8,12 +8,13 @@
 
 #include <stdbool.h>
 
+struct config_list;
 struct exec;
 struct server;
 struct shard;
 
 /* Before the shards start, and before `replicaof` is overridden. Does nothing if that names no primary. */
-void repl_introduction__begin(struct server *server);
+void repl_introduction__begin(struct server *server, const struct config_list *replicaof);
 
 /* On shard 0's thread: repeats the command if it is due. Returns false once the introduction has ended. */
 bool repl_introduction__tick(struct shard *shard);

@@ -269,7 +269,7 @@ void repl_node_state__note_role(struct repl_node_state *file) {
     struct node_role *role = &file->state.role;
     bool is_replica = atomic_load(&server->is_replica);
     role->primary = acceptor_address_of(bytes_cstr(replica->host), is_replica ? replica->port : 0);
-    role->configured = server->repl.configured_role;
+    role->configured = server->repl.role->configured_role;
     bool has_role = server->gossip == NULL && is_replica == (role->primary.port != 0);
     role->port = has_role ? config_replication_port(server->config) : 0;
     file->is_due = true;

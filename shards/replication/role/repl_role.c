@@ -56,7 +56,6 @@
 void repl_role__init(struct shard *shard) {
     struct server *server = shard->server;
     struct replica *replica = server->repl.replica;
-    server->repl.role = mem_zalloc_aligned(sizeof *server->repl.role, CACHE_LINE_BYTES);
     link_init_head(&server->repl.role->callers);
     if (shard->engine.is_replica) {
         snprintf(replica->host, sizeof replica->host, "%s",
@@ -74,8 +73,7 @@ void repl_role__deinit(struct server *server) {
     buf_deinit(&server->repl.role->sentinels.refusal);
     pthread_mutex_destroy(&server->repl.role->sentinels.mutex);
     repl_node_state__free(server->repl.role->state_file);
-    mem_free(server->repl.introduction);
-    mem_free(server->repl.role);
+    mem_free(server->repl.role->introduction);
 }
 
 static void change_state(struct shard *shard, enum repl_role_state from, enum repl_role_state to) {

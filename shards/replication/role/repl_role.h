@@ -57,9 +57,12 @@ struct repl_role {
     struct repl_node_state *state_file;
     struct repl_election election;
     struct repl_sentinels sentinels;
+    struct repl_introduction *introduction; /* NULL unless the recorded role has overridden a `replicaof` */
+    uint64_t configured_role; /* identifies the value of `replicaof` that the next start would read */
 };
 
-/* Create and free server->repl.role. The first also starts following the primary that the configuration names. */
+/* Fill and empty server->repl.role, which replication_init_server has allocated.
+ * The first also starts following the primary that the configuration names. */
 void repl_role__init(struct shard *shard);
 void repl_role__deinit(struct server *server);
 

@@ -48,6 +48,10 @@ static void report_health(struct server *server) {
     health_set(server, HEALTH_LINK_DOWN, is_replica && !atomic_load(&server->is_link_up));
 }
 
+void replication_init_server(struct server *server) {
+    server->repl.role = mem_zalloc_aligned(sizeof *server->repl.role, CACHE_LINE_BYTES);
+}
+
 void replication_init(struct shard *shard) {
     struct server *server = shard->server;
     shard->engine.is_replica =

@@ -19,6 +19,9 @@ struct snapshot;
 
 /* ---- the role across a restart ---- */
 
+/* Allocates server->repl.role, for mem_free. It is needed before there are shards. */
+void replication_init_server(struct server *server);
+
 /* Sets `replicaof` to the role in the node's state file, unless the operator has changed the directive since.
  *
  * Also sets min-replicas-to-ack on a member that last ran with it, if the configuration lacks it. Otherwise the

@@ -173,7 +173,7 @@ static void restore_primary(struct server *server, const struct node_role *role)
     else
         BUF_PUT_LIT(&value, "no one");
     uint64_t configured = identify_role(server->config);
-    repl_introduction__begin(server);
+    repl_introduction__begin(server, &config_replication(server->config)->replicaof);
     override_directive(server, "replicaof", buf_bytes(&value));
     if (identify_role(server->config) == configured)
         repl_introduction__cancel(server);
@@ -196,13 +196,13 @@ static void restore_setting(struct server *server, unsigned setting) {
 void replication_restore_role(struct server *server) {
     const struct config *config = server->config;
     struct node_state saved;
-    server->repl.configured_role = config->says_no_one ? REPL_ROLE_NO_ONE : identify_role(config);
+    server->repl.role->configured_role = config->says_no_one ? REPL_ROLE_NO_ONE : identify_role(config);
     if (config->is_sentinel)
         return;
     repl_node_state__peek(server, &saved);
     bool has_role =
         saved.role.port != 0 && saved.role.port == config_replication_port(config) && server->gossip == NULL;
-    if (has_role && saved.role.configured == server->repl.configured_role)
+    if (has_role && saved.role.configured == server->repl.role->configured_role)
         restore_primary(server, &saved.role);
     unsigned setting =
         config_replication(config)->replicaof.count == 0 ? saved.acceptor.record.needed : saved.setting;
@@ -218,12 +218,12 @@ void replication_keep_role(struct server *server) {
 
 bool replication_has_other_primary(const struct server *server) {
     return server->gossip == NULL && config_replication(server->config)->replicaof.count != 0 &&
-           identify_role(server->config) != server->repl.configured_role;
+           identify_role(server->config) != server->repl.role->configured_role;
 }
 
 void replication_note_configured_role(struct server *server) {
     repl_introduction__cancel(server);
-    server->repl.configured_role = identify_role(server->config);
+    server->repl.role->configured_role = identify_role(server->config);
     repl_node_state__note_role(server->repl.role->state_file);
 }
 
