@@ -31,8 +31,8 @@
 #include "shards/runtime/server.h"
 
 /* A *subject* identifies a script in escalations.h, and is odd. Flipping this bit distinguishes a transaction with the
- * script from the script alone. */
-enum { SUBJECT_IN_EXEC = 2, SUBJECT_OF_SORT = 1 };
+ * script from the script alone. Requests that find keys through patterns or links share one subject. */
+enum { SUBJECT_IN_EXEC = 2, SUBJECT_NO_SCRIPT = 1 };
 
 /* A request being planned. */
 struct planned {
@@ -49,7 +49,7 @@ struct planned {
 
 /* ---- what a request needs ---- */
 
-/* Adds what recent calls of a script or SORT have turned out to need. */
+/* Adds what recent calls of a subject have turned out to need. */
 static void add_escalations(const struct shard *shard, struct planned *p, uint64_t subject,
                             struct bytes first_key) {
     struct plan_needs *needs = &p->needs;
@@ -96,30 +96,29 @@ static uint64_t add_patterns(struct planned *p, const struct command *command, i
         return 0;
     bool can_name = command_has(command, TRAIT_KEY_PATTERNS) && !(p->request->flags & REQUEST_FROM_PRIMARY);
     p->needs.all_shards |= !can_name;
-    return can_name ? SUBJECT_OF_SORT : 0;
+    return can_name ? SUBJECT_NO_SCRIPT : 0;
 }
 
-/* Adds what a command needs because of linked keys (linked_keys.h). Only a command on its own can be retried without an
- * undo log, so an EXEC whose linked keys may be remote stops all shards. */
-ATTR_NOINLINE static void add_links(const struct shard *shard, struct planned *p,
+/* Adds what a command needs because of linked keys (linked_keys.h). Returns true if it may have to be retried with keys
+ * of other shards. */
+ATTR_NOINLINE static bool add_links(const struct shard *shard, struct planned *p,
                                     const struct command *command, int argc, const struct bytes *argv) {
     struct request *r = p->request;
     struct plan_needs *needs = &p->needs;
     if (needs->shard_count == 1 || (r->flags & REQUEST_IS_STREAMED))
-        return;
+        return false;
     enum linked linked = linked_keys_route(shard, command, argc, argv);
-    needs->uses_owners |= linked == LINKED_LOCAL;
-    if (linked == LINKED_REMOTE && r->multi == NULL) {
-        needs->may_retry = true;
-        r->flags |= REQUEST_MAY_RETRY;
-    } else if (linked >= LINKED_REMOTE) {
-        needs->all_shards = needs->may_link = true;
-    }
-    /* An earlier command of the transaction may create the key, and so link it by default. */
-    if (linked == LINKED_REMOTE && r->multi != NULL && command_has(command, TRAIT_MOVES_LINKS))
+    /* An earlier command of the transaction may create the key, and so link it by default. A primary's transaction
+     * cannot borrow. */
+    if (linked == LINKED_REMOTE && r->multi != NULL &&
+        (command_has(command, TRAIT_MOVES_LINKS) || (r->flags & REQUEST_FROM_PRIMARY)))
         linked = LINKED_NEW;
+    needs->uses_owners |= linked == LINKED_LOCAL;
+    needs->may_link |= linked >= LINKED_REMOTE;
+    needs->all_shards |= linked == LINKED_NEW;
     if (linked == LINKED_NEW && !(r->flags & REQUEST_FROM_PRIMARY)) /* a primary is the only writer */
         r->flags |= REQUEST_HOLDS_CLIENTS;
+    return linked == LINKED_REMOTE;
 }
 
 /* Finds the needs of a single command or script. Without valid keys, the command runs on the coordinator, where its
@@ -139,10 +138,13 @@ static void find_command_needs(struct shard *shard, struct planned *p) {
         needs->has_other_owners = shard_of_key(shard->server, r->argv[p->keys.index[k]]) != needs->owner;
     if (UNLIKELY(add_patterns(p, r->command, r->argc, r->argv) != 0)) {
         r->flags |= REQUEST_MAY_RETRY;
-        add_escalations(shard, p, SUBJECT_OF_SORT, r->argv[1]);
+        add_escalations(shard, p, SUBJECT_NO_SCRIPT, r->argv[1]);
     }
-    if (UNLIKELY(command_has(r->command, TRAIT_FOLLOWS_LINKS)))
-        add_links(shard, p, r->command, r->argc, r->argv);
+    if (UNLIKELY(command_has(r->command, TRAIT_FOLLOWS_LINKS)) &&
+        add_links(shard, p, r->command, r->argc, r->argv)) {
+        needs->may_retry = true;
+        r->flags |= REQUEST_MAY_RETRY;
+    }
     if (r->command->merge != MERGE_NONE)
         needs->split = PLAN_FAN_OUT;
     else if (needs->has_other_owners && (p->pop_key = txn_pop_choose_key(shard, r, &p->keys)) >= 0)
@@ -241,8 +243,9 @@ static void find_exec_needs(struct shard *shard, struct planned *p) {
     for (unsigned i = 0; i < batch->count; i++) {
         const struct multi_batch_item *item = &batch->items[i];
         add_scope(shard, needs, item);
-        if (UNLIKELY(command_has(item->command, TRAIT_FOLLOWS_LINKS)))
-            add_links(shard, p, item->command, item->argc, item->argv);
+        if (UNLIKELY(command_has(item->command, TRAIT_FOLLOWS_LINKS)) &&
+            add_links(shard, p, item->command, item->argc, item->argv))
+            subject = MAX_OF((uint64_t)SUBJECT_NO_SCRIPT, subject);
         struct scripting_plan script = scripting_plan(shard, item->command, item->argc, item->argv);
         r->flags |= script.may_be_long ? REQUEST_MAY_BE_LONG : 0;
         subject = MAX_OF(script.retry_subject, subject);
@@ -263,6 +266,7 @@ static void find_exec_needs(struct shard *shard, struct planned *p) {
     needs->is_irreversible |= has_migrate || (needs->conn && (r->flags & REQUEST_FROM_PRIMARY));
     if (subject != 0)
         batch->retry_subject = subject ^ SUBJECT_IN_EXEC;
+    needs->uses_owners &= batch->retry_subject == 0; /* an attempt that lacks a linked key is retried */
     add_exec_keys(shard, needs, r);
     if (needs->split == PLAN_ONE_PHASE && !(OPTIMIZATION(one_phase_exec) && is_allowed_in_advance(shard, r)))
         needs->split = PLAN_ONE_SHARD;
@@ -304,7 +308,7 @@ static inline void planned_deinit(struct planned *p) {
 
 /* True if a script that stops all shards may link keys. It has no undo log then, so nothing keeps it from doing so. */
 static bool script_may_link(const struct shard *shard, const struct planned *p) {
-    return (p->subject & ~(uint64_t)SUBJECT_IN_EXEC) > SUBJECT_OF_SORT && shard->slots == NULL &&
+    return (p->subject & ~(uint64_t)SUBJECT_IN_EXEC) > SUBJECT_NO_SCRIPT && shard->slots == NULL &&
            !shard->engine.is_replica && request_may_write(p->request);
 }
 

@@ -44,7 +44,7 @@ struct multi_batch {
     bool has_changed;           /* a watched key has changed; set when keys are lent */
     bool publishes;             /* some command is a PUBLISH or SPUBLISH */
     bool subscribes;            /* some command changes the connection's subscriptions */
-    uint64_t retry_subject;     /* for escalations.h, if a script may need a retry; else 0 */
+    uint64_t retry_subject;     /* for escalations.h, if a command may need a retry; else 0 */
     int64_t clock_us;           /* the Unix time at which to run the transaction; 0: the shard's time */
 };
 
