@@ -260,13 +260,10 @@ static void find_exec_needs(struct shard *shard, struct planned *p) {
         has_migrate |= item->command->id == COMMAND_MIGRATE;
     }
     r->flags |= batch->flags & CMD_ADMIN ? REQUEST_HOLDS_CLIENTS : 0;
-    /* An administrative command holds back the clients of all shards, so its transaction must stop them. */
-    needs->all_shards |= subject != 0 && (batch->flags & CMD_ADMIN);
     /* MIGRATE would mistake a script's rollback for a concurrent write. A primary's commands cannot borrow. */
     needs->is_irreversible |= has_migrate || (needs->conn && (r->flags & REQUEST_FROM_PRIMARY));
     if (subject != 0)
         batch->retry_subject = subject ^ SUBJECT_IN_EXEC;
-    needs->uses_owners &= batch->retry_subject == 0; /* an attempt that lacks a linked key is retried */
     add_exec_keys(shard, needs, r);
     if (needs->split == PLAN_ONE_PHASE && !(OPTIMIZATION(one_phase_exec) && is_allowed_in_advance(shard, r)))
         needs->split = PLAN_ONE_SHARD;
@@ -274,8 +271,16 @@ static void find_exec_needs(struct shard *shard, struct planned *p) {
     needs->keeps_keys = shard->slots != NULL;
     if (batch->subscribes) /* subscriptions must not change while another transaction counts them */
         shard_set_add(&needs->subscribers, shard->index);
-    if (batch->retry_subject != 0)
-        add_escalations(shard, p, batch->retry_subject, multi_batch_first_key(batch));
+    /* Links within a shard need no undo log, unless the transaction cannot run on the owners of its keys. */
+    if (UNLIKELY(needs->uses_owners) && batch->retry_subject == 0 && !(r->flags & REQUEST_FROM_PRIMARY) &&
+        plan_choose(needs).method == PLAN_GLOBAL)
+        batch->retry_subject = SUBJECT_NO_SCRIPT ^ SUBJECT_IN_EXEC;
+    if (batch->retry_subject == 0)
+        return;
+    needs->uses_owners = false; /* an attempt that lacks a linked key is retried */
+    /* An administrative command holds back the clients of all shards, so its transaction must stop them. */
+    needs->all_shards |= (batch->flags & CMD_ADMIN) != 0;
+    add_escalations(shard, p, batch->retry_subject, multi_batch_first_key(batch));
 }
 
 /* Fills `p` for the request. Call planned_deinit afterwards. */

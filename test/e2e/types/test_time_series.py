@@ -95,17 +95,18 @@ def test_only_a_write_that_closes_a_remote_bucket_is_retried(new_server):
 
 @pytest.mark.parametrize("before, queued", [([], []), ([f"WATCH {FAR}"], []), ([], ["PING"]), ([], [f"TS.ADD {OTHER} * 1"]), ([], ["PUBLISH news 1"])],
                          ids=["alone", "watch", "ping", "local rule", "publish"])  # fmt: skip
-def test_a_transaction_borrows_remote_destinations(new_server, before, queued):
+@pytest.mark.parametrize("dest", [FAR, NEAR], ids=["far", "near"])
+def test_a_transaction_borrows_its_destinations(new_server, dest, before, queued):
     server = new_server(shards=4)
     client = server.client()
     server.client()("SUBSCRIBE", "news")
-    create_rule(client)
+    create_rule(client, SOURCE, dest)
     create_rule(client, OTHER, f"{{{OTHER}}}:sum")
     with counting(client) as counted:
         for time in range(0, 50, 5):
             assert client.pipeline(*before, "MULTI", *queued, ("TS.ADD", SOURCE, time, 1), ("TS.ADD", SOURCE, time + 1, 1), "EXEC")[-1][-2:] == [time, time + 1]
     assert counted.global_stops == 0 and counted.rollbacks <= 2
-    assert [(time, float(value)) for time, value in client("TS.RANGE", FAR, "-", "+")] == [(time, 4) for time in range(0, 40, 10)]
+    assert [(time, float(value)) for time, value in client("TS.RANGE", dest, "-", "+")] == [(time, 4) for time in range(0, 40, 10)]
 
 
 @pytest.mark.parametrize("shard_streams", ["yes", "no"])
