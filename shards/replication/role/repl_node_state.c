@@ -153,12 +153,15 @@ static enum state_origin read_state(struct io_fs *fs, const char *name, struct n
     return state_out->file_id != 0 && state_out->file_id != file_id ? STATE_COPIED : STATE_OWN;
 }
 
-void repl_node_state__peek(const struct server *server, struct node_state *state_out) {
+struct timespec repl_node_state__peek(const struct server *server, struct node_state *state_out) {
+    struct stat status = {0};
     struct state_path path;
     choose_name(server, &path);
     if (read_state(server->fs, path.name, state_out) == STATE_COPIED && state_out->role.primary.port != 0)
         state_out->role.port = 0;
+    (void)!io_fs_stat(server->fs, path.name, &status);
     release_name(server->fs, &path);
+    return status.st_mtim;
 }
 
 struct repl_node_state *repl_node_state__new(struct server *server) {

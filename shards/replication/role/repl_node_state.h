@@ -8,12 +8,14 @@
 
 #include "cluster/acceptor/node_state.h"
 
+#include <time.h>
+
 struct repl_node_state;
 struct server;
 
 /* Reads the record, for a server that is not running yet. A missing or damaged one is all zeros. A copy may be in
- * another deployment, so it never makes the node a replica. Blocks. */
-void repl_node_state__peek(const struct server *server, struct node_state *state_out);
+ * another deployment, so it never makes the node a replica. Returns when the file was last written. Blocks. */
+struct timespec repl_node_state__peek(const struct server *server, struct node_state *state_out);
 
 struct repl_node_state *repl_node_state__new(struct server *server);
 void repl_node_state__free(struct repl_node_state *file);

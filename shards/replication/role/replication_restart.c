@@ -12,6 +12,7 @@
 #include "core/config/sections/aof.h"
 #include "core/config/sections/process.h"
 #include "core/config/sections/replication.h"
+#include "core/os/whole_file.h"
 #include "persist/aof/aof_repl_state.h"
 #include "shards/replication/history/repl_history.h"
 #include "shards/replication/history/repl_wake.h"
@@ -30,6 +31,7 @@
 #include "shards/storage/recovery/loading.h"
 
 #include <inttypes.h>
+#include <unistd.h>
 
 /* ---- the final RDB file ---- */
 
@@ -131,21 +133,45 @@ void replication_save_state(struct server *server, bool has_aof, struct buf *sta
 
 /* ---- starting ---- */
 
-/* True if a configuration file, the standard input or the command line has the directive. */
-static bool is_configured(const struct config *config, const char *name) {
-    struct buf text = {0};
+/* True if a file that `text` includes, the standard input or the command line has the directive. */
+static bool is_external(const struct config *config, struct bytes text, const char *name) {
     struct config_lines lines;
     bool is_found = false;
+    config_find_external(config, text, &lines);
+    for (size_t i = 0; i < lines.count; i++)
+        is_found |= bytes_is_word(bytes_cstr(lines.items[i].items[0]), name);
+    config_lines_clear(&lines);
+    return is_found;
+}
+
+static bool is_configured(const struct config *config, const char *name) {
+    struct buf text = {0};
     if (config->config_file != NULL) {
         BUF_PUT_LIT(&text, "include ");
         buf_put_quoted(&text, bytes_cstr(config->config_file));
     }
-    config_find_external(config, buf_bytes(&text), &lines);
-    for (size_t i = 0; i < lines.count; i++)
-        is_found |= bytes_is_word(bytes_cstr(lines.items[i].items[0]), name);
-    config_lines_clear(&lines);
+    bool is_found = is_external(config, buf_bytes(&text), name);
     buf_deinit(&text);
     return is_found;
+}
+
+/* True if Redis's CONFIG REWRITE would have replaced `replicaof` for good, because it is in a writable file that has
+ * not changed since the record was saved. Another group may have that address by now. */
+static bool is_replicaof_obsolete(const struct server *server, struct timespec saved_at) {
+    const struct config *config = server->config;
+    const char *path = config->config_file;
+    struct stat status;
+    struct buf text = {0};
+    if (path == NULL || io_fs_access(server->fs, path, W_OK) != ERR_OK ||
+        io_fs_stat(server->fs, path, &status) != ERR_OK)
+        return false;
+    bool is_older = status.st_ctime != saved_at.tv_sec ? status.st_ctime < saved_at.tv_sec
+                                                       : status.st_ctim.tv_nsec < saved_at.tv_nsec;
+    bool is_obsolete = is_older && whole_file_read(server->fs, path, &text) &&
+                       !is_external(config, buf_bytes(&text), "replicaof") &&
+                       !is_external(config, buf_bytes(&text), "slaveof");
+    buf_deinit(&text);
+    return is_obsolete;
 }
 
 static void override_directive(struct server *server, const char *name, struct bytes value) {
@@ -166,14 +192,15 @@ static uint64_t identify_role(const struct config *config) {
     return id;
 }
 
-static void restore_primary(struct server *server, const struct node_role *role) {
+static void restore_primary(struct server *server, const struct node_role *role, struct timespec saved_at) {
     struct buf value = {0};
     if (role->primary.port != 0)
         buf_printf(&value, "%s %d", role->primary.host, role->primary.port);
     else
         BUF_PUT_LIT(&value, "no one");
     uint64_t configured = identify_role(server->config);
-    repl_introduction__begin(server, &config_replication(server->config)->replicaof);
+    if (!is_replicaof_obsolete(server, saved_at))
+        repl_introduction__begin(server, &config_replication(server->config)->replicaof);
     override_directive(server, "replicaof", buf_bytes(&value));
     if (identify_role(server->config) == configured)
         repl_introduction__cancel(server);
@@ -199,11 +226,11 @@ void replication_restore_role(struct server *server) {
     server->repl.role->configured_role = config->says_no_one ? REPL_ROLE_NO_ONE : identify_role(config);
     if (config->is_sentinel)
         return;
-    repl_node_state__peek(server, &saved);
+    struct timespec saved_at = repl_node_state__peek(server, &saved);
     bool has_role =
         saved.role.port != 0 && saved.role.port == config_replication_port(config) && server->gossip == NULL;
     if (has_role && saved.role.configured == server->repl.role->configured_role)
-        restore_primary(server, &saved.role);
+        restore_primary(server, &saved.role, saved_at);
     unsigned setting =
         config_replication(config)->replicaof.count == 0 ? saved.acceptor.record.needed : saved.setting;
     if (setting != 0 && saved.acceptor.record.count != 0 &&

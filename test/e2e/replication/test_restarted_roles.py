@@ -117,14 +117,19 @@ def test_a_new_sentinel_promotes_a_former_primary_whose_successor_never_answers(
 
 
 @pytest.mark.slow
-def test_a_node_that_new_sentinels_cannot_find_introduces_itself(site):
-    """With generated files, Redis 8.8.0 starts in the configured roles, and keeps the first node's writes."""
-    old, new = swap_roles(site)
+def test_a_node_that_new_sentinels_cannot_find_introduces_itself_if_its_file_is_generated(site):
+    """Redis 8.8.0 then starts in the configured role. A file that stays no longer names the first node, which may be of another group now."""
+    old, new, generated = deploy(site, [], [], ["replica-priority 0"])
+    assert old.terminate() == 0
+    wait_for_replicas(new, generated)
+    assert site.sentinels.pop().terminate() == generated.terminate() == new.terminate() == 0
     old.file.write_text(old.file.read_text() + "replicaof no one\n")
-    assert old.start()("SET", "a", 1) == "OK" and state(new.start())["role"] == "master"
+    assert old.start()("SET", "a", 1) == new.start()("SET", "a", 2) == "OK"
     sentinel = site.add_sentinel(quorum=1)
-    wait_for_replicas(old, new)
-    assert named_port(sentinel) == old.port and ask(new, "GET", "a") == b"1"
+    generated.file.touch()
+    wait_for_replicas(old, generated.start())
+    assert [replica["port"] for replica in sentinel.members("REPLICAS")] == [str(generated.port)]
+    assert [ask(node, "GET", "a") for node in (generated, new)] == [b"1", b"2"]
 
 
 def test_only_a_replica_s_user_may_introduce_a_node_and_cannot_forge_a_hello(new_server):
