@@ -56,6 +56,7 @@ void cmd_replicaof(struct exec *x) {
         return;
     }
     repl_role__set(shard, to.host, to.port);
+    role->is_manual = !repl_sentinels_is_caller(shard);
     if (x->is_nested)
         resp_ok(x->out);
     else

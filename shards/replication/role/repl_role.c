@@ -143,6 +143,7 @@ static void publish_role(struct server *server) {
     logger_log(&server->logger, LOGLEVEL_NOTICE, "Role changed: replica of %.*s", (int)value.len, value.ptr);
     buf_deinit(&value);
     server_set_primary(server, replica->host, replica->port);
+    server->repl.role->is_manual = false;
     repl_introduction__cancel(server);
     repl_node_state__note_role(server->repl.role->state_file);
 }

@@ -40,6 +40,7 @@ enum repl_handover {
 struct repl_role {
     enum repl_role_state state;
     bool is_paused;      /* see replication_set_role */
+    bool is_manual;      /* a REPLICAOF that no Basalt sentinel has sent has set the wanted role */
     bool has_own_id;     /* a promotion has begun, and no link has been opened since */
     struct drain drain;  /* before the demotion of a failover */
     struct link callers; /* struct deferred: REPLICAOF commands to answer when the wanted role is reached */

@@ -30,6 +30,13 @@ bool repl_sentinels__may_promote(const struct shard *shard, const struct conn *c
     return false;
 }
 
+/* The connection may belong to another shard, but it runs no command, and so keeps its name, until it has the reply. */
+bool repl_sentinels_is_caller(const struct shard *shard) {
+    const struct conn *conn = shard->current->to.conn;
+    return conn != NULL && conn->labels.name != NULL &&
+           strncmp(conn->labels.name, SENTINEL_LINK_PREFIX, strlen(SENTINEL_LINK_PREFIX)) == 0;
+}
+
 /* The permission keeps tenants out. The name keeps out an operator who only watches the channel. */
 bool repl_sentinels__offer_handover(const struct shard *shard) {
     const struct topic *topic = pubsub_find_channel(shard, BYTES_LIT(SENTINEL_HANDOVER_CHANNEL));

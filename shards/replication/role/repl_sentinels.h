@@ -24,6 +24,9 @@ struct repl_sentinels {
  * sentinel. The permission for REPLCONF is not enough, because every replica has it. */
 bool repl_sentinels__may_promote(const struct shard *shard, const struct conn *conn);
 
+/* True if the running command comes from a connection with the name that Basalt's sentinels use. */
+bool repl_sentinels_is_caller(const struct shard *shard);
+
 /* True if a sentinel on this shard has subscribed to SENTINEL_HANDOVER_CHANNEL. On the shard's own thread. */
 bool repl_sentinels__offer_handover(const struct shard *shard);
 

@@ -35,7 +35,8 @@ void replication_keep_role(struct server *server);
 /* Records that the configuration file now has the current role. The caller holds shard 0's baton. */
 void replication_note_configured_role(struct server *server);
 
-/* True for a standalone replica whose configuration names another primary, or none. */
+/* True for a standalone replica whose configuration names another primary, or none. False after an operator's
+ * REPLICAOF, which may name a server of another group. */
 bool replication_has_other_primary(const struct server *server);
 
 /* ---- every shard ---- */

@@ -244,7 +244,8 @@ void replication_keep_role(struct server *server) {
 }
 
 bool replication_has_other_primary(const struct server *server) {
-    return server->gossip == NULL && config_replication(server->config)->replicaof.count != 0 &&
+    return server->gossip == NULL && !server->repl.role->is_manual &&
+           config_replication(server->config)->replicaof.count != 0 &&
            identify_role(server->config) != server->repl.role->configured_role;
 }
 

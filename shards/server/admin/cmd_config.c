@@ -6,12 +6,12 @@
  * step that makes it (scatter_gather.h). */
 #include "shards/server/admin/cmd_config.h"
 
-#include "cluster/sentinel/sentinel.h"
 #include "core/base/mem.h"
 #include "core/ds/glob.h"
 #include "core/handlers/cmd.h"
 #include "core/os/whole_file.h"
 #include "shards/execute/acl/acl_update.h"
+#include "shards/replication/role/repl_sentinels.h"
 #include "shards/replication/role/replication.h"
 #include "shards/request/gate/gate.h"
 #include "shards/request/inflight/scatter_gather.h"
@@ -271,13 +271,6 @@ void cmd_config_resetstat(struct exec *x) {
 
 /* ---- REWRITE ---- */
 
-/* The connection may belong to another shard, but it runs no command, and so keeps its name, until it has the reply. */
-static bool config_is_from_sentinel(const struct shard *shard) {
-    const struct conn *conn = shard->current->to.conn;
-    return conn != NULL && conn->labels.name != NULL &&
-           strncmp(conn->labels.name, SENTINEL_LINK_PREFIX, strlen(SENTINEL_LINK_PREFIX)) == 0;
-}
-
 /* Makes the new text of the file, or returns false with the reason in `error`. */
 static bool config_render(const struct shard *shard, bool is_all, struct bytes before, struct buf *after,
                           struct buf *error) {
@@ -323,7 +316,7 @@ static void config_rewrite_file(struct exec *x, bool is_all) {
  * Redis does. */
 void cmd_config_rewrite(struct exec *x) {
     struct server *server = ((struct shard *)x->host)->server;
-    if (!config_is_from_sentinel(x->host) || io_fs_access(server->fs, ".", W_OK) != ERR_OK) {
+    if (!repl_sentinels_is_caller(x->host) || io_fs_access(server->fs, ".", W_OK) != ERR_OK) {
         config_rewrite_file(x, false);
         return;
     }

@@ -101,10 +101,22 @@ def test_a_new_sentinel_that_is_given_a_former_primary_finds_its_successor(site)
 
 def test_a_new_sentinel_retraces_several_failovers_of_running_nodes(site):
     first, second, third = (site.add_data("shards 1", program=None) for _ in range(3))
-    assert third("REPLICAOF", "NO", "ONE") == second("REPLICAOF", "127.0.0.1", third.port) == first("REPLICAOF", "127.0.0.1", second.port) == "OK"
+    for node, primary in (third, "NO ONE"), (second, f"127.0.0.1 {third.port}"), (first, f"127.0.0.1 {second.port}"):
+        assert node.client().pipeline("CLIENT SETNAME sentinel-basalt-cmd", f"REPLICAOF {primary}") == ["OK"] * 2
     sentinel = site.add_sentinel(quorum=1)
     site.wait_for_primary(third)
     assert sentinel.master()["config-epoch"] == "2"
+
+
+def test_a_new_sentinel_stays_with_a_primary_that_imports_from_another_server(site):
+    """So does Redis 8.8.0. Otherwise the sentinel would undo the REPLICAOF NO ONE that ends the import."""
+    primary = site.add_data("shards 1", program=None)
+    assert primary("REPLICAOF", "127.0.0.1", 1) == "OK"
+    sentinel = site.add_sentinel("sentinel down-after-milliseconds m 600000", quorum=1)
+    wait_until(lambda: sentinel.master()["role-reported"] == "slave" or named_port(sentinel) != primary.port)
+    assert primary("REPLICAOF", "NO", "ONE") == "OK"
+    wait_until(lambda: sentinel.master()["role-reported"] == "master")
+    assert named_port(sentinel) == primary.port
 
 
 def test_a_new_sentinel_promotes_a_former_primary_whose_successor_never_answers(site):
