@@ -18,6 +18,8 @@ PATIENT = {"cluster-node-timeout": 600000, "shutdown-timeout": 600}
 
 
 def create(new_server, primaries, replicas, acks=0, shards=1, **args):
+    if not acks:
+        args["shutdown-on-sigterm"] = "nosave"  # or a flash tier would keep the data, and the primary its role
     nodes = create_cluster(new_server, primaries, replicas, shards=shards, args=PATIENT | args | (
         {"min-replicas-to-ack": 1, "min-replicas-ack-timeout": 600000} if acks else {}))
     for node in nodes:
@@ -67,7 +69,7 @@ def test_a_primary_that_cannot_hand_over_does_not_wait(new_server, obstacle):
 @pytest.mark.parametrize("setting, options", [(("save", "3600 1"), ()), (("shutdown-on-sigterm", "save"), ("SAVE",)), (("save", ""), ("SAVE",))],
                          ids=["save-points", "save-on-sigterm", "shutdown-save"])
 def test_a_replica_without_persistence_does_not_empty_a_cluster_that_is_restarted(new_server, setting, options):
-    nodes = primary, replica = create(new_server, 1, 1, save="", **{"shutdown-on-sigterm": "nosave"})  # or a flash tier would keep the data
+    nodes = primary, replica = create(new_server, 1, 1, save="")
     wait_until(lambda: primary.info("cluster_failover_refusal").startswith("1 of the other primaries"))
     assert primary("CONFIG", "SET", "shutdown-on-sigterm", "default") == primary("CONFIG", "SET", *setting) == "OK"
     primary.client.send("SHUTDOWN", *options)

@@ -121,13 +121,14 @@ def test_clients_are_sent_away_before_the_final_save_but_not_the_caller(site):
 
 def test_a_persistent_primary_hands_over_only_to_a_persistent_replica(site):
     """A successor without persistence would restart empty, and empty the others. Redis 8.8.0 hands nothing over, and keeps the data."""
-    old, volatile, durable = nodes = deploy(site, ["appendonly yes", ALWAYS], ["replica-priority 1"], ["save 3600 1"])
+    old, volatile, durable = nodes = deploy(site, ["appendonly yes", ALWAYS], ["replica-priority 1"], ["save 3600 1", ALWAYS])
     (sentinel,) = site.sentinels
     assert old.client().pipeline("SET a 1", "WAIT 2 0") == ["OK", 2]
     assert old.terminate() == 0 and named_port(sentinel) == durable.port and sentinel("SENTINEL", "DEBUG", *FAST) == "OK"
     wait_until(lambda: state(volatile).get("master_port") == str(durable.port) and state(volatile)["master_link_status"] == "up")
     wait_until(lambda: ask(durable, "PUBSUB", "NUMSUB", CHANNEL)[1] == 1)
     assert durable.terminate() == 0 and named_port(sentinel) == durable.port
+    assert "No sentinel can replace this primary now" in durable.log_since_start()
     assert volatile.terminate() == sentinel.terminate() == 0
     for node in nodes:
         node.start()
