@@ -214,7 +214,7 @@ static bool borrow_ask(struct txn_borrow *b, const struct key_list *keys) {
         if (shard->slots != NULL && redirect_is_open(slots_view(shard), keyhash_slot(key->name)))
             return borrow_fail(b, UNDO_NEEDS_ALL_SHARDS);
         if (!loan_ask(shard, loans, key, borrow_is_watched(b, key)) || loans->count > TXN_BORROW_KEYS_MAX)
-            return borrow_fail(b, UNDO_NEEDS_ALL_SHARDS);
+            return borrow_fail(b, UNDO_NEEDS_ROOM);
     }
     return true;
 }

@@ -83,6 +83,7 @@ static void pass_on_random(struct shard *shard, const struct shard_random *befor
 static void roll_back(struct undo *undo, struct bytes key) {
     static const enum retry_method methods[] = {[UNDO_NEEDS_LOCK] = RETRY_AS_PLANNED,
                                                 [UNDO_NEEDS_KEY] = RETRY_BORROW,
+                                                [UNDO_NEEDS_ROOM] = RETRY_STOP,
                                                 [UNDO_NEEDS_ALL_SHARDS] = RETRY_STOP};
     struct shard *shard = undo->x->host;
     undo_rollback(undo);

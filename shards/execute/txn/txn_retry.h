@@ -68,7 +68,7 @@ bool txn_retry_is_possible(const struct shard *shard);
 /* Ends an attempt that has an undo log. `key` is the request's first key.
  *
  * If the attempt has succeeded, delivers its held messages. If it has failed, rolls it back, sets undo->x->needs_retry
- * and fills shard->next_retry. If it needed all shards, it also records an escalation for `key` (escalations.h). */
+ * and fills shard->next_retry. If it needed all keys, it also records an escalation for `key` (escalations.h). */
 void txn_retry_end_attempt(struct undo *undo, struct bytes key);
 
 /* Records a key that the running command, which has no undo log, needs in its retry. */

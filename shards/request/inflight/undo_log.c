@@ -121,13 +121,13 @@ static bool undo_save_key(struct undo *undo, const struct key_ref *ref) {
 bool undo_save_keys(struct undo *undo, const struct key_list *keys) {
     for (unsigned i = 0; i < keys->count && !undo_has_failed(undo); i++)
         if (!undo_save_key(undo, &keys->items[i]))
-            undo_fail(undo, UNDO_NEEDS_ALL_SHARDS);
+            undo_fail(undo, UNDO_NEEDS_ROOM);
     return !undo_has_failed(undo);
 }
 
 bool undo_may_hold_messages(struct undo *undo) {
     if (undo->messages.len > UNDO_MESSAGE_BYTES_MAX)
-        undo_fail(undo, UNDO_NEEDS_ALL_SHARDS);
+        undo_fail(undo, UNDO_NEEDS_ROOM);
     return !undo_has_failed(undo);
 }
 

@@ -33,7 +33,8 @@ enum undo_failure {
     UNDO_NOT_FAILED,
     UNDO_NEEDS_LOCK,       /* a key of the shard that runs it, which was locked */
     UNDO_NEEDS_KEY,        /* a cold value, or a key or the subscribers of another shard */
-    UNDO_NEEDS_ALL_SHARDS, /* all keys, or more memory for this log */
+    UNDO_NEEDS_ROOM,       /* more loans, or more memory for this log; other calls may be smaller */
+    UNDO_NEEDS_ALL_SHARDS, /* all keys, as the next call probably will */
 };
 
 /* A command of an attempt that has not returned yet. */

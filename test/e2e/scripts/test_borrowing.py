@@ -190,6 +190,15 @@ def test_thousands_of_keys_stop_all_shards(wide):
     assert wide("MGET", "n1", f"n{KEYS_MAX}", f"n{KEYS_MAX + 1}") == [b"2", b"2", b"1"]
 
 
+@pytest.mark.parametrize("call, large", [("'del', 'n' .. i", KEYS_MAX + 1), ("'publish', 'news', ('x'):rep(2^20)", 10)], ids=["keys", "messages"])
+def test_a_small_call_does_not_pay_for_a_large_one(wide, many_shards, call, large):
+    many_shards.client()("SUBSCRIBE", "news")
+    script = unique(f"redis.call('get', 'a') for i = 1, ARGV[1] do redis.call({call}) end")
+    with counting(wide) as counted:
+        assert [wide("EVAL", script, 0, count) for count in (large, 2, 2)] == [None] * 3
+    assert counted.global_stops == 1
+
+
 CALLERS = {
     "pcall": "return select(2, pcall(redis.call, 'get', ARGV[1]))",
     "error handler": "local v xpcall(function() error('x') end, function() v = redis.call('get', ARGV[1]) end) return v",
