@@ -8,7 +8,8 @@
  *   I2  Every cycle of waiting borrowers ends. Its youngest member is behind an older one, and an older one claims one
  *       of its loans. So it gives that loan back, or fails. A retry keeps its age, so the oldest never fails this way.
  *   I3  If a request that has its place waits for a granted loan that is not placed, that loan is recalled. So no such
- *       request is part of a cycle, and no borrower commits after it has overtaken one.
+ *       request is part of a cycle, and no borrower commits after it has overtaken one. A borrower that
+ *       puts off a recall is part of no cycle either, because it fails as soon as one of its loans is delayed.
  *   I4  The set has a reference for its coordinator, for each loan that has not ended on its owner, for each grant that
  *       has neither arrived nor been dropped, and for a notice in transit. The last one frees the set and its loans. */
 #include "shards/execute/txn/loan.h"
@@ -31,10 +32,12 @@ enum { DEMAND_RECALL = 1, DEMAND_CLAIM = 2 };
 
 /* The bits of loan_set.signals. */
 enum {
-    SIGNAL_DEMAND = 1,  /* some loan has had a demand */
-    SIGNAL_BEHIND = 2,  /* since the set last had all its loans, one has been behind an older borrower */
-    SIGNAL_WOUNDED = 4, /* a used loan is claimed */
-    SIGNAL_NOTICE = 8,  /* the notice is in transit */
+    SIGNAL_DEMAND = 1,   /* some loan has had a demand */
+    SIGNAL_BEHIND = 2,   /* since the set last had all its loans, one has been behind an older borrower */
+    SIGNAL_WOUNDED = 4,  /* a used loan is claimed */
+    SIGNAL_NOTICE = 8,   /* the notice is in transit */
+    SIGNAL_DELAYED = 16, /* some owner could not lend its key at once */
+    SIGNAL_PUT_OFF = 32, /* loan_set_put_off has been called */
 };
 
 void loan_table_deinit(struct loan_table *table) {
@@ -91,6 +94,11 @@ static void loan_demand(struct shard *shard, struct loan *loan, unsigned demand)
 static void loan_note_behind(struct shard *shard, const struct loan *loan) {
     if (atomic_fetch_or(&loan->set->signals, SIGNAL_BEHIND) & SIGNAL_WOUNDED)
         loan_notify(shard, loan->set);
+}
+
+static void loan_note_delayed(struct shard *shard, const struct loan *loan) {
+    if (atomic_fetch_or(&loan->set->signals, SIGNAL_DELAYED) & SIGNAL_PUT_OFF)
+        loan_notify(shard, loan->set); /* I3 */
 }
 
 static void loan_on_granted(struct shard *shard, struct message *message) {
@@ -167,7 +175,7 @@ static void loan_on_key(struct shard *shard, struct key_claim *claim) {
     if (is_loading ||
         (loan->carrier == NULL && key_locks_has_ordered_follower(&shard->locks, &claim->waiter))) { /* I3 */
         atomic_fetch_or(&loan->demands, DEMAND_RECALL);
-        atomic_fetch_or(&loan->set->signals, SIGNAL_DEMAND);
+        atomic_fetch_or(&loan->set->signals, SIGNAL_DEMAND | SIGNAL_DELAYED);
     }
     loan->has_changed = loan->is_watched && !watch_is_clean(shard, r->to.conn, key->db, key->key, key->hash);
     loan->was_cold = claim->fetch != NULL;
@@ -203,10 +211,12 @@ static void loan_on_asked(struct shard *shard, struct message *message) {
     link_init_head(&loan->waiters);
     if (holder != NULL) {
         loan_wait(shard, CONTAINER_OF(holder, struct loan, in_table), loan);
-        return;
+    } else {
+        loan_hold(shard, loan);
+        key_locks_run_ready(shard, &shard->locks);
     }
-    loan_hold(shard, loan);
-    key_locks_run_ready(shard, &shard->locks);
+    if (!loan->claim.is_ready)
+        loan_note_delayed(shard, loan);
 }
 
 static void loan_on_rider_asked(struct shard *shard, struct message *message) {
@@ -216,6 +226,8 @@ static void loan_on_rider_asked(struct shard *shard, struct message *message) {
     carrier->next_rider = loan;
     loan_init_claim(loan);
     keys_fetch(shard, &loan->claim);
+    if (!loan->claim.is_ready)
+        loan_note_delayed(shard, loan);
 }
 
 static void loan_on_given_back(struct shard *shard, struct message *message) {
@@ -352,6 +364,10 @@ enum loan_verdict loan_set_review(struct shard *shard, struct loan_set *set) {
     bool is_behind =
         (of_used & DEMAND_CLAIM) && (atomic_fetch_or(&set->signals, SIGNAL_WOUNDED) & SIGNAL_BEHIND);
     return is_behind && !INJECTED(NO_WOUND) ? LOAN_WOUNDED : LOAN_KEEP; /* I2 */
+}
+
+bool loan_set_put_off(struct loan_set *set) {
+    return !(atomic_fetch_or(&set->signals, SIGNAL_PUT_OFF) & SIGNAL_DELAYED);
 }
 
 bool loan_set_is_recalled(const struct loan_set *set) {

@@ -116,6 +116,10 @@ enum loan_verdict {
 /* Gives back the unused loans that others want, and decides about the used ones. */
 enum loan_verdict loan_set_review(struct shard *shard, struct loan_set *set);
 
+/* Replaces loan_set_review for a borrower that keeps all its loans until its end, although others want them. Returns
+ * false if it must fail now, because one of its loans has had to wait on its owner, perhaps for those others. */
+bool loan_set_put_off(struct loan_set *set);
+
 /* True if a loan that has been used is recalled. */
 bool loan_set_is_recalled(const struct loan_set *set);
 

@@ -82,12 +82,14 @@ struct txn_borrow {
     struct effect_reservation no_frame;
     struct borrow_context context; /* the borrower's, or while it runs the shard's */
     struct borrow_rules rules;
-    uint64_t ticks;  /* of running */
-    bool is_started; /* it has a fiber or has had one */
+    uint64_t ticks;         /* of running */
+    unsigned checked_count; /* of loans, at the last txn_borrow_check */
+    bool is_started;        /* it has a fiber or has had one */
     bool calls_function;
     bool has_begun;      /* the handler has been called */
     bool has_fixed_time; /* I4 */
     bool knows_time;     /* it has called TIME */
+    bool puts_off;       /* it runs on despite recalls, to name its keys for a retry with lent keys */
     bool is_blameless;   /* the failure does not count towards TXN_RETRY_COUNT_MAX */
 };
 
@@ -175,12 +177,23 @@ static bool borrow_fail(struct txn_borrow *b, enum undo_failure failure) {
     return false;
 }
 
+static bool borrow_may_lend(const struct txn_borrow *b) {
+    const struct multi_batch *batch = b->placed.request.multi;
+    return b->shard->slots == NULL && (batch == NULL || batch->watcher == NULL);
+}
+
+/* A retry with lent keys needs all their names, so the run before it puts off recalls. That holds up other requests, so
+ * only the first retry does it. txn_borrow_check still ends a loop, and borrow_conclude prevents the commit. */
 static bool borrow_review(struct txn_borrow *b) {
     struct loan_set *loans = b->placed.loans;
-    enum loan_verdict verdict = loan_set_review(b->shard, loans);
+    enum loan_verdict verdict = b->puts_off ? LOAN_RECALLED : loan_set_review(b->shard, loans);
     b->is_blameless = verdict == LOAN_WOUNDED;
-    if (verdict != LOAN_KEEP || loans->returned > BORROW_RETURNS_MAX)
-        undo_fail(&b->undo, UNDO_NEEDS_KEY);
+    if (verdict != LOAN_KEEP || loans->returned > BORROW_RETURNS_MAX) {
+        b->puts_off = !b->is_blameless && b->placed.request.retry_count == 1 && borrow_may_lend(b) &&
+                      loan_set_put_off(loans);
+        if (!b->puts_off)
+            undo_fail(&b->undo, UNDO_NEEDS_KEY);
+    }
     return !undo_has_failed(&b->undo);
 }
 
@@ -250,8 +263,14 @@ bool txn_borrow_use_keys(struct txn_borrow *b, const struct key_list *keys) {
     return !undo_has_failed(&b->undo);
 }
 
-bool txn_borrow_check(struct txn_borrow *b) {
+static bool borrow_check_recalls(struct txn_borrow *b) {
     return !loan_set_is_recalled(b->placed.loans) || borrow_fail(b, UNDO_NEEDS_KEY);
+}
+
+bool txn_borrow_check(struct txn_borrow *b) {
+    bool has_named_more = b->checked_count != b->placed.loans->count;
+    b->checked_count = b->placed.loans->count;
+    return (b->puts_off && has_named_more) || borrow_check_recalls(b);
 }
 
 void txn_borrow_note_time(struct txn_borrow *b) {
@@ -366,11 +385,10 @@ static void borrow_learn(struct txn_borrow *b) {
 static void borrow_plan_retry(struct txn_borrow *b, struct retry_needs *needs) {
     const struct shard *shard = b->shard;
     const struct request *r = &b->placed.request;
-    bool may_lend = shard->slots == NULL && (r->multi == NULL || r->multi->watcher == NULL);
     bool is_contended = !b->is_blameless && r->retry_count != 0;
     if ((double)b->ticks > shard->server->ticks_per_us * BORROW_LONG_RUN_US)
         needs->method = RETRY_STOP;
-    else if (may_lend && is_contended)
+    else if (borrow_may_lend(b) && is_contended)
         needs->method = RETRY_LEND;
     if (loan_set_is_recalled(b->placed.loans) || b->placed.loans->returned > BORROW_RETURNS_MAX)
         borrow_hints_note_recall(shard, borrow_hints_find(&shard->borrowers->hints, b->options.hint_id));
@@ -408,7 +426,7 @@ static enum call_result borrow_finish(struct shard *shard, struct txn_lend_place
     struct multi_batch *batch = placed->request.multi;
     b->context.current = &placed->request;
     borrow_enter(b);
-    if (txn_borrow_check(b) && !notify_has_same_receivers(&b->undo))
+    if (borrow_check_recalls(b) && !notify_has_same_receivers(&b->undo))
         undo_fail(&b->undo, UNDO_NEEDS_KEY);
     int64_t time_us = shard->engine.now_us;
     if (!borrow_end(b))
@@ -437,7 +455,7 @@ static void borrow_conclude(struct txn_borrow *b) {
     struct shard *shard = b->shard;
     struct txn_lend_placed *placed = &b->placed;
     placed->loans->on_change = NULL;
-    if (!undo_has_failed(&b->undo) && txn_borrow_check(b) && !borrow_has_valid_time(b))
+    if (!undo_has_failed(&b->undo) && borrow_check_recalls(b) && !borrow_has_valid_time(b))
         undo_fail(&b->undo, UNDO_NEEDS_KEY);
     if (!undo_has_failed(&b->undo) && !txn_retry_may_start(shard, &placed->request)) { /* I3 */
         b->is_blameless = true;

@@ -520,6 +520,28 @@ def test_scripts_that_take_keys_in_opposite_orders_all_end(new_server, rival):
     assert sum(map(int, totals)) == 0 and server.start().client()("MGET", *keys) == totals
 
 
+def test_a_tag_whose_entries_are_being_read_is_invalidated_in_three_runs(new_server):
+    server, keys = new_server(shards=4), [f"entry:{i}" for i in range(2000)]
+    client, reader, done = server.client(), server.client(), threading.Event()
+    script = "local n = 0 for _, key in ipairs(redis.call('lrange', 'tag', 0, -1)) do n = n + redis.call('del', key) end return n"
+    client("RPUSH", "tag", *keys)
+
+    def read():
+        while not done.is_set():
+            reader("GET", keys[0])
+
+    with ThreadPoolExecutor(1) as pool, counting(client) as counted:
+        reading = pool.submit(read)
+        try:
+            for _ in range(10):
+                client("MSET", *[word for key in keys for word in (key, 1)])
+                assert client("EVAL", script, 0) == len(keys)
+        finally:
+            done.set()
+        reading.result()
+    assert counted.rollbacks <= 30  # two per call, and one call may be unlucky
+
+
 @contextmanager
 def always_borrowed(server, key, others=range(200)):
     """A context in which scripts queue for one key, so that some script always holds it."""
