@@ -2,7 +2,7 @@
  *
  *   I1  `tail` is NULL, the last chunk of `batch`, or its head if it has no chunks. It is never a reservation.
  *   I2  a chunk moves to the head only together with those that continue its group, and when none of them is open.
- *   I3  a shard that has entered another shard's reservation touches neither its `link` nor its flags.
+ *   I3  a shard inside another shard's reservation touches none of `link`, `is_open` and `continues_group`.
  *   I4  every chunk begins with a position record, so a reader can start at any log batch. */
 #include "cluster/replication/repl_log.h"
 

@@ -27,6 +27,7 @@ static int announced_port(const struct sentinel *s) {
 }
 
 void sentinel_hello_send(struct sentinel_node *node) {
+    dcheck(node->handover == HANDOVER_NONE); /* I4 of handover.c */
     const struct sentinel_group *group = node->group;
     const struct sentinel *s = group->sentinel;
     const struct sentinel_address *primary = &sentinel_group_current_primary(group)->address;

@@ -9,8 +9,6 @@ from rules_remedies import known_tests, read_ties
 INVARIANTS = "test/rules/invariants.txt"
 DIRECTORIES = ("cluster/acceptor/", "cluster/gossip/", "cluster/replication/", "cluster/sentinel/", "shards/cluster/gossip/",
                "shards/cluster/sentinel/", "shards/replication/")
-UNTESTED = "untested"
-UNTESTED_MAX = 15
 BUG_LISTS = ("shards/runtime/injected_bugs.h", "test/sim/sync_group.h")
 DEFINITION = re.compile(r"^(?:/\*| \*) +(I\d+)\b(?! of\b)", re.MULTILINE)
 ASSERTION = re.compile(r"\b(?:must|dcheck)\([^;]*;")
@@ -50,11 +48,11 @@ def is_in_simulator(tree, reference):
 
 
 def rule_invariants(tree):
-    """An assertion cites each invariant, or invariants.txt names its tests. The number of exceptions only falls."""
+    """An assertion cites each invariant, or invariants.txt names its tests."""
     sources = [source for source in tree if source.is_c and source.path.startswith(DIRECTORIES)]
     table = next((source for source in tree if source.path == INVARIANTS), None)
     invariants, tests = defined_invariants(sources), known_tests(tree)
-    asserted, listed, untested_count = set(), set(), 0
+    asserted, listed = set(), set()
     for source in sources:
         for line, file, name in citations(source):
             if key := find_invariant(invariants, file, name, PurePosixPath(source.path).parent):
@@ -68,18 +66,12 @@ def rule_invariants(tree):
             yield INVARIANTS, number, f'"{subject}" must name exactly one invariant'
         elif key in listed or not references:
             yield INVARIANTS, number, f"{subject} needs exactly one line, which names its tests"
-        elif references == UNTESTED and key in asserted:
-            yield INVARIANTS, number, f"an assertion cites {subject}: delete the line"
         listed.add(key)
-        untested_count += references == UNTESTED
-        for reference in REFERENCE.findall(references) if references != UNTESTED else []:
+        for reference in REFERENCE.findall(references):
             if reference not in tests and not is_in_simulator(tree, reference):
                 yield INVARIANTS, number, f"there is no test {reference}"
     for path, name in sorted(invariants.keys() - asserted - listed):
         yield path, invariants[path, name], f"{name} is not checked: cite it after an assertion, or name its test in {INVARIANTS}"
-    if table and untested_count != UNTESTED_MAX:
-        advice = "write a test" if untested_count > UNTESTED_MAX else "lower UNTESTED_MAX"
-        yield INVARIANTS, 1, f"{untested_count} invariants are untested, and the limit is {UNTESTED_MAX}: {advice}"
 
 
 RULES = [rule_invariants]

@@ -339,10 +339,8 @@ CASES += [
     (rules_docs.rule_readmes, "unit tests", {"test/unit/net/a.c": "", "test/README.md": "", "test/unit/README.md": ""}, 0),
 ]
 
-# Invariants: a.c has I1, and the given code. As many others are untested as the limit allows.
-UNTESTED = range(1, rules_invariants.UNTESTED_MAX + 1)
+# Invariants: a.c has I1, and the given code.
 INVARIANT_TREE = {
-    "cluster/gossip/b.h": "/* B.\n" + "".join(f" *   I{number}  Holds.\n" for number in UNTESTED) + " */\n",
     "core/ds/a.c": "/* I1  Another directory needs no test. */\n",
     "test/test_a.py": "def test_b():\n",
     "test/unit/a_test.c": "Test(a, holds, .timeout = 1) {\n",
@@ -351,14 +349,13 @@ INVARIANT_TREE = {
 }
 CASES += [(rules_invariants.rule_invariants, name,
            INVARIANT_TREE | {"cluster/gossip/a.c": "/* A.\n *   I1  Holds.\n *\n * I2 of b.h is not defined here. */\n" + code,
-                             rules_invariants.INVARIANTS: "".join(f"b.h I{number} -> untested\n" for number in UNTESTED) + lines}, count)
+                             rules_invariants.INVARIANTS: lines}, count)
           for name, code, lines, count in [
               ("neither", "", "", 1),
               ("asserted", "    must(a); /* I1 */\n", "", 0),
               ("asserted in two lines", "    dcheck(a ||\n           b); /* I1 of a.c */\n", "", 0),
               ("only cited", "    must(a);\n    f(); /* I1 */\n    /* must(a); I1 */\n", "", 1),
               ("an assertion of no invariant", "    must(a); /* I1, I2 */\n", "", 1),
-              ("asserted and untested", "    must(a); /* I1 */\n    must(b); /* I1 of b.h */\n", "", 1),
               ("tests", "", "a.c I1 -> test_a.py::test_b a_test.c::holds\n", 0),
               ("a simulator", "", 'a.c I1 -> a_sim.c::INJECTED_NO_CUT a_sim.c::"one leader"\n', 0),
               ("stale tests", "", "a.c I1 -> test_a.py::test_c a_test.c::gone\n", 2),
@@ -366,8 +363,7 @@ CASES += [(rules_invariants.rule_invariants, name,
               ("no tests", "", "a.c I1\n", 1),
               ("a stale invariant", "    must(a); /* I1 */\n", "a.c I2 -> a_test.c::holds\n", 1),
               ("listed twice", "", "a.c I1 -> a_test.c::holds\n" * 2, 1),
-              ("too many untested", "", "a.c I1 -> untested\n", 1)]]
-CASES += [(rules_invariants.rule_invariants, "the limit must follow", {rules_invariants.INVARIANTS: ""}, 1)]
+              ("a word in place of a test", "", "a.c I1 -> untested\n", 1)]]
 
 # C source, allow-list, expected number of findings
 OBJECT_CASES = [

@@ -391,6 +391,7 @@ void repl_commit__note_round(struct shard *shard) {
     if (!history->is_active || history->is_following || history->merged_round < history->first_round)
         return;
     struct mark mark = {history->merged_round, (uint64_t)history->backlog.write_end, io_fresh_ns(shard->io)};
+    dcheck(ends[GOAL_ACKED].count == 0 || ends[GOAL_ACKED].items[0].end <= mark.end); /* I2 */
     add_mark(&ends[GOAL_SENT], mark);
     if (config_replication(shard->engine.config)->min_replicas_to_ack == 0)
         ends[GOAL_ACKED].count = 0; /* another shard may have the setting already, and wait for this round */

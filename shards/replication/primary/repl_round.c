@@ -96,6 +96,7 @@ struct round_part {
 struct repl_round {
     struct link link;
     uint64_t number;
+    bool was_logging;                                   /* before the marker */
     struct repl_log_settings settings;                  /* after the marker */
     struct shard_set skipped;                           /* the shards without a tentative marker */
     struct DYNARRAY(struct repl_senders *) new_senders; /* the senders that start after the marker */
@@ -295,7 +296,8 @@ static void seal_round(struct shard *shard, struct repl_round *round) {
     if (local->is_full)
         gate_cause_set(shard->server, GATE_CAUSE_REPL_LOG, false);
     local->is_full = local->is_reported = false;
-    local->log.is_on = shard->outbox.is_timestamping = round->settings.is_logging; /* I4 */
+    dcheck(local->log.is_on == round->was_logging); /* I4 */
+    local->log.is_on = shard->outbox.is_timestamping = round->settings.is_logging;
     local->log.oldest_reader = round->settings.oldest_reader;
     local->log.has_only_basalt_replicas = round->settings.has_only_basalt_replicas;
     shard->engine.ops.on_effect = round->settings.is_logging ? on_effect : NULL;
@@ -416,6 +418,7 @@ static struct repl_round *new_round(struct shard *shard, void (*on_merged)(struc
         repl_backlog_oldest_reader(&history->backlog, has_export ? export_level : REPL_LEVEL_REDIS_7);
     round->settings.has_only_basalt_replicas = level == REPL_LEVEL_BASALT;
     round->settings.oldest_reader = MIN_OF(level, export_level);
+    round->was_logging = primary->settings.is_logging;
     primary->settings = round->settings;
     atomic_init(&round->pending, server->shard_count);
     round->on_merged = on_merged;

@@ -59,6 +59,7 @@ void replica_blocks__deinit_queue(struct replica_block_queue *queue) {
 }
 
 static void count_block(struct replica_blocks *blocks, const struct block *block) {
+    dcheck(replica_blocks__is_writing(blocks)); /* I2 */
     atomic_fetch_add(&blocks->sum, repl_frames_range_sum(block->op.offset, block->data.len));
     atomic_fetch_add(&blocks->bytes, block->data.len);
 }

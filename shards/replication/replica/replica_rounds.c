@@ -133,6 +133,8 @@ static void on_task_returned(struct shard *shard, struct message *message) {
 }
 
 static void return_task(struct shard *shard, struct replica_task *task) {
+    dcheck(task->rounds->step != ROUNDS_STEP_APPLY ||
+           shard->as_replica->router.conn->in_flight == 0); /* I4 */
     shard->as_replica->task = NULL;
     task->message.run = on_task_returned;
     if (task->rounds->coordinator == shard->index)

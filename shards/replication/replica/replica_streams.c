@@ -79,6 +79,7 @@ static void update_pause(struct replica_stream *stream) {
 
 static void on_stream_data(void *ctx, struct bytes data) {
     struct replica_stream *stream = ctx;
+    ATTR_UNUSED uint64_t taken_bytes = stream->taken_bytes;
     read_replies(stream, &data);
     if (stream->has_ended)
         return;
@@ -95,6 +96,7 @@ static void on_stream_data(void *ctx, struct bytes data) {
     update_pause(stream);
     if (stream->frames.seq == 0) /* or a fast primary fills all receive buffers before a pause applies */
         outbound_limit_receive(stream->socket, 2 * REPL_BLOCK_BYTES_MAX);
+    dcheck(stream->taken_bytes == taken_bytes); /* I1 */
 }
 
 static void on_stream_end(void *ctx) {

@@ -459,6 +459,7 @@ const struct replica_events *repl_role__link_events(void) {
 static void begin_handshake(struct shard *shard) {
     struct repl_role *role = shard->server->repl.role;
     struct repl_handshake_options options = {.is_failover = role->failover == REPL_FAILOVER_IN_PROGRESS};
+    dcheck(role->handover == REPL_HANDOVER_NONE); /* I2 of repl_handover.c */
     repl_acceptor__call(shard, &options);
     replica_link_begin_handshake(shard, &options);
     role->has_own_id = false;

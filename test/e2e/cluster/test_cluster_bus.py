@@ -276,6 +276,22 @@ def test_a_node_stops_serving_while_it_cannot_save(new_server):
     assert node.server.wait_for_exit() == 1 and "Cannot save" in node.server.log()
 
 
+def test_writes_wait_while_a_demotion_is_being_saved(new_server):
+    old, new = create_cluster(new_server, 1, 1, args={"cluster-node-timeout": 600_000})
+    assert old("CLUSTER", "SAVECONFIG") == "OK"
+    os.mkfifo(old.server.data_dir / f"nodes.conf.{old.server.process.pid}.tmp")
+    assert new("CLUSTER", "FAILOVER", "TAKEOVER") == "OK"
+
+    def is_write_waiting():
+        old.client.send("SET", KEY, 1)
+        if old.client.is_silent(0.3):
+            return True
+        assert old.client.read() == "OK"
+        return False
+    wait_until(is_write_waiting)
+    old.server.kill()
+
+
 # ---- Pub/Sub ----
 
 def test_messages_reach_other_nodes_once_and_in_order(new_server):

@@ -757,3 +757,16 @@ def test_the_read_offset_covers_rounds_that_wait(node):
         wait_for_info(replica, "replication", "slave_read_repl_offset", info(primary, "master_repl_offset"))
     assert info(replica, "slave_repl_offset") == applied
     wait_until(lambda: int(info(replica, "master_streams_buffered_bytes")) > 4000)
+
+
+def test_a_former_primary_leads_again_at_lower_offsets(node):
+    """A round of its old history would keep the new ones from being acknowledged."""
+    first, second = node(1), node(1)
+    with contextlib.closing(RawReplica(first.server)):
+        first("SET", "a", "x" * 100_000)
+        wait_until(lambda: int(info(first, "master_repl_offset")) > 100_000)
+    assert first.do("CONFIG SET min-replicas-to-ack 1 min-replicas-ack-timeout 600000") == "OK"
+    follow(first, second)
+    assert first.do("REPLICAOF NO ONE") == "OK"
+    second("REPLICAOF", "127.0.0.1", first.server.port)
+    wait_until(lambda: first.do("SET a 1") == "OK")

@@ -62,6 +62,25 @@ Test(repl_log, nothing_leaves_from_an_open_reservation_on) {
     repl_log_deinit(&log);
 }
 
+Test(repl_log, a_guest_leaves_the_link_and_the_flags_of_a_reservation_to_its_owner) {
+    struct repl_log guest;
+    open_log(&guest);
+    for (int flag = 0; flag < 2; flag++) {
+        struct repl_chunk chunk = {.is_open = flag, .continues_group = flag, .record = guest.record};
+        struct repl_target outer = repl_log_enter(&guest, &chunk, REPL_PHASE_COMMAND);
+        put(&guest, "a");
+        size_t savepoint = repl_log_savepoint(&guest);
+        put(&guest, "b");
+        repl_log_rollback(&guest, savepoint);
+        repl_log_leave(&guest, outer);
+        assert_letters(buf_bytes(&chunk.records), "a");
+        cr_assert(chunk.link.next == NULL && chunk.link.prev == NULL);
+        cr_assert(chunk.is_open == flag && chunk.continues_group == flag);
+        buf_deinit(&chunk.records);
+    }
+    repl_log_deinit(&guest);
+}
+
 Test(repl_log, a_multicast_with_writers_leaves_in_one_piece) {
     struct repl_log log;
     open_log(&log);
