@@ -374,6 +374,17 @@ def test_a_replica_with_a_full_disk_vouches_after_a_crash(site, tmp_path):
         assert await_failover(site, nodes) is new and increment(new) == 3
 
 
+def test_a_replica_joins_only_once_it_could_vouch_after_a_power_cut(site):
+    """While it replaces a lost member, an election would otherwise need three claims and find two."""
+    primary, *_ = deploy(site, ALWAYS, ALWAYS)
+    assert primary("MSET", *range(2000)) == "OK"
+    new = site.add_data("shards 1", *SYNC_LINES, *ALWAYS, "rdb-key-save-delay 200000", "repl-diskless-load swapdb", program=None)
+    assert primary.client().pipeline("SET a 1", "WAIT 2 300") == ["OK", 1]
+    assert new.info()["aof_rewrite_in_progress"] == "1" and state(primary)["member_replicas"] == "1"
+    assert new("CONFIG", "SET", "rdb-key-save-delay", 0) == "OK"
+    wait_until(lambda: state(primary)["member_replicas"] == "2")
+
+
 def test_a_write_waits_while_a_replica_cannot_save_its_claim(site):
     """The replica could not vouch for it after a crash."""
     primary, replica, _ = deploy(site, [], ALWAYS)
