@@ -476,10 +476,21 @@ static bool parse_address(const char *ip, int port, struct sockaddr_storage *add
     return true;
 }
 
+/* A peer that has lost power has forgotten its connections, but says so only when it gets a packet. So a connection that
+ * waits for a reply sends probes. Their number is the kernel's maximum, which leaves timeouts to the protocols. */
+static void probe_when_idle(int fd) {
+    enum { PROBE_PERIOD_S = 5, PROBES_MAX = 127 };
+    (void)setsockopt(fd, IPPROTO_TCP, TCP_KEEPIDLE, &(int){PROBE_PERIOD_S}, sizeof(int));
+    (void)setsockopt(fd, IPPROTO_TCP, TCP_KEEPINTVL, &(int){PROBE_PERIOD_S}, sizeof(int));
+    (void)setsockopt(fd, IPPROTO_TCP, TCP_KEEPCNT, &(int){PROBES_MAX}, sizeof(int));
+    (void)setsockopt(fd, SOL_SOCKET, SO_KEEPALIVE, &(int){1}, sizeof(int));
+}
+
 static bool start_connect(int fd, const char *source_ip, const struct sockaddr_storage *remote,
                           struct sockaddr_storage *local_out) {
     socklen_t len = sizeof *local_out;
     (void)setsockopt(fd, IPPROTO_TCP, TCP_NODELAY, &(int){1}, sizeof(int));
+    probe_when_idle(fd);
     if (source_ip &&
         (!parse_address(source_ip, 0, local_out) || bind(fd, (struct sockaddr *)local_out, len) != 0))
         return false;
