@@ -159,11 +159,17 @@ static bool is_requesting(const struct gossip *g) {
            ((me->primary->flags & NODE_FAIL) || g->manual.is_ready) && gossip_fencing_can_succeed(g, NULL);
 }
 
+/* A primary can fail after it has made this node a member, but before it has told the others of it on the bus. They
+ * then need a record that they would not believe, so they get MEET. */
 void gossip_fencing_tick(struct gossip *g) {
-    if (g->election.epoch != 0 || !is_requesting(g))
-        return;
-    for (const struct gossip_node *node = NULL; (node = gossip_next_in_shard(g, node));)
-        if (is_asked(g, node))
+    const struct gossip_node *me = g->myself;
+    bool is_needed = me->primary && (me->primary->flags & NODE_FAILING) && me->acceptor.count != 0;
+    bool is_asking = g->election.epoch == 0 && is_requesting(g);
+    for (const struct gossip_node *node = NULL;
+         (is_needed || is_asking) && (node = gossip_next_in_shard(g, node));)
+        if (is_needed && !node->inbound && node->ping_ms == 0 && is_asked(g, node))
+            gossip_heartbeat_send(node->outbound, BUS_MEET);
+        else if (is_asking && is_asked(g, node))
             gossip_heartbeat_send(node->outbound, BUS_PING);
 }
 

@@ -3,7 +3,8 @@
  *
  * The handshake that a MEET starts at its receiver can time out. So the node that got CLUSTER MEET keeps NODE_MEET,
  * also in nodes.conf, and repeats MEET until a second packet arrives on one inbound bus link: a node in a handshake
- * gets only one. MEET is never sent after that, because it would undo CLUSTER FORGET and CLUSTER RESET. */
+ * gets only one. MEET is never sent after that, because it would undo CLUSTER FORGET and CLUSTER RESET.
+ * The exception is a member that an election needs (fencing.c). */
 #include "cluster/gossip/failover.h"
 #include "cluster/gossip/fencing.h"
 #include "cluster/gossip/health.h"

@@ -1,8 +1,7 @@
-"""A MIGRATE that a partition has interrupted must not take effect later (I5 of migration.h).
+"""Cluster nodes with min-replicas-to-ack in network namespaces, between which packets are lost."""
 
-Redis 8.8 only closes its socket, so the kernel delivers the RESTORE when the network returns. That can overwrite later writes.
-"""
-
+import socket
+import struct
 from pathlib import Path
 
 import pytest
@@ -11,7 +10,7 @@ from support import network
 from support.resp import Client
 from support.server import program_under_test
 from support.sync_failover import DATA, ClusterGroup, Setup
-from support.wait import wait_until
+from support.wait import WAIT_SECONDS_MAX, wait_until
 
 SLOT, NEVER_MS = 3300, 600000
 
@@ -34,6 +33,7 @@ def group():
 @pytest.mark.slow
 @pytest.mark.parametrize("ending", ["timeout", "crash", "minority"])
 def test_the_values_of_a_failed_migrate_never_arrive(group, ending):
+    """Redis 8.8 only closes its socket, so the kernel delivers the RESTORE when the network returns. That can overwrite later writes."""
     source, target = group.wait_for("a primary", group.agreed_primary), group.electors[0]
     target("CONFIG", "SET", "min-replicas-to-ack", 0)
     group.wait_for("a write", lambda: source("MSET", "{b}first", 1, "{b}late", 1))
@@ -55,3 +55,39 @@ def test_the_values_of_a_failed_migrate_never_arrive(group, ending):
     wait_until(lambda: not is_sending(source))
     group.network.heal()
     assert target("CLUSTER", "GETKEYSINSLOT", SLOT, 10) == [b"{b}first"]
+
+
+@pytest.mark.slow
+def test_a_member_that_only_its_dead_primary_knew_takes_part_in_the_election(group):
+    """In Redis 8.8, the others would never hear of that node, but would not need it either."""
+    primary, new = group.wait_for("a primary", group.agreed_primary), group.add_node()
+    others = [*group.nodes[1:], *group.electors]
+    group.deploy_data(new)
+    group.wait_for("a replica", lambda: group.point(new, primary))
+    group.wait_for("a whole group", lambda: group.agreed_primary([*group.nodes, new]))
+    name = new("CLUSTER", "MYID")
+    for node in primary, *others:
+        node.kill()
+    for node in others:
+        lines = (node.directory / "nodes.conf").read_bytes().splitlines(keepends=True)
+        node.change_files(write=[("nodes.conf", b"".join(line for line in lines if not line.startswith(name)))])
+        node.add_config("cluster-node-timeout 1000")
+        node.start()
+    new("CONFIG", "SET", "cluster-node-timeout", 1000)
+    group.wait_for("the members to meet", lambda: all(name in node("CLUSTER", "NODES") for node in others), WAIT_SECONDS_MAX)
+
+
+@pytest.mark.slow
+def test_a_handshake_ends_soon_after_its_primary_has_lost_power(group):
+    """Redis 8.8 waits for repl-timeout."""
+    replica, host = group.add_node(), group.network.add_host()
+    with host.entered(), socket.create_server((host.ip, DATA)) as listener:
+        listener.settimeout(WAIT_SECONDS_MAX)
+        replica.deploy("shards 1", "repl-timeout 600", f"replicaof {host.ip} {DATA}")
+        with listener.accept()[0] as link:
+            assert b"PING" in link.recv(100)
+            wait_until(lambda: not is_sending(replica))
+            group.network.isolate(host)
+            link.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))
+        group.network.heal()
+        listener.accept()[0].close()
