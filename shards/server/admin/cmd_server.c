@@ -125,7 +125,8 @@ void cmd_shutdown(struct exec *x) {
     }
     if ((options & CONFIG_SHUTDOWN_FAILOVER) && !shard->server->gossip &&
         !repl_primary_has_online_replica(shard->server)) {
-        resp_errorf(x->out, "ERR SHUTDOWN FAILOVER is only supported in cluster mode.");
+        resp_errorf(x->out,
+                    "ERR SHUTDOWN FAILOVER is only supported in cluster mode, or with a connected replica.");
         return;
     }
     logger_log(&shard->server->logger, LOGLEVEL_WARNING, "User requested shutdown...");

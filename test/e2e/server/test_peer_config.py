@@ -210,7 +210,7 @@ def test_bgsave_cancel(new_server):
     assert not list(server.data_dir.glob("*.rdb"))
     assert client.pipeline("BGREWRITEAOF", "BGSAVE SCHEDULE", "BGSAVE CANCEL")[1:] == [
         "Background saving scheduled", "Scheduled background saving cancelled"]
-    assert client.do("SHUTDOWN FAILOVER") == "ERR SHUTDOWN FAILOVER is only supported in cluster mode."
+    assert client.do("SHUTDOWN FAILOVER").startswith("ERR SHUTDOWN FAILOVER is only supported in cluster mode")
 
 
 def test_maxmemory_scripts_evicts_only_older_scripts_of_eval(private):
