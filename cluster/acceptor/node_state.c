@@ -83,6 +83,31 @@ static bool decode_text(struct bytes file, struct node_state *s) {
     return true;
 }
 
+/* Each of the two slots has a CRC-64 of the rest, a serial number, two 32-bit sizes, the ends of the AOF's segments,
+ * and the text "NUMBER RECORD". */
+void node_state_read_checkpoint(struct node_state *state, struct bytes file, uint64_t aof_id) {
+    enum { SLOT_BYTES = 8192 };
+    struct acceptor_record *own = &state->acceptor.record, record;
+    for (size_t start = 0; start < file.len; start += SLOT_BYTES) {
+        struct pack_reader r = {.rest = bytes_of(file.ptr + start, file.len - start)};
+        uint64_t checksum = pack_take_u64(&r);
+        struct bytes checked = r.rest;
+        pack_require(&r, pack_take_u64(&r) != 0);
+        uint64_t sizes = pack_take_u64(&r);
+        (void)pack_take_bytes(&r, (sizes & UINT32_MAX) * sizeof(uint64_t));
+        struct bytes text = pack_take_bytes(&r, sizes >> 32);
+        if (r.has_failed || checksum != crc64_feed(0, checked.ptr, checked.len - r.rest.len))
+            continue;
+        (void)bytes_take_field(&text, ' ');
+        if (!acceptor_record_parse(text, &record) || record.id != own->id ||
+            acceptor_record_is_ahead(own, &record))
+            continue;
+        acceptor_set_identity(&record, acceptor_identity_of(own));
+        *own = record;
+        state->aof.id = aof_id;
+    }
+}
+
 bool node_state_decode(struct bytes file, uint64_t boot_id, struct node_state *state_out) {
     struct node_state slot;
     bool is_found = false;

@@ -76,3 +76,7 @@ enum node_verdict {
 
 /* Decides what the node may claim, and changes `state` into the record that is true of the loaded data. */
 enum node_verdict node_state_judge(struct node_state *state, const struct node_data *data);
+
+/* Version 0.2 kept a running node's claim in a *checkpoint* file beside the AOF. Before node_state_judge, this makes
+ * it the estimate for that AOF, unless the file is damaged, or older than the state. */
+void node_state_read_checkpoint(struct node_state *state, struct bytes file, uint64_t aof_id);

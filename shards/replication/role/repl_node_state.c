@@ -222,6 +222,16 @@ static struct slot_claim claim_of(const struct node_state *state) {
     return (struct slot_claim){state->evidence, r->term, r->version, r->offset};
 }
 
+static void read_checkpoint(const struct server *server, struct node_state *state, uint64_t aof_id) {
+    struct buf path = {0}, data = {0};
+    buf_printf(&path, "%s/.%s.checkpoint%c", config_aof(server->config)->appenddirname,
+               config_aof(server->config)->appendfilename, '\0');
+    if (whole_file_read(server->fs, path.ptr, &data))
+        node_state_read_checkpoint(state, buf_bytes(&data), aof_id);
+    buf_deinit(&path);
+    buf_deinit(&data);
+}
+
 void repl_node_state__load(struct repl_node_state *file, struct acceptor *w,
                            const struct acceptor_facts *facts) {
     struct server *server = file->server;
@@ -243,6 +253,8 @@ void repl_node_state__load(struct repl_node_state *file, struct acceptor *w,
     data.is_doubtful |= origin == STATE_COPIED;
     if (origin == STATE_COPIED) /* presumably together with the AOF, so the estimate holds */
         state->aof.id = data.aof.id;
+    if (origin == STATE_OWN && state->serial == 0 && state->stop.id[0] == '\0') /* version 0.2 has crashed */
+        read_checkpoint(server, state, data.aof.id);
     enum node_verdict verdict = node_state_judge(state, &data);
     if (had_evidence && verdict == NODE_VERDICT_ESTIMATE)
         logger_log(&server->logger, LOGLEVEL_WARNING,

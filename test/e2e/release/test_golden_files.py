@@ -17,7 +17,7 @@ import pytest
 from support import data_types, sample_data, sentinel
 from support.cluster import create_cluster
 from support.fake_primary import FakePrimary
-from support.rdb_bytes import rdb_file
+from support.rdb_bytes import crc64, rdb_file
 from support.resp import Error, info_dict
 from support.server import Server, free_port, tool
 from support.wait import wait_for_info, wait_until
@@ -194,6 +194,16 @@ def test_the_group_state_loads(new_server, files):
     shutil.copytree(files / "member", server.data_dir, dirs_exist_ok=True)
     assert describe_member(client := server.start().client()) == expected(files / "member")
     assert member_record(client)[2] == "0" and "unreadable" not in server.log()  # copies prove nothing
+
+
+def test_the_checkpoint_ranks_the_data_of_a_member_that_has_crashed_under_0_2(new_server):
+    server = new_server(start=False, args=GROUP | {"replicaof": ["127.0.0.1", 1]})
+    shutil.copytree(GOLDEN / "0.2.0/member", server.data_dir, dirs_exist_ok=True)
+    file = server.data_dir / "group-dump.rdb.state"
+    record, _, *rest = file.read_bytes().splitlines(True)[:4]
+    text = b"".join([record.replace(b"-372-", b"-0-"), b"\n", *rest])
+    file.write_bytes(text + b"%d\n" % crc64(text))
+    assert member_record(server.start().client())[2:5] == ["0", "3226701829", "372"]
 
 
 @SETS_SINCE_0_2
