@@ -25,10 +25,11 @@
  *   I10 a record of another group changes nothing. A member joins another group only after it has been pointed at
  *       another node.
  *
- * Four events begin a provisional term: a group's first term, a forced promotion such as REPLICAOF NO ONE,
- * acceptor_accept_data, and min-replicas-to-ack 0 on a primary. By I6, a replica that is promoted by mistake returns as
- * one that has fallen behind. A forced promotion keeps the membership, so by I4 and I6 its later writes are as safe as
- * any. The other three events start a new membership. */
+ * Three events begin a provisional term: a group's first term, a forced promotion such as REPLICAOF NO ONE, and
+ * acceptor_accept_data. By I6, a replica that is promoted by mistake returns as one that has fallen behind. A forced
+ * promotion keeps the membership, so by I4 and I6 its later writes are as safe as any. The other two start a new one.
+ *
+ * Members follow all these rules with min-replicas-to-ack 0 as with 1. Only the clients do not wait. */
 #include "cluster/acceptor/acceptor_internal.h"
 
 uint64_t acceptor__random_name(struct acceptor *w) {
@@ -226,7 +227,6 @@ void acceptor_update(struct acceptor *w, const struct acceptor_facts *facts) {
         w->source = (struct acceptor_address){0};
     }
     w->facts = *facts;
-    w->has_had_setting |= facts->needed != 0;
     if (is_forced && w->kept.record.group != 0)
         acceptor__seize_term(w, 0, FORCED_STEPS);
     acceptor__update_link(w);

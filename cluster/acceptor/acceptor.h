@@ -19,6 +19,7 @@ struct acceptor_facts {
     bool is_supervised; /* by a Basalt sentinel or a cluster; otherwise a primary founds no group */
     uint64_t upstream;  /* identifies a replica's primary; 0 on a primary */
     bool is_link_up;
+    bool has_started_empty; /* as a primary, a short while ago */
     enum acceptor_data data;
     uint64_t history; /* changes when a full sync replaces the data */
     int64_t offset;
@@ -117,7 +118,6 @@ struct acceptor {
     bool is_raising;        /* a greater `needed` waits to be completed */
     bool has_crashed;       /* and has not been elected since */
     bool may_resume;        /* it has stopped cleanly in office */
-    bool has_had_setting;   /* in this process */
     bool may_lack_writes;   /* it has elected itself without a proof */
     int64_t idle_since_ms;  /* out of office */
     int64_t called_until_ms, superseded_until_ms, accepted_until_ms;
@@ -159,7 +159,8 @@ static inline bool acceptor_is_current(const struct acceptor *w) {
 /* ---- for operators (docs/design/failover.md). Each command returns NULL, or a static text that says why it has done
  * nothing. ---- */
 
-/* Makes a primary's data that of its group: begins a provisional term, with only this node as a member. */
+/* Makes a primary's data that of its group: begins a provisional term, with only this node as a member.
+ * That term is not confirmed while the setting is off, so the group is then *dissolved*. */
 const char *acceptor_accept_data(struct acceptor *w);
 
 /* Makes a primary remove the members that are away and have this address or ID, even if too few remain. */
@@ -217,6 +218,9 @@ void acceptor_apply_decisions(struct acceptor *w, const struct acceptor_decision
 static inline const struct acceptor_address *acceptor_source(const struct acceptor *w) {
     return &w->source;
 }
+
+/* True for a member that has not been pointed at another node since it last followed its group. */
+bool acceptor_has_same_upstream(const struct acceptor *w);
 
 bool acceptor_may_connect(const struct acceptor *w);
 

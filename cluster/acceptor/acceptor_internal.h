@@ -21,9 +21,9 @@ static inline bool is_member(const struct acceptor *w) {
     return w->kept.record.count != 0;
 }
 
-/* True if the node promises the terms of elections. See elector_is_turned_off. */
+/* True if the node promises the terms of elections. See elector_is_dissolved. */
 static inline bool takes_part(const struct acceptor *w) {
-    return w->kept.record.promised != 0 && w->kept.record.needed != 0;
+    return w->kept.record.promised != 0 && acceptor_record_needs_proof(&w->kept.record);
 }
 
 static inline bool is_provisional(const struct acceptor_record *record) {

@@ -60,7 +60,7 @@ unsigned acceptor__count_present(const struct acceptor *w) {
 /* True if these many settled replicas, and this node if it is settled, are enough to acknowledge a write. */
 static bool is_write_quorum(const struct acceptor *w, unsigned replicas) {
     const struct acceptor_record *r = acceptor_view(w);
-    return replicas + acceptor_record_is_settled(r, r->id) > w->facts.needed;
+    return replicas + acceptor_record_is_settled(r, r->id) > acceptor_witnesses(w->facts.needed);
 }
 
 /* True if the member is away, and another one has its address, or the cluster has no node that it could be. */
@@ -119,11 +119,16 @@ static void complete_changes(struct acceptor *w) {
     acceptor__change_membership(w);
 }
 
+/* The setting begins a membership, but does not end one. */
+static bool wants_members(const struct acceptor *w) {
+    return is_member(w) || acceptor_view(w)->needed != 0;
+}
+
 /* I6. The primary promises the term, and begins it once that is durable. */
 static void confirm_term(struct acceptor *w) {
     struct acceptor_record *self = &w->kept.record;
     uint64_t term = w->provisional.term;
-    if (self->promised != term && w->provisional.needed != 0 && is_write_quorum(w, count_told(w))) {
+    if (self->promised != term && wants_members(w) && is_write_quorum(w, count_told(w))) {
         if (!is_member(w)) {
             acceptor__adopt(w, &w->provisional);
             self->term = self->version = 0;
@@ -174,8 +179,8 @@ static bool is_outdated(const struct acceptor *w, const struct acceptor_ticket *
 static int admit(struct acceptor *w, const struct acceptor_follower *follower) {
     const struct acceptor_record *r = office_of(w);
     struct acceptor_address address = acceptor_address_of(bytes_cstr(follower->host), follower->port);
-    bool is_wanted = follower->ticket->has_setting || r->count < 2 * w->facts.needed + 1;
-    if (w->facts.needed == 0 || r->count == ACCEPTOR_MEMBERS_MAX)
+    bool is_wanted = follower->ticket->has_setting || r->count < 2 * acceptor_witnesses(w->facts.needed) + 1;
+    if (!wants_members(w) || r->count == ACCEPTOR_MEMBERS_MAX)
         return -1;
     for (unsigned i = 0; i < r->count && !follower->ticket->was_member; i++) {
         if (acceptor_address_equal(&r->addresses[i], &address)) {
@@ -285,7 +290,7 @@ const char *acceptor_remove(struct acceptor *w, struct bytes member) {
 
 bool acceptor_put_awaited(const struct acceptor *w, struct buf *text) {
     const struct acceptor_record *r = acceptor_view(w);
-    if (!has_office(w) || w->facts.now_ms >= w->followed_until_ms ||
+    if (!has_office(w) || w->facts.needed == 0 || w->facts.now_ms >= w->followed_until_ms ||
         is_write_quorum(w, acceptor__count_present(w)))
         return false;
     size_t start = text->len;

@@ -137,11 +137,11 @@ static void consider_standing(struct acceptor *w) {
  * with a later term can refuse one whose files have gone back in time. */
 static bool can_resume(const struct acceptor *w) {
     const struct acceptor_record *self = &w->kept.record;
-    unsigned loyal = 0;
+    unsigned loyal = 0, witnesses = acceptor_witnesses(self->needed);
     for (unsigned i = 0; i < self->settled; i++)
         loyal += w->presence[i].call.promised == self->term && w->presence[i].call.term == self->term;
-    return w->may_resume && self->term == self->promised && loyal >= self->needed &&
-           self->needed + 1 < acceptor_quorum(self->count, self->needed) && !acceptor_is_superseded(w);
+    return w->may_resume && self->term == self->promised && loyal >= witnesses &&
+           witnesses + 1 < acceptor_quorum(self->count, self->needed) && !acceptor_is_superseded(w);
 }
 
 static void elect_self(struct acceptor *w) {
@@ -175,17 +175,16 @@ static void elect_self(struct acceptor *w) {
 static bool has_replicas(const struct acceptor *w) {
     if (w->kept.record.group == 0)
         return w->facts.now_ms < w->followed_until_ms && !acceptor_is_superseded(w);
-    return has_office(w) && acceptor__count_present(w) >= w->facts.needed;
+    return has_office(w) && acceptor__count_present(w) >= acceptor_witnesses(w->facts.needed);
 }
 
-/* With min-replicas-to-ack 0 a primary serves whatever data it has, so that data is the group's. Otherwise a member
- * with older data would replace it once the setting is on again. */
+/* The primary of a dissolved group goes on overruling the former members that return. */
 void acceptor__update_primary(struct acceptor *w) {
     bool has_group = w->kept.record.group != 0;
-    if (w->facts.needed == 0 && (has_group || w->has_had_setting)) {
+    if (w->facts.needed == 0 && has_group && !is_member(w)) {
         w->accepted_until_ms = w->facts.now_ms + ACCEPTED_MS;
         w->superseded_until_ms = 0;
-        if (has_group && acceptor_view(w)->needed != 0)
+        if (acceptor_view(w)->needed != 0)
             overrule_group(w, 0, 1);
     }
     /* It has restarted before its term was confirmed. Its file may be old, so the new term is no later than that. */
@@ -201,8 +200,9 @@ void acceptor__update_primary(struct acceptor *w) {
     acceptor__update_members(w);
 }
 
+/* A primary that has started empty may be a member that has lost its file. */
 bool acceptor_is_superseded(const struct acceptor *w) {
-    return is_primary(w) && w->facts.needed != 0 &&
+    return is_primary(w) && (is_member(w) || w->facts.needed != 0 || w->facts.has_started_empty) &&
            (w->facts.now_ms < w->superseded_until_ms || (is_member(w) && !has_office(w) && w->has_crashed));
 }
 
@@ -303,7 +303,7 @@ struct acceptor_answer acceptor_answer(struct acceptor *w, const struct acceptor
                                            .primary_id = r->id,
                                            .term = has_office(w) ? r->term : 0,
                                            .version = r->version,
-                                           .has_setting = call->needed != 0,
+                                           .has_setting = acceptor_record_needs_proof(call),
                                            .was_member = is_listed(call, call->id)};
     return answer;
 }

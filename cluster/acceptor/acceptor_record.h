@@ -44,7 +44,7 @@ struct acceptor_record {
      * are then an *estimate* of its data's term and offset, which proves nothing. */
     uint64_t term, version;
     int64_t offset;
-    unsigned needed; /* min-replicas-to-ack; 0: a failover needs no proof */
+    unsigned needed; /* the primary's min-replicas-to-ack */
     unsigned count;
     unsigned settled; /* the first members; the others are joining or leaving, and are not counted */
     uint64_t members[ACCEPTOR_MEMBERS_MAX];
@@ -55,6 +55,11 @@ struct acceptor_record {
  * failover needs a proof. With 0, there is no record. */
 static inline struct acceptor_record acceptor_record_of_starting(unsigned needed) {
     return (struct acceptor_record){.id = needed != 0 ? ACCEPTOR_STARTING : 0, .needed = needed};
+}
+
+/* True if the record says that a failover needs a proof. A membership outlasts the setting. */
+static inline bool acceptor_record_needs_proof(const struct acceptor_record *record) {
+    return record->needed != 0 || record->count != 0;
 }
 
 /* The text is "id-promised-term-version-offset-needed-settled[-member...],group[,address...]", with decimal numbers.
@@ -112,7 +117,12 @@ static inline bool acceptor_term_is_allowed(uint64_t term, uint64_t promised) {
     return promised == 0 || term == promised || acceptor_term_is_later(term, promised);
 }
 
-/* How many of `count` members include one of any primary and `needed` replicas. At least 1. */
+/* The replicas that a group's own decisions need. With the setting off, it still protects the earlier writes. */
+static inline unsigned acceptor_witnesses(unsigned needed) {
+    return needed != 0 ? needed : 1;
+}
+
+/* How many of `count` members include one of any primary and its witnesses. At least 1. */
 static inline unsigned acceptor_quorum(unsigned count, unsigned needed) {
-    return count > needed ? count - needed : 1;
+    return count > acceptor_witnesses(needed) ? count - acceptor_witnesses(needed) : 1;
 }

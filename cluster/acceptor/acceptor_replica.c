@@ -9,6 +9,10 @@ enum { ANSWER_STEPS_MAX = 256 * ACCEPTOR_STEPS_MAX };
     "it may lack acknowledged writes; to keep its data anyway, send it REPLGROUP ACCEPT-DATA, or send "      \
     "REPLGROUP LEAVE here"
 
+bool acceptor_has_same_upstream(const struct acceptor *w) {
+    return is_member(w) && w->facts.upstream == w->kept.upstream;
+}
+
 bool acceptor_may_connect(const struct acceptor *w) {
     return w->source.port != 0 || w->facts.now_ms >= w->fenced_until_ms;
 }
@@ -42,7 +46,7 @@ static const char *take_new_id(struct acceptor *w, const char *why) {
 /* I10. A primary that has lost its file may have founded another group at the old address, and must not empty its
  * former replicas. */
 static const char *change_group(struct acceptor *w, const struct acceptor_record *primary) {
-    if (is_member(w) && w->facts.upstream == w->kept.upstream)
+    if (acceptor_has_same_upstream(w))
         return "it belongs to another group; to give up this node's data for that group's, send "
                "REPLGROUP LEAVE here";
     if (primary->term == 0)
@@ -131,10 +135,11 @@ static const char *accept_source(struct acceptor *w, const struct acceptor_answe
 
 /* A node that is no member must not be promoted without a proof either. */
 static void note_needed(struct acceptor *w, const struct acceptor_record *peer) {
+    unsigned needed = peer->count > 1 ? acceptor_witnesses(peer->needed) : peer->needed;
     w->has_followed = true;
-    if (is_member(w) || w->kept.record.needed == peer->needed)
+    if (is_member(w) || w->kept.record.needed == needed)
         return;
-    w->kept.record.needed = peer->needed;
+    w->kept.record.needed = needed;
     w->has_changed |= w->kept.record.group != 0;
 }
 

@@ -62,6 +62,13 @@ static bool has_settled_support(const struct acceptor_record *candidate, struct 
     return (tally.claiming & ~tally.ahead & ((1U << candidate->settled) - 1)) != 0;
 }
 
+/* The setting may have been lowered since the record was made, so a small quorum does not act while a majority is
+ * silent. It could not write without them anyway. */
+static unsigned vouchers_needed(const struct acceptor_record *c, struct tally tally) {
+    bool is_undisputed = count_bits(tally.answered) == c->count && (tally.claiming & tally.ahead) == 0;
+    return acceptor_quorum(c->count, is_undisputed ? c->needed : MIN_OF(c->needed, (c->count - 1) / 2));
+}
+
 /* How the node would win with the data that it has, if it were eligible. */
 static enum way find_way(const struct elector *e, const struct elector_node *node) {
     const struct acceptor_record *c = &node->record;
@@ -69,7 +76,8 @@ static enum way find_way(const struct elector *e, const struct elector_node *nod
     unsigned quorum = acceptor_quorum(c->count, c->needed);
     if (node->is_foreign || tally.is_removed || !has_answered(e, node) || acceptor_record_find(c, c->id) < 0)
         return WAY_NONE;
-    if (c->term != 0 && has_settled_support(c, tally) && count_bits(tally.claiming & ~tally.ahead) >= quorum)
+    if (c->term != 0 && has_settled_support(c, tally) &&
+        count_bits(tally.claiming & ~tally.ahead) >= vouchers_needed(c, tally))
         return WAY_PROOF;
     bool is_best = count_bits(tally.answered) == c->count && tally.ahead == 0;
     return is_best && (count_bits(tally.claiming) < quorum || c->term != 0) ? WAY_BEST : WAY_NONE;
@@ -192,7 +200,7 @@ static void explain_node(const struct elector *e, const struct elector_node *nod
         return;
     }
     buf_printf(why, "%u of the %u members must vouch for the candidate but only %u can",
-               acceptor_quorum(c->count, c->needed), c->count, count_bits(tally.claiming & ~tally.ahead));
+               vouchers_needed(c, tally), c->count, count_bits(tally.claiming & ~tally.ahead));
     for (unsigned i = 0; i < c->count; i++)
         if (c->members[i] == e->primary_id || acceptor_address_equal(&c->addresses[i], &e->primary))
             missing &= ~(1U << i);

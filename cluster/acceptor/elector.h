@@ -36,7 +36,7 @@ struct elector_node {
 };
 
 struct elector {
-    bool needs_proof; /* the group runs with min-replicas-to-ack */
+    bool needs_proof; /* the group has members, or may have */
     /* Only records that have promised this term count. With 0 all do, which predicts the result of fencing. */
     uint64_t term;
     /* Either of these identifies the primary in a membership. */
@@ -45,13 +45,20 @@ struct elector {
     struct DYNARRAY(struct elector_node) nodes; /* the caller frees it */
 };
 
-/* True if `other` shows that min-replicas-to-ack was turned off after `record` was made. That begins a term, and a node
+/* True if `other` shows that the group was dissolved after `record` was made. That begins a term, and a node
  * that has heard of it promises no election's term. */
-static inline bool elector_is_turned_off(const struct acceptor_record *record,
-                                         const struct acceptor_record *other) {
-    return other->needed == 0 && other->group == record->group &&
+static inline bool elector_is_dissolved(const struct acceptor_record *record,
+                                        const struct acceptor_record *other) {
+    return !acceptor_record_needs_proof(other) && other->group == record->group &&
            acceptor_term_is_later(other->promised, record->promised) && record->promised != 0 &&
            acceptor_term_is_plausible(other->promised, record->promised);
+}
+
+/* True if a replica's record asks for a proof. One of no group may only be repeating its own setting, so the primary's
+ * record decides instead, if the elector has heard from the primary. */
+static inline bool elector_is_asked_for_proof(const struct acceptor_record *replica, bool knows_primary) {
+    return acceptor_record_needs_proof(replica) &&
+           (replica->group != 0 || replica->id == ACCEPTOR_STARTING || !knows_primary);
 }
 
 /* The pointers are owners. */

@@ -80,6 +80,8 @@ static bool decode_text(struct bytes file, struct node_state *s) {
         memcpy(s->stop.id, id.ptr, id.len);
     s->stop.offset = record->offset;
     s->setting = record->needed;
+    if (record->needed == 0) /* that version has no members without the setting */
+        record->count = record->settled = 0;
     return true;
 }
 
@@ -162,7 +164,7 @@ enum node_verdict node_state_judge(struct node_state *state, const struct node_d
         r->offset = data->position.offset;
     state->stop = (struct node_position){0};
     state->aof = data->aof;
-    if (acceptor_record_find(r, r->id) < 0 || r->needed == 0 || r->promised == 0) /* it is no member */
+    if (acceptor_record_find(r, r->id) < 0 || r->promised == 0) /* it is no member */
         *r = (struct acceptor_record){
             .group = r->group, .id = r->group ? r->id : 0, .promised = r->promised, .needed = r->needed};
     if (r->term != 0 && r->term <= r->promised && !data->is_doubtful && (has_stopped || is_backed)) {

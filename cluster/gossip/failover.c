@@ -412,7 +412,7 @@ void gossip_failover_migrate(struct gossip *g) {
     const struct gossip_node *primary = g->myself->primary;
     unsigned count = primary && !(primary->flags & NODE_FAILING) ? count_working_replicas(primary) : 0;
     bool may_leave = g->settings.allows_migration && !g->settings.needs_acks &&
-                     g->myself->acceptor.needed == 0 && g->is_up && count >= 2 &&
+                     !acceptor_record_needs_proof(&g->myself->acceptor) && g->is_up && count >= 2 &&
                      count > g->settings.migration_barrier;
     struct gossip_node *target = NULL;
     GOSSIP_EACH_NODE(node, g) {

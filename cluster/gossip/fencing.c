@@ -47,11 +47,12 @@ bool gossip_fencing_is_needed(const struct gossip *g) {
     if (g->settings.needs_acks && g->myself->acceptor.id == 0) /* the host has not reported the record yet */
         return true;
     for (const struct gossip_node *node = NULL; (node = gossip_next_in_shard(g, node));) {
-        bool is_on =
-            node->acceptor.needed != 0 && (node == g->myself->primary || !(node->flags & NODE_FAILING));
+        bool is_on = node == g->myself->primary
+                         ? acceptor_record_needs_proof(&node->acceptor)
+                         : !(node->flags & NODE_FAILING) &&
+                               elector_is_asked_for_proof(&node->acceptor, g->replicated_ms != 0);
         for (const struct gossip_node *other = NULL; is_on && (other = gossip_next_in_shard(g, other));)
-            is_on =
-                (other->flags & NODE_FAILING) || !elector_is_turned_off(&node->acceptor, &other->acceptor);
+            is_on = (other->flags & NODE_FAILING) || !elector_is_dissolved(&node->acceptor, &other->acceptor);
         if (is_on)
             return true;
     }

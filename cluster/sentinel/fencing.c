@@ -173,10 +173,13 @@ bool sentinel_fencing_is_needed(const struct sentinel_group *group) {
     for (size_t i = 0; i <= group->replicas.count; i++) {
         const struct sentinel_node *node = sentinel_group_node(group, i);
         const struct acceptor_record *record = &node->report.acceptor;
-        bool is_on = record->needed != 0 && (node == group->primary || !node->sdown_at);
+        bool is_on = node == group->primary
+                         ? acceptor_record_needs_proof(record)
+                         : !node->sdown_at &&
+                               elector_is_asked_for_proof(record, group->primary->report.received_at != 0);
         for (size_t k = 0; k <= group->replicas.count && is_on; k++) {
             const struct sentinel_node *other = sentinel_group_node(group, k);
-            is_on = other->sdown_at || !elector_is_turned_off(record, &other->report.acceptor);
+            is_on = other->sdown_at || !elector_is_dissolved(record, &other->report.acceptor);
         }
         if (is_on)
             return true;

@@ -69,7 +69,7 @@ static void discover_replicas(struct sentinel_node *node, struct bytes text) {
         bool has_synced = node->report.is_link_up && sentinel_replica_follows(node, node->group->primary);
         node->discovery_until =
             has_synced ? MIN_OF(node->discovery_until, now + LATE_DISCOVERY_MS) : INT64_MAX;
-        if (!has_synced || node->report.acceptor.needed == 0)
+        if (!has_synced || !acceptor_record_needs_proof(&node->report.acceptor))
             return;
     }
     while (text.len)

@@ -15,6 +15,7 @@
  *   Y  crash     it returns with that claim, which is only a bound. It has its data, the data that it had then, or as a
  *                primary only the acknowledged writes. A primary returns out of office.
  *
+ * The setting 0 has the same steps, and its writes are safe once A has covered them.
  * Any step may happen at any time or never, which covers delays, partitions and rival electors. Data is a bit per write.
  *
  * Safety: of the data of any two acknowledgements, one contains the other, unless a possible loss was reported between

@@ -1,7 +1,8 @@
 /* repl_acceptor.c: gives cluster/acceptor its facts and connections, and carries out what it decides.
  *
- *   I1  A node with min-replicas-to-ack publishes a record from its first reply on, although its acceptor starts only
- *       once the data is loaded. Electors take a group without records for one whose failover needs no proof. */
+ *   I1  A member, or a node with min-replicas-to-ack, publishes a record from its first reply on, although its acceptor
+ *       starts only once the data is loaded.
+ *       Electors take a group without records for one whose failover needs no proof. */
 #include "shards/replication/role/repl_acceptor.h"
 
 #include "cluster/acceptor/elector.h"
@@ -14,6 +15,7 @@
 #include "shards/replication/primary/repl_primary.h"
 #include "shards/replication/primary/repl_primary_state.h"
 #include "shards/replication/replica/replica_state.h"
+#include "shards/replication/role/repl_introduction.h"
 #include "shards/replication/role/repl_node_state.h"
 #include "shards/replication/role/repl_role.h"
 #include "shards/replication/role/repl_sentinels.h"
@@ -47,6 +49,7 @@ static struct acceptor_facts gather_facts(const struct shard *shard) {
         .is_supervised = server->gossip != NULL || server->repl.role->acceptor.is_supervised,
         .upstream = atomic_load(&server->is_replica) ? upstream : 0,
         .is_link_up = replica->state == REPLICA_LINK_UP,
+        .has_started_empty = repl_now_ms(shard) < server->repl.role->acceptor.empty_until_ms,
         .data = classify_data(server),
         .history = server->repl.history->adoptions,
         .offset = server->repl.history->backlog.end,
@@ -141,7 +144,8 @@ static bool keeps_data(const struct server *server) {
 bool repl_acceptor__makes_way(struct shard *shard, const struct repl_session *session) {
     struct repl_acceptor *host = &shard->server->repl.role->acceptor;
     if (repl_now_ms(shard) >= host->empty_until_ms || !session->replica.peer.keeps_data ||
-        config_replication(shard->engine.config)->min_replicas_to_ack != 0 || session->wanted_id[0] == '?' ||
+        config_replication(shard->engine.config)->min_replicas_to_ack != 0 ||
+        acceptor_claim(&host->state)->count != 0 || session->wanted_id[0] == '?' ||
         repl_history_is_known(shard->server->repl.history, session->wanted_id, 0))
         return false;
     host->is_making_way = true;
@@ -299,7 +303,8 @@ void repl_acceptor__run(struct shard *shard) {
     struct repl_role *role = shard->server->repl.role;
     struct repl_acceptor *host = &role->acceptor;
     if (UNLIKELY(!host->is_started || config_replication(shard->engine.config)->min_replicas_to_ack != 0 ||
-                 acceptor_is_active(&host->state) || host->is_making_way ||
+                 acceptor_is_active(&host->state) || acceptor_is_superseded(&host->state) ||
+                 gate_is_closed(shard->server, GATE_SUPERSEDED) ||
                  repl_node_state__is_used(role->state_file)))
         run_acceptor_host(shard, host);
 }
@@ -332,7 +337,12 @@ static const char *check_answer(void *ctx, struct bytes reply) {
     if (bytes_take_prefix(&reply, "-LOADING"))
         return "it is still loading its data";
     acceptor_answer_parse(bytes_take_prefix(&reply, "+") ? reply : BYTES_NONE, &answer);
-    const char *refusal = acceptor_accept(update_acceptor(ctx), &answer);
+    struct shard *shard = ctx;
+    struct acceptor *w = update_acceptor(shard);
+    const char *refusal = acceptor_accept(w, &answer);
+    if (refusal != NULL && answer.record.id != 0 && answer.record.group == 0 &&
+        acceptor_has_same_upstream(w) && shard->server->gossip == NULL)
+        repl_introduction__begin(shard->server, &config_replication(shard->server->config)->replicaof);
     bool is_denied = bytes_take_prefix(&reply, "-NOPERM");
     return refusal != NULL && is_denied ? "NOPERM: masteruser needs +psync +replconf +ping there" : refusal;
 }
@@ -370,6 +380,8 @@ int64_t repl_acceptor__ack_offset(struct shard *shard) {
 struct acceptor_record repl_acceptor_record(struct shard *shard) {
     const struct acceptor *w = update_acceptor(shard);
     unsigned needed = (unsigned)config_replication(shard->engine.config)->min_replicas_to_ack;
+    if (shard->server->repl.role->acceptor.was_member)
+        needed = acceptor_witnesses(needed);
     if (w == NULL) /* I1 */
         return acceptor_record_of_starting(INJECTED(NO_LOADING_RECORD) ? 0 : needed);
     return acceptor_publish(w);

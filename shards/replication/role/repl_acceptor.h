@@ -14,6 +14,7 @@ struct shard;
 struct repl_acceptor {
     struct acceptor state;
     bool is_started, is_supervised;
+    bool was_member;      /* according to the state file, before the load */
     bool owes_ack;        /* the last one was withheld, or was behind the offset */
     int64_t acked_offset; /* in the last one */
     struct acceptor_decisions decisions;

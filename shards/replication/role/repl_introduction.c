@@ -33,10 +33,15 @@ void repl_introduction__begin(struct server *server, const struct config_list *r
     static const struct outbound_ops ops = {ignore_replies, ignore_end};
     if (replicaof->count == 0)
         return;
-    struct repl_introduction *intro = server->repl.role->introduction = mem_zalloc(sizeof *intro);
-    intro->to = acceptor_address_of(bytes_cstr(replicaof->items[0]), strtol(replicaof->items[1], NULL, 10));
-    intro->sockets.ops = &ops;
-    link_init_head(&intro->sockets.all);
+    struct repl_introduction *intro = server->repl.role->introduction;
+    if (intro == NULL) {
+        intro = server->repl.role->introduction = mem_zalloc(sizeof *intro);
+        intro->sockets.ops = &ops;
+        link_init_head(&intro->sockets.all);
+    }
+    if (intro->to.port == 0)
+        intro->to =
+            acceptor_address_of(bytes_cstr(replicaof->items[0]), strtol(replicaof->items[1], NULL, 10));
 }
 
 void repl_introduction__cancel(struct server *server) {

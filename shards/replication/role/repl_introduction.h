@@ -1,7 +1,8 @@
-/* repl_introduction.h: makes a restarted node known to sentinels that have forgotten its role.
+/* repl_introduction.h: makes a node known to sentinels that have forgotten its role.
  *
  * Sentinels find nodes only through their primary. A node whose recorded role overrides its `replicaof` does not
- * connect there. So until a sentinel has found it, it sends this to the primary of its configuration:
+ * connect there, and a member does not sync with a primary that has lost its state file.
+ * So until a sentinel has found it, it sends this to the primary of its configuration:
  *
  *   REPLCONF INTRODUCE host:port   the receiver passes the address on to its subscribers of SENTINEL_HELLO_CHANNEL */
 #pragma once
@@ -13,7 +14,7 @@ struct exec;
 struct server;
 struct shard;
 
-/* Before the shards start, and before `replicaof` is overridden. Does nothing if that names no primary. */
+/* Before the shards start, or on shard 0's thread. Does nothing if `replicaof` names no primary. */
 void repl_introduction__begin(struct server *server, const struct config_list *replicaof);
 
 /* On shard 0's thread: repeats the command if it is due. Returns false once the introduction has ended. */

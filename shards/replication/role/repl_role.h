@@ -58,7 +58,7 @@ struct repl_role {
     struct repl_node_state *state_file;
     struct repl_election election;
     struct repl_sentinels sentinels;
-    struct repl_introduction *introduction; /* NULL unless the recorded role has overridden a `replicaof` */
+    struct repl_introduction *introduction; /* NULL until one is needed */
     uint64_t configured_role; /* identifies the value of `replicaof` that the next start would read */
 };
 

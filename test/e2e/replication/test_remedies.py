@@ -44,10 +44,10 @@ def assert_whole(primary, *replicas):
 
 
 @pytest.mark.parametrize("change, loses_state", [(by_command, False), (by_command, True), (by_restart, False)])
-def test_replicas_follow_a_crashed_primary_whose_setting_is_turned_off(site, change, loses_state):
+def test_replicas_follow_a_crashed_primary_whose_group_is_dissolved(site, change, loses_state):
     primary, present, away = crash_without_a_replica(site, loses_state)
     change(primary, 0)
-    assert increment(primary) == 2
+    assert primary("REPLGROUP", "ACCEPT-DATA") == "OK" and increment(primary) == 2
     away.start()
     wait_until(lambda: present("GET", "a") == away("GET", "a") == b"2")
     change(primary, 1)
@@ -59,7 +59,7 @@ def test_the_setting_may_return_before_the_replicas(site, change):
     primary, present, away = crash_without_a_replica(site)
     assert present.terminate() == 0
     change(primary, 0)
-    assert increment(primary) == 2
+    assert primary("REPLGROUP", "ACCEPT-DATA") == "OK" and increment(primary) == 2
     change(primary, 1)
     assert_whole(primary, present.start(), away.start())
 
@@ -124,6 +124,7 @@ def test_replicas_follow_in_a_cluster(new_server, restarts):
     primary.server.args["min-replicas-to-ack"] = 0 if restarts else 1
     primary.start()
     by_command(primary, 0)
+    wait_until(lambda: "health_status:ok" in str(primary("INFO")))
     assert increment(primary) == 2
     away.start()
     assert present("READONLY") == away("READONLY") == "OK"

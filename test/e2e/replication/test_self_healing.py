@@ -7,7 +7,7 @@ import signal
 
 import pytest
 from test_group_restart import ALWAYS, await_failover, crash, lose_page_cache, wait_for_aofs, write_to_all
-from test_sync_election import ask, deploy, increment, members, saved_record, site, state, wait_for_membership  # noqa: F401
+from test_sync_election import STATE_FILE, ask, deploy, increment, members, saved_record, site, state, wait_for_membership  # noqa: F401
 
 from support.cluster import create_cluster
 from support.sentinel import FAST
@@ -155,12 +155,62 @@ def test_a_replica_without_the_setting_does_not_enlarge_a_full_group(site):
     assert increment(await_failover(site, replicas)) == 2
 
 
-def test_outdated_records_hold_up_no_failover_after_the_setting_is_turned_off(site):
+def set_acks(value, *nodes):
+    assert all(node("CONFIG", "SET", "min-replicas-to-ack", value) == "OK" for node in nodes)
+
+
+def test_an_absent_member_stays_one_while_the_setting_is_off(site):
+    old, new, away, _ = deploy(site, [], [], EVERYSEC)
+    assert away.terminate() == 0
+    for value in (0, 1):
+        set_acks(value, old)
+        assert increment(old) == value + 1
+    old.kill()
+    assert increment(await_failover(site, [new, away.start()])) == 3
+
+
+@pytest.mark.parametrize("restarts_with, loses_state", [(1, False), (0, False), (0, True)])
+def test_a_crash_does_not_empty_a_cache_whose_setting_is_turned_off(site, restarts_with, loses_state):
+    old, *replicas, _ = deploy(site, [], [], [])
+    set_acks(0, old, *replicas)
+    assert write_to_all(old, 2) == 1
+    wait_until(lambda: all(state(node)["acceptor"].split("-")[5] == "0" for node in replicas))
+    old.kill()
+    if loses_state:
+        (old.data_dir / STATE_FILE).unlink()
+    old.flags = ["--min-replicas-to-ack", str(restarts_with)]
+    old.start()
+    new = await_failover(site, replicas)
+    assert increment(new) == 2 and state(new)["repl_ack_mode"] == "async"
+
+
+def test_the_setting_of_a_restarted_replica_holds_up_no_failover_without_a_group(site):
+    old, new, restarted = (site.add_data(f"min-replicas-to-ack {value}", program=None) for value in (0, 1, 1))
+    site.add_sentinel(quorum=1)
+    site.wait_for_discovery()
+    assert write_to_all(old, 2) == 1
+    crash(old, restarted)
+    assert increment(await_failover(site, [new, restarted.start()])) == 2
+
+
+def test_a_new_sentinel_finds_the_members_of_a_primary_without_its_files(site):
+    old, *replicas, sentinel = deploy(site, [], [], [])
+    assert increment(old) == 1
+    crash(sentinel, old)
+    (old.data_dir / STATE_FILE).unlink()
+    sentinel.file.write_text("".join(line for line in sentinel.file.read_text().splitlines(True) if "known-replica" not in line))
+    old.start()
+    assert sentinel.start()("SENTINEL", "DEBUG", *FAST) == "OK"
+    assert increment(await_failover(site, replicas)) == 2
+
+
+def test_outdated_records_hold_up_no_failover_after_the_group_is_dissolved(site):
     """Neither the sentinel nor the absent member hears of the change from the primary."""
     old, new, away, sentinel = deploy(site, [], [], [*EVERYSEC, "replica-priority 0"])
     wait_until(lambda: str(sentinel("SENTINEL", "INFO-CACHE", "m")).count("member_replicas:2") == 3)
     assert away.terminate() == 0 and sentinel("SENTINEL", "DEBUG", "info-period", 600000) == "OK"
     assert [node("CONFIG", "SET", "min-replicas-to-ack", 0) for node in (old, new)] == ["OK", "OK"]
+    assert old("REPLGROUP", "ACCEPT-DATA") == "OK"
     wait_until(lambda: state(new)["member_replicas"] == "0")
     old.kill()
     assert sentinel("SENTINEL", "DEBUG", *FAST) == "OK" and await_failover(site, [new, away.start()]) is new

@@ -503,7 +503,7 @@ def test_an_attempt_that_waits_for_a_proof_ends_when_the_primarys_data_is_accept
     assert "+failover-state-fence-slaves" not in sentinel.log_since_start()
 
 
-def test_promises_from_before_a_run_without_the_setting_are_forgotten(site):
+def test_a_group_recovers_from_a_restart_without_the_setting(site):
     *nodes, _ = deploy(site, [], [])
     for node in nodes:
         node.kill()
@@ -512,8 +512,7 @@ def test_promises_from_before_a_run_without_the_setting_are_forgotten(site):
         node.start()
     for node in nodes:
         assert node("CONFIG", "SET", "min-replicas-to-ack", 1) == "OK"
-    wait_for_membership(*nodes)
-    assert increment(nodes[0]) == 1
+    wait_until(lambda: any(ask(node, "SET", "a", 1) == "OK" for node in nodes))
 
 
 def test_a_chained_replica_is_no_member_and_follows_through_a_failover(site, new_server):

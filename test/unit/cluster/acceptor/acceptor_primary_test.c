@@ -175,6 +175,17 @@ Test(acceptor_primary, the_setting_can_be_turned_off_and_on_while_a_member_is_aw
     cr_assert(counted(&g, 0) == 2 && !acceptor_is_superseded(&g.nodes[0].w) && can_win(&g, 2));
 }
 
+Test(acceptor_primary, a_member_that_has_missed_a_lower_setting_does_not_win_alone) {
+    struct group g;
+    start(&g, 3, 2);
+    g.nodes[2].is_down = true;
+    set_needed(&g.nodes[0], 1);
+    add_writes(&g, 0, 100);
+    g.nodes[0].is_down = true;
+    g.nodes[2].is_down = false;
+    cr_assert(!can_win(&g, 2) && can_win(&g, 1));
+}
+
 /* Node 3 connects from the address of node 2. */
 static void share_address(struct group *g, bool is_first_running) {
     struct node *first = &g->nodes[2], *second = &g->nodes[3], *primary = &g->nodes[0];

@@ -535,6 +535,7 @@ Test(acceptor, a_primary_that_leaves_founds_no_group_with_a_replica_of_the_old_o
     cr_assert_null(acceptor_leave(&g.nodes[0].w));
     cr_assert_eq(counted(&g, 0), 0);
     run(&g, SETTLE_STEPS);
+    g.nodes[2].is_down = false;
     cr_assert(record_of(&g, 0).group == 0 && acceptor_is_superseded(&g.nodes[0].w) && can_win(&g, 1));
 }
 
