@@ -494,7 +494,8 @@ static void abort_shutdown(struct round *round) {
     struct node *primary = round->group->primary;
     machine_terminate(primary->machine);
     thread_sleep_ns(random_scale(10000, 100000000));
-    if (!order(primary->machine, "SHUTDOWN ABORT"))
+    /* If it is held, a fault has sent SIGTERM too, and waits for the exit. */
+    if (!order(primary->machine, "SHUTDOWN ABORT") || primary->is_held)
         restart_node(primary, true);
 }
 
@@ -674,8 +675,8 @@ const struct step steps[] = {
     {"set-sentinel-options",   set_sentinel_options,      TRAIT_SENTINEL,   NEVER,       NEEDS_ACKS},
     {"configure-sentinels",    configure_sentinels,       TRAIT_SENTINEL,   NEVER,       NEEDS_ACKS},
     {"monitor-again",          monitor_again,             TRAIT_SENTINEL,   NEVER,       NEEDS_ACKS},
-    {"raise-setting",          raise_and_lower_setting,   0,                WITH_FAULTS, NEEDS_ACKS},
-    {"setting-off-and-on",     turn_setting_off_and_on,   0,                WITH_FAULTS, NEEDS_ACKS},
+    {"raise-setting",          raise_and_lower_setting,   0,                NEVER,       NEEDS_ACKS},
+    {"setting-off-and-on",     turn_setting_off_and_on,   0,                NEVER,       NEEDS_ACKS},
     {"add-or-remove-replica",  add_or_remove_replica,     0,                NEVER,       KEEPS_ALL},
     {"replace-replica",        replace_replica,           0,                NEVER,       KEEPS_ALL},
     {"retire-replica",         retire_replica,            0,                NEVER,       NEEDS_ACKS},

@@ -23,7 +23,8 @@ struct tenure {
 };
 
 struct watched_node {
-    size_t tenure; /* 1 + the index of its latest; 0: it has last counted replicas without a term */
+    int64_t off_until_ms; /* it has had min-replicas-to-ack 0 */
+    size_t tenure;        /* 1 + the index of its latest; 0: it has last counted replicas without a term */
     unsigned unpublished_terms;       /* that it has won, and no epoch has used yet */
     struct DYNARRAY(uint64_t) epochs; /* that name it */
     struct DYNARRAY(uint64_t) promises;
@@ -61,6 +62,10 @@ static size_t note_tenure(const struct acceptor_record *record, int port) {
     }
     DYNARRAY_PUSH(&terms.tenures, ((struct tenure){record->group, record->term, port, MACHINE_NEVER}));
     return terms.tenures.count;
+}
+
+bool terms_has_waived_acks(int port, int64_t since_ms) {
+    return deployment_has(TRAIT_ACKS) && terms.nodes[port - MACHINE_FIRST_PORT].off_until_ms >= since_ms;
 }
 
 /* I2 */
@@ -110,9 +115,16 @@ WRAP(bool, acceptor_counts, (const struct acceptor *w, const struct acceptor_fol
     const struct acceptor_record *record = acceptor_view(w);
     if (!__real_acceptor_counts(w, follower))
         return false;
-    bool has_term = record->promised != 0 && record->needed != 0;
+    bool has_term = record->promised != 0 && w->facts.needed != 0;
     terms.nodes[machine->host].tenure = has_term ? note_tenure(record, machine->port) : 0;
     return true;
+}
+
+WRAP(void, acceptor_update, (struct acceptor *w, const struct acceptor_facts *facts), (w, facts)) {
+    int64_t *until_ms = &terms.nodes[calling_machine()->host].off_until_ms;
+    if (facts->needed == 0 || *until_ms == MACHINE_NEVER)
+        *until_ms = facts->needed == 0 ? MACHINE_NEVER : simulation_now_ms();
+    __real_acceptor_update(w, facts);
 }
 
 WRAP(void, acceptor_lead, (struct acceptor *w, uint64_t term), (w, term)) {

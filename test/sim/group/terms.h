@@ -11,3 +11,6 @@ void terms_check_acknowledgement(int port, int64_t begun_ms);
 
 /* For io_sim_options.on_send. */
 void terms_on_send(unsigned from_host, struct bytes data);
+
+/* True if the run has acks, but the node has had them turned off at some time since `since_ms`. */
+bool terms_has_waived_acks(int port, int64_t since_ms);

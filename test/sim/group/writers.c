@@ -125,6 +125,8 @@ static void writer_write(struct writer *writer) {
             writer_try_another_node(writer);
         return;
     }
+    if (terms_has_waived_acks(writer->connection.port, begun_ms))
+        return;
     terms_check_acknowledgement(writer->connection.port, begun_ms);
     list_acknowledge(list, known_count, (size_t)reply_number(reply, ":"), number, writer->connection.port);
     workload.written_ms[writer->tag] = MAX_OF(begun_ms, workload.written_ms[writer->tag]);
