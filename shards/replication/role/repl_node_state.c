@@ -598,11 +598,12 @@ static int64_t covered_offset(const struct repl_node_state *file, struct slot_cl
 
 int64_t repl_node_state__limit(const struct repl_node_state *file, const struct acceptor *w) {
     const struct acceptor_record *claim = acceptor_claim(w);
-    /* A replica joins by its first acknowledgement. That enlarges the quorum, so it must then be able to vouch. */
-    bool awaits_aof = claim->group != 0 && find_evidence(file->server) == NODE_EVIDENCE_AOF &&
-                      !aof_rewrite_is_aof_loadable(file->server);
-    if (!acceptor_is_current(w))
-        return awaits_aof ? -1 : INT64_MAX;
+    if (!acceptor_is_current(w)) {
+        /* A replica joins by its first acknowledgement. That enlarges the quorum, so it must then be able to vouch. */
+        bool needs_aof = claim->group != 0 && atomic_load(&file->server->is_replica) &&
+                         find_evidence(file->server) == NODE_EVIDENCE_AOF;
+        return needs_aof && !is_aof_current(file->server, NODE_EVIDENCE_AOF) ? -1 : INT64_MAX;
+    }
     if (!file->is_known)
         return -1;
     return MIN_OF(covered_offset(file, file->durable, claim), covered_offset(file, file->writing, claim));
