@@ -16,7 +16,7 @@
  *   the link's shard --PSYNC--> shard 0 --marker of round 7--> sender i on shard i --close--> shard 0 frees the set
  *
  * The senders now carry round 8 and all later ones. What the replica lacks before that comes first: missed writes as
- * standard stream on the link, and a snapshot on the link or in blocks (repl_initial_transfer.c). A send never blocks.
+ * standard stream on the link, and a snapshot on the link or in blocks (the initial transfer). A send never blocks.
  * What a full socket does not take stays in the sender, and writes are paused for a short time if that grows large
  * (repl_replica.h, "pacing").
  *
@@ -28,7 +28,10 @@
  *       each sender belongs to its shard, which may also read the constant fields of the set and use its atomics.
  *   I2  Shard 0 sends both the marker and the close messages, so they arrive in that order.
  *   I3  `unsent_bytes` is the sum of all `reported_bytes`. It changes only while a socket is full or records are held.
- *   I4  A sender that has a socket counts towards maxclients. */
+ *   I4  A sender that has a socket counts towards maxclients.
+ *   I5  A snapshot's blocks precede the sender's records, so a replica that has no room for records still gets the
+ *       whole snapshot (docs/design/full-sync.md). Until they are sent, the sender's output has nothing else.
+ *   I6  The pieces of a block follow each other, so a replica can decode a stream as it arrives. */
 #include "shards/replication/primary/repl_sender.h"
 
 #include "cluster/replication/repl_handshake.h"
@@ -44,6 +47,7 @@
 #include "shards/replication/primary/repl_sender_internal.h"
 #include "shards/request/gate/gate_cause.h"
 #include "shards/runtime/delivery.h"
+#include "shards/storage/persistence/snapshot.h"
 
 #include <inttypes.h>
 #include <stdio.h>
@@ -116,9 +120,8 @@ static bool send_line(struct io_sender *socket, struct bytes line) {
 static void on_arrival(struct shard *shard, struct message *message) {
     struct arrival *arrival = CONTAINER_OF(message, struct arrival, message);
     const struct conn *conn = shard_find_conn(shard, arrival->conn_id);
-    struct repl_senders *set = conn != NULL && shard_conn_of(conn)->repl_link != NULL
-                                   ? shard_conn_of(conn)->repl_link->senders
-                                   : NULL;
+    const struct repl_link *link = conn != NULL ? shard_conn_of(conn)->repl_link : NULL;
+    struct repl_senders *set = link != NULL ? link->senders : NULL;
     bool is_wanted = set != NULL && bytes_equal_secret(bytes_cstr(set->token), bytes_cstr(arrival->token)) &&
                      arrival->user_id == set->user_id && arrival->index >= 0 && arrival->index < set->count &&
                      set->senders[arrival->index].socket == NULL;
@@ -210,7 +213,7 @@ struct repl_senders *repl_sender_take(struct repl_link *link) {
     return NULL;
 }
 
-/* ---- every shard ---- */
+/* ---- every shard: sending ---- */
 
 void repl_sender__adopt(struct shard *shard, struct repl_senders *senders) {
     struct repl_sender *sender = &senders->senders[shard->index];
@@ -218,21 +221,25 @@ void repl_sender__adopt(struct shard *shard, struct repl_senders *senders) {
     link_push_back(&shard->as_primary->senders, &sender->link);
 }
 
-void repl_sender__fail(struct shard *shard, struct repl_sender *sender, const char *reason) {
+/* Closes the sender's socket and makes shard 0 drop the replica. `reason` is a string constant. */
+static void fail_sender(struct shard *shard, struct repl_sender *sender, const char *reason) {
     close_socket(sender);
     atomic_store(&sender->set->fault, reason);
     repl_wake_shard(shard, 0);
 }
 
+/* The bytes that the sender has yet to hand to its socket, apart from `held`. */
+static size_t output_bytes(const struct repl_sender *sender) {
+    return sender->waiting.bytes + buf_size(&sender->out);
+}
+
 static bool is_sent(const struct repl_sender *sender) {
-    return sender->socket == NULL ||
-           (repl_sender__output_bytes(sender) == 0 && io_sender_is_flushed(sender->socket));
+    return sender->socket == NULL || (output_bytes(sender) == 0 && io_sender_is_flushed(sender->socket));
 }
 
 /* I3. Shard 0 is woken when writes must begin or cease to wait. */
 static void report_sender_progress(struct shard *shard, struct repl_sender *sender, size_t sent) {
-    size_t unsent =
-        sender->phase == SENDER_RECORDS ? repl_sender__output_bytes(sender) : buf_size(&sender->held);
+    size_t unsent = sender->phase == SENDER_RECORDS ? output_bytes(sender) : buf_size(&sender->held);
     size_t change = unsent - sender->reported_bytes; /* may wrap */
     if (sender->reported_bytes != 0 && sent != 0)
         atomic_fetch_add_explicit(&sender->set->drained_bytes, sent, memory_order_relaxed);
@@ -273,9 +280,10 @@ static enum err send_out(struct repl_sender *sender, size_t *sent) {
     return e;
 }
 
-void repl_sender__send_some(struct shard *shard, struct repl_sender *sender) {
+/* Writes as much of the output as the socket takes. The sender must have a socket. */
+static void send_some(struct shard *shard, struct repl_sender *sender) {
     dcheck(sender->set->first_round == 0 || sender == &sender->set->senders[shard->index]); /* I1 */
-    bool was_empty = repl_sender__output_bytes(sender) == 0;
+    bool was_empty = output_bytes(sender) == 0;
     size_t sent = 0;
     if (sender->out.refs != NULL || (sender->waiting.count != 0 && sender->out.len >= SENDER_BLOCK_BYTES))
         out_queue_push(&sender->waiting, &sender->out);
@@ -283,7 +291,7 @@ void repl_sender__send_some(struct shard *shard, struct repl_sender *sender) {
     if (e == ERR_OK && sender->waiting.count == 0)
         e = send_out(sender, &sent);
     if (e != ERR_OK)
-        repl_sender__fail(shard, sender, "the connection of one of its shard streams was lost");
+        fail_sender(shard, sender, "the connection of one of its shard streams was lost");
     if (sender->phase != SENDER_RECORDS && (sent != 0 || was_empty))
         sender->stalled_ms = 0;
     report_sender_progress(shard, sender, sent);
@@ -293,11 +301,10 @@ void repl_sender__send_some(struct shard *shard, struct repl_sender *sender) {
 static void put_long_text(struct shard *shard, struct repl_sender *sender, struct buf_span records) {
     size_t sent = 0;
     repl_frames_put_head(&sender->frames, records, &sender->out);
-    repl_sender__send_some(shard, sender);
+    send_some(shard, sender);
     if (sender->socket == NULL)
         return;
-    if (repl_sender__output_bytes(sender) == 0 &&
-        io_sender_send(sender->socket, records.text, &sent) != ERR_OK)
+    if (output_bytes(sender) == 0 && io_sender_send(sender->socket, records.text, &sent) != ERR_OK)
         sent = 0;
     buf_put(&sender->out, records.text.ptr + sent, records.text.len - sent);
 }
@@ -318,11 +325,109 @@ bool repl_sender__send(struct shard *shard) {
     bool is_all_sent = link_is_empty(&shard->as_primary->blocks);
     LINK_FOR_EACH (struct repl_sender, sender, &shard->as_primary->senders, link) {
         if (!is_sent(sender))
-            repl_sender__send_some(shard, sender);
+            send_some(shard, sender);
         is_all_sent &= is_sent(sender) && sender->phase != SENDER_ENDING;
     }
     return is_all_sent;
 }
+
+/* ---- every shard: the initial transfer ---- */
+
+enum { PIECE_BYTES = 4 * REPL_BLOCK_BYTES_MAX };
+
+struct block_write {
+    struct link link;
+    struct io_file_op *op;
+    uint64_t block_end;
+};
+
+void repl_sender__add_block(struct shard *shard, struct snapshot *snapshot, struct io_file_op *op,
+                            uint64_t block_end) {
+    struct block_write *write = mem_alloc(sizeof *write);
+    *write = (struct block_write){.op = op, .block_end = block_end};
+    shard->as_primary->snapshot = snapshot;
+    link_push_back(&shard->as_primary->blocks, &write->link);
+    repl_wake(shard);
+}
+
+void repl_sender__end_blocks(struct shard *shard) {
+    shard->as_primary->block_offset = 0;
+    LINK_FOR_EACH (struct repl_sender, sender, &shard->as_primary->senders, link) {
+        if (sender->phase == SENDER_BLOCKS)
+            sender->phase = SENDER_ENDING;
+    }
+    repl_wake(shard);
+}
+
+/* I6. NULL if the next write has not been made yet, or a sender has no room for it. */
+static struct block_write *find_write(struct shard *shard, bool has_failed) {
+    struct repl_primary_shard *local = shard->as_primary;
+    LINK_FOR_EACH (struct repl_sender, sender, &shard->as_primary->senders, link) {
+        if (sender->phase == SENDER_BLOCKS && output_bytes(sender) != 0 && !has_failed)
+            return NULL;
+    }
+    LINK_FOR_EACH (struct block_write, write, &local->blocks, link) {
+        if (has_failed || local->block_offset == 0 || local->block_offset == write->op->offset)
+            return write;
+    }
+    return NULL;
+}
+
+/* Removes a piece from the start of the write, so that a large element is not copied whole to each sender. */
+static void put_write(struct shard *shard, const struct block_write *write) {
+    struct io_file_op *op = write->op;
+    struct bytes piece = bytes_of(op->data.ptr, MIN_OF(op->data.len, PIECE_BYTES));
+    LINK_FOR_EACH (struct repl_sender, sender, &shard->as_primary->senders, link) {
+        if (sender->phase != SENDER_BLOCKS)
+            continue;
+        repl_frames_put_blocks(&sender->frames, op->offset, write->block_end, piece, &sender->out);
+        send_some(shard, sender);
+    }
+    op->offset += piece.len;
+    op->data = bytes_of(piece.ptr + piece.len, op->data.len - piece.len);
+    shard->as_primary->block_offset = op->offset == write->block_end ? 0 : op->offset;
+}
+
+/* Sends blocks of the running snapshot, at the pace of the slowest sender. On the shard's own thread. */
+static void send_blocks(struct shard *shard) {
+    bool has_failed = atomic_load(&shard->as_primary->snapshot->fault) != ERR_OK;
+    for (struct block_write *write; (write = find_write(shard, has_failed)) != NULL;) {
+        struct io_file_op *op = write->op;
+        if (!has_failed)
+            put_write(shard, write);
+        if (!has_failed && op->data.len != 0)
+            continue;
+        link_remove(&write->link);
+        mem_free(write);
+        op->on_done(op, ERR_OK, 0);
+        repl_wake(shard);
+    }
+}
+
+static void release_records(struct shard *shard, struct repl_sender *sender) {
+    if (sender->phase != SENDER_ENDING) /* I5 */
+        return;
+    buf_deinit(&sender->out);
+    sender->out = sender->held;
+    buf_init(&sender->held);
+    sender->phase = SENDER_RECORDS;
+    repl_wake(shard);
+}
+
+/* Sends output that precedes the sender's records, and then releases those. On the shard's own thread. */
+static void run_transfer(struct shard *shard, struct repl_sender *sender) {
+    int64_t now_ms = repl_now_ms(shard);
+    send_some(shard, sender);
+    if (output_bytes(sender) == 0)
+        release_records(shard, sender);
+    else if (sender->stalled_ms == 0)
+        sender->stalled_ms = now_ms;
+    else if ((now_ms - sender->stalled_ms) / MS_PER_S >
+             config_replication(shard->engine.config)->repl_timeout)
+        fail_sender(shard, sender, "it has not read its snapshot within repl-timeout");
+}
+
+/* ---- every shard: closing and heartbeats ---- */
 
 static void on_sender_closed(struct shard *shard, struct message *message) {
     struct repl_senders *set = CONTAINER_OF(message, struct repl_sender, message)->set;
@@ -349,10 +454,10 @@ static int64_t heartbeat_due_ms(const struct shard *shard) {
 }
 
 static void send_heartbeat(struct shard *shard, struct repl_sender *sender) {
-    if (sender->socket == NULL || repl_sender__output_bytes(sender) != 0)
+    if (sender->socket == NULL || output_bytes(sender) != 0)
         return;
     buf_put_char(&sender->out, REPL_FRAMES_HEARTBEAT);
-    repl_sender__send_some(shard, sender);
+    send_some(shard, sender);
 }
 
 void repl_sender_tick(struct shard *shard) {
@@ -375,7 +480,7 @@ void repl_sender_tick(struct shard *shard) {
 void repl_sender_run(struct shard *shard) {
     LINK_FOR_EACH_SAFE (struct repl_sender, sender, &shard->as_primary->senders, link) {
         if (UNLIKELY(sender->phase != SENDER_RECORDS))
-            repl_initial_transfer__run(shard, sender);
+            run_transfer(shard, sender);
         if (LIKELY(!sender->is_closed))
             continue;
         link_remove(&sender->link);
@@ -383,7 +488,7 @@ void repl_sender_run(struct shard *shard) {
         shard_send(shard, 0, &sender->message);
     }
     if (UNLIKELY(!link_is_empty(&shard->as_primary->blocks)))
-        repl_initial_transfer__send_blocks(shard);
+        send_blocks(shard);
 }
 
 int64_t repl_sender_due_ms(const struct shard *shard) {

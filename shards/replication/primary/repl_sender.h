@@ -61,7 +61,7 @@ void repl_sender__adopt(struct shard *shard, struct repl_senders *senders);
 /* Copies whole records of round `number` to the senders that carry it. The senders share the large values. */
 void repl_sender_put(struct shard *shard, uint64_t number, struct buf_span records);
 
-/* Sends the blocks of a snapshot (repl_initial_transfer.c), and releases closed senders. On the shard's own thread. */
+/* Sends the blocks of a snapshot, and releases closed senders. On the shard's own thread. */
 void repl_sender_run(struct shard *shard);
 
 /* Frees the empty buffers, and sends a heartbeat on each stream once per repl-ping-replica-period. */

@@ -53,28 +53,7 @@ struct repl_senders {
     struct repl_sender senders[];
 };
 
-/* ---- repl_sender.c ---- */
-
-/* The bytes that the sender has yet to hand to its socket, apart from `held`. */
-static inline size_t repl_sender__output_bytes(const struct repl_sender *sender) {
-    return sender->waiting.bytes + buf_size(&sender->out);
-}
-
-/* Writes as much of the output as the socket takes. The sender must have a socket. */
-void repl_sender__send_some(struct shard *shard, struct repl_sender *sender);
-
-/* Closes the sender's socket and makes shard 0 drop the replica. `reason` is a string constant. */
-void repl_sender__fail(struct shard *shard, struct repl_sender *sender, const char *reason);
-
-/* ---- repl_initial_transfer.c ---- */
-
 /* For snapshot.send_block and snapshot.on_part_end. The caller holds the baton. */
-void repl_initial_transfer__add_block(struct shard *shard, struct snapshot *snapshot, struct io_file_op *op,
-                                      uint64_t block_end);
-void repl_initial_transfer__end_blocks(struct shard *shard);
-
-/* Sends output that precedes the sender's records, and then releases those. On the shard's own thread. */
-void repl_initial_transfer__run(struct shard *shard, struct repl_sender *sender);
-
-/* Sends blocks of the running snapshot, at the pace of the slowest sender. On the shard's own thread. */
-void repl_initial_transfer__send_blocks(struct shard *shard);
+void repl_sender__add_block(struct shard *shard, struct snapshot *snapshot, struct io_file_op *op,
+                            uint64_t block_end);
+void repl_sender__end_blocks(struct shard *shard);

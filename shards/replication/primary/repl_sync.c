@@ -387,8 +387,8 @@ static void begin_streaming(struct shard *shard, struct repl_sync *sync) {
     sync->is_streaming = true;
     begin_round(shard, sync);
     if (sync->uses_senders) {
-        snapshot->send_block = repl_initial_transfer__add_block;
-        snapshot->on_part_end = repl_initial_transfer__end_blocks;
+        snapshot->send_block = repl_sender__add_block;
+        snapshot->on_part_end = repl_sender__end_blocks;
         logger_log(&shard->server->logger, LOGLEVEL_NOTICE, "Full sync: each shard sends its part");
         snapshot_begin(shard, snapshot);
         sync->blocks_offset = snapshot->frame.end;
