@@ -3,7 +3,6 @@
 #include "cluster/sentinel/commands.h"
 
 #include "cluster/sentinel/address.h"
-#include "cluster/sentinel/commands_config.h"
 #include "cluster/sentinel/describe.h"
 #include "cluster/sentinel/election.h"
 #include "cluster/sentinel/event.h"
@@ -12,7 +11,9 @@
 #include "cluster/sentinel/hello.h"
 #include "cluster/sentinel/parse.h"
 #include "cluster/sentinel/replicas.h"
+#include "cluster/sentinel/settings.h"
 #include "cluster/sentinel/state_file.h"
+#include "core/base/min_max.h"
 #include "core/command/command_id.h"
 #include "core/ds/glob.h"
 
@@ -55,7 +56,7 @@ static void run_ckquorum(struct sentinel_group *group, const struct sentinel_req
     buf_deinit(&text);
 }
 
-/* ---- the others ---- */
+/* ---- commands about the whole sentinel ---- */
 
 static void run_masters(struct sentinel *s, const struct sentinel_request *r) {
     resp_array(r->out, s->group_count);
@@ -193,6 +194,171 @@ static void run_role(struct sentinel *s, const struct sentinel_request *r) {
         resp_bulk_cstr(r->out, s->groups[i]->name);
 }
 
+/* ---- options ----
+ *
+ * SET, CONFIG and DEBUG check all arguments before they apply any, so a refused command changes nothing. */
+
+/* Expands to the two arguments of "%.*s", for at most SENTINEL_TEXT_MAX bytes. */
+#define TEXT(bytes) (int)MIN_OF((bytes).len, SENTINEL_TEXT_MAX), (bytes).ptr
+
+/* Checks the option at argv[at] of SET or DEBUG, and its value. False: an error was written. */
+static bool check_option(const struct sentinel *s, const struct sentinel_request *r,
+                         enum sentinel_scope scope, int at) {
+    const char *command = scope == SETTINGS_GROUP ? "SET" : "DEBUG";
+    const struct sentinel_setting *row = sentinel_setting_find(scope, r->argv[at], SETTING_FILE_ONLY);
+    if (!row || at + 1 == r->argc)
+        resp_errorf(r->out, "ERR Unknown option or number of arguments for SENTINEL %s '%.*s'", command,
+                    TEXT(r->argv[at]));
+    else if (row->kind == SETTING_SCRIPT && s->deny_scripts_reconfig)
+        resp_errorf(r->out, "ERR Reconfiguration of scripts path is denied: set the path, or 'sentinel "
+                            "deny-scripts-reconfig no', in the configuration file");
+    else if (sentinel_setting_is_valid(s, row, r->argv[at + 1]))
+        return true;
+    else if (row->kind == SETTING_SCRIPT)
+        resp_errorf(r->out, "ERR %s script seems non existing or non executable",
+                    row->offset == offsetof(struct sentinel_group, reconfig_script) ? "Client reconfiguration"
+                                                                                    : "Notification");
+    else
+        resp_errorf(r->out, "ERR Invalid argument '%.*s' for SENTINEL %s '%.*s'", TEXT(r->argv[at + 1]),
+                    command, TEXT(r->argv[at]));
+    return false;
+}
+
+/* Replies with the options that match one of the patterns. */
+static void reply_options(const struct sentinel *s, enum sentinel_scope scope, const struct bytes *patterns,
+                          int count, struct resp_out *out) {
+    size_t mark = resp_defer(out), pairs = 0;
+    char scratch[NUM_INT_TEXT_MAX];
+    for (const struct sentinel_setting *row = sentinel_settings(scope); row->name; row++) {
+        bool is_wanted = false;
+        for (int i = 0; i < count && !is_wanted; i++)
+            is_wanted = glob_match(patterns[i], bytes_cstr(row->name), GLOB_NOCASE);
+        if (!is_wanted || (row->flags & SETTING_FILE_ONLY))
+            continue;
+        resp_pair(out, row->name, sentinel_setting_get(row, s, scratch));
+        pairs++;
+    }
+    resp_defer_map(out, mark, pairs);
+}
+
+/* ---- SET name option value [option value ...] ---- */
+
+static bool is_rename(const struct sentinel_request *r, int at) {
+    return at + 2 < r->argc && bytes_is_word(r->argv[at], "rename-command");
+}
+
+static bool check_rename(const struct sentinel_request *r, int at, size_t *rename_count) {
+    for (int i = at + 1; i <= at + 2; i++) {
+        if (!sentinel_is_storable(r->argv[i])) {
+            resp_errorf(r->out, "ERR Invalid argument '%.*s' for SENTINEL SET 'rename-command'",
+                        TEXT(r->argv[i]));
+            return false;
+        }
+    }
+    *rename_count += !bytes_equal_nocase(r->argv[at + 1], r->argv[at + 2]);
+    if (*rename_count > SENTINEL_RENAMES_MAX)
+        resp_errorf(r->out, "ERR Too many renamed commands: rename one to itself to remove it");
+    return *rename_count <= SENTINEL_RENAMES_MAX;
+}
+
+static void set_option(struct sentinel_group *group, struct bytes name, struct bytes value) {
+    const struct sentinel_setting *row = sentinel_setting_find(SETTINGS_GROUP, name, 0);
+    struct bytes shown = row->flags & SETTING_SECRET ? BYTES_LIT("******") : value;
+    sentinel_setting_put(row, group, value);
+    for (size_t i = 0; (row->flags & SETTING_RECONNECTS) && i <= group->replicas.count; i++)
+        sentinel_node_reconnect(sentinel_group_node(group, i));
+    sentinel_event_detail(group->primary, LOGLEVEL_WARNING, "+set", " %s %.*s", row->name, TEXT(shown));
+}
+
+static void run_set(struct sentinel_group *group, const struct sentinel_request *r) {
+    size_t rename_count = group->rename_count;
+    for (int i = 3; i < r->argc; i += is_rename(r, i) ? 3 : 2)
+        if (is_rename(r, i) ? !check_rename(r, i, &rename_count)
+                            : !check_option(group->sentinel, r, SETTINGS_GROUP, i))
+            return;
+    for (int i = 3; i < r->argc; i += is_rename(r, i) ? 3 : 2) {
+        if (is_rename(r, i)) {
+            must(sentinel_rename_put(group, r->argv[i + 1], r->argv[i + 2]));
+            sentinel_event_detail(group->primary, LOGLEVEL_WARNING, "+set", " rename-command %.*s %.*s",
+                                  TEXT(r->argv[i + 1]), TEXT(r->argv[i + 2]));
+        } else {
+            set_option(group, r->argv[i], r->argv[i + 1]);
+        }
+    }
+    sentinel_save_and_reply(group->sentinel, r);
+}
+
+/* ---- CONFIG GET pattern [pattern ...], CONFIG SET option value [option value ...] ---- */
+
+static bool check_global(const struct sentinel *s, const struct sentinel_request *r, int at) {
+    struct bytes name = r->argv[at];
+    const struct sentinel_setting *row = sentinel_setting_find(SETTINGS_GLOBAL, name, SETTING_FILE_ONLY);
+    bool is_duplicate = false;
+    for (int i = 3; i < at; i += 2)
+        is_duplicate |= bytes_equal_nocase(r->argv[i], name);
+    if (!row)
+        resp_errorf(r->out, "ERR Invalid argument '%.*s' to SENTINEL CONFIG SET", TEXT(name));
+    else if (is_duplicate)
+        resp_errorf(r->out, "ERR Duplicate argument '%.*s' to SENTINEL CONFIG SET", TEXT(name));
+    else if (at + 1 == r->argc)
+        resp_errorf(r->out, "ERR Missing argument '%.*s' value", TEXT(name));
+    else if (!sentinel_setting_is_valid(s, row, r->argv[at + 1]))
+        resp_errorf(r->out, "ERR Invalid value '%.*s' to SENTINEL CONFIG SET '%.*s'", TEXT(r->argv[at + 1]),
+                    TEXT(name));
+    else
+        return true;
+    return false;
+}
+
+static void reconnect_peers(struct sentinel *s) {
+    for (size_t i = 0; i < s->group_count; i++)
+        for (size_t k = 0; k < s->groups[i]->peers.count; k++)
+            sentinel_node_reconnect(s->groups[i]->peers.items[k]);
+}
+
+static void set_globals(struct sentinel *s, const struct sentinel_request *r) {
+    for (int i = 3; i < r->argc; i += 2)
+        if (!check_global(s, r, i))
+            return;
+    for (int i = 3; i < r->argc; i += 2) {
+        const struct sentinel_setting *row = sentinel_setting_find(SETTINGS_GLOBAL, r->argv[i], 0);
+        sentinel_setting_put(row, s, r->argv[i + 1]);
+        if (row->flags & SETTING_RECONNECTS)
+            reconnect_peers(s);
+    }
+    s->env->set_loglevel(s->ctx, (enum loglevel)s->loglevel);
+    sentinel_save_and_reply(s, r);
+}
+
+static void run_config(struct sentinel *s, const struct sentinel_request *r) {
+    if (bytes_is_word(r->argv[2], "get"))
+        reply_options(s, SETTINGS_GLOBAL, r->argv + 3, r->argc - 3, r->out);
+    else if (bytes_is_word(r->argv[2], "set") && r->argc >= 5)
+        set_globals(s, r);
+    else
+        resp_errorf(r->out, "ERR Only SENTINEL CONFIG GET <param> [<param> <param> ...] / SET <param> "
+                            "<value> [<param> <value> ...] are supported.");
+}
+
+/* ---- DEBUG [option milliseconds ...] ---- */
+
+static void run_debug(struct sentinel *s, const struct sentinel_request *r) {
+    if (r->argc == 2) {
+        reply_options(s, SETTINGS_TIMING, &BYTES_LIT("*"), 1, r->out);
+        return;
+    }
+    for (int i = 2; i < r->argc; i += 2)
+        if (!check_option(s, r, SETTINGS_TIMING, i))
+            return;
+    for (int i = 2; i < r->argc; i += 2)
+        sentinel_setting_put(sentinel_setting_find(SETTINGS_TIMING, r->argv[i], 0), s, r->argv[i + 1]);
+    resp_ok(r->out);
+}
+
+#undef TEXT
+
+/* ---- the table ---- */
+
 static const struct {
     void (*run)(struct sentinel *s, const struct sentinel_request *r);
     void (*run_on_group)(struct sentinel_group *group, const struct sentinel_request *r);
@@ -200,8 +366,8 @@ static const struct {
     [COMMAND_PUBLISH] = {.run = run_publish},
     [COMMAND_ROLE] = {.run = run_role},
     [COMMAND_SENTINEL_CKQUORUM] = {.run_on_group = run_ckquorum},
-    [COMMAND_SENTINEL_CONFIG] = {.run = sentinel_command_config},
-    [COMMAND_SENTINEL_DEBUG] = {.run = sentinel_command_debug},
+    [COMMAND_SENTINEL_CONFIG] = {.run = run_config},
+    [COMMAND_SENTINEL_DEBUG] = {.run = run_debug},
     [COMMAND_SENTINEL_FAILOVER] = {.run_on_group = run_failover},
     [COMMAND_SENTINEL_FLUSHCONFIG] = {.run = sentinel_save_and_reply},
     [COMMAND_SENTINEL_GET_MASTER_ADDR_BY_NAME] = {.run = run_get_address},
@@ -216,7 +382,7 @@ static const struct {
     [COMMAND_SENTINEL_REPLICAS] = {.run_on_group = sentinel_describe_nodes},
     [COMMAND_SENTINEL_RESET] = {.run = run_reset},
     [COMMAND_SENTINEL_SENTINELS] = {.run_on_group = sentinel_describe_nodes},
-    [COMMAND_SENTINEL_SET] = {.run_on_group = sentinel_command_set},
+    [COMMAND_SENTINEL_SET] = {.run_on_group = run_set},
     [COMMAND_SENTINEL_SIMULATE_FAILURE] = {.run = run_simulate_failure},
     [COMMAND_SENTINEL_SLAVES] = {.run_on_group = sentinel_describe_nodes},
 };

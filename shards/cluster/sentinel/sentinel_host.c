@@ -26,7 +26,6 @@
 #include "core/config/sections/snapshots.h"
 #include "core/io/io_system.h"
 #include "core/os/whole_file.h"
-#include "shards/cluster/sentinel/script_process.h"
 #include "shards/execute/acl/acl_update.h"
 #include "shards/pubsub/pubsub.h"
 #include "shards/runtime/background_io.h"
@@ -36,6 +35,10 @@
 
 #include <errno.h>
 #include <fcntl.h>
+#include <signal.h>
+#include <spawn.h>
+#include <sys/stat.h>
+#include <sys/wait.h>
 #include <unistd.h>
 
 enum { SIMULATED_CRASH_STATUS = 99, PROBE_PERIOD_MS = 1000 };
@@ -162,6 +165,44 @@ static void env_crash(void *ctx) {
     _exit(SIMULATED_CRASH_STATUS);
 }
 
+static bool env_is_executable(ATTR_UNUSED void *ctx, const char *path) {
+    struct stat file;
+    return io_fs_stat(io_system_fs(), path, &file) == ERR_OK && S_ISREG(file.st_mode) &&
+           io_fs_access(io_system_fs(), path, X_OK) == ERR_OK;
+}
+
+/* A script runs without a shell and in its own process group, so killing it also ends its children. */
+static int env_script_start(ATTR_UNUSED void *ctx, char *const *argv) {
+    posix_spawnattr_t attributes;
+    sigset_t signals;
+    pid_t pid;
+    int error = posix_spawnattr_init(&attributes);
+    if (error)
+        return -error;
+    /* The server blocks or ignores several signals, which the script must not inherit. */
+    sigemptyset(&signals);
+    posix_spawnattr_setsigmask(&attributes, &signals);
+    sigfillset(&signals);
+    posix_spawnattr_setsigdefault(&attributes, &signals);
+    posix_spawnattr_setflags(&attributes,
+                             POSIX_SPAWN_SETSIGMASK | POSIX_SPAWN_SETSIGDEF | POSIX_SPAWN_SETPGROUP);
+    error = posix_spawn(&pid, argv[0], NULL, &attributes, argv, environ);
+    posix_spawnattr_destroy(&attributes);
+    return error ? -error : pid;
+}
+
+static bool env_script_poll(ATTR_UNUSED void *ctx, int pid, struct sentinel_script_exit *exit_out) {
+    int status = 0; /* stays 0 if the child was reaped automatically because SIGCHLD is ignored */
+    pid_t reaped = waitpid(pid, &status, WNOHANG);
+    exit_out->signal = WIFSIGNALED(status) ? WTERMSIG(status) : 0;
+    exit_out->code = WIFEXITED(status) ? WEXITSTATUS(status) : 0;
+    return reaped != 0;
+}
+
+static void env_script_kill(ATTR_UNUSED void *ctx, int pid) {
+    kill(-pid, SIGKILL);
+}
+
 static const struct sentinel_env env = {
     .now_ms = env_now_ms,
     .connect = env_connect,
@@ -172,10 +213,10 @@ static const struct sentinel_env env = {
     .event = env_event,
     .set_loglevel = env_set_loglevel,
     .crash = env_crash,
-    .is_executable = script_process_is_executable,
-    .script_start = script_process_start,
-    .script_poll = script_process_poll,
-    .script_kill = script_process_kill,
+    .is_executable = env_is_executable,
+    .script_start = env_script_start,
+    .script_poll = env_script_poll,
+    .script_kill = env_script_kill,
 };
 
 bool sentinel_host_configure(struct config *config) {
