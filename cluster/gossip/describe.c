@@ -112,7 +112,7 @@ void gossip_describe_slots(struct gossip *g, const struct gossip_request *r) {
 
 static void put_shard_node(const struct gossip *g, const struct gossip_node *node, struct resp_out *out) {
     const struct bus_address *address = &node->address;
-    bool is_loading = gossip_is_replica(node) && node->offset == 0;
+    const char *state = gossip_is_replica(node) && node->offset == 0 ? "loading" : "online";
     resp_map(out, (size_t)6 + (address->port != 0) + (address->tls_port != 0) + (node->hostname.len != 0));
     resp_pair(out, "id", bytes_cstr(node->id));
     if (address->port != 0)
@@ -125,10 +125,7 @@ static void put_shard_node(const struct gossip *g, const struct gossip_node *nod
         resp_pair(out, "hostname", buf_bytes(&node->hostname));
     resp_pair(out, "role", bytes_cstr(gossip_is_replica(node) ? "replica" : "master"));
     resp_pair_int(out, "replication-offset", node->offset);
-    resp_pair(out, "health",
-              bytes_cstr(node->flags & NODE_FAIL ? "fail"
-                         : is_loading            ? "loading"
-                                                 : "online"));
+    resp_pair(out, "health", bytes_cstr(node->flags & NODE_FAIL ? "fail" : state));
 }
 
 static void put_shard(const struct gossip *g, struct gossip_node *const *nodes, size_t count,

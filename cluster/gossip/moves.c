@@ -80,11 +80,6 @@ uint64_t gossip_moves_revision(const struct gossip *g) {
     return gossip_is_replica(g->myself) || g->moves.confirmed == g->moves.revision ? 0 : g->moves.revision;
 }
 
-bool gossip_moves_exist(const struct gossip *g) {
-    return !slot_set_is_empty(&g->open) || !slot_set_is_empty(&g->moves.paused) ||
-           !slot_set_is_empty(&g->moves.claimed);
-}
-
 /* ---- open slots ---- */
 
 void gossip_moves_open(struct gossip *g, unsigned slot, struct gossip_node *to, struct gossip_node *from) {

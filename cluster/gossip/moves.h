@@ -33,13 +33,12 @@ void gossip_moves_clear(struct gossip *g);
 /* Call while this replica's link to a Redis or Valkey primary is up. Those send no slot record. */
 void gossip_moves_note_stock_primary(struct gossip *g);
 
-/* True if a slot is open, paused or claimed. */
-bool gossip_moves_exist(const struct gossip *g);
-
 /* True if a replica should replace this shard's primary when that fails. A primary without slots may have the only copy
  * of the keys that it is importing, and under min-replicas-to-ack only a failover ends the effects of its crash. */
 static inline bool gossip_moves_need_primary(const struct gossip *g) {
-    return gossip_primary_of(g->myself)->slot_count != 0 || g->settings.needs_acks || gossip_moves_exist(g);
+    return gossip_primary_of(g->myself)->slot_count != 0 || g->settings.needs_acks ||
+           !slot_set_is_empty(&g->open) || !slot_set_is_empty(&g->moves.paused) ||
+           !slot_set_is_empty(&g->moves.claimed);
 }
 
 /* True under min-replicas-to-ack if all slots of this shard's primary are claimed ones. A successor may not have heard

@@ -178,12 +178,9 @@ bool gossip_node_shares_shard(const struct gossip_node *a, const struct gossip_n
 
 void gossip_node_report(struct gossip *g, struct gossip_node *node, const struct gossip_node *reporter,
                         bool is_failing) {
-    struct gossip_failure_report *reports = node->reports.items;
-    size_t kept = 0;
     for (size_t i = 0; i < node->reports.count; i++)
-        if (reports[i].reporter != reporter)
-            reports[kept++] = reports[i];
-    node->reports.count = kept;
+        if (node->reports.items[i].reporter == reporter)
+            node->reports.items[i] = DYNARRAY_POP(&node->reports);
     if (is_failing)
         DYNARRAY_PUSH(&node->reports, (struct gossip_failure_report){reporter, g->now_ms});
 }
@@ -255,9 +252,8 @@ void gossip_ban(struct gossip *g, const char *id, uint64_t ttl_s) {
 }
 
 bool gossip_is_banned(const struct gossip *g, struct bytes id) {
-    const struct gossip_ban *bans = g->bans.items;
     for (size_t i = 0; i < g->bans.count; i++)
-        if (bytes_equal(id, bytes_of(bans[i].id, BUS_ID_CHARS)))
+        if (bytes_equal(id, bytes_of(g->bans.items[i].id, BUS_ID_CHARS)))
             return true;
     return false;
 }

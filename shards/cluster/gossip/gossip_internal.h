@@ -27,7 +27,6 @@
 #include "cluster/gossip/gossip.h"
 #include "core/base/dynarray.h"
 #include "net/listener.h"
-#include "shards/cluster/gossip/gossip_file.h"
 #include "shards/cluster/gossip/gossip_host.h"
 #include "shards/replication/primary/repl_ack_wait.h"
 #include "shards/runtime/peer.h"
@@ -57,6 +56,20 @@ struct gossip_record {
 struct gossip_name {
     char host[BUS_IP_SIZE], ip[BUS_IP_SIZE];
     int64_t wanted_ms; /* when the bus thread last asked for the address */
+};
+
+/* The place of nodes.conf, and the lock that keeps two nodes from sharing it. Saving replaces the file, which would
+ * lose a lock on it. So the lock is on another file, such as nodes.conf.lock. */
+struct gossip_file {
+    struct io_fs *fs;
+    struct buf path; /* the path of nodes.conf, with a NUL */
+    int lock_fd;     /* -1: none */
+};
+
+enum gossip_file_place {
+    GOSSIP_FILE_LOCKED,    /* `path` is the wanted one */
+    GOSSIP_FILE_UNCHANGED, /* the wanted file cannot be locked; `path` is unchanged */
+    GOSSIP_FILE_TAKEN,     /* `path` is now another node's, or in a foreign directory */
 };
 
 enum gossip_bus_state { GOSSIP_BUS_LOADING, GOSSIP_BUS_JOINED, GOSSIP_BUS_STOPPED };
@@ -129,6 +142,12 @@ void gossip_host__unlock(struct gossip_host *host);
 /* Makes the bus thread start another iteration. */
 void gossip_host__wake(struct gossip_host *host);
 void gossip_host__unlock_and_wake(struct gossip_host *host);
+
+/* Locks the file `name` for this node, and releases the earlier lock. A relative name is looked up in `dir`, the value
+ * of that directive (workdir.h). Unless the result is GOSSIP_FILE_LOCKED, appends the reason to `error_out`.
+ * It blocks. Only the main thread calls it at start-up, and only the bus thread later. */
+enum gossip_file_place gossip_file_lock(struct gossip_file *file, const char *dir, const char *name,
+                                        struct buf *error_out);
 
 /* The address that a replica connects to. */
 static inline const char *gossip_role_host(const struct gossip_role *role) {
