@@ -23,8 +23,7 @@ static size_t block_index(const struct repl_backlog *backlog, int64_t offset) {
 
 /* How many of `bytes` from `offset` on lie in one block. */
 static size_t span_bytes(int64_t offset, size_t bytes) {
-    size_t rest = (size_t)(BLOCK_BYTES - offset % BLOCK_BYTES);
-    return MIN_OF(bytes, rest);
+    return MIN_OF(bytes, (size_t)(BLOCK_BYTES - offset % BLOCK_BYTES));
 }
 
 static void free_blocks(struct repl_backlog *backlog, size_t count) {

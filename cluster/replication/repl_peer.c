@@ -66,19 +66,6 @@ static const char *set_flag(bool *flag, struct bytes value) {
     return NULL;
 }
 
-static const char *set_rdb_only(struct repl_peer *peer, struct bytes value) {
-    return set_flag(&peer->is_rdb_only, value);
-}
-
-static const char *set_no_compress(struct repl_peer *peer, struct bytes value) {
-    return set_flag(&peer->is_uncompressed, value);
-}
-
-/* The checksum is cheap, so it is sent anyway. */
-static const char *set_no_checksum(ATTR_UNUSED struct repl_peer *peer, struct bytes value) {
-    return set_flag(&(bool){false}, value);
-}
-
 static const char *set_filter(struct repl_peer *peer, struct bytes value) {
     if (value.len != 0 && !bytes_is_word(value, "functions"))
         return "ERR Unsupported rdb-filter-only option";
@@ -87,23 +74,24 @@ static const char *set_filter(struct repl_peer *peer, struct bytes value) {
 }
 
 bool repl_peer_configure(struct repl_peer *peer, struct bytes option, struct bytes value, struct buf *error) {
-    static const struct {
+    const struct {
         const char *name;
         const char *(*set)(struct repl_peer *peer, struct bytes value);
+        bool *flag; /* instead of `set`, for an option that is 0 or 1 */
     } options[] = {
-        {"listening-port", set_port},
-        {"ip-address", set_host},
-        {"capa", set_capability},
-        {"version", set_version},
-        {"rdb-only", set_rdb_only},
-        {"rdb-no-compress", set_no_compress},
-        {"rdb-no-checksum", set_no_checksum},
-        {"rdb-filter-only", set_filter},
+        {"listening-port", .set = set_port},
+        {"ip-address", .set = set_host},
+        {"capa", .set = set_capability},
+        {"version", .set = set_version},
+        {"rdb-only", .flag = &peer->is_rdb_only},
+        {"rdb-no-compress", .flag = &peer->is_uncompressed},
+        {"rdb-no-checksum", .flag = &(bool){false}}, /* the checksum is cheap, so it is sent anyway */
+        {"rdb-filter-only", .set = set_filter},
     };
     for (size_t i = 0; i < COUNT_OF(options); i++) {
         if (!bytes_is_word(option, options[i].name))
             continue;
-        const char *text = options[i].set(peer, value);
+        const char *text = options[i].set ? options[i].set(peer, value) : set_flag(options[i].flag, value);
         if (text != NULL)
             buf_put_bytes(error, bytes_cstr(text));
         return text == NULL;

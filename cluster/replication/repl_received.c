@@ -30,6 +30,11 @@ enum input_frame_kind { INPUT_FRAME_LINK = 1, INPUT_FRAME_RECORDS, INPUT_FRAME_R
 
 /* ---- writing ---- */
 
+static void put_sized(struct buf *to, struct bytes data) {
+    pack_put_u64(to, data.len);
+    buf_put_bytes(to, data);
+}
+
 static void put_ends(struct buf *to, const struct repl_received_ends *ends) {
     pack_put_u64(to, ends->id);
     pack_put_u64(to, ends->count);
@@ -42,8 +47,7 @@ void repl_received_put_link(struct buf *to, const struct repl_received_link *lin
     pack_put_u64(to, INPUT_FRAME_LINK);
     buf_put(to, link, sizeof *link);
     put_ends(to, ends);
-    pack_put_u64(to, unapplied.len);
-    buf_put_bytes(to, unapplied);
+    put_sized(to, unapplied);
     buf_put_bytes(to, input);
 }
 
@@ -54,15 +58,11 @@ void repl_received_put_records(struct buf *to, const struct repl_received_record
     buf_put(to, head, sizeof *head);
     for (struct buf_ref_range r = buf_ref_range_of(records); r.first != r.end; r.first++) {
         const char *at = records.source->ptr + r.first->at;
-        pack_put_u64(to, (uint64_t)(at - from));
-        buf_put(to, from, (size_t)(at - from));
-        pack_put_u64(to, r.first->data.len);
-        buf_put_bytes(to, r.first->data);
+        put_sized(to, bytes_of(from, (size_t)(at - from)));
+        put_sized(to, r.first->data);
         from = at;
     }
-    size_t rest_bytes = records.text.len - (size_t)(from - records.text.ptr);
-    pack_put_u64(to, rest_bytes);
-    buf_put(to, from, rest_bytes);
+    put_sized(to, bytes_after(records.text, (size_t)(from - records.text.ptr)));
 }
 
 void repl_received_put_round(struct buf *to, const struct repl_received_ends *ends) {

@@ -9,16 +9,12 @@
 #include "core/rdb/rdb_file_reader.h"
 #include "core/rdb/rdb_module.h"
 
-static bool is_listed(const struct config_list *names, const char *name) {
-    for (size_t i = 0; i < names->count; i++)
-        if (bytes_equal_nocase(bytes_cstr(names->items[i]), bytes_cstr(name)))
-            return true;
-    return false;
-}
-
 static enum repl_level level_of_module(const struct config *config, const struct data_type_module *module) {
-    return is_listed(&config_replication(config)->repl_redis_modules, module->name) ? REPL_LEVEL_REDIS_8_0
-                                                                                    : REPL_LEVEL_BASALT;
+    const struct config_list *names = &config_replication(config)->repl_redis_modules;
+    for (size_t i = 0; i < names->count; i++)
+        if (bytes_equal_nocase(bytes_cstr(names->items[i]), bytes_cstr(module->name)))
+            return REPL_LEVEL_REDIS_8_0;
+    return REPL_LEVEL_BASALT;
 }
 
 enum repl_level repl_types_level_of_search(const struct config *config) {

@@ -67,10 +67,8 @@ struct repl_goals {
 
 static void add_mark(struct mark_array *list, struct mark mark) {
     dcheck(list->count == 0 || list->items[list->count - 1].round <= mark.round); /* I3 */
-    if (list->count == MARKS_MAX) {
-        mark.since_ns = list->items[MARKS_MAX - 1].since_ns;
-        list->count--;
-    }
+    if (list->count == MARKS_MAX)
+        mark.since_ns = DYNARRAY_POP(list).since_ns;
     DYNARRAY_PUSH(list, mark);
 }
 
@@ -342,9 +340,8 @@ static bool counts(const struct server *server, const struct repl_session *sessi
     if (replica->state != REPL_STATE_ONLINE || !replica->is_psync || replica->is_tool ||
         replica->peer.port == 0 || !session->may_count)
         return false;
-    for (const struct repl_session *later = session;
-         (later = LINK_NEXT(const struct repl_session, later, &server->repl.primary->sessions, link)) !=
-         NULL;)
+    const struct repl_session *later = session;
+    while ((later = LINK_NEXT(const struct repl_session, later, &server->repl.primary->sessions, link)))
         if (later->replica.peer.port == replica->peer.port && !later->replica.peer.is_rdb_only &&
             strcmp(later->replica.peer.host, replica->peer.host) == 0)
             return false;

@@ -280,20 +280,18 @@ static void publish_reader_levels(struct server *server) {
 void repl_primary_run(struct shard *shard, const struct repl_primary_facts *facts) {
     struct repl_history *history = shard->server->repl.history;
     struct repl_primary *primary = shard->server->repl.primary;
-    const struct config *config = shard->engine.config;
+    const struct config_replication *replication = config_replication(shard->engine.config);
     int64_t now_ms = repl_now_ms(shard);
     if (!link_is_empty(&primary->sessions) || history->is_following) {
         primary->last_replica_ms = now_ms;
         /* A primary that drains keeps its offset, so that it can vouch for its successor. */
         if (!history->is_following && primary->drain_round == 0 &&
-            (now_ms - primary->last_ping_ms) / MS_PER_S >=
-                config_replication(config)->repl_ping_replica_period) {
+            (now_ms - primary->last_ping_ms) / MS_PER_S >= replication->repl_ping_replica_period) {
             primary->last_ping_ms = now_ms;
             repl_backlog_append(&history->backlog, BYTES_LIT("*1\r\n$4\r\nping\r\n"));
         }
-    } else if (config_replication(config)->repl_backlog_ttl != 0 && link_is_empty(&primary->exports) &&
-               (now_ms - primary->last_replica_ms) / MS_PER_S >=
-                   config_replication(config)->repl_backlog_ttl) {
+    } else if (replication->repl_backlog_ttl != 0 && link_is_empty(&primary->exports) &&
+               (now_ms - primary->last_replica_ms) / MS_PER_S >= replication->repl_backlog_ttl) {
         logger_log(&shard->server->logger, LOGLEVEL_NOTICE,
                    "Replication backlog freed: no replica within repl-backlog-ttl");
         repl_primary_deactivate(shard, NULL);
@@ -302,7 +300,7 @@ void repl_primary_run(struct shard *shard, const struct repl_primary_facts *fact
     REPL_EACH_SESSION(session, primary) {
         serve(shard, session, facts->is_stale, now_ms);
     }
-    trim_backlog(shard->server, config);
+    trim_backlog(shard->server, shard->engine.config);
     count_good_replicas(shard, now_ms);
     repl_sync__start(shard, facts->is_applying);
     publish_reader_levels(shard->server);

@@ -524,8 +524,7 @@ void repl_round_start_due(struct shard *shard) {
     const struct server *server = shard->server;
     if (repl_round_next_ns(shard) > io_now_ns(shard->io))
         return;
-    bool is_loaded = server->repl.primary->last_part_count >= MANY_PARTS;
-    if (!is_loaded)
+    if (server->repl.primary->last_part_count < MANY_PARTS)
         start_sparse(shard, NULL);
     else if (!is_next_round_urgent(server) && !needs_merge(server))
         start_with_waker(shard);

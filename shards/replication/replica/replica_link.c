@@ -552,15 +552,13 @@ static bool is_stuck(const struct server *server) {
             (health_check(server).effects & HEALTH_STOPS_STREAM));
 }
 
-static bool is_relaying(const struct server *server) {
-    return server->repl.replica->handshake.is_basalt &&
-           repl_backlog_oldest_reader(&server->repl.history->backlog, REPL_LEVEL_BASALT) != REPL_LEVEL_BASALT;
-}
-
 void replica_link_acknowledge(struct shard *shard, int64_t offset) {
     struct replica *replica = shard->server->repl.replica;
     struct buf out = {0};
-    repl_handshake_put_ack(&out, offset, replica->fsynced_offset, is_relaying(shard->server));
+    enum repl_level oldest =
+        repl_backlog_oldest_reader(&shard->server->repl.history->backlog, REPL_LEVEL_BASALT);
+    bool is_relaying = replica->handshake.is_basalt && oldest != REPL_LEVEL_BASALT;
+    repl_handshake_put_ack(&out, offset, replica->fsynced_offset, is_relaying);
     send_data(replica, &out);
 }
 

@@ -107,7 +107,6 @@ struct replica_rounds {
     struct shard_set destinations; /* of all batches */
     uint64_t txn_id;
     unsigned coordinator;
-    bool has_tasks; /* the coordinator has given the hosts their tasks */
     unsigned pending;
     enum replica_check check;
     struct buf merged;                /* with REPLICA_CHECK_SERIAL */
@@ -153,14 +152,11 @@ static bool check_parts(struct shard *shard, struct replica_task *task) {
             buf_clear(&part->stream->last_taken, SHARD_BYTES_MAX);
         if (records.text.len < part->end && !part->stream->has_ended)
             return false;
-        enum replica_check check =
-            records.text.len < part->end
-                ? REPLICA_CHECK_INCOMPLETE
-                : replica_route__check(
-                      shard,
-                      (struct buf_span){bytes_of(records.text.ptr + part->end - part->bytes, part->bytes),
-                                        records.source},
-                      &part->summary);
+        enum replica_check check = REPLICA_CHECK_INCOMPLETE;
+        if (records.text.len >= part->end) {
+            records.text = bytes_of(records.text.ptr + part->end - part->bytes, part->bytes);
+            check = replica_route__check(shard, records, &part->summary);
+        }
         task->check = MAX_OF(check, task->check);
         if (check == REPLICA_CHECK_MALFORMED)
             replica_streams__fail(part->stream, "a record is malformed");
@@ -191,12 +187,10 @@ static void route_parts(struct shard *shard, struct replica_task *task) {
             replica_route__run(shard, rounds->like, buf_span_all(&part->records), place,
                                rounds->may_run_at_once ? NULL : &task->batches, &task->outcome);
     }
-    struct replica_batch *batches = task->batches.items;
-    unsigned count = (unsigned)task->batches.count;
-    if (count > 1)
-        qsort(batches, count, sizeof *batches, compare_destinations);
-    for (unsigned i = 0; i < count; i++)
-        shard_set_add(&task->destinations, batches[i].to);
+    if (task->batches.count > 1)
+        qsort(task->batches.items, task->batches.count, sizeof *task->batches.items, compare_destinations);
+    for (size_t i = 0; i < task->batches.count; i++)
+        shard_set_add(&task->destinations, task->batches.items[i].to);
     task->busy_ticks = cycles_now() - begun;
 }
 
@@ -267,12 +261,10 @@ static void on_apply(struct shard *shard, struct message *message) {
     bool is_host = task->parts.count != 0;
     if (is_host)
         on_task(shard, message);
-    struct replica_batch *batches = list.items;
-    unsigned count = (unsigned)list.count;
-    if (count > 1 && !INJECTED(UNSORTED_BATCHES))
-        qsort(batches, count, sizeof *batches, replica_route__compare); /* I3 */
+    if (list.count > 1 && !INJECTED(UNSORTED_BATCHES))
+        qsort(list.items, list.count, sizeof *list.items, replica_route__compare); /* I3 */
     uint64_t begun = cycles_now();
-    run_batches(shard, task, batches, count);
+    run_batches(shard, task, list.items, (unsigned)list.count);
     uint64_t ticks = cycles_now() - begun;
     if (is_host && ticks > task->busy_ticks) /* only a host may still use its task (I4) */
         task->busy_ticks = ticks;
@@ -283,14 +275,15 @@ static void on_apply(struct shard *shard, struct message *message) {
 static bool run_task(struct shard *shard, struct replica_task *task, bool may_route) {
     enum rounds_step step = task->rounds->step;
     dcheck(task == task_of(task->rounds, shard->index)); /* I1 */
-    if (step == ROUNDS_STEP_ROUTE && may_route)
+    bool has_ended = may_route;
+    if (step == ROUNDS_STEP_CHECK)
+        has_ended = check_parts(shard, task);
+    else if (step == ROUNDS_STEP_APPLY)
+        has_ended = replica_route__finish(shard, task->rounds->offset, &task->outcome);
+    else if (may_route)
         route_parts(shard, task);
-    else if (step == ROUNDS_STEP_ROUTE)
+    else
         repl_wake(shard);
-    bool has_ended = step == ROUNDS_STEP_CHECK ? check_parts(shard, task)
-                     : step == ROUNDS_STEP_ROUTE
-                         ? may_route
-                         : replica_route__finish(shard, task->rounds->offset, &task->outcome);
     if (has_ended)
         return_task(shard, task);
     return has_ended;
@@ -308,11 +301,10 @@ static void give_task(struct shard *shard, struct replica_rounds *rounds, unsign
         shard_send(shard, host, &task->message);
 }
 
-/* Shard 0 has taken its own task already. */
+/* Gives the hosts their tasks, unless they have them. Shard 0 has taken its own already. */
 static void begin_checking(struct shard *shard, struct replica_rounds *rounds) {
     unsigned other_count = shard->server->shard_count - 1;
-    rounds->has_tasks = true;
-    if (other_count == 0)
+    if (other_count == 0 || rounds->other_tasks != NULL)
         return;
     rounds->other_tasks = mem_zalloc_aligned(other_count * sizeof *rounds->other_tasks, CACHE_LINE_BYTES);
     for (unsigned i = 0; i < rounds->parts.count; i++) {
@@ -453,7 +445,7 @@ static void coordinate(struct shard *shard, struct replica_rounds *rounds) {
 
 void replica_rounds_run(struct shard *shard, bool may_route) {
     const struct replica_shard *local = shard->as_replica;
-    if (local->coordinated != NULL && !local->coordinated->has_tasks)
+    if (local->coordinated != NULL)
         begin_checking(shard, local->coordinated);
     for (;;) {
         if (local->coordinated != NULL && local->coordinated->pending == 0)
@@ -588,12 +580,6 @@ static void free_rounds(struct replica_rounds *rounds) {
     mem_free(rounds);
 }
 
-/* Sizes the next rounds by the time that these have taken. */
-static void note_duration(struct shard *shard, const struct replica_rounds *rounds) {
-    shard->server->repl.replica->rounds_bytes_max =
-        APPLY_SLICES * turn_fit_into_slice(shard, rounds->bytes, rounds->busy_ticks);
-}
-
 void replica_rounds__collect(struct shard *shard) {
     struct replica *replica = shard->server->repl.replica;
     struct replica_rounds *rounds = replica->rounds;
@@ -602,7 +588,9 @@ void replica_rounds__collect(struct shard *shard) {
     replica->rounds = NULL;
     replica->last_input_ms = repl_now_ms(shard); /* I5 of replica_link.c */
     if (rounds->check == REPLICA_CHECK_PARALLEL) {
-        note_duration(shard, rounds);
+        /* The time that these rounds have taken sizes the next ones. */
+        replica->rounds_bytes_max =
+            APPLY_SLICES * turn_fit_into_slice(shard, rounds->bytes, rounds->busy_ticks);
         keep_applied(shard, rounds);
     } else if (rounds->check == REPLICA_CHECK_SERIAL) {
         repl_stream_insert(&replica->stream, buf_bytes(&rounds->merged));

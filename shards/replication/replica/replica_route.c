@@ -68,18 +68,16 @@ static bool has_large_values(const struct buf *source, struct bytes command) {
     return UNLIKELY(source != NULL) && buf_span_size(buf_span_in(source, command)) != command.len;
 }
 
-ATTR_NOINLINE static enum replica_check check_large_command(struct shard *shard, struct buf_span command) {
+/* Returns false if the command is malformed. Sets *is_serial if it cannot be applied in parallel. */
+ATTR_NOINLINE static bool check_large_command(struct shard *shard, struct buf_span command, bool *is_serial) {
     struct repl_record_args args = {0};
-    enum replica_check check = REPLICA_CHECK_MALFORMED;
-    if (repl_record_parse_args(command, &args)) {
-        int argc = (int)args.argv.count;
-        check =
-            is_parallel(repl_names_find(&shard->engine, stream_writer(shard), argc, args.argv.items), argc)
-                ? REPLICA_CHECK_PARALLEL
-                : REPLICA_CHECK_SERIAL;
-    }
+    bool is_valid = repl_record_parse_args(command, &args);
+    int argc = (int)args.argv.count;
+    if (is_valid)
+        *is_serial |=
+            !is_parallel(repl_names_find(&shard->engine, stream_writer(shard), argc, args.argv.items), argc);
     repl_record_deinit_args(&args);
-    return check;
+    return is_valid;
 }
 
 enum replica_check replica_route__check(struct shard *shard, struct buf_span records,
@@ -94,11 +92,8 @@ enum replica_check replica_route__check(struct shard *shard, struct buf_span rec
     while (repl_cursor_next_command(&cursor)) {
         is_serial |= cursor.record.db >= shard->engine.db_count;
         if (has_large_values(records.source, cursor.record.command)) {
-            enum replica_check check =
-                check_large_command(shard, buf_span_in(records.source, cursor.record.command));
-            if (check == REPLICA_CHECK_MALFORMED)
-                return check;
-            is_serial |= check == REPLICA_CHECK_SERIAL;
+            if (!check_large_command(shard, buf_span_in(records.source, cursor.record.command), &is_serial))
+                return REPLICA_CHECK_MALFORMED;
             continue;
         }
         if (!repl_stream_parse_one(&shard->as_replica->router.parser, cursor.record.command, args, &request))
