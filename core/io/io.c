@@ -476,8 +476,8 @@ static bool parse_address(const char *ip, int port, struct sockaddr_storage *add
     return true;
 }
 
-/* A peer that has lost power has forgotten its connections, but says so only when it gets a packet. So a connection that
- * waits for a reply sends probes. Their number is the kernel's maximum, which leaves timeouts to the protocols. */
+/* A peer that has lost power has forgotten its connections, but says so only when it gets a packet. So an idle
+ * connection sends probes. Their number is the kernel's maximum, which leaves timeouts to the protocols. */
 static void probe_when_idle(int fd) {
     enum { PROBE_PERIOD_S = 5, PROBES_MAX = 127 };
     (void)setsockopt(fd, IPPROTO_TCP, TCP_KEEPIDLE, &(int){PROBE_PERIOD_S}, sizeof(int));
