@@ -20,7 +20,7 @@ enum { SYNC_NODES = 3, SYNC_WRITES_MAX = 1 << 16, SYNC_NONE = -1, SYNC_RETRY_MS 
 enum sync_bug {
     SYNC_NO_BUG,
     SYNC_ACK_WHEN_FENCED,    /* 1 */
-    SYNC_SMALL_QUORUM,       /* 2 */
+    SYNC_SMALL_QUORUM,       /* 2: electors take a candidate for the only member */
     SYNC_IGNORE_OFFSET,      /* 3: electors compare only terms */
     SYNC_IGNORE_TERM,        /* 4: electors compare only offsets */
     SYNC_VOLATILE_PROMISE,   /* 5 */
@@ -114,7 +114,10 @@ static inline struct acceptor *sync_acceptor(struct sync_group *g, struct sync_n
 /* What an elector gets to see. */
 static inline struct acceptor_record sync_publish(struct sync_group *g, struct sync_node *n) {
     struct acceptor_record record = acceptor_publish(sync_acceptor(g, n));
-    record.needed += g->bug == SYNC_SMALL_QUORUM;
+    if (g->bug == SYNC_SMALL_QUORUM && record.term != 0) {
+        record.members[0] = record.id;
+        record.count = record.settled = 1;
+    }
     if (g->bug == SYNC_IGNORE_OFFSET)
         record.offset = 0;
     if (g->bug == SYNC_IGNORE_TERM && record.term != 0 && n->upstream != SYNC_NONE)
