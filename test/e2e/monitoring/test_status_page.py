@@ -203,7 +203,7 @@ def superseded(new_server):
     primary.server.kill()
     primary.server.args["metrics-port"] = free_port()
     primary.start()
-    return primary.server, lambda: (primary("CONFIG", "SET", "min-replicas-to-ack", 0), replica.server.kill())
+    return primary.server, lambda: (primary("CONFIG", "SET", "min-replicas-to-ack", 0), primary("REPLGROUP", "ACCEPT-DATA"), replica.server.kill())
 
 
 def config_stuck(new_server):

@@ -51,7 +51,7 @@ static void stage_begin(struct stage *s) {
                      &s->client.conn);
     s->x = (struct exec){.engine = &s->shard->engine, .out = &s->out, .host = s->shard};
     undo_begin(&s->undo, &s->x, 1);
-    notify_hold_message(&s->undo, command_find_name(BYTES_LIT("publish")), publish, 1);
+    notify_hold_message(&s->undo, command_find_name(BYTES_LIT("publish")), publish[1], publish[2], 1);
     cr_expect_eq(s->client.conn.out.len, 0);
 }
 
