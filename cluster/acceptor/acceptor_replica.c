@@ -116,7 +116,8 @@ static const char *accept_primary(struct acceptor *w, const struct acceptor_reco
 /* A chained replica acknowledges nothing to a primary, so it only keeps its claim from being replaced by older data. */
 static const char *accept_replica(const struct acceptor *w, const struct acceptor_record *replica) {
     const struct acceptor_record *self = &w->kept.record;
-    bool is_recent = replica->group == self->group && replica->promised >= self->term;
+    bool is_recent = replica->group == self->group && replica->promised >= self->term &&
+                     (replica->term > self->term || replica->offset >= self->offset);
     return self->term == 0 || is_recent ? NULL : MAY_LACK_WRITES;
 }
 
