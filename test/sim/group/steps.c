@@ -5,6 +5,7 @@
  * would. It need not wait for the result: the round does that, and then checks the data. A step that takes data from a
  * node sets its is_amnesic. */
 #include "test/sim/group/round.h"
+#include "test/sim/group/terms.h"
 
 #include "core/base/min_max.h"
 #include "core/base/time_units.h"
@@ -62,6 +63,7 @@ static void exchange_roles(struct round *round) {
     bool is_done;
     if (random_one_in(2))
         snprintf(target, sizeof target, "TO 127.0.0.1 %d", group_pick_replica(round->group)->machine->port);
+    terms_note_exchange();
     (void)order(old->machine, "FAILOVER %s TIMEOUT 2000", target);
     POLL(is_done, PATIENCE_S, reply_has(ask(old->machine, "INFO replication"), "no-failover"));
     node_insist(old, "CONFIG REWRITE");
@@ -69,6 +71,7 @@ static void exchange_roles(struct round *round) {
 }
 
 static void abort_exchange(struct round *round) {
+    terms_note_exchange();
     (void)order(round->group->primary->machine, "FAILOVER TIMEOUT 2000");
     thread_sleep_ns(random_scale(10000, 10000000));
     (void)order(round->group->primary->machine, "FAILOVER ABORT");

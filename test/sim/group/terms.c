@@ -3,6 +3,7 @@
  *   I1  At most one node counts the acknowledgements of replicas in a term.
  *   I2  Once a write is acknowledged in a term, no write that begins later is acknowledged in an earlier one.
  *   I3  Each epoch that a sentinel publishes names a node that has won a term, and no term serves two epochs.
+ *       The exception is the epoch with which a restarted sentinel retraces the command FAILOVER.
  *   I4  A cluster replica becomes a primary only together with a new term, which it has promised.
  *   I5  No sentinel sends SLAVEOF NO ONE. A loading node refuses that command, so I3 would rarely notice it.
  *
@@ -36,6 +37,7 @@ static struct {
     struct DYNARRAY(struct tenure) tenures;
     struct watched_node nodes[MACHINES_MAX + 1]; /* by host */
     bool is_force_allowed;
+    unsigned exchanges;
 } terms;
 
 static bool has_number(const uint64_t *numbers, size_t count, uint64_t number) {
@@ -48,6 +50,10 @@ void terms_allow_force(bool is_allowed) {
     for (size_t i = 0; i < terms.tenures.count && terms.is_force_allowed; i++)
         terms.tenures.items[i].acknowledged_ms = MACHINE_NEVER;
     terms.is_force_allowed = is_allowed;
+}
+
+void terms_note_exchange(void) {
+    terms.exchanges++;
 }
 
 /* I1. Returns 1 + the index of the tenure. */
@@ -102,7 +108,7 @@ void terms_on_send(unsigned from_host, struct bytes data) {
     struct watched_node *node = &terms.nodes[port - MACHINE_FIRST_PORT];
     if (has_number(node->epochs.items, node->epochs.count, epoch))
         return;
-    if (node->unpublished_terms == 0 && !terms.is_force_allowed)
+    if (node->unpublished_terms == 0 && epoch > terms.exchanges && !terms.is_force_allowed)
         deployment_fail("epoch %u names %u, which has won no term for it", epoch, port);
     node->unpublished_terms -= node->unpublished_terms != 0;
     DYNARRAY_PUSH(&node->epochs, epoch);

@@ -14,3 +14,6 @@ void terms_on_send(unsigned from_host, struct bytes data);
 
 /* True if the run has acks, but the node has had them turned off at some time since `since_ms`. */
 bool terms_has_waived_acks(int port, int64_t since_ms);
+
+/* Call it before sending FAILOVER to a primary. */
+void terms_note_exchange(void);
