@@ -65,6 +65,8 @@ def meet(node, primary):
 def attach(r, node):
     """Points a node at the primary, also at its successor, until the node follows it."""
     def is_attached():
+        if r.is_cluster and node is r.visitor and r.others[0] in followers(replication_states([node, *r.others]), node):
+            return not r.others[0]("CLUSTER", "FAILOVER")  # the shard that it visits has elected it
         primary, replicas = r.survey(r.nodes)
         if primary and node is not primary and info_dict(node("INFO", "replication")).get("master_host") != primary.ip:
             r.group.point(node, primary)
