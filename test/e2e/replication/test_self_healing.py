@@ -285,3 +285,14 @@ def test_a_crashed_primary_is_replaced_as_soon_as_it_has_loaded(site):
     wait_until(lambda: int((seen := sentinel.master())["last-ok-ping-reply"]) > 1000 > int(seen["last-ping-reply"]))
     assert old("CONFIG", "SET", "key-load-delay", 0) == "OK"
     wait_until(lambda: any(state(node)["role"] == "master" for node in replicas))
+
+
+def test_a_member_does_not_copy_a_sibling_that_lacks_its_writes(site):
+    """It has the only other copy of them. Redis 8.8.0 syncs from any node that REPLICAOF names."""
+    primary, ahead, behind, _ = deploy(site, [], [], [])
+    assert site.sentinels.pop().terminate() == 0  # it would repoint the replica
+    assert behind("CLIENT", "PAUSE", 600000, "WRITE") == "OK" and increment(primary) == 1
+    assert ahead("REPLICAOF", "127.0.0.1", behind.port) == "OK"
+    wait_until(lambda: "may lack acknowledged writes" in state(ahead).get("master_link_error", ""))
+    assert ahead("GET", "a") == b"1" and behind("CLIENT", "UNPAUSE") == "OK"
+    wait_until(lambda: state(ahead)["master_link_status"] == "up")

@@ -343,17 +343,6 @@ def test_a_forged_record_changes_nothing(site, permissions):
     assert increment(new) == 3
 
 
-def test_a_member_does_not_copy_a_sibling_that_lacks_its_writes(site):
-    """It has the only other copy of them. Redis 8.8.0 syncs from any node that REPLICAOF names."""
-    primary, ahead, behind, _ = deploy(site, [], [], [])
-    assert site.sentinels.pop().terminate() == 0  # it would repoint the replica
-    assert behind("CLIENT", "PAUSE", 600000, "WRITE") == "OK" and increment(primary) == 1
-    assert ahead("REPLICAOF", "127.0.0.1", behind.port) == "OK"
-    wait_until(lambda: "may lack acknowledged writes" in state(ahead).get("master_link_error", ""))
-    assert ahead("GET", "a") == b"1" and behind("CLIENT", "UNPAUSE") == "OK"
-    wait_until(lambda: state(ahead)["master_link_status"] == "up")
-
-
 def test_a_member_whose_user_may_not_sync_names_the_permission(site):
     primary, replica, _ = deploy(site, [], [])
     assert primary("ACL", "SETUSER", "default", "-psync") == "OK" and primary("CLIENT", "KILL", "TYPE", "replica") == 1
