@@ -50,7 +50,7 @@ def title(plan):
 
 def measurements(result):
     if result.failure:
-        return result.failure.splitlines()[0]
+        return result.failure.splitlines()[0].partition("; the logs are in")[0]
     return f"{result.lost} of {result.acknowledged} lost, down for {result.downtime:.1f} s"
 
 
