@@ -174,8 +174,11 @@ static void await_votes(struct sentinel_group *group) {
 }
 
 /* True if every replica that is up has sent INFO since the failover began. An older offset may miss the primary's last
- * writes. */
+ * writes. A superseded primary must have done so too, because an operator may have accepted its data meanwhile. */
 static bool are_reports_fresh(const struct sentinel_group *group) {
+    const struct sentinel_report *primary = &group->primary->report;
+    if (primary->is_superseded && primary->received_at < group->failover.started_at)
+        return false;
     for (size_t i = 0; i < group->replicas.count; i++) {
         const struct sentinel_node *node = group->replicas.items[i];
         if (!node->sdown_at && node->report.received_at < group->failover.started_at)
@@ -220,7 +223,7 @@ static void select_replica(struct sentinel_group *group) {
     bool needs_proof = group->failover.needs_proof;
     struct sentinel_node *best =
         sentinel_replicas_select(group, needs_proof ? &(uint64_t){0} : NULL).candidate;
-    if (needs_proof && is_primary_back(group)) {
+    if ((needs_proof || group->primary->report.acceptor.group != 0) && is_primary_back(group)) {
         give_up(group, "-failover-abort-master-is-back", "");
         group->refused_at = group->sentinel->now; /* so that another failure need not wait */
     } else if (best && needs_proof) {
