@@ -3,12 +3,14 @@
 Redis 8.8.0, with min-replicas-to-write in place of that setting, keeps every write that follows the remedy.
 """
 
+import signal
+
 import pytest
 from test_group_restart import lose_page_cache
 from test_sync_election import STATE_FILE, ask, deploy, force_failover, increment, site, state, wait_for_membership  # noqa: F401
 
 from support.cluster import create_cluster
-from support.wait import wait_until
+from support.wait import suspend, wait_until
 
 
 def by_command(node, value):
@@ -21,10 +23,10 @@ def by_restart(node, value):
     node.start()
 
 
-def crash_without_a_replica(site, loses_state=False):
+def crash_without_a_replica(site, loses_state=False, quorum=1):
     """Returns the primary, which is superseded, the running replica and the stopped one."""
     primary, present, away, sentinel = deploy(site, ["appendonly yes", "shutdown-on-sigterm now"], ["save 3600 1"], ["save 3600 1"])
-    assert sentinel("SENTINEL", "SET", "m", "down-after-milliseconds", 600000) == "OK"
+    assert sentinel("SENTINEL", "SET", "m", "down-after-milliseconds", 600000, "quorum", quorum) == "OK"
     assert increment(primary) == 1 and away.terminate() == 0
     wait_until(lambda: present("GET", "a") == b"1")
     primary.kill()
@@ -52,6 +54,26 @@ def test_replicas_follow_a_crashed_primary_whose_group_is_dissolved(site, change
     wait_until(lambda: present("GET", "a") == away("GET", "a") == b"2")
     change(primary, 1)
     assert_whole(primary, present, away)
+
+
+def test_a_report_from_before_accept_data_causes_no_failover(site):
+    """The sentinel hears from the replicas first. Redis 8.8.0 replaces no primary before down-after-milliseconds."""
+    primary, present, away = crash_without_a_replica(site, quorum=2)
+    [sentinel] = site.sentinels
+    assert sentinel("SENTINEL", "DEBUG", "tilt-trigger", 600000) == "OK"
+    wait_until(lambda: "s_down" in sentinel.master()["flags"])
+    suspend(sentinel.process)
+    by_command(primary, 0)
+    assert primary("REPLGROUP", "ACCEPT-DATA") == "OK" and increment(primary) == 2
+    away.start()
+    wait_until(lambda: present("GET", "a") == away("GET", "a") == b"2")
+    suspend(primary.process)
+    sentinel.process.send_signal(signal.SIGCONT)
+    wait_until(lambda: [replica["flags"] for replica in sentinel.members("REPLICAS")] == ["slave"] * 2)
+    assert sentinel("SENTINEL", "DEBUG", "ping-period", 600000) == sentinel("SENTINEL", "SET", "m", "quorum", 1) == "OK"
+    wait_until(lambda: "+failover-state-select-slave" in sentinel.log_since_start())
+    primary.process.send_signal(signal.SIGCONT)
+    wait_until(lambda: "-failover-abort-master-is-back" in sentinel.log_since_start())
 
 
 @pytest.mark.parametrize("change", [by_command, by_restart])
