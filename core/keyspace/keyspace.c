@@ -211,7 +211,7 @@ static void keyspace_insert(struct keyspace *ks, struct directory_handle *handle
     if (UNLIKELY(ks->tier != NULL))
         keyspace_tier__replace(ks, NULL, e);
     if (UNLIKELY(ks->slot_index != NULL))
-        slot_index_add(ks->slot_index, keyhash_slot(entry_key(e)), slot_index_prefix(hash));
+        slot_index_add(ks->slot_index, keyhash_slot(entry_key(e)), prefix_set_prefix(hash));
 }
 
 void keyspace_reserve(struct keyspace *ks, size_t count, struct budget *budget) {
@@ -282,7 +282,7 @@ struct entry *keyspace__remove(struct keyspace *ks, struct directory_handle *han
         keyspace_tier__replace(ks, e, NULL);
     if (UNLIKELY(ks->slot_index != NULL))
         slot_index_remove(ks->slot_index, keyhash_slot(entry_key(e)),
-                          slot_index_prefix(keyspace_hash(ks, entry_key(e))));
+                          prefix_set_prefix(keyspace_hash(ks, entry_key(e))));
     return e;
 }
 

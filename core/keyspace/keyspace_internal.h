@@ -103,6 +103,10 @@ void expire_schedule__update(const struct keyspace *ks);
 /* Returns an entry with this hash, or NULL. If several keys have the hash, any of them may be returned. */
 struct entry *keyspace__find_hash(const struct keyspace *ks, uint64_t hash);
 
+/* Visits the entries with each of these hash prefixes (prefix_set.h), so that their cache misses overlap. */
+void keyspace__visit_prefixes(const struct keyspace *ks, const uint32_t *prefixes, size_t count,
+                              struct keyspace_visitor visitor);
+
 enum { KEYSPACE_SAMPLE_BUCKETS = 5, KEYSPACE_SAMPLE_MAX = KEYSPACE_SAMPLE_BUCKETS * BUCKET_SLOTS };
 
 /* Collects and prefetches the entries of a few random buckets; if `expiring`, only those with a key or field TTL.

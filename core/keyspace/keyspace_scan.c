@@ -206,3 +206,46 @@ struct entry *keyspace__find_hash(const struct keyspace *ks, uint64_t hash) {
     subtable_each_at_home(s, home, &ks->env, wanted_visit, &wanted);
     return wanted.found;
 }
+
+struct prefix_search {
+    const struct keyspace *ks;
+    struct keyspace_visitor visitor;
+    uint64_t hash; /* the wanted prefix and subhash */
+    uint32_t depth;
+};
+
+static void search_prefetch(void *ctx, struct entry *e) {
+    (void)ctx;
+    prefetch_line(e);
+}
+
+static void search_verify(void *ctx, struct entry *e) {
+    const struct prefix_search *search = ctx;
+    uint64_t hash = keyspace_hash(search->ks, entry_key(e));
+    if (prefix_set_prefix(hash) == prefix_set_prefix(search->hash) &&
+        subtable_subhash(hash, search->depth) == subtable_subhash(search->hash, search->depth))
+        search->visitor.visit(search->visitor.ctx, e, hash);
+}
+
+/* Visits the entries that may have this prefix. In a subtable deeper than 16 bits, a prefix spans several subhashes. */
+static void search_prefix(struct prefix_search *search, uint32_t prefix,
+                          void (*visit)(void *, struct entry *)) {
+    search->hash = (uint64_t)prefix << 32;
+    struct subtable s = directory_open(&search->ks->directory, search->hash).subtable;
+    search->depth = s.depth;
+    do {
+        subtable_each_candidate(&s, subtable_subhash(search->hash, s.depth), visit, search);
+        search->hash += UINT64_C(1) << (64 - SUBTABLE_SUBHASH_BITS - s.depth);
+    } while (prefix_set_prefix(search->hash) == prefix);
+}
+
+void keyspace__visit_prefixes(const struct keyspace *ks, const uint32_t *prefixes, size_t count,
+                              struct keyspace_visitor visitor) {
+    struct prefix_search search = {.ks = ks, .visitor = visitor};
+    for (size_t i = 0; i < count; i++)
+        keyspace_prefetch(ks, (uint64_t)prefixes[i] << 32);
+    for (size_t i = 0; i < count; i++)
+        search_prefix(&search, prefixes[i], search_prefetch);
+    for (size_t i = 0; i < count; i++)
+        search_prefix(&search, prefixes[i], search_verify);
+}

@@ -17,15 +17,12 @@ struct slot_batch {
 };
 
 struct slot_search {
-    const struct keyspace *ks;
     unsigned slot;
     struct keyspace_visitor visitor;
-    uint64_t hash; /* the wanted prefix and subhash */
-    uint32_t depth;
 };
 
 size_t keyspace_slot_count(const struct keyspace *ks, unsigned slot) {
-    const struct slot_keys *keys = ks ? slot_index_keys(ks->slot_index, slot) : NULL;
+    const struct prefix_set *keys = ks ? slot_index_keys(ks->slot_index, slot) : NULL;
     return keys ? keys->count : 0;
 }
 
@@ -45,7 +42,7 @@ size_t keyspace_slot_bytes(const struct keyspace *ks, unsigned slot) {
 }
 
 /* Selects the chunk's `count_max` lowest prefixes that are at least `from`. */
-static void batch_select(struct slot_batch *batch, const struct slot_chunk *chunk, uint32_t from,
+static void batch_select(struct slot_batch *batch, const struct prefix_chunk *chunk, uint32_t from,
                          size_t count_max) {
     batch->count = 0;
     for (uint32_t i = 0; i < chunk->count; i++) {
@@ -63,52 +60,28 @@ static void batch_select(struct slot_batch *batch, const struct slot_chunk *chun
     }
 }
 
-static void search_prefetch(void *ctx, struct entry *e) {
-    (void)ctx;
-    prefetch_line(e);
-}
-
-static void search_verify(void *ctx, struct entry *e) {
+static void search_visit(void *ctx, struct entry *e, uint64_t hash) {
     const struct slot_search *search = ctx;
-    uint64_t hash = keyspace_hash(search->ks, entry_key(e));
-    if (slot_index_prefix(hash) == slot_index_prefix(search->hash) &&
-        subtable_subhash(hash, search->depth) == subtable_subhash(search->hash, search->depth) &&
-        keyhash_slot(entry_key(e)) == search->slot)
+    if (keyhash_slot(entry_key(e)) == search->slot)
         search->visitor.visit(search->visitor.ctx, e, hash);
-}
-
-/* Visits the entries that may have this prefix. In a subtable deeper than 16 bits, a prefix spans several subhashes. */
-static void search_prefix(struct slot_search *search, uint32_t prefix,
-                          void (*visit)(void *, struct entry *)) {
-    search->hash = (uint64_t)prefix << 32;
-    struct subtable s = directory_open(&search->ks->directory, search->hash).subtable;
-    search->depth = s.depth;
-    do {
-        subtable_each_candidate(&s, subtable_subhash(search->hash, s.depth), visit, search);
-        search->hash += UINT64_C(1) << (64 - SUBTABLE_SUBHASH_BITS - s.depth);
-    } while (slot_index_prefix(search->hash) == prefix);
 }
 
 uint64_t keyspace_slot_scan(const struct keyspace *ks, unsigned slot, uint64_t position, size_t count,
                             struct keyspace_visitor visitor) {
     if (keyspace_slot_count(ks, slot) == 0)
         return KEYSPACE_POSITION_END;
-    struct slot_search search = {.ks = ks, .slot = slot, .visitor = visitor};
+    struct slot_search search = {.slot = slot, .visitor = visitor};
     uint64_t next = position >> SLOT_POSITION_SHIFT;
     while (next <= UINT32_MAX && count > 0) {
         uint32_t from = (uint32_t)next;
         size_t wanted = MIN_OF(count, SLOT_BATCH_MAX);
         struct slot_batch batch;
-        batch_select(&batch, slot_index_chunk(slot_index_keys(ks->slot_index, slot), from, &next), from,
+        batch_select(&batch, prefix_set_chunk(slot_index_keys(ks->slot_index, slot), from, &next), from,
                      wanted);
         if (batch.count == wanted)
             next = (uint64_t)batch.prefixes[wanted - 1] + 1;
-        for (size_t i = 0; i < batch.count; i++)
-            keyspace_prefetch(ks, (uint64_t)batch.prefixes[i] << 32);
-        for (size_t i = 0; i < batch.count; i++)
-            search_prefix(&search, batch.prefixes[i], search_prefetch);
-        for (size_t i = 0; i < batch.count; i++)
-            search_prefix(&search, batch.prefixes[i], search_verify);
+        keyspace__visit_prefixes(ks, batch.prefixes, batch.count,
+                                 (struct keyspace_visitor){search_visit, &search});
         count -= batch.count;
     }
     return next << SLOT_POSITION_SHIFT;
@@ -129,7 +102,7 @@ static void drop_collect(void *ctx, struct entry *e, uint64_t hash) {
 void keyspace_slot_list(struct keyspace *ks, unsigned slot, size_t count, struct keyspace_visitor visitor) {
     if (keyspace_slot_count(ks, slot) == 0)
         return;
-    uint64_t position = (uint64_t)slot_index_lower_bound(slot_index_keys(ks->slot_index, slot))
+    uint64_t position = (uint64_t)prefix_set_lower_bound(slot_index_keys(ks->slot_index, slot))
                         << SLOT_POSITION_SHIFT;
     (void)keyspace_slot_scan(ks, slot, position, count, visitor);
 }

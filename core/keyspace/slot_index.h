@@ -1,27 +1,9 @@
-/* slot_index.h: for each hash slot, the multiset of its keys' hash prefixes. Private to core/keyspace.
- *
- * A prefix is the top 32 bits of a hash, enough to find the key in the table. The index holds no entry pointers, so it
- * changes only when a key is created or deleted. It takes about 5 bytes per key. */
+/* slot_index.h: for each hash slot, the hash prefixes of its keys (prefix_set.h). Private to core/keyspace. */
 #pragma once
 
 #include "core/base/keyhash.h"
-#include "core/base/mem.h"
+#include "core/keyspace/prefix_set.h"
 #include "core/keyspace/slot_map.h"
-
-/* The prefixes in one aligned range, unordered. */
-struct slot_chunk {
-    uint32_t *prefixes;
-    uint32_t count;
-    uint32_t cap;
-};
-
-/* The keys of one slot. */
-struct slot_keys {
-    size_t count;
-    uint32_t chunk_count;
-    uint32_t lower_bound; /* no prefix of the slot is lower */
-    struct slot_chunk chunks[];
-};
 
 enum { SLOT_INDEX_PENDING_MAX = 32 };
 
@@ -36,12 +18,8 @@ struct slot_index {
     unsigned pending_count;
     struct slot_change pending[SLOT_INDEX_PENDING_MAX]; /* not yet applied to `slots` */
     struct slot_set used;                               /* the slots that have keys */
-    struct slot_map *slots;                             /* struct slot_keys *; NULL: no keys */
+    struct slot_map *slots;                             /* struct prefix_set *; NULL: no keys */
 };
-
-static inline uint32_t slot_index_prefix(uint64_t hash) {
-    return (uint32_t)(hash >> 32);
-}
 
 struct slot_index *slot_index_new(void);
 
@@ -54,16 +32,10 @@ void slot_index_add(struct slot_index *index, unsigned slot, uint32_t prefix);
 void slot_index_remove(struct slot_index *index, unsigned slot, uint32_t prefix);
 
 /* Borrows the keys of a slot until the next change; NULL if there are none. */
-struct slot_keys *slot_index_keys(struct slot_index *index, unsigned slot);
+struct prefix_set *slot_index_keys(struct slot_index *index, unsigned slot);
 
 /* Borrows the set of the slots that have keys, until the next change. */
 const struct slot_set *slot_index_used(struct slot_index *index);
-
-/* Borrows the chunk whose range contains `prefix`, and outputs the exclusive end of that range. */
-const struct slot_chunk *slot_index_chunk(const struct slot_keys *keys, uint32_t prefix, uint64_t *end_out);
-
-/* Advances keys->lower_bound past empty chunks and returns it. The slot must have a key. */
-uint32_t slot_index_lower_bound(struct slot_keys *keys);
 
 /* Passes blocks to mem_defrag until its budget ends; true when done. Start with *cursor = 0; any value is safe.
  * Invalidates borrowed chunks. */

@@ -542,7 +542,7 @@ Test(keyspace, defragmentation_moves_the_slot_index_while_it_changes) {
     struct keyspace_defrag pass = {0};
     for (size_t id = 0; id < SLOT_KEYS; id++)
         slot_toggle(&m, id);
-    struct slot_keys *keys = slot_index_keys(m.ks->slot_index, SLOT_A);
+    struct prefix_set *keys = slot_index_keys(m.ks->slot_index, SLOT_A);
     uintptr_t first_chunk = (uintptr_t)keys->chunks[0].prefixes, old_keys = (uintptr_t)keys;
     cr_assert(keyspace_defrag_step(m.ks, &pass,
                                    &(struct mem_defrag){.mode = MEM_DEFRAG_ALL, .budget = BUDGET_UNLIMITED}));
