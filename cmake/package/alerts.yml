@@ -107,11 +107,11 @@ groups:
           summary: "The flash file is over 90% full, and keys are not evicted."
           runbook: TROUBLESHOOTING.md#the-flash-tier-fails
       - alert: BasaltFlashKeysFillMemory
-        expr: (redis_memory_used_bytes - redis_mem_not_counted_for_eviction_bytes - basalt_flash_movable_bytes) / (redis_memory_max_bytes > 0) > 0.9
+        expr: (redis_memory_used_bytes - redis_mem_not_counted_for_eviction_bytes - basalt_flash_movable_bytes) / (redis_memory_max_bytes > 0) > 0.8
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "What cannot move to flash takes over 90% of maxmemory."
+          summary: "What cannot move to flash takes over 80% of maxmemory."
           runbook: TROUBLESHOOTING.md#the-flash-tier-fails
       - alert: BasaltFlashWear
         expr: rate(basalt_flash_written_bytes_total[6h]) * 86400 / basalt_flash_size_bytes > 10

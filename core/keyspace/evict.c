@@ -4,6 +4,7 @@
  * score that was stored or published earlier can be compared with a new one. */
 #include "core/keyspace/evict.h"
 
+#include "core/base/min_max.h"
 #include "core/base/time_units.h"
 
 #define EVICT_CLOCK_MASK  0xffffffu
@@ -14,6 +15,8 @@ enum {
     /* A key lent to another shard may have been accessed there, by a clock that is ahead. */
     EVICT_SKEW_SECONDS = 2,
     EVICT_NEAR_DIVISOR = 8,
+    EVICT_WAIT_MS_MIN = 125, /* for a key that was used in this second */
+    EVICT_WAIT_S_UNKNOWN = 60,
 };
 
 static uint32_t clock_seconds(int64_t now_ms) {
@@ -129,4 +132,27 @@ uint64_t evict_score_near(uint64_t score, const struct evict_rules *rules) {
         distance = score;
     }
     return score > distance / EVICT_NEAR_DIVISOR ? score - distance / EVICT_NEAR_DIVISOR : 0;
+}
+
+/* Inverts lfu_increment above the counter of a new key. Below it, each lost point doubles the wait. */
+static double lfu_wait(uint8_t counter, const struct evict_rules *rules) {
+    if (counter <= EVICT_LFU_START)
+        return EVICT_WAIT_S_UNKNOWN << (EVICT_LFU_START - counter);
+    double height = counter - EVICT_LFU_START;
+    return EVICT_WAIT_S_UNKNOWN / (1 + height + rules->lfu_log_factor * height * (height - 1) / 2);
+}
+
+double evict_wait(const struct entry *e, const struct evict_rules *rules) {
+    if (is_by_idle_time(rules->policy)) { /* the use may have been at the end of its second */
+        int64_t used_ms = (int64_t)(EVICT_TIME_END - evict_score(e, rules) + 1) * MS_PER_S;
+        return (double)(MAX_OF(rules->now_ms - used_ms, 0) + EVICT_WAIT_MS_MIN) / MS_PER_S;
+    }
+    if (rules->policy == EVICT_ALLKEYS_AUTO)
+        return (double)evict_score(e, rules);
+    if (rules->policy == EVICT_VOLATILE_TTL) { /* the hits to come are proportional to the TTL */
+        double ttl_s = (double)MAX_OF(entry_expire_ms(e) - rules->now_ms, 0) / MS_PER_S;
+        return EVICT_WAIT_S_UNKNOWN * EVICT_WAIT_S_UNKNOWN / (1 + ttl_s);
+    }
+    return evict_policy_is_lfu(rules->policy) ? lfu_wait(evict_frequency(e, rules), rules)
+                                              : EVICT_WAIT_S_UNKNOWN;
 }

@@ -101,3 +101,7 @@ uint64_t evict_score(const struct entry *e, const struct evict_rules *rules);
 /* The lowest score that is nearly as good a victim as `score`: its idle time, TTL or wait per hit differs by at most an
  * eighth. Under the LFU and random policies, the result is `score` itself. */
 uint64_t evict_score_near(uint64_t score, const struct evict_rules *rules);
+
+/* How long an eligible entry is expected to wait for a hit, as far as the policy knows. It orders entries as
+ * evict_score does, but twice the result means half the hits. Positive; in seconds where the policy has a clock. */
+double evict_wait(const struct entry *e, const struct evict_rules *rules);

@@ -15,11 +15,14 @@
  * I4  The chance of a key does not depend on its slot in a bucket. Keys keep their slots, so those in a slot that is
  *     passed over would never be evicted or spilled.
  *
+ * A source with a class is sampled through size_index.h instead, and its keys are counted with their chances there.
+ *
  * If two keys have the same hash, either may be evicted. */
 #include "core/keyspace/evict_pool.h"
 #include "core/base/slot_set.h"
 
 #include "core/keyspace/keyspace_internal.h"
+#include "core/keyspace/keyspace_tier.h"
 
 enum {
     POOL_TRIES_MAX = 8,         /* attempts to find an unlocked key before giving up */
@@ -40,10 +43,21 @@ static bool skips_blessed(const struct evict_source *source) {
     return UNLIKELY(source->totals->blessed != 0) && !source->rules->includes_blessed;
 }
 
+static bool has_class(const struct evict_source *source) {
+    return UNLIKELY(source->class != KEYSPACE_PLAIN);
+}
+
+static struct size_draw draw_of(const struct evict_source *source) {
+    struct keyspace_amount all = source->totals->classes[source->class];
+    return (struct size_draw){source->class, all.count != 0 ? all.bytes / all.count : 0, source->rng};
+}
+
 static size_t eligible_in(const struct evict_source *source, int db) {
     const struct keyspace *ks = source->dbs[db];
     if (ks == NULL || source->rules->policy == EVICT_NOEVICTION)
         return 0;
+    if (has_class(source))
+        return size_index_weight(ks->sizes, draw_of(source));
     bool is_volatile = evict_policy_is_volatile(source->rules->policy);
     if (skips_blessed(source))
         return is_volatile ? ks->expiring - ks->blessed_expiring : ks->count - ks->blessed;
@@ -60,6 +74,13 @@ size_t evict_pool_eligible(const struct evict_source *source) {
     return is_volatile ? totals->expiring : totals->count;
 }
 
+/* The sum of eligible_in. */
+static size_t eligible_in_all(const struct evict_source *source) {
+    const struct keyspace_amount *all = &source->totals->classes[source->class];
+    size_t keys = evict_pool_eligible(source);
+    return has_class(source) && keys != 0 ? all->bytes + all->count * draw_of(source).mean_bytes : keys;
+}
+
 void evict_pool_deinit(struct evict_pool *pool) {
     DYNARRAY_DEINIT(&pool->shares);
 }
@@ -73,10 +94,23 @@ static unsigned keep_eligible(const struct evict_rules *rules, struct entry **en
     return kept;
 }
 
+/* Draws `count` keys of the source's class from a database that has some, and keeps the eligible ones. */
+ATTR_NOINLINE static unsigned sample_class(const struct evict_source *source, int db, unsigned count,
+                                           struct sample *samples_out) {
+    struct entry *entries[KEYSPACE_SAMPLE_MAX];
+    count = keep_eligible(source->rules, entries,
+                          keyspace_tier__sample(source->dbs[db], draw_of(source), count, entries));
+    for (unsigned i = 0; i < count; i++)
+        samples_out[i] = (struct sample){entries[i], db};
+    return count;
+}
+
 /* Samples between `least` and `most` eligible keys of a database that has some. If it has fewer than `least`, the
  * result may be just those. */
 static unsigned sample_db(const struct evict_source *source, int db, unsigned least, unsigned most,
                           struct sample *samples_out) {
+    if (has_class(source))
+        return sample_class(source, db, least, samples_out);
     const struct keyspace *ks = source->dbs[db];
     bool is_volatile = evict_policy_is_volatile(source->rules->policy);
     size_t eligible = eligible_in(source, db);
@@ -153,7 +187,7 @@ static unsigned sample_shares(const struct evict_pool *pool, const struct evict_
     return count;
 }
 
-/* Samples a batch of at least one key. `eligible` is the number of eligible keys, and must not be 0. */
+/* Samples a batch, which without a class has at least one key. `eligible` is eligible_in_all, and must not be 0. */
 static unsigned sample_batch(struct evict_pool *pool, const struct evict_source *source, size_t eligible,
                              struct sample samples_out[KEYSPACE_SAMPLE_MAX]) {
     pool->shares_samples_left -= POOL_BATCH;
@@ -180,8 +214,15 @@ static bool is_locked(const struct evict_source *source, uint64_t hash) {
     return source->is_locked != NULL && source->is_locked(source->ctx, hash);
 }
 
-static bool is_wanted(const struct evict_source *source, int db, const struct entry *e) {
-    return source->is_wanted == NULL || source->is_wanted(source->ctx, db, e);
+static inline uint64_t score_of(const struct evict_source *source, int db, const struct entry *e) {
+    return UNLIKELY(source->score != NULL) ? source->score(source, db, e) : evict_score(e, source->rules);
+}
+
+static bool pool_has(const struct evict_pool *pool, int db, uint64_t hash) {
+    for (uint32_t i = 0; i < pool->count; i++)
+        if (pool->best[i].hash == hash && pool->best[i].db == db)
+            return true;
+    return false;
 }
 
 static bool is_in_skipped_slot(const struct evict_source *source, const struct entry *e) {
@@ -209,22 +250,21 @@ static uint64_t samples_per_eviction(const struct evict_rules *rules) {
 
 /* Samples a batch of keys and adds the best to the pool. Returns false if no key is eligible. */
 static bool pool_add_batch(struct evict_pool *pool, const struct evict_source *source) {
-    size_t eligible = evict_pool_eligible(source);
+    size_t eligible = eligible_in_all(source);
     if (eligible == 0)
         return false;
     struct sample samples[KEYSPACE_SAMPLE_MAX];
     unsigned count = sample_batch(pool, source, eligible, samples);
-    pool->sampled += source->is_wanted != NULL;     /* bounds the search */
+    pool->sampled += count != 0 ? count : POOL_BATCH;
     if (skips_blessed(source) && count >= eligible) /* another search would only find the same few keys */
         pool->sampled += samples_per_eviction(source->rules);
     for (unsigned i = 0; i < count; i++) {
-        if (!is_wanted(source, samples[i].db, samples[i].entry))
-            continue;
-        pool->sampled++;
-        uint64_t score = evict_score(samples[i].entry, source->rules);
+        uint64_t score = score_of(source, samples[i].db, samples[i].entry);
         if (pool->count == EVICT_POOL_MAX && score <= pool->best[0].score)
             continue;
         uint64_t hash = keyspace_hash(source->dbs[samples[i].db], entry_key(samples[i].entry));
+        if (has_class(source) && pool_has(pool, samples[i].db, hash))
+            continue; /* or one large value would fill the pool */
         if (!is_locked(source, hash) && !is_in_skipped_slot(source, samples[i].entry))
             pool_add(pool, (struct evict_candidate){hash, score, samples[i].db});
     }
@@ -233,9 +273,10 @@ static bool pool_add_batch(struct evict_pool *pool, const struct evict_source *s
 
 struct evict_victim evict_pool_find(const struct evict_source *source, int db, uint64_t hash) {
     struct entry *e = source->dbs[db] != NULL ? keyspace__find_hash(source->dbs[db], hash) : NULL;
-    if (e == NULL || !evict_is_eligible(e, source->rules) || !is_wanted(source, db, e))
+    if (e == NULL || !evict_is_eligible(e, source->rules) ||
+        (has_class(source) && keyspace_tier_class(source->dbs[db]->tier, e) != source->class))
         return (struct evict_victim){0};
-    return (struct evict_victim){e, hash, evict_score(e, source->rules), db};
+    return (struct evict_victim){e, hash, score_of(source, db, e), db};
 }
 
 struct evict_victim evict_pool_peek(struct evict_pool *pool, const struct evict_source *source) {
@@ -272,17 +313,36 @@ void evict_pool_pop(struct evict_pool *pool, const struct evict_rules *rules) {
     evict_pool_advance(pool, rules, 1);
 }
 
+void evict_pool_survey(struct evict_pool *pool, const struct evict_source *source,
+                       void (*visit)(void *ctx, const struct entry *e, double keys), void *ctx) {
+    struct sample samples[KEYSPACE_SAMPLE_MAX];
+    size_t eligible = eligible_in_all(source);
+    unsigned count = eligible != 0 ? sample_batch(pool, source, eligible, samples) : 0;
+    for (const struct sample *s = samples; s < samples + count; s++) {
+        size_t chance = !has_class(source) ? 1
+                                           : draw_of(source).mean_bytes + entry_bytes(s->entry) +
+                                                 keyspace_tier_cold_bytes(source->dbs[s->db]->tier, s->entry);
+        visit(ctx, s->entry, (double)eligible / (double)chance / count);
+    }
+}
+
+struct exposure {
+    const struct evict_rules *rules;
+    uint32_t ticks;
+};
+
+static void expose_sample(void *ctx, const struct entry *e, double keys) {
+    const struct exposure *exposure = ctx;
+    hit_model_expose(exposure->rules->model, entry_lru(e), exposure->rules->model_clock,
+                     keys * exposure->ticks);
+}
+
 void evict_pool_expose(struct evict_pool *pool, const struct evict_source *source, uint32_t ticks) {
     const struct evict_rules *rules = source->rules;
-    struct sample samples[KEYSPACE_SAMPLE_MAX];
     struct evict_rules all_keys = *rules;
     struct evict_source all = *source;
     all_keys.includes_blessed = true; /* the model counts their hits too */
     all.rules = &all_keys;
-    size_t eligible = evict_pool_eligible(&all);
-    unsigned count = eligible != 0 ? sample_batch(pool, &all, eligible, samples) : 0;
-    for (unsigned i = 0; i < count; i++)
-        hit_model_expose(rules->model, entry_lru(samples[i].entry), rules->model_clock,
-                         (double)eligible * ticks / count);
+    evict_pool_survey(pool, &all, expose_sample, &(struct exposure){rules, ticks});
     hit_model_expose_ghosts(rules->model, rules->model_clock, ticks, source->rng);
 }

@@ -18,10 +18,10 @@ struct evict_source {
     const struct evict_rules *rules;
     struct rng *rng;
     bool (*is_locked)(const void *ctx, uint64_t hash); /* keys to skip; may be NULL */
-    /* Optional. Limits the choice to some entries, which may be rare. Many more keys are then sampled for each victim,
-     * but a bounded number, so a search may find nothing and must be repeated. */
-    bool (*is_wanted)(void *ctx, int db, const struct entry *e);
+    /* Optional. Takes the place of evict_score. Time alone must not lower its result, which is not 0. */
+    uint64_t (*score)(const struct evict_source *source, int db, const struct entry *e);
     void *ctx;
+    enum keyspace_class class;            /* the choice is limited to it, unless it is KEYSPACE_PLAIN */
     const struct slot_set *skipped_slots; /* keys in these hash slots are skipped; may be NULL */
 };
 
@@ -57,7 +57,7 @@ struct evict_victim {
 
 void evict_pool_deinit(struct evict_pool *pool);
 
-/* The number of keys that the policy may evict, including locked ones. O(1). */
+/* The number of keys that the policy may evict, including locked ones. O(1). It ignores source->class. */
 size_t evict_pool_eligible(const struct evict_source *source);
 
 /* Returns the best candidate, which stays in the pool. First samples more keys if the earlier samples are used up. */
@@ -72,6 +72,10 @@ void evict_pool_pop(struct evict_pool *pool, const struct evict_rules *rules);
 /* Uses up as many samples as `evictions` evictions would, so that a later evict_pool_peek samples again. Without this,
  * a pool that is only peeked at would never learn of new keys. */
 void evict_pool_advance(struct evict_pool *pool, const struct evict_rules *rules, unsigned evictions);
+
+/* Samples a batch of eligible keys, even locked ones. `keys` is the number of such keys for which a sample stands. */
+void evict_pool_survey(struct evict_pool *pool, const struct evict_source *source,
+                       void (*visit)(void *ctx, const struct entry *e, double keys), void *ctx);
 
 /* For allkeys-auto: samples keys and ghosts, and adds their exposure during the last `ticks` to rules->model.
  * hit_model.h defines these terms. */

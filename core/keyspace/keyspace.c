@@ -38,6 +38,7 @@ struct keyspace *keyspace_new(const struct keyspace_options *options) {
     ks->lazyfree = options->lazyfree;
     ks->links = options->links;
     ks->tier = options->tier;
+    ks->sizes = ks->tier != NULL ? size_index_new() : NULL;
     ks->totals = mem_zalloc(sizeof *ks->totals);
     ks->owns_totals = true;
     keyspace_prefetch__drop_cache(ks);
@@ -80,6 +81,7 @@ void keyspace_free(struct keyspace *ks) {
     if (ks->owns_totals)
         mem_free(ks->totals);
     slot_map_free(ks->slot_bytes);
+    size_index_free(ks->sizes);
     mem_free(ks);
 }
 
@@ -491,7 +493,7 @@ size_t keyspace_bytes(const struct keyspace *ks) {
 size_t keyspace_table_bytes(const struct keyspace *ks) {
     return sizeof(*ks) + ks->directory.bytes + bucket_pool_spare_bytes(&ks->env.pool) +
            (ks->slot_index ? ks->slot_index->bytes + ks->slot_index->slots->bytes : 0) +
-           term_index_bytes(ks->terms);
+           (ks->sizes ? ks->sizes->bytes : 0) + term_index_bytes(ks->terms);
 }
 
 /* Frees a removed entry, leaving the rest of a large one for the next step. */
@@ -602,8 +604,7 @@ void keyspace_set_totals(struct keyspace *ks, struct keyspace_totals *totals) {
     ks->totals->expiring -= ks->expiring;
     ks->totals->blessed -= ks->blessed;
     ks->totals->blessed_expiring -= ks->blessed_expiring;
-    ks->totals->stubs -= ks->stubs;
-    ks->totals->movable_bytes -= ks->movable_bytes;
+    keyspace_tier__add_totals(ks, -1);
     link_remove(&ks->emptied_link);
     if (ks->owns_totals)
         mem_free(ks->totals);
@@ -614,8 +615,7 @@ void keyspace_set_totals(struct keyspace *ks, struct keyspace_totals *totals) {
     ks->totals->expiring += ks->expiring;
     ks->totals->blessed += ks->blessed;
     ks->totals->blessed_expiring += ks->blessed_expiring;
-    ks->totals->stubs += ks->stubs;
-    ks->totals->movable_bytes += ks->movable_bytes;
+    keyspace_tier__add_totals(ks, 1);
 }
 
 void keyspace_set_lazyfree(struct keyspace *ks, struct lazyfree *lazyfree) {

@@ -59,17 +59,30 @@ static inline uint64_t keyspace_db_bit(int db) {
     return UINT64_C(1) << (unsigned)db % KEYSPACE_DB_BITS;
 }
 
+/* What can become of an entry when values can go cold (keyspace_tier.h). */
+enum keyspace_class {
+    KEYSPACE_PLAIN,   /* little more than a key: a small value, or the stub of one that is not large */
+    KEYSPACE_MOVABLE, /* a value that can go cold */
+    KEYSPACE_FIXED,   /* a value of such a size, whose type keeps it in RAM */
+    KEYSPACE_COLD,    /* the stub of a large value; its bytes are those of the cold value */
+    KEYSPACE_CLASS_COUNT,
+};
+
+struct keyspace_amount {
+    size_t count, bytes;
+};
+
 /* Key counts summed over several keyspaces. Each keyspace updates the sums as it changes; see keyspace_set_totals. */
 struct keyspace_totals {
     size_t count;            /* of keyspace_count */
     size_t expiring;         /* of keyspace_expiring_count */
     size_t stubs;            /* keys whose value is on flash (keyspace_tier.h) */
-    size_t movable_bytes;    /* of the entries whose value could move there */
     size_t blessed;          /* keys with entry_is_blessed */
     size_t blessed_expiring; /* blessed keys with a TTL */
     /* Has keyspace_db_bit of each database whose figures have changed. The reader clears it. */
     uint64_t changed_dbs;
     struct link emptied; /* for keyspace_pop_emptied; unused unless it is initialised as a list */
+    struct keyspace_amount classes[KEYSPACE_CLASS_COUNT]; /* zero without a keyspace_tier */
 };
 
 struct keyspace_options {

@@ -6,6 +6,7 @@
 #include "core/keyspace/keyspace_snapshot.h"
 #include "core/keyspace/length_counts.h"
 #include "core/keyspace/prefetch_cache.h"
+#include "core/keyspace/size_index.h"
 #include "core/keyspace/slot_index.h"
 #include "core/keyspace/slot_map.h"
 
@@ -38,7 +39,8 @@ struct keyspace {
     int scheduled_db;                 /* this keyspace's database number in `schedule` */
     struct link emptied_link;         /* on totals->emptied */
     struct keyspace_tier *tier;       /* not owned; may be NULL */
-    size_t stubs, movable_bytes;      /* see struct keyspace_totals; 0 without `tier` */
+    size_t stubs;                     /* see struct keyspace_totals; 0 without `tier` */
+    struct size_index *sizes;         /* NULL without `tier` */
     size_t blessed, blessed_expiring; /* see struct keyspace_totals */
     struct keyspace_lent lent;
 };
@@ -78,6 +80,16 @@ void keyspace_tier__replace(struct keyspace *ks, const struct entry *old, const 
 
 /* With ks->tier: accounts for an edit. `edit` still describes the entry as it was. */
 void keyspace_tier__edit(struct keyspace *ks, const struct keyspace_edit *edit, const struct entry *now);
+
+/* With ks->tier: accounts for the expiry of fields of an entry, whose entry_bytes was `old_bytes`. */
+void keyspace_tier__expire_fields(struct keyspace *ks, const struct entry *e, size_t old_bytes);
+
+/* Adds the keyspace's stubs and classes to its totals with `sign` 1, and subtracts them with -1. */
+void keyspace_tier__add_totals(const struct keyspace *ks, int sign);
+
+/* Draws `count` entries of a class, as size_index_random does, and returns how many it has collected. */
+unsigned keyspace_tier__sample(const struct keyspace *ks, struct size_draw draw, unsigned count,
+                               struct entry **entries_out);
 
 /* Passes the entry to the active snapshot unless it is already saved. */
 void keyspace__save(struct keyspace *ks, struct entry *e);

@@ -1,45 +1,72 @@
-/* keyspace_tier.c: counts stubs and movable bytes.
+/* keyspace_tier.c: classifies entries as they change.
  *
- *   I1  Whether an entry is movable depends on the size of its block, and not on how much of that it uses. An edit of a
+ *   I1  The class of an entry depends on the size of its block, and not on how much of that it uses. An edit of a
  *       bare entry in place therefore changes nothing here, and keyspace_edit_end keeps its fast path. */
 #include "core/keyspace/keyspace_tier.h"
 
 #include "core/base/min_max.h"
 #include "core/keyspace/keyspace_internal.h"
 
-/* What one entry adds to the counts. At most one of the fields is not 0. */
-struct tier_weight {
-    uint64_t location;
-    size_t movable_bytes;
+enum { TIER_LARGE_BYTES = 8 << 10 }; /* of a cold value; listing its stub costs next to nothing */
+
+/* What decides the class of an entry, besides its key and type. Zeroed: no entry. */
+struct tier_shape {
+    uint64_t location; /* of a stub */
+    size_t bytes;      /* entry_bytes (I1) */
+    bool has_field_ttls;
 };
 
-/* Returns `bytes` if an entry of that size, with the key and type of `e`, is movable; else 0. */
-static size_t movable_bytes(const struct keyspace_tier *tier, const struct entry *e, size_t bytes) {
-    size_t key_len = entry_key(e).len;
+static inline struct tier_shape shape_of(const struct entry *e) {
+    if (e == NULL)
+        return (struct tier_shape){0};
+    return (struct tier_shape){entry_is_stub(e) ? entry_location(e) : 0, entry_bytes(e),
+                               entry_has_field_ttls(e)};
+}
+
+/* The place of an entry with this shape, and with the key and type of `e`. */
+static inline struct size_place place_of(const struct keyspace_tier *tier, const struct entry *e,
+                                         struct tier_shape shape) {
+    size_t cold_bytes = shape.location != 0 ? tier->cold_bytes(shape.location) : 0;
+    if (cold_bytes >= TIER_LARGE_BYTES)
+        return (struct size_place){KEYSPACE_COLD, cold_bytes};
+    if (e == NULL || shape.location != 0 ||
+        shape.bytes < ENTRY_HEADER_BYTES + e->key_len + tier->value_bytes_min)
+        return (struct size_place){KEYSPACE_PLAIN, shape.bytes};
     bool is_movable =
-        bytes >= ENTRY_HEADER_BYTES + key_len + tier->value_bytes_min && key_len < ENTRY_KEY_WIDE &&
-        bytes <= MIN_OF(tier->entry_bytes_max, data_type_get(entry_type(e))->value->movable_bytes_max);
-    return is_movable ? bytes : 0;
+        !shape.has_field_ttls && e->key_len < ENTRY_KEY_WIDE &&
+        shape.bytes <= MIN_OF(tier->entry_bytes_max, data_type_get(entry_type(e))->value->movable_bytes_max);
+    return (struct size_place){is_movable ? KEYSPACE_MOVABLE : KEYSPACE_FIXED, shape.bytes};
 }
 
-static struct tier_weight weight_of(const struct keyspace_tier *tier, const struct entry *e) {
-    if (e == NULL || entry_has_field_ttls(e))
-        return (struct tier_weight){0};
-    if (entry_is_stub(e))
-        return (struct tier_weight){.location = entry_location(e)};
-    return (struct tier_weight){.movable_bytes = movable_bytes(tier, e, entry_bytes(e))}; /* I1 */
+enum keyspace_class keyspace_tier_class(const struct keyspace_tier *tier, const struct entry *e) {
+    return place_of(tier, e, shape_of(e)).class;
 }
 
-bool keyspace_tier_is_movable(const struct keyspace_tier *tier, const struct entry *e) {
-    return weight_of(tier, e).movable_bytes != 0;
+struct entry *keyspace_tier_find_movable(const struct keyspace *ks, uint64_t hash) {
+    struct entry *e = ks != NULL ? keyspace__find_hash(ks, hash) : NULL;
+    return e != NULL && keyspace_tier_is_movable(ks->tier, e) ? e : NULL;
 }
 
-static void reweigh(struct keyspace *ks, struct tier_weight was, const struct entry *e) {
-    struct tier_weight now = weight_of(ks->tier, e);
-    dcheck(ks->movable_bytes >= was.movable_bytes);
-    ks->movable_bytes += now.movable_bytes - was.movable_bytes;
-    ks->totals->movable_bytes += now.movable_bytes - was.movable_bytes;
-    if (UNLIKELY(ks->tier->on_movable != NULL) && now.movable_bytes != 0)
+/* `e` has the key. */
+static void move_place(struct keyspace *ks, const struct entry *e, struct size_place from,
+                       struct size_place to) {
+    struct keyspace_amount *totals = ks->totals->classes;
+    totals[from.class].count -= from.bytes != 0;
+    totals[from.class].bytes -= from.bytes;
+    totals[to.class].count += to.bytes != 0;
+    totals[to.class].bytes += to.bytes;
+    if (size_index_update(ks->sizes, from, to))
+        size_index_relist(ks->sizes, from, to, keyspace_hash(ks, entry_key(e)));
+}
+
+/* An entry with the shape `was`, and with the key and type of `old`, has become `e`. */
+static void reclassify(struct keyspace *ks, const struct entry *old, struct tier_shape was,
+                       const struct entry *e) {
+    struct tier_shape now = shape_of(e);
+    struct size_place from = place_of(ks->tier, old, was), to = place_of(ks->tier, e, now);
+    if (from.bytes != to.bytes || from.class != to.class)
+        move_place(ks, e != NULL ? e : old, from, to);
+    if (UNLIKELY(ks->tier->on_movable != NULL) && to.class == KEYSPACE_MOVABLE)
         ks->tier->on_movable(ks->tier, ks, e);
     if (now.location == was.location)
         return;
@@ -54,17 +81,52 @@ static void reweigh(struct keyspace *ks, struct tier_weight was, const struct en
 
 ATTR_NOINLINE void keyspace_tier__replace(struct keyspace *ks, const struct entry *old,
                                           const struct entry *now) {
-    reweigh(ks, weight_of(ks->tier, old), now);
-    dcheck(ks->count != 0 || ks->movable_bytes == 0);
+    reclassify(ks, old, shape_of(old), now);
 }
 
 ATTR_NOINLINE void keyspace_tier__edit(struct keyspace *ks, const struct keyspace_edit *edit,
                                        const struct entry *now) {
-    struct tier_weight was = {.location = edit->is_bare ? 0 : edit->location};
-    if (edit->is_bare || (edit->location == 0 && !edit->has_field_ttls))
-        was.movable_bytes =
-            movable_bytes(ks->tier, now, entry_block_bytes(edit->size) + edit->external_bytes);
-    reweigh(ks, was, now);
+    struct tier_shape was = {.location = edit->is_bare ? 0 : edit->location,
+                             .bytes = entry_block_bytes(edit->size) + edit->external_bytes,
+                             .has_field_ttls = !edit->is_bare && edit->has_field_ttls};
+    reclassify(ks, now, was, now);
+}
+
+void keyspace_tier__expire_fields(struct keyspace *ks, const struct entry *e, size_t old_bytes) {
+    reclassify(ks, e, (struct tier_shape){.bytes = old_bytes, .has_field_ttls = true}, e);
+}
+
+void keyspace_tier__add_totals(const struct keyspace *ks, int sign) {
+    ks->totals->stubs += (size_t)sign * ks->stubs;
+    for (unsigned i = 0; ks->sizes != NULL && i < KEYSPACE_CLASS_COUNT; i++) {
+        ks->totals->classes[i].count += (size_t)sign * ks->sizes->classes[i].count;
+        ks->totals->classes[i].bytes += (size_t)sign * ks->sizes->classes[i].bytes;
+    }
+}
+
+struct tier_samples {
+    const struct keyspace_tier *tier;
+    enum keyspace_class class;
+    struct entry **entries;
+    unsigned count, count_max;
+};
+
+/* A key of another class may have the same prefix. */
+static void samples_add(void *ctx, struct entry *e, ATTR_UNUSED uint64_t hash) {
+    struct tier_samples *samples = ctx;
+    if (samples->count < samples->count_max && keyspace_tier_class(samples->tier, e) == samples->class)
+        samples->entries[samples->count++] = e;
+}
+
+unsigned keyspace_tier__sample(const struct keyspace *ks, struct size_draw draw, unsigned count,
+                               struct entry **entries_out) {
+    uint32_t prefixes[KEYSPACE_SAMPLE_MAX];
+    struct tier_samples samples = {ks->tier, draw.class, entries_out, 0, count};
+    must(count <= KEYSPACE_SAMPLE_MAX);
+    for (unsigned i = 0; i < count; i++)
+        prefixes[i] = size_index_random(ks->sizes, draw);
+    keyspace__visit_prefixes(ks, prefixes, count, (struct keyspace_visitor){samples_add, &samples});
+    return samples.count;
 }
 
 void keyspace_tier_exchange(struct keyspace *ks, uint64_t hash, struct entry *old, struct entry *now) {

@@ -65,12 +65,12 @@ struct bytes tier_record_encode(struct tier_encoder *encoder, const struct entry
     return buf_bytes(record);
 }
 
-static uint64_t record_checksum(struct bytes whole, uint64_t seed) {
+uint64_t tier_record_digest(struct bytes whole, uint64_t seed) {
     return keyhash_hash(bytes_of(whole.ptr + RECORD_CHECKSUM_BYTES, whole.len - RECORD_CHECKSUM_BYTES), seed);
 }
 
 void tier_record_seal(char *record, size_t bytes, uint64_t seed) {
-    uint64_t checksum = record_checksum(bytes_of(record, bytes), seed);
+    uint64_t checksum = tier_record_digest(bytes_of(record, bytes), seed);
     memcpy(record, &checksum, sizeof checksum);
 }
 
@@ -86,7 +86,7 @@ bool tier_record_parse(struct bytes whole, uint64_t seed, struct tier_record *re
     if (whole.len < sizeof h || tier_record_bytes(whole.ptr) != whole.len)
         return false;
     memcpy(&h, whole.ptr, sizeof h);
-    if (h.checksum != record_checksum(whole, seed) || h.db > INT32_MAX)
+    if (h.checksum != tier_record_digest(whole, seed) || h.db > INT32_MAX)
         return false;
     const char *key = whole.ptr + sizeof h;
     *record_out = (struct tier_record){

@@ -45,6 +45,9 @@ void tier_encoder_deinit(struct tier_encoder *encoder);
  * value has no exact form. */
 struct bytes tier_record_encode(struct tier_encoder *encoder, const struct entry *e, int db);
 
+/* A hash of all of a record but its checksum. */
+uint64_t tier_record_digest(struct bytes whole, uint64_t seed);
+
 /* Writes the checksum. */
 void tier_record_seal(char *record, size_t bytes, uint64_t seed);
 

@@ -344,7 +344,7 @@ FIELDS_MAX = {
     "server": ("shards/runtime/server.h", 67),
     "hooks": ("shards/runtime/hooks.h", 26),
     "exec": ("core/exec/exec.h", 33),
-    "engine": ("core/exec/exec.h", 73),
+    "engine": ("core/exec/exec.h", 74),
     "engine_ops": ("core/exec/exec.h", 26),
 }
 # The structs of these directories, such as buffers, lists and streams, are general tools and count as one field.

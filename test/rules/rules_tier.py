@@ -10,7 +10,6 @@ STUB_READERS = [
     (r"shards/execute/txn/lend_key\.c|persist/aof/reshard\.c", "they move entries between threads"),
     (r"core/search/catalog/search_catalog\.c", "indexing reads documents outside a command"),
     (r"core/search/index/search_index_update\.c", "an unreadable document is an indexing failure"),
-    (r"shards/storage/memory/eviction_model\.c", "an evicted stub frees flash too"),
 ]
 # The files that may take key locks directly.
 LOCKERS = [

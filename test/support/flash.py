@@ -24,6 +24,7 @@ EXEMPT = {
         "test_cache_restart.py::test_allkeys_auto_keeps_its_hot_keys",
         "test_client_tracking.py::test_eviction_invalidations_precede_the_reply",
         "test_hash_shared_names.py::test_eviction_keeps_the_limit_with_invented_names",
+        "test_masked_choices.py::test_random_eviction_does_not_favour_a_hash_tag",
         "test_kill.py::test_a_dataset_at_maxmemory_is_fully_recovered",
         "test_slot_migration.py::test_a_full_cache_makes_room_for_an_import",
     ),

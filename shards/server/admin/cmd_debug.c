@@ -178,6 +178,8 @@ static void debug_populate_one(struct shard *shard, const struct debug_populate 
         value->len = p->value_bytes;
     }
     struct entry *e = entry_new_str(buf_bytes(key), buf_bytes(value), ENTRY_NO_EXPIRE);
+    if (e != NULL)
+        evict_touch_new(e, hash, &shard->engine.evict);
     if (effect_is_wanted(&shard->engine))
         server_note_unpropagated_write(shard->server, keyhash_slot(buf_bytes(key)));
     if (e)

@@ -110,8 +110,8 @@ static void memory_doctor_put_flash(const struct info *info, struct buf *text) {
     const struct info_figures *sum = &info->sum.figures;
     uint64_t maxmemory = config_memory(info->config)->maxmemory;
     if (maxmemory != 0 && sum->flash_live_bytes < sum->flash_capacity_bytes / 10 * 9 &&
-        info->used_bytes - info->uncounted_bytes > sum->flash_movable_bytes + maxmemory / 10 * 9)
-        BUF_PUT_LIT(text, "* Flash: keys, and values that cannot move, take over 90% of maxmemory, so the "
+        info->used_bytes - info->uncounted_bytes > sum->flash_movable_bytes + maxmemory / 10 * 8)
+        BUF_PUT_LIT(text, "* Flash: keys, and values that cannot move, take over 80% of maxmemory, so the "
                           "flash file cannot fill. Raise maxmemory.\n");
 }
 

@@ -10,6 +10,7 @@
 #include "shards/storage/flash/tier_collect.h"
 #include "shards/storage/flash/tier_fetch.h"
 #include "shards/storage/flash/tier_health.h"
+#include "shards/storage/flash/tier_promoted.h"
 #include "shards/storage/flash/tier_read.h"
 #include "shards/storage/flash/tier_restart.h"
 #include "shards/storage/flash/tier_snapshot.h"
@@ -67,6 +68,7 @@ static void tier_init(struct shard *shard, struct tier_file *file) {
     tier->cold.keyspace = (struct keyspace_tier){
         .value_bytes_min = spills_all ? 0 : config_flash(config)->flash_min_value_size,
         .entry_bytes_max = file->record_bytes_max - TIER_RECORD_OVERHEAD_BYTES,
+        .cold_bytes = tier_location_bytes,
         .on_stub = tier_on_stub,
         .on_movable = spills_all ? tier_spill__note_change : NULL,
     };
@@ -80,7 +82,7 @@ static void tier_init(struct shard *shard, struct tier_file *file) {
     tier_fetch__init(tier);
     tier_health__init(tier);
     shard->engine.tier = &tier->cold;
-    shard->eviction->spill = &tier_spill__ops;
+    ranking_open(shard, &tier_spill__store);
 }
 
 bool tier_open(struct server *server, const struct tier_restart_context *context) {
@@ -114,12 +116,12 @@ void tier_deinit(struct shard *shard) {
     struct tier *tier = shard->tier;
     if (tier == NULL)
         return;
+    tier_promoted__clear(tier);
     tier_health__deinit(tier);
     tier_fetch__deinit(tier);
     tier_read__deinit(tier);
     tier_write__deinit(tier);
     tier_encoder_deinit(&tier->spill.encoder);
-    evict_pool_deinit(&tier->spill.pool);
     DYNARRAY_DEINIT(&tier->spill.changed);
     DYNARRAY_DEINIT(&tier->engines);
     if (shard->index + 1 == shard->server->shard_count) {
@@ -187,6 +189,7 @@ void tier_tick(struct shard *shard) {
     tier_health__tick(tier);
     tier_write__tick(tier);
     tier_spill__tick(tier);
+    tier_promoted__tick(tier);
     tier->has_progress = true;
 }
 
@@ -235,6 +238,7 @@ enum err tier_pause(struct shard *shard) {
     if (tier == NULL)
         return ERR_OK;
     tier->is_paused = tier->has_progress = true;
+    tier_promoted__clear(tier);
     tier_write__flush(tier);
     SHARD_WAIT_UNTIL(shard, link_is_empty(&tier->write.blocks) || tier_write_error(tier) != ERR_OK);
     return link_is_empty(&tier->write.blocks) ? ERR_OK : tier_write_error(tier);

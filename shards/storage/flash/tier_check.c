@@ -3,6 +3,7 @@
 
 #include "core/base/mem.h"
 #include "shards/runtime/server.h"
+#include "shards/storage/flash/tier_promoted.h"
 #include "shards/storage/flash/tier_read.h"
 
 struct check_sums {
@@ -32,7 +33,7 @@ static void check_add_entry(void *ctx, struct entry *e, ATTR_UNUSED uint64_t has
     struct check_sums *sums = ctx;
     const struct tier *tier = sums->tier;
     if (keyspace_tier_is_movable(&tier->cold.keyspace, e))
-        sums->totals.movable_bytes += entry_bytes(e);
+        sums->totals.classes[KEYSPACE_MOVABLE].bytes += entry_bytes(e);
     if (!entry_is_stub(e))
         return;
     const struct tier_region *region = tier__region(tier, entry_location(e));
@@ -51,7 +52,7 @@ static void check_add_shard(struct check_sums *sums, const struct tier *tier) {
         if (engine->dbs[db] != NULL)
             keyspace_scan(engine->dbs[db], 0, SIZE_MAX, (struct keyspace_visitor){check_add_entry, sums});
     must(sums->totals.stubs == engine->totals.stubs);
-    must(sums->totals.movable_bytes == engine->totals.movable_bytes);
+    must(sums->totals.classes[KEYSPACE_MOVABLE].bytes == engine->totals.classes[KEYSPACE_MOVABLE].bytes);
     must(tier->fetch.values.count == 0);
     must(tier->fetch.decoded_bytes == 0);
     must(tier->read.in_flight_bytes == 0);
@@ -70,6 +71,7 @@ void tier_check(const struct server *server) {
     struct check_sums sums = {.uses = mem_zalloc(file->region_count * sizeof *sums.uses)};
     unsigned free_count = 0;
     for (unsigned i = 0; i < server->shard_count; i++) {
+        tier_promoted__clear(server->shards[i]->tier); /* for its pins */
         check_add_shard(&sums, server->shards[i]->tier);
         const struct tier_region *spare = atomic_load(&file->spares[i]);
         if (spare != NULL)

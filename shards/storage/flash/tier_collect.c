@@ -4,10 +4,12 @@
  * So a busy shard gets the space that an idle one has wasted. The *collection* is a message that visits each holder of
  * the region. There it runs as a task, which walks the region and copies the records to which its stubs point.
  *
- * In a full cache, a collection evicts the keys that would be evicted soon anyway, instead of copying them.
+ * If even that region is mostly live, a cache evicts rather than copies. It then takes the regions in the order in
+ * which they were written, and copies only the records that rank among the best COLLECT_KEPT_PERCENT of the file. A
+ * round through the file thus frees more than it copies, which keeps the write amplification under 2.
  *
  *   I1  A collection is the only worker of its region, and holds a pin.
- *   I2  A region is chosen only if it has garbage, so collections come to an end once the writes do.
+ *   I2  A region is chosen only if it has garbage or keys to evict, so collections come to an end once the writes do.
  *   I3  A region may stay in use after a collection, because a key was lent or a record is damaged. The time until it
  *       is chosen again doubles with each collection.
  *   I4  One free region is enough for a collection, however many holders it has. After a warm start with more shards,
@@ -21,10 +23,12 @@
 #include "shards/runtime/yield.h"
 #include "shards/storage/flash/tier_counters.h"
 #include "shards/storage/flash/tier_fetch.h"
+#include "shards/storage/flash/tier_promoted.h"
 #include "shards/storage/flash/tier_snapshot.h"
 #include "shards/storage/flash/tier_walk.h"
 #include "shards/storage/flash/tier_write.h"
 #include "shards/storage/memory/eviction_victim.h"
+#include "shards/storage/memory/ranking.h"
 
 enum {
     COLLECT_CANDIDATES = 512,     /* regions that are compared */
@@ -33,7 +37,9 @@ enum {
     COLLECT_DOUBLINGS_MAX = 16,
     COLLECT_HOPEFUL_TRIES = 6,     /* writers wait for a region until it has had this many collections */
     COLLECT_SEARCH_PAUSE_NS = 200, /* for each region of the file, after a search without result */
-    COLLECT_FULL_DIVISOR = 64,     /* a file within this fraction of its capacity is a full cache */
+    COLLECT_KEPT_PERCENT = 45,
+    COLLECT_FULL_PERCENT = 67, /* of the capacity; below this, no collection evicts */
+    COLLECT_GREEDY_TURNS = 16, /* see tier_file.greedy_turns */
     COLLECT_RECORD_WORK = 300,
     COLLECT_LOOKUP_WORK = 100,
     COLLECT_BYTES_PER_WORK = 4,
@@ -46,6 +52,9 @@ struct collection {
     struct link link; /* in tier.collections */
     struct task task;
     struct tier_walk walk;
+    bool may_evict;
+    uint64_t rank_max;      /* on this holder, keys with a higher rank are evicted */
+    size_t protected_bytes; /* of the copied records whose keys could not be evicted */
     bool has_several_holders;
     bool is_waiting; /* the task is not queued */
 };
@@ -74,20 +83,26 @@ static struct engine *collect_find(const struct tier *tier, const struct tier_wa
     return NULL;
 }
 
-static bool collect_is_full(const struct tier *tier) {
-    int64_t capacity = tier->file->capacity_bytes;
-    return tier__live_bytes(tier) > capacity - capacity / COLLECT_FULL_DIVISOR;
+static bool collect_try_evict(struct shard *shard, struct collection *c, const struct evict_victim *key) {
+    if (c->rank_max != UINT64_MAX && evict_is_eligible(key->entry, &shard->engine.evict)) {
+        if (ranking_of_stub(shard, key->entry, key->hash) <= c->rank_max)
+            return false;
+        if (eviction_victim_try_evict(shard, key))
+            return true;
+    }
+    c->protected_bytes += c->walk.record.whole.len;
+    return false;
 }
 
 /* Moves or evicts the walk's record if it is live. Returns false if there is no room for it yet. */
-static bool collect_record(struct tier *tier, const struct tier_walk *walk, struct budget *budget) {
+static bool collect_record(struct tier *tier, struct collection *c, struct budget *budget) {
+    const struct tier_walk *walk = &c->walk;
     struct evict_victim key;
     if (tier->snapshot != NULL)
         tier_snapshot__offer(tier->snapshot, walk, budget);
     const struct engine *engine = collect_find(tier, walk, budget, &key);
-    if (engine == NULL ||
-        (engine == &tier->shard->engine && collect_is_full(tier) &&
-         eviction_victim_is_due(tier->shard, key.entry) && eviction_victim_try_evict(tier->shard, &key)))
+    tier_promoted__release(tier, walk->record.db, key.hash, walk->location);
+    if (engine == NULL || (engine == &tier->shard->engine && collect_try_evict(tier->shard, c, &key)))
         return true;
     uint64_t location = tier_write__append(tier, TIER_STREAM_SURVIVORS, walk->record.whole);
     if (location == 0)
@@ -108,6 +123,8 @@ static void collect_pass_on(struct tier *tier, struct collection *c) {
         return;
     }
     tier->shard->engine.counters[COUNTER_flash_collections]++;
+    if (c->may_evict && c->protected_bytes > tier->file->region_bytes / 2) /* I2 */
+        atomic_store(&tier->file->greedy_turns, COLLECT_GREEDY_TURNS);
     atomic_store(&c->region->collected_ms, collect_now_ms(tier)); /* I3 */
     if (atomic_load(&c->region->collections) < COLLECT_DOUBLINGS_MAX)
         atomic_fetch_add(&c->region->collections, 1);
@@ -127,7 +144,7 @@ static bool collect_step(struct shard *shard, struct task *task, struct budget *
     struct tier *tier = shard->tier;
     while (collect_may_work(tier)) {
         enum tier_walk_result result = tier_walk__peek(&c->walk);
-        if (result != TIER_WALK_RECORD || !collect_record(tier, &c->walk, budget)) {
+        if (result != TIER_WALK_RECORD || !collect_record(tier, c, budget)) {
             /* Without writes to wait for, what is lacking is a region, and this collection gives up. */
             c->is_waiting =
                 result == TIER_WALK_WAIT || (result == TIER_WALK_RECORD &&
@@ -152,6 +169,9 @@ static bool collect_step(struct shard *shard, struct task *task, struct budget *
 
 static void collect_on_arrival(struct shard *shard, struct message *message) {
     struct collection *c = CONTAINER_OF(message, struct collection, message);
+    struct evict_source keys = eviction_victim_source(shard);
+    c->rank_max =
+        c->may_evict ? ranking_stub_quantile(shard, &keys, COLLECT_KEPT_PERCENT / 100.0) : UINT64_MAX;
     link_push_back(&shard->tier->collections, &c->link);
     tier_walk__begin(&c->walk, shard->tier, c->region);
     task_add(shard, &c->task);
@@ -198,7 +218,39 @@ static struct tier_region *collect_choose(const struct tier *tier, bool *is_hope
     return best;
 }
 
+/* Returns the oldest of COLLECT_CANDIDATES regions that have had no collection, or NULL. */
+static struct tier_region *collect_choose_oldest(const struct tier_file *file) {
+    struct tier_region *oldest = NULL;
+    uint32_t now = atomic_load(&file->generation), oldest_age = 0;
+    uint64_t first = tier_location_hash(now) % file->region_count;
+    for (uint32_t i = 0; i < MIN_OF(file->region_count, COLLECT_CANDIDATES); i++) {
+        struct tier_region *region = &file->regions[(first + i) % file->region_count];
+        uint32_t age = now - atomic_load(&region->generation);
+        if (age > oldest_age && atomic_load(&region->use) != 0 && atomic_load(&region->workers) == 0 &&
+            atomic_load(&region->collections) == 0) {
+            oldest = region;
+            oldest_age = age;
+        }
+    }
+    return oldest;
+}
+
+/* True if the cache is full, and the region with the fewest live bytes would take too much copying. */
+static bool collect_must_evict(const struct tier *tier, const struct tier_region *emptiest) {
+    const struct tier_file *file = tier->file;
+    return (uint32_t)atomic_load(&emptiest->use) > file->region_bytes / 100 * COLLECT_KEPT_PERCENT &&
+           tier__live_bytes(tier) > file->capacity_bytes / 100 * COLLECT_FULL_PERCENT &&
+           !tier__is_loading(tier) && eviction_victim_may_evict(tier->shard);
+}
+
+/* `region` has the fewest live bytes. */
 static bool collect_try_start(struct tier *tier, struct tier_region *region) {
+    bool may_evict = collect_must_evict(tier, region);
+    unsigned greedy_turns = atomic_load(&tier->file->greedy_turns);
+    struct tier_region *oldest = may_evict && greedy_turns == 0 ? collect_choose_oldest(tier->file) : NULL;
+    if (greedy_turns != 0)
+        atomic_store(&tier->file->greedy_turns, greedy_turns - 1);
+    region = oldest != NULL ? oldest : region;
     uint16_t none = 0;
     YIELD_POINT();
     if (!tier_file_try_pin(region))
@@ -210,6 +262,7 @@ static bool collect_try_start(struct tier *tier, struct tier_region *region) {
     struct collection *c = mem_alloc(sizeof *c);
     *c = (struct collection){.message.run = collect_on_arrival,
                              .region = region,
+                             .may_evict = may_evict,
                              .unvisited = tier_file_holders(region),
                              .task.step = collect_step};
     c->has_several_holders = shard_set_count(&c->unvisited) > 1;

@@ -3,10 +3,6 @@
  * A fetch puts records into the table, and the engine takes values out. A record is decoded only when a command needs
  * it. If the table lacks it, the thread reads it at once.
  *
- * Promotion. Bringing each value that is read back into RAM would push another out, and so turn every read into a
- * write. A value returns only if RAM has room, or if it is read twice within a short time. A direct-mapped table of
- * fingerprints remembers the recent reads.
- *
  *   I1  The location of a value in the table is pinned, so it cannot come to mean another record.
  *   I2  Beyond FETCH_FREE_BYTES, the records of a fetch and the decoded values of a shard count in large_read_bytes.
  *       Fetching stops at half the limit of that sum. Commands fail at the limit, or at half of it if they would have
@@ -23,6 +19,7 @@
 #include "shards/request/inflight/multi_batch.h"
 #include "shards/storage/flash/tier_counters.h"
 #include "shards/storage/flash/tier_health.h"
+#include "shards/storage/flash/tier_promoted.h"
 #include "shards/storage/flash/tier_read.h"
 #include "shards/storage/flash/tier_spill.h"
 
@@ -31,11 +28,7 @@ enum {
     FETCH_OVERHEAD_BYTES = 1024, /* of a record in memory: its structs, and the rest of its sectors */
     FETCH_LIMIT_DIVISOR = 4,     /* the limit of I2 is this fraction of maxmemory */
     FETCH_LIMIT_BYTES_MIN = 16 << 20,
-    FETCH_SMALL_COUNT = 16,           /* a fetch with more reads uses a queue for large requests */
-    FETCH_BYTES_PER_RECENT = 8 << 10, /* of maxmemory */
-    FETCH_RECENT_KEPT_ONE_IN = 8,
-    FETCH_RECENT_MIN = 256,
-    FETCH_RECENT_MAX = 1 << 20,
+    FETCH_SMALL_COUNT = 16, /* a fetch with more reads uses a queue for large requests */
 };
 
 struct fetched_value {
@@ -72,7 +65,6 @@ void tier_fetch__init(struct tier *tier) {
 void tier_fetch__deinit(struct tier *tier) {
     tier_fetch__drop_copies(tier);
     hashtable_deinit(&tier->fetch.values);
-    mem_free(tier->fetch.recent);
 }
 
 /* ---- the table ---- */
@@ -414,34 +406,10 @@ static void ops_trim(struct cold_tier *cold) {
         tier_fetch__drop_copies(tier_of(cold));
 }
 
-/* Records a read, and returns true if the location was read a short time ago. An earlier read sometimes keeps its
- * place. Otherwise two values that share a place and are read in turn would never be promoted. */
-static bool fetch_note_recent(struct tier *tier, uint64_t location) {
-    const struct engine *engine = &tier->shard->engine;
-    uint64_t count = config_memory(engine->config)->maxmemory / FETCH_BYTES_PER_RECENT / engine->shard_count;
-    count = CLAMP(count, FETCH_RECENT_MIN, FETCH_RECENT_MAX);
-    if (count != tier->fetch.recent_count) {
-        mem_free(tier->fetch.recent);
-        tier->fetch.recent = mem_zalloc(count * sizeof *tier->fetch.recent);
-        tier->fetch.recent_count = count;
-        rng_init(&tier->fetch.recent_rng, count);
-    }
-    uint64_t hash = tier_location_hash(tier_location_hash(location));
-    uint16_t *slot = &tier->fetch.recent[(hash >> 32) * count >> 32], before = *slot;
-    if (before == 0 || rng_next(&tier->fetch.recent_rng) % FETCH_RECENT_KEPT_ONE_IN != 0)
-        *slot = (uint16_t)(hash | 1);
-    return before == (uint16_t)(hash | 1);
-}
-
 static bool ops_note_hit(struct cold_tier *cold, const struct entry *stub, enum cold_use use) {
-    struct tier *tier = tier_of(cold);
-    bool is_wanted = fetch_note_recent(tier, entry_location(stub)) ||
-                     (use == COLD_INDEX && tier_spill__keeps_documents(tier));
-    bool is_promoted = tier_spill__may_promote(tier, is_wanted);
-    tier->shard->engine.counters[COUNTER_flash_hits]++;
-    tier->shard->engine.counters[COUNTER_flash_read_hits] += use == COLD_READ;
-    tier->shard->engine.counters[COUNTER_flash_promotions] += is_promoted;
-    return is_promoted;
+    const struct tier_read *read = value_find(tier_of(cold), entry_location(stub))->read;
+    bool has_record = read != NULL && read->is_done && read->result == ERR_OK;
+    return tier_promoted__note_hit(tier_of(cold), stub, has_record ? &read->record : NULL, use);
 }
 
 static void ops_pin(struct cold_tier *cold, uint64_t location, bool is_pinned) {
@@ -449,6 +417,7 @@ static void ops_pin(struct cold_tier *cold, uint64_t location, bool is_pinned) {
 }
 
 static void ops_on_swap(struct cold_tier *cold, int a, int b) {
+    tier_of(cold)->promoted.swaps++;
     tier_file_note_swap(tier_of(cold)->file, a, b);
 }
 

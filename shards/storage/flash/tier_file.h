@@ -99,6 +99,8 @@ struct tier_file {
     atomic_uint next_free;                             /* where the search for a free region starts */
     _Atomic uint32_t generation;                       /* regions taken so far */
     atomic_uint collections;                           /* under way */
+    /* Keys could not be evicted, so this many collections take the emptiest region and not the oldest. A hint. */
+    atomic_uint greedy_turns;
     _Atomic int64_t next_collection_ns; /* no search for a region to collect before this time */
     _Atomic int64_t ceiling_bytes; /* capacity_bytes, or less while no region is free or worth collecting */
     _Atomic(struct tier_region *) spares[SHARDS_MAX]; /* see tier_file_put_spare; NULL: an empty slot */

@@ -1,10 +1,11 @@
-/* tier_spill.h: decides which values leave RAM, and when. Private to shards/storage/flash. */
+/* tier_spill.h: moves the values that the ranking chooses to the file. Private to shards/storage/flash. */
 #pragma once
 
 #include "shards/storage/flash/tier_state.h"
 #include "shards/storage/memory/eviction_victim.h"
+#include "shards/storage/memory/ranking.h"
 
-extern const struct eviction_spill_ops tier_spill__ops;
+extern const struct ranking_store tier_spill__store;
 
 /* Keeps values moving while memory is over the limit, and holds back writes while the disk is behind. Once per event
  * loop iteration. */
@@ -28,9 +29,6 @@ bool tier_spill__is_behind_load(struct tier *tier);
 
 /* True if a value that is being read should return to RAM. `is_wanted`: it is worth spilling another one for it. */
 bool tier_spill__may_promote(struct tier *tier, bool is_wanted);
-
-/* True while the documents of indexes stay in RAM, because other values can make room. */
-bool tier_spill__keeps_documents(const struct tier *tier);
 
 /* For flash-spill-all: keyspace_tier.on_movable, and the function that spills the keys that it has recorded. */
 void tier_spill__note_change(struct keyspace_tier *observer, const struct keyspace *ks,

@@ -7,6 +7,7 @@
 #include "core/exec/cold.h"
 #include "core/keyspace/evict_pool.h"
 #include "persist/flash/tier_record.h"
+#include "shards/request/gate/gate.h"
 #include "shards/request/gate/gate_cause.h"
 #include "shards/runtime/shard.h"
 #include "shards/storage/flash/tier_file.h"
@@ -79,9 +80,6 @@ struct tier {
         struct hashtable values; /* by location */
         struct link decoded;     /* the values that have been decoded */
         size_t decoded_bytes;
-        uint16_t *recent; /* fingerprints of recently read locations */
-        size_t recent_count;
-        struct rng recent_rng; /* not the engine's, whose numbers a retried script must draw again */
         uint64_t slice_ticks;  /* when the running tier__run_completions began; else 0 */
         struct link postponed; /* fetches without reads, which wait for the next slice */
         struct link held;      /* fetches of writes that have read everything, and wait for memory */
@@ -90,8 +88,6 @@ struct tier {
 
     struct { /* tier_spill.c */
         struct tier_encoder encoder;
-        struct evict_pool pool;
-        size_t indexed_left;      /* for how many more samples the search for victims passes over documents */
         unsigned refused_count;   /* victims in a row that did not fit into a record */
         int64_t searched_ms;      /* how long writes have waited for a search since one found a victim */
         size_t unreachable_bytes; /* movable bytes that the search has given up on */
@@ -102,6 +98,15 @@ struct tier {
         bool holds_gate;          /* this shard has closed GATE_BACKPRESSURE */
         struct DYNARRAY(struct tier_changed_key) changed;
     } spill;
+
+    struct { /* tier_promoted.c */
+        struct hashtable values;
+        size_t sweep_bucket;
+        uint64_t swaps;   /* of databases */
+        uint16_t *recent; /* fingerprints of the keys whose cold values were used recently */
+        size_t recent_count;
+        struct rng rng; /* not the engine's, whose numbers a retried script must draw again */
+    } promoted;
 
     struct {                         /* tier_health.c */
         struct hashtable unreadable; /* by location */
@@ -137,6 +142,10 @@ static inline void tier__unpin(const struct tier *tier, uint64_t location) {
 static inline void tier__note_progress(const struct tier *tier) {
     gate_cause_note_progress(tier->shard->server, GATE_CAUSE_FLASH);
     gate_cause_note_progress(tier->shard->server, GATE_CAUSE_FLASH_LOAD);
+}
+
+static inline bool tier__is_loading(const struct tier *tier) {
+    return tier->engines.count > 1 || gate_is_loading(tier->shard->server);
 }
 
 /* The live bytes of the file. They are exact for this shard. */

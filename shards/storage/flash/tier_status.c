@@ -6,6 +6,7 @@
 #include "shards/runtime/server.h"
 #include "shards/storage/flash/tier_counters.h"
 #include "shards/storage/flash/tier_health.h"
+#include "shards/storage/flash/tier_promoted.h"
 #include "shards/storage/flash/tier_state.h"
 #include "shards/storage/flash/tier_write.h"
 
@@ -25,9 +26,9 @@ struct tier_status tier_status_get(const struct shard *shard) {
         .live_bytes = (uint64_t)(tier->published_bytes + atomic_load(&tier->unpublished_bytes)),
         .capacity_bytes = (uint64_t)file->capacity_bytes,
         .free_bytes = (uint64_t)atomic_load(&file->free_count) * file->region_bytes,
-        .movable_bytes = shard->engine.totals.movable_bytes,
-        .buffer_bytes = tier_write__buffer_bytes(tier) + tier->read.in_flight_bytes +
-                        tier->fetch.recent_count * sizeof *tier->fetch.recent,
+        .movable_bytes = shard->engine.totals.classes[KEYSPACE_MOVABLE].bytes,
+        .buffer_bytes =
+            tier_write__buffer_bytes(tier) + tier->read.in_flight_bytes + tier_promoted__bytes(tier),
         .counted_days = (double)MAX_OF(counted_ms, MS_PER_S) / STATUS_DAY_MS,
         .latencies = tier->read.latencies,
     };

@@ -69,7 +69,8 @@ static void write_seal(struct tier *tier, struct tier_stream *stream) {
     memset(block->data + block->bytes, 0, bytes - block->bytes); /* I1 */
     atomic_fetch_add(&stream->region->record_bytes, (uint32_t)block->bytes);
     atomic_fetch_add(&stream->region->end_bytes, (uint32_t)bytes);
-    atomic_fetch_sub_explicit(&tier->file->credit_bytes, (int64_t)bytes, memory_order_relaxed);
+    if (!tier__is_loading(tier)) /* or the keys after a load would pay for it */
+        atomic_fetch_sub_explicit(&tier->file->credit_bytes, (int64_t)bytes, memory_order_relaxed);
     block->bytes = bytes;
     stream->unwritten_bytes += bytes;
     stream->open = NULL;

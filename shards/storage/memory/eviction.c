@@ -38,6 +38,7 @@
 #include "shards/storage/memory/eviction_model.h"
 #include "shards/storage/memory/eviction_victim.h"
 #include "shards/storage/memory/memory_reclaim.h"
+#include "shards/storage/memory/ranking.h"
 
 /* More than any machine has. It keeps the total from overflowing under a huge maxmemory. */
 #define EVICTION_CLAIM_BYTES_MAX (UINT64_C(1) << 50)
@@ -84,7 +85,7 @@ bool eviction_has_limit(const struct shard *shard) {
 /* True if memory above maxmemory is to be freed, if only by spilling. */
 static bool eviction_has_target(const struct shard *shard) {
     return config_memory(shard->engine.config)->maxmemory != 0 &&
-           (eviction_has_limit(shard) || shard->eviction->spill != NULL);
+           (eviction_has_limit(shard) || shard->eviction->ranking != NULL);
 }
 
 /* ---- publishing ---- */
@@ -109,6 +110,8 @@ static void eviction_publish_bytes(struct shard *shard) {
 ATTR_NOINLINE void eviction_publish(struct shard *shard) {
     eviction_publish_bytes(shard);
     eviction_model_update(shard);
+    if (UNLIKELY(shard->eviction->ranking != NULL))
+        ranking_publish(shard);
     eviction_victim_offer(shard);
     if (eviction_victim_exists(shard) == shard->eviction->is_evictable)
         return;
@@ -163,13 +166,17 @@ ATTR_LINK_INLINE void eviction_publish_change(struct shard *shard) {
         eviction_review_change(shard);
 }
 
+void eviction_deinit(struct shard *shard) {
+    evict_pool_deinit(&shard->eviction->pool);
+    ranking_close(shard);
+}
+
 void eviction_configure(struct shard *shard) {
     struct eviction *eviction = shard->eviction;
     uint64_t limit = config_memory(shard->engine.config)->maxmemory;
     size_t all_slack = limit != 0 ? limit / EVICTION_SLACK_DIVISOR : EVICTION_SLACK_BYTES_UNLIMITED;
     size_t slack = server_budget_share(shard->server, all_slack, EVICTION_SLACK_BYTES_MIN);
     eviction->slack_bytes = MIN_OF(slack, EVICTION_SLACK_BYTES_MAX);
-    eviction->evicted_score = 0;
     eviction_model_configure(shard);
     eviction_publish(shard);
     if (limit != eviction->limit_bytes) {
@@ -210,6 +217,7 @@ bool eviction_has_grown_while_full(struct shard *shard) {
 
 void eviction_tick(struct shard *shard) {
     evict_pool_advance(&shard->eviction->pool, &shard->engine.evict, EVICT_POOL_MAX);
+    ranking_tick(shard);
     shard->eviction->evicted_at_tick = shard->engine.counters[COUNTER_evicted_keys];
     shard->eviction->has_ranked_all = false;
     eviction_model_size_ghosts(shard, false);

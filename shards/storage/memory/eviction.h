@@ -47,8 +47,7 @@ struct eviction {
     uint64_t evicted_bytes;               /* evicted here since this shard last advanced the model clock */
     uint32_t exposed_clock, ranked_clock; /* the model clock at this shard's last sampling and last ranking */
     struct evict_pool pool;               /* the best victims found by sampling */
-    const struct eviction_spill_ops *spill; /* NULL without a flash tier */
-    uint64_t evicted_score;                 /* of the pool's last victim; 0: none under this policy */
+    struct ranking *ranking;              /* NULL without a cold store; else it takes the place of `pool` */
     /* During a global transaction; see I1 of held_usage.c. */
     struct held_usage recorded_usage, stopped_usage;
 };
@@ -60,12 +59,15 @@ struct eviction_shared {
     atomic_uint_fast64_t full_bytes;
     atomic_uint_fast64_t expire_bytes; /* what first TTLs have asked for since full_bytes was set */
     atomic_uint offer_period; /* in which the sleeping shards were last asked for new offers. Only a hint. */
+    _Alignas(CACHE_LINE_BYTES) _Atomic int64_t class_bytes[KEYSPACE_COLD]; /* I4 of ranking.c */
     /* The remaining fields are the shared statistics of allkeys-auto (eviction_model.c). */
     _Alignas(CACHE_LINE_BYTES) atomic_uint_fast64_t model_clock;
     _Alignas(CACHE_LINE_BYTES) struct ck_spinlock_fas merge_lock;
     uint32_t merged_clock;
     struct hit_counts counts;
 };
+
+void eviction_deinit(struct shard *shard);
 
 /* Applies the shard's new configuration. */
 void eviction_configure(struct shard *shard);
@@ -101,7 +103,7 @@ uint64_t eviction_peek_total_bytes(const struct shard *shard);
 /* The remaining functions may be called whether or not maxmemory is set. */
 
 /* True if maxmemory is set, and applies in the current role. A replica that ignores maxmemory refuses and evicts
- * nothing. With a flash tier it still spills, so eviction_fits can be false there. */
+ * nothing. With a cold store it still moves values, so eviction_fits can be false there. */
 bool eviction_has_limit(const struct shard *shard);
 
 /* True if the total plus `bytes` is within maxmemory, or no limit applies. */

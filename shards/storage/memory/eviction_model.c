@@ -17,6 +17,7 @@
 #include "shards/runtime/server.h"
 #include "shards/storage/memory/eviction.h"
 #include "shards/storage/memory/eviction_victim.h"
+#include "shards/storage/memory/ranking.h"
 
 enum {
     MODEL_FRACTION_BITS = 24, /* the shared clock is a fixed-point number of ticks */
@@ -40,8 +41,8 @@ static uint32_t model_advance_clock(struct shard *shard) {
     if (bytes > shard->eviction->slack_bytes) {
         uint64_t limit = config_memory(shard->engine.config)->maxmemory, base = shard->server->base_bytes;
         uint64_t capacity = limit > base + MODEL_CAPACITY_BYTES_MIN ? limit - base : MODEL_CAPACITY_BYTES_MIN;
-        if (shard->eviction->spill != NULL)
-            capacity += shard->eviction->spill->stored_bytes(shard, NULL);
+        if (shard->eviction->ranking != NULL)
+            capacity += ranking_store(shard)->capacity_bytes(shard);
         double fills = bytes < capacity ? (double)bytes / (double)capacity : 1;
         atomic_fetch_add_explicit(clock,
                                   (uint64_t)(fills * HIT_MODEL_TICKS_PER_FILL * (1 << MODEL_FRACTION_BITS)),
@@ -107,7 +108,5 @@ void eviction_model_note_evicted(struct shard *shard, const struct evict_victim 
     if (model->ghosts == NULL)
         eviction_model_size_ghosts(shard, true);
     hit_model_add_ghost(model, victim->hash, entry_lru(victim->entry));
-    shard->eviction->evicted_bytes += entry_bytes(victim->entry);
-    if (entry_is_stub(victim->entry))
-        shard->eviction->evicted_bytes += shard->eviction->spill->stored_bytes(shard, victim->entry);
+    shard->eviction->evicted_bytes += ranking_entry_bytes(&shard->engine, victim->entry);
 }

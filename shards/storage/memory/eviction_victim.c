@@ -21,15 +21,14 @@
 #include "shards/runtime/server.h"
 #include "shards/storage/memory/eviction.h"
 #include "shards/storage/memory/eviction_model.h"
+#include "shards/storage/memory/ranking.h"
 
 #define VICTIM_LAZY_FREE_SCORE UINT64_MAX
-/* Added to the offer of a spill, which thus wins over all evictions. Alone, it means that the shard waits for its
- * disk. */
-#define VICTIM_SPILL_SCORE (UINT64_C(1) << 63)
 
 enum {
     VICTIM_OFFERS_MAX = 16,  /* offers compared per choice */
     VICTIM_TIE_DIVISOR = 64, /* one choice takes at most this fraction of an average tied shard */
+    VICTIM_NEAR_DIVISOR = 4, /* ranks that differ by this fraction are nearly equal */
     VICTIM_LAZY_FREE_WORK = 256 * BUDGET_BLOCK_WORK,
     VICTIM_LAZY_FREE_KEYS = 16, /* one step of lazy free counts as this many evictions */
     VICTIM_NAMES_DIVISOR = 32,  /* unused field names may keep this fraction of maxmemory until a tick */
@@ -55,8 +54,8 @@ bool eviction_victim_may_evict(const struct shard *shard) {
            eviction_is_allowed(shard);
 }
 
-static bool victim_can_spill(struct shard *shard) {
-    return UNLIKELY(shard->eviction->spill != NULL) && shard->eviction->spill->is_possible(shard);
+static bool victim_is_ranked(const struct shard *shard) {
+    return UNLIKELY(shard->eviction->ranking != NULL);
 }
 
 struct evict_source eviction_victim_source(struct shard *shard) {
@@ -93,30 +92,40 @@ bool eviction_victim_exists(struct shard *shard) {
         return false;
     struct evict_source source = eviction_victim_source(shard);
     enum evict_policy policy = source.rules->policy;
-    if (victim_has_lazy_free(shard) || victim_can_spill(shard))
+    if (victim_has_lazy_free(shard) || (victim_is_ranked(shard) && ranking_can_move(shard)))
         return true;
-    if (victim_keeps_keys(shard) && shard->eviction->spill != NULL)
+    if (victim_keeps_keys(shard) && victim_is_ranked(shard))
         return false;
     return victim_has_key(shard, &source) ||
            (shard->eviction->lent_bytes != 0 && policy != EVICT_NOEVICTION &&
             !evict_policy_is_volatile(policy));
 }
 
+static inline struct ranking_choice victim_peek(struct shard *shard, const struct evict_source *source) {
+    if (victim_is_ranked(shard))
+        return ranking_peek(shard, victim_keeps_keys(shard) ? NULL : source);
+    struct ranking_choice choice = {.pool = &shard->eviction->pool};
+    if (!victim_keeps_keys(shard))
+        choice.victim = evict_pool_peek(choice.pool, source);
+    return choice;
+}
+
 static uint64_t victim_best_score(struct shard *shard, const struct evict_source *source) {
-    if (victim_has_lazy_free(shard))
-        return VICTIM_LAZY_FREE_SCORE;
-    if (victim_can_spill(shard))
-        return VICTIM_SPILL_SCORE + shard->eviction->spill->offer(shard);
-    return victim_keeps_keys(shard) ? 0 : evict_pool_peek(&shard->eviction->pool, source).score;
+    return victim_has_lazy_free(shard) ? VICTIM_LAZY_FREE_SCORE : victim_peek(shard, source).victim.score;
+}
+
+static bool victim_must_move(struct shard *shard) {
+    struct evict_source source = eviction_victim_source(shard);
+    return ranking_must_move(shard, victim_keeps_keys(shard) ? NULL : &source);
 }
 
 static bool victim_is_spill(uint64_t score) {
-    return score >= VICTIM_SPILL_SCORE && score != VICTIM_LAZY_FREE_SCORE;
+    return score >= RANKING_BEFORE_EVICTIONS && score != VICTIM_LAZY_FREE_SCORE;
 }
 
 bool eviction_victim_is_spill_offered(const struct shard *shard) {
     const struct server *server = shard->server;
-    for (unsigned i = 0; shard->eviction->spill != NULL && i < server->shard_count; i++)
+    for (unsigned i = 0; victim_is_ranked(shard) && i < server->shard_count; i++)
         if (victim_is_spill(
                 atomic_load_explicit(&server->shards[i]->eviction->offer.score, memory_order_relaxed)))
             return true;
@@ -127,8 +136,8 @@ void eviction_victim_offer(struct shard *shard) {
     struct evict_source source = eviction_victim_source(shard);
     struct eviction *eviction = shard->eviction;
     uint64_t score = eviction_is_allowed(shard) ? victim_best_score(shard, &source) : 0;
-    size_t keys =
-        victim_is_spill(score) ? source.totals->count - source.totals->stubs : evict_pool_eligible(&source);
+    size_t keys = victim_is_spill(score) ? source.totals->classes[KEYSPACE_MOVABLE].count
+                                         : evict_pool_eligible(&source);
     atomic_store_explicit(&eviction->offer.keys, keys, memory_order_relaxed);
     atomic_store_explicit(&eviction->offer.score, score, memory_order_relaxed);
 }
@@ -138,57 +147,59 @@ bool eviction_victim_is_offer_stale(struct shard *shard) {
     bool exists = eviction_victim_exists(shard);
     return exists != shard->eviction->is_evictable || exists != (score != 0) ||
            victim_has_lazy_free(shard) != (score == VICTIM_LAZY_FREE_SCORE) ||
-           (score != VICTIM_LAZY_FREE_SCORE && victim_can_spill(shard) != victim_is_spill(score));
+           (victim_is_ranked(shard) && score != VICTIM_LAZY_FREE_SCORE &&
+            victim_must_move(shard) != victim_is_spill(score));
 }
 
-struct victim_ranking {
+struct victim_offers {
     unsigned shard;
     uint64_t best, second;           /* the two highest scores so far */
     uint64_t tied_shards, tied_keys; /* the shards that offer `best`, and the sum of their keys */
 };
 
-/* Adds the offer of shard `other` to the ranking. */
-static void victim_rank(struct shard *shard, unsigned other, struct victim_ranking *ranking) {
+/* Adds the offer of shard `other` to the offers. */
+static void victim_compare(struct shard *shard, unsigned other, struct victim_offers *offers) {
     const struct eviction_offer *offer = &shard->server->shards[other]->eviction->offer;
     uint64_t score = atomic_load_explicit(&offer->score, memory_order_relaxed);
     uint64_t keys = atomic_load_explicit(&offer->keys, memory_order_relaxed) + 1;
-    if (score > ranking->best) {
-        *ranking = (struct victim_ranking){other, score, ranking->best, 1, keys};
+    if (score > offers->best) {
+        *offers = (struct victim_offers){other, score, offers->best, 1, keys};
         return;
     }
-    ranking->second = MAX_OF(ranking->second, score);
-    if (score == 0 || score < ranking->best)
+    offers->second = MAX_OF(offers->second, score);
+    if (score == 0 || score < offers->best)
         return;
-    ranking->tied_shards++;
-    ranking->tied_keys += keys;
-    if (rng_below(&shard->engine.rng, ranking->tied_keys) < keys)
-        ranking->shard = other;
+    offers->tied_shards++;
+    offers->tied_keys += keys;
+    if (rng_below(&shard->engine.rng, offers->tied_keys) < keys)
+        offers->shard = other;
 }
 
 /* With more than VICTIM_OFFERS_MAX shards, this compares only the previous winner and a random range of the others.
  * The first choice after a tick compares all, because a range would mostly miss one shard that has all the old keys.
- * With a flash tier it goes on until it has found a shard that can spill. */
+ * With a cold store it goes on until it has found a shard that must move values. */
 struct eviction_choice eviction_victim_choose(struct shard *shard) {
     unsigned count = shard->server->shard_count, previous = shard->eviction->best_shard;
     unsigned first = (unsigned)rng_below(&shard->engine.rng, count);
     unsigned offers_max = shard->eviction->has_ranked_all ? VICTIM_OFFERS_MAX : count;
     shard->eviction->has_ranked_all = true;
-    struct victim_ranking ranking = {0};
-    victim_rank(shard, previous, &ranking);
-    for (unsigned i = 0;
-         i < count && (i < offers_max || ranking.second == 0 ||
-                       (shard->eviction->spill != NULL && ranking.best <= VICTIM_SPILL_SCORE));
+    struct victim_offers offers = {0};
+    victim_compare(shard, previous, &offers);
+    for (unsigned i = 0; i < count && (i < offers_max || offers.second == 0 ||
+                                       (victim_is_ranked(shard) && offers.best <= RANKING_BEFORE_EVICTIONS));
          i++)
         if ((first + i) % count != previous)
-            victim_rank(shard, (first + i) % count, &ranking);
-    if (ranking.best == 0 || ranking.best == VICTIM_SPILL_SCORE)
+            victim_compare(shard, (first + i) % count, &offers);
+    if (offers.best == 0 || offers.best == RANKING_BEFORE_EVICTIONS)
         return (struct eviction_choice){0};
-    shard->eviction->best_shard = ranking.shard;
-    uint64_t base = victim_is_spill(ranking.best) ? VICTIM_SPILL_SCORE : 0;
+    shard->eviction->best_shard = offers.shard;
+    uint64_t base = victim_is_spill(offers.best) ? RANKING_BEFORE_EVICTIONS : 0;
+    uint64_t second = MAX_OF(offers.second, base) - base;
     return (struct eviction_choice){
-        .shard = ranking.shard,
-        .keys_max = ranking.tied_keys / ranking.tied_shards / VICTIM_TIE_DIVISOR + 1,
-        .score_min = base + evict_score_near(MAX_OF(ranking.second, base) - base, &shard->engine.evict),
+        .shard = offers.shard,
+        .keys_max = offers.tied_keys / offers.tied_shards / VICTIM_TIE_DIVISOR + 1,
+        .score_min = victim_is_ranked(shard) ? base + second - second / VICTIM_NEAR_DIVISOR
+                                             : evict_score_near(second, &shard->engine.evict),
     };
 }
 
@@ -224,12 +235,6 @@ static void victim_remove_at_end(struct shard *shard, const struct evict_victim 
     effect_log_leave(shard, outer);
 }
 
-bool eviction_victim_is_due(const struct shard *shard, const struct entry *e) {
-    const struct evict_rules *rules = &shard->engine.evict;
-    return shard->eviction->evicted_score != 0 && evict_is_eligible(e, rules) &&
-           evict_score(e, rules) >= evict_score_near(shard->eviction->evicted_score, rules);
-}
-
 bool eviction_victim_try_evict(struct shard *shard, const struct evict_victim *victim) {
     if (!eviction_victim_may_evict(shard) || !evict_is_eligible(victim->entry, &shard->engine.evict) ||
         (!key_locks_is_empty(&shard->locks) && victim_is_locked(shard, victim->hash)) ||
@@ -247,20 +252,18 @@ unsigned eviction_victim_evict(struct shard *shard, uint64_t score_min, uint64_t
             (void)engine_free_step(&shard->engine, BUDGET_FIXED(VICTIM_LAZY_FREE_WORK));
         return VICTIM_LAZY_FREE_KEYS;
     }
-    if (victim_can_spill(shard))
-        return shard->eviction->spill->spill(shard,
-                                             victim_is_spill(score_min) ? score_min - VICTIM_SPILL_SCORE : 0);
-    /* Without score_min, the caller may not have compared the offers. */
-    if (victim_keeps_keys(shard) || (score_min == 0 && eviction_victim_is_spill_offered(shard)))
-        return 0;
     struct evict_source source = eviction_victim_source(shard);
-    struct evict_victim victim = evict_pool_peek(&shard->eviction->pool, &source);
-    if (victim.entry == NULL || victim.score < score_min ||
-        (bytes_max != UINT64_MAX && entry_bytes(victim.entry) > bytes_max))
+    struct ranking_choice best = victim_peek(shard, &source);
+    if (best.victim.entry == NULL || best.victim.score < score_min)
         return 0;
-    evict_pool_pop(&shard->eviction->pool, source.rules);
-    shard->eviction->evicted_score = victim.score;
-    victim_remove_at_end(shard, &victim);
+    /* Without score_min, the caller may not have compared the offers. */
+    if (!best.is_move && ((score_min == 0 && eviction_victim_is_spill_offered(shard)) ||
+                          (bytes_max != UINT64_MAX && entry_bytes(best.victim.entry) > bytes_max)))
+        return 0;
+    evict_pool_pop(best.pool, source.rules);
+    if (best.is_move)
+        return ranking_store(shard)->move(shard, &best.victim);
+    victim_remove_at_end(shard, &best.victim);
     return 1;
 }
 

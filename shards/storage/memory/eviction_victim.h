@@ -13,26 +13,11 @@ struct eviction_choice {
     uint64_t score_min; /* below this, another shard has a better victim */
 };
 
-/* A flash tier's way to free memory without losing a key. While any shard can spill a value, none evicts a key. */
-struct eviction_spill_ops {
-    /* True if the shard can spill, now or once the disk has caught up. `offer` and `spill` require it. */
-    bool (*is_possible)(struct shard *shard);
-    /* The score of the best value to spill, below 2^63; 0: none can be spilled just now. */
-    uint64_t (*offer)(struct shard *shard);
-    /* Spills that value unless its score is lower. Returns the work done, in keys; 0 if none. */
-    unsigned (*spill)(struct shard *shard, uint64_t score_min);
-    /* The bytes that a stub's value takes on flash; with NULL, what all values may take. */
-    uint64_t (*stored_bytes)(const struct shard *shard, const struct entry *stub);
-};
-
 /* True if the policy, the role and the gate let this shard evict keys. */
 bool eviction_victim_may_evict(const struct shard *shard);
 
-/* True if some shard can move values to flash, now or once its disk has caught up. */
+/* True if some shard has values to move before any key is evicted (ranking.h). */
 bool eviction_victim_is_spill_offered(const struct shard *shard);
-
-/* True if `e` is nearly as good a victim as the keys that this shard has evicted recently. */
-bool eviction_victim_is_due(const struct shard *shard, const struct entry *e);
 
 /* Evicts a key that the caller has chosen, if that is allowed now. Its score is ignored. */
 bool eviction_victim_try_evict(struct shard *shard, const struct evict_victim *victim) ATTR_MUST_USE;

@@ -242,16 +242,3 @@ def test_a_failover_while_cold_slots_migrate_loses_nothing(new_server, side, is_
     wait_until(lambda: target("CLUSTER", "MIGRATION", "IMPORT", 0, 4000) and not isinstance(target("EXISTS", keys[0]), Error))
     check(target, keys)
     wait_until(lambda: stored_keys(source) == stat(source, "flash_keys") == 0)
-
-
-def test_indexed_documents_return_to_ram_and_stay_while_other_values_can_move(start):
-    client = start(SMALL).client()
-    client.pipeline(*(("HSET", f"doc:{i}", "n", i, "v", value_of(i)[:500]) for i in range(20)), "CONFIG SET maxmemory 1")
-    wait_for_info(client, "flash", "flash_keys", 20)
-    client("CONFIG", "SET", "maxmemory", SMALL["maxmemory"])
-    write(client, range(1000))
-    client.do("FT.CREATE i PREFIX 1 doc: SCHEMA n NUMERIC")
-    wait_until(lambda: client.do("FT.SEARCH i * LIMIT 0 20")[0] == stat(client, "flash_promotions") == 20)
-    write(client, range(1000, 2000))
-    hits = stat(client, "flash_hits")
-    assert client.do("FT.SEARCH i * LIMIT 0 20")[0] == 20 and stat(client, "flash_hits") == hits

@@ -1,5 +1,6 @@
 /* keyspace_tier_test.c: the counts of stubs and movable bytes, and what the tier is told. */
 #include "core/base/rng.h"
+#include "core/keyspace/evict_pool.h"
 #include "core/keyspace/keyspace_tier.h"
 #include "core/value/str.h"
 
@@ -17,8 +18,14 @@ static void on_stub(ATTR_UNUSED struct keyspace_tier *observer, uint64_t locatio
     live_count = has_entered ? live_count + 1 : live_count - 1;
 }
 
-static struct keyspace_tier tier = {
-    .value_bytes_min = VALUE_BYTES_MIN, .entry_bytes_max = ENTRY_BYTES_MAX, .on_stub = on_stub};
+static size_t cold_bytes(uint64_t location) {
+    return location * 2;
+}
+
+static struct keyspace_tier tier = {.value_bytes_min = VALUE_BYTES_MIN,
+                                    .entry_bytes_max = ENTRY_BYTES_MAX,
+                                    .cold_bytes = cold_bytes,
+                                    .on_stub = on_stub};
 
 static bool is_movable(size_t key_bytes, size_t value_bytes) {
     struct entry *e =
@@ -40,7 +47,7 @@ static void add_entry(void *ctx, struct entry *e, ATTR_UNUSED uint64_t hash) {
     struct keyspace_totals *sums = ctx;
     cr_assert(!entry_is_stub(e) || is_live[entry_location(e)]);
     sums->stubs += entry_is_stub(e);
-    sums->movable_bytes += keyspace_tier_is_movable(&tier, e) ? entry_bytes(e) : 0;
+    sums->classes[KEYSPACE_MOVABLE].bytes += keyspace_tier_is_movable(&tier, e) ? entry_bytes(e) : 0;
 }
 
 static void change_a_key(struct keyspace *ks, struct rng *rng, uint64_t location) {
@@ -82,12 +89,51 @@ Test(keyspace_tier, counts_stay_exact_under_random_changes) {
         change_a_key(ks, &rng, step);
         keyspace_check(ks);
         keyspace_scan(ks, 0, SIZE_MAX, (struct keyspace_visitor){add_entry, &sums});
-        cr_assert_eq(totals.movable_bytes, sums.movable_bytes);
+        cr_assert_eq(totals.classes[KEYSPACE_MOVABLE].bytes, sums.classes[KEYSPACE_MOVABLE].bytes);
         cr_assert_eq(totals.stubs, sums.stubs);
         cr_assert_eq(live_count, sums.stubs);
     }
     keyspace_set_totals(ks, NULL);
-    cr_assert_eq(totals.stubs + totals.movable_bytes, 0);
+    cr_assert_eq(totals.stubs + totals.classes[KEYSPACE_MOVABLE].bytes, 0);
     keyspace_free(ks);
     cr_assert_eq(live_count, 0);
+}
+
+enum { SMALL_KEYS = 20000, MOVABLE_KEYS = 1000, SURVEYS = 20000 };
+
+static void add_estimate(void *ctx, const struct entry *e, double keys) {
+    unsigned number;
+    memcpy(&number, entry_key(e).ptr, sizeof number);
+    cr_assert_lt(number, MOVABLE_KEYS);
+    ((double *)ctx)[number] += keys / SURVEYS;
+}
+
+Test(keyspace_tier, each_movable_value_is_sampled_however_rare_its_size_and_database_are) {
+    struct keyspace *dbs[2];
+    struct keyspace_totals totals = {0};
+    struct evict_pool pool = {0};
+    struct rng rng;
+    double estimates[MOVABLE_KEYS] = {0};
+    rng_init(&rng, 1);
+    for (unsigned db = 0; db < COUNT_OF(dbs); db++)
+        keyspace_set_totals(dbs[db] = keyspace_new(&(struct keyspace_options){.tier = &tier}), &totals);
+    for (unsigned i = 0; i < MOVABLE_KEYS + SMALL_KEYS; i++) {
+        struct bytes key = bytes_of(&i, sizeof i), value = bytes_of(filler, i >= MOVABLE_KEYS ? 1
+                                                                            : i % 100 == 0    ? 4000
+                                                                                              : 200);
+        keyspace_put(dbs[i < 3], keyspace_hash(dbs[0], key), entry_new_str(key, value, ENTRY_NO_EXPIRE));
+    }
+    struct evict_source source = {.dbs = dbs,
+                                  .db_count = COUNT_OF(dbs),
+                                  .totals = &totals,
+                                  .rules = &(struct evict_rules){.policy = EVICT_ALLKEYS_LRU},
+                                  .rng = &rng,
+                                  .class = KEYSPACE_MOVABLE};
+    for (unsigned i = 0; i < SURVEYS; i++)
+        evict_pool_survey(&pool, &source, add_estimate, estimates);
+    for (unsigned i = 0; i < MOVABLE_KEYS; i++)
+        cr_assert_float_eq(estimates[i], 1, 0.25, "key %u counts as %f keys", i, estimates[i]);
+    evict_pool_deinit(&pool);
+    keyspace_free(dbs[0]);
+    keyspace_free(dbs[1]);
 }

@@ -1,0 +1,191 @@
+/* tier_promoted.c: a table of recent uses, and one of promoted values.
+ *
+ * Bringing back each value that is read would let one pass over the keys displace the hot values. A value returns only
+ * if RAM has room, or if it is read twice within a short time. A direct-mapped table of fingerprints tells.
+ *
+ * No write has to report that it has changed a promoted value. A spill encodes the value anyway, and compares the
+ * digest of the result with that of the old record. So EXPIRE, GETEX or a SET of the same value cause no write either.
+ *
+ *   I1  A remembered record is pinned but not live. It counts as garbage, and a collection releases it.
+ *   I2  A key has at most one stub to a record. The digest covers the key, its database and the number of swaps.
+ *   I3  Each promotion sweeps a few buckets, so the table stays proportional to the values in RAM. */
+#include "shards/storage/flash/tier_promoted.h"
+
+#include "core/base/keyhash.h"
+#include "core/base/mem.h"
+#include "core/config/sections/memory.h"
+#include "shards/storage/flash/tier_counters.h"
+#include "shards/storage/flash/tier_spill.h"
+
+enum {
+    RECENT_MAXMEMORY_BYTES = 8 << 10, /* for each fingerprint */
+    RECENT_KEPT_ONE_IN = 8,
+    RECENT_COUNT_MIN = 256,
+    RECENT_COUNT_MAX = 1 << 20,
+    SWEEP_BUCKETS = 2, /* I3 */
+    SWEEP_BUCKETS_PER_TICK = 2048,
+};
+
+struct promoted_value {
+    struct hashtable_node node; /* with the hash of the key */
+    uint64_t location;          /* I1; 0: released */
+    uint64_t digest;
+    int db;
+    bool is_changing;
+};
+
+/* Records a use, and returns true if there was one with this hash a short time ago. An earlier use sometimes
+ * keeps its place. Otherwise two values that share a place and are read in turn would never be promoted. */
+static bool recent_note(struct tier *tier, uint64_t hash) {
+    const struct engine *engine = &tier->shard->engine;
+    struct rng *rng = &tier->promoted.rng;
+    uint64_t count = config_memory(engine->config)->maxmemory / RECENT_MAXMEMORY_BYTES / engine->shard_count;
+    count = CLAMP(count, RECENT_COUNT_MIN, RECENT_COUNT_MAX);
+    if (count != tier->promoted.recent_count) {
+        mem_free(tier->promoted.recent);
+        tier->promoted.recent = mem_zalloc(count * sizeof *tier->promoted.recent);
+        tier->promoted.recent_count = count;
+        rng_init(rng, count);
+    }
+    uint16_t *slot = &tier->promoted.recent[(hash >> 32) * count >> 32], before = *slot;
+    if (before == 0 || rng_next(rng) % RECENT_KEPT_ONE_IN != 0)
+        *slot = (uint16_t)(hash | 1);
+    return before == (uint16_t)(hash | 1);
+}
+
+/* ---- the promoted values ---- */
+
+static struct promoted_value *promoted_of(struct hashtable_node *node) {
+    return CONTAINER_OF(node, struct promoted_value, node);
+}
+
+static struct promoted_value *promoted_find(const struct tier *tier, int db, uint64_t hash) {
+    for (struct hashtable_node *n = hashtable_find(&tier->promoted.values, hash); n;
+         n = hashtable_find_next(n))
+        if (promoted_of(n)->db == db)
+            return promoted_of(n);
+    return NULL;
+}
+
+static void promoted_release(const struct tier *tier, struct promoted_value *value) {
+    if (value->location != 0)
+        tier__unpin(tier, value->location);
+    value->location = 0;
+}
+
+static bool promoted_free(void *ctx, struct hashtable_node *node) {
+    struct tier *tier = ctx;
+    promoted_release(tier, promoted_of(node));
+    mem_free(promoted_of(node));
+    return true;
+}
+
+/* NULL is allowed. */
+static void promoted_forget(struct tier *tier, struct promoted_value *value) {
+    if (value == NULL)
+        return;
+    hashtable_remove(&tier->promoted.values, &value->node);
+    promoted_free(tier, &value->node);
+}
+
+static bool promoted_is_needless(const struct tier *tier, const struct promoted_value *value) {
+    const struct shard *shard = tier->shard;
+    return (value->location == 0 && !value->is_changing) ||
+           (!key_locks_has_queue(&shard->locks, value->node.hash) && /* it may be lent */
+            keyspace_tier_find_movable(engine_find_db(&shard->engine, value->db), value->node.hash) == NULL);
+}
+
+/* Forgets the needless values of the next buckets, or all their values. */
+static void promoted_sweep(struct tier *tier, unsigned buckets, bool takes_all) {
+    const struct hashtable *table = &tier->promoted.values;
+    while (buckets != 0 && table->count != 0) {
+        struct hashtable_node *node =
+            hashtable_bucket(table, tier->promoted.sweep_bucket %= table->bucket_count);
+        while (node != NULL && !takes_all && !promoted_is_needless(tier, promoted_of(node)))
+            node = node->next;
+        if (node != NULL) {
+            promoted_forget(tier, promoted_of(node));
+            continue;
+        }
+        tier->promoted.sweep_bucket++;
+        buckets--;
+    }
+}
+
+static uint64_t promoted_digest(const struct tier *tier, struct bytes record) {
+    return tier_record_digest(record, tier->file->identity + tier->promoted.swaps); /* I2 */
+}
+
+bool tier_promoted__note_hit(struct tier *tier, const struct entry *stub, const struct tier_record *record,
+                             enum cold_use use) {
+    struct engine *engine = &tier->shard->engine;
+    bool is_write = use == COLD_WRITE || use == COLD_REPLAY;
+    uint64_t location = entry_location(stub), hash = keyhash_hash(entry_key(stub), engine->hash_seed);
+    bool is_recent = recent_note(tier, is_write ? ~hash : hash);
+    bool is_promoted = tier_spill__may_promote(tier, is_recent);
+    engine->counters[COUNTER_flash_hits]++;
+    engine->counters[COUNTER_flash_read_hits] += use == COLD_READ;
+    engine->counters[COUNTER_flash_promotions] += is_promoted;
+    if (record == NULL || !(is_promoted || is_write))
+        return is_promoted;
+    promoted_sweep(tier, SWEEP_BUCKETS, false); /* I3 */
+    promoted_forget(tier, promoted_find(tier, record->db, hash));
+    struct promoted_value *value = mem_alloc(sizeof *value);
+    *value = (struct promoted_value){.node.hash = hash,
+                                     .location = location,
+                                     .digest = promoted_digest(tier, record->whole),
+                                     .db = record->db,
+                                     .is_changing = is_write && is_recent};
+    tier__pin(tier, location); /* I1 */
+    hashtable_add(&tier->promoted.values, &value->node);
+    return is_promoted;
+}
+
+uint64_t tier_promoted__take_record(struct tier *tier, const struct evict_victim *victim,
+                                    struct bytes record) {
+    struct promoted_value *value = promoted_find(tier, victim->db, victim->hash);
+    uint64_t location = 0;
+    if (value != NULL && value->location != 0 && tier->engines.count == 1 &&
+        value->digest == promoted_digest(tier, record)) {
+        location = value->location;
+        value->location = 0;
+    }
+    promoted_forget(tier, value);
+    return location;
+}
+
+enum tier_past tier_promoted__past(const struct tier *tier, int db, const struct entry *e) {
+    if (tier->promoted.values.count == 0)
+        return TIER_PAST_NONE;
+    const struct promoted_value *value =
+        promoted_find(tier, db, keyhash_hash(entry_key(e), tier->shard->engine.hash_seed));
+    return value == NULL ? TIER_PAST_NONE : value->is_changing ? TIER_PAST_CHANGING : TIER_PAST_PROMOTED;
+}
+
+void tier_promoted__release(struct tier *tier, int db, uint64_t hash, uint64_t location) {
+    struct promoted_value *value = promoted_find(tier, db, hash);
+    if (value != NULL && value->location == location)
+        promoted_release(tier, value);
+}
+
+/* A collection may have missed a record. So all are given up while collections cannot free a region. */
+void tier_promoted__tick(struct tier *tier) {
+    bool lacks_regions = atomic_load(&tier->file->ceiling_bytes) < tier->file->capacity_bytes;
+    if (lacks_regions ||
+        tier->promoted.values.count > tier->shard->engine.totals.classes[KEYSPACE_MOVABLE].count)
+        promoted_sweep(tier, SWEEP_BUCKETS_PER_TICK, lacks_regions);
+}
+
+void tier_promoted__clear(struct tier *tier) {
+    hashtable_remove_if(&tier->promoted.values, promoted_free, tier);
+    hashtable_deinit(&tier->promoted.values);
+    mem_free(tier->promoted.recent);
+    tier->promoted.recent = NULL;
+    tier->promoted.recent_count = 0;
+}
+
+size_t tier_promoted__bytes(const struct tier *tier) {
+    return tier->promoted.recent_count * sizeof *tier->promoted.recent +
+           hashtable_bytes(&tier->promoted.values) +
+           tier->promoted.values.count * sizeof(struct promoted_value);
+}

@@ -1,0 +1,37 @@
+/* tier_promoted.h: decides which cold values return to RAM, and remembers their records. Private to
+ * shards/storage/flash.
+ *
+ * A promoted value that leaves RAM unchanged gets its old record back, so reads do not wear the device. */
+#pragma once
+
+#include "shards/storage/flash/tier_state.h"
+
+/* Counts a use of a cold value, and returns true if a read should bring it back. `record` is that of the stub, or NULL
+ * if it is no longer at hand. */
+bool tier_promoted__note_hit(struct tier *tier, const struct entry *stub, const struct tier_record *record,
+                             enum cold_use use);
+
+/* Forgets a value that is about to spill as `record`. If the file still has an equal record, the result is its
+ * location, with a pin that the caller must release. Otherwise it is 0. */
+uint64_t tier_promoted__take_record(struct tier *tier, const struct evict_victim *victim,
+                                    struct bytes record);
+
+/* Why a value is in RAM. */
+enum tier_past {
+    TIER_PAST_NONE, /* it has not been on flash, as far as is known */
+    TIER_PAST_PROMOTED,
+    TIER_PAST_CHANGING, /* it has come back for a write twice within a short time */
+};
+
+enum tier_past tier_promoted__past(const struct tier *tier, int db, const struct entry *e);
+
+/* Gives up the record at `location`, whose key has this database and hash, if it is remembered. */
+void tier_promoted__release(struct tier *tier, int db, uint64_t hash, uint64_t location);
+
+/* Forgets some values that have left RAM in another way. */
+void tier_promoted__tick(struct tier *tier);
+
+/* Forgets everything, and frees all memory. */
+void tier_promoted__clear(struct tier *tier);
+
+size_t tier_promoted__bytes(const struct tier *tier);

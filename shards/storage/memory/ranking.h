@@ -1,0 +1,79 @@
+/* ranking.h: decides what stays in RAM, what goes cold and what is evicted, on a server with a *cold store* such as the
+ * flash tier (docs/design/eviction.md).
+ *
+ * Each entry has a next *step*: its value moves to the store if it can, and otherwise its key is evicted. The *rank* of
+ * an entry is what that step frees for each hit that it loses or slows down:
+ *
+ *     rank = the policy's wait per hit  *  freed bytes of the resource that is short  /  the price of a hit
+ *
+ * The highest rank goes first. Ranks take the place of evict_score in the shards' offers. Without a store,
+ * shard->eviction->ranking is NULL, and keys are evicted in the order of Redis. The caller holds the shard's baton. */
+#pragma once
+
+#include "core/keyspace/evict_pool.h"
+
+struct engine;
+struct shard;
+
+/* Added to the rank of a move that must come before any shard's evictions. Alone, it is the offer of a shard that has
+ * such moves to make, but waits for its store or for locked keys. */
+#define RANKING_BEFORE_EVICTIONS (UINT64_C(1) << 63)
+
+/* A hit on a value of this size has twice the price of one on a tiny value, whether it is a miss or a cold read. */
+enum { RANKING_PRICE_BYTES = 16 << 10 };
+
+enum ranking_store_state {
+    RANKING_STORE_READY,
+    RANKING_STORE_BUSY,   /* it will be ready soon */
+    RANKING_STORE_FULL,   /* evictions must make room in it */
+    RANKING_STORE_CLOSED, /* it takes no value of this shard, and evictions would not change that */
+};
+
+/* Calls from the ranking into the store. */
+struct ranking_store {
+    enum ranking_store_state (*state)(struct shard *shard);
+    /* For a movable entry: the RAM that its move frees, divided by the price of a hit afterwards. */
+    double (*gain)(struct shard *shard, const struct engine *engine, int db, const struct entry *e);
+    /* Moves a value while the store is ready. Returns the work done, in keys; 0 if none. */
+    unsigned (*move)(struct shard *shard, const struct evict_victim *victim);
+    uint64_t (*capacity_bytes)(const struct shard *shard);
+};
+
+struct ranking_choice {
+    struct evict_victim victim; /* the score is the shard's offer, even without an entry */
+    struct evict_pool *pool;    /* which has the victim */
+    bool is_move;
+};
+
+/* Gives the shard a ranking, which borrows `store`. */
+void ranking_open(struct shard *shard, const struct ranking_store *store);
+
+/* These two may be called without a ranking. */
+void ranking_close(struct shard *shard);
+void ranking_tick(struct shard *shard);
+
+/* What an entry takes in RAM and, if there is one, in the store. */
+size_t ranking_entry_bytes(const struct engine *engine, const struct entry *e);
+
+const struct ranking_store *ranking_store(const struct shard *shard);
+
+/* Publishes the shard's bytes of each class, and learns those of the server. */
+void ranking_publish(struct shard *shard);
+
+/* True if the shard can move a value, now or soon. */
+bool ranking_can_move(struct shard *shard);
+
+/* True if the shard's offer has RANKING_BEFORE_EVICTIONS. `keys` are those that it may evict; NULL: none. */
+bool ranking_must_move(struct shard *shard, const struct evict_source *keys);
+
+/* Returns the shard's entry with the highest rank. To take its step, the caller pops it from its pool. */
+struct ranking_choice ranking_peek(struct shard *shard, const struct evict_source *keys);
+
+/* Takes the best value to move from `pool`, for an engine that this shard is loading. */
+struct evict_victim ranking_pop_movable(struct shard *shard, struct engine *engine, struct evict_pool *pool);
+
+/* The rank of an eligible stub in a full store. Its low bits come from `hash`, so that few ranks are equal. */
+uint64_t ranking_of_stub(const struct shard *shard, const struct entry *stub, uint64_t hash);
+
+/* Estimates the ranking_of_stub below which `fraction` of the bytes of the evictable cold values lie. */
+uint64_t ranking_stub_quantile(struct shard *shard, const struct evict_source *keys, double fraction);

@@ -1,0 +1,111 @@
+"""What stays in RAM, what moves, what is evicted and what is written (docs/design/eviction.md).
+
+The reference for each case is Redis 8.8 with as much RAM as RAM and flash together."""
+
+import random
+
+import pytest
+
+from support.resp import Error, info_dict
+from support.wait import wait_until
+
+NOISE = random.Random(0).randbytes(1 << 20)
+MB = 1 << 20
+
+
+@pytest.fixture
+def start(new_server):
+    def start(policy="allkeys-lru", flash="128mb", shards=2):
+        return new_server(tier={"flash-size": flash}, shards=shards, args={"maxmemory": "8mb", "maxmemory-policy": policy, "enable-debug-command": "yes"})
+    return start
+
+
+def stat(client, name):
+    return float(info_dict(client("INFO", "flash", "stats"))[name])
+
+
+def run(client, commands, depth=10):
+    commands = list(commands)
+    replies = [reply for i in range(0, len(commands), depth) for reply in client.pipeline(*commands[i:i + depth])]
+    assert {reply for reply in replies if isinstance(reply, Error)} == set()
+    return replies
+
+
+def fill(client, prefix, count, size):
+    run(client, (("SET", f"{prefix}{i}", NOISE[i:i + size]) for i in range(count)), depth=100_000 // size)
+
+
+def cost(client, name, commands):
+    before = stat(client, name)
+    run(client, commands)
+    return stat(client, name) - before
+
+
+def test_values_that_cannot_move_do_not_push_out_the_rest(start):
+    client = start().client()
+    fill(client, "k", 12_000, 1000)
+    run(client, (("XADD", f"stream{i}", "*", "field", NOISE[:500_000]) for i in range(24)), depth=1)
+    assert 12_000 < client("DBSIZE") < 12_024
+
+
+@pytest.mark.parametrize("policy", ["allkeys-lru", "allkeys-lfu", "allkeys-auto"])
+def test_unused_small_keys_leave_the_hot_values_a_share_of_ram(start, policy):
+    client = start(policy).client()
+    client.do("DEBUG POPULATE 70000 unused 100")
+    fill(client, "hot", 150, 4000)
+    wait_until(lambda: cost(client, "flash_hits", (f"GET hot{i}" for i in range(150))) == 0)
+    assert client("EXISTS", *(f"hot{i}" for i in range(150))) > 140
+
+
+@pytest.mark.parametrize("read", ["GET k{}", "GETEX k{} EX 1000"])
+def test_an_unchanged_value_is_not_written_again(start, read):
+    client = start().client()
+    fill(client, "k", 800, 20_000)
+    for _ in range(3):
+        run(client, (read.format(i // 2) for i in range(1600)))
+    assert stat(client, "flash_spilled_bytes") < 17e6 < stat(client, "flash_reused_bytes")
+
+
+@pytest.mark.parametrize("change, db, value", [("SETRANGE k0 0 x", 0, b"x" + NOISE[1:20_000]), ("MOVE k0 1", 1, NOISE[:20_000])], ids=["edited", "moved"])
+def test_a_changed_value_gets_a_new_record(start, change, db, value):
+    client = start("noeviction").client()
+    fill(client, "k", 1, 20_000)
+    for command in "PING", change:
+        run(client, ["CONFIG SET maxmemory 8mb", command, "CONFIG SET maxmemory 1"], depth=1)
+        wait_until(lambda: stat(client, "flash_keys") == 1)
+    assert stat(client, "flash_reused_bytes") == 0 and client.pipeline(("SELECT", db), "GET k0")[1] == value
+
+
+def test_a_collection_that_is_often_changed_stays_in_ram(start):
+    client = start("allkeys-lfu").client()
+    client.do("CONFIG SET lfu-log-factor 1000000")  # so that the policy cannot tell the hashes from the strings
+    run(client, (("HSET", f"hash{i}", "text", NOISE[:20_000]) for i in range(20)))
+    for turn in range(100):
+        fill(client, f"{turn}:", 100, 3000)
+        run(client, [("TOUCH", *(f"{turn}:{i}" for i in range(100))), *(f"HINCRBY hash{i} n 1" for i in range(20))])
+    assert stat(client, "flash_hits") <= 3 * 20
+
+
+def test_a_full_cache_evicts_rather_than_copies(start):
+    client, rng = start(flash="24mb", shards=1).client(), random.Random(1)
+    fill(client, "k", 7500, 4000)
+    client.do("CONFIG RESETSTAT")
+    run(client, (("SET", f"k{rng.randrange(9000)}", NOISE[i:i + 4000]) for i in range(10_000)), depth=25)
+    assert stat(client, "flash_write_amplification") <= 2 and client("DBSIZE") * 4000 > 20 * MB
+
+
+def test_a_full_file_loses_rare_large_values_and_not_the_small_keys(start):
+    client = start(flash="64mb").client()
+    client.do("DEBUG POPULATE 50000")
+    fill(client, "large", 1600, 60_000)
+    assert stat(client, "evicted_keys") > 0 and client("DBSIZE") > 50_000
+
+
+def test_a_load_does_not_spend_the_write_limit(start):
+    server = start()
+    fill(server.client(), "old", 1500, 16_000)
+    assert server.client()("SAVE") == "OK"
+    server.kill()
+    client = server.start(args={"flash-write-limit": "240mb"}).client()  # 10 MiB at once
+    fill(client, "new", 300, 16_000)
+    assert client("DBSIZE") == 1800
