@@ -55,6 +55,8 @@ RUNS = {
     **{f"flash_{part}": f"compare/flash.py --only {part} --write --rounds 9" for part in ("memory", "reads", "fill", "overwrites", "restart")},
     "flash_misses": "compare/flash.py --only misses --write --trace {traces}",
     "flash_instructions": "compare/flash.py --only instructions --write",
+    **{f"flash_{part}": f"compare/flash.py --only {part} --server basalt --write"
+       for part in ("mixed", "evictions", "hot_set", "full_cache", "read_wear", "readers")},
     "replication": f"replication/replication.py {ALL}",
     "replication_losses": f"replication/losses.py {ALL} --shards 4",
     **{f"{mode.lower()}_failover": f"compare/sync_failover.py {REDIS_ONLY} --mode {mode} --groups 6" for mode in ("Sentinel", "cluster")},

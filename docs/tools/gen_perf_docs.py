@@ -306,6 +306,11 @@ def block_flash():
     method = ("Keys have 16 B, and values 1 KiB of random bytes. The page cache is excluded, and lost keys are counted at the client.\n"
               "Here *Ratio* is Basalt's figure divided by that of memcached's extstore, or of the reference that the row names. "
               "`bench/compare/flash.py --help` has the method.")  # fmt: skip
+    if shapes := flash_table(("mixed", "evictions", "hot_set", "full_cache", "read_wear", "readers"), {"Reference": "Reference", "basalt": "Basalt"}):
+        tables += ["### Mixed data",
+                   "The *mixed cache* has `maxmemory 256mb`, ten times that in flash, and `allkeys-lru`. Its reference has as much RAM as both, and the data is three times as large.\n"
+                   "Sizes are log-normal, with a median of 1 KB and a tail to 5 MB. The keys are in three databases, and a fifth are collections.\n"
+                   "Clients read by a Zipf distribution, and write a value after a miss. Each other row has a workload of its own, which `--help` describes.", *shapes]  # fmt: skip
     return "\n\n".join(["## Flash tier", method, *tables]) if tables else ""
 
 
