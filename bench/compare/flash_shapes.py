@@ -156,8 +156,8 @@ class MixedCache:
         return missed
 
     def replay(self, server, trace):
-        """Returns the misses in percent. Each database has a connection with one pipeline in flight: the last one's refills, then reads."""
-        misses, in_flight = 0, [((), ())] * DATABASES
+        """Returns the misses in percent of the reads, and of their bytes. Each database has a connection with one pipeline in flight: the last one's refills, then reads."""
+        misses, in_flight = [], [((), ())] * DATABASES
         with contextlib.ExitStack() as stack:
             clients = [stack.enter_context(server.connect()) for _ in range(DATABASES)]
             for database, client in enumerate(clients):
@@ -165,10 +165,10 @@ class MixedCache:
             for batch in *tiered.batches(trace, 50 * DATABASES), [], []:
                 for database, client in enumerate(clients):
                     missed = self.read_replies(client.file, *in_flight[database])
-                    misses += len(missed)
+                    misses += missed
                     refills, keys = in_flight[database] = dict.fromkeys(missed), [key for key in batch if key % DATABASES == database]
                     client.send_raw(b"".join([self.types[key].refill(key, self.sizes[key]) for key in refills] + [self.types[key].get % key for key in keys]))
-        return 100 * misses / len(trace)
+        return 100 * len(misses) / len(trace), 100 * sum(self.sizes[key] for key in misses) / sum(self.sizes[key] for key in trace)
 
 
 mixed_cache = functools.cache(MixedCache)
@@ -184,10 +184,10 @@ def mixed(program, shards, options, has_tier=True):
     cache, started = mixed_cache(11 * ram * MIB), time.monotonic()
     with start(program, shards, options, *((ram, 10 * ram) if has_tier else (11 * ram, 0))) as server:
         cache.replay(server, cache.fill)
-        percents = [cache.replay(server, period) for period in cache.periods]
+        percents, by_bytes = zip(*(cache.replay(server, period) for period in cache.periods))
         state = f"file {server.fullness():.0%} full, write amplification {server.info('flash')['flash_write_amplification']}" if has_tier else "no tier"
     print(f"# shards {shards}, {state}, {time.monotonic() - started:.0f} s; misses by period:", *(f"{percent:.2f}" for percent in percents), file=sys.stderr)
-    return {"misses of the mixed cache against RAM alone, in %": sum(percents[-2:]) / 2}
+    return {"misses of the mixed cache against RAM alone, in %": sum(percents[-2:]) / 2, "the same in % of the bytes": sum(by_bytes[-2:]) / 2}
 
 
 @for_each_server
