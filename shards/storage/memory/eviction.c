@@ -222,7 +222,8 @@ void eviction_tick(struct shard *shard) {
     shard->eviction->has_ranked_all = false;
     eviction_model_size_ghosts(shard, false);
     eviction_publish(shard);
-    if (!eviction_is_allowed(shard) || !eviction_is_possible(shard))
+    /* A full cold store opens after each deletion, and would let the data grow by another margin each time. */
+    if (!eviction_is_allowed(shard) || (!eviction_is_possible(shard) && shard->eviction->ranking == NULL))
         shard->eviction->inherited_bytes = eviction_total_bytes(shard);
     (void)eviction_note_fullness(shard);
     shard->eviction->total_at_tick = eviction_published_bytes(shard->server);

@@ -109,3 +109,11 @@ def test_a_load_does_not_spend_the_write_limit(start):
     client = server.start(args={"flash-write-limit": "240mb"}).client()  # 10 MiB at once
     fill(client, "new", 300, 16_000)
     assert client("DBSIZE") == 1800
+
+
+def test_a_full_server_does_not_grow_when_keys_are_deleted_and_written_again(start):
+    client, rng = start("noeviction", flash="16mb", shards=1).client(), random.Random(1)
+    client.do("CONFIG SET hz 500")
+    for _ in range(200):
+        client.pipeline(*(command for key in rng.sample(range(4000), 25) for command in (("DEL", key), ("SET", key, NOISE[:10_000]))))
+    assert int(info_dict(client("INFO", "memory"))["used_memory"]) < 9.5 * MB
