@@ -177,9 +177,15 @@ const char *config_mode_name(const struct config *cfg, bool is_shard_port) {
     return config_cluster(cfg)->cluster_enabled || is_shard_port ? "cluster" : "standalone";
 }
 
+bool config_restarts_warm(const struct config *cfg) {
+    if (config_snapshots(cfg)->warm_restart == WARM_RESTART_AUTO)
+        return config_flash(cfg)->flash_dir != NULL;
+    return config_snapshots(cfg)->warm_restart == WARM_RESTART_YES;
+}
+
 bool config_keeps_data(const struct config *cfg) {
     return config_is_persistent(cfg) ||
-           (config_flash(cfg)->flash_dir != NULL &&
+           (config_restarts_warm(cfg) &&
             !(config_process(cfg)->shutdown_on_sigterm & CONFIG_SHUTDOWN_NOSAVE));
 }
 

@@ -207,7 +207,10 @@ const char *config_mode_name(const struct config *cfg, bool is_shard_port);
 /* True if the server saves its data without being asked: in the AOF, at save points, or on SIGTERM. */
 bool config_is_persistent(const struct config *cfg);
 
-/* True if the data survives a stop by SIGTERM: the server is persistent, or its flash tier restarts warm. */
+/* True if a shutdown without NOSAVE saves the keys file of a warm restart. */
+bool config_restarts_warm(const struct config *cfg);
+
+/* True if the data survives a stop by SIGTERM: the server is persistent, or restarts warm. */
 bool config_keeps_data(const struct config *cfg);
 
 /* True if a replica frees its data before it loads a full sync from the socket. */

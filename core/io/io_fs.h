@@ -63,7 +63,7 @@ enum err io_fs_access(struct io_fs *fs, const char *path, int mode) ATTR_MUST_US
 /* Appends all of a file, which may be a pipe, to `text`. After an error, `text` may have a part of it. */
 enum err io_fs_read_file(struct io_fs *fs, const char *path, struct buf *text) ATTR_MUST_USE;
 /* Locks one byte of an open directory until the descriptor is closed. Does not wait: ERR_AGAIN if another descriptor
- * has that byte, in which case the caller must close its own. */
+ * has that byte, which the two then share until one is closed. */
 enum err io_fs_lock_byte(struct io_fs *fs, int dir_fd, uint64_t offset) ATTR_MUST_USE;
 
 /* ---- status; after an error, *status_out is all zeros ---- */

@@ -87,7 +87,7 @@ static struct acceptor_follower follower_of(const struct server *server, struct 
  * snapshot of an old full sync, which unlike a backup has a position. */
 static bool may_have_lost_data(const struct server *server) {
     const struct loading *loaded = server->loading;
-    bool is_left_over = loaded->has_repl_offset && !config_keeps_data(server->config);
+    bool is_left_over = loaded->has_repl_offset && !config_is_persistent(server->config);
     return (loaded->key_count == 0 || is_left_over) && loaded->aof_command_count == 0;
 }
 

@@ -123,8 +123,8 @@ static void banner_log_persistence(const struct server *server) {
     } else {
         buf_printf(&text, "The AOF is off (appendonly no), so %s",
                    saves_on_sigterm || has_points ? "a crash loses the writes since the last snapshot"
-                   : config_flash(config)->flash_dir != NULL ? "a crash loses the writes"
-                                                             : "a restart loses the writes");
+                   : config_restarts_warm(config) ? "a crash loses the writes"
+                                                  : "a restart loses the writes");
     }
     banner_log_text(server, &text);
 }

@@ -7,7 +7,7 @@
  *   drain_begin    without NOW, pauses writes until the replicas have caught up, for at most shutdown-timeout
  *   drain_tick     also waits, within the same time, until a replica has replaced this primary;
  *                  waits for a promotion or a new AOF; and checks that its files are still in `dir`,
- *                  or that `flash-dir` has room for a keys file that will have the only copy of the data
+ *                  or that there is room for a keys file that will have the only copy of guarded data (warm.h)
  *   stop_begin     saves a snapshot if one is due, and stops the shards, which flush and fsync the AOF
  *
  * For example, SIGTERM reaches a primary that has `save 3600 1` and a replica that lags by 2 s. Writes pause, 2 s later
@@ -23,7 +23,8 @@
  * therefore rewrites the AOF first. It goes on if that rewrite fails or has not ended within shutdown-timeout, because
  * the old files still hold all data. Writes pause only afterwards, and the replicas then get the whole timeout again.
  * A rewrite erases the earlier writes, which an operator needs to undo a FLUSHALL or to go back in time. It is
- * therefore skipped with aof-timestamp-enabled, and when the cache is less than half full.
+ * therefore skipped with aof-timestamp-enabled, and when the cache is less than half full. It is also skipped
+ * before a warm restart, whose keys file knows the hot keys.
  *
  * While a script is busy, the behavior follows Redis. SHUTDOWN without NOSAVE is refused. A signal waits for the script
  * to end, while clients get -BUSY and can kill it.
@@ -40,7 +41,6 @@
 #include "core/base/min_max.h"
 #include "core/base/time_units.h"
 #include "core/config/sections/aof.h"
-#include "core/config/sections/flash.h"
 #include "core/config/sections/memory.h"
 #include "core/config/sections/network.h"
 #include "core/config/sections/process.h"
@@ -63,7 +63,6 @@
 #include "shards/runtime/server.h"
 #include "shards/storage/flash/tier.h"
 #include "shards/storage/flash/tier_health.h"
-#include "shards/storage/flash/tier_restart.h"
 #include "shards/storage/health/health.h"
 #include "shards/storage/memory/eviction.h"
 #include "shards/storage/persistence/aof_rewrite.h"
@@ -74,6 +73,7 @@
 #include "shards/storage/persistence/rdb_save.h"
 #include "shards/storage/recovery/recovery.h"
 #include "shards/storage/recovery/warm.h"
+#include "shards/storage/recovery/warm_save.h"
 
 #include <inttypes.h>
 #include <signal.h>
@@ -207,7 +207,7 @@ static bool has_nothing_to_save(const struct server *server, const struct config
 
 /* True if only the keys file of a warm restart would keep the writes. */
 static bool needs_keys_file(const struct config *config, unsigned options) {
-    return config_flash(config)->flash_dir != NULL && !config_aof(config)->appendonly &&
+    return config_restarts_warm(config) && !config_aof(config)->appendonly &&
            !(options & CONFIG_SHUTDOWN_NOSAVE);
 }
 
@@ -282,9 +282,9 @@ static bool stop_check_safe(struct shard *shard, const struct stop *stop) {
 
 /* The keys file is written after the shards have ended, when it is too late to refuse the shutdown. */
 static bool stop_depends_on_keys_file(const struct server *server, const struct stop *stop) {
-    return tier_restart_find(server) != NULL && needs_keys_file(server->config, stop->options) &&
-           !(stop->options & CONFIG_SHUTDOWN_FORCE) && has_data_set(server) &&
-           !shutdown_must_save(server, stop->options);
+    return server->warm != NULL && warm_guards_data(server->config) &&
+           needs_keys_file(server->config, stop->options) && !(stop->options & CONFIG_SHUTDOWN_FORCE) &&
+           has_data_set(server) && !shutdown_must_save(server, stop->options);
 }
 
 /* Returns false and logs the reason if the data would be lost with the keys file. */
@@ -295,7 +295,7 @@ static bool stop_check_keys_file(struct server *server, const struct stop *stop)
         &server->logger, LOGLEVEL_WARNING,
         "%s (about %.1f MB) cannot be saved, can't exit: %s. Correct the error and stop the server again, "
         "write a snapshot with SHUTDOWN SAVE, or give up the unsaved data with SHUTDOWN NOSAVE.",
-        tier_restart_path(tier_restart_find(server)), (double)eviction_published_bytes(server) / 1e6,
+        server->warm->path, (double)eviction_published_bytes(server) / 1e6,
         err_explain(server->shutdown->keys_fault));
     return false;
 }
@@ -387,8 +387,9 @@ static bool wants_rewrite(const struct server *server, const struct stop *stop) 
     if (!may_wait(server, stop) || (drain_options(stop) & (CONFIG_SHUTDOWN_NOSAVE | CONFIG_SHUTDOWN_FORCE)))
         return false;
     return server->shards[0]->engine.evict.policy == EVICT_ALLKEYS_AUTO &&
-           config_memory(server->config)->maxmemory != 0 && config_aof(server->config)->appendonly &&
-           has_data_set(server) && aof_rewrite_is_aof_loadable(server) && rdb_save_can_stop(server) &&
+           !config_restarts_warm(server->config) && config_memory(server->config)->maxmemory != 0 &&
+           config_aof(server->config)->appendonly && has_data_set(server) &&
+           aof_rewrite_is_aof_loadable(server) && rdb_save_can_stop(server) &&
            rewrite_is_worth_the_history(server) && !atomic_load(&server->is_stopping);
 }
 
@@ -449,12 +450,12 @@ static void drain_on_checked(struct shard *shard, enum err keys_fault) {
 }
 
 /* Starts a check of the AOF's files or of the room for the keys file, unless one is running. It comes after all other
- * waiting, so that the disk has no time to change again. Keys and values rarely take more in the file than in RAM. */
+ * waiting, so that the disk has no time to change again. */
 static void drain_check_files(struct shard *shard) {
     struct server *server = shard->server;
     bool needs_room = stop_depends_on_keys_file(server, server->shutdown->draining);
     if (!server->shutdown->is_checking)
-        dir_watch_check(shard, needs_room ? eviction_published_bytes(server) : 0, drain_on_checked);
+        dir_watch_check(shard, needs_room ? warm_save_probe : NULL, drain_on_checked);
     server->shutdown->is_checking = true;
 }
 
@@ -663,7 +664,7 @@ void shutdown_by_signal(struct server *server, int number) {
 /* Saves what the next start continues from, once all other threads have ended. Returns false if data is lost. */
 static bool save_for_restart(struct server *server, bool has_failed) {
     bool has_aof = server->shutdown->has_aof;
-    bool is_warm = tier_restart_find(server) != NULL && !has_failed &&
+    bool is_warm = server->warm != NULL && config_restarts_warm(server->config) && !has_failed &&
                    !recovery_has_failed(server->recovery) && shutdown_may_keep_data(server);
     struct buf state = {0};
     if (has_aof || is_warm)

@@ -8,7 +8,6 @@
 
 #include "core/base/num.h"
 #include "core/base/time_units.h"
-#include "core/config/sections/flash.h"
 #include "core/config/sections/snapshots.h"
 #include "core/config/version.h"
 #include "core/io/atomic_file.h"
@@ -16,9 +15,9 @@
 #include "shards/runtime/server.h"
 #include "shards/server/lifecycle/event_loop.h"
 #include "shards/server/lifecycle/server_hooks.h"
-#include "shards/storage/flash/tier_restart.h"
 #include "shards/storage/recovery/rdb_write.h"
 #include "shards/storage/recovery/recovery.h"
+#include "shards/storage/recovery/warm.h"
 
 #include <fcntl.h>
 #include <inttypes.h>
@@ -159,12 +158,11 @@ static int export_load_and_write(struct server *server, const char *path) {
 }
 
 int export_run(struct server *server, const char *path) {
-    const char *flash_dir = config_flash(server->config)->flash_dir;
-    if (flash_dir != NULL && tier_restart_has_only_copy(server->fs, flash_dir)) {
+    if (warm_has_only_copy(server)) {
         logger_log(&server->logger, LOGLEVEL_WARNING,
-                   "The latest data is only in %s (flash-dir), which an export cannot read. Start the "
-                   "server, and run SHUTDOWN SAVE first",
-                   flash_dir);
+                   "The latest data is only in the keys file of a warm restart, which an export cannot read. "
+                   "Start the "
+                   "server, and run SHUTDOWN SAVE first");
         return 1;
     }
     if (!recovery_is_needed(server)) {

@@ -1,11 +1,10 @@
-/* tier_restart.c: the token and the table of regions, and the choice between a warm start, a cold one and none.
+/* tier_restart.c: the token and the table of regions.
  *
  *   I1  The token is written after the records and the keys file are durable. It is cleared durably before a key or a
  *       listed region changes. So a valid token always describes the last state that a client could see.
  *   I2  Until then, the start is a worker of each listed region and pins it. The region is neither collected while its
  *       stubs are missing, nor reused. Values that spill meanwhile go to other regions, so a start that fails or is
- *       killed leaves all that the next one needs.
- *   I3  Neither new settings nor a new snapshot destroy the only copy of the data. The start is refused instead. */
+ *       killed leaves all that the next one needs. */
 #include "shards/storage/flash/tier_restart.h"
 
 #include "core/base/keyhash.h"
@@ -19,8 +18,6 @@
 #include <limits.h>
 #include <stdio.h>
 #include <stdlib.h>
-
-#define RESTART_KEYS_NAME "basalt.keys"
 
 enum {
     RESTART_VERSION = 2, /* covers the records, the stubs, and the numbers of the types and encodings */
@@ -37,7 +34,7 @@ struct restart_token {
     uint32_t region_bytes;
     uint32_t db_end; /* no database from this one on has keys or has been swapped */
     uint64_t table_checksum;
-    struct tier_restart_note note;
+    struct keys_file_note note;
 };
 
 /* All zeros unless the region is *listed*, that is, has live records. */
@@ -59,20 +56,11 @@ struct tier_restart {
     struct server *server;
     struct tier_file *file;
     uint64_t file_bytes;
-    struct tier_restart_context context; /* of this start */
-    struct restart_token token;          /* as this start has found it */
-    struct restart_table *table;         /* NULL unless a warm start is pending */
-    char path[PATH_MAX + sizeof "/" RESTART_KEYS_NAME],
-        temporary[PATH_MAX + sizeof "/" RESTART_KEYS_NAME ".tmp"];
+    struct tier_restart_context context;
+    const struct tier_file_options *options; /* valid during context.choose */
+    struct restart_token token;              /* as this start has found it */
+    struct restart_table *table;             /* NULL unless a warm start is pending */
 };
-
-struct tier_restart *tier_restart_find(const struct server *server) {
-    return server->shards[0]->tier != NULL ? server->shards[0]->tier->file->restart : NULL;
-}
-
-const char *tier_restart_path(const struct tier_restart *restart) {
-    return restart->path;
-}
 
 void tier_restart__free(struct tier_restart *restart) {
     if (restart != NULL)
@@ -110,26 +98,17 @@ static enum err restart_write_token(const struct tier_file *file, const struct r
 }
 
 /* The keys file goes last, so a start that finds it knows that the cleared header may not be durable yet (I1). */
-static enum err restart_invalidate(const struct tier_restart *restart) {
-    enum err e = restart_write_token(restart->file, NULL);
-    if (e == ERR_OK)
-        (void)!io_fs_unlink(restart->file->fs, restart->path);
-    return e;
-}
-
-static bool restart_open_to_read(struct io_fs *fs, const char *dir, const char *name, int *fd_out) {
-    char path[PATH_MAX];
-    return snprintf(path, sizeof path, "%s/%s", dir, name) < (int)sizeof path &&
-           io_fs_open(fs, path, O_RDONLY, 0, fd_out) == ERR_OK;
+enum err tier_restart_discard(const struct tier_restart *restart, bool has_keys) {
+    bool may_have_token = restart != NULL && (has_keys || restart->token.version != 0);
+    return may_have_token ? restart_write_token(restart->file, NULL) : ERR_OK;
 }
 
 bool tier_restart_has_only_copy(struct io_fs *fs, const char *dir) {
     struct restart_token token;
+    char path[PATH_MAX];
     int fd;
-    if (!restart_open_to_read(fs, dir, RESTART_KEYS_NAME, &fd))
-        return false;
-    io_fs_close(fs, fd);
-    if (!restart_open_to_read(fs, dir, TIER_FILE_NAME, &fd))
+    if (snprintf(path, sizeof path, "%s/" TIER_FILE_NAME, dir) >= (int)sizeof path ||
+        io_fs_open(fs, path, O_RDONLY, 0, &fd) != ERR_OK)
         return false;
     enum err e = restart_read_token(fs, fd, &token);
     io_fs_close(fs, fd);
@@ -169,18 +148,20 @@ static bool restart_read_table(struct tier_restart *restart, int fd) {
 
 /* ---- starting ---- */
 
-/* Reads the table. Appends to `text` instead if something prevents a warm start. `fd` is the keys file, or -1. */
-static void restart_try(struct tier_restart *restart, const struct tier_file_options *options, int fd,
-                        struct buf *text) {
+void tier_restart_read_note(const struct tier_restart *restart, struct keys_file_note *note_out,
+                            struct buf *text) {
+    *note_out = restart->token.note;
+    if (restart->token.version == 0)
+        buf_printf(text, TIER_FILE_NAME " is not as a clean shutdown has left it");
+}
+
+void tier_restart_try(struct tier_restart *restart, int fd, struct buf *text) {
+    const struct tier_file_options *options = restart->options;
     const struct restart_token *token = &restart->token;
     uint64_t size, shards_bytes = TIER_PAGE_BYTES + (uint64_t)token->region_bytes *
                                                         RESTART_REGIONS_PER_SHARD_MIN * options->shard_count;
     if (token->version != RESTART_VERSION)
         buf_printf(text, "it needs the version of Basalt that wrote it");
-    else if (token->note.context.settings != restart->context.settings)
-        buf_printf(text,
-                   "it needs the previous values of dir, dbfilename, appendonly, appenddirname, "
-                   "appendfilename and cluster-enabled, and in a cluster the previous cluster-config-file");
     else if (options->bytes < MAX_OF(token->file_bytes, shards_bytes))
         buf_printf(text, "it needs a flash-size of at least %llumb%s",
                    (unsigned long long)tier_round_up(MAX_OF(token->file_bytes, shards_bytes), 1 << 20) >> 20,
@@ -193,80 +174,28 @@ static void restart_try(struct tier_restart *restart, const struct tier_file_opt
         buf_printf(text, "it is unreadable, damaged or not from the last shutdown");
 }
 
-/* Chooses the kind of start, given a keys file. Returns false, with the reason in `why`, to refuse it. */
-static bool restart_choose(struct tier_restart *restart, const struct tier_file_options *options, int fd,
-                           char *why, size_t why_size) {
-    const struct tier_restart_note *note = &restart->token.note;
-    struct buf text = {0};
-    bool is_refused = false;
-    /* Deleting an outdated snapshot, such as that of a full sync, restores nothing. */
-    bool has_no_alternative = note->is_only_copy != 0 && restart->context.files == 0;
-    if (restart->token.version == 0) {
-        buf_printf(&text, TIER_FILE_NAME " is not as a clean shutdown has left it");
-    } else if (note->context.settings == restart->context.settings &&
-               note->context.files != restart->context.files && !has_no_alternative) {
-        if (note->is_only_copy != 0) { /* I3 */
-            snprintf(
-                why, why_size,
-                "%.200s has the only copy of the data, but the snapshot is new or has changed. To keep the "
-                "data on flash, move the snapshot away. To load the snapshot instead, "
-                "delete " RESTART_KEYS_NAME,
-                restart->path);
-            return false;
-        }
-        buf_printf(&text, "the snapshot or the AOF has changed since the shutdown");
-    } else {
-        restart_try(restart, options, fd, &text);
-        is_refused = restart->table == NULL && note->is_only_copy != 0; /* I3 */
-    }
-    if (is_refused)
-        snprintf(why, why_size,
-                 "%.200s has the only copy of the data, but %.*s. Correct that, or delete the file to start "
-                 "without its data",
-                 restart->path, (int)text.len, text.ptr);
-    else if (restart->table == NULL)
-        logger_log(&restart->server->logger, LOGLEVEL_WARNING,
-                   "No warm start: discarding %s, because %.*s. The data comes from the snapshot or the AOF, "
-                   "if there is one",
-                   restart->path, (int)text.len, text.ptr);
-    buf_deinit(&text);
-    return !is_refused;
-}
-
-/* Explains a start without a keys file. A new flash file has only its header. */
-static void restart_log_no_keys(const struct tier_restart *restart, bool is_cut_short) {
+/* A new flash file has only its header. */
+bool tier_restart_is_new(const struct tier_restart *restart) {
     uint64_t size;
-    if (io_fs_size(restart->file->fs, restart->file->fd, &size) != ERR_OK || size <= TIER_PAGE_BYTES)
-        return;
-    logger_log(&restart->server->logger, is_cut_short ? LOGLEVEL_WARNING : LOGLEVEL_NOTICE,
-               "No warm start: %s %s. All writes that no snapshot or AOF has are lost", restart->path,
-               is_cut_short ? "is incomplete, because the last shutdown was cut short"
-                            : "was not saved by the last run, or has been deleted");
+    return io_fs_size(restart->file->fs, restart->file->fd, &size) != ERR_OK || size <= TIER_PAGE_BYTES;
 }
 
 static bool restart_on_locked(const struct tier_file_options *options, struct tier_file *file, char *why,
                               size_t why_size) {
     struct tier_restart *restart = options->restart;
-    int fd = -1;
     restart->file = file;
-    bool is_cut_short = io_fs_unlink(file->fs, restart->temporary) == ERR_OK;
-    bool has_keys = io_fs_open(file->fs, restart->path, O_RDONLY, 0, &fd) != ERR_NOTFOUND;
-    if (!has_keys)
-        restart_log_no_keys(restart, is_cut_short);
+    restart->options = options;
     enum err e = restart_read_token(file->fs, file->fd, &restart->token);
-    bool may_start = e == ERR_OK && (!has_keys || restart_choose(restart, options, fd, why, why_size));
-    if (fd >= 0)
-        io_fs_close(file->fs, fd);
+    bool may_start = e == ERR_OK && restart->context.choose(restart->server, restart, why, why_size);
+    restart->options = NULL;
     if (restart->table != NULL) {
         file->identity = restart->token.identity;
         file->region_bytes = restart->token.region_bytes;
-    } else if (may_start && (has_keys || restart->token.version != 0)) {
-        e = restart_invalidate(restart); /* I1 */
     }
     if (e != ERR_OK)
         snprintf(why, why_size, "The flash file %.200s/" TIER_FILE_NAME " cannot be used: %s", options->dir,
                  err_explain(e));
-    return may_start && e == ERR_OK;
+    return may_start;
 }
 
 static void restart_hold_regions(const struct tier_restart *restart) {
@@ -305,16 +234,11 @@ struct tier_file *tier_restart__open(struct server *server, const struct tier_re
                                      struct tier_file_options options, char *why, size_t why_size) {
     if (context == NULL || options.dir == NULL)
         return tier_file_open(&options, why, why_size);
-    char dir[PATH_MAX]; /* absolute, because CONFIG SET dir changes the working directory */
-    if (io_fs_realpath(server->fs, options.dir, dir) != ERR_OK)
-        snprintf(dir, sizeof dir, "%s", options.dir);
     struct tier_restart *restart = options.restart = mem_alloc(sizeof *restart);
     *restart = (struct tier_restart){.check = {restart_is_valid_location},
                                      .server = server,
                                      .file_bytes = options.bytes,
                                      .context = *context};
-    snprintf(restart->path, sizeof restart->path, "%s/" RESTART_KEYS_NAME, dir);
-    snprintf(restart->temporary, sizeof restart->temporary, "%s/" RESTART_KEYS_NAME ".tmp", dir);
     options.on_locked = restart_on_locked;
     struct tier_file *file = tier_file_open(&options, why, why_size);
     if (file == NULL)
@@ -324,18 +248,16 @@ struct tier_file *tier_restart__open(struct server *server, const struct tier_re
     return file;
 }
 
-const struct tier_restart_note *tier_restart_pending(const struct tier_restart *restart) {
-    return restart != NULL && restart->table != NULL ? &restart->token.note : NULL;
-}
-
 const struct rdb_stub_check *tier_restart_check(const struct tier_restart *restart) {
-    return &restart->check;
+    return restart != NULL ? &restart->check : NULL;
 }
 
 /* The regions that were open at the shutdown may hold the only room for survivors, so they become spares. */
 enum err tier_restart_finish(struct tier_restart *restart) {
+    if (restart == NULL)
+        return ERR_OK;
     struct tier_file *file = restart->file;
-    enum err e = restart_invalidate(restart); /* I1 */
+    enum err e = restart_write_token(file, NULL); /* I1 */
     if (e != ERR_OK)
         return e;
     bool needs_spares = !tier_file_has_free(file, true);
@@ -355,44 +277,35 @@ enum err tier_restart_finish(struct tier_restart *restart) {
 
 /* ---- stopping ---- */
 
-/* Unlike a query of the free space, an allocation also meets quotas, permissions and a read-only mount. */
-enum err tier_restart_probe(const struct tier_restart *restart, uint64_t bytes) {
-    const struct tier_file *file = restart->file;
-    if (atomic_load(&file->faults[TIER_FAULT_WRITE]) != 0)
+enum err tier_restart_fault(const struct tier_restart *restart) {
+    if (restart == NULL)
+        return ERR_OK;
+    if (atomic_load(&restart->file->faults[TIER_FAULT_WRITE]) != 0)
         return ERR_IO;
-    if (atomic_load(&file->faults[TIER_FAULT_STALL]) != 0)
-        return ERR_STALLED;
-    struct atomic_file keys = {.fs = file->fs, .path = restart->path, .temporary = restart->temporary};
-    enum err e = atomic_file_open(&keys);
-    if (e == ERR_OK)
-        e = io_fs_write(file->fs, keys.fd, BYTES_LIT("\n"), 0);
-    if (e == ERR_OK)
-        e = io_fs_allocate(file->fs, keys.fd, bytes);
-    atomic_file_close(&keys);
-    return e;
+    return atomic_load(&restart->file->faults[TIER_FAULT_STALL]) != 0 ? ERR_STALLED : ERR_OK;
 }
 
 bool tier_restart_has_damage(const struct tier_restart *restart) {
-    for (unsigned i = 0; i < restart->server->shard_count; i++)
+    for (unsigned i = 0; restart != NULL && i < restart->server->shard_count; i++)
         if (restart->server->shards[i]->tier->health.unreadable.count != 0)
             return true;
     return false;
 }
 
-enum err tier_restart_begin_save(const struct tier_restart *restart, struct atomic_file *keys_out) {
-    const struct tier_file *file = restart->file;
+enum err tier_restart_begin_save(const struct tier_restart *restart) {
+    if (restart == NULL)
+        return ERR_OK;
     must(restart->table == NULL);
-    *keys_out = (struct atomic_file){.fs = file->fs, .path = restart->path, .temporary = restart->temporary};
     for (unsigned i = 0; i < restart->server->shard_count; i++) {
         enum err e = tier_write__finish(restart->server->shards[i]->tier);
         if (e != ERR_OK)
             return e;
     }
-    return atomic_file_open(keys_out);
+    return ERR_OK;
 }
 
 enum err tier_restart_sync(const struct tier_restart *restart) {
-    return io_fs_fsync(restart->file->fs, restart->file->fd); /* I1 */
+    return restart != NULL ? io_fs_fsync(restart->file->fs, restart->file->fd) : ERR_OK; /* I1 */
 }
 
 static bool restart_is_db_used(const struct tier_restart *restart, int db) {
@@ -405,7 +318,7 @@ static bool restart_is_db_used(const struct tier_restart *restart, int db) {
 }
 
 enum err tier_restart_end_save(const struct tier_restart *restart, struct atomic_file *keys,
-                               const struct tier_restart_note *note) {
+                               const struct keys_file_note *note) {
     const struct tier_file *file = restart->file;
     struct restart_token token = {
         .version = RESTART_VERSION,

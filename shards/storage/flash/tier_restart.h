@@ -1,13 +1,14 @@
 /* tier_restart.h: keeps the records of the flash file across a clean shutdown (FORMATS.md, "Warm restart").
  *
- * The *keys file* begins with an RDB file of stubs and hot values, which shards/storage/recovery writes and loads. The
+ * This is the tier's part in a warm restart (shards/storage/recovery/warm.h), whose keys file then has stubs. The
  * tier appends the state of its regions, and then puts a *token* into the header of the flash file. The keys file
  * counts only while that token names it.
  *
- * All functions may block. One thread at a time. */
+ * All functions may block. One thread at a time. Where `restart` may be NULL, that means no tier and nothing to do. */
 #pragma once
 
 #include "core/io/atomic_file.h"
+#include "persist/rdb/keys_file.h"
 
 struct rdb_stub_check;
 struct server;
@@ -15,62 +16,59 @@ struct tier_file;
 struct tier_file_options;
 struct tier_restart;
 
-/* Two hashes of what the server would load without the tier. A warm start requires those of the shutdown. */
 struct tier_restart_context {
-    uint64_t settings; /* of the directives that choose the files, and the cluster's node ID */
-    uint64_t files;    /* of the state of those files; 0 if there is no snapshot */
+    /* Called by tier_open when the flash file is locked and still unchanged. Returns false, with the reason in `why`, to
+     * refuse the start. Otherwise tier_restart_try or tier_restart_discard must have succeeded. `restart` lives as long
+     * as the tier. */
+    bool (*choose)(struct server *server, struct tier_restart *restart, char *why, size_t why_size);
 };
 
-/* The part of the token that shards/storage/recovery provides. */
-struct tier_restart_note {
-    struct tier_restart_context context;
-    uint64_t rdb_bytes, rdb_crc; /* of the RDB part of the keys file */
-    uint64_t dirty;              /* changes since the last snapshot */
-    uint64_t is_only_copy;       /* 1 if neither a snapshot nor an AOF has the same keys */
-};
-
-/* The server's state for restarts, or NULL if it has no tier or tier_open was given no context. */
-struct tier_restart *tier_restart_find(const struct server *server);
-
-/* The absolute path of the keys file. */
-const char *tier_restart_path(const struct tier_restart *restart);
-
-/* True if the keys file in `dir` has data that no snapshot or AOF has. It locks and changes nothing. */
+/* True if the token in `dir` names data that no snapshot or AOF has. It locks and changes nothing. */
 bool tier_restart_has_only_copy(struct io_fs *fs, const char *dir);
 
-/* ---- starting ---- */
+/* ---- within `choose` ---- */
 
-/* The note of the shutdown, from tier_open until tier_restart_finish. Otherwise NULL, also for a NULL `restart`. */
-const struct tier_restart_note *tier_restart_pending(const struct tier_restart *restart);
+/* True if no server has used the flash file yet. */
+bool tier_restart_is_new(const struct tier_restart *restart);
 
-/* Accepts the locations within the records of the shutdown. Valid while the start is pending. */
+/* Outputs the token's note, or zeros. Appends the reason to `text` if there is no usable token. */
+void tier_restart_read_note(const struct tier_restart *restart, struct keys_file_note *note_out,
+                            struct buf *text);
+
+/* Keeps the records of the shutdown, or appends to `text` what prevents that. `fd` is the keys file, or -1. */
+void tier_restart_try(struct tier_restart *restart, int fd, struct buf *text);
+
+/* Clears the token durably. Call it before the keys file, if there is one, is deleted. Accepts NULL. */
+enum err tier_restart_discard(const struct tier_restart *restart, bool has_keys) ATTR_MUST_USE;
+
+/* ---- loading, after tier_restart_try; these accept NULL ---- */
+
+/* Accepts the locations within the records of the shutdown. Valid until tier_restart_finish. */
 const struct rdb_stub_check *tier_restart_check(const struct tier_restart *restart);
 
-/* Clears the token durably, deletes the keys file and lets the old regions be collected and reused. Call it when all
- * stubs are in their tables, and before any key can change. After an error, the server must not serve. */
+/* Clears the token durably, and lets the old regions be collected and reused. Call it when all stubs are in their
+ * tables or freed, and before any key can change. After an error, the server must not serve. */
 enum err tier_restart_finish(struct tier_restart *restart) ATTR_MUST_USE;
 
 /* ---- before a shutdown, while the shards run ---- */
 
-/* Returns the error that would now prevent the saving of a keys file of this size. It leaves no file. */
-enum err tier_restart_probe(const struct tier_restart *restart, uint64_t bytes) ATTR_MUST_USE;
+/* Returns the error of the device that would now prevent a save. Accepts NULL. */
+enum err tier_restart_fault(const struct tier_restart *restart) ATTR_MUST_USE;
 
-/* ---- stopping, when no shard runs any more ---- */
+/* ---- stopping, when no shard runs any more; all but the last accept NULL ---- */
 
 /* True if some value is known to be unreadable. */
 bool tier_restart_has_damage(const struct tier_restart *restart);
 
-/* Writes the records that are still in RAM, and opens the temporary keys file. Call atomic_file_close whatever the
- * result. After any error, the save may begin again. */
-enum err tier_restart_begin_save(const struct tier_restart *restart,
-                                 struct atomic_file *keys_out) ATTR_MUST_USE;
+/* Writes the records that are still in RAM. After any error, the save may begin again. */
+enum err tier_restart_begin_save(const struct tier_restart *restart) ATTR_MUST_USE;
 
 /* Makes the records durable. It must succeed before tier_restart_end_save. */
 enum err tier_restart_sync(const struct tier_restart *restart) ATTR_MUST_USE;
 
 /* Completes and commits the keys file, whose RDB part has been written, and then stores the token. */
 enum err tier_restart_end_save(const struct tier_restart *restart, struct atomic_file *keys,
-                               const struct tier_restart_note *note) ATTR_MUST_USE;
+                               const struct keys_file_note *note) ATTR_MUST_USE;
 
 /* ---- private to shards/storage/flash ---- */
 

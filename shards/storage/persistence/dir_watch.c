@@ -18,7 +18,6 @@
 #include "shards/runtime/background_io.h"
 #include "shards/runtime/injected_bugs.h"
 #include "shards/runtime/server.h"
-#include "shards/storage/flash/tier_restart.h"
 #include "shards/storage/persistence/aof_rewrite.h"
 #include "shards/storage/persistence/aof_state.h"
 
@@ -34,9 +33,9 @@ struct dir_check {
     dir_watch_done *done; /* NULL: a periodic check */
     char dir[PATH_MAX];
     bool has_aof;
-    uint64_t keys_bytes;
+    dir_watch_probe *probe;
     /* Results. */
-    enum err keys_fault;
+    enum err probe_fault;
     enum workdir_state state;
     int new_dir; /* descriptor of the directory to enter, or -1 */
     bool is_orphaned;
@@ -57,8 +56,8 @@ static void check_work(struct background_io *bg_io) {
     check->new_dir = -1;
     if (check->state == WORKDIR_OTHER)
         (void)!io_fs_open(server->fs, check->dir, O_RDONLY | O_DIRECTORY, 0, &check->new_dir);
-    if (check->keys_bytes != 0)
-        check->keys_fault = tier_restart_probe(tier_restart_find(server), check->keys_bytes);
+    if (check->probe != NULL)
+        check->probe_fault = check->probe(server);
     if (!check->has_aof)
         return;
     (void)!aof_rewrite_resolve(server, check->dir, path, &location); /* nothing is written */
@@ -99,7 +98,7 @@ static void check_done(struct shard *shard, struct background_io *bg_io) {
     watch->next_ns = io_fresh_ns(shard->io) + (watch->is_suspect ? CHECK_AGAIN_NS : CHECK_PERIOD_NS);
     watch->pending--;
     if (check->done != NULL)
-        check->done(shard, check->keys_fault);
+        check->done(shard, check->probe_fault);
     mem_free(check);
 }
 
@@ -108,13 +107,13 @@ bool dir_watch_can_check(const struct server *server) {
     return server->shards[0]->is_open && !atomic_load(&server->is_stopping);
 }
 
-void dir_watch_check(struct shard *shard, uint64_t keys_bytes, dir_watch_done *done) {
+void dir_watch_check(struct shard *shard, dir_watch_probe *probe, dir_watch_done *done) {
     struct server *server = shard->server;
     struct dir_check *check = mem_zalloc(sizeof *check);
     check->bg_io = (struct background_io){.work = check_work, .done = check_done};
     check->server = server;
     check->done = done;
-    check->keys_bytes = keys_bytes;
+    check->probe = probe;
     check->has_aof = has_aof(server);
     snprintf(check->dir, sizeof check->dir, "%s", config_process(server->config)->dir);
     server->dir_watch->pending++;
@@ -129,7 +128,7 @@ void dir_watch_tick(struct shard *shard) {
                     server->gossip != NULL;
     if (uses_dir && watch->pending == 0 && io_now_ns(shard->io) >= watch->next_ns &&
         dir_watch_can_check(server))
-        dir_watch_check(shard, 0, NULL);
+        dir_watch_check(shard, NULL, NULL);
 }
 
 bool dir_watch_take_change(struct server *server) {

@@ -48,9 +48,10 @@ bool dir_watch_can_check(const struct server *server);
 bool dir_watch_can_check_aof(const struct server *server);
 
 /* Starts a check at once, and calls `done` on shard 0 after acting on it. Requires dir_watch_can_check.
- * Unless `keys_bytes` is 0, `keys_fault` tells whether the flash tier could save a keys file of that size. */
-typedef void dir_watch_done(struct shard *shard, enum err keys_fault);
-void dir_watch_check(struct shard *shard, uint64_t keys_bytes, dir_watch_done *done);
+ * Unless `probe` is NULL, it runs with the check on the background thread, and `done` gets its result. */
+typedef enum err dir_watch_probe(const struct server *server);
+typedef void dir_watch_done(struct shard *shard, enum err probe_fault);
+void dir_watch_check(struct shard *shard, dir_watch_probe *probe, dir_watch_done *done);
 
 /* Waits for the checks in progress. Call when shard 0's thread exits. */
 void dir_watch_end(struct shard *shard);

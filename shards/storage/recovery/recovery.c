@@ -49,7 +49,6 @@
 #include "shards/request/gate/gate.h"
 #include "shards/runtime/server.h"
 #include "shards/storage/flash/tier.h"
-#include "shards/storage/flash/tier_restart.h"
 #include "shards/storage/memory/eviction.h"
 #include "shards/storage/memory/eviction_model.h"
 #include "shards/storage/persistence/aof.h"
@@ -60,6 +59,7 @@
 #include "shards/storage/recovery/loading.h"
 #include "shards/storage/recovery/recovery_internal.h"
 #include "shards/storage/recovery/reload.h"
+#include "shards/storage/recovery/warm.h"
 
 #include <fcntl.h>
 #include <inttypes.h>
@@ -77,10 +77,18 @@ struct recovery *recovery_new(struct server *server) {
     r->what = r->is_aof ? "The AOF" : "The snapshot";
     r->location = (struct manifest_location){server->fs, config_aof(server->config)->appenddirname,
                                              config_aof(server->config)->appendfilename};
-    r->warm = tier_restart_pending(tier_restart_find(server)) != NULL ? tier_restart_find(server) : NULL;
+    r->warm = warm_is_pending(server) ? server->warm : NULL;
     r->is_preload = recovery_has_preload(server);
     pthread_barrier_init(&r->barrier, NULL, r->threads);
     return r;
+}
+
+void recovery__free_fields(struct recovery *r) {
+    buf_deinit(&r->repl_state);
+    buf_deinit(&r->indexes);
+    buf_deinit(&r->scripts);
+    buf_deinit(&r->hit_counts);
+    buf_deinit(&r->server->loading->repl_unapplied);
 }
 
 void recovery_free(struct recovery *r) {
@@ -90,9 +98,7 @@ void recovery_free(struct recovery *r) {
     recovery__rdb_close(r);
     manifest_deinit(&r->manifest);
     repl_received_free(r->received);
-    buf_deinit(&r->repl_state);
-    buf_deinit(&r->indexes);
-    buf_deinit(&r->server->loading->repl_unapplied);
+    recovery__free_fields(r);
     config_free(r->config);
     pthread_barrier_destroy(&r->barrier);
     mem_free(r);
@@ -101,8 +107,7 @@ void recovery_free(struct recovery *r) {
 bool recovery_is_needed(const struct server *server) {
     struct io_fs *fs = server->fs;
     int fd;
-    if (config_aof(server->config)->appendonly || recovery_has_preload(server) ||
-        tier_restart_pending(tier_restart_find(server)) != NULL)
+    if (config_aof(server->config)->appendonly || recovery_has_preload(server) || warm_is_pending(server))
         return true;
     enum err e = io_fs_open(fs, config_snapshots(server->config)->dbfilename, O_RDONLY, 0, &fd);
     if (e == ERR_OK)
@@ -163,7 +168,8 @@ bool recovery__fail(struct recovery *r, const char *file, const char *why) {
     atomic_store(&r->has_failed, true);
     if (recovery_must_end(r))
         return false; /* recovery_is_interrupted logs it */
-    logger_log_detail(&r->server->logger, LOGLEVEL_WARNING, why, "%s cannot be loaded: %s", r->what, file);
+    logger_log_detail(&r->server->logger, LOGLEVEL_WARNING, why, "%s cannot be loaded: %s",
+                      r->warm != NULL ? "The data of the last shutdown" : r->what, file);
     return true;
 }
 
@@ -186,7 +192,7 @@ static void recovery_open_generation(struct recovery *r, size_t i) {
     recovery__read_journal(r);
 }
 
-static void recovery_close_generation(struct recovery *r) {
+void recovery__close_generation(struct recovery *r) {
     for (unsigned k = 0; k < r->segment_count; k++) {
         struct recovery_segment *s = &r->segments[k];
         if (s->is_open) {
@@ -284,6 +290,7 @@ static void recovery_prepare(struct recovery *r) {
         recovery__warm_open(r);
         if (r->is_aof)
             recovery_prepare_aof(r);
+        recovery__warm_begin(r);
     } else if (r->is_preload) {
         recovery__preload_open(r);
     } else if (!r->is_aof) {
@@ -393,7 +400,7 @@ static void recovery_add_generation(struct recovery *r) {
         recovery__fail(r, r->location.dir, why);
         return;
     }
-    recovery_close_generation(r);
+    recovery__close_generation(r);
     recovery_open_generation(r, r->manifest.count - 1);
     r->epoch = r->settled = 0; /* the new generation has no markers */
 }
@@ -455,7 +462,7 @@ static void recovery_finish(struct recovery *r) {
     if (r->is_startup && server->aof->lock >= 0)
         server->aof->fingerprint = aof_dir_fingerprint(&r->location);
     recovery_record_sizes(r);
-    recovery_close_generation(r);
+    recovery__close_generation(r);
     recovery__redis_close(r); /* still open after a read-only load */
     recovery__drop_engines(r, r->engines, r->engine_count);
     r->engines = NULL;
@@ -478,16 +485,14 @@ static void recovery_finish(struct recovery *r) {
         (void)server->hooks->run_features(
             FEATURE_RESUME, (struct feature_args){.server = server, .shard = server->shards[0]});
     server->loading->repl_state = BYTES_NONE;
-    buf_deinit(&r->repl_state);
-    buf_deinit(&r->indexes);
-    buf_deinit(&r->server->loading->repl_unapplied);
+    recovery__free_fields(r);
     /* The published total still has the buffers that were just freed, and other shards would evict keys for them. */
     if (eviction_has_limit(server->shards[0]))
         eviction_publish(server->shards[0]);
     gate_open(server, GATE_LOADING);
     logger_log(&server->logger, LOGLEVEL_NOTICE,
                "DB loaded from %s: %.3f seconds (%" PRIu64 " key%s, %" PRIu64 " AOF command%s, %.1f MB)",
-               r->warm != NULL ? "flash"
+               r->warm != NULL ? (r->warm->tier != NULL ? "flash" : r->warm->path)
                : r->is_aof     ? "append only file"
                                : "disk",
                seconds, keys, num_plural(keys), r->effects, num_plural(r->effects), (double)r->bytes / 1e6);
@@ -508,7 +513,7 @@ static void recovery_abort(struct recovery *r, struct shard *shard) {
     recovery__rdb_close(r);
     recovery__redis_close(r);
     if (r->segments)
-        recovery_close_generation(r);
+        recovery__close_generation(r);
     recovery_drop_previous(r);
     recovery__drop_engines(r, r->engines, r->engine_count);
     r->engines = NULL;
@@ -539,7 +544,7 @@ static void recovery_step_global(struct recovery *r) {
     case STEP_RESHARD_BEGIN: recovery__begin_reshard(r, recovery_engines_wanted(r)); return;
     case STEP_RESHARD_END: recovery_drop_previous(r); return;
     case STEP_NEXT_GENERATION:
-        recovery_close_generation(r);
+        recovery__close_generation(r);
         recovery_open_generation(r, r->generations_done);
         return;
     case STEP_KEEP_ORIGINALS: recovery__keep_originals(r); return;
@@ -549,6 +554,7 @@ static void recovery_step_global(struct recovery *r) {
     case STEP_FINISH: recovery_finish(r); return;
     case STEP_RDB_LOAD:
     case STEP_RDB_DISCARD:
+    case STEP_WARM_RESTORE:
     case STEP_REDIS_WRITE:
     case STEP_SCAN:
     case STEP_KEEP_DROPPED:
@@ -601,10 +607,12 @@ static void recovery_run_step(struct recovery *r, struct shard *shard) {
     if (r->step == STEP_RDB_VERIFY || r->step == STEP_RESHARD_PUT)
         for (unsigned k = thread; k < r->engine_count; k += r->threads)
             recovery__define_indexes(r, r->engines[k], &p.budget);
-    if (r->step == STEP_OPEN) {
+    if (r->step == STEP_WARM_RESTORE)
+        recovery__warm_restore(r, shard);
+    if (r->step == STEP_OPEN && r->warm == NULL)
         eviction_model_end_replay(shard);
+    if (r->step == STEP_OPEN)
         recovery_open_aof(r, shard);
-    }
     if (r->step == STEP_ABORT)
         recovery_abort(r, shard);
 }
@@ -635,6 +643,10 @@ static enum recovery_step recovery_reshard_if_needed(const struct recovery *r) {
     return recovery_must_reshard(r) ? STEP_RESHARD_BEGIN : recovery_after_reshard(r);
 }
 
+static enum recovery_step recovery_after_rdb(const struct recovery *r) {
+    return r->redis || !r->generation ? recovery_reshard_if_needed(r) : STEP_SCAN;
+}
+
 /* True if a shutdown was requested. Only shard 0 checks, so that all threads agree. */
 static bool recovery_is_interrupted(struct recovery *r) {
     if (!recovery_must_end(r))
@@ -653,8 +665,9 @@ static enum recovery_step recovery_next(struct recovery *r) {
     switch (r->step) {
     case STEP_PREPARE: return r->initial_engine_count ? STEP_RESHARD_BEGIN : STEP_SCAN;
     case STEP_RDB_LOAD: return recovery__rdb_must_restart(r) ? STEP_RDB_DISCARD : STEP_RDB_VERIFY;
-    case STEP_RDB_VERIFY: return r->redis || !r->generation ? recovery_reshard_if_needed(r) : STEP_SCAN;
-    case STEP_RDB_DISCARD:
+    case STEP_RDB_VERIFY: return r->warm != NULL ? STEP_WARM_RESTORE : recovery_after_rdb(r);
+    case STEP_WARM_RESTORE: return recovery_after_rdb(r);
+    case STEP_RDB_DISCARD: return r->warm != NULL ? recovery__warm_give_up(r) : recovery_reshard_if_needed(r);
     case STEP_REDIS_REPLAY: return recovery_reshard_if_needed(r);
     case STEP_REDIS_BEGIN: return STEP_REDIS_WRITE;
     case STEP_REDIS_WRITE: return STEP_REDIS_COMMIT;
@@ -701,12 +714,12 @@ static void recovery_take_repl_state(struct recovery *r) {
 static void recovery_advance(struct recovery *r) {
     if (r->is_startup && r->step == STEP_TRUNCATE && r->generations_done + 1 == r->manifest.count)
         recovery_take_repl_state(r);
-    if (r->step == STEP_RDB_DISCARD)
+    if (r->step == STEP_RDB_DISCARD && r->warm == NULL)
         recovery__rdb_restart(r);
     r->step = recovery_next(r);
     if (r->step == STEP_FINISH && r->is_preload && !recovery__preload_commit(r))
         r->step = STEP_ABORT;
-    if (r->step == STEP_FINISH && r->warm != NULL && !recovery__warm_commit(r))
+    if (r->step == STEP_FINISH && r->warm != NULL && !recovery__warm_finish(r))
         r->step = STEP_ABORT;
     if (r->step == STEP_RDB_LOAD)
         recovery__rdb_begin(r);

@@ -46,8 +46,9 @@ enum recovery_input_frames {
 enum recovery_step {
     STEP_PREPARE,     /* find the files */
     STEP_RDB_LOAD,    /* load a snapshot, a base or an RDB preamble */
-    STEP_RDB_DISCARD, /* the file has commands: empty the engines, to load it again into one */
+    STEP_RDB_DISCARD, /* empty the engines, after a file with commands or a bad keys file */
     STEP_RDB_VERIFY,
+    STEP_WARM_RESTORE, /* what a keys file has besides keys */
     STEP_REDIS_REPLAY, /* the four steps of an import (recovery_redis.c) */
     STEP_REDIS_BEGIN,
     STEP_REDIS_WRITE,
@@ -102,7 +103,8 @@ struct recovery {
     unsigned initial_engine_count; /* engines to load the RDB or Redis files into; 0 afterwards */
     struct config *config; /* private copy for temporary engines; CONFIG SET replaces the shards' copies */
     unsigned threads;
-    struct tier_restart *warm; /* NULL unless this is a warm start */
+    const struct warm *warm;        /* NULL unless this is a warm start */
+    struct buf scripts, hit_counts; /* the fields of its keys file */
 
     /* The current generation; generations_done is its index in the manifest. */
     size_t generations_done;
@@ -143,6 +145,12 @@ enum err recovery__yield(struct recovery *r, unsigned k);
 /* Writes the path of segment k of the current generation (MANIFEST_PATH_MAX bytes). */
 void recovery__path(const struct recovery *r, unsigned k, char *path);
 
+/* Closes the segments of the current generation, if there is one. */
+void recovery__close_generation(struct recovery *r);
+
+/* Frees what the files have had besides keys. */
+void recovery__free_fields(struct recovery *r);
+
 /* ---- recovery_rdb.c: loading an RDB file ---- */
 
 /* Opens the file for loading; copies `path`. `is_base`: AOF commands follow it. */
@@ -158,10 +166,13 @@ void recovery__rdb_begin(struct recovery *r);
 void recovery__rdb_load(struct recovery *r, unsigned thread);
 
 /* True if the load has stopped at a command in the file. Then every thread discards its keys, and after that thread 0
- * restarts, which asks for one engine. */
+ * restarts, which asks for one engine. Also true for a keys file that is given up. */
 bool recovery__rdb_must_restart(const struct recovery *r);
 void recovery__rdb_discard(struct recovery *r, unsigned thread);
 void recovery__rdb_restart(struct recovery *r);
+
+/* After all threads have finished: returns why the load has failed, or NULL. */
+const char *recovery__rdb_error(const struct recovery *r);
 
 /* Checks the result and the checksum after all threads have finished. */
 void recovery__rdb_verify(struct recovery *r);
@@ -171,11 +182,23 @@ void recovery__rdb_verify(struct recovery *r);
 /* Opens the keys file as the RDB file to load. */
 void recovery__warm_open(struct recovery *r);
 
+/* At the end of STEP_PREPARE: uses up a keys file that is not guarded. */
+void recovery__warm_begin(struct recovery *r);
+
+/* Keeps the value of an AUX field, if it is one of warm.h. */
+void recovery__warm_take_field(struct recovery *r, struct bytes name, struct bytes value);
+
+/* STEP_WARM_RESTORE, on each shard. */
+void recovery__warm_restore(struct recovery *r, struct shard *shard);
+
 /* STEP_REPLAY for segment k: reads only the input frames of a replica. */
 void recovery__warm_skip_replay(struct recovery *r, unsigned k);
 
-/* Directly before STEP_FINISH: invalidates the keys file. Returns false if the load has failed. Thread 0. */
-bool recovery__warm_commit(struct recovery *r);
+/* Calls warm_finish. Returns false if the load has failed. Thread 0. */
+bool recovery__warm_finish(struct recovery *r);
+
+/* After STEP_RDB_DISCARD: forgets the keys file, and returns the first step of a start without it. Thread 0. */
+enum recovery_step recovery__warm_give_up(struct recovery *r);
 
 /* After a failure: logs how to start without the keys file. */
 void recovery__warm_name_remedy(const struct recovery *r);

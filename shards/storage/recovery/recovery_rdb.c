@@ -15,6 +15,7 @@
 #include "persist/aof/redis_replay.h"
 #include "persist/rdb/rdb_compressed.h"
 #include "shards/runtime/server.h"
+#include "shards/storage/flash/tier_restart.h"
 #include "shards/storage/recovery/loading.h"
 #include "shards/storage/recovery/recovery_internal.h"
 #include "shards/storage/recovery/warm.h"
@@ -160,8 +161,8 @@ static bool rdb_on_item(void *ctx, enum rdb_item item, struct rdb_file_reader *f
         return rdb_on_command(r, f);
     if (item == RDB_ITEM_FUNCTION)
         return rdb_load_library(server, f) || recovery__try_skip(r, r->rdb->path, f->why);
-    if (item == RDB_ITEM_AUX && r->warm != NULL && bytes_is_word(f->name.bytes, WARM_REPL_STATE_FIELD))
-        buf_put_bytes(&r->repl_state, f->value.bytes);
+    if (item == RDB_ITEM_AUX && r->warm != NULL)
+        recovery__warm_take_field(r, f->name.bytes, f->value.bytes);
     if (item == RDB_ITEM_AUX && (!r->is_aof || r->has_snapshot) && !r->is_preload)
         rdb_note_position(server->loading, f->name.bytes, f->value.bytes);
     if (item == RDB_ITEM_AUX)
@@ -235,7 +236,7 @@ void recovery__rdb_begin(struct recovery *r) {
         .skips_unloadable = recovery__skips(r),
         .tier = r->server->shards[0]->engine.tier,
         .discards_values = r->is_check && !r->is_aof && !r->rdb->runs_commands,
-        .stubs = r->warm != NULL ? tier_restart_check(r->warm) : NULL,
+        .stubs = r->warm != NULL ? tier_restart_check(r->warm->tier) : NULL,
         .ctx = r,
         .poll = r->is_serving ? rdb_poll : NULL,
         .wake = r->is_serving ? rdb_wake : NULL,
@@ -250,6 +251,8 @@ void recovery__rdb_load(struct recovery *r, unsigned thread) {
 }
 
 bool recovery__rdb_must_restart(const struct recovery *r) {
+    if (r->warm != NULL)
+        return !r->warm->is_guarded && recovery__rdb_error(r) != NULL;
     return r->rdb->has_commands && !r->rdb->runs_commands && !r->rdb->has_expectation;
 }
 
@@ -275,6 +278,19 @@ void recovery__rdb_restart(struct recovery *r) {
 
 /* ---- verify ---- */
 
+const char *recovery__rdb_error(const struct recovery *r) {
+    const struct recovery_rdb *rdb = r->rdb;
+    const struct rdb_load_result *result = rdb_load_result(rdb->loader);
+    const char *error = rdb_compressed_error(rdb->compressed);
+    if (result->error != ERR_OK || error != NULL)
+        return error != NULL ? error : result->why;
+    bool is_valid =
+        result->is_checksum_valid || (r->warm == NULL && !config_snapshots(r->server->config)->rdbchecksum);
+    if (rdb->has_expectation)
+        is_valid &= rdb->size == rdb->expected_bytes && result->checksum_stored == rdb->expected_crc;
+    return is_valid ? NULL : "CRC error: the checksum is wrong; the file is damaged or was replaced";
+}
+
 void recovery__rdb_verify(struct recovery *r) {
     struct recovery_rdb *rdb = r->rdb;
     struct server *server = r->server;
@@ -284,22 +300,14 @@ void recovery__rdb_verify(struct recovery *r) {
     r->rdb_end = result->end;
     if (result->error == ERR_OK && rdb->compressed != NULL)
         r->rdb_end = rdb_compressed_end(rdb->compressed, result->end);
-    const char *error = rdb_compressed_error(rdb->compressed);
-    if (result->error != ERR_OK || error != NULL) {
-        rdb_fail(r, rdb->path, error != NULL ? error : result->why);
+    const char *error = recovery__rdb_error(r);
+    if (error != NULL) {
+        rdb_fail(r, rdb->path, error);
         return;
     }
-    bool is_valid =
-        result->is_checksum_valid || (r->warm == NULL && !config_snapshots(server->config)->rdbchecksum);
-    if (rdb->has_expectation)
-        is_valid &= rdb->size == rdb->expected_bytes && result->checksum_stored == rdb->expected_crc;
     if (result->checksum_stored == 0 && rdb->compressed == NULL)
         logger_log(&server->logger, LOGLEVEL_NOTICE,
                    "RDB file was saved with checksum disabled: no check performed.");
-    if (!is_valid) {
-        rdb_fail(r, rdb->path, "CRC error: the checksum is wrong; the file is damaged or was replaced");
-        return;
-    }
     r->bytes += r->rdb_end;
     loading_log_index(server, result);
     logger_log(&server->logger, LOGLEVEL_NOTICE,

@@ -1,46 +1,41 @@
-/* warm.c: writes the keys file after the shards have ended, when the AOF and the replication offset are final.
+/* warm.c: finds the keys file, and chooses between a warm start, a cold one and none.
  *
- * One new thread per shard writes that shard's keys. The main thread does no I/O, so that it can report progress and
- * give up on a device that hangs.
- *
- *   I1  With an AOF, the keys file holds exactly what a replay would yield, because the next run appends to that AOF.
- *   I2  The keys file never hides a snapshot or an AOF that someone else has put in place.
- *   I3  Without FORCE, the process does not exit while its memory has the only copy of the keys. */
+ *   I1  Every start makes the keys file invalid, durably, before it serves, whatever warm-restart says. So a valid file
+ *       always has the last state that a client could see.
+ *   I2  The keys file never hides a snapshot or an AOF that has changed since the shutdown.
+ *   I3  No keys file appears after another server has started. A start takes the lock and then deletes the temporary
+ *       file. A save creates that file and then checks the lock. So either the check or the rename fails.
+ *   I4  Neither new settings nor a new snapshot destroy the only copy of guarded data. The start is refused instead. */
 #include "shards/storage/recovery/warm.h"
 
 #include "core/base/keyhash.h"
-#include "core/base/min_max.h"
-#include "core/base/num.h"
-#include "core/base/time_units.h"
+#include "core/base/mem.h"
+#include "core/config/config.h"
 #include "core/config/sections/aof.h"
-#include "core/config/sections/basalt.h"
 #include "core/config/sections/flash.h"
+#include "core/config/sections/memory.h"
 #include "core/config/sections/snapshots.h"
-#include "core/config/version.h"
-#include "core/io/io_system.h"
-#include "core/os/address_space.h"
 #include "core/os/runtime_file.h"
 #include "persist/aof/manifest.h"
 #include "shards/runtime/server.h"
 #include "shards/storage/flash/tier.h"
-#include "shards/storage/persistence/aof_state.h"
-#include "shards/storage/persistence/rdb_save.h"
-#include "shards/storage/persistence/snapshot_path.h"
-#include "shards/storage/recovery/rdb_write.h"
+#include "shards/storage/flash/tier_restart.h"
 #include "shards/storage/recovery/recovery.h"
 
 #include <fcntl.h>
-#include <inttypes.h>
-#include <semaphore.h>
 #include <stdio.h>
-#include <sys/stat.h>
 
-enum {
-    WARM_CHUNKS_PER_FSYNC = 1024, /* of about 256 KiB; one fsync of a large file would seem to stall */
-    WARM_REPORT_S = 2,
-    WARM_PAUSE_MS_MIN = 100, /* between two attempts; it doubles each time */
-    WARM_PAUSE_MS_MAX = 10000,
-};
+#define WARM_SUFFIX ".keys"
+
+enum { WARM_PATH_MAX = PATH_MAX + 32, WARM_WHY_MAX = 512 };
+
+bool warm_guards_data(const struct config *config) {
+    const unsigned caches = 1u << MAXMEMORY_ALLKEYS_LRU | 1u << MAXMEMORY_ALLKEYS_LFU |
+                            1u << MAXMEMORY_ALLKEYS_LRM | 1u << MAXMEMORY_ALLKEYS_RANDOM |
+                            1u << MAXMEMORY_ALLKEYS_AUTO;
+    return config_flash(config)->flash_dir != NULL &&
+           !(caches & 1u << config_memory(config)->maxmemory_policy);
+}
 
 /* ---- the context (I2) ---- */
 
@@ -63,8 +58,7 @@ static uint64_t warm_hash_aof(uint64_t hash, const struct manifest_location *loc
     return hash;
 }
 
-/* Describes what a start without the tier would load now. */
-static struct tier_restart_context warm_context(const struct server *server, const char *node_id) {
+struct keys_file_context warm__context(const struct server *server, const char *node_id) {
     const struct config *config = server->config;
     char dir[PATH_MAX];
     uint64_t settings = keyhash_hash(bytes_cstr(io_fs_realpath(server->fs, ".", dir) == ERR_OK ? dir : ""),
@@ -72,228 +66,226 @@ static struct tier_restart_context warm_context(const struct server *server, con
     settings = keyhash_hash(bytes_cstr(node_id), settings);
     if (!config_aof(config)->appendonly) {
         const char *name = config_snapshots(config)->dbfilename;
-        return (struct tier_restart_context){keyhash_hash(bytes_cstr(name), settings),
-                                             runtime_file_hash(server->fs, 0, name)};
+        return (struct keys_file_context){keyhash_hash(bytes_cstr(name), settings),
+                                          runtime_file_hash(server->fs, 0, name)};
     }
     struct manifest_location location = {server->fs, config_aof(config)->appenddirname,
                                          config_aof(config)->appendfilename};
     settings = keyhash_hash(bytes_cstr(location.name), keyhash_hash(bytes_cstr(location.dir), settings));
-    return (struct tier_restart_context){settings, warm_hash_aof(0, &location)};
+    return (struct keys_file_context){settings, warm_hash_aof(0, &location)};
 }
 
-/* ---- saving ---- */
+/* ---- the file ---- */
 
-struct warm_run {
-    struct server *server;
-    const struct warm_save_options *options;
-    struct tier_restart *restart;
-    uint64_t keys, dirty;
-    struct rdb_write_file file;
-    _Atomic uint64_t chunks;     /* written so far */
-    _Atomic uint64_t saved_keys; /* file.keys, which the main thread cannot read while an attempt begins */
-    atomic_bool must_succeed;    /* I3 */
-    sem_t ended;                 /* posted by the saving thread */
-    const char *failure;         /* NULL: saved */
-    bool is_lost;                /* an error has cost the only copy of the data */
-};
-
-struct warm_part {
-    struct warm_run *run;
-    struct engine *engine;
-    pthread_t thread;
-    bool has_thread;
-    enum err result;
-};
-
-static enum err warm_on_chunk(void *ctx) {
-    struct warm_run *run = ctx;
-    atomic_store(&run->saved_keys, atomic_load(&run->file.keys));
-    bool must_sync = (atomic_fetch_add(&run->chunks, 1) + 1) % WARM_CHUNKS_PER_FSYNC == 0;
-    return must_sync ? io_fs_fsync(run->file.fs, run->file.fd) : ERR_OK;
+/* The path in `tier_dir` is absolute, because CONFIG SET dir changes the working directory. With NULL, the file is
+ * beside the snapshot. */
+static void warm_find_path(const struct server *server, const char *tier_dir, char path_out[WARM_PATH_MAX]) {
+    char dir[PATH_MAX];
+    if (tier_dir == NULL)
+        snprintf(path_out, WARM_PATH_MAX, "%s" WARM_SUFFIX, config_snapshots(server->config)->dbfilename);
+    else
+        snprintf(path_out, WARM_PATH_MAX, "%s/basalt" WARM_SUFFIX,
+                 io_fs_realpath(server->fs, tier_dir, dir) == ERR_OK ? dir : tier_dir);
 }
 
-static void *warm_part_main(void *ctx) {
-    struct warm_part *part = ctx;
-    part->result = rdb_write_engine(&part->run->file, part->engine, warm_on_chunk, part->run);
-    return NULL;
+static void warm_set_path(struct server *server, const char *tier_dir) {
+    char path[WARM_PATH_MAX], temporary[WARM_PATH_MAX + sizeof ".tmp"];
+    warm_find_path(server, tier_dir, path);
+    snprintf(temporary, sizeof temporary, "%s.tmp", path);
+    mem_free(server->warm->path);
+    mem_free(server->warm->temporary);
+    server->warm->path = mem_dup_text(bytes_cstr(path));
+    server->warm->temporary = mem_dup_text(bytes_cstr(temporary));
 }
 
-static enum err warm_write_rdb(struct warm_run *run, int fd) {
-    struct server *server = run->server;
-    struct warm_part parts[SHARDS_MAX];
-    struct rdb_file_info info = {.redis_version = COMPATIBLE_REDIS_VERSION,
-                                 .created_s = server->shards[0]->engine.now_ms / MS_PER_S,
-                                 .used_bytes = (uint64_t)atomic_load(&server->used_bytes)};
-    rdb_write_begin(&run->file, server->fs, fd, server->config, info, &server->shards[0]->engine);
-    rdb_write_keep_stubs(&run->file);
-    if (!config_aof(server->config)->appendonly && run->options->repl_state.len != 0)
-        rdb_write_add_aux(&run->file, WARM_REPL_STATE_FIELD, run->options->repl_state);
-    unsigned count = server->shard_count;
-    for (unsigned i = 0; i < count; i++) {
-        parts[i] = (struct warm_part){.run = run, .engine = &server->shards[i]->engine};
-        parts[i].has_thread =
-            address_space_create_shard_thread(&parts[i].thread, warm_part_main, &parts[i]) == 0;
-    }
-    enum err e = tier_restart_sync(run->restart); /* meanwhile, because a device may have a large cache */
-    for (unsigned i = 0; i < count; i++) {
-        if (parts[i].has_thread)
-            pthread_join(parts[i].thread, NULL);
-        else
-            warm_part_main(&parts[i]);
-        e = e != ERR_OK ? e : parts[i].result;
-    }
+/* Takes or renews the lock (I3), and returns true if another server has it too. */
+static bool warm_is_shared(const struct server *server) {
+    const struct warm *warm = server->warm;
+    return warm->lock >= 0 &&
+           io_fs_lock_byte(server->fs, warm->lock, keyhash_hash(bytes_cstr(warm->path), 0) >> 2) == ERR_AGAIN;
+}
+
+void warm_follow_dir(struct server *server) {
+    struct warm *warm = server->warm;
+    if (warm == NULL || warm->lock < 0 || io_fs_check_name(server->fs, ".", warm->lock) == ERR_OK)
+        return;
+    io_fs_close(server->fs, warm->lock);
+    warm->lock = -1;
+    warm->has_left_dir = true;
+}
+
+/* The next start may have the old `dir` again, and would miss a file in the new one (I1). */
+const char *warm__check_path(const struct server *server) {
+    if (server->warm->tier != NULL) /* its directory is fixed and locked */
+        return NULL;
+    if (server->warm->has_left_dir)
+        return "dir has changed since the start";
+    return warm_is_shared(server) ? "another server has the same dir and dbfilename" : NULL;
+}
+
+enum err warm_delete(const struct server *server) {
+    enum err e = io_fs_unlink(server->fs, server->warm->path);
     if (e == ERR_OK)
-        return rdb_write_end(&run->file);
-    rdb_write_abort(&run->file);
-    return e;
+        return atomic_file_sync_parent(server->fs, server->warm->path);
+    return e == ERR_NOTFOUND ? ERR_OK : e;
 }
 
-static bool warm_has_foreign_snapshot(const struct server *server) {
-    struct snapshot_path names = {.server = server};
-    snprintf(names.path, sizeof names.path, "%s", config_snapshots(server->config)->dbfilename);
-    return snapshot_path_is_foreign(&names);
-}
-
-/* Returns why the next start must use the snapshot or the AOF, or NULL. */
-static const char *warm_find_objection(const struct warm_run *run, bool is_only_copy) {
-    const struct server *server = run->server;
-    if (!is_only_copy && tier_restart_has_damage(run->restart))
-        return "some values on flash are unreadable";
-    if (config_aof(server->config)->appendonly) {
-        bool is_complete = run->options->has_aof && !atomic_load(&server->aof->is_lost) &&
-                           !atomic_load(&server->unpropagated.has_writes);
-        return is_complete ? NULL : "the AOF lacks some writes"; /* I1 */
-    }
-    return !is_only_copy && warm_has_foreign_snapshot(server)
-               ? "a snapshot was put in place while this server ran"
-               : NULL; /* I2 */
-}
-
-/* Adds a second to the modification time of an outdated snapshot. A backup of that file which `cp -p` puts back would
- * otherwise have the same inode, size and time (I2). */
-static void warm_mark_outdated(struct io_fs *fs, const char *path) {
-    struct stat s;
+bool warm_has_only_copy(const struct server *server) {
+    const char *tier_dir = config_flash(server->config)->flash_dir;
+    char path[WARM_PATH_MAX];
+    struct keys_file_note note;
     int fd;
-    if (io_fs_open(fs, path, O_RDONLY | O_NONBLOCK, 0, &fd) != ERR_OK)
+    warm_find_path(server, tier_dir, path);
+    if (io_fs_open(server->fs, path, O_RDONLY, 0, &fd) != ERR_OK)
+        return false;
+    bool is_only_copy = tier_dir != NULL
+                            ? tier_restart_has_only_copy(server->fs, tier_dir)
+                            : keys_file_read_note(server->fs, fd, &note) && note.is_only_copy != 0;
+    io_fs_close(server->fs, fd);
+    return is_only_copy;
+}
+
+/* ---- the choice ---- */
+
+void warm_log_discarded(const struct server *server, const char *why) {
+    logger_log_detail(&server->logger, LOGLEVEL_WARNING, why,
+                      "No warm start: the data comes from the snapshot or the AOF, or the server starts "
+                      "empty. Discarding %s",
+                      server->warm->path);
+}
+
+/* Reads the note, and appends to `text` if something prevents a warm start. `fd` is the keys file, or -1. */
+static void warm_find_obstacle(const struct server *server, int fd, struct buf *text) {
+    struct warm *warm = server->warm;
+    const struct keys_file_note *note = &warm->note;
+    if (warm->tier != NULL)
+        tier_restart_read_note(warm->tier, &warm->note, text);
+    else if (config_flash(server->config)->flash_dir != NULL)
+        buf_printf(text, "it was saved without flash-dir");
+    else if (fd < 0 || !keys_file_read_note(server->fs, fd, &warm->note))
+        buf_printf(text, "it is unreadable, damaged or a copy. Unless it was copied, check the disk");
+    if (text->len != 0)
         return;
-    if (io_fs_fstat(fs, fd, &s) == ERR_OK) {
-        s.st_mtim.tv_sec++;
-        io_fs_set_times(fs, fd, &s);
-    }
-    io_fs_close(fs, fd);
-}
-
-static enum err warm_try(struct warm_run *run, struct tier_restart_note *note) {
-    struct atomic_file keys;
-    enum err e = tier_restart_begin_save(run->restart, &keys);
-    if (e == ERR_OK && (e = warm_write_rdb(run, keys.fd)) == ERR_OK) {
-        note->rdb_bytes = run->file.frame.bytes;
-        note->rdb_crc = run->file.frame.crc;
-        e = tier_restart_end_save(run->restart, &keys, note);
-    }
-    atomic_file_close(&keys);
-    return e;
-}
-
-static enum err warm_try_until_saved(struct warm_run *run, struct tier_restart_note *note) {
-    for (int64_t pause_ms = WARM_PAUSE_MS_MIN;; pause_ms = MIN_OF(2 * pause_ms, WARM_PAUSE_MS_MAX)) {
-        enum err e = warm_try(run, note);
-        if (e == ERR_OK || !atomic_load(&run->must_succeed)) /* I3 */
-            return e;
-        logger_log(
-            &run->server->logger, LOGLEVEL_WARNING,
-            "%s cannot be saved: %s. Trying again, because no snapshot or AOF has the data. Correct the "
-            "error, or give up the data with SIGKILL",
-            tier_restart_path(run->restart), err_explain(e));
-        io_sleep_ns(pause_ms * NS_PER_MS);
-    }
-}
-
-static void warm_run_save(struct warm_run *run) {
-    const struct config *config = run->server->config;
-    struct tier_restart_note note = {.dirty = run->dirty};
-    note.is_only_copy =
-        run->keys != 0 && !config_aof(config)->appendonly &&
-        (run->dirty != 0 || !snapshot_path_is_latest(run->server, config_snapshots(config)->dbfilename));
-    if (note.is_only_copy != 0 && note.dirty == 0)
-        note.dirty = 1; /* or the next run would take an older snapshot for a copy */
-    atomic_store(&run->must_succeed, note.is_only_copy != 0 && !run->options->is_forced);
-    bool is_contested = note.is_only_copy != 0 && warm_has_foreign_snapshot(run->server);
-    if (note.is_only_copy != 0 && !is_contested)
-        warm_mark_outdated(run->server->fs, config_snapshots(config)->dbfilename);
-    note.context = warm_context(run->server, run->options->node_id);
-    if (is_contested)
-        note.context.files = 0; /* I2: the next start finds the snapshot new, and lets the operator choose */
-    if ((run->failure = warm_find_objection(run, note.is_only_copy != 0)) != NULL)
-        return;
-    enum err e = warm_try_until_saved(run, &note);
-    run->failure = e != ERR_OK ? err_explain(e) : NULL;
-    run->is_lost = e != ERR_OK && note.is_only_copy != 0;
-}
-
-static void *warm_main(void *ctx) {
-    struct warm_run *run = ctx;
-    warm_run_save(run);
-    sem_post(&run->ended);
-    return NULL;
-}
-
-/* Time is counted in waits, so that a process that has been paused does not look stalled. */
-static void warm_await(struct warm_run *run, pthread_t thread) {
-    int64_t timeout_ms = config_basalt(run->server->config)->disk_stall_timeout, idle_ms = 0;
-    uint64_t seen = 0;
-    for (unsigned seconds = 1;; seconds++) {
-        struct timespec until = io_timespec(io_clock_ns(CLOCK_MONOTONIC) + NS_PER_S);
-        if (sem_clockwait(&run->ended, CLOCK_MONOTONIC, &until) == 0) {
-            pthread_join(thread, NULL);
-            return;
-        }
-        uint64_t chunks = atomic_load(&run->chunks);
-        idle_ms = chunks == seen ? idle_ms + MS_PER_S : 0;
-        seen = chunks;
-        if (timeout_ms != 0 && idle_ms >= timeout_ms && !atomic_load(&run->must_succeed)) /* I3 */
-            run->options->exit_stalled(run->server);
-        if (chunks != 0 && seconds % WARM_REPORT_S == 0)
-            logger_log(&run->server->logger, LOGLEVEL_NOTICE,
-                       "Saving for a warm start: %" PRIu64 " of %" PRIu64 " keys",
-                       atomic_load(&run->saved_keys), run->keys);
-    }
-}
-
-bool warm_save(struct server *server, const struct warm_save_options *options) {
-    struct warm_run run = {.server = server, .options = options, .restart = tier_restart_find(server)};
-    int64_t begun_ms = io_clock_ms(CLOCK_MONOTONIC);
-    pthread_t thread;
-    for (unsigned i = 0; i < server->shard_count; i++) {
-        run.keys += server->shards[i]->engine.totals.count;
-        run.dirty += server->shards[i]->engine.stats.dirty;
-    }
-    run.dirty -= server->save->saved_dirty;
-    sem_init(&run.ended, 0, 0);
-    if (address_space_create_shard_thread(&thread, warm_main, &run) == 0)
-        warm_await(&run, thread);
-    else
-        warm_main(&run);
-    sem_destroy(&run.ended);
-    if (run.failure != NULL)
-        logger_log(&server->logger, LOGLEVEL_WARNING, "%s is not saved: %s. %s",
-                   tier_restart_path(run.restart), run.failure,
-                   run.is_lost ? "All writes that no snapshot has are lost"
-                               : "The next start loads the snapshot or the AOF, if there is one");
-    else
-        logger_log(&server->logger, LOGLEVEL_NOTICE,
-                   "Saved %s for a warm start: %.3f seconds (%" PRIu64 " key%s, %.1f MB)",
-                   tier_restart_path(run.restart),
-                   (double)(io_clock_ms(CLOCK_MONOTONIC) - begun_ms) / MS_PER_S, run.keys,
-                   num_plural(run.keys), (double)run.file.frame.bytes / 1e6);
-    return !run.is_lost;
-}
-
-bool warm_open_tier(struct server *server, const char *node_id) {
-    struct tier_restart_context context = {0};
-    if (config_flash(server->config)->flash_dir != NULL)
-        context = warm_context(server, node_id);
+    struct keys_file_context context = warm__context(server, warm->node_id);
     if (recovery_has_preload(server)) /* other files than those of the shutdown */
         context.files = server_random();
-    return tier_open(server, &context);
+    /* Deleting an outdated snapshot, such as that of a full sync, restores nothing. */
+    bool has_no_alternative = note->is_only_copy != 0 && context.files == 0;
+    if (note->context.settings != context.settings)
+        buf_printf(text,
+                   "it needs the previous values of dir, dbfilename, appendonly, appenddirname, "
+                   "appendfilename and cluster-enabled, and in a cluster the previous cluster-config-file");
+    else if (note->context.files != context.files && !has_no_alternative) /* I2 */
+        buf_printf(text, "%s",
+                   note->is_only_copy != 0 && warm_guards_data(server->config)
+                       ? "the snapshot is new or has changed (to keep the data, move the snapshot away)"
+                       : "the snapshot or the AOF has changed since the shutdown");
+    else if (warm->tier != NULL)
+        tier_restart_try(warm->tier, fd, text);
+}
+
+/* Chooses the kind of start, given a keys file. Returns false, with the reason in `why`, to refuse it. */
+static bool warm_judge(const struct server *server, char *why, size_t why_size) {
+    struct warm *warm = server->warm;
+    struct buf text = {0};
+    int fd;
+    bool is_open = io_fs_open(server->fs, warm->path, O_RDONLY | O_NONBLOCK, 0, &fd) == ERR_OK;
+    warm_find_obstacle(server, is_open ? fd : -1, &text);
+    if (is_open)
+        io_fs_close(server->fs, fd);
+    warm->is_pending = text.len == 0;
+    warm->is_guarded = warm->note.is_only_copy != 0 && warm_guards_data(server->config);
+    buf_put_char(&text, '\0');
+    bool is_refused = !warm->is_pending && warm->is_guarded; /* I4 */
+    if (is_refused)
+        snprintf(why, why_size,
+                 "%.200s has the only copy of the data, but %s. Correct that, or delete the file to start "
+                 "without its data",
+                 warm->path, text.ptr);
+    else if (!warm->is_pending)
+        warm_log_discarded(server, text.ptr);
+    buf_deinit(&text);
+    return !is_refused;
+}
+
+static void warm_log_missing(const struct server *server, bool is_cut_short) {
+    const struct warm *warm = server->warm;
+    bool is_expected = warm->tier != NULL ? !tier_restart_is_new(warm->tier)
+                                          : config_flash(server->config)->flash_dir == NULL;
+    if (is_cut_short || (is_expected && config_restarts_warm(server->config)))
+        logger_log(&server->logger, is_cut_short ? LOGLEVEL_WARNING : LOGLEVEL_NOTICE,
+                   "No warm start: %s %s. All writes that no snapshot or AOF has are lost", warm->path,
+                   is_cut_short ? "is incomplete, because the last shutdown was cut short. Give it more time"
+                                : "was not saved by the last run, or has been deleted");
+}
+
+/* Deals with whatever is at warm->path. `tier` may be NULL. Returns false, with the reason in `why`, to refuse the
+ * start. */
+static bool warm_choose(struct server *server, struct tier_restart *tier, char *why, size_t why_size) {
+    struct warm *warm = server->warm;
+    warm->tier = tier;
+    bool is_cut_short = io_fs_exists(server->fs, warm->temporary) &&
+                        io_fs_unlink(server->fs, warm->temporary) == ERR_OK; /* I3 */
+    enum err e = io_fs_stat(server->fs, warm->path, &(struct stat){0});
+    bool has_keys = e != ERR_NOTFOUND && e != ERR_NAME_TOO_LONG;
+    if (!has_keys)
+        warm_log_missing(server, is_cut_short);
+    else if (!warm_judge(server, why, why_size))
+        return false;
+    if (warm->is_pending)
+        return true;
+    e = tier_restart_discard(tier, has_keys); /* I1 */
+    if (e == ERR_OK && has_keys)
+        e = warm_delete(server);
+    if (e != ERR_OK)
+        snprintf(why, why_size, "%.200s cannot be discarded: %s", warm->path, err_explain(e));
+    return e == ERR_OK;
+}
+
+/* A server with a tier also looks beside the snapshot, where a run without one may have left its file (I1). */
+bool warm_open(struct server *server, const char *node_id) {
+    const char *tier_dir = config_flash(server->config)->flash_dir;
+    char why[WARM_WHY_MAX] =
+        "Another server has the same dir and dbfilename, which warm-restart does not allow. "
+        "Wait until it has exited, or give each server its own";
+    if (server->config->is_sentinel)
+        return true;
+    struct warm *warm = server->warm = mem_zalloc(sizeof *warm);
+    warm->node_id = node_id;
+    warm_set_path(server, NULL);
+    if (io_fs_open(server->fs, ".", O_RDONLY | O_DIRECTORY, 0, &warm->lock) != ERR_OK)
+        warm->lock = -1;
+    bool is_refused = warm_is_shared(server) && tier_dir == NULL && config_restarts_warm(server->config);
+    if (is_refused || !warm_choose(server, NULL, why, sizeof why)) {
+        logger_log(&server->logger, LOGLEVEL_WARNING, "%s", why);
+        return false;
+    }
+    warm_set_path(server, tier_dir);
+    return tier_open(server, &(struct tier_restart_context){warm_choose});
+}
+
+void warm_close(struct server *server) {
+    struct warm *warm = server->warm;
+    if (warm == NULL)
+        return;
+    if (warm->lock >= 0)
+        io_fs_close(server->fs, warm->lock);
+    mem_free(warm->path);
+    mem_free(warm->temporary);
+    mem_free(warm);
+}
+
+bool warm_is_pending(const struct server *server) {
+    return server->warm != NULL && server->warm->is_pending;
+}
+
+/* Only a guarded file still exists. Without the tier's token it is invalid, so its deletion may fail. */
+enum err warm_finish(struct server *server) {
+    struct warm *warm = server->warm;
+    must(warm->is_pending);
+    warm->is_pending = false;
+    enum err e = tier_restart_finish(warm->tier); /* I1 */
+    if (e == ERR_OK && warm->is_guarded)
+        (void)!warm_delete(server);
+    return e;
 }

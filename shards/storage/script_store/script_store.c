@@ -18,6 +18,8 @@
 
 #include "core/base/mem.h"
 #include "core/base/min_max.h"
+#include "core/base/pack.h"
+#include "core/script/script_flags.h"
 
 enum { STORE_MAXMEMORY_DIVISOR = 16, STORE_BYTES_MIN = 2 << 20 };
 
@@ -178,4 +180,51 @@ void script_store_flush(struct script_store *store) {
     hashtable_deinit(&store->by_sha);
     atomic_fetch_add_explicit(&store->flushes, 1, memory_order_release);
     pthread_mutex_unlock(&store->mutex);
+}
+
+/* ---- warm restarts ---- */
+
+static void store_save_script(const struct script_text *text, struct buf *out) {
+    if (!atomic_load(&text->is_visible) || text->text.len > UINT32_MAX)
+        return;
+    pack_put_u8(out, !link_is_linked(&text->link));
+    pack_put_text(out, text->text);
+}
+
+/* The scripts of EVAL are put in the order of their last use, in which a restore must add them. */
+void script_store_save(struct script_store *store, struct buf *out) {
+    pthread_mutex_lock(&store->mutex);
+    for (struct hashtable_node *n = hashtable_first(&store->by_sha); n;
+         n = hashtable_next(&store->by_sha, n)) {
+        struct script_text *text = CONTAINER_OF(n, struct script_text, node);
+        if (link_is_linked(&text->link)) {
+            link_remove(&text->link);
+            store_lru_insert(store, text);
+        } else {
+            store_save_script(text, out);
+        }
+    }
+    LINK_FOR_EACH (const struct script_text, text, &store->evals, link)
+        store_save_script(text, out);
+    pthread_mutex_unlock(&store->mutex);
+}
+
+/* The proof is made again, because rename-command or the version may have changed. */
+void script_store_restore(struct script_store *store, struct bytes saved, const struct command_names *names,
+                          uint64_t bytes_max) {
+    struct buf error = {0};
+    for (struct pack_reader reader = {.rest = saved}; reader.rest.len != 0;) {
+        bool is_loaded = pack_take_u8(&reader) != 0;
+        struct script_text script = {.text = pack_take_text(&reader)};
+        if (reader.has_failed || !script_flags_read(script.text, &script.flags, &script.skip, &error))
+            continue;
+        sha1_hex(script.text, script.sha);
+        script.proof = script_keys_prove(bytes_after(script.text, script.skip), names);
+        struct script_text *stored = script_store_add(store, &script, is_loaded, bytes_max, 0);
+        if (stored == NULL)
+            continue;
+        atomic_store(&stored->is_visible, true);
+        script_store_release(stored);
+    }
+    buf_deinit(&error);
 }

@@ -8,6 +8,7 @@
  * of the two kinds is also limited to script_store_bytes_max. */
 #pragma once
 
+#include "core/base/buf.h"
 #include "core/base/bytes.h"
 #include "core/base/digest/sha1.h"
 #include "core/base/link.h"
@@ -97,3 +98,10 @@ void script_store_release(struct script_text *text);
 
 /* Removes all scripts, for SCRIPT FLUSH. References to them stay valid. */
 void script_store_flush(struct script_store *store);
+
+/* Appends the scripts that clients can see, for a warm restart (FORMATS.md). */
+void script_store_save(struct script_store *store, struct buf *out);
+
+/* Adds the scripts of script_store_save, as far as they fit into `bytes_max`. `names` is for script_keys_prove. */
+void script_store_restore(struct script_store *store, struct bytes saved, const struct command_names *names,
+                          uint64_t bytes_max);
