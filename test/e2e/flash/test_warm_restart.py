@@ -525,3 +525,18 @@ def test_a_start_reports_a_save_that_was_cut_short(new_server):
     server.kill()
     start(server, is_warm=False)
     assert "was not saved by the last run" in server.log_since_start()
+
+
+def test_a_cache_gives_up_a_keys_file_that_is_damaged_or_cannot_be_saved(new_server):
+    server, client = filled(new_server, {"maxmemory-policy": "allkeys-lru"}, program=failpoint_program())
+    client("SET", "victim", value(0, 0))
+    server.terminate()
+    keys_file(server).write_bytes(keys_file(server).read_bytes().replace(b"victim", b"damage"))
+    client = start(server, is_warm=False)
+    assert client("DBSIZE") == 0 and info(client, "flash_keys") == "0"
+    write(client, 1)
+    sha = client("SCRIPT", "LOAD", "return 1")
+    client = restart(server)
+    assert has(client, 1) and client("EVALSHA", sha, 0) == 1
+    assert client("DEBUG", "FAILPOINT", "keys_write", "enospc") == "OK"
+    assert restart(server, is_warm=False)("DBSIZE") == 0

@@ -35,12 +35,14 @@ def test_the_file_is_valid_and_the_log_confirms_it(cache):
         assert line in cache.log_since_start()
 
 
-def test_the_cache_evicts_at_its_limit_and_restarts_empty(cache):
+def test_the_cache_evicts_at_its_limit_and_restarts_warm(cache):
     client = cache.client()
     assert client("CONFIG", "SET", "maxmemory", "16mb") == "OK"
     assert {client("SET", i, bytes(100_000)) for i in range(300)} == {"OK"}
     assert int(re.search(r"evicted_keys:(\d+)", run(cache, code_blocks("SIZING.md", "Checking the size of a cache")[0]))[1]) > 0
     assert cache.terminate() == 0
+    assert cache.start().client()("DBSIZE") > 0
+    cache.kill()
     assert cache.start().client()("DBSIZE") == 0
 
 
@@ -51,13 +53,15 @@ def test_the_sample_has_the_size_that_the_guide_gives(cache):
 
 
 def test_a_planned_restart_keeps_the_keys_once(cache):
-    before, after = code_blocks("RESTARTING.md", "What a restart costs")[0].split("sudo systemctl restart basalt-server\n")
+    before = code_blocks("RESTARTING.md", "Warm restarts")[0].removesuffix("sudo systemctl restart basalt-server\n")
+    cache.kill()
+    cache.config_file.write_text(cache.config_file.read_text().replace("warm-restart yes", ""))
+    cache.start()
     assert cache.client()("SET", "k", "v", "EX", 3600) == "OK"
     run(cache, before)
     assert cache.terminate() == 0
     cache.start()
-    run(cache, after)
-    assert cache.client()("TTL", "k") > 0 and "DB loaded from disk" in cache.log_since_start()
+    assert cache.client()("TTL", "k") > 0 and "DB loaded from dump.rdb.keys" in cache.log_since_start()
     assert cache.terminate() == 0
     assert info_dict(cache.start().client()("INFO", "keyspace")) == {}
 

@@ -192,9 +192,10 @@ def test_a_primary_that_had_no_keys_keeps_the_writes_after_its_crash(site, appen
     wait_until(lambda: ask(replica, "GET", "b") == b"1")
 
 
-def test_a_cache_primary_that_returns_with_the_snapshot_of_its_last_sync_is_replaced(site):
+@pytest.mark.parametrize("lines", [[], ["warm-restart yes", "shutdown-on-sigterm failover"]], ids=["cold", "warm"])
+def test_a_cache_primary_that_returns_with_the_snapshot_of_its_last_sync_is_replaced(site, lines):
     """Redis 8.8.0 takes all nodes back to that snapshot."""
-    first, second = nodes = deploy_watched(site, [], [])
+    first, second = nodes = deploy_watched(site, lines, lines)
     second.kill()
     (second.data_dir / "dump.rdb").unlink()
     wait_for_replicas(first, second.start())

@@ -136,6 +136,19 @@ def test_a_persistent_primary_hands_over_only_to_a_persistent_replica(site):
     assert [node("GET", "a") for node in nodes] == [b"1"] * 3
 
 
+def test_a_warm_cache_keeps_its_role_unless_it_is_told_to_hand_over(site):
+    old, new = deploy(site, [], [], common=["warm-restart yes"])
+    (sentinel,) = site.sentinels
+    assert old.client().pipeline("SET a 1", "WAIT 1 0") == ["OK", 1]
+    (caller := old.client()).send("SHUTDOWN", "FAILOVER")
+    assert caller.is_closed() and old.wait_for_exit() == 0 and named_port(sentinel) == new.port
+    assert ask(new, "SET", "a", 2) == "OK"
+    old.start()
+    wait_until(lambda: ask(old, "GET", "a") == b"2")
+    assert state(new)["sync_full"] == "0"
+    assert new.terminate() == 0 and named_port(sentinel) == new.port and ask(new.start(), "GET", "a") == b"2"
+
+
 def test_a_preferred_replica_that_lacks_a_write_is_neither_promoted_nor_awaited(site):
     old, frozen, cut_off, current = deploy(site, [], ["replica-priority 1"], ["replica-priority 2"], [])
     suspend(frozen.process)
