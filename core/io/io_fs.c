@@ -351,6 +351,11 @@ void io_fs_write_back(struct io_fs *fs, const char *path) {
     close(fd);
 }
 
+void io_fs_start_write_back(struct io_fs *fs, int fd, uint64_t offset, uint64_t bytes) {
+    if (io_fs__is_real(fs))
+        (void)sync_file_range(fd, (off_t)offset, (off_t)bytes, SYNC_FILE_RANGE_WRITE);
+}
+
 void io_fs_drop_cache(struct io_fs *fs, int fd) {
     if (io_fs__is_real(fs))
         (void)posix_fadvise(fd, 0, 0, POSIX_FADV_DONTNEED);

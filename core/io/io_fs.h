@@ -35,6 +35,8 @@ enum err io_fs_fsync(struct io_fs *fs, int fd) ATTR_MUST_USE;
 /* Waits while the file's dirty pages are written, to shorten a later fsync. Guarantees nothing; an I/O error is still
  * reported to the descriptors that were open before. */
 void io_fs_write_back(struct io_fs *fs, const char *path);
+/* Like io_fs_write_back, but only starts the writing of a range. */
+void io_fs_start_write_back(struct io_fs *fs, int fd, uint64_t offset, uint64_t bytes);
 /* Advises the kernel to drop the file's clean pages from the page cache, where reclaiming them later could stall the
  * server. For a file that has been saved and synced, or loaded. */
 void io_fs_drop_cache(struct io_fs *fs, int fd);

@@ -79,7 +79,7 @@ static enum err write_all(struct io_file_op *op) {
         op->done_bytes += (size_t)n;
     }
     if (op->queue == IO_QUEUE_SNAPSHOT && data.len >= WRITEBACK_BYTES_MIN)
-        (void)sync_file_range(op->fd, (off_t)op->offset, (off_t)data.len, SYNC_FILE_RANGE_WRITE);
+        io_fs_start_write_back(io_fs_real(), op->fd, op->offset, data.len);
     return injected;
 }
 

@@ -78,6 +78,18 @@ static void main_probe_syscalls(struct server *server) {
         server->backend = IO_EPOLL_NO_AIO;
 }
 
+/* Leaves the keys to the end of the process, because freeing each would delay a restart by seconds. Debug builds free
+ * them, to find leaks. */
+static void main_abandon_keys(ATTR_UNUSED struct server *server) {
+#ifdef NDEBUG
+    for (unsigned i = 0; i < server->shard_count; i++) {
+        struct engine *engine = &server->shards[i]->engine;
+        for (int db = 0; db < engine->db_count && engine->snapshot == NULL; db++)
+            engine->dbs[db] = NULL;
+    }
+#endif
+}
+
 static int main_run_shards(struct server *server, int parent_fd) {
     main_tune_kernel(server);
     main_probe_syscalls(server);
@@ -90,6 +102,7 @@ static int main_run_shards(struct server *server, int parent_fd) {
         signals_stop(server);
     }
     crash_stop();
+    main_abandon_keys(server);
     return code;
 }
 

@@ -4,6 +4,7 @@
  * buffers about one block. */
 #include "shards/storage/recovery/rdb_write.h"
 
+#include "core/base/min_max.h"
 #include "core/config/sections/snapshots.h"
 #include "core/exec/cold.h"
 #include "core/handlers/generic/cmd_dump.h"
@@ -11,7 +12,12 @@
 #include "persist/rdb/snapshot_writer.h"
 #include "shards/storage/script_store/function_store.h"
 
-enum { WRITE_SCAN_KEYS = 256 };
+enum {
+    WRITE_SCAN_KEYS = 256,
+    WRITE_AHEAD_KEYS = 8,
+    WRITE_PREFETCH_BYTES_MAX = 512,
+    WRITE_BACK_BYTES = 8 << 20,
+};
 
 /* One thread's state. */
 struct engine_writer {
@@ -19,6 +25,8 @@ struct engine_writer {
     struct engine *engine;
     struct snapshot_writer writer;
     int db;
+    struct entry *ahead[WRITE_AHEAD_KEYS]; /* a ring of entries that are being prefetched; each may be NULL */
+    unsigned ahead_at;
     uint64_t reported_keys; /* the part of writer.keys that file->keys includes */
     enum err (*on_chunk)(void *ctx);
     void *ctx;
@@ -66,8 +74,13 @@ static uint64_t reserve_range(void *ctx, uint64_t bytes) {
     return offset;
 }
 
+/* The disk works while the next blocks are filled, which shortens the final fsync. It stays one range behind, because
+ * other threads may still be writing there. */
 static void write_block(void *ctx, struct io_file_op *op, ATTR_UNUSED uint64_t block_end) {
     struct engine_writer *w = ctx;
+    uint64_t range = (op->offset + op->data.len) / WRITE_BACK_BYTES;
+    if (range >= 2 && range != op->offset / WRITE_BACK_BYTES)
+        io_fs_start_write_back(w->file->fs, op->fd, (range - 2) * WRITE_BACK_BYTES, WRITE_BACK_BYTES);
     op->on_done(op, io_fs_write(w->file->fs, op->fd, op->data, op->offset), op->data.len);
 }
 
@@ -94,8 +107,7 @@ static void write_value(struct engine_writer *w, const struct entry *e) {
     }
 }
 
-static void write_entry(void *ctx, struct entry *e, ATTR_UNUSED uint64_t hash) {
-    struct engine_writer *w = ctx;
+static void write_entry(struct engine_writer *w, struct entry *e) {
     if (w->writer.fault != ERR_OK)
         return;
     struct entry *value = entry_is_stub(e) && !w->file->keeps_stubs ? cold_load(w->engine, e) : e;
@@ -107,13 +119,30 @@ static void write_entry(void *ctx, struct entry *e, ATTR_UNUSED uint64_t hash) {
         entry_free(value);
 }
 
+/* Writes the oldest entry of the ring, and puts `next`, which may be NULL, in its place. */
+static void write_oldest(struct engine_writer *w, struct entry *next) {
+    struct entry **slot = &w->ahead[w->ahead_at++ % WRITE_AHEAD_KEYS];
+    if (*slot != NULL)
+        write_entry(w, *slot);
+    *slot = next;
+}
+
+/* The scan has prefetched only the entry's first cache line. */
+static void write_later(void *ctx, struct entry *e, ATTR_UNUSED uint64_t hash) {
+    prefetch_lines(e, MIN_OF(entry_size(e), WRITE_PREFETCH_BYTES_MAX));
+    write_oldest(ctx, e);
+}
+
 static void write_db(struct engine_writer *w) {
     struct keyspace *ks = engine_find_db(w->engine, w->db);
     if (ks == NULL || keyspace_count(ks) == 0)
         return;
     snapshot_writer_put_resizedb(&w->writer, w->db, keyspace_count(ks), keyspace_expiring_count(ks), 1);
-    for (uint64_t at = 0; at != KEYSPACE_POSITION_END && w->writer.fault == ERR_OK;)
-        at = keyspace_scan(ks, at, WRITE_SCAN_KEYS, (struct keyspace_visitor){write_entry, w});
+    for (uint64_t at = 0; at != KEYSPACE_POSITION_END && w->writer.fault == ERR_OK;) {
+        at = keyspace_scan(ks, at, WRITE_SCAN_KEYS, (struct keyspace_visitor){write_later, w});
+        for (unsigned i = 0; i < WRITE_AHEAD_KEYS; i++)
+            write_oldest(w, NULL);
+    }
 }
 
 enum err rdb_write_engine(struct rdb_write_file *file, struct engine *engine, enum err (*on_chunk)(void *ctx),

@@ -77,7 +77,9 @@ void recovery__rdb_close(struct recovery *r) {
     struct recovery_rdb *rdb = r->rdb;
     if (!rdb)
         return;
-    if (rdb->fd >= 0) {
+    if (rdb->fd >= 0 && r->warm != NULL && !r->warm->is_guarded) {
+        warm_close_later(r->server, rdb->fd);
+    } else if (rdb->fd >= 0) {
         io_fs_drop_cache(r->location.fs, rdb->fd);
         io_fs_close(r->location.fs, rdb->fd);
     }

@@ -15,6 +15,7 @@
 #include "core/config/sections/flash.h"
 #include "core/config/sections/memory.h"
 #include "core/config/sections/snapshots.h"
+#include "core/io/io_worker.h"
 #include "core/os/runtime_file.h"
 #include "persist/aof/manifest.h"
 #include "shards/runtime/server.h"
@@ -128,6 +129,26 @@ enum err warm_delete(const struct server *server) {
     if (e == ERR_OK)
         return atomic_file_sync_parent(server->fs, server->warm->path);
     return e == ERR_NOTFOUND ? ERR_OK : e;
+}
+
+static void warm_run_close(void *ctx, ATTR_UNUSED struct link *task) {
+    const struct server *server = ctx;
+    io_fs_close(server->fs, server->warm->closing_fd);
+}
+
+void warm_close_later(struct server *server, int fd) {
+    struct warm *warm = server->warm;
+    must(warm->closer == NULL);
+    warm->closing_fd = fd;
+    if ((warm->closer = io_worker_new("keys-close", warm_run_close, server)) != NULL)
+        io_worker_submit(warm->closer, &warm->close_task);
+    else
+        io_fs_close(server->fs, fd);
+}
+
+void warm__await_close(struct warm *warm) {
+    io_worker_free(warm->closer);
+    warm->closer = NULL;
 }
 
 bool warm_has_only_copy(const struct server *server) {
@@ -268,6 +289,7 @@ void warm_close(struct server *server) {
     struct warm *warm = server->warm;
     if (warm == NULL)
         return;
+    warm__await_close(warm);
     if (warm->lock >= 0)
         io_fs_close(server->fs, warm->lock);
     mem_free(warm->path);

@@ -25,6 +25,9 @@ struct warm {
     bool is_guarded;            /* the pending file has the only copy of data that must not be given up */
     const char *node_id;        /* valid during warm_open */
     struct keys_file_note note; /* of the last shutdown; valid if is_pending */
+    struct io_worker *closer;   /* these three are for warm_close_later; NULL: none */
+    struct link close_task;
+    int closing_fd;
 };
 
 /* True if the server rather refuses to stop or to start than gives up data that only the keys file has. That holds
@@ -45,6 +48,10 @@ bool warm_is_pending(const struct server *server);
 /* Deletes the keys file durably, if it exists. */
 enum err warm_delete(const struct server *server) ATTR_MUST_USE;
 
+/* Takes the descriptor of the deleted keys file, and closes it on another thread. Freeing the file's pages and blocks
+ * takes a quarter as long as loading it. */
+void warm_close_later(struct server *server, int fd);
+
 /* Logs that the keys file is not used, and why. */
 void warm_log_discarded(const struct server *server, const char *why);
 
@@ -62,3 +69,6 @@ struct keys_file_context warm__context(const struct server *server, const char *
 
 /* Returns why the path of the keys file is not this server's to write, or NULL. */
 const char *warm__check_path(const struct server *server);
+
+/* Waits until the file of warm_close_later no longer takes space. */
+void warm__await_close(struct warm *warm);

@@ -239,6 +239,7 @@ static void warm_run_save(struct warm_run *run) {
 
 static void *warm_main(void *ctx) {
     struct warm_run *run = ctx;
+    warm__await_close(run->server->warm);
     warm_run_save(run);
     sem_post(&run->ended);
     return NULL;
