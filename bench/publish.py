@@ -52,6 +52,7 @@ RUNS = {
     **{f"search_{part}": f"compare/search.py --only {part} {REDIS_ONLY}" for part in ("text", "knn", "groups")},
     "search_cluster": "compare/search.py --only cluster --server basalt --write",
     "miss_ratio": f"compare/miss_ratio.py {ALL} --requests 200000",
+    "warm_restart": f"compare/warm_restart.py {REDIS_ONLY}",
     **{f"flash_{part}": f"compare/flash.py --only {part} --write --rounds 9" for part in ("memory", "reads", "fill", "overwrites", "restart")},
     "flash_misses": "compare/flash.py --only misses --write --trace {traces}",
     "flash_instructions": "compare/flash.py --only instructions --write",

@@ -290,6 +290,10 @@ def block_eviction():
     return comparison("Misses, %", rows)
 
 
+def block_warm_restart():
+    return comparison("Planned restart", by_column("warm_restart", {row[0]: row[0] for row in data("warm_restart")["rows"]}))
+
+
 def flash_table(parts, columns):
     """Joins the tables of those parts that have been measured. `columns` maps the saved titles to those shown."""
     lines = []
