@@ -202,11 +202,11 @@ def page(groups):
 
 
 def fields_in_use():
-    """Returns the config fields that the code reads. Within core/config only config_set.c counts."""
+    """Returns the config fields that the code reads. Within core/config only config.c and config_set.c count."""
     used = set()
     for directory in CODE_DIRECTORIES:
         for path in (ROOT / directory).rglob("*.[ch]"):
-            if path.is_relative_to(ROOT / "core/config") and path.name != "config_set.c":
+            if path.is_relative_to(ROOT / "core/config") and path.name not in ("config.c", "config_set.c"):
                 continue
             text = path.read_text()
             used.update(re.findall(r"\bconfig_\w+\((?:[^()]|\([^()]*\))*\)\s*->(\w+)", text))

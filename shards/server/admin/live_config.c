@@ -19,7 +19,6 @@
 #include "core/config/sections/process.h"
 #include "core/os/process.h"
 #include "shards/runtime/server.h"
-#include "shards/storage/recovery/warm.h"
 
 #include <errno.h>
 #include <inttypes.h>
@@ -76,9 +75,7 @@ static bool apply_maxclients(struct server *server, const struct config *config,
 
 static bool apply_dir(struct server *server, const struct config *config, struct buf *error_out) {
     enum err e = io_fs_chdir(server->fs, config_process(config)->dir);
-    if (e == ERR_OK)
-        warm_follow_dir(server);
-    else
+    if (e != ERR_OK)
         buf_printf(error_out, "%s", err_text(e));
     return e == ERR_OK;
 }

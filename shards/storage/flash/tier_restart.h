@@ -17,7 +17,7 @@ struct tier_file_options;
 struct tier_restart;
 
 struct tier_restart_context {
-    /* Called by tier_open when the flash file is locked and still unchanged. Returns false, with the reason in `why`, to
+    /* Called by tier_open when the flash file is locked and unchanged. Returns false, with the reason in `why`, to
      * refuse the start. Otherwise tier_restart_try or tier_restart_discard must have succeeded. `restart` lives as long
      * as the tier. */
     bool (*choose)(struct server *server, struct tier_restart *restart, char *why, size_t why_size);

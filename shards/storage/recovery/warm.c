@@ -14,6 +14,7 @@
 #include "core/config/sections/aof.h"
 #include "core/config/sections/flash.h"
 #include "core/config/sections/memory.h"
+#include "core/config/sections/process.h"
 #include "core/config/sections/snapshots.h"
 #include "core/io/io_worker.h"
 #include "core/os/runtime_file.h"
@@ -108,7 +109,8 @@ static bool warm_is_shared(const struct server *server) {
 
 void warm_follow_dir(struct server *server) {
     struct warm *warm = server->warm;
-    if (warm == NULL || warm->lock < 0 || io_fs_check_name(server->fs, ".", warm->lock) == ERR_OK)
+    if (warm == NULL || warm->lock < 0 || strcmp(warm->dir, config_process(server->config)->dir) == 0 ||
+        io_fs_check_name(server->fs, ".", warm->lock) == ERR_OK)
         return;
     io_fs_close(server->fs, warm->lock);
     warm->lock = -1;
@@ -117,7 +119,7 @@ void warm_follow_dir(struct server *server) {
 
 /* The next start may have the old `dir` again, and would miss a file in the new one (I1). */
 const char *warm__check_path(const struct server *server) {
-    if (server->warm->tier != NULL) /* its directory is fixed and locked */
+    if (server->warm->tier != NULL) /* flash-dir is fixed and locked */
         return NULL;
     if (server->warm->has_left_dir)
         return "dir has changed since the start";
@@ -273,6 +275,7 @@ bool warm_open(struct server *server, const char *node_id) {
         return true;
     struct warm *warm = server->warm = mem_zalloc(sizeof *warm);
     warm->node_id = node_id;
+    warm->dir = mem_dup_text(bytes_cstr(config_process(server->config)->dir));
     warm_set_path(server, NULL);
     if (io_fs_open(server->fs, ".", O_RDONLY | O_DIRECTORY, 0, &warm->lock) != ERR_OK)
         warm->lock = -1;
@@ -294,6 +297,7 @@ void warm_close(struct server *server) {
         io_fs_close(server->fs, warm->lock);
     mem_free(warm->path);
     mem_free(warm->temporary);
+    mem_free(warm->dir);
     mem_free(warm);
 }
 

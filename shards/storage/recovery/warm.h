@@ -19,6 +19,7 @@ struct server;
 struct warm {
     struct tier_restart *tier;  /* NULL without a flash tier */
     char *path, *temporary;     /* of the keys file */
+    char *dir;                  /* the directive at the start */
     int lock;                   /* the directory of the start, or -1 */
     bool has_left_dir;          /* CONFIG SET has chosen another one */
     bool is_pending;            /* from warm_open until warm_finish, if the start is warm */
@@ -39,7 +40,7 @@ bool warm_guards_data(const struct config *config);
 bool warm_open(struct server *server, const char *node_id);
 void warm_close(struct server *server);
 
-/* Releases the directory of the start if it is no longer the working directory. Call it after CONFIG SET dir. */
+/* Releases the directory of the start if it is no longer the working directory. Call it after CONFIG SET. */
 void warm_follow_dir(struct server *server);
 
 /* True if this start has yet to load the keys file. */
