@@ -314,7 +314,9 @@ def test_a_hung_read_fails_but_evicts_nothing(start):
     store(client, BAD)
     fail(client, "read", "hang")
     assert client("GET", BAD) == "IOERR the flash device is not responding"
-    assert info(client, "health_status") == "flash-stalled" and client("SHUTDOWN", "SAVE").code == client("SHUTDOWN").code == "ERR"
+    assert info(client, "health_status") == "flash-stalled" and client("SHUTDOWN", "SAVE").code == "ERR"
+    assert client("CONFIG", "SET", "maxmemory-policy", "noeviction") == "OK" and client("SHUTDOWN").code == "ERR"  # a cache would exit
+    assert client("CONFIG", "SET", "maxmemory-policy", "allkeys-lru") == "OK"
     fail(client, "read", "off")
     wait_until(lambda: client("PING") == "PONG" and client("GET", BAD) == value(BAD))
 
