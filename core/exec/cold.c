@@ -25,7 +25,7 @@ ATTR_LINK_INLINE bool cold_needs_values(const struct command *command, int argc,
         return argc > 3 && command_has(command, TRAIT_TTL_OPTION) && cold_has_reading_option(argc, argv);
     /* To the command of a type that stays in RAM, a stub is a key of the wrong type. */
     if (command_has_type(command))
-        return data_type_get((enum value_type)command->group)->value->movable_bytes_max != 0;
+        return data_type_get((enum value_type)command->group)->value->is_movable;
     return command->group != GROUP_PUBSUB;
 }
 
@@ -61,6 +61,7 @@ void cold_promote(struct cold_key *key) {
     struct entry *value = cold_take(key);
     hash_share(value, key->engine->hash_names);
     keyspace_tier_exchange(key->ks, key->hash, key->entry, value);
+    entry_free(key->entry);
     key->entry = value;
 }
 

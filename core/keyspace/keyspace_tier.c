@@ -32,9 +32,8 @@ static inline struct size_place place_of(const struct keyspace_tier *tier, const
     if (e == NULL || shape.location != 0 ||
         shape.bytes < ENTRY_HEADER_BYTES + e->key_len + tier->value_bytes_min)
         return (struct size_place){KEYSPACE_PLAIN, shape.bytes};
-    bool is_movable =
-        !shape.has_field_ttls && e->key_len < ENTRY_KEY_WIDE &&
-        shape.bytes <= MIN_OF(tier->entry_bytes_max, data_type_get(entry_type(e))->value->movable_bytes_max);
+    bool is_movable = !shape.has_field_ttls && e->key_len <= KEYSPACE_TIER_KEY_BYTES_MAX &&
+                      shape.bytes <= tier->entry_bytes_max && data_type_get(entry_type(e))->value->is_movable;
     return (struct size_place){is_movable ? KEYSPACE_MOVABLE : KEYSPACE_FIXED, shape.bytes};
 }
 
@@ -145,5 +144,4 @@ void keyspace_tier_exchange(struct keyspace *ks, uint64_t hash, struct entry *ol
     keyspace_tier__replace(ks, old, now);
     subtable_replace(&handle.subtable, pos, now);
     prefetch_cache_invalidate(ks->prefetched, old);
-    entry_free(old);
 }

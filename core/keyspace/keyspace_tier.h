@@ -7,6 +7,8 @@
 
 #include "core/keyspace/keyspace.h"
 
+enum { KEYSPACE_TIER_KEY_BYTES_MAX = 8 << 10 }; /* the value of a longer key is not movable */
+
 /* Constant while any keyspace uses it. */
 struct keyspace_tier {
     size_t value_bytes_min; /* an entry with less than this besides its key and header is not movable */
@@ -31,6 +33,6 @@ static inline size_t keyspace_tier_cold_bytes(const struct keyspace_tier *tier, 
     return entry_is_stub(e) ? tier->cold_bytes(entry_location(e)) : 0;
 }
 
-/* Replaces a movable entry with its stub, or a stub with its entry. Takes `now`, and frees `old`. This is no change of
+/* Replaces a movable entry with its stub, or a stub with its entry. Takes `now`, and gives `old`. This is no change of
  * the key, but an active snapshot saves the value before it leaves RAM. */
 void keyspace_tier_exchange(struct keyspace *ks, uint64_t hash, struct entry *old, struct entry *now);

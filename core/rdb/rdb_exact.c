@@ -17,19 +17,16 @@ static bool exact_keeps_encoding(const struct entry *e) {
     return entry_payload(e) == ENTRY_INLINE && !(e->meta & ENTRY_META_RAW) && !str_int(e, &number);
 }
 
-bool rdb_exact_save(const struct entry *e, struct buf *out) {
+bool rdb_exact_begin(struct rdb_saver *saver, const struct entry *e, struct buf *out) {
     struct rdb_writer w;
-    struct rdb_saver saver;
     if (!exact_keeps_encoding(e))
         return false;
     rdb_writer_init(&w, out, false);
-    rdb_saver_begin(&saver, e, RDB_TARGET_BASALT);
-    rdb_writer_byte(&w, saver.type);
+    rdb_saver_begin(saver, e, RDB_TARGET_BASALT);
+    rdb_writer_byte(&w, saver->type);
     if (exact_is_table(e)) {
         rdb_writer_length(&w, packed_table_seed(entry_object(e)));
         rdb_writer_length(&w, packed_table_node_count(entry_object(e)));
-    }
-    while (!rdb_saver_step(&saver, &w, SIZE_MAX)) {
     }
     return true;
 }
@@ -44,19 +41,17 @@ static void exact_force_encoding(struct rdb_rules *rules, uint8_t encoding) {
     rules->hash.fields_max = rules->hash.string_bytes_max = encoding != HASH_TABLE ? ANY : 0;
 }
 
-struct entry *rdb_exact_load(const struct entry *stub, struct bytes form, struct rdb_rules rules,
+struct entry *rdb_exact_load(const struct entry *stub, struct rdb_reader *r, struct rdb_rules rules,
                              enum rdb_loaded *result_out) {
-    struct rdb_reader r;
     struct rdb_load how = {.key = entry_key(stub), .expire_ms = entry_expire_ms(stub), .rules = &rules};
     uint64_t node_count = 0;
-    rdb_reader_init(&r, form);
-    unsigned type = rdb_reader_byte(&r);
+    unsigned type = rdb_reader_byte(r);
     exact_force_encoding(&rules, entry_object_encoding(stub));
     if (exact_is_table(stub)) {
-        rules.set.seed = rules.hash.seed = rdb_reader_length(&r);
-        node_count = rdb_reader_length(&r);
+        rules.set.seed = rules.hash.seed = rdb_reader_length(r);
+        node_count = rdb_reader_length(r);
     }
-    struct entry *e = rdb_load_value(&r, type, &how, result_out);
+    struct entry *e = rdb_load_value(r, type, &how, result_out);
     if (e == NULL)
         return NULL;
     if (entry_type(e) != entry_type(stub) || entry_has_field_ttls(e)) {

@@ -15,11 +15,12 @@
 
 #include "core/rdb/rdb_value.h"
 
-/* Appends the exact form of a value without field TTLs. Returns false, and appends nothing, for a short string that
- * would get another encoding. */
-bool rdb_exact_save(const struct entry *e, struct buf *out) ATTR_MUST_USE;
+/* Appends the start of the exact form of a value without field TTLs. Calls of rdb_saver_step, with a writer that does
+ * not compress, append the rest. Returns false, and appends nothing, for a short string that would get another
+ * encoding. */
+bool rdb_exact_begin(struct rdb_saver *saver, const struct entry *e, struct buf *out) ATTR_MUST_USE;
 
-/* Gives the entry that `stub` stands for, or NULL with the reason in *result_out. Of `rules`, only the seeds and the
- * limits of lists apply. */
-struct entry *rdb_exact_load(const struct entry *stub, struct bytes form, struct rdb_rules rules,
+/* Gives the entry that `stub` stands for, or NULL with the reason in *result_out. `r` reads the exact form. Of `rules`,
+ * only the seeds and the limits of lists apply. */
+struct entry *rdb_exact_load(const struct entry *stub, struct rdb_reader *r, struct rdb_rules rules,
                              enum rdb_loaded *result_out);

@@ -30,7 +30,7 @@ struct entry_stub_fields entry_stub_split(const struct entry *stub) {
 
 static bool stub_is_valid(const struct entry *stub) {
     unsigned type = entry_type(stub);
-    if (type >= VALUE_TYPE_COUNT || data_type_get(entry_type(stub))->value->movable_bytes_max == 0 ||
+    if (type >= VALUE_TYPE_COUNT || !data_type_get(entry_type(stub))->value->is_movable ||
         entry_has_field_ttls(stub) || entry_key(stub).len >= ENTRY_KEY_WIDE)
         return false;
     return type < ENTRY_LENGTH_TYPES ? stub->val_len / ENTRY_LENGTH_CLASSES == type

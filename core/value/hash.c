@@ -445,7 +445,7 @@ const struct value_ops hash_value_ops = {
     .encoding_name = hash_object_encoding_name,
     .digest = hash_object_digest,
     .check = hash_object_check,
-    .movable_bytes_max = VALUE_MOVABLE_BYTES_MAX,
+    .is_movable = true,
 };
 
 /* ---- validation ---- */

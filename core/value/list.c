@@ -287,5 +287,5 @@ const struct value_ops list_value_ops = {
     .encoding_name = list_op_encoding_name,
     .digest = list_op_digest,
     .check = list_op_check,
-    .movable_bytes_max = VALUE_MOVABLE_BYTES_MAX,
+    .is_movable = true,
 };

@@ -594,7 +594,7 @@ const struct value_ops set_value_ops = {
     .encoding_name = op_encoding_name,
     .digest = op_digest,
     .check = op_check,
-    .movable_bytes_max = VALUE_MOVABLE_BYTES_MAX,
+    .is_movable = true,
 };
 
 /* ---- validation ---- */

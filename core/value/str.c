@@ -228,4 +228,4 @@ void str_prepare_write(struct entry *e, size_t offset, size_t len) {
 }
 
 /* A string is part of its entry, so it needs no functions. */
-const struct value_ops str_value_ops = {.movable_bytes_max = SIZE_MAX};
+const struct value_ops str_value_ops = {.is_movable = true};

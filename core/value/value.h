@@ -19,9 +19,6 @@ struct mem_defrag;
 /* Encodings are numbers below 8. This bit marks those with field TTLs or timed records; see value_ops.due_ms. */
 enum { VALUE_ENCODING_TTL = 4 };
 
-/* For value_ops.movable_bytes_max: decoding a collection of this size takes about half a millisecond. */
-enum { VALUE_MOVABLE_BYTES_MAX = 64 << 10 };
-
 enum { VALUE_PREFETCH_STAGES = 3 };
 
 /* State of a staged prefetch for one element. */
@@ -130,9 +127,9 @@ struct value_ops {
     /* Optional; for a type with linked keys. Call key_reindex after linking a value to another key. */
     const struct value_link_ops *links;
 
-    /* The largest entry_bytes of a value that may move to flash; 0 if the type stays in RAM. A value returns from its
-     * RDB form in one step. A type that moves has no terms, links or tasks that keep their key. */
-    size_t movable_bytes_max;
+    /* False if the values of the type always stay in RAM. A type that moves to flash has no terms, links or tasks that
+     * keep their key. */
+    bool is_movable;
 };
 
 enum { VALUE_PREFETCH_BATCH = 16 };

@@ -642,5 +642,5 @@ const struct value_ops zset_value_ops = {
     .encoding_name = zset_op_encoding_name,
     .digest = zset_op_digest,
     .check = zset_op_check,
-    .movable_bytes_max = VALUE_MOVABLE_BYTES_MAX,
+    .is_movable = true,
 };

@@ -28,38 +28,62 @@ _Static_assert(sizeof(struct record_header) == TIER_RECORD_HEADER_BYTES, "the st
 
 void tier_encoder_deinit(struct tier_encoder *encoder) {
     buf_deinit(&encoder->record);
-    buf_deinit(&encoder->packed);
+    buf_deinit(&encoder->form);
 }
 
-/* Compresses the record from offset `at` on, if that pays. Returns the size that this part had, or else 0. */
-static uint32_t record_compress(struct tier_encoder *encoder, size_t at) {
-    struct bytes plain = bytes_of(encoder->record.ptr + at, encoder->record.len - at);
+bool tier_encoder_begin(struct tier_encoder *encoder, const struct entry *e, int db) {
+    buf_clear(&encoder->form, RECORD_KEPT_BYTES);
+    encoder->form_at = encoder->taken_bytes = 0;
+    encoder->db = db;
+    encoder->is_saved = false;
+    return rdb_exact_begin(&encoder->saver, e, &encoder->form);
+}
+
+/* Takes the next bytes of the exact form. A step of the saver may give far more, if an element is large. */
+static struct bytes encoder_take(struct tier_encoder *encoder, size_t bytes) {
+    struct buf *form = &encoder->form;
+    struct rdb_writer w;
+    rdb_writer_init(&w, form, false);
+    if (encoder->form_at != 0 && form->len - encoder->form_at <= bytes) {
+        form->len -= encoder->form_at;
+        memmove(form->ptr, form->ptr + encoder->form_at, form->len);
+        encoder->form_at = 0;
+    }
+    while (!encoder->is_saved && form->len - encoder->form_at <= bytes)
+        encoder->is_saved = rdb_saver_step(&encoder->saver, &w, bytes);
+    struct bytes taken = bytes_of(form->ptr + encoder->form_at, MIN_OF(bytes, form->len - encoder->form_at));
+    encoder->form_at += taken.len;
+    encoder->taken_bytes += taken.len;
+    return taken;
+}
+
+/* Appends `plain` to the record in compressed form, or returns false if that does not pay. */
+static bool encoder_put_compressed(struct tier_encoder *encoder, struct bytes plain) {
     if (++encoder->incompressible > RECORD_INCOMPRESSIBLE_MAX &&
         encoder->incompressible % RECORD_TRY_EVERY != 0)
-        return 0;
-    buf_clear(&encoder->packed, RECORD_KEPT_BYTES);
-    char *packed = buf_room(&encoder->packed, plain.len);
+        return false;
+    char *packed = buf_room(&encoder->record, plain.len);
     size_t bytes = compress_lz4(plain, packed, plain.len - plain.len / RECORD_SAVING_DIVISOR);
-    if (bytes == 0)
-        return 0;
-    encoder->incompressible = 0;
-    encoder->record.len = at;
-    buf_put(&encoder->record, packed, bytes);
-    return (uint32_t)plain.len;
+    buf_commit(&encoder->record, bytes);
+    if (bytes != 0)
+        encoder->incompressible = 0;
+    return bytes != 0;
 }
 
-struct bytes tier_record_encode(struct tier_encoder *encoder, const struct entry *e, int db) {
+struct bytes tier_encoder_next(struct tier_encoder *encoder, size_t value_bytes) {
     static const char zeros[TIER_RECORD_HEADER_BYTES];
     struct buf *record = &encoder->record;
-    struct record_header header = {.db = (uint32_t)db, .key_bytes = (uint32_t)entry_key(e).len};
+    struct bytes key = entry_key(encoder->saver.entry), plain = encoder_take(encoder, value_bytes);
+    struct record_header header = {.db = (uint32_t)encoder->db, .key_bytes = (uint32_t)key.len};
+    must(plain.len != 0);
     buf_clear(record, RECORD_KEPT_BYTES);
     buf_put(record, zeros, sizeof header);
-    buf_put_bytes(record, entry_key(e));
-    size_t value_at = record->len;
-    if (!rdb_exact_save(e, record))
-        return BYTES_NONE;
-    header.plain_bytes = record_compress(encoder, value_at);
-    header.value_bytes = (uint32_t)(record->len - value_at);
+    buf_put_bytes(record, key);
+    if (encoder_put_compressed(encoder, plain))
+        header.plain_bytes = (uint32_t)plain.len;
+    else
+        buf_put_bytes(record, plain);
+    header.value_bytes = (uint32_t)(record->len - sizeof header - key.len);
     memcpy(record->ptr, &header, sizeof header);
     buf_put(record, zeros, tier_round_up(record->len, TIER_UNIT_BYTES) - record->len);
     return buf_bytes(record);
@@ -89,8 +113,15 @@ bool tier_record_parse(struct bytes whole, uint64_t seed, struct tier_record *re
     if (h.checksum != tier_record_digest(whole, seed) || h.db > INT32_MAX)
         return false;
     const char *key = whole.ptr + sizeof h;
-    *record_out = (struct tier_record){
-        whole, {key, h.key_bytes}, {key + h.key_bytes, h.value_bytes}, h.plain_bytes, (int)h.db};
+    *record_out = (struct tier_record){whole,         {key, h.key_bytes}, {key + h.key_bytes, h.value_bytes},
+                                       h.plain_bytes, (int)h.db,          NULL};
+    return true;
+}
+
+bool tier_record_expand(const struct tier_record *record, char *to) {
+    if (record->plain_bytes != 0)
+        return compress_lz4_expand(record->value, to, record->plain_bytes);
+    memcpy(to, record->value.ptr, record->value.len);
     return true;
 }
 
@@ -105,14 +136,16 @@ struct entry *tier_record_decode(const struct tier_record *record, const struct 
     *result_out = RDB_LOAD_CORRUPT;
     if (!bytes_equal(record->key, entry_key(stub)))
         return NULL;
-    if (record->plain_bytes == 0)
-        return rdb_exact_load(stub, record->value, rules, result_out);
+    struct rdb_reader r;
     struct entry *e = NULL;
-    char *plain = mem_try_alloc(record->plain_bytes);
-    if (plain == NULL)
+    char *plain = NULL;
+    if (record->plain_bytes != 0 && (plain = mem_try_alloc(record->plain_bytes)) == NULL) {
         *result_out = RDB_LOAD_NO_MEMORY;
-    else if (compress_lz4_expand(record->value, plain, record->plain_bytes))
-        e = rdb_exact_load(stub, bytes_of(plain, record->plain_bytes), rules, result_out);
+    } else if (plain == NULL || tier_record_expand(record, plain)) {
+        rdb_reader_init(&r, plain != NULL ? bytes_of(plain, record->plain_bytes) : record->value);
+        r.meter = record->meter;
+        e = rdb_exact_load(stub, &r, rules, result_out);
+    }
     mem_free(plain);
     return e;
 }

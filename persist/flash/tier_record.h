@@ -1,4 +1,4 @@
-/* tier_record.h: one value in the flash file. Integers are little endian.
+/* tier_record.h: one value in the flash file, or one piece of a large value. Integers are little endian.
  *
  *   offset  bytes  field
  *        0      8  checksum     XXH3 of all that follows, seeded with tier_file_seed
@@ -8,6 +8,7 @@
  *       20      4  key_bytes
  *       24         key, value (core/rdb/rdb_exact.h), and zeros up to a multiple of 8 bytes
  *
+ * The pieces of a large value have the same key, and consecutive parts of the value. Each is compressed on its own.
  * The expiry is only in the stub, so EXPIRE needs no write. The functions use no shared state. */
 #pragma once
 
@@ -31,19 +32,34 @@ struct tier_record {
     struct bytes whole, key, value;
     uint32_t plain_bytes;
     int db;
+    struct rdb_meter *meter; /* optional; tier_record_decode charges it, and fails when it ends */
 };
 
-/* Zero it to begin. */
+/* Turns values into records. Zero it to begin. */
 struct tier_encoder {
-    struct buf record, packed;
-    unsigned incompressible; /* values since the last one that compression has shrunk */
+    struct rdb_saver saver;
+    struct buf form, record;
+    size_t form_at;       /* `form` is in no record from here on */
+    uint64_t taken_bytes; /* of the value, by all records so far */
+    int db;
+    bool is_saved;           /* the saver has ended */
+    unsigned incompressible; /* records since the last one that compression has shrunk */
 };
 
 void tier_encoder_deinit(struct tier_encoder *encoder);
 
-/* Returns the record of an entry, without its checksum. It is borrowed until the next call. Returns BYTES_NONE if the
- * value has no exact form. */
-struct bytes tier_record_encode(struct tier_encoder *encoder, const struct entry *e, int db);
+/* Begins with an entry, which must not change before the last tier_encoder_next. Returns false if its value has no
+ * exact form. */
+bool tier_encoder_begin(struct tier_encoder *encoder, const struct entry *e, int db) ATTR_MUST_USE;
+
+/* Returns the next record, without its checksum. It is borrowed until the next call. Before compression, it has
+ * `value_bytes` of the value, unless it is the last one. */
+struct bytes tier_encoder_next(struct tier_encoder *encoder, size_t value_bytes);
+
+/* True once the records have the whole value. */
+static inline bool tier_encoder_is_done(const struct tier_encoder *encoder) {
+    return encoder->is_saved && encoder->form_at == encoder->form.len;
+}
 
 /* A hash of all of a record but its checksum. */
 uint64_t tier_record_digest(struct bytes whole, uint64_t seed);
@@ -56,6 +72,14 @@ uint64_t tier_record_bytes(const char *header);
 
 /* Returns false unless `whole` is exactly one record with a valid checksum. */
 bool tier_record_parse(struct bytes whole, uint64_t seed, struct tier_record *record_out) ATTR_MUST_USE;
+
+/* The size of the record's value without compression. */
+static inline size_t tier_record_plain_bytes(const struct tier_record *record) {
+    return record->plain_bytes != 0 ? record->plain_bytes : record->value.len;
+}
+
+/* Writes those bytes to `to`. Returns false if the record is corrupt. */
+bool tier_record_expand(const struct tier_record *record, char *to) ATTR_MUST_USE;
 
 /* Gives the entry that `stub` stands for. Returns NULL, with the reason in *result_out, if the record is not one of
  * that key or memory is lacking. */

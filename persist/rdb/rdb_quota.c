@@ -14,8 +14,7 @@
 enum { QUOTA_KEY_BYTES = 1024 }; /* assumed for the key and the header of an entry */
 
 static bool quota_is_movable(const struct rdb_quota *quota, enum value_type type, uint64_t bytes) {
-    size_t entry_bytes_max = MIN_OF(quota->movable_bytes_max, data_type_get(type)->value->movable_bytes_max);
-    return bytes < entry_bytes_max && entry_bytes_max - bytes >= QUOTA_KEY_BYTES;
+    return data_type_get(type)->value->is_movable && bytes + QUOTA_KEY_BYTES <= quota->movable_bytes_max;
 }
 
 static bool quota_admit(void *ctx, enum value_type type, uint64_t bytes) {

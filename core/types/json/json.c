@@ -64,5 +64,5 @@ const struct value_ops json_value_ops = {
     .dup = ops_dup,
     .cow = ops_cow,
     .check = ops_check,
-    .movable_bytes_max = VALUE_MOVABLE_BYTES_MAX,
+    .is_movable = true,
 };

@@ -8,8 +8,10 @@
 #include "shards/runtime/cycles.h"
 #include "shards/runtime/server.h"
 #include "shards/storage/flash/tier_collect.h"
+#include "shards/storage/flash/tier_decode.h"
 #include "shards/storage/flash/tier_fetch.h"
 #include "shards/storage/flash/tier_health.h"
+#include "shards/storage/flash/tier_large.h"
 #include "shards/storage/flash/tier_promoted.h"
 #include "shards/storage/flash/tier_read.h"
 #include "shards/storage/flash/tier_restart.h"
@@ -21,7 +23,7 @@
 enum {
     TIER_SLACK_DIVISOR =
         32, /* a shard publishes its live bytes when they change by this fraction of a region */
-    TIER_RECORD_OVERHEAD_BYTES = 64, /* a string's record exceeds its entry by less than this */
+    TIER_VALUE_DIVISOR = 2, /* a value that would take more than this fraction of the file stays in RAM */
 };
 
 /* ---- live bytes ---- */
@@ -33,18 +35,35 @@ static void tier_publish_live_bytes(struct tier *tier) {
         atomic_fetch_add_explicit(&tier->file->live_bytes, change, memory_order_relaxed);
 }
 
+static void tier_use_record(const struct tier *tier, uint64_t location, bool is_live) {
+    struct tier_region *region = tier__region(tier, location);
+    if (is_live) {
+        tier_file_retain(region, tier_location_bytes(location));
+        tier_file_add_holder(region, tier->shard->index);
+    } else {
+        tier_file_release(tier->file, region, tier_location_bytes(location));
+    }
+}
+
+ATTR_NOINLINE static void tier_use_pieces(const struct tier *tier, uint64_t location, bool is_live) {
+    struct tier_split *split = tier_split_find(tier->file, location);
+    for (uint32_t i = 0; i < split->head.piece_count; i++)
+        tier_use_record(tier, split->pieces[i].location, is_live); /* I2 of tier_split.h */
+    if (is_live)
+        tier_split_retain(split, 1);
+    else
+        tier_split_release(tier->file, split, 1);
+}
+
 static void tier_on_stub(struct keyspace_tier *observer, uint64_t location, bool has_entered) {
     struct tier *tier = CONTAINER_OF(observer, struct tier, cold.keyspace);
-    struct tier_region *region = tier__region(tier, location);
     size_t bytes = tier_location_bytes(location);
     if (UNLIKELY(tier->health.unreadable.count != 0))
         tier_health__note_stub(tier, location, has_entered);
-    if (has_entered) {
-        tier_file_retain(region, bytes);
-        tier_file_add_holder(region, tier->shard->index);
-    } else {
-        tier_file_release(tier->file, region, bytes);
-    }
+    if (tier_location_is_split(location))
+        tier_use_pieces(tier, location, has_entered);
+    else
+        tier_use_record(tier, location, has_entered);
     int64_t change = has_entered ? (int64_t)bytes : -(int64_t)bytes,
             slack = tier->file->region_bytes / TIER_SLACK_DIVISOR;
     change += atomic_fetch_add_explicit(&tier->unpublished_bytes, change, memory_order_relaxed);
@@ -67,7 +86,8 @@ static void tier_init(struct shard *shard, struct tier_file *file) {
     tier->cold.ops = &tier_fetch__ops;
     tier->cold.keyspace = (struct keyspace_tier){
         .value_bytes_min = spills_all ? 0 : config_flash(config)->flash_min_value_size,
-        .entry_bytes_max = file->record_bytes_max - TIER_RECORD_OVERHEAD_BYTES,
+        .entry_bytes_max =
+            MIN_OF(config_flash(config)->flash_size, TIER_SPLIT_BYTES_MAX) / TIER_VALUE_DIVISOR,
         .cold_bytes = tier_location_bytes,
         .on_stub = tier_on_stub,
         .on_movable = spills_all ? tier_spill__note_change : NULL,
@@ -106,9 +126,8 @@ bool tier_open(struct server *server, const struct tier_restart_context *context
     for (unsigned i = 0; i < server->shard_count; i++)
         tier_init(server->shards[i], file);
     logger_log(&server->logger, LOGLEVEL_NOTICE,
-               "Cold values move to %s/" TIER_FILE_NAME
-               ", which holds %lld MiB of them. Values over %u KiB stay in RAM",
-               options.dir, (long long)file->capacity_bytes >> 20, file->record_bytes_max >> 10);
+               "Cold values move to %s/" TIER_FILE_NAME ", which holds %lld MiB of them", options.dir,
+               (long long)file->capacity_bytes >> 20);
     return true;
 }
 
@@ -120,6 +139,7 @@ void tier_deinit(struct shard *shard) {
     tier_health__deinit(tier);
     tier_fetch__deinit(tier);
     tier_read__deinit(tier);
+    tier_decode__trim(tier);
     tier_write__deinit(tier);
     tier_encoder_deinit(&tier->spill.encoder);
     DYNARRAY_DEINIT(&tier->spill.changed);
@@ -156,6 +176,7 @@ void tier__run_background(struct tier *tier) {
     if (tier->has_progress) {
         tier->has_progress = false;
         tier_collect__wake(tier);
+        tier_large__wake(tier);
         if (tier->snapshot != NULL)
             tier_snapshot__wake(tier->snapshot);
     }
@@ -190,6 +211,7 @@ void tier_tick(struct shard *shard) {
     tier_write__tick(tier);
     tier_spill__tick(tier);
     tier_promoted__tick(tier);
+    tier_decode__trim(tier);
     tier->has_progress = true;
 }
 
@@ -200,7 +222,7 @@ int64_t tier_due_ms(const struct shard *shard) {
         return DUE_NEVER;
     bool has_io = tier->write.in_flight != 0 || !link_is_empty(&tier->write.queue) ||
                   !link_is_empty(&tier->write.failed) || !link_is_empty(&tier->read.in_flight) ||
-                  !link_is_empty(&tier->collections) || tier->snapshot != NULL;
+                  !link_is_empty(&tier->collections) || tier->snapshot != NULL || tier->large.move != NULL;
     bool is_waiting = tier->spill.holds_gate || tier->spill.refused_count != 0 ||
                       tier->spill.unreachable_bytes != 0 || tier->spill.changed.count != 0 ||
                       !link_is_empty(&tier->fetch.held);
@@ -221,6 +243,7 @@ void tier_attach_engine(struct shard *shard, struct engine *engine) {
 void tier_detach_engines(struct shard *shard) {
     if (shard->tier == NULL)
         return;
+    tier_large__cancel(shard->tier);
     tier_fetch__drop_copies(shard->tier);
     shard->tier->engines.count = 1;
 }
@@ -238,6 +261,7 @@ enum err tier_pause(struct shard *shard) {
     if (tier == NULL)
         return ERR_OK;
     tier->is_paused = tier->has_progress = true;
+    tier_large__cancel(tier);
     tier_promoted__clear(tier);
     tier_write__flush(tier);
     SHARD_WAIT_UNTIL(shard, link_is_empty(&tier->write.blocks) || tier_write_error(tier) != ERR_OK);
@@ -260,8 +284,8 @@ void tier_stop(struct shard *shard) {
 bool tier_is_drained(const struct shard *shard) {
     const struct tier *tier = shard->tier;
     return tier == NULL || (tier->write.in_flight == 0 && link_is_empty(&tier->read.in_flight) &&
-                            !tier_read__has_work(tier) && link_is_empty(&tier->fetch.held) &&
-                            link_is_empty(&tier->fetch.postponed));
+                            !tier_read__has_work(tier) && tier->decode.count == 0 &&
+                            link_is_empty(&tier->fetch.held) && link_is_empty(&tier->fetch.postponed));
 }
 
 void tier_drain(struct shard *shard) {

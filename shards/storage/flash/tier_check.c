@@ -8,7 +8,9 @@
 
 struct check_sums {
     const struct tier *tier;
-    uint64_t *uses;                /* by region, over all shards so far */
+    uint64_t *uses;       /* by region, over all shards so far */
+    uint64_t *piece_pins; /* by region; `uses` lacks them */
+    size_t split_count;
     int64_t live_bytes;            /* over all shards so far */
     struct keyspace_totals totals; /* of this shard */
 };
@@ -19,7 +21,8 @@ static bool check_is_shard_idle(const struct tier *tier) {
             return false;
     return tier->snapshot == NULL && tier->engines.count == 1 && tier->shard->engine.dropped.count == 0 &&
            link_is_empty(&tier->fetch.decoded) && link_is_empty(&tier->read.in_flight) &&
-           !tier_read__has_work(tier) && tier->health.unreadable.count == 0;
+           !tier_read__has_work(tier) && tier->health.unreadable.count == 0 && tier->large.move == NULL &&
+           tier->decode.count == 0;
 }
 
 bool tier_check_is_idle(const struct server *server) {
@@ -29,6 +32,15 @@ bool tier_check_is_idle(const struct server *server) {
     return atomic_load(&server->shards[0]->tier->file->collections) == 0;
 }
 
+static void check_add_record(struct check_sums *sums, uint64_t location, uint64_t pins) {
+    const struct tier *tier = sums->tier;
+    const struct tier_region *region = tier__region(tier, location);
+    struct shard_set holders = tier_file_holders(region);
+    must(shard_set_has(&holders, tier->shard->index)); /* I3 */
+    sums->uses[region - tier->file->regions] += tier_location_bytes(location);
+    sums->piece_pins[region - tier->file->regions] += pins;
+}
+
 static void check_add_entry(void *ctx, struct entry *e, ATTR_UNUSED uint64_t hash) {
     struct check_sums *sums = ctx;
     const struct tier *tier = sums->tier;
@@ -36,10 +48,15 @@ static void check_add_entry(void *ctx, struct entry *e, ATTR_UNUSED uint64_t has
         sums->totals.classes[KEYSPACE_MOVABLE].bytes += entry_bytes(e);
     if (!entry_is_stub(e))
         return;
-    const struct tier_region *region = tier__region(tier, entry_location(e));
-    struct shard_set holders = tier_file_holders(region);
-    must(shard_set_has(&holders, tier->shard->index)); /* I3 */
-    sums->uses[region - tier->file->regions] += tier_location_bytes(entry_location(e));
+    if (tier_location_is_split(entry_location(e))) {
+        const struct tier_split *split = tier_split_find(tier->file, entry_location(e));
+        must(atomic_load(&split->use) == 1);
+        for (uint32_t i = 0; i < split->head.piece_count; i++)
+            check_add_record(sums, split->pieces[i].location, 1);
+        sums->split_count++;
+    } else {
+        check_add_record(sums, entry_location(e), 0);
+    }
     sums->live_bytes += (int64_t)tier_location_bytes(entry_location(e));
     sums->totals.stubs++;
 }
@@ -68,7 +85,8 @@ static void check_add_shard(struct check_sums *sums, const struct tier *tier) {
 
 void tier_check(const struct server *server) {
     const struct tier_file *file = server->shards[0]->tier->file;
-    struct check_sums sums = {.uses = mem_zalloc(file->region_count * sizeof *sums.uses)};
+    struct check_sums sums = {.uses = mem_zalloc(file->region_count * sizeof *sums.uses),
+                              .piece_pins = mem_zalloc(file->region_count * sizeof *sums.piece_pins)};
     unsigned free_count = 0;
     for (unsigned i = 0; i < server->shard_count; i++) {
         tier_promoted__clear(server->shards[i]->tier); /* for its pins */
@@ -78,7 +96,7 @@ void tier_check(const struct server *server) {
             sums.uses[spare - file->regions] += TIER_PIN;
     }
     for (uint32_t i = 0; i < file->region_count; i++) {
-        uint64_t use = atomic_load(&file->regions[i].use);
+        uint64_t use = atomic_load(&file->regions[i].use) - sums.piece_pins[i] * TIER_PIN;
         must(use % TIER_PIN == sums.uses[i] % TIER_PIN); /* live bytes */
         must(use / TIER_PIN == sums.uses[i] / TIER_PIN); /* pins */
         must(use / TIER_PIN == atomic_load(&file->regions[i].workers));
@@ -87,5 +105,7 @@ void tier_check(const struct server *server) {
     must(free_count == atomic_load(&file->free_count)); /* I2 */
     must(sums.live_bytes == atomic_load(&file->live_bytes));
     must(atomic_load(&file->large_read_bytes) == 0);
+    must(sums.split_count == file->splits.values.count); /* I1 of tier_split.h */
+    mem_free(sums.piece_pins);
     mem_free(sums.uses);
 }

@@ -65,7 +65,8 @@ static uint32_t collect_now_ms(const struct tier *tier) {
 
 /* ---- on a holder ---- */
 
-/* Finds the stub that points to the walk's record. Returns its engine, or NULL if the record is garbage here. */
+/* Finds the stub that points to the walk's record, or to the value of which that is a piece. Returns its engine, or
+ * NULL if the record is garbage here. */
 static struct engine *collect_find(const struct tier *tier, const struct tier_walk *walk,
                                    struct budget *budget, struct evict_victim *key_out) {
     *key_out = (struct evict_victim){.hash = keyhash_hash(walk->record.key, tier->shard->engine.hash_seed),
@@ -73,10 +74,13 @@ static struct engine *collect_find(const struct tier *tier, const struct tier_wa
     do {
         for (size_t i = 0; i < tier->engines.count; i++) {
             struct engine *engine = tier->engines.items[i];
+            const struct keyspace *ks = engine_find_db(engine, key_out->db);
+            struct entry *e = key_out->entry =
+                ks != NULL ? keyspace_find(ks, walk->record.key, key_out->hash) : NULL;
             budget_charge(budget, COLLECT_LOOKUP_WORK);
-            key_out->entry = tier__find_stub(engine_find_db(engine, key_out->db), walk->record.key,
-                                             key_out->hash, walk->location);
-            if (key_out->entry != NULL)
+            if (e != NULL && entry_is_stub(e) &&
+                (entry_location(e) == walk->location ||
+                 tier_split_find_piece(tier->file, entry_location(e), walk->location) != NULL))
                 return engine;
         }
     } while ((key_out->db = tier_file_next_db(tier->file, key_out->db)) != walk->record.db);
@@ -107,10 +111,16 @@ static bool collect_record(struct tier *tier, struct collection *c, struct budge
     uint64_t location = tier_write__append(tier, TIER_STREAM_SURVIVORS, walk->record.whole);
     if (location == 0)
         return false;
-    entry_set_location(key.entry, location);
-    tier->cold.keyspace.on_stub(&tier->cold.keyspace, location, true);
-    tier->cold.keyspace.on_stub(&tier->cold.keyspace, walk->location, false);
-    tier_fetch__note_move(tier, walk->location, location);
+    struct tier_piece *piece = tier_split_find_piece(tier->file, entry_location(key.entry), walk->location);
+    tier__set_live(tier, location, true);
+    if (piece != NULL) { /* I1 and I3 of tier_split.h */
+        tier__pin(tier, piece->location = location);
+        tier__unpin(tier, walk->location);
+    } else {
+        entry_set_location(key.entry, location);
+        tier_fetch__note_move(tier, walk->location, location);
+    }
+    tier__set_live(tier, walk->location, false);
     return true;
 }
 

@@ -407,9 +407,11 @@ static void ops_trim(struct cold_tier *cold) {
 }
 
 static bool ops_note_hit(struct cold_tier *cold, const struct entry *stub, enum cold_use use) {
-    const struct tier_read *read = value_find(tier_of(cold), entry_location(stub))->read;
+    const struct fetched_value *value = value_find(tier_of(cold), entry_location(stub));
+    const struct tier_read *read = value->read;
     bool has_record = read != NULL && read->is_done && read->result == ERR_OK;
-    return tier_promoted__note_hit(tier_of(cold), stub, has_record ? &read->record : NULL, use);
+    return tier_promoted__note_hit(tier_of(cold), stub, has_record ? &read->record : NULL, use,
+                                   entry_bytes(value->copy));
 }
 
 static void ops_pin(struct cold_tier *cold, uint64_t location, bool is_pinned) {

@@ -21,7 +21,7 @@ enum {
     /* A small file gets smaller regions, because each shard keeps about four of them open or in reserve. */
     REGIONS_WANTED = 256,
     REGIONS_WANTED_PER_SHARD = 64,
-    /* Regions up to this size would keep common values in RAM if they were smaller, so they shrink only as needed. */
+    /* Regions up to this size would split common values if they were smaller, so they shrink only as needed. */
     REGION_BYTES_SMALL = 256 << 10,
     REGIONS_NEEDED_PER_SHARD = 16,
     FILE_BYTES_PER_SHARD_MIN = 1 << 20,
@@ -133,12 +133,19 @@ struct tier_file *tier_file_open(const struct tier_file_options *options, char *
     for (int db = 0; db < file->db_count; db++)
         atomic_init(&file->next_db[db], db);
     pthread_mutex_init(&file->swap_mutex, NULL);
+    pthread_mutex_init(&file->splits.mutex, NULL);
     return file;
 }
 
 void tier_file_close(struct tier_file *file) {
     io_fs_close(file->fs, file->fd);
     pthread_mutex_destroy(&file->swap_mutex);
+    pthread_mutex_destroy(&file->splits.mutex);
+    for (struct hashtable_node *n = hashtable_first(&file->splits.values), *next; n != NULL; n = next) {
+        next = hashtable_next(&file->splits.values, n);
+        mem_free(n); /* the start of a struct tier_split */
+    }
+    hashtable_deinit(&file->splits.values);
     mem_free(file->next_db);
     mem_free(file->regions);
     mem_free(file);

@@ -15,6 +15,7 @@
 #pragma once
 
 #include "core/base/shard_set.h"
+#include "core/ds/hashtable.h"
 #include "core/io/io.h"
 #include "persist/flash/tier_record.h"
 
@@ -36,12 +37,24 @@ static inline uint64_t tier_location(uint64_t offset, size_t bytes) {
     return offset / TIER_UNIT_BYTES << TIER_LENGTH_BITS | bytes / TIER_UNIT_BYTES;
 }
 
+/* The location of a *split* value (tier_split.h) is no range. Bit 63 is set, bits 32 to 62 are the size of all its
+ * records in TIER_UNIT_BYTES, and the rest is a serial number. */
+#define TIER_SPLIT_BIT       (UINT64_C(1) << 63)
+#define TIER_SPLIT_BYTES_MAX (UINT64_C(0x7fffffff) * TIER_UNIT_BYTES)
+
+static inline bool tier_location_is_split(uint64_t location) {
+    return UNLIKELY((location & TIER_SPLIT_BIT) != 0);
+}
+
 static inline uint64_t tier_location_offset(uint64_t location) {
+    dcheck(!tier_location_is_split(location));
     return (location >> TIER_LENGTH_BITS) * TIER_UNIT_BYTES;
 }
 
 static inline size_t tier_location_bytes(uint64_t location) {
-    return (location & ((1 << TIER_LENGTH_BITS) - 1)) * TIER_UNIT_BYTES;
+    return (tier_location_is_split(location) ? (location & ~TIER_SPLIT_BIT) >> 32
+                                             : location & ((1 << TIER_LENGTH_BITS) - 1)) *
+           TIER_UNIT_BYTES;
 }
 
 /* A hash for tables of locations. Different locations have different hashes. */
@@ -89,8 +102,14 @@ struct tier_file {
     _Atomic int *next_db;       /* see tier_file_next_db */
     pthread_mutex_t swap_mutex; /* for writing next_db */
 
+    struct { /* tier_split.c */
+        _Alignas(CACHE_LINE_BYTES) pthread_mutex_t mutex;
+        struct hashtable values; /* by location */
+        uint32_t serial;         /* of the newest */
+    } splits;
+
     /* These change only with a bad device (tier_health.c), and publish no other data. */
-    atomic_int faults[TIER_FAULT_COUNT];
+    _Alignas(CACHE_LINE_BYTES) atomic_int faults[TIER_FAULT_COUNT];
     _Atomic uint64_t losses_in_row;    /* calls of tier_health__admit_loss since a record was last read */
     atomic_bool has_failed_since_sync; /* a value was unreadable after the last full sync */
 

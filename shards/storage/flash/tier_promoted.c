@@ -24,14 +24,15 @@ enum {
     RECENT_COUNT_MAX = 1 << 20,
     SWEEP_BUCKETS = 2, /* I3 */
     SWEEP_BUCKETS_PER_TICK = 2048,
+    SWEEP_BUCKETS_FOR_STAYING = 64, /* per tick, so that a deleted value soon leaves promoted.staying_bytes */
 };
 
 struct promoted_value {
     struct hashtable_node node; /* with the hash of the key */
     uint64_t location;          /* I1; 0: released */
-    uint64_t digest;
+    uint64_t digest;            /* 0 for a split value, whose pieces have their own */
     int db;
-    bool is_changing;
+    size_t staying_bytes; /* counted in promoted.staying_bytes; 0 unless TIER_PAST_STAYING */
 };
 
 /* Records a use, and returns true if there was one with this hash a short time ago. An earlier use sometimes
@@ -73,9 +74,15 @@ static void promoted_release(const struct tier *tier, struct promoted_value *val
     value->location = 0;
 }
 
+static void promoted_set_staying(struct tier *tier, struct promoted_value *value, size_t bytes) {
+    tier->promoted.staying_bytes += bytes - value->staying_bytes;
+    value->staying_bytes = bytes;
+}
+
 static bool promoted_free(void *ctx, struct hashtable_node *node) {
     struct tier *tier = ctx;
     promoted_release(tier, promoted_of(node));
+    promoted_set_staying(tier, promoted_of(node), 0);
     mem_free(promoted_of(node));
     return true;
 }
@@ -90,7 +97,7 @@ static void promoted_forget(struct tier *tier, struct promoted_value *value) {
 
 static bool promoted_is_needless(const struct tier *tier, const struct promoted_value *value) {
     const struct shard *shard = tier->shard;
-    return (value->location == 0 && !value->is_changing) ||
+    return (value->location == 0 && value->staying_bytes == 0) ||
            (!key_locks_has_queue(&shard->locks, value->node.hash) && /* it may be lent */
             keyspace_tier_find_movable(engine_find_db(&shard->engine, value->db), value->node.hash) == NULL);
 }
@@ -117,7 +124,7 @@ static uint64_t promoted_digest(const struct tier *tier, struct bytes record) {
 }
 
 bool tier_promoted__note_hit(struct tier *tier, const struct entry *stub, const struct tier_record *record,
-                             enum cold_use use) {
+                             enum cold_use use, size_t value_bytes) {
     struct engine *engine = &tier->shard->engine;
     bool is_write = use == COLD_WRITE || use == COLD_REPLAY;
     uint64_t location = entry_location(stub), hash = keyhash_hash(entry_key(stub), engine->hash_seed);
@@ -131,11 +138,11 @@ bool tier_promoted__note_hit(struct tier *tier, const struct entry *stub, const 
     promoted_sweep(tier, SWEEP_BUCKETS, false); /* I3 */
     promoted_forget(tier, promoted_find(tier, record->db, hash));
     struct promoted_value *value = mem_alloc(sizeof *value);
-    *value = (struct promoted_value){.node.hash = hash,
-                                     .location = location,
-                                     .digest = promoted_digest(tier, record->whole),
-                                     .db = record->db,
-                                     .is_changing = is_write && is_recent};
+    *value = (struct promoted_value){.node.hash = hash, .location = location, .db = record->db};
+    if (!tier_location_is_split(location))
+        value->digest = promoted_digest(tier, record->whole);
+    if ((is_write && is_recent) || (entry_type(stub) != VALUE_STRING && value_bytes > TIER_STEP_BYTES))
+        promoted_set_staying(tier, value, value_bytes);
     tier__pin(tier, location); /* I1 */
     hashtable_add(&tier->promoted.values, &value->node);
     return is_promoted;
@@ -154,17 +161,35 @@ uint64_t tier_promoted__take_record(struct tier *tier, const struct evict_victim
     return location;
 }
 
-enum tier_past tier_promoted__past(const struct tier *tier, int db, const struct entry *e) {
+uint64_t tier_promoted__take_split(struct tier *tier, const struct evict_victim *victim) {
+    struct promoted_value *value = promoted_find(tier, victim->db, victim->hash);
+    uint64_t location = 0;
+    if (value != NULL && tier_location_is_split(value->location)) {
+        location = value->location;
+        value->location = 0;
+    }
+    return location;
+}
+
+void tier_promoted__forget(struct tier *tier, const struct evict_victim *victim) {
+    promoted_forget(tier, promoted_find(tier, victim->db, victim->hash));
+}
+
+enum tier_past tier_promoted__past(struct tier *tier, int db, const struct entry *e) {
     if (tier->promoted.values.count == 0)
         return TIER_PAST_NONE;
-    const struct promoted_value *value =
+    struct promoted_value *value =
         promoted_find(tier, db, keyhash_hash(entry_key(e), tier->shard->engine.hash_seed));
-    return value == NULL ? TIER_PAST_NONE : value->is_changing ? TIER_PAST_CHANGING : TIER_PAST_PROMOTED;
+    if (value == NULL || value->staying_bytes == 0)
+        return value == NULL ? TIER_PAST_NONE : TIER_PAST_PROMOTED;
+    promoted_set_staying(tier, value, entry_bytes(e));
+    return TIER_PAST_STAYING;
 }
 
 void tier_promoted__release(struct tier *tier, int db, uint64_t hash, uint64_t location) {
     struct promoted_value *value = promoted_find(tier, db, hash);
-    if (value != NULL && value->location == location)
+    if (value != NULL &&
+        (value->location == location || tier_split_find_piece(tier->file, value->location, location) != NULL))
         promoted_release(tier, value);
 }
 
@@ -174,6 +199,8 @@ void tier_promoted__tick(struct tier *tier) {
     if (lacks_regions ||
         tier->promoted.values.count > tier->shard->engine.totals.classes[KEYSPACE_MOVABLE].count)
         promoted_sweep(tier, SWEEP_BUCKETS_PER_TICK, lacks_regions);
+    else if (tier->promoted.staying_bytes != 0)
+        promoted_sweep(tier, SWEEP_BUCKETS_FOR_STAYING, false);
 }
 
 void tier_promoted__clear(struct tier *tier) {

@@ -7,25 +7,32 @@
 #include "shards/storage/flash/tier_state.h"
 
 /* Counts a use of a cold value, and returns true if a read should bring it back. `record` is that of the stub, or NULL
- * if it is no longer at hand. */
+ * if it is no longer at hand. `value_bytes` is the value's entry_bytes. */
 bool tier_promoted__note_hit(struct tier *tier, const struct entry *stub, const struct tier_record *record,
-                             enum cold_use use);
+                             enum cold_use use, size_t value_bytes);
 
 /* Forgets a value that is about to spill as `record`. If the file still has an equal record, the result is its
  * location, with a pin that the caller must release. Otherwise it is 0. */
 uint64_t tier_promoted__take_record(struct tier *tier, const struct evict_victim *victim,
                                     struct bytes record);
 
+/* Like tier_promoted__take_record in two steps, for a move that may be given up. The result names the value's old
+ * pieces, equal or not. */
+uint64_t tier_promoted__take_split(struct tier *tier, const struct evict_victim *victim);
+void tier_promoted__forget(struct tier *tier, const struct evict_victim *victim);
+
 /* Why a value is in RAM. */
 enum tier_past {
     TIER_PAST_NONE, /* it has not been on flash, as far as is known */
     TIER_PAST_PROMOTED,
-    TIER_PAST_CHANGING, /* it has come back for a write twice within a short time */
+    TIER_PAST_STAYING, /* it is a large collection, or has come back for a write twice within a short time */
 };
 
-enum tier_past tier_promoted__past(const struct tier *tier, int db, const struct entry *e);
+/* Also updates promoted.staying_bytes with the present size of the value. */
+enum tier_past tier_promoted__past(struct tier *tier, int db, const struct entry *e);
 
-/* Gives up the record at `location`, whose key has this database and hash, if it is remembered. */
+/* Gives up the record at `location`, whose key has this database and hash, if it is remembered. With a piece, the
+ * other pieces go too. */
 void tier_promoted__release(struct tier *tier, int db, uint64_t hash, uint64_t location);
 
 /* Forgets some values that have left RAM in another way. */

@@ -9,8 +9,10 @@
 #include "core/base/mem.h"
 #include "core/base/time_units.h"
 #include "core/io/failpoint.h"
+#include "core/value/lazyfree.h"
 #include "shards/runtime/server.h"
 #include "shards/storage/flash/tier_counters.h"
+#include "shards/storage/flash/tier_decode.h"
 #include "shards/storage/flash/tier_health.h"
 #include "shards/storage/flash/tier_write.h"
 
@@ -18,7 +20,19 @@ enum {
     READ_IN_FLIGHT_BYTES_MAX = 1 << 20,
     READ_OVERHEAD_BYTES = 6 << 10, /* counted for each read, so that about 128 small ones are in flight */
     READ_TRIES = 3,
+    READ_PIECES_MAX = 8, /* of one value, at the same time */
     READ_LATENCY_PRECISION = 3,
+};
+
+/* The state of reading a split value. */
+struct tier_join {
+    struct tier_decoding decoding;
+    const struct tier_split *split;
+    struct tier_read *pieces[READ_PIECES_MAX]; /* those that are being read, or NULL */
+    uint32_t started, joined;                  /* counts of pieces */
+    enum tier_queue queue;
+    bool is_decoding;
+    struct tier_read *read;
 };
 
 void tier_read__init(struct tier *tier) {
@@ -38,19 +52,38 @@ struct tier_read *tier_read__new(struct tier *tier, uint64_t location) {
     read->tier = tier;
     read->location = location;
     tier__pin(tier, location);
+    if (tier_location_is_split(location)) {
+        read->join = mem_alloc_uncounted(sizeof *read->join);
+        *read->join = (struct tier_join){.split = tier_split_find(tier->file, location), .read = read};
+    }
     return read;
+}
+
+static void join_free_pieces(struct tier_join *join) {
+    for (unsigned i = 0; i < READ_PIECES_MAX; i++) {
+        tier_read__free(join->pieces[i]);
+        join->pieces[i] = NULL;
+    }
 }
 
 void tier_read__free(struct tier_read *read) {
     if (read == NULL)
         return;
+    struct tier_join *join = read->join;
     if (link_is_linked(&read->link))
         link_remove(&read->link);
     read->is_abandoned = read->is_done = true;
-    if (link_is_linked(&read->in_flight))
+    if (join != NULL) {
+        join_free_pieces(join);
+        join->decoding.is_cancelled = true;
+    }
+    if (link_is_linked(&read->in_flight) || (join != NULL && join->is_decoding))
         return;
+    if (join != NULL)
+        lazyfree_put(&read->tier->shard->engine.lazyfree, join->decoding.value);
     tier__unpin(read->tier, read->location);
     mem_free(read->buffer);
+    mem_free(join);
     mem_free(read);
 }
 
@@ -130,7 +163,7 @@ static bool read_prepare(struct tier_read *read) {
     return true;
 }
 
-void tier_read__now(struct tier_read *read) {
+static void read_record_now(struct tier_read *read) {
     const struct io_file_op *op = &read->op;
     enum err result;
     size_t bytes = 0;
@@ -146,11 +179,107 @@ void tier_read__now(struct tier_read *read) {
     atomic_fetch_add_explicit(&read->tier->read.blocking_edges, 1, memory_order_relaxed);
 }
 
+/* ---- split values ---- */
+
+/* Gives a read of the next piece, from where that is now. */
+static struct tier_read *join_next_piece(struct tier_read *read) {
+    struct tier_join *join = read->join;
+    struct tier_read *piece = tier_read__new(read->tier, join->split->pieces[join->started].location);
+    piece->whole = read;
+    piece->index = join->started++;
+    return piece;
+}
+
+/* Copies a piece that is done to its place in the value. The buffer has the key, and then the value. */
+static enum err join_add_piece(struct tier_read *read, const struct tier_read *piece) {
+    const struct tier_split_head *head = &read->join->split->head;
+    const struct tier_record *part = &piece->record;
+    uint64_t at = (uint64_t)piece->index * head->piece_bytes;
+    if (piece->result != ERR_OK)
+        return piece->result;
+    if (read->buffer == NULL) {
+        if ((read->buffer = mem_try_alloc_aligned(part->key.len + head->plain_bytes, TIER_UNIT_BYTES)) ==
+            NULL)
+            return ERR_NOMEM;
+        memcpy(read->buffer, part->key.ptr, part->key.len);
+        read->record = (struct tier_record){.key = {read->buffer, part->key.len},
+                                            .value = {read->buffer + part->key.len, head->plain_bytes},
+                                            .db = part->db};
+    }
+    read->join->joined++;
+    return bytes_equal(part->key, read->record.key) &&
+                   tier_record_plain_bytes(part) == MIN_OF(head->piece_bytes, head->plain_bytes - at) &&
+                   tier_record_expand(part, read->buffer + part->key.len + at)
+               ? ERR_OK
+               : ERR_CORRUPT;
+}
+
+static void join_on_decoded(struct tier_decoding *decoding) {
+    struct tier_join *join = CONTAINER_OF(decoding, struct tier_join, decoding);
+    join->is_decoding = false;
+    if (join->read->is_abandoned)
+        tier_read__free(join->read);
+    else
+        read_finish(join->read, ERR_OK);
+}
+
+static void join_on_piece(struct tier *tier, void *ctx);
+
+static void join_start_pieces(struct tier_read *read) {
+    struct tier_join *join = read->join;
+    while (join->started < join->split->head.piece_count &&
+           join->pieces[join->started % READ_PIECES_MAX] == NULL) {
+        struct tier_read *piece = join_next_piece(read);
+        join->pieces[piece->index % READ_PIECES_MAX] = piece;
+        tier_read__start(piece, join->queue, join_on_piece, piece);
+    }
+}
+
+static void join_on_piece(struct tier *tier, void *ctx) {
+    struct tier_read *piece = ctx, *read = piece->whole;
+    struct tier_join *join = read->join;
+    enum err result = join_add_piece(read, piece);
+    join->pieces[piece->index % READ_PIECES_MAX] = NULL;
+    tier_read__free(piece);
+    if (result != ERR_OK) {
+        join_free_pieces(join);
+        read_finish(read, result);
+    } else if (join->joined < join->split->head.piece_count) {
+        join_start_pieces(read);
+    } else {
+        join->is_decoding = true;
+        tier_decode__begin(&join->decoding, tier, &read->record, &join->split->head, join_on_decoded);
+    }
+}
+
+/* ---- starting and completing ---- */
+
+void tier_read__now(struct tier_read *read) {
+    if (read->join == NULL) {
+        read_record_now(read);
+        return;
+    }
+    enum err result = ERR_OK;
+    while (result == ERR_OK && read->join->started < read->join->split->head.piece_count) {
+        struct tier_read *piece = join_next_piece(read);
+        read_record_now(piece);
+        result = join_add_piece(read, piece);
+        tier_read__free(piece);
+    }
+    read_finish(read, result);
+}
+
 void tier_read__start(struct tier_read *read, enum tier_queue queue,
                       void (*on_done)(struct tier *tier, void *ctx), void *ctx) {
     read->on_done = on_done;
     read->ctx = ctx;
-    link_push_back(&read->tier->read.queues[queue], &read->link);
+    if (read->join == NULL) {
+        link_push_back(&read->tier->read.queues[queue], &read->link);
+        return;
+    }
+    /* The first queue of each pair is for small requests. */
+    read->join->queue = queue >= TIER_QUEUE_SMALL_WRITES ? TIER_QUEUE_LARGE_WRITES : TIER_QUEUE_LARGE;
+    join_start_pieces(read);
 }
 
 static bool read_is_due(const struct tier *tier, enum tier_queue queue) {
@@ -198,8 +327,9 @@ bool tier_read__has_work(const struct tier *tier) {
 enum err tier_read__decode(const struct tier_read *read, const struct entry *stub, struct entry **value_out) {
     enum err result = read->result;
     enum rdb_loaded loaded;
-    *value_out = NULL;
-    if (result == ERR_OK &&
+    *value_out =
+        read->join != NULL && result == ERR_OK ? tier_decode__take(&read->join->decoding, stub) : NULL;
+    if (result == ERR_OK && *value_out == NULL &&
         (*value_out = tier_record_decode(&read->record, stub, &read->tier->shard->engine, &loaded)) == NULL)
         result = loaded == RDB_LOAD_NO_MEMORY ? ERR_NOMEM : ERR_CORRUPT;
     if (result == ERR_OK || result == ERR_STALLED || result == ERR_NOMEM)

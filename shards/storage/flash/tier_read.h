@@ -1,7 +1,10 @@
-/* tier_read.h: reads a record, or a range of a region. Private to shards/storage/flash.
+/* tier_read.h: reads a value, or a range of a region. Private to shards/storage/flash.
  *
  * Only the sectors of the location are read. A read that fails, is short or has a wrong checksum is tried again before
- * it is reported. Reads wait in a queue, without a buffer, while the shard has too many bytes in flight. */
+ * it is reported. Reads wait in a queue, without a buffer, while the shard has too many bytes in flight.
+ *
+ * The read of a split value (tier_split.h) reads a few pieces at a time, and joins them into one record that has no
+ * `whole`. It is done only when a task has also decoded that (tier_decode.h). */
 #pragma once
 
 #include "shards/storage/flash/tier_state.h"
@@ -25,7 +28,10 @@ struct tier_read {
     char *buffer;
     int64_t started_ns;
     unsigned tries;
-    bool is_abandoned; /* the read is freed when the kernel returns the buffer */
+    bool is_abandoned;       /* the read is freed when the kernel or the decoding task returns it */
+    struct tier_join *join;  /* NULL unless the location is split */
+    struct tier_read *whole; /* for a piece: the read of its value */
+    uint32_t index;          /* of that piece */
 };
 
 void tier_read__init(struct tier *tier);

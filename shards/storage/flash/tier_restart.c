@@ -20,7 +20,7 @@
 #include <stdlib.h>
 
 enum {
-    RESTART_VERSION = 2, /* covers the records, the stubs, and the numbers of the types and encodings */
+    RESTART_VERSION = 3, /* covers the records, the stubs, and the numbers of the types and encodings */
     RESTART_REGIONS_PER_SHARD_MIN = 8, /* about half of them are open or in reserve */
     /* A failed start may have used the next generations (I2), so each start skips a random number of them. */
     RESTART_GENERATIONS_SKIPPED_MAX = 1 << 12,
@@ -35,6 +35,7 @@ struct restart_token {
     uint32_t db_end; /* no database from this one on has keys or has been swapped */
     uint64_t table_checksum;
     struct keys_file_note note;
+    uint64_t splits_bytes; /* of the table */
 };
 
 /* All zeros unless the region is *listed*, that is, has live records. */
@@ -42,13 +43,14 @@ struct restart_region {
     uint32_t generation, end_bytes, record_bytes;
 };
 
-/* The end of the keys file. The `db_end` results of tier_file_next_db follow the regions. */
+/* The end of the keys file. The `db_end` results of tier_file_next_db follow the regions. Then come the split values,
+ * from the next multiple of 8 bytes: for each a struct tier_split_head, and its pieces. */
 struct restart_table {
     uint64_t rdb_crc;
     struct restart_region regions[];
 };
 
-_Static_assert(sizeof(struct restart_token) == 96 && sizeof(struct restart_region) == 12,
+_Static_assert(sizeof(struct restart_token) == 104 && sizeof(struct restart_region) == 12,
                "the structs are the format");
 
 struct tier_restart {
@@ -122,8 +124,21 @@ static uint32_t restart_region_count(const struct restart_token *token) {
 }
 
 static size_t restart_table_bytes(const struct restart_token *token) {
-    return sizeof(struct restart_table) + restart_region_count(token) * sizeof(struct restart_region) +
-           token->db_end * sizeof(int32_t);
+    return tier_round_up(sizeof(struct restart_table) +
+                             restart_region_count(token) * sizeof(struct restart_region) +
+                             token->db_end * sizeof(int32_t),
+                         sizeof(uint64_t)) +
+           token->splits_bytes;
+}
+
+/* The split value of the table that follows `previous`, or the first for NULL. Returns NULL at the end. */
+static const struct tier_split_head *restart_next_split(const struct tier_restart *restart,
+                                                        const struct tier_split_head *previous) {
+    const char *end = (const char *)restart->table + restart_table_bytes(&restart->token);
+    const void *next = previous != NULL
+                           ? (const void *)((const struct tier_piece *)(previous + 1) + previous->piece_count)
+                           : end - restart->token.splits_bytes;
+    return next != end ? next : NULL;
 }
 
 static int32_t *restart_next_dbs(const struct restart_token *token, struct restart_table *table) {
@@ -215,12 +230,18 @@ static void restart_hold_regions(const struct tier_restart *restart) {
                  restart->token.generation + (uint32_t)(server_random() % RESTART_GENERATIONS_SKIPPED_MAX));
     for (uint32_t db = 0; db < restart->token.db_end; db++)
         atomic_store(&file->next_db[db], restart_next_dbs(&restart->token, restart->table)[db]);
+    for (const struct tier_split_head *head = NULL; (head = restart_next_split(restart, head)) != NULL;)
+        must(tier_split_add(file, *head, (const struct tier_piece *)(head + 1)) != 0);
 }
 
 /* The checksum of the RDB part is known only after its last stub. Until then, damage must not overflow a use count. */
 static bool restart_is_valid_location(const struct rdb_stub_check *check, uint64_t location) {
     const struct tier_restart *restart = CONTAINER_OF(check, const struct tier_restart, check);
-    const struct tier_file *file = restart->file;
+    struct tier_file *file = restart->file;
+    if (tier_location_is_split(location)) {
+        const struct tier_split *split = tier_split_find(file, location);
+        return split != NULL && (uint32_t)atomic_load(&split->use) == 0;
+    }
     uint64_t offset = tier_location_offset(location), bytes = tier_location_bytes(location);
     uint64_t index = offset / file->region_bytes;
     return index < restart_region_count(&restart->token) && bytes > TIER_RECORD_HEADER_BYTES &&
@@ -260,6 +281,8 @@ enum err tier_restart_finish(struct tier_restart *restart) {
     enum err e = restart_write_token(file, NULL); /* I1 */
     if (e != ERR_OK)
         return e;
+    for (const struct tier_split_head *head = NULL; (head = restart_next_split(restart, head)) != NULL;)
+        tier_split_release(file, tier_split_find(file, head->location), TIER_PIN);
     bool needs_spares = !tier_file_has_free(file, true);
     for (uint32_t i = 0; i < restart_region_count(&restart->token); i++) {
         uint32_t end_bytes = restart->table->regions[i].end_bytes;
@@ -317,6 +340,18 @@ static bool restart_is_db_used(const struct tier_restart *restart, int db) {
     return tier_file_next_db(restart->file, db) != db;
 }
 
+/* Appends the split values that have a stub. */
+static void restart_put_splits(const struct tier_file *file, struct buf *out) {
+    const struct hashtable *table = &file->splits.values;
+    for (const struct hashtable_node *n = hashtable_first(table); n != NULL; n = hashtable_next(table, n)) {
+        const struct tier_split *split = CONTAINER_OF(n, const struct tier_split, node);
+        if ((uint32_t)atomic_load(&split->use) == 0)
+            continue;
+        buf_put(out, &split->head, sizeof split->head);
+        buf_put(out, split->pieces, split->head.piece_count * sizeof *split->pieces);
+    }
+}
+
 enum err tier_restart_end_save(const struct tier_restart *restart, struct atomic_file *keys,
                                const struct keys_file_note *note) {
     const struct tier_file *file = restart->file;
@@ -331,7 +366,13 @@ enum err tier_restart_end_save(const struct tier_restart *restart, struct atomic
     };
     while (token.db_end != 0 && !restart_is_db_used(restart, (int)token.db_end - 1))
         token.db_end--;
+    struct buf splits = {0};
+    restart_put_splits(file, &splits);
+    token.splits_bytes = splits.len;
     struct restart_table *table = mem_zalloc(restart_table_bytes(&token));
+    if (splits.len != 0)
+        memcpy((char *)table + restart_table_bytes(&token) - splits.len, splits.ptr, splits.len);
+    buf_deinit(&splits);
     table->rdb_crc = note->rdb_crc;
     for (uint32_t i = 0; i < file->region_count; i++) {
         const struct tier_region *region = &file->regions[i];

@@ -13,6 +13,7 @@
 #include "shards/request/gate/gate_cause.h"
 #include "shards/runtime/server.h"
 #include "shards/storage/flash/tier_counters.h"
+#include "shards/storage/flash/tier_large.h"
 #include "shards/storage/flash/tier_promoted.h"
 #include "shards/storage/flash/tier_write.h"
 #include "shards/storage/memory/eviction.h"
@@ -20,9 +21,9 @@
 
 enum {
     SPILL_STUB_BYTES = 16, /* besides its key */
-    /* Like RANKING_PRICE_BYTES, for a hit that decodes a collection, and for one that has the value written again. */
+    /* Like RANKING_PRICE_BYTES, for a hit that decodes a collection, and for one on a value that should stay. */
     SPILL_COLLECTION_PRICE_BYTES = 4 << 10,
-    SPILL_CHANGING_PRICE_BYTES = 128,
+    SPILL_STAYING_PRICE_BYTES = 128,
     SPILL_PROMOTED_PRICE = 2,  /* unlike a new value, it is known to be used again */
     SPILL_DOCUMENT_PRICE = 16, /* queries read the documents of an index without the policy's knowledge */
     SPILL_PATIENCE_MS = 4000,  /* I2 */
@@ -35,30 +36,26 @@ enum {
 
 enum spill_verdict {
     SPILL_WRITE,
-    SPILL_WAIT,  /* for a write or a collection */
+    SPILL_WAIT,  /* for a write, a collection, or the move of a large value */
     SPILL_DROP,  /* evict the victim instead, to spare the device or because that has failed */
     SPILL_NEVER, /* the file is full, or the device has failed and the victim may not be evicted */
 };
-
-static bool spill_is_broken(const struct tier *tier) {
-    return tier->write.fault != ERR_OK || tier->is_stalled;
-}
 
 static enum spill_verdict spill_verdict(const struct tier *tier) {
     const struct engine *engine = &tier->shard->engine;
     bool may_drop_any = !evict_policy_is_volatile(engine->evict.policy) && engine->totals.blessed == 0;
     if (tier->is_paused)
         return SPILL_NEVER;
-    if (UNLIKELY(spill_is_broken(tier) || tier_write__is_over_limit(tier)) &&
+    if (UNLIKELY(tier__is_broken(tier) || tier_write__is_over_limit(tier)) &&
         eviction_victim_may_evict(tier->shard) && may_drop_any) {
         /* The shard lock protects every key from eviction, so the victim would have to be written. */
         bool must_write = key_locks_has_shard_lock(&tier->shard->locks);
         return must_write && !tier_write__has_room(tier, TIER_STREAM_NEW) ? SPILL_WAIT : SPILL_DROP;
     }
-    if (spill_is_broken(tier) ||
+    if (tier__is_broken(tier) ||
         tier__live_bytes(tier) >= atomic_load_explicit(&tier->file->ceiling_bytes, memory_order_relaxed))
         return SPILL_NEVER;
-    return tier_write__has_room(tier, TIER_STREAM_NEW) ? SPILL_WRITE : SPILL_WAIT;
+    return tier->large.move == NULL && tier_write__has_room(tier, TIER_STREAM_NEW) ? SPILL_WRITE : SPILL_WAIT;
 }
 
 static size_t spill_movable_bytes(const struct engine *engine) {
@@ -77,32 +74,51 @@ static void spill_note_found(struct tier *tier) { /* I2 */
 
 /* ---- spilling ---- */
 
-/* Replaces a value with its stub. Returns the work, in keys, or 0 if the stream has no room. */
+/* Evicts the victim if the device must be spared and the policy allows it. */
+static bool spill_try_drop(struct tier *tier, const struct engine *engine,
+                           const struct evict_victim *victim) {
+    if (engine != &tier->shard->engine || !(tier__is_broken(tier) || tier_write__is_over_limit(tier)) ||
+        !eviction_victim_try_evict(tier->shard, victim))
+        return false;
+    tier->shard->engine.counters[COUNTER_flash_dropped]++;
+    tier__note_progress(tier);
+    return true;
+}
+
+static unsigned spill_large(struct tier *tier, struct engine *engine, const struct evict_victim *victim) {
+    if (spill_try_drop(tier, engine, victim))
+        return 1;
+    if (tier->large.move != NULL)
+        return 0;
+    tier->spill.refused_count = tier_large__begin(tier, engine, victim) ? 0 : tier->spill.refused_count + 1;
+    return 1;
+}
+
+/* Replaces a value with its stub, or begins to. Returns the work, in keys, or 0 if the stream has no room. */
 static unsigned spill_value(struct tier *tier, struct engine *engine, const struct evict_victim *victim) {
-    bool may_drop =
-        engine == &tier->shard->engine && (spill_is_broken(tier) || tier_write__is_over_limit(tier));
-    unsigned work = 1 + (unsigned)(entry_bytes(victim->entry) / SPILL_BYTES_PER_KEY_OF_WORK);
-    struct bytes record = tier_record_encode(&tier->spill.encoder, victim->entry, victim->db);
-    if (record.ptr == NULL || record.len > tier->file->record_bytes_max) {
+    struct tier_encoder *encoder = &tier->spill.encoder;
+    size_t bytes = entry_bytes(victim->entry), bytes_max = tier__value_bytes_max(tier, victim->entry);
+    unsigned work = 1 + (unsigned)(bytes / SPILL_BYTES_PER_KEY_OF_WORK);
+    if (bytes > (entry_type(victim->entry) == VALUE_STRING ? bytes_max : TIER_STEP_BYTES))
+        return spill_large(tier, engine, victim);
+    if (!tier_encoder_begin(encoder, victim->entry, victim->db)) {
         tier->spill.refused_count++;
         return work;
     }
+    struct bytes record = tier_encoder_next(encoder, bytes_max);
+    if (!tier_encoder_is_done(encoder))
+        return spill_large(tier, engine, victim);
     uint64_t kept = tier_promoted__take_record(tier, victim, record);
-    if (kept == 0 && may_drop && eviction_victim_try_evict(tier->shard, victim)) {
-        tier->shard->engine.counters[COUNTER_flash_dropped]++;
-        tier__note_progress(tier);
+    if (kept == 0 && spill_try_drop(tier, engine, victim))
         return work;
-    }
     uint64_t location = kept != 0 ? kept : tier_write__append(tier, TIER_STREAM_NEW, record);
     if (location == 0)
         return 0;
     tier->spill.refused_count = 0;
-    tier->shard->engine.counters[COUNTER_flash_spills]++;
-    tier__note_progress(tier);
     tier->shard->engine.counters[kept != 0 ? COUNTER_flash_reused_bytes : COUNTER_flash_spilled_bytes] +=
         record.len;
-    keyspace_tier_exchange(engine->dbs[victim->db], victim->hash, victim->entry,
-                           entry_new_stub(victim->entry, location));
+    tier__exchange(tier, engine, victim, entry_new_stub(victim->entry, location));
+    entry_free(victim->entry);
     if (kept != 0)
         tier__unpin(tier, kept);
     return work;
@@ -116,7 +132,9 @@ static enum ranking_store_state store_state(struct shard *shard) {
     const struct tier *tier = shard->tier;
     enum spill_verdict verdict = spill_verdict(tier);
     if (verdict == SPILL_NEVER)
-        return tier->is_paused || spill_is_broken(tier) ? RANKING_STORE_CLOSED : RANKING_STORE_FULL;
+        return tier->is_paused || tier__is_broken(tier) ? RANKING_STORE_CLOSED : RANKING_STORE_FULL;
+    if (verdict == SPILL_WAIT && tier->large.move != NULL)
+        return RANKING_STORE_MOVING;
     if (!spill_has_victims(tier, &shard->engine))
         return RANKING_STORE_CLOSED;
     return verdict == SPILL_WAIT ? RANKING_STORE_BUSY : RANKING_STORE_READY;
@@ -126,7 +144,7 @@ static double store_gain(struct shard *shard, const struct engine *engine, int d
     const struct engine_indexes *indexes = &engine->indexes;
     double bytes = MAX_OF((double)(entry_bytes(e) - entry_key(e).len) - SPILL_STUB_BYTES, 1);
     enum tier_past past = tier_promoted__past(shard->tier, db, e);
-    int price_bytes = past == TIER_PAST_CHANGING      ? SPILL_CHANGING_PRICE_BYTES
+    int price_bytes = past == TIER_PAST_STAYING       ? SPILL_STAYING_PRICE_BYTES
                       : entry_type(e) != VALUE_STRING ? SPILL_COLLECTION_PRICE_BYTES
                                                       : RANKING_PRICE_BYTES;
     bool is_document = db == 0 && indexes->count != 0 && indexes->ops->may_index(indexes->catalog, e);
@@ -144,7 +162,12 @@ static uint64_t store_capacity_bytes(const struct shard *shard) {
     return (uint64_t)shard->tier->file->capacity_bytes;
 }
 
-const struct ranking_store tier_spill__store = {store_state, store_gain, store_move, store_capacity_bytes};
+static size_t store_staying_bytes(const struct shard *shard) {
+    return shard->tier->promoted.staying_bytes;
+}
+
+const struct ranking_store tier_spill__store = {store_state, store_gain, store_move, store_capacity_bytes,
+                                                store_staying_bytes};
 
 /* The total is only peeked at, because a command is running. */
 bool tier_spill__may_promote(struct tier *tier, bool is_wanted) {
@@ -155,7 +178,7 @@ bool tier_spill__may_promote(struct tier *tier, bool is_wanted) {
     if (tier->cold.keyspace.on_movable != NULL)
         return false;
     return limit == 0 || total + margin < limit ||
-           (is_wanted && total < limit + margin / 2 && !spill_is_broken(tier) &&
+           (is_wanted && total < limit + margin / 2 && !tier__is_broken(tier) &&
             !tier_write__is_over_limit(tier));
 }
 
@@ -208,9 +231,10 @@ static void spill_for_load(struct tier *tier) {
 
 bool tier_spill__is_behind_load(struct tier *tier) {
     uint64_t limit = config_memory(tier->shard->engine.config)->maxmemory;
-    bool is_behind = limit != 0 && spill_is_loading(tier) &&
-                     eviction_total_bytes(tier->shard) > limit + limit / SPILL_MARGIN_DIVISOR &&
-                     spill_choose_engine(tier) != NULL;
+    bool is_behind = tier->large.move != NULL ||
+                     (limit != 0 && spill_is_loading(tier) &&
+                      eviction_total_bytes(tier->shard) > limit + limit / SPILL_MARGIN_DIVISOR &&
+                      spill_choose_engine(tier) != NULL);
     if (is_behind)
         spill_come_back(tier, spill_verdict(tier) == SPILL_WRITE);
     return is_behind;

@@ -10,7 +10,8 @@
 #include "shards/request/gate/gate.h"
 #include "shards/request/gate/gate_cause.h"
 #include "shards/runtime/shard.h"
-#include "shards/storage/flash/tier_file.h"
+#include "shards/storage/flash/tier_counters.h"
+#include "shards/storage/flash/tier_split.h"
 #include "shards/storage/flash/tier_status.h"
 
 /* Records that have survived a collection will probably live on, so they get regions of their own. */
@@ -88,7 +89,7 @@ struct tier {
 
     struct { /* tier_spill.c */
         struct tier_encoder encoder;
-        unsigned refused_count;   /* victims in a row that did not fit into a record */
+        unsigned refused_count;   /* victims in a row that could not move */
         int64_t searched_ms;      /* how long writes have waited for a search since one found a victim */
         size_t unreachable_bytes; /* movable bytes that the search has given up on */
         unsigned published_verdict;
@@ -99,8 +100,20 @@ struct tier {
         struct DYNARRAY(struct tier_changed_key) changed;
     } spill;
 
+    struct {                     /* tier_large.c */
+        struct large_move *move; /* NULL unless one is under way */
+        unsigned given_way;      /* moves in a row that have ended for a request */
+        int64_t wary_until_ms;   /* monotonic; until then, a move needs free regions for all of its value */
+    } large;
+
+    struct {                                  /* tier_decode.c */
+        struct DYNARRAY(struct fiber *) idle; /* freed at the next tick */
+        unsigned count;                       /* decodings under way */
+    } decode;
+
     struct { /* tier_promoted.c */
         struct hashtable values;
+        size_t staying_bytes; /* of the values with TIER_PAST_STAYING */
         size_t sweep_bucket;
         uint64_t swaps;   /* of databases */
         uint16_t *recent; /* fingerprints of the keys whose cold values were used recently */
@@ -131,17 +144,45 @@ static inline struct tier_region *tier__region(const struct tier *tier, uint64_t
 }
 
 static inline void tier__pin(const struct tier *tier, uint64_t location) {
-    tier_file_retain(tier__region(tier, location), TIER_PIN);
+    if (tier_location_is_split(location))
+        tier_split_retain(tier_split_find(tier->file, location), TIER_PIN);
+    else
+        tier_file_retain(tier__region(tier, location), TIER_PIN);
 }
 
 static inline void tier__unpin(const struct tier *tier, uint64_t location) {
-    tier_file_release(tier->file, tier__region(tier, location), TIER_PIN);
+    if (tier_location_is_split(location))
+        tier_split_release(tier->file, tier_split_find(tier->file, location), TIER_PIN);
+    else
+        tier_file_release(tier->file, tier__region(tier, location), TIER_PIN);
+}
+
+/* Makes the records of a location live on this shard, or undoes one such call. */
+static inline void tier__set_live(struct tier *tier, uint64_t location, bool is_live) {
+    tier->cold.keyspace.on_stub(&tier->cold.keyspace, location, is_live);
+}
+
+/* The most bytes of a value that fit into one record with this key. */
+static inline size_t tier__value_bytes_max(const struct tier *tier, const struct entry *e) {
+    return tier->file->record_bytes_max - TIER_RECORD_HEADER_BYTES - entry_key(e).len;
 }
 
 /* Records that a value has left RAM, or that the device has taken a block. */
 static inline void tier__note_progress(const struct tier *tier) {
     gate_cause_note_progress(tier->shard->server, GATE_CAUSE_FLASH);
     gate_cause_note_progress(tier->shard->server, GATE_CAUSE_FLASH_LOAD);
+}
+
+/* Replaces a victim's value with its stub. Takes the stub, and gives the victim's entry. */
+static inline void tier__exchange(const struct tier *tier, const struct engine *engine,
+                                  const struct evict_victim *victim, struct entry *stub) {
+    tier->shard->engine.counters[COUNTER_flash_spills]++;
+    tier__note_progress(tier);
+    keyspace_tier_exchange(engine->dbs[victim->db], victim->hash, victim->entry, stub);
+}
+
+static inline bool tier__is_broken(const struct tier *tier) {
+    return tier->write.fault != ERR_OK || tier->is_stalled;
 }
 
 static inline bool tier__is_loading(const struct tier *tier) {

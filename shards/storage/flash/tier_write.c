@@ -2,7 +2,8 @@
  *
  *   I1  A block starts on a page, and ends with zeros up to the next one. No page is written twice in a generation.
  *   I2  The stream and each of its blocks count as a worker of their region, so it is not collected before it is whole.
- *   I3  A stream has at most WRITE_BLOCKS_MAX blocks' worth of unwritten bytes, plus one record. */
+ *   I3  A stream has at most WRITE_BLOCKS_MAX blocks' worth of unwritten bytes, plus one record. Only
+ *       tier_write__append_now passes that limit. */
 #include "shards/storage/flash/tier_write.h"
 
 #include "core/base/mem.h"
@@ -77,6 +78,11 @@ static void write_seal(struct tier *tier, struct tier_stream *stream) {
     link_push_back(&tier->write.queue, &block->in_queue);
 }
 
+static void write_seal_if_full(struct tier *tier, struct tier_stream *stream, size_t record_bytes) {
+    if (stream->open != NULL && stream->open->bytes + record_bytes > stream->open->capacity)
+        write_seal(tier, stream);
+}
+
 void tier_write__flush(struct tier *tier) {
     for (unsigned id = 0; id < TIER_STREAM_COUNT; id++)
         write_seal(tier, &tier->write.streams[id]);
@@ -127,11 +133,15 @@ static bool write_open_block(struct tier *tier, enum tier_stream_id id, size_t b
 }
 
 uint64_t tier_write__append(struct tier *tier, enum tier_stream_id id, struct bytes record) {
+    write_seal_if_full(tier, &tier->write.streams[id], record.len);
+    return tier_write__has_room(tier, id) ? tier_write__append_now(tier, id, record) : 0;
+}
+
+uint64_t tier_write__append_now(struct tier *tier, enum tier_stream_id id, struct bytes record) {
     struct tier_stream *stream = &tier->write.streams[id];
     must(record.len <= tier->file->record_bytes_max);
-    if (stream->open != NULL && stream->open->bytes + record.len > stream->open->capacity)
-        write_seal(tier, stream);
-    if (stream->open == NULL && !(tier_write__has_room(tier, id) && write_open_block(tier, id, record.len)))
+    write_seal_if_full(tier, stream, record.len);
+    if (stream->open == NULL && !write_open_block(tier, id, record.len))
         return 0;
     struct tier_block *block = stream->open;
     uint64_t offset = block->offset + block->bytes;

@@ -17,6 +17,9 @@ bool tier_write__has_room(const struct tier *tier, enum tier_stream_id id);
  * event loop goes on. Returns 0 if there is no room. */
 uint64_t tier_write__append(struct tier *tier, enum tier_stream_id id, struct bytes record);
 
+/* Like tier_write__append, however far the device is behind. Returns 0 only for lack of a region or of memory. */
+uint64_t tier_write__append_now(struct tier *tier, enum tier_stream_id id, struct bytes record);
+
 /* Borrows a record that is not on the device yet, or returns NULL. */
 const char *tier_write__find(const struct tier *tier, uint64_t location);
 

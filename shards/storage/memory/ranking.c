@@ -13,7 +13,8 @@
  *   I2  Fixed values beyond their share count with all their bytes, and are sampled too. So they cannot push out the
  *       stubs, each of which frees very little.
  *   I3  Movable values claim their share only while other data takes half of the RAM. Otherwise buffers that fill the
- *       RAM for a moment would cause evictions.
+ *       RAM for a moment would cause evictions. Those that should stay come on top of the share, or a large collection
+ *       that is in constant use would move after each command.
  *   I4  eviction_shared.class_bytes is the sum of the shards' published_bytes. It is a hint, and orders nothing. */
 #include "shards/storage/memory/ranking.h"
 
@@ -72,6 +73,8 @@ void ranking_publish(struct shard *shard) {
     for (unsigned i = 0; i < KEYSPACE_COLD; i++) {
         struct keyspace_amount own = shard->engine.totals.classes[i];
         _Atomic int64_t *sum = &shard->server->eviction->class_bytes[i];
+        if (i == KEYSPACE_MOVABLE) /* I3 */
+            own.bytes -= MIN_OF(own.bytes, ranking->store->staying_bytes(shard));
         int64_t change = (int64_t)(own.bytes + own.count * SLOT_BYTES) - ranking->published_bytes[i];
         bytes[i] = atomic_load_explicit(sum, memory_order_relaxed) + change;
         if ((uint64_t)llabs(change) > shard->eviction->slack_bytes) {
@@ -170,8 +173,9 @@ bool ranking_can_move(struct shard *shard) {
 }
 
 bool ranking_must_move(struct shard *shard, const struct evict_source *keys) {
-    return ranking_can_move(shard) && (!shard->eviction->ranking->is_within_share[KEYSPACE_MOVABLE] ||
-                                       keys == NULL || evict_pool_eligible(keys) == 0);
+    return ranking_can_move(shard) &&
+           (!shard->eviction->ranking->is_within_share[KEYSPACE_MOVABLE] || keys == NULL ||
+            evict_pool_eligible(keys) == 0 || ranking_store(shard)->state(shard) == RANKING_STORE_MOVING);
 }
 
 /* Replaces *best if the search finds an entry of this class with a higher rank. */

@@ -24,6 +24,7 @@ enum { RANKING_PRICE_BYTES = 16 << 10 };
 
 enum ranking_store_state {
     RANKING_STORE_READY,
+    RANKING_STORE_MOVING, /* it is taking a large value, whose RAM will soon be free */
     RANKING_STORE_BUSY,   /* it will be ready soon */
     RANKING_STORE_FULL,   /* evictions must make room in it */
     RANKING_STORE_CLOSED, /* it takes no value of this shard, and evictions would not change that */
@@ -37,6 +38,8 @@ struct ranking_store {
     /* Moves a value while the store is ready. Returns the work done, in keys; 0 if none. */
     unsigned (*move)(struct shard *shard, const struct evict_victim *victim);
     uint64_t (*capacity_bytes)(const struct shard *shard);
+    /* The RAM of the movable values that would cost so much to bring back that they should stay while they are used. */
+    size_t (*staying_bytes)(const struct shard *shard);
 };
 
 struct ranking_choice {

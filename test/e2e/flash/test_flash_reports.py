@@ -54,7 +54,7 @@ def test_the_doctor_says_when_the_file_cannot_fill(new_server):
     client = new_server(args=FLASH | {"maxmemory": "10mb"}).client()
     client.pipeline(*[("SETRANGE", key, 7000, "x") for key in range(1500)])
     assert b"Flash" not in client("MEMORY", "DOCTOR")
-    client.pipeline(*[("SETRANGE", f"large{key}", 100_000, "x") for key in range(110)])
+    client.pipeline(*[("XADD", f"stream{key}", "*", "field", "x" * 100_000) for key in range(110)])
     wait_until(lambda: b"flash file cannot fill" in client("MEMORY", "DOCTOR"))
 
 

@@ -49,14 +49,12 @@ void node_tier_set_faults(const struct node *node, unsigned read_one_in, unsigne
     faults->direct_write_fails_one_in = write_one_in != 0 ? write_one_in : NODE_RARE_FAULT_ONE_IN;
 }
 
-struct entry *node_tier_load(const struct node *node, const struct entry **entry) {
-    const struct entry *e = *entry;
-    if (!entry_is_stub(e))
-        return NULL;
-    const struct shard *shard = node->server->shards[shard_of_key(node->server, entry_key(e))];
-    const struct tier_file *file = shard->tier->file;
-    uint64_t offset = tier_location_offset(entry_location(e)), skipped = offset % file->alignment;
-    size_t bytes = tier_location_bytes(entry_location(e)),
+/* Appends the uncompressed value of a record to `form`. Returns false if the record is damaged. */
+static bool node_tier_read_record(const struct node *node, const struct tier *tier, uint64_t location,
+                                  struct buf *form) {
+    const struct tier_file *file = tier->file;
+    uint64_t offset = tier_location_offset(location), skipped = offset % file->alignment;
+    size_t bytes = tier_location_bytes(location),
            read_bytes = tier_round_up(skipped + bytes, file->alignment);
     char *sectors = mem_zalloc_aligned(read_bytes, file->alignment);
     struct io_sim_faults *faults = io_sim_faults(node->sim, node->disk), saved = *faults;
@@ -64,14 +62,33 @@ struct entry *node_tier_load(const struct node *node, const struct entry **entry
     must(io_fs_read(file->fs, file->fd, sectors, read_bytes, TIER_PAGE_BYTES + offset - skipped,
                     &read_bytes) == ERR_OK);
     *faults = saved;
-    const char *unwritten = tier_write__find(shard->tier, entry_location(e));
+    const char *unwritten = tier_write__find(tier, location);
     struct tier_record record;
-    enum rdb_loaded result;
-    struct entry *copy = NULL;
-    if (tier_record_parse(bytes_of(unwritten != NULL ? unwritten : sectors + skipped, bytes),
-                          tier_file_seed(file, offset), &record))
-        copy = tier_record_decode(&record, e, &shard->engine, &result);
+    bool is_valid = tier_record_parse(bytes_of(unwritten != NULL ? unwritten : sectors + skipped, bytes),
+                                      tier_file_seed(file, offset), &record) &&
+                    tier_record_expand(&record, buf_room(form, tier_record_plain_bytes(&record)));
+    if (is_valid)
+        buf_commit(form, tier_record_plain_bytes(&record));
     mem_free(sectors);
+    return is_valid;
+}
+
+struct entry *node_tier_load(const struct node *node, const struct entry **entry) {
+    const struct entry *e = *entry;
+    if (!entry_is_stub(e))
+        return NULL;
+    const struct shard *shard = node->server->shards[shard_of_key(node->server, entry_key(e))];
+    uint64_t location = entry_location(e);
+    const struct tier_split *split =
+        tier_location_is_split(location) ? tier_split_find(shard->tier->file, location) : NULL;
+    struct buf form = {0};
+    bool is_valid = split != NULL || node_tier_read_record(node, shard->tier, location, &form);
+    for (uint32_t i = 0; split != NULL && i < split->head.piece_count && is_valid; i++)
+        is_valid = node_tier_read_record(node, shard->tier, split->pieces[i].location, &form);
+    struct tier_record record = {.key = entry_key(e), .value = buf_bytes(&form)};
+    enum rdb_loaded result;
+    struct entry *copy = is_valid ? tier_record_decode(&record, e, &shard->engine, &result) : NULL;
+    buf_deinit(&form);
     *entry = copy != NULL ? copy : e;
     return copy;
 }

@@ -20,7 +20,9 @@ enum {
     FLASH_KEYS_MAX = 160, /* with an eviction policy, so that the file can fill up */
     FLASH_PIPELINE_MAX = 6,
     FLASH_DIGITS = 8,
-    FLASH_VALUE_BYTES_MAX = 14000,
+    FLASH_VALUE_BYTES_MAX = 9000,
+    FLASH_LARGE_BYTES_MAX = 60000, /* such a value is split into up to four pieces */
+    FLASH_LARGE_ONE_IN = 11,
     FLASH_TAIL_BITS = 16, /* of a version: the appended bytes */
     FLASH_FAULT_CHANGE_ONE_IN = 10,
     FLASH_STALL_TIMEOUT_MS = 1000,
@@ -111,7 +113,8 @@ static void flash_put_value(struct buf *out, uint64_t version) {
     rng_init(&rng, number);
     if (number != 0) {
         buf_printf(out, "%0*u", FLASH_DIGITS, (unsigned)number);
-        for (uint64_t n = rng_below(&rng, FLASH_VALUE_BYTES_MAX / sizeof n); n > 0; n--) {
+        size_t bytes_max = number % FLASH_LARGE_ONE_IN == 0 ? FLASH_LARGE_BYTES_MAX : FLASH_VALUE_BYTES_MAX;
+        for (uint64_t n = rng_below(&rng, bytes_max / sizeof n); n > 0; n--) {
             /* Printable, and without a '+'. One value in eight can be compressed. */
             uint64_t word =
                 ((number % 8 == 0 ? number : rng_next(&rng)) & 0x3f3f3f3f3f3f3f3f) + 0x3030303030303030;

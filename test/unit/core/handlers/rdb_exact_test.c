@@ -52,12 +52,19 @@ static bool reload(void) {
     };
     struct buf form = {0};
     enum rdb_loaded result;
-    if (!rdb_exact_save(e, &form))
+    struct rdb_saver saver;
+    struct rdb_writer w;
+    struct rdb_reader r;
+    if (!rdb_exact_begin(&saver, e, &form))
         return false;
-    struct entry *stub = entry_new_stub(e, 1),
-                 *loaded = rdb_exact_load(stub, buf_bytes(&form), rules, &result);
+    rdb_writer_init(&w, &form, false);
+    while (!rdb_saver_step(&saver, &w, 100)) {
+    }
+    rdb_reader_init(&r, buf_bytes(&form));
+    struct entry *stub = entry_new_stub(e, 1), *loaded = rdb_exact_load(stub, &r, rules, &result);
     cr_assert_not_null(loaded);
-    cr_assert_null(rdb_exact_load(stub, bytes_of(form.ptr, form.len - 1), rules, &result));
+    rdb_reader_init(&r, bytes_of(form.ptr, form.len - 1));
+    cr_assert_null(rdb_exact_load(stub, &r, rules, &result));
     keyspace_put(ks, hash, loaded);
     keyspace_check(ks);
     entry_free(stub);

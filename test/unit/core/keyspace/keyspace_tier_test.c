@@ -65,8 +65,10 @@ static void change_a_key(struct keyspace *ks, struct rng *rng, uint64_t location
         keyspace_put(ks, hash, keyspace_take(ks, key, hash));
     } else if (choice == 3 && entry_is_stub(e)) {
         keyspace_tier_exchange(ks, hash, e, entry_new_str(key, text, entry_expire_ms(e)));
+        entry_free(e);
     } else if (choice <= 4 && keyspace_tier_is_movable(&tier, e)) {
         keyspace_tier_exchange(ks, hash, e, entry_new_stub(e, location));
+        entry_free(e);
     } else {
         keyspace_edit_begin(ks, e, hash, &edit);
         if (choice == 5 || entry_is_stub(e))

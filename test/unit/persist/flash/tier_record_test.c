@@ -41,7 +41,9 @@ static void make_record(bool is_compressible) {
     value = entry_new_str(BYTES_LIT("key"), bytes_of(text, sizeof text), ENTRY_NO_EXPIRE);
     stub = entry_new_stub(value, 1);
     buf_clear(&sealed, 0);
-    buf_put_bytes(&sealed, tier_record_encode(&encoder, value, DB));
+    cr_assert(tier_encoder_begin(&encoder, value, DB));
+    buf_put_bytes(&sealed, tier_encoder_next(&encoder, 2 * VALUE_BYTES));
+    cr_assert(tier_encoder_is_done(&encoder));
     tier_record_seal(sealed.ptr, sealed.len, SEED);
     cr_assert(tier_record_parse(buf_bytes(&sealed), SEED, &record));
 }

@@ -1,0 +1,153 @@
+"""Values that take several records (shards/storage/flash/tier_split.h).
+
+The reference for each case is Redis 8.8 with as much RAM as RAM and flash together."""
+
+import json
+import random
+import shutil
+
+import pytest
+
+from support import flash
+from support.resp import Error, info_dict
+from support.wait import wait_until
+
+NOISE = random.Random(0).randbytes(4 << 20)
+MB = 1 << 20
+MEMBERS = [b"member:%d:" % i + NOISE[i * 20:i * 20 + 20].hex().encode() for i in range(8000)]
+COLLECTIONS = {
+    "hash": ([("HSET", "big", *(word for member in MEMBERS for word in (member, member[::-1])))], ("HGETALL", "big")),
+    "list": ([("RPUSH", "big", *MEMBERS, NOISE[:300_000])], ("LRANGE", "big", 0, -1)),
+    "set": ([("SADD", "big", *MEMBERS)], ("SMEMBERS", "big")),
+    "zset": ([("ZADD", "big", *(word for i, member in enumerate(MEMBERS) for word in (i % 97, member)))], ("ZRANGE", "big", 0, -1, "WITHSCORES")),
+    "json": ([("JSON.SET", "big", "$", json.dumps({member.decode(): [1, 2.5] for member in MEMBERS}))], ("JSON.GET", "big")),
+}
+
+
+@pytest.fixture
+def start(new_server):
+    def start(policy="allkeys-lru", size="128mb", shards=2, ram="8mb", **args):
+        return new_server(tier={"flash-size": size}, shards=shards,
+                          args={"maxmemory": ram, "maxmemory-policy": policy, "enable-debug-command": "yes"} | args)
+    return start
+
+
+def stat(client, name):
+    return float(info_dict(client("INFO", "flash", "stats", "memory"))[name])
+
+
+def run(client, commands, depth=10):
+    commands = list(commands)
+    replies = [reply for i in range(0, len(commands), depth) for reply in client.pipeline(*commands[i:i + depth])]
+    assert {reply for reply in replies if isinstance(reply, Error)} == set()
+    return replies
+
+
+def move_everything(client):
+    """Lowers maxmemory until no value is left in RAM."""
+    limit = client("CONFIG", "GET", "maxmemory")[1]
+    client("CONFIG", "SET", "maxmemory", 1)
+    wait_until(lambda: stat(client, "flash_movable_bytes") == 0)
+    client("CONFIG", "SET", "maxmemory", limit)
+
+
+def large(i):
+    return NOISE[i:i + 3 * MB]
+
+
+def test_large_strings_move_and_evict_nothing(start):
+    client = start(ram="12mb").client()
+    run(client, (("SET", f"k{i}", NOISE[i:i + 1000]) for i in range(12_000)), depth=100)
+    run(client, (("SET", f"large{i}", large(i)) for i in range(12)), depth=1)
+    assert all(client("GET", f"large{i}") == large(i) for i in range(12))
+    assert client("DBSIZE") == 12_012
+    assert stat(client, "flash_live_bytes") > 36 * MB
+
+
+def test_the_same_file_holds_the_same_values_with_64_shards(start):
+    client = start(size="256mb", shards=64, ram="32mb").client()
+    run(client, (("SET", f"k{i}", NOISE[i:i + 150_000]) for i in range(600)))
+    assert all(client("GET", f"k{i}") == NOISE[i:i + 150_000] for i in range(600))
+
+
+@pytest.mark.parametrize("kind", COLLECTIONS)
+def test_a_large_collection_returns_as_it_was(start, kind):
+    writes, read = COLLECTIONS[kind]
+    client = start("noeviction").client()
+    run(client, [*writes, ("EXPIRE", "big", 1000)])
+    before = client(*read), client("OBJECT", "ENCODING", "big"), client("DEBUG", "DIGEST")
+    move_everything(client)
+    assert stat(client, "flash_keys") == 1
+    assert (client(*read), client("OBJECT", "ENCODING", "big"), client("DEBUG", "DIGEST")) == before
+    assert client("TTL", "big") > 900
+    client("DEL", "big")
+    wait_until(lambda: stat(client, "flash_live_bytes") == 0)
+
+
+def test_only_the_changed_pieces_are_written_again(start):
+    client = start("noeviction", ram="32mb").client()
+    client("SET", "large", large(0))
+    move_everything(client)
+    written = stat(client, "flash_spilled_bytes")
+    client("SETRANGE", "large", MB, "changed")
+    move_everything(client)
+    assert 0 < stat(client, "flash_spilled_bytes") - written < 100_000
+    assert client("GET", "large") == large(0)[:MB] + b"changed" + large(0)[MB + 7:]
+
+
+def test_collections_move_the_pieces_of_a_value(start):
+    client, rng = start("noeviction", size="32mb", shards=1).client(), random.Random(1)
+    writes = [(f"k{rng.randrange(950)}", NOISE[i:i + rng.choice([20_000, 20_000, 50_000])]) for i in range(4000)]
+    run(client, (("SET", *write) for write in writes))
+    assert stat(client, "flash_collections") > 0
+    assert all(client("GET", name) == value for name, value in dict(writes).items())
+
+
+def test_a_large_collection_in_constant_use_stays_in_ram(start):
+    """It takes more than the share of movable values, and new keys fill the rest of the RAM."""
+    client = start(ram="10mb", shards=1).client()
+    run(client, (("RPUSH", "queue", NOISE[i:i + 10_000]) for i in range(250)))
+
+    def add_keys(first):
+        run(client, (command for i in range(first, first + 60_000, 100)
+                     for command in (("MSET", *(word for j in range(i, i + 100) for word in (f"k{j}", "x" * 100))), ("LMOVE", "queue", "queue", "LEFT", "RIGHT"))), depth=2)
+
+    add_keys(0)
+    hits = stat(client, "flash_hits")
+    add_keys(60_000)
+    assert stat(client, "flash_hits") - hits <= 2
+    assert client("LLEN", "queue") == 250
+
+
+def test_a_value_that_the_file_cannot_hold_wears_nothing(start):
+    client = start("noeviction", size="8mb", shards=1, ram="16mb").client()
+    run(client, (("SET", f"large{i}", large(i)) for i in range(3)), depth=1)
+    client("CONFIG", "SET", "maxmemory", 1)
+    wait_until(lambda: stat(client, "flash_keys") == 2)
+    wait_until(lambda: isinstance(client("SET", "a", "b"), Error))
+    assert stat(client, "flash_spilled_bytes") < 7 * MB
+    client("DEL", "large0", "large1")
+    wait_until(lambda: stat(client, "flash_movable_bytes") == 0)
+    assert client("GET", "large2") == large(2)
+
+
+@pytest.mark.parametrize("restart", ["warm", "snapshot", "aof"])
+def test_large_values_survive_a_restart_with_other_shards(start, request, restart):
+    directory = flash.new_directory()
+    request.addfinalizer(lambda: shutil.rmtree(directory))
+    server = start("noeviction", **{"appendonly": "yes" if restart == "aof" else "no", "flash-dir": directory, "flash-size": "128mb"})
+    client = server.client()
+    run(client, [*COLLECTIONS["zset"][0], *(("SET", f"large{i}", large(i)) for i in range(8))], depth=1)
+    digest = client("DEBUG", "DIGEST")
+    if restart == "warm":
+        assert server.terminate() == 0
+    else:
+        assert client("SAVE") == "OK"
+        server.kill()
+    server.start(shards=5)
+    client = server.client()
+    assert ("DB loaded from flash" in server.log()) == (restart == "warm")
+    wait_until(lambda: stat(client, "flash_keys") >= 5)
+    assert client("DEBUG", "DIGEST") == digest
+    client("FLUSHALL", "SYNC")
+    wait_until(lambda: stat(client, "flash_live_bytes") == 0)
