@@ -18,8 +18,9 @@
 enum {
     REGION_BYTES_MIN = 64 << 10,
     REGION_BYTES_MAX = 8 << 20,
-    /* A small file gets smaller regions, because each shard keeps about four of them open or in reserve. */
-    REGIONS_WANTED = 256,
+    /* A small file gets smaller regions, because each shard keeps about four of them open or in reserve. The regions
+     * stay as they are in a warm restart, so even the file of one shard has enough for 64. */
+    REGIONS_WANTED = 64 * TIER_REGIONS_PER_SHARD_MIN + 1,
     REGIONS_WANTED_PER_SHARD = 64,
     /* Regions up to this size would split common values if they were smaller, so they shrink only as needed. */
     REGION_BYTES_SMALL = 256 << 10,

@@ -27,6 +27,7 @@
 enum {
     TIER_PAGE_BYTES = 4096, /* the alignment of writes, and the size of the header */
     TIER_LENGTH_BITS = 20,
+    TIER_REGIONS_PER_SHARD_MIN = 8, /* about half of them are open or in reserve */
 };
 
 /* A *location* is a range within one region: 44 bits of offset from the start of region 0, and 20 bits of length. Both

@@ -21,7 +21,6 @@
 
 enum {
     RESTART_VERSION = 3, /* covers the records, the stubs, and the numbers of the types and encodings */
-    RESTART_REGIONS_PER_SHARD_MIN = 8, /* about half of them are open or in reserve */
     /* A failed start may have used the next generations (I2), so each start skips a random number of them. */
     RESTART_GENERATIONS_SKIPPED_MAX = 1 << 12,
 };
@@ -174,7 +173,7 @@ void tier_restart_try(struct tier_restart *restart, int fd, struct buf *text) {
     const struct tier_file_options *options = restart->options;
     const struct restart_token *token = &restart->token;
     uint64_t size, shards_bytes = TIER_PAGE_BYTES + (uint64_t)token->region_bytes *
-                                                        RESTART_REGIONS_PER_SHARD_MIN * options->shard_count;
+                                                        TIER_REGIONS_PER_SHARD_MIN * options->shard_count;
     if (token->version != RESTART_VERSION)
         buf_printf(text, "it needs the version of Basalt that wrote it");
     else if (options->bytes < MAX_OF(token->file_bytes, shards_bytes))

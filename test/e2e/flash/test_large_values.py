@@ -135,7 +135,7 @@ def test_a_value_that_the_file_cannot_hold_wears_nothing(start):
 def test_large_values_survive_a_restart_with_other_shards(start, request, restart):
     directory = flash.new_directory()
     request.addfinalizer(lambda: shutil.rmtree(directory))
-    server = start("noeviction", **{"appendonly": "yes" if restart == "aof" else "no", "flash-dir": directory, "flash-size": "128mb"})
+    server = start("noeviction", **{"appendonly": "yes" if restart == "aof" else "no", "flash-dir": directory, "flash-size": "160mb"})
     client = server.client()
     run(client, [*COLLECTIONS["zset"][0], *(("SET", f"large{i}", large(i)) for i in range(8))], depth=1)
     digest = client("DEBUG", "DIGEST")
@@ -144,7 +144,7 @@ def test_large_values_survive_a_restart_with_other_shards(start, request, restar
     else:
         assert client("SAVE") == "OK"
         server.kill()
-    server.start(shards=5)
+    server.start(shards=64 if restart == "warm" else 5)
     client = server.client()
     assert ("DB loaded from flash" in server.log()) == (restart == "warm")
     wait_until(lambda: stat(client, "flash_keys") >= 5)

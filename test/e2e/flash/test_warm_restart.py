@@ -145,11 +145,11 @@ def test_a_keys_file_counts_only_for_the_next_start(new_server):
 
 
 def test_failed_starts_keep_the_only_copy(new_server):
-    server, client = filled(new_server, {"flash-size": "32mb"})
+    server, client = filled(new_server, {"flash-size": "70mb"})
     client("SWAPDB", 0, 5)
     server.terminate()
-    assert "flash-size of at least 32mb" in refusal(server, {"flash-size": "8mb"})
-    assert "or fewer shards" in refusal(server, shards=32)
+    assert "flash-size of at least 70mb" in refusal(server, {"flash-size": "8mb"})
+    assert "or fewer shards" in refusal(server, shards=70)
     assert "at least 6 databases" in refusal(server, {"databases": 5})
     assert "previous values of dir" in refusal(server, AOF)
     with socket.create_server(("127.0.0.1", 0)) as taken:
