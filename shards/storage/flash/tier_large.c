@@ -227,14 +227,16 @@ void tier_large__wake(struct tier *tier) {
     task_add(tier->shard, &move->task);
 }
 
-/* A cache may pass the file's ceiling, because evictions then make room. */
+/* A cache that has keys to evict may pass the file's ceiling, because evictions then make room. */
 static bool large_has_room(const struct tier *tier, const struct entry *e) {
     const struct tier_file *file = tier->file;
     int64_t bytes = (int64_t)(entry_type(e) == VALUE_STRING ? str_len(e) : entry_bytes(e));
     if (tier->shard->host.now_ms < tier->large.wary_until_ms) /* I5 */
         return bytes <= ((int64_t)atomic_load(&file->free_count) - file->reserve_count) * file->region_bytes;
+    struct evict_source keys = eviction_victim_source(tier->shard);
     return tier__live_bytes(tier) + bytes <= atomic_load(&file->ceiling_bytes) ||
-           (eviction_victim_may_evict(tier->shard) && !tier__is_loading(tier));
+           (eviction_victim_may_evict(tier->shard) && evict_pool_eligible(&keys) != 0 &&
+            !tier__is_loading(tier));
 }
 
 bool tier_large__begin(struct tier *tier, struct engine *engine, const struct evict_victim *victim) {

@@ -119,8 +119,9 @@ def test_a_large_collection_in_constant_use_stays_in_ram(start):
     assert client("LLEN", "queue") == 250
 
 
-def test_a_value_that_the_file_cannot_hold_wears_nothing(start):
-    client = start("noeviction", size="8mb", shards=1, ram="16mb").client()
+@pytest.mark.parametrize("policy", ["noeviction", "volatile-lru"])
+def test_a_value_that_the_file_cannot_hold_wears_nothing(start, policy):
+    client = start(policy, size="8mb", shards=1, ram="16mb").client()
     run(client, (("SET", f"large{i}", large(i)) for i in range(3)), depth=1)
     client("CONFIG", "SET", "maxmemory", 1)
     wait_until(lambda: stat(client, "flash_keys") == 2)
