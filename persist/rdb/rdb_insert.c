@@ -7,6 +7,9 @@
 
 #include <stdio.h>
 
+/* A larger entry ends its group, because a value can move to flash only once it is in its table. */
+enum { INSERT_WAITING_BYTES_MAX = 4 << 10 };
+
 static void describe_duplicate(struct rdb_inserter *in, struct bytes key) {
     struct buf name = {0};
     rdb_file_put_name(&name, key);
@@ -38,5 +41,6 @@ bool rdb_insert_put(struct rdb_inserter *in, struct engine *engine, struct keysp
     uint64_t hash = keyspace_hash(ks, entry_key(e));
     keyspace_prefetch(ks, hash);
     in->group[in->count++] = (struct rdb_pending_entry){e, hash, ks};
-    return in->count < RDB_INSERT_GROUP_ENTRIES || rdb_insert_flush(in);
+    return (in->count < RDB_INSERT_GROUP_ENTRIES && entry_bytes(e) <= INSERT_WAITING_BYTES_MAX) ||
+           rdb_insert_flush(in);
 }

@@ -152,3 +152,12 @@ def test_large_values_survive_a_restart_with_other_shards(start, request, restar
     assert client("DEBUG", "DIGEST") == digest
     client("FLUSHALL", "SYNC")
     wait_until(lambda: stat(client, "flash_live_bytes") == 0)
+
+
+def test_a_load_keeps_only_a_few_large_values_in_ram(start):
+    server = start("noeviction", shards=1)
+    run(server.client(), [*(("SET", f"large{i}", large(i)) for i in range(18)), ("SAVE",)], depth=1)
+    server.kill()
+    client = server.start().client()
+    assert client("DBSIZE") == 18
+    assert stat(client, "used_memory_peak") < 20 * MB
