@@ -117,12 +117,16 @@ void warm_follow_dir(struct server *server) {
     warm->has_left_dir = true;
 }
 
-/* The next start may have the old `dir` again, and would miss a file in the new one (I1). */
+/* The next start may have the old `dir` or `dbfilename` again, and would miss a file under the new one (I1). */
 const char *warm__check_path(const struct server *server) {
+    char path[WARM_PATH_MAX];
     if (server->warm->tier != NULL) /* flash-dir is fixed and locked */
         return NULL;
     if (server->warm->has_left_dir)
         return "dir has changed since the start";
+    warm_find_path(server, NULL, path);
+    if (strcmp(path, server->warm->path) != 0)
+        return "dbfilename has changed since the start";
     return warm_is_shared(server) ? "another server has the same dir and dbfilename" : NULL;
 }
 

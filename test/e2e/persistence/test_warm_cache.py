@@ -191,6 +191,13 @@ def test_no_file_is_left_where_the_next_start_may_miss_it(new_server, tmp_path):
     assert "dir has changed" in server.log() and not list(tmp_path.glob("*.keys*"))
 
 
+def test_no_file_is_left_under_an_earlier_dbfilename(new_server):
+    server, client = filled(new_server, {"enable-protected-configs": "yes"})
+    assert client("CONFIG", "SET", "dbfilename", "other.rdb") == "OK"
+    restart(server, is_warm=False, args={"dbfilename": "other.rdb"})
+    assert "dbfilename has changed" in server.log()
+
+
 def test_both_roles_resynchronize_partially(new_server):
     primary, client = filled(new_server)
     replica = new_server(args=WARM | {"replicaof": ["127.0.0.1", primary.port]})
