@@ -8,7 +8,9 @@
  *
  *   I1  A remembered record is pinned but not live. It counts as garbage, and a collection releases it.
  *   I2  A key has at most one stub to a record. The digest covers the key, its database and the number of swaps.
- *   I3  Each promotion sweeps a few buckets, so the table stays proportional to the values in RAM. */
+ *   I3  Each promotion sweeps a few buckets, so the table stays proportional to the values in RAM.
+ *   I4  A cache evicts keys to keep promoted.staying_bytes in RAM. So a value counts there only if it was needed from
+ *       flash twice within a short time. One pass over the large collections then costs no keys. */
 #include "shards/storage/flash/tier_promoted.h"
 
 #include "core/base/keyhash.h"
@@ -32,7 +34,8 @@ struct promoted_value {
     uint64_t location;          /* I1; 0: released */
     uint64_t digest;            /* 0 for a split value, whose pieces have their own */
     int db;
-    size_t staying_bytes; /* counted in promoted.staying_bytes; 0 unless TIER_PAST_STAYING */
+    bool is_staying;      /* TIER_PAST_STAYING */
+    size_t staying_bytes; /* counted in promoted.staying_bytes (I4); else 0 */
 };
 
 /* Records a use, and returns true if there was one with this hash a short time ago. An earlier use sometimes
@@ -97,7 +100,7 @@ static void promoted_forget(struct tier *tier, struct promoted_value *value) {
 
 static bool promoted_is_needless(const struct tier *tier, const struct promoted_value *value) {
     const struct shard *shard = tier->shard;
-    return (value->location == 0 && value->staying_bytes == 0) ||
+    return (value->location == 0 && !value->is_staying) ||
            (!key_locks_has_queue(&shard->locks, value->node.hash) && /* it may be lent */
             keyspace_tier_find_movable(engine_find_db(&shard->engine, value->db), value->node.hash) == NULL);
 }
@@ -141,7 +144,9 @@ bool tier_promoted__note_hit(struct tier *tier, const struct entry *stub, const 
     *value = (struct promoted_value){.node.hash = hash, .location = location, .db = record->db};
     if (!tier_location_is_split(location))
         value->digest = promoted_digest(tier, record->whole);
-    if ((is_write && is_recent) || (entry_type(stub) != VALUE_STRING && value_bytes > TIER_STEP_BYTES))
+    value->is_staying =
+        (is_write && is_recent) || (entry_type(stub) != VALUE_STRING && value_bytes > TIER_STEP_BYTES);
+    if (value->is_staying && is_recent) /* I4 */
         promoted_set_staying(tier, value, value_bytes);
     tier__pin(tier, location); /* I1 */
     hashtable_add(&tier->promoted.values, &value->node);
@@ -180,9 +185,10 @@ enum tier_past tier_promoted__past(struct tier *tier, int db, const struct entry
         return TIER_PAST_NONE;
     struct promoted_value *value =
         promoted_find(tier, db, keyhash_hash(entry_key(e), tier->shard->engine.hash_seed));
-    if (value == NULL || value->staying_bytes == 0)
+    if (value == NULL || !value->is_staying)
         return value == NULL ? TIER_PAST_NONE : TIER_PAST_PROMOTED;
-    promoted_set_staying(tier, value, entry_bytes(e));
+    if (value->staying_bytes != 0)
+        promoted_set_staying(tier, value, entry_bytes(e));
     return TIER_PAST_STAYING;
 }
 

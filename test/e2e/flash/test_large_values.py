@@ -119,6 +119,15 @@ def test_a_large_collection_in_constant_use_stays_in_ram(start):
     assert client("LLEN", "queue") == 250
 
 
+def test_one_write_to_each_large_collection_evicts_nothing(start):
+    """Keys take over half of the RAM, so only moves keep them all. Under LFU, the lists rank as warmer than the keys."""
+    client = start("allkeys-lfu", shards=1).client()
+    run(client, (("RPUSH", f"list{i}", *(NOISE[j:j + 10_000] for j in range(30))) for i in range(20)), depth=1)
+    run(client, (("MSET", *(word for j in range(i, i + 100) for word in (f"{j:0240}", "x"))) for i in range(0, 19_000, 100)), depth=1)
+    run(client, (("RPUSH", f"list{i}", "x") for i in range(20)), depth=1)
+    assert client("DBSIZE") == 19_020 and stat(client, "evicted_keys") == 0
+
+
 @pytest.mark.parametrize("policy", ["noeviction", "volatile-lru"])
 def test_a_value_that_the_file_cannot_hold_wears_nothing(start, policy):
     client = start(policy, size="8mb", shards=1, ram="16mb").client()
