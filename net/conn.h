@@ -386,6 +386,10 @@ void conn_hand_over(struct conn *conn, void (*on_sender)(void *ctx, struct io_se
 /* Resumes processing input.query after on_commands refused a command. May free the connection. */
 void conn_resume(struct conn *conn);
 
+/* Receives once more on a connection that takes no commands, unless that has reached client-query-buffer-limit. It is
+ * for a client that reads no reply until it has sent its whole pipeline. */
+void conn_read_ahead(struct conn *conn);
+
 /* ---- output (conn_write.c) ---- */
 
 /* Moves `out` to the queue of full blocks. */

@@ -352,6 +352,11 @@ void conn_apply_backpressure(struct conn *conn) {
         io_stream_resume(conn_host_io(conn->host), &conn->stream);
 }
 
+void conn_read_ahead(struct conn *conn) {
+    if (conn->is_blocked && !conn_is_closing(conn) && !conn_is_over_query_limit(conn))
+        io_stream_resume(conn_host_io(conn->host), &conn->stream);
+}
+
 /* Runs the commands in newly received `data`, directly from there if no earlier input is buffered (I1). */
 static void conn_take_data(struct conn *conn, struct bytes data) {
     if (conn_is_closing(conn))

@@ -9,9 +9,6 @@
 
 #define COLD_LOST_VALUE INT64_MIN /* with the expiry 0, which no client can set, this marks a lost entry */
 
-/* Promotions may pass maxmemory by this much, so that a full server still runs the writes that shrink a value. */
-enum { COLD_OVERDRAFT_BYTES = 8 << 20 };
-
 /* True if SET has the option GET, or one that compares the value, such as IFEQ. */
 static bool cold_has_reading_option(int argc, const struct bytes *argv) {
     for (int i = 3; i < argc; i++)
@@ -49,16 +46,33 @@ bool cold_try_evict(struct cold_key *key) {
 
 const struct reply_err *cold_read(struct cold_key *key, enum cold_use use, struct entry **copy_out) {
     struct cold_tier *tier = key->engine->tier;
-    const struct reply_err *error = tier->ops->read(tier, key->entry, use != COLD_REPLAY, copy_out);
+    const struct reply_err *error = tier->ops->read(tier, key->entry, use != COLD_REPLAY ? COLD_IS_LIMITED : 0, copy_out);
     return error == REPLY_ERR_FLASH_UNREADABLE && use != COLD_REPLAY && cold_try_evict(key) ? NULL : error;
 }
 
+const struct reply_err *cold_read_lent(const struct exec *x, struct lent_key *key, bool is_write,
+                                       struct entry **copy_out) {
+    struct cold_tier *tier = x->engine->tier;
+    *copy_out = NULL;
+    if (key->read_error != NULL)
+        return key->read_error;
+    must(key->is_unread);
+    const struct reply_err *error =
+        tier->ops->read(tier, key->entry, COLD_IS_LENT | (exec_is_replay(x) ? 0 : COLD_IS_LIMITED), copy_out);
+    if (error == NULL && is_write) {
+        struct entry *value = tier->ops->take(tier, key->entry, true);
+        entry_free(key->entry);
+        key->entry = value;
+    }
+    return error;
+}
+
 struct entry *cold_take(const struct cold_key *key) {
-    return key->engine->tier->ops->take(key->engine->tier, key->entry);
+    return key->engine->tier->ops->take(key->engine->tier, key->entry, false);
 }
 
 void cold_promote(struct cold_key *key) {
-    struct entry *value = cold_take(key);
+    struct entry *value = key->engine->tier->ops->take(key->engine->tier, key->entry, true);
     hash_share(value, key->engine->hash_names);
     keyspace_tier_exchange(key->ks, key->hash, key->entry, value);
     entry_free(key->entry);
@@ -69,14 +83,12 @@ struct entry *cold_load(const struct engine *engine, const struct entry *stub) {
     struct cold_tier *tier = engine->tier;
     struct entry *copy;
     tier->ops->trim(tier);
-    return tier->ops->read(tier, stub, false, &copy) == NULL ? tier->ops->take(tier, stub) : NULL;
+    return tier->ops->read(tier, stub, 0, &copy) == NULL ? tier->ops->take(tier, stub, false) : NULL;
 }
 
 const struct reply_err *cold_prepare(struct cold_key *key, enum cold_use use) {
     struct cold_tier *tier = key->engine->tier;
     struct entry *copy;
-    if (use == COLD_WRITE && engine_room_bytes(key->engine, COLD_OVERDRAFT_BYTES) == 0)
-        return REPLY_ERR_OOM;
     const struct reply_err *error = cold_read(key, use, &copy);
     if (copy != NULL && tier->ops->note_hit(tier, key->entry, use))
         cold_promote(key);
@@ -98,8 +110,10 @@ static bool cold_is_live_stub(const struct exec *x, const struct entry *e) {
 
 static const struct reply_err *cold_prepare_name(const struct exec *x, struct bytes name) {
     if (x->lent != NULL && x->lent->only_key == NULL) {
-        const struct lent_key *lent = lent_set_find(x->lent, x->db, name);
-        return lent != NULL && cold_is_live_stub(x, lent->entry) ? lent->read_error : NULL;
+        struct lent_key *lent = lent_set_find(x->lent, x->db, name);
+        struct entry *copy;
+        bool is_cold = lent != NULL && cold_is_live_stub(x, lent->entry) && (lent->is_unread || lent->read_error);
+        return is_cold ? cold_read_lent(x, lent, false, &copy) : NULL;
     }
     struct cold_key key = {.engine = cold_find_owner(x, name)};
     if (key.engine == NULL || (key.ks = engine_find_db(key.engine, x->db)) == NULL)
@@ -132,8 +146,8 @@ ATTR_NOINLINE const struct reply_err *cold_prepare_command(const struct exec *x)
     int count = command_keys_find(x->command, x->argc, x->argv, &keys) ? keys.count : 0;
     for (int i = 0; i < count; i++) {
         const struct engine *owner = cold_find_owner(x, x->argv[keys.index[i]]);
-        if (owner != NULL)
-            owner->tier->ops->trim(owner->tier);
+        struct cold_tier *tier = (owner != NULL ? owner : x->engine)->tier;
+        tier->ops->trim(tier);
     }
     for (int i = 0; i < count && error == NULL; i++)
         error = cold_prepare_name(x, x->argv[keys.index[i]]);

@@ -20,22 +20,29 @@
 #include "core/exec/exec.h"
 #include "core/keyspace/keyspace_tier.h"
 
+struct lent_key;
+
 enum cold_use {
     COLD_READ,
-    COLD_WRITE,  /* fails if there is no memory for a promotion */
+    COLD_WRITE,
     COLD_REPLAY, /* a command from the AOF or the primary, for which no limit applies */
     COLD_INDEX,  /* a read of a document by a search index or a query */
 };
 
+/* The options of cold_tier_ops.read. */
+enum {
+    COLD_IS_LIMITED = 1 << 0, /* fail if the running command has already read more than one command may */
+    COLD_IS_LENT = 1 << 1,    /* the stub belongs to another shard, or is outside its table */
+};
+
 /* Calls from the engine up into the tier. */
 struct cold_tier_ops {
-    /* Outputs the tier's copy of a value, with the stub's present metadata, and returns NULL; or returns the error.
-     * With `is_limited`, it fails if the copies would take too much memory. */
-    const struct reply_err *(*read)(struct cold_tier *tier, const struct entry *stub, bool is_limited,
+    /* Outputs the tier's copy of a value, with the stub's present metadata, and returns NULL; or returns the error. */
+    const struct reply_err *(*read)(struct cold_tier *tier, const struct entry *stub, unsigned options,
                                     struct entry **copy_out);
-    /* Gives the copy that `read` has just output. */
-    struct entry *(*take)(struct cold_tier *tier, const struct entry *stub);
-    /* Tells the tier that no copy is borrowed any more. */
+    /* Gives the copy that `read` has just output. `is_promotion`: it replaces the stub. */
+    struct entry *(*take)(struct cold_tier *tier, const struct entry *stub, bool is_promotion);
+    /* Tells the tier that a command begins, so that no copy is borrowed any more. */
     void (*trim)(struct cold_tier *tier);
     /* Counts a use of the value by a command. Returns true if the value should return to RAM. */
     bool (*note_hit)(struct cold_tier *tier, const struct entry *stub, enum cold_use use);
@@ -85,6 +92,10 @@ const struct reply_err *cold_prepare_command(const struct exec *x) ATTR_MUST_USE
 /* Outputs a copy of the value, which is borrowed until the next command, or returns the error. If the value is lost,
  * the result and *copy_out are both NULL. After a copy was output, cold_take and cold_promote may follow. */
 const struct reply_err *cold_read(struct cold_key *key, enum cold_use use, struct entry **copy_out);
+
+/* Like cold_read, for a lent key whose entry is a stub. With `is_write`, the value replaces that entry. */
+const struct reply_err *cold_read_lent(const struct exec *x, struct lent_key *key, bool is_write,
+                                       struct entry **copy_out);
 
 /* Gives the copy that has just been read. */
 struct entry *cold_take(const struct cold_key *key);

@@ -79,11 +79,11 @@ ATTR_NOINLINE static bool key_load(struct key_view *kv, bool is_write) {
     struct exec *x = kv->x;
     if (x->command == NULL || !cold_needs_values(x->command, x->argc, x->argv))
         return true;
-    if (kv->lent != NULL) { /* the owner could not read the value */
-        must(kv->lent->read_error != NULL);
-        exec_fail(x, kv->lent->read_error);
-        kv->entry = NULL;
-        return false;
+    if (kv->lent != NULL) {
+        const struct reply_err *error = cold_read_lent(x, kv->lent, is_write, &kv->entry);
+        if (error != NULL)
+            exec_fail(x, error);
+        return error == NULL;
     }
     struct cold_key key = {key_engine(kv), kv->ks, kv->hash, kv->entry};
     const struct reply_err *error = cold_read(&key, exec_is_replay(x) ? COLD_REPLAY : COLD_READ, &kv->entry);

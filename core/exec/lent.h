@@ -40,12 +40,13 @@ struct lent_key {
     int db;
     unsigned owner;      /* the key's index in lent_set.effects */
     struct entry *entry; /* NULL: absent or deleted */
-    /* If `entry` is a stub although needs_value is set: why the value could not be read. */
+    /* If `entry` is a stub although needs_value is set, and is_unread is not: why the value could not be read. */
     const struct reply_err *read_error;
     uint64_t pinned_location; /* of the stub that was lent; else 0 */
     struct keyspace_loan loan;
     bool needs_value; /* see cold_needs_values */
     bool is_copy;     /* `entry` is a copy of a cold value, whose stub has stayed in the table */
+    bool is_unread;   /* the owner has lent the stub, because the budget had no room for the value (cold_read_lent) */
     struct lent_uses uses;
     bool is_ready; /* the owner must serve blocked clients once the key is returned */
 };

@@ -69,6 +69,14 @@ bool key_locks_has_ordered_follower(const struct key_locks *locks, const struct 
     return key_locks_has_shard_lock(locks);
 }
 
+bool key_locks_is_awaited(const struct key_locks *locks, const struct lock_waiter *waiter) {
+    for (const struct lock_entry *own = waiter->entries; own < waiter->entries + waiter->entry_count; own++)
+        if (own->link.next != &own->link)
+            return true;
+    const struct lock_waiter *first = LINK_FIRST(const struct lock_waiter, &locks->shard_lock_queue, link);
+    return first != NULL && !(first->passing >> waiter->use & 1);
+}
+
 bool key_locks_is_held_by(const struct key_locks *locks, uint64_t hash, const struct lock_waiter *waiter) {
     const struct lock_entry *first = key_locks_find(locks, hash);
     return first && first->waiter == waiter;

@@ -122,6 +122,9 @@ bool key_locks_may_pass(const struct key_locks *locks, enum lock_passing passing
  * LOCK_USE_BORROW. */
 bool key_locks_has_ordered_follower(const struct key_locks *locks, const struct lock_waiter *waiter);
 
+/* For a ready waiter with keys: true if any other waiter must wait for it. */
+bool key_locks_is_awaited(const struct key_locks *locks, const struct lock_waiter *waiter);
+
 /* True if the waiter heads the queue of this key. */
 bool key_locks_is_held_by(const struct key_locks *locks, uint64_t hash, const struct lock_waiter *waiter);
 

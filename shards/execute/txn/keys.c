@@ -33,6 +33,12 @@ ATTR_LINK_INLINE void keys_end_fetch(struct shard *shard, struct key_claim *clai
         tier_fetch_end(shard, claim->fetch);
 }
 
+void keys_forget_client(struct key_claim *claim) {
+    claim->can_wait_for_client = false;
+    if (claim->fetch != NULL)
+        tier_fetch_forget_client(claim->fetch);
+}
+
 void keys_release(struct shard *shard, struct key_claim *claim) {
     keys_end_fetch(shard, claim);
     key_locks_leave(&shard->locks, &claim->waiter);

@@ -17,6 +17,9 @@ void keys_acquire(struct shard *shard, struct key_claim *claim, const uint64_t *
 /* Releases the locks of a ready claim, and frees what was fetched. key_locks_run_ready must follow. */
 void keys_release(struct shard *shard, struct key_claim *claim);
 
+/* Call before a request is answered while its claim still waits, because the connection may then be freed. */
+void keys_forget_client(struct key_claim *claim);
+
 /* Like keys_acquire and keys_release, for a new claim whose keys the request has locked through another one. That must
  * last until on_ready, which may be called at once. */
 void keys_fetch(struct shard *shard, struct key_claim *claim);

@@ -7,18 +7,21 @@
 #include "shards/execute/command/effect_reservation.h"
 #include "shards/request/gate/gate.h"
 #include "shards/runtime/injected_bugs.h"
+#include "shards/storage/flash/tier_fetch.h"
 #include "shards/storage/memory/defrag.h"
 
 /* Prepares a key for lending if it is cold. A write gets the value promoted, and a read gets a copy. If the value is
- * not needed or cannot be read, the stub will be lent. */
-ATTR_NOINLINE static void lend_key_warm(struct engine *engine, const struct request *r,
-                                        struct lent_key *key) {
+ * not needed, has not been fetched or cannot be read, the stub will be lent. */
+ATTR_NOINLINE static void lend_key_warm(struct shard *shard, const struct request *r, struct lent_key *key) {
+    struct engine *engine = &shard->engine;
     struct keyspace *ks = engine_find_db(engine, key->db);
     struct cold_key cold = {engine, ks, key->hash, keyspace_find(ks, key->key, key->hash)};
     if (cold.entry == NULL || !entry_is_stub(cold.entry))
         return;
     bool is_replay = r->flags & REQUEST_FROM_PRIMARY, is_write = request_may_write(r);
-    if (key->needs_value && (!entry_is_expired(cold.entry, engine->now_ms) || (is_replay && is_write))) {
+    bool is_wanted = key->needs_value && (!entry_is_expired(cold.entry, engine->now_ms) || (is_replay && is_write));
+    key->is_unread = is_wanted && tier_fetch_is_left_out(shard, cold.entry);
+    if (is_wanted && !key->is_unread) {
         key->read_error = cold_prepare(&cold, is_replay ? COLD_REPLAY : is_write ? COLD_WRITE : COLD_READ);
         bool has_copy = key->read_error == NULL && entry_is_stub(cold.entry);
         key->is_copy = has_copy && !is_write;
@@ -61,7 +64,7 @@ size_t lend_key_take(struct shard *shard, const struct request *r, struct lent_k
     if (!ks)
         return 0;
     if (UNLIKELY(engine->totals.stubs != 0))
-        lend_key_warm(engine, r, key);
+        lend_key_warm(shard, r, key);
     bool stays = false;
     if (!request_may_write(r)) {
         const struct entry *e = keyspace_find(ks, key->key, key->hash);

@@ -61,6 +61,7 @@ void lock_wait_refuse_all(struct shard *shard) {
     LINK_FOR_EACH (struct deferred, p, &shard->waiting_for_keys, link) {
         if (p->is_refused || !lock_wait_may_refuse(shard, &p->request))
             continue;
+        keys_forget_client(&p->claim);
         lock_wait_refuse(shard, &p->request, buf_bytes(&error));
         p->is_refused = true;
     }
@@ -210,6 +211,8 @@ static void lock_wait_queue(struct shard *shard, struct deferred *p, enum lock_u
     }
     p->claim.request = &p->request;
     p->claim.on_ready = lock_wait_ready;
+    p->claim.can_wait_for_client = count != 0 && !request_may_write(&p->request) && p->request.publish == NULL &&
+                                   !(p->request.flags & (REQUEST_SHARES_CLOCK | REQUEST_ONE_KEY | REQUEST_FROM_PRIMARY));
     p->claim.waiter.use = use;
     p->claim.waiter.passing = lock_wait_passing(&p->request);
     keys_acquire(shard, &p->claim, hashes, count);

@@ -33,6 +33,7 @@
 #include "shards/request/inflight/multi_batch.h"
 #include "shards/request/slots/slot_check.h"
 #include "shards/request/stats/monitor.h"
+#include "shards/request/waiting/cold_budget.h"
 #include "shards/runtime/cycles.h"
 #include "shards/runtime/server.h"
 #include "shards/runtime/yield.h"
@@ -244,12 +245,17 @@ static bool borrow_get(struct txn_borrow *b, const struct key_list *first, const
     }
 }
 
-/* Fails at once if a key has expired for its owner only (I4), because a cold one then comes without its value. */
+/* Fails at once if a key has expired for its owner only (I4), because a cold one then comes without its value. A borrower
+ * does not read a value that its owner has left unread, because the copy would not outlast its next wait. */
 static void borrow_mark_used(struct txn_borrow *b, const struct key_list *keys) {
     for (unsigned i = 0; i < keys->count; i++) {
         struct loan *loan = loan_find(b->placed.loans, keys->items[i].db, keys->items[i].name);
         if (UNLIKELY(loan->due_ms > b->shard->engine.now_ms && loan->due_ms <= loan->clock_ms))
             undo_fail(&b->undo, UNDO_NEEDS_KEY);
+        if (UNLIKELY(loan->late.key.is_unread))
+            undo_fail(&b->undo, UNDO_NEEDS_ROOM);
+        if (UNLIKELY(loan->was_cold))
+            cold_budget_note_use(b->placed.request.to.conn);
         loan->is_used = true;
     }
     b->has_fixed_time |= keys->count != 0;

@@ -7,6 +7,7 @@
 #include "core/base/min_max.h"
 #include "shards/request/commit/pending_replies.h"
 #include "shards/request/inflight/fanout.h"
+#include "shards/request/waiting/cold_budget.h"
 #include "shards/runtime/shard.h"
 
 /* Updates the estimate of the connection's reply size with the largest of `count` replies. A group of eight or more
@@ -68,6 +69,7 @@ void reply_deliver_merged(struct shard *shard, struct conn *conn, uint64_t posit
     }
     struct reply_group group = {.conn = conn, .count = 1, .largest = buf_span_size(reply)};
     reply_order_fill(&conn->order, position, reply, pending, &conn->out);
+    cold_budget_note_reply(shard, conn);
     reply_group_end(&group);
 }
 

@@ -25,6 +25,7 @@
 #include "shards/request/stats/hotkeys.h"
 #include "shards/request/stats/latency.h"
 #include "shards/request/stats/slowlog_counters.h"
+#include "shards/request/waiting/cold_budget.h"
 #include "shards/runtime/server.h"
 #include "shards/runtime/traffic_counters.h"
 
@@ -349,7 +350,8 @@ void stats_record_deferred(struct shard *shard, const struct request *r, struct 
 void stats_sample_client(struct shard *shard, struct conn *conn) {
     struct stats_client_scan *walk = &shard->stats->walk;
     size_t output = conn_output_bytes(conn);
-    conn_recount_all(conn);
+    if (!cold_budget_covers(conn))
+        conn_recount_all(conn);
     size_t input = conn->input.query.cap + conn_large_arg_bytes(conn);
     walk->input_max = MAX_OF(input, walk->input_max);
     walk->output_max = MAX_OF(output, walk->output_max);

@@ -56,6 +56,7 @@
 #include "shards/request/stats/monitor.h"
 #include "shards/request/stats/stats.h"
 #include "shards/request/waiting/busy.h"
+#include "shards/request/waiting/cold_budget.h"
 #include "shards/request/waiting/conn_suspend.h"
 #include "shards/request/waiting/writer_hold.h"
 #include "shards/runtime/cycles.h"
@@ -334,6 +335,7 @@ static void event_loop_flush(struct shard *shard) {
     writer_hold_delay_replies(shard);
     conn_flush_all(&shard->host, event_loop_has_due_turn(shard) ||
                                      (shard->outbox.outstanding != 0 && !shard->has_spun_for_replies));
+    cold_budget_run(shard);
     migration_run(shard);
     if (UNLIKELY(shard->backup != NULL))
         backup_run(shard);

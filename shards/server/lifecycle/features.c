@@ -53,6 +53,7 @@
 #include "shards/request/stats/monitor.h"
 #include "shards/request/stats/stats.h"
 #include "shards/request/waiting/busy.h"
+#include "shards/request/waiting/cold_budget.h"
 #include "shards/request/waiting/conn_suspend.h"
 #include "shards/request/waiting/writer_hold.h"
 #include "shards/runtime/server.h"

@@ -5,6 +5,7 @@
 #include "core/base/time_units.h"
 #include "core/config/sections/basalt.h"
 #include "core/config/sections/flash.h"
+#include "shards/request/waiting/cold_budget.h"
 #include "shards/runtime/cycles.h"
 #include "shards/runtime/server.h"
 #include "shards/storage/flash/tier_collect.h"
@@ -135,6 +136,7 @@ void tier_deinit(struct shard *shard) {
     struct tier *tier = shard->tier;
     if (tier == NULL)
         return;
+    mem_exemption_end(&tier->spill.promoted);
     tier_promoted__clear(tier);
     tier_health__deinit(tier);
     tier_fetch__deinit(tier);
@@ -156,11 +158,10 @@ void tier_deinit(struct shard *shard) {
 /* The requests share one slice, as the turns of connections do (turn.h). */
 void tier__run_completions(struct tier *tier) {
     struct shard *shard = tier->shard;
-    if (link_is_empty(&tier->read.done) && link_is_empty(&tier->fetch.held) &&
-        link_is_empty(&tier->fetch.postponed))
+    if (link_is_empty(&tier->read.done) && link_is_empty(&tier->fetch.postponed))
         return;
     uint64_t begun = tier->fetch.slice_ticks = shard->ticks = cycles_now();
-    while ((tier_fetch__release(tier) || tier_read__complete(tier)) &&
+    while (tier_read__complete(tier) &&
            !turn_is_slice_over(shard, begun, shard->ticks)) {
     }
     while (tier_fetch__resume(tier) && !turn_is_slice_over(shard, begun, shard->ticks)) {
@@ -183,8 +184,6 @@ void tier__run_background(struct tier *tier) {
     tier_write__submit(tier);
     if (link_is_empty(&tier->read.done)) /* or finished reads could pile up */
         tier_read__submit(tier);
-    if (!link_is_empty(&tier->fetch.held))
-        tier_spill__await_room(tier);
 }
 
 ATTR_LINK_INLINE bool tier_has_work(const struct shard *shard) {
@@ -197,7 +196,7 @@ bool tier_end_visit(struct shard *shard) {
     if (LIKELY(shard->tier == NULL))
         return false;
     tier_fetch__drop_copies(shard->tier);
-    return tier_has_work(shard) || tier_spill__needs_owner(shard->tier);
+    return tier_has_work(shard) || tier_spill__needs_owner(shard->tier) || cold_budget_needs_owner(shard);
 }
 
 void tier_tick(struct shard *shard) {
@@ -224,8 +223,7 @@ int64_t tier_due_ms(const struct shard *shard) {
                   !link_is_empty(&tier->write.failed) || !link_is_empty(&tier->read.in_flight) ||
                   !link_is_empty(&tier->collections) || tier->snapshot != NULL || tier->large.move != NULL;
     bool is_waiting = tier->spill.holds_gate || tier->spill.refused_count != 0 ||
-                      tier->spill.unreachable_bytes != 0 || tier->spill.changed.count != 0 ||
-                      !link_is_empty(&tier->fetch.held);
+                      tier->spill.unreachable_bytes != 0 || tier->spill.changed.count != 0;
     bool has_fault = tier->is_stalled || tier->health.unreadable.count != 0 ||
                      tier->health.published[TIER_FAULT_WRITE] != 0;
     return has_io || is_waiting || has_fault || atomic_load(&tier->unpublished_bytes) != 0 ? DUE_NOW
@@ -285,7 +283,7 @@ bool tier_is_drained(const struct shard *shard) {
     const struct tier *tier = shard->tier;
     return tier == NULL || (tier->write.in_flight == 0 && link_is_empty(&tier->read.in_flight) &&
                             !tier_read__has_work(tier) && tier->decode.count == 0 &&
-                            link_is_empty(&tier->fetch.held) && link_is_empty(&tier->fetch.postponed));
+                            !cold_budget_has_work(shard) && link_is_empty(&tier->fetch.postponed));
 }
 
 void tier_drain(struct shard *shard) {

@@ -2,6 +2,7 @@
 #include "shards/storage/flash/tier_check.h"
 
 #include "core/base/mem.h"
+#include "shards/request/waiting/cold_budget.h"
 #include "shards/runtime/server.h"
 #include "shards/storage/flash/tier_promoted.h"
 #include "shards/storage/flash/tier_read.h"
@@ -22,14 +23,14 @@ static bool check_is_shard_idle(const struct tier *tier) {
     return tier->snapshot == NULL && tier->engines.count == 1 && tier->shard->engine.dropped.count == 0 &&
            link_is_empty(&tier->fetch.decoded) && link_is_empty(&tier->read.in_flight) &&
            !tier_read__has_work(tier) && tier->health.unreadable.count == 0 && tier->large.move == NULL &&
-           tier->decode.count == 0;
+           tier->decode.count == 0 && tier->spill.promoted.bytes == 0;
 }
 
 bool tier_check_is_idle(const struct server *server) {
     for (unsigned i = 0; i < server->shard_count; i++)
         if (!check_is_shard_idle(server->shards[i]->tier))
             return false;
-    return atomic_load(&server->shards[0]->tier->file->collections) == 0;
+    return atomic_load(&server->shards[0]->tier->file->collections) == 0 && cold_budget_is_idle(server);
 }
 
 static void check_add_record(struct check_sums *sums, uint64_t location, uint64_t pins) {
@@ -104,7 +105,6 @@ void tier_check(const struct server *server) {
     }
     must(free_count == atomic_load(&file->free_count)); /* I2 */
     must(sums.live_bytes == atomic_load(&file->live_bytes));
-    must(atomic_load(&file->large_read_bytes) == 0);
     must(sums.split_count == file->splits.values.count); /* I1 of tier_split.h */
     mem_free(sums.piece_pins);
     mem_free(sums.uses);

@@ -4,30 +4,30 @@
  * it. If the table lacks it, the thread reads it at once.
  *
  *   I1  The location of a value in the table is pinned, so it cannot come to mean another record.
- *   I2  Beyond FETCH_FREE_BYTES, the records of a fetch and the decoded values of a shard count in large_read_bytes.
- *       Fetching stops at half the limit of that sum. Commands fail at the limit, or at half of it if they would have
- *       to block for the rest.
- *   I3  Such *oversized* fetches of a shard read one after the other, so a pipeline of them needs the memory of one.
- *       The first waits only for the device and for spills, and never for a lock, so this cannot deadlock. */
+ *   I2  A fetch has records only while its charge is granted (cold_budget.h). So one that waits pins no region.
+ *   I3  A decoded value is exempt from maxmemory. One that a write promotes stays so until its request has ended and
+ *       others have made room (spill_admit_promoted). So no transaction or script fails for it. */
 #include "shards/storage/flash/tier_fetch.h"
 
 #include "core/base/keyhash.h"
 #include "core/base/mem.h"
-#include "core/config/sections/memory.h"
 #include "core/exec/lent.h"
+#include "shards/request/inflight/fanout.h"
 #include "shards/request/inflight/key_claim.h"
 #include "shards/request/inflight/multi_batch.h"
+#include "shards/request/waiting/cold_budget.h"
 #include "shards/storage/flash/tier_counters.h"
 #include "shards/storage/flash/tier_health.h"
 #include "shards/storage/flash/tier_promoted.h"
 #include "shards/storage/flash/tier_read.h"
-#include "shards/storage/flash/tier_spill.h"
+#include "shards/storage/flash/tier_split.h"
+#include "shards/storage/flash/tier_write.h"
 
 enum {
-    FETCH_FREE_BYTES = 1 << 20,
+    FETCH_KEPT_BYTES = 1 << 20,  /* of decoded values, between two commands */
     FETCH_OVERHEAD_BYTES = 1024, /* of a record in memory: its structs, and the rest of its sectors */
-    FETCH_LIMIT_DIVISOR = 4,     /* the limit of I2 is this fraction of maxmemory */
-    FETCH_LIMIT_BYTES_MIN = 16 << 20,
+    FETCH_COLLECTION_FACTOR = 3, /* a decoded collection takes about this many times its plain record */
+    FETCH_SURPRISE_BYTES = 16 << 10, /* see fetch_on_read */
     FETCH_SMALL_COUNT = 16, /* a fetch with more reads uses a queue for large requests */
 };
 
@@ -36,21 +36,24 @@ struct fetched_value {
     uint64_t location;      /* that of the stub, which a collection may change */
     struct tier_read *read; /* NULL: the thread has read the record itself, and has freed it */
     struct entry *copy;     /* may be NULL */
-    struct link in_fetch;   /* linked if `read` is set */
+    struct tier_fetch *fetch; /* set with `read` */
+    struct link in_fetch;     /* linked with `read` */
     struct link in_decoded;
-    size_t decoded_bytes; /* the size of the copy, even if it has been taken */
-    bool is_large;        /* decoded_bytes count in large_read_bytes (I2) */
+    size_t decoded_bytes;           /* the size of the copy */
+    struct mem_exemption exemption; /* of the copy (I3) */
+    bool is_collection;
 };
 
 struct tier_fetch {
     struct link values;
-    struct link in_queue; /* in fetch.postponed or fetch.held */
-    struct link in_oversized;
+    struct link in_postponed;
     struct key_claim *claim;
-    bool is_partial;     /* a limit has ended the search for its cold values */
-    unsigned pending;    /* reads that have not ended */
-    unsigned admissions; /* by tier_spill__admit_write, still needed: one per value, up to a limit */
-    size_t bytes, large_bytes;
+    struct cold_charge charge;
+    struct mem_exemption exemption; /* of the values that have been taken (I3) */
+    bool has_promoted; /* for a write */
+    unsigned pending;        /* reads that have not ended */
+    size_t bytes, bytes_max; /* of the search that is running, as guessed before the reads */
+    double expansion;        /* the true size of the values divided by the guess; 0: not known */
     void (*on_done)(struct shard *shard, struct key_claim *claim);
 };
 
@@ -58,8 +61,6 @@ void tier_fetch__init(struct tier *tier) {
     hashtable_init(&tier->fetch.values);
     link_init_head(&tier->fetch.decoded);
     link_init_head(&tier->fetch.postponed);
-    link_init_head(&tier->fetch.held);
-    link_init_head(&tier->fetch.oversized);
 }
 
 void tier_fetch__deinit(struct tier *tier) {
@@ -93,18 +94,13 @@ static struct fetched_value *value_get(struct tier *tier, uint64_t location) {
     return value;
 }
 
-static void fetch_add_large(const struct tier *tier, int64_t bytes) {
-    atomic_fetch_add_explicit(&tier->file->large_read_bytes, bytes, memory_order_relaxed);
-}
-
 static void value_drop_copy(struct tier *tier, struct fetched_value *value) {
     if (!link_is_linked(&value->in_decoded))
         return;
     link_remove(&value->in_decoded);
     tier->fetch.decoded_bytes -= value->decoded_bytes;
-    if (value->is_large)
-        fetch_add_large(tier, -(int64_t)value->decoded_bytes);
     entry_free(value->copy);
+    mem_exemption_end(&value->exemption);
     value->copy = NULL;
 }
 
@@ -117,9 +113,18 @@ static void value_release(struct tier *tier, struct fetched_value *value) {
     mem_free(value);
 }
 
+/* Frees the record of a value that a fetch has. */
+static void value_drop_record(struct fetched_value *value) {
+    link_remove(&value->in_fetch);
+    tier_read__free(value->read);
+    value->read = NULL;
+    value->fetch = NULL;
+}
+
 void tier_fetch__drop_copies(struct tier *tier) {
     LINK_FOR_EACH_SAFE (struct fetched_value, value, &tier->fetch.decoded, in_decoded)
         value_release(tier, value);
+    tier->fetch.command_bytes = 0;
 }
 
 void tier_fetch__note_move(struct tier *tier, uint64_t from, uint64_t to) {
@@ -130,43 +135,35 @@ void tier_fetch__note_move(struct tier *tier, uint64_t from, uint64_t to) {
     value_insert(tier, value, to);
 }
 
-/* True if large_read_bytes has reached this fraction of its limit (I2). */
-static bool fetch_is_at_limit(const struct tier *tier, unsigned divisor) {
-    uint64_t maxmemory = config_memory(tier->shard->engine.config)->maxmemory;
-    return maxmemory != 0 &&
-           (uint64_t)atomic_load_explicit(&tier->file->large_read_bytes, memory_order_relaxed) >=
-               MAX_OF(maxmemory / FETCH_LIMIT_DIVISOR, FETCH_LIMIT_BYTES_MIN) / divisor;
-}
-
 /* ---- the cold keys of a request ---- */
 
 /* Returns true to end the search. */
-typedef bool fetch_visitor(struct tier *tier, uint64_t location, void *ctx);
+typedef bool fetch_visitor(struct tier *tier, const struct entry *stub, void *ctx);
 
 static bool fetch_wants(const struct engine *engine, const struct request *r, const struct entry *e) {
     return e != NULL && entry_is_stub(e) &&
            (!entry_is_expired(e, engine->now_ms) || (r->flags & REQUEST_FROM_PRIMARY));
 }
 
-/* The location of a key's value if that is cold and on this shard; else 0. */
-static uint64_t fetch_locate(const struct engine *engine, const struct request *r, int db,
+/* The stub of a key whose value is cold and on this shard; else NULL. */
+static const struct entry *fetch_locate(const struct engine *engine, const struct request *r, int db,
                              struct bytes name) {
     const struct keyspace *ks = engine_find_db(engine, db);
     const struct entry *e =
         ks != NULL ? keyspace_find(ks, name, keyhash_hash(name, engine->hash_seed)) : NULL;
-    return fetch_wants(engine, r, e) ? entry_location(e) : 0;
+    return fetch_wants(engine, r, e) ? e : NULL;
 }
 
 /* Visits the cold values that the request needs. Returns true if the visitor has ended the search. */
 ATTR_NOINLINE static bool fetch_search(struct shard *shard, const struct request *r, fetch_visitor *visit,
                                        void *ctx) {
     bool is_ended = false;
-    uint64_t location;
+    const struct entry *stub;
     for (unsigned i = 0; r->multi != NULL && i < r->multi->keys.count && !is_ended; i++) {
         const struct key_ref *key = &r->multi->keys.items[i];
         if (key->needs_value && key->owner == shard->index &&
-            (location = fetch_locate(&shard->engine, r, key->db, key->name)) != 0)
-            is_ended = visit(shard->tier, location, ctx);
+            (stub = fetch_locate(&shard->engine, r, key->db, key->name)) != NULL)
+            is_ended = visit(shard->tier, stub, ctx);
     }
     if (r->multi != NULL || r->command->keyspec_count == 0 ||
         !cold_needs_values(r->command, r->argc, r->argv))
@@ -175,13 +172,13 @@ ATTR_NOINLINE static bool fetch_search(struct shard *shard, const struct request
     command_keys_init(&keys);
     if (command_keys_find(r->command, r->argc, r->argv, &keys))
         for (int i = 0; i < keys.count && !is_ended; i++)
-            if ((location = fetch_locate(&shard->engine, r, r->db, r->argv[keys.index[i]])) != 0)
-                is_ended = visit(shard->tier, location, ctx);
+            if ((stub = fetch_locate(&shard->engine, r, r->db, r->argv[keys.index[i]])) != NULL)
+                is_ended = visit(shard->tier, stub, ctx);
     command_keys_deinit(&keys);
     return is_ended;
 }
 
-static bool fetch_stop_at_first(ATTR_UNUSED struct tier *tier, ATTR_UNUSED uint64_t location,
+static bool fetch_stop_at_first(ATTR_UNUSED struct tier *tier, ATTR_UNUSED const struct entry *stub,
                                 ATTR_UNUSED void *ctx) {
     return true;
 }
@@ -197,132 +194,176 @@ ATTR_LINK_INLINE bool tier_fetch_is_needed(struct shard *shard, const struct req
 }
 
 bool tier_fetch_would_block(const struct shard *shard, const struct request *r, int db, struct bytes name) {
-    uint64_t location = shard->engine.totals.stubs != 0 ? fetch_locate(&shard->engine, r, db, name) : 0;
-    const struct fetched_value *value = location != 0 ? value_find(shard->tier, location) : NULL;
-    return location != 0 &&
+    const struct entry *stub = shard->engine.totals.stubs != 0 ? fetch_locate(&shard->engine, r, db, name) : NULL;
+    const struct fetched_value *value = stub != NULL ? value_find(shard->tier, entry_location(stub)) : NULL;
+    return stub != NULL &&
            (value == NULL || (value->copy == NULL && (value->read == NULL || !value->read->is_done)));
+}
+
+static bool fetch_is_on_device(const struct tier *tier, uint64_t location) {
+    if (!tier_location_is_split(location))
+        return tier_write__find(tier, location) == NULL;
+    const struct tier_split *split = tier_split_find(tier->file, location);
+    for (uint32_t i = 0; i < split->head.piece_count; i++)
+        if (tier_write__find(tier, split->pieces[i].location) != NULL)
+            return false;
+    return true;
+}
+
+bool tier_fetch_is_left_out(const struct shard *shard, const struct entry *stub) {
+    const struct fetched_value *value = value_find(shard->tier, entry_location(stub));
+    return (value == NULL || value->read == NULL) && fetch_is_on_device(shard->tier, entry_location(stub));
 }
 
 /* ---- fetching ---- */
 
-/* True if an older oversized fetch must end first (I3). */
-static bool fetch_is_behind(const struct tier *tier, const struct tier_fetch *fetch) {
-    return link_is_linked(&fetch->in_oversized) && tier->fetch.oversized.next != &fetch->in_oversized;
+/* The memory of a read and its decoded value. `record` is NULL before the read, which hides whether it is compressed. */
+static size_t fetch_value_bytes(const struct tier *tier, uint64_t location, const struct tier_record *record,
+                                bool is_collection) {
+    bool is_split = tier_location_is_split(location);
+    size_t read_bytes = is_split ? tier_split_find(tier->file, location)->head.plain_bytes : tier_location_bytes(location);
+    size_t plain_bytes = record != NULL ? MAX_OF(record->plain_bytes, read_bytes) : read_bytes;
+    return FETCH_OVERHEAD_BYTES + read_bytes + plain_bytes * (is_collection ? FETCH_COLLECTION_FACTOR : 1);
 }
 
-static bool fetch_add(struct tier *tier, uint64_t location, void *ctx) {
+static bool fetch_count(struct tier *tier, const struct entry *stub, void *ctx) {
     struct tier_fetch *fetch = ctx;
-    bool is_large = fetch->bytes > FETCH_FREE_BYTES;
-    if (is_large && !link_is_linked(&fetch->in_oversized))
-        link_push_back(&tier->fetch.oversized, &fetch->in_oversized);
-    if (is_large && (fetch_is_behind(tier, fetch) || fetch_is_at_limit(tier, 2))) /* I2 */
-        return true;
-    struct fetched_value *value = value_get(tier, location);
-    if (value->read != NULL)
-        return false; /* the request names the key twice, or an earlier search has found it */
-    size_t bytes = tier_location_bytes(location) + FETCH_OVERHEAD_BYTES;
-    fetch->bytes += bytes;
-    if (is_large) {
-        fetch->large_bytes += bytes;
-        fetch_add_large(tier, (int64_t)bytes);
-    }
-    link_push_back(&fetch->values, &value->in_fetch);
-    value->read = tier_read__new(tier, location);
-    fetch->pending++;
-    fetch->admissions += fetch->admissions < FETCH_SMALL_COUNT;
-    return false;
+    fetch->bytes += fetch_value_bytes(tier, entry_location(stub), NULL, entry_type(stub) != VALUE_STRING);
+    return fetch->bytes >= fetch->bytes_max;
 }
 
-/* Like fetch_search with fetch_add, for keys that are about to be lent. */
-static bool fetch_add_lent(struct tier *tier, struct tier_fetch *fetch) {
+static bool fetch_add(struct tier *tier, const struct entry *stub, void *ctx) {
+    struct tier_fetch *fetch = ctx;
+    struct fetched_value *value = value_get(tier, entry_location(stub));
+    if (value->read == NULL) { /* otherwise the request names the key twice, or has asked a second time */
+        link_push_back(&fetch->values, &value->in_fetch);
+        value->read = tier_read__new(tier, value->location);
+        value->fetch = fetch;
+        value->is_collection = entry_type(stub) != VALUE_STRING;
+        fetch->pending++;
+    }
+    return fetch_count(tier, stub, fetch);
+}
+
+/* Visits the cold values of a claim, until they take `bytes_max`. Returns what they take. */
+static size_t fetch_visit(struct shard *shard, struct tier_fetch *fetch, fetch_visitor *visit, size_t bytes_max) {
     const struct key_claim *claim = fetch->claim;
-    for (const struct lent_key *key = claim->lent; key < claim->lent + claim->lent_count; key++) {
-        uint64_t location =
-            key->needs_value ? fetch_locate(&tier->shard->engine, claim->request, key->db, key->key) : 0;
-        if (location != 0 && fetch_add(tier, location, fetch))
-            return true;
+    fetch->bytes = 0;
+    fetch->bytes_max = bytes_max;
+    if (claim->lent == NULL)
+        (void)fetch_search(shard, claim->request, visit, fetch);
+    for (unsigned i = 0; i < claim->lent_count && fetch->bytes < bytes_max; i++) {
+        const struct lent_key *key = &claim->lent[i];
+        const struct entry *stub =
+            key->needs_value ? fetch_locate(&shard->engine, claim->request, key->db, key->key) : NULL;
+        if (stub != NULL)
+            (void)visit(shard->tier, stub, fetch);
     }
-    return false;
+    return fetch->bytes;
 }
 
-/* True if the request may promote its values or lend copies of them. */
-static bool fetch_keeps_values(const struct request *r) {
-    return request_may_write(r) || r->command->scope == SCOPE_LEND || r->multi != NULL;
+/* How much of its values a fetch reads, in bytes as guessed before the reads. A single command on the shard's own keys needs them all at
+ * once. A lent value is decoded before its request begins. */
+static size_t fetch_bytes_max(const struct shard *shard, const struct tier_fetch *fetch) {
+    const struct request *r = fetch->claim->request;
+    if (fetch->claim->lent != NULL)
+        return (size_t)((double)cold_budget_ahead_bytes(shard) / MAX_OF(fetch->expansion, 1));
+    bool is_single = r->multi == NULL && r->command->group != GROUP_SCRIPTING;
+    return is_single ? 2 * cold_budget_command_bytes_max(shard) : cold_budget_ahead_bytes(shard);
 }
 
 static void fetch_on_read(struct tier *tier, void *ctx);
 
-/* Starts to read the values that the fetch lacks, as far as the limits allow. None of its reads may be running. */
-static void fetch_advance(struct tier *tier, struct tier_fetch *fetch) {
-    static const enum tier_queue queues[2][2] = {{TIER_QUEUE_SMALL, TIER_QUEUE_LARGE},
-                                                 {TIER_QUEUE_SMALL_WRITES, TIER_QUEUE_LARGE_WRITES}};
-    fetch->is_partial = fetch->claim->lent != NULL
-                            ? fetch_add_lent(tier, fetch)
-                            : fetch_search(tier->shard, fetch->claim->request, fetch_add, fetch);
-    if (fetch_is_behind(tier, fetch))
-        return;
-    enum tier_queue queue =
-        queues[fetch_keeps_values(fetch->claim->request)][fetch->pending > FETCH_SMALL_COUNT];
+/* cold_charge.on_granted. The values are looked up again, because a collection may have moved them. */
+static void fetch_on_granted(struct shard *shard, struct cold_charge *charge) {
+    struct tier_fetch *fetch = CONTAINER_OF(charge, struct tier_fetch, charge);
+    (void)fetch_visit(shard, fetch, fetch_add, fetch_bytes_max(shard, fetch));
+    enum tier_queue queue = fetch->pending > FETCH_SMALL_COUNT ? TIER_QUEUE_LARGE : TIER_QUEUE_SMALL;
     LINK_FOR_EACH (struct fetched_value, value, &fetch->values, in_fetch)
         if (!value->read->is_done)
             tier_read__start(value->read, queue, fetch_on_read, fetch);
+    if (fetch->pending == 0)
+        link_push_back(&shard->tier->fetch.postponed, &fetch->in_postponed);
 }
 
-/* The next oversized fetch begins afterwards, when this one has usually freed its memory (I3). */
-static void fetch_complete(struct tier *tier, struct tier_fetch *fetch) {
-    struct tier_fetch *next = NULL;
-    if (link_is_linked(&fetch->in_oversized)) {
-        next = LINK_NEXT(struct tier_fetch, fetch, &tier->fetch.oversized, in_oversized);
-        link_remove(&fetch->in_oversized);
+static void fetch_drop_records(struct tier *tier, struct tier_fetch *fetch) {
+    LINK_FOR_EACH_SAFE (struct fetched_value, value, &fetch->values, in_fetch) {
+        value_drop_record(value);
+        value_release(tier, value);
     }
+}
+
+static void fetch_ask(struct tier *tier, struct tier_fetch *fetch, size_t bytes) {
+    fetch->charge.bytes = bytes;
+    if (cold_budget_ask(tier->shard, &fetch->charge))
+        return;
+    tier->shard->engine.counters[COUNTER_flash_budget_waits]++;
+    fetch_drop_records(tier, fetch); /* I2 */
+}
+
+/* The memory of the records that have been read, and of their values. */
+static size_t fetch_measure(const struct tier *tier, const struct tier_fetch *fetch) {
+    size_t bytes = 0;
+    LINK_FOR_EACH (const struct fetched_value, value, &fetch->values, in_fetch)
+        bytes += fetch_value_bytes(tier, value->location, value->read->result == ERR_OK ? &value->read->record : NULL,
+                                   value->is_collection);
+    return bytes;
+}
+
+static void fetch_complete(struct tier *tier, struct tier_fetch *fetch) {
+    if (fetch->charge.bytes != 0)
+        cold_budget_note_ready(tier->shard, &fetch->charge, MAX_OF(fetch_measure(tier, fetch), 1));
     fetch->on_done(tier->shard, fetch->claim);
     key_locks_run_ready(tier->shard, &tier->shard->locks);
-    if (next != NULL)
-        fetch_advance(tier, next);
 }
 
+/* If compression has hidden most of the size of the values, the fetch asks again for all of it. */
 static void fetch_on_read(struct tier *tier, void *ctx) {
     struct tier_fetch *fetch = ctx;
-    if (--fetch->pending == 0 && fetch->is_partial)
-        fetch_advance(tier, fetch); /* another shard may have freed memory */
-    if (fetch->pending != 0)
+    if (--fetch->pending != 0)
         return;
-    if (fetch_keeps_values(fetch->claim->request))
-        link_push_back(&tier->fetch.held, &fetch->in_queue);
-    else
+    size_t bytes = fetch_measure(tier, fetch);
+    if (fetch->expansion != 0 || bytes < 2 * fetch->charge.bytes + FETCH_SURPRISE_BYTES) {
         fetch_complete(tier, fetch);
+        return;
+    }
+    fetch->expansion = (double)bytes / (double)fetch->bytes;
+    cold_budget_release(tier->shard, &fetch->charge, false);
+    if (fetch->bytes > fetch_bytes_max(tier->shard, fetch))
+        fetch_drop_records(tier, fetch);
+    fetch_ask(tier, fetch, bytes);
 }
 
 struct tier_fetch *tier_fetch_begin(struct shard *shard, struct key_claim *claim,
                                     void (*on_done)(struct shard *shard, struct key_claim *claim)) {
-    struct tier_fetch *fetch = mem_alloc_uncounted(sizeof *fetch);
-    *fetch = (struct tier_fetch){.claim = claim, .on_done = on_done};
-    link_init_head(&fetch->values);
-    fetch_advance(shard->tier, fetch);
-    if (fetch->pending != 0)
-        return fetch;
+    const struct request *r = claim->request;
+    struct tier_fetch probe = {.claim = claim, .on_done = on_done};
+    size_t bytes = fetch_visit(shard, &probe, fetch_count, 2 * cold_budget_command_bytes_max(shard));
     uint64_t begun = shard->tier->fetch.slice_ticks;
-    if (begun != 0 && turn_is_slice_over(shard, begun, shard->ticks)) {
-        link_push_back(&shard->tier->fetch.postponed, &fetch->in_queue);
+    if (bytes == 0 && (begun == 0 || !turn_is_slice_over(shard, begun, shard->ticks)))
+        return NULL;
+    struct tier_fetch *fetch = mem_alloc_uncounted(sizeof *fetch);
+    *fetch = probe;
+    link_init_head(&fetch->values);
+    if (bytes == 0) {
+        link_push_back(&shard->tier->fetch.postponed, &fetch->in_postponed);
         return fetch;
     }
-    mem_free(fetch);
-    return NULL;
+    fetch->charge = (struct cold_charge){.keeps_values = request_may_write(r) || claim->lent != NULL,
+                                         .reader = claim->can_wait_for_client ? r->to.conn : NULL,
+                                         .position = r->to.position,
+                                         .waiter = &claim->waiter,
+                                         .on_granted = fetch_on_granted};
+    fetch_ask(shard->tier, fetch, bytes);
+    return fetch;
 }
 
-bool tier_fetch__release(struct tier *tier) {
-    if (link_is_empty(&tier->fetch.held) || !tier_spill__admit_write(tier))
-        return false;
-    struct tier_fetch *fetch = LINK_FIRST(struct tier_fetch, &tier->fetch.held, in_queue);
-    if (--fetch->admissions == 0) {
-        link_remove(&fetch->in_queue);
-        fetch_complete(tier, fetch);
-    }
-    return true;
+void tier_fetch_forget_client(struct tier_fetch *fetch) {
+    cold_budget_forget_reader(&fetch->charge);
 }
 
 bool tier_fetch__resume(struct tier *tier) {
-    struct tier_fetch *fetch = LINK_POP(struct tier_fetch, &tier->fetch.postponed, in_queue);
+    struct tier_fetch *fetch = LINK_POP(struct tier_fetch, &tier->fetch.postponed, in_postponed);
     if (fetch == NULL)
         return false;
     fetch_complete(tier, fetch);
@@ -331,13 +372,13 @@ bool tier_fetch__resume(struct tier *tier) {
 
 void tier_fetch_end(struct shard *shard, struct tier_fetch *fetch) {
     must(fetch->pending == 0);
-    LINK_POP_EACH (struct fetched_value, value, &fetch->values, in_fetch) {
-        tier_read__free(value->read);
-        value->read = NULL;
-        value_release(shard->tier, value);
-    }
-    if (fetch->large_bytes != 0)
-        fetch_add_large(shard->tier, -(int64_t)fetch->large_bytes);
+    fetch_drop_records(shard->tier, fetch);
+    if (fetch->has_promoted) /* I3 */
+        shard->tier->spill.promoted.bytes += fetch->exemption.bytes;
+    else
+        mem_exemption_end(&fetch->exemption);
+    if (fetch->charge.bytes != 0)
+        cold_budget_release(shard, &fetch->charge, fetch->has_promoted);
     mem_free(fetch);
 }
 
@@ -347,14 +388,33 @@ static struct tier *tier_of(struct cold_tier *cold) {
     return CONTAINER_OF(cold, struct tier, cold);
 }
 
+/* The request that is running on the shard's keys, or NULL. */
+static const struct request *fetch_running(const struct tier *tier) {
+    const struct shard *shard = tier->shard;
+    return (shard_stops_all(shard) ? shard->stopped_by : shard)->current;
+}
+
+/* Adds to what the running command has decoded, on all its shards. Returns the sum before that. */
+static size_t fetch_add_to_command(struct tier *tier, size_t bytes) {
+    const struct request *r = fetch_running(tier);
+    if (r == NULL)
+        return 0;
+    if (r->to.fanout != NULL && r->to.fanout->command->scope == SCOPE_SPLIT)
+        return atomic_fetch_add_explicit(&r->to.fanout->cold_bytes, bytes, memory_order_relaxed);
+    return (tier->fetch.command_bytes += bytes) - bytes;
+}
+
 /* Sets value->copy, or returns the error. */
 static const struct reply_err *value_decode(struct tier *tier, struct fetched_value *value,
-                                            const struct entry *stub) {
+                                            const struct entry *stub, unsigned options) {
     struct tier_read *read = value->read;
     if (read == NULL || !read->is_done)
         tier_read__now(read = tier_read__new(tier, value->location));
+    int64_t counted = mem_counted_bytes();
     enum err result = tier_read__decode(read, stub, &value->copy);
-    if (result == ERR_IO)
+    if (result == ERR_OK)
+        mem_exemption_add(&value->exemption, counted); /* I3 */
+    if (result == ERR_IO && !(options & COLD_IS_LENT))
         tier_health__note_unreadable(tier, stub, read->result);
     if (read != value->read)
         tier_read__free(read);
@@ -362,26 +422,26 @@ static const struct reply_err *value_decode(struct tier *tier, struct fetched_va
         return result == ERR_STALLED ? REPLY_ERR_FLASH_STALLED
                : result == ERR_NOMEM ? REPLY_ERR_OOM
                                      : REPLY_ERR_FLASH_UNREADABLE;
-    value->is_large = tier->fetch.decoded_bytes > FETCH_FREE_BYTES;
     value->decoded_bytes = entry_bytes(value->copy) + sizeof *value;
     tier->fetch.decoded_bytes += value->decoded_bytes;
-    if (value->is_large)
-        fetch_add_large(tier, (int64_t)value->decoded_bytes);
+    (void)fetch_add_to_command(tier, value->decoded_bytes);
+    if (fetch_running(tier) != NULL)
+        cold_budget_note_use(fetch_running(tier)->to.conn);
     link_push_back(&tier->fetch.decoded, &value->in_decoded);
     return NULL;
 }
 
-static const struct reply_err *ops_read(struct cold_tier *cold, const struct entry *stub, bool is_limited,
+static const struct reply_err *ops_read(struct cold_tier *cold, const struct entry *stub, unsigned options,
                                         struct entry **copy_out) {
     struct tier *tier = tier_of(cold);
     struct fetched_value *value = value_get(tier, entry_location(stub));
     *copy_out = NULL;
     if (value->copy == NULL) {
         value_drop_copy(tier, value);
-        bool is_refused = is_limited && tier->fetch.decoded_bytes > FETCH_FREE_BYTES &&
-                          fetch_is_at_limit(tier, value->read != NULL ? 1 : 2);
+        bool is_refused = (options & COLD_IS_LIMITED) &&
+                          fetch_add_to_command(tier, 0) >= cold_budget_command_bytes_max(tier->shard);
         const struct reply_err *error =
-            is_refused ? REPLY_ERR_FLASH_TOO_MUCH : value_decode(tier, value, stub);
+            is_refused ? REPLY_ERR_FLASH_TOO_MUCH : value_decode(tier, value, stub, options);
         if (error != NULL) {
             value_release(tier, value);
             return error;
@@ -392,26 +452,44 @@ static const struct reply_err *ops_read(struct cold_tier *cold, const struct ent
     return NULL;
 }
 
-static struct entry *ops_take(struct cold_tier *cold, const struct entry *stub) {
-    struct fetched_value *value = value_find(tier_of(cold), entry_location(stub));
+/* The exemption (I3) passes to the fetch, or without one to the shard's promoted values. */
+static struct entry *ops_take(struct cold_tier *cold, const struct entry *stub, bool is_promotion) {
+    struct tier *tier = tier_of(cold);
+    struct fetched_value *value = value_find(tier, entry_location(stub));
     must(value != NULL && value->copy != NULL);
     struct entry *copy = value->copy;
+    struct mem_exemption *heir = value->fetch != NULL                          ? &value->fetch->exemption
+                                 : is_promotion && fetch_running(tier) != NULL ? &tier->spill.promoted
+                                                                               : NULL;
+    if (heir != NULL) {
+        heir->bytes += value->exemption.bytes;
+        value->exemption.bytes = 0;
+    }
     value->copy = NULL;
+    if (value->fetch != NULL) {
+        value->fetch->has_promoted |= is_promotion && request_may_write(value->fetch->claim->request);
+        if (value->read->is_done && (is_promotion || value->fetch->claim->lent != NULL))
+            value_drop_record(value);
+    }
+    value_release(tier, value);
     return copy;
 }
 
 /* A few copies stay, because the next command of a script may well use the same key. */
 static void ops_trim(struct cold_tier *cold) {
-    if (tier_of(cold)->fetch.decoded_bytes > FETCH_FREE_BYTES)
+    tier_of(cold)->fetch.command_bytes = 0;
+    if (tier_of(cold)->fetch.decoded_bytes > FETCH_KEPT_BYTES)
         tier_fetch__drop_copies(tier_of(cold));
 }
 
 static bool ops_note_hit(struct cold_tier *cold, const struct entry *stub, enum cold_use use) {
-    const struct fetched_value *value = value_find(tier_of(cold), entry_location(stub));
+    struct fetched_value *value = value_find(tier_of(cold), entry_location(stub));
     const struct tier_read *read = value->read;
     bool has_record = read != NULL && read->is_done && read->result == ERR_OK;
-    return tier_promoted__note_hit(tier_of(cold), stub, has_record ? &read->record : NULL, use,
-                                   entry_bytes(value->copy));
+    bool is_promoted = tier_promoted__note_hit(tier_of(cold), stub, has_record ? &read->record : NULL, use, entry_bytes(value->copy));
+    if (is_promoted && use != COLD_WRITE && use != COLD_REPLAY)
+        mem_exemption_end(&value->exemption);
+    return is_promoted;
 }
 
 static void ops_pin(struct cold_tier *cold, uint64_t location, bool is_pinned) {

@@ -4,6 +4,7 @@
 
 #include "core/exec/cold.h"
 
+struct entry;
 struct key_claim;
 struct request;
 struct shard;
@@ -17,7 +18,10 @@ bool tier_fetch_is_needed(struct shard *shard, const struct request *request);
 bool tier_fetch_would_block(const struct shard *shard, const struct request *request, int db,
                             struct bytes name);
 
-/* Starts to read the cold values of a claim. Returns NULL if there are none. Otherwise it gives the fetch, and the
+/* True if no fetch has this stub's record, and any shard can read it from the device. */
+bool tier_fetch_is_left_out(const struct shard *shard, const struct entry *stub);
+
+/* Reads the cold values of a claim, once the budget allows. Returns NULL if there are none. Otherwise it gives the fetch, and the
  * shard's event loop calls on_done when all reads have ended, with or without success, and then key_locks_run_ready.
  * The claim is borrowed until then.
  *
@@ -25,6 +29,9 @@ bool tier_fetch_would_block(const struct shard *shard, const struct request *req
  * values also gets a fetch when those before it have used up a slice (turn.h). That fetch is *postponed*. */
 struct tier_fetch *tier_fetch_begin(struct shard *shard, struct key_claim *claim,
                                     void (*on_done)(struct shard *shard, struct key_claim *claim));
+
+/* Makes the fetch independent of the request's connection. */
+void tier_fetch_forget_client(struct tier_fetch *fetch);
 
 /* Takes a fetch whose on_done has been called, and frees its values. */
 void tier_fetch_end(struct shard *shard, struct tier_fetch *fetch);
@@ -35,9 +42,6 @@ extern const struct cold_tier_ops tier_fetch__ops;
 
 void tier_fetch__init(struct tier *tier);
 void tier_fetch__deinit(struct tier *tier);
-
-/* Advances the oldest fetch that waits for memory. Returns false if there is none, or if it must wait longer. */
-bool tier_fetch__release(struct tier *tier);
 
 /* Completes the oldest postponed fetch. Returns false if there is none. */
 bool tier_fetch__resume(struct tier *tier);

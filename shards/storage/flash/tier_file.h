@@ -128,7 +128,6 @@ struct tier_file {
     /* These change about once per block. They are hints, and publish no other data. */
     _Alignas(CACHE_LINE_BYTES) _Atomic int64_t live_bytes; /* as the shards have published them */
     _Atomic int64_t credit_bytes;     /* what flash-write-limit still allows; may be negative */
-    _Atomic int64_t large_read_bytes; /* memory of unusually large fetches (tier_fetch.c) */
 };
 
 struct tier_file_options {

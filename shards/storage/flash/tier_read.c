@@ -30,7 +30,6 @@ struct tier_join {
     const struct tier_split *split;
     struct tier_read *pieces[READ_PIECES_MAX]; /* those that are being read, or NULL */
     uint32_t started, joined;                  /* counts of pieces */
-    enum tier_queue queue;
     bool is_decoding;
     struct tier_read *read;
 };
@@ -231,7 +230,7 @@ static void join_start_pieces(struct tier_read *read) {
            join->pieces[join->started % READ_PIECES_MAX] == NULL) {
         struct tier_read *piece = join_next_piece(read);
         join->pieces[piece->index % READ_PIECES_MAX] = piece;
-        tier_read__start(piece, join->queue, join_on_piece, piece);
+        tier_read__start(piece, TIER_QUEUE_LARGE, join_on_piece, piece);
     }
 }
 
@@ -277,19 +276,15 @@ void tier_read__start(struct tier_read *read, enum tier_queue queue,
         link_push_back(&read->tier->read.queues[queue], &read->link);
         return;
     }
-    /* The first queue of each pair is for small requests. */
-    read->join->queue = queue >= TIER_QUEUE_SMALL_WRITES ? TIER_QUEUE_LARGE_WRITES : TIER_QUEUE_LARGE;
     join_start_pieces(read);
 }
 
 static bool read_is_due(const struct tier *tier, enum tier_queue queue) {
-    return !link_is_empty(&tier->read.queues[queue]) &&
-           (queue < TIER_QUEUE_SMALL_WRITES || link_is_empty(&tier->fetch.held));
+    return !link_is_empty(&tier->read.queues[queue]);
 }
 
 static bool read_can_submit(const struct tier *tier) {
-    return (read_is_due(tier, TIER_QUEUE_SMALL) || read_is_due(tier, TIER_QUEUE_LARGE) ||
-            read_is_due(tier, TIER_QUEUE_SMALL_WRITES) || read_is_due(tier, TIER_QUEUE_LARGE_WRITES)) &&
+    return (read_is_due(tier, TIER_QUEUE_SMALL) || read_is_due(tier, TIER_QUEUE_LARGE)) &&
            (tier->read.in_flight_bytes < READ_IN_FLIGHT_BYTES_MAX || tier->is_stalled); /* I2 */
 }
 

@@ -11,6 +11,7 @@
 #include "core/config/sections/memory.h"
 #include "shards/request/gate/gate.h"
 #include "shards/request/gate/gate_cause.h"
+#include "shards/request/waiting/cold_budget.h"
 #include "shards/runtime/server.h"
 #include "shards/storage/flash/tier_counters.h"
 #include "shards/storage/flash/tier_large.h"
@@ -30,7 +31,7 @@ enum {
     SPILL_REFUSED_MAX = 64,    /* see spill.refused_count */
     SPILL_MARGIN_DIVISOR = 32, /* of maxmemory */
     SPILL_BYTES_PER_KEY_OF_WORK = 512, /* spilling this much takes about as long as one eviction */
-    SPILL_TRICKLE_MS = 10,             /* see tier_spill__admit_write */
+    SPILL_SETTLE_MS = 10, /* see spill_admit_promoted */
     SPILL_LOAD_WORK = 1024,            /* in keys, per event loop iteration of a load */
 };
 
@@ -173,7 +174,7 @@ const struct ranking_store tier_spill__store = {store_state, store_gain, store_m
 bool tier_spill__may_promote(struct tier *tier, bool is_wanted) {
     struct shard *shard = tier->shard;
     uint64_t limit = config_memory(shard->engine.config)->maxmemory, margin = limit / SPILL_MARGIN_DIVISOR;
-    uint64_t total = eviction_published_bytes(shard->server) +
+    uint64_t total = eviction_published_bytes(shard->server) + (uint64_t)MAX_OF(tier->spill.promoted.bytes, 0) +
                      (uint64_t)MAX_OF(eviction_used_bytes(shard) - shard->eviction->published_bytes, 0);
     if (tier->cold.keyspace.on_movable != NULL)
         return false;
@@ -255,8 +256,42 @@ static bool spill_reclaim(struct tier *tier) {
     return eviction_is_behind(shard);
 }
 
+/* How much of spill.promoted may count now. It is all if no move or eviction can make room, now or once the lent keys
+ * are back. */
+static int64_t spill_room_for_promoted(struct tier *tier) {
+    struct shard *shard = tier->shard;
+    int64_t limit = (int64_t)MIN_OF(config_memory(shard->engine.config)->maxmemory, INT64_MAX / 2);
+    bool can_move = spill_is_possible(shard);
+    if (limit == 0 || !eviction_is_allowed(shard) || spill_verdict(tier) > SPILL_WAIT ||
+        (!can_move && shard->eviction->lent_bytes == 0))
+        return INT64_MAX;
+    return limit + (can_move ? limit / SPILL_MARGIN_DIVISOR / 2 : 0) - (int64_t)eviction_total_bytes(shard);
+}
+
+/* Counts promoted values towards maxmemory as fast as others spill, and then returns their part of the budget. So a
+ * pipeline of writes that has passed the gate long ago cannot outrun the device. If nothing spills or waits for the
+ * device, the budget returns too, because the waiting writes may have locked all that could spill. */
+static void spill_admit_promoted(struct tier *tier) {
+    struct shard *shard = tier->shard;
+    int64_t now_ns = io_now_ns(shard->io), room = MAX_OF(spill_room_for_promoted(tier), 0);
+    struct mem_exemption part = {MIN_OF(tier->spill.promoted.bytes, room)};
+    tier->spill.promoted.bytes -= part.bytes;
+    bool has_progress = part.bytes != 0 || spill_verdict(tier) == SPILL_WAIT;
+    mem_exemption_end(&part);
+    if (tier->spill.promoted.bytes != 0)
+        spill_come_back(tier, room != 0);
+    bool is_due = tier->spill.promoted.bytes == 0 ||
+                  (!has_progress && now_ns - tier->spill.progress_ns >= SPILL_SETTLE_MS * NS_PER_MS);
+    if (is_due)
+        cold_budget_settle(shard);
+    if (is_due || has_progress)
+        tier->spill.progress_ns = now_ns;
+}
+
 void tier_spill__run(struct tier *tier) {
     struct shard *shard = tier->shard;
+    if (tier->spill.promoted.bytes != 0 || cold_budget_has_promoted(shard))
+        spill_admit_promoted(tier);
     bool is_over = !tier->is_paused && !eviction_fits(shard, 0);
     enum spill_verdict verdict = spill_verdict(tier);
     if (verdict != tier->spill.published_verdict) {
@@ -276,31 +311,9 @@ void tier_spill__run(struct tier *tier) {
     }
 }
 
-static bool spill_lacks_room(struct shard *shard) {
-    return eviction_is_far_behind(shard) && eviction_is_allowed(shard) && eviction_is_possible(shard);
-}
-
-/* While nothing spills or waits for the disk, writes still trickle: they may have locked all that could spill. */
-bool tier_spill__admit_write(struct tier *tier) {
-    if (!spill_lacks_room(tier->shard))
-        return true;
-    int64_t now_ns = io_now_ns(tier->shard->io);
-    bool has_progress = spill_verdict(tier) == SPILL_WAIT ||
-                        tier->shard->engine.counters[COUNTER_flash_spills] != tier->spill.progress_spills;
-    if (!has_progress && now_ns - tier->spill.progress_ns < SPILL_TRICKLE_MS * NS_PER_MS)
-        return false;
-    tier->spill.progress_ns = now_ns;
-    tier->spill.progress_spills = tier->shard->engine.counters[COUNTER_flash_spills];
-    return !has_progress;
-}
-
-void tier_spill__await_room(struct tier *tier) {
-    spill_come_back(tier, !spill_lacks_room(tier->shard));
-}
-
 bool tier_spill__needs_owner(struct tier *tier) {
     struct shard *shard = tier->shard;
-    return tier->spill.changed.count != 0 || (!tier->spill.holds_gate && eviction_is_behind(shard) &&
+    return tier->spill.changed.count != 0 || tier->spill.promoted.bytes != 0 || (!tier->spill.holds_gate && eviction_is_behind(shard) &&
                                               eviction_is_allowed(shard) && spill_is_possible(shard));
 }
 

@@ -11,13 +11,6 @@ extern const struct ranking_store tier_spill__store;
  * loop iteration. */
 void tier_spill__run(struct tier *tier);
 
-/* True if a write whose cold values have been read may go on now. Such writes have passed the gate long ago, and a
- * pipeline of them would promote values faster than others spill. */
-bool tier_spill__admit_write(struct tier *tier);
-
-/* Makes the event loop come back when it is worth calling tier_spill__admit_write. */
-void tier_spill__await_room(struct tier *tier);
-
 /* After a visit: true if tier_spill__run should not wait for the shard's next tick. */
 bool tier_spill__needs_owner(struct tier *tier);
 

@@ -4,6 +4,7 @@
  * submits them. A completion may arrive inside a long command, so it only changes lists, and tier.c does the rest. */
 #pragma once
 
+#include "core/base/mem.h"
 #include "core/exec/cold.h"
 #include "core/keyspace/evict_pool.h"
 #include "persist/flash/tier_record.h"
@@ -17,13 +18,10 @@
 /* Records that have survived a collection will probably live on, so they get regions of their own. */
 enum tier_stream_id { TIER_STREAM_NEW, TIER_STREAM_SURVIVORS, TIER_STREAM_COUNT };
 
-/* Reads of the queues take turns, so that a large request does not hold up the small ones. Those for requests that
- * may write or lend have their own, because they may have to wait for memory (tier_spill__admit_write). */
+/* Reads of the queues take turns, so that a large request does not hold up the small ones. */
 enum tier_queue {
     TIER_QUEUE_SMALL,
     TIER_QUEUE_LARGE,
-    TIER_QUEUE_SMALL_WRITES,
-    TIER_QUEUE_LARGE_WRITES,
     TIER_QUEUE_COUNT,
 };
 
@@ -83,8 +81,7 @@ struct tier {
         size_t decoded_bytes;
         uint64_t slice_ticks;  /* when the running tier__run_completions began; else 0 */
         struct link postponed; /* fetches without reads, which wait for the next slice */
-        struct link held;      /* fetches of writes that have read everything, and wait for memory */
-        struct link oversized; /* fetches above the free amount; only the first one reads */
+        size_t command_bytes;  /* what the running command has decoded */
     } fetch;
 
     struct { /* tier_spill.c */
@@ -93,9 +90,8 @@ struct tier {
         int64_t searched_ms;      /* how long writes have waited for a search since one found a victim */
         size_t unreachable_bytes; /* movable bytes that the search has given up on */
         unsigned published_verdict;
-        int64_t
-            progress_ns; /* when tier_spill__admit_write last saw progress, or let a write pass without room */
-        uint64_t progress_spills; /* flash_spills at that time */
+        int64_t progress_ns;      /* when spill_admit_promoted last saw progress */
+        struct mem_exemption promoted; /* values that writes have promoted, and that do not count yet */
         bool holds_gate;          /* this shard has closed GATE_BACKPRESSURE */
         struct DYNARRAY(struct tier_changed_key) changed;
     } spill;

@@ -3,6 +3,7 @@
 
 #include "core/base/histogram.h"
 #include "core/base/time_units.h"
+#include "shards/request/waiting/cold_budget.h"
 #include "shards/runtime/server.h"
 #include "shards/storage/flash/tier_counters.h"
 #include "shards/storage/flash/tier_health.h"
@@ -29,6 +30,7 @@ struct tier_status tier_status_get(const struct shard *shard) {
         .movable_bytes = shard->engine.totals.classes[KEYSPACE_MOVABLE].bytes,
         .buffer_bytes =
             tier_write__buffer_bytes(tier) + tier->read.in_flight_bytes + tier_promoted__bytes(tier),
+        .budget_bytes = cold_budget_used_bytes(shard) + (uint64_t)MAX_OF(tier->spill.promoted.bytes, 0),
         .counted_days = (double)MAX_OF(counted_ms, MS_PER_S) / STATUS_DAY_MS,
         .latencies = tier->read.latencies,
     };

@@ -15,6 +15,7 @@
 #include "core/config/sections/flash.h"
 #include "core/config/sections/memory.h"
 #include "net/conn_describe.h"
+#include "shards/request/waiting/cold_budget.h"
 #include "shards/runtime/server.h"
 #include "shards/storage/memory/memory_counters.h"
 #include "shards/storage/memory/output_limit.h"
@@ -33,7 +34,8 @@ struct client_eviction_call {
 /* Returns maxmemory-clients in bytes, or 0 if there is no limit. A negative setting is a percentage of maxmemory.
  *
  * A cache with a flash tier always has a limit. Its replies can be many times as large as its RAM, and evicting a cold
- * key frees only a few bytes, so one client that does not read could cost it every key. */
+ * key frees only a few bytes, so one client that does not read could cost it every key. That limit leaves out the replies
+ * that cold_budget.h covers. */
 static size_t client_eviction_bytes(const struct config *config) {
     int64_t setting = config_clients(config)->maxmemory_clients;
     uint64_t maxmemory = config_memory(config)->maxmemory;
@@ -74,7 +76,9 @@ static void client_eviction_set(struct conn *conn, size_t bytes) {
 
 bool client_eviction_update_usage(struct conn *conn) {
     struct shard *shard = conn->host->ctx;
-    size_t bytes = conn_charged_memory(conn);
+    size_t bytes = shard->client_eviction->is_implied && cold_budget_covers(conn)
+                       ? conn_memory(conn) - conn_output_bytes(conn)
+                       : conn_charged_memory(conn);
     if (conn->close_asap ||
         /* The connection is about to close, and counting it would make another shard evict a client meanwhile. */
         output_limit_is_exceeded(shard, conn))
@@ -96,6 +100,8 @@ void client_eviction_remove(struct conn *conn) {
 void client_eviction_configure(struct shard *shard) {
     size_t before = shard->client_eviction->limit_bytes;
     shard->client_eviction->limit_bytes = client_eviction_bytes(shard->engine.config);
+    shard->client_eviction->is_implied =
+        shard->client_eviction->limit_bytes != 0 && config_clients(shard->engine.config)->maxmemory_clients == 0;
     if (shard->client_eviction->limit_bytes == before)
         return;
     shard->client_eviction->slack_bytes =

@@ -20,6 +20,7 @@ struct client_eviction {
     size_t limit_bytes;          /* maxmemory-clients in bytes; 0: no limit */
     size_t unpublished_bytes;    /* not yet added to server->client_bytes; a decrease wraps around */
     size_t slack_bytes;          /* a larger change is published */
+    bool is_implied;             /* the limit is the default of a cache with a flash tier */
     bool is_exceeded;            /* client_eviction_enforce must check the total */
 };
 

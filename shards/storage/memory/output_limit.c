@@ -16,6 +16,7 @@
 #include "net/conn_user.h"
 #include "shards/request/inflight/fanout_clock.h"
 #include "shards/request/stats/monitor.h"
+#include "shards/request/waiting/cold_budget.h"
 #include "shards/runtime/server.h"
 #include "shards/runtime/traffic_counters.h"
 #include "shards/storage/memory/client_eviction.h"
@@ -73,9 +74,12 @@ void output_limit_check(struct conn *conn) {
     conn_close(conn, CONN_CLOSED_BY_LIMIT);
 }
 
-/* maxmemory-clients in bytes, or SIZE_MAX if it does not apply to the connection. */
+/* maxmemory-clients in bytes, or SIZE_MAX if it does not apply to the connection. A limit that nobody has set leaves
+ * room for the largest reply with cold values. */
 static size_t output_limit_of_all_clients(const struct shard *shard, const struct conn *conn) {
     size_t bytes = shard->client_eviction->limit_bytes;
+    if (UNLIKELY(shard->client_eviction->is_implied) && cold_budget_is_used_by(conn))
+        bytes = 2 * cold_budget_command_bytes_max(shard);
     return bytes == 0 || conn->options.is_no_evict ? SIZE_MAX : bytes;
 }
 

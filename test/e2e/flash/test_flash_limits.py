@@ -132,26 +132,6 @@ def test_copies_that_are_lent_to_many_readers_do_not_pile_up(new_server):
     assert stat(client, "used_memory_peak") < 100 << 20  # of 300 MB; some copies pass while the other shard has no CPU
 
 
-@pytest.mark.parametrize("is_transaction", [False, True], ids=["pipeline", "transaction"])
-def test_unread_replies_close_their_client_and_evict_nothing(new_server, is_transaction):
-    server = new_server(tier={"flash-size": "520mb"}, args={"maxmemory": "32mb", "maxmemory-policy": "allkeys-lru"}, shards=2)
-    client, greedy = server.client(), server.client()
-    run(client, (("SETRANGE", f"{{a}}{i}", 100_000, "x") for i in range(800)), depth=5)
-    reads = b"".join(b"GET {a}%d\r\n" % i for i in range(800))
-    greedy.send_raw(b"MULTI\r\n%bEXEC\r\n" % reads if is_transaction else reads)
-    wait_until(lambda: stat(client, "evicted_clients") + stat(client, "evicted_keys"))
-    assert (stat(client, "evicted_keys"), client("DBSIZE")) == (0, 800)
-
-
-@pytest.mark.parametrize("shards", [1, 2])
-def test_a_command_with_too_many_cold_values_fails_without_blocking_its_shard(start, shards):
-    client = start({"maxmemory": "4mb"}, shards=shards)
-    run(client, (("SET", i, NOISE) for i in range(300)), depth=5)
-    assert "Use fewer keys" in str(client("MGET", *range(300)))[:200]
-    assert client("MGET", *range(5)) == [NOISE] * 5
-    assert info_dict(client("INFO", "flash"))["flash_blocking_reads"] == "0"
-
-
 def test_large_reads_in_a_pipeline_neither_fail_nor_block(start):
     client = start({"maxmemory": "4mb"}, shards=1)
     run(client, (("SET", i, NOISE) for i in range(300)), depth=5)

@@ -1,0 +1,469 @@
+/* cold_budget.c: a semaphore of bytes with tickets, and a share of it for each connection.
+ *
+ * Two shared counts give the bytes in use: asked_bytes less returned_bytes. A shard adds its oldest large charge to
+ * asked_bytes, and the count before that is its *ticket*. The charge is granted once enough of what lies before the
+ * ticket has been returned. So shards take turns, and a charge above the whole budget gets its turn too. Unsent replies
+ * exist already, so they take no ticket, but lower returned_bytes.
+ *
+ * A connection's *share* is a quarter of the free budget. Above it, the connection is suspended, which holds no lock.
+ * Its reads that were already routed wait on their owners.
+ *
+ * There is no deadlock, because no charge waits for anything that can itself wait for the budget:
+ *
+ *   I1  A granted charge waits only for its values. When they are ready, the request may wait for other shards, so the
+ *       charge has a *lease*. After that it is *overdue*, and only lowers cold_budget_ahead_bytes.
+ *   I2  Promoted values are settled once nothing spills any more (cold_budget_settle).
+ *   I3  Replies are charged while their client reads them. Those of a *stalled* client count towards maxmemory instead,
+ *       and those behind a missing reply count only towards the share.
+ *   I4  A charge waits for its own client only while no other request waits for its locks, and while its client has
+ *       something to read or an earlier reply to wait for.
+ *   I5  A client that sends a whole pipeline before it reads is read ahead, and may have as much output as input. */
+#include "shards/request/waiting/cold_budget.h"
+
+#include "core/base/mem.h"
+#include "core/base/min_max.h"
+#include "core/base/time_units.h"
+#include "core/config/sections/memory.h"
+#include "shards/request/waiting/busy.h"
+#include "shards/request/waiting/conn_suspend.h"
+#include "shards/runtime/server.h"
+#include "shards/runtime/yield.h"
+
+#define COLD_UNLIMITED (INT64_C(1) << 56)
+#define COLD_NO_POSITION UINT64_MAX
+
+enum {
+    COLD_DIVISOR = 16, /* of maxmemory */
+    COLD_BYTES_MIN = 4 << 20,
+    COLD_DIVISOR_MIN = 4, /* of a maxmemory that is too small for COLD_BYTES_MIN */
+    COLD_SMALL_DIVISOR = 32, /* of the budget */
+    COLD_SMALL_BYTES_MAX = 128 << 10,
+    COLD_ALLOWANCE_DIVISOR = 2, /* of the budget, for the allowances of all shards */
+    COLD_SHARE_DIVISOR = 4,
+    COLD_COMMAND_DIVISOR = 2, /* of maxmemory */
+    COLD_COMMAND_BYTES_MIN = 64 << 20,
+    COLD_LEASE_MS = 10,       /* I1 */
+    COLD_STALL_MS = 3000,     /* I3 */
+    COLD_READ_AHEAD_MS = 100, /* I5 */
+    COLD_REVIEW_NS = 500,     /* the pause between two reviews, for each client or charge that they visit */
+};
+
+/* shard_conn.cold_client. The atomic fields are hints for the owners, and publish no other data. */
+struct cold_client {
+    _Atomic int64_t coming_bytes; /* of the charges that have passed the share, and are not released */
+    _Atomic int64_t held_bytes;   /* the output that counts towards the share; 0 unless `link` is linked */
+    _Atomic uint64_t due_position;    /* the reply that the client waits for with nothing to read (I4) */
+    _Atomic uint64_t passed_position; /* of the last charge that has passed the share */
+    atomic_bool is_used, is_stalled;
+
+    /* For the holder of the baton of the connection's shard. */
+    struct conn *conn;
+    struct link link;      /* in cold_budget.clients; holds an in_flight reference */
+    int64_t charged_bytes; /* taken off returned_bytes */
+    uint64_t sent_bytes;   /* what the socket had taken at progress_ms */
+    int64_t progress_ms;   /* monotonic */
+    bool is_suspended;
+};
+
+#define RELAXED_LOAD(field) atomic_load_explicit(&(field), memory_order_relaxed)
+#define RELAXED_STORE(field, value) atomic_store_explicit(&(field), value, memory_order_relaxed)
+#define RELAXED_ADD(field, bytes) atomic_fetch_add_explicit(&(field), bytes, memory_order_relaxed)
+
+static bool cold_poll_step(ATTR_UNUSED struct shard *shard, ATTR_UNUSED struct task *task,
+                           ATTR_UNUSED struct budget *budget) {
+    return false;
+}
+
+void cold_budget_init(struct cold_budget *budget) {
+    for (unsigned i = 0; i < COLD_LANE_COUNT; i++)
+        link_init_head(&budget->lanes[i].waiting);
+    link_init_head(&budget->behind_clients);
+    link_init_head(&budget->ready);
+    link_init_head(&budget->clients);
+    budget->poll.step = cold_poll_step;
+}
+
+/* ---- sizes ---- */
+
+static int64_t cold_part_of_memory(const struct shard *shard, unsigned divisor, int64_t bytes_min) {
+    uint64_t maxmemory = config_memory(shard->engine.config)->maxmemory;
+    return maxmemory == 0 ? COLD_UNLIMITED
+                          : (int64_t)CLAMP(maxmemory / divisor, (uint64_t)bytes_min, (uint64_t)COLD_UNLIMITED);
+}
+
+static int64_t cold_limit_bytes(const struct shard *shard) {
+    return MIN_OF(cold_part_of_memory(shard, COLD_DIVISOR, COLD_BYTES_MIN),
+                  cold_part_of_memory(shard, COLD_DIVISOR_MIN, COLD_SMALL_BYTES_MAX));
+}
+
+/* The largest small charge. A connection's output up to this size is not charged. */
+static int64_t cold_small_bytes(const struct shard *shard) {
+    return MIN_OF(cold_limit_bytes(shard) / COLD_SMALL_DIVISOR, COLD_SMALL_BYTES_MAX);
+}
+
+static int64_t cold_share_bytes_min(const struct shard *shard) {
+    return cold_small_bytes(shard) / 2;
+}
+
+/* The large charges that are granted or have a ticket, and the unsent replies. */
+static int64_t cold_shared_bytes(const struct shard *shard) {
+    struct cold_budget_shared *shared = shard->server->cold_budget;
+    return RELAXED_LOAD(shared->asked_bytes) - RELAXED_LOAD(shared->returned_bytes);
+}
+
+static int64_t cold_share_bytes(const struct shard *shard) {
+    int64_t free_bytes = cold_limit_bytes(shard) - cold_shared_bytes(shard);
+    return MAX_OF(free_bytes / COLD_SHARE_DIVISOR, cold_share_bytes_min(shard));
+}
+
+size_t cold_budget_command_bytes_max(const struct shard *shard) {
+    return (size_t)cold_part_of_memory(shard, COLD_COMMAND_DIVISOR, COLD_COMMAND_BYTES_MIN);
+}
+
+size_t cold_budget_ahead_bytes(const struct shard *shard) {
+    if (YIELD_RANDOM(0) % 8 == 1) /* simulations have no large data */
+        return 0;
+    int64_t overdue = RELAXED_LOAD(shard->server->cold_budget->overdue_bytes);
+    return (size_t)MAX_OF((int64_t)cold_budget_command_bytes_max(shard) - overdue, 0);
+}
+
+size_t cold_budget_used_bytes(const struct shard *shard) {
+    const struct cold_budget_lane *lanes = shard->cold_budget->lanes;
+    struct cold_budget_shared *shared = shard->server->cold_budget;
+    int64_t bytes = lanes[COLD_LANE_READS].granted_bytes + lanes[COLD_LANE_KEEPERS].granted_bytes;
+    if (shard->index == 0)
+        bytes += cold_shared_bytes(shard) + RELAXED_LOAD(shared->overdue_bytes);
+    return (size_t)MAX_OF(bytes, 0);
+}
+
+/* ---- connections ---- */
+
+static struct cold_client *cold_client_find(const struct conn *conn) {
+    return atomic_load_explicit(&shard_conn_of(conn)->cold_client, memory_order_acquire);
+}
+
+/* Several owners may find at once that the connection has none. */
+static struct cold_client *cold_client_get(struct conn *conn) {
+    struct cold_client *client = cold_client_find(conn);
+    if (LIKELY(client != NULL))
+        return client;
+    struct cold_client *fresh = mem_alloc_uncounted(sizeof *fresh);
+    *fresh = (struct cold_client){
+        .conn = conn, .due_position = COLD_NO_POSITION, .passed_position = COLD_NO_POSITION};
+    if (atomic_compare_exchange_strong(&shard_conn_of(conn)->cold_client, &client, fresh))
+        return fresh;
+    mem_free(fresh);
+    return client;
+}
+
+void cold_budget_free_client(struct conn *conn) {
+    struct cold_client *client = cold_client_find(conn);
+    must(client == NULL || !link_is_linked(&client->link));
+    mem_free(client);
+}
+
+void cold_budget_note_use(struct conn *conn) {
+    if (conn == NULL || conn->is_primary)
+        return;
+    struct cold_client *client = cold_client_get(conn);
+    if (!RELAXED_LOAD(client->is_used))
+        RELAXED_STORE(client->is_used, true);
+}
+
+bool cold_budget_is_used_by(const struct conn *conn) {
+    struct cold_client *client = cold_client_find(conn);
+    return client != NULL && RELAXED_LOAD(client->is_used) && !RELAXED_LOAD(client->is_stalled);
+}
+
+bool cold_budget_covers(const struct conn *conn) {
+    struct cold_client *client = cold_client_find(conn);
+    return client != NULL && link_is_linked(&client->link) && !RELAXED_LOAD(client->is_stalled);
+}
+
+/* The output that the client can read now. */
+static int64_t cold_unsent_bytes(const struct conn *conn) {
+    return conn->close_asap ? 0 : (int64_t)(conn_output_bytes(conn) - conn->order.stored_bytes);
+}
+
+static uint64_t cold_sent_bytes(const struct conn *conn) {
+    return conn->activity.net_out_bytes - conn->stream.unsent_bytes;
+}
+
+static int64_t cold_held_bytes(const struct conn *conn) {
+    size_t output = conn_output_bytes(conn), input = conn->input.query.len - conn->input.query_start;
+    return conn->close_asap || output < input ? 0 : (int64_t)(output - input); /* I5 */
+}
+
+static void cold_client_publish(const struct shard *shard, struct cold_client *client) {
+    const struct conn *conn = client->conn;
+    bool is_linked = link_is_linked(&client->link);
+    RELAXED_STORE(client->held_bytes, is_linked ? cold_held_bytes(conn) : 0);
+    RELAXED_STORE(client->due_position, is_linked && cold_unsent_bytes(conn) < cold_share_bytes_min(shard)
+                                            ? conn->order.head
+                                            : COLD_NO_POSITION);
+}
+
+void cold_budget__note_reply(struct shard *shard, struct conn *conn) {
+    struct cold_client *client = cold_client_find(conn);
+    if (!link_is_linked(&client->link)) {
+        if ((int64_t)conn_output_bytes(conn) < cold_share_bytes_min(shard) || !RELAXED_LOAD(client->is_used) ||
+            cold_limit_bytes(shard) == COLD_UNLIMITED)
+            return;
+        conn->in_flight++;
+        client->sent_bytes = cold_sent_bytes(conn);
+        client->progress_ms = shard->host.now_ms;
+        link_push_back(&shard->cold_budget->clients, &client->link);
+    }
+    cold_client_publish(shard, client);
+}
+
+/* True if the connection's output and the replies that it expects fill its share. While a script is busy, the next
+ * command may be SCRIPT KILL. */
+static bool cold_client_is_full(const struct shard *shard, const struct cold_client *client) {
+    const struct conn *conn = client->conn;
+    int64_t expected = (int64_t)(reply_order_outstanding(&conn->order) * conn->reply_bytes_estimate);
+    return link_is_linked(&client->link) && cold_held_bytes(conn) + expected > cold_share_bytes(shard) &&
+           !busy_is_any(shard->server);
+}
+
+bool cold_budget__suspend(struct shard *shard, struct conn *conn) {
+    struct cold_client *client = cold_client_find(conn);
+    client->is_suspended = cold_client_is_full(shard, client);
+    if (client->is_suspended)
+        conn_suspend(conn, SUSPEND_COLD_REPLIES);
+    return client->is_suspended;
+}
+
+/* May free the connection. */
+static void cold_client_review(struct shard *shard, struct cold_client *client) {
+    struct conn *conn = client->conn;
+    int64_t unsent = cold_unsent_bytes(conn);
+    if (unsent == 0 || cold_sent_bytes(conn) != client->sent_bytes) {
+        client->sent_bytes = cold_sent_bytes(conn);
+        client->progress_ms = shard->host.now_ms;
+    }
+    int64_t idle_ms = shard->host.now_ms - client->progress_ms;
+    if (idle_ms >= COLD_READ_AHEAD_MS)
+        conn_read_ahead(conn); /* I5 */
+    bool is_stalled = idle_ms >= COLD_STALL_MS;
+    if (is_stalled != RELAXED_LOAD(client->is_stalled)) {
+        RELAXED_STORE(client->is_stalled, is_stalled);
+        conn_schedule_flush(conn); /* which applies maxmemory-clients */
+    }
+    int64_t charged = is_stalled ? 0 : MAX_OF(unsent - cold_small_bytes(shard), 0); /* I3 */
+    if (charged != client->charged_bytes)
+        RELAXED_ADD(shard->server->cold_budget->returned_bytes, client->charged_bytes - charged);
+    client->charged_bytes = charged;
+    bool expects_replies = !reply_order_is_idle(&conn->order) && conn->blocked_client == NULL;
+    bool stays = !conn->close_asap && ((int64_t)conn_output_bytes(conn) >= cold_share_bytes_min(shard) || expects_replies);
+    if (!stays)
+        link_remove(&client->link);
+    cold_client_publish(shard, client);
+    if (client->is_suspended && !conn->close_asap && !cold_client_is_full(shard, client)) {
+        client->is_suspended = false;
+        link_remove(&conn->paused_link);
+        conn_resume_soon(conn);
+    }
+    if (stays)
+        return;
+    RELAXED_STORE(client->is_stalled, false);
+    if (reply_order_is_idle(&conn->order))
+        RELAXED_STORE(client->is_used, false);
+    conn_release(conn, 1);
+}
+
+/* ---- charges ---- */
+
+/* True if the charge must leave its client time to read (I4). The parts of one command pass together. */
+static bool cold_is_behind_client(const struct shard *shard, const struct cold_charge *charge) {
+    struct conn *conn = charge->reader;
+    if (conn == NULL)
+        return false;
+    struct cold_client *client = cold_client_get(conn);
+    uint64_t position = charge->position;
+    int64_t bytes = RELAXED_LOAD(client->coming_bytes) + RELAXED_LOAD(client->held_bytes) +
+                    (int64_t)RELAXED_LOAD(shard_conn_of(conn)->undelivered.bytes);
+    return bytes > cold_share_bytes_min(shard) && bytes > cold_share_bytes(shard) &&
+           position != RELAXED_LOAD(client->due_position) &&
+           position != RELAXED_LOAD(client->passed_position) &&
+           !key_locks_is_awaited(&shard->locks, charge->waiter);
+}
+
+/* True if the first waiting charge of a lane may be granted. One above half of the budget needs that half. */
+static bool cold_has_room(struct shard *shard, const struct cold_charge *charge) {
+    struct cold_budget *budget = shard->cold_budget;
+    struct cold_budget_shared *shared = shard->server->cold_budget;
+    int64_t limit = cold_limit_bytes(shard), bytes = (int64_t)charge->bytes;
+    if (charge->lane != COLD_LANE_LARGE) {
+        int64_t allowance = limit / COLD_ALLOWANCE_DIVISOR / shard->server->shard_count;
+        return budget->lanes[charge->lane].granted_bytes + bytes <= MAX_OF(allowance, 2 * cold_small_bytes(shard));
+    }
+    if (!budget->has_ticket)
+        budget->ticket = RELAXED_ADD(shared->asked_bytes, bytes);
+    YIELD_POINT();
+    budget->has_ticket =
+        budget->ticket + MIN_OF(bytes, limit / 2) - RELAXED_LOAD(shared->returned_bytes) > limit;
+    return !budget->has_ticket;
+}
+
+static void cold_grant(struct shard *shard, struct cold_charge *charge) {
+    charge->state = COLD_CHARGE_GRANTED;
+    shard->cold_budget->lanes[charge->lane].granted_bytes += (int64_t)charge->bytes;
+    charge->on_granted(shard, charge);
+}
+
+static void cold_give_back(struct shard *shard, enum cold_lane lane, int64_t bytes) {
+    shard->cold_budget->lanes[lane].granted_bytes -= bytes;
+    dcheck(shard->cold_budget->lanes[lane].granted_bytes >= 0);
+    if (lane == COLD_LANE_LARGE && bytes != 0)
+        RELAXED_ADD(shard->server->cold_budget->returned_bytes, bytes);
+}
+
+/* Grants or queues a charge that does not wait for its client. Returns true if it is granted. */
+static bool cold_enter_lane(struct shard *shard, struct cold_charge *charge) {
+    if (charge->reader != NULL) {
+        struct cold_client *client = cold_client_get(charge->reader);
+        RELAXED_ADD(client->coming_bytes, (int64_t)charge->bytes);
+        RELAXED_STORE(client->passed_position, charge->position);
+        charge->counts_for_client = true;
+    }
+    struct link *waiting = &shard->cold_budget->lanes[charge->lane].waiting;
+    bool is_granted = link_is_empty(waiting) && cold_has_room(shard, charge);
+    if (is_granted)
+        cold_grant(shard, charge);
+    else
+        link_push_back(waiting, &charge->link);
+    return is_granted;
+}
+
+bool cold_budget_ask(struct shard *shard, struct cold_charge *charge) {
+    charge->state = COLD_CHARGE_WAITING;
+    charge->lane = (int64_t)charge->bytes > cold_small_bytes(shard) ? COLD_LANE_LARGE
+                   : charge->keeps_values               ? COLD_LANE_KEEPERS
+                                                        : COLD_LANE_READS;
+    if (!cold_is_behind_client(shard, charge))
+        return cold_enter_lane(shard, charge);
+    link_push_back(&shard->cold_budget->behind_clients, &charge->link);
+    return false;
+}
+
+void cold_budget_note_ready(struct shard *shard, struct cold_charge *charge, size_t bytes) {
+    dcheck(charge->state == COLD_CHARGE_GRANTED);
+    int64_t surplus = (int64_t)charge->bytes - (int64_t)bytes;
+    if (surplus != 0 && charge->counts_for_client)
+        RELAXED_ADD(cold_client_find(charge->reader)->coming_bytes, -surplus);
+    cold_give_back(shard, charge->lane, surplus);
+    charge->bytes = bytes;
+    charge->lease_end_ns = io_now_ns(shard->io) + COLD_LEASE_MS * NS_PER_MS;
+    link_push_back(&shard->cold_budget->ready, &charge->link); /* I1 */
+}
+
+static void cold_end_leases(struct shard *shard, int64_t now_ns) {
+    LINK_FOR_EACH_SAFE (struct cold_charge, charge, &shard->cold_budget->ready, link) {
+        if (charge->lease_end_ns > now_ns)
+            return;
+        link_remove(&charge->link);
+        charge->state = COLD_CHARGE_OVERDUE; /* I1 */
+        RELAXED_ADD(shard->server->cold_budget->overdue_bytes, (int64_t)charge->bytes);
+        cold_give_back(shard, charge->lane, (int64_t)charge->bytes);
+    }
+}
+
+static void cold_uncount_for_client(struct cold_charge *charge) {
+    if (charge->counts_for_client)
+        RELAXED_ADD(cold_client_find(charge->reader)->coming_bytes, -(int64_t)charge->bytes);
+    charge->counts_for_client = false;
+}
+
+void cold_budget_forget_reader(struct cold_charge *charge) {
+    cold_uncount_for_client(charge);
+    charge->reader = NULL;
+}
+
+void cold_budget_release(struct shard *shard, struct cold_charge *charge, bool has_promoted) {
+    must(charge->state != COLD_CHARGE_WAITING);
+    link_remove(&charge->link);
+    cold_uncount_for_client(charge);
+    if (charge->state == COLD_CHARGE_OVERDUE)
+        RELAXED_ADD(shard->server->cold_budget->overdue_bytes, -(int64_t)charge->bytes);
+    else if (has_promoted)
+        shard->cold_budget->lanes[charge->lane].promoted_bytes += (int64_t)charge->bytes;
+    else
+        cold_give_back(shard, charge->lane, (int64_t)charge->bytes);
+}
+
+bool cold_budget_has_promoted(const struct shard *shard) {
+    const struct cold_budget_lane *lanes = shard->cold_budget->lanes;
+    return lanes[COLD_LANE_KEEPERS].promoted_bytes != 0 || lanes[COLD_LANE_LARGE].promoted_bytes != 0;
+}
+
+void cold_budget_settle(struct shard *shard) {
+    for (enum cold_lane lane = COLD_LANE_KEEPERS; lane < COLD_LANE_COUNT; lane++) {
+        cold_give_back(shard, lane, shard->cold_budget->lanes[lane].promoted_bytes); /* I2 */
+        shard->cold_budget->lanes[lane].promoted_bytes = 0;
+    }
+}
+
+/* ---- the event loop ---- */
+
+bool cold_budget_has_work(const struct shard *shard) {
+    const struct cold_budget *budget = shard->cold_budget;
+    bool has_work = !link_is_empty(&budget->behind_clients) || !link_is_empty(&budget->ready) ||
+                    !link_is_empty(&budget->clients) || cold_budget_has_promoted(shard);
+    for (unsigned i = 0; i < COLD_LANE_COUNT; i++)
+        has_work |= !link_is_empty(&budget->lanes[i].waiting);
+    return has_work;
+}
+
+bool cold_budget_needs_owner(const struct shard *shard) {
+    return cold_budget_has_work(shard) && !link_is_linked(&shard->cold_budget->poll.link);
+}
+
+/* Visits all charged clients and all charges that wait for one. The pause after it limits its part of the CPU time. */
+static void cold_review(struct shard *shard, int64_t now_ns) {
+    struct cold_budget *budget = shard->cold_budget;
+    budget->next_review_ns = now_ns;
+    LINK_FOR_EACH_SAFE (struct cold_client, client, &budget->clients, link) {
+        budget->next_review_ns += COLD_REVIEW_NS;
+        cold_client_review(shard, client);
+    }
+    LINK_FOR_EACH_SAFE (struct cold_charge, charge, &budget->behind_clients, link) {
+        budget->next_review_ns += COLD_REVIEW_NS;
+        if (cold_is_behind_client(shard, charge))
+            continue;
+        link_remove(&charge->link);
+        (void)cold_enter_lane(shard, charge);
+    }
+}
+
+void cold_budget__run(struct shard *shard) {
+    struct cold_budget *budget = shard->cold_budget;
+    if (!cold_budget_has_work(shard))
+        return;
+    int64_t now_ns = io_now_ns(shard->io);
+    cold_end_leases(shard, now_ns);
+    if (now_ns >= budget->next_review_ns)
+        cold_review(shard, now_ns);
+    for (unsigned i = 0; i < COLD_LANE_COUNT; i++) {
+        LINK_FOR_EACH_SAFE (struct cold_charge, charge, &budget->lanes[i].waiting, link) {
+            if (!cold_has_room(shard, charge))
+                break;
+            link_remove(&charge->link);
+            cold_grant(shard, charge);
+        }
+    }
+    if (cold_budget_needs_owner(shard))
+        task_add_delayed(shard, &budget->poll, now_ns + NS_PER_MS);
+}
+
+bool cold_budget_is_idle(const struct server *server) {
+    for (unsigned i = 0; i < server->shard_count; i++)
+        if (cold_budget_has_work(server->shards[i]))
+            return false;
+    for (unsigned i = 0; i < server->shard_count; i++)
+        for (unsigned lane = 0; lane < COLD_LANE_COUNT; lane++)
+            if (server->shards[i]->cold_budget->lanes[lane].granted_bytes != 0)
+                return false;
+    must(atomic_load(&server->cold_budget->asked_bytes) == atomic_load(&server->cold_budget->returned_bytes));
+    return atomic_load(&server->cold_budget->overdue_bytes) == 0;
+}

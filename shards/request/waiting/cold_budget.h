@@ -1,0 +1,151 @@
+/* cold_budget.h: the server's one budget for the memory of cold values, from their read until the reply is sent
+ * (docs/design/flash.md#the-budget).
+ *
+ * A *cold* value is one that must be expanded in RAM before a command can use it. The code that does so asks for a
+ * *charge* first, and waits until that is granted. The budget slows requests down, and never refuses one.
+ *
+ *   cold_budget_ask      on_granted        cold_budget_note_ready      cold_budget_release
+ *        |---- waiting ----|---- filling ----|-------- ready --------------|
+ *                                                                          +--> unsent replies, until the client reads
+ *                                                                          +--> promoted values, until others spill
+ *
+ * The budget is a sixteenth of maxmemory, but at least 4 MiB or a quarter of maxmemory, whichever is less.
+ * Without maxmemory, nothing waits. What the budget covers
+ * does not count towards maxmemory. The caller holds the shard's baton. */
+#pragma once
+
+#include "shards/runtime/shard.h"
+#include "shards/runtime/shard_conn.h"
+
+/* Small charges come from a shard's own allowance, so they neither write a shared cache line nor wait for large ones. */
+enum cold_lane {
+    COLD_LANE_READS,   /* small, and given back as soon as the request has run */
+    COLD_LANE_KEEPERS, /* small, of a request that may promote or lend its values */
+    COLD_LANE_LARGE,
+    COLD_LANE_COUNT,
+};
+
+struct cold_charge {
+    /* Set by the user before cold_budget_ask. */
+    size_t bytes;            /* an estimate of all that the values will take at once */
+    bool keeps_values;       /* the request may promote or lend its values */
+    /* If not NULL, the request's connection. The charge then also waits until that has read its earlier replies. */
+    struct conn *reader;
+    uint64_t position;                /* with `reader`: that of the request's reply */
+    const struct lock_waiter *waiter; /* with `reader`: holds the request's locks; borrowed */
+    void (*on_granted)(struct shard *shard, struct cold_charge *charge);
+
+    /* Private. */
+    enum { COLD_CHARGE_WAITING, COLD_CHARGE_GRANTED, COLD_CHARGE_OVERDUE } state;
+    enum cold_lane lane;
+    bool counts_for_client; /* `bytes` is part of the coming_bytes of `reader` */
+    int64_t lease_end_ns;
+    struct link link;
+};
+
+/* server->cold_budget. Fields are private; any thread. */
+struct cold_budget_shared {
+    _Alignas(CACHE_LINE_BYTES) _Atomic int64_t asked_bytes;
+    _Atomic int64_t returned_bytes;
+    _Atomic int64_t overdue_bytes; /* of the charges whose lease has ended */
+};
+
+/* shard->cold_budget. Fields are private. */
+struct cold_budget {
+    struct cold_budget_lane {
+        struct link waiting;
+        int64_t granted_bytes;  /* including promoted_bytes */
+        int64_t promoted_bytes; /* of released charges, until cold_budget_settle */
+    } lanes[COLD_LANE_COUNT];
+    int64_t ticket; /* with has_ticket: asked_bytes before the first waiting large charge was added */
+    bool has_ticket;
+    struct link behind_clients; /* charges that wait for their own client to read */
+    struct link ready;          /* charges with a lease, in the order of its end */
+    struct link clients;        /* the connections of this shard that have cold replies to send */
+    int64_t next_review_ns;
+    struct task poll; /* a delayed task that only ends the shard's sleep */
+};
+
+void cold_budget_init(struct cold_budget *budget);
+
+/* ---- on the owner of the values ---- */
+
+/* Calls on_granted, at once or from a later cold_budget_run. Returns true in the first case. Borrows the charge until
+ * cold_budget_release, after which it may be asked for again. */
+bool cold_budget_ask(struct shard *shard, struct cold_charge *charge);
+
+/* Records that the values of a granted charge are in RAM, where they take `bytes`. From now on, the request may wait
+ * for anything. */
+void cold_budget_note_ready(struct shard *shard, struct cold_charge *charge, size_t bytes);
+
+/* Ends a granted charge. With `has_promoted`, its bytes stay in use until cold_budget_settle. */
+void cold_budget_release(struct shard *shard, struct cold_charge *charge, bool has_promoted);
+
+/* True if promoted values use some of the budget. */
+bool cold_budget_has_promoted(const struct shard *shard);
+
+/* Gives back the bytes of promoted values. Call it once other values have made room for them, or none can. */
+void cold_budget_settle(struct shard *shard);
+
+/* Clears `reader`, because the connection may be freed before the charge is released. */
+void cold_budget_forget_reader(struct cold_charge *charge);
+
+/* The most that one command may expand: half of maxmemory, and at least 64 MiB. */
+size_t cold_budget_command_bytes_max(const struct shard *shard);
+
+/* The most that a request should expand before it begins. That is the limit of one command, less what other requests
+ * keep for long. A request with more values must expand the rest when it gets to them. */
+size_t cold_budget_ahead_bytes(const struct shard *shard);
+
+/* The bytes in use: this shard's small charges, and on shard 0 also the server's large ones and unsent replies. */
+size_t cold_budget_used_bytes(const struct shard *shard);
+
+/* Records that the reply to a request of this connection may have cold values. On any shard, before that reply. */
+void cold_budget_note_use(struct conn *conn);
+
+/* True after cold_budget_note_use, at least until the reply has arrived, unless the client has stopped reading. On any
+ * shard. */
+bool cold_budget_is_used_by(const struct conn *conn);
+
+/* ---- on the shard of a connection ---- */
+
+void cold_budget__note_reply(struct shard *shard, struct conn *conn);
+bool cold_budget__suspend(struct shard *shard, struct conn *conn);
+
+/* Call when a deferred reply has been added to the connection's output. */
+static inline void cold_budget_note_reply(struct shard *shard, struct conn *conn) {
+    if (UNLIKELY(atomic_load_explicit(&shard_conn_of(conn)->cold_client, memory_order_relaxed) != NULL))
+        cold_budget__note_reply(shard, conn);
+}
+
+/* Suspends the connection and returns true if it must read some of its replies before its next command. */
+static inline bool cold_budget_suspend(struct shard *shard, struct conn *conn) {
+    return UNLIKELY(atomic_load_explicit(&shard_conn_of(conn)->cold_client, memory_order_relaxed) != NULL) &&
+           cold_budget__suspend(shard, conn);
+}
+
+/* True if the connection's output is charged to the budget, in place of maxmemory. */
+bool cold_budget_covers(const struct conn *conn);
+
+/* Call before the connection is freed. */
+void cold_budget_free_client(struct conn *conn);
+
+/* ---- the event loop ---- */
+
+void cold_budget__run(struct shard *shard);
+
+/* True if a charge waits or has a lease, or if a connection is charged. */
+bool cold_budget_has_work(const struct shard *shard);
+
+/* After a visit: true if the shard's own thread must call cold_budget_run, and has not planned that. */
+bool cold_budget_needs_owner(const struct shard *shard);
+
+/* Measures the unsent replies, ends leases and grants charges. On the shard's own thread, after it has sent replies. The
+ * shard is woken in time for the next call. */
+static inline void cold_budget_run(struct shard *shard) {
+    if (UNLIKELY(shard->engine.tier != NULL))
+        cold_budget__run(shard);
+}
+
+/* For the simulator: true if no shard uses any of the budget. Then it also verifies the shared counts. */
+bool cold_budget_is_idle(const struct server *server);

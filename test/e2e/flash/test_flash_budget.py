@@ -1,0 +1,192 @@
+"""The budget for cold values: requests wait for it, and none fails half-way. With as much RAM, Redis 8.8 gives the same replies."""
+
+import random
+
+import pytest
+
+from support.memory import growth_below
+from support.resp import Closed, Error, encode, info_dict
+from support.wait import wait_until
+
+MIB = 1 << 20
+NOISE = random.Random(0).randbytes(100_000)
+POLICIES = pytest.mark.parametrize("policy", ["noeviction", "allkeys-lru"])
+
+
+@pytest.fixture
+def start(new_server):
+    def start(ram_mb, policy="noeviction", shards=4, flash_mb=520, **args):
+        return new_server(tier={"flash-size": f"{flash_mb}mb"}, args={"maxmemory": f"{ram_mb}mb", "maxmemory-policy": policy} | args, shards=shards)
+    return start
+
+
+def stat(client, name):
+    return int(info_dict(client("INFO", "memory", "stats", "flash"))[name])
+
+
+def run(client, commands, depth=10):
+    commands = list(commands)
+    for i in range(0, len(commands), depth):
+        assert {reply for reply in client.pipeline(*commands[i:i + depth]) if isinstance(reply, Error)} == set()
+
+
+def fill(server, count, value=NOISE, prefix=""):
+    client = server.client()
+    run(client, (("SET", f"{prefix}{i}", value) for i in range(count)))
+    return client
+
+
+def send_gets(server, keys):
+    reader = server.client()
+    reader.send_raw(b"".join(encode("GET", key) for key in keys))
+    return reader
+
+
+def assert_no_harm(client):
+    assert [stat(client, name) for name in ("evicted_keys", "evicted_clients", "flash_blocking_reads")] == [0, 0, 0]
+    wait_until(lambda: stat(client, "flash_budget_bytes") == 0)
+
+
+@pytest.mark.parametrize("shards, policy, value", [(1, "noeviction", NOISE), (4, "allkeys-lru", NOISE), (64, "allkeys-lru", NOISE),
+                                                   (4, "noeviction", NOISE[:100] * 1000)], ids=["1", "4", "64", "compressed"])
+def test_a_pipeline_is_read_from_flash_at_the_pace_of_its_client(start, shards, policy, value):
+    server = start(32, policy, shards)
+    client = fill(server, 1200, value)
+    with growth_below(server, 32 * MIB):
+        reader = send_gets(server, range(1200))
+        wait_until(lambda: stat(client, "flash_budget_waits") > 0)
+        for _ in range(1200):
+            assert client("SET", "other", 1) == "OK"
+            assert reader.read() == value
+    assert_no_harm(client)
+
+
+@POLICIES
+@pytest.mark.parametrize("form", ["MGET", "EVAL_RO"])
+def test_many_clients_with_one_large_reply_each_wait_for_each_other(start, policy, form):
+    server = start(16, policy)
+    client = fill(server, 1200)
+    readers = [server.client() for _ in range(120)]
+    head = ["MGET"] if form == "MGET" else ["EVAL_RO", "return redis.call('MGET', unpack(KEYS))", 10]
+    with growth_below(server, 60 * MIB):
+        for i, reader in enumerate(readers):
+            reader.send(*head, *range(10 * i, 10 * i + 10))
+        assert all(reader.read() == [NOISE] * 10 for reader in readers)
+    assert_no_harm(client)
+
+
+def test_a_client_that_never_reads_holds_up_nobody_for_good(start):
+    server = start(16)
+    client = fill(server, 1000)
+    server.client().send("MGET", *range(500, 600))  # takes the whole budget
+    wait_until(lambda: stat(client, "flash_budget_bytes") > 4 * MIB)
+    reader = send_gets(server, range(500))
+    assert client("MGET", *range(600, 610)) == [NOISE] * 10
+    assert client.pipeline("GET 100", "STRLEN 110", "DBSIZE", "MULTI", "DBSIZE", "EXEC")[:3] == [NOISE, len(NOISE), 1000]
+    assert all(reader.read() == NOISE for _ in range(500))
+
+
+def test_a_client_may_send_its_whole_pipeline_before_it_reads(start):
+    server = start(64)
+    client = fill(server, 1000)
+    replies = client.pipeline(*(("GET", i) for i in range(200)), *[("EXISTS", "x" * 10_000)] * 1500)
+    assert replies == [NOISE] * 200 + [0] * 1500
+
+
+def test_a_client_that_leaves_returns_its_part_of_the_budget(start):
+    server = start(16)
+    client = fill(server, 600)
+    reader = send_gets(server, range(600))
+    wait_until(lambda: stat(client, "flash_budget_waits") > 0)
+    reader.close()
+    assert_no_harm(client)
+
+
+def test_a_shutdown_does_not_wait_for_a_client_that_never_reads(start):
+    server = start(16)
+    client = fill(server, 600)
+    send_gets(server, range(600))
+    wait_until(lambda: stat(client, "flash_budget_waits") > 0)
+    assert server.terminate() == 0
+
+
+@pytest.mark.parametrize("shards", [1, 4])
+def test_a_reply_above_the_budget_reaches_a_client_that_reads(start, shards):
+    client = fill(start(8, "allkeys-lru", shards), 300)
+    assert client("MGET", *range(300)) == [NOISE] * 300
+    assert client.pipeline("MULTI", *(("GET", i) for i in range(300)), "EXEC")[-1] == [NOISE] * 300
+    assert_no_harm(client)
+
+
+def test_a_cache_closes_a_client_that_leaves_a_large_reply_unread(start):
+    server = start(32, "allkeys-lru")
+    client, greedy = fill(server, 800), server.client()
+    greedy.send("MGET", *range(400))
+    wait_until(lambda: stat(client, "evicted_clients") + stat(client, "evicted_keys"))
+    assert (stat(client, "evicted_keys"), client("DBSIZE")) == (0, 800)
+    with pytest.raises((Closed, ConnectionError)):
+        greedy.read()
+
+
+@pytest.mark.parametrize("shards", [1, 4])
+def test_one_command_cannot_read_more_than_fits_into_memory(start, shards):
+    client = fill(start(8, shards=shards), 1000)
+    assert "Use fewer keys" in str(client("MGET", *range(1000)))[:200]
+    assert client("MGET", *range(5)) == [NOISE] * 5
+
+
+BODY = "local n = 0 for i = 1, #args do n = n + redis.call(args.name, args[i], 0, args.last) end return n"
+
+
+def run_on_each_key(client, form, keys, name, last):
+    """Runs `name key 0 last` for each key, in one request. Returns the sum of the replies."""
+    if form == "multi":
+        replies = client.pipeline("MULTI", *((name, key, 0, last) for key in keys), "EXEC")[-1]
+        return next((reply for reply in replies if isinstance(reply, Error)), None) or sum(replies)
+    body = f"args.name, args.last = '{name}', '{last}' {BODY}"
+    if form == "function":
+        client("FUNCTION", "LOAD", "REPLACE", f"#!lua name=lib\nredis.register_function('f', function(args) {body} end)")
+        return client("FCALL", "f", len(keys), *keys)
+    is_declared = form == "declared"
+    return client("EVAL", f"local args = {'KEYS' if is_declared else 'ARGV'} {body}", len(keys) * is_declared, *keys)
+
+
+@pytest.mark.parametrize("form, shards, prefix, policy", [
+    ("multi", 1, "", "noeviction"), ("multi", 4, "", "allkeys-lru"), ("multi", 4, "{a}", "noeviction"),
+    ("declared", 1, "", "allkeys-lru"), ("declared", 64, "", "noeviction"), ("function", 4, "", "allkeys-lru"),
+    ("undeclared", 1, "", "noeviction"), ("undeclared", 4, "", "allkeys-lru")])
+def test_a_request_on_more_values_than_fit_into_ram_runs_to_its_end(start, form, shards, prefix, policy):
+    server = start(max(16, shards), policy, shards)
+    client = fill(server, 1000, prefix=prefix)
+    keys = [f"{prefix}{i}" for i in range(1000)]
+    bits = client("BITCOUNT", keys[0], 0, 9)
+    assert run_on_each_key(client, form, keys[:250], "BITCOUNT", 9) == 250 * bits
+    assert run_on_each_key(client, form, keys[250:500], "SETRANGE", "x") == 250 * len(NOISE)
+    assert_no_harm(client)
+    assert run_on_each_key(client, form, keys, "SETRANGE", "y") == 1000 * len(NOISE)
+    assert {client("GETRANGE", key, 0, 1) for key in keys} == {b"y" + NOISE[1:2]}
+    assert stat(client, "evicted_keys") == 0
+    wait_until(lambda: stat(client, "flash_budget_bytes") == 0 and stat(client, "used_memory") < 1.1 * stat(client, "maxmemory"))
+
+
+def test_a_replica_applies_a_transaction_on_more_values_than_fit_into_its_ram(start, new_server):
+    primary = new_server(shards=2)
+    client = fill(primary, 800)
+    replica = start(16, replicaof=["127.0.0.1", primary.port]).client()
+    wait_until(lambda: replica("DBSIZE") == 800)
+    assert run_on_each_key(client, "multi", range(800), "SETRANGE", "x") == 800 * len(NOISE)
+    wait_until(lambda: replica("GETRANGE", 799, 0, 0) == b"x")
+    assert {replica("GETRANGE", key, 0, 1) for key in range(800)} == {b"x" + NOISE[1:2]}
+    assert stat(client, "sync_full") == 1
+
+
+@pytest.mark.parametrize("shards", [1, 4])
+def test_a_full_server_far_above_its_limit_can_be_drained(start, shards):
+    client = start(32, shards=shards, flash_mb=32).client()
+    run(client, (("RPUSH", f"queue{i}", *[NOISE[:1000 + j] for j in range(10)]) for i in range(90)))
+    next(i for i in range(10_000) if isinstance(client("SET", i, NOISE[:10_000]), Error))
+    assert client("CONFIG", "SET", "maxmemory", "16mb") == "OK"
+    for i in range(0, 90, 3):
+        assert client("LPOP", f"queue{i}") == NOISE[:1000]
+        assert client.pipeline("MULTI", f"LTRIM queue{i + 1} 0 0", "EXEC")[-1][0] == "OK"
+        assert client("EVAL", "return redis.call('RPOP', ARGV[1])", 0, f"queue{i + 2}") == NOISE[:1009]
