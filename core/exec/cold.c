@@ -60,7 +60,7 @@ const struct reply_err *cold_read_lent(const struct exec *x, struct lent_key *ke
     const struct reply_err *error =
         tier->ops->read(tier, key->entry, COLD_IS_LENT | (exec_is_replay(x) ? 0 : COLD_IS_LIMITED), copy_out);
     if (error == NULL && is_write) {
-        struct entry *value = tier->ops->take(tier, key->entry, true);
+        struct entry *value = tier->ops->take(tier, key->entry, true, NULL);
         entry_free(key->entry);
         key->entry = value;
     }
@@ -68,11 +68,11 @@ const struct reply_err *cold_read_lent(const struct exec *x, struct lent_key *ke
 }
 
 struct entry *cold_take(const struct cold_key *key) {
-    return key->engine->tier->ops->take(key->engine->tier, key->entry, false);
+    return key->engine->tier->ops->take(key->engine->tier, key->entry, false, NULL);
 }
 
 void cold_promote(struct cold_key *key) {
-    struct entry *value = key->engine->tier->ops->take(key->engine->tier, key->entry, true);
+    struct entry *value = key->engine->tier->ops->take(key->engine->tier, key->entry, true, key->ks);
     hash_share(value, key->engine->hash_names);
     keyspace_tier_exchange(key->ks, key->hash, key->entry, value);
     entry_free(key->entry);
@@ -83,7 +83,7 @@ struct entry *cold_load(const struct engine *engine, const struct entry *stub) {
     struct cold_tier *tier = engine->tier;
     struct entry *copy;
     tier->ops->trim(tier);
-    return tier->ops->read(tier, stub, 0, &copy) == NULL ? tier->ops->take(tier, stub, false) : NULL;
+    return tier->ops->read(tier, stub, 0, &copy) == NULL ? tier->ops->take(tier, stub, false, NULL) : NULL;
 }
 
 const struct reply_err *cold_prepare(struct cold_key *key, enum cold_use use) {
@@ -147,7 +147,7 @@ ATTR_NOINLINE const struct reply_err *cold_prepare_command(const struct exec *x)
     for (int i = 0; i < count; i++) {
         const struct engine *owner = cold_find_owner(x, x->argv[keys.index[i]]);
         struct cold_tier *tier = (owner != NULL ? owner : x->engine)->tier;
-        tier->ops->trim(tier);
+        tier->ops->make_room(tier);
     }
     for (int i = 0; i < count && error == NULL; i++)
         error = cold_prepare_name(x, x->argv[keys.index[i]]);

@@ -40,10 +40,15 @@ struct cold_tier_ops {
     /* Outputs the tier's copy of a value, with the stub's present metadata, and returns NULL; or returns the error. */
     const struct reply_err *(*read)(struct cold_tier *tier, const struct entry *stub, unsigned options,
                                     struct entry **copy_out);
-    /* Gives the copy that `read` has just output. `is_promotion`: it replaces the stub. */
-    struct entry *(*take)(struct cold_tier *tier, const struct entry *stub, bool is_promotion);
-    /* Tells the tier that a command begins, so that no copy is borrowed any more. */
+    /* Gives the copy that `read` has just output. `is_promotion`: it replaces the stub, in the table `ks` unless that
+     * is NULL. */
+    struct entry *(*take)(struct cold_tier *tier, const struct entry *stub, bool is_promotion,
+                          const struct keyspace *ks);
+    /* Tells the tier that no copy is borrowed any more. */
     void (*trim)(struct cold_tier *tier);
+    /* Like `trim`, and may also move values that the running request has promoted back to flash. So no entry of the
+     * tier's shard may be borrowed. */
+    void (*make_room)(struct cold_tier *tier);
     /* Counts a use of the value by a command. Returns true if the value should return to RAM. */
     bool (*note_hit)(struct cold_tier *tier, const struct entry *stub, enum cold_use use);
     /* Keeps a record from being overwritten, or undoes one such call. Any thread. */

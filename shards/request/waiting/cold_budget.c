@@ -43,6 +43,7 @@ enum {
     COLD_COMMAND_DIVISOR = 2, /* of maxmemory */
     COLD_COMMAND_BYTES_MIN = 64 << 20,
     COLD_LEASE_MS = 10,       /* I1 */
+    COLD_AHEAD_PAUSE_MS = 2, /* see cold_take_ticket */
     COLD_STALL_MS = 3000,     /* I3 */
     COLD_READ_AHEAD_MS = 100, /* I5 */
     COLD_REVIEW_NS = 500,     /* the pause between two reviews, for each client or charge that they visit */
@@ -289,6 +290,18 @@ static bool cold_is_behind_client(const struct shard *shard, const struct cold_c
            !key_locks_is_awaited(&shard->locks, charge->waiter);
 }
 
+/* A shard with many overdue charges is ahead of the others, for whose parts of the same requests those wait. It leaves
+ * them the budget by pausing between its tickets. Returns false during that pause. */
+static bool cold_take_ticket(struct shard *shard, int64_t bytes) {
+    struct cold_budget *budget = shard->cold_budget;
+    int64_t now_ns = io_now_ns(shard->io);
+    if (budget->overdue_bytes > cold_limit_bytes(shard) && now_ns < budget->next_ticket_ns)
+        return false;
+    budget->next_ticket_ns = now_ns + COLD_AHEAD_PAUSE_MS * NS_PER_MS;
+    budget->ticket = RELAXED_ADD(shard->server->cold_budget->asked_bytes, bytes);
+    return true;
+}
+
 /* True if the first waiting charge of a lane may be granted. One above half of the budget needs that half. */
 static bool cold_has_room(struct shard *shard, const struct cold_charge *charge) {
     struct cold_budget *budget = shard->cold_budget;
@@ -298,8 +311,8 @@ static bool cold_has_room(struct shard *shard, const struct cold_charge *charge)
         int64_t allowance = limit / COLD_ALLOWANCE_DIVISOR / shard->server->shard_count;
         return budget->lanes[charge->lane].granted_bytes + bytes <= MAX_OF(allowance, 2 * cold_small_bytes(shard));
     }
-    if (!budget->has_ticket)
-        budget->ticket = RELAXED_ADD(shared->asked_bytes, bytes);
+    if (!budget->has_ticket && !cold_take_ticket(shard, bytes))
+        return false;
     YIELD_POINT();
     budget->has_ticket =
         budget->ticket + MIN_OF(bytes, limit / 2) - RELAXED_LOAD(shared->returned_bytes) > limit;
@@ -358,13 +371,18 @@ void cold_budget_note_ready(struct shard *shard, struct cold_charge *charge, siz
     link_push_back(&shard->cold_budget->ready, &charge->link); /* I1 */
 }
 
+static void cold_add_overdue(struct shard *shard, int64_t bytes) {
+    shard->cold_budget->overdue_bytes += bytes;
+    RELAXED_ADD(shard->server->cold_budget->overdue_bytes, bytes);
+}
+
 static void cold_end_leases(struct shard *shard, int64_t now_ns) {
     LINK_FOR_EACH_SAFE (struct cold_charge, charge, &shard->cold_budget->ready, link) {
         if (charge->lease_end_ns > now_ns)
             return;
         link_remove(&charge->link);
         charge->state = COLD_CHARGE_OVERDUE; /* I1 */
-        RELAXED_ADD(shard->server->cold_budget->overdue_bytes, (int64_t)charge->bytes);
+        cold_add_overdue(shard, (int64_t)charge->bytes);
         cold_give_back(shard, charge->lane, (int64_t)charge->bytes);
     }
 }
@@ -385,7 +403,7 @@ void cold_budget_release(struct shard *shard, struct cold_charge *charge, bool h
     link_remove(&charge->link);
     cold_uncount_for_client(charge);
     if (charge->state == COLD_CHARGE_OVERDUE)
-        RELAXED_ADD(shard->server->cold_budget->overdue_bytes, -(int64_t)charge->bytes);
+        cold_add_overdue(shard, -(int64_t)charge->bytes);
     else if (has_promoted)
         shard->cold_budget->lanes[charge->lane].promoted_bytes += (int64_t)charge->bytes;
     else

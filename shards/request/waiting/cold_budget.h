@@ -59,6 +59,8 @@ struct cold_budget {
     } lanes[COLD_LANE_COUNT];
     int64_t ticket; /* with has_ticket: asked_bytes before the first waiting large charge was added */
     bool has_ticket;
+    int64_t next_ticket_ns; /* see cold_take_ticket */
+    int64_t overdue_bytes;  /* this shard's part of the server's */
     struct link behind_clients; /* charges that wait for their own client to read */
     struct link ready;          /* charges with a lease, in the order of its end */
     struct link clients;        /* the connections of this shard that have cold replies to send */

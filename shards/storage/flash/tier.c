@@ -145,6 +145,7 @@ void tier_deinit(struct shard *shard) {
     tier_write__deinit(tier);
     tier_encoder_deinit(&tier->spill.encoder);
     DYNARRAY_DEINIT(&tier->spill.changed);
+    DYNARRAY_DEINIT(&tier->spill.unplanned);
     DYNARRAY_DEINIT(&tier->engines);
     if (shard->index + 1 == shard->server->shard_count) {
         tier_restart__free(tier->file->restart);

@@ -3,6 +3,7 @@
 #include "shards/storage/flash/tier_decode.h"
 
 #include "core/os/fiber.h"
+#include "core/value/lazyfree.h"
 
 static int64_t decode_renew(struct budget *budget) {
     struct tier_decoding *d = CONTAINER_OF(budget, struct tier_decoding, meter.budget);
@@ -26,12 +27,15 @@ static bool decode_step(struct shard *shard, struct task *task, struct budget *b
     d->slice = budget;
     if (!is_begun)
         d->fiber = tier->decode.idle.count != 0 ? DYNARRAY_POP(&tier->decode.idle) : fiber_new();
+    int64_t counted = mem_counted_bytes();
     if (d->fiber == NULL)
         decode_run(d);
-    else if (is_begun ? fiber_resume(d->fiber) : fiber_start(d->fiber, decode_run, d))
-        DYNARRAY_PUSH(&tier->decode.idle, d->fiber);
-    else
+    bool is_done = d->fiber == NULL || (is_begun ? fiber_resume(d->fiber) : fiber_start(d->fiber, decode_run, d));
+    mem_exemption_add(&d->exemption, counted);
+    if (!is_done)
         return true;
+    if (d->fiber != NULL)
+        DYNARRAY_PUSH(&tier->decode.idle, d->fiber);
     entry_free(d->stub);
     tier->decode.count--;
     d->on_done(d);
@@ -58,9 +62,16 @@ struct entry *tier_decode__take(struct tier_decoding *decoding, const struct ent
         entry_type(value) != entry_type(stub))
         return NULL;
     decoding->value = NULL;
+    mem_exemption_end(&decoding->exemption);
     value = entry_set_expire(value, entry_expire_ms(stub));
     entry_copy_eviction_state(value, stub);
     return value;
+}
+
+void tier_decode__end(struct tier_decoding *decoding) {
+    mem_exemption_end(&decoding->exemption);
+    if (decoding->value != NULL)
+        lazyfree_put(&decoding->tier->shard->engine.lazyfree, decoding->value);
 }
 
 void tier_decode__trim(struct tier *tier) {

@@ -8,7 +8,7 @@
 struct tier_decoding {
     bool is_cancelled; /* set it to make on_done come soon, without a value */
     struct entry
-        *value; /* after on_done: NULL, or the result, which the owner frees unless it has been taken */
+        *value; /* after on_done: NULL, or the result */
 
     /* Private. */
     struct tier *tier;
@@ -18,6 +18,7 @@ struct tier_decoding {
     struct fiber *fiber;
     struct rdb_meter meter;
     struct budget *slice;
+    struct mem_exemption exemption; /* of the value, which is charged to the budget (cold_budget.h) */
     void (*on_done)(struct tier_decoding *decoding);
 };
 
@@ -28,6 +29,9 @@ void tier_decode__begin(struct tier_decoding *decoding, struct tier *tier, const
 
 /* Gives the value, with the metadata of its stub. NULL if there is none, or if it has been taken. */
 struct entry *tier_decode__take(struct tier_decoding *decoding, const struct entry *stub);
+
+/* Frees the value unless it has been taken. Only after on_done, or without tier_decode__begin. */
+void tier_decode__end(struct tier_decoding *decoding);
 
 /* Frees the stacks that no decoding uses. */
 void tier_decode__trim(struct tier *tier);

@@ -20,6 +20,7 @@
 #include "shards/storage/flash/tier_health.h"
 #include "shards/storage/flash/tier_promoted.h"
 #include "shards/storage/flash/tier_read.h"
+#include "shards/storage/flash/tier_spill.h"
 #include "shards/storage/flash/tier_split.h"
 #include "shards/storage/flash/tier_write.h"
 
@@ -453,7 +454,7 @@ static const struct reply_err *ops_read(struct cold_tier *cold, const struct ent
 }
 
 /* The exemption (I3) passes to the fetch, or without one to the shard's promoted values. */
-static struct entry *ops_take(struct cold_tier *cold, const struct entry *stub, bool is_promotion) {
+static struct entry *ops_take(struct cold_tier *cold, const struct entry *stub, bool is_promotion, const struct keyspace *ks) {
     struct tier *tier = tier_of(cold);
     struct fetched_value *value = value_find(tier, entry_location(stub));
     must(value != NULL && value->copy != NULL);
@@ -465,6 +466,8 @@ static struct entry *ops_take(struct cold_tier *cold, const struct entry *stub, 
         heir->bytes += value->exemption.bytes;
         value->exemption.bytes = 0;
     }
+    if (heir == &tier->spill.promoted && ks != NULL)
+        tier_spill__note_unplanned(tier, ks, copy);
     value->copy = NULL;
     if (value->fetch != NULL) {
         value->fetch->has_promoted |= is_promotion && request_may_write(value->fetch->claim->request);
@@ -480,6 +483,12 @@ static void ops_trim(struct cold_tier *cold) {
     tier_of(cold)->fetch.command_bytes = 0;
     if (tier_of(cold)->fetch.decoded_bytes > FETCH_KEPT_BYTES)
         tier_fetch__drop_copies(tier_of(cold));
+}
+
+static void ops_make_room(struct cold_tier *cold) {
+    ops_trim(cold);
+    if (UNLIKELY(tier_of(cold)->spill.unplanned.count != 0))
+        tier_spill__within_request(tier_of(cold));
 }
 
 static bool ops_note_hit(struct cold_tier *cold, const struct entry *stub, enum cold_use use) {
@@ -505,5 +514,5 @@ static bool ops_admit_loss(struct cold_tier *cold) {
     return tier_health__admit_loss(tier_of(cold));
 }
 
-const struct cold_tier_ops tier_fetch__ops = {ops_read, ops_take,    ops_trim,      ops_note_hit,
+const struct cold_tier_ops tier_fetch__ops = {ops_read, ops_take,    ops_trim, ops_make_room, ops_note_hit,
                                               ops_pin,  ops_on_swap, ops_admit_loss};

@@ -9,7 +9,6 @@
 #include "core/base/mem.h"
 #include "core/base/time_units.h"
 #include "core/io/failpoint.h"
-#include "core/value/lazyfree.h"
 #include "shards/runtime/server.h"
 #include "shards/storage/flash/tier_counters.h"
 #include "shards/storage/flash/tier_decode.h"
@@ -79,7 +78,7 @@ void tier_read__free(struct tier_read *read) {
     if (link_is_linked(&read->in_flight) || (join != NULL && join->is_decoding))
         return;
     if (join != NULL)
-        lazyfree_put(&read->tier->shard->engine.lazyfree, join->decoding.value);
+        tier_decode__end(&join->decoding);
     tier__unpin(read->tier, read->location);
     mem_free(read->buffer);
     mem_free(join);

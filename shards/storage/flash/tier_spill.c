@@ -18,6 +18,7 @@
 #include "shards/storage/flash/tier_promoted.h"
 #include "shards/storage/flash/tier_write.h"
 #include "shards/storage/memory/eviction.h"
+#include "shards/storage/memory/held_usage.h"
 #include "shards/storage/memory/memory_reclaim.h"
 
 enum {
@@ -31,6 +32,8 @@ enum {
     SPILL_REFUSED_MAX = 64,    /* see spill.refused_count */
     SPILL_MARGIN_DIVISOR = 32, /* of maxmemory */
     SPILL_BYTES_PER_KEY_OF_WORK = 512, /* spilling this much takes about as long as one eviction */
+    SPILL_UNPLANNED_DIVISOR = 8, /* of maxmemory: what a request may promote beyond it without a fetch */
+    SPILL_UNPLANNED_KEPT = 4,    /* the latest such values stay in RAM, since the next commands may use them again */
     SPILL_SETTLE_MS = 10, /* see spill_admit_promoted */
     SPILL_LOAD_WORK = 1024,            /* in keys, per event loop iteration of a load */
 };
@@ -292,6 +295,10 @@ void tier_spill__run(struct tier *tier) {
     struct shard *shard = tier->shard;
     if (tier->spill.promoted.bytes != 0 || cold_budget_has_promoted(shard))
         spill_admit_promoted(tier);
+    if (UNLIKELY(tier->spill.unplanned.capacity != 0)) {
+        DYNARRAY_DEINIT(&tier->spill.unplanned);
+        tier->spill.unplanned_bytes = 0;
+    }
     bool is_over = !tier->is_paused && !eviction_fits(shard, 0);
     enum spill_verdict verdict = spill_verdict(tier);
     if (verdict != tier->spill.published_verdict) {
@@ -354,6 +361,61 @@ void tier_spill__tick(struct tier *tier) {
     }
 }
 
+/* ---- within a request ---- */
+
+/* The entry is NULL if the key has no movable value any more. */
+static struct evict_victim spill_find_noted(const struct engine *engine, struct tier_changed_key key) {
+    struct evict_victim victim = {.hash = key.hash};
+    while (victim.db < engine->db_end && engine->dbs[victim.db] != key.ks)
+        victim.db++;
+    victim.entry = victim.db < engine->db_end ? keyspace_tier_find_movable(key.ks, key.hash) : NULL;
+    return victim;
+}
+
+void tier_spill__note_unplanned(struct tier *tier, const struct keyspace *ks, const struct entry *value) {
+    int64_t counted = mem_counted_bytes();
+    DYNARRAY_PUSH(&tier->spill.unplanned, (struct tier_changed_key){ks, keyspace_hash(ks, entry_key(value))});
+    tier->spill.unplanned_bytes += entry_bytes(value);
+    mem_exemption_add(&tier->spill.promoted, counted);
+}
+
+/* Moves a value, unless another request has its lock. Without the shard lock, a large value would need a task. */
+static void spill_unplanned(struct tier *tier, struct tier_changed_key key) {
+    struct shard *shard = tier->shard;
+    struct evict_victim victim = spill_find_noted(&shard->engine, key);
+    if (victim.entry == NULL || spill_verdict(tier) != SPILL_WRITE || tier_write__is_over_limit(tier) ||
+        (key_locks_has_queue(&shard->locks, key.hash) && !key_locks_is_held_by(&shard->locks, key.hash, shard->holder)))
+        return;
+    (void)spill_value(tier, &shard->engine, &victim);
+    while (engine_has_garbage(&shard->engine))
+        (void)engine_free_step(&shard->engine, BUDGET_FIXED(BUDGET_ALLOWANCE));
+    tier_write__write_now(tier);
+}
+
+/* An attempt is left alone, because its undo log may point into the values. */
+void tier_spill__within_request(struct tier *tier) {
+    struct shard *shard = tier->shard, *runner = shard_stops_all(shard) ? shard->stopped_by : shard;
+    uint64_t limit = config_memory(shard->engine.config)->maxmemory;
+    uint64_t bytes = tier->spill.unplanned_bytes * shard->server->shard_count;
+    size_t count = tier->spill.unplanned.count;
+    if (limit == 0 || runner->undo != NULL || count < 2 * SPILL_UNPLANNED_KEPT || tier__is_loading(tier) ||
+        eviction_published_bytes(shard->server) + bytes < limit + limit / SPILL_UNPLANNED_DIVISOR)
+        return;
+    if (shard_stops_all(shard)) {
+        mem_use_heap(shard->engine.heap);
+        held_usage_note(runner, shard->index);
+    }
+    int64_t counted = mem_counted_bytes();
+    struct tier_changed_key *keys = tier->spill.unplanned.items;
+    tier_write__write_now(tier);
+    for (size_t i = 0; i < count - SPILL_UNPLANNED_KEPT; i++)
+        spill_unplanned(tier, keys[i]);
+    memmove(keys, keys + count - SPILL_UNPLANNED_KEPT, SPILL_UNPLANNED_KEPT * sizeof *keys);
+    tier->spill.unplanned.count = SPILL_UNPLANNED_KEPT;
+    tier->spill.unplanned_bytes = 0;
+    mem_exemption_add(&tier->spill.promoted, counted);
+}
+
 /* ---- flash-spill-all ---- */
 
 void tier_spill__note_change(struct keyspace_tier *observer, const struct keyspace *ks,
@@ -365,10 +427,7 @@ void tier_spill__note_change(struct keyspace_tier *observer, const struct keyspa
 /* Returns false if the key must be tried again. */
 static bool spill_changed_key(struct tier *tier, struct tier_changed_key key) {
     struct engine *engine = &tier->shard->engine;
-    struct evict_victim victim = {.hash = key.hash};
-    while (victim.db < engine->db_end && engine->dbs[victim.db] != key.ks)
-        victim.db++;
-    victim.entry = victim.db < engine->db_end ? keyspace_tier_find_movable(key.ks, key.hash) : NULL;
+    struct evict_victim victim = spill_find_noted(engine, key);
     return victim.entry == NULL || cold_is_lost(victim.entry) ||
            (!key_locks_has_queue(&tier->shard->locks, key.hash) && spill_value(tier, engine, &victim) != 0);
 }

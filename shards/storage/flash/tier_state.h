@@ -31,7 +31,7 @@ struct tier_stream {
     size_t unwritten_bytes;     /* of its sealed blocks */
 };
 
-/* A key that flash-spill-all has yet to move. */
+/* A key that is noted for a later move. */
 struct tier_changed_key {
     const struct keyspace *ks; /* only compared */
     uint64_t hash;
@@ -71,7 +71,7 @@ struct tier {
         struct link done; /* reads whose on_done is due */
         unsigned turn;    /* the queue that was served last */
         size_t in_flight_bytes;
-        atomic_uint blocking_edges;  /* beginnings and ends of blocking reads; odd during one */
+        atomic_uint blocking_edges;  /* beginnings and ends of blocking reads or writes; odd during one */
         struct histogram *latencies; /* of the reads of single records, in microseconds */
     } read;
 
@@ -93,7 +93,10 @@ struct tier {
         int64_t progress_ns;      /* when spill_admit_promoted last saw progress */
         struct mem_exemption promoted; /* values that writes have promoted, and that do not count yet */
         bool holds_gate;          /* this shard has closed GATE_BACKPRESSURE */
-        struct DYNARRAY(struct tier_changed_key) changed;
+        struct DYNARRAY(struct tier_changed_key) changed; /* for flash-spill-all */
+        /* The values that requests have promoted without a fetch in this iteration, oldest first, and their size. */
+        struct DYNARRAY(struct tier_changed_key) unplanned;
+        size_t unplanned_bytes;
     } spill;
 
     struct {                     /* tier_large.c */

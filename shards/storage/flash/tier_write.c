@@ -224,13 +224,30 @@ void tier_write__submit(struct tier *tier) {
     }
 }
 
+static enum err write_block_now(const struct tier *tier, const struct tier_block *block) {
+    enum err e = failpoint_path(FAILPOINT_DIRECT_WRITE, "");
+    return e != ERR_OK ? e
+                       : io_fs_write(tier->file->fs, tier->file->fd, bytes_of(block->data, block->bytes),
+                                     TIER_PAGE_BYTES + block->offset);
+}
+
+void tier_write__write_now(struct tier *tier) {
+    enum err result = ERR_OK;
+    struct tier_block *block;
+    while (result == ERR_OK && !tier__is_broken(tier) && !tier->write.is_closed &&
+           (block = LINK_POP(struct tier_block, &tier->write.queue, in_queue)) != NULL) {
+        atomic_fetch_add_explicit(&tier->read.blocking_edges, 1, memory_order_relaxed);
+        result = write_block_now(tier, block);
+        atomic_fetch_add_explicit(&tier->read.blocking_edges, 1, memory_order_relaxed);
+        tier->write.in_flight++;
+        write_on_done(&block->op, result, result == ERR_OK ? block->bytes : 0);
+    }
+}
+
 enum err tier_write__finish(struct tier *tier) {
     tier_write__flush(tier);
     LINK_FOR_EACH (const struct tier_block, block, &tier->write.blocks, link) {
-        enum err e = failpoint_path(FAILPOINT_DIRECT_WRITE, "");
-        if (e == ERR_OK)
-            e = io_fs_write(tier->file->fs, tier->file->fd, bytes_of(block->data, block->bytes),
-                            TIER_PAGE_BYTES + block->offset);
+        enum err e = write_block_now(tier, block);
         if (e != ERR_OK)
             return e;
     }

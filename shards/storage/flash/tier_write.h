@@ -35,6 +35,10 @@ void tier_write__share_region(struct tier *tier);
 /* Starts the writes of sealed blocks. On the shard's own thread. */
 void tier_write__submit(struct tier *tier);
 
+/* Writes the sealed blocks that have not been started, and blocks the thread meanwhile. One that fails is repeated in
+ * the usual way. */
+void tier_write__write_now(struct tier *tier);
+
 /* Writes the blocks that a stopped shard has left, and blocks meanwhile. It frees none. Any thread. */
 enum err tier_write__finish(struct tier *tier) ATTR_MUST_USE;
 

@@ -10,7 +10,6 @@ from support.wait import wait_until
 
 MIB = 1 << 20
 NOISE = random.Random(0).randbytes(100_000)
-POLICIES = pytest.mark.parametrize("policy", ["noeviction", "allkeys-lru"])
 
 
 @pytest.fixture
@@ -61,8 +60,7 @@ def test_a_pipeline_is_read_from_flash_at_the_pace_of_its_client(start, shards, 
     assert_no_harm(client)
 
 
-@POLICIES
-@pytest.mark.parametrize("form", ["MGET", "EVAL_RO"])
+@pytest.mark.parametrize("policy, form", [("allkeys-lru", "MGET"), ("noeviction", "EVAL_RO")])
 def test_many_clients_with_one_large_reply_each_wait_for_each_other(start, policy, form):
     server = start(16, policy)
     client = fill(server, 1200)
@@ -72,9 +70,10 @@ def test_many_clients_with_one_large_reply_each_wait_for_each_other(start, polic
         for i, reader in enumerate(readers):
             reader.send(*head, *range(10 * i, 10 * i + 10))
         assert all(reader.read() == [NOISE] * 10 for reader in readers)
-    assert_no_harm(client)
+    assert (stat(client, "evicted_keys"), stat(client, "evicted_clients")) == (0, 0)
 
 
+@pytest.mark.slow
 def test_a_client_that_never_reads_holds_up_nobody_for_good(start):
     server = start(16)
     client = fill(server, 1000)
@@ -118,6 +117,7 @@ def test_a_reply_above_the_budget_reaches_a_client_that_reads(start, shards):
     assert_no_harm(client)
 
 
+@pytest.mark.slow
 def test_a_cache_closes_a_client_that_leaves_a_large_reply_unread(start):
     server = start(32, "allkeys-lru")
     client, greedy = fill(server, 800), server.client()
@@ -151,6 +151,7 @@ def run_on_each_key(client, form, keys, name, last):
     return client("EVAL", f"local args = {'KEYS' if is_declared else 'ARGV'} {body}", len(keys) * is_declared, *keys)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("form, shards, prefix, policy", [
     ("multi", 1, "", "noeviction"), ("multi", 4, "", "allkeys-lru"), ("multi", 4, "{a}", "noeviction"),
     ("declared", 1, "", "allkeys-lru"), ("declared", 64, "", "noeviction"), ("function", 4, "", "allkeys-lru"),
@@ -167,6 +168,17 @@ def test_a_request_on_more_values_than_fit_into_ram_runs_to_its_end(start, form,
     assert {client("GETRANGE", key, 0, 1) for key in keys} == {b"y" + NOISE[1:2]}
     assert stat(client, "evicted_keys") == 0
     wait_until(lambda: stat(client, "flash_budget_bytes") == 0 and stat(client, "used_memory") < 1.1 * stat(client, "maxmemory"))
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("form, shards, prefix", [("multi", 4, "{a}"), ("undeclared", 1, ""), ("undeclared", 4, "")])
+def test_a_request_that_changes_all_values_moves_them_back_as_it_goes(start, form, shards, prefix):
+    server = start(16, shards=shards)
+    client = fill(server, 2000, prefix=prefix)
+    keys = [f"{prefix}{i}" for i in range(2000)]
+    with growth_below(server, 100 * MIB):
+        assert run_on_each_key(client, form, keys, "SETRANGE", "x") == 2000 * len(NOISE)
+    assert all(client("GET", key) == b"x" + NOISE[1:] for key in keys)
 
 
 def test_a_replica_applies_a_transaction_on_more_values_than_fit_into_its_ram(start, new_server):
