@@ -46,7 +46,8 @@ bool cold_try_evict(struct cold_key *key) {
 
 const struct reply_err *cold_read(struct cold_key *key, enum cold_use use, struct entry **copy_out) {
     struct cold_tier *tier = key->engine->tier;
-    const struct reply_err *error = tier->ops->read(tier, key->entry, use != COLD_REPLAY ? COLD_IS_LIMITED : 0, copy_out);
+    const struct reply_err *error =
+        tier->ops->read(tier, key->entry, use != COLD_REPLAY ? COLD_IS_LIMITED : 0, copy_out);
     return error == REPLY_ERR_FLASH_UNREADABLE && use != COLD_REPLAY && cold_try_evict(key) ? NULL : error;
 }
 
@@ -112,7 +113,8 @@ static const struct reply_err *cold_prepare_name(const struct exec *x, struct by
     if (x->lent != NULL && x->lent->only_key == NULL) {
         struct lent_key *lent = lent_set_find(x->lent, x->db, name);
         struct entry *copy;
-        bool is_cold = lent != NULL && cold_is_live_stub(x, lent->entry) && (lent->is_unread || lent->read_error);
+        bool is_cold =
+            lent != NULL && cold_is_live_stub(x, lent->entry) && (lent->is_unread || lent->read_error);
         return is_cold ? cold_read_lent(x, lent, false, &copy) : NULL;
     }
     struct cold_key key = {.engine = cold_find_owner(x, name)};

@@ -19,7 +19,8 @@ ATTR_NOINLINE static void lend_key_warm(struct shard *shard, const struct reques
     if (cold.entry == NULL || !entry_is_stub(cold.entry))
         return;
     bool is_replay = r->flags & REQUEST_FROM_PRIMARY, is_write = request_may_write(r);
-    bool is_wanted = key->needs_value && (!entry_is_expired(cold.entry, engine->now_ms) || (is_replay && is_write));
+    bool is_wanted =
+        key->needs_value && (!entry_is_expired(cold.entry, engine->now_ms) || (is_replay && is_write));
     key->is_unread = is_wanted && tier_fetch_is_left_out(shard, cold.entry);
     if (is_wanted && !key->is_unread) {
         key->read_error = cold_prepare(&cold, is_replay ? COLD_REPLAY : is_write ? COLD_WRITE : COLD_READ);

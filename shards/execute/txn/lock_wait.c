@@ -211,8 +211,9 @@ static void lock_wait_queue(struct shard *shard, struct deferred *p, enum lock_u
     }
     p->claim.request = &p->request;
     p->claim.on_ready = lock_wait_ready;
-    p->claim.can_wait_for_client = count != 0 && !request_may_write(&p->request) && p->request.publish == NULL &&
-                                   !(p->request.flags & (REQUEST_SHARES_CLOCK | REQUEST_ONE_KEY | REQUEST_FROM_PRIMARY));
+    p->claim.can_wait_for_client =
+        count != 0 && !request_may_write(&p->request) && p->request.publish == NULL &&
+        !(p->request.flags & (REQUEST_SHARES_CLOCK | REQUEST_ONE_KEY | REQUEST_FROM_PRIMARY));
     p->claim.waiter.use = use;
     p->claim.waiter.passing = lock_wait_passing(&p->request);
     keys_acquire(shard, &p->claim, hashes, count);

@@ -29,13 +29,13 @@
 #include "shards/runtime/server.h"
 #include "shards/runtime/yield.h"
 
-#define COLD_UNLIMITED (INT64_C(1) << 56)
+#define COLD_UNLIMITED   (INT64_C(1) << 56)
 #define COLD_NO_POSITION UINT64_MAX
 
 enum {
     COLD_DIVISOR = 16, /* of maxmemory */
     COLD_BYTES_MIN = 4 << 20,
-    COLD_DIVISOR_MIN = 4, /* of a maxmemory that is too small for COLD_BYTES_MIN */
+    COLD_DIVISOR_MIN = 4,    /* of a maxmemory that is too small for COLD_BYTES_MIN */
     COLD_SMALL_DIVISOR = 32, /* of the budget */
     COLD_SMALL_BYTES_MAX = 128 << 10,
     COLD_ALLOWANCE_DIVISOR = 2, /* of the budget, for the allowances of all shards */
@@ -43,7 +43,7 @@ enum {
     COLD_COMMAND_DIVISOR = 2, /* of maxmemory */
     COLD_COMMAND_BYTES_MIN = 64 << 20,
     COLD_LEASE_MS = 10,       /* I1 */
-    COLD_AHEAD_PAUSE_MS = 2, /* see cold_take_ticket */
+    COLD_AHEAD_PAUSE_MS = 2,  /* see cold_take_ticket */
     COLD_STALL_MS = 3000,     /* I3 */
     COLD_READ_AHEAD_MS = 100, /* I5 */
     COLD_REVIEW_NS = 500,     /* the pause between two reviews, for each client or charge that they visit */
@@ -51,9 +51,9 @@ enum {
 
 /* shard_conn.cold_client. The atomic fields are hints for the owners, and publish no other data. */
 struct cold_client {
-    _Atomic int64_t coming_bytes; /* of the charges that have passed the share, and are not released */
-    _Atomic int64_t held_bytes;   /* the output that counts towards the share; 0 unless `link` is linked */
-    _Atomic uint64_t due_position;    /* the reply that the client waits for with nothing to read (I4) */
+    _Atomic int64_t coming_bytes;  /* of the charges that have passed the share, and are not released */
+    _Atomic int64_t held_bytes;    /* the output that counts towards the share; 0 unless `link` is linked */
+    _Atomic uint64_t due_position; /* the reply that the client waits for with nothing to read (I4) */
     _Atomic uint64_t passed_position; /* of the last charge that has passed the share */
     atomic_bool is_used, is_stalled;
 
@@ -66,9 +66,9 @@ struct cold_client {
     bool is_suspended;
 };
 
-#define RELAXED_LOAD(field) atomic_load_explicit(&(field), memory_order_relaxed)
+#define RELAXED_LOAD(field)         atomic_load_explicit(&(field), memory_order_relaxed)
 #define RELAXED_STORE(field, value) atomic_store_explicit(&(field), value, memory_order_relaxed)
-#define RELAXED_ADD(field, bytes) atomic_fetch_add_explicit(&(field), bytes, memory_order_relaxed)
+#define RELAXED_ADD(field, bytes)   atomic_fetch_add_explicit(&(field), bytes, memory_order_relaxed)
 
 static bool cold_poll_step(ATTR_UNUSED struct shard *shard, ATTR_UNUSED struct task *task,
                            ATTR_UNUSED struct budget *budget) {
@@ -88,8 +88,9 @@ void cold_budget_init(struct cold_budget *budget) {
 
 static int64_t cold_part_of_memory(const struct shard *shard, unsigned divisor, int64_t bytes_min) {
     uint64_t maxmemory = config_memory(shard->engine.config)->maxmemory;
-    return maxmemory == 0 ? COLD_UNLIMITED
-                          : (int64_t)CLAMP(maxmemory / divisor, (uint64_t)bytes_min, (uint64_t)COLD_UNLIMITED);
+    return maxmemory == 0
+               ? COLD_UNLIMITED
+               : (int64_t)CLAMP(maxmemory / divisor, (uint64_t)bytes_min, (uint64_t)COLD_UNLIMITED);
 }
 
 static int64_t cold_limit_bytes(const struct shard *shard) {
@@ -207,8 +208,8 @@ static void cold_client_publish(const struct shard *shard, struct cold_client *c
 void cold_budget__note_reply(struct shard *shard, struct conn *conn) {
     struct cold_client *client = cold_client_find(conn);
     if (!link_is_linked(&client->link)) {
-        if ((int64_t)conn_output_bytes(conn) < cold_share_bytes_min(shard) || !RELAXED_LOAD(client->is_used) ||
-            cold_limit_bytes(shard) == COLD_UNLIMITED)
+        if ((int64_t)conn_output_bytes(conn) < cold_share_bytes_min(shard) ||
+            !RELAXED_LOAD(client->is_used) || cold_limit_bytes(shard) == COLD_UNLIMITED)
             return;
         conn->in_flight++;
         client->sent_bytes = cold_sent_bytes(conn);
@@ -256,7 +257,8 @@ static void cold_client_review(struct shard *shard, struct cold_client *client) 
         RELAXED_ADD(shard->server->cold_budget->returned_bytes, client->charged_bytes - charged);
     client->charged_bytes = charged;
     bool expects_replies = !reply_order_is_idle(&conn->order) && conn->blocked_client == NULL;
-    bool stays = !conn->close_asap && ((int64_t)conn_output_bytes(conn) >= cold_share_bytes_min(shard) || expects_replies);
+    bool stays = !conn->close_asap &&
+                 ((int64_t)conn_output_bytes(conn) >= cold_share_bytes_min(shard) || expects_replies);
     if (!stays)
         link_remove(&client->link);
     cold_client_publish(shard, client);
@@ -309,7 +311,8 @@ static bool cold_has_room(struct shard *shard, const struct cold_charge *charge)
     int64_t limit = cold_limit_bytes(shard), bytes = (int64_t)charge->bytes;
     if (charge->lane != COLD_LANE_LARGE) {
         int64_t allowance = limit / COLD_ALLOWANCE_DIVISOR / shard->server->shard_count;
-        return budget->lanes[charge->lane].granted_bytes + bytes <= MAX_OF(allowance, 2 * cold_small_bytes(shard));
+        return budget->lanes[charge->lane].granted_bytes + bytes <=
+               MAX_OF(allowance, 2 * cold_small_bytes(shard));
     }
     if (!budget->has_ticket && !cold_take_ticket(shard, bytes))
         return false;
@@ -352,8 +355,8 @@ static bool cold_enter_lane(struct shard *shard, struct cold_charge *charge) {
 bool cold_budget_ask(struct shard *shard, struct cold_charge *charge) {
     charge->state = COLD_CHARGE_WAITING;
     charge->lane = (int64_t)charge->bytes > cold_small_bytes(shard) ? COLD_LANE_LARGE
-                   : charge->keeps_values               ? COLD_LANE_KEEPERS
-                                                        : COLD_LANE_READS;
+                   : charge->keeps_values                           ? COLD_LANE_KEEPERS
+                                                                    : COLD_LANE_READS;
     if (!cold_is_behind_client(shard, charge))
         return cold_enter_lane(shard, charge);
     link_push_back(&shard->cold_budget->behind_clients, &charge->link);

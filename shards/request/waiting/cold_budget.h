@@ -17,7 +17,8 @@
 #include "shards/runtime/shard.h"
 #include "shards/runtime/shard_conn.h"
 
-/* Small charges come from a shard's own allowance, so they neither write a shared cache line nor wait for large ones. */
+/* Small charges come from a shard's own allowance, so they neither write a shared cache line nor wait for large
+ * ones. */
 enum cold_lane {
     COLD_LANE_READS,   /* small, and given back as soon as the request has run */
     COLD_LANE_KEEPERS, /* small, of a request that may promote or lend its values */
@@ -27,8 +28,8 @@ enum cold_lane {
 
 struct cold_charge {
     /* Set by the user before cold_budget_ask. */
-    size_t bytes;            /* an estimate of all that the values will take at once */
-    bool keeps_values;       /* the request may promote or lend its values */
+    size_t bytes;      /* an estimate of all that the values will take at once */
+    bool keeps_values; /* the request may promote or lend its values */
     /* If not NULL, the request's connection. The charge then also waits until that has read its earlier replies. */
     struct conn *reader;
     uint64_t position;                /* with `reader`: that of the request's reply */
@@ -59,8 +60,8 @@ struct cold_budget {
     } lanes[COLD_LANE_COUNT];
     int64_t ticket; /* with has_ticket: asked_bytes before the first waiting large charge was added */
     bool has_ticket;
-    int64_t next_ticket_ns; /* see cold_take_ticket */
-    int64_t overdue_bytes;  /* this shard's part of the server's */
+    int64_t next_ticket_ns;     /* see cold_take_ticket */
+    int64_t overdue_bytes;      /* this shard's part of the server's */
     struct link behind_clients; /* charges that wait for their own client to read */
     struct link ready;          /* charges with a lease, in the order of its end */
     struct link clients;        /* the connections of this shard that have cold replies to send */
@@ -142,8 +143,8 @@ bool cold_budget_has_work(const struct shard *shard);
 /* After a visit: true if the shard's own thread must call cold_budget_run, and has not planned that. */
 bool cold_budget_needs_owner(const struct shard *shard);
 
-/* Measures the unsent replies, ends leases and grants charges. On the shard's own thread, after it has sent replies. The
- * shard is woken in time for the next call. */
+/* Measures the unsent replies, ends leases and grants charges. On the shard's own thread, after it has sent replies.
+ * The shard is woken in time for the next call. */
 static inline void cold_budget_run(struct shard *shard) {
     if (UNLIKELY(shard->engine.tier != NULL))
         cold_budget__run(shard);

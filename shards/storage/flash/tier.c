@@ -162,8 +162,7 @@ void tier__run_completions(struct tier *tier) {
     if (link_is_empty(&tier->read.done) && link_is_empty(&tier->fetch.postponed))
         return;
     uint64_t begun = tier->fetch.slice_ticks = shard->ticks = cycles_now();
-    while (tier_read__complete(tier) &&
-           !turn_is_slice_over(shard, begun, shard->ticks)) {
+    while (tier_read__complete(tier) && !turn_is_slice_over(shard, begun, shard->ticks)) {
     }
     while (tier_fetch__resume(tier) && !turn_is_slice_over(shard, begun, shard->ticks)) {
     }

@@ -30,7 +30,8 @@ static bool decode_step(struct shard *shard, struct task *task, struct budget *b
     int64_t counted = mem_counted_bytes();
     if (d->fiber == NULL)
         decode_run(d);
-    bool is_done = d->fiber == NULL || (is_begun ? fiber_resume(d->fiber) : fiber_start(d->fiber, decode_run, d));
+    bool is_done =
+        d->fiber == NULL || (is_begun ? fiber_resume(d->fiber) : fiber_start(d->fiber, decode_run, d));
     mem_exemption_add(&d->exemption, counted);
     if (!is_done)
         return true;

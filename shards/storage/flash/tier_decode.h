@@ -6,9 +6,8 @@
 
 /* Zero it to begin. */
 struct tier_decoding {
-    bool is_cancelled; /* set it to make on_done come soon, without a value */
-    struct entry
-        *value; /* after on_done: NULL, or the result */
+    bool is_cancelled;   /* set it to make on_done come soon, without a value */
+    struct entry *value; /* after on_done: NULL, or the result */
 
     /* Private. */
     struct tier *tier;

@@ -25,18 +25,18 @@
 #include "shards/storage/flash/tier_write.h"
 
 enum {
-    FETCH_KEPT_BYTES = 1 << 20,  /* of decoded values, between two commands */
-    FETCH_OVERHEAD_BYTES = 1024, /* of a record in memory: its structs, and the rest of its sectors */
-    FETCH_COLLECTION_FACTOR = 3, /* a decoded collection takes about this many times its plain record */
+    FETCH_KEPT_BYTES = 1 << 20,      /* of decoded values, between two commands */
+    FETCH_OVERHEAD_BYTES = 1024,     /* of a record in memory: its structs, and the rest of its sectors */
+    FETCH_COLLECTION_FACTOR = 3,     /* a decoded collection takes about this many times its plain record */
     FETCH_SURPRISE_BYTES = 16 << 10, /* see fetch_on_read */
-    FETCH_SMALL_COUNT = 16, /* a fetch with more reads uses a queue for large requests */
+    FETCH_SMALL_COUNT = 16,          /* a fetch with more reads uses a queue for large requests */
 };
 
 struct fetched_value {
     struct hashtable_node node;
-    uint64_t location;      /* that of the stub, which a collection may change */
-    struct tier_read *read; /* NULL: the thread has read the record itself, and has freed it */
-    struct entry *copy;     /* may be NULL */
+    uint64_t location;        /* that of the stub, which a collection may change */
+    struct tier_read *read;   /* NULL: the thread has read the record itself, and has freed it */
+    struct entry *copy;       /* may be NULL */
     struct tier_fetch *fetch; /* set with `read` */
     struct link in_fetch;     /* linked with `read` */
     struct link in_decoded;
@@ -51,10 +51,10 @@ struct tier_fetch {
     struct key_claim *claim;
     struct cold_charge charge;
     struct mem_exemption exemption; /* of the values that have been taken (I3) */
-    bool has_promoted; /* for a write */
-    unsigned pending;        /* reads that have not ended */
-    size_t bytes, bytes_max; /* of the search that is running, as guessed before the reads */
-    double expansion;        /* the true size of the values divided by the guess; 0: not known */
+    bool has_promoted;              /* for a write */
+    unsigned pending;               /* reads that have not ended */
+    size_t bytes, bytes_max;        /* of the search that is running, as guessed before the reads */
+    double expansion;               /* the true size of the values divided by the guess; 0: not known */
     void (*on_done)(struct shard *shard, struct key_claim *claim);
 };
 
@@ -148,7 +148,7 @@ static bool fetch_wants(const struct engine *engine, const struct request *r, co
 
 /* The stub of a key whose value is cold and on this shard; else NULL. */
 static const struct entry *fetch_locate(const struct engine *engine, const struct request *r, int db,
-                             struct bytes name) {
+                                        struct bytes name) {
     const struct keyspace *ks = engine_find_db(engine, db);
     const struct entry *e =
         ks != NULL ? keyspace_find(ks, name, keyhash_hash(name, engine->hash_seed)) : NULL;
@@ -195,7 +195,8 @@ ATTR_LINK_INLINE bool tier_fetch_is_needed(struct shard *shard, const struct req
 }
 
 bool tier_fetch_would_block(const struct shard *shard, const struct request *r, int db, struct bytes name) {
-    const struct entry *stub = shard->engine.totals.stubs != 0 ? fetch_locate(&shard->engine, r, db, name) : NULL;
+    const struct entry *stub =
+        shard->engine.totals.stubs != 0 ? fetch_locate(&shard->engine, r, db, name) : NULL;
     const struct fetched_value *value = stub != NULL ? value_find(shard->tier, entry_location(stub)) : NULL;
     return stub != NULL &&
            (value == NULL || (value->copy == NULL && (value->read == NULL || !value->read->is_done)));
@@ -218,11 +219,13 @@ bool tier_fetch_is_left_out(const struct shard *shard, const struct entry *stub)
 
 /* ---- fetching ---- */
 
-/* The memory of a read and its decoded value. `record` is NULL before the read, which hides whether it is compressed. */
+/* The memory of a read and its decoded value. `record` is NULL before the read, which hides whether it is
+ * compressed. */
 static size_t fetch_value_bytes(const struct tier *tier, uint64_t location, const struct tier_record *record,
                                 bool is_collection) {
     bool is_split = tier_location_is_split(location);
-    size_t read_bytes = is_split ? tier_split_find(tier->file, location)->head.plain_bytes : tier_location_bytes(location);
+    size_t read_bytes =
+        is_split ? tier_split_find(tier->file, location)->head.plain_bytes : tier_location_bytes(location);
     size_t plain_bytes = record != NULL ? MAX_OF(record->plain_bytes, read_bytes) : read_bytes;
     return FETCH_OVERHEAD_BYTES + read_bytes + plain_bytes * (is_collection ? FETCH_COLLECTION_FACTOR : 1);
 }
@@ -247,7 +250,8 @@ static bool fetch_add(struct tier *tier, const struct entry *stub, void *ctx) {
 }
 
 /* Visits the cold values of a claim, until they take `bytes_max`. Returns what they take. */
-static size_t fetch_visit(struct shard *shard, struct tier_fetch *fetch, fetch_visitor *visit, size_t bytes_max) {
+static size_t fetch_visit(struct shard *shard, struct tier_fetch *fetch, fetch_visitor *visit,
+                          size_t bytes_max) {
     const struct key_claim *claim = fetch->claim;
     fetch->bytes = 0;
     fetch->bytes_max = bytes_max;
@@ -263,8 +267,8 @@ static size_t fetch_visit(struct shard *shard, struct tier_fetch *fetch, fetch_v
     return fetch->bytes;
 }
 
-/* How much of its values a fetch reads, in bytes as guessed before the reads. A single command on the shard's own keys needs them all at
- * once. A lent value is decoded before its request begins. */
+/* How much of its values a fetch reads, in bytes as guessed before the reads. A single command on the shard's own keys
+ * needs them all at once. A lent value is decoded before its request begins. */
 static size_t fetch_bytes_max(const struct shard *shard, const struct tier_fetch *fetch) {
     const struct request *r = fetch->claim->request;
     if (fetch->claim->lent != NULL)
@@ -306,7 +310,8 @@ static void fetch_ask(struct tier *tier, struct tier_fetch *fetch, size_t bytes)
 static size_t fetch_measure(const struct tier *tier, const struct tier_fetch *fetch) {
     size_t bytes = 0;
     LINK_FOR_EACH (const struct fetched_value, value, &fetch->values, in_fetch)
-        bytes += fetch_value_bytes(tier, value->location, value->read->result == ERR_OK ? &value->read->record : NULL,
+        bytes += fetch_value_bytes(tier, value->location,
+                                   value->read->result == ERR_OK ? &value->read->record : NULL,
                                    value->is_collection);
     return bytes;
 }
@@ -454,7 +459,8 @@ static const struct reply_err *ops_read(struct cold_tier *cold, const struct ent
 }
 
 /* The exemption (I3) passes to the fetch, or without one to the shard's promoted values. */
-static struct entry *ops_take(struct cold_tier *cold, const struct entry *stub, bool is_promotion, const struct keyspace *ks) {
+static struct entry *ops_take(struct cold_tier *cold, const struct entry *stub, bool is_promotion,
+                              const struct keyspace *ks) {
     struct tier *tier = tier_of(cold);
     struct fetched_value *value = value_find(tier, entry_location(stub));
     must(value != NULL && value->copy != NULL);
@@ -495,7 +501,8 @@ static bool ops_note_hit(struct cold_tier *cold, const struct entry *stub, enum 
     struct fetched_value *value = value_find(tier_of(cold), entry_location(stub));
     const struct tier_read *read = value->read;
     bool has_record = read != NULL && read->is_done && read->result == ERR_OK;
-    bool is_promoted = tier_promoted__note_hit(tier_of(cold), stub, has_record ? &read->record : NULL, use, entry_bytes(value->copy));
+    bool is_promoted = tier_promoted__note_hit(tier_of(cold), stub, has_record ? &read->record : NULL, use,
+                                               entry_bytes(value->copy));
     if (is_promoted && use != COLD_WRITE && use != COLD_REPLAY)
         mem_exemption_end(&value->exemption);
     return is_promoted;
@@ -514,5 +521,5 @@ static bool ops_admit_loss(struct cold_tier *cold) {
     return tier_health__admit_loss(tier_of(cold));
 }
 
-const struct cold_tier_ops tier_fetch__ops = {ops_read, ops_take,    ops_trim, ops_make_room, ops_note_hit,
-                                              ops_pin,  ops_on_swap, ops_admit_loss};
+const struct cold_tier_ops tier_fetch__ops = {ops_read,     ops_take, ops_trim,    ops_make_room,
+                                              ops_note_hit, ops_pin,  ops_on_swap, ops_admit_loss};

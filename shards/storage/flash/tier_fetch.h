@@ -21,9 +21,9 @@ bool tier_fetch_would_block(const struct shard *shard, const struct request *req
 /* True if no fetch has this stub's record, and any shard can read it from the device. */
 bool tier_fetch_is_left_out(const struct shard *shard, const struct entry *stub);
 
-/* Reads the cold values of a claim, once the budget allows. Returns NULL if there are none. Otherwise it gives the fetch, and the
- * shard's event loop calls on_done when all reads have ended, with or without success, and then key_locks_run_ready.
- * The claim is borrowed until then.
+/* Reads the cold values of a claim, once the budget allows. Returns NULL if there are none. Otherwise it gives the
+ * fetch, and the shard's event loop calls on_done when all reads have ended, with or without success, and then
+ * key_locks_run_ready. The claim is borrowed until then.
  *
  * A whole pipeline may have queued up behind one read. So that it does not run all at once, a request without cold
  * values also gets a fetch when those before it have used up a slice (turn.h). That fetch is *postponed*. */

@@ -127,7 +127,7 @@ struct tier_file {
 
     /* These change about once per block. They are hints, and publish no other data. */
     _Alignas(CACHE_LINE_BYTES) _Atomic int64_t live_bytes; /* as the shards have published them */
-    _Atomic int64_t credit_bytes;     /* what flash-write-limit still allows; may be negative */
+    _Atomic int64_t credit_bytes; /* what flash-write-limit still allows; may be negative */
 };
 
 struct tier_file_options {

@@ -33,9 +33,10 @@ enum {
     SPILL_MARGIN_DIVISOR = 32, /* of maxmemory */
     SPILL_BYTES_PER_KEY_OF_WORK = 512, /* spilling this much takes about as long as one eviction */
     SPILL_UNPLANNED_DIVISOR = 8, /* of maxmemory: what a request may promote beyond it without a fetch */
-    SPILL_UNPLANNED_KEPT = 4,    /* the latest such values stay in RAM, since the next commands may use them again */
+    SPILL_UNPLANNED_KEPT =
+        4,                /* the latest such values stay in RAM, since the next commands may use them again */
     SPILL_SETTLE_MS = 10, /* see spill_admit_promoted */
-    SPILL_LOAD_WORK = 1024,            /* in keys, per event loop iteration of a load */
+    SPILL_LOAD_WORK = 1024, /* in keys, per event loop iteration of a load */
 };
 
 enum spill_verdict {
@@ -177,7 +178,8 @@ const struct ranking_store tier_spill__store = {store_state, store_gain, store_m
 bool tier_spill__may_promote(struct tier *tier, bool is_wanted) {
     struct shard *shard = tier->shard;
     uint64_t limit = config_memory(shard->engine.config)->maxmemory, margin = limit / SPILL_MARGIN_DIVISOR;
-    uint64_t total = eviction_published_bytes(shard->server) + (uint64_t)MAX_OF(tier->spill.promoted.bytes, 0) +
+    uint64_t total = eviction_published_bytes(shard->server) +
+                     (uint64_t)MAX_OF(tier->spill.promoted.bytes, 0) +
                      (uint64_t)MAX_OF(eviction_used_bytes(shard) - shard->eviction->published_bytes, 0);
     if (tier->cold.keyspace.on_movable != NULL)
         return false;
@@ -320,8 +322,9 @@ void tier_spill__run(struct tier *tier) {
 
 bool tier_spill__needs_owner(struct tier *tier) {
     struct shard *shard = tier->shard;
-    return tier->spill.changed.count != 0 || tier->spill.promoted.bytes != 0 || (!tier->spill.holds_gate && eviction_is_behind(shard) &&
-                                              eviction_is_allowed(shard) && spill_is_possible(shard));
+    return tier->spill.changed.count != 0 || tier->spill.promoted.bytes != 0 ||
+           (!tier->spill.holds_gate && eviction_is_behind(shard) && eviction_is_allowed(shard) &&
+            spill_is_possible(shard));
 }
 
 /* ---- each tick ---- */
@@ -384,7 +387,8 @@ static void spill_unplanned(struct tier *tier, struct tier_changed_key key) {
     struct shard *shard = tier->shard;
     struct evict_victim victim = spill_find_noted(&shard->engine, key);
     if (victim.entry == NULL || spill_verdict(tier) != SPILL_WRITE || tier_write__is_over_limit(tier) ||
-        (key_locks_has_queue(&shard->locks, key.hash) && !key_locks_is_held_by(&shard->locks, key.hash, shard->holder)))
+        (key_locks_has_queue(&shard->locks, key.hash) &&
+         !key_locks_is_held_by(&shard->locks, key.hash, shard->holder)))
         return;
     (void)spill_value(tier, &shard->engine, &victim);
     while (engine_has_garbage(&shard->engine))

@@ -90,9 +90,9 @@ struct tier {
         int64_t searched_ms;      /* how long writes have waited for a search since one found a victim */
         size_t unreachable_bytes; /* movable bytes that the search has given up on */
         unsigned published_verdict;
-        int64_t progress_ns;      /* when spill_admit_promoted last saw progress */
+        int64_t progress_ns;           /* when spill_admit_promoted last saw progress */
         struct mem_exemption promoted; /* values that writes have promoted, and that do not count yet */
-        bool holds_gate;          /* this shard has closed GATE_BACKPRESSURE */
+        bool holds_gate;               /* this shard has closed GATE_BACKPRESSURE */
         struct DYNARRAY(struct tier_changed_key) changed; /* for flash-spill-all */
         /* The values that requests have promoted without a fetch in this iteration, oldest first, and their size. */
         struct DYNARRAY(struct tier_changed_key) unplanned;

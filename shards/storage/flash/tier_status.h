@@ -17,8 +17,8 @@ struct tier_status {
     uint64_t movable_bytes;              /* values in RAM that may move */
     uint64_t buffer_bytes;               /* unwritten blocks, reads in flight and the table of recent reads */
     uint64_t budget_bytes; /* cold_budget_used_bytes, and the promoted values that do not count yet */
-    double counted_days;                 /* since the start or CONFIG RESETSTAT */
-    const struct histogram *latencies;   /* of fetches, in microseconds; borrowed */
+    double counted_days;   /* since the start or CONFIG RESETSTAT */
+    const struct histogram *latencies; /* of fetches, in microseconds; borrowed */
 };
 
 /* Reads the figures. For the holder of the shard's baton. */

@@ -34,8 +34,8 @@ struct client_eviction_call {
 /* Returns maxmemory-clients in bytes, or 0 if there is no limit. A negative setting is a percentage of maxmemory.
  *
  * A cache with a flash tier always has a limit. Its replies can be many times as large as its RAM, and evicting a cold
- * key frees only a few bytes, so one client that does not read could cost it every key. That limit leaves out the replies
- * that cold_budget.h covers. */
+ * key frees only a few bytes, so one client that does not read could cost it every key. That limit leaves out the
+ * replies that cold_budget.h covers. */
 static size_t client_eviction_bytes(const struct config *config) {
     int64_t setting = config_clients(config)->maxmemory_clients;
     uint64_t maxmemory = config_memory(config)->maxmemory;
@@ -100,8 +100,8 @@ void client_eviction_remove(struct conn *conn) {
 void client_eviction_configure(struct shard *shard) {
     size_t before = shard->client_eviction->limit_bytes;
     shard->client_eviction->limit_bytes = client_eviction_bytes(shard->engine.config);
-    shard->client_eviction->is_implied =
-        shard->client_eviction->limit_bytes != 0 && config_clients(shard->engine.config)->maxmemory_clients == 0;
+    shard->client_eviction->is_implied = shard->client_eviction->limit_bytes != 0 &&
+                                         config_clients(shard->engine.config)->maxmemory_clients == 0;
     if (shard->client_eviction->limit_bytes == before)
         return;
     shard->client_eviction->slack_bytes =
