@@ -83,6 +83,7 @@ class Round(contextlib.ExitStack):
         self.ram = (shape.ram_mb + is_control * shape.flash_mb) * MIB
         self.has_room = True
         self.request_bytes = PIPELINE_BYTES  # the most that requests have needed at once
+        self.added_bytes = PIPELINE_BYTES  # the most that requests which add data have needed at once
         self.counts = collections.Counter()
         self.nodes = []  # the primary, and then its replica
         self.rng = self.oracle = None
@@ -132,7 +133,7 @@ class Round(contextlib.ExitStack):
             if self.has_room and fields["evicted_keys"] != "0":
                 raise Finding("eviction with room", f"the {node.role} has evicted {fields['evicted_keys']} keys")
             used = int(fields["used_memory"]) - int(fields["mem_not_counted_for_evict"])
-            used_max = 1.25 * self.ram + 2 * self.request_bytes
+            used_max = 1.25 * self.ram + 2 * self.added_bytes
             resident = 0 if has_sanitizer() else status_bytes(node, "VmHWM")
             resident_max = 1.3 * self.ram + 4 * self.request_bytes + (RESIDENT_EXTRA_MB + node.shards) * MIB
             for name, size, size_max in ("used memory", used, used_max), ("resident memory", resident, resident_max):
@@ -175,6 +176,8 @@ class Round(contextlib.ExitStack):
         node = node or self.nodes[0]
         for chunk in chunks(requests, lambda request: request.value_bytes, PIPELINE_BYTES, PIPELINE_REQUESTS):
             self.request_bytes = max(self.request_bytes, chunk[0].value_bytes)
+            if any(command.adds for command in chunk[0].commands):
+                self.added_bytes = max(self.added_bytes, chunk[0].value_bytes)
             parts = [chunk[number::connections] for number in range(connections)]
             pending = [zip(part, send(node.connections[number], part)) for number, part in enumerate(parts)]
             accepted = [part for pair in itertools.chain(*pending) if (part := self.accepted_part(*pair))]
@@ -252,7 +255,7 @@ class Round(contextlib.ExitStack):
         """One transaction or script with short commands and replies, whose values take up to all of the RAM."""
         rng, keys = self.rng, self.shuffled_keys()
         keys = first_keys((key for key in keys if key.database == keys[0].database), rng.uniform(0.3, 1) * self.shape.ram_mb * MIB, 3000)
-        actions = rng.choice([[read_part], [read_part, grow]]) if self.has_room else [read_part]
+        actions = rng.choice([[read_part], [read_part, shrink], *[[read_part, grow]] * self.has_room])
         self.exchange([self.request_of(keys, rng.choice(["multi", "script", "undeclared"]), actions)])
 
     def expire(self):

@@ -6,7 +6,9 @@
  *   I1  The location of a value in the table is pinned, so it cannot come to mean another record.
  *   I2  A fetch has records only while its charge is granted (cold_budget.h). So one that waits pins no region.
  *   I3  A decoded value is exempt from maxmemory. One that a write promotes stays so until its request has ended and
- *       others have made room (spill_admit_promoted). So no transaction or script fails for it. */
+ *       others have made room (spill_admit_promoted). So no transaction or script fails for it.
+ *   I4  In a transaction or script, a promoted value is exempt twice, because a small write can double its allocation.
+ *       That takes the part of the charge that its record had. */
 #include "shards/storage/flash/tier_fetch.h"
 
 #include "core/base/keyhash.h"
@@ -267,14 +269,17 @@ static size_t fetch_visit(struct shard *shard, struct tier_fetch *fetch, fetch_v
     return fetch->bytes;
 }
 
+static bool fetch_has_commands(const struct request *r) {
+    return r->multi != NULL || r->command->group == GROUP_SCRIPTING;
+}
+
 /* How much of its values a fetch reads, in bytes as guessed before the reads. A single command on the shard's own keys
  * needs them all at once. A lent value is decoded before its request begins. */
 static size_t fetch_bytes_max(const struct shard *shard, const struct tier_fetch *fetch) {
     const struct request *r = fetch->claim->request;
     if (fetch->claim->lent != NULL)
         return (size_t)((double)cold_budget_ahead_bytes(shard) / MAX_OF(fetch->expansion, 1));
-    bool is_single = r->multi == NULL && r->command->group != GROUP_SCRIPTING;
-    return is_single ? 2 * cold_budget_command_bytes_max(shard) : cold_budget_ahead_bytes(shard);
+    return !fetch_has_commands(r) ? 2 * cold_budget_command_bytes_max(shard) : cold_budget_ahead_bytes(shard);
 }
 
 static void fetch_on_read(struct tier *tier, void *ctx);
@@ -394,10 +399,9 @@ static struct tier *tier_of(struct cold_tier *cold) {
     return CONTAINER_OF(cold, struct tier, cold);
 }
 
-/* The request that is running on the shard's keys, or NULL. */
+/* The command that is running on the shard's keys, or NULL. */
 static const struct request *fetch_running(const struct tier *tier) {
-    const struct shard *shard = tier->shard;
-    return (shard_stops_all(shard) ? shard->stopped_by : shard)->current;
+    return tier__runner(tier)->current;
 }
 
 /* Adds to what the running command has decoded, on all its shards. Returns the sum before that. */
@@ -458,25 +462,32 @@ static const struct reply_err *ops_read(struct cold_tier *cold, const struct ent
     return NULL;
 }
 
-/* The exemption (I3) passes to the fetch, or without one to the shard's promoted values. */
+/* Passes the exemption of a copy that is being taken to `heir` (I3). */
+static void value_pass_exemption(struct fetched_value *value, struct mem_exemption *heir, bool may_double) {
+    int64_t spare = may_double ? (int64_t)entry_bytes(value->copy) : 0; /* I4 */
+    heir->bytes += value->exemption.bytes + (spare != 0 && mem_adjust_count(-spare) ? spare : 0);
+    value->exemption.bytes = 0;
+}
+
 static struct entry *ops_take(struct cold_tier *cold, const struct entry *stub, bool is_promotion,
                               const struct keyspace *ks) {
     struct tier *tier = tier_of(cold);
     struct fetched_value *value = value_find(tier, entry_location(stub));
     must(value != NULL && value->copy != NULL);
     struct entry *copy = value->copy;
-    struct mem_exemption *heir = value->fetch != NULL                          ? &value->fetch->exemption
-                                 : is_promotion && fetch_running(tier) != NULL ? &tier->spill.promoted
-                                                                               : NULL;
-    if (heir != NULL) {
-        heir->bytes += value->exemption.bytes;
-        value->exemption.bytes = 0;
+    const struct request *r = value->fetch != NULL ? value->fetch->claim->request : fetch_running(tier);
+    bool is_write = is_promotion && r != NULL && request_may_write(r);
+    if (value->fetch != NULL) {
+        value_pass_exemption(value, &value->fetch->exemption, is_write && fetch_has_commands(r));
+    } else if (is_write) {
+        bool is_nested = tier__runner(tier)->nested_memory != NULL;
+        value_pass_exemption(value, &tier->spill.promoted, is_nested);
+        if (is_nested && ks != NULL)
+            tier_spill__note_unplanned(tier, ks, copy);
     }
-    if (heir == &tier->spill.promoted && ks != NULL)
-        tier_spill__note_unplanned(tier, ks, copy);
     value->copy = NULL;
     if (value->fetch != NULL) {
-        value->fetch->has_promoted |= is_promotion && request_may_write(value->fetch->claim->request);
+        value->fetch->has_promoted |= is_write;
         if (value->read->is_done && (is_promotion || value->fetch->claim->lent != NULL))
             value_drop_record(value);
     }

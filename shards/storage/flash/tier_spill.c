@@ -32,7 +32,8 @@ enum {
     SPILL_REFUSED_MAX = 64,    /* see spill.refused_count */
     SPILL_MARGIN_DIVISOR = 32, /* of maxmemory */
     SPILL_BYTES_PER_KEY_OF_WORK = 512, /* spilling this much takes about as long as one eviction */
-    SPILL_UNPLANNED_DIVISOR = 8, /* of maxmemory: what a request may promote beyond it without a fetch */
+    SPILL_UNPLANNED_DIVISOR = 8, /* of maxmemory: what a request may promote without a fetch */
+    SPILL_UNPLANNED_BYTES_MIN = 4 << 20,
     SPILL_UNPLANNED_KEPT =
         4,                /* the latest such values stay in RAM, since the next commands may use them again */
     SPILL_SETTLE_MS = 10, /* see spill_admit_promoted */
@@ -261,6 +262,13 @@ static bool spill_reclaim(struct tier *tier) {
     return eviction_is_behind(shard);
 }
 
+/* Ends the exemption of up to `bytes` of the promoted values. */
+static void spill_count_promoted(struct tier *tier, int64_t bytes) {
+    struct mem_exemption part = {MIN_OF(tier->spill.promoted.bytes, bytes)};
+    tier->spill.promoted.bytes -= part.bytes;
+    mem_exemption_end(&part);
+}
+
 /* How much of spill.promoted may count now. It is all if no move or eviction can make room, now or once the lent keys
  * are back. */
 static int64_t spill_room_for_promoted(struct tier *tier) {
@@ -279,10 +287,8 @@ static int64_t spill_room_for_promoted(struct tier *tier) {
 static void spill_admit_promoted(struct tier *tier) {
     struct shard *shard = tier->shard;
     int64_t now_ns = io_now_ns(shard->io), room = MAX_OF(spill_room_for_promoted(tier), 0);
-    struct mem_exemption part = {MIN_OF(tier->spill.promoted.bytes, room)};
-    tier->spill.promoted.bytes -= part.bytes;
-    bool has_progress = part.bytes != 0 || spill_verdict(tier) == SPILL_WAIT;
-    mem_exemption_end(&part);
+    bool has_progress = room != 0 || spill_verdict(tier) == SPILL_WAIT;
+    spill_count_promoted(tier, room);
     if (tier->spill.promoted.bytes != 0)
         spill_come_back(tier, room != 0);
     bool is_due = tier->spill.promoted.bytes == 0 ||
@@ -386,7 +392,7 @@ void tier_spill__note_unplanned(struct tier *tier, const struct keyspace *ks, co
 static void spill_unplanned(struct tier *tier, struct tier_changed_key key) {
     struct shard *shard = tier->shard;
     struct evict_victim victim = spill_find_noted(&shard->engine, key);
-    if (victim.entry == NULL || spill_verdict(tier) != SPILL_WRITE || tier_write__is_over_limit(tier) ||
+    if (victim.entry == NULL || spill_verdict(tier) > SPILL_WAIT || tier_write__is_over_limit(tier) ||
         (key_locks_has_queue(&shard->locks, key.hash) &&
          !key_locks_is_held_by(&shard->locks, key.hash, shard->holder)))
         return;
@@ -398,12 +404,12 @@ static void spill_unplanned(struct tier *tier, struct tier_changed_key key) {
 
 /* An attempt is left alone, because its undo log may point into the values. */
 void tier_spill__within_request(struct tier *tier) {
-    struct shard *shard = tier->shard, *runner = shard_stops_all(shard) ? shard->stopped_by : shard;
+    struct shard *shard = tier->shard, *runner = tier__runner(tier);
     uint64_t limit = config_memory(shard->engine.config)->maxmemory;
     uint64_t bytes = tier->spill.unplanned_bytes * shard->server->shard_count;
     size_t count = tier->spill.unplanned.count;
     if (limit == 0 || runner->undo != NULL || count < 2 * SPILL_UNPLANNED_KEPT || tier__is_loading(tier) ||
-        eviction_published_bytes(shard->server) + bytes < limit + limit / SPILL_UNPLANNED_DIVISOR)
+        bytes < MAX_OF(limit / SPILL_UNPLANNED_DIVISOR, SPILL_UNPLANNED_BYTES_MIN))
         return;
     if (shard_stops_all(shard)) {
         mem_use_heap(shard->engine.heap);
@@ -411,13 +417,15 @@ void tier_spill__within_request(struct tier *tier) {
     }
     int64_t counted = mem_counted_bytes();
     struct tier_changed_key *keys = tier->spill.unplanned.items;
-    tier_write__write_now(tier);
+    tier->write.is_blocking = true;
     for (size_t i = 0; i < count - SPILL_UNPLANNED_KEPT; i++)
         spill_unplanned(tier, keys[i]);
+    tier->write.is_blocking = false;
     memmove(keys, keys + count - SPILL_UNPLANNED_KEPT, SPILL_UNPLANNED_KEPT * sizeof *keys);
     tier->spill.unplanned.count = SPILL_UNPLANNED_KEPT;
+    int64_t freed = CLAMP(counted - mem_counted_bytes(), 0, (int64_t)tier->spill.unplanned_bytes);
+    spill_count_promoted(tier, 2 * freed); /* I4 of tier_fetch.c */
     tier->spill.unplanned_bytes = 0;
-    mem_exemption_add(&tier->spill.promoted, counted);
 }
 
 /* ---- flash-spill-all ---- */

@@ -58,6 +58,7 @@ struct tier {
         struct link queue;  /* sealed blocks to submit */
         struct link failed; /* blocks to submit again at the next tick */
         unsigned in_flight;
+        bool is_blocking; /* each block is written at once, so those in flight take no room */
         bool is_closed;         /* the shard is stopping, and submits no more writes */
         unsigned failing_count; /* blocks that have failed repeatedly, and are not written yet */
         enum err fault;         /* the error of such a block; ERR_OK if there is none */
@@ -178,6 +179,11 @@ static inline void tier__exchange(const struct tier *tier, const struct engine *
     tier->shard->engine.counters[COUNTER_flash_spills]++;
     tier__note_progress(tier);
     keyspace_tier_exchange(engine->dbs[victim->db], victim->hash, victim->entry, stub);
+}
+
+/* The shard that runs the requests on this shard's keys, which differs in a global transaction. */
+static inline struct shard *tier__runner(const struct tier *tier) {
+    return shard_stops_all(tier->shard) ? tier->shard->stopped_by : tier->shard;
 }
 
 static inline bool tier__is_broken(const struct tier *tier) {

@@ -3,7 +3,7 @@
  *   I1  A block starts on a page, and ends with zeros up to the next one. No page is written twice in a generation.
  *   I2  The stream and each of its blocks count as a worker of their region, so it is not collected before it is whole.
  *   I3  A stream has at most WRITE_BLOCKS_MAX blocks' worth of unwritten bytes, plus one record. Only
- *       tier_write__append_now passes that limit. */
+ *       tier_write__append_now and write.is_blocking pass that limit. */
 #include "shards/storage/flash/tier_write.h"
 
 #include "core/base/mem.h"
@@ -98,7 +98,7 @@ void tier_write__share_region(struct tier *tier) {
 bool tier_write__has_room(const struct tier *tier, enum tier_stream_id id) {
     const struct tier_stream *stream = &tier->write.streams[id];
     return stream->open != NULL ||
-           (stream->unwritten_bytes < WRITE_BLOCKS_MAX * write_block_bytes(tier) && /* I3 */
+           ((stream->unwritten_bytes < WRITE_BLOCKS_MAX * write_block_bytes(tier) || tier->write.is_blocking) && /* I3 */
             (stream->region != NULL || id == TIER_STREAM_SURVIVORS || tier_file_has_free(tier->file, false)));
 }
 

@@ -159,11 +159,10 @@ def test_a_cold_read_holds_up_no_other_key(start):
 
 def test_a_command_cannot_pull_the_whole_file_into_ram(start):
     client = start(ALL_COLD | {"maxmemory": "8mb", "flash-size": "128mb"}).client()
-    for batch in batches(range(400), 10):
-        client.pipeline(*(("SETRANGE", f"{{a}}{i}", 100_000, "x") for i in batch))
-    keys = [f"{{a}}{i}" for i in range(400)]
+    keys = [f"{{a}}{i}" for i in range(800)]
+    assert {client("SETRANGE", key, 100_000, "x") for key in keys} == {100_001}
     assert client("BITOP", "OR", "{a}out", *keys).code == "OOM"
-    assert client.pipeline(("MULTI",), *(("STRLEN", key) for key in keys), ("EXEC",))[-1] == [100_001] * 400
+    assert client.pipeline(("MULTI",), *(("STRLEN", key) for key in keys), ("EXEC",))[-1] == [100_001] * 800
 
 
 def test_a_snapshot_has_the_old_cold_values_and_redis_loads_it(start, new_server):

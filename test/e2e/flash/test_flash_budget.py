@@ -135,15 +135,15 @@ def test_one_command_cannot_read_more_than_fits_into_memory(start, shards):
     assert client("MGET", *range(5)) == [NOISE] * 5
 
 
-BODY = "local n = 0 for i = 1, #args do n = n + redis.call(args.name, args[i], 0, args.last) end return n"
+BODY = "local n = 0 for i = 1, #args do n = n + redis.call(args.name, args[i], args.first, args.last) end return n"
 
 
-def run_on_each_key(client, form, keys, name, last):
-    """Runs `name key 0 last` for each key, in one request. Returns the sum of the replies."""
+def run_on_each_key(client, form, keys, name, last, first=0):
+    """Runs `name key first last` for each key, in one request. Returns the sum of the replies."""
     if form == "multi":
-        replies = client.pipeline("MULTI", *((name, key, 0, last) for key in keys), "EXEC")[-1]
+        replies = client.pipeline("MULTI", *((name, key, first, last) for key in keys), "EXEC")[-1]
         return next((reply for reply in replies if isinstance(reply, Error)), None) or sum(replies)
-    body = f"args.name, args.last = '{name}', '{last}' {BODY}"
+    body = f"args.name, args.first, args.last = '{name}', {first}, '{last}' {BODY}"
     if form == "function":
         client("FUNCTION", "LOAD", "REPLACE", f"#!lua name=lib\nredis.register_function('f', function(args) {body} end)")
         return client("FCALL", "f", len(keys), *keys)
@@ -163,8 +163,9 @@ def test_a_request_on_more_values_than_fit_into_ram_runs_to_its_end(start, form,
     bits = client("BITCOUNT", keys[0], 0, 9)
     assert run_on_each_key(client, form, keys[:250], "BITCOUNT", 9) == 250 * bits
     assert run_on_each_key(client, form, keys[250:500], "SETRANGE", "x") == 250 * len(NOISE)
+    assert run_on_each_key(client, form, keys[500:750], "SETRANGE", "x", len(NOISE)) == 250 * (len(NOISE) + 1)
     assert_no_harm(client)
-    assert run_on_each_key(client, form, keys, "SETRANGE", "y") == 1000 * len(NOISE)
+    assert run_on_each_key(client, form, keys, "SETRANGE", "y") == 1000 * len(NOISE) + 250
     assert {client("GETRANGE", key, 0, 1) for key in keys} == {b"y" + NOISE[1:2]}
     assert stat(client, "evicted_keys") == 0
     wait_until(lambda: stat(client, "flash_budget_bytes") == 0 and stat(client, "used_memory") < 1.1 * stat(client, "maxmemory"))
