@@ -375,7 +375,7 @@ static void txn_lend_ready(struct shard *shard, struct key_claim *claim) {
         lend->bytes += lend_key_take(shard, &lend->txn->request, key, &lend->reservation); /* I2 */
     }
     shard->eviction->lent_bytes += lend->bytes;
-    if (UNLIKELY(claim->fetch != NULL))
+    if (UNLIKELY(claim->fetch != NULL) && lend->txn->retried == NULL) /* a blocked client may have gone */
         cold_budget_note_use(lend->txn->request.to.conn);
     if (INJECTED(EARLY_UNLOCK))
         keys_release(shard, &lend->claim);
