@@ -34,7 +34,7 @@ ATTR_LINK_INLINE void keys_end_fetch(struct shard *shard, struct key_claim *clai
 }
 
 void keys_forget_client(struct key_claim *claim) {
-    claim->can_wait_for_client = false;
+    claim->is_answered = true;
     if (claim->fetch != NULL)
         tier_fetch_forget_client(claim->fetch);
 }

@@ -392,6 +392,7 @@ static void txn_on_request(struct shard *shard, struct callback *arrival) {
     lend->claim.request = &lend->txn->request;
     lend->claim.lent = lend->keys;
     lend->claim.lent_count = lend->key_count;
+    lend->claim.lender_count = lend->txn->set.owner_count;
     lend->claim.on_ready = txn_lend_ready;
     keys_acquire(shard, &lend->claim, lend->hashes, lend->key_count); /* I1 */
     key_locks_run_ready(shard, &shard->locks);

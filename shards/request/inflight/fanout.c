@@ -141,6 +141,7 @@ ATTR_NOINLINE static void fanout_copy(struct fanout *f, struct fanout_part *part
 
 /* Replies, unless the command is repeated, and frees the fan-out. */
 ATTR_NOINLINE static void fanout_end(struct shard *shard, struct fanout *f) {
+    cold_budget_end_parts(shard, &f->cold);
     if (UNLIKELY(f->repeat != NULL) && f->repeat(shard, f)) {
         fanout_free(f);
         return;

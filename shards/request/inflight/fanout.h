@@ -16,6 +16,7 @@
 #include "core/base/shard_set.h"
 #include "shards/request/inflight/fanout_clock.h"
 #include "shards/request/stats/commandlog.h"
+#include "shards/request/waiting/cold_budget.h"
 #include "shards/runtime/request.h"
 
 #include <stdatomic.h>
@@ -49,7 +50,7 @@ struct fanout {
     struct shard_set participants;
     uint8_t proto;
     atomic_schar verdicts[FANOUT_QUESTIONS_MAX]; /* the answers of fanout_agree: 1 or -1; 0: not asked yet */
-    atomic_size_t cold_bytes; /* of the cold values that the parts have decoded; any shard adds to it */
+    struct cold_parts cold; /* any shard uses it */
     unsigned part_count;
     unsigned pending; /* parts whose reply has not arrived */
     /* A summary of the replies so far, so that the merge need not look at every part for these. */

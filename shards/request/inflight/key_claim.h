@@ -12,8 +12,10 @@ struct key_claim {
     /* If not NULL, the keys that are about to be lent. They are fetched instead of those that the request names. */
     const struct lent_key *lent;
     unsigned lent_count;
+    unsigned lender_count; /* the shards that lend keys to the request at the same time; 0: not known */
     /* The request holds nothing but these locks, so it may wait until its client has read its earlier replies. */
     bool can_wait_for_client;
+    bool is_answered; /* the request's connection and fan-out may be gone */
     void (*on_ready)(struct shard *shard, struct key_claim *claim);
     struct tier_fetch *fetch; /* private: the records of the cold values; NULL if there are none */
     bool is_ready;            /* on_ready was called */

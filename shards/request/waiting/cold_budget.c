@@ -33,7 +33,7 @@
 #define COLD_NO_POSITION UINT64_MAX
 
 enum {
-    COLD_DIVISOR = 16, /* of maxmemory */
+    COLD_DIVISOR = 32, /* of maxmemory */
     COLD_BYTES_MIN = 4 << 20,
     COLD_DIVISOR_MIN = 4,    /* of a maxmemory that is too small for COLD_BYTES_MIN */
     COLD_SMALL_DIVISOR = 32, /* of the budget */
@@ -134,7 +134,7 @@ size_t cold_budget_used_bytes(const struct shard *shard) {
     struct cold_budget_shared *shared = shard->server->cold_budget;
     int64_t bytes = lanes[COLD_LANE_READS].granted_bytes + lanes[COLD_LANE_KEEPERS].granted_bytes;
     if (shard->index == 0)
-        bytes += cold_shared_bytes(shard) + RELAXED_LOAD(shared->overdue_bytes);
+        bytes += cold_shared_bytes(shard) + RELAXED_LOAD(shared->overdue_bytes) + RELAXED_LOAD(shared->parked_bytes);
     return (size_t)MAX_OF(bytes, 0);
 }
 
@@ -292,15 +292,31 @@ static bool cold_is_behind_client(const struct shard *shard, const struct cold_c
            !key_locks_is_awaited(&shard->locks, charge->waiter);
 }
 
+/* The replies of parts cannot be charged, because the parts that they wait for need the budget. While they exceed half
+ * of it, new split requests begin only now and then, which lets the shards that are behind complete the others. */
+static bool cold_may_begin_split(const struct shard *shard, int64_t now_ns) {
+    struct cold_budget_shared *shared = shard->server->cold_budget;
+    if (RELAXED_LOAD(shared->parked_bytes) <= cold_limit_bytes(shard) / 2)
+        return true;
+    int64_t next_ns = RELAXED_LOAD(shared->next_split_ns);
+    return now_ns >= next_ns &&
+           atomic_compare_exchange_strong(&shared->next_split_ns, &next_ns, now_ns + COLD_LEASE_MS * NS_PER_MS);
+}
+
 /* A shard with many overdue charges is ahead of the others, for whose parts of the same requests those wait. It leaves
  * them the budget by pausing between its tickets. Returns false during that pause. */
-static bool cold_take_ticket(struct shard *shard, int64_t bytes) {
+static bool cold_take_ticket(struct shard *shard, const struct cold_charge *charge) {
     struct cold_budget *budget = shard->cold_budget;
     int64_t now_ns = io_now_ns(shard->io);
     if (budget->overdue_bytes > cold_limit_bytes(shard) && now_ns < budget->next_ticket_ns)
         return false;
+    if (charge->parts != NULL && !RELAXED_LOAD(charge->parts->has_begun)) {
+        if (!cold_may_begin_split(shard, now_ns))
+            return false;
+        RELAXED_STORE(charge->parts->has_begun, true);
+    }
     budget->next_ticket_ns = now_ns + COLD_AHEAD_PAUSE_MS * NS_PER_MS;
-    budget->ticket = RELAXED_ADD(shard->server->cold_budget->asked_bytes, bytes);
+    budget->ticket = RELAXED_ADD(shard->server->cold_budget->asked_bytes, (int64_t)charge->bytes);
     return true;
 }
 
@@ -314,7 +330,7 @@ static bool cold_has_room(struct shard *shard, const struct cold_charge *charge)
         return budget->lanes[charge->lane].granted_bytes + bytes <=
                MAX_OF(allowance, 2 * cold_small_bytes(shard));
     }
-    if (!budget->has_ticket && !cold_take_ticket(shard, bytes))
+    if (!budget->has_ticket && !cold_take_ticket(shard, charge))
         return false;
     YIELD_POINT();
     budget->has_ticket =
@@ -354,7 +370,7 @@ static bool cold_enter_lane(struct shard *shard, struct cold_charge *charge) {
 
 bool cold_budget_ask(struct shard *shard, struct cold_charge *charge) {
     charge->state = COLD_CHARGE_WAITING;
-    charge->lane = (int64_t)charge->bytes > cold_small_bytes(shard) ? COLD_LANE_LARGE
+    charge->lane = (int64_t)(charge->bytes * charge->shard_count) > cold_small_bytes(shard) ? COLD_LANE_LARGE
                    : charge->keeps_values                           ? COLD_LANE_KEEPERS
                                                                     : COLD_LANE_READS;
     if (!cold_is_behind_client(shard, charge))
@@ -399,18 +415,29 @@ static void cold_uncount_for_client(struct cold_charge *charge) {
 void cold_budget_forget_reader(struct cold_charge *charge) {
     cold_uncount_for_client(charge);
     charge->reader = NULL;
+    charge->parts = NULL;
 }
 
 void cold_budget_release(struct shard *shard, struct cold_charge *charge, bool has_promoted) {
     must(charge->state != COLD_CHARGE_WAITING);
+    bool was_ready = link_is_linked(&charge->link) || charge->state == COLD_CHARGE_OVERDUE;
     link_remove(&charge->link);
     cold_uncount_for_client(charge);
+    if (charge->parts != NULL && charge->lane == COLD_LANE_LARGE && was_ready) {
+        int64_t reply_bytes = (int64_t)charge->bytes / 2; /* the other half was the records */
+        RELAXED_ADD(charge->parts->parked_bytes, reply_bytes);
+        RELAXED_ADD(shard->server->cold_budget->parked_bytes, reply_bytes);
+    }
     if (charge->state == COLD_CHARGE_OVERDUE)
         cold_add_overdue(shard, -(int64_t)charge->bytes);
     else if (has_promoted)
         shard->cold_budget->lanes[charge->lane].promoted_bytes += (int64_t)charge->bytes;
     else
         cold_give_back(shard, charge->lane, (int64_t)charge->bytes);
+}
+
+void cold_budget__end_parts(struct shard *shard, struct cold_parts *parts) {
+    RELAXED_ADD(shard->server->cold_budget->parked_bytes, -RELAXED_LOAD(parts->parked_bytes));
 }
 
 bool cold_budget_has_promoted(const struct shard *shard) {
@@ -486,5 +513,5 @@ bool cold_budget_is_idle(const struct server *server) {
             if (server->shards[i]->cold_budget->lanes[lane].granted_bytes != 0)
                 return false;
     must(atomic_load(&server->cold_budget->asked_bytes) == atomic_load(&server->cold_budget->returned_bytes));
-    return atomic_load(&server->cold_budget->overdue_bytes) == 0;
+    return atomic_load(&server->cold_budget->overdue_bytes) == 0 && atomic_load(&server->cold_budget->parked_bytes) == 0;
 }

@@ -9,7 +9,7 @@
  *                                                                          +--> unsent replies, until the client reads
  *                                                                          +--> promoted values, until others spill
  *
- * The budget is a sixteenth of maxmemory, but at least 4 MiB or a quarter of maxmemory, whichever is less.
+ * The budget is a 32nd of maxmemory, but at least 4 MiB or a quarter of maxmemory, whichever is less.
  * Without maxmemory, nothing waits. What the budget covers
  * does not count towards maxmemory. The caller holds the shard's baton. */
 #pragma once
@@ -26,9 +26,18 @@ enum cold_lane {
     COLD_LANE_COUNT,
 };
 
+/* What the parts of one split request share. Zero it to begin; any shard uses it. */
+struct cold_parts {
+    atomic_size_t decoded_bytes; /* for the user, to apply cold_budget_command_bytes_max */
+    _Atomic int64_t parked_bytes; /* private: the replies of its parts, which wait for the others */
+    atomic_bool has_begun;        /* private: a part has taken a ticket */
+};
+
 struct cold_charge {
     /* Set by the user before cold_budget_ask. */
     size_t bytes;      /* an estimate of all that the values will take at once */
+    unsigned shard_count; /* of the request; it is small or large as a whole */
+    struct cold_parts *parts; /* if the request is split, and each part replies; else NULL */
     bool keeps_values; /* the request may promote or lend its values */
     /* If not NULL, the request's connection. The charge then also waits until that has read its earlier replies. */
     struct conn *reader;
@@ -48,6 +57,8 @@ struct cold_charge {
 struct cold_budget_shared {
     _Alignas(CACHE_LINE_BYTES) _Atomic int64_t asked_bytes;
     _Atomic int64_t returned_bytes;
+    _Atomic int64_t parked_bytes;  /* the sum over all struct cold_parts */
+    _Atomic int64_t next_split_ns; /* see cold_may_begin_split */
     _Atomic int64_t overdue_bytes; /* of the charges whose lease has ended */
 };
 
@@ -90,7 +101,7 @@ bool cold_budget_has_promoted(const struct shard *shard);
 /* Gives back the bytes of promoted values. Call it once other values have made room for them, or none can. */
 void cold_budget_settle(struct shard *shard);
 
-/* Clears `reader`, because the connection may be freed before the charge is released. */
+/* Clears `reader` and `parts`, because they may be freed before the charge is released. */
 void cold_budget_forget_reader(struct cold_charge *charge);
 
 /* The most that one command may expand: half of maxmemory, and at least 64 MiB. */
@@ -129,6 +140,14 @@ static inline bool cold_budget_suspend(struct shard *shard, struct conn *conn) {
 
 /* True if the connection's output is charged to the budget, in place of maxmemory. */
 bool cold_budget_covers(const struct conn *conn);
+
+void cold_budget__end_parts(struct shard *shard, struct cold_parts *parts);
+
+/* Call when all parts of a split request have replied. */
+static inline void cold_budget_end_parts(struct shard *shard, struct cold_parts *parts) {
+    if (UNLIKELY(atomic_load_explicit(&parts->parked_bytes, memory_order_relaxed) != 0))
+        cold_budget__end_parts(shard, parts);
+}
 
 /* Call before the connection is freed. */
 void cold_budget_free_client(struct conn *conn);

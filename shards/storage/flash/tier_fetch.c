@@ -360,8 +360,11 @@ struct tier_fetch *tier_fetch_begin(struct shard *shard, struct key_claim *claim
         link_push_back(&shard->tier->fetch.postponed, &fetch->in_postponed);
         return fetch;
     }
-    fetch->charge = (struct cold_charge){.keeps_values = request_may_write(r) || claim->lent != NULL,
-                                         .reader = claim->can_wait_for_client ? r->to.conn : NULL,
+    struct fanout *fanout = claim->is_answered || claim->lent != NULL ? NULL : r->to.fanout;
+    fetch->charge = (struct cold_charge){.shard_count = fanout != NULL ? fanout->part_count : MAX_OF(claim->lender_count, 1),
+    .parts = fanout != NULL ? &fanout->cold : NULL,
+.keeps_values = request_may_write(r) || claim->lent != NULL,
+                                         .reader = claim->can_wait_for_client && !claim->is_answered ? r->to.conn : NULL,
                                          .position = r->to.position,
                                          .waiter = &claim->waiter,
                                          .on_granted = fetch_on_granted};
@@ -410,7 +413,7 @@ static size_t fetch_add_to_command(struct tier *tier, size_t bytes) {
     if (r == NULL)
         return 0;
     if (r->to.fanout != NULL && r->to.fanout->command->scope == SCOPE_SPLIT)
-        return atomic_fetch_add_explicit(&r->to.fanout->cold_bytes, bytes, memory_order_relaxed);
+        return atomic_fetch_add_explicit(&r->to.fanout->cold.decoded_bytes, bytes, memory_order_relaxed);
     return (tier->fetch.command_bytes += bytes) - bytes;
 }
 

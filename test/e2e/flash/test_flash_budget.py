@@ -74,6 +74,18 @@ def test_many_clients_with_one_large_reply_each_wait_for_each_other(start, polic
 
 
 @pytest.mark.slow
+def test_a_command_is_large_even_if_each_shard_reads_little_for_it(start):
+    server = start(16, shards=16)
+    client = server.client()
+    run(client, (("SET", i, NOISE[:5000]) for i in range(12_000)), depth=100)
+    readers = [server.client() for _ in range(100)]
+    with growth_below(server, 64 * MIB):
+        for i, reader in enumerate(readers):
+            reader.send_raw(encode("MGET", *range(100 * i, 100 * i + 100)) * 4)
+        assert all(reader.read() == [NOISE[:5000]] * 100 for _ in range(4) for reader in readers)
+
+
+@pytest.mark.slow
 def test_a_client_that_never_reads_holds_up_nobody_for_good(start):
     server = start(16)
     client = fill(server, 1000)
