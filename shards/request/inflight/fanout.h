@@ -50,7 +50,7 @@ struct fanout {
     struct shard_set participants;
     uint8_t proto;
     atomic_schar verdicts[FANOUT_QUESTIONS_MAX]; /* the answers of fanout_agree: 1 or -1; 0: not asked yet */
-    struct cold_parts cold; /* any shard uses it */
+    struct cold_parts cold;                      /* any shard uses it */
     unsigned part_count;
     unsigned pending; /* parts whose reply has not arrived */
     /* A summary of the replies so far, so that the merge need not look at every part for these. */

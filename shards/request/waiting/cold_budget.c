@@ -134,7 +134,8 @@ size_t cold_budget_used_bytes(const struct shard *shard) {
     struct cold_budget_shared *shared = shard->server->cold_budget;
     int64_t bytes = lanes[COLD_LANE_READS].granted_bytes + lanes[COLD_LANE_KEEPERS].granted_bytes;
     if (shard->index == 0)
-        bytes += cold_shared_bytes(shard) + RELAXED_LOAD(shared->overdue_bytes) + RELAXED_LOAD(shared->parked_bytes);
+        bytes += cold_shared_bytes(shard) + RELAXED_LOAD(shared->overdue_bytes) +
+                 RELAXED_LOAD(shared->parked_bytes);
     return (size_t)MAX_OF(bytes, 0);
 }
 
@@ -299,8 +300,8 @@ static bool cold_may_begin_split(const struct shard *shard, int64_t now_ns) {
     if (RELAXED_LOAD(shared->parked_bytes) <= cold_limit_bytes(shard) / 2)
         return true;
     int64_t next_ns = RELAXED_LOAD(shared->next_split_ns);
-    return now_ns >= next_ns &&
-           atomic_compare_exchange_strong(&shared->next_split_ns, &next_ns, now_ns + COLD_LEASE_MS * NS_PER_MS);
+    return now_ns >= next_ns && atomic_compare_exchange_strong(&shared->next_split_ns, &next_ns,
+                                                               now_ns + COLD_LEASE_MS * NS_PER_MS);
 }
 
 /* A shard with many overdue charges is ahead of the others, for whose parts of the same requests those wait. It leaves
@@ -371,8 +372,8 @@ static bool cold_enter_lane(struct shard *shard, struct cold_charge *charge) {
 bool cold_budget_ask(struct shard *shard, struct cold_charge *charge) {
     charge->state = COLD_CHARGE_WAITING;
     charge->lane = (int64_t)(charge->bytes * charge->shard_count) > cold_small_bytes(shard) ? COLD_LANE_LARGE
-                   : charge->keeps_values                           ? COLD_LANE_KEEPERS
-                                                                    : COLD_LANE_READS;
+                   : charge->keeps_values ? COLD_LANE_KEEPERS
+                                          : COLD_LANE_READS;
     if (!cold_is_behind_client(shard, charge))
         return cold_enter_lane(shard, charge);
     link_push_back(&shard->cold_budget->behind_clients, &charge->link);
@@ -513,5 +514,6 @@ bool cold_budget_is_idle(const struct server *server) {
             if (server->shards[i]->cold_budget->lanes[lane].granted_bytes != 0)
                 return false;
     must(atomic_load(&server->cold_budget->asked_bytes) == atomic_load(&server->cold_budget->returned_bytes));
-    return atomic_load(&server->cold_budget->overdue_bytes) == 0 && atomic_load(&server->cold_budget->parked_bytes) == 0;
+    return atomic_load(&server->cold_budget->overdue_bytes) == 0 &&
+           atomic_load(&server->cold_budget->parked_bytes) == 0;
 }

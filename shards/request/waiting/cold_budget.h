@@ -28,17 +28,17 @@ enum cold_lane {
 
 /* What the parts of one split request share. Zero it to begin; any shard uses it. */
 struct cold_parts {
-    atomic_size_t decoded_bytes; /* for the user, to apply cold_budget_command_bytes_max */
+    atomic_size_t decoded_bytes;  /* for the user, to apply cold_budget_command_bytes_max */
     _Atomic int64_t parked_bytes; /* private: the replies of its parts, which wait for the others */
     atomic_bool has_begun;        /* private: a part has taken a ticket */
 };
 
 struct cold_charge {
     /* Set by the user before cold_budget_ask. */
-    size_t bytes;      /* an estimate of all that the values will take at once */
-    unsigned shard_count; /* of the request; it is small or large as a whole */
+    size_t bytes;             /* an estimate of all that the values will take at once */
+    unsigned shard_count;     /* of the request; it is small or large as a whole */
     struct cold_parts *parts; /* if the request is split, and each part replies; else NULL */
-    bool keeps_values; /* the request may promote or lend its values */
+    bool keeps_values;        /* the request may promote or lend its values */
     /* If not NULL, the request's connection. The charge then also waits until that has read its earlier replies. */
     struct conn *reader;
     uint64_t position;                /* with `reader`: that of the request's reply */

@@ -361,13 +361,14 @@ struct tier_fetch *tier_fetch_begin(struct shard *shard, struct key_claim *claim
         return fetch;
     }
     struct fanout *fanout = claim->is_answered || claim->lent != NULL ? NULL : r->to.fanout;
-    fetch->charge = (struct cold_charge){.shard_count = fanout != NULL ? fanout->part_count : MAX_OF(claim->lender_count, 1),
-    .parts = fanout != NULL ? &fanout->cold : NULL,
-.keeps_values = request_may_write(r) || claim->lent != NULL,
-                                         .reader = claim->can_wait_for_client && !claim->is_answered ? r->to.conn : NULL,
-                                         .position = r->to.position,
-                                         .waiter = &claim->waiter,
-                                         .on_granted = fetch_on_granted};
+    fetch->charge = (struct cold_charge){
+        .shard_count = fanout != NULL ? fanout->part_count : MAX_OF(claim->lender_count, 1),
+        .parts = fanout != NULL ? &fanout->cold : NULL,
+        .keeps_values = request_may_write(r) || claim->lent != NULL,
+        .reader = claim->can_wait_for_client && !claim->is_answered ? r->to.conn : NULL,
+        .position = r->to.position,
+        .waiter = &claim->waiter,
+        .on_granted = fetch_on_granted};
     fetch_ask(shard->tier, fetch, bytes);
     return fetch;
 }

@@ -32,7 +32,7 @@ enum {
     SPILL_REFUSED_MAX = 64,    /* see spill.refused_count */
     SPILL_MARGIN_DIVISOR = 32, /* of maxmemory */
     SPILL_BYTES_PER_KEY_OF_WORK = 512, /* spilling this much takes about as long as one eviction */
-    SPILL_UNPLANNED_DIVISOR = 8, /* of maxmemory: what a request may promote without a fetch */
+    SPILL_UNPLANNED_DIVISOR = 8,       /* of maxmemory: what a request may promote without a fetch */
     SPILL_UNPLANNED_BYTES_MIN = 4 << 20,
     SPILL_UNPLANNED_KEPT =
         4,                /* the latest such values stay in RAM, since the next commands may use them again */

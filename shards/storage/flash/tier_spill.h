@@ -14,8 +14,8 @@ void tier_spill__run(struct tier *tier);
 /* Records a value that the running request has promoted, although no fetch has waited for its memory. */
 void tier_spill__note_unplanned(struct tier *tier, const struct keyspace *ks, const struct entry *value);
 
-/* Between two commands of a request: if those values take too much memory, moves them back, and blocks until they are on
- * the device. */
+/* Between two commands of a request: if those values take too much memory, moves them back, and blocks until they are
+ * on the device. */
 void tier_spill__within_request(struct tier *tier);
 
 /* After a visit: true if tier_spill__run should not wait for the shard's next tick. */

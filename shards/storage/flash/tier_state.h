@@ -58,7 +58,7 @@ struct tier {
         struct link queue;  /* sealed blocks to submit */
         struct link failed; /* blocks to submit again at the next tick */
         unsigned in_flight;
-        bool is_blocking; /* each block is written at once, so those in flight take no room */
+        bool is_blocking;       /* each block is written at once, so those in flight take no room */
         bool is_closed;         /* the shard is stopping, and submits no more writes */
         unsigned failing_count; /* blocks that have failed repeatedly, and are not written yet */
         enum err fault;         /* the error of such a block; ERR_OK if there is none */

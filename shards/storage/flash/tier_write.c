@@ -98,7 +98,8 @@ void tier_write__share_region(struct tier *tier) {
 bool tier_write__has_room(const struct tier *tier, enum tier_stream_id id) {
     const struct tier_stream *stream = &tier->write.streams[id];
     return stream->open != NULL ||
-           ((stream->unwritten_bytes < WRITE_BLOCKS_MAX * write_block_bytes(tier) || tier->write.is_blocking) && /* I3 */
+           ((stream->unwritten_bytes < WRITE_BLOCKS_MAX * write_block_bytes(tier) ||
+             tier->write.is_blocking) && /* I3 */
             (stream->region != NULL || id == TIER_STREAM_SURVIVORS || tier_file_has_free(tier->file, false)));
 }
 
