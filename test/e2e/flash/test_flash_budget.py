@@ -1,6 +1,7 @@
 """The budget for cold values: requests wait for it, and none fails half-way. With as much RAM, Redis 8.8 gives the same replies."""
 
 import random
+import selectors
 
 import pytest
 
@@ -41,6 +42,20 @@ def send_gets(server, keys):
     return reader
 
 
+def read_all_at_once(readers, expected):
+    """Each reader must get these bytes. None stops reading for long, which would take its replies out of the budget."""
+    with selectors.DefaultSelector() as selector:
+        for reader in readers:
+            selector.register(reader.sock, selectors.EVENT_READ, [0])
+        while selector.get_map():
+            for key, _ in wait_until(lambda: selector.select(0.1)):
+                data, (at,) = key.fileobj.recv(MIB), key.data
+                assert data and expected.startswith(data, at)
+                key.data[0] += len(data)
+                if key.data[0] == len(expected):
+                    selector.unregister(key.fileobj)
+
+
 def assert_no_harm(client):
     assert [stat(client, name) for name in ("evicted_keys", "evicted_clients", "flash_blocking_reads")] == [0, 0, 0]
     wait_until(lambda: stat(client, "flash_budget_bytes") == 0)
@@ -69,7 +84,7 @@ def test_many_clients_with_one_large_reply_each_wait_for_each_other(start, polic
     with growth_below(server, 60 * MIB):
         for i, reader in enumerate(readers):
             reader.send(*head, *range(10 * i, 10 * i + 10))
-        assert all(reader.read() == [NOISE] * 10 for reader in readers)
+        read_all_at_once(readers, encode(*[NOISE] * 10))
     assert (stat(client, "evicted_keys"), stat(client, "evicted_clients")) == (0, 0)
 
 
@@ -82,7 +97,7 @@ def test_a_command_is_large_even_if_each_shard_reads_little_for_it(start):
     with growth_below(server, 64 * MIB):
         for i, reader in enumerate(readers):
             reader.send_raw(encode("MGET", *range(100 * i, 100 * i + 100)) * 4)
-        assert all(reader.read() == [NOISE[:5000]] * 100 for _ in range(4) for reader in readers)
+        read_all_at_once(readers, encode(*[NOISE[:5000]] * 100) * 4)
 
 
 @pytest.mark.slow
