@@ -278,10 +278,15 @@ static void cold_client_review(struct shard *shard, struct cold_client *client) 
 
 /* ---- charges ---- */
 
+/* True if another part of the request has taken a ticket. */
+static bool cold_has_begun(const struct cold_charge *charge) {
+    return charge->parts != NULL && RELAXED_LOAD(charge->parts->has_begun);
+}
+
 /* True if the charge must leave its client time to read (I4). The parts of one command pass together. */
 static bool cold_is_behind_client(const struct shard *shard, const struct cold_charge *charge) {
     struct conn *conn = charge->reader;
-    if (conn == NULL)
+    if (conn == NULL || cold_has_begun(charge))
         return false;
     struct cold_client *client = cold_client_get(conn);
     uint64_t position = charge->position;
@@ -295,10 +300,12 @@ static bool cold_is_behind_client(const struct shard *shard, const struct cold_c
 
 /* The replies of parts cannot be charged, because the parts that they wait for need the budget. While they exceed half
  * of it, new split requests begin only now and then, which lets the shards that are behind complete the others. */
-static bool cold_may_begin_split(const struct shard *shard, int64_t now_ns) {
+static bool cold_may_begin(const struct shard *shard, const struct cold_charge *charge) {
     struct cold_budget_shared *shared = shard->server->cold_budget;
-    if (RELAXED_LOAD(shared->parked_bytes) <= cold_limit_bytes(shard) / 2)
+    if (charge->lane != COLD_LANE_LARGE || charge->parts == NULL || cold_has_begun(charge) ||
+        RELAXED_LOAD(shared->parked_bytes) <= cold_limit_bytes(shard) / 2)
         return true;
+    int64_t now_ns = io_now_ns(shard->io);
     int64_t next_ns = RELAXED_LOAD(shared->next_split_ns);
     return now_ns >= next_ns && atomic_compare_exchange_strong(&shared->next_split_ns, &next_ns,
                                                                now_ns + COLD_LEASE_MS * NS_PER_MS);
@@ -311,11 +318,8 @@ static bool cold_take_ticket(struct shard *shard, const struct cold_charge *char
     int64_t now_ns = io_now_ns(shard->io);
     if (budget->overdue_bytes > cold_limit_bytes(shard) && now_ns < budget->next_ticket_ns)
         return false;
-    if (charge->parts != NULL && !RELAXED_LOAD(charge->parts->has_begun)) {
-        if (!cold_may_begin_split(shard, now_ns))
-            return false;
+    if (charge->parts != NULL)
         RELAXED_STORE(charge->parts->has_begun, true);
-    }
     budget->next_ticket_ns = now_ns + COLD_AHEAD_PAUSE_MS * NS_PER_MS;
     budget->ticket = RELAXED_ADD(shard->server->cold_budget->asked_bytes, (int64_t)charge->bytes);
     return true;
@@ -361,7 +365,7 @@ static bool cold_enter_lane(struct shard *shard, struct cold_charge *charge) {
         charge->counts_for_client = true;
     }
     struct link *waiting = &shard->cold_budget->lanes[charge->lane].waiting;
-    bool is_granted = link_is_empty(waiting) && cold_has_room(shard, charge);
+    bool is_granted = link_is_empty(waiting) && cold_may_begin(shard, charge) && cold_has_room(shard, charge);
     if (is_granted)
         cold_grant(shard, charge);
     else
@@ -485,6 +489,20 @@ static void cold_review(struct shard *shard, int64_t now_ns) {
     }
 }
 
+/* Grants charges in order. Those that may not begin are passed, and the one with the ticket stays first. */
+static void cold_serve_lane(struct shard *shard, struct link *waiting) {
+    LINK_FOR_EACH_SAFE (struct cold_charge, charge, waiting, link) {
+        if (!cold_may_begin(shard, charge))
+            continue;
+        link_remove(&charge->link);
+        if (!cold_has_room(shard, charge)) {
+            link_insert_before(&charge->link, waiting->next);
+            return;
+        }
+        cold_grant(shard, charge);
+    }
+}
+
 void cold_budget__run(struct shard *shard) {
     struct cold_budget *budget = shard->cold_budget;
     if (!cold_budget_has_work(shard))
@@ -493,14 +511,8 @@ void cold_budget__run(struct shard *shard) {
     cold_end_leases(shard, now_ns);
     if (now_ns >= budget->next_review_ns)
         cold_review(shard, now_ns);
-    for (unsigned i = 0; i < COLD_LANE_COUNT; i++) {
-        LINK_FOR_EACH_SAFE (struct cold_charge, charge, &budget->lanes[i].waiting, link) {
-            if (!cold_has_room(shard, charge))
-                break;
-            link_remove(&charge->link);
-            cold_grant(shard, charge);
-        }
-    }
+    for (unsigned i = 0; i < COLD_LANE_COUNT; i++)
+        cold_serve_lane(shard, &budget->lanes[i].waiting);
     if (cold_budget_needs_owner(shard))
         task_add_delayed(shard, &budget->poll, now_ns + NS_PER_MS);
 }

@@ -58,7 +58,7 @@ struct cold_budget_shared {
     _Alignas(CACHE_LINE_BYTES) _Atomic int64_t asked_bytes;
     _Atomic int64_t returned_bytes;
     _Atomic int64_t parked_bytes;  /* the sum over all struct cold_parts */
-    _Atomic int64_t next_split_ns; /* see cold_may_begin_split */
+    _Atomic int64_t next_split_ns; /* see cold_may_begin */
     _Atomic int64_t overdue_bytes; /* of the charges whose lease has ended */
 };
 
