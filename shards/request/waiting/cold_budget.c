@@ -42,11 +42,12 @@ enum {
     COLD_SHARE_DIVISOR = 4,
     COLD_COMMAND_DIVISOR = 2, /* of maxmemory */
     COLD_COMMAND_BYTES_MIN = 64 << 20,
-    COLD_LEASE_MS = 10,       /* I1 */
-    COLD_AHEAD_PAUSE_MS = 2,  /* see cold_take_ticket */
-    COLD_STALL_MS = 3000,     /* I3 */
-    COLD_READ_AHEAD_MS = 100, /* I5 */
-    COLD_REVIEW_NS = 500,     /* the pause between two reviews, for each client or charge that they visit */
+    COLD_LEASE_MS = 10,        /* I1 */
+    COLD_AHEAD_PAUSE_MS = 2,   /* see cold_take_ticket */
+    COLD_SPLIT_PAUSE_MS = 100, /* see cold_may_begin */
+    COLD_STALL_MS = 3000,      /* I3 */
+    COLD_READ_AHEAD_MS = 100,  /* I5 */
+    COLD_REVIEW_NS = 500,      /* the pause between two reviews, for each client or charge that they visit */
 };
 
 /* shard_conn.cold_client. The atomic fields are hints for the owners, and publish no other data. */
@@ -298,17 +299,17 @@ static bool cold_is_behind_client(const struct shard *shard, const struct cold_c
            !key_locks_is_awaited(&shard->locks, charge->waiter);
 }
 
-/* The replies of parts cannot be charged, because the parts that they wait for need the budget. While they exceed half
- * of it, new split requests begin only now and then, which lets the shards that are behind complete the others. */
+/* The replies of parts cannot be charged, because the parts that they wait for need the budget. While they exceed
+ * its size, new split requests begin only now and then, which lets the shards that are behind complete the others. */
 static bool cold_may_begin(const struct shard *shard, const struct cold_charge *charge) {
     struct cold_budget_shared *shared = shard->server->cold_budget;
     if (charge->lane != COLD_LANE_LARGE || charge->parts == NULL || cold_has_begun(charge) ||
-        RELAXED_LOAD(shared->parked_bytes) <= cold_limit_bytes(shard) / 2)
+        RELAXED_LOAD(shared->parked_bytes) <= cold_limit_bytes(shard))
         return true;
     int64_t now_ns = io_now_ns(shard->io);
     int64_t next_ns = RELAXED_LOAD(shared->next_split_ns);
     return now_ns >= next_ns && atomic_compare_exchange_strong(&shared->next_split_ns, &next_ns,
-                                                               now_ns + COLD_LEASE_MS * NS_PER_MS);
+                                                               now_ns + COLD_SPLIT_PAUSE_MS * NS_PER_MS);
 }
 
 /* A shard with many overdue charges is ahead of the others, for whose parts of the same requests those wait. It leaves
