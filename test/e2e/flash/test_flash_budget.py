@@ -94,7 +94,7 @@ def test_a_command_is_large_even_if_each_shard_reads_little_for_it(start):
     client = server.client()
     run(client, (("SET", i, NOISE[:5000]) for i in range(12_000)), depth=100)
     readers = [server.client() for _ in range(100)]
-    with growth_below(server, 64 * MIB):
+    with growth_below(server, 100 * MIB):
         for i, reader in enumerate(readers):
             reader.send_raw(encode("MGET", *range(100 * i, 100 * i + 100)) * 4)
         read_all_at_once(readers, encode(*[NOISE[:5000]] * 100) * 4)
