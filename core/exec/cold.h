@@ -24,7 +24,7 @@ enum cold_use {
     COLD_READ,
     COLD_WRITE,  /* fails if there is no memory for a promotion */
     COLD_REPLAY, /* a command from the AOF or the primary, for which no limit applies */
-    COLD_INDEX,  /* a read of a document by a search index or a query */
+    COLD_INDEX,  /* a read outside a command (read_ahead.h) */
 };
 
 /* Calls from the engine up into the tier. */
@@ -47,9 +47,40 @@ struct cold_tier_ops {
     bool (*admit_loss)(struct cold_tier *tier);
 };
 
+struct cold_batch;
+struct read_ahead_waiter;
+struct value_pass_key;
+
+/* What read_ahead.h needs for stubs. A *batch* is the reads of one struct read_ahead. */
+struct cold_batch_ops {
+    bool (*is_ready)(struct cold_tier *tier, const struct entry *stub);
+    /* Takes a batch that is not full, or NULL. Gives it back, or a new one. NULL stays if no read is needed. */
+    struct cold_batch *(*add)(struct cold_tier *tier, struct cold_batch *batch, const struct entry *stub);
+    bool (*is_full)(const struct cold_batch *batch);
+    bool (*is_waiting)(struct cold_batch *batch);
+    void (*free)(struct cold_batch *batch);
+    void (*await)(struct cold_tier *tier, struct read_ahead_waiter *waiter);
+};
+
+struct value_pass {
+    const struct cold_pass_ops *ops;
+};
+
+/* What value_pass.h needs for stubs. A pass with `is_blocking` never waits. */
+struct cold_pass_ops {
+    bool (*is_cheaper)(struct cold_tier *tier, uint64_t count);
+    struct value_pass *(*begin)(struct engine *engine, bool is_blocking);
+    void (*end)(struct value_pass *pass);
+    bool (*step)(struct value_pass *pass, struct budget *budget, struct value_pass_key *key_out);
+    bool (*is_waiting)(const struct value_pass *pass);
+    bool (*has_covered)(const struct value_pass *pass, const struct entry *stub);
+};
+
 struct cold_tier {
     struct keyspace_tier keyspace;
     const struct cold_tier_ops *ops;
+    const struct cold_batch_ops *batches;
+    const struct cold_pass_ops *passes;
 };
 
 /* A key in its table. The functions below require that `entry` is a stub, and update it if they replace the stub. */

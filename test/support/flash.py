@@ -9,7 +9,7 @@ from support.resp import Client, Closed
 
 PARENT = Path(__file__).resolve().parents[2] / "build/flash"  # the temporary directory may be a tmpfs, which the tier refuses
 SPILL_ALL = {"flash-size": "256mb", "flash-spill-all": "yes"}
-COUNTERS = ("flash_hits", "flash_reads", "flash_blocking_reads")
+COUNTERS = ("flash_hits", "flash_reads", "flash_blocking_reads", "flash_stalling_reads")
 
 # The tests that --flash leaves out, by reason. Each pattern matches the start of `file.py::function[case]`.
 EXEMPT = {

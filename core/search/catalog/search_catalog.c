@@ -25,7 +25,6 @@
 #include "core/base/dynarray.h"
 #include "core/base/mem.h"
 #include "core/base/min_max.h"
-#include "core/exec/cold.h"
 #include "core/search/schema/search_describe.h"
 
 /* ---- handles ---- */
@@ -90,6 +89,7 @@ void search_catalog__retire(struct search_handle *handle, enum search_catalog_st
     }
     handle->state = state;
     search_scan__leave(handle);
+    read_ahead_clear(&handle->deletion_ahead);
     search_changes__settle(handle);
     link_remove(&handle->link);
     search_catalog_release(handle);
@@ -157,27 +157,34 @@ bool search_catalog__is_document(const struct entry *e) {
     return entry_type(e) == VALUE_HASH || entry_type(e) == VALUE_JSON;
 }
 
-/* If the value is on flash and cannot be read, the result has the stub, which the index counts as a failure. */
-struct search_document search_catalog__find_document(struct engine *engine, struct bytes key, uint64_t hash) {
-    struct keyspace *ks = engine_find_db(engine, 0);
-    struct entry *e = ks != NULL ? keyspace_find(ks, key, hash) : NULL;
-    bool is_cold = e != NULL && entry_is_stub(e) && search_catalog__is_document(e);
-    if (is_cold) {
-        struct cold_key cold = {engine, ks, hash, e};
-        engine->tier->ops->trim(engine->tier);
-        if (cold_prepare(&cold, COLD_INDEX) != NULL || !entry_is_stub(cold.entry) ||
-            cold_read(&cold, COLD_INDEX, &e) != NULL)
-            e = cold.entry;
-    }
-    return (struct search_document){e, exec_local_ms(engine), is_cold ? BUDGET_ALLOWANCE : 0};
+static struct entry *find_entry(const struct engine *engine, struct bytes key, uint64_t hash) {
+    const struct keyspace *ks = engine_find_db(engine, 0);
+    return ks != NULL ? keyspace_find(ks, key, hash) : NULL;
+}
+
+const struct entry *search_catalog__peek(const struct engine *engine, struct bytes key, uint64_t hash) {
+    const struct entry *e = read_ahead_is_needed(engine) ? find_entry(engine, key, hash) : NULL;
+    return e != NULL && search_catalog__is_document(e) ? e : NULL;
+}
+
+struct search_document search_catalog__find_document(struct engine *engine, struct bytes key, uint64_t hash,
+                                                     enum read_ahead_purpose purpose) {
+    struct read_ahead_value value = {.entry = find_entry(engine, key, hash)};
+    if (read_ahead_is_needed(engine) && value.entry != NULL && search_catalog__is_document(value.entry))
+        value = read_ahead_open(engine, engine_find_db(engine, 0), hash, value.entry, purpose);
+    return (struct search_document){value.entry, exec_local_ms(engine), value.work, value.is_unreadable};
 }
 
 struct search_document search_catalog_find_document(void *engine, struct bytes key) {
     struct search_document document = search_catalog__find_document(
-        engine, key, keyhash_hash(key, ((const struct engine *)engine)->hash_seed));
-    if (document.entry != NULL && (entry_is_stub(document.entry) || cold_is_lost(document.entry)))
+        engine, key, keyhash_hash(key, ((const struct engine *)engine)->hash_seed), READ_AHEAD_USE);
+    if (document.is_unreadable || (document.entry != NULL && !search_catalog__is_document(document.entry)))
         document.entry = NULL;
     return document;
+}
+
+const struct entry *search_catalog_peek(const struct engine *engine, struct bytes key) {
+    return search_catalog__peek(engine, key, keyhash_hash(key, engine->hash_seed));
 }
 
 static inline void visit_prefixes(struct search_catalog *catalog, struct bytes key, uint64_t hash,
@@ -193,7 +200,7 @@ static inline void visit_prefixes(struct search_catalog *catalog, struct bytes k
             const struct search_prefix *prefix = CONTAINER_OF(n, struct search_prefix, node);
             struct search_handle *handle = prefix->handle;
             if ((visits_pinned || handle->state == SEARCH_CATALOG_CURRENT) &&
-                (handle->scan == NULL || handle->written != NULL ||
+                (handle->scan == NULL || handle->written != NULL || handle->scan->is_unordered ||
                  keyspace_position(hash) < handle->scan->position) && /* I1 */
                 bytes_equal(handle->schema->prefixes[prefix - handle->prefixes], start))
                 visit(ctx, handle, key, hash);
@@ -239,6 +246,17 @@ enum search_catalog_state search_catalog_catch_up(struct search_handle *handle, 
     if (handle->scan != NULL)
         return SEARCH_CATALOG_SCANNING;
     return search_changes__catch_up(handle, budget) ? SEARCH_CATALOG_CURRENT : SEARCH_CATALOG_BEHIND;
+}
+
+enum search_catalog_state search_catalog_catch_up_blocking(struct search_handle *handle, struct budget *budget) {
+    handle->catalog->is_blocking = true;
+    enum search_catalog_state state = search_catalog_catch_up(handle, budget);
+    handle->catalog->is_blocking = false;
+    return state;
+}
+
+bool search_catalog_is_waiting(const struct search_handle *handle) {
+    return handle->scan != NULL ? search_scan__is_waiting(handle->scan) : search_changes__are_waiting(handle);
 }
 
 bool search_catalog_has_backlog(const struct search_catalog *catalog) {

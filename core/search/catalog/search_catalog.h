@@ -40,25 +40,34 @@ void search_catalog_note_used(struct engine *engine, uint64_t id);
 
 enum search_catalog_state {
     SEARCH_CATALOG_CURRENT,   /* the index agrees with the keys at the engine's time */
-    SEARCH_CATALOG_BEHIND,    /* the budget has ended while reading changed or expired keys */
-    SEARCH_CATALOG_SCANNING,  /* the budget has ended while scanning keys older than the index */
+    SEARCH_CATALOG_BEHIND,    /* the work has paused while reading changed or expired keys */
+    SEARCH_CATALOG_SCANNING,  /* the work has paused while scanning keys older than the index */
     SEARCH_CATALOG_NO_MEMORY, /* the scan of the older keys is paused by maxmemory */
     SEARCH_CATALOG_REPLACED,  /* final: after FT.ALTER, SWAPDB or a load; look the name up again */
     SEARCH_CATALOG_DROPPED,   /* final */
 };
 
-/* Updates the index from the keys until it agrees with them or the budget ends. No key may be lent, and no command
- * that may be rolled back may be running.
+/* Updates the index from the keys until it agrees with them, the budget ends, or search_catalog_is_waiting. No key
+ * may be lent, and no command that may be rolled back may be running.
  *
  * If the caller has a reference to the handle and gets SEARCH_CATALOG_BEHIND, clients that write to the index are
  * made to wait, so that it can catch up. Call again, or release the handle. */
 enum search_catalog_state search_catalog_catch_up(struct search_handle *handle, struct budget *budget);
+
+/* Like search_catalog_catch_up, for a caller that cannot pause. It blocks the thread instead of waiting. */
+enum search_catalog_state search_catalog_catch_up_blocking(struct search_handle *handle, struct budget *budget);
+
+/* True while the index cannot catch up, because documents are being read ahead (read_ahead.h). */
+bool search_catalog_is_waiting(const struct search_handle *handle);
 
 /* The share of the scan that is done, from 0 to 1. */
 double search_catalog_progress(const struct search_handle *handle);
 
 /* Returns what a key of database 0 holds, for search_part_options.find. `engine` is a struct engine. */
 struct search_document search_catalog_find_document(void *engine, struct bytes key);
+
+/* Returns the entry to read ahead before search_catalog_find_document, or NULL. */
+const struct entry *search_catalog_peek(const struct engine *engine, struct bytes key);
 
 /* The error of search_catalog_find: Redis 8.8's text, and the words of earlier versions that clients look for. */
 #define SEARCH_ERROR_NO_INDEX "SEARCH_INDEX_NOT_FOUND Index not found: %.*s (no such index)"
@@ -144,8 +153,8 @@ void search_catalog_note_changed(struct search_catalog *catalog, struct bytes ke
 /* Ends an attempt of a script. If its writes are not kept, SKIPINITIALSCAN goes on leaving their keys out. */
 void search_catalog_end_attempt(struct search_catalog *catalog, bool is_kept);
 
-/* Indexes the changed keys until the budget ends, except those that may be lent. An index that has not finished goes
- * last in the next call. Do not call it while a command that may be rolled back is running. */
+/* Indexes the changed keys until the budget ends, except those that may be lent or are being read ahead. An index that
+ * has not finished goes last in the next call. Do not call it while a command that may be rolled back is running. */
 void search_catalog_read_changes(struct search_catalog *catalog, struct budget *budget);
 
 /* True while there are changed keys to read, or vectors to add to a graph or remove from it. */
@@ -157,8 +166,9 @@ void search_catalog_backlog_step(struct search_catalog *catalog, struct budget *
 /* True while a scan of existing keys can continue. */
 bool search_catalog_has_scans(const struct search_catalog *catalog);
 
-/* Advances one such scan, which must exist, under the conditions of search_catalog_catch_up. */
-void search_catalog_scan_step(struct search_catalog *catalog, struct budget *budget);
+/* Advances one such scan, which must exist, under the conditions of search_catalog_catch_up. Returns false if it now
+ * waits for documents. */
+bool search_catalog_scan_step(struct search_catalog *catalog, struct budget *budget);
 
 /* True while an index from a file or a full sync is being scanned, unless that waits for memory. */
 bool search_catalog_is_rebuilding(const struct search_catalog *catalog);

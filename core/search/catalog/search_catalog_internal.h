@@ -7,6 +7,7 @@
 #include "core/base/dynarray.h"
 #include "core/base/link.h"
 #include "core/ds/hashtable.h"
+#include "core/exec/read_ahead.h"
 #include "core/search/catalog/search_catalog.h"
 
 /* The *backlog* of an index is its changed keys, and its vectors that wait to enter or leave a graph. */
@@ -44,6 +45,13 @@ struct search_scan {
     struct link members; /* the handles that it fills, by in_scan; never empty */
     struct link found;   /* the changes from its last batch of keys that are not indexed yet */
     uint64_t position;   /* the cursor of keyspace_scan */
+
+    /* For documents that are not in RAM. */
+    struct read_ahead ahead; /* those of `found` */
+    uint64_t ahead_count;    /* of all that the scan has read ahead */
+    struct value_pass *pass; /* NULL until the scan has met many of them */
+    bool is_in_pass;         /* `pass` has not ended */
+    bool is_unordered;       /* the members may have documents at or after `position` */
 };
 
 /* The changed keys of one index (search_changes.c). */
@@ -55,6 +63,7 @@ struct search_changes {
     struct search_change *reading; /* the change whose update is in progress, or NULL */
     bool is_other_next;            /* `written` and `other` are read alternately */
     struct link link;              /* in the catalog's `changed` or `stalled` */
+    struct read_ahead ahead; /* the documents of the next changes */
 
     bool is_awaited;      /* a query cannot go on until the changes have been read */
     bool holds_writers;   /* clients that write to the index must wait */
@@ -68,6 +77,7 @@ struct search_deletion {
     /* Write steps that have deleted no more than writers had added, less those that have lowered `left_least`. */
     unsigned setbacks;
     uint64_t left_before; /* the keys that were left after the previous write step */
+    uint64_t ahead_end; /* the scan's position after the keys in deletion_ahead */
     uint64_t left_least;  /* the fewest keys that were left after any write step */
 };
 
@@ -88,6 +98,7 @@ struct search_handle {
     struct search_written *written; /* the keys that the index covers; NULL: all */
     struct search_changes changes;
     struct search_deletion deletion;
+    struct read_ahead deletion_ahead; /* the documents that the deletion tests next */
     struct search_prefix {
         struct hashtable_node node;
         struct search_handle *handle;
@@ -103,6 +114,7 @@ struct search_catalog {
     struct engine *engine;
 
     /* search_catalog.c */
+    bool is_blocking; /* during search_catalog_catch_up_blocking */
     struct hashtable prefixes; /* the prefixes of all handles that are pinned or not retired */
     struct DYNARRAY(struct search_prefix_length) prefix_lengths; /* the distinct lengths of `prefixes` */
     struct link linking; /* handles with vectors that wait to enter or leave a graph */
@@ -110,7 +122,7 @@ struct search_catalog {
 
     /* search_changes.c */
     struct link changed;   /* handles that have changes to read */
-    struct link stalled;   /* handles that have only changes of lent keys */
+    struct link stalled;   /* handles that have only changes of lent keys, or wait for documents */
     struct link tentative; /* the changes by which the running attempt has ended the skipping of keys */
     struct link evicted;   /* changes of evicted keys whose documents may still take memory */
 
@@ -151,7 +163,12 @@ typedef void search_handle_visitor(void *ctx, struct search_handle *handle, stru
 void search_catalog__visit_handles(struct search_catalog *catalog, struct bytes key, uint64_t hash,
                                    search_handle_visitor *visit, void *ctx);
 
-struct search_document search_catalog__find_document(struct engine *engine, struct bytes key, uint64_t hash);
+/* Returns what a key holds, which is borrowed as by read_ahead_open. */
+struct search_document search_catalog__find_document(struct engine *engine, struct bytes key, uint64_t hash,
+                                                     enum read_ahead_purpose purpose);
+
+/* Returns the entry to read ahead before search_catalog__find_document, or NULL. */
+const struct entry *search_catalog__peek(const struct engine *engine, struct bytes key, uint64_t hash);
 
 /* The number of documents for FT.INFO. It includes those that commands have added and the index has not read yet,
  * because clients derive the names of new keys from it. It does not fall during the scan after FT.ALTER. */
@@ -183,6 +200,9 @@ struct search_change *search_changes__add(struct search_handle *handle, struct b
 /* True if the index has changes, or an update in progress. */
 bool search_changes__are_pending(const struct search_handle *handle);
 
+/* True while the documents of the next changes are being read ahead. */
+bool search_changes__are_waiting(const struct search_handle *handle);
+
 /* The part of search_catalog__settle for the changes. */
 void search_changes__settle(struct search_handle *handle);
 
@@ -191,7 +211,7 @@ void search_changes__settle(struct search_handle *handle);
 bool search_changes__catch_up(struct search_handle *handle, struct budget *budget);
 
 /* Moves the oldest change of the queue `written` to `other`, and borrows its key until the change is read. Returns
- * false if there is none. */
+ * false if there is none, or if its document is not ready. */
 bool search_changes__take_written(struct search_handle *handle, struct bytes *key_out);
 
 /* Does one step towards indexing a change that a scan has found. The change leaves the scan's list when it is
@@ -232,6 +252,9 @@ void search_scan__leave(struct search_handle *handle);
 
 /* Moves the handle's scan forward to `position`. The caller knows that the index covers none of the keys in between. */
 void search_scan__skip_to(struct search_handle *handle, uint64_t position);
+
+/* True while the scan waits for documents. */
+bool search_scan__is_waiting(const struct search_scan *scan);
 
 /* Advances the handle's scan, under the conditions of search_catalog_catch_up. Returns false if maxmemory pauses it. */
 bool search_scan__step(struct search_handle *handle, struct budget *budget);

@@ -18,13 +18,13 @@
  *
  *   I1  A change is either in the table and in one queue, or it is `reading`.
  *   I2  A handle that is not retired is in the list `changed` if it has an update in progress or a change that may
- *       be read. Otherwise it is in `stalled` if it has changes of lent keys. */
+ *       be read. Otherwise it is in `stalled` if it has changes of lent keys, or waits for documents. */
 #include "core/search/catalog/search_catalog_internal.h"
 
 #include "core/base/mem.h"
 #include "core/config/sections/memory.h"
 
-enum { COUNTED_OTHERS_MAX = 4096, VISIT_WORK = 10 };
+enum { COUNTED_OTHERS_MAX = 4096, VISIT_WORK = 10, AHEAD_CHANGES_MAX = 128 };
 
 void search_changes__init(struct search_changes *changes) {
     link_init_head(&changes->written);
@@ -44,6 +44,14 @@ static bool can_advance(const struct search_handle *handle) {
 
 bool search_changes__are_pending(const struct search_handle *handle) {
     return search_index_is_updating(handle->index) || handle->changes.table.count != 0;
+}
+
+bool search_changes__are_waiting(const struct search_handle *handle) {
+    return read_ahead_is_waiting(&handle->changes.ahead) && !handle->catalog->is_blocking;
+}
+
+static bool can_advance_now(const struct search_handle *handle) {
+    return can_advance(handle) && !search_changes__are_waiting(handle);
 }
 
 /* ---- back-pressure ---- */
@@ -79,7 +87,9 @@ void search_changes__settle(struct search_handle *handle) {
     struct search_catalog *catalog = handle->catalog;
     link_remove(&changes->link);
     if (!is_retired(handle) && search_changes__are_pending(handle)) /* I2 */
-        link_push_back(can_advance(handle) ? &catalog->changed : &catalog->stalled, &changes->link);
+        link_push_back(can_advance_now(handle) ? &catalog->changed : &catalog->stalled, &changes->link);
+    else
+        read_ahead_clear(&changes->ahead);
     if (!changes->holds_writers || !(is_retired(handle) || may_release(handle)))
         return;
     changes->holds_writers = false;
@@ -244,6 +254,40 @@ static void limit_growth(struct search_change *change, const struct entry *e, st
     search_index_limit_growth(change->handle->index, limit);
 }
 
+static const struct entry *peek_change(const struct search_change *change) {
+    return search_catalog__peek(change->handle->catalog->engine, search_change_key(change), change->node.hash);
+}
+
+static bool is_change_ready(const struct search_change *change) {
+    return read_ahead_is_ready(change->handle->catalog->engine, peek_change(change));
+}
+
+static void read_queue_ahead(struct search_handle *handle, const struct link *queue, struct budget *budget) {
+    unsigned count = 0;
+    LINK_FOR_EACH (const struct search_change, change, queue, in_queue) {
+        budget_charge(budget, SEARCH_KEY_WORK);
+        if (count++ == AHEAD_CHANGES_MAX / 2 ||
+            !read_ahead_add(&handle->changes.ahead, handle->catalog->engine, peek_change(change)))
+            return;
+    }
+}
+
+/* Returns false if the change can be read now. Otherwise the handle waits for its document, and for those of the next
+ * changes. */
+static bool await_document(const struct search_change *change, struct budget *budget) {
+    struct search_handle *handle = change->handle;
+    struct search_changes *changes = &handle->changes;
+    if (handle->catalog->is_blocking || is_change_ready(change))
+        return false;
+    if (read_ahead_is_waiting(&changes->ahead))
+        return true;
+    read_ahead_clear(&changes->ahead);
+    (void)read_ahead_add(&changes->ahead, handle->catalog->engine, peek_change(change));
+    read_queue_ahead(handle, &changes->written, budget);
+    read_queue_ahead(handle, &changes->other, budget);
+    return true;
+}
+
 /* Begins to update the index from a changed key. If the key is missing and may be lent, moves the change to the
  * queue `lent` instead. `ops` is NULL if no key can be lent. */
 static void read_change(struct search_change *change, const struct search_catalog_ops *ops,
@@ -251,7 +295,7 @@ static void read_change(struct search_change *change, const struct search_catalo
     struct search_handle *handle = change->handle;
     struct engine *engine = handle->catalog->engine;
     struct bytes key = search_change_key(change);
-    struct search_document document = search_catalog__find_document(engine, key, change->node.hash);
+    struct search_document document = search_catalog__find_document(engine, key, change->node.hash, READ_AHEAD_BORROW);
     budget_charge(budget, SEARCH_KEY_WORK + document.read_work);
     if (document.entry == NULL && ops != NULL && ops->may_be_lent(engine->ops.ctx, change->node.hash)) {
         link_remove(&change->in_queue);
@@ -297,7 +341,7 @@ static void advance(struct search_handle *handle, const struct search_catalog_op
         link_is_empty(&changes->written) || (changes->is_other_next && !link_is_empty(&changes->other));
     struct link *queue = is_other ? &changes->other : &changes->written;
     struct search_change *change = LINK_FIRST(struct search_change, queue, in_queue);
-    if (continue_paused(change, budget))
+    if (continue_paused(change, budget) || await_document(change, budget))
         return;
     changes->is_other_next = !is_other;
     read_change(change, ops, budget);
@@ -311,7 +355,7 @@ void search_catalog_read_changes(struct search_catalog *catalog, struct budget *
             link_move_all(&handle->changes.written, &handle->changes.lent);
         do
             advance(handle, catalog->engine->ops.search, budget);
-        while (can_advance(handle) && budget_has_left(budget));
+        while (can_advance_now(handle) && budget_has_left(budget));
         search_catalog__settle(handle);
     }
 }
@@ -334,7 +378,7 @@ bool search_changes__catch_up(struct search_handle *handle, struct budget *budge
     while (is_behind) {
         advance(handle, NULL, budget);
         is_behind = can_advance(handle) || add_due(handle);
-        if (!budget_has_left(budget))
+        if (!budget_has_left(budget) || search_changes__are_waiting(handle))
             break;
     }
     /* Only a query, which has a reference to the handle, calls again until the index has caught up. */
@@ -344,9 +388,10 @@ bool search_changes__catch_up(struct search_handle *handle, struct budget *budge
 }
 
 bool search_changes__take_written(struct search_handle *handle, struct bytes *key_out) {
-    struct search_change *change = LINK_POP(struct search_change, &handle->changes.written, in_queue);
-    if (change == NULL)
+    struct search_change *change = LINK_FIRST(struct search_change, &handle->changes.written, in_queue);
+    if (change == NULL || !is_change_ready(change))
         return false;
+    link_remove(&change->in_queue);
     change->is_written = false;
     link_push_back(&handle->changes.other, &change->in_queue); /* I1 */
     *key_out = search_change_key(change);
@@ -374,7 +419,7 @@ void search_changes__read_found(struct search_change *change, struct budget *bud
         link_remove(&change->in_awaited);
         return;
     }
-    if (make_room(handle, budget))
+    if (make_room(handle, budget) && !await_document(change, budget))
         read_change(change, NULL, budget);
     search_catalog__settle(handle);
 }
@@ -412,12 +457,15 @@ void search_changes__on_evicted(struct search_catalog *catalog, struct bytes key
 
 /* ---- counting and freeing ---- */
 
-/* Returns 1 if reading the change would add a document, -1 if it would remove one, and otherwise 0. */
+/* Returns 1 if reading the change would add a document, -1 if it would remove one, and otherwise 0. It does not
+ * wait for a document, but assumes that a written one is accepted and that any other stays as it is. */
 static int count_added(const struct search_change *change) {
     const struct search_handle *handle = change->handle;
     struct bytes key = search_change_key(change);
+    if (!is_change_ready(change))
+        return change->is_written && !search_index_has_key(handle->index, key, change->node.hash);
     struct search_document document =
-        search_catalog__find_document(handle->catalog->engine, key, change->node.hash);
+        search_catalog__find_document(handle->catalog->engine, key, change->node.hash, READ_AHEAD_BORROW);
     return (search_written__covers(handle, key, change->node.hash) &&
             search_index_accepts(handle->index, key, document)) -
            search_index_has_key(handle->index, key, change->node.hash);

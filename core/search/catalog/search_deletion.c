@@ -30,6 +30,7 @@ struct deletion {
     struct budget *budget;              /* of the slice; NULL in the last step, which cannot pause */
     struct DYNARRAY(struct bytes) keys; /* a batch of unscanned keys; the names point into `names` */
     struct arena names;
+    bool is_waiting; /* for documents that are being read ahead */
     bool is_stuck; /* a document has no key that could be deleted, so further steps would not end */
 };
 
@@ -53,8 +54,9 @@ static bool delete_key(const struct deletion *d, struct bytes key) {
 
 static void delete_if_accepted(const struct deletion *d, struct bytes key) {
     charge_deletion(d, BUDGET_ALLOWANCE); /* the cost of a FILTER is unknown */
-    if (search_written__covers(d->handle, key, keyhash_hash(key, d->x->engine->hash_seed)) &&
-        search_index_accepts(d->handle->index, key, search_catalog_find_document(d->x->engine, key)))
+    uint64_t hash = keyhash_hash(key, d->x->engine->hash_seed);
+    if (search_written__covers(d->handle, key, hash) &&
+        search_index_accepts(d->handle->index, key, search_catalog__find_document(d->x->engine, key, hash, READ_AHEAD_BORROW)))
         (void)delete_key(d, key);
 }
 
@@ -65,18 +67,33 @@ static void collect_key(void *ctx, struct entry *e, uint64_t hash) {
         DYNARRAY_PUSH(&d->keys, arena_copy(&d->names, entry_key(e)));
 }
 
+/* Reads ahead the documents of the batch that ends at `end`, once. Returns true while they are not there. */
+static bool await_batch(const struct deletion *d, uint64_t end) {
+    struct search_handle *handle = d->handle;
+    if (handle->deletion.ahead_end != end) {
+        handle->deletion.ahead_end = end;
+        read_ahead_clear(&handle->deletion_ahead);
+        for (size_t i = 0; i < d->keys.count; i++)
+            (void)read_ahead_add(&handle->deletion_ahead, d->x->engine, search_catalog_peek(d->x->engine, d->keys.items[i]));
+    }
+    return read_ahead_is_waiting(&handle->deletion_ahead);
+}
+
 /* Deletes the documents among a batch of keys that the index has not read. Returns the next position. */
 static uint64_t delete_unscanned(struct deletion *d, uint64_t position) {
     const struct keyspace *ks = engine_find_db(d->x->engine, 0);
     if (ks == NULL || position == KEYSPACE_POSITION_END)
         return KEYSPACE_POSITION_END;
-    position = keyspace_scan(ks, position, DELETE_SCAN_KEYS, (struct keyspace_visitor){collect_key, d});
-    for (size_t i = 0; i < d->keys.count; i++)
+    uint64_t end = keyspace_scan(ks, position, DELETE_SCAN_KEYS, (struct keyspace_visitor){collect_key, d});
+    d->is_waiting = d->budget != NULL && await_batch(d, end);
+    for (size_t i = 0; i < d->keys.count && !d->is_waiting; i++)
         delete_if_accepted(d, d->keys.items[i]);
+    if (!d->is_waiting)
+        read_ahead_clear(&d->handle->deletion_ahead);
     d->keys.count = 0;
     arena_clear(&d->names);
     charge_deletion(d, DELETE_SCAN_KEYS * SEARCH_KEY_WORK);
-    return position;
+    return d->is_waiting ? position : end;
 }
 
 static void deletion_deinit(struct deletion *d) {
@@ -116,9 +133,12 @@ static void delete_next_document(struct deletion *d) {
     d->is_stuck = key.ptr != NULL && !delete_key(d, key);
 }
 
+/* The last step cannot wait for a document, so it should have none to test that may need reading. */
 static bool is_ready_for_last_step(const struct deletion *d) {
+    bool may_read = read_ahead_is_needed(d->x->engine) &&
+                    (d->handle->scan != NULL || search_changes__are_pending(d->handle));
     return d->is_stuck || d->handle->deletion.setbacks >= SETBACKS_MAX ||
-           count_left(d->handle, 1) <= LAST_STEP_KEYS;
+           (count_left(d->handle, 1) <= LAST_STEP_KEYS && !may_read);
 }
 
 static void delete_slice(void *deletion, struct budget *budget) {
@@ -126,13 +146,15 @@ static void delete_slice(void *deletion, struct budget *budget) {
     struct search_handle *handle = d->handle;
     struct bytes key;
     d->budget = budget;
-    while (budget_has_left(budget) && !is_ready_for_last_step(d)) {
+    while (budget_has_left(budget) && !d->is_waiting && !is_ready_for_last_step(d)) {
         if (handle->scan != NULL)
             search_scan__skip_to(handle, delete_unscanned(d, handle->scan->position));
         else if (search_changes__take_written(handle, &key))
             delete_if_accepted(d, key);
         else if (search_changes__catch_up(handle, budget))
             delete_next_document(d);
+        else
+            d->is_waiting = search_changes__are_waiting(handle);
     }
 }
 
@@ -158,7 +180,7 @@ bool search_deletion__run_step(struct exec *x, struct search_handle *handle, boo
     ops->search->run_slice(ops->ctx, delete_slice, &d);
     delete_slice(&d, BUDGET_FIXED(1 + extra_work));
     bool is_ready = is_ready_for_last_step(&d);
-    if (!is_ready)
+    if (!is_ready && !d.is_waiting)
         note_progress(state, estimate_left(handle), has_writers);
     state->left_before = estimate_left(handle);
     deletion_deinit(&d);
@@ -174,7 +196,7 @@ void search_deletion__finish(struct exec *x, struct search_handle *handle) {
     const struct search_changes *changes = &handle->changes;
     struct deletion d = {.x = x, .handle = handle};
     struct bytes key;
-    bool may_be_wrong = search_changes__are_pending(handle) ||
+    bool may_be_wrong = search_index_is_updating(handle->index) ||
                         search_index_find_due(handle->index, exec_local_ms(x->engine), &key);
     /* A paused update may have a record that is not counted yet. */
     uint64_t left = search_index_info(handle->index).documents + search_index_is_updating(handle->index);
@@ -183,7 +205,7 @@ void search_deletion__finish(struct exec *x, struct search_handle *handle) {
     for (uint32_t number = 0; left != 0 && number < search_index_number_end(handle->index); number++) {
         key = search_index_key(handle->index, number);
         left -= key.ptr != NULL;
-        if (key.ptr != NULL && may_be_wrong)
+        if (key.ptr != NULL && (may_be_wrong || search_changes__find(handle, key, keyhash_hash(key, x->engine->hash_seed)) != NULL))
             delete_if_accepted(&d, key);
         else if (key.ptr != NULL)
             (void)delete_key(&d, key);

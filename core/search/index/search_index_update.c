@@ -637,7 +637,7 @@ static enum search_reading read_document(struct search_reader *reader, struct by
     if (document.entry == NULL || entry_is_expired(document.entry, document.now_ms) ||
         entry_type(document.entry) != (reader->schema->is_json ? VALUE_JSON : VALUE_HASH))
         return SEARCH_READ_FILTERED;
-    if (entry_is_stub(document.entry)) {
+    if (document.is_unreadable) {
         reader->error.len = 0;
         BUF_PUT_LIT(&reader->error, "The value cannot be read from the flash file");
         return SEARCH_READ_FAILED;

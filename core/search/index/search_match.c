@@ -460,10 +460,40 @@ ATTR_NOINLINE static bool find_candidates(struct search_match *match, struct bud
     return true;
 }
 
+void search_match_put_back(struct search_match *match, const struct search_hit *hit) {
+    if (!match->options.query->has_knn) {
+        match->batch_at--;
+        return;
+    }
+    match->put_back = (struct search_neighbor){.number = hit->number, .distance = hit->distances[match->options.query->vector_count - 1]};
+    match->has_put_back = true;
+    match->hit_count--;
+}
+
+unsigned search_match_upcoming(const struct search_match *match, const uint32_t **numbers_out) {
+    *numbers_out = match->batch + match->batch_at;
+    return match->batch_count - match->batch_at;
+}
+
+/* Returns false if the neighbour that was put back is no longer a hit. Its vector may have changed meanwhile. */
+ATTR_NOINLINE static bool repeat_neighbor(struct search_match *match, struct budget *budget, struct search_hit *hit_out) {
+    unsigned knn = match->options.query->vector_count - 1;
+    uint32_t number = match->put_back.number;
+    match->has_put_back = false;
+    match->distances[knn] = search_bitmap_has(&match->watch.changed, number)
+                                ? search_probe_distance(match->probes[knn], number, budget)
+                                : match->put_back.distance;
+    bool is_hit = !isnan(match->distances[knn]) && make_hit(match, number, budget, hit_out);
+    match->hit_count += is_hit;
+    return is_hit;
+}
+
 enum search_match_result search_match_next(struct search_match *match, struct budget *budget,
                                            struct search_hit *hit_out) {
     if (match->has_failed)
         return SEARCH_MATCH_END;
+    if (UNLIKELY(match->has_put_back) && repeat_neighbor(match, budget, hit_out))
+        return SEARCH_MATCH_HIT;
     if (match->phase != SEARCH_YIELDING && !find_candidates(match, budget))
         return SEARCH_MATCH_PAUSED;
     return match->options.query->has_knn ? next_by_distance(match, budget, hit_out)

@@ -109,6 +109,13 @@ enum search_match_result { SEARCH_MATCH_HIT, SEARCH_MATCH_PAUSED, SEARCH_MATCH_E
 enum search_match_result search_match_next(struct search_match *match, struct budget *budget,
                                            struct search_hit *hit_out);
 
+/* Takes back the hit that search_match_next has just returned. The next call returns it again if it still matches. */
+void search_match_put_back(struct search_match *match, const struct search_hit *hit);
+
+/* Borrows the numbers of documents that will probably be the next hits, until the next call of search_match_next. They
+ * may be unused by now. Returns their count, which may be 0 at any time. */
+unsigned search_match_upcoming(const struct search_match *match, const uint32_t **numbers_out);
+
 /* Replaces search_match_next to list the tags of a TAG field in byte order, whatever the query is. It reads the
  * dictionary, so there must be no key filter. The tag is borrowed until the index changes. */
 enum search_match_result search_match_next_tag(struct search_match *match, unsigned field,

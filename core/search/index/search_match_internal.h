@@ -214,6 +214,8 @@ struct search_match {
     uint64_t *knn_filter;      /* a copy of `found` as one array, for the KNN search */
     uint64_t post_filter_left; /* neighbours to test before the filter is collected; 0: not post-filtering */
     uint64_t hit_count;
+    struct search_neighbor put_back; /* with has_put_back: the next hit of a KNN query */
+    bool has_put_back;
     uint64_t read_count; /* postings read and documents tested while collecting */
     double *distances;   /* search_hit.distances */
 };

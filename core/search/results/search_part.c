@@ -9,6 +9,10 @@
  *
  * A row that waits for the third part is *pending*. The step charges its budget for that part in advance.
  *
+ * A document may not be in RAM. Before a hit needs it, the hit goes back to the matcher, and the step ends so that it
+ * can be read ahead. The documents of the matcher's next candidates are read with it: twice as many as hits have
+ * needed since the last time. So a query that needs few documents reads few in vain.
+ *
  * FT.HYBRID runs two matchers, one after the other. The score of a vector's hit is its negated distance, so that both
  * lists have the same columns and the same order.
  *
@@ -55,13 +59,17 @@ struct search_part {
     enum search_list_kind list_kind; /* the list that `match` fills */
     bool is_prepared;
     bool has_all_hits;            /* `match` has ended */
-    bool has_unreadable;          /* a document could not be read from flash, so the query fails */
+    bool has_unreadable;          /* a document could not be read, so the query fails */
     unsigned late_count;          /* of columns */
     struct search_styler *styler; /* NULL without HIGHLIGHT and SUMMARIZE */
     struct DYNARRAY(struct pending) pending;
     int64_t load_work;    /* the average work of loading a pending row, in the last step that had any */
     size_t pending_bytes; /* see PENDING_BYTES_MAX */
     double score_min;     /* a hit with a lower score cannot displace any row */
+    /* With options.is_ready: */
+    bool sorts_by_document, reads_document; /* is_beyond_limit, and any part of a row, may open the document */
+    bool lacks_document;                    /* the step has put a hit back */
+    unsigned ready_count;                   /* hits that have got their document since the last such step */
     /* The state of the current hit: */
     struct search_hit hit;
     struct search_loader loader; /* has a NULL entry until a column needs the key */
@@ -72,6 +80,21 @@ struct search_part {
 
 static bool is_late(const struct search_source *source) {
     return !source->is_early && source->kind != SEARCH_SOURCE_STAGE;
+}
+
+static bool is_from_document(const struct search_source *source) {
+    return source->kind == SEARCH_SOURCE_FIELD || source->kind == SEARCH_SOURCE_NUMBER ||
+           source->kind == SEARCH_SOURCE_EXCERPT || source->kind == SEARCH_SOURCE_CONTENT;
+}
+
+static void find_document_uses(struct search_part *part) {
+    const struct search_layout *layout = &part->rows->plan.stages[0].layout;
+    part->reads_document = part->late_count > FEW_LATE_COLUMNS; /* see add_pending */
+    for (unsigned i = 0; i < part->width; i++)
+        part->reads_document |= is_from_document(&part->sources[i]);
+    for (unsigned i = 0; part->rows->sink == 0 && i < layout->key_count; i++)
+        part->sorts_by_document |= is_from_document(&part->sources[layout->keys[i].column]);
+    part->reads_document |= part->styler != NULL;
 }
 
 struct search_part *search_part_new(const struct search_part_options *options, struct buf *why) {
@@ -93,6 +116,8 @@ struct search_part *search_part_new(const struct search_part_options *options, s
     if (part->input.styles.fields != NULL)
         part->styler = search_styler_new(&part->input, search_index_schema(options->index), part->match,
                                          &part->rows->pool);
+    if (options->is_ready != NULL)
+        find_document_uses(part);
     part->loader.bytes_max = options->limits.bytes_max;
     return part;
 }
@@ -418,6 +443,36 @@ ATTR_NOINLINE static bool add_hit(struct search_part *part, struct buf *why) {
     return true;
 }
 
+/* Returns false if the document of the current hit is ready. Otherwise puts the hit back, and the step must end. */
+ATTR_NOINLINE static bool put_back_if_unready(struct search_part *part) {
+    spend(part, FIND_WORK);
+    if (part->options.is_ready(part->options.ctx, search_index_key(part->options.index, part->hit.number))) {
+        part->ready_count++;
+        return false;
+    }
+    search_match_put_back(part->match, &part->hit);
+    part->rows->total--;
+    end_lap(part, SEARCH_PROFILE_MATCHING, UINT64_MAX); /* subtracts the hit, which will be counted again */
+    part->lacks_document = true;
+    return true;
+}
+
+/* Call it when no row is pending, because the documents that were read ahead before are given up. */
+static void read_documents_ahead(struct search_part *part, uint32_t first) {
+    const struct search_part_options *options = &part->options;
+    const uint32_t *numbers;
+    unsigned count = search_match_upcoming(part->match, &numbers);
+    count = MIN_OF(count, 2 * part->ready_count);
+    part->lacks_document = false;
+    part->ready_count = 0;
+    bool wants_more = options->read_ahead(options->ctx, search_index_key(options->index, first), true);
+    for (unsigned i = 0; i < count && wants_more; i++) {
+        struct bytes key = search_index_key(options->index, numbers[i]);
+        spend(part, FIND_WORK);
+        wants_more = key.ptr == NULL || numbers[i] == first || options->read_ahead(options->ctx, key, false);
+    }
+}
+
 static enum search_progress add_hits(struct search_part *part, struct budget *budget, struct buf *why) {
     if (!join_groups(part->rows))
         return SEARCH_PAUSED;
@@ -438,7 +493,13 @@ static enum search_progress add_hits(struct search_part *part, struct budget *bu
         if (part->batch != NULL && search_batch_add(part->batch, part->hit.number))
             continue;
         forget_document(part);
-        if (!is_beyond_limit(part) && !add_hit(part, why))
+        if (UNLIKELY(part->sorts_by_document) && put_back_if_unready(part))
+            break;
+        if (is_beyond_limit(part))
+            continue;
+        if (UNLIKELY(part->reads_document) && !part->sorts_by_document && put_back_if_unready(part))
+            break;
+        if (!add_hit(part, why))
             return SEARCH_FAILED;
     } while (budget_has_left(budget) && part->pending_bytes < PENDING_BYTES_MAX);
     return SEARCH_PAUSED;
@@ -500,10 +561,13 @@ enum search_progress search_part_step(struct search_part *part, struct budget *b
     if (part->batch != NULL)
         search_batch_flush(part->batch);
     end_lap(part, SEARCH_PROFILE_KEEPING, 0);
+    uint32_t last_number = part->hit.number;
     bool is_ok = progress != SEARCH_FAILED && load_pending(part, budget, why) && check_paths(part, why) &&
                  search_rows__check_bytes(part->rows, search_part_bytes(part), why);
     if (!is_ok)
         return SEARCH_FAILED;
+    if (part->lacks_document)
+        read_documents_ahead(part, last_number);
     part->has_all_hits |= progress == SEARCH_DONE;
     return part->has_all_hits && !is_styling(part) ? end_list(part) : SEARCH_PAUSED;
 }

@@ -36,8 +36,13 @@ struct search_part_options {
     struct search_index *index; /* borrowed until the part is freed */
     struct search_key_filter filter;
     /* Returns what an indexed key holds, without side effects such as expiry. The entry is valid until the next
-     * call or the end of the step. It is NULL if the value cannot be read from flash. */
+     * call or the end of the step. It is NULL if the value cannot be read. */
     struct search_document (*find)(void *ctx, struct bytes key);
+    /* Optional, for a caller that can pause while `find` would block. is_ready is true if `find` would not block in this
+     * step. Otherwise the step ends, and read_ahead gets the keys that are needed next, of which the first has
+     * `is_first`. It returns false if it wants no more. */
+    bool (*is_ready)(void *ctx, struct bytes key);
+    bool (*read_ahead)(void *ctx, struct bytes key, bool is_first);
     void *ctx;
     struct search_limits limits;
     struct search_clock clock; /* must outlive the rows; only FT.HYBRID and FT.PROFILE read it */

@@ -6,13 +6,13 @@
 #include "core/base/mem.h"
 #include "core/base/min_max.h"
 #include "core/config/sections/snapshots.h"
-#include "core/exec/cold.h"
+#include "core/exec/read_ahead.h"
 #include "core/handlers/generic/cmd_dump.h"
 #include "shards/cluster/migration/migrate_internal.h"
 
 #include <endian.h>
 
-enum { STEP_BYTES = 64 << 10 };
+enum { STEP_BYTES = 64 << 10, AHEAD_KEYS_MAX = 256 };
 
 /* One shard's part of a job. It travels from shard 0 to the owner of the keys, and back. */
 struct dump {
@@ -24,7 +24,10 @@ struct dump {
     struct DYNARRAY(uint64_t) hashes;            /* of all keys, for the key locks */
     struct rdb_saver saver;
     uint64_t crc;
-    struct entry *copy; /* the value that `saver` reads, if its key is cold */
+    struct entry *copy; /* the value that `saver` reads, if that is not in the table */
+    struct shard *shard; /* the owner */
+    struct read_ahead ahead;
+    struct read_ahead_waiter reader;
 };
 
 static void on_dumped(struct shard *shard, struct message *message) {
@@ -36,21 +39,50 @@ static void on_dumped(struct shard *shard, struct message *message) {
     migration__wake(shard);
 }
 
-/* Starts serializing a key. Returns false if it does not exist, has expired or cannot be read from flash. */
-static bool begin_key(struct shard *shard, struct dump *dump, struct transfer_key *key) {
-    struct keyspace *ks = engine_find_db(&shard->engine, dump->job->db);
+/* Returns the entry of a key, or NULL if it does not exist or has expired. */
+static struct entry *find_entry(const struct dump *dump, const struct transfer_key *key) {
+    const struct keyspace *ks = engine_find_db(&dump->shard->engine, dump->job->db);
     struct entry *e = ks == NULL ? NULL : keyspace_find(ks, key->name, key->node.hash);
-    key->state = TRANSFER_KEY_MISSING;
-    if (e == NULL || entry_is_expired(e, shard->engine.now_ms))
+    return e != NULL && !entry_is_expired(e, dump->shard->engine.now_ms) ? e : NULL;
+}
+
+static void on_values_read(struct read_ahead_waiter *reader) {
+    struct dump *dump = CONTAINER_OF(reader, struct dump, reader);
+    task_add(dump->shard, &dump->task);
+}
+
+/* Returns false if the next key can be serialized now. Otherwise on_values_read will be called. */
+static bool await_values(struct dump *dump) {
+    const struct engine *engine = &dump->shard->engine;
+    const struct transfer_key *next = DYNARRAY_LAST(&dump->keys);
+    if (next->payload.len != 0 || read_ahead_is_ready(engine, find_entry(dump, next)))
         return false;
-    if (entry_is_stub(e)) {
-        struct cold_key cold = {&shard->engine, ks, key->node.hash, e};
-        if (cold_read(&cold, COLD_READ, &e) != NULL)
-            key->state = TRANSFER_KEY_UNREADABLE;
-        if (e == NULL)
-            return false;
-        dump->copy = cold_take(&cold);
+    if (!read_ahead_is_waiting(&dump->ahead)) {
+        read_ahead_clear(&dump->ahead);
+        size_t end = dump->keys.count - MIN_OF(dump->keys.count, (size_t)AHEAD_KEYS_MAX);
+        for (size_t i = dump->keys.count; i > end; i--)
+            if (!read_ahead_add(&dump->ahead, engine, find_entry(dump, dump->keys.items[i - 1])))
+                break;
     }
+    dump->reader.wake = on_values_read;
+    read_ahead_await(engine, &dump->reader);
+    return true;
+}
+
+/* Starts serializing a key. Returns false if it does not exist, has expired or cannot be read. */
+static bool begin_key(struct shard *shard, struct dump *dump, struct transfer_key *key) {
+    struct entry *e = find_entry(dump, key);
+    key->state = TRANSFER_KEY_MISSING;
+    if (e == NULL)
+        return false;
+    struct read_ahead_value value = read_ahead_open(&shard->engine, engine_find_db(&shard->engine, dump->job->db),
+                                                    key->node.hash, e, READ_AHEAD_TAKE);
+    e = value.entry;
+    if (value.is_unreadable)
+        key->state = TRANSFER_KEY_UNREADABLE;
+    if (value.is_unreadable || entry_is_expired(e, shard->engine.now_ms))
+        return false;
+    dump->copy = value.is_copy ? e : NULL;
     key->state = TRANSFER_KEY_SERIALIZED;
     key->expire_ms = entry_expire_ms(e);
     key->is_blessed = entry_is_blessed(e);
@@ -91,11 +123,14 @@ static bool step_key(struct shard *shard, struct dump *dump, struct transfer_key
 static bool step(struct shard *shard, struct task *task, struct budget *budget) {
     struct dump *dump = CONTAINER_OF(task, struct dump, task);
     while (dump->keys.count != 0) {
+        if (await_values(dump))
+            return false;
         if (step_key(shard, dump, DYNARRAY_LAST(&dump->keys)))
             dump->keys.count--;
         if (!budget_spend(budget, BUDGET_ALLOWANCE))
             return true;
     }
+    read_ahead_clear(&dump->ahead);
     key_locks_leave(&shard->locks, &dump->waiter);
     dump->message.run = on_dumped;
     shard_send(shard, 0, &dump->message);
@@ -110,6 +145,7 @@ static void on_locked(struct shard *shard, struct lock_waiter *waiter) {
 
 static void on_arrival(struct shard *shard, struct message *message) {
     struct dump *dump = CONTAINER_OF(message, struct dump, message);
+    dump->shard = shard;
     key_locks_enter(&shard->locks, &dump->waiter, dump->hashes.items, (unsigned)dump->hashes.count,
                     shard->host.now_ms);
     key_locks_run_ready(shard, &shard->locks);

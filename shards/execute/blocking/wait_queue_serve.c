@@ -21,6 +21,7 @@
 #include "shards/execute/blocking/blocking.h"
 #include "shards/execute/blocking/wait_queue.h"
 #include "shards/execute/blocking/wait_queue_internal.h"
+#include "shards/execute/blocking/wait_queue_values.h"
 #include "shards/execute/command/call.h"
 #include "shards/execute/command/commit_command.h"
 #include "shards/execute/command/effect_reservation.h"
@@ -323,9 +324,9 @@ static void return_part(struct shard *shard, struct blocked_client_part *part) {
     shard_send(shard, part->client->request.to.coordinator, &part->cancel);
 }
 
-/* The locks are granted: retries the command if it is still blocked, then the clients held behind it. */
-static void lock_ready(struct shard *shard, struct lock_waiter *client) {
-    struct blocked_client_part *part = CONTAINER_OF(client, struct blocked_client_part, locked);
+/* With the locks and the values: retries the command if it is still blocked, then the clients held behind it. */
+static void retry_locked(struct shard *shard, void *ctx) {
+    struct blocked_client_part *part = ctx;
     struct blocked_client *w = part->client;
     struct request r = w->request;
     /* The retry may have queued behind the drain of CLIENT PAUSE. It is then passed to the coordinator, which postpones
@@ -348,12 +349,19 @@ static void lock_ready(struct shard *shard, struct lock_waiter *client) {
     uint64_t lsn = shard->has_lsns ? commit_end(shard, &r) : 0;
     effect_reservation_leave(shard);
     (void)effect_reservation_finish(shard, &part->reservation);
-    key_locks_leave(&shard->locks, client);
+    key_locks_leave(&shard->locks, &part->locked);
     part->is_queued = false;
     bool is_cancelled = part->is_cancelled;
     wait_queue_send_replies(shard, lsn); /* may free the client, unless the part is cancelled */
     if (is_cancelled)
         return_part(shard, part);
+}
+
+static void lock_ready(struct shard *shard, struct lock_waiter *client) {
+    struct blocked_client_part *part = CONTAINER_OF(client, struct blocked_client_part, locked);
+    if (!wait_queue_await_values(shard, &part->client->request, WAIT_QUEUE_OF_ALL,
+                                 (struct wait_queue_resumption){retry_locked, part}))
+        retry_locked(shard, part);
 }
 
 void wait_queue_serve_standalone(struct shard *shard, bool holds_locks) {

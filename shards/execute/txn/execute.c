@@ -42,6 +42,7 @@
 #include "core/config/sections/memory.h"
 #include "core/exec/lent.h"
 #include "shards/execute/blocking/wait_queue.h"
+#include "shards/execute/blocking/wait_queue_values.h"
 #include "shards/execute/command/call.h"
 #include "shards/execute/command/commit_command.h"
 #include "shards/execute/txn/lock_wait.h"
@@ -203,7 +204,7 @@ ATTR_LINK_INLINE bool execute_request(struct shard *shard, const struct request 
                                       uint64_t *lsn_out) {
     shard_assert_baton(shard);
     *lsn_out = 0;
-    if (shard->tier != NULL && UNLIKELY(tier_fetch_is_needed(shard, r)))
+    if (shard->tier != NULL && UNLIKELY(tier_fetch_is_needed(shard, r) || wait_queue_lacks_values(shard, r)))
         return execute_beside_txns(shard, r, out, true, lsn_out);
     if (UNLIKELY((r->flags & (REQUEST_SHARES_CLOCK | REQUEST_ONE_KEY | REQUEST_MAY_BLOCK)) ||
                  !key_locks_is_empty(&shard->locks)))

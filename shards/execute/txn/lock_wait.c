@@ -9,6 +9,7 @@
 #include "core/command/command.h"
 #include "core/exec/exec.h"
 #include "shards/execute/blocking/wait_queue.h"
+#include "shards/execute/blocking/wait_queue_values.h"
 #include "shards/execute/command/effect_reservation.h"
 #include "shards/execute/txn/execute.h"
 #include "shards/execute/txn/keys.h"
@@ -163,6 +164,10 @@ static bool lock_wait_take_turn(struct shard *shard, struct task *task, ATTR_UNU
     return false;
 }
 
+static void lock_wait_on_values(struct shard *shard, void *p) {
+    lock_wait_meet_condition(shard, p);
+}
+
 static void lock_wait_ready(struct shard *shard, struct key_claim *claim) {
     struct deferred *p = CONTAINER_OF(claim, struct deferred, claim);
     if (claim->waiter.use == LOCK_USE_UNORDERED) {
@@ -173,6 +178,9 @@ static void lock_wait_ready(struct shard *shard, struct key_claim *claim) {
     }
     if (p->on_locked != NULL)
         p->on_locked(shard, p);
+    if (claim->waiter.is_shard_lock && claim->waiter.passing == LOCK_PASS_NONE)
+        p->conditions += wait_queue_await_values(shard, &p->request, WAIT_QUEUE_OF_WOKEN,
+                                                 (struct wait_queue_resumption){lock_wait_on_values, p});
     if (p->conditions == 0)
         lock_wait_run(shard, p);
 }

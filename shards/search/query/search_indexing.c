@@ -242,10 +242,12 @@ static bool run_backlog(struct shard *shard, ATTR_UNUSED struct task *task, stru
     return has_backlog(shard);
 }
 
-/* task.step: the scans of different indexes take turns, with one allowance of the budget (budget.h) each. */
+/* task.step: the scans of different indexes take turns, with one allowance of the budget (budget.h) each. If one
+ * waits for documents, the task ends, and the next iteration of the event loop queues it again. */
 static bool run_scans(struct shard *shard, ATTR_UNUSED struct task *task, struct budget *budget) {
     while (has_scans(shard)) {
-        search_catalog_scan_step(shard->engine.indexes.catalog, BUDGET_FIXED(shard->engine.allowance));
+        if (!search_catalog_scan_step(shard->engine.indexes.catalog, BUDGET_FIXED(shard->engine.allowance)))
+            return false;
         if (!budget_spend(budget, BUDGET_ALLOWANCE))
             break;
     }

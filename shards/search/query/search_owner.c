@@ -29,6 +29,7 @@ enum { ABANDONED_GRACE_NS = 100 * NS_PER_MS };
 enum step_result {
     STEP_WORKED,
     STEP_INDEXED, /* the step went into the index or the scope, which is not the query's execution time */
+    STEP_WAITING, /* for documents that are being read ahead, which is not execution time either */
     STEP_ENDED,
 };
 
@@ -112,6 +113,7 @@ static enum step_result end_with(struct search_owner *owner, enum search_outcome
         search_part_free(owner->part);
     if (owner->handle != NULL)
         search_catalog_release(owner->handle);
+    read_ahead_clear(&owner->ahead);
     owner->part = NULL;
     owner->handle = NULL;
     return STEP_ENDED;
@@ -177,6 +179,23 @@ static int64_t read_clock(const void *io) {
     return io_fresh_ns(io);
 }
 
+static struct search_document find_document(void *owner, struct bytes key) {
+    return search_catalog_find_document(&((struct search_owner *)owner)->shard->engine, key);
+}
+
+static bool is_document_ready(void *owner, struct bytes key) {
+    const struct engine *engine = &((const struct search_owner *)owner)->shard->engine;
+    return read_ahead_is_ready(engine, search_catalog_peek(engine, key));
+}
+
+static bool read_document_ahead(void *ctx, struct bytes key, bool is_first) {
+    struct search_owner *owner = ctx;
+    const struct engine *engine = &owner->shard->engine;
+    if (is_first)
+        read_ahead_clear(&owner->ahead);
+    return read_ahead_add(&owner->ahead, engine, search_catalog_peek(engine, key));
+}
+
 static bool parse(struct shard *shard, struct search_owner *owner) {
     const struct search_input *input = owner->input;
     struct search_part_options options = {
@@ -185,8 +204,10 @@ static bool parse(struct shard *shard, struct search_owner *owner) {
         .argc = input->request->argc,
         .index = search_catalog_index(owner->handle),
         .filter = {accepts_all(owner) ? NULL : accepts_key, owner, slots_of(owner)},
-        .find = search_catalog_find_document,
-        .ctx = &shard->engine,
+        .find = find_document,
+        .is_ready = read_ahead_is_possible(&shard->engine) && !input->is_nested ? is_document_ready : NULL,
+        .read_ahead = read_document_ahead,
+        .ctx = owner,
         .limits = input->limits,
         .clock = {read_clock, shard->io},
         .begun_ns = input->begun_ns,
@@ -239,15 +260,16 @@ static enum step_result step_index(struct shard *shard, struct search_owner *own
     if (!input->is_nested && search_catalog_has_backlog(shard->engine.indexes.catalog) &&
         !memory_reclaim_allows_growth(shard))
         return STEP_INDEXED;
-    enum search_catalog_state state =
-        search_catalog_catch_up(owner->handle, BUDGET_FIXED(shard->engine.allowance));
+    if (read_ahead_is_waiting(&owner->ahead))
+        return STEP_WAITING;
+    enum search_catalog_state state = (input->is_nested ? search_catalog_catch_up_blocking : search_catalog_catch_up)(owner->handle, BUDGET_FIXED(shard->engine.allowance));
     if (state == SEARCH_CATALOG_CURRENT)
         return step_exempt(owner, match);
     if (state == SEARCH_CATALOG_REPLACED || state == SEARCH_CATALOG_DROPPED)
         return end_with(owner, SEARCH_OUTCOME_STALE);
     bool will_advance = state == SEARCH_CATALOG_SCANNING || (!input->is_nested && is_freeing_memory(shard));
     if (state == SEARCH_CATALOG_BEHIND || (will_advance && age_ns(shard, input) < input->wait_ns))
-        return STEP_INDEXED;
+        return !input->is_nested && search_catalog_is_waiting(owner->handle) ? STEP_WAITING : STEP_INDEXED;
     buf_printf(&owner->why, "%s (%d%% done)",
                state == SEARCH_CATALOG_SCANNING ? "LOADING The existing keys are being indexed"
                                                 : "OOM Indexing of the existing keys is paused by maxmemory",
@@ -317,21 +339,30 @@ static enum step_result step(struct shard *shard, struct search_owner *owner) {
     return end_with(owner, SEARCH_OUTCOME_FAILED);
 }
 
+static void on_documents_read(struct read_ahead_waiter *reader) {
+    struct search_owner *owner = CONTAINER_OF(reader, struct search_owner, reader);
+    task_add(owner->shard, &owner->task);
+}
+
 /* task.step. Each step has a fixed budget, so that its checks recur however long the slice is. */
 static bool run_steps(struct shard *shard, struct task *task, struct budget *budget) {
     struct search_owner *owner = CONTAINER_OF(task, struct search_owner, task);
     for (int64_t begun_ns = io_fresh_ns(shard->io), now_ns;; begun_ns = now_ns) {
         enum step_result result = step(shard, owner);
         now_ns = io_fresh_ns(shard->io);
-        if (result != STEP_INDEXED)
+        if (result != STEP_INDEXED && result != STEP_WAITING)
             owner->spent_ns += now_ns - begun_ns;
         if (result == STEP_ENDED)
             break;
-        if (budget_spend(budget, BUDGET_ALLOWANCE))
+        if (result != STEP_WAITING && budget_spend(budget, BUDGET_ALLOWANCE))
             continue;
         if (owner->on_paused != NULL)
             owner->on_paused(shard, owner);
-        return true;
+        if (result != STEP_WAITING || owner->on_ended == NULL) /* without it, false would mean the end */
+            return true;
+        owner->reader.wake = on_documents_read;
+        read_ahead_await(&shard->engine, &owner->reader);
+        return false;
     }
     if (owner->on_ended != NULL)
         owner->on_ended(shard, owner);

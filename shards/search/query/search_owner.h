@@ -3,6 +3,7 @@
 
 #include "core/base/mem.h"
 #include "core/exec/exec_query.h"
+#include "core/exec/read_ahead.h"
 #include "core/search/results/search_part.h"
 #include "shards/runtime/request.h"
 #include "shards/runtime/task.h"
@@ -73,6 +74,8 @@ struct search_owner {
     /* Private. */
     struct search_handle *handle;
     struct search_part *part;
+    struct read_ahead ahead; /* the documents that `part` needs next */
+    struct read_ahead_waiter reader; /* linked instead of `task` while documents are being read */
     bool has_key_filter; /* `part` tests each key */
     bool is_denied;      /* the result needs a key that this node's rules deny */
     size_t counted_bytes;

@@ -8,7 +8,7 @@
 #include "core/base/time_units.h"
 #include "core/config/sections/clients.h"
 #include "core/ds/glob.h"
-#include "core/exec/cold.h"
+#include "core/exec/value_pass.h"
 #include "core/handlers/cmd.h"
 #include "core/io/io_system.h"
 #include "core/value/digest.h"
@@ -29,7 +29,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 
-enum { DEBUG_TEXT_MAX = 64, DEBUG_SCAN_KEYS = 1000 };
+enum { DEBUG_TEXT_MAX = 64 };
 
 /* Returns a NUL-terminated copy, truncated to DEBUG_TEXT_MAX. */
 static const char *debug_text(struct bytes word, char text[DEBUG_TEXT_MAX]) {
@@ -79,38 +79,28 @@ struct debug_digest_result {
 };
 
 struct debug_walk {
-    struct debug_db_digest *db;
-    const struct engine *engine;
+    struct debug_db_digest *dbs;
+    int64_t now_ms;
 };
 
-static void debug_digest_visit(void *ctx, struct entry *e, uint64_t hash) {
+static bool debug_digest_visit(void *ctx, int db, const struct entry *e, const struct entry *value) {
     struct debug_walk *walk = ctx;
     struct digest one = {{0}};
-    (void)hash;
-    if (entry_is_expired(e, walk->engine->now_ms))
-        return;
+    if (entry_is_expired(e, walk->now_ms))
+        return true;
     digest_mix(&one, entry_key(e));
-    struct entry *value = entry_is_stub(e) ? cold_load(walk->engine, e) : e;
     if (value != NULL) /* an unreadable value makes the digest differ */
         entry_digest(&one, value);
-    if (value != e)
-        entry_free(value);
-    digest_xor(&walk->db->keys, bytes_of(one.of, sizeof one.of));
-    walk->db->count++;
+    digest_xor(&walk->dbs[db].keys, bytes_of(one.of, sizeof one.of));
+    walk->dbs[db].count++;
+    return true;
 }
 
-static void debug_digest_collect(struct shard *shard, const void *input, void *result) {
+static void debug_digest_collect(struct shard *shard, ATTR_UNUSED const void *input, void *result) {
     struct debug_digest_result *a = result;
-    struct engine *engine = &shard->engine;
-    (void)input;
-    a->dbs = mem_zalloc((size_t)engine->db_count * sizeof *a->dbs);
-    for (int db = 0; db < engine->db_count; db++) {
-        const struct keyspace *ks = engine_find_db(engine, db);
-        struct debug_walk walk = {&a->dbs[db], engine};
-        struct keyspace_visitor visitor = {debug_digest_visit, &walk};
-        for (uint64_t at = 0; ks && at < KEYSPACE_POSITION_END;)
-            at = keyspace_scan(ks, at, DEBUG_SCAN_KEYS, visitor);
-    }
+    a->dbs = mem_zalloc((size_t)shard->engine.db_count * sizeof *a->dbs);
+    struct debug_walk walk = {a->dbs, shard->engine.now_ms};
+    value_pass_visit_all(&shard->engine, (struct value_pass_visitor){debug_digest_visit, &walk});
 }
 
 /* For each non-empty database in order, mixes in its index and then XORs the key digests of all shards. */

@@ -7,11 +7,13 @@
 #include "core/config/sections/flash.h"
 #include "shards/runtime/cycles.h"
 #include "shards/runtime/server.h"
+#include "shards/storage/flash/tier_ahead.h"
 #include "shards/storage/flash/tier_collect.h"
 #include "shards/storage/flash/tier_decode.h"
 #include "shards/storage/flash/tier_fetch.h"
 #include "shards/storage/flash/tier_health.h"
 #include "shards/storage/flash/tier_large.h"
+#include "shards/storage/flash/tier_pass.h"
 #include "shards/storage/flash/tier_promoted.h"
 #include "shards/storage/flash/tier_read.h"
 #include "shards/storage/flash/tier_restart.h"
@@ -84,6 +86,8 @@ static void tier_init(struct shard *shard, struct tier_file *file) {
     must(shard->engine.db_end == 0);
     struct tier *tier = shard->tier = mem_zalloc_aligned(sizeof *tier, CACHE_LINE_BYTES);
     tier->cold.ops = &tier_fetch__ops;
+    tier->cold.batches = &tier_ahead__ops;
+    tier->cold.passes = &tier_pass__ops;
     tier->cold.keyspace = (struct keyspace_tier){
         .value_bytes_min = spills_all ? 0 : config_flash(config)->flash_min_value_size,
         .entry_bytes_max =
@@ -96,10 +100,12 @@ static void tier_init(struct shard *shard, struct tier_file *file) {
     tier->file = file;
     tier->poll.step = tier_poll_step;
     link_init_head(&tier->collections);
+    link_init_head(&tier->passes);
     DYNARRAY_PUSH(&tier->engines, &shard->engine);
     tier_write__init(tier);
     tier_read__init(tier);
     tier_fetch__init(tier);
+    tier_ahead__init(tier);
     tier_health__init(tier);
     shard->engine.tier = &tier->cold;
     ranking_open(shard, &tier_spill__store);
@@ -138,6 +144,7 @@ void tier_deinit(struct shard *shard) {
     tier_promoted__clear(tier);
     tier_health__deinit(tier);
     tier_fetch__deinit(tier);
+    tier_ahead__deinit(tier);
     tier_read__deinit(tier);
     tier_decode__trim(tier);
     tier_write__deinit(tier);
@@ -177,6 +184,7 @@ void tier__run_background(struct tier *tier) {
         tier->has_progress = false;
         tier_collect__wake(tier);
         tier_large__wake(tier);
+        tier_ahead__wake(tier);
         if (tier->snapshot != NULL)
             tier_snapshot__wake(tier->snapshot);
     }

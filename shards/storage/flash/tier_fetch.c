@@ -17,6 +17,7 @@
 #include "core/exec/lent.h"
 #include "shards/request/inflight/key_claim.h"
 #include "shards/request/inflight/multi_batch.h"
+#include "shards/storage/flash/tier_ahead.h"
 #include "shards/storage/flash/tier_counters.h"
 #include "shards/storage/flash/tier_health.h"
 #include "shards/storage/flash/tier_promoted.h"
@@ -347,17 +348,24 @@ static struct tier *tier_of(struct cold_tier *cold) {
     return CONTAINER_OF(cold, struct tier, cold);
 }
 
+/* A read of the value that is done, by its fetch or by a task; else NULL. */
+static const struct tier_read *value_find_read(const struct tier *tier, const struct fetched_value *value) {
+    return value->read != NULL && value->read->is_done ? value->read : tier_ahead__find(tier, value->location);
+}
+
 /* Sets value->copy, or returns the error. */
 static const struct reply_err *value_decode(struct tier *tier, struct fetched_value *value,
                                             const struct entry *stub) {
-    struct tier_read *read = value->read;
-    if (read == NULL || !read->is_done)
-        tier_read__now(read = tier_read__new(tier, value->location));
+    const struct tier_read *read = value_find_read(tier, value);
+    struct tier_read *own = NULL;
+    if (read == NULL) {
+        tier_read__now(own = tier_read__new(tier, value->location));
+        read = own;
+    }
     enum err result = tier_read__decode(read, stub, &value->copy);
     if (result == ERR_IO)
         tier_health__note_unreadable(tier, stub, read->result);
-    if (read != value->read)
-        tier_read__free(read);
+    tier_read__free(own);
     if (result != ERR_OK)
         return result == ERR_STALLED ? REPLY_ERR_FLASH_STALLED
                : result == ERR_NOMEM ? REPLY_ERR_OOM
@@ -408,8 +416,8 @@ static void ops_trim(struct cold_tier *cold) {
 
 static bool ops_note_hit(struct cold_tier *cold, const struct entry *stub, enum cold_use use) {
     const struct fetched_value *value = value_find(tier_of(cold), entry_location(stub));
-    const struct tier_read *read = value->read;
-    bool has_record = read != NULL && read->is_done && read->result == ERR_OK;
+    const struct tier_read *read = value_find_read(tier_of(cold), value);
+    bool has_record = read != NULL && read->result == ERR_OK;
     return tier_promoted__note_hit(tier_of(cold), stub, has_record ? &read->record : NULL, use,
                                    entry_bytes(value->copy));
 }

@@ -14,6 +14,7 @@
 #include "shards/storage/flash/tier_counters.h"
 #include "shards/storage/flash/tier_decode.h"
 #include "shards/storage/flash/tier_health.h"
+#include "shards/storage/flash/tier_pass.h"
 #include "shards/storage/flash/tier_write.h"
 
 enum {
@@ -163,6 +164,12 @@ static bool read_prepare(struct tier_read *read) {
     return true;
 }
 
+/* False if the shard could serve no key during a blocking read anyway. */
+static bool read_stalls_clients(const struct tier *tier) {
+    return !gate_is_loading(tier->shard->server) && tier->shard->stopped_by == NULL &&
+           !tier_pass__is_blocking(tier);
+}
+
 static void read_record_now(struct tier_read *read) {
     const struct io_file_op *op = &read->op;
     enum err result;
@@ -170,6 +177,7 @@ static void read_record_now(struct tier_read *read) {
     if (!read_prepare(read))
         return;
     read->tier->shard->engine.counters[COUNTER_flash_blocking_reads]++;
+    read->tier->shard->engine.counters[COUNTER_flash_stalling_reads] += read_stalls_clients(read->tier);
     atomic_fetch_add_explicit(&read->tier->read.blocking_edges, 1, memory_order_relaxed);
     do {
         result = failpoint_path(FAILPOINT_DIRECT_READ, "");
@@ -280,6 +288,17 @@ void tier_read__start(struct tier_read *read, enum tier_queue queue,
     /* The first queue of each pair is for small requests. */
     read->join->queue = queue >= TIER_QUEUE_SMALL_WRITES ? TIER_QUEUE_LARGE_WRITES : TIER_QUEUE_LARGE;
     join_start_pieces(read);
+}
+
+void tier_read__hurry(struct tier_read *read) {
+    must(!link_is_linked(&read->in_flight));
+    link_remove(&read->link);
+    read->on_done = NULL;
+    tier_read__now(read);
+}
+
+bool tier_read__is_buffered(const struct tier *tier, uint64_t location) {
+    return tier_write__find(tier, location) != NULL;
 }
 
 static bool read_is_due(const struct tier *tier, enum tier_queue queue) {

@@ -50,6 +50,12 @@ void tier_read__start(struct tier_read *read, enum tier_queue queue,
 /* Does a read that has not been started, and blocks the thread meanwhile. */
 void tier_read__now(struct tier_read *read);
 
+/* Like tier_read__now, for a read that has been started but not submitted. Its on_done is not called. */
+void tier_read__hurry(struct tier_read *read);
+
+/* True if the value at this location is still in the write buffers, so that tier_read__now does not block. */
+bool tier_read__is_buffered(const struct tier *tier, uint64_t location);
+
 /* Submits queued reads, as far as the limit allows. While the device is stalled, it ends all reads with ERR_STALLED
  * instead. On the shard's own thread. */
 void tier_read__submit(struct tier *tier);

@@ -12,7 +12,7 @@
 #include "core/base/slot_set.h"
 #include "shards/runtime/injected_bugs.h"
 #include "shards/storage/flash/tier_health.h"
-#include "shards/storage/flash/tier_walk.h"
+#include "shards/storage/flash/tier_pass.h"
 
 enum {
     SNAPSHOT_READS_MAX = 64, /* of kept stubs, started and not yet saved */
@@ -34,10 +34,7 @@ struct kept_stub {
 struct tier_snapshot {
     struct tier *tier;
     struct tier_snapshot_options options;
-    uint32_t generation; /* of the file, at the beginning (I1) */
-    uint32_t next_region;
-    struct tier_region *region; /* that of `walk`, pinned; else NULL */
-    struct tier_walk walk;
+    struct tier_pass pass; /* I1 */
     struct hashtable kept; /* by location */
     struct link unread, reading;
     size_t kept_bytes, reading_count, reading_bytes;
@@ -93,26 +90,19 @@ struct tier_snapshot *tier_snapshot_begin(struct shard *shard, const struct tier
         return NULL;
     must(tier->snapshot == NULL);
     struct tier_snapshot *s = tier->snapshot = mem_alloc(sizeof *s);
-    *s = (struct tier_snapshot){
-        .tier = tier, .options = *options, .generation = atomic_load(&tier->file->generation)};
+    *s = (struct tier_snapshot){.tier = tier, .options = *options};
+    tier_pass__begin(&s->pass, tier);
     if (options->slots != NULL && slot_set_count(options->slots) < SNAPSHOT_WALK_SLOTS_MIN)
-        s->next_region = tier->file->region_count;
+        tier_pass__end(&s->pass);
     hashtable_init(&s->kept);
     link_init_head(&s->unread);
     link_init_head(&s->reading);
     return s;
 }
 
-static void snapshot_leave_region(struct tier_snapshot *s) {
-    tier_walk__end(&s->walk);
-    tier_file_release(s->tier->file, s->region, TIER_PIN);
-    s->region = NULL;
-}
-
 enum err tier_snapshot_end(struct tier_snapshot *s) {
     enum err fault = s->fault;
-    if (s->region != NULL)
-        snapshot_leave_region(s);
+    tier_pass__end(&s->pass);
     link_move_all(&s->unread, &s->reading);
     LINK_FOR_EACH_SAFE (struct kept_stub, kept, &s->unread, link)
         kept_free(s, kept);
@@ -146,7 +136,7 @@ static bool snapshot_try_save(struct tier_snapshot *s, const struct tier_walk *w
     enum rdb_loaded result;
     struct entry *value = tier_record_decode(&walk->record, stub, &s->tier->shard->engine, &result);
     if (value != NULL)
-        snapshot_save(s, db, value, walk == &s->walk, budget);
+        snapshot_save(s, db, value, walk == &s->pass.walk, budget);
     return value != NULL;
 }
 
@@ -174,31 +164,6 @@ void tier_snapshot__offer(struct tier_snapshot *s, const struct tier_walk *walk,
             keyspace_snapshot_mark_saved(ks, stub);
         return;
     } while ((db = tier_file_next_db(s->tier->file, db)) != walk->record.db);
-}
-
-/* Begins to walk the next region, if that may hold records that the snapshot needs. */
-static void snapshot_try_next_region(struct tier_snapshot *s) {
-    struct tier_region *region = &s->tier->file->regions[s->next_region++];
-    struct shard_set holders = tier_file_holders(region);
-    if (!shard_set_has(&holders, s->tier->shard->index) ||
-        (int32_t)(atomic_load(&region->generation) - s->generation) > 0 ||
-        !tier_file_try_pin(region)) /* I1 */
-        return;
-    s->region = region;
-    tier_walk__begin(&s->walk, s->tier, region);
-}
-
-static enum tier_snapshot_state snapshot_walk_step(struct tier_snapshot *s, struct budget *budget) {
-    switch (tier_walk__peek(&s->walk)) {
-    case TIER_WALK_WAIT: return TIER_SNAPSHOT_WAITING;
-    case TIER_WALK_END: snapshot_leave_region(s); break;
-    case TIER_WALK_RECORD:
-        budget_charge(budget, (int64_t)s->walk.record.whole.len / SNAPSHOT_WORK_PER_BYTE);
-        tier_snapshot__offer(s, &s->walk, budget);
-        tier_walk__advance(&s->walk);
-        break;
-    }
-    return TIER_SNAPSHOT_WORKING;
 }
 
 /* ---- kept stubs, one by one ---- */
@@ -255,11 +220,14 @@ static enum tier_snapshot_state snapshot_kept_step(struct tier_snapshot *s, stru
 }
 
 enum tier_snapshot_state tier_snapshot_step(struct tier_snapshot *s, struct budget *budget) {
-    budget_charge(budget, SNAPSHOT_LOOKUP_WORK);
-    if (s->region != NULL)
-        return snapshot_walk_step(s, budget);
-    if (s->next_region == s->tier->file->region_count)
-        return snapshot_kept_step(s, budget);
-    snapshot_try_next_region(s);
+    switch (tier_pass__peek(&s->pass, budget)) {
+    case TIER_PASS_WAIT: return TIER_SNAPSHOT_WAITING;
+    case TIER_PASS_END: return snapshot_kept_step(s, budget);
+    case TIER_PASS_AGAIN: break;
+    case TIER_PASS_RECORD:
+        tier_snapshot__offer(s, &s->pass.walk, budget);
+        tier_walk__advance(&s->pass.walk);
+        break;
+    }
     return TIER_SNAPSHOT_WORKING;
 }

@@ -51,7 +51,7 @@ struct tier {
     _Atomic int64_t published_bytes; /* this shard's part of file->live_bytes */
     bool is_paused;                  /* nothing spills or is collected */
     bool is_stalled;                 /* the oldest operation has taken longer than disk-stall-timeout */
-    bool has_progress; /* a collection or snapshot that waits for the disk may be able to go on */
+    bool has_progress; /* a task that waits for the disk may be able to go on */
     struct task poll;  /* a delayed task that only ends the shard's sleep */
 
     struct { /* tier_write.c */
@@ -86,6 +86,12 @@ struct tier {
         struct link held;      /* fetches of writes that have read everything, and wait for memory */
         struct link oversized; /* fetches above the free amount; only the first one reads */
     } fetch;
+
+    struct {                      /* tier_ahead.c */
+        struct hashtable records; /* by location */
+        size_t bytes;             /* of `records` */
+        struct link waiters;      /* struct read_ahead_waiter */
+    } ahead;
 
     struct { /* tier_spill.c */
         struct tier_encoder encoder;
@@ -135,6 +141,7 @@ struct tier {
         int64_t first_ms, last_ms; /* the samples that have seen the same blocking read */
     } sample;
 
+    struct link passes; /* each value_pass of this shard, oldest first (tier_pass.c) */
     struct link collections;        /* those that are on this shard now (tier_collect.c) */
     struct tier_snapshot *snapshot; /* NULL unless a snapshot needs cold values */
 };

@@ -6,7 +6,7 @@
 
 #include "core/base/min_max.h"
 #include "core/config/sections/snapshots.h"
-#include "core/exec/cold.h"
+#include "core/exec/value_pass.h"
 #include "core/handlers/generic/cmd_dump.h"
 #include "core/search/catalog/search_persist.h"
 #include "persist/rdb/snapshot_writer.h"
@@ -107,23 +107,22 @@ static void write_value(struct engine_writer *w, const struct entry *e) {
     }
 }
 
-static void write_entry(struct engine_writer *w, struct entry *e) {
-    if (w->writer.fault != ERR_OK)
-        return;
-    struct entry *value = entry_is_stub(e) && !w->file->keeps_stubs ? cold_load(w->engine, e) : e;
+/* value_pass_visitor: the values that are not in RAM follow those of all databases. */
+static bool write_cold(void *ctx, int db, ATTR_UNUSED const struct entry *e, const struct entry *value) {
+    struct engine_writer *w = ctx;
+    w->db = db;
     if (value != NULL)
         write_value(w, value);
     else
         w->writer.fault = ERR_FLASH;
-    if (value != e)
-        entry_free(value);
+    return w->writer.fault == ERR_OK;
 }
 
 /* Writes the oldest entry of the ring, and puts `next`, which may be NULL, in its place. */
 static void write_oldest(struct engine_writer *w, struct entry *next) {
     struct entry **slot = &w->ahead[w->ahead_at++ % WRITE_AHEAD_KEYS];
-    if (*slot != NULL)
-        write_entry(w, *slot);
+    if (*slot != NULL && w->writer.fault == ERR_OK && (w->file->keeps_stubs || !entry_is_stub(*slot)))
+        write_value(w, *slot);
     *slot = next;
 }
 
@@ -162,6 +161,8 @@ enum err rdb_write_engine(struct rdb_write_file *file, struct engine *engine, en
     snapshot_writer_init(&w.writer, &options);
     for (w.db = 0; w.db < engine->db_count && w.writer.fault == ERR_OK; w.db++)
         write_db(&w);
+    if (w.writer.fault == ERR_OK && !file->keeps_stubs)
+        value_pass_visit_cold(engine, (struct value_pass_visitor){write_cold, &w});
     if (w.writer.fault == ERR_OK) {
         snapshot_writer_finish(&w.writer);
         snapshot_writer_submit(&w.writer, NULL, file->fd);

@@ -1,0 +1,121 @@
+/* wait_queue_values.c: follows the blocked moves from a request's keys to their destinations, and from those on.
+ *
+ * The search is limited, because it runs for each push. A move that it does not reach reads its destination itself,
+ * and blocks the thread meanwhile. */
+#include "shards/execute/blocking/wait_queue_values.h"
+
+#include "core/base/keyhash.h"
+#include "core/base/mem.h"
+#include "core/exec/read_ahead.h"
+#include "shards/execute/blocking/blocked_client.h"
+#include "shards/execute/blocking/wait_queue.h"
+#include "shards/execute/blocking/wait_queue_internal.h"
+#include "shards/request/inflight/multi_batch.h"
+#include "shards/runtime/server.h"
+
+enum { VALUES_MOVES_MIN = 16 }; /* the moves that are followed, besides one for each argument of the request */
+
+struct values_wait {
+    struct task task;
+    struct read_ahead ahead;
+    struct read_ahead_waiter reader;
+    struct shard *shard;
+    const struct request *request;
+    enum wait_queue_needs needs;
+    struct wait_queue_resumption then;
+};
+
+/* Appends the other keys of the first moves that wait for `source`. Lowers *moves_left by their number. */
+static void values_add_moves(const struct shard *shard, struct key_ref source, struct key_list *keys,
+                             size_t *moves_left) {
+    uint64_t hash = keyhash_in_db(keyhash_hash(source.name, shard->engine.hash_seed), source.db);
+    struct hashtable_node *node = hashtable_find(&shard->wait_queue->keys, hash);
+    const struct wait_queue_key *key = node != NULL ? CONTAINER_OF(node, struct wait_queue_key, node) : NULL;
+    if (key == NULL || key->move_count == 0)
+        return;
+    LINK_FOR_EACH (const struct wait_queue_entry, entry, &key->entries, link) {
+        const struct request *r = &entry->part->client->request;
+        if (*moves_left == 0)
+            return;
+        --*moves_left;
+        if (entry->part->client->is_any_key || entry->part->client->mode == BLOCKED_CLIENT_TXN)
+            continue;
+        unsigned kept = keys->count;
+        key_list_add_command(keys, shard->server, r->command, r->argc, r->argv, r->db);
+        for (unsigned i = kept; i < keys->count; i++)
+            if (!bytes_equal(keys->items[i].name, source.name))
+                keys->items[kept++] = keys->items[i];
+        keys->count = kept;
+    }
+}
+
+/* Returns true if a value is not ready. With `ahead`, starts to read all such values. */
+static bool values_search(struct shard *shard, const struct request *r, enum wait_queue_needs needs,
+                          struct read_ahead *ahead) {
+    const struct engine *engine = &shard->engine;
+    struct key_list keys = {0};
+    if (r->multi == NULL)
+        key_list_add_command(&keys, shard->server, r->command, r->argc, r->argv, r->db);
+    for (unsigned i = 0; r->multi != NULL && i < r->multi->keys.count; i++)
+        key_list_add(&keys, shard->server, r->multi->keys.items[i].name, r->multi->keys.items[i].db);
+    unsigned first = needs == WAIT_QUEUE_OF_ALL ? 0 : keys.count;
+    size_t moves_left = VALUES_MOVES_MIN + (size_t)r->argc + keys.count;
+    bool is_lacking = false;
+    for (unsigned i = 0; i < keys.count; i++) {
+        struct key_ref key = keys.items[i];
+        const struct keyspace *ks = i >= first && key.needs_value ? engine_find_db(engine, key.db) : NULL;
+        const struct entry *e =
+            ks != NULL ? keyspace_find(ks, key.name, keyhash_hash(key.name, engine->hash_seed)) : NULL;
+        bool is_ready = read_ahead_is_ready(engine, e);
+        is_lacking |= !is_ready;
+        if (!is_ready && ahead != NULL)
+            (void)read_ahead_add(ahead, engine, e);
+        values_add_moves(shard, key, &keys, &moves_left);
+    }
+    key_list_deinit(&keys);
+    return is_lacking;
+}
+
+static bool values_may_lack(const struct shard *shard, const struct request *r) {
+    return shard->wait_queue->keys.count != 0 && read_ahead_is_needed(&shard->engine) && request_may_write(r);
+}
+
+ATTR_LINK_INLINE bool wait_queue_lacks_values(struct shard *shard, const struct request *r) {
+    return values_may_lack(shard, r) && values_search(shard, r, WAIT_QUEUE_OF_WOKEN, NULL);
+}
+
+static void values_on_read(struct read_ahead_waiter *reader) {
+    struct values_wait *wait = CONTAINER_OF(reader, struct values_wait, reader);
+    task_add(wait->shard, &wait->task);
+}
+
+/* Searches again after each wait, because a value may have moved on the device. That ends when `ahead` is full. */
+static bool values_step(struct shard *shard, struct task *task, ATTR_UNUSED struct budget *budget) {
+    struct values_wait *wait = CONTAINER_OF(task, struct values_wait, task);
+    if (!read_ahead_is_waiting(&wait->ahead))
+        (void)values_search(shard, wait->request, wait->needs, &wait->ahead);
+    if (read_ahead_is_waiting(&wait->ahead)) {
+        read_ahead_await(&shard->engine, &wait->reader);
+        return false;
+    }
+    wait->then.resume(shard, wait->then.ctx);
+    read_ahead_clear(&wait->ahead);
+    mem_free(wait);
+    key_locks_run_ready(shard, &shard->locks);
+    return false;
+}
+
+bool wait_queue_await_values(struct shard *shard, const struct request *r, enum wait_queue_needs needs,
+                             struct wait_queue_resumption then) {
+    if (LIKELY(!values_may_lack(shard, r)) || !values_search(shard, r, needs, NULL))
+        return false;
+    struct values_wait *wait = mem_alloc_uncounted(sizeof *wait);
+    *wait = (struct values_wait){.task = {.step = values_step, .task_class = TASK_CLASS_COMMAND},
+                                 .reader.wake = values_on_read,
+                                 .shard = shard,
+                                 .request = r,
+                                 .needs = needs,
+                                 .then = then};
+    task_add(shard, &wait->task);
+    return true;
+}

@@ -1,0 +1,120 @@
+/* tier_ahead.c: a table of the records that are read ahead, by location.
+ *
+ * Each task has a *batch* of references into the table, so tasks that need the same record share one read. The engine
+ * decodes a record only when it opens the key (tier_fetch.c). If a collection moves the record first, the read is
+ * wasted, and the task reads ahead again.
+ *
+ *   I1  Beyond AHEAD_BYTES_MAX on a shard, a batch gets only its first record. So no task waits for another.
+ *   I2  A record is in the table while some batch refers to it. Its read pins the location. */
+#include "shards/storage/flash/tier_ahead.h"
+
+#include "core/base/mem.h"
+#include "core/exec/read_ahead.h"
+#include "shards/storage/flash/tier_pass.h"
+
+enum { AHEAD_BATCH_MAX = 128, AHEAD_BYTES_MAX = 1 << 20 };
+
+struct ahead_record {
+    struct hashtable_node node;
+    struct tier_read *read;
+    unsigned references;
+};
+
+struct cold_batch {
+    struct tier *tier;
+    unsigned count;
+    unsigned done_count; /* the first records, whose reads are known to be done */
+    struct ahead_record *records[AHEAD_BATCH_MAX];
+};
+
+void tier_ahead__init(struct tier *tier) {
+    hashtable_init(&tier->ahead.records);
+    link_init_head(&tier->ahead.waiters);
+}
+
+void tier_ahead__deinit(struct tier *tier) {
+    dcheck(tier->ahead.records.count == 0); /* I2 */
+    hashtable_deinit(&tier->ahead.records);
+}
+
+static struct ahead_record *ahead_find(const struct tier *tier, uint64_t location) {
+    struct hashtable_node *node = hashtable_find(&tier->ahead.records, tier_location_hash(location));
+    return node != NULL ? CONTAINER_OF(node, struct ahead_record, node) : NULL;
+}
+
+const struct tier_read *tier_ahead__find(const struct tier *tier, uint64_t location) {
+    const struct ahead_record *record = ahead_find(tier, location);
+    return record != NULL && record->read->is_done ? record->read : tier_pass__find(tier, location);
+}
+
+void tier_ahead__wake(struct tier *tier) {
+    LINK_POP_EACH (struct read_ahead_waiter, waiter, &tier->ahead.waiters, link)
+        waiter->wake(waiter);
+}
+
+/* ---- cold_batch_ops ---- */
+
+static bool batches_is_ready(struct cold_tier *cold, const struct entry *stub) {
+    const struct tier *tier = CONTAINER_OF(cold, struct tier, cold);
+    return tier_ahead__find(tier, entry_location(stub)) != NULL || tier_read__is_buffered(tier, entry_location(stub));
+}
+
+static void ahead_on_read(struct tier *tier, ATTR_UNUSED void *ctx) {
+    tier->has_progress = true;
+}
+
+static struct cold_batch *batches_add(struct cold_tier *cold, struct cold_batch *batch, const struct entry *stub) {
+    struct tier *tier = CONTAINER_OF(cold, struct tier, cold);
+    uint64_t location = entry_location(stub);
+    if (tier_read__is_buffered(tier, location))
+        return batch;
+    struct ahead_record *record = ahead_find(tier, location);
+    if (record == NULL) {
+        record = mem_alloc_uncounted(sizeof *record);
+        *record = (struct ahead_record){.node.hash = tier_location_hash(location),
+                                        .read = tier_read__new(tier, location)};
+        hashtable_add(&tier->ahead.records, &record->node);
+        tier->ahead.bytes += tier_location_bytes(location);
+        tier_read__start(record->read, TIER_QUEUE_LARGE, ahead_on_read, NULL);
+    }
+    if (batch == NULL) {
+        batch = mem_zalloc_uncounted(sizeof *batch);
+        batch->tier = tier;
+    }
+    must(batch->count < AHEAD_BATCH_MAX);
+    record->references++;
+    batch->records[batch->count++] = record;
+    return batch;
+}
+
+static bool batches_is_full(const struct cold_batch *batch) {
+    return batch->count == AHEAD_BATCH_MAX || batch->tier->ahead.bytes >= AHEAD_BYTES_MAX; /* I1 */
+}
+
+static bool batches_is_waiting(struct cold_batch *batch) {
+    while (batch->done_count < batch->count && batch->records[batch->done_count]->read->is_done)
+        batch->done_count++;
+    return batch->done_count < batch->count;
+}
+
+static void batches_free(struct cold_batch *batch) {
+    struct tier *tier = batch->tier;
+    tier->has_progress |= batches_is_waiting(batch); /* a task may be waiting for these reads */
+    for (unsigned i = 0; i < batch->count; i++) {
+        struct ahead_record *record = batch->records[i];
+        if (--record->references != 0) /* I2 */
+            continue;
+        tier->ahead.bytes -= tier_location_bytes(record->read->location);
+        tier_read__free(record->read);
+        hashtable_remove(&tier->ahead.records, &record->node);
+        mem_free(record);
+    }
+    mem_free(batch);
+}
+
+static void batches_await(struct cold_tier *cold, struct read_ahead_waiter *waiter) {
+    link_push_back(&CONTAINER_OF(cold, struct tier, cold)->ahead.waiters, &waiter->link);
+}
+
+const struct cold_batch_ops tier_ahead__ops = {batches_is_ready,   batches_add,  batches_is_full,
+                                               batches_is_waiting, batches_free, batches_await};
