@@ -63,8 +63,11 @@ def new_directory():
 
 
 def add_to_totals(port):
-    """Ignores a server that its test has left stopped, busy or behind a password."""
+    """Fails if the server has waited for the device while it served clients. Ignores a server that its test has left
+    stopped, busy or behind a password."""
     with contextlib.suppress(OSError, Closed), Client(port, timeout=1) as client:
         if isinstance(text := client("INFO", "flash"), bytes):
             fields = (line.partition(":") for line in text.decode().splitlines())
-            totals.update({name: int(value) for name, _, value in fields if name in COUNTERS})
+            counts = {name: int(value) for name, _, value in fields if name in COUNTERS}
+            totals.update(counts)
+            assert not counts.get("flash_stalling_reads"), f"a shard has blocked on the flash device while it served clients: {counts}"
