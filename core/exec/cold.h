@@ -54,7 +54,7 @@ struct value_pass_key;
 /* What read_ahead.h needs for stubs. A *batch* is the reads of one struct read_ahead. */
 struct cold_batch_ops {
     bool (*is_ready)(struct cold_tier *tier, const struct entry *stub);
-    /* Takes a batch that is not full, or NULL. Gives it back, or a new one. NULL stays if no read is needed. */
+    /* Takes a batch that is not full, or NULL. Gives it back, or a new one. */
     struct cold_batch *(*add)(struct cold_tier *tier, struct cold_batch *batch, const struct entry *stub);
     bool (*is_full)(const struct cold_batch *batch);
     bool (*is_waiting)(struct cold_batch *batch);
@@ -72,6 +72,7 @@ struct cold_pass_ops {
     struct value_pass *(*begin)(struct engine *engine, bool is_blocking);
     void (*end)(struct value_pass *pass);
     bool (*step)(struct value_pass *pass, struct budget *budget, struct value_pass_key *key_out);
+    void (*pause)(struct value_pass *pass);
     bool (*is_waiting)(const struct value_pass *pass);
     bool (*has_covered)(const struct value_pass *pass, const struct entry *stub);
 };

@@ -446,6 +446,12 @@ static inline int64_t exec_now_ms(const struct exec *x) {
     return x->engine->now_ms;
 }
 
+/* True if the engine has each key of the server, with its value, at any time. Otherwise requests may wait for keys, or
+ * be retried with more of them. */
+static inline bool engine_has_all_keys(const struct engine *engine) {
+    return engine->shard_count == 1 && engine->tier == NULL;
+}
+
 /* The Unix time in milliseconds, for uses where the shards of a transaction need not agree on it: timeouts, idle times,
  * and testing whether a stored key or field has expired. */
 static inline int64_t exec_local_ms(const struct engine *engine) {

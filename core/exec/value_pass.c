@@ -23,6 +23,10 @@ bool value_pass_step(struct value_pass *pass, struct budget *budget, struct valu
     return pass->ops->step(pass, budget, key_out);
 }
 
+void value_pass_pause(struct value_pass *pass) {
+    pass->ops->pause(pass);
+}
+
 bool value_pass_is_waiting(const struct value_pass *pass) {
     return pass->ops->is_waiting(pass);
 }

@@ -30,6 +30,9 @@ struct value_pass_key {
  * key that it outputs is ready (read_ahead.h) until the next step. No key may be lent. */
 bool value_pass_step(struct value_pass *pass, struct budget *budget, struct value_pass_key *key_out);
 
+/* Frees the buffer of a pass that will not go on soon. The key of its last step is then no longer ready. */
+void value_pass_pause(struct value_pass *pass);
+
 /* True while the pass waits for the device. An iteration of the event loop follows. */
 bool value_pass_is_waiting(const struct value_pass *pass);
 

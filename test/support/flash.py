@@ -18,8 +18,12 @@ EXEMPT = {
         "test_hash_shared_names.py::test_names_are_shared",
         "test_hash_shared_names.py::test_invented_names_are_accounted_and_freed",
     ),
+    "measures used_memory, which includes the buffers of reads": (
+        "test_search_catalog.py::test_the_scan_waits_for_memory",
+    ),
     "expects eviction or OOM at maxmemory, where the tier makes room instead": (
         "test_quick_remedies.py::test_a_full_server_runs_scripts_once_it_has_room",
+        "test_search_model.py::test_evicted_keys_leave_the_results",
         "test_blocking.py::test_maxmemory_is_rechecked_when_a_move_unblocks",
         "test_cache_restart.py::test_allkeys_auto_keeps_its_hot_keys",
         "test_client_tracking.py::test_eviction_invalidations_precede_the_reply",
@@ -35,6 +39,9 @@ EXEMPT = {
     ),
     "reads beside a busy script, when a request that would wait gets BUSY (in Redis, every request does)": (
         "test_busy_script.py::test_writes_concurrent_with_a_busy_script_survive_a_crash",
+    ),
+    "forces FT.DROPINDEX to delete the rest in one step, which cannot wait for documents": (
+        "test_search_deletion.py::test_writers_that_outrun_the_scan",
     ),
     "needs 300 reads of one key to end within a tick of 2 ms": (
         "test_moving_clients.py::test_a_client_keeps_its_state",

@@ -180,7 +180,7 @@ bool search_deletion__run_step(struct exec *x, struct search_handle *handle, boo
     ops->search->run_slice(ops->ctx, delete_slice, &d);
     delete_slice(&d, BUDGET_FIXED(1 + extra_work));
     bool is_ready = is_ready_for_last_step(&d);
-    if (!is_ready && !d.is_waiting)
+    if (!is_ready)
         note_progress(state, estimate_left(handle), has_writers);
     state->left_before = estimate_left(handle);
     deletion_deinit(&d);

@@ -17,7 +17,7 @@
 
 enum {
     BATCH_KEYS = 4, /* keys that a scan takes between two checks of maxmemory */
-    SAMPLE_DOCUMENTS = 256, /* read ahead before the scan estimates how many more there are */
+    SAMPLE_WORK = 100, /* the scan reads an allowance of documents ahead before it estimates their number */
 };
 
 static struct search_handle *first_member(const struct search_scan *scan) {
@@ -131,7 +131,7 @@ static void take_from_pass(struct search_catalog *catalog, struct search_scan *s
 }
 
 static bool wants_pass(const struct search_catalog *catalog, const struct search_scan *scan) {
-    if (scan->pass != NULL || scan->ahead_count < SAMPLE_DOCUMENTS)
+    if (scan->pass != NULL || (int64_t)scan->ahead_count * SAMPLE_WORK < catalog->engine->allowance)
         return false;
     double left = (double)(KEYSPACE_POSITION_END - scan->position) / ((double)scan->position + 1);
     return value_pass_is_cheaper(catalog->engine, (uint64_t)MIN_OF((double)scan->ahead_count * left, 0x1p62));
@@ -165,6 +165,13 @@ bool search_scan__is_waiting(const struct search_scan *scan) {
     return read_ahead_is_waiting(&scan->ahead) || search_changes__are_waiting(next->handle);
 }
 
+/* Frees what a scan that waits for memory does not need. Returns false. */
+static bool pause_scan(struct search_scan *scan) {
+    if (scan->pass != NULL)
+        value_pass_pause(scan->pass);
+    return false;
+}
+
 bool search_scan__step(struct search_handle *handle, struct budget *budget) {
     struct search_scan *scan = handle->scan;
     const struct engine_ops *ops = &handle->catalog->engine->ops;
@@ -180,7 +187,7 @@ bool search_scan__step(struct search_handle *handle, struct budget *budget) {
         else if (ops->search == NULL || ops->search->may_scan(ops->ctx, handle->is_loaded))
             take_keys(handle->catalog, scan, budget);
         else
-            return false;
+            return pause_scan(scan);
     } while (budget_has_left(budget));
     if (scan->position != KEYSPACE_POSITION_END || !link_is_empty(&scan->found))
         return true;

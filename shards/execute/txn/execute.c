@@ -42,7 +42,6 @@
 #include "core/config/sections/memory.h"
 #include "core/exec/lent.h"
 #include "shards/execute/blocking/wait_queue.h"
-#include "shards/execute/blocking/wait_queue_values.h"
 #include "shards/execute/command/call.h"
 #include "shards/execute/command/commit_command.h"
 #include "shards/execute/txn/lock_wait.h"
@@ -56,7 +55,7 @@
 #include "shards/request/stats/stats.h"
 #include "shards/runtime/server.h"
 #include "shards/runtime/shard.h"
-#include "shards/storage/flash/tier_fetch.h"
+#include "shards/execute/txn/keys.h"
 #include "shards/storage/memory/eviction.h"
 
 enum { EXECUTE_HASHES = 64 };
@@ -204,7 +203,7 @@ ATTR_LINK_INLINE bool execute_request(struct shard *shard, const struct request 
                                       uint64_t *lsn_out) {
     shard_assert_baton(shard);
     *lsn_out = 0;
-    if (shard->tier != NULL && UNLIKELY(tier_fetch_is_needed(shard, r) || wait_queue_lacks_values(shard, r)))
+    if (keys_need_fetch(shard, r))
         return execute_beside_txns(shard, r, out, true, lsn_out);
     if (UNLIKELY((r->flags & (REQUEST_SHARES_CLOCK | REQUEST_ONE_KEY | REQUEST_MAY_BLOCK)) ||
                  !key_locks_is_empty(&shard->locks)))

@@ -1,8 +1,17 @@
 /* keys.c: locks, then fetches. */
 #include "shards/execute/txn/keys.h"
 
+#include "shards/execute/blocking/wait_queue_values.h"
 #include "shards/runtime/shard.h"
 #include "shards/storage/flash/tier_fetch.h"
+
+ATTR_LINK_INLINE bool keys_need_fetch(struct shard *shard, const struct request *r) {
+    return shard->tier != NULL && UNLIKELY(tier_fetch_is_needed(shard, r) || wait_queue_lacks_values(shard, r));
+}
+
+ATTR_LINK_INLINE bool keys_would_block(const struct shard *shard, int db, struct bytes name) {
+    return UNLIKELY(shard->tier != NULL) && tier_fetch_would_block(shard, shard->current, db, name);
+}
 
 static void keys_on_fetched(struct shard *shard, struct key_claim *claim) {
     claim->is_ready = true;

@@ -10,6 +10,12 @@
 
 #include "shards/request/inflight/key_claim.h"
 
+/* True if a request must come here for its values, even if none of its keys is locked. */
+bool keys_need_fetch(struct shard *shard, const struct request *request);
+
+/* True if a command of the running request would block the thread if it opened this key now. */
+bool keys_would_block(const struct shard *shard, int db, struct bytes name);
+
 /* Requests the locks with these hashes, or the shard lock if `count` is 0. Set the claim's `request` and on_ready
  * first. Borrows the claim until keys_release. on_ready is called from a later key_locks_run_ready at the earliest. */
 void keys_acquire(struct shard *shard, struct key_claim *claim, const uint64_t *hashes, unsigned count);

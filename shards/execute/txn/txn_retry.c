@@ -29,7 +29,7 @@
 /* ---- where the attempt ran ---- */
 
 bool txn_retry_is_possible(const struct shard *shard) {
-    return shard->server->shard_count > 1 || shard->tier != NULL;
+    return !engine_has_all_keys(&shard->engine);
 }
 
 /* The header of a key in a packed list. Its name follows. */

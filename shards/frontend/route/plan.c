@@ -8,7 +8,7 @@ static bool mixes_messages_and_events(const struct plan_needs *n) {
 }
 
 static enum plan_method choose_method(const struct plan_needs *n) {
-    if (n->shard_count == 1 && !n->has_tier)
+    if (n->has_all_keys)
         return PLAN_ONE_SHARD;
     bool fits_owner = !n->has_other_owners && (!n->conn || n->owner == n->coordinator);
     if (n->all_shards || (n->may_retry && n->is_irreversible))

@@ -92,7 +92,7 @@ static void add_prediction(const struct shard *shard, struct planned *p, bool ha
  * command that finds keys by itself cannot name them. Both need all shards. */
 static uint64_t add_patterns(struct planned *p, const struct command *command, int argc,
                              const struct bytes *argv) {
-    if (LIKELY(!request_finds_keys(command, argc, argv)) || (p->needs.shard_count == 1 && !p->needs.has_tier))
+    if (LIKELY(!request_finds_keys(command, argc, argv)) || p->needs.has_all_keys)
         return 0;
     bool can_name = command_has(command, TRAIT_KEY_PATTERNS) && !(p->request->flags & REQUEST_FROM_PRIMARY);
     p->needs.all_shards |= !can_name;
@@ -132,7 +132,7 @@ static void find_command_needs(struct shard *shard, struct planned *p) {
         needs->owner = shard_of_key(shard->server, r->argv[p->keys.index[0]]);
     }
     needs->all_shards = r->command->scope == SCOPE_NODE;
-    if (needs->shard_count == 1 && !needs->has_tier)
+    if (needs->has_all_keys)
         return;
     for (int k = 1; k < p->keys.count && !needs->has_other_owners; k++)
         needs->has_other_owners = shard_of_key(shard->server, r->argv[p->keys.index[k]]) != needs->owner;
@@ -293,7 +293,7 @@ static void find_needs(struct shard *shard, struct request *r, struct planned *p
     p->needs = (struct plan_needs){.shard_count = shard->server->shard_count,
                                    .coordinator = shard->index,
                                    .owner = shard->index,
-                                   .has_tier = shard->tier != NULL,
+                                   .has_all_keys = engine_has_all_keys(&shard->engine),
                                    .emits_events =
                                        shard->engine.ops.on_event != NULL && !INJECTED(ONE_PHASE_EVENTS)};
     command_keys_init(&p->keys);

@@ -10,6 +10,7 @@
 
 #include "core/base/mem.h"
 #include "core/exec/read_ahead.h"
+#include "shards/runtime/yield.h"
 #include "shards/storage/flash/tier_pass.h"
 
 enum { AHEAD_BATCH_MAX = 128, AHEAD_BYTES_MAX = 1 << 20 };
@@ -54,9 +55,10 @@ void tier_ahead__wake(struct tier *tier) {
 
 /* ---- cold_batch_ops ---- */
 
+/* Few records of the simulator leave the write buffers, so there a task often waits for a buffered one too. */
 static bool batches_is_ready(struct cold_tier *cold, const struct entry *stub) {
     const struct tier *tier = CONTAINER_OF(cold, struct tier, cold);
-    return tier_ahead__find(tier, entry_location(stub)) != NULL || tier_read__is_buffered(tier, entry_location(stub));
+    return tier_ahead__find(tier, entry_location(stub)) != NULL || (tier_read__is_buffered(tier, entry_location(stub)) && YIELD_RANDOM(0) % 2 == 0);
 }
 
 static void ahead_on_read(struct tier *tier, ATTR_UNUSED void *ctx) {
@@ -66,8 +68,6 @@ static void ahead_on_read(struct tier *tier, ATTR_UNUSED void *ctx) {
 static struct cold_batch *batches_add(struct cold_tier *cold, struct cold_batch *batch, const struct entry *stub) {
     struct tier *tier = CONTAINER_OF(cold, struct tier, cold);
     uint64_t location = entry_location(stub);
-    if (tier_read__is_buffered(tier, location))
-        return batch;
     struct ahead_record *record = ahead_find(tier, location);
     if (record == NULL) {
         record = mem_alloc_uncounted(sizeof *record);

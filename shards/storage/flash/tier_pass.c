@@ -158,6 +158,12 @@ static bool passes_step(struct value_pass *public, struct budget *budget, struct
     return true;
 }
 
+static void passes_pause(struct value_pass *public) {
+    struct key_pass *pass = CONTAINER_OF(public, struct key_pass, public);
+    pass->output.location = 0;
+    tier_walk__end(&pass->records.walk); /* the next peek reads its chunk again */
+}
+
 static bool passes_is_waiting(const struct value_pass *public) {
     const struct tier_read *chunk = key_pass_of(public)->records.walk.chunk;
     return chunk != NULL && !chunk->is_done;
@@ -179,7 +185,7 @@ static bool passes_has_covered(const struct value_pass *public, const struct ent
 }
 
 const struct cold_pass_ops tier_pass__ops = {passes_is_cheaper, passes_begin,      passes_end,
-                                             passes_step,       passes_is_waiting, passes_has_covered};
+                                             passes_step, passes_pause, passes_is_waiting, passes_has_covered};
 
 const struct tier_read *tier_pass__find(const struct tier *tier, uint64_t location) {
     LINK_FOR_EACH (const struct key_pass, pass, &tier->passes, link)
