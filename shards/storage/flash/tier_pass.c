@@ -171,7 +171,10 @@ static bool passes_is_waiting(const struct value_pass *public) {
 
 static bool passes_has_covered(const struct value_pass *public, const struct entry *stub) {
     const struct key_pass *pass = key_pass_of(public);
-    uint64_t location = entry_location(stub), offset = tier_location_offset(location);
+    uint64_t location = entry_location(stub);
+    if (tier_location_is_split(location))
+        return false;
+    uint64_t offset = tier_location_offset(location);
     size_t low = 0;
     for (size_t high = pass->seen.count; low < high;) {
         size_t middle = low + (high - low) / 2;

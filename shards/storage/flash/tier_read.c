@@ -298,7 +298,7 @@ void tier_read__hurry(struct tier_read *read) {
 }
 
 bool tier_read__is_buffered(const struct tier *tier, uint64_t location) {
-    return tier_write__find(tier, location) != NULL;
+    return !tier_location_is_split(location) && tier_write__find(tier, location) != NULL;
 }
 
 static bool read_is_due(const struct tier *tier, enum tier_queue queue) {

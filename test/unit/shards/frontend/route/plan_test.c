@@ -23,7 +23,7 @@ static const struct {
     {"BLPOP", {.has_other_owners = true, .split = PLAN_POP}, {PLAN_POP, false}},
     {"RENAME, or a pop that has missed", {.has_other_owners = true}, {PLAN_LEND, false}},
     {"a new link", {.all_shards = true}, {PLAN_GLOBAL, false}},
-    {"one shard has everything", {.shard_count = 1, .all_shards = true}, {PLAN_ONE_SHARD, false}},
+    {"one shard has everything", {.shard_count = 1, .has_all_keys = true, .all_shards = true}, {PLAN_ONE_SHARD, false}},
 
     {"EXEC", {.has_other_owners = true, .split = PLAN_ONE_PHASE}, {PLAN_ONE_PHASE, false}},
     {"EXEC with WATCH", {.has_other_owners = true, .split = PLAN_ONE_PHASE, .watches = true}, {PLAN_LEND, false}},
