@@ -183,7 +183,7 @@ UNCOUNTED_MEMORY = [
     (r"cluster/replication/.*|shards/replication/.*", "the buffers of replicas, as in Redis; the backlog is added at each tick"),
     (r"core/ds/cow\.c|core/exec/engine_snapshot\.c|persist/rdb/snapshot_writer\.c|shards/storage/persistence/snapshot_pipe\.c", "snapshots have their own budget"),
     (r"core/rdb/rdb_window\.c|persist/rdb/rdb_load\.c", "the file that is being loaded"),
-    (r"shards/storage/flash/tier_(read|fetch|snapshot)\.c", "records in transit, which have their own limit; the stubs that a snapshot keeps"),
+    (r"shards/storage/flash/tier_(read|fetch|ahead|snapshot)\.c", "records in transit, which have their own limit; the stubs that a snapshot keeps"),
     (r"shards/request/stats/stats\.c|shards/server/admin/info_request\.c", "statistics on their way to the totals, and their readers"),
     (r"shards/request/stats/commandlog\.c", "the entries of an attempt, until it commits"),
     (r"core/script/script_vm\.c", "the Lua interpreters, as in Redis"),

@@ -248,7 +248,8 @@ enum search_catalog_state search_catalog_catch_up(struct search_handle *handle, 
     return search_changes__catch_up(handle, budget) ? SEARCH_CATALOG_CURRENT : SEARCH_CATALOG_BEHIND;
 }
 
-enum search_catalog_state search_catalog_catch_up_blocking(struct search_handle *handle, struct budget *budget) {
+enum search_catalog_state search_catalog_catch_up_blocking(struct search_handle *handle,
+                                                           struct budget *budget) {
     handle->catalog->is_blocking = true;
     enum search_catalog_state state = search_catalog_catch_up(handle, budget);
     handle->catalog->is_blocking = false;

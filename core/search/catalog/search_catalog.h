@@ -55,7 +55,8 @@ enum search_catalog_state {
 enum search_catalog_state search_catalog_catch_up(struct search_handle *handle, struct budget *budget);
 
 /* Like search_catalog_catch_up, for a caller that cannot pause. It blocks the thread instead of waiting. */
-enum search_catalog_state search_catalog_catch_up_blocking(struct search_handle *handle, struct budget *budget);
+enum search_catalog_state search_catalog_catch_up_blocking(struct search_handle *handle,
+                                                           struct budget *budget);
 
 /* True while the index cannot catch up, because documents are being read ahead (read_ahead.h). */
 bool search_catalog_is_waiting(const struct search_handle *handle);

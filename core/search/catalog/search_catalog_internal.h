@@ -63,7 +63,7 @@ struct search_changes {
     struct search_change *reading; /* the change whose update is in progress, or NULL */
     bool is_other_next;            /* `written` and `other` are read alternately */
     struct link link;              /* in the catalog's `changed` or `stalled` */
-    struct read_ahead ahead; /* the documents of the next changes */
+    struct read_ahead ahead;       /* the documents of the next changes */
 
     bool is_awaited;      /* a query cannot go on until the changes have been read */
     bool holds_writers;   /* clients that write to the index must wait */
@@ -77,7 +77,7 @@ struct search_deletion {
     /* Write steps that have deleted no more than writers had added, less those that have lowered `left_least`. */
     unsigned setbacks;
     uint64_t left_before; /* the keys that were left after the previous write step */
-    uint64_t ahead_end; /* the scan's position after the keys in deletion_ahead */
+    uint64_t ahead_end;   /* the scan's position after the keys in deletion_ahead */
     uint64_t left_least;  /* the fewest keys that were left after any write step */
 };
 
@@ -114,7 +114,7 @@ struct search_catalog {
     struct engine *engine;
 
     /* search_catalog.c */
-    bool is_blocking; /* during search_catalog_catch_up_blocking */
+    bool is_blocking;          /* during search_catalog_catch_up_blocking */
     struct hashtable prefixes; /* the prefixes of all handles that are pinned or not retired */
     struct DYNARRAY(struct search_prefix_length) prefix_lengths; /* the distinct lengths of `prefixes` */
     struct link linking; /* handles with vectors that wait to enter or leave a graph */

@@ -255,7 +255,8 @@ static void limit_growth(struct search_change *change, const struct entry *e, st
 }
 
 static const struct entry *peek_change(const struct search_change *change) {
-    return search_catalog__peek(change->handle->catalog->engine, search_change_key(change), change->node.hash);
+    return search_catalog__peek(change->handle->catalog->engine, search_change_key(change),
+                                change->node.hash);
 }
 
 static bool is_change_ready(const struct search_change *change) {
@@ -295,7 +296,8 @@ static void read_change(struct search_change *change, const struct search_catalo
     struct search_handle *handle = change->handle;
     struct engine *engine = handle->catalog->engine;
     struct bytes key = search_change_key(change);
-    struct search_document document = search_catalog__find_document(engine, key, change->node.hash, READ_AHEAD_BORROW);
+    struct search_document document =
+        search_catalog__find_document(engine, key, change->node.hash, READ_AHEAD_BORROW);
     budget_charge(budget, SEARCH_KEY_WORK + document.read_work);
     if (document.entry == NULL && ops != NULL && ops->may_be_lent(engine->ops.ctx, change->node.hash)) {
         link_remove(&change->in_queue);

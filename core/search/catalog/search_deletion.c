@@ -31,7 +31,7 @@ struct deletion {
     struct DYNARRAY(struct bytes) keys; /* a batch of unscanned keys; the names point into `names` */
     struct arena names;
     bool is_waiting; /* for documents that are being read ahead */
-    bool is_stuck; /* a document has no key that could be deleted, so further steps would not end */
+    bool is_stuck;   /* a document has no key that could be deleted, so further steps would not end */
 };
 
 static void charge_deletion(const struct deletion *d, int64_t work) {
@@ -56,7 +56,8 @@ static void delete_if_accepted(const struct deletion *d, struct bytes key) {
     charge_deletion(d, BUDGET_ALLOWANCE); /* the cost of a FILTER is unknown */
     uint64_t hash = keyhash_hash(key, d->x->engine->hash_seed);
     if (search_written__covers(d->handle, key, hash) &&
-        search_index_accepts(d->handle->index, key, search_catalog__find_document(d->x->engine, key, hash, READ_AHEAD_BORROW)))
+        search_index_accepts(d->handle->index, key,
+                             search_catalog__find_document(d->x->engine, key, hash, READ_AHEAD_BORROW)))
         (void)delete_key(d, key);
 }
 
@@ -74,7 +75,8 @@ static bool await_batch(const struct deletion *d, uint64_t end) {
         handle->deletion.ahead_end = end;
         read_ahead_clear(&handle->deletion_ahead);
         for (size_t i = 0; i < d->keys.count; i++)
-            (void)read_ahead_add(&handle->deletion_ahead, d->x->engine, search_catalog_peek(d->x->engine, d->keys.items[i]));
+            (void)read_ahead_add(&handle->deletion_ahead, d->x->engine,
+                                 search_catalog_peek(d->x->engine, d->keys.items[i]));
     }
     return read_ahead_is_waiting(&handle->deletion_ahead);
 }
@@ -205,7 +207,9 @@ void search_deletion__finish(struct exec *x, struct search_handle *handle) {
     for (uint32_t number = 0; left != 0 && number < search_index_number_end(handle->index); number++) {
         key = search_index_key(handle->index, number);
         left -= key.ptr != NULL;
-        if (key.ptr != NULL && (may_be_wrong || search_changes__find(handle, key, keyhash_hash(key, x->engine->hash_seed)) != NULL))
+        if (key.ptr != NULL &&
+            (may_be_wrong ||
+             search_changes__find(handle, key, keyhash_hash(key, x->engine->hash_seed)) != NULL))
             delete_if_accepted(&d, key);
         else if (key.ptr != NULL)
             (void)delete_key(&d, key);

@@ -16,7 +16,7 @@
 #include "core/exec/value_pass.h"
 
 enum {
-    BATCH_KEYS = 4, /* keys that a scan takes between two checks of maxmemory */
+    BATCH_KEYS = 4,    /* keys that a scan takes between two checks of maxmemory */
     SAMPLE_WORK = 100, /* the scan reads an allowance of documents ahead before it estimates their number */
 };
 

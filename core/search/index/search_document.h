@@ -10,7 +10,7 @@ struct search_document {
     const struct entry *entry; /* a hash or JSON */
     int64_t now_ms;            /* hash fields that have expired by then are absent */
     int64_t read_work;         /* the work (budget.h) of getting a value that was not in RAM; else 0 */
-    bool is_unreadable; /* `entry` has only the key and the metadata */
+    bool is_unreadable;        /* `entry` has only the key and the metadata */
 };
 
 /* How much a document may add to one index, counting the copy of its values that an update needs. The bytes are

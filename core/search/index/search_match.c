@@ -465,7 +465,8 @@ void search_match_put_back(struct search_match *match, const struct search_hit *
         match->batch_at--;
         return;
     }
-    match->put_back = (struct search_neighbor){.number = hit->number, .distance = hit->distances[match->options.query->vector_count - 1]};
+    match->put_back = (struct search_neighbor){
+        .number = hit->number, .distance = hit->distances[match->options.query->vector_count - 1]};
     match->has_put_back = true;
     match->hit_count--;
 }
@@ -476,7 +477,8 @@ unsigned search_match_upcoming(const struct search_match *match, const uint32_t 
 }
 
 /* Returns false if the neighbour that was put back is no longer a hit. Its vector may have changed meanwhile. */
-ATTR_NOINLINE static bool repeat_neighbor(struct search_match *match, struct budget *budget, struct search_hit *hit_out) {
+ATTR_NOINLINE static bool repeat_neighbor(struct search_match *match, struct budget *budget,
+                                          struct search_hit *hit_out) {
     unsigned knn = match->options.query->vector_count - 1;
     uint32_t number = match->put_back.number;
     match->has_put_back = false;

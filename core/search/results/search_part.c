@@ -67,9 +67,10 @@ struct search_part {
     size_t pending_bytes; /* see PENDING_BYTES_MAX */
     double score_min;     /* a hit with a lower score cannot displace any row */
     /* With options.is_ready: */
-    bool sorts_by_document, reads_document; /* is_beyond_limit, and any part of a row, may open the document */
-    bool lacks_document;                    /* the step has put a hit back */
-    unsigned ready_count;                   /* hits that have got their document since the last such step */
+    bool sorts_by_document,
+        reads_document;   /* is_beyond_limit, and any part of a row, may open the document */
+    bool lacks_document;  /* the step has put a hit back */
+    unsigned ready_count; /* hits that have got their document since the last such step */
     /* The state of the current hit: */
     struct search_hit hit;
     struct search_loader loader; /* has a NULL entry until a column needs the key */

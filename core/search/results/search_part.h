@@ -38,7 +38,7 @@ struct search_part_options {
     /* Returns what an indexed key holds, without side effects such as expiry. The entry is valid until the next
      * call or the end of the step. It is NULL if the value cannot be read. */
     struct search_document (*find)(void *ctx, struct bytes key);
-    /* Optional, for a caller that can pause while `find` would block. is_ready is true if `find` would not block in this
+    /* Optional, for a caller that can pause while `find` would block. is_ready is true if it would not block in this
      * step. Otherwise the step ends, and read_ahead gets the keys that are needed next, of which the first has
      * `is_first`. It returns false if it wants no more. */
     bool (*is_ready)(void *ctx, struct bytes key);

@@ -24,7 +24,7 @@ struct dump {
     struct DYNARRAY(uint64_t) hashes;            /* of all keys, for the key locks */
     struct rdb_saver saver;
     uint64_t crc;
-    struct entry *copy; /* the value that `saver` reads, if that is not in the table */
+    struct entry *copy;  /* the value that `saver` reads, if that is not in the table */
     struct shard *shard; /* the owner */
     struct read_ahead ahead;
     struct read_ahead_waiter reader;
@@ -75,8 +75,8 @@ static bool begin_key(struct shard *shard, struct dump *dump, struct transfer_ke
     key->state = TRANSFER_KEY_MISSING;
     if (e == NULL)
         return false;
-    struct read_ahead_value value = read_ahead_open(&shard->engine, engine_find_db(&shard->engine, dump->job->db),
-                                                    key->node.hash, e, READ_AHEAD_TAKE);
+    struct read_ahead_value value = read_ahead_open(
+        &shard->engine, engine_find_db(&shard->engine, dump->job->db), key->node.hash, e, READ_AHEAD_TAKE);
     e = value.entry;
     if (value.is_unreadable)
         key->state = TRANSFER_KEY_UNREADABLE;

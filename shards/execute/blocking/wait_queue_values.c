@@ -13,7 +13,9 @@
 #include "shards/request/inflight/multi_batch.h"
 #include "shards/runtime/server.h"
 
-enum { VALUES_MOVES_MIN = 16 }; /* the moves that are followed, besides one for each argument of the request */
+enum {
+    VALUES_MOVES_MIN = 16
+}; /* the moves that are followed, besides one for each argument of the request */
 
 struct values_wait {
     struct task task;
@@ -109,7 +111,7 @@ bool wait_queue_await_values(struct shard *shard, const struct request *r, enum 
                              struct wait_queue_resumption then) {
     if (LIKELY(!values_may_lack(shard, r)) || !values_search(shard, r, needs, NULL))
         return false;
-    struct values_wait *wait = mem_alloc_uncounted(sizeof *wait);
+    struct values_wait *wait = mem_alloc(sizeof *wait);
     *wait = (struct values_wait){.task = {.step = values_step, .task_class = TASK_CLASS_COMMAND},
                                  .reader.wake = values_on_read,
                                  .shard = shard,

@@ -44,6 +44,7 @@
 #include "shards/execute/blocking/wait_queue.h"
 #include "shards/execute/command/call.h"
 #include "shards/execute/command/commit_command.h"
+#include "shards/execute/txn/keys.h"
 #include "shards/execute/txn/lock_wait.h"
 #include "shards/execute/txn/txn_one_phase.h"
 #include "shards/execute/txn/txn_pop.h"
@@ -55,7 +56,6 @@
 #include "shards/request/stats/stats.h"
 #include "shards/runtime/server.h"
 #include "shards/runtime/shard.h"
-#include "shards/execute/txn/keys.h"
 #include "shards/storage/memory/eviction.h"
 
 enum { EXECUTE_HASHES = 64 };

@@ -6,7 +6,8 @@
 #include "shards/storage/flash/tier_fetch.h"
 
 ATTR_LINK_INLINE bool keys_need_fetch(struct shard *shard, const struct request *r) {
-    return shard->tier != NULL && UNLIKELY(tier_fetch_is_needed(shard, r) || wait_queue_lacks_values(shard, r));
+    return shard->tier != NULL &&
+           UNLIKELY(tier_fetch_is_needed(shard, r) || wait_queue_lacks_values(shard, r));
 }
 
 ATTR_LINK_INLINE bool keys_would_block(const struct shard *shard, int db, struct bytes name) {

@@ -16,6 +16,7 @@
 #include "core/exec/lent.h"
 #include "shards/execute/command/call.h"
 #include "shards/execute/txn/himport.h"
+#include "shards/execute/txn/keys.h"
 #include "shards/execute/txn/nested_memory.h"
 #include "shards/execute/txn/told_times.h"
 #include "shards/execute/txn/txn_borrow.h"
@@ -30,7 +31,6 @@
 #include "shards/request/stats/stats.h"
 #include "shards/runtime/cycles.h"
 #include "shards/runtime/server.h"
-#include "shards/execute/txn/keys.h"
 #include "shards/storage/memory/held_usage.h"
 
 /* True if a request that runs on this shard's own keys may use what the lock guards. One that has waited for single
@@ -56,9 +56,8 @@ static enum undo_failure nested_find_lack(const struct shard *shard, const struc
                                           const struct key_ref *key) {
     if (!nested_can_access_key(shard, x, key))
         return x->lent == NULL && key->owner == shard->index ? UNDO_NEEDS_LOCK : UNDO_NEEDS_KEY;
-    bool would_block = key->needs_value && x->lent == NULL &&
-                       (x->undo != NULL || x->may_retry) && !x->is_from_primary &&
-                       keys_would_block(shard, key->db, key->name);
+    bool would_block = key->needs_value && x->lent == NULL && (x->undo != NULL || x->may_retry) &&
+                       !x->is_from_primary && keys_would_block(shard, key->db, key->name);
     return would_block ? UNDO_NEEDS_KEY : UNDO_NOT_FAILED;
 }
 

@@ -42,7 +42,7 @@ struct plan_needs {
     bool conn;             /* the request uses its connection, or changes how later commands are admitted */
     bool is_irreversible;  /* the request changes something that a rollback does not restore */
     bool watches;          /* the request depends on WATCH */
-    bool has_all_keys; /* engine_has_all_keys: no request waits for a key, so all run in their order */
+    bool has_all_keys;     /* engine_has_all_keys: no request waits for a key, so all run in their order */
     bool may_retry;    /* the request has a script, patterns or linked keys, and may turn out to need more */
     bool borrows;      /* with may_retry: the request is known to need more */
     bool lends;        /* with may_retry: a failed attempt has found all the keys */

@@ -435,8 +435,7 @@ static bool route_writes_shared_data(const struct shard *shard, const struct req
  * so that no command that was routed under the old rules follows it. One that writes shared data does so that it gets
  * an LSN on every shard, which that shard's later reads wait for (commit.h). */
 ATTR_NOINLINE static void route_node(struct shard *shard, struct conn *conn, struct request *r) {
-    if (!engine_has_all_keys(&shard->engine) && !gate_is_loading(shard->server) &&
-        route_changes_routing(r)) {
+    if (!engine_has_all_keys(&shard->engine) && !gate_is_loading(shard->server) && route_changes_routing(r)) {
         r->flags |= REQUEST_HOLDS_CLIENTS;
         route_planned(shard, conn, r);
         return;

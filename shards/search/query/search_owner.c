@@ -262,7 +262,9 @@ static enum step_result step_index(struct shard *shard, struct search_owner *own
         return STEP_INDEXED;
     if (read_ahead_is_waiting(&owner->ahead))
         return STEP_WAITING;
-    enum search_catalog_state state = (input->is_nested ? search_catalog_catch_up_blocking : search_catalog_catch_up)(owner->handle, BUDGET_FIXED(shard->engine.allowance));
+    enum search_catalog_state state =
+        (input->is_nested ? search_catalog_catch_up_blocking
+                          : search_catalog_catch_up)(owner->handle, BUDGET_FIXED(shard->engine.allowance));
     if (state == SEARCH_CATALOG_CURRENT)
         return step_exempt(owner, match);
     if (state == SEARCH_CATALOG_REPLACED || state == SEARCH_CATALOG_DROPPED)

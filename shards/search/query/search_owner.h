@@ -74,10 +74,10 @@ struct search_owner {
     /* Private. */
     struct search_handle *handle;
     struct search_part *part;
-    struct read_ahead ahead; /* the documents that `part` needs next */
+    struct read_ahead ahead;         /* the documents that `part` needs next */
     struct read_ahead_waiter reader; /* linked instead of `task` while documents are being read */
-    bool has_key_filter; /* `part` tests each key */
-    bool is_denied;      /* the result needs a key that this node's rules deny */
+    bool has_key_filter;             /* `part` tests each key */
+    bool is_denied;                  /* the result needs a key that this node's rules deny */
     size_t counted_bytes;
     struct mem_exemption exemption; /* what the task holds */
     int64_t counted_before;         /* during a step: the heap's count up to which `exemption` is current */

@@ -58,14 +58,16 @@ void tier_ahead__wake(struct tier *tier) {
 /* Few records of the simulator leave the write buffers, so there a task often waits for a buffered one too. */
 static bool batches_is_ready(struct cold_tier *cold, const struct entry *stub) {
     const struct tier *tier = CONTAINER_OF(cold, struct tier, cold);
-    return tier_ahead__find(tier, entry_location(stub)) != NULL || (tier_read__is_buffered(tier, entry_location(stub)) && YIELD_RANDOM(0) % 2 == 0);
+    return tier_ahead__find(tier, entry_location(stub)) != NULL ||
+           (tier_read__is_buffered(tier, entry_location(stub)) && YIELD_RANDOM(0) % 2 == 0);
 }
 
 static void ahead_on_read(struct tier *tier, ATTR_UNUSED void *ctx) {
     tier->has_progress = true;
 }
 
-static struct cold_batch *batches_add(struct cold_tier *cold, struct cold_batch *batch, const struct entry *stub) {
+static struct cold_batch *batches_add(struct cold_tier *cold, struct cold_batch *batch,
+                                      const struct entry *stub) {
     struct tier *tier = CONTAINER_OF(cold, struct tier, cold);
     uint64_t location = entry_location(stub);
     struct ahead_record *record = ahead_find(tier, location);

@@ -350,7 +350,8 @@ static struct tier *tier_of(struct cold_tier *cold) {
 
 /* A read of the value that is done, by its fetch or by a task; else NULL. */
 static const struct tier_read *value_find_read(const struct tier *tier, const struct fetched_value *value) {
-    return value->read != NULL && value->read->is_done ? value->read : tier_ahead__find(tier, value->location);
+    return value->read != NULL && value->read->is_done ? value->read
+                                                       : tier_ahead__find(tier, value->location);
 }
 
 /* Sets value->copy, or returns the error. */

@@ -79,8 +79,7 @@ struct key_pass {
     struct link link; /* in tier->passes */
     struct tier_pass records;
     const struct engine *engine;
-    bool is_blocking;
-    struct tier_read output;                  /* the record of the last step; its location is 0 if it had none */
+    struct tier_read output; /* the record of the last step; its location is 0 if it had none */
     struct DYNARRAY(struct pass_range) seen; /* ascending */
 };
 
@@ -96,8 +95,9 @@ static bool passes_is_cheaper(struct cold_tier *cold, uint64_t count) {
 static struct value_pass *passes_begin(struct engine *engine, bool is_blocking) {
     struct tier *tier = CONTAINER_OF(engine->tier, struct tier, cold);
     struct key_pass *pass = mem_alloc(sizeof *pass);
-    *pass = (struct key_pass){.public.ops = &tier_pass__ops, .engine = engine, .is_blocking = is_blocking};
+    *pass = (struct key_pass){.public.ops = &tier_pass__ops, .engine = engine};
     tier_pass__begin(&pass->records, tier);
+    tier->is_in_blocking_pass = is_blocking;
     link_push_back(&tier->passes, &pass->link);
     return &pass->public;
 }
@@ -105,6 +105,7 @@ static struct value_pass *passes_begin(struct engine *engine, bool is_blocking) 
 static void passes_end(struct value_pass *public) {
     struct key_pass *pass = CONTAINER_OF(public, struct key_pass, public);
     pass->records.tier->has_progress = true; /* a task may be waiting for its read */
+    pass->records.tier->is_in_blocking_pass = false;
     tier_pass__end(&pass->records);
     link_remove(&pass->link);
     DYNARRAY_DEINIT(&pass->seen);
@@ -114,11 +115,14 @@ static void passes_end(struct value_pass *public) {
 /* Finds the stub that points to the walk's record, in any database in which it can be. */
 static struct value_pass_key pass_find_stub(const struct key_pass *pass, struct budget *budget) {
     const struct tier_walk *walk = &pass->records.walk;
-    struct value_pass_key key = {NULL, keyhash_hash(walk->record.key, pass->engine->hash_seed), walk->record.db};
+    struct value_pass_key key = {NULL, keyhash_hash(walk->record.key, pass->engine->hash_seed),
+                                 walk->record.db};
     do {
         budget_charge(budget, PASS_LOOKUP_WORK);
-        key.entry = tier__find_stub(engine_find_db(pass->engine, key.db), walk->record.key, key.hash, walk->location);
-    } while (key.entry == NULL && (key.db = tier_file_next_db(pass->records.tier->file, key.db)) != walk->record.db);
+        key.entry =
+            tier__find_stub(engine_find_db(pass->engine, key.db), walk->record.key, key.hash, walk->location);
+    } while (key.entry == NULL &&
+             (key.db = tier_file_next_db(pass->records.tier->file, key.db)) != walk->record.db);
     return key;
 }
 
@@ -126,7 +130,8 @@ static bool pass_may_be_reused(const struct key_pass *pass, uint64_t hash) {
     const struct tier_record *record = &pass->records.walk.record;
     const struct keyspace *ks = engine_find_db(pass->engine, record->db);
     const struct entry *e = ks != NULL ? keyspace_find(ks, record->key, hash) : NULL;
-    return e != NULL && !entry_is_stub(e) && tier_promoted__past(pass->records.tier, record->db, e) != TIER_PAST_NONE;
+    return e != NULL && !entry_is_stub(e) &&
+           tier_promoted__past(pass->records.tier, record->db, e) != TIER_PAST_NONE;
 }
 
 static void pass_note_seen(struct key_pass *pass, uint64_t location) {
@@ -142,7 +147,7 @@ static bool passes_step(struct value_pass *public, struct budget *budget, struct
     struct tier_walk *walk = &pass->records.walk;
     pass->output.location = 0;
     enum tier_pass_result result = tier_pass__peek(&pass->records, budget);
-    if (result == TIER_PASS_WAIT && pass->is_blocking)
+    if (result == TIER_PASS_WAIT && pass->records.tier->is_in_blocking_pass)
         tier_read__hurry(walk->chunk);
     if (result != TIER_PASS_RECORD)
         return result != TIER_PASS_END;
@@ -187,16 +192,13 @@ static bool passes_has_covered(const struct value_pass *public, const struct ent
            !pass_is_older(&pass->records, tier__region(pass->records.tier, location)); /* I1 */
 }
 
-const struct cold_pass_ops tier_pass__ops = {passes_is_cheaper, passes_begin,      passes_end,
-                                             passes_step, passes_pause, passes_is_waiting, passes_has_covered};
+const struct cold_pass_ops tier_pass__ops = {passes_is_cheaper, passes_begin, passes_end,
+                                             passes_step,       passes_pause, passes_is_waiting,
+                                             passes_has_covered};
 
 const struct tier_read *tier_pass__find(const struct tier *tier, uint64_t location) {
     LINK_FOR_EACH (const struct key_pass, pass, &tier->passes, link)
         if (pass->output.location == location)
             return &pass->output;
     return NULL;
-}
-
-bool tier_pass__is_blocking(const struct tier *tier) {
-    return !link_is_empty(&tier->passes) && CONTAINER_OF(tier->passes.prev, struct key_pass, link)->is_blocking;
 }

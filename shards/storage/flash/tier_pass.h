@@ -36,6 +36,3 @@ extern const struct cold_pass_ops tier_pass__ops;
 
 /* Borrows the record that a value_pass has just output, as a read that is done. NULL if it is another location. */
 const struct tier_read *tier_pass__find(const struct tier *tier, uint64_t location);
-
-/* True during a pass that blocks the thread. */
-bool tier_pass__is_blocking(const struct tier *tier);

@@ -14,7 +14,6 @@
 #include "shards/storage/flash/tier_counters.h"
 #include "shards/storage/flash/tier_decode.h"
 #include "shards/storage/flash/tier_health.h"
-#include "shards/storage/flash/tier_pass.h"
 #include "shards/storage/flash/tier_write.h"
 
 enum {
@@ -167,7 +166,7 @@ static bool read_prepare(struct tier_read *read) {
 /* False if the shard could serve no key during a blocking read anyway. */
 static bool read_stalls_clients(const struct tier *tier) {
     return !gate_is_loading(tier->shard->server) && tier->shard->stopped_by == NULL &&
-           !tier_pass__is_blocking(tier);
+           !tier->is_in_blocking_pass;
 }
 
 static void read_record_now(struct tier_read *read) {

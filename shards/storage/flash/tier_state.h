@@ -51,8 +51,9 @@ struct tier {
     _Atomic int64_t published_bytes; /* this shard's part of file->live_bytes */
     bool is_paused;                  /* nothing spills or is collected */
     bool is_stalled;                 /* the oldest operation has taken longer than disk-stall-timeout */
-    bool has_progress; /* a task that waits for the disk may be able to go on */
-    struct task poll;  /* a delayed task that only ends the shard's sleep */
+    bool is_in_blocking_pass;        /* a value_pass is blocking the thread until it ends */
+    bool has_progress;               /* a task that waits for the disk may be able to go on */
+    struct task poll;                /* a delayed task that only ends the shard's sleep */
 
     struct { /* tier_write.c */
         struct tier_stream streams[TIER_STREAM_COUNT];
@@ -141,7 +142,7 @@ struct tier {
         int64_t first_ms, last_ms; /* the samples that have seen the same blocking read */
     } sample;
 
-    struct link passes; /* each value_pass of this shard, oldest first (tier_pass.c) */
+    struct link passes;             /* each value_pass of this shard, oldest first (tier_pass.c) */
     struct link collections;        /* those that are on this shard now (tier_collect.c) */
     struct tier_snapshot *snapshot; /* NULL unless a snapshot needs cold values */
 };
