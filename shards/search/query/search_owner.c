@@ -179,8 +179,20 @@ static int64_t read_clock(const void *io) {
     return io_fresh_ns(io);
 }
 
-static struct search_document find_document(void *owner, struct bytes key) {
-    return search_catalog_find_document(&((struct search_owner *)owner)->shard->engine, key);
+/* Inside step_exempt. A value that returns to RAM is not the query's memory, so it must count. Getting it there is not
+ * execution time, unless all clients wait for it. */
+static struct search_document find_document(void *ctx, struct bytes key) {
+    struct search_owner *owner = ctx;
+    struct shard *shard = owner->shard;
+    if (!read_ahead_is_needed(&shard->engine))
+        return search_catalog_find_document(&shard->engine, key);
+    mem_exemption_add(&owner->exemption, owner->counted_before);
+    int64_t begun_ns = io_fresh_ns(shard->io);
+    struct search_document document = search_catalog_find_document(&shard->engine, key);
+    if (document.read_work != 0 && !owner->input->is_nested)
+        owner->spent_ns -= io_fresh_ns(shard->io) - begun_ns;
+    owner->counted_before = mem_counted_bytes();
+    return document;
 }
 
 static bool is_document_ready(void *owner, struct bytes key) {

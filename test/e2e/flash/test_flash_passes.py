@@ -125,9 +125,18 @@ def test_keys_that_change_during_the_pass_of_an_index_are_indexed_as_they_end(st
 
 
 def test_an_aggregation_reads_ahead(indexed):
-    reply = indexed.do("FT.AGGREGATE i * LOAD 1 @g GROUPBY 1 @g REDUCE COUNT 0 AS c SORTBY 2 @g ASC")
+    reply = indexed.do("FT.AGGREGATE i * LOAD 1 @g GROUPBY 1 @g REDUCE COUNT 0 AS c SORTBY 2 @g ASC TIMEOUT 0")
     assert [int(row[3]) for row in reply[1:]] == [len(range(g, DOCUMENTS, 7)) for g in range(7)]
     assert DOCUMENTS <= stat(indexed, "flash_reads") < DOCUMENTS * 1.1
+
+
+def test_an_aggregation_does_not_pull_the_documents_into_ram(start):
+    client = start({"flash-spill-all": "no", "maxmemory": "6mb"}).client()
+    client.do("FT.CREATE i PREFIX 1 d: SCHEMA t TAG")
+    load(client, 3 * DOCUMENTS)
+    client("CONFIG", "RESETSTAT")
+    assert len(client.do("FT.AGGREGATE i * LOAD 1 @g GROUPBY 1 @g REDUCE COUNT 0 AS c TIMEOUT 0")) == 1 + 7
+    assert stat(client, "flash_promotions") < stat(client, "flash_hits") / 4 and stat(client, "flash_blocking_reads") == 0
 
 
 def test_a_search_reads_few_documents_besides_those_that_it_returns(indexed):
