@@ -185,7 +185,8 @@ static bool wake(struct shard *shard, const struct wait_queue_entry *entry) {
         request_txn_retry(shard, part);
         return false;
     }
-    if (!shard->wait_queue->holds_locks && key_locks_is_locked(&shard->locks, entry->hash)) {
+    if ((!shard->wait_queue->holds_locks && key_locks_is_locked(&shard->locks, entry->hash)) ||
+        (shard->stopped_by == NULL && wait_queue_lacks_values(shard, &w->request, WAIT_QUEUE_OF_SELF))) {
         run_later(shard, part, w->mode == BLOCKED_CLIENT_PER_KEY ? entry : NULL);
         return false;
     }

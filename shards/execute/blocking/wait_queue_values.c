@@ -1,7 +1,7 @@
 /* wait_queue_values.c: follows the blocked moves from a request's keys to their destinations, and from those on.
  *
- * The search is limited, because it runs for each push. A move that it does not reach reads its destination itself,
- * and blocks the thread meanwhile. */
+ * The search is limited, because it runs for each push. A move that it does not reach waits for its
+ * destination as for a locked key, so it runs later. */
 #include "shards/execute/blocking/wait_queue_values.h"
 
 #include "core/base/keyhash.h"
@@ -60,8 +60,8 @@ static bool values_search(struct shard *shard, const struct request *r, enum wai
         key_list_add_command(&keys, shard->server, r->command, r->argc, r->argv, r->db);
     for (unsigned i = 0; r->multi != NULL && i < r->multi->keys.count; i++)
         key_list_add(&keys, shard->server, r->multi->keys.items[i].name, r->multi->keys.items[i].db);
-    unsigned first = needs == WAIT_QUEUE_OF_ALL ? 0 : keys.count;
-    size_t moves_left = VALUES_MOVES_MIN + (size_t)r->argc + keys.count;
+    unsigned first = needs == WAIT_QUEUE_OF_WOKEN ? keys.count : 0;
+    size_t moves_left = needs == WAIT_QUEUE_OF_SELF ? 0 : VALUES_MOVES_MIN + (size_t)r->argc + keys.count;
     bool is_lacking = false;
     for (unsigned i = 0; i < keys.count; i++) {
         struct key_ref key = keys.items[i];
@@ -82,8 +82,9 @@ static bool values_may_lack(const struct shard *shard, const struct request *r) 
     return shard->wait_queue->keys.count != 0 && read_ahead_is_needed(&shard->engine) && request_may_write(r);
 }
 
-ATTR_LINK_INLINE bool wait_queue_lacks_values(struct shard *shard, const struct request *r) {
-    return values_may_lack(shard, r) && values_search(shard, r, WAIT_QUEUE_OF_WOKEN, NULL);
+ATTR_LINK_INLINE bool wait_queue_lacks_values(struct shard *shard, const struct request *r,
+                                              enum wait_queue_needs needs) {
+    return values_may_lack(shard, r) && values_search(shard, r, needs, NULL);
 }
 
 static void values_on_read(struct read_ahead_waiter *reader) {
@@ -109,7 +110,7 @@ static bool values_step(struct shard *shard, struct task *task, ATTR_UNUSED stru
 
 bool wait_queue_await_values(struct shard *shard, const struct request *r, enum wait_queue_needs needs,
                              struct wait_queue_resumption then) {
-    if (LIKELY(!values_may_lack(shard, r)) || !values_search(shard, r, needs, NULL))
+    if (LIKELY(!wait_queue_lacks_values(shard, r, needs)))
         return false;
     struct values_wait *wait = mem_alloc(sizeof *wait);
     *wait = (struct values_wait){.task = {.step = values_step, .task_class = TASK_CLASS_COMMAND},

@@ -8,13 +8,14 @@
 
 struct shard;
 
-/* True if the request may wake a client that needs a value which is not ready. */
-bool wait_queue_lacks_values(struct shard *shard, const struct request *request);
-
 enum wait_queue_needs {
     WAIT_QUEUE_OF_WOKEN, /* the values of the clients that the request may wake */
-    WAIT_QUEUE_OF_ALL,   /* also those of the request itself, which is a blocked command */
+    WAIT_QUEUE_OF_SELF,  /* those of the request itself, which is a blocked command */
+    WAIT_QUEUE_OF_ALL,   /* both */
 };
+
+/* True if one of these values is not ready. */
+bool wait_queue_lacks_values(struct shard *shard, const struct request *request, enum wait_queue_needs needs);
 
 struct wait_queue_resumption {
     void (*resume)(struct shard *shard, void *ctx);

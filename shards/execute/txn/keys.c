@@ -7,7 +7,7 @@
 
 ATTR_LINK_INLINE bool keys_need_fetch(struct shard *shard, const struct request *r) {
     return shard->tier != NULL &&
-           UNLIKELY(tier_fetch_is_needed(shard, r) || wait_queue_lacks_values(shard, r));
+           UNLIKELY(tier_fetch_is_needed(shard, r) || wait_queue_lacks_values(shard, r, WAIT_QUEUE_OF_WOKEN));
 }
 
 ATTR_LINK_INLINE bool keys_would_block(const struct shard *shard, int db, struct bytes name) {

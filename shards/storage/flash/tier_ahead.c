@@ -10,7 +10,6 @@
 
 #include "core/base/mem.h"
 #include "core/exec/read_ahead.h"
-#include "shards/runtime/yield.h"
 #include "shards/storage/flash/tier_pass.h"
 
 enum { AHEAD_BATCH_MAX = 128, AHEAD_BYTES_MAX = 1 << 20 };
@@ -55,11 +54,10 @@ void tier_ahead__wake(struct tier *tier) {
 
 /* ---- cold_batch_ops ---- */
 
-/* Few records of the simulator leave the write buffers, so there a task often waits for a buffered one too. */
 static bool batches_is_ready(struct cold_tier *cold, const struct entry *stub) {
     const struct tier *tier = CONTAINER_OF(cold, struct tier, cold);
     return tier_ahead__find(tier, entry_location(stub)) != NULL ||
-           (tier_read__is_buffered(tier, entry_location(stub)) && YIELD_RANDOM(0) % 2 == 0);
+           tier_read__is_buffered(tier, entry_location(stub));
 }
 
 static void ahead_on_read(struct tier *tier, ATTR_UNUSED void *ctx) {

@@ -190,6 +190,20 @@ def test_migrate_reads_ahead(start, new_server):
     assert stat(client, "flash_reads") >= 1000 and stat(client, "flash_blocking_reads") == 0
 
 
+def test_many_blocked_moves_to_cold_lists_are_served_in_order(start):
+    server = start()
+    client, movers = server.client(), [server.client() for _ in range(40)]
+    client.pipeline(*(f"RPUSH {{a}}to{i} old" for i in range(40)))
+    wait_for_device(client)
+    for i, mover in enumerate(movers):
+        mover.send("BLMOVE", "{a}from", f"{{a}}to{i}", "LEFT", "RIGHT", 0)
+        wait_for_blocked(server, i + 1)
+    client("RPUSH", "{a}new", *range(40))
+    client("RENAME", "{a}new", "{a}from")
+    assert [int(mover.reply()) for mover in movers] == list(range(40))
+    assert stat(client, "flash_blocking_reads") == 0
+
+
 @pytest.mark.parametrize("push", [["RPUSH {a}from x y"], ["MULTI", "RPUSH {a}from x y", "EXEC"], ["RPUSH {a}new x y", "RENAME {a}new {a}from"]])
 def test_blocked_moves_to_cold_lists_directly_follow_the_push(start, push):
     server = start()
