@@ -17,6 +17,7 @@
 #include "core/base/mem.h"
 #include "core/command/command_id.h"
 #include "core/exec/lent.h"
+#include "core/exec/read_ahead.h"
 #include "shards/execute/blocking/blocked_client.h"
 #include "shards/execute/blocking/blocking.h"
 #include "shards/execute/blocking/wait_queue.h"
@@ -280,6 +281,18 @@ static void set_reply_lsn(struct shard *shard, struct blocked_client *w) {
 
 static void lock_ready(struct shard *shard, struct lock_waiter *client);
 
+static void run_ready(struct shard *shard, struct message *message) {
+    mem_free(message);
+    key_locks_run_ready(shard, &shard->locks);
+}
+
+/* For a retry that waits only for values. It has its locks at once, so no holder's release will run it. */
+static void run_ready_later(struct shard *shard) {
+    struct message *message = mem_zalloc(sizeof *message);
+    message->run = run_ready;
+    shard_send(shard, shard->index, message);
+}
+
 /* Queues the part on its key locks, behind the transactions that hold them. */
 static void enter_queues(struct shard *shard, struct blocked_client_part *part) {
     struct request *r = &part->client->request;
@@ -300,6 +313,9 @@ static void enter_queues(struct shard *shard, struct blocked_client_part *part) 
     key_locks_enter(&shard->locks, &part->locked, hashes, count, shard->host.now_ms);
     if (hashes != few)
         mem_free(hashes);
+    if (read_ahead_is_possible(&shard->engine) && !link_is_empty(&shard->locks.ready) &&
+        shard->stopped_by == NULL)
+        run_ready_later(shard);
 }
 
 void wait_queue_send_replies(struct shard *shard, uint64_t lsn) {

@@ -190,6 +190,18 @@ def test_migrate_reads_ahead(start, new_server):
     assert stat(client, "flash_reads") >= 1000 and stat(client, "flash_blocking_reads") == 0
 
 
+def test_a_pop_is_woken_by_a_cold_list(start):
+    server = start()
+    client, popper = server.client(), server.client()
+    client("RPUSH", "list", "x")
+    wait_for_device(client)
+    popper("SELECT", 1)
+    popper.send("BLPOP", "list", 0)
+    wait_for_blocked(server, 1)
+    assert client.pipeline("SWAPDB 0 1", "SELECT 1", "EXISTS list")[-1] == 0
+    assert popper.reply() == [b"list", b"x"] and stat(client, "flash_stalling_reads") == 0
+
+
 def test_many_blocked_moves_to_cold_lists_are_served_in_order(start):
     server = start()
     client, movers = server.client(), [server.client() for _ in range(40)]
