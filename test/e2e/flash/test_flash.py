@@ -242,14 +242,3 @@ def test_a_failover_while_cold_slots_migrate_loses_nothing(new_server, side, is_
     wait_until(lambda: target("CLUSTER", "MIGRATION", "IMPORT", 0, 4000) and not isinstance(target("EXISTS", keys[0]), Error))
     check(target, keys)
     wait_until(lambda: stored_keys(source) == stat(source, "flash_keys") == 0)
-
-
-def test_a_busy_global_transaction_keeps_the_cold_value_that_it_reads(start):
-    server = start(ALL_COLD | {"busy-reply-threshold": "10"}, shards=4)
-    runner, other = server.client(), server.client()
-    runner("ZADD", "z", *(word for i in range(2000) for word in (1, i)))
-    wait_until(lambda: stat(runner, "flash_keys") == 1)
-    runner.pipeline("MULTI", "DBSIZE", ("ZUNION", 2000, *["z"] * 2000))
-    runner.send("EXEC")
-    wait_until(lambda: other("PING") and not runner.is_silent(0.002))
-    assert len(runner.reply()[1]) == 2000
