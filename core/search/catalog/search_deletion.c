@@ -177,14 +177,17 @@ bool search_deletion__run_step(struct exec *x, struct search_handle *handle, boo
     struct deletion d = {.x = x, .handle = handle};
     if (is_first || state->left_least == 0) /* FT.ALTER makes a new handle */
         *state = (struct search_deletion){.left_before = UINT64_MAX, .left_least = UINT64_MAX};
-    bool has_writers = estimate_left(handle) > state->left_before;
+    uint64_t left = estimate_left(handle);
+    bool has_writers = left > state->left_before;
     int64_t extra_work = BUDGET_ALLOWANCE * ((INT64_C(1) << MIN_OF(state->setbacks, DOUBLINGS_MAX)) - 1);
     ops->search->run_slice(ops->ctx, delete_slice, &d);
     delete_slice(&d, BUDGET_FIXED(1 + extra_work));
     bool is_ready = is_ready_for_last_step(&d);
-    if (!is_ready)
+    bool has_only_waited = d.is_waiting && estimate_left(handle) >= left; /* such a step is not judged */
+    if (!is_ready && !has_only_waited)
         note_progress(state, estimate_left(handle), has_writers);
-    state->left_before = estimate_left(handle);
+    if (!has_only_waited)
+        state->left_before = estimate_left(handle);
     deletion_deinit(&d);
     return is_ready;
 }
