@@ -9,7 +9,7 @@ from support.resp import Client, Closed
 
 PARENT = Path(__file__).resolve().parents[2] / "build/flash"  # the temporary directory may be a tmpfs, which the tier refuses
 SPILL_ALL = {"flash-size": "256mb", "flash-spill-all": "yes"}
-COUNTERS = ("flash_hits", "flash_reads", "flash_blocking_reads")
+COUNTERS = ("flash_hits", "flash_reads", "flash_blocking_reads", "flash_stalling_reads")
 
 # The tests that --flash leaves out, by reason. Each pattern matches the start of `file.py::function[case]`.
 EXEMPT = {
@@ -18,8 +18,12 @@ EXEMPT = {
         "test_hash_shared_names.py::test_names_are_shared",
         "test_hash_shared_names.py::test_invented_names_are_accounted_and_freed",
     ),
+    "measures used_memory, which includes the buffers of reads": (
+        "test_search_catalog.py::test_the_scan_waits_for_memory",
+    ),
     "expects eviction or OOM at maxmemory, where the tier makes room instead": (
         "test_quick_remedies.py::test_a_full_server_runs_scripts_once_it_has_room",
+        "test_search_model.py::test_evicted_keys_leave_the_results",
         "test_blocking.py::test_maxmemory_is_rechecked_when_a_move_unblocks",
         "test_cache_restart.py::test_allkeys_auto_keeps_its_hot_keys",
         "test_client_tracking.py::test_eviction_invalidations_precede_the_reply",
@@ -35,6 +39,9 @@ EXEMPT = {
     ),
     "reads beside a busy script, when a request that would wait gets BUSY (in Redis, every request does)": (
         "test_busy_script.py::test_writes_concurrent_with_a_busy_script_survive_a_crash",
+    ),
+    "forces FT.DROPINDEX to delete the rest in one step, which cannot wait for documents": (
+        "test_search_deletion.py::test_writers_that_outrun_the_scan",
     ),
     "needs 300 reads of one key to end within a tick of 2 ms": (
         "test_moving_clients.py::test_a_client_keeps_its_state",
@@ -63,8 +70,11 @@ def new_directory():
 
 
 def add_to_totals(port):
-    """Ignores a server that its test has left stopped, busy or behind a password."""
+    """Fails if the server has waited for the device while it served clients. Ignores a server that its test has left
+    stopped, busy or behind a password."""
     with contextlib.suppress(OSError, Closed), Client(port, timeout=1) as client:
         if isinstance(text := client("INFO", "flash"), bytes):
             fields = (line.partition(":") for line in text.decode().splitlines())
-            totals.update({name: int(value) for name, _, value in fields if name in COUNTERS})
+            counts = {name: int(value) for name, _, value in fields if name in COUNTERS}
+            totals.update(counts)
+            assert not counts.get("flash_stalling_reads"), f"a shard has blocked on the flash device while it served clients: {counts}"

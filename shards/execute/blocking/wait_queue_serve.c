@@ -17,10 +17,12 @@
 #include "core/base/mem.h"
 #include "core/command/command_id.h"
 #include "core/exec/lent.h"
+#include "core/exec/read_ahead.h"
 #include "shards/execute/blocking/blocked_client.h"
 #include "shards/execute/blocking/blocking.h"
 #include "shards/execute/blocking/wait_queue.h"
 #include "shards/execute/blocking/wait_queue_internal.h"
+#include "shards/execute/blocking/wait_queue_values.h"
 #include "shards/execute/command/call.h"
 #include "shards/execute/command/commit_command.h"
 #include "shards/execute/command/effect_reservation.h"
@@ -184,7 +186,8 @@ static bool wake(struct shard *shard, const struct wait_queue_entry *entry) {
         request_txn_retry(shard, part);
         return false;
     }
-    if (!shard->wait_queue->holds_locks && key_locks_is_locked(&shard->locks, entry->hash)) {
+    if ((!shard->wait_queue->holds_locks && key_locks_is_locked(&shard->locks, entry->hash)) ||
+        (shard->stopped_by == NULL && wait_queue_lacks_values(shard, &w->request, WAIT_QUEUE_OF_SELF))) {
         run_later(shard, part, w->mode == BLOCKED_CLIENT_PER_KEY ? entry : NULL);
         return false;
     }
@@ -278,6 +281,18 @@ static void set_reply_lsn(struct shard *shard, struct blocked_client *w) {
 
 static void lock_ready(struct shard *shard, struct lock_waiter *client);
 
+static void run_ready(struct shard *shard, struct message *message) {
+    mem_free(message);
+    key_locks_run_ready(shard, &shard->locks);
+}
+
+/* For a retry that waits only for values. It has its locks at once, so no holder's release will run it. */
+static void run_ready_later(struct shard *shard) {
+    struct message *message = mem_zalloc(sizeof *message);
+    message->run = run_ready;
+    shard_send(shard, shard->index, message);
+}
+
 /* Queues the part on its key locks, behind the transactions that hold them. */
 static void enter_queues(struct shard *shard, struct blocked_client_part *part) {
     struct request *r = &part->client->request;
@@ -298,6 +313,9 @@ static void enter_queues(struct shard *shard, struct blocked_client_part *part) 
     key_locks_enter(&shard->locks, &part->locked, hashes, count, shard->host.now_ms);
     if (hashes != few)
         mem_free(hashes);
+    if (read_ahead_is_possible(&shard->engine) && !link_is_empty(&shard->locks.ready) &&
+        shard->stopped_by == NULL)
+        run_ready_later(shard);
 }
 
 void wait_queue_send_replies(struct shard *shard, uint64_t lsn) {
@@ -323,9 +341,9 @@ static void return_part(struct shard *shard, struct blocked_client_part *part) {
     shard_send(shard, part->client->request.to.coordinator, &part->cancel);
 }
 
-/* The locks are granted: retries the command if it is still blocked, then the clients held behind it. */
-static void lock_ready(struct shard *shard, struct lock_waiter *client) {
-    struct blocked_client_part *part = CONTAINER_OF(client, struct blocked_client_part, locked);
+/* With the locks and the values: retries the command if it is still blocked, then the clients held behind it. */
+static void retry_locked(struct shard *shard, void *ctx) {
+    struct blocked_client_part *part = ctx;
     struct blocked_client *w = part->client;
     struct request r = w->request;
     /* The retry may have queued behind the drain of CLIENT PAUSE. It is then passed to the coordinator, which postpones
@@ -348,12 +366,19 @@ static void lock_ready(struct shard *shard, struct lock_waiter *client) {
     uint64_t lsn = shard->has_lsns ? commit_end(shard, &r) : 0;
     effect_reservation_leave(shard);
     (void)effect_reservation_finish(shard, &part->reservation);
-    key_locks_leave(&shard->locks, client);
+    key_locks_leave(&shard->locks, &part->locked);
     part->is_queued = false;
     bool is_cancelled = part->is_cancelled;
     wait_queue_send_replies(shard, lsn); /* may free the client, unless the part is cancelled */
     if (is_cancelled)
         return_part(shard, part);
+}
+
+static void lock_ready(struct shard *shard, struct lock_waiter *client) {
+    struct blocked_client_part *part = CONTAINER_OF(client, struct blocked_client_part, locked);
+    if (!wait_queue_await_values(shard, &part->client->request, WAIT_QUEUE_OF_ALL,
+                                 (struct wait_queue_resumption){retry_locked, part}))
+        retry_locked(shard, part);
 }
 
 void wait_queue_serve_standalone(struct shard *shard, bool holds_locks) {

@@ -8,11 +8,13 @@
 #include "shards/request/waiting/cold_budget.h"
 #include "shards/runtime/cycles.h"
 #include "shards/runtime/server.h"
+#include "shards/storage/flash/tier_ahead.h"
 #include "shards/storage/flash/tier_collect.h"
 #include "shards/storage/flash/tier_decode.h"
 #include "shards/storage/flash/tier_fetch.h"
 #include "shards/storage/flash/tier_health.h"
 #include "shards/storage/flash/tier_large.h"
+#include "shards/storage/flash/tier_pass.h"
 #include "shards/storage/flash/tier_promoted.h"
 #include "shards/storage/flash/tier_read.h"
 #include "shards/storage/flash/tier_restart.h"
@@ -85,6 +87,8 @@ static void tier_init(struct shard *shard, struct tier_file *file) {
     must(shard->engine.db_end == 0);
     struct tier *tier = shard->tier = mem_zalloc_aligned(sizeof *tier, CACHE_LINE_BYTES);
     tier->cold.ops = &tier_fetch__ops;
+    tier->cold.batches = &tier_ahead__ops;
+    tier->cold.passes = &tier_pass__ops;
     tier->cold.keyspace = (struct keyspace_tier){
         .value_bytes_min = spills_all ? 0 : config_flash(config)->flash_min_value_size,
         .entry_bytes_max =
@@ -97,10 +101,12 @@ static void tier_init(struct shard *shard, struct tier_file *file) {
     tier->file = file;
     tier->poll.step = tier_poll_step;
     link_init_head(&tier->collections);
+    link_init_head(&tier->passes);
     DYNARRAY_PUSH(&tier->engines, &shard->engine);
     tier_write__init(tier);
     tier_read__init(tier);
     tier_fetch__init(tier);
+    tier_ahead__init(tier);
     tier_health__init(tier);
     shard->engine.tier = &tier->cold;
     ranking_open(shard, &tier_spill__store);
@@ -140,6 +146,7 @@ void tier_deinit(struct shard *shard) {
     tier_promoted__clear(tier);
     tier_health__deinit(tier);
     tier_fetch__deinit(tier);
+    tier_ahead__deinit(tier);
     tier_read__deinit(tier);
     tier_decode__trim(tier);
     tier_write__deinit(tier);
@@ -169,15 +176,23 @@ void tier__run_completions(struct tier *tier) {
     tier->fetch.slice_ticks = 0;
 }
 
+/* A busy global transaction lets the shard run in the middle of a command, which may be using a copy. It holds the
+ * shard lock meanwhile. */
+static void tier_drop_copies(struct tier *tier) {
+    if (!key_locks_has_shard_lock(&tier->shard->locks))
+        tier_fetch__drop_copies(tier);
+}
+
 void tier__run_background(struct tier *tier) {
     shard_assert_own_thread(tier->shard);
-    tier_fetch__drop_copies(tier);
+    tier_drop_copies(tier);
     tier_spill__run(tier);
     tier_collect__plan(tier);
     if (tier->has_progress) {
         tier->has_progress = false;
         tier_collect__wake(tier);
         tier_large__wake(tier);
+        tier_ahead__wake(tier);
         if (tier->snapshot != NULL)
             tier_snapshot__wake(tier->snapshot);
     }
@@ -195,7 +210,7 @@ ATTR_LINK_INLINE bool tier_has_work(const struct shard *shard) {
 bool tier_end_visit(struct shard *shard) {
     if (LIKELY(shard->tier == NULL))
         return false;
-    tier_fetch__drop_copies(shard->tier);
+    tier_drop_copies(shard->tier);
     return tier_has_work(shard) || tier_spill__needs_owner(shard->tier) || cold_budget_needs_owner(shard);
 }
 

@@ -18,6 +18,7 @@
 #include "shards/request/inflight/key_claim.h"
 #include "shards/request/inflight/multi_batch.h"
 #include "shards/request/waiting/cold_budget.h"
+#include "shards/storage/flash/tier_ahead.h"
 #include "shards/storage/flash/tier_counters.h"
 #include "shards/storage/flash/tier_health.h"
 #include "shards/storage/flash/tier_promoted.h"
@@ -53,6 +54,7 @@ struct tier_fetch {
     struct key_claim *claim;
     struct cold_charge charge;
     struct mem_exemption exemption; /* of the values that have been taken (I3) */
+    bool is_partial;                /* the budget has left out some values; counted in fetch.partial_count */
     bool has_promoted;              /* for a write */
     unsigned pending;               /* reads that have not ended */
     size_t bytes, bytes_max;        /* of the search that is running, as guessed before the reads */
@@ -287,7 +289,8 @@ static void fetch_on_read(struct tier *tier, void *ctx);
 /* cold_charge.on_granted. The values are looked up again, because a collection may have moved them. */
 static void fetch_on_granted(struct shard *shard, struct cold_charge *charge) {
     struct tier_fetch *fetch = CONTAINER_OF(charge, struct tier_fetch, charge);
-    (void)fetch_visit(shard, fetch, fetch_add, fetch_bytes_max(shard, fetch));
+    size_t bytes_max = fetch_bytes_max(shard, fetch);
+    fetch->is_partial = fetch_visit(shard, fetch, fetch_add, bytes_max) >= bytes_max;
     enum tier_queue queue = fetch->pending > FETCH_SMALL_COUNT ? TIER_QUEUE_LARGE : TIER_QUEUE_SMALL;
     LINK_FOR_EACH (struct fetched_value, value, &fetch->values, in_fetch)
         if (!value->read->is_done)
@@ -324,6 +327,7 @@ static size_t fetch_measure(const struct tier *tier, const struct tier_fetch *fe
 static void fetch_complete(struct tier *tier, struct tier_fetch *fetch) {
     if (fetch->charge.bytes != 0)
         cold_budget_note_ready(tier->shard, &fetch->charge, MAX_OF(fetch_measure(tier, fetch), 1));
+    tier->fetch.partial_count += fetch->is_partial;
     fetch->on_done(tier->shard, fetch->claim);
     key_locks_run_ready(tier->shard, &tier->shard->locks);
 }
@@ -387,6 +391,7 @@ bool tier_fetch__resume(struct tier *tier) {
 
 void tier_fetch_end(struct shard *shard, struct tier_fetch *fetch) {
     must(fetch->pending == 0);
+    shard->tier->fetch.partial_count -= fetch->is_partial;
     fetch_drop_records(shard->tier, fetch);
     if (fetch->has_promoted) /* I3 */
         shard->tier->spill.promoted.bytes += fetch->exemption.bytes;
@@ -418,20 +423,30 @@ static size_t fetch_add_to_command(struct tier *tier, size_t bytes) {
     return (tier->fetch.command_bytes += bytes) - bytes;
 }
 
+/* A read of the value that is done, by its fetch or by a task; else NULL. */
+static const struct tier_read *value_find_read(const struct tier *tier, const struct fetched_value *value) {
+    return value->read != NULL && value->read->is_done ? value->read
+                                                       : tier_ahead__find(tier, value->location);
+}
+
 /* Sets value->copy, or returns the error. */
 static const struct reply_err *value_decode(struct tier *tier, struct fetched_value *value,
                                             const struct entry *stub, unsigned options) {
-    struct tier_read *read = value->read;
-    if (read == NULL || !read->is_done)
-        tier_read__now(read = tier_read__new(tier, value->location));
+    const struct tier_read *read = value_find_read(tier, value);
+    struct tier_read *own = NULL;
+    if (read == NULL) {
+        own = tier_read__new(tier, value->location);
+        own->is_over_budget = tier->fetch.partial_count != 0 || (options & COLD_IS_LENT);
+        tier_read__now(own);
+        read = own;
+    }
     int64_t counted = mem_counted_bytes();
     enum err result = tier_read__decode(read, stub, &value->copy);
     if (result == ERR_OK)
         mem_exemption_add(&value->exemption, counted); /* I3 */
     if (result == ERR_IO && !(options & COLD_IS_LENT))
         tier_health__note_unreadable(tier, stub, read->result);
-    if (read != value->read)
-        tier_read__free(read);
+    tier_read__free(own);
     if (result != ERR_OK)
         return result == ERR_STALLED ? REPLY_ERR_FLASH_STALLED
                : result == ERR_NOMEM ? REPLY_ERR_OOM
@@ -514,8 +529,8 @@ static void ops_make_room(struct cold_tier *cold) {
 
 static bool ops_note_hit(struct cold_tier *cold, const struct entry *stub, enum cold_use use) {
     struct fetched_value *value = value_find(tier_of(cold), entry_location(stub));
-    const struct tier_read *read = value->read;
-    bool has_record = read != NULL && read->is_done && read->result == ERR_OK;
+    const struct tier_read *read = value_find_read(tier_of(cold), value);
+    bool has_record = read != NULL && read->result == ERR_OK;
     bool is_promoted = tier_promoted__note_hit(tier_of(cold), stub, has_record ? &read->record : NULL, use,
                                                entry_bytes(value->copy));
     if (is_promoted && use != COLD_WRITE && use != COLD_REPLAY)

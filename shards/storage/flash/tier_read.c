@@ -161,6 +161,13 @@ static bool read_prepare(struct tier_read *read) {
     return true;
 }
 
+/* False if the shard could serve no key during a blocking read anyway, or if no memory could be had to avoid it. */
+static bool read_stalls_clients(const struct tier_read *read) {
+    const struct tier *tier = read->tier;
+    return !gate_is_loading(tier->shard->server) && tier->shard->stopped_by == NULL &&
+           !tier->is_in_blocking_pass && !read->is_over_budget;
+}
+
 static void read_record_now(struct tier_read *read) {
     const struct io_file_op *op = &read->op;
     enum err result;
@@ -168,6 +175,7 @@ static void read_record_now(struct tier_read *read) {
     if (!read_prepare(read))
         return;
     read->tier->shard->engine.counters[COUNTER_flash_blocking_reads]++;
+    read->tier->shard->engine.counters[COUNTER_flash_stalling_reads] += read_stalls_clients(read);
     atomic_fetch_add_explicit(&read->tier->read.blocking_edges, 1, memory_order_relaxed);
     do {
         result = failpoint_path(FAILPOINT_DIRECT_READ, "");
@@ -184,6 +192,7 @@ static struct tier_read *join_next_piece(struct tier_read *read) {
     struct tier_join *join = read->join;
     struct tier_read *piece = tier_read__new(read->tier, join->split->pieces[join->started].location);
     piece->whole = read;
+    piece->is_over_budget = read->is_over_budget;
     piece->index = join->started++;
     return piece;
 }
@@ -276,6 +285,17 @@ void tier_read__start(struct tier_read *read, enum tier_queue queue,
         return;
     }
     join_start_pieces(read);
+}
+
+void tier_read__hurry(struct tier_read *read) {
+    must(!link_is_linked(&read->in_flight));
+    link_remove(&read->link);
+    read->on_done = NULL;
+    tier_read__now(read);
+}
+
+bool tier_read__is_buffered(const struct tier *tier, uint64_t location) {
+    return !tier_location_is_split(location) && tier_write__find(tier, location) != NULL;
 }
 
 static bool read_is_due(const struct tier *tier, enum tier_queue queue) {

@@ -12,6 +12,7 @@
 struct tier_read {
     uint64_t location; /* pinned while the read exists */
     bool is_range;     /* the location is not one record, so nothing is verified; set it before starting */
+    bool is_over_budget; /* for tier_read__now: the request had too many values to fetch them all */
     bool is_done;
     /* With is_done: ERR_OK, ERR_STALLED, ERR_NOMEM, or any other error for a location that is unreadable. */
     enum err result;
@@ -49,6 +50,12 @@ void tier_read__start(struct tier_read *read, enum tier_queue queue,
 
 /* Does a read that has not been started, and blocks the thread meanwhile. */
 void tier_read__now(struct tier_read *read);
+
+/* Like tier_read__now, for a read that has been started but not submitted. Its on_done is not called. */
+void tier_read__hurry(struct tier_read *read);
+
+/* True if the value at this location is still in the write buffers, so that tier_read__now does not block. */
+bool tier_read__is_buffered(const struct tier *tier, uint64_t location);
 
 /* Submits queued reads, as far as the limit allows. While the device is stalled, it ends all reads with ERR_STALLED
  * instead. On the shard's own thread. */

@@ -49,8 +49,9 @@ struct tier {
     _Atomic int64_t published_bytes; /* this shard's part of file->live_bytes */
     bool is_paused;                  /* nothing spills or is collected */
     bool is_stalled;                 /* the oldest operation has taken longer than disk-stall-timeout */
-    bool has_progress; /* a collection or snapshot that waits for the disk may be able to go on */
-    struct task poll;  /* a delayed task that only ends the shard's sleep */
+    bool is_in_blocking_pass;        /* a value_pass is blocking the thread until it ends */
+    bool has_progress;               /* a task that waits for the disk may be able to go on */
+    struct task poll;                /* a delayed task that only ends the shard's sleep */
 
     struct { /* tier_write.c */
         struct tier_stream streams[TIER_STREAM_COUNT];
@@ -80,10 +81,17 @@ struct tier {
         struct hashtable values; /* by location */
         struct link decoded;     /* the values that have been decoded */
         size_t decoded_bytes;
+        unsigned partial_count; /* of the fetches whose requests are running, those that lack some values */
         uint64_t slice_ticks;  /* when the running tier__run_completions began; else 0 */
         struct link postponed; /* fetches without reads, which wait for the next slice */
         size_t command_bytes;  /* what the running command has decoded */
     } fetch;
+
+    struct {                      /* tier_ahead.c */
+        struct hashtable records; /* by location */
+        size_t bytes;             /* of `records` */
+        struct link waiters;      /* struct read_ahead_waiter */
+    } ahead;
 
     struct { /* tier_spill.c */
         struct tier_encoder encoder;
@@ -135,6 +143,7 @@ struct tier {
         int64_t first_ms, last_ms; /* the samples that have seen the same blocking read */
     } sample;
 
+    struct link passes;             /* each value_pass of this shard, oldest first (tier_pass.c) */
     struct link collections;        /* those that are on this shard now (tier_collect.c) */
     struct tier_snapshot *snapshot; /* NULL unless a snapshot needs cold values */
 };
