@@ -418,8 +418,6 @@ ATTR_LINK_INLINE void keyspace_edit_begin(struct keyspace *ks, struct entry *e, 
 static void keyspace_edit_update(struct keyspace *ks, const struct keyspace_edit *edit, struct entry *now) {
     int64_t expire_ms = entry_expire_ms(now);
     int64_t field_expire_ms = entry_field_expire_ms(now);
-    if (now != edit->before)
-        keyspace__add_bytes(ks, now, entry_block_bytes(entry_size(now)) - entry_block_bytes(edit->size));
     struct directory_handle handle = directory_open(&ks->directory, edit->hash);
     struct subtable_pos pos = subtable_locate(&handle.subtable, edit->hash, BYTES_NONE, edit->before);
     must(pos.found);
@@ -444,6 +442,10 @@ ATTR_NOINLINE static void keyspace_edit_recount(struct keyspace *ks, struct keys
     }
     keyspace__add_bytes(ks, now, external_bytes - edit->external_bytes);
     edit->external_bytes = external_bytes;
+    if (entry_size(now) != edit->size) {
+        keyspace__add_bytes(ks, now, entry_block_bytes(entry_size(now)) - entry_block_bytes(edit->size));
+        edit->size = entry_size(now);
+    }
     if (edit->is_bare)
         edit->is_blessed = false;
     edit->is_bare = entry_is_bare(now);
@@ -462,7 +464,8 @@ ATTR_LINK_INLINE void keyspace_edit_end(struct keyspace *ks, struct keyspace_edi
         keyspace__move_length(ks, edit->length_bin, length_bin);
         edit->length_bin = length_bin;
     }
-    if (now != edit->before || !edit->is_bare || !entry_is_bare(now))
+    /* An entry that has moved twice may be back at its address, in a block of another size. */
+    if (now != edit->before || !edit->is_bare || !entry_is_bare(now) || entry_size(now) != edit->size)
         keyspace_edit_recount(ks, edit, now);
 }
 

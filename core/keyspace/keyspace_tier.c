@@ -1,7 +1,7 @@
 /* keyspace_tier.c: classifies entries as they change.
  *
- *   I1  The class of an entry depends on the size of its block, and not on how much of that it uses. An edit of a
- *       bare entry in place therefore changes nothing here, and keyspace_edit_end keeps its fast path. */
+ *   I1  The class of an entry depends on the size of its block, and not on how much of that it uses. Most edits
+ *       therefore change nothing here. */
 #include "core/keyspace/keyspace_tier.h"
 
 #include "core/base/min_max.h"

@@ -9,8 +9,7 @@
  *     always stored in the header.
  * I3  The 8-byte parts come first, for alignment. The key and inline value are adjacent, so one memmove moves both.
  * I4  Strings have payload INT, INLINE or BIG; all other types have OBJECT. Any type may have STUB instead.
- * I5  Moving an entry frees the old block last, so the new block never has the old address. The keyspace can therefore
- *     conclude from an unchanged address that the block size is unchanged.
+ * I5  Moving an entry frees the old block last, because the new one is filled from it.
  *
  * Integers always take 8 bytes so that counters update in place. The variable layout adds two or three dependent
  * instructions to reading the key. */

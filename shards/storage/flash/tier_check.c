@@ -23,7 +23,8 @@ static bool check_is_shard_idle(const struct tier *tier) {
     return tier->snapshot == NULL && tier->engines.count == 1 && tier->shard->engine.dropped.count == 0 &&
            link_is_empty(&tier->fetch.decoded) && link_is_empty(&tier->read.in_flight) &&
            !tier_read__has_work(tier) && tier->health.unreadable.count == 0 && tier->large.move == NULL &&
-           tier->decode.count == 0 && tier->ahead.records.count == 0 && link_is_empty(&tier->passes) && tier->spill.promoted.bytes == 0;
+           tier->decode.count == 0 && tier->ahead.records.count == 0 && link_is_empty(&tier->passes) &&
+           tier->spill.promoted.bytes == 0;
 }
 
 bool tier_check_is_idle(const struct server *server) {

@@ -10,8 +10,8 @@
 #include "shards/storage/flash/tier_state.h"
 
 struct tier_read {
-    uint64_t location; /* pinned while the read exists */
-    bool is_range;     /* the location is not one record, so nothing is verified; set it before starting */
+    uint64_t location;   /* pinned while the read exists */
+    bool is_range;       /* the location is not one record, so nothing is verified; set it before starting */
     bool is_over_budget; /* for tier_read__now: the request had too many values to fetch them all */
     bool is_done;
     /* With is_done: ERR_OK, ERR_STALLED, ERR_NOMEM, or any other error for a location that is unreadable. */

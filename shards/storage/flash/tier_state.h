@@ -82,9 +82,9 @@ struct tier {
         struct link decoded;     /* the values that have been decoded */
         size_t decoded_bytes;
         unsigned partial_count; /* of the fetches whose requests are running, those that lack some values */
-        uint64_t slice_ticks;  /* when the running tier__run_completions began; else 0 */
-        struct link postponed; /* fetches without reads, which wait for the next slice */
-        size_t command_bytes;  /* what the running command has decoded */
+        uint64_t slice_ticks;   /* when the running tier__run_completions began; else 0 */
+        struct link postponed;  /* fetches without reads, which wait for the next slice */
+        size_t command_bytes;   /* what the running command has decoded */
     } fetch;
 
     struct {                      /* tier_ahead.c */

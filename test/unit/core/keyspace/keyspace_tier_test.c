@@ -101,6 +101,31 @@ Test(keyspace_tier, counts_stay_exact_under_random_changes) {
     cr_assert_eq(live_count, 0);
 }
 
+/* SET can move an entry twice, for its value and its expiry, and the heap may reuse the first block's page at once. */
+Test(keyspace_tier, an_entry_may_return_to_its_address_with_another_size) {
+    struct keyspace *ks = keyspace_new(&(struct keyspace_options){.tier = &tier});
+    struct keyspace_totals totals = {0};
+    struct keyspace_edit edit;
+    struct bytes key = BYTES_LIT("key");
+    struct entry *large = entry_new_str(key, bytes_of(filler, 2 * VALUE_BYTES_MIN), ENTRY_NO_EXPIRE),
+                 *small = entry_new_str(key, BYTES_LIT("small"), ENTRY_NO_EXPIRE),
+                 *e = entry_new_str(key, bytes_of(filler, 2 * VALUE_BYTES_MIN), ENTRY_NO_EXPIRE);
+    keyspace_set_totals(ks, &totals);
+    keyspace_put(ks, keyspace_hash(ks, key), e);
+    const struct entry *contents[] = {small, large};
+    for (size_t i = 0; i < COUNT_OF(contents); i++) {
+        keyspace_edit_begin(ks, e, keyspace_hash(ks, key), &edit);
+        memcpy(e, contents[i], entry_size(contents[i]));
+        keyspace_edit_end(ks, &edit, e);
+        keyspace_check(ks);
+        cr_assert_eq(totals.classes[KEYSPACE_MOVABLE].bytes, contents[i] == large ? entry_bytes(large) : 0);
+    }
+    keyspace_set_totals(ks, NULL);
+    keyspace_free(ks);
+    entry_free(large);
+    entry_free(small);
+}
+
 enum { SMALL_KEYS = 20000, MOVABLE_KEYS = 1000, SURVEYS = 20000 };
 
 static void add_estimate(void *ctx, const struct entry *e, double keys) {
