@@ -24,12 +24,19 @@
  *       one election per 10 ms on average. Using up all terms therefore takes more than a year.
  *   I10 a record of another group changes nothing. A member joins another group only after it has been pointed at
  *       another node.
+ *   I11 `needed` is part of the membership. Until a change of it is known to every quorum, elections rely on the lower
+ *       value, and writes wait for the higher one. A new term cannot tell whether that holds, so it counts nothing
+ *       until a majority of the members has adopted it.
+ *   I12 a newcomer acknowledges under a membership only once its durable record no longer says that it is one. Until
+ *       then it vouches for any candidate of its term or a later one, so joining never takes a quorum away.
  *
  * Three events begin a provisional term: a group's first term, a forced promotion such as REPLICAOF NO ONE, and
  * acceptor_accept_data. By I6, a replica that is promoted by mistake returns as one that has fallen behind. A forced
  * promotion keeps the membership, so by I4 and I6 its later writes are as safe as any. The other two start a new one.
  *
- * Members follow all these rules with min-replicas-to-ack 0 as with 1. Only the clients do not wait. */
+ * With 0, no quorum could protect a write. A primary in office that has this value therefore *dissolves* the group: it
+ * begins a provisional term without members, which it confirms only when the setting returns. That term is only one
+ * election later, so a primary that has been replaced overrules nobody. */
 #include "cluster/acceptor/acceptor_internal.h"
 
 uint64_t acceptor__random_name(struct acceptor *w) {
@@ -116,7 +123,7 @@ struct acceptor_record acceptor_publish(const struct acceptor *w) {
     /* I1. A node whose data is about to change has not answered yet, so that no election overlooks its data. */
     bool has_answer = w->saved.id == record.id && w->facts.data != ACCEPTOR_DATA_SYNCING;
     record.promised = has_answer ? w->saved.promised : 0;
-    if (w->facts.data != ACCEPTOR_DATA_INTACT) {
+    if (w->facts.data != ACCEPTOR_DATA_INTACT && is_member(w)) {
         record.term = record.version = 0;
         record.offset = 0;
     }
@@ -210,6 +217,7 @@ static void acceptor_check(struct acceptor *w) {
     dcheck(!acceptor_term_is_later(self->term, self->promised));                /* I6 */
     dcheck(w->provisional.term == 0 || (is_primary(w) && !w->is_current));      /* I6 */
     dcheck(!is_primary(w) || !w->is_current || self->term == self->promised);   /* I1, I7 */
+    dcheck(!has_office(w) || view->needed <= w->facts.needed); /* I11 */
     w->checked = acceptor_identity_of(self);
 }
 
@@ -217,7 +225,7 @@ void acceptor_update(struct acceptor *w, const struct acceptor_facts *facts) {
     bool is_forced = !is_primary(w) && facts->upstream == 0;
     bool is_replaced = facts->history != w->facts.history || facts->data == ACCEPTOR_DATA_SYNCING;
     bool has_failed_fetch = facts->upstream == 0 && facts->data == ACCEPTOR_DATA_LOST;
-    if ((is_replaced && !w->link.is_trusted) || has_failed_fetch) /* I2 */
+    if (is_member(w) && ((is_replaced && !w->link.is_trusted) || has_failed_fetch)) /* I2 */
         drop_claim(w);
     if (is_forced)
         stop_following(w);

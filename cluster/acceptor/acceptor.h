@@ -64,16 +64,17 @@ struct acceptor_presence {
     struct acceptor_last_call {
         uint64_t promised, term, version;
         int64_t offset, at_ms;
+        unsigned count;
     } call; /* from its latest handshake */
 };
 
 /* The part of a record that must be durable before others rely on it. */
 struct acceptor_identity {
-    uint64_t group, id, promised;
+    uint64_t group, id, promised, newcomer_term;
 };
 
 static inline struct acceptor_identity acceptor_identity_of(const struct acceptor_record *record) {
-    return (struct acceptor_identity){record->group, record->id, record->promised};
+    return (struct acceptor_identity){record->group, record->id, record->promised, acceptor_record_newcomer_term(record)};
 }
 
 static inline void acceptor_set_identity(struct acceptor_record *record, struct acceptor_identity identity) {
@@ -115,6 +116,7 @@ struct acceptor {
     struct acceptor_address address;
     uint64_t standing_term; /* with which it tries to elect itself */
     unsigned shard_size;    /* see acceptor_decisions */
+    unsigned former_needed; /* an election may still rely on this `needed` (I11); 0: none can */
     bool is_raising;        /* a greater `needed` waits to be completed */
     bool has_crashed;       /* and has not been elected since */
     bool may_resume;        /* it has stopped cleanly in office */
@@ -159,8 +161,7 @@ static inline bool acceptor_is_current(const struct acceptor *w) {
 /* ---- for operators (docs/design/failover.md). Each command returns NULL, or a static text that says why it has done
  * nothing. ---- */
 
-/* Makes a primary's data that of its group: begins a provisional term, with only this node as a member.
- * That term is not confirmed while the setting is off, so the group is then *dissolved*. */
+/* Makes a primary's data that of its group: begins a provisional term, with only this node as a member. */
 const char *acceptor_accept_data(struct acceptor *w);
 
 /* Makes a primary remove the members that are away and have this address or ID, even if too few remain. */

@@ -2,7 +2,6 @@
 #pragma once
 
 #include "cluster/acceptor/acceptor.h"
-#include "core/base/min_max.h"
 
 enum {
     FENCE_MS = 5000,
@@ -21,7 +20,7 @@ static inline bool is_member(const struct acceptor *w) {
     return w->kept.record.count != 0;
 }
 
-/* True if the node promises the terms of elections. See elector_is_dissolved. */
+/* True if the node promises the terms of elections. See elector_needs_proof. */
 static inline bool takes_part(const struct acceptor *w) {
     return w->kept.record.promised != 0 && acceptor_record_needs_proof(&w->kept.record);
 }

@@ -60,7 +60,7 @@ unsigned acceptor__count_present(const struct acceptor *w) {
 /* True if these many settled replicas, and this node if it is settled, are enough to acknowledge a write. */
 static bool is_write_quorum(const struct acceptor *w, unsigned replicas) {
     const struct acceptor_record *r = acceptor_view(w);
-    return replicas + acceptor_record_is_settled(r, r->id) > acceptor_witnesses(w->facts.needed);
+    return replicas + acceptor_record_is_settled(r, r->id) > w->facts.needed;
 }
 
 /* True if the member is away, and another one has its address, or the cluster has no node that it could be. */
@@ -85,8 +85,10 @@ static void begin_changes(struct acceptor *w) {
     if (w->facts.needed < r->needed || w->is_raising != (w->facts.needed > r->needed))
         acceptor__change_membership(w);
     w->is_raising = w->facts.needed > r->needed;
-    if (!w->is_raising)
+    if (w->facts.needed < r->needed) { /* I11 */
+        w->former_needed = MAX_OF(w->former_needed, r->needed);
         r->needed = w->facts.needed;
+    }
     for (unsigned i = r->settled; i-- > 0 && may_shrink;) {
         if (is_replaced(w, i)) {
             swap_members(w, i, --r->settled);
@@ -102,13 +104,19 @@ static unsigned count_told(const struct acceptor *w) {
     return told;
 }
 
+/* I11. True while members that have a former `needed` could win an election without any node that has a write. */
+static bool is_lowering(const struct acceptor *w) {
+    return acceptor_dispensable(acceptor_view(w)->count, w->former_needed) > acceptor_view(w)->needed;
+}
+
 /* I4 */
 static void complete_changes(struct acceptor *w) {
     struct acceptor_record *r = office_of(w);
-    if (r->settled == r->count && !w->is_raising)
-        return;
-    unsigned unaware = r->settled - count_told(w) - acceptor_record_is_settled(r, r->id);
-    if (unaware >= acceptor_quorum(r->settled, r->needed))
+    unsigned aware = count_told(w) + acceptor_record_is_settled(r, r->id), unaware = r->settled - aware;
+    if (unaware == 0 || aware > acceptor_dispensable(r->count, w->former_needed))
+        w->former_needed = 0;
+    if ((r->settled == r->count && !w->is_raising) || is_lowering(w) ||
+        unaware >= acceptor_quorum(r->settled, r->needed))
         return;
     for (unsigned i = r->count; i-- > r->settled;)
         if (is_away(w, i))
@@ -119,16 +127,11 @@ static void complete_changes(struct acceptor *w) {
     acceptor__change_membership(w);
 }
 
-/* The setting begins a membership, but does not end one. */
-static bool wants_members(const struct acceptor *w) {
-    return is_member(w) || acceptor_view(w)->needed != 0;
-}
-
 /* I6. The primary promises the term, and begins it once that is durable. */
 static void confirm_term(struct acceptor *w) {
     struct acceptor_record *self = &w->kept.record;
     uint64_t term = w->provisional.term;
-    if (self->promised != term && wants_members(w) && is_write_quorum(w, count_told(w))) {
+    if (self->promised != term && w->provisional.needed != 0 && is_write_quorum(w, count_told(w))) {
         if (!is_member(w)) {
             acceptor__adopt(w, &w->provisional);
             self->term = self->version = 0;
@@ -179,8 +182,8 @@ static bool is_outdated(const struct acceptor *w, const struct acceptor_ticket *
 static int admit(struct acceptor *w, const struct acceptor_follower *follower) {
     const struct acceptor_record *r = office_of(w);
     struct acceptor_address address = acceptor_address_of(bytes_cstr(follower->host), follower->port);
-    bool is_wanted = follower->ticket->has_setting || r->count < 2 * acceptor_witnesses(w->facts.needed) + 1;
-    if (!wants_members(w) || r->count == ACCEPTOR_MEMBERS_MAX)
+    bool is_wanted = follower->ticket->has_setting || r->count < 2 * w->facts.needed + 1;
+    if (r->needed == 0 || r->count == ACCEPTOR_MEMBERS_MAX)
         return -1;
     for (unsigned i = 0; i < r->count && !follower->ticket->was_member; i++) {
         if (acceptor_address_equal(&r->addresses[i], &address)) {
@@ -254,7 +257,7 @@ bool acceptor_counts(const struct acceptor *w, const struct acceptor_follower *f
     int index = acceptor_record_find(self, ticket->id);
     return is_primary(w) && w->is_current && acceptor_record_is_settled(self, self->id) && index >= 0 &&
            (unsigned)index < self->settled && w->presence[index].serial == follower->serial &&
-           !is_outdated(w, ticket); /* I3 */
+           !is_outdated(w, ticket) && !is_lowering(w); /* I3, I11 */
 }
 
 /* ---- operators ---- */

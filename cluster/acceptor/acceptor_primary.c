@@ -20,6 +20,7 @@ static void reset_presence(struct acceptor *w) {
     memset(w->presence, 0, sizeof w->presence);
     w->is_raising = w->has_crashed = w->may_lack_writes = false;
     w->superseded_until_ms = 0;
+    w->former_needed = w->is_current ? ACCEPTOR_MEMBERS_MAX : 0; /* I11 */
 }
 
 void acceptor__begin_term(struct acceptor *w, uint64_t term) {
@@ -84,6 +85,7 @@ static struct elector describe_callers(struct acceptor *w) {
         node.record.term = p->call.term;
         node.record.version = p->call.version;
         node.record.offset = p->call.offset;
+        node.record.count = p->call.count != 0 ? self->count : 0;
         node.record.settled = p->call.term != 0 ? self->settled : 0;
         if (p->call.promised != 0)
             DYNARRAY_PUSH(&e.nodes, node);
@@ -137,11 +139,11 @@ static void consider_standing(struct acceptor *w) {
  * with a later term can refuse one whose files have gone back in time. */
 static bool can_resume(const struct acceptor *w) {
     const struct acceptor_record *self = &w->kept.record;
-    unsigned loyal = 0, witnesses = acceptor_witnesses(self->needed);
+    unsigned loyal = 0;
     for (unsigned i = 0; i < self->settled; i++)
         loyal += w->presence[i].call.promised == self->term && w->presence[i].call.term == self->term;
-    return w->may_resume && self->term == self->promised && loyal >= witnesses &&
-           witnesses + 1 < acceptor_quorum(self->count, self->needed) && !acceptor_is_superseded(w);
+    return w->may_resume && self->term == self->promised && loyal >= self->needed &&
+ self->needed + 1 < acceptor_quorum(self->count, self->needed) && !acceptor_is_superseded(w);
 }
 
 static void elect_self(struct acceptor *w) {
@@ -175,18 +177,11 @@ static void elect_self(struct acceptor *w) {
 static bool has_replicas(const struct acceptor *w) {
     if (w->kept.record.group == 0)
         return w->facts.now_ms < w->followed_until_ms && !acceptor_is_superseded(w);
-    return has_office(w) && acceptor__count_present(w) >= acceptor_witnesses(w->facts.needed);
+    return has_office(w) && acceptor__count_present(w) >= w->facts.needed;
 }
 
-/* The primary of a dissolved group goes on overruling the former members that return. */
 void acceptor__update_primary(struct acceptor *w) {
     bool has_group = w->kept.record.group != 0;
-    if (w->facts.needed == 0 && has_group && !is_member(w)) {
-        w->accepted_until_ms = w->facts.now_ms + ACCEPTED_MS;
-        w->superseded_until_ms = 0;
-        if (acceptor_view(w)->needed != 0)
-            overrule_group(w, 0, 1);
-    }
     /* It has restarted before its term was confirmed. Its file may be old, so the new term is no later than that. */
     if (has_group && !is_member(w) && !has_office(w))
         acceptor__seize_term(w, 0, w->kept.record.promised != 0);
@@ -194,6 +189,8 @@ void acceptor__update_primary(struct acceptor *w) {
         elect_self(w);
     if (!has_office(w))
         return;
+    if (w->facts.needed == 0 && acceptor_view(w)->needed != 0) /* dissolves the group */
+        overrule_group(w, 0, 1);
     w->provisional.offset = w->facts.offset;
     if (has_replicas(w) && !w->facts.injects_any_claim_deposes) /* I8 */
         w->superseded_until_ms = 0;
@@ -275,7 +272,7 @@ static const char *note_call(struct acceptor *w, const struct acceptor_record *c
     w->called_until_ms = w->facts.now_ms + CALLS_MS;
     if (!has_office(w) && index >= 0 && acceptor_view(w)->members[index] == call->id)
         w->presence[index].call = (struct acceptor_last_call){call->promised, call->term, call->version,
-                                                              call->offset, w->facts.now_ms};
+                                                              call->offset, w->facts.now_ms, call->count};
     acceptor__update_primary(w);
     return NULL;
 }

@@ -1,7 +1,6 @@
 /* acceptor_record.c: addresses, the text of a record, and the order of terms and of data. */
 #include "cluster/acceptor/acceptor_record.h"
 
-#include "core/base/min_max.h"
 #include "core/base/num.h"
 
 #include <ctype.h>
@@ -162,6 +161,8 @@ uint64_t acceptor_term_steps(uint64_t from, uint64_t to) {
  * never acknowledged. */
 bool acceptor_record_is_ahead(const struct acceptor_record *a, const struct acceptor_record *b) {
     uint64_t term_a = a->term != 0 ? a->term : a->version, term_b = b->term != 0 ? b->term : b->version;
+    if (a->count == 0 || b->count == 0)
+        return a->count != 0 && (term_a != 0 || a->offset != 0);
     if (term_a != term_b)
         return term_a > term_b;
     if (a->term != 0 && b->term != 0 && a->version != b->version)

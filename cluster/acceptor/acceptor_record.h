@@ -7,6 +7,7 @@
 #pragma once
 
 #include "core/base/buf.h"
+#include "core/base/min_max.h"
 #include "core/base/rng.h"
 
 enum {
@@ -41,10 +42,11 @@ struct acceptor_record {
     uint64_t promised; /* it takes no part in acknowledging the writes of an earlier term */
     /* The *claim*: the node has acknowledged no write beyond this offset of this term and version of the membership,
      * and its data has all acknowledged writes up to there. With term 0 the node has no claim. `version` and `offset`
-     * are then an *estimate* of its data's term and offset, which proves nothing. */
+     * are then an *estimate* of its data's term and offset, which proves nothing. Without a membership, they
+     * describe a *newcomer* instead: see acceptor_record_newcomer_term. */
     uint64_t term, version;
     int64_t offset;
-    unsigned needed; /* the primary's min-replicas-to-ack */
+    unsigned needed; /* the group's min-replicas-to-ack, which elections rely on (I11 of acceptor.c) */
     unsigned count;
     unsigned settled; /* the first members; the others are joining or leaving, and are not counted */
     uint64_t members[ACCEPTOR_MEMBERS_MAX];
@@ -57,9 +59,16 @@ static inline struct acceptor_record acceptor_record_of_starting(unsigned needed
     return (struct acceptor_record){.id = needed != 0 ? ACCEPTOR_STARTING : 0, .needed = needed};
 }
 
-/* True if the record says that a failover needs a proof. A membership outlasts the setting. */
+/* True if the record says that the group has min-replicas-to-ack. A membership exists only with that setting. */
 static inline bool acceptor_record_needs_proof(const struct acceptor_record *record) {
-    return record->needed != 0 || record->count != 0;
+    return record->needed != 0;
+}
+
+/* A *newcomer* has followed a primary that did not list it, and has adopted no membership since. So none of its
+ * acknowledgements has counted in that primary's term or a later one. Returns that term, or 0 for any other node.
+ * A newcomer's `offset` is 1 if that term was confirmed, and 0 if it was provisional. */
+static inline uint64_t acceptor_record_newcomer_term(const struct acceptor_record *record) {
+    return record->count == 0 && record->term == 0 ? record->version : 0;
 }
 
 /* The text is "id-promised-term-version-offset-needed-settled[-member...],group[,address...]", with decimal numbers.
@@ -91,7 +100,7 @@ static inline bool acceptor_record_is_pending(const struct acceptor_record *reco
 /* Appends the member's address, or its ID if the address is unknown. */
 void acceptor_record_put_member(const struct acceptor_record *record, unsigned index, struct buf *text);
 
-/* True if `a` describes later data than `b`. Either may be an estimate. */
+/* True if `a` describes later data than `b`. Either may be an estimate. Only a member describes its data. */
 bool acceptor_record_is_ahead(const struct acceptor_record *a, const struct acceptor_record *b);
 
 /* True if the record belongs to another group than the named one. */
@@ -117,12 +126,12 @@ static inline bool acceptor_term_is_allowed(uint64_t term, uint64_t promised) {
     return promised == 0 || term == promised || acceptor_term_is_later(term, promised);
 }
 
-/* The replicas that a group's own decisions need. With the setting off, it still protects the earlier writes. */
-static inline unsigned acceptor_witnesses(unsigned needed) {
-    return needed != 0 ? needed : 1;
+/* How many of `count` members include one of any primary and `needed` replicas. At least 1. */
+static inline unsigned acceptor_quorum(unsigned count, unsigned needed) {
+    return count > needed ? count - needed : 1;
 }
 
-/* How many of `count` members include one of any primary and its witnesses. At least 1. */
-static inline unsigned acceptor_quorum(unsigned count, unsigned needed) {
-    return count > acceptor_witnesses(needed) ? count - acceptor_witnesses(needed) : 1;
+/* How many of `count` members an election may do without: `needed`, but fewer than half, and at least 1. */
+static inline unsigned acceptor_dispensable(unsigned count, unsigned needed) {
+    return MIN_OF(needed, MAX_OF(count - 1, 2U) / 2);
 }

@@ -71,7 +71,7 @@ static const char *support_primary(struct acceptor *w, const struct acceptor_rec
 static const char *outrank_primary(struct acceptor *w, const struct acceptor_record *primary) {
     const struct acceptor_record *self = &w->kept.record;
     if (is_listed(primary, self->id) ||
-        !acceptor_term_is_allowed(primary->term, self->term != 0 ? self->term : self->version))
+ (is_member(w) && !acceptor_term_is_allowed(primary->term, self->term != 0 ? self->term : self->version)))
         return MAY_LACK_WRITES;
     return take_new_id(w, "this node has left its membership; reconnecting with a new ID");
 }
@@ -88,6 +88,9 @@ static void follow_primary(struct acceptor *w, const struct acceptor_record *pri
     w->offer.id = 0;
     if (!is_listed(primary, self->id)) {
         acceptor__end_membership(w);
+        self->version = primary->term; /* I12 */
+        self->offset = w->link.is_trusted;
+        w->has_changed = true;
     } else if (w->link.is_trusted) {
         w->offer = *primary;
         w->offer_end = primary->offset;
@@ -136,11 +139,10 @@ static const char *accept_source(struct acceptor *w, const struct acceptor_answe
 
 /* A node that is no member must not be promoted without a proof either. */
 static void note_needed(struct acceptor *w, const struct acceptor_record *peer) {
-    unsigned needed = peer->count > 1 ? acceptor_witnesses(peer->needed) : peer->needed;
     w->has_followed = true;
-    if (is_member(w) || w->kept.record.needed == needed)
+    if (is_member(w) || w->kept.record.needed == peer->needed)
         return;
-    w->kept.record.needed = needed;
+    w->kept.record.needed = peer->needed;
     w->has_changed |= w->kept.record.group != 0;
 }
 
@@ -179,7 +181,7 @@ bool acceptor_may_ack(const struct acceptor *w) {
     bool may_count =
         w->kept.record.group != 0 && (is_member(w) || w->facts.needed != 0 || !w->link.is_trusted);
     return acceptor_may_keep_link(w) && w->offer.id == 0 &&
-           (!may_count || acceptor__is_saved(w)); /* I1, I2 */
+           (!may_count || acceptor__is_saved(w)); /* I1, I2, I12 */
 }
 
 /* The source's claim covers the writes that this node has acknowledged only as that election has found both nodes. */

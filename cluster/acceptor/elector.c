@@ -9,10 +9,10 @@
  *   2. Another node has a proof but may not be promoted. The candidate *fetches* that node's data, and then has one.
  *   3. Too few members have a claim for any proof, but all have answered. Waiting gains nothing, so the node with the
  *      best data wins. This may lose acknowledged writes.
- *   4. As 3, after a fetch. */
+ *   4. As 3, after a fetch.
+ *
+ * A group needs a proof from its first membership until it is dissolved. Before and after, failovers are Redis's. */
 #include "cluster/acceptor/elector.h"
-
-#include "core/base/min_max.h"
 
 #include <stdlib.h>
 
@@ -27,6 +27,38 @@ struct tally {
     unsigned answered, claiming, ahead;
     bool is_removed; /* another node has a later membership without the candidate */
 };
+
+/* True if a node shows that the group was dissolved after `record` was made. That begins a term, and a node that has
+ * heard of it promises no election's term. One that is down may have missed that the setting is on again. */
+static bool is_dissolved(const struct acceptor_record *record, const struct elector_report *reports, size_t count) {
+    uint64_t term = record->term != 0 ? record->term : record->promised;
+    for (size_t i = 0; i < count && term != 0; i++) {
+        const struct acceptor_record *other = reports[i].record;
+        if (reports[i].is_up && !acceptor_record_needs_proof(other) && other->group == record->group &&
+            acceptor_term_is_later(other->promised, term) && acceptor_term_is_plausible(other->promised, term))
+            return true;
+    }
+    return false;
+}
+
+/* True if the replica shows that it has adopted no membership, and has heard of none that could exist without it. */
+static bool precedes_membership(const struct elector_report *replica, const struct acceptor_record *primary) {
+    const struct acceptor_record *r = replica->record;
+    return replica->is_up && replica->is_current && r->count == 0 && r->offset == 0 && r->id != ACCEPTOR_STARTING &&
+           (primary->count == 0 || acceptor_record_newcomer_term(r) == primary->promised);
+}
+
+/* A replica of no group may only be repeating its own setting, so the primary's record decides instead. */
+bool elector_needs_proof(const struct elector_report *reports, size_t count, bool knows_primary) {
+    bool is_asked = false, is_founding = knows_primary && reports->record->id != ACCEPTOR_STARTING && count > 1;
+    for (size_t i = 0; i < count; i++) {
+        const struct acceptor_record *r = reports[i].record;
+        bool has_say = i == 0 || (reports[i].is_up && (r->group != 0 || r->id == ACCEPTOR_STARTING || !knows_primary));
+        is_asked |= has_say && acceptor_record_needs_proof(r) && !is_dissolved(r, reports, count);
+        is_founding &= i == 0 || precedes_membership(&reports[i], reports->record);
+    }
+    return is_asked && !is_founding;
+}
 
 static unsigned count_bits(unsigned set) {
     return (unsigned)__builtin_popcount(set);
@@ -50,7 +82,8 @@ static struct tally count_members(const struct elector *e, const struct acceptor
         if (index < 0 || !has_answered(e, node))
             continue;
         tally.answered |= 1U << index;
-        tally.claiming |= (unsigned)(record->term != 0) << index;
+        uint64_t since = acceptor_record_newcomer_term(record); /* I12 of acceptor.c */
+        tally.claiming |= (unsigned)(record->term != 0 || (since != 0 && since <= candidate->term)) << index;
         tally.ahead |= (unsigned)is_ahead << index;
     }
     return tally;
@@ -62,11 +95,11 @@ static bool has_settled_support(const struct acceptor_record *candidate, struct 
     return (tally.claiming & ~tally.ahead & ((1U << candidate->settled) - 1)) != 0;
 }
 
-/* The setting may have been lowered since the record was made, so a small quorum does not act while a majority is
- * silent. It could not write without them anyway. */
+/* A small quorum does not act while a majority is silent, because it could not write without them. That also lets a
+ * primary lower `needed` with a majority alone (I11 of acceptor.c). */
 static unsigned vouchers_needed(const struct acceptor_record *c, struct tally tally) {
     bool is_undisputed = count_bits(tally.answered) == c->count && (tally.claiming & tally.ahead) == 0;
-    return acceptor_quorum(c->count, is_undisputed ? c->needed : MIN_OF(c->needed, (c->count - 1) / 2));
+    return acceptor_quorum(c->count, is_undisputed ? c->needed : acceptor_dispensable(c->count, c->needed));
 }
 
 /* How the node would win with the data that it has, if it were eligible. */

@@ -45,21 +45,16 @@ struct elector {
     struct DYNARRAY(struct elector_node) nodes; /* the caller frees it */
 };
 
-/* True if `other` shows that the group was dissolved after `record` was made. That begins a term, and a node
- * that has heard of it promises no election's term. */
-static inline bool elector_is_dissolved(const struct acceptor_record *record,
-                                        const struct acceptor_record *other) {
-    return !acceptor_record_needs_proof(other) && other->group == record->group &&
-           acceptor_term_is_later(other->promised, record->promised) && record->promised != 0 &&
-           acceptor_term_is_plausible(other->promised, record->promised);
-}
+/* What an elector has last heard from a node. */
+struct elector_report {
+    const struct acceptor_record *record;
+    bool is_up;
+    bool is_current; /* it is from after the primary's failure, and from a node that could be a member */
+};
 
-/* True if a replica's record asks for a proof. One of no group may only be repeating its own setting, so the primary's
- * record decides instead, if the elector has heard from the primary. */
-static inline bool elector_is_asked_for_proof(const struct acceptor_record *replica, bool knows_primary) {
-    return acceptor_record_needs_proof(replica) &&
-           (replica->group != 0 || replica->id == ACCEPTOR_STARTING || !knows_primary);
-}
+/* True if a failover needs a proof. `reports` begins with that of the primary. `knows_primary`: it is not empty only
+ * because the elector has never heard from the primary. */
+bool elector_needs_proof(const struct elector_report *reports, size_t count, bool knows_primary);
 
 /* The pointers are owners. */
 struct elector_choice {

@@ -164,6 +164,8 @@ enum node_verdict node_state_judge(struct node_state *state, const struct node_d
         r->offset = data->position.offset;
     state->stop = (struct node_position){0};
     state->aof = data->aof;
+    if (acceptor_record_newcomer_term(r) != 0 && r->promised != 0 && !data->is_doubtful)
+        return NODE_VERDICT_ESTIMATE;
     if (acceptor_record_find(r, r->id) < 0 || r->promised == 0) /* it is no member */
         *r = (struct acceptor_record){
             .group = r->group, .id = r->group ? r->id : 0, .promised = r->promised, .needed = r->needed};

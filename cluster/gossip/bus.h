@@ -62,6 +62,7 @@ enum bus_mark {
     BUS_MARK_TAKE_OVER = 0x08,  /* a primary that is stopping asks the receiver for a manual failover */
     BUS_MARK_VOLATILE = 0x04,   /* a replica without persistence */
     BUS_MARK_SAVE_ERROR = 0x02, /* a replica whose acceptor cannot save its state file */
+    BUS_MARK_SUPERSEDED = 0x01, /* a primary that may lack acknowledged writes, and waits to be replaced */
 };
 
 enum bus_extension_type {

@@ -87,6 +87,10 @@ static void promote(struct gossip *g, uint64_t epoch) {
     gossip_heartbeat_broadcast(g);
 }
 
+static bool may_stand(const struct gossip_node *replica) {
+    return !(replica->flags & NODE_NO_FAILOVER) && !(replica->marks & BUS_MARK_ABSTAINS);
+}
+
 /* Delays the election by RANK_DELAY_MS for each sibling replica that turns out to have more data. A replica that cannot
  * serve, or is not a settled member, lets all siblings go first. */
 static void update_rank(struct gossip *g) {
@@ -94,7 +98,7 @@ static void update_rank(struct gossip *g) {
     bool is_last = !gossip_is_fit(g) || acceptor_record_is_pending(&g->myself->acceptor);
     GOSSIP_EACH_REPLICA(node, g->myself->primary) {
         bool is_ahead = node->offset > g->myself->offset && !acceptor_record_is_pending(&node->acceptor);
-        rank += !(node->flags & NODE_NO_FAILOVER) && node != g->myself && (is_ahead || is_last);
+        rank += may_stand(node) && node != g->myself && (is_ahead || is_last);
     }
     for (; g->election.rank < rank; g->election.rank++)
         g->election.start_ms += RANK_DELAY_MS;
@@ -105,7 +109,7 @@ static unsigned count_better_siblings(const struct gossip *g) {
     const struct gossip_node *me = g->myself;
     unsigned count = 0;
     GOSSIP_EACH_REPLICA(node, me->primary) {
-        count += !(node->flags & (NODE_FAILING | NODE_NO_FAILOVER)) &&
+        count += !(node->flags & NODE_FAILING) && may_stand(node) &&
                  (node->offset != me->offset ? node->offset > me->offset : strcmp(node->id, me->id) < 0);
     }
     return count;
@@ -187,7 +191,7 @@ static bool lacks_proof(const struct gossip *g, const struct gossip_node *replic
  * been connected since its start. A superseded primary makes way for such a replica too. */
 static bool has_successor(const struct gossip *g, int64_t offset_min) {
     GOSSIP_EACH_REPLICA(node, gossip_primary_of(g->myself)) {
-        if (!(node->flags & (NODE_MYSELF | NODE_FAILING | NODE_NO_FAILOVER)) && !lacks_proof(g, node) &&
+        if (!(node->flags & (NODE_MYSELF | NODE_FAILING)) && may_stand(node) && !lacks_proof(g, node) &&
             (node->offset >= offset_min ||
              ((node->offset != 0 || g->fitness.is_superseded) && gossip_fencing_is_provable(g, node))))
             return true;
@@ -201,10 +205,14 @@ const char *gossip_failover_find_abstention(const struct gossip *g) {
     int64_t age_max_ms = g->settings.data_age_max_ms;
     if (g->fitness.has_stopped && (age_max_ms != 0 || has_successor(g, 1)))
         return "this node has stopped applying its writes";
-    if (age_max_ms != 0 && !gossip_fencing_is_needed(g) &&
-        (g->replicated_ms == 0 || g->now_ms - g->replicated_ms > age_max_ms))
+    if (gossip_fencing_is_needed(g))
+        return NULL;
+    /* A primary that has returned empty refuses the replicas that have its former data. Offsets cannot show that. */
+    if (g->is_link_up && (g->myself->primary->marks & BUS_MARK_SUPERSEDED))
+        return "this node has copied a primary that has lost its data";
+    if (age_max_ms != 0 && (g->replicated_ms == 0 || g->now_ms - g->replicated_ms > age_max_ms))
         return "the data is incomplete or older than cluster-replica-validity-factor allows";
-    if (g->settings.abstains_if_empty && !gossip_fencing_is_needed(g) && g->replicated_ms == 0)
+    if (g->settings.abstains_if_empty && g->replicated_ms == 0)
         return "this node has not synchronized yet, and cluster-replica-no-failover is if-empty";
     return NULL;
 }
@@ -340,7 +348,7 @@ static bool is_election_likely(const struct gossip *g) {
     GOSSIP_EACH_NODE(node, g) {
         voters += node->slot_count != 0 && !(node->flags & (NODE_MYSELF | NODE_FAILING));
     }
-    int64_t offset_min = MAX_OF(g->resignation.offsets[0], 1);
+    int64_t offset_min = g->fitness.is_superseded ? 1 : MAX_OF(g->resignation.offsets[0], 1);
     return voters >= gossip_quorum(g) && has_successor(g, MIN_OF(offset_min, g->myself->offset));
 }
 

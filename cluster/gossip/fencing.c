@@ -21,9 +21,8 @@
 
 #include <inttypes.h>
 
-/* The first character of BUS_EXT_ACCEPTOR: no request, or a request to promise for an automatic or manual failover.
- * A superseded primary has its own mark. */
-enum { MARK_PLAIN = 'w', MARK_AUTOMATIC = 'a', MARK_MANUAL = 'm', MARK_SUPERSEDED = 'e' };
+/* The first character of BUS_EXT_ACCEPTOR: no request, or a request to promise for an automatic or manual failover. */
+enum { MARK_PLAIN = 'w', MARK_AUTOMATIC = 'a', MARK_MANUAL = 'm' };
 
 enum { FETCH_REPEAT_MS = 2000 };
 
@@ -38,7 +37,7 @@ static bool is_asked(const struct gossip *g, const struct gossip_node *node) {
         return !(node->flags & NODE_FAILING);
     if (node == g->myself)
         return g->fitness.is_superseded || gossip_handover_is_running(g);
-    return (node->is_superseded && node->inbound) || (g->manual.is_ready && !(node->flags & NODE_FAILING));
+    return gossip_forecast_is_superseded(g, node) || (g->manual.is_ready && !(node->flags & NODE_FAILING));
 }
 
 bool gossip_fencing_is_needed(const struct gossip *g) {
@@ -46,17 +45,15 @@ bool gossip_fencing_is_needed(const struct gossip *g) {
         return false;
     if (g->settings.needs_acks && g->myself->acceptor.id == 0) /* the host has not reported the record yet */
         return true;
+    const struct gossip_node *primary = gossip_primary_of(g->myself);
+    struct DYNARRAY(struct elector_report) reports = {0};
     for (const struct gossip_node *node = NULL; (node = gossip_next_in_shard(g, node));) {
-        bool is_on = node == g->myself->primary
-                         ? acceptor_record_needs_proof(&node->acceptor)
-                         : !(node->flags & NODE_FAILING) &&
-                               elector_is_asked_for_proof(&node->acceptor, g->replicated_ms != 0);
-        for (const struct gossip_node *other = NULL; is_on && (other = gossip_next_in_shard(g, other));)
-            is_on = (other->flags & NODE_FAILING) || !elector_is_dissolved(&node->acceptor, &other->acceptor);
-        if (is_on)
-            return true;
+        bool is_current = node == g->myself || (node->marks != 0 && node->input_ms >= primary->failed_ms);
+        DYNARRAY_PUSH(&reports, ((struct elector_report){&node->acceptor, !(node->flags & NODE_FAILING), is_current}));
     }
-    return false;
+    bool is_needed = elector_needs_proof(reports.items, reports.count, g->replicated_ms != 0 || primary == g->myself);
+    DYNARRAY_DEINIT(&reports);
+    return is_needed;
 }
 
 /* Describes the shard as an election would find it. With term 0 the result predicts what fencing would give. */
@@ -178,16 +175,12 @@ void gossip_fencing_put(const struct gossip *g, const struct gossip_node *to, st
     if (!(to->marks & BUS_MARK_ACCEPTOR) || g->myself->acceptor.id == 0 ||
         gossip_primary_of(to) != gossip_primary_of(g->myself))
         return;
-    if (is_requesting(g))
-        buf_put_char(text, g->manual.is_ready ? MARK_MANUAL : MARK_AUTOMATIC);
-    else
-        buf_put_char(text, g->fitness.is_superseded ? MARK_SUPERSEDED : MARK_PLAIN);
+    buf_put_char(text, !is_requesting(g) ? MARK_PLAIN : g->manual.is_ready ? MARK_MANUAL : MARK_AUTOMATIC);
     acceptor_record_put(&g->myself->acceptor, text);
 }
 
 void gossip_fencing_receive(struct gossip *g, struct gossip_node *sender, struct bytes text) {
     const struct gossip_node *me = g->myself;
-    sender->is_superseded = text.len != 0 && text.ptr[0] == MARK_SUPERSEDED;
     if (!acceptor_record_parse(text.len ? bytes_of(text.ptr + 1, text.len - 1) : text, &sender->acceptor) ||
         gossip_primary_of(sender) != gossip_primary_of(me) || is_foreign(g, sender))
         return;

@@ -4,7 +4,7 @@
 
 #include "cluster/gossip/state.h"
 
-/* True if the nodes of this shard report min-replicas-to-ack, and the election is not forced. */
+/* True if the records of this shard ask for a proof (elector_needs_proof), and the election is not forced. */
 bool gossip_fencing_is_needed(const struct gossip *g);
 
 /* True if an election needs a proof, and by the last records of this shard `replica` would win it. */

@@ -15,7 +15,7 @@ enum { SILENT_MS = 5000 };
 
 static unsigned find_own_marks(const struct gossip *g) {
     if (!g->myself->primary)
-        return 0;
+        return g->fitness.is_superseded ? BUS_MARK_SUPERSEDED : 0;
     bool is_willing = gossip_is_fit(g) && !g->fitness.is_stopping && !(g->myself->flags & NODE_NO_FAILOVER);
     return (is_willing ? BUS_MARK_WILLING : 0) | (g->settings.is_persistent ? 0 : BUS_MARK_VOLATILE) |
            (gossip_failover_find_abstention(g) ? BUS_MARK_ABSTAINS : 0) |
@@ -43,6 +43,10 @@ bool gossip_forecast_is_silent(const struct gossip *g, const struct gossip_node 
             (node->ping_ms != 0 && g->now_ms - MAX_OF(node->ping_ms, node->input_ms) > SILENT_MS));
 }
 
+bool gossip_forecast_is_superseded(const struct gossip *g, const struct gossip_node *node) {
+    return node == g->myself ? g->fitness.is_superseded : (node->marks & BUS_MARK_SUPERSEDED) && node->inbound;
+}
+
 static const char *why_ineligible(const struct gossip *g, const struct gossip_node *node) {
     if (!node->primary)
         return "is the node to be replaced";
@@ -68,14 +72,12 @@ struct elector gossip_forecast_describe(const struct gossip *g) {
                         .primary_id = primary->acceptor.id,
                         .primary = gossip_forecast_address(g, primary)};
     for (struct gossip_node *node = NULL; (node = gossip_next_in_shard(g, node));) {
-        bool is_superseded =
-            node == g->myself ? g->fitness.is_superseded : node->is_superseded && node->inbound;
         struct elector_node described = {
             .owner = node,
             .address = gossip_forecast_address(g, node),
             .record = node->acceptor,
             .why_ineligible = why_ineligible(g, node),
-            .can_vouch = node == primary ? is_superseded : !gossip_forecast_is_silent(g, node),
+            .can_vouch = node == primary ? gossip_forecast_is_superseded(g, node) : !gossip_forecast_is_silent(g, node),
             .is_primary = node == primary,
             .is_foreign = acceptor_record_is_foreign(&node->acceptor, g->myself->acceptor.group),
             .is_linked = (node->marks & BUS_MARK_RECEIVING) || (node->marks == 0 && !e.needs_proof),

@@ -4,6 +4,9 @@
 #include "cluster/acceptor/elector.h"
 #include "cluster/gossip/state.h"
 
+/* True for a primary that is connected, and says that it waits to be replaced. */
+bool gossip_forecast_is_superseded(const struct gossip *g, const struct gossip_node *node);
+
 /* Once per tick: keeps what the nodes of this shard know about each other up to date. */
 void gossip_forecast_tick(struct gossip *g);
 

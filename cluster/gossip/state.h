@@ -82,7 +82,6 @@ struct gossip_node {
     uint64_t seen_epoch;   /* the highest current epoch that it has sent */
     int64_t offset;
     struct acceptor_record acceptor; /* known only for the nodes of our own shard */
-    bool is_superseded;              /* as of that record */
 
     struct DYNARRAY(struct gossip_failure_report) reports; /* about this node, at most one per reporter */
     uint64_t vote_epoch;                                   /* the last epoch in which it voted for us */

@@ -39,7 +39,7 @@ static void run_failover(struct sentinel_group *group, const struct sentinel_req
         resp_err(r->out, REPLY_ERR_SYNTAX);
     else if (!sentinel_failover_may_start(group, kind))
         resp_errorf(r->out, "INPROG Failover already in progress");
-    else if (!sentinel_replicas_select(group, NULL).candidate)
+    else if (!sentinel_replicas_select(group, false).candidate)
         resp_errorf(r->out, "NOGOODSLAVE No suitable replica to promote");
     else if (!sentinel_failover_start(group, kind))
         resp_errorf(r->out, "ERR Failed to save a new epoch in the config file; see the log");

@@ -45,6 +45,12 @@ const char *sentinel_failover_phase_name(enum sentinel_phase phase) {
     return phases[phase].name;
 }
 
+/* A winner whose min-replicas-to-ack is off dissolves the group at once, and keeps only its promise. */
+static bool has_begun_term(const struct sentinel_failover *failover) {
+    const struct acceptor_record *record = &failover->promoted->report.acceptor;
+    return (record->count != 0 ? record->term : record->promised) == failover->term;
+}
+
 /* True if the reports are those that I1 requires at the start of the phase. */
 static bool follows_term(const struct sentinel_group *group, enum sentinel_phase phase) {
     const struct sentinel_failover *failover = &group->failover;
@@ -52,7 +58,7 @@ static bool follows_term(const struct sentinel_group *group, enum sentinel_phase
         return phase != FAILOVER_PROMOTE || failover->kind == FAILOVER_UNPROVEN ||
                !sentinel_fencing_is_needed(group);
     if (phase != FAILOVER_PROMOTE)
-        return phase != FAILOVER_RECONFIGURE || failover->promoted->report.acceptor.term == failover->term;
+        return phase != FAILOVER_RECONFIGURE || has_begun_term(failover);
     return failover->promoted->report.acceptor.promised == failover->term;
 }
 
@@ -130,7 +136,7 @@ bool sentinel_failover_start(struct sentinel_group *group, enum sentinel_failove
 /* True if the replicas that this sentinel's last attempt has missed are back. That attempt has promoted nobody, and the
  * other sentinels are still waiting for it, so the next one disturbs nothing. */
 static bool has_refusal_ended(const struct sentinel_group *group) {
-    return group->refused_at != 0 && sentinel_replicas_select(group, &(uint64_t){0}).candidate != NULL;
+    return group->refused_at != 0 && sentinel_replicas_select(group, sentinel_fencing_is_needed(group)).candidate;
 }
 
 static void await_odown(struct sentinel_group *group) {
@@ -218,11 +224,8 @@ static void select_replica(struct sentinel_group *group) {
     int64_t wait_ms = group->sentinel->timing.ping_ms;
     if (!are_reports_fresh(group) && phase_age_ms(group) <= patience_ms(group))
         return;
-    group->failover.needs_proof |=
-        group->failover.kind != FAILOVER_UNPROVEN && sentinel_fencing_is_needed(group);
-    bool needs_proof = group->failover.needs_proof;
-    struct sentinel_node *best =
-        sentinel_replicas_select(group, needs_proof ? &(uint64_t){0} : NULL).candidate;
+    bool needs_proof = group->failover.kind != FAILOVER_UNPROVEN && sentinel_fencing_is_needed(group);
+    struct sentinel_node *best = sentinel_replicas_select(group, needs_proof).candidate;
     if ((needs_proof || group->primary->report.acceptor.group != 0) && is_primary_back(group)) {
         give_up(group, "-failover-abort-master-is-back", "");
         group->refused_at = group->sentinel->now; /* so that another failure need not wait */
@@ -246,7 +249,7 @@ static void fence(struct sentinel_group *group) {
     const struct sentinel_timing *timing = &group->sentinel->timing;
     bool is_complete = sentinel_fencing_request(group);
     struct sentinel_failover *failover = &group->failover;
-    struct elector_choice choice = sentinel_replicas_select(group, &failover->term);
+    struct elector_choice choice = sentinel_replicas_select(group, true);
     bool is_decided = choice.candidate && (is_complete || phase_age_ms(group) > patience_ms(group));
     failover->is_unproven |= is_decided && choice.may_lose_writes;
     if (is_decided && !choice.source) {
@@ -278,14 +281,14 @@ static void await_promotion(struct sentinel_group *group) {
     struct sentinel_node *promoted = group->failover.promoted, *node;
     uint64_t term = group->failover.term;
     if (!promoted->report.is_primary || promoted->report.received_at < promoted->reconf_at ||
-        (term != 0 && promoted->report.acceptor.term != term)) {
+        (term != 0 && !has_begun_term(&group->failover))) {
         abort_after(group, group->failover_timeout_ms, "-failover-abort-slave-timeout");
         return;
     }
     if (term != 0)
         sentinel_replica_complete_change(promoted);
     must(group->failover.epoch > group->config_epoch);
-    group->config_epoch = group->failover.epoch;
+    group->config_epoch = group->led_epoch = group->failover.epoch;
     sentinel_event_warning(promoted, "+promoted-slave");
     enter(group, FAILOVER_RECONFIGURE);
     sentinel_save(group->sentinel); /* the promotion stands even if this has to be retried */

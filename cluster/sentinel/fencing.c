@@ -30,11 +30,11 @@
 enum { FENCE_RETRY_MS = 50 };
 
 static void on_replconf_reply(struct sentinel_node *node, struct bytes reply) {
-    bool is_denied = bytes_take_prefix(&reply, "-NOPERM");
-    if (is_denied && !node->replconf_denied_at && sentinel_fencing_is_needed(node->group))
+    bool was_denied = node->replconf_denied_at != 0;
+    node->replconf_denied_at = bytes_take_prefix(&reply, "-NOPERM") ? node->group->sentinel->now : 0;
+    if (node->replconf_denied_at && !was_denied && sentinel_fencing_is_needed(node->group))
         sentinel_event_detail(node, LOGLEVEL_WARNING, "-replconf-denied",
                               " #min-replicas-to-ack needs +replconf for the sentinel's ACL user");
-    node->replconf_denied_at = is_denied ? node->group->sentinel->now : 0;
 }
 
 bool sentinel_fencing_send(struct sentinel_node *node, const char *option, const char *argument) {
@@ -170,21 +170,16 @@ bool sentinel_fencing_is_foreign(const struct sentinel_node *node) {
 }
 
 bool sentinel_fencing_is_needed(const struct sentinel_group *group) {
+    struct DYNARRAY(struct elector_report) reports = {0};
     for (size_t i = 0; i <= group->replicas.count; i++) {
-        const struct sentinel_node *node = sentinel_group_node(group, i);
-        const struct acceptor_record *record = &node->report.acceptor;
-        bool is_on = node == group->primary
-                         ? acceptor_record_needs_proof(record)
-                         : !node->sdown_at &&
-                               elector_is_asked_for_proof(record, group->primary->report.received_at != 0);
-        for (size_t k = 0; k <= group->replicas.count && is_on; k++) {
-            const struct sentinel_node *other = sentinel_group_node(group, k);
-            is_on = other->sdown_at || !elector_is_dissolved(record, &other->report.acceptor);
-        }
-        if (is_on)
-            return true;
+ const struct sentinel_node *node = sentinel_group_node(group, i);
+        bool is_current = node->report.is_basalt && !node->replconf_denied_at &&
+                          node->report.received_at >= group->failover.started_at;
+        DYNARRAY_PUSH(&reports, ((struct elector_report){&node->report.acceptor, !node->sdown_at, is_current}));
     }
-    return false;
+    bool is_needed = elector_needs_proof(reports.items, reports.count, group->primary->report.received_at != 0);
+    DYNARRAY_DEINIT(&reports);
+    return is_needed;
 }
 
 bool sentinel_fencing_is_acceptor(const struct sentinel_node *node) {

@@ -15,7 +15,7 @@ void sentinel_fencing_read_report(struct sentinel_node *node);
 /* Frees the unconfirmed nodes that have turned out to have left the group. Must not be called from a reply handler. */
 void sentinel_fencing_forget_foreign(struct sentinel_group *group);
 
-/* True if the data nodes report min-replicas-to-ack. */
+/* True if the reports of the data nodes show that a failover needs a proof (elector_needs_proof). */
 bool sentinel_fencing_is_needed(const struct sentinel_group *group);
 
 /* True if the node's record counts as evidence. */

@@ -126,7 +126,7 @@ static const char *find_obstacle(const struct sentinel_group *group, bool *may_w
         return "too few sentinels are reachable for an election";
     *may_wait_out = is_any_awaited(&group->replicas);
     bool needs_proof = sentinel_fencing_is_needed(group);
-    if (sentinel_replicas_select(group, needs_proof ? &(uint64_t){0} : NULL).candidate)
+    if (sentinel_replicas_select(group, needs_proof).candidate)
         return NULL;
     return needs_proof ? "no eligible replica can prove that it has every acknowledged write"
                        : "no eligible replica has the last write, and persistence if the primary has";

@@ -99,6 +99,16 @@ static void adopt_config(const struct sentinel_node *peer, const struct sentinel
     }
 }
 
+/* A peer that retraces failovers (entry.c) can take the epoch of a real one, and name another primary. Neither side
+ * would ever adopt the other's, so the leader of the real failover moves it to the next epoch. */
+static void resolve_collision(struct sentinel_group *group, const struct sentinel_address *primary, int64_t epoch) {
+    if (epoch <= 0 || epoch != group->led_epoch || epoch != group->vote.epoch || epoch == INT64_MAX ||
+        group->failover.phase != FAILOVER_NONE || sentinel_address_equal(primary, &group->primary->address))
+        return;
+    sentinel_election_observe_epoch(group, ++group->config_epoch);
+    group->sentinel->is_dirty = true;
+}
+
 void sentinel_hello_receive(struct sentinel *s, struct bytes text) {
     struct sentinel_address sender, primary;
     char id[SENTINEL_ID_CHARS + 1];
@@ -120,6 +130,8 @@ void sentinel_hello_receive(struct sentinel *s, struct bytes text) {
     sentinel_election_observe_epoch(group, current_epoch);
     if (config_epoch > group->config_epoch)
         adopt_config(peer, &primary, config_epoch);
+    else if (config_epoch == group->config_epoch)
+        resolve_collision(group, &primary, config_epoch);
 }
 
 /* A restarted node that no sentinel has found sends "host:port" to the primary of its configuration, which passes that

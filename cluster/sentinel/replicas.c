@@ -116,10 +116,10 @@ struct elector sentinel_replicas_describe(const struct sentinel_group *group, bo
     return e;
 }
 
-struct elector_choice sentinel_replicas_select(const struct sentinel_group *group, const uint64_t *term) {
+struct elector_choice sentinel_replicas_select(const struct sentinel_group *group, bool needs_proof) {
     int64_t since = MAX_OF(group->failover.started_at, group->primary->handover_at);
-    struct elector e = sentinel_replicas_describe(group, term != NULL, MAX_OF(since, group->refused_at));
-    e.term = term != NULL ? *term : 0;
+    struct elector e = sentinel_replicas_describe(group, needs_proof, MAX_OF(since, group->refused_at));
+    e.term = group->failover.term;
     struct elector_choice choice = elector_choose(&e, NULL);
     DYNARRAY_DEINIT(&e.nodes);
     return choice;

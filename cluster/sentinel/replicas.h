@@ -9,9 +9,9 @@
 struct elector sentinel_replicas_describe(const struct sentinel_group *group, bool needs_proof,
                                           int64_t since);
 
-/* Chooses the replica to promote. With `term` it needs a proof for that (struct elector), from reports of the current
+/* Chooses the replica to promote. A proof is for the failover's term (struct elector), and from reports of the current
  * failover or handover. */
-struct elector_choice sentinel_replicas_select(const struct sentinel_group *group, const uint64_t *term);
+struct elector_choice sentinel_replicas_select(const struct sentinel_group *group, bool needs_proof);
 
 /* True if the node last reported that it is a replica of `primary`. */
 bool sentinel_replica_follows(const struct sentinel_node *node, const struct sentinel_node *primary);

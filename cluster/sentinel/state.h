@@ -195,7 +195,6 @@ struct sentinel_failover {
     int64_t epoch;
     int64_t split_epoch;            /* of the split vote that this election repeats, or will; 0: none */
     int64_t retry_at;               /* our turn to repeat an election whose vote was split; 0: it was not */
-    bool needs_proof;               /* stays set if min-replicas-to-ack is turned off during the attempt */
     int64_t fetch_at;               /* when a candidate was last told to fetch; 0: never */
     bool is_unproven;               /* the choice is only the best data that exists (elector.h) */
     uint64_t term;                  /* the term that the replicas must promise (fencing.h); 0: none */
@@ -220,6 +219,7 @@ struct sentinel_group {
     bool lacks_proof;    /* that forecast was a refusal under min-replicas-to-ack */
 
     uint64_t data_group;     /* the name that the data nodes give their group (fencing.c); 0: unknown */
+    int64_t led_epoch; /* of the last failover that this process has led */
     int64_t retraced_epoch;  /* see retrace_failover in entry.c; -1: that has ended */
     bool has_sought_members; /* this process has added the members of a primary that lacked replicas */
 

@@ -10,7 +10,8 @@
  *
  * That is the guide's promise for min-replicas-to-ack. A quarter of the runs are without it, and check the other two
  * promises. A step keeps the writes that it keeps in Redis, and no file of the operator is rewritten. After a fault
- * only the round's own writes may be lost, even if it empties a primary.
+ * only the round's own writes may be lost, even if it empties a primary. The same goes for a round that turns the
+ * setting off or on.
  *
  * All the while, group/terms.c checks who acknowledges writes, and whom the epochs name.
  *
@@ -148,6 +149,13 @@ void round_give_up_guarantee(void) {
     terms_allow_force(true);
 }
 
+void round_toggle_acks(struct round *round) {
+    round->has_toggled_acks = true;
+    terms_allow_force(true);
+    if (round->faults != NULL)
+        writers_expect_recent_loss();
+}
+
 void round_linger(void) {
     thread_sleep_ms(random_scale(50, 4000));
 }
@@ -160,14 +168,14 @@ void round_await_faults(struct round *round) {
 }
 
 bool round_may_stay_down(const struct round *round) {
-    return deployment_has(TRAIT_ACKS) && (round->may_stay_down || deployment_count_losses(true) > 1);
+    return (deployment_has(TRAIT_ACKS) || round->has_toggled_acks) && (round->may_stay_down || deployment_count_losses(true) > 1);
 }
 
 /* Without acks, a primary that returns with a part of its data replaces that of its replicas, as in Redis. So does an
  * empty one, if a second disturbance has hit its replicas or sentinels. */
 static bool may_lose_old_writes(const struct round *round, const struct step *step) {
     int disturbances = (step != &steps[0]) + (round->faults != NULL) + round->has_two_faults;
-    if (deployment_has(TRAIT_ACKS) || deployment_count_losses(false) != 1)
+    if ((deployment_has(TRAIT_ACKS) && !round->has_toggled_acks) || deployment_count_losses(false) != 1)
         return deployment_count_losses(false) > 1;
     return disturbances > 1 || (deployment_has(TRAIT_FILES) && deployment_count_losses(true) == 0);
 }

@@ -116,6 +116,7 @@ static struct acceptor *update_acceptor(struct shard *shard) {
         host->empty_until_ms = 0;
     }
     acceptor_update(&host->state, &facts);
+    host->has_had_setting = facts.needed != 0 || (host->has_had_setting && acceptor_view(&host->state)->needed != 0);
     return &host->state;
 }
 
@@ -144,7 +145,6 @@ static bool keeps_data(const struct server *server) {
 bool repl_acceptor__makes_way(struct shard *shard, const struct repl_session *session) {
     struct repl_acceptor *host = &shard->server->repl.role->acceptor;
     if (repl_now_ms(shard) >= host->empty_until_ms || !session->replica.peer.keeps_data ||
-        config_replication(shard->engine.config)->min_replicas_to_ack != 0 ||
         acceptor_claim(&host->state)->count != 0 || session->wanted_id[0] == '?' ||
         repl_history_is_known(shard->server->repl.history, session->wanted_id, 0))
         return false;
@@ -380,8 +380,7 @@ int64_t repl_acceptor__ack_offset(struct shard *shard) {
 struct acceptor_record repl_acceptor_record(struct shard *shard) {
     const struct acceptor *w = update_acceptor(shard);
     unsigned needed = (unsigned)config_replication(shard->engine.config)->min_replicas_to_ack;
-    if (shard->server->repl.role->acceptor.was_member)
-        needed = acceptor_witnesses(needed);
+    needed = MAX_OF(needed, (unsigned)shard->server->repl.role->acceptor.was_member);
     if (w == NULL) /* I1 */
         return acceptor_record_of_starting(INJECTED(NO_LOADING_RECORD) ? 0 : needed);
     return acceptor_publish(w);
@@ -394,7 +393,7 @@ bool repl_acceptor_has_save_error(const struct server *server) {
 void repl_acceptor__inherit_setting(struct shard *shard) {
     struct server *server = shard->server;
     unsigned needed = acceptor_claim(&server->repl.role->acceptor.state)->needed;
-    if (needed == 0 || config_replication(server->config)->min_replicas_to_ack != 0)
+    if (needed == 0 || server->repl.role->acceptor.has_had_setting)
         return;
     logger_log(
         &server->logger, LOGLEVEL_WARNING,

@@ -15,6 +15,7 @@ struct repl_acceptor {
     struct acceptor state;
     bool is_started, is_supervised;
     bool was_member;      /* according to the state file, before the load */
+    bool has_had_setting; /* since its group last had none; a 0 is then the operator's choice */
     bool owes_ack;        /* the last one was withheld, or was behind the offset */
     int64_t acked_offset; /* in the last one */
     struct acceptor_decisions decisions;
@@ -58,7 +59,7 @@ bool repl_acceptor__makes_way(struct shard *shard, const struct repl_session *se
 
 void repl_acceptor__describe(const struct server *server, struct buf *text);
 
-/* Call before acceptor_lead: an elected node without min-replicas-to-ack takes that of its group. */
+/* Call before acceptor_lead: an elected node that has never been given min-replicas-to-ack takes that of its group. */
 void repl_acceptor__inherit_setting(struct shard *shard);
 
 /* Completes the options of a link that is being opened. They stay valid until the next call. */

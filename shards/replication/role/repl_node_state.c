@@ -329,7 +329,7 @@ static bool update_ends(struct repl_node_state *file, int64_t now_ms) {
 /* Without evidence, the position in the record is the estimate for the data on the disk, so it stays. */
 static void drop_evidence(struct node_state *state, const struct acceptor_record *claim) {
     struct acceptor_record *r = &state->acceptor.record;
-    struct slot_claim stored = claim_of(state);
+    struct slot_claim stored = r->count != 0 ? claim_of(state) : (struct slot_claim){0};
     *r = *claim;
     r->term = stored.term;
     r->version = stored.version;

@@ -228,6 +228,7 @@ void replication_restore_role(struct server *server) {
         return;
     struct timespec saved_at = repl_node_state__peek(server, &saved);
     server->repl.role->acceptor.was_member = saved.acceptor.record.count != 0;
+    server->repl.role->acceptor.has_had_setting = saved.setting != 0;
     bool has_role =
         saved.role.port != 0 && saved.role.port == config_replication_port(config) && server->gossip == NULL;
     if (has_role && saved.role.configured == server->repl.role->configured_role)

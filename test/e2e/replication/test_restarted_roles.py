@@ -108,6 +108,18 @@ def test_a_new_sentinel_retraces_several_failovers_of_running_nodes(site):
     assert sentinel.master()["config-epoch"] == "2"
 
 
+def test_a_real_failover_outranks_a_retraced_one_with_its_epoch(site):
+    old, new = deploy(site, [], [])
+    [sentinel] = site.sentinels
+    old.kill()
+    site.detect_quickly()
+    site.wait_for_primary(new)
+    wait_until(lambda: "+switch-master" in sentinel.log_since_start())
+    hello = f"127.0.0.1,1,{'a' * 40},1,m,127.0.0.1,{old.port},1"
+    assert sentinel.master()["config-epoch"] == "1" and sentinel("PUBLISH", "__sentinel__:hello", hello) == 1
+    assert (sentinel.master()["config-epoch"], named_port(sentinel)) == ("2", new.port)
+
+
 def test_a_new_sentinel_stays_with_a_primary_that_imports_from_another_server(site):
     """So does Redis 8.8.0. Otherwise the sentinel would undo the REPLICAOF NO ONE that ends the import."""
     primary = site.add_data("shards 1", program=None)
@@ -244,3 +256,21 @@ def test_a_cache_primary_that_crashes_in_a_cluster_is_replaced(new_server, monke
     monkeypatch.setattr("support.server.free_port", lambda _: old.port)
     old.start()
     wait_until(lambda: old.follows(new) and new("GET", "b") == b"1")
+
+
+def test_a_cluster_does_not_prefer_a_replica_that_has_copied_the_empty_primary(new_server, monkeypatch):
+    """That replica has the greater offset."""
+    old, _, _, new, emptied = nodes = create_cluster(new_server, 3, 2, shards=1, args={"cluster-node-timeout": 600000})
+    assert emptied("CLUSTER", "REPLICATE", old.id) == "OK"
+    wait_until(lambda: emptied.follows(old) and all(node.nodes()[emptied.id].primary == old.id for node in nodes))
+    assert old.client.pipeline("SET b 1", "WAIT 2 0", "CLUSTER SAVECONFIG") == ["OK", 2, "OK"]
+    assert new("CONFIG", "SET", "masterauth", "wrong") == emptied("CONFIG", "SET", "cluster-replica-no-failover", "yes") == "OK"
+    old.server.kill()
+    wait_until(lambda: can_listen_on(old.port))
+    monkeypatch.setattr("support.server.free_port", lambda _: old.port)
+    old.start()
+    wait_until(lambda: old("SET", "{b}large", "x" * 100000) == "OK" and emptied.follows(old) and old("WAIT", 1, 100) == 1)
+    assert emptied("CONFIG", "SET", "cluster-replica-no-failover", "no") == new("CONFIG", "SET", "masterauth", "") == "OK"
+    wait_until(lambda: new.is_primary() or emptied.is_primary(), seconds=90)
+    assert new.is_primary()
+    wait_until(lambda: new("GET", "b") == b"1")

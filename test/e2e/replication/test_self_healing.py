@@ -159,14 +159,48 @@ def set_acks(value, *nodes):
     assert all(node("CONFIG", "SET", "min-replicas-to-ack", value) == "OK" for node in nodes)
 
 
-def test_an_absent_member_stays_one_while_the_setting_is_off(site):
-    old, new, away, _ = deploy(site, [], [], EVERYSEC)
-    assert away.terminate() == 0
-    for value in (0, 1):
-        set_acks(value, old)
-        assert increment(old) == value + 1
+def test_the_last_node_is_promoted_once_the_setting_is_off(site):
+    """As in Redis 8.8.0, although a member was away during the change."""
+    old, new, away, _ = deploy(site, [], [], [])
+    away.kill()
+    set_acks(0, old, new)
+    assert write_to_all(old, 1) == 1
+    wait_until(lambda: state(new)["acceptor"].split("-")[5] == "0")
     old.kill()
-    assert increment(await_failover(site, [new, away.start()])) == 3
+    assert increment(await_failover(site, [new])) == 2
+
+
+def test_a_primary_without_replicas_survives_a_crash_once_the_setting_is_off(site):
+    primary, *others = deploy(site, ALWAYS, [], [])
+    crash(*others)
+    set_acks(0, primary)
+    assert primary("CONFIG", "REWRITE") == "OK" and increment(primary) == 1
+    wait_until(lambda: saved_record(primary)[5] == "0")
+    primary.kill()
+    assert primary.start()("INCR", "a") == 2
+
+
+def test_a_successor_does_not_take_back_the_setting_that_it_has_lost(site):
+    """The primary has died before it was its turn."""
+    old, *replicas, sentinel = deploy(site, [], [], [])
+    set_acks(0, *replicas)
+    assert increment(old) == 1
+    old.kill()
+    new = await_failover(site, replicas)
+    assert increment(new) == 2 and state(new)["repl_ack_mode"] == "async"
+    assert "-failover-abort-slave-timeout" not in sentinel.log_since_start()
+
+
+def test_a_primary_that_dies_before_it_has_founded_its_group_is_replaced(site):
+    old, *replicas = (site.add_data("min-replicas-to-ack 1", program=None) for _ in range(3))
+    set_acks(0, old)
+    sentinel = site.add_sentinel(quorum=1)
+    site.wait_for_discovery()
+    assert old("ACL", "SETUSER", "default", "-replconf") == "OK"  # so the sentinel cannot ask for the group
+    set_acks(1, old)
+    wait_until(lambda: str(sentinel("SENTINEL", "INFO-CACHE", "m")).count("repl_ack_mode:sync") == 3)
+    old.kill()
+    assert increment(await_failover(site, replicas)) == 1
 
 
 @pytest.mark.parametrize("restarts_with, loses_state", [(1, False), (0, False), (0, True)])

@@ -11,6 +11,7 @@ struct round {
     const struct thread *faults; /* runs them; NULL if the round has none */
     bool has_had_fault, has_two_faults;
     bool is_awaiting_faults; /* the step does nothing more until they have ended */
+    bool has_toggled_acks;   /* the step has turned min-replicas-to-ack off, or on in a run without it */
     bool may_stay_down;      /* the guide does not promise that the groups recover without help */
 };
 
@@ -22,6 +23,9 @@ bool round_may_stay_down(const struct round *round);
 
 /* From now until the end of the round, writes may be lost and nodes be promoted without a proof. */
 void round_give_up_guarantee(void);
+
+/* In this round, the group has min-replicas-to-ack only for a part of the time. It must keep what Redis keeps. */
+void round_toggle_acks(struct round *round);
 
 /* Waits for as long as an operator might between two commands. */
 void round_linger(void);

@@ -18,6 +18,12 @@ enum { IMPORTS_MAX = 8 };
 static void do_nothing(ATTR_UNUSED struct round *round) {
 }
 
+static void lose_node(struct node *node) {
+    simulation_log("%d is lost", node->machine->port);
+    node->is_held = true;
+    machine_kill(node->machine);
+}
+
 /* ---- roles ---- */
 
 static void fail_over(struct round *round) {
@@ -230,10 +236,51 @@ static void raise_and_lower_setting(struct round *round) {
     group_configure(round->group, "min-replicas-to-ack 1");
 }
 
-static void turn_setting_off_and_on(struct round *round) {
-    group_configure(round->group, "min-replicas-to-ack 0");
+/* Some nodes may have the other value for a moment only, and a failover may come at any point. */
+static void toggle_setting(struct round *round) {
+    const char *other = deployment_has(TRAIT_ACKS) ? "min-replicas-to-ack 0" : "min-replicas-to-ack 1";
+    round_toggle_acks(round);
+    if (random_one_in(2))
+        group_configure(round->group, other);
+    else
+        (void)order(round->group->primary->machine, "CONFIG SET %s", other);
     round_linger();
-    group_configure(round->group, "min-replicas-to-ack 1");
+    group_configure(round->group, deployment_has(TRAIT_ACKS) ? "min-replicas-to-ack 1" : "min-replicas-to-ack 0");
+}
+
+static bool has_no_members(const struct group *group) {
+    EACH_NODE(node) {
+        if (node->group == group && reply_number(ask(node->machine, "INFO replication"), "member_replicas:") > 0)
+            return deployment_note("%d is still a member", node->machine->port);
+    }
+    return true;
+}
+
+/* Without the setting, Redis's electors promote the last node that is left. */
+static void keep_one_without_setting(struct round *round) {
+    struct group *group = round->group;
+    bool is_done;
+    round_await_faults(round);
+    POLL(is_done, PATIENCE_S, deployment_is_whole());
+    if (!is_done || !(deployment_has(TRAIT_SENTINEL) || deployment_has(TRAIT_THIRD_VOTER)))
+        return;
+    round_toggle_acks(round);
+    writers_expect_recent_loss();
+    group_configure(group, "min-replicas-to-ack 0");
+    POLL(is_done, PATIENCE_S, has_no_members(group));
+    const struct node *survivor = group_pick_replica(group);
+    EACH_NODE(node) {
+        if (node->group == group && node != survivor)
+            lose_node(node);
+    }
+    POLL(is_done, PATIENCE_S, reply_has(ask(survivor->machine, "ROLE"), "master"));
+    if (!is_done)
+        deployment_fail("%d is not promoted, although the setting is off", survivor->machine->port);
+    EACH_NODE(node) {
+        if (node->group == group)
+            node_release(node);
+    }
+    group_configure(group, "min-replicas-to-ack 1");
 }
 
 /* ---- members ---- */
@@ -306,12 +353,6 @@ static void replace_all_replicas(struct round *round) {
     }
     while (group_size(group) < GROUP_NODES_MAX - 1)
         group_add(group, find_spare(group));
-}
-
-static void lose_node(struct node *node) {
-    simulation_log("%d is lost", node->machine->port);
-    node->is_held = true;
-    machine_kill(node->machine);
 }
 
 static bool is_saved_as_primary(const struct node *node) {
@@ -679,7 +720,8 @@ const struct step steps[] = {
     {"configure-sentinels",    configure_sentinels,       TRAIT_SENTINEL,   NEVER,       NEEDS_ACKS},
     {"monitor-again",          monitor_again,             TRAIT_SENTINEL,   NEVER,       NEEDS_ACKS},
     {"raise-setting",          raise_and_lower_setting,   0,                NEVER,       NEEDS_ACKS},
-    {"setting-off-and-on",     turn_setting_off_and_on,   0,                NEVER,       NEEDS_ACKS},
+    {"toggle-setting",         toggle_setting,            0,                NEVER,       KEEPS_ALL},
+    {"last-node-without-acks", keep_one_without_setting,  0,                NEVER,       NEEDS_ACKS},
     {"add-or-remove-replica",  add_or_remove_replica,     0,                NEVER,       KEEPS_ALL},
     {"replace-replica",        replace_replica,           0,                NEVER,       KEEPS_ALL},
     {"retire-replica",         retire_replica,            0,                NEVER,       NEEDS_ACKS},

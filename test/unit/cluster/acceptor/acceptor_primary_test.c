@@ -3,7 +3,7 @@
 
 /* ---- a primary that elects itself ---- */
 
-Test(acceptor_primary, after_a_clean_stop_it_needs_only_the_replicas_that_a_write_needs) {
+Test(acceptor_primary, after_a_clean_stop_it_needs_only_a_majority) {
     for (int is_fenced = 0; is_fenced <= 1; is_fenced++) {
         struct group g;
         start(&g, 5, 1);
@@ -17,7 +17,10 @@ Test(acceptor_primary, after_a_clean_stop_it_needs_only_the_replicas_that_a_writ
         cr_assert(record_of(&g, 0).promised == term && !acceptor_is_superseded(&g.nodes[0].w));
         point(&g, 1, 0);
         run(&g, SETTLE_STEPS);
-        cr_assert_eq(counted(&g, 0), !is_fenced);
+        cr_assert_eq(counted(&g, 0), 0, "it may have stopped while it lowered the setting");
+        point(&g, 2, 0);
+        run(&g, SETTLE_STEPS);
+        cr_assert_eq(counted(&g, 0), is_fenced ? 0 : 2);
     }
 }
 
@@ -162,13 +165,86 @@ Test(acceptor_primary, a_cluster_takes_out_an_absent_member_once_it_has_no_node_
     cr_assert(record_of(&g, 0).count == 3 && counted(&g, 0) == 2);
 }
 
+/* The primary dies after it has announced the new member to node 1 only. */
+Test(acceptor_primary, a_newcomer_vouches_until_it_has_adopted_a_membership) {
+    struct group g;
+    start(&g, 3, 1);
+    g.nodes[2].is_down = true;
+    point(&g, 3, 0);
+    while (record_of(&g, 0).count == 3)
+        run(&g, 1);
+    struct acceptor_state file = g.nodes[3].file;
+    g.nodes[3].is_down = true;
+    run(&g, 3);
+    g.nodes[3].is_down = false;
+    cr_assert(record_of(&g, 1).count == 4 && record_of(&g, 3).count == 0);
+    restart(&g, 0, file_of(&g, 0), false);
+    restart(&g, 3, file, false);
+    run(&g, LONG_STEPS);
+    cr_assert(counted(&g, 0) == 2 && !acceptor_may_lack_writes(&g.nodes[0].w));
+
+    add_writes(&g, 0, 100);
+    crash(&g, 3);
+    g.nodes[0].is_down = true;
+    g.nodes[2].is_down = false;
+    cr_assert_not(can_win(&g, 1), "it is no newcomer now, and has lost writes that it has acknowledged");
+}
+
+/* ---- the setting ---- */
+
+Test(acceptor_primary, a_lower_setting_counts_only_once_the_members_with_the_old_one_cannot_win) {
+    struct group g;
+    start(&g, 5, 2);
+    g.nodes[2].is_down = g.nodes[3].is_down = g.nodes[4].is_down = true;
+    set_needed(&g.nodes[0], 1);
+    add_writes(&g, 0, 100);
+    cr_assert_eq(counted(&g, 0), 0, "the other three could elect one of them");
+    point(&g, 2, 0);
+    run(&g, SETTLE_STEPS);
+    g.nodes[2].is_down = true;
+    add_writes(&g, 0, 100);
+    cr_assert_eq(counted(&g, 0), 1);
+    for (int i = 0; i < 5; i++)
+        g.nodes[i].is_down = i < 2;
+    cr_assert(!can_win(&g, 2) && !can_win(&g, 3));
+}
+
+Test(acceptor_primary, a_successor_does_not_assume_that_a_lower_setting_is_known) {
+    struct group g;
+    start(&g, 5, 2);
+    g.nodes[2].is_down = g.nodes[3].is_down = g.nodes[4].is_down = true;
+    set_needed(&g.nodes[1], 1);
+    set_needed(&g.nodes[0], 1);
+    run(&g, SETTLE_STEPS);
+    uint64_t term = acceptor_term_after(record_of(&g, 1).promised, 1, &g.nodes[0].w.rng);
+    cr_assert_null(acceptor_fence(&g.nodes[1].w, term));
+    update(&g.nodes[1]);
+    acceptor_lead(&g.nodes[1].w, term); /* the others have promised, but are away again */
+    point(&g, 1, NONE);
+    point(&g, 0, 1);
+    run(&g, SETTLE_STEPS);
+    cr_assert(record_of(&g, 0).term == term && counted(&g, 1) == 0);
+}
+
+Test(acceptor_primary, a_replaced_primary_that_gets_the_setting_0_overrules_nobody) {
+    struct group g;
+    start(&g, 3, 1);
+    g.nodes[0].is_down = true;
+    elect(&g, 1);
+    g.nodes[0].is_down = false;
+    set_needed(&g.nodes[0], 0);
+    point(&g, 2, 0);
+    run(&g, SETTLE_STEPS);
+    cr_assert(!g.nodes[2].facts.is_link_up && record_of(&g, 2).term == record_of(&g, 1).term);
+}
+
 Test(acceptor_primary, the_setting_can_be_turned_off_and_on_while_a_member_is_away) {
     struct group g;
     start(&g, 3, 1);
     g.nodes[2].is_down = true;
     set_needed(&g.nodes[0], 0);
     add_writes(&g, 0, 100);
-    cr_assert(g.nodes[1].link_count == 1 && record_of(&g, 1).needed == 0);
+    cr_assert(g.nodes[1].link_count == 1 && record_of(&g, 1).needed == 0 && record_of(&g, 1).count == 0);
     set_needed(&g.nodes[0], 1);
     point(&g, 2, 0);
     run(&g, SETTLE_STEPS);

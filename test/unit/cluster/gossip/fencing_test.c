@@ -24,7 +24,7 @@ Test(fencing, a_primary_vouches_only_while_it_is_superseded_and_connected) {
     }
     struct gossip g = {.myself = &nodes[1]};
     for (int state = 0; state < 4; state++) {
-        nodes[0].is_superseded = state & 1;
+        nodes[0].marks = state & 1 ? BUS_MARK_SUPERSEDED : 0;
         nodes[0].inbound = state & 2 ? &(struct gossip_link){0} : NULL;
         cr_assert_eq(gossip_fencing_is_provable(&g, &nodes[1]), state == 3);
     }
