@@ -32,10 +32,12 @@ struct tally {
  * heard of it promises no election's term. One that is down may have missed that the setting is on again. */
 static bool is_dissolved(const struct acceptor_record *record, const struct elector_report *reports, size_t count) {
     uint64_t term = record->term != 0 ? record->term : record->promised;
-    for (size_t i = 0; i < count && term != 0; i++) {
+    for (size_t i = 0; i < count && record->id != ACCEPTOR_STARTING; i++) {
         const struct acceptor_record *other = reports[i].record;
-        if (reports[i].is_up && !acceptor_record_needs_proof(other) && other->group == record->group &&
-            acceptor_term_is_later(other->promised, term) && acceptor_term_is_plausible(other->promised, term))
+        bool is_later = other->group == record->group && acceptor_term_is_later(other->promised, term) &&
+                        acceptor_term_is_plausible(other->promised, term);
+        if (reports[i].is_up && !acceptor_record_needs_proof(other) &&
+            (record->group != 0 ? is_later : other->promised != 0))
             return true;
     }
     return false;

@@ -196,10 +196,13 @@ def test_a_primary_that_dies_before_it_has_founded_its_group_is_replaced(site):
     set_acks(0, old)
     sentinel = site.add_sentinel(quorum=1)
     site.wait_for_discovery()
-    assert old("ACL", "SETUSER", "default", "-replconf") == "OK"  # so the sentinel cannot ask for the group
+    for node in replicas:
+        suspend(node.process)
     set_acks(1, old)
-    wait_until(lambda: str(sentinel("SENTINEL", "INFO-CACHE", "m")).count("repl_ack_mode:sync") == 3)
+    wait_until(lambda: "provisional" in old.log_since_start())
     old.kill()
+    for node in replicas:
+        node.process.send_signal(signal.SIGCONT)
     assert increment(await_failover(site, replicas)) == 1
 
 

@@ -171,11 +171,14 @@ Test(acceptor_primary, a_newcomer_vouches_until_it_has_adopted_a_membership) {
     start(&g, 3, 1);
     g.nodes[2].is_down = true;
     point(&g, 3, 0);
-    while (record_of(&g, 0).count == 3)
-        run(&g, 1);
+    open_link(&g, &g.nodes[3], &g.nodes[0]);
+    update(&g.nodes[3]);
+    g.nodes[3].follower.acked_offset = g.nodes[0].facts.offset;
+    (void)acceptor_see(&g.nodes[0].w, &g.nodes[3].follower);
     struct acceptor_state file = g.nodes[3].file;
     g.nodes[3].is_down = true;
-    run(&g, 3);
+    run(&g, 1);
+    step_link(&g, &g.nodes[1], &g.nodes[0]);
     g.nodes[3].is_down = false;
     cr_assert(record_of(&g, 1).count == 4 && record_of(&g, 3).count == 0);
     restart(&g, 0, file_of(&g, 0), false);
