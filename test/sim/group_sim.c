@@ -198,6 +198,7 @@ static bool check_recovery(bool may_stay_down) {
     if (!is_met && !may_stay_down)
         deployment_fail("no convergence: %s", deployment.problem);
     writers_resume();
+    deployment.is_configuring = false;
     terms_allow_force(!deployment_has(TRAIT_ACKS));
     for (unsigned i = 0; i < deployment.node_count; i++)
         deployment.nodes[i].is_amnesic = deployment.nodes[i].has_lost_data = false;

@@ -226,6 +226,7 @@ void group_configure(const struct group *group, const char *setting) {
     char command[64];
     unsigned first = random_below(GROUP_NODES_MAX);
     snprintf(command, sizeof command, "CONFIG SET %s", setting);
+    deployment.is_configuring = true;
     for (unsigned i = 0; i < GROUP_NODES_MAX; i++) {
         const struct node *node = group->nodes[(first + i) % GROUP_NODES_MAX];
         for (bool is_saved = !node->is_deployed; !is_saved; thread_sleep_ms(random_scale(1, 300))) {

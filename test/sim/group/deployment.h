@@ -46,6 +46,7 @@ struct group {
 struct deployment {
     uint64_t seed;
     unsigned traits;
+    bool is_configuring; /* group_configure has run in this round */
     struct node nodes[MACHINES_MAX];
     unsigned node_count;
     struct group groups[GROUPS_MAX];
