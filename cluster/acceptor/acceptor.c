@@ -15,9 +15,8 @@
  *   I5  a promise is never withdrawn. A node that must do without its promise takes a new ID.
  *   I6  a term that begins without an election is *provisional*. It is in no claim, and no acknowledgement counts in
  *       it, until more than `needed` settled members have promised it. The primary then *confirms* it.
- *   I7  a primary that has started, or has promised a later term, is *out of office* until it has won an election, or
- *       after a clean stop until `needed` members show that there has been none. An election from before a crash does
- *       not count, because it may have seen more data than has survived.
+ *   I7  a primary that has started, or has promised a later term, is *out of office* until it has won an election. An
+ *       election from before a crash does not count, because it may have seen more data than has survived.
  *   I8  a primary cannot check what a caller says. So no call supersedes a primary that has its replicas, and only a
  *       member that is away can put it out of office. Safety rests on the replicas' own promises.
  *   I9  no call or fence raises the promise by more than ACCEPTOR_STEPS_MAX elections, and calls raise it by at most
@@ -81,7 +80,6 @@ void acceptor_init(struct acceptor *w, uint64_t seed, const struct acceptor_stat
     if (saved->record.id == 0)
         acceptor__forget(w);
     w->has_crashed = !has_stopped;
-    w->may_resume = has_stopped && saved->upstream == 0;
     w->void_term = has_stopped ? 0 : saved->record.promised; /* I7 */
     w->idle_since_ms = facts->now_ms;
 }

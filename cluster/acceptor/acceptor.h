@@ -119,7 +119,6 @@ struct acceptor {
     unsigned former_needed; /* an election may still rely on this `needed` (I11); 0: none can */
     bool is_raising;        /* a greater `needed` waits to be completed */
     bool has_crashed;       /* and has not been elected since */
-    bool may_resume;        /* it has stopped cleanly in office */
     bool may_lack_writes;   /* it has elected itself without a proof */
     int64_t idle_since_ms;  /* out of office */
     int64_t called_until_ms, superseded_until_ms, accepted_until_ms;

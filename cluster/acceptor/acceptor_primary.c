@@ -34,7 +34,7 @@ void acceptor__begin_term(struct acceptor *w, uint64_t term) {
 }
 
 void acceptor__leave_office(struct acceptor *w) {
-    w->is_current = w->may_resume = false;
+    w->is_current = false;
     w->provisional.term = 0;
     w->idle_since_ms = w->facts.now_ms;
     memset(w->presence, 0, sizeof w->presence);
@@ -134,24 +134,7 @@ static void consider_standing(struct acceptor *w) {
     DYNARRAY_DEINIT(&e.nodes);
 }
 
-/* After a clean stop, `needed` members that are still in the primary's term show that nobody has been elected since.
- * In a large group those are fewer than an election needs. Any other primary elects itself, because a replica
- * with a later term can refuse one whose files have gone back in time. */
-static bool can_resume(const struct acceptor *w) {
-    const struct acceptor_record *self = &w->kept.record;
-    unsigned loyal = 0;
-    for (unsigned i = 0; i < self->settled; i++)
-        loyal += w->presence[i].call.promised == self->term && w->presence[i].call.term == self->term;
-    return w->may_resume && self->term == self->promised && loyal >= self->needed &&
- self->needed + 1 < acceptor_quorum(self->count, self->needed) && !acceptor_is_superseded(w);
-}
-
 static void elect_self(struct acceptor *w) {
-    if (can_resume(w)) {
-        w->may_resume = false;
-        acceptor__begin_term(w, w->kept.record.term);
-        return;
-    }
     bool is_called = w->facts.now_ms < w->called_until_ms || w->kept.record.count == 1;
     if (!is_called || w->source.port != 0)
         return;

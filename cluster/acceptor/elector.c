@@ -236,9 +236,11 @@ static void explain_node(const struct elector *e, const struct elector_node *nod
     }
     buf_printf(why, "%u of the %u members must vouch for the candidate but only %u can",
                vouchers_needed(c, tally), c->count, count_bits(tally.claiming & ~tally.ahead));
-    for (unsigned i = 0; i < c->count; i++)
-        if (c->members[i] == e->primary_id || acceptor_address_equal(&c->addresses[i], &e->primary))
-            missing &= ~(1U << i);
+    EACH_NODE(other, e) {
+        for (unsigned i = 0; i < c->count && other->is_primary; i++)
+            if (c->members[i] == other->record.id || acceptor_address_equal(&c->addresses[i], &other->address))
+                missing &= ~(1U << i);
+    }
     put_members(c, missing, "missing or not caught up", why);
     put_members(c, tally.claiming & tally.ahead, "possibly with more data than the candidate", why);
 }

@@ -39,9 +39,6 @@ struct elector {
     bool needs_proof; /* the group has members, or may have */
     /* Only records that have promised this term count. With 0 all do, which predicts the result of fencing. */
     uint64_t term;
-    /* Either of these identifies the primary in a membership. */
-    uint64_t primary_id;
-    struct acceptor_address primary;
     struct DYNARRAY(struct elector_node) nodes; /* the caller frees it */
 };
 

@@ -191,12 +191,7 @@ void gossip_report(struct gossip *g, const struct gossip_progress *progress) {
 }
 
 void gossip_report_fitness(struct gossip *g, struct gossip_fitness fitness) {
-    int64_t offset = gossip_announced_offset(g);
     g->fitness = fitness;
-    if (gossip_announced_offset(g) == offset || !g->myself->primary)
-        return;
-    for (struct gossip_node *node = NULL; (node = gossip_next_in_shard(g, node));)
-        gossip_heartbeat_send(node->outbound, BUS_PONG);
 }
 
 void gossip_publish(struct gossip *g, const struct gossip_message *message) {

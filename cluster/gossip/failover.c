@@ -132,12 +132,8 @@ static void hasten_election(struct gossip *g) {
 
 static void schedule_election(struct gossip *g) {
     g->election = (struct gossip_election){.start_ms = g->now_ms, .is_prompt = g->is_failure_new};
-    if (g->manual.is_ready)
-        return;
-    g->election.start_ms += ELECTION_DELAY_MS + (int64_t)rng_below(&g->rng, ELECTION_DELAY_MS);
-    GOSSIP_EACH_REPLICA(node, g->myself->primary) {
-        gossip_heartbeat_send(node->outbound, BUS_PONG); /* with our offset */
-    }
+    if (!g->manual.is_ready)
+        g->election.start_ms += ELECTION_DELAY_MS + (int64_t)rng_below(&g->rng, ELECTION_DELAY_MS);
 }
 
 static void request_votes(struct gossip *g) {

@@ -68,9 +68,7 @@ struct acceptor_address gossip_forecast_address(const struct gossip *g, const st
 
 struct elector gossip_forecast_describe(const struct gossip *g) {
     const struct gossip_node *primary = gossip_primary_of(g->myself);
-    struct elector e = {.needs_proof = gossip_fencing_is_needed(g),
-                        .primary_id = primary->acceptor.id,
-                        .primary = gossip_forecast_address(g, primary)};
+    struct elector e = {.needs_proof = gossip_fencing_is_needed(g)};
     for (struct gossip_node *node = NULL; (node = gossip_next_in_shard(g, node));) {
         struct elector_node described = {
             .owner = node,

@@ -350,15 +350,6 @@ void gossip_moves_forget_node(struct gossip *g, const struct gossip_node *forgot
     gossip_moves_revise(g);
 }
 
-/* I2. A destination that has joined this shard has dropped its slot record, and as a replica it renounces nothing. */
-static void end_pause_for_own_shard(struct gossip *g) {
-    struct gossip_moves *m = &g->moves;
-    if (slot_set_is_empty(&m->paused) || !gossip_node_shares_shard(g->myself, m->destination))
-        return;
-    m->paused = (struct slot_set){0};
-    gossip_moves_revise(g);
-}
-
 /* A new primary confirms the record that it has inherited, because its predecessor may not have. */
 static void inherit_record(struct gossip *g) {
     struct gossip_moves *m = &g->moves;
@@ -378,6 +369,9 @@ static void release_lost_slots(struct gossip *g) {
     gossip_remove_slots(&m->claimed, m->is_claim_due ? &lost : &foreign);
     gossip_remove_slots(&m->released, &m->owned);
     slot_set_add_all(&m->released, &lost);
+    /* A destination that has joined this shard has dropped its slot record, and as a replica it renounces nothing. */
+    if (m->destination && gossip_node_shares_shard(g->myself, m->destination))
+        slot_set_add_all(&foreign, &m->paused);
     if (gossip_remove_slots(&m->paused, &foreign) || !slot_set_is_empty(&lost)) /* I2 */
         gossip_moves_revise(g);
 }
@@ -391,7 +385,6 @@ void gossip_moves_update(struct gossip *g) {
         if (!was_primary)
             inherit_record(g);
         release_lost_slots(g);
-        end_pause_for_own_shard(g);
     } else if (was_primary) {
         m->owned = m->released = m->unconfirmed = (struct slot_set){0};
         m->is_claim_due = false;

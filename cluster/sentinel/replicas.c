@@ -85,9 +85,7 @@ static struct acceptor_address shown_address(const struct sentinel_node *node) {
 struct elector sentinel_replicas_describe(const struct sentinel_group *group, bool needs_proof,
                                           int64_t since) {
     const struct sentinel_node *primary = sentinel_group_current_primary(group);
-    struct elector e = {.needs_proof = needs_proof,
-                        .primary_id = primary->report.acceptor.id,
-                        .primary = shown_address(primary)};
+    struct elector e = {.needs_proof = needs_proof};
     for (size_t i = 0; i <= group->replicas.count; i++) {
         struct sentinel_node *node = sentinel_group_node(group, i);
         const struct sentinel_report *report = &node->report;

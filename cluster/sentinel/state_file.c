@@ -109,7 +109,7 @@ static const char *read_line(struct sentinel *s, const struct config_list *list,
         setting = sentinel_setting_find(list->count == 2 ? SETTINGS_GLOBAL : SETTINGS_GROUP, words[0],
                                         SETTING_COMMAND_ONLY);
     if (!directive && !setting)
-        return "Unknown sentinel directive or wrong number of arguments";
+        return pass == PASS_GLOBAL ? "Unknown sentinel directive or wrong number of arguments" : NULL;
     if (pass != (directive ? directive->pass : list->count == 2 ? PASS_GLOBAL : PASS_GROUP))
         return NULL;
     struct line line = {s, NULL, words + 1};
@@ -122,21 +122,19 @@ static const char *read_line(struct sentinel *s, const struct config_list *list,
 }
 
 bool sentinel_import(struct sentinel *s, const struct config_lines *lines, struct buf *error_out) {
-    bool *is_bad = mem_zalloc((lines->count + 1) * sizeof *is_bad), is_valid = true;
+    bool is_valid = true;
     for (enum pass pass = PASS_GLOBAL; pass < PASS_COUNT; pass++) {
         for (size_t i = 0; i < lines->count; i++) {
             const struct config_list *list = &lines->items[i];
-            const char *why = is_bad[i] ? NULL : read_line(s, list, pass);
+            const char *why = read_line(s, list, pass);
             if (!why)
                 continue;
             /* Values are left out: they may be passwords. */
             buf_printf(error_out, "%sBad line 'sentinel %s %s...': %s", is_valid ? "" : "\n",
                        list->count ? list->items[0] : "", pass == PASS_GLOBAL ? "" : list->items[1], why);
-            is_bad[i] = true;
             is_valid = false;
         }
     }
-    mem_free(is_bad);
     for (size_t i = 0; i < s->group_count; i++) { /* I1 of state.h */
         s->current_epoch = MAX_OF(s->current_epoch, s->groups[i]->config_epoch);
         s->current_epoch = MAX_OF(s->current_epoch, s->groups[i]->vote.epoch);

@@ -3,25 +3,17 @@
 
 /* ---- a primary that elects itself ---- */
 
-Test(acceptor_primary, after_a_clean_stop_it_needs_only_a_majority) {
-    for (int is_fenced = 0; is_fenced <= 1; is_fenced++) {
-        struct group g;
-        start(&g, 5, 1);
-        uint64_t term = record_of(&g, 0).term;
-        for (int i = 1; i < 5; i++)
-            g.nodes[i].is_down = true;
-        if (is_fenced)
-            cr_assert_null(acceptor_fence(&g.nodes[1].w, acceptor_term_after(term, 1, &g.nodes[0].w.rng)));
-        restart(&g, 0, file_of(&g, 0), true);
-        run(&g, LONG_STEPS);
-        cr_assert(record_of(&g, 0).promised == term && !acceptor_is_superseded(&g.nodes[0].w));
-        point(&g, 1, 0);
-        run(&g, SETTLE_STEPS);
-        cr_assert_eq(counted(&g, 0), 0, "it may have stopped while it lowered the setting");
-        point(&g, 2, 0);
-        run(&g, SETTLE_STEPS);
-        cr_assert_eq(counted(&g, 0), is_fenced ? 0 : 2);
-    }
+Test(acceptor_primary, after_a_clean_stop_it_is_elected_as_soon_as_a_quorum_has_called) {
+    struct group g;
+    start(&g, 5, 2);
+    uint64_t term = record_of(&g, 0).term;
+    g.nodes[2].is_down = g.nodes[3].is_down = g.nodes[4].is_down = true;
+    restart(&g, 0, file_of(&g, 0), true);
+    run(&g, LONG_STEPS);
+    cr_assert(record_of(&g, 0).promised == term && !acceptor_is_superseded(&g.nodes[0].w));
+    point(&g, 2, 0);
+    run(&g, SETTLE_STEPS);
+    cr_assert_eq(counted(&g, 0), 2);
 }
 
 Test(acceptor_primary, a_fetch_that_empties_it_ends_its_claim) {
