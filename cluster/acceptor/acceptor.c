@@ -215,7 +215,7 @@ static void acceptor_check(struct acceptor *w) {
     dcheck(!acceptor_term_is_later(self->term, self->promised));                /* I6 */
     dcheck(w->provisional.term == 0 || (is_primary(w) && !w->is_current));      /* I6 */
     dcheck(!is_primary(w) || !w->is_current || self->term == self->promised);   /* I1, I7 */
-    dcheck(!has_office(w) || view->needed <= w->facts.needed); /* I11 */
+    dcheck(!has_office(w) || view->needed <= w->facts.needed);                  /* I11 */
     w->checked = acceptor_identity_of(self);
 }
 

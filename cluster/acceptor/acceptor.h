@@ -74,7 +74,8 @@ struct acceptor_identity {
 };
 
 static inline struct acceptor_identity acceptor_identity_of(const struct acceptor_record *record) {
-    return (struct acceptor_identity){record->group, record->id, record->promised, acceptor_record_newcomer_term(record)};
+    return (struct acceptor_identity){record->group, record->id, record->promised,
+                                      acceptor_record_newcomer_term(record)};
 }
 
 static inline void acceptor_set_identity(struct acceptor_record *record, struct acceptor_identity identity) {

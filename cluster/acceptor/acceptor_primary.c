@@ -254,8 +254,8 @@ static const char *note_call(struct acceptor *w, const struct acceptor_record *c
         exceed_promise(w, call->promised);
     w->called_until_ms = w->facts.now_ms + CALLS_MS;
     if (!has_office(w) && index >= 0 && acceptor_view(w)->members[index] == call->id)
-        w->presence[index].call = (struct acceptor_last_call){call->promised, call->term, call->version,
-                                                              call->offset, w->facts.now_ms, call->count};
+        w->presence[index].call = (struct acceptor_last_call){call->promised, call->term,      call->version,
+                                                              call->offset,   w->facts.now_ms, call->count};
     acceptor__update_primary(w);
     return NULL;
 }

@@ -71,7 +71,8 @@ static const char *support_primary(struct acceptor *w, const struct acceptor_rec
 static const char *outrank_primary(struct acceptor *w, const struct acceptor_record *primary) {
     const struct acceptor_record *self = &w->kept.record;
     if (is_listed(primary, self->id) ||
- (is_member(w) && !acceptor_term_is_allowed(primary->term, self->term != 0 ? self->term : self->version)))
+        (is_member(w) &&
+         !acceptor_term_is_allowed(primary->term, self->term != 0 ? self->term : self->version)))
         return MAY_LACK_WRITES;
     return take_new_id(w, "this node has left its membership; reconnecting with a new ID");
 }

@@ -30,7 +30,8 @@ struct tally {
 
 /* True if a node shows that the group was dissolved after `record` was made. That begins a term, and a node that has
  * heard of it promises no election's term. One that is down may have missed that the setting is on again. */
-static bool is_dissolved(const struct acceptor_record *record, const struct elector_report *reports, size_t count) {
+static bool is_dissolved(const struct acceptor_record *record, const struct elector_report *reports,
+                         size_t count) {
     uint64_t term = record->term != 0 ? record->term : record->promised;
     for (size_t i = 0; i < count && record->id != ACCEPTOR_STARTING; i++) {
         const struct acceptor_record *other = reports[i].record;
@@ -46,16 +47,19 @@ static bool is_dissolved(const struct acceptor_record *record, const struct elec
 /* True if the replica shows that it has adopted no membership, and has heard of none that could exist without it. */
 static bool precedes_membership(const struct elector_report *replica, const struct acceptor_record *primary) {
     const struct acceptor_record *r = replica->record;
-    return replica->is_up && replica->is_current && r->count == 0 && r->offset == 0 && r->id != ACCEPTOR_STARTING &&
+    return replica->is_up && replica->is_current && r->count == 0 && r->offset == 0 &&
+           r->id != ACCEPTOR_STARTING &&
            (primary->count == 0 || acceptor_record_newcomer_term(r) == primary->promised);
 }
 
 /* A replica of no group may only be repeating its own setting, so the primary's record decides instead. */
 bool elector_needs_proof(const struct elector_report *reports, size_t count, bool knows_primary) {
-    bool is_asked = false, is_founding = knows_primary && reports->record->id != ACCEPTOR_STARTING && count > 1;
+    bool is_asked = false,
+         is_founding = knows_primary && reports->record->id != ACCEPTOR_STARTING && count > 1;
     for (size_t i = 0; i < count; i++) {
         const struct acceptor_record *r = reports[i].record;
-        bool has_say = i == 0 || (reports[i].is_up && (r->group != 0 || r->id == ACCEPTOR_STARTING || !knows_primary));
+        bool has_say =
+            i == 0 || (reports[i].is_up && (r->group != 0 || r->id == ACCEPTOR_STARTING || !knows_primary));
         is_asked |= has_say && acceptor_record_needs_proof(r) && !is_dissolved(r, reports, count);
         is_founding &= i == 0 || precedes_membership(&reports[i], reports->record);
     }
@@ -238,7 +242,8 @@ static void explain_node(const struct elector *e, const struct elector_node *nod
                vouchers_needed(c, tally), c->count, count_bits(tally.claiming & ~tally.ahead));
     EACH_NODE(other, e) {
         for (unsigned i = 0; i < c->count && other->is_primary; i++)
-            if (c->members[i] == other->record.id || acceptor_address_equal(&c->addresses[i], &other->address))
+            if (c->members[i] == other->record.id ||
+                acceptor_address_equal(&c->addresses[i], &other->address))
                 missing &= ~(1U << i);
     }
     put_members(c, missing, "missing or not caught up", why);

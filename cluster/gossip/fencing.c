@@ -49,9 +49,11 @@ bool gossip_fencing_is_needed(const struct gossip *g) {
     struct DYNARRAY(struct elector_report) reports = {0};
     for (const struct gossip_node *node = NULL; (node = gossip_next_in_shard(g, node));) {
         bool is_current = node == g->myself || (node->marks != 0 && node->input_ms >= primary->failed_ms);
-        DYNARRAY_PUSH(&reports, ((struct elector_report){&node->acceptor, !(node->flags & NODE_FAILING), is_current}));
+        DYNARRAY_PUSH(&reports,
+                      ((struct elector_report){&node->acceptor, !(node->flags & NODE_FAILING), is_current}));
     }
-    bool is_needed = elector_needs_proof(reports.items, reports.count, g->replicated_ms != 0 || primary == g->myself);
+    bool is_needed =
+        elector_needs_proof(reports.items, reports.count, g->replicated_ms != 0 || primary == g->myself);
     DYNARRAY_DEINIT(&reports);
     return is_needed;
 }

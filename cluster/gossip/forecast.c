@@ -44,7 +44,8 @@ bool gossip_forecast_is_silent(const struct gossip *g, const struct gossip_node 
 }
 
 bool gossip_forecast_is_superseded(const struct gossip *g, const struct gossip_node *node) {
-    return node == g->myself ? g->fitness.is_superseded : (node->marks & BUS_MARK_SUPERSEDED) && node->inbound;
+    return node == g->myself ? g->fitness.is_superseded
+                             : (node->marks & BUS_MARK_SUPERSEDED) && node->inbound;
 }
 
 static const char *why_ineligible(const struct gossip *g, const struct gossip_node *node) {
@@ -75,7 +76,8 @@ struct elector gossip_forecast_describe(const struct gossip *g) {
             .address = gossip_forecast_address(g, node),
             .record = node->acceptor,
             .why_ineligible = why_ineligible(g, node),
-            .can_vouch = node == primary ? gossip_forecast_is_superseded(g, node) : !gossip_forecast_is_silent(g, node),
+            .can_vouch = node == primary ? gossip_forecast_is_superseded(g, node)
+                                         : !gossip_forecast_is_silent(g, node),
             .is_primary = node == primary,
             .is_foreign = acceptor_record_is_foreign(&node->acceptor, g->myself->acceptor.group),
             .is_linked = (node->marks & BUS_MARK_RECEIVING) || (node->marks == 0 && !e.needs_proof),

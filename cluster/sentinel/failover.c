@@ -136,7 +136,8 @@ bool sentinel_failover_start(struct sentinel_group *group, enum sentinel_failove
 /* True if the replicas that this sentinel's last attempt has missed are back. That attempt has promoted nobody, and the
  * other sentinels are still waiting for it, so the next one disturbs nothing. */
 static bool has_refusal_ended(const struct sentinel_group *group) {
-    return group->refused_at != 0 && sentinel_replicas_select(group, sentinel_fencing_is_needed(group)).candidate;
+    return group->refused_at != 0 &&
+           sentinel_replicas_select(group, sentinel_fencing_is_needed(group)).candidate;
 }
 
 static void await_odown(struct sentinel_group *group) {

@@ -172,12 +172,15 @@ bool sentinel_fencing_is_foreign(const struct sentinel_node *node) {
 bool sentinel_fencing_is_needed(const struct sentinel_group *group) {
     struct DYNARRAY(struct elector_report) reports = {0};
     for (size_t i = 0; i <= group->replicas.count; i++) {
- const struct sentinel_node *node = sentinel_group_node(group, i);
-        bool is_current = node->report.is_basalt && !node->replconf_denied_at && !group->primary->replconf_denied_at &&
+        const struct sentinel_node *node = sentinel_group_node(group, i);
+        bool is_current = node->report.is_basalt && !node->replconf_denied_at &&
+                          !group->primary->replconf_denied_at &&
                           node->report.received_at >= group->failover.started_at;
-        DYNARRAY_PUSH(&reports, ((struct elector_report){&node->report.acceptor, !node->sdown_at, is_current}));
+        DYNARRAY_PUSH(&reports,
+                      ((struct elector_report){&node->report.acceptor, !node->sdown_at, is_current}));
     }
-    bool is_needed = elector_needs_proof(reports.items, reports.count, group->primary->report.received_at != 0);
+    bool is_needed =
+        elector_needs_proof(reports.items, reports.count, group->primary->report.received_at != 0);
     DYNARRAY_DEINIT(&reports);
     return is_needed;
 }

@@ -101,7 +101,8 @@ static void adopt_config(const struct sentinel_node *peer, const struct sentinel
 
 /* A peer that retraces failovers (entry.c) can take the epoch of a real one, and name another primary. Neither side
  * would ever adopt the other's, so the leader of the real failover moves it to the next epoch. */
-static void resolve_collision(struct sentinel_group *group, const struct sentinel_address *primary, int64_t epoch) {
+static void resolve_collision(struct sentinel_group *group, const struct sentinel_address *primary,
+                              int64_t epoch) {
     if (epoch <= 0 || epoch != group->led_epoch || epoch != group->vote.epoch || epoch == INT64_MAX ||
         group->failover.phase != FAILOVER_NONE || sentinel_address_equal(primary, &group->primary->address))
         return;

@@ -219,7 +219,7 @@ struct sentinel_group {
     bool lacks_proof;    /* that forecast was a refusal under min-replicas-to-ack */
 
     uint64_t data_group;     /* the name that the data nodes give their group (fencing.c); 0: unknown */
-    int64_t led_epoch; /* of the last failover that this process has led */
+    int64_t led_epoch;       /* of the last failover that this process has led */
     int64_t retraced_epoch;  /* see retrace_failover in entry.c; -1: that has ended */
     bool has_sought_members; /* this process has added the members of a primary that lacked replicas */
 

@@ -168,7 +168,8 @@ void round_await_faults(struct round *round) {
 }
 
 bool round_may_stay_down(const struct round *round) {
-    return (deployment_has(TRAIT_ACKS) || round->has_toggled_acks) && (round->may_stay_down || deployment_count_losses(true) > 1);
+    return (deployment_has(TRAIT_ACKS) || round->has_toggled_acks) &&
+           (round->may_stay_down || deployment_count_losses(true) > 1);
 }
 
 /* Without acks, a primary that returns with a part of its data replaces that of its replicas, as in Redis. So does an

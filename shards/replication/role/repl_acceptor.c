@@ -116,7 +116,8 @@ static struct acceptor *update_acceptor(struct shard *shard) {
         host->empty_until_ms = 0;
     }
     acceptor_update(&host->state, &facts);
-    host->has_had_setting = facts.needed != 0 || (host->has_had_setting && acceptor_view(&host->state)->needed != 0);
+    host->has_had_setting =
+        facts.needed != 0 || (host->has_had_setting && acceptor_view(&host->state)->needed != 0);
     return &host->state;
 }
 

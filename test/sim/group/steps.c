@@ -245,12 +245,14 @@ static void toggle_setting(struct round *round) {
     else
         (void)order(round->group->primary->machine, "CONFIG SET %s", other);
     round_linger();
-    group_configure(round->group, deployment_has(TRAIT_ACKS) ? "min-replicas-to-ack 1" : "min-replicas-to-ack 0");
+    group_configure(round->group,
+                    deployment_has(TRAIT_ACKS) ? "min-replicas-to-ack 1" : "min-replicas-to-ack 0");
 }
 
 static bool has_no_members(const struct group *group) {
     EACH_NODE(node) {
-        if (node->group == group && reply_number(ask(node->machine, "INFO replication"), "member_replicas:") > 0)
+        if (node->group == group &&
+            reply_number(ask(node->machine, "INFO replication"), "member_replicas:") > 0)
             return deployment_note("%d is still a member", node->machine->port);
     }
     return true;
