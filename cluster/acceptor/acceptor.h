@@ -61,11 +61,8 @@ struct acceptor_presence {
     int64_t address_kept_until_ms; /* the address changes no earlier */
     uint64_t serial;               /* earlier connections no longer speak for it */
     bool is_told;                  /* it has adopted the current membership */
-    struct acceptor_last_call {
-        uint64_t promised, term, version;
-        int64_t offset, at_ms;
-        unsigned count;
-    } call; /* from its latest handshake */
+    int64_t called_ms;
+    struct acceptor_record call; /* from its latest handshake, while the primary is out of office */
 };
 
 /* The part of a record that must be durable before others rely on it. */
@@ -173,8 +170,8 @@ const char *acceptor_leave(struct acceptor *w);
 /* On a primary: true if this member of acceptor_view has been connected within the last second. */
 bool acceptor_is_present(const struct acceptor *w, unsigned index);
 
-/* True if a primary has replicas that it cannot count until absent members return. Then appends those members. */
-bool acceptor_put_awaited(const struct acceptor *w, struct buf *text);
+/* The settled members that must return before a primary can count its new replicas, with a bit for each. */
+unsigned acceptor_find_awaited(const struct acceptor *w);
 
 /* ---- for electors ---- */
 

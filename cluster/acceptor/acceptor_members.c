@@ -291,17 +291,11 @@ const char *acceptor_remove(struct acceptor *w, struct bytes member) {
     return error;
 }
 
-bool acceptor_put_awaited(const struct acceptor *w, struct buf *text) {
-    const struct acceptor_record *r = acceptor_view(w);
-    if (!has_office(w) || w->facts.needed == 0 || w->facts.now_ms >= w->followed_until_ms ||
-        is_write_quorum(w, acceptor__count_present(w)))
-        return false;
-    size_t start = text->len;
-    for (unsigned i = 0; i < r->settled; i++) {
-        if (is_away(w, i)) {
-            buf_put_char(text, ' ');
-            acceptor_record_put_member(r, i, text);
-        }
-    }
-    return text->len != start;
+unsigned acceptor_find_awaited(const struct acceptor *w) {
+    bool is_stuck = has_office(w) && w->facts.now_ms < w->followed_until_ms &&
+                    !is_write_quorum(w, acceptor__count_present(w));
+    unsigned awaited = 0;
+    for (unsigned i = 0; i < acceptor_view(w)->settled && is_stuck; i++)
+        awaited |= (unsigned)is_away(w, i) << i;
+    return awaited;
 }

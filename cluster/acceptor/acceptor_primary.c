@@ -77,16 +77,9 @@ static struct elector describe_callers(struct acceptor *w) {
     DYNARRAY_PUSH(&e.nodes, node);
     for (unsigned i = 0; i < self->count; i++) {
         const struct acceptor_presence *p = &w->presence[i];
-        node.owner = &self->addresses[i];
-        node.is_primary = false;
-        node.can_vouch = w->facts.now_ms - p->call.at_ms < CALLS_MS;
-        node.record.id = self->members[i];
-        node.record.promised = p->call.promised;
-        node.record.term = p->call.term;
-        node.record.version = p->call.version;
-        node.record.offset = p->call.offset;
-        node.record.count = p->call.count != 0 ? self->count : 0;
-        node.record.settled = p->call.term != 0 ? self->settled : 0;
+        node = (struct elector_node){.owner = &self->addresses[i],
+                                     .record = p->call,
+                                     .can_vouch = w->facts.now_ms - p->called_ms < CALLS_MS};
         if (p->call.promised != 0)
             DYNARRAY_PUSH(&e.nodes, node);
     }
@@ -254,8 +247,7 @@ static const char *note_call(struct acceptor *w, const struct acceptor_record *c
         exceed_promise(w, call->promised);
     w->called_until_ms = w->facts.now_ms + CALLS_MS;
     if (!has_office(w) && index >= 0 && acceptor_view(w)->members[index] == call->id)
-        w->presence[index].call = (struct acceptor_last_call){call->promised, call->term,      call->version,
-                                                              call->offset,   w->facts.now_ms, call->count};
+        w->presence[index] = (struct acceptor_presence){.called_ms = w->facts.now_ms, .call = *call};
     acceptor__update_primary(w);
     return NULL;
 }

@@ -136,10 +136,13 @@ bool acceptor_record_is_settled(const struct acceptor_record *record, uint64_t i
     return index >= 0 && (unsigned)index < record->settled;
 }
 
-void acceptor_record_put_member(const struct acceptor_record *record, unsigned index, struct buf *text) {
-    if (record->addresses[index].port == 0)
-        buf_printf(text, "%" PRIu64, record->members[index]);
-    acceptor_address_put(&record->addresses[index], text);
+void acceptor_record_put_members(const struct acceptor_record *record, unsigned set, const char *label,
+                                 struct buf *text) {
+    for (; set != 0; set &= set - 1, label = "") {
+        int i = __builtin_ctz(set);
+        buf_printf(text, record->addresses[i].port != 0 ? "%s " : "%s %" PRIu64, label, record->members[i]);
+        acceptor_address_put(&record->addresses[i], text);
+    }
 }
 
 /* ---- terms and data ---- */

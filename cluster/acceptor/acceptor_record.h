@@ -97,8 +97,9 @@ static inline bool acceptor_record_is_pending(const struct acceptor_record *reco
     return record->term != 0 && !acceptor_record_is_settled(record, record->id);
 }
 
-/* Appends the member's address, or its ID if the address is unknown. */
-void acceptor_record_put_member(const struct acceptor_record *record, unsigned index, struct buf *text);
+/* Unless the set is empty, appends `label` and the members whose bits it has, each as its address or else its ID. */
+void acceptor_record_put_members(const struct acceptor_record *record, unsigned set, const char *label,
+                                 struct buf *text);
 
 /* True if `a` describes later data than `b`. Either may be an estimate. Only a member describes its data. */
 bool acceptor_record_is_ahead(const struct acceptor_record *a, const struct acceptor_record *b);

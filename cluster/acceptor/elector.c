@@ -205,18 +205,6 @@ const char *elector_why_unfit(struct elector_successor s) {
 
 /* ---- explanations ---- */
 
-static void put_members(const struct acceptor_record *record, unsigned set, const char *label,
-                        struct buf *text) {
-    if (set != 0)
-        buf_printf(text, "; %s:", label);
-    for (unsigned i = 0; i < record->count; i++) {
-        if (set >> i & 1) {
-            buf_put_char(text, ' ');
-            acceptor_record_put_member(record, i, text);
-        }
-    }
-}
-
 static const char *find_defect(const struct elector_node *node, struct tally tally) {
     const struct acceptor_record *c = &node->record;
     if (c->id == 0)
@@ -246,8 +234,9 @@ static void explain_node(const struct elector *e, const struct elector_node *nod
                 acceptor_address_equal(&c->addresses[i], &other->address))
                 missing &= ~(1U << i);
     }
-    put_members(c, missing, "missing or not caught up", why);
-    put_members(c, tally.claiming & tally.ahead, "possibly with more data than the candidate", why);
+    acceptor_record_put_members(c, missing, "; missing or not caught up:", why);
+    acceptor_record_put_members(c, tally.claiming & tally.ahead,
+                                "; possibly with more data than the candidate:", why);
 }
 
 void elector_explain(const struct elector *e, const void *candidate, struct buf *why) {

@@ -91,26 +91,17 @@ static bool may_stand(const struct gossip_node *replica) {
     return !(replica->flags & NODE_NO_FAILOVER) && !(replica->marks & BUS_MARK_ABSTAINS);
 }
 
-/* Delays the election by RANK_DELAY_MS for each sibling replica that turns out to have more data. A replica that cannot
- * serve, or is not a settled member, lets all siblings go first. */
-static void update_rank(struct gossip *g) {
-    unsigned rank = 0;
-    bool is_last = !gossip_is_fit(g) || acceptor_record_is_pending(&g->myself->acceptor);
-    GOSSIP_EACH_REPLICA(node, g->myself->primary) {
-        bool is_ahead = node->offset > g->myself->offset && !acceptor_record_is_pending(&node->acceptor);
-        rank += may_stand(node) && node != g->myself && (is_ahead || is_last);
-    }
-    for (; g->election.rank < rank; g->election.rank++)
-        g->election.start_ms += RANK_DELAY_MS;
-}
-
-/* The number of siblings that ask before this replica: those with more data, or with as much and a smaller ID. */
-static unsigned count_better_siblings(const struct gossip *g) {
+/* The number of siblings that go before this replica: those with more data, or all if it cannot serve or is not a
+ * settled member. `breaks_ties`: also those with as much data and a smaller ID, but none that is failing. */
+static unsigned count_better_siblings(const struct gossip *g, bool breaks_ties) {
     const struct gossip_node *me = g->myself;
+    bool is_last = !gossip_is_fit(g) || acceptor_record_is_pending(&me->acceptor);
     unsigned count = 0;
     GOSSIP_EACH_REPLICA(node, me->primary) {
-        count += !(node->flags & NODE_FAILING) && may_stand(node) &&
-                 (node->offset != me->offset ? node->offset > me->offset : strcmp(node->id, me->id) < 0);
+        bool is_ahead = node->offset != me->offset ? node->offset > me->offset
+                                                   : breaks_ties && strcmp(node->id, me->id) < 0;
+        count += node != me && may_stand(node) && !(breaks_ties && (node->flags & NODE_FAILING)) &&
+                 (is_last || (is_ahead && !acceptor_record_is_pending(&node->acceptor)));
     }
     return count;
 }
@@ -118,7 +109,7 @@ static unsigned count_better_siblings(const struct gossip *g) {
 /* Starts a prompt election once every sibling has sent its offset. Shards that fail together take turns by ID. */
 static void hasten_election(struct gossip *g) {
     const struct gossip_node *primary = g->myself->primary;
-    int64_t turn = count_better_siblings(g);
+    int64_t turn = count_better_siblings(g, true);
     GOSSIP_EACH_NODE(node, g) {
         if (node->primary == primary && !(node->flags & (NODE_MYSELF | NODE_FAILING)) &&
             node->input_ms < primary->failed_ms)
@@ -168,7 +159,7 @@ static void retry_if_lost(struct gossip *g) {
         e->retry_ms = 0;
     else if (e->retry_ms == 0)
         e->retry_ms = g->now_ms + delay_ms + (int64_t)rng_below(&g->rng, delay_ms) +
-                      (!g->manual.is_ready && count_better_siblings(g) != 0 ? 2 * VOTE_HOLD_MS : 0);
+                      (!g->manual.is_ready && count_better_siblings(g, true) != 0 ? 2 * VOTE_HOLD_MS : 0);
     else if (g->now_ms >= e->retry_ms)
         request_votes(g);
 }
@@ -241,8 +232,8 @@ static void run_election(struct gossip *g) {
         (g->is_failure_new && e->epoch != 0 && !g->manual.is_ready))
         schedule_election(g);
     g->is_failure_new = false;
-    if (e->epoch == 0 && !g->manual.is_ready)
-        update_rank(g);
+    for (; e->epoch == 0 && !g->manual.is_ready && e->rank < count_better_siblings(g, false); e->rank++)
+        e->start_ms += RANK_DELAY_MS;
     if (e->is_prompt && e->rank == 0 && g->now_ms < e->start_ms)
         hasten_election(g);
     if (g->now_ms < e->start_ms || g->now_ms - e->start_ms > duration_ms || !gossip_fencing_run(g))

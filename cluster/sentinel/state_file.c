@@ -8,7 +8,6 @@
 #include "cluster/sentinel/group.h"
 #include "cluster/sentinel/parse.h"
 #include "cluster/sentinel/settings.h"
-#include "core/base/mem.h"
 #include "core/base/min_max.h"
 
 enum { SAVE_RETRY_MS = 1000, LINE_WORDS_MAX = 5 };

@@ -25,7 +25,7 @@
 
 #include <inttypes.h>
 
-enum { REGROUP_MS = 1000, AWAITED_LOG_MS = 60000, COPIES_CHECK_MS = 1000, COPIES_LOG_MS = 60000 };
+enum { REGROUP_MS = 1000, LOG_PERIOD_MS = 60000 };
 
 /* ---- facts ---- */
 
@@ -193,44 +193,39 @@ static void log_changes(struct server *server, struct repl_acceptor *host) {
 
 static void log_awaited(struct shard *shard, struct repl_acceptor *host) {
     struct buf members = {0};
-    if (repl_now_ms(shard) < host->awaited_log_at_ms || !acceptor_put_awaited(&host->state, &members))
+    unsigned awaited =
+        repl_now_ms(shard) >= host->awaited_log_at_ms ? acceptor_find_awaited(&host->state) : 0;
+    if (awaited == 0)
         return;
-    host->awaited_log_at_ms = repl_now_ms(shard) + AWAITED_LOG_MS;
+    host->awaited_log_at_ms = repl_now_ms(shard) + LOG_PERIOD_MS;
+    acceptor_record_put_members(acceptor_view(&host->state), awaited, "", &members);
     logger_log(
         &shard->server->logger, LOGLEVEL_WARNING,
         "Writes are refused, because a replica counts only as a member, and a new member is admitted only "
         "with the old ones. These are away:%.*s. Bring them back. For one that is gone for good, send "
-        "REPLGROUP REMOVE with its "
-        "address to this node.",
+        "REPLGROUP REMOVE with its address to this node.",
         (int)members.len, members.ptr);
     buf_deinit(&members);
 }
 
-static bool is_copy(const struct repl_replica *a, const struct repl_replica *b) {
-    return a->state == REPL_STATE_ONLINE && b->state == REPL_STATE_ONLINE && a->peer.ticket.id != 0 &&
-           a->peer.ticket.id == b->peer.ticket.id &&
-           (a->peer.port != b->peer.port || strcmp(a->peer.host, b->peer.host) != 0);
-}
-
-/* Only the later of two connections with one ID counts, and either node could vouch in the other's place. */
-static void log_copies(struct shard *shard, struct repl_acceptor *host) {
-    if (repl_now_ms(shard) < host->copies_check_at_ms)
+/* Only the later of two connections with one ID counts, and either node could vouch in the other's place. The
+ * membership has the address of one of them. */
+static void log_copy(struct shard *shard, struct repl_acceptor *host,
+                     const struct acceptor_follower *follower) {
+    const struct acceptor_record *view = acceptor_view(&host->state);
+    int index = acceptor_record_find(view, follower->ticket->id);
+    if (index < 0 || follower->acked_offset < 0 || follower->ticket->term == 0 ||
+        repl_now_ms(shard) < host->copy_log_at_ms)
         return;
-    host->copies_check_at_ms = repl_now_ms(shard) + COPIES_CHECK_MS;
-    REPL_EACH_SESSION(a, shard->server->repl.primary) {
-        REPL_EACH_SESSION(b, shard->server->repl.primary) {
-            if (!is_copy(&a->replica, &b->replica))
-                continue;
-            host->copies_check_at_ms = repl_now_ms(shard) + COPIES_LOG_MS;
-            logger_log(&shard->server->logger, LOGLEVEL_WARNING,
-                       "The replicas %s:%d and %s:%d have the same ID, so they count as one member. Unless "
-                       "they are one node whose address has just changed, one has a copy of the other's "
-                       "state file. Send REPLGROUP LEAVE to the one with the copy.",
-                       a->replica.peer.host, a->replica.peer.port, b->replica.peer.host,
-                       b->replica.peer.port);
-            return;
-        }
-    }
+    const struct acceptor_address *known = &view->addresses[index];
+    if (known->port == 0 || (known->port == follower->port && strcmp(known->host, follower->host) == 0))
+        return;
+    host->copy_log_at_ms = repl_now_ms(shard) + LOG_PERIOD_MS;
+    logger_log(&shard->server->logger, LOGLEVEL_WARNING,
+               "The replicas %s:%d and %s:%d have the same ID, so they count as one member. Unless they are "
+               "one node whose address has just changed, one has a copy of the other's state file. Send "
+               "REPLGROUP LEAVE to the one with the copy.",
+               known->host, known->port, follower->host, follower->port);
 }
 
 /* A stream that is paused or drains must keep its offset. */
@@ -270,6 +265,7 @@ static void see_followers(struct shard *shard, struct acceptor *w) {
             announce(shard, w);
             acceptor_note_announced(w, follower.ticket, server->repl.history->backlog.end);
         }
+        log_copy(shard, &server->repl.role->acceptor, &follower);
     }
 }
 
@@ -297,7 +293,6 @@ static ATTR_NOINLINE void run_acceptor_host(struct shard *shard, struct repl_acc
     repl_acceptor__report_superseded(shard);
     log_changes(server, host);
     log_awaited(shard, host);
-    log_copies(shard, host);
 }
 
 void repl_acceptor__run(struct shard *shard) {

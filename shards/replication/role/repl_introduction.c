@@ -17,13 +17,6 @@
 /* Sentinels that know the node send a forecast within the first delay. */
 enum { INTRODUCTION_DELAY_MS = 3000, INTRODUCTION_PERIOD_MS = 1000 };
 
-struct repl_introduction {
-    struct acceptor_address to; /* port 0: canceled */
-    int64_t next_at_ms;
-    struct outbound_set sockets;
-    struct outbound *socket;
-};
-
 static void ignore_replies(ATTR_UNUSED void *ctx, ATTR_UNUSED struct bytes data) {
 }
 static void ignore_end(ATTR_UNUSED void *ctx) {
@@ -31,22 +24,13 @@ static void ignore_end(ATTR_UNUSED void *ctx) {
 
 void repl_introduction__begin(struct server *server, const struct config_list *replicaof) {
     static const struct outbound_ops ops = {ignore_replies, ignore_end};
-    if (replicaof->count == 0)
-        return;
-    struct repl_introduction *intro = server->repl.role->introduction;
-    if (intro == NULL) {
-        intro = server->repl.role->introduction = mem_zalloc(sizeof *intro);
-        intro->sockets.ops = &ops;
+    struct repl_introduction *intro = &server->repl.role->introduction;
+    if (intro->sockets.ops == NULL)
         link_init_head(&intro->sockets.all);
-    }
-    if (intro->to.port == 0)
+    intro->sockets.ops = &ops;
+    if (intro->to.port == 0 && replicaof->count != 0)
         intro->to =
             acceptor_address_of(bytes_cstr(replicaof->items[0]), strtol(replicaof->items[1], NULL, 10));
-}
-
-void repl_introduction__cancel(struct server *server) {
-    if (server->repl.role->introduction != NULL)
-        server->repl.role->introduction->to.port = 0;
 }
 
 static void send_introduction(struct shard *shard, struct repl_introduction *intro) {
@@ -72,11 +56,11 @@ static void send_introduction(struct shard *shard, struct repl_introduction *int
 
 bool repl_introduction__tick(struct shard *shard) {
     struct server *server = shard->server;
-    struct repl_introduction *intro = server->repl.role->introduction;
-    if (intro == NULL)
+    struct repl_introduction *intro = &server->repl.role->introduction;
+    if (intro->sockets.ops == NULL)
         return false;
     if (repl_sentinels__are_watching(server) || atomic_load(&server->is_stopping))
-        repl_introduction__cancel(server);
+        intro->to.port = 0;
     if (intro->next_at_ms == 0)
         intro->next_at_ms = repl_now_ms(shard) + INTRODUCTION_DELAY_MS;
     if (intro->to.port != 0 && (repl_now_ms(shard) < intro->next_at_ms || gate_is_loading(server)))

@@ -25,7 +25,6 @@
 #include "shards/replication/role/repl_role.h"
 
 #include "cluster/replication/repl_names.h"
-#include "core/base/mem.h"
 #include "core/config/sections/replication.h"
 #include "shards/execute/blocking/blocking.h"
 #include "shards/replication/history/repl_history.h"
@@ -40,7 +39,6 @@
 #include "shards/replication/replica/replica_load.h"
 #include "shards/replication/replica/replica_state.h"
 #include "shards/replication/role/repl_acceptor.h"
-#include "shards/replication/role/repl_introduction.h"
 #include "shards/replication/role/repl_node_state.h"
 #include "shards/request/gate/gate.h"
 #include "shards/request/gate/gate_cause.h"
@@ -73,7 +71,6 @@ void repl_role__deinit(struct server *server) {
     buf_deinit(&server->repl.role->sentinels.refusal);
     pthread_mutex_destroy(&server->repl.role->sentinels.mutex);
     repl_node_state__free(server->repl.role->state_file);
-    mem_free(server->repl.role->introduction);
 }
 
 static void change_state(struct shard *shard, enum repl_role_state from, enum repl_role_state to) {
@@ -144,7 +141,7 @@ static void publish_role(struct server *server) {
     buf_deinit(&value);
     server_set_primary(server, replica->host, replica->port);
     server->repl.role->is_manual = false;
-    repl_introduction__cancel(server);
+    server->repl.role->introduction.to.port = 0;
     repl_node_state__note_role(server->repl.role->state_file);
 }
 

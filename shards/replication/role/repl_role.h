@@ -6,6 +6,7 @@
 
 #include "shards/replication/role/repl_acceptor.h"
 #include "shards/replication/role/repl_election.h"
+#include "shards/replication/role/repl_introduction.h"
 #include "shards/replication/role/repl_sentinels.h"
 #include "shards/request/inflight/drain.h"
 #include "shards/runtime/server.h"
@@ -58,7 +59,7 @@ struct repl_role {
     struct repl_node_state *state_file;
     struct repl_election election;
     struct repl_sentinels sentinels;
-    struct repl_introduction *introduction; /* NULL until one is needed */
+    struct repl_introduction introduction;
     uint64_t configured_role; /* identifies the value of `replicaof` that the next start would read */
 };
 

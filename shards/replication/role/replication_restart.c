@@ -203,7 +203,7 @@ static void restore_primary(struct server *server, const struct node_role *role,
         repl_introduction__begin(server, &config_replication(server->config)->replicaof);
     override_directive(server, "replicaof", buf_bytes(&value));
     if (identify_role(server->config) == configured)
-        repl_introduction__cancel(server);
+        server->repl.role->introduction.to.port = 0;
     else
         logger_log(&server->logger, LOGLEVEL_NOTICE,
                    "Continuing with replicaof %.*s, the role that this node has last had. To change that, "
@@ -252,7 +252,7 @@ bool replication_has_other_primary(const struct server *server) {
 }
 
 void replication_note_configured_role(struct server *server) {
-    repl_introduction__cancel(server);
+    server->repl.role->introduction.to.port = 0;
     server->repl.role->configured_role = identify_role(server->config);
     repl_node_state__note_role(server->repl.role->state_file);
 }

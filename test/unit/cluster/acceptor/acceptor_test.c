@@ -504,7 +504,8 @@ Test(acceptor, the_replacement_of_an_only_replica_counts_once_the_old_one_is_rem
     cr_assert_not_null(acceptor_remove(w, BYTES_LIT("h:2")));
     wipe(&g, 1);
     run(&g, LONG_STEPS);
-    cr_assert(counted(&g, 0) == 0 && acceptor_put_awaited(w, &text));
+    cr_assert_eq(counted(&g, 0), 0);
+    acceptor_record_put_members(acceptor_view(w), acceptor_find_awaited(w), "", &text);
     expect_text(&text, " h:2");
     cr_assert_not_null(acceptor_remove(w, BYTES_LIT("h:1")));
     cr_assert_not_null(acceptor_remove(w, BYTES_LIT("h:3")));
