@@ -93,18 +93,20 @@ def summarize_pairs(label, pairs):
     def both(figure, some):
         return " / ".join(figure(results) for results in zip(*some))
 
-    return [label, f"{len(pairs):,}", sum(bool(pair.failure) for pair in pairs), both(lambda results: str(sum(bool(r.failure) for r in results)), plays),
+    return [label, f"{len(pairs):,}", sum(bool(pair.failure) for pair in pairs), sum(bool(pair.explanation) for pair in pairs),
+            both(lambda results: str(sum(bool(r.failure) for r in results)), plays),
             both(lambda results: f"{sum(r.lost for r in results):,}", finished), both(lambda results: str(sum(r.has_wrong_constants for r in results)), finished),
             *(both(lambda results: report.number(figure([r.downtime for r in results])), finished) for figure in (statistics.median, statistics.mean, max))]
 
 
 def describe_pair(pair):
     plays = "; again: ".join(f"Basalt: {measurements(play.basalt)}; Redis: {measurements(play.redis)}" for play in pair.plays)
-    return f"{title(pair.plan)}: " + f"FAILED: {pair.failure}; " * bool(pair.failure) + plays
+    shifted = "".join(f"; Redis with {name}: {measurements(result)}" for name, result in pair.shifted.items())
+    return f"{title(pair.plan)}: " + f"FAILED: {pair.failure}; " * bool(pair.failure) + "explained; " * bool(pair.explanation) + plays + shifted
 
 
 def report_pairs(pairs):
-    header = ["Without acks: Basalt / Redis", "Pairs", "Failed", "Needed an operator", "Lost", "Rounds that lost old data", "Median downtime, s", "Mean", "Longest"]
+    header = ["Without acks: Basalt / Redis", "Pairs", "Failed", "Explained", "Needed an operator", "Lost", "Rounds that lost old data", "Median downtime, s", "Mean", "Longest"]
     trends = [f"{label}: FAILED: {trend}" for label, some in by_label(pairs) if label in PROCEDURES and (trend := operator_pairs.find_trend(some))]
     return {"tables": [{"header": header, "rows": [summarize_pairs(*row) for row in by_label(pairs)]}],
             "failed": [describe_pair(pair) for pair in pairs if pair.failure] + trends,

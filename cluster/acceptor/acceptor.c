@@ -10,7 +10,7 @@
  *       acknowledges nothing in between. Its claim ends if a sync may bring data that lacks the claim's writes.
  *   I3  a primary counts only settled members, once each, and only if they have adopted the current membership. It
  *       counts none while it is not settled itself.
- *   I4  a member is settled or removed, or `needed` raised, only when every quorum of the settled members includes one
+ *   I4  a member is settled or removed only when every quorum of the settled members includes one
  *       that has adopted the announcement. A replaced primary can therefore complete no change.
  *   I5  a promise is never withdrawn. A node that must do without its promise takes a new ID.
  *   I6  a term that begins without an election is *provisional*. It is in no claim, and no acknowledgement counts in
@@ -23,9 +23,9 @@
  *       one election per 10 ms on average. Using up all terms therefore takes more than a year.
  *   I10 a record of another group changes nothing. A member joins another group only after it has been pointed at
  *       another node.
- *   I11 `needed` is part of the membership. Until a change of it is known to every quorum, elections rely on the lower
- *       value, and writes wait for the higher one. A new term cannot tell whether that holds, so it counts nothing
- *       until a majority of the members has adopted it.
+ *   I11 `needed` is part of the membership, and no election does without a majority. So a primary whose `needed` is
+ *       less than a majority's worth counts nothing until a majority has adopted its term and that value. A member
+ *       that has another value, from before a change or from a replaced primary, then has no proof.
  *   I12 a newcomer acknowledges under a membership only once its durable record no longer says that it is one. Until
  *       then it vouches for any candidate of its term or a later one, so joining never takes a quorum away.
  *
@@ -215,7 +215,7 @@ static void acceptor_check(struct acceptor *w) {
     dcheck(!acceptor_term_is_later(self->term, self->promised));                /* I6 */
     dcheck(w->provisional.term == 0 || (is_primary(w) && !w->is_current));      /* I6 */
     dcheck(!is_primary(w) || !w->is_current || self->term == self->promised);   /* I1, I7 */
-    dcheck(!has_office(w) || view->needed <= w->facts.needed);                  /* I11 */
+    dcheck(!has_office(w) || view->needed == w->facts.needed);                  /* I11 */
     w->checked = acceptor_identity_of(self);
 }
 

@@ -115,7 +115,6 @@ struct acceptor {
     uint64_t standing_term; /* with which it tries to elect itself */
     unsigned shard_size;    /* see acceptor_decisions */
     unsigned former_needed; /* an election may still rely on this `needed` (I11); 0: none can */
-    bool is_raising;        /* a greater `needed` waits to be completed */
     bool has_crashed;       /* and has not been elected since */
     bool may_lack_writes;   /* it has elected itself without a proof */
     int64_t idle_since_ms;  /* out of office */

@@ -77,17 +77,15 @@ static bool is_replaced(const struct acceptor *w, unsigned index) {
     return present == w->shard_size;
 }
 
-/* The first step of a change: nothing here lowers the quorum or lets another replica count. The membership shrinks
+/* The first step of a change: nothing here lets another replica count. The membership shrinks
  * only while the rest can meet I4. */
 static void begin_changes(struct acceptor *w) {
     struct acceptor_record *r = office_of(w);
     bool may_shrink = is_write_quorum(w, acceptor__count_present(w));
-    if (w->facts.needed < r->needed || w->is_raising != (w->facts.needed > r->needed))
-        acceptor__change_membership(w);
-    w->is_raising = w->facts.needed > r->needed;
-    if (w->facts.needed < r->needed) { /* I11 */
+    if (w->facts.needed != r->needed) { /* I11 */
         w->former_needed = MAX_OF(w->former_needed, r->needed);
         r->needed = w->facts.needed;
+        acceptor__change_membership(w);
     }
     for (unsigned i = r->settled; i-- > 0 && may_shrink;) {
         if (is_replaced(w, i)) {
@@ -97,9 +95,10 @@ static void begin_changes(struct acceptor *w) {
     }
 }
 
-static unsigned count_told(const struct acceptor *w) {
+/* Among the first `count` members. */
+static unsigned count_told(const struct acceptor *w, unsigned count) {
     unsigned told = 0;
-    for (unsigned i = 0; i < acceptor_view(w)->settled; i++)
+    for (unsigned i = 0; i < count; i++)
         told += w->presence[i].is_told;
     return told;
 }
@@ -112,18 +111,15 @@ static bool is_lowering(const struct acceptor *w) {
 /* I4 */
 static void complete_changes(struct acceptor *w) {
     struct acceptor_record *r = office_of(w);
-    unsigned aware = count_told(w) + acceptor_record_is_settled(r, r->id), unaware = r->settled - aware;
-    if (unaware == 0 || aware > acceptor_dispensable(r->count, w->former_needed))
+    unsigned unaware = r->settled - count_told(w, r->settled) - acceptor_record_is_settled(r, r->id);
+    if (unaware == 0 || count_told(w, r->count) >= acceptor_dispensable(r->count, w->former_needed))
         w->former_needed = 0;
-    if ((r->settled == r->count && !w->is_raising) || is_lowering(w) ||
-        unaware >= acceptor_quorum(r->settled, r->needed))
+    if (r->settled == r->count || is_lowering(w) || unaware >= acceptor_quorum(r->settled, r->needed))
         return;
     for (unsigned i = r->count; i-- > r->settled;)
         if (is_away(w, i))
             swap_members(w, i, --r->count);
     r->settled = r->count;
-    r->needed = w->facts.needed;
-    w->is_raising = false;
     acceptor__change_membership(w);
 }
 
@@ -131,7 +127,8 @@ static void complete_changes(struct acceptor *w) {
 static void confirm_term(struct acceptor *w) {
     struct acceptor_record *self = &w->kept.record;
     uint64_t term = w->provisional.term;
-    if (self->promised != term && w->provisional.needed != 0 && is_write_quorum(w, count_told(w))) {
+    if (self->promised != term && w->provisional.needed != 0 &&
+        is_write_quorum(w, count_told(w, w->provisional.settled))) {
         if (!is_member(w)) {
             acceptor__adopt(w, &w->provisional);
             self->term = self->version = 0;

@@ -18,7 +18,7 @@ enum {
 
 static void reset_presence(struct acceptor *w) {
     memset(w->presence, 0, sizeof w->presence);
-    w->is_raising = w->has_crashed = w->may_lack_writes = false;
+    w->has_crashed = w->may_lack_writes = false;
     w->superseded_until_ms = 0;
     w->former_needed = w->is_current ? ACCEPTOR_MEMBERS_MAX : 0; /* I11 */
 }

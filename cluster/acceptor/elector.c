@@ -95,17 +95,18 @@ static struct tally count_members(const struct elector *e, const struct acceptor
     return tally;
 }
 
-/* A member that is joining or leaving may have the most data, so it must be able to win. But only settled members are
- * sure to hear of a later membership, and a quorum can miss them all if there are no more than `needed`. */
-static bool has_settled_support(const struct acceptor_record *candidate, struct tally tally) {
-    return (tally.claiming & ~tally.ahead & ((1U << candidate->settled) - 1)) != 0;
+/* How many of the candidate's first `count` members must vouch. A small quorum does not act while a majority is silent,
+ * because `needed` may have changed (I11 of acceptor.c). It could not write without them anyway. */
+static unsigned vouchers_needed(const struct acceptor_record *c, unsigned count, struct tally tally) {
+    bool is_undisputed = count_bits(tally.answered) == c->count && (tally.claiming & tally.ahead) == 0;
+    return acceptor_quorum(count, is_undisputed ? c->needed : acceptor_dispensable(count, c->needed));
 }
 
-/* A small quorum does not act while a majority is silent, because it could not write without them. That also lets a
- * primary lower `needed` with a majority alone (I11 of acceptor.c). */
-static unsigned vouchers_needed(const struct acceptor_record *c, struct tally tally) {
-    bool is_undisputed = count_bits(tally.answered) == c->count && (tally.claiming & tally.ahead) == 0;
-    return acceptor_quorum(c->count, is_undisputed ? c->needed : acceptor_dispensable(c->count, c->needed));
+/* A member that is joining or leaving may have the most data, so it must be able to win. But only settled members are
+ * sure to hear of a later membership, so a proof needs a quorum of these as well as of all. */
+static bool has_quorum(const struct acceptor_record *c, unsigned count, struct tally tally) {
+    return count_bits(tally.claiming & ~tally.ahead & ((1U << count) - 1)) >=
+           vouchers_needed(c, count, tally);
 }
 
 /* How the node would win with the data that it has, if it were eligible. */
@@ -115,8 +116,7 @@ static enum way find_way(const struct elector *e, const struct elector_node *nod
     unsigned quorum = acceptor_quorum(c->count, c->needed);
     if (node->is_foreign || tally.is_removed || !has_answered(e, node) || acceptor_record_find(c, c->id) < 0)
         return WAY_NONE;
-    if (c->term != 0 && has_settled_support(c, tally) &&
-        count_bits(tally.claiming & ~tally.ahead) >= vouchers_needed(c, tally))
+    if (c->term != 0 && has_quorum(c, c->settled, tally) && has_quorum(c, c->count, tally))
         return WAY_PROOF;
     bool is_best = count_bits(tally.answered) == c->count && tally.ahead == 0;
     return is_best && (count_bits(tally.claiming) < quorum || c->term != 0) ? WAY_BEST : WAY_NONE;
@@ -215,7 +215,9 @@ static const char *find_defect(const struct elector_node *node, struct tally tal
         return "has not caught up with a primary since it started or lost its data";
     if (node->is_foreign)
         return "is not known to be of this primary's group";
-    return tally.is_removed || !has_settled_support(c, tally) ? "is not a settled member" : NULL;
+    return tally.is_removed || (has_quorum(c, c->count, tally) && !has_quorum(c, c->settled, tally))
+               ? "is not a settled member"
+               : NULL;
 }
 
 static void explain_node(const struct elector *e, const struct elector_node *node, struct buf *why) {
@@ -227,7 +229,7 @@ static void explain_node(const struct elector *e, const struct elector_node *nod
         return;
     }
     buf_printf(why, "%u of the %u members must vouch for the candidate but only %u can",
-               vouchers_needed(c, tally), c->count, count_bits(tally.claiming & ~tally.ahead));
+               vouchers_needed(c, c->count, tally), c->count, count_bits(tally.claiming & ~tally.ahead));
     EACH_NODE(other, e) {
         for (unsigned i = 0; i < c->count && other->is_primary; i++)
             if (c->members[i] == other->record.id ||

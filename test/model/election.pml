@@ -15,13 +15,17 @@
  *   Y  crash     it returns with that claim, which is only a bound. It has its data, the data that it had then, or as a
  *                primary only the acknowledged writes. A primary returns out of office.
  *
- * The setting 0 has the same steps, and its writes are safe once A has covered them.
+ *   N1 set       with SETTING, the primary changes the setting from 1 to 2 or back, as a version of the membership
+ *   N2 know      its writes wait for both replicas until these have adopted its term and the value 1
+ *
+ * With SETTING, an election needs all members but as many as the setting, even if that leaves one. The code always asks
+ * for a majority, so it takes five nodes to get into the states that three reach here.
  * Any step may happen at any time or never, which covers delays, partitions and rival electors. Data is a bit per write.
  *
  * Safety: of the data of any two acknowledgements, one contains the other, unless a possible loss was reported between
  * them. That is reported only if fewer than a quorum of the members have kept their data.
  * Progress, with PROGRESS: from every state, one more election leads to an acknowledgement, among any two nodes that have
- * kept their data or among all three. This holds even if only one of them may be promoted. */
+ * kept their data or among all three; with SETTING, among all three. This holds even if only one of them may be promoted. */
 #ifndef MEMBERS
 #define MEMBERS 7 /* the first membership, a bit per node */
 #endif
@@ -54,6 +58,16 @@ byte winner[LAST + 1];
 byte writes, acked, lost; /* `lost` has the nodes that have not caught up since X; only the properties read it */
 hidden byte i;
 
+#ifdef SETTING /* the first value */
+byte needed[CHANGES + 1], awaited[3];
+#define NEEDED(n) needed[version[n]]
+#define HOLDS(o, r, p) (LINKED(o, p) && is_current[o] && version[o] == version[p] && WITHIN(data[r], data[o]))
+#define IS_ENOUGH(r, p) (awaited[p] == 1 || HOLDS(3 - r - p, r, p))
+#else
+#define NEEDED(n) 1
+#define IS_ENOUGH(r, p) true
+#endif
+
 #ifdef CRASHES
 byte saved_term[3], saved_version[3], saved_offset[3], saved_data[3];
 #define SAVE(n) saved_term[n] = term[n]; saved_version[n] = version[n]; saved_offset[n] = offset[n]; saved_data[n] = data[n]
@@ -82,7 +96,7 @@ byte saved_term[3], saved_version[3], saved_offset[3], saved_data[3];
 #ifdef SMALL_QUORUM
 #define QUORUM(c) (COUNT(LISTED(c)) - 2)
 #else
-#define QUORUM(c) (COUNT(LISTED(c)) - 1)
+#define QUORUM(c) (COUNT(LISTED(c)) - NEEDED(c))
 #endif
 
 /* Sets of the members of candidate c. */
@@ -225,6 +239,11 @@ inline fetch(c, s, t) { /* G */
 inline lead(n, t) { /* L */
     isolate(n);
     term[n] = t; offset[n] = COUNT(data[n]); is_primary[n] = true; is_current[n] = true;
+#ifdef TRUST_NEW_TERM
+    awaited[n] = NEEDED(n);
+#elif defined SETTING
+    awaited[n] = 2;
+#endif
     lost = lost & ~BIT(n)
 }
 
@@ -248,7 +267,7 @@ inline ack(r, p) { /* A */
     SAVE(r);
 #endif
     if
-    :: LEADS(p) && COUNTS(r, p) && WITHIN(data[r], data[p]) ->
+    :: LEADS(p) && COUNTS(r, p) && WITHIN(data[r], data[p]) && IS_ENOUGH(r, p) ->
 #ifndef COUNT_UNSAVED
         SAVE(p);
 #endif
@@ -308,7 +327,16 @@ inline relate(n, p) {
     :: d_step { LEADS(p) && MAY_FOLLOW(n, p) -> handshake(n, p) }
     :: d_step { LINKED(n, p) && data[n] != data[p] -> copy(n, p) }
     :: d_step { LINKED(n, p) && HAS_CAUGHT_UP(n, p) -> ack(n, p) }
-#if CHANGES != 0
+#ifdef SETTING
+    :: d_step { LEADS(p) && versions < CHANGES -> /* N1 */
+        needed[versions + 1] = 3 - NEEDED(p); change(p, 7, 7);
+#ifdef LOWER_UNTOLD
+        awaited[p] = NEEDED(p) }
+#else
+        awaited[p] = 2 }
+#endif
+    :: d_step { LEADS(p) && awaited[p] > NEEDED(p) && IS_TOLD(n, p) && IS_TOLD(3 - n - p, p) -> awaited[p] = 1 } /* N2 */
+#elif CHANGES != 0
     :: d_step { LEADS(p) && versions < CHANGES && !HAS(LISTED(p), n) -> /* R1 */
         change(p, LISTED(p) | BIT(n), settled[version[p]]) }
     :: d_step { LEADS(p) && versions < CHANGES && settled[version[p]] == 7 -> change(p, 7, 7 & ~BIT(n)) }
@@ -383,6 +411,10 @@ inline heal() {
     copy(k, won);
     assert(LINKED(k, won) && HAS_CAUGHT_UP(k, won) && COUNTS(k, won));
     ack(k, won);
+#ifdef SETTING
+    k = 3 - k - won;
+    handshake(k, won); copy(k, won); copy(k, won); ack(k, won);
+#endif
     assert(acked == data[won])
 }
 
@@ -411,7 +443,10 @@ init {
         is_current[0] = true;
         listed[0] = MEMBERS;
         settled[0] = MEMBERS;
-        lost = 7 & ~MEMBERS
+        lost = 7 & ~MEMBERS;
+#ifdef SETTING
+        needed[0] = SETTING; awaited[0] = SETTING
+#endif
     }
     do
     :: act(0, 1, 2)
@@ -420,9 +455,11 @@ init {
 #ifdef PROGRESS
     :: atomic {
         if
+#ifndef SETTING
         :: !(lost & 3) -> up = 3
         :: !(lost & 5) -> up = 5
         :: !(lost & 6) -> up = 6
+#endif
         :: up = 7
         fi;
         if

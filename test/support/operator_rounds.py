@@ -68,6 +68,7 @@ class Plan:
     has_acks: bool = True
     is_on_peer: bool = False  # Redis plays it, with its own sentinels or cluster
     repetition: int = 0
+    timeout_ms: int = TIMEOUT_MS  # after which the sentinels or the cluster suspect a node
 
     @property
     def name(self):
@@ -189,7 +190,7 @@ class Round:
         self.program, self.is_cluster = setup.program, plan.mode == "cluster"
         self.has_aof = "appendonly yes" in PERSISTENCE[plan.persistence]
         setup = dataclasses.replace(setup, program=self.procedure.starts_old and setup.is_basalt and old_program or setup.program,
-                                    timeout_ms=TIMEOUT_MS, rate=RATE, has_acks=plan.has_acks, config_kind=plan.config_kind,
+                                    timeout_ms=plan.timeout_ms, rate=RATE, has_acks=plan.has_acks, config_kind=plan.config_kind,
                                     settings=self.draw_settings, new_disk=Disk if FAULTS[plan.fault].needs_disks else None)
         self.group = GROUPS[plan.mode](setup, Network())
         self.nodes, self.others, self.spare = self.group.nodes, [], self.group.add_node()
@@ -391,6 +392,8 @@ class Round:
         self.constants = {self.loads[0].key(f"constant {i}"): self.rng.randbytes(10 if i else 50000) for i in range(20)}
         self.order(self.primary, "MSET", *itertools.chain(*self.constants.items()))
         self.wait("the replicas to have the constants", lambda: read_from_all(self.nodes, ("MGET", *self.constants)))
+        if self.plan.persistence == "everysec" and not self.plan.has_acks:
+            let_time_pass(1.5, "either server may lose its last second, so the constants are old data only after that")
         for load in self.loads:
             load.start()
             load.hurry(BURST_SECONDS)

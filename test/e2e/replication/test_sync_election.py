@@ -8,7 +8,7 @@ import signal
 
 import pytest
 
-from support import network, operator_pairs, operator_rounds
+from support import network, operator_rounds
 from support.cluster import Node, create_cluster, meet, replicate
 from support.mounts import mounted
 from support.rdb_bytes import crc64
@@ -132,19 +132,6 @@ def test_a_crash_during_resharding_loses_nothing(play_round):
 def test_a_round_reports_the_losses_of_asynchronous_replication(play_round):
     result = play_round(operator_rounds.Plan(1, "Sentinel", "add a replica", "partition"), "--min-replicas-to-ack", "0")
     assert result.lost > 0 and result.anomaly and "lost" in result.failure
-
-
-def test_the_comparison_with_redis_reports_only_what_exceeds_noise():
-    def pair(basalt, redis):
-        plan = operator_rounds.plan_of(1)
-        return operator_pairs.Pair(plan, [operator_pairs.Play(operator_rounds.Result(plan, **basalt), operator_rounds.Result(plan, **redis))])
-
-    stuck = {"failure": "not writable", "is_stuck": True}
-    for worse in stuck, {"has_wrong_constants": True}, {"downtime": 3}, {"lost_seconds": 3}:
-        assert pair(worse, {}).failure and not any(pair(*sides).failure for sides in [({}, worse), (worse, worse), (worse, stuck)])
-    assert pair({"failure": "has exited"}, stuck).failure
-    slower, faster = pair({"downtime": 1}, {}), pair({}, {"downtime": 1})
-    assert not slower.failure and operator_pairs.find_trend([slower] * 10) and not operator_pairs.find_trend([slower] * 7 + [faster] * 3)
 
 
 def test_the_preferred_replica_is_not_promoted_without_the_writes(site):

@@ -221,6 +221,18 @@ Test(acceptor_primary, a_successor_does_not_assume_that_a_lower_setting_is_known
     cr_assert(record_of(&g, 0).term == term && counted(&g, 1) == 0);
 }
 
+Test(acceptor_primary, a_replaced_primary_cannot_win_by_a_higher_setting_and_new_members) {
+    struct group g;
+    start(&g, 3, 1);
+    g.nodes[0].is_down = true;
+    elect(&g, 1);
+    for (int i = 0; i < 5; i++)
+        g.nodes[i].is_down = i == 1 || i == 2;
+    set_needed(&g.nodes[0], 2);
+    run(&g, SETTLE_STEPS);
+    cr_assert(record_of(&g, 3).count == 5 && !can_win(&g, 0));
+}
+
 Test(acceptor_primary, a_replaced_primary_that_gets_the_setting_0_overrules_nobody) {
     struct group g;
     start(&g, 3, 1);
