@@ -147,7 +147,12 @@ start one_election holds -DTERMS=2 -DPROGRESS
 for name in FETCH_UNPROVEN FETCH_UNREPORTED LATE_FETCH BEST_OF_SOME NO_FETCH NO_BEST_DATA NO_SELF_ELECTION PRIMARY_ABSTAINS SYNC_ENDS_CLAIM; do
     start $name found -D$name -DTERMS=2 -DPROGRESS
 done
+start setting_falls holds -DTERMS=2 -DWRITES=1 -DPROGRESS -DSETTING=2 -DCHANGES=1
 if [ "$tier" = long ]; then
+    for name in LOWER_UNTOLD TRUST_NEW_TERM; do
+        start $name found -D$name -DTERMS=2 -DWRITES=1 -DPROGRESS -DSETTING=2 -DCHANGES=1
+    done
+    start setting_rises_and_falls holds -DTERMS=2 -DWRITES=1 -DPROGRESS -DSETTING=1 -DCHANGES=2
     start two_elections holds
     start crashes holds -DCRASHES -DTERMS=2 -DPROGRESS
     start crashes_and_losses holds -DCRASHES -DLOSSES -DTERMS=2 -DWRITES=1 -DPROGRESS
