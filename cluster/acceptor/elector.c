@@ -30,38 +30,37 @@ struct tally {
 
 /* True if a node shows that the group was dissolved after `record` was made. That begins a term, and a node that has
  * heard of it promises no election's term. One that is down may have missed that the setting is on again. */
-static bool is_dissolved(const struct acceptor_record *record, const struct elector_report *reports,
-                         size_t count) {
+static bool is_dissolved(const struct elector *e, const struct acceptor_record *record) {
     uint64_t term = record->term != 0 ? record->term : record->promised;
-    for (size_t i = 0; i < count && record->id != ACCEPTOR_STARTING; i++) {
-        const struct acceptor_record *other = reports[i].record;
+    EACH_NODE(node, e) {
+        const struct acceptor_record *other = &node->record;
         bool is_later = other->group == record->group && acceptor_term_is_later(other->promised, term) &&
                         acceptor_term_is_plausible(other->promised, term);
-        if (reports[i].is_up && !acceptor_record_needs_proof(other) &&
+        if (node->is_up && !acceptor_record_needs_proof(other) &&
             (record->group != 0 ? is_later : other->promised != 0))
-            return true;
+            return record->id != ACCEPTOR_STARTING;
     }
     return false;
 }
 
 /* True if the replica shows that it has adopted no membership, and has heard of none that could exist without it. */
-static bool precedes_membership(const struct elector_report *replica, const struct acceptor_record *primary) {
-    const struct acceptor_record *r = replica->record;
+static bool precedes_membership(const struct elector_node *replica, const struct acceptor_record *primary) {
+    const struct acceptor_record *r = &replica->record;
     return replica->is_up && replica->is_current && r->count == 0 && r->offset == 0 &&
            r->id != ACCEPTOR_STARTING &&
            (primary->count == 0 || acceptor_record_newcomer_term(r) == primary->promised);
 }
 
 /* A replica of no group may only be repeating its own setting, so the primary's record decides instead. */
-bool elector_needs_proof(const struct elector_report *reports, size_t count, bool knows_primary) {
+bool elector_needs_proof(const struct elector *e, bool knows_primary) {
+    const struct acceptor_record *primary = &e->nodes.items->record;
     bool is_asked = false,
-         is_founding = knows_primary && reports->record->id != ACCEPTOR_STARTING && count > 1;
-    for (size_t i = 0; i < count; i++) {
-        const struct acceptor_record *r = reports[i].record;
-        bool has_say =
-            i == 0 || (reports[i].is_up && (r->group != 0 || r->id == ACCEPTOR_STARTING || !knows_primary));
-        is_asked |= has_say && acceptor_record_needs_proof(r) && !is_dissolved(r, reports, count);
-        is_founding &= i == 0 || precedes_membership(&reports[i], reports->record);
+         is_founding = knows_primary && primary->id != ACCEPTOR_STARTING && e->nodes.count > 1;
+    EACH_NODE(node, e) {
+        const struct acceptor_record *r = &node->record;
+        bool has_say = node->is_up && (r->group != 0 || r->id == ACCEPTOR_STARTING || !knows_primary);
+        is_asked |= (r == primary || has_say) && acceptor_record_needs_proof(r) && !is_dissolved(e, r);
+        is_founding &= r == primary || precedes_membership(node, primary);
     }
     return is_asked && !is_founding;
 }
@@ -220,7 +219,7 @@ static const char *find_defect(const struct elector_node *node, struct tally tal
                : NULL;
 }
 
-static void explain_node(const struct elector *e, const struct elector_node *node, struct buf *why) {
+void elector_explain(const struct elector *e, const struct elector_node *node, struct buf *why) {
     const struct acceptor_record *c = &node->record;
     struct tally tally = count_members(e, c);
     unsigned missing = ((1U << c->count) - 1) & ~tally.claiming;
@@ -239,13 +238,6 @@ static void explain_node(const struct elector *e, const struct elector_node *nod
     acceptor_record_put_members(c, missing, "; missing or not caught up:", why);
     acceptor_record_put_members(c, tally.claiming & tally.ahead,
                                 "; possibly with more data than the candidate:", why);
-}
-
-void elector_explain(const struct elector *e, const void *candidate, struct buf *why) {
-    EACH_NODE(node, e) {
-        if (node->owner == candidate)
-            explain_node(e, node, why);
-    }
 }
 
 /* ---- the forecast ---- */
@@ -278,7 +270,7 @@ static void put_refusal(const struct elector *e, struct buf *why) {
     if (closest != NULL) {
         acceptor_address_put(&closest->address, why);
         BUF_PUT_LIT(why, " may lack acknowledged writes: ");
-        explain_node(e, closest, why);
+        elector_explain(e, closest, why);
     } else {
         buf_printf(why, "no replica %s", replicas != 0 ? "can be promoted" : "is known");
     }
@@ -288,33 +280,26 @@ static void put_refusal(const struct elector *e, struct buf *why) {
     }
 }
 
-/* The successor needs `needed` replicas of its own. One that cannot follow this primary, for example with a wrong
- * masterauth, is unlikely to follow the next. A group that is too small even with all its replicas has no fault. */
-static bool has_links(const struct elector *e, unsigned needed, struct buf *why) {
-    size_t replicas = 0, linked = 0;
+/* The successor needs replicas of its own. One that cannot follow this primary, for example with a wrong masterauth, is
+ * unlikely to follow the next. If the settled members are too few without this primary, they are also too few to admit
+ * a joining replica. A group that is too small even with all its replicas has no fault. */
+static bool could_write(const struct elector *e, const struct elector_node *successor, struct buf *why) {
+    const struct acceptor_record *r = &successor->record;
+    size_t replicas = 0, linked = 0, needed = MAX_OF(r->needed, successor->good_replicas_needed);
     EACH_NODE(node, e) {
         replicas += !node->is_primary;
         linked += node->can_vouch && node->is_linked;
     }
-    if (needed == 0 || linked > needed || replicas <= needed)
+    bool lacks_links = needed != 0 && linked <= needed && replicas > needed;
+    if (!lacks_links && (r->needed == 0 || r->settled >= r->needed + 2 || r->count < r->needed + 2))
         return true;
     BUF_PUT_LIT(why, "the new primary may have too few replicas to accept writes");
     EACH_NODE(node, e) {
-        if (!node->is_primary && (!node->can_vouch || !node->is_linked))
+        if (lacks_links && !node->is_primary && (!node->can_vouch || !node->is_linked))
             elector_put_obstacle(&node->address, "has no link to the primary", why);
     }
-    return false;
-}
-
-/* The successor's writes are acknowledged by settled members. If those are too few without this primary, they are also
- * too few to admit a joining replica. */
-static bool has_settled_members(const struct acceptor_record *record, struct buf *why) {
-    unsigned enough = record->needed + 2; /* with this primary and its successor */
-    if (record->needed == 0 || record->settled >= enough || record->count < enough)
-        return true;
-    BUF_PUT_LIT(why, "the new primary may have too few replicas to accept writes");
-    for (unsigned i = record->settled; i < record->count; i++)
-        elector_put_obstacle(&record->addresses[i], "is still joining or leaving", why);
+    for (unsigned i = r->settled; i < r->count && !lacks_links; i++)
+        elector_put_obstacle(&r->addresses[i], "is still joining or leaving", why);
     return false;
 }
 
@@ -332,9 +317,7 @@ bool elector_forecast(struct elector *e, bool is_writing, struct buf *why) {
     const void *candidate = elector_choose(e, NULL).candidate;
     EACH_NODE(node, e) {
         if (node->owner == candidate)
-            return !is_writing ||
-                   (has_links(e, MAX_OF(node->record.needed, node->good_replicas_needed), why) &&
-                    has_settled_members(&node->record, why));
+            return !is_writing || could_write(e, node, why);
     }
     put_refusal(e, why);
     return false;

@@ -24,10 +24,12 @@ struct elector_node {
     /* An election would get its record. A primary vouches only if it takes no more writes: one that does is ahead of
      * every candidate. */
     bool can_vouch;
-    bool is_primary;               /* it is the node to be replaced */
-    bool is_foreign;               /* it is not known to be of that node's group */
-    bool is_linked;                /* it has reported a working link to the primary */
-    bool has_save_error;           /* it cannot save a promise */
+    bool is_up;          /* the elector does not take it for failed */
+    bool is_current;     /* its record is from after the primary's failure, and it could be a member */
+    bool is_primary;     /* it is the node to be replaced */
+    bool is_foreign;     /* it is not known to be of that node's group */
+    bool is_linked;      /* it has reported a working link to the primary */
+    bool has_save_error; /* it cannot save a promise */
     unsigned good_replicas_needed; /* min-replicas-to-write */
     /* Among equally good candidates, the lowest priority wins, then the most data, then the lowest name. */
     int64_t priority, offset;
@@ -42,16 +44,9 @@ struct elector {
     struct DYNARRAY(struct elector_node) nodes; /* the caller frees it */
 };
 
-/* What an elector has last heard from a node. */
-struct elector_report {
-    const struct acceptor_record *record;
-    bool is_up;
-    bool is_current; /* it is from after the primary's failure, and from a node that could be a member */
-};
-
-/* True if a failover needs a proof. `reports` begins with that of the primary. `knows_primary`: it is not empty only
- * because the elector has never heard from the primary. */
-bool elector_needs_proof(const struct elector_report *reports, size_t count, bool knows_primary);
+/* True if a failover needs a proof. Reads only `record`, `is_up` and `is_current` of the nodes, whose first is the
+ * primary. `knows_primary`: its record is not empty only because the elector has never heard from it. */
+bool elector_needs_proof(const struct elector *e, bool knows_primary);
 
 /* The pointers are owners. */
 struct elector_choice {
@@ -64,7 +59,7 @@ struct elector_choice {
 struct elector_choice elector_choose(const struct elector *e, const void *only);
 
 /* Appends why this candidate is not chosen, as a phrase without ',' or '='. It names the members that do not vouch. */
-void elector_explain(const struct elector *e, const void *candidate, struct buf *why);
+void elector_explain(const struct elector *e, const struct elector_node *node, struct buf *why);
 
 /* A term that follows every promise in the candidate's group, except one that is implausibly far beyond its own. */
 uint64_t elector_next_term(const struct elector *e, const struct acceptor_record *candidate, struct rng *rng);

@@ -124,8 +124,8 @@ static void evaluate_state(struct gossip *g) {
     gossip_health_evaluate(g);
 }
 
-void gossip_tick(struct gossip *g) {
-    gossip_expire_bans(g);
+void gossip_tick(struct gossip *g, struct gossip_fitness fitness) {
+    g->fitness = fitness;
     gossip_health_tick(g);
     gossip_failover_migrate(g);
     gossip_forecast_tick(g);
@@ -188,10 +188,6 @@ void gossip_report(struct gossip *g, const struct gossip_progress *progress) {
         gossip_moves_note_stock_primary(g);
     if (g->role.is_paused)
         g->manual.has_offset = true;
-}
-
-void gossip_report_fitness(struct gossip *g, struct gossip_fitness fitness) {
-    g->fitness = fitness;
 }
 
 void gossip_publish(struct gossip *g, const struct gossip_message *message) {

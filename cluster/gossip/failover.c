@@ -15,6 +15,7 @@
 #include "cluster/gossip/failover.h"
 
 #include "cluster/gossip/fencing.h"
+#include "cluster/gossip/forecast.h"
 #include "cluster/gossip/health.h"
 #include "cluster/gossip/heartbeat.h"
 #include "cluster/gossip/link.h"
@@ -331,10 +332,8 @@ bool gossip_resign(struct gossip *g) {
  * A superseded primary votes for its successor, which a cluster of one or two shards depends on. Other faults may keep
  * a node from saving its vote. */
 static bool is_election_likely(const struct gossip *g) {
-    unsigned voters = g->fitness.is_superseded && g->myself->slot_count != 0;
-    GOSSIP_EACH_NODE(node, g) {
-        voters += node->slot_count != 0 && !(node->flags & (NODE_MYSELF | NODE_FAILING));
-    }
+    unsigned voters =
+        gossip_forecast_count_voters(g) + (g->fitness.is_superseded && g->myself->slot_count != 0);
     int64_t offset_min = g->fitness.is_superseded ? 1 : MAX_OF(g->resignation.offsets[0], 1);
     return voters >= gossip_quorum(g) && has_successor(g, MIN_OF(offset_min, g->myself->offset));
 }

@@ -41,21 +41,9 @@ static bool is_asked(const struct gossip *g, const struct gossip_node *node) {
 }
 
 bool gossip_fencing_is_needed(const struct gossip *g) {
-    if (g->manual.is_forced)
-        return false;
-    if (g->settings.needs_acks && g->myself->acceptor.id == 0) /* the host has not reported the record yet */
-        return true;
-    const struct gossip_node *primary = gossip_primary_of(g->myself);
-    struct DYNARRAY(struct elector_report) reports = {0};
-    for (const struct gossip_node *node = NULL; (node = gossip_next_in_shard(g, node));) {
-        bool is_current = node == g->myself || (node->marks != 0 && node->input_ms >= primary->failed_ms);
-        DYNARRAY_PUSH(&reports,
-                      ((struct elector_report){&node->acceptor, !(node->flags & NODE_FAILING), is_current}));
-    }
-    bool is_needed =
-        elector_needs_proof(reports.items, reports.count, g->replicated_ms != 0 || primary == g->myself);
-    DYNARRAY_DEINIT(&reports);
-    return is_needed;
+    struct elector e = gossip_forecast_describe(g);
+    DYNARRAY_DEINIT(&e.nodes);
+    return e.needs_proof;
 }
 
 /* Describes the shard as an election would find it. With term 0 the result predicts what fencing would give. */
@@ -92,13 +80,13 @@ bool gossip_fencing_can_hand_over(const struct gossip *g, const struct gossip_no
 }
 
 bool gossip_fencing_can_succeed(const struct gossip *g, struct buf *why) {
-    if (!gossip_fencing_is_needed(g) || choose(g, g->myself, 0).candidate)
-        return true;
     struct elector e = describe_shard(g, 0);
-    if (why)
-        elector_explain(&e, g->myself, why);
+    bool can_succeed = !e.needs_proof || choose(g, g->myself, 0).candidate;
+    for (size_t i = 0; i < e.nodes.count && !can_succeed && why; i++)
+        if (e.nodes.items[i].owner == g->myself)
+            elector_explain(&e, &e.nodes.items[i], why);
     DYNARRAY_DEINIT(&e.nodes);
-    return false;
+    return can_succeed;
 }
 
 static void fence(struct gossip *g, uint64_t term) {

@@ -6,7 +6,6 @@
 #include "cluster/gossip/forecast.h"
 
 #include "cluster/gossip/failover.h"
-#include "cluster/gossip/fencing.h"
 #include "cluster/gossip/heartbeat.h"
 #include "cluster/gossip/moves.h"
 #include "core/base/min_max.h"
@@ -69,7 +68,7 @@ struct acceptor_address gossip_forecast_address(const struct gossip *g, const st
 
 struct elector gossip_forecast_describe(const struct gossip *g) {
     const struct gossip_node *primary = gossip_primary_of(g->myself);
-    struct elector e = {.needs_proof = gossip_fencing_is_needed(g)};
+    struct elector e = {0};
     for (struct gossip_node *node = NULL; (node = gossip_next_in_shard(g, node));) {
         struct elector_node described = {
             .owner = node,
@@ -78,14 +77,20 @@ struct elector gossip_forecast_describe(const struct gossip *g) {
             .why_ineligible = why_ineligible(g, node),
             .can_vouch = node == primary ? gossip_forecast_is_superseded(g, node)
                                          : !gossip_forecast_is_silent(g, node),
+            .is_up = !(node->flags & NODE_FAILING),
+            .is_current = node == g->myself || (node->marks != 0 && node->input_ms >= primary->failed_ms),
             .is_primary = node == primary,
             .is_foreign = acceptor_record_is_foreign(&node->acceptor, g->myself->acceptor.group),
-            .is_linked = (node->marks & BUS_MARK_RECEIVING) || (node->marks == 0 && !e.needs_proof),
+            .is_linked = (node->marks & BUS_MARK_RECEIVING) || (node->marks == 0 && !g->settings.needs_acks),
             .has_save_error = node->marks & BUS_MARK_SAVE_ERROR,
             .good_replicas_needed = g->settings.good_replicas_needed, /* the bus does not carry it */
         };
         DYNARRAY_PUSH(&e.nodes, described);
     }
+    bool lacks_record =
+        g->settings.needs_acks && g->myself->acceptor.id == 0; /* the host has not reported it yet */
+    e.needs_proof = !g->manual.is_forced &&
+                    (lacks_record || elector_needs_proof(&e, g->replicated_ms != 0 || primary == g->myself));
     return e;
 }
 

@@ -81,10 +81,6 @@ void gossip_configure(struct gossip *g, const struct config *config);
 /* now_ms is monotonic and drives the timers. wall_ms is the Unix time, for packets and replies. */
 void gossip_set_clock(struct gossip *g, int64_t now_ms, int64_t wall_ms);
 
-/* Runs all timers. Call it every gossip_tick_ms, which any input may change. */
-void gossip_tick(struct gossip *g);
-int gossip_tick_ms(const struct gossip *g);
-
 /* Takes an accepted socket and returns its bus link. */
 struct gossip_link *gossip_link_accept(struct gossip *g, void *socket, const char *peer_ip,
                                        const char *local_ip);
@@ -123,9 +119,10 @@ struct gossip_fitness {
     bool is_stopping; /* it is shutting down, so its primary does not hand over to it */
 };
 
-/* A primary that stays unfit for the node timeout resigns, and an unfit replica lets its siblings go first. The host
- * reports this before each tick, from a thread that no shard can delay. */
-void gossip_report_fitness(struct gossip *g, struct gossip_fitness fitness);
+/* Runs all timers. Call it every gossip_tick_ms, which any input may change, from a thread that no shard can delay. A
+ * primary that stays unfit for the node timeout resigns, and an unfit replica lets its siblings go first. */
+void gossip_tick(struct gossip *g, struct gossip_fitness fitness);
+int gossip_tick_ms(const struct gossip *g);
 
 /* Changes the slot record (moves.c) for an atomic slot migration, and returns the revision that has the change.
  * Returns 0 on a replica, for a PAUSE of slots that are not this node's alone, and for a RENOUNCE of slots that are not

@@ -246,23 +246,14 @@ void gossip_slot_open(struct gossip *g, unsigned slot, struct gossip_node *to, s
 void gossip_ban(struct gossip *g, const char *id, uint64_t ttl_s) {
     struct gossip_ban ban = {.until_ms = g->now_ms + (int64_t)MIN_OF(ttl_s, BAN_S_MAX) * MS_PER_S};
     memcpy(ban.id, id, BUS_ID_CHARS);
-    if (g->bans.count == GOSSIP_NODES_MAX)
+    while (g->bans.count == GOSSIP_NODES_MAX || (g->bans.count != 0 && g->bans.items->until_ms <= g->now_ms))
         DYNARRAY_DROP_FRONT(&g->bans, 1);
     DYNARRAY_PUSH(&g->bans, ban);
 }
 
 bool gossip_is_banned(const struct gossip *g, struct bytes id) {
     for (size_t i = 0; i < g->bans.count; i++)
-        if (bytes_equal(id, bytes_of(g->bans.items[i].id, BUS_ID_CHARS)))
+        if (g->bans.items[i].until_ms > g->now_ms && bytes_equal(id, bytes_cstr(g->bans.items[i].id)))
             return true;
     return false;
-}
-
-void gossip_expire_bans(struct gossip *g) {
-    struct gossip_ban *bans = g->bans.items;
-    size_t kept = 0;
-    for (size_t i = 0; i < g->bans.count; i++)
-        if (bans[i].until_ms > g->now_ms)
-            bans[kept++] = bans[i];
-    g->bans.count = kept;
 }

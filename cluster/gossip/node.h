@@ -57,7 +57,6 @@ void gossip_slot_open(struct gossip *g, unsigned slot, struct gossip_node *to, s
 /* Keeps gossip from adding this ID for a while, and tells the other nodes to forget it. */
 void gossip_ban(struct gossip *g, const char *id, uint64_t ttl_s);
 bool gossip_is_banned(const struct gossip *g, struct bytes id);
-void gossip_expire_bans(struct gossip *g);
 
 /* Converts between a node's address and that in a packet, in either direction. With tls-cluster, packets have the two
  * client ports the other way round. */

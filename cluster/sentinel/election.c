@@ -86,8 +86,7 @@ void sentinel_election_ask_peers(struct sentinel_group *group) {
         return;
     const char *port = NUM_TEXT(address->port).ptr;
     const char *epoch = NUM_TEXT(is_candidate ? group->failover.epoch : s->current_epoch).ptr;
-    for (size_t i = 0; i < group->peers.count; i++) {
-        struct sentinel_node *peer = group->peers.items[i];
+    SENTINEL_EACH_IN(peer, group->peers) {
         if (s->now - peer->asked_at < s->timing.ask_ms || !sentinel_link_can_send(peer->link))
             continue;
         peer->asked_at = s->now;
@@ -101,8 +100,7 @@ void sentinel_election_ask_peers(struct sentinel_group *group) {
 void sentinel_election_ask_again(struct sentinel_group *group) {
     if (!group->primary->sdown_at || group->odown_at)
         return;
-    for (size_t i = 0; i < group->peers.count; i++) {
-        struct sentinel_node *peer = group->peers.items[i];
+    SENTINEL_EACH_IN(peer, group->peers) {
         if (!peer->sees_primary_down && peer->asked_at)
             peer->asked_at = 1; /* long ago; 0 would discard an answer that is on its way */
     }
@@ -120,8 +118,7 @@ static bool is_absent(const struct sentinel_node *peer) {
 
 int64_t sentinel_election_delay_ms(const struct sentinel_group *group, int64_t voting_ms) {
     int64_t rank = 0;
-    for (size_t i = 0; i < group->peers.count; i++) {
-        const struct sentinel_node *peer = group->peers.items[i];
+    SENTINEL_EACH_IN(peer, group->peers) {
         rank += !is_absent(peer) && strcmp(peer->id, group->sentinel->id) < 0;
     }
     return rank * (CANDIDACY_STEP_MS + 2 * voting_ms);
@@ -130,8 +127,7 @@ int64_t sentinel_election_delay_ms(const struct sentinel_group *group, int64_t v
 void sentinel_election_update_odown(struct sentinel_group *group) {
     struct sentinel *s = group->sentinel;
     int64_t agreeing = 1;
-    for (size_t i = 0; i < group->peers.count; i++) {
-        struct sentinel_node *peer = group->peers.items[i];
+    SENTINEL_EACH_IN(peer, group->peers) {
         if (s->now - peer->answered_at > ANSWER_LIFETIME_PERIODS * s->timing.ask_ms)
             peer->sees_primary_down = false;
         agreeing += peer->sees_primary_down;

@@ -123,8 +123,7 @@ bool sentinel_failover_start(struct sentinel_group *group, enum sentinel_failove
         .epoch = epoch, .split_epoch = group->failover.split_epoch, .started_at = s->now, .kind = kind};
     enter(group, FAILOVER_ELECTION);
     if (!sentinel_election_vote(group, s->id, epoch)) {
-        sentinel_event_warning(group->primary, "-failover-abort-not-elected");
-        sentinel_group_clear_failover(group);
+        give_up(group, "-failover-abort-not-elected", "");
         return false;
     }
     for (size_t i = 0; (node = sentinel_group_node(group, i)); i++)
@@ -186,8 +185,7 @@ static bool are_reports_fresh(const struct sentinel_group *group) {
     const struct sentinel_report *primary = &group->primary->report;
     if (primary->is_superseded && primary->received_at < group->failover.started_at)
         return false;
-    for (size_t i = 0; i < group->replicas.count; i++) {
-        const struct sentinel_node *node = group->replicas.items[i];
+    SENTINEL_EACH_IN(node, group->replicas) {
         if (!node->sdown_at && node->report.received_at < group->failover.started_at)
             return false;
     }
@@ -331,9 +329,9 @@ static void reconfigure(struct sentinel_group *group) {
     if (is_late)
         sentinel_event_warning(group->primary, "+failover-end-for-timeout");
     /* If the new primary is down too, end here, so that the next failover can replace it. */
-    for (size_t i = 0; i < group->replicas.count && !promoted->sdown_at; i++) {
-        struct sentinel_node *node = group->replicas.items[i];
-        if (node == promoted || node->reconf == RECONF_DONE || node->sdown_at || node->is_unconfirmed)
+    SENTINEL_EACH_IN(node, group->replicas) {
+        if (promoted->sdown_at || node == promoted || node->reconf == RECONF_DONE || node->sdown_at ||
+            node->is_unconfirmed)
             continue;
         is_complete = false;
         if (node->reconf == RECONF_NONE && (is_late || syncing < group->parallel_syncs) &&

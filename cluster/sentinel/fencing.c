@@ -56,9 +56,9 @@ static bool send_term(struct sentinel_node *node, const char *option) {
 void sentinel_fencing_supervise(struct sentinel_node *primary) {
     const struct sentinel_group *group = primary->group;
     const struct sentinel_report *report = &primary->report;
-    for (size_t i = 0; primary != group->primary && i <= group->replicas.count; i++) {
-        const struct sentinel_node *node = sentinel_group_node(group, i);
-        if (node != primary && !(node->report.is_link_up && sentinel_replica_follows(node, primary)))
+    SENTINEL_EACH_DATA_NODE(node, group) {
+        if (primary != group->primary && node != primary &&
+            !(node->report.is_link_up && sentinel_replica_follows(node, primary)))
             return;
     }
     if (report->is_primary && report->acceptor.needed != 0 && report->acceptor.promised == 0)
@@ -83,10 +83,9 @@ static bool lists_primary(const struct sentinel_group *group, const struct accep
 
 /* False if the name is unknown or outdated: the nodes may have founded a new group since the primary's last report. */
 static bool is_name_in_use(const struct sentinel_group *group) {
-    for (size_t i = 0; i < group->replicas.count && group->data_group != 0; i++) {
-        const struct sentinel_node *node = group->replicas.items[i];
+    SENTINEL_EACH_IN(node, group->replicas) {
         if (node->report.acceptor.group == group->data_group)
-            return true;
+            return group->data_group != 0;
     }
     return false;
 }
@@ -170,18 +169,9 @@ bool sentinel_fencing_is_foreign(const struct sentinel_node *node) {
 }
 
 bool sentinel_fencing_is_needed(const struct sentinel_group *group) {
-    struct DYNARRAY(struct elector_report) reports = {0};
-    for (size_t i = 0; i <= group->replicas.count; i++) {
-        const struct sentinel_node *node = sentinel_group_node(group, i);
-        bool is_current = node->report.is_basalt && !node->replconf_denied_at &&
-                          !group->primary->replconf_denied_at &&
-                          node->report.received_at >= group->failover.started_at;
-        DYNARRAY_PUSH(&reports,
-                      ((struct elector_report){&node->report.acceptor, !node->sdown_at, is_current}));
-    }
-    bool is_needed =
-        elector_needs_proof(reports.items, reports.count, group->primary->report.received_at != 0);
-    DYNARRAY_DEINIT(&reports);
+    struct elector e = sentinel_replicas_describe(group, false, 0);
+    bool is_needed = elector_needs_proof(&e, group->primary->report.received_at != 0);
+    DYNARRAY_DEINIT(&e.nodes);
     return is_needed;
 }
 
@@ -194,8 +184,7 @@ bool sentinel_fencing_is_acceptor(const struct sentinel_node *node) {
 bool sentinel_fencing_request(const struct sentinel_group *group) {
     int64_t now = group->sentinel->now;
     bool is_complete = true;
-    for (size_t i = 0; i <= group->replicas.count; i++) {
-        struct sentinel_node *node = sentinel_group_node(group, i);
+    SENTINEL_EACH_DATA_NODE(node, group) {
         uint64_t promised = node->report.acceptor.promised;
         if (!sentinel_fencing_is_acceptor(node) || promised == 0 || promised == group->failover.term)
             continue;

@@ -34,8 +34,7 @@ bool sentinel_forecast(const struct sentinel_group *group, struct buf *why) {
         return can_promote;
     buf_printf(why, "%s%" PRId64 " of the sentinels must vote but only %d can", can_promote ? "" : "; ",
                needed, voters);
-    for (size_t i = 0; i < group->peers.count; i++) {
-        const struct sentinel_node *peer = group->peers.items[i];
+    SENTINEL_EACH_IN(peer, group->peers) {
         if (peer->sdown_at)
             buf_printf(why, "; the sentinel %s:%d is down",
                        sentinel_address_host(group->sentinel, &peer->address), peer->address.port);
@@ -54,8 +53,7 @@ void sentinel_forecast_tick(struct sentinel_group *group) {
     group->forecast_at = s->now;
     group->lacks_proof = !sentinel_forecast(group, &why) && needs_proof;
     buf_put_char(&why, '\0');
-    for (size_t i = 0; i <= group->replicas.count; i++) {
-        struct sentinel_node *node = sentinel_group_node(group, i);
+    SENTINEL_EACH_DATA_NODE(node, group) {
         if (node->report.is_basalt && (needs_proof || node->replconf_denied_at < node->link->opened_at))
             (void)sentinel_fencing_send(node, "FORECAST", why.ptr);
     }

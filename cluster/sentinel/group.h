@@ -23,6 +23,14 @@ void sentinel_group_clear_failover(struct sentinel_group *group);
 /* Returns the group's nodes by index: the primary at 0, then the replicas, then the peers. NULL past the end. */
 struct sentinel_node *sentinel_group_node(const struct sentinel_group *group, size_t index);
 
+/* Loop over a list of nodes, and over the primary and the replicas. The body must not remove a node. */
+#define SENTINEL_EACH_IN(node, list)                                                                         \
+    for (struct sentinel_node *const *at = (list).items, *node;                                              \
+         at < (list).items + (list).count && (node = *at); at++)
+#define SENTINEL_EACH_DATA_NODE(node, group)                                                                 \
+    for (struct sentinel_node *const *at = (group)->replicas.items, *node = (group)->primary; node;          \
+         node = at < (group)->replicas.items + (group)->replicas.count ? *at++ : NULL)
+
 /* Lookups return NULL on a miss, additions at SENTINEL_NODES_MAX. The caller rules out duplicates. */
 struct sentinel_node *sentinel_nodes_find(const struct sentinel_nodes *nodes,
                                           const struct sentinel_address *address);

@@ -157,8 +157,7 @@ static void forget_lost_leader(struct sentinel_group *group) {
 }
 
 void sentinel_handover_tick(struct sentinel_group *group) {
-    for (size_t i = 0; i <= group->replicas.count; i++) {
-        struct sentinel_node *node = sentinel_group_node(group, i);
+    SENTINEL_EACH_DATA_NODE(node, group) {
         if (node->handover == HANDOVER_ANNOUNCED)
             begin_check(node);
         else if (node->handover == HANDOVER_ACCEPTED && !node->link->socket) /* I3: it may have restarted */

@@ -86,8 +86,7 @@ struct elector sentinel_replicas_describe(const struct sentinel_group *group, bo
                                           int64_t since) {
     const struct sentinel_node *primary = sentinel_group_current_primary(group);
     struct elector e = {.needs_proof = needs_proof};
-    for (size_t i = 0; i <= group->replicas.count; i++) {
-        struct sentinel_node *node = sentinel_group_node(group, i);
+    SENTINEL_EACH_DATA_NODE(node, group) {
         const struct sentinel_report *report = &node->report;
         bool is_denied = needs_proof && node->replconf_denied_at;
         struct elector_node described = {
@@ -99,6 +98,10 @@ struct elector sentinel_replicas_describe(const struct sentinel_group *group, bo
                                           : why_ineligible(node, needs_proof),
             .can_vouch = is_answering(node) && report->received_at >= since && !is_denied &&
                          sentinel_fencing_is_acceptor(node) && (node != primary || node == group->primary),
+            .is_up = !node->sdown_at,
+            .is_current = report->is_basalt && !node->replconf_denied_at &&
+                          !group->primary->replconf_denied_at &&
+                          report->received_at >= group->failover.started_at,
             .is_primary = node == primary && report->is_primary,
             .is_foreign = report->acceptor.group != 0 && report->acceptor.group != group->data_group,
             .is_linked = report->is_link_up && sentinel_replica_follows(node, primary),

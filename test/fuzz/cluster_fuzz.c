@@ -144,7 +144,7 @@ static void tick(struct gossip *g, struct bytes *input) {
     int64_t now_ms = g->now_ms + (int64_t)take_byte(input) * 10;
     gossip_set_clock(g, now_ms, now_ms);
     gossip_report(g, &(struct gossip_progress){.role_serial = g->role.serial, .is_complete = true});
-    gossip_tick(g);
+    gossip_tick(g, (struct gossip_fitness){0});
 }
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);

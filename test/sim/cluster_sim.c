@@ -325,8 +325,7 @@ static void run_host(struct host *h) {
         struct gossip_fitness fitness = h->fitness;
         fitness.is_superseded = h->sync && acceptor_is_superseded(&h->sync->acceptor);
         fitness.is_failing |= fitness.is_superseded;
-        gossip_report_fitness(h->g, fitness);
-        gossip_tick(h->g);
+        gossip_tick(h->g, fitness);
     }
     if (h->g)
         gossip_flush(h->g);

@@ -184,13 +184,12 @@ static void wait_for_transaction(struct gossip_host *host) {
 
 static void tick(struct gossip_host *host) {
     struct health health = health_check(host->server);
-    gossip_report_fitness(host->gossip,
-                          (struct gossip_fitness){.is_failing = health.effects & HEALTH_FAILS,
-                                                  .stuck_ms = health.stuck_ms,
-                                                  .is_stopping = health.reason == HEALTH_SHUTTING_DOWN,
-                                                  .has_stopped = health.effects & HEALTH_STOPS_STREAM,
-                                                  .is_superseded = health.effects & HEALTH_NEEDS_SUCCESSOR});
-    gossip_tick(host->gossip);
+    gossip_tick(host->gossip,
+                (struct gossip_fitness){.is_failing = health.effects & HEALTH_FAILS,
+                                        .stuck_ms = health.stuck_ms,
+                                        .is_stopping = health.reason == HEALTH_SHUTTING_DOWN,
+                                        .has_stopped = health.effects & HEALTH_STOPS_STREAM,
+                                        .is_superseded = health.effects & HEALTH_NEEDS_SUCCESSOR});
 }
 
 static void run_loop(struct gossip_host *host) {

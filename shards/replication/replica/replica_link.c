@@ -114,7 +114,7 @@ static void note_buffered(struct replica *replica) {
 
 static void note_buffer_full(struct replica *replica) {
     if (replica->buffer == REPLICA_BUFFER_SMALL)
-        replica_set_buffer(replica, REPLICA_BUFFER_FILLED);
+        replica->buffer = REPLICA_BUFFER_FILLED;
 }
 
 static void on_data(void *ctx, struct bytes data) {
@@ -255,9 +255,9 @@ static void enter_timed_state(struct shard *shard, enum replica_link_state state
     if (replica->state == REPLICA_LINK_UP && lasted_ms >= backoff_ms_max(replica))
         replica->failures = replica->repeated_syncs = 0;
     if (replica->state == REPLICA_LINK_UP)
-        replica_set_buffer(replica, replica->buffer != REPLICA_BUFFER_SMALL && lasted_ms < BUFFER_TRIAL_MS
-                                        ? REPLICA_BUFFER_LARGE
-                                        : REPLICA_BUFFER_SMALL);
+        replica->buffer = replica->buffer != REPLICA_BUFFER_SMALL && lasted_ms < BUFFER_TRIAL_MS
+                              ? REPLICA_BUFFER_LARGE
+                              : REPLICA_BUFFER_SMALL;
     replica_set_state(replica, state);
     replica->state_since_ms = now_ms;
 }
@@ -476,7 +476,7 @@ static void handle_event(struct shard *shard, enum repl_event event) {
             events->on_history_changed(shard, "the replication ID has changed");
         }
         memcpy(server->repl.history->id, h->id, sizeof h->id);
-        replica_set_buffer(replica, REPLICA_BUFFER_SMALL);
+        replica->buffer = REPLICA_BUFFER_SMALL;
         loading_note_writer(server->loading, h->is_basalt, 0);
         begin_stream(shard, "Partial resynchronization");
         break;
@@ -487,7 +487,7 @@ static void handle_event(struct shard *shard, enum repl_event event) {
         memcpy(replica->sync_id, h->id, sizeof h->id);
         /* With another ID, lagging is not the cause of this full sync. */
         if (replica->buffer == REPLICA_BUFFER_FILLED || strcmp(h->id, server->repl.history->id) != 0)
-            replica_set_buffer(replica, REPLICA_BUFFER_SMALL);
+            replica->buffer = REPLICA_BUFFER_SMALL;
         replica->old_data_bytes = eviction_published_bytes(server);
         replica_load__begin(shard);
         break;

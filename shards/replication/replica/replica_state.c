@@ -9,7 +9,7 @@
  *            INTACT -> FLUSHED --> LOST               a full sync frees the data, and then fails
  *            any state -> INTACT                      a full sync succeeds, or the replica is promoted
  *
- * The target, the data and the buffer outlast a link. The input and the fault are reset when the link is DOWN.
+ * The target and the data outlast a link. The input and the fault are reset when the link is DOWN.
  *
  *   I1  There is a socket exactly in the states HANDSHAKE, SYNC and UP.
  *   I2  The link follows a new target only from state DOWN.
@@ -68,16 +68,6 @@ void replica_set_input(struct replica *replica, enum replica_input input) {
 void replica_set_fault(struct replica *replica, enum replica_fault fault) {
     must(replica->state != REPLICA_LINK_DOWN && replica->fault == REPLICA_FAULT_NONE); /* I3 */
     replica->fault = fault;
-}
-
-void replica_set_buffer(struct replica *replica, enum replica_buffer buffer) {
-    static const unsigned next[] = {
-        [REPLICA_BUFFER_SMALL] = BIT(REPLICA_BUFFER_FILLED),
-        [REPLICA_BUFFER_FILLED] = BIT(REPLICA_BUFFER_LARGE),
-        [REPLICA_BUFFER_LARGE] = BIT(REPLICA_BUFFER_LARGE),
-    };
-    must(buffer == REPLICA_BUFFER_SMALL || (next[replica->buffer] & BIT(buffer)));
-    replica->buffer = buffer;
 }
 
 #undef BIT

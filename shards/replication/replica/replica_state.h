@@ -168,7 +168,6 @@ void replica_set_target(struct replica *replica, enum replica_target target);
 void replica_set_data(struct replica *replica, enum replica_data data);
 void replica_set_input(struct replica *replica, enum replica_input input);
 void replica_set_fault(struct replica *replica, enum replica_fault fault);
-void replica_set_buffer(struct replica *replica, enum replica_buffer buffer);
 
 /* Where the link leads. */
 static inline const char *replica_peer_host(const struct replica *replica) {

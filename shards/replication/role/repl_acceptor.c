@@ -254,14 +254,14 @@ static bool can_reconnect(const struct server *server, const struct repl_replica
                 (int64_t)config_replication(server->config)->repl_backlog_size / 2);
 }
 
-static void see_followers(struct shard *shard, struct acceptor *w) {
+static void see_followers(struct shard *shard, struct acceptor *w, bool may_act) {
     struct server *server = shard->server;
     REPL_EACH_SESSION(session, server->repl.primary) {
         struct acceptor_follower follower = follower_of(server, session);
         enum acceptor_duty duty = session->replica.is_tool ? ACCEPTOR_DUTY_NONE : acceptor_see(w, &follower);
-        if (duty == ACCEPTOR_DUTY_DISCONNECT && can_reconnect(server, &session->replica))
+        if (may_act && duty == ACCEPTOR_DUTY_DISCONNECT && can_reconnect(server, &session->replica))
             repl_primary_drop(shard, session, NULL);
-        if (duty == ACCEPTOR_DUTY_ANNOUNCE && may_announce(server)) {
+        if (may_act && duty == ACCEPTOR_DUTY_ANNOUNCE && may_announce(server)) {
             announce(shard, w);
             acceptor_note_announced(w, follower.ticket, server->repl.history->backlog.end);
         }
@@ -274,7 +274,7 @@ static ATTR_NOINLINE void run_acceptor_host(struct shard *shard, struct repl_acc
     struct acceptor *w = update_acceptor(shard);
     if (w == NULL)
         return;
-    see_followers(shard, w);
+    see_followers(shard, w, true);
     const struct acceptor_record *now = acceptor_view(w);
     if (now->version != host->logged.version || now->term != host->logged.term) {
         host->awaited_log_at_ms = repl_now_ms(shard) + 2 * REGROUP_MS;
@@ -414,11 +414,8 @@ void repl_acceptor_apply_decisions(struct shard *shard, const struct acceptor_de
 /* The replicas are seen again, so that a stall does not make them look absent. */
 struct acceptor *repl_acceptor__refresh(struct shard *shard) {
     struct acceptor *w = update_acceptor(shard);
-    REPL_EACH_SESSION(session, shard->server->repl.primary) {
-        struct acceptor_follower follower = follower_of(shard->server, session);
-        if (w != NULL && !session->replica.is_tool)
-            (void)acceptor_see(w, &follower);
-    }
+    if (w != NULL)
+        see_followers(shard, w, false);
     repl_wake(shard);
     return w;
 }

@@ -2,10 +2,8 @@
 #include "shards/replication/role/repl_election.h"
 
 #include "core/base/mem.h"
-#include "core/command/command_id.h"
 #include "core/config/sections/replication.h"
 #include "core/handlers/cmd.h"
-#include "shards/execute/acl/acl_enforce.h"
 #include "shards/replication/history/repl_wake.h"
 #include "shards/replication/primary/repl_primary_state.h"
 #include "shards/replication/role/repl_acceptor.h"
@@ -149,14 +147,6 @@ static bool parse_command(struct bytes text, struct election_command *command) {
     return num_parse_uint(text, &command->term) && command->term != 0;
 }
 
-/* A record is part of a replica's handshake, so only a user who may go on to sync has reason to send one. */
-static bool may_sync(const struct exec *x) {
-    struct bytes argv[] = {BYTES_LIT("psync"), BYTES_LIT("?"), BYTES_LIT("-1")};
-    struct acl_request request = {ACL_CONTEXT_TOPLEVEL, command_get(COMMAND_PSYNC), COUNT_OF(argv), argv,
-                                  x->db};
-    return !acl_enforce_would_deny(x->host, x->conn, &request);
-}
-
 bool repl_election__command(struct exec *x) {
     static const struct scatter_gather_ops ops = {.result_bytes = sizeof(struct outcome),
                                                   .collect = collect_command,
@@ -171,7 +161,9 @@ bool repl_election__command(struct exec *x) {
         resp_err(x->out, REPLY_ERR_SYNTAX);
         return true;
     }
-    if (command.verb <= VERB_SOURCE ? !may_sync(x) : !repl_sentinels__may_promote(x->host, x->conn))
+    /* A record is part of a replica's handshake, so only a user who may go on to sync has reason to send one. */
+    if (command.verb <= VERB_SOURCE ? !repl_sentinels__may_run(x->host, x->conn, COMMAND_PSYNC, "?", "-1")
+                                    : !repl_sentinels__may_promote(x->host, x->conn))
         snprintf(command.denial, sizeof command.denial,
                  "NOPERM REPLCONF %s also needs the permission to run %s", verbs[command.verb],
                  command.verb <= VERB_SOURCE ? "PSYNC" : "REPLICAOF");

@@ -9,7 +9,6 @@
 #include "cluster/acceptor/elector.h"
 #include "cluster/sentinel/sentinel.h"
 #include "core/base/min_max.h"
-#include "core/command/command_id.h"
 #include "core/handlers/cmd.h"
 #include "shards/execute/acl/acl_enforce.h"
 #include "shards/pubsub/pubsub.h"
@@ -18,16 +17,16 @@
 
 enum { FORECAST_LIFETIME_MS = 10000, REFUSAL_BYTES_MAX = 2048 };
 
+bool repl_sentinels__may_run(const struct shard *shard, const struct conn *conn, enum command_id id,
+                             const char *first, const char *second) {
+    struct bytes argv[] = {bytes_cstr(command_get(id)->fullname), bytes_cstr(first), bytes_cstr(second)};
+    struct acl_request request = {ACL_CONTEXT_TOPLEVEL, command_get(id), COUNT_OF(argv), argv, conn->db};
+    return !acl_enforce_would_deny(shard, conn, &request);
+}
+
 bool repl_sentinels__may_promote(const struct shard *shard, const struct conn *conn) {
-    static const enum command_id ids[] = {COMMAND_REPLICAOF, COMMAND_SLAVEOF};
-    for (size_t i = 0; i < COUNT_OF(ids); i++) {
-        const struct command *command = command_get(ids[i]);
-        struct bytes argv[] = {bytes_cstr(command->fullname), BYTES_LIT("NO"), BYTES_LIT("ONE")};
-        struct acl_request request = {ACL_CONTEXT_TOPLEVEL, command, COUNT_OF(argv), argv, conn->db};
-        if (!acl_enforce_would_deny(shard, conn, &request))
-            return true;
-    }
-    return false;
+    return repl_sentinels__may_run(shard, conn, COMMAND_REPLICAOF, "NO", "ONE") ||
+           repl_sentinels__may_run(shard, conn, COMMAND_SLAVEOF, "NO", "ONE");
 }
 
 /* The connection may belong to another shard, but it runs no command, and so keeps its name, until it has the reply. */

@@ -120,7 +120,7 @@ Test(elector, a_refusal_names_the_members_that_do_not_vouch) {
     struct elector_node nodes[3];
     struct elector e = describe(nodes, (struct member[]){{5, SILENT, 0}, {5, 10, 0}, {5, SILENT, 0}});
     struct buf why = {0};
-    elector_explain(&e, &nodes[1], &why);
+    elector_explain(&e, &e.nodes.items[1], &why);
     buf_put_char(&why, '\0');
     cr_assert_str_eq(why.ptr,
                      "2 of the 3 members must vouch for the candidate but only 1 can; missing or not "
