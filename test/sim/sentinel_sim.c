@@ -510,8 +510,17 @@ static struct sync_node *find_only_primary(struct world *w) {
     return NULL;
 }
 
+/* True for a superseded primary that waits for a member which has lost its state file, and so can never answer. */
+static bool awaits_lost_member(const struct sync_group *g, const struct sync_node *n) {
+    const struct acceptor_record *claim = acceptor_claim(&n->acceptor);
+    unsigned found = 0;
+    for (int i = 0; i < SYNC_NODES; i++)
+        found += acceptor_record_find(claim, acceptor_claim(&g->nodes[i].acceptor)->id) >= 0;
+    return acceptor_is_superseded(&n->acceptor) && found < claim->count;
+}
+
 /* An operator accepts the data of the primary. If it is unclear which node that is, the sentinels choose one while the
- * setting is off. */
+ * setting is off. That does not help a primary which cannot win its election. */
 static void help_group(struct world *w) {
     unsigned needed = w->sync->needed;
     if (find_only_primary(w) != NULL) {
@@ -519,6 +528,9 @@ static void help_group(struct world *w) {
         return;
     }
     sync_set_needed(w->sync, 0);
+    for (struct sync_node *n = w->sync->nodes; n < w->sync->nodes + SYNC_NODES; n++)
+        if (awaits_lost_member(w->sync, n))
+            sync_accept_data(w->sync, n);
     settle(w, "convergence without min-replicas-to-ack");
     sync_set_needed(w->sync, needed);
 }
