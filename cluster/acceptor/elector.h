@@ -25,7 +25,7 @@ struct elector_node {
      * every candidate. */
     bool can_vouch;
     bool is_up;          /* the elector does not take it for failed */
-    bool is_current;     /* its record is from after the primary's failure, and it could be a member */
+    bool is_current;     /* the record is from after the primary's failure, and of a possible member */
     bool is_primary;     /* it is the node to be replaced */
     bool is_foreign;     /* it is not known to be of that node's group */
     bool is_linked;      /* it has reported a working link to the primary */

@@ -157,12 +157,11 @@ void sentinel_describe_nodes(struct sentinel_group *group, const struct sentinel
 
 void sentinel_describe_info_cache(const struct sentinel_group *group, struct resp_out *out) {
     resp_array(out, 1 + group->replicas.count);
-    for (size_t i = 0; i <= group->replicas.count; i++) {
-        const struct sentinel_report *report = &sentinel_group_node(group, i)->report;
+    SENTINEL_EACH_DATA_NODE(node, group) {
         resp_array(out, 2);
-        resp_int(out, report->received_at ? group->sentinel->now - report->received_at : 0);
-        if (report->received_at)
-            resp_bulk(out, buf_bytes(&report->text));
+        resp_int(out, node->report.received_at ? group->sentinel->now - node->report.received_at : 0);
+        if (node->report.received_at)
+            resp_bulk(out, buf_bytes(&node->report.text));
         else
             resp_null(out);
     }

@@ -75,11 +75,10 @@ void sentinel_handover_read_report(struct sentinel_node *node) {
 /* The longest part of the stream that any node is known to have. A proof needs a candidate that has as much. */
 static int64_t find_last_offset(const struct sentinel_group *group) {
     int64_t offset = group->primary->report.handover_offset;
-    for (size_t i = 0; i < group->replicas.count; i++) {
-        const struct sentinel_report *report = &group->replicas.items[i]->report;
-        if (report->is_link_up && report->received_at >= group->primary->handover_at &&
-            sentinel_replica_follows(group->replicas.items[i], group->primary))
-            offset = MAX_OF(report->offset, offset);
+    SENTINEL_EACH_IN(node, group->replicas) {
+        if (node->report.is_link_up && node->report.received_at >= group->primary->handover_at &&
+            sentinel_replica_follows(node, group->primary))
+            offset = MAX_OF(node->report.offset, offset);
     }
     return offset;
 }

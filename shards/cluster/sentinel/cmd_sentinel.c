@@ -1,5 +1,10 @@
-/* cmd_sentinel.c: SENTINEL HELP. sentinel_host.c has the handler of the other subcommands. */
+/* cmd_sentinel.c: the handlers of SENTINEL, and of ROLE and PUBLISH in Sentinel mode. */
 #include "core/handlers/cmd.h"
+#include "shards/cluster/sentinel/sentinel_host.h"
+
+void cmd_sentinel(struct exec *x) {
+    sentinel_host_execute(x);
+}
 
 void cmd_sentinel_help(struct exec *x) {
     static const char *const lines[] = {

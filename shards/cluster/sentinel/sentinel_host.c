@@ -5,7 +5,7 @@
  * For example, another sentinel asks for a vote:
  *
  *   SENTINEL IS-MASTER-DOWN-BY-ADDR 10.0.0.1 6379 7 <ID of the candidate>
- *     cmd_sentinel            passes the command to the state machine, which votes in epoch 7
+ *     sentinel_host_execute   passes the command to the state machine, which votes in epoch 7
  *     env_save                rewrites the configuration file and syncs it
  *     the state machine       writes the reply
  *
@@ -24,7 +24,6 @@
 #include "core/config/sections/process.h"
 #include "core/config/sections/security.h"
 #include "core/config/sections/snapshots.h"
-#include "core/handlers/cmd.h"
 #include "core/io/io_system.h"
 #include "core/os/whole_file.h"
 #include "shards/execute/acl/acl_update.h"
@@ -314,8 +313,7 @@ void sentinel_host_tick(struct shard *shard) {
     shard->next_tick_ns = io_now_ns(shard->io) + delay_ms * NS_PER_MS;
 }
 
-/* SENTINEL, and ROLE and PUBLISH in Sentinel mode. */
-void cmd_sentinel(struct exec *x) {
+void sentinel_host_execute(struct exec *x) {
     const struct shard *shard = x->host;
     const struct sentinel_host *host = shard->server->sentinel;
     if (!host) {

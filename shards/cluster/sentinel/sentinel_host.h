@@ -26,5 +26,8 @@ void sentinel_host_stop(struct shard *shard);
 /* Runs the timers and sends the queued commands. Sets the time of the shard's next tick, whatever `hz` is. */
 void sentinel_host_tick(struct shard *shard);
 
+/* Runs the current command in the state machine. */
+void sentinel_host_execute(struct exec *x);
+
 /* Borrows the state machine, for INFO and the metrics. */
 const struct sentinel *sentinel_host_state(const struct sentinel_host *host);

@@ -23,7 +23,7 @@ struct repl_acceptor {
         uint64_t promised, term, version;
     } logged;
     int64_t awaited_log_at_ms;   /* the earliest time for the next line about absent members */
-    int64_t copy_log_at_ms;      /* likewise, for replicas with the same ID */
+    int64_t copy_log_at_ms;      /* the earliest time for the next line about replicas with one ID */
     int64_t regrouping_until_ms; /* 0: the membership has never changed */
     int64_t
         empty_until_ms; /* for a primary that has started without keys: the end of its first repl-timeout */

@@ -162,8 +162,9 @@ bool repl_election__command(struct exec *x) {
         return true;
     }
     /* A record is part of a replica's handshake, so only a user who may go on to sync has reason to send one. */
-    if (command.verb <= VERB_SOURCE ? !repl_sentinels__may_run(x->host, x->conn, COMMAND_PSYNC, "?", "-1")
-                                    : !repl_sentinels__may_promote(x->host, x->conn))
+    if (command.verb <= VERB_SOURCE
+            ? !repl_sentinels__may_run(x->host, x->conn, (const char *[]){"psync", "?", "-1"})
+            : !repl_sentinels__may_promote(x->host, x->conn))
         snprintf(command.denial, sizeof command.denial,
                  "NOPERM REPLCONF %s also needs the permission to run %s", verbs[command.verb],
                  command.verb <= VERB_SOURCE ? "PSYNC" : "REPLICAOF");

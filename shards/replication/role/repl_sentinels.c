@@ -17,16 +17,15 @@
 
 enum { FORECAST_LIFETIME_MS = 10000, REFUSAL_BYTES_MAX = 2048 };
 
-bool repl_sentinels__may_run(const struct shard *shard, const struct conn *conn, enum command_id id,
-                             const char *first, const char *second) {
-    struct bytes argv[] = {bytes_cstr(command_get(id)->fullname), bytes_cstr(first), bytes_cstr(second)};
-    struct acl_request request = {ACL_CONTEXT_TOPLEVEL, command_get(id), COUNT_OF(argv), argv, conn->db};
+bool repl_sentinels__may_run(const struct shard *shard, const struct conn *conn, const char *const *words) {
+    struct bytes argv[] = {bytes_cstr(words[0]), bytes_cstr(words[1]), bytes_cstr(words[2])};
+    struct acl_request request = {ACL_CONTEXT_TOPLEVEL, command_find_name(argv[0]), 3, argv, conn->db};
     return !acl_enforce_would_deny(shard, conn, &request);
 }
 
 bool repl_sentinels__may_promote(const struct shard *shard, const struct conn *conn) {
-    return repl_sentinels__may_run(shard, conn, COMMAND_REPLICAOF, "NO", "ONE") ||
-           repl_sentinels__may_run(shard, conn, COMMAND_SLAVEOF, "NO", "ONE");
+    return repl_sentinels__may_run(shard, conn, (const char *[]){"replicaof", "NO", "ONE"}) ||
+           repl_sentinels__may_run(shard, conn, (const char *[]){"slaveof", "NO", "ONE"});
 }
 
 /* The connection may belong to another shard, but it runs no command, and so keeps its name, until it has the reply. */

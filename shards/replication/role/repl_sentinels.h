@@ -4,7 +4,6 @@
 #pragma once
 
 #include "core/base/buf.h"
-#include "core/command/command_id.h"
 
 #include <pthread.h>
 
@@ -21,9 +20,8 @@ struct repl_sentinels {
     struct buf refusal; /* empty: a failover is possible; may be truncated */
 };
 
-/* True if the user of this connection of the shard may run the command with these two arguments. */
-bool repl_sentinels__may_run(const struct shard *shard, const struct conn *conn, enum command_id id,
-                             const char *first, const char *second);
+/* True if the user of this connection of the shard may run the command that has these three words. */
+bool repl_sentinels__may_run(const struct shard *shard, const struct conn *conn, const char *const *words);
 
 /* True if the user of this connection of the shard could promote a replica. Only such a client is believed to be a
  * sentinel. The permission for REPLCONF is not enough, because every replica has it. */
