@@ -23,6 +23,7 @@ enum {
     FLASH_VALUE_BYTES_MAX = 9000,
     FLASH_LARGE_BYTES_MAX = 60000, /* such a value is split into up to four pieces */
     FLASH_LARGE_ONE_IN = 11,
+    FLASH_SPILLS_FOR_A_READ = 50, /* fewer values may all be in blocks that are not written yet */
     FLASH_TAIL_BITS = 16, /* of a version: the appended bytes */
     FLASH_FAULT_CHANGE_ONE_IN = 10,
     FLASH_STALL_TIMEOUT_MS = 1000,
@@ -348,7 +349,8 @@ static void flash_check(struct client *c) {
     }
     own->op_count = 0;
     if (c->ops_left == 0 && !f->has_faults && !c->harness->options.has_aof &&
-        ++f->done_count == FLASH_CLIENTS && node_tier_count(&c->harness->node, COUNTER_flash_reads) == 0)
+        ++f->done_count == FLASH_CLIENTS && node_tier_count(&c->harness->node, COUNTER_flash_reads) == 0 &&
+        node_tier_count(&c->harness->node, COUNTER_flash_spills) >= FLASH_SPILLS_FOR_A_READ)
         harness_fail(c->harness, "flash: nothing has been read from the device");
 }
 
