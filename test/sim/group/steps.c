@@ -135,10 +135,12 @@ static bool bring_back(struct node *replica, const struct group *visited) {
     return replica == group_find_primary(replica->group) || port == replica->group->primary->machine->port;
 }
 
-/* The own primary must go on accepting writes, and the replica must become its member again. */
+/* The own primary must go on accepting writes, and the replica must become its member again. Only a fault may cause a
+ * failover. */
 static void visit_other_group(struct round *round) {
     struct node *replica = group_pick_replica(round->group);
-    bool is_done;
+    const struct node *primary = round->group->primary;
+    bool is_done, has_faults = round->faults != NULL;
     replica->is_amnesic = round->other->has_had_visitor = true;
     if (random_one_in(2) && group_fail_over(round->other, "")) { /* so that it has had more elections */
         thread_sleep_ms(1000);
@@ -160,6 +162,8 @@ static void visit_other_group(struct round *round) {
     POLL(is_done, PATIENCE_S, writers_have_written(since_ms));
     if (!is_done && !round_may_stay_down(round))
         deployment_fail("a replica that has visited another group stops the writes: %s", deployment.problem);
+    if (!has_faults && group_find_primary(round->group) != primary)
+        deployment_fail("a replica that has visited another group deposes %d", primary->machine->port);
 }
 
 /* ---- sentinels ---- */
