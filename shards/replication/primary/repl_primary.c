@@ -145,7 +145,8 @@ void repl_primary_attach(struct shard *shard, struct repl_session *session) {
     server_counters(shard->server)[COUNTER_sync_partial_ok] += is_partial;
     server_counters(shard->server)[COUNTER_sync_full] += !is_partial;
     server_counters(shard->server)[COUNTER_sync_partial_err] += !is_partial && session->wanted_id[0] != '?';
-    primary->getack_end = -1;
+    if (primary->drain_round == 0)
+        primary->getack_end = -1;
     if (is_partial && repl_sender__is_waiting(session)) {
         primary->urgent_round = history->started_round + 1; /* in case of a drain */
         repl_round_collect(shard);

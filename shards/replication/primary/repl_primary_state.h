@@ -120,7 +120,9 @@ struct repl_primary {
     bool has_news;                /* `subscribers` need an update */
     bool is_pacing;               /* writes wait for a replica's senders */
     struct repl_goals *goals;     /* repl_commit.c */
-    int64_t getack_end;           /* offset after the last GETACK */
+    /* The offset after the last GETACK. A new replica resets it to -1, except during a drain: another GETACK would put
+     * this node ahead of a successor that is already fenced. */
+    int64_t getack_end;
 
     /* The last round that a shard has asked shard 0 for. Each other shard accesses it at most once per round. */
     _Alignas(CACHE_LINE_BYTES) atomic_uint_fast64_t reported_round;

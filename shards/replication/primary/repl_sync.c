@@ -131,7 +131,8 @@ void repl_sync__free_session(struct shard *shard, struct repl_session *session) 
 
 static void end_transfer(struct shard *shard, struct repl_session *session) {
     leave_sync(shard, session);
-    shard->server->repl.primary->getack_end = -1;
+    if (shard->server->repl.primary->drain_round == 0)
+        shard->server->repl.primary->getack_end = -1;
     logger_log(&shard->server->logger, LOGLEVEL_NOTICE, "Synchronization with replica %s:%d succeeded",
                session->replica.peer.host, session->replica.peer.port);
 }

@@ -101,6 +101,24 @@ def test_a_stopping_primary_vouches_while_a_replica_waits_for_its_sync(site):
     assert increment(new) == 2 and not has_warned(site)
 
 
+def test_a_replica_that_connects_during_a_handover_does_not_extend_the_stream(site):
+    """The primary would be ahead of a successor that is already fenced, and could not vouch for it."""
+    old, _, late, sentinel = deploy(site, [], [], [])
+    assert write_to_all(old, 2) == 1 and late.terminate() == 0
+    (late.data_dir / "dump.rdb").unlink(missing_ok=True)
+    assert old("CONFIG", "SET", "shutdown-timeout", 600) == "OK"
+    suspend(sentinel.process)
+    try:
+        old.process.send_signal(signal.SIGTERM)
+        offset = wait_until(lambda: state(old).get("handover_offset"))
+        late.start()
+        wait_until(lambda: state(old)["connected_slaves"] == "2")
+        assert state(old)["master_repl_offset"] == offset
+    finally:
+        old.kill()
+        sentinel.process.send_signal(signal.SIGCONT)
+
+
 def test_a_replica_stays_a_member_however_long_it_is_away(site):
     old, present, away, _ = deploy(site, [], ALWAYS, ALWAYS)
     assert write_to_all(old, 2) == 1 and away.terminate() == 0
