@@ -7,7 +7,7 @@ import signal
 
 import pytest
 from test_group_restart import ALWAYS, await_failover, crash, lose_page_cache, wait_for_aofs, write_to_all
-from test_sync_election import STATE_FILE, ask, deploy, increment, members, saved_record, site, state, wait_for_membership  # noqa: F401
+from test_sync_election import STATE_FILE, ask, deploy, force_failover, increment, members, saved_record, site, state, wait_for_membership  # noqa: F401
 
 from support.cluster import create_cluster
 from support.sentinel import FAST
@@ -269,6 +269,28 @@ def test_outdated_records_hold_up_no_failover_after_the_group_is_dissolved(site)
     wait_until(lambda: state(new)["member_replicas"] == "0")
     old.kill()
     assert sentinel("SENTINEL", "DEBUG", *FAST) == "OK" and await_failover(site, [new, away.start()]) is new
+
+
+def test_a_node_that_has_missed_the_return_of_the_setting_does_not_dissolve_the_group(site):
+    """Its term is the latest, because the failover has raised the dissolved group's term and the restart has lowered it."""
+    *nodes, sentinel = old, new, away, _ = deploy(site, ALWAYS, [*ALWAYS, "replica-priority 1"], ALWAYS)
+    set_acks(0, *nodes)
+    wait_until(lambda: all(state(node)["acceptor"].split("-")[5] == "0" for node in nodes))
+    assert new("CONFIG", "REWRITE") == "OK" and write_to_all(old, 2) == 1
+    assert force_failover(sentinel, new, away) == [new]
+    site.wait_for_primary(new)
+    assert sentinel("SENTINEL", "DEBUG", *FAST) == "OK" and write_to_all(new, 2) == 2
+    assert away.terminate() == 0 and new.terminate() == 0
+    set_acks(1, old, new.start())
+    wait_for_membership(new, old)
+    assert increment(new) == 3
+    wait_until(lambda: str(sentinel("SENTINEL", "INFO-CACHE", "m")).count("member_replicas:1") == 2)
+    crash(old, new)
+    away.start()
+    wait_until(lambda: sentinel.log_since_start().count(f"+reboot slave 127.0.0.1:{away.port}"))
+    site.detect_quickly()
+    wait_until(lambda: "-failover-abort-no-proof" in sentinel.log_since_start() or state(away)["role"] == "master")
+    assert state(away)["role"] == "slave"
 
 
 def test_a_change_of_the_membership_closes_no_link(site):
