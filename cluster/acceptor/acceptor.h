@@ -169,7 +169,7 @@ const char *acceptor_leave(struct acceptor *w);
 /* On a primary: true if this member of acceptor_view has been connected within the last second. */
 bool acceptor_is_present(const struct acceptor *w, unsigned index);
 
-/* The settled members that must return before a primary can count its new replicas, with a bit for each. */
+/* The settled members that must return before a primary can count its replicas, with a bit for each. */
 unsigned acceptor_find_awaited(const struct acceptor *w);
 
 /* ---- for electors ---- */

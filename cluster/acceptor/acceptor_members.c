@@ -290,7 +290,7 @@ const char *acceptor_remove(struct acceptor *w, struct bytes member) {
 
 unsigned acceptor_find_awaited(const struct acceptor *w) {
     bool is_stuck = has_office(w) && w->facts.now_ms < w->followed_until_ms &&
-                    !is_write_quorum(w, acceptor__count_present(w));
+                    (!is_write_quorum(w, acceptor__count_present(w)) || is_lowering(w));
     unsigned awaited = 0;
     for (unsigned i = 0; i < acceptor_view(w)->settled && is_stuck; i++)
         awaited |= (unsigned)is_away(w, i) << i;

@@ -202,8 +202,8 @@ static void log_awaited(struct shard *shard, struct repl_acceptor *host) {
     logger_log(
         &shard->server->logger, LOGLEVEL_WARNING,
         "Writes are refused, because a replica counts only as a member, and a new member is admitted only "
-        "with the old ones. These are away:%.*s. Bring them back. For one that is gone for good, send "
-        "REPLGROUP REMOVE with its address to this node.",
+        "with the old ones. A lower min-replicas-to-ack needs them too. These are away:%.*s. Bring them "
+        "back. For one that is gone for good, send REPLGROUP REMOVE with its address to this node.",
         (int)members.len, members.ptr);
     buf_deinit(&members);
 }

@@ -293,6 +293,17 @@ def test_a_node_that_has_missed_the_return_of_the_setting_does_not_dissolve_the_
     assert state(away)["role"] == "slave"
 
 
+def test_a_primary_names_the_members_that_a_lower_setting_waits_for(site):
+    primary, _, *others, _ = deploy(site, *[["min-replicas-to-ack 2"]] * 5)
+    crash(*others)
+    wait_until(lambda: state(primary)["connected_slaves"] == "1")
+    assert primary("CONFIG", "SET", "min-replicas-to-ack", 1) == "OK"
+    start = len(primary.log_since_start())
+    wait_until(lambda: "These are away" in primary.log_since_start()[start:])
+    assert all(primary("REPLGROUP", "REMOVE", f"127.0.0.1:{node.port}") == "OK" for node in others)
+    assert increment(primary) == 1
+
+
 def test_a_change_of_the_membership_closes_no_link(site):
     """The replica could not connect again, because its password has changed on the primary only."""
     lines = ["user copy on >old +psync +replconf +ping", "masteruser copy", "masterauth old"]
