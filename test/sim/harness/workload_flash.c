@@ -24,7 +24,7 @@ enum {
     FLASH_LARGE_BYTES_MAX = 60000, /* such a value is split into up to four pieces */
     FLASH_LARGE_ONE_IN = 11,
     FLASH_SPILLS_FOR_A_READ = 50, /* fewer values may all be in blocks that are not written yet */
-    FLASH_TAIL_BITS = 16, /* of a version: the appended bytes */
+    FLASH_TAIL_BITS = 16,         /* of a version: the appended bytes */
     FLASH_FAULT_CHANGE_ONE_IN = 10,
     FLASH_STALL_TIMEOUT_MS = 1000,
 };

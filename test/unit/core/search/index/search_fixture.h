@@ -49,8 +49,9 @@ static inline int64_t update(struct fixture *f, unsigned id, const struct entry 
     struct bytes key = bytes_of(text, num_from_uint(text, id));
     /* The update pauses wherever it can. */
     struct budget budget = budget_fixed(1);
-    bool is_done = search_index_update(f->index, key, keyhash_hash(key, SEED),
-                                       (struct search_document){entry, f->now_ms, 0}, &budget);
+    bool is_done =
+        search_index_update(f->index, key, keyhash_hash(key, SEED),
+                            (struct search_document){.entry = entry, .now_ms = f->now_ms}, &budget);
     while (!is_done) {
         struct budget step = budget_fixed(1);
         is_done = search_index_continue_update(f->index, &step);

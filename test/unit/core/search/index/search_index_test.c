@@ -156,7 +156,7 @@ Test(search_index, filter_and_expiry) {
         cr_assert(search_index_find_due(f.index, f.now_ms, &key));
         search_index_check(f.index);
         search_index_update(f.index, key, keyhash_hash(key, SEED),
-                            (struct search_document){entry, f.now_ms, 0}, BUDGET_UNLIMITED);
+                            (struct search_document){.entry = entry, .now_ms = f.now_ms}, BUDGET_UNLIMITED);
         expect(&f, "@g:{x}", "");
     }
     cr_assert(!search_index_find_due(f.index, INT64_MAX, &key));
