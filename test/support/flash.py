@@ -46,6 +46,11 @@ EXEMPT = {
     "needs 300 reads of one key to end within a tick of 2 ms": (
         "test_moving_clients.py::test_a_client_keeps_its_state",
     ),
+    "counts borrowers or rollbacks, but a script borrows each undeclared key that is cold": (
+        "test_borrowing.py::test_a_script_without_declared_keys_runs_on_the_owner_of_its_argument",
+        "test_borrowing.py::test_a_wrong_prediction_is_corrected",
+        "test_borrowing.py::test_a_tag_whose_entries_are_being_read_is_invalidated_in_three_runs",
+    ),
     "counts messages, to which a request that waits adds its own reply": (
         "test_message_counts.py::",
     ),
