@@ -333,8 +333,9 @@ static bool cold_has_room(struct shard *shard, const struct cold_charge *charge)
     int64_t limit = cold_limit_bytes(shard), bytes = (int64_t)charge->bytes;
     if (charge->lane != COLD_LANE_LARGE) {
         int64_t allowance = limit / COLD_ALLOWANCE_DIVISOR / shard->server->shard_count;
-        return budget->lanes[charge->lane].granted_bytes + bytes <=
-               MAX_OF(allowance, 2 * cold_small_bytes(shard));
+        int64_t granted = budget->lanes[charge->lane].granted_bytes;
+        /* A charge may exceed the whole allowance if maxmemory was lowered while it waited. */
+        return granted == 0 || granted + bytes <= MAX_OF(allowance, 2 * cold_small_bytes(shard));
     }
     if (!budget->has_ticket && !cold_take_ticket(shard, charge))
         return false;

@@ -309,6 +309,20 @@ def test_a_cache_goes_on_without_its_device(start):
     wait_for_health(client, "ok")
 
 
+def test_reads_that_wait_for_the_budget_end_although_maxmemory_is_lowered(start):
+    server, client = start({"maxmemory": "4mb", "flash-size": "32mb"}, failpoints=True, shards=4)
+    assert all(client("SET", key, value(key, 12_000)) == "OK" for key in range(60))
+    wait_until_cold(client)
+    fail(client, "read", "hang")
+    readers = [server.client() for _ in range(60)]
+    for key, reader in enumerate(readers):
+        reader.send("GET", key)
+    wait_until(lambda: int(info(client, "flash_budget_waits")) > 0)
+    assert client("CONFIG", "SET", "maxmemory", 1) == "OK"
+    fail(client, "read", "off")
+    assert all(reader.read() == value(key, 12_000) for key, reader in enumerate(readers))
+
+
 def test_a_hung_read_fails_but_evicts_nothing(start):
     _, client = start({"disk-stall-timeout": 100, "maxmemory-policy": "allkeys-lru"}, failpoints=True)
     store(client, BAD)
