@@ -184,6 +184,11 @@ bool cold_budget_covers(const struct conn *conn) {
     return client != NULL && link_is_linked(&client->link) && !RELAXED_LOAD(client->is_stalled);
 }
 
+bool cold_budget_is_stalled(const struct conn *conn) {
+    struct cold_client *client = cold_client_find(conn);
+    return client != NULL && RELAXED_LOAD(client->is_stalled);
+}
+
 /* The output that the client can read now. */
 static int64_t cold_unsent_bytes(const struct conn *conn) {
     return conn->close_asap ? 0 : (int64_t)(conn_output_bytes(conn) - conn->order.stored_bytes);

@@ -141,6 +141,9 @@ static inline bool cold_budget_suspend(struct shard *shard, struct conn *conn) {
 /* True if the connection's output is charged to the budget, in place of maxmemory. */
 bool cold_budget_covers(const struct conn *conn);
 
+/* True if the client has stopped reading its cold replies. Its connection and its requests then wait only for it. */
+bool cold_budget_is_stalled(const struct conn *conn);
+
 void cold_budget__end_parts(struct shard *shard, struct cold_parts *parts);
 
 /* Call when all parts of a split request have replied. */

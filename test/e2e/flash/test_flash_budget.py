@@ -128,6 +128,16 @@ def test_a_client_that_leaves_returns_its_part_of_the_budget(start):
     assert_no_harm(client)
 
 
+@pytest.mark.slow
+def test_the_idle_timeout_closes_a_client_that_never_reads(start):
+    server = start(16)
+    client = fill(server, 300)
+    send_gets(server, range(300))
+    wait_until(lambda: stat(client, "flash_budget_waits") > 0)
+    assert client("CONFIG", "SET", "timeout", 2) == "OK"
+    wait_until(lambda: client("CLIENT", "LIST").count(b"\n") == 1)
+
+
 def test_a_shutdown_does_not_wait_for_a_client_that_never_reads(start):
     server = start(16)
     client = fill(server, 600)
