@@ -46,8 +46,9 @@ bool cold_try_evict(struct cold_key *key) {
 
 const struct reply_err *cold_read(struct cold_key *key, enum cold_use use, struct entry **copy_out) {
     struct cold_tier *tier = key->engine->tier;
-    const struct reply_err *error =
-        tier->ops->read(tier, key->entry, use != COLD_REPLAY ? COLD_IS_LIMITED : 0, copy_out);
+    unsigned options =
+        (use != COLD_REPLAY ? COLD_IS_LIMITED : 0) | (use == COLD_WRITE ? COLD_IS_FOR_WRITE : 0);
+    const struct reply_err *error = tier->ops->read(tier, key->entry, options, copy_out);
     return error == REPLY_ERR_FLASH_UNREADABLE && use != COLD_REPLAY && cold_try_evict(key) ? NULL : error;
 }
 

@@ -31,8 +31,9 @@ enum cold_use {
 
 /* The options of cold_tier_ops.read. */
 enum {
-    COLD_IS_LIMITED = 1 << 0, /* fail if the running command has already read more than one command may */
-    COLD_IS_LENT = 1 << 1,    /* the stub belongs to another shard, or is outside its table */
+    COLD_IS_LIMITED = 1 << 0,   /* fail if the running command has already read more than one command may */
+    COLD_IS_LENT = 1 << 1,      /* the stub belongs to another shard, or is outside its table */
+    COLD_IS_FOR_WRITE = 1 << 2, /* fail if RAM is far above its limit, and no value can leave it */
 };
 
 /* Calls from the engine up into the tier. */

@@ -463,8 +463,10 @@ static const struct reply_err *value_decode(struct tier *tier, struct fetched_va
 static const struct reply_err *ops_read(struct cold_tier *cold, const struct entry *stub, unsigned options,
                                         struct entry **copy_out) {
     struct tier *tier = tier_of(cold);
-    struct fetched_value *value = value_get(tier, entry_location(stub));
     *copy_out = NULL;
+    if ((options & COLD_IS_FOR_WRITE) && tier_spill__is_overrun(tier))
+        return REPLY_ERR_OOM;
+    struct fetched_value *value = value_get(tier, entry_location(stub));
     if (value->copy == NULL) {
         value_drop_copy(tier, value);
         bool is_refused = (options & COLD_IS_LIMITED) &&

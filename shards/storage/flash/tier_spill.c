@@ -31,6 +31,7 @@ enum {
     SPILL_PATIENCE_MS = 4000,  /* I2 */
     SPILL_REFUSED_MAX = 64,    /* see spill.refused_count */
     SPILL_MARGIN_DIVISOR = 32, /* of maxmemory */
+    SPILL_OVERRUN_DIVISOR = 2, /* of maxmemory */
     SPILL_BYTES_PER_KEY_OF_WORK = 512, /* spilling this much takes about as long as one eviction */
     SPILL_UNPLANNED_DIVISOR = 8,       /* of maxmemory: what a request may promote without a fetch */
     SPILL_UNPLANNED_BYTES_MIN = 4 << 20,
@@ -187,6 +188,12 @@ bool tier_spill__may_promote(struct tier *tier, bool is_wanted) {
     return limit == 0 || total + margin < limit ||
            (is_wanted && total < limit + margin / 2 && !tier__is_broken(tier) &&
             !tier_write__is_over_limit(tier));
+}
+
+bool tier_spill__is_overrun(const struct tier *tier) {
+    uint64_t limit = config_memory(tier->shard->engine.config)->maxmemory;
+    return UNLIKELY(tier__is_broken(tier)) && limit != 0 &&
+           eviction_published_bytes(tier->shard->server) > limit + limit / SPILL_OVERRUN_DIVISOR;
 }
 
 /* ---- each iteration ---- */

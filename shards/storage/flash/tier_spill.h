@@ -30,6 +30,9 @@ bool tier_spill__is_behind_load(struct tier *tier);
 /* True if a value that is being read should return to RAM. `is_wanted`: it is worth spilling another one for it. */
 bool tier_spill__may_promote(struct tier *tier, bool is_wanted);
 
+/* True if the device has failed, and the memory exceeds maxmemory by half. Then not even a write may promote. */
+bool tier_spill__is_overrun(const struct tier *tier);
+
 /* For flash-spill-all: keyspace_tier.on_movable, and the function that spills the keys that it has recorded. */
 void tier_spill__note_change(struct keyspace_tier *observer, const struct keyspace *ks,
                              const struct entry *e);

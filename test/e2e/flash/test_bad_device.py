@@ -300,6 +300,19 @@ def test_failed_writes_lose_nothing(start, action):
     assert all(client("GET", key) == value(key, 8000) for key in kept)
 
 
+def test_pops_cannot_bring_all_values_into_ram_while_none_can_leave(start):
+    _, client = start(LIMITED, failpoints=True)
+    assert all(client("RPUSH", key, value(key, 50_000), "last") == 2 for key in range(300))
+    fail(client, "write", "erofs")
+    replies = [client("RPOP", key) for key in range(300)]
+    refused = [key for key, reply in enumerate(replies) if reply != b"last"]
+    assert int(info(client, "used_memory")) < 9 << 20 and {replies[key].code for key in refused} == {"OOM"}
+    assert client("DEL", refused.pop()) == 1
+    fail(client, "write", "off")
+    wait_for_health(client, "ok")
+    assert all(client("RPOP", key) == b"last" for key in refused)
+
+
 def test_a_cache_goes_on_without_its_device(start):
     _, client = start(LIMITED | {"maxmemory-policy": "allkeys-lru"}, failpoints=True)
     fail(client, "write", "erofs")
