@@ -176,16 +176,9 @@ void tier__run_completions(struct tier *tier) {
     tier->fetch.slice_ticks = 0;
 }
 
-/* A busy global transaction lets the shard run in the middle of a command, which may be using a copy. It holds the
- * shard lock meanwhile. */
-static void tier_drop_copies(struct tier *tier) {
-    if (!key_locks_has_shard_lock(&tier->shard->locks))
-        tier_fetch__drop_copies(tier);
-}
-
 void tier__run_background(struct tier *tier) {
     shard_assert_own_thread(tier->shard);
-    tier_drop_copies(tier);
+    tier_fetch__drop_copies(tier);
     tier_spill__run(tier);
     tier_collect__plan(tier);
     if (tier->has_progress) {
@@ -210,7 +203,7 @@ ATTR_LINK_INLINE bool tier_has_work(const struct shard *shard) {
 bool tier_end_visit(struct shard *shard) {
     if (LIKELY(shard->tier == NULL))
         return false;
-    tier_drop_copies(shard->tier);
+    tier_fetch__drop_copies(shard->tier);
     return tier_has_work(shard) || tier_spill__needs_owner(shard->tier) || cold_budget_needs_owner(shard);
 }
 

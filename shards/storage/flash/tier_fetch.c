@@ -46,6 +46,7 @@ struct fetched_value {
     size_t decoded_bytes;           /* the size of the copy */
     struct mem_exemption exemption; /* of the copy (I3) */
     bool is_collection;
+    bool may_be_borrowed; /* it was read while no command was interrupted, so possibly by one */
 };
 
 struct tier_fetch {
@@ -126,9 +127,15 @@ static void value_drop_record(struct fetched_value *value) {
     value->fetch = NULL;
 }
 
+/* True if an interrupted command may point into the copy. */
+static bool value_is_in_use(const struct tier *tier, const struct fetched_value *value) {
+    return value->may_be_borrowed && tier__is_interrupting(tier);
+}
+
 void tier_fetch__drop_copies(struct tier *tier) {
     LINK_FOR_EACH_SAFE (struct fetched_value, value, &tier->fetch.decoded, in_decoded)
-        value_release(tier, value);
+        if (!value_is_in_use(tier, value))
+            value_release(tier, value);
     tier->fetch.command_bytes = 0;
 }
 
@@ -478,6 +485,7 @@ static const struct reply_err *ops_read(struct cold_tier *cold, const struct ent
             return error;
         }
     }
+    value->may_be_borrowed |= !tier__is_interrupting(tier);
     *copy_out = value->copy = entry_set_expire(value->copy, entry_expire_ms(stub));
     entry_copy_eviction_state(value->copy, stub);
     return NULL;
@@ -531,6 +539,8 @@ static void ops_make_room(struct cold_tier *cold) {
 
 static bool ops_note_hit(struct cold_tier *cold, const struct entry *stub, enum cold_use use) {
     struct fetched_value *value = value_find(tier_of(cold), entry_location(stub));
+    if (value_is_in_use(tier_of(cold), value))
+        return false;
     const struct tier_read *read = value_find_read(tier_of(cold), value);
     bool has_record = read != NULL && read->result == ERR_OK;
     bool is_promoted = tier_promoted__note_hit(tier_of(cold), stub, has_record ? &read->record : NULL, use,

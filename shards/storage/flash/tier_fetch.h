@@ -46,7 +46,7 @@ void tier_fetch__deinit(struct tier *tier);
 /* Completes the oldest postponed fetch. Returns false if there is none. */
 bool tier_fetch__resume(struct tier *tier);
 
-/* Frees all decoded values. Only between two commands. */
+/* Frees the decoded values. Only between two commands, or while tier__is_interrupting, which keeps that command's. */
 void tier_fetch__drop_copies(struct tier *tier);
 
 /* Tells a fetch that a collection has moved its record. */

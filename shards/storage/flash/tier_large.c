@@ -166,7 +166,7 @@ static void large_run_to_end(struct tier *tier, struct large_move *move) {
 static bool large_may_go_on(struct tier *tier, struct large_move *move) {
     struct shard *shard = tier->shard;
     if (move->victim.entry == NULL) {
-        if (!large_open(tier, move))
+        if (tier__is_interrupting(tier) || !large_open(tier, move))
             return false;
         if (key_locks_has_shard_lock(&shard->locks)) {
             large_run_to_end(tier, move);

@@ -43,7 +43,7 @@ enum {
 
 enum spill_verdict {
     SPILL_WRITE,
-    SPILL_WAIT,  /* for a write, a collection, or the move of a large value */
+    SPILL_WAIT,  /* for a write, a collection, the move of a large value, or an interrupted command */
     SPILL_DROP,  /* evict the victim instead, to spare the device or because that has failed */
     SPILL_NEVER, /* the file is full, or the device has failed and the victim may not be evicted */
 };
@@ -53,6 +53,8 @@ static enum spill_verdict spill_verdict(const struct tier *tier) {
     bool may_drop_any = !evict_policy_is_volatile(engine->evict.policy) && engine->totals.blessed == 0;
     if (tier->is_paused)
         return SPILL_NEVER;
+    if (UNLIKELY(tier__is_interrupting(tier)))
+        return SPILL_WAIT;
     if (UNLIKELY(tier__is_broken(tier) || tier_write__is_over_limit(tier)) &&
         eviction_victim_may_evict(tier->shard) && may_drop_any) {
         /* The shard lock protects every key from eviction, so the victim would have to be written. */

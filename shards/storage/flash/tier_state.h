@@ -10,6 +10,7 @@
 #include "persist/flash/tier_record.h"
 #include "shards/request/gate/gate.h"
 #include "shards/request/gate/gate_cause.h"
+#include "shards/request/waiting/busy.h"
 #include "shards/runtime/shard.h"
 #include "shards/storage/flash/tier_counters.h"
 #include "shards/storage/flash/tier_split.h"
@@ -193,6 +194,14 @@ static inline void tier__exchange(const struct tier *tier, const struct engine *
 /* The shard that runs the requests on this shard's keys, which differs in a global transaction. */
 static inline struct shard *tier__runner(const struct tier *tier) {
     return shard_stops_all(tier->shard) ? tier->shard->stopped_by : tier->shard;
+}
+
+/* True while a busy global transaction lets this shard run in the middle of a command (txn_global_yield). That command
+ * may be using any value in RAM, and any copy that it has read. It errs towards true. */
+static inline bool tier__is_interrupting(const struct tier *tier) {
+    const struct shard *shard = tier->shard;
+    return key_locks_has_shard_lock(&shard->locks) && shard->stopped_by == NULL && shard->current == NULL &&
+           busy_is_any(shard->server);
 }
 
 static inline bool tier__is_broken(const struct tier *tier) {

@@ -229,3 +229,18 @@ def test_blocked_moves_to_cold_lists_directly_follow_the_push(start, push):
     assert client.pipeline(*push, "EXISTS {a}from")[-1] == 0
     assert [mover.reply() for mover in movers] == [b"x", b"y"]
     assert stat(client, "flash_reads") == 2 and stat(client, "flash_blocking_reads") == 0
+
+
+@pytest.mark.parametrize("other_work", ["indexing", "spilling"])
+def test_a_busy_global_transaction_keeps_its_values_while_the_shards_do_other_work(start, other_work):
+    client, keys, members = start({"busy-reply-threshold": 1}, shards=4).client(), "abcd", 5000
+    documents = 100 if other_work == "indexing" else 0
+    client.do(f"FT.CREATE i {SCHEMA}")
+    load(client, documents)
+    assert count(client) == documents
+    for key in keys:
+        client("ZADD", key, *(word for i in range(members) for word in (i, f"{i:0250}")))  # above the copies that stay
+    wait_until(lambda: stat(client, "flash_keys") == documents + len(keys))
+    changes = [("EXPIRE", f"d:{i}", 1000) for i in range(documents)] or [("ZINCRBY", key, 1, f"{0:0250}") for key in keys]
+    replies = client.pipeline("MULTI", "KEYS a", *changes, ("ZINTERCARD", 80, *keys * 20), "EXEC")
+    assert replies[-1][-1] == members
