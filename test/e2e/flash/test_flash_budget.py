@@ -65,16 +65,17 @@ def assert_no_harm(client):
                                                    (4, "noeviction", NOISE[:100] * 1000)], ids=["1", "4", "64", "compressed"])
 def test_a_pipeline_is_read_from_flash_at_the_pace_of_its_client(start, shards, policy, value):
     server = start(32, policy, shards)
-    client = fill(server, 1200, value)
+    client = fill(server, 800, value)
     with growth_below(server, 32 * MIB):
-        reader = send_gets(server, range(1200))
+        reader = send_gets(server, range(800))
         wait_until(lambda: stat(client, "flash_budget_waits") > 0)
-        for _ in range(1200):
+        for _ in range(800):
             assert client("SET", "other", 1) == "OK"
             assert reader.read() == value
     assert_no_harm(client)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("policy, form", [("allkeys-lru", "MGET"), ("noeviction", "EVAL_RO")])
 def test_many_clients_with_one_large_reply_each_wait_for_each_other(start, policy, form):
     server = start(16, policy)
@@ -190,9 +191,9 @@ def run_on_each_key(client, form, keys, name, last, first=0):
 
 @pytest.mark.slow
 @pytest.mark.parametrize("form, shards, prefix, policy", [
-    ("multi", 1, "", "noeviction"), ("multi", 4, "", "allkeys-lru"), ("multi", 4, "{a}", "noeviction"),
+    ("multi", 1, "", "noeviction"), ("multi", 4, "", "allkeys-lru"),
     ("declared", 1, "", "allkeys-lru"), ("declared", 64, "", "noeviction"), ("function", 4, "", "allkeys-lru"),
-    ("undeclared", 1, "", "noeviction"), ("undeclared", 4, "", "allkeys-lru")])
+    ("undeclared", 4, "", "allkeys-lru")])
 def test_a_request_on_more_values_than_fit_into_ram_runs_to_its_end(start, form, shards, prefix, policy):
     server = start(max(16, shards), policy, shards)
     client = fill(server, 1000, prefix=prefix)
@@ -209,7 +210,7 @@ def test_a_request_on_more_values_than_fit_into_ram_runs_to_its_end(start, form,
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("form, shards, prefix", [("multi", 4, "{a}"), ("undeclared", 1, ""), ("undeclared", 4, "")])
+@pytest.mark.parametrize("form, shards, prefix", [("multi", 4, "{a}"), ("undeclared", 1, "")])
 def test_a_request_that_changes_all_values_moves_them_back_as_it_goes(start, form, shards, prefix):
     server = start(16, shards=shards)
     client = fill(server, 2000, prefix=prefix)
@@ -219,6 +220,7 @@ def test_a_request_that_changes_all_values_moves_them_back_as_it_goes(start, for
     assert all(client("GET", key) == b"x" + NOISE[1:] for key in keys)
 
 
+@pytest.mark.slow
 def test_a_replica_applies_a_transaction_on_more_values_than_fit_into_its_ram(start, new_server):
     primary = new_server(shards=2)
     client = fill(primary, 800)

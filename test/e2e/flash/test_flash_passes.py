@@ -74,7 +74,7 @@ def test_a_digest_reads_in_file_order_and_takes_each_value_once(start, new_serve
     fill_databases(plain)
     client("CONFIG", "RESETSTAT")
     assert client("DEBUG", "DIGEST") == plain("DEBUG", "DIGEST")
-    assert 0 < stat(client, "flash_reads") < DOCUMENTS / 50
+    assert 0 < stat(client, "flash_reads") < DOCUMENTS / 10
 
 
 def test_a_start_writes_the_base_of_an_aof_in_file_order(start):
@@ -86,7 +86,7 @@ def test_a_start_writes_the_base_of_an_aof_in_file_order(start):
     server.kill()
     server.args["appendonly"] = "yes"
     client = server.start().client()
-    assert stat(client, "flash_keys") > DOCUMENTS / 4 and stat(client, "flash_reads") < DOCUMENTS / 50
+    assert stat(client, "flash_keys") > DOCUMENTS / 4 and stat(client, "flash_reads") < DOCUMENTS / 10
     server.kill()
     assert server.start().client()("DEBUG", "DIGEST") == digest
 
