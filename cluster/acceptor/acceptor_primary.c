@@ -20,7 +20,7 @@ static void reset_presence(struct acceptor *w) {
     memset(w->presence, 0, sizeof w->presence);
     w->has_crashed = w->may_lack_writes = false;
     w->superseded_until_ms = 0;
-    w->former_needed = w->is_current ? ACCEPTOR_MEMBERS_MAX : 0; /* I11 */
+    w->former_needed = is_member(w) ? ACCEPTOR_MEMBERS_MAX : 0; /* I11 */
 }
 
 void acceptor__begin_term(struct acceptor *w, uint64_t term) {

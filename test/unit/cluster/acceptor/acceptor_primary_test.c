@@ -221,6 +221,24 @@ Test(acceptor_primary, a_successor_does_not_assume_that_a_lower_setting_is_known
     cr_assert(record_of(&g, 0).term == term && counted(&g, 1) == 0);
 }
 
+Test(acceptor_primary, a_forced_term_does_not_assume_that_a_lower_setting_is_known) {
+    struct group g;
+    start(&g, 5, 2);
+    g.nodes[2].is_down = g.nodes[3].is_down = g.nodes[4].is_down = true;
+    set_needed(&g.nodes[1], 1);
+    set_needed(&g.nodes[0], 1);
+    run(&g, SETTLE_STEPS);
+    point(&g, 1, NONE);
+    point(&g, 0, 1);
+    run(&g, SETTLE_STEPS);
+    cr_assert_eq(counted(&g, 1), 0, "the other three could elect one of them");
+    const char *gone[] = {"h:3", "h:4", "h:5"};
+    for (int i = 0; i < 3; i++)
+        cr_assert_null(acceptor_remove(&g.nodes[1].w, bytes_cstr(gone[i])));
+    run(&g, SETTLE_STEPS);
+    cr_assert_eq(counted(&g, 1), 1);
+}
+
 Test(acceptor_primary, a_replaced_primary_cannot_win_by_a_higher_setting_and_new_members) {
     struct group g;
     start(&g, 3, 1);
