@@ -72,14 +72,19 @@ static void overrule_group(struct acceptor *w, uint64_t term, unsigned steps) {
 static struct elector describe_callers(struct acceptor *w) {
     struct acceptor_record *self = &w->kept.record;
     struct elector e = {.needs_proof = true};
-    struct elector_node node = {
-        .owner = w, .record = acceptor_publish(w), .can_vouch = true, .is_primary = true};
+    bool is_off = w->facts.needed == 0;
+    struct elector_node node = {.owner = w,
+                                .record = acceptor_publish(w),
+                                .can_vouch = true,
+                                .is_primary = true,
+                                .is_setting_off = is_off};
     DYNARRAY_PUSH(&e.nodes, node);
     for (unsigned i = 0; i < self->count; i++) {
         const struct acceptor_presence *p = &w->presence[i];
         node = (struct elector_node){.owner = &self->addresses[i],
                                      .record = p->call,
-                                     .can_vouch = w->facts.now_ms - p->called_ms < CALLS_MS};
+                                     .can_vouch = w->facts.now_ms - p->called_ms < CALLS_MS,
+                                     .is_setting_off = is_off};
         if (p->call.promised != 0)
             DYNARRAY_PUSH(&e.nodes, node);
     }
@@ -136,7 +141,7 @@ static void elect_self(struct acceptor *w) {
     if (!is_standing(w) || !acceptor_can_lead(w, w->standing_term)) /* I7 */
         return;
     struct elector e = describe_callers(w);
-    bool awaits_source = choose_self(w, &e).source != NULL;
+    bool awaits_source = elector_choose(&e, w).source != NULL;
     e.term = w->standing_term;
     struct elector_choice choice = choose_self(w, &e);
     DYNARRAY_DEINIT(&e.nodes);

@@ -8,7 +8,7 @@
  *   1. It has a proof.
  *   2. Another node has a proof but may not be promoted. The candidate *fetches* that node's data, and then has one.
  *   3. Too few members have a claim for any proof, but all have answered. Waiting gains nothing, so the node with the
- *      best data wins. This may lose acknowledged writes.
+ *      best data wins. This may lose acknowledged writes. A majority whose setting is off waits for no others.
  *   4. As 3, after a fetch.
  *
  * A group needs a proof from its first membership until it is dissolved. Before and after, failovers are Redis's. */
@@ -24,7 +24,7 @@ enum way { WAY_PROOF, WAY_FETCHED_PROOF, WAY_BEST, WAY_FETCHED_BEST, WAY_NONE };
 
 /* What the members say about a candidate. The sets have a bit per member of the candidate's membership. */
 struct tally {
-    unsigned answered, claiming, ahead;
+    unsigned answered, claiming, ahead, off;
     bool is_removed; /* another node has a later membership without the candidate */
 };
 
@@ -94,6 +94,7 @@ static struct tally count_members(const struct elector *e, const struct acceptor
         uint64_t since = acceptor_record_newcomer_term(record); /* I12 of acceptor.c */
         tally.claiming |= (unsigned)(record->term != 0 || (since != 0 && since <= candidate->term)) << index;
         tally.ahead |= (unsigned)is_ahead << index;
+        tally.off |= (unsigned)node->is_setting_off << index;
     }
     return tally;
 }
@@ -121,7 +122,8 @@ static enum way find_way(const struct elector *e, const struct elector_node *nod
         return WAY_NONE;
     if (c->term != 0 && has_quorum(c, c->settled, tally) && has_quorum(c, c->count, tally))
         return WAY_PROOF;
-    bool is_best = count_bits(tally.answered) == c->count && tally.ahead == 0;
+    bool is_complete = count_bits(tally.answered) == c->count || count_bits(tally.off) > c->count / 2;
+    bool is_best = is_complete && tally.ahead == 0;
     return is_best && (count_bits(tally.claiming) < quorum || c->term != 0) ? WAY_BEST : WAY_NONE;
 }
 
@@ -159,6 +161,10 @@ static bool is_preferred(const struct elector *e, const struct elector_node *a,
     /* The offsets of different terms cannot be compared. */
     if (of_a->term != of_b->term && of_a->term != 0 && of_b->term != 0 && of_a->group == of_b->group)
         return of_a->term > of_b->term;
+    /* Among restarted replicas, one that has crashed has no offset, but may well have the latest data. */
+    if (MIN_OF(known_offset(a), known_offset(b)) == 0 && MIN_OF(a->written_at_ms, b->written_at_ms) != 0 &&
+        a->written_at_ms != b->written_at_ms)
+        return a->written_at_ms > b->written_at_ms;
     if (known_offset(a) != known_offset(b))
         return known_offset(a) > known_offset(b);
     if (known_offset(a) <= 1 && a->has_keys != b->has_keys)

@@ -12,8 +12,8 @@
 
 /* For the log of a node or elector after a choice with `may_lose_writes`. */
 #define ELECTOR_LOSS_WARNING                                                                                 \
-    "Acknowledged writes may have been lost: too few members still have their data. All have answered, so "  \
-    "the group goes on with the best data that exists."
+    "Acknowledged writes may have been lost: too few members still have their data. The group goes on "      \
+    "with the best data of those that have answered."
 
 struct elector_node {
     void *owner; /* the elector's own struct for the node */
@@ -30,10 +30,14 @@ struct elector_node {
     bool is_foreign;     /* it is not known to be of that node's group */
     bool is_linked;      /* it has reported a working link to the primary */
     bool has_save_error; /* it cannot save a promise */
+    bool
+        is_setting_off; /* an operator has given it, or the primary that elects itself, min-replicas-to-ack 0 */
     unsigned good_replicas_needed; /* min-replicas-to-write */
     /* Among equally good candidates, the lowest priority wins, then the most data, then the lowest name. */
     int64_t priority, offset;
     bool has_keys;
+    int64_t
+        written_at_ms; /* Unix time of its AOF's last write if it has not synced since its start; otherwise 0 */
     const char *name; /* borrowed; may be NULL */
 };
 
@@ -52,7 +56,7 @@ bool elector_needs_proof(const struct elector *e, bool knows_primary);
 struct elector_choice {
     void *candidate;      /* NULL: no node may be promoted */
     void *source;         /* if not NULL, the candidate must first fetch the data of this node */
-    bool may_lose_writes; /* there is no proof, but all members have answered and none has better data */
+    bool may_lose_writes; /* there is no proof, but no member that has answered has better data */
 };
 
 /* Chooses the node to promote. Unless `only` is NULL, considers no other owner as the candidate. */

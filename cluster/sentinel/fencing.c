@@ -52,7 +52,9 @@ static bool send_term(struct sentinel_node *node, const char *option) {
 }
 
 /* Nodes that have all lost their files take their configured roles, and no failover is possible before they have a
- * membership. An absent node may still have the former group's data. */
+ * membership. An absent node may still have the former group's data.
+ *
+ * The named primary is told even without min-replicas-to-ack, so that its membership forms as soon as that is set. */
 void sentinel_fencing_supervise(struct sentinel_node *primary) {
     const struct sentinel_group *group = primary->group;
     const struct sentinel_report *report = &primary->report;
@@ -61,7 +63,9 @@ void sentinel_fencing_supervise(struct sentinel_node *primary) {
             !(node->report.is_link_up && sentinel_replica_follows(node, primary)))
             return;
     }
-    if (report->is_primary && report->acceptor.needed != 0 && report->acceptor.promised == 0)
+    bool may_ask = report->acceptor.needed != 0 || (report->is_basalt && primary == group->primary &&
+                                                    primary->replconf_denied_at < primary->link->opened_at);
+    if (report->is_primary && report->acceptor.promised == 0 && may_ask)
         (void)sentinel_fencing_send(primary, "SUPERVISE", "yes");
 }
 

@@ -119,6 +119,8 @@ static void read_replica_fields(const struct sentinel *s, struct sentinel_report
         report->link_down_ms = down_s * MS_PER_S;
     report->priority = find_number(text, "slave_priority:", INT64_MAX, report->priority);
     report->offset = find_number(text, "slave_repl_offset:", INT64_MAX, report->offset);
+    report->written_at_ms =
+        report->has_keys ? find_number(text, "repl_loaded_aof_time_ms:", INT64_MAX, 0) : 0;
     report->is_announced = !bytes_is_word(find_field(text, "replica_announced:"), "0");
 }
 
@@ -145,6 +147,7 @@ bool sentinel_info_read(struct sentinel_node *node, struct bytes reply) {
     report->is_volatile = bytes_is_word(find_field(text, "repl_persistent:"), "0");
     report->has_keys = find_field(text, "db").len != 0; /* an empty database has no line */
     report->has_save_error = bytes_is_word(find_field(text, "group_state_save_status:"), "err");
+    report->is_setting_off = find_field(text, "group_setting_off:").len != 0;
     report->good_replicas_needed = find_number(text, "good_replicas_needed:", INT32_MAX, 0);
     report->handover_offset = find_number(text, "handover_offset:", INT64_MAX, -1);
     (void)acceptor_record_parse(find_field(text, "acceptor:"), &report->acceptor);

@@ -106,10 +106,12 @@ struct elector sentinel_replicas_describe(const struct sentinel_group *group, bo
             .is_foreign = report->acceptor.group != 0 && report->acceptor.group != group->data_group,
             .is_linked = report->is_link_up && sentinel_replica_follows(node, primary),
             .has_save_error = report->has_save_error && since == 0, /* or it may have promised already */
+            .is_setting_off = report->is_setting_off,
             .good_replicas_needed = (unsigned)report->good_replicas_needed,
             .priority = report->priority,
             .offset = report->offset,
             .has_keys = report->has_keys,
+            .written_at_ms = report->written_at_ms,
             .name = node->id,
         };
         DYNARRAY_PUSH(&e.nodes, described);

@@ -97,10 +97,11 @@ struct sentinel_report {
         handover_offset; /* a primary asks to be replaced by a replica that has this offset; -1: it does not */
     bool is_stopping;    /* the node is shutting down */
     bool is_basalt;
-    bool has_keys;
-    bool is_volatile;             /* a restart loses its data; Redis and Valkey do not report this */
-    bool has_save_error;          /* of its state file */
-    int64_t good_replicas_needed; /* min-replicas-to-write, which Redis and Valkey do not report */
+    bool has_keys, is_setting_off; /* see elector_node */
+    int64_t written_at_ms;         /* see elector_node */
+    bool is_volatile;              /* a restart loses its data; Redis and Valkey do not report this */
+    bool has_save_error;           /* of its state file */
+    int64_t good_replicas_needed;  /* min-replicas-to-write, which Redis and Valkey do not report */
     bool is_announced;
     bool is_superseded;          /* a primary serves no data, and waits to be replaced */
     bool lacks_replicas;         /* a primary refuses writes until more replicas follow it */

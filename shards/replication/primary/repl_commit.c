@@ -15,8 +15,8 @@
  *       are sequentially consistent, so a shard cannot miss both the round and the message.
  *   I2  `ends` holds only offsets of the history that this server is writing. It is emptied before another can begin.
  *   I3  A full list replaces its last entry by a later one. That delays replies but releases none early.
- *   I4  COMMIT_REPLICAS is lifted only by commit_abandon. After a demotion that follows the round with the last writes,
- *       so none of them runs unchecked. */
+ *   I4  A demotion lifts COMMIT_REPLICAS only by commit_abandon. That follows the round with the last writes, so none
+ *       of them runs unchecked. A primary whose setting goes to 0 releases its replies instead. */
 #include "shards/replication/primary/repl_commit.h"
 
 #include "core/base/dynarray.h"
@@ -230,7 +230,9 @@ static void switch_acks(struct shard *shard, bool is_inherited) {
         return;
     }
     catch_up(shard, GOAL_ACKED, COMMIT_REPLICAS);
-    commit_abandon(shard); /* I4 */
+    if (!local->is_leading || atomic_load(&shard->server->is_replica)) /* I4 */
+        commit_abandon(shard);
+    commit_set_limit(shard, COMMIT_REPLICAS, UINT64_MAX);
     DYNARRAY_DEINIT(&local->cuts[GOAL_ACKED]);
 }
 

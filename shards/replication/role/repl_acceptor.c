@@ -186,6 +186,15 @@ static void log_changes(struct server *server, struct repl_acceptor *host) {
                    now->settled, now->count - now->settled);
     if (now->term != host->logged.term && acceptor_may_lack_writes(&host->state))
         logger_log(&server->logger, LOGLEVEL_WARNING, "%s", ELECTOR_LOSS_WARNING);
+    bool is_member = acceptor_claim(&host->state)->count != 0;
+    if (is_member != host->logged.is_member)
+        logger_log(
+            &server->logger, LOGLEVEL_NOTICE, "Failover protection %s",
+            is_member ? "begins: this node is a member of its group, whose elections keep acknowledged writes"
+            : now->needed == 0
+                ? "ends: the primary has min-replicas-to-ack 0, so a failover can lose acknowledged writes"
+                : "ends on this node until it is a member of a group again");
+    host->logged.is_member = is_member;
     host->logged.promised = now->promised;
     host->logged.term = now->term;
     host->logged.version = now->version;
@@ -324,6 +333,9 @@ void repl_acceptor__describe(const struct server *server, struct buf *text) {
     unsigned replicas = record.settled ? record.settled - 1 : 0;
     buf_printf(text, "\r\ngroup_name:%" PRIu64 "\r\nmember_replicas:%u\r\n", record.group, replicas);
     buf_printf(text, "group_state_save_status:%s\r\n", repl_acceptor_has_save_error(server) ? "err" : "ok");
+    if (server->repl.role->acceptor.has_had_setting &&
+        config_replication(server->config)->min_replicas_to_ack == 0)
+        BUF_PUT_LIT(text, "group_setting_off:1\r\n");
 }
 
 /* ---- a replica's link ---- */

@@ -21,6 +21,7 @@ struct repl_acceptor {
     struct acceptor_decisions decisions;
     struct {
         uint64_t promised, term, version;
+        bool is_member;
     } logged;
     int64_t awaited_log_at_ms;   /* the earliest time for the next line about absent members */
     int64_t copy_log_at_ms;      /* the earliest time for the next line about replicas with one ID */

@@ -45,7 +45,8 @@ struct loading {
     /* What the start has found, for the node's state file (docs/design/failover.md). Shard 0. */
     bool is_doubtful; /* the files are copies of those that a server has written, or writes were left out */
     uint64_t key_count, aof_command_count;
-    unsigned aof_end_count;        /* 0: no AOF was found */
+    int64_t aof_written_at_ms; /* Unix time of the last change of a segment before the start; 0: unknown */
+    unsigned aof_end_count;    /* 0: no AOF was found */
     uint64_t aof_ends[SHARDS_MAX]; /* of its segments, as values of aof_position */
     struct loading_thread threads[SHARDS_MAX];
 };

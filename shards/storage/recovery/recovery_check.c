@@ -22,6 +22,7 @@
 #include <limits.h>
 #include <stdio.h>
 #include <stdlib.h>
+#include <sys/stat.h>
 
 static void recovery_log_repair(const struct recovery *r, const char *advice, const char *path) {
     static const char plain[] = "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789/._-";
@@ -96,17 +97,18 @@ void recovery__open_journal(struct recovery *r) {
 /* ---- scan ---- */
 
 void recovery__sum_sizes(struct recovery *r) {
+    struct loading *loading = r->server->loading;
     for (size_t i = 0; i < r->manifest.count; i++)
         for (unsigned k = 0; k < r->manifest.generations[i].shard_count; k++) {
             char path[MANIFEST_PATH_MAX];
-            uint64_t bytes = 0;
-            int fd;
+            struct stat status;
             manifest_segment_path(&r->location, &r->manifest.generations[i], k, path);
-            if (io_fs_open(r->location.fs, path, O_RDONLY, 0, &fd) != ERR_OK)
+            if (io_fs_stat(r->location.fs, path, &status) != ERR_OK)
                 continue; /* the scan reports the error */
-            if (io_fs_size(r->location.fs, fd, &bytes) == ERR_OK)
-                atomic_fetch_add(&r->server->loading->total_bytes, bytes);
-            io_fs_close(r->location.fs, fd);
+            atomic_fetch_add(&loading->total_bytes, (uint64_t)status.st_size);
+            int64_t changed_ms = CLAMP(status.st_mtime, 0, (int64_t)UINT32_MAX) * MS_PER_S +
+                                 status.st_mtim.tv_nsec / NS_PER_MS;
+            loading->aof_written_at_ms = MAX_OF(loading->aof_written_at_ms, changed_ms);
         }
 }
 

@@ -188,7 +188,7 @@ def test_each_command_of_a_held_pipeline_gets_one_reply(new_server, is_acknowled
         release(raw, client)
         assert [writer.reply() for _ in range(300)] == [*range(1, 301)]
     else:
-        client("CONFIG", "SET", "min-replicas-to-ack", 0)
+        client("CONFIG", "SET", "min-replicas-ack-timeout", 1)
         assert all(is_unconfirmed(writer.reply()) for _ in range(300))
         assert info(client, "unconfirmed_replies") == "300"
     assert writer("PING") == "PONG"
@@ -242,7 +242,7 @@ def test_only_distinct_servers_count(new_server):
 
 
 @SHARD_COUNTS
-@pytest.mark.parametrize("line", ["REPLICAOF 127.0.0.1 1", "CONFIG SET min-replicas-to-ack 0", "SHUTDOWN NOW"])
+@pytest.mark.parametrize("line", ["REPLICAOF 127.0.0.1 1", "SHUTDOWN NOW"])
 def test_held_replies_never_end_as_success_without_an_acknowledgement(new_server, shards, line):
     server, client, _ = start(new_server, shards)
     held = [send_held(server, client, command) for command in ("SET a 1", "MSET b 1 c 1", "COPY old d", "GET a")]
@@ -254,6 +254,14 @@ def test_held_replies_never_end_as_success_without_an_acknowledgement(new_server
             assert line == "SHUTDOWN NOW"
     if line == "SHUTDOWN NOW":
         assert server.terminate() == 0
+
+
+@SHARD_COUNTS
+def test_held_replies_finish_normally_when_the_setting_is_turned_off(new_server, shards):
+    server, client, _ = start(new_server, shards)
+    held = [send_held(server, client, command) for command in ("SET a 1", "MSET b 1 c 1", "COPY old d", "GET a")]
+    assert client("CONFIG", "SET", "min-replicas-to-ack", 0) == "OK"
+    assert [waiting.reply() for waiting in held] == ["OK", "OK", 1, b"1"]
 
 
 @SHARD_COUNTS

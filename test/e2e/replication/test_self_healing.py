@@ -4,12 +4,15 @@ Redis 8.8.0, with min-replicas-to-write in place of that setting, also accepts w
 """
 
 import signal
+import threading
+from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 from test_group_restart import ALWAYS, await_failover, crash, lose_page_cache, wait_for_aofs, write_to_all
 from test_sync_election import STATE_FILE, ask, deploy, force_failover, increment, members, saved_record, site, state, wait_for_membership  # noqa: F401
 
 from support.cluster import create_cluster
+from support.resp import Client
 from support.sentinel import FAST
 from support.server import can_listen_on
 from support.wait import let_time_pass, suspend, wait_until
@@ -196,6 +199,87 @@ def test_a_primary_without_replicas_survives_a_crash_once_the_setting_is_off(sit
     wait_until(lambda: saved_record(primary)[5] == "0")
     primary.kill()
     assert primary.start()("INCR", "a") == 2
+
+
+def test_no_change_of_the_setting_fails_a_write(site):
+    primary, *replicas, _ = deploy(site, [], [], [])
+    assert increment(primary) == 1
+    is_done, replies = threading.Event(), []
+
+    def write():
+        client = Client(primary.port)
+        while not is_done.is_set():
+            replies.extend(client.pipeline(*(f"INCR k{i}" for i in range(8))))
+
+    with ThreadPoolExecutor(1) as pool:
+        writer = pool.submit(write)
+        try:
+            for value in 2, 1, 0, 1, 0, 2, 0:
+                set_acks(value, primary)
+                wait_until(lambda: all(state(node)["member_replicas"] == ("2" if value else "0") for node in replicas))
+                count = len(replies)
+                wait_until(lambda: len(replies) > count + 16 or writer.done())
+        finally:
+            is_done.set()
+    assert writer.result() is None and [reply for reply in replies if not isinstance(reply, int)] == []
+
+
+def test_protection_begins_without_waiting_for_a_sentinel_and_the_logs_say_so(site):
+    nodes = [site.add_data(program=None) for _ in range(3)]
+    sentinel = site.add_sentinel(quorum=1)
+    site.wait_for_discovery()
+    assert sentinel("SENTINEL", "DEBUG", "info-period", 600000) == "OK"
+    wait_until(lambda: int(sentinel.master()["info-refresh"]) > 200)  # no INFO is on its way
+    for value, line in (1, "Failover protection begins"), (0, "Failover protection ends: the primary has min-replicas-to-ack 0"):
+        set_acks(value, nodes[0])
+        wait_until(lambda: all(node.log_since_start().count(line) == 1 for node in nodes))
+
+
+@pytest.mark.parametrize("lines, kept", [([], 0), pytest.param(["save 3600 1"], 1, marks=pytest.mark.slow)], ids=["cache", "replica-has-data"])
+def test_two_of_three_nodes_serve_after_a_restart_with_the_setting_off(site, lines, kept):
+    """Redis 8.8.0 serves too, but empties the replica."""
+    *nodes, sentinel = primary, replica, _, _ = deploy(site, [], lines, [])
+    assert write_to_all(primary, 2) == 1 and [node.terminate() for node in (sentinel, *nodes)] == [0] * 4
+    for node in replica, primary:
+        node.flags = ["--min-replicas-to-ack", "0"]
+        node.start()
+    wait_until(lambda: "Failover protection ends" in primary.log_since_start())
+    assert increment(primary) == kept + 1
+
+
+@pytest.mark.parametrize("value", [0, 1])
+def test_two_replicas_go_on_without_a_proof_only_with_the_setting_off(site, value):
+    *nodes, sentinel = old, best, empty, _ = deploy(site, [], ["save 3600 1"], ["replica-priority 1"])
+    assert write_to_all(old, 2) == 1 and [node.terminate() for node in (sentinel, *nodes)] == [0] * 4
+    for node in best, empty:
+        node.flags = ["--min-replicas-to-ack", str(value)]
+        node.start()
+    assert sentinel.start()("SENTINEL", "DEBUG", *FAST) == "OK"
+    if value == 0:
+        assert increment(await_failover(site, [best, empty])) == 2
+    else:
+        site.detect_quickly()
+        wait_until(lambda: "-failover-abort-no-proof" in sentinel.log_since_start())
+
+
+@pytest.mark.parametrize("stale_stops, current_stops", [("terminate", "kill"), ("kill", "terminate"), ("kill", "kill")])
+def test_the_restarted_replica_with_the_latest_aof_is_promoted_without_the_setting(site, stale_stops, current_stops):
+    """In Redis 8.8.0 neither has an offset, so the run ID decides."""
+    old, current, stale = (site.add_data(*ALWAYS, program=None) for _ in range(3))
+    sentinel = site.add_sentinel(quorum=1)
+    site.wait_for_discovery()
+    wait_for_aofs(old, 2)
+    assert write_to_all(old, 2) == 1
+    getattr(stale, stale_stops)()
+    let_time_pass(0.05, "the times of files are coarse")
+    assert write_to_all(old, 1) == 2
+    wait_for_aofs(old, 1)
+    crash(sentinel, old)
+    getattr(current, current_stops)()
+    for node in current, stale:
+        node.start()
+    assert sentinel.start()("SENTINEL", "DEBUG", *FAST) == "OK"
+    assert await_failover(site, [current, stale]) is current and increment(current) == 3
 
 
 def test_a_successor_does_not_take_back_the_setting_that_it_has_lost(site):
