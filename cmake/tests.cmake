@@ -227,10 +227,10 @@ set(first_seeds
     injected_23=12 injected_24=4 injected_25=4 injected_26=78 injected_27=13
     injected_31=6 injected_33=4 injected_35=42 injected_37=15 injected_40=48 injected_41=15 injected_42=901 injected_43=85
     injected_44=12 injected_45=6 injected_48=73 injected_49=1033 injected_50=345 injected_51=95 injected_52=6 injected_55=150
-    injected_56=6 injected_60=3 injected_61=72 injected_62=4 injected_63=213 injected_64=199 injected_65=8 injected_66=80
+    injected_56=6 injected_60=3 injected_61=72 injected_62=6 injected_63=213 injected_64=199 injected_65=8 injected_66=80
     injected_68=13 injected_69=602 injected_70=7 injected_71=6 injected_72=5 injected_74=137 injected_77=2399
-    cluster_injected_2=22 cluster_injected_5=221 cluster_injected_7=11 sentinel_injected_4=26 sentinel_injected_5=213 sentinel_injected_7=54
-    sentinel_injected_10=26 sentinel_injected_11=33)
+    cluster_injected_2=22 cluster_injected_5=221 cluster_injected_7=11 sentinel_injected_4=56 sentinel_injected_5=463 sentinel_injected_7=105
+    sentinel_injected_10=138 sentinel_injected_11=51)
 
 # injected_test(name label program bug seeds): a test that passes if one of that many seeds finds the bug.
 function(injected_test name label program bug seeds)
