@@ -101,6 +101,7 @@ static void tier_init(struct shard *shard, struct tier_file *file) {
     tier->file = file;
     tier->poll.step = tier_poll_step;
     link_init_head(&tier->collections);
+    link_init_head(&tier->promoted.held);
     link_init_head(&tier->passes);
     DYNARRAY_PUSH(&tier->engines, &shard->engine);
     tier_write__init(tier);
@@ -231,7 +232,8 @@ int64_t tier_due_ms(const struct shard *shard) {
                   !link_is_empty(&tier->write.failed) || !link_is_empty(&tier->read.in_flight) ||
                   !link_is_empty(&tier->collections) || tier->snapshot != NULL || tier->large.move != NULL;
     bool is_waiting = tier->spill.holds_gate || tier->spill.refused_count != 0 ||
-                      tier->spill.unreachable_bytes != 0 || tier->spill.changed.count != 0;
+                      tier->spill.unreachable_bytes != 0 || tier->spill.changed.count != 0 ||
+                      !link_is_empty(&tier->promoted.held);
     bool has_fault = tier->is_stalled || tier->health.unreadable.count != 0 ||
                      tier->health.published[TIER_FAULT_WRITE] != 0;
     return has_io || is_waiting || has_fault || atomic_load(&tier->unpublished_bytes) != 0 ? DUE_NOW

@@ -45,6 +45,7 @@ struct fetched_value {
     struct link in_decoded;
     size_t decoded_bytes;           /* the size of the copy */
     struct mem_exemption exemption; /* of the copy (I3) */
+    int db;                         /* with a copy: that of the record */
     bool is_collection;
     bool may_be_borrowed; /* it was read while no command was interrupted, so possibly by one */
 };
@@ -453,6 +454,7 @@ static const struct reply_err *value_decode(struct tier *tier, struct fetched_va
         mem_exemption_add(&value->exemption, counted); /* I3 */
     if (result == ERR_IO && !(options & COLD_IS_LENT))
         tier_health__note_unreadable(tier, stub, read->result);
+    value->db = read->record.db;
     tier_read__free(own);
     if (result != ERR_OK)
         return result == ERR_STALLED ? REPLY_ERR_FLASH_STALLED
@@ -542,9 +544,11 @@ static bool ops_note_hit(struct cold_tier *cold, const struct entry *stub, enum 
     if (value_is_in_use(tier_of(cold), value))
         return false;
     const struct tier_read *read = value_find_read(tier_of(cold), value);
-    bool has_record = read != NULL && read->result == ERR_OK;
-    bool is_promoted = tier_promoted__note_hit(tier_of(cold), stub, has_record ? &read->record : NULL, use,
-                                               entry_bytes(value->copy));
+    const struct tier_record joined = {.db = value->db}; /* a split value has the digests of its pieces */
+    const struct tier_record *record = tier_location_is_split(value->location)  ? &joined
+                                       : read != NULL && read->result == ERR_OK ? &read->record
+                                                                                : NULL;
+    bool is_promoted = tier_promoted__note_hit(tier_of(cold), stub, record, use, entry_bytes(value->copy));
     if (is_promoted && use != COLD_WRITE && use != COLD_REPLAY)
         mem_exemption_end(&value->exemption);
     return is_promoted;

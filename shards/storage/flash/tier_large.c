@@ -136,9 +136,13 @@ static void large_commit(struct tier *tier, struct large_move *move) {
     move->head.piece_count = (uint32_t)move->pieces.count;
     move->head.kind = fields.kind;
     move->head.length_bin = fields.length_bin;
-    if (is_split)
+    unsigned returns = tier_promoted__forget(tier, &move->victim);
+    if (is_split) {
         entry_set_location(stub, tier_split_add(tier->file, move->head, move->pieces.items));
-    tier_promoted__forget(tier, &move->victim);
+        struct tier_split *split = tier_split_find(tier->file, entry_location(stub));
+        split->left_ms = io_fresh_ns(tier->shard->io) / NS_PER_MS;
+        split->returns = returns;
+    }
     tier__exchange(tier, move->engine, &move->victim, stub);
     if (is_split)
         tier__unpin(tier, entry_location(stub));

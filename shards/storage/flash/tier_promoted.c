@@ -10,11 +10,15 @@
  *   I2  A key has at most one stub to a record. The digest covers the key, its database and the number of swaps.
  *   I3  Each promotion sweeps a few buckets, so the table stays proportional to the values in RAM.
  *   I4  A cache evicts keys to keep promoted.staying_bytes in RAM. So a value counts there only if it was needed from
- *       flash twice within a short time. One pass over the large collections then costs no keys. */
+ *       flash twice within a short time. One pass over the large collections then costs no keys.
+ *   I5  A large value that a write has brought back at once, HOLD_RETURNS times in a row, is *held*. It counts as
+ *       unable to move, so the policy applies if RAM is full. Otherwise a queue that outgrows the RAM would cross the
+ *       device twice for each push. The hold ends after a time that doubles with each further return. */
 #include "shards/storage/flash/tier_promoted.h"
 
 #include "core/base/keyhash.h"
 #include "core/base/mem.h"
+#include "core/base/time_units.h"
 #include "core/config/sections/memory.h"
 #include "shards/storage/flash/tier_counters.h"
 #include "shards/storage/flash/tier_spill.h"
@@ -24,7 +28,12 @@ enum {
     RECENT_KEPT_ONE_IN = 8,
     RECENT_COUNT_MIN = 256,
     RECENT_COUNT_MAX = 1 << 20,
-    SWEEP_BUCKETS = 2, /* I3 */
+    HOLD_RETURNS = 3,            /* I5 */
+    HOLD_RETURN_MS = 1000,       /* "at once", besides the time that the value takes to return */
+    HOLD_BYTES_PER_MS = 4 << 10, /* the first hold; a value moves about 25 times as fast */
+    HOLD_DOUBLINGS_MAX = 4,
+    HOLD_SIZE_DIVISOR = 64, /* a smaller fraction of maxmemory is never held, so there are few holds */
+    SWEEP_BUCKETS = 2,      /* I3 */
     SWEEP_BUCKETS_PER_TICK = 2048,
     SWEEP_BUCKETS_FOR_STAYING = 64, /* per tick, so that a deleted value soon leaves promoted.staying_bytes */
 };
@@ -34,8 +43,11 @@ struct promoted_value {
     uint64_t location;          /* I1; 0: released */
     uint64_t digest;            /* 0 for a split value, whose pieces have their own */
     int db;
-    bool is_staying;      /* TIER_PAST_STAYING */
-    size_t staying_bytes; /* counted in promoted.staying_bytes (I4); else 0 */
+    unsigned returns;      /* as in struct tier_split */
+    struct link in_held;   /* I5 */
+    int64_t held_until_ms; /* monotonic */
+    bool is_staying;       /* TIER_PAST_STAYING */
+    size_t staying_bytes;  /* counted in promoted.staying_bytes (I4); else 0 */
 };
 
 /* Records a use, and returns true if there was one with this hash a short time ago. An earlier use sometimes
@@ -86,6 +98,7 @@ static bool promoted_free(void *ctx, struct hashtable_node *node) {
     struct tier *tier = ctx;
     promoted_release(tier, promoted_of(node));
     promoted_set_staying(tier, promoted_of(node), 0);
+    link_remove(&promoted_of(node)->in_held);
     mem_free(promoted_of(node));
     return true;
 }
@@ -100,6 +113,8 @@ static void promoted_forget(struct tier *tier, struct promoted_value *value) {
 
 static bool promoted_is_needless(const struct tier *tier, const struct promoted_value *value) {
     const struct shard *shard = tier->shard;
+    if (link_is_linked(&value->in_held)) /* it may be in an engine that is being loaded */
+        return false;
     return (value->location == 0 && !value->is_staying) ||
            (!key_locks_has_queue(&shard->locks, value->node.hash) && /* it may be lent */
             keyspace_tier_find_movable(engine_find_db(&shard->engine, value->db), value->node.hash) == NULL);
@@ -126,6 +141,38 @@ static uint64_t promoted_digest(const struct tier *tier, struct bytes record) {
     return tier_record_digest(record, tier->file->identity + tier->promoted.swaps); /* I2 */
 }
 
+/* Counts the return of a split value for a write (I5). */
+static void promoted_note_return(struct tier *tier, struct promoted_value *value, size_t value_bytes) {
+    const struct tier_split *split = tier_split_find(tier->file, value->location);
+    int64_t now_ms = io_fresh_ns(tier->shard->io) / NS_PER_MS,
+            hold_ms = (int64_t)(value_bytes / HOLD_BYTES_PER_MS);
+    if (split->left_ms == 0 || now_ms - split->left_ms > HOLD_RETURN_MS + hold_ms ||
+        value_bytes < config_memory(tier->shard->engine.config)->maxmemory / HOLD_SIZE_DIVISOR)
+        return;
+    value->returns = split->returns + 1;
+    if (value->returns < HOLD_RETURNS || tier->cold.keyspace.on_movable != NULL)
+        return;
+    value->held_until_ms = now_ms + (hold_ms << MIN_OF(value->returns - HOLD_RETURNS, HOLD_DOUBLINGS_MAX));
+    link_push_back(&tier->promoted.held, &value->in_held);
+}
+
+bool tier_promoted__is_held(const struct tier *tier, uint64_t hash) {
+    LINK_FOR_EACH (const struct promoted_value, value, &tier->promoted.held, in_held)
+        if (value->node.hash == hash)
+            return true;
+    return false;
+}
+
+size_t tier_promoted__held_bytes(const struct tier *tier, const struct engine *engine) {
+    size_t bytes = 0;
+    LINK_FOR_EACH (const struct promoted_value, value, &tier->promoted.held, in_held) {
+        const struct entry *e =
+            keyspace_tier_find_movable(engine_find_db(engine, value->db), value->node.hash);
+        bytes += e != NULL ? entry_bytes(e) : 0;
+    }
+    return bytes;
+}
+
 bool tier_promoted__note_hit(struct tier *tier, const struct entry *stub, const struct tier_record *record,
                              enum cold_use use, size_t value_bytes) {
     struct engine *engine = &tier->shard->engine;
@@ -144,6 +191,8 @@ bool tier_promoted__note_hit(struct tier *tier, const struct entry *stub, const 
     *value = (struct promoted_value){.node.hash = hash, .location = location, .db = record->db};
     if (!tier_location_is_split(location))
         value->digest = promoted_digest(tier, record->whole);
+    else if (is_write)
+        promoted_note_return(tier, value, value_bytes);
     value->is_staying =
         (is_write && is_recent) || (entry_type(stub) != VALUE_STRING && value_bytes > TIER_STEP_BYTES);
     if (value->is_staying && is_recent) /* I4 */
@@ -176,8 +225,11 @@ uint64_t tier_promoted__take_split(struct tier *tier, const struct evict_victim 
     return location;
 }
 
-void tier_promoted__forget(struct tier *tier, const struct evict_victim *victim) {
-    promoted_forget(tier, promoted_find(tier, victim->db, victim->hash));
+unsigned tier_promoted__forget(struct tier *tier, const struct evict_victim *victim) {
+    struct promoted_value *value = promoted_find(tier, victim->db, victim->hash);
+    unsigned returns = value != NULL ? value->returns : 0;
+    promoted_forget(tier, value);
+    return returns;
 }
 
 enum tier_past tier_promoted__past(struct tier *tier, int db, const struct entry *e) {
@@ -201,6 +253,9 @@ void tier_promoted__release(struct tier *tier, int db, uint64_t hash, uint64_t l
 
 /* A collection may have missed a record. So all are given up while collections cannot free a region. */
 void tier_promoted__tick(struct tier *tier) {
+    LINK_FOR_EACH_SAFE (struct promoted_value, value, &tier->promoted.held, in_held)
+        if (tier->shard->host.now_ms >= value->held_until_ms)
+            link_remove(&value->in_held); /* I5 */
     bool lacks_regions = atomic_load(&tier->file->ceiling_bytes) < tier->file->capacity_bytes;
     if (lacks_regions ||
         tier->promoted.values.count > tier->shard->engine.totals.classes[KEYSPACE_MOVABLE].count)

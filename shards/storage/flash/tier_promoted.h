@@ -16,10 +16,16 @@ bool tier_promoted__note_hit(struct tier *tier, const struct entry *stub, const 
 uint64_t tier_promoted__take_record(struct tier *tier, const struct evict_victim *victim,
                                     struct bytes record);
 
-/* Like tier_promoted__take_record in two steps, for a move that may be given up. The result names the value's old
- * pieces, equal or not. */
+/* Like tier_promoted__take_record in two steps, for a move that may be given up. The first returns the location of the
+ * value's old pieces, equal or not. The second returns the value's tier_split.returns. */
 uint64_t tier_promoted__take_split(struct tier *tier, const struct evict_victim *victim);
-void tier_promoted__forget(struct tier *tier, const struct evict_victim *victim);
+unsigned tier_promoted__forget(struct tier *tier, const struct evict_victim *victim);
+
+/* True if the value with this hash is *held*: it changes too often to move. */
+bool tier_promoted__is_held(const struct tier *tier, uint64_t hash);
+
+/* The entry_bytes of the held values of an engine. */
+size_t tier_promoted__held_bytes(const struct tier *tier, const struct engine *engine);
 
 /* Why a value is in RAM. */
 enum tier_past {
@@ -35,7 +41,7 @@ enum tier_past tier_promoted__past(struct tier *tier, int db, const struct entry
  * other pieces go too. */
 void tier_promoted__release(struct tier *tier, int db, uint64_t hash, uint64_t location);
 
-/* Forgets some values that have left RAM in another way. */
+/* Ends the holds that are over, and forgets some values that have left RAM in another way. */
 void tier_promoted__tick(struct tier *tier);
 
 /* Forgets everything, and frees all memory. */

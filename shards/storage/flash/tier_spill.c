@@ -72,7 +72,8 @@ static size_t spill_movable_bytes(const struct engine *engine) {
 }
 
 static bool spill_has_victims(const struct tier *tier, const struct engine *engine) {
-    return spill_movable_bytes(engine) > tier->spill.unreachable_bytes && /* I2 */
+    return spill_movable_bytes(engine) >
+               MAX_OF(tier->spill.unreachable_bytes, tier_promoted__held_bytes(tier, engine)) && /* I2 */
            tier->spill.refused_count < SPILL_REFUSED_MAX;
 }
 
@@ -175,8 +176,12 @@ static size_t store_staying_bytes(const struct shard *shard) {
     return shard->tier->promoted.staying_bytes;
 }
 
-const struct ranking_store tier_spill__store = {store_state, store_gain, store_move, store_capacity_bytes,
-                                                store_staying_bytes};
+static bool store_is_held(const struct shard *shard, uint64_t hash) {
+    return tier_promoted__is_held(shard->tier, hash);
+}
+
+const struct ranking_store tier_spill__store = {store_state,          store_gain,          store_move,
+                                                store_capacity_bytes, store_staying_bytes, store_is_held};
 
 /* The total is only peeked at, because a command is running. */
 bool tier_spill__may_promote(struct tier *tier, bool is_wanted) {

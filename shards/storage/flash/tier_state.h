@@ -123,6 +123,7 @@ struct tier {
     struct { /* tier_promoted.c */
         struct hashtable values;
         size_t staying_bytes; /* of the values in constant use (I4 there) */
+        struct link held;     /* the values that must not move for now (I5 there) */
         size_t sweep_bucket;
         uint64_t swaps;   /* of databases */
         uint16_t *recent; /* fingerprints of the keys whose cold values were used recently */

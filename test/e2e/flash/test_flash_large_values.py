@@ -128,6 +128,27 @@ def test_one_write_to_each_large_collection_evicts_nothing(start):
     assert client("DBSIZE") == 19_020 and stat(client, "evicted_keys") == 0
 
 
+def test_a_queue_that_outgrows_the_ram_gets_oom_and_drains_without_the_device(start):
+    """As in Redis 8.8 with the same maxmemory. It would otherwise be read and written whole for each command."""
+    client, pushed = start("noeviction", ram="16mb").client(), 0
+    while pushed < 300 and not isinstance(client("LPUSH", "queue", NOISE[pushed:pushed + 100_000]), Error):
+        pushed += 1
+    assert all(client("RPOP", "queue") == NOISE[i:i + 100_000] for i in range(pushed))
+    assert pushed > 140 and stat(client, "flash_hits") < 15
+
+
+def test_replaying_changes_to_a_value_that_exceeds_the_ram_does_not_move_it_for_each(start):
+    server = start("noeviction", ram="64mb", appendonly="yes")
+    client = server.client()
+    run(client, (("LPUSH", "queue", NOISE[i:i + 100_000]) for i in range(200)))
+    run(client, (("LPUSH", "queue", i) for i in range(200)))
+    assert client("WAITAOF", 1, 0, 0)[0] == 1
+    server.kill()
+    server.args["maxmemory"] = "16mb"
+    client = server.start().client()
+    assert stat(client, "flash_hits") < 15 and client("LLEN", "queue") == 400
+
+
 @pytest.mark.parametrize("policy", ["noeviction", "volatile-lru"])
 def test_a_value_that_the_file_cannot_hold_wears_nothing(start, policy):
     client = start(policy, size="8mb", shards=1, ram="16mb").client()
