@@ -34,8 +34,8 @@ struct client_eviction_call {
 /* Returns maxmemory-clients in bytes, or 0 if there is no limit. A negative setting is a percentage of maxmemory.
  *
  * A cache with a flash tier always has a limit. Its replies can be many times as large as its RAM, and evicting a cold
- * key frees only a few bytes, so one client that does not read could cost it every key. That limit leaves out the
- * replies that cold_budget.h covers. */
+ * key frees only a few bytes, so one client that does not read could cost it every key. See
+ * client_eviction_measure for what that limit counts. */
 static size_t client_eviction_bytes(const struct config *config) {
     int64_t setting = config_clients(config)->maxmemory_clients;
     uint64_t maxmemory = config_memory(config)->maxmemory;
@@ -74,11 +74,17 @@ static void client_eviction_set(struct conn *conn, size_t bytes) {
         atomic_store_explicit(&shard->client_eviction->largest_bytes, bytes, memory_order_relaxed); /* I2 */
 }
 
+/* The connection's usage. A limit that nobody has set counts only the unread replies that cold_budget.h does not cover.
+ * It leaves out input, which piles up through no fault of the client while the server waits for the device. */
+static size_t client_eviction_measure(const struct shard *shard, struct conn *conn) {
+    if (!shard->client_eviction->is_implied)
+        return conn_charged_memory(conn);
+    return cold_budget_covers(conn) ? 0 : conn_queued_charge(conn) + conn->stream.unsent_bytes;
+}
+
 bool client_eviction_update_usage(struct conn *conn) {
     struct shard *shard = conn->host->ctx;
-    size_t bytes = shard->client_eviction->is_implied && cold_budget_covers(conn)
-                       ? conn_memory(conn) - conn_output_bytes(conn)
-                       : conn_charged_memory(conn);
+    size_t bytes = client_eviction_measure(shard, conn);
     if (conn->close_asap ||
         /* The connection is about to close, and counting it would make another shard evict a client meanwhile. */
         output_limit_is_exceeded(shard, conn))
@@ -99,17 +105,18 @@ void client_eviction_remove(struct conn *conn) {
 
 void client_eviction_configure(struct shard *shard) {
     size_t before = shard->client_eviction->limit_bytes;
+    bool was_implied = shard->client_eviction->is_implied;
     shard->client_eviction->limit_bytes = client_eviction_bytes(shard->engine.config);
     shard->client_eviction->is_implied = shard->client_eviction->limit_bytes != 0 &&
                                          config_clients(shard->engine.config)->maxmemory_clients == 0;
-    if (shard->client_eviction->limit_bytes == before)
+    if (shard->client_eviction->limit_bytes == before && shard->client_eviction->is_implied == was_implied)
         return;
     shard->client_eviction->slack_bytes =
         shard->client_eviction->limit_bytes / CLIENT_EVICTION_SLACK_DIVISOR / shard->server->shard_count;
     bool is_on = shard->client_eviction->limit_bytes != 0;
     shard->host.on_memory_change = is_on ? client_eviction_update_usage : NULL;
     LINK_FOR_EACH (struct conn, conn, &shard->conns, all_link) {
-        client_eviction_set(conn, is_on && !conn->close_asap ? conn_charged_memory(conn) : 0);
+        client_eviction_set(conn, is_on && !conn->close_asap ? client_eviction_measure(shard, conn) : 0);
     }
     client_eviction_publish(shard);
     shard->client_eviction->is_exceeded = is_on;

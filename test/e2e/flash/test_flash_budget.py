@@ -166,6 +166,25 @@ def test_a_cache_closes_a_client_that_leaves_a_large_reply_unread(start):
         greedy.read()
 
 
+def test_a_cache_closes_clients_for_their_input_only_at_a_limit_that_was_set(start):
+    server = start(32, "allkeys-lru")
+    client, writers = fill(server, 300), [server.client() for _ in range(120)]
+
+    def begin_writes():
+        for i, writer in enumerate(writers):
+            writer.send_raw(encode("SET", f"new{i}", NOISE)[:-10])
+        wait_until(lambda: stat(client, "mem_clients_normal") > 10 * MIB or stat(client, "evicted_clients"))
+
+    begin_writes()
+    for writer in writers:
+        writer.send_raw(NOISE[-8:] + b"\r\n")
+    assert {writer.read() for writer in writers} == {"OK"}
+    assert_no_harm(client)
+    begin_writes()
+    assert client("CONFIG", "SET", "maxmemory-clients", "8mb") == "OK"  # as much as the default
+    wait_until(lambda: stat(client, "evicted_clients"))
+
+
 @pytest.mark.parametrize("shards", [1, 4])
 def test_one_command_cannot_read_more_than_fits_into_memory(start, shards):
     client = fill(start(8, shards=shards), 1000)
@@ -190,6 +209,7 @@ def run_on_each_key(client, form, keys, name, last, first=0):
 
 
 @pytest.mark.slow
+@pytest.mark.axes("form", "prefix", "policy")
 @pytest.mark.parametrize("form, shards, prefix, policy", [
     ("multi", 1, "", "noeviction"), ("multi", 4, "", "allkeys-lru"),
     ("declared", 1, "", "allkeys-lru"), ("declared", 64, "", "noeviction"), ("function", 4, "", "allkeys-lru"),
@@ -210,6 +230,7 @@ def test_a_request_on_more_values_than_fit_into_ram_runs_to_its_end(start, form,
 
 
 @pytest.mark.slow
+@pytest.mark.axes("form", "prefix")
 @pytest.mark.parametrize("form, shards, prefix", [("multi", 4, "{a}"), ("undeclared", 1, "")])
 def test_a_request_that_changes_all_values_moves_them_back_as_it_goes(start, form, shards, prefix):
     server = start(16, shards=shards)
