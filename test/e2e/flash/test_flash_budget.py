@@ -78,14 +78,18 @@ def test_a_pipeline_is_read_from_flash_at_the_pace_of_its_client(start, shards, 
 @pytest.mark.slow
 @pytest.mark.parametrize("policy, form", [("allkeys-lru", "MGET"), ("noeviction", "EVAL_RO")])
 def test_many_clients_with_one_large_reply_each_wait_for_each_other(start, policy, form):
+    """The keys of each script share a hash tag. With keys on several shards, the leases of its values would end while it waits for
+    the slowest shard, so the growth would depend on the load of the machine."""
     server = start(16, policy)
-    client = fill(server, 1200)
-    readers = [server.client() for _ in range(120)]
+    client, readers = server.client(), [server.client() for _ in range(120)]
+    keys = [[f"{i}:{j}" if form == "MGET" else f"{{{i}}}:{j}" for j in range(10)] for i in range(120)]
+    run(client, (("SET", key, NOISE) for group in keys for key in group))
     head = ["MGET"] if form == "MGET" else ["EVAL_RO", "return redis.call('MGET', unpack(KEYS))", 10]
     with growth_below(server, 60 * MIB):
-        for i, reader in enumerate(readers):
-            reader.send(*head, *range(10 * i, 10 * i + 10))
+        for reader, group in zip(readers, keys):
+            reader.send(*head, *group)
         read_all_at_once(readers, encode(*[NOISE] * 10))
+    assert stat(client, "flash_budget_waits") > 0
     assert (stat(client, "evicted_keys"), stat(client, "evicted_clients")) == (0, 0)
 
 
@@ -214,7 +218,8 @@ def run_on_each_key(client, form, keys, name, last, first=0):
     ("multi", 1, "", "noeviction"), ("multi", 4, "", "allkeys-lru"),
     ("declared", 1, "", "allkeys-lru"), ("declared", 64, "", "noeviction"), ("function", 4, "", "allkeys-lru"),
     ("undeclared", 4, "", "allkeys-lru")])
-def test_a_request_on_more_values_than_fit_into_ram_runs_to_its_end(start, form, shards, prefix, policy):
+def test_a_request_on_more_values_than_fit_into_ram_runs_to_its_end(start, tiered, form, shards, prefix, policy):
+    shards = tiered(min(shards, 4), shards)
     server = start(max(16, shards), policy, shards)
     client = fill(server, 1000, prefix=prefix)
     keys = [f"{prefix}{i}" for i in range(1000)]
