@@ -393,17 +393,22 @@ void *mem_try_alloc_aligned(size_t bytes, size_t alignment) {
     return mem_malloc_aligned(bytes, alignment, false);
 }
 
-static inline void *mem_raw_alloc_aligned(size_t bytes, size_t alignment, bool is_counted) {
+static inline void *mem_try_raw_alloc_aligned(size_t bytes, size_t alignment, bool is_counted) {
     must(alignment <= PAGE_HEAP_PAGE_BYTES);
     size_t rounded_bytes = ((bytes - (bytes != 0)) | (alignment - 1)) + 1;
-    void *block = NULL;
-    if (!mem_should_abort())
-        block = mem_has_heap()
-                    ? heap_alloc_aligned(mem_heap, mem_good_size(rounded_bytes), alignment, is_counted)
-                    : mem_malloc_aligned(bytes, alignment, is_counted);
+    return mem_has_heap() ? heap_alloc_aligned(mem_heap, mem_good_size(rounded_bytes), alignment, is_counted)
+                          : mem_malloc_aligned(bytes, alignment, is_counted);
+}
+
+static inline void *mem_raw_alloc_aligned(size_t bytes, size_t alignment, bool is_counted) {
+    void *block = mem_should_abort() ? NULL : mem_try_raw_alloc_aligned(bytes, alignment, is_counted);
     if (UNLIKELY(!block))
         mem_exhausted(bytes);
     return block;
+}
+
+void *mem_try_alloc_aligned_uncounted(size_t bytes, size_t alignment) {
+    return mem_try_raw_alloc_aligned(bytes, alignment, false);
 }
 
 void *mem_alloc_aligned(size_t bytes, size_t alignment) {

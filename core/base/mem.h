@@ -108,6 +108,9 @@ void *mem_zalloc_aligned_uncounted(size_t bytes, size_t alignment) ATTR_MUST_USE
 void *mem_realloc_uncounted(void *block, size_t bytes) ATTR_MUST_USE;
 void *mem_try_alloc_uncounted(size_t bytes) ATTR_MUST_USE;
 
+/* Like mem_try_alloc_uncounted, with a power-of-two alignment up to 4096. */
+void *mem_try_alloc_aligned_uncounted(size_t bytes, size_t alignment) ATTR_MUST_USE;
+
 /* Adds `bytes`, which may be negative, to used_memory. Use it for memory that changes its role, such as a deleted value
  * that a snapshot still reads. Any shard of the same server may undo the adjustment. On a thread without a heap, it
  * does nothing and returns false. */

@@ -80,7 +80,8 @@ void tier_read__free(struct tier_read *read) {
     if (join != NULL)
         tier_decode__end(&join->decoding);
     tier__unpin(read->tier, read->location);
-    mem_free(read->buffer);
+    if (read->buffer != NULL)
+        mem_pass_on(read->buffer);
     mem_free(join);
     mem_free(read);
 }
@@ -142,7 +143,7 @@ static bool read_prepare(struct tier_read *read) {
         read_finish(read, ERR_STALLED);
         return false;
     }
-    if ((read->buffer = mem_try_alloc_aligned(bytes, file->alignment)) == NULL) {
+    if ((read->buffer = mem_try_alloc_aligned_uncounted(bytes, file->alignment)) == NULL) {
         read_finish(read, ERR_NOMEM);
         return false;
     }
@@ -205,8 +206,8 @@ static enum err join_add_piece(struct tier_read *read, const struct tier_read *p
     if (piece->result != ERR_OK)
         return piece->result;
     if (read->buffer == NULL) {
-        if ((read->buffer = mem_try_alloc_aligned(part->key.len + head->plain_bytes, TIER_UNIT_BYTES)) ==
-            NULL)
+        if ((read->buffer =
+                 mem_try_alloc_aligned_uncounted(part->key.len + head->plain_bytes, TIER_UNIT_BYTES)) == NULL)
             return ERR_NOMEM;
         memcpy(read->buffer, part->key.ptr, part->key.len);
         read->record = (struct tier_record){.key = {read->buffer, part->key.len},

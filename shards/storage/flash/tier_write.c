@@ -118,7 +118,7 @@ static bool write_open_block(struct tier *tier, enum tier_stream_id id, size_t b
     size_t start = atomic_load(&stream->region->end_bytes);
     size_t capacity = tier_round_up(MAX_OF(bytes, write_block_bytes(tier)), TIER_PAGE_BYTES);
     capacity = MIN_OF(capacity, file->region_bytes - start);
-    char *data = mem_try_alloc_aligned(capacity, TIER_PAGE_BYTES);
+    char *data = mem_try_alloc_aligned_uncounted(capacity, TIER_PAGE_BYTES);
     if (data == NULL)
         return false;
     struct tier_block *block = stream->open = mem_alloc(sizeof *block);
@@ -204,7 +204,7 @@ static void write_on_done(struct io_file_op *op, enum err result, size_t written
     block->stream->unwritten_bytes -= block->bytes;
     link_remove(&block->link);
     write_leave_region(tier, tier_file_region(tier->file, block->offset));
-    mem_free(block->data);
+    mem_pass_on(block->data);
     mem_free(block);
 }
 

@@ -9,6 +9,7 @@ import shutil
 import pytest
 
 from support import flash
+from support.memory import growth_below
 from support.resp import Error, info_dict
 from support.wait import wait_until
 
@@ -68,6 +69,12 @@ def test_the_same_file_holds_the_same_values_with_64_shards(start):
     client = start(size="256mb", shards=64, ram="32mb").client()
     run(client, (("SET", f"k{i}", NOISE[i:i + 150_000]) for i in range(600)))
     assert all(client("GET", f"k{i}") == NOISE[i:i + 150_000] for i in range(600))
+
+
+def test_the_buffers_of_64_shards_take_little_resident_memory(start):
+    server, rng = start(size="1gb", shards=64, ram="32mb"), random.Random(1)
+    with growth_below(server, (32 + 28) * MB):
+        run(server.client(), (("SET", f"k{i}", NOISE[i:i + int(2 ** rng.uniform(10, 18.5))]) for i in range(2000)))
 
 
 @pytest.mark.parametrize("kind", COLLECTIONS)
