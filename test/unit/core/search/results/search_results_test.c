@@ -47,7 +47,7 @@ static void replace(struct world *world, unsigned id, bool is_present) {
     for (int i = 1; is_present && i < count; i += 2)
         must(hash_put(entry, &limits, words[i], words[i + 1], HASH_NO_EXPIRE) == HASH_ADDED);
     search_index_update(world->indexes[id % world->shard_count], words[0], keyhash_hash(words[0], 1),
-                        (struct search_document){entry, 0, 0}, BUDGET_UNLIMITED);
+                        (struct search_document){.entry = entry}, BUDGET_UNLIMITED);
 }
 
 static void world_init(struct world *world) {
@@ -72,7 +72,7 @@ static struct search_document find(void *ctx, struct bytes key) {
     const struct world *world = ctx;
     uint64_t id = 0;
     must(num_parse_uint(key, &id));
-    return (struct search_document){world->entries[id], 0, 0};
+    return (struct search_document){.entry = world->entries[id]};
 }
 
 /* Changes one document, and recreates two, which can make them trade numbers. */
