@@ -176,10 +176,12 @@ static bool lacks_proof(const struct gossip *g, const struct gossip_node *replic
 /* True if another replica of this shard can be elected and has enough data. It must have announced at least
  * `offset_min`, or be able to prove that it has every acknowledged write. The proof is needed for a superseded primary,
  * whose offset includes writes that no replica will accept. A replica announces offset 0 if it cannot serve, or has not
- * been connected since its start. A superseded primary makes way for such a replica too. */
+ * been connected since its start. A superseded primary makes way for such a replica too. With INT64_MIN, a replica
+ * also counts if it has last reported that it abstains, because it may have synced since. */
 static bool has_successor(const struct gossip *g, int64_t offset_min) {
     GOSSIP_EACH_REPLICA(node, gossip_primary_of(g->myself)) {
-        if (!(node->flags & (NODE_MYSELF | NODE_FAILING)) && may_stand(node) && !lacks_proof(g, node) &&
+        if (!(node->flags & (NODE_MYSELF | NODE_FAILING | NODE_NO_FAILOVER)) &&
+            (offset_min == INT64_MIN || may_stand(node)) && !lacks_proof(g, node) &&
             (node->offset >= offset_min ||
              ((node->offset != 0 || g->fitness.is_superseded) && gossip_fencing_is_provable(g, node))))
             return true;
