@@ -9,7 +9,7 @@ import pytest
 from support.memory import growth_below
 from support.placement import client_on, keys_of
 from support.resp import Error, encode, info_dict
-from support.wait import wait_until
+from support.wait import let_time_pass, wait_until
 
 MB = 1 << 20
 NAMES = [f"{i:03}".ljust(60, "f") for i in range(100)]
@@ -437,6 +437,7 @@ def test_indexing_waits_for_eviction(new_server, has_query):
     server = new_server(shards=1, args={"maxmemory": "8mb", "maxmemory-policy": "allkeys-lru", "enable-debug-command": "yes"})
     client = server.client()
     run(client, ["DEBUG POPULATE 6000 k 1000", ("FT.CREATE", "i", "PREFIX", 1, "d", "SCHEMA", *aliases(64))])
+    let_time_pass(1.1, "LRU's clock counts seconds, and the documents must be evicted last")
     writes = [("HSET", f"d{d}", "f", ",".join(f"{d:x}x{i:x}" for i in range(12))) for d in range(190)]
     run(client, [*writes, *["FT.SEARCH i * LIMIT 0 0"] * has_query])
     wait_until(lambda: info(client, "evicted_keys") > 6000)
