@@ -22,6 +22,15 @@ static void put_option(struct repl_handshake *h, const char *name, const char *v
     h->option_replies++;
 }
 
+/* Tells a Basalt primary what this version has added. */
+static void put_version_capabilities(struct repl_handshake *h) {
+    struct resp_out out = resp_command(&h->options, 7, "REPLCONF");
+    resp_pair(&out, "capa", BYTES_LIT(REPL_LEVEL_CAPABILITY));
+    resp_pair(&out, "capa", BYTES_LIT(REPL_LISTPACKS_CAPABILITY));
+    resp_pair(&out, "capa", BYTES_LIT(REPL_ANNOUNCEMENTS_CAPABILITY));
+    h->option_replies++;
+}
+
 bool repl_handshake_put_auth(const struct config *config, struct buf *out) {
     const struct config_replication *replication = config_replication(config);
     struct bytes user = replication->masteruser ? bytes_cstr(replication->masteruser) : BYTES_NONE;
@@ -63,9 +72,7 @@ void repl_handshake_init(struct repl_handshake *h, const struct repl_handshake_o
     put_option(h, "capa", "eof");
     put_option(h, "capa", "psync2");
     put_option(h, "capa", "basalt");
-    put_option(h, "capa", REPL_LEVEL_CAPABILITY);
-    put_option(h, "capa", REPL_LISTPACKS_CAPABILITY);
-    put_option(h, "capa", REPL_ANNOUNCEMENTS_CAPABILITY);
+    put_version_capabilities(h);
     char names[sizeof "names-4294967295"];
     snprintf(names, sizeof names, "names-%u", (unsigned)options->names_digest);
     if (options->names_digest != 0)
