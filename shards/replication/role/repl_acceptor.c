@@ -268,13 +268,13 @@ static void see_followers(struct shard *shard, struct acceptor *w, bool may_act)
     REPL_EACH_SESSION(session, server->repl.primary) {
         struct acceptor_follower follower = follower_of(server, session);
         enum acceptor_duty duty = session->replica.is_tool ? ACCEPTOR_DUTY_NONE : acceptor_see(w, &follower);
+        log_copy(shard, &server->repl.role->acceptor, &follower);
         if (may_act && duty == ACCEPTOR_DUTY_DISCONNECT && can_reconnect(server, &session->replica))
             repl_primary_drop(shard, session, NULL);
         if (may_act && duty == ACCEPTOR_DUTY_ANNOUNCE && may_announce(server)) {
             announce(shard, w);
             acceptor_note_announced(w, follower.ticket, server->repl.history->backlog.end);
         }
-        log_copy(shard, &server->repl.role->acceptor, &follower);
     }
 }
 
