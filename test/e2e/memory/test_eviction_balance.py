@@ -19,7 +19,7 @@ def test_the_shard_of_a_busy_client_keeps_its_share(new_server):
 
 
 def test_a_much_lower_limit_is_reached_without_traffic(new_server):
-    client = new_server(shards=4, args={"enable-debug-command": "yes", "maxmemory-policy": "allkeys-lru"}).client()
+    client = new_server(shards=4, args={"enable-debug-command": "yes", "maxmemory-policy": "allkeys-random"}).client()
     client("DEBUG", "POPULATE", 300000, "key", 100)
     client("CONFIG", "SET", "maxmemory", "10mb")
     wait_until(lambda: client("DBSIZE") <= 100000)
