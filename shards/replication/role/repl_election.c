@@ -1,5 +1,6 @@
 /* repl_election.c: a command is parsed and checked on the shard of its connection, and carried out on shard 0. */
 #include "shards/replication/role/repl_election.h"
+#include "shards/request/waiting/busy.h"
 
 #include "core/base/mem.h"
 #include "core/config/sections/replication.h"
@@ -159,6 +160,12 @@ bool repl_election__command(struct exec *x) {
             return false;
     if (x->is_nested || !parse_command(x->argv[2], &command)) {
         resp_err(x->out, REPLY_ERR_SYNTAX);
+        return true;
+    }
+    if (busy_is_any(
+            ((struct shard *)x->host)->server)) { /* a command that runs then cannot wait for shard 0 */
+        resp_errorf(x->out, "BUSY A script or command is running. Send REPLCONF %s again later",
+                    verbs[command.verb]);
         return true;
     }
     /* A record is part of a replica's handshake, so only a user who may go on to sync has reason to send one. */
