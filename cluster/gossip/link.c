@@ -47,8 +47,15 @@ struct gossip_link *gossip_link_accept(struct gossip *g, void *socket, const cha
     return link;
 }
 
+/* A node that hears of this one during a handshake opens a second bus link. The first must still get its PONG, because
+ * Valkey 9.1 would repeat the handshake only after a tenth of the node timeout. */
 void gossip_link_identify(struct gossip_link *link, struct gossip_node *node) {
-    gossip_link_close(node->inbound);
+    if (node->inbound && node->inbound->packet_count == 1) {
+        node->inbound->node = NULL;
+        link_push_back(&link->gossip->anonymous_links, &node->inbound->anonymous);
+    } else {
+        gossip_link_close(node->inbound);
+    }
     link_remove(&link->anonymous);
     link->node = node;
     node->inbound = link;

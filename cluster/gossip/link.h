@@ -7,7 +7,7 @@
 /* Sets node->outbound, unless connecting fails at once. */
 void gossip_link_connect(struct gossip *g, struct gossip_node *node);
 
-/* Makes an anonymous bus link the node's inbound bus link, and closes the previous one. */
+/* Makes an anonymous bus link the node's inbound bus link, and closes the previous one unless that is new. */
 void gossip_link_identify(struct gossip_link *link, struct gossip_node *node);
 
 /* Identifies the latest anonymous bus link on which this node spoke before it was known. It would otherwise seem

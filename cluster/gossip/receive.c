@@ -28,10 +28,9 @@ static struct gossip_node *identify_sender(struct gossip *g, struct gossip_link 
     struct gossip_node *expected = link->node, *sender = gossip_node_find(g, bytes_cstr(p->sender));
     bool is_peer = sender && !(sender->flags & (NODE_MYSELF | NODE_HANDSHAKE));
     if (!expected) {
+        memcpy(link->sender, p->sender, sizeof link->sender);
         if (is_peer)
             gossip_link_identify(link, sender);
-        else
-            memcpy(link->sender, p->sender, sizeof link->sender);
     } else if ((expected->flags & NODE_HANDSHAKE) && !sender) {
         gossip_node_rename(g, expected, p->sender);
         expected->flags = (expected->flags & NODE_MEET) | (p->primary[0] ? NODE_REPLICA : NODE_PRIMARY);

@@ -46,7 +46,7 @@ struct gossip_link {
     struct buf in, out;
     size_t unsent_bytes;                              /* what the socket had yet to send at the last flush */
     char peer_ip[BUS_IP_SIZE], local_ip[BUS_IP_SIZE]; /* inbound only */
-    char sender[BUS_ID_SIZE];                         /* anonymous only: the ID in its last packet */
+    char sender[BUS_ID_SIZE];                         /* the ID in its last packet while it was anonymous */
 };
 
 /* A primary's statement that it cannot reach a node. */

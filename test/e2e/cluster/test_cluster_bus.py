@@ -567,6 +567,24 @@ def test_a_complete_meet_is_not_repeated(new_server, program, command):
     assert set(old.nodes()) == {old.id}
 
 
+def test_two_new_links_of_one_node_both_get_an_answer(new_server):
+    """Valkey 9.1 opens both if it hears of a node during a handshake. Without the answer, it keeps the handshake for a tenth of the node timeout."""
+    node, peer = Node(new_server), Node(new_server)
+    meet([node, peer])
+    suspend(peer.server.process)
+    suspend(node.server.process)
+    try:
+        with contextlib.ExitStack() as stack:
+            links = [stack.enter_context(socket.create_connection(("127.0.0.1", node.bus_port), timeout=30)) for _ in range(2)]
+            for link in links:
+                link.sendall(packet(sender=peer.id.encode()))
+            os.kill(node.server.process.pid, signal.SIGCONT)
+            assert [link.makefile("rb").read(2256)[40:80] for link in links] == [node.id.encode()] * 2
+    finally:
+        for each in node, peer:
+            os.kill(each.server.process.pid, signal.SIGCONT)
+
+
 def return_blank(node):
     node.server.kill()
     (node.server.data_dir / "nodes.conf").unlink()
