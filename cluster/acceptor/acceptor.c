@@ -28,6 +28,10 @@
  *       that has another value, from before a change or from a replaced primary, then has no proof.
  *   I12 a newcomer acknowledges under a membership only once its durable record no longer says that it is one. Until
  *       then it vouches for any candidate of its term or a later one, so joining never takes a quorum away.
+ *   I13 the nodes of a dissolved group keep its last promise, and each of its primaries begins one election after that.
+ *       So no failover or restart takes such a term beyond a later membership, whose members refuse and depose it.
+ *   I14 a primary founds a membership only while it is supervised, or after acceptor_accept_data. A membership outranks
+ *       every primary that has none, so one that has been replaced must not found it.
  *
  * Three events begin a provisional term: a group's first term, a forced promotion such as REPLICAOF NO ONE, and
  * acceptor_accept_data. By I6, a replica that is promoted by mistake returns as one that has fallen behind. A forced
@@ -233,7 +237,7 @@ void acceptor_update(struct acceptor *w, const struct acceptor_facts *facts) {
         w->source = (struct acceptor_address){0};
     }
     w->facts = *facts;
-    if (is_forced && w->kept.record.group != 0)
+    if (is_forced && takes_part(w)) /* I13 */
         acceptor__seize_term(w, 0, FORCED_STEPS);
     acceptor__update_link(w);
     if (w->is_current && facts->data == ACCEPTOR_DATA_INTACT)

@@ -15,9 +15,10 @@ enum acceptor_data {
 
 struct acceptor_facts {
     int64_t now_ms;
-    unsigned needed;    /* min-replicas-to-ack */
-    bool is_supervised; /* by a Basalt sentinel or a cluster; otherwise a primary founds no group */
-    uint64_t upstream;  /* identifies a replica's primary; 0 on a primary */
+    unsigned needed; /* min-replicas-to-ack */
+    /* A majority of Basalt's sentinels, or of a cluster, takes it for the primary. Otherwise it founds no membership. */
+    bool is_supervised;
+    uint64_t upstream; /* identifies a replica's primary; 0 on a primary */
     bool is_link_up;
     bool has_started_empty; /* as a primary, a short while ago */
     enum acceptor_data data;
@@ -172,6 +173,9 @@ bool acceptor_is_present(const struct acceptor *w, unsigned index);
 /* The settled members that must return before a primary can count its replicas, with a bit for each. */
 unsigned acceptor_find_awaited(const struct acceptor *w);
 
+/* True for a primary that would found a membership if it were supervised. */
+bool acceptor_lacks_supervisor(const struct acceptor *w);
+
 /* ---- for electors ---- */
 
 /* The record that others may rely on; all zeros unless the acceptor is active. */
@@ -196,10 +200,12 @@ void acceptor_lead(struct acceptor *w, uint64_t term);
 struct acceptor_decisions {
     uint64_t shard;     /* identifies the node's shard; a claim proves nothing in another one */
     uint64_t resets;    /* counts CLUSTER RESET, which has the same effect */
-    uint64_t may_stand; /* 1 unless the node has cluster-replica-no-failover; for the host */
-    uint64_t fence;     /* the term to promise */
-    uint64_t fetches;   /* counts the requests to fetch from `source`, for that term */
-    uint64_t lead;      /* the term that it has won; it applies before the role changes */
+    unsigned may_stand; /* for the host: 1 unless the node has cluster-replica-no-failover */
+    unsigned
+        may_found;    /* for the host: 1 on a primary whose cluster is up; see acceptor_facts.is_supervised */
+    uint64_t fence;   /* the term to promise */
+    uint64_t fetches; /* counts the requests to fetch from `source`, for that term */
+    uint64_t lead;    /* the term that it has won; it applies before the role changes */
     struct acceptor_address source;
     unsigned
         shard_size; /* the nodes that the cluster has in the shard; further members have been taken out */

@@ -123,11 +123,17 @@ static void complete_changes(struct acceptor *w) {
     acceptor__change_membership(w);
 }
 
+/* I14 */
+bool acceptor_lacks_supervisor(const struct acceptor *w) {
+    return has_office(w) && w->facts.needed != 0 && !is_member(w) && !w->facts.is_supervised &&
+           w->accepted_until_ms == 0;
+}
+
 /* I6. The primary promises the term, and begins it once that is durable. */
 static void confirm_term(struct acceptor *w) {
     struct acceptor_record *self = &w->kept.record;
     uint64_t term = w->provisional.term;
-    if (self->promised != term && w->provisional.needed != 0 &&
+    if (self->promised != term && w->provisional.needed != 0 && !acceptor_lacks_supervisor(w) &&
         is_write_quorum(w, count_told(w, w->provisional.settled))) {
         if (!is_member(w)) {
             acceptor__adopt(w, &w->provisional);

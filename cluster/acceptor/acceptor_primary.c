@@ -154,16 +154,17 @@ static void elect_self(struct acceptor *w) {
 }
 
 /* True if the primary's own connections refute that it has been replaced: a proof for a later term would have taken
- * one of these replicas away. Without a group there is no membership, so any replica will do. */
+ * one of these replicas away. Without a membership, any replica will do. */
 static bool has_replicas(const struct acceptor *w) {
-    if (w->kept.record.group == 0)
+    if (w->kept.record.group == 0 || acceptor_view(w)->needed == 0)
         return w->facts.now_ms < w->followed_until_ms && !acceptor_is_superseded(w);
     return has_office(w) && acceptor__count_present(w) >= w->facts.needed;
 }
 
 void acceptor__update_primary(struct acceptor *w) {
     bool has_group = w->kept.record.group != 0;
-    /* It has restarted before its term was confirmed. Its file may be old, so the new term is no later than that. */
+    /* It has restarted before its term was confirmed, or has been promoted in a dissolved group (I13). Its record may
+     * be old, so the new term is no later than the one that it has left. */
     if (has_group && !is_member(w) && !has_office(w))
         acceptor__seize_term(w, 0, w->kept.record.promised != 0);
     if (has_group && !has_office(w))
@@ -171,7 +172,7 @@ void acceptor__update_primary(struct acceptor *w) {
     if (!has_office(w))
         return;
     if (w->facts.needed == 0 && acceptor_view(w)->needed != 0) /* dissolves the group */
-        overrule_group(w, 0, 1);
+        overrule_group(w, 0, is_member(w));                    /* I13 */
     w->provisional.offset = w->facts.offset;
     if (has_replicas(w) && !w->facts.injects_any_claim_deposes) /* I8 */
         w->superseded_until_ms = 0;
@@ -180,7 +181,8 @@ void acceptor__update_primary(struct acceptor *w) {
 
 /* A primary that has started empty may be a member that has lost its file. */
 bool acceptor_is_superseded(const struct acceptor *w) {
-    return is_primary(w) && (is_member(w) || w->facts.needed != 0 || w->facts.has_started_empty) &&
+    return is_primary(w) &&
+           (w->kept.record.group != 0 || w->facts.needed != 0 || w->facts.has_started_empty) &&
            (w->facts.now_ms < w->superseded_until_ms || (is_member(w) && !has_office(w) && w->has_crashed));
 }
 

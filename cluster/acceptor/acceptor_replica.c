@@ -82,8 +82,8 @@ static void follow_primary(struct acceptor *w, const struct acceptor_record *pri
     w->has_changed |= self->group != primary->group || w->kept.upstream != w->facts.upstream;
     self->group = primary->group;
     w->kept.upstream = w->facts.upstream;
-    promise(w, primary->term);
-    w->link.promised = primary->term;
+    promise(w, primary->needed != 0 ? primary->term : primary->promised); /* I13 */
+    w->link.promised = self->promised;
     w->link.is_trusted = !is_provisional(primary); /* I6 */
     w->is_current = false;
     w->offer.id = 0;
@@ -113,6 +113,8 @@ static const char *accept_primary(struct acceptor *w, const struct acceptor_reco
         return support_primary(w, primary);
     if (!acceptor_term_is_allowed(primary->term, self->promised)) /* I1 */
         return outrank_primary(w, primary);
+    if (primary->needed == 0 && self->promised > primary->promised) /* I5, I13 */
+        return take_new_id(w, "it has dissolved the group; reconnecting with a new ID");
     follow_primary(w, primary);
     return NULL;
 }

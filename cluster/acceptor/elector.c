@@ -28,20 +28,18 @@ struct tally {
     bool is_removed; /* another node has a later membership without the candidate */
 };
 
-/* True if a node shows that the group was dissolved after `record` was made. That begins a term, and a node that has
- * heard of it promises no election's term. One that is down may have missed that the setting is on again. So may one
- * that `record` does not list, and its term proves nothing, because a restart lowers the term of a dissolved group.
- * Such a node counts only if the primary agrees. */
+/* True if a node shows that the group was dissolved after `record` was made: it follows a later term, and has kept a
+ * promise that is no earlier (I13 of acceptor.c). One that is down may have missed that the setting is on again. */
 static bool is_dissolved(const struct elector *e, const struct acceptor_record *record) {
     uint64_t term = record->term != 0 ? record->term : record->promised;
     EACH_NODE(node, e) {
-        const struct acceptor_record *other = &node->record, *primary = &e->nodes.items->record;
-        bool is_later = other->group == record->group && acceptor_term_is_later(other->promised, term) &&
-                        acceptor_term_is_plausible(other->promised, term);
-        bool is_witness = record->count == 0 || acceptor_record_find(record, other->id) >= 0 ||
-                          (primary->group == record->group && !acceptor_record_needs_proof(primary));
-        if (node->is_up && is_witness && !acceptor_record_needs_proof(other) &&
-            (record->group != 0 ? is_later : other->promised != 0))
+        const struct acceptor_record *other = &node->record;
+        uint64_t followed = MAX_OF(other->promised, acceptor_record_newcomer_term(other));
+        bool is_later = other->group == record->group && acceptor_term_is_later(followed, term) &&
+                        acceptor_term_is_allowed(other->promised, term) &&
+                        acceptor_term_is_plausible(followed, term);
+        if (node->is_up && !acceptor_record_needs_proof(other) &&
+            (record->group != 0 ? is_later : followed != 0))
             return record->id != ACCEPTOR_STARTING;
     }
     return false;

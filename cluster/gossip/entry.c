@@ -220,6 +220,7 @@ struct gossip_role gossip_role(const struct gossip *g) {
     role.decisions.shard = keyhash_hash(bytes_cstr(g->myself->shard_id), 0) | 1;
     role.decisions.resets = g->reset_count;
     role.decisions.may_stand = !(g->myself->flags & NODE_NO_FAILOVER);
+    role.decisions.may_found = g->is_up && !role.is_replica;
     GOSSIP_EACH_NODE(node, g) {
         role.decisions.shard_size += gossip_node_shares_shard(node, g->myself) ||
                                      gossip_primary_of(node) == gossip_primary_of(g->myself);

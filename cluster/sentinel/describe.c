@@ -125,7 +125,7 @@ static void put_replica(struct map *map, const struct sentinel_report *report) {
 }
 
 static void put_peer_fields(struct map *map, const struct sentinel_node *peer) {
-    put_age(map, "last-hello-message", peer->hello_at);
+    put_age(map, "last-hello-message", peer->hello_at ? peer->hello_at : peer->report.role_at);
     put_text(map, "voted-leader", peer->vote.leader[0] ? peer->vote.leader : "?");
     put_int(map, "voted-leader-epoch", peer->vote.epoch);
 }

@@ -148,6 +148,15 @@ int64_t sentinel_election_majority(const struct sentinel_group *group) {
     return ((int64_t)group->peers.count + 1) / 2 + 1;
 }
 
+bool sentinel_election_is_informed(const struct sentinel_group *group) {
+    const struct sentinel *s = group->sentinel;
+    int count = 1;
+    SENTINEL_EACH_IN(peer, group->peers) {
+        count += peer->hello_at != 0 && s->now - peer->hello_at <= s->timing.hello_ms * 3 / 2;
+    }
+    return count >= MAX_OF(group->quorum, sentinel_election_majority(group));
+}
+
 /* Index 0 is our own vote. */
 static const struct sentinel_vote *vote_at(const struct sentinel_group *group, size_t index) {
     return index == 0 ? &group->vote : &group->peers.items[index - 1]->vote;

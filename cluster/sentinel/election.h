@@ -30,6 +30,9 @@ void sentinel_election_update_odown(struct sentinel_group *group);
 /* More than half of all known sentinels, reachable or not, including this one. */
 int64_t sentinel_election_majority(const struct sentinel_group *group);
 
+/* True if as many sentinels as a failover needs have just sent their hellos, so that this one would know of it. */
+bool sentinel_election_is_informed(const struct sentinel_group *group);
+
 /* True if a majority has voted in the epoch of the running failover, and the sentinels that answer can give no
  * candidate a majority. */
 bool sentinel_election_is_split(const struct sentinel_group *group);

@@ -19,6 +19,7 @@
 
 #include "cluster/acceptor/elector.h"
 #include "cluster/sentinel/address.h"
+#include "cluster/sentinel/election.h"
 #include "cluster/sentinel/event.h"
 #include "cluster/sentinel/group.h"
 #include "cluster/sentinel/link.h"
@@ -54,7 +55,7 @@ static bool send_term(struct sentinel_node *node, const char *option) {
 /* Nodes that have all lost their files take their configured roles, and no failover is possible before they have a
  * membership. An absent node may still have the former group's data.
  *
- * The named primary is told even without min-replicas-to-ack, so that its membership forms as soon as that is set. */
+ * The primary is told even without min-replicas-to-ack, so that its membership forms as soon as that is set. */
 void sentinel_fencing_supervise(struct sentinel_node *primary) {
     const struct sentinel_group *group = primary->group;
     const struct sentinel_report *report = &primary->report;
@@ -63,9 +64,10 @@ void sentinel_fencing_supervise(struct sentinel_node *primary) {
             !(node->report.is_link_up && sentinel_replica_follows(node, primary)))
             return;
     }
-    bool may_ask = report->acceptor.needed != 0 || (report->is_basalt && primary == group->primary &&
-                                                    primary->replconf_denied_at < primary->link->opened_at);
-    if (report->is_primary && report->acceptor.promised == 0 && may_ask)
+    bool may_ask = report->acceptor.needed != 0 ||
+                   (report->is_basalt && primary->replconf_denied_at < primary->link->opened_at);
+    if (report->is_primary && may_ask && sentinel_election_is_informed(group) && !group->sentinel->tilt_at &&
+        !sentinel_group_is_changing(group))
         (void)sentinel_fencing_send(primary, "SUPERVISE", "yes");
 }
 

@@ -4,8 +4,8 @@
 
 #include "cluster/sentinel/state.h"
 
-/* Called with a fresh report of a node. If it is the group's primary, or all other nodes follow it, asks it to keep a
- * membership, if it needs one and has none. */
+/* Called with each reply to PING. If the node is the group's primary, or all other nodes follow it, lets it found a
+ * membership during the next seconds. */
 void sentinel_fencing_supervise(struct sentinel_node *primary);
 
 /* Called with every fresh report. Notes the name of the data nodes' group. While the primary is down or being replaced,

@@ -30,7 +30,6 @@ static struct sentinel_node *node_new(struct sentinel_group *group, enum sentine
         .group = group,
         .role = role,
         .address = *address,
-        .hello_at = s->now,
         .report = {.priority = DEFAULT_PRIORITY, .handover_offset = -1, .is_announced = true}};
     if (role != SENTINEL_PEER) {
         node->link = sentinel_link_new(s);

@@ -76,21 +76,13 @@ static void discover_replicas(struct sentinel_node *node, struct bytes text) {
         discover_replica(node->group, next_line(&text));
 }
 
-/* True if this sentinel would know of any failover that is older than the restart of a node. */
-static bool hears_majority(const struct sentinel_group *group) {
-    const struct sentinel *s = group->sentinel;
-    int count = 1;
-    for (size_t i = 0; i < group->peers.count; i++)
-        count += s->now - group->peers.items[i]->hello_at <= s->timing.hello_ms * 3 / 2;
-    return count >= sentinel_election_majority(group) && group->vote.epoch <= group->config_epoch;
-}
-
 static void read_run_id(struct sentinel_node *node, struct bytes run_id) {
     bool has_changed = node->id[0] && !bytes_equal(bytes_cstr(node->id), run_id);
     if (!sentinel_parse_id(run_id, node->id) || !has_changed)
         return;
     node->rebooted_at = node->group->sentinel->now;
-    if (node->report.is_basalt && node->report.acceptor.id == 0 && hears_majority(node->group))
+    if (node->report.is_basalt && node->report.acceptor.id == 0 &&
+        sentinel_election_is_informed(node->group) && node->group->vote.epoch <= node->group->config_epoch)
         node->stray_at = node->rebooted_at;
     sentinel_event_notice(node, "+reboot");
 }

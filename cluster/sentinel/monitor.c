@@ -40,6 +40,8 @@ static void on_ping_reply(struct sentinel_node *node, struct bytes reply) {
     }
     if ((!was_ok || link->ping_reply_at != link->ping_ok_at) && node->report.is_basalt)
         node->info_sent_at = 0; /* it may show that the node is superseded, or no longer is */
+    if (node->role != SENTINEL_PEER)
+        sentinel_fencing_supervise(node);
 }
 
 static void on_info_reply(struct sentinel_node *node, struct bytes reply) {
@@ -50,11 +52,8 @@ static void on_info_reply(struct sentinel_node *node, struct bytes reply) {
     sentinel_fencing_read_report(node);
     if (sentinel_group_is_changing(group) || node->handover != HANDOVER_NONE)
         sentinel_schedule_tick(group->sentinel, group->sentinel->now);
-    if (group->sentinel->tilt_at || sentinel_group_is_changing(group))
-        return;
-    if (node->role == SENTINEL_REPLICA)
+    if (node->role == SENTINEL_REPLICA && !group->sentinel->tilt_at && !sentinel_group_is_changing(group))
         sentinel_replica_repair(node);
-    sentinel_fencing_supervise(node);
 }
 
 static int64_t ping_period_ms(const struct sentinel_group *group) {

@@ -159,7 +159,7 @@ struct sentinel_node {
     int64_t handover_at; /* when HANDOVER_ACCEPTED began */
 
     /* Peers. */
-    int64_t hello_at; /* the peer's last hello */
+    int64_t hello_at; /* the peer's last hello, or 0 */
     int64_t asked_at; /* our last SENTINEL IS-MASTER-DOWN-BY-ADDR */
     int64_t answered_at;
     bool sees_primary_down;

@@ -238,6 +238,7 @@ static void apply_role(struct host *h) {
     struct acceptor_decisions decisions = gossip_role(h->g).decisions;
     acceptor_apply_decisions(sync_acceptor(h->world->sync, h->sync), &h->decisions, &decisions);
     h->decisions = decisions;
+    h->sync->is_supervised = decisions.may_found;
     h->sync->upstream = primary ? (int)(primary->sync - h->world->sync->nodes) : SYNC_NONE;
     h->sync->holds_writes = h->g->role.is_paused;
 }
@@ -676,7 +677,6 @@ static void run_sync_seed(struct world *w, unsigned primaries) {
     for (unsigned i = 0; i < SYNC_NODES; i++) {
         struct host *h = &w->hosts[i * primaries];
         h->sync = &w->sync->nodes[i];
-        h->sync->is_supervised = true;
         h->decisions = gossip_role(h->g).decisions;
         sync_start(w->sync, h->sync);
     }

@@ -46,7 +46,8 @@ static struct acceptor_facts gather_facts(const struct shard *shard) {
     return (struct acceptor_facts){
         .now_ms = repl_now_ms(shard),
         .needed = (unsigned)config_replication(server->config)->min_replicas_to_ack,
-        .is_supervised = server->gossip != NULL || server->repl.role->acceptor.is_supervised,
+        .is_supervised = server->repl.role->acceptor.decisions.may_found ||
+                         repl_now_ms(shard) < atomic_load(&server->repl.role->sentinels.supervised_until_ms),
         .upstream = atomic_load(&server->is_replica) ? upstream : 0,
         .is_link_up = replica->state == REPLICA_LINK_UP,
         .has_started_empty = repl_now_ms(shard) < server->repl.role->acceptor.empty_until_ms,
@@ -111,10 +112,8 @@ static struct acceptor *update_acceptor(struct shard *shard) {
         return NULL;
     if (!host->is_started)
         start_acceptor(shard, &facts);
-    if (facts.upstream != 0) {
-        host->is_supervised = false;
+    if (facts.upstream != 0)
         host->empty_until_ms = 0;
-    }
     acceptor_update(&host->state, &facts);
     host->has_had_setting =
         facts.needed != 0 || (host->has_had_setting && acceptor_view(&host->state)->needed != 0);
@@ -202,17 +201,24 @@ static void log_changes(struct server *server, struct repl_acceptor *host) {
 
 static void log_awaited(struct shard *shard, struct repl_acceptor *host) {
     struct buf members = {0};
-    unsigned awaited =
-        repl_now_ms(shard) >= host->awaited_log_at_ms ? acceptor_find_awaited(&host->state) : 0;
-    if (awaited == 0)
+    if (repl_now_ms(shard) < host->awaited_log_at_ms)
+        return;
+    unsigned awaited = acceptor_find_awaited(&host->state);
+    if (awaited == 0 && !(acceptor_lacks_supervisor(&host->state) && host->logged.promised != 0))
         return;
     host->awaited_log_at_ms = repl_now_ms(shard) + LOG_PERIOD_MS;
     acceptor_record_put_members(acceptor_view(&host->state), awaited, "", &members);
     logger_log(
         &shard->server->logger, LOGLEVEL_WARNING,
-        "Writes are refused, because a replica counts only as a member, and a new member is admitted only "
-        "with the old ones. A lower min-replicas-to-ack needs them too. These are away:%.*s. Bring them "
-        "back. For one that is gone for good, send REPLGROUP REMOVE with its address to this node.",
+        awaited == 0
+            ? "Writes are refused until a majority of the sentinels, or of the cluster, confirms that this "
+              "node is "
+              "still the primary. If there are none any more, send REPLGROUP ACCEPT-DATA to this node.%.*s"
+            : "Writes are refused, because a replica counts only as a member, and a new member is admitted "
+              "only "
+              "with the old ones. A lower min-replicas-to-ack needs them too. These are away:%.*s. Bring "
+              "them "
+              "back. For one that is gone for good, send REPLGROUP REMOVE with its address to this node.",
         (int)members.len, members.ptr);
     buf_deinit(&members);
 }

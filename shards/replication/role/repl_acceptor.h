@@ -10,10 +10,10 @@ struct repl_session;
 struct server;
 struct shard;
 
-/* Starts as all zeros. Commands set `is_supervised` and clear `empty_until_ms`; other files only read `state`. */
+/* Starts as all zeros. Commands clear `empty_until_ms`; other files only read `state`. */
 struct repl_acceptor {
     struct acceptor state;
-    bool is_started, is_supervised;
+    bool is_started;
     bool was_member;      /* according to the state file, before the load */
     bool has_had_setting; /* since its group last had none; a 0 is then the operator's choice */
     bool owes_ack;        /* the last one was withheld, or was behind the offset */

@@ -19,8 +19,8 @@
 enum { DOUBT_LOG_MS = 10000, DENIAL_SIZE = 80 };
 
 /* The first three come from replicas, and the others from sentinels. */
-enum verb { VERB_INTRODUCE, VERB_ACCEPTOR, VERB_SOURCE, VERB_SUPERVISE, VERB_FENCE, VERB_FETCH, VERB_LEAD };
-static const char *const verbs[] = {"introduce", "acceptor", "source", "supervise", "fence", "fetch", "lead"};
+enum verb { VERB_INTRODUCE, VERB_ACCEPTOR, VERB_SOURCE, VERB_FENCE, VERB_FETCH, VERB_LEAD };
+static const char *const verbs[] = {"introduce", "acceptor", "source", "fence", "fetch", "lead"};
 
 struct election_command {
     enum verb verb;
@@ -76,7 +76,6 @@ static void run_verb(struct shard *shard, struct acceptor *w, const struct elect
         outcome->answer = acceptor_answer(w, &command->call, &outcome->ticket, &outcome->doubt);
         break;
     case VERB_SOURCE: outcome->answer = acceptor_answer_fetch(w); break;
-    case VERB_SUPERVISE: shard->server->repl.role->acceptor.is_supervised = true; break;
     case VERB_FENCE:
         outcome->doubt = acceptor_fence(w, command->term);
         outcome->error = outcome->doubt ? "ERR That term is implausibly far ahead of this node's" : NULL;
@@ -141,8 +140,6 @@ static bool parse_command(struct bytes text, struct election_command *command) {
         return acceptor_address_parse(text, &command->source) && command->source.port != 0;
     if (command->verb <= VERB_SOURCE)
         return acceptor_record_parse(text, &command->call);
-    if (command->verb == VERB_SUPERVISE)
-        return bytes_is_word(text, "yes");
     if (command->verb == VERB_FETCH)
         return acceptor_order_parse(text, &command->term, &command->source);
     return num_parse_uint(text, &command->term) && command->term != 0;

@@ -3,8 +3,7 @@
  *   REPLCONF ACCEPTOR record   in a replica's handshake; the reply is "+primary record" or "+replica record"
  *   REPLCONF SOURCE record     instead, from a candidate that fetches; the reply is "+source offset record"
  *   REPLCONF INTRODUCE address see repl_introduction.h
- *   REPLCONF SUPERVISE yes     from a sentinel, as are the next three, whose result it reads in INFO's `acceptor` line
- *   REPLCONF FENCE term
+ *   REPLCONF FENCE term        from a sentinel, as are the next two, whose result it reads in INFO's `acceptor` line
  *   REPLCONF FETCH term@host:port
  *   REPLCONF LEAD term */
 #pragma once

@@ -15,7 +15,7 @@
 #include "shards/replication/history/repl_wake.h"
 #include "shards/replication/role/repl_role.h"
 
-enum { FORECAST_LIFETIME_MS = 10000, REFUSAL_BYTES_MAX = 2048 };
+enum { FORECAST_LIFETIME_MS = 10000, SUPERVISION_MS = 5000, REFUSAL_BYTES_MAX = 2048 };
 
 bool repl_sentinels__may_run(const struct shard *shard, const struct conn *conn, const char *const *words) {
     struct bytes argv[] = {bytes_cstr(words[0]), bytes_cstr(words[1]), bytes_cstr(words[2])};
@@ -70,14 +70,21 @@ static void note_forecast(const struct shard *shard, uint64_t conn_id, struct by
 }
 
 bool repl_sentinels__command(struct exec *x) {
-    if (x->argc != 3 || !bytes_is_word(x->argv[1], "forecast"))
+    const struct shard *shard = x->host;
+    bool is_forecast = x->argc == 3 && bytes_is_word(x->argv[1], "forecast");
+    if (!is_forecast && (x->argc != 3 || !bytes_is_word(x->argv[1], "supervise")))
         return false;
-    if (x->is_nested || !is_info_value(x->argv[2])) {
+    if (x->is_nested || !(is_forecast ? is_info_value(x->argv[2]) : bytes_is_word(x->argv[2], "yes"))) {
         resp_err(x->out, REPLY_ERR_SYNTAX);
-    } else if (!repl_sentinels__may_promote(x->host, x->conn)) {
-        resp_errorf(x->out, "NOPERM REPLCONF forecast also needs the permission to run REPLICAOF");
+    } else if (!repl_sentinels__may_promote(shard, x->conn)) {
+        resp_errorf(x->out, "NOPERM REPLCONF %s also needs the permission to run REPLICAOF",
+                    is_forecast ? "forecast" : "supervise");
     } else {
-        note_forecast(x->host, x->conn->id, x->argv[2]);
+        if (is_forecast)
+            note_forecast(shard, x->conn->id, x->argv[2]);
+        else
+            atomic_store(&shard->server->repl.role->sentinels.supervised_until_ms,
+                         repl_now_ms(shard) + SUPERVISION_MS);
         resp_ok(x->out);
     }
     return true;

@@ -1,6 +1,7 @@
 /* repl_sentinels.h: what a data node knows of its sentinels. Thread: any shard.
  *
- *   REPLCONF FORECAST refusal   from a sentinel: why a failover would not succeed now; otherwise empty */
+ *   REPLCONF FORECAST refusal   from a sentinel: why a failover would not succeed now; otherwise empty
+ *   REPLCONF SUPERVISE yes      from a sentinel that hears a majority: this node is the primary. It holds for 5 seconds. */
 #pragma once
 
 #include "core/base/buf.h"
@@ -12,10 +13,10 @@ struct exec;
 struct server;
 struct shard;
 
-/* The latest forecast. */
 struct repl_sentinels {
-    pthread_mutex_t mutex;
-    uint64_t conn_id; /* of its sender */
+    _Atomic int64_t supervised_until_ms; /* the end of the latest SUPERVISE; it orders no other memory */
+    pthread_mutex_t mutex;               /* guards the rest, which is the latest forecast */
+    uint64_t conn_id;                    /* of its sender */
     int64_t until_ms;
     struct buf refusal; /* empty: a failover is possible; may be truncated */
 };
@@ -33,7 +34,7 @@ bool repl_sentinels_is_caller(const struct shard *shard);
 /* True if a sentinel on this shard has subscribed to SENTINEL_HANDOVER_CHANNEL. On the shard's own thread. */
 bool repl_sentinels__offer_handover(const struct shard *shard);
 
-/* Returns false, without a reply, unless the command is REPLCONF FORECAST. */
+/* Returns false, without a reply, unless the command is one of the two above. */
 bool repl_sentinels__command(struct exec *x);
 
 /* On shard 0: true if a Basalt sentinel has sent a forecast recently. */

@@ -310,7 +310,7 @@ def test_a_sentinel_hears_from_a_primary_with_a_busy_command(site):
     runner("ZADD", "z", *[word for i in range(20000) for word in (1, i)])
     runner.send("ZUNION", 50000, *["z"] * 50000)
     wait_until(lambda: probe("ECHO", 1) != b"1")
-    assert probe("REPLCONF", "SUPERVISE", "yes").startswith("BUSY")  # as a sentinel may send it at any time
+    assert probe("REPLCONF", "FENCE", 9).startswith("BUSY")  # as a sentinel may send it at any time
     busy_since = time.monotonic()
     wait_until(lambda: (time.monotonic() - busy_since) * 1000 - 300 > int(sentinel.master()["last-ok-ping-reply"]))
     assert probe("SCRIPT", "KILL") == "OK" and "killed" in runner.reply()

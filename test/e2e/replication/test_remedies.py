@@ -56,6 +56,18 @@ def test_replicas_follow_a_crashed_primary_whose_group_is_dissolved(site, change
     assert_whole(primary, present, away)
 
 
+def test_the_setting_returns_in_a_group_that_has_retired_its_sentinels(site):
+    *nodes, sentinel = primary, *replicas, _ = deploy(site, *[["appendonly yes"]] * 3)
+    by_command(primary, 0)
+    assert increment(primary) == 1 and sentinel.terminate() == 0
+    by_restart(primary, 1)
+    wait_until(lambda: "until a majority of the sentinels" in primary.log_since_start())
+    assert primary("REPLGROUP", "ACCEPT-DATA") == "OK"
+    wait_for_membership(*nodes)
+    assert increment(primary) == 2
+    wait_until(lambda: all(ask(node, "GET", "a") == b"2" for node in replicas))
+
+
 def test_a_report_from_before_accept_data_causes_no_failover(site):
     """The sentinel hears from the replicas first. Redis 8.8.0 replaces no primary before down-after-milliseconds."""
     primary, present, away = crash_without_a_replica(site, quorum=2)

@@ -11,7 +11,7 @@ import pytest
 from test_group_restart import ALWAYS, await_failover, crash, lose_page_cache, wait_for_aofs, write_to_all
 from test_sync_election import STATE_FILE, ask, deploy, force_failover, increment, members, saved_record, site, state, wait_for_membership  # noqa: F401
 
-from support.cluster import create_cluster
+from support.cluster import Node, create_cluster, meet, replicate
 from support.resp import Client
 from support.sentinel import FAST
 from support.server import can_listen_on
@@ -375,6 +375,75 @@ def test_a_node_that_has_missed_the_return_of_the_setting_does_not_dissolve_the_
     site.detect_quickly()
     wait_until(lambda: "-failover-abort-no-proof" in sentinel.log_since_start() or state(away)["role"] == "master")
     assert state(away)["role"] == "slave"
+
+
+@pytest.mark.parametrize("restarts_with", [0, 1])
+def test_members_replace_a_node_that_was_promoted_after_it_had_missed_the_return_of_the_setting(site, restarts_with):
+    *nodes, sentinel = old, new, away, _ = deploy(site, ALWAYS, ALWAYS, ALWAYS)
+    set_acks(0, *nodes)
+    wait_until(lambda: all(state(node)["acceptor"].split("-")[5] == "0" for node in nodes))
+    assert write_to_all(old, 2) == 1 and away.terminate() == 0
+    set_acks(1, old, new)
+    wait_for_membership(old, new)
+    assert increment(old) == 2
+    crash(sentinel, old, new)
+    away.flags = ["--min-replicas-to-ack", str(restarts_with)]
+    away.start()
+    assert sentinel.start()("SENTINEL", "DEBUG", *FAST) == "OK"
+    site.detect_quickly()
+    site.wait_for_primary(away)
+    assert increment(await_failover(site, [old.start(), new.start()])) == 3
+    wait_until(lambda: ask(away, "GET", "a") == b"3")
+
+
+def test_a_replaced_primary_that_returns_with_the_setting_on_does_not_overrule_its_successor(site):
+    """It returns with a replica that still follows it, and together they would be enough for a membership."""
+    *nodes, sentinel = old, new, other, _ = deploy(site, ALWAYS, ALWAYS, ALWAYS)
+    set_acks(0, *nodes)
+    wait_until(lambda: all(state(node)["acceptor"].split("-")[5] == "0" for node in nodes))
+    crash(old, other)
+    site.detect_quickly()
+    site.wait_for_primary(new)
+    assert increment(new) == 1 and sentinel.terminate() == 0
+    for node in old, other:
+        node.start()
+    wait_until(lambda: "Writes are refused until a majority of the sentinels" in old.log_since_start())
+    assert old("SET", "a", "stale").code == "NOREPLICAS"
+    assert sentinel.start()("SENTINEL", "DEBUG", *FAST) == "OK"
+    wait_until(lambda: ask(old, "GET", "a") == b"1" and state(new)["role"] == "master")
+
+
+def test_a_cluster_replaces_a_node_that_was_promoted_after_it_had_missed_the_return_of_the_setting(new_server, monkeypatch):
+    old, *voters = create_cluster(new_server, 3, shards=1, args={"appendonly": "yes"})
+    new, away = (Node(new_server, shards=1, args={"appendonly": "yes", "cluster-replica-validity-factor": 0}) for _ in range(2))
+    meet(nodes := [old, *voters, new, away])
+
+    def start(node):
+        wait_until(lambda: can_listen_on(node.port))
+        with monkeypatch.context() as patch:
+            patch.setattr("support.server.free_port", lambda _: node.port)
+            node.start()
+        assert node("CONFIG", "SET", "cluster-node-timeout", 500) == "OK"
+
+    replicate(new, old)
+    replicate(away, old)
+    set_acks(1, old, new, away)
+    wait_for_membership(old, new, away)
+    wait_until(lambda: all(node.nodes()[replica.id].primary == old.id for node in nodes for replica in (new, away)))
+    wait_for_aofs(old.server, 2)
+    set_acks(0, old, new, away)
+    wait_until(lambda: state(away)["acceptor"].split("-")[5] == "0")
+    assert all(node("CLUSTER", "SAVECONFIG") == "OK" for node in nodes) and away.server.terminate() == 0
+    set_acks(1, old, new)
+    wait_for_membership(old, new)
+    wait_until(lambda: old("SET", "b", "acknowledged") == "OK")
+    crash(old.server, new.server)
+    assert all(node("CONFIG", "SET", "cluster-node-timeout", 500) == "OK" for node in voters)
+    start(away)
+    wait_until(away.is_primary)
+    start(old)
+    start(new)
+    wait_until(lambda: any(ask(node, "GET", "b") == b"acknowledged" and node.is_primary() for node in (old, new)), seconds=30)
 
 
 def test_a_primary_names_the_members_that_a_lower_setting_waits_for(site):

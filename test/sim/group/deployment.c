@@ -82,6 +82,12 @@ void node_start(struct node *node) {
                           "PUBLISH-PERIOD 500 TILT-PERIOD 3000")[0] == '+');
 }
 
+void node_lose(struct node *node) {
+    simulation_log("%d is lost", node->machine->port);
+    node->is_held = true;
+    machine_kill(node->machine);
+}
+
 void node_stop(struct node *node) {
     int64_t until_ns = simulation_now_ns() + STOP_S * INT64_C(1000000000);
     simulation_log("%d gets SIGTERM", node->machine->port);

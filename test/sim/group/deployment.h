@@ -137,6 +137,9 @@ void node_start(struct node *node);
 /* Holds the node, sends SIGTERM and waits for the exit. */
 void node_stop(struct node *node);
 
+/* Holds the node and kills it. */
+void node_lose(struct node *node);
+
 /* Ends the hold and starts the node. */
 void node_release(struct node *node);
 

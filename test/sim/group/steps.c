@@ -10,18 +10,13 @@
 #include "core/base/min_max.h"
 #include "core/base/time_units.h"
 #include "test/sim/group/restore.h"
+#include "test/sim/group/setting.h"
 
 #include <stdio.h>
 
 enum { IMPORTS_MAX = 8 };
 
 static void do_nothing(ATTR_UNUSED struct round *round) {
-}
-
-static void lose_node(struct node *node) {
-    simulation_log("%d is lost", node->machine->port);
-    node->is_held = true;
-    machine_kill(node->machine);
 }
 
 /* ---- roles ---- */
@@ -232,63 +227,6 @@ static void monitor_again(struct round *round) {
                    name));
 }
 
-/* ---- the setting ---- */
-
-static void raise_and_lower_setting(struct round *round) {
-    group_configure(round->group, "min-replicas-to-ack 2");
-    round_linger();
-    group_configure(round->group, "min-replicas-to-ack 1");
-}
-
-/* Some nodes may have the other value for a moment only, and a failover may come at any point. */
-static void toggle_setting(struct round *round) {
-    const char *other = deployment_has(TRAIT_ACKS) ? "min-replicas-to-ack 0" : "min-replicas-to-ack 1";
-    round_toggle_acks(round);
-    if (random_one_in(2))
-        group_configure(round->group, other);
-    else
-        (void)order(round->group->primary->machine, "CONFIG SET %s", other);
-    round_linger();
-    group_configure(round->group,
-                    deployment_has(TRAIT_ACKS) ? "min-replicas-to-ack 1" : "min-replicas-to-ack 0");
-}
-
-static bool has_no_members(const struct group *group) {
-    EACH_NODE(node) {
-        if (node->group == group &&
-            reply_number(ask(node->machine, "INFO replication"), "member_replicas:") > 0)
-            return deployment_note("%d is still a member", node->machine->port);
-    }
-    return true;
-}
-
-/* Without the setting, Redis's electors promote the last node that is left. */
-static void keep_one_without_setting(struct round *round) {
-    struct group *group = round->group;
-    bool is_done;
-    round_await_faults(round);
-    POLL(is_done, PATIENCE_S, deployment_is_whole());
-    if (!is_done || !(deployment_has(TRAIT_SENTINEL) || deployment_has(TRAIT_THIRD_VOTER)))
-        return;
-    round_toggle_acks(round);
-    writers_expect_recent_loss();
-    group_configure(group, "min-replicas-to-ack 0");
-    POLL(is_done, PATIENCE_S, has_no_members(group));
-    const struct node *survivor = group_pick_replica(group);
-    EACH_NODE(node) {
-        if (node->group == group && node != survivor)
-            lose_node(node);
-    }
-    POLL(is_done, PATIENCE_S, reply_has(ask(survivor->machine, "ROLE"), "master"));
-    if (!is_done)
-        deployment_fail("%d is not promoted, although the setting is off", survivor->machine->port);
-    EACH_NODE(node) {
-        if (node->group == group)
-            node_release(node);
-    }
-    group_configure(group, "min-replicas-to-ack 1");
-}
-
 /* ---- members ---- */
 
 static struct node *find_spare(const struct group *group) {
@@ -410,7 +348,7 @@ static void interrupt_promotion(struct round *round) {
 static void replace_primary(struct round *round) {
     struct node *old = round->group->primary;
     old->is_amnesic = true;
-    lose_node(old);
+    node_lose(old);
     if (deployment_has(TRAIT_CLUSTER | TRAIT_FILES) && random_one_in(2))
         interrupt_promotion(round);
     if (group_find_primary(round->group) == old) {
@@ -448,7 +386,7 @@ static void rebuild_from_replica(struct round *round) {
     bool has_majority = !deployment_has(TRAIT_CLUSTER) || deployment_has(TRAIT_THIRD_VOTER);
     EACH_NODE(node) {
         if (node->group == group && node != survivor) {
-            lose_node(node);
+            node_lose(node);
             node->is_deployed = false;
         }
     }
@@ -468,7 +406,7 @@ static void rebuild_from_replica(struct round *round) {
 static void accept_after_crashes(struct round *round) {
     const struct node *primary = round->group->primary;
     for (unsigned i = 0; i < GROUP_NODES_MAX; i++)
-        lose_node(round->group->nodes[i]);
+        node_lose(round->group->nodes[i]);
     round_linger();
     for (unsigned i = 0; i < GROUP_NODES_MAX; i++)
         node_release(round->group->nodes[i]);
@@ -725,9 +663,10 @@ const struct step steps[] = {
     {"set-sentinel-options",   set_sentinel_options,      TRAIT_SENTINEL,   NEVER,       NEEDS_ACKS},
     {"configure-sentinels",    configure_sentinels,       TRAIT_SENTINEL,   NEVER,       NEEDS_ACKS},
     {"monitor-again",          monitor_again,             TRAIT_SENTINEL,   NEVER,       NEEDS_ACKS},
-    {"raise-setting",          raise_and_lower_setting,   0,                NEVER,       NEEDS_ACKS},
-    {"toggle-setting",         toggle_setting,            0,                NEVER,       KEEPS_ALL},
-    {"last-node-without-acks", keep_one_without_setting,  0,                NEVER,       NEEDS_ACKS},
+    {"raise-setting",          setting_raise_and_lower,   0,                NEVER,       NEEDS_ACKS},
+    {"toggle-setting",         setting_toggle,            0,                NEVER,       KEEPS_ALL},
+    {"last-node-without-acks", setting_off_with_one_node, 0,                NEVER,       NEEDS_ACKS},
+    {"miss-setting",           setting_missed_by_replica, TRAIT_AOF,        NEVER,       NEEDS_ACKS},
     {"add-or-remove-replica",  add_or_remove_replica,     0,                NEVER,       KEEPS_ALL},
     {"replace-replica",        replace_replica,           0,                NEVER,       KEEPS_ALL},
     {"retire-replica",         retire_replica,            0,                NEVER,       NEEDS_ACKS},

@@ -239,6 +239,67 @@ Test(acceptor_primary, a_forced_term_does_not_assume_that_a_lower_setting_is_kno
     cr_assert_eq(counted(&g, 1), 1);
 }
 
+/* Node 2 is away while the setting returns, and is then promoted. Each bit of `variant` adds an event. */
+static void promote_outdated_node(struct group *g, unsigned variant) {
+    start(g, 3, 1);
+    if (variant & 1) { /* a forced term, which only node 2 promises */
+        point(g, 1, NONE);
+        point(g, 2, 1);
+        open_link(g, &g->nodes[2], &g->nodes[1]);
+    }
+    int primary = variant & 1;
+    for (int i = 0; i < 3; i++)
+        set_needed(&g->nodes[i], 0);
+    for (int turn = 0; turn < (variant & 2 ? 3 : 1); turn++, primary ^= 1) { /* failovers */
+        for (int i = 0; i < 3; i++)
+            point(g, i, i == primary ? NONE : primary);
+        run(g, SETTLE_STEPS);
+    }
+    primary ^= 1;
+    g->nodes[2].is_down = true;
+    if (variant & 4)
+        restart(g, primary, file_of(g, primary), true);
+    set_needed(&g->nodes[0], 1);
+    set_needed(&g->nodes[1], 1);
+    add_writes(g, primary, 100);
+    cr_assert_eq(counted(g, primary), 1);
+    set_needed(&g->nodes[2], variant & 8 ? 1 : 0);
+    point(g, 2, NONE);
+    if (variant & 16)
+        restart(g, 2, file_of(g, 2), true);
+}
+
+Test(acceptor_primary, members_refuse_and_depose_a_node_that_has_missed_the_return_of_the_setting) {
+    for (unsigned variant = 0; variant < 32; variant++) {
+        struct group g;
+        promote_outdated_node(&g, variant);
+        point(&g, 0, 2);
+        point(&g, 1, 2);
+        run(&g, SETTLE_STEPS);
+        cr_assert(!g.nodes[0].facts.is_link_up && !g.nodes[1].facts.is_link_up, "variant %u", variant);
+        cr_assert(acceptor_is_superseded(&g.nodes[2].w), "variant %u", variant);
+        elect(&g, can_win(&g, 0) ? 0 : 1);
+        cr_assert(g.nodes[2].facts.is_link_up, "variant %u", variant);
+    }
+}
+
+Test(acceptor_primary, a_replaced_primary_founds_no_membership_after_its_setting_was_off) {
+    struct group g;
+    start(&g, 3, 1);
+    g.nodes[0].is_down = true;
+    elect(&g, 1);
+    point(&g, 0, NONE);
+    g.nodes[0].facts.is_supervised = false;
+    set_needed(&g.nodes[0], 0);
+    set_needed(&g.nodes[0], 1);
+    point(&g, 3, 0);
+    run(&g, SETTLE_STEPS);
+    cr_assert(acceptor_lacks_supervisor(&g.nodes[0].w) && counted(&g, 0) == 0 && counted(&g, 1) == 1);
+    cr_assert_null(acceptor_accept_data(&g.nodes[0].w));
+    run(&g, SETTLE_STEPS);
+    cr_assert_eq(counted(&g, 0), 1);
+}
+
 Test(acceptor_primary, a_replaced_primary_cannot_win_by_a_higher_setting_and_new_members) {
     struct group g;
     start(&g, 3, 1);
