@@ -18,6 +18,12 @@ bool sentinel_address_parse(const struct sentinel *s, struct bytes host, struct 
     return true;
 }
 
+struct sentinel_address sentinel_address_of(const struct sentinel *s, const struct acceptor_address *named) {
+    struct sentinel_address address;
+    (void)sentinel_address_parse(s, bytes_cstr(named->host), NUM_TEXT(named->port), &address);
+    return address;
+}
+
 void sentinel_address_resolve(const struct sentinel *s, struct sentinel_address *address, bool may_block) {
     struct in6_addr binary;
     int family = strchr(address->host, ':') ? AF_INET6 : AF_INET;

@@ -7,6 +7,9 @@
 bool sentinel_address_parse(const struct sentinel *s, struct bytes host, struct bytes port,
                             struct sentinel_address *address_out);
 
+/* The same for an address from a data node's record. An unknown one gives all zeros. */
+struct sentinel_address sentinel_address_of(const struct sentinel *s, const struct acceptor_address *named);
+
 /* Updates the IP address. It keeps its value if the lookup fails or resolve-hostnames is off. */
 void sentinel_address_resolve(const struct sentinel *s, struct sentinel_address *address, bool may_block);
 

@@ -148,13 +148,17 @@ int64_t sentinel_election_majority(const struct sentinel_group *group) {
     return ((int64_t)group->peers.count + 1) / 2 + 1;
 }
 
+int64_t sentinel_election_votes_needed(const struct sentinel_group *group) {
+    return MAX_OF(group->quorum, sentinel_election_majority(group));
+}
+
 bool sentinel_election_is_informed(const struct sentinel_group *group) {
     const struct sentinel *s = group->sentinel;
     int count = 1;
     SENTINEL_EACH_IN(peer, group->peers) {
         count += peer->hello_at != 0 && s->now - peer->hello_at <= s->timing.hello_ms * 3 / 2;
     }
-    return count >= MAX_OF(group->quorum, sentinel_election_majority(group));
+    return count >= sentinel_election_votes_needed(group);
 }
 
 /* Index 0 is our own vote. */
@@ -208,5 +212,5 @@ bool sentinel_election_is_won(const struct sentinel_group *group) {
             return false;
         votes += is_for_us(group, &group->peers.items[i]->vote);
     }
-    return votes >= sentinel_election_majority(group) && votes >= group->quorum; /* I3 */
+    return votes >= sentinel_election_votes_needed(group); /* I3 */
 }

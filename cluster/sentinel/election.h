@@ -30,6 +30,9 @@ void sentinel_election_update_odown(struct sentinel_group *group);
 /* More than half of all known sentinels, reachable or not, including this one. */
 int64_t sentinel_election_majority(const struct sentinel_group *group);
 
+/* The majority or the quorum, whichever is more. */
+int64_t sentinel_election_votes_needed(const struct sentinel_group *group);
+
 /* True if as many sentinels as a failover needs have just sent their hellos, so that this one would know of it. */
 bool sentinel_election_is_informed(const struct sentinel_group *group);
 

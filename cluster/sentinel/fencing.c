@@ -71,19 +71,12 @@ void sentinel_fencing_supervise(struct sentinel_node *primary) {
         (void)sentinel_fencing_send(primary, "SUPERVISE", "yes");
 }
 
-static bool member_address(const struct sentinel *s, const struct acceptor_record *record, unsigned index,
-                           struct sentinel_address *address_out) {
-    const struct acceptor_address *address = &record->addresses[index];
-    return address->port != 0 &&
-           sentinel_address_parse(s, bytes_cstr(address->host), NUM_TEXT(address->port), address_out);
-}
-
 static bool lists_primary(const struct sentinel_group *group, const struct acceptor_record *record) {
-    struct sentinel_address address;
-    for (unsigned i = 0; i < record->count; i++)
-        if (member_address(group->sentinel, record, i, &address) &&
-            sentinel_address_equal(&address, &group->primary->address))
+    for (unsigned i = 0; i < record->count; i++) {
+        struct sentinel_address address = sentinel_address_of(group->sentinel, &record->addresses[i]);
+        if (address.port != 0 && sentinel_address_equal(&address, &group->primary->address))
             return true;
+    }
     return false;
 }
 
@@ -104,17 +97,12 @@ static bool is_known_member(const struct sentinel_group *group, uint64_t id) {
 }
 
 static void discover_members(struct sentinel_group *group, const struct acceptor_record *record) {
-    struct sentinel_address address;
     for (unsigned i = 0; i < record->count; i++) {
-        if (is_known_member(group, record->members[i]) ||
-            !member_address(group->sentinel, record, i, &address) || !address.ip[0] ||
-            sentinel_group_find_data_node(group, &address))
-            continue;
-        struct sentinel_node *replica = sentinel_group_add_replica(group, &address);
-        if (!replica)
-            return;
-        replica->is_unconfirmed = true;
-        sentinel_event_notice(replica, "+slave");
+        struct sentinel_address address = sentinel_address_of(group->sentinel, &record->addresses[i]);
+        struct sentinel_node *replica =
+            is_known_member(group, record->members[i]) ? NULL : sentinel_group_discover(group, &address);
+        if (replica)
+            replica->is_unconfirmed = true;
     }
 }
 

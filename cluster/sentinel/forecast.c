@@ -27,7 +27,7 @@ int sentinel_forecast_count_voters(const struct sentinel_group *group) {
 }
 
 bool sentinel_forecast(const struct sentinel_group *group, struct buf *why) {
-    int64_t needed = MAX_OF(group->quorum, sentinel_election_majority(group));
+    int64_t needed = sentinel_election_votes_needed(group);
     int voters = sentinel_forecast_count_voters(group);
     bool can_promote = sentinel_forecast_candidate(group, false, why);
     if (voters >= needed)

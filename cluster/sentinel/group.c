@@ -114,6 +114,16 @@ struct sentinel_node *sentinel_group_add_replica(struct sentinel_group *group,
     return replica;
 }
 
+struct sentinel_node *sentinel_group_discover(struct sentinel_group *group,
+                                              const struct sentinel_address *address) {
+    if (!address->ip[0] || address->port == 0 || sentinel_group_find_data_node(group, address))
+        return NULL;
+    struct sentinel_node *replica = sentinel_group_add_replica(group, address);
+    if (replica)
+        sentinel_event_notice(replica, "+slave");
+    return replica;
+}
+
 static struct sentinel_link *acquire_peer_link(struct sentinel *s, const struct sentinel_node *peer) {
     for (size_t i = 0; i < s->group_count; i++) {
         const struct sentinel_node *known = sentinel_group_find_peer(s->groups[i], peer->id);

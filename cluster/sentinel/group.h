@@ -39,6 +39,11 @@ struct sentinel_node *sentinel_group_find_data_node(const struct sentinel_group 
 struct sentinel_node *sentinel_group_find_peer(const struct sentinel_group *group, const char *id);
 struct sentinel_node *sentinel_group_add_replica(struct sentinel_group *group,
                                                  const struct sentinel_address *address);
+
+/* Adds and announces a replica that another node has named. Returns NULL if the address is known or unresolved, if the
+ * group is full, or for port 0, which tools such as redis-cli --rdb have. */
+struct sentinel_node *sentinel_group_discover(struct sentinel_group *group,
+                                              const struct sentinel_address *address);
 struct sentinel_node *sentinel_group_add_peer(struct sentinel_group *group,
                                               const struct sentinel_address *address, const char *id);
 

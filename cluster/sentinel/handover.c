@@ -108,7 +108,7 @@ static bool has_voters(const struct sentinel_group *group) {
     int64_t count = 1;
     for (size_t i = 0; i < group->peers.count; i++)
         count += !group->peers.items[i]->sdown_at && group->peers.items[i]->link->is_established;
-    return count >= MAX_OF(group->quorum, sentinel_election_majority(group));
+    return count >= sentinel_election_votes_needed(group);
 }
 
 /* I2. Returns NULL, or why this sentinel cannot start the failover. `may_wait_out`: an answer may change that. */

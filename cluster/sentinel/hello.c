@@ -139,16 +139,12 @@ void sentinel_hello_receive(struct sentinel *s, struct bytes text) {
  * on. Returns false for any other text. */
 static bool receive_introduction(struct sentinel_group *group, struct bytes text) {
     struct acceptor_address named;
-    struct sentinel_address address;
-    struct sentinel_node *node;
     if (!acceptor_address_parse(text, &named) || named.port == 0)
         return false;
-    if (sentinel_address_parse(group->sentinel, bytes_cstr(named.host), NUM_TEXT(named.port), &address) &&
-        address.ip[0] && !sentinel_group_find_data_node(group, &address) &&
-        (node = sentinel_group_add_replica(group, &address))) {
+    struct sentinel_address address = sentinel_address_of(group->sentinel, &named);
+    struct sentinel_node *node = sentinel_group_discover(group, &address);
+    if (node)
         node->stray_at = group->sentinel->now;
-        sentinel_event_notice(node, "+slave");
-    }
     return true;
 }
 

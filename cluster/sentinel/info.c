@@ -46,17 +46,10 @@ static void discover_replica(struct sentinel_group *group, struct bytes line) {
         else if (bytes_take_prefix(&field, "port="))
             port = field;
     }
-    /* Tools such as redis-cli --rdb appear as replicas with port 0. */
-    if (!sentinel_address_parse(group->sentinel, host, port, &address) || address.port == 0 ||
-        sentinel_group_find_data_node(group, &address))
-        return;
-    if (!address.ip[0]) {
+    if (sentinel_address_parse(group->sentinel, host, port, &address) &&
+        !sentinel_group_discover(group, &address) && !address.ip[0] && address.port != 0 &&
+        !sentinel_group_find_data_node(group, &address))
         group->primary->report.has_unresolved_replica = group->sentinel->resolve_hostnames;
-        return;
-    }
-    const struct sentinel_node *replica = sentinel_group_add_replica(group, &address);
-    if (replica)
-        sentinel_event_notice(replica, "+slave");
 }
 
 /* A new replica may still name a primary that has been replaced, and can connect only once that node has synced. Under
