@@ -678,6 +678,7 @@ static void run_sync_seed(struct world *w, unsigned primaries) {
         struct host *h = &w->hosts[i * primaries];
         h->sync = &w->sync->nodes[i];
         h->decisions = gossip_role(h->g).decisions;
+        h->sync->is_supervised = h->decisions.may_found;
         sync_start(w->sync, h->sync);
     }
     settle(w, "a membership");
