@@ -89,7 +89,7 @@ void acceptor_init(struct acceptor *w, uint64_t seed, const struct acceptor_stat
 }
 
 bool acceptor_is_active(const struct acceptor *w) {
-    return w->facts.needed != 0 || w->kept.record.group != 0 || w->has_changed;
+    return w->facts.needed != 0 || w->kept.record.group != 0 || w->has_changed || acceptor_is_superseded(w);
 }
 
 const struct acceptor_record *acceptor_view(const struct acceptor *w) {

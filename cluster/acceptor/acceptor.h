@@ -130,7 +130,7 @@ void acceptor_init(struct acceptor *w, uint64_t seed, const struct acceptor_stat
                    const struct acceptor_facts *facts);
 void acceptor_update(struct acceptor *w, const struct acceptor_facts *facts);
 
-/* False if the node is in no group and has no setting. The host may then skip everything but handshakes. */
+/* False if the node is in no group, has no setting and is not superseded. The host may then skip everything but handshakes. */
 bool acceptor_is_active(const struct acceptor *w);
 
 /* The node's own view, for logs and operators. A term beyond the promise is provisional. */

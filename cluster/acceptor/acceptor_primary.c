@@ -179,10 +179,12 @@ void acceptor__update_primary(struct acceptor *w) {
     acceptor__update_members(w);
 }
 
-/* A primary that has started empty may be a member that has lost its file. */
+/* A primary without a group heeds a member's call only if it may be of that group: it has started empty and may have
+ * lost its file, or a supervisor may have promoted it although it had missed the first membership. */
 bool acceptor_is_superseded(const struct acceptor *w) {
     return is_primary(w) &&
-           (w->kept.record.group != 0 || w->facts.needed != 0 || w->facts.has_started_empty) &&
+           (w->kept.record.group != 0 || w->facts.needed != 0 || w->facts.has_started_empty ||
+            w->facts.is_supervised) &&
            (w->facts.now_ms < w->superseded_until_ms || (is_member(w) && !has_office(w) && w->has_crashed));
 }
 

@@ -71,10 +71,16 @@ void sentinel_fencing_supervise(struct sentinel_node *primary) {
         (void)sentinel_fencing_send(primary, "SUPERVISE", "yes");
 }
 
-static bool lists_primary(const struct sentinel_group *group, const struct acceptor_record *record) {
-    for (unsigned i = 0; i < record->count; i++) {
-        struct sentinel_address address = sentinel_address_of(group->sentinel, &record->addresses[i]);
-        if (address.port != 0 && sentinel_address_equal(&address, &group->primary->address))
+/* True if the node's membership lists the primary. One that is superseded and has no group may have been promoted after
+ * it had missed the first membership. Any other node of this group then serves as well. */
+static bool lists_primary(const struct sentinel_node *node) {
+    const struct sentinel_group *group = node->group;
+    bool is_outsider = group->primary->report.is_superseded && group->primary->report.acceptor.group == 0;
+    for (unsigned i = 0; i < node->report.acceptor.count; i++) {
+        struct sentinel_address address =
+            sentinel_address_of(group->sentinel, &node->report.acceptor.addresses[i]);
+        const struct sentinel_node *listed = sentinel_group_find_data_node(group, &address);
+        if (listed == group->primary || (is_outsider && listed && listed != node))
             return true;
     }
     return false;
@@ -129,7 +135,7 @@ void sentinel_fencing_read_report(struct sentinel_node *node) {
     if (record->group == 0)
         return;
     if ((node == group->primary && node->report.is_primary) ||
-        (!is_name_in_use(group) && lists_primary(group, record)))
+        (!is_name_in_use(group) && lists_primary(node)))
         group->data_group = record->group;
     /* A restart forgets the unconfirmed nodes. The primary may need one that still follows its predecessor. */
     bool is_first_lack = node == group->primary && node->report.lacks_replicas && record->count != 0 &&

@@ -314,8 +314,7 @@ void repl_acceptor__run(struct shard *shard) {
     struct repl_role *role = shard->server->repl.role;
     struct repl_acceptor *host = &role->acceptor;
     if (UNLIKELY(!host->is_started || config_replication(shard->engine.config)->min_replicas_to_ack != 0 ||
-                 acceptor_is_active(&host->state) || acceptor_is_superseded(&host->state) ||
-                 gate_is_closed(shard->server, GATE_SUPERSEDED) ||
+                 acceptor_is_active(&host->state) || gate_is_closed(shard->server, GATE_SUPERSEDED) ||
                  repl_node_state__is_used(role->state_file)))
         run_acceptor_host(shard, host);
 }

@@ -377,21 +377,28 @@ def test_a_node_that_has_missed_the_return_of_the_setting_does_not_dissolve_the_
     assert state(away)["role"] == "slave"
 
 
-@pytest.mark.parametrize("restarts_with", [0, 1])
-def test_members_replace_a_node_that_was_promoted_after_it_had_missed_the_return_of_the_setting(site, restarts_with):
-    *nodes, sentinel = old, new, away, _ = deploy(site, ALWAYS, ALWAYS, ALWAYS)
-    set_acks(0, *nodes)
-    wait_until(lambda: all(state(node)["acceptor"].split("-")[5] == "0" for node in nodes))
+@pytest.mark.parametrize("had_group, restarts_with", [(False, 0), (False, 1), (True, 0), (True, 1)])
+def test_members_replace_a_node_that_was_promoted_after_it_had_missed_the_setting(site, had_group, restarts_with):
+    """Redis 8.8.0 follows that node, and loses the writes that it has missed."""
+    if had_group:
+        *nodes, sentinel = deploy(site, ALWAYS, ALWAYS, ALWAYS)
+        set_acks(0, *nodes)
+        wait_until(lambda: all(state(node)["acceptor"].split("-")[5] == "0" for node in nodes))
+    else:
+        nodes, sentinel = [site.add_data(*ALWAYS, "shards 2", program=None) for _ in range(3)], site.add_sentinel(quorum=1)
+        site.wait_for_discovery()
+    old, new, away = nodes
     assert write_to_all(old, 2) == 1 and away.terminate() == 0
     set_acks(1, old, new)
     wait_for_membership(old, new)
     assert increment(old) == 2
     crash(sentinel, old, new)
-    away.flags = ["--min-replicas-to-ack", str(restarts_with)]
+    away.flags = ["--min-replicas-to-ack", str(restarts_with if had_group else 0)]  # otherwise the sentinel would wait for the primary
     away.start()
     assert sentinel.start()("SENTINEL", "DEBUG", *FAST) == "OK"
     site.detect_quickly()
     site.wait_for_primary(away)
+    set_acks(restarts_with, away)
     assert increment(await_failover(site, [old.start(), new.start()])) == 3
     wait_until(lambda: ask(away, "GET", "a") == b"3")
 

@@ -61,7 +61,7 @@ static void lose_or_release_sentinels(bool is_lost) {
         (is_lost ? node_lose : node_release)(deployment.sentinels[i]);
 }
 
-/* A replica misses the return of the setting. All others crash, and it returns first, so that it may be promoted. */
+/* A replica misses that the setting is turned on, for the first time or again. All others crash, and it returns first, so that it may be promoted. */
 void setting_missed_by_replica(struct round *round) {
     struct group *group = round->group;
     bool is_done;
@@ -75,7 +75,10 @@ void setting_missed_by_replica(struct round *round) {
     node_stop(away);
     away->is_deployed = false;
     group_configure(group, "min-replicas-to-ack 1");
-    (void)group_await_whole(group);
+    POLL(is_done, PATIENCE_S,
+         reply_number(ask(group->primary->machine, "INFO replication"), "member_replicas:") > 0);
+    if (!is_done)
+        deployment_fail("%d founds no membership", group->primary->machine->port);
     round_linger();
     writers_pause();
     EACH_NODE(node) {
@@ -93,6 +96,6 @@ void setting_missed_by_replica(struct round *round) {
         node_release(node);
     }
     (void)group_await_whole(group);
-    group_configure(group, "min-replicas-to-ack 1");
+    group_configure(group, deployment_has(TRAIT_ACKS) ? "min-replicas-to-ack 1" : "min-replicas-to-ack 0");
     writers_resume();
 }

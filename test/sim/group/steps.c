@@ -666,7 +666,7 @@ const struct step steps[] = {
     {"raise-setting",          setting_raise_and_lower,   0,                NEVER,       NEEDS_ACKS},
     {"toggle-setting",         setting_toggle,            0,                NEVER,       KEEPS_ALL},
     {"last-node-without-acks", setting_off_with_one_node, 0,                NEVER,       NEEDS_ACKS},
-    {"miss-setting",           setting_missed_by_replica, TRAIT_AOF,        NEVER,       NEEDS_ACKS},
+    {"miss-setting",           setting_missed_by_replica, TRAIT_AOF,        NEVER,       KEEPS_ALL},
     {"add-or-remove-replica",  add_or_remove_replica,     0,                NEVER,       KEEPS_ALL},
     {"replace-replica",        replace_replica,           0,                NEVER,       KEEPS_ALL},
     {"retire-replica",         retire_replica,            0,                NEVER,       NEEDS_ACKS},
