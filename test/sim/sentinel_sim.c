@@ -181,7 +181,7 @@ static void reply_info(const struct world *w, const struct host *h, struct resp_
             buf_printf(&text, "slave%d:ip=10.0.0.1,port=%d,state=online\r\n", i, i + 1);
     if (w->sync) {
         struct acceptor_record record = sync_publish(w->sync, sync_node_of(h));
-        buf_printf(&text, "health_status:%s\r\nacceptor:",
+        buf_printf(&text, "repl_persistent:1\r\nhealth_status:%s\r\nacceptor:",
                    acceptor_is_superseded(&sync_node_of(h)->acceptor) ? "superseded" : "ok");
         acceptor_record_put(&record, &text);
     }

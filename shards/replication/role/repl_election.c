@@ -159,8 +159,9 @@ bool repl_election__command(struct exec *x) {
         resp_err(x->out, REPLY_ERR_SYNTAX);
         return true;
     }
-    if (busy_is_any(
-            ((struct shard *)x->host)->server)) { /* a command that runs then cannot wait for shard 0 */
+    /* A restricted iteration (busy_loop.c) cannot wait for shard 0. It runs inside the busy work, which therefore
+     * cannot end before this check. */
+    if (busy_is_any(((struct shard *)x->host)->server)) {
         resp_errorf(x->out, "BUSY A script or command is running. Send REPLCONF %s again later",
                     verbs[command.verb]);
         return true;
