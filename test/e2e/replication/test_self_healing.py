@@ -453,6 +453,18 @@ def test_a_cluster_replaces_a_node_that_was_promoted_after_it_had_missed_the_ret
     wait_until(lambda: any(ask(node, "GET", "b") == b"acknowledged" and node.is_primary() for node in (old, new)), seconds=30)
 
 
+def test_a_member_does_not_take_a_busy_primary_for_one_without_a_group(site):
+    primary, replica, *_ = deploy(site, ["busy-reply-threshold 100"], [], [])
+    runner = primary.client()
+    assert increment(primary) == 1 and runner("ZADD", "z", *[word for i in range(20000) for word in (1, i)]) == 20000
+    runner.send("ZUNION", 50000, *["z"] * 50000)
+    wait_until(lambda: primary("ECHO", 1) != b"1")
+    assert replica("CLIENT", "KILL", "TYPE", "master") == 1
+    error = wait_until(lambda: state(replica).get("master_link_error", "").partition("not following this primary")[2])
+    assert primary("SCRIPT", "KILL") == "OK" and "killed" in runner.reply()
+    assert "busy" in error and "REPLGROUP" not in error and write_to_all(primary, 2) == 2
+
+
 def test_a_primary_names_the_members_that_a_lower_setting_waits_for(site):
     primary, _, *others, _ = deploy(site, *[["min-replicas-to-ack 2"]] * 5)
     crash(*others)
