@@ -282,6 +282,20 @@ def test_the_restarted_replica_with_the_latest_aof_is_promoted_without_the_setti
     assert await_failover(site, [current, stale]) is current and increment(current) == 3
 
 
+def test_a_demoted_primary_is_not_ranked_by_the_aof_of_its_start(site):
+    """Its successor dies before it has connected. Redis 8.8.0 promotes it too, because only it has an offset."""
+    old, stale = (site.add_data(*ALWAYS, program=None) for _ in range(2))
+    wait_for_aofs(old, 1)
+    assert write_to_all(old, 1) == 1 and old.terminate() == 0
+    assert write_to_all(old.start(), 1) == 2
+    wait_for_aofs(old, 1)
+    stale.kill()
+    assert increment(old) == 3 and old("REPLICAOF", "127.0.0.1", 1) == "OK"
+    stale.flags = ["--replicaof", "127.0.0.1", "1"]
+    site.add_sentinel(*(f"sentinel known-replica m 127.0.0.1 {node.port}" for node in (old, stale.start())), quorum=1, port=1)
+    assert await_failover(site, [old, stale]) is old and increment(old) == 4
+
+
 def test_a_successor_does_not_take_back_the_setting_that_it_has_lost(site):
     """The primary has died before it was its turn."""
     old, *replicas, sentinel = deploy(site, [], [], [])
