@@ -173,6 +173,8 @@ void acceptor__update_primary(struct acceptor *w) {
         return;
     if (w->facts.needed == 0 && acceptor_view(w)->needed != 0) /* dissolves the group */
         overrule_group(w, 0, is_member(w));                    /* I13 */
+    if (w->facts.needed == 0 && w->facts.now_ms >= w->accepted_until_ms) /* I14 */
+        w->accepted_until_ms = 0;
     w->provisional.offset = w->facts.offset;
     if (has_replicas(w) && !w->facts.injects_any_claim_deposes) /* I8 */
         w->superseded_until_ms = 0;

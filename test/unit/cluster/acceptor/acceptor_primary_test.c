@@ -300,6 +300,19 @@ Test(acceptor_primary, a_replaced_primary_founds_no_membership_after_its_setting
     cr_assert_eq(counted(&g, 0), 1);
 }
 
+Test(acceptor_primary, data_that_was_accepted_long_ago_without_the_setting_does_not_replace_a_supervisor) {
+    struct group g;
+    start(&g, 3, 1);
+    set_needed(&g.nodes[0], 0);
+    cr_assert_null(acceptor_accept_data(&g.nodes[0].w));
+    run(&g, LONG_STEPS);
+    g.nodes[0].facts.is_supervised = false;
+    point(&g, 1, NONE);
+    set_needed(&g.nodes[0], 1);
+    run(&g, SETTLE_STEPS);
+    cr_assert(acceptor_lacks_supervisor(&g.nodes[0].w) && counted(&g, 0) == 0);
+}
+
 Test(acceptor_primary, a_replaced_primary_cannot_win_by_a_higher_setting_and_new_members) {
     struct group g;
     start(&g, 3, 1);
