@@ -201,14 +201,12 @@ struct acceptor_decisions {
     uint64_t shard;     /* identifies the node's shard; a claim proves nothing in another one */
     uint64_t resets;    /* counts CLUSTER RESET, which has the same effect */
     unsigned may_stand; /* for the host: 1 unless the node has cluster-replica-no-failover */
-    unsigned
-        may_found;    /* for the host: 1 on a primary whose cluster is up; see acceptor_facts.is_supervised */
-    uint64_t fence;   /* the term to promise */
-    uint64_t fetches; /* counts the requests to fetch from `source`, for that term */
-    uint64_t lead;    /* the term that it has won; it applies before the role changes */
+    unsigned may_found; /* for the host: see acceptor_facts.is_supervised */
+    uint64_t fence;     /* the term to promise */
+    uint64_t fetches;   /* counts the requests to fetch from `source`, for that term */
+    uint64_t lead;      /* the term that it has won; it applies before the role changes */
     struct acceptor_address source;
-    unsigned
-        shard_size; /* the nodes that the cluster has in the shard; further members have been taken out */
+    unsigned shard_size; /* the cluster's nodes in the shard; further members have been taken out */
 };
 
 /* Carries out what differs from `done`. */

@@ -171,8 +171,8 @@ void acceptor__update_primary(struct acceptor *w) {
         elect_self(w);
     if (!has_office(w))
         return;
-    if (w->facts.needed == 0 && acceptor_view(w)->needed != 0) /* dissolves the group */
-        overrule_group(w, 0, is_member(w));                    /* I13 */
+    if (w->facts.needed == 0 && acceptor_view(w)->needed != 0)           /* dissolves the group */
+        overrule_group(w, 0, is_member(w));                              /* I13 */
     if (w->facts.needed == 0 && w->facts.now_ms >= w->accepted_until_ms) /* I14 */
         w->accepted_until_ms = 0;
     w->provisional.offset = w->facts.offset;

@@ -36,8 +36,8 @@ struct elector_node {
     /* Among equally good candidates, the lowest priority wins, then the most data, then the lowest name. */
     int64_t priority, offset;
     bool has_keys;
-    int64_t
-        written_at_ms; /* Unix time of its AOF's last write if it has not synced since its start; otherwise 0 */
+    /* Unix time of its AOF's last write if its data is still that of its start; otherwise 0. */
+    int64_t written_at_ms;
     const char *name; /* borrowed; may be NULL */
 };
 

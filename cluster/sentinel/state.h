@@ -93,9 +93,9 @@ struct sentinel_report {
     int64_t link_down_ms;
     int64_t priority; /* replica-priority: lower is preferred; 0: never promote */
     int64_t offset;
-    int64_t
-        handover_offset; /* a primary asks to be replaced by a replica that has this offset; -1: it does not */
-    bool is_stopping;    /* the node is shutting down */
+    /* A primary asks to be replaced by a replica that has this offset; -1: it does not. */
+    int64_t handover_offset;
+    bool is_stopping; /* the node is shutting down */
     bool is_basalt, is_after_0_2;
     bool has_keys, is_setting_off; /* see elector_node */
     int64_t written_at_ms;         /* see elector_node */
