@@ -133,7 +133,7 @@ void gossip_tick(struct gossip *g, struct gossip_fitness fitness) {
     gossip_failover_make_way(g);
     gossip_fencing_tick(g);
     gossip_moves_tick(g);
-    if (!g->is_up)
+    if (!g->is_up || !(g->myself->primary || g->role.decisions.may_found))
         evaluate_state(g);
     if (g->manual.replica && g->manual.has_offset)
         gossip_heartbeat_ping(g, g->manual.replica);
@@ -220,7 +220,6 @@ struct gossip_role gossip_role(const struct gossip *g) {
     role.decisions.shard = keyhash_hash(bytes_cstr(g->myself->shard_id), 0) | 1;
     role.decisions.resets = g->reset_count;
     role.decisions.may_stand = !(g->myself->flags & NODE_NO_FAILOVER);
-    role.decisions.may_found = g->is_up && !role.is_replica;
     GOSSIP_EACH_NODE(node, g) {
         role.decisions.shard_size += gossip_node_shares_shard(node, g->myself) ||
                                      gossip_primary_of(node) == gossip_primary_of(g->myself);

@@ -177,10 +177,11 @@ void gossip_health_tick(struct gossip *g) {
 }
 
 void gossip_health_evaluate(struct gossip *g) {
-    unsigned covered = 0, reachable = 0;
+    unsigned covered = 0, reachable = 0, answered = 0;
     GOSSIP_EACH_NODE(node, g) {
         covered += node->flags & NODE_FAIL ? 0 : node->slot_count;
         reachable += node->slot_count != 0 && !(node->flags & NODE_FAILING);
+        answered += node->slot_count != 0 && (node == g->myself || node->pong_ms != 0);
     }
     bool has_majority = reachable >= gossip_quorum(g);
     if (!has_majority && g->size != 0)
@@ -194,5 +195,9 @@ void gossip_health_evaluate(struct gossip *g) {
         g->is_up = is_up;
         g->version++;
     }
+    /* As in Redis, a restarted node is up until it finds the others failing. Only they know if it has been replaced. */
+    unsigned may_found = is_up && !gossip_is_replica(g->myself) && answered >= gossip_quorum(g);
+    g->version += g->role.decisions.may_found != may_found;
+    g->role.decisions.may_found = may_found;
     g->evaluated_version = g->version;
 }

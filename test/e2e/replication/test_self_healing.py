@@ -434,18 +434,19 @@ def test_a_replaced_primary_that_returns_with_the_setting_on_does_not_overrule_i
     wait_until(lambda: ask(old, "GET", "a") == b"1" and state(new)["role"] == "master")
 
 
-def test_a_cluster_replaces_a_node_that_was_promoted_after_it_had_missed_the_return_of_the_setting(new_server, monkeypatch):
+def start_on_same_port(node, monkeypatch, timeout_ms):
+    wait_until(lambda: can_listen_on(node.port))
+    with monkeypatch.context() as patch:
+        patch.setattr("support.server.free_port", lambda _: node.port)
+        node.start()
+    assert node("CONFIG", "SET", "cluster-node-timeout", timeout_ms) == "OK"
+
+
+def cluster_with_dissolved_group(new_server):
+    """Returns the group's primary, its two replicas, and the other two primaries."""
     old, *voters = create_cluster(new_server, 3, shards=1, args={"appendonly": "yes"})
     new, away = (Node(new_server, shards=1, args={"appendonly": "yes", "cluster-replica-validity-factor": 0}) for _ in range(2))
     meet(nodes := [old, *voters, new, away])
-
-    def start(node):
-        wait_until(lambda: can_listen_on(node.port))
-        with monkeypatch.context() as patch:
-            patch.setattr("support.server.free_port", lambda _: node.port)
-            node.start()
-        assert node("CONFIG", "SET", "cluster-node-timeout", 500) == "OK"
-
     replicate(new, old)
     replicate(away, old)
     set_acks(1, old, new, away)
@@ -453,17 +454,50 @@ def test_a_cluster_replaces_a_node_that_was_promoted_after_it_had_missed_the_ret
     wait_until(lambda: all(node.nodes()[replica.id].primary == old.id for node in nodes for replica in (new, away)))
     wait_for_aofs(old.server, 2)
     set_acks(0, old, new, away)
-    wait_until(lambda: state(away)["acceptor"].split("-")[5] == "0")
-    assert all(node("CLUSTER", "SAVECONFIG") == "OK" for node in nodes) and away.server.terminate() == 0
+    wait_until(lambda: all(saved_record(node.server)[5] == "0" for node in (old, new, away)))
+    assert all(node("CLUSTER", "SAVECONFIG") == "OK" for node in nodes)
+    return old, new, away, *voters
+
+
+@pytest.mark.parametrize("is_replaced", [True, pytest.param(False, marks=pytest.mark.slow)])
+def test_a_primary_that_returns_before_the_rest_of_its_cluster_waits_with_its_membership(new_server, monkeypatch, is_replaced):
+    """As in Redis 8.8.0, it takes the cluster to be up until the node timeout. Its members would overrule a successor."""
+    old, new, other, *voters = cluster_with_dissolved_group(new_server)
+    crash(old.server, other.server)
+    if is_replaced:
+        assert new("CLUSTER", "FAILOVER", "FORCE") == "OK"
+        wait_until(lambda: new("SET", "b", "successor") == "OK")
+    try:
+        for node in new, *voters:
+            suspend(node.server.process)
+        for node in old, other:
+            start_on_same_port(node, monkeypatch, 60000)
+        wait_until(lambda: state(other)["master_link_status"] == "up" and old.info("cluster_state") == "ok")
+        set_acks(1, old, other)
+        wait_until(lambda: "Writes are refused until a majority" in old.server.log_since_start())
+        assert old("SET", "b", "stale").code == "NOREPLICAS"
+    finally:
+        for node in new, *voters:
+            node.server.process.send_signal(signal.SIGCONT)
+    if is_replaced:
+        wait_until(lambda: all((state(node).get("master_port"), state(node).get("master_link_status")) == (str(new.port), "up") for node in (old, other)))
+        assert new("GET", "b") == b"successor"
+    else:
+        wait_until(lambda: old("SET", "b", 2) == "OK")
+
+
+def test_a_cluster_replaces_a_node_that_was_promoted_after_it_had_missed_the_return_of_the_setting(new_server, monkeypatch):
+    old, new, away, *voters = cluster_with_dissolved_group(new_server)
+    assert away.server.terminate() == 0
     set_acks(1, old, new)
     wait_for_membership(old, new)
     wait_until(lambda: old("SET", "b", "acknowledged") == "OK")
     crash(old.server, new.server)
     assert all(node("CONFIG", "SET", "cluster-node-timeout", 500) == "OK" for node in voters)
-    start(away)
+    start_on_same_port(away, monkeypatch, 500)
     wait_until(away.is_primary)
-    start(old)
-    start(new)
+    for node in old, new:
+        start_on_same_port(node, monkeypatch, 500)
     wait_until(lambda: any(ask(node, "GET", "b") == b"acknowledged" and node.is_primary() for node in (old, new)), seconds=30)
 
 
