@@ -215,8 +215,7 @@ static void log_awaited(struct shard *shard, struct repl_acceptor *host) {
               "node is still the primary. If none is left, send REPLGROUP ACCEPT-DATA to this node.%.*s"
             : "Writes are refused, because a replica counts only as a member, and a new member is admitted "
               "only with the old ones. A lower min-replicas-to-ack needs them too. These are away:%.*s. "
-              "Bring them back. For one that is gone for good, send REPLGROUP REMOVE with its address to "
-              "this node.",
+              "Bring them back. For one that is gone for good, send REPLGROUP REMOVE with its address here.",
         (int)members.len, members.ptr);
     buf_deinit(&members);
 }

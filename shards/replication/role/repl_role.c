@@ -46,6 +46,7 @@
 #include "shards/request/inflight/scatter_gather.h"
 #include "shards/runtime/injected_bugs.h"
 #include "shards/storage/health/health.h"
+#include "shards/storage/recovery/loading.h"
 
 #include <stdio.h>
 #include <stdlib.h>
@@ -228,6 +229,8 @@ static void demote_shards(struct shard *shard, ATTR_UNUSED struct drain *drain) 
     static const struct scatter_gather_ops ops = {
         .collect = demote_shard, .finish = on_demoted, .needs_thread = true};
     shard->server->repl.replica->down_since_ms = 0;
+    if (shard->server->repl.history->backlog.end != 0) /* its data may be far later than the AOF of its start */
+        shard->server->loading->aof_written_at_ms = 0;
     scatter_gather_start_silent(shard, &ops, NULL);
 }
 

@@ -401,8 +401,7 @@ void replication_describe_link(const struct server *server, struct buf *text) {
         int64_t down_ms = is_connected ? replica->last_ack_ms : replica->down_since_ms;
         buf_printf(text, "master_link_down_since_seconds:%" PRId64 "\r\n",
                    down_ms ? (now_ms - down_ms) / MS_PER_S : -1);
-        /* A demoted primary has never been linked either, but its offset has grown since the load. */
-        if (down_ms == 0 && !gate_is_loading(server) && offset <= server->loading->repl_offset)
+        if (down_ms == 0 && !gate_is_loading(server))
             buf_printf(text, "repl_loaded_aof_time_ms:%" PRId64 "\r\n", server->loading->aof_written_at_ms);
         buf_printf(text, "master_link_stopped:%d\r\n", replica->target == REPLICA_TARGET_STOPPED);
         describe_error(is_connected ? health.text : replica->error, text);
