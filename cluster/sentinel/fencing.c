@@ -65,9 +65,8 @@ void sentinel_fencing_supervise(struct sentinel_node *primary) {
             !(node->report.is_link_up && sentinel_replica_follows(node, primary)))
             return;
     }
-    bool may_ask =
-        (report->acceptor.needed != 0 && (report->is_after_0_2 || report->acceptor.promised == 0)) ||
-        (report->is_after_0_2 && primary->replconf_denied_at < primary->link->opened_at);
+    bool may_ask = report->acceptor.needed != 0 || primary->replconf_denied_at < primary->link->opened_at;
+    may_ask &= report->is_after_0_2 || (report->acceptor.needed != 0 && report->acceptor.promised == 0);
     if (report->is_primary && may_ask && sentinel_election_is_informed(group) && !group->sentinel->tilt_at &&
         !sentinel_group_is_changing(group))
         (void)sentinel_fencing_send(primary, "SUPERVISE", "yes");

@@ -40,8 +40,7 @@ static void on_ping_reply(struct sentinel_node *node, struct bytes reply) {
     }
     if ((!was_ok || link->ping_reply_at != link->ping_ok_at) && node->report.is_basalt)
         node->info_sent_at = 0; /* it may show that the node is superseded, or no longer is */
-    if (node->role != SENTINEL_PEER)
-        sentinel_fencing_supervise(node);
+    sentinel_fencing_supervise(node);
 }
 
 static void on_info_reply(struct sentinel_node *node, struct bytes reply) {

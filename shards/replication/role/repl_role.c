@@ -229,7 +229,8 @@ static void demote_shards(struct shard *shard, ATTR_UNUSED struct drain *drain) 
     static const struct scatter_gather_ops ops = {
         .collect = demote_shard, .finish = on_demoted, .needs_thread = true};
     shard->server->repl.replica->down_since_ms = 0;
-    if (shard->server->repl.history->backlog.end != 0) /* its data may be far later than the AOF of its start */
+    /* The data may be far later than the AOF of the start, so electors must go by the offset. */
+    if (shard->server->repl.history->backlog.end != 0)
         shard->server->loading->aof_written_at_ms = 0;
     scatter_gather_start_silent(shard, &ops, NULL);
 }
