@@ -16,7 +16,7 @@ enum acceptor_data {
 struct acceptor_facts {
     int64_t now_ms;
     unsigned needed; /* min-replicas-to-ack */
-    /* A majority of Basalt's sentinels, or of a cluster, takes it for the primary. Otherwise it founds no membership. */
+    /* A majority of Basalt's sentinels, or of a cluster, takes it for the primary (I14 of acceptor.c). */
     bool is_supervised;
     uint64_t upstream; /* identifies a replica's primary; 0 on a primary */
     bool is_link_up;
@@ -130,7 +130,8 @@ void acceptor_init(struct acceptor *w, uint64_t seed, const struct acceptor_stat
                    const struct acceptor_facts *facts);
 void acceptor_update(struct acceptor *w, const struct acceptor_facts *facts);
 
-/* False if the node is in no group, has no setting and is not superseded. The host may then skip everything but handshakes. */
+/* False if the node is in no group, has no setting and is not superseded. The host may then skip everything but
+ * handshakes. */
 bool acceptor_is_active(const struct acceptor *w);
 
 /* The node's own view, for logs and operators. A term beyond the promise is provisional. */

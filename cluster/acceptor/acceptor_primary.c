@@ -161,6 +161,18 @@ static bool has_replicas(const struct acceptor *w) {
     return has_office(w) && acceptor__count_present(w) >= w->facts.needed;
 }
 
+/* I13, I14. Accepted data would get no promise without the setting, and so would not outrank others after a restart. */
+static void stay_dissolved(struct acceptor *w) {
+    if (acceptor_view(w)->needed != 0)
+        overrule_group(w, 0, is_member(w));
+    if (w->accepted_until_ms != 0 && acceptor_term_steps(w->kept.record.promised, w->provisional.term) > 1) {
+        w->kept.record.promised = w->provisional.term;
+        acceptor__seize_term(w, 0, 1);
+    }
+    if (w->facts.now_ms >= w->accepted_until_ms)
+        w->accepted_until_ms = 0;
+}
+
 void acceptor__update_primary(struct acceptor *w) {
     bool has_group = w->kept.record.group != 0;
     /* It has restarted before its term was confirmed, or has been promoted in a dissolved group (I13). Its record may
@@ -171,10 +183,8 @@ void acceptor__update_primary(struct acceptor *w) {
         elect_self(w);
     if (!has_office(w))
         return;
-    if (w->facts.needed == 0 && acceptor_view(w)->needed != 0)           /* dissolves the group */
-        overrule_group(w, 0, is_member(w));                              /* I13 */
-    if (w->facts.needed == 0 && w->facts.now_ms >= w->accepted_until_ms) /* I14 */
-        w->accepted_until_ms = 0;
+    if (w->facts.needed == 0)
+        stay_dissolved(w);
     w->provisional.offset = w->facts.offset;
     if (has_replicas(w) && !w->facts.injects_any_claim_deposes) /* I8 */
         w->superseded_until_ms = 0;

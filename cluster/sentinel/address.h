@@ -7,7 +7,7 @@
 bool sentinel_address_parse(const struct sentinel *s, struct bytes host, struct bytes port,
                             struct sentinel_address *address_out);
 
-/* The same for an address from a data node's record. An unknown one gives all zeros. */
+/* Parses an address from a data node's record. An unknown one gives all zeros. */
 struct sentinel_address sentinel_address_of(const struct sentinel *s, const struct acceptor_address *named);
 
 /* Updates the IP address. It keeps its value if the lookup fails or resolve-hostnames is off. */

@@ -1,7 +1,7 @@
 /* repl_sentinels.h: what a data node knows of its sentinels. Thread: any shard.
  *
  *   REPLCONF FORECAST refusal   from a sentinel: why a failover would not succeed now; otherwise empty
- *   REPLCONF SUPERVISE yes      from a sentinel that hears a majority: this node is the primary. It holds for 5 seconds. */
+ *   REPLCONF SUPERVISE yes      from a sentinel that hears a majority: for 5 seconds, this node is the primary */
 #pragma once
 
 #include "core/base/buf.h"

@@ -61,7 +61,8 @@ static void lose_or_release_sentinels(bool is_lost) {
         (is_lost ? node_lose : node_release)(deployment.sentinels[i]);
 }
 
-/* A replica misses that the setting is turned on, for the first time or again. All others crash, and it returns first, so that it may be promoted. */
+/* A replica misses that the setting is turned on, for the first time or again. All others crash, and it returns
+ * first, so that it may be promoted. */
 void setting_missed_by_replica(struct round *round) {
     struct group *group = round->group;
     bool is_done;

@@ -313,6 +313,21 @@ Test(acceptor_primary, data_that_was_accepted_long_ago_without_the_setting_does_
     cr_assert(acceptor_lacks_supervisor(&g.nodes[0].w) && counted(&g, 0) == 0);
 }
 
+Test(acceptor_primary, data_that_was_accepted_without_the_setting_outranks_members_after_a_restart) {
+    struct group g;
+    start(&g, 3, 1);
+    g.nodes[0].is_down = true;
+    elect(&g, 1);
+    g.nodes[1].is_down = g.nodes[2].is_down = true;
+    point(&g, 0, NONE);
+    cr_assert_null(acceptor_accept_data(&g.nodes[0].w));
+    set_needed(&g.nodes[0], 0);
+    restart(&g, 0, file_of(&g, 0), true);
+    point(&g, 2, 0);
+    run(&g, SETTLE_STEPS);
+    cr_assert(!acceptor_is_superseded(&g.nodes[0].w) && g.nodes[2].facts.is_link_up);
+}
+
 Test(acceptor_primary, a_replaced_primary_cannot_win_by_a_higher_setting_and_new_members) {
     struct group g;
     start(&g, 3, 1);
