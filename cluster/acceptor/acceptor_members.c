@@ -238,8 +238,10 @@ enum acceptor_duty acceptor_see(struct acceptor *w, const struct acceptor_follow
     }
     if (!note_presence(w, follower))
         return ACCEPTOR_DUTY_DISCONNECT;
-    /* A replica that has acknowledged anything gets the rest of the stream, so no snapshot hides the announcement. */
-    if (!has_acked || !is_outdated(w, ticket) || ticket->sent.end != 0)
+    /* A replica that has acknowledged anything gets the rest of the stream, so no snapshot hides the announcement.
+     * A primary that returned from a crash with a membership that the others have ended could not be elected. */
+    bool may_return_as_member = acceptor_view(w)->needed == 0 && !acceptor__is_saved(w);
+    if (!has_acked || !is_outdated(w, ticket) || ticket->sent.end != 0 || may_return_as_member)
         return ACCEPTOR_DUTY_NONE;
     return follower->reads_announcements ? ACCEPTOR_DUTY_ANNOUNCE : ACCEPTOR_DUTY_DISCONNECT;
 }

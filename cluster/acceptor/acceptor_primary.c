@@ -163,8 +163,11 @@ static bool has_replicas(const struct acceptor *w) {
 
 /* I13, I14. Accepted data would get no promise without the setting, and so would not outrank others after a restart. */
 static void stay_dissolved(struct acceptor *w) {
-    if (acceptor_view(w)->needed != 0)
+    if (acceptor_view(w)->needed != 0) {
         overrule_group(w, 0, is_member(w));
+        w->kept.record.version =
+            w->provisional.term; /* as a newcomer, so that it can tell when this is durable */
+    }
     if (w->accepted_until_ms != 0 && acceptor_term_steps(w->kept.record.promised, w->provisional.term) > 1) {
         w->kept.record.promised = w->provisional.term;
         acceptor__seize_term(w, 0, 1);

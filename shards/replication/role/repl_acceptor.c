@@ -345,7 +345,7 @@ void repl_acceptor__describe(const struct server *server, struct buf *text) {
 static const char *check_answer(void *ctx, struct bytes reply) {
     struct acceptor_answer answer;
     if (bytes_take_prefix(&reply, "-LOADING") || bytes_take_prefix(&reply, "-BUSY"))
-        return "it is busy, or still loading its data";
+        return "it is still loading its data, or is busy";
     acceptor_answer_parse(bytes_take_prefix(&reply, "+") ? reply : BYTES_NONE, &answer);
     struct shard *shard = ctx;
     struct acceptor *w = update_acceptor(shard);

@@ -328,6 +328,17 @@ Test(acceptor_primary, data_that_was_accepted_without_the_setting_outranks_membe
     cr_assert(!acceptor_is_superseded(&g.nodes[0].w) && g.nodes[2].facts.is_link_up);
 }
 
+Test(acceptor_primary, the_end_of_a_membership_is_announced_only_once_it_is_durable) {
+    struct group g;
+    start(&g, 3, 1);
+    struct node *primary = &g.nodes[0];
+    primary->facts.needed = 0;
+    acceptor_update(&primary->w, &primary->facts);
+    cr_assert_eq(acceptor_see(&primary->w, &g.nodes[1].follower), ACCEPTOR_DUTY_NONE);
+    update(primary);
+    cr_assert_eq(acceptor_see(&primary->w, &g.nodes[1].follower), ACCEPTOR_DUTY_ANNOUNCE);
+}
+
 Test(acceptor_primary, a_replaced_primary_cannot_win_by_a_higher_setting_and_new_members) {
     struct group g;
     start(&g, 3, 1);
