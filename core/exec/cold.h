@@ -92,6 +92,7 @@ struct cold_pass_ops {
 
 struct cold_tier {
     struct keyspace_tier keyspace;
+    uint64_t size_bytes; /* of the whole store, which all shards share */
     const struct cold_tier_ops *ops;
     const struct cold_batch_ops *batches;
     const struct cold_pass_ops *passes;

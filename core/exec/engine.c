@@ -45,6 +45,18 @@ void engine_init(struct engine *e, const struct config *config, uint64_t hash_se
     exec_init_work(&e->work);
 }
 
+void engine_init_beside(struct engine *e, const struct engine *own, const struct config *config,
+                        unsigned shard_index, unsigned shard_count) {
+    engine_init(e, config, own->hash_seed, shard_index, shard_count, own->handlers);
+    e->tier = own->tier;
+}
+
+struct engine_overflow engine_overflow(const struct engine *e) {
+    if (e->tier == NULL)
+        return (struct engine_overflow){0};
+    return (struct engine_overflow){e->tier->size_bytes, e->tier->keyspace.entry_bytes_max};
+}
+
 void engine_deinit(struct engine *e) {
     if (e->indexes.catalog != NULL)
         e->indexes.ops->free(e->indexes.catalog);

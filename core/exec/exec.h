@@ -323,7 +323,20 @@ struct placement engine_placement(const struct config *config, unsigned shard_co
 /* Initializes an empty engine. Borrows `config` and `handlers` (command_id_end entries). */
 void engine_init(struct engine *e, const struct config *config, uint64_t hash_seed, unsigned shard_index,
                  unsigned shard_count, exec_handler *const *handlers);
+/* Like engine_init, for an engine that the thread of `own` loads beside that one. It hashes keys, runs commands and
+ * stores values as `own` does, so that entries can move between them. */
+void engine_init_beside(struct engine *e, const struct engine *own, const struct config *config,
+                        unsigned shard_index, unsigned shard_count);
 void engine_deinit(struct engine *e);
+
+/* What the engines of a server can hold in addition to maxmemory. All zero if values stay in RAM. */
+struct engine_overflow {
+    uint64_t bytes;
+    size_t entry_bytes_max; /* a larger entry stays in RAM */
+};
+
+/* The result is constant, and the same for all shards. Any thread. */
+struct engine_overflow engine_overflow(const struct engine *e);
 
 /* Sets the time seen by subsequent commands (Unix time in microseconds) and refreshes the eviction settings. Called
  * once per event loop iteration. */

@@ -67,7 +67,7 @@ def page():
         if macro == "SECTION":
             sections.append((args[0], unquoted(args[1]), args[2].lower()))
             rows[args[0]] = []
-        else:
+        elif macro != "END_IF":
             kind, unit = (args[column].strip('"') if isinstance(column, int) else column for column in KIND_AND_UNIT[macro])
             rows[args[0]].append((args[1], kind.lower(), unit, unquoted(args[-1])))
     text = PREAMBLE

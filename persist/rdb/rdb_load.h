@@ -39,7 +39,7 @@ struct rdb_load_options {
     bool skips_unloadable;
     bool skips_absent;    /* like skips_unloadable, but only for the types that Basalt lacks */
     bool discards_values; /* each value is decoded, but the key is stored with the value 0 to save memory */
-    const struct cold_tier *tier;       /* that of any shard, for its constant limits; NULL without one */
+    struct engine_overflow overflow;    /* see rdb_quota.h */
     const struct rdb_stub_check *stubs; /* NULL: a stub is a value of an unknown type */
 
     void *ctx;

@@ -3,9 +3,7 @@
 
 #include "core/base/min_max.h"
 #include "core/config/sections/clients.h"
-#include "core/config/sections/flash.h"
 #include "core/config/sections/memory.h"
-#include "core/exec/cold.h"
 #include "core/value/data_type.h"
 #include "persist/rdb/rdb_load.h"
 
@@ -14,14 +12,15 @@
 enum { QUOTA_KEY_BYTES = 1024 }; /* assumed for the key and the header of an entry */
 
 static bool quota_is_movable(const struct rdb_quota *quota, enum value_type type, uint64_t bytes) {
-    return data_type_get(type)->value->is_movable && bytes + QUOTA_KEY_BYTES <= quota->movable_bytes_max;
+    return data_type_get(type)->value->is_movable &&
+           bytes + QUOTA_KEY_BYTES <= quota->overflow.entry_bytes_max;
 }
 
 static bool quota_admit(void *ctx, enum value_type type, uint64_t bytes) {
     struct rdb_quota *quota = ctx;
     pthread_mutex_lock(&quota->mutex);
-    bool moves = quota_is_movable(quota, type, bytes) && bytes <= quota->flash_left_bytes;
-    uint64_t *left_bytes = moves ? &quota->flash_left_bytes : &quota->ram_left_bytes;
+    bool moves = quota_is_movable(quota, type, bytes) && bytes <= quota->overflow.bytes;
+    uint64_t *left_bytes = moves ? &quota->overflow.bytes : &quota->ram_left_bytes;
     bool fits = bytes <= *left_bytes;
     if (fits && !quota->is_per_value)
         *left_bytes -= bytes;
@@ -34,8 +33,7 @@ void rdb_quota_init(struct rdb_quota *quota, const struct rdb_load_options *opti
     *quota = (struct rdb_quota){
         .expansion = {config_clients(config)->proto_max_bulk_len, quota_admit, quota},
         .ram_left_bytes = config_memory(config)->maxmemory,
-        .flash_left_bytes = config_flash(config)->flash_size,
-        .movable_bytes_max = options->tier != NULL ? options->tier->keyspace.entry_bytes_max : 0,
+        .overflow = options->overflow,
         .is_per_value = options->discards_values,
     };
     if (quota->ram_left_bytes == 0)

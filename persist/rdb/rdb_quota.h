@@ -4,6 +4,7 @@
  * compressed bitmap can stand for a string of 512 MiB. Thread: any. */
 #pragma once
 
+#include "core/exec/exec.h"
 #include "core/rdb/rdb_value.h"
 
 #include <pthread.h>
@@ -15,12 +16,12 @@ struct rdb_quota {
 
     /* Private. */
     pthread_mutex_t mutex; /* guards the two counters */
-    uint64_t ram_left_bytes, flash_left_bytes;
-    size_t movable_bytes_max; /* 0 without a flash tier */
+    uint64_t ram_left_bytes;
+    struct engine_overflow overflow; /* `bytes` is what is left */
     bool is_per_value;
 };
 
-/* The quota is maxmemory, or else half of the machine's memory. Values that are small enough for the flash tier
- * use up flash-size first. With `discards_values`, the quota applies to each value alone. */
+/* The quota is maxmemory, or else half of the machine's memory. Values that are small enough to leave RAM
+ * use up the options' `overflow` first. With `discards_values`, the quota applies to each value alone. */
 void rdb_quota_init(struct rdb_quota *quota, const struct rdb_load_options *options);
 void rdb_quota_deinit(struct rdb_quota *quota);

@@ -38,6 +38,8 @@ enum feature_event {
     FEATURE_CONFIGURE_SHARD,
     FEATURE_CONFIGURE_SERVER, /* shard 0, after its CONFIGURE_SHARD */
 
+    FEATURE_RESET_STATS, /* CONFIG RESETSTAT, under the shard's baton. Shard 0 also resets what the server counts */
+
     /* Shutdown, in this order. Up to DRAIN, a call may wait with SHARD_WAIT_UNTIL. */
     FEATURE_STOP_SERVER,    /* shard 0 */
     FEATURE_STOP_SHARD,     /* the shard still has its clients */

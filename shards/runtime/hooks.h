@@ -21,7 +21,7 @@ struct slot_change;
 struct snapshot;
 
 struct hooks {
-    /* Tells the features of a change of the configuration, or of the loaded data; see features_run. */
+    /* Tells the features of an event that a command or a load causes; see features_run. */
     bool (*run_features)(enum feature_event event, struct feature_args args);
     /* Does what CONFIG SET does; see cmd_config_set_one. */
     void (*set_directive)(struct shard *shard, struct bytes name, struct bytes value);

@@ -28,7 +28,6 @@
 #include "core/os/process.h"
 #include "net/conn_user.h"
 #include "shards/request/slots/slots.h"
-#include "shards/request/waiting/cold_budget.h"
 #include "shards/runtime/background_io.h"
 #include "shards/runtime/server.h"
 #include "shards/runtime/shard_loads.h"
@@ -274,6 +273,5 @@ void accept_on_closed(struct conn *conn) {
         conn->close_reason != CONN_CLOSED_BY_LIMIT) /* it has left before its error */
         shard->engine.counters[COUNTER_rejected_connections]++;
     accept_uncount(shard, conn->login.is_over_limit);
-    cold_budget_free_client(conn);
     conn_free(conn);
 }

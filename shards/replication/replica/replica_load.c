@@ -306,13 +306,11 @@ static void prepare_engine(struct shard *shard, struct replica_load_part *part) 
         continue;
     if (part->load->must_flush && shard->engine.heap != NULL)
         heap_purge(shard->engine.heap); /* the new data may go to other shards */
-    engine_init(&part->engine, part->load->config, server->hash_seed, shard->index, server->shard_count,
-                server->handlers);
+    engine_init_beside(&part->engine, &shard->engine, part->load->config, shard->index, server->shard_count);
     part->engine.ops = (struct engine_ops){.ctx = shard, .on_link = shard->engine.ops.on_link};
     part->engine.evict.model_clock =
         shard->engine.evict.model_clock; /* the ages of loaded keys count from it */
     engine_set_clock(&part->engine, shard->engine.now_us);
-    part->engine.tier = shard->engine.tier;
     tier_attach_engine(shard, &part->engine);
 }
 
@@ -406,7 +404,7 @@ static void new_loader(struct replica_load *load, enum load_step step) {
         .engines = step == STEP_LOAD ? load->engines : NULL,
         .engine_count = load->server->shard_count,
         .thread_count = load->server->shard_count,
-        .tier = load->server->shards[0]->engine.tier,
+        .overflow = engine_overflow(&load->server->shards[0]->engine),
         .keeps_expired = true,
         .skips_absent = replica_policy__skips_absent(load->config),
         .ctx = load,

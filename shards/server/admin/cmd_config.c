@@ -15,17 +15,11 @@
 #include "shards/replication/role/replication.h"
 #include "shards/request/gate/gate.h"
 #include "shards/request/inflight/scatter_gather.h"
-#include "shards/request/slots/slot_stats.h"
-#include "shards/request/stats/stats.h"
+#include "shards/runtime/hooks.h"
 #include "shards/runtime/server.h"
 #include "shards/server/admin/cmd_debug_state.h"
 #include "shards/server/admin/config_warnings.h"
-#include "shards/server/admin/info_publish.h"
 #include "shards/server/admin/live_config.h"
-#include "shards/storage/flash/tier_status.h"
-#include "shards/storage/persistence/aof_rewrite.h"
-#include "shards/storage/persistence/rdb_save.h"
-#include "shards/storage/script_store/script_store.h"
 
 #include <errno.h>
 #include <limits.h>
@@ -250,16 +244,8 @@ void cmd_config_set(struct exec *x) {
 static void config_reset_collect(struct shard *shard, const void *input, void *result) {
     (void)input;
     (void)result;
-    stats_reset(shard);
-    slot_stats_reset(shard);
-    tier_status_reset(shard);
-    info_publish_reset(shard);
-    struct server *server = shard->server;
-    if (shard == server->shards[0]) { /* shard 0 owns the server-wide counters */
-        server->save->saves = 0;
-        server->rewrite->count = 0;
-        atomic_store(&server->scripts->evicted, 0);
-    }
+    struct feature_args args = {.server = shard->server, .shard = shard};
+    shard->server->hooks->run_features(FEATURE_RESET_STATS, args);
 }
 
 static const struct scatter_gather_ops config_reset = {.collect = config_reset_collect,

@@ -58,6 +58,18 @@ static void info_read_rates(const struct info_history *history, double *rates_ou
     }
 }
 
+/* Gives the sum of the histograms at this offset of struct info_totals, over all shards or only `port`; or NULL. */
+static struct histogram *info_sum_histograms(const struct server *server, const struct shard *port,
+                                             size_t offset) {
+    struct histogram *sum = NULL, *own;
+    for (unsigned s = 0; s < server->shard_count; s++) {
+        memcpy(&own, (const char *)&server->shards[s]->info->published + offset, sizeof(struct histogram *));
+        if (own != NULL && (port == NULL || port->index == s))
+            sum = histogram_sum(sum, own);
+    }
+    return sum;
+}
+
 /* Copies what is not kept as a sum. The caller holds the mutex. */
 static void info_copy_shards(struct info_query query, struct info *info) {
     const struct server *server = info->server;
@@ -66,13 +78,10 @@ static void info_copy_shards(struct info_query query, struct info *info) {
         for (unsigned s = 0; s < server->shard_count; s++)
             info->shards[s] = server->shards[s]->info->published.figures;
     }
-    if (!(query.sections & 1u << INFO_FLASH) || info->sum.figures.flash_fetches == 0)
-        return;
-    for (unsigned s = 0; s < server->shard_count; s++) {
-        const struct histogram *latencies = server->shards[s]->info->published.flash_latencies;
-        if (latencies != NULL && (query.port == NULL || query.port->index == s))
-            info->sum.flash_latencies = histogram_sum(info->sum.flash_latencies, latencies);
-    }
+#define SHARD_HISTOGRAM(section, name, count, total, sample)                                                 \
+    if ((query.sections & 1u << INFO_##section) && info->sum.figures.count != 0)                             \
+        info->sum.name = info_sum_histograms(server, query.port, offsetof(struct info_totals, name));
+#include "shards/server/admin/stats.def"
 }
 
 static void info_read_published(struct shard *shard, struct info_query query, struct info *info) {
@@ -123,9 +132,14 @@ void info_read(struct shard *shard, struct info_query query, struct info *info) 
         info_read_process(info);
 }
 
+void info_totals_deinit(struct info_totals *totals) {
+    info_dbs_deinit(&totals->dbs);
+#define SHARD_HISTOGRAM(section, name, count, total, sample) mem_free(totals->name);
+#include "shards/server/admin/stats.def"
+}
+
 void info_release(struct info *info) {
-    info_dbs_deinit(&info->sum.dbs);
-    mem_free(info->sum.flash_latencies);
+    info_totals_deinit(&info->sum);
     buf_deinit(&info->node.lines);
     command_stats_free_table(&info->calls);
     mem_free(info->shards);

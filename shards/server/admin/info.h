@@ -49,7 +49,8 @@ enum info_rate {
 struct info_totals {
     struct info_figures figures;
     struct info_dbs dbs;
-    struct histogram *flash_latencies; /* of fetches, in microseconds; may be NULL */
+#define SHARD_HISTOGRAM(section, name, count, total, sample) struct histogram *name; /* may be NULL */
+#include "shards/server/admin/stats.def"
 };
 
 /* What the kernel reports about the process. */
@@ -92,6 +93,8 @@ struct info_query {
  * info_request.h, which first brings the published statistics up to date. */
 void info_read(struct shard *shard, struct info_query query, struct info *info_out);
 void info_release(struct info *info);
+
+void info_totals_deinit(struct info_totals *totals);
 
 /* The CPU time of a shard's thread. It takes a system call. */
 int64_t info_cpu_us(const struct shard *shard);

@@ -19,7 +19,6 @@
 #include "core/config/sections/basalt.h"
 #include "shards/request/inflight/inspect.h"
 #include "shards/server/admin/info_sample.h"
-#include "shards/storage/flash/tier_status.h"
 #include "shards/storage/memory/eviction.h"
 
 void info_publish_init(struct server *server) {
@@ -35,8 +34,7 @@ void info_publish_deinit(struct server *server) {
 }
 
 void info_publish_deinit_shard(struct shard *shard) {
-    info_dbs_deinit(&shard->info->published.dbs);
-    mem_free(shard->info->published.flash_latencies);
+    info_totals_deinit(&shard->info->published);
 }
 
 /* The highest published value of the figure at this offset of struct info_figures. */
@@ -68,21 +66,25 @@ static void publish_changes(const struct shard *shard, const struct info_figures
 #include "shards/server/admin/stats.def"
 }
 
+/* Replaces a published histogram with a copy of `now`, which may be NULL. */
+static void publish_histogram(struct histogram **own, const struct histogram *now) {
+    mem_free(*own);
+    *own = now != NULL ? histogram_sum(NULL, now) : NULL;
+}
+
 static void publish_figures(struct shard *shard) {
     struct info_totals *own = &shard->info->published;
     struct info_figures now;
+    struct info_histograms sampled;
     stats_flush(shard);
-    info_sample_figures(shard, &own->dbs, shard->info->stale_keys, &now);
-    bool has_fetched = now.flash_fetches != own->figures.flash_fetches ||
-                       now.flash_fetch_time_us != own->figures.flash_fetch_time_us;
-    const struct histogram *latencies = has_fetched ? tier_status_get(shard).latencies : NULL;
+    info_sample_figures(shard, &own->dbs, shard->info->stale_keys, &now, &sampled);
     struct heap *outer = mem_use_heap(NULL); /* I3 */
     pthread_mutex_lock(&shard->server->info->mutex);
+#define SHARD_HISTOGRAM(section, name, count, total, sample)                                                 \
+    if (now.count != own->figures.count || now.total != own->figures.total)                                  \
+        publish_histogram(&own->name, sampled.name);
+#include "shards/server/admin/stats.def"
     publish_changes(shard, &now);
-    if (has_fetched) {
-        mem_free(own->flash_latencies);
-        own->flash_latencies = latencies != NULL ? histogram_sum(NULL, latencies) : NULL;
-    }
     pthread_mutex_unlock(&shard->server->info->mutex);
     mem_use_heap(outer);
 }

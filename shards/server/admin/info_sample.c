@@ -57,8 +57,8 @@ enum { INFO_STALE_SAMPLES = 16 };
 /* What several `sample` expressions share, so that it is read once. */
 struct info_sample {
     struct heap_stats heap;
-    struct aof_sizes aof;
-    struct tier_status flash;
+#define SHARD_SOURCE(type, name, sample) type name;
+#include "shards/server/admin/stats.def"
     const struct info_dbs *dbs;
     uint64_t stale_keys;
     uint64_t flushed_keys; /* still to be freed */
@@ -78,20 +78,21 @@ uint64_t info_sample_stale_keys(struct engine *engine) {
 }
 
 void info_sample_figures(struct shard *shard, const struct info_dbs *dbs, uint64_t stale_keys,
-                         struct info_figures *figures_out) {
+                         struct info_figures *figures_out, struct info_histograms *histograms_out) {
     const struct engine *engine = &shard->engine;
     struct info_sample *s = &(struct info_sample){
         .heap = engine->heap ? heap_stats(engine->heap) : (struct heap_stats){0},
-        .aof = aof_sizes(shard),
-        .flash = tier_status_get(shard),
         .dbs = dbs,
     };
+#define SHARD_SOURCE(type, name, sample) s->name = (sample);
+#include "shards/server/admin/stats.def"
     if (stale_keys != 0 && expire_schedule_find_due(engine->expire_schedule, engine->now_ms) >= 0)
         s->stale_keys = stale_keys;
     for (size_t i = 0; i < engine->dropped.count; i++)
         s->flushed_keys += keyspace_unfreed_count(engine->dropped.items[i]);
-#define SHARD_COUNTER(name, combine)        figures_out->name = engine->counters[COUNTER_##name];
-#define SHARD_SAMPLE(name, combine, sample) figures_out->name = (uint64_t)(sample);
+#define SHARD_COUNTER(name, combine)                         figures_out->name = engine->counters[COUNTER_##name];
+#define SHARD_SAMPLE(name, combine, sample)                  figures_out->name = (uint64_t)(sample);
+#define SHARD_HISTOGRAM(section, name, count, total, sample) histograms_out->name = (sample);
 #include "shards/server/admin/stats.def"
 }
 

@@ -103,8 +103,8 @@ static uint64_t info_aof_bytes(const struct info *i) {
     return config_aof(i->config)->appendonly ? i->node.aof_closed_bytes + i->sum.figures.aof_bytes : 0;
 }
 
-static uint64_t info_flash_latency_us(const struct info *i, double percentile) {
-    return i->sum.flash_latencies != NULL ? histogram_percentile(i->sum.flash_latencies, percentile) : 0;
+static uint64_t info_percentile(const struct histogram *histogram, double percent) {
+    return histogram != NULL ? histogram_percentile(histogram, percent) : 0;
 }
 
 static const char *info_aof_status(const struct info *i) {
@@ -130,6 +130,7 @@ static void info_put_node_lines(const struct info_node *node, enum info_lines ro
 #define STAT_REAL(section, field, decimals, unit, kind, source, help) INFO_READER(double, field, source)
 #define STAT_HUMAN(section, field, source, help)                      INFO_READER(uint64_t, field, source)
 #define STAT_PERCENT(section, field, source, help)                    INFO_READER(double, field, source)
+#define STAT_END_IF(section, field, source)                           INFO_READER(int64_t, field, source)
 #define STAT_SERVER_LINES(section, field, function, help)                                                    \
     static void info_read_##field(const struct info *i, struct buf *text) {                                  \
         info_put_node_lines(&i->node, INFO_LINES_##field, text);                                             \
@@ -137,7 +138,15 @@ static void info_put_node_lines(const struct info_node *node, enum info_lines ro
 #include "shards/server/admin/stats.def"
 #undef INFO_READER
 
-enum info_kind { INFO_IS_TEXT, INFO_IS_INT, INFO_IS_REAL, INFO_IS_HUMAN, INFO_IS_PERCENT, INFO_IS_LINES };
+enum info_kind {
+    INFO_IS_TEXT,
+    INFO_IS_INT,
+    INFO_IS_REAL,
+    INFO_IS_HUMAN,
+    INFO_IS_PERCENT,
+    INFO_IS_LINES,
+    INFO_IS_END
+};
 
 struct info_field {
     enum info_section section;
@@ -165,6 +174,7 @@ static const struct info_field info_fields[] = {
     {.section = INFO_##s, .kind = INFO_IS_PERCENT, .label = {.ptr = #field ":", .len = sizeof #field}, .real = info_read_##field},
 #define STAT_LINES(s, field, function, help) \
     {.section = INFO_##s, .kind = INFO_IS_LINES, .label = {.ptr = #field ":", .len = sizeof #field}, .lines = function},
+#define STAT_END_IF(s, field, source) {.section = INFO_##s, .kind = INFO_IS_END, .whole = info_read_##field},
 #define STAT_SERVER_LINES(s, field, function, help) STAT_LINES(s, field, info_read_##field, help)
 #include "shards/server/admin/stats.def"
 };
@@ -216,9 +226,10 @@ void info_put_human(struct buf *text, uint64_t bytes) {
     buf_printf(text, "%.2f%c", n, units[unit]);
 }
 
-static void info_put_field(struct info *info, const struct info_field *f, struct buf *text) {
+/* Returns false if the section ends here. */
+static bool info_put_field(struct info *info, const struct info_field *f, struct buf *text) {
     char number[NUM_DOUBLE_TEXT_MAX];
-    if (f->kind != INFO_IS_LINES)
+    if (f->kind != INFO_IS_LINES && f->kind != INFO_IS_END)
         buf_put_bytes(text, f->label);
     switch (f->kind) {
     case INFO_IS_TEXT: buf_put_bytes(text, bytes_cstr(f->text(info))); break;
@@ -228,9 +239,11 @@ static void info_put_field(struct info *info, const struct info_field *f, struct
         break;
     case INFO_IS_HUMAN: info_put_human(text, f->bytes(info)); break;
     case INFO_IS_PERCENT: buf_printf(text, "%.2f%%", f->real(info)); break;
-    case INFO_IS_LINES: f->lines(info, text); return;
+    case INFO_IS_LINES: f->lines(info, text); return true;
+    case INFO_IS_END: return !f->whole(info);
     }
     BUF_PUT_LIT(text, "\r\n");
+    return true;
 }
 
 void info_put_sections(struct info *info, unsigned sections, struct buf *text) {
@@ -253,13 +266,8 @@ void info_put_sections(struct info *info, unsigned sections, struct buf *text) {
         BUF_PUT_LIT(text, "# ");
         buf_put_bytes(text, bytes_cstr(info_sections[s].title));
         BUF_PUT_LIT(text, "\r\n");
-        bool is_off = s == INFO_FLASH && info->server->shards[0]->tier == NULL; /* the first row says so */
-        for (const struct info_field *f = info_fields + begin[s]; f < info_fields + end[s]; f++) {
-            if (f->section != s)
-                continue;
-            info_put_field(info, f, text);
-            if (is_off)
+        for (const struct info_field *f = info_fields + begin[s]; f < info_fields + end[s]; f++)
+            if (f->section == s && !info_put_field(info, f, text))
                 break;
-        }
     }
 }

@@ -20,7 +20,6 @@
 #include "shards/runtime/shard_loads.h"
 #include "shards/server/busy/fallback_server.h"
 #include "shards/server/process/shutdown.h"
-#include "shards/storage/flash/tier_health.h"
 #include "shards/storage/persistence/disk_stall.h"
 
 enum { THRESHOLD_MS_IF_OFF = 5000 }; /* busy-reply-threshold 0 does not turn the watchdog off */
@@ -83,8 +82,7 @@ static bool is_exit_wanted(const struct watchdog *watchdog) {
 static void end_if_stalled(struct watchdog *watchdog) {
     struct server *server = watchdog->server;
     bool is_stalled = disk_stall_is_any(server);
-    if (tier_health_get(server).is_blocked ||
-        (is_stalled && !atomic_load(&server->shutdown->needs_keys_file)))
+    if (shutdown_is_hopeless(server, is_stalled))
         shutdown_exit_stalled(server);
     if (is_stalled && !watchdog->has_logged_stall)
         logger_log(&server->logger, LOGLEVEL_WARNING,

@@ -71,6 +71,7 @@
 #include "shards/server/process/crash_report.h"
 #include "shards/server/process/shutdown.h"
 #include "shards/storage/flash/tier.h"
+#include "shards/storage/flash/tier_status.h"
 #include "shards/storage/health/health.h"
 #include "shards/storage/memory/active_expire.h"
 #include "shards/storage/memory/client_eviction.h"

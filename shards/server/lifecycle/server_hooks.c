@@ -26,6 +26,7 @@
 #include "shards/replication/role/replication.h"
 #include "shards/request/inflight/multi_batch.h"
 #include "shards/request/stats/monitor.h"
+#include "shards/request/waiting/cold_budget.h"
 #include "shards/request/waiting/conn_suspend.h"
 #include "shards/runtime/hooks.h"
 #include "shards/runtime/server.h"
@@ -134,6 +135,7 @@ static void server_conn_gone(struct conn *conn) {
     multi_free(conn);
     repl_link_conn_gone(conn);
     migration_conn_gone(conn);
+    cold_budget_free_client(conn);
     accept_on_closed(conn);
 }
 

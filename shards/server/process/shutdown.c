@@ -219,6 +219,11 @@ bool shutdown_may_exit_on_signal(const struct server *server, int number) {
     return need == NEED_NOTHING || (need == NEED_KEYS_FILE && tier_health_get(server).is_blocked);
 }
 
+bool shutdown_is_hopeless(const struct server *server, bool has_stalled_file) {
+    return tier_health_get(server).is_blocked ||
+           (has_stalled_file && !atomic_load(&server->shutdown->needs_keys_file));
+}
+
 static int find_need(const struct server *server, const struct config *config, unsigned options) {
     if (!has_nothing_to_save(server, config, options))
         return NEED_SAVE;

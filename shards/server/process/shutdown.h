@@ -85,6 +85,10 @@ bool shutdown_must_save(const struct server *server, unsigned options);
 /* Whether this signal, or 0 for none, may end a stuck server, because waiting would save nothing. On any thread. */
 bool shutdown_may_exit_on_signal(const struct server *server, int number);
 
+/* True if a stalled device keeps a shutdown from ending, and waiting for it would save nothing. `has_stalled_file`: see
+ * disk_stall_is_any. On any thread. */
+bool shutdown_is_hopeless(const struct server *server, bool has_stalled_file);
+
 /* True if SAFE forbids the shutdown: this cluster node owns slots, and FORCE is not set. The caller holds the baton. */
 bool shutdown_is_unsafe(const struct shard *shard, unsigned options);
 

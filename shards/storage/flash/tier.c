@@ -86,6 +86,7 @@ static void tier_init(struct shard *shard, struct tier_file *file) {
     bool spills_all = config_flash(config)->flash_spill_all;
     must(shard->engine.db_end == 0);
     struct tier *tier = shard->tier = mem_zalloc_aligned(sizeof *tier, CACHE_LINE_BYTES);
+    tier->cold.size_bytes = config_flash(config)->flash_size;
     tier->cold.ops = &tier_fetch__ops;
     tier->cold.batches = &tier_ahead__ops;
     tier->cold.passes = &tier_pass__ops;

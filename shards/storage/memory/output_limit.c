@@ -169,7 +169,3 @@ void output_limit_configure(struct shard *shard) {
         output_limit_check_bytes(shard->engine.config, !conn_user_is_open(shard->host.users));
     shard->monitor->limit_bytes = output_limit_of_normal_clients(shard);
 }
-
-bool output_limit_is_stalled(const struct conn *conn) {
-    return cold_budget_is_stalled(conn);
-}

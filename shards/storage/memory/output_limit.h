@@ -48,6 +48,3 @@ bool output_limit_is_exceeded(const struct shard *shard, const struct conn *conn
 
 /* Recomputes the limits that the shard's connections and MONITOR cache. The caller holds the baton. */
 void output_limit_configure(struct shard *shard);
-
-/* True if the connection, or a request of it, waits only for a client that has stopped reading. On its own shard. */
-bool output_limit_is_stalled(const struct conn *conn);

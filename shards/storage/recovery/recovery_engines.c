@@ -39,9 +39,8 @@ static struct engine *recovery_engine(struct recovery *r, unsigned k, struct pla
     struct temporary_engine *t = mem_zalloc(sizeof *t);
     struct engine *e = &t->engine;
     t->server = server;
-    engine_init(e, r->config, server->hash_seed, k, placement.shard_count, server->handlers);
+    engine_init_beside(e, &server->shards[k % r->threads]->engine, r->config, k, placement.shard_count);
     e->placement = placement;
-    e->tier = server->shards[k % r->threads]->engine.tier;
     engine_set_clock(e, server->shards[0]->engine.now_us);
     e->functions = server->functions;
     e->ops = (struct engine_ops){.ctx = t,

@@ -15,7 +15,6 @@
 #include "persist/aof/redis_replay.h"
 #include "persist/rdb/rdb_compressed.h"
 #include "shards/runtime/server.h"
-#include "shards/storage/flash/tier_restart.h"
 #include "shards/storage/recovery/loading.h"
 #include "shards/storage/recovery/recovery_internal.h"
 #include "shards/storage/recovery/warm.h"
@@ -236,9 +235,9 @@ void recovery__rdb_begin(struct recovery *r) {
         .keeps_expired = r->rdb->is_base || r->rdb->runs_commands ||
                          config_replication(r->config)->replicaof.count != 0 || r->is_check,
         .skips_unloadable = recovery__skips(r),
-        .tier = r->server->shards[0]->engine.tier,
+        .overflow = engine_overflow(&r->server->shards[0]->engine),
         .discards_values = r->is_check && !r->is_aof && !r->rdb->runs_commands,
-        .stubs = r->warm != NULL ? tier_restart_check(r->warm->tier) : NULL,
+        .stubs = r->warm != NULL ? r->warm->stubs : NULL,
         .ctx = r,
         .poll = r->is_serving ? rdb_poll : NULL,
         .wake = r->is_serving ? rdb_wake : NULL,

@@ -251,6 +251,7 @@ static void warm_log_missing(const struct server *server, bool is_cut_short) {
 static bool warm_choose(struct server *server, struct tier_restart *tier, char *why, size_t why_size) {
     struct warm *warm = server->warm;
     warm->tier = tier;
+    warm->stubs = tier_restart_check(tier);
     bool is_cut_short = io_fs_exists(server->fs, warm->temporary) &&
                         io_fs_unlink(server->fs, warm->temporary) == ERR_OK; /* I3 */
     enum err e = io_fs_stat(server->fs, warm->path, &(struct stat){0});
