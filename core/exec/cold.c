@@ -4,10 +4,13 @@
 #include "core/base/keyhash.h"
 #include "core/base/mem.h"
 #include "core/exec/lent.h"
+#include "core/exec/read_ahead.h"
 #include "core/value/hash.h"
 #include "core/value/str.h"
 
 #define COLD_LOST_VALUE INT64_MIN /* with the expiry 0, which no client can set, this marks a lost entry */
+
+enum { COLD_GROUP_BYTES = 1 << 20 }; /* of the records that cold_read_together has in RAM at once */
 
 /* True if SET has the option GET, or one that compares the value, such as IFEQ. */
 static bool cold_has_reading_option(int argc, const struct bytes *argv) {
@@ -110,6 +113,65 @@ static bool cold_is_live_stub(const struct exec *x, const struct entry *e) {
     return e != NULL && entry_is_stub(e) && (exec_is_replay(x) || !entry_is_expired(e, x->engine->now_ms));
 }
 
+/* Returns false unless the command finds a live stub of this name in a table. */
+static bool cold_find_stub(const struct exec *x, struct bytes name, struct cold_key *key) {
+    *key = (struct cold_key){.engine = cold_find_owner(x, name)};
+    if (key->engine == NULL || (key->ks = engine_find_db(key->engine, x->db)) == NULL)
+        return false;
+    key->hash = keyhash_hash(name, key->engine->hash_seed);
+    key->entry = keyspace_find(key->ks, name, key->hash);
+    if (!cold_is_live_stub(x, key->entry))
+        return false;
+    if (x->engines != NULL) { /* as opening the key would */
+        mem_use_heap(key->engine->heap);
+        shard_set_add(&x->engine->used_shards, key->engine->shard_index);
+    }
+    return true;
+}
+
+static bool cold_find_unread(const struct exec *x, struct bytes name, struct cold_key *key) {
+    return cold_find_stub(x, name, key) && !key->engine->tier->ops->has_value(key->engine->tier, key->entry);
+}
+
+/* Reads the values of the first names, and returns the number of those. After an error it returns `count`. */
+static size_t cold_read_group(const struct exec *x, const struct bytes *names, size_t count) {
+    struct read_ahead aheads[SHARDS_MAX];
+    unsigned shard_count = x->engine->shard_count;
+    struct cold_key key;
+    struct entry *copy;
+    size_t end = 0;
+    memset(aheads, 0, shard_count * sizeof *aheads);
+    for (size_t bytes = 0; end < count && bytes < COLD_GROUP_BYTES; end++) {
+        if (!cold_find_unread(x, names[end], &key))
+            continue;
+        if (!read_ahead_add(&aheads[key.engine->shard_index], key.engine, key.entry))
+            break;
+        bytes += keyspace_tier_cold_bytes(&key.engine->tier->keyspace, key.entry);
+    }
+    read_ahead_finish(aheads, shard_count);
+    bool has_failed = false;
+    for (size_t i = 0; i < end && !has_failed; i++)
+        has_failed = cold_find_unread(x, names[i], &key) &&
+                     cold_read(&key, exec_is_replay(x) ? COLD_REPLAY : COLD_READ, &copy) != NULL;
+    for (unsigned s = 0; s < shard_count; s++)
+        read_ahead_clear(&aheads[s]);
+    return has_failed ? count : end;
+}
+
+void cold_read_together(const struct exec *x, const struct bytes *names, size_t count) {
+    dcheck(x->engines != NULL);
+    for (size_t done = 0; done < count;)
+        done += cold_read_group(x, names + done, count - done);
+}
+
+static void cold_read_declared(const struct exec *x, const struct command_keys *keys) {
+    struct bytes *names = mem_alloc_uncounted((size_t)keys->count * sizeof *names);
+    for (int i = 0; i < keys->count; i++)
+        names[i] = x->argv[keys->index[i]];
+    cold_read_together(x, names, (size_t)keys->count);
+    mem_free(names);
+}
+
 static const struct reply_err *cold_prepare_name(const struct exec *x, struct bytes name) {
     if (x->lent != NULL && x->lent->only_key == NULL) {
         struct lent_key *lent = lent_set_find(x->lent, x->db, name);
@@ -118,17 +180,9 @@ static const struct reply_err *cold_prepare_name(const struct exec *x, struct by
             lent != NULL && cold_is_live_stub(x, lent->entry) && (lent->is_unread || lent->read_error);
         return is_cold ? cold_read_lent(x, lent, false, &copy) : NULL;
     }
-    struct cold_key key = {.engine = cold_find_owner(x, name)};
-    if (key.engine == NULL || (key.ks = engine_find_db(key.engine, x->db)) == NULL)
+    struct cold_key key;
+    if (!cold_find_stub(x, name, &key))
         return NULL;
-    key.hash = keyhash_hash(name, key.engine->hash_seed);
-    key.entry = keyspace_find(key.ks, name, key.hash);
-    if (!cold_is_live_stub(x, key.entry))
-        return NULL;
-    if (x->engines != NULL) { /* as opening the key would */
-        mem_use_heap(key.engine->heap);
-        shard_set_add(&x->engine->used_shards, key.engine->shard_index);
-    }
     return cold_prepare(&key, exec_is_replay(x)               ? COLD_REPLAY
                               : x->command->flags & CMD_WRITE ? COLD_WRITE
                                                               : COLD_READ);
@@ -152,6 +206,8 @@ ATTR_NOINLINE const struct reply_err *cold_prepare_command(const struct exec *x)
         struct cold_tier *tier = (owner != NULL ? owner : x->engine)->tier;
         tier->ops->make_room(tier);
     }
+    if (x->engines != NULL && count > 1)
+        cold_read_declared(x, &keys);
     for (int i = 0; i < count && error == NULL; i++)
         error = cold_prepare_name(x, x->argv[keys.index[i]]);
     command_keys_deinit(&keys);

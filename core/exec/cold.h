@@ -58,6 +58,8 @@ struct cold_tier_ops {
     void (*on_swap)(struct cold_tier *tier, int a, int b);
     /* Counts an unreadable value whose key the policy may evict. Returns false if the key must stay. */
     bool (*admit_loss)(struct cold_tier *tier);
+    /* True if the tier has a copy of the value, or has fetched it for a request. */
+    bool (*has_value)(struct cold_tier *tier, const struct entry *stub);
 };
 
 struct cold_batch;
@@ -73,6 +75,8 @@ struct cold_batch_ops {
     bool (*is_waiting)(struct cold_batch *batch);
     void (*free)(struct cold_batch *batch);
     void (*await)(struct cold_tier *tier, struct read_ahead_waiter *waiter);
+    /* Blocks until the reads of all these batches have ended. The batches may belong to several shards. */
+    void (*finish)(struct cold_batch *const *batches, unsigned count);
 };
 
 struct value_pass {
@@ -127,6 +131,10 @@ const struct reply_err *cold_prepare(struct cold_key *key, enum cold_use use) AT
 
 /* Calls cold_prepare for the declared keys of a command (I1). Returns the first error, or NULL. */
 const struct reply_err *cold_prepare_command(const struct exec *x) ATTR_MUST_USE;
+
+/* In a global transaction, which cannot wait for the device: reads the values of keys that the command is about to open,
+ * many at the same time. Opening a key reports any error. */
+void cold_read_together(const struct exec *x, const struct bytes *names, size_t count);
 
 /* Outputs a copy of the value, which is borrowed until the next command, or returns the error. If the value is lost,
  * the result and *copy_out are both NULL. After a copy was output, cold_take and cold_promote may follow. */

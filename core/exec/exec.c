@@ -43,6 +43,8 @@ enum exec_reach exec_reach(struct exec *x, const struct bytes *keys, size_t coun
     enum exec_reach reach =
         ops->reach_keys != NULL ? ops->reach_keys(ops->ctx, x, keys, count, is_write) : EXEC_REACH_HERE;
     x->needs_retry |= reach == EXEC_REACH_RETRY;
+    if (x->engines != NULL && x->engine->tier != NULL && command_has(x->command, TRAIT_KEY_PATTERNS))
+        cold_read_together(x, keys, count);
     return reach;
 }
 

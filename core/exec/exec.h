@@ -505,6 +505,11 @@ static inline bool exec_is_shard_only(const struct exec *x) {
     return x->engine->ops.is_shard_only != NULL && x->engine->ops.is_shard_only(x->engine->ops.ctx);
 }
 
+/* True if the command can open any key at once, so that exec_reach has nothing to do. */
+static inline bool exec_has_all_keys(const struct exec *x) {
+    return x->engines != NULL ? x->engine->tier == NULL : engine_has_all_keys(x->engine);
+}
+
 /* Asks whether the command may open these keys, which its arguments do not name. Other commands may run on this engine
  * before the call returns, but none that uses a key of this command. Sets x->needs_retry if the result is
  * EXEC_REACH_RETRY. */

@@ -27,6 +27,20 @@ bool read_ahead_is_waiting(const struct read_ahead *ahead) {
     return ahead->batch != NULL && ahead->tier->batches->is_waiting(ahead->batch);
 }
 
+void read_ahead_finish(const struct read_ahead *aheads, unsigned count) {
+    struct cold_batch *batches[SHARDS_MAX];
+    const struct cold_tier *tier = NULL;
+    unsigned batch_count = 0;
+    for (const struct read_ahead *ahead = aheads; ahead < aheads + count; ahead++) {
+        if (!read_ahead_is_waiting(ahead))
+            continue;
+        tier = ahead->tier;
+        batches[batch_count++] = ahead->batch;
+    }
+    if (tier != NULL)
+        tier->batches->finish(batches, batch_count);
+}
+
 void read_ahead_clear(struct read_ahead *ahead) {
     if (ahead->batch != NULL)
         ahead->tier->batches->free(ahead->batch);

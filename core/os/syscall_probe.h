@@ -6,6 +6,11 @@
 
 #include <stdbool.h>
 
+/* server->syscalls: the results that are needed after start-up. */
+struct syscall_filter {
+    bool kills_aio;
+};
+
 /* Probes sched_setaffinity, which systemd's SystemCallFilter=~@resources denies. */
 bool syscall_probe_affinity(void);
 

@@ -74,7 +74,8 @@ static void main_probe_syscalls(struct server *server) {
                    "Using epoll instead of io_uring: the system call filter denies io_uring");
         server->backend = IO_EPOLL;
     }
-    if (server->backend == IO_EPOLL && !syscall_probe_aio())
+    server->syscalls->kills_aio = !syscall_probe_aio();
+    if (server->backend == IO_EPOLL && server->syscalls->kills_aio)
         server->backend = IO_EPOLL_NO_AIO;
 }
 

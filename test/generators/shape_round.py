@@ -132,8 +132,8 @@ class Round(contextlib.ExitStack):
             self.counts["cold keys"] = max(self.counts["cold keys"], int(fields.get("flash_keys", 0)))
             if self.has_room and fields["evicted_keys"] != "0":
                 raise Finding("eviction with room", f"the {node.role} has evicted {fields['evicted_keys']} keys")
-            if fields.get("flash_stalling_reads", "0") != "0":
-                raise Finding("blocking read", f"the {node.role} has waited {fields['flash_stalling_reads']} times for the device while it served clients")
+            if fields.get("flash_unexpected_reads", "0") != "0":
+                raise Finding("blocking read", f"the {node.role} has waited {fields['flash_unexpected_reads']} times for the device while it served clients")
             used = int(fields["used_memory"]) - int(fields["mem_not_counted_for_evict"])
             used_max = 1.25 * self.ram + 2 * self.added_bytes
             resident = 0 if has_sanitizer() else status_bytes(node, "VmHWM")

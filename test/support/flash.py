@@ -9,7 +9,7 @@ from support.resp import Client, Closed
 
 PARENT = Path(__file__).resolve().parents[2] / "build/flash"  # the temporary directory may be a tmpfs, which the tier refuses
 SPILL_ALL = {"flash-size": "256mb", "flash-spill-all": "yes"}
-COUNTERS = ("flash_hits", "flash_reads", "flash_blocking_reads", "flash_stalling_reads")
+COUNTERS = ("flash_hits", "flash_reads", "flash_blocking_reads", "flash_stalling_reads", "flash_unexpected_reads")
 
 # The tests that --flash leaves out, by reason. Each pattern matches the start of `file.py::function[case]`.
 EXEMPT = {
@@ -39,9 +39,6 @@ EXEMPT = {
     ),
     "reads beside a busy script, when a request that would wait gets BUSY (in Redis, every request does)": (
         "test_busy_script.py::test_writes_concurrent_with_a_busy_script_survive_a_crash",
-    ),
-    "forces FT.DROPINDEX to delete the rest in one step, which cannot wait for documents": (
-        "test_search_deletion.py::test_writers_that_outrun_the_scan",
     ),
     "needs 300 reads of one key to end within a tick of 2 ms": (
         "test_moving_clients.py::test_a_client_keeps_its_state",
@@ -82,4 +79,4 @@ def add_to_totals(port):
             fields = (line.partition(":") for line in text.decode().splitlines())
             counts = {name: int(value) for name, _, value in fields if name in COUNTERS}
             totals.update(counts)
-            assert not counts.get("flash_stalling_reads"), f"a shard has blocked on the flash device while it served clients: {counts}"
+            assert not counts.get("flash_unexpected_reads"), f"a shard has blocked on the flash device while it served clients: {counts}"

@@ -87,7 +87,7 @@ static void put_key_name(struct buf *to, const struct sort_pattern *pattern, str
  * false if the command must be retried or must stop. */
 static bool reach_pattern(struct sort_job *job, struct exec *x, struct bytes text, size_t first, size_t end) {
     struct sort_pattern pattern = sort_pattern_of(text);
-    if (!sort_pattern_has_keys(&pattern) || x->engines != NULL || engine_has_all_keys(x->engine))
+    if (!sort_pattern_has_keys(&pattern) || exec_has_all_keys(x))
         return true;
     while (first < end) {
         struct bytes names[REACHED_KEYS_MAX];

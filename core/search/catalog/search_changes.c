@@ -278,15 +278,17 @@ static void read_queue_ahead(struct search_handle *handle, const struct link *qu
 static bool await_document(const struct search_change *change, struct budget *budget) {
     struct search_handle *handle = change->handle;
     struct search_changes *changes = &handle->changes;
-    if (handle->catalog->is_blocking || is_change_ready(change))
+    if (is_change_ready(change))
         return false;
-    if (read_ahead_is_waiting(&changes->ahead))
+    if (search_changes__are_waiting(handle))
         return true;
     read_ahead_clear(&changes->ahead);
     (void)read_ahead_add(&changes->ahead, handle->catalog->engine, peek_change(change));
     read_queue_ahead(handle, &changes->written, budget);
     read_queue_ahead(handle, &changes->other, budget);
-    return true;
+    if (handle->catalog->is_blocking)
+        read_ahead_finish(&changes->ahead, 1);
+    return !handle->catalog->is_blocking;
 }
 
 /* Begins to update the index from a changed key. If the key is missing and may be lent, moves the change to the

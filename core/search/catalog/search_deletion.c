@@ -28,7 +28,7 @@ struct deletion {
     struct exec *x;
     struct search_handle *handle;
     struct budget *budget;              /* of the slice; NULL in the last step, which cannot pause */
-    struct DYNARRAY(struct bytes) keys; /* a batch of unscanned keys; the names point into `names` */
+    struct DYNARRAY(struct bytes) keys; /* a batch of keys to test; the names point into `names` */
     struct arena names;
     bool is_waiting; /* for documents that are being read ahead */
     bool is_stuck;   /* a document has no key that could be deleted, so further steps would not end */
@@ -68,17 +68,47 @@ static void collect_key(void *ctx, struct entry *e, uint64_t hash) {
         DYNARRAY_PUSH(&d->keys, arena_copy(&d->names, entry_key(e)));
 }
 
+static bool is_key_ready(const struct deletion *d, struct bytes key) {
+    return read_ahead_is_ready(d->x->engine, search_catalog_peek(d->x->engine, key));
+}
+
+/* Reads ahead the documents of the batch, from this index on. */
+static void read_batch_ahead(const struct deletion *d, size_t first) {
+    read_ahead_clear(&d->handle->deletion_ahead);
+    for (size_t i = first; i < d->keys.count; i++)
+        (void)read_ahead_add(&d->handle->deletion_ahead, d->x->engine,
+                             search_catalog_peek(d->x->engine, d->keys.items[i]));
+}
+
+static void clear_batch(struct deletion *d) {
+    d->keys.count = 0;
+    arena_clear(&d->names);
+}
+
+/* Deletes the documents among the keys of the batch, and empties it. The last step blocks for those that are not ready.
+ * Another step leaves them to the index, which can wait. */
+static void delete_batch(struct deletion *d) {
+    for (size_t i = 0; i < d->keys.count; i++) {
+        struct bytes key = d->keys.items[i];
+        if (d->budget == NULL && !is_key_ready(d, key)) {
+            read_batch_ahead(d, i);
+            read_ahead_finish(&d->handle->deletion_ahead, 1);
+        }
+        if (is_key_ready(d, key))
+            delete_if_accepted(d, key);
+        else
+            (void)search_changes__add(d->handle, key, keyhash_hash(key, d->x->engine->hash_seed));
+    }
+    read_ahead_clear(&d->handle->deletion_ahead);
+    clear_batch(d);
+}
+
 /* Reads ahead the documents of the batch that ends at `end`, once. Returns true while they are not there. */
 static bool await_batch(const struct deletion *d, uint64_t end) {
-    struct search_handle *handle = d->handle;
-    if (handle->deletion.ahead_end != end) {
-        handle->deletion.ahead_end = end;
-        read_ahead_clear(&handle->deletion_ahead);
-        for (size_t i = 0; i < d->keys.count; i++)
-            (void)read_ahead_add(&handle->deletion_ahead, d->x->engine,
-                                 search_catalog_peek(d->x->engine, d->keys.items[i]));
-    }
-    return read_ahead_is_waiting(&handle->deletion_ahead);
+    if (d->handle->deletion.ahead_end != end)
+        read_batch_ahead(d, 0);
+    d->handle->deletion.ahead_end = end;
+    return read_ahead_is_waiting(&d->handle->deletion_ahead);
 }
 
 /* Deletes the documents among a batch of keys that the index has not read. Returns the next position. */
@@ -88,12 +118,10 @@ static uint64_t delete_unscanned(struct deletion *d, uint64_t position) {
         return KEYSPACE_POSITION_END;
     uint64_t end = keyspace_scan(ks, position, DELETE_SCAN_KEYS, (struct keyspace_visitor){collect_key, d});
     d->is_waiting = d->budget != NULL && await_batch(d, end);
-    for (size_t i = 0; i < d->keys.count && !d->is_waiting; i++)
-        delete_if_accepted(d, d->keys.items[i]);
-    if (!d->is_waiting)
-        read_ahead_clear(&d->handle->deletion_ahead);
-    d->keys.count = 0;
-    arena_clear(&d->names);
+    if (d->is_waiting)
+        clear_batch(d);
+    else
+        delete_batch(d);
     charge_deletion(d, DELETE_SCAN_KEYS * SEARCH_KEY_WORK);
     return d->is_waiting ? position : end;
 }
@@ -135,7 +163,7 @@ static void delete_next_document(struct deletion *d) {
     d->is_stuck = key.ptr != NULL && !delete_key(d, key);
 }
 
-/* The last step cannot wait for a document, so it should have none to test that may need reading. */
+/* The last step would block for a document, so it should have none to test that may need reading. */
 static bool is_ready_for_last_step(const struct deletion *d) {
     bool may_read = read_ahead_is_needed(d->x->engine) &&
                     (d->handle->scan != NULL || search_changes__are_pending(d->handle));
@@ -194,6 +222,21 @@ bool search_deletion__run_step(struct exec *x, struct search_handle *handle, boo
 
 /* ---- the last step ---- */
 
+static void add_to_batch(struct deletion *d, struct bytes key) {
+    DYNARRAY_PUSH(&d->keys, arena_copy(&d->names, key));
+    if (d->keys.count == LAST_STEP_KEYS)
+        delete_batch(d);
+}
+
+/* True if an indexed key has to be tested. `may_be_wrong`: the index has a paused update, or keys or fields have
+ * expired. A document that is not in RAM has no fields that expire, and need not be read for either reason. */
+static bool is_in_doubt(const struct deletion *d, struct bytes key, bool may_be_wrong) {
+    const struct search_change *reading = d->handle->changes.reading;
+    return (may_be_wrong && is_key_ready(d, key)) ||
+           (reading != NULL && bytes_equal(key, search_change_key(reading))) ||
+           search_changes__find(d->handle, key, keyhash_hash(key, d->x->engine->hash_seed)) != NULL;
+}
+
 /* The index is not brought up to date first, which could take far longer than the deletion. Instead, each key that
  * the index may be wrong about (I1 of search_catalog.c) is tested with search_index_accepts. */
 void search_deletion__finish(struct exec *x, struct search_handle *handle) {
@@ -210,18 +253,17 @@ void search_deletion__finish(struct exec *x, struct search_handle *handle) {
     for (uint32_t number = 0; left != 0 && number < search_index_number_end(handle->index); number++) {
         key = search_index_key(handle->index, number);
         left -= key.ptr != NULL;
-        if (key.ptr != NULL &&
-            (may_be_wrong ||
-             search_changes__find(handle, key, keyhash_hash(key, x->engine->hash_seed)) != NULL))
-            delete_if_accepted(&d, key);
+        if (key.ptr != NULL && is_in_doubt(&d, key, may_be_wrong))
+            add_to_batch(&d, key);
         else if (key.ptr != NULL)
             (void)delete_key(&d, key);
     }
     if (changes->reading != NULL)
-        delete_if_accepted(&d, search_change_key(changes->reading));
+        add_to_batch(&d, search_change_key(changes->reading));
     for (struct hashtable_node *n = hashtable_first(&changes->table); n;
          n = hashtable_next(&changes->table, n))
-        delete_if_accepted(&d, search_change_key(CONTAINER_OF(n, struct search_change, node)));
+        add_to_batch(&d, search_change_key(CONTAINER_OF(n, struct search_change, node)));
+    delete_batch(&d);
     while (position != KEYSPACE_POSITION_END)
         position = delete_unscanned(&d, position);
     deletion_deinit(&d);

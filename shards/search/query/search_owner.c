@@ -217,7 +217,7 @@ static bool parse(struct shard *shard, struct search_owner *owner) {
         .index = search_catalog_index(owner->handle),
         .filter = {accepts_all(owner) ? NULL : accepts_key, owner, slots_of(owner)},
         .find = find_document,
-        .is_ready = read_ahead_is_possible(&shard->engine) && !input->is_nested ? is_document_ready : NULL,
+        .is_ready = read_ahead_is_possible(&shard->engine) ? is_document_ready : NULL,
         .read_ahead = read_document_ahead,
         .ctx = owner,
         .limits = input->limits,
@@ -272,6 +272,8 @@ static enum step_result step_index(struct shard *shard, struct search_owner *own
     if (!input->is_nested && search_catalog_has_backlog(shard->engine.indexes.catalog) &&
         !memory_reclaim_allows_growth(shard))
         return STEP_INDEXED;
+    if (input->is_nested)
+        read_ahead_finish(&owner->ahead, 1);
     if (read_ahead_is_waiting(&owner->ahead))
         return STEP_WAITING;
     enum search_catalog_state state =

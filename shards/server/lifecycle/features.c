@@ -6,6 +6,7 @@
 #include "core/base/time_units.h"
 #include "core/config/config_id.h"
 #include "core/config/sections/basalt.h"
+#include "core/os/syscall_probe.h"
 #include "net/tls_context.h"
 #include "shards/cluster/gossip/gossip_host.h"
 #include "shards/cluster/migration/migration.h"

@@ -116,5 +116,29 @@ static void batches_await(struct cold_tier *cold, struct read_ahead_waiter *wait
     link_push_back(&CONTAINER_OF(cold, struct tier, cold)->ahead.waiters, &waiter->link);
 }
 
+/* A read that has been started may need the event loop, so a new one replaces it. */
+static void batches_finish(struct cold_batch *const *batches, unsigned count) {
+    struct tier_read *reads[IO_READ_BATCH_MAX];
+    unsigned read_count = 0;
+    for (struct cold_batch *const *batch = batches; batch < batches + count; batch++) {
+        for (unsigned i = 0; i < (*batch)->count; i++) {
+            struct ahead_record *record = (*batch)->records[i];
+            struct tier_read *started = record->read;
+            if (started->is_done || started->is_expected) /* the latter is in `reads` already */
+                continue;
+            record->read = reads[read_count++] = tier_read__new((*batch)->tier, started->location);
+            record->read->is_expected = true;
+            tier_read__free(started);
+            (*batch)->tier->has_progress = true; /* a task may be waiting for the same record */
+            if (read_count == IO_READ_BATCH_MAX) {
+                tier_read__now(reads, read_count);
+                read_count = 0;
+            }
+        }
+    }
+    tier_read__now(reads, read_count);
+}
+
 const struct cold_batch_ops tier_ahead__ops = {batches_is_ready,   batches_add,  batches_is_full,
-                                               batches_is_waiting, batches_free, batches_await};
+                                               batches_is_waiting, batches_free, batches_await,
+                                               batches_finish};

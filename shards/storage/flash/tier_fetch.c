@@ -206,12 +206,15 @@ ATTR_LINK_INLINE bool tier_fetch_is_needed(struct shard *shard, const struct req
     return shard->engine.totals.stubs != 0 && fetch_search(shard, r, fetch_stop_at_first, NULL);
 }
 
+static bool fetch_has_value(const struct tier *tier, const struct entry *stub) {
+    const struct fetched_value *value = value_find(tier, entry_location(stub));
+    return value != NULL && (value->copy != NULL || (value->read != NULL && value->read->is_done));
+}
+
 bool tier_fetch_would_block(const struct shard *shard, const struct request *r, int db, struct bytes name) {
     const struct entry *stub =
         shard->engine.totals.stubs != 0 ? fetch_locate(&shard->engine, r, db, name) : NULL;
-    const struct fetched_value *value = stub != NULL ? value_find(shard->tier, entry_location(stub)) : NULL;
-    return stub != NULL &&
-           (value == NULL || (value->copy == NULL && (value->read == NULL || !value->read->is_done)));
+    return stub != NULL && !fetch_has_value(shard->tier, stub);
 }
 
 static bool fetch_is_on_device(const struct tier *tier, uint64_t location) {
@@ -444,8 +447,8 @@ static const struct reply_err *value_decode(struct tier *tier, struct fetched_va
     struct tier_read *own = NULL;
     if (read == NULL) {
         own = tier_read__new(tier, value->location);
-        own->is_over_budget = tier->fetch.partial_count != 0 || (options & COLD_IS_LENT);
-        tier_read__now(own);
+        own->is_expected = tier->fetch.partial_count != 0 || (options & COLD_IS_LENT);
+        tier_read__now(&own, 1);
         read = own;
     }
     int64_t counted = mem_counted_bytes();
@@ -567,5 +570,10 @@ static bool ops_admit_loss(struct cold_tier *cold) {
     return tier_health__admit_loss(tier_of(cold));
 }
 
-const struct cold_tier_ops tier_fetch__ops = {ops_read,     ops_take, ops_trim,    ops_make_room,
-                                              ops_note_hit, ops_pin,  ops_on_swap, ops_admit_loss};
+static bool ops_has_value(struct cold_tier *cold, const struct entry *stub) {
+    return fetch_has_value(tier_of(cold), stub);
+}
+
+const struct cold_tier_ops tier_fetch__ops = {ops_read,      ops_take,       ops_trim,
+                                              ops_make_room, ops_note_hit,   ops_pin,
+                                              ops_on_swap,   ops_admit_loss, ops_has_value};

@@ -8,7 +8,7 @@
 #include "core/base/histogram.h"
 #include "core/base/mem.h"
 #include "core/base/time_units.h"
-#include "core/io/failpoint.h"
+#include "core/os/syscall_probe.h"
 #include "shards/runtime/server.h"
 #include "shards/storage/flash/tier_counters.h"
 #include "shards/storage/flash/tier_decode.h"
@@ -43,6 +43,7 @@ void tier_read__init(struct tier *tier) {
 
 void tier_read__deinit(struct tier *tier) {
     mem_free(tier->read.latencies);
+    io_read_batch_deinit(&tier->read.batch);
 }
 
 struct tier_read *tier_read__new(struct tier *tier, uint64_t location) {
@@ -162,28 +163,45 @@ static bool read_prepare(struct tier_read *read) {
     return true;
 }
 
-/* False if the shard could serve no key during a blocking read anyway, or if no memory could be had to avoid it. */
-static bool read_stalls_clients(const struct tier_read *read) {
+static void read_count_blocking(const struct tier_read *read, bool is_first) {
     const struct tier *tier = read->tier;
-    return !gate_is_loading(tier->shard->server) && tier->shard->stopped_by == NULL &&
-           !tier->is_in_blocking_pass && !read->is_over_budget;
+    uint64_t *counters = tier->shard->engine.counters;
+    counters[COUNTER_flash_blocking_reads]++;
+    if (gate_is_loading(tier->shard->server))
+        return;
+    counters[COUNTER_flash_stalling_reads]++;
+    counters[COUNTER_flash_stalls] += is_first;
+    counters[COUNTER_flash_unexpected_reads] +=
+        !read->is_expected && !shard_stops_all(tier->shard) && !tier->is_in_blocking_pass;
 }
 
-static void read_record_now(struct tier_read *read) {
-    const struct io_file_op *op = &read->op;
-    enum err result;
-    size_t bytes = 0;
-    if (!read_prepare(read))
+/* The only place where a thread waits for reads. Does those that are not split, at most IO_READ_BATCH_MAX. */
+static void read_records_now(struct tier_read *const *reads, unsigned count) {
+    struct tier_read *due[IO_READ_BATCH_MAX];
+    struct io_read_range ranges[IO_READ_BATCH_MAX];
+    unsigned left = 0;
+    for (unsigned i = 0; i < count; i++) {
+        if (reads[i]->join != NULL || !read_prepare(reads[i]))
+            continue;
+        read_count_blocking(reads[i], left == 0);
+        due[left++] = reads[i];
+    }
+    if (left == 0)
         return;
-    read->tier->shard->engine.counters[COUNTER_flash_blocking_reads]++;
-    read->tier->shard->engine.counters[COUNTER_flash_stalling_reads] += read_stalls_clients(read);
-    atomic_fetch_add_explicit(&read->tier->read.blocking_edges, 1, memory_order_relaxed);
-    do {
-        result = failpoint_path(FAILPOINT_DIRECT_READ, "");
-        if (result == ERR_OK)
-            result = io_fs_read(read->tier->file->fs, op->fd, read->buffer, op->data.len, op->offset, &bytes);
-    } while (!read_end_attempt(read, result, bytes));
-    atomic_fetch_add_explicit(&read->tier->read.blocking_edges, 1, memory_order_relaxed);
+    struct tier *tier = due[0]->tier;
+    tier->read.batch.is_serial |= tier->shard->server->syscalls->kills_aio;
+    atomic_fetch_add_explicit(&tier->read.blocking_edges, 1, memory_order_relaxed);
+    while ((count = left) != 0) {
+        for (unsigned i = 0; i < count; i++)
+            ranges[i] = (struct io_read_range){
+                .to = due[i]->buffer, .len = due[i]->op.data.len, .offset = due[i]->op.offset};
+        io_read_batch_run(&tier->read.batch, tier->file->fs, tier->file->fd, ranges, count);
+        left = 0;
+        for (unsigned i = 0; i < count; i++)
+            if (!read_end_attempt(due[i], ranges[i].result, ranges[i].read_bytes))
+                due[left++] = due[i];
+    }
+    atomic_fetch_add_explicit(&tier->read.blocking_edges, 1, memory_order_relaxed);
 }
 
 /* ---- split values ---- */
@@ -193,7 +211,7 @@ static struct tier_read *join_next_piece(struct tier_read *read) {
     struct tier_join *join = read->join;
     struct tier_read *piece = tier_read__new(read->tier, join->split->pieces[join->started].location);
     piece->whole = read;
-    piece->is_over_budget = read->is_over_budget;
+    piece->is_expected = read->is_expected;
     piece->index = join->started++;
     return piece;
 }
@@ -260,21 +278,29 @@ static void join_on_piece(struct tier *tier, void *ctx) {
     }
 }
 
-/* ---- starting and completing ---- */
-
-void tier_read__now(struct tier_read *read) {
-    if (read->join == NULL) {
-        read_record_now(read);
-        return;
-    }
+static void join_now(struct tier_read *read) {
+    struct tier_join *join = read->join;
     enum err result = ERR_OK;
-    while (result == ERR_OK && read->join->started < read->join->split->head.piece_count) {
-        struct tier_read *piece = join_next_piece(read);
-        read_record_now(piece);
-        result = join_add_piece(read, piece);
-        tier_read__free(piece);
+    while (result == ERR_OK && join->started < join->split->head.piece_count) {
+        unsigned count = MIN_OF(join->split->head.piece_count - join->started, READ_PIECES_MAX);
+        for (unsigned i = 0; i < count; i++)
+            join->pieces[i] = join_next_piece(read);
+        read_records_now(join->pieces, count);
+        for (unsigned i = 0; i < count && result == ERR_OK; i++)
+            result = join_add_piece(read, join->pieces[i]);
+        join_free_pieces(join);
     }
     read_finish(read, result);
+}
+
+/* ---- starting and completing ---- */
+
+void tier_read__now(struct tier_read *const *reads, unsigned count) {
+    must(count <= IO_READ_BATCH_MAX);
+    read_records_now(reads, count);
+    for (unsigned i = 0; i < count; i++)
+        if (reads[i]->join != NULL)
+            join_now(reads[i]);
 }
 
 void tier_read__start(struct tier_read *read, enum tier_queue queue,
@@ -292,7 +318,7 @@ void tier_read__hurry(struct tier_read *read) {
     must(!link_is_linked(&read->in_flight));
     link_remove(&read->link);
     read->on_done = NULL;
-    tier_read__now(read);
+    tier_read__now(&read, 1);
 }
 
 bool tier_read__is_buffered(const struct tier *tier, uint64_t location) {

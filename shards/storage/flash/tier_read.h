@@ -10,9 +10,9 @@
 #include "shards/storage/flash/tier_state.h"
 
 struct tier_read {
-    uint64_t location;   /* pinned while the read exists */
-    bool is_range;       /* the location is not one record, so nothing is verified; set it before starting */
-    bool is_over_budget; /* for tier_read__now: the request had too many values to fetch them all */
+    uint64_t location; /* pinned while the read exists */
+    bool is_range;     /* the location is not one record, so nothing is verified; set it before starting */
+    bool is_expected;  /* for tier_read__now: it does not count in flash_unexpected_reads */
     bool is_done;
     /* With is_done: ERR_OK, ERR_STALLED, ERR_NOMEM, or any other error for a location that is unreadable. */
     enum err result;
@@ -48,8 +48,9 @@ void tier_read__free(struct tier_read *read);
 void tier_read__start(struct tier_read *read, enum tier_queue queue,
                       void (*on_done)(struct tier *tier, void *ctx), void *ctx);
 
-/* Does a read that has not been started, and blocks the thread meanwhile. */
-void tier_read__now(struct tier_read *read);
+/* Does up to IO_READ_BATCH_MAX reads that have not been started, and blocks the thread meanwhile. They may belong to
+ * several shards, if the caller holds their batons. */
+void tier_read__now(struct tier_read *const *reads, unsigned count);
 
 /* Like tier_read__now, for a read that has been started but not submitted. Its on_done is not called. */
 void tier_read__hurry(struct tier_read *read);

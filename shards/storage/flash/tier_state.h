@@ -6,6 +6,7 @@
 
 #include "core/base/mem.h"
 #include "core/exec/cold.h"
+#include "core/io/io_read_batch.h"
 #include "core/keyspace/evict_pool.h"
 #include "persist/flash/tier_record.h"
 #include "shards/request/gate/gate.h"
@@ -75,6 +76,7 @@ struct tier {
         unsigned turn;    /* the queue that was served last */
         size_t in_flight_bytes;
         atomic_uint blocking_edges;  /* beginnings and ends of blocking reads or writes; odd during one */
+        struct io_read_batch batch;  /* for blocking reads */
         struct histogram *latencies; /* of the reads of single records, in microseconds */
     } read;
 

@@ -108,7 +108,7 @@ unsigned node_tier_full_percent(const struct node *node) {
 }
 
 void node_tier_report(const struct node *node, const char *end) {
-    must(node_tier_count(node, COUNTER_flash_stalling_reads) == 0);
+    must(node_tier_count(node, COUNTER_flash_unexpected_reads) == 0);
     if (!node->has_tier || getenv("SIM_COUNTERS") == NULL)
         return;
     printf("tier: %s 1 spills %" PRIu64 " hits %" PRIu64 " reads %" PRIu64 " blocking_reads %" PRIu64

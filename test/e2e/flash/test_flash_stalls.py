@@ -1,0 +1,147 @@
+"""When a shard's thread waits for the flash device (docs/guides/FLASH.md, "Blocking reads"). Redis has no counterpart."""
+
+import hashlib
+
+import pytest
+
+from support.failpoints import failpoint_program
+from support.resp import Error, info_dict
+from support.wait import wait_until
+
+ALL_COLD = {"flash-spill-all": "yes", "flash-size": "64mb", "enable-debug-command": "yes", "hz": 100}
+INDEX = "FT.CREATE i PREFIX 1 d: SCHEMA n NUMERIC"
+COUNT = 600
+KEYS = [f"d:{i}" for i in range(COUNT)]
+
+
+def body(i, size=200):
+    return hashlib.shake_128(b"%d" % i).digest(size)
+
+
+def stat(client, name):
+    return int(info_dict(client("INFO", "flash"))[f"flash_{name}"])
+
+
+def wait_for_device(client):
+    """Waits until all values are on the device only, and resets the counters."""
+    wait_until(lambda: stat(client, "keys") == client("DBSIZE"))
+    keys = client("KEYS", "*")
+
+    def is_written():
+        client("CONFIG", "RESETSTAT")
+        client.pipeline(*(("DUMP", key) for key in keys))
+        return stat(client, "fetches") >= len(keys)
+    wait_until(is_written)
+    client("CONFIG", "RESETSTAT")
+
+
+@pytest.fixture
+def start(flash_dir, new_server):
+    clients = []
+
+    def start(shards=3, count=COUNT, size=200, index=None, **options):
+        clients.append(client := new_server(args=flash_dir() | ALL_COLD, shards=shards, **options).client())
+        if index:
+            client.do(index)
+        client.pipeline(*(("HSET", KEYS[i], "n", -i, "body", body(i, size)) for i in range(count)), ("RPUSH", "ids", *range(count)))
+        if index:
+            assert client.do("FT.SEARCH i * LIMIT 0 0") == [count]
+        wait_for_device(client)
+        return client
+    yield start
+    assert [stat(client, "unexpected_reads") for client in clients] == [0]
+
+
+def stopping(client, *commands):
+    """Runs the commands in a transaction that stops all shards."""
+    replies = client.pipeline("MULTI", "DBSIZE", *commands, "EXEC")[-1]
+    assert info_dict(client("INFO", "stats"))["global_stops"] != "0"
+    return replies[1:]
+
+
+def assert_read_in_batches(client, count):
+    assert stat(client, "stalling_reads") == stat(client, "blocking_reads") >= count
+    assert 0 < stat(client, "stalls") <= count / 8
+
+
+def test_keys_that_are_known_before_all_shards_stop_are_fetched(start):
+    client = start()
+    script = "redis.call('DBSIZE') return redis.call('HGET', KEYS[1], 'body')"
+    assert client("EVAL", script, 1, "d:1") == body(1)
+    assert stopping(client, *(("HGET", key, "body") for key in KEYS)) == [body(i) for i in range(COUNT)]
+    assert client.do("SORT ids BY d:*->n LIMIT 0 1 GET d:*->body") == [body(COUNT - 1)]
+    assert client("EVAL", "for _, key in ipairs(redis.call('KEYS', 'd:*')) do redis.call('DEL', key) end", 0) is None
+    assert stat(client, "reads") > COUNT and stat(client, "stalling_reads") == 0
+
+
+def test_a_key_that_is_named_only_afterwards_is_counted(start):
+    client = start()
+    assert client("EVAL", "redis.call('DBSIZE') return redis.call('HGET', 'd:' .. 1, 'body')", 0) == body(1)
+    assert stat(client, "stalling_reads") == stat(client, "stalls") == 1
+
+
+def test_debug_digest_is_counted(start):
+    client = start()
+    client("DEBUG", "DIGEST")
+    assert 0 < stat(client, "stalling_reads") == stat(client, "blocking_reads") < COUNT / 10
+
+
+@pytest.mark.parametrize("shards", [1, 3])
+def test_a_sort_that_stops_all_shards_reads_in_batches(start, shards):
+    client = start(shards)
+    assert stopping(client, "SORT ids BY d:*->n GET d:*->body") == [[body(i) for i in reversed(range(COUNT))]]
+    assert_read_in_batches(client, COUNT)
+    assert stat(client, "stalling_reads") == COUNT
+
+
+def test_the_keys_of_one_call_are_read_in_batches(start):
+    client = start(count=1)
+    client.pipeline(*(("SET", f"s:{i}", body(i)) for i in range(COUNT)))
+    wait_for_device(client)
+    values = client("EVAL", "return redis.call('MGET', unpack(redis.call('KEYS', 's:*')))", 0)
+    assert sorted(values) == sorted(map(body, range(COUNT)))
+    assert_read_in_batches(client, COUNT)
+
+
+def test_a_failed_read_of_a_batch_is_repeated_or_reported(start):
+    client = start(program=failpoint_program())
+    assert client("DEBUG", "FAILPOINT", "direct_read", "eio", 2, 20) == "OK"
+    assert stopping(client, "SORT ids BY d:*->n GET d:*->body") == [[body(i) for i in reversed(range(COUNT))]]
+    assert client("DEBUG", "FAILPOINT", "direct_read", "eio", 0, 20) == "OK"
+    [reply] = stopping(client, "SORT ids BY d:*->n STORE sorted")
+    assert isinstance(reply, Error) and reply.code == "IOERR" and client("EXISTS", "sorted") == 0
+
+
+def test_a_query_in_a_transaction_reads_in_batches(start):
+    client = start(index=INDEX)
+    [reply] = stopping(client, f"FT.SEARCH i * RETURN 1 body LIMIT 0 {COUNT}")
+    assert dict(zip(reply[1::2], reply[2::2])) == {KEYS[i].encode(): [b"body", body(i)] for i in range(COUNT)}
+    assert_read_in_batches(client, COUNT)
+
+
+def test_an_index_that_a_transaction_needs_reads_in_batches(start):
+    client = start(index=INDEX)
+    assert stopping(client, *(("EXPIRE", key, 10000) for key in KEYS), "FT.SEARCH i * LIMIT 0 0")[-1] == [COUNT]
+    assert_read_in_batches(client, COUNT)
+
+
+def test_dropping_an_index_in_a_transaction_tests_new_documents_in_batches(start):
+    client = start()
+    assert stopping(client, "FT.CREATE i PREFIX 1 d: FILTER @n<-99 SCHEMA n NUMERIC", "FT.DROPINDEX i DD") == ["OK", "OK"]
+    assert sorted(client("KEYS", "d:*")) == sorted(key.encode() for key in KEYS[:100])
+    assert_read_in_batches(client, COUNT)
+
+
+def test_an_expired_document_does_not_make_a_deletion_read_the_others(start):
+    client = start(shards=1, index=INDEX)
+    assert client("PEXPIRE", "d:0", 300) == 1
+    client.do("FT.SEARCH i * LIMIT 0 0")
+    assert stopping(client, "DEBUG SLEEP 0.3", "FT.DROPINDEX i DD") == ["OK", "OK"]
+    assert client("KEYS", "d:*") == [] and stat(client, "stalling_reads") == 0
+
+
+def test_a_deletion_waits_for_more_documents_than_it_can_read_ahead(start):
+    client = start(shards=1, count=40, size=300_000)
+    assert client.pipeline("FT.CREATE i PREFIX 1 d: FILTER @n<-9 SCHEMA n NUMERIC", "FT.DROPINDEX i DD") == ["OK", "OK"]
+    assert sorted(client("KEYS", "d:*")) == sorted(key.encode() for key in KEYS[:10])
+    assert stat(client, "stalling_reads") == stat(client, "blocking_reads") == 0
