@@ -165,7 +165,7 @@ void cold_read_together(const struct exec *x, const struct bytes *names, size_t 
 }
 
 static void cold_read_declared(const struct exec *x, const struct command_keys *keys) {
-    struct bytes *names = mem_alloc_uncounted((size_t)keys->count * sizeof *names);
+    struct bytes *names = mem_alloc((size_t)keys->count * sizeof *names);
     for (int i = 0; i < keys->count; i++)
         names[i] = x->argv[keys->index[i]];
     cold_read_together(x, names, (size_t)keys->count);

@@ -132,7 +132,7 @@ const struct reply_err *cold_prepare(struct cold_key *key, enum cold_use use) AT
 /* Calls cold_prepare for the declared keys of a command (I1). Returns the first error, or NULL. */
 const struct reply_err *cold_prepare_command(const struct exec *x) ATTR_MUST_USE;
 
-/* In a global transaction, which cannot wait for the device: reads the values of keys that the command is about to open,
+/* In a global transaction, which cannot wait for the device: reads the values of keys that the command will open,
  * many at the same time. Opening a key reports any error. */
 void cold_read_together(const struct exec *x, const struct bytes *names, size_t count);
 

@@ -50,8 +50,8 @@ bool read_ahead_is_full(const struct read_ahead *ahead);
 /* True until all its reads have ended, with or without success. An iteration of the event loop follows their end. */
 bool read_ahead_is_waiting(const struct read_ahead *ahead);
 
-/* Blocks the thread until none of these is waiting. It is for work that cannot pause, which so waits for the device once
- * for many values. In a global transaction, each may belong to another engine. `count` is at most SHARDS_MAX. */
+/* Blocks the thread until none of these is waiting. Work that cannot pause so waits for the device only once for
+ * many values. In a global transaction, each may belong to another engine. `count` is at most SHARDS_MAX. */
 void read_ahead_finish(const struct read_ahead *aheads, unsigned count);
 
 /* Frees the values, and gives up the reads that have not ended. */

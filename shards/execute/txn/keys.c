@@ -1,7 +1,9 @@
 /* keys.c: locks, then fetches. */
 #include "shards/execute/txn/keys.h"
 
+#include "core/exec/lent.h"
 #include "shards/execute/blocking/wait_queue_values.h"
+#include "shards/runtime/server.h"
 #include "shards/runtime/shard.h"
 #include "shards/storage/flash/tier_fetch.h"
 
@@ -12,6 +14,20 @@ ATTR_LINK_INLINE bool keys_need_fetch(struct shard *shard, const struct request 
 
 ATTR_LINK_INLINE bool keys_would_block(const struct shard *shard, int db, struct bytes name) {
     return UNLIKELY(shard->tier != NULL) && tier_fetch_would_block(shard, shard->current, db, name);
+}
+
+ATTR_LINK_INLINE bool keys_lack_room(const struct exec *x) {
+    struct shard *shard = x->host;
+    if (LIKELY(shard->tier == NULL) || exec_is_replay(x))
+        return false;
+    if (x->engines == NULL && x->lent == NULL)
+        return tier_fetch_refuses_writes(shard, shard->current);
+    bool lacks_room = false;
+    for (unsigned i = 0; x->engines != NULL && i < shard->server->shard_count; i++)
+        lacks_room |= tier_fetch_refuses_writes(shard->server->shards[i], shard->current);
+    for (unsigned i = 0; x->lent != NULL && i < x->lent->key_count; i++)
+        lacks_room |= x->lent->keys[i].read_error == REPLY_ERR_OOM;
+    return lacks_room;
 }
 
 static void keys_on_fetched(struct shard *shard, struct key_claim *claim) {

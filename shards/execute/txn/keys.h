@@ -10,11 +10,17 @@
 
 #include "shards/request/inflight/key_claim.h"
 
+struct exec;
+
 /* True if a request must come here for its values, even if none of its keys is locked. */
 bool keys_need_fetch(struct shard *shard, const struct request *request);
 
 /* True if a command of the running request would block the thread if it opened this key now. */
 bool keys_would_block(const struct shard *shard, int db, struct bytes name);
+
+/* Call when the handler of an EXEC or script begins. True if there is no room for the cold values that it may change.
+ * None of its writes may run then, so that it does not fail half-way. */
+bool keys_lack_room(const struct exec *x);
 
 /* Requests the locks with these hashes, or the shard lock if `count` is 0. Set the claim's `request` and on_ready
  * first. Borrows the claim until keys_release. on_ready is called from a later key_locks_run_ready at the earliest. */

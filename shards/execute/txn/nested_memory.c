@@ -12,6 +12,7 @@
 #include "core/base/mem.h"
 #include "core/base/min_max.h"
 #include "core/handlers/cmd_memory.h"
+#include "shards/execute/txn/keys.h"
 #include "shards/request/inflight/key_list.h"
 #include "shards/request/inflight/request_keys.h"
 #include "shards/runtime/server.h"
@@ -39,7 +40,7 @@ void nested_memory_begin(struct nested_memory *memory, const struct exec *x, str
     struct shard *shard = x->host;
     if (!x->is_in_exec) {
         dcheck(shard->nested_memory == NULL);
-        *memory = (struct nested_memory){.credit_bytes = CREDIT_BYTES_MIN};
+        *memory = (struct nested_memory){.credit_bytes = CREDIT_BYTES_MIN, .lacks_room = keys_lack_room(x)};
         shard->nested_memory = memory;
     }
     shard->nested_memory->unchecked_source = source;
@@ -162,6 +163,8 @@ static bool match_keys(struct shard *shard, const struct request *r, bool must_a
 enum nested_memory_verdict nested_memory_admit(const struct exec *outer, const struct request *r) {
     struct shard *shard = outer->host;
     struct nested_memory *memory = shard->nested_memory;
+    if (UNLIKELY(memory->lacks_room))
+        return NESTED_MEMORY_FULL;
     if (UNLIKELY(memory->refuses_all || (memory->key_count != 0 && match_keys(shard, r, false))))
         return NESTED_MEMORY_DEPENDS; /* I1 */
     bool is_in_script = outer->command->group == GROUP_SCRIPTING;

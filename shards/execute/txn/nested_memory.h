@@ -45,6 +45,7 @@ struct nested_memory {
         int64_t start_bytes, last_bytes, largest_step_bytes;
     } growth;         /* the memory usage of the request's shards since its first write */
     bool has_written; /* a write has run */
+    bool lacks_room;  /* see keys_lack_room */
     bool refuses_all;
     unsigned key_count;
     uint64_t *key_hashes; /* the keys of the refused commands */

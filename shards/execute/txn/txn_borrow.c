@@ -252,7 +252,7 @@ static void borrow_mark_used(struct txn_borrow *b, const struct key_list *keys) 
         struct loan *loan = loan_find(b->placed.loans, keys->items[i].db, keys->items[i].name);
         if (UNLIKELY(loan->due_ms > b->shard->engine.now_ms && loan->due_ms <= loan->clock_ms))
             undo_fail(&b->undo, UNDO_NEEDS_KEY);
-        if (UNLIKELY(loan->late.key.is_unread))
+        if (UNLIKELY(loan->late.key.is_unread || loan->late.key.read_error == REPLY_ERR_OOM))
             undo_fail(&b->undo, UNDO_NEEDS_ROOM);
         if (UNLIKELY(loan->was_cold))
             cold_budget_note_use(b->placed.request.to.conn);

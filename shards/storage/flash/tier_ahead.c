@@ -17,6 +17,8 @@ enum { AHEAD_BATCH_MAX = 128, AHEAD_BYTES_MAX = 1 << 20 };
 struct ahead_record {
     struct hashtable_node node;
     struct tier_read *read;
+    struct tier_read
+        *urgent; /* a blocking read of the same record, for a task that could not wait; or NULL */
     unsigned references;
 };
 
@@ -42,9 +44,15 @@ static struct ahead_record *ahead_find(const struct tier *tier, uint64_t locatio
     return node != NULL ? CONTAINER_OF(node, struct ahead_record, node) : NULL;
 }
 
+/* A read of the record that is done, or NULL. */
+static const struct tier_read *ahead_result(const struct ahead_record *record) {
+    return record->read->is_done ? record->read : record->urgent;
+}
+
 const struct tier_read *tier_ahead__find(const struct tier *tier, uint64_t location) {
     const struct ahead_record *record = ahead_find(tier, location);
-    return record != NULL && record->read->is_done ? record->read : tier_pass__find(tier, location);
+    return record != NULL && ahead_result(record) != NULL ? ahead_result(record)
+                                                          : tier_pass__find(tier, location);
 }
 
 void tier_ahead__wake(struct tier *tier) {
@@ -92,7 +100,7 @@ static bool batches_is_full(const struct cold_batch *batch) {
 }
 
 static bool batches_is_waiting(struct cold_batch *batch) {
-    while (batch->done_count < batch->count && batch->records[batch->done_count]->read->is_done)
+    while (batch->done_count < batch->count && ahead_result(batch->records[batch->done_count]) != NULL)
         batch->done_count++;
     return batch->done_count < batch->count;
 }
@@ -107,6 +115,7 @@ static void batches_free(struct cold_batch *batch) {
         tier->ahead.bytes -= tier_location_bytes(record->read->location);
         tier_read__free(record->read);
         hashtable_remove(&tier->ahead.records, &record->node);
+        tier_read__free(record->urgent);
         mem_free(record);
     }
     mem_free(batch);
@@ -116,19 +125,17 @@ static void batches_await(struct cold_tier *cold, struct read_ahead_waiter *wait
     link_push_back(&CONTAINER_OF(cold, struct tier, cold)->ahead.waiters, &waiter->link);
 }
 
-/* A read that has been started may need the event loop, so a new one replaces it. */
+/* A read that has been started needs the event loop, so it is left alone. It is usually freed before its submission. */
 static void batches_finish(struct cold_batch *const *batches, unsigned count) {
     struct tier_read *reads[IO_READ_BATCH_MAX];
     unsigned read_count = 0;
     for (struct cold_batch *const *batch = batches; batch < batches + count; batch++) {
         for (unsigned i = 0; i < (*batch)->count; i++) {
             struct ahead_record *record = (*batch)->records[i];
-            struct tier_read *started = record->read;
-            if (started->is_done || started->is_expected) /* the latter is in `reads` already */
+            if (ahead_result(record) != NULL)
                 continue;
-            record->read = reads[read_count++] = tier_read__new((*batch)->tier, started->location);
-            record->read->is_expected = true;
-            tier_read__free(started);
+            record->urgent = reads[read_count++] = tier_read__new((*batch)->tier, record->read->location);
+            record->urgent->is_expected = true;
             (*batch)->tier->has_progress = true; /* a task may be waiting for the same record */
             if (read_count == IO_READ_BATCH_MAX) {
                 tier_read__now(reads, read_count);

@@ -17,6 +17,7 @@
 #include "shards/request/inflight/fanout.h"
 #include "shards/request/inflight/key_claim.h"
 #include "shards/request/inflight/multi_batch.h"
+#include "shards/request/inflight/request_keys.h"
 #include "shards/request/waiting/cold_budget.h"
 #include "shards/storage/flash/tier_ahead.h"
 #include "shards/storage/flash/tier_counters.h"
@@ -204,6 +205,12 @@ ATTR_LINK_INLINE bool tier_fetch_is_needed(struct shard *shard, const struct req
             : LIKELY(cold_is_in_ram(&shard->engine, r->command, r->argv, r->db, r->hash)))
         return false;
     return shard->engine.totals.stubs != 0 && fetch_search(shard, r, fetch_stop_at_first, NULL);
+}
+
+bool tier_fetch_refuses_writes(struct shard *shard, const struct request *r) {
+    return tier_spill__is_overrun(shard->tier) &&
+           ((shard_stops_all(shard) && request_has_undeclared_keys(tier__runner(shard->tier), r)) ||
+            fetch_search(shard, r, fetch_stop_at_first, NULL));
 }
 
 static bool fetch_has_value(const struct tier *tier, const struct entry *stub) {
@@ -476,7 +483,9 @@ static const struct reply_err *ops_read(struct cold_tier *cold, const struct ent
                                         struct entry **copy_out) {
     struct tier *tier = tier_of(cold);
     *copy_out = NULL;
-    if ((options & COLD_IS_FOR_WRITE) && tier_spill__is_overrun(tier))
+    /* A transaction or script has been judged as a whole (tier_fetch_refuses_writes). */
+    if ((options & COLD_IS_FOR_WRITE) && tier_spill__is_overrun(tier) &&
+        tier__runner(tier)->nested_memory == NULL)
         return REPLY_ERR_OOM;
     struct fetched_value *value = value_get(tier, entry_location(stub));
     if (value->copy == NULL) {

@@ -18,6 +18,10 @@ bool tier_fetch_is_needed(struct shard *shard, const struct request *request);
 bool tier_fetch_would_block(const struct shard *shard, const struct request *request, int db,
                             struct bytes name);
 
+/* True if a transaction or script may bring values of this shard into RAM, although RAM is far above its limit and no
+ * value can leave it. */
+bool tier_fetch_refuses_writes(struct shard *shard, const struct request *request);
+
 /* True if no fetch has this stub's record, and any shard can read it from the device. */
 bool tier_fetch_is_left_out(const struct shard *shard, const struct entry *stub);
 

@@ -313,6 +313,30 @@ def test_pops_cannot_bring_all_values_into_ram_while_none_can_leave(start):
     assert all(client("RPOP", key) == b"last" for key in refused)
 
 
+@pytest.mark.parametrize("shards", [1, 2])
+def test_a_request_that_could_not_change_its_cold_values_changes_nothing(start, shards):
+    _, client = start(LIMITED, failpoints=True, shards=shards)
+    keys = keys_of(0, shards, 300)
+    hot_keys = [keys_of(shard, shards, 301)[-1] for shard in range(shards)]
+    assert all(client("RPUSH", key, "a", "b") == 2 for key in hot_keys)
+    assert all(client("RPUSH", key, value(key, 50_000), "last") == 2 for key in keys)
+    fail(client, "write", "erofs")
+    assert client("CONFIG", "SET", "maxmemory", "2mb") == "OK"
+    wait_for_health(client, "flash-write-error")
+    cold = [key for key in keys if client("RPOP", key) != b"last"][-1]
+    pops = "return {redis.call('RPOP', args[1]), redis.call('RPOP', args[2])}"
+    for hot in hot_keys:
+        replies = [client("EVAL", f"local args = KEYS {pops}", 2, hot, cold),
+                   client("EVAL", f"local args = KEYS redis.call('DBSIZE') {pops}", 2, hot, cold),
+                   client("EVAL", f"local args = {{ARGV[1]:sub(1), ARGV[2]:sub(1)}} {pops}", 0, hot, cold)]
+        assert [reply.code for reply in replies] == ["OOM"] * 3 and client("LLEN", hot) == 2
+    hot = hot_keys[0]
+    replies = client.pipeline("MULTI", ("RPOP", hot), ("RPOP", cold), "EXEC")[-1]
+    assert [reply.code for reply in replies] == ["OOM"] * 2 and client("LLEN", hot) == 2
+    assert client("EVAL", "return redis.call('LLEN', KEYS[1])", 1, cold) == 2
+    assert client.pipeline("MULTI", ("RPOP", hot), ("DEL", cold), "EXEC")[-1] == [b"b", 1]
+
+
 def test_a_cache_goes_on_without_its_device(start):
     _, client = start(LIMITED | {"maxmemory-policy": "allkeys-lru"}, failpoints=True)
     fail(client, "write", "erofs")

@@ -22,6 +22,11 @@ def stat(client, name):
     return int(info_dict(client("INFO", "flash"))[f"flash_{name}"])
 
 
+def now_ms(client):
+    seconds, micros = map(int, client("TIME"))
+    return seconds * 1000 + micros // 1000
+
+
 def wait_for_device(client):
     """Waits until all values are on the device only, and resets the counters."""
     wait_until(lambda: stat(client, "keys") == client("DBSIZE"))
@@ -43,7 +48,7 @@ def start(flash_dir, new_server):
         clients.append(client := new_server(args=flash_dir() | ALL_COLD, shards=shards, **options).client())
         if index:
             client.do(index)
-        client.pipeline(*(("HSET", KEYS[i], "n", -i, "body", body(i, size)) for i in range(count)), ("RPUSH", "ids", *range(count)))
+        client.pipeline(*(("HSET", f"d:{i}", "n", -i, "body", body(i, size)) for i in range(count)), ("RPUSH", "ids", *range(count)))
         if index:
             assert client.do("FT.SEARCH i * LIMIT 0 0") == [count]
         wait_for_device(client)
@@ -134,14 +139,16 @@ def test_dropping_an_index_in_a_transaction_tests_new_documents_in_batches(start
 
 def test_an_expired_document_does_not_make_a_deletion_read_the_others(start):
     client = start(shards=1, index=INDEX)
-    assert client("PEXPIRE", "d:0", 300) == 1
+    client.do("DEBUG SET-ACTIVE-EXPIRE 0")
+    assert client("PEXPIREAT", "d:0", deadline_ms := now_ms(client) + 200) == 1
     client.do("FT.SEARCH i * LIMIT 0 0")
-    assert stopping(client, "DEBUG SLEEP 0.3", "FT.DROPINDEX i DD") == ["OK", "OK"]
+    wait_until(lambda: now_ms(client) > deadline_ms)
+    assert stopping(client, "FT.DROPINDEX i DD") == ["OK"]
     assert client("KEYS", "d:*") == [] and stat(client, "stalling_reads") == 0
 
 
 def test_a_deletion_waits_for_more_documents_than_it_can_read_ahead(start):
-    client = start(shards=1, count=40, size=300_000)
+    client = start(shards=1, count=1500, size=15_000)
     assert client.pipeline("FT.CREATE i PREFIX 1 d: FILTER @n<-9 SCHEMA n NUMERIC", "FT.DROPINDEX i DD") == ["OK", "OK"]
     assert sorted(client("KEYS", "d:*")) == sorted(key.encode() for key in KEYS[:10])
     assert stat(client, "stalling_reads") == stat(client, "blocking_reads") == 0
