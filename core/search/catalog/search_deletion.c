@@ -20,6 +20,7 @@ enum {
     DELETE_KEY_WORK = 1000,
     DELETE_NUMBER_WORK = 4, /* for looking at one document number */
     LAST_STEP_KEYS = 128,   /* the most keys of one shard that are left for the last step */
+    WAITING_KEYS = 256,     /* more than one wait for the device yields */
     DOUBLINGS_MAX = 10,     /* of a step's extra work */
     SETBACKS_MAX = 32,      /* see search_deletion.setbacks; with this many, the rest is deleted at once */
 };
@@ -211,7 +212,9 @@ bool search_deletion__run_step(struct exec *x, struct search_handle *handle, boo
     ops->search->run_slice(ops->ctx, delete_slice, &d);
     delete_slice(&d, BUDGET_FIXED(1 + extra_work));
     bool is_ready = is_ready_for_last_step(&d);
-    bool has_only_waited = d.is_waiting && estimate_left(handle) >= left; /* such a step is not judged */
+    /* A step that has only waited is not judged, unless writers have added more than its reads can make up for. */
+    bool is_outrun = has_writers && left - state->left_before > WAITING_KEYS;
+    bool has_only_waited = d.is_waiting && estimate_left(handle) >= left && !is_outrun;
     if (!is_ready && !has_only_waited)
         note_progress(state, estimate_left(handle), has_writers);
     if (!has_only_waited)
