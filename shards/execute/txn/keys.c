@@ -6,6 +6,7 @@
 #include "shards/runtime/server.h"
 #include "shards/runtime/shard.h"
 #include "shards/storage/flash/tier_fetch.h"
+#include "shards/storage/flash/tier_wanted.h"
 
 ATTR_LINK_INLINE bool keys_need_fetch(struct shard *shard, const struct request *r) {
     return shard->tier != NULL &&
@@ -43,7 +44,10 @@ ATTR_LINK_INLINE void keys_fetch(struct shard *shard, struct key_claim *claim) {
 }
 
 static void keys_on_locked(struct shard *shard, struct lock_waiter *waiter) {
-    keys_fetch(shard, CONTAINER_OF(waiter, struct key_claim, waiter));
+    struct key_claim *claim = CONTAINER_OF(waiter, struct key_claim, waiter);
+    if (UNLIKELY(shard->tier != NULL) && waiter->is_shard_lock)
+        tier_wanted_begin(shard, claim->request);
+    keys_fetch(shard, claim);
 }
 
 void keys_acquire(struct shard *shard, struct key_claim *claim, const uint64_t *hashes, unsigned count) {
@@ -67,5 +71,7 @@ void keys_forget_client(struct key_claim *claim) {
 
 void keys_release(struct shard *shard, struct key_claim *claim) {
     keys_end_fetch(shard, claim);
+    if (UNLIKELY(shard->tier != NULL) && claim->waiter.is_shard_lock)
+        tier_wanted_end(shard);
     key_locks_leave(&shard->locks, &claim->waiter);
 }

@@ -20,6 +20,7 @@
 #include "core/value/str.h"
 #include "shards/storage/flash/tier_counters.h"
 #include "shards/storage/flash/tier_promoted.h"
+#include "shards/storage/flash/tier_wanted.h"
 #include "shards/storage/flash/tier_write.h"
 #include "shards/storage/memory/eviction_victim.h"
 
@@ -78,7 +79,7 @@ static struct entry *large_find(const struct large_move *move) {
 /* Returns false if the value cannot move any more. */
 static bool large_open(struct tier *tier, struct large_move *move) {
     struct entry *e = move->victim.entry = large_find(move);
-    if (e == NULL || key_locks_has_queue(&tier->shard->locks, move->victim.hash) ||
+    if (e == NULL || tier_wanted__has(tier, move->victim.hash) ||
         !tier_encoder_begin(&move->encoder, e, move->victim.db))
         return false;
     move->dirty = move->engine->stats.dirty;

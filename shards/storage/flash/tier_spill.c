@@ -16,6 +16,7 @@
 #include "shards/storage/flash/tier_counters.h"
 #include "shards/storage/flash/tier_large.h"
 #include "shards/storage/flash/tier_promoted.h"
+#include "shards/storage/flash/tier_wanted.h"
 #include "shards/storage/flash/tier_write.h"
 #include "shards/storage/memory/eviction.h"
 #include "shards/storage/memory/held_usage.h"
@@ -177,7 +178,7 @@ static size_t store_staying_bytes(const struct shard *shard) {
 }
 
 static bool store_is_held(const struct shard *shard, uint64_t hash) {
-    return tier_promoted__is_held(shard->tier, hash);
+    return tier_promoted__is_held(shard->tier, hash) || tier_wanted__has(shard->tier, hash);
 }
 
 const struct ranking_store tier_spill__store = {store_state,          store_gain,          store_move,
@@ -455,7 +456,7 @@ static bool spill_changed_key(struct tier *tier, struct tier_changed_key key) {
     struct engine *engine = &tier->shard->engine;
     struct evict_victim victim = spill_find_noted(engine, key);
     return victim.entry == NULL || cold_is_lost(victim.entry) ||
-           (!key_locks_has_queue(&tier->shard->locks, key.hash) && spill_value(tier, engine, &victim) != 0);
+           (!tier_wanted__has(tier, key.hash) && spill_value(tier, engine, &victim) != 0);
 }
 
 ATTR_NOINLINE void tier_spill__changed(struct tier *tier) {

@@ -96,6 +96,11 @@ struct tier {
         struct link waiters;      /* struct read_ahead_waiter */
     } ahead;
 
+    struct {              /* tier_wanted.c */
+        uint64_t *hashes; /* sorted; NULL: none */
+        unsigned count;
+    } wanted;
+
     struct { /* tier_spill.c */
         struct tier_encoder encoder;
         unsigned refused_count;   /* victims in a row that could not move */

@@ -135,10 +135,11 @@ static uint64_t search_rank(const struct evict_source *source, int db, const str
 
 /* ---- searching ---- */
 
-/* A move has no effect to order, so the shard lock does not matter. A task may point into a locked key's value. */
+/* A move has no effect to order, so the shard lock does not matter. A task may point into a locked key's value, so the
+ * store holds that too. */
 static bool move_is_locked(const void *ctx, uint64_t hash) {
     const struct shard *shard = ctx;
-    return key_locks_has_queue(&shard->locks, hash) || ranking_store(shard)->is_held(shard, hash);
+    return ranking_store(shard)->is_held(shard, hash);
 }
 
 /* Any value may move, so a volatile policy acts as its allkeys form. A policy that ignores use acts as LRU. */

@@ -40,7 +40,7 @@ struct ranking_store {
     uint64_t (*capacity_bytes)(const struct shard *shard);
     /* The RAM of the movable values that would cost so much to bring back that they should stay while they are used. */
     size_t (*staying_bytes)(const struct shard *shard);
-    /* True if the movable value with this hash must not move now. */
+    /* True if the movable value with this hash must not move now. That includes the value of every locked key. */
     bool (*is_held)(const struct shard *shard, uint64_t hash);
 };
 

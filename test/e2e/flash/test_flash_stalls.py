@@ -79,6 +79,14 @@ def test_keys_that_are_known_before_all_shards_stop_are_fetched(start):
     assert stat(client, "reads") > COUNT and stat(client, "stalling_reads") == 0
 
 
+def test_a_declared_value_stays_in_ram_while_another_is_fetched(start):
+    client = start(shards=1, count=1)
+    script = "redis.call('DBSIZE') return redis.call('HGET', KEYS[1], 'body') .. redis.call('GET', KEYS[2])"
+    for i in range(50):
+        assert client.pipeline(("SET", "new", body(i)), ("EVAL", script, 2, "d:0", "new"))[1] == body(0) + body(i)
+    assert stat(client, "stalling_reads") == 0
+
+
 def test_a_key_that_is_named_only_afterwards_is_counted(start):
     client = start()
     assert client("EVAL", "redis.call('DBSIZE') return redis.call('HGET', 'd:' .. 1, 'body')", 0) == body(1)
