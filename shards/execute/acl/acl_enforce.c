@@ -330,6 +330,5 @@ void acl_enforce_install(struct shard *shard, const struct acl_change *change) {
         for (struct conn *conn; (conn = acl_enforce_find_stale(shard, change, i)) != NULL;)
             acl_enforce_rebind(shard, change, conn);
     shard->host.users = change->users;
-    shard->host.output_check_bytes =
-        output_limit_check_bytes(shard->engine.config, !conn_user_is_open(change->users));
+    output_limit_configure(shard);
 }

@@ -33,7 +33,6 @@
 #include "shards/request/inflight/multi_batch.h"
 #include "shards/request/slots/slot_check.h"
 #include "shards/request/stats/monitor.h"
-#include "shards/request/waiting/cold_budget.h"
 #include "shards/runtime/cycles.h"
 #include "shards/runtime/server.h"
 #include "shards/runtime/yield.h"
@@ -254,8 +253,6 @@ static void borrow_mark_used(struct txn_borrow *b, const struct key_list *keys) 
             undo_fail(&b->undo, UNDO_NEEDS_KEY);
         if (UNLIKELY(loan->late.key.is_unread || loan->late.key.read_error == REPLY_ERR_OOM))
             undo_fail(&b->undo, UNDO_NEEDS_ROOM);
-        if (UNLIKELY(loan->was_cold))
-            cold_budget_note_use(b->placed.request.to.conn);
         loan->is_used = true;
     }
     b->has_fixed_time |= keys->count != 0;

@@ -36,7 +36,6 @@
 #include "shards/request/inflight/linked_keys.h"
 #include "shards/request/inflight/multi_batch.h"
 #include "shards/request/inflight/reply.h"
-#include "shards/request/waiting/cold_budget.h"
 #include "shards/runtime/callback.h"
 #include "shards/runtime/cycles.h"
 #include "shards/runtime/injected_bugs.h"
@@ -375,8 +374,6 @@ static void txn_lend_ready(struct shard *shard, struct key_claim *claim) {
         lend->bytes += lend_key_take(shard, &lend->txn->request, key, &lend->reservation); /* I2 */
     }
     shard->eviction->lent_bytes += lend->bytes;
-    if (UNLIKELY(claim->fetch != NULL) && lend->txn->retried == NULL) /* a blocked client may have gone */
-        cold_budget_note_use(lend->txn->request.to.conn);
     if (INJECTED(EARLY_UNLOCK))
         keys_release(shard, &lend->claim);
     lend->clock_ms = shard->engine.now_ms;

@@ -5,7 +5,8 @@
  * ticket has been returned. So shards take turns, and a charge above the whole budget gets its turn too. Unsent replies
  * exist already, so they take no ticket, but lower returned_bytes.
  *
- * A connection's *share* is a quarter of the free budget. Above it, the connection is suspended, which holds no lock.
+ * All large output of a client is charged, wherever its values were: one in RAM may have been cold a moment ago, and
+ * would displace others in the same way. A connection's *share* is a quarter of the free budget. Above it, the connection is suspended, which holds no lock.
  * Its reads that were already routed wait on their owners.
  *
  * There is no deadlock, because no charge waits for anything that can itself wait for the budget:
@@ -23,6 +24,7 @@
 #include "core/base/mem.h"
 #include "core/base/min_max.h"
 #include "core/base/time_units.h"
+#include "core/config/sections/flash.h"
 #include "core/config/sections/memory.h"
 #include "shards/request/waiting/busy.h"
 #include "shards/request/waiting/conn_suspend.h"
@@ -56,7 +58,7 @@ struct cold_client {
     _Atomic int64_t held_bytes;    /* the output that counts towards the share; 0 unless `link` is linked */
     _Atomic uint64_t due_position; /* the reply that the client waits for with nothing to read (I4) */
     _Atomic uint64_t passed_position; /* of the last charge that has passed the share */
-    atomic_bool is_used, is_stalled;
+    atomic_bool is_stalled;
 
     /* For the holder of the baton of the connection's shard. */
     struct conn *conn;
@@ -166,27 +168,34 @@ void cold_budget_free_client(struct conn *conn) {
     mem_free(client);
 }
 
-void cold_budget_note_use(struct conn *conn) {
-    if (conn == NULL || conn->is_primary)
-        return;
-    struct cold_client *client = cold_client_get(conn);
-    if (!RELAXED_LOAD(client->is_used))
-        RELAXED_STORE(client->is_used, true);
-}
-
-bool cold_budget_is_used_by(const struct conn *conn) {
-    struct cold_client *client = cold_client_find(conn);
-    return client != NULL && RELAXED_LOAD(client->is_used) && !RELAXED_LOAD(client->is_stalled);
-}
-
-bool cold_budget_covers(const struct conn *conn) {
-    struct cold_client *client = cold_client_find(conn);
-    return client != NULL && link_is_linked(&client->link) && !RELAXED_LOAD(client->is_stalled);
-}
-
 bool cold_budget_is_stalled(const struct conn *conn) {
     struct cold_client *client = cold_client_find(conn);
     return client != NULL && RELAXED_LOAD(client->is_stalled);
+}
+
+size_t cold_budget_output_bytes_min(const struct shard *shard) {
+    bool is_limited = config_flash(shard->engine.config)->flash_dir != NULL && cold_limit_bytes(shard) != COLD_UNLIMITED;
+    return is_limited ? (size_t)cold_share_bytes_min(shard) : SIZE_MAX;
+}
+
+/* Suspending a subscriber or a monitor would not slow its messages down. */
+bool cold_budget_paces(const struct shard *shard, const struct conn *conn) {
+    return cold_budget_output_bytes_min(shard) != SIZE_MAX && conn->client_class == CONFIG_CLASS_NORMAL &&
+           !conn->is_monitor && !conn->is_internal && !conn->is_primary && !cold_budget_is_stalled(conn);
+}
+
+static bool cold_client_is_linked(const struct cold_client *client) {
+    return client != NULL && link_is_linked(&client->link);
+}
+
+static bool cold_has_much_output(const struct shard *shard, const struct conn *conn) {
+    return conn_output_bytes(conn) > cold_budget_output_bytes_min(shard);
+}
+
+bool cold_budget_covers(const struct conn *conn) {
+    const struct shard *shard = conn->host->ctx;
+    return (cold_client_is_linked(cold_client_find(conn)) || cold_has_much_output(shard, conn)) &&
+           cold_budget_paces(shard, conn);
 }
 
 /* The output that the client can read now. */
@@ -214,10 +223,10 @@ static void cold_client_publish(const struct shard *shard, struct cold_client *c
 
 void cold_budget__note_reply(struct shard *shard, struct conn *conn) {
     struct cold_client *client = cold_client_find(conn);
-    if (!link_is_linked(&client->link)) {
-        if ((int64_t)conn_output_bytes(conn) < cold_share_bytes_min(shard) ||
-            !RELAXED_LOAD(client->is_used) || cold_limit_bytes(shard) == COLD_UNLIMITED)
+    if (!cold_client_is_linked(client)) {
+        if (LIKELY(!cold_has_much_output(shard, conn)) || conn->close_asap || !cold_budget_paces(shard, conn))
             return;
+        client = cold_client_get(conn);
         conn->in_flight++;
         client->sent_bytes = cold_sent_bytes(conn);
         client->progress_ms = shard->host.now_ms;
@@ -236,7 +245,10 @@ static bool cold_client_is_full(const struct shard *shard, const struct cold_cli
 }
 
 bool cold_budget__suspend(struct shard *shard, struct conn *conn) {
+    cold_budget__note_reply(shard, conn);
     struct cold_client *client = cold_client_find(conn);
+    if (LIKELY(client == NULL))
+        return false;
     client->is_suspended = cold_client_is_full(shard, client);
     if (client->is_suspended)
         conn_suspend(conn, SUSPEND_COLD_REPLIES);
@@ -259,13 +271,13 @@ static void cold_client_review(struct shard *shard, struct cold_client *client) 
         RELAXED_STORE(client->is_stalled, is_stalled);
         conn_schedule_flush(conn); /* which applies maxmemory-clients */
     }
-    int64_t charged = is_stalled ? 0 : MAX_OF(unsent - cold_small_bytes(shard), 0); /* I3 */
+    bool expects_replies = !reply_order_is_idle(&conn->order) && conn->blocked_client == NULL;
+    bool stays = !conn->close_asap && (cold_has_much_output(shard, conn) || expects_replies) &&
+                 (is_stalled || cold_budget_paces(shard, conn));
+    int64_t charged = is_stalled || !stays ? 0 : MAX_OF(unsent - cold_small_bytes(shard), 0); /* I3 */
     if (charged != client->charged_bytes)
         RELAXED_ADD(shard->server->cold_budget->returned_bytes, client->charged_bytes - charged);
     client->charged_bytes = charged;
-    bool expects_replies = !reply_order_is_idle(&conn->order) && conn->blocked_client == NULL;
-    bool stays = !conn->close_asap &&
-                 ((int64_t)conn_output_bytes(conn) >= cold_share_bytes_min(shard) || expects_replies);
     if (!stays)
         link_remove(&client->link);
     cold_client_publish(shard, client);
@@ -277,8 +289,6 @@ static void cold_client_review(struct shard *shard, struct cold_client *client) 
     if (stays)
         return;
     RELAXED_STORE(client->is_stalled, false);
-    if (reply_order_is_idle(&conn->order))
-        RELAXED_STORE(client->is_used, false);
     conn_release(conn, 1);
 }
 

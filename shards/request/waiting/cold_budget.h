@@ -75,7 +75,7 @@ struct cold_budget {
     int64_t overdue_bytes;      /* this shard's part of the server's */
     struct link behind_clients; /* charges that wait for their own client to read */
     struct link ready;          /* charges with a lease, in the order of its end */
-    struct link clients;        /* the connections of this shard that have cold replies to send */
+    struct link clients;        /* the connections of this shard that have much output to send */
     int64_t next_review_ns;
     struct task poll; /* a delayed task that only ends the shard's sleep */
 };
@@ -114,34 +114,33 @@ size_t cold_budget_ahead_bytes(const struct shard *shard);
 /* The bytes in use: this shard's small charges, and on shard 0 also the server's large ones and unsent replies. */
 size_t cold_budget_used_bytes(const struct shard *shard);
 
-/* Records that the reply to a request of this connection may have cold values. On any shard, before that reply. */
-void cold_budget_note_use(struct conn *conn);
-
-/* True after cold_budget_note_use, at least until the reply has arrived, unless the client has stopped reading. On any
- * shard. */
-bool cold_budget_is_used_by(const struct conn *conn);
+/* True if the budget slows the connection down when its replies pile up, so that no limit has to close it. That holds
+ * for an ordinary client until it stops reading. On any shard. */
+bool cold_budget_paces(const struct shard *shard, const struct conn *conn);
 
 /* ---- on the shard of a connection ---- */
 
 void cold_budget__note_reply(struct shard *shard, struct conn *conn);
 bool cold_budget__suspend(struct shard *shard, struct conn *conn);
 
-/* Call when a deferred reply has been added to the connection's output. */
+/* The output of a connection above which cold_budget_note_reply has work, or SIZE_MAX. */
+size_t cold_budget_output_bytes_min(const struct shard *shard);
+
+/* Call when a deferred reply has been added to the connection's output, and before large output is sent. */
 static inline void cold_budget_note_reply(struct shard *shard, struct conn *conn) {
-    if (UNLIKELY(atomic_load_explicit(&shard_conn_of(conn)->cold_client, memory_order_relaxed) != NULL))
+    if (UNLIKELY(shard->engine.tier != NULL))
         cold_budget__note_reply(shard, conn);
 }
 
 /* Suspends the connection and returns true if it must read some of its replies before its next command. */
 static inline bool cold_budget_suspend(struct shard *shard, struct conn *conn) {
-    return UNLIKELY(atomic_load_explicit(&shard_conn_of(conn)->cold_client, memory_order_relaxed) != NULL) &&
-           cold_budget__suspend(shard, conn);
+    return UNLIKELY(shard->engine.tier != NULL) && cold_budget__suspend(shard, conn);
 }
 
 /* True if the connection's output is charged to the budget, in place of maxmemory. */
 bool cold_budget_covers(const struct conn *conn);
 
-/* True if the client has stopped reading its cold replies. Its connection and its requests then wait only for it. */
+/* True if the client has stopped reading its replies. Its connection and its requests then wait only for it. */
 bool cold_budget_is_stalled(const struct conn *conn);
 
 void cold_budget__end_parts(struct shard *shard, struct cold_parts *parts);

@@ -30,7 +30,7 @@ enum suspend_reason {
     SUSPEND_MOVE,         /* a move has ended, and the inbox must run before the input (conn_move.h) */
     SUSPEND_SCRIPT,       /* a script runs and is not busy yet (script_wait.h) */
     SUSPEND_WRITER_HOLD,  /* the indexing of its earlier writes is behind (writer_hold.h) */
-    SUSPEND_COLD_REPLIES, /* the client must read its replies with cold values (cold_budget.h) */
+    SUSPEND_COLD_REPLIES, /* the client must read its earlier replies (cold_budget.h) */
     SUSPEND_REASON_COUNT,
 };
 

@@ -473,8 +473,6 @@ static const struct reply_err *value_decode(struct tier *tier, struct fetched_va
     value->decoded_bytes = entry_bytes(value->copy) + sizeof *value;
     tier->fetch.decoded_bytes += value->decoded_bytes;
     (void)fetch_add_to_command(tier, value->decoded_bytes);
-    if (fetch_running(tier) != NULL)
-        cold_budget_note_use(fetch_running(tier)->to.conn);
     link_push_back(&tier->fetch.decoded, &value->in_decoded);
     return NULL;
 }

@@ -52,6 +52,7 @@ void output_limit_check(struct conn *conn) {
     struct shard *shard = conn->host->ctx;
     const struct config *config = shard->engine.config;
     size_t bytes = conn_output_bytes(conn);
+    cold_budget_note_reply(shard, conn);
     /* Replicas and internal connections are exempt here. A replica's unsent stream is in the backlog, where
      * repl_primary.c applies the limit. The stream of a slot migration is in the backlog too, and its internal
      * connections get one piece at a time. */
@@ -78,7 +79,7 @@ void output_limit_check(struct conn *conn) {
  * room for the largest reply with cold values. */
 static size_t output_limit_of_all_clients(const struct shard *shard, const struct conn *conn) {
     size_t bytes = shard->client_eviction->limit_bytes;
-    if (UNLIKELY(shard->client_eviction->is_implied) && cold_budget_is_used_by(conn))
+    if (UNLIKELY(shard->client_eviction->is_implied) && cold_budget_paces(shard, conn))
         bytes = 2 * cold_budget_command_bytes_max(shard);
     return bytes == 0 || conn->options.is_no_evict ? SIZE_MAX : bytes;
 }
@@ -166,6 +167,7 @@ size_t output_limit_count_reply(const struct shard *shard, struct conn *conn, st
 
 void output_limit_configure(struct shard *shard) {
     shard->host.output_check_bytes =
-        output_limit_check_bytes(shard->engine.config, !conn_user_is_open(shard->host.users));
+        MIN_OF(output_limit_check_bytes(shard->engine.config, !conn_user_is_open(shard->host.users)),
+               cold_budget_output_bytes_min(shard));
     shard->monitor->limit_bytes = output_limit_of_normal_clients(shard);
 }
