@@ -44,7 +44,7 @@ bool read_ahead_is_ready(const struct engine *engine, const struct entry *e);
  * false, and does nothing, if `ahead` is full. An empty one never is. */
 bool read_ahead_add(struct read_ahead *ahead, const struct engine *engine, const struct entry *e);
 
-/* True if `ahead` has its greatest number of values, or if it has some and the shard has its greatest amount. */
+/* True if `ahead` has its greatest number of values, or as many as the memory for cold values allows. */
 bool read_ahead_is_full(const struct read_ahead *ahead);
 
 /* True until all its reads have ended, with or without success. An iteration of the event loop follows their end. */

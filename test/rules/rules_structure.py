@@ -183,7 +183,7 @@ UNCOUNTED_MEMORY = [
     (r"cluster/replication/.*|shards/replication/.*", "the buffers of replicas, as in Redis; the backlog is added at each tick"),
     (r"core/ds/cow\.c|core/exec/engine_snapshot\.c|persist/rdb/snapshot_writer\.c|shards/storage/persistence/snapshot_pipe\.c", "snapshots have their own budget"),
     (r"core/rdb/rdb_window\.c|persist/rdb/rdb_load\.c", "the file that is being loaded"),
-    (r"shards/request/waiting/cold_budget\.c", "what any shard records about a connection with cold replies"),
+    (r"shards/request/waiting/cold_budget\.c", "what any shard records about a connection that the budget paces"),
     (r"shards/storage/flash/tier_(read|write|decode|fetch|ahead|snapshot|spill)\.c", "records and cold values in transit, which have their own budget; the stubs that a snapshot keeps"),
     (r"shards/request/stats/stats\.c|shards/server/admin/info_request\.c", "statistics on their way to the totals, and their readers"),
     (r"shards/request/stats/commandlog\.c", "the entries of an attempt, until it commits"),

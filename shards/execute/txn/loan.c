@@ -131,6 +131,7 @@ static void loan_init_claim(struct loan *loan) {
                                      .request = &loan->set->request,
                                      .lent = &loan->late.key,
                                      .lent_count = 1,
+                                     .group = &loan->set->claims,
                                      .on_ready = loan_on_key};
 }
 

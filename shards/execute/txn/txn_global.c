@@ -72,6 +72,7 @@ struct txn_global {
     bool accesses_keys;       /* false for the transaction with which a sentinel changes the role */
     bool has_requested_locks; /* step 1 of txn_global.h is done */
     struct txn_global_part *parts;
+    struct claim_group claims;
     struct buf reply;
     struct drain drain; /* with holds_clients, precedes the requests for the shard locks */
 };
@@ -113,6 +114,7 @@ void txn_global_begin(struct shard *shard, const struct request *request, const 
     txn->id = shard_next_txn_id(shard);
     txn->part_count = shard->server->shard_count;
     atomic_init(&txn->pending, txn->part_count);
+    txn->claims.unfinished = &txn->pending;
     txn->parts = mem_alloc_uncounted(txn->part_count * sizeof *txn->parts);
     for (unsigned i = 0; i < txn->part_count; i++)
         txn->parts[i] = (struct txn_global_part){
@@ -178,6 +180,7 @@ static void txn_global_on_arrival(struct shard *shard, struct callback *arrival)
                                     request_may_write(&txn->request) ? &all : NULL); /* I4 */
     shard->engine.counters[COUNTER_stops]++;
     part->claim.request = &txn->request;
+    part->claim.group = &part->txn->claims;
     part->claim.on_ready = txn_global_on_locked;
     keys_acquire(shard, &part->claim, NULL, 0); /* I1 */
     key_locks_run_ready(shard, &shard->locks);

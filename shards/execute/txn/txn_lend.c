@@ -94,6 +94,7 @@ struct txn_lend {
      * Afterwards: the owners that do not have their keys back; without wants_done, the coordinator is one more. */
     atomic_uint pending;
     struct message message; /* tells the coordinator that `pending` is 0 */
+    struct claim_group claims;
     struct lend lends[];
 };
 
@@ -243,6 +244,7 @@ ATTR_HOT_INLINE void txn_ask_owners(struct shard *shard, struct txn_lend *txn, c
     struct publish_txn_runner runner = {shard->index, false, txn_on_subscribers_locked, txn};
     bool locks_subscribers = r->publish != NULL && publish_txn_lock(shard, r->publish, runner);
     atomic_init(&txn->pending, txn->set.owner_count + locks_subscribers);
+    txn->claims.unfinished = &txn->pending;
 }
 
 static void txn_start(struct shard *shard, const struct request *r, struct blocked_client *retried,
@@ -390,6 +392,7 @@ static void txn_on_request(struct shard *shard, struct callback *arrival) {
     lend->claim.lent = lend->keys;
     lend->claim.lent_count = lend->key_count;
     lend->claim.lender_count = lend->txn->set.owner_count;
+    lend->claim.group = &lend->txn->claims;
     lend->claim.on_ready = txn_lend_ready;
     keys_acquire(shard, &lend->claim, lend->hashes, lend->key_count); /* I1 */
     key_locks_run_ready(shard, &shard->locks);

@@ -10,6 +10,7 @@
 #include "shards/request/inflight/fanout_merge.h"
 #include "shards/request/inflight/reply.h"
 #include "shards/request/stats/stats.h"
+#include "shards/request/waiting/cold_budget.h"
 #include "shards/runtime/cycles.h"
 #include "shards/runtime/server.h"
 
@@ -35,6 +36,7 @@ struct fanout *fanout_new(struct shard *shard, const struct request *request, un
         .command = request->command,
         .proto = request->proto,
         .txn_id = shard_next_txn_id(shard),
+        .claims.unfinished = &f->pending,
         .args = args,
         .key_count = key_count,
         .spare_bytes = spare_bytes,
@@ -46,10 +48,17 @@ struct fanout *fanout_new(struct shard *shard, const struct request *request, un
     return f;
 }
 
+/* Returns the new fanout.pending. With one writer, this needs no locked instruction. */
+static inline unsigned fanout_add_pending(struct fanout *f, int count) {
+    unsigned pending = atomic_load_explicit(&f->pending, memory_order_relaxed) + (unsigned)count;
+    atomic_store_explicit(&f->pending, pending, memory_order_relaxed);
+    return pending;
+}
+
 unsigned fanout_add_part(struct fanout *f, unsigned owner) {
     unsigned part = f->part_count++;
     f->parts[part] = (struct fanout_part){.shard = owner};
-    f->pending++;
+    (void)fanout_add_pending(f, 1);
     shard_set_add(&f->participants, owner);
     return part;
 }
@@ -88,7 +97,7 @@ void fanout_split(struct shard *shard, const struct request *request, int key_co
     split.key_part = f->key_part;
     outbox_add_split(shard, &r, &split);
     f->participants = split.owners;
-    f->part_count = f->pending = split.part_count;
+    f->part_count = fanout_add_pending(f, (int)split.part_count);
     struct fanout_part *to = f->parts;
     for (const struct outbox_part *part = split.parts, *end = part + split.part_count; part != end; part++)
         *to++ = (struct fanout_part){.shard = part->owner, .key_count = part->key_count};
@@ -141,7 +150,7 @@ ATTR_NOINLINE static void fanout_copy(struct fanout *f, struct fanout_part *part
 
 /* Replies, unless the command is repeated, and frees the fan-out. */
 ATTR_NOINLINE static void fanout_end(struct shard *shard, struct fanout *f) {
-    cold_budget_end_parts(shard, &f->cold);
+    cold_budget_end_parts(shard, &f->claims);
     if (UNLIKELY(f->repeat != NULL) && f->repeat(shard, f)) {
         fanout_free(f);
         return;
@@ -175,7 +184,7 @@ ATTR_LINK_INLINE void fanout_collect(struct shard *shard, struct fanout *f, unsi
     size_t bytes = part->text.len + part->expiring_count * sizeof(struct exec_expiring_key);
     if (UNLIKELY(f->extend != NULL))
         f->extend(shard, f);
-    bool is_last = --f->pending == 0;
+    bool is_last = fanout_add_pending(f, -1) == 0;
     if (UNLIKELY(reply.source != NULL || (!is_last && bytes > f->spare_bytes))) {
         fanout_copy(f, part, reply);
     } else if (!is_last) {

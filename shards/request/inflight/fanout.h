@@ -15,8 +15,8 @@
 #include "core/base/buf_ref.h"
 #include "core/base/shard_set.h"
 #include "shards/request/inflight/fanout_clock.h"
+#include "shards/request/waiting/claim_group.h"
 #include "shards/request/stats/commandlog.h"
-#include "shards/request/waiting/cold_budget.h"
 #include "shards/runtime/request.h"
 
 #include <stdatomic.h>
@@ -50,9 +50,9 @@ struct fanout {
     struct shard_set participants;
     uint8_t proto;
     atomic_schar verdicts[FANOUT_QUESTIONS_MAX]; /* the answers of fanout_agree: 1 or -1; 0: not asked yet */
-    struct cold_parts cold;                      /* any shard uses it */
+    struct claim_group claims;                      /* any shard uses it */
     unsigned part_count;
-    unsigned pending; /* parts whose reply has not arrived */
+    atomic_uint pending; /* parts whose reply has not arrived; only the coordinator writes it */
     /* A summary of the replies so far, so that the merge need not look at every part for these. */
     bool has_copies, has_lsns, has_error;
     bool is_rejected; /* part 0 has not run, so the command counts as rejected */

@@ -1,6 +1,7 @@
 /* key_claim.h: a request's hold on its keys on one shard. shards/execute/txn/keys.h has the functions. */
 #pragma once
 
+#include "shards/request/waiting/claim_group.h"
 #include "shards/runtime/key_locks.h"
 
 struct lent_key;
@@ -13,6 +14,7 @@ struct key_claim {
     const struct lent_key *lent;
     unsigned lent_count;
     unsigned lender_count; /* the shards that lend keys to the request at the same time; 0: not known */
+    struct claim_group *group; /* if the request keeps these values while it waits for other claims; else NULL */
     /* The request holds nothing but these locks, so it may wait until its client has read its earlier replies. */
     bool can_wait_for_client;
     bool is_answered; /* the request's connection and fan-out may be gone */

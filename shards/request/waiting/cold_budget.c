@@ -9,16 +9,23 @@
  * would displace others in the same way. A connection's *share* is a quarter of the free budget. Above it, the connection is suspended, which holds no lock.
  * Its reads that were already routed wait on their owners.
  *
+ * The parts of a transaction wait for each other, so they must not hold tickets meanwhile. Their values are parked
+ * instead, and they need *admission* for that before they take a ticket. A request is *complete* when each of its parts
+ * has either finished or waits for admission. It then has all its locks, and its size is known.
+ *
  * There is no deadlock, because no charge waits for anything that can itself wait for the budget:
  *
- *   I1  A granted charge waits only for its values. When they are ready, the request may wait for other shards, so the
- *       charge has a *lease*. After that it is *overdue*, and only lowers cold_budget_ahead_bytes.
+ *   I1  A charge holds its lane only while its values are read, and for a short *lease* afterwards in which its request
+ *       can run. A parked one needs no lease.
  *   I2  Promoted values are settled once nothing spills any more (cold_budget_settle).
  *   I3  Replies are charged while their client reads them. Those of a *stalled* client count towards maxmemory instead,
  *       and those behind a missing reply count only towards the share.
  *   I4  A charge waits for its own client only while no other request waits for its locks, and while its client has
  *       something to read or an earlier reply to wait for.
- *   I5  A client that sends a whole pipeline before it reads is read ahead, and may have as much output as input. */
+ *   I5  A client that sends a whole pipeline before it reads is read ahead, and may have as much output as input.
+ *   I6  Requests that are not complete park at most half of the budget. A complete one is admitted while the others park
+ *       at most all of it, and then needs nothing more. A borrower or a task is never known to be complete, and is
+ *       admitted like one that is. It may park for long, so if nothing is admitted for a while, one request is. */
 #include "shards/request/waiting/cold_budget.h"
 
 #include "core/base/mem.h"
@@ -44,9 +51,10 @@ enum {
     COLD_SHARE_DIVISOR = 4,
     COLD_COMMAND_DIVISOR = 2, /* of maxmemory */
     COLD_COMMAND_BYTES_MIN = 64 << 20,
-    COLD_LEASE_MS = 10,        /* I1 */
-    COLD_AHEAD_PAUSE_MS = 2,   /* see cold_take_ticket */
-    COLD_SPLIT_PAUSE_MS = 100, /* see cold_may_begin */
+    COLD_OPEN_FACTOR = 8, /* an open-ended request is expected to need this many times its first values */
+    COLD_LEASE_MS = 10,   /* I1 */
+    COLD_COMPLETE_PAUSE_MS = 100, /* I6 */
+    COLD_PARTIAL_PAUSE_MS = 1000,
     COLD_STALL_MS = 3000,      /* I3 */
     COLD_READ_AHEAD_MS = 100,  /* I5 */
     COLD_REVIEW_NS = 500,      /* the pause between two reviews, for each client or charge that they visit */
@@ -81,7 +89,7 @@ static bool cold_poll_step(ATTR_UNUSED struct shard *shard, ATTR_UNUSED struct t
 void cold_budget_init(struct cold_budget *budget) {
     for (unsigned i = 0; i < COLD_LANE_COUNT; i++)
         link_init_head(&budget->lanes[i].waiting);
-    link_init_head(&budget->behind_clients);
+    link_init_head(&budget->held);
     link_init_head(&budget->ready);
     link_init_head(&budget->clients);
     budget->poll.step = cold_poll_step;
@@ -125,20 +133,37 @@ size_t cold_budget_command_bytes_max(const struct shard *shard) {
     return (size_t)cold_part_of_memory(shard, COLD_COMMAND_DIVISOR, COLD_COMMAND_BYTES_MIN);
 }
 
-size_t cold_budget_ahead_bytes(const struct shard *shard) {
+size_t cold_budget_ahead_bytes(const struct shard *shard, const struct cold_charge *charge) {
     if (YIELD_RANDOM(0) % 8 == 1) /* simulations have no large data */
         return 0;
-    int64_t overdue = RELAXED_LOAD(shard->server->cold_budget->overdue_bytes);
-    return (size_t)MAX_OF((int64_t)cold_budget_command_bytes_max(shard) - overdue, 0);
+    int64_t bytes = (int64_t)cold_budget_command_bytes_max(shard);
+    if (charge->group_bytes != 0 && charge->group->unfinished == NULL)
+        bytes -= RELAXED_LOAD(shard->server->cold_budget->parked_bytes) -
+                 RELAXED_LOAD(charge->group->parked_bytes);
+    return (size_t)MAX_OF(bytes, 0);
+}
+
+/* What a shard has for each of its small lanes, and for parking. */
+static int64_t cold_allowance_bytes(const struct shard *shard) {
+    return MAX_OF(cold_limit_bytes(shard) / COLD_ALLOWANCE_DIVISOR / shard->server->shard_count,
+                  2 * cold_small_bytes(shard));
+}
+
+size_t cold_budget_spare_bytes(const struct shard *shard) {
+    return (size_t)MAX_OF(cold_allowance_bytes(shard) - shard->cold_budget->parked_bytes, 0);
+}
+
+void cold_budget_park(struct shard *shard, int64_t bytes) {
+    shard->cold_budget->parked_bytes += bytes;
+    dcheck(shard->cold_budget->parked_bytes >= 0);
 }
 
 size_t cold_budget_used_bytes(const struct shard *shard) {
-    const struct cold_budget_lane *lanes = shard->cold_budget->lanes;
-    struct cold_budget_shared *shared = shard->server->cold_budget;
-    int64_t bytes = lanes[COLD_LANE_READS].granted_bytes + lanes[COLD_LANE_KEEPERS].granted_bytes;
+    const struct cold_budget *budget = shard->cold_budget;
+    int64_t bytes = budget->lanes[COLD_LANE_READS].granted_bytes +
+                    budget->lanes[COLD_LANE_KEEPERS].granted_bytes + budget->parked_bytes;
     if (shard->index == 0)
-        bytes += cold_shared_bytes(shard) + RELAXED_LOAD(shared->overdue_bytes) +
-                 RELAXED_LOAD(shared->parked_bytes);
+        bytes += cold_shared_bytes(shard) + RELAXED_LOAD(shard->server->cold_budget->parked_bytes);
     return (size_t)MAX_OF(bytes, 0);
 }
 
@@ -294,15 +319,10 @@ static void cold_client_review(struct shard *shard, struct cold_client *client) 
 
 /* ---- charges ---- */
 
-/* True if another part of the request has taken a ticket. */
-static bool cold_has_begun(const struct cold_charge *charge) {
-    return charge->parts != NULL && RELAXED_LOAD(charge->parts->has_begun);
-}
-
 /* True if the charge must leave its client time to read (I4). The parts of one command pass together. */
 static bool cold_is_behind_client(const struct shard *shard, const struct cold_charge *charge) {
     struct conn *conn = charge->reader;
-    if (conn == NULL || cold_has_begun(charge))
+    if (conn == NULL || (charge->group != NULL && RELAXED_LOAD(charge->group->asked_bytes) != 0))
         return false;
     struct cold_client *client = cold_client_get(conn);
     uint64_t position = charge->position;
@@ -314,31 +334,81 @@ static bool cold_is_behind_client(const struct shard *shard, const struct cold_c
            !key_locks_is_awaited(&shard->locks, charge->waiter);
 }
 
-/* The replies of parts cannot be charged, because the parts that they wait for need the budget. While they exceed
- * its size, new split requests begin only now and then, which lets the shards that are behind complete the others. */
-static bool cold_may_begin(const struct shard *shard, const struct cold_charge *charge) {
-    struct cold_budget_shared *shared = shard->server->cold_budget;
-    if (charge->lane != COLD_LANE_LARGE || charge->parts == NULL || cold_has_begun(charge) ||
-        RELAXED_LOAD(shared->parked_bytes) <= cold_limit_bytes(shard))
+/* A part that stops waiting finishes later, so this order of the loads cannot count it twice. */
+static bool cold_is_complete(const struct claim_group *group) {
+    if (group->unfinished == NULL)
         return true;
-    int64_t now_ns = io_now_ns(shard->io);
-    int64_t next_ns = RELAXED_LOAD(shared->next_split_ns);
-    return now_ns >= next_ns && atomic_compare_exchange_strong(&shared->next_split_ns, &next_ns,
-                                                               now_ns + COLD_SPLIT_PAUSE_MS * NS_PER_MS);
+    unsigned unfinished = atomic_load(group->unfinished);
+    YIELD_POINT();
+    return atomic_load(&group->waiting) == unfinished;
 }
 
-/* A shard with many overdue charges is ahead of the others, for whose parts of the same requests those wait. It leaves
- * them the budget by pausing between its tickets. Returns false during that pause. */
-static bool cold_take_ticket(struct shard *shard, const struct cold_charge *charge) {
-    struct cold_budget *budget = shard->cold_budget;
-    int64_t now_ns = io_now_ns(shard->io);
-    if (budget->overdue_bytes > cold_limit_bytes(shard) && now_ns < budget->next_ticket_ns)
-        return false;
-    if (charge->parts != NULL)
-        RELAXED_STORE(charge->parts->has_begun, true);
-    budget->next_ticket_ns = now_ns + COLD_AHEAD_PAUSE_MS * NS_PER_MS;
-    budget->ticket = RELAXED_ADD(shard->server->cold_budget->asked_bytes, (int64_t)charge->bytes);
-    return true;
+/* True if the charge's group may be admitted as a whole, while the other groups park `others_bytes` (I6). */
+static bool cold_may_admit_whole(const struct shard *shard, const struct cold_charge *charge,
+                                 int64_t others_bytes) {
+    struct cold_budget_shared *shared = shard->server->cold_budget;
+    bool is_complete = cold_is_complete(charge->group);
+    int64_t now_ns = io_now_ns(shard->io), last_ns = RELAXED_LOAD(shared->admitted_ns);
+    if (is_complete && others_bytes <= cold_limit_bytes(shard)) {
+        RELAXED_STORE(shared->admitted_ns, now_ns);
+        return true;
+    }
+    int64_t pause_ms = is_complete ? COLD_COMPLETE_PAUSE_MS : COLD_PARTIAL_PAUSE_MS;
+    return now_ns - MAX_OF(last_ns, charge->since_ns) >= pause_ms * NS_PER_MS &&
+           atomic_compare_exchange_strong(&shared->admitted_ns, &last_ns, now_ns);
+}
+
+/* Parks all that the charge's group has asked for, and returns true, unless the group must wait (I6). */
+static bool cold_admit(const struct shard *shard, const struct cold_charge *charge) {
+    struct cold_budget_shared *shared = shard->server->cold_budget;
+    struct claim_group *group = charge->group;
+    bool is_open_ended = group->unfinished == NULL;
+    int64_t limit = cold_limit_bytes(shard);
+    for (;;) {
+        int64_t own = RELAXED_LOAD(group->parked_bytes), asked = RELAXED_LOAD(group->asked_bytes);
+        if (own >= asked)
+            return true;
+        if (is_open_ended)
+            asked = MAX_OF(asked, MIN_OF(asked * COLD_OPEN_FACTOR, limit / COLD_SHARE_DIVISOR));
+        int64_t all = RELAXED_LOAD(shared->parked_bytes), added = asked - own;
+        bool may_go_on = is_open_ended ? own != 0 : all + added <= limit / 2;
+        if (!may_go_on && !cold_may_admit_whole(shard, charge, all - own))
+            return false;
+        YIELD_POINT();
+        if (!atomic_compare_exchange_strong(&shared->parked_bytes, &all, all + added))
+            continue;
+        if (atomic_compare_exchange_strong(&group->parked_bytes, &own, asked))
+            return true;
+        RELAXED_ADD(shared->parked_bytes, -added);
+    }
+}
+
+/* Parks a small charge on its shard if there is room, and otherwise makes it wait for the admission of its group. The
+ * reply of a small split request is left to its client's share. */
+static void cold_join_group(struct shard *shard, struct cold_charge *charge) {
+    bool is_small = charge->lane != COLD_LANE_LARGE;
+    if (charge->group == NULL || (is_small && charge->is_split_part))
+        return;
+    if (is_small && charge->bytes <= cold_budget_spare_bytes(shard)) {
+        cold_budget_park(shard, charge->shard_bytes = (int64_t)charge->bytes);
+        return;
+    }
+    charge->stage = COLD_STAGE_ADMISSION;
+    charge->since_ns = io_now_ns(shard->io);
+    RELAXED_ADD(charge->group->asked_bytes, charge->group_bytes = (int64_t)charge->bytes);
+    atomic_fetch_add(&charge->group->waiting, 1);
+}
+
+/* Ends the wait of a charge for admission, if it has one. */
+static void cold_end_admission(struct cold_charge *charge) {
+    if (charge->stage != COLD_STAGE_ADMISSION)
+        return;
+    atomic_fetch_sub(&charge->group->waiting, 1);
+    charge->stage = COLD_STAGE_LANE;
+}
+
+void cold_budget__end_group(struct shard *shard, struct claim_group *group) {
+    RELAXED_ADD(shard->server->cold_budget->parked_bytes, -atomic_exchange(&group->parked_bytes, 0));
 }
 
 /* True if the first waiting charge of a lane may be granted. One above half of the budget needs that half. */
@@ -347,13 +417,12 @@ static bool cold_has_room(struct shard *shard, const struct cold_charge *charge)
     struct cold_budget_shared *shared = shard->server->cold_budget;
     int64_t limit = cold_limit_bytes(shard), bytes = (int64_t)charge->bytes;
     if (charge->lane != COLD_LANE_LARGE) {
-        int64_t allowance = limit / COLD_ALLOWANCE_DIVISOR / shard->server->shard_count;
         int64_t granted = budget->lanes[charge->lane].granted_bytes;
         /* A charge may exceed the whole allowance if maxmemory was lowered while it waited. */
-        return granted == 0 || granted + bytes <= MAX_OF(allowance, 2 * cold_small_bytes(shard));
+        return granted == 0 || granted + bytes <= cold_allowance_bytes(shard);
     }
-    if (!budget->has_ticket && !cold_take_ticket(shard, charge))
-        return false;
+    if (!budget->has_ticket)
+        budget->ticket = RELAXED_ADD(shared->asked_bytes, bytes);
     YIELD_POINT();
     budget->has_ticket =
         budget->ticket + MIN_OF(bytes, limit / 2) - RELAXED_LOAD(shared->returned_bytes) > limit;
@@ -361,11 +430,12 @@ static bool cold_has_room(struct shard *shard, const struct cold_charge *charge)
 }
 
 static void cold_grant(struct shard *shard, struct cold_charge *charge) {
-    charge->state = COLD_CHARGE_GRANTED;
+    charge->stage = COLD_STAGE_GRANTED;
     shard->cold_budget->lanes[charge->lane].granted_bytes += (int64_t)charge->bytes;
     charge->on_granted(shard, charge);
 }
 
+/* Negative `bytes` are taken without a wait. */
 static void cold_give_back(struct shard *shard, enum cold_lane lane, int64_t bytes) {
     shard->cold_budget->lanes[lane].granted_bytes -= bytes;
     dcheck(shard->cold_budget->lanes[lane].granted_bytes >= 0);
@@ -373,16 +443,30 @@ static void cold_give_back(struct shard *shard, enum cold_lane lane, int64_t byt
         RELAXED_ADD(shard->server->cold_budget->returned_bytes, bytes);
 }
 
-/* Grants or queues a charge that does not wait for its client. Returns true if it is granted. */
-static bool cold_enter_lane(struct shard *shard, struct cold_charge *charge) {
-    if (charge->reader != NULL) {
-        struct cold_client *client = cold_client_get(charge->reader);
-        RELAXED_ADD(client->coming_bytes, (int64_t)charge->bytes);
-        RELAXED_STORE(client->passed_position, charge->position);
-        charge->counts_for_client = true;
+/* Takes a new or held charge as far towards its lane as it may go. Returns true if it may enter the lane. Without
+ * `is_its_turn`, it leaves the admission to older charges. */
+static bool cold_advance(struct shard *shard, struct cold_charge *charge, bool is_its_turn) {
+    if (charge->stage == COLD_STAGE_CLIENT) {
+        if (cold_is_behind_client(shard, charge))
+            return false;
+        if (charge->reader != NULL) {
+            struct cold_client *client = cold_client_get(charge->reader);
+            RELAXED_ADD(client->coming_bytes, (int64_t)charge->bytes);
+            RELAXED_STORE(client->passed_position, charge->position);
+            charge->counts_for_client = true;
+        }
+        charge->stage = COLD_STAGE_LANE;
+        cold_join_group(shard, charge);
     }
+    if (charge->stage == COLD_STAGE_ADMISSION && is_its_turn && cold_admit(shard, charge))
+        cold_end_admission(charge);
+    return charge->stage == COLD_STAGE_LANE;
+}
+
+/* Grants or queues a charge. Returns true if it is granted. */
+static bool cold_enter_lane(struct shard *shard, struct cold_charge *charge) {
     struct link *waiting = &shard->cold_budget->lanes[charge->lane].waiting;
-    bool is_granted = link_is_empty(waiting) && cold_may_begin(shard, charge) && cold_has_room(shard, charge);
+    bool is_granted = link_is_empty(waiting) && cold_has_room(shard, charge);
     if (is_granted)
         cold_grant(shard, charge);
     else
@@ -391,41 +475,34 @@ static bool cold_enter_lane(struct shard *shard, struct cold_charge *charge) {
 }
 
 bool cold_budget_ask(struct shard *shard, struct cold_charge *charge) {
-    charge->state = COLD_CHARGE_WAITING;
+    charge->stage = COLD_STAGE_CLIENT;
     charge->lane = (int64_t)(charge->bytes * charge->shard_count) > cold_small_bytes(shard) ? COLD_LANE_LARGE
                    : charge->keeps_values ? COLD_LANE_KEEPERS
                                           : COLD_LANE_READS;
-    if (!cold_is_behind_client(shard, charge))
+    if (cold_advance(shard, charge, link_is_empty(&shard->cold_budget->held)))
         return cold_enter_lane(shard, charge);
-    link_push_back(&shard->cold_budget->behind_clients, &charge->link);
+    link_push_back(&shard->cold_budget->held, &charge->link);
     return false;
 }
 
+static void cold_leave_lane(struct shard *shard, struct cold_charge *charge) {
+    link_remove(&charge->link);
+    charge->stage = COLD_STAGE_OUT_OF_LANE;
+    cold_give_back(shard, charge->lane, (int64_t)charge->bytes);
+}
+
 void cold_budget_note_ready(struct shard *shard, struct cold_charge *charge, size_t bytes) {
-    dcheck(charge->state == COLD_CHARGE_GRANTED);
+    dcheck(charge->stage == COLD_STAGE_GRANTED);
     int64_t surplus = (int64_t)charge->bytes - (int64_t)bytes;
     if (surplus != 0 && charge->counts_for_client)
         RELAXED_ADD(cold_client_find(charge->reader)->coming_bytes, -surplus);
     cold_give_back(shard, charge->lane, surplus);
     charge->bytes = bytes;
-    charge->lease_end_ns = io_now_ns(shard->io) + COLD_LEASE_MS * NS_PER_MS;
-    link_push_back(&shard->cold_budget->ready, &charge->link); /* I1 */
-}
-
-static void cold_add_overdue(struct shard *shard, int64_t bytes) {
-    shard->cold_budget->overdue_bytes += bytes;
-    RELAXED_ADD(shard->server->cold_budget->overdue_bytes, bytes);
-}
-
-static void cold_end_leases(struct shard *shard, int64_t now_ns) {
-    LINK_FOR_EACH_SAFE (struct cold_charge, charge, &shard->cold_budget->ready, link) {
-        if (charge->lease_end_ns > now_ns)
-            return;
-        link_remove(&charge->link);
-        charge->state = COLD_CHARGE_OVERDUE; /* I1 */
-        cold_add_overdue(shard, (int64_t)charge->bytes);
-        cold_give_back(shard, charge->lane, (int64_t)charge->bytes);
-    }
+    charge->since_ns = io_now_ns(shard->io);
+    if (charge->group != NULL && !charge->is_split_part) /* I1 */
+        cold_leave_lane(shard, charge);
+    else
+        link_push_back(&shard->cold_budget->ready, &charge->link);
 }
 
 static void cold_uncount_for_client(struct cold_charge *charge) {
@@ -437,29 +514,31 @@ static void cold_uncount_for_client(struct cold_charge *charge) {
 void cold_budget_forget_reader(struct cold_charge *charge) {
     cold_uncount_for_client(charge);
     charge->reader = NULL;
-    charge->parts = NULL;
+    if (!charge->is_split_part)
+        return;
+    cold_end_admission(charge);
+    charge->group = NULL;
+    charge->group_bytes = 0;
 }
 
 void cold_budget_release(struct shard *shard, struct cold_charge *charge, bool has_promoted) {
-    must(charge->state != COLD_CHARGE_WAITING);
-    bool was_ready = link_is_linked(&charge->link) || charge->state == COLD_CHARGE_OVERDUE;
-    link_remove(&charge->link);
-    cold_uncount_for_client(charge);
-    if (charge->parts != NULL && charge->lane == COLD_LANE_LARGE && was_ready) {
-        int64_t reply_bytes = (int64_t)charge->bytes / 2; /* the other half was the records */
-        RELAXED_ADD(charge->parts->parked_bytes, reply_bytes);
-        RELAXED_ADD(shard->server->cold_budget->parked_bytes, reply_bytes);
+    struct cold_budget *budget = shard->cold_budget;
+    int64_t bytes = (int64_t)charge->bytes;
+    if (budget->has_ticket && budget->lanes[COLD_LANE_LARGE].waiting.next == &charge->link) {
+        budget->has_ticket = false;
+        RELAXED_ADD(shard->server->cold_budget->returned_bytes, bytes);
     }
-    if (charge->state == COLD_CHARGE_OVERDUE)
-        cold_add_overdue(shard, -(int64_t)charge->bytes);
-    else if (has_promoted)
-        shard->cold_budget->lanes[charge->lane].promoted_bytes += (int64_t)charge->bytes;
-    else
-        cold_give_back(shard, charge->lane, (int64_t)charge->bytes);
-}
-
-void cold_budget__end_parts(struct shard *shard, struct cold_parts *parts) {
-    RELAXED_ADD(shard->server->cold_budget->parked_bytes, -RELAXED_LOAD(parts->parked_bytes));
+    link_remove(&charge->link);
+    cold_end_admission(charge);
+    cold_uncount_for_client(charge);
+    int64_t promoted = has_promoted ? bytes : 0;
+    budget->lanes[charge->lane].promoted_bytes += promoted;
+    cold_give_back(shard, charge->lane, (charge->stage == COLD_STAGE_GRANTED ? bytes : 0) - promoted);
+    cold_budget_park(shard, -charge->shard_bytes);
+    if (charge->group_bytes != 0 && !charge->is_split_part &&
+        RELAXED_ADD(charge->group->asked_bytes, -charge->group_bytes) == charge->group_bytes)
+        cold_budget__end_group(shard, charge->group);
+    charge->shard_bytes = charge->group_bytes = 0;
 }
 
 bool cold_budget_has_promoted(const struct shard *shard) {
@@ -478,7 +557,7 @@ void cold_budget_settle(struct shard *shard) {
 
 bool cold_budget_has_work(const struct shard *shard) {
     const struct cold_budget *budget = shard->cold_budget;
-    bool has_work = !link_is_empty(&budget->behind_clients) || !link_is_empty(&budget->ready) ||
+    bool has_work = !link_is_empty(&budget->held) || !link_is_empty(&budget->ready) ||
                     !link_is_empty(&budget->clients) || cold_budget_has_promoted(shard);
     for (unsigned i = 0; i < COLD_LANE_COUNT; i++)
         has_work |= !link_is_empty(&budget->lanes[i].waiting);
@@ -489,7 +568,7 @@ bool cold_budget_needs_owner(const struct shard *shard) {
     return cold_budget_has_work(shard) && !link_is_linked(&shard->cold_budget->poll.link);
 }
 
-/* Visits all charged clients and all charges that wait for one. The pause after it limits its part of the CPU time. */
+/* Visits all charged clients and all held charges. The pause after it limits its part of the CPU time. */
 static void cold_review(struct shard *shard, int64_t now_ns) {
     struct cold_budget *budget = shard->cold_budget;
     budget->next_review_ns = now_ns;
@@ -497,26 +576,29 @@ static void cold_review(struct shard *shard, int64_t now_ns) {
         budget->next_review_ns += COLD_REVIEW_NS;
         cold_client_review(shard, client);
     }
-    LINK_FOR_EACH_SAFE (struct cold_charge, charge, &budget->behind_clients, link) {
+    LINK_FOR_EACH_SAFE (struct cold_charge, charge, &budget->held, link) {
         budget->next_review_ns += COLD_REVIEW_NS;
-        if (cold_is_behind_client(shard, charge))
+        if (!cold_advance(shard, charge, true))
             continue;
         link_remove(&charge->link);
         (void)cold_enter_lane(shard, charge);
     }
 }
 
-/* Grants charges in order. Those that may not begin are passed, and the one with the ticket stays first. */
 static void cold_serve_lane(struct shard *shard, struct link *waiting) {
     LINK_FOR_EACH_SAFE (struct cold_charge, charge, waiting, link) {
-        if (!cold_may_begin(shard, charge))
-            continue;
-        link_remove(&charge->link);
-        if (!cold_has_room(shard, charge)) {
-            link_insert_before(&charge->link, waiting->next);
+        if (!cold_has_room(shard, charge))
             return;
-        }
+        link_remove(&charge->link);
         cold_grant(shard, charge);
+    }
+}
+
+static void cold_end_leases(struct shard *shard, int64_t now_ns) {
+    LINK_FOR_EACH_SAFE (struct cold_charge, charge, &shard->cold_budget->ready, link) {
+        if (now_ns - charge->since_ns < COLD_LEASE_MS * NS_PER_MS)
+            return;
+        cold_leave_lane(shard, charge); /* I1 */
     }
 }
 
@@ -536,13 +618,12 @@ void cold_budget__run(struct shard *shard) {
 
 bool cold_budget_is_idle(const struct server *server) {
     for (unsigned i = 0; i < server->shard_count; i++)
-        if (cold_budget_has_work(server->shards[i]))
+        if (cold_budget_has_work(server->shards[i]) || server->shards[i]->cold_budget->parked_bytes != 0)
             return false;
     for (unsigned i = 0; i < server->shard_count; i++)
         for (unsigned lane = 0; lane < COLD_LANE_COUNT; lane++)
             if (server->shards[i]->cold_budget->lanes[lane].granted_bytes != 0)
                 return false;
     must(atomic_load(&server->cold_budget->asked_bytes) == atomic_load(&server->cold_budget->returned_bytes));
-    return atomic_load(&server->cold_budget->overdue_bytes) == 0 &&
-           atomic_load(&server->cold_budget->parked_bytes) == 0;
+    return atomic_load(&server->cold_budget->parked_bytes) == 0;
 }

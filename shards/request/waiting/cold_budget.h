@@ -4,16 +4,17 @@
  * A *cold* value is one that must be expanded in RAM before a command can use it. The code that does so asks for a
  * *charge* first, and waits until that is granted. The budget slows requests down, and never refuses one.
  *
- *   cold_budget_ask      on_granted        cold_budget_note_ready      cold_budget_release
- *        |---- waiting ----|---- filling ----|-------- ready --------------|
- *                                                                          +--> unsent replies, until the client reads
- *                                                                          +--> promoted values, until others spill
+ *   cold_budget_ask                        on_granted   cold_budget_note_ready   cold_budget_release
+ *        |-- client --|-- admission --|-- lane --|-- filling --|-------- ready --------|
+ *                                                                                      +--> unsent replies
+ *                                                                                      +--> promoted values
  *
- * The budget is a 32nd of maxmemory, but at least 4 MiB or a quarter of maxmemory, whichever is less.
- * Without maxmemory, nothing waits. What the budget covers
- * does not count towards maxmemory. The caller holds the shard's baton. */
+ * The budget is a 32nd of maxmemory, but at least 4 MiB or a quarter of maxmemory, whichever is less. As much again can
+ * be *parked*: kept by requests and tasks while they wait for something else. Without maxmemory, nothing waits. What
+ * the budget covers does not count towards maxmemory. The caller holds the shard's baton. */
 #pragma once
 
+#include "shards/request/waiting/claim_group.h"
 #include "shards/runtime/shard.h"
 #include "shards/runtime/shard_conn.h"
 
@@ -26,19 +27,14 @@ enum cold_lane {
     COLD_LANE_COUNT,
 };
 
-/* What the parts of one split request share. Zero it to begin; any shard uses it. */
-struct cold_parts {
-    atomic_size_t decoded_bytes;  /* for the user, to apply cold_budget_command_bytes_max */
-    _Atomic int64_t parked_bytes; /* private: the replies of its parts, which wait for the others */
-    atomic_bool has_begun;        /* private: a part has taken a ticket */
-};
-
 struct cold_charge {
     /* Set by the user before cold_budget_ask. */
-    size_t bytes;             /* an estimate of all that the values will take at once */
-    unsigned shard_count;     /* of the request; it is small or large as a whole */
-    struct cold_parts *parts; /* if the request is split, and each part replies; else NULL */
-    bool keeps_values;        /* the request may promote or lend its values */
+    size_t bytes;         /* an estimate of all that the values will take at once */
+    unsigned shard_count; /* of the request; it is small or large as a whole */
+    /* If not NULL, the values are parked, because their user may wait for anything while it has them. */
+    struct claim_group *group;
+    bool is_split_part; /* with `group`: the part's reply stays parked, until cold_budget_end_parts */
+    bool keeps_values;  /* the request may promote or lend its values */
     /* If not NULL, the request's connection. The charge then also waits until that has read its earlier replies. */
     struct conn *reader;
     uint64_t position;                /* with `reader`: that of the request's reply */
@@ -46,10 +42,18 @@ struct cold_charge {
     void (*on_granted)(struct shard *shard, struct cold_charge *charge);
 
     /* Private. */
-    enum { COLD_CHARGE_WAITING, COLD_CHARGE_GRANTED, COLD_CHARGE_OVERDUE } state;
+    enum cold_stage {
+        COLD_STAGE_CLIENT,
+        COLD_STAGE_ADMISSION,
+        COLD_STAGE_LANE,
+        COLD_STAGE_GRANTED,
+        COLD_STAGE_OUT_OF_LANE, /* granted, and its lane has the bytes back */
+    } stage;
     enum cold_lane lane;
     bool counts_for_client; /* `bytes` is part of the coming_bytes of `reader` */
-    int64_t lease_end_ns;
+    int64_t shard_bytes;    /* its part of cold_budget.parked_bytes */
+    int64_t group_bytes;    /* its part of claim_group.asked_bytes */
+    int64_t since_ns;       /* when it began to wait for admission, or became ready */
     struct link link;
 };
 
@@ -57,9 +61,8 @@ struct cold_charge {
 struct cold_budget_shared {
     _Alignas(CACHE_LINE_BYTES) _Atomic int64_t asked_bytes;
     _Atomic int64_t returned_bytes;
-    _Atomic int64_t parked_bytes;  /* the sum over all struct cold_parts */
-    _Atomic int64_t next_split_ns; /* see cold_may_begin */
-    _Atomic int64_t overdue_bytes; /* of the charges whose lease has ended */
+    _Atomic int64_t parked_bytes; /* the sum over all struct claim_group */
+    _Atomic int64_t admitted_ns;  /* when a group was last admitted as a whole */
 };
 
 /* shard->cold_budget. Fields are private. */
@@ -71,11 +74,10 @@ struct cold_budget {
     } lanes[COLD_LANE_COUNT];
     int64_t ticket; /* with has_ticket: asked_bytes before the first waiting large charge was added */
     bool has_ticket;
-    int64_t next_ticket_ns;     /* see cold_take_ticket */
-    int64_t overdue_bytes;      /* this shard's part of the server's */
-    struct link behind_clients; /* charges that wait for their own client to read */
-    struct link ready;          /* charges with a lease, in the order of its end */
-    struct link clients;        /* the connections of this shard that have much output to send */
+    int64_t parked_bytes; /* within the shard's allowance */
+    struct link held;     /* charges that wait for their client or for admission, oldest first */
+    struct link ready;    /* charges with a lease, in the order of its end */
+    struct link clients;  /* the connections of this shard that have much output to send */
     int64_t next_review_ns;
     struct task poll; /* a delayed task that only ends the shard's sleep */
 };
@@ -92,7 +94,7 @@ bool cold_budget_ask(struct shard *shard, struct cold_charge *charge);
  * for anything. */
 void cold_budget_note_ready(struct shard *shard, struct cold_charge *charge, size_t bytes);
 
-/* Ends a granted charge. With `has_promoted`, its bytes stay in use until cold_budget_settle. */
+/* Ends a charge, or its wait. With `has_promoted`, its bytes stay in use until cold_budget_settle. */
 void cold_budget_release(struct shard *shard, struct cold_charge *charge, bool has_promoted);
 
 /* True if promoted values use some of the budget. */
@@ -101,15 +103,28 @@ bool cold_budget_has_promoted(const struct shard *shard);
 /* Gives back the bytes of promoted values. Call it once other values have made room for them, or none can. */
 void cold_budget_settle(struct shard *shard);
 
-/* Clears `reader` and `parts`, because they may be freed before the charge is released. */
+/* Clears `reader` and the `group` of a split request, because they may be freed before the charge is released. */
 void cold_budget_forget_reader(struct cold_charge *charge);
 
 /* The most that one command may expand: half of maxmemory, and at least 64 MiB. */
 size_t cold_budget_command_bytes_max(const struct shard *shard);
 
-/* The most that a request should expand before it begins. That is the limit of one command, less what other requests
- * keep for long. A request with more values must expand the rest when it gets to them. */
-size_t cold_budget_ahead_bytes(const struct shard *shard);
+/* The most that a request should expand before it begins. That is the limit of one command. If the request was admitted
+ * without knowing all its keys, it is less by what is parked. A request with more values must expand the rest when it
+ * gets to them. */
+size_t cold_budget_ahead_bytes(const struct shard *shard, const struct cold_charge *charge);
+
+/* What the shard can still park without asking the server. */
+size_t cold_budget_spare_bytes(const struct shard *shard);
+
+/* True if a charge that has been asked for is parked on its shard, so that it has not needed admission. */
+static inline bool cold_budget_is_local(const struct cold_charge *charge) {
+    return charge->shard_bytes != 0;
+}
+
+/* Parks memory for a task that must not wait, and that takes its size from cold_budget_spare_bytes. A negative amount
+ * gives it back. */
+void cold_budget_park(struct shard *shard, int64_t bytes);
 
 /* The bytes in use: this shard's small charges, and on shard 0 also the server's large ones and unsent replies. */
 size_t cold_budget_used_bytes(const struct shard *shard);
@@ -143,12 +158,12 @@ bool cold_budget_covers(const struct conn *conn);
 /* True if the client has stopped reading its replies. Its connection and its requests then wait only for it. */
 bool cold_budget_is_stalled(const struct conn *conn);
 
-void cold_budget__end_parts(struct shard *shard, struct cold_parts *parts);
+void cold_budget__end_group(struct shard *shard, struct claim_group *group);
 
 /* Call when all parts of a split request have replied. */
-static inline void cold_budget_end_parts(struct shard *shard, struct cold_parts *parts) {
-    if (UNLIKELY(atomic_load_explicit(&parts->parked_bytes, memory_order_relaxed) != 0))
-        cold_budget__end_parts(shard, parts);
+static inline void cold_budget_end_parts(struct shard *shard, struct claim_group *group) {
+    if (UNLIKELY(atomic_load_explicit(&group->parked_bytes, memory_order_relaxed) != 0))
+        cold_budget__end_group(shard, group);
 }
 
 /* Call before the connection is freed. */

@@ -4,15 +4,18 @@
  * decodes a record only when it opens the key (tier_fetch.c). If a collection moves the record first, the read is
  * wasted, and the task reads ahead again.
  *
- *   I1  Beyond AHEAD_BYTES_MAX on a shard, a batch gets only its first record. So no task waits for another.
+ *   I1  A record is read once the budget has granted its charge, and stays parked there (cold_budget.h). A batch ends
+ *       with the record that exceeds what its shard can spare, so it can always get its first one.
  *   I2  A record is in the table while some batch refers to it. Its read pins the location. */
 #include "shards/storage/flash/tier_ahead.h"
 
 #include "core/base/mem.h"
 #include "core/exec/read_ahead.h"
+#include "shards/request/waiting/cold_budget.h"
+#include "shards/storage/flash/tier_fetch.h"
 #include "shards/storage/flash/tier_pass.h"
 
-enum { AHEAD_BATCH_MAX = 128, AHEAD_BYTES_MAX = 1 << 20 };
+enum { AHEAD_BATCH_MAX = 128 };
 
 struct ahead_record {
     struct hashtable_node node;
@@ -20,11 +23,14 @@ struct ahead_record {
     struct tier_read
         *urgent; /* a blocking read of the same record, for a task that could not wait; or NULL */
     unsigned references;
+    struct cold_charge charge; /* I1 */
+    struct claim_group group;
 };
 
 struct cold_batch {
     struct tier *tier;
     unsigned count;
+    bool is_over_allowance; /* I1 */
     unsigned done_count; /* the first records, whose reads are known to be done */
     struct ahead_record *records[AHEAD_BATCH_MAX];
 };
@@ -68,8 +74,15 @@ static bool batches_is_ready(struct cold_tier *cold, const struct entry *stub) {
            tier_read__is_buffered(tier, entry_location(stub));
 }
 
-static void ahead_on_read(struct tier *tier, ATTR_UNUSED void *ctx) {
+static void ahead_on_read(struct tier *tier, void *ctx) {
+    struct ahead_record *record = ctx;
+    cold_budget_note_ready(tier->shard, &record->charge, record->charge.bytes);
     tier->has_progress = true;
+}
+
+static void ahead_on_granted(ATTR_UNUSED struct shard *shard, struct cold_charge *charge) {
+    struct ahead_record *record = CONTAINER_OF(charge, struct ahead_record, charge);
+    tier_read__start(record->read, TIER_QUEUE_LARGE, ahead_on_read, record);
 }
 
 static struct cold_batch *batches_add(struct cold_tier *cold, struct cold_batch *batch,
@@ -79,24 +92,26 @@ static struct cold_batch *batches_add(struct cold_tier *cold, struct cold_batch 
     struct ahead_record *record = ahead_find(tier, location);
     if (record == NULL) {
         record = mem_alloc_uncounted(sizeof *record);
-        *record = (struct ahead_record){.node.hash = tier_location_hash(location),
-                                        .read = tier_read__new(tier, location)};
+        *record = (struct ahead_record){
+            .node.hash = tier_location_hash(location),
+            .read = tier_read__new(tier, location),
+            .charge = {.bytes = tier_fetch__read_bytes(tier, stub), .group = &record->group, .keeps_values = true, .shard_count = 1, .on_granted = ahead_on_granted}};
         hashtable_add(&tier->ahead.records, &record->node);
-        tier->ahead.bytes += tier_location_bytes(location);
-        tier_read__start(record->read, TIER_QUEUE_LARGE, ahead_on_read, NULL);
+        (void)cold_budget_ask(tier->shard, &record->charge);
     }
     if (batch == NULL) {
         batch = mem_zalloc_uncounted(sizeof *batch);
         batch->tier = tier;
     }
     must(batch->count < AHEAD_BATCH_MAX);
+    batch->is_over_allowance = !cold_budget_is_local(&record->charge);
     record->references++;
     batch->records[batch->count++] = record;
     return batch;
 }
 
 static bool batches_is_full(const struct cold_batch *batch) {
-    return batch->count == AHEAD_BATCH_MAX || batch->tier->ahead.bytes >= AHEAD_BYTES_MAX; /* I1 */
+    return batch->count == AHEAD_BATCH_MAX || batch->is_over_allowance; /* I1 */
 }
 
 static bool batches_is_waiting(struct cold_batch *batch) {
@@ -112,7 +127,7 @@ static void batches_free(struct cold_batch *batch) {
         struct ahead_record *record = batch->records[i];
         if (--record->references != 0) /* I2 */
             continue;
-        tier->ahead.bytes -= tier_location_bytes(record->read->location);
+        cold_budget_release(tier->shard, &record->charge, false);
         tier_read__free(record->read);
         hashtable_remove(&tier->ahead.records, &record->node);
         tier_read__free(record->urgent);

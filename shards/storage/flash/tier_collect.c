@@ -183,7 +183,7 @@ static void collect_on_arrival(struct shard *shard, struct message *message) {
     c->rank_max =
         c->may_evict ? ranking_stub_quantile(shard, &keys, COLLECT_KEPT_PERCENT / 100.0) : UINT64_MAX;
     link_push_back(&shard->tier->collections, &c->link);
-    tier_walk__begin(&c->walk, shard->tier, c->region);
+    tier_walk__begin(&c->walk, shard->tier, c->region, TIER_WALK_CHUNK_BYTES);
     task_add(shard, &c->task);
 }
 

@@ -61,6 +61,7 @@ struct tier_fetch {
     bool has_promoted;              /* for a write */
     unsigned pending;               /* reads that have not ended */
     size_t bytes, bytes_max;        /* of the search that is running, as guessed before the reads */
+    size_t group_bytes; /* see fetch_tell_group */
     double expansion;               /* the true size of the values divided by the guess; 0: not known */
     void (*on_done)(struct shard *shard, struct key_claim *claim);
 };
@@ -252,6 +253,13 @@ static size_t fetch_value_bytes(const struct tier *tier, uint64_t location, cons
     return FETCH_OVERHEAD_BYTES + read_bytes + plain_bytes * (is_collection ? FETCH_COLLECTION_FACTOR : 1);
 }
 
+size_t tier_fetch__read_bytes(const struct tier *tier, const struct entry *stub) {
+    uint64_t location = entry_location(stub);
+    return tier_location_is_split(location)
+               ? fetch_value_bytes(tier, location, NULL, entry_type(stub) != VALUE_STRING)
+               : FETCH_OVERHEAD_BYTES + tier_location_bytes(location);
+}
+
 static bool fetch_count(struct tier *tier, const struct entry *stub, void *ctx) {
     struct tier_fetch *fetch = ctx;
     fetch->bytes += fetch_value_bytes(tier, entry_location(stub), NULL, entry_type(stub) != VALUE_STRING);
@@ -294,12 +302,22 @@ static bool fetch_has_commands(const struct request *r) {
 }
 
 /* How much of its values a fetch reads, in bytes as guessed before the reads. A single command on the shard's own keys
- * needs them all at once. A lent value is decoded before its request begins. */
+ * needs them all at once. A lent value is decoded before its request begins. The claims of a group share the amount. */
 static size_t fetch_bytes_max(const struct shard *shard, const struct tier_fetch *fetch) {
-    const struct request *r = fetch->claim->request;
-    if (fetch->claim->lent != NULL)
-        return (size_t)((double)cold_budget_ahead_bytes(shard) / MAX_OF(fetch->expansion, 1));
-    return !fetch_has_commands(r) ? 2 * cold_budget_command_bytes_max(shard) : cold_budget_ahead_bytes(shard);
+    const struct key_claim *claim = fetch->claim;
+    if (claim->lent == NULL && !fetch_has_commands(claim->request))
+        return 2 * cold_budget_command_bytes_max(shard);
+    size_t bytes = cold_budget_ahead_bytes(shard, &fetch->charge);
+    if (claim->group != NULL)
+        bytes -= MIN_OF(atomic_load(&claim->group->fetched_bytes) - fetch->group_bytes, bytes);
+    return claim->lent != NULL ? (size_t)((double)bytes / MAX_OF(fetch->expansion, 1)) : bytes;
+}
+
+/* Sets the fetch's part of claim_group.fetched_bytes. */
+static void fetch_tell_group(struct tier_fetch *fetch, size_t bytes) {
+    if (fetch->claim->group != NULL && bytes != fetch->group_bytes)
+        atomic_fetch_add(&fetch->claim->group->fetched_bytes, bytes - fetch->group_bytes);
+    fetch->group_bytes = bytes;
 }
 
 static void fetch_on_read(struct tier *tier, void *ctx);
@@ -309,6 +327,7 @@ static void fetch_on_granted(struct shard *shard, struct cold_charge *charge) {
     struct tier_fetch *fetch = CONTAINER_OF(charge, struct tier_fetch, charge);
     size_t bytes_max = fetch_bytes_max(shard, fetch);
     fetch->is_partial = fetch_visit(shard, fetch, fetch_add, bytes_max) >= bytes_max;
+    fetch_tell_group(fetch, (size_t)((double)fetch->bytes * MAX_OF(fetch->expansion, 1)));
     enum tier_queue queue = fetch->pending > FETCH_SMALL_COUNT ? TIER_QUEUE_LARGE : TIER_QUEUE_SMALL;
     LINK_FOR_EACH (struct fetched_value, value, &fetch->values, in_fetch)
         if (!value->read->is_done)
@@ -382,10 +401,11 @@ struct tier_fetch *tier_fetch_begin(struct shard *shard, struct key_claim *claim
         link_push_back(&shard->tier->fetch.postponed, &fetch->in_postponed);
         return fetch;
     }
-    struct fanout *fanout = claim->is_answered || claim->lent != NULL ? NULL : r->to.fanout;
+    struct fanout *fanout = claim->is_answered || claim->group != NULL ? NULL : r->to.fanout;
     fetch->charge = (struct cold_charge){
         .shard_count = fanout != NULL ? fanout->part_count : MAX_OF(claim->lender_count, 1),
-        .parts = fanout != NULL ? &fanout->cold : NULL,
+        .group = fanout != NULL ? &fanout->claims : claim->group,
+        .is_split_part = fanout != NULL,
         .keeps_values = request_may_write(r) || claim->lent != NULL,
         .reader = claim->can_wait_for_client && !claim->is_answered ? r->to.conn : NULL,
         .position = r->to.position,
@@ -411,6 +431,7 @@ void tier_fetch_end(struct shard *shard, struct tier_fetch *fetch) {
     must(fetch->pending == 0);
     shard->tier->fetch.partial_count -= fetch->is_partial;
     fetch_drop_records(shard->tier, fetch);
+    fetch_tell_group(fetch, 0);
     if (fetch->has_promoted) /* I3 */
         shard->tier->spill.promoted.bytes += fetch->exemption.bytes;
     else
@@ -437,7 +458,7 @@ static size_t fetch_add_to_command(struct tier *tier, size_t bytes) {
     if (r == NULL)
         return 0;
     if (r->to.fanout != NULL && r->to.fanout->command->scope == SCOPE_SPLIT)
-        return atomic_fetch_add_explicit(&r->to.fanout->cold.decoded_bytes, bytes, memory_order_relaxed);
+        return atomic_fetch_add_explicit(&r->to.fanout->claims.fetched_bytes, bytes, memory_order_relaxed);
     return (tier->fetch.command_bytes += bytes) - bytes;
 }
 

@@ -47,6 +47,9 @@ extern const struct cold_tier_ops tier_fetch__ops;
 void tier_fetch__init(struct tier *tier);
 void tier_fetch__deinit(struct tier *tier);
 
+/* The memory that a read of the stub's value takes. That of a split value includes the decoded value. */
+size_t tier_fetch__read_bytes(const struct tier *tier, const struct entry *stub);
+
 /* Completes the oldest postponed fetch. Returns false if there is none. */
 bool tier_fetch__resume(struct tier *tier);
 

@@ -10,11 +10,13 @@
 #include "core/base/keyhash.h"
 #include "core/base/mem.h"
 #include "core/exec/value_pass.h"
+#include "shards/request/waiting/cold_budget.h"
 #include "shards/storage/flash/tier_promoted.h"
 
 enum {
     PASS_LOOKUP_WORK = 200,
     PASS_BYTES_PER_WORK = 4,
+    PASS_CHUNK_BYTES_MIN = 128 << 10,
     PASS_SINGLE_READ_BYTES = 32 << 10, /* a pass reads this much in the time of one small read */
 };
 
@@ -26,6 +28,7 @@ void tier_pass__begin(struct tier_pass *pass, struct tier *tier) {
 
 static void pass_leave_region(struct tier_pass *pass) {
     tier_walk__end(&pass->walk);
+    cold_budget_park(pass->tier->shard, -(int64_t)pass->parked_bytes);
     tier_file_release(pass->tier->file, pass->region, TIER_PIN);
     pass->region = NULL;
 }
@@ -48,7 +51,10 @@ static void pass_try_next_region(struct tier_pass *pass) {
         !tier_file_try_pin(region))
         return;
     pass->region = region;
-    tier_walk__begin(&pass->walk, pass->tier, region);
+    pass->parked_bytes =
+        CLAMP(cold_budget_spare_bytes(pass->tier->shard) / 2, PASS_CHUNK_BYTES_MIN, TIER_WALK_CHUNK_BYTES);
+    cold_budget_park(pass->tier->shard, (int64_t)pass->parked_bytes);
+    tier_walk__begin(&pass->walk, pass->tier, region, pass->parked_bytes);
 }
 
 enum tier_pass_result tier_pass__peek(struct tier_pass *pass, struct budget *budget) {

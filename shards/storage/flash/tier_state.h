@@ -92,7 +92,6 @@ struct tier {
 
     struct {                      /* tier_ahead.c */
         struct hashtable records; /* by location */
-        size_t bytes;             /* of `records` */
         struct link waiters;      /* struct read_ahead_waiter */
     } ahead;
 

@@ -3,11 +3,9 @@
  * After padding or damage, the walk goes on at the next page, because every block starts on one. */
 #include "shards/storage/flash/tier_walk.h"
 
-enum { WALK_CHUNK_BYTES = 512 << 10 };
-
-void tier_walk__begin(struct tier_walk *walk, struct tier *tier, const struct tier_region *region) {
+void tier_walk__begin(struct tier_walk *walk, struct tier *tier, const struct tier_region *region, size_t chunk_bytes) {
     uint64_t at = tier_file_region_offset(tier->file, region);
-    *walk = (struct tier_walk){.tier = tier, .at = at, .end = at + atomic_load(&region->end_bytes)};
+    *walk = (struct tier_walk){.tier = tier, .chunk_bytes = chunk_bytes, .at = at, .end = at + atomic_load(&region->end_bytes)};
 }
 
 void tier_walk__end(struct tier_walk *walk) {
@@ -20,7 +18,7 @@ static void walk_on_chunk(struct tier *tier, ATTR_UNUSED void *ctx) {
 }
 
 static enum tier_walk_result walk_read(struct tier_walk *walk, uint64_t bytes_min) {
-    uint64_t bytes = MAX_OF(bytes_min, WALK_CHUNK_BYTES);
+    uint64_t bytes = MAX_OF(bytes_min, walk->chunk_bytes);
     tier_read__free(walk->chunk);
     walk->chunk = tier_read__new(walk->tier, tier_location(walk->at, MIN_OF(bytes, walk->end - walk->at)));
     walk->chunk->is_range = true;

@@ -6,12 +6,15 @@
 
 #include "shards/storage/flash/tier_read.h"
 
+enum { TIER_WALK_CHUNK_BYTES = 512 << 10 }; /* larger reads are no faster */
+
 struct tier_walk {
     struct tier_record record; /* after TIER_WALK_RECORD; valid until the next call */
     uint64_t location;         /* of `record` */
 
     /* Private. */
     struct tier *tier;
+    uint64_t chunk_bytes;
     uint64_t at, end;        /* offsets */
     struct tier_read *chunk; /* the range that is being read or walked, or NULL */
 };
@@ -22,8 +25,9 @@ enum tier_walk_result {
     TIER_WALK_END,
 };
 
-/* Begins a walk over a region, which the caller keeps pinned until tier_walk__end. */
-void tier_walk__begin(struct tier_walk *walk, struct tier *tier, const struct tier_region *region);
+/* Begins a walk over a region, which the caller keeps pinned until tier_walk__end. It reads `chunk_bytes` at a
+ * time, or more for a larger record. */
+void tier_walk__begin(struct tier_walk *walk, struct tier *tier, const struct tier_region *region, size_t chunk_bytes);
 void tier_walk__end(struct tier_walk *walk);
 
 /* Finds the next record. It stays the next one until tier_walk__advance. */

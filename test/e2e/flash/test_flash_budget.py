@@ -75,22 +75,44 @@ def test_a_pipeline_is_read_from_flash_at_the_pace_of_its_client(start, shards, 
     assert_no_harm(client)
 
 
+MGET_SCRIPT = "for i = 1, 300000 do end return redis.call('MGET', unpack(%s, 1, 10))"
+WIDE_READS = {
+    "split": lambda keys: ("MGET", *keys),
+    "lent": lambda keys: ("EVAL_RO", MGET_SCRIPT % "KEYS", 10, *keys),
+    # The common key makes the scripts run one after the other, so the owners of the other keys are far ahead.
+    "queued": lambda keys: ("EVAL_RO", MGET_SCRIPT % "KEYS", 11, *keys, "common"),
+    "borrowed": lambda keys: ("EVAL_RO", MGET_SCRIPT % "ARGV", 0, *keys),
+}
+
+
 @pytest.mark.slow
-@pytest.mark.parametrize("policy, form", [("allkeys-lru", "MGET"), ("noeviction", "EVAL_RO")])
-def test_many_clients_with_one_large_reply_each_wait_for_each_other(start, policy, form):
-    """The keys of each script share a hash tag. With keys on several shards, the leases of its values would end while it waits for
-    the slowest shard, so the growth would depend on the load of the machine."""
+@pytest.mark.parametrize("form, policy", zip(WIDE_READS, ["allkeys-lru", "noeviction"] * 2))
+def test_many_clients_with_one_large_reply_from_several_shards_wait_for_each_other(start, form, policy):
     server = start(16, policy)
     client, readers = server.client(), [server.client() for _ in range(120)]
-    keys = [[f"{i}:{j}" if form == "MGET" else f"{{{i}}}:{j}" for j in range(10)] for i in range(120)]
+    keys = [[f"{i}:{j}" for j in range(10)] for i in range(120)]
     run(client, (("SET", key, NOISE) for group in keys for key in group))
-    head = ["MGET"] if form == "MGET" else ["EVAL_RO", "return redis.call('MGET', unpack(KEYS))", 10]
-    with growth_below(server, 60 * MIB):
+    with growth_below(server, 40 * MIB):
         for reader, group in zip(readers, keys):
-            reader.send(*head, *group)
+            reader.send(*WIDE_READS[form](group))
         read_all_at_once(readers, encode(*[NOISE] * 10))
     assert stat(client, "flash_budget_waits") > 0
-    assert (stat(client, "evicted_keys"), stat(client, "evicted_clients")) == (0, 0)
+    assert_no_harm(client)
+
+
+@pytest.mark.parametrize("shards", [1, 4])
+def test_a_pipeline_on_values_in_ram_also_runs_at_the_pace_of_its_client(start, shards):
+    server = start(32, "allkeys-lru", shards)
+    client, reader = server.client(), server.client()
+    items = [NOISE[:1000]] * 1000
+    assert client("RPUSH", "list", *items) == 1000
+    with growth_below(server, 24 * MIB):
+        reader.send_raw(encode("LRANGE", "list", 0, -1) * 100)
+        for _ in range(100):
+            assert client("SET", "other", 1) == "OK"
+            assert reader.read() == items
+    assert stat(client, "flash_keys") == 0
+    assert_no_harm(client)
 
 
 @pytest.mark.slow
