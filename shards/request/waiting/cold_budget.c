@@ -198,14 +198,21 @@ bool cold_budget_is_stalled(const struct conn *conn) {
     return client != NULL && RELAXED_LOAD(client->is_stalled);
 }
 
+static bool cold_limits_output(const struct shard *shard) {
+    return config_flash(shard->engine.config)->flash_dir != NULL && cold_limit_bytes(shard) != COLD_UNLIMITED;
+}
+
 size_t cold_budget_output_bytes_min(const struct shard *shard) {
-    bool is_limited = config_flash(shard->engine.config)->flash_dir != NULL && cold_limit_bytes(shard) != COLD_UNLIMITED;
-    return is_limited ? (size_t)cold_share_bytes_min(shard) : SIZE_MAX;
+    return cold_limits_output(shard) ? (size_t)cold_share_bytes_min(shard) : SIZE_MAX;
+}
+
+size_t cold_budget_share_bytes_max(const struct shard *shard) {
+    return cold_limits_output(shard) ? (size_t)cold_limit_bytes(shard) / COLD_SHARE_DIVISOR : SIZE_MAX;
 }
 
 /* Suspending a subscriber or a monitor would not slow its messages down. */
 bool cold_budget_paces(const struct shard *shard, const struct conn *conn) {
-    return cold_budget_output_bytes_min(shard) != SIZE_MAX && conn->client_class == CONFIG_CLASS_NORMAL &&
+    return cold_limits_output(shard) && conn->client_class == CONFIG_CLASS_NORMAL &&
            !conn->is_monitor && !conn->is_internal && !conn->is_primary && !cold_budget_is_stalled(conn);
 }
 

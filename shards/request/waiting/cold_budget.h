@@ -141,6 +141,9 @@ bool cold_budget__suspend(struct shard *shard, struct conn *conn);
 /* The output of a connection above which cold_budget_note_reply has work, or SIZE_MAX. */
 size_t cold_budget_output_bytes_min(const struct shard *shard);
 
+/* The most output that a connection should have or expect, or SIZE_MAX. */
+size_t cold_budget_share_bytes_max(const struct shard *shard);
+
 /* Call when a deferred reply has been added to the connection's output, and before large output is sent. */
 static inline void cold_budget_note_reply(struct shard *shard, struct conn *conn) {
     if (UNLIKELY(shard->engine.tier != NULL))

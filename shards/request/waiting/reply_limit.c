@@ -15,7 +15,7 @@ static inline bool reply_has_reached_wait_position(const struct conn *conn) {
 ATTR_LINK_INLINE bool reply_has_capacity(const struct conn *conn) {
     uint64_t outstanding = reply_order_outstanding(&conn->order);
     return outstanding == 0 || (outstanding < REPLY_IN_FLIGHT_MAX && reply_has_reached_wait_position(conn) &&
-                                outstanding * conn->reply_bytes_estimate < REPLY_IN_FLIGHT_BYTES);
+                                outstanding * conn->reply_bytes_estimate < conn->host->in_flight_bytes_max);
 }
 
 void reply_check_resume(struct conn *conn) {

@@ -3,10 +3,7 @@
 
 #include "net/conn.h"
 
-enum {
-    REPLY_IN_FLIGHT_MAX = 1024,       /* the most outstanding commands per connection */
-    REPLY_IN_FLIGHT_BYTES = 32 << 20, /* the most estimated bytes of outstanding commands or their replies */
-};
+enum { REPLY_IN_FLIGHT_MAX = 1024 }; /* the most outstanding commands per connection */
 
 /* True if the in-flight limits and the wait position (conn.h) allow the connection another command. */
 bool reply_has_capacity(const struct conn *conn);

@@ -75,7 +75,15 @@ static size_t spill_movable_bytes(const struct engine *engine) {
 static bool spill_has_victims(const struct tier *tier, const struct engine *engine) {
     return spill_movable_bytes(engine) >
                MAX_OF(tier->spill.unreachable_bytes, tier_promoted__held_bytes(tier, engine)) && /* I2 */
-           tier->spill.refused_count < SPILL_REFUSED_MAX;
+           (tier->spill.refused_count < SPILL_REFUSED_MAX ||
+            tier__live_bytes(tier) < tier->spill.refused_live_bytes);
+}
+
+/* Counts a victim that cannot move. After SPILL_REFUSED_MAX of them, none is tried until the next tick, or until
+ * deletions have made room. A load would otherwise fill the RAM meanwhile. */
+static void spill_note_refused(struct tier *tier) {
+    tier->spill.refused_count++;
+    tier->spill.refused_live_bytes = tier__live_bytes(tier);
 }
 
 static void spill_note_found(struct tier *tier) { /* I2 */
@@ -101,7 +109,10 @@ static unsigned spill_large(struct tier *tier, struct engine *engine, const stru
         return 1;
     if (tier->large.move != NULL)
         return 0;
-    tier->spill.refused_count = tier_large__begin(tier, engine, victim) ? 0 : tier->spill.refused_count + 1;
+    if (tier_large__begin(tier, engine, victim))
+        tier->spill.refused_count = 0;
+    else
+        spill_note_refused(tier);
     return 1;
 }
 
@@ -113,7 +124,7 @@ static unsigned spill_value(struct tier *tier, struct engine *engine, const stru
     if (bytes > (entry_type(victim->entry) == VALUE_STRING ? bytes_max : TIER_STEP_BYTES))
         return spill_large(tier, engine, victim);
     if (!tier_encoder_begin(encoder, victim->entry, victim->db)) {
-        tier->spill.refused_count++;
+        spill_note_refused(tier);
         return work;
     }
     struct bytes record = tier_encoder_next(encoder, bytes_max);
