@@ -15,8 +15,8 @@
 #include "core/base/buf_ref.h"
 #include "core/base/shard_set.h"
 #include "shards/request/inflight/fanout_clock.h"
-#include "shards/request/waiting/claim_group.h"
 #include "shards/request/stats/commandlog.h"
+#include "shards/request/waiting/claim_group.h"
 #include "shards/runtime/request.h"
 
 #include <stdatomic.h>
@@ -50,7 +50,7 @@ struct fanout {
     struct shard_set participants;
     uint8_t proto;
     atomic_schar verdicts[FANOUT_QUESTIONS_MAX]; /* the answers of fanout_agree: 1 or -1; 0: not asked yet */
-    struct claim_group claims;                      /* any shard uses it */
+    struct claim_group claims;                   /* any shard uses it */
     unsigned part_count;
     atomic_uint pending; /* parts whose reply has not arrived; only the coordinator writes it */
     /* A summary of the replies so far, so that the merge need not look at every part for these. */

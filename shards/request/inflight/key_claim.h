@@ -14,7 +14,8 @@ struct key_claim {
     const struct lent_key *lent;
     unsigned lent_count;
     unsigned lender_count; /* the shards that lend keys to the request at the same time; 0: not known */
-    struct claim_group *group; /* if the request keeps these values while it waits for other claims; else NULL */
+    struct claim_group
+        *group; /* if the request keeps these values while it waits for other claims; else NULL */
     /* The request holds nothing but these locks, so it may wait until its client has read its earlier replies. */
     bool can_wait_for_client;
     bool is_answered; /* the request's connection and fan-out may be gone */

@@ -55,9 +55,9 @@ enum {
     COLD_LEASE_MS = 10,   /* I1 */
     COLD_COMPLETE_PAUSE_MS = 100, /* I6 */
     COLD_PARTIAL_PAUSE_MS = 1000,
-    COLD_STALL_MS = 3000,      /* I3 */
-    COLD_READ_AHEAD_MS = 100,  /* I5 */
-    COLD_REVIEW_NS = 500,      /* the pause between two reviews, for each client or charge that they visit */
+    COLD_STALL_MS = 3000,     /* I3 */
+    COLD_READ_AHEAD_MS = 100, /* I5 */
+    COLD_REVIEW_NS = 500,     /* the pause between two reviews, for each client or charge that they visit */
 };
 
 /* shard_conn.cold_client. The atomic fields are hints for the owners, and publish no other data. */
@@ -212,8 +212,8 @@ size_t cold_budget_share_bytes_max(const struct shard *shard) {
 
 /* Suspending a subscriber or a monitor would not slow its messages down. */
 bool cold_budget_paces(const struct shard *shard, const struct conn *conn) {
-    return cold_limits_output(shard) && conn->client_class == CONFIG_CLASS_NORMAL &&
-           !conn->is_monitor && !conn->is_internal && !conn->is_primary && !cold_budget_is_stalled(conn);
+    return cold_limits_output(shard) && conn->client_class == CONFIG_CLASS_NORMAL && !conn->is_monitor &&
+           !conn->is_internal && !conn->is_primary && !cold_budget_is_stalled(conn);
 }
 
 static bool cold_client_is_linked(const struct cold_client *client) {

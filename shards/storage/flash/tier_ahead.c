@@ -31,7 +31,7 @@ struct cold_batch {
     struct tier *tier;
     unsigned count;
     bool is_over_allowance; /* I1 */
-    unsigned done_count; /* the first records, whose reads are known to be done */
+    unsigned done_count;    /* the first records, whose reads are known to be done */
     struct ahead_record *records[AHEAD_BATCH_MAX];
 };
 
@@ -92,10 +92,13 @@ static struct cold_batch *batches_add(struct cold_tier *cold, struct cold_batch 
     struct ahead_record *record = ahead_find(tier, location);
     if (record == NULL) {
         record = mem_alloc_uncounted(sizeof *record);
-        *record = (struct ahead_record){
-            .node.hash = tier_location_hash(location),
-            .read = tier_read__new(tier, location),
-            .charge = {.bytes = tier_fetch__read_bytes(tier, stub), .group = &record->group, .keeps_values = true, .shard_count = 1, .on_granted = ahead_on_granted}};
+        *record = (struct ahead_record){.node.hash = tier_location_hash(location),
+                                        .read = tier_read__new(tier, location),
+                                        .charge = {.bytes = tier_fetch__read_bytes(tier, stub),
+                                                   .group = &record->group,
+                                                   .keeps_values = true,
+                                                   .shard_count = 1,
+                                                   .on_granted = ahead_on_granted}};
         hashtable_add(&tier->ahead.records, &record->node);
         (void)cold_budget_ask(tier->shard, &record->charge);
     }

@@ -61,7 +61,7 @@ struct tier_fetch {
     bool has_promoted;              /* for a write */
     unsigned pending;               /* reads that have not ended */
     size_t bytes, bytes_max;        /* of the search that is running, as guessed before the reads */
-    size_t group_bytes; /* see fetch_tell_group */
+    size_t group_bytes;             /* see fetch_tell_group */
     double expansion;               /* the true size of the values divided by the guess; 0: not known */
     void (*on_done)(struct shard *shard, struct key_claim *claim);
 };

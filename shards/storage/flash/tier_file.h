@@ -127,7 +127,8 @@ struct tier_file {
 
     /* These change about once per block. They are hints, and publish no other data. */
     _Alignas(CACHE_LINE_BYTES) _Atomic int64_t live_bytes; /* as the shards have published them */
-    _Atomic int64_t credit_bytes; /* what flash-write-limit still allows; may be negative */
+    _Atomic int64_t credit_bytes;      /* what flash-write-limit still allows; may be negative */
+    _Atomic uint64_t split_used_bytes; /* the sum of the sizes of split values, for each use of one */
 };
 
 struct tier_file_options {

@@ -142,6 +142,7 @@ static void large_commit(struct tier *tier, struct large_move *move) {
         entry_set_location(stub, tier_split_add(tier->file, move->head, move->pieces.items));
         struct tier_split *split = tier_split_find(tier->file, entry_location(stub));
         split->left_ms = io_fresh_ns(tier->shard->io) / NS_PER_MS;
+        split->seen_used_bytes = atomic_load_explicit(&tier->file->split_used_bytes, memory_order_relaxed);
         split->returns = returns;
     }
     tier__exchange(tier, move->engine, &move->victim, stub);

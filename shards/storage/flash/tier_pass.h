@@ -15,7 +15,7 @@ struct tier_pass {
     uint32_t generation; /* of the file, at the beginning */
     uint32_t next_region;
     struct tier_region *region; /* that of `walk`, pinned; else NULL */
-    size_t parked_bytes; /* with a region: the size of a chunk, parked in the budget */
+    size_t parked_bytes;        /* with a region: the size of a chunk, parked in the budget */
 };
 
 enum tier_pass_result {

@@ -9,9 +9,10 @@
  *   I1  A remembered record is pinned but not live. It counts as garbage, and a collection releases it.
  *   I2  A key has at most one stub to a record. The digest covers the key, its database and the number of swaps.
  *   I3  Each promotion sweeps a few buckets, so the table stays proportional to the values in RAM.
- *   I4  A cache evicts keys to keep promoted.staying_bytes in RAM. So a value counts there only if it was needed from
- *       flash twice within a short time. One pass over the large collections then costs no keys.
- *   I5  A large value that a write has brought back at once, HOLD_RETURNS times in a row, is *held*. It counts as
+ *   I4  A cache evicts keys to keep promoted.staying_bytes in RAM. So a value counts there only if it is split, and has
+ *       come *straight back*: few other split values have been read since it left, or since its last use. Passes over
+ *       more collections than fit into RAM then cost no keys, however quick they are.
+ *   I5  A large value that a write has brought straight back, HOLD_RETURNS times in a row, is *held*. It counts as
  *       unable to move, so the policy applies if RAM is full. Otherwise a queue that outgrows the RAM would cross the
  *       device twice for each push. The hold ends after a time that doubles with each further return. */
 #include "shards/storage/flash/tier_promoted.h"
@@ -28,6 +29,7 @@ enum {
     RECENT_KEPT_ONE_IN = 8,
     RECENT_COUNT_MIN = 256,
     RECENT_COUNT_MAX = 1 << 20,
+    STRAIGHT_BACK_DIVISOR = 8,   /* I4: of maxmemory, besides the size of the value */
     HOLD_RETURNS = 3,            /* I5 */
     HOLD_RETURN_MS = 1000,       /* "at once", besides the time that the value takes to return */
     HOLD_BYTES_PER_MS = 4 << 10, /* the first hold; a value moves about 25 times as fast */
@@ -141,6 +143,17 @@ static uint64_t promoted_digest(const struct tier *tier, struct bytes record) {
     return tier_record_digest(record, tier->file->identity + tier->promoted.swaps); /* I2 */
 }
 
+/* Records a use of a split value. Returns true if it has come straight back (I4). */
+static bool promoted_note_split_use(const struct tier *tier, uint64_t location, size_t value_bytes) {
+    struct tier_split *split = tier_split_find(tier->file, location);
+    uint64_t now =
+        atomic_fetch_add_explicit(&tier->file->split_used_bytes, value_bytes, memory_order_relaxed);
+    uint64_t others_bytes = now - split->seen_used_bytes;
+    split->seen_used_bytes = now + value_bytes;
+    return others_bytes <=
+           value_bytes + config_memory(tier->shard->engine.config)->maxmemory / STRAIGHT_BACK_DIVISOR;
+}
+
 /* Counts the return of a split value for a write (I5). */
 static void promoted_note_return(struct tier *tier, struct promoted_value *value, size_t value_bytes) {
     const struct tier_split *split = tier_split_find(tier->file, value->location);
@@ -179,6 +192,8 @@ bool tier_promoted__note_hit(struct tier *tier, const struct entry *stub, const 
     bool is_write = use == COLD_WRITE || use == COLD_REPLAY;
     uint64_t location = entry_location(stub), hash = keyhash_hash(entry_key(stub), engine->hash_seed);
     bool is_recent = recent_note(tier, is_write ? ~hash : hash);
+    bool is_straight_back =
+        tier_location_is_split(location) && promoted_note_split_use(tier, location, value_bytes);
     bool is_promoted = tier_spill__may_promote(tier, is_recent);
     engine->counters[COUNTER_flash_hits]++;
     engine->counters[COUNTER_flash_read_hits] += use == COLD_READ;
@@ -191,11 +206,11 @@ bool tier_promoted__note_hit(struct tier *tier, const struct entry *stub, const 
     *value = (struct promoted_value){.node.hash = hash, .location = location, .db = record->db};
     if (!tier_location_is_split(location))
         value->digest = promoted_digest(tier, record->whole);
-    else if (is_write)
+    else if (is_write && is_straight_back)
         promoted_note_return(tier, value, value_bytes);
     value->is_staying =
         (is_write && is_recent) || (entry_type(stub) != VALUE_STRING && value_bytes > TIER_STEP_BYTES);
-    if (value->is_staying && is_recent) /* I4 */
+    if (value->is_staying && is_recent && is_straight_back) /* I4 */
         promoted_set_staying(tier, value, value_bytes);
     tier__pin(tier, location); /* I1 */
     hashtable_add(&tier->promoted.values, &value->node);

@@ -37,8 +37,9 @@ struct tier_split {
     struct hashtable_node node;
     _Atomic uint64_t use; /* bits 0..31: stubs in tables; above them: pins (I1) */
     /* For tier_promoted.c, on the shard that has the stub. */
-    int64_t left_ms;  /* monotonic time at which the value left RAM; 0 after a restart */
-    unsigned returns; /* times in a row that a write had brought it back at once */
+    int64_t left_ms;          /* monotonic time at which the value left RAM; 0 after a restart */
+    uint64_t seen_used_bytes; /* tier_file.split_used_bytes when the value left RAM or was last used */
+    unsigned returns;         /* times in a row that a write had brought it back at once */
     struct tier_split_head head;
     struct tier_piece pieces[];
 };

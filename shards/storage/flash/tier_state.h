@@ -102,10 +102,10 @@ struct tier {
 
     struct { /* tier_spill.c */
         struct tier_encoder encoder;
-        unsigned refused_count;   /* victims in a row that could not move */
+        unsigned refused_count;     /* victims in a row that could not move */
         int64_t refused_live_bytes; /* of the file, at the last such victim */
-        int64_t searched_ms;      /* how long writes have waited for a search since one found a victim */
-        size_t unreachable_bytes; /* movable bytes that the search has given up on */
+        int64_t searched_ms;        /* how long writes have waited for a search since one found a victim */
+        size_t unreachable_bytes;   /* movable bytes that the search has given up on */
         unsigned published_verdict;
         int64_t progress_ns;           /* when spill_admit_promoted last saw progress */
         struct mem_exemption promoted; /* values that writes have promoted, and that do not count yet */

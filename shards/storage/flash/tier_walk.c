@@ -3,9 +3,11 @@
  * After padding or damage, the walk goes on at the next page, because every block starts on one. */
 #include "shards/storage/flash/tier_walk.h"
 
-void tier_walk__begin(struct tier_walk *walk, struct tier *tier, const struct tier_region *region, size_t chunk_bytes) {
+void tier_walk__begin(struct tier_walk *walk, struct tier *tier, const struct tier_region *region,
+                      size_t chunk_bytes) {
     uint64_t at = tier_file_region_offset(tier->file, region);
-    *walk = (struct tier_walk){.tier = tier, .chunk_bytes = chunk_bytes, .at = at, .end = at + atomic_load(&region->end_bytes)};
+    *walk = (struct tier_walk){
+        .tier = tier, .chunk_bytes = chunk_bytes, .at = at, .end = at + atomic_load(&region->end_bytes)};
 }
 
 void tier_walk__end(struct tier_walk *walk) {

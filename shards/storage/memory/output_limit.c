@@ -169,6 +169,7 @@ void output_limit_configure(struct shard *shard) {
     shard->host.output_check_bytes =
         MIN_OF(output_limit_check_bytes(shard->engine.config, !conn_user_is_open(shard->host.users)),
                cold_budget_output_bytes_min(shard));
-    shard->host.in_flight_bytes_max = MIN_OF((size_t)CONN_IN_FLIGHT_BYTES, cold_budget_share_bytes_max(shard));
+    shard->host.in_flight_bytes_max =
+        MIN_OF((size_t)CONN_IN_FLIGHT_BYTES, cold_budget_share_bytes_max(shard));
     shard->monitor->limit_bytes = output_limit_of_normal_clients(shard);
 }

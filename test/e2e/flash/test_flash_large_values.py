@@ -126,13 +126,15 @@ def test_a_large_collection_in_constant_use_stays_in_ram(start):
     assert client("LLEN", "queue") == 250
 
 
-def test_one_write_to_each_large_collection_evicts_nothing(start):
+@pytest.mark.parametrize("lists, items", [(40, 30), (150, 5)])
+def test_passes_of_writes_over_large_collections_evict_nothing(start, lists, items):
     """Keys take over half of the RAM, so only moves keep them all. Under LFU, the lists rank as warmer than the keys."""
     client = start("allkeys-lfu", shards=1).client()
-    run(client, (("RPUSH", f"list{i}", *(NOISE[j:j + 10_000] for j in range(30))) for i in range(20)), depth=1)
+    run(client, (("RPUSH", f"list{i}", *(NOISE[j:j + 10_000] for j in range(items))) for i in range(lists)), depth=1)
     run(client, (("MSET", *(word for j in range(i, i + 100) for word in (f"{j:0240}", "x"))) for i in range(0, 19_000, 100)), depth=1)
-    run(client, (("RPUSH", f"list{i}", "x") for i in range(20)), depth=1)
-    assert client("DBSIZE") == 19_020 and stat(client, "evicted_keys") == 0
+    for _ in range(5):
+        run(client, (("RPUSH", f"list{i}", "x") for i in range(lists)), depth=1)
+    assert (client("DBSIZE"), stat(client, "evicted_keys")) == (19_000 + lists, 0)
 
 
 def test_a_queue_that_outgrows_the_ram_gets_oom_and_drains_without_the_device(start):
