@@ -17,14 +17,19 @@
 
 enum { AHEAD_BATCH_MAX = 128 };
 
+struct tier_ahead_charge {
+    struct cold_charge charge;
+    struct claim_group group;
+    struct tier_read *read;
+};
+
 struct ahead_record {
     struct hashtable_node node;
     struct tier_read *read;
     struct tier_read
         *urgent; /* a blocking read of the same record, for a task that could not wait; or NULL */
     unsigned references;
-    struct cold_charge charge; /* I1 */
-    struct claim_group group;
+    struct tier_ahead_charge *charge; /* I1 */
 };
 
 struct cold_batch {
@@ -66,23 +71,52 @@ void tier_ahead__wake(struct tier *tier) {
         waiter->wake(waiter);
 }
 
+/* ---- charges ---- */
+
+void tier_ahead__keep(struct tier *tier, struct tier_ahead_charge *c) {
+    if (c->read != NULL)
+        cold_budget_note_ready(tier->shard, &c->charge, c->charge.bytes);
+    c->read = NULL;
+}
+
+static void ahead_on_read(struct tier *tier, void *charge) {
+    tier_ahead__keep(tier, charge);
+    tier->has_progress = true;
+}
+
+static void ahead_on_granted(ATTR_UNUSED struct shard *shard, struct cold_charge *charge) {
+    struct tier_ahead_charge *c = CONTAINER_OF(charge, struct tier_ahead_charge, charge);
+    tier_read__start(c->read, TIER_QUEUE_LARGE, ahead_on_read, c);
+}
+
+struct tier_ahead_charge *tier_ahead__start(struct tier_read *read, const struct entry *stub) {
+    struct tier_ahead_charge *c = mem_alloc_uncounted(sizeof *c);
+    *c = (struct tier_ahead_charge){.read = read,
+                                    .charge = {.bytes = tier_fetch__read_bytes(read->tier, stub),
+                                               .group = &c->group,
+                                               .keeps_values = true,
+                                               .shard_count = 1,
+                                               .on_granted = ahead_on_granted}};
+    (void)cold_budget_ask(read->tier->shard, &c->charge);
+    return c;
+}
+
+bool tier_ahead__is_last(const struct tier_ahead_charge *c) {
+    return !cold_budget_is_local(&c->charge);
+}
+
+void tier_ahead__end(struct tier *tier, struct tier_ahead_charge *c) {
+    if (c != NULL)
+        cold_budget_release(tier->shard, &c->charge, false);
+    mem_free(c);
+}
+
 /* ---- cold_batch_ops ---- */
 
 static bool batches_is_ready(struct cold_tier *cold, const struct entry *stub) {
     const struct tier *tier = CONTAINER_OF(cold, struct tier, cold);
     return tier_ahead__find(tier, entry_location(stub)) != NULL ||
            tier_read__is_buffered(tier, entry_location(stub));
-}
-
-static void ahead_on_read(struct tier *tier, void *ctx) {
-    struct ahead_record *record = ctx;
-    cold_budget_note_ready(tier->shard, &record->charge, record->charge.bytes);
-    tier->has_progress = true;
-}
-
-static void ahead_on_granted(ATTR_UNUSED struct shard *shard, struct cold_charge *charge) {
-    struct ahead_record *record = CONTAINER_OF(charge, struct ahead_record, charge);
-    tier_read__start(record->read, TIER_QUEUE_LARGE, ahead_on_read, record);
 }
 
 static struct cold_batch *batches_add(struct cold_tier *cold, struct cold_batch *batch,
@@ -93,21 +127,16 @@ static struct cold_batch *batches_add(struct cold_tier *cold, struct cold_batch 
     if (record == NULL) {
         record = mem_alloc_uncounted(sizeof *record);
         *record = (struct ahead_record){.node.hash = tier_location_hash(location),
-                                        .read = tier_read__new(tier, location),
-                                        .charge = {.bytes = tier_fetch__read_bytes(tier, stub),
-                                                   .group = &record->group,
-                                                   .keeps_values = true,
-                                                   .shard_count = 1,
-                                                   .on_granted = ahead_on_granted}};
+                                        .read = tier_read__new(tier, location)};
         hashtable_add(&tier->ahead.records, &record->node);
-        (void)cold_budget_ask(tier->shard, &record->charge);
+        record->charge = tier_ahead__start(record->read, stub);
     }
     if (batch == NULL) {
         batch = mem_zalloc_uncounted(sizeof *batch);
         batch->tier = tier;
     }
     must(batch->count < AHEAD_BATCH_MAX);
-    batch->is_over_allowance = !cold_budget_is_local(&record->charge);
+    batch->is_over_allowance = tier_ahead__is_last(record->charge);
     record->references++;
     batch->records[batch->count++] = record;
     return batch;
@@ -130,7 +159,7 @@ static void batches_free(struct cold_batch *batch) {
         struct ahead_record *record = batch->records[i];
         if (--record->references != 0) /* I2 */
             continue;
-        cold_budget_release(tier->shard, &record->charge, false);
+        tier_ahead__end(tier, record->charge);
         tier_read__free(record->read);
         hashtable_remove(&tier->ahead.records, &record->node);
         tier_read__free(record->urgent);

@@ -4,19 +4,21 @@
  *       its region.
  *   I2  Each such stub is pending in its table, or kept, or saved.
  *   I3  An unreadable value fails the snapshot, because later effects may build on it. The snapshot still reads all
- *       other values first, so that one attempt evicts all such keys, if the policy allows that. */
+ *       other values first, so that one attempt evicts all such keys, if the policy allows that.
+ *   I4  The read of a kept stub is charged to the budget (tier_ahead.h). The charge lasts until the step after the one
+ *       that has saved the value, because the scan takes no step while the writer's buffer is full. */
 #include "shards/storage/flash/tier_snapshot.h"
 
 #include "core/base/keyhash.h"
 #include "core/base/mem.h"
 #include "core/base/slot_set.h"
 #include "shards/runtime/injected_bugs.h"
+#include "shards/storage/flash/tier_ahead.h"
 #include "shards/storage/flash/tier_health.h"
 #include "shards/storage/flash/tier_pass.h"
 
 enum {
     SNAPSHOT_READS_MAX = 64, /* of kept stubs, started and not yet saved */
-    SNAPSHOT_READ_BYTES_MAX = 1 << 20,
     SNAPSHOT_WALK_SLOTS_MIN = 256, /* for fewer slots, reading only their records is cheaper */
     SNAPSHOT_LOOKUP_WORK = 200,
     SNAPSHOT_WORK_PER_BYTE = 4,
@@ -26,6 +28,7 @@ struct kept_stub {
     struct hashtable_node node;
     struct link link; /* in `unread` or `reading` */
     struct tier_read *read;
+    struct tier_ahead_charge *charge; /* I4 */
     int db;
     uint32_t skip_mark;
     _Alignas(ENTRY_ALIGNMENT) unsigned char stub[];
@@ -37,7 +40,8 @@ struct tier_snapshot {
     struct tier_pass pass; /* I1 */
     struct hashtable kept; /* by location */
     struct link unread, reading;
-    size_t kept_bytes, reading_count, reading_bytes;
+    size_t kept_bytes, reading_count;
+    struct tier_ahead_charge *saved_charge; /* I4; may be NULL */
     enum err fault;                 /* I3 */
     const struct kept_stub *saving; /* while its value is passed to the scan; else NULL */
 };
@@ -48,10 +52,8 @@ static const struct entry *kept_entry(const struct kept_stub *kept) {
 
 static void kept_free(struct tier_snapshot *s, struct kept_stub *kept) {
     uint64_t location = entry_location(kept_entry(kept));
-    if (kept->read != NULL) {
-        s->reading_count--;
-        s->reading_bytes -= tier_location_bytes(location);
-    }
+    s->reading_count -= kept->read != NULL;
+    tier_ahead__end(s->tier, kept->charge);
     s->kept_bytes -= sizeof *kept + entry_size(kept_entry(kept));
     tier_read__free(kept->read);
     tier__unpin(s->tier, location);
@@ -103,6 +105,7 @@ struct tier_snapshot *tier_snapshot_begin(struct shard *shard, const struct tier
 enum err tier_snapshot_end(struct tier_snapshot *s) {
     enum err fault = s->fault;
     tier_pass__end(&s->pass);
+    tier_ahead__end(s->tier, s->saved_charge);
     link_move_all(&s->unread, &s->reading);
     LINK_FOR_EACH_SAFE (struct kept_stub, kept, &s->unread, link)
         kept_free(s, kept);
@@ -168,19 +171,19 @@ void tier_snapshot__offer(struct tier_snapshot *s, const struct tier_walk *walk,
 
 /* ---- kept stubs, one by one ---- */
 
-static void snapshot_on_read(struct tier *tier, ATTR_UNUSED void *ctx) {
-    tier->has_progress = true;
+static bool snapshot_may_read_more(const struct tier_snapshot *s) {
+    return s->reading_count == 0 ||
+           (s->reading_count < SNAPSHOT_READS_MAX &&
+            !tier_ahead__is_last(CONTAINER_OF(s->reading.prev, struct kept_stub, link)->charge));
 }
 
 static void snapshot_start_reads(struct tier_snapshot *s) {
-    while (s->reading_count < SNAPSHOT_READS_MAX && s->reading_bytes < SNAPSHOT_READ_BYTES_MAX &&
-           !link_is_empty(&s->unread)) {
+    while (!link_is_empty(&s->unread) && snapshot_may_read_more(s)) {
         struct kept_stub *kept = LINK_POP(struct kept_stub, &s->unread, link);
         link_push_back(&s->reading, &kept->link);
         kept->read = tier_read__new(s->tier, entry_location(kept_entry(kept)));
         s->reading_count++;
-        s->reading_bytes += tier_location_bytes(kept->read->location);
-        tier_read__start(kept->read, TIER_QUEUE_LARGE, snapshot_on_read, NULL);
+        kept->charge = tier_ahead__start(kept->read, kept_entry(kept));
     }
 }
 
@@ -198,6 +201,8 @@ static bool snapshot_evict_unreadable(const struct tier_snapshot *s, const struc
 }
 
 static enum tier_snapshot_state snapshot_kept_step(struct tier_snapshot *s, struct budget *budget) {
+    tier_ahead__end(s->tier, s->saved_charge);
+    s->saved_charge = NULL;
     snapshot_start_reads(s);
     struct kept_stub *kept = LINK_FIRST(struct kept_stub, &s->reading, link);
     if (kept == NULL)
@@ -215,6 +220,8 @@ static enum tier_snapshot_state snapshot_kept_step(struct tier_snapshot *s, stru
     else if (s->fault == ERR_OK)
         s->fault = ERR_FLASH_EVICTED;
     s->saving = NULL;
+    tier_ahead__keep(s->tier, s->saved_charge = kept->charge); /* I4 */
+    kept->charge = NULL;
     kept_free(s, kept);
     return TIER_SNAPSHOT_WORKING;
 }

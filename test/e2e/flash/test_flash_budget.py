@@ -116,6 +116,22 @@ def test_a_pipeline_on_values_in_ram_also_runs_at_the_pace_of_its_client(start, 
 
 
 @pytest.mark.slow
+@pytest.mark.parametrize("work", ["snapshot", "index"])
+def test_the_shards_take_turns_to_read_large_values_for_their_tasks(start, work):
+    server = start(16, shards=16, flash_mb=256)
+    client = server.client()
+    run(client, (("HSET", f"doc{i}", "n", i, *(word for j in range(20) for word in (j, NOISE))) for i in range(48)), depth=1)
+    with growth_below(server, 32 * MIB):
+        if work == "snapshot":
+            assert client("BGSAVE") == "Background saving started"
+            wait_until(lambda: info_dict(client("INFO", "persistence"))["rdb_changes_since_last_save"] == "0")
+        else:
+            assert client("FT.CREATE", "index", "SCHEMA", "n", "NUMERIC") == "OK"
+            wait_until(lambda: client("FT.SEARCH", "index", "@n:[0 inf]", "LIMIT", 0, 0) == [48])
+    assert_no_harm(client)
+
+
+@pytest.mark.slow
 def test_a_command_is_large_even_if_each_shard_reads_little_for_it(start):
     server = start(16, shards=16)
     client = server.client()
