@@ -1,8 +1,10 @@
 /* keys.c: locks, then fetches. */
 #include "shards/execute/txn/keys.h"
 
+#include "core/base/mem.h"
 #include "core/exec/lent.h"
 #include "shards/execute/blocking/wait_queue_values.h"
+#include "shards/request/waiting/cold_budget.h"
 #include "shards/runtime/server.h"
 #include "shards/runtime/shard.h"
 #include "shards/storage/flash/tier_fetch.h"
@@ -74,4 +76,37 @@ void keys_release(struct shard *shard, struct key_claim *claim) {
     if (UNLIKELY(shard->tier != NULL) && claim->waiter.is_shard_lock)
         tier_wanted_end(shard);
     key_locks_leave(&shard->locks, &claim->waiter);
+}
+
+/* A guess at the first value, and too large for a shard's allowance. */
+enum { KEYS_RESERVED_BYTES = 256 << 10 };
+
+struct keys_reservation {
+    struct cold_charge charge;
+    void (*on_reserved)(void *ctx);
+    void *ctx;
+};
+
+static void keys_on_reserved(struct shard *shard, struct cold_charge *charge) {
+    struct keys_reservation *reservation = CONTAINER_OF(charge, struct keys_reservation, charge);
+    cold_budget_note_ready(shard, charge, charge->bytes);
+    reservation->on_reserved(reservation->ctx);
+}
+
+struct keys_reservation *keys_reserve(struct shard *shard, struct claim_group *group,
+                                      void (*on_reserved)(void *ctx), void *ctx) {
+    struct keys_reservation *reservation = mem_alloc_uncounted(sizeof *reservation);
+    *reservation = (struct keys_reservation){
+        {.bytes = KEYS_RESERVED_BYTES, .shard_count = 1, .group = group, .on_granted = keys_on_reserved},
+        on_reserved,
+        ctx};
+    (void)cold_budget_ask(shard, &reservation->charge);
+    return reservation;
+}
+
+void keys_end_reservation(struct shard *shard, struct keys_reservation *reservation) {
+    if (LIKELY(reservation == NULL))
+        return;
+    cold_budget_release(shard, &reservation->charge, false);
+    mem_free(reservation);
 }

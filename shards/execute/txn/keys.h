@@ -36,3 +36,13 @@ void keys_forget_client(struct key_claim *claim);
  * last until on_ready, which may be called at once. */
 void keys_fetch(struct shard *shard, struct key_claim *claim);
 void keys_end_fetch(struct shard *shard, struct key_claim *claim);
+
+struct keys_reservation;
+
+/* Waits until an open-ended group has memory for values, so that its claims are not refused. The request must have no
+ * locks meanwhile. Calls on_reserved, at once or from the event loop. Gives the reservation, which borrows the group. */
+struct keys_reservation *keys_reserve(struct shard *shard, struct claim_group *group,
+                                      void (*on_reserved)(void *ctx), void *ctx);
+
+/* Takes a reservation, or NULL, on the same shard. */
+void keys_end_reservation(struct shard *shard, struct keys_reservation *reservation);

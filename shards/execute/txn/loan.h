@@ -70,7 +70,7 @@ struct loan_set {
     uint64_t view_sequence; /* in cluster mode: identifies the coordinator's view; set it before loan_ask */
     atomic_uint refs, signals; /* private */
     struct message notice;     /* private */
-    struct claim_group claims; /* private */
+    struct claim_group claims; /* of the loans */
 
     /* The coordinator's fields. */
     /* Called when the last loan that was asked for has been granted, or when loan_set_review is due. May be NULL. */

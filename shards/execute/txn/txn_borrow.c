@@ -22,6 +22,7 @@
 #include "core/os/fiber.h"
 #include "shards/execute/command/call.h"
 #include "shards/execute/command/effect_reservation.h"
+#include "shards/execute/txn/keys.h"
 #include "shards/execute/txn/loan.h"
 #include "shards/execute/txn/nested_memory.h"
 #include "shards/execute/txn/told_times.h"
@@ -74,6 +75,7 @@ struct txn_borrow {
     struct buf known_keys; /* those of an earlier attempt */
     struct key_list declared;
     struct expected_keys expected;
+    struct keys_reservation *reservation; /* may be NULL */
     struct fiber *fiber;
     struct exec x; /* stands for the request in its undo log */
     struct resp_out out;
@@ -244,6 +246,11 @@ static bool borrow_get(struct txn_borrow *b, const struct key_list *first, const
     }
 }
 
+/* True if the borrower has been refused memory for a value. It then begins again, and waits for that first. */
+static bool borrow_is_refused(const struct txn_borrow *b) {
+    return b->reservation == NULL && atomic_load(&b->placed.loans->claims.is_refused);
+}
+
 /* Fails at once if a key has expired for its owner only (I4), because a cold one then comes without its value. A
  * borrower does not read a value that its owner has left unread, because the copy would not outlast its next wait. */
 static void borrow_mark_used(struct txn_borrow *b, const struct key_list *keys) {
@@ -252,7 +259,7 @@ static void borrow_mark_used(struct txn_borrow *b, const struct key_list *keys) 
         if (UNLIKELY(loan->due_ms > b->shard->engine.now_ms && loan->due_ms <= loan->clock_ms))
             undo_fail(&b->undo, UNDO_NEEDS_KEY);
         if (UNLIKELY(loan->late.key.is_unread || loan->late.key.read_error == REPLY_ERR_OOM))
-            undo_fail(&b->undo, UNDO_NEEDS_ROOM);
+            undo_fail(&b->undo, borrow_is_refused(b) ? UNDO_NEEDS_KEY : UNDO_NEEDS_ROOM);
         loan->is_used = true;
     }
     b->has_fixed_time |= keys->count != 0;
@@ -388,6 +395,8 @@ static void borrow_learn(struct txn_borrow *b) {
 static void borrow_plan_retry(struct txn_borrow *b, struct retry_needs *needs) {
     const struct shard *shard = b->shard;
     const struct request *r = &b->placed.request;
+    b->is_blameless |= borrow_is_refused(b);
+    needs->reserves = b->reservation != NULL || borrow_is_refused(b);
     bool is_contended = !b->is_blameless && r->retry_count != 0;
     if ((double)b->ticks > shard->server->ticks_per_us * BORROW_LONG_RUN_US)
         needs->method = RETRY_STOP;
@@ -446,11 +455,13 @@ static enum call_result borrow_finish(struct shard *shard, struct txn_lend_place
 
 /* txn_lend_placed.free */
 static void borrow_free(struct txn_lend_placed *placed) {
+    struct txn_borrow *b = CONTAINER_OF(placed, struct txn_borrow, placed);
+    keys_end_reservation(b->shard, b->reservation);
     loan_set_release(placed->loans);
     buf_deinit(&placed->reply);
     blob_list_deinit(&placed->blobs);
     mem_free(placed->argv);
-    mem_free(CONTAINER_OF(placed, struct txn_borrow, placed));
+    mem_free(b);
 }
 
 /* Continues after the entered borrower's handler has returned. */
@@ -500,6 +511,12 @@ static void borrow_admit(struct txn_borrowers *all) {
     }
 }
 
+static void borrow_enqueue(void *ctx) {
+    struct txn_borrow *b = ctx;
+    link_push_back(&b->shard->borrowers->starting, &b->link);
+    borrow_admit(b->shard->borrowers);
+}
+
 static bool borrow_calls_function(const struct request *r) {
     bool is_found = command_has(r->command, TRAIT_CALLS_FUNCTION);
     for (unsigned i = 0; r->multi != NULL && i < r->multi->count; i++)
@@ -536,8 +553,10 @@ void txn_borrow_begin(struct shard *shard, const struct request *r, struct txn_b
     for (unsigned i = 0; r->multi != NULL && i < r->multi->keys.count; i++)
         key_list_push(&b->declared, r->multi->keys.items[i]);
     shard->engine.counters[COUNTER_borrowers]++;
-    link_push_back(&shard->borrowers->starting, &b->link);
-    borrow_admit(shard->borrowers);
+    if (UNLIKELY(needs->reserves))
+        b->reservation = keys_reserve(shard, &placed->loans->claims, borrow_enqueue, b);
+    else
+        borrow_enqueue(b);
 }
 
 /* Gives the borrower its fiber and its context. It draws random numbers from generators of its own, so that a seed

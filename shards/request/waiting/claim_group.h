@@ -12,6 +12,8 @@ struct claim_group {
      * *open-ended*: it can add claims at any time. */
     const atomic_uint *unfinished;
     atomic_size_t fetched_bytes; /* private to the fetches, which limit it */
+    /* An open-ended request has not got some values for lack of memory. It must begin again with keys_reserve. */
+    atomic_bool is_refused;
 
     /* Private to the budget. */
     atomic_uint waiting;          /* charges that wait for admission */

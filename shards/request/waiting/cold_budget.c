@@ -24,8 +24,10 @@
  *       something to read or an earlier reply to wait for.
  *   I5  A client that sends a whole pipeline before it reads is read ahead, and may have as much output as input.
  *   I6  Requests that are not complete park at most half of the budget. A complete one is admitted while the others park
- *       at most all of it, and then needs nothing more. A borrower or a task is never known to be complete, and is
- *       admitted like one that is. It may park for long, so if nothing is admitted for a while, one request is. */
+ *       at most all of it, and then needs nothing more.
+ *   I7  Borrowers and tasks are open-ended, and park in a *pool* of their own. Once admitted, they never wait for that
+ *       again. A borrower that has locks is refused above half of the budget, and then waits without any. A task may
+ *       park for long, so if nothing is admitted to a pool for a while, one group is. */
 #include "shards/request/waiting/cold_budget.h"
 
 #include "core/base/mem.h"
@@ -53,7 +55,7 @@ enum {
     COLD_COMMAND_BYTES_MIN = 64 << 20,
     COLD_OPEN_FACTOR = 8, /* an open-ended request is expected to need this many times its first values */
     COLD_LEASE_MS = 10,   /* I1 */
-    COLD_COMPLETE_PAUSE_MS = 100, /* I6 */
+    COLD_COMPLETE_PAUSE_MS = 100, /* I7 */
     COLD_PARTIAL_PAUSE_MS = 1000,
     COLD_STALL_MS = 3000,     /* I3 */
     COLD_READ_AHEAD_MS = 100, /* I5 */
@@ -133,12 +135,16 @@ size_t cold_budget_command_bytes_max(const struct shard *shard) {
     return (size_t)cold_part_of_memory(shard, COLD_COMMAND_DIVISOR, COLD_COMMAND_BYTES_MIN);
 }
 
+static struct cold_pool *cold_pool_of(const struct shard *shard, const struct claim_group *group) {
+    return &shard->server->cold_budget->pools[group->unfinished == NULL]; /* I7 */
+}
+
 size_t cold_budget_ahead_bytes(const struct shard *shard, const struct cold_charge *charge) {
     if (YIELD_RANDOM(0) % 8 == 1) /* simulations have no large data */
         return 0;
     int64_t bytes = (int64_t)cold_budget_command_bytes_max(shard);
     if (charge->group_bytes != 0 && charge->group->unfinished == NULL)
-        bytes -= RELAXED_LOAD(shard->server->cold_budget->parked_bytes) -
+        bytes -= RELAXED_LOAD(cold_pool_of(shard, charge->group)->parked_bytes) -
                  RELAXED_LOAD(charge->group->parked_bytes);
     return (size_t)MAX_OF(bytes, 0);
 }
@@ -158,12 +164,17 @@ void cold_budget_park(struct shard *shard, int64_t bytes) {
     dcheck(shard->cold_budget->parked_bytes >= 0);
 }
 
+static int64_t cold_pooled_bytes(const struct server *server) {
+    const struct cold_pool *pools = server->cold_budget->pools;
+    return RELAXED_LOAD(pools[0].parked_bytes) + RELAXED_LOAD(pools[1].parked_bytes);
+}
+
 size_t cold_budget_used_bytes(const struct shard *shard) {
     const struct cold_budget *budget = shard->cold_budget;
     int64_t bytes = budget->lanes[COLD_LANE_READS].granted_bytes +
                     budget->lanes[COLD_LANE_KEEPERS].granted_bytes + budget->parked_bytes;
     if (shard->index == 0)
-        bytes += cold_shared_bytes(shard) + RELAXED_LOAD(shard->server->cold_budget->parked_bytes);
+        bytes += cold_shared_bytes(shard) + cold_pooled_bytes(shard->server);
     return (size_t)MAX_OF(bytes, 0);
 }
 
@@ -353,21 +364,23 @@ static bool cold_is_complete(const struct claim_group *group) {
 /* True if the charge's group may be admitted as a whole, while the other groups park `others_bytes` (I6). */
 static bool cold_may_admit_whole(const struct shard *shard, const struct cold_charge *charge,
                                  int64_t others_bytes) {
-    struct cold_budget_shared *shared = shard->server->cold_budget;
+    struct cold_pool *pool = cold_pool_of(shard, charge->group);
+    if (charge->may_be_refused) /* I7 */
+        return others_bytes <= cold_limit_bytes(shard) / 2;
     bool is_complete = cold_is_complete(charge->group);
-    int64_t now_ns = io_now_ns(shard->io), last_ns = RELAXED_LOAD(shared->admitted_ns);
+    int64_t now_ns = io_now_ns(shard->io), last_ns = RELAXED_LOAD(pool->admitted_ns);
     if (is_complete && others_bytes <= cold_limit_bytes(shard)) {
-        RELAXED_STORE(shared->admitted_ns, now_ns);
+        RELAXED_STORE(pool->admitted_ns, now_ns);
         return true;
     }
     int64_t pause_ms = is_complete ? COLD_COMPLETE_PAUSE_MS : COLD_PARTIAL_PAUSE_MS;
     return now_ns - MAX_OF(last_ns, charge->since_ns) >= pause_ms * NS_PER_MS &&
-           atomic_compare_exchange_strong(&shared->admitted_ns, &last_ns, now_ns);
+           atomic_compare_exchange_strong(&pool->admitted_ns, &last_ns, now_ns);
 }
 
 /* Parks all that the charge's group has asked for, and returns true, unless the group must wait (I6). */
 static bool cold_admit(const struct shard *shard, const struct cold_charge *charge) {
-    struct cold_budget_shared *shared = shard->server->cold_budget;
+    struct cold_pool *pool = cold_pool_of(shard, charge->group);
     struct claim_group *group = charge->group;
     bool is_open_ended = group->unfinished == NULL;
     int64_t limit = cold_limit_bytes(shard);
@@ -377,16 +390,16 @@ static bool cold_admit(const struct shard *shard, const struct cold_charge *char
             return true;
         if (is_open_ended)
             asked = MAX_OF(asked, MIN_OF(asked * COLD_OPEN_FACTOR, limit / COLD_SHARE_DIVISOR));
-        int64_t all = RELAXED_LOAD(shared->parked_bytes), added = asked - own;
+        int64_t all = RELAXED_LOAD(pool->parked_bytes), added = asked - own;
         bool may_go_on = is_open_ended ? own != 0 : all + added <= limit / 2;
         if (!may_go_on && !cold_may_admit_whole(shard, charge, all - own))
             return false;
         YIELD_POINT();
-        if (!atomic_compare_exchange_strong(&shared->parked_bytes, &all, all + added))
+        if (!atomic_compare_exchange_strong(&pool->parked_bytes, &all, all + added))
             continue;
         if (atomic_compare_exchange_strong(&group->parked_bytes, &own, asked))
             return true;
-        RELAXED_ADD(shared->parked_bytes, -added);
+        RELAXED_ADD(pool->parked_bytes, -added);
     }
 }
 
@@ -415,7 +428,7 @@ static void cold_end_admission(struct cold_charge *charge) {
 }
 
 void cold_budget__end_group(struct shard *shard, struct claim_group *group) {
-    RELAXED_ADD(shard->server->cold_budget->parked_bytes, -atomic_exchange(&group->parked_bytes, 0));
+    RELAXED_ADD(cold_pool_of(shard, group)->parked_bytes, -atomic_exchange(&group->parked_bytes, 0));
 }
 
 /* True if the first waiting charge of a lane may be granted. One above half of the budget needs that half. */
@@ -481,15 +494,19 @@ static bool cold_enter_lane(struct shard *shard, struct cold_charge *charge) {
     return is_granted;
 }
 
-bool cold_budget_ask(struct shard *shard, struct cold_charge *charge) {
+enum cold_answer cold_budget_ask(struct shard *shard, struct cold_charge *charge) {
     charge->stage = COLD_STAGE_CLIENT;
     charge->lane = (int64_t)(charge->bytes * charge->shard_count) > cold_small_bytes(shard) ? COLD_LANE_LARGE
                    : charge->keeps_values ? COLD_LANE_KEEPERS
                                           : COLD_LANE_READS;
-    if (cold_advance(shard, charge, link_is_empty(&shard->cold_budget->held)))
-        return cold_enter_lane(shard, charge);
+    if (cold_advance(shard, charge, charge->may_be_refused || link_is_empty(&shard->cold_budget->held)))
+        return cold_enter_lane(shard, charge) ? COLD_GRANTED : COLD_WAITING;
+    if (charge->may_be_refused) {
+        cold_budget_release(shard, charge, false);
+        return COLD_REFUSED;
+    }
     link_push_back(&shard->cold_budget->held, &charge->link);
-    return false;
+    return COLD_WAITING;
 }
 
 static void cold_leave_lane(struct shard *shard, struct cold_charge *charge) {
@@ -632,5 +649,5 @@ bool cold_budget_is_idle(const struct server *server) {
             if (server->shards[i]->cold_budget->lanes[lane].granted_bytes != 0)
                 return false;
     must(atomic_load(&server->cold_budget->asked_bytes) == atomic_load(&server->cold_budget->returned_bytes));
-    return atomic_load(&server->cold_budget->parked_bytes) == 0;
+    return cold_pooled_bytes(server) == 0;
 }

@@ -2,14 +2,14 @@
  * (docs/design/flash.md#the-budget).
  *
  * A *cold* value is one that must be expanded in RAM before a command can use it. The code that does so asks for a
- * *charge* first, and waits until that is granted. The budget slows requests down, and never refuses one.
+ * *charge* first, and waits until that is granted. The budget slows requests down, and makes none fail.
  *
  *   cold_budget_ask                        on_granted   cold_budget_note_ready   cold_budget_release
  *        |-- client --|-- admission --|-- lane --|-- filling --|-------- ready --------|
  *                                                                                      +--> unsent replies
  *                                                                                      +--> promoted values
  *
- * The budget is a 32nd of maxmemory, but at least 4 MiB or a quarter of maxmemory, whichever is less. As much again can
+ * The budget is a 32nd of maxmemory, but at least 4 MiB or a quarter of maxmemory, whichever is less. About twice that can
  * be *parked*: kept by requests and tasks while they wait for something else. Without maxmemory, nothing waits. What
  * the budget covers does not count towards maxmemory. The caller holds the shard's baton. */
 #pragma once
@@ -34,7 +34,9 @@ struct cold_charge {
     /* If not NULL, the values are parked, because their user may wait for anything while it has them. */
     struct claim_group *group;
     bool is_split_part; /* with `group`: the part's reply stays parked, until cold_budget_end_parts */
-    bool keeps_values;  /* the request may promote or lend its values */
+    bool
+        may_be_refused; /* with an open-ended `group`: the request has locks, so it must not wait for admission */
+    bool keeps_values; /* the request may promote or lend its values */
     /* If not NULL, the request's connection. The charge then also waits until that has read its earlier replies. */
     struct conn *reader;
     uint64_t position;                /* with `reader`: that of the request's reply */
@@ -61,8 +63,10 @@ struct cold_charge {
 struct cold_budget_shared {
     _Alignas(CACHE_LINE_BYTES) _Atomic int64_t asked_bytes;
     _Atomic int64_t returned_bytes;
-    _Atomic int64_t parked_bytes; /* the sum over all struct claim_group */
-    _Atomic int64_t admitted_ns;  /* when a group was last admitted as a whole */
+    struct cold_pool {
+        _Atomic int64_t parked_bytes; /* the sum over its struct claim_group */
+        _Atomic int64_t admitted_ns;  /* when one of them was last admitted as a whole */
+    } pools[2];                       /* the second is for open-ended groups */
 };
 
 /* shard->cold_budget. Fields are private. */
@@ -86,9 +90,14 @@ void cold_budget_init(struct cold_budget *budget);
 
 /* ---- on the owner of the values ---- */
 
-/* Calls on_granted, at once or from a later cold_budget_run. Returns true in the first case. Borrows the charge until
- * cold_budget_release, after which it may be asked for again. */
-bool cold_budget_ask(struct shard *shard, struct cold_charge *charge);
+enum cold_answer {
+    COLD_GRANTED, /* on_granted has been called */
+    COLD_WAITING, /* a later cold_budget_run calls it */
+    COLD_REFUSED, /* only with may_be_refused */
+};
+
+/* Unless it is refused, borrows the charge until cold_budget_release, after which it may be asked for again. */
+enum cold_answer cold_budget_ask(struct shard *shard, struct cold_charge *charge);
 
 /* Records that the values of a granted charge are in RAM, where they take `bytes`. From now on, the request may wait
  * for anything. */

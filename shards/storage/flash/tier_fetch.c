@@ -345,10 +345,17 @@ static void fetch_drop_records(struct tier *tier, struct tier_fetch *fetch) {
 
 static void fetch_ask(struct tier *tier, struct tier_fetch *fetch, size_t bytes) {
     fetch->charge.bytes = bytes;
-    if (cold_budget_ask(tier->shard, &fetch->charge))
+    enum cold_answer answer = cold_budget_ask(tier->shard, &fetch->charge);
+    if (answer == COLD_GRANTED)
         return;
     tier->shard->engine.counters[COUNTER_flash_budget_waits]++;
     fetch_drop_records(tier, fetch); /* I2 */
+    if (answer == COLD_WAITING)
+        return;
+    atomic_store(&fetch->claim->group->is_refused, true);
+    fetch->charge.bytes = 0;
+    fetch->is_partial = true;
+    link_push_back(&tier->fetch.postponed, &fetch->in_postponed);
 }
 
 /* The memory of the records that have been read, and of their values. */
@@ -406,6 +413,7 @@ struct tier_fetch *tier_fetch_begin(struct shard *shard, struct key_claim *claim
         .shard_count = fanout != NULL ? fanout->part_count : MAX_OF(claim->lender_count, 1),
         .group = fanout != NULL ? &fanout->claims : claim->group,
         .is_split_part = fanout != NULL,
+        .may_be_refused = claim->group != NULL && claim->group->unfinished == NULL,
         .keeps_values = request_may_write(r) || claim->lent != NULL,
         .reader = claim->can_wait_for_client && !claim->is_answered ? r->to.conn : NULL,
         .position = r->to.position,

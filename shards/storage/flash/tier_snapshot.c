@@ -18,7 +18,7 @@
 #include "shards/storage/flash/tier_pass.h"
 
 enum {
-    SNAPSHOT_READS_MAX = 64, /* of kept stubs, started and not yet saved */
+    SNAPSHOT_READS_MAX = 64,       /* of kept stubs, started and not yet saved */
     SNAPSHOT_WALK_SLOTS_MIN = 256, /* for fewer slots, reading only their records is cheaper */
     SNAPSHOT_LOOKUP_WORK = 200,
     SNAPSHOT_WORK_PER_BYTE = 4,
@@ -42,8 +42,8 @@ struct tier_snapshot {
     struct link unread, reading;
     size_t kept_bytes, reading_count;
     struct tier_ahead_charge *saved_charge; /* I4; may be NULL */
-    enum err fault;                 /* I3 */
-    const struct kept_stub *saving; /* while its value is passed to the scan; else NULL */
+    enum err fault;                         /* I3 */
+    const struct kept_stub *saving;         /* while its value is passed to the scan; else NULL */
 };
 
 static const struct entry *kept_entry(const struct kept_stub *kept) {

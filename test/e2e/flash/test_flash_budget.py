@@ -1,5 +1,6 @@
 """The budget for cold values: requests wait for it, and none fails half-way. With as much RAM, Redis 8.8 gives the same replies."""
 
+import itertools
 import random
 import selectors
 
@@ -82,17 +83,19 @@ WIDE_READS = {
     # The common key makes the scripts run one after the other, so the owners of the other keys are far ahead.
     "queued": lambda keys: ("EVAL_RO", MGET_SCRIPT % "KEYS", 11, *keys, "common"),
     "borrowed": lambda keys: ("EVAL_RO", MGET_SCRIPT % "ARGV", 0, *keys),
+    # The scripts also wait for each other's keys.
+    "contended": lambda keys: ("EVAL_RO", MGET_SCRIPT % "ARGV", 0, *(f"{random.Random(key).randrange(60)}:{j}" for j, key in enumerate(keys))),
 }
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("form, policy", zip(WIDE_READS, ["allkeys-lru", "noeviction"] * 2))
+@pytest.mark.parametrize("form, policy", zip(WIDE_READS, itertools.cycle(["allkeys-lru", "noeviction"])))
 def test_many_clients_with_one_large_reply_from_several_shards_wait_for_each_other(start, form, policy):
     server = start(16, policy)
     client, readers = server.client(), [server.client() for _ in range(120)]
     keys = [[f"{i}:{j}" for j in range(10)] for i in range(120)]
     run(client, (("SET", key, NOISE) for group in keys for key in group))
-    with growth_below(server, 40 * MIB):
+    with growth_below(server, 36 * MIB):
         for reader, group in zip(readers, keys):
             reader.send(*WIDE_READS[form](group))
         read_all_at_once(readers, encode(*[NOISE] * 10))
@@ -121,7 +124,7 @@ def test_the_shards_take_turns_to_read_large_values_for_their_tasks(start, work)
     server = start(16, shards=16, flash_mb=256)
     client = server.client()
     run(client, (("HSET", f"doc{i}", "n", i, *(word for j in range(20) for word in (j, NOISE))) for i in range(48)), depth=1)
-    with growth_below(server, 32 * MIB):
+    with growth_below(server, (22 if work == "snapshot" else 30) * MIB):
         if work == "snapshot":
             assert client("BGSAVE") == "Background saving started"
             wait_until(lambda: info_dict(client("INFO", "persistence"))["rdb_changes_since_last_save"] == "0")
