@@ -398,7 +398,7 @@ static void borrow_plan_retry(struct txn_borrow *b, struct retry_needs *needs) {
     b->is_blameless |= borrow_is_refused(b);
     needs->reserves = b->reservation != NULL || borrow_is_refused(b);
     bool is_contended = !b->is_blameless && r->retry_count != 0;
-    if ((double)b->ticks > shard->server->ticks_per_us * BORROW_LONG_RUN_US)
+    if (!borrow_is_refused(b) && (double)b->ticks > shard->server->ticks_per_us * BORROW_LONG_RUN_US)
         needs->method = RETRY_STOP;
     else if (borrow_may_lend(b) && is_contended)
         needs->method = RETRY_LEND;

@@ -57,8 +57,9 @@ def read_all_at_once(readers, expected):
                     selector.unregister(key.fileobj)
 
 
-def assert_no_harm(client):
-    assert [stat(client, name) for name in ("evicted_keys", "evicted_clients", "flash_blocking_reads")] == [0, 0, 0]
+def assert_no_harm(client, may_block=False):
+    assert (stat(client, "evicted_keys"), stat(client, "evicted_clients")) == (0, 0)
+    assert may_block or stat(client, "flash_blocking_reads") == 0
     wait_until(lambda: stat(client, "flash_budget_bytes") == 0)
 
 
@@ -76,12 +77,12 @@ def test_a_pipeline_is_read_from_flash_at_the_pace_of_its_client(start, shards, 
     assert_no_harm(client)
 
 
-MGET_SCRIPT = "for i = 1, 300000 do end return redis.call('MGET', unpack(%s, 1, 10))"
+MGET_SCRIPT = "return redis.call('MGET', unpack(%s, 1, 10))"
 WIDE_READS = {
     "split": lambda keys: ("MGET", *keys),
     "lent": lambda keys: ("EVAL_RO", MGET_SCRIPT % "KEYS", 10, *keys),
     # The common key makes the scripts run one after the other, so the owners of the other keys are far ahead.
-    "queued": lambda keys: ("EVAL_RO", MGET_SCRIPT % "KEYS", 11, *keys, "common"),
+    "queued": lambda keys: ("EVAL_RO", "for i = 1, 300000 do end " + MGET_SCRIPT % "KEYS", 11, *keys, "common"),
     "borrowed": lambda keys: ("EVAL_RO", MGET_SCRIPT % "ARGV", 0, *keys),
     # The scripts also wait for each other's keys.
     "contended": lambda keys: ("EVAL_RO", MGET_SCRIPT % "ARGV", 0, *(f"{random.Random(key).randrange(60)}:{j}" for j, key in enumerate(keys))),
@@ -100,7 +101,7 @@ def test_many_clients_with_one_large_reply_from_several_shards_wait_for_each_oth
             reader.send(*WIDE_READS[form](group))
         read_all_at_once(readers, encode(*[NOISE] * 10))
     assert stat(client, "flash_budget_waits") > 0
-    assert_no_harm(client)
+    assert_no_harm(client, may_block=form == "contended")  # a script that loses too often stops all shards
 
 
 @pytest.mark.parametrize("shards", [1, 4])
