@@ -148,10 +148,8 @@ struct conn_host {
     size_t spare_bytes;        /* the total capacity of `spares` */
     size_t long_output_bytes;  /* large output accumulated since the last early send or flush */
     size_t output_check_bytes; /* the output size above which on_output_check is called */
-    size_t
-        in_flight_bytes_max; /* per connection: the estimated size of outstanding commands or their replies */
-    size_t conn_bytes;       /* sum of conn->counted.total_bytes: the clients' part of used_memory */
-    struct link with_output; /* connections with pending output (conn->output_link) */
+    size_t conn_bytes;         /* sum of conn->counted.total_bytes: the clients' part of used_memory */
+    struct link with_output;   /* connections with pending output (conn->output_link) */
     struct resp_limits limits;
     size_t query_max_bytes; /* client-query-buffer-limit; see also CONN_UNAUTH_QUERY_MAX_BYTES */
     int64_t now_ms;         /* monotonic time of this iteration, for all timeouts and ages */
@@ -203,7 +201,6 @@ enum {
     CONN_LONG_OUTPUT_BYTES = 16 << 10,     /* output of this size may be sent early */
     CONN_SEND_EARLY_BYTES = 128 << 10,     /* per-shard total that triggers early sends */
     CONN_OUTPUT_BLOCK_BYTES = 1 << 20,     /* output size at which a new block starts */
-    CONN_IN_FLIGHT_BYTES = 32 << 20,       /* the usual conn_host.in_flight_bytes_max */
     CONN_REPLY_INITIAL_ESTIMATE_BYTES = 256 << 10,
     CONN_READ_AHEAD_MAX_BYTES = 1 << 20,   /* read-ahead limit after a slow command or during CLIENT PAUSE */
     CONN_TURN_READ_AHEAD_BYTES = 64 << 10, /* read-ahead limit while waiting for a turn */

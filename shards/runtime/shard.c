@@ -144,7 +144,6 @@ struct conn *shard_new_primary_conn(struct shard *shard, struct conn_host *host,
                                .extra_bytes = SHARD_CONN_EXTRA_BYTES,
                                .get_features = shard->host.get_features,
                                .query_max_bytes = SIZE_MAX,
-                               .in_flight_bytes_max = CONN_IN_FLIGHT_BYTES,
                                .now_ms = shard->host.now_ms};
     link_init_head(&host->with_output);
     struct conn *conn = conn_new(host, id);

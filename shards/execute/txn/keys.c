@@ -95,7 +95,7 @@ static void keys_on_reserved(struct shard *shard, struct cold_charge *charge) {
 
 struct keys_reservation *keys_reserve(struct shard *shard, struct claim_group *group,
                                       void (*on_reserved)(void *ctx), void *ctx) {
-    struct keys_reservation *reservation = mem_alloc_uncounted(sizeof *reservation);
+    struct keys_reservation *reservation = mem_alloc(sizeof *reservation);
     *reservation = (struct keys_reservation){
         {.bytes = KEYS_RESERVED_BYTES, .shard_count = 1, .group = group, .on_granted = keys_on_reserved},
         on_reserved,

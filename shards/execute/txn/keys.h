@@ -40,7 +40,8 @@ void keys_end_fetch(struct shard *shard, struct key_claim *claim);
 struct keys_reservation;
 
 /* Waits until an open-ended group has memory for values, so that its claims are not refused. The request must have no
- * locks meanwhile. Calls on_reserved, at once or from the event loop. Gives the reservation, which borrows the group. */
+ * locks meanwhile. Calls on_reserved, at once or from the event loop. Gives the reservation, which borrows the
+ * group. */
 struct keys_reservation *keys_reserve(struct shard *shard, struct claim_group *group,
                                       void (*on_reserved)(void *ctx), void *ctx);
 

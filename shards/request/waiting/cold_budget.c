@@ -5,9 +5,9 @@
  * ticket has been returned. So shards take turns, and a charge above the whole budget gets its turn too. Unsent replies
  * exist already, so they take no ticket, but lower returned_bytes.
  *
- * All large output of a client is charged, wherever its values were: one in RAM may have been cold a moment ago, and
- * would displace others in the same way. A connection's *share* is a quarter of the free budget. Above it, the connection is suspended, which holds no lock.
- * Its reads that were already routed wait on their owners.
+ * All large output of a client is charged, wherever its values were. A connection's *share* is a quarter of the free
+ * budget. Above it, the connection is suspended, which holds no lock. Its reads that were already routed wait on their
+ * owners.
  *
  * The parts of a transaction wait for each other, so they must not hold tickets meanwhile. Their values are parked
  * instead, and they need *admission* for that before they take a ticket. A request is *complete* when each of its parts
@@ -23,8 +23,8 @@
  *   I4  A charge waits for its own client only while no other request waits for its locks, and while its client has
  *       something to read or an earlier reply to wait for.
  *   I5  A client that sends a whole pipeline before it reads is read ahead, and may have as much output as input.
- *   I6  Requests that are not complete park at most half of the budget. A complete one is admitted while the others park
- *       at most all of it, and then needs nothing more.
+ *   I6  Requests that are not complete park at most half of the budget. A complete one is admitted while the others
+ *       park at most all of it, and then needs nothing more.
  *   I7  Borrowers and tasks are open-ended, and park in a *pool* of their own. Once admitted, they never wait for that
  *       again. A borrower that has locks is refused above half of the budget, and then waits without any. A task may
  *       park for long, so if nothing is admitted to a pool for a while, one group is. */

@@ -9,9 +9,9 @@
  *                                                                                      +--> unsent replies
  *                                                                                      +--> promoted values
  *
- * The budget is a 32nd of maxmemory, but at least 4 MiB or a quarter of maxmemory, whichever is less. About twice that can
- * be *parked*: kept by requests and tasks while they wait for something else. Without maxmemory, nothing waits. What
- * the budget covers does not count towards maxmemory. The caller holds the shard's baton. */
+ * The budget is a 32nd of maxmemory, but at least 4 MiB or a quarter of maxmemory, whichever is less. About twice that
+ * can be *parked*: kept by requests and tasks while they wait for something else. Without maxmemory, nothing waits.
+ * What the budget covers does not count towards maxmemory. The caller holds the shard's baton. */
 #pragma once
 
 #include "shards/request/waiting/claim_group.h"
@@ -53,8 +53,8 @@ struct cold_charge {
     } stage;
     enum cold_lane lane;
     bool counts_for_client; /* `bytes` is part of the coming_bytes of `reader` */
-    int64_t shard_bytes;    /* its part of cold_budget.parked_bytes */
-    int64_t group_bytes;    /* its part of claim_group.asked_bytes */
+    int64_t shard_bytes;    /* counted in cold_budget.parked_bytes */
+    int64_t group_bytes;    /* counted in claim_group.asked_bytes */
     int64_t since_ns;       /* when it began to wait for admission, or became ready */
     struct link link;
 };

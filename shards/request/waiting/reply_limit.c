@@ -12,10 +12,15 @@ static inline bool reply_has_reached_wait_position(const struct conn *conn) {
             reply_order_is_filled(&conn->order, conn->wait_position - 1));
 }
 
+static inline size_t reply_bytes_max(const struct conn *conn) {
+    const struct shard *shard = conn->host->ctx;
+    return UNLIKELY(conn->is_primary) ? REPLY_IN_FLIGHT_BYTES : shard->reply_limit->in_flight_bytes;
+}
+
 ATTR_LINK_INLINE bool reply_has_capacity(const struct conn *conn) {
     uint64_t outstanding = reply_order_outstanding(&conn->order);
     return outstanding == 0 || (outstanding < REPLY_IN_FLIGHT_MAX && reply_has_reached_wait_position(conn) &&
-                                outstanding * conn->reply_bytes_estimate < conn->host->in_flight_bytes_max);
+                                outstanding * conn->reply_bytes_estimate < reply_bytes_max(conn));
 }
 
 void reply_check_resume(struct conn *conn) {

@@ -1,5 +1,6 @@
 /* features.c: expands features.def into the allocations of a shard and a server, and into the calls of each event. */
 #include "shards/server/lifecycle/features.h"
+#include "shards/request/waiting/reply_limit.h"
 
 #include "core/base/mem.h"
 #include "core/base/min_max.h"

@@ -17,6 +17,7 @@
 #include "shards/request/inflight/fanout_clock.h"
 #include "shards/request/stats/monitor.h"
 #include "shards/request/waiting/cold_budget.h"
+#include "shards/request/waiting/reply_limit.h"
 #include "shards/runtime/server.h"
 #include "shards/runtime/traffic_counters.h"
 #include "shards/storage/memory/client_eviction.h"
@@ -169,7 +170,7 @@ void output_limit_configure(struct shard *shard) {
     shard->host.output_check_bytes =
         MIN_OF(output_limit_check_bytes(shard->engine.config, !conn_user_is_open(shard->host.users)),
                cold_budget_output_bytes_min(shard));
-    shard->host.in_flight_bytes_max =
-        MIN_OF((size_t)CONN_IN_FLIGHT_BYTES, cold_budget_share_bytes_max(shard));
+    shard->reply_limit->in_flight_bytes =
+        MIN_OF((size_t)REPLY_IN_FLIGHT_BYTES, cold_budget_share_bytes_max(shard));
     shard->monitor->limit_bytes = output_limit_of_normal_clients(shard);
 }
