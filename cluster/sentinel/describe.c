@@ -191,7 +191,8 @@ void sentinel_describe_scripts(struct sentinel *s, const struct sentinel_request
 /* Without min-replicas-to-ack, the reply is Redis's, which counts only sentinels. */
 bool sentinel_describe_quorum(const struct sentinel_group *group, struct buf *text) {
     struct buf why = {0};
-    bool is_refused = sentinel_fencing_is_needed(group) && !sentinel_forecast(group, &why);
+    bool has_acks = group->primary->report.acceptor.needed != 0 || sentinel_fencing_is_needed(group);
+    bool is_refused = has_acks && !sentinel_forecast(group, &why);
     int usable = sentinel_forecast_count_voters(group);
     bool has_quorum = usable >= group->quorum;
     bool has_majority = usable >= sentinel_election_majority(group);

@@ -93,6 +93,15 @@ def test_a_stock_replica_is_no_obstacle_and_is_sent_no_forecast(site):
     assert "errorstat_ERR" not in stock.info()
 
 
+def test_ckquorum_heeds_the_setting_before_the_first_membership(site):
+    nodes = [site.add_data(SYNC, "shards 1", "replica-priority 0", program=None) for _ in range(3)]
+    sentinels = [site.add_sentinel(quorum=3) for _ in range(2)]  # too few to let the primary found one
+    site.wait_for_discovery()
+    assert sentinels[0]("SENTINEL", "DEBUG", "info-period", 600000) == sentinels[0]("SENTINEL", "SET", "m", "quorum", 2) == "OK"
+    wait_until(lambda: nodes[0].info().get("member_replicas") == "2")
+    assert sentinels[0]("SENTINEL", "CKQUORUM", "m").startswith("NOGOODSLAVE")
+
+
 def test_without_the_setting_one_healthy_replica_is_enough_and_ckquorum_counts_only_sentinels(site):
     primary = site.add_data("shards 1", program=None)
     assert answer(primary) is None
