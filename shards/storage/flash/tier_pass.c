@@ -51,8 +51,8 @@ static void pass_try_next_region(struct tier_pass *pass) {
         !tier_file_try_pin(region))
         return;
     pass->region = region;
-    pass->parked_bytes =
-        CLAMP(cold_budget_spare_bytes(pass->tier->shard) / 2, PASS_CHUNK_BYTES_MIN, TIER_WALK_CHUNK_BYTES);
+    uint64_t spare_bytes = tier_round_up(cold_budget_spare_bytes(pass->tier->shard) / 2, TIER_PAGE_BYTES);
+    pass->parked_bytes = CLAMP(spare_bytes, PASS_CHUNK_BYTES_MIN, TIER_WALK_CHUNK_BYTES);
     cold_budget_park(pass->tier->shard, (int64_t)pass->parked_bytes);
     tier_walk__begin(&pass->walk, pass->tier, region, pass->parked_bytes);
 }

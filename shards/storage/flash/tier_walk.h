@@ -26,7 +26,7 @@ enum tier_walk_result {
 };
 
 /* Begins a walk over a region, which the caller keeps pinned until tier_walk__end. It reads `chunk_bytes` at a
- * time, or more for a larger record. */
+ * time, or more for a larger record. That must be a multiple of TIER_PAGE_BYTES. */
 void tier_walk__begin(struct tier_walk *walk, struct tier *tier, const struct tier_region *region,
                       size_t chunk_bytes);
 void tier_walk__end(struct tier_walk *walk);

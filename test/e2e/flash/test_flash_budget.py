@@ -135,6 +135,12 @@ def test_the_shards_take_turns_to_read_large_values_for_their_tasks(start, work)
     assert_no_harm(client)
 
 
+def test_a_snapshot_reads_the_file_if_the_budget_does_not_divide_evenly_among_the_shards(start):
+    client = fill(start(16, shards=3), 300)
+    assert client("SAVE") == "OK"
+    assert_no_harm(client)
+
+
 @pytest.mark.slow
 def test_a_command_is_large_even_if_each_shard_reads_little_for_it(start):
     server = start(16, shards=16)
