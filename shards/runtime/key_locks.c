@@ -40,6 +40,14 @@ bool key_locks_has_queue(const struct key_locks *locks, uint64_t hash) {
     return key_locks_find(locks, hash) != NULL;
 }
 
+bool key_locks_is_in_use(const struct key_locks *locks, uint64_t hash) {
+    const struct lock_entry *first = key_locks_find(locks, hash), *at = first;
+    for (; at != NULL; at = LINK_NEXT(const struct lock_entry, at, &first->link, link))
+        if (at->waiter->waiting == 0 || !at->waiter->prepares_keys)
+            return true;
+    return false;
+}
+
 bool key_locks_is_locked(const struct key_locks *locks, uint64_t hash) {
     return key_locks_has_shard_lock(locks) || key_locks_find(locks, hash) != NULL;
 }
@@ -173,15 +181,21 @@ void key_locks_keep(struct key_locks *locks, struct lock_waiter *waiter, uint64_
     *waiter = (struct lock_waiter){.on_ready = waiter->on_ready, .use = waiter->use, .entered_ms = now_ms};
     locks->waiters++;
     key_locks_enter_queues(locks, waiter, &hash, 1);
-    if (waiter->waiting == 0) {
-        link_remove(&waiter->link);
-        waiter->is_running = true;
+    struct lock_entry *first = key_locks_find(locks, hash);
+    if (first->waiter->is_running) {
+        link_remove(&waiter->entries->link);
+        link_push_front(&first->link, &waiter->entries->link);
         return;
     }
-    struct lock_entry *first = key_locks_find(locks, hash);
-    must(first->waiter->is_running);
-    link_remove(&waiter->entries->link);
-    link_push_front(&first->link, &waiter->entries->link);
+    if (first->waiter != waiter) { /* the last entry of the ring becomes the first */
+        must(first->waiter->waiting != 0);
+        first->waiter->waiting++; /* I2 */
+        hashtable_remove(&locks->keys, &first->node);
+        hashtable_add(&locks->keys, &waiter->entries->node); /* I1 */
+    }
+    link_remove(&waiter->link);
+    waiter->waiting = 0;
+    waiter->is_running = true;
 }
 
 /* Removes the first entry of a queue. */

@@ -82,6 +82,7 @@ struct lock_waiter {
     unsigned waiting;   /* entries that are not at the head of their queue */
     bool is_shard_lock; /* the waiter has no keys, and wants the whole shard */
     bool is_running;    /* on_ready was called */
+    bool prepares_keys; /* set by its owner: it relies on no state of its keys from before on_ready */
     struct link link;   /* in key_locks.ready or key_locks.shard_lock_queue */
     uint64_t *hashes;   /* the wanted keys; set only while the waiter is behind a shard lock */
     int64_t entered_ms; /* monotonic time of key_locks_enter, for key_locks_describe */
@@ -108,6 +109,9 @@ bool key_locks_is_locked(const struct key_locks *locks, uint64_t hash);
 
 /* True if some waiter is in the queue of this key, whatever the state of the shard lock. */
 bool key_locks_has_queue(const struct key_locks *locks, uint64_t hash);
+
+/* True if a waiter is ready and has this key, or if one without `prepares_keys` waits for it. */
+bool key_locks_is_in_use(const struct key_locks *locks, uint64_t hash);
 
 /* True if some waiter holds the shard lock or waits for it. */
 static inline bool key_locks_has_shard_lock(const struct key_locks *locks) {
@@ -142,7 +146,8 @@ void key_locks_enter(struct key_locks *locks, struct lock_waiter *waiter, const 
 
 /* Like key_locks_enter, for a running command that goes on using its key. The new waiter precedes all others, even one
  * for the shard lock. If the command is itself running under a lock on this key, the new waiter comes directly after
- * that one. Otherwise it holds the lock at once: is_running is set, and on_ready is not called. */
+ * that one. Otherwise the key must not be in use, and it holds the lock at once: is_running is set, and on_ready is not
+ * called. */
 void key_locks_keep(struct key_locks *locks, struct lock_waiter *waiter, uint64_t hash, int64_t now_ms);
 
 /* Releases the locks of a ready waiter. Other waiters may become ready, so key_locks_run_ready must follow. */

@@ -62,7 +62,8 @@ static const struct task_share *share_of(const struct shard *shard, const struct
 
 /* Appends the class to `turns` if it has runnable tasks and is not waiting already (I1). */
 static void class_schedule(struct shard *shard, struct task_class_queue *queue) {
-    if (link_is_empty(&queue->tasks) || link_is_linked(&queue->turn) || queue->is_waiting_for_lock)
+    if (link_is_empty(&queue->tasks) || link_is_linked(&queue->turn) ||
+        link_is_linked(&queue->shard_lock.link))
         return;
     link_push_back(&shard->tasks.turns, &queue->turn);
     if (share_of(shard, queue)->extension_ns_max != 0)
@@ -91,7 +92,6 @@ static void class_run_slice(struct shard *shard, struct task_class_queue *queue)
 static void class_on_locked(struct shard *shard, struct lock_waiter *waiter) {
     struct task_class_queue *queue = CONTAINER_OF(waiter, struct task_class_queue, shard_lock);
     key_locks_leave(&shard->locks, waiter); /* no key can be lent before this returns */
-    queue->is_waiting_for_lock = false;
     class_run_slice(shard, queue);
 }
 
@@ -99,7 +99,6 @@ static void class_take_turn(struct shard *shard, struct task_class_queue *queue)
     if (!share_of(shard, queue)->lists_keys || key_locks_may_pass(&shard->locks, LOCK_PASS_TO_LIST)) {
         class_run_slice(shard, queue);
     } else if (!link_is_empty(&queue->tasks)) {
-        queue->is_waiting_for_lock = true;
         queue->shard_lock = (struct lock_waiter){.on_ready = class_on_locked, .passing = LOCK_PASS_TO_LIST};
         key_locks_enter(&shard->locks, &queue->shard_lock, NULL, 0, shard->host.now_ms);
         key_locks_run_ready(shard, &shard->locks);

@@ -33,6 +33,10 @@ ATTR_LINK_INLINE bool keys_lack_room(const struct exec *x) {
     return lacks_room;
 }
 
+ATTR_LINK_INLINE size_t keys_overdraft_bytes(const struct shard *shard) {
+    return UNLIKELY(shard->tier != NULL) ? cold_budget_command_bytes_max(shard) : 0;
+}
+
 static void keys_on_fetched(struct shard *shard, struct key_claim *claim) {
     claim->is_ready = true;
     claim->on_ready(shard, claim);
@@ -54,6 +58,7 @@ static void keys_on_locked(struct shard *shard, struct lock_waiter *waiter) {
 
 void keys_acquire(struct shard *shard, struct key_claim *claim, const uint64_t *hashes, unsigned count) {
     claim->waiter.on_ready = keys_on_locked;
+    claim->waiter.prepares_keys = true;
     claim->fetch = NULL;
     claim->is_ready = false;
     key_locks_enter(&shard->locks, &claim->waiter, hashes, count, shard->host.now_ms);

@@ -77,7 +77,8 @@ static struct nested_room update_room(struct shard *shard, int64_t used) {
     int64_t credit_left =
         (int64_t)memory->credit_bytes - (used - growth->start_bytes - growth->largest_step_bytes);
     (void)eviction_total_bytes(shard); /* publishes, so that other shards do not take the same memory */
-    uint64_t overdraft = cmd_memory_overdraft_bytes(shard->engine.config) + memory->credit_bytes;
+    uint64_t overdraft =
+        cmd_memory_overdraft_bytes(shard->engine.config) + keys_overdraft_bytes(shard) + memory->credit_bytes;
     return (struct nested_room){.overdraft_bytes = overdraft, .bytes_min = (uint64_t)MAX_OF(credit_left, 0)};
 }
 

@@ -19,7 +19,8 @@
  *       can run. A parked one needs no lease.
  *   I2  Promoted values are settled once nothing spills any more (cold_budget_settle).
  *   I3  Replies are charged while their client reads them. Those of a *stalled* client count towards maxmemory instead,
- *       and those behind a missing reply count only towards the share.
+ *       and those behind a missing reply count only towards the share. Those of *slow* clients also count towards
+ *       maxmemory instead, if they are one client's or fit into a quarter of it.
  *   I4  A charge waits for its own client only while no other request waits for its locks, and while its client has
  *       something to read or an earlier reply to wait for.
  *   I5  A client that sends a whole pipeline before it reads is read ahead, and may have as much output as input.
@@ -27,7 +28,9 @@
  *       park at most all of it, and then needs nothing more.
  *   I7  Borrowers and tasks are open-ended, and park in a *pool* of their own. Once admitted, they never wait for that
  *       again. A borrower that has locks is refused above half of the budget, and then waits without any. A task may
- *       park for long, so if nothing is admitted to a pool for a while, one group is. */
+ *       park for long, so if nothing is admitted to a pool for a while, one group is.
+ *   I8  While the shard lock is wanted, all the shard's requests wait for those that wait here. So a ticket then waits
+ *       only for a short while. */
 #include "shards/request/waiting/cold_budget.h"
 
 #include "core/base/mem.h"
@@ -58,6 +61,9 @@ enum {
     COLD_COMPLETE_PAUSE_MS = 100, /* I7 */
     COLD_PARTIAL_PAUSE_MS = 1000,
     COLD_STALL_MS = 3000,     /* I3 */
+    COLD_SLOW_MS = 500,       /* I3: for which a client has had much output */
+    COLD_SLOW_DIVISOR = 4,    /* of maxmemory */
+    COLD_TICKET_MS = 50,      /* I8 */
     COLD_READ_AHEAD_MS = 100, /* I5 */
     COLD_REVIEW_NS = 500,     /* the pause between two reviews, for each client or charge that they visit */
 };
@@ -75,6 +81,8 @@ struct cold_client {
     struct link link;      /* in cold_budget.clients; holds an in_flight reference */
     int64_t charged_bytes; /* taken off returned_bytes */
     uint64_t sent_bytes;   /* what the socket had taken at progress_ms */
+    int64_t slow_bytes;    /* its part of cold_budget_shared.slow_bytes */
+    int64_t linked_ms;     /* monotonic */
     int64_t progress_ms;   /* monotonic */
     bool is_suspended;
 };
@@ -272,7 +280,7 @@ void cold_budget__note_reply(struct shard *shard, struct conn *conn) {
         client = cold_client_get(conn);
         conn->in_flight++;
         client->sent_bytes = cold_sent_bytes(conn);
-        client->progress_ms = shard->host.now_ms;
+        client->progress_ms = client->linked_ms = shard->host.now_ms;
         link_push_back(&shard->cold_budget->clients, &client->link);
     }
     cold_client_publish(shard, client);
@@ -298,6 +306,25 @@ bool cold_budget__suspend(struct shard *shard, struct conn *conn) {
     return client->is_suspended;
 }
 
+/* Charges these unsent bytes to the budget, or else to maxmemory (I3). Shards may overfill that quarter together. */
+static void cold_client_charge(struct shard *shard, struct cold_client *client, int64_t bytes) {
+    struct cold_budget_shared *shared = shard->server->cold_budget;
+    int64_t slow = 0;
+    if (bytes != 0 && shard->host.now_ms - client->linked_ms >= COLD_SLOW_MS) {
+        int64_t others = RELAXED_LOAD(shared->slow_bytes) - client->slow_bytes;
+        bool fits = others == 0 || others + bytes <= cold_part_of_memory(shard, COLD_SLOW_DIVISOR, 0);
+        slow = fits ? bytes : MIN_OF(bytes, client->slow_bytes);
+    }
+    if (slow != client->slow_bytes) {
+        RELAXED_ADD(shared->slow_bytes, slow - client->slow_bytes);
+        conn_recount_all(client->conn);
+    }
+    if (bytes - slow != client->charged_bytes)
+        RELAXED_ADD(shared->returned_bytes, client->charged_bytes - (bytes - slow));
+    client->slow_bytes = slow;
+    client->charged_bytes = bytes - slow;
+}
+
 /* May free the connection. */
 static void cold_client_review(struct shard *shard, struct cold_client *client) {
     struct conn *conn = client->conn;
@@ -317,10 +344,7 @@ static void cold_client_review(struct shard *shard, struct cold_client *client) 
     bool expects_replies = !reply_order_is_idle(&conn->order) && conn->blocked_client == NULL;
     bool stays = !conn->close_asap && (cold_has_much_output(shard, conn) || expects_replies) &&
                  (is_stalled || cold_budget_paces(shard, conn));
-    int64_t charged = is_stalled || !stays ? 0 : MAX_OF(unsent - cold_small_bytes(shard), 0); /* I3 */
-    if (charged != client->charged_bytes)
-        RELAXED_ADD(shard->server->cold_budget->returned_bytes, client->charged_bytes - charged);
-    client->charged_bytes = charged;
+    cold_client_charge(shard, client, is_stalled || !stays ? 0 : MAX_OF(unsent - cold_small_bytes(shard), 0));
     if (!stays)
         link_remove(&client->link);
     cold_client_publish(shard, client);
@@ -441,10 +465,15 @@ static bool cold_has_room(struct shard *shard, const struct cold_charge *charge)
         /* A charge may exceed the whole allowance if maxmemory was lowered while it waited. */
         return granted == 0 || granted + bytes <= cold_allowance_bytes(shard);
     }
-    if (!budget->has_ticket)
+    if (!budget->has_ticket) {
         budget->ticket = RELAXED_ADD(shared->asked_bytes, bytes);
+        budget->ticket_ms = shard->host.now_ms;
+    }
     YIELD_POINT();
+    bool is_overdue = key_locks_has_shard_lock(&shard->locks) &&
+                      shard->host.now_ms - budget->ticket_ms >= COLD_TICKET_MS; /* I8 */
     budget->has_ticket =
+        !is_overdue &&
         budget->ticket + MIN_OF(bytes, limit / 2) - RELAXED_LOAD(shared->returned_bytes) > limit;
     return !budget->has_ticket;
 }
@@ -648,6 +677,7 @@ bool cold_budget_is_idle(const struct server *server) {
         for (unsigned lane = 0; lane < COLD_LANE_COUNT; lane++)
             if (server->shards[i]->cold_budget->lanes[lane].granted_bytes != 0)
                 return false;
+    must(atomic_load(&server->cold_budget->slow_bytes) == 0);
     must(atomic_load(&server->cold_budget->asked_bytes) == atomic_load(&server->cold_budget->returned_bytes));
     return cold_pooled_bytes(server) == 0;
 }

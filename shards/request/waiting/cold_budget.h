@@ -63,6 +63,7 @@ struct cold_charge {
 struct cold_budget_shared {
     _Alignas(CACHE_LINE_BYTES) _Atomic int64_t asked_bytes;
     _Atomic int64_t returned_bytes;
+    _Atomic int64_t slow_bytes; /* the replies of slow clients, which count towards maxmemory instead */
     struct cold_pool {
         _Atomic int64_t parked_bytes; /* the sum over its struct claim_group */
         _Atomic int64_t admitted_ns;  /* when one of them was last admitted as a whole */
@@ -76,7 +77,8 @@ struct cold_budget {
         int64_t granted_bytes;  /* including promoted_bytes */
         int64_t promoted_bytes; /* of released charges, until cold_budget_settle */
     } lanes[COLD_LANE_COUNT];
-    int64_t ticket; /* with has_ticket: asked_bytes before the first waiting large charge was added */
+    int64_t ticket;    /* with has_ticket: asked_bytes before the first waiting large charge was added */
+    int64_t ticket_ms; /* when that was; monotonic */
     bool has_ticket;
     int64_t parked_bytes; /* within the shard's allowance */
     struct link held;     /* charges that wait for their client or for admission, oldest first */

@@ -30,7 +30,7 @@ void tier_wanted_end(struct shard *shard) {
 }
 
 bool tier_wanted__has(const struct tier *tier, uint64_t hash) {
-    return key_locks_has_queue(&tier->shard->locks, hash) ||
+    return key_locks_is_in_use(&tier->shard->locks, hash) ||
            (tier->wanted.hashes != NULL &&
             bsearch(&hash, tier->wanted.hashes, tier->wanted.count, sizeof hash, wanted_compare) != NULL);
 }

@@ -15,5 +15,6 @@ struct tier;
 void tier_wanted_begin(struct shard *shard, const struct request *request);
 void tier_wanted_end(struct shard *shard);
 
-/* Private to shards/storage/flash: true if a request has locked the key with this hash, or waits for it. */
+/* Private to shards/storage/flash: true if a request has locked the key with this hash. One that still
+ * waits for a lock fetches its values later. They may spill meanwhile, since a queue can want more than the RAM. */
 bool tier_wanted__has(const struct tier *tier, uint64_t hash);

@@ -2,6 +2,7 @@
 
 import itertools
 import random
+import select
 import selectors
 
 import pytest
@@ -102,6 +103,42 @@ def test_many_clients_with_one_large_reply_from_several_shards_wait_for_each_oth
         read_all_at_once(readers, encode(*[NOISE] * 10))
     assert stat(client, "flash_budget_waits") > 0
     assert_no_harm(client, may_block=form == "contended")  # a script that loses too often stops all shards
+
+
+@pytest.mark.slow
+def test_a_queue_of_scripts_may_want_to_change_more_values_than_fit_into_ram(start):
+    server, rng = start(16, "allkeys-lru"), random.Random(1)
+    client, writers = fill(server, 900), [server.client() for _ in range(270)]
+    with growth_below(server, 32 * MIB):
+        for writer in writers:
+            writer.send("EVAL", "for _, key in ipairs(KEYS) do redis.call('SETRANGE', key, 0, 'x') end return 1", 10, *rng.sample(range(900), 10))
+        assert {writer.read() for writer in writers} == {1}
+    assert_no_harm(client)
+
+
+def read_slowly_until_answered(readers, client):
+    """Keeps the readers far from the end of their replies, but not stalled, until the client has a reply. Returns that."""
+    for _ in range(150):
+        if select.select([client.sock], [], [], 0.05)[0]:
+            return client.read()
+        for reader in select.select([reader.sock for reader in readers], [], [], 0)[0]:
+            assert reader.recv(100_000)
+    pytest.fail("the client waits for the slow readers")
+
+
+@pytest.mark.parametrize("reader_count", [1, 3])
+def test_slow_readers_do_not_hold_up_other_clients(start, reader_count):
+    """One reply leaves the budget. Three take more than a quarter of maxmemory, so that large cold reads must wait, but not the whole shard."""
+    server = start(64)
+    fill(server, 3, NOISE * 3, "cold")
+    client, other, readers = fill(server, 900), server.client(), [server.client() for _ in range(reader_count)]
+    assert client("SET", "hot", NOISE * 10) == "OK"
+    for reader in readers:
+        reader.send("MGET", *["hot"] * 30)
+    wait_until(lambda: stat(client, "flash_budget_bytes") > 4 * MIB or select.select([readers[0].sock], [], [], 0)[0])
+    other.send("EVAL", "redis.call('APPEND', KEYS[1], 'x') return 1", 1, "cold0")
+    client.send(*["DBSIZE"] if reader_count > 1 else ["STRLEN", "cold1"])
+    assert read_slowly_until_answered(readers, client) in (904, 3 * len(NOISE))
 
 
 @pytest.mark.parametrize("shards", [1, 4])
@@ -274,9 +311,9 @@ def test_a_request_on_more_values_than_fit_into_ram_runs_to_its_end(start, tiere
     bits = client("BITCOUNT", keys[0], 0, 9)
     assert run_on_each_key(client, form, keys[:250], "BITCOUNT", 9) == 250 * bits
     assert run_on_each_key(client, form, keys[250:500], "SETRANGE", "x") == 250 * len(NOISE)
-    assert run_on_each_key(client, form, keys[500:750], "SETRANGE", "x", len(NOISE)) == 250 * (len(NOISE) + 1)
+    assert run_on_each_key(client, form, keys[500:750], "SETRANGE", "x", len(NOISE) + 400) == 250 * (len(NOISE) + 401)  # doubles the allocations
     assert_no_harm(client)
-    assert run_on_each_key(client, form, keys, "SETRANGE", "y") == 1000 * len(NOISE) + 250
+    assert run_on_each_key(client, form, keys, "SETRANGE", "y") == 1000 * len(NOISE) + 250 * 401
     assert {client("GETRANGE", key, 0, 1) for key in keys} == {b"y" + NOISE[1:2]}
     assert stat(client, "evicted_keys") == 0
     wait_until(lambda: stat(client, "flash_budget_bytes") == 0 and stat(client, "used_memory") < 1.1 * stat(client, "maxmemory"))
