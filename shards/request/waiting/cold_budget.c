@@ -19,8 +19,8 @@
  *       can run. A parked one needs no lease.
  *   I2  Promoted values are settled once nothing spills any more (cold_budget_settle).
  *   I3  Replies are charged while their client reads them. Those of a *stalled* client count towards maxmemory instead,
- *       and those behind a missing reply count only towards the share. Those of *slow* clients also count towards
- *       maxmemory instead, if they are one client's or fit into a quarter of it.
+ *       and those behind a missing reply count only towards the share. Those of *slow* clients leave the budget,
+ *       if they are one client's or fit into an eighth of maxmemory. Counting them towards it could evict every key.
  *   I4  A charge waits for its own client only while no other request waits for its locks, and while its client has
  *       something to read or an earlier reply to wait for.
  *   I5  A client that sends a whole pipeline before it reads is read ahead, and may have as much output as input.
@@ -62,7 +62,7 @@ enum {
     COLD_PARTIAL_PAUSE_MS = 1000,
     COLD_STALL_MS = 3000,     /* I3 */
     COLD_SLOW_MS = 500,       /* I3: for which a client has had much output */
-    COLD_SLOW_DIVISOR = 4,    /* of maxmemory */
+    COLD_SLOW_DIVISOR = 8,    /* of maxmemory */
     COLD_TICKET_MS = 50,      /* I8 */
     COLD_READ_AHEAD_MS = 100, /* I5 */
     COLD_REVIEW_NS = 500,     /* the pause between two reviews, for each client or charge that they visit */
@@ -182,7 +182,8 @@ size_t cold_budget_used_bytes(const struct shard *shard) {
     int64_t bytes = budget->lanes[COLD_LANE_READS].granted_bytes +
                     budget->lanes[COLD_LANE_KEEPERS].granted_bytes + budget->parked_bytes;
     if (shard->index == 0)
-        bytes += cold_shared_bytes(shard) + cold_pooled_bytes(shard->server);
+        bytes += cold_shared_bytes(shard) + RELAXED_LOAD(shard->server->cold_budget->slow_bytes) +
+                 cold_pooled_bytes(shard->server);
     return (size_t)MAX_OF(bytes, 0);
 }
 
@@ -306,7 +307,7 @@ bool cold_budget__suspend(struct shard *shard, struct conn *conn) {
     return client->is_suspended;
 }
 
-/* Charges these unsent bytes to the budget, or else to maxmemory (I3). Shards may overfill that quarter together. */
+/* Charges these unsent bytes, except those of a slow client (I3). Shards may overfill that eighth together. */
 static void cold_client_charge(struct shard *shard, struct cold_client *client, int64_t bytes) {
     struct cold_budget_shared *shared = shard->server->cold_budget;
     int64_t slow = 0;
@@ -315,10 +316,8 @@ static void cold_client_charge(struct shard *shard, struct cold_client *client, 
         bool fits = others == 0 || others + bytes <= cold_part_of_memory(shard, COLD_SLOW_DIVISOR, 0);
         slow = fits ? bytes : MIN_OF(bytes, client->slow_bytes);
     }
-    if (slow != client->slow_bytes) {
+    if (slow != client->slow_bytes)
         RELAXED_ADD(shared->slow_bytes, slow - client->slow_bytes);
-        conn_recount_all(client->conn);
-    }
     if (bytes - slow != client->charged_bytes)
         RELAXED_ADD(shared->returned_bytes, client->charged_bytes - (bytes - slow));
     client->slow_bytes = slow;

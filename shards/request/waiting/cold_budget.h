@@ -63,7 +63,7 @@ struct cold_charge {
 struct cold_budget_shared {
     _Alignas(CACHE_LINE_BYTES) _Atomic int64_t asked_bytes;
     _Atomic int64_t returned_bytes;
-    _Atomic int64_t slow_bytes; /* the replies of slow clients, which count towards maxmemory instead */
+    _Atomic int64_t slow_bytes; /* the replies of slow clients, which nothing waits for */
     struct cold_pool {
         _Atomic int64_t parked_bytes; /* the sum over its struct claim_group */
         _Atomic int64_t admitted_ns;  /* when one of them was last admitted as a whole */

@@ -128,7 +128,7 @@ def read_slowly_until_answered(readers, client):
 
 @pytest.mark.parametrize("reader_count", [1, 3])
 def test_slow_readers_do_not_hold_up_other_clients(start, reader_count):
-    """One reply leaves the budget. Three take more than a quarter of maxmemory, so that large cold reads must wait, but not the whole shard."""
+    """One reply leaves the budget. Three take more than an eighth of maxmemory, so that large cold reads must wait, but not the whole shard."""
     server = start(64)
     fill(server, 3, NOISE * 3, "cold")
     client, other, readers = fill(server, 900), server.client(), [server.client() for _ in range(reader_count)]

@@ -62,7 +62,7 @@ def test_large_strings_move_and_evict_nothing(start):
     run(client, (("SET", f"large{i}", large(i)) for i in range(12)), depth=1)
     assert all(client("GET", f"large{i}") == large(i) for i in range(12))
     assert client("DBSIZE") == 12_012
-    assert stat(client, "flash_live_bytes") > 36 * MB
+    wait_until(lambda: stat(client, "flash_live_bytes") > 36 * MB)
 
 
 def test_the_same_file_holds_the_same_values_with_64_shards(start):

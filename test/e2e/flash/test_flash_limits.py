@@ -53,6 +53,7 @@ def test_values_of_all_databases_spill_during_writes_and_loads(new_server, polic
 def test_the_policy_applies_while_all_movable_values_stay_locked(new_server):
     """Writes get OOM, as from a full Redis 8.8, and do not wait without end."""
     server = new_server(tier={"flash-size": "520mb"}, args=stall.ARGS | {"maxmemory": "4mb"}, shards=2)
+    target = new_server(shards=1)
     client, lender, locker = (client_on(server, 0) for _ in range(3))
     (near, *large), (far,) = keys_of(0, 2, 21), keys_of(1, 2)
     run(client, (("SET", key, NOISE) for key in large), depth=1)
@@ -60,11 +61,11 @@ def test_the_policy_applies_while_all_movable_values_stay_locked(new_server):
     with stall.stalled(server, 1):
         lender.send("SUNIONSTORE", near, far)
         stall.settle(client)
-        locker.send("EXISTS", near, *large)
+        locker.send("MIGRATE", "127.0.0.1", target.port, "", 0, 60000, "COPY", "KEYS", near, *large)  # unlike other requests, it keeps them in RAM while it waits
         stall.settle(client)
         assert next(reply for _ in range(50) if isinstance(reply := client(*unmovable), Error)).code == "OOM"
         assert "finds no value that can move" in server.log()
-    assert (lender.read(), locker.read()) == (0, len(large))
+    assert (lender.read(), locker.read()) == (0, "OK")
     wait_until(lambda: not isinstance(client(*unmovable), Error))
 
 
