@@ -7,7 +7,7 @@ import pytest
 from support import stall
 from support.failpoints import failpoint_program
 from support.placement import client_on, keys_of
-from support.resp import Error, info_dict
+from support.resp import Error, encode, info_dict
 from support.wait import wait_for_info, wait_until
 
 NOISE = random.Random(0).randbytes(100_000)
@@ -53,19 +53,21 @@ def test_values_of_all_databases_spill_during_writes_and_loads(new_server, polic
 def test_the_policy_applies_while_all_movable_values_stay_locked(new_server):
     """Writes get OOM, as from a full Redis 8.8, and do not wait without end."""
     server = new_server(tier={"flash-size": "520mb"}, args=stall.ARGS | {"maxmemory": "4mb"}, shards=2)
-    target = new_server(shards=1)
-    client, lender, locker = (client_on(server, 0) for _ in range(3))
-    (near, *large), (far,) = keys_of(0, 2, 21), keys_of(1, 2)
-    run(client, (("SET", key, NOISE) for key in large), depth=1)
+    client, locker = client_on(server, 0), client_on(server, 0)
+    (near, *keys), (far,) = keys_of(0, 2, 31), keys_of(1, 2)
+    cold, large = keys[:10], keys[10:]
+    run(client, (*(("SET", key, NOISE) for key in cold), "CONFIG SET maxmemory 1"), depth=1)
+    wait_for_info(client, "flash", "flash_keys", len(cold))
+    run(client, ("CONFIG SET maxmemory 4mb", *(("SET", key, NOISE) for key in large)), depth=1)
+    run(locker, [("GET", far)] * 100)  # so that the server expects small replies, and takes the next pipeline at once
     unmovable = ("XADD", f"{{{near}}}stream", "*", "field", NOISE)
     with stall.stalled(server, 1):
-        lender.send("SUNIONSTORE", near, far)
-        stall.settle(client)
-        locker.send("MIGRATE", "127.0.0.1", target.port, "", 0, 60000, "COPY", "KEYS", near, *large)  # unlike other requests, it keeps them in RAM while it waits
+        # The last command has its locks, and waits until its client can read the earlier replies.
+        locker.send_raw(b"".join(encode("GET", key) for key in (far, *cold[1:])) + encode("MGET", cold[0], *large))
         stall.settle(client)
         assert next(reply for _ in range(50) if isinstance(reply := client(*unmovable), Error)).code == "OOM"
         assert "finds no value that can move" in server.log()
-    assert (lender.read(), locker.read()) == (0, "OK")
+    assert [locker.read() for _ in range(11)] == [None, *[NOISE] * 9, [NOISE] * 21]
     wait_until(lambda: not isinstance(client(*unmovable), Error))
 
 
