@@ -194,7 +194,7 @@ static void tick(struct gossip_host *host) {
 
 static void run_loop(struct gossip_host *host) {
     int64_t ticked_ms = 0, period_ms = 0;
-    for (bool is_last = false; !is_last;) {
+    for (bool is_last = false, was_joined = false; !is_last;) {
         int64_t wait_ms = ticked_ms + period_ms - gossip_host__now_ms(host);
         io_poll(host->sockets.io, MAX_OF(wait_ms, 0) * NS_PER_MS);
         struct gossip *g = gossip_host__lock(host);
@@ -205,9 +205,11 @@ static void run_loop(struct gossip_host *host) {
         if (host->state == GOSSIP_BUS_JOINED)
             start_accepting(host);
         period_ms = gossip_tick_ms(g);
-        if (now_ms >= ticked_ms + period_ms) {
+        /* The first tick opens the bus links, without which CLUSTER FAILOVER is refused. */
+        if (now_ms >= ticked_ms + period_ms || was_joined != (host->state == GOSSIP_BUS_JOINED)) {
             ticked_ms = now_ms;
-            if (host->state == GOSSIP_BUS_JOINED)
+            was_joined = host->state == GOSSIP_BUS_JOINED;
+            if (was_joined)
                 tick(host);
             notify_shard(host);
         }
