@@ -61,7 +61,7 @@ struct task_queue {
     struct task_class_queue {
         struct link turn;              /* in task_queue.turns */
         struct link tasks;             /* the runnable tasks of the class */
-        struct lock_waiter shard_lock; /* its link is linked while the class waits for it */
+        struct lock_waiter shard_lock; /* linked while the class waits for the lock */
         int64_t waiting_since_ns;
     } classes[TASK_CLASS_COUNT];
 };

@@ -81,7 +81,7 @@ struct cold_client {
     struct link link;      /* in cold_budget.clients; holds an in_flight reference */
     int64_t charged_bytes; /* taken off returned_bytes */
     uint64_t sent_bytes;   /* what the socket had taken at progress_ms */
-    int64_t slow_bytes;    /* its part of cold_budget_shared.slow_bytes */
+    int64_t slow_bytes;    /* counted in cold_budget_shared.slow_bytes */
     int64_t linked_ms;     /* monotonic */
     int64_t progress_ms;   /* monotonic */
     bool is_suspended;
