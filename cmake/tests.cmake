@@ -229,7 +229,7 @@ set(first_seeds
     injected_44=12 injected_45=6 injected_48=73 injected_49=1033 injected_50=345 injected_51=95 injected_52=6 injected_55=150
     injected_56=6 injected_60=3 injected_61=72 injected_62=6 injected_63=213 injected_64=199 injected_65=8 injected_66=80
     injected_68=13 injected_69=602 injected_70=7 injected_71=6 injected_72=5 injected_74=137 injected_77=2399
-    cluster_injected_2=22 cluster_injected_5=221 cluster_injected_7=11 sentinel_injected_4=56 sentinel_injected_5=463 sentinel_injected_7=105
+    cluster_injected_2=22 cluster_injected_7=11 sentinel_injected_4=56 sentinel_injected_5=818 sentinel_injected_7=105
     sentinel_injected_10=138 sentinel_injected_11=51)
 
 # injected_test(name label program bug seeds): a test that passes if one of that many seeds finds the bug.
@@ -277,12 +277,12 @@ if(BASALT_YIELD AND NOT BASALT_SANITIZE)
     set_tests_properties(sim/injected_62 PROPERTIES ENVIRONMENT "SIM_ACKS=yes;SIM_LAYOUTS=cluster;SIM_STEPS=move-slot-key-by-key;SIM_FAULTS=failover")
 endif()
 
-# The same for test/sim/sync_group.h. The last two bugs need faults that are rare in cluster_sim.
+# The same for test/sim/sync_group.h. Bugs 5, 10 and 11 need faults that are rare in cluster_sim.
 if(BASALT_YIELD AND NOT BASALT_SANITIZE)
     foreach(bug RANGE 1 11)
         injected_test(sentinel_injected_${bug} sim sentinel_sim ${bug} 2000)
     endforeach()
-    foreach(bug RANGE 1 9)
+    foreach(bug 1 2 3 4 6 7 8 9)
         injected_test(cluster_injected_${bug} sim cluster_sim ${bug} 2000)
     endforeach()
 endif()
