@@ -58,19 +58,26 @@ void *cmd_sketch_open_existing(struct exec *x, enum value_type type, const struc
     return object_or_reply(&c_out->kv, type, missing);
 }
 
-struct sketch_array cmd_sketch_alloc(struct cmd_sketch *c, uint64_t count, uint64_t width) {
-    const struct engine *engine = c->kv.x->engine;
-    bool is_limited = !exec_is_replay(c->kv.x);
-    uint64_t len, added, total;
+bool cmd_sketch_fits(struct cmd_sketch *c, uint64_t bytes) {
+    uint64_t bytes_max = exec_is_replay(c->kv.x)
+                             ? UINT64_MAX
+                             : config_basalt(c->kv.x->engine->config)->probabilistic_max_bytes;
+    uint64_t added, total;
     c->refusal = REPLY_ERR_SKETCH_TOO_LARGE;
-    if (__builtin_mul_overflow(count, width, &len) || __builtin_add_overflow(c->added_bytes, len, &added) ||
-        __builtin_add_overflow(c->held_bytes, added, &total) ||
-        (is_limited && total > config_basalt(engine->config)->probabilistic_max_bytes))
-        return (struct sketch_array){0};
+    if (__builtin_add_overflow(c->added_bytes, bytes, &added) ||
+        __builtin_add_overflow(c->held_bytes, added, &total) || total > bytes_max)
+        return false;
     c->refusal = REPLY_ERR_OOM;
-    if (!cmd_memory_claim(c->kv.x, added, c->added_bytes))
+    return cmd_memory_fits_limit(c->kv.x, added, c->added_bytes);
+}
+
+struct sketch_array cmd_sketch_alloc(struct cmd_sketch *c, uint64_t count, uint64_t width) {
+    uint64_t len;
+    c->refusal = REPLY_ERR_SKETCH_TOO_LARGE;
+    if (__builtin_mul_overflow(count, width, &len) || !cmd_sketch_fits(c, len) ||
+        !cmd_memory_claim(c->kv.x, c->added_bytes + len, c->added_bytes))
         return (struct sketch_array){0};
-    c->added_bytes = added;
+    c->added_bytes += len;
     return sketch_try_new_array(len);
 }
 

@@ -50,6 +50,10 @@ bool cmd_sketch_try_open_new(struct exec *x, enum value_type type, struct cmd_sk
  * must not be propagated, because it might succeed in a replay. */
 struct sketch_array cmd_sketch_alloc(struct cmd_sketch *c, uint64_t count, uint64_t width);
 
+/* Makes the checks of cmd_sketch_alloc for the sum of several arrays. Other shards could otherwise evict keys for the
+ * first array of a command whose second one is refused. */
+bool cmd_sketch_fits(struct cmd_sketch *c, uint64_t bytes);
+
 /* Frees c->object, which is new or NULL, and replies with c->refusal. */
 void cmd_sketch_refuse(struct cmd_sketch *c);
 

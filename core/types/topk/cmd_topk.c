@@ -34,9 +34,10 @@ void cmd_topk_reserve(struct exec *x) {
                          !cmd_require(x, num_parse_double(x->argv[5], &decay) && decay > 0 && decay <= 1,
                                       REPLY_ERR_TOPK_DECAY)))
         return;
-    struct sketch_array cells =
-        cmd_sketch_alloc(&c, (uint64_t)width, (uint64_t)depth * sizeof(struct topk_cell));
-    struct sketch_array leaders = {0};
+    uint64_t column_bytes = (uint64_t)depth * sizeof(struct topk_cell);
+    struct sketch_array cells = {0}, leaders = {0};
+    if (cmd_sketch_fits(&c, (uint64_t)width * column_bytes + (uint64_t)k * sizeof(struct topk_leader)))
+        cells = cmd_sketch_alloc(&c, (uint64_t)width, column_bytes);
     if (cells.data != NULL)
         leaders = cmd_sketch_alloc(&c, (uint64_t)k, sizeof(struct topk_leader));
     if (leaders.data == NULL) {
