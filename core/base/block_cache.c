@@ -11,6 +11,8 @@
 #include "core/base/min_max.h"
 #include "core/base/sync.h"
 
+#include <sched.h>
+
 enum { BLOCK_CACHE_BINS = 127 }; /* a prime, because the sizes are multiples of a power of two */
 
 struct cached_block {
@@ -96,21 +98,24 @@ void *block_cache_take(struct block_cache *cache, size_t bytes) {
     return block;
 }
 
-static void block_cache_shrink(struct block_cache *cache, bool is_purge) {
-    for (struct block_bin *bin = cache->bins; bin < cache->bins + BLOCK_CACHE_BINS; bin++) {
-        if (block_bin_size(bin) == 0 || !sync_try_lock(&bin->lock))
-            continue;
-        for (size_t count = is_purge ? bin->count : bin->idle_count; count != 0; count--)
-            heap_free(NULL, block_bin_pop(cache, bin));
-        bin->idle_count = bin->count;
-        sync_unlock(&bin->lock);
-    }
+/* Frees the newest `count` blocks, and unlocks the bin. */
+static void block_bin_shrink(struct block_cache *cache, struct block_bin *bin, size_t count) {
+    for (; count != 0; count--)
+        heap_free(NULL, block_bin_pop(cache, bin));
+    bin->idle_count = bin->count;
+    sync_unlock(&bin->lock);
 }
 
 void block_cache_age(struct block_cache *cache) {
-    block_cache_shrink(cache, false);
+    for (struct block_bin *bin = cache->bins; bin < cache->bins + BLOCK_CACHE_BINS; bin++)
+        if (block_bin_size(bin) != 0 && sync_try_lock(&bin->lock))
+            block_bin_shrink(cache, bin, bin->idle_count);
 }
 
 void block_cache_purge(struct block_cache *cache) {
-    block_cache_shrink(cache, true);
+    for (struct block_bin *bin = cache->bins; bin < cache->bins + BLOCK_CACHE_BINS; bin++) {
+        while (!sync_try_lock(&bin->lock))
+            sched_yield();
+        block_bin_shrink(cache, bin, bin->count);
+    }
 }

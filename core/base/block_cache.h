@@ -4,7 +4,7 @@
  * heap, some heaps would release pages while others fault new ones in. A cached block is uncounted, and stays allocated
  * in its heap (heap.h).
  *
- * Thread: any. No function waits: a bin that another thread is using counts as empty, or as full. */
+ * Thread: any. Only a purge waits. Otherwise, a bin that another thread is using counts as empty, or as full. */
 #pragma once
 
 #include <stdbool.h>
@@ -36,5 +36,6 @@ void *block_cache_take(struct block_cache *cache, size_t bytes);
 /* Frees the blocks that have not been needed since the last call. */
 void block_cache_age(struct block_cache *cache);
 
-/* Frees all blocks. */
+/* Frees all blocks. It waits for a thread that is freeing some of them, so that a heap can collect all of its own
+ * afterwards. */
 void block_cache_purge(struct block_cache *cache);

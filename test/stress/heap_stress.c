@@ -8,7 +8,7 @@
 #include "core/base/rng.h"
 #include "shards/runtime/baton.h"
 
-enum { HEAPS = 3, THREADS = 4, SLOTS = 512, STEPS = 20000 };
+enum { HEAPS = 3, THREADS = 4, SLOTS = 512, STEPS = 20000, PURGE_ROUNDS = 100, PURGED_BLOCKS = 200 };
 
 struct heap_run {
     struct baton batons[HEAPS];
@@ -52,6 +52,51 @@ static void *work(void *ctx) {
     return NULL;
 }
 
+/* One thread of the purges that run together, as those of MEMORY PURGE do. */
+struct purger {
+    struct heap *heap;
+    pthread_barrier_t *barrier;
+    unsigned incomplete_count;
+};
+
+static void *purge_together(void *ctx) {
+    struct purger *purger = ctx;
+    void *blocks[PURGED_BLOCKS];
+    mem_use_heap(purger->heap);
+    for (int round = 0; round < PURGE_ROUNDS; round++) {
+        for (int i = 0; i < PURGED_BLOCKS; i++)
+            blocks[i] = mem_alloc_uncounted(BLOCK_CACHE_BLOCK_BYTES_MIN);
+        pthread_barrier_wait(purger->barrier);
+        for (int i = 0; i < PURGED_BLOCKS; i++)
+            mem_pass_on(blocks[i]);
+        pthread_barrier_wait(purger->barrier);
+        heap_purge(purger->heap);
+        purger->incomplete_count += heap_stats(purger->heap).active != 0;
+        pthread_barrier_wait(purger->barrier);
+    }
+    mem_use_heap(NULL);
+    return NULL;
+}
+
+/* Returns the number of purges that have left a block of their heap in the cache, or on its way back. */
+static unsigned count_incomplete_purges(struct heap_run *run) {
+    struct stress_threads threads = {0};
+    struct purger purgers[HEAPS];
+    pthread_barrier_t barrier;
+    unsigned count = 0;
+    pthread_barrier_init(&barrier, NULL, HEAPS);
+    block_cache_set_limit(run->cache, SIZE_MAX);
+    for (int i = 0; i < HEAPS; i++) {
+        purgers[i] = (struct purger){.heap = run->batons[i].heap, .barrier = &barrier};
+        stress_start(&threads, purge_together, &purgers[i]);
+    }
+    stress_join(&threads);
+    pthread_barrier_destroy(&barrier);
+    for (int i = 0; i < HEAPS; i++)
+        count += purgers[i].incomplete_count;
+    return count;
+}
+
 int main(void) {
     struct heap_run run = {.cache = block_cache_new()};
     block_cache_set_limit(run.cache, 1 << 20);
@@ -67,6 +112,7 @@ int main(void) {
     stress_join(&threads);
     for (int i = 0; i < SLOTS; i++)
         mem_free(run.slots[i]);
+    stress_expect(&tally, "purges that run together empty their heaps", count_incomplete_purges(&run) == 0, true);
     for (int i = 0; i < HEAPS; i++) {
         heap_check(run.batons[i].heap);
         heap_purge(run.batons[i].heap);
