@@ -112,7 +112,8 @@ int main(void) {
     stress_join(&threads);
     for (int i = 0; i < SLOTS; i++)
         mem_free(run.slots[i]);
-    stress_expect(&tally, "purges that run together empty their heaps", count_incomplete_purges(&run) == 0, true);
+    stress_expect(&tally, "purges that run together empty their heaps", count_incomplete_purges(&run) == 0,
+                  true);
     for (int i = 0; i < HEAPS; i++) {
         heap_check(run.batons[i].heap);
         heap_purge(run.batons[i].heap);

@@ -467,7 +467,7 @@ static size_t fetch_add_to_command(struct tier *tier, size_t bytes) {
         return 0;
     if (r->to.fanout != NULL && r->to.fanout->command->scope == SCOPE_SPLIT)
         return atomic_fetch_add_explicit(&r->to.fanout->claims.fetched_bytes, bytes, memory_order_relaxed);
-    return (tier->fetch.command_bytes += bytes) - bytes;
+    return (tier__runner(tier)->tier->fetch.command_bytes += bytes) - bytes;
 }
 
 /* A read of the value that is done, by its fetch or by a task; else NULL. */
@@ -567,7 +567,7 @@ static struct entry *ops_take(struct cold_tier *cold, const struct entry *stub, 
 
 /* A few copies stay, because the next command of a script may well use the same key. */
 static void ops_trim(struct cold_tier *cold) {
-    tier_of(cold)->fetch.command_bytes = 0;
+    tier__runner(tier_of(cold))->tier->fetch.command_bytes = 0;
     if (tier_of(cold)->fetch.decoded_bytes > FETCH_KEPT_BYTES)
         tier_fetch__drop_copies(tier_of(cold));
 }

@@ -87,7 +87,7 @@ struct tier {
         unsigned partial_count; /* of the fetches whose requests are running, those that lack some values */
         uint64_t slice_ticks;   /* when the running tier__run_completions began; else 0 */
         struct link postponed;  /* fetches without reads, which wait for the next slice */
-        size_t command_bytes;   /* what the running command has decoded */
+        size_t command_bytes;   /* what the command that this shard runs has decoded, on any shard */
     } fetch;
 
     struct {                      /* tier_ahead.c */

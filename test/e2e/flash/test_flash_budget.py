@@ -276,9 +276,14 @@ def test_a_cache_closes_clients_for_their_input_only_at_a_limit_that_was_set(sta
 
 @pytest.mark.parametrize("shards", [1, 4])
 def test_one_command_cannot_read_more_than_fits_into_memory(start, shards):
-    client = fill(start(8, shards=shards), 1000)
-    assert "Use fewer keys" in str(client("MGET", *range(1000)))[:200]
-    assert client("MGET", *range(5)) == [NOISE] * 5
+    """The limit is that of the command, and not that of each shard. KEYS makes the script stop all shards."""
+    client = fill(start(8, shards=shards), 2000)
+    client("RPUSH", "names", *range(2000))
+    for command in [("MGET", *range(1000)), ("SORT", "names", "GET", "*"),
+                    ("EVAL", "return redis.call('MGET', unpack(redis.call('KEYS', '[0-9]*')))", 0)]:
+        assert "Use fewer keys" in str(client(*command))[:200], command[0]
+        assert client("MGET", *range(5)) == [NOISE] * 5
+    assert client("SORT", "names", "GET", "*", "LIMIT", 0, 100) == [NOISE] * 100
 
 
 BODY = "local n = 0 for i = 1, #args do n = n + redis.call(args.name, args[i], args.first, args.last) end return n"
