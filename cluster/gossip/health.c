@@ -86,12 +86,13 @@ static void suspect(struct gossip *g, struct gossip_node *node) {
     check_quorum(g, node);
 }
 
-/* A primary with slots stays failed for a while, so that an election in progress can finish. */
+/* A primary with slots and replicas stays failed for a while, so that an election in progress can finish. */
 void gossip_health_on_pong(struct gossip *g, struct gossip_node *node) {
     node->pong_ms = g->now_ms;
     node->ping_ms = 0;
     if (node->flags & NODE_FAIL) {
-        if (node->slot_count != 0 && g->now_ms - node->failed_ms <= 2 * g->settings.timeout_ms)
+        if (node->slot_count != 0 && !link_is_empty(&node->replicas) &&
+            g->now_ms - node->failed_ms <= 2 * g->settings.timeout_ms)
             return;
         gossip_log(g, LOGLEVEL_NOTICE, "Node %s is reachable again", node->id);
     }

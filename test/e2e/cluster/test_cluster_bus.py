@@ -608,3 +608,13 @@ def test_a_node_whose_address_is_taken_fails_after_the_node_timeout(new_server):
     wait_until(lambda: all("noaddr" in node.nodes()[old_id].flags for node in (b, c)))
     set_everywhere([b, c], "cluster-node-timeout", 500)
     wait_until(lambda: "fail" in b.nodes()[old_id].flags)
+
+
+def test_a_failed_primary_without_replicas_serves_as_soon_as_it_answers(new_server):
+    """Redis 8.8 keeps the cluster down for two node timeouts, although no replica could be elected in that time."""
+    a, b, c = create_cluster(new_server, 3, args={"cluster-node-timeout": 500})
+    suspend(a.server.process)
+    wait_until(lambda: all("fail" in node.nodes()[a.id].flags for node in (b, c)))
+    set_everywhere([b, c], "cluster-node-timeout", 600000)
+    a.server.process.send_signal(signal.SIGCONT)
+    wait_until(lambda: all(node.info("cluster_state") == "ok" for node in (a, b, c)))
