@@ -1,6 +1,6 @@
 """Nodes that a sentinel knows only from a membership of min-replicas-to-ack. Redis and Valkey have no such setting."""
 
-from support.sentinel import FAST
+from support.sentinel import FAST, Deployment
 from support.wait import wait_until
 from test_sync_election import ask, deploy, increment, site, state  # noqa: F401
 
@@ -35,3 +35,20 @@ def test_a_member_that_has_become_standalone_is_not_offered_as_a_replica(site):
     _, away, sentinel = promote_without_a_member(site, leave)
     wait_until(lambda: str(away.port) not in [r["port"] for r in sentinel.members("REPLICAS")])
     assert state(away)["role"] == "master"
+
+
+def test_a_member_that_leaves_first_does_not_stop_its_new_primary(site):
+    """That primary has no group and no replica, so it would take the call of a member for a sign that it has been replaced."""
+    primary, _, moved, sentinel = deploy(site, [], [], [])
+    assert increment(primary) == 1 and sentinel.terminate() == 0
+    other = Deployment()
+    try:
+        target = other.add_data(program=None)
+        other.add_sentinel(quorum=1)
+        wait_until(lambda: "failover_possible" in state(target))
+        assert target("SET", "a", "other") == "OK"
+        assert moved.client().pipeline("REPLICAOF NO ONE", "REPLGROUP LEAVE", f"REPLICAOF 127.0.0.1 {target.port}") == ["OK"] * 3
+        wait_until(lambda: ask(moved, "GET", "a") == b"other" or "may lack acknowledged writes" in target.log_since_start())
+        assert "may lack acknowledged writes" not in target.log_since_start()
+    finally:
+        other.stop()
