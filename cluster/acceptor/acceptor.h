@@ -18,7 +18,8 @@ struct acceptor_facts {
     unsigned needed; /* min-replicas-to-ack */
     /* A majority of Basalt's sentinels, or of a cluster, takes it for the primary (I14 of acceptor.c). */
     bool is_supervised;
-    uint64_t upstream; /* identifies a replica's primary; 0 on a primary */
+    bool is_among_members; /* that supervisor may also watch a member of some group */
+    uint64_t upstream;     /* identifies a replica's primary; 0 on a primary */
     bool is_link_up;
     bool has_started_empty; /* as a primary, a short while ago */
     enum acceptor_data data;

@@ -199,7 +199,7 @@ void acceptor__update_primary(struct acceptor *w) {
 bool acceptor_is_superseded(const struct acceptor *w) {
     return is_primary(w) &&
            (w->kept.record.group != 0 || w->facts.needed != 0 || w->facts.has_started_empty ||
-            w->facts.is_supervised) &&
+            w->facts.is_among_members) &&
            (w->facts.now_ms < w->superseded_until_ms || (is_member(w) && !has_office(w) && w->has_crashed));
 }
 

@@ -60,7 +60,9 @@ static bool send_term(struct sentinel_node *node, const char *option) {
 void sentinel_fencing_supervise(struct sentinel_node *primary) {
     const struct sentinel_group *group = primary->group;
     const struct sentinel_report *report = &primary->report;
+    bool has_members = false;
     SENTINEL_EACH_DATA_NODE(node, group) {
+        has_members |= node->report.acceptor.count != 0 && report->is_after_0_2;
         if (primary != group->primary && node != primary &&
             !(node->report.is_link_up && sentinel_replica_follows(node, primary)))
             return;
@@ -69,7 +71,7 @@ void sentinel_fencing_supervise(struct sentinel_node *primary) {
     may_ask &= report->is_after_0_2 || (report->acceptor.needed != 0 && report->acceptor.promised == 0);
     if (report->is_primary && may_ask && sentinel_election_is_informed(group) && !group->sentinel->tilt_at &&
         !sentinel_group_is_changing(group))
-        (void)sentinel_fencing_send(primary, "SUPERVISE", "yes");
+        (void)sentinel_fencing_send(primary, "SUPERVISE", has_members ? "members" : "yes");
 }
 
 /* True if the node's membership lists the primary. One that is superseded and has no group may have been promoted after

@@ -48,7 +48,8 @@ static void run_step(struct acceptor *w, struct acceptor_facts *facts, char kind
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size) {
-    struct acceptor_facts facts = {.needed = 1, .is_supervised = true, .is_link_up = true};
+    struct acceptor_facts facts = {
+        .needed = 1, .is_supervised = true, .is_among_members = true, .is_link_up = true};
     struct acceptor w;
     acceptor_init(&w, 1, &(struct acceptor_state){0}, false, &facts);
     for (const char *at = (const char *)data, *end = at + size; at < end;) {

@@ -238,7 +238,7 @@ static void apply_role(struct host *h) {
     struct acceptor_decisions decisions = gossip_role(h->g).decisions;
     acceptor_apply_decisions(sync_acceptor(h->world->sync, h->sync), &h->decisions, &decisions);
     h->decisions = decisions;
-    h->sync->is_supervised = decisions.may_found;
+    h->sync->is_supervised = h->sync->is_among_members = decisions.may_found;
     h->sync->upstream = primary ? (int)(primary->sync - h->world->sync->nodes) : SYNC_NONE;
     h->sync->holds_writes = h->g->role.is_paused;
 }
@@ -678,7 +678,7 @@ static void run_sync_seed(struct world *w, unsigned primaries) {
         struct host *h = &w->hosts[i * primaries];
         h->sync = &w->sync->nodes[i];
         h->decisions = gossip_role(h->g).decisions;
-        h->sync->is_supervised = h->decisions.may_found;
+        h->sync->is_supervised = h->sync->is_among_members = h->decisions.may_found;
         sync_start(w->sync, h->sync);
     }
     settle(w, "a membership");

@@ -208,6 +208,7 @@ static void serve_replconf(struct host *h, const struct bytes *argv) {
     uint64_t term = 0;
     struct acceptor_address source;
     n->is_supervised |= bytes_is_word(argv[1], "supervise");
+    n->is_among_members |= bytes_is_word(argv[1], "supervise") && bytes_is_word(argv[2], "members");
     (void)num_parse_uint(argv[2], &term);
     if (bytes_is_word(argv[1], "fetch") && acceptor_order_parse(argv[2], &term, &source))
         acceptor_fetch(acceptor, term, &source);
@@ -322,7 +323,7 @@ static void kill_host(struct host *h) {
         sentinel_free(h->sentinel);
     if (sync_node_of(h)) {
         sync_stop(h->world->sync, sync_node_of(h));
-        sync_node_of(h)->is_supervised = false;
+        sync_node_of(h)->is_supervised = sync_node_of(h)->is_among_members = false;
     }
     h->sentinel = NULL;
     h->is_alive = false;

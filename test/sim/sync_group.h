@@ -45,7 +45,7 @@ struct sync_session {
 
 struct sync_node {
     /* Set by the simulator. */
-    bool is_running, is_supervised, holds_writes;
+    bool is_running, is_supervised, is_among_members, holds_writes;
     int upstream;
 
     bool is_alive;
@@ -98,6 +98,7 @@ static inline struct acceptor_facts sync_facts(const struct sync_group *g, const
     return (struct acceptor_facts){.now_ms = g->now_ms,
                                    .needed = g->needed,
                                    .is_supervised = n->is_supervised,
+                                   .is_among_members = n->is_among_members,
                                    .upstream = (uint64_t)(n->upstream + 1),
                                    .is_link_up = n->link == SYNC_UP,
                                    .data = n->data,

@@ -43,11 +43,13 @@ static struct acceptor_facts gather_facts(const struct shard *shard) {
     const struct server *server = shard->server;
     const struct replica *replica = server->repl.replica;
     uint64_t upstream = keyhash_hash(bytes_cstr(replica->host), (uint64_t)replica->port) | 1;
+    const struct repl_sentinels *sentinels = &server->repl.role->sentinels;
+    bool may_found = server->repl.role->acceptor.decisions.may_found;
     return (struct acceptor_facts){
         .now_ms = repl_now_ms(shard),
         .needed = (unsigned)config_replication(server->config)->min_replicas_to_ack,
-        .is_supervised = server->repl.role->acceptor.decisions.may_found ||
-                         repl_now_ms(shard) < atomic_load(&server->repl.role->sentinels.supervised_until_ms),
+        .is_supervised = may_found || repl_now_ms(shard) < atomic_load(&sentinels->supervised_until_ms),
+        .is_among_members = may_found || repl_now_ms(shard) < atomic_load(&sentinels->members_until_ms),
         .upstream = atomic_load(&server->is_replica) ? upstream : 0,
         .is_link_up = replica->state == REPLICA_LINK_UP,
         .has_started_empty = repl_now_ms(shard) < server->repl.role->acceptor.empty_until_ms,

@@ -74,7 +74,10 @@ bool repl_sentinels__command(struct exec *x) {
     bool is_forecast = x->argc == 3 && bytes_is_word(x->argv[1], "forecast");
     if (!is_forecast && (x->argc != 3 || !bytes_is_word(x->argv[1], "supervise")))
         return false;
-    if (x->is_nested || !(is_forecast ? is_info_value(x->argv[2]) : bytes_is_word(x->argv[2], "yes"))) {
+    struct repl_sentinels *kept = &shard->server->repl.role->sentinels;
+    bool has_members = !is_forecast && bytes_is_word(x->argv[2], "members");
+    if (x->is_nested ||
+        !(is_forecast ? is_info_value(x->argv[2]) : has_members || bytes_is_word(x->argv[2], "yes"))) {
         resp_err(x->out, REPLY_ERR_SYNTAX);
     } else if (!repl_sentinels__may_promote(shard, x->conn)) {
         resp_errorf(x->out, "NOPERM REPLCONF %s also needs the permission to run REPLICAOF",
@@ -83,8 +86,9 @@ bool repl_sentinels__command(struct exec *x) {
         if (is_forecast)
             note_forecast(shard, x->conn->id, x->argv[2]);
         else
-            atomic_store(&shard->server->repl.role->sentinels.supervised_until_ms,
-                         repl_now_ms(shard) + SUPERVISION_MS);
+            atomic_store(&kept->supervised_until_ms, repl_now_ms(shard) + SUPERVISION_MS);
+        if (has_members)
+            atomic_store(&kept->members_until_ms, repl_now_ms(shard) + SUPERVISION_MS);
         resp_ok(x->out);
     }
     return true;

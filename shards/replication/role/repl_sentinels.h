@@ -1,7 +1,8 @@
 /* repl_sentinels.h: what a data node knows of its sentinels. Thread: any shard.
  *
  *   REPLCONF FORECAST refusal   from a sentinel: why a failover would not succeed now; otherwise empty
- *   REPLCONF SUPERVISE yes      from a sentinel that hears a majority: for 5 seconds, this node is the primary */
+ *   REPLCONF SUPERVISE yes      from a sentinel that hears a majority: for 5 seconds, this node is the primary
+ *   REPLCONF SUPERVISE members  likewise, and a node that the sentinel watches with it has a membership */
 #pragma once
 
 #include "core/base/buf.h"
@@ -15,6 +16,7 @@ struct shard;
 
 struct repl_sentinels {
     _Atomic int64_t supervised_until_ms; /* the end of the latest SUPERVISE; it orders no other memory */
+    _Atomic int64_t members_until_ms;    /* the end of the latest SUPERVISE members */
     pthread_mutex_t mutex;               /* guards the rest, which is the latest forecast */
     uint64_t conn_id;                    /* of its sender */
     int64_t until_ms;
@@ -34,7 +36,7 @@ bool repl_sentinels_is_caller(const struct shard *shard);
 /* True if a sentinel on this shard has subscribed to SENTINEL_HANDOVER_CHANNEL. On the shard's own thread. */
 bool repl_sentinels__offer_handover(const struct shard *shard);
 
-/* Returns false, without a reply, unless the command is one of the two above. */
+/* Returns false, without a reply, unless the command is one of those above. */
 bool repl_sentinels__command(struct exec *x);
 
 /* On shard 0: true if a Basalt sentinel has sent a forecast recently. */

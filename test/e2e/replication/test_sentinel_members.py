@@ -37,18 +37,21 @@ def test_a_member_that_has_become_standalone_is_not_offered_as_a_replica(site):
     assert state(away)["role"] == "master"
 
 
-def test_a_member_that_leaves_first_does_not_stop_its_new_primary(site):
-    """That primary has no group and no replica, so it would take the call of a member for a sign that it has been replaced."""
+def test_a_member_of_another_group_does_not_stop_a_primary_without_replicas(site):
+    """Redis 8.8 keeps serving, whoever asks to be its replica. The restart ends the time in which an empty primary makes way."""
     primary, _, moved, sentinel = deploy(site, [], [], [])
     assert increment(primary) == 1 and sentinel.terminate() == 0
     other = Deployment()
     try:
-        target = other.add_data(program=None)
+        target = other.add_data("save 3600 1", program=None)
+        assert target("SET", "a", "other") == "OK" and target.terminate() == 0
+        target.start()
         other.add_sentinel(quorum=1)
         wait_until(lambda: "failover_possible" in state(target))
-        assert target("SET", "a", "other") == "OK"
-        assert moved.client().pipeline("REPLICAOF NO ONE", "REPLGROUP LEAVE", f"REPLICAOF 127.0.0.1 {target.port}") == ["OK"] * 3
-        wait_until(lambda: ask(moved, "GET", "a") == b"other" or "may lack acknowledged writes" in target.log_since_start())
+        assert moved("REPLICAOF", "127.0.0.1", target.port) == "OK"
+        wait_until(lambda: "REPLGROUP LEAVE" in state(moved).get("master_link_error", ""))
+        assert target("SET", "a", "later") == moved("REPLGROUP", "LEAVE") == "OK"
+        wait_until(lambda: ask(moved, "GET", "a") == b"later")
         assert "may lack acknowledged writes" not in target.log_since_start()
     finally:
         other.stop()
