@@ -29,8 +29,8 @@
  *   I7  Borrowers and tasks are open-ended, and park in a *pool* of their own. Once admitted, they never wait for that
  *       again. A borrower that has locks is refused above half of the budget, and then waits without any. A task may
  *       park for long, so if nothing is admitted to a pool for a while, one group is.
- *   I8  While the shard lock is wanted, all the shard's requests wait for those that wait here. So a ticket then waits
- *       only for a short while. */
+ *   I8  While the shard lock is wanted, all the shard's requests wait for those that wait here. So a large charge
+ *       that has waited for a short while is then granted as a small one is. */
 #include "shards/request/waiting/cold_budget.h"
 
 #include "core/base/mem.h"
@@ -459,18 +459,16 @@ static bool cold_has_room(struct shard *shard, const struct cold_charge *charge)
     struct cold_budget *budget = shard->cold_budget;
     struct cold_budget_shared *shared = shard->server->cold_budget;
     int64_t limit = cold_limit_bytes(shard), bytes = (int64_t)charge->bytes;
-    if (charge->lane != COLD_LANE_LARGE) {
-        int64_t granted = budget->lanes[charge->lane].granted_bytes;
-        /* A charge may exceed the whole allowance if maxmemory was lowered while it waited. */
-        return granted == 0 || granted + bytes <= cold_allowance_bytes(shard);
-    }
-    if (!budget->has_ticket) {
+    int64_t granted = budget->lanes[charge->lane].granted_bytes;
+    /* Even a small charge may exceed the whole allowance, if maxmemory was lowered while it waited. */
+    bool fits_allowance = granted == 0 || granted + bytes <= cold_allowance_bytes(shard);
+    if (charge->lane != COLD_LANE_LARGE)
+        return fits_allowance;
+    if (!budget->has_ticket)
         budget->ticket = RELAXED_ADD(shared->asked_bytes, bytes);
-        budget->ticket_ms = shard->host.now_ms;
-    }
     YIELD_POINT();
-    bool is_overdue = key_locks_has_shard_lock(&shard->locks) &&
-                      shard->host.now_ms - budget->ticket_ms >= COLD_TICKET_MS; /* I8 */
+    bool is_overdue = fits_allowance && key_locks_has_shard_lock(&shard->locks) &&
+                      io_now_ns(shard->io) - charge->since_ns >= COLD_TICKET_MS * NS_PER_MS; /* I8 */
     budget->has_ticket =
         !is_overdue &&
         budget->ticket + MIN_OF(bytes, limit / 2) - RELAXED_LOAD(shared->returned_bytes) > limit;
@@ -514,6 +512,7 @@ static bool cold_advance(struct shard *shard, struct cold_charge *charge, bool i
 /* Grants or queues a charge. Returns true if it is granted. */
 static bool cold_enter_lane(struct shard *shard, struct cold_charge *charge) {
     struct link *waiting = &shard->cold_budget->lanes[charge->lane].waiting;
+    charge->since_ns = io_now_ns(shard->io);
     bool is_granted = link_is_empty(waiting) && cold_has_room(shard, charge);
     if (is_granted)
         cold_grant(shard, charge);

@@ -55,7 +55,7 @@ struct cold_charge {
     bool counts_for_client; /* `bytes` is part of the coming_bytes of `reader` */
     int64_t shard_bytes;    /* counted in cold_budget.parked_bytes */
     int64_t group_bytes;    /* counted in claim_group.asked_bytes */
-    int64_t since_ns;       /* when it began to wait for admission, or became ready */
+    int64_t since_ns;       /* when it began to wait for admission or its lane, or became ready */
     struct link link;
 };
 
@@ -77,8 +77,7 @@ struct cold_budget {
         int64_t granted_bytes;  /* including promoted_bytes */
         int64_t promoted_bytes; /* of released charges, until cold_budget_settle */
     } lanes[COLD_LANE_COUNT];
-    int64_t ticket;    /* with has_ticket: asked_bytes before the first waiting large charge was added */
-    int64_t ticket_ms; /* when that was; monotonic */
+    int64_t ticket; /* with has_ticket: asked_bytes before the first waiting large charge was added */
     bool has_ticket;
     int64_t parked_bytes; /* within the shard's allowance */
     struct link held;     /* charges that wait for their client or for admission, oldest first */

@@ -141,6 +141,23 @@ def test_slow_readers_do_not_hold_up_other_clients(start, reader_count):
     assert read_slowly_until_answered(readers, client) in (904, 3 * len(NOISE))
 
 
+@pytest.mark.slow
+def test_a_shard_does_not_wait_for_slow_readers_again_with_each_queued_write(start):
+    server = start(64, shards=1)
+    client = fill(server, 2000)
+    readers, writers = [server.client() for _ in range(3)], [server.client() for _ in range(300)]
+    assert client("SET", "hot", NOISE * 10) == "OK"
+    for reader in readers:
+        reader.send("MGET", *["hot"] * 30)
+    wait_until(lambda: stat(client, "flash_budget_bytes") > 60 * MIB)
+    waits = stat(client, "flash_budget_waits")
+    for i, writer in enumerate(writers):
+        writer.send("SETRANGE", i, 0, "x")
+    wait_until(lambda: stat(client, "flash_budget_waits") > waits + 200)
+    client.send("DBSIZE")
+    assert read_slowly_until_answered(readers, client) == 2001
+
+
 @pytest.mark.parametrize("shards", [1, 4])
 def test_a_pipeline_on_values_in_ram_also_runs_at_the_pace_of_its_client(start, shards):
     server = start(32, "allkeys-lru", shards)
