@@ -335,6 +335,11 @@ static void cold_client_review(struct shard *shard, struct cold_client *client) 
     int64_t idle_ms = shard->host.now_ms - client->progress_ms;
     if (idle_ms >= COLD_READ_AHEAD_MS)
         conn_read_ahead(conn); /* I5 */
+    if (idle_ms >= COLD_STALL_MS && !RELAXED_LOAD(client->is_stalled)) {
+        int64_t age_ms = io_stream_delivery_age_ms(shard->io, &conn->stream);
+        idle_ms = MIN_OF(idle_ms, age_ms);
+        client->progress_ms = shard->host.now_ms - idle_ms;
+    }
     bool is_stalled = idle_ms >= COLD_STALL_MS;
     if (is_stalled != RELAXED_LOAD(client->is_stalled)) {
         RELAXED_STORE(client->is_stalled, is_stalled);
