@@ -302,7 +302,8 @@ static bool fetch_has_commands(const struct request *r) {
 }
 
 /* How much of its values a fetch reads, in bytes as guessed before the reads. A single command on the shard's own keys
- * needs them all at once. A lent value is decoded before its request begins. The claims of a group share the amount. */
+ * needs them all at once. Values that are lent or may be promoted count by their decoded size, because they stay in
+ * RAM until the request ends. The claims of a group share the amount. */
 static size_t fetch_bytes_max(const struct shard *shard, const struct tier_fetch *fetch) {
     const struct key_claim *claim = fetch->claim;
     if (claim->lent == NULL && !fetch_has_commands(claim->request))
@@ -310,7 +311,7 @@ static size_t fetch_bytes_max(const struct shard *shard, const struct tier_fetch
     size_t bytes = cold_budget_ahead_bytes(shard, &fetch->charge);
     if (claim->group != NULL)
         bytes -= MIN_OF(atomic_load(&claim->group->fetched_bytes) - fetch->group_bytes, bytes);
-    return claim->lent != NULL ? (size_t)((double)bytes / MAX_OF(fetch->expansion, 1)) : bytes;
+    return fetch->charge.keeps_values ? (size_t)((double)bytes / MAX_OF(fetch->expansion, 1)) : bytes;
 }
 
 /* Sets the fetch's part of claim_group.fetched_bytes. */

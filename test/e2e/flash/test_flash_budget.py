@@ -355,13 +355,14 @@ def test_a_request_on_more_values_than_fit_into_ram_runs_to_its_end(start, tiere
 @pytest.mark.slow
 @pytest.mark.axes("form", "prefix")
 @pytest.mark.parametrize("form, shards, prefix", [("multi", 4, "{a}"), ("undeclared", 1, "")])
-def test_a_request_that_changes_all_values_moves_them_back_as_it_goes(start, form, shards, prefix):
+@pytest.mark.parametrize("value", [NOISE, NOISE[:100] * 1000], ids=["plain", "compressed"])
+def test_a_request_that_changes_all_values_moves_them_back_as_it_goes(start, form, shards, prefix, value):
     server = start(16, shards=shards)
-    client = fill(server, 2000, prefix=prefix)
+    client = fill(server, 2000, value, prefix)
     keys = [f"{prefix}{i}" for i in range(2000)]
     with growth_below(server, 100 * MIB):
         assert run_on_each_key(client, form, keys, "SETRANGE", "x") == 2000 * len(NOISE)
-    assert all(client("GET", key) == b"x" + NOISE[1:] for key in keys)
+    assert all(client("GET", key) == b"x" + value[1:] for key in keys)
 
 
 @pytest.mark.slow
