@@ -8,7 +8,8 @@
  *       (tier_spill__is_behind_load). Expiry and the like may still delete the key, so each slice looks it up.
  *   I2  The move is given up for a request that waits for its lock, because the value is then in use. After
  *       LARGE_GIVE_WAY_MAX such moves in a row the request waits instead, or RAM might never be freed.
- *   I3  While the shard lock is wanted, no key lock can be had. A move that begins then runs to its end at once.
+ *   I3  While the shard lock is wanted, no key lock can be had. A move that begins then runs to its end at once,
+ *       as does that of a running request's own value (write.is_blocking). It may pass a move that is a task.
  *   I4  The pieces are live from when they are appended, so the file counts them, and collections leave them alone.
  *   I5  A move that has found no room for LARGE_PATIENCE_MS is given up. For LARGE_WARY_MS, moves then begin only if
  *       free regions hold the whole value, so that attempts do not wear the device. */
@@ -79,8 +80,8 @@ static struct entry *large_find(const struct large_move *move) {
 /* Returns false if the value cannot move any more. */
 static bool large_open(struct tier *tier, struct large_move *move) {
     struct entry *e = move->victim.entry = large_find(move);
-    if (e == NULL || tier_wanted__has(tier, move->victim.hash) ||
-        !tier_encoder_begin(&move->encoder, e, move->victim.db))
+    bool is_wanted = tier_wanted__has(tier, move->victim.hash) && !tier->write.is_blocking; /* I3 */
+    if (e == NULL || is_wanted || !tier_encoder_begin(&move->encoder, e, move->victim.db))
         return false;
     move->dirty = move->engine->stats.dirty;
     move->earlier = tier_promoted__take_split(tier, &move->victim);
@@ -157,6 +158,10 @@ static void large_note_no_room(struct tier *tier) { /* I5 */
 }
 
 /* I3 */
+static bool large_is_immediate(const struct tier *tier) {
+    return key_locks_has_shard_lock(&tier->shard->locks) || tier->write.is_blocking;
+}
+
 static void large_run_to_end(struct tier *tier, struct large_move *move) {
     while (!large_is_complete(move) && large_add_piece(tier, move, false)) {
     }
@@ -174,7 +179,7 @@ static bool large_may_go_on(struct tier *tier, struct large_move *move) {
     if (move->victim.entry == NULL) {
         if (tier__is_interrupting(tier) || !large_open(tier, move))
             return false;
-        if (key_locks_has_shard_lock(&shard->locks)) {
+        if (large_is_immediate(tier)) {
             large_run_to_end(tier, move);
             return false;
         }
@@ -255,7 +260,7 @@ bool tier_large__begin(struct tier *tier, struct engine *engine, const struct ev
                                 .engine = engine,
                                 .victim = {.hash = victim->hash, .db = victim->db},
                                 .progress_ms = tier->shard->host.now_ms};
-    if (!key_locks_has_shard_lock(&tier->shard->locks)) {
+    if (!large_is_immediate(tier)) {
         task_add(tier->shard, &move->task); /* a command may be running, so the lock is taken later */
         return true;
     }

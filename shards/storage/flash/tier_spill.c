@@ -414,7 +414,7 @@ void tier_spill__note_unplanned(struct tier *tier, const struct keyspace *ks, co
     mem_exemption_add(&tier->spill.promoted, counted);
 }
 
-/* Moves a value, unless another request has its lock. Without the shard lock, a large value would need a task. */
+/* Moves a value, unless another request has its lock. */
 static void spill_unplanned(struct tier *tier, struct tier_changed_key key) {
     struct shard *shard = tier->shard;
     struct evict_victim victim = spill_find_noted(&shard->engine, key);
@@ -443,10 +443,13 @@ void tier_spill__within_request(struct tier *tier) {
     }
     int64_t counted = mem_counted_bytes();
     struct tier_changed_key *keys = tier->spill.unplanned.items;
+    struct large_move *passed = tier->large.move; /* I3 of tier_large.c */
+    tier->large.move = NULL;
     tier->write.is_blocking = true;
     for (size_t i = 0; i < count - SPILL_UNPLANNED_KEPT; i++)
         spill_unplanned(tier, keys[i]);
     tier->write.is_blocking = false;
+    tier->large.move = passed;
     memmove(keys, keys + count - SPILL_UNPLANNED_KEPT, SPILL_UNPLANNED_KEPT * sizeof *keys);
     tier->spill.unplanned.count = SPILL_UNPLANNED_KEPT;
     int64_t freed = CLAMP(counted - mem_counted_bytes(), 0, (int64_t)tier->spill.unplanned_bytes);
