@@ -465,7 +465,7 @@ static bool cold_has_room(struct shard *shard, const struct cold_charge *charge)
     struct cold_budget_shared *shared = shard->server->cold_budget;
     int64_t limit = cold_limit_bytes(shard), bytes = (int64_t)charge->bytes;
     int64_t granted = budget->lanes[charge->lane].granted_bytes;
-    /* Even a small charge may exceed the whole allowance, if maxmemory was lowered while it waited. */
+    /* A charge may exceed the whole allowance: it is urgent, or maxmemory was lowered while it waited. */
     bool fits_allowance = granted == 0 || granted + bytes <= cold_allowance_bytes(shard);
     if (charge->lane != COLD_LANE_LARGE)
         return fits_allowance;
@@ -528,9 +528,10 @@ static bool cold_enter_lane(struct shard *shard, struct cold_charge *charge) {
 
 enum cold_answer cold_budget_ask(struct shard *shard, struct cold_charge *charge) {
     charge->stage = COLD_STAGE_CLIENT;
-    charge->lane = (int64_t)(charge->bytes * charge->shard_count) > cold_small_bytes(shard) ? COLD_LANE_LARGE
-                   : charge->keeps_values ? COLD_LANE_KEEPERS
-                                          : COLD_LANE_READS;
+    bool is_large = (int64_t)(charge->bytes * charge->shard_count) > cold_small_bytes(shard);
+    charge->lane = is_large && !charge->is_urgent ? COLD_LANE_LARGE
+                   : charge->keeps_values         ? COLD_LANE_KEEPERS
+                                                  : COLD_LANE_READS;
     if (cold_advance(shard, charge, charge->may_be_refused || link_is_empty(&shard->cold_budget->held)))
         return cold_enter_lane(shard, charge) ? COLD_GRANTED : COLD_WAITING;
     if (charge->may_be_refused) {

@@ -37,6 +37,7 @@ struct cold_charge {
     bool
         may_be_refused; /* with an open-ended `group`: the request has locks, so it must not wait for admission */
     bool keeps_values; /* the request may promote or lend its values */
+    bool is_urgent;    /* the primary's write: it counts as small, so that it never waits for slow readers */
     /* If not NULL, the request's connection. The charge then also waits until that has read its earlier replies. */
     struct conn *reader;
     uint64_t position;                /* with `reader`: that of the request's reply */

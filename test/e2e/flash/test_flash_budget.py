@@ -158,6 +158,19 @@ def test_a_shard_does_not_wait_for_slow_readers_again_with_each_queued_write(sta
     assert read_slowly_until_answered(readers, client) == 2001
 
 
+def test_slow_readers_of_a_replica_do_not_hold_up_its_primarys_writes(start, new_server):
+    primary = new_server()
+    replica = start(64, replicaof=f"127.0.0.1 {primary.port}")
+    client, readers = fill(primary, 900), [replica.client() for _ in range(3)]
+    assert client("SET", "hot", NOISE * 10) == "OK" and client("WAIT", 1, 0) == 1
+    for reader in readers:
+        reader.send("MGET", *["hot"] * 30)
+    wait_until(lambda: stat(replica.client(), "flash_budget_bytes") > 60 * MIB)
+    run(client, (("SETRANGE", i, 0, "x") for i in range(200)))
+    client.send("WAIT", 1, 0)
+    assert read_slowly_until_answered(readers, client) == 1
+
+
 @pytest.mark.parametrize("shards", [1, 4])
 def test_a_pipeline_on_values_in_ram_also_runs_at_the_pace_of_its_client(start, shards):
     server = start(32, "allkeys-lru", shards)
@@ -355,13 +368,13 @@ def test_a_request_on_more_values_than_fit_into_ram_runs_to_its_end(start, tiere
 @pytest.mark.slow
 @pytest.mark.axes("form", "prefix")
 @pytest.mark.parametrize("form, shards, prefix", [("multi", 4, "{a}"), ("undeclared", 1, "")])
-@pytest.mark.parametrize("value", [NOISE, NOISE[:100] * 1000], ids=["plain", "compressed"])
+@pytest.mark.parametrize("value", [NOISE, NOISE[:100] * 1000, random.Random(1).randbytes(2_000_000)], ids=["plain", "compressed", "split"])
 def test_a_request_that_changes_all_values_moves_them_back_as_it_goes(start, form, shards, prefix, value):
     server = start(16, shards=shards)
-    client = fill(server, 2000, value, prefix)
-    keys = [f"{prefix}{i}" for i in range(2000)]
+    keys = [f"{prefix}{i}" for i in range(200_000_000 // len(value))]
+    client = fill(server, len(keys), value, prefix)
     with growth_below(server, 100 * MIB):
-        assert run_on_each_key(client, form, keys, "SETRANGE", "x") == 2000 * len(NOISE)
+        assert run_on_each_key(client, form, keys, "SETRANGE", "x") == len(keys) * len(value)
     assert all(client("GET", key) == b"x" + value[1:] for key in keys)
 
 
