@@ -94,6 +94,7 @@ def test_soft_output_limit_closes_after_its_duration(server):
 def test_a_client_that_reads_in_time_survives_a_soft_limit(server):
     """Its next excess gets the whole duration again."""
     control, client = server.client(), server.client()
+    client.sock.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 1 << 20)  # after fast reading, Linux may grow it to 32 MB
     fill(control, "big", 1_000_000)
     assert control("CONFIG", "SET", "client-output-buffer-limit", "normal 0 5000000 1000") == "OK"
     flood(client, b"GET big\r\n", 30)
