@@ -207,45 +207,67 @@ struct entry *keyspace__find_hash(const struct keyspace *ks, uint64_t hash) {
     return wanted.found;
 }
 
-struct prefix_search {
-    const struct keyspace *ks;
-    struct keyspace_visitor visitor;
+/* An entry that the table lists under a wanted prefix and subhash. Its key may show that it has others. */
+struct prefix_candidate {
+    struct entry *entry;
     uint64_t hash; /* the wanted prefix and subhash */
     uint32_t depth;
 };
 
-static void search_prefetch(void *ctx, struct entry *e) {
-    (void)ctx;
-    prefetch_line(e);
+struct prefix_search {
+    const struct keyspace *ks;
+    struct keyspace_visitor visitor;
+    struct prefix_candidate wanted;
+    unsigned count;
+    struct prefix_candidate *candidates; /* KEYSPACE_SAMPLE_MAX; their entries are being prefetched */
+};
+
+static void search_verify(struct prefix_search *search) {
+    for (const struct prefix_candidate *c = search->candidates; c < search->candidates + search->count; c++) {
+        uint64_t hash = keyspace_hash(search->ks, entry_key(c->entry));
+        if (prefix_set_prefix(hash) == prefix_set_prefix(c->hash) &&
+            subtable_subhash(hash, c->depth) == subtable_subhash(c->hash, c->depth))
+            search->visitor.visit(search->visitor.ctx, c->entry, hash);
+    }
+    search->count = 0;
 }
 
-static void search_verify(void *ctx, struct entry *e) {
-    const struct prefix_search *search = ctx;
-    uint64_t hash = keyspace_hash(search->ks, entry_key(e));
-    if (prefix_set_prefix(hash) == prefix_set_prefix(search->hash) &&
-        subtable_subhash(hash, search->depth) == subtable_subhash(search->hash, search->depth))
-        search->visitor.visit(search->visitor.ctx, e, hash);
+static void search_add(void *ctx, struct entry *e) {
+    struct prefix_search *search = ctx;
+    if (search->count == KEYSPACE_SAMPLE_MAX)
+        search_verify(search);
+    prefetch_line(search->wanted.entry = e);
+    search->candidates[search->count++] = search->wanted;
 }
 
-/* Visits the entries that may have this prefix. In a subtable deeper than 16 bits, a prefix spans several subhashes. */
-static void search_prefix(struct prefix_search *search, uint32_t prefix,
-                          void (*visit)(void *, struct entry *)) {
-    search->hash = (uint64_t)prefix << 32;
-    struct subtable s = directory_open(&search->ks->directory, search->hash).subtable;
-    search->depth = s.depth;
+/* In a subtable deeper than 16 bits, a prefix spans several subhashes. */
+static void search_prefix(struct prefix_search *search, uint32_t prefix) {
+    struct prefix_candidate *wanted = &search->wanted;
+    wanted->hash = (uint64_t)prefix << 32;
+    struct subtable s = directory_open(&search->ks->directory, wanted->hash).subtable;
+    wanted->depth = s.depth;
     do {
-        subtable_each_candidate(&s, subtable_subhash(search->hash, s.depth), visit, search);
-        search->hash += UINT64_C(1) << (64 - SUBTABLE_SUBHASH_BITS - s.depth);
-    } while (prefix_set_prefix(search->hash) == prefix);
+        subtable_each_candidate(&s, subtable_subhash(wanted->hash, s.depth), search_add, search);
+        wanted->hash += UINT64_C(1) << (64 - SUBTABLE_SUBHASH_BITS - s.depth);
+    } while (prefix_set_prefix(wanted->hash) == prefix);
+}
+
+/* Prefetches the home bucket of a prefix, and the next one, which has most of its displaced entries. */
+static void search_prefetch(const struct keyspace *ks, uint32_t prefix) {
+    uint64_t hash = (uint64_t)prefix << 32, ref = directory_ref(&ks->directory, hash);
+    uint32_t count = subtable_ref_bucket_count(ref);
+    uint32_t home = subtable_home(subtable_subhash(hash, subtable_ref_depth(ref)), count);
+    prefetch_line(subtable_ref_buckets(ref) + home);
+    prefetch_line(subtable_ref_buckets(ref) + (home + 1 < count ? home + 1 : 0));
 }
 
 void keyspace__visit_prefixes(const struct keyspace *ks, const uint32_t *prefixes, size_t count,
                               struct keyspace_visitor visitor) {
-    struct prefix_search search = {.ks = ks, .visitor = visitor};
+    struct prefix_candidate candidates[KEYSPACE_SAMPLE_MAX];
+    struct prefix_search search = {.ks = ks, .visitor = visitor, .candidates = candidates};
     for (size_t i = 0; i < count; i++)
-        keyspace_prefetch(ks, (uint64_t)prefixes[i] << 32);
+        search_prefetch(ks, prefixes[i]);
     for (size_t i = 0; i < count; i++)
-        search_prefix(&search, prefixes[i], search_prefetch);
-    for (size_t i = 0; i < count; i++)
-        search_prefix(&search, prefixes[i], search_verify);
+        search_prefix(&search, prefixes[i]);
+    search_verify(&search);
 }

@@ -119,11 +119,14 @@ static void samples_add(void *ctx, struct entry *e, ATTR_UNUSED uint64_t hash) {
 
 unsigned keyspace_tier__sample(const struct keyspace *ks, struct size_draw draw, unsigned count,
                                struct entry **entries_out) {
+    const uint32_t *drawn[KEYSPACE_SAMPLE_MAX];
     uint32_t prefixes[KEYSPACE_SAMPLE_MAX];
     struct tier_samples samples = {ks->tier, draw.class, entries_out, 0, count};
     must(count <= KEYSPACE_SAMPLE_MAX);
     for (unsigned i = 0; i < count; i++)
-        prefixes[i] = size_index_random(ks->sizes, draw);
+        prefetch_line(drawn[i] = size_index_random(ks->sizes, draw));
+    for (unsigned i = 0; i < count; i++)
+        prefixes[i] = *drawn[i];
     keyspace__visit_prefixes(ks, prefixes, count, (struct keyspace_visitor){samples_add, &samples});
     return samples.count;
 }

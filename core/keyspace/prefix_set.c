@@ -160,13 +160,13 @@ uint32_t prefix_set_lower_bound(struct prefix_set *set) {
 }
 
 /* Rejection sampling: a random chunk is accepted in proportion to its size. */
-uint32_t prefix_set_random(const struct prefix_set *set, struct rng *rng) {
+const uint32_t *prefix_set_random(const struct prefix_set *set, struct rng *rng) {
     uint64_t bound = MIN_OF(set->count, SET_CHUNK_USUAL_MAX);
     for (;;) {
         const struct prefix_chunk *chunk = &set->chunks[rng_below(rng, set->chunk_count)];
         uint64_t at = rng_below(rng, MAX_OF(bound, chunk->count));
         if (at < chunk->count)
-            return chunk->prefixes[at];
+            return &chunk->prefixes[at];
     }
 }
 

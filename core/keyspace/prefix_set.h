@@ -45,5 +45,5 @@ const struct prefix_chunk *prefix_set_chunk(const struct prefix_set *set, uint32
 /* Advances set->lower_bound past empty chunks and returns it. */
 uint32_t prefix_set_lower_bound(struct prefix_set *set);
 
-/* A uniformly random prefix. */
-uint32_t prefix_set_random(const struct prefix_set *set, struct rng *rng);
+/* The address of a uniformly random prefix, so that the caller can prefetch it. Valid until the set changes. */
+const uint32_t *prefix_set_random(const struct prefix_set *set, struct rng *rng);

@@ -53,7 +53,7 @@ void size_index_relist(struct size_index *index, struct size_place was, struct s
         prefix_set_add(&to->keys, prefix_set_prefix(hash), &index->bytes);
 }
 
-uint32_t size_index_random(const struct size_index *index, struct size_draw draw) {
+const uint32_t *size_index_random(const struct size_index *index, struct size_draw draw) {
     const struct size_bin *bins = index->bins[draw.class - 1];
     uint64_t at = rng_below(draw.rng, size_index_weight(index, draw));
     for (const struct size_bin *bin = bins; bin < bins + SIZE_INDEX_BINS; bin++) {
@@ -63,5 +63,5 @@ uint32_t size_index_random(const struct size_index *index, struct size_draw draw
         at -= weight;
     }
     dcheck(false); /* I1 */
-    return 0;
+    return NULL;
 }

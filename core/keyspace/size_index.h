@@ -49,5 +49,5 @@ static inline size_t size_index_weight(const struct size_index *index, struct si
     return index->classes[draw.class].bytes + index->classes[draw.class].count * draw.mean_bytes;
 }
 
-/* The hash prefix of a random entry. The class must have one. */
-uint32_t size_index_random(const struct size_index *index, struct size_draw draw);
+/* The hash prefix of a random entry, as from prefix_set_random. The class must have one. */
+const uint32_t *size_index_random(const struct size_index *index, struct size_draw draw);
