@@ -539,7 +539,10 @@ def test_a_crashed_cluster_primary_announces_its_failure_only_once_a_replica_can
     old, first, late = nodes = create_cluster(new_server, 1, 2, args={"min-replicas-to-ack": 1})
     wait_for_membership(*nodes)
     wait_until(lambda: all(node.nodes()[replica.id].primary == old.id for node in nodes for replica in (first, late)))
-    assert old("CLUSTER", "SAVECONFIG") == "OK"
+    assert old("CLUSTER", "SAVECONFIG") == old("SET", "a", 1) == "OK"
+    offset = int(state(old)["master_repl_offset"])
+    # The bus learns the membership together with the offset. By an earlier one, `first` could win alone.
+    wait_until(lambda: all(dict(zip(node[::2], node[1::2]))[b"replication-offset"] >= offset for node in first("CLUSTER", "SHARDS")[0][3]))
     suspend(late.server.process)
     old.server.kill()
     wait_until(lambda: can_listen_on(old.port))
