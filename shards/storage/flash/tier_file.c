@@ -6,6 +6,8 @@
 
 #include "core/base/mem.h"
 #include "core/base/min_max.h"
+#include "core/base/time_units.h"
+#include "core/io/io_system.h"
 #include "shards/runtime/yield.h"
 
 #include <fcntl.h>
@@ -14,6 +16,8 @@
 
 #define REGION_TAKING  UINT64_MAX
 #define FILE_BYTES_MAX (UINT64_C(1) << 46)
+
+enum { LOCK_TRIES_MAX = 400, LOCK_RETRY_NS = 5 * NS_PER_MS };
 
 enum {
     REGION_BYTES_MIN = 64 << 10,
@@ -69,12 +73,20 @@ static enum err file_resize(struct tier_file *file, uint64_t bytes) {
     return e;
 }
 
+/* The kernel tears down an io_uring asynchronously, so a killed server keeps the lock for a moment. */
+static enum err file_lock(const struct tier_file *file) {
+    enum err e;
+    for (int tries = 1; (e = io_fs_lock(file->fs, file->fd)) == ERR_EXISTS && tries < LOCK_TRIES_MAX; tries++)
+        io_sleep_ns(LOCK_RETRY_NS);
+    return e;
+}
+
 /* The file system is tested with one page, so that a tmpfs is refused before the file fills the RAM. */
 static enum err file_prepare(struct tier_file *file, const char *path) {
     enum err e = io_fs_open(file->fs, path, O_RDWR | O_CREAT | O_DIRECT, 0600, &file->fd);
     if (e != ERR_OK)
         return e;
-    if ((e = io_fs_lock(file->fs, file->fd)) == ERR_OK &&
+    if ((e = file_lock(file)) == ERR_OK &&
         (e = io_fs_allocate(file->fs, file->fd, TIER_PAGE_BYTES)) == ERR_OK &&
         (e = io_fs_direct_alignment(file->fs, file->fd, &file->alignment)) == ERR_OK)
         e = file->alignment <= TIER_PAGE_BYTES ? ERR_OK : ERR_UNSUPPORTED;

@@ -16,7 +16,7 @@ from support.placement import client_on
 from support.replication import info
 from support.resp import Error
 from support.server import ROOT, tool
-from support.wait import wait_for_info, wait_until
+from support.wait import let_time_pass, wait_for_info, wait_until
 
 ARGS = {"flash-dir": ".", "flash-size": "16mb", "flash-spill-all": "yes", "enable-debug-command": "yes"}
 AOF = {"appendonly": "yes"}
@@ -511,6 +511,19 @@ def test_shutdown_returns_when_the_data_is_saved_and_the_files_are_free(new_serv
         fcntl.flock(file, fcntl.LOCK_EX | fcntl.LOCK_NB)
     server.kill()
     assert has(start(server))
+
+
+def test_a_start_waits_until_a_killed_server_has_released_the_file(new_server):
+    """The lock stands for the io_uring of that server, which Linux tears down after the process has gone."""
+    server, _ = filled(new_server)
+    assert server.terminate() == 0
+    with open(server.data_dir / "basalt.flash", "rb") as file:
+        fcntl.flock(file, fcntl.LOCK_EX)
+        server.start(wait=False)
+        wait_until(lambda: "number of shards" in server.log_since_start())
+        let_time_pass(0.1, "the server meets the lock")
+    wait_until(lambda: "Ready to accept" in server.log_since_start() or server.process.poll() is not None)
+    assert has(server.client())
 
 
 def test_a_start_reports_a_save_that_was_cut_short(new_server):
