@@ -1,5 +1,7 @@
 """A few short rounds of the generator of data shapes. shape_long_run.py runs new seeds."""
 
+import dataclasses
+
 import pytest
 
 from generators.shape_round import Round
@@ -20,3 +22,9 @@ def test_the_seeds_cover_every_step_and_a_full_file():
 @pytest.mark.parametrize("shape_seed", SEEDS)
 def test_a_tier_holds_what_as_much_ram_holds(shape_seed):
     assert Round(draw_shape(shape_seed)).run()["cold keys"] > 0
+
+
+@pytest.mark.slow
+def test_writes_do_not_outrun_evictions_while_the_file_is_full_on_and_off():
+    """Each eviction makes room for one more value, and the gate is open whenever none can move."""
+    assert Round(dataclasses.replace(draw_shape(1064271722564), steps=["fill"])).run()["cold keys"] > 0

@@ -146,6 +146,18 @@ static unsigned spill_value(struct tier *tier, struct engine *engine, const stru
     return work;
 }
 
+/* The engine with the most movable bytes, or NULL if none can spill. */
+static struct engine *spill_choose_engine(const struct tier *tier) {
+    struct engine *best = NULL;
+    for (size_t i = 0; i < tier->engines.count; i++) {
+        struct engine *engine = tier->engines.items[i];
+        if (spill_has_victims(tier, engine) &&
+            (best == NULL || spill_movable_bytes(engine) > spill_movable_bytes(best)))
+            best = engine;
+    }
+    return spill_verdict(tier) <= SPILL_WAIT ? best : NULL;
+}
+
 static bool spill_is_possible(struct shard *shard) {
     return ranking_can_move(shard);
 }
@@ -157,8 +169,9 @@ static enum ranking_store_state store_state(struct shard *shard) {
         return tier->is_paused || tier__is_broken(tier) ? RANKING_STORE_CLOSED : RANKING_STORE_FULL;
     if (verdict == SPILL_WAIT && tier->large.move != NULL)
         return RANKING_STORE_MOVING;
-    if (!spill_has_victims(tier, &shard->engine))
-        return RANKING_STORE_CLOSED;
+    if (!spill_has_victims(
+            tier, &shard->engine)) /* a load fills other engines, whose values are soon the shard's */
+        return spill_choose_engine(tier) != NULL ? RANKING_STORE_BUSY : RANKING_STORE_CLOSED;
     return verdict == SPILL_WAIT ? RANKING_STORE_BUSY : RANKING_STORE_READY;
 }
 
@@ -224,18 +237,6 @@ static void spill_come_back(struct tier *tier, bool has_work) {
         atomic_store_explicit(&shard->wants_owner, true, memory_order_relaxed);
     else if (!link_is_linked(&tier->poll.link))
         task_add_delayed(shard, &tier->poll, io_now_ns(shard->io) + NS_PER_MS);
-}
-
-/* The engine with the most movable bytes, or NULL if none can spill. */
-static struct engine *spill_choose_engine(const struct tier *tier) {
-    struct engine *best = NULL;
-    for (size_t i = 0; i < tier->engines.count; i++) {
-        struct engine *engine = tier->engines.items[i];
-        if (spill_has_victims(tier, engine) &&
-            (best == NULL || spill_movable_bytes(engine) > spill_movable_bytes(best)))
-            best = engine;
-    }
-    return spill_verdict(tier) <= SPILL_WAIT ? best : NULL;
 }
 
 static bool spill_is_loading(const struct tier *tier) {
@@ -338,6 +339,7 @@ void tier_spill__run(struct tier *tier) {
     if (verdict != tier->spill.published_verdict) {
         tier->spill.published_verdict = verdict;
         eviction_publish(shard);
+        memory_reclaim_unstick(shard); /* a full file opens the gate, so evictions must begin at once */
     }
     if (is_over && spill_is_loading(tier))
         spill_for_load(tier);

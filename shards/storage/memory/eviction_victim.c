@@ -132,10 +132,16 @@ bool eviction_victim_is_spill_offered(const struct shard *shard) {
     return false;
 }
 
+/* While evictions are suspended, as in a load, a shard still says whether it has values to move. Otherwise the first
+ * shard to resume would evict its own keys. */
 void eviction_victim_offer(struct shard *shard) {
     struct evict_source source = eviction_victim_source(shard);
     struct eviction *eviction = shard->eviction;
-    uint64_t score = eviction_is_allowed(shard) ? victim_best_score(shard, &source) : 0;
+    uint64_t score = 0;
+    if (eviction_is_allowed(shard))
+        score = victim_best_score(shard, &source);
+    else if (victim_is_ranked(shard) && ranking_store(shard)->state(shard) <= RANKING_STORE_BUSY)
+        score = RANKING_BEFORE_EVICTIONS;
     size_t keys = victim_is_spill(score) ? source.totals->classes[KEYSPACE_MOVABLE].count
                                          : evict_pool_eligible(&source);
     atomic_store_explicit(&eviction->offer.keys, keys, memory_order_relaxed);

@@ -754,8 +754,12 @@ static void recovery_run_step_with_tier(struct recovery *r, struct shard *shard)
 bool recovery_run(struct recovery *r, struct shard *shard) {
     recovery_pause_tier(r, shard);
     while (r->step != STEP_DONE) {
-        if (r->step == STEP_FINISH)
+        if (r->step == STEP_FINISH && shard->tier != NULL) {
             tier_resume(shard);
+            eviction_publish(
+                shard); /* before any shard may evict, all say whether they have values to move */
+            recovery_wait_for_threads(r, shard);
+        }
         recovery_run_step_with_tier(r, shard);
         recovery_wait_for_threads(r, shard);
         if (shard->index == 0)

@@ -117,3 +117,17 @@ def test_a_full_server_does_not_grow_when_keys_are_deleted_and_written_again(sta
     for _ in range(200):
         client.pipeline(*(command for key in rng.sample(range(4000), 25) for command in (("DEL", key), ("SET", key, NOISE[:10_000]))))
     assert int(info_dict(client("INFO", "memory"))["used_memory"]) < 9.5 * MB
+
+
+def test_no_shard_evicts_at_the_end_of_a_load_while_another_can_move_values(new_server):
+    """One shard has all the large values. The others must not resume before they know that."""
+    args = {"maxmemory": "16mb", "maxmemory-policy": "allkeys-lru"}
+    server = new_server(tier={"flash-size": "128mb"}, args=args, shards=16)
+    client = server.client()
+    for i in range(2000):
+        assert client.pipeline(("SET", i, 1), ("SET", f"{{a}}{i}", NOISE[:20_000])) == ["OK", "OK"]
+    assert client("DBSIZE") == 4000 and client("SAVE") == "OK"
+    for _ in range(5):
+        server.kill()
+        client = server.start().client()
+        assert client("DBSIZE") == 4000
