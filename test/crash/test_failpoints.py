@@ -170,14 +170,15 @@ def test_appendfsync_always_exits_rather_than_acknowledge_a_lost_write(failpoint
 
 def test_appendfsync_always_delays_replies_while_the_disk_is_full(failpoint_server):
     server, client = start_with_rounds(failpoint_server, 20)
-    client("DEBUG", "FAILPOINT", "aof_write", "enospc")
-    client.send("MSET", "left", 20, "right", 20, "one20", "x")
+    # Outside a transaction, the server's own periodic write could fail first, and MSET would be refused.
+    assert client.pipeline("MULTI", "DEBUG FAILPOINT aof_write enospc", "MSET left 20 right 20 one20 x") == ["OK", "QUEUED", "QUEUED"]
+    client.send("EXEC")
     other = server.client()
     wait_until(lambda: persistence_info(other)["aof_last_write_status"] == "err")
     assert other("SET", "a", 1).code == "MISCONF"
     assert has_no_reply(other, client)
     other("DEBUG", "FAILPOINT", "aof_write", "off")
-    assert client.reply() == "OK"
+    assert client.reply() == ["OK", "OK"]
     server.kill()
     server.start()
     assert check_rounds(server.client(), 21) == 21
