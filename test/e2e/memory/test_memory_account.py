@@ -309,6 +309,7 @@ def test_indexes_that_need_little_leave_the_allowance_of_a_document_to_the_other
     client = new_server(shards=1, args={"enable-debug-command": "yes"}).client()
     run(client, [f"FT.CREATE i{i} PREFIX 1 app: {'SCHEMA f TEXT' if i == 150 else others}" for i in range(300)])
     run(client, ["DEBUG POPULATE 8000 k 1000"])
+    let_time_pass(1.1, "LRU's clock counts seconds, and the document must be evicted last")
     limit(client, "allkeys-lru", 0)
     run(client, [("HSET", "app:1", "tenant", 1, "f", " ".join(f"word{i}" for i in range(200)))])
     assert client("FT.SEARCH", "i150", "word7", "NOCONTENT") == [1, b"app:1"]
