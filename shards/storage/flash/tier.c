@@ -118,6 +118,7 @@ bool tier_open(struct server *server, const struct tier_restart_context *context
     const struct config *config = server->config;
     struct tier_file_options options = {
         .fs = server->fs,
+        .logger = &server->logger,
         .dir = config_flash(config)->flash_dir,
         .bytes = config_flash(config)->flash_size,
         .shard_count = server->shard_count,

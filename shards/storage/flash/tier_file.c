@@ -8,6 +8,7 @@
 #include "core/base/min_max.h"
 #include "core/base/time_units.h"
 #include "core/io/io_system.h"
+#include "core/log/logger.h"
 #include "shards/runtime/yield.h"
 
 #include <fcntl.h>
@@ -74,19 +75,23 @@ static enum err file_resize(struct tier_file *file, uint64_t bytes) {
 }
 
 /* The kernel tears down an io_uring asynchronously, so a killed server keeps the lock for a moment. */
-static enum err file_lock(const struct tier_file *file) {
+static enum err file_lock(const struct tier_file *file, const struct logger *logger) {
     enum err e;
-    for (int tries = 1; (e = io_fs_lock(file->fs, file->fd)) == ERR_EXISTS && tries < LOCK_TRIES_MAX; tries++)
+    for (int tries = 1; (e = io_fs_lock(file->fs, file->fd)) == ERR_EXISTS && tries < LOCK_TRIES_MAX;
+         tries++) {
+        if (tries == 1 && logger != NULL)
+            logger_log(logger, LOGLEVEL_NOTICE, "Waiting for the lock on " TIER_FILE_NAME);
         io_sleep_ns(LOCK_RETRY_NS);
+    }
     return e;
 }
 
 /* The file system is tested with one page, so that a tmpfs is refused before the file fills the RAM. */
-static enum err file_prepare(struct tier_file *file, const char *path) {
+static enum err file_prepare(struct tier_file *file, const char *path, const struct logger *logger) {
     enum err e = io_fs_open(file->fs, path, O_RDWR | O_CREAT | O_DIRECT, 0600, &file->fd);
     if (e != ERR_OK)
         return e;
-    if ((e = file_lock(file)) == ERR_OK &&
+    if ((e = file_lock(file, logger)) == ERR_OK &&
         (e = io_fs_allocate(file->fs, file->fd, TIER_PAGE_BYTES)) == ERR_OK &&
         (e = io_fs_direct_alignment(file->fs, file->fd, &file->alignment)) == ERR_OK)
         e = file->alignment <= TIER_PAGE_BYTES ? ERR_OK : ERR_UNSUPPORTED;
@@ -129,7 +134,7 @@ struct tier_file *tier_file_open(const struct tier_file_options *options, char *
     file->region_bytes = file_choose_region_bytes(options);
     file->restart = options->restart;
     bool fits = snprintf(path, sizeof path, "%s/" TIER_FILE_NAME, options->dir) < (int)sizeof path;
-    enum err e = fits ? file_prepare(file, path) : ERR_NAME_TOO_LONG;
+    enum err e = fits ? file_prepare(file, path, options->logger) : ERR_NAME_TOO_LONG;
     bool is_refused =
         e == ERR_OK && options->on_locked != NULL && !options->on_locked(options, file, why, why_size);
     if (e == ERR_OK && (is_refused || (e = file_resize(file, options->bytes)) != ERR_OK))

@@ -133,6 +133,7 @@ struct tier_file {
 
 struct tier_file_options {
     struct io_fs *fs;
+    const struct logger *logger; /* may be NULL */
     const char *dir;
     uint64_t bytes;
     uint64_t identity;

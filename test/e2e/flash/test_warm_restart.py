@@ -16,7 +16,7 @@ from support.placement import client_on
 from support.replication import info
 from support.resp import Error
 from support.server import ROOT, tool
-from support.wait import let_time_pass, wait_for_info, wait_until
+from support.wait import wait_for_info, wait_until
 
 ARGS = {"flash-dir": ".", "flash-size": "16mb", "flash-spill-all": "yes", "enable-debug-command": "yes"}
 AOF = {"appendonly": "yes"}
@@ -520,8 +520,7 @@ def test_a_start_waits_until_a_killed_server_has_released_the_file(new_server):
     with open(server.data_dir / "basalt.flash", "rb") as file:
         fcntl.flock(file, fcntl.LOCK_EX)
         server.start(wait=False)
-        wait_until(lambda: "number of shards" in server.log_since_start())
-        let_time_pass(0.1, "the server meets the lock")
+        wait_until(lambda: "Waiting for the lock on basalt.flash" in server.log_since_start())
     wait_until(lambda: "Ready to accept" in server.log_since_start() or server.process.poll() is not None)
     assert has(server.client())
 
