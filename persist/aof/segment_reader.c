@@ -96,6 +96,15 @@ void segment_reader_close(struct segment_reader *r) {
     *r = (struct segment_reader){.fd = -1};
 }
 
+void segment_reader_trim(struct segment_reader *r) {
+    if (r->window_cap <= SEGMENT_READER_BYTES)
+        return;
+    mem_free(r->window);
+    r->window = NULL;
+    r->window_cap = r->window_len = 0;
+    r->payload = BYTES_NONE;
+}
+
 void segment_reader_seek(struct segment_reader *r, uint64_t offset) {
     dcheck(offset >= r->first && offset <= r->limit);
     r->next = offset;
@@ -103,6 +112,7 @@ void segment_reader_seek(struct segment_reader *r, uint64_t offset) {
 
 enum segment_read segment_reader_next(struct segment_reader *r, bool is_checked, enum err *fault_out) {
     *fault_out = ERR_OK;
+    segment_reader_trim(r);
     if (r->next >= r->limit)
         return SEGMENT_READ_END;
     struct bytes view;

@@ -61,6 +61,9 @@ enum segment_read {
 enum err segment_reader_open(struct segment_reader *r, struct io_fs *fs, const char *path) ATTR_MUST_USE;
 void segment_reader_close(struct segment_reader *r);
 
+/* Frees the buffer if it has grown for a large frame. segment_reader_next does so too, before it reads. */
+void segment_reader_trim(struct segment_reader *r);
+
 /* Sets `next` to the offset of a frame or the start of a search. */
 void segment_reader_seek(struct segment_reader *r, uint64_t offset);
 

@@ -341,6 +341,7 @@ void replica_load_run_part(struct shard *shard) {
         prepare_engine(shard, part);
     if (rdb_load_run(part->load->loader, shard->index) && part->engine.skip_marks.len != 0)
         prepare_skipping(shard, part);
+    loading_end_turn(shard);
     return_part(shard, part);
 }
 

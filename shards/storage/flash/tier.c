@@ -262,6 +262,10 @@ bool tier_is_behind_load(struct shard *shard) {
     return shard->tier != NULL && tier_spill__is_behind_load(shard->tier);
 }
 
+bool tier_load_needs_turn(struct shard *shard) {
+    return shard->tier != NULL && tier_spill__load_needs_turn(shard->tier);
+}
+
 static enum err tier_write_error(const struct tier *tier) {
     return tier->is_stalled ? ERR_STALLED : tier->write.fault;
 }

@@ -55,6 +55,10 @@ void tier_detach_engines(struct shard *shard);
 /* True while loading must only run the event loop, because the disk is behind. The shard is woken in time. */
 bool tier_is_behind_load(struct shard *shard);
 
+/* True if memory is over the limit, and this thread has allocated much for a value that it has not finished loading.
+ * The shard is then woken in time. */
+bool tier_load_needs_turn(struct shard *shard);
+
 /* Stops spilling and collecting, and runs the event loop until all records are on the device. Stubs may then move to
  * other shards. Returns the error if the device fails instead. */
 enum err tier_pause(struct shard *shard);

@@ -39,7 +39,8 @@ enum {
     SPILL_UNPLANNED_KEPT =
         4,                /* the latest such values stay in RAM, since the next commands may use them again */
     SPILL_SETTLE_MS = 10, /* see spill_admit_promoted */
-    SPILL_LOAD_WORK = 1024, /* in keys, per event loop iteration of a load */
+    SPILL_LOAD_WORK = 1024,           /* in keys, per event loop iteration of a load */
+    SPILL_LOAD_LARGE_BYTES = 1 << 20, /* see tier_load_needs_turn */
 };
 
 enum spill_verdict {
@@ -169,8 +170,8 @@ static enum ranking_store_state store_state(struct shard *shard) {
         return tier->is_paused || tier__is_broken(tier) ? RANKING_STORE_CLOSED : RANKING_STORE_FULL;
     if (verdict == SPILL_WAIT && tier->large.move != NULL)
         return RANKING_STORE_MOVING;
-    if (!spill_has_victims(
-            tier, &shard->engine)) /* a load fills other engines, whose values are soon the shard's */
+    /* A load fills other engines, whose values are soon the shard's. */
+    if (!spill_has_victims(tier, &shard->engine))
         return spill_choose_engine(tier) != NULL ? RANKING_STORE_BUSY : RANKING_STORE_CLOSED;
     return verdict == SPILL_WAIT ? RANKING_STORE_BUSY : RANKING_STORE_READY;
 }
@@ -272,6 +273,32 @@ bool tier_spill__is_behind_load(struct tier *tier) {
     if (is_behind)
         spill_come_back(tier, spill_verdict(tier) == SPILL_WRITE);
     return is_behind;
+}
+
+/* What the shard has allocated besides its data. */
+static int64_t spill_loose_bytes(const struct tier *tier) {
+    int64_t bytes = eviction_used_bytes(tier->shard);
+    for (size_t i = 0; i < tier->engines.count; i++)
+        bytes -= (int64_t)engine_dataset_bytes(tier->engines.items[i]);
+    return bytes;
+}
+
+/* Only growth since the last new key counts. So buffers do not make the threads take turns for small values, even if
+ * the keys alone exceed maxmemory. */
+bool tier_spill__load_needs_turn(struct tier *tier) {
+    uint64_t limit = config_memory(tier->shard->engine.config)->maxmemory;
+    bool is_over = limit != 0 && eviction_total_bytes(tier->shard) > limit + limit / SPILL_MARGIN_DIVISOR;
+    int64_t bytes = is_over ? spill_loose_bytes(tier) : 0;
+    size_t keys = 0;
+    for (size_t i = 0; i < tier->engines.count; i++)
+        keys += tier->engines.items[i]->totals.count;
+    if (!is_over || keys != tier->spill.loaded_keys || bytes < tier->spill.loose_bytes)
+        tier->spill.loose_bytes = bytes;
+    tier->spill.loaded_keys = keys;
+    if (bytes - tier->spill.loose_bytes <= SPILL_LOAD_LARGE_BYTES)
+        return false;
+    spill_come_back(tier, false);
+    return true;
 }
 
 /* Starts a reclaim run, also on a replica, whose stream starts none. Returns true if writes must wait (I1). */

@@ -27,6 +27,9 @@ void tier_spill__tick(struct tier *tier);
 /* True if loading must pause until more values have left RAM. */
 bool tier_spill__is_behind_load(struct tier *tier);
 
+/* Implements tier_load_needs_turn. */
+bool tier_spill__load_needs_turn(struct tier *tier);
+
 /* True if a value that is being read should return to RAM. `is_wanted`: it is worth spilling another one for it. */
 bool tier_spill__may_promote(struct tier *tier, bool is_wanted);
 

@@ -5,7 +5,11 @@
  *
  * loading_wait_for_threads is a thread barrier whose waiting threads keep serving clients. The last thread to arrive
  * wakes the others. It is reusable: `arrived` is reset before `cycle` advances, and no thread arrives again before it
- * sees that. */
+ * sees that.
+ *
+ * With a flash tier, the data need not fit into RAM, and neither does one large value for each thread. A value cannot
+ * move before it is complete. So above maxmemory, a thread goes on with a large one only while it has the *turn*, and
+ * keeps that until the value has moved. A thread gives up the turn before it waits for input or for another thread. */
 #include "shards/storage/recovery/loading.h"
 
 #include "core/base/min_max.h"
@@ -58,14 +62,34 @@ static void serve_between_slices(struct shard *shard) {
     own->slice_end_ns = count_work(shard) != work || ns > SLICE_NS ? own->earliest_end_ns : now_ns + SLICE_NS;
 }
 
+void loading_end_turn(const struct shard *shard) {
+    atomic_uint *turn = &shard->server->loading->turn;
+    if (atomic_load_explicit(turn, memory_order_relaxed) == shard->index + 1)
+        atomic_store_explicit(turn, 0, memory_order_relaxed);
+}
+
+static bool must_wait_for_memory(struct shard *shard) {
+    if (tier_is_behind_load(shard))
+        return true;
+    if (!tier_load_needs_turn(shard)) {
+        loading_end_turn(shard);
+        return false;
+    }
+    unsigned holder = 0;
+    return !atomic_compare_exchange_strong(&shard->server->loading->turn, &holder, shard->index + 1) &&
+           holder != shard->index + 1;
+}
+
 bool loading_process_events(struct shard *shard, bool may_sleep) {
-    if (may_sleep)
+    if (may_sleep) {
+        loading_end_turn(shard);
         shard_run_loop_once(shard, true);
-    else if (loading_is_due(shard))
+    } else if (loading_is_due(shard)) {
         serve_between_slices(shard);
-    if (tier_is_behind_load(shard)) {
+    }
+    if (must_wait_for_memory(shard)) {
         gate_cause_set(shard->server, GATE_CAUSE_FLASH_LOAD, true);
-        while (tier_is_behind_load(shard) && !is_stopping(shard))
+        while (must_wait_for_memory(shard) && !is_stopping(shard))
             shard_run_loop_once(shard, true);
         gate_cause_set(shard->server, GATE_CAUSE_FLASH_LOAD, false);
     }
@@ -75,6 +99,7 @@ bool loading_process_events(struct shard *shard, bool may_sleep) {
 void loading_wait_for_threads(struct shard *shard) {
     struct server *server = shard->server;
     struct loading *loading = server->loading;
+    loading_end_turn(shard);
     unsigned cycle = atomic_load_explicit(&loading->cycle, memory_order_acquire);
     if (atomic_fetch_add_explicit(&loading->arrived, 1, memory_order_acq_rel) + 1 < server->shard_count) {
         SHARD_WAIT_UNTIL(shard, atomic_load_explicit(&loading->cycle, memory_order_acquire) != cycle);

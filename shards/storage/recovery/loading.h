@@ -25,13 +25,14 @@ struct loading_thread {
 struct loading {
     atomic_uint_fast64_t total_bytes; /* size of the files found so far */
     atomic_uint_fast64_t loaded_bytes;
-    int64_t started_ms;                    /* Unix time; owned by shard 0 */
-    int64_t started_monotonic_ms;          /* owned by shard 0 */
-    atomic_uint arrived;                   /* threads that wait in loading_wait_for_threads */
-    atomic_uint cycle;                     /* how often all threads have passed loading_wait_for_threads */
-    uint64_t rdb_keys_loaded;              /* from the last RDB file */
-    uint64_t rdb_keys_expired;             /* in the last RDB file */
-    atomic_uint_fast64_t skipped;          /* keys, libraries and commands that the last load has left out */
+    int64_t started_ms;           /* Unix time; owned by shard 0 */
+    int64_t started_monotonic_ms; /* owned by shard 0 */
+    atomic_uint arrived;          /* threads that wait in loading_wait_for_threads */
+    atomic_uint cycle;            /* how often all threads have passed loading_wait_for_threads */
+    atomic_uint turn;             /* 1 + the shard that may load a large value above maxmemory; 0: none */
+    uint64_t rdb_keys_loaded;     /* from the last RDB file */
+    uint64_t rdb_keys_expired;    /* in the last RDB file */
+    atomic_uint_fast64_t skipped; /* keys, libraries and commands that the last load has left out */
     atomic_uint_fast64_t skipped_indexes;  /* search indexes left out since the server started */
     atomic_uint_fast64_t ambiguous_writes; /* since the server started */
     atomic_bool may_replay_8_12;           /* see loading_note_writer */
@@ -63,6 +64,9 @@ bool loading_is_due(const struct shard *shard);
 /* Runs one event loop iteration if the slice has ended, or one that may block if `may_sleep`, and begins a new slice.
  * Returns false if the server is stopping and the load must abort. */
 bool loading_process_events(struct shard *shard, bool may_sleep);
+
+/* Call after a thread's last loading_process_events, unless loading_wait_for_threads follows. */
+void loading_end_turn(const struct shard *shard);
 
 /* Serves clients until all shard threads have called it. What a thread wrote before its call is visible to all threads
  * after theirs. */

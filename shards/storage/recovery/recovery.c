@@ -592,8 +592,10 @@ static void recovery_run_step(struct recovery *r, struct shard *shard) {
     struct recovery_budget p = {budget_renewable(BUDGET_ALLOWANCE, recovery_renew), r, thread};
     if (thread == 0)
         recovery_step_global(r);
-    for (unsigned k = thread; SEGMENT_STEPS[r->step] && k < r->generation->shard_count; k += r->threads)
+    for (unsigned k = thread; SEGMENT_STEPS[r->step] && k < r->generation->shard_count; k += r->threads) {
         SEGMENT_STEPS[r->step](r, k);
+        segment_reader_trim(&r->segments[k].reader);
+    }
     if (r->step == STEP_RDB_LOAD)
         recovery__rdb_load(r, thread);
     if (r->step == STEP_RDB_DISCARD)
@@ -756,8 +758,8 @@ bool recovery_run(struct recovery *r, struct shard *shard) {
     while (r->step != STEP_DONE) {
         if (r->step == STEP_FINISH && shard->tier != NULL) {
             tier_resume(shard);
-            eviction_publish(
-                shard); /* before any shard may evict, all say whether they have values to move */
+            /* Before any shard may evict, all say whether they have values to move. */
+            eviction_publish(shard);
             recovery_wait_for_threads(r, shard);
         }
         recovery_run_step_with_tier(r, shard);

@@ -9,7 +9,8 @@ import shutil
 import pytest
 
 from support import flash
-from support.memory import growth_below
+from support.memory import growth_below, has_sanitizer, status_bytes
+from support.placement import one_key_per_shard
 from support.resp import Error, info_dict
 from support.wait import wait_until
 
@@ -200,3 +201,21 @@ def test_a_load_keeps_only_a_few_large_values_in_ram(start):
     client = server.start().client()
     assert client("DBSIZE") == 18
     assert stat(client, "used_memory_peak") < 20 * MB
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("source", ["aof", "rdb", "primary"])
+def test_the_shards_do_not_all_load_a_large_value_at_once(start, source):
+    keys, args = one_key_per_shard(24), {"size": "256mb", "shards": 24, "ram": "24mb"}
+    server = start(**args, appendonly="yes" if source == "aof" else "no", **{"auto-aof-rewrite-percentage": 0})
+    client = server.client()
+    run(client, (("RPUSH", key, *[NOISE[:20_000]] * 300) for key in keys), depth=1)
+    if source == "primary":
+        server = start(**args, replicaof=f"127.0.0.1 {server.port}")
+        assert client("WAIT", 1, 0) == 1
+    else:
+        run(client, ["WAITAOF 1 0 0" if source == "aof" else "SAVE"])
+        server.kill()
+        server.start()
+    assert server.client()("DBSIZE") == len(keys)
+    assert status_bytes(server, "VmHWM") < 100 * MB or has_sanitizer()
