@@ -30,7 +30,9 @@
  *       again. A borrower that has locks is refused above half of the budget, and then waits without any. A task may
  *       park for long, so if nothing is admitted to a pool for a while, one group is.
  *   I8  While the shard lock is wanted, all the shard's requests wait for those that wait here. So a large charge
- *       that has waited for a short while is then granted as a small one is. */
+ *       that has waited for a short while is then granted as a small one is.
+ *   I9  The large charges of a primary's writes take no ticket. They share a second amount of the budget's size, so
+ *       they wait only for each other. */
 #include "shards/request/waiting/cold_budget.h"
 
 #include "core/base/mem.h"
@@ -180,7 +182,8 @@ static int64_t cold_pooled_bytes(const struct server *server) {
 size_t cold_budget_used_bytes(const struct shard *shard) {
     const struct cold_budget *budget = shard->cold_budget;
     int64_t bytes = budget->lanes[COLD_LANE_READS].granted_bytes +
-                    budget->lanes[COLD_LANE_KEEPERS].granted_bytes + budget->parked_bytes;
+                    budget->lanes[COLD_LANE_KEEPERS].granted_bytes +
+                    budget->lanes[COLD_LANE_URGENT].granted_bytes + budget->parked_bytes;
     if (shard->index == 0)
         bytes += cold_shared_bytes(shard) + RELAXED_LOAD(shard->server->cold_budget->slow_bytes) +
                  cold_pooled_bytes(shard->server);
@@ -459,13 +462,23 @@ void cold_budget__end_group(struct shard *shard, struct claim_group *group) {
     RELAXED_ADD(cold_pool_of(shard, group)->parked_bytes, -atomic_exchange(&group->parked_bytes, 0));
 }
 
-/* True if the first waiting charge of a lane may be granted. One above half of the budget needs that half. */
+/* I9. A charge above the whole amount is granted alone. */
+static bool cold_try_take_urgent(const struct shard *shard, int64_t bytes) {
+    _Atomic int64_t *urgent_bytes = &shard->server->cold_budget->urgent_bytes;
+    int64_t taken = RELAXED_LOAD(*urgent_bytes);
+    return (taken == 0 || taken + bytes <= cold_limit_bytes(shard)) &&
+           atomic_compare_exchange_strong(urgent_bytes, &taken, taken + bytes);
+}
+
+/* True if the first waiting charge of a lane must now be granted. One above half of the budget needs that half. */
 static bool cold_has_room(struct shard *shard, const struct cold_charge *charge) {
     struct cold_budget *budget = shard->cold_budget;
     struct cold_budget_shared *shared = shard->server->cold_budget;
     int64_t limit = cold_limit_bytes(shard), bytes = (int64_t)charge->bytes;
     int64_t granted = budget->lanes[charge->lane].granted_bytes;
-    /* A charge may exceed the whole allowance: it is urgent, or maxmemory was lowered while it waited. */
+    if (charge->lane == COLD_LANE_URGENT)
+        return cold_try_take_urgent(shard, bytes);
+    /* Even a small charge may exceed the whole allowance, if maxmemory was lowered while it waited. */
     bool fits_allowance = granted == 0 || granted + bytes <= cold_allowance_bytes(shard);
     if (charge->lane != COLD_LANE_LARGE)
         return fits_allowance;
@@ -492,6 +505,8 @@ static void cold_give_back(struct shard *shard, enum cold_lane lane, int64_t byt
     dcheck(shard->cold_budget->lanes[lane].granted_bytes >= 0);
     if (lane == COLD_LANE_LARGE && bytes != 0)
         RELAXED_ADD(shard->server->cold_budget->returned_bytes, bytes);
+    if (lane == COLD_LANE_URGENT && bytes != 0)
+        RELAXED_ADD(shard->server->cold_budget->urgent_bytes, -bytes);
 }
 
 /* Takes a new or held charge as far towards its lane as it may go. Returns true if it may enter the lane. Without
@@ -529,9 +544,10 @@ static bool cold_enter_lane(struct shard *shard, struct cold_charge *charge) {
 enum cold_answer cold_budget_ask(struct shard *shard, struct cold_charge *charge) {
     charge->stage = COLD_STAGE_CLIENT;
     bool is_large = (int64_t)(charge->bytes * charge->shard_count) > cold_small_bytes(shard);
-    charge->lane = is_large && !charge->is_urgent ? COLD_LANE_LARGE
-                   : charge->keeps_values         ? COLD_LANE_KEEPERS
-                                                  : COLD_LANE_READS;
+    if (is_large)
+        charge->lane = charge->is_urgent ? COLD_LANE_URGENT : COLD_LANE_LARGE;
+    else
+        charge->lane = charge->keeps_values ? COLD_LANE_KEEPERS : COLD_LANE_READS;
     if (cold_advance(shard, charge, charge->may_be_refused || link_is_empty(&shard->cold_budget->held)))
         return cold_enter_lane(shard, charge) ? COLD_GRANTED : COLD_WAITING;
     if (charge->may_be_refused) {
@@ -600,7 +616,8 @@ void cold_budget_release(struct shard *shard, struct cold_charge *charge, bool h
 
 bool cold_budget_has_promoted(const struct shard *shard) {
     const struct cold_budget_lane *lanes = shard->cold_budget->lanes;
-    return lanes[COLD_LANE_KEEPERS].promoted_bytes != 0 || lanes[COLD_LANE_LARGE].promoted_bytes != 0;
+    return lanes[COLD_LANE_KEEPERS].promoted_bytes != 0 || lanes[COLD_LANE_LARGE].promoted_bytes != 0 ||
+           lanes[COLD_LANE_URGENT].promoted_bytes != 0;
 }
 
 void cold_budget_settle(struct shard *shard) {
@@ -682,6 +699,7 @@ bool cold_budget_is_idle(const struct server *server) {
             if (server->shards[i]->cold_budget->lanes[lane].granted_bytes != 0)
                 return false;
     must(atomic_load(&server->cold_budget->slow_bytes) == 0);
+    must(atomic_load(&server->cold_budget->urgent_bytes) == 0);
     must(atomic_load(&server->cold_budget->asked_bytes) == atomic_load(&server->cold_budget->returned_bytes));
     return cold_pooled_bytes(server) == 0;
 }

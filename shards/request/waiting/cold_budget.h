@@ -24,6 +24,7 @@ enum cold_lane {
     COLD_LANE_READS,   /* small, and given back as soon as the request has run */
     COLD_LANE_KEEPERS, /* small, of a request that may promote or lend its values */
     COLD_LANE_LARGE,
+    COLD_LANE_URGENT, /* large, of a primary's write */
     COLD_LANE_COUNT,
 };
 
@@ -37,7 +38,7 @@ struct cold_charge {
     bool
         may_be_refused; /* with an open-ended `group`: the request has locks, so it must not wait for admission */
     bool keeps_values; /* the request may promote or lend its values */
-    bool is_urgent;    /* the primary's write: it counts as small, so that it never waits for slow readers */
+    bool is_urgent;    /* the primary's write: it never waits for slow readers */
     /* If not NULL, the request's connection. The charge then also waits until that has read its earlier replies. */
     struct conn *reader;
     uint64_t position;                /* with `reader`: that of the request's reply */
@@ -64,7 +65,8 @@ struct cold_charge {
 struct cold_budget_shared {
     _Alignas(CACHE_LINE_BYTES) _Atomic int64_t asked_bytes;
     _Atomic int64_t returned_bytes;
-    _Atomic int64_t slow_bytes; /* the replies of slow clients, which nothing waits for */
+    _Atomic int64_t slow_bytes;   /* the replies of slow clients, which nothing waits for */
+    _Atomic int64_t urgent_bytes; /* granted in COLD_LANE_URGENT */
     struct cold_pool {
         _Atomic int64_t parked_bytes; /* the sum over its struct claim_group */
         _Atomic int64_t admitted_ns;  /* when one of them was last admitted as a whole */

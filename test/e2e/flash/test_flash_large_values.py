@@ -219,3 +219,14 @@ def test_the_shards_do_not_all_load_a_large_value_at_once(start, source):
         server.start()
     assert server.client()("DBSIZE") == len(keys)
     assert status_bytes(server, "VmHWM") < 100 * MB or has_sanitizer()
+
+
+def test_the_shards_of_a_replica_do_not_all_read_a_large_value_at_once(start, new_server):
+    keys, primary = one_key_per_shard(24), new_server()
+    replica, client = start(size="256mb", shards=24, ram="24mb", replicaof=f"127.0.0.1 {primary.port}"), primary.client()
+    for key in keys:
+        run(client, [("SET", key, NOISE), "WAIT 1 0"])
+    move_everything(replica.client())
+    with growth_below(replica, 70 * MB):
+        run(client, [*(("SETRANGE", key, 0, "x") for key in keys), "WAIT 1 0"], depth=100)
+        assert replica.client()("GETRANGE", keys[-1], 0, 0) == b"x"
