@@ -79,12 +79,28 @@ static bool victim_has_lazy_free(const struct shard *shard) {
            (tracking_has_garbage(shard->tracking) && shard->engine.evict.policy != EVICT_NOEVICTION);
 }
 
+static bool victim_has_queue(const void *ctx, uint64_t hash) {
+    const struct shard *shard = ctx;
+    return key_locks_has_queue(&shard->locks, hash);
+}
+
+/* With a cold store, a key can stay locked for long, as by a move that waits for room or a read that waits for its
+ * client. Under a volatile policy such keys must not keep writes admitted, because those may add nothing evictable. */
+static bool victim_has_only_locked_keys(struct shard *shard, const struct evict_source *source) {
+    if (!victim_is_ranked(shard) || !evict_policy_is_volatile(source->rules->policy) ||
+        evict_pool_eligible(source) > shard->locks.keys.count)
+        return false;
+    struct evict_source unlocked = *source;
+    unlocked.is_locked = victim_has_queue;
+    return evict_pool_peek(&shard->eviction->pool, &unlocked).entry == NULL;
+}
+
 /* True if the shard has a key that it may evict. The keys of slots that are being imported count as eligible but are
  * never evicted, so during an import only sampling shows whether there are other keys. */
 static bool victim_has_key(struct shard *shard, const struct evict_source *source) {
     if (UNLIKELY(source->skipped_slots != NULL) && source->is_locked == NULL)
         return evict_pool_peek(&shard->eviction->pool, source).entry != NULL;
-    return evict_pool_eligible(source) != 0;
+    return evict_pool_eligible(source) != 0 && !victim_has_only_locked_keys(shard, source);
 }
 
 bool eviction_victim_exists(struct shard *shard) {

@@ -230,3 +230,12 @@ def test_the_shards_of_a_replica_do_not_all_read_a_large_value_at_once(start, ne
     with growth_below(replica, 70 * MB):
         run(client, [*(("SETRANGE", key, 0, "x") for key in keys), "WAIT 1 0"], depth=100)
         assert replica.client()("GETRANGE", keys[-1], 0, 0) == b"x"
+
+
+def test_a_full_server_does_not_grow_while_its_only_evictable_key_is_locked(start):
+    """The move of that key's value has the lock, and waits for room in the file."""
+    client = start("volatile-lru", size="16mb", shards=1).client()
+    run(client, (("SET", i, NOISE[:100_000]) for i in range(120)))
+    move_everything(client)
+    assert client("SET", "large", NOISE + NOISE[:3 * MB], "EX", 1000) == "OK"
+    assert sum(client("SET", f"more{i}", NOISE[:100_000]) == "OK" for i in range(300)) < 150
