@@ -149,7 +149,8 @@ bool eviction_victim_is_spill_offered(const struct shard *shard) {
 }
 
 /* While evictions are suspended, as in a load, a shard still says whether it has values to move. Otherwise the first
- * shard to resume would evict its own keys. */
+ * shard to resume would evict its own keys. It offers the lowest rank of a move, so a reclaim run comes and renews the
+ * offer. A run would not visit a shard that says it is waiting. */
 void eviction_victim_offer(struct shard *shard) {
     struct evict_source source = eviction_victim_source(shard);
     struct eviction *eviction = shard->eviction;
@@ -157,7 +158,7 @@ void eviction_victim_offer(struct shard *shard) {
     if (eviction_is_allowed(shard))
         score = victim_best_score(shard, &source);
     else if (victim_is_ranked(shard) && ranking_store(shard)->state(shard) <= RANKING_STORE_BUSY)
-        score = RANKING_BEFORE_EVICTIONS;
+        score = RANKING_BEFORE_EVICTIONS + 1;
     size_t keys = victim_is_spill(score) ? source.totals->classes[KEYSPACE_MOVABLE].count
                                          : evict_pool_eligible(&source);
     atomic_store_explicit(&eviction->offer.keys, keys, memory_order_relaxed);

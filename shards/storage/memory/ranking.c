@@ -170,8 +170,7 @@ struct evict_victim ranking_pop_movable(struct shard *shard, struct engine *engi
 }
 
 bool ranking_can_move(struct shard *shard) {
-    return shard->engine.totals.classes[KEYSPACE_MOVABLE].count != 0 &&
-           ranking_store(shard)->state(shard) <= RANKING_STORE_BUSY;
+    return ranking_store(shard)->state(shard) <= RANKING_STORE_BUSY;
 }
 
 bool ranking_must_move(struct shard *shard, const struct evict_source *keys) {

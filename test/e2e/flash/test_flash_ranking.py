@@ -6,6 +6,7 @@ import random
 
 import pytest
 
+from support.placement import client_on, keys_of
 from support.resp import Error, info_dict
 from support.wait import wait_until
 
@@ -131,3 +132,38 @@ def test_no_shard_evicts_at_the_end_of_a_load_while_another_can_move_values(new_
         server.kill()
         client = server.start().client()
         assert client("DBSIZE") == 4000
+
+
+@pytest.mark.parametrize("load", ["disabled", "swapdb"])
+def test_a_replica_evicts_nothing_after_a_full_sync_while_the_file_has_room(new_server, load):
+    """One shard has all the large values."""
+    primary = new_server()
+    client = primary.client()
+    run(client, (command for i in range(2000) for command in (("SET", i, 1), ("SET", f"{{a}}{i}", NOISE[:20_000]))), depth=100)
+    args = {"maxmemory": "16mb", "maxmemory-policy": "allkeys-lru", "replica-ignore-maxmemory": "no", "repl-diskless-load": load}
+    replica = new_server(tier={"flash-size": "128mb"}, args=args | {"replicaof": f"127.0.0.1 {primary.port}"}, shards=16).client()
+    assert client("WAIT", 1, 0) == 1
+    fill(client, "later", 1000, 100)
+    assert client("WAIT", 1, 0) == 1
+    assert replica("DBSIZE") == 5000 and stat(replica, "evicted_keys") == 0
+
+
+def test_a_replica_does_not_evict_the_keys_that_it_serves_during_a_full_sync(new_server):
+    primary = new_server(args={"repl-backlog-size": "16kb"})
+    args = {"maxmemory": "16mb", "maxmemory-policy": "allkeys-lru", "replica-ignore-maxmemory": "no", "repl-diskless-load": "swapdb"}
+    client, replica = primary.client(), new_server(tier={"flash-size": "128mb"}, args=args, shards=4).client()
+    for prefix, size in ("small", 50), ("{a}", 20_000):
+        fill(client, prefix, 2000, size)
+        run(replica, [("REPLICAOF", "127.0.0.1", primary.port)])
+        wait_until(lambda: info_dict(replica("INFO", "replication"))["master_link_status"] == "up")
+        run(replica, ["REPLICAOF 127.0.0.1 1"])
+    assert stat(client, "sync_full") == 2 and replica("DBSIZE") == 4000 and stat(replica, "evicted_keys") == 0
+
+
+def test_a_sleeping_shard_moves_its_values_for_others_right_after_a_pause(new_server):
+    server = new_server(tier={"flash-size": "64mb"}, args={"maxmemory": "32mb", "hz": 1}, shards=2)
+    client = client_on(server, 0)
+    run(client, (("SET", key, NOISE[:100_000]) for key in keys_of(1, 2, 200)))
+    run(client, ["CLIENT PAUSE 100000 WRITE", "CONFIG SET maxmemory 31mb", "CLIENT UNPAUSE"], depth=1)
+    run(client, (("XADD", key, "*", "field", NOISE[:100_000]) for key in [*keys_of(0, 2, 400)[200:]]))
+    assert int(info_dict(client("INFO", "memory"))["used_memory"]) < 34 * MB
