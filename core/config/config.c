@@ -9,6 +9,7 @@
 #include "core/config/config_internal.h"
 #include "core/config/sections/aof.h"
 #include "core/config/sections/cluster.h"
+#include "core/config/sections/compression.h"
 #include "core/config/sections/flash.h"
 #include "core/config/sections/memory.h"
 #include "core/config/sections/network.h"

@@ -502,9 +502,9 @@ const struct config__special config__special_latency_tracking_info_percentiles =
 static bool compression_set(ATTR_UNUSED struct config *cfg, void *field, const struct bytes *args,
                             size_t count, ATTR_UNUSED enum config__source source, struct buf *error_out) {
     enum { LEVEL_MAX = 22 };
-    static const struct config_compression words[] = {
+    static const struct config_repl_compression words[] = {
         {"no", false, false, 0}, {"yes", true, false, 0}, {"lz4", true, false, 0}, {"zstd", true, true, 0}};
-    struct config_compression *compression = field;
+    struct config_repl_compression *compression = field;
     uint64_t level;
     if (count != 1)
         return config__reject(error_out, "wrong number of arguments");
@@ -515,12 +515,12 @@ static bool compression_set(ATTR_UNUSED struct config *cfg, void *field, const s
         }
     if (!num_parse_uint(args[0], &level) || level > LEVEL_MAX)
         return config__reject(error_out, "argument must be no, yes, lz4, zstd or a level between 0 and 22");
-    *compression = (struct config_compression){.level = (int)level};
+    *compression = (struct config_repl_compression){.level = (int)level};
     return true;
 }
 
 static void compression_print(const void *field, struct buf *out) {
-    const struct config_compression *compression = field;
+    const struct config_repl_compression *compression = field;
     if (compression->word != NULL)
         buf_printf(out, "%s", compression->word);
     else

@@ -9,6 +9,7 @@
 #include "core/config/sections/clients.h"
 #include "core/config/sections/cluster.h"
 #include "core/config/sections/compat.h"
+#include "core/config/sections/compression.h"
 #include "core/config/sections/encodings.h"
 #include "core/config/sections/flash.h"
 #include "core/config/sections/memory.h"

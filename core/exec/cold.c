@@ -5,6 +5,7 @@
 #include "core/base/mem.h"
 #include "core/exec/lent.h"
 #include "core/exec/read_ahead.h"
+#include "core/keyspace/evict_pool.h"
 #include "core/value/hash.h"
 #include "core/value/str.h"
 
@@ -29,6 +30,56 @@ ATTR_LINK_INLINE bool cold_needs_values(const struct command *command, int argc,
     return command->group != GROUP_PUBSUB;
 }
 
+/* ---- the store of a stub ---- */
+
+static const struct reply_err *store_read(const struct engine *engine, const struct entry *stub,
+                                          unsigned options, struct entry **copy_out) {
+    return entry_is_compressed(stub)
+               ? engine->compressor->ops->read(engine->compressor, stub, options, copy_out)
+               : engine->tier->ops->read(engine->tier, stub, options, copy_out);
+}
+
+static struct entry *store_take(const struct engine *engine, const struct entry *stub, bool is_promotion,
+                                const struct keyspace *ks) {
+    return entry_is_compressed(stub) ? engine->compressor->ops->take(engine->compressor, stub, is_promotion)
+                                     : engine->tier->ops->take(engine->tier, stub, is_promotion, ks);
+}
+
+static bool store_note_hit(const struct engine *engine, const struct entry *stub, enum cold_use use) {
+    return entry_is_compressed(stub) ? engine->compressor->ops->note_hit(engine->compressor, stub, use)
+                                     : engine->tier->ops->note_hit(engine->tier, stub, use);
+}
+
+/* ---- pins ---- */
+
+static void pin_method(struct cold_pin *pin, const struct engine *engine, const struct entry *stub) {
+    pin->method = entry_method(stub);
+    pin->compressor = pin->method != 0 ? &engine->compressor->keyspace : NULL;
+    if (pin->compressor != NULL)
+        pin->compressor->count_use(pin->compressor, pin->method, 1);
+}
+
+static void unpin_method(struct cold_pin pin) {
+    if (UNLIKELY(pin.compressor != NULL))
+        pin.compressor->count_use(pin.compressor, pin.method, -1);
+}
+
+ATTR_LINK_INLINE struct cold_pin cold_pin(const struct engine *engine, const struct entry *e) {
+    struct cold_pin pin = {0};
+    if (e == NULL || !entry_is_stub(e))
+        return pin;
+    pin_method(&pin, engine, e);
+    if (entry_is_on_flash(e))
+        engine->tier->ops->pin(engine->tier, pin.location = entry_location(e), true);
+    return pin;
+}
+
+ATTR_LINK_INLINE void cold_unpin(const struct engine *engine, struct cold_pin pin) {
+    unpin_method(pin);
+    if (UNLIKELY(pin.location != 0))
+        engine->tier->ops->pin(engine->tier, pin.location, false);
+}
+
 /* ---- one key ---- */
 
 bool cold_is_lost(const struct entry *e) {
@@ -48,24 +99,22 @@ bool cold_try_evict(struct cold_key *key) {
 }
 
 const struct reply_err *cold_read(struct cold_key *key, enum cold_use use, struct entry **copy_out) {
-    struct cold_tier *tier = key->engine->tier;
     unsigned options =
         (use != COLD_REPLAY ? COLD_IS_LIMITED : 0) | (use == COLD_WRITE ? COLD_IS_FOR_WRITE : 0);
-    const struct reply_err *error = tier->ops->read(tier, key->entry, options, copy_out);
+    const struct reply_err *error = store_read(key->engine, key->entry, options, copy_out);
     return error == REPLY_ERR_FLASH_UNREADABLE && use != COLD_REPLAY && cold_try_evict(key) ? NULL : error;
 }
 
 const struct reply_err *cold_read_lent(const struct exec *x, struct lent_key *key, bool is_write,
                                        struct entry **copy_out) {
-    struct cold_tier *tier = x->engine->tier;
     *copy_out = NULL;
     if (key->read_error != NULL)
         return key->read_error;
     must(key->is_unread);
     const struct reply_err *error =
-        tier->ops->read(tier, key->entry, COLD_IS_LENT | (exec_is_replay(x) ? 0 : COLD_IS_LIMITED), copy_out);
+        store_read(x->engine, key->entry, COLD_IS_LENT | (exec_is_replay(x) ? 0 : COLD_IS_LIMITED), copy_out);
     if (error == NULL && is_write) {
-        struct entry *value = tier->ops->take(tier, key->entry, true, NULL);
+        struct entry *value = store_take(x->engine, key->entry, true, NULL);
         entry_free(key->entry);
         key->entry = value;
     }
@@ -73,11 +122,11 @@ const struct reply_err *cold_read_lent(const struct exec *x, struct lent_key *ke
 }
 
 struct entry *cold_take(const struct cold_key *key) {
-    return key->engine->tier->ops->take(key->engine->tier, key->entry, false, NULL);
+    return store_take(key->engine, key->entry, false, NULL);
 }
 
 void cold_promote(struct cold_key *key) {
-    struct entry *value = key->engine->tier->ops->take(key->engine->tier, key->entry, true, key->ks);
+    struct entry *value = store_take(key->engine, key->entry, true, key->ks);
     hash_share(value, key->engine->hash_names);
     keyspace_tier_exchange(key->ks, key->hash, key->entry, value);
     entry_free(key->entry);
@@ -87,17 +136,23 @@ void cold_promote(struct cold_key *key) {
 struct entry *cold_load(const struct engine *engine, const struct entry *stub) {
     struct cold_tier *tier = engine->tier;
     struct entry *copy;
+    if (entry_is_compressed(stub))
+        return cold_expand(engine, stub);
     tier->ops->trim(tier);
     return tier->ops->read(tier, stub, 0, &copy) == NULL ? tier->ops->take(tier, stub, false, NULL) : NULL;
 }
 
 const struct reply_err *cold_prepare(struct cold_key *key, enum cold_use use) {
-    struct cold_tier *tier = key->engine->tier;
     struct entry *copy;
     const struct reply_err *error = cold_read(key, use, &copy);
-    if (copy != NULL && tier->ops->note_hit(tier, key->entry, use))
+    if (copy != NULL && store_note_hit(key->engine, key->entry, use))
         cold_promote(key);
     return error;
+}
+
+void cold_note_read(struct cold_key *key) {
+    if (entry_is_compressed(key->entry) && store_note_hit(key->engine, key->entry, COLD_READ))
+        cold_promote(key);
 }
 
 /* ---- a command ---- */
@@ -113,24 +168,40 @@ static bool cold_is_live_stub(const struct exec *x, const struct entry *e) {
     return e != NULL && entry_is_stub(e) && (exec_is_replay(x) || !entry_is_expired(e, x->engine->now_ms));
 }
 
+/* The entry is NULL unless the command finds the key in a table. */
+static struct cold_key cold_find_key(const struct exec *x, struct bytes name) {
+    struct cold_key key = {.engine = cold_find_owner(x, name)};
+    if (key.engine == NULL || (key.ks = engine_find_db(key.engine, x->db)) == NULL)
+        return key;
+    key.hash = keyhash_hash(name, key.engine->hash_seed);
+    key.entry = keyspace_find(key.ks, name, key.hash);
+    return key;
+}
+
+/* In a global transaction, does what opening the key would. */
+static void cold_enter_owner(const struct exec *x, const struct cold_key *key) {
+    if (x->engines == NULL)
+        return;
+    mem_use_heap(key->engine->heap);
+    shard_set_add(&x->engine->used_shards, key->engine->shard_index);
+}
+
 /* Returns false unless the command finds a live stub of this name in a table. */
 static bool cold_find_stub(const struct exec *x, struct bytes name, struct cold_key *key) {
-    *key = (struct cold_key){.engine = cold_find_owner(x, name)};
-    if (key->engine == NULL || (key->ks = engine_find_db(key->engine, x->db)) == NULL)
-        return false;
-    key->hash = keyhash_hash(name, key->engine->hash_seed);
-    key->entry = keyspace_find(key->ks, name, key->hash);
+    *key = cold_find_key(x, name);
     if (!cold_is_live_stub(x, key->entry))
         return false;
-    if (x->engines != NULL) { /* as opening the key would */
-        mem_use_heap(key->engine->heap);
-        shard_set_add(&x->engine->used_shards, key->engine->shard_index);
-    }
+    cold_enter_owner(x, key);
     return true;
 }
 
+static bool cold_uses_lent_set(const struct exec *x) {
+    return x->lent != NULL && x->lent->only_key == NULL;
+}
+
 static bool cold_find_unread(const struct exec *x, struct bytes name, struct cold_key *key) {
-    return cold_find_stub(x, name, key) && !key->engine->tier->ops->has_value(key->engine->tier, key->entry);
+    return cold_find_stub(x, name, key) && entry_is_on_flash(key->entry) &&
+           !key->engine->tier->ops->has_value(key->engine->tier, key->entry);
 }
 
 /* Reads the values of the first names, and returns the number of those. After an error it returns `count`. */
@@ -173,7 +244,7 @@ static void cold_read_declared(const struct exec *x, const struct command_keys *
 }
 
 static const struct reply_err *cold_prepare_name(const struct exec *x, struct bytes name) {
-    if (x->lent != NULL && x->lent->only_key == NULL) {
+    if (cold_uses_lent_set(x)) {
         struct lent_key *lent = lent_set_find(x->lent, x->db, name);
         struct entry *copy;
         bool is_cold =
@@ -183,13 +254,16 @@ static const struct reply_err *cold_prepare_name(const struct exec *x, struct by
     struct cold_key key;
     if (!cold_find_stub(x, name, &key))
         return NULL;
+    struct entry *copy;
+    if (entry_is_compressed(key.entry)) /* the hit counts when the key is opened */
+        return cold_read(&key, exec_is_replay(x) ? COLD_REPLAY : COLD_READ, &copy);
     return cold_prepare(&key, exec_is_replay(x)               ? COLD_REPLAY
                               : x->command->flags & CMD_WRITE ? COLD_WRITE
                                                               : COLD_READ);
 }
 
 /* A script is left out, because each of its calls comes here. */
-ATTR_NOINLINE const struct reply_err *cold_prepare_command(const struct exec *x) {
+ATTR_NOINLINE const struct reply_err *cold__prepare_command(const struct exec *x) {
     if (!cold_needs_values(x->command, x->argc, x->argv))
         return NULL;
     if (x->lent == NULL && x->engines == NULL &&
@@ -201,15 +275,58 @@ ATTR_NOINLINE const struct reply_err *cold_prepare_command(const struct exec *x)
     struct command_keys keys;
     command_keys_init(&keys);
     int count = command_keys_find(x->command, x->argc, x->argv, &keys) ? keys.count : 0;
-    for (int i = 0; i < count; i++) {
+    for (int i = 0; i < count && x->engine->tier != NULL; i++) {
         const struct engine *owner = cold_find_owner(x, x->argv[keys.index[i]]);
         struct cold_tier *tier = (owner != NULL ? owner : x->engine)->tier;
         tier->ops->make_room(tier);
     }
-    if (x->engines != NULL && count > 1)
+    if (x->engines != NULL && count > 1 && x->engine->tier != NULL)
         cold_read_declared(x, &keys);
     for (int i = 0; i < count && error == NULL; i++)
         error = cold_prepare_name(x, x->argv[keys.index[i]]);
     command_keys_deinit(&keys);
     return error;
+}
+
+static void cold_compress_lent(const struct exec *x, struct lent_key *key) {
+    struct cold_compressor *compressor = x->engine->compressor;
+    if (key == NULL || key->entry == NULL || key->is_copy || entry_is_stub(key->entry))
+        return;
+    struct entry *stub = compressor->ops->compress_lent(compressor, key->db, key->entry);
+    if (stub == NULL)
+        return;
+    key->entry = stub;
+    key->is_unread = true;
+    unpin_method(key->pin);
+    pin_method(&key->pin, x->engine, stub); /* I2 */
+}
+
+static void cold_compress_name(const struct exec *x, struct bytes name) {
+    if (cold_uses_lent_set(x)) {
+        cold_compress_lent(x, lent_set_find(x->lent, x->db, name));
+        return;
+    }
+    struct cold_key key = cold_find_key(x, name);
+    if (key.entry == NULL || !entry_is_compressible(key.entry))
+        return;
+    cold_enter_owner(x, &key);
+    key.engine->compressor->ops->compress_key(
+        key.engine->compressor, key.engine,
+        &(struct evict_victim){.entry = key.entry, .hash = key.hash, .db = x->db});
+}
+
+/* The commands of a script have each come here, and the script itself may still be rolled back. */
+ATTR_NOINLINE void cold__finish_command(const struct exec *x) {
+    struct cold_compressor *compressor = x->engine->compressor;
+    bool must_compress = compressor->must_compress;
+    compressor->ops->trim(compressor);
+    if (LIKELY(!must_compress) || x->command->keyspec_count == 0 || x->command->group == GROUP_SCRIPTING ||
+        !(x->command->flags & CMD_WRITE) || x->is_deferred || x->needs_retry)
+        return;
+    struct command_keys keys;
+    command_keys_init(&keys);
+    int count = command_keys_find(x->command, x->argc, x->argv, &keys) ? keys.count : 0;
+    for (int i = 0; i < count; i++)
+        cold_compress_name(x, x->argv[keys.index[i]]);
+    command_keys_deinit(&keys);
 }

@@ -1,25 +1,30 @@
-/* cold.h: how commands reach *cold* values, which a flash tier has moved out of RAM (docs/design/flash.md).
+/* cold.h: how commands reach *cold* values, which are compressed or on flash (docs/design/flash.md and
+ * compression.md).
  *
  * The table holds a stub for such a value (core/value/entry.h). The stub is enough for TTL, EXISTS, DEL or a plain SET.
- * For any other command, key_view.h replaces it, so no handler needs to know about the tier:
+ * For any other command, key_view.h replaces it, so no handler needs to know where the value is:
  *
  *   - A key that is opened for reading yields a *copy* of the value. The stub stays, so a read causes no write.
  *   - A key that is opened for writing is *promoted*: the copy takes the place of the stub.
  *
  * Usually the shard has fetched the records before the command runs (shards/execute/txn/keys.h). If it has not, the
- * functions here read them and block meanwhile. So the result of a command never depends on what was fetched.
+ * functions here read them and block meanwhile. So the result of a command never depends on what was fetched. A
+ * compressed value needs no fetch: it is expanded when its key is opened.
  *
  *   I1  The values of a command's declared keys are read before its handler runs. If that fails, nothing has changed.
- *   I2  A stub that is outside its table, and may return to it, is pinned.
+ *       The exception is the compressed value of a command with one key, which no limit refuses.
+ *   I2  A stub that is outside its table, and may return to it, is pinned (cold_pin.h).
  *   I3  An unreadable value that the policy may evict becomes a *lost* entry. That is an expired one, so its deletion
  *       takes its proper place in the logs as any expiry does. Only the event and the counter are those of an eviction.
  *
  * Thread: the one that runs the engine. */
 #pragma once
 
+#include "core/exec/cold_pin.h"
 #include "core/exec/exec.h"
 #include "core/keyspace/keyspace_tier.h"
 
+struct evict_victim;
 struct lent_key;
 
 enum cold_use {
@@ -102,6 +107,40 @@ struct cold_tier {
     const struct cold_pass_ops *passes;
 };
 
+/* Calls from the engine and from the flash tier up into compression. */
+struct cold_compressor_ops {
+    /* These three are like those of cold_tier_ops, for a compressed stub. `note_hit` counts once for each copy. */
+    const struct reply_err *(*read)(struct cold_compressor *c, const struct entry *stub, unsigned options,
+                                    struct entry **copy_out);
+    struct entry *(*take)(struct cold_compressor *c, const struct entry *stub, bool is_promotion);
+    bool (*note_hit)(struct cold_compressor *c, const struct entry *stub, enum cold_use use);
+    /* Frees the copies of the running command, or else those of tasks. */
+    void (*trim)(struct cold_compressor *c);
+    /* Gives a copy, or NULL. Unlike `read`, it may be called at any time. */
+    struct entry *(*load)(struct cold_compressor *c, const struct entry *stub);
+    /* True if the budget for cold values allows taking the value of this stub now. */
+    bool (*has_room)(struct cold_compressor *c, const struct entry *stub);
+    /* Compresses the value of a key that a command has just used, unless something may point into it. */
+    void (*compress_key)(struct cold_compressor *c, struct engine *engine, const struct evict_victim *key);
+    /* Like compress_key, for a lent entry. Takes it and gives its stub, or returns NULL. */
+    struct entry *(*compress_lent)(struct cold_compressor *c, int db, struct entry *e);
+    /* Compresses the exact form of `e`. The result is borrowed until the next call, and has the method 0 if
+     * compression is off or does not pay. Its method is valid for a stub that enters a table in this iteration. */
+    struct entry_packed (*pack)(struct cold_compressor *c, int db, const struct entry *e, struct bytes form);
+    /* Returns the exact form, which is borrowed until the next call. It is empty if `packed` is corrupt. */
+    struct bytes (*expand)(struct cold_compressor *c, struct entry_packed packed);
+    void (*on_flush)(struct cold_compressor *c, int db);
+    void (*on_swap)(struct cold_compressor *c, int a, int b); /* once for all shards */
+};
+
+struct cold_compressor {
+    struct keyspace_compressor keyspace;
+    const struct cold_compressor_ops *ops;
+    bool is_due; /* the running command has copies, or must_compress is set */
+    /* The running command has promoted more than the budget allows, so its values are compressed again at its end. */
+    bool must_compress;
+};
+
 /* A key in its table. The functions below require that `entry` is a stub, and update it if they replace the stub. */
 struct cold_key {
     struct engine *engine;
@@ -113,8 +152,8 @@ struct cold_key {
 /* False if this call can run on stubs. */
 bool cold_needs_values(const struct command *command, int argc, const struct bytes *argv);
 
-/* A quick test for the most frequent case: true if the command has only the key argv[1], and that is no stub. `hash` is
- * the hash of that key; with 0, the result is false. */
+/* A quick test for the most frequent case: true if the command has only the key argv[1], and that is not on flash.
+ * `hash` is the hash of that key; with 0, the result is false. */
 static inline bool cold_is_in_ram(const struct engine *engine, const struct command *command,
                                   const struct bytes *argv, int db, uint64_t hash) {
     const struct keyspace *ks = engine_find_db(engine, db);
@@ -122,15 +161,29 @@ static inline bool cold_is_in_ram(const struct engine *engine, const struct comm
         return false;
     dcheck(command->keys[0].first == 1);
     const struct entry *e = keyspace_peek_next(ks, argv[1], hash);
-    return e == NULL || !entry_is_stub(e);
+    return e == NULL || !entry_is_on_flash(e);
 }
 
 /* Reads a value for one use by a command. Returns the error, or NULL. After NULL, key->entry is the promoted value, a
  * lost entry (I3), or still the stub. In the last case, cold_take and cold_promote may follow. */
 const struct reply_err *cold_prepare(struct cold_key *key, enum cold_use use) ATTR_MUST_USE;
 
-/* Calls cold_prepare for the declared keys of a command (I1). Returns the first error, or NULL. */
-const struct reply_err *cold_prepare_command(const struct exec *x) ATTR_MUST_USE;
+const struct reply_err *cold__prepare_command(const struct exec *x) ATTR_MUST_USE;
+void cold__finish_command(const struct exec *x);
+
+/* Reads the values of the declared keys of a command (I1). Returns the first error, or NULL. */
+static inline const struct reply_err *cold_begin_command(const struct exec *x) {
+    return x->engine->tier != NULL || x->command->scope != SCOPE_KEY ? cold__prepare_command(x) : NULL;
+}
+
+/* Call when a handler has returned. Its copies of compressed values are invalid afterwards. */
+static inline void cold_end_command(const struct exec *x) {
+    if (UNLIKELY(x->engine->may_have_stubs) && x->engine->compressor != NULL && x->engine->compressor->is_due)
+        cold__finish_command(x);
+}
+
+/* Counts a read of a compressed value that cold_read has just output, and promotes the value if it is hot. */
+void cold_note_read(struct cold_key *key);
 
 /* In a global transaction, which cannot wait for the device: reads the values of keys that the command will open,
  * many at the same time. Opening a key reports any error. */
@@ -159,16 +212,12 @@ bool cold_try_evict(struct cold_key *key);
 /* True for a lost entry (I3). */
 bool cold_is_lost(const struct entry *e);
 
-/* Pins `e` if it is a stub (I2), and returns what cold_unpin needs: its location, or else 0. `engine` may be that of
- * any shard. */
-static inline uint64_t cold_pin(const struct engine *engine, const struct entry *e) {
-    if (e == NULL || !entry_is_stub(e))
-        return 0;
-    engine->tier->ops->pin(engine->tier, entry_location(e), true);
-    return entry_location(e);
+/* About what a compressed value takes when it is expanded; 0 for any other entry. */
+static inline size_t cold_expanded_bytes(const struct entry *e) {
+    return entry_is_compressed(e) ? entry_compressed_sizes(e).plain_bytes : 0;
 }
 
-static inline void cold_unpin(const struct engine *engine, uint64_t location) {
-    if (UNLIKELY(location != 0))
-        engine->tier->ops->pin(engine->tier, location, false);
+/* Gives a copy of a compressed value, or NULL if memory is lacking. It may be called in the middle of any work. */
+static inline struct entry *cold_expand(const struct engine *engine, const struct entry *stub) {
+    return engine->compressor->ops->load(engine->compressor, stub);
 }

@@ -49,6 +49,8 @@ void engine_init_beside(struct engine *e, const struct engine *own, const struct
                         unsigned shard_index, unsigned shard_count) {
     engine_init(e, config, own->hash_seed, shard_index, shard_count, own->handlers);
     e->tier = own->tier;
+    e->compressor = own->compressor;
+    e->may_have_stubs = own->may_have_stubs;
 }
 
 struct engine_overflow engine_overflow(const struct engine *e) {
@@ -96,6 +98,7 @@ struct keyspace *engine_get_db(struct engine *e, int db) {
                           .lazyfree = &e->lazyfree,
                           .links = {e->ops.on_link, e->ops.ctx},
                           .tier = e->tier != NULL ? &e->tier->keyspace : NULL,
+                          .compressor = e->compressor != NULL ? &e->compressor->keyspace : NULL,
                           .has_slot_index = config_cluster(e->config)->cluster_enabled,
                           .has_slot_bytes = config_cluster(e->config)->cluster_enabled &&
                                             (config_cluster(e->config)->cluster_slot_stats_enabled &
@@ -141,7 +144,7 @@ void engine_free_empty_dbs(struct engine *e) {
     }
 }
 
-void engine_drop_db(struct engine *e, int db) {
+static void discard_db(struct engine *e, int db) {
     struct keyspace *ks = take_db(e, db);
     if (ks != NULL)
         engine_discard(e, ks);
@@ -149,12 +152,19 @@ void engine_drop_db(struct engine *e, int db) {
     notify_db_replaced(e, db);
 }
 
+/* Each shard replays a flush at its own time, when other shards may already have compressed later values. */
+void engine_drop_db(struct engine *e, int db) {
+    if (e->compressor != NULL && engine_find_db(e, db) != NULL && !e->is_replaying)
+        e->compressor->ops->on_flush(e->compressor, db);
+    discard_db(e, db);
+}
+
 void engine_replace_dbs(struct engine *e, struct engine *from) {
     struct hash_names_pool *old_names = e->hash_names;
     e->hash_names = from->hash_names;
     from->hash_names = old_names;
     for (int db = 0; db < e->db_count; db++) {
-        engine_drop_db(e, db);
+        discard_db(e, db);
         if (from->dbs[db] == NULL)
             continue;
         keyspace_set_lazyfree(from->dbs[db], &e->lazyfree);
@@ -169,6 +179,8 @@ void engine_swap_dbs(struct engine *e, int a, int b) {
         return;
     if (e->tier != NULL)
         e->tier->ops->on_swap(e->tier, a, b);
+    if (e->compressor != NULL && e->shard_index == 0)
+        e->compressor->ops->on_swap(e->compressor, a, b);
     reset_indexes(e, a);
     reset_indexes(e, b);
     struct keyspace *ks = e->dbs[a];

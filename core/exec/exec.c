@@ -143,10 +143,11 @@ ATTR_LINK_INLINE void exec_run_in_ram(struct exec *x) {
 #endif
     engine->stats.commands++;
     engine->counters[COUNTER_error_replies] += x->out->errors - errors_before;
+    cold_end_command(x);
 }
 
 ATTR_LINK_INLINE void exec_run(struct exec *x) {
-    const struct reply_err *error = UNLIKELY(x->engine->tier != NULL) ? cold_prepare_command(x) : NULL;
+    const struct reply_err *error = UNLIKELY(x->engine->may_have_stubs) ? cold_begin_command(x) : NULL;
     if (LIKELY(error == NULL)) {
         exec_run_in_ram(x);
         return;
@@ -154,6 +155,7 @@ ATTR_LINK_INLINE void exec_run(struct exec *x) {
     resp_err(x->out, error);
     x->engine->stats.commands++;
     x->engine->counters[COUNTER_error_replies]++;
+    cold_end_command(x);
 }
 
 void exec_run_task(struct exec *x, struct exec_task *task, unsigned first_steps) {

@@ -40,6 +40,7 @@
 #include "core/resp/resp_write.h"
 #include "core/value/lazyfree.h"
 
+struct cold_compressor;
 struct cold_tier;
 struct conn;
 struct engine;
@@ -273,6 +274,8 @@ struct engine {
     struct hash_names_pool *hash_names;         /* the field names that small hashes share */
     struct hidden_slots *hidden_slots;          /* hidden_slots.h; usually NULL */
     struct cold_tier *tier;                     /* the flash tier (cold.h), borrowed; NULL: none */
+    struct cold_compressor *compressor;         /* cold.h; borrowed; NULL: none, as in unit tests */
+    bool may_have_stubs;                        /* there is a tier, or compression has been used */
     uint64_t hash_seed;                         /* equal in all shards of a server */
     const struct config *config;                /* borrowed, read-only; CONFIG SET replaces the pointer */
     int64_t now_ms;                             /* Unix time, constant during a command or transaction */
@@ -553,6 +556,11 @@ static inline struct budget *exec_budget(struct exec *x) {
 /* Records `work`, in estimated nanoseconds. Once false, the result stays false for this command. */
 static inline bool exec_spend(struct exec *x, int64_t work) {
     return budget_spend(exec_budget(x), work);
+}
+
+/* Records work of the running command at a place where it cannot check in. Its next exec_spend sees that work. */
+static inline void exec_charge(struct engine *engine, int64_t work) {
+    budget_charge(&engine->work.budget, work);
 }
 
 void exec__renew_unstoppable(struct exec *x);

@@ -73,10 +73,13 @@ static inline bool key_is_expired(const struct key_view *kv) {
            entry_is_expired(kv->entry, kv->x->engine->now_ms) && !exec_is_replay(kv->x);
 }
 
+enum key_use { KEY_USE_LOOK, KEY_USE_READ, KEY_USE_WRITE };
+
 /* Replaces the stub in the view with the value, if the command needs that (I6). Returns false if the key then appears
  * to be missing. Only an undeclared key can fail here (I1 of cold.h), which stops the command. */
-ATTR_NOINLINE static bool key_load(struct key_view *kv, bool is_write) {
+ATTR_NOINLINE static bool key_load(struct key_view *kv, enum key_use use) {
     struct exec *x = kv->x;
+    bool is_write = use == KEY_USE_WRITE;
     if (x->command == NULL || !cold_needs_values(x->command, x->argc, x->argv))
         return true;
     if (kv->lent != NULL) {
@@ -91,6 +94,8 @@ ATTR_NOINLINE static bool key_load(struct key_view *kv, bool is_write) {
         exec_fail(x, error);
     else if (kv->entry != NULL && is_write)
         cold_promote(&key);
+    else if (kv->entry != NULL && use == KEY_USE_READ && !x->is_no_touch)
+        cold_note_read(&key);
     x->has_hidden_key |= kv->entry == NULL;
     return kv->entry != NULL;
 }
@@ -99,7 +104,7 @@ bool key_open_no_effects(struct exec *x, struct bytes key, struct key_view *kv) 
     key_init(x, x->db, key, key_known_hash(x, key), kv);
     if (UNLIKELY(key_is_expired(kv)))
         kv->entry = NULL; /* I3 */
-    return kv->entry != NULL && (!entry_is_stub(kv->entry) || key_load(kv, false));
+    return kv->entry != NULL && (!entry_is_stub(kv->entry) || key_load(kv, KEY_USE_LOOK));
 }
 
 void key_report_expiry(struct key_view *kv, const struct entry *e) {
@@ -142,7 +147,7 @@ ATTR_HOT_INLINE bool key_count_read(struct exec *x, struct key_view *kv) {
 
 bool key_open_quiet(struct exec *x, struct bytes key, struct key_view *kv) {
     key_init(x, x->db, key, key_known_hash(x, key), kv);
-    return key_count_read(x, kv) && (!entry_is_stub(kv->entry) || key_load(kv, false));
+    return key_count_read(x, kv) && (!entry_is_stub(kv->entry) || key_load(kv, KEY_USE_LOOK));
 }
 
 ATTR_HOT_INLINE bool key_begin_read(struct exec *x, struct key_view *kv) {
@@ -152,7 +157,7 @@ ATTR_HOT_INLINE bool key_begin_read(struct exec *x, struct key_view *kv) {
     }
     if (LIKELY(!x->is_no_touch))
         evict_touch_read(kv->entry, &x->engine->evict, &x->engine->rng);
-    return !entry_is_stub(kv->entry) || key_load(kv, false);
+    return !entry_is_stub(kv->entry) || key_load(kv, KEY_USE_READ);
 }
 
 bool key_open_read(struct exec *x, struct bytes key, struct key_view *kv) {
@@ -174,7 +179,7 @@ void key_expire_if_due(struct exec *x, struct bytes key) {
 
 ATTR_HOT_INLINE bool key_begin_write(struct exec *x, struct key_view *kv, bool may_need_value) {
     if (!kv->entry ||
-        (may_need_value && entry_is_stub(kv->entry) && !key_is_expired(kv) && !key_load(kv, true)))
+        (may_need_value && entry_is_stub(kv->entry) && !key_is_expired(kv) && !key_load(kv, KEY_USE_WRITE)))
         return false;
     if (kv->ks)
         keyspace_edit_begin(kv->ks, kv->entry, kv->hash, &kv->edit);

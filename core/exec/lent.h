@@ -12,6 +12,7 @@
 
 #include "core/base/buf.h"
 #include "core/ds/hashtable.h"
+#include "core/exec/cold_pin.h"
 #include "core/exec/exec.h"
 #include "core/keyspace/keyspace.h"
 
@@ -42,7 +43,7 @@ struct lent_key {
     struct entry *entry; /* NULL: absent or deleted */
     /* If `entry` is a stub although needs_value is set, and is_unread is not: why the value could not be read. */
     const struct reply_err *read_error;
-    uint64_t pinned_location; /* of the stub that was lent; else 0 */
+    struct cold_pin pin; /* of the stub that was lent */
     struct keyspace_loan loan;
     bool needs_value; /* see cold_needs_values */
     bool is_copy;     /* `entry` is a copy of a cold value, whose stub has stayed in the table */

@@ -6,13 +6,13 @@
 enum { OPEN_WORK = 1000, OPEN_WORK_PER_BYTE = 1 };
 
 bool read_ahead_is_ready(const struct engine *engine, const struct entry *e) {
-    return e == NULL || !entry_is_stub(e) || engine->tier->batches->is_ready(engine->tier, e);
+    return e == NULL || !entry_is_on_flash(e) || engine->tier->batches->is_ready(engine->tier, e);
 }
 
 bool read_ahead_add(struct read_ahead *ahead, const struct engine *engine, const struct entry *e) {
     if (read_ahead_is_full(ahead))
         return false;
-    if (e != NULL && entry_is_stub(e)) {
+    if (e != NULL && entry_is_on_flash(e)) {
         ahead->tier = engine->tier;
         ahead->batch = ahead->tier->batches->add(ahead->tier, ahead->batch, e);
     }
@@ -58,7 +58,10 @@ struct read_ahead_value read_ahead_open(struct engine *engine, struct keyspace *
     struct cold_key key = {engine, ks, hash, e};
     struct entry *copy = NULL;
     int64_t work = read_ahead_is_ready(engine, e) ? OPEN_WORK : BUDGET_ALLOWANCE;
-    engine->tier->ops->trim(engine->tier);
+    if (engine->tier != NULL)
+        engine->tier->ops->trim(engine->tier);
+    if (entry_is_compressed(e))
+        engine->compressor->ops->trim(engine->compressor);
     if ((purpose != READ_AHEAD_USE || cold_prepare(&key, COLD_INDEX) == NULL) && entry_is_stub(key.entry))
         (void)cold_read(&key, COLD_INDEX, &copy);
     if (copy != NULL && purpose == READ_AHEAD_TAKE)

@@ -36,6 +36,11 @@ static inline bool read_ahead_is_needed(const struct engine *engine) {
     return UNLIKELY(engine->totals.stubs != 0);
 }
 
+/* False if read_ahead_open returns each entry of the engine as it is. */
+static inline bool read_ahead_may_copy(const struct engine *engine) {
+    return UNLIKELY(engine->may_have_stubs);
+}
+
 /* True if read_ahead_open would not block. That lasts until the thread returns to its event loop, or clears a
  * read_ahead. `e` is an entry of the engine, or NULL. */
 bool read_ahead_is_ready(const struct engine *engine, const struct entry *e);

@@ -32,7 +32,7 @@ bool value_pass_is_waiting(const struct value_pass *pass) {
 }
 
 bool value_pass_has_covered(const struct value_pass *pass, const struct entry *e) {
-    return entry_is_stub(e) && pass->ops->has_covered(pass, e);
+    return entry_is_on_flash(e) && pass->ops->has_covered(pass, e);
 }
 
 /* ---- at once ---- */
@@ -55,8 +55,8 @@ static void pass_visit(struct pass_run *run, int db, struct entry *e) {
 /* With a pass, takes the stubs that it has skipped. Without one, takes the values in RAM. */
 static void pass_on_entry(void *ctx, struct entry *e, ATTR_UNUSED uint64_t hash) {
     struct pass_run *run = ctx;
-    bool is_wanted =
-        run->pass != NULL ? entry_is_stub(e) && !value_pass_has_covered(run->pass, e) : !entry_is_stub(e);
+    bool is_wanted = run->pass != NULL ? entry_is_on_flash(e) && !value_pass_has_covered(run->pass, e)
+                                       : !entry_is_on_flash(e);
     if (is_wanted && run->left != 0)
         pass_visit(run, run->db, e);
 }

@@ -56,6 +56,16 @@ int64_t evict_idle_ms(const struct entry *e, int64_t now_ms) {
     return (int64_t)((clock_seconds(now_ms) - entry_lru(e)) & EVICT_CLOCK_MASK) * MS_PER_S;
 }
 
+int64_t evict_idle_ms_min(const struct entry *e, const struct evict_rules *rules) {
+    enum { MS_PER_MINUTE = 60 * MS_PER_S };
+    if (!evict_policy_is_lfu(rules->policy)) {
+        int64_t later_ms = rules->now_ms + EVICT_SKEW_SECONDS * MS_PER_S;
+        return evict_idle_ms(e, later_ms) - (EVICT_SKEW_SECONDS + 1) * MS_PER_S + rules->now_ms % MS_PER_S;
+    }
+    int64_t minutes = (clock_minutes(rules->now_ms) + 1 - (entry_lru(e) >> 8)) & EVICT_MINUTE_MASK;
+    return (minutes - 2) * MS_PER_MINUTE + rules->now_ms % MS_PER_MINUTE;
+}
+
 uint8_t evict_frequency(const struct entry *e, const struct evict_rules *rules) {
     uint32_t lru = entry_lru(e);
     if (rules->policy == EVICT_ALLKEYS_AUTO)

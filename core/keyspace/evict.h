@@ -81,6 +81,9 @@ void evict_touch_write(struct entry *e, const struct evict_rules *rules, struct 
 /* OBJECT IDLETIME: milliseconds since the last access, at one-second resolution. See evict_policy_has_frequency. */
 int64_t evict_idle_ms(const struct entry *e, int64_t now_ms);
 
+/* The time for which an entry has certainly not been accessed, under any policy but allkeys-auto. */
+int64_t evict_idle_ms_min(const struct entry *e, const struct evict_rules *rules);
+
 /* OBJECT FREQ: the LFU counter after decay, or the uses under allkeys-auto. */
 uint8_t evict_frequency(const struct entry *e, const struct evict_rules *rules);
 

@@ -57,7 +57,7 @@ static size_t eligible_in(const struct evict_source *source, int db) {
     if (ks == NULL || source->rules->policy == EVICT_NOEVICTION)
         return 0;
     if (has_class(source))
-        return size_index_weight(ks->sizes, draw_of(source));
+        return ks->sizes != NULL ? size_index_weight(ks->sizes, draw_of(source)) : 0;
     bool is_volatile = evict_policy_is_volatile(source->rules->policy);
     if (skips_blessed(source))
         return is_volatile ? ks->expiring - ks->blessed_expiring : ks->count - ks->blessed;

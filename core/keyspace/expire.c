@@ -81,7 +81,7 @@ static bool expire_scan_fields(struct keyspace *ks, struct expire_scan *v, struc
         v->examined += EXPIRE_POLL_INTERVAL;
     }
     keyspace__add_bytes(ks, e, entry_bytes(e) - bytes);
-    if (UNLIKELY(ks->tier != NULL))
+    if (UNLIKELY(ks->is_classified))
         keyspace_tier__expire_fields(ks, e, bytes);
     keyspace__move_length(ks, length_bin, entry_length_update_bin(e));
     if (entry_field_expire_ms(e) == ENTRY_NO_EXPIRE) {

@@ -20,6 +20,7 @@
 #include "core/base/mem.h"
 #include "core/base/min_max.h"
 #include "core/keyspace/expire.h"
+#include "core/keyspace/keyspace_tier.h"
 #include "core/keyspace/term_index.h"
 #include "core/value/lazyfree.h"
 
@@ -38,7 +39,8 @@ struct keyspace *keyspace_new(const struct keyspace_options *options) {
     ks->lazyfree = options->lazyfree;
     ks->links = options->links;
     ks->tier = options->tier;
-    ks->sizes = ks->tier != NULL ? size_index_new() : NULL;
+    ks->compressor = options->compressor;
+    ks->is_classified = ks->tier != NULL || (ks->compressor != NULL && ks->compressor->is_enabled);
     ks->totals = mem_zalloc(sizeof *ks->totals);
     ks->owns_totals = true;
     keyspace_prefetch__drop_cache(ks);
@@ -210,7 +212,7 @@ static void keyspace_insert(struct keyspace *ks, struct directory_handle *handle
     if (UNLIKELY(entry_payload(e) == ENTRY_OBJECT))
         add_object(ks, e, hash);
     keyspace__add_bytes(ks, e, entry_bytes(e));
-    if (UNLIKELY(ks->tier != NULL))
+    if (UNLIKELY(ks->is_classified | e->packing))
         keyspace_tier__replace(ks, NULL, e);
     if (UNLIKELY(ks->slot_index != NULL))
         slot_index_add(ks->slot_index, keyhash_slot(entry_key(e)), prefix_set_prefix(hash));
@@ -255,7 +257,7 @@ bool keyspace_put(struct keyspace *ks, uint64_t hash, struct entry *e) {
             remove_object(ks, old);
         if (UNLIKELY(entry_payload(e) == ENTRY_OBJECT))
             add_object(ks, e, hash);
-        if (UNLIKELY(ks->tier != NULL))
+        if (UNLIKELY(ks->is_classified | e->packing))
             keyspace_tier__replace(ks, old, e);
         subtable_replace(&handle.subtable, pos, e);
         prefetch_cache_invalidate(ks->prefetched, old);
@@ -280,7 +282,7 @@ struct entry *keyspace__remove(struct keyspace *ks, struct directory_handle *han
     if (UNLIKELY(entry_payload(e) == ENTRY_OBJECT))
         remove_object(ks, e);
     keyspace__add_bytes(ks, e, -entry_bytes(e));
-    if (UNLIKELY(ks->tier != NULL))
+    if (UNLIKELY(ks->is_classified))
         keyspace_tier__replace(ks, e, NULL);
     if (UNLIKELY(ks->slot_index != NULL))
         slot_index_remove(ks->slot_index, keyhash_slot(entry_key(e)),
@@ -389,7 +391,8 @@ bool keyspace_delete(struct keyspace *ks, struct bytes key, uint64_t hash) {
 }
 
 static inline void keyspace_edit_record_tier(struct keyspace_edit *edit, const struct entry *e) {
-    edit->location = entry_is_stub(e) ? entry_location(e) : 0;
+    edit->location = entry_is_on_flash(e) ? entry_location(e) : 0;
+    edit->sizes = entry_is_compressed(e) ? entry_compressed_sizes(e) : (struct entry_compressed_sizes){0};
     edit->has_field_ttls = entry_has_field_ttls(e);
 }
 
@@ -397,6 +400,7 @@ static inline void keyspace_edit_record(struct keyspace_edit *edit, const struct
     edit->before = e;
     edit->size = entry_size(e);
     edit->is_bare = entry_is_bare(e);
+    edit->packing = e->packing;
     edit->external_bytes = edit->is_bare ? 0 : entry_external_bytes(e);
     edit->expire_ms = entry_expire_ms(e);
     edit->field_expire_ms = edit->is_bare ? ENTRY_NO_EXPIRE : entry_field_expire_ms(e);
@@ -436,8 +440,9 @@ static void keyspace_edit_update(struct keyspace *ks, const struct keyspace_edit
 ATTR_NOINLINE static void keyspace_edit_recount(struct keyspace *ks, struct keyspace_edit *edit,
                                                 struct entry *now) {
     size_t external_bytes = entry_external_bytes(now);
-    if (UNLIKELY(ks->tier != NULL)) {
+    if (UNLIKELY(ks->is_classified | now->packing)) {
         keyspace_tier__edit(ks, edit, now);
+        edit->packing = now->packing;
         keyspace_edit_record_tier(edit, now);
     }
     keyspace__add_bytes(ks, now, external_bytes - edit->external_bytes);
@@ -467,6 +472,8 @@ ATTR_LINK_INLINE void keyspace_edit_end(struct keyspace *ks, struct keyspace_edi
     /* An entry that has moved twice may be back at its address, in a block of another size. */
     if (now != edit->before || !edit->is_bare || !entry_is_bare(now) || entry_size(now) != edit->size)
         keyspace_edit_recount(ks, edit, now);
+    else
+        now->packing = edit->packing; /* a change need not keep it */
 }
 
 size_t keyspace_count(const struct keyspace *ks) {
@@ -559,7 +566,7 @@ struct keyspace_sums {
     keyspace_time_sum deadline_sum;
     size_t subexpiring;
     size_t with_terms;
-    size_t stubs;
+    size_t stubs, compressible;
     size_t blessed, blessed_expiring;
     uint32_t length_counts[ENTRY_LENGTH_NO_BIN + 1];
 };
@@ -570,7 +577,8 @@ static void check_visit(void *ctx, struct entry *e, uint64_t hash) {
     sums->count++;
     sums->blessed += entry_is_blessed(e);
     sums->blessed_expiring += entry_is_blessed(e) && entry_has_expire(e);
-    sums->stubs += entry_is_stub(e);
+    sums->stubs += entry_is_on_flash(e);
+    sums->compressible += entry_is_compressible(e);
     sums->length_counts[entry_length_bin(e)]++;
     sums->deadline_sum += entry_has_expire(e) ? entry_expire_ms(e) : 0;
     sums->expiring += entry_has_expire(e);
@@ -588,6 +596,7 @@ void keyspace_check(const struct keyspace *ks) {
     must(sums.blessed == ks->blessed);
     must(sums.blessed_expiring == ks->blessed_expiring);
     must(sums.stubs == ks->stubs);
+    must(sums.compressible == (ks->sizes != NULL ? ks->sizes->classes[KEYSPACE_COMPRESSIBLE].count : 0));
     must(ks->lent.count != 0 || sums.deadline_sum == ks->deadline_sum);
     must(sums.expiring == ks->expiring);
     must(sums.subexpiring == ks->subexpiring + ks->with_records);

@@ -34,6 +34,7 @@
 
 struct lazyfree;
 struct keyspace;
+struct keyspace_compressor;
 struct keyspace_tier;
 struct term_index;
 
@@ -61,10 +62,11 @@ static inline uint64_t keyspace_db_bit(int db) {
 
 /* What can become of an entry when values can go cold (keyspace_tier.h). */
 enum keyspace_class {
-    KEYSPACE_PLAIN,   /* little more than a key: a small value, or the stub of one that is not large */
-    KEYSPACE_MOVABLE, /* a value that can go cold */
-    KEYSPACE_FIXED,   /* a value of such a size, whose type keeps it in RAM */
-    KEYSPACE_COLD,    /* the stub of a large value; its bytes are those of the cold value */
+    KEYSPACE_PLAIN,        /* little more than a key: a small value, or the stub of one that is not large */
+    KEYSPACE_COMPRESSIBLE, /* a value that is compressed before anything else happens to it */
+    KEYSPACE_MOVABLE,      /* a value that can move to flash */
+    KEYSPACE_FIXED,        /* a value of such a size, whose type keeps it in RAM */
+    KEYSPACE_COLD,         /* the stub of a large value; its bytes are those of the cold value */
     KEYSPACE_CLASS_COUNT,
 };
 
@@ -82,7 +84,8 @@ struct keyspace_totals {
     /* Has keyspace_db_bit of each database whose figures have changed. The reader clears it. */
     uint64_t changed_dbs;
     struct link emptied; /* for keyspace_pop_emptied; unused unless it is initialised as a list */
-    struct keyspace_amount classes[KEYSPACE_CLASS_COUNT]; /* zero without a keyspace_tier */
+    /* Without a keyspace_tier, only KEYSPACE_COMPRESSIBLE is counted. */
+    struct keyspace_amount classes[KEYSPACE_CLASS_COUNT];
 };
 
 struct keyspace_options {
@@ -92,9 +95,10 @@ struct keyspace_options {
     /* Receives deleted entries and must outlive the keyspace. If NULL, they are freed immediately. */
     struct lazyfree *lazyfree;
     struct keyspace_link_observer links;
-    struct keyspace_tier *tier; /* must outlive the keyspace; NULL without a flash tier */
-    bool has_slot_index;        /* enables keyspace_slots.h */
-    bool has_slot_bytes;        /* enables keyspace_slot_bytes */
+    struct keyspace_tier *tier;             /* must outlive the keyspace; NULL without a flash tier */
+    struct keyspace_compressor *compressor; /* must outlive the keyspace; may be NULL */
+    bool has_slot_index;                    /* enables keyspace_slots.h */
+    bool has_slot_bytes;                    /* enables keyspace_slot_bytes */
 };
 
 /* Creates an empty keyspace (under 500 bytes without the options for slots). */
@@ -200,9 +204,11 @@ struct keyspace_edit {
     size_t external_bytes; /* entry_external_bytes */
     int64_t expire_ms;
     int64_t field_expire_ms;
-    uint64_t location;   /* of a stub, else 0; not set if is_bare */
-    bool has_field_ttls; /* entry_has_field_ttls; not set if is_bare */
-    bool is_blessed;     /* entry_is_blessed; not set if is_bare */
+    uint8_t packing;
+    uint64_t location;                   /* of a value on flash, else 0; not set if is_bare */
+    struct entry_compressed_sizes sizes; /* zero unless the entry is compressed; not set if is_bare */
+    bool has_field_ttls;                 /* entry_has_field_ttls; not set if is_bare */
+    bool is_blessed;                     /* entry_is_blessed; not set if is_bare */
 };
 
 void keyspace_edit_begin(struct keyspace *ks, struct entry *e, uint64_t hash, struct keyspace_edit *edit_out);

@@ -30,18 +30,20 @@ struct keyspace {
     uint64_t expire_hash;                     /* cursor of active expiry */
     const struct keyspace_snapshot *snapshot; /* active snapshot, or NULL */
     uint8_t snapshot_bit;                     /* the bit value of entries that need no saving */
+    bool is_classified;                       /* keyspace_tier.c learns of every change */
     bool owns_totals;                         /* the keyspace is part of no other totals */
     struct prefetch_cache *prefetched;        /* never NULL; see keyspace_prefetch__drop_cache */
     struct length_counts length_counts;
     struct term_index *terms; /* NULL while it would be empty */
     struct keyspace_link_observer links;
-    struct expire_schedule *schedule; /* not owned; may be NULL */
-    int scheduled_db;                 /* this keyspace's database number in `schedule` */
-    struct link emptied_link;         /* on totals->emptied */
-    struct keyspace_tier *tier;       /* not owned; may be NULL */
-    size_t stubs;                     /* see struct keyspace_totals; 0 without `tier` */
-    struct size_index *sizes;         /* NULL without `tier` */
-    size_t blessed, blessed_expiring; /* see struct keyspace_totals */
+    struct expire_schedule *schedule;       /* not owned; may be NULL */
+    int scheduled_db;                       /* this keyspace's database number in `schedule` */
+    struct link emptied_link;               /* on totals->emptied */
+    struct keyspace_tier *tier;             /* not owned; may be NULL */
+    size_t stubs;                           /* see struct keyspace_totals; 0 without `tier` */
+    struct keyspace_compressor *compressor; /* not owned; may be NULL */
+    struct size_index *sizes;               /* NULL until an entry is counted in a class */
+    size_t blessed, blessed_expiring;       /* see struct keyspace_totals */
     struct keyspace_lent lent;
 };
 
@@ -75,14 +77,14 @@ static inline void keyspace__add_bytes(struct keyspace *ks, const struct entry *
         *(size_t *)slot_map_open(ks->slot_bytes, keyhash_slot(entry_key(e))) += delta;
 }
 
-/* With ks->tier: accounts for an entry that has left the table and one that has entered it. Either may be NULL. */
-void keyspace_tier__replace(struct keyspace *ks, const struct entry *old, const struct entry *now);
+/* If is_classified: accounts for an entry that has left the table and one that has entered it. Either may be NULL. */
+void keyspace_tier__replace(struct keyspace *ks, const struct entry *old, struct entry *now);
 
-/* With ks->tier: accounts for an edit. `edit` still describes the entry as it was. */
-void keyspace_tier__edit(struct keyspace *ks, const struct keyspace_edit *edit, const struct entry *now);
+/* If is_classified: accounts for an edit. `edit` still describes the entry as it was. */
+void keyspace_tier__edit(struct keyspace *ks, const struct keyspace_edit *edit, struct entry *now);
 
-/* With ks->tier: accounts for the expiry of fields of an entry, whose entry_bytes was `old_bytes`. */
-void keyspace_tier__expire_fields(struct keyspace *ks, const struct entry *e, size_t old_bytes);
+/* If is_classified: accounts for the expiry of fields of an entry, whose entry_bytes was `old_bytes`. */
+void keyspace_tier__expire_fields(struct keyspace *ks, struct entry *e, size_t old_bytes);
 
 /* Adds the keyspace's stubs and classes to its totals with `sign` 1, and subtracts them with -1. */
 void keyspace_tier__add_totals(const struct keyspace *ks, int sign);

@@ -3,7 +3,10 @@
 
 #include "core/value/str.h"
 
-enum { EXACT_SHORT_BYTES = 64 }; /* a longer string always has the encoding "raw" */
+enum {
+    EXACT_SHORT_BYTES = 64, /* a longer string always has the encoding "raw" */
+    EXACT_STEP_BYTES = 1 << 20,
+};
 
 static bool exact_is_table(const struct entry *e) {
     return (entry_type(e) == VALUE_SET && entry_object_encoding(e) == SET_TABLE) ||
@@ -27,6 +30,18 @@ bool rdb_exact_begin(struct rdb_saver *saver, const struct entry *e, struct buf 
     if (exact_is_table(e)) {
         rdb_writer_length(&w, packed_table_seed(entry_object(e)));
         rdb_writer_length(&w, packed_table_node_count(entry_object(e)));
+    }
+    return true;
+}
+
+bool rdb_exact_save(const struct entry *e, struct buf *out, size_t bytes_max) {
+    struct rdb_saver saver;
+    struct rdb_writer w;
+    size_t begin = out->len;
+    if (!rdb_exact_begin(&saver, e, out))
+        return false;
+    rdb_writer_init(&w, out, false);
+    while (!rdb_saver_step(&saver, &w, MIN_OF(bytes_max, EXACT_STEP_BYTES)) && out->len - begin < bytes_max) {
     }
     return true;
 }

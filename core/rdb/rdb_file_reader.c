@@ -198,8 +198,8 @@ static enum rdb_item file_read_key(struct rdb_file_reader *f, unsigned type, uin
     rdb_reader_string(&f->window.reader, &f->key);
     if (rdb_reader_has_failed(&f->window.reader))
         return file_refuse(f, at, "a key is truncated or corrupt");
-    f->has_value = f->type == RDB_STUB_TYPE ? f->stubs != NULL
-                                            : rdb_type_is_known(f->type) || rdb_absent_find(f->type) != NULL;
+    f->has_value = rdb_stub_is_type(f->type) ? f->stubs != NULL
+                                             : rdb_type_is_known(f->type) || rdb_absent_find(f->type) != NULL;
     if (f->has_value)
         return RDB_ITEM_ENTRY;
     char what[100];
@@ -292,8 +292,8 @@ static enum rdb_item file_read_item(struct rdb_file_reader *f, unsigned opcode, 
 
 /* Skips the value if the caller did not load it. */
 static bool file_skip_value(struct rdb_file_reader *f) {
-    if (f->has_value && f->type == RDB_STUB_TYPE)
-        rdb_window_skip(&f->window, RDB_STUB_BYTES);
+    if (f->has_value && rdb_stub_is_type(f->type))
+        rdb_skip(&f->window, rdb_stub_layout(f->type));
     else if (f->has_value)
         rdb_value_skip(&f->window, f->type);
     f->has_value = false;
@@ -393,8 +393,9 @@ struct entry *rdb_file_load(struct rdb_file_reader *f, const struct rdb_rules *r
     if (!rdb_file_is_value_supported(f))
         return NULL;
     f->window.reader.meter = f->meter;
-    struct entry *e = f->type == RDB_STUB_TYPE ? rdb_stub_load(&f->window.reader, f->stubs, &how, result_out)
-                                               : rdb_load_value(&f->window.reader, f->type, &how, result_out);
+    struct entry *e = rdb_stub_is_type(f->type)
+                          ? rdb_stub_load(&f->window.reader, f->type, f->stubs, &how, result_out)
+                          : rdb_load_value(&f->window.reader, f->type, &how, result_out);
     f->window.reader.meter = NULL;
     if (*result_out == RDB_LOADED || *result_out == RDB_LOAD_EMPTY)
         f->has_value = false;

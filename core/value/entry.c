@@ -8,7 +8,8 @@
  * I2  The wide part is present exactly if the key or inline value overflows its header field. A length that fits is
  *     always stored in the header.
  * I3  The 8-byte parts come first, for alignment. The key and inline value are adjacent, so one memmove moves both.
- * I4  Strings have payload INT, INLINE or BIG; all other types have OBJECT. Any type may have STUB instead.
+ * I4  Strings have payload INT, INLINE or BIG; all other types have OBJECT. Any type may have STUB or
+ *     COMPRESSED instead. A compressed value never changes, so such an entry is copied to get another layout.
  * I5  Moving an entry frees the old block last, because the new one is filled from it.
  *
  * Integers always take 8 bytes so that counters update in place. The variable layout adds two or three dependent
@@ -20,8 +21,8 @@
 #include "core/base/num.h"
 #include "core/value/entry_length.h"
 
-static const uint8_t payload_bytes[] = {
-    [ENTRY_INT] = 8, [ENTRY_INLINE] = 0, [ENTRY_BIG] = 24, [ENTRY_OBJECT] = 8, [ENTRY_STUB] = 8};
+static const uint8_t payload_bytes[] = {[ENTRY_INT] = 8,    [ENTRY_INLINE] = 0, [ENTRY_BIG] = 24,
+                                        [ENTRY_OBJECT] = 8, [ENTRY_STUB] = 8,   [ENTRY_COMPRESSED] = 8};
 
 /* What determines an entry's size. */
 struct entry_shape {
@@ -65,12 +66,12 @@ static struct entry *shape_alloc(const struct entry_shape *s) {
     return mem_alloc_tight(entry_aligned_size(shape_size(s)));
 }
 
-/* Writes lengths, flags and expiry. The caller sets meta and the mark of BLESS. */
+/* Writes lengths, flags and expiry. The caller sets meta, packing and the mark of BLESS. */
 static void shape_write(const struct entry_shape *s, struct entry *e, int64_t expire_ms) {
     bool wide = shape_is_wide(s);
     e->flags = (uint8_t)((unsigned)s->payload | (s->expires ? ENTRY_FLAG_EXPIRES : 0u) |
                          (wide ? ENTRY_FLAG_WIDE : 0u));
-    e->key_len = (uint16_t)MIN_OF(s->key_len, ENTRY_KEY_WIDE);
+    e->key_len = (uint8_t)MIN_OF(s->key_len, ENTRY_KEY_WIDE);
     e->val_len = (uint8_t)MIN_OF(s->inline_len, ENTRY_VALUE_WIDE);
     if (s->expires)
         memcpy(e->parts, &expire_ms, sizeof(expire_ms));
@@ -87,6 +88,7 @@ struct entry *entry__make(struct bytes key, enum entry_payload payload, size_t i
                             payload == ENTRY_INLINE ? inline_len : 0};
     struct entry *e = shape_alloc(&s);
     e->meta = 0;
+    e->packing = 0;
     shape_write(&s, e, expire_ms);
     if (key.len > 0)
         memcpy((char *)e + shape_key_offset(&s), key.ptr, key.len);
@@ -109,6 +111,7 @@ static struct entry *relayout(struct entry *e, enum entry_payload payload, size_
     memmove((char *)moved + shape_key_offset(&now), (char *)e + shape_key_offset(&was), kept);
     uint8_t blessed = e->flags & ENTRY_FLAG_BLESSED;
     moved->meta = e->meta & ~ENTRY_META_RAW; /* for other types than strings, the caller restores it */
+    moved->packing = e->packing & ENTRY_COMPRESSIBLE;
     shape_write(&now, moved, expire_ms);
     moved->flags |= blessed;
     if (moved != e)
@@ -169,14 +172,38 @@ struct entry *entry_new_object(struct bytes key, enum value_type type, uint8_t e
     return e;
 }
 
-struct entry *entry_new_stub(const struct entry *e, uint64_t location) {
+struct entry *entry__make_compressed(struct bytes key, struct entry_packed packed, int64_t expire_ms) {
+    struct entry_shape s = {ENTRY_COMPRESSED, expire_ms != ENTRY_NO_EXPIRE, key.len, 0};
+    struct entry_compressed_sizes sizes = {(uint32_t)packed.stored.len, packed.plain_bytes};
+    struct entry *e = mem_alloc_tight(entry_aligned_size(shape_size(&s) + packed.stored.len));
+    e->meta = 0;
+    e->packing = (uint8_t)packed.method;
+    shape_write(&s, e, expire_ms);
+    memcpy(e->parts + entry_payload_offset(e), &sizes, sizeof sizes);
+    if (key.len > 0)
+        memcpy((char *)e + shape_key_offset(&s), key.ptr, key.len);
+    memcpy((char *)e + shape_size(&s), packed.stored.ptr, packed.stored.len);
+    return e;
+}
+
+/* Gives `stub` the metadata of `e`. */
+static struct entry *stub_describe(struct entry *stub, const struct entry *e) {
     must(!entry_has_field_ttls(e));
-    struct entry *stub = entry__make(entry_key(e), ENTRY_STUB, 0, entry_expire_ms(e));
     stub->meta = entry_type(e) == VALUE_STRING ? e->meta & ~ENTRY_META_RAW : e->meta;
     stub->flags |= e->flags & ENTRY_FLAG_BLESSED;
     stub->val_len = (uint8_t)entry_length_bin(e);
-    entry_set_location(stub, location);
     return stub;
+}
+
+struct entry *entry_new_stub(const struct entry *e, uint64_t location, unsigned method) {
+    struct entry *stub = entry__make(entry_key(e), ENTRY_STUB, 0, entry_expire_ms(e));
+    stub->packing = (uint8_t)method;
+    entry_set_location(stub, location);
+    return stub_describe(stub, e);
+}
+
+struct entry *entry_new_compressed(const struct entry *e, struct entry_packed packed) {
+    return stub_describe(entry__make_compressed(entry_key(e), packed, entry_expire_ms(e)), e);
 }
 
 bool entry_may_have_records(const struct entry *e) {
@@ -223,6 +250,8 @@ size_t entry_free_effort(const struct entry *e) {
 }
 
 struct entry *entry_dup(const struct entry *e, struct bytes key) {
+    if (entry_is_compressed(e))
+        return stub_describe(entry__make_compressed(key, entry_packed(e), entry_expire_ms(e)), e);
     enum entry_payload payload = entry_payload(e);
     size_t inline_len = payload == ENTRY_INLINE ? entry__inline_len(e) : 0;
     struct entry_big big = {NULL, 0, 0};
@@ -256,8 +285,10 @@ struct entry *entry_dup(const struct entry *e, struct bytes key) {
     case ENTRY_STUB:
         dcheck(bytes_equal(key, entry_key(e))); /* the record on flash has the key too */
         copy->val_len = e->val_len;
+        copy->packing = e->packing;
         entry_set_location(copy, entry_location(e));
         break;
+    case ENTRY_COMPRESSED: break;
     }
     return copy;
 }
@@ -304,7 +335,8 @@ const char *entry_encoding_name(const struct entry *e) {
         if (data_type_get(entry_type(e))->module != NULL)
             return "raw";
         return value_ops(entry_type(e))->encoding_name(entry_object(e), entry_object_encoding(e));
-    case ENTRY_STUB: break;
+    case ENTRY_STUB:
+    case ENTRY_COMPRESSED: break;
     }
     must(false);
 }
@@ -315,15 +347,22 @@ struct entry *entry_set_expire(struct entry *e, int64_t expire_ms) {
             memcpy(e->parts, &expire_ms, sizeof(expire_ms));
         return e;
     }
+    if (entry_is_compressed(e)) { /* I4 */
+        struct entry *copy =
+            stub_describe(entry__make_compressed(entry_key(e), entry_packed(e), expire_ms), e);
+        entry_free(e);
+        return copy;
+    }
     unsigned char saved[24];
     enum entry_payload payload = entry_payload(e);
     uint32_t meta = e->meta;
-    uint8_t val_len = e->val_len;
+    uint8_t val_len = e->val_len, packing = e->packing;
     memcpy(saved, e->parts + entry_payload_offset(e), payload_bytes[payload]);
     e = entry__relayout(e, payload, payload == ENTRY_INLINE ? entry__inline_len(e) : 0, expire_ms);
     memcpy(e->parts + entry_payload_offset(e), saved, payload_bytes[payload]);
     e->meta = meta;
     e->val_len = val_len;
+    e->packing = packing;
     return e;
 }
 
@@ -355,7 +394,8 @@ void entry_check(const struct entry *e) {
     must(entry_is_stub(e) || (entry_type(e) == VALUE_STRING) == (s.payload != ENTRY_OBJECT)); /* I4 */
     must(shape_is_wide(&s) == ((e->flags & ENTRY_FLAG_WIDE) != 0));                           /* I2 */
     must(s.inline_len <= ENTRY_INLINE_MAX);
-    must(shape_size(&s) <= mem_usable(e)); /* I1 */
+    must(entry_size(e) <= mem_usable(e)); /* I1 */
+    must(entry_is_stub(e) ? e->packing < ENTRY_COMPRESSIBLE : entry_method(e) == 0);
     if (s.payload == ENTRY_BIG) {
         struct entry_big big = entry__big(e);
         must(big.len <= big.cap);

@@ -3,7 +3,8 @@
  * Most keys and values are short. Separate allocations for the key, the value and the expiry would often take more
  * memory than the data, and each would cost a cache miss. An entry therefore holds all of them, with 24 bits of LRU/LFU
  * state. Its *payload* is the form of the value: an integer, a short string inline, a pointer to a long string, a
- * pointer to an object (value.h), or the location of a value on flash. An entry does not depend on its table.
+ * pointer to an object (value.h), a compressed value, or the location of a value on flash. An entry does not depend on
+ * its table.
  *
  * For example, `SET user:1 alice EX 60` makes an entry of 27 bytes, and `SET hits 42` one of 20:
  *
@@ -13,7 +14,8 @@
  *
  *   offset  bytes  field
  *        0      4  meta     bits 0..23 lru, 24..28 type, 29..31 encoding of an object, or ENTRY_META_RAW
- *        4      2  key_len  0xffff: the length is in the wide part
+ *        4      1  key_len  0xff: the length is in the wide part
+ *        5      1  packing  of a stub: its entry_method. Otherwise 0 or ENTRY_COMPRESSIBLE
  *        6      1  flags    ENTRY_FLAG_*, payload kind
  *        7      1  val_len  length of an inline value; 0xff: the length is in the wide part.
  *                           With any other payload, the entry's bin for INFO keysizes (entry_length.h)
@@ -22,9 +24,10 @@
  *              24  [big]    payload BIG: pointer, length, capacity
  *               8  [object] payload OBJECT: pointer
  *               8  [stub]   payload STUB: location
+ *               8  [sizes]  payload COMPRESSED: struct entry_compressed_sizes
  *               8  [wide]   key length and inline value length, 32 bits each; if ENTRY_FLAG_WIDE
  *                  key
- *                  [value]  payload INLINE
+ *                  [value]  payload INLINE or COMPRESSED
  *
  * An entry is a block of entry_block_bytes(entry_size) bytes. Mutating functions that return an entry may
  * have moved it, which invalidates the old pointer. Wrap changes to an entry in a keyspace in keyspace_edit_begin and
@@ -39,7 +42,7 @@ enum {
     ENTRY_INLINE_MAX = 4096, /* longest value stored inside the entry */
     ENTRY_LRU_BITS = 24,     /* width of the eviction field */
     ENTRY_HEADER_BYTES = 8,  /* fixed part */
-    ENTRY_KEY_WIDE = 0xffff, /* in key_len: the length is in the wide part */
+    ENTRY_KEY_WIDE = 0xff,   /* in key_len: the length is in the wide part */
     ENTRY_VALUE_WIDE = 0xff, /* in val_len: the length is in the wide part */
 };
 
@@ -57,11 +60,12 @@ _Static_assert(VALUE_TYPE_COUNT <= 32,
 #define ENTRY_NO_EXPIRE INT64_C(-1)
 
 enum entry_payload {
-    ENTRY_INT,    /* a string that is a canonical 64-bit integer, stored as such */
-    ENTRY_INLINE, /* a string stored after the key */
-    ENTRY_BIG,    /* a separately allocated string, possibly with spare capacity */
-    ENTRY_OBJECT, /* any other type */
-    ENTRY_STUB,   /* a value of any type that is on flash; see "stubs" below */
+    ENTRY_INT,        /* a string that is a canonical 64-bit integer, stored as such */
+    ENTRY_INLINE,     /* a string stored after the key */
+    ENTRY_BIG,        /* a separately allocated string, possibly with spare capacity */
+    ENTRY_OBJECT,     /* any other type */
+    ENTRY_STUB,       /* a value of any type that is on flash; see "stubs" below */
+    ENTRY_COMPRESSED, /* a stub that has its value, in compressed form, after the key */
 };
 
 enum {
@@ -80,10 +84,19 @@ _Static_assert(ENTRY_META_RAW >> 29 != VALUE_ENCODING_TTL, "a raw string has no 
 /* Use the accessors below. The layout is public only so that they can be inlined. */
 struct entry {
     uint32_t meta;
-    uint16_t key_len;
+    uint8_t key_len;
+    uint8_t packing;
     uint8_t flags;
     uint8_t val_len;
     unsigned char parts[];
+};
+
+/* In `packing`: the value waits to be compressed. Only the keyspace sets and clears this mark (keyspace_tier.h). */
+enum { ENTRY_COMPRESSIBLE = 0x80 };
+
+struct entry_compressed_sizes {
+    uint32_t stored_bytes; /* of the compressed value */
+    uint32_t plain_bytes;  /* of what it expands to, which is the exact form (core/rdb/rdb_exact.h) */
 };
 
 /* A separately allocated string. Replies may share the blob, which is then copied before a write. */
@@ -207,11 +220,13 @@ ATTR_HOT_INLINE size_t entry_wide_offset(const struct entry *e) {
         [ENTRY_BIG] = 24,
         [ENTRY_OBJECT] = 8,
         [ENTRY_STUB] = 8,
+        [ENTRY_COMPRESSED] = 8,
         [ENTRY_INT | EXPIRES] = 16,
         [ENTRY_INLINE | EXPIRES] = 8,
         [ENTRY_BIG | EXPIRES] = 32,
         [ENTRY_OBJECT | EXPIRES] = 16,
         [ENTRY_STUB | EXPIRES] = 16,
+        [ENTRY_COMPRESSED | EXPIRES] = 16,
     };
     return offsets[e->flags & (ENTRY_FLAG_PAYLOAD | EXPIRES)];
 }
@@ -241,6 +256,14 @@ ATTR_HOT_INLINE size_t entry__inline_len(const struct entry *e) {
     return wide;
 }
 
+/* The payload must be ENTRY_COMPRESSED. */
+static inline struct entry_compressed_sizes entry_compressed_sizes(const struct entry *e) {
+    struct entry_compressed_sizes sizes;
+    dcheck(entry_payload(e) == ENTRY_COMPRESSED);
+    memcpy(&sizes, e->parts + entry_payload_offset(e), sizeof sizes);
+    return sizes;
+}
+
 /* The bytes that the entry itself uses, from the header through the inline value. The entry's block has
  * entry_block_bytes(entry_size(e)) bytes, and keeps that size for as long as the entry keeps its address. */
 ATTR_HOT_INLINE size_t entry_size(const struct entry *e) {
@@ -248,6 +271,8 @@ ATTR_HOT_INLINE size_t entry_size(const struct entry *e) {
     size_t size = (size_t)(key.ptr - (const char *)e) + key.len;
     if (entry_payload(e) == ENTRY_INLINE)
         size += entry__inline_len(e);
+    else if (UNLIKELY(entry_payload(e) == ENTRY_COMPRESSED))
+        size += entry_compressed_sizes(e).stored_bytes;
     return size;
 }
 
@@ -295,29 +320,66 @@ static inline void entry_set_snapshot_bit(struct entry *e, uint8_t side) {
 
 /* ---- stubs ----
  *
- * A *stub* stands for an entry whose value has moved to flash (core/exec/cold.h). It has all the metadata: the key, the
- * type, the encoding, the expiry, the LRU bits and the bin of the length. Every accessor of a value aborts on a stub.
- * Its *location* is a number other than 0 that only the flash tier interprets. */
+ * A *stub* stands for an entry whose value is compressed, or has moved to flash (core/exec/cold.h). It has all the
+ * metadata: the key, the type, the encoding, the expiry, the LRU bits and the bin of the length. Every accessor of a
+ * value aborts on a stub. The *location* of a value on flash is a number other than 0 that only the tier interprets. */
 
 static inline bool entry_is_stub(const struct entry *e) {
-    _Static_assert(ENTRY_STUB == 4, "no other payload has this bit");
+    _Static_assert(ENTRY_STUB == 4 && ENTRY_COMPRESSED == 5, "no other payload has this bit");
     return UNLIKELY((e->flags & ENTRY_STUB) != 0);
+}
+
+static inline bool entry_is_on_flash(const struct entry *e) {
+    return UNLIKELY(entry_payload(e) == ENTRY_STUB);
+}
+
+static inline bool entry_is_compressed(const struct entry *e) {
+    return UNLIKELY(entry_payload(e) == ENTRY_COMPRESSED);
+}
+
+static inline bool entry_is_compressible(const struct entry *e) {
+    return e->packing == ENTRY_COMPRESSIBLE;
+}
+
+/* The *method* tells the compressor how to expand the value of a stub, in RAM or on flash. It is 0 for every other
+ * entry, and for a record that the flash tier can expand by itself. */
+static inline unsigned entry_method(const struct entry *e) {
+    return e->packing & (ENTRY_COMPRESSIBLE - 1u);
+}
+
+/* Borrows the compressed value, until the entry changes. */
+static inline struct bytes entry_compressed_value(const struct entry *e) {
+    struct bytes key = entry_key(e);
+    return bytes_of(key.ptr + key.len, entry_compressed_sizes(e).stored_bytes);
 }
 
 static inline uint64_t entry_location(const struct entry *stub) {
     uint64_t location;
-    dcheck(entry_is_stub(stub));
+    dcheck(entry_is_on_flash(stub));
     memcpy(&location, stub->parts + entry_payload_offset(stub), sizeof location);
     return location;
 }
 
 static inline void entry_set_location(struct entry *stub, uint64_t location) {
-    dcheck(entry_is_stub(stub));
+    dcheck(entry_is_on_flash(stub));
     memcpy(stub->parts + entry_payload_offset(stub), &location, sizeof location);
 }
 
-/* Gives a stub for `e`, which must have no field TTLs. */
-struct entry *entry_new_stub(const struct entry *e, uint64_t location);
+/* A value as the compressor has made it. */
+struct entry_packed {
+    struct bytes stored;
+    uint32_t plain_bytes;
+    unsigned method;
+};
+
+/* These give a stub for `e`, which must have no field TTLs. `packed.stored` is copied. */
+struct entry *entry_new_stub(const struct entry *e, uint64_t location, unsigned method);
+struct entry *entry_new_compressed(const struct entry *e, struct entry_packed packed);
+
+static inline struct entry_packed entry_packed(const struct entry *e) {
+    return (struct entry_packed){entry_compressed_value(e), entry_compressed_sizes(e).plain_bytes,
+                                 entry_method(e)};
+}
 
 /* ---- modifying ---- */
 

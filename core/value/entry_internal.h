@@ -62,6 +62,9 @@ static inline struct cow **entry__cow(const struct entry *e) {
  * ENTRY_INLINE. */
 struct entry *entry__make(struct bytes key, enum entry_payload payload, size_t inline_len, int64_t expire_ms);
 
+/* Allocates a compressed entry; the caller writes its type, encoding and bin. */
+struct entry *entry__make_compressed(struct bytes key, struct entry_packed packed, int64_t expire_ms);
+
 /* Gives a copy of the entry that points to the same long string or object. */
 struct entry *entry__copy_shallow(const struct entry *e);
 

@@ -24,24 +24,33 @@ static uint8_t convert_kind(unsigned kind, bool is_saving) {
 }
 
 struct entry_stub_fields entry_stub_split(const struct entry *stub) {
-    return (struct entry_stub_fields){entry_location(stub), convert_kind(stub->meta >> STUB_KIND_SHIFT, true),
-                                      stub->val_len};
+    bool is_compressed = entry_is_compressed(stub);
+    return (struct entry_stub_fields){
+        .location = is_compressed ? 0 : entry_location(stub),
+        .kind = convert_kind(stub->meta >> STUB_KIND_SHIFT, true),
+        .length_bin = stub->val_len,
+        .packed = is_compressed ? entry_packed(stub) : (struct entry_packed){.method = entry_method(stub)}};
 }
 
 static bool stub_is_valid(const struct entry *stub) {
     unsigned type = entry_type(stub);
     if (type >= VALUE_TYPE_COUNT || !data_type_get(entry_type(stub))->value->is_movable ||
-        entry_has_field_ttls(stub) || entry_key(stub).len >= ENTRY_KEY_WIDE)
+        entry_has_field_ttls(stub) || entry_key(stub).len >= UINT16_MAX)
         return false;
     return type < ENTRY_LENGTH_TYPES ? stub->val_len / ENTRY_LENGTH_CLASSES == type
                                      : stub->val_len == ENTRY_LENGTH_NO_BIN;
 }
 
 struct entry *entry_stub_join(struct bytes key, int64_t expire_ms, struct entry_stub_fields fields) {
-    struct entry *stub = entry__make(key, ENTRY_STUB, 0, expire_ms);
+    if (fields.packed.method >= ENTRY_COMPRESSIBLE)
+        return NULL;
+    struct entry *stub = fields.location != 0 ? entry__make(key, ENTRY_STUB, 0, expire_ms)
+                                              : entry__make_compressed(key, fields.packed, expire_ms);
+    stub->packing = (uint8_t)fields.packed.method;
     stub->meta = (uint32_t)convert_kind(fields.kind, false) << STUB_KIND_SHIFT;
     stub->val_len = fields.length_bin;
-    entry_set_location(stub, fields.location);
+    if (fields.location != 0)
+        entry_set_location(stub, fields.location);
     if (stub_is_valid(stub))
         return stub;
     entry_free(stub);

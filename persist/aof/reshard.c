@@ -4,7 +4,7 @@
 
 #include "core/base/keyhash.h"
 #include "core/base/mem.h"
-#include "core/exec/cold.h"
+#include "core/exec/cold_pin.h"
 #include "core/value/hash.h"
 
 enum { MOVE_SCAN_KEYS = 256, MOVE_KEY_WORK = 100 };
@@ -13,6 +13,7 @@ struct move_item {
     struct entry *entry;
     uint64_t hash;
     int db;
+    struct cold_pin pin;
 };
 
 struct move_list {
@@ -63,7 +64,7 @@ struct move_walk {
 static void move_visit(void *ctx, struct entry *e, uint64_t hash) {
     struct move_walk *walk = ctx;
     unsigned to = placement_owner(&walk->move->to[0]->placement, entry_key(e));
-    struct move_item item = {e, hash, walk->db};
+    struct move_item item = {.entry = e, .hash = hash, .db = walk->db};
     move_add(&walk->move->lists[(size_t)walk->thread * walk->move->to_count + to], &item);
 }
 
@@ -85,7 +86,7 @@ static void move_take_db(struct reshard *move, unsigned thread, struct engine *e
     for (unsigned to = 0; to < move->to_count; to++)
         for (size_t i = before[to]; i < lists[to].count; i++) {
             struct move_item *item = &lists[to].items[i];
-            (void)cold_pin(engine, item->entry);
+            item->pin = cold_pin(engine, item->entry);
             struct entry *taken = keyspace_take(ks, entry_key(item->entry), item->hash);
             must(taken == item->entry); /* I1 */
             (void)budget_spend(budget, MOVE_KEY_WORK);
@@ -107,8 +108,7 @@ void reshard_put(struct reshard *move, unsigned thread, struct budget *budget) {
                 hash_adopt(list->items[i].entry, move->to[k]->hash_names);
                 keyspace_put(engine_get_db(move->to[k], list->items[i].db), list->items[i].hash,
                              list->items[i].entry);
-                if (entry_is_stub(list->items[i].entry))
-                    cold_unpin(move->to[k], entry_location(list->items[i].entry));
+                cold_unpin(move->to[k], list->items[i].pin);
                 (void)budget_spend(budget, MOVE_KEY_WORK);
             }
         }

@@ -6,10 +6,10 @@
 
 #include "core/base/keyhash.h"
 #include "core/base/mem.h"
-#include "core/config/sections/encodings.h"
 #include "core/ds/compress_lz4.h"
-#include "core/exec/exec.h"
-#include "core/rdb/rdb_exact.h"
+#include "core/exec/cold.h"
+#include "core/exec/cold_decode.h"
+#include "core/keyspace/evict_pool.h"
 
 enum {
     RECORD_CHECKSUM_BYTES = 8,
@@ -21,7 +21,8 @@ enum {
 
 struct record_header {
     uint64_t checksum;
-    uint32_t value_bytes, plain_bytes, db, key_bytes;
+    uint32_t value_bytes, plain_bytes, db;
+    uint16_t key_bytes, method;
 };
 
 _Static_assert(sizeof(struct record_header) == TIER_RECORD_HEADER_BYTES, "the struct is the format");
@@ -31,12 +32,17 @@ void tier_encoder_deinit(struct tier_encoder *encoder) {
     buf_deinit(&encoder->form);
 }
 
-bool tier_encoder_begin(struct tier_encoder *encoder, const struct entry *e, int db) {
+bool tier_encoder_begin(struct tier_encoder *encoder, const struct engine *engine, const struct entry *e,
+                        int db) {
     buf_clear(&encoder->form, RECORD_KEPT_BYTES);
     encoder->form_at = encoder->taken_bytes = 0;
     encoder->db = db;
-    encoder->is_saved = false;
-    return rdb_exact_begin(&encoder->saver, e, &encoder->form);
+    encoder->entry = e;
+    encoder->is_saved = entry_is_compressed(e);
+    if (!encoder->is_saved)
+        return rdb_exact_begin(&encoder->saver, e, &encoder->form);
+    buf_put_bytes(&encoder->form, engine->compressor->ops->expand(engine->compressor, entry_packed(e)));
+    return encoder->form.len != 0;
 }
 
 /* Takes the next bytes of the exact form. A step of the saver may give far more, if an element is large. */
@@ -70,23 +76,57 @@ static bool encoder_put_compressed(struct tier_encoder *encoder, struct bytes pl
     return bytes != 0;
 }
 
-struct bytes tier_encoder_next(struct tier_encoder *encoder, size_t value_bytes) {
+/* Makes a record. With the method 0, `value.stored` is plain, and LZ4 is tried if `may_compress`. */
+static struct bytes encoder_record(struct tier_encoder *encoder, struct entry_packed value,
+                                   bool may_compress) {
     static const char zeros[TIER_RECORD_HEADER_BYTES];
     struct buf *record = &encoder->record;
-    struct bytes key = entry_key(encoder->saver.entry), plain = encoder_take(encoder, value_bytes);
-    struct record_header header = {.db = (uint32_t)encoder->db, .key_bytes = (uint32_t)key.len};
-    must(plain.len != 0);
+    struct bytes key = entry_key(encoder->entry);
+    struct record_header header = {.plain_bytes = value.plain_bytes,
+                                   .db = (uint32_t)encoder->db,
+                                   .key_bytes = (uint16_t)key.len,
+                                   .method = (uint16_t)value.method};
+    must(value.stored.len != 0);
+    encoder->method = value.method;
     buf_clear(record, RECORD_KEPT_BYTES);
     buf_put(record, zeros, sizeof header);
     buf_put_bytes(record, key);
-    if (encoder_put_compressed(encoder, plain))
-        header.plain_bytes = (uint32_t)plain.len;
+    if (may_compress && encoder_put_compressed(encoder, value.stored))
+        header.plain_bytes = (uint32_t)value.stored.len;
     else
-        buf_put_bytes(record, plain);
+        buf_put_bytes(record, value.stored);
     header.value_bytes = (uint32_t)(record->len - sizeof header - key.len);
     memcpy(record->ptr, &header, sizeof header);
     buf_put(record, zeros, tier_round_up(record->len, TIER_UNIT_BYTES) - record->len);
     return buf_bytes(record);
+}
+
+struct bytes tier_encoder_next(struct tier_encoder *encoder, size_t value_bytes) {
+    return encoder_record(encoder, (struct entry_packed){.stored = encoder_take(encoder, value_bytes)}, true);
+}
+
+bool tier_encoder_whole(struct tier_encoder *encoder, const struct engine *engine,
+                        const struct evict_victim *victim, size_t value_bytes, struct bytes *record_out) {
+    struct cold_compressor *compressor = engine->compressor;
+    const struct entry *e = encoder->entry = victim->entry;
+    encoder->db = victim->db;
+    *record_out = BYTES_NONE;
+    if (entry_is_compressed(e)) {
+        if (entry_compressed_value(e).len <= value_bytes)
+            *record_out = encoder_record(encoder, entry_packed(e), false);
+        return true;
+    }
+    if (!tier_encoder_begin(encoder, engine, e, victim->db))
+        return false;
+    struct entry_packed plain = {.stored = encoder_take(encoder, value_bytes)}, packed = {0};
+    if (!tier_encoder_is_done(encoder))
+        return true;
+    bool has_compressor = compressor != NULL && compressor->keyspace.is_enabled;
+    if (has_compressor)
+        packed = compressor->ops->pack(compressor, victim->db, e, plain.stored);
+    *record_out = encoder_record(
+        encoder, packed.method != 0 && packed.stored.len <= value_bytes ? packed : plain, !has_compressor);
+    return true;
 }
 
 uint64_t tier_record_digest(struct bytes whole, uint64_t seed) {
@@ -114,7 +154,8 @@ bool tier_record_parse(struct bytes whole, uint64_t seed, struct tier_record *re
         return false;
     const char *key = whole.ptr + sizeof h;
     *record_out = (struct tier_record){whole,         {key, h.key_bytes}, {key + h.key_bytes, h.value_bytes},
-                                       h.plain_bytes, (int)h.db,          NULL};
+                                       h.plain_bytes, (int)h.db,          h.method,
+                                       NULL};
     return true;
 }
 
@@ -125,27 +166,33 @@ bool tier_record_expand(const struct tier_record *record, char *to) {
     return true;
 }
 
+static struct entry *record_decode_form(const struct tier_record *record, struct bytes form,
+                                        const struct entry *stub, const struct engine *engine,
+                                        enum rdb_loaded *result_out) {
+    struct rdb_reader r;
+    rdb_reader_init(&r, form);
+    r.meter = record->meter;
+    return cold_decode(engine, stub, &r, result_out);
+}
+
 struct entry *tier_record_decode(const struct tier_record *record, const struct entry *stub,
                                  const struct engine *engine, enum rdb_loaded *result_out) {
-    struct rdb_rules rules = {
-        .list = {config_encodings(engine->config)->list_max_listpack_size,
-                 config_encodings(engine->config)->list_compress_depth, engine->list_element_max},
-        .zset.seed = engine->hash_seed,
-        .hash.seed = engine->hash_seed,
-    };
     *result_out = RDB_LOAD_CORRUPT;
-    if (!bytes_equal(record->key, entry_key(stub)))
+    if (!bytes_equal(record->key, entry_key(stub)) || record->method != entry_method(stub))
         return NULL;
-    struct rdb_reader r;
-    struct entry *e = NULL;
-    char *plain = NULL;
-    if (record->plain_bytes != 0 && (plain = mem_try_alloc(record->plain_bytes)) == NULL) {
-        *result_out = RDB_LOAD_NO_MEMORY;
-    } else if (plain == NULL || tier_record_expand(record, plain)) {
-        rdb_reader_init(&r, plain != NULL ? bytes_of(plain, record->plain_bytes) : record->value);
-        r.meter = record->meter;
-        e = rdb_exact_load(stub, &r, rules, result_out);
+    if (record->method != 0) {
+        struct entry_packed packed = {record->value, record->plain_bytes, record->method};
+        struct bytes form = engine->compressor->ops->expand(engine->compressor, packed);
+        return form.len != 0 ? record_decode_form(record, form, stub, engine, result_out) : NULL;
     }
+    if (record->plain_bytes == 0)
+        return record_decode_form(record, record->value, stub, engine, result_out);
+    struct entry *e = NULL;
+    char *plain = mem_try_alloc(record->plain_bytes);
+    if (plain == NULL)
+        *result_out = RDB_LOAD_NO_MEMORY;
+    else if (tier_record_expand(record, plain))
+        e = record_decode_form(record, bytes_of(plain, record->plain_bytes), stub, engine, result_out);
     mem_free(plain);
     return e;
 }

@@ -331,8 +331,9 @@ static bool decode(struct worker *w, const struct record *record, struct bytes k
     struct rdb_load how = {.key = key, .expire_ms = record->expire_ms, .rules = &w->rules};
     enum rdb_loaded result;
     r->meter = &w->meter;
-    struct entry *e = record->type == RDB_STUB_TYPE ? rdb_stub_load(r, w->options->stubs, &how, &result)
-                                                    : rdb_load_value(r, record->type, &how, &result);
+    struct entry *e = rdb_stub_is_type(record->type)
+                          ? rdb_stub_load(r, record->type, w->options->stubs, &how, &result)
+                          : rdb_load_value(r, record->type, &how, &result);
     finish_bytes(w, w->meter.input_bytes);
     if (e != NULL)
         return insert(w, record, e);

@@ -33,7 +33,8 @@ static void background_io_run(void *server, struct link *task) {
 bool background_io_start(struct server *server) {
     static const char *const names[BACKGROUND_QUEUE_COUNT] = {[BACKGROUND_FILES] = "basalt-files",
                                                               [BACKGROUND_BACKUP] = "basalt-backup",
-                                                              [BACKGROUND_LOOKUPS] = "basalt-dns"};
+                                                              [BACKGROUND_LOOKUPS] = "basalt-dns",
+                                                              [BACKGROUND_TRAINING] = "basalt-train"};
     for (unsigned queue = 0; queue < BACKGROUND_QUEUE_COUNT; queue++) {
         server->background_workers[queue] = io_worker_new(names[queue], background_io_run, server);
         if (server->background_workers[queue] == NULL)

@@ -1,5 +1,5 @@
 /* background_io.h: runs blocking operations on worker threads: one for files (open, rename, unlink, fsync), one for
- * the files of BACKUP and one for name lookups.
+ * the files of BACKUP, one for name lookups, and one for training the dictionaries of compression.
  *
  * Shard 0 submits an operation and receives its completion as a message, so it never waits for the disk. Without
  * background_io_start, the operation runs inline.
@@ -17,7 +17,13 @@ struct shard;
 
 /* Each queue has its own thread, so a name server or a backup volume that does not answer neither delays the server's
  * own files nor looks like a stalled disk. */
-enum background_queue { BACKGROUND_FILES, BACKGROUND_BACKUP, BACKGROUND_LOOKUPS, BACKGROUND_QUEUE_COUNT };
+enum background_queue {
+    BACKGROUND_FILES,
+    BACKGROUND_BACKUP,
+    BACKGROUND_LOOKUPS,
+    BACKGROUND_TRAINING,
+    BACKGROUND_QUEUE_COUNT
+};
 
 struct background_io {
     enum background_queue queue;

@@ -160,6 +160,11 @@ static inline bool shard_stops_all(const struct shard *shard) {
     return shard->stopped_by != NULL;
 }
 
+/* The shard that runs the requests on this shard's keys, which differs in a global transaction. */
+static inline struct shard *shard_runner(struct shard *shard) {
+    return shard_stops_all(shard) ? shard->stopped_by : shard;
+}
+
 /* Sets the heap of a shard that is not running yet. The shard borrows it. Without a heap it allocates from mimalloc. */
 static inline void shard_set_heap(struct shard *shard, struct heap *heap) {
     shard->engine.heap = shard->baton.heap = heap;

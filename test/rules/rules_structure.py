@@ -185,6 +185,8 @@ UNCOUNTED_MEMORY = [
     (r"core/rdb/rdb_window\.c|persist/rdb/rdb_load\.c", "the file that is being loaded"),
     (r"shards/request/waiting/cold_budget\.c", "what any shard records about a connection that the budget paces"),
     (r"shards/storage/flash/tier_(read|write|decode|fetch|ahead|snapshot|spill)\.c", "records and cold values in transit, which have their own budget; the stubs that a snapshot keeps"),
+    (r"shards/storage/compression/(compression_copies|trial)\.c", "expanded values in transit, and the samples of a training"),
+    (r"shards/storage/compression/(compress_zstd|dictionaries)\.c", "libzstd allocates most of a dictionary, which is counted as a whole"),
     (r"shards/request/stats/stats\.c|shards/server/admin/info_request\.c", "statistics on their way to the totals, and their readers"),
     (r"shards/request/stats/commandlog\.c", "the entries of an attempt, until it commits"),
     (r"core/script/script_vm\.c", "the Lua interpreters, as in Redis"),
@@ -345,7 +347,7 @@ FIELDS_MAX = {
     "server": ("shards/runtime/server.h", 67),
     "hooks": ("shards/runtime/hooks.h", 26),
     "exec": ("core/exec/exec.h", 33),
-    "engine": ("core/exec/exec.h", 74),
+    "engine": ("core/exec/exec.h", 76),
     "engine_ops": ("core/exec/exec.h", 26),
 }
 # The structs of these directories, such as buffers, lists and streams, are general tools and count as one field.

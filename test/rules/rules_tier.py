@@ -4,7 +4,7 @@ import re
 
 # The files that may tell a stub from a value, and why they cannot leave that to key_view.h.
 STUB_READERS = [
-    (r"shards/storage/flash/.*|persist/flash/.*|core/exec/(cold|key_view|read_ahead|value_pass)\.[ch]|core/value/.*|core/keyspace/.*", "the mechanism"),
+    (r"shards/storage/(flash|compression)/.*|persist/flash/.*|core/exec/(cold|key_view|read_ahead|value_pass)\.[ch]|core/value/.*|core/keyspace/.*", "the mechanism"),
     (r"shards/storage/persistence/snapshot\.c|shards/storage/recovery/rdb_write\.c", "they serialize values outside a command"),
     (r"core/handlers/(server/cmd_debug_reload|generic/cmd_object)\.c", "DEBUG walks the tables"),
     (r"shards/execute/txn/lend_key\.c|persist/aof/reshard\.c", "they move entries between threads"),
@@ -23,7 +23,7 @@ BLOCKING_READERS = [
     (r"shards/execute/txn/lend_key\.c", "keys_acquire has fetched the values"),
 ]
 # A file knows of the tier if it names one of these outside comments. Lower the number when a seam removes a file.
-TIER_NAMES = r"(?i)\btier_|>tier\b|cold_|entry_is_stub|flash_"
+TIER_NAMES = r"(?i)\btier_|>tier\b|cold_|entry_is_(stub|on_flash)|flash_"
 KNOWING_FILES_MAX = 64
 
 
@@ -35,8 +35,8 @@ def uses(tree, pattern, allowed):
 
 
 def rule_stubs(tree):
-    """Only the listed files know that a value may be on flash."""
-    for path, line in uses(tree, r"\b(entry_is_stub|entry_location|entry_set_location|ENTRY_STUB)\b", STUB_READERS):
+    """Only the listed files know that a value may be compressed or on flash."""
+    for path, line in uses(tree, r"\b(entry_is_(stub|on_flash|compressed)|entry_location|entry_set_location|ENTRY_STUB|ENTRY_COMPRESSED)\b", STUB_READERS):
         yield path, line, "open the key with key_view.h, which reads a cold value; a command that needs none has TRAIT_IGNORES_VALUES"
 
 
@@ -55,7 +55,7 @@ def rule_one_pass(tree):
 
 def rule_knowing_files(tree):
     """No more files outside the tier come to know of it."""
-    paths = sorted({path for path, _ in uses(tree, TIER_NAMES, [(r".*/flash/.*|.*\.def", "the tier, and tables")])})
+    paths = sorted({path for path, _ in uses(tree, TIER_NAMES, [(r".*/(flash|compression)/.*|core/exec/cold_\w+\.h|.*\.def", "the stores of cold values, the parts of cold.h, and tables")])})
     if len(paths) > KNOWING_FILES_MAX:
         yield "test/rules/rules_tier.py", 1, f"{len(paths)} files know of the flash tier, and at most {KNOWING_FILES_MAX} may: use a seam"
 

@@ -76,7 +76,7 @@ struct config_percentiles {
 };
 
 /* repl-compression, which is a word in Valkey and a number in Redis. */
-struct config_compression {
+struct config_repl_compression {
     const char *word; /* static; NULL: the value is `level` */
     bool accepts_lz4, accepts_zstd;
     int level; /* 0: none */
@@ -155,6 +155,7 @@ struct config {
     CONFIG__BLOCK(security, 256)
     CONFIG__BLOCK(clients, 256)
     CONFIG__BLOCK(memory, 256)
+    CONFIG__BLOCK(compression, 64)
     CONFIG__BLOCK(flash, 128)
     CONFIG__BLOCK(encodings, 256)
     CONFIG__BLOCK(search, 768)

@@ -170,7 +170,7 @@ const struct entry *search_catalog__peek(const struct engine *engine, struct byt
 struct search_document search_catalog__find_document(struct engine *engine, struct bytes key, uint64_t hash,
                                                      enum read_ahead_purpose purpose) {
     struct read_ahead_value value = {.entry = find_entry(engine, key, hash)};
-    if (read_ahead_is_needed(engine) && value.entry != NULL && search_catalog__is_document(value.entry))
+    if (read_ahead_may_copy(engine) && value.entry != NULL && search_catalog__is_document(value.entry))
         value = read_ahead_open(engine, engine_find_db(engine, 0), hash, value.entry, purpose);
     return (struct search_document){value.entry, exec_local_ms(engine), value.work, value.is_unreadable};
 }

@@ -25,7 +25,7 @@ struct call {
     /* NULL unless a blocked command runs again. With CALL_BLOCKED, it receives exec_block.retry_at_ms. */
     int64_t *retry_at_ms;
     bool *is_oom_out; /* is set to true if the command fails with an OOM error; may be NULL */
-    bool is_in_ram;   /* the caller knows that the command needs no cold value of a declared key */
+    bool is_in_ram;   /* the caller knows that the command can skip cold_begin_command */
 };
 
 enum call_result {

@@ -3,6 +3,7 @@
 
 #include "core/exec/cold.h"
 #include "core/exec/key_view.h"
+#include "core/exec/read_ahead.h"
 #include "core/value/hash.h"
 #include "shards/execute/command/effect_reservation.h"
 #include "shards/request/gate/gate.h"
@@ -21,7 +22,9 @@ ATTR_NOINLINE static void lend_key_warm(struct shard *shard, const struct reques
     bool is_replay = r->flags & REQUEST_FROM_PRIMARY, is_write = request_may_write(r);
     bool is_wanted =
         key->needs_value && (!entry_is_expired(cold.entry, engine->now_ms) || (is_replay && is_write));
-    key->is_unread = is_wanted && tier_fetch_is_left_out(shard, cold.entry);
+    key->is_unread = is_wanted && (entry_is_compressed(cold.entry)
+                                       ? !engine->compressor->ops->has_room(engine->compressor, cold.entry)
+                                       : tier_fetch_is_left_out(shard, cold.entry));
     if (is_wanted && !key->is_unread) {
         key->read_error = cold_prepare(&cold, is_replay ? COLD_REPLAY : is_write ? COLD_WRITE : COLD_READ);
         bool has_copy = key->read_error == NULL && entry_is_stub(cold.entry);
@@ -31,7 +34,7 @@ ATTR_NOINLINE static void lend_key_warm(struct shard *shard, const struct reques
         else if (has_copy)
             cold_promote(&cold);
     }
-    key->pinned_location = INJECTED(LENT_STUB_UNPINNED) ? 0 : cold_pin(engine, cold.entry);
+    key->pin = cold_pin(engine, INJECTED(LENT_STUB_UNPINNED) ? NULL : cold.entry);
 }
 
 /* Frees the copy of a cold value, and records its use in the stub. */
@@ -64,7 +67,7 @@ size_t lend_key_take(struct shard *shard, const struct request *r, struct lent_k
     struct keyspace *ks = engine_find_db(engine, key->db);
     if (!ks)
         return 0;
-    if (UNLIKELY(engine->totals.stubs != 0))
+    if (read_ahead_may_copy(engine))
         lend_key_warm(shard, r, key);
     bool stays = false;
     if (!request_may_write(r)) {
@@ -93,5 +96,5 @@ void lend_key_return(struct shard *shard, const struct request *r, struct lent_k
     if (key->entry)
         keyspace_put(engine_get_db(engine, key->db), key->hash, key->entry);
     keyspace_end_loan(engine_find_db(engine, key->db), &key->loan);
-    cold_unpin(engine, key->pinned_location);
+    cold_unpin(engine, key->pin);
 }

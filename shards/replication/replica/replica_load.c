@@ -311,7 +311,7 @@ static void prepare_engine(struct shard *shard, struct replica_load_part *part) 
     part->engine.evict.model_clock =
         shard->engine.evict.model_clock; /* the ages of loaded keys count from it */
     engine_set_clock(&part->engine, shard->engine.now_us);
-    tier_attach_engine(shard, &part->engine);
+    loading_attach_engine(shard, &part->engine);
 }
 
 struct polling_budget {
@@ -379,7 +379,7 @@ static void run_exclusive_step(struct shard *shard, void *ctx) {
             swap_functions(load);
     }
     if (load->step == STEP_SWAP) {
-        tier_detach_engines(shard);
+        loading_detach_engines(shard);
         engine_deinit(&part->engine);
     }
     repl_wake(shard);

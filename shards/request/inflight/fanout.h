@@ -105,3 +105,10 @@ void fanout_note_reply(struct fanout *fanout, struct fanout_part *part, struct b
 /* Records the reply of one part. The last one sends the merged reply and frees the fan-out. Coordinator only. */
 void fanout_collect(struct shard *shard, struct fanout *fanout, unsigned index, struct buf_span reply,
                     unsigned from, uint64_t lsn);
+
+/* What all parts of a split command share, if `r` is such a part; else NULL. `r` may be NULL. */
+static inline struct claim_group *fanout_split_claims(const struct request *r) {
+    return r != NULL && r->to.fanout != NULL && r->to.fanout->command->scope == SCOPE_SPLIT
+               ? &r->to.fanout->claims
+               : NULL;
+}

@@ -22,8 +22,8 @@ struct undo_key {
     struct hashtable_node node;
     int db;
     struct entry *copy;
-    uint64_t pinned_location; /* if the copy is a stub */
-    struct entry_undo large;  /* instead of the copy, if large.entry is not NULL */
+    struct cold_pin pin;     /* if the copy is a stub */
+    struct entry_undo large; /* instead of the copy, if large.entry is not NULL */
     size_t name_bytes;
     char name[];
 };
@@ -91,9 +91,10 @@ static bool undo_save_value(struct undo *undo, struct undo_key *key, struct key_
         if (entry_undo_begin(&key->large, kv->entry))
             return true;
     }
-    undo->bytes += bytes;
+    undo->bytes +=
+        bytes + cold_expanded_bytes(kv->entry); /* an attempt cannot compress what it has promoted */
     key->copy = entry_dup(kv->entry, kv->key);
-    key->pinned_location = INJECTED(UNDO_STUB_UNPINNED) ? 0 : cold_pin(undo->x->engine, key->copy);
+    key->pin = cold_pin(undo->x->engine, INJECTED(UNDO_STUB_UNPINNED) ? NULL : key->copy);
     return key->copy != NULL;
 }
 
@@ -240,7 +241,7 @@ void undo_end(struct undo *undo) {
         if (key->large.entry != NULL)
             entry_undo_commit(&key->large, &undo->x->engine->lazyfree);
         entry_free(key->copy);
-        cold_unpin(undo->x->engine, key->pinned_location);
+        cold_unpin(undo->x->engine, key->pin);
         mem_free(key);
     }
     hashtable_deinit(&undo->keys);

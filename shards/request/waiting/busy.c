@@ -26,6 +26,11 @@ bool busy_is_any(const struct server *server) {
     return atomic_load_explicit(&server->busy_shards, memory_order_relaxed) != 0;
 }
 
+ATTR_LINK_INLINE bool busy_interrupts_command(const struct shard *shard) {
+    return key_locks_has_shard_lock(&shard->locks) && shard->stopped_by == NULL && shard->current == NULL &&
+           busy_is_any(shard->server);
+}
+
 bool busy_is_any_stuck(const struct server *server) {
     for (unsigned i = 0; i < server->shard_count; i++)
         if (atomic_load_explicit(&server->loads->is_stuck[i], memory_order_relaxed))

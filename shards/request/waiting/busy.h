@@ -16,6 +16,7 @@
 struct buf;
 struct conn;
 struct server;
+struct shard;
 
 /* The low bits of busy.word: a state in BUSY_STATE_BITS, and flags. The run number begins at BUSY_RUN_SHIFT. */
 enum busy_state {
@@ -46,6 +47,10 @@ static inline void busy_beat(struct busy *busy) {
 
 /* True if a script, transaction or command is busy on any shard. */
 bool busy_is_any(const struct server *server);
+
+/* True while a busy global transaction lets this shard run in the middle of a command (txn_global_yield). That command
+ * may be using any value in RAM, and any copy that it has read. It errs towards true. For the baton holder. */
+bool busy_interrupts_command(const struct shard *shard);
 
 /* True if the watchdog (watchdog.h) has found a shard stuck. It looks at every shard, so ask rarely. */
 bool busy_is_any_stuck(const struct server *server);

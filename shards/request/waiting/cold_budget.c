@@ -38,7 +38,6 @@
 #include "core/base/mem.h"
 #include "core/base/min_max.h"
 #include "core/base/time_units.h"
-#include "core/config/sections/flash.h"
 #include "core/config/sections/memory.h"
 #include "shards/request/waiting/busy.h"
 #include "shards/request/waiting/conn_suspend.h"
@@ -222,7 +221,7 @@ bool cold_budget_is_stalled(const struct conn *conn) {
 }
 
 static bool cold_limits_output(const struct shard *shard) {
-    return config_flash(shard->engine.config)->flash_dir != NULL && cold_limit_bytes(shard) != COLD_UNLIMITED;
+    return shard->engine.may_have_stubs && cold_limit_bytes(shard) != COLD_UNLIMITED;
 }
 
 size_t cold_budget_output_bytes_min(const struct shard *shard) {

@@ -159,13 +159,13 @@ size_t cold_budget_share_bytes_max(const struct shard *shard);
 
 /* Call when a deferred reply has been added to the connection's output, and before large output is sent. */
 static inline void cold_budget_note_reply(struct shard *shard, struct conn *conn) {
-    if (UNLIKELY(shard->engine.tier != NULL))
+    if (UNLIKELY(shard->engine.may_have_stubs))
         cold_budget__note_reply(shard, conn);
 }
 
 /* Suspends the connection and returns true if it must read some of its replies before its next command. */
 static inline bool cold_budget_suspend(struct shard *shard, struct conn *conn) {
-    return UNLIKELY(shard->engine.tier != NULL) && cold_budget__suspend(shard, conn);
+    return UNLIKELY(shard->engine.may_have_stubs) && cold_budget__suspend(shard, conn);
 }
 
 /* True if the connection's output is charged to the budget, in place of maxmemory. */
@@ -198,7 +198,7 @@ bool cold_budget_needs_owner(const struct shard *shard);
 /* Measures the unsent replies, ends leases and grants charges. On the shard's own thread, after it has sent replies.
  * The shard is woken in time for the next call. */
 static inline void cold_budget_run(struct shard *shard) {
-    if (UNLIKELY(shard->engine.tier != NULL))
+    if (UNLIKELY(shard->engine.may_have_stubs))
         cold_budget__run(shard);
 }
 

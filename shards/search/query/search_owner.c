@@ -184,7 +184,7 @@ static int64_t read_clock(const void *io) {
 static struct search_document find_document(void *ctx, struct bytes key) {
     struct search_owner *owner = ctx;
     struct shard *shard = owner->shard;
-    if (!read_ahead_is_needed(&shard->engine))
+    if (!read_ahead_may_copy(&shard->engine))
         return search_catalog_find_document(&shard->engine, key);
     mem_exemption_add(&owner->exemption, owner->counted_before);
     int64_t begun_ns = io_fresh_ns(shard->io);

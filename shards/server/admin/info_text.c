@@ -11,6 +11,7 @@
 #include "core/config/sections/aof.h"
 #include "core/config/sections/basalt.h"
 #include "core/config/sections/cluster.h"
+#include "core/config/sections/compression.h"
 #include "core/config/sections/flash.h"
 #include "core/config/sections/memory.h"
 #include "core/config/sections/network.h"

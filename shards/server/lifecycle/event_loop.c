@@ -68,6 +68,7 @@
 #include "shards/search/query/search_indexing.h"
 #include "shards/server/busy/busy_loop.h"
 #include "shards/server/lifecycle/cron.h"
+#include "shards/storage/compression/compression.h"
 #include "shards/storage/flash/tier.h"
 #include "shards/storage/memory/active_expire.h"
 #include "shards/storage/memory/client_eviction.h"
@@ -318,6 +319,7 @@ static void event_loop_run_background(struct shard *shard) {
     event_loop_serve_blocked(shard);
     heap_collect(shard->engine.heap);
     task_run(shard);
+    compression_run(shard);
     tier_run_background(shard);
 }
 

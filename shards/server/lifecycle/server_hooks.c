@@ -39,6 +39,7 @@
 #include "shards/server/lifecycle/cron.h"
 #include "shards/server/lifecycle/event_loop.h"
 #include "shards/server/lifecycle/features.h"
+#include "shards/storage/compression/compression.h"
 #include "shards/storage/flash/tier.h"
 #include "shards/storage/memory/client_eviction.h"
 #include "shards/storage/memory/eviction.h"
@@ -67,7 +68,9 @@ static void server_on_view_changed(struct shard *shard) {
  * Returns true if work is left for the shard's own thread. */
 static bool server_end_visit(struct shard *shard) {
     search_indexing_run(shard);
-    bool has_flash_io = tier_end_visit(shard);
+    compression_run(shard);
+    bool has_cold_work =
+        tier_end_visit(shard) || (UNLIKELY(shard->engine.may_have_stubs) && cold_budget_needs_owner(shard));
     eviction_publish_change(shard);
     if (shard->aof) {
         replication_log_flush(shard);
@@ -76,7 +79,7 @@ static bool server_end_visit(struct shard *shard) {
     task_end_visit(&shard->tasks);
     bool has_unsent = repl_round_flush(shard, false);
     repl_round_report_log(shard);
-    return cron_replan(shard) || has_unsent || has_flash_io || aof_needs_flush(shard) ||
+    return cron_replan(shard) || has_unsent || has_cold_work || aof_needs_flush(shard) ||
            replication_has_replies(shard) || migration_has_replies(shard) ||
            txn_borrow_is_due(shard->borrowers);
 }

@@ -111,7 +111,8 @@ static void tier_init(struct shard *shard, struct tier_file *file) {
     tier_ahead__init(tier);
     tier_health__init(tier);
     shard->engine.tier = &tier->cold;
-    ranking_open(shard, &tier_spill__store);
+    shard->engine.may_have_stubs = true;
+    ranking_set_store(shard, &tier_spill__store);
 }
 
 bool tier_open(struct server *server, const struct tier_restart_context *context) {
@@ -207,7 +208,7 @@ bool tier_end_visit(struct shard *shard) {
     if (LIKELY(shard->tier == NULL))
         return false;
     tier_fetch__drop_copies(shard->tier);
-    return tier_has_work(shard) || tier_spill__needs_owner(shard->tier) || cold_budget_needs_owner(shard);
+    return tier_has_work(shard) || tier_spill__needs_owner(shard->tier);
 }
 
 void tier_tick(struct shard *shard) {

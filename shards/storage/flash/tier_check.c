@@ -46,9 +46,9 @@ static void check_add_record(struct check_sums *sums, uint64_t location, uint64_
 static void check_add_entry(void *ctx, struct entry *e, ATTR_UNUSED uint64_t hash) {
     struct check_sums *sums = ctx;
     const struct tier *tier = sums->tier;
-    if (keyspace_tier_is_movable(&tier->cold.keyspace, e))
+    if (keyspace_tier_class(&tier->cold.keyspace, e) == KEYSPACE_MOVABLE)
         sums->totals.classes[KEYSPACE_MOVABLE].bytes += entry_bytes(e);
-    if (!entry_is_stub(e))
+    if (!entry_is_on_flash(e))
         return;
     if (tier_location_is_split(entry_location(e))) {
         const struct tier_split *split = tier_split_find(tier->file, entry_location(e));

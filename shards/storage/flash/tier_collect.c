@@ -78,7 +78,7 @@ static struct engine *collect_find(const struct tier *tier, const struct tier_wa
             struct entry *e = key_out->entry =
                 ks != NULL ? keyspace_find(ks, walk->record.key, key_out->hash) : NULL;
             budget_charge(budget, COLLECT_LOOKUP_WORK);
-            if (e != NULL && entry_is_stub(e) &&
+            if (e != NULL && entry_is_on_flash(e) &&
                 (entry_location(e) == walk->location ||
                  tier_split_find_piece(tier->file, entry_location(e), walk->location) != NULL))
                 return engine;

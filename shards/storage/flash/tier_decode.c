@@ -45,7 +45,8 @@ static bool decode_step(struct shard *shard, struct task *task, struct budget *b
 
 void tier_decode__begin(struct tier_decoding *decoding, struct tier *tier, const struct tier_record *record,
                         const struct tier_split_head *head, void (*on_done)(struct tier_decoding *decoding)) {
-    struct entry_stub_fields fields = {head->location, head->kind, head->length_bin};
+    struct entry_stub_fields fields = {
+        .location = head->location, .kind = head->kind, .length_bin = head->length_bin};
     *decoding = (struct tier_decoding){.tier = tier,
                                        .task = {.step = decode_step, .task_class = TASK_CLASS_COMMAND},
                                        .record = *record,

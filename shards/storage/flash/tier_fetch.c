@@ -132,7 +132,7 @@ static void value_drop_record(struct fetched_value *value) {
 
 /* True if an interrupted command may point into the copy. */
 static bool value_is_in_use(const struct tier *tier, const struct fetched_value *value) {
-    return value->may_be_borrowed && tier__is_interrupting(tier);
+    return value->may_be_borrowed && busy_interrupts_command(tier->shard);
 }
 
 void tier_fetch__drop_copies(struct tier *tier) {
@@ -156,7 +156,7 @@ void tier_fetch__note_move(struct tier *tier, uint64_t from, uint64_t to) {
 typedef bool fetch_visitor(struct tier *tier, const struct entry *stub, void *ctx);
 
 static bool fetch_wants(const struct engine *engine, const struct request *r, const struct entry *e) {
-    return e != NULL && entry_is_stub(e) &&
+    return e != NULL && entry_is_on_flash(e) &&
            (!entry_is_expired(e, engine->now_ms) || (r->flags & REQUEST_FROM_PRIMARY));
 }
 
@@ -210,7 +210,7 @@ ATTR_LINK_INLINE bool tier_fetch_is_needed(struct shard *shard, const struct req
 
 bool tier_fetch_refuses_writes(struct shard *shard, const struct request *r) {
     return tier_spill__is_overrun(shard->tier) &&
-           ((shard_stops_all(shard) && request_has_undeclared_keys(tier__runner(shard->tier), r)) ||
+           ((shard_stops_all(shard) && request_has_undeclared_keys(shard_runner(shard), r)) ||
             fetch_search(shard, r, fetch_stop_at_first, NULL));
 }
 
@@ -459,7 +459,7 @@ static struct tier *tier_of(struct cold_tier *cold) {
 
 /* The command that is running on the shard's keys, or NULL. */
 static const struct request *fetch_running(const struct tier *tier) {
-    return tier__runner(tier)->current;
+    return shard_runner(tier->shard)->current;
 }
 
 /* Adds to what the running command has decoded, on all its shards. Returns the sum before that. */
@@ -467,9 +467,10 @@ static size_t fetch_add_to_command(struct tier *tier, size_t bytes) {
     const struct request *r = fetch_running(tier);
     if (r == NULL)
         return 0;
-    if (r->to.fanout != NULL && r->to.fanout->command->scope == SCOPE_SPLIT)
-        return atomic_fetch_add_explicit(&r->to.fanout->claims.fetched_bytes, bytes, memory_order_relaxed);
-    return (tier__runner(tier)->tier->fetch.command_bytes += bytes) - bytes;
+    struct claim_group *parts = fanout_split_claims(r);
+    if (parts != NULL)
+        return atomic_fetch_add_explicit(&parts->fetched_bytes, bytes, memory_order_relaxed);
+    return (shard_runner(tier->shard)->tier->fetch.command_bytes += bytes) - bytes;
 }
 
 /* A read of the value that is done, by its fetch or by a task; else NULL. */
@@ -514,7 +515,7 @@ static const struct reply_err *ops_read(struct cold_tier *cold, const struct ent
     *copy_out = NULL;
     /* A transaction or script has been judged as a whole (tier_fetch_refuses_writes). */
     if ((options & COLD_IS_FOR_WRITE) && tier_spill__is_overrun(tier) &&
-        tier__runner(tier)->nested_memory == NULL)
+        shard_runner(tier->shard)->nested_memory == NULL)
         return REPLY_ERR_OOM;
     struct fetched_value *value = value_get(tier, entry_location(stub));
     if (value->copy == NULL) {
@@ -528,7 +529,7 @@ static const struct reply_err *ops_read(struct cold_tier *cold, const struct ent
             return error;
         }
     }
-    value->may_be_borrowed |= !tier__is_interrupting(tier);
+    value->may_be_borrowed |= !busy_interrupts_command(tier->shard);
     *copy_out = value->copy = entry_set_expire(value->copy, entry_expire_ms(stub));
     entry_copy_eviction_state(value->copy, stub);
     return NULL;
@@ -552,7 +553,7 @@ static struct entry *ops_take(struct cold_tier *cold, const struct entry *stub, 
     if (value->fetch != NULL) {
         value_pass_exemption(value, &value->fetch->exemption, is_write && fetch_has_commands(r));
     } else if (is_write) {
-        bool is_nested = tier__runner(tier)->nested_memory != NULL;
+        bool is_nested = shard_runner(tier->shard)->nested_memory != NULL;
         value_pass_exemption(value, &tier->spill.promoted, is_nested);
         if (is_nested && ks != NULL)
             tier_spill__note_unplanned(tier, ks, copy);
@@ -569,7 +570,7 @@ static struct entry *ops_take(struct cold_tier *cold, const struct entry *stub, 
 
 /* A few copies stay, because the next command of a script may well use the same key. */
 static void ops_trim(struct cold_tier *cold) {
-    tier__runner(tier_of(cold))->tier->fetch.command_bytes = 0;
+    shard_runner(tier_of(cold)->shard)->tier->fetch.command_bytes = 0;
     if (tier_of(cold)->fetch.decoded_bytes > FETCH_KEPT_BYTES)
         tier_fetch__drop_copies(tier_of(cold));
 }

@@ -81,7 +81,7 @@ static struct entry *large_find(const struct large_move *move) {
 static bool large_open(struct tier *tier, struct large_move *move) {
     struct entry *e = move->victim.entry = large_find(move);
     bool is_wanted = tier_wanted__has(tier, move->victim.hash) && !tier->write.is_blocking; /* I3 */
-    if (e == NULL || is_wanted || !tier_encoder_begin(&move->encoder, e, move->victim.db))
+    if (e == NULL || is_wanted || !tier_encoder_begin(&move->encoder, move->engine, e, move->victim.db))
         return false;
     move->dirty = move->engine->stats.dirty;
     move->earlier = tier_promoted__take_split(tier, &move->victim);
@@ -127,7 +127,7 @@ static bool large_is_complete(const struct large_move *move) {
 
 /* Replaces the value with its stub. A value that has come out as one piece is not split. */
 static void large_commit(struct tier *tier, struct large_move *move) {
-    struct entry *stub = entry_new_stub(move->victim.entry, move->pieces.items[0].location);
+    struct entry *stub = entry_new_stub(move->victim.entry, move->pieces.items[0].location, 0);
     struct entry_stub_fields fields = entry_stub_split(stub);
     bool is_split = move->pieces.count > 1;
     if (move->bytes > TIER_SPLIT_BYTES_MAX) {
@@ -177,7 +177,7 @@ static void large_run_to_end(struct tier *tier, struct large_move *move) {
 static bool large_may_go_on(struct tier *tier, struct large_move *move) {
     struct shard *shard = tier->shard;
     if (move->victim.entry == NULL) {
-        if (tier__is_interrupting(tier) || !large_open(tier, move))
+        if (busy_interrupts_command(tier->shard) || !large_open(tier, move))
             return false;
         if (large_is_immediate(tier)) {
             large_run_to_end(tier, move);
@@ -241,7 +241,8 @@ void tier_large__wake(struct tier *tier) {
 /* A cache that has keys to evict may pass the file's ceiling, because evictions then make room. */
 static bool large_has_room(const struct tier *tier, const struct entry *e) {
     const struct tier_file *file = tier->file;
-    int64_t bytes = (int64_t)(entry_type(e) == VALUE_STRING ? str_len(e) : entry_bytes(e));
+    int64_t bytes =
+        (int64_t)(entry_type(e) == VALUE_STRING && !entry_is_compressed(e) ? str_len(e) : entry_bytes(e));
     if (tier->shard->host.now_ms < tier->large.wary_until_ms) /* I5 */
         return bytes <= ((int64_t)atomic_load(&file->free_count) - file->reserve_count) * file->region_bytes;
     struct evict_source keys = eviction_victim_source(tier->shard);

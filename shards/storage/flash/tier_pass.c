@@ -136,7 +136,7 @@ static bool pass_may_be_reused(const struct key_pass *pass, uint64_t hash) {
     const struct tier_record *record = &pass->records.walk.record;
     const struct keyspace *ks = engine_find_db(pass->engine, record->db);
     const struct entry *e = ks != NULL ? keyspace_find(ks, record->key, hash) : NULL;
-    return e != NULL && !entry_is_stub(e) &&
+    return e != NULL && !entry_is_on_flash(e) &&
            tier_promoted__past(pass->records.tier, record->db, e) != TIER_PAST_NONE;
 }
 

@@ -1,7 +1,6 @@
-/* tier_promoted.c: a table of recent uses, and one of promoted values.
+/* tier_promoted.c: a table of the promoted values.
  *
- * Bringing back each value that is read would let one pass over the keys displace the hot values. A value returns only
- * if RAM has room, or if it is read twice within a short time. A direct-mapped table of fingerprints tells.
+ * A value returns only if RAM has room, or if it is read twice within a short time (recent_uses.h).
  *
  * No write has to report that it has changed a promoted value. A spill encodes the value anyway, and compares the
  * digest of the result with that of the old record. So EXPIRE, GETEX or a SET of the same value cause no write either.
@@ -26,7 +25,6 @@
 
 enum {
     RECENT_MAXMEMORY_BYTES = 8 << 10, /* for each fingerprint */
-    RECENT_KEPT_ONE_IN = 8,
     RECENT_COUNT_MIN = 256,
     RECENT_COUNT_MAX = 1 << 20,
     STRAIGHT_BACK_DIVISOR = 8,   /* I4: of maxmemory, besides the size of the value */
@@ -52,23 +50,10 @@ struct promoted_value {
     size_t staying_bytes;  /* counted in promoted.staying_bytes (I4); else 0 */
 };
 
-/* Records a use, and returns true if there was one with this hash a short time ago. An earlier use sometimes
- * keeps its place. Otherwise two values that share a place and are read in turn would never be promoted. */
 static bool recent_note(struct tier *tier, uint64_t hash) {
     const struct engine *engine = &tier->shard->engine;
-    struct rng *rng = &tier->promoted.rng;
     uint64_t count = config_memory(engine->config)->maxmemory / RECENT_MAXMEMORY_BYTES / engine->shard_count;
-    count = CLAMP(count, RECENT_COUNT_MIN, RECENT_COUNT_MAX);
-    if (count != tier->promoted.recent_count) {
-        mem_free(tier->promoted.recent);
-        tier->promoted.recent = mem_zalloc(count * sizeof *tier->promoted.recent);
-        tier->promoted.recent_count = count;
-        rng_init(rng, count);
-    }
-    uint16_t *slot = &tier->promoted.recent[(hash >> 32) * count >> 32], before = *slot;
-    if (before == 0 || rng_next(rng) % RECENT_KEPT_ONE_IN != 0)
-        *slot = (uint16_t)(hash | 1);
-    return before == (uint16_t)(hash | 1);
+    return recent_uses_note(&tier->promoted.recent, hash, CLAMP(count, RECENT_COUNT_MIN, RECENT_COUNT_MAX));
 }
 
 /* ---- the promoted values ---- */
@@ -271,9 +256,10 @@ void tier_promoted__tick(struct tier *tier) {
     LINK_FOR_EACH_SAFE (struct promoted_value, value, &tier->promoted.held, in_held)
         if (tier->shard->host.now_ms >= value->held_until_ms)
             link_remove(&value->in_held); /* I5 */
+    const struct keyspace_amount *classes = tier->shard->engine.totals.classes;
     bool lacks_regions = atomic_load(&tier->file->ceiling_bytes) < tier->file->capacity_bytes;
     if (lacks_regions ||
-        tier->promoted.values.count > tier->shard->engine.totals.classes[KEYSPACE_MOVABLE].count)
+        tier->promoted.values.count > classes[KEYSPACE_MOVABLE].count + classes[KEYSPACE_COMPRESSIBLE].count)
         promoted_sweep(tier, SWEEP_BUCKETS_PER_TICK, lacks_regions);
     else if (tier->promoted.staying_bytes != 0)
         promoted_sweep(tier, SWEEP_BUCKETS_FOR_STAYING, false);
@@ -282,13 +268,10 @@ void tier_promoted__tick(struct tier *tier) {
 void tier_promoted__clear(struct tier *tier) {
     hashtable_remove_if(&tier->promoted.values, promoted_free, tier);
     hashtable_deinit(&tier->promoted.values);
-    mem_free(tier->promoted.recent);
-    tier->promoted.recent = NULL;
-    tier->promoted.recent_count = 0;
+    recent_uses_deinit(&tier->promoted.recent);
 }
 
 size_t tier_promoted__bytes(const struct tier *tier) {
-    return tier->promoted.recent_count * sizeof *tier->promoted.recent +
-           hashtable_bytes(&tier->promoted.values) +
+    return recent_uses_bytes(&tier->promoted.recent) + hashtable_bytes(&tier->promoted.values) +
            tier->promoted.values.count * sizeof(struct promoted_value);
 }

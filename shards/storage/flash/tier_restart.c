@@ -10,7 +10,6 @@
 #include "core/base/keyhash.h"
 #include "core/base/mem.h"
 #include "core/base/min_max.h"
-#include "core/rdb/rdb_stub.h"
 #include "shards/runtime/server.h"
 #include "shards/storage/flash/tier_write.h"
 
@@ -53,7 +52,6 @@ _Static_assert(sizeof(struct restart_token) == 104 && sizeof(struct restart_regi
                "the structs are the format");
 
 struct tier_restart {
-    struct rdb_stub_check check;
     struct server *server;
     struct tier_file *file;
     uint64_t file_bytes;
@@ -234,8 +232,9 @@ static void restart_hold_regions(const struct tier_restart *restart) {
 }
 
 /* The checksum of the RDB part is known only after its last stub. Until then, damage must not overflow a use count. */
-static bool restart_is_valid_location(const struct rdb_stub_check *check, uint64_t location) {
-    const struct tier_restart *restart = CONTAINER_OF(check, const struct tier_restart, check);
+bool tier_restart_has_location(const struct tier_restart *restart, uint64_t location) {
+    if (restart == NULL)
+        return false;
     struct tier_file *file = restart->file;
     if (tier_location_is_split(location)) {
         const struct tier_split *split = tier_split_find(file, location);
@@ -255,10 +254,7 @@ struct tier_file *tier_restart__open(struct server *server, const struct tier_re
     if (context == NULL || options.dir == NULL)
         return tier_file_open(&options, why, why_size);
     struct tier_restart *restart = options.restart = mem_alloc(sizeof *restart);
-    *restart = (struct tier_restart){.check = {restart_is_valid_location},
-                                     .server = server,
-                                     .file_bytes = options.bytes,
-                                     .context = *context};
+    *restart = (struct tier_restart){.server = server, .file_bytes = options.bytes, .context = *context};
     options.on_locked = restart_on_locked;
     struct tier_file *file = tier_file_open(&options, why, why_size);
     if (file == NULL)
@@ -266,10 +262,6 @@ struct tier_file *tier_restart__open(struct server *server, const struct tier_re
     else if (restart->table != NULL)
         restart_hold_regions(restart);
     return file;
-}
-
-const struct rdb_stub_check *tier_restart_check(const struct tier_restart *restart) {
-    return restart != NULL ? &restart->check : NULL;
 }
 
 /* The regions that were open at the shutdown may hold the only room for survivors, so they become spares. */

@@ -10,7 +10,6 @@
 #include "core/io/atomic_file.h"
 #include "persist/rdb/keys_file.h"
 
-struct rdb_stub_check;
 struct server;
 struct tier_file;
 struct tier_file_options;
@@ -43,8 +42,8 @@ enum err tier_restart_discard(const struct tier_restart *restart, bool has_keys)
 
 /* ---- loading, after tier_restart_try; these accept NULL ---- */
 
-/* Accepts the locations within the records of the shutdown. Valid until tier_restart_finish. */
-const struct rdb_stub_check *tier_restart_check(const struct tier_restart *restart);
+/* True if a stub of the keys file may have this untrusted location. Any thread. */
+bool tier_restart_has_location(const struct tier_restart *restart, uint64_t location);
 
 /* Clears the token durably, and lets the old regions be collected and reused. Call it when all stubs are in their
  * tables or freed, and before any key can change. After an error, the server must not serve. */

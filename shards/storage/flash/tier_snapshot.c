@@ -29,6 +29,7 @@ struct kept_stub {
     struct link link; /* in `unread` or `reading` */
     struct tier_read *read;
     struct tier_ahead_charge *charge; /* I4 */
+    struct cold_pin pin;
     int db;
     uint32_t skip_mark;
     _Alignas(ENTRY_ALIGNMENT) unsigned char stub[];
@@ -51,12 +52,11 @@ static const struct entry *kept_entry(const struct kept_stub *kept) {
 }
 
 static void kept_free(struct tier_snapshot *s, struct kept_stub *kept) {
-    uint64_t location = entry_location(kept_entry(kept));
     s->reading_count -= kept->read != NULL;
     tier_ahead__end(s->tier, kept->charge);
     s->kept_bytes -= sizeof *kept + entry_size(kept_entry(kept));
     tier_read__free(kept->read);
-    tier__unpin(s->tier, location);
+    cold_unpin(&s->tier->shard->engine, kept->pin);
     hashtable_remove(&s->kept, &kept->node);
     link_remove(&kept->link);
     mem_free(kept);
@@ -72,7 +72,7 @@ void tier_snapshot_keep(struct tier_snapshot *s, int db, const struct entry *stu
     dcheck(hashtable_find(&s->kept, kept->node.hash) == NULL); /* I2 */
     hashtable_add(&s->kept, &kept->node);
     link_push_back(&s->unread, &kept->link);
-    tier__pin(s->tier, entry_location(stub));
+    kept->pin = cold_pin(&s->tier->shard->engine, stub);
     s->kept_bytes += sizeof *kept + entry_size(stub);
 }
 

@@ -55,7 +55,7 @@ static enum spill_verdict spill_verdict(const struct tier *tier) {
     bool may_drop_any = !evict_policy_is_volatile(engine->evict.policy) && engine->totals.blessed == 0;
     if (tier->is_paused)
         return SPILL_NEVER;
-    if (UNLIKELY(tier__is_interrupting(tier)))
+    if (UNLIKELY(busy_interrupts_command(tier->shard)))
         return SPILL_WAIT;
     if (UNLIKELY(tier__is_broken(tier) || tier_write__is_over_limit(tier)) &&
         eviction_victim_may_evict(tier->shard) && may_drop_any) {
@@ -124,12 +124,12 @@ static unsigned spill_value(struct tier *tier, struct engine *engine, const stru
     unsigned work = 1 + (unsigned)(bytes / SPILL_BYTES_PER_KEY_OF_WORK);
     if (bytes > (entry_type(victim->entry) == VALUE_STRING ? bytes_max : TIER_STEP_BYTES))
         return spill_large(tier, engine, victim);
-    if (!tier_encoder_begin(encoder, victim->entry, victim->db)) {
+    struct bytes record;
+    if (!tier_encoder_whole(encoder, engine, victim, bytes_max, &record)) {
         spill_note_refused(tier);
         return work;
     }
-    struct bytes record = tier_encoder_next(encoder, bytes_max);
-    if (!tier_encoder_is_done(encoder))
+    if (record.len == 0)
         return spill_large(tier, engine, victim);
     uint64_t kept = tier_promoted__take_record(tier, victim, record);
     if (kept == 0 && spill_try_drop(tier, engine, victim))
@@ -140,7 +140,7 @@ static unsigned spill_value(struct tier *tier, struct engine *engine, const stru
     tier->spill.refused_count = 0;
     tier->shard->engine.counters[kept != 0 ? COUNTER_flash_reused_bytes : COUNTER_flash_spilled_bytes] +=
         record.len;
-    tier__exchange(tier, engine, victim, entry_new_stub(victim->entry, location));
+    tier__exchange(tier, engine, victim, entry_new_stub(victim->entry, location, encoder->method));
     entry_free(victim->entry);
     if (kept != 0)
         tier__unpin(tier, kept);
@@ -459,7 +459,7 @@ static void spill_unplanned(struct tier *tier, struct tier_changed_key key) {
 
 /* An attempt is left alone, because its undo log may point into the values. */
 void tier_spill__within_request(struct tier *tier) {
-    struct shard *shard = tier->shard, *runner = tier__runner(tier);
+    struct shard *shard = tier->shard, *runner = shard_runner(tier->shard);
     uint64_t limit = config_memory(shard->engine.config)->maxmemory;
     uint64_t bytes = tier->spill.unplanned_bytes * shard->server->shard_count;
     size_t count = tier->spill.unplanned.count;

@@ -16,6 +16,7 @@
 #include "shards/storage/flash/tier_counters.h"
 #include "shards/storage/flash/tier_split.h"
 #include "shards/storage/flash/tier_status.h"
+#include "shards/storage/memory/recent_uses.h"
 
 /* Records that have survived a collection will probably live on, so they get regions of their own. */
 enum tier_stream_id { TIER_STREAM_NEW, TIER_STREAM_SURVIVORS, TIER_STREAM_COUNT };
@@ -134,10 +135,8 @@ struct tier {
         size_t staying_bytes; /* of the values in constant use (I4 there) */
         struct link held;     /* the values that must not move for now (I5 there) */
         size_t sweep_bucket;
-        uint64_t swaps;   /* of databases */
-        uint16_t *recent; /* fingerprints of the keys whose cold values were used recently */
-        size_t recent_count;
-        struct rng rng; /* not the engine's, whose numbers a retried script must draw again */
+        uint64_t swaps; /* of databases */
+        struct recent_uses recent;
     } promoted;
 
     struct {                         /* tier_health.c */
@@ -201,19 +200,6 @@ static inline void tier__exchange(const struct tier *tier, const struct engine *
     keyspace_tier_exchange(engine->dbs[victim->db], victim->hash, victim->entry, stub);
 }
 
-/* The shard that runs the requests on this shard's keys, which differs in a global transaction. */
-static inline struct shard *tier__runner(const struct tier *tier) {
-    return shard_stops_all(tier->shard) ? tier->shard->stopped_by : tier->shard;
-}
-
-/* True while a busy global transaction lets this shard run in the middle of a command (txn_global_yield). That command
- * may be using any value in RAM, and any copy that it has read. It errs towards true. */
-static inline bool tier__is_interrupting(const struct tier *tier) {
-    const struct shard *shard = tier->shard;
-    return key_locks_has_shard_lock(&shard->locks) && shard->stopped_by == NULL && shard->current == NULL &&
-           busy_is_any(shard->server);
-}
-
 static inline bool tier__is_broken(const struct tier *tier) {
     return tier->write.fault != ERR_OK || tier->is_stalled;
 }
@@ -232,5 +218,5 @@ static inline int64_t tier__live_bytes(const struct tier *tier) {
 static inline struct entry *tier__find_stub(const struct keyspace *ks, struct bytes key, uint64_t hash,
                                             uint64_t location) {
     struct entry *e = ks != NULL ? keyspace_find(ks, key, hash) : NULL;
-    return e != NULL && entry_is_stub(e) && entry_location(e) == location ? e : NULL;
+    return e != NULL && entry_is_on_flash(e) && entry_location(e) == location ? e : NULL;
 }

@@ -27,7 +27,8 @@ struct tier_status tier_status_get(const struct shard *shard) {
         .live_bytes = (uint64_t)(tier->published_bytes + atomic_load(&tier->unpublished_bytes)),
         .capacity_bytes = (uint64_t)file->capacity_bytes,
         .free_bytes = (uint64_t)atomic_load(&file->free_count) * file->region_bytes,
-        .movable_bytes = shard->engine.totals.classes[KEYSPACE_MOVABLE].bytes,
+        .movable_bytes = shard->engine.totals.classes[KEYSPACE_MOVABLE].bytes +
+                         shard->engine.totals.classes[KEYSPACE_COMPRESSIBLE].bytes,
         .buffer_bytes =
             tier_write__buffer_bytes(tier) + tier->read.in_flight_bytes + tier_promoted__bytes(tier),
         .budget_bytes = cold_budget_used_bytes(shard) + (uint64_t)MAX_OF(tier->spill.promoted.bytes, 0),

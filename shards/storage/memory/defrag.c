@@ -4,6 +4,7 @@
  * without it, a pass runs at full effort while fragmentation keeps the heaps above maxmemory, because a container is
  * sized by that limit. If writes outpace even that, maxmemory takes precedence over
  * active-defrag-cycle-max: the time slices stay as short as before, but there is almost no pause between them.
+ * Compression leaves sparse slabs behind, and exists to save memory. So it too runs passes without activedefrag.
  *
  * Blocks that are not part of a key or an index cannot move. A pass that has moved almost nothing is *futile*, and
  * delays the next pass unless fragmentation grows again. Without activedefrag, only such growth starts another. */
@@ -11,6 +12,7 @@
 
 #include "core/base/min_max.h"
 #include "core/base/time_units.h"
+#include "core/config/sections/compression.h"
 #include "core/config/sections/memory.h"
 #include "shards/request/gate/gate.h"
 #include "shards/runtime/server.h"
@@ -24,7 +26,8 @@ enum {
     DEFRAG_UNASKED_BYTES_MIN = 1 << 20, /* and without activedefrag, at least this much */
     DEFRAG_URGENT_DIVISOR = 25,         /* fragmentation above this fraction of maxmemory is urgent */
     DEFRAG_URGENT_PERCENT = 99,
-    DEFRAG_GROWTH_DIVISOR = 16, /* growth by this fraction ends the delay after a futile pass */
+    DEFRAG_COMPRESSED_DIVISOR = 16, /* with compression, this fraction of the allocated bytes is tolerated */
+    DEFRAG_GROWTH_DIVISOR = 16,     /* growth by this fraction ends the delay after a futile pass */
     DEFRAG_FUTILE_MISSES_PER_HIT = 200,
     DEFRAG_FUTILE_DELAY_FACTOR = 20, /* a futile pass delays the next by this many times its CPU time */
     DEFRAG_ADOPT_BLOCKS_MAX = 8,
@@ -42,7 +45,8 @@ static void defrag_publish(struct shard *shard) {
 static bool defrag_is_enabled(const struct shard *shard) {
     const struct config *config = shard->engine.config;
     return shard->engine.heap != NULL && config_memory(config)->active_defrag_cycle_max != 0 &&
-           (config_memory(config)->activedefrag || config_memory(config)->maxmemory != 0);
+           (config_memory(config)->activedefrag || config_memory(config)->maxmemory != 0 ||
+            config_compression(config)->compression_enabled);
 }
 
 /* The percentage of CPU time that the current fragmentation calls for, or 0. */
@@ -59,11 +63,13 @@ static int defrag_wanted_percent(const struct shard *shard) {
     bool is_over_limit = config_memory(config)->maxmemory != 0 && bytes > tolerated &&
                          atomic_load_explicit(&total->resident, memory_order_relaxed) >
                              config_memory(config)->maxmemory + tolerated;
-    if (!is_over_limit && !config_memory(config)->activedefrag)
+    bool is_sparse = config_compression(config)->compression_enabled &&
+                     bytes > MAX_OF(allocated / DEFRAG_COMPRESSED_DIVISOR, DEFRAG_UNASKED_BYTES_MIN);
+    if (!is_over_limit && !is_sparse && !config_memory(config)->activedefrag)
         return 0;
     if (is_over_limit && bytes > room / DEFRAG_URGENT_DIVISOR)
         return DEFRAG_URGENT_PERCENT;
-    if (is_over_limit || shard->defrag->mode == MEM_DEFRAG_ALL)
+    if (is_over_limit || is_sparse || shard->defrag->mode == MEM_DEFRAG_ALL)
         return config_memory(config)->active_defrag_cycle_max;
     int64_t percent = (int64_t)(bytes * 100 / (allocated + 1));
     int lower = config_memory(config)->active_defrag_threshold_lower;

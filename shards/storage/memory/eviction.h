@@ -47,7 +47,7 @@ struct eviction {
     uint64_t evicted_bytes;               /* evicted here since this shard last advanced the model clock */
     uint32_t exposed_clock, ranked_clock; /* the model clock at this shard's last sampling and last ranking */
     struct evict_pool pool;               /* the best victims found by sampling */
-    struct ranking *ranking;              /* NULL without a cold store; else it takes the place of `pool` */
+    struct ranking *ranking;              /* NULL without a cold store and without compression */
     /* During a global transaction; see I1 of held_usage.c. */
     struct held_usage recorded_usage, stopped_usage;
 };

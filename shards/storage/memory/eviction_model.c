@@ -12,6 +12,7 @@
  *       lock: a shard that finds it held keeps its counts, and tries again at a later tick of the clock. */
 #include "shards/storage/memory/eviction_model.h"
 
+#include "core/base/time_units.h"
 #include "core/config/sections/memory.h"
 #include "shards/request/gate/gate.h"
 #include "shards/runtime/server.h"
@@ -41,7 +42,7 @@ static uint32_t model_advance_clock(struct shard *shard) {
     if (bytes > shard->eviction->slack_bytes) {
         uint64_t limit = config_memory(shard->engine.config)->maxmemory, base = shard->server->base_bytes;
         uint64_t capacity = limit > base + MODEL_CAPACITY_BYTES_MIN ? limit - base : MODEL_CAPACITY_BYTES_MIN;
-        if (shard->eviction->ranking != NULL)
+        if (ranking_store(shard) != NULL)
             capacity += ranking_store(shard)->capacity_bytes(shard);
         double fills = bytes < capacity ? (double)bytes / (double)capacity : 1;
         atomic_fetch_add_explicit(clock,
@@ -109,4 +110,36 @@ void eviction_model_note_evicted(struct shard *shard, const struct evict_victim 
         eviction_model_size_ghosts(shard, true);
     hit_model_add_ghost(model, victim->hash, entry_lru(victim->entry));
     shard->eviction->evicted_bytes += ranking_entry_bytes(&shard->engine, victim->entry);
+}
+
+/* ---- idle keys ---- */
+
+void eviction_model_mark_time(struct shard *shard, struct eviction_idle_clock *clock, int64_t idle_ms) {
+    struct evict_rules *rules = &shard->engine.evict;
+    struct eviction_idle_mark *marks = clock->marks;
+    if (rules->policy != EVICT_ALLKEYS_AUTO ||
+        (marks[0].at_ms != 0 && shard->host.now_ms - marks[0].at_ms < idle_ms / EVICTION_IDLE_MARKS))
+        return;
+    atomic_uint_fast64_t *shared = &shard->server->eviction->model_clock;
+    uint64_t now = atomic_load_explicit(shared, memory_order_relaxed);
+    if ((uint32_t)(now >> MODEL_FRACTION_BITS) == (marks[0].at_ms != 0 ? marks[0].clock : rules->model_clock))
+        (void)atomic_compare_exchange_strong(shared, &now, now + (1 << MODEL_FRACTION_BITS));
+    rules->model_clock =
+        (uint32_t)(atomic_load_explicit(shared, memory_order_relaxed) >> MODEL_FRACTION_BITS);
+    memmove(marks + 1, marks, sizeof clock->marks - sizeof *marks);
+    marks[0] = (struct eviction_idle_mark){shard->host.now_ms, rules->model_clock};
+}
+
+bool eviction_model_is_idle(const struct shard *shard, const struct eviction_idle_clock *clock,
+                            const struct entry *e, int64_t idle_ms) {
+    const struct evict_rules *rules = &shard->engine.evict;
+    if (idle_ms == 0)
+        return true;
+    if (rules->policy != EVICT_ALLKEYS_AUTO)
+        return evict_idle_ms_min(e, rules) >= idle_ms;
+    for (const struct eviction_idle_mark *mark = clock->marks; mark < clock->marks + COUNT_OF(clock->marks);
+         mark++)
+        if (mark->at_ms != 0 && shard->host.now_ms - mark->at_ms >= idle_ms)
+            return hit_model_age(entry_lru(e), rules->model_clock) > rules->model_clock - mark->clock;
+    return false;
 }

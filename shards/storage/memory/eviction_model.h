@@ -24,3 +24,25 @@ void eviction_model_size_ghosts(struct shard *shard, bool may_create);
 
 /* Call under allkeys-auto before the victim is removed. */
 void eviction_model_note_evicted(struct shard *shard, const struct evict_victim *victim);
+
+/* ---- idle keys ---- */
+
+enum { EVICTION_IDLE_MARKS = 4 };
+
+/* Under allkeys-auto, a key has only the logical clock of its last use. This relates that clock to time. Zero it to
+ * begin. Fields are private. */
+struct eviction_idle_clock {
+    struct eviction_idle_mark {
+        int64_t at_ms; /* monotonic; 0: none */
+        uint32_t clock;
+    } marks[EVICTION_IDLE_MARKS + 2]; /* the newest first */
+};
+
+/* Call it about EVICTION_IDLE_MARKS times within `idle_ms`, and before keys are tested. It advances the logical clock
+ * by a tick if nothing else has. */
+void eviction_model_mark_time(struct shard *shard, struct eviction_idle_clock *clock, int64_t idle_ms);
+
+/* True if the key has not been used for `idle_ms`, under any policy. It errs towards false: by up to a minute under the
+ * LFU policies, and by up to half of `idle_ms` under allkeys-auto. The LRM policies know only of writes. */
+bool eviction_model_is_idle(const struct shard *shard, const struct eviction_idle_clock *clock,
+                            const struct entry *e, int64_t idle_ms);

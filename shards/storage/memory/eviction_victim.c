@@ -87,7 +87,7 @@ static bool victim_has_queue(const void *ctx, uint64_t hash) {
 /* With a cold store, a key can stay locked for long, as by a move that waits for room or a read that waits for its
  * client. Under a volatile policy such keys must not keep writes admitted, because those may add nothing evictable. */
 static bool victim_has_only_locked_keys(struct shard *shard, const struct evict_source *source) {
-    if (!victim_is_ranked(shard) || !evict_policy_is_volatile(source->rules->policy) ||
+    if (ranking_store(shard) == NULL || !evict_policy_is_volatile(source->rules->policy) ||
         evict_pool_eligible(source) > shard->locks.keys.count)
         return false;
     struct evict_source unlocked = *source;
@@ -108,7 +108,7 @@ bool eviction_victim_exists(struct shard *shard) {
         return false;
     struct evict_source source = eviction_victim_source(shard);
     enum evict_policy policy = source.rules->policy;
-    if (victim_has_lazy_free(shard) || (victim_is_ranked(shard) && ranking_can_move(shard)))
+    if (victim_has_lazy_free(shard) || (victim_is_ranked(shard) && ranking_can_keep_keys(shard)))
         return true;
     if (victim_keeps_keys(shard) && victim_is_ranked(shard))
         return false;
@@ -132,7 +132,7 @@ static uint64_t victim_best_score(struct shard *shard, const struct evict_source
 
 static bool victim_must_move(struct shard *shard) {
     struct evict_source source = eviction_victim_source(shard);
-    return ranking_must_move(shard, victim_keeps_keys(shard) ? NULL : &source);
+    return ranking_must_keep_keys(shard, victim_keeps_keys(shard) ? NULL : &source);
 }
 
 static bool victim_is_spill(uint64_t score) {
@@ -157,9 +157,10 @@ void eviction_victim_offer(struct shard *shard) {
     uint64_t score = 0;
     if (eviction_is_allowed(shard))
         score = victim_best_score(shard, &source);
-    else if (victim_is_ranked(shard) && ranking_store(shard)->state(shard) <= RANKING_STORE_BUSY)
+    else if (victim_is_ranked(shard) && (ranking_store(shard) == NULL || ranking_can_keep_keys(shard)))
         score = RANKING_BEFORE_EVICTIONS + 1;
-    size_t keys = victim_is_spill(score) ? source.totals->classes[KEYSPACE_MOVABLE].count
+    size_t keys = victim_is_spill(score) ? source.totals->classes[KEYSPACE_MOVABLE].count +
+                                               source.totals->classes[KEYSPACE_COMPRESSIBLE].count
                                          : evict_pool_eligible(&source);
     atomic_store_explicit(&eviction->offer.keys, keys, memory_order_relaxed);
     atomic_store_explicit(&eviction->offer.score, score, memory_order_relaxed);
@@ -221,8 +222,9 @@ struct eviction_choice eviction_victim_choose(struct shard *shard) {
     return (struct eviction_choice){
         .shard = offers.shard,
         .keys_max = offers.tied_keys / offers.tied_shards / VICTIM_TIE_DIVISOR + 1,
-        .score_min = victim_is_ranked(shard) ? base + second - second / VICTIM_NEAR_DIVISOR
-                                             : evict_score_near(second, &shard->engine.evict),
+        .score_min = base != 0 || ranking_store(shard) != NULL
+                         ? base + second - second / VICTIM_NEAR_DIVISOR
+                         : evict_score_near(second, &shard->engine.evict),
     };
 }
 
@@ -280,12 +282,13 @@ unsigned eviction_victim_evict(struct shard *shard, uint64_t score_min, uint64_t
     if (best.victim.entry == NULL || best.victim.score < score_min)
         return 0;
     /* Without score_min, the caller may not have compared the offers. */
-    if (!best.is_move && ((score_min == 0 && eviction_victim_is_spill_offered(shard)) ||
-                          (bytes_max != UINT64_MAX && entry_bytes(best.victim.entry) > bytes_max)))
+    if (best.step == RANKING_EVICT &&
+        ((score_min == 0 && eviction_victim_is_spill_offered(shard)) ||
+         (bytes_max != UINT64_MAX && entry_bytes(best.victim.entry) > bytes_max)))
         return 0;
     evict_pool_pop(best.pool, source.rules);
-    if (best.is_move)
-        return ranking_store(shard)->move(shard, &best.victim);
+    if (best.step != RANKING_EVICT)
+        return ranking_take_step(shard, &best);
     victim_remove_at_end(shard, &best.victim);
     return 1;
 }

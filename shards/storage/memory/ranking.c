@@ -1,12 +1,15 @@
 /* ranking.c: samples the classes of entries that can relieve a shortage, and ranks them.
  *
  *   what is short     when                                 sampled                 an entry counts with
+ *   RAM for plain     compressible values exceed their     compressible values     the gain of compressing it
+ *   values            share
  *   RAM for values    movable values exceed their share    movable values          the gain of its move
  *   RAM for keys      they do not                          all keys, and movable   its RAM, but see I1
  *   the store         it is full                           all keys, large stubs   its RAM and its cold value
  *
  * A policy cannot tell a thousand hits a second from one. Ranked by their bytes, the hottest large values would
  * therefore leave RAM before unused small keys. So the movable and the fixed values each have a *share* of the RAM.
+ * Compressible values have half of that of the movable ones, or all of it on a server without a store.
  *
  *   I1  A value of a class that is within its share counts only with its key. It leaves if it is colder than the keys
  *       that would be evicted for it.
@@ -15,13 +18,17 @@
  *   I3  Movable values claim their share only while other data takes half of the RAM. Otherwise buffers that fill the
  *       RAM for a moment would cause evictions. Those that should stay come on top of the share, or a large collection
  *       that is in constant use would move after each command.
- *   I4  eviction_shared.class_bytes is the sum of the shards' published_bytes. It is a hint, and orders nothing. */
+ *   I4  eviction_shared.class_bytes is the sum of the shards' published_bytes. It is a hint, and orders nothing.
+ *   I5  Compressible values win their share only from new writes. While a shard owes bytes, as for promotions or after
+ *       a load, it compresses within the share too. */
 #include "shards/storage/memory/ranking.h"
 
 #include "core/base/mem.h"
 #include "core/base/min_max.h"
+#include "core/config/sections/compression.h"
 #include "core/config/sections/memory.h"
 #include "core/exec/cold.h"
+#include "shards/request/waiting/busy.h"
 #include "shards/runtime/server.h"
 #include "shards/storage/memory/eviction.h"
 
@@ -36,24 +43,45 @@ enum {
     FIXED_SHARE_DIVISOR = 3,
     SLOT_BYTES = 8, /* of a key in the hash table */
     QUANTILE_BATCHES = 4,
+    EXPANSION_PRICE_BYTES = 512, /* like RANKING_PRICE_BYTES, for a hit that expands a value */
+    EXPANSION_STALL_BYTES =
+        64 << 10, /* a hit on a value of this size has twice that price, because other clients wait */
 };
 
 struct ranking {
-    const struct ranking_store *store;
+    const struct ranking_store *store; /* may be NULL */
+    ranking_compress_fn *compress;     /* may be NULL */
     struct evict_pool pools[KEYSPACE_CLASS_COUNT];
     int64_t published_bytes[KEYSPACE_COLD];     /* of the classes that are in RAM (I4) */
     bool is_within_share[KEYSPACE_CLASS_COUNT]; /* as of the last ranking_publish */
+    uint64_t compressible_bytes;                /* of all shards, likewise */
+    size_t owed_bytes;                          /* I5 */
 };
 
-void ranking_open(struct shard *shard, const struct ranking_store *store) {
-    shard->eviction->ranking = mem_zalloc(sizeof(struct ranking));
-    shard->eviction->ranking->store = store;
+static struct ranking *ranking_open(struct shard *shard) {
+    if (shard->eviction->ranking == NULL)
+        shard->eviction->ranking = mem_zalloc(sizeof(struct ranking));
+    return shard->eviction->ranking;
+}
+
+void ranking_set_store(struct shard *shard, const struct ranking_store *store) {
+    ranking_open(shard)->store = store;
+}
+
+void ranking_set_compressor(struct shard *shard, ranking_compress_fn *compress) {
+    ranking_open(shard)->compress = compress;
+    if (compress == NULL && ranking_store(shard) == NULL)
+        ranking_close(shard);
 }
 
 void ranking_close(struct shard *shard) {
     struct ranking *ranking = shard->eviction->ranking;
-    for (unsigned i = 0; ranking != NULL && i < KEYSPACE_CLASS_COUNT; i++)
+    for (unsigned i = 0; ranking != NULL && i < KEYSPACE_CLASS_COUNT; i++) {
         evict_pool_deinit(&ranking->pools[i]);
+        if (i < KEYSPACE_COLD) /* I4 */
+            atomic_fetch_sub_explicit(&shard->server->eviction->class_bytes[i], ranking->published_bytes[i],
+                                      memory_order_relaxed);
+    }
     mem_free(ranking);
     shard->eviction->ranking = NULL;
 }
@@ -64,34 +92,59 @@ void ranking_tick(struct shard *shard) {
 }
 
 const struct ranking_store *ranking_store(const struct shard *shard) {
-    return shard->eviction->ranking->store;
+    return shard->eviction->ranking != NULL ? shard->eviction->ranking->store : NULL;
+}
+
+void ranking_owe(struct shard *shard, size_t bytes) {
+    struct ranking *ranking = shard->eviction->ranking;
+    if (ranking != NULL)
+        ranking->owed_bytes += MIN_OF(bytes, SIZE_MAX - ranking->owed_bytes);
+}
+
+void ranking_forgive(struct shard *shard) {
+    if (shard->eviction->ranking != NULL)
+        shard->eviction->ranking->owed_bytes = 0;
+}
+
+/* Returns the bytes of a class on all shards. */
+static int64_t publish_class(struct shard *shard, enum keyspace_class class) {
+    struct ranking *ranking = shard->eviction->ranking;
+    struct keyspace_amount own = shard->engine.totals.classes[class];
+    _Atomic int64_t *sum = &shard->server->eviction->class_bytes[class];
+    if (class == KEYSPACE_MOVABLE) /* I3 */
+        own.bytes -= MIN_OF(own.bytes, ranking->store->staying_bytes(shard));
+    int64_t change = (int64_t)(own.bytes + own.count * SLOT_BYTES) - ranking->published_bytes[class];
+    int64_t bytes = atomic_load_explicit(sum, memory_order_relaxed) + change;
+    if ((uint64_t)llabs(change) > shard->eviction->slack_bytes) {
+        atomic_fetch_add_explicit(sum, change, memory_order_relaxed); /* I4 */
+        ranking->published_bytes[class] += change;
+    }
+    return MAX_OF(bytes, 0);
 }
 
 void ranking_publish(struct shard *shard) {
     struct ranking *ranking = shard->eviction->ranking;
-    int64_t bytes[KEYSPACE_COLD];
-    for (unsigned i = 0; i < KEYSPACE_COLD; i++) {
-        struct keyspace_amount own = shard->engine.totals.classes[i];
-        _Atomic int64_t *sum = &shard->server->eviction->class_bytes[i];
-        if (i == KEYSPACE_MOVABLE) /* I3 */
-            own.bytes -= MIN_OF(own.bytes, ranking->store->staying_bytes(shard));
-        int64_t change = (int64_t)(own.bytes + own.count * SLOT_BYTES) - ranking->published_bytes[i];
-        bytes[i] = atomic_load_explicit(sum, memory_order_relaxed) + change;
-        if ((uint64_t)llabs(change) > shard->eviction->slack_bytes) {
-            atomic_fetch_add_explicit(sum, change, memory_order_relaxed); /* I4 */
-            ranking->published_bytes[i] += change;
-        }
-    }
     int64_t ram = (int64_t)(config_memory(shard->engine.config)->maxmemory - shard->server->base_bytes);
-    ranking->is_within_share[KEYSPACE_FIXED] = bytes[KEYSPACE_FIXED] < ram / FIXED_SHARE_DIVISOR;
-    ranking->is_within_share[KEYSPACE_MOVABLE] =
-        bytes[KEYSPACE_MOVABLE] < ram / MOVABLE_SHARE_DIVISOR &&
-        bytes[KEYSPACE_PLAIN] + bytes[KEYSPACE_FIXED] > ram / 2; /* I3 */
+    int64_t compressible = publish_class(shard, KEYSPACE_COMPRESSIBLE), share = ram / MOVABLE_SHARE_DIVISOR;
+    ranking->compressible_bytes = (uint64_t)compressible;
+    ranking->is_within_share[KEYSPACE_COMPRESSIBLE] = compressible < share;
+    if (ranking->store == NULL)
+        return;
+    int64_t movable = publish_class(shard, KEYSPACE_MOVABLE), fixed = publish_class(shard, KEYSPACE_FIXED);
+    int64_t others = publish_class(shard, KEYSPACE_PLAIN) + fixed;
+    ranking->is_within_share[KEYSPACE_FIXED] = fixed < ram / FIXED_SHARE_DIVISOR;
+    ranking->is_within_share[KEYSPACE_MOVABLE] = movable + compressible < share && others > ram / 2; /* I3 */
+    ranking->is_within_share[KEYSPACE_COMPRESSIBLE] =
+        compressible < share / 2 && others + movable > ram / 2; /* I3 */
+}
+
+uint64_t ranking_compressible_bytes(const struct shard *shard) {
+    return shard->eviction->ranking->compressible_bytes;
 }
 
 /* ---- ranks ---- */
 
-enum shortage { SHORT_OF_VALUE_RAM, SHORT_OF_KEY_RAM, SHORT_OF_STORE };
+enum shortage { SHORT_OF_PLAIN_RAM, SHORT_OF_VALUE_RAM, SHORT_OF_KEY_RAM, SHORT_OF_STORE };
 
 /* The search in one class. It points into itself. */
 struct search {
@@ -117,8 +170,15 @@ static double gain_in_full_store(const struct engine *engine, const struct entry
     return bytes / (1 + bytes / RANKING_PRICE_BYTES);
 }
 
+static double gain_of_compressing(const struct entry *e) {
+    double bytes = (double)entry_bytes(e);
+    return bytes / ((1 + bytes / EXPANSION_PRICE_BYTES) * (1 + bytes / EXPANSION_STALL_BYTES));
+}
+
 static double search_gain(const struct search *search, int db, const struct entry *e) {
     const struct ranking *ranking = search->shard->eviction->ranking;
+    if (search->shortage == SHORT_OF_PLAIN_RAM)
+        return gain_of_compressing(e);
     if (search->shortage == SHORT_OF_VALUE_RAM)
         return ranking->store->gain(search->shard, search->engine, db, e);
     enum keyspace_class class = keyspace_tier_class(&search->engine->tier->keyspace, e);
@@ -142,19 +202,30 @@ static bool move_is_locked(const void *ctx, uint64_t hash) {
     return ranking_store(shard)->is_held(shard, hash);
 }
 
-/* Any value may move, so a volatile policy acts as its allkeys form. A policy that ignores use acts as LRU. */
-static struct evict_victim peek_movable(struct shard *shard, struct engine *engine, struct evict_pool *pool,
-                                        enum shortage shortage) {
+bool ranking_is_in_use(const struct shard *shard, uint64_t hash) {
+    return !key_locks_is_empty(&shard->locks) &&
+           (key_locks_has_queue(&shard->locks, hash) || busy_interrupts_command(shard));
+}
+
+static bool compression_is_locked(const void *shard, uint64_t hash) {
+    return ranking_is_in_use(shard, hash);
+}
+
+/* Any value may move or be compressed, so a volatile policy acts as its allkeys form. A policy that ignores use acts as
+ * LRU. */
+static struct evict_victim peek_value(struct shard *shard, struct engine *engine, struct evict_pool *pool,
+                                      enum shortage shortage) {
+    bool is_plain = shortage == SHORT_OF_PLAIN_RAM;
     struct search search = {.rules = engine->evict, .shard = shard, .engine = engine, .shortage = shortage};
     search.source = (struct evict_source){.dbs = engine->dbs,
                                           .db_count = engine->db_end,
                                           .totals = &engine->totals,
                                           .rules = &search.rules,
                                           .rng = &engine->rng,
-                                          .is_locked = move_is_locked,
+                                          .is_locked = is_plain ? compression_is_locked : move_is_locked,
                                           .score = search_rank,
                                           .ctx = shard,
-                                          .class = KEYSPACE_MOVABLE};
+                                          .class = is_plain ? KEYSPACE_COMPRESSIBLE : KEYSPACE_MOVABLE};
     search.rules.includes_blessed = true;
     if (search.rules.policy != EVICT_ALLKEYS_AUTO)
         search.rules.policy =
@@ -162,21 +233,53 @@ static struct evict_victim peek_movable(struct shard *shard, struct engine *engi
     return evict_pool_peek(pool, &search.source);
 }
 
-struct evict_victim ranking_pop_movable(struct shard *shard, struct engine *engine, struct evict_pool *pool) {
-    struct evict_victim victim = peek_movable(shard, engine, pool, SHORT_OF_VALUE_RAM);
+static struct evict_victim pop_value(struct shard *shard, struct engine *engine, struct evict_pool *pool,
+                                     enum shortage shortage) {
+    struct evict_victim victim = peek_value(shard, engine, pool, shortage);
     if (victim.entry != NULL)
         evict_pool_pop(pool, &engine->evict);
     return victim;
 }
 
-bool ranking_can_move(struct shard *shard) {
-    return ranking_store(shard)->state(shard) <= RANKING_STORE_BUSY;
+struct evict_victim ranking_pop_compressible(struct shard *shard, struct engine *engine,
+                                             struct evict_pool *pool) {
+    return pop_value(shard, engine, pool, SHORT_OF_PLAIN_RAM);
 }
 
-bool ranking_must_move(struct shard *shard, const struct evict_source *keys) {
+struct evict_victim ranking_pop_movable(struct shard *shard, struct engine *engine, struct evict_pool *pool) {
+    return pop_value(shard, engine, pool, SHORT_OF_VALUE_RAM);
+}
+
+bool ranking_can_move(struct shard *shard) {
+    return ranking_store(shard) != NULL && ranking_store(shard)->state(shard) <= RANKING_STORE_BUSY;
+}
+
+static bool can_compress(const struct shard *shard) {
+    return shard->engine.totals.classes[KEYSPACE_COMPRESSIBLE].count != 0 &&
+           shard->eviction->ranking->compress != NULL;
+}
+
+bool ranking_can_keep_keys(struct shard *shard) {
+    return can_compress(shard) || ranking_can_move(shard);
+}
+
+/* While compression is off, the step only makes a value movable. */
+static bool must_compress(struct shard *shard, const struct evict_source *keys) {
+    const struct ranking *ranking = shard->eviction->ranking;
+    return can_compress(shard) &&
+           (!ranking->is_within_share[KEYSPACE_COMPRESSIBLE] || ranking->owed_bytes != 0 || /* I5 */
+            !config_compression(shard->engine.config)->compression_enabled ||
+            ((keys == NULL || evict_pool_eligible(keys) == 0) && !ranking_can_move(shard)));
+}
+
+static bool must_move(struct shard *shard, const struct evict_source *keys) {
     return ranking_can_move(shard) &&
            (!shard->eviction->ranking->is_within_share[KEYSPACE_MOVABLE] || keys == NULL ||
             evict_pool_eligible(keys) == 0 || ranking_store(shard)->state(shard) == RANKING_STORE_MOVING);
+}
+
+bool ranking_must_keep_keys(struct shard *shard, const struct evict_source *keys) {
+    return must_compress(shard, keys) || must_move(shard, keys);
 }
 
 /* Replaces *best if the search finds an entry of this class with a higher rank. */
@@ -188,17 +291,26 @@ static void search_compare(struct search *search, enum keyspace_class class, str
         *best = (struct ranking_choice){.victim = victim, .pool = pool};
 }
 
-struct ranking_choice ranking_peek(struct shard *shard, const struct evict_source *keys) {
+static enum ranking_step step_of(const struct engine *engine, const struct entry *e,
+                                 enum ranking_store_state state) {
+    if (e != NULL && entry_is_compressible(e) && state != RANKING_STORE_FULL)
+        return RANKING_COMPRESS;
+    return e != NULL && state == RANKING_STORE_READY && keyspace_tier_is_movable(&engine->tier->keyspace, e)
+               ? RANKING_MOVE
+               : RANKING_EVICT;
+}
+
+static struct ranking_choice peek_with_store(struct shard *shard, const struct evict_source *keys) {
     struct ranking *ranking = shard->eviction->ranking;
     struct engine *engine = &shard->engine;
     enum ranking_store_state state = ranking->store->state(shard);
-    bool must_move = ranking_must_move(shard, keys);
-    struct ranking_choice best = {.pool = &ranking->pools[KEYSPACE_MOVABLE], .is_move = true};
+    bool is_move_due = must_move(shard, keys);
+    struct ranking_choice best = {.pool = &ranking->pools[KEYSPACE_MOVABLE], .step = RANKING_MOVE};
     if (state == RANKING_STORE_READY)
         best.victim =
-            peek_movable(shard, engine, best.pool, must_move ? SHORT_OF_VALUE_RAM : SHORT_OF_KEY_RAM);
-    best.victim.score += must_move ? RANKING_BEFORE_EVICTIONS : 0;
-    if (must_move || keys == NULL)
+            peek_value(shard, engine, best.pool, is_move_due ? SHORT_OF_VALUE_RAM : SHORT_OF_KEY_RAM);
+    best.victim.score += is_move_due ? RANKING_BEFORE_EVICTIONS : 0;
+    if (is_move_due || keys == NULL)
         return best;
     struct search search = {.source = *keys,
                             .shard = shard,
@@ -210,9 +322,34 @@ struct ranking_choice ranking_peek(struct shard *shard, const struct evict_sourc
         search_compare(&search, KEYSPACE_FIXED, &best);
     if (state > RANKING_STORE_BUSY)
         search_compare(&search, state == RANKING_STORE_FULL ? KEYSPACE_COLD : KEYSPACE_MOVABLE, &best);
-    best.is_move = state == RANKING_STORE_READY && best.victim.entry != NULL &&
-                   keyspace_tier_is_movable(&engine->tier->keyspace, best.victim.entry);
+    best.step = step_of(engine, best.victim.entry, state);
     return best;
+}
+
+struct ranking_choice ranking_peek(struct shard *shard, const struct evict_source *keys) {
+    struct ranking_choice best = {.pool = &shard->eviction->ranking->pools[KEYSPACE_COMPRESSIBLE],
+                                  .step = RANKING_COMPRESS};
+    if (must_compress(shard, keys) &&
+        (best.victim = peek_value(shard, &shard->engine, best.pool, SHORT_OF_PLAIN_RAM)).entry != NULL) {
+        best.victim.score += RANKING_BEFORE_EVICTIONS;
+        return best;
+    }
+    if (ranking_store(shard) != NULL)
+        return peek_with_store(shard, keys);
+    best = (struct ranking_choice){.pool = &shard->eviction->pool};
+    if (keys != NULL)
+        best.victim = evict_pool_peek(best.pool, keys);
+    return best;
+}
+
+unsigned ranking_take_step(struct shard *shard, const struct ranking_choice *choice) {
+    struct ranking *ranking = shard->eviction->ranking;
+    if (choice->step == RANKING_MOVE)
+        return ranking->store->move(shard, &choice->victim);
+    int64_t used = eviction_used_bytes(shard);
+    unsigned work = ranking->compress(shard, &choice->victim);
+    ranking->owed_bytes -= MIN_OF(ranking->owed_bytes, (size_t)MAX_OF(used - eviction_used_bytes(shard), 0));
+    return work;
 }
 
 /* ---- the ranks of stubs ---- */

@@ -1,13 +1,15 @@
-/* ranking.h: decides what stays in RAM, what goes cold and what is evicted, on a server with a *cold store* such as the
- * flash tier (docs/design/eviction.md).
+/* ranking.h: decides what stays plain, what is compressed, what moves to a *cold store* such as the flash tier, and
+ * what is evicted (docs/design/eviction.md).
  *
- * Each entry has a next *step*: its value moves to the store if it can, and otherwise its key is evicted. The *rank* of
- * an entry is what that step frees for each hit that it loses or slows down:
+ * Each entry has a next *step*: its value is compressed if it can be, or else moves to the store if it can, and
+ * otherwise its key is evicted. The *rank* of an entry is what that step frees for each hit that it loses or slows
+ * down:
  *
  *     rank = the policy's wait per hit  *  freed bytes of the resource that is short  /  the price of a hit
  *
- * The highest rank goes first. Ranks take the place of evict_score in the shards' offers. Without a store,
- * shard->eviction->ranking is NULL, and keys are evicted in the order of Redis. The caller holds the shard's baton. */
+ * The highest rank goes first. Ranks take the place of evict_score in the shards' offers. Without a store, keys are
+ * evicted in the order of Redis. Without a compressor too, shard->eviction->ranking is NULL. The caller holds the
+ * shard's baton. */
 #pragma once
 
 #include "core/keyspace/evict_pool.h"
@@ -15,7 +17,7 @@
 struct engine;
 struct shard;
 
-/* Added to the rank of a move that must come before any shard's evictions. Alone, it is the offer of a shard that has
+/* Added to the rank of a step that must come before any shard's evictions. Alone, it is the offer of a shard that has
  * such moves to make, but waits for its store or for locked keys. */
 #define RANKING_BEFORE_EVICTIONS (UINT64_C(1) << 63)
 
@@ -44,37 +46,66 @@ struct ranking_store {
     bool (*is_held)(const struct shard *shard, uint64_t hash);
 };
 
+/* Compresses a value, or makes it no longer compressible. Returns the work done, in keys. */
+typedef unsigned ranking_compress_fn(struct shard *shard, const struct evict_victim *victim);
+
+enum ranking_step { RANKING_EVICT, RANKING_MOVE, RANKING_COMPRESS };
+
 struct ranking_choice {
     struct evict_victim victim; /* the score is the shard's offer, even without an entry */
     struct evict_pool *pool;    /* which has the victim */
-    bool is_move;
+    enum ranking_step step;
 };
 
-/* Gives the shard a ranking, which borrows `store`. */
-void ranking_open(struct shard *shard, const struct ranking_store *store);
+/* ---- with or without a ranking ---- */
 
-/* These two may be called without a ranking. */
+/* These give the shard a ranking, which borrows the argument. With NULL for both, it has none any more. */
+void ranking_set_store(struct shard *shard, const struct ranking_store *store);
+void ranking_set_compressor(struct shard *shard, ranking_compress_fn *compress);
+
 void ranking_close(struct shard *shard);
 void ranking_tick(struct shard *shard);
+
+/* Makes the shard compress this many bytes more before any key is evicted, unless ranking_forgive comes first. Call
+ * that when memory fits. */
+void ranking_owe(struct shard *shard, size_t bytes);
+void ranking_forgive(struct shard *shard);
+
+/* True if something may point into the value with this hash, so that it must not be compressed now. */
+bool ranking_is_in_use(const struct shard *shard, uint64_t hash);
+
+/* NULL: none. */
+const struct ranking_store *ranking_store(const struct shard *shard);
 
 /* What an entry takes in RAM and, if there is one, in the store. */
 size_t ranking_entry_bytes(const struct engine *engine, const struct entry *e);
 
-const struct ranking_store *ranking_store(const struct shard *shard);
+/* ---- with a ranking ---- */
 
 /* Publishes the shard's bytes of each class, and learns those of the server. */
 void ranking_publish(struct shard *shard);
 
+/* The bytes of the compressible values of all shards, as of the last ranking_publish. */
+uint64_t ranking_compressible_bytes(const struct shard *shard);
+
 /* True if the shard can move a value, now or soon. */
 bool ranking_can_move(struct shard *shard);
 
+/* True if the shard can move or compress a value, now or soon. */
+bool ranking_can_keep_keys(struct shard *shard);
+
+/* Compresses or moves the victim of a choice, after its pool has been popped. Returns the work, in keys; 0 if none. */
+unsigned ranking_take_step(struct shard *shard, const struct ranking_choice *choice);
+
 /* True if the shard's offer has RANKING_BEFORE_EVICTIONS. `keys` are those that it may evict; NULL: none. */
-bool ranking_must_move(struct shard *shard, const struct evict_source *keys);
+bool ranking_must_keep_keys(struct shard *shard, const struct evict_source *keys);
 
 /* Returns the shard's entry with the highest rank. To take its step, the caller pops it from its pool. */
 struct ranking_choice ranking_peek(struct shard *shard, const struct evict_source *keys);
 
-/* Takes the best value to move from `pool`, for an engine that this shard is loading. */
+/* These take the best value to move or compress from `pool`, for the shard's engine or one that it is loading. */
+struct evict_victim ranking_pop_compressible(struct shard *shard, struct engine *engine,
+                                             struct evict_pool *pool);
 struct evict_victim ranking_pop_movable(struct shard *shard, struct engine *engine, struct evict_pool *pool);
 
 /* The rank of an eligible stub in a full store. Its low bits come from `hash`, so that few ranks are equal. */

@@ -28,6 +28,7 @@
 #include "core/config/sections/snapshots.h"
 #include "core/config/sections/testing.h"
 #include "core/config/version.h"
+#include "core/exec/cold.h"
 #include "core/search/catalog/search_persist.h"
 #include "shards/request/gate/gate_cause.h"
 #include "shards/runtime/barrier.h"
@@ -142,14 +143,29 @@ static void part_pin_skipping(const struct snapshot_part *part, bool is_pinned) 
         indexes->ops->pin_skipping(indexes->catalog, is_pinned);
 }
 
+/* Saves an entry through `save`, or leaves it to the flash tier. */
+static void part_put(struct snapshot_part *part, int db, const struct entry *e,
+                     void (*save)(struct snapshot_writer *w, int db, const struct entry *e,
+                                  uint32_t skip_mark)) {
+    if (LIKELY(!entry_is_stub(e))) {
+        save(&part->writer, db, e, part_skip_mark(part, e));
+    } else if (entry_is_on_flash(e)) {
+        tier_snapshot_keep(part->cold, db, e);
+    } else {
+        struct entry *value = cold_expand(&part->shard->engine, e);
+        if (value != NULL)
+            save(&part->writer, db, value, part_skip_mark(part, value));
+        else
+            snapshot_fail(part->snapshot, ERR_NOMEM);
+        entry_free(value);
+    }
+}
+
 static void part_save(void *ctx, int db, struct entry *e) {
     struct snapshot_part *part = ctx;
     if (!part_wants(part, e))
         return;
-    if (entry_is_stub(e))
-        tier_snapshot_keep(part->cold, db, e);
-    else
-        snapshot_writer_save(&part->writer, db, e, part_skip_mark(part, e));
+    part_put(part, db, e, snapshot_writer_save);
     if (snapshot_budget_is_stale(&part->share, part_held_bytes(part)))
         part_check_memory(part);
 }
@@ -187,13 +203,11 @@ static enum keyspace_snapshot_action part_visit(void *ctx, int db, struct entry 
     struct snapshot_writer *w = &part->writer;
     if (!part_wants(part, e))
         return KEYSPACE_SNAPSHOT_SAVED;
-    if (entry_is_stub(e))
-        tier_snapshot_keep(part->cold, db, e);
-    else
-        snapshot_writer_scan(w, db, e, part_skip_mark(part, e));
+    part_put(part, db, e, snapshot_writer_scan);
     if (snapshot_writer_has_frozen(w))
         return KEYSPACE_SNAPSHOT_PAUSE;
-    part->entries_since_clock += (unsigned)(entry_external_bytes(e) / CLOCK_CHECK_BYTES);
+    part->entries_since_clock +=
+        (unsigned)((entry_external_bytes(e) + cold_expanded_bytes(e)) / CLOCK_CHECK_BYTES);
     return part_must_yield(part) ? KEYSPACE_SNAPSHOT_PAUSE : KEYSPACE_SNAPSHOT_SAVED;
 }
 

@@ -20,6 +20,7 @@
 #include "shards/request/gate/gate_cause.h"
 #include "shards/runtime/server.h"
 #include "shards/runtime/traffic_counters.h"
+#include "shards/storage/compression/compression.h"
 #include "shards/storage/flash/tier.h"
 
 /* A time slice of loading lasts at least as long as the event loop iteration before it, up to SLICE_MAX_NS, so clients
@@ -62,6 +63,16 @@ static void serve_between_slices(struct shard *shard) {
     own->slice_end_ns = count_work(shard) != work || ns > SLICE_NS ? own->earliest_end_ns : now_ns + SLICE_NS;
 }
 
+void loading_attach_engine(struct shard *shard, struct engine *engine) {
+    compression_attach_engine(shard, engine);
+    tier_attach_engine(shard, engine);
+}
+
+void loading_detach_engines(struct shard *shard) {
+    compression_detach_engines(shard);
+    tier_detach_engines(shard);
+}
+
 void loading_end_turn(const struct shard *shard) {
     atomic_uint *turn = &shard->server->loading->turn;
     if (atomic_load_explicit(turn, memory_order_relaxed) == shard->index + 1)
@@ -69,7 +80,7 @@ void loading_end_turn(const struct shard *shard) {
 }
 
 static bool must_wait_for_memory(struct shard *shard) {
-    if (tier_is_behind_load(shard))
+    if (compression_is_behind_load(shard) || tier_is_behind_load(shard))
         return true;
     if (!tier_load_needs_turn(shard)) {
         loading_end_turn(shard);

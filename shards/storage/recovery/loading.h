@@ -14,6 +14,7 @@
 #include <stdint.h>
 
 struct rdb_load_result;
+struct engine;
 struct shard;
 
 /* The current time slice of one loading thread. Only that thread uses it. */
@@ -64,6 +65,11 @@ bool loading_is_due(const struct shard *shard);
 /* Runs one event loop iteration if the slice has ended, or one that may block if `may_sleep`, and begins a new slice.
  * Returns false if the server is stopping and the load must abort. */
 bool loading_process_events(struct shard *shard, bool may_sleep);
+
+/* Lets the shard compress and spill the values of an engine that its thread is loading, until loading_detach_engines.
+ * The engine is the shard's own, or comes from engine_init_beside. */
+void loading_attach_engine(struct shard *shard, struct engine *engine);
+void loading_detach_engines(struct shard *shard);
 
 /* Call after a thread's last loading_process_events, unless loading_wait_for_threads follows. */
 void loading_end_turn(const struct shard *shard);

@@ -6,6 +6,7 @@
 
 #include "core/base/min_max.h"
 #include "core/config/sections/snapshots.h"
+#include "core/exec/cold.h"
 #include "core/exec/value_pass.h"
 #include "core/handlers/generic/cmd_dump.h"
 #include "core/search/catalog/search_persist.h"
@@ -118,12 +119,26 @@ static bool write_cold(void *ctx, int db, ATTR_UNUSED const struct entry *e, con
     return w->writer.fault == ERR_OK;
 }
 
+static void write_expanded(struct engine_writer *w, const struct entry *stub) {
+    struct entry *value = cold_expand(w->engine, stub);
+    if (value != NULL)
+        write_value(w, value);
+    else
+        w->writer.fault = ERR_NOMEM;
+    entry_free(value);
+}
+
 /* Writes the oldest entry of the ring, and puts `next`, which may be NULL, in its place. */
 static void write_oldest(struct engine_writer *w, struct entry *next) {
     struct entry **slot = &w->ahead[w->ahead_at++ % WRITE_AHEAD_KEYS];
-    if (*slot != NULL && w->writer.fault == ERR_OK && (w->file->keeps_stubs || !entry_is_stub(*slot)))
-        write_value(w, *slot);
+    const struct entry *e = *slot;
     *slot = next;
+    if (e == NULL || w->writer.fault != ERR_OK)
+        return;
+    if (w->file->keeps_stubs || !entry_is_stub(e))
+        write_value(w, e);
+    else if (entry_is_compressed(e))
+        write_expanded(w, e);
 }
 
 /* The scan has prefetched only the entry's first cache line. */

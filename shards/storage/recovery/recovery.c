@@ -731,22 +731,21 @@ static void recovery_advance(struct recovery *r) {
 
 static void recovery_pause_tier(struct recovery *r, struct shard *shard) {
     enum err e = tier_pause(shard);
-    tier_detach_engines(shard);
+    loading_detach_engines(shard);
     if (e != ERR_OK)
         recovery__fail(r, "the flash file cannot be written", err_explain(e));
 }
 
-/* Values move to flash only in the steps that add keys. Other steps walk the tables, or move keys between threads. A
+/* Values go cold only in the steps that add keys. Other steps walk the tables, or move keys between threads. A
  * thread that has finished goes on spilling until all have. */
 static void recovery_run_step_with_tier(struct recovery *r, struct shard *shard) {
-    bool spills = shard->tier != NULL &&
-                  (r->step == STEP_RDB_LOAD || r->step == STEP_REPLAY || r->step == STEP_REDIS_REPLAY);
+    bool spills = r->step == STEP_RDB_LOAD || r->step == STEP_REPLAY || r->step == STEP_REDIS_REPLAY;
     if (!spills) {
         recovery_run_step(r, shard);
         return;
     }
     for (unsigned k = shard->index; k < r->engine_count; k += r->threads)
-        tier_attach_engine(shard, r->engines[k]);
+        loading_attach_engine(shard, r->engines[k]);
     tier_resume(shard);
     recovery_run_step(r, shard);
     recovery_wait_for_threads(r, shard);
@@ -756,7 +755,7 @@ static void recovery_run_step_with_tier(struct recovery *r, struct shard *shard)
 bool recovery_run(struct recovery *r, struct shard *shard) {
     recovery_pause_tier(r, shard);
     while (r->step != STEP_DONE) {
-        if (r->step == STEP_FINISH && shard->tier != NULL) {
+        if (r->step == STEP_FINISH) {
             tier_resume(shard);
             /* Before any shard may evict, all say whether they have values to move. */
             eviction_publish(shard);

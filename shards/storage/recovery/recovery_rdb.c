@@ -15,6 +15,7 @@
 #include "persist/aof/redis_replay.h"
 #include "persist/rdb/rdb_compressed.h"
 #include "shards/runtime/server.h"
+#include "shards/storage/compression/compression_saved.h"
 #include "shards/storage/recovery/loading.h"
 #include "shards/storage/recovery/recovery_internal.h"
 #include "shards/storage/recovery/warm.h"
@@ -162,6 +163,11 @@ static bool rdb_on_item(void *ctx, enum rdb_item item, struct rdb_file_reader *f
         return rdb_on_command(r, f);
     if (item == RDB_ITEM_FUNCTION)
         return rdb_load_library(server, f) || recovery__try_skip(r, r->rdb->path, f->why);
+    if (item == RDB_ITEM_AUX && r->warm != NULL && bytes_is_word(f->name.bytes, COMPRESSION_SAVED_FIELD) &&
+        !compression_saved_restore(server, f->value.bytes)) {
+        snprintf(f->why, sizeof f->why, "a dictionary of its compressed values is damaged");
+        return false;
+    }
     if (item == RDB_ITEM_AUX && r->warm != NULL)
         recovery__warm_take_field(r, f->name.bytes, f->value.bytes);
     if (item == RDB_ITEM_AUX && (!r->is_aof || r->has_snapshot) && !r->is_preload)
@@ -237,7 +243,7 @@ void recovery__rdb_begin(struct recovery *r) {
         .skips_unloadable = recovery__skips(r),
         .overflow = engine_overflow(&r->server->shards[0]->engine),
         .discards_values = r->is_check && !r->is_aof && !r->rdb->runs_commands,
-        .stubs = r->warm != NULL ? r->warm->stubs : NULL,
+        .stubs = r->warm != NULL ? &r->warm->stubs : NULL,
         .ctx = r,
         .poll = r->is_serving ? rdb_poll : NULL,
         .wake = r->is_serving ? rdb_wake : NULL,

@@ -10,6 +10,7 @@
 #include "cluster/replication/repl_received.h"
 #include "core/config/sections/memory.h"
 #include "shards/runtime/server.h"
+#include "shards/storage/compression/compression.h"
 #include "shards/storage/memory/eviction.h"
 #include "shards/storage/recovery/loading.h"
 #include "shards/storage/recovery/recovery_internal.h"
@@ -44,6 +45,7 @@ void recovery__warm_take_field(struct recovery *r, struct bytes name, struct byt
 void recovery__warm_restore(struct recovery *r, struct shard *shard) {
     struct server *server = r->server;
     struct hit_counts counts;
+    compression_note_warm_start(shard);
     if (shard->index == 0) {
         shard->engine.stats.dirty += r->warm->note.dirty;
         script_store_restore(server->scripts, buf_bytes(&r->scripts), server->names,

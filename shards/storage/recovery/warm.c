@@ -20,6 +20,7 @@
 #include "core/os/runtime_file.h"
 #include "persist/aof/manifest.h"
 #include "shards/runtime/server.h"
+#include "shards/storage/compression/compression_saved.h"
 #include "shards/storage/flash/tier.h"
 #include "shards/storage/flash/tier_restart.h"
 #include "shards/storage/recovery/recovery.h"
@@ -251,7 +252,6 @@ static void warm_log_missing(const struct server *server, bool is_cut_short) {
 static bool warm_choose(struct server *server, struct tier_restart *tier, char *why, size_t why_size) {
     struct warm *warm = server->warm;
     warm->tier = tier;
-    warm->stubs = tier_restart_check(tier);
     bool is_cut_short = io_fs_exists(server->fs, warm->temporary) &&
                         io_fs_unlink(server->fs, warm->temporary) == ERR_OK; /* I3 */
     enum err e = io_fs_stat(server->fs, warm->path, &(struct stat){0});
@@ -270,6 +270,12 @@ static bool warm_choose(struct server *server, struct tier_restart *tier, char *
     return e == ERR_OK;
 }
 
+static bool warm_is_valid_stub(const struct rdb_stub_check *check, const struct entry_stub_fields *fields) {
+    const struct warm *warm = CONTAINER_OF(check, const struct warm, stubs);
+    return compression_saved_has_method(warm->server, fields->packed.method) &&
+           (fields->location == 0 || tier_restart_has_location(warm->tier, fields->location));
+}
+
 /* A server with a tier also looks beside the snapshot, where a run without one may have left its file (I1). */
 bool warm_open(struct server *server, const char *node_id) {
     const char *tier_dir = config_flash(server->config)->flash_dir;
@@ -279,6 +285,8 @@ bool warm_open(struct server *server, const char *node_id) {
     if (server->config->is_sentinel)
         return true;
     struct warm *warm = server->warm = mem_zalloc(sizeof *warm);
+    warm->server = server;
+    warm->stubs.is_valid = warm_is_valid_stub;
     warm->node_id = node_id;
     warm->dir = mem_dup_text(bytes_cstr(config_process(server->config)->dir));
     warm_set_path(server, NULL);

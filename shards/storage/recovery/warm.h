@@ -4,6 +4,7 @@
  * Functions that use files block. One thread at a time. */
 #pragma once
 
+#include "core/rdb/rdb_stub.h"
 #include "persist/rdb/keys_file.h"
 
 struct config;
@@ -17,13 +18,14 @@ struct server;
 
 /* server->warm. It is NULL in a sentinel and in the offline tools. */
 struct warm {
-    struct tier_restart *tier;          /* NULL without a flash tier */
-    const struct rdb_stub_check *stubs; /* for loading the keys file; NULL if that must have all its values */
-    char *path, *temporary;             /* of the keys file */
-    char *dir;                          /* the directive at the start */
-    int lock;                           /* the directory of the start, or -1 */
-    bool has_left_dir;                  /* CONFIG SET has chosen another one */
-    bool is_pending;                    /* from warm_open until warm_finish, if the start is warm */
+    struct tier_restart *tier;   /* NULL without a flash tier */
+    struct rdb_stub_check stubs; /* for loading the keys file */
+    const struct server *server;
+    char *path, *temporary;     /* of the keys file */
+    char *dir;                  /* the directive at the start */
+    int lock;                   /* the directory of the start, or -1 */
+    bool has_left_dir;          /* CONFIG SET has chosen another one */
+    bool is_pending;            /* from warm_open until warm_finish, if the start is warm */
     bool is_guarded;            /* the pending file has the only copy of data that must not be given up */
     const char *node_id;        /* valid during warm_open */
     struct keys_file_note note; /* of the last shutdown; valid if is_pending */

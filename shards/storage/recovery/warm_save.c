@@ -18,6 +18,7 @@
 #include "core/io/io_system.h"
 #include "core/os/address_space.h"
 #include "shards/runtime/server.h"
+#include "shards/storage/compression/compression_saved.h"
 #include "shards/storage/flash/tier_restart.h"
 #include "shards/storage/memory/eviction.h"
 #include "shards/storage/persistence/aof_state.h"
@@ -79,12 +80,14 @@ static void *warm_part_main(void *ctx) {
 static void warm_add_fields(struct warm_run *run) {
     struct server *server = run->server;
     struct hit_counts *counts = &server->eviction->counts;
-    struct buf scripts = {0};
+    struct buf field = {0};
     if (!config_aof(server->config)->appendonly && run->options->repl_state.len != 0)
         rdb_write_add_aux(&run->file, WARM_REPL_STATE_FIELD, run->options->repl_state);
-    script_store_save(server->scripts, &scripts);
-    rdb_write_add_aux(&run->file, WARM_SCRIPTS_FIELD, buf_bytes(&scripts));
-    buf_deinit(&scripts);
+    script_store_save(server->scripts, &field);
+    rdb_write_add_aux(&run->file, WARM_SCRIPTS_FIELD, buf_bytes(&field));
+    for (unsigned method = 0; compression_saved_next(server, &method, &field);)
+        rdb_write_add_aux(&run->file, COMPRESSION_SAVED_FIELD, buf_bytes(&field));
+    buf_deinit(&field);
     if (server->shards[0]->engine.evict.policy != EVICT_ALLKEYS_AUTO)
         return;
     for (unsigned i = 0; i < server->shard_count; i++)

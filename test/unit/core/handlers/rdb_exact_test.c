@@ -61,7 +61,7 @@ static bool reload(void) {
     while (!rdb_saver_step(&saver, &w, 100)) {
     }
     rdb_reader_init(&r, buf_bytes(&form));
-    struct entry *stub = entry_new_stub(e, 1), *loaded = rdb_exact_load(stub, &r, rules, &result);
+    struct entry *stub = entry_new_stub(e, 1, 0), *loaded = rdb_exact_load(stub, &r, rules, &result);
     cr_assert_not_null(loaded);
     rdb_reader_init(&r, bytes_of(form.ptr, form.len - 1));
     cr_assert_null(rdb_exact_load(stub, &r, rules, &result));

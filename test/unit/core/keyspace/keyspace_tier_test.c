@@ -67,7 +67,7 @@ static void change_a_key(struct keyspace *ks, struct rng *rng, uint64_t location
         keyspace_tier_exchange(ks, hash, e, entry_new_str(key, text, entry_expire_ms(e)));
         entry_free(e);
     } else if (choice <= 4 && keyspace_tier_is_movable(&tier, e)) {
-        keyspace_tier_exchange(ks, hash, e, entry_new_stub(e, location));
+        keyspace_tier_exchange(ks, hash, e, entry_new_stub(e, location, 0));
         entry_free(e);
     } else {
         keyspace_edit_begin(ks, e, hash, &edit);

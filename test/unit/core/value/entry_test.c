@@ -268,7 +268,7 @@ Test(entry, a_stub_keeps_its_metadata_when_it_is_changed_or_copied) {
             struct entry *e =
                 entry_new_str(bytes_of(zeros, key_lengths[k]), bytes_of(zeros, value_lengths[v]), 77);
             entry_set_lru(e, 0xabcdef);
-            struct entry *stub = entry_new_stub(e, UINT64_MAX);
+            struct entry *stub = entry_new_stub(e, UINT64_MAX, 0);
             cr_assert(!entry_is_stub(e));
             expect_stub(stub, e, UINT64_MAX, 77);
             stub = entry_set_expire(stub, ENTRY_NO_EXPIRE);

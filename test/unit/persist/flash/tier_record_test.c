@@ -39,9 +39,9 @@ static void make_record(bool is_compressible) {
     entry_free(value);
     entry_free(stub);
     value = entry_new_str(BYTES_LIT("key"), bytes_of(text, sizeof text), ENTRY_NO_EXPIRE);
-    stub = entry_new_stub(value, 1);
+    stub = entry_new_stub(value, 1, 0);
     buf_clear(&sealed, 0);
-    cr_assert(tier_encoder_begin(&encoder, value, DB));
+    cr_assert(tier_encoder_begin(&encoder, NULL, value, DB));
     buf_put_bytes(&sealed, tier_encoder_next(&encoder, 2 * VALUE_BYTES));
     cr_assert(tier_encoder_is_done(&encoder));
     tier_record_seal(sealed.ptr, sealed.len, SEED);

@@ -1,0 +1,282 @@
+/* compression.c: connects the compressor to the engine, the ranking and the loaders.
+ *
+ *   I1  A write that no reclaim run can hold back, such as one from a primary, is followed by the compression of at
+ *       least as many bytes, once memory is far above its limit. So memory stays bounded without a wait.
+ *   I2  No reclaim run may start during a load, and none would see the engines that are being filled. So each shard
+ *       compresses its own values then. It goes on afterwards, rather than evict, until the data fits. */
+#include "shards/storage/compression/compression.h"
+
+#include "core/base/time_units.h"
+#include "core/config/sections/compression.h"
+#include "core/config/sections/testing.h"
+#include "shards/request/gate/gate.h"
+#include "shards/request/waiting/busy.h"
+#include "shards/runtime/server.h"
+#include "shards/storage/compression/compression_copies.h"
+#include "shards/storage/compression/compression_sweep.h"
+#include "shards/storage/compression/training.h"
+#include "shards/storage/memory/eviction.h"
+#include "shards/storage/memory/memory_reclaim.h"
+#include "shards/storage/memory/output_limit.h"
+#include "shards/storage/memory/ranking.h"
+
+enum {
+    WORK_PER_EVICTION = 1000, /* in nanoseconds */
+    LOAD_WORK = 1000000,      /* for each iteration of a load */
+    LOAD_MARGIN_DIVISOR = 32, /* of maxmemory */
+};
+
+/* ---- calls from below ---- */
+
+/* An attempt's undo log, or a task of another request, may point into the value. */
+static void ops_compress_key(struct cold_compressor *cold, struct engine *engine,
+                             const struct evict_victim *key) {
+    struct compressor *c = compressor_of(cold);
+    struct shard *shard = c->shard;
+    if (shard_runner(shard)->undo != NULL || (key_locks_has_queue(&shard->locks, key->hash) &&
+                                              !key_locks_is_held_by(&shard->locks, key->hash, shard->holder)))
+        return;
+    (void)compressor_compress(c, engine, key);
+}
+
+static struct entry *ops_compress_lent(struct cold_compressor *cold, int db, struct entry *e) {
+    struct compressor *c = compressor_of(cold);
+    if (c->shard->undo != NULL || !cold->keyspace.is_enabled || !compressor_suits(c, e, entry_bytes(e)))
+        return NULL;
+    struct entry *stub = compressor_make_stub(c, db, e);
+    if (stub != NULL)
+        entry_free(e);
+    return stub;
+}
+
+static void ops_on_flush(struct cold_compressor *cold, int db) {
+    struct shard *shard = compressor_of(cold)->shard;
+    if (!shard->engine.may_have_stubs)
+        return;
+    pthread_mutex_lock(&shard->server->dictionaries->mutex);
+    training_discard(shard->server, db);
+    dictionaries_flush(shard->server->dictionaries, db);
+    pthread_mutex_unlock(&shard->server->dictionaries->mutex);
+}
+
+static void ops_on_swap(struct cold_compressor *cold, int a, int b) {
+    struct server *server = compressor_of(cold)->shard->server;
+    pthread_mutex_lock(&server->dictionaries->mutex);
+    training_discard(server, a);
+    training_discard(server, b);
+    dictionaries_swap(server->dictionaries, a, b);
+    pthread_mutex_unlock(&server->dictionaries->mutex);
+}
+
+static const struct cold_compressor_ops OPS = {
+    .read = compression_copies_read,
+    .take = compression_copies_take,
+    .note_hit = compression_copies_note_hit,
+    .trim = compression_copies_trim,
+    .load = compression_copies_load,
+    .has_room = compression_copies_has_room,
+    .compress_key = ops_compress_key,
+    .compress_lent = ops_compress_lent,
+    .pack = compressor_pack,
+    .expand = compressor_expand,
+    .on_flush = ops_on_flush,
+    .on_swap = ops_on_swap,
+};
+
+/* ranking_compress_fn */
+static unsigned compress_for_ranking(struct shard *shard, const struct evict_victim *victim) {
+    return 1 + (unsigned)(compressor_compress(shard->compressor, &shard->engine, victim) / WORK_PER_EVICTION);
+}
+
+/* ---- the life of a shard ---- */
+
+static bool poll_step(ATTR_UNUSED struct shard *shard, ATTR_UNUSED struct task *task,
+                      ATTR_UNUSED struct budget *budget) {
+    return false;
+}
+
+void compression_init(struct shard *shard) {
+    struct compressor *c = shard->compressor;
+    compressor_init(c, shard);
+    compression_copies_init(c);
+    c->cold.ops = &OPS;
+    c->poll.step = poll_step;
+    shard->engine.compressor = &c->cold;
+}
+
+void compression_deinit(struct shard *shard) {
+    struct compressor *c = shard->compressor;
+    compression_copies_deinit(c);
+    compression_sweep_deinit(c);
+    compressor_deinit(c);
+    DYNARRAY_DEINIT(&c->loading);
+}
+
+/* Makes the engine tell the compressor of its new values. Its old ones wait for a review. */
+static void watch_engine(struct engine *engine) {
+    engine->may_have_stubs = true;
+    for (int db = 0; db < engine->db_end; db++)
+        if (engine->dbs[db] != NULL)
+            keyspace_tier_review(engine->dbs[db], NULL);
+}
+
+void compression_configure(struct shard *shard) {
+    struct compressor *c = shard->compressor;
+    bool is_enabled = config_compression(shard->engine.config)->compression_enabled;
+    if (is_enabled == c->cold.keyspace.is_enabled)
+        return;
+    c->cold.keyspace.is_enabled = is_enabled;
+    c->compresses_all = is_enabled && config_testing(shard->engine.config)->compress_all_values;
+    c->cold.is_due = true;
+    c->cold.must_compress = c->compresses_all;
+    /* A flash tier takes only values without the mark, so the ranking goes on removing it. */
+    ranking_set_compressor(shard, is_enabled || shard->engine.tier != NULL ? compress_for_ranking : NULL);
+    if (!is_enabled) {
+        pthread_mutex_lock(&shard->server->dictionaries->mutex);
+        training_discard(shard->server, -1);
+        pthread_mutex_unlock(&shard->server->dictionaries->mutex);
+        return;
+    }
+    c->sweep.needs_review =
+        shard->engine.totals.count != 0 || gate_is_loading(shard->server) || c->loading.count != 0;
+    c->sweep.is_review = false;
+    watch_engine(&shard->engine);
+    for (size_t i = 0; i < c->loading.count; i++)
+        watch_engine(c->loading.items[i]);
+}
+
+void compression_tick(struct shard *shard) {
+    if (LIKELY(!shard->engine.may_have_stubs))
+        return;
+    compressor_trim(shard->compressor);
+    compression_sweep_tick(shard->compressor);
+}
+
+int64_t compression_due_ms(const struct shard *shard) {
+    const struct compressor *c = shard->compressor;
+    if (LIKELY(!shard->engine.may_have_stubs))
+        return DUE_NEVER;
+    return MIN_OF(compression_sweep_due_ms(c), due_soon_if(compressor_has_spare(c)));
+}
+
+void compression_tick_server(struct shard *shard) {
+    dictionaries_trim(shard->server->dictionaries, shard->host.now_ms,
+                      shard->compressor->cold.keyspace.is_enabled);
+}
+
+void compression_reset_stats(struct shard *shard) {
+    shard->server->training->finished_count = shard->server->training->cpu_ns = 0;
+}
+
+void compression_stop(struct shard *shard) {
+    training_stop(shard->server);
+    SHARD_WAIT_UNTIL(shard, !training_is_running(shard->server->training));
+}
+
+size_t compression_buffer_bytes(const struct shard *shard) {
+    return compress_zstd_bytes(&shard->compressor->zstd);
+}
+
+/* ---- each iteration ---- */
+
+static size_t compressible_bytes(const struct engine *engine) {
+    return engine->totals.classes[KEYSPACE_COMPRESSIBLE].bytes;
+}
+
+/* The loading engine with the most to compress, or NULL. */
+static struct engine *choose_loading_engine(const struct compressor *c) {
+    struct engine *best = NULL;
+    for (size_t i = 0; i < c->loading.count && c->cold.keyspace.is_enabled; i++)
+        if (compressible_bytes(c->loading.items[i]) > (best != NULL ? compressible_bytes(best) : 0))
+            best = c->loading.items[i];
+    return best;
+}
+
+static bool load_needs_room(const struct compressor *c) {
+    return c->compresses_all || !eviction_fits(c->shard, 0);
+}
+
+/* I2. A load waits for a training, because its values would otherwise take more memory than they did before. */
+static void compress_for_load(struct compressor *c) {
+    struct engine *engine = choose_loading_engine(c);
+    struct evict_pool pool = {0};
+    if (engine == NULL || training_is_running(c->shard->server->training))
+        return;
+    for (int64_t work = 0; work < LOAD_WORK && load_needs_room(c);) {
+        struct evict_victim victim = ranking_pop_compressible(c->shard, engine, &pool);
+        if (victim.entry == NULL)
+            break;
+        work += compressor_compress(c, engine, &victim);
+    }
+    evict_pool_deinit(&pool);
+}
+
+/* I1 */
+static void limit_growth(struct compressor *c) {
+    struct shard *shard = c->shard;
+    struct evict_pool pool = {0};
+    while (compressible_bytes(&shard->engine) > c->seen_bytes && eviction_is_behind(shard)) {
+        struct evict_victim victim = ranking_pop_compressible(shard, &shard->engine, &pool);
+        if (victim.entry == NULL)
+            break;
+        (void)compressor_compress(c, &shard->engine, &victim);
+    }
+    evict_pool_deinit(&pool);
+}
+
+void compression__run(struct shard *shard) {
+    struct compressor *c = shard->compressor;
+    if (shard->current != NULL || busy_interrupts_command(shard))
+        return;
+    compression_copies_settle(c);
+    if (c->noted.count != 0)
+        compressor_report_noted(c);
+    if (!c->cold.keyspace.is_enabled)
+        return;
+    if (c->loading.count != 0) {
+        compress_for_load(c);
+    } else if (eviction_fits(shard, 0)) {
+        ranking_forgive(shard);
+    } else if (compressible_bytes(&shard->engine) != 0 && eviction_is_allowed(shard)) {
+        limit_growth(c);
+        (void)memory_reclaim_start(shard); /* a replica's stream and a promotion start none */
+    }
+    c->seen_bytes = compressible_bytes(&shard->engine);
+}
+
+/* ---- loading ---- */
+
+void compression_attach_engine(struct shard *shard, struct engine *engine) {
+    struct compressor *c = shard->compressor;
+    must(engine->compressor == &c->cold);
+    DYNARRAY_PUSH(&c->loading, engine);
+    if (c->cold.keyspace.is_enabled)
+        watch_engine(engine);
+}
+
+void compression_detach_engines(struct shard *shard) {
+    if (shard->compressor->loading.count != 0)
+        ranking_owe(shard, SIZE_MAX); /* I2 */
+    shard->compressor->loading.count = 0;
+}
+
+bool compression_is_behind_load(struct shard *shard) {
+    struct compressor *c = shard->compressor;
+    uint64_t limit = shard->eviction->limit_bytes;
+    if (limit == 0 || choose_loading_engine(c) == NULL ||
+        eviction_total_bytes(shard) <= limit + limit / LOAD_MARGIN_DIVISOR)
+        return false;
+    if (!training_is_running(shard->server->training))
+        atomic_store_explicit(&shard->wants_owner, true, memory_order_relaxed);
+    else if (!link_is_linked(&c->poll.link))
+        task_add_delayed(shard, &c->poll, io_now_ns(shard->io) + NS_PER_MS);
+    return true;
+}
+
+void compression_note_warm_start(struct shard *shard) {
+    if (compressor_value_count(shard->compressor) == 0 &&
+        atomic_load(&shard->server->dictionaries->count) == 0)
+        return;
+    shard->engine.may_have_stubs = true;
+    output_limit_configure(shard);
+}

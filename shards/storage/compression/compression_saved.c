@@ -1,0 +1,58 @@
+/* compression_saved.c: writes and checks the fields. */
+#include "shards/storage/compression/compression_saved.h"
+
+#include "core/base/keyhash.h"
+#include "shards/runtime/server.h"
+#include "shards/storage/compression/dictionaries.h"
+
+struct saved_head {
+    uint64_t checksum;
+    uint32_t method, db;
+};
+
+_Static_assert(sizeof(struct saved_head) == 16, "the struct is the format");
+
+static uint64_t field_checksum(struct bytes field) {
+    return keyhash_hash(bytes_of(field.ptr + sizeof(uint64_t), field.len - sizeof(uint64_t)), 0);
+}
+
+bool compression_saved_next(const struct server *server, unsigned *method, struct buf *out) {
+    const struct dictionary *slots = server->dictionaries->slots;
+    while (++*method < METHOD_COUNT && slots[*method].codec == NULL) {
+    }
+    if (*method >= METHOD_COUNT)
+        return false;
+    out->len = 0;
+    buf_put(out, &(struct saved_head){.method = *method, .db = (uint32_t)slots[*method].db},
+            sizeof(struct saved_head));
+    buf_put_bytes(out, compress_dictionary_content(slots[*method].codec));
+    memcpy(out->ptr, &(uint64_t){field_checksum(buf_bytes(out))}, sizeof(uint64_t));
+    return true;
+}
+
+/* A loader may read a file a second time, after it has flushed the keys of the first. */
+bool compression_saved_restore(struct server *server, struct bytes field) {
+    struct dictionaries *all = server->dictionaries;
+    struct saved_head head;
+    if (field.len <= sizeof head)
+        return false;
+    memcpy(&head, field.ptr, sizeof head);
+    if (head.checksum != field_checksum(field) || head.method <= METHOD_PLAIN ||
+        head.method >= METHOD_COUNT || head.db > INT32_MAX)
+        return false;
+    struct bytes content = bytes_of(field.ptr + sizeof head, field.len - sizeof head);
+    pthread_mutex_lock(&all->mutex);
+    struct compress_dictionary *codec = all->slots[head.method].codec;
+    if (codec == NULL && (codec = compress_dictionary_new(content)) != NULL)
+        (void)dictionaries_add(all, head.method, codec, (int)head.db, 0);
+    bool is_restored = codec != NULL && bytes_equal(compress_dictionary_content(codec), content);
+    if (is_restored)
+        atomic_fetch_and(&all->flushed, ~(UINT64_C(1) << head.method));
+    pthread_mutex_unlock(&all->mutex);
+    return is_restored;
+}
+
+bool compression_saved_has_method(const struct server *server, unsigned method) {
+    return method <= METHOD_PLAIN ||
+           (method < METHOD_COUNT && server->dictionaries->slots[method].codec != NULL);
+}
