@@ -53,6 +53,8 @@ RUNS = {
     "search_cluster": "compare/search.py --only cluster --server basalt --write",
     "miss_ratio": f"compare/miss_ratio.py {ALL} --requests 200000",
     "warm_restart": f"compare/warm_restart.py {REDIS_ONLY}",
+    **{f"compression_{part}": f"compare/compression.py --only {part} {ALL}" for part in ("memory", "cpu")},
+    **{f"compression_{part}": f"compare/compression.py --only {part} --server basalt --write" for part in ("capacity", "incompressible", "instructions", "neighbour")},
     **{f"flash_{part}": f"compare/flash.py --only {part} --write --rounds 9" for part in ("memory", "reads", "fill", "overwrites", "restart")},
     "flash_misses": "compare/flash.py --only misses --write --trace {traces}",
     "flash_instructions": "compare/flash.py --only instructions --write",

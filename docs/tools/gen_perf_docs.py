@@ -294,23 +294,33 @@ def block_warm_restart():
     return comparison("Planned restart", by_column("warm_restart", {row[0]: row[0] for row in data("warm_restart")["rows"]}))
 
 
-def flash_table(parts, columns):
+def joined_table(feature, parts, columns):
     """Joins the tables of those parts that have been measured. `columns` maps the saved titles to those shown."""
     lines = []
-    for table in (data(f"flash_{part}") for part in parts if is_measured(f"flash_{part}")):
+    for table in (data(f"{feature}_{part}") for part in parts if is_measured(f"{feature}_{part}")):
         for title, *cells, ratio in table["rows"]:
             row = dict(zip(table["header"][1:], cells))
             lines.append([title, *(row.get(column, "") for column in columns), ratio and ratio_cell(float(ratio), title.endswith("/s"))])
     return [report.table(["Measurement", *columns.values(), RATIO], lines)] if lines else []
 
 
+def block_compression():
+    columns = {"Redis 8.8": "Redis 8.8", "Valkey 9.1": "Valkey 9.1", "Reference": "Reference", "basalt": "Basalt"}
+    tables = joined_table("compression", ("memory", "cpu"), columns)
+    tables += joined_table("compression", ("capacity", "incompressible", "instructions", "neighbour"), {"Reference": "Reference", "basalt": "Basalt"})
+    method = ("Basalt has `compression-enabled yes`; the peers have no such feature. The values are real: Debian's package index as JSON of 870 B, six of its fields as short JSON of 235 B,\n"
+              "and Python's documentation as HTML of 2,000 B. Each set has 100 MB, and keys have 16 B and a TTL. Memory is measured once all values have been idle.\n"
+              "Here *Ratio* is Basalt's figure divided by that of the better peer, or of the reference that the row names. `bench/compare/compression.py --help` has the method.")  # fmt: skip
+    return "\n\n".join(["## Compression", method, *tables]) if tables else ""
+
+
 def block_flash():
-    tables = flash_table(("memory", "reads", "fill", "overwrites"), {"fio": "fio, 4 KiB", "memcached": "extstore", "basalt": "Basalt"})
-    tables += flash_table(("restart", "misses", "instructions"), {"Reference": "Reference", "basalt": "Basalt"})
+    tables = joined_table("flash", ("memory", "reads", "fill", "overwrites"), {"fio": "fio, 4 KiB", "memcached": "extstore", "basalt": "Basalt"})
+    tables += joined_table("flash", ("restart", "misses", "instructions"), {"Reference": "Reference", "basalt": "Basalt"})
     method = ("Keys have 16 B, and values 1 KiB of random bytes. The page cache is excluded, and lost keys are counted at the client.\n"
               "Here *Ratio* is Basalt's figure divided by that of memcached's extstore, or of the reference that the row names. "
               "`bench/compare/flash.py --help` has the method.")  # fmt: skip
-    if shapes := flash_table(("mixed", "evictions", "hot_set", "full_cache", "read_wear", "readers"), {"Reference": "Reference", "basalt": "Basalt"}):
+    if shapes := joined_table("flash", ("mixed", "evictions", "hot_set", "full_cache", "read_wear", "readers"), {"Reference": "Reference", "basalt": "Basalt"}):
         tables += ["### Mixed data",
                    "The *mixed cache* has `maxmemory 256mb`, ten times that in flash, and `allkeys-lru`. Its reference has as much RAM as both, and the data is three times as large.\n"
                    "Sizes are log-normal, with a median of 1 KB and a tail to 5 MB. The keys are in three databases, and a fifth are collections.\n"

@@ -1,9 +1,12 @@
-/* compress_zstd.c: uses only the stable interface of libzstd, which allows linking it dynamically. That interface has
- * no frames without a magic number, so the number is cut off here, and put back in a buffer. */
+/* compress_zstd.c: keeps to the stable interface of libzstd, with one exception. A context takes its memory from the
+ * shard's heap, which returns freed pages to the system; malloc would keep over a megabyte for each shard.
+ *
+ * The stable interface has no frames without a magic number, so the number is cut off here, and put back in a buffer. */
 #include "shards/storage/compression/compress_zstd.h"
 
 #include "core/base/mem.h"
 
+#define ZSTD_STATIC_LINKING_ONLY /* for ZSTD_customMem, which has not changed since libzstd 1.0 */
 #include <zdict.h>
 #include <zstd.h>
 
@@ -22,6 +25,16 @@ struct compress_dictionary {
     char content[];
 };
 
+static void *zstd_alloc(ATTR_UNUSED void *ctx, size_t bytes) {
+    return mem_try_alloc_uncounted(bytes);
+}
+
+static void zstd_free(ATTR_UNUSED void *ctx, void *block) {
+    mem_free(block);
+}
+
+static const ZSTD_customMem ZSTD_HEAP = {zstd_alloc, zstd_free, NULL};
+
 void compress_zstd_deinit(struct compress_zstd *zstd) {
     (void)ZSTD_freeCCtx(zstd->packer);
     (void)ZSTD_freeDCtx(zstd->expander);
@@ -36,7 +49,7 @@ size_t compress_zstd_bytes(const struct compress_zstd *zstd) {
 static bool zstd_has_packer(struct compress_zstd *zstd) {
     if (zstd->packer != NULL)
         return true;
-    if ((zstd->packer = ZSTD_createCCtx()) == NULL)
+    if ((zstd->packer = ZSTD_createCCtx_advanced(ZSTD_HEAP)) == NULL)
         return false;
     (void)ZSTD_CCtx_setParameter(zstd->packer, ZSTD_c_compressionLevel, ZSTD_PLAIN_LEVEL);
     (void)ZSTD_CCtx_setParameter(zstd->packer, ZSTD_c_contentSizeFlag, 0);
@@ -59,7 +72,7 @@ struct bytes compress_zstd(struct compress_zstd *zstd, const struct compress_dic
 
 bool compress_zstd_expand(struct compress_zstd *zstd, const struct compress_dictionary *dictionary,
                           struct bytes packed, void *to, size_t plain_bytes) {
-    if (zstd->expander == NULL && (zstd->expander = ZSTD_createDCtx()) == NULL)
+    if (zstd->expander == NULL && (zstd->expander = ZSTD_createDCtx_advanced(ZSTD_HEAP)) == NULL)
         return false;
     buf_clear(&zstd->frame, ZSTD_KEPT_BYTES);
     buf_put_bytes(&zstd->frame, ZSTD_FRAME_MAGIC);

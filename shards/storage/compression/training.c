@@ -53,12 +53,12 @@ static void job_work(struct background_io *job) {
     struct trial_ratio ratio = candidate != NULL ? trial_ratio(&sample->trial, candidate) : sample->ratio;
     bool is_better =
         ratio.of_bytes < MIN_OF(sample->ratio.of_bytes * TRAINING_GAIN, TRAINING_HOPELESS); /* I3 */
-    sample->candidate = is_better ? candidate : NULL;
+    sample->candidate =
+        is_better ? trial_keep(&sample->trial, compress_dictionary_content(candidate)) : BYTES_NONE;
     if (is_better)
         sample->ratio = ratio;
-    else
-        compress_dictionary_free(candidate);
-    mem_purge(); /* the trainer has used several megabytes */
+    compress_dictionary_free(candidate);
+    mem_purge(); /* the trainer has used 12 MB, which go back only if this thread keeps no block */
     sample->cpu_ns = io_clock_ns(CLOCK_THREAD_CPUTIME_ID) - begun_ns;
 }
 
@@ -86,21 +86,21 @@ static void sample_free(struct dictionaries *all, struct training_sample *sample
     sample->state = SAMPLE_FREE;
 }
 
-/* Applies the result of a job to its kind. Takes the candidate, if the server has a slot for it. */
+/* Applies the result of a job to its kind. */
 static void sample_apply(struct shard *shard, struct training_sample *sample, int place) {
     struct dictionaries *all = shard->server->dictionaries;
     struct kind_history *history = &all->histories[place];
     struct kind_advice before = dictionaries_advice_at(all, place);
     struct kind_advice advice = {.method = sample->best_rival,
                                  .is_hopeless = sample->ratio.of_bytes > TRAINING_HOPELESS};
+    struct compress_dictionary *codec =
+        sample->candidate.len != 0 ? compress_dictionary_new(sample->candidate) : NULL;
     unsigned added =
-        sample->candidate != NULL
-            ? dictionaries_add(all, 0, sample->candidate, value_kind_db(sample->kind), shard->host.now_ms)
-            : 0;
-    if (added != 0) {
+        codec != NULL ? dictionaries_add(all, 0, codec, value_kind_db(sample->kind), shard->host.now_ms) : 0;
+    if (added != 0)
         advice.method = added;
-        sample->candidate = NULL;
-    }
+    else
+        compress_dictionary_free(codec);
     bool is_futile = advice.method == before.method && advice.is_hopeless == before.is_hopeless &&
                      history->expected_ratio != 0;
     *history = (struct kind_history){.futile_count = is_futile ? history->futile_count + 1 : 0,
@@ -124,7 +124,6 @@ static void job_done(struct shard *shard, struct background_io *job) {
         sample_apply(shard, sample, place);
     for (unsigned method = METHOD_PLAIN + 1; method < METHOD_COUNT; method++)
         all->holds[method] -= sample->rivals >> method & 1;
-    compress_dictionary_free(sample->candidate);
     sample_free(all, sample); /* I2 */
     atomic_fetch_sub_explicit(&training->closed_count, 1, memory_order_relaxed);
     pthread_mutex_unlock(&all->mutex);

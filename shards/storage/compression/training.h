@@ -23,11 +23,11 @@ struct training_sample {
     struct message message; /* takes a closed sample to shard 0 */
     struct background_io job;
     const struct dictionaries *all;
-    uint64_t rivals;                       /* bit m: the job holds method m, and compares with it */
-    bool may_add;                          /* the server has room for another dictionary */
-    struct compress_dictionary *candidate; /* NULL unless it is clearly better than all rivals */
-    unsigned best_rival;                   /* 0: no dictionary */
-    struct trial_ratio ratio;              /* of the winner */
+    uint64_t rivals;          /* bit m: the job holds method m, and compares with it */
+    bool may_add;             /* the server has room for another dictionary */
+    struct bytes candidate;   /* a dictionary in `trial`; empty unless it is clearly better than all rivals */
+    unsigned best_rival;      /* 0: no dictionary */
+    struct trial_ratio ratio; /* of the winner */
     int64_t cpu_ns;
 };
 

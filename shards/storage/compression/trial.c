@@ -66,3 +66,9 @@ struct trial_ratio trial_ratio(const struct trial *trial, const struct compress_
     return (struct trial_ratio){sums.of_bytes / (double)(trial->bytes - at),
                                 sums.of_values / (trial->count - trained_count(trial))};
 }
+
+struct bytes trial_keep(struct trial *trial, struct bytes content) {
+    must(content.len <= trial->bytes);
+    trial->bytes = trial->count = 0;
+    return bytes_of(memcpy(trial->data, content.ptr, content.len), content.len);
+}

@@ -39,3 +39,6 @@ double trial_probe(struct compress_zstd *zstd, const struct compress_dictionary 
 
 /* Compresses the last eighth of the sample. `dictionary` may be NULL. */
 struct trial_ratio trial_ratio(const struct trial *trial, const struct compress_dictionary *dictionary);
+
+/* Overwrites the sample with a copy of the content of its dictionary, and returns that copy. It allocates nothing. */
+struct bytes trial_keep(struct trial *trial, struct bytes content);
