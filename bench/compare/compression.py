@@ -44,9 +44,9 @@ REFERENCE = "Reference"
 
 
 @contextlib.contextmanager
-def start(name, program, shards, options=(), cache_mb=0):
-    """Only Basalt gets `options`. In a cache, it has allkeys-auto, and the others have allkeys-lfu, which suits Zipf best."""
-    policy = "allkeys-auto" if program.is_basalt else "allkeys-lfu"
+def start(name, program, shards, options=(), cache_mb=0, policy=None):
+    """Only Basalt gets `options`. In a cache, it has allkeys-auto by default, and the others have allkeys-lfu, which suits Zipf best."""
+    policy = policy or ("allkeys-auto" if program.is_basalt else "allkeys-lfu")
     limit = ["--maxmemory", str(int(cache_mb * MIB)), "--maxmemory-policy", policy] if cache_mb else []
     with launch.Server(name, program, cpus=SERVER_CPUS or [CLIENT_CPU], shards=shards, options=[*limit, *(options if program.is_basalt else ())]) as server:
         server.wait_ready()
@@ -238,7 +238,7 @@ def cpu(programs, options):
 def incompressible(programs, options):
     """Writes of new keys with 1 KiB of random bytes to a full cache of 64 MiB and 4 shards, with compression on and off.
     The single commands come from 50 connections, and the pipelines of 200 from one."""
-    noise, keys, program = random.Random(1).randbytes(256 * MIB), itertools.count(0, 100_000), basalt_of(programs)
+    noise, keys, program = os.urandom(256 * MIB), itertools.count(0, 100_000), basalt_of(programs)
 
     def values_from(first_key, count):
         return [noise[(at := key * 1024 % len(noise)) : at + 1024] for key in range(first_key, first_key + count)]
@@ -270,8 +270,8 @@ def incompressible(programs, options):
 
 
 def instructions(programs, _):
-    """Instructions per SET and GET of 1,000 hot keys with 1 KiB, as in instructions.py, 4 x 16. Each Basalt is a full cache of JSON with one shard.
-    The reference is the first Basalt, with compression off. Give an earlier build first to see what the feature costs while it is off."""
+    """Instructions per SET and GET of 1,000 hot keys with 1 KiB, as in instructions.py, 4 x 16. Each Basalt is a full LRU cache of JSON with one shard.
+    Defragmentation is off, because a pass may or may not fall into the count. The reference is the first Basalt, with compression off. Give an earlier build first to see what the feature costs while it is off."""
     basalts = {name: program for name, program in programs.items() if program.is_basalt}
     runs = {REFERENCE: (next(iter(basalts.values())), []), "basalt": (basalt_of(programs), ON)}
     if len(basalts) > 1:
@@ -280,8 +280,9 @@ def instructions(programs, _):
     for name, (original, options) in runs.items():
         with tempfile.TemporaryDirectory(prefix="bench-") as profiles:
             use_callgrind(program := copy.deepcopy(original), profiles)
-            with start(name, program, 1, options, 12) as server:
+            with start(name, program, 1, [*options, "--active-defrag-cycle-max", "0"], 12, "allkeys-lru") as server:
                 write(server, real_values.json_records()[:45_000], first_key=1000)
+                time.sleep(2)  # LRU's clock counts whole seconds
                 for command in "SET __key__ __data__", "GET __key__":
                     def run(command=command):
                         load.run(server, cpus=[CLIENT_CPU], commands=[(command, 1)], requests=REQUESTS, keys=1000, key_dist="sequential",  # noqa: B023
@@ -289,6 +290,7 @@ def instructions(programs, _):
                         return REQUESTS
 
                     run()
+                    run()  # the first has trained a dictionary, or has found that none helps
                     rows.setdefault(f"Instructions per hot {command[:3]}, against compression off", {})[name] = count_during(server, pathlib.Path(profiles), command, run)  # noqa: B023
     return rows
 

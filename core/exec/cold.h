@@ -129,7 +129,7 @@ struct cold_compressor_ops {
     struct entry_packed (*pack)(struct cold_compressor *c, int db, const struct entry *e, struct bytes form);
     /* Returns the exact form, which is borrowed until the next call. It is empty if `packed` is corrupt. */
     struct bytes (*expand)(struct cold_compressor *c, struct entry_packed packed);
-    void (*on_flush)(struct cold_compressor *c, int db);
+    void (*on_flush)(struct cold_compressor *c, int first_db, int last_db);
     void (*on_swap)(struct cold_compressor *c, int a, int b); /* once for all shards */
 };
 

@@ -144,7 +144,7 @@ void engine_free_empty_dbs(struct engine *e) {
     }
 }
 
-static void discard_db(struct engine *e, int db) {
+void engine_drop_db(struct engine *e, int db) {
     struct keyspace *ks = take_db(e, db);
     if (ks != NULL)
         engine_discard(e, ks);
@@ -153,10 +153,11 @@ static void discard_db(struct engine *e, int db) {
 }
 
 /* Each shard replays a flush at its own time, when other shards may already have compressed later values. */
-void engine_drop_db(struct engine *e, int db) {
-    if (e->compressor != NULL && engine_find_db(e, db) != NULL && !e->is_replaying)
-        e->compressor->ops->on_flush(e->compressor, db);
-    discard_db(e, db);
+void engine_flush_dbs(struct engine *e, int first, int last) {
+    if (e->compressor != NULL && !e->is_replaying)
+        e->compressor->ops->on_flush(e->compressor, first, last);
+    for (int db = first; db <= last; db++)
+        engine_drop_db(e, db);
 }
 
 void engine_replace_dbs(struct engine *e, struct engine *from) {
@@ -164,7 +165,7 @@ void engine_replace_dbs(struct engine *e, struct engine *from) {
     e->hash_names = from->hash_names;
     from->hash_names = old_names;
     for (int db = 0; db < e->db_count; db++) {
-        discard_db(e, db);
+        engine_drop_db(e, db);
         if (from->dbs[db] == NULL)
             continue;
         keyspace_set_lazyfree(from->dbs[db], &e->lazyfree);

@@ -363,6 +363,9 @@ static inline struct keyspace *engine_find_db(const struct engine *e, int db) {
 /* Empties a database in O(1); engine_free_step frees the entries later. Calls on_db_replaced. */
 void engine_drop_db(struct engine *e, int db);
 
+/* Drops the databases first..last, and also what compression has learned from their values. */
+void engine_flush_dbs(struct engine *e, int first, int last);
+
 /* Frees the keyspaces that have lost their last key. No command or loader may hold a pointer to one. Database 0 keeps
  * its keyspace, which a slot import may have sized in advance. */
 void engine_free_empty_dbs(struct engine *e);

@@ -396,7 +396,7 @@ static inline void keyspace_edit_record_tier(struct keyspace_edit *edit, const s
     edit->has_field_ttls = entry_has_field_ttls(e);
 }
 
-static inline void keyspace_edit_record(struct keyspace_edit *edit, const struct entry *e) {
+ATTR_HOT_INLINE void keyspace_edit_record(struct keyspace_edit *edit, const struct entry *e) {
     edit->before = e;
     edit->size = entry_size(e);
     edit->is_bare = entry_is_bare(e);

@@ -74,8 +74,8 @@ static void flush_keys(struct exec *x, int first, int last, struct bytes word) {
     for (int db = first; db <= last; db++) {
         const struct keyspace *ks = engine_find_db(engine, db);
         changes += ks == NULL ? 0 : keyspace_count(ks);
-        engine_drop_db(engine, db);
     }
+    engine_flush_dbs(engine, first, last);
     effect_put_global(x, 1, &word);
     engine->stats.dirty = changes;
     if (x->argc == 2 && bytes_is_word(x->argv[1], "async"))

@@ -209,8 +209,8 @@ ATTR_LINK_INLINE bool execute_request(struct shard *shard, const struct request 
                  !key_locks_is_empty(&shard->locks)))
         return execute_beside_txns(shard, r, out, false, lsn_out);
     if (UNLIKELY(config_memory(shard->engine.config)->maxmemory != 0 && execute_has_waited(shard, r)) ||
-        UNLIKELY(slot_check_is_needed(shard, r)))
+        UNLIKELY(slot_check_is_needed(shard, r)) ||
+        (UNLIKELY(shard->engine.may_have_stubs) && r->command->scope != SCOPE_KEY))
         return execute_within_limit(shard, r, out, lsn_out);
-    bool is_in_ram = LIKELY(!shard->engine.may_have_stubs) || r->command->scope == SCOPE_KEY;
-    return execute_call(shard, &(struct call){.request = r, .reply = out, .is_in_ram = is_in_ram}, lsn_out);
+    return execute_call(shard, &(struct call){.request = r, .reply = out, .is_in_ram = true}, lsn_out);
 }

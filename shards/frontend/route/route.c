@@ -720,7 +720,7 @@ ATTR_HOT_INLINE int route_simple(struct shard *shard, struct conn *conn, const s
             route_execute(shard, conn, &r);
     } while (++parsed != requests + count && parsed->is_simple && LIKELY(!conn_is_closing(conn)) &&
              LIKELY(route_has_capacity(shard, conn)) &&
-             (!is_timed || LIKELY(turn_may_continue(shard, conn))));
+             (!is_timed || LIKELY(!cold_budget_may_suspend(shard, conn) && turn_may_continue(shard, conn))));
     return (int)(parsed - requests);
 }
 

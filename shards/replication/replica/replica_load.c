@@ -369,8 +369,8 @@ static void run_exclusive_step(struct shard *shard, void *ctx) {
     struct replica_load_part *part = &load->parts[shard->index];
     for (int db = 0; load->step == STEP_COUNT_KEYS && db < shard->engine.db_count; db++)
         part->has_keys |= shard->engine.dbs[db] != NULL && keyspace_count(shard->engine.dbs[db]) != 0;
-    for (int db = 0; load->step == STEP_FLUSH && db < shard->engine.db_count; db++)
-        engine_drop_db(&shard->engine, db);
+    if (load->step == STEP_FLUSH)
+        engine_flush_dbs(&shard->engine, 0, shard->engine.db_count - 1);
     if (load->is_accepted) {
         engine_replace_dbs(&shard->engine, &part->engine);
         search_persist_load(&shard->engine, buf_bytes(&load->indexes));

@@ -168,6 +168,11 @@ static inline bool cold_budget_suspend(struct shard *shard, struct conn *conn) {
     return UNLIKELY(shard->engine.may_have_stubs) && cold_budget__suspend(shard, conn);
 }
 
+/* A quick test between two commands: false if cold_budget_suspend need not be asked before the end of their window. */
+static inline bool cold_budget_may_suspend(const struct shard *shard, const struct conn *conn) {
+    return UNLIKELY(shard->engine.may_have_stubs) && conn_output_bytes(conn) > shard->host.output_check_bytes;
+}
+
 /* True if the connection's output is charged to the budget, in place of maxmemory. */
 bool cold_budget_covers(const struct conn *conn);
 

@@ -1,7 +1,8 @@
 /* compress_zstd.c: keeps to the stable interface of libzstd, with one exception. A context takes its memory from the
  * shard's heap, which returns freed pages to the system; malloc would keep over a megabyte for each shard.
  *
- * The stable interface has no frames without a magic number, so the number is cut off here, and put back in a buffer. */
+ * The stable interface has no frames without a magic number, so the number is cut off here, and put back in a
+ * buffer. */
 #include "shards/storage/compression/compress_zstd.h"
 
 #include "core/base/mem.h"

@@ -20,6 +20,8 @@
 #include "shards/storage/memory/output_limit.h"
 #include "shards/storage/memory/ranking.h"
 
+#include <limits.h>
+
 enum {
     WORK_PER_EVICTION = 1000, /* in nanoseconds */
     LOAD_WORK = 1000000,      /* for each iteration of a load */
@@ -49,21 +51,21 @@ static struct entry *ops_compress_lent(struct cold_compressor *cold, int db, str
     return stub;
 }
 
-static void ops_on_flush(struct cold_compressor *cold, int db) {
+static void ops_on_flush(struct cold_compressor *cold, int first_db, int last_db) {
     struct shard *shard = compressor_of(cold)->shard;
     if (!shard->engine.may_have_stubs)
         return;
     pthread_mutex_lock(&shard->server->dictionaries->mutex);
-    training_discard(shard->server, db);
-    dictionaries_flush(shard->server->dictionaries, db);
+    training_discard(shard->server, first_db, last_db);
+    dictionaries_flush(shard->server->dictionaries, first_db, last_db);
     pthread_mutex_unlock(&shard->server->dictionaries->mutex);
 }
 
 static void ops_on_swap(struct cold_compressor *cold, int a, int b) {
     struct server *server = compressor_of(cold)->shard->server;
     pthread_mutex_lock(&server->dictionaries->mutex);
-    training_discard(server, a);
-    training_discard(server, b);
+    training_discard(server, a, a);
+    training_discard(server, b, b);
     dictionaries_swap(server->dictionaries, a, b);
     pthread_mutex_unlock(&server->dictionaries->mutex);
 }
@@ -133,7 +135,7 @@ void compression_configure(struct shard *shard) {
     ranking_set_compressor(shard, is_enabled || shard->engine.tier != NULL ? compress_for_ranking : NULL);
     if (!is_enabled) {
         pthread_mutex_lock(&shard->server->dictionaries->mutex);
-        training_discard(shard->server, -1);
+        training_discard(shard->server, 0, INT_MAX);
         pthread_mutex_unlock(&shard->server->dictionaries->mutex);
         return;
     }
@@ -228,6 +230,8 @@ void compression__run(struct shard *shard) {
     struct compressor *c = shard->compressor;
     if (shard->current != NULL || busy_interrupts_command(shard))
         return;
+    shard->turns.times_all =
+        atomic_load_explicit(&shard->server->dictionaries->has_large_values, memory_order_relaxed);
     compression_copies_settle(c);
     if (c->noted.count != 0)
         compressor_report_noted(c);

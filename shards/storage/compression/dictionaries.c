@@ -89,10 +89,12 @@ void dictionaries_set_advice(struct dictionaries *all, int place, struct kind_ad
                  (advice.is_sampled ? WORD_IS_SAMPLED : 0) | (advice.is_hopeless ? WORD_IS_HOPELESS : 0));
 }
 
-static void forget_kinds_of_db(struct dictionaries *all, int db) {
-    for (unsigned place = 0; place < DICTIONARY_KINDS_MAX; place++)
-        if (value_kind_db(word_at(all, place) >> WORD_KIND_SHIFT) == db)
+static void forget_kinds(struct dictionaries *all, int first_db, int last_db) {
+    for (unsigned place = 0; place < DICTIONARY_KINDS_MAX; place++) {
+        int db = value_kind_db(word_at(all, place) >> WORD_KIND_SHIFT);
+        if (word_at(all, place) != 0 && db >= first_db && db <= last_db)
             set_word(all, place, 0);
+    }
 }
 
 /* ---- slots ---- */
@@ -180,11 +182,11 @@ void dictionaries_release(struct dictionaries *all, unsigned method) {
     pthread_mutex_unlock(&all->mutex);
 }
 
-void dictionaries_flush(struct dictionaries *all, int db) {
-    forget_kinds_of_db(all, db); /* I3 */
+void dictionaries_flush(struct dictionaries *all, int first_db, int last_db) {
+    forget_kinds(all, first_db, last_db); /* I3 */
     for (unsigned method = METHOD_PLAIN + 1; method < METHOD_COUNT; method++) {
-        if (all->slots[method].codec == NULL || all->slots[method].db != db ||
-            dictionaries_is_flushed(all, method))
+        if (all->slots[method].codec == NULL || all->slots[method].db < first_db ||
+            all->slots[method].db > last_db || dictionaries_is_flushed(all, method))
             continue;
         atomic_fetch_or_explicit(&all->flushed, UINT64_C(1) << method, memory_order_relaxed);
         atomic_fetch_add_explicit(&all->version, 1, memory_order_relaxed);
@@ -192,8 +194,8 @@ void dictionaries_flush(struct dictionaries *all, int db) {
 }
 
 void dictionaries_swap(struct dictionaries *all, int a, int b) {
-    forget_kinds_of_db(all, a);
-    forget_kinds_of_db(all, b);
+    forget_kinds(all, a, a);
+    forget_kinds(all, b, b);
     for (struct dictionary *d = all->slots; d < all->slots + METHOD_COUNT; d++) /* I2 */
         d->db = d->db == a ? b : d->db == b ? a : d->db;
 }

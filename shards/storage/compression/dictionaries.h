@@ -60,6 +60,8 @@ struct dictionaries {
     _Atomic uint64_t flushed;  /* bit m: the database of method m was flushed */
     atomic_uint count;         /* of dictionaries */
     atomic_size_t bytes;       /* of all dictionaries */
+    atomic_bool
+        has_large_values; /* some value has taken long to expand; any shard sets it, without the mutex */
     struct dictionary slots[METHOD_COUNT];
 
     _Alignas(CACHE_LINE_BYTES) pthread_mutex_t mutex;
@@ -109,8 +111,8 @@ void dictionaries_set_advice(struct dictionaries *all, int place, struct kind_ad
 unsigned dictionaries_add(struct dictionaries *all, unsigned method, struct compress_dictionary *codec,
                           int db, int64_t now_ms);
 
-/* Forgets the kinds of a database, and lets its dictionaries compress nothing more. */
-void dictionaries_flush(struct dictionaries *all, int db);
+/* Forgets the kinds of the databases first_db..last_db, and lets their dictionaries compress nothing more. */
+void dictionaries_flush(struct dictionaries *all, int first_db, int last_db);
 
 /* Forgets the kinds of both databases. Their next training finds the dictionaries again. */
 void dictionaries_swap(struct dictionaries *all, int a, int b);

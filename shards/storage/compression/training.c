@@ -12,6 +12,7 @@
 #include "shards/storage/compression/value_kind.h"
 #include "shards/storage/memory/eviction.h"
 
+#include <limits.h>
 #include <math.h>
 
 #define TRAINING_DRIFT    0.12  /* a window whose ratio differs by this fraction makes its kind due */
@@ -226,10 +227,11 @@ void training_add(struct shard *shard, uint64_t kind, struct bytes form, double 
     pthread_mutex_unlock(&shard->server->dictionaries->mutex);
 }
 
-void training_discard(struct server *server, int db) {
+void training_discard(struct server *server, int first_db, int last_db) {
     struct training_sample *samples = server->training->samples;
     for (struct training_sample *sample = samples; sample < samples + TRAINING_SAMPLES_MAX; sample++) {
-        if (sample->kind == 0 || (db >= 0 && value_kind_db(sample->kind) != db))
+        if (sample->kind == 0 || value_kind_db(sample->kind) < first_db ||
+            value_kind_db(sample->kind) > last_db)
             continue;
         if (sample->state == SAMPLE_OPEN)
             sample_free(server->dictionaries, sample);
@@ -241,6 +243,6 @@ void training_discard(struct server *server, int db) {
 void training_stop(struct server *server) {
     pthread_mutex_lock(&server->dictionaries->mutex);
     server->training->is_stopped = true;
-    training_discard(server, -1);
+    training_discard(server, 0, INT_MAX);
     pthread_mutex_unlock(&server->dictionaries->mutex);
 }

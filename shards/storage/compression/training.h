@@ -50,8 +50,8 @@ static inline bool training_is_running(const struct training *training) {
     return atomic_load_explicit(&training->closed_count, memory_order_relaxed) != 0;
 }
 
-/* Discards the samples of a database, or with -1 of all. Call it with the mutex of the dictionaries. */
-void training_discard(struct server *server, int db);
+/* Discards the samples of the databases first_db..last_db. Call it with the mutex of the dictionaries. */
+void training_discard(struct server *server, int first_db, int last_db);
 
 /* Lets no further training begin. On shard 0, which then waits until training_is_running is false. */
 void training_stop(struct server *server);

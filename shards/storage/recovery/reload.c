@@ -147,8 +147,7 @@ static bool reload_data(struct shard *shard) {
     loading_wait_for_threads(shard);
     if (gate_aof_fault(server) != ERR_OK)
         return false;
-    for (int db = 0; db < shard->engine.db_count; db++)
-        engine_drop_db(&shard->engine, db);
+    engine_flush_dbs(&shard->engine, 0, shard->engine.db_count - 1);
     if (shard->index == 0) {
         struct recovery *previous = server->recovery;
         server->recovery = recovery_new(server);
