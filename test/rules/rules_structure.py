@@ -185,7 +185,7 @@ UNCOUNTED_MEMORY = [
     (r"core/rdb/rdb_window\.c|persist/rdb/rdb_load\.c", "the file that is being loaded"),
     (r"shards/request/waiting/cold_budget\.c", "what any shard records about a connection that the budget paces"),
     (r"shards/storage/flash/tier_(read|write|decode|fetch|ahead|snapshot|spill)\.c", "records and cold values in transit, which have their own budget; the stubs that a snapshot keeps"),
-    (r"shards/storage/compression/(compression_copies|trial)\.c", "expanded values in transit, and the samples of a training"),
+    (r"shards/storage/compression/(compression_copies|compression_estimate|trial)\.c", "expanded values in transit, and samples of values"),
     (r"shards/storage/compression/(compress_zstd|dictionaries)\.c", "libzstd allocates most of a dictionary, which is counted as a whole"),
     (r"shards/request/stats/stats\.c|shards/server/admin/info_request\.c", "statistics on their way to the totals, and their readers"),
     (r"shards/request/stats/commandlog\.c", "the entries of an attempt, until it commits"),

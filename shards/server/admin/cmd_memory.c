@@ -104,6 +104,7 @@ static void memory_stats_put(struct info *info, const struct request *r ATTR_UNU
 enum {
     DOCTOR_SMALL_BYTES = 5 * 1024 * 1024, /* below this every ratio is meaningless */
     DOCTOR_CLIENT_BYTES = 200 * 1024,
+    DOCTOR_SAVING_DIVISOR = 10, /* of used_memory; a smaller saving is not worth the CPU time */
 };
 
 static void memory_doctor_put_flash(const struct info *info, struct buf *text) {
@@ -146,6 +147,21 @@ static void memory_doctor_put_resident(const struct info *info, struct buf *text
     buf_deinit(&warning);
 }
 
+/* This is advice and no problem, so it comes last. */
+static void memory_doctor_put_compression(const struct info *info, struct buf *text) {
+    int64_t saved_bytes = info->compression_estimate_bytes;
+    if (saved_bytes < 0)
+        BUF_PUT_LIT(text,
+                    "* Compression: there is no recent estimate of what it would save. MEMORY DOCTOR makes "
+                    "one outside MULTI and scripts.\n");
+    else if ((uint64_t)saved_bytes >= MAX_OF(info->used_bytes / DOCTOR_SAVING_DIVISOR, 1 << 20))
+        buf_printf(
+            text,
+            "* Compression: by a sample of the values, it would save about %" PRId64
+            " MiB, or %.0f%% of used_memory, less what is hot. To use it, set compression-enabled to yes.\n",
+            (saved_bytes + (1 << 19)) >> 20, 100.0 * (double)saved_bytes / (double)info->used_bytes);
+}
+
 static void memory_doctor_put(struct info *info, const struct request *r ATTR_UNUSED, struct resp_out *out) {
     struct memory_sums sums = memory_sums(info);
     struct buf text;
@@ -166,6 +182,7 @@ static void memory_doctor_put(struct info *info, const struct request *r ATTR_UN
         memory_doctor_put_flash(info, &text);
         if (text.len == 0)
             BUF_PUT_LIT(&text, "No problem was found.\n");
+        memory_doctor_put_compression(info, &text);
     }
     resp_verbatim(out, "txt", buf_bytes(&text));
     buf_deinit(&text);
@@ -177,7 +194,8 @@ void cmd_memory_stats(struct exec *x) {
 }
 
 void cmd_memory_doctor(struct exec *x) {
-    info_request_run(x, (struct info_query){.sections = 1u << INFO_MEMORY}, memory_doctor_put);
+    info_request_run(x, (struct info_query){.sections = 1u << INFO_MEMORY, .needs_estimate = true},
+                     memory_doctor_put);
 }
 
 /* ---- MALLOC-STATS, HELP ---- */

@@ -77,7 +77,8 @@ struct info {
     int64_t now_us;
     int64_t monotonic_ms;
     uint64_t used_bytes;
-    uint64_t uncounted_bytes; /* the part of used_bytes that does not count towards maxmemory */
+    uint64_t uncounted_bytes;           /* the part of used_bytes that does not count towards maxmemory */
+    int64_t compression_estimate_bytes; /* with needs_estimate: compression_estimate_saved_bytes */
     struct info_process process;
     char word[256]; /* scratch space for a text field */
 };
@@ -87,6 +88,7 @@ struct info_query {
     unsigned sections;        /* a bit for each enum info_section whose data is needed */
     const struct shard *port; /* the shard whose port the client uses, to read only its figures; or NULL */
     bool may_reuse_process;   /* struct info_process may be 100 ms old, as the resident size is in Redis */
+    bool needs_estimate; /* info_request.h also waits for compression_estimate.h, outside a transaction */
 };
 
 /* Copies what has been published, and adds the figures of the process. Free the copy with info_release. Commands use

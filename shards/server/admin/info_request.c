@@ -18,6 +18,7 @@
 #include "shards/request/inflight/deferred.h"
 #include "shards/runtime/traffic_counters.h"
 #include "shards/server/admin/info_publish.h"
+#include "shards/storage/compression/compression_estimate.h"
 
 /* The message that asks one shard to publish. */
 struct info_ask {
@@ -30,6 +31,7 @@ struct info_request {
     struct message message;
     struct link link; /* in info_requests.waiting */
     struct repl_offset_waiter offset;
+    struct compression_estimate_waiter estimate;
     uint64_t ticket;
     struct shard_set missing; /* the shards that have yet to publish */
     struct info_query query;
@@ -52,6 +54,9 @@ static void request_put_reply(struct shard *shard, const struct info_request *r,
                               const struct request *command, struct resp_out *out) {
     struct info info;
     info_read(shard, r->query, &info);
+    if (r->query.needs_estimate)
+        info.compression_estimate_bytes =
+            compression_estimate_saved_bytes(shard, info.sum.figures.entry_bytes);
     r->reply(&info, command, out);
     info_release(&info);
 }
@@ -88,14 +93,35 @@ static void request_on_offset(struct shard *shard, struct repl_offset_waiter *wa
     request_return(shard, CONTAINER_OF(waiter, struct info_request, offset));
 }
 
-/* Takes a command for which all shards have published. */
+/* ---- the estimate of compression ---- */
+
+/* Returns the bytes of all entries if the command must wait for a survey of them, and otherwise 0. */
+static uint64_t request_bytes_to_survey(struct shard *shard, struct info_query query) {
+    struct info_shared *shared = shard->server->info;
+    if (!query.needs_estimate)
+        return 0;
+    pthread_mutex_lock(&shared->mutex);
+    uint64_t bytes = shared->sum.figures.entry_bytes;
+    pthread_mutex_unlock(&shared->mutex);
+    return compression_estimate_is_due(shard, bytes) ? bytes : 0;
+}
+
+static void request_on_estimate(struct shard *shard, struct compression_estimate_waiter *waiter) {
+    request_return(shard, CONTAINER_OF(waiter, struct info_request, estimate));
+}
+
+/* Takes a command for which all shards have published. No command needs both a round and an estimate. */
 static void request_continue(struct shard *shard, struct info_request *r) {
-    if (!request_needs_round(shard->server, r->query)) {
+    uint64_t survey_bytes = request_bytes_to_survey(shard, r->query);
+    if (survey_bytes != 0) {
+        r->estimate.on_ready = request_on_estimate;
+        compression_estimate_await(shard, survey_bytes, &r->estimate);
+    } else if (request_needs_round(shard->server, r->query)) {
+        r->offset.on_current = request_on_offset;
+        repl_offset_await(shard, &r->offset);
+    } else {
         request_return(shard, r);
-        return;
     }
-    r->offset.on_current = request_on_offset;
-    repl_offset_await(shard, &r->offset);
 }
 
 /* ---- shards that are awake ---- */
@@ -174,7 +200,8 @@ void info_request_run(struct exec *x, struct info_query query, info_reply_fn *re
         else if (!info_publish_try(shard, server->shards[s]))
             shard_set_add(&r.missing, s);
     }
-    if (x->is_nested || (shard_set_is_empty(&r.missing) && !request_needs_round(server, query))) {
+    if (x->is_nested || (shard_set_is_empty(&r.missing) && !request_needs_round(server, query) &&
+                         request_bytes_to_survey(shard, query) == 0)) {
         request_put_reply(shard, &r, shard->current, x->out);
         return;
     }

@@ -73,6 +73,7 @@
 #include "shards/server/process/crash_report.h"
 #include "shards/server/process/shutdown.h"
 #include "shards/storage/compression/compression.h"
+#include "shards/storage/compression/compression_estimate.h"
 #include "shards/storage/compression/compressor.h"
 #include "shards/storage/compression/training.h"
 #include "shards/storage/flash/tier.h"

@@ -46,6 +46,16 @@ bool compressor_suits(const struct compressor *c, const struct entry *e, size_t 
            data_type_get(entry_type(e))->value->is_movable;
 }
 
+size_t compressor_stub_bytes(const struct entry *e) {
+    return ENTRY_HEADER_BYTES + sizeof(struct entry_compressed_sizes) + entry_key(e).len +
+           (entry_has_expire(e) ? sizeof(int64_t) : 0);
+}
+
+size_t compressor_stored_bytes_max(size_t bytes, size_t stub_bytes) {
+    size_t value_bytes = bytes - MIN_OF(bytes, stub_bytes);
+    return value_bytes - value_bytes / SAVING_DIVISOR;
+}
+
 /* ---- new values ---- */
 
 static struct dictionaries *dictionaries_of(const struct compressor *c) {
@@ -225,12 +235,9 @@ struct entry *compressor_make_stub(struct compressor *c, int db, const struct en
     if (form.len == 0)
         return NULL;
     uint64_t kind = value_kind_of(db, e);
-    size_t stub_bytes = ENTRY_HEADER_BYTES + sizeof(struct entry_compressed_sizes) + entry_key(e).len +
-                        (entry_has_expire(e) ? sizeof(int64_t) : 0);
-    size_t value_bytes = entry_bytes(e) - MIN_OF(entry_bytes(e), stub_bytes);
     struct entry_packed packed =
         pack_form(c, choose_method(c, kind, dictionaries_advise(dictionaries_of(c), kind), form.len), form,
-                  value_bytes - value_bytes / SAVING_DIVISOR);
+                  compressor_stored_bytes_max(entry_bytes(e), compressor_stub_bytes(e)));
     return packed.method != 0 ? entry_new_compressed(e, packed) : NULL;
 }
 

@@ -80,6 +80,12 @@ void compressor_deinit(struct compressor *c);
 /* True if the type and size of a value allow compressing it. `bytes` is its entry_bytes. */
 bool compressor_suits(const struct compressor *c, const struct entry *e, size_t bytes);
 
+/* The entry_size of a value's stub, without the compressed bytes. */
+size_t compressor_stub_bytes(const struct entry *e);
+
+/* The most compressed bytes that are worth keeping in place of a value whose entry_bytes is `bytes`. */
+size_t compressor_stored_bytes_max(size_t bytes, size_t stub_bytes);
+
 /* These implement cold_compressor_ops.pack and .expand. */
 struct entry_packed compressor_pack(struct cold_compressor *cold, int db, const struct entry *e,
                                     struct bytes form);
