@@ -150,6 +150,20 @@ function readFlash({lines}) {
   ]};
 }
 
+// The saving is negative while a dictionary has few values.
+function readCompression({lines, last}) {
+  const number = name => Number(lines[`compression_${name}`]);
+  return lines.compression_values && {rows: [
+    ['State', number('enabled') ? 'on' : 'off'],
+    ['Memory saved', bytes(Math.max(0, number('saved_bytes')))],
+    ['Values', count(number('values')) + (number('values') ? `, at ${percent(number('ratio'))} of their size` : '')],
+    ['Dictionaries', count(number('dictionaries'))],
+    ['Reads of compressed values', `${rate(last.compression_hits)}/s`],
+    ['Compressing', `${percent(last.compressing)} of a CPU`],
+    ['Expanding', `${percent(last.expanding)} of a CPU`],
+  ]};
+}
+
 // Whether a failover is possible: for a data node's own primary, or for each one that a sentinel monitors.
 function forecasts(view) {
   const {failover_possible: possible, failover_refusal: refusal} = view.lines;
@@ -220,6 +234,7 @@ const CARDS = {
     lines: [['RAM', BLUE, s => s.hits && Math.max(0, s.hits - s.flash_hits)], ['flash', ORANGE, 'flash_hits']],
   }},
   flash: {title: 'Flash', read: readFlash},
+  compression: {title: 'Compression', read: readCompression},
   evictions: {title: 'Evictions', format: count, read: view => view.total(s => s.evictions) && {
     headline: `${rate(view.last.evictions)} keys/s`, lines: [[view.lines.maxmemory_policy, BLUE, 'evictions']],
   }},

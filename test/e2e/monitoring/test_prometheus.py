@@ -24,7 +24,7 @@ QUERIES = [(panel["title"], target) for panel in DASHBOARD["panels"] for target 
 # The server that a panel needs, if that is not the primary.
 SERVER_OF_PANEL = {"Link to the primary": "replica", "Slots by state": "node", "Slots by primary": "node",
                    "Monitored primaries": "sentinel", "Nodes that are up": "sentinel"}
-SERVER_OF_PANEL |= {title: "replica" for title, _ in QUERIES if "flash" in title.lower()}
+SERVER_OF_PANEL |= {title: "replica" for title, _ in QUERIES if "flash" in title.lower() or "compress" in title.lower()}
 
 OOM = 'redis_errors_total{err="OOM"}'
 NO_EVICTION = {'redis_instance_info{maxmemory_policy="noeviction"}': 1}

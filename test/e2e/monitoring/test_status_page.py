@@ -515,9 +515,18 @@ def test_the_first_load_has_history_and_no_empty_cards(page, new_server):
         page.wait_for("#traffic", r"[1-9][\d.]* \w*B/s in")
         page.look("healthy")
     assert page.evaluate("[...document.querySelectorAll('section[hidden]')].map(card => card.id)") == [
-        "errors", "tiers", "flash", "evictions", "stops", "persistence", "replication", "cluster"]
+        "errors", "tiers", "flash", "compression", "evictions", "stops", "persistence", "replication", "cluster"]
     assert page.evaluate("[0, 59.6, 64, 3600, 90061].map(duration)") == ["0 s", "1 min", "1 min 4 s", "1 h", "1 d 1 h"]
     assert page.evaluate("[1023, 1024, 2 ** 30].map(bytes)") == ["1020 B", "1 KiB", "1 GiB"]
+
+
+@pytest.mark.long_tools
+def test_compression_shows_its_saving_and_cost(page, new_server):
+    server = start_with_metrics(new_server, {"compression-enabled": "yes", "compression-min-idle-seconds": 0})
+    assert server.client()("SET", "a", "x" * (1 << 20)) == "OK"
+    page.open(server)
+    page.wait_for("#compression", r"Memory saved\s+1(020 KiB| MiB)")
+    page.wait_for("#compression", r"Expanding\s+[\d.]+% of a CPU")
 
 
 @pytest.mark.long_tools
