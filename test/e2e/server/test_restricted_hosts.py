@@ -114,7 +114,7 @@ def test_persistence_works_when_the_thread_limit_is_reached_later(new_server, ui
 @pytest.mark.skipif(not IS_ROOT, reason="needs a user without other processes")
 def test_a_thread_limit_either_stops_the_start_or_loses_nothing(new_server, uid, shards, backend):
     server = new_server(start=False, shards=shards, backend=backend, args={"appendonly": "yes"})
-    needed = server.shards + min(server.shards, 16) + min(server.shards, 8) + 5
+    needed = server.shards + min(server.shards, 16) + min(server.shards, 8) + 6
     for threads in sorted({1, 2, shards + 2, needed - 1}):
         assert restrict(server, uid=uid, threads=threads).start(wait=False).wait_for_exit() == 1
         assert "raise the limit" in server.log_since_start()
