@@ -1,0 +1,214 @@
+"""Which values are compressed and when, and that no client can tell."""
+
+import json
+
+import pytest
+
+from support.memory import has_sanitizer, status_bytes
+from support.resp import Error
+from support.similar_values import (AT_ONCE, FULL, LIMIT, MIB, ON, OVERFULL, TRAINED, has, noise, records, start_compressed, stat,
+                                    wait_for_dictionary, wait_for_stat, wait_until_it_fits, write)
+from support.wait import wait_until
+
+POLICIES = ("allkeys-lru", "allkeys-lfu", "allkeys-auto", "noeviction")
+
+
+def members(record):
+    return [(name, str(value)) for name, value in json.loads(record).items()]
+
+
+# For each type: the command that stores a record, and the one that reads all of it.
+TYPES = {
+    "string": (lambda key, record: ("SET", key, record), ("GET",)),
+    "json": (lambda key, record: ("JSON.SET", key, "$", record), ("JSON.GET",)),
+    "hash": (lambda key, record: ("HSET", key, *(word for pair in members(record) for word in pair)), ("HGETALL",)),
+    "list": (lambda key, record: ("RPUSH", key, *record.split(b",")), ("LRANGE", 0, -1)),
+    "set": (lambda key, record: ("SADD", key, *record.split(b",")), ("SMEMBERS",)),
+    "set-table": (lambda key, record: ("SADD", key, record, *record.split(b",")), ("SSCAN", 0, "COUNT", 5)),
+    "zset": (lambda key, record: ("ZADD", key, *(word for pair in enumerate(record.split(b",")) for word in pair)),
+             ("ZRANGE", 0, -1, "WITHSCORES")),
+}
+
+
+def store(client, kind, values, prefix="k:"):
+    replies = client.pipeline(*(TYPES[kind][0](f"{prefix}{i}", value) for i, value in enumerate(values)))
+    assert not any(isinstance(reply, Error) for reply in replies)
+
+
+def set_idle_seconds(client, seconds):
+    assert client("CONFIG", "SET", "compression-min-idle-seconds", seconds) == "OK"
+
+
+@pytest.mark.parametrize("policy", POLICIES)
+def test_a_full_server_compresses_before_it_evicts_or_refuses(new_server, policy):
+    client = new_server(shards=3, args=FULL | {"maxmemory-policy": policy}).client()
+    write(client, records(OVERFULL))
+    wait_until_it_fits(client)
+    assert has(client, records(OVERFULL))
+    assert stat(client, "evicted_keys") == 0
+    assert stat(client, "used_memory_peak") < 1.5 * LIMIT
+
+
+@pytest.mark.parametrize("policy", ["allkeys-lru", *(pytest.param(p, marks=pytest.mark.slow) for p in POLICIES[1:])])
+def test_idle_values_are_compressed_and_those_in_use_are_not(new_server, policy):
+    client = new_server(shards=2, args=ON | {"maxmemory-policy": policy}).client()
+    write(client, records(100))
+    client.pipeline(("SET", "read", "r" * 100000), ("SET", "changed", "c" * 100000))
+    set_idle_seconds(client, 2)
+
+    def use_and_count():
+        client.pipeline(*[("GETRANGE", "read", 0, 0), ("APPEND", "changed", "c")] * 5)
+        return stat(client, "compression_values")
+
+    if policy == "allkeys-lfu":
+        set_idle_seconds(client, 0)  # its clock counts minutes
+        wait_for_stat(client, "compression_values", 102)
+        return
+    wait_until(lambda: use_and_count() == 100 and stat(client, "compression_plain_bytes") < 150000)
+    assert stat(client, "compression_hits") < 10
+
+
+@pytest.mark.parametrize("policy", ["allkeys-lru", "allkeys-auto"])
+def test_hot_and_often_changed_values_stay_plain_under_pressure(new_server, policy):
+    client = new_server(shards=2, args=FULL | {"maxmemory-policy": policy}).client()
+    values, hot = records(OVERFULL), records(20)
+    write(client, hot, "hot:")
+    write(client, hot, "log:")
+    for at in range(0, 20000, 100):
+        write(client, values[at:at + 100], f"k:{at}:")
+        assert has(client, hot, "hot:")
+        client.pipeline(*(("APPEND", f"log:{i}", "x") for i in range(20)))
+    assert stat(client, "compression_values") > 8000
+    assert stat(client, "compression_expanded") < 200 * 40 / 8
+
+
+def test_a_second_read_or_a_write_makes_a_value_plain(new_server):
+    client = new_server(args=AT_ONCE).client()
+    write(client, records(3))
+    wait_for_stat(client, "compression_values", 3)
+    set_idle_seconds(client, 3600)
+    for command, left in (("GET", "k:0"), 3), (("GET", "k:0"), 2), (("APPEND", "k:1", "x"), 1), (("EXPIRE", "k:2", 1000), 1):
+        client(*command)
+        assert stat(client, "compression_values") == left, command
+    assert client("MGET", "k:0", "k:1", "k:2") == [records(3)[0], records(3)[1] + b"x", records(3)[2]]
+
+
+def test_every_type_reads_and_dumps_as_before(new_server):
+    client = new_server(shards=2, args=AT_ONCE | {"compression-enabled": "no"}).client()
+    for kind in TYPES:
+        store(client, kind, records(20), f"{kind}:")
+        assert client("PEXPIREAT", f"{kind}:0", 99999999999999) == 1
+    reads = [command for kind, (_, (name, *args)) in TYPES.items() for key in (f"{kind}:{i}" for i in range(20))
+             for command in ((name, key, *args), ("DUMP", key), ("OBJECT", "ENCODING", key), ("TYPE", key), ("PEXPIRETIME", key))]
+    before = client.pipeline(("DEBUG", "DIGEST"), *reads)
+    assert client("CONFIG", "SET", "compression-enabled", "yes") == "OK"
+    wait_for_stat(client, "compression_values", 20 * len(TYPES))
+    assert client.pipeline(("DEBUG", "DIGEST"), *reads) == before
+
+
+@pytest.mark.axes("kind")
+@pytest.mark.parametrize("kind", ["json", "hash", "list", "set", "zset"])
+def test_documents_and_collections_get_a_dictionary(new_server, kind):
+    client = new_server(shards=2, args=AT_ONCE).client()
+    store(client, kind, records(TRAINED))
+    wait_for_dictionary(client, TRAINED)
+
+
+def test_values_that_do_not_qualify_stay_plain(new_server):
+    client = new_server(args=AT_ONCE).client()
+    client.pipeline(("SET", "short", "x" * 60), ("SET", "long", "x" * 2 * MIB), ("RPUSH", "list", *["x" * 1000] * 100),
+                    ("XADD", "stream", "*", "f", "x" * 1000), ("HSETEX", "hash", "EX", 1000, "FIELDS", 1, "f", "x" * 1000),
+                    ("SET", "qualifies", "x" * 1000))
+    wait_until(lambda: stat(client, "compression_values") and stat(client, "compression_candidate_bytes") == 0)
+    assert stat(client, "compression_values") == 1
+
+
+def test_reads_never_evict(new_server):
+    client = new_server(shards=2, args=FULL | {"maxmemory-policy": "allkeys-lru"}).client()
+    values = records(OVERFULL)[:20000]
+    write(client, values)
+    for at in range(0, len(values), 100):
+        keys = [f"k:{at + i}" for i in range(100)]
+        assert client.pipeline(*[("MGET", *keys)] * 2) == [values[at:at + 100]] * 2
+    assert stat(client, "compression_promotions") > 1000
+    wait_until_it_fits(client)
+    assert (stat(client, "evicted_keys"), client("DBSIZE")) == (0, len(values))
+
+
+def test_both_directives_apply_to_existing_data(new_server):
+    client = new_server(shards=2).client()
+    write(client, records(TRAINED))
+    used = stat(client, "used_memory")
+    assert client("CONFIG", "SET", "compression-min-idle-seconds", 3600, "compression-enabled", "yes") == "OK"
+    wait_for_stat(client, "compression_dictionaries", 1)
+    assert stat(client, "compression_values") == 0
+    set_idle_seconds(client, 0)
+    wait_for_dictionary(client, TRAINED)
+    assert used - stat(client, "used_memory") == pytest.approx(stat(client, "compression_saved_bytes"), rel=0.2)
+    assert has(client, records(TRAINED))
+
+
+@pytest.mark.parametrize("policy", ["allkeys-lru", "noeviction"])
+def test_turning_it_off_on_a_full_server_loses_no_key(new_server, policy):
+    client = new_server(shards=2, args=FULL | {"maxmemory-policy": policy}).client()
+    write(client, records(OVERFULL))
+    wait_until_it_fits(client)
+    assert client("CONFIG", "SET", "compression-enabled", "no") == "OK"
+    assert has(client, records(OVERFULL)) and has(client, records(OVERFULL))
+    assert (stat(client, "evicted_keys"), client("DBSIZE")) == (0, OVERFULL)
+
+
+def test_after_turning_it_off_one_read_makes_a_value_plain(new_server):
+    _, client = start_compressed(new_server)
+    assert client("CONFIG", "SET", "compression-enabled", "no") == "OK"
+    assert has(client, records(TRAINED))
+    assert stat(client, "compression_values") == 0
+    wait_for_stat(client, "compression_dictionaries", 0)
+
+
+def test_compressing_is_no_change_of_a_key(new_server):
+    server = new_server(shards=2, args=ON | {"notify-keyspace-events": "AKEn", "appendonly": "yes", "appendfsync": "always"})
+    client, watcher, tracker = server.client(), server.client(), server.client(resp=3)
+    write(client, records(50))
+    keys = [f"k:{i}" for i in range(50)]
+    assert watcher("WATCH", *keys) == "OK"
+    tracker.pipeline(("CLIENT", "TRACKING", "ON"), ("MGET", *keys))
+    tracker.send("PSUBSCRIBE", "__key*")
+    tracker.read()
+    logged = [stat(client, field) for field in ("rdb_changes_since_last_save", "aof_current_size")]
+    set_idle_seconds(client, 0)
+    wait_for_stat(client, "compression_values", 50)
+    assert has(client, records(50)) and has(client, records(50)) and stat(client, "compression_promotions") > 0
+    assert watcher.pipeline("MULTI", "PING", "EXEC")[-1] == ["PONG"]
+    assert [stat(client, field) for field in ("rdb_changes_since_last_save", "aof_current_size")] == logged
+    assert (tracker("PING"), tracker.pushes) == ("PONG", [])
+    assert client("APPEND", "k:0", "x")
+    wait_until(lambda: tracker("PING") and {push[0] for push in tracker.pushes} == {b"invalidate", b"pmessage"})
+
+
+def test_memory_usage_does_not_tell_whether_a_value_has_compressed(new_server):
+    """Otherwise it would show whether a guess resembles the hidden keys, on which the dictionary was trained."""
+    client = new_server(args=AT_ONCE).client()
+    random_bytes = noise(1)[0]
+    for name, text in ("same", b"x" * 1000), ("rand", random_bytes):
+        parts = [b"%02d" % i + text[i * 50:i * 50 + 50] for i in range(20)]
+        client.pipeline(("SET", f"{name}:string", text), *(("APPEND", f"{name}:grown", part) for part in parts),
+                        *(("RPUSH", f"{name}:list", part) for part in parts), ("SADD", f"{name}:set", *parts),
+                        *(("HSET", f"{name}:hash", i, part) for i, part in enumerate(parts)))
+    wait_for_stat(client, "compression_candidate_bytes", 0)
+    assert stat(client, "compression_values") >= 5 and stat(client, "compression_skipped_incompressible") >= 4
+    for kind in "string", "grown", "list", "set", "hash":
+        assert client("MEMORY", "USAGE", f"same:{kind}") == client("MEMORY", "USAGE", f"rand:{kind}") > 1000, kind
+
+
+@pytest.mark.slow
+def test_the_saving_reaches_resident_memory(new_server):
+    if has_sanitizer():
+        pytest.skip("a sanitizer has its own allocator")
+    server = new_server(shards=2, args=ON)
+    client, empty = server.client(), status_bytes(server, "VmRSS")
+    for prefix in "abc":
+        write(client, records(OVERFULL), f"k:{prefix}")
+    plain = status_bytes(server, "VmRSS") - empty
+    set_idle_seconds(client, 0)
+    wait_until(lambda: status_bytes(server, "VmRSS") - empty < 0.45 * plain)

@@ -1,0 +1,66 @@
+"""Values that expand to many times maxmemory do not take the server there."""
+
+import pytest
+
+from support.memory import growth_below
+from support.resp import Error, encode
+from support.similar_values import AT_ONCE, MIB, stat, wait_for_stat, wait_until_it_fits
+from support.wait import wait_until
+
+COUNT = 160
+VALUE = b"0123456789abcdef" * (MIB // 16)
+APPEND_ALL = "for _, key in ipairs({}) do redis.call('APPEND', key, 'x') end return 1"
+
+
+def start(new_server, shards, policy="noeviction"):
+    """Returns a server of 16 MiB with COUNT compressed values of 1 MiB, a client, and the keys."""
+    server = new_server(shards=shards, args=AT_ONCE | {"maxmemory": "16mb", "maxmemory-policy": policy})
+    client, keys = server.client(), [f"k:{i}" for i in range(COUNT)]
+    for key in keys:
+        assert client("SET", key, VALUE) == "OK"
+    wait_for_stat(client, "compression_values", COUNT)
+    assert client("CONFIG", "SET", "compression-min-idle-seconds", 3600) == "OK"
+    return server, client, keys
+
+
+WRITES = {
+    "pipeline": lambda keys: [("APPEND", key, "x") for key in keys],
+    "multi": lambda keys: ["MULTI", *(("APPEND", key, "x") for key in keys), "EXEC"],
+    "script": lambda keys: [("EVAL", APPEND_ALL.format("KEYS"), len(keys), *keys)],
+    "undeclared": lambda keys: [("EVAL", APPEND_ALL.format("ARGV"), 0, *keys)],
+    "global": lambda keys: ["MULTI", "DBSIZE", *(("APPEND", key, "x") for key in keys), "EXEC"],
+}
+
+
+@pytest.mark.parametrize("shards", [pytest.param(1, marks=pytest.mark.slow), 3])
+@pytest.mark.parametrize("way", WRITES)
+def test_writes_to_many_large_values_stay_bounded_and_complete(new_server, way, shards):
+    server, client, keys = start(new_server, shards)
+    with growth_below(server, 64 * MIB):
+        replies = client.pipeline(*WRITES[way](keys))
+    last = replies[-1] if isinstance(replies[-1], list) else []
+    assert [reply for reply in replies + last if isinstance(reply, Error)] == []
+    assert client.pipeline(*(("STRLEN", key) for key in keys)) == [MIB + 1] * COUNT
+    wait_until_it_fits(client)
+
+
+@pytest.mark.parametrize("shards", [pytest.param(1, marks=pytest.mark.slow), 3])
+def test_a_command_that_would_expand_too_much_is_refused(new_server, shards):
+    _, client, keys = start(new_server, shards, "allkeys-lru")
+    reply = client("MGET", *keys)
+    assert isinstance(reply, Error) and "Use fewer keys" in reply
+    assert client("MGET", *keys[:4]) == [VALUE] * 4
+    assert (client("DBSIZE"), stat(client, "evicted_keys")) == (COUNT, 0)
+
+
+@pytest.mark.parametrize("shards", [pytest.param(1, marks=pytest.mark.slow), 3])
+def test_a_pipeline_runs_at_the_pace_of_its_reader(new_server, shards):
+    server, client, keys = start(new_server, shards, "allkeys-lru")
+    reader = server.client()
+    with growth_below(server, 48 * MIB):
+        reader.send_raw(b"".join(encode("GET", key) for key in keys))
+        wait_until(lambda: stat(client, "compression_hits"))
+        for read in range(COUNT):
+            assert stat(client, "compression_hits") < read + COUNT / 3
+            assert reader.read() == VALUE
+    assert (client("DBSIZE"), stat(client, "evicted_keys")) == (COUNT, 0)

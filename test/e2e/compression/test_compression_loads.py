@@ -1,0 +1,108 @@
+"""Whatever a server holds, one with the same settings can load. A warm restart keeps the values compressed."""
+
+import pytest
+
+from support import slot_migration
+from support.cluster import create_cluster
+from support.replication import wait_for_replicas
+from support.similar_values import (FULL, LIMIT, OVERFULL, TRAINED, WITH_DICTIONARY, has, records, start_compressed, stat, wait_for_stat,
+                                    wait_until_it_fits, write)
+from support.wait import wait_for_info, wait_until
+
+CACHE = FULL | {"maxmemory-policy": "allkeys-lru"}
+WARM = {"warm-restart": "yes"}
+
+
+def assert_complete_and_bounded(client, prefix="k:", peak=1.6 * LIMIT):
+    wait_until_it_fits(client)
+    assert (client("DBSIZE"), stat(client, "evicted_keys")) == (OVERFULL, 0)
+    assert stat(client, "used_memory_peak") < peak
+    assert has(client, records(OVERFULL), prefix)
+
+
+def restart(server, **changes):
+    assert server.terminate() == 0
+    client = server.start(**changes).client()
+    wait_for_info(client, "persistence", "loading", 0)
+    return client
+
+
+@pytest.mark.parametrize("source", ["rdb", "aof", pytest.param("rewritten-aof", marks=pytest.mark.slow)])
+def test_a_file_of_more_than_maxmemory_is_loaded(new_server, source):
+    server = new_server(shards=2, args=CACHE | {"appendonly": "no" if source == "rdb" else "yes", "auto-aof-rewrite-percentage": 0})
+    client = server.client()
+    write(client, records(OVERFULL))
+    if source == "rdb":
+        assert client("SAVE") == "OK"
+    elif source == "rewritten-aof":
+        client("BGREWRITEAOF")
+        wait_until(lambda: stat(client, "aof_rewrites") and not stat(client, "aof_rewrite_in_progress"))
+    assert_complete_and_bounded(restart(server, shards=3))
+
+
+def test_a_server_without_compression_loads_the_snapshot(new_server):
+    server, client = start_compressed(new_server)
+    assert client("SAVE") == "OK"
+    client = restart(server, args={"compression-enabled": "no"})
+    assert stat(client, "compression_values") == 0 and has(client, records(TRAINED))
+
+
+@pytest.mark.parametrize("way", ["stream", "swapdb", *(pytest.param(way, marks=pytest.mark.slow) for way in ("disabled", "on-empty-db"))])
+def test_a_replica_holds_what_its_primary_does(new_server, way):
+    """`way` is the stream of commands, or repl-diskless-load for a full sync."""
+    primary = new_server(shards=2, args=CACHE)
+    client = primary.client()
+    replica = new_server(shards=3, args=CACHE | ({} if way == "stream" else {"repl-diskless-load": way})).client()
+    if way != "stream":
+        write(client, records(OVERFULL))
+    assert replica("REPLICAOF", "127.0.0.1", primary.port) == "OK"
+    wait_for_info(replica, "replication", "master_link_status", "up")
+    if way == "stream":
+        write(client, records(OVERFULL))
+    wait_for_replicas(client)
+    wait_for_stat(replica, "master_repl_offset", stat(client, "master_repl_offset"))
+    assert_complete_and_bounded(replica, peak=2 * LIMIT)
+
+
+@pytest.mark.parametrize("policy", ["allkeys-lru", pytest.param("noeviction", marks=pytest.mark.slow)])
+def test_a_slot_of_more_than_maxmemory_is_imported(new_server, policy):
+    source, dest = create_cluster(new_server, 2, args=FULL | {"maxmemory-policy": policy})
+    write(source, records(OVERFULL), "{b}")
+    task = slot_migration.start(dest)
+    wait_until(lambda: (status := slot_migration.status(dest))["state"] == "completed" or status["last_error"])
+    assert [slot_migration.status(dest)[field] for field in ("id", "last_error")] == [task, ""]
+    assert_complete_and_bounded(dest, "{b}", peak=2 * LIMIT)
+
+
+def test_a_warm_restart_keeps_values_compressed(new_server):
+    server, client = start_compressed(new_server, WARM)
+    stored = stat(client, "compression_stored_bytes")
+    for shards, enabled in (2, "yes"), (5, "yes"), (1, "no"):
+        client = restart(server, shards=shards, args={"compression-enabled": enabled, "compression-min-idle-seconds": 3600})
+        assert [stat(client, f"compression_{field}") for field in ("values", "dictionaries", "compressed")] == [TRAINED, 1, 0]
+        assert stat(client, "compression_stored_bytes") <= stored
+    assert has(client, records(TRAINED))
+
+
+@pytest.mark.parametrize("enabled", ["yes", "no"])
+def test_a_warm_restart_keeps_the_dictionaries_of_flash_records(new_server, flash_dir, enabled):
+    server, client = start_compressed(new_server, flash_dir() | {"flash-size": "64mb"})
+    assert client("CONFIG", "SET", "maxmemory", int(stat(client, "used_memory")) - 200000) == "OK"
+    wait_until(lambda: stat(client, "flash_keys") > 500)
+    assert stat(client, "flash_live_bytes") < WITH_DICTIONARY * 1000 * stat(client, "flash_keys")
+    client = restart(server, shards=3, args={"compression-enabled": enabled})
+    assert stat(client, "flash_keys") > 500 and stat(client, "compression_dictionaries") == 1
+    assert has(client, records(TRAINED))
+
+
+def test_a_damaged_dictionary_is_an_error_and_never_a_wrong_value(new_server):
+    server, _ = start_compressed(new_server, WARM)
+    assert server.terminate() == 0
+    with open(server.data_dir / "dump.rdb.keys", "r+b") as file:  # in place, because a new file would be refused as a whole
+        content = file.read()
+        file.seek(at := content.index(b"basalt-dictionary") + 5000)
+        file.write(bytes([content[at] ^ 1]))
+    client = server.start().client()
+    wait_for_info(client, "persistence", "loading", 0)
+    assert "a dictionary of its compressed values is damaged" in server.log_since_start()
+    assert client("DBSIZE") == 0
