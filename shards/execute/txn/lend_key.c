@@ -12,8 +12,10 @@
 #include "shards/storage/memory/defrag.h"
 
 /* Prepares a key for lending if it is cold. A write gets the value promoted, and a read gets a copy. If the value is
- * not needed, has not been fetched or cannot be read, the stub will be lent. */
-ATTR_NOINLINE static void lend_key_warm(struct shard *shard, const struct request *r, struct lent_key *key) {
+ * not needed, has not been fetched or cannot be read, the stub will be lent. A loan always gets a compressed stub:
+ * a borrower gathers its keys over many iterations, so the budget of one would not bound their sum. */
+ATTR_NOINLINE static void lend_key_warm(struct shard *shard, const struct request *r, struct lent_key *key,
+                                        bool is_loan) {
     struct engine *engine = &shard->engine;
     struct keyspace *ks = engine_find_db(engine, key->db);
     struct cold_key cold = {engine, ks, key->hash, keyspace_find(ks, key->key, key->hash)};
@@ -22,9 +24,10 @@ ATTR_NOINLINE static void lend_key_warm(struct shard *shard, const struct reques
     bool is_replay = r->flags & REQUEST_FROM_PRIMARY, is_write = request_may_write(r);
     bool is_wanted =
         key->needs_value && (!entry_is_expired(cold.entry, engine->now_ms) || (is_replay && is_write));
-    key->is_unread = is_wanted && (entry_is_compressed(cold.entry)
-                                       ? !engine->compressor->ops->has_room(engine->compressor, cold.entry)
-                                       : tier_fetch_is_left_out(shard, cold.entry));
+    key->is_unread =
+        is_wanted && (entry_is_compressed(cold.entry)
+                          ? is_loan || !engine->compressor->ops->has_room(engine->compressor, cold.entry)
+                          : tier_fetch_is_left_out(shard, cold.entry));
     if (is_wanted && !key->is_unread) {
         key->read_error = cold_prepare(&cold, is_replay ? COLD_REPLAY : is_write ? COLD_WRITE : COLD_READ);
         bool has_copy = key->read_error == NULL && entry_is_stub(cold.entry);
@@ -68,7 +71,7 @@ size_t lend_key_take(struct shard *shard, const struct request *r, struct lent_k
     if (!ks)
         return 0;
     if (read_ahead_may_copy(engine))
-        lend_key_warm(shard, r, key);
+        lend_key_warm(shard, r, key, reservation == NULL);
     bool stays = false;
     if (!request_may_write(r)) {
         const struct entry *e = keyspace_find(ks, key->key, key->hash);

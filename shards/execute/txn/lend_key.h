@@ -11,8 +11,8 @@ struct effect_reservation;
 struct shard;
 
 /* Moves the key's entry to key->entry. An expired key stays in its table if the request only reads. If it may write,
- * the key is deleted at `reservation`, or is lent as it is if that is NULL. Returns the bytes that the entry adds to
- * eviction.lent_bytes. */
+ * the key is deleted at `reservation`, or is lent as it is if that is NULL, as for a loan. Returns the bytes that the
+ * entry adds to eviction.lent_bytes. */
 size_t lend_key_take(struct shard *shard, const struct request *request, struct lent_key *key,
                      struct effect_reservation *reservation);
 
