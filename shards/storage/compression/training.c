@@ -107,7 +107,7 @@ static void sample_apply(struct shard *shard, struct training_sample *sample, in
     *history = (struct kind_history){.futile_count = is_futile ? history->futile_count + 1 : 0,
                                      .expected_ratio = sample->ratio.of_values};
     dictionaries_set_advice(all, place, advice);
-    if ((advice.method != 0 && before.method == 0) || (before.is_hopeless && !advice.is_hopeless))
+    if ((advice.method != 0 && advice.method != before.method) || (before.is_hopeless && !advice.is_hopeless))
         atomic_fetch_add_explicit(&all->version, 1, memory_order_relaxed);
 }
 
