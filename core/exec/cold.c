@@ -3,6 +3,7 @@
 
 #include "core/base/keyhash.h"
 #include "core/base/mem.h"
+#include "core/exec/cold_decode.h"
 #include "core/exec/lent.h"
 #include "core/exec/read_ahead.h"
 #include "core/keyspace/evict_pool.h"
@@ -153,6 +154,23 @@ const struct reply_err *cold_prepare(struct cold_key *key, enum cold_use use) {
 void cold_note_read(struct cold_key *key) {
     if (entry_is_compressed(key->entry) && store_note_hit(key->engine, key->entry, COLD_READ))
         cold_promote(key);
+}
+
+/* Whether a hash shares its names depends on when it was last built, and a compressed one is built for each use. */
+size_t cold_usage_bytes(const struct engine *engine, const struct entry *e) {
+    if (engine->compressor == NULL || !engine->compressor->keyspace.is_enabled ||
+        entry_type(e) != VALUE_HASH || hash_shared_name_bytes(e) == 0)
+        return entry_bytes(e);
+    struct buf form = {0};
+    struct rdb_reader r;
+    enum rdb_loaded result;
+    bool has_form = rdb_exact_save(e, &form, SIZE_MAX);
+    rdb_reader_init(&r, buf_bytes(&form));
+    struct entry *unshared = has_form ? cold_decode(engine, e, &r, &result) : NULL;
+    size_t bytes = entry_bytes(unshared != NULL ? unshared : e);
+    entry_free(unshared);
+    buf_deinit(&form);
+    return bytes;
 }
 
 /* ---- a command ---- */

@@ -206,6 +206,10 @@ void cold_promote(struct cold_key *key);
 /* Gives a copy of a value, or NULL if it cannot be read. For walks over a table, because it changes no entry. */
 struct entry *cold_load(const struct engine *engine, const struct entry *stub);
 
+/* The entry_bytes of a value, which is no stub, as a client may see it. It does not tell whether the value has
+ * compressed, so while compression is on, a hash counts as if it shared no field names. */
+size_t cold_usage_bytes(const struct engine *engine, const struct entry *e);
+
 /* Replaces an unreadable value with a lost entry (I3). Returns false if the key must not be evicted. */
 bool cold_try_evict(struct cold_key *key);
 

@@ -107,6 +107,10 @@ bool key_open_no_effects(struct exec *x, struct bytes key, struct key_view *kv) 
     return kv->entry != NULL && (!entry_is_stub(kv->entry) || key_load(kv, KEY_USE_LOOK));
 }
 
+size_t key_usage_bytes(const struct key_view *kv) {
+    return cold_usage_bytes(kv->x->engine, kv->entry);
+}
+
 void key_report_expiry(struct key_view *kv, const struct entry *e) {
     effect_put_implicit_del(kv);
     if (UNLIKELY(cold_is_lost(e))) {

@@ -62,6 +62,9 @@ bool key_open_quiet(struct exec *x, struct bytes key, struct key_view *kv_out);
 /* Opens a key without any side effect; an expired key is hidden, not deleted (DEBUG, MEMORY USAGE). */
 bool key_open_no_effects(struct exec *x, struct bytes key, struct key_view *kv_out);
 
+/* What MEMORY USAGE reports for an open key that exists. */
+size_t key_usage_bytes(const struct key_view *kv);
+
 /* Like key_open_write, in database `db`, for a key that is only tested, replaced or deleted (MOVE, COPY). The entry may
  * be a stub. */
 bool key_open_write_db(struct exec *x, int db, struct bytes key, struct key_view *kv_out);

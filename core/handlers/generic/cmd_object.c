@@ -87,7 +87,7 @@ void cmd_memory_usage(struct exec *x) {
     if (samples < 0)
         resp_err(x->out, REPLY_ERR_SYNTAX);
     else if (key_open_no_effects(x, x->argv[2], &kv))
-        resp_int(x->out, (int64_t)entry_bytes(kv.entry));
+        resp_int(x->out, (int64_t)key_usage_bytes(&kv));
     else
         resp_null(x->out);
 }

@@ -128,7 +128,7 @@ const struct reply_err *compression_copies_read(struct cold_compressor *cold, co
         struct entry *value = compressor_make_value(c, stub);
         if (value == NULL)
             return REPLY_ERR_OOM;
-        hash_share(value, compressor_of(cold)->shard->engine.hash_names); /* I2 of compressor.c */
+        hash_share(value, compressor_of(cold)->shard->engine.hash_names); /* a borrower may keep it */
         copy = mem_alloc_uncounted(sizeof *copy);
         *copy = (struct copy){
             .node.hash = hash, .user = c->shard->current, .value = value, .bytes = entry_bytes(value)};

@@ -3,8 +3,8 @@
  *   I1  A shard gives up a hold only at a tick, and only if it has no use of the method. So a method that
  *       compressor_pack has returned stays valid for the rest of the iteration.
  *   I2  Whether a value shrinks enough depends on the dictionary, and so on other keys. MEMORY USAGE must not reveal
- *       that. A value that fails is therefore rebuilt from its form, as it would be after a success. And a
- *       copy shares its field names as that value does. */
+ *       that. A value that fails is therefore rebuilt from its form, as it would be after a success.
+ *       cold_usage_bytes hides whether its field names are shared. */
 #include "shards/storage/compression/compressor.h"
 
 #include "core/base/num.h"
