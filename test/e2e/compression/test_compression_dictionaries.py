@@ -30,17 +30,19 @@ def test_a_dictionary_is_replaced_when_the_data_changes(new_server):
     _, client = start_compressed(new_server)
     new = records(TRAINED, family=1)
 
-    def overwrite():
-        write(client, new, "k:1-")
+    def write_anew():
+        delete(client, TRAINED, "k:1-")
+        write(client, new[:3000], "k:1-")
+        wait_for_stat(client, "compression_candidate_bytes", 0)
         return stat(client, "compression_dictionaries") == 2
 
-    wait_until(overwrite)
-    write(client, new, "k:1-")
+    wait_until(write_anew)
+    write(client, new[3000:], "k:2-")
     wait_for_dictionary(client, 2 * TRAINED)
     assert has(client, records(TRAINED))
     delete(client, TRAINED)
     wait_for_stat(client, "compression_dictionaries", 1)
-    assert has(client, new, "k:1-")
+    assert has(client, new[:3000], "k:1-")
 
 
 @pytest.mark.parametrize(("prefix", "db", "family", "count"), [("session:", 0, 1, 2), ("session:", 0, 0, 1), ("k:", 1, 0, 2)],

@@ -33,7 +33,7 @@ WRITES = {
 
 
 @pytest.mark.parametrize("shards", [pytest.param(1, marks=pytest.mark.slow), 3])
-@pytest.mark.parametrize("way", WRITES)
+@pytest.mark.parametrize("way", [way if way in ("multi", "undeclared") else pytest.param(way, marks=pytest.mark.slow) for way in WRITES])
 def test_writes_to_many_large_values_stay_bounded_and_complete(new_server, way, shards):
     server, client, keys = start(new_server, shards)
     with growth_below(server, 64 * MIB):

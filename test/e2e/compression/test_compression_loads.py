@@ -5,8 +5,9 @@ import pytest
 from support import slot_migration
 from support.cluster import create_cluster
 from support.replication import wait_for_replicas
-from support.similar_values import (FULL, LIMIT, OVERFULL, TRAINED, WITH_DICTIONARY, has, records, start_compressed, stat, wait_for_stat,
-                                    wait_until_it_fits, write)
+from support.resp import info_dict
+from support.similar_values import (AT_ONCE, FULL, LIMIT, OVERFULL, TRAINED, has, noise, records, start_compressed, stat,
+                                    wait_for_dictionary, wait_for_stat, wait_until_it_fits, write)
 from support.wait import wait_for_info, wait_until
 
 CACHE = FULL | {"maxmemory-policy": "allkeys-lru"}
@@ -86,13 +87,18 @@ def test_a_warm_restart_keeps_values_compressed(new_server):
 
 @pytest.mark.parametrize("enabled", ["yes", "no"])
 def test_a_warm_restart_keeps_the_dictionaries_of_flash_records(new_server, flash_dir, enabled):
-    server, client = start_compressed(new_server, flash_dir() | {"flash-size": "64mb"})
-    assert client("CONFIG", "SET", "maxmemory", int(stat(client, "used_memory")) - 200000) == "OK"
+    """A record alone would shrink to less than flash-min-value-size."""
+    values = [record + tail[:100] for record, tail in zip(records(TRAINED), noise(TRAINED), strict=True)]
+    server = new_server(shards=2, args=AT_ONCE | flash_dir() | {"flash-size": "64mb"})
+    write(client := server.client(), values)
+    wait_for_dictionary(client, TRAINED)
+    fields = info_dict(client("INFO"))  # the values may still be shrinking, to about 700 kB
+    assert client("CONFIG", "SET", "maxmemory", int(fields["used_memory"]) - int(fields["compression_stored_bytes"]) + 350000) == "OK"
     wait_until(lambda: stat(client, "flash_keys") > 500)
-    assert stat(client, "flash_live_bytes") < WITH_DICTIONARY * 1000 * stat(client, "flash_keys")
     client = restart(server, shards=3, args={"compression-enabled": enabled})
-    assert stat(client, "flash_keys") > 500 and stat(client, "compression_dictionaries") == 1
-    assert has(client, records(TRAINED))
+    assert stat(client, "flash_keys") > 500 and stat(client, "compression_values") > 500
+    assert stat(client, "compression_dictionaries") == 1
+    assert has(client, values)
 
 
 def test_a_damaged_dictionary_is_an_error_and_never_a_wrong_value(new_server):

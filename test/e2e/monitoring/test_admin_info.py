@@ -9,7 +9,7 @@ from support.placement import keys_of
 from support.resp import Error, Map, Verbatim, info_dict
 from support.wait import wait_for_info, wait_until
 
-DEFAULT = ["Server", "Clients", "Memory", "Flash", "Persistence", "Stats", "Replication", "CPU", "Hotkeys", "Modules",
+DEFAULT = ["Server", "Clients", "Memory", "Compression", "Flash", "Persistence", "Stats", "Replication", "CPU", "Hotkeys", "Modules",
            "Search", "Errorstats", "Cluster", "Keyspace", "Keysizes"]
 
 
