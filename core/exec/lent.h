@@ -47,8 +47,7 @@ struct lent_key {
     struct keyspace_loan loan;
     bool needs_value; /* see cold_needs_values */
     bool is_copy;     /* `entry` is a copy of a cold value, whose stub has stayed in the table */
-    bool
-        is_unread; /* the owner has lent the stub, because the budget had no room for the value (cold_read_lent) */
+    bool is_unread;   /* the owner has lent the stub, and left the value to cold_read_lent */
     struct lent_uses uses;
     bool is_ready; /* the owner must serve blocked clients once the key is returned */
 };

@@ -87,6 +87,11 @@ size_t lend_key_take(struct shard *shard, const struct request *r, struct lent_k
     return key->entry != NULL && !entry_is_blessed(key->entry) ? entry_bytes(key->entry) : 0;
 }
 
+bool lend_key_lacks_room(const struct lent_key *key) {
+    return key->read_error == REPLY_ERR_OOM ||
+           (key->is_unread && (key->entry == NULL || !entry_is_compressed(key->entry)));
+}
+
 void lend_key_return(struct shard *shard, const struct request *r, struct lent_key *key,
                      bool may_be_changed) {
     struct engine *engine = &shard->engine;

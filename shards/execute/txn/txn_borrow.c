@@ -23,6 +23,7 @@
 #include "shards/execute/command/call.h"
 #include "shards/execute/command/effect_reservation.h"
 #include "shards/execute/txn/keys.h"
+#include "shards/execute/txn/lend_key.h"
 #include "shards/execute/txn/loan.h"
 #include "shards/execute/txn/nested_memory.h"
 #include "shards/execute/txn/told_times.h"
@@ -258,7 +259,7 @@ static void borrow_mark_used(struct txn_borrow *b, const struct key_list *keys) 
         struct loan *loan = loan_find(b->placed.loans, keys->items[i].db, keys->items[i].name);
         if (UNLIKELY(loan->due_ms > b->shard->engine.now_ms && loan->due_ms <= loan->clock_ms))
             undo_fail(&b->undo, UNDO_NEEDS_KEY);
-        if (UNLIKELY(loan->late.key.is_unread || loan->late.key.read_error == REPLY_ERR_OOM))
+        if (UNLIKELY(lend_key_lacks_room(&loan->late.key)))
             undo_fail(&b->undo, borrow_is_refused(b) ? UNDO_NEEDS_KEY : UNDO_NEEDS_ROOM);
         loan->is_used = true;
     }

@@ -4,7 +4,7 @@ import pytest
 
 from support.memory import growth_below
 from support.resp import Error, encode
-from support.similar_values import AT_ONCE, MIB, stat, wait_for_stat, wait_until_it_fits
+from support.similar_values import AT_ONCE, MIB, has, records, stat, wait_for_stat, wait_until_it_fits, write
 from support.wait import wait_until
 
 COUNT = 160
@@ -36,7 +36,7 @@ WRITES = {
 @pytest.mark.parametrize("way", [way if way in ("multi", "undeclared") else pytest.param(way, marks=pytest.mark.slow) for way in WRITES])
 def test_writes_to_many_large_values_stay_bounded_and_complete(new_server, way, shards):
     server, client, keys = start(new_server, shards)
-    with growth_below(server, 64 * MIB):
+    with growth_below(server, (96 if way == "undeclared" else 64) * MIB):  # an undo log may have 64 MiB
         replies = client.pipeline(*WRITES[way](keys))
     last = replies[-1] if isinstance(replies[-1], list) else []
     assert [reply for reply in replies + last if isinstance(reply, Error)] == []
@@ -64,3 +64,14 @@ def test_a_pipeline_runs_at_the_pace_of_its_reader(new_server, shards):
             assert stat(client, "compression_hits") < read + COUNT / 3
             assert reader.read() == VALUE
     assert (client("DBSIZE"), stat(client, "evicted_keys")) == (COUNT, 0)
+
+
+def test_a_script_borrows_compressed_values_without_stopping_the_shards(new_server):
+    server = new_server(shards=3, args=AT_ONCE)
+    client, keys = server.client(), [f"k:{i}" for i in range(20)]
+    write(client, records(20))
+    wait_for_stat(client, "compression_values", 20)
+    stops = stat(client, "global_stops")
+    assert client("EVAL", APPEND_ALL.format("ARGV"), 0, *keys) == 1
+    assert stat(client, "global_stops") == stops
+    assert has(client, [record + b"x" for record in records(20)])
