@@ -112,8 +112,9 @@ const struct reply_err *cold_read_lent(const struct exec *x, struct lent_key *ke
     if (key->read_error != NULL)
         return key->read_error;
     must(key->is_unread);
-    const struct reply_err *error =
-        store_read(x->engine, key->entry, COLD_IS_LENT | (exec_is_replay(x) ? 0 : COLD_IS_LIMITED), copy_out);
+    unsigned options = COLD_IS_LENT | (exec_is_replay(x) ? 0 : COLD_IS_LIMITED) |
+                       (x->lent->late_keys != NULL ? COLD_MAY_WAIT : 0);
+    const struct reply_err *error = store_read(x->engine, key->entry, options, copy_out);
     if (error == NULL && is_write) {
         struct entry *value = store_take(x->engine, key->entry, true, NULL);
         entry_free(key->entry);

@@ -39,6 +39,8 @@ enum {
     COLD_IS_LIMITED = 1 << 0,   /* fail if the running command has already read more than one command may */
     COLD_IS_LENT = 1 << 1,      /* the stub belongs to another shard, or is outside its table */
     COLD_IS_FOR_WRITE = 1 << 2, /* fail if RAM is far above its limit, and no value can leave it */
+    COLD_MAY_WAIT =
+        1 << 3, /* the command may wait for another key, and needs its compressed value afterwards */
 };
 
 /* Calls from the engine up into the tier. */

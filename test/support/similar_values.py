@@ -65,6 +65,13 @@ def wait_for_dictionary(client, count):
     wait_until(lambda: stat(client, "compression_values") == count and stat(client, "compression_ratio") < WITH_DICTIONARY)
 
 
+def overfill(client, count=OVERFULL, prefix="k:"):
+    """Writes records. A write does not wait for a training, so a client that outran the first one would cause evictions."""
+    write(client, records(OVERFULL)[:TRAINED], prefix)
+    wait_until(lambda: stat(client, "compression_dictionaries"))
+    write(client, records(OVERFULL)[:count], prefix)
+
+
 def wait_until_it_fits(client):
     wait_until(lambda: stat(client, "used_memory") - stat(client, "mem_not_counted_for_evict") <= stat(client, "maxmemory"))
 

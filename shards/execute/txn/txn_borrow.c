@@ -253,7 +253,7 @@ static bool borrow_is_refused(const struct txn_borrow *b) {
 }
 
 /* Fails at once if a key has expired for its owner only (I4), because a cold one then comes without its value. A
- * borrower does not read a value that its owner has left unread, because the copy would not outlast its next wait. */
+ * borrower does not read from flash what its owner has left unread, because that copy would not outlast a wait. */
 static void borrow_mark_used(struct txn_borrow *b, const struct key_list *keys) {
     for (unsigned i = 0; i < keys->count; i++) {
         struct loan *loan = loan_find(b->placed.loans, keys->items[i].db, keys->items[i].name);

@@ -37,6 +37,7 @@ struct copy {
     size_t bytes;
     struct mem_exemption exemption; /* I2 */
     bool has_hit;
+    bool may_wait; /* COLD_MAY_WAIT: only the end of its command frees it */
 };
 
 /* The compressor of the shard that runs the commands on this one's keys. */
@@ -51,6 +52,7 @@ void compression_copies_init(struct compressor *c) {
 
 void compression_copies_deinit(struct compressor *c) {
     compression_copies_settle(c);
+    dcheck(link_is_empty(&c->copies.list));
     hashtable_deinit(&c->copies.table);
     recent_uses_deinit(&c->copies.recent);
 }
@@ -95,7 +97,8 @@ void compression_copies_trim(struct cold_compressor *cold) {
 
 void compression_copies_settle(struct compressor *c) {
     LINK_FOR_EACH_SAFE (struct copy, copy, &c->copies.list, link)
-        copy_free(c, copy);
+        if (!copy->may_wait)
+            copy_free(c, copy);
     if (c->copies.parked_bytes == 0)
         return;
     mem_exemption_end(&c->copies.taken);
@@ -138,6 +141,7 @@ const struct reply_err *compression_copies_read(struct cold_compressor *cold, co
         c->cold.is_due = true;
         exec_charge(&c->shard->engine, EXPAND_WORK + (int64_t)plain_bytes);
     }
+    copy->may_wait = options & COLD_MAY_WAIT;
     link_remove(&copy->link);
     link_push_back(&c->copies.list, &copy->link);
     *copy_out = copy->value = entry_set_expire(copy->value, entry_expire_ms(stub));

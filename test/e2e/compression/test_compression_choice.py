@@ -6,8 +6,8 @@ import pytest
 
 from support.memory import has_sanitizer, status_bytes
 from support.resp import Error
-from support.similar_values import (AT_ONCE, FULL, LIMIT, MIB, ON, OVERFULL, TRAINED, has, noise, records, start_compressed, stat,
-                                    wait_for_dictionary, wait_for_stat, wait_until_it_fits, write)
+from support.similar_values import (AT_ONCE, FULL, LIMIT, MIB, ON, OVERFULL, TRAINED, has, noise, overfill, records, start_compressed,
+                                    stat, wait_for_dictionary, wait_for_stat, wait_until_it_fits, write)
 from support.wait import wait_until
 
 POLICIES = ("allkeys-lru", "allkeys-lfu", "allkeys-auto", "noeviction")
@@ -42,7 +42,7 @@ def set_idle_seconds(client, seconds):
 @pytest.mark.parametrize("policy", POLICIES)
 def test_a_full_server_compresses_before_it_evicts_or_refuses(new_server, policy):
     client = new_server(shards=3, args=FULL | {"maxmemory-policy": policy}).client()
-    write(client, records(OVERFULL))
+    overfill(client)
     wait_until_it_fits(client)
     assert has(client, records(OVERFULL))
     assert stat(client, "evicted_keys") == 0
@@ -77,14 +77,15 @@ def test_values_in_use_do_not_become_idle(new_server, policy):
 def test_hot_and_often_changed_values_stay_plain_under_pressure(new_server, policy):
     client = new_server(shards=2, args=FULL | {"maxmemory-policy": policy}).client()
     values, hot = records(OVERFULL), records(20)
+    overfill(client, TRAINED)
     write(client, hot, "hot:")
     write(client, hot, "log:")
-    for at in range(0, 20000, 100):
+    for at in range(0, 16000, 100):
         write(client, values[at:at + 100], f"k:{at}:")
         assert has(client, hot, "hot:")
         client.pipeline(*(("APPEND", f"log:{i}", "x") for i in range(20)))
     assert stat(client, "compression_values") > 8000
-    assert stat(client, "compression_expanded") < 200 * 40 / 8
+    assert stat(client, "compression_expanded") < 160 * 40 / 8
 
 
 def test_a_second_read_or_a_write_makes_a_value_plain(new_server):
@@ -131,7 +132,7 @@ def test_values_that_do_not_qualify_stay_plain(new_server):
 def test_reads_never_evict(new_server):
     client = new_server(shards=2, args=FULL | {"maxmemory-policy": "allkeys-lru"}).client()
     values = records(OVERFULL)[:20000]
-    write(client, values)
+    overfill(client, len(values))
     for at in range(0, len(values), 100):
         keys = [f"k:{at + i}" for i in range(100)]
         assert client.pipeline(*[("MGET", *keys)] * 2) == [values[at:at + 100]] * 2
@@ -156,7 +157,7 @@ def test_both_directives_apply_to_existing_data(new_server):
 @pytest.mark.parametrize("policy", ["allkeys-lru", pytest.param("noeviction", marks=pytest.mark.slow)])
 def test_turning_it_off_on_a_full_server_loses_no_key(new_server, policy):
     client = new_server(shards=2, args=FULL | {"maxmemory-policy": policy}).client()
-    write(client, records(OVERFULL))
+    overfill(client)
     wait_until_it_fits(client)
     # The replies need some room, for which any full cache would evict.
     assert client("CONFIG", "SET", "compression-enabled", "no", "maxmemory", LIMIT + MIB // 2) == "OK"

@@ -75,3 +75,16 @@ def test_a_script_borrows_compressed_values_without_stopping_the_shards(new_serv
     assert client("EVAL", APPEND_ALL.format("ARGV"), 0, *keys) == 1
     assert stat(client, "global_stops") == stops
     assert has(client, [record + b"x" for record in records(20)])
+
+
+def test_sort_keeps_its_expanded_values_while_it_borrows_more_keys(new_server):
+    server = new_server(shards=3, args=AT_ONCE)
+    client, values = server.client(), records(200)
+    write(client, values)
+    write(client, [b"%04d" % (200 - i) + value for i, value in enumerate(values)], "weight:")
+    assert client("RPUSH", "ids", *range(200)) == client("SADD", "texts", *(f"{'x' * 40}{i}" for i in range(200))) == 200
+    write(client, values, "x" * 40)
+    wait_until(lambda: stat(client, "compression_values") >= 601)
+    assert client("SORT_RO", "ids", "BY", "weight:*", "ALPHA", "GET", "k:*") == values[::-1]
+    assert sorted(client("EVAL", "return redis.call('SORT', ARGV[1], 'ALPHA', 'GET', '*')", 0, "texts")) == sorted(values)
+    assert server.terminate() == 0

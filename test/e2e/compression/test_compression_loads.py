@@ -6,8 +6,8 @@ from support import slot_migration
 from support.cluster import create_cluster
 from support.replication import wait_for_replicas
 from support.resp import info_dict
-from support.similar_values import (AT_ONCE, FULL, LIMIT, OVERFULL, TRAINED, has, noise, records, start_compressed, stat,
-                                    wait_for_dictionary, wait_for_stat, wait_until_it_fits, write)
+from support.similar_values import (AT_ONCE, FULL, LIMIT, OVERFULL, TRAINED, has, noise, overfill, records, start_compressed,
+                                    stat, wait_for_dictionary, wait_for_stat, wait_until_it_fits, write)
 from support.wait import wait_for_info, wait_until
 
 CACHE = FULL | {"maxmemory-policy": "allkeys-lru"}
@@ -32,7 +32,7 @@ def restart(server, **changes):
 def test_a_file_of_more_than_maxmemory_is_loaded(new_server, source):
     server = new_server(shards=2, args=CACHE | {"appendonly": "no" if source == "rdb" else "yes", "auto-aof-rewrite-percentage": 0})
     client = server.client()
-    write(client, records(OVERFULL))
+    overfill(client)
     if source == "rdb":
         assert client("SAVE") == "OK"
     elif source == "rewritten-aof":
@@ -55,11 +55,11 @@ def test_a_replica_holds_what_its_primary_does(new_server, way):
     client = primary.client()
     replica = new_server(shards=3, args=CACHE | ({} if way == "stream" else {"repl-diskless-load": way})).client()
     if way != "stream":
-        write(client, records(OVERFULL))
+        overfill(client)
     assert replica("REPLICAOF", "127.0.0.1", primary.port) == "OK"
     wait_for_info(replica, "replication", "master_link_status", "up")
     if way == "stream":
-        write(client, records(OVERFULL))
+        overfill(client)
     wait_for_replicas(client)
     wait_for_stat(replica, "master_repl_offset", stat(client, "master_repl_offset"))
     assert_complete_and_bounded(replica, peak=2 * LIMIT)
@@ -68,7 +68,7 @@ def test_a_replica_holds_what_its_primary_does(new_server, way):
 @pytest.mark.parametrize("policy", ["allkeys-lru", pytest.param("noeviction", marks=pytest.mark.slow)])
 def test_a_slot_of_more_than_maxmemory_is_imported(new_server, policy):
     source, dest = create_cluster(new_server, 2, args=FULL | {"maxmemory-policy": policy})
-    write(source, records(OVERFULL), "{b}")
+    overfill(source, prefix="{b}")
     task = slot_migration.start(dest)
     wait_until(lambda: (status := slot_migration.status(dest))["state"] == "completed" or status["last_error"])
     assert [slot_migration.status(dest)[field] for field in ("id", "last_error")] == [task, ""]
