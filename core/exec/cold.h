@@ -141,6 +141,7 @@ struct cold_compressor {
     bool is_due; /* the running command has copies, or must_compress is set */
     /* The running command has promoted more than the budget allows, so its values are compressed again at its end. */
     bool must_compress;
+    bool has_large_values; /* expanding one of the server's values may take a large part of a time slice */
 };
 
 /* A key in its table. The functions below require that `entry` is a stub, and update it if they replace the stub. */

@@ -152,6 +152,10 @@ void engine_drop_db(struct engine *e, int db) {
     notify_db_replaced(e, db);
 }
 
+bool engine__reads_may_be_slow(const struct engine *e) {
+    return e->compressor != NULL && e->compressor->has_large_values;
+}
+
 /* Each shard replays a flush at its own time, when other shards may already have compressed later values. */
 void engine_flush_dbs(struct engine *e, int first, int last) {
     if (e->compressor != NULL && !e->is_replaying)

@@ -63,9 +63,8 @@ struct turn_owner {
     int64_t round_trip_end; /* the returned_work at which the first waiting connection is due (I4) */
 };
 
-/* One per shard. Fields are private, except that a simulator replaces `tick_work`, and compression sets `times_all`. */
+/* One per shard. Fields are private, except that a simulator replaces `tick_work`. */
 struct turns {
-    bool times_all;              /* TRAIT_CONSTANT_COST is ignored, because a GET may expand a large value */
     bool has_waiting;            /* `awaited` is not empty */
     const struct conn *conn;     /* the connection whose turn it is in `iteration`; only compared */
     uint64_t iteration;          /* the event loop iteration of the latest turn */

@@ -171,7 +171,7 @@ void prefetch_window(struct conn *conn, struct conn_window *window) {
         if (p < local_end)
             keyspace_plan_add(&plan, p->hash, prefetch_touches_much(kind, p));
     }
-    window->is_timed = (needs & PREFETCH_NEEDS_TIMING) || shard->turns.times_all;
+    window->is_timed = (needs & PREFETCH_NEEDS_TIMING) || engine_reads_may_be_slow(&shard->engine);
     const struct keyspace *ks = prefetch_fetch(shard, conn->db, &plan);
     if (ks == NULL)
         (void)prefetch_fetch(shard, shard->prefetch->db, &shard->prefetch->plan);

@@ -230,7 +230,7 @@ void compression__run(struct shard *shard) {
     struct compressor *c = shard->compressor;
     if (shard->current != NULL || busy_interrupts_command(shard))
         return;
-    shard->turns.times_all =
+    c->cold.has_large_values =
         atomic_load_explicit(&shard->server->dictionaries->has_large_values, memory_order_relaxed);
     compression_copies_settle(c);
     if (c->noted.count != 0)
