@@ -36,12 +36,13 @@ static void add_entry(void *ctx, struct entry *e, uint64_t hash) {
         hash ^ (uint64_t)entry_expire_ms(e) ^ entry_type(e) ^ (uint64_t)entry_is_blessed(e) << 8;
 }
 
-static bool is_location_valid(ATTR_UNUSED const struct rdb_stub_check *check, uint64_t location) {
-    return location != 0;
+static bool is_stub_valid(ATTR_UNUSED const struct rdb_stub_check *check,
+                          const struct entry_stub_fields *fields) {
+    return fields->location != 0 || fields->packed.method != 0;
 }
 
 static void load(const struct config *config, enum mode mode, struct outcome *o) {
-    static const struct rdb_stub_check stubs = {is_location_valid};
+    static const struct rdb_stub_check stubs = {is_stub_valid};
     struct engine engines[ENGINES], *pointers[ENGINES];
     for (unsigned k = 0; k < ENGINES; k++)
         engine_init(pointers[k] = &engines[k], config, 1, k, ENGINES, NULL);

@@ -1,4 +1,4 @@
-/* keyspace_tier_test.c: the counts of stubs and movable bytes, and what the tier is told. */
+/* keyspace_tier_test.c: the counts of stubs, marks and movable bytes, and what the tier and the compressor are told. */
 #include "core/base/rng.h"
 #include "core/keyspace/evict_pool.h"
 #include "core/keyspace/keyspace_tier.h"
@@ -50,6 +50,7 @@ static void add_entry(void *ctx, struct entry *e, ATTR_UNUSED uint64_t hash) {
     sums->classes[KEYSPACE_MOVABLE].bytes += keyspace_tier_is_movable(&tier, e) ? entry_bytes(e) : 0;
 }
 
+/* With the location 0, nothing moves to flash. */
 static void change_a_key(struct keyspace *ks, struct rng *rng, uint64_t location) {
     struct bytes key = bytes_of(filler, rng_below(rng, KEYS));
     size_t bound = sizeof filler >> rng_below(rng, 10);
@@ -66,8 +67,8 @@ static void change_a_key(struct keyspace *ks, struct rng *rng, uint64_t location
     } else if (choice == 3 && entry_is_stub(e)) {
         keyspace_tier_exchange(ks, hash, e, entry_new_str(key, text, entry_expire_ms(e)));
         entry_free(e);
-    } else if (choice <= 4 && keyspace_tier_is_movable(&tier, e)) {
-        keyspace_tier_exchange(ks, hash, e, entry_new_stub(e, location, 0));
+    } else if (choice <= 4 && location != 0 && keyspace_tier_is_movable(&tier, e)) {
+        keyspace_tier_exchange(ks, hash, e, entry_new_stub(e, location, entry_method(e)));
         entry_free(e);
     } else {
         keyspace_edit_begin(ks, e, hash, &edit);
@@ -125,6 +126,127 @@ Test(keyspace_tier, an_entry_may_return_to_its_address_with_another_size) {
     entry_free(large);
     entry_free(small);
 }
+
+/* ---- marks ---- */
+
+enum { METHODS = 4 };
+
+struct compression_sums {
+    int64_t uses[METHODS], values, stored_bytes, marked, marked_bytes;
+};
+
+static struct compression_sums told;
+
+static bool admit(ATTR_UNUSED struct keyspace_compressor *observer, ATTR_UNUSED const struct keyspace *ks,
+                  ATTR_UNUSED int db, const struct entry *e, size_t bytes) {
+    cr_assert_eq(bytes, entry_bytes(e));
+    return bytes >= VALUE_BYTES_MIN;
+}
+
+static void count_use(ATTR_UNUSED struct keyspace_compressor *observer, unsigned method, int change) {
+    cr_assert(method != 0 && method < METHODS);
+    told.uses[method] += change;
+    cr_assert_geq(told.uses[method], 0);
+}
+
+static void count_value(ATTR_UNUSED struct keyspace_compressor *observer, struct entry_compressed_sizes sizes,
+                        int change) {
+    told.values += change;
+    told.stored_bytes += change * (int64_t)sizes.stored_bytes;
+}
+
+static struct keyspace_compressor compressor = {
+    .admit = admit, .count_use = count_use, .count_value = count_value};
+
+static struct entry *append(struct keyspace *ks, struct entry *e, size_t bytes) {
+    struct keyspace_edit edit;
+    keyspace_edit_begin(ks, e, keyspace_hash(ks, entry_key(e)), &edit);
+    e = str_append(e, bytes_of(filler, bytes));
+    keyspace_edit_end(ks, &edit, e);
+    return e;
+}
+
+Test(keyspace_tier, a_mark_is_decided_by_a_review_or_a_new_size) {
+    struct keyspace *ks = keyspace_new(&(struct keyspace_options){.compressor = &compressor});
+    struct entry *e = entry_new_str(BYTES_LIT("key"), bytes_of(filler, 2 * VALUE_BYTES_MIN), ENTRY_NO_EXPIRE);
+    keyspace_put(ks, keyspace_hash(ks, entry_key(e)), e);
+    cr_assert(!entry_is_compressible(e));
+    compressor.is_enabled = true;
+    keyspace_tier_review(ks, e);
+    cr_assert_eq(keyspace_tier_class(NULL, e), KEYSPACE_COMPRESSIBLE);
+    keyspace_tier_unmark(ks, e);
+    cr_assert(!entry_is_compressible(e));
+    cr_assert(entry_is_compressible(e = append(ks, e, ENTRY_BYTES_MAX)));
+    keyspace_tier_unmark(ks, e);
+    cr_assert(!entry_is_compressible(e = append(ks, e, 0)));
+    keyspace_tier_review(ks, e);
+    compressor.is_enabled = false;
+    cr_assert(!entry_is_compressible(append(ks, e, sizeof filler)));
+    keyspace_check(ks);
+    keyspace_free(ks);
+}
+
+static void add_compression(void *ctx, struct entry *e, ATTR_UNUSED uint64_t hash) {
+    struct compression_sums *sums = ctx;
+    sums->uses[entry_method(e)] += entry_method(e) != 0;
+    sums->values += entry_is_compressed(e);
+    sums->stored_bytes += entry_is_compressed(e) ? (int64_t)entry_compressed_value(e).len : 0;
+    sums->marked += entry_is_compressible(e);
+    sums->marked_bytes += entry_is_compressible(e) ? (int64_t)entry_bytes(e) : 0;
+}
+
+static void change_a_mark(struct keyspace *ks, struct rng *rng) {
+    struct bytes key = bytes_of(filler, rng_below(rng, KEYS));
+    uint64_t hash = keyspace_hash(ks, key), choice = rng_below(rng, 8);
+    struct entry *e = keyspace_find(ks, key, hash);
+    if (e == NULL || choice == 0) {
+        compressor.is_enabled = rng_below(rng, 4) != 0;
+        keyspace_tier_review(ks, NULL);
+    } else if (choice <= 2 || entry_is_stub(e)) {
+        keyspace_tier_review(ks, e);
+    } else if (choice == 3) {
+        keyspace_tier_unmark(ks, e);
+    } else if (entry_is_compressible(e)) {
+        struct entry_packed packed = {bytes_of(filler, 1 + rng_below(rng, 3 * VALUE_BYTES_MIN)), 1000,
+                                      1 + (unsigned)rng_below(rng, METHODS - 1)};
+        keyspace_tier_exchange(ks, hash, e, entry_new_compressed(e, packed));
+        entry_free(e);
+    }
+}
+
+static void change_marks_at_random(struct keyspace_tier *flash) {
+    struct keyspace *ks = keyspace_new(&(struct keyspace_options){.tier = flash, .compressor = &compressor});
+    struct keyspace_totals totals = {0};
+    struct rng rng;
+    rng_init(&rng, 1);
+    keyspace_set_totals(ks, &totals);
+    for (uint64_t step = 1; step < STEPS / 4 || told.values == 0; step++) {
+        struct compression_sums sums = {0};
+        cr_assert_leq(step, STEPS);
+        change_a_key(ks, &rng, flash != NULL ? step : 0);
+        change_a_mark(ks, &rng);
+        keyspace_check(ks);
+        keyspace_scan(ks, 0, SIZE_MAX, (struct keyspace_visitor){add_compression, &sums});
+        told.marked = (int64_t)totals.classes[KEYSPACE_COMPRESSIBLE].count;
+        told.marked_bytes = (int64_t)totals.classes[KEYSPACE_COMPRESSIBLE].bytes;
+        cr_assert(memcmp(&told, &sums, sizeof sums) == 0, "at step %d", (int)step);
+    }
+    keyspace_set_totals(ks, NULL);
+    cr_assert_eq(totals.classes[KEYSPACE_COMPRESSIBLE].bytes, 0);
+    keyspace_free(ks);
+    cr_assert_eq(told.values + told.stored_bytes + told.uses[1] + told.uses[2] + told.uses[3], 0);
+    cr_assert_eq(live_count, 0);
+}
+
+Test(keyspace_tier, marks_and_uses_stay_exact_without_a_tier) {
+    change_marks_at_random(NULL);
+}
+
+Test(keyspace_tier, marks_and_uses_stay_exact_with_a_tier) {
+    change_marks_at_random(&tier);
+}
+
+/* ---- sampling ---- */
 
 enum { SMALL_KEYS = 20000, MOVABLE_KEYS = 1000, SURVEYS = 20000 };
 

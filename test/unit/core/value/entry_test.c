@@ -268,7 +268,7 @@ Test(entry, a_stub_keeps_its_metadata_when_it_is_changed_or_copied) {
             struct entry *e =
                 entry_new_str(bytes_of(zeros, key_lengths[k]), bytes_of(zeros, value_lengths[v]), 77);
             entry_set_lru(e, 0xabcdef);
-            struct entry *stub = entry_new_stub(e, UINT64_MAX, 0);
+            struct entry *stub = entry_new_stub(e, UINT64_MAX, 63);
             cr_assert(!entry_is_stub(e));
             expect_stub(stub, e, UINT64_MAX, 77);
             stub = entry_set_expire(stub, ENTRY_NO_EXPIRE);
@@ -279,6 +279,49 @@ Test(entry, a_stub_keeps_its_metadata_when_it_is_changed_or_copied) {
             struct entry *copy = entry_dup(stub, entry_key(stub));
             entry_free(stub);
             expect_stub(copy, e, 5, 88);
+            cr_assert_eq(entry_method(copy), 63);
+            entry_free(copy);
+            entry_free(e);
+        }
+    }
+}
+
+static void expect_compressed(const struct entry *stub, struct bytes key, struct entry_packed packed,
+                              int64_t expire_ms) {
+    entry_check(stub);
+    cr_assert(entry_is_stub(stub) && entry_is_compressed(stub));
+    cr_assert(!entry_is_on_flash(stub) && !entry_is_compressible(stub));
+    cr_assert(bytes_equal(entry_key(stub), key));
+    cr_assert(bytes_equal(entry_packed(stub).stored, packed.stored));
+    cr_assert_eq(entry_packed(stub).plain_bytes, packed.plain_bytes);
+    cr_assert_eq(entry_method(stub), packed.method);
+    cr_assert_eq(entry_expire_ms(stub), expire_ms);
+    cr_assert_eq(entry_type(stub), VALUE_STRING);
+    cr_assert_eq(entry_external_bytes(stub), 0);
+}
+
+Test(entry, a_compressed_entry_keeps_its_bytes_when_it_is_changed_or_copied) {
+    static char keys[100000], values[100000];
+    for (size_t k = 0; k < COUNT_OF(key_lengths); k++) {
+        for (size_t v = 1; v < COUNT_OF(value_lengths); v++) {
+            struct bytes key = filled(keys, key_lengths[k], 'k'),
+                         other = bytes_of(keys, key_lengths[k] < ENTRY_KEY_WIDE ? 0 : 1);
+            struct entry_packed packed = {filled(values, value_lengths[v], 'v'), 1 << 20, 63};
+            struct entry *e = entry_new_str(key, packed.stored, 77);
+            entry_set_lru(e, 0xabcdef);
+            struct entry *stub = entry_new_compressed(e, packed);
+            expect_compressed(stub, key, packed, 77);
+            stub = entry_set_expire(stub, ENTRY_NO_EXPIRE);
+            expect_compressed(stub, key, packed, ENTRY_NO_EXPIRE);
+            stub = entry_set_expire(entry_set_expire(stub, 87), 88);
+            expect_compressed(stub, key, packed, 88);
+            cr_assert_eq(entry_lru(stub), 0xabcdef);
+            struct entry *copy = entry_dup(stub, other), *back = entry_dup(copy, key);
+            entry_free(stub);
+            expect_compressed(copy, other, packed, 88);
+            expect_compressed(back, key, packed, 88);
+            cr_assert_eq(entry_length_bin(back), entry_length_bin(e));
+            entry_free(back);
             entry_free(copy);
             entry_free(e);
         }
