@@ -213,10 +213,10 @@ if(BASALT_YIELD)
                 "power_sim;1;1548701574") # a process crash keeps the second half of an unacknowledged pipeline
         string(REPLACE ";1;" "_" name "${run}")
         add_test(NAME sim/${name} COMMAND sim_${run})
-        set_tests_properties(sim/${name} PROPERTIES LABELS sim TIMEOUT 600)
+        set_tests_properties(sim/${name} PROPERTIES LABELS sim TIMEOUT 600 ENVIRONMENT SIM_COMPRESS=no)
     endforeach()
-    set_property(TEST sim/group_sim_8 PROPERTY ENVIRONMENT SIM_TIER=usual)
-    set_property(TEST sim/shards_sim_128 PROPERTY ENVIRONMENT SIM_TIER=flash)
+    set_property(TEST sim/group_sim_8 APPEND PROPERTY ENVIRONMENT SIM_TIER=usual)
+    set_property(TEST sim/shards_sim_128 APPEND PROPERTY ENVIRONMENT SIM_TIER=flash)
 endif()
 
 # The search for an injected bug starts at seed 1, or at the seed given here, which is known to find it. If a change to the

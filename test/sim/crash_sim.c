@@ -92,7 +92,7 @@ static bool restart(struct harness *h) {
     if (!harness_restart(h, &options))
         return false;
     if (rng_below(&h->rng, 4) != 0) {
-        if (h->node.has_tier)
+        if (h->node.has_cold_values)
             harness_check_node(h, &h->node);
         return true;
     }
@@ -149,6 +149,7 @@ static bool run_seed(uint64_t seed) {
         .appendfsync = rng_below(&rng, 2) ? APPENDFSYNC_ALWAYS : APPENDFSYNC_EVERYSEC,
         .is_ticking_fast = rng_below(&rng, 3) == 0,
     };
+    options.has_compression = seeds_has_compression(seed);
     options.tier = harness_choose_tier(seed, &rng);
     must(harness_open(&h, seed, &options));
     h.step_ns_max = step_ns[rng_below(&rng, COUNT_OF(step_ns))];

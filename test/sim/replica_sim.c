@@ -92,6 +92,7 @@ static void set_up(struct run *run, bool has_aof) {
     struct harness *h = &run->h;
     struct buf push = {0};
     run->replica_options = draw_replica(run);
+    run->replica_options.has_compression = h->options.has_compression;
     run->replica_options.tier = h->options.tier;
     run->replica_options.has_aof = has_aof;
     run->replica_options.appendfsync = one_in(run, 2) ? APPENDFSYNC_ALWAYS : APPENDFSYNC_EVERYSEC;
@@ -169,8 +170,8 @@ static void crash_replica(struct run *run) {
     if (!harness_restart(h, &options))
         return;
     bool may_lose = is_power_cut && options.appendfsync != APPENDFSYNC_ALWAYS;
-    /* Only the recovery of a node with a tier runs the event loops, and so applies the unapplied writes. */
-    if (h->node.has_tier)
+    /* Only the recovery of a node with cold values runs the event loops, and so applies the unapplied writes. */
+    if (h->node.has_cold_values)
         workload_ledger_check(h, run->ledger, NODE_PORT, may_lose ? LEDGER_ANY_WHOLE : LEDGER_WHOLE);
     else
         workload_ledger_check(h, run->ledger, NODE_PORT, may_lose ? LEDGER_PREFIX : LEDGER_SEEN_PREFIX);
@@ -266,6 +267,7 @@ static bool replica_one(uint64_t seed) {
     rng_init(&rng, seed ^ 0x4e911ca);
     struct node_options options = {.shards = 1 + (unsigned)rng_below(&rng, 5),
                                    .is_visiting_on = rng_below(&rng, 4) != 0};
+    options.has_compression = seeds_has_compression(seed);
     options.tier = seeds_tier_of(seed) == SEEDS_TIER_USUAL ? NODE_TIER_SPILL_ALL : NODE_TIER_NONE;
     must(harness_open(&run.h, seed, &options));
     set_up(&run, has_aof);

@@ -153,6 +153,7 @@ static void add_reader_workloads(struct harness *h) {
 static void add_replica(struct harness *h, bool has_clients) {
     struct node_options options = {.shards = 1 + (unsigned)rng_below(&h->rng, 4), .is_replica = true};
     options.is_visiting_on = rng_below(&h->rng, 4) != 0;
+    options.has_compression = h->options.has_compression;
     options.tier = harness_choose_tier(h->seed, &h->rng);
     options.disk = options.tier != NODE_TIER_NONE;
     harness_add_replica(h, &options);
@@ -262,6 +263,7 @@ static bool shards_one(uint64_t seed) {
         .is_cluster = seed % SHARDS_CLUSTER_ONE_IN == 1 && !is_flash && !is_busy,
         .has_slow_scripts = is_busy,
     };
+    options.has_compression = seeds_has_compression(seed);
     options.tier = harness_choose_tier(seed, &rng);
     must(harness_open(&h, seed, &options));
     if (is_flash)

@@ -425,6 +425,9 @@ static void choose_settings(const char *persistence) {
         buf_printf(text, "shutdown-on-sigterm failover\n");
     if (seeds_tier_of(deployment.seed) == SEEDS_TIER_USUAL)
         buf_printf(text, "flash-dir .\nflash-size 4mb\nflash-spill-all yes\n");
+    if (seeds_has_compression(deployment.seed))
+        buf_printf(text,
+                   "compression-enabled yes\ncompress-all-values yes\ncompression-min-idle-seconds 0\n");
     if (deployment_has(TRAIT_CLUSTER))
         buf_printf(text, "cluster-enabled yes\ncluster-node-timeout 1500\ncluster-replica-validity-factor 0\n"
                          "cluster-migration-barrier 9\n");

@@ -298,7 +298,7 @@ void harness_finish_replica(struct harness *h) {
             repl_wait__count_now(h->node.server, false) == 0 ||
             harness_digest(h) != harness_digest_of(&h->replica))
             continue;
-        if (h->replica.has_tier)
+        if (h->replica.has_cold_values)
             harness_check_node(h, &h->replica);
         h->replica.is_up = false;
         node_request_stop(&h->replica);

@@ -7,12 +7,14 @@
 #include "core/config/sections/aof.h"
 #include "core/config/sections/basalt.h"
 #include "core/config/sections/cluster.h"
+#include "core/config/sections/compression.h"
 #include "core/config/sections/memory.h"
 #include "core/config/sections/network.h"
 #include "core/config/sections/process.h"
 #include "core/config/sections/replication.h"
 #include "core/config/sections/scripts.h"
 #include "core/config/sections/security.h"
+#include "core/config/sections/testing.h"
 #include "core/io/io_system.h"
 #include "shards/execute/acl/acl_enforce.h"
 #include "shards/frontend/clients/accept.h"
@@ -25,6 +27,7 @@
 #include "shards/server/lifecycle/server_hooks.h"
 #include "shards/server/lifecycle/server_lifecycle.h"
 #include "shards/server/lifecycle/shard_lifecycle.h"
+#include "shards/storage/compression/compression_check.h"
 #include "shards/storage/flash/tier.h"
 #include "shards/storage/flash/tier_check.h"
 #include "shards/storage/memory/defrag.h"
@@ -68,7 +71,9 @@ static void node_task(void *ctx) {
     struct shard *shard = ctx;
     baton_claim(&shard->baton);
     mem_use_heap(shard->engine.heap);
-    if (shard->tier != NULL && shard->server->recovery != NULL) {
+    bool has_cold_values =
+        shard->tier != NULL || config_compression(shard->engine.config)->compression_enabled;
+    if (has_cold_values && shard->server->recovery != NULL) {
         must(recovery_run(shard->server->recovery, shard));
         node_loading_count--;
     }
@@ -115,6 +120,11 @@ static void node_configure(struct config *config, const struct node_options *opt
         config_scripts_mut(config)->busy_reply_threshold = 10;
     if (options->tier != NODE_TIER_NONE)
         node_tier_configure(config, options);
+    if (options->has_compression) {
+        config_compression_mut(config)->compression_enabled = true;
+        config_compression_mut(config)->compression_min_idle_seconds = 0;
+        config_testing_mut(config)->compress_all_values = options->tier != NODE_TIER_SMALL_RAM;
+    }
     if (!options->is_ticking_fast)
         return;
     config_process_mut(config)->hz = 500;
@@ -151,7 +161,7 @@ static void node_open_shards(struct node *node, unsigned tick_us) {
     }
 }
 
-/* A tier needs the event loops while it loads, so the tasks run the recovery, as the threads of a real server do. */
+/* A tier and compression need the event loops during a load, so the tasks run the recovery, as real threads do. */
 static bool node_await_recovery(struct node *node) {
     enum { STEPS_MAX = 2000000, STEP_NS = 5000 };
     recovery_set_serving(node->server->recovery);
@@ -167,6 +177,7 @@ bool node_open(struct node *node, struct io_sim *sim, struct sched *sched,
     char why[256] = "";
     *node = (struct node){
         .sim = sim, .sched = sched, .disk = options->disk, .has_tier = options->tier != NODE_TIER_NONE};
+    node->has_cold_values = node->has_tier || options->has_compression;
     node->port = options->is_other ? NODE_OTHER_PORT : options->is_replica ? NODE_REPLICA_PORT : NODE_PORT;
     sched_use(sched);
     node_configure(&node->config, options);
@@ -181,7 +192,7 @@ bool node_open(struct node *node, struct io_sim *sim, struct sched *sched,
     node_open_shards(node, options->tick_us);
     if (options->has_aof) {
         node->server->recovery = recovery_new(node->server);
-        if (!node->has_tier && !recovery_run_single_thread(node->server->recovery))
+        if (!node->has_cold_values && !recovery_run_single_thread(node->server->recovery))
             return false;
     }
     node_listen(node);
@@ -189,7 +200,7 @@ bool node_open(struct node *node, struct io_sim *sim, struct sched *sched,
         struct shard *shard = node->server->shards[i];
         sched_add(sched, shard->io, &shard->thread, node_task, shard);
     }
-    node->is_up = !(node->has_tier && options->has_aof) || node_await_recovery(node);
+    node->is_up = !(node->has_cold_values && options->has_aof) || node_await_recovery(node);
     return node->is_up;
 }
 
@@ -267,15 +278,18 @@ static void node_check_eviction(const struct server *server) {
 bool node_can_check(const struct node *node) {
     for (const struct sched_task *task = node->sched->tasks; task < node->sched->tasks + node->sched->count;
          task++)
-        for (unsigned i = 0; node->has_tier && i < node->server->shard_count; i++)
+        for (unsigned i = 0; node->has_cold_values && i < node->server->shard_count; i++)
             if (task->thread == &node->server->shards[i]->thread && !task->is_asleep)
                 return false;
-    return node_is_quiet(node) && (!node->has_tier || tier_check_is_idle(node->server));
+    return node_is_quiet(node) && (!node->has_tier || tier_check_is_idle(node->server)) &&
+           (!node->has_cold_values || compression_check_is_idle(node->server));
 }
 
 void node_check(const struct node *node) {
     if (node->has_tier)
         tier_check(node->server);
+    if (node->has_cold_values)
+        compression_check(node->server);
     node_check_eviction(node->server);
     for (unsigned i = 0; i < node->server->shard_count; i++) {
         struct shard *shard = node->server->shards[i];

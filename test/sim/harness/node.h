@@ -22,6 +22,7 @@ struct node_options {
     bool is_cluster;       /* cluster-enabled, without a bus: the workload installs the views */
     unsigned disk;         /* of io_sim_fs */
     enum node_tier tier;   /* a server with a tier needs a disk of its own */
+    bool has_compression;  /* of every value, except with NODE_TIER_SMALL_RAM */
     const char *dir;       /* the directive, on disk 0; it is created. NULL: the root */
     bool has_slow_scripts; /* a few dozen calls make a script busy */
     bool has_aof;
@@ -40,6 +41,7 @@ struct node {
     unsigned disk;
     int listen_fd;
     bool has_tier;
+    bool has_cold_values; /* it has a tier or compression */
     bool is_up;
 };
 
@@ -53,7 +55,7 @@ bool node_is_quiet(const struct node *node);
 /* Detects pending work while all shards sleep. Returns a static description, or NULL. */
 const char *node_find_lost_wakeup(const struct node *node);
 
-/* True if the server is quiescent and, if it has a tier, that is idle and all shards sleep. */
+/* True if the server is quiescent and, if it has a tier or compression, those are idle and all shards sleep. */
 bool node_can_check(const struct node *node);
 
 /* Checks the invariants once node_can_check; aborts on a violation. */

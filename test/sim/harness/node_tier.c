@@ -3,9 +3,13 @@
 
 #include "core/base/mem.h"
 #include "core/config/sections/basalt.h"
+#include "core/config/sections/compression.h"
 #include "core/config/sections/flash.h"
 #include "core/config/sections/memory.h"
 #include "core/config/sections/replication.h"
+#include "core/exec/cold_decode.h"
+#include "shards/storage/compression/compression_counters.h"
+#include "shards/storage/compression/dictionaries.h"
 #include "shards/storage/flash/tier.h"
 #include "shards/storage/flash/tier_counters.h"
 #include "shards/storage/flash/tier_status.h"
@@ -49,6 +53,18 @@ void node_tier_set_faults(const struct node *node, unsigned read_one_in, unsigne
     faults->direct_write_fails_one_in = write_one_in != 0 ? write_one_in : NODE_RARE_FAULT_ONE_IN;
 }
 
+/* Appends the exact form to `form`, without the shard's own buffers. Returns false if `packed` is damaged. */
+static bool node_tier_expand(const struct node *node, struct entry_packed packed, struct buf *form) {
+    struct compress_zstd zstd = {0};
+    bool is_valid =
+        compress_zstd_expand(&zstd, dictionaries_codec(node->server->dictionaries, packed.method),
+                             packed.stored, buf_room(form, packed.plain_bytes), packed.plain_bytes);
+    compress_zstd_deinit(&zstd);
+    if (is_valid)
+        buf_commit(form, packed.plain_bytes);
+    return is_valid;
+}
+
 /* Appends the uncompressed value of a record to `form`. Returns false if the record is damaged. */
 static bool node_tier_read_record(const struct node *node, const struct tier *tier, uint64_t location,
                                   struct buf *form) {
@@ -65,11 +81,24 @@ static bool node_tier_read_record(const struct node *node, const struct tier *ti
     const char *unwritten = tier_write__find(tier, location);
     struct tier_record record;
     bool is_valid = tier_record_parse(bytes_of(unwritten != NULL ? unwritten : sectors + skipped, bytes),
-                                      tier_file_seed(file, offset), &record) &&
-                    tier_record_expand(&record, buf_room(form, tier_record_plain_bytes(&record)));
-    if (is_valid)
+                                      tier_file_seed(file, offset), &record);
+    if (is_valid && record.method != 0)
+        is_valid = node_tier_expand(
+            node, (struct entry_packed){record.value, record.plain_bytes, record.method}, form);
+    else if (is_valid &&
+             (is_valid = tier_record_expand(&record, buf_room(form, tier_record_plain_bytes(&record)))))
         buf_commit(form, tier_record_plain_bytes(&record));
     mem_free(sectors);
+    return is_valid;
+}
+
+static bool node_tier_read_form(const struct node *node, const struct tier *tier, uint64_t location,
+                                struct buf *form) {
+    const struct tier_split *split =
+        tier_location_is_split(location) ? tier_split_find(tier->file, location) : NULL;
+    bool is_valid = split != NULL || node_tier_read_record(node, tier, location, form);
+    for (uint32_t i = 0; split != NULL && i < split->head.piece_count && is_valid; i++)
+        is_valid = node_tier_read_record(node, tier, split->pieces[i].location, form);
     return is_valid;
 }
 
@@ -78,16 +107,13 @@ struct entry *node_tier_load(const struct node *node, const struct entry **entry
     if (!entry_is_stub(e))
         return NULL;
     const struct shard *shard = node->server->shards[shard_of_key(node->server, entry_key(e))];
-    uint64_t location = entry_location(e);
-    const struct tier_split *split =
-        tier_location_is_split(location) ? tier_split_find(shard->tier->file, location) : NULL;
     struct buf form = {0};
-    bool is_valid = split != NULL || node_tier_read_record(node, shard->tier, location, &form);
-    for (uint32_t i = 0; split != NULL && i < split->head.piece_count && is_valid; i++)
-        is_valid = node_tier_read_record(node, shard->tier, split->pieces[i].location, &form);
-    struct tier_record record = {.key = entry_key(e), .value = buf_bytes(&form)};
+    bool is_valid = entry_is_compressed(e) ? node_tier_expand(node, entry_packed(e), &form)
+                                           : node_tier_read_form(node, shard->tier, entry_location(e), &form);
+    struct rdb_reader r;
     enum rdb_loaded result;
-    struct entry *copy = is_valid ? tier_record_decode(&record, e, &shard->engine, &result) : NULL;
+    rdb_reader_init(&r, buf_bytes(&form));
+    struct entry *copy = is_valid ? cold_decode(&shard->engine, e, &r, &result) : NULL;
     buf_deinit(&form);
     *entry = copy != NULL ? copy : e;
     return copy;
@@ -109,6 +135,11 @@ unsigned node_tier_full_percent(const struct node *node) {
 
 void node_tier_report(const struct node *node, const char *end) {
     must(node_tier_count(node, COUNTER_flash_unexpected_reads) == 0);
+    if (getenv("SIM_COUNTERS") != NULL && config_compression(&node->config)->compression_enabled)
+        printf("compression: %s 1 compressed %" PRIu64 " expanded %" PRIu64 " dictionaries %u\n", end,
+               node_tier_count(node, COUNTER_compression_compressed),
+               node_tier_count(node, COUNTER_compression_expanded),
+               atomic_load(&node->server->dictionaries->count));
     if (!node->has_tier || getenv("SIM_COUNTERS") == NULL)
         return;
     printf("tier: %s 1 spills %" PRIu64 " hits %" PRIu64 " reads %" PRIu64 " blocking_reads %" PRIu64

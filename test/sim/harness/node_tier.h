@@ -1,4 +1,4 @@
-/* node_tier.h: the flash tier of a simulated server. */
+/* node_tier.h: the flash tier of a simulated server, and access to its cold values. */
 #pragma once
 
 #include "test/sim/harness/node.h"
@@ -22,7 +22,7 @@ uint64_t node_tier_count(const struct node *node, unsigned counter);
 /* How full the flash file is. */
 unsigned node_tier_full_percent(const struct node *node);
 
-/* With SIM_COUNTERS in the environment, prints how a server with a tier has ended, and what its tier has done. */
+/* With SIM_COUNTERS in the environment, prints how a server has ended, and the counters of its cold values. */
 void node_tier_report(const struct node *node, const char *end);
 
 /* Makes a stopping shard wait for a stalled disk. It would otherwise leave its event loop open for the process's exit,

@@ -39,6 +39,16 @@ enum seeds_tier seeds_tier_of(uint64_t seed) {
     return strcmp(name, "usual") == 0 ? SEEDS_TIER_USUAL : SEEDS_TIER_FLASH;
 }
 
+bool seeds_has_compression(uint64_t seed) {
+    enum { PERIOD = 17 }; /* the simulators choose nothing else by this modulus */
+    const char *choice = getenv("SIM_COMPRESS");
+    if (choice == NULL)
+        return seeds_injected == INJECTED_NOTHING &&
+               (seed % PERIOD == 1 || seed % PERIOD == 6 || seed % PERIOD == 11);
+    must(strcmp(choice, "yes") == 0 || strcmp(choice, "no") == 0);
+    return strcmp(choice, "yes") == 0;
+}
+
 bool seeds_has_members(uint64_t seed) {
     enum { PERIOD = 13 }; /* the simulators choose nothing else by this modulus */
     return seed % PERIOD == 4 && seeds_injected == INJECTED_NOTHING;

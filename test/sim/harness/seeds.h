@@ -27,6 +27,10 @@ enum seeds_tier {
  * has a tier while a bug is injected. */
 enum seeds_tier seeds_tier_of(uint64_t seed);
 
+/* Whether a seed runs with compression. SIM_COMPRESS=yes or no decides that for all seeds. Without it, no seed
+ * does while a bug is injected. */
+bool seeds_has_compression(uint64_t seed);
+
 /* Whether a seed runs the workload `members`. None does while a bug is injected, so that the seeds in
  * cmake/tests.cmake keep their runs. */
 bool seeds_has_members(uint64_t seed);
