@@ -1,4 +1,4 @@
-"""Soak test: data of random shapes on a flash tier under memory pressure, with new seeds. BASALT_SERVER names the server.
+"""Soak test: data of random shapes on a flash tier or compressed, under memory pressure, with new seeds. BASALT_SERVER names the server.
 
     python3 test/generators/shape_long_run.py --minutes 60
     python3 test/generators/shape_long_run.py --seed 4711 --rounds 1                                  # repeat a finding
@@ -27,7 +27,8 @@ def parse_options():
     parser.add_argument("--minutes", type=float, default=10)
     parser.add_argument("--rounds", type=int, default=sys.maxsize, help="stop after this many")
     parser.add_argument("--seed", type=int, default=random.randrange(1 << 40), help="of the first round; the others count up")
-    parser.add_argument("--control", action="store_true", help="replace the file with as much RAM, which tests the generator itself")
+    parser.add_argument("--control", action="store_true", help="replace the file and compression with RAM, which tests the generator itself")
+    parser.add_argument("--compression", action=argparse.BooleanOptionalAction, help="in all rounds or in none, whatever their seeds")
     changes = parser.add_argument_group("replace a part of each shape")
     changes.add_argument("--shards", type=int)
     changes.add_argument("--policy")
@@ -45,7 +46,7 @@ def main():
         if (started := time.monotonic()) > deadline:
             break
         try:
-            counts = Round(dataclasses.replace(draw_shape(seed), **changes), options.control).run()
+            counts = Round(dataclasses.replace(draw_shape(seed, options.compression), **changes), options.control).run()
             result = ", ".join(f"{count:,} {name}" for name, count in counts.items())
             passed += 1
         except Finding as finding:

@@ -35,9 +35,18 @@ def material(is_compressible, is_text):
     return b"".join(noise[at:at + 16] * 4 for at in range(0, len(noise), 64)) if is_compressible else noise
 
 
+@functools.cache
+def records():
+    """Like `material`. Each record repeats one of a few phrases, which a dictionary can learn, and ends with random letters."""
+    rng, noise = random.Random(0), material(False, True)
+    phrases = [noise[at:at + 32] * 4 for at in range(0, 32 * 500, 32)]
+    return b"".join(rng.choice(phrases) + noise[at:at + 3] for at in range(0, 3 * (SIZES[-1] + MIB) // 128, 3))
+
+
 def element(key, number, version=0):
     """The members of sets and sorted sets always have version 0, so that other commands can name them."""
-    source, size = material(key.group.is_compressible, key.group.type == "json"), key.size // key.elements
+    source = records() if key.group.has_records else material(key.group.is_compressible, key.group.type == "json")
+    size = key.size // key.elements
     at = (int.from_bytes(key.name.encode(), "big") * 7919 + version * 104_729 + number * size) % (len(source) - size)
     return source[at:at + size]
 

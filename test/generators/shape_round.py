@@ -1,4 +1,4 @@
-"""Runs one shape on a server with a flash tier, beside an oracle that has everything in RAM. README.md states what is asserted."""
+"""Runs one shape on a server with a flash tier or compression, beside an oracle that has everything in RAM. README.md states what is asserted."""
 
 import collections
 import concurrent.futures
@@ -9,7 +9,7 @@ import shutil
 import traceback
 
 from generators.shape_requests import Command, Request, create, delete, grow, read_part, read_ttl, read_whole, rename_and_return, send, shrink
-from generators.shapes import FILE_SHARE_MAX, KIB, MIB, RAM_SHARE_MAX
+from generators.shapes import KIB, MIB
 from support import flash
 from support.memory import has_sanitizer, status_bytes
 from support.resp import Closed, Error, info_dict
@@ -21,8 +21,10 @@ READER_KEYS_MAX = 4000  # their requests fit into a socket's buffer
 SLOW_BYTES_PER_SECOND = 60 * MIB
 FULL_FILE_SHARE_MIN = 0.4
 RESIDENT_EXTRA_MB = 16 + 30  # the program, and shifting sizes; see docs/guides/MEMORY.md
+PEAKS = {"cold keys": "flash_keys", "compressed values": "compression_values", "dictionaries": "compression_dictionaries"}
 REPORTED_FIELDS = ("used_memory", "used_memory_rss", "mem_clients_normal", "evicted_keys", "evicted_clients", "health_status",
-                   "flash_status", "flash_keys", "flash_live_bytes", "flash_capacity_bytes", "flash_movable_bytes")
+                   "flash_status", "flash_keys", "flash_live_bytes", "flash_capacity_bytes", "flash_movable_bytes",
+                   "compression_enabled", "compression_values", "compression_stored_bytes", "compression_candidate_bytes", "compression_dictionaries")
 
 
 class Finding(AssertionError):
@@ -75,12 +77,13 @@ class Node(Server):
 
 
 class Round(contextlib.ExitStack):
-    """With `is_control`, the servers have as much more RAM as they would have flash, and no tier."""
+    """With `is_control`, the servers have more RAM in place of their tier and compression."""
 
     def __init__(self, shape, is_control=False):
         super().__init__()
         self.shape, self.is_control, self.keys = shape, is_control, shape.keys
-        self.ram = (shape.ram_mb + is_control * shape.flash_mb) * MIB
+        self.ram = (shape.ram_mb + is_control * shape.spare_mb) * MIB
+        self.is_compressing = bool(shape.compression) and not shape.compression.starts_late and not is_control
         self.has_room = True
         self.request_bytes = PIPELINE_BYTES  # the most that requests have needed at once
         self.added_bytes = PIPELINE_BYTES  # the most that requests which add data have needed at once
@@ -93,7 +96,7 @@ class Round(contextlib.ExitStack):
         shape, step = self.shape, "start"
         with self:
             try:
-                limit = f"{shape.ram_mb + shape.flash_mb}mb" if shape.overfills == "nothing" else 0
+                limit = f"{shape.ram_mb + shape.spare_mb}mb" if shape.overfills == "nothing" else 0
                 self.oracle = self.enter_context(Node("oracle", 1, {"maxmemory": limit}))
                 has_aof = shape.restart == "aof" and "restart" in shape.steps
                 self.add_node("primary", shape.shards, shape.flash_mb, {"appendonly": "yes" if has_aof else "no"})
@@ -117,19 +120,29 @@ class Round(contextlib.ExitStack):
 
     def add_node(self, role, shards, flash_mb, args):
         args = {"maxmemory": self.ram, "maxmemory-policy": self.shape.policy} | self.shape.directives | args
-        if not self.is_control:
+        if self.shape.compression:
+            args |= {"compression-enabled": "yes" if self.is_compressing else "no", "compression-min-idle-seconds": self.shape.compression.idle_seconds}
+        if flash_mb and not self.is_control:
             args |= {"flash-dir": flash.new_directory(), "flash-size": f"{flash_mb}mb"}
             self.callback(shutil.rmtree, args["flash-dir"])
         node = Node(role, shards, args)
         self.callback(node.stop)
         self.nodes.append(node.start())
 
+    def set_compression(self, is_on):
+        self.is_compressing = is_on and not self.is_control
+        for node in self.nodes:
+            node.args["compression-enabled"] = "yes" if self.is_compressing else "no"
+            assert node.admin("CONFIG", "SET", "compression-enabled", node.args["compression-enabled"]) == "OK"
+
     # ---- checks ----
 
     def check_nodes(self):
         for node in self.nodes:
-            fields = node.info("memory", "stats", "flash")
-            self.counts["cold keys"] = max(self.counts["cold keys"], int(fields.get("flash_keys", 0)))
+            fields = node.info("memory", "stats", "flash", "compression")
+            for name, field in PEAKS.items():
+                if field in fields:
+                    self.counts[name] = max(self.counts[name], int(fields[field]))
             if self.has_room and fields["evicted_keys"] != "0":
                 raise Finding("eviction with room", f"the {node.role} has evicted {fields['evicted_keys']} keys")
             if fields.get("flash_unexpected_reads", "0") != "0":
@@ -209,15 +222,27 @@ class Round(contextlib.ExitStack):
     def fill(self):
         """Writes each key. A round that overfills is held to the rules of a server with room for as long as it has room."""
         shape = self.shape
-        sums = zip(itertools.accumulate(key.pinned_bytes for key in self.keys), itertools.accumulate(key.total_bytes for key in self.keys))
-        fitting = sum(pinned <= RAM_SHARE_MAX * shape.ram_mb * MIB and total <= FILE_SHARE_MAX * shape.flash_mb * MIB for pinned, total in sums)
-        self.write(self.keys[:fitting])
+        fitting, early = shape.count_fitting(self.keys), 0
+        if shape.compression and shape.compression.starts_late:
+            early = sum(total <= shape.ram_mb * MIB / 4 for total in itertools.accumulate(key.total_bytes for key in self.keys[:fitting]))
+            self.write(self.keys[:early])
+            self.set_compression(True)
+        self.write(self.keys[early:fitting])
         self.has_room = fitting == len(self.keys)
         self.write(self.keys[fitting:])
         if shape.overfills == "file":
             kept = sum(key.total_bytes for key in self.existing(self.nodes[0], self.keys))
             if kept < FULL_FILE_SHARE_MIN * shape.flash_mb * MIB:
                 raise Finding("too little kept", f"the full server has {kept / MIB:.1f} MiB of data")
+
+    def toggle_compression(self):
+        """Without a tier, plain values would not fit. So compression is then off only for reads, which must lose no key."""
+        self.set_compression(not self.is_compressing)
+        if self.shape.flash_mb:
+            self.traffic()
+        else:
+            self.exchange(Request([read_whole(key)]) for key in self.shuffled_keys())
+            self.set_compression(True)
 
     def overwrite(self):
         """Two passes over most keys, which leave garbage all over the file."""
@@ -354,7 +379,10 @@ class Round(contextlib.ExitStack):
         self.exchange((Request([delete(key, self.rng)]) for key in self.keys), self.shape.writers)
         assert not node.info("keyspace"), "keys are left that nobody has written"
         assert node.admin("CONFIG", "SET", "maxmemory", self.ram) == "OK"
-        wait_until(lambda: (fields := node.info("memory", "flash")).get("flash_live_bytes", "0") == "0" and int(fields["used_memory"]) < self.ram)
+        wait_until(lambda: int((fields := node.info("memory", "flash", "compression"))["used_memory"]) < self.ram
+                   and fields.get("flash_live_bytes", "0") == fields.get("compression_stored_bytes", "0") == "0")
         assert node.admin("CONFIG", "RESETSTAT") == "OK"
         self.has_room = True
-        self.write(first_keys((key for key in self.keys if key.pinned_bytes < key.size), self.shape.ram_mb * MIB, 1000))
+        shrinking = (key for key in self.keys if (key.pinned_bytes if self.shape.flash_mb else key.compressed_bytes) < key.size)
+        keys = first_keys(shrinking, self.shape.ram_mb * MIB, 1000)
+        self.write(keys if self.shape.flash_mb else keys[:self.shape.count_fitting(keys)])

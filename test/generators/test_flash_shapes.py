@@ -9,6 +9,7 @@ from generators.shapes import STEPS, draw_shape
 from support.server import program_under_test
 
 SEEDS = (7, 39, 49, 77, 93)
+COMPRESSION_SEEDS = (2, 60)  # with a tier, and without
 
 
 def test_the_seeds_cover_every_step_and_a_full_file():
@@ -22,6 +23,13 @@ def test_the_seeds_cover_every_step_and_a_full_file():
 @pytest.mark.parametrize("shape_seed", SEEDS)
 def test_a_tier_holds_what_as_much_ram_holds(shape_seed):
     assert Round(draw_shape(shape_seed)).run()["cold keys"] > 0
+
+
+@pytest.mark.slow
+@pytest.mark.skipif(program_under_test() is None, reason="no server: build it or set BASALT_SERVER")
+@pytest.mark.parametrize("shape_seed", COMPRESSION_SEEDS)
+def test_compression_holds_what_more_ram_holds(shape_seed):
+    assert Round(draw_shape(shape_seed, has_compression=True)).run()["compressed values"] > 0
 
 
 @pytest.mark.slow
