@@ -20,7 +20,7 @@ from pathlib import Path
 
 import pytest
 
-from support import flash, history, many_shards
+from support import cold, flash, history, many_shards
 from support.matrix import BACKENDS, reduce_cases
 from support.pool import Pool
 from support.reference import Reference, find_peer
@@ -37,7 +37,8 @@ def pytest_addoption(parser):
     parser.addoption("--matrix", type=int, default=0, metavar="N",
                      help="run each test in N combinations of shards, backend and protocol (default: all)")
     parser.addoption("--shards", type=int, metavar="N", help="give every server N shards: support/many_shards.py")
-    parser.addoption("--flash", action="store_true", help="give every server a flash tier, to which values move after each command")
+    for mode, description in cold.MODES.items():
+        parser.addoption(f"--{mode}", action="store_true", help=description)
     parser.addoption("--record", action="store_true", help="run only the differential tests, and record the results of Redis 8.8")
     parser.addoption("--module", metavar="NAME", help="run only the tests that compare with this module of Redis 8.8")
     parser.addoption("--scripts", metavar="NAME,...", help="run only these files of test/compat/scripts, named without .txt")
@@ -53,8 +54,7 @@ def keep_temporary_files_on_disk():
 def pytest_configure(config):
     keep_temporary_files_on_disk()
     config.uncaptured_stderr = os.dup(2)
-    if config.getoption("flash"):
-        flash.default_args.update(flash.SPILL_ALL)
+    cold.set_modes(filter(config.getoption, cold.MODES))
     many_shards.forced = config.getoption("shards")
     config.long = float(os.environ.get("BASALT_LONG", "1"))
     config.is_reduced = config.getoption("matrix") > 0 and config.long <= 1 and not config.getoption("record")
@@ -93,20 +93,17 @@ def pytest_report_header(config):
 
 @pytest.hookimpl(optionalhook=True)
 def pytest_testnodedown(node):
-    flash.totals.update(getattr(node, "workeroutput", {}).get("flash", {}))
+    cold.totals.update(getattr(node, "workeroutput", {}).get("cold", {}))
 
 
 @pytest.hookimpl(trylast=True)
 def pytest_sessionfinish(session):
-    """Fails a run with --flash in which no command has read a value from the device."""
+    """Fails a run with --flash or --compress in which no command has read a cold value."""
     config = session.config
     if hasattr(config, "workeroutput"):
-        config.workeroutput["flash"] = dict(flash.totals)
-    elif config.getoption("flash") and not config.getoption("collectonly"):
-        print("\n" + ", ".join(f"{name}: {flash.totals[name]}" for name in flash.COUNTERS))
-        if not (flash.totals["flash_hits"] and flash.totals["flash_reads"]):
-            print("FAILED: no value was read from flash")
-            session.exitstatus = session.exitstatus or pytest.ExitCode.TESTS_FAILED
+        config.workeroutput["cold"] = dict(cold.totals)
+    elif not config.getoption("collectonly") and not cold.report():
+        session.exitstatus = session.exitstatus or pytest.ExitCode.TESTS_FAILED
 
 
 def pytest_itemcollected(item):
@@ -141,8 +138,8 @@ def pytest_collection_modifyitems(config, items):
              or Path(item.callspec.params["section"].path).stem in scripts.split(","))
     if config.getoption("record"):
         keep(config, items, lambda item: "reference" in item.fixturenames)
-    if config.getoption("flash"):
-        keep(config, items, lambda item: not flash.is_exempt(item))
+    if cold.modes:
+        keep(config, items, lambda item: not cold.is_exempt(item))
     items.sort(key=lambda item: item.path.name not in LONGEST_FILES)
     if program_under_test() is None:
         reason = pytest.mark.skip(reason="no server: build it or set BASALT_SERVER")

@@ -53,7 +53,7 @@ TSAN_E2E_TESTS = [f"test/e2e/{name}.py" for name in (
     "clients/test_reply_limits", "clients/test_turns", "memory/test_expiry_pace", "persistence/test_skip_unloadable",
     "scripts/test_borrowing", "scripts/test_busy_command", "scripts/test_stuck_command", "search/test_search_deletion", "search/test_search_indexing",
     "search/test_search_definitions", "search/test_search_nodes", "search/test_search_nodes_limits", "shards/test_moving_clients",
-    "search/test_search_skipping", "persistence/test_backup",
+    "search/test_search_skipping", "persistence/test_backup", "shards/test_shared_dictionaries",
     "server/test_name_lookups", "server/test_write_gate", "shards/test_tenants", "types/test_label_queries", "types/test_work_limit",
     "memory/test_script_memory", "replication/test_replicated_blobs", "replication/test_unapplied_writes")]
 
@@ -493,7 +493,7 @@ def stage_soak_pipelines(tier, tally):
 
 
 def stage_soak_shapes(tier, tally):
-    """Data of random shapes on a flash tier under memory pressure, for a fixed time"""
+    """Data of random shapes on a flash tier or compressed, under memory pressure, for a fixed time"""
     check(tally, PYTHON, "test/generators/shape_long_run.py", "--minutes", SOAK_MINUTES, "--seed", seed(), env=servers("release", tier))
 
 
@@ -592,8 +592,8 @@ MANY_SHARDS = ("--shards=64", "--matrix=1", "-n3")  # with more workers, thousan
 MANY_SHARDS_SAMPLE = ("test/compat/test_masked_times.py", "test/compat/test_masked_statistics.py",
                       *(f"test/e2e/{name}.py" for name in ("clients/test_blocking", "clients/test_pubsub", "scripts/test_scripting",
                                                            "shards/test_multi_shard", "types/test_scan")))
-FLASH_TESTS = (*DATA_TESTS, "test/compat", "test/generators",
-               *(f"test/e2e/{name}" for name in ("types", "clients", "scripts", "search", "shards", "memory/test_expiry.py")))
+COLD_TESTS = (*DATA_TESTS, "test/compat", "test/generators",
+              *(f"test/e2e/{name}" for name in ("types", "clients", "scripts", "search", "shards", "memory/test_expiry.py")))
 SCALED = "scaled and not long_tools"
 
 # In execution order. The stages that leave most CPU time idle come before those in IDLE_BUILDS.
@@ -611,7 +611,10 @@ STAGES = {
     "matrix-data": pytest_stage("Persistence, replication and cluster tests in every configuration", *DATA_TESTS),
     "matrix-rest": pytest_stage("All other pytest cases in every configuration",
                                 "test", "--ignore=test/model", *(f"--ignore={path}" for path in DATA_TESTS)),
-    "flash-suites": pytest_stage("The suites of commands and data, with every value on flash", *FLASH_TESTS, "--flash", "--matrix=2"),
+    "flash-suites": pytest_stage("The suites of commands and data, with every value on flash", *COLD_TESTS, "--flash", "--matrix=2"),
+    "compress-suites": pytest_stage("The same suites, with every value compressed", *COLD_TESTS, "--compress", "--matrix=2"),
+    "compress-flash-suites": pytest_stage("The same suites, with every value compressed and on flash", *COLD_TESTS,
+                                          "--compress", "--flash", "--matrix=1"),
     "64-shards-data": pytest_stage("Persistence, replication and cluster tests with 64 shards", *E2E_DATA_TESTS, *MANY_SHARDS),
     "64-shards-rest": pytest_stage("All other end-to-end tests with 64 shards",
                                    "test/e2e", *(f"--ignore={path}" for path in E2E_DATA_TESTS), *MANY_SHARDS),

@@ -230,12 +230,12 @@ class RedisRunner(Runner):
 class BasaltRunner(Runner):
     """Starts the servers of a configuration. After each episode, the replica and the AOF must have the primary's data."""
 
-    def __init__(self, configuration, timeout=30, tier=None):
-        self.configuration, self.timeout, self.tier = configuration, timeout, tier
+    def __init__(self, configuration, timeout=30, tier=None, args=None):
+        self.configuration, self.timeout, self.tier, self.args = configuration, timeout, tier, args or {}
         self.servers = []
 
     def start_server(self, shards, args, tls=False):
-        args = {"enable-debug-command": "yes", "hz": 500, **args}
+        args = {"enable-debug-command": "yes", "hz": 500, **self.args, **args}
         self.servers.append(Server(shards=shards, backend=self.configuration.backend, args=args, tls=tls, tier=self.tier))
         return self.servers[-1].start()
 

@@ -7,6 +7,7 @@ import pytest
 
 from pipeline_generator import episode
 from pipeline_runner import REDIS_ARGS, BasaltRunner, Configuration, RedisRunner, difference, explain
+from support.cold import COMPRESS_ALL
 from support.flash import SPILL_ALL
 
 EPISODES = 20  # for each configuration
@@ -23,8 +24,9 @@ CONFIGURATIONS = [
 
 
 def new_runner(configuration):
-    """Two of the configurations have their values on flash."""
-    return BasaltRunner(configuration, tier=SPILL_ALL if configuration.aof and configuration.slow_shard else None)
+    """Two of the configurations have their values on flash. One of those, and another one, compress them."""
+    return BasaltRunner(configuration, tier=SPILL_ALL if configuration.aof and configuration.slow_shard else None,
+                        args=COMPRESS_ALL if configuration.aof and configuration.tls else None)
 
 
 def summaries(runner, episodes):

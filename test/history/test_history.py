@@ -4,6 +4,7 @@ import subprocess
 
 import pytest
 
+from support.cold import COMPRESS_ALL
 from support.flash import SPILL_ALL
 from support.resp import info_dict
 from support.server import REDIS
@@ -46,14 +47,15 @@ def test_histories_of_newer_commands_are_consistent(history_program, server, loa
     assert result.returncode == 0, f"seed {seed}: {result.stdout}{result.stderr}"
 
 
-def test_histories_of_values_on_flash_are_consistent(history_program, new_server, long, seed):
-    server = new_server(shards=3, tier=SPILL_ALL)
+@pytest.mark.parametrize("store", ["flash", "compression"])
+def test_histories_of_cold_values_are_consistent(history_program, new_server, store, long, seed):
+    server = new_server(shards=3, tier=SPILL_ALL) if store == "flash" else new_server(shards=3, tier={}, args=COMPRESS_ALL)
     client = server.client()
     for load in ("registers-calls", "lists-multi", "lists-script", "queues"):
-        hits = info_dict(client("INFO", "flash"))["flash_hits"]
+        hits = info_dict(client("INFO", store))[f"{store}_hits"]
         result = run_load(history_program, server, load, 0.2 * long, seed)
         assert result.returncode == 0, f"{load}, seed {seed}: {result.stdout}{result.stderr}"
-        assert info_dict(client("INFO", "flash"))["flash_hits"] != hits
+        assert info_dict(client("INFO", store))[f"{store}_hits"] != hits
 
 
 @pytest.mark.parametrize("programs", [(None, None), (None, REDIS), (REDIS, None)], ids=["3-to-7-shards", "to-redis", "from-redis"])

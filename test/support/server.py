@@ -18,7 +18,7 @@ import threading
 import time
 from pathlib import Path
 
-from support import flash, many_shards, tls as certificates
+from support import cold, flash, many_shards, tls as certificates
 from support.resp import WAIT_SECONDS_MAX, Client, Closed, Error
 from support.wait import let_time_pass
 
@@ -128,7 +128,8 @@ class Server:
     """One server process and its data directory (`data_dir`). `args` maps option names, without dashes, to values.
 
     With `tls`, it also listens on `tls_port`, which client() then uses. `tier` holds the directives of a flash tier, for
-    which each start gets a new directory. A test that wants to keep the directory puts `flash-dir` in `args` instead."""
+    which each start gets a new directory. A test that wants to keep the directory puts `flash-dir` in `args` instead.
+    With an empty `tier`, neither --flash nor --compress applies."""
 
     def __init__(self, program=None, shards=1, backend="io_uring", args=None, data_dir=None, unix=False, tls=False,
                  config_file=None, tier=None):
@@ -141,6 +142,7 @@ class Server:
         self.args = dict(args or {})
         self.tier = flash.default_args if tier is None else tier
         self.flash_dir = None
+        self.follows_compress = "compress" in cold.modes and tier != {}
         self.owns_data_dir = data_dir is None
         self.data_dir = Path(data_dir or tempfile.mkdtemp(prefix="basalt-test-"))
         self.unix_path = str(self.data_dir / "sock") if unix else None
@@ -150,6 +152,9 @@ class Server:
         self.clients = []
         self.log_path = self.data_dir / "server.log"
         self.log_offset = 0
+
+    def compresses_all(self):
+        return self.follows_compress and not is_redis(self.program) and not self.args.keys() & {"sentinel", "compression-enabled"}
 
     def command(self):
         flags = {"port": self.port, "bind": "127.0.0.1", "dir": self.data_dir, "save": "", "appendonly": "no"}
@@ -161,6 +166,8 @@ class Server:
             flags.update(certificates.server_args() | {"tls-port": self.tls_port})
         if self.flash_dir:
             flags.update(self.tier | {"flash-dir": self.flash_dir})
+        if self.compresses_all():
+            flags.update(cold.COMPRESS_ALL)
         flags.update(self.args)
         if "flash-size" in flags:
             flags["flash-size"] = many_shards.flash_size(flags["flash-size"])
@@ -305,8 +312,8 @@ class Server:
         LeakSanitizer runs, and fails on any report."""
         self.close_clients()
         try:
-            if self.is_alive() and self.flash_dir:
-                flash.add_to_totals(self.port)
+            if self.is_alive() and (self.flash_dir or self.compresses_all()):
+                cold.add_to_totals(self.port)
             if self.is_alive() and os.environ.get("BASALT_STOP") == "gentle" and not is_redis(self.program):
                 self.terminate()
                 error_reports = self.error_reports()
