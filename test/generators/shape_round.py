@@ -236,13 +236,17 @@ class Round(contextlib.ExitStack):
                 raise Finding("too little kept", f"the full server has {kept / MIB:.1f} MiB of data")
 
     def toggle_compression(self):
-        """Without a tier, plain values would not fit. So compression is then off only for reads, which must lose no key."""
-        self.set_compression(not self.is_compressing)
+        """Without a tier, plain values would not fit. So compression is then off only for reads, which must lose no key.
+        Their replies are short and get some more memory, because any full server evicts keys for the buffers of clients."""
         if self.shape.flash_mb:
+            self.set_compression(not self.is_compressing)
             self.traffic()
-        else:
-            self.exchange(Request([read_whole(key)]) for key in self.shuffled_keys())
-            self.set_compression(True)
+            return
+        assert self.nodes[0].admin("CONFIG", "SET", "maxmemory", self.ram + MIB) == "OK"
+        self.set_compression(False)
+        self.exchange(Request([read_part(key, self.rng)]) for key in self.shuffled_keys())
+        self.set_compression(True)
+        assert self.nodes[0].admin("CONFIG", "SET", "maxmemory", self.ram) == "OK"
 
     def overwrite(self):
         """Two passes over most keys, which leave garbage all over the file."""
