@@ -115,6 +115,7 @@ const struct reply_err *cold_read_lent(const struct exec *x, struct lent_key *ke
         store_read(x->engine, key->entry, COLD_IS_LENT | (exec_is_replay(x) ? 0 : COLD_IS_LIMITED), copy_out);
     if (error == NULL && is_write) {
         struct entry *value = store_take(x->engine, key->entry, true, NULL);
+        value->flags |= key->entry->flags & ENTRY_FLAG_LOCAL;
         entry_free(key->entry);
         key->entry = value;
     }
@@ -292,9 +293,11 @@ static void cold_compress_lent(const struct exec *x, struct lent_key *key) {
     struct cold_compressor *compressor = x->engine->compressor;
     if (key == NULL || key->entry == NULL || key->is_copy || entry_is_stub(key->entry))
         return;
+    uint8_t local_flag = key->entry->flags & ENTRY_FLAG_LOCAL;
     struct entry *stub = compressor->ops->compress_lent(compressor, key->db, key->entry);
     if (stub == NULL)
         return;
+    stub->flags |= local_flag;
     key->entry = stub;
     key->is_unread = true;
     unpin_method(key->pin);

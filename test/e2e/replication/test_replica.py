@@ -12,6 +12,7 @@ from contextlib import closing
 import pytest
 
 from support import peer_writes
+from support.cold import COMPRESS_ALL
 from support.no_reply import has_no_reply, send_and_confirm
 from support.failpoints import failpoint_program
 from support.fake_primary import EMPTY_RDB, REPLID, CuttingProxy, FakePrimary, make_rdb
@@ -483,8 +484,9 @@ def test_only_the_primary_expires_and_evicts(node, fake):
     wait_until(lambda: replica("DBSIZE") == 2)
 
 
-def test_a_writable_replica_expires_only_what_its_clients_wrote(node, fake):
-    replica = follow_fake(node(replica_read_only="no"), fake)
+@pytest.mark.parametrize("args", [{}, COMPRESS_ALL], ids=["plain", "compressed"])
+def test_a_writable_replica_expires_only_what_its_clients_wrote(node, fake, args):
+    replica = follow_fake(node(replica_read_only="no", **args), fake)
     replica.pipeline("SET {a}taken 1 EX 1000", "SET b 1", "SADD c 1")
     fake.apply("SET {a}theirs 1 PXAT 1", "PEXPIREAT {a}taken 1")
     replica.pipeline("SET a 1 PX 1", "PEXPIRE b 1", "HSETEX h PX 1 FIELDS 1 f 1", "MULTI", "PEXPIRE c 1", "RENAME c d", "EXEC")
