@@ -13,6 +13,7 @@ def crash_repeatedly(server, rng, count, crash, policies):
     Each start takes its appendfsync from `policies`."""
     depths = {"{a}": 8, "{b}": 8, "c": 1, "d": 1}  # a pipeline survives as a prefix only if it has one shard
     found = {}
+    padding_bytes = 12_000 if server.compresses_all() else 6000  # it shrinks to half, and must still exceed the RAM
 
     def is_busy():
         info = info_dict(client("INFO", "flash", "persistence"))
@@ -22,7 +23,7 @@ def crash_repeatedly(server, rng, count, crash, policies):
         client = server.client()
         client("CONFIG", "RESETSTAT")
         writers = [PipelineWriter(server.port, prefix, rng.random(), keys_with_prefix(found, prefix), depth, key_count=300,
-                                  padding_bytes=6000) for prefix, depth in depths.items()]
+                                  padding_bytes=padding_bytes) for prefix, depth in depths.items()]
         for writer in writers:
             writer.start()
         wait_until(is_busy)
