@@ -68,10 +68,12 @@ EXEMPT_FROM_COMPRESS = {
     ),
     "expects eviction or OOM at maxmemory, which its values do not reach when they are compressed": (
         "test_cache_restart.py::test_allkeys_auto_keeps_its_hot_keys",
-        "test_clock.py::test_the_keys_of_sleeping_shards_age_for_eviction",
         "test_masked_choices.py::test_random_eviction_does_not_favour_a_hash_tag",
         "test_slot_migration.py::test_a_full_cache_makes_room_for_an_import",
         "test_slot_migration.py::test_the_writes_that_ran_before_a_limit_was_reached_are_migrated",
+    ),
+    "expects eviction on shards that sleep, but with compression a shard that has keys wakes once a second": (
+        "test_clock.py::test_the_keys_of_sleeping_shards_age_for_eviction",
     ),
 }
 EXEMPT = {"flash": EXEMPT_FROM_FLASH, "compress": EXEMPT_FROM_COMPRESS}
