@@ -72,9 +72,6 @@ EXEMPT_FROM_COMPRESS = {
         "test_slot_migration.py::test_a_full_cache_makes_room_for_an_import",
         "test_slot_migration.py::test_the_writes_that_ran_before_a_limit_was_reached_are_migrated",
     ),
-    "expects eviction on shards that sleep, but with compression a shard that has keys wakes once a second": (
-        "test_clock.py::test_the_keys_of_sleeping_shards_age_for_eviction",
-    ),
 }
 EXEMPT = {"flash": EXEMPT_FROM_FLASH, "compress": EXEMPT_FROM_COMPRESS}
 

@@ -126,8 +126,8 @@ static int64_t period_ms(const struct compressor *c) {
     return MAX_OF(idle_ms(c) / EVICTION_IDLE_MARKS, SWEEP_PERIOD_MS_MIN);
 }
 
-/* The time until the next sweep. */
-static int64_t delay_ms(const struct compressor *c) {
+/* A shard that sleeps learns of a new version of the dictionaries when shard 0 plans for it (cron.c, I3). */
+int64_t compression_sweep_due_ms(const struct compressor *c) {
     const struct keyspace_totals *totals = &c->shard->engine.totals;
     bool is_enabled = c->cold.keyspace.is_enabled;
     if (c->sweep.is_running || (!is_enabled && compressor_value_count(c) == 0))
@@ -143,7 +143,7 @@ static int64_t delay_ms(const struct compressor *c) {
 }
 
 void compression_sweep_tick(struct compressor *c) {
-    if (delay_ms(c) != DUE_NOW)
+    if (compression_sweep_due_ms(c) != DUE_NOW)
         return;
     eviction_model_mark_time(c->shard, &c->sweep.clock, idle_ms(c));
     c->sweep.is_review = needs_review(c);
@@ -155,9 +155,4 @@ void compression_sweep_tick(struct compressor *c) {
     c->sweep.scan_ns = 0;
     c->sweep.task = (struct task){.step = sweep_step, .task_class = TASK_CLASS_BACKGROUND};
     task_add(c->shard, &c->sweep.task);
-}
-
-/* Nothing wakes a shard for a new version of the dictionaries, so one with keys looks once a second. */
-int64_t compression_sweep_due_ms(const struct compressor *c) {
-    return MIN_OF(delay_ms(c), due_soon_if(c->shard->engine.totals.count != 0));
 }
