@@ -63,11 +63,14 @@ EXEMPT_FROM_COMPRESS = {
     "measures the memory of values": (
         "test_cluster_slots.py::test_keys_and_statistics_of_a_slot",
         "test_hash_shared_names.py::test_invented_names_are_accounted_and_freed",
+        "test_replica_sync.py::test_a_full_sync_needs_memory_for_one_data_set",
         "test_search_catalog.py::test_results_evict_few_keys",
+        "test_server_budgets.py::test_the_shards_share_their_file_threads_and_snapshot_buffers",
         "test_snapshot_buffer.py::",
     ),
     "expects eviction or OOM at maxmemory, which its values do not reach when they are compressed": (
         "test_cache_restart.py::test_allkeys_auto_keeps_its_hot_keys",
+        "test_client_tracking.py::test_eviction_invalidations_precede_the_reply",
         "test_masked_choices.py::test_random_eviction_does_not_favour_a_hash_tag",
         "test_slot_migration.py::test_a_full_cache_makes_room_for_an_import",
         "test_slot_migration.py::test_the_writes_that_ran_before_a_limit_was_reached_are_migrated",
