@@ -53,7 +53,7 @@ void compression_check(const struct server *server) {
     for (unsigned method = METHOD_PLAIN + 1; method < METHOD_COUNT; method++) {
         unsigned holds = 0;
         for (unsigned i = 0; i < server->shard_count; i++)
-            holds += server->shards[i]->compressor->holds >> method & 1;
+            holds += (unsigned)(server->shards[i]->compressor->holds >> method & 1);
         must(holds == server->dictionaries->holds[method]);
         must(holds == 0 || dictionaries_codec(server->dictionaries, method) != NULL); /* I1 */
     }

@@ -124,7 +124,7 @@ static void job_done(struct shard *shard, struct background_io *job) {
     if (place >= 0)
         sample_apply(shard, sample, place);
     for (unsigned method = METHOD_PLAIN + 1; method < METHOD_COUNT; method++)
-        all->holds[method] -= sample->rivals >> method & 1;
+        all->holds[method] -= (unsigned)(sample->rivals >> method & 1);
     sample_free(all, sample); /* I2 */
     atomic_fetch_sub_explicit(&training->closed_count, 1, memory_order_relaxed);
     pthread_mutex_unlock(&all->mutex);
