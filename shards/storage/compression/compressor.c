@@ -40,8 +40,8 @@ bool compressor_suits(const struct compressor *c, const struct entry *e, size_t 
     if ((bytes < key_bytes + VALUE_BYTES_MIN && LIKELY(!c->compresses_all)) ||
         key_bytes > KEYSPACE_TIER_KEY_BYTES_MAX)
         return false;
-    if (entry_type(e) == VALUE_STRING)
-        return bytes <= STRING_BYTES_MAX;
+    if (entry_type(e) == VALUE_STRING) /* a string that has grown may have as much spare room as content */
+        return bytes <= STRING_BYTES_MAX || str_len(e) <= STRING_BYTES_MAX;
     return bytes <= COLLECTION_BYTES_MAX && !entry_has_field_ttls(e) &&
            data_type_get(entry_type(e))->value->is_movable;
 }

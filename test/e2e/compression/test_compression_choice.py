@@ -129,6 +129,13 @@ def test_values_that_do_not_qualify_stay_plain(new_server):
     assert stat(client, "compression_values") == 1
 
 
+def test_a_string_qualifies_by_its_length_and_not_by_its_spare_room(new_server):
+    client = new_server(args=AT_ONCE).client()
+    client.pipeline("MULTI", ("SET", "log", "line\n" * 130_000), ("APPEND", "log", "line\n" * 70_000), "EXEC")
+    wait_for_stat(client, "compression_values", 1)
+    assert client("GET", "log") == b"line\n" * 200_000
+
+
 def test_reads_never_evict(new_server):
     client = new_server(shards=2, args=FULL | {"maxmemory-policy": "allkeys-lru"}).client()
     values = records(OVERFULL)[:20000]
