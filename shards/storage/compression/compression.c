@@ -278,8 +278,11 @@ bool compression_is_behind_load(struct shard *shard) {
 }
 
 void compression_note_warm_start(struct shard *shard) {
-    if (compressor_value_count(shard->compressor) == 0 &&
-        atomic_load(&shard->server->dictionaries->count) == 0)
+    const struct server *server = shard->server;
+    bool has_stubs = atomic_load(&server->dictionaries->count) != 0;
+    for (unsigned i = 0; i < server->shard_count; i++) /* a shard also runs commands on the keys of others */
+        has_stubs |= compressor_value_count(server->shards[i]->compressor) != 0;
+    if (!has_stubs)
         return;
     shard->engine.may_have_stubs = true;
     output_limit_configure(shard);

@@ -6,8 +6,8 @@ from support import slot_migration
 from support.cluster import create_cluster
 from support.replication import wait_for_replicas
 from support.resp import info_dict
-from support.similar_values import (AT_ONCE, FULL, LIMIT, OVERFULL, TRAINED, has, noise, overfill, records, start_compressed,
-                                    stat, wait_for_dictionary, wait_for_stat, wait_until_it_fits, write)
+from support.similar_values import (AT_ONCE, FULL, LIMIT, MIB, OVERFULL, TRAINED, has, noise, overfill, records,
+                                    start_compressed, stat, wait_for_dictionary, wait_for_stat, wait_until_it_fits, write)
 from support.wait import wait_for_info, wait_until
 
 CACHE = FULL | {"maxmemory-policy": "allkeys-lru"}
@@ -83,6 +83,19 @@ def test_a_warm_restart_keeps_values_compressed(new_server):
         assert [stat(client, f"compression_{field}") for field in ("values", "dictionaries", "compressed")] == [TRAINED, 1, 0]
         assert stat(client, "compression_stored_bytes") <= stored
     assert has(client, records(TRAINED))
+
+
+def test_every_shard_can_use_the_values_of_a_warm_restart_without_compression(new_server):
+    """Only one shard has compressed values, and they have no dictionary."""
+    server = new_server(shards=4, args=AT_ONCE | WARM)
+    client, keys, value = server.client(), [f"{{a}}{i}" for i in range(80)], b"x" * MIB
+    for key in keys:
+        assert client("SET", key, value) == "OK"
+    wait_for_stat(client, "compression_values", len(keys))
+    restart(server, args={"compression-enabled": "no", "maxmemory": "4mb"})
+    for client in [server.client() for _ in range(4)]:
+        for key in keys:
+            assert client.pipeline("MULTI", "DBSIZE", ("STRLEN", key), "EXEC")[-1] == [len(keys), MIB]
 
 
 @pytest.mark.parametrize("enabled", ["yes", "no"])
