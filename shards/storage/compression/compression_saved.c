@@ -16,9 +16,26 @@ static uint64_t field_checksum(struct bytes field) {
     return keyhash_hash(bytes_of(field.ptr + sizeof(uint64_t), field.len - sizeof(uint64_t)), 0);
 }
 
-bool compression_saved_next(const struct server *server, unsigned *method, struct buf *out) {
+static void note_method(void *methods, struct entry *e, ATTR_UNUSED uint64_t hash) {
+    *(uint64_t *)methods |= UINT64_C(1) << entry_method(e);
+}
+
+/* The counts of uses cannot tell, because they include the flushed keys that are not freed yet. */
+uint64_t compression_saved_methods(const struct server *server) {
+    uint64_t flushed = atomic_load(&server->dictionaries->flushed), used = 0;
+    for (unsigned i = 0; i < server->shard_count && flushed != 0; i++) {
+        const struct engine *engine = &server->shards[i]->engine;
+        for (int db = 0; db < engine->db_end; db++)
+            if (engine->dbs[db] != NULL)
+                keyspace_scan(engine->dbs[db], 0, SIZE_MAX, (struct keyspace_visitor){note_method, &used});
+    }
+    return ~flushed | used;
+}
+
+bool compression_saved_next(const struct server *server, uint64_t methods, unsigned *method,
+                            struct buf *out) {
     const struct dictionary *slots = server->dictionaries->slots;
-    while (++*method < METHOD_COUNT && slots[*method].codec == NULL) {
+    while (++*method < METHOD_COUNT && (slots[*method].codec == NULL || !(methods >> *method & 1))) {
     }
     if (*method >= METHOD_COUNT)
         return false;

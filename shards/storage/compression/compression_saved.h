@@ -17,9 +17,13 @@ struct server;
 
 #define COMPRESSION_SAVED_FIELD "basalt-dictionary"
 
-/* Replaces `out` with the field of the first dictionary after *method, which is 0 at first. Returns false at the end.
- * The shards must have stopped. */
-bool compression_saved_next(const struct server *server, unsigned *method, struct buf *out);
+/* Bit m: the dictionary of method m may be saved. That of a flushed database may only while a key uses it. The shards
+ * must have stopped. */
+uint64_t compression_saved_methods(const struct server *server);
+
+/* Replaces `out` with the field of the first dictionary of `methods` after *method, which is 0 at first. Returns false
+ * at the end. The shards must have stopped. */
+bool compression_saved_next(const struct server *server, uint64_t methods, unsigned *method, struct buf *out);
 
 /* Restores a dictionary, on a loading shard. Returns false if the field is damaged. */
 bool compression_saved_restore(struct server *server, struct bytes field) ATTR_MUST_USE;

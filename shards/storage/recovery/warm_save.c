@@ -85,7 +85,8 @@ static void warm_add_fields(struct warm_run *run) {
         rdb_write_add_aux(&run->file, WARM_REPL_STATE_FIELD, run->options->repl_state);
     script_store_save(server->scripts, &field);
     rdb_write_add_aux(&run->file, WARM_SCRIPTS_FIELD, buf_bytes(&field));
-    for (unsigned method = 0; compression_saved_next(server, &method, &field);)
+    uint64_t methods = compression_saved_methods(server);
+    for (unsigned method = 0; compression_saved_next(server, methods, &method, &field);)
         rdb_write_add_aux(&run->file, COMPRESSION_SAVED_FIELD, buf_bytes(&field));
     buf_deinit(&field);
     if (server->shards[0]->engine.evict.policy != EVICT_ALLKEYS_AUTO)

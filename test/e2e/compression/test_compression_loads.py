@@ -5,7 +5,7 @@ import pytest
 from support import slot_migration
 from support.cluster import create_cluster
 from support.replication import wait_for_replicas
-from support.resp import info_dict
+from support.resp import encode, info_dict
 from support.similar_values import (AT_ONCE, FULL, LIMIT, MIB, OVERFULL, TRAINED, has, noise, overfill, records,
                                     start_compressed, stat, wait_for_dictionary, wait_for_stat, wait_until_it_fits, write)
 from support.wait import wait_for_info, wait_until
@@ -96,6 +96,14 @@ def test_every_shard_can_use_the_values_of_a_warm_restart_without_compression(ne
     for client in [server.client() for _ in range(4)]:
         for key in keys:
             assert client.pipeline("MULTI", "DBSIZE", ("STRLEN", key), "EXEC")[-1] == [len(keys), MIB]
+
+
+def test_the_keys_file_has_no_dictionary_of_a_flushed_database(new_server):
+    server, client = start_compressed(new_server, WARM)
+    client.send_raw(encode("FLUSHALL") + encode("SHUTDOWN"))
+    assert client.read() == "OK" and client.is_closed()
+    assert server.terminate() == 0
+    assert b"basalt-dictionary" not in (server.data_dir / "dump.rdb.keys").read_bytes()
 
 
 @pytest.mark.parametrize("enabled", ["yes", "no"])
