@@ -71,7 +71,8 @@ ATTR_NOINLINE static bool admit_by_kind(struct compressor *c, const struct keysp
         c->probe_countdown = (int64_t)rng_below(&c->rng, 2 * PROBE_INTERVAL_BYTES);
     if ((is_probe || advice.is_sampled) && c->noted.count < NOTED_MAX)
         DYNARRAY_PUSH(&c->noted, (struct noted_value){ks, keyspace_hash(ks, entry_key(e)), kind, is_probe});
-    return !advice.is_hopeless || c->compresses_all;
+    /* A load may fit only if the few values of a hopeless kind that do shrink are compressed. */
+    return !advice.is_hopeless || c->compresses_all || c->loading.count != 0;
 }
 
 /* keyspace_compressor.admit */

@@ -41,6 +41,20 @@ def test_a_file_of_more_than_maxmemory_is_loaded(new_server, source):
     assert_complete_and_bounded(restart(server, shards=3))
 
 
+def test_a_load_compresses_the_values_of_a_kind_that_is_mostly_hopeless(new_server):
+    server = new_server(shards=2, args=CACHE)
+    client, value = server.client(), b"\xff\x01\x02\x03" * 250000
+    for i in range(40):
+        assert client("SET", f"k:{i}-", value) == "OK"
+    assert client("CONFIG", "SET", "compression-min-idle-seconds", 0) == "OK"
+    wait_for_stat(client, "compression_values", 40)
+    write(client, noise(8000))
+    assert client.pipeline("DBSIZE", "SAVE") == [8040, "OK"]
+    client = restart(server)
+    wait_until_it_fits(client)
+    assert (client("DBSIZE"), stat(client, "evicted_keys")) == (8040, 0)
+
+
 def test_a_server_without_compression_loads_the_snapshot(new_server):
     server, client = start_compressed(new_server)
     assert client("SAVE") == "OK"
