@@ -69,13 +69,17 @@ static bool is_other_shard(const struct exec *x) {
 static void flush_keys(struct exec *x, int first, int last, struct bytes word) {
     struct engine *engine = x->engine;
     uint64_t changes = engine->stats.dirty;
-    if (exec_is_shard_only(x))
+    bool is_shard_only = exec_is_shard_only(x);
+    if (is_shard_only)
         report_shard_flush(x, first, last);
     for (int db = first; db <= last; db++) {
         const struct keyspace *ks = engine_find_db(engine, db);
         changes += ks == NULL ? 0 : keyspace_count(ks);
+        if (is_shard_only) /* the other shards' values still need the dictionaries */
+            engine_drop_db(engine, db);
     }
-    engine_flush_dbs(engine, first, last);
+    if (!is_shard_only)
+        engine_flush_dbs(engine, first, last);
     effect_put_global(x, 1, &word);
     engine->stats.dirty = changes;
     if (x->argc == 2 && bytes_is_word(x->argv[1], "async"))

@@ -2,6 +2,7 @@
 
 import pytest
 
+from support.shard_ports import port_client
 from support.similar_values import (AT_ONCE, ON, TRAINED, WITH_DICTIONARY, batches, has, noise, records, start_compressed, stat,
                                     wait_for_dictionary, wait_for_stat, write)
 from support.wait import wait_until
@@ -72,6 +73,14 @@ def test_a_flush_drops_a_dictionary_that_is_unused_or_that_a_moved_value_uses(ne
     assert set(client.pipeline("SELECT 0", "FLUSHDB", "SELECT 2")) == {"OK"}
     wait_for_stat(client, "compression_dictionaries", 0)
     assert has(client, records(1))
+
+
+def test_a_flush_on_a_shard_port_leaves_the_dictionary_to_the_other_shards(new_server):
+    server, client = start_compressed(new_server, {"shard-ports": "yes"}, shards=3)
+    assert port_client(server, 1)("FLUSHDB") == "OK"
+    write(client, records(TRAINED), "k:1-")
+    wait_for_dictionary(client, client("DBSIZE"))
+    assert (stat(client, "compression_trainings"), stat(client, "compression_dictionaries")) == (1, 1)
 
 
 def test_data_that_does_not_compress_is_soon_left_alone(new_server):
