@@ -5,9 +5,9 @@ import pytest
 from support import slot_migration
 from support.cluster import create_cluster
 from support.replication import wait_for_replicas
-from support.resp import info_dict
-from support.similar_values import (AT_ONCE, FULL, LIMIT, OVERFULL, TRAINED, has, noise, overfill, records, start_compressed,
-                                    stat, wait_for_dictionary, wait_for_stat, wait_until_it_fits, write)
+from support.resp import encode, info_dict
+from support.similar_values import (AT_ONCE, FULL, LIMIT, MIB, OVERFULL, TRAINED, has, noise, overfill, records,
+                                    start_compressed, stat, wait_for_dictionary, wait_for_stat, wait_until_it_fits, write)
 from support.wait import wait_for_info, wait_until
 
 CACHE = FULL | {"maxmemory-policy": "allkeys-lru"}
@@ -39,6 +39,20 @@ def test_a_file_of_more_than_maxmemory_is_loaded(new_server, source):
         client("BGREWRITEAOF")
         wait_until(lambda: stat(client, "aof_rewrites") and not stat(client, "aof_rewrite_in_progress"))
     assert_complete_and_bounded(restart(server, shards=3))
+
+
+def test_a_load_compresses_the_values_of_a_kind_that_is_mostly_hopeless(new_server):
+    server = new_server(shards=2, args=CACHE)
+    client, value = server.client(), b"\xff\x01\x02\x03" * 250000
+    for i in range(40):
+        assert client("SET", f"k:{i}-", value) == "OK"
+    assert client("CONFIG", "SET", "compression-min-idle-seconds", 0) == "OK"
+    wait_for_stat(client, "compression_values", 40)
+    write(client, noise(8000))
+    assert client.pipeline("DBSIZE", "SAVE") == [8040, "OK"]
+    client = restart(server)
+    wait_until_it_fits(client)
+    assert (client("DBSIZE"), stat(client, "evicted_keys")) == (8040, 0)
 
 
 def test_a_server_without_compression_loads_the_snapshot(new_server):
@@ -83,6 +97,27 @@ def test_a_warm_restart_keeps_values_compressed(new_server):
         assert [stat(client, f"compression_{field}") for field in ("values", "dictionaries", "compressed")] == [TRAINED, 1, 0]
         assert stat(client, "compression_stored_bytes") <= stored
     assert has(client, records(TRAINED))
+
+
+def test_every_shard_can_use_the_values_of_a_warm_restart_without_compression(new_server):
+    """Only one shard has compressed values, and they have no dictionary."""
+    server = new_server(shards=4, args=AT_ONCE | WARM)
+    client, keys, value = server.client(), [f"{{a}}{i}" for i in range(80)], b"x" * MIB
+    for key in keys:
+        assert client("SET", key, value) == "OK"
+    wait_for_stat(client, "compression_values", len(keys))
+    restart(server, args={"compression-enabled": "no", "maxmemory": "4mb"})
+    for client in [server.client() for _ in range(4)]:
+        for key in keys:
+            assert client.pipeline("MULTI", "DBSIZE", ("STRLEN", key), "EXEC")[-1] == [len(keys), MIB]
+
+
+def test_the_keys_file_has_no_dictionary_of_a_flushed_database(new_server):
+    server, client = start_compressed(new_server, WARM)
+    client.send_raw(encode("FLUSHALL") + encode("SHUTDOWN"))
+    assert client.read() == "OK" and client.is_closed()
+    assert server.terminate() == 0
+    assert b"basalt-dictionary" not in (server.data_dir / "dump.rdb.keys").read_bytes()
 
 
 @pytest.mark.parametrize("enabled", ["yes", "no"])
