@@ -15,6 +15,7 @@
 #include "core/base/keyhash.h"
 #include "core/value/hash.h"
 #include "shards/request/inflight/fanout.h"
+#include "shards/request/waiting/busy.h"
 #include "shards/request/waiting/cold_budget.h"
 #include "shards/runtime/server.h"
 #include "shards/runtime/yield.h"

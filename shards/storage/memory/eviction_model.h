@@ -3,7 +3,9 @@
 #pragma once
 
 #include <stdbool.h>
+#include <stdint.h>
 
+struct entry;
 struct evict_victim;
 struct shard;
 
