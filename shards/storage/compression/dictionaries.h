@@ -48,6 +48,7 @@ struct kind_history {
     unsigned futile_count; /* trainings in a row that have changed nothing */
     double ratio_sum;      /* of the probes */
     double expected_ratio; /* 0: the kind has never been trained */
+    bool lacked_room;      /* the last training could not add a dictionary */
     bool is_due, is_busy;  /* it needs a sample; it has one, open or in training */
 };
 

@@ -9,6 +9,7 @@
 #include "core/base/time_units.h"
 #include "core/io/io_system.h"
 #include "shards/runtime/server.h"
+#include "shards/storage/compression/compressor.h"
 #include "shards/storage/compression/value_kind.h"
 #include "shards/storage/memory/eviction.h"
 
@@ -25,7 +26,8 @@ enum {
     TRAINING_DOUBLINGS_MAX = 3,           /* of the window, one for each futile training */
     TRAINING_WINDOWS_MAX = 64,            /* new data may have the old ratio, so a kind is then due anyway */
     TRAINING_PATIENCE_MS = 10 * MS_PER_S, /* after which an open sample makes way for another kind */
-    TRAINING_MEMORY_DIVISOR = 16,         /* of maxmemory; beyond that, no dictionary is added */
+    TRAINING_MEMORY_DIVISOR = 16,         /* dictionaries may take this part of maxmemory, */
+    TRAINING_SAVING_DIVISOR = 6,          /* and this part of what compression saves */
 };
 
 void training_deinit(struct training *training) {
@@ -105,7 +107,8 @@ static void sample_apply(struct shard *shard, struct training_sample *sample, in
     bool is_futile = advice.method == before.method && advice.is_hopeless == before.is_hopeless &&
                      history->expected_ratio != 0;
     *history = (struct kind_history){.futile_count = is_futile ? history->futile_count + 1 : 0,
-                                     .expected_ratio = sample->ratio.of_values};
+                                     .expected_ratio = sample->ratio.of_values,
+                                     .lacked_room = !sample->may_add};
     dictionaries_set_advice(all, place, advice);
     if ((advice.method != 0 && advice.method != before.method) || (before.is_hopeless && !advice.is_hopeless))
         atomic_fetch_add_explicit(&all->version, 1, memory_order_relaxed);
@@ -130,11 +133,25 @@ static void job_done(struct shard *shard, struct background_io *job) {
     pthread_mutex_unlock(&all->mutex);
 }
 
+/* The allowance grows with the saving, so that the kinds that came first cannot keep later ones from a dictionary. */
+static bool has_room_for_dictionary(const struct shard *shard) {
+    const struct server *server = shard->server;
+    uint64_t maxmemory = shard->eviction->limit_bytes;
+    int64_t saved_bytes = 0;
+    for (unsigned i = 0; i < server->shard_count; i++) {
+        const struct compressor *c = server->shards[i]->compressor;
+        saved_bytes += atomic_load(&c->plain_bytes) - atomic_load(&c->stored_bytes);
+    }
+    uint64_t allowed_bytes =
+        maxmemory / TRAINING_MEMORY_DIVISOR + (uint64_t)MAX_OF(saved_bytes, 0) / TRAINING_SAVING_DIVISOR;
+    return atomic_load(&server->dictionaries->count) < METHOD_COUNT - METHOD_PLAIN - 1 &&
+           (maxmemory == 0 || atomic_load(&server->dictionaries->bytes) < allowed_bytes);
+}
+
 /* The rivals are chosen when the job is queued. So jobs that wait behind each other may each add a dictionary. */
 static void sample_on_closed(struct shard *shard, struct message *message) {
     struct training_sample *sample = CONTAINER_OF(message, struct training_sample, message);
     struct dictionaries *all = shard->server->dictionaries;
-    uint64_t maxmemory = shard->eviction->limit_bytes;
     pthread_mutex_lock(&all->mutex);
     sample->all = all;
     sample->rivals = 0;
@@ -146,8 +163,7 @@ static void sample_on_closed(struct shard *shard, struct message *message) {
         all->holds[method]++;
         sample->rivals |= UINT64_C(1) << method;
     }
-    sample->may_add = atomic_load(&all->count) < METHOD_COUNT - METHOD_PLAIN - 1 &&
-                      (maxmemory == 0 || atomic_load(&all->bytes) < maxmemory / TRAINING_MEMORY_DIVISOR);
+    sample->may_add = has_room_for_dictionary(shard);
     pthread_mutex_unlock(&all->mutex);
     sample->job = (struct background_io){.queue = BACKGROUND_TRAINING, .work = job_work, .done = job_done};
     background_io_submit(shard, &sample->job);
@@ -204,6 +220,7 @@ static void kind_add_probe(struct shard *shard, uint64_t kind, double ratio) {
     if (place < 0 || all->histories[place].is_busy)
         return;
     history_add_probe(&all->histories[place], ratio);
+    all->histories[place].is_due |= all->histories[place].lacked_room && has_room_for_dictionary(shard);
     struct training_sample *sample = all->histories[place].is_due ? find_free_sample(shard) : NULL;
     if (sample == NULL)
         return;
