@@ -3,6 +3,7 @@
 
 #include "core/base/keyhash.h"
 #include "core/base/mem.h"
+#include "core/command/command_id.h"
 #include "core/exec/cold_decode.h"
 #include "core/exec/lent.h"
 #include "core/exec/read_ahead.h"
@@ -158,10 +159,10 @@ void cold_note_read(struct cold_key *key) {
         cold_promote(key);
 }
 
-/* Whether a hash shares its names depends on when it was last built, and a compressed one is built for each use. */
+/* A value that has been compressed has lost its spare room, and a hash may have come to share its names. Whether that
+ * has happened depends on other keys. So the size is always that of a value that is built anew, and shares nothing. */
 size_t cold_usage_bytes(const struct engine *engine, const struct entry *e) {
-    if (engine->compressor == NULL || !engine->compressor->keyspace.is_enabled ||
-        entry_type(e) != VALUE_HASH || hash_shared_name_bytes(e) == 0)
+    if (engine->compressor == NULL || !engine->compressor->ops->may_rebuild(engine->compressor, e))
         return entry_bytes(e);
     struct buf form = {0};
     struct rdb_reader r;
@@ -189,9 +190,9 @@ static bool cold_is_live_stub(const struct exec *x, const struct entry *e) {
 }
 
 /* The entry is NULL unless the command finds the key in a table. */
-static struct cold_key cold_find_key(const struct exec *x, struct bytes name) {
+static struct cold_key cold_find_key(const struct exec *x, int db, struct bytes name) {
     struct cold_key key = {.engine = cold_find_owner(x, name)};
-    if (key.engine == NULL || (key.ks = engine_find_db(key.engine, x->db)) == NULL)
+    if (key.engine == NULL || (key.ks = engine_find_db(key.engine, db)) == NULL)
         return key;
     key.hash = keyhash_hash(name, key.engine->hash_seed);
     key.entry = keyspace_find(key.ks, name, key.hash);
@@ -208,7 +209,7 @@ static void cold_enter_owner(const struct exec *x, const struct cold_key *key) {
 
 /* Returns false unless the command finds a live stub of this name in a table. */
 static bool cold_find_stub(const struct exec *x, struct bytes name, struct cold_key *key) {
-    *key = cold_find_key(x, name);
+    *key = cold_find_key(x, x->db, name);
     if (!cold_is_live_stub(x, key->entry))
         return false;
     cold_enter_owner(x, key);
@@ -323,18 +324,26 @@ static void cold_compress_lent(const struct exec *x, struct lent_key *key) {
     pin_method(&key->pin, x->engine, stub); /* I2 */
 }
 
-static void cold_compress_name(const struct exec *x, struct bytes name) {
-    if (cold_uses_lent_set(x)) {
-        cold_compress_lent(x, lent_set_find(x->lent, x->db, name));
-        return;
-    }
-    struct cold_key key = cold_find_key(x, name);
+static void cold_compress_in_db(const struct exec *x, int db, struct bytes name) {
+    struct cold_key key = cold_find_key(x, db, name);
     if (key.entry == NULL || !entry_is_compressible(key.entry))
         return;
     cold_enter_owner(x, &key);
     key.engine->compressor->ops->compress_key(
         key.engine->compressor, key.engine,
-        &(struct evict_victim){.entry = key.entry, .hash = key.hash, .db = x->db});
+        &(struct evict_victim){.entry = key.entry, .hash = key.hash, .db = db});
+}
+
+/* MOVE and COPY may have put the value into any database. A key's lock covers its name in all of them. */
+static void cold_compress_name(const struct exec *x, struct bytes name) {
+    bool is_any_db = x->command->id == COMMAND_MOVE || x->command->id == COMMAND_COPY;
+    int first = is_any_db ? 0 : x->db, last = is_any_db ? x->engine->db_count - 1 : x->db;
+    for (int db = first; db <= last; db++) {
+        if (cold_uses_lent_set(x))
+            cold_compress_lent(x, lent_set_find(x->lent, db, name));
+        else
+            cold_compress_in_db(x, db, name);
+    }
 }
 
 /* The commands of a script have each come here, and the script itself may still be rolled back. */

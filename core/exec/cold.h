@@ -122,6 +122,8 @@ struct cold_compressor_ops {
     struct entry *(*load)(struct cold_compressor *c, const struct entry *stub);
     /* True if the budget for cold values allows taking the value of this stub now. */
     bool (*has_room)(struct cold_compressor *c, const struct entry *stub);
+    /* True if the plain value `e` may have been compressed, or may be later. It is then built anew from its form. */
+    bool (*may_rebuild)(struct cold_compressor *c, const struct entry *e);
     /* Compresses the value of a key that a command has just used, unless something may point into it. */
     void (*compress_key)(struct cold_compressor *c, struct engine *engine, const struct evict_victim *key);
     /* Like compress_key, for a lent entry. Takes it and gives its stub, or returns NULL. */

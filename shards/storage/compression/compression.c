@@ -3,12 +3,15 @@
  *   I1  A write that no reclaim run can hold back, such as one from a primary, is followed by the compression of at
  *       least as many bytes, once memory is far above its limit. So memory stays bounded without a wait.
  *   I2  No reclaim run may start during a load, and none would see the engines that are being filled. So each shard
- *       compresses its own values then. It goes on afterwards, rather than evict, until the data fits. */
+ *       compresses its own values then. It goes on afterwards, rather than evict, until the data fits.
+ *   I3  Commands that a full server allows, such as LPOP, make values plain. So a server with compressed values goes on
+ *       compressing after compression-enabled is turned off, whenever it is far above its limit. */
 #include "shards/storage/compression/compression.h"
 
 #include "core/base/time_units.h"
 #include "core/config/sections/compression.h"
 #include "core/config/sections/testing.h"
+#include "core/value/hash.h"
 #include "shards/request/gate/gate.h"
 #include "shards/request/waiting/busy.h"
 #include "shards/runtime/server.h"
@@ -26,9 +29,64 @@ enum {
     WORK_PER_EVICTION = 1000, /* in nanoseconds */
     LOAD_WORK = 1000000,      /* for each iteration of a load */
     LOAD_MARGIN_DIVISOR = 32, /* of maxmemory */
+    OVERRUN_DIVISOR = 8,      /* of maxmemory (I3) */
 };
 
+/* ---- on and off ---- */
+
+/* ranking_compress_fn */
+static unsigned compress_for_ranking(struct shard *shard, const struct evict_victim *victim) {
+    return 1 + (unsigned)(compressor_compress(shard->compressor, &shard->engine, victim) / WORK_PER_EVICTION);
+}
+
+/* Makes the engine tell the compressor of its new values. Its old ones wait for a review. */
+static void watch_engine(struct engine *engine) {
+    engine->may_have_stubs = true;
+    for (int db = 0; db < engine->db_end; db++)
+        if (engine->dbs[db] != NULL)
+            keyspace_tier_review(engine->dbs[db], NULL);
+}
+
+static void set_enabled(struct compressor *c, bool is_enabled) {
+    struct shard *shard = c->shard;
+    if (is_enabled == c->cold.keyspace.is_enabled)
+        return;
+    c->cold.keyspace.is_enabled = is_enabled;
+    /* A flash tier takes only values without the mark, so the ranking goes on removing it. */
+    ranking_set_compressor(shard, is_enabled || shard->engine.tier != NULL ? compress_for_ranking : NULL);
+    if (!is_enabled) {
+        pthread_mutex_lock(&shard->server->dictionaries->mutex);
+        training_discard(shard->server, 0, INT_MAX);
+        pthread_mutex_unlock(&shard->server->dictionaries->mutex);
+        return;
+    }
+    c->has_been_used = true;
+    watch_engine(&shard->engine);
+    for (size_t i = 0; i < c->loading.count; i++)
+        watch_engine(c->loading.items[i]);
+}
+
+/* I3. The total is only peeked at, because a command may be running. */
+static bool is_overrun(const struct shard *shard) {
+    uint64_t limit = shard->eviction->limit_bytes;
+    return limit != 0 && eviction_peek_total_bytes(shard) > limit + limit / OVERRUN_DIVISOR;
+}
+
 /* ---- calls from below ---- */
+
+/* I3. A transaction may expand any number of values within one iteration. */
+static struct entry *ops_take(struct cold_compressor *cold, const struct entry *stub, bool is_promotion) {
+    struct compressor *c = compressor_of(cold);
+    if (is_promotion && !cold->keyspace.is_enabled && is_overrun(shard_runner(c->shard)))
+        set_enabled(c, true);
+    return compression_copies_take(cold, stub, is_promotion);
+}
+
+static bool ops_may_rebuild(struct cold_compressor *cold, const struct entry *e) {
+    const struct compressor *c = compressor_of(cold);
+    return c->has_been_used && (compressor_suits(c, e, entry_bytes(e)) ||
+                                (entry_type(e) == VALUE_HASH && hash_shared_name_bytes(e) != 0));
+}
 
 /* An attempt's undo log, or a task of another request, may point into the value. */
 static void ops_compress_key(struct cold_compressor *cold, struct engine *engine,
@@ -72,11 +130,12 @@ static void ops_on_swap(struct cold_compressor *cold, int a, int b) {
 
 static const struct cold_compressor_ops OPS = {
     .read = compression_copies_read,
-    .take = compression_copies_take,
+    .take = ops_take,
     .note_hit = compression_copies_note_hit,
     .trim = compression_copies_trim,
     .load = compression_copies_load,
     .has_room = compression_copies_has_room,
+    .may_rebuild = ops_may_rebuild,
     .compress_key = ops_compress_key,
     .compress_lent = ops_compress_lent,
     .pack = compressor_pack,
@@ -84,11 +143,6 @@ static const struct cold_compressor_ops OPS = {
     .on_flush = ops_on_flush,
     .on_swap = ops_on_swap,
 };
-
-/* ranking_compress_fn */
-static unsigned compress_for_ranking(struct shard *shard, const struct evict_victim *victim) {
-    return 1 + (unsigned)(compressor_compress(shard->compressor, &shard->engine, victim) / WORK_PER_EVICTION);
-}
 
 /* ---- the life of a shard ---- */
 
@@ -114,37 +168,21 @@ void compression_deinit(struct shard *shard) {
     DYNARRAY_DEINIT(&c->loading);
 }
 
-/* Makes the engine tell the compressor of its new values. Its old ones wait for a review. */
-static void watch_engine(struct engine *engine) {
-    engine->may_have_stubs = true;
-    for (int db = 0; db < engine->db_end; db++)
-        if (engine->dbs[db] != NULL)
-            keyspace_tier_review(engine->dbs[db], NULL);
-}
-
 void compression_configure(struct shard *shard) {
     struct compressor *c = shard->compressor;
-    bool is_enabled = config_compression(shard->engine.config)->compression_enabled;
-    if (is_enabled == c->cold.keyspace.is_enabled)
+    bool is_configured = config_compression(shard->engine.config)->compression_enabled;
+    if (is_configured == c->is_configured)
         return;
-    c->cold.keyspace.is_enabled = is_enabled;
-    c->compresses_all = is_enabled && config_testing(shard->engine.config)->compress_all_values;
+    c->is_configured = is_configured;
+    c->compresses_all = is_configured && config_testing(shard->engine.config)->compress_all_values;
     c->cold.is_due = true;
     c->cold.must_compress = c->compresses_all;
-    /* A flash tier takes only values without the mark, so the ranking goes on removing it. */
-    ranking_set_compressor(shard, is_enabled || shard->engine.tier != NULL ? compress_for_ranking : NULL);
-    if (!is_enabled) {
-        pthread_mutex_lock(&shard->server->dictionaries->mutex);
-        training_discard(shard->server, 0, INT_MAX);
-        pthread_mutex_unlock(&shard->server->dictionaries->mutex);
+    set_enabled(c, is_configured);
+    if (!is_configured)
         return;
-    }
     c->sweep.needs_review =
         shard->engine.totals.count != 0 || gate_is_loading(shard->server) || c->loading.count != 0;
     c->sweep.is_review = false;
-    watch_engine(&shard->engine);
-    for (size_t i = 0; i < c->loading.count; i++)
-        watch_engine(c->loading.items[i]);
 }
 
 void compression_tick(struct shard *shard) {
@@ -235,6 +273,8 @@ void compression__run(struct shard *shard) {
     compression_copies_settle(c);
     if (c->noted.count != 0)
         compressor_report_noted(c);
+    if (!c->is_configured)
+        set_enabled(c, compressor_value_count(c) != 0 && is_overrun(shard)); /* I3 */
     if (!c->cold.keyspace.is_enabled)
         return;
     if (c->loading.count != 0) {
@@ -284,6 +324,6 @@ void compression_note_warm_start(struct shard *shard) {
         has_stubs |= compressor_value_count(server->shards[i]->compressor) != 0;
     if (!has_stubs)
         return;
-    shard->engine.may_have_stubs = true;
+    shard->engine.may_have_stubs = shard->compressor->has_been_used = true;
     output_limit_configure(shard);
 }

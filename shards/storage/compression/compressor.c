@@ -1,16 +1,12 @@
 /* compressor.c: compresses the exact form of a value (core/rdb/rdb_exact.h), which flash records have too.
  *
  *   I1  A shard gives up a hold only at a tick, and only if it has no use of the method. So a method that
- *       compressor_pack has returned stays valid for the rest of the iteration.
- *   I2  Whether a value shrinks enough depends on the dictionary, and so on other keys. MEMORY USAGE must not reveal
- *       that. A value that fails is therefore rebuilt from its form, as it would be after a success.
- *       cold_usage_bytes hides whether its field names are shared. */
+ *       compressor_pack has returned stays valid for the rest of the iteration. */
 #include "shards/storage/compression/compressor.h"
 
 #include "core/base/num.h"
 #include "core/base/time_units.h"
 #include "core/exec/cold_decode.h"
-#include "core/value/hash.h"
 #include "core/value/str.h"
 #include "shards/runtime/cycles.h"
 #include "shards/runtime/server.h"
@@ -230,7 +226,6 @@ struct entry *compressor_make_value(struct compressor *c, const struct entry *st
     return value_of(c, stub, form_of(c, stub, SIZE_MAX));
 }
 
-/* Leaves the form in c->form. */
 struct entry *compressor_make_stub(struct compressor *c, int db, const struct entry *e) {
     struct bytes form = form_of(c, e, SIZE_MAX);
     if (form.len == 0)
@@ -248,19 +243,6 @@ static void replace(struct engine *engine, const struct evict_victim *victim, st
     entry_free(victim->entry);
 }
 
-/* I2. Other strings are the same when they are rebuilt. */
-static struct entry *rebuild(struct compressor *c, struct engine *engine, const struct evict_victim *victim) {
-    const struct entry *e = victim->entry;
-    bool may_differ = entry_type(e) != VALUE_STRING ||
-                      entry_external_bytes(e) > sizeof(struct blob) + mem_good_size(str_len(e));
-    struct entry *value = may_differ ? value_of(c, e, buf_bytes(&c->form)) : NULL;
-    if (value == NULL)
-        return victim->entry;
-    hash_share(value, engine->hash_names);
-    replace(engine, victim, value);
-    return value;
-}
-
 int64_t compressor_compress(struct compressor *c, struct engine *engine, const struct evict_victim *victim) {
     struct keyspace *ks = engine->dbs[victim->db];
     dcheck(entry_is_compressible(victim->entry));
@@ -273,7 +255,7 @@ int64_t compressor_compress(struct compressor *c, struct engine *engine, const s
     if (stub != NULL)
         replace(engine, victim, stub);
     else
-        keyspace_tier_unmark(ks, rebuild(c, engine, victim));
+        keyspace_tier_unmark(ks, victim->entry);
     return work;
 }
 

@@ -24,7 +24,9 @@ struct noted_value {
 struct compressor {
     struct cold_compressor cold;
     struct shard *shard;
-    bool compresses_all;                      /* compress-all-values */
+    bool is_configured;  /* compression-enabled; cold.keyspace.is_enabled may be set without it */
+    bool has_been_used;  /* values may have been compressed since the start */
+    bool compresses_all; /* compress-all-values */
     struct DYNARRAY(struct engine *) loading; /* the engines whose values a load lets this shard compress */
     size_t seen_bytes; /* of the compressible values, at the end of the last iteration */
     struct task poll;  /* a delayed task that only ends the shard's sleep */

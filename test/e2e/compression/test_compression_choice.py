@@ -215,6 +215,29 @@ def test_memory_usage_does_not_tell_whether_a_value_has_compressed(new_server):
 
 
 @pytest.mark.slow
+def test_memory_usage_does_not_tell_whether_the_hidden_values_of_a_kind_compress(new_server):
+    sizes = []
+    for hidden in [b"{" + b" " * 16 + value for value in noise(TRAINED)], records(TRAINED):
+        client = new_server(args=AT_ONCE).client()
+        write(client, hidden, "k:hidden")
+        wait_until(lambda: stat(client, "compression_trainings"))  # noqa: B023
+        client.pipeline("MULTI", *[("APPEND", "k:mine", "{" + "a" * 4999)] * 2, "EXEC")
+        wait_for_stat(client, "compression_candidate_bytes", 0)
+        sizes.append(client("MEMORY", "USAGE", "k:mine"))
+    assert sizes[0] == sizes[1]
+
+
+def test_small_databases_do_not_keep_a_large_one_from_its_dictionary(new_server):
+    """Two dictionaries use up the part of maxmemory that they may take while nothing is saved."""
+    client = new_server(args=FULL | {"maxmemory-policy": "allkeys-lru"}).client()
+    for db in 0, 1:
+        client("SELECT", db)
+        write(client, records(TRAINED, db)[:2500])
+        wait_for_stat(client, "compression_dictionaries", db + 1)
+    client("SELECT", 2)
+    wait_until(lambda: write(client, records(12000, 2)) or stat(client, "compression_dictionaries") == 3)
+
+
 def test_the_saving_reaches_resident_memory(new_server):
     if has_sanitizer():
         pytest.skip("a sanitizer has its own allocator")

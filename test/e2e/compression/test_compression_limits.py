@@ -88,3 +88,23 @@ def test_sort_keeps_its_expanded_values_while_it_borrows_more_keys(new_server):
     assert client("SORT_RO", "ids", "BY", "weight:*", "ALPHA", "GET", "k:*") == values[::-1]
     assert sorted(client("EVAL", "return redis.call('SORT', ARGV[1], 'ALPHA', 'GET', '*')", 0, "texts")) == sorted(values)
     assert server.terminate() == 0
+
+
+@pytest.mark.parametrize("way", ["pipeline", "multi"])
+def test_memory_stays_bounded_after_compression_is_turned_off(new_server, way):
+    """A full server allows GETEX, as it does LPOP, although that makes the value plain."""
+    server, client, keys = start(new_server, 3)
+    assert client("CONFIG", "SET", "compression-enabled", "no") == "OK"
+    commands = [("GETEX", key, "EX", 1000) for key in keys[:100]]
+    for at in range(0, len(commands), 25):
+        part = commands[at:at + 25]
+        replies = client.pipeline(*part) if way == "pipeline" else client.pipeline("MULTI", *part, "EXEC")[-1]
+        assert replies == [VALUE] * len(part)
+    wait_until(lambda: stat(client, "used_memory") < 32 * MIB)
+    assert client("DBSIZE") == COUNT
+
+
+def test_values_that_a_transaction_moves_to_another_database_are_compressed_again(new_server):
+    server, client, keys = start(new_server, 3)
+    with growth_below(server, 64 * MIB):
+        assert client.pipeline("MULTI", *(("MOVE", key, 1) for key in keys), "EXEC")[-1] == [1] * COUNT
