@@ -183,6 +183,7 @@ void compression_configure(struct shard *shard) {
     c->sweep.needs_review =
         shard->engine.totals.count != 0 || gate_is_loading(shard->server) || c->loading.count != 0;
     c->sweep.is_review = false;
+    c->sweep.has_unseen = c->sweep.needs_review;
 }
 
 void compression_tick(struct shard *shard) {
@@ -284,6 +285,10 @@ void compression__run(struct shard *shard) {
     } else if (compressible_bytes(&shard->engine) != 0 && eviction_is_allowed(shard)) {
         limit_growth(c);
         (void)memory_reclaim_start(shard); /* a replica's stream and a promotion start none */
+    }
+    if (compression_sweep_is_urgent(c)) {
+        ranking_owe(shard, SIZE_MAX); /* the values with the mark are not yet the hot ones */
+        compression_sweep_tick(c);
     }
     c->seen_bytes = compressible_bytes(&shard->engine);
 }

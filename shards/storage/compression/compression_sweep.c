@@ -10,6 +10,7 @@
 #include "shards/request/waiting/busy.h"
 #include "shards/runtime/server.h"
 #include "shards/storage/compression/training.h"
+#include "shards/storage/memory/eviction.h"
 #include "shards/storage/memory/ranking.h"
 
 enum {
@@ -18,6 +19,7 @@ enum {
     SWEEP_PERIOD_MS_MIN = 250,
     SWEEP_REST_FACTOR = 50,
     SWEEP_BUSY_PAUSE_FACTOR = 3,
+    SWEEP_URGENT_DIVISOR = 8, /* of maxmemory */
     SWEEP_WAIT_NS = 10 * NS_PER_MS,
 };
 
@@ -82,11 +84,17 @@ static int64_t sweep_advance(struct compressor *c) {
     return SWEEP_SCAN_KEYS * SWEEP_KEY_WORK;
 }
 
+bool compression_sweep_is_urgent(const struct compressor *c) {
+    return c->sweep.has_unseen && c->cold.keyspace.is_enabled &&
+           !eviction_fits(c->shard, c->shard->eviction->limit_bytes / SWEEP_URGENT_DIVISOR);
+}
+
 /* A loader and an interrupted command may point into any value. And values that were compressed during a training
  * would soon have to be renewed. */
 static bool sweep_must_wait(const struct compressor *c) {
     return gate_is_loading(c->shard->server) || busy_interrupts_command(c->shard) ||
-           (c->sweep.is_review && training_is_running(c->shard->server->training));
+           (c->sweep.is_review && training_is_running(c->shard->server->training) &&
+            !compression_sweep_is_urgent(c));
 }
 
 static bool sweep_step(struct shard *shard, struct task *task, struct budget *budget) {
@@ -101,12 +109,13 @@ static bool sweep_step(struct shard *shard, struct task *task, struct budget *bu
     }
     if (is_stopping || c->sweep.db >= shard->engine.db_end) {
         c->sweep.is_running = false;
+        c->sweep.has_unseen &= !c->sweep.is_review;
         c->sweep.ended_ms = shard->host.now_ms;
         c->sweep.rest_ms = c->sweep.scan_ns * SWEEP_REST_FACTOR / NS_PER_MS;
         DYNARRAY_DEINIT(&c->sweep.hashes);
         return false;
     }
-    bool is_busy = c->sweep.commands != shard->engine.stats.commands;
+    bool is_busy = c->sweep.commands != shard->engine.stats.commands && !compression_sweep_is_urgent(c);
     int64_t now_ns = io_fresh_ns(shard->io);
     c->sweep.commands = shard->engine.stats.commands;
     if (is_busy)

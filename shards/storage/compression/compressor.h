@@ -56,6 +56,7 @@ struct compressor {
         struct task task;
         bool is_running;
         bool is_review, needs_review;
+        bool has_unseen;  /* values that were there before compression was turned on have no mark yet */
         unsigned version; /* of the dictionaries, at the last review */
         int db;
         uint64_t position;

@@ -136,6 +136,16 @@ def test_a_string_qualifies_by_its_length_and_not_by_its_spare_room(new_server):
     assert client("GET", "log") == b"line\n" * 200_000
 
 
+def test_a_full_cache_stops_evicting_as_soon_as_compression_is_turned_on(new_server):
+    client = new_server(shards=1, args=FULL | {"compression-enabled": "no", "maxmemory-policy": "allkeys-lru", "hz": 1}).client()
+    write(client, records(OVERFULL)[:15000])
+    assert client("CONFIG", "SET", "compression-enabled", "yes") == "OK"
+    for _ in range(20):  # each takes an iteration of the event loop, in which background tasks get a turn
+        evicted = stat(client, "evicted_keys")
+    write(client, records(OVERFULL)[:300], "new:")
+    assert stat(client, "evicted_keys") == evicted > 0
+
+
 def test_reads_never_evict(new_server):
     client = new_server(shards=2, args=FULL | {"maxmemory-policy": "allkeys-lru"}).client()
     values = records(OVERFULL)[:20000]
