@@ -85,7 +85,7 @@ Test(dictionaries, a_new_dictionary_waits_for_its_first_value) {
 Test(dictionaries, a_flush_retires_those_of_one_database) {
     unsigned flushed = add_for_kind(1), other = add_for_kind(2), version = all.version;
     cr_assert(dictionaries_hold(&all, flushed, kind_in(1)));
-    dictionaries_flush(&all, 1);
+    dictionaries_flush(&all, 1, 1);
     cr_assert(dictionaries_is_flushed(&all, flushed) && !dictionaries_is_flushed(&all, other));
     cr_assert_neq(all.version, version);
     cr_assert(!dictionaries_hold(&all, flushed, kind_in(1)));
@@ -101,9 +101,9 @@ Test(dictionaries, a_dictionary_follows_its_values_through_a_swap) {
     dictionaries_swap(&all, 1, 2);
     cr_assert_eq(dictionaries_advise(&all, kind_in(1)).method, 0);
     cr_assert_eq(dictionaries_advise(&all, kind_in(3)).method, other);
-    dictionaries_flush(&all, 1);
+    dictionaries_flush(&all, 1, 1);
     cr_assert(!dictionaries_is_flushed(&all, moved));
-    dictionaries_flush(&all, 2);
+    dictionaries_flush(&all, 2, 2);
     cr_assert(dictionaries_is_flushed(&all, moved));
 }
 
