@@ -212,7 +212,7 @@ void cold_promote(struct cold_key *key);
 struct entry *cold_load(const struct engine *engine, const struct entry *stub);
 
 /* The entry_bytes of a value, which is no stub, as a client may see it. It does not tell whether the value has
- * compressed, so while compression is on, a hash counts as if it shared no field names. */
+ * compressed. So once compression has been on, a value that qualifies counts without spare room or shared names. */
 size_t cold_usage_bytes(const struct engine *engine, const struct entry *e);
 
 /* Replaces an unreadable value with a lost entry (I3). Returns false if the key must not be evicted. */

@@ -1,7 +1,8 @@
 /* compression_sweep.c: scans the tables, and paces itself.
  *
  * A sweep begins four times in compression-min-idle-seconds. The search of a large table can make that rarer, because
- * it takes at most a fiftieth of the time. While the shard has commands, the whole sweep takes at most a quarter. */
+ * it takes at most a fiftieth of the time. While the shard has commands, the whole sweep takes at most a quarter,
+ * unless it is urgent. */
 #include "shards/storage/compression/compression_sweep.h"
 
 #include "core/base/time_units.h"

@@ -263,7 +263,7 @@ bool ranking_can_keep_keys(struct shard *shard) {
     return can_compress(shard) || ranking_can_move(shard);
 }
 
-/* While compression is off, the step only makes a value movable. */
+/* While compression is off, the step only makes a value movable, unless memory is far above its limit. */
 static bool must_compress(struct shard *shard, const struct evict_source *keys) {
     const struct ranking *ranking = shard->eviction->ranking;
     return can_compress(shard) &&
