@@ -95,7 +95,7 @@ static void send_request(struct client *client, int64_t now) {
 static void set_limit(int64_t now) {
     uint64_t bytes = run.server->base_bytes;
     for (unsigned i = 0; i < run.server->shard_count; i++)
-        bytes += (uint64_t)eviction_used_bytes(run.server->shards[i]);
+        bytes += (uint64_t)eviction_used_bytes(run.server->shards[i]->eviction);
     buf_printf(&run.admin.request, "CONFIG SET maxmemory %llu\r\n", (unsigned long long)bytes);
     kernel_deliver(&run.admin, now);
 }

@@ -51,7 +51,7 @@ groups:
           or (redis_errors_total{err="OOM"} unless redis_errors_total offset 5m) and on (job, instance) basalt_ready offset 5m
         labels: {severity: critical}
         annotations:
-          summary: "Writes are refused because of maxmemory."
+          summary: "Writes are refused because of maxmemory or db-maxmemory."
           runbook: TROUBLESHOOTING.md#out-of-memory
       - alert: BasaltMemoryNearLimit
         expr: >-
@@ -62,6 +62,14 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "Over 90% of maxmemory is used, and keys are not evicted."
+          runbook: TROUBLESHOOTING.md#out-of-memory
+      - alert: BasaltDatabaseNearLimit
+        # A cache is meant to be full, so only noeviction counts. Under a volatile policy, BasaltOutOfMemory reports the limit.
+        expr: basalt_db_memory_used_bytes / ignoring (policy) (basalt_db_memory_max_bytes{policy="noeviction"} > 0) > 0.9
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "Over 90% of the db-maxmemory of {{ $labels.db }} is used, and its keys are not evicted."
           runbook: TROUBLESHOOTING.md#out-of-memory
       - alert: BasaltHostMemoryLow
         expr: redis_memory_used_rss_bytes / redis_total_system_memory_bytes > 0.9

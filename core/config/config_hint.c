@@ -14,6 +14,7 @@
 static const char *const hint_examples[CONFIG_COUNT] = {
     [CONFIG_bind] = "127.0.0.1 -::1",
     [CONFIG_client_output_buffer_limit] = "pubsub 32mb 8mb 60",
+    [CONFIG_db_maxmemory] = "1 2gb allkeys-auto",
     [CONFIG_latency_tracking_info_percentiles] = "50 99 99.9",
     [CONFIG_maxmemory_clients] = "5%",
     [CONFIG_maxmemory_scripts] = "5%",

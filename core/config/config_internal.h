@@ -118,6 +118,7 @@ extern const struct config__special config__special_oom_score_adj_values;
 extern const struct config__special config__special_shutdown_on_sigint;
 extern const struct config__special config__special_shutdown_on_sigterm;
 extern const struct config__special config__special_client_output_buffer_limit;
+extern const struct config__special config__special_db_maxmemory;
 extern const struct config__special config__special_maxmemory_clients;
 extern const struct config__special config__special_maxmemory_scripts;
 extern const struct config__special config__special_commandlog_request_larger_than;
@@ -129,6 +130,10 @@ extern const struct config__special config__special_repl_compression;
 extern const struct config__special config__special_replicaof;
 extern const struct config__special config__special_requirepass;
 extern const struct config__special config__special_masterauth;
+
+/* Parse and name a value of a CONFIG__ENUM row. On failure, the first appends the reason and returns false. */
+bool config__set_enum(const struct config__row *row, int *field, struct bytes text, struct buf *error_out);
+const char *config__enum_name(const struct config__row *row, int value);
 
 /* Return the address of the directive's field in `cfg`. */
 void *config__field(struct config *cfg, const struct config__row *row);

@@ -14,6 +14,7 @@
 
 #include "core/base/dynarray.h"
 #include "core/base/mem.h"
+#include "core/config/config_db_limits.h"
 #include "core/config/config_id.h"
 #include "core/config/sections/clients.h"
 #include "core/config/sections/cluster.h"
@@ -179,6 +180,17 @@ static void put_output_limits(struct rewrite *rewrite, const struct config *cfg,
     }
 }
 
+static void put_db_limits(struct rewrite *rewrite, const struct config *cfg, struct buf *text) {
+    const struct config_db_limits *limits = &config_memory(cfg)->db_maxmemory;
+    for (size_t i = 0; i < limits->count; i++) {
+        text->len = 0;
+        buf_printf(text, "db-maxmemory %d ", limits->items[i].db);
+        config__put_memory(text, limits->items[i].bytes);
+        buf_printf(text, " %s", config_policy_name(limits->items[i].policy));
+        put_line(rewrite, CONFIG_db_maxmemory, buf_bytes(text), true);
+    }
+}
+
 static void put_row(struct rewrite *rewrite, const struct config *cfg, unsigned id, struct buf *text) {
     const struct config__row *row = &config__rows[id];
     bool is_default = config__is_default(cfg, id);
@@ -271,6 +283,8 @@ static void rewrite_text(const struct config *cfg, struct bytes old_text, bool i
             put_save(&rewrite, cfg, &text);
         else if (id == CONFIG_client_output_buffer_limit)
             put_output_limits(&rewrite, cfg, &text);
+        else if (id == CONFIG_db_maxmemory)
+            put_db_limits(&rewrite, cfg, &text);
         else if (id == CONFIG_replicaof)
             put_role(&rewrite, cfg, old_text, &text);
         else

@@ -196,7 +196,7 @@ static bool set_memory(unsigned id, uint64_t *field, struct bytes text, struct b
     return true;
 }
 
-static bool set_enum(const struct config__row *row, int *field, struct bytes text, struct buf *error_out) {
+bool config__set_enum(const struct config__row *row, int *field, struct bytes text, struct buf *error_out) {
     for (const struct config__enum_value *word = row->words; word->text; word++)
         if (bytes_is_word(text, word->text)) {
             *field = word->value;
@@ -247,7 +247,7 @@ static bool set_single(struct config *cfg, unsigned id, struct bytes text, enum 
     case CONFIG__INT64: return read_int(row, text, field, error_out);
     case CONFIG__DOUBLE: return set_double(row, field, text, error_out);
     case CONFIG__MEMORY: return set_memory(id, field, text, error_out);
-    case CONFIG__ENUM: return set_enum(row, field, text, error_out);
+    case CONFIG__ENUM: return config__set_enum(row, field, text, error_out);
     case CONFIG__STRING: return set_string(id, field, text, source, error_out);
     case CONFIG__SPECIAL: break;
     }
@@ -350,7 +350,7 @@ bool config__is_default(const struct config *cfg, unsigned id) {
 
 /* ---- formatting */
 
-static const char *enum_name(const struct config__row *row, int value) {
+const char *config__enum_name(const struct config__row *row, int value) {
     const struct config__enum_value *word = row->words;
     while (word->text && word->value != value)
         word++;
@@ -371,7 +371,7 @@ void config_print(const struct config *cfg, unsigned id, struct buf *text_out) {
         break;
     }
     case CONFIG__MEMORY: buf_printf(text_out, "%" PRIu64, *(const uint64_t *)field); break;
-    case CONFIG__ENUM: buf_printf(text_out, "%s", enum_name(row, *(const int *)field)); break;
+    case CONFIG__ENUM: buf_printf(text_out, "%s", config__enum_name(row, *(const int *)field)); break;
     case CONFIG__STRING: {
         const char *text = *(char *const *)field;
         buf_put_bytes(text_out, text ? bytes_cstr(text) : BYTES_NONE);

@@ -5,6 +5,7 @@
 #include "core/base/mem.h"
 #include "core/command/command_id.h"
 #include "core/exec/cold_decode.h"
+#include "core/exec/databases.h"
 #include "core/exec/lent.h"
 #include "core/exec/read_ahead.h"
 #include "core/keyspace/evict_pool.h"
@@ -92,8 +93,9 @@ bool cold_is_lost(const struct entry *e) {
 
 bool cold_try_evict(struct cold_key *key) {
     const struct engine *engine = key->engine;
-    if (engine->evict.policy == EVICT_NOEVICTION || !evict_is_eligible(key->entry, &engine->evict) ||
-        engine->is_replica || engine->is_replaying || !engine->tier->ops->admit_loss(engine->tier))
+    const struct evict_rules *rules = databases_rules(engine, keyspace_db(key->ks));
+    if (rules->policy == EVICT_NOEVICTION || !evict_is_eligible(key->entry, rules) || engine->is_replica ||
+        engine->is_replaying || !engine->tier->ops->admit_loss(engine->tier))
         return false;
     key->entry = entry_new_int(entry_key(key->entry), COLD_LOST_VALUE, 0);
     keyspace_put(key->ks, key->hash, key->entry);
@@ -292,6 +294,7 @@ ATTR_NOINLINE const struct reply_err *cold__prepare_command(const struct exec *x
         return NULL;
     if (x->command->keyspec_count == 0 || x->command->group == GROUP_SCRIPTING)
         return NULL;
+    databases_enter(x->engine, x->db);
     const struct reply_err *error = NULL;
     struct command_keys keys;
     command_keys_init(&keys);

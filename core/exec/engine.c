@@ -7,9 +7,9 @@
 #include "core/base/time_units.h"
 #include "core/config/sections/basalt.h"
 #include "core/config/sections/cluster.h"
-#include "core/config/sections/memory.h"
 #include "core/config/sections/process.h"
 #include "core/exec/cold.h"
+#include "core/exec/databases.h"
 #include "core/exec/engine_counters.h"
 #include "core/exec/engine_snapshot.h"
 #include "core/keyspace/expire_schedule.h"
@@ -29,7 +29,6 @@ void engine_init(struct engine *e, const struct config *config, uint64_t hash_se
     e->db_count = config_process(config)->databases;
     e->dbs = mem_zalloc((size_t)e->db_count * sizeof(struct keyspace *));
     e->expire_schedule = expire_schedule_new();
-    link_init_head(&e->totals.emptied);
     e->hash_seed = hash_seed;
     e->hash_names = hash_names_pool_new(hash_seed);
     e->config = config;
@@ -39,7 +38,7 @@ void engine_init(struct engine *e, const struct config *config, uint64_t hash_se
     e->handlers = handlers;
     buf_init(&e->effects);
     e->effects_db = -1;
-    e->evict.model = mem_zalloc(sizeof *e->evict.model);
+    databases_init(e);
     rng_init(&e->rng, hash_seed ^ (0x9e3779b97f4a7c15u * (shard_index + 1)));
     e->allowance = BUDGET_ALLOWANCE;
     exec_init_work(&e->work);
@@ -51,6 +50,7 @@ void engine_init_beside(struct engine *e, const struct engine *own, const struct
     e->tier = own->tier;
     e->compressor = own->compressor;
     e->may_have_stubs = own->may_have_stubs;
+    databases_copy_model_clocks(e, own);
 }
 
 struct engine_overflow engine_overflow(const struct engine *e) {
@@ -76,16 +76,16 @@ void engine_deinit(struct engine *e) {
     hash_names_pool_free(e->hash_names);
     buf_deinit(&e->effects);
     buf_deinit(&e->skip_marks);
-    hit_model_free(e->evict.model);
+    databases_deinit(e);
     *e = (struct engine){0};
 }
 
 static void engine_set_db(struct engine *e, int db, struct keyspace *ks) {
     e->dbs[db] = ks;
-    e->totals.changed_dbs |= keyspace_db_bit(db);
+    databases_group(e, db)->changed_dbs |= keyspace_db_bit(db);
     expire_schedule_attach(e->expire_schedule, db, ks);
     if (ks != NULL)
-        keyspace_set_totals(ks, &e->totals);
+        keyspace_set_totals(ks, databases_group(e, db));
     e->db_end = MAX_OF(e->db_end, db + 1);
 }
 
@@ -137,7 +137,8 @@ static struct keyspace *take_db(struct engine *e, int db) {
 }
 
 void engine_free_empty_dbs(struct engine *e) {
-    for (int db; (db = keyspace_pop_emptied(&e->totals)) >= 0;) {
+    for (int db; (db = keyspace_pop_emptied(&e->databases->unlimited)) >= 0 ||
+                 (db = keyspace_pop_emptied(&e->databases->limited)) >= 0;) {
         must(keyspace_count(engine_find_db(e, db)) == 0);
         if (db != 0)
             keyspace_free(take_db(e, db));
@@ -228,19 +229,6 @@ size_t engine_dataset_bytes(const struct engine *e) {
     return sum;
 }
 
-/* Maps the core/config enum to the core/keyspace one; the two layers do not depend on each other. */
-static enum evict_policy engine_evict_policy(enum maxmemory_policy policy) {
-    static const enum evict_policy map[] = {
-        [MAXMEMORY_NOEVICTION] = EVICT_NOEVICTION,           [MAXMEMORY_ALLKEYS_LRU] = EVICT_ALLKEYS_LRU,
-        [MAXMEMORY_ALLKEYS_LFU] = EVICT_ALLKEYS_LFU,         [MAXMEMORY_ALLKEYS_LRM] = EVICT_ALLKEYS_LRM,
-        [MAXMEMORY_ALLKEYS_RANDOM] = EVICT_ALLKEYS_RANDOM,   [MAXMEMORY_VOLATILE_LRU] = EVICT_VOLATILE_LRU,
-        [MAXMEMORY_VOLATILE_LFU] = EVICT_VOLATILE_LFU,       [MAXMEMORY_VOLATILE_LRM] = EVICT_VOLATILE_LRM,
-        [MAXMEMORY_VOLATILE_RANDOM] = EVICT_VOLATILE_RANDOM, [MAXMEMORY_VOLATILE_TTL] = EVICT_VOLATILE_TTL,
-        [MAXMEMORY_ALLKEYS_AUTO] = EVICT_ALLKEYS_AUTO,
-    };
-    return map[policy];
-}
-
 void engine_save_stats(const struct engine *e, struct engine_saved_stats *saved_out) {
     saved_out->stats = e->stats;
     memcpy(saved_out->counters, e->counters, sizeof saved_out->counters);
@@ -251,18 +239,13 @@ void engine_restore_stats(struct engine *e, const struct engine_saved_stats *sav
     memcpy(e->counters, saved->counters, sizeof saved->counters);
 }
 
+void engine_set_config(struct engine *e, const struct config *config) {
+    e->config = config;
+    databases_configure(e);
+}
+
 void engine_set_clock(struct engine *e, int64_t wall_us) {
     e->now_us = wall_us;
     e->now_ms = wall_us / US_PER_MS;
-    const struct config *config = e->config;
-    e->evict = (struct evict_rules){
-        .policy = engine_evict_policy(config_memory(config)->maxmemory_policy),
-        .samples = (uint32_t)config_memory(config)->maxmemory_samples,
-        .lfu_log_factor = (uint32_t)config_memory(config)->lfu_log_factor,
-        .lfu_decay_min = (uint32_t)config_memory(config)->lfu_decay_time,
-        .now_ms = e->now_ms,
-        .now_lru = evict_from_idle(0, e->now_ms),
-        .model = e->evict.model,
-        .model_clock = e->evict.model_clock,
-    };
+    databases_set_clock(e);
 }

@@ -43,6 +43,7 @@
 struct cold_compressor;
 struct cold_tier;
 struct conn;
+struct databases;
 struct engine;
 struct engine_snapshot;
 struct exec;
@@ -180,16 +181,16 @@ struct engine_ops {
     /* True if replaying the command might find other values in its keys than the command did, so that its result must
      * be propagated instead (effect_try_put_command). May be NULL. */
     bool (*may_replay_differ)(void *ctx, const struct exec *x);
-    /* Returns how many bytes one command may allocate, counting what eviction could free. The limit is maxmemory plus
+    /* Returns how many bytes one command may add to `db`, counting what eviction could free. The limit is raised by
      * `overdraft_bytes`. The result includes `allocated_bytes`, which the command has taken already. If the callback is
      * NULL, there is no limit. */
-    uint64_t (*room_bytes)(void *ctx, uint64_t overdraft_bytes, uint64_t allocated_bytes);
+    uint64_t (*room_bytes)(void *ctx, int db, uint64_t overdraft_bytes, uint64_t allocated_bytes);
     /* True if the command may add `bytes`, for which it has allocated `allocated_bytes` so far. Commands on other
      * shards then cannot take the same memory. If the callback is NULL, there is no limit. */
-    bool (*claim_bytes)(void *ctx, uint64_t bytes, uint64_t allocated_bytes);
-    /* Records that a key's first TTL would add `bytes`. Returns how much such TTLs have added before, since the server
-     * became full. May be NULL. */
-    uint64_t (*note_expire)(void *ctx, uint64_t bytes);
+    bool (*claim_bytes)(void *ctx, int db, uint64_t bytes, uint64_t allocated_bytes);
+    /* Records that a key's first TTL would add `bytes`. Returns how much such TTLs have added before, since the limit
+     * was reached. May be NULL. */
+    uint64_t (*note_expire)(void *ctx, int db, uint64_t bytes);
     /* Called from time to time during a long command (exec_check_in). Returns false if the command has been killed. If
      * the callback is NULL, commands are never killed. */
     bool (*on_check_in)(void *ctx, struct exec *x, bool may_stop);
@@ -263,9 +264,13 @@ struct engine_work {
 struct engine {
     struct keyspace **dbs; /* db_count pointers; each NULL until its first key */
     int db_count;
-    int db_end;                                 /* dbs[db_end..] are all NULL */
-    struct expire_schedule *expire_schedule;    /* tells which of `dbs` have keys to expire */
-    struct keyspace_totals totals;              /* key counts, summed over `dbs` */
+    int db_end;                              /* dbs[db_end..] are all NULL */
+    struct expire_schedule *expire_schedule; /* tells which of `dbs` have keys to expire */
+    struct databases *databases;             /* the limits, counters and totals of `dbs` (databases.h) */
+    struct engine_entered {                  /* the database of the key that was opened last */
+        int db;
+        const struct evict_rules *rules;
+    } entered;
     struct DYNARRAY(struct keyspace *) dropped; /* flushed keyspaces awaiting lazy free */
     size_t dropped_bytes;                       /* the memory that `dropped` still holds */
     struct heap *heap;                          /* the shard's heap, borrowed; may be NULL */
@@ -277,7 +282,7 @@ struct engine {
     struct cold_compressor *compressor;         /* cold.h; borrowed; NULL: none, as in unit tests */
     bool may_have_stubs;                        /* there is a tier, or compression has been used */
     uint64_t hash_seed;                         /* equal in all shards of a server */
-    const struct config *config;                /* borrowed, read-only; CONFIG SET replaces the pointer */
+    const struct config *config;                /* borrowed, read-only; see engine_set_config */
     int64_t now_ms;                             /* Unix time, constant during a command or transaction */
     int64_t now_us;                             /* now_ms in microseconds, for TIME */
     struct rng rng;
@@ -294,7 +299,7 @@ struct engine {
     size_t list_element_max;   /* DEBUG QUICKLIST-PACKED-THRESHOLD; 0: none */
     /* DEBUG SET-SKIP-CHECKSUM-VALIDATION 1: RESTORE accepts payloads with a bad checksum. */
     bool is_checksum_skipped;
-    struct evict_rules evict; /* eviction policy and LRU/LFU clock; set by engine_set_clock */
+    struct evict_rules evict; /* maxmemory-policy and its clock; for a key, see databases_rules */
     unsigned shard_index;
     unsigned shard_count;
     struct placement placement;        /* engine_placement, unless recovery has replaced it */
@@ -341,8 +346,10 @@ struct engine_overflow {
 /* The result is constant, and the same for all shards. Any thread. */
 struct engine_overflow engine_overflow(const struct engine *e);
 
-/* Sets the time seen by subsequent commands (Unix time in microseconds) and refreshes the eviction settings. Called
- * once per event loop iteration. */
+/* Replaces the configuration, which the engine borrows. */
+void engine_set_config(struct engine *e, const struct config *config);
+
+/* Sets the time seen by subsequent commands (Unix time in microseconds). Called once per event loop iteration. */
 void engine_set_clock(struct engine *e, int64_t wall_us);
 
 /* The numbers that replayed commands must leave unchanged. Save them before a replay, and restore them after it. */
@@ -405,8 +412,8 @@ static inline bool engine_has_garbage(const struct engine *e) {
 bool engine_free_step(struct engine *e, struct budget *budget);
 
 /* How many bytes one command may allocate; see engine_ops.room_bytes. UINT64_MAX if there is no limit. */
-static inline uint64_t engine_room_bytes(const struct engine *e, uint64_t overdraft_bytes) {
-    return e->ops.room_bytes != NULL ? e->ops.room_bytes(e->ops.ctx, overdraft_bytes, 0) : UINT64_MAX;
+static inline uint64_t engine_room_bytes(const struct engine *e, int db, uint64_t overdraft_bytes) {
+    return e->ops.room_bytes != NULL ? e->ops.room_bytes(e->ops.ctx, db, overdraft_bytes, 0) : UINT64_MAX;
 }
 
 /* Estimates what evicting every key would free. It loops over all databases, so do not call it per command. used_memory

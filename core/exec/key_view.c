@@ -15,6 +15,7 @@
 #include "core/base/mem.h"
 #include "core/exec/cold.h"
 #include "core/exec/command_counters.h"
+#include "core/exec/databases.h"
 #include "core/exec/engine_counters.h"
 #include "core/exec/lent.h"
 #include "core/value/hash.h"
@@ -56,6 +57,7 @@ ATTR_HOT_INLINE void key_init(struct exec *x, int db, struct bytes key, uint64_t
     kv->db = db;
     kv->lent = NULL;
     kv->is_metadata_only = false;
+    databases_enter(x->engine, db);
     if (UNLIKELY(x->lent != NULL) && key_init_lent(x->lent, kv))
         return;
     struct engine *engine = x->engine;
@@ -114,7 +116,7 @@ size_t key_usage_bytes(const struct key_view *kv) {
 void key_report_expiry(struct key_view *kv, const struct entry *e) {
     effect_put_implicit_del(kv);
     if (UNLIKELY(cold_is_lost(e))) {
-        kv->x->engine->counters[COUNTER_evicted_keys]++;
+        databases_count_eviction(kv->x->engine, kv->db);
         exec_event(kv, EVENT_EVICTED, "evicted");
     } else {
         kv->x->engine->counters[COUNTER_expired_keys]++;
@@ -160,7 +162,7 @@ ATTR_HOT_INLINE bool key_begin_read(struct exec *x, struct key_view *kv) {
         return false;
     }
     if (LIKELY(!x->is_no_touch))
-        evict_touch_read(kv->entry, &x->engine->evict, &x->engine->rng);
+        evict_touch_read(kv->entry, x->engine->entered.rules, &x->engine->rng);
     return !entry_is_stub(kv->entry) || key_load(kv, KEY_USE_READ);
 }
 
@@ -191,8 +193,8 @@ ATTR_HOT_INLINE bool key_begin_write(struct exec *x, struct key_view *kv, bool m
         key_expire_now(kv);
         return false;
     }
-    if (LIKELY(!x->is_no_touch) || evict_policy_is_lrm(x->engine->evict.policy))
-        evict_touch_write(kv->entry, &x->engine->evict, &x->engine->rng);
+    if (LIKELY(!x->is_no_touch) || evict_policy_is_lrm(x->engine->entered.rules->policy))
+        evict_touch_write(kv->entry, x->engine->entered.rules, &x->engine->rng);
     return true;
 }
 
@@ -248,7 +250,7 @@ ATTR_HOT_INLINE enum key_overwrite key_store(struct key_view *kv, struct entry *
     bool is_same_type = !is_new && entry_type(kv->entry) == entry_type(e);
     bool is_object = entry_type(e) != VALUE_STRING || (kv->entry && entry_type(kv->entry) != VALUE_STRING);
     if (is_new)
-        evict_touch_new(e, kv->hash, &kv->x->engine->evict);
+        evict_touch_new(e, kv->hash, databases_rules(kv->x->engine, kv->db));
     else /* opening the key has recorded this access */
         entry_copy_eviction_state(e, kv->entry);
     if (kv->lent) { /* I2 */

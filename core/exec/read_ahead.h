@@ -16,6 +16,7 @@
 #pragma once
 
 #include "core/base/link.h"
+#include "core/exec/databases.h"
 #include "core/exec/exec.h"
 
 struct cold_batch;
@@ -33,7 +34,7 @@ static inline bool read_ahead_is_possible(const struct engine *engine) {
 
 /* False if all values of the engine are in RAM. */
 static inline bool read_ahead_is_needed(const struct engine *engine) {
-    return UNLIKELY(engine->totals.stubs != 0);
+    return UNLIKELY(DATABASES_TOTAL(engine, stubs) != 0);
 }
 
 /* False if read_ahead_open returns each entry of the engine as it is. */

@@ -2,11 +2,12 @@
 #include "core/exec/value_pass.h"
 
 #include "core/exec/cold.h"
+#include "core/exec/databases.h"
 
 enum { PASS_SCAN_KEYS = 256 };
 
 bool value_pass_is_cheaper(const struct engine *engine, uint64_t count) {
-    return engine->totals.stubs != 0 && engine->tier->passes->is_cheaper(engine->tier, count);
+    return DATABASES_TOTAL(engine, stubs) != 0 && engine->tier->passes->is_cheaper(engine->tier, count);
 }
 
 struct value_pass *value_pass_new(struct engine *engine) {
@@ -70,10 +71,11 @@ static void pass_scan_tables(struct pass_run *run) {
 }
 
 void value_pass_visit_cold(struct engine *engine, struct value_pass_visitor visitor) {
-    if (engine->totals.stubs == 0)
+    if (DATABASES_TOTAL(engine, stubs) == 0)
         return;
     struct value_pass *pass = engine->tier->passes->begin(engine, true);
-    struct pass_run run = {.engine = engine, .visitor = visitor, .pass = pass, .left = engine->totals.stubs};
+    struct pass_run run = {
+        .engine = engine, .visitor = visitor, .pass = pass, .left = DATABASES_TOTAL(engine, stubs)};
     struct value_pass_key key;
     while (run.left != 0 && value_pass_step(pass, BUDGET_UNLIMITED, &key))
         if (key.entry != NULL)

@@ -5,7 +5,7 @@
 
 #include "core/base/mem.h"
 #include "core/base/min_max.h"
-#include "core/config/sections/memory.h"
+#include "core/exec/databases.h"
 
 enum {
     UNCHECKED_BYTES_MAX = 64 << 10, /* a command may pass maxmemory by this much, as any write may */
@@ -22,22 +22,32 @@ static bool is_unchecked(const struct exec *x, uint64_t bytes) {
 bool cmd_memory_fits_limit(const struct exec *x, uint64_t bytes, uint64_t allocated_bytes) {
     const struct engine_ops *ops = &x->engine->ops;
     return is_unchecked(x, bytes) || ops->room_bytes == NULL ||
-           bytes <= ops->room_bytes(ops->ctx, 0, allocated_bytes);
+           bytes <= ops->room_bytes(ops->ctx, x->db, 0, allocated_bytes);
+}
+
+static bool claim_in(const struct exec *x, int db, uint64_t bytes, uint64_t allocated_bytes) {
+    const struct engine_ops *ops = &x->engine->ops;
+    return exec_is_replay(x) || ops->claim_bytes == NULL ||
+           ops->claim_bytes(ops->ctx, db, bytes, allocated_bytes);
 }
 
 bool cmd_memory_claim(const struct exec *x, uint64_t bytes, uint64_t allocated_bytes) {
-    const struct engine_ops *ops = &x->engine->ops;
-    return is_unchecked(x, bytes) || ops->claim_bytes == NULL ||
-           ops->claim_bytes(ops->ctx, bytes, allocated_bytes);
+    return is_unchecked(x, bytes) || claim_in(x, x->db, bytes, allocated_bytes);
+}
+
+bool cmd_memory_has_other_limit(const struct key_view *kv) {
+    const struct engine *engine = kv->x->engine;
+    return UNLIKELY(kv->db != kv->x->db) &&
+           (databases_own_limit(engine, kv->db) != 0 || databases_own_limit(engine, kv->x->db) != 0);
 }
 
 static bool may_replace(const struct key_view *kv, uint64_t new_bytes, uint64_t allocated_bytes) {
-    if (LIKELY(new_bytes <= UNCHECKED_BYTES_MAX))
+    bool is_admitted = !cmd_memory_has_other_limit(kv);
+    if (LIKELY(new_bytes <= UNCHECKED_BYTES_MAX && is_admitted))
         return true;
     uint64_t old_bytes = kv->entry != NULL ? entry_bytes(kv->entry) : 0;
-    return cmd_require(
-        kv->x, new_bytes <= old_bytes || cmd_memory_claim(kv->x, new_bytes - old_bytes, allocated_bytes),
-        REPLY_ERR_OOM);
+    return new_bytes <= old_bytes + (is_admitted ? UNCHECKED_BYTES_MAX : 0) ||
+           cmd_require(kv->x, claim_in(kv->x, kv->db, new_bytes - old_bytes, allocated_bytes), REPLY_ERR_OOM);
 }
 
 bool cmd_memory_may_resize(const struct key_view *kv, uint64_t new_bytes) {
@@ -53,17 +63,17 @@ bool cmd_memory_may_store(const struct key_view *kv, struct entry *e, uint64_t s
 }
 
 bool cmd_memory_may_grow(struct exec *x, uint64_t bytes) {
-    return cmd_require(x, bytes == 0 || exec_is_replay(x) || bytes <= engine_room_bytes(x->engine, 0),
+    return cmd_require(x, bytes == 0 || exec_is_replay(x) || bytes <= engine_room_bytes(x->engine, x->db, 0),
                        REPLY_ERR_OOM);
 }
 
-uint64_t cmd_memory_overdraft_bytes(const struct config *config) {
-    return MAX_OF(config_memory(config)->maxmemory / OVERDRAFT_DIVISOR, OVERDRAFT_BYTES_MIN);
+uint64_t cmd_memory_overdraft_bytes(const struct engine *engine, int db) {
+    return MAX_OF(databases_limit_bytes(engine, db) / OVERDRAFT_DIVISOR, OVERDRAFT_BYTES_MIN);
 }
 
 uint64_t cmd_memory_room_with_overdraft(const struct exec *x) {
-    uint64_t overdraft = cmd_memory_overdraft_bytes(x->engine->config);
-    return exec_is_replay(x) ? UINT64_MAX : engine_room_bytes(x->engine, overdraft);
+    uint64_t overdraft = cmd_memory_overdraft_bytes(x->engine, x->db);
+    return exec_is_replay(x) ? UINT64_MAX : engine_room_bytes(x->engine, x->db, overdraft);
 }
 
 bool cmd_memory_may_overdraw(struct exec *x, uint64_t bytes) {
@@ -73,12 +83,13 @@ bool cmd_memory_may_overdraw(struct exec *x, uint64_t bytes) {
 /* Under any other policy, the key can be evicted once it has a TTL. */
 bool cmd_memory_may_expire(const struct key_view *kv) {
     const struct engine *engine = kv->x->engine;
-    if (entry_has_expire(kv->entry) || engine->evict.policy != EVICT_NOEVICTION ||
-        config_memory(engine->config)->maxmemory == 0 || engine->ops.note_expire == NULL)
+    if (entry_has_expire(kv->entry) || databases_rules(engine, kv->db)->policy != EVICT_NOEVICTION ||
+        databases_limit_bytes(engine, kv->db) == 0 || engine->ops.note_expire == NULL)
         return true;
     size_t size = entry_size(kv->entry);
     uint64_t bytes = entry_block_bytes(size + sizeof(int64_t)) - entry_block_bytes(size);
-    return engine->ops.note_expire(engine->ops.ctx, bytes) <= cmd_memory_overdraft_bytes(engine->config) ||
+    return engine->ops.note_expire(engine->ops.ctx, kv->db, bytes) <=
+               cmd_memory_overdraft_bytes(engine, kv->db) ||
            cmd_memory_may_overdraw(kv->x, bytes);
 }
 

@@ -10,6 +10,8 @@
  *
  * In a transaction or script, the host allows somewhat more (shards/execute/txn/nested_memory.h).
  *
+ * For a database with a limit of its own (core/exec/databases.h), that limit takes the place of maxmemory here.
+ *
  * A *replay* is a command from the AOF or the primary (exec_is_replay). No limit applies to it. */
 #pragma once
 
@@ -22,6 +24,10 @@ bool cmd_memory_fits_limit(const struct exec *x, uint64_t bytes, uint64_t alloca
 /* Like cmd_memory_fits_limit, for memory that the command is about to keep. If the result is true, all shards count
  * that memory as used at once, and may evict keys for it. */
 bool cmd_memory_claim(const struct exec *x, uint64_t bytes, uint64_t allocated_bytes);
+
+/* True if the key is in another database than the command, and under another limit. Admission has not checked that one,
+ * so cmd_memory_may_resize then checks even a small value. */
+bool cmd_memory_has_other_limit(const struct key_view *kv);
 
 /* Claims the memory for an open key, which need not exist, to get a value of `new_bytes`. The size of the
  * present value is subtracted. Returns false after replying with the OOM error. */
@@ -39,7 +45,7 @@ bool cmd_memory_may_grow(struct exec *x, uint64_t bytes) ATTR_MUST_USE;
 /* Some work needs a little memory before it can free any: a consumer reads a message before it deletes it. Such work
  * may take the server above maxmemory by the *overdraft*, for all clients together. The overdraft is 1/32 of maxmemory,
  * and at least 128 KiB. */
-uint64_t cmd_memory_overdraft_bytes(const struct config *config);
+uint64_t cmd_memory_overdraft_bytes(const struct engine *engine, int db);
 
 /* Returns the bytes that work with the overdraft may still add, or UINT64_MAX without a limit and in a replay. */
 uint64_t cmd_memory_room_with_overdraft(const struct exec *x);

@@ -1,9 +1,11 @@
 /* evict.h: maxmemory policies: per-entry access state and eviction scores.
  *
- * Meaning of entry_lru under a policy: *-lru           seconds of the last access, modulo 2^24 (half a year) *-lrm
- * seconds of the last modification, modulo 2^24 *-lfu           bits 8..23: minutes of the last decay, modulo 2^16;
- * bits 0..7: a logarithmic access counter allkeys-auto    see hit_model.h others          seconds of the last access,
- * so that OBJECT IDLETIME works
+ *   policy          meaning of entry_lru
+ *   LRU             seconds of the last access, modulo 2^24 (half a year)
+ *   LRM             seconds of the last modification, modulo 2^24
+ *   LFU             bits 8..23: minutes of the last decay, modulo 2^16; bits 0..7: a logarithmic access counter
+ *   allkeys-auto    see hit_model.h
+ *   others          seconds of the last access, so that OBJECT IDLETIME works
  *
  * Thread: the owning shard. */
 #pragma once
@@ -61,6 +63,11 @@ static inline bool evict_policy_has_frequency(enum evict_policy p) {
 
 static inline bool evict_policy_is_lrm(enum evict_policy p) {
     return (1u << p & EVICT_BY_MODIFICATION) != 0;
+}
+
+/* True for policies that may evict any key. */
+static inline bool evict_policy_is_allkeys(enum evict_policy p) {
+    return (p >= EVICT_ALLKEYS_LRU && p <= EVICT_ALLKEYS_RANDOM) || p == EVICT_ALLKEYS_AUTO;
 }
 
 /* True for policies that evict only keys with a TTL. */

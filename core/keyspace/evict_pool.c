@@ -52,8 +52,14 @@ static struct size_draw draw_of(const struct evict_source *source) {
     return (struct size_draw){source->class, all.count != 0 ? all.bytes / all.count : 0, source->rng};
 }
 
-static size_t eligible_in(const struct evict_source *source, int db) {
+/* The keyspace of a database, or NULL if it has none or is not part of the source. */
+static const struct keyspace *keyspace_of(const struct evict_source *source, int db) {
     const struct keyspace *ks = source->dbs[db];
+    return ks != NULL && (source->group == NULL || ks->totals == source->group) ? ks : NULL;
+}
+
+static size_t eligible_in(const struct evict_source *source, int db) {
+    const struct keyspace *ks = keyspace_of(source, db);
     if (ks == NULL || source->rules->policy == EVICT_NOEVICTION)
         return 0;
     if (has_class(source))
@@ -145,8 +151,8 @@ static unsigned sample_db(const struct evict_source *source, int db, unsigned le
 /* Fills pool->shares (I3). There must be an eligible key. */
 static void count_shares(struct evict_pool *pool, const struct evict_source *source) {
     pool->shares.count = 0;
-    pool->shares_samples_left = source->db_count;
-    for (struct evict_share share = {0}; share.db < source->db_count; share.db++) {
+    pool->shares_samples_left = source->db_count - source->first_db;
+    for (struct evict_share share = {.db = source->first_db}; share.db < source->db_count; share.db++) {
         size_t keys = eligible_in(source, share.db);
         share.end += keys;
         if (keys != 0)
@@ -272,9 +278,10 @@ static bool pool_add_batch(struct evict_pool *pool, const struct evict_source *s
 }
 
 struct evict_victim evict_pool_find(const struct evict_source *source, int db, uint64_t hash) {
-    struct entry *e = source->dbs[db] != NULL ? keyspace__find_hash(source->dbs[db], hash) : NULL;
+    const struct keyspace *ks = keyspace_of(source, db);
+    struct entry *e = ks != NULL ? keyspace__find_hash(ks, hash) : NULL;
     if (e == NULL || !evict_is_eligible(e, source->rules) ||
-        (has_class(source) && keyspace_tier_class(source->dbs[db]->tier, e) != source->class))
+        (has_class(source) && keyspace_tier_class(ks->tier, e) != source->class))
         return (struct evict_victim){0};
     return (struct evict_victim){e, hash, score_of(source, db, e), db};
 }

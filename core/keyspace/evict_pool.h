@@ -13,8 +13,10 @@ enum { EVICT_POOL_MAX = 16 };
 /* The keys to choose from. All pointers are borrowed for one call. */
 struct evict_source {
     struct keyspace *const *dbs; /* an element may be NULL */
-    int db_count;
-    const struct keyspace_totals *totals; /* the sums over `dbs` */
+    int first_db, db_count;      /* the choice is limited to dbs[first_db .. db_count - 1] */
+    const struct keyspace_totals
+        *group; /* if not NULL, it is also limited to the keyspaces that count in these totals */
+    const struct keyspace_totals *totals; /* the sums over the keyspaces that remain */
     const struct evict_rules *rules;
     struct rng *rng;
     bool (*is_locked)(const void *ctx, uint64_t hash); /* keys to skip; may be NULL */

@@ -344,6 +344,7 @@ struct entry *keyspace_take(struct keyspace *ks, struct bytes key, uint64_t hash
 
 static inline void count_loan(struct keyspace *ks, const struct keyspace_loan *loan, int change) {
     ks->lent.count += (uint32_t)change;
+    ks->lent.bytes += loan->bytes * (size_t)change;
     if (UNLIKELY(loan->is_subexpiring))
         ks->lent.subexpiring += (uint32_t)change;
     if (loan->expire_ms == ENTRY_NO_EXPIRE)
@@ -354,13 +355,14 @@ static inline void count_loan(struct keyspace *ks, const struct keyspace_loan *l
 
 struct entry *keyspace_lend(struct keyspace *ks, struct bytes key, uint64_t hash,
                             struct keyspace_loan *loan_out) {
-    size_t subexpiring = ks->subexpiring;
+    size_t subexpiring = ks->subexpiring, bytes = ks->bytes + ks->spilled_bytes;
     struct entry *e = keyspace_take(ks, key, hash);
     if (e == NULL) {
         *loan_out = (struct keyspace_loan){0};
         return NULL;
     }
-    *loan_out = (struct keyspace_loan){.expire_ms = entry_expire_ms(e),
+    *loan_out = (struct keyspace_loan){.bytes = bytes - ks->bytes - ks->spilled_bytes,
+                                       .expire_ms = entry_expire_ms(e),
                                        .length_bin = (uint8_t)entry_length_known_bin(e),
                                        .is_counted = true,
                                        .is_subexpiring = ks->subexpiring != subexpiring};
@@ -506,6 +508,24 @@ size_t keyspace_table_bytes(const struct keyspace *ks) {
            (ks->sizes ? ks->sizes->bytes : 0) + term_index_bytes(ks->terms);
 }
 
+size_t keyspace_absent_bytes(const struct keyspace *ks) {
+    return ks->lent.bytes + ks->spilled_bytes;
+}
+
+void keyspace_own_totals(const struct keyspace *ks, struct keyspace_totals *totals_out) {
+    totals_out->count = ks->count;
+    totals_out->expiring = ks->expiring;
+    totals_out->stubs = ks->stubs;
+    totals_out->blessed = ks->blessed;
+    totals_out->blessed_expiring = ks->blessed_expiring;
+    for (unsigned i = 0; i < KEYSPACE_CLASS_COUNT; i++)
+        totals_out->classes[i] = ks->sizes != NULL ? ks->sizes->classes[i] : (struct keyspace_amount){0};
+}
+
+int keyspace_db(const struct keyspace *ks) {
+    return ks->scheduled_db;
+}
+
 /* Frees a removed entry, leaving the rest of a large one for the next step. */
 static void keyspace_free_entry(struct keyspace *ks, struct entry *e, struct budget *budget) {
     size_t bytes = entry_bytes(e);
@@ -596,7 +616,9 @@ void keyspace_check(const struct keyspace *ks) {
     must(sums.blessed == ks->blessed);
     must(sums.blessed_expiring == ks->blessed_expiring);
     must(sums.stubs == ks->stubs);
+    must(ks->stubs != 0 || ks->spilled_bytes == 0);
     must(sums.compressible == (ks->sizes != NULL ? ks->sizes->classes[KEYSPACE_COMPRESSIBLE].count : 0));
+    must(ks->lent.count != 0 || ks->lent.bytes == 0);
     must(ks->lent.count != 0 || sums.deadline_sum == ks->deadline_sum);
     must(sums.expiring == ks->expiring);
     must(sums.subexpiring == ks->subexpiring + ks->with_records);

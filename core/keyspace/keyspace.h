@@ -123,6 +123,7 @@ struct entry *keyspace_take(struct keyspace *ks, struct bytes key, uint64_t hash
 
 /* What the statistics still count for a key that is out of its table. Zeroed: nothing. */
 struct keyspace_loan {
+    size_t bytes;
     int64_t expire_ms;
     uint8_t length_bin;
     bool is_counted, is_subexpiring;
@@ -131,6 +132,7 @@ struct keyspace_loan {
 /* Numbers of keys on loan, which keyspace_count and the like leave out. */
 struct keyspace_lent {
     uint32_t count, expiring, subexpiring;
+    size_t bytes; /* what these keys took when they were lent */
 };
 
 /* Like keyspace_take, for a key that another thread borrows. Until keyspace_end_loan, the key stays in
@@ -244,6 +246,16 @@ keyspace_time_sum keyspace_deadline_sum(const struct keyspace *ks);
 /* Bytes of all entries, and of the table itself with its indexes. */
 size_t keyspace_bytes(const struct keyspace *ks);
 size_t keyspace_table_bytes(const struct keyspace *ks);
+
+/* What the keys take besides keyspace_bytes and keyspace_table_bytes: the entries that are on loan, and the values on
+ * flash. Moving a value to flash never raises the sum of the three. */
+size_t keyspace_absent_bytes(const struct keyspace *ks);
+
+/* The keyspace's own part of its totals, without `changed_dbs` and `emptied`. */
+void keyspace_own_totals(const struct keyspace *ks, struct keyspace_totals *totals_out);
+
+/* The database number that expire_schedule_attach has given the keyspace. */
+int keyspace_db(const struct keyspace *ks);
 
 /* A uniformly random entry, possibly expired; NULL if the keyspace is empty. */
 struct entry *keyspace_random(const struct keyspace *ks, struct rng *rng);

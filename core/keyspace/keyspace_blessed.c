@@ -12,6 +12,7 @@
 ATTR_NOINLINE void keyspace_blessed__count(struct keyspace *ks, const struct subtable *s, bool has_ttl,
                                            int change) {
     s->info->blessed.count += (uint32_t)change; /* I1 */
+    keyspace__note_change(ks);
     ks->blessed += (size_t)change;
     ks->totals->blessed += (size_t)change;
     if (!has_ttl)

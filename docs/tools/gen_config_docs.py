@@ -147,6 +147,7 @@ class Row:
 SPECIAL_VALUES = {
     "repl-compression": "no, yes, lz4, zstd, or a level from 0 to 22",
     "cluster-slot-stats-enabled": "yes, no, cpu, net, mem",
+    "db-maxmemory": "database, size and policy",
     "bind": "addresses",
     "rdma-bind": "addresses",
     "repl-redis-modules": "names",

@@ -29,8 +29,7 @@ struct rdb_access rdb_access_of(const struct evict_rules *rules, const struct en
 
 /* allkeys-auto uses the idle time only if the file also has a frequency. Otherwise the time is in seconds, which that
  * policy cannot convert to its ticks. */
-void rdb_access_apply(const struct engine *engine, struct entry *e, struct rdb_access access) {
-    const struct evict_rules *rules = &engine->evict;
+void rdb_access_apply(const struct evict_rules *rules, struct entry *e, struct rdb_access access) {
     int64_t idle = (int64_t)MIN_OF(access.idle, INT64_MAX);
     entry_set_blessed(e, access.is_blessed);
     if (rules->policy == EVICT_ALLKEYS_AUTO && access.has_frequency) {
@@ -40,6 +39,6 @@ void rdb_access_apply(const struct engine *engine, struct entry *e, struct rdb_a
     }
     entry_set_lru(e, evict_initial_lru(rules));
     if (access.has_idle || access.has_frequency)
-        cmd_dump_set_access(engine, e, access.has_idle ? idle : -1,
+        cmd_dump_set_access(rules, e, access.has_idle ? idle : -1,
                             access.has_frequency ? access.frequency : -1);
 }

@@ -11,5 +11,5 @@
 /* Returns the idle time, the frequency and the marks to save for the entry under these eviction rules. */
 struct rdb_access rdb_access_of(const struct evict_rules *rules, const struct entry *e, uint32_t skip_mark);
 
-/* Sets the state of a loaded entry, from as much of `access` as the engine's policy can use. */
-void rdb_access_apply(const struct engine *engine, struct entry *e, struct rdb_access access);
+/* Sets the state of a loaded entry, from as much of `access` as its database's policy can use. */
+void rdb_access_apply(const struct evict_rules *rules, struct entry *e, struct rdb_access access);

@@ -3,6 +3,7 @@
 #include "persist/rdb/rdb_insert.h"
 
 #include "core/base/pack.h"
+#include "core/exec/databases.h"
 #include "persist/rdb/rdb_access.h"
 
 #include <stdio.h>
@@ -32,7 +33,7 @@ bool rdb_insert_flush(struct rdb_inserter *in) {
 
 bool rdb_insert_put(struct rdb_inserter *in, struct engine *engine, struct keyspace *ks, struct entry *e,
                     struct rdb_access access) {
-    rdb_access_apply(engine, e, access);
+    rdb_access_apply(databases_rules(engine, keyspace_db(ks)), e, access);
     if (UNLIKELY(access.skip_mark != 0)) {
         pack_put_text(&engine->skip_marks, entry_key(e));
         pack_put_u32(&engine->skip_marks, access.skip_mark);

@@ -33,6 +33,7 @@
 #include "core/base/digest/crc64.h"
 #include "core/base/mem.h"
 #include "core/base/min_max.h"
+#include "core/exec/databases.h"
 #include "core/rdb/rdb_stub.h"
 #include "persist/rdb/rdb_access.h"
 #include "persist/rdb/rdb_index.h"
@@ -255,7 +256,9 @@ static void open_record(struct snapshot_writer *w, struct snapshot_record *recor
     record->db = db;
     record->is_compressing = should_compress(w);
     record->tried = record->packed = 0;
-    record->access = rdb_access_of(&w->options.access, e, skip_mark);
+    const struct engine *engine = w->options.engine;
+    record->access =
+        rdb_access_of(engine != NULL ? databases_rules(engine, db) : &(struct evict_rules){0}, e, skip_mark);
 }
 
 /* Ends a record that is wholly in the block. */

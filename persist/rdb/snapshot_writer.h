@@ -27,7 +27,9 @@ struct snapshot_writer_options {
      * change op->offset and op->data. A large record's block takes several writes; it ends at offset `block_end`. */
     void (*send)(void *ctx, struct io_file_op *op, uint64_t block_end);
     void *ctx;
-    struct evict_rules access; /* eviction policy and clock at the snapshot point */
+    /* Borrowed, for its eviction policies and their present clocks: a key may be read long after the snapshot point.
+     * NULL: no state of a policy is saved. */
+    const struct engine *engine;
     enum rdb_target target;
     size_t backlog_bytes; /* what the caller lets the scan buffer, which sizes the blocks; 0: the largest */
     unsigned shard;       /* for the index */

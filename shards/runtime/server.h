@@ -20,7 +20,7 @@
 
 enum { RUN_ID_CHARS = 40 };
 
-/* The highest server.used_bytes that has been observed. */
+/* The highest used_memory that has been observed. */
 struct server_peak {
     uint64_t bytes;
     int64_t at_ms; /* Unix time of the observation; 0: at start-up */
@@ -65,7 +65,7 @@ struct server {
     struct io_fs *fs; /* for all data files */
     struct cpu_plan cpus;
     double ticks_per_us; /* the rate of the clock of cycles.h */
-    uint64_t base_bytes; /* used_bytes without any keys or clients */
+    uint64_t base_bytes; /* used_memory without any keys or clients */
     struct logger logger;
     /* The threads of background_io.h. They exist only during server_run. */
     struct io_worker *background_workers[BACKGROUND_QUEUE_COUNT];
@@ -90,10 +90,10 @@ struct server {
     /* Any thread may access the following fields, unless their comment says otherwise. */
     struct stamp_clock stamp_clock;
     _Alignas(CACHE_LINE_BYTES) atomic_uint_fast64_t next_conn_id;
-    _Atomic uint64_t gather_gate;                              /* see scatter_gather_try_exclude */
-    atomic_uint conn_count;                                    /* for maxclients */
-    _Alignas(CACHE_LINE_BYTES) atomic_int_fast64_t used_bytes; /* read it with eviction_published_bytes */
-    atomic_size_t client_bytes; /* memory of all clients; only with maxmemory-clients */
+    _Atomic uint64_t gather_gate; /* see scatter_gather_try_exclude */
+    atomic_uint conn_count;       /* for maxclients */
+    _Alignas(CACHE_LINE_BYTES)
+        atomic_size_t client_bytes; /* memory of all clients; only with maxmemory-clients */
     _Alignas(CACHE_LINE_BYTES) atomic_bool is_stopping;
     atomic_bool is_replica; /* the role that clients see; engine.is_replica follows it */
     /* The replication link to the primary is up. Shard 0 writes this field and is_replica. */

@@ -344,10 +344,10 @@ FIELDS_MAX = {
     "conn": ("net/conn.h", 111),
     "shard_conn": ("shards/runtime/shard_conn.h", 33),
     "shard": ("shards/runtime/shard.h", 207),
-    "server": ("shards/runtime/server.h", 67),
+    "server": ("shards/runtime/server.h", 66),
     "hooks": ("shards/runtime/hooks.h", 26),
     "exec": ("core/exec/exec.h", 33),
-    "engine": ("core/exec/exec.h", 76),
+    "engine": ("core/exec/exec.h", 70),
     "engine_ops": ("core/exec/exec.h", 26),
 }
 # The structs of these directories, such as buffers, lists and streams, are general tools and count as one field.

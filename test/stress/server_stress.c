@@ -4,6 +4,7 @@
 #include "core/base/mem.h"
 #include "core/base/rng.h"
 #include "core/resp/resp_read.h"
+#include "shards/storage/memory/eviction.h"
 #include "test/stress/embedded.h"
 
 #include <string.h>
@@ -319,7 +320,10 @@ static void *cache_client_main(void *ctx) {
         stress_pause();
     client_command(c, "CONFIG SET maxmemory-policy allkeys-auto maxmemory-clients 2mb maxmemory %llu",
                    (unsigned long long)c->run->embedded.server->base_bytes + (2 << 20));
+    client_command(c, "SELECT %u", c->index % 2);
     for (unsigned i = 0; i < CACHE_ROUNDS; i++) {
+        if (c->index == 0 && i % 16 == 0)
+            client_command(c, "CONFIG SET db-maxmemory \"1 %umb allkeys-auto\"", i % 64 != 48);
         for (unsigned k = 0; k < 8; k++)
             client_command(c, "SETRANGE k%u 10000 x", client_pick(c, 1000));
         client_command(c, "COPY k%u {tag}%u REPLACE", client_pick(c, 1000), i);
@@ -333,7 +337,8 @@ static void *cache_client_main(void *ctx) {
     return NULL;
 }
 
-/* Eviction across shards: offers, reclaim runs and the shared statistics of allkeys-auto. */
+/* Eviction across shards: offers, reclaim runs and the shared statistics of allkeys-auto, for maxmemory and for a
+ * database whose limit comes and goes. */
 static bool run_cache(const char *socket) {
     struct run run = {.embedded = {.socket = socket, .backend = "epoll"}};
     struct client clients[CLIENTS];
@@ -344,7 +349,8 @@ static bool run_cache(const char *socket) {
         stress_start(&threads, cache_client_main, &clients[i]);
     }
     stress_join(&threads);
-    int64_t bytes = atomic_load(&run.embedded.server->used_bytes) - (int64_t)run.embedded.server->base_bytes;
+    int64_t bytes =
+        (int64_t)eviction_published_bytes(run.embedded.server) - (int64_t)run.embedded.server->base_bytes;
     embedded_stop(&run.embedded);
     return bytes < 4 << 20 && !atomic_load(&run.has_failed);
 }

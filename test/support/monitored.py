@@ -20,7 +20,7 @@ def start_all_kinds(new_server, directory):
     """Returns `primary` (with TLS and an AOF), `replica` (with flash and compression), `node` and `other_node` (a cluster), and `sentinel`."""
     client_files = tls.identity("client")
     primary = start_with_metrics(new_server, {
-        "appendonly": "yes", "maxmemory": "100mb", "enable-debug-command": "yes", "latency-monitor-threshold": 10,
+        "appendonly": "yes", "maxmemory": "100mb", "db-maxmemory": [0, "50mb", "noeviction"], "enable-debug-command": "yes", "latency-monitor-threshold": 10,
         "tls-client-cert-file": client_files.cert, "tls-client-key-file": client_files.key}, shards=4, tls=True)
     replica = start_with_metrics(new_server, {"replicaof": ["127.0.0.1", primary.port], "flash-dir": ".", "flash-size": "4mb",
                                               "compression-enabled": "yes"}, shards=2)

@@ -48,6 +48,20 @@ struct config_save {
     size_t count;
 };
 
+/* One line of db-maxmemory. */
+struct config_db_limit {
+    int db;
+    int policy;     /* enum maxmemory_policy */
+    uint64_t bytes; /* not 0 */
+};
+
+enum { CONFIG_DB_LIMIT_END = 1024 }; /* only databases with a lower number can have a limit */
+
+struct config_db_limits {
+    struct config_db_limit *items; /* in ascending order of `db` */
+    size_t count;
+};
+
 /* Client classes of client-output-buffer-limit. */
 enum config_client_class {
     CONFIG_CLASS_NORMAL,

@@ -8,6 +8,7 @@
 #include "core/config/sections/cluster.h"
 #include "core/config/sections/encodings.h"
 #include "core/config/sections/snapshots.h"
+#include "core/exec/databases.h"
 #include "core/exec/engine_counters.h"
 #include "core/exec/key_links.h"
 #include "core/handlers/cmd_memory.h"
@@ -217,16 +218,16 @@ static struct entry *read_payload(struct key_view *kv, const struct restore *arg
     return NULL;
 }
 
-void cmd_dump_set_access(const struct engine *engine, struct entry *e, int64_t idle_seconds,
+void cmd_dump_set_access(const struct evict_rules *rules, struct entry *e, int64_t idle_seconds,
                          int64_t frequency) {
-    if (evict_policy_is_lfu(engine->evict.policy)) {
+    if (evict_policy_is_lfu(rules->policy)) {
         if (frequency >= 0)
-            entry_set_lru(e, evict_from_frequency((uint8_t)frequency, exec_local_ms(engine)));
-    } else if (idle_seconds >= 0 && !evict_policy_has_frequency(engine->evict.policy)) {
+            entry_set_lru(e, evict_from_frequency((uint8_t)frequency, rules->now_ms));
+    } else if (idle_seconds >= 0 && !evict_policy_has_frequency(rules->policy)) {
         int64_t idle_ms;
         if (!num_mul(idle_seconds, 1000, &idle_ms))
             idle_ms = INT64_MAX;
-        entry_set_lru(e, evict_from_idle(idle_ms, exec_local_ms(engine)));
+        entry_set_lru(e, evict_from_idle(idle_ms, rules->now_ms));
     }
 }
 
@@ -290,7 +291,7 @@ void cmd_restore(struct exec *x) {
     resp_ok(x->out);
     bool is_unlinked = drop_links(x, e);
     enum key_overwrite overwrite = key_put_as_new(&kv, e);
-    cmd_dump_set_access(x->engine, kv.entry, args.idle_seconds, args.frequency);
+    cmd_dump_set_access(databases_rules(x->engine, x->db), kv.entry, args.idle_seconds, args.frequency);
     /* A replay of the original payload would verify its checksum. */
     if (is_unlinked || x->engine->is_checksum_skipped)
         cmd_effect_full_value(&kv);

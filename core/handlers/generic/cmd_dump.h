@@ -9,7 +9,7 @@ struct rdb_rules cmd_dump_rules(struct engine *engine);
 
 /* Sets the entry's LFU counter from `frequency` under an LFU policy, otherwise its LRU time from `idle_seconds`.
  * Pass -1 for an unknown value. */
-void cmd_dump_set_access(const struct engine *engine, struct entry *e, int64_t idle_seconds,
+void cmd_dump_set_access(const struct evict_rules *rules, struct entry *e, int64_t idle_seconds,
                          int64_t frequency);
 
 /* Call when a command cannot store a value at `key` because its source is missing or has a type that Basalt lacks. In a

@@ -262,8 +262,9 @@ void cmd_move(struct exec *x) {
         resp_int(x->out, 0);
         return;
     }
-    /* The key needs a slot in the table of the other database, and may be the first key there. */
-    if (!cmd_memory_may_overdraw(x, sizeof(struct entry *)))
+    /* Under the same limit, the key needs only a slot in the other table, and may be the first key there. */
+    if (cmd_memory_has_other_limit(&to) ? !cmd_memory_may_resize(&to, entry_bytes(from.entry))
+                                        : !cmd_memory_may_overdraw(x, sizeof(struct entry *)))
         return;
     enum key_overwrite overwrite = to.entry == NULL                                 ? KEY_CREATED
                                    : entry_type(to.entry) == entry_type(from.entry) ? KEY_OVERWRITTEN

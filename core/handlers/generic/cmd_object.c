@@ -4,6 +4,7 @@
 #include "core/base/mem.h"
 #include "core/base/time_units.h"
 #include "core/config/sections/snapshots.h"
+#include "core/exec/databases.h"
 #include "core/handlers/list/cmd_list.h"
 #include "core/handlers/opts.h"
 #include "core/rdb/rdb_value.h"
@@ -31,8 +32,8 @@ void cmd_object_freq(struct exec *x) {
     struct key_view kv;
     if (!open_or_null(x, &kv))
         return;
-    if (evict_policy_has_frequency(x->engine->evict.policy))
-        resp_int(x->out, evict_frequency(kv.entry, &x->engine->evict));
+    if (evict_policy_has_frequency(databases_rules(x->engine, x->db)->policy))
+        resp_int(x->out, evict_frequency(kv.entry, databases_rules(x->engine, x->db)));
     else
         resp_error(x->out,
                    BYTES_LIT("ERR An LFU maxmemory policy is not selected, access frequency not tracked. "
@@ -45,7 +46,7 @@ void cmd_object_idletime(struct exec *x) {
     struct key_view kv;
     if (!open_or_null(x, &kv))
         return;
-    if (!evict_policy_has_frequency(x->engine->evict.policy))
+    if (!evict_policy_has_frequency(databases_rules(x->engine, x->db)->policy))
         resp_int(x->out, evict_idle_ms(kv.entry, exec_local_ms(x->engine)) / MS_PER_S);
     else
         resp_error(x->out,
@@ -149,7 +150,7 @@ void cmd_debug_object(struct exec *x) {
     }
     struct buf text;
     buf_init(&text);
-    int64_t idle_seconds = evict_policy_has_frequency(x->engine->evict.policy)
+    int64_t idle_seconds = evict_policy_has_frequency(databases_rules(x->engine, x->db)->policy)
                                ? 0
                                : evict_idle_ms(kv.entry, exec_local_ms(x->engine)) / MS_PER_S;
     buf_printf(&text, "Value at:%p refcount:1 encoding:%s serializedlength:%zu lru:%u lru_seconds_idle:%lld",

@@ -22,7 +22,7 @@
 #include "core/search/catalog/search_catalog_internal.h"
 
 #include "core/base/mem.h"
-#include "core/config/sections/memory.h"
+#include "core/exec/databases.h"
 
 enum { COUNTED_OTHERS_MAX = 4096, VISIT_WORK = 10, AHEAD_CHANGES_MAX = 128 };
 
@@ -246,7 +246,7 @@ static void limit_growth(struct search_change *change, const struct entry *e, st
     const struct engine *engine = change->handle->catalog->engine;
     const struct engine_ops *ops = &engine->ops;
     if (e == NULL || ops->search == NULL || ops->search->growth_bytes_max == NULL ||
-        config_memory(engine->config)->maxmemory == 0)
+        databases_limit_bytes(engine, 0) == 0)
         return;
     struct search_growth *growth = growth_of(change, budget);
     struct search_growth_limit limit = {.own_bytes = entry_bytes(e), .used_bytes = &growth->used_bytes};

@@ -21,6 +21,7 @@
 #include "shards/request/waiting/writer_hold.h"
 #include "shards/runtime/peer.h"
 #include "shards/storage/memory/eviction.h"
+#include "shards/storage/memory/memory_limits.h"
 #include "shards/storage/persistence/aof.h"
 #include "shards/storage/recovery/loading.h"
 
@@ -96,7 +97,7 @@ static void note_count(const struct shard *shard, struct slot_importer *importer
 static void presize(struct shard *shard, const void *input, ATTR_UNUSED void *result) {
     const struct slot_importer *importer = input;
     uint64_t keys = importer->expected_keys[shard->index],
-             limit_bytes = config_memory(shard->engine.config)->maxmemory;
+             limit_bytes = memory_limits_of(shard, 0)->limit_bytes;
     keys = MIN_OF(keys, PRESIZE_KEYS_MAX);
     if (keys != 0 &&
         (limit_bytes == 0 || keys * PRESIZE_KEY_BYTES <= limit_bytes / shard->server->shard_count))
@@ -154,8 +155,8 @@ static bool route_one(struct shard *shard, struct slot_importer *importer, struc
 /* True if there is memory for more imported commands now. Imported keys cannot be evicted, so the import fails for good
  * once it has displaced all other keys. */
 static bool has_memory(struct shard *shard, struct slot_importer *importer) {
-    if (eviction_free_memory(shard))
-        return !eviction_is_behind(shard);
+    if (memory_limits_may_add(shard, 0))
+        return !eviction_is_behind(memory_limits_of(shard, 0));
     importer->import.is_permanent = true;
     slot_task_fail(importer->import.task,
                    "the slots do not fit into maxmemory; import fewer slots, or raise the limit");
@@ -283,7 +284,7 @@ bool slot_importer__run(struct shard *shard, struct slot_importer *importer) {
     run_socket(importer, &importer->sockets[SLOT_IMPORT_MAIN], STREAM_BUFFER_BYTES);
     run_socket(importer, &importer->sockets[SLOT_IMPORT_SNAPSHOT], SNAPSHOT_BUFFER_BYTES);
     outbound_flush(&importer->set);
-    if (routable_input(shard, importer) != NULL && !eviction_is_behind(shard))
+    if (routable_input(shard, importer) != NULL && !eviction_is_behind(memory_limits_of(shard, 0)))
         migration__wake(shard);
     return false;
 }

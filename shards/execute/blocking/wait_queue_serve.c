@@ -35,6 +35,7 @@
 #include "shards/runtime/injected_bugs.h"
 #include "shards/runtime/server.h"
 #include "shards/storage/memory/eviction.h"
+#include "shards/storage/memory/memory_limits.h"
 
 enum { WAIT_QUEUE_HASHES = 64 };
 
@@ -55,7 +56,8 @@ bool wait_queue_admit(struct shard *shard, const struct blocked_client *w, struc
     struct buf error;
     buf_init(&error);
     uint32_t flags = w->request.command->flags;
-    if (eviction_admit(shard, flags, &error) && !gate_refuses(shard, GATE_FOR_UNBLOCKED, flags, &error))
+    if (memory_limits_admit(shard, w->request.db, flags, &error) &&
+        !gate_refuses(shard, GATE_FOR_UNBLOCKED, flags, &error))
         return true;
     refuse(shard, w, &error, out);
     return false;

@@ -49,6 +49,7 @@
 #include "shards/runtime/server.h"
 #include "shards/storage/memory/eviction.h"
 #include "shards/storage/memory/held_usage.h"
+#include "shards/storage/memory/memory_limits.h"
 #include "shards/storage/script_store/script_store.h"
 
 enum {
@@ -108,6 +109,14 @@ static bool scripting_has_too_many_effects(struct shard *shard, const struct scr
     return bytes - *before > limit;
 }
 
+/* True if the limit of the script's present database refuses writes. After a SELECT, that may be another limit than the
+ * one that was checked when the script began. */
+static bool scripting_is_full(struct shard *shard, const struct script_run *run) {
+    if (LIKELY(memory_limits_of(shard, run->db) == memory_limits_of(shard, run->x->db)))
+        return shard->scripting->run.is_full;
+    return !exec_is_replay(run->x) && memory_limits_room_bytes(shard, run->db, 0, 0) == 0;
+}
+
 /* Returns true, with the error in `error`, if the script may not call this command now (I3). */
 static bool scripting_refuses(struct shard *shard, const struct script_run *run,
                               const struct command *command, struct buf *error) {
@@ -125,7 +134,7 @@ static bool scripting_refuses(struct shard *shard, const struct script_run *run,
         BUF_PUT_LIT(error, "ERR Script killed by user with SCRIPT KILL...");
         return true;
     }
-    if (!shard->scripting->run.is_full || !(command->flags & CMD_DENYOOM) || (run->flags & SCRIPT_ALLOW_OOM))
+    if (!(command->flags & CMD_DENYOOM) || (run->flags & SCRIPT_ALLOW_OOM) || !scripting_is_full(shard, run))
         return false;
     buf_put_bytes(error, reply_err_text(REPLY_ERR_OOM));
     return true;
@@ -335,7 +344,7 @@ static bool scripting_pass_gate(struct shard *shard, const struct script_run *ru
  * replying with an error. */
 static bool scripting_admit(struct shard *shard, struct script_run *run) {
     struct resp_out *out = run->x->out;
-    shard->scripting->run.is_full = !eviction_free_memory(shard);
+    shard->scripting->run.is_full = !memory_limits_may_add(shard, run->x->db);
     if (!scripting_pass_gate(shard, run))
         return false;
     if (!(run->flags & SCRIPT_HAS_FLAGS))

@@ -29,6 +29,7 @@
 #include "shards/runtime/delivery.h"
 #include "shards/runtime/server.h"
 #include "shards/storage/memory/eviction.h"
+#include "shards/storage/memory/memory_limits.h"
 #include "shards/storage/memory/output_limit.h"
 
 enum { BATCH_DELIVER_BYTES = 16 * 1024 }; /* a local batch delivers after this many reply bytes */
@@ -212,8 +213,8 @@ ATTR_HOT_INLINE void batch_finish(struct shard *shard, struct batch *batch) {
         batch_recycle(shard, batch);
         return;
     }
-    if (config_memory(shard->engine.config)->maxmemory != 0)
-        eviction_publish_change(shard); /* the client's next command must see this batch's memory use */
+    if (memory_limits_is_any_set(shard))
+        memory_limits_publish_change(shard); /* the client's next command must see this batch's memory use */
     batch->message.run = batch_run_return;
     batch->message.run_while_busy = batch_run_while_busy;
     delivery_reply(shard, batch->from, &batch->message);

@@ -57,6 +57,7 @@
 #include "shards/runtime/server.h"
 #include "shards/runtime/shard.h"
 #include "shards/storage/memory/eviction.h"
+#include "shards/storage/memory/memory_limits.h"
 
 enum { EXECUTE_HASHES = 64 };
 
@@ -167,8 +168,10 @@ static inline bool execute_has_waited(const struct shard *shard, const struct re
 bool execute_check_maxmemory(struct shard *shard, const struct request *r, struct buf *out) {
     bool has_waited = execute_has_waited(shard, r);
     if (has_waited && r->multi != NULL && request_may_write(r))
-        (void)eviction_free_memory(shard); /* only admission can refuse a transaction */
-    if (!(r->command->flags & CMD_DENYOOM) || !has_waited || eviction_free_memory(shard) || r->to.fanout ||
+        (void)eviction_free_memory(
+            memory_limits_of(shard, r->db)); /* only admission can refuse a transaction */
+    if (!(r->command->flags & CMD_DENYOOM) || !has_waited ||
+        eviction_free_memory(memory_limits_of(shard, r->db)) || r->to.fanout ||
         (r->flags & REQUEST_FROM_PRIMARY))
         return true;
     struct resp_out reply;
@@ -180,7 +183,7 @@ bool execute_check_maxmemory(struct shard *shard, const struct request *r, struc
 
 ATTR_NOINLINE static bool execute_within_limit(struct shard *shard, const struct request *r, struct buf *out,
                                                uint64_t *lsn_out) {
-    return (config_memory(shard->engine.config)->maxmemory != 0 && !execute_check_maxmemory(shard, r, out)) ||
+    return (memory_limits_is_any_set(shard) && !execute_check_maxmemory(shard, r, out)) ||
            execute_request_unlocked(shard, r, out, lsn_out);
 }
 
@@ -208,7 +211,7 @@ ATTR_LINK_INLINE bool execute_request(struct shard *shard, const struct request 
     if (UNLIKELY((r->flags & (REQUEST_SHARES_CLOCK | REQUEST_ONE_KEY | REQUEST_MAY_BLOCK)) ||
                  !key_locks_is_empty(&shard->locks)))
         return execute_beside_txns(shard, r, out, false, lsn_out);
-    if (UNLIKELY(config_memory(shard->engine.config)->maxmemory != 0 && execute_has_waited(shard, r)) ||
+    if (UNLIKELY(memory_limits_is_any_set(shard) && execute_has_waited(shard, r)) ||
         UNLIKELY(slot_check_is_needed(shard, r)) ||
         (UNLIKELY(shard->engine.may_have_stubs) && r->command->scope != SCOPE_KEY))
         return execute_within_limit(shard, r, out, lsn_out);

@@ -29,6 +29,7 @@
 #include "shards/runtime/task.h"
 #include "shards/storage/memory/eviction.h"
 #include "shards/storage/memory/eviction_victim.h"
+#include "shards/storage/memory/memory_limits.h"
 #include "shards/storage/memory/output_limit.h"
 
 enum { LOCK_WAIT_HASHES = 64 };
@@ -72,13 +73,14 @@ void lock_wait_refuse_all(struct shard *shard) {
 
 /* ---- waiting for keys ---- */
 
-void lock_wait_evict(struct shard *shard, const struct lock_waiter *waiter,
+void lock_wait_evict(struct shard *shard, int db, const struct lock_waiter *waiter,
                      struct effect_reservation *reservation) {
+    struct eviction *eviction = memory_limits_of(shard, db);
     if (waiter->is_shard_lock || (shard->aof != NULL) != (reservation->aof != NULL) ||
-        !eviction_needs_locked_keys(shard))
+        !eviction_needs_locked_keys(eviction))
         return;
     effect_reservation_enter(shard, reservation, REPL_PHASE_BEFORE);
-    eviction_victim_evict_held(shard, waiter);
+    eviction_victim_evict_held(eviction, waiter);
     effect_reservation_leave(shard);
 }
 
@@ -88,7 +90,7 @@ void lock_wait_evict(struct shard *shard, const struct lock_waiter *waiter,
 static bool lock_wait_make_room(struct shard *shard, struct deferred *p) {
     if (!p->claim.waiter.is_shard_lock) {
         if (request_may_write(&p->request))
-            lock_wait_evict(shard, &p->claim.waiter, &p->reservation);
+            lock_wait_evict(shard, p->request.db, &p->claim.waiter, &p->reservation);
         return execute_check_maxmemory(shard, &p->request, &p->reply);
     }
     effect_reservation_enter(shard, &p->reservation, REPL_PHASE_BEFORE);

@@ -70,5 +70,5 @@ void lock_wait_refuse_all(struct shard *shard);
 
 /* Evicts the keys of a write that has just got its locks, if nothing else can keep maxmemory. Eviction skips locked
  * keys, and under a pipeline these may never be unlocked. The effects go into the write's reservation. */
-void lock_wait_evict(struct shard *shard, const struct lock_waiter *waiter,
+void lock_wait_evict(struct shard *shard, int db, const struct lock_waiter *waiter,
                      struct effect_reservation *reservation);

@@ -18,6 +18,7 @@
 #include "shards/runtime/server.h"
 #include "shards/storage/memory/eviction.h"
 #include "shards/storage/memory/held_usage.h"
+#include "shards/storage/memory/memory_limits.h"
 
 enum {
     CREDIT_BYTES_MIN = 256 << 10,
@@ -44,7 +45,7 @@ void nested_memory_begin(struct nested_memory *memory, const struct exec *x, str
         shard->nested_memory = memory;
     }
     shard->nested_memory->unchecked_source = source;
-    if (eviction_has_limit(shard))
+    if (memory_limits_apply(shard))
         shard->nested_memory->credit_bytes += credit_for(x->argc, x->argv);
 }
 
@@ -52,6 +53,7 @@ void nested_memory_end(struct nested_memory *memory, const struct exec *x) {
     if (x->is_in_exec)
         return;
     mem_free(memory->key_hashes);
+    DYNARRAY_DEINIT(&memory->dbs);
     ((struct shard *)x->host)->nested_memory = NULL;
 }
 
@@ -61,29 +63,57 @@ void nested_memory_exclude(struct shard *shard, int64_t bytes) {
 }
 
 bool nested_memory_applies(const struct exec *outer, const struct command *command) {
-    return (command->flags & CMD_WRITE) && eviction_has_limit(outer->host) && !exec_is_replay(outer);
+    return (command->flags & CMD_WRITE) && memory_limits_apply(outer->host) && !exec_is_replay(outer);
 }
 
 /* ---- the room ---- */
 
-/* Records the growth up to `used`, the bytes of the held shards, and returns the room. */
-static struct nested_room update_room(struct shard *shard, int64_t used) {
+static struct nested_db_room *find_db_room(const struct nested_memory *memory, int db) {
+    for (size_t i = 0; i < memory->dbs.count; i++)
+        if (memory->dbs.items[i].db == db)
+            return &memory->dbs.items[i];
+    return NULL;
+}
+
+/* Returns by how much the room of a limited database exceeds what the request has left there. */
+static uint64_t update_db_room(struct shard *shard, int db, uint64_t overdraft_bytes) {
     struct nested_memory *memory = shard->nested_memory;
+    int64_t bytes =
+        (int64_t)MIN_OF(memory_limits_room_bytes(shard, db, overdraft_bytes, 0), (uint64_t)INT64_MAX / 2);
+    if (find_db_room(memory, db) == NULL)
+        DYNARRAY_PUSH(&memory->dbs, (struct nested_db_room){db, bytes});
+    struct nested_db_room *room = find_db_room(memory, db);
+    room->left_bytes = MIN_OF(room->left_bytes, bytes);
+    return (uint64_t)(bytes - room->left_bytes);
+}
+
+/* Records the growth up to `used`, the bytes of the held shards, and returns the room for a write to `db`. */
+static struct nested_room update_room(struct shard *shard, int db, int64_t used) {
+    struct nested_memory *memory = shard->nested_memory;
+    struct eviction *limit = memory_limits_of(shard, db);
     struct nested_growth *growth = &memory->growth;
     if (!growth->is_measured)
         *growth = (struct nested_growth){.is_measured = true, .start_bytes = used, .last_bytes = used};
     growth->largest_step_bytes = MAX_OF(growth->largest_step_bytes, used - growth->last_bytes);
+    struct nested_db_room *grown = find_db_room(memory, memory->last_db);
+    if (grown != NULL)
+        grown->left_bytes -= used - growth->last_bytes;
     growth->last_bytes = used;
+    memory->last_db = db;
     int64_t credit_left =
         (int64_t)memory->credit_bytes - (used - growth->start_bytes - growth->largest_step_bytes);
-    (void)eviction_total_bytes(shard); /* publishes, so that other shards do not take the same memory */
+    (void)eviction_total_bytes(limit); /* publishes, so that other shards do not take the same memory */
     uint64_t overdraft =
-        cmd_memory_overdraft_bytes(shard->engine.config) + keys_overdraft_bytes(shard) + memory->credit_bytes;
-    return (struct nested_room){.overdraft_bytes = overdraft, .bytes_min = (uint64_t)MAX_OF(credit_left, 0)};
+        cmd_memory_overdraft_bytes(&shard->engine, db) + keys_overdraft_bytes(shard) + memory->credit_bytes;
+    return (struct nested_room){.overdraft_bytes = overdraft,
+                                .bytes_min = (uint64_t)MAX_OF(credit_left, 0),
+                                .unseen_bytes =
+                                    eviction_is_of_server(limit) ? 0 : update_db_room(shard, db, overdraft)};
 }
 
-static bool has_room(struct shard *shard, struct nested_room room, uint64_t bytes) {
-    return bytes <= room.bytes_min || bytes <= eviction_room_bytes(shard, room.overdraft_bytes);
+static bool has_room(struct shard *shard, int db, struct nested_room room, uint64_t bytes) {
+    return bytes <= room.bytes_min ||
+           bytes + room.unseen_bytes <= memory_limits_room_bytes(shard, db, room.overdraft_bytes, 0);
 }
 
 struct nested_room nested_memory_room(const struct shard *shard) {
@@ -91,8 +121,8 @@ struct nested_room nested_memory_room(const struct shard *shard) {
 }
 
 /* The first test keeps a cache, which is always about full, from writing to a shared cache line. */
-static bool is_credit_suspended(struct shard *shard) {
-    return eviction_room_bytes(shard, 0) == 0 && eviction_has_grown_while_full(shard);
+static bool is_credit_suspended(struct eviction *limit) {
+    return eviction_room_bytes(limit, 0) == 0 && eviction_has_grown_while_full(limit);
 }
 
 /* True if the source has the name of a command with CMD_DENYOOM between two quotes. This is only a hint, because a
@@ -174,23 +204,27 @@ enum nested_memory_verdict nested_memory_admit(const struct exec *outer, const s
         memory->credit_bytes += credit_for(r->argc, r->argv);
     struct held_usage held = held_usage_update(shard);
     bool was_admitted = may_add && !is_in_script; /* the server was not full when this EXEC arrived */
-    if (!memory->growth.is_measured && !was_admitted && UNLIKELY(is_credit_suspended(shard))) { /* I2 */
+    if (!memory->growth.is_measured && !was_admitted &&
+        UNLIKELY(is_credit_suspended(memory_limits_of(shard, r->db)))) { /* I2 */
         if (may_add || (is_in_script && names_adding_command(memory->unchecked_source)))
             return NESTED_MEMORY_FULL;
         memory->unchecked_source = BYTES_NONE;
         return NESTED_MEMORY_RUN;
     }
     uint64_t needed = may_add ? argument_bytes(r->argc, r->argv) : 0;
-    struct nested_room room = update_room(shard, held.used_bytes);
-    while (UNLIKELY(!has_room(shard, room, needed))) {
+    struct nested_room room = update_room(shard, r->db, held.used_bytes);
+    while (UNLIKELY(!has_room(shard, r->db, room, needed))) {
         if (outer->undo != NULL || !free_some_garbage(shard))
             return NESTED_MEMORY_FULL;
         held = held_usage_update(shard);
-        room = update_room(shard, held.used_bytes);
+        room = update_room(shard, r->db, held.used_bytes);
     }
     uint64_t garbage = (uint64_t)held.garbage_bytes;
+    bool counts_garbage = eviction_is_of_server(memory_limits_of(shard, r->db));
     if (r->command->scope != SCOPE_ALL) /* the shards that run such a command must agree */
-        memory->room = (struct nested_room){room.overdraft_bytes + garbage, room.bytes_min + garbage};
+        memory->room =
+            (struct nested_room){room.overdraft_bytes + (counts_garbage ? garbage : 0),
+                                 room.bytes_min + (counts_garbage ? garbage : 0), room.unseen_bytes};
     return NESTED_MEMORY_RUN;
 }
 
@@ -198,7 +232,7 @@ void nested_memory_record(const struct exec *outer, const struct request *r, boo
     struct shard *shard = outer->host;
     struct nested_memory *memory = shard->nested_memory;
     memory->room = (struct nested_room){0};
-    eviction_release_claim(shard); /* a script may go on for long */
+    eviction_release_claim(memory_limits_of(shard, r->db)); /* a script may go on for long */
     memory->has_written |= !is_refused;
     if (LIKELY(!is_refused))
         return;

@@ -6,6 +6,8 @@
  *   - the memory that one command may take (eviction_room_bytes), plus the overdraft (cmd_memory.h), plus the credit;
  *   - at least the credit, less what the request has added so far. Other clients therefore cannot take that part.
  *
+ * In a database with a limit of its own, that limit takes the place of maxmemory.
+ *
  * The *credit* is 256 KiB, plus about what the arguments that the client has sent take when they are stored.
  *
  * A full server runs scripts, and transactions of commands such as DEL and RENAME. Each has a credit. Once they have
@@ -33,6 +35,7 @@ enum { NESTED_MEMORY_KEYS_MAX = 64 }; /* if refused commands name more keys, all
 struct nested_room {
     uint64_t overdraft_bytes; /* is treated as if it were part of maxmemory */
     uint64_t bytes_min;       /* is allowed whatever other clients add */
+    uint64_t unseen_bytes; /* what the request has added to a limited database, beyond what the total shows */
 };
 
 struct nested_memory {
@@ -43,7 +46,14 @@ struct nested_memory {
     struct nested_growth {
         bool is_measured;
         int64_t start_bytes, last_bytes, largest_step_bytes;
-    } growth;         /* the memory usage of the request's shards since its first write */
+    } growth; /* the memory usage of the request's shards since its first write */
+    /* What the request may still add to each limited database that it has written to. Growth in lent keys, and on
+     * stopped shards, reaches the total of a database only when the request ends. */
+    struct DYNARRAY(struct nested_db_room {
+        int db;
+        int64_t left_bytes;
+    }) dbs;
+    int last_db;      /* of the last measured write */
     bool has_written; /* a write has run */
     bool lacks_room;  /* see keys_lack_room */
     bool refuses_all;

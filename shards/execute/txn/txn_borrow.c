@@ -204,13 +204,13 @@ static bool borrow_review(struct txn_borrow *b) {
 static bool borrow_wait(struct txn_borrow *b) {
     struct shard *shard = b->shard;
     uint64_t begun = cycles_now();
-    int64_t used_bytes = shard->nested_memory != NULL ? eviction_used_bytes(shard) : 0;
+    int64_t used_bytes = shard->nested_memory != NULL ? eviction_used_bytes(shard->eviction) : 0;
     if (!b->options.suspend(shard, b->fiber))
         return borrow_fail(b, UNDO_NEEDS_KEY);
     for (const struct undo_caller *caller = b->undo.callers; caller != NULL; caller = caller->outer)
         caller->x->begun_ticks += shard->ticks - begun;
     if (shard->nested_memory != NULL)
-        nested_memory_exclude(shard, eviction_used_bytes(shard) - used_bytes);
+        nested_memory_exclude(shard, eviction_used_bytes(shard->eviction) - used_bytes);
     if (!b->has_fixed_time)
         shard_update_clock(shard);
     return !undo_has_failed(&b->undo) && borrow_review(b);

@@ -42,6 +42,7 @@
 #include "shards/runtime/outbox.h"
 #include "shards/runtime/shard.h"
 #include "shards/storage/memory/eviction.h"
+#include "shards/storage/memory/memory_limits.h"
 #include "shards/storage/memory/output_limit.h"
 
 enum { TXN_PREFETCH_KEYS = 16 };
@@ -366,7 +367,7 @@ static void txn_done_arrive(struct shard *shard, struct message *message);
 static void txn_lend_ready(struct shard *shard, struct key_claim *claim) {
     struct lend *lend = CONTAINER_OF(claim, struct lend, claim);
     if (lend->is_write)
-        lock_wait_evict(shard, &claim->waiter, &lend->reservation);
+        lock_wait_evict(shard, lend->txn->request.db, &claim->waiter, &lend->reservation);
     if (UNLIKELY(lend->txn->request.multi != NULL))
         lend->has_changed = !watch_take_all(lend->txn->request.multi, shard);
     if (UNLIKELY(lend->txn->request.flags & REQUEST_MAY_BLOCK) && lend->txn->retried == NULL)
@@ -626,10 +627,10 @@ static void txn_return_arrive(struct shard *shard, struct message *message) {
         txn_repeat_uses(shard, key);
     }
     shard->eviction->lent_bytes -= lend->bytes;
-    eviction_publish_change(shard);
+    memory_limits_publish_change(shard);
     shard->cause = outer;
     engine->stats.dirty += lend->effects->dirty;
-    bool is_write = lend->is_write;
+    struct eviction *grown = lend->is_write ? memory_limits_of(shard, lend->txn->request.db) : NULL;
     effect_reservation_append(&lend->reservation, buf_bytes(&lend->effects->text));
     buf_deinit(&lend->effects->text);
     txn_serve_blocked(shard, lend);
@@ -646,8 +647,8 @@ static void txn_return_arrive(struct shard *shard, struct message *message) {
     } else {
         txn_release(shard, lend->txn);
     }
-    if (is_write)
-        eviction_enforce(shard); /* admission has not seen this growth */
+    if (grown != NULL)
+        eviction_enforce(grown); /* admission has not seen this growth */
     key_locks_run_ready(shard, &shard->locks);
 }
 

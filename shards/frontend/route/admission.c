@@ -21,6 +21,7 @@
 #include "shards/search/definitions/definitions.h"
 #include "shards/storage/health/health.h"
 #include "shards/storage/memory/eviction.h"
+#include "shards/storage/memory/memory_limits.h"
 #include "shards/storage/memory/memory_reclaim.h"
 
 enum {
@@ -231,11 +232,12 @@ static bool admission_needs_exact_memory(struct shard *shard, const struct conn 
     bool is_queued = multi_should_queue(conn, command); /* a full server queues no command at all */
     uint64_t unseen = is_queued || command->scope == SCOPE_KEY ? 0 : conn->in_flight;
     return (is_queued || admission_may_grow(command)) && !reply_order_is_idle(&conn->order) &&
-           !eviction_has_headroom(shard, unseen * ADMISSION_GROWTH_ESTIMATE_BYTES);
+           !eviction_has_headroom(memory_limits_of(shard, multi_db(conn)),
+                                  unseen * ADMISSION_GROWTH_ESTIMATE_BYTES);
 }
 
 bool admission_postpones_for_memory(struct shard *shard, struct conn *conn, const struct command *command) {
-    if (memory_reclaim_must_wait(shard, conn, command, admission_may_grow(command)))
+    if (memory_limits_must_wait(shard, multi_db(conn), conn, command, admission_may_grow(command)))
         return true;
     if (shard->server->shard_count == 1 || !admission_needs_exact_memory(shard, conn, command))
         return false;
@@ -243,10 +245,10 @@ bool admission_postpones_for_memory(struct shard *shard, struct conn *conn, cons
     return true;
 }
 
-static bool admission_allows_write(struct shard *shard, uint32_t flags, struct buf *error) {
+static bool admission_allows_write(struct shard *shard, int db, uint32_t flags, struct buf *error) {
     /* Nothing can be evicted during CLIENT PAUSE. As in Redis, maxmemory is applied to a write when the pause has
      * ended. */
-    return (UNLIKELY(gate_stops_lazy_expiry(shard)) || eviction_admit(shard, flags, error)) &&
+    return (UNLIKELY(gate_stops_lazy_expiry(shard)) || memory_limits_admit(shard, db, flags, error)) &&
            !admission_gate_refuses(shard, CMD_WRITE | CMD_COPIES, flags, error);
 }
 
@@ -258,12 +260,13 @@ static bool admission_write(struct shard *shard, const struct conn *conn, const 
     uint32_t flags = multi_flags(conn, request->command);
     if (definitions_takes(conn, request->command)) /* each primary makes these checks */
         return true;
+    int db = multi_executed(conn, request->command) != NULL ? conn->db : multi_db(conn);
     if (LIKELY(!(flags & RUNS_SCRIPT)))
-        return admission_allows_write(shard, flags, error);
-    if (admission_allows_write(shard, CMD_WRITE | CMD_DENYOOM, error))
+        return admission_allows_write(shard, db, flags, error);
+    if (admission_allows_write(shard, db, CMD_WRITE | CMD_DENYOOM, error))
         return true;
     buf_deinit(error);
-    return admission_allows_write(shard, admission_find_flags(shard, conn, request).of_any, error);
+    return admission_allows_write(shard, db, admission_find_flags(shard, conn, request).of_any, error);
 }
 
 /* Refuses reads too on a stale replica or a superseded primary, and looks up scripts only in those states. A script

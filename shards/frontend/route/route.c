@@ -66,6 +66,7 @@
 #include "shards/runtime/server.h"
 #include "shards/search/definitions/definitions.h"
 #include "shards/storage/health/health.h"
+#include "shards/storage/memory/memory_limits.h"
 #include "shards/storage/memory/memory_reclaim.h"
 #include "shards/storage/memory/output_limit.h"
 
@@ -612,7 +613,7 @@ ATTR_NOINLINE static bool route_slow_path(struct shard *shard, struct conn *conn
                                           const struct conn_request *parsed) {
     if (UNLIKELY(!reply_has_capacity(conn)) || !turn_admit(shard, conn))
         return false;
-    if (UNLIKELY(config_memory(shard->engine.config)->maxmemory != 0) && parsed->command &&
+    if (UNLIKELY(memory_limits_is_any_set(shard)) && parsed->command &&
         admission_postpones_for_memory(shard, conn, parsed->command))
         return false;
     if (UNLIKELY(!parsed->command) && protocol_abuse_is_http(conn, parsed->argv[0]))
@@ -672,16 +673,18 @@ static bool route_with_state(struct shard *shard, struct conn *conn, const struc
 }
 
 /* True if route_slow_path would simply forward this connection's simple commands, given route_has_capacity. */
-static bool route_allows_fast_path(const struct shard *shard, const struct conn *conn) {
+static bool route_allows_fast_path(struct shard *shard, const struct conn *conn) {
     return admission_allows_fast_path(shard, conn) && !shard_conn_of(conn)->can_receive_pushes &&
            !busy_is_any(shard->server) && shard->engine.ops.on_event == NULL &&
-           atomic_load_explicit(&shard->server->stats->monitor_count, memory_order_relaxed) == 0;
+           atomic_load_explicit(&shard->server->stats->monitor_count, memory_order_relaxed) == 0 &&
+           (eviction_is_of_server(memory_limits_of(shard, conn->db)) ||
+            memory_limits_allows_fast_path(shard));
 }
 
 /* The limits that must be checked per command: reply positions and memory. */
 ATTR_HOT_INLINE bool route_has_capacity(struct shard *shard, const struct conn *conn) {
-    return reply_has_capacity(conn) &&
-           (config_memory(shard->engine.config)->maxmemory == 0 || memory_reclaim_allows_fast_path(shard));
+    return reply_has_capacity(conn) && (!memory_limits_is_any_set(shard) ||
+                                        memory_reclaim_allows_fast_path(memory_limits_of(shard, conn->db)));
 }
 
 /* For debug builds: true if the slow path would do what the fast path does (I4). In cluster mode the key's owner checks
@@ -695,7 +698,7 @@ static inline bool route_slow_path_agrees(struct shard *shard, struct conn *conn
                   !multi_should_queue(conn, command) && !route_is_ordered(conn, command) &&
                   !tracking_mode(conn);
     buf_deinit(&error);
-    return agrees || !admission_allows_fast_path(shard, conn) || !route_has_capacity(shard, conn);
+    return agrees || !route_allows_fast_path(shard, conn) || !route_has_capacity(shard, conn);
 }
 
 /* Routes simple commands, at least the first, for as long as there is capacity and the turn lasts. Returns their

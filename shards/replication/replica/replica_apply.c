@@ -7,6 +7,7 @@
 #include "cluster/replication/repl_types.h"
 #include "core/command/command_id.h"
 #include "core/config/sections/replication.h"
+#include "core/exec/databases.h"
 #include "shards/execute/txn/multi.h"
 #include "shards/replication/history/repl_history.h"
 #include "shards/replication/replica/replica_policy.h"
@@ -237,7 +238,7 @@ static void route_input(struct shard *shard) {
     turn_begin_stream(shard, replica->conn);
     do {
         if (replica_policy__can_evict(shard->engine.config))
-            eviction_enforce(shard);
+            eviction_enforce(shard->eviction);
         repl_stream_parse(&replica->stream, window);
         shard->host.on_prefetch(replica->conn, window);
         replica->conn->activity.last_ms = shard->host.now_ms;
@@ -256,7 +257,7 @@ void replica_apply_run(struct shard *shard) {
 
 /* A locked key may be on loan, and is then not counted. */
 static void find_keys(struct shard *shard, ATTR_UNUSED const void *input, void *result) {
-    *(bool *)result = gate_is_loading(shard->server) || shard->engine.totals.count != 0 ||
+    *(bool *)result = gate_is_loading(shard->server) || DATABASES_TOTAL(&shard->engine, count) != 0 ||
                       !key_locks_is_empty(&shard->locks);
 }
 

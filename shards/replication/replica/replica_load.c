@@ -308,8 +308,6 @@ static void prepare_engine(struct shard *shard, struct replica_load_part *part) 
         heap_purge(shard->engine.heap); /* the new data may go to other shards */
     engine_init_beside(&part->engine, &shard->engine, part->load->config, shard->index, server->shard_count);
     part->engine.ops = (struct engine_ops){.ctx = shard, .on_link = shard->engine.ops.on_link};
-    part->engine.evict.model_clock =
-        shard->engine.evict.model_clock; /* the ages of loaded keys count from it */
     engine_set_clock(&part->engine, shard->engine.now_us);
     loading_attach_engine(shard, &part->engine);
 }

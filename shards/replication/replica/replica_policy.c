@@ -1,6 +1,7 @@
 /* replica_policy.c: the decisions that the commands on the link and those on the shard streams share. */
 #include "shards/replication/replica/replica_policy.h"
 
+#include "core/config/config_db_limits.h"
 #include "core/config/sections/memory.h"
 #include "core/config/sections/replication.h"
 #include "core/config/sections/snapshots.h"
@@ -32,7 +33,7 @@ bool replica_policy__resolve(struct shard *shard, enum repl_names_peer writer, s
 }
 
 bool replica_policy__can_evict(const struct config *config) {
-    return !config_replication(config)->replica_ignore_maxmemory && config_memory(config)->maxmemory != 0;
+    return !config_replication(config)->replica_ignore_maxmemory && config_has_memory_limit(config);
 }
 
 /* No command of a stream replies IOERR for another reason. */

@@ -174,7 +174,7 @@ static void route_window(struct pass *pass) {
     if (window->count == 0)
         return;
     if (replica_policy__can_evict(shard->engine.config))
-        eviction_enforce(shard);
+        eviction_enforce(shard->eviction);
     if (!shard_conn_of(conn)->is_queueing)
         conn->db = pass->steps[0].db;
     shard->host.on_prefetch(conn, window);

@@ -420,5 +420,5 @@ void replication_describe_link(const struct server *server, struct buf *text) {
 
 void replication_count_backlog(struct shard *shard) {
     struct replication_info replication = replication_info(shard->server);
-    shard->eviction->backlog_bytes = (int64_t)(replication.backlog_bytes - replication.lagging_bytes);
+    shard->eviction->extra_bytes = (int64_t)(replication.backlog_bytes - replication.lagging_bytes);
 }

@@ -20,6 +20,7 @@
 #include "core/base/mem.h"
 #include "core/base/min_max.h"
 #include "core/config/sections/cluster.h"
+#include "core/exec/databases.h"
 #include "shards/runtime/traffic_counters.h"
 
 enum { MARK_BITS = 2, MARKS_PER_WORD = 64 / MARK_BITS, WORDS = 1 << 14, SCAN_KEYS_PER_TICK = 2048 };
@@ -143,7 +144,7 @@ static void replace_marks(struct marks *marks) {
 /* Changes whenever a key may have been unlinked. A lent key is written elsewhere, and returns in a message. */
 static uint64_t count_changes(const struct shard *shard) {
     return shard->engine.stats.dirty + shard->engine.counters[COUNTER_messages] +
-           shard->engine.totals.count * UINT32_MAX;
+           DATABASES_TOTAL(&shard->engine, count) * UINT32_MAX;
 }
 
 void linked_keys_tick(struct shard *shard) {

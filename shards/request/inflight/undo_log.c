@@ -9,6 +9,7 @@
 
 #include "core/base/mem.h"
 #include "core/exec/cold.h"
+#include "core/exec/databases.h"
 #include "core/exec/key_view.h"
 #include "core/exec/lent.h"
 #include "core/value/entry_undo.h"
@@ -54,6 +55,7 @@ void undo_suspend(struct undo *undo) {
     struct shard *shard = undo->x->host;
     dcheck(undo->x->lent != NULL);
     stats_withdraw(shard, &undo->stats_undo);
+    undo->entered_db = shard->engine.entered.db;
     for (size_t i = 0; i < COUNTERS_ROLLED_BACK; i++) {
         undo->counters[i] = shard->engine.counters[i] - undo->counters[i];
         shard->engine.counters[i] -= undo->counters[i];
@@ -63,6 +65,7 @@ void undo_suspend(struct undo *undo) {
 
 void undo_resume(struct undo *undo) {
     struct shard *shard = undo->x->host;
+    databases_enter(&shard->engine, undo->entered_db);
     for (size_t i = 0; i < COUNTERS_ROLLED_BACK; i++) {
         uint64_t others = shard->engine.counters[i];
         shard->engine.counters[i] += undo->counters[i];

@@ -65,6 +65,7 @@ struct undo {
     struct buf log_lines;         /* held by undo_hold_log_line */
     /* The engine's counters without the attempt's part. While the attempt is suspended: that part. */
     uint64_t counters[COUNTERS_ROLLED_BACK];
+    int entered_db; /* while the attempt is suspended: the database for which that part counts (databases.h) */
     struct shard_random random; /* the random number generators at the start */
     size_t repl_savepoint;
     size_t reply_bytes;     /* the length of the output at the start */

@@ -20,6 +20,7 @@
 #include "core/config/sections/basalt.h"
 #include "core/config/sections/monitoring.h"
 #include "core/exec/command_counters.h"
+#include "core/exec/databases.h"
 #include "shards/request/stats/commandlog.h"
 #include "shards/request/stats/error_codes.h"
 #include "shards/request/stats/hotkeys.h"
@@ -407,4 +408,5 @@ void stats_reset(struct shard *shard) {
     stats->writes_before = shard->host.writes;
     stats->protocol_errors_before = shard->host.protocol_errors;
     memset(shard->engine.counters, 0, sizeof shard->engine.counters);
+    databases_reset_counters(&shard->engine);
 }

@@ -24,6 +24,7 @@
 #include "shards/search/definitions/definitions_wire.h"
 #include "shards/search/query/search_indexing.h"
 #include "shards/storage/memory/eviction.h"
+#include "shards/storage/memory/memory_limits.h"
 
 #define ERROR_INVALID "ERR Invalid request about search indexes; check that all nodes run the same version"
 
@@ -220,7 +221,7 @@ static bool admit_write(const struct exec *x, struct buf *why) {
     enum gate_verdict verdict = gate_check(x->host, GATE_FOR_COMMAND, x->command->flags, why);
     if (verdict == GATE_WAIT)
         return search_fail(why, "TRYAGAIN Writes are paused on a primary");
-    return verdict == GATE_RUN && eviction_admit(x->host, x->command->flags, why);
+    return verdict == GATE_RUN && memory_limits_admit(x->host, 0, x->command->flags, why);
 }
 
 /* A node that neither has nor imports slots is asked only about its own client, whose permissions there count too. */

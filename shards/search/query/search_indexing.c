@@ -30,6 +30,7 @@
 #include "shards/search/query/search_shared.h"
 #include "shards/storage/health/health.h"
 #include "shards/storage/memory/eviction.h"
+#include "shards/storage/memory/memory_limits.h"
 #include "shards/storage/memory/memory_reclaim.h"
 #include "shards/storage/persistence/aof.h"
 
@@ -100,9 +101,10 @@ static bool may_roll_back(void *ctx) {
 
 static bool may_scan(void *ctx, bool is_loaded) {
     struct shard *shard = ctx;
-    uint64_t limit = config_memory(shard->engine.config)->maxmemory;
+    uint64_t limit = memory_limits_of(shard, 0)->limit_bytes;
     uint64_t overdraft = limit / (is_loaded ? CEILING_DIVISOR : OVERDRAFT_DIVISOR);
-    return !eviction_has_limit(shard) || eviction_total_bytes(shard) <= limit + overdraft;
+    return !eviction_has_limit(memory_limits_of(shard, 0)) ||
+           eviction_total_bytes(memory_limits_of(shard, 0)) <= limit + overdraft;
 }
 
 /* Returns how much one document may add to the `index_count` indexes that cover it, together. An index that would need
@@ -123,15 +125,17 @@ static bool may_scan(void *ctx, bool is_loaded) {
  * put into all indexes. If a document fits into only some of them, the two servers may choose different ones. */
 static size_t growth_bytes_max(void *ctx, size_t document_bytes, size_t index_count) {
     struct shard *shard = ctx;
-    uint64_t limit = config_memory(shard->engine.config)->maxmemory;
+    uint64_t limit = memory_limits_of(shard, 0)->limit_bytes;
     if (limit == 0)
         return SIZE_MAX;
-    uint64_t total = eviction_total_bytes(shard), ceiling = limit + limit / CEILING_DIVISOR;
-    if (!eviction_has_limit(shard))
+    uint64_t total = eviction_total_bytes(memory_limits_of(shard, 0)),
+             ceiling = limit + limit / CEILING_DIVISOR;
+    if (!eviction_has_limit(memory_limits_of(shard, 0)))
         limit = ceiling;
-    else if (total > ceiling && !eviction_is_possible(shard))
+    else if (total > ceiling && !eviction_is_possible(memory_limits_of(shard, 0)))
         return GROWTH_BYTES_MIN;
-    uint64_t room = eviction_room_bytes(shard, 0), proportional = document_bytes * GROWTH_FACTOR;
+    uint64_t room = eviction_room_bytes(memory_limits_of(shard, 0), 0),
+             proportional = document_bytes * GROWTH_FACTOR;
     uint64_t choices[] = {limit / OVERDRAFT_DIVISOR + (limit > total ? limit - total : 0),
                           MIN_OF(proportional, room),
                           GROWTH_BYTES_MIN * MIN_OF(index_count, (size_t)GROWTH_INDEXES_MAX)};
@@ -237,7 +241,7 @@ static bool has_scans(const struct shard *shard) {
 }
 
 static bool run_backlog(struct shard *shard, ATTR_UNUSED struct task *task, struct budget *budget) {
-    if (has_backlog(shard) && memory_reclaim_allows_growth(shard))
+    if (has_backlog(shard) && memory_reclaim_allows_growth(memory_limits_of(shard, 0)))
         search_catalog_backlog_step(shard->engine.indexes.catalog, budget);
     return has_backlog(shard);
 }
@@ -278,11 +282,11 @@ void search_indexing__run(struct shard *shard) {
         return;
     /* A global transaction ends on its coordinator's heap. */
     struct heap *outer = mem_use_heap(shard->engine.heap);
-    if (shard->engine.indexes.count == 0 || memory_reclaim_allows_growth(shard))
+    if (shard->engine.indexes.count == 0 || memory_reclaim_allows_growth(memory_limits_of(shard, 0)))
         search_catalog_read_changes(shard->engine.indexes.catalog,
                                     BUDGET_FIXED(IMMEDIATE_ALLOWANCES * shard->engine.allowance));
     if (shard->engine.indexes.count != 0)
-        eviction_enforce(shard); /* admission has not seen this growth */
+        eviction_enforce(memory_limits_of(shard, 0)); /* admission has not seen this growth */
     mem_use_heap(outer);
     if (!link_is_linked(&indexing->backlog.link) && has_backlog(shard))
         task_add(shard, &indexing->backlog);

@@ -21,6 +21,7 @@
 #include "shards/search/query/search_indexing.h"
 #include "shards/search/query/search_shared.h"
 #include "shards/storage/memory/eviction.h"
+#include "shards/storage/memory/memory_limits.h"
 #include "shards/storage/memory/memory_reclaim.h"
 
 /* A client that has closed only its sending side still gets the reply to a query of this length. */
@@ -263,14 +264,14 @@ static enum step_result match(struct shard *shard, struct search_owner *owner) {
 }
 
 static bool is_freeing_memory(const struct shard *shard) {
-    return engine_has_garbage(&shard->engine) || eviction_is_possible(shard);
+    return engine_has_garbage(&shard->engine) || eviction_is_possible(memory_limits_of(shard, 0));
 }
 
 /* Takes one step of a query of an index. While the index is behind, the step goes into indexing. */
 static enum step_result step_index(struct shard *shard, struct search_owner *owner) {
     const struct search_input *input = owner->input;
     if (!input->is_nested && search_catalog_has_backlog(shard->engine.indexes.catalog) &&
-        !memory_reclaim_allows_growth(shard))
+        !memory_reclaim_allows_growth(memory_limits_of(shard, 0)))
         return STEP_INDEXED;
     if (input->is_nested)
         read_ahead_finish(&owner->ahead, 1);

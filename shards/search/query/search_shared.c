@@ -49,7 +49,7 @@ static size_t used_bytes(const struct search_shared *shared) {
 
 /* used_memory, which includes the cursors, plus the running queries, which it leaves out. */
 static uint64_t total_with_queries(const struct shard *shard) {
-    return eviction_peek_total_bytes(shard) + atomic_load(&shard->server->search->query_bytes);
+    return eviction_peek_total_bytes(shard->eviction) + atomic_load(&shard->server->search->query_bytes);
 }
 
 /* True if maxmemory allows the queries and cursors to use `added_bytes` more. The allocator has counted those bytes
@@ -59,14 +59,14 @@ static bool fits_maxmemory(const struct shard *shard, size_t added_bytes) {
     const struct server *server = shard->server;
     uint64_t limit = config_memory(shard->engine.config)->maxmemory,
              bytes = used_bytes(server->search) + added_bytes;
-    return !eviction_has_limit(shard) || bytes <= limit / MAXMEMORY_DIVISOR + COUNTED_UNIT_BYTES ||
+    return !eviction_has_limit(shard->eviction) || bytes <= limit / MAXMEMORY_DIVISOR + COUNTED_UNIT_BYTES ||
            total_with_queries(shard) + limit / FULL_GAP_DIVISOR + COUNTED_UNIT_BYTES <= limit;
 }
 
 /* The memory that maxmemory leaves for queries. */
 static uint64_t room_for_queries(const struct shard *shard) {
     const struct config *config = shard->engine.config;
-    if (!eviction_has_limit(shard))
+    if (!eviction_has_limit(shard->eviction))
         return UINT64_MAX;
     uint64_t total = total_with_queries(shard), share = config_memory(config)->maxmemory / MAXMEMORY_DIVISOR;
     uint64_t free_bytes =

@@ -8,6 +8,7 @@
 #include "core/base/time_units.h"
 #include "core/config/sections/clients.h"
 #include "core/ds/glob.h"
+#include "core/exec/databases.h"
 #include "core/exec/value_pass.h"
 #include "core/handlers/cmd.h"
 #include "core/io/io_system.h"
@@ -169,7 +170,7 @@ static void debug_populate_one(struct shard *shard, const struct debug_populate 
     }
     struct entry *e = entry_new_str(buf_bytes(key), buf_bytes(value), ENTRY_NO_EXPIRE);
     if (e != NULL)
-        evict_touch_new(e, hash, &shard->engine.evict);
+        evict_touch_new(e, hash, databases_rules(&shard->engine, keyspace_db(ks)));
     if (effect_is_wanted(&shard->engine))
         server_note_unpropagated_write(shard->server, keyhash_slot(buf_bytes(key)));
     if (e)

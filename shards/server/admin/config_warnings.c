@@ -25,6 +25,7 @@ enum {
     FLASH_RATIO_MAX = 32
 }; /* of flash-size to maxmemory; about there, the keys of 1 KiB values fill the RAM */
 enum { FLASH_SAVE_S_MIN = 3600 };
+enum { DB_LIMITS_SPARE_DIVISOR = 32 }; /* of maxmemory */
 
 struct setup {
     const struct config *config;
@@ -68,6 +69,17 @@ static void check_policy(const struct setup *setup, struct buf *text) {
         config_memory(setup->config)->maxmemory_policy != MAXMEMORY_NOEVICTION)
         BUF_PUT_LIT(
             text, "maxmemory-policy is set, but maxmemory is not, so no key is ever evicted. Set maxmemory.");
+}
+
+static void check_db_limits(const struct setup *setup, struct buf *text) {
+    const struct config_db_limits *limits = &config_memory(setup->config)->db_maxmemory;
+    uint64_t maxmemory = config_memory(setup->config)->maxmemory, sum = 0;
+    for (size_t i = 0; i < limits->count; i++)
+        sum += limits->items[i].bytes;
+    if (maxmemory != 0 && sum > maxmemory - maxmemory / DB_LIMITS_SPARE_DIVISOR)
+        BUF_PUT_LIT(
+            text, "The limits of db-maxmemory leave almost nothing of maxmemory for connections, scripts and "
+                  "the other databases. Set maxmemory to a tenth more than their sum.");
 }
 
 static void check_client_memory(const struct setup *setup, struct buf *text) {
@@ -178,6 +190,7 @@ static const struct warning {
     {check_maxmemory, {CONFIG_maxmemory, CONFIG_maxmemory}},
     {check_shard_memory, {CONFIG_maxmemory, CONFIG_maxmemory}},
     {check_policy, {CONFIG_maxmemory, CONFIG_maxmemory_policy}},
+    {check_db_limits, {CONFIG_maxmemory, CONFIG_db_maxmemory}},
     {check_client_memory, {CONFIG_maxmemory, CONFIG_maxmemory_clients}},
     {check_backlog, {CONFIG_maxmemory, CONFIG_repl_backlog_size}},
     {check_fsync, {CONFIG_appendonly, CONFIG_appendfsync}},

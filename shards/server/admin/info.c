@@ -89,8 +89,8 @@ static void info_read_published(struct shard *shard, struct info_query query, st
     const struct info_totals *totals = query.port ? &query.port->info->published : &shared->sum;
     pthread_mutex_lock(&shared->mutex);
     info->sum.figures = totals->figures;
-    if (query.sections & (1u << INFO_KEYSPACE | 1u << INFO_KEYSIZES))
-        info->sum.dbs = info_dbs_copy(&totals->dbs);
+    if (query.sections & (1u << INFO_KEYSPACE | 1u << INFO_KEYSIZES | 1u << INFO_DBSTATS))
+        info->sum.dbs = info_dbs_copy(&totals->dbs, query.sections & 1u << INFO_DBSTATS);
     info->process = shared->process;
     info->node = shared->node;
     buf_init(&info->node.lines);

@@ -141,5 +141,6 @@ void info_put_modules(const struct info *info, struct buf *text);
 void info_put_errorstats(const struct info *info, struct buf *text);
 void info_put_latencystats(const struct info *info, struct buf *text);
 void info_put_hotkeys(const struct info *info, struct buf *text);
+void info_put_dbstats(const struct info *info, struct buf *text);
 void info_put_keyspace(const struct info *info, struct buf *text);
 void info_put_keysizes(const struct info *info, struct buf *text);

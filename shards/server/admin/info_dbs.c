@@ -4,6 +4,7 @@
 #include "shards/server/admin/info_dbs.h"
 
 #include "core/base/mem.h"
+#include "core/exec/databases.h"
 #include "core/value/entry_length.h"
 
 #include <string.h>
@@ -12,6 +13,7 @@ void info_dbs_deinit(struct info_dbs *dbs) {
     for (size_t i = 0; i < dbs->sorted.count; i++)
         mem_free(dbs->sorted.items[i].lengths);
     DYNARRAY_DEINIT(&dbs->sorted);
+    DYNARRAY_DEINIT(&dbs->usage);
 }
 
 /* The index of the first database whose number is at least `number`. */
@@ -98,8 +100,29 @@ void info_dbs_update(struct info_dbs *own, struct info_dbs *sum, int number, con
     info_dbs_add(sum, &change);
 }
 
-struct info_dbs info_dbs_copy(const struct info_dbs *dbs) {
+static struct info_db_usage *info_dbs_get_usage(struct info_dbs *dbs, int number) {
+    while (dbs->usage.count <= (size_t)number)
+        DYNARRAY_PUSH(&dbs->usage, (struct info_db_usage){0});
+    return &dbs->usage.items[number];
+}
+
+void info_dbs_update_usage(struct info_dbs *own, struct info_dbs *sum, int number,
+                           const struct engine *engine) {
+    struct info_db_usage now = {.bytes = databases_used_bytes(engine, number)};
+    memcpy(now.counters, engine->databases->of[number].counters, sizeof now.counters);
+    if (own->usage.count <= (size_t)number && memcmp(&now, &(struct info_db_usage){0}, sizeof now) == 0)
+        return;
+    struct info_db_usage *old = info_dbs_get_usage(own, number), *total = info_dbs_get_usage(sum, number);
+    total->bytes += now.bytes - old->bytes;
+    for (size_t i = 0; i < COUNT_OF(now.counters); i++)
+        total->counters[i] += now.counters[i] - old->counters[i];
+    *old = now;
+}
+
+struct info_dbs info_dbs_copy(const struct info_dbs *dbs, bool with_usage) {
     struct info_dbs copy = {0};
+    for (size_t i = 0; with_usage && i < dbs->usage.count; i++)
+        DYNARRAY_PUSH(&copy.usage, dbs->usage.items[i]);
     for (size_t i = 0; i < dbs->sorted.count; i++) {
         struct info_db db = dbs->sorted.items[i];
         if (db.keys == 0)

@@ -2,7 +2,7 @@
 #pragma once
 
 #include "core/base/dynarray.h"
-#include "core/keyspace/keyspace.h"
+#include "core/exec/databases.h"
 
 /* The number of keys in one entry_length_bin. */
 struct info_length {
@@ -22,10 +22,17 @@ struct info_db {
     size_t length_count;
 };
 
+/* What INFO dbstats shows of a database. */
+struct info_db_usage {
+    uint64_t bytes; /* databases_used_bytes */
+    uint64_t counters[DATABASE_COUNTER_COUNT];
+};
+
 /* Zero the struct to begin. */
 struct info_dbs {
-    struct DYNARRAY(struct info_db) sorted;  /* the databases that have a table, by number */
-    uint64_t keys, entry_bytes, table_bytes; /* of all of them */
+    struct DYNARRAY(struct info_db) sorted;      /* the databases that have a table, by number */
+    uint64_t keys, entry_bytes, table_bytes;     /* of all of them */
+    struct DYNARRAY(struct info_db_usage) usage; /* by number, up to the last database that has been used */
 };
 
 void info_dbs_deinit(struct info_dbs *dbs);
@@ -36,5 +43,9 @@ const struct info_db *info_dbs_find(const struct info_dbs *dbs, int number);
 /* Makes `own` show `ks`, which may be NULL, as database `number`, and applies the same change to `sum`. */
 void info_dbs_update(struct info_dbs *own, struct info_dbs *sum, int number, const struct keyspace *ks);
 
-/* Gives a copy of the databases that have keys. */
-struct info_dbs info_dbs_copy(const struct info_dbs *dbs);
+/* Like info_dbs_update, for the usage of a database of `engine` that has counters (databases.h). */
+void info_dbs_update_usage(struct info_dbs *own, struct info_dbs *sum, int number,
+                           const struct engine *engine);
+
+/* Gives a copy of the databases that have keys and, if asked for, of the usage. */
+struct info_dbs info_dbs_copy(const struct info_dbs *dbs, bool with_usage);

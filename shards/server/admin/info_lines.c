@@ -2,6 +2,7 @@
 #include "core/base/mem.h"
 #include "core/base/num.h"
 #include "core/base/time_units.h"
+#include "core/config/config_db_limits.h"
 #include "core/config/sections/monitoring.h"
 #include "core/config/sections/network.h"
 #include "core/config/sections/process.h"
@@ -131,6 +132,32 @@ void info_put_keyspace(const struct info *info, struct buf *text) {
         info_put_number(text, ",expires=", db->expires);
         info_put_number(text, ",avg_ttl=", deadline_ms > now_ms ? (uint64_t)(deadline_ms - now_ms) : 0);
         info_put_number(text, ",subexpiry=", db->subexpiry);
+        BUF_PUT_LIT(text, "\r\n");
+    }
+}
+
+void info_put_dbstats(const struct info *info, struct buf *text) {
+    const struct config_db_limits *limits = &config_memory(info->config)->db_maxmemory;
+    const struct info_dbs *dbs = &info->sum.dbs;
+    for (size_t number = 0, next = 0; number < dbs->usage.count || next < limits->count; number++) {
+        struct config_db_limit limit = {.policy = config_memory(info->config)->maxmemory_policy};
+        if (next < limits->count && (size_t)limits->items[next].db == number)
+            limit = limits->items[next++];
+        struct info_db_usage usage =
+            number < dbs->usage.count ? dbs->usage.items[number] : (struct info_db_usage){0};
+        const struct info_db *db = info_dbs_find(dbs, (int)number);
+        const uint64_t *counters = usage.counters;
+        if (db == NULL && limit.bytes == 0 &&
+            (counters[DATABASE_HITS] | counters[DATABASE_MISSES] | counters[DATABASE_EVICTIONS]) == 0)
+            continue;
+        info_put_number(text, "dbstat_db", number);
+        info_put_number(text, ":keys=", db != NULL ? db->keys : 0);
+        info_put_number(text, ",used_memory=", usage.bytes);
+        info_put_number(text, ",maxmemory=", limit.bytes);
+        buf_printf(text, ",maxmemory_policy=%s", config_policy_name(limit.policy));
+        info_put_number(text, ",keyspace_hits=", counters[DATABASE_HITS]);
+        info_put_number(text, ",keyspace_misses=", counters[DATABASE_MISSES]);
+        info_put_number(text, ",evicted_keys=", counters[DATABASE_EVICTIONS]);
         BUF_PUT_LIT(text, "\r\n");
     }
 }

@@ -17,9 +17,11 @@
 #include "core/base/min_max.h"
 #include "core/base/time_units.h"
 #include "core/config/sections/basalt.h"
+#include "core/exec/databases.h"
 #include "shards/request/inflight/inspect.h"
 #include "shards/server/admin/info_sample.h"
 #include "shards/storage/memory/eviction.h"
+#include "shards/storage/memory/memory_limits.h"
 
 void info_publish_init(struct server *server) {
     pthread_mutex_init(&server->info->mutex, NULL);
@@ -89,11 +91,28 @@ static void publish_figures(struct shard *shard) {
     mem_use_heap(outer);
 }
 
+/* The indexes of database 0 change without its keyspace. Call it before changed_dbs is cleared. */
+static void publish_db_usage(struct shard *shard) {
+    struct engine *engine = &shard->engine;
+    struct info_shared *shared = shard->server->info;
+    databases_flush_counters(engine);
+    uint64_t bits = engine->databases->unlimited.changed_dbs | engine->databases->counted_dbs |
+                    (engine->indexes.catalog != NULL ? keyspace_db_bit(0) : 0);
+    if (bits == 0)
+        return;
+    engine->databases->counted_dbs = 0;
+    pthread_mutex_lock(&shared->mutex);
+    for (; bits != 0; bits &= bits - 1)
+        for (int db = __builtin_ctzll(bits); db < engine->databases->count; db += KEYSPACE_DB_BITS)
+            info_dbs_update_usage(&shard->info->published.dbs, &shared->sum.dbs, db, engine);
+    pthread_mutex_unlock(&shared->mutex);
+}
+
 static void publish_dbs(struct shard *shard) {
     struct engine *engine = &shard->engine;
     struct info_shared *shared = shard->server->info;
     struct info_dbs *own = &shard->info->published.dbs;
-    for (uint64_t *bits = &engine->totals.changed_dbs; *bits != 0; *bits &= *bits - 1) {
+    for (uint64_t *bits = &engine->databases->unlimited.changed_dbs; *bits != 0; *bits &= *bits - 1) {
         for (int db = __builtin_ctzll(*bits); db < engine->db_end; db += KEYSPACE_DB_BITS) {
             const struct keyspace *ks = engine_find_db(engine, db);
             if (ks == NULL && info_dbs_find(own, db) == NULL)
@@ -119,7 +138,7 @@ static inline bool publish_has_all_dbs(struct shard *shard) {
             return false;
         lent_keys += keyspace_count_lent(ks).count;
     }
-    return own->keys == shard->engine.totals.count + lent_keys &&
+    return own->keys == DATABASES_TOTAL(&shard->engine, count) + lent_keys &&
            (lent_keys == 0 || !key_locks_is_empty(&shard->locks));
 }
 
@@ -139,12 +158,15 @@ void info_publish(struct shard *shard) {
     shard_assert_baton(shard);
     if (shard->index == 0)
         info_publish_node(shard);
-    struct heap *outer = mem_use_heap(NULL); /* I3 */
+    struct heap *outer = mem_use_heap(shard->engine.heap);
+    memory_limits_publish_change(shard); /* adds the limited databases to changed_dbs */
+    mem_use_heap(NULL);                  /* I3 */
+    publish_db_usage(shard);
     publish_dbs(shard);
     dcheck(publish_has_all_dbs(shard));
     mem_use_heap(shard->engine.heap);
     heap_collect(shard->engine.heap);
-    eviction_publish(shard);
+    eviction_publish(shard->eviction);
     publish_figures(shard);
     mem_use_heap(outer);
 }
@@ -199,7 +221,7 @@ static void publish_tick_server(struct shard *shard) {
             atomic_load_explicit(&other->info->tick_ms, memory_order_relaxed) < overdue_ms)
             (void)info_publish_try(shard, other);
     }
-    stats_tick_server(shard, !eviction_fits(shard, 0));
+    stats_tick_server(shard, !eviction_fits(shard->eviction, 0));
     pthread_mutex_lock(&shared->mutex);
     publish_add_tick(&shared->history, &shared->sum.figures, now_ms);
     for (unsigned s = 0; shared->port_histories != NULL && s < server->shard_count; s++)

@@ -27,6 +27,7 @@
 #include "shards/server/admin/info.h"
 #include "shards/storage/flash/tier_health.h"
 #include "shards/storage/health/health.h"
+#include "shards/storage/memory/eviction.h"
 #include "shards/storage/persistence/snapshot_budget.h"
 #include "shards/storage/recovery/loading.h"
 #include "shards/storage/script_store/function_store.h"

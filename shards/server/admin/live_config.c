@@ -29,8 +29,7 @@ enum {
 };
 
 void live_config_install(struct shard *shard, const struct config *config) {
-    shard->engine.config = config;
-    engine_set_clock(&shard->engine, shard->engine.now_us);
+    engine_set_config(&shard->engine, config);
     shard->host.query_max_bytes = (size_t)config_clients(config)->client_query_buffer_limit;
     shard->host.limits = (struct resp_limits){
         .bulk_max_bytes = (int64_t)config_clients(config)->proto_max_bulk_len,

@@ -73,6 +73,7 @@
 #include "shards/storage/memory/active_expire.h"
 #include "shards/storage/memory/client_eviction.h"
 #include "shards/storage/memory/eviction.h"
+#include "shards/storage/memory/memory_limits.h"
 #include "shards/storage/memory/memory_reclaim.h"
 #include "shards/storage/memory/memory_trim.h"
 #include "shards/storage/persistence/aof.h"
@@ -313,7 +314,7 @@ static void event_loop_run_background(struct shard *shard) {
     if (wake_coalescing_is_due(&shard->coalesce, io_now_ns(shard->io)))
         event_loop_plan_coalescing(shard);
     search_indexing_run(shard);
-    memory_reclaim_continue(shard);
+    memory_limits_run(shard);
     if (shard->index == 0 && shard->server->gossip)
         gossip_host_run(shard);
     event_loop_serve_blocked(shard);
@@ -331,7 +332,7 @@ static void event_loop_flush(struct shard *shard) {
         aof_toggle_try_close(shard);
     }
     (void)repl_round_flush(shard, false);
-    eviction_publish_change(shard);
+    memory_limits_publish_change(shard);
     tracking_flush(shard);
     outbox_notify(shard);
     writer_hold_delay_replies(shard);

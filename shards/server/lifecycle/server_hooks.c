@@ -43,6 +43,7 @@
 #include "shards/storage/flash/tier.h"
 #include "shards/storage/memory/client_eviction.h"
 #include "shards/storage/memory/eviction.h"
+#include "shards/storage/memory/memory_limits.h"
 #include "shards/storage/memory/output_limit.h"
 #include "shards/storage/persistence/aof.h"
 
@@ -71,7 +72,7 @@ static bool server_end_visit(struct shard *shard) {
     compression_run(shard);
     bool has_cold_work =
         tier_end_visit(shard) || (UNLIKELY(shard->engine.may_have_stubs) && cold_budget_needs_owner(shard));
-    eviction_publish_change(shard);
+    memory_limits_publish_change(shard);
     if (shard->aof) {
         replication_log_flush(shard);
         aof_write(shard);

@@ -15,6 +15,7 @@
 #include "core/base/num.h"
 #include "core/base/time_units.h"
 #include "core/command/command_names.h"
+#include "core/config/config_db_limits.h"
 #include "core/config/sections/basalt.h"
 #include "core/config/sections/process.h"
 #include "core/io/io_system.h"
@@ -73,6 +74,12 @@ struct server *server_new_empty(struct config *config, const char *executable, c
         snprintf(why, why_size, "%s", conflict);
         return NULL;
     }
+    struct buf error = {0};
+    if (!config_db_limits_check(config, &error)) {
+        snprintf(why, why_size, "%.*s", (int)error.len, error.ptr);
+        buf_deinit(&error);
+        return NULL;
+    }
     struct server *server = features_alloc_server();
     server->supervisor = SUPERVISED_NONE;
     if (!shard_sizing_plan(&server->cpus, config, why, why_size)) {
@@ -107,7 +114,7 @@ struct server *server_new_empty(struct config *config, const char *executable, c
 /* Before the shards run: adds memory that the server has without any keys or clients. */
 static void server_add_base_bytes(struct server *server, int64_t bytes) {
     server->used_peak.bytes = server->base_bytes += (uint64_t)bytes;
-    atomic_fetch_add_explicit(&server->used_bytes, bytes, memory_order_relaxed);
+    atomic_fetch_add_explicit(&server->eviction->used_bytes, bytes, memory_order_relaxed);
 }
 
 struct server *server_new(struct config *config, const char *executable, char *why, size_t why_size) {

@@ -26,6 +26,7 @@
 #include "shards/search/query/search_run.h"
 #include "shards/server/lifecycle/features.h"
 #include "shards/storage/memory/eviction.h"
+#include "shards/storage/memory/memory_limits.h"
 #include "shards/storage/memory/output_limit.h"
 #include "shards/storage/persistence/rdb_save.h"
 #include "shards/storage/recovery/loading.h"
@@ -71,20 +72,23 @@ static bool shard_may_call(void *ctx, int db, int argc, const struct bytes *argv
     return acl_enforce_is_allowed(shard, shard->current->user, &request);
 }
 
-static uint64_t shard_room_bytes(void *ctx, uint64_t overdraft_bytes, uint64_t allocated_bytes) {
+static uint64_t shard_room_bytes(void *ctx, int db, uint64_t overdraft_bytes, uint64_t allocated_bytes) {
     struct nested_room nested = nested_memory_room(ctx);
     uint64_t bytes =
-        eviction_room_bytes(ctx, MAX_OF(overdraft_bytes, nested.overdraft_bytes) + allocated_bytes);
-    return MAX_OF(bytes, nested.bytes_min);
+        memory_limits_room_bytes(ctx, db, MAX_OF(overdraft_bytes, nested.overdraft_bytes), allocated_bytes);
+    return MAX_OF(bytes - MIN_OF(bytes, nested.unseen_bytes), nested.bytes_min);
 }
 
-static bool shard_claim_bytes(void *ctx, uint64_t bytes, uint64_t allocated_bytes) {
+static bool shard_claim_bytes(void *ctx, int db, uint64_t bytes, uint64_t allocated_bytes) {
     struct nested_room nested = nested_memory_room(ctx);
-    return eviction_claim(ctx, bytes, allocated_bytes, nested.overdraft_bytes) || bytes <= nested.bytes_min;
+    if (nested.unseen_bytes != 0 && bytes > shard_room_bytes(ctx, db, 0, allocated_bytes))
+        return false;
+    return memory_limits_claim(ctx, db, bytes, allocated_bytes, nested.overdraft_bytes) ||
+           bytes <= nested.bytes_min;
 }
 
-static uint64_t shard_note_expire(void *shard, uint64_t bytes) {
-    return eviction_note_expire(shard, bytes);
+static uint64_t shard_note_expire(void *shard, int db, uint64_t bytes) {
+    return eviction_note_expire(memory_limits_of(shard, db), bytes);
 }
 
 static bool shard_is_other_shard(void *ctx) {

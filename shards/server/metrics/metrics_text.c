@@ -78,7 +78,7 @@ static bool find_key(struct bytes pairs, struct bytes key, struct bytes *value_o
 /* Returns the value of a label. `source` is a key of the line, the name of another line, # or @ (metrics.def). */
 static struct bytes label_value(struct bytes lines, const struct line *line, struct bytes source) {
     struct line other = {0};
-    if (bytes_is_word(source, "#"))
+    if (source.ptr[source.len - 1] == '#')
         return line->number;
     if (bytes_is_word(source, "@"))
         return line->name;
@@ -123,6 +123,8 @@ static void put_labels(struct buf *text, struct bytes lines, const struct line *
         struct bytes source = cut(&labels, ' '), label = cut(&source, '=');
         struct bytes value = label_value(lines, line, source);
         buf_printf(text, "%c%.*s=\"", opening, (int)label.len, label.ptr);
+        if (source.ptr[source.len - 1] == '#')
+            buf_put(text, source.ptr, source.len - 1);
         for (const char *c = value.ptr; c < value.ptr + value.len; c++)
             buf_put_char(text, *c >= ' ' && *c <= '~' && *c != '"' && *c != '\\' ? *c : '?');
         buf_put_bytes(text, labels.len ? BYTES_LIT("\"") : BYTES_LIT("\"}"));

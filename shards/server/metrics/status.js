@@ -44,6 +44,8 @@ const flagged = (tag, value) => element(tag, value.bad ? 'bad' : '', value.bad ?
 
 // ---- the data
 
+const NEAR_LIMIT = 0.9, DATABASE_ROWS = 8;
+
 // The server's state, and its samples in the chosen time range.
 class View {
   constructor(status, history, rangeMs) {
@@ -64,10 +66,10 @@ class View {
     return [...names].map(name => [name, this.total(sample => read(sample, name))]).filter(([, total]) => total).sort((a, b) => b[1] - a[1]);
   }
 
-  // The lines such as "slave0:ip=…,port=…", as objects.
+  // The lines such as "slave0:ip=…,port=…", as objects. `number` is the one in the line's name.
   records(name) {
     return Object.entries(this.lines).filter(([key]) => key.replace(/\d+$/, '') === name)
-      .map(([, text]) => Object.fromEntries(text.split(',').map(pair => pair.split('='))));
+      .map(([key, text]) => ({number: key.slice(name.length), ...Object.fromEntries(text.split(',').map(pair => pair.split('=')))}));
   }
 }
 
@@ -164,6 +166,25 @@ function readCompression({lines, last}) {
   ]};
 }
 
+// A cache is meant to be full, so only a database that evicts nothing counts as near its limit.
+const isNearLimit = ({used_memory: used, maxmemory, maxmemory_policy: policy}) =>
+  maxmemory > 0 && used > NEAR_LIMIT * maxmemory && policy === 'noeviction';
+
+// The largest databases, after those that are near their limits. Hits and evictions count since the statistics were reset.
+function readDatabases(view) {
+  const all = view.records('dbstat_db').sort((a, b) => isNearLimit(b) - isNearLimit(a) || b.used_memory - a.used_memory);
+  const rows = all.slice(0, DATABASE_ROWS).sort((a, b) => a.number - b.number).map(db => {
+    const ratio = hitRatio({hits: Number(db.keyspace_hits), misses: Number(db.keyspace_misses)});
+    const memory = bytes(Number(db.used_memory)) + (db.maxmemory > 0 ? ` of ${bytes(Number(db.maxmemory))}` : '');
+    return [`db${db.number}`, flag(memory, isNearLimit(db)), count(Number(db.keys)), ratio === undefined ? '' : percent(ratio), count(Number(db.evicted_keys))];
+  });
+  return all.some(db => db.number > 0 || db.maxmemory > 0) && {
+    head: [all.length > rows.length ? `${rows.length} of ${all.length}` : '', 'memory', 'keys', 'hits', 'evicted'], rows};
+}
+
+const fullDatabases = view => view.records('dbstat_db').filter(db => db.maxmemory > 0 && Number(db.used_memory) > db.maxmemory && !db.maxmemory_policy.startsWith('allkeys'))
+  .slice(0, DATABASE_ROWS).map(db => `Database ${db.number} has ${bytes(Number(db.used_memory))} of ${bytes(Number(db.maxmemory))}, under ${db.maxmemory_policy}. `).join('');
+
 // Whether a failover is possible: for a data node's own primary, or for each one that a sentinel monitors.
 function forecasts(view) {
   const {failover_possible: possible, failover_refusal: refusal} = view.lines;
@@ -216,6 +237,7 @@ const CARDS = {
     headline: flag(bytes(used) + (maxmemory ? ` of ${bytes(maxmemory)}` : ', no limit'), problems.some(({id}) => id === 'out-of-memory')),
     lines: [['used', BLUE, 'used'], ['resident', ORANGE, 'resident'], ...maxmemory ? [['maxmemory', RED, s => s.maxmemory || undefined]] : []],
   })},
+  databases: {title: 'Databases', read: readDatabases},
   connections: {title: 'Connections', format: count, isWhole: true, read: view => ({
     headline: `${plural(view.last.clients, 'client')}, ${rate(view.last.accepted)} new/s`,
     lines: [['clients', BLUE, 'clients'], ['blocked', PURPLE, 'blocked'], ['new/s', GREEN, 'accepted'],
@@ -371,8 +393,10 @@ const DETAILS = {
   'stale': linkAdvice,
   'cluster-down': ({lines}) => (lines.cluster_slots_ok < SLOTS ? `${lines.cluster_slots_ok} of ${SLOTS} slots are served. ` : '') +
     'Commands get CLUSTERDOWN; see CLUSTER NODES.',
-  'out-of-memory': ({last, lines}) => `${bytes(last.used)} of ${bytes(last.maxmemory)} in use, and maxmemory-policy ${lines.maxmemory_policy} ` +
+  'out-of-memory': ({last, lines}) => `${bytes(last.used)} of ${bytes(last.maxmemory)} in use` +
+    `${Object.keys(lines).some(key => key.startsWith('dbstat_db') && !lines[key].includes(',maxmemory=0,')) ? ', db-maxmemory may reserve the rest' : ''}, and maxmemory-policy ${lines.maxmemory_policy} ` +
     `frees nothing. Raise ${lines.flash_status === 'full' ? 'flash-size or ' : ''}maxmemory, delete keys or change the policy.`,
+  'database-full': view => `${fullDatabases(view)}Raise its db-maxmemory, or delete keys.`,
   'too-few-replicas': missingReplicas,
   'paused': view => `${pauseEnd(view)}.`,
   'writes-paused': view => `${pauseEnd(view)}, or with CLIENT UNPAUSE.`,

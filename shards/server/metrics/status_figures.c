@@ -12,7 +12,7 @@
 #include "shards/server/admin/info.h"
 #include "shards/server/metrics/metrics_state.h"
 #include "shards/storage/health/health.h"
-#include "shards/storage/memory/eviction.h"
+#include "shards/storage/memory/memory_limits.h"
 #include "shards/storage/persistence/aof.h"
 
 #include <inttypes.h>

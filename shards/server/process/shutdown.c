@@ -65,6 +65,7 @@
 #include "shards/storage/flash/tier_health.h"
 #include "shards/storage/health/health.h"
 #include "shards/storage/memory/eviction.h"
+#include "shards/storage/memory/memory_limits.h"
 #include "shards/storage/persistence/aof_rewrite.h"
 #include "shards/storage/persistence/aof_state.h"
 #include "shards/storage/persistence/aof_toggle.h"
@@ -380,22 +381,25 @@ static bool drain_pause_writes(struct shard *shard, struct stop *stop) {
     return true;
 }
 
-/* False if the operator has asked for point-in-time recovery, or if the cache is less than half full, as it is after a
- * mistaken FLUSHALL. Such a cache has time to find its hot keys again before it must evict. */
-static bool rewrite_is_worth_the_history(const struct server *server) {
-    return !config_aof(server->config)->aof_timestamp_enabled &&
-           eviction_published_bytes(server) >= (uint64_t)config_memory(server->config)->maxmemory / 2;
+/* True if some limit under allkeys-auto is at least half used. A cache with less, as after a mistaken FLUSHALL, has
+ * time to find its hot keys again before it must evict. */
+static bool has_full_auto_cache(const struct shard *shard) {
+    MEMORY_LIMITS_FOR_EACH (limit, shard)
+        if (limit->rules->policy == EVICT_ALLKEYS_AUTO && limit->limit_bytes != 0 &&
+            eviction_peek_total_bytes(limit) >= limit->limit_bytes / 2)
+            return true;
+    return false;
 }
 
-/* True if the AOF should be rewritten to keep the hot keys, and neither `stop` nor a later request is urgent. */
+/* True if the AOF should be rewritten to keep the hot keys, and neither `stop` nor a later request is urgent. A
+ * rewrite would erase the history that an operator needs for point-in-time recovery. */
 static bool wants_rewrite(const struct server *server, const struct stop *stop) {
     if (!may_wait(server, stop) || (drain_options(stop) & (CONFIG_SHUTDOWN_NOSAVE | CONFIG_SHUTDOWN_FORCE)))
         return false;
-    return server->shards[0]->engine.evict.policy == EVICT_ALLKEYS_AUTO &&
-           !config_restarts_warm(server->config) && config_memory(server->config)->maxmemory != 0 &&
-           config_aof(server->config)->appendonly && has_data_set(server) &&
-           aof_rewrite_is_aof_loadable(server) && rdb_save_can_stop(server) &&
-           rewrite_is_worth_the_history(server) && !atomic_load(&server->is_stopping);
+    return has_full_auto_cache(server->shards[0]) && !config_aof(server->config)->aof_timestamp_enabled &&
+           !config_restarts_warm(server->config) && config_aof(server->config)->appendonly &&
+           has_data_set(server) && aof_rewrite_is_aof_loadable(server) && rdb_save_can_stop(server) &&
+           !atomic_load(&server->is_stopping);
 }
 
 static void drain_begin_rewrite(struct shard *shard) {

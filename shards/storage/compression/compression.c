@@ -11,6 +11,7 @@
 #include "core/base/time_units.h"
 #include "core/config/sections/compression.h"
 #include "core/config/sections/testing.h"
+#include "core/exec/databases.h"
 #include "core/value/hash.h"
 #include "shards/request/gate/gate.h"
 #include "shards/request/waiting/busy.h"
@@ -19,6 +20,7 @@
 #include "shards/storage/compression/compression_sweep.h"
 #include "shards/storage/compression/training.h"
 #include "shards/storage/memory/eviction.h"
+#include "shards/storage/memory/memory_limits.h"
 #include "shards/storage/memory/memory_reclaim.h"
 #include "shards/storage/memory/output_limit.h"
 #include "shards/storage/memory/ranking.h"
@@ -53,7 +55,8 @@ static void set_enabled(struct compressor *c, bool is_enabled) {
         return;
     c->cold.keyspace.is_enabled = is_enabled;
     /* A flash tier takes only values without the mark, so the ranking goes on removing it. */
-    ranking_set_compressor(shard, is_enabled || shard->engine.tier != NULL ? compress_for_ranking : NULL);
+    MEMORY_LIMITS_FOR_EACH (limit, shard)
+        ranking_set_compressor(limit, is_enabled || shard->engine.tier != NULL ? compress_for_ranking : NULL);
     if (!is_enabled) {
         pthread_mutex_lock(&shard->server->dictionaries->mutex);
         training_discard(shard->server, 0, INT_MAX);
@@ -69,7 +72,7 @@ static void set_enabled(struct compressor *c, bool is_enabled) {
 /* I3. The total is only peeked at, because a command may be running. */
 static bool is_overrun(const struct shard *shard) {
     uint64_t limit = shard->eviction->limit_bytes;
-    return limit != 0 && eviction_peek_total_bytes(shard) > limit + limit / OVERRUN_DIVISOR;
+    return limit != 0 && eviction_peek_total_bytes(shard->eviction) > limit + limit / OVERRUN_DIVISOR;
 }
 
 /* ---- calls from below ---- */
@@ -180,8 +183,8 @@ void compression_configure(struct shard *shard) {
     set_enabled(c, is_configured);
     if (!is_configured)
         return;
-    c->sweep.needs_review =
-        shard->engine.totals.count != 0 || gate_is_loading(shard->server) || c->loading.count != 0;
+    c->sweep.needs_review = DATABASES_TOTAL(&shard->engine, count) != 0 || gate_is_loading(shard->server) ||
+                            c->loading.count != 0;
     c->sweep.is_review = false;
     c->sweep.has_unseen = c->sweep.needs_review;
 }
@@ -221,7 +224,7 @@ size_t compression_buffer_bytes(const struct shard *shard) {
 /* ---- each iteration ---- */
 
 static size_t compressible_bytes(const struct engine *engine) {
-    return engine->totals.classes[KEYSPACE_COMPRESSIBLE].bytes;
+    return DATABASES_TOTAL(engine, classes[KEYSPACE_COMPRESSIBLE].bytes);
 }
 
 /* The loading engine with the most to compress, or NULL. */
@@ -234,7 +237,7 @@ static struct engine *choose_loading_engine(const struct compressor *c) {
 }
 
 static bool load_needs_room(const struct compressor *c) {
-    return c->compresses_all || !eviction_fits(c->shard, 0);
+    return c->compresses_all || !eviction_fits(c->shard->eviction, 0);
 }
 
 /* I2. A load waits for a training, because its values would otherwise take more memory than they did before. */
@@ -256,7 +259,7 @@ static void compress_for_load(struct compressor *c) {
 static void limit_growth(struct compressor *c) {
     struct shard *shard = c->shard;
     struct evict_pool pool = {0};
-    while (compressible_bytes(&shard->engine) > c->seen_bytes && eviction_is_behind(shard)) {
+    while (compressible_bytes(&shard->engine) > c->seen_bytes && eviction_is_behind(shard->eviction)) {
         struct evict_victim victim = ranking_pop_compressible(shard, &shard->engine, &pool);
         if (victim.entry == NULL)
             break;
@@ -280,14 +283,14 @@ void compression__run(struct shard *shard) {
         return;
     if (c->loading.count != 0) {
         compress_for_load(c);
-    } else if (eviction_fits(shard, 0)) {
-        ranking_forgive(shard);
-    } else if (compressible_bytes(&shard->engine) != 0 && eviction_is_allowed(shard)) {
+    } else if (eviction_fits(shard->eviction, 0)) {
+        ranking_forgive(shard->eviction);
+    } else if (compressible_bytes(&shard->engine) != 0 && eviction_is_allowed(shard->eviction)) {
         limit_growth(c);
-        (void)memory_reclaim_start(shard); /* a replica's stream and a promotion start none */
+        (void)memory_reclaim_start(shard->eviction); /* a replica's stream and a promotion start none */
     }
     if (compression_sweep_is_urgent(c)) {
-        ranking_owe(shard, SIZE_MAX); /* the values with the mark are not yet the hot ones */
+        ranking_owe(shard->eviction, SIZE_MAX); /* the values with the mark are not yet the hot ones */
         compression_sweep_tick(c);
     }
     c->seen_bytes = compressible_bytes(&shard->engine);
@@ -304,8 +307,9 @@ void compression_attach_engine(struct shard *shard, struct engine *engine) {
 }
 
 void compression_detach_engines(struct shard *shard) {
-    if (shard->compressor->loading.count != 0)
-        ranking_owe(shard, SIZE_MAX); /* I2 */
+    MEMORY_LIMITS_FOR_EACH (limit, shard)
+        if (shard->compressor->loading.count != 0)
+            ranking_owe(limit, SIZE_MAX); /* I2 */
     shard->compressor->loading.count = 0;
 }
 
@@ -313,7 +317,7 @@ bool compression_is_behind_load(struct shard *shard) {
     struct compressor *c = shard->compressor;
     uint64_t limit = shard->eviction->limit_bytes;
     if (limit == 0 || choose_loading_engine(c) == NULL ||
-        eviction_total_bytes(shard) <= limit + limit / LOAD_MARGIN_DIVISOR)
+        eviction_total_bytes(shard->eviction) <= limit + limit / LOAD_MARGIN_DIVISOR)
         return false;
     if (!training_is_running(shard->server->training))
         atomic_store_explicit(&shard->wants_owner, true, memory_order_relaxed);

@@ -1,6 +1,7 @@
 /* compression_check.c: recomputes what each shard has counted. The invariants are those of dictionaries.h. */
 #include "shards/storage/compression/compression_check.h"
 
+#include "core/exec/databases.h"
 #include "shards/request/waiting/cold_budget.h"
 #include "shards/runtime/server.h"
 #include "shards/storage/compression/compressor.h"
@@ -43,7 +44,7 @@ static void check_compressor(const struct compressor *c) {
     must(sums.value_count == atomic_load(&c->value_count));
     must(sums.stored_bytes == atomic_load(&c->stored_bytes));
     must(sums.plain_bytes == atomic_load(&c->plain_bytes));
-    must(sums.marked_bytes == engine->totals.classes[KEYSPACE_COMPRESSIBLE].bytes);
+    must(sums.marked_bytes == DATABASES_TOTAL(engine, classes[KEYSPACE_COMPRESSIBLE].bytes));
     must(c->copies.bytes == 0);
 }
 

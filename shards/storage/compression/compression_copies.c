@@ -21,6 +21,7 @@
 #include "shards/runtime/yield.h"
 #include "shards/storage/compression/compression_counters.h"
 #include "shards/storage/memory/eviction.h"
+#include "shards/storage/memory/memory_limits.h"
 #include "shards/storage/memory/ranking.h"
 
 enum {
@@ -44,6 +45,11 @@ struct copy {
 /* The compressor of the shard that runs the commands on this one's keys. */
 static struct compressor *runner_of(struct cold_compressor *cold) {
     return shard_runner(compressor_of(cold)->shard)->compressor;
+}
+
+/* The owner's state for the limit of the key that the running command has opened. */
+static struct eviction *limit_of(const struct compressor *owner) {
+    return memory_limits_of(owner->shard, shard_runner(owner->shard)->engine.entered.db);
 }
 
 void compression_copies_init(struct compressor *c) {
@@ -181,7 +187,7 @@ struct entry *compression_copies_take(struct cold_compressor *cold, const struct
         c->cold.must_compress = true;
     }
     if (is_promotion)
-        ranking_owe(compressor_of(cold)->shard,
+        ranking_owe(limit_of(compressor_of(cold)),
                     copy->bytes - MIN_OF(copy->bytes, entry_bytes(stub))); /* I3 */
     copy->value = NULL;
     copy_free(c, copy);
@@ -192,13 +198,15 @@ struct entry *compression_copies_take(struct cold_compressor *cold, const struct
  * only if there are enough to choose a colder one. The total is only peeked at, because a command is running. */
 static bool may_promote(const struct compressor *owner) {
     const struct shard *shard = owner->shard;
-    uint64_t limit = shard->eviction->limit_bytes, margin = limit / PROMOTION_MARGIN_DIVISOR;
+    const struct eviction *eviction = limit_of(owner);
+    uint64_t limit = eviction->limit_bytes, margin = limit / PROMOTION_MARGIN_DIVISOR;
     if (owner->compresses_all || busy_interrupts_command(shard))
         return false;
-    uint64_t total = limit != 0 ? eviction_peek_total_bytes(shard) + (uint64_t)owner->copies.parked_bytes : 0;
+    uint64_t total =
+        limit != 0 ? eviction_peek_total_bytes(eviction) + (uint64_t)owner->copies.parked_bytes : 0;
     return limit == 0 || total + 2 * margin < limit ||
            (owner->cold.keyspace.is_enabled && total < limit + margin &&
-            ranking_compressible_bytes(shard) > margin);
+            ranking_compressible_bytes(eviction) > margin);
 }
 
 /* While compression is on, only a second read within a short time promotes. One pass over the keys would otherwise

@@ -7,11 +7,13 @@
 
 #include "core/base/time_units.h"
 #include "core/config/sections/compression.h"
+#include "core/exec/databases.h"
 #include "shards/request/gate/gate.h"
 #include "shards/request/waiting/busy.h"
 #include "shards/runtime/server.h"
 #include "shards/storage/compression/training.h"
 #include "shards/storage/memory/eviction.h"
+#include "shards/storage/memory/memory_limits.h"
 #include "shards/storage/memory/ranking.h"
 
 enum {
@@ -34,7 +36,7 @@ static int64_t idle_ms(const struct compressor *c) {
 
 static bool is_idle(const struct compressor *c, const struct entry *e) {
     return entry_is_compressible(e) && c->cold.keyspace.is_enabled &&
-           eviction_model_is_idle(c->shard, &c->sweep.clock, e, idle_ms(c));
+           eviction_model_is_idle(memory_limits_of(c->shard, c->sweep.db), e, idle_ms(c));
 }
 
 static bool is_outdated(const struct compressor *c, const struct entry *e) {
@@ -87,7 +89,7 @@ static int64_t sweep_advance(struct compressor *c) {
 
 bool compression_sweep_is_urgent(const struct compressor *c) {
     return c->sweep.has_unseen && c->cold.keyspace.is_enabled &&
-           !eviction_fits(c->shard, c->shard->eviction->limit_bytes / SWEEP_URGENT_DIVISOR);
+           !eviction_fits(c->shard->eviction, c->shard->eviction->limit_bytes / SWEEP_URGENT_DIVISOR);
 }
 
 /* A loader and an interrupted command may point into any value. And values that were compressed during a training
@@ -138,7 +140,6 @@ static int64_t period_ms(const struct compressor *c) {
 
 /* A shard that sleeps learns of a new version of the dictionaries when shard 0 plans for it (cron.c, I3). */
 int64_t compression_sweep_due_ms(const struct compressor *c) {
-    const struct keyspace_totals *totals = &c->shard->engine.totals;
     bool is_enabled = c->cold.keyspace.is_enabled;
     if (c->sweep.is_running || (!is_enabled && compressor_value_count(c) == 0))
         return DUE_NEVER;
@@ -147,7 +148,7 @@ int64_t compression_sweep_due_ms(const struct compressor *c) {
     int64_t rested_ms = c->shard->host.now_ms - c->sweep.ended_ms;
     if (needs_review(c))
         return CLAMP(c->sweep.rest_ms - rested_ms, DUE_NOW, DUE_NEVER);
-    if (!is_enabled || totals->classes[KEYSPACE_COMPRESSIBLE].count == 0)
+    if (!is_enabled || DATABASES_TOTAL(&c->shard->engine, classes[KEYSPACE_COMPRESSIBLE].count) == 0)
         return DUE_NEVER;
     return CLAMP(MAX_OF(period_ms(c), c->sweep.rest_ms) - rested_ms, DUE_NOW, DUE_NEVER);
 }
@@ -155,7 +156,8 @@ int64_t compression_sweep_due_ms(const struct compressor *c) {
 void compression_sweep_tick(struct compressor *c) {
     if (compression_sweep_due_ms(c) != DUE_NOW)
         return;
-    eviction_model_mark_time(c->shard, &c->sweep.clock, idle_ms(c));
+    MEMORY_LIMITS_FOR_EACH (limit, c->shard)
+        eviction_model_mark_time(limit, idle_ms(c));
     c->sweep.is_review = needs_review(c);
     c->sweep.needs_review = false;
     c->sweep.version = atomic_load_explicit(&c->shard->server->dictionaries->version, memory_order_relaxed);

@@ -8,7 +8,6 @@
 #include "core/keyspace/evict_pool.h"
 #include "shards/runtime/shard.h"
 #include "shards/storage/compression/dictionaries.h"
-#include "shards/storage/memory/eviction_model.h"
 #include "shards/storage/memory/recent_uses.h"
 
 enum { COMPRESSOR_DICTIONARY_BYTES_MAX = 64 << 10 }; /* a larger value gains little from a dictionary */
@@ -64,7 +63,6 @@ struct compressor {
         uint64_t commands;                /* of the engine, after the last slice */
         int64_t scan_ns;                  /* spent by this sweep on finding keys */
         int64_t ended_ms, rest_ms;        /* monotonic; the next sweep waits at least this long */
-        struct eviction_idle_clock clock;
     } sweep;
 };
 

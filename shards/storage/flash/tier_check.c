@@ -2,6 +2,7 @@
 #include "shards/storage/flash/tier_check.h"
 
 #include "core/base/mem.h"
+#include "core/exec/databases.h"
 #include "shards/request/waiting/cold_budget.h"
 #include "shards/runtime/server.h"
 #include "shards/storage/flash/tier_promoted.h"
@@ -70,8 +71,9 @@ static void check_add_shard(struct check_sums *sums, const struct tier *tier) {
     for (int db = 0; db < engine->db_end; db++)
         if (engine->dbs[db] != NULL)
             keyspace_scan(engine->dbs[db], 0, SIZE_MAX, (struct keyspace_visitor){check_add_entry, sums});
-    must(sums->totals.stubs == engine->totals.stubs);
-    must(sums->totals.classes[KEYSPACE_MOVABLE].bytes == engine->totals.classes[KEYSPACE_MOVABLE].bytes);
+    must(sums->totals.stubs == DATABASES_TOTAL(engine, stubs));
+    must(sums->totals.classes[KEYSPACE_MOVABLE].bytes ==
+         DATABASES_TOTAL(engine, classes[KEYSPACE_MOVABLE].bytes));
     must(tier->fetch.values.count == 0);
     must(tier->fetch.decoded_bytes == 0);
     must(tier->read.in_flight_bytes == 0);

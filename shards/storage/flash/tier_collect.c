@@ -19,6 +19,7 @@
 #include "core/base/keyhash.h"
 #include "core/base/mem.h"
 #include "core/base/time_units.h"
+#include "core/exec/databases.h"
 #include "shards/runtime/injected_bugs.h"
 #include "shards/runtime/yield.h"
 #include "shards/storage/flash/tier_counters.h"
@@ -88,7 +89,8 @@ static struct engine *collect_find(const struct tier *tier, const struct tier_wa
 }
 
 static bool collect_try_evict(struct shard *shard, struct collection *c, const struct evict_victim *key) {
-    if (c->rank_max != UINT64_MAX && evict_is_eligible(key->entry, &shard->engine.evict)) {
+    if (c->rank_max != UINT64_MAX && databases_own_limit(&shard->engine, key->db) == 0 &&
+        evict_is_eligible(key->entry, &shard->engine.evict)) {
         if (ranking_of_stub(shard, key->entry, key->hash) <= c->rank_max)
             return false;
         if (eviction_victim_try_evict(shard, key))
@@ -179,7 +181,7 @@ static bool collect_step(struct shard *shard, struct task *task, struct budget *
 
 static void collect_on_arrival(struct shard *shard, struct message *message) {
     struct collection *c = CONTAINER_OF(message, struct collection, message);
-    struct evict_source keys = eviction_victim_source(shard);
+    struct evict_source keys = eviction_victim_source(shard->eviction);
     c->rank_max =
         c->may_evict ? ranking_stub_quantile(shard, &keys, COLLECT_KEPT_PERCENT / 100.0) : UINT64_MAX;
     link_push_back(&shard->tier->collections, &c->link);
@@ -250,7 +252,7 @@ static bool collect_must_evict(const struct tier *tier, const struct tier_region
     const struct tier_file *file = tier->file;
     return (uint32_t)atomic_load(&emptiest->use) > file->region_bytes / 100 * COLLECT_KEPT_PERCENT &&
            tier__live_bytes(tier) > file->capacity_bytes / 100 * COLLECT_FULL_PERCENT &&
-           !tier__is_loading(tier) && eviction_victim_may_evict(tier->shard);
+           !tier__is_loading(tier) && eviction_victim_may_evict(tier->shard->eviction);
 }
 
 /* `region` has the fewest live bytes. */

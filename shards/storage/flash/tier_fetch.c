@@ -13,6 +13,7 @@
 
 #include "core/base/keyhash.h"
 #include "core/base/mem.h"
+#include "core/exec/databases.h"
 #include "core/exec/lent.h"
 #include "shards/request/inflight/fanout.h"
 #include "shards/request/inflight/key_claim.h"
@@ -205,7 +206,7 @@ ATTR_LINK_INLINE bool tier_fetch_is_needed(struct shard *shard, const struct req
             ? !cold_needs_values(r->command, r->argc, r->argv)
             : LIKELY(cold_is_in_ram(&shard->engine, r->command, r->argv, r->db, r->hash)))
         return false;
-    return shard->engine.totals.stubs != 0 && fetch_search(shard, r, fetch_stop_at_first, NULL);
+    return DATABASES_TOTAL(&shard->engine, stubs) != 0 && fetch_search(shard, r, fetch_stop_at_first, NULL);
 }
 
 bool tier_fetch_refuses_writes(struct shard *shard, const struct request *r) {
@@ -221,7 +222,7 @@ static bool fetch_has_value(const struct tier *tier, const struct entry *stub) {
 
 bool tier_fetch_would_block(const struct shard *shard, const struct request *r, int db, struct bytes name) {
     const struct entry *stub =
-        shard->engine.totals.stubs != 0 ? fetch_locate(&shard->engine, r, db, name) : NULL;
+        DATABASES_TOTAL(&shard->engine, stubs) != 0 ? fetch_locate(&shard->engine, r, db, name) : NULL;
     return stub != NULL && !fetch_has_value(shard->tier, stub);
 }
 

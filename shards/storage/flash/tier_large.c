@@ -245,9 +245,9 @@ static bool large_has_room(const struct tier *tier, const struct entry *e) {
         (int64_t)(entry_type(e) == VALUE_STRING && !entry_is_compressed(e) ? str_len(e) : entry_bytes(e));
     if (tier->shard->host.now_ms < tier->large.wary_until_ms) /* I5 */
         return bytes <= ((int64_t)atomic_load(&file->free_count) - file->reserve_count) * file->region_bytes;
-    struct evict_source keys = eviction_victim_source(tier->shard);
+    struct evict_source keys = eviction_victim_source(tier->shard->eviction);
     return tier__live_bytes(tier) + bytes <= atomic_load(&file->ceiling_bytes) ||
-           (eviction_victim_may_evict(tier->shard) && evict_pool_eligible(&keys) != 0 &&
+           (eviction_victim_may_evict(tier->shard->eviction) && evict_pool_eligible(&keys) != 0 &&
             !tier__is_loading(tier));
 }
 

@@ -20,6 +20,7 @@
 #include "core/base/mem.h"
 #include "core/base/time_units.h"
 #include "core/config/sections/memory.h"
+#include "core/exec/databases.h"
 #include "shards/storage/flash/tier_counters.h"
 #include "shards/storage/flash/tier_spill.h"
 
@@ -256,10 +257,11 @@ void tier_promoted__tick(struct tier *tier) {
     LINK_FOR_EACH_SAFE (struct promoted_value, value, &tier->promoted.held, in_held)
         if (tier->shard->host.now_ms >= value->held_until_ms)
             link_remove(&value->in_held); /* I5 */
-    const struct keyspace_amount *classes = tier->shard->engine.totals.classes;
+    const struct engine *engine = &tier->shard->engine;
     bool lacks_regions = atomic_load(&tier->file->ceiling_bytes) < tier->file->capacity_bytes;
     if (lacks_regions ||
-        tier->promoted.values.count > classes[KEYSPACE_MOVABLE].count + classes[KEYSPACE_COMPRESSIBLE].count)
+        tier->promoted.values.count > DATABASES_TOTAL(engine, classes[KEYSPACE_MOVABLE].count) +
+                                          DATABASES_TOTAL(engine, classes[KEYSPACE_COMPRESSIBLE].count))
         promoted_sweep(tier, SWEEP_BUCKETS_PER_TICK, lacks_regions);
     else if (tier->promoted.staying_bytes != 0)
         promoted_sweep(tier, SWEEP_BUCKETS_FOR_STAYING, false);

@@ -12,6 +12,7 @@
 #include "core/base/keyhash.h"
 #include "core/base/mem.h"
 #include "core/base/slot_set.h"
+#include "core/exec/databases.h"
 #include "shards/runtime/injected_bugs.h"
 #include "shards/storage/flash/tier_ahead.h"
 #include "shards/storage/flash/tier_health.h"
@@ -88,7 +89,7 @@ size_t tier_snapshot_bytes(const struct tier_snapshot *s) {
 
 struct tier_snapshot *tier_snapshot_begin(struct shard *shard, const struct tier_snapshot_options *options) {
     struct tier *tier = shard->tier;
-    if (shard->engine.totals.stubs == 0)
+    if (DATABASES_TOTAL(&shard->engine, stubs) == 0)
         return NULL;
     must(tier->snapshot == NULL);
     struct tier_snapshot *s = tier->snapshot = mem_alloc(sizeof *s);

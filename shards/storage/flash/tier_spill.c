@@ -9,6 +9,7 @@
 
 #include "core/base/time_units.h"
 #include "core/config/sections/memory.h"
+#include "core/exec/databases.h"
 #include "shards/request/gate/gate.h"
 #include "shards/request/gate/gate_cause.h"
 #include "shards/request/waiting/cold_budget.h"
@@ -20,6 +21,7 @@
 #include "shards/storage/flash/tier_write.h"
 #include "shards/storage/memory/eviction.h"
 #include "shards/storage/memory/held_usage.h"
+#include "shards/storage/memory/memory_limits.h"
 #include "shards/storage/memory/memory_reclaim.h"
 
 enum {
@@ -52,13 +54,14 @@ enum spill_verdict {
 
 static enum spill_verdict spill_verdict(const struct tier *tier) {
     const struct engine *engine = &tier->shard->engine;
-    bool may_drop_any = !evict_policy_is_volatile(engine->evict.policy) && engine->totals.blessed == 0;
+    bool may_drop_any = !evict_policy_is_volatile(engine->evict.policy) &&
+                        DATABASES_TOTAL(engine, blessed) == 0 && engine->databases->limited.count == 0;
     if (tier->is_paused)
         return SPILL_NEVER;
     if (UNLIKELY(busy_interrupts_command(tier->shard)))
         return SPILL_WAIT;
     if (UNLIKELY(tier__is_broken(tier) || tier_write__is_over_limit(tier)) &&
-        eviction_victim_may_evict(tier->shard) && may_drop_any) {
+        eviction_victim_may_evict(tier->shard->eviction) && may_drop_any) {
         /* The shard lock protects every key from eviction, so the victim would have to be written. */
         bool must_write = key_locks_has_shard_lock(&tier->shard->locks);
         return must_write && !tier_write__has_room(tier, TIER_STREAM_NEW) ? SPILL_WAIT : SPILL_DROP;
@@ -70,7 +73,7 @@ static enum spill_verdict spill_verdict(const struct tier *tier) {
 }
 
 static size_t spill_movable_bytes(const struct engine *engine) {
-    return engine->totals.classes[KEYSPACE_MOVABLE].bytes;
+    return DATABASES_TOTAL(engine, classes[KEYSPACE_MOVABLE].bytes);
 }
 
 static bool spill_has_victims(const struct tier *tier, const struct engine *engine) {
@@ -160,7 +163,7 @@ static struct engine *spill_choose_engine(const struct tier *tier) {
 }
 
 static bool spill_is_possible(struct shard *shard) {
-    return ranking_can_move(shard);
+    return ranking_can_move(shard->eviction);
 }
 
 static enum ranking_store_state store_state(struct shard *shard) {
@@ -213,10 +216,15 @@ const struct ranking_store tier_spill__store = {store_state,          store_gain
 bool tier_spill__may_promote(struct tier *tier, bool is_wanted) {
     struct shard *shard = tier->shard;
     uint64_t limit = config_memory(shard->engine.config)->maxmemory, margin = limit / SPILL_MARGIN_DIVISOR;
-    uint64_t total = eviction_published_bytes(shard->server) +
-                     (uint64_t)MAX_OF(tier->spill.promoted.bytes, 0) +
-                     (uint64_t)MAX_OF(eviction_used_bytes(shard) - shard->eviction->published_bytes, 0);
-    if (tier->cold.keyspace.on_movable != NULL)
+    uint64_t total =
+        eviction_published_bytes(shard->server) + eviction_reserved_bytes(shard->server) +
+        (uint64_t)MAX_OF(tier->spill.promoted.bytes, 0) +
+        (uint64_t)MAX_OF(eviction_used_bytes(shard->eviction) - shard->eviction->published_bytes, 0);
+    /* A database counts a value on flash at its compressed size, so a read could make it evict. */
+    const struct eviction *own = memory_limits_of(shard, shard_runner(shard)->engine.entered.db);
+    if (tier->cold.keyspace.on_movable != NULL ||
+        (!eviction_is_of_server(own) &&
+         eviction_peek_total_bytes(own) + own->limit_bytes / SPILL_MARGIN_DIVISOR > own->limit_bytes))
         return false;
     return limit == 0 || total + margin < limit ||
            (is_wanted && total < limit + margin / 2 && !tier__is_broken(tier) &&
@@ -251,8 +259,8 @@ static void spill_for_load(struct tier *tier) {
     struct evict_pool pool = {0};
     if (engine == NULL)
         return;
-    for (unsigned work = 0;
-         work < SPILL_LOAD_WORK && spill_verdict(tier) == SPILL_WRITE && !eviction_fits(tier->shard, 0);
+    for (unsigned work = 0; work < SPILL_LOAD_WORK && spill_verdict(tier) == SPILL_WRITE &&
+                            !eviction_fits(tier->shard->eviction, 0);
          work++) {
         struct evict_victim victim = ranking_pop_movable(tier->shard, engine, &pool);
         if (victim.entry == NULL)
@@ -268,7 +276,7 @@ bool tier_spill__is_behind_load(struct tier *tier) {
     uint64_t limit = config_memory(tier->shard->engine.config)->maxmemory;
     bool is_behind = tier->large.move != NULL ||
                      (limit != 0 && spill_is_loading(tier) &&
-                      eviction_total_bytes(tier->shard) > limit + limit / SPILL_MARGIN_DIVISOR &&
+                      eviction_total_bytes(tier->shard->eviction) > limit + limit / SPILL_MARGIN_DIVISOR &&
                       spill_choose_engine(tier) != NULL);
     if (is_behind)
         spill_come_back(tier, spill_verdict(tier) == SPILL_WRITE);
@@ -277,7 +285,7 @@ bool tier_spill__is_behind_load(struct tier *tier) {
 
 /* What the shard has allocated besides its data. */
 static int64_t spill_loose_bytes(const struct tier *tier) {
-    int64_t bytes = eviction_used_bytes(tier->shard);
+    int64_t bytes = eviction_used_bytes(tier->shard->eviction);
     for (size_t i = 0; i < tier->engines.count; i++)
         bytes -= (int64_t)engine_dataset_bytes(tier->engines.items[i]);
     return bytes;
@@ -287,11 +295,12 @@ static int64_t spill_loose_bytes(const struct tier *tier) {
  * the keys alone exceed maxmemory. */
 bool tier_spill__load_needs_turn(struct tier *tier) {
     uint64_t limit = config_memory(tier->shard->engine.config)->maxmemory;
-    bool is_over = limit != 0 && eviction_total_bytes(tier->shard) > limit + limit / SPILL_MARGIN_DIVISOR;
+    bool is_over =
+        limit != 0 && eviction_total_bytes(tier->shard->eviction) > limit + limit / SPILL_MARGIN_DIVISOR;
     int64_t bytes = is_over ? spill_loose_bytes(tier) : 0;
     size_t keys = 0;
     for (size_t i = 0; i < tier->engines.count; i++)
-        keys += tier->engines.items[i]->totals.count;
+        keys += DATABASES_TOTAL(tier->engines.items[i], count);
     if (!is_over || keys != tier->spill.loaded_keys || bytes < tier->spill.loose_bytes)
         tier->spill.loose_bytes = bytes;
     tier->spill.loaded_keys = keys;
@@ -306,14 +315,14 @@ static bool spill_reclaim(struct tier *tier) {
     struct shard *shard = tier->shard;
     bool can_work = spill_is_possible(shard) && spill_verdict(tier) != SPILL_WAIT;
     if (can_work)
-        memory_reclaim_unstick(shard);
-    (void)memory_reclaim_start(shard);
-    if (!spill_is_possible(shard) || eviction_fits(shard, 0))
+        memory_reclaim_unstick(shard->eviction);
+    (void)memory_reclaim_start(shard->eviction);
+    if (!spill_is_possible(shard) || eviction_fits(shard->eviction, 0))
         return false;
     /* More samples find nothing while all movable values are locked, which may last as long as a disk stall. */
-    spill_come_back(tier, shard->reclaim->state == RECLAIM_STUCK && spill_verdict(tier) != SPILL_WAIT &&
-                              key_locks_is_empty(&shard->locks));
-    return eviction_is_behind(shard);
+    spill_come_back(tier, shard->eviction->reclaim.state == RECLAIM_STUCK &&
+                              spill_verdict(tier) != SPILL_WAIT && key_locks_is_empty(&shard->locks));
+    return eviction_is_behind(shard->eviction);
 }
 
 /* Ends the exemption of up to `bytes` of the promoted values. */
@@ -329,10 +338,11 @@ static int64_t spill_room_for_promoted(struct tier *tier) {
     struct shard *shard = tier->shard;
     int64_t limit = (int64_t)MIN_OF(config_memory(shard->engine.config)->maxmemory, INT64_MAX / 2);
     bool can_move = spill_is_possible(shard);
-    if (limit == 0 || !eviction_is_allowed(shard) || spill_verdict(tier) > SPILL_WAIT ||
+    if (limit == 0 || !eviction_is_allowed(shard->eviction) || spill_verdict(tier) > SPILL_WAIT ||
         (!can_move && shard->eviction->lent_bytes == 0))
         return INT64_MAX;
-    return limit + (can_move ? limit / SPILL_MARGIN_DIVISOR / 2 : 0) - (int64_t)eviction_total_bytes(shard);
+    return limit + (can_move ? limit / SPILL_MARGIN_DIVISOR / 2 : 0) -
+           (int64_t)eviction_total_bytes(shard->eviction);
 }
 
 /* Counts promoted values towards maxmemory as fast as others spill, and then returns their part of the budget. So a
@@ -361,16 +371,17 @@ void tier_spill__run(struct tier *tier) {
         DYNARRAY_DEINIT(&tier->spill.unplanned);
         tier->spill.unplanned_bytes = 0;
     }
-    bool is_over = !tier->is_paused && !eviction_fits(shard, 0);
+    bool is_over = !tier->is_paused && !eviction_fits(shard->eviction, 0);
     enum spill_verdict verdict = spill_verdict(tier);
     if (verdict != tier->spill.published_verdict) {
         tier->spill.published_verdict = verdict;
-        eviction_publish(shard);
-        memory_reclaim_unstick(shard); /* a full file opens the gate, so evictions must begin at once */
+        eviction_publish(shard->eviction);
+        memory_reclaim_unstick(
+            shard->eviction); /* a full file opens the gate, so evictions must begin at once */
     }
     if (is_over && spill_is_loading(tier))
         spill_for_load(tier);
-    bool holds_gate = is_over && eviction_is_allowed(shard) && spill_reclaim(tier);
+    bool holds_gate = is_over && eviction_is_allowed(shard->eviction) && spill_reclaim(tier);
     if (holds_gate != tier->spill.holds_gate)
         gate_cause_set(shard->server, GATE_CAUSE_FLASH, holds_gate);
     tier->spill.holds_gate = holds_gate;
@@ -384,8 +395,8 @@ void tier_spill__run(struct tier *tier) {
 bool tier_spill__needs_owner(struct tier *tier) {
     struct shard *shard = tier->shard;
     return tier->spill.changed.count != 0 || tier->spill.promoted.bytes != 0 ||
-           (!tier->spill.holds_gate && eviction_is_behind(shard) && eviction_is_allowed(shard) &&
-            spill_is_possible(shard));
+           (!tier->spill.holds_gate && eviction_is_behind(shard->eviction) &&
+            eviction_is_allowed(shard->eviction) && spill_is_possible(shard));
 }
 
 /* ---- each tick ---- */
@@ -395,7 +406,7 @@ bool tier_spill__needs_owner(struct tier *tier) {
 static void spill_limit_search(struct tier *tier) {
     struct shard *shard = tier->shard;
     int64_t tick_ns = shard->next_tick_ns - io_now_ns(shard->io);
-    bool is_awaited = (tier->spill.holds_gate && shard->reclaim->state == RECLAIM_STUCK) ||
+    bool is_awaited = (tier->spill.holds_gate && shard->eviction->reclaim.state == RECLAIM_STUCK) ||
                       tier_spill__is_behind_load(tier);
     if (!is_awaited || spill_verdict(tier) == SPILL_WAIT ||
         io_file_busy_ns(shard->io, IO_QUEUE_DIRECT) >= tick_ns)

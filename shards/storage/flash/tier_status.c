@@ -3,6 +3,7 @@
 
 #include "core/base/histogram.h"
 #include "core/base/time_units.h"
+#include "core/exec/databases.h"
 #include "shards/request/waiting/cold_budget.h"
 #include "shards/runtime/server.h"
 #include "shards/storage/flash/tier_counters.h"
@@ -23,12 +24,12 @@ struct tier_status tier_status_get(const struct shard *shard) {
     const struct tier_file *file = tier->file;
     int64_t counted_ms = shard->host.now_ms - tier->reset_ms;
     return (struct tier_status){
-        .keys = shard->engine.totals.stubs,
+        .keys = DATABASES_TOTAL(&shard->engine, stubs),
         .live_bytes = (uint64_t)(tier->published_bytes + atomic_load(&tier->unpublished_bytes)),
         .capacity_bytes = (uint64_t)file->capacity_bytes,
         .free_bytes = (uint64_t)atomic_load(&file->free_count) * file->region_bytes,
-        .movable_bytes = shard->engine.totals.classes[KEYSPACE_MOVABLE].bytes +
-                         shard->engine.totals.classes[KEYSPACE_COMPRESSIBLE].bytes,
+        .movable_bytes = DATABASES_TOTAL(&shard->engine, classes[KEYSPACE_MOVABLE].bytes) +
+                         DATABASES_TOTAL(&shard->engine, classes[KEYSPACE_COMPRESSIBLE].bytes),
         .buffer_bytes =
             tier_write__buffer_bytes(tier) + tier->read.in_flight_bytes + tier_promoted__bytes(tier),
         .budget_bytes = cold_budget_used_bytes(shard) + (uint64_t)MAX_OF(tier->spill.promoted.bytes, 0),

@@ -12,8 +12,8 @@
  *       lock: a shard that finds it held keeps its counts, and tries again at a later tick of the clock. */
 #include "shards/storage/memory/eviction_model.h"
 
+#include "core/base/min_max.h"
 #include "core/base/time_units.h"
-#include "core/config/sections/memory.h"
 #include "shards/request/gate/gate.h"
 #include "shards/runtime/server.h"
 #include "shards/storage/memory/eviction.h"
@@ -28,118 +28,147 @@ enum {
     MODEL_CAPACITY_BYTES_MIN = 256 * 1024,
 };
 
-void eviction_model_configure(struct shard *shard) {
-    struct hit_model *model = shard->engine.evict.model;
-    if (shard->engine.evict.policy == EVICT_ALLKEYS_AUTO && hit_model_score(model, 0, 0) == 0)
+void eviction_model_configure(struct eviction *eviction) {
+    struct hit_model *model = eviction->rules->model;
+    if (eviction->rules->policy == EVICT_ALLKEYS_AUTO && hit_model_score(model, 0, 0) == 0)
         hit_model_rank(model, &model->counts);
 }
 
 /* Adds this shard's created and evicted bytes to the shared clock, if they exceed its slack. Returns the clock. */
-static uint32_t model_advance_clock(struct shard *shard) {
-    struct hit_model *model = shard->engine.evict.model;
-    atomic_uint_fast64_t *clock = &shard->server->eviction->model_clock;
-    uint64_t bytes = (model->created_bytes + shard->eviction->evicted_bytes) / 2;
-    if (bytes > shard->eviction->slack_bytes) {
-        uint64_t limit = config_memory(shard->engine.config)->maxmemory, base = shard->server->base_bytes;
-        uint64_t capacity = limit > base + MODEL_CAPACITY_BYTES_MIN ? limit - base : MODEL_CAPACITY_BYTES_MIN;
-        if (ranking_store(shard) != NULL)
-            capacity += ranking_store(shard)->capacity_bytes(shard);
+static uint32_t model_advance_clock(struct eviction *eviction) {
+    struct hit_model *model = eviction->rules->model;
+    atomic_uint_fast64_t *clock = &eviction->shared->model_clock;
+    uint64_t bytes = (model->created_bytes + eviction->evicted_bytes) / 2;
+    if (bytes > eviction->slack_bytes) {
+        uint64_t capacity = MAX_OF(eviction_capacity_bytes(eviction), (uint64_t)MODEL_CAPACITY_BYTES_MIN);
+        if (ranking_store(eviction) != NULL)
+            capacity += ranking_store(eviction)->capacity_bytes(eviction->shard);
         double fills = bytes < capacity ? (double)bytes / (double)capacity : 1;
         atomic_fetch_add_explicit(clock,
                                   (uint64_t)(fills * HIT_MODEL_TICKS_PER_FILL * (1 << MODEL_FRACTION_BITS)),
                                   memory_order_relaxed);
-        model->created_bytes = shard->eviction->evicted_bytes = 0;
+        model->created_bytes = eviction->evicted_bytes = 0;
     }
     return (uint32_t)(atomic_load_explicit(clock, memory_order_relaxed) >> MODEL_FRACTION_BITS);
 }
 
 /* Merges this shard's counts into the shared ones, and recomputes the shard's scores from the sum. */
-ATTR_NOINLINE static void model_rank(struct shard *shard, uint32_t clock) {
-    struct eviction_shared *shared = shard->server->eviction;
+ATTR_NOINLINE static void model_rank(struct eviction *eviction, uint32_t clock) {
+    struct eviction_shared *shared = eviction->shared;
     if (!sync_try_lock(&shared->merge_lock)) /* I1 */
         return;
     YIELD_POINT();
     uint32_t ticks = (int32_t)(clock - shared->merged_clock) > 0 ? clock - shared->merged_clock : 0;
     shared->merged_clock += ticks;
-    hit_model_merge(shard->engine.evict.model, &shared->counts, ticks);
+    hit_model_merge(eviction->rules->model, &shared->counts, ticks);
     struct hit_counts total = shared->counts;
     sync_unlock(&shared->merge_lock);
-    hit_model_rank(shard->engine.evict.model, &total);
-    shard->eviction->ranked_clock = clock;
-    shard->eviction->pool.count = 0; /* the scores of the pooled victims are outdated */
+    hit_model_rank(eviction->rules->model, &total);
+    eviction->ranked_clock = clock;
+    eviction->pool.count = 0; /* the scores of the pooled victims are outdated */
 }
 
-void eviction_model_update(struct shard *shard) {
-    struct eviction *eviction = shard->eviction;
-    if (shard->engine.evict.policy != EVICT_ALLKEYS_AUTO ||
-        config_memory(shard->engine.config)->maxmemory == 0 || gate_is_loading(shard->server))
+void eviction_model_update(struct eviction *eviction) {
+    if (eviction->rules->policy != EVICT_ALLKEYS_AUTO || eviction->limit_bytes == 0 ||
+        gate_is_loading(eviction->shard->server))
         return;
-    uint32_t clock = shard->engine.evict.model_clock = model_advance_clock(shard);
+    uint32_t clock = eviction->rules->model_clock = model_advance_clock(eviction);
     if (clock - eviction->exposed_clock < MODEL_EXPOSE_TICKS)
         return;
-    struct evict_source source = eviction_victim_source(shard);
+    struct evict_source source = eviction_victim_source(eviction);
     evict_pool_expose(&eviction->pool, &source, clock - eviction->exposed_clock);
     eviction->exposed_clock = clock;
     if (clock - eviction->ranked_clock >= MODEL_RANK_TICKS)
-        model_rank(shard, clock);
+        model_rank(eviction, clock);
 }
 
-void eviction_model_end_replay(struct shard *shard) {
-    struct evict_rules *rules = &shard->engine.evict;
+void eviction_model_end_replay(struct eviction *eviction) {
+    struct evict_rules *rules = eviction->rules;
     if (rules->policy != EVICT_ALLKEYS_AUTO)
         return;
     rules->model->counts = (struct hit_counts){0};
     rules->model->created_bytes = 0;
     rules->model_clock += MODEL_RESTART_TICKS;
-    if (shard->index == 0)
-        atomic_fetch_add_explicit(&shard->server->eviction->model_clock,
+    if (eviction->shard->index == 0)
+        atomic_fetch_add_explicit(&eviction->shared->model_clock,
                                   (uint64_t)MODEL_RESTART_TICKS << MODEL_FRACTION_BITS, memory_order_relaxed);
 }
 
-void eviction_model_size_ghosts(struct shard *shard, bool may_create) {
-    struct evict_source source = eviction_victim_source(shard);
+struct model_record {
+    int64_t db; /* or EVICTION_SERVER */
+    struct hit_counts counts;
+};
+
+void eviction_model_save(struct eviction *eviction, struct buf *out) {
+    if (eviction->rules->policy != EVICT_ALLKEYS_AUTO)
+        return;
+    for (unsigned i = 0; i < eviction->shard->server->shard_count; i++)
+        hit_model_merge(eviction_of_shard(eviction, i)->rules->model, &eviction->shared->counts, 0);
+    buf_put(out, &(struct model_record){eviction->db, eviction->shared->counts}, sizeof(struct model_record));
+}
+
+void eviction_model_restore(struct eviction *eviction, struct bytes records) {
+    struct model_record record;
+    if (eviction->rules->policy != EVICT_ALLKEYS_AUTO || records.len % sizeof record != 0)
+        return;
+    for (size_t at = 0; at < records.len; at += sizeof record) {
+        memcpy(&record, records.ptr + at, sizeof record);
+        if (record.db != eviction->db)
+            continue;
+        hit_model_rank(eviction->rules->model, &record.counts);
+        if (eviction->shard->index == 0) /* no shard merges during a load */
+            eviction->shared->counts = record.counts;
+    }
+}
+
+void eviction_model_size_ghosts(struct eviction *eviction, bool may_create) {
+    if (eviction->rules->model == NULL)
+        return;
+    struct evict_source source = eviction_victim_source(eviction);
     bool is_wanted =
         source.rules->policy == EVICT_ALLKEYS_AUTO && (may_create || source.rules->model->ghosts != NULL);
     hit_model_size_ghosts(source.rules->model, is_wanted ? evict_pool_eligible(&source) : 0,
-                          is_wanted ? engine_dataset_bytes(&shard->engine) : 0);
+                          is_wanted ? eviction_data_bytes(eviction) : 0);
 }
 
-void eviction_model_note_evicted(struct shard *shard, const struct evict_victim *victim) {
-    struct hit_model *model = shard->engine.evict.model;
+void eviction_model_note_evicted(struct eviction *eviction, const struct evict_victim *victim) {
+    struct hit_model *model = eviction->rules->model;
     if (model->ghosts == NULL)
-        eviction_model_size_ghosts(shard, true);
+        eviction_model_size_ghosts(eviction, true);
     hit_model_add_ghost(model, victim->hash, entry_lru(victim->entry));
-    shard->eviction->evicted_bytes += ranking_entry_bytes(&shard->engine, victim->entry);
+    eviction->evicted_bytes += ranking_entry_bytes(&eviction->shard->engine, victim->entry);
 }
 
 /* ---- idle keys ---- */
 
-void eviction_model_mark_time(struct shard *shard, struct eviction_idle_clock *clock, int64_t idle_ms) {
-    struct evict_rules *rules = &shard->engine.evict;
+void eviction_model_mark_time(struct eviction *eviction, int64_t idle_ms) {
+    struct eviction_idle_clock *clock = &eviction->idle_clock;
+    struct evict_rules *rules = eviction->rules;
     struct eviction_idle_mark *marks = clock->marks;
     if (rules->policy != EVICT_ALLKEYS_AUTO ||
-        (marks[0].at_ms != 0 && shard->host.now_ms - marks[0].at_ms < idle_ms / EVICTION_IDLE_MARKS))
+        (marks[0].at_ms != 0 &&
+         eviction->shard->host.now_ms - marks[0].at_ms < idle_ms / EVICTION_IDLE_MARKS))
         return;
-    atomic_uint_fast64_t *shared = &shard->server->eviction->model_clock;
+    atomic_uint_fast64_t *shared = &eviction->shared->model_clock;
     uint64_t now = atomic_load_explicit(shared, memory_order_relaxed);
     if ((uint32_t)(now >> MODEL_FRACTION_BITS) == (marks[0].at_ms != 0 ? marks[0].clock : rules->model_clock))
         (void)atomic_compare_exchange_strong(shared, &now, now + (1 << MODEL_FRACTION_BITS));
     rules->model_clock =
         (uint32_t)(atomic_load_explicit(shared, memory_order_relaxed) >> MODEL_FRACTION_BITS);
     memmove(marks + 1, marks, sizeof clock->marks - sizeof *marks);
-    marks[0] = (struct eviction_idle_mark){shard->host.now_ms, rules->model_clock};
+    marks[0] = (struct eviction_idle_mark){eviction->shard->host.now_ms, rules->model_clock};
 }
 
-bool eviction_model_is_idle(const struct shard *shard, const struct eviction_idle_clock *clock,
-                            const struct entry *e, int64_t idle_ms) {
-    const struct evict_rules *rules = &shard->engine.evict;
+bool eviction_model_is_idle(const struct eviction *eviction, const struct entry *e, int64_t idle_ms) {
+    const struct eviction_idle_clock *clock = &eviction->idle_clock;
+    const struct evict_rules *rules = eviction->rules;
     if (idle_ms == 0)
         return true;
     if (rules->policy != EVICT_ALLKEYS_AUTO)
         return evict_idle_ms_min(e, rules) >= idle_ms;
     for (const struct eviction_idle_mark *mark = clock->marks; mark < clock->marks + COUNT_OF(clock->marks);
          mark++)
-        if (mark->at_ms != 0 && shard->host.now_ms - mark->at_ms >= idle_ms)
+        if (mark->at_ms != 0 && eviction->shard->host.now_ms - mark->at_ms >= idle_ms)
             return hit_model_age(entry_lru(e), rules->model_clock) > rules->model_clock - mark->clock;
     return false;
 }

@@ -10,7 +10,7 @@
 
 static struct held_usage held_measure(const struct shard *shard) {
     const struct engine *engine = &shard->engine;
-    int64_t used = eviction_used_bytes(shard);
+    int64_t used = eviction_used_bytes(shard->eviction);
     return (struct held_usage){.used_bytes = used,
                                .unpublished_bytes = used - shard->eviction->published_bytes,
                                .garbage_bytes = (int64_t)(engine->lazyfree.bytes + engine->dropped_bytes),

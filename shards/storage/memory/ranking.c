@@ -20,14 +20,17 @@
  *       that is in constant use would move after each command.
  *   I4  eviction_shared.class_bytes is the sum of the shards' published_bytes. It is a hint, and orders nothing.
  *   I5  Compressible values win their share only from new writes. While a shard owes bytes, as for promotions or after
- *       a load, it compresses within the share too. */
+ *       a load, it compresses within the share too.
+ *   I6  A limit ranks only the entries that it may evict. But when maxmemory must keep its keys, and has none of its
+ *       own values left to move, it takes those of the limited databases, with the lowest rank. A load does
+ *       likewise. */
 #include "shards/storage/memory/ranking.h"
 
 #include "core/base/mem.h"
 #include "core/base/min_max.h"
 #include "core/config/sections/compression.h"
-#include "core/config/sections/memory.h"
 #include "core/exec/cold.h"
+#include "core/exec/databases.h"
 #include "shards/request/waiting/busy.h"
 #include "shards/runtime/server.h"
 #include "shards/storage/memory/eviction.h"
@@ -58,88 +61,94 @@ struct ranking {
     size_t owed_bytes;                          /* I5 */
 };
 
-static struct ranking *ranking_open(struct shard *shard) {
-    if (shard->eviction->ranking == NULL)
-        shard->eviction->ranking = mem_zalloc(sizeof(struct ranking));
-    return shard->eviction->ranking;
+static struct ranking *ranking_open(struct eviction *eviction) {
+    if (eviction->ranking == NULL)
+        eviction->ranking = mem_zalloc(sizeof(struct ranking));
+    return eviction->ranking;
 }
 
 void ranking_set_store(struct shard *shard, const struct ranking_store *store) {
-    ranking_open(shard)->store = store;
+    ranking_open(shard->eviction)->store = store;
 }
 
-void ranking_set_compressor(struct shard *shard, ranking_compress_fn *compress) {
-    ranking_open(shard)->compress = compress;
-    if (compress == NULL && ranking_store(shard) == NULL)
-        ranking_close(shard);
+void ranking_set_compressor(struct eviction *eviction, ranking_compress_fn *compress) {
+    ranking_open(eviction)->compress = compress;
+    if (compress == NULL && ranking_store(eviction) == NULL)
+        ranking_close(eviction);
 }
 
-void ranking_close(struct shard *shard) {
-    struct ranking *ranking = shard->eviction->ranking;
+void ranking_copy_compressor(struct eviction *eviction, const struct eviction *from) {
+    ranking_set_compressor(eviction, from->ranking != NULL ? from->ranking->compress : NULL);
+}
+
+void ranking_close(struct eviction *eviction) {
+    struct ranking *ranking = eviction->ranking;
     for (unsigned i = 0; ranking != NULL && i < KEYSPACE_CLASS_COUNT; i++) {
         evict_pool_deinit(&ranking->pools[i]);
         if (i < KEYSPACE_COLD) /* I4 */
-            atomic_fetch_sub_explicit(&shard->server->eviction->class_bytes[i], ranking->published_bytes[i],
+            atomic_fetch_sub_explicit(&eviction->shared->class_bytes[i], ranking->published_bytes[i],
                                       memory_order_relaxed);
     }
     mem_free(ranking);
-    shard->eviction->ranking = NULL;
+    eviction->ranking = NULL;
 }
 
-void ranking_tick(struct shard *shard) {
-    for (unsigned i = 0; shard->eviction->ranking != NULL && i < KEYSPACE_CLASS_COUNT; i++)
-        evict_pool_advance(&shard->eviction->ranking->pools[i], &shard->engine.evict, EVICT_POOL_MAX);
+void ranking_tick(struct eviction *eviction) {
+    for (unsigned i = 0; eviction->ranking != NULL && i < KEYSPACE_CLASS_COUNT; i++)
+        evict_pool_advance(&eviction->ranking->pools[i], eviction->rules, EVICT_POOL_MAX);
 }
 
-const struct ranking_store *ranking_store(const struct shard *shard) {
-    return shard->eviction->ranking != NULL ? shard->eviction->ranking->store : NULL;
+const struct ranking_store *ranking_store(const struct eviction *eviction) {
+    return eviction->ranking != NULL ? eviction->ranking->store : NULL;
 }
 
-void ranking_owe(struct shard *shard, size_t bytes) {
-    struct ranking *ranking = shard->eviction->ranking;
+void ranking_owe(struct eviction *eviction, size_t bytes) {
+    struct ranking *ranking = eviction->ranking;
     if (ranking != NULL)
         ranking->owed_bytes += MIN_OF(bytes, SIZE_MAX - ranking->owed_bytes);
 }
 
-void ranking_forgive(struct shard *shard) {
-    if (shard->eviction->ranking != NULL)
-        shard->eviction->ranking->owed_bytes = 0;
+void ranking_forgive(struct eviction *eviction) {
+    if (eviction->ranking != NULL)
+        eviction->ranking->owed_bytes = 0;
 }
 
 /* Returns the bytes of a class on all shards. */
-static int64_t publish_class(struct shard *shard, enum keyspace_class class) {
-    struct ranking *ranking = shard->eviction->ranking;
-    struct keyspace_amount own = shard->engine.totals.classes[class];
-    _Atomic int64_t *sum = &shard->server->eviction->class_bytes[class];
+static int64_t publish_class(struct eviction *eviction, enum keyspace_class class) {
+    struct ranking *ranking = eviction->ranking;
+    struct keyspace_amount own = eviction_totals(eviction)->classes[class];
+    _Atomic int64_t *sum = &eviction->shared->class_bytes[class];
     if (class == KEYSPACE_MOVABLE) /* I3 */
-        own.bytes -= MIN_OF(own.bytes, ranking->store->staying_bytes(shard));
+        own.bytes -= MIN_OF(own.bytes, ranking->store->staying_bytes(eviction->shard));
     int64_t change = (int64_t)(own.bytes + own.count * SLOT_BYTES) - ranking->published_bytes[class];
     int64_t bytes = atomic_load_explicit(sum, memory_order_relaxed) + change;
-    if ((uint64_t)llabs(change) > shard->eviction->slack_bytes) {
+    if ((uint64_t)llabs(change) > eviction->slack_bytes) {
         atomic_fetch_add_explicit(sum, change, memory_order_relaxed); /* I4 */
         ranking->published_bytes[class] += change;
     }
     return MAX_OF(bytes, 0);
 }
 
-void ranking_publish(struct shard *shard) {
-    struct ranking *ranking = shard->eviction->ranking;
-    int64_t ram = (int64_t)(config_memory(shard->engine.config)->maxmemory - shard->server->base_bytes);
-    int64_t compressible = publish_class(shard, KEYSPACE_COMPRESSIBLE), share = ram / MOVABLE_SHARE_DIVISOR;
+void ranking_publish(struct eviction *eviction) {
+    struct ranking *ranking = eviction->ranking;
+    int64_t ram = (int64_t)eviction_capacity_bytes(eviction);
+    int64_t compressible = publish_class(eviction, KEYSPACE_COMPRESSIBLE),
+            share = ram / MOVABLE_SHARE_DIVISOR;
     ranking->compressible_bytes = (uint64_t)compressible;
     ranking->is_within_share[KEYSPACE_COMPRESSIBLE] = compressible < share;
     if (ranking->store == NULL)
         return;
-    int64_t movable = publish_class(shard, KEYSPACE_MOVABLE), fixed = publish_class(shard, KEYSPACE_FIXED);
-    int64_t others = publish_class(shard, KEYSPACE_PLAIN) + fixed;
+    int64_t movable = publish_class(eviction, KEYSPACE_MOVABLE),
+            fixed = publish_class(eviction, KEYSPACE_FIXED);
+    int64_t others = publish_class(eviction, KEYSPACE_PLAIN) + fixed;
     ranking->is_within_share[KEYSPACE_FIXED] = fixed < ram / FIXED_SHARE_DIVISOR;
     ranking->is_within_share[KEYSPACE_MOVABLE] = movable + compressible < share && others > ram / 2; /* I3 */
     ranking->is_within_share[KEYSPACE_COMPRESSIBLE] =
         compressible < share / 2 && others + movable > ram / 2; /* I3 */
 }
 
-uint64_t ranking_compressible_bytes(const struct shard *shard) {
-    return shard->eviction->ranking->compressible_bytes;
+uint64_t ranking_compressible_bytes(const struct eviction *eviction) {
+    return eviction->ranking->compressible_bytes;
 }
 
 /* ---- ranks ---- */
@@ -193,13 +202,30 @@ static uint64_t search_rank(const struct evict_source *source, int db, const str
     return rank_of(e, source->rules, search_gain(search, db, e));
 }
 
+/* Any value may move or be compressed, so a volatile policy acts as its allkeys form. A policy that ignores use acts as
+ * LRU. */
+static struct evict_rules rules_for_values(const struct evict_rules *of_keys) {
+    struct evict_rules rules = *of_keys;
+    rules.includes_blessed = true;
+    if (rules.policy != EVICT_ALLKEYS_AUTO)
+        rules.policy = evict_policy_is_lfu(rules.policy) ? EVICT_ALLKEYS_LFU : EVICT_ALLKEYS_LRU;
+    return rules;
+}
+
+/* Like search_rank, among databases with different policies. */
+static uint64_t search_rank_by_database(const struct evict_source *source, int db, const struct entry *e) {
+    const struct search *search = (const struct search *)source;
+    struct evict_rules rules = rules_for_values(databases_rules(search->engine, db));
+    return rank_of(e, &rules, search_gain(search, db, e));
+}
+
 /* ---- searching ---- */
 
 /* A move has no effect to order, so the shard lock does not matter. A task may point into a locked key's value, so the
  * store holds that too. */
 static bool move_is_locked(const void *ctx, uint64_t hash) {
     const struct shard *shard = ctx;
-    return ranking_store(shard)->is_held(shard, hash);
+    return ranking_store(shard->eviction)->is_held(shard, hash);
 }
 
 bool ranking_is_in_use(const struct shard *shard, uint64_t hash) {
@@ -211,31 +237,46 @@ static bool compression_is_locked(const void *shard, uint64_t hash) {
     return ranking_is_in_use(shard, hash);
 }
 
-/* Any value may move or be compressed, so a volatile policy acts as its allkeys form. A policy that ignores use acts as
- * LRU. */
-static struct evict_victim peek_value(struct shard *shard, struct engine *engine, struct evict_pool *pool,
-                                      enum shortage shortage) {
+/* Finds the best value that the limit covers. `engine` is the shard's or, for maxmemory, one that it is loading. With
+ * `takes_any`, the result may be a value of a limited database instead (I6). */
+static struct evict_victim peek_value(struct eviction *eviction, struct engine *engine,
+                                      struct evict_pool *pool, enum shortage shortage, bool takes_any) {
     bool is_plain = shortage == SHORT_OF_PLAIN_RAM;
-    struct search search = {.rules = engine->evict, .shard = shard, .engine = engine, .shortage = shortage};
-    search.source = (struct evict_source){.dbs = engine->dbs,
-                                          .db_count = engine->db_end,
-                                          .totals = &engine->totals,
-                                          .rules = &search.rules,
-                                          .rng = &engine->rng,
-                                          .is_locked = is_plain ? compression_is_locked : move_is_locked,
-                                          .score = search_rank,
-                                          .ctx = shard,
-                                          .class = is_plain ? KEYSPACE_COMPRESSIBLE : KEYSPACE_MOVABLE};
-    search.rules.includes_blessed = true;
-    if (search.rules.policy != EVICT_ALLKEYS_AUTO)
-        search.rules.policy =
-            evict_policy_is_lfu(search.rules.policy) ? EVICT_ALLKEYS_LFU : EVICT_ALLKEYS_LRU;
-    return evict_pool_peek(pool, &search.source);
+    struct search search = {.source = eviction_victim_source(eviction),
+                            .shard = eviction->shard,
+                            .engine = engine,
+                            .shortage = shortage};
+    struct evict_source *source = &search.source;
+    if (engine != &eviction->shard->engine)
+        *source = (struct evict_source){.dbs = engine->dbs,
+                                        .db_count = engine->db_end,
+                                        .group = &engine->databases->unlimited,
+                                        .totals = &engine->databases->unlimited,
+                                        .rules = &engine->evict,
+                                        .rng = &engine->rng,
+                                        .ctx = eviction->shard};
+    search.rules = rules_for_values(source->rules);
+    source->rules = &search.rules;
+    source->is_locked = is_plain ? compression_is_locked : move_is_locked;
+    source->score = search_rank;
+    source->class = is_plain ? KEYSPACE_COMPRESSIBLE : KEYSPACE_MOVABLE;
+    source->skipped_slots = NULL;
+    bool has_others = takes_any && engine->databases->limited.classes[source->class].count != 0;
+    struct evict_victim victim = {0};
+    if (!has_others || source->totals->classes[source->class].count != 0)
+        victim = evict_pool_peek(pool, source);
+    if (victim.entry != NULL || !has_others)
+        return victim;
+    source->group = source->totals = &engine->databases->limited;
+    source->score = search_rank_by_database;
+    victim = evict_pool_peek(pool, source);
+    victim.score = MIN_OF(victim.score, 1);
+    return victim;
 }
 
 static struct evict_victim pop_value(struct shard *shard, struct engine *engine, struct evict_pool *pool,
                                      enum shortage shortage) {
-    struct evict_victim victim = peek_value(shard, engine, pool, shortage);
+    struct evict_victim victim = peek_value(shard->eviction, engine, pool, shortage, true);
     if (victim.entry != NULL)
         evict_pool_pop(pool, &engine->evict);
     return victim;
@@ -250,36 +291,38 @@ struct evict_victim ranking_pop_movable(struct shard *shard, struct engine *engi
     return pop_value(shard, engine, pool, SHORT_OF_VALUE_RAM);
 }
 
-bool ranking_can_move(struct shard *shard) {
-    return ranking_store(shard) != NULL && ranking_store(shard)->state(shard) <= RANKING_STORE_BUSY;
+bool ranking_can_move(struct eviction *eviction) {
+    return ranking_store(eviction) != NULL &&
+           ranking_store(eviction)->state(eviction->shard) <= RANKING_STORE_BUSY;
 }
 
-static bool can_compress(const struct shard *shard) {
-    return shard->engine.totals.classes[KEYSPACE_COMPRESSIBLE].count != 0 &&
-           shard->eviction->ranking->compress != NULL;
+static bool can_compress(struct eviction *eviction) {
+    return eviction_totals(eviction)->classes[KEYSPACE_COMPRESSIBLE].count != 0 &&
+           eviction->ranking->compress != NULL;
 }
 
-bool ranking_can_keep_keys(struct shard *shard) {
-    return can_compress(shard) || ranking_can_move(shard);
+bool ranking_can_keep_keys(struct eviction *eviction) {
+    return can_compress(eviction) || ranking_can_move(eviction);
 }
 
 /* While compression is off, the step only makes a value movable, unless memory is far above its limit. */
-static bool must_compress(struct shard *shard, const struct evict_source *keys) {
-    const struct ranking *ranking = shard->eviction->ranking;
-    return can_compress(shard) &&
+static bool must_compress(struct eviction *eviction, const struct evict_source *keys) {
+    const struct ranking *ranking = eviction->ranking;
+    return can_compress(eviction) &&
            (!ranking->is_within_share[KEYSPACE_COMPRESSIBLE] || ranking->owed_bytes != 0 || /* I5 */
-            !config_compression(shard->engine.config)->compression_enabled ||
-            ((keys == NULL || evict_pool_eligible(keys) == 0) && !ranking_can_move(shard)));
+            !config_compression(eviction->shard->engine.config)->compression_enabled ||
+            ((keys == NULL || evict_pool_eligible(keys) == 0) && !ranking_can_move(eviction)));
 }
 
-static bool must_move(struct shard *shard, const struct evict_source *keys) {
-    return ranking_can_move(shard) &&
-           (!shard->eviction->ranking->is_within_share[KEYSPACE_MOVABLE] || keys == NULL ||
-            evict_pool_eligible(keys) == 0 || ranking_store(shard)->state(shard) == RANKING_STORE_MOVING);
+static bool must_move(struct eviction *eviction, const struct evict_source *keys) {
+    return ranking_can_move(eviction) &&
+           (!eviction->ranking->is_within_share[KEYSPACE_MOVABLE] || keys == NULL ||
+            evict_pool_eligible(keys) == 0 ||
+            ranking_store(eviction)->state(eviction->shard) == RANKING_STORE_MOVING);
 }
 
-bool ranking_must_keep_keys(struct shard *shard, const struct evict_source *keys) {
-    return must_compress(shard, keys) || must_move(shard, keys);
+bool ranking_must_keep_keys(struct eviction *eviction, const struct evict_source *keys) {
+    return must_compress(eviction, keys) || must_move(eviction, keys);
 }
 
 /* Replaces *best if the search finds an entry of this class with a higher rank. */
@@ -300,15 +343,16 @@ static enum ranking_step step_of(const struct engine *engine, const struct entry
                : RANKING_EVICT;
 }
 
-static struct ranking_choice peek_with_store(struct shard *shard, const struct evict_source *keys) {
-    struct ranking *ranking = shard->eviction->ranking;
+static struct ranking_choice peek_with_store(struct eviction *eviction, const struct evict_source *keys) {
+    struct shard *shard = eviction->shard;
+    struct ranking *ranking = eviction->ranking;
     struct engine *engine = &shard->engine;
     enum ranking_store_state state = ranking->store->state(shard);
-    bool is_move_due = must_move(shard, keys);
+    bool is_move_due = must_move(eviction, keys);
     struct ranking_choice best = {.pool = &ranking->pools[KEYSPACE_MOVABLE], .step = RANKING_MOVE};
     if (state == RANKING_STORE_READY)
-        best.victim =
-            peek_value(shard, engine, best.pool, is_move_due ? SHORT_OF_VALUE_RAM : SHORT_OF_KEY_RAM);
+        best.victim = peek_value(eviction, engine, best.pool,
+                                 is_move_due ? SHORT_OF_VALUE_RAM : SHORT_OF_KEY_RAM, is_move_due);
     best.victim.score += is_move_due ? RANKING_BEFORE_EVICTIONS : 0;
     if (is_move_due || keys == NULL)
         return best;
@@ -326,29 +370,31 @@ static struct ranking_choice peek_with_store(struct shard *shard, const struct e
     return best;
 }
 
-struct ranking_choice ranking_peek(struct shard *shard, const struct evict_source *keys) {
-    struct ranking_choice best = {.pool = &shard->eviction->ranking->pools[KEYSPACE_COMPRESSIBLE],
+struct ranking_choice ranking_peek(struct eviction *eviction, const struct evict_source *keys) {
+    struct ranking_choice best = {.pool = &eviction->ranking->pools[KEYSPACE_COMPRESSIBLE],
                                   .step = RANKING_COMPRESS};
-    if (must_compress(shard, keys) &&
-        (best.victim = peek_value(shard, &shard->engine, best.pool, SHORT_OF_PLAIN_RAM)).entry != NULL) {
+    if (must_compress(eviction, keys) &&
+        (best.victim = peek_value(eviction, &eviction->shard->engine, best.pool, SHORT_OF_PLAIN_RAM, false))
+                .entry != NULL) {
         best.victim.score += RANKING_BEFORE_EVICTIONS;
         return best;
     }
-    if (ranking_store(shard) != NULL)
-        return peek_with_store(shard, keys);
-    best = (struct ranking_choice){.pool = &shard->eviction->pool};
+    if (ranking_store(eviction) != NULL)
+        return peek_with_store(eviction, keys);
+    best = (struct ranking_choice){.pool = &eviction->pool};
     if (keys != NULL)
         best.victim = evict_pool_peek(best.pool, keys);
     return best;
 }
 
-unsigned ranking_take_step(struct shard *shard, const struct ranking_choice *choice) {
-    struct ranking *ranking = shard->eviction->ranking;
+unsigned ranking_take_step(struct eviction *eviction, const struct ranking_choice *choice) {
+    struct ranking *ranking = eviction->ranking;
     if (choice->step == RANKING_MOVE)
-        return ranking->store->move(shard, &choice->victim);
-    int64_t used = eviction_used_bytes(shard);
-    unsigned work = ranking->compress(shard, &choice->victim);
-    ranking->owed_bytes -= MIN_OF(ranking->owed_bytes, (size_t)MAX_OF(used - eviction_used_bytes(shard), 0));
+        return ranking->store->move(eviction->shard, &choice->victim);
+    int64_t used = eviction_used_bytes(eviction);
+    unsigned work = ranking->compress(eviction->shard, &choice->victim);
+    ranking->owed_bytes -=
+        MIN_OF(ranking->owed_bytes, (size_t)MAX_OF(used - eviction_used_bytes(eviction), 0));
     return work;
 }
 

@@ -8,13 +8,14 @@
  *     rank = the policy's wait per hit  *  freed bytes of the resource that is short  /  the price of a hit
  *
  * The highest rank goes first. Ranks take the place of evict_score in the shards' offers. Without a store, keys are
- * evicted in the order of Redis. Without a compressor too, shard->eviction->ranking is NULL. The caller holds the
+ * evicted in the order of Redis. Without a compressor too, eviction->ranking is NULL. The caller holds the
  * shard's baton. */
 #pragma once
 
 #include "core/keyspace/evict_pool.h"
 
 struct engine;
+struct eviction;
 struct shard;
 
 /* Added to the rank of a step that must come before any shard's evictions. Alone, it is the offer of a shard that has
@@ -59,23 +60,25 @@ struct ranking_choice {
 
 /* ---- with or without a ranking ---- */
 
-/* These give the shard a ranking, which borrows the argument. With NULL for both, it has none any more. */
+/* These give a limit a ranking, which borrows the argument. With NULL for both, it has none any more. Only maxmemory
+ * has a store. */
 void ranking_set_store(struct shard *shard, const struct ranking_store *store);
-void ranking_set_compressor(struct shard *shard, ranking_compress_fn *compress);
+void ranking_set_compressor(struct eviction *eviction, ranking_compress_fn *compress);
+void ranking_copy_compressor(struct eviction *eviction, const struct eviction *from);
 
-void ranking_close(struct shard *shard);
-void ranking_tick(struct shard *shard);
+void ranking_close(struct eviction *eviction);
+void ranking_tick(struct eviction *eviction);
 
 /* Makes the shard compress this many bytes more before any key is evicted, unless ranking_forgive comes first. Call
  * that when memory fits. */
-void ranking_owe(struct shard *shard, size_t bytes);
-void ranking_forgive(struct shard *shard);
+void ranking_owe(struct eviction *eviction, size_t bytes);
+void ranking_forgive(struct eviction *eviction);
 
 /* True if something may point into the value with this hash, so that it must not be compressed now. */
 bool ranking_is_in_use(const struct shard *shard, uint64_t hash);
 
 /* NULL: none. */
-const struct ranking_store *ranking_store(const struct shard *shard);
+const struct ranking_store *ranking_store(const struct eviction *eviction);
 
 /* What an entry takes in RAM and, if there is one, in the store. */
 size_t ranking_entry_bytes(const struct engine *engine, const struct entry *e);
@@ -83,25 +86,25 @@ size_t ranking_entry_bytes(const struct engine *engine, const struct entry *e);
 /* ---- with a ranking ---- */
 
 /* Publishes the shard's bytes of each class, and learns those of the server. */
-void ranking_publish(struct shard *shard);
+void ranking_publish(struct eviction *eviction);
 
 /* The bytes of the compressible values of all shards, as of the last ranking_publish. */
-uint64_t ranking_compressible_bytes(const struct shard *shard);
+uint64_t ranking_compressible_bytes(const struct eviction *eviction);
 
 /* True if the shard can move a value, now or soon. */
-bool ranking_can_move(struct shard *shard);
+bool ranking_can_move(struct eviction *eviction);
 
 /* True if the shard can move or compress a value, now or soon. */
-bool ranking_can_keep_keys(struct shard *shard);
+bool ranking_can_keep_keys(struct eviction *eviction);
 
 /* Compresses or moves the victim of a choice, after its pool has been popped. Returns the work, in keys; 0 if none. */
-unsigned ranking_take_step(struct shard *shard, const struct ranking_choice *choice);
+unsigned ranking_take_step(struct eviction *eviction, const struct ranking_choice *choice);
 
 /* True if the shard's offer has RANKING_BEFORE_EVICTIONS. `keys` are those that it may evict; NULL: none. */
-bool ranking_must_keep_keys(struct shard *shard, const struct evict_source *keys);
+bool ranking_must_keep_keys(struct eviction *eviction, const struct evict_source *keys);
 
 /* Returns the shard's entry with the highest rank. To take its step, the caller pops it from its pool. */
-struct ranking_choice ranking_peek(struct shard *shard, const struct evict_source *keys);
+struct ranking_choice ranking_peek(struct eviction *eviction, const struct evict_source *keys);
 
 /* These take the best value to move or compress from `pool`, for the shard's engine or one that it is loading. */
 struct evict_victim ranking_pop_compressible(struct shard *shard, struct engine *engine,

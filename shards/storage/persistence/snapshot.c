@@ -431,7 +431,7 @@ static void part_begin(struct shard *shard, void *ctx) {
         .on_written = part_on_written,
         .send = s->send_block ? part_send : NULL,
         .ctx = part,
-        .access = shard->engine.evict,
+        .engine = &shard->engine,
         .target = s->target,
         .shard = shard->index,
         .backlog_bytes = part->share.scan_bytes,

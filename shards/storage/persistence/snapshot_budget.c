@@ -59,7 +59,7 @@ static size_t scan_share_bytes(const struct server *server, int64_t used_bytes) 
 }
 
 void snapshot_budget_begin_share(struct shard *shard, struct snapshot_budget_share *share) {
-    *share = (struct snapshot_budget_share){.used_bytes = eviction_used_bytes(shard)};
+    *share = (struct snapshot_budget_share){.used_bytes = eviction_used_bytes(shard->eviction)};
     share->scan_bytes = scan_share_bytes(shard->server, share->used_bytes);
 }
 
@@ -111,7 +111,8 @@ bool snapshot_budget_update(struct shard *shard, struct snapshot_budget_share *s
     const struct config *config = shard->engine.config;
     shared_budget_borrow(&budget->held, &share->held, (int64_t)held_bytes, STEP_BYTES);
     shared_budget_borrow(&budget->grown, &share->grown,
-                         (int64_t)held_bytes + eviction_used_bytes(shard) - share->used_bytes, STEP_BYTES);
+                         (int64_t)held_bytes + eviction_used_bytes(shard->eviction) - share->used_bytes,
+                         STEP_BYTES);
     int64_t held = shared_budget_bytes(&budget->held), grown = shared_budget_bytes(&budget->grown);
     for (int_fast64_t peak = load(&budget->peak_bytes); peak < held;)
         if (atomic_compare_exchange_weak(&budget->peak_bytes, &peak, held))

@@ -167,7 +167,7 @@ enum err rdb_write_engine(struct rdb_write_file *file, struct engine *engine, en
         .send = write_block,
         .on_written = report_block,
         .ctx = &w,
-        .access = engine->evict,
+        .engine = engine,
         .target = file->target,
         .shard = engine->shard_index,
         .is_compressing = file->is_compressing,

@@ -51,6 +51,7 @@
 #include "shards/storage/flash/tier.h"
 #include "shards/storage/memory/eviction.h"
 #include "shards/storage/memory/eviction_model.h"
+#include "shards/storage/memory/memory_limits.h"
 #include "shards/storage/persistence/aof.h"
 #include "shards/storage/persistence/aof_epoch.h"
 #include "shards/storage/persistence/aof_journal.h"
@@ -487,8 +488,8 @@ static void recovery_finish(struct recovery *r) {
     server->loading->repl_state = BYTES_NONE;
     recovery__free_fields(r);
     /* The published total still has the buffers that were just freed, and other shards would evict keys for them. */
-    if (eviction_has_limit(server->shards[0]))
-        eviction_publish(server->shards[0]);
+    if (eviction_has_limit(server->shards[0]->eviction))
+        eviction_publish(server->shards[0]->eviction);
     gate_open(server, GATE_LOADING);
     logger_log(&server->logger, LOGLEVEL_NOTICE,
                "DB loaded from %s: %.3f seconds (%" PRIu64 " key%s, %" PRIu64 " AOF command%s, %.1f MB)",
@@ -612,7 +613,8 @@ static void recovery_run_step(struct recovery *r, struct shard *shard) {
     if (r->step == STEP_WARM_RESTORE)
         recovery__warm_restore(r, shard);
     if (r->step == STEP_OPEN && r->warm == NULL)
-        eviction_model_end_replay(shard);
+        MEMORY_LIMITS_FOR_EACH (limit, shard)
+            eviction_model_end_replay(limit);
     if (r->step == STEP_OPEN)
         recovery_open_aof(r, shard);
     if (r->step == STEP_ABORT)
@@ -758,7 +760,7 @@ bool recovery_run(struct recovery *r, struct shard *shard) {
         if (r->step == STEP_FINISH) {
             tier_resume(shard);
             /* Before any shard may evict, all say whether they have values to move. */
-            eviction_publish(shard);
+            memory_limits_publish(shard);
             recovery_wait_for_threads(r, shard);
         }
         recovery_run_step_with_tier(r, shard);

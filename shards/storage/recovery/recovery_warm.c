@@ -12,6 +12,7 @@
 #include "shards/runtime/server.h"
 #include "shards/storage/compression/compression.h"
 #include "shards/storage/memory/eviction.h"
+#include "shards/storage/memory/memory_limits.h"
 #include "shards/storage/recovery/loading.h"
 #include "shards/storage/recovery/recovery_internal.h"
 #include "shards/storage/recovery/warm.h"
@@ -44,19 +45,14 @@ void recovery__warm_take_field(struct recovery *r, struct bytes name, struct byt
 
 void recovery__warm_restore(struct recovery *r, struct shard *shard) {
     struct server *server = r->server;
-    struct hit_counts counts;
     compression_note_warm_start(shard);
     if (shard->index == 0) {
         shard->engine.stats.dirty += r->warm->note.dirty;
         script_store_restore(server->scripts, buf_bytes(&r->scripts), server->names,
                              script_store_bytes_max(config_memory(r->config)->maxmemory));
     }
-    if (r->hit_counts.len != sizeof counts || shard->engine.evict.policy != EVICT_ALLKEYS_AUTO)
-        return;
-    memcpy(&counts, r->hit_counts.ptr, sizeof counts);
-    hit_model_rank(shard->engine.evict.model, &counts);
-    if (shard->index == 0) /* no shard merges during a load */
-        server->eviction->counts = counts;
+    MEMORY_LIMITS_FOR_EACH (limit, shard)
+        eviction_model_restore(limit, buf_bytes(&r->hit_counts));
 }
 
 void recovery__warm_skip_replay(struct recovery *r, unsigned k) {

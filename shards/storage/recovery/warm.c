@@ -11,6 +11,7 @@
 #include "core/base/keyhash.h"
 #include "core/base/mem.h"
 #include "core/config/config.h"
+#include "core/config/config_db_limits.h"
 #include "core/config/sections/aof.h"
 #include "core/config/sections/flash.h"
 #include "core/config/sections/memory.h"
@@ -36,8 +37,7 @@ bool warm_guards_data(const struct config *config) {
     const unsigned caches = 1u << MAXMEMORY_ALLKEYS_LRU | 1u << MAXMEMORY_ALLKEYS_LFU |
                             1u << MAXMEMORY_ALLKEYS_LRM | 1u << MAXMEMORY_ALLKEYS_RANDOM |
                             1u << MAXMEMORY_ALLKEYS_AUTO;
-    return config_flash(config)->flash_dir != NULL &&
-           !(caches & 1u << config_memory(config)->maxmemory_policy);
+    return config_flash(config)->flash_dir != NULL && (config_memory_policies(config) & ~caches) != 0;
 }
 
 /* ---- the context (I2) ---- */

@@ -15,12 +15,14 @@
 #include "core/config/sections/basalt.h"
 #include "core/config/sections/snapshots.h"
 #include "core/config/version.h"
+#include "core/exec/databases.h"
 #include "core/io/io_system.h"
 #include "core/os/address_space.h"
 #include "shards/runtime/server.h"
 #include "shards/storage/compression/compression_saved.h"
 #include "shards/storage/flash/tier_restart.h"
 #include "shards/storage/memory/eviction.h"
+#include "shards/storage/memory/memory_limits.h"
 #include "shards/storage/persistence/aof_state.h"
 #include "shards/storage/persistence/rdb_save.h"
 #include "shards/storage/persistence/snapshot_path.h"
@@ -79,7 +81,6 @@ static void *warm_part_main(void *ctx) {
 /* Adds the state that a snapshot lacks. */
 static void warm_add_fields(struct warm_run *run) {
     struct server *server = run->server;
-    struct hit_counts *counts = &server->eviction->counts;
     struct buf field = {0};
     if (!config_aof(server->config)->appendonly && run->options->repl_state.len != 0)
         rdb_write_add_aux(&run->file, WARM_REPL_STATE_FIELD, run->options->repl_state);
@@ -88,12 +89,12 @@ static void warm_add_fields(struct warm_run *run) {
     uint64_t methods = compression_saved_methods(server);
     for (unsigned method = 0; compression_saved_next(server, methods, &method, &field);)
         rdb_write_add_aux(&run->file, COMPRESSION_SAVED_FIELD, buf_bytes(&field));
+    field.len = 0;
+    MEMORY_LIMITS_FOR_EACH (limit, server->shards[0])
+        eviction_model_save(limit, &field);
+    if (field.len != 0)
+        rdb_write_add_aux(&run->file, WARM_HIT_COUNTS_FIELD, buf_bytes(&field));
     buf_deinit(&field);
-    if (server->shards[0]->engine.evict.policy != EVICT_ALLKEYS_AUTO)
-        return;
-    for (unsigned i = 0; i < server->shard_count; i++)
-        hit_model_merge(server->shards[i]->engine.evict.model, counts, 0);
-    rdb_write_add_aux(&run->file, WARM_HIT_COUNTS_FIELD, bytes_of(counts, sizeof *counts));
 }
 
 static enum err warm_write_rdb(struct warm_run *run, int fd) {
@@ -101,7 +102,7 @@ static enum err warm_write_rdb(struct warm_run *run, int fd) {
     struct warm_part parts[SHARDS_MAX];
     struct rdb_file_info info = {.redis_version = COMPATIBLE_REDIS_VERSION,
                                  .created_s = server->shards[0]->engine.now_ms / MS_PER_S,
-                                 .used_bytes = (uint64_t)atomic_load(&server->used_bytes)};
+                                 .used_bytes = (uint64_t)atomic_load(&server->eviction->used_bytes)};
     rdb_write_begin(&run->file, server->fs, fd, server->config, info, &server->shards[0]->engine);
     rdb_write_keep_stubs(&run->file);
     warm_add_fields(run);
@@ -276,7 +277,7 @@ bool warm_save(struct server *server, const struct warm_save_options *options) {
     int64_t begun_ms = io_clock_ms(CLOCK_MONOTONIC);
     pthread_t thread;
     for (unsigned i = 0; i < server->shard_count; i++) {
-        run.keys += server->shards[i]->engine.totals.count;
+        run.keys += DATABASES_TOTAL(&server->shards[i]->engine, count);
         run.dirty += server->shards[i]->engine.stats.dirty;
     }
     run.dirty -= server->save->saved_dirty;

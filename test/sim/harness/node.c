@@ -32,6 +32,7 @@
 #include "shards/storage/flash/tier_check.h"
 #include "shards/storage/memory/defrag.h"
 #include "shards/storage/memory/eviction.h"
+#include "shards/storage/memory/memory_limits.h"
 #include "shards/storage/memory/memory_reclaim.h"
 #include "shards/storage/recovery/recovery.h"
 #include "test/sim/harness/coro.h"
@@ -238,8 +239,9 @@ bool node_is_quiet(const struct node *node) {
         return false;
     for (unsigned i = 0; i < node->server->shard_count; i++) {
         const struct shard *shard = node->server->shards[i];
-        if (shard->reclaim->state != RECLAIM_IDLE && shard->reclaim->state != RECLAIM_STUCK)
-            return false;
+        MEMORY_LIMITS_FOR_EACH (each, shard)
+            if (each->reclaim.state != RECLAIM_IDLE && each->reclaim.state != RECLAIM_STUCK)
+                return false;
         if (!sequencer_is_empty(&shard->sequencer) || shard->outbox.outstanding || shard->locks.waiters ||
             !shard_set_is_empty(&shard->outbox.to_notify))
             return false;
@@ -264,15 +266,16 @@ static void node_check_owner(void *ctx, struct entry *e, uint64_t hash) {
 }
 
 /* The invariants of shards/storage/memory/eviction.c. */
-static void node_check_eviction(const struct server *server) {
-    int64_t bytes = (int64_t)server->base_bytes;
+static void node_check_eviction(const struct eviction *limit) {
+    const struct server *server = limit->shard->server;
+    int64_t bytes = eviction_is_of_server(limit) ? (int64_t)server->base_bytes : 0;
     unsigned evictable = 0;
     for (unsigned i = 0; i < server->shard_count; i++) {
-        bytes += server->shards[i]->eviction->published_bytes;
-        evictable += server->shards[i]->eviction->is_evictable;
+        bytes += eviction_of_shard(limit, i)->published_bytes;
+        evictable += eviction_of_shard(limit, i)->is_evictable;
     }
-    must(bytes == atomic_load(&server->used_bytes));
-    must(evictable == atomic_load(&server->eviction->evictable_shards));
+    must(bytes == atomic_load(&limit->shared->used_bytes));
+    must(evictable == atomic_load(&limit->shared->evictable_shards));
 }
 
 bool node_can_check(const struct node *node) {
@@ -290,7 +293,8 @@ void node_check(const struct node *node) {
         tier_check(node->server);
     if (node->has_cold_values)
         compression_check(node->server);
-    node_check_eviction(node->server);
+    MEMORY_LIMITS_FOR_EACH (limit, node->server->shards[0])
+        node_check_eviction(limit);
     for (unsigned i = 0; i < node->server->shard_count; i++) {
         struct shard *shard = node->server->shards[i];
         must(shard->engine.config == node->server->snapshot);

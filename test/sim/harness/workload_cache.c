@@ -1,5 +1,5 @@
-/* workload_cache.c: skewed writes and cross-shard transactions in a small cache whose limit and policy change. No write
- * may be refused or wait for ever. It evicts any key, so it runs alone. */
+/* workload_cache.c: skewed writes and cross-shard transactions in a small cache whose limit and policy change. Half of
+ * the time, database 1 has its own. No write may be refused or wait for ever. It evicts any key, so it runs alone. */
 #include "test/sim/harness/harness.h"
 
 enum { CACHE_BYTES = 600 * 1000, CACHE_KEYS = 100, CACHE_PIPELINE_MAX = 12 };
@@ -8,9 +8,15 @@ static void cache_configure(struct client *c) {
     static const char *const policies[] = {"auto", "auto", "lru", "lfu", "random"};
     const char *policy = policies[client_pick(c, COUNT_OF(policies))];
     unsigned tenacity = client_pick(c, 2) * 100;
-    client_command(c, "CONFIG SET maxmemory-policy allkeys-%s maxmemory-eviction-tenacity %u maxmemory %u",
-                   policy, tenacity,
-                   (unsigned)c->harness->node.server->base_bytes + CACHE_BYTES + client_pick(c, CACHE_BYTES));
+    unsigned own_bytes = client_pick(c, 2) * (CACHE_BYTES + client_pick(c, CACHE_BYTES));
+    unsigned bytes =
+        (unsigned)c->harness->node.server->base_bytes + CACHE_BYTES + client_pick(c, CACHE_BYTES);
+    char own[64], total[16];
+    snprintf(own, sizeof own, "1 %u allkeys-%s", own_bytes, policies[client_pick(c, COUNT_OF(policies))]);
+    snprintf(total, sizeof total, "%u", bytes + own_bytes);
+    client_command(c, "CONFIG SET maxmemory-policy allkeys-%s maxmemory-eviction-tenacity %u", policy,
+                   tenacity);
+    client_put(c, 6, (const char *[]){"CONFIG", "SET", "maxmemory", total, "db-maxmemory", own});
 }
 
 static void cache_command(struct client *c) {
@@ -23,7 +29,7 @@ static void cache_command(struct client *c) {
     case 2: client_command(c, "COPY %s%u %scopy%u REPLACE", own, n, any, n); return;
     case 3: client_command(c, "MSET %ssmall%u 1 %ssmall%u 2", own, n, any, n); return;
     case 4: client_command(c, "SELECT %u", n % 2); return;
-    case 5: client_command(c, "%s", n < 5 ? "FLUSHDB" : "DBSIZE"); return;
+    case 5: client_command(c, "%s", n < 5 ? "FLUSHDB" : n < 8 ? "SWAPDB 0 1" : "DBSIZE"); return;
     case 6: client_command(c, "STRLEN %s%u", any, n); return;
     default: client_command(c, "SETRANGE %s%u 8000 x", own, n); return;
     }

@@ -23,12 +23,12 @@ Test(eviction, writes_are_admitted_only_while_some_shard_can_evict) {
         live_config_install(server->shards[i], &config);
     cr_assert_eq(atomic_load(&server->eviction->evictable_shards), 1);
     unsigned owner = shard_of_key(server, BYTES_LIT("a"));
-    cr_assert(eviction_free_memory(server->shards[(owner + 1) % SHARDS]));
+    cr_assert(eviction_free_memory(server->shards[(owner + 1) % SHARDS]->eviction));
 
     fixture_iterate(&fixture);
     cr_assert_eq(atomic_load(&server->eviction->evictable_shards), 0);
     for (unsigned i = 0; i < SHARDS; i++)
-        cr_assert_not(eviction_free_memory(server->shards[i]));
+        cr_assert_not(eviction_free_memory(server->shards[i]->eviction));
     fixture_kill(&fixture);
     fixture_end(&fixture);
 }
@@ -49,13 +49,13 @@ Test(eviction, small_changes_do_not_write_the_shared_total) {
     set_limit(fixture.server, &config, 1 << 30);
     struct shard *shard = fixture.server->shards[0];
     uint64_t before = eviction_published_bytes(fixture.server);
-    shard->eviction->backlog_bytes = 100000;
-    eviction_publish_change(shard);
-    cr_assert(eviction_free_memory(shard));
-    cr_assert_eq(eviction_total_bytes(shard), before + 100000);
+    shard->eviction->extra_bytes = 100000;
+    eviction_publish_change(shard->eviction);
+    cr_assert(eviction_free_memory(shard->eviction));
+    cr_assert_eq(eviction_total_bytes(shard->eviction), before + 100000);
     cr_assert_eq(eviction_published_bytes(fixture.server), before);
-    shard->eviction->backlog_bytes = 300000;
-    eviction_publish_change(shard);
+    shard->eviction->extra_bytes = 300000;
+    eviction_publish_change(shard->eviction);
     cr_assert_eq(eviction_published_bytes(fixture.server), before + 300000);
     fixture_kill(&fixture);
     fixture_end(&fixture);
@@ -71,15 +71,15 @@ Test(eviction, a_claim_is_visible_to_other_shards_until_the_next_publication) {
     set_limit(server, &config, 100 * MIB);
     struct shard *first = server->shards[0], *second = server->shards[1];
     uint64_t before = eviction_published_bytes(server);
-    cr_assert(eviction_claim(first, 60 * MIB, 0, 0));
-    cr_assert_not(eviction_claim(second, 60 * MIB, 0, 0));
-    cr_assert(eviction_claim(second, 1000, 0, 0)); /* within the slack */
+    cr_assert(eviction_claim(first->eviction, 60 * MIB, 0, 0));
+    cr_assert_not(eviction_claim(second->eviction, 60 * MIB, 0, 0));
+    cr_assert(eviction_claim(second->eviction, 1000, 0, 0)); /* within the slack */
     cr_assert_eq(eviction_published_bytes(server), before + 60 * MIB);
 
-    first->eviction->backlog_bytes = 40 * MIB; /* stands for an allocation */
-    cr_assert(eviction_claim(first, 70 * MIB, 40 * MIB, 0));
+    first->eviction->extra_bytes = 40 * MIB; /* stands for an allocation */
+    cr_assert(eviction_claim(first->eviction, 70 * MIB, 40 * MIB, 0));
     cr_assert_eq(eviction_published_bytes(server), before + 70 * MIB);
-    eviction_publish_change(first);
+    eviction_publish_change(first->eviction);
     cr_assert_eq(eviction_published_bytes(server), before + 40 * MIB);
     fixture_kill(&fixture);
     fixture_end(&fixture);
@@ -95,8 +95,8 @@ Test(eviction, no_messages_are_sent_when_nothing_can_be_evicted) {
     set_limit(fixture.server, &config, 1);
     for (unsigned i = 0; i < SHARDS; i++) {
         struct shard *shard = fixture.server->shards[i];
-        cr_assert_not(eviction_free_memory(shard));
-        eviction_tick(shard);
+        cr_assert_not(eviction_free_memory(shard->eviction));
+        eviction_tick(shard->eviction);
         cr_assert(shard_set_is_empty(&shard->outbox.to_notify));
     }
     fixture_kill(&fixture);
@@ -113,7 +113,7 @@ static void write_keys(struct aof_fixture *fixture, int first, int count) {
 
 static uint64_t evicted_by_next_run(struct shard *shard) {
     uint64_t before = shard->engine.counters[COUNTER_evicted_keys];
-    memory_reclaim_continue(shard);
+    memory_reclaim_continue(shard->eviction);
     return shard->engine.counters[COUNTER_evicted_keys] - before;
 }
 
@@ -127,7 +127,7 @@ Test(eviction, an_unfinished_run_continues_with_a_budget_for_the_writes_since) {
     config_memory_mut(&config)->maxmemory = 1;
     config_memory_mut(&config)->maxmemory_policy = MAXMEMORY_VOLATILE_LRU;
     live_config_install(shard, &config);
-    eviction_enforce(shard);
+    eviction_enforce(shard->eviction);
     cr_assert_eq(shard->engine.counters[COUNTER_evicted_keys], 256);
     write_keys(&fixture, 1000, 500);
     cr_assert_eq(evicted_by_next_run(shard), 256 + 500);

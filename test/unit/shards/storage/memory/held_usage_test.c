@@ -10,7 +10,7 @@ enum { SHARD_COUNT = 4 };
 /* Makes shard i use 2^i bytes more, so that a sum shows which shards have been measured. */
 static void grow_all(const struct server *server) {
     for (unsigned i = 0; i < SHARD_COUNT; i++)
-        server->shards[i]->eviction->backlog_bytes += 1 << i;
+        server->shards[i]->eviction->extra_bytes += 1 << i;
 }
 
 Test(held_usage, only_the_coordinator_and_the_owners_of_opened_keys_are_measured) {
@@ -26,7 +26,7 @@ Test(held_usage, only_the_coordinator_and_the_owners_of_opened_keys_are_measured
     }
     held_usage_begin(coordinator);
     int64_t start = held_usage_update(coordinator).used_bytes;
-    uint64_t total = eviction_peek_total_bytes(coordinator);
+    uint64_t total = eviction_peek_total_bytes(coordinator->eviction);
 
     struct exec x = {.engine = engines[0], .engines = engines};
     struct heap *heap = mem_use_heap(NULL);
@@ -34,7 +34,7 @@ Test(held_usage, only_the_coordinator_and_the_owners_of_opened_keys_are_measured
     cr_assert_not(key_open_read(&x, BYTES_LIT("foo"), &(struct key_view){0}));
     mem_use_heap(heap);
     grow_all(server);
-    cr_expect_eq(eviction_peek_total_bytes(server->shards[2]) - total, 1 + 4);
+    cr_expect_eq(eviction_peek_total_bytes(server->shards[2]->eviction) - total, 1 + 4);
     cr_expect_eq(held_usage_update(coordinator).used_bytes - start, 1 + 4);
 
     grow_all(server);

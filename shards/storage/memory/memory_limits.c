@@ -1,0 +1,320 @@
+/* memory_limits.c: creates the state of the databases' limits, and visits only those that need it.
+ *
+ * A server may have hundreds of limits. A command touches one, and an iteration those whose keyspaces have changed.
+ * Only a tick visits all.
+ *
+ *   I1  The first shard that learns of a database's limit allocates its state for all shards. Each shard sets up its
+ *       own part before it makes an offer, and no other reads more than that offer.
+ *   I2  That state is never freed while the shards run, because a reclaim run may outlast its limit. A limit that has
+ *       been removed counts no bytes and offers nothing.
+ *   I3  reserved_bytes follows each publication of a limited database (eviction.c). Shards may disagree on the limits
+ *       for a moment, so it is computed anew at each change of the configuration, and at each tick of shard 0. */
+#include "shards/storage/memory/memory_limits.h"
+
+#include "core/base/mem.h"
+#include "core/base/min_max.h"
+#include "core/config/config_db_limits.h"
+#include "core/exec/databases.h"
+#include "shards/request/gate/gate.h"
+#include "shards/runtime/server.h"
+#include "shards/storage/memory/ranking.h"
+
+enum {
+    LIMITS_OVERRUN_DIVISOR = 8, /* of maxmemory */
+    LIMITS_OVERRUN_BYTES_MIN = 4 << 20,
+};
+
+/* ---- the life of the limits ---- */
+
+void memory_limits_init(struct shard *shard) {
+    struct eviction *eviction = shard->eviction;
+    eviction->shard = shard;
+    eviction->shared = shard->server->eviction;
+    eviction->rules = &shard->engine.evict;
+    eviction->db = EVICTION_SERVER;
+    DYNARRAY_PUSH(&shard->limits->all, eviction);
+    shard->limits->due_ms = DUE_NEVER;
+}
+
+void memory_limits_deinit(struct shard *shard) {
+    struct memory_limits *limits = shard->limits;
+    for (int db = 0; db < limits->db_end; db++) {
+        struct eviction_shared *shared = atomic_load(&shard->server->limits->by_db[db]);
+        if (shared != NULL && shared->shards[shard->index].shard != NULL)
+            eviction_deinit(&shared->shards[shard->index]);
+    }
+    eviction_deinit(shard->eviction);
+    mem_free(limits->by_db);
+    DYNARRAY_DEINIT(&limits->all);
+}
+
+static void limits_free_shared(struct eviction_shared *shared) {
+    mem_free(shared != NULL ? shared->shards : NULL);
+    mem_free(shared);
+}
+
+void memory_limits_deinit_server(struct server *server) {
+    for (int db = 0; db < CONFIG_DB_LIMIT_END; db++)
+        limits_free_shared(atomic_load(&server->limits->by_db[db]));
+}
+
+/* I1. The state outlives the shards' heaps, so it is allocated without one. */
+static struct eviction_shared *limits_get_shared(struct server *server, int db) {
+    struct eviction_shared *shared = atomic_load(&server->limits->by_db[db]);
+    if (shared != NULL)
+        return shared;
+    struct heap *outer = mem_use_heap(NULL);
+    struct eviction_shared *fresh = mem_zalloc_aligned(sizeof *fresh, CACHE_LINE_BYTES);
+    fresh->shards =
+        mem_zalloc_aligned(server->shard_count * sizeof *fresh->shards, CACHE_LINE_BYTES);
+    YIELD_POINT();
+    if (atomic_compare_exchange_strong(&server->limits->by_db[db], &shared, fresh))
+        shared = fresh;
+    else
+        limits_free_shared(fresh);
+    mem_use_heap(outer);
+    return shared;
+}
+
+static struct eviction *limits_open(struct shard *shard, int db) {
+    struct eviction_shared *shared = limits_get_shared(shard->server, db);
+    struct eviction *eviction = &shared->shards[shard->index];
+    if (eviction->shard == NULL) { /* I1 */
+        eviction->shard = shard;
+        eviction->shared = shared;
+        eviction->rules = shard->engine.databases->of[db].rules;
+        eviction->db = db;
+    }
+    eviction->is_new = true;
+    ranking_copy_compressor(eviction, shard->eviction);
+    return eviction;
+}
+
+/* I2 */
+static void limits_close(struct eviction *eviction) {
+    eviction->is_reserved = false;
+    ranking_close(eviction);
+    eviction_configure(eviction, 0);
+    eviction_model_size_ghosts(eviction, false);
+    memory_reclaim_continue(eviction); /* clients may be waiting for its next run */
+}
+
+/* Learns what the limited databases take from maxmemory. With `must_reserve`, it also sets reserved_bytes (I3). */
+static void limits_add_up(struct shard *shard, bool must_reserve) {
+    uint64_t used = 0, reserved = 0;
+    MEMORY_LIMITS_FOR_EACH (eviction, shard) {
+        uint64_t bytes = eviction_is_of_server(eviction) ? 0 : eviction_peek_total_bytes(eviction);
+        used += bytes;
+        reserved += eviction->is_reserved ? eviction->limit_bytes - MIN_OF(bytes, eviction->limit_bytes) : 0;
+    }
+    shard->eviction->limited_bytes = used + reserved;
+    _Atomic int64_t *shared = &shard->server->eviction->reserved_bytes;
+    if (must_reserve && atomic_load_explicit(shared, memory_order_relaxed) != (int64_t)reserved)
+        atomic_store_explicit(shared, (int64_t)reserved, memory_order_relaxed);
+}
+
+static void limits_configure_dbs(struct shard *shard) {
+    struct memory_limits *limits = shard->limits;
+    const struct engine *engine = &shard->engine;
+    if (limits->by_db == NULL) {
+        limits->by_db = mem_alloc((size_t)engine->databases->count * sizeof(struct eviction *));
+        for (int db = 0; db < engine->databases->count; db++)
+            limits->by_db[db] = shard->eviction;
+        limits->db_end = engine->databases->count;
+    }
+    limits->all.count = 1;
+    for (int db = 0; db < limits->db_end; db++) {
+        struct eviction *eviction = limits->by_db[db];
+        uint64_t bytes = databases_own_limit(engine, db);
+        if (bytes == 0) {
+            limits->by_db[db] = shard->eviction;
+            if (eviction != shard->eviction)
+                limits_close(eviction);
+            continue;
+        }
+        if (eviction == shard->eviction)
+            eviction = limits->by_db[db] = limits_open(shard, db);
+        eviction->is_reserved =
+            config_memory(engine->config)->maxmemory != 0 && !evict_policy_is_allkeys(engine->evict.policy);
+        DYNARRAY_PUSH(&limits->all, eviction);
+        eviction_configure(eviction, bytes);
+        limits->pending_dbs |= keyspace_db_bit(db);
+    }
+    uint64_t before = shard->eviction->limited_bytes;
+    limits_add_up(shard, true);
+    shard->eviction->is_new |= shard->eviction->limited_bytes > before; /* as if maxmemory had been lowered */
+    limits->due_ms = DUE_NOW;
+}
+
+void memory_limits_configure(struct shard *shard) {
+    const struct config *config = shard->engine.config;
+    shard->limits->is_any_set = config_has_memory_limit(config);
+    if (shard->limits->db_end != 0 || config_memory(config)->db_maxmemory.count != 0)
+        limits_configure_dbs(shard);
+    eviction_configure(shard->eviction, config_memory(config)->maxmemory);
+}
+
+/* ---- publishing and enforcing ---- */
+
+/* Takes the changes of the limited databases, and passes them on to the other reader of changed_dbs, which is INFO. */
+static inline uint64_t limits_take_changes(struct shard *shard) {
+    struct databases *databases = shard->engine.databases;
+    uint64_t changed = databases->limited.changed_dbs;
+    databases->limited.changed_dbs = 0;
+    databases->unlimited.changed_dbs |= changed;
+    return shard->limits->pending_dbs |= changed;
+}
+
+/* Calls `visit` for each limited database that has its bit in `dbs`. */
+static inline void limits_visit(struct shard *shard, uint64_t dbs, void (*visit)(struct eviction *eviction)) {
+    const struct memory_limits *limits = shard->limits;
+    for (; dbs != 0; dbs &= dbs - 1)
+        for (int db = __builtin_ctzll(dbs); db < limits->db_end; db += KEYSPACE_DB_BITS)
+            if (limits->by_db[db] != shard->eviction)
+                visit(limits->by_db[db]);
+}
+
+static void limits_publish_db(struct eviction *eviction) {
+    eviction_publish_change(eviction);
+}
+
+ATTR_NOINLINE static void limits_publish_changed_dbs(struct shard *shard) {
+    uint64_t dbs = limits_take_changes(shard);
+    limits_visit(shard, dbs, limits_publish_db);
+    if (dbs != 0)
+        shard->limits->due_ms = DUE_NOW;
+}
+
+ATTR_LINK_INLINE void memory_limits_publish_change(struct shard *shard) {
+    if (UNLIKELY(shard->limits->db_end != 0))
+        limits_publish_changed_dbs(shard);
+    eviction_publish_change(shard->eviction);
+}
+
+void memory_limits_publish(struct shard *shard) {
+    (void)limits_take_changes(shard);
+    MEMORY_LIMITS_FOR_EACH (eviction, shard)
+        eviction_publish(eviction);
+}
+
+/* A database stays pending while its run is under way, and while locks hide all of its victims. */
+static void limits_review(struct eviction *eviction) {
+    eviction_publish_change(eviction);
+    memory_reclaim_continue(eviction);
+    if (!eviction->shard->is_cron_paused)
+        eviction_enforce(eviction);
+    bool is_hidden =
+        eviction->is_evictable && atomic_load_explicit(&eviction->offer.score, memory_order_relaxed) == 0;
+    if (is_hidden || (eviction->reclaim.state != RECLAIM_IDLE && eviction->reclaim.state != RECLAIM_STUCK))
+        eviction->shard->limits->pending_dbs |= keyspace_db_bit(eviction->db);
+}
+
+ATTR_NOINLINE static void limits_run_dbs(struct shard *shard) {
+    uint64_t dbs = limits_take_changes(shard);
+    shard->limits->pending_dbs = 0;
+    limits_visit(shard, dbs, limits_review);
+    if (dbs != 0)
+        shard->limits->due_ms = DUE_NOW;
+}
+
+ATTR_LINK_INLINE void memory_limits_run(struct shard *shard) {
+    memory_reclaim_continue(shard->eviction);
+    if (UNLIKELY(shard->limits->db_end != 0))
+        limits_run_dbs(shard);
+}
+
+void memory_limits_tick(struct shard *shard) {
+    struct memory_limits *limits = shard->limits;
+    if (limits->db_end != 0)
+        limits_add_up(shard, shard->index == 0); /* I3 */
+    limits->due_ms = DUE_NEVER;
+    MEMORY_LIMITS_FOR_EACH (eviction, shard) {
+        eviction_tick(eviction);
+        if (eviction_is_of_server(eviction))
+            continue;
+        if (eviction_fits(eviction, 0) && !gate_is_loading(shard->server))
+            ranking_forgive(eviction);
+        limits->due_ms = MIN_OF(limits->due_ms, eviction_due_ms(eviction));
+    }
+}
+
+int64_t memory_limits_due_ms(struct shard *shard) {
+    return MIN_OF(shard->limits->due_ms, eviction_due_ms(shard->eviction));
+}
+
+/* ---- commands ---- */
+
+bool memory_limits_apply(const struct shard *shard) {
+    return shard->limits->is_any_set && !eviction_is_ignored(shard);
+}
+
+bool memory_limits_has_full_db(struct shard *shard) {
+    MEMORY_LIMITS_FOR_EACH (eviction, shard)
+        if (!eviction_is_of_server(eviction) && eviction_is_full(eviction))
+            return true;
+    return false;
+}
+
+static bool limits_is_overrun(const struct shard *shard) {
+    const struct eviction *server = shard->eviction;
+    uint64_t excess =
+        MAX_OF(server->limit_bytes / LIMITS_OVERRUN_DIVISOR, (uint64_t)LIMITS_OVERRUN_BYTES_MIN);
+    uint64_t used = eviction_has_limit(server) && !eviction_is_possible(server)
+                        ? eviction_published_bytes(shard->server)
+                        : 0;
+    return used > excess && used - excess > server->limit_bytes;
+}
+
+/* For a write to a limited database: makes the other databases give back what it needs. Returns false in an overrun. */
+static bool limits_make_room(struct shard *shard) {
+    return eviction_free_memory(shard->eviction) || !limits_is_overrun(shard);
+}
+
+bool memory_limits_may_add(struct shard *shard, int db) {
+    struct eviction *eviction = memory_limits_of(shard, db);
+    return (eviction_is_of_server(eviction) || limits_make_room(shard)) && eviction_free_memory(eviction);
+}
+
+bool memory_limits_admit(struct shard *shard, int db, uint32_t flags, struct buf *error) {
+    if (LIKELY(!shard->limits->is_any_set) || !(flags & CMD_DENYOOM))
+        return true;
+    struct eviction *eviction = memory_limits_of(shard, db);
+    if ((eviction_is_of_server(eviction) || limits_make_room(shard)) && eviction_admit(eviction))
+        return true;
+    buf_put_bytes(error, reply_err_text(REPLY_ERR_OOM));
+    return false;
+}
+
+/* A database counts a value only once it is stored, so its total has no `allocated_bytes` to excuse. */
+uint64_t memory_limits_room_bytes(struct shard *shard, int db, uint64_t overdraft_bytes,
+                                  uint64_t allocated_bytes) {
+    struct eviction *eviction = memory_limits_of(shard, db);
+    if (eviction_is_of_server(eviction))
+        return eviction_room_bytes(eviction, overdraft_bytes + allocated_bytes);
+    uint64_t bytes = eviction_room_bytes(eviction, overdraft_bytes);
+    return limits_is_overrun(shard) ? MIN_OF(bytes, overdraft_bytes) : bytes;
+}
+
+bool memory_limits_claim(struct shard *shard, int db, uint64_t bytes, uint64_t allocated_bytes,
+                         uint64_t overdraft_bytes) {
+    struct eviction *eviction = memory_limits_of(shard, db);
+    if (eviction_is_of_server(eviction))
+        return eviction_claim(eviction, bytes, allocated_bytes, overdraft_bytes);
+    shard->limits->pending_dbs |=
+        keyspace_db_bit(db); /* the claim must be corrected even if nothing is stored here */
+    return !limits_is_overrun(shard) && eviction_claim(eviction, bytes, 0, overdraft_bytes);
+}
+
+bool memory_limits_must_wait(struct shard *shard, int db, struct conn *conn, const struct command *command,
+                             bool may_grow) {
+    struct eviction *eviction = memory_limits_of(shard, db);
+    return (!eviction_is_of_server(eviction) &&
+            memory_reclaim_must_wait(eviction, conn, command, may_grow)) ||
+           memory_reclaim_must_wait(shard->eviction, conn, command, may_grow);
+}
+
+bool memory_limits_allows_fast_path(struct shard *shard) {
+    struct eviction *server = shard->eviction;
+    return memory_reclaim_allows_fast_path(server) ||
+           (!eviction_is_possible(server) && !limits_is_overrun(shard));
+}

@@ -1,0 +1,309 @@
+"""db-maxmemory: a database with its own limit behaves like a Redis 8.8 server of that size, beside other databases.
+No peer has the directive, so the expected values are those of docs/guides/TENANTS.md."""
+
+import random
+import subprocess
+
+import pytest
+
+from support import similar_values
+from support.databases import KEYS_PER_MIB, MIB, VALUE, client_of, dbstats, is_oom, used, wait_until_within, write
+from support.resp import Error, info_dict
+from support.server import program_under_test
+from support.wait import wait_for_info, wait_until
+
+LIMIT = 4 * MIB
+CACHE, QUEUE = 1, 2
+LIMITS = [CACHE, LIMIT, "allkeys-lru", QUEUE, LIMIT, "noeviction"]
+SHARDS = pytest.mark.parametrize("shards", [1, 4, 64])
+
+
+def start(new_server, shards=4, limits=LIMITS, policy="allkeys-lru", maxmemory=24 * MIB, **args):
+    """Returns the server, and clients of the databases 0, CACHE and QUEUE."""
+    args = {"maxmemory": maxmemory, "maxmemory-policy": policy, "db-maxmemory": limits} | {k.replace("_", "-"): v for k, v in args.items()}
+    server = new_server(shards=shards, args=args, tier={})
+    return server, *(client_of(server, db) for db in (0, CACHE, QUEUE))
+
+
+def stat(client, field):
+    return int(info_dict(client("INFO"))[field])
+
+
+def fill_queue(queue):
+    assert write(queue, 5) and is_oom(queue("SET", "more", VALUE))
+
+
+# ---- the directive
+
+def test_config_set_changes_only_the_databases_that_it_names(new_server):
+    _, client, _, _ = start(new_server, 2)
+    for value, expected in [("3 1mb volatile-ttl", f"1 {LIMIT} allkeys-lru 2 {LIMIT} noeviction 3 {MIB} volatile-ttl"),
+                            ("2 0 0 1kb allkeys-auto 1 0 noeviction", f"0 1024 allkeys-auto 3 {MIB} volatile-ttl"), ("", "")]:
+        assert client("CONFIG", "SET", "db-maxmemory", value) == "OK"
+        assert client("CONFIG", "GET", "db-maxmemory")[1] == expected.encode()
+
+
+def test_a_wrong_limit_is_refused_with_the_remedy(new_server):
+    _, client, _, _ = start(new_server, 2)
+    before = client("CONFIG", "GET", "*maxmemory")
+    for name, value, text in [("db-maxmemory", "3 17mb noeviction", "add up to 25mb, but maxmemory is 24mb: lower some of them, or raise"),
+                              ("maxmemory", "7mb", "add up to 8mb, but maxmemory is 7mb"),
+                              ("db-maxmemory", "16 1mb noeviction", "raise `databases`"),
+                              ("db-maxmemory", "1024 1mb noeviction", "from 0 to 1023"),
+                              ("db-maxmemory", "3 1mb", "followed by a policy"),
+                              ("db-maxmemory", "3 1mb lru", "allkeys-lru"),
+                              ("db-maxmemory", "3 much noeviction", "memory value")]:
+        assert text in client("CONFIG", "SET", name, value)
+    assert client("CONFIG", "GET", "*maxmemory") == before
+    assert client("CONFIG", "SET", "db-maxmemory", "3 30mb noeviction", "maxmemory", "40mb") == "OK"
+    refused = subprocess.run([program_under_test(), "--port", "0", "--maxmemory", "1mb", "--db-maxmemory", "1", "2mb", "noeviction"],
+                             capture_output=True, text=True, timeout=30)
+    assert refused.returncode == 1 and "or raise maxmemory" in refused.stdout + refused.stderr
+
+
+def test_config_rewrite_keeps_the_limits(new_server, tmp_path):
+    (path := tmp_path / "basalt.conf").write_text("db-maxmemory 1 1mb noeviction\ndb-maxmemory 2 1mb noeviction\n")
+    client = new_server(config_file=path).client()
+    assert client.pipeline(("CONFIG", "SET", "db-maxmemory", "1 0 5 2gb allkeys-auto"), "CONFIG REWRITE") == ["OK", "OK"]
+    assert [line for line in path.read_text().splitlines() if line.startswith("db-")] == [
+        "db-maxmemory 2 1mb noeviction", "db-maxmemory 5 2gb allkeys-auto"]
+
+
+# ---- one database
+
+@SHARDS
+@pytest.mark.parametrize("prefix", ["k", "{tag}"])
+def test_each_database_evicts_or_refuses_by_its_own_policy(new_server, shards, prefix):
+    _, other, cache, queue = start(new_server, shards, maxmemory=0)
+    assert write(other, 1) == write(cache, 12, prefix) == 0
+    refused = write(queue, 5, prefix)
+    stats = dbstats(other)
+    assert stats[0]["keys"] == KEYS_PER_MIB and stats[QUEUE]["keys"] == 5 * KEYS_PER_MIB - refused
+    assert stats[QUEUE]["used_memory"] == pytest.approx(LIMIT, rel=0.03) and stats[QUEUE]["evicted_keys"] == 0
+    full = wait_until_within(other, CACHE)
+    assert full["used_memory"] > LIMIT * 0.97 and full["keys"] + full["evicted_keys"] == 12 * KEYS_PER_MIB
+    assert queue("DEL", *(f"{prefix}{i}" for i in range(50))) == 50 and queue("SET", "more", VALUE) == "OK"
+
+
+def test_each_policy_evicts_its_own_victims(new_server):
+    server, client, _, _ = start(new_server, limits=[1, LIMIT, "allkeys-lfu", 2, LIMIT, "volatile-lru", 3, LIMIT, "allkeys-auto"], policy="noeviction")
+    lfu, volatile, auto = (client_of(server, db) for db in (1, 2, 3))
+    hot = [f"hot{i}" for i in range(KEYS_PER_MIB)]
+    assert write(lfu, 1, "hot") == write(volatile, 1, "hot") == write(auto, 1, "hot") == 0
+    for step in range(64):
+        for cache in (lfu, auto):
+            cache("TOUCH", *hot)
+            assert write(cache, 0.25, f"{step}:") == 0
+    assert write(volatile, 8, "k", "EX", 1000) == 0
+    assert volatile("EXISTS", *hot) == len(hot) and min(lfu("EXISTS", *hot), auto("EXISTS", *hot)) > 0.9 * len(hot)
+    assert write(volatile, 5, "lasting") and volatile("EXISTS", *hot) == len(hot)
+    assert lfu("OBJECT", "FREQ", "hot0") > 5 and volatile("OBJECT", "IDLETIME", "hot0") < 60
+    assert isinstance(lfu("OBJECT", "IDLETIME", "hot0"), Error) and isinstance(volatile("OBJECT", "FREQ", "hot0"), Error)
+
+
+def test_lowering_a_limit_evicts_only_under_a_policy_that_does(new_server):
+    _, client, cache, queue = start(new_server, limits="")
+    assert write(cache, 6) == write(queue, 6) == 0
+    assert client("CONFIG", "SET", "db-maxmemory", "1 1mb allkeys-random 2 1mb noeviction") == "OK"
+    assert wait_until_within(client, CACHE)["used_memory"] > 0.9 * MIB
+    assert is_oom(queue("SET", "more", "x")) and queue("DBSIZE") == 6 * KEYS_PER_MIB and queue("GET", "k0") == VALUE
+    assert client("CONFIG", "SET", "db-maxmemory", "") == "OK"
+    assert write(queue, 7) == write(cache, 7) == 0 and cache("DBSIZE") >= 7 * KEYS_PER_MIB
+
+
+def test_deleted_values_stop_counting_at_once(new_server):
+    _, _, _, queue = start(new_server)
+    for deletion in (["UNLINK", "set"], ["FLUSHDB", "ASYNC"]):
+        for at in range(0, 1 << 30, 500):
+            if is_oom(queue("SADD", "set", *(f"member:{i:040}" for i in range(at, at + 500)))):
+                break
+        assert queue.pipeline(deletion, ("SET", "large", bytes(3 * MIB)), ("DEL", "large"))[1] == "OK"
+
+
+def test_a_command_cannot_add_much_more_than_the_limit_allows(new_server):
+    _, other, cache, queue = start(new_server)
+    assert is_oom(queue("SETRANGE", "k", LIMIT + MIB, "x")) and is_oom(cache("SETRANGE", "k", LIMIT + MIB, "x"))
+    assert queue("SETRANGE", "k", 3 * MIB, "x") == other("SETRANGE", "k", 3 * MIB, "x") == 3 * MIB + 1
+    assert is_oom(queue("COPY", "k", "copy")) and other("COPY", "k", "copy") == 1
+
+
+@SHARDS
+def test_scripts_and_transactions_stop_at_the_limit_of_the_database_that_they_write_to(new_server, shards):
+    _, other, _, queue = start(new_server, shards, maxmemory=0)
+    loop = "for i = 1, 5000 do redis.call('RPUSH', %s, string.rep('x', 4000)) end"
+    for client, script, keys in [(queue, loop % "KEYS[i % 2 + 1]", ["a", "b"]), (queue, loop % "'k' .. i", []),
+                                 (other, f"redis.call('SELECT', {QUEUE}) " + loop % "'k' .. i", [])]:
+        assert "OOM" in client("EVAL", script, len(keys), *keys)
+        assert LIMIT / 2 < used(other, QUEUE) < LIMIT * 1.2
+        assert queue("FLUSHDB") == "OK"
+    fill_queue(queue)
+    assert "OOM" in other("EVAL", f"redis.call('SELECT', {QUEUE}) return redis.call('SET', 'a', 1)", 0)
+    assert queue("EVAL", "redis.call('SELECT', 0) return redis.call('SET', 'a', 1)", 0) == "OK"
+    assert is_oom(other.pipeline("MULTI", ("SELECT", QUEUE), "SET a 1", "EXEC")[2]) and queue("EXISTS", "a") == 0
+
+
+def test_move_and_copy_are_checked_against_the_destination(new_server):
+    _, other, cache, queue = start(new_server)
+    fill_queue(queue)
+    assert other("SET", "small", "x") == "OK"
+    assert is_oom(other("MOVE", "small", QUEUE)) and is_oom(other("COPY", "small", "copy", "DB", QUEUE)) and other("EXISTS", "small") == 1
+    assert write(cache, 6, "c") == 0
+    assert other("MOVE", "small", CACHE) == 1
+    before = used(other, QUEUE)
+    assert queue.pipeline(*(("MOVE", f"k{i}", 0) for i in range(100))) == [1] * 100
+    assert before - used(other, QUEUE) == pytest.approx(used(other, 0), rel=0.05) and other("MOVE", "k0", QUEUE) == 1
+
+
+def test_limits_and_counters_stay_with_the_number_in_swapdb(new_server):
+    _, other, cache, queue = start(new_server)
+    assert write(other, 6) == 0 and queue("GET", "missing") is None
+    assert other("SWAPDB", 0, QUEUE) == "OK" and is_oom(queue("SET", "more", "x")) and other("SET", "more", "x") == "OK"
+    assert (dbstats(other)[QUEUE]["keys"], dbstats(other)[QUEUE]["keyspace_misses"]) == (6 * KEYS_PER_MIB, 1)
+    assert other("SWAPDB", CACHE, QUEUE) == "OK" and queue("SET", "more", "x") == "OK"
+    assert wait_until_within(other, CACHE)["evicted_keys"] > KEYS_PER_MIB
+
+
+def test_search_indexes_count_for_database_0(new_server):
+    _, client, _, _ = start(new_server, limits=[0, LIMIT, "allkeys-lru"])
+    assert client("FT.CREATE", "i", "SCHEMA", "text", "TEXT") == "OK"
+    rng = random.Random(0)
+    for at in range(0, 6000, 100):
+        client.pipeline(*(("HSET", i, "text", " ".join(rng.randbytes(4).hex() for _ in range(30))) for i in range(at, at + 100)))
+    stats = wait_until_within(client, 0)
+    assert stats["evicted_keys"] and stat(client, "used_memory_dataset") < 0.7 * LIMIT < stats["used_memory"]
+    wait_until(lambda: client("FT.SEARCH", "i", "*", "LIMIT", 0, 0)[0] == client("DBSIZE"))
+
+
+# ---- beside other databases
+
+@SHARDS
+def test_others_borrow_what_is_free_but_evict_no_key_of_a_limited_database(new_server, shards):
+    _, other, cache, queue = start(new_server, shards, limits=[CACHE, 8 * MIB, "allkeys-lru", QUEUE, 8 * MIB, "noeviction"])
+    assert write(cache, 1, "old") == write(queue, 1, "old") == write(other, 40) == 0
+    assert used(other, 0) > 18 * MIB
+    assert write(cache, 6) == write(queue, 6) == write(other, 20, "more") == 0
+    wait_until(lambda: stat(other, "used_memory") <= 24 * MIB)
+    assert [(stats["keys"], stats["evicted_keys"]) for db, stats in dbstats(other).items() if db] == [(7 * KEYS_PER_MIB, 0)] * 2
+
+
+@pytest.mark.parametrize("policy", ["noeviction", "volatile-lru"])
+def test_others_borrow_nothing_that_they_could_not_give_back(new_server, policy):
+    _, other, cache, queue = start(new_server, policy=policy)
+    assert write(other, 20) and 13 * MIB < used(other, 0) < 16 * MIB
+    assert stat(other, "mem_reserved_for_databases") == pytest.approx(2 * LIMIT, rel=0.01)
+    assert write(queue, 3.5) == write(cache, 8) == 0
+    wait_until(lambda: stat(other, "used_memory") <= 24 * MIB * 1.01)
+    assert other("DEL", *(f"k{i}" for i in range(100))) == 100 and other("SET", "more", VALUE) == "OK"
+
+
+def test_limits_that_add_up_to_maxmemory_can_be_filled(new_server):
+    server, other, cache, queue = start(new_server, policy="noeviction", maxmemory=2 * LIMIT)
+    assert write(cache, 8) == write(queue, 3.8) == 0 and is_oom(other("SET", "k", "v"))
+    assert "leave almost nothing of maxmemory" in server.log_since_start()
+
+
+def test_a_server_far_above_maxmemory_refuses_writes_to_a_limited_database(new_server):
+    """Database 0 has taken all memory before the limit was set."""
+    _, other, _, queue = start(new_server, limits="", policy="noeviction")
+    assert write(other, 25) and other("CONFIG", "SET", "db-maxmemory", f"{QUEUE} 16mb noeviction") == "OK"
+    assert write(queue, 12) and 3 * MIB < used(other, QUEUE) < 5 * MIB
+    assert other("FLUSHDB") == "OK" and write(queue, 12) == 0
+
+
+# ---- replicas and restarts
+
+def test_a_replica_counts_but_follows_its_primary(new_server):
+    primary, client, cache, queue = start(new_server)
+    _, replica, _, replica_queue = start(new_server, 3, limits=[CACHE, MIB, "allkeys-lru", QUEUE, MIB, "noeviction"], replicaof=["127.0.0.1", primary.port])
+    assert write(queue, 3) == 0
+    wait_for_info(replica, "replication", "master_link_status", "up")
+    assert write(cache, 8) == 0
+    keys = wait_until_within(client, CACHE)["keys"]
+    wait_until(lambda: dbstats(replica)[CACHE]["keys"] == dbstats(client)[CACHE]["keys"])
+    assert keys > 3 * KEYS_PER_MIB and dbstats(replica)[CACHE]["evicted_keys"] == 0
+    assert replica("REPLICAOF", "NO", "ONE") == "OK"
+    assert wait_until_within(replica, CACHE)["keys"] < 1.1 * KEYS_PER_MIB
+    assert replica_queue("DBSIZE") == 3 * KEYS_PER_MIB and is_oom(replica_queue("SET", "more", "x"))
+
+
+@pytest.mark.parametrize("appendonly", ["no", "yes"])
+def test_a_load_keeps_all_keys_and_what_each_policy_knows_of_them(new_server, appendonly):
+    server, client, cache, queue = start(new_server, limits=[CACHE, LIMIT, "allkeys-lfu", QUEUE, LIMIT, "noeviction"], appendonly=appendonly)
+    assert write(cache, 3) == write(queue, 3) == 0
+    assert cache("RESTORE", "hot", 0, cache("DUMP", "k0"), "FREQ", 100) == "OK"
+    assert client("SAVE" if appendonly == "no" else "BGREWRITEAOF")
+    wait_until(lambda: not stat(client, "aof_rewrite_in_progress") and not stat(client, "aof_rewrite_scheduled"))
+    assert server.terminate() == 0
+    server.start(shards=3, args=server.args | {"db-maxmemory": [CACHE, MIB, "allkeys-lfu", QUEUE, MIB, "noeviction"]})
+    cache, queue = client_of(server, CACHE), client_of(server, QUEUE)
+    assert wait_until_within(cache, CACHE)["keys"] > 0.9 * KEYS_PER_MIB and cache("OBJECT", "FREQ", "hot") >= 98
+    assert queue("DBSIZE") == 3 * KEYS_PER_MIB and is_oom(queue("SET", "more", "x"))
+
+
+# ---- cold values
+
+def test_a_database_compresses_its_values_before_it_evicts_or_refuses(new_server):
+    limit = similar_values.LIMIT
+    server, other, cache, queue = start(new_server, 2, limits=[CACHE, limit, "allkeys-auto", QUEUE, limit, "noeviction"], maxmemory=0,
+                                        compression_enabled="yes", compression_min_idle_seconds=3600)
+    values = similar_values.records(similar_values.OVERFULL)[:20000]
+    similar_values.write(other, values[:1000])
+    for number, client in enumerate((cache, queue)):
+        similar_values.write(client, values[:similar_values.TRAINED])
+        wait_until(lambda: similar_values.stat(client, "compression_dictionaries") > number)  # noqa: B023
+        similar_values.write(client, values)
+    for _ in range(2):
+        for db in (CACHE, QUEUE):
+            assert similar_values.has(client_of(server, db), values)
+            assert wait_until_within(server.client(), db)["keys"] == len(values)
+        assert used(server.client(), 0) > 1000 * 1000
+        assert server.client()("SAVE") == "OK" and server.terminate() == 0
+        server.start()
+
+
+def test_values_on_flash_count_and_are_not_evicted_for_others(new_server, flash_dir):
+    args = {"maxmemory": 16 * MIB, "maxmemory-policy": "allkeys-lru", "flash-size": "32mb"} | flash_dir()
+    server = new_server(shards=2, args=args, tier={})
+    other, queue, rng = server.client(), client_of(server, QUEUE), random.Random(0)
+    jobs = [rng.randbytes(1000) for _ in range(3000)]
+    similar_values.write(queue, jobs)
+    in_ram = used(other, QUEUE)
+    similar_values.write(other, [rng.randbytes(1000) for _ in range(30000)])
+    assert other("CONFIG", "SET", "db-maxmemory", f"{QUEUE} {in_ram + 1000} noeviction") == "OK"
+    assert stat(other, "flash_keys") > 15000 and 0.9 * in_ram < used(other, QUEUE) <= in_ram
+    similar_values.write(other, [rng.randbytes(1000) for _ in range(40000)], "more:")
+    assert dbstats(other)[0]["evicted_keys"] > 10000 and similar_values.has(queue, jobs) and queue("DBSIZE") == len(jobs)
+    assert write(queue, 1) and used(other, QUEUE) < 1.03 * in_ram
+
+
+# ---- usage
+
+@SHARDS
+def test_hits_and_misses_are_counted_for_their_database(new_server, shards):
+    _, other, cache, queue = start(new_server, shards)
+    keys = [f"k{i}" for i in range(20)]
+    assert write(cache, 0.04) == write(other, 0.02) == 0  # 10 and 5 keys
+    cache("MGET", *keys)
+    other.pipeline(*(("GET", key) for key in keys))
+    queue("EVAL", "for i = 0, 19 do redis.call('GET', 'k' .. i) end", 0)
+    cache("EVAL", "for i = 0, 19 do redis.call('GET', 'k' .. i) end", 0)
+    other.pipeline("MULTI", "SELECT 7", "GET a", "GET b", "SELECT 0", "GET k0", "EXEC")
+    counts = {db: (stats["keyspace_hits"], stats["keyspace_misses"]) for db, stats in dbstats(other).items()}
+    assert counts == {0: (6, 15), CACHE: (20, 20), QUEUE: (0, 20), 7: (0, 2)}
+    assert other("CONFIG", "RESETSTAT") == "OK" and cache("GET", "k0") == VALUE
+    assert {db: stats["keyspace_hits"] for db, stats in dbstats(other).items()} == {0: 0, CACHE: 1, QUEUE: 0}
+    assert "dbstat" not in other("INFO").decode()
+
+
+def test_a_key_that_is_read_during_a_snapshot_is_not_saved_as_idle(new_server):
+    """Its time of use lay after the snapshot's clock, and wrapped around to half a year."""
+    server = new_server(shards=1, args={"maxmemory-policy": "allkeys-lru", "rdb-key-save-delay": 100000}, tier={})
+    client, keys = server.client(), [f"k{i}" for i in range(100)]
+    client("MSET", *(word for key in keys for word in (key, "v")))
+    second = client.pipeline("BGSAVE", "TIME")[1][0]
+    wait_until(lambda: client("TIME")[0] > second)
+    assert client.pipeline(("MGET", *keys), "CONFIG SET rdb-key-save-delay 0")[1] == "OK"
+    wait_for_info(client, "persistence", "rdb_bgsave_in_progress", "0")
+    server.kill()
+    server.start()
+    assert max(server.client().pipeline(*(("OBJECT", "IDLETIME", key) for key in keys))) < 1000
