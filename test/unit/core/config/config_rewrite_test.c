@@ -151,6 +151,7 @@ static const char *other_value(unsigned id) {
         {CONFIG_commandlog_request_larger_than, "-1"},
         {CONFIG_commandlog_reply_larger_than, "7"},
         {CONFIG_save, "1 2 3 4"},
+        {CONFIG_db_maxmemory, "1 1024 noeviction 2 2048 allkeys-auto"},
         {CONFIG_latency_tracking_info_percentiles, "1.5 100"},
         {CONFIG_notify_keyspace_events, "g$KE"},
         {CONFIG_repl_compression, "3"},
