@@ -3,7 +3,7 @@
  *
  *   header     "RCmb", length 4, version 2, port 2, type 2, entry count 2, current epoch 8, config epoch 8, offset 8,
  *              sender 40, slots 2048, primary 40, IP 46, extension count 2, unused 30, TLS port 2, bus port 2, flags 2,
- *              cluster state 1, options 1, unused 1, marks 1
+ *              cluster state 1, options 1, marks 2
  *   heartbeat  entries, then extensions
  *   entry      ID 40, ping time 4, pong time 4, IP 46, port 2, bus port 2, flags 2, TLS port 2, unused 2
  *   extension  length 4 (a multiple of 8, with these 8 bytes), type 2, unused 2, data
@@ -169,7 +169,7 @@ static void read_header(struct reader *r, struct bus_packet *p) {
     p->flags = read_u16(r);
     p->is_cluster_down = read_int(r, 1) != 0;
     p->options = (uint8_t)read_int(r, 1);
-    p->marks = (uint8_t)read_int(r, 2);
+    p->marks = (uint16_t)read_int(r, 2);
     expect(r, strcmp(p->sender, p->primary) != 0, "the sender replicates itself");
 }
 

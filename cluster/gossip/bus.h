@@ -63,6 +63,9 @@ enum bus_mark {
     BUS_MARK_VOLATILE = 0x04,   /* a replica without persistence */
     BUS_MARK_SAVE_ERROR = 0x02, /* a replica whose acceptor cannot save its state file */
     BUS_MARK_SUPERSEDED = 0x01, /* a primary that may lack acknowledged writes, and waits to be replaced */
+    BUS_MARK_PRIMARY_SUPERSEDED = 0x100, /* a replica whose primary has BUS_MARK_SUPERSEDED */
+    /* An election depends on these, so they count only in the order of the sender's own bus link (forecast.c). */
+    BUS_MARKS_ORDERED = BUS_MARK_SUPERSEDED | BUS_MARK_PRIMARY_SUPERSEDED,
 };
 
 enum bus_extension_type {
@@ -105,7 +108,7 @@ struct bus_packet {
     uint16_t flags;
     uint8_t options;
     bool is_cluster_down;
-    uint8_t marks; /* enum bus_mark */
+    uint16_t marks; /* enum bus_mark */
     char sender[BUS_ID_SIZE];
     char primary[BUS_ID_SIZE]; /* empty: the sender is a primary */
     struct bus_address address;

@@ -178,6 +178,7 @@ void gossip_report(struct gossip *g, const struct gossip_progress *progress) {
         return;
     g->myself->acceptor = progress->acceptor;
     g->has_save_error = progress->has_save_error;
+    g->has_former_data = progress->has_former_data;
     g->is_link_up = progress->link_idle_ms >= 0;
     if (!g->role.is_replica || !progress->is_complete)
         g->replicated_ms = 0;

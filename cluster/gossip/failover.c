@@ -198,8 +198,8 @@ const char *gossip_failover_find_abstention(const struct gossip *g) {
     if (gossip_fencing_is_needed(g))
         return NULL;
     /* A primary that has returned empty refuses the replicas that have its former data. Offsets cannot show that. */
-    if (g->is_link_up && (g->myself->primary->marks & BUS_MARK_SUPERSEDED))
-        return "this node has copied a primary that has lost its data";
+    if (!g->has_former_data && gossip_forecast_has_superseded_primary(g))
+        return "this node may have copied a primary that has lost its data";
     if (age_max_ms != 0 && (g->replicated_ms == 0 || g->now_ms - g->replicated_ms > age_max_ms))
         return "the data is incomplete or older than cluster-replica-validity-factor allows";
     if (g->settings.abstains_if_empty && g->replicated_ms == 0)

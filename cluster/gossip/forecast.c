@@ -2,7 +2,12 @@
  *
  * Each replica decides by itself whether it stands for election. It announces that decision in its marks (enum
  * bus_mark), so that all nodes of the shard give the same answer. A Redis or Valkey replica has no marks. It is assumed
- * to stand, and without min-replicas-to-ack also to have its link. */
+ * to stand, and without min-replicas-to-ack also to have its link.
+ *
+ * A replica must know that its primary is superseded before it learns that the primary has failed, because it may ask
+ * for votes at once. But packets on different bus links overtake each other, and a sibling repeats FAIL. So a node
+ * announces a change of BUS_MARKS_ORDERED before it sends anything else, on the bus links that also carry its FAIL. The
+ * PONGs that answer our PINGs take the other bus link, and may be older. */
 #include "cluster/gossip/forecast.h"
 
 #include "cluster/gossip/failover.h"
@@ -16,22 +21,43 @@ static unsigned find_own_marks(const struct gossip *g) {
     if (!g->myself->primary)
         return g->fitness.is_superseded ? BUS_MARK_SUPERSEDED : 0;
     bool is_willing = gossip_is_fit(g) && !g->fitness.is_stopping && !(g->myself->flags & NODE_NO_FAILOVER);
-    return (is_willing ? BUS_MARK_WILLING : 0) | (g->settings.is_persistent ? 0 : BUS_MARK_VOLATILE) |
+    return (gossip_forecast_is_superseded(g, g->myself->primary) ? BUS_MARK_PRIMARY_SUPERSEDED : 0) |
+           (is_willing ? BUS_MARK_WILLING : 0) | (g->settings.is_persistent ? 0 : BUS_MARK_VOLATILE) |
            (gossip_failover_find_abstention(g) ? BUS_MARK_ABSTAINS : 0) |
            (g->has_save_error ? BUS_MARK_SAVE_ERROR : 0) |
            (g->is_link_up && !g->fitness.has_stopped ? BUS_MARK_RECEIVING : 0);
 }
 
+/* Any node may become a replica of this shard, so all hear of the ordered marks. */
+static void announce_marks(struct gossip *g) {
+    unsigned changed = g->myself->marks ^ find_own_marks(g);
+    g->myself->marks ^= changed;
+    if (changed & BUS_MARKS_ORDERED) {
+        gossip_heartbeat_broadcast(g);
+    } else if (changed != 0) {
+        for (struct gossip_node *node = NULL; (node = gossip_next_in_shard(g, node));)
+            gossip_heartbeat_send(node->outbound, BUS_PONG);
+    }
+}
+
+void gossip_forecast_take_marks(struct gossip *g, const struct gossip_link *link,
+                                const struct bus_packet *packet) {
+    struct gossip_node *sender = link->node;
+    unsigned taken = (link->is_inbound ? BUS_MARKS_ORDERED : 0) |
+                     (bus_is_heartbeat(packet->type) ? ~(unsigned)BUS_MARKS_ORDERED : 0);
+    unsigned changed = (sender->marks ^ packet->marks) & taken;
+    sender->marks ^= changed;
+    if (sender == g->myself->primary && ((changed | sender->marks) & BUS_MARK_SUPERSEDED))
+        announce_marks(g);
+}
+
 /* In a large cluster, gossip replaces most PINGs, but it carries no offsets, marks or records. */
 void gossip_forecast_tick(struct gossip *g) {
-    unsigned before = g->myself->marks;
-    g->myself->marks = find_own_marks(g);
+    announce_marks(g);
     for (struct gossip_node *node = NULL; (node = gossip_next_in_shard(g, node));) {
         if (node != g->myself && node->ping_ms == 0 &&
             g->now_ms - node->input_ms > g->settings.timeout_ms / 2)
             gossip_heartbeat_ping(g, node);
-        else if (g->myself->marks != before)
-            gossip_heartbeat_send(node->outbound, BUS_PONG);
     }
 }
 
@@ -45,6 +71,15 @@ bool gossip_forecast_is_silent(const struct gossip *g, const struct gossip_node 
 bool gossip_forecast_is_superseded(const struct gossip *g, const struct gossip_node *node) {
     return node == g->myself ? g->fitness.is_superseded
                              : (node->marks & BUS_MARK_SUPERSEDED) && node->inbound;
+}
+
+bool gossip_forecast_has_superseded_primary(const struct gossip *g) {
+    GOSSIP_EACH_REPLICA(node, g->myself->primary) {
+        if (node != g->myself && (node->marks & BUS_MARK_PRIMARY_SUPERSEDED) &&
+            !gossip_forecast_is_silent(g, node))
+            return true;
+    }
+    return g->myself->primary->marks & BUS_MARK_SUPERSEDED;
 }
 
 static const char *why_ineligible(const struct gossip *g, const struct gossip_node *node) {

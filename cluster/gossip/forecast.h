@@ -7,6 +7,13 @@
 /* True for a primary that is connected, and says that it waits to be replaced. */
 bool gossip_forecast_is_superseded(const struct gossip *g, const struct gossip_node *node);
 
+/* True if this replica's primary has said that it waits to be replaced, to this node or to a sibling. */
+bool gossip_forecast_has_superseded_primary(const struct gossip *g);
+
+/* Takes the marks of a packet from the known node of `link`. Call it before the packet is acted on. */
+void gossip_forecast_take_marks(struct gossip *g, const struct gossip_link *link,
+                                const struct bus_packet *packet);
+
 /* Once per tick: keeps what the nodes of this shard know about each other up to date. */
 void gossip_forecast_tick(struct gossip *g);
 

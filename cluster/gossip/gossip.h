@@ -104,6 +104,8 @@ struct gossip_progress {
     struct acceptor_record acceptor;
     bool has_stock_primary; /* the replication link is up, and leads to Redis or Valkey */
     bool has_save_error;    /* the acceptor cannot save its state file */
+    bool
+        has_former_data; /* the primary has restarted empty, and has refused to replace this replica's data */
 };
 
 void gossip_report(struct gossip *g, const struct gossip_progress *progress);

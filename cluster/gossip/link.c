@@ -111,7 +111,7 @@ struct bus_packet gossip_packet_of(const struct gossip *g, enum bus_type type) {
         .flags = (uint16_t)me->flags,
         .options =
             (uint8_t)(BUS_HAS_EXTENSIONS | (g->manual.replica && g->manual.has_offset ? BUS_PAUSED : 0)),
-        .marks = (uint8_t)(me->marks | (me->acceptor.id != 0 ? BUS_MARK_ACCEPTOR : 0)),
+        .marks = (uint16_t)(me->marks | (me->acceptor.id != 0 ? BUS_MARK_ACCEPTOR : 0)),
         .is_cluster_down = !g->is_up,
         .address = gossip_wire_address(g, me->address),
         .current_epoch = g->current_epoch,

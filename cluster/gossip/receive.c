@@ -7,6 +7,7 @@
  * The exception is a member that an election needs (fencing.c). */
 #include "cluster/gossip/failover.h"
 #include "cluster/gossip/fencing.h"
+#include "cluster/gossip/forecast.h"
 #include "cluster/gossip/health.h"
 #include "cluster/gossip/heartbeat.h"
 #include "cluster/gossip/link.h"
@@ -136,7 +137,6 @@ static void on_peer_packet(struct gossip *g, struct gossip_node *sender, const s
     gossip_raise_epoch(g, &g->current_epoch, p->current_epoch);
     if (bus_is_heartbeat(p->type)) {
         sender->has_extensions = p->options & BUS_HAS_EXTENSIONS;
-        sender->marks = p->marks;
         sender->is_valkey = p->flags & NODE_VALKEY;
         gossip_node_set_flags(g, sender, NODE_NO_FAILOVER, p->flags);
         on_entries(g, sender, p->entries);
@@ -159,8 +159,10 @@ static void on_packet(struct gossip *g, struct gossip_link *link, const struct b
     g->received[p->type]++;
     link->packet_count++;
     struct gossip_node *sender = identify_sender(g, link, p);
-    if (sender)
+    if (sender) {
+        gossip_forecast_take_marks(g, link, p);
         on_peer_packet(g, sender, p);
+    }
     if (sender && sender->inbound && sender->inbound->packet_count > 1)
         gossip_node_set_flags(g, sender, NODE_MEET, 0);
     if (sender && !link->is_inbound && link->packet_count == 1) /* ends the sender's MEETs */

@@ -69,7 +69,7 @@ struct gossip_node {
     char id[BUS_ID_SIZE], shard_id[BUS_ID_SIZE];
     struct bus_address address;
     bool has_extensions, is_valkey; /* from its last heartbeat */
-    unsigned marks;                 /* enum bus_mark, from its last heartbeat; forecast.c sets our own */
+    unsigned marks;                 /* enum bus_mark, as last announced; forecast.c sets them */
     struct buf hostname, nodename;
     unsigned index; /* in gossip.nodes */
 
@@ -211,6 +211,7 @@ struct gossip {
     unsigned reset_count;  /* see struct cluster_view */
     int64_t replicated_ms; /* when a replica's data was last known to be current */
     bool has_save_error;   /* see gossip_progress */
+    bool has_former_data;  /* see gossip_progress */
     bool is_link_up;       /* the replication link, as last reported */
     struct gossip_role role;
     struct gossip_election election;

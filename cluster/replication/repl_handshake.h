@@ -37,6 +37,9 @@ enum repl_handshake_state {
  * servers that differ in it use the standard stream, and so never misread each other during an upgrade. */
 #define REPL_STREAMS_CAPABILITY "shard-streams-4"
 
+/* The reply to PSYNC for a replica with `keeps_data`. The replica recognises it, so its text must stay. */
+#define REPL_MAKES_WAY_ERROR "NOMASTERLINK This primary has restarted empty, and waits for a failover"
+
 /* The argument of REPLCONF SHARD-STREAMS. */
 enum repl_streams_use {
     REPL_STREAMS_UNUSED,

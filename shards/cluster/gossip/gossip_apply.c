@@ -157,7 +157,8 @@ void gossip_host_run(struct shard *shard) {
                                        now.link_idle_ms,
                                        repl_acceptor_record(shard),
                                        now.has_stock_primary,
-                                       repl_acceptor_has_save_error(shard->server)};
+                                       repl_acceptor_has_save_error(shard->server),
+                                       now.has_former_data};
     gossip_report(gossip_host__lock(host), &progress);
     resolve_names(host);
     if (host->saved.role.is_replica || !atomic_load(&shard->server->is_replica) ||

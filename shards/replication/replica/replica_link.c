@@ -448,6 +448,7 @@ static void begin_stream(struct shard *shard, const char *how) {
     enter_timed_state(shard, REPLICA_LINK_UP);
     replica->error[0] = '\0';
     replica->stream.is_ack_due = replica->has_synced_keys = true;
+    replica->has_former_data = false;
     replica->fsynced_offset = replica->acked_offset = -1;
     replica->oldest_fsync = replica->newest_fsync = (struct replica_fsync){0};
     replica_apply__begin(shard);
@@ -495,6 +496,7 @@ static void handle_event(struct shard *shard, enum repl_event event) {
     case REPL_EVENT_ERROR:
         if (h->state == REPL_HANDSHAKE_PAYLOAD)
             replica_load__fail(shard, h->error);
+        replica->has_former_data |= strstr(h->error, REPL_MAKES_WAY_ERROR) != NULL;
         close_link(shard, h->error);
         break;
     case REPL_EVENT_MORE: replica->stream.is_starved = true; break;

@@ -150,6 +150,7 @@ void repl_role__set(struct shard *shard, const char *host, int port) {
     struct replica *replica = shard->server->repl.replica;
     hold_writes(shard);
     replica->has_synced_keys &= port == replica->port && strcmp(host, replica->host) == 0;
+    replica->has_former_data &= replica->has_synced_keys;
     replica->source = (struct acceptor_address){0};
     snprintf(replica->host, sizeof replica->host, "%s", host);
     replica->port = port;
@@ -419,7 +420,7 @@ void repl_role__admit(struct shard *shard, struct message *message) {
     }
     const char *refusal = find_refusal(server, session);
     if (refusal == NULL && repl_acceptor__makes_way(shard, session))
-        refusal = "NOMASTERLINK This primary has restarted empty, and waits for a failover";
+        refusal = REPL_MAKES_WAY_ERROR;
     if (refusal != NULL) {
         repl_primary_refuse(shard, session, refusal);
         return;

@@ -129,6 +129,8 @@ struct replication_progress {
     int64_t offset;
     int64_t link_idle_ms;   /* -1: the link to the primary is not up */
     bool has_stock_primary; /* the link is up, and leads to Redis or Valkey */
+    bool
+        has_former_data; /* the primary has restarted empty, and has refused to replace this replica's data */
 };
 
 struct replication_progress replication_progress(const struct shard *shard);

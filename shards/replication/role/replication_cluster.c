@@ -28,6 +28,7 @@ struct replication_progress replication_progress(const struct shard *shard) {
                                     : role->state == REPL_ROLE_STEADY,
         .is_complete =
             history->is_active && !replica_has_diverged(replica) && !gate_is_loading(shard->server),
+        .has_former_data = replica->has_former_data,
         .offset = history->backlog.end,
         .link_idle_ms = replica->state == REPLICA_LINK_UP ? repl_now_ms(shard) - replica->last_input_ms : -1,
         .has_stock_primary = replica->state == REPLICA_LINK_UP && replica->target == REPLICA_TARGET_CURRENT &&
