@@ -9,7 +9,7 @@
  *
  * Usually the shard has fetched the records before the command runs (shards/execute/txn/keys.h). If it has not, the
  * functions here read them and block meanwhile. So the result of a command never depends on what was fetched. A
- * compressed value needs no fetch: it is expanded when its key is opened.
+ * compressed value needs no fetch, only memory: it is expanded when its key is opened.
  *
  *   I1  The values of a command's declared keys are read before its handler runs. If that fails, nothing has changed.
  *       The exception is the compressed value of a command with one key, which no limit refuses.
@@ -143,7 +143,8 @@ struct cold_compressor {
     bool is_due; /* the running command has copies, or must_compress is set */
     /* The running command has promoted more than the budget allows, so its values are compressed again at its end. */
     bool must_compress;
-    bool has_large_values; /* expanding one of the server's values may take a large part of a time slice */
+    /* No value that the server has had compressed was larger in its plain form. It may lag by one iteration. */
+    uint32_t largest_bytes;
 };
 
 /* A key in its table. The functions below require that `entry` is a stub, and update it if they replace the stub. */

@@ -153,8 +153,12 @@ void engine_drop_db(struct engine *e, int db) {
     notify_db_replaced(e, db);
 }
 
+enum {
+    SLOW_VALUE_BYTES = 16 << 10
+}; /* a window of GETs that expand such values takes more than a time slice */
+
 bool engine__reads_may_be_slow(const struct engine *e) {
-    return e->compressor != NULL && e->compressor->has_large_values;
+    return e->compressor != NULL && e->compressor->largest_bytes > SLOW_VALUE_BYTES;
 }
 
 /* Each shard replays a flush at its own time, when other shards may already have compressed later values. */

@@ -165,7 +165,7 @@ def rule_tenant_loops(tree):
 TRANSIT_CODE = (r"shards/runtime/(barrier|batch|key_locks|request|stamp)\.c"
                 r"|shards/request/inflight/(deferred|drain|fanout\w*|key_list|multi_batch|report_queue|scatter_gather)\.c"
                 r"|shards/request/commit/(commit_group|last_writes|pending_replies)\.c|shards/pubsub/publish_txn\.c"
-                r"|shards/execute/txn/(batch_run|incremental|loan|lock_wait|txn_\w+)\.c|shards/search/query/search_(owner|phase|run|scope)\.c")
+                r"|shards/execute/txn/(batch_run|incremental|keys|loan|lock_wait|txn_\w+)\.c|shards/search/query/search_(owner|phase|run|scope)\.c")
 COUNTED_CALL = re.compile(r"\b(mem_(?:try_)?(?:z|re)?alloc(?:_aligned|_tight)?)\s*\(")
 # The only files that may keep memory out of used_memory, or add to it by hand (core/base/mem.h), and why.
 UNCOUNTED_MEMORY = [

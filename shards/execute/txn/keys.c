@@ -1,18 +1,144 @@
-/* keys.c: locks, then fetches. */
+/* keys.c: locks, then fetches.
+ *
+ * Compressed values need no fetch, but the replies of many clients could hold them all in their plain form. So a
+ * request that expands much is charged for that. With a flash tier its fetch has that charge, and otherwise a
+ * reservation. */
 #include "shards/execute/txn/keys.h"
 
 #include "core/base/mem.h"
+#include "core/base/min_max.h"
+#include "core/exec/cold.h"
 #include "core/exec/lent.h"
 #include "shards/execute/blocking/wait_queue_values.h"
+#include "shards/request/inflight/fanout.h"
+#include "shards/request/inflight/multi_batch.h"
 #include "shards/request/waiting/cold_budget.h"
 #include "shards/runtime/server.h"
 #include "shards/runtime/shard.h"
+#include "shards/runtime/yield.h"
 #include "shards/storage/flash/tier_fetch.h"
 #include "shards/storage/flash/tier_wanted.h"
 
+/* ---- reservations ---- */
+
+/* A guess at a borrower's first value, and too large for a shard's allowance. */
+enum { KEYS_RESERVED_BYTES = 256 << 10 };
+
+struct keys_reservation {
+    struct cold_charge charge;
+    void (*on_reserved)(void *ctx); /* NULL: `ctx` is a claim, which `message` continues */
+    void *ctx;
+    struct message message;
+};
+
+static void keys_on_fetched(struct shard *shard, struct key_claim *claim) {
+    claim->is_ready = true;
+    claim->on_ready(shard, claim);
+}
+
+static void keys_resume_claim(struct shard *shard, struct message *message) {
+    keys_on_fetched(shard, CONTAINER_OF(message, struct keys_reservation, message)->ctx);
+    key_locks_run_ready(shard, &shard->locks);
+}
+
+/* A claim never continues at once. Its charge would return before the next request asks, although its reply is only
+ * charged at the end of the iteration. */
+static void keys_on_reserved(struct shard *shard, struct cold_charge *charge) {
+    struct keys_reservation *reservation = CONTAINER_OF(charge, struct keys_reservation, charge);
+    cold_budget_note_ready(shard, charge, charge->bytes);
+    if (reservation->on_reserved != NULL)
+        reservation->on_reserved(reservation->ctx);
+    else
+        shard_send(shard, shard->index, &reservation->message);
+}
+
+struct keys_reservation *keys_reserve(struct shard *shard, struct claim_group *group,
+                                      void (*on_reserved)(void *ctx), void *ctx) {
+    struct keys_reservation *reservation = mem_alloc_uncounted(sizeof *reservation);
+    *reservation = (struct keys_reservation){.charge = {.bytes = KEYS_RESERVED_BYTES,
+                                                        .shard_count = 1,
+                                                        .group = group,
+                                                        .on_granted = keys_on_reserved},
+                                             .on_reserved = on_reserved,
+                                             .ctx = ctx};
+    (void)cold_budget_ask(shard, &reservation->charge);
+    return reservation;
+}
+
+/* Charges a claim for its compressed values. */
+static void keys_reserve_for_claim(struct shard *shard, struct key_claim *claim, size_t bytes) {
+    struct keys_reservation *reservation = claim->reservation = mem_alloc_uncounted(sizeof *reservation);
+    *reservation = (struct keys_reservation){
+        .charge = key_claim_charge(claim), .ctx = claim, .message.run = keys_resume_claim};
+    reservation->charge.bytes = bytes;
+    reservation->charge.on_granted = keys_on_reserved;
+    dcheck(!reservation->charge.may_be_refused);
+    (void)cold_budget_ask(shard, &reservation->charge);
+}
+
+void keys_end_reservation(struct shard *shard, struct keys_reservation *reservation) {
+    if (LIKELY(reservation == NULL))
+        return;
+    cold_budget_release(shard, &reservation->charge, false);
+    mem_free(reservation);
+}
+
+/* ---- compressed values ---- */
+
+static bool keys_add_expanded(const struct entry *e, void *bytes) {
+    *(size_t *)bytes += cold_expanded_bytes(e);
+    return false;
+}
+
+/* True if a request must be charged, when each of `shard_count` shards expands this much for it. */
+static bool keys_expand_much(const struct shard *shard, size_t bytes, unsigned shard_count) {
+    return bytes != 0 && (cold_budget_is_large(shard, bytes * shard_count) ||
+                          YIELD_RANDOM(0) % 4 == 1); /* simulations have no large data */
+}
+
+ATTR_NOINLINE static bool keys_search_expanded(const struct shard *shard, const struct request *r) {
+    size_t bytes = 0;
+    (void)key_claim_search_request(shard, r, keys_add_expanded, &bytes);
+    return bytes != 0 && keys_expand_much(shard, bytes, r->to.fanout != NULL ? r->to.fanout->part_count : 1);
+}
+
+/* Most requests have too few keys to expand much, whatever their values. Replies to a primary are dropped. */
+static inline bool keys_need_charge(const struct shard *shard, const struct request *r) {
+    size_t largest = shard->engine.compressor->largest_bytes;
+    if (r->command->scope == SCOPE_KEY && r->hash != 0) {
+        if (LIKELY(!keys_expand_much(shard, largest, 1)))
+            return false;
+        const struct keyspace *ks = engine_find_db(&shard->engine, r->db);
+        const struct entry *e = ks != NULL ? keyspace_peek_next(ks, r->argv[1], r->hash) : NULL;
+        if (e == NULL || !keys_expand_much(shard, cold_expanded_bytes(e), 1))
+            return false;
+    }
+    size_t key_count = r->multi != NULL ? r->multi->keys.count : (size_t)r->argc - 1;
+    return keys_expand_much(shard, key_count * largest,
+                            r->to.fanout != NULL ? shard->server->shard_count : 1) &&
+           !(r->flags & REQUEST_FROM_PRIMARY) && keys_search_expanded(shard, r);
+}
+
+/* What a claim is charged for its compressed values. A borrower expands its values one by one, on its own shard. */
+static size_t keys_expanded_bytes(const struct shard *shard, const struct key_claim *claim) {
+    size_t bytes = 0, largest = shard->engine.compressor->largest_bytes;
+    if (largest == 0 || (claim->request->flags & REQUEST_FROM_PRIMARY) ||
+        (claim->group != NULL && claim->group->unfinished == NULL))
+        return 0;
+    key_claim_search(shard, claim, keys_add_expanded, &bytes);
+    return bytes != 0 && keys_expand_much(shard, bytes, key_claim_charge(claim).shard_count)
+               ? MIN_OF(bytes, cold_budget_command_bytes_max(shard))
+               : 0;
+}
+
+/* ---- requests and claims ---- */
+
 ATTR_LINK_INLINE bool keys_need_fetch(struct shard *shard, const struct request *r) {
-    return shard->tier != NULL &&
-           UNLIKELY(tier_fetch_is_needed(shard, r) || wait_queue_lacks_values(shard, r, WAIT_QUEUE_OF_WOKEN));
+    if (LIKELY(!shard->engine.may_have_stubs))
+        return false;
+    return (shard->tier != NULL && UNLIKELY(tier_fetch_is_needed(shard, r) ||
+                                            wait_queue_lacks_values(shard, r, WAIT_QUEUE_OF_WOKEN))) ||
+           UNLIKELY(keys_need_charge(shard, r));
 }
 
 ATTR_LINK_INLINE bool keys_would_block(const struct shard *shard, int db, struct bytes name) {
@@ -37,15 +163,18 @@ ATTR_LINK_INLINE size_t keys_overdraft_bytes(const struct shard *shard) {
     return UNLIKELY(shard->tier != NULL) ? cold_budget_command_bytes_max(shard) : 0;
 }
 
-static void keys_on_fetched(struct shard *shard, struct key_claim *claim) {
-    claim->is_ready = true;
-    claim->on_ready(shard, claim);
+/* Returns false if the claim must wait for its cold values. */
+ATTR_NOINLINE static bool keys_ask_for_values(struct shard *shard, struct key_claim *claim) {
+    size_t bytes = keys_expanded_bytes(shard, claim);
+    if (shard->tier != NULL)
+        claim->fetch = tier_fetch_begin(shard, claim, bytes, keys_on_fetched);
+    else if (bytes != 0)
+        keys_reserve_for_claim(shard, claim, bytes);
+    return claim->fetch == NULL && claim->reservation == NULL;
 }
 
 ATTR_LINK_INLINE void keys_fetch(struct shard *shard, struct key_claim *claim) {
-    if (UNLIKELY(shard->tier != NULL))
-        claim->fetch = tier_fetch_begin(shard, claim, keys_on_fetched);
-    if (LIKELY(claim->fetch == NULL))
+    if (LIKELY(!shard->engine.may_have_stubs) || keys_ask_for_values(shard, claim))
         keys_on_fetched(shard, claim);
 }
 
@@ -60,6 +189,7 @@ void keys_acquire(struct shard *shard, struct key_claim *claim, const uint64_t *
     claim->waiter.on_ready = keys_on_locked;
     claim->waiter.prepares_keys = true;
     claim->fetch = NULL;
+    claim->reservation = NULL;
     claim->is_ready = false;
     key_locks_enter(&shard->locks, &claim->waiter, hashes, count, shard->host.now_ms);
 }
@@ -68,12 +198,15 @@ ATTR_LINK_INLINE void keys_end_fetch(struct shard *shard, struct key_claim *clai
     dcheck(claim->is_ready);
     if (UNLIKELY(claim->fetch != NULL))
         tier_fetch_end(shard, claim->fetch);
+    keys_end_reservation(shard, claim->reservation);
 }
 
 void keys_forget_client(struct key_claim *claim) {
     claim->is_answered = true;
     if (claim->fetch != NULL)
         tier_fetch_forget_client(claim->fetch);
+    if (claim->reservation != NULL)
+        cold_budget_forget_reader(&claim->reservation->charge);
 }
 
 void keys_release(struct shard *shard, struct key_claim *claim) {
@@ -81,37 +214,4 @@ void keys_release(struct shard *shard, struct key_claim *claim) {
     if (UNLIKELY(shard->tier != NULL) && claim->waiter.is_shard_lock)
         tier_wanted_end(shard);
     key_locks_leave(&shard->locks, &claim->waiter);
-}
-
-/* A guess at the first value, and too large for a shard's allowance. */
-enum { KEYS_RESERVED_BYTES = 256 << 10 };
-
-struct keys_reservation {
-    struct cold_charge charge;
-    void (*on_reserved)(void *ctx);
-    void *ctx;
-};
-
-static void keys_on_reserved(struct shard *shard, struct cold_charge *charge) {
-    struct keys_reservation *reservation = CONTAINER_OF(charge, struct keys_reservation, charge);
-    cold_budget_note_ready(shard, charge, charge->bytes);
-    reservation->on_reserved(reservation->ctx);
-}
-
-struct keys_reservation *keys_reserve(struct shard *shard, struct claim_group *group,
-                                      void (*on_reserved)(void *ctx), void *ctx) {
-    struct keys_reservation *reservation = mem_alloc(sizeof *reservation);
-    *reservation = (struct keys_reservation){
-        {.bytes = KEYS_RESERVED_BYTES, .shard_count = 1, .group = group, .on_granted = keys_on_reserved},
-        on_reserved,
-        ctx};
-    (void)cold_budget_ask(shard, &reservation->charge);
-    return reservation;
-}
-
-void keys_end_reservation(struct shard *shard, struct keys_reservation *reservation) {
-    if (LIKELY(reservation == NULL))
-        return;
-    cold_budget_release(shard, &reservation->charge, false);
-    mem_free(reservation);
 }

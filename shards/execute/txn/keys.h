@@ -1,8 +1,9 @@
 /* keys.h: the one way in which a request that cannot run at once gets its keys.
  *
  * That takes two steps, and either may wait. First the request gets the locks (key_locks.h), which keep its place in
- * the serial order. Then the cold values among its keys are fetched from flash, all at the same time. Which values
- * these are is known only after the first step, because an older request may rename a key or swap two databases.
+ * the serial order. Then the cold values among its keys are fetched from flash, all at the same time, once the budget
+ * has room for them and for the compressed ones (cold_budget.h). Which values these are is known only after the first
+ * step, because an older request may rename a key or swap two databases.
  *
  * A waiting command (lock_wait.h), an owner that lends keys (txn_lend.h) and a global transaction (txn_global.h) all
  * come here. The caller holds the shard's baton. */

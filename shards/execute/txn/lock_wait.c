@@ -201,7 +201,8 @@ bool lock_wait_needs_shard_lock(struct shard *shard, const struct request *r, bo
                      txn_retry_is_possible(shard) && r->retry_count == 0 &&
                      !(r->flags & REQUEST_FROM_PRIMARY);
     return request_has_undeclared_keys(shard, r) &&
-           (!may_retry || key_locks_has_shard_lock(&shard->locks) || (has_to_wait && shard->tier == NULL));
+           (!may_retry || key_locks_has_shard_lock(&shard->locks) ||
+            (has_to_wait && shard->tier == NULL && !keys_need_fetch(shard, r)));
 }
 
 /* Puts the request into the queues of its keys, or into that of the shard lock if it may use undeclared keys. */

@@ -37,7 +37,8 @@ static inline enum lock_passing lock_wait_passing(const struct request *r) {
  *
  * The first attempt of a script (txn_retry.h) runs at once if its declared keys are unlocked, and is retried if it
  * turns out to need another lock. Under the shard lock it would recall every loan of the shard (loan.h). With a flash
- * tier, some request nearly always waits for the disk, so there the attempt waits for its declared keys only. */
+ * tier, some request nearly always waits for the disk, so there the attempt waits for its declared keys only. So does
+ * one that waits for memory to expand its values. */
 bool lock_wait_needs_shard_lock(struct shard *shard, const struct request *request, bool has_to_wait);
 
 /* Copies the request, and runs it and replies once it has its keys (keys.h). While a script is busy, rejects it instead

@@ -272,8 +272,8 @@ void compression__run(struct shard *shard) {
     struct compressor *c = shard->compressor;
     if (shard->current != NULL || busy_interrupts_command(shard))
         return;
-    c->cold.has_large_values =
-        atomic_load_explicit(&shard->server->dictionaries->has_large_values, memory_order_relaxed);
+    c->cold.largest_bytes =
+        atomic_load_explicit(&shard->server->dictionaries->largest_bytes, memory_order_relaxed);
     compression_copies_settle(c);
     if (c->noted.count != 0)
         compressor_report_noted(c);

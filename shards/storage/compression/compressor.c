@@ -19,8 +19,7 @@ enum {
     STRING_BYTES_MAX = (1 << 20) + (64 << 10),
     /* Each use of one element expands all of a collection. */
     COLLECTION_BYTES_MAX = 64 << 10,
-    LARGE_BYTES = 16 << 10, /* a window of GETs of such values takes more than a slice (turn.h) */
-    SAVING_DIVISOR = 8,     /* compression must save this fraction */
+    SAVING_DIVISOR = 8, /* compression must save this fraction */
     FORM_KEPT_BYTES = 64 << 10,
     REST_MS = 1000,
     PROBE_INTERVAL_BYTES = 128 << 10,
@@ -134,9 +133,10 @@ bool compressor_has_spare(const struct compressor *c) {
 static void compressor_count_value(struct keyspace_compressor *observer, struct entry_compressed_sizes sizes,
                                    int change) {
     struct compressor *c = CONTAINER_OF(observer, struct compressor, cold.keyspace);
-    atomic_bool *has_large_values = &dictionaries_of(c)->has_large_values;
-    if (sizes.plain_bytes > LARGE_BYTES && !atomic_load_explicit(has_large_values, memory_order_relaxed))
-        atomic_store_explicit(has_large_values, true, memory_order_relaxed);
+    atomic_uint *largest = &dictionaries_of(c)->largest_bytes;
+    unsigned seen = atomic_load_explicit(largest, memory_order_relaxed);
+    while (sizes.plain_bytes > seen && !atomic_compare_exchange_weak(largest, &seen, sizes.plain_bytes))
+        continue;
     atomic_fetch_add_explicit(&c->value_count, change, memory_order_relaxed);
     atomic_fetch_add_explicit(&c->stored_bytes, change * (int64_t)sizes.stored_bytes, memory_order_relaxed);
     atomic_fetch_add_explicit(&c->plain_bytes, change * (int64_t)sizes.plain_bytes, memory_order_relaxed);

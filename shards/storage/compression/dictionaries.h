@@ -61,8 +61,7 @@ struct dictionaries {
     _Atomic uint64_t flushed;  /* bit m: the database of method m was flushed */
     atomic_uint count;         /* of dictionaries */
     atomic_size_t bytes;       /* of all dictionaries */
-    atomic_bool
-        has_large_values; /* some value has taken long to expand; any shard sets it, without the mutex */
+    atomic_uint largest_bytes; /* see cold_compressor; any shard raises it, without the mutex */
     struct dictionary slots[METHOD_COUNT];
 
     _Alignas(CACHE_LINE_BYTES) pthread_mutex_t mutex;

@@ -11,13 +11,10 @@
  *       That takes the part of the charge that its record had. */
 #include "shards/storage/flash/tier_fetch.h"
 
-#include "core/base/keyhash.h"
 #include "core/base/mem.h"
 #include "core/exec/databases.h"
-#include "core/exec/lent.h"
 #include "shards/request/inflight/fanout.h"
 #include "shards/request/inflight/key_claim.h"
-#include "shards/request/inflight/multi_batch.h"
 #include "shards/request/inflight/request_keys.h"
 #include "shards/request/waiting/cold_budget.h"
 #include "shards/storage/flash/tier_ahead.h"
@@ -55,7 +52,9 @@ struct fetched_value {
 struct tier_fetch {
     struct link values;
     struct link in_postponed;
+    struct tier *tier;
     struct key_claim *claim;
+    size_t expanded_bytes; /* of the claim's compressed values, which the charge includes */
     struct cold_charge charge;
     struct mem_exemption exemption; /* of the values that have been taken (I3) */
     bool is_partial;                /* the budget has left out some values; counted in fetch.partial_count */
@@ -153,50 +152,8 @@ void tier_fetch__note_move(struct tier *tier, uint64_t from, uint64_t to) {
 
 /* ---- the cold keys of a request ---- */
 
-/* Returns true to end the search. */
-typedef bool fetch_visitor(struct tier *tier, const struct entry *stub, void *ctx);
-
-static bool fetch_wants(const struct engine *engine, const struct request *r, const struct entry *e) {
-    return e != NULL && entry_is_on_flash(e) &&
-           (!entry_is_expired(e, engine->now_ms) || (r->flags & REQUEST_FROM_PRIMARY));
-}
-
-/* The stub of a key whose value is cold and on this shard; else NULL. */
-static const struct entry *fetch_locate(const struct engine *engine, const struct request *r, int db,
-                                        struct bytes name) {
-    const struct keyspace *ks = engine_find_db(engine, db);
-    const struct entry *e =
-        ks != NULL ? keyspace_find(ks, name, keyhash_hash(name, engine->hash_seed)) : NULL;
-    return fetch_wants(engine, r, e) ? e : NULL;
-}
-
-/* Visits the cold values that the request needs. Returns true if the visitor has ended the search. */
-ATTR_NOINLINE static bool fetch_search(struct shard *shard, const struct request *r, fetch_visitor *visit,
-                                       void *ctx) {
-    bool is_ended = false;
-    const struct entry *stub;
-    for (unsigned i = 0; r->multi != NULL && i < r->multi->keys.count && !is_ended; i++) {
-        const struct key_ref *key = &r->multi->keys.items[i];
-        if (key->needs_value && key->owner == shard->index &&
-            (stub = fetch_locate(&shard->engine, r, key->db, key->name)) != NULL)
-            is_ended = visit(shard->tier, stub, ctx);
-    }
-    if (r->multi != NULL || r->command->keyspec_count == 0 ||
-        !cold_needs_values(r->command, r->argc, r->argv))
-        return is_ended;
-    struct command_keys keys;
-    command_keys_init(&keys);
-    if (command_keys_find(r->command, r->argc, r->argv, &keys))
-        for (int i = 0; i < keys.count && !is_ended; i++)
-            if ((stub = fetch_locate(&shard->engine, r, r->db, r->argv[keys.index[i]])) != NULL)
-                is_ended = visit(shard->tier, stub, ctx);
-    command_keys_deinit(&keys);
-    return is_ended;
-}
-
-static bool fetch_stop_at_first(ATTR_UNUSED struct tier *tier, ATTR_UNUSED const struct entry *stub,
-                                ATTR_UNUSED void *ctx) {
-    return true;
+static bool fetch_stop_at_first(const struct entry *e, ATTR_UNUSED void *ctx) {
+    return entry_is_on_flash(e);
 }
 
 ATTR_LINK_INLINE bool tier_fetch_is_needed(struct shard *shard, const struct request *r) {
@@ -206,13 +163,13 @@ ATTR_LINK_INLINE bool tier_fetch_is_needed(struct shard *shard, const struct req
             ? !cold_needs_values(r->command, r->argc, r->argv)
             : LIKELY(cold_is_in_ram(&shard->engine, r->command, r->argv, r->db, r->hash)))
         return false;
-    return DATABASES_TOTAL(&shard->engine, stubs) != 0 && fetch_search(shard, r, fetch_stop_at_first, NULL);
+    return DATABASES_TOTAL(&shard->engine, stubs) != 0 && key_claim_search_request(shard, r, fetch_stop_at_first, NULL);
 }
 
 bool tier_fetch_refuses_writes(struct shard *shard, const struct request *r) {
     return tier_spill__is_overrun(shard->tier) &&
            ((shard_stops_all(shard) && request_has_undeclared_keys(shard_runner(shard), r)) ||
-            fetch_search(shard, r, fetch_stop_at_first, NULL));
+            key_claim_search_request(shard, r, fetch_stop_at_first, NULL));
 }
 
 static bool fetch_has_value(const struct tier *tier, const struct entry *stub) {
@@ -222,8 +179,8 @@ static bool fetch_has_value(const struct tier *tier, const struct entry *stub) {
 
 bool tier_fetch_would_block(const struct shard *shard, const struct request *r, int db, struct bytes name) {
     const struct entry *stub =
-        DATABASES_TOTAL(&shard->engine, stubs) != 0 ? fetch_locate(&shard->engine, r, db, name) : NULL;
-    return stub != NULL && !fetch_has_value(shard->tier, stub);
+        DATABASES_TOTAL(&shard->engine, stubs) != 0 ? key_claim_find_entry(shard, r, db, name) : NULL;
+    return stub != NULL && entry_is_on_flash(stub) && !fetch_has_value(shard->tier, stub);
 }
 
 static bool fetch_is_on_device(const struct tier *tier, uint64_t location) {
@@ -261,14 +218,20 @@ size_t tier_fetch__read_bytes(const struct tier *tier, const struct entry *stub)
                : FETCH_OVERHEAD_BYTES + tier_location_bytes(location);
 }
 
-static bool fetch_count(struct tier *tier, const struct entry *stub, void *ctx) {
+static bool fetch_count(const struct entry *stub, void *ctx) {
     struct tier_fetch *fetch = ctx;
-    fetch->bytes += fetch_value_bytes(tier, entry_location(stub), NULL, entry_type(stub) != VALUE_STRING);
+    if (!entry_is_on_flash(stub))
+        return false;
+    fetch->bytes +=
+        fetch_value_bytes(fetch->tier, entry_location(stub), NULL, entry_type(stub) != VALUE_STRING);
     return fetch->bytes >= fetch->bytes_max;
 }
 
-static bool fetch_add(struct tier *tier, const struct entry *stub, void *ctx) {
+static bool fetch_add(const struct entry *stub, void *ctx) {
     struct tier_fetch *fetch = ctx;
+    struct tier *tier = fetch->tier;
+    if (!entry_is_on_flash(stub))
+        return false;
     struct fetched_value *value = value_get(tier, entry_location(stub));
     if (value->read == NULL) { /* otherwise the request names the key twice, or has asked a second time */
         link_push_back(&fetch->values, &value->in_fetch);
@@ -277,24 +240,16 @@ static bool fetch_add(struct tier *tier, const struct entry *stub, void *ctx) {
         value->is_collection = entry_type(stub) != VALUE_STRING;
         fetch->pending++;
     }
-    return fetch_count(tier, stub, fetch);
+    return fetch_count(stub, fetch);
 }
 
 /* Visits the cold values of a claim, until they take `bytes_max`. Returns what they take. */
-static size_t fetch_visit(struct shard *shard, struct tier_fetch *fetch, fetch_visitor *visit,
+static size_t fetch_visit(struct shard *shard, struct tier_fetch *fetch, key_claim_visitor *visit,
                           size_t bytes_max) {
-    const struct key_claim *claim = fetch->claim;
     fetch->bytes = 0;
     fetch->bytes_max = bytes_max;
-    if (claim->lent == NULL)
-        (void)fetch_search(shard, claim->request, visit, fetch);
-    for (unsigned i = 0; i < claim->lent_count && fetch->bytes < bytes_max; i++) {
-        const struct lent_key *key = &claim->lent[i];
-        const struct entry *stub =
-            key->needs_value ? fetch_locate(&shard->engine, claim->request, key->db, key->key) : NULL;
-        if (stub != NULL)
-            (void)visit(shard->tier, stub, fetch);
-    }
+    if (fetch->claim->lent == NULL || bytes_max != 0)
+        key_claim_search(shard, fetch->claim, visit, fetch);
     return fetch->bytes;
 }
 
@@ -346,7 +301,7 @@ static void fetch_drop_records(struct tier *tier, struct tier_fetch *fetch) {
 }
 
 static void fetch_ask(struct tier *tier, struct tier_fetch *fetch, size_t bytes) {
-    fetch->charge.bytes = bytes;
+    fetch->charge.bytes = bytes + fetch->expanded_bytes;
     enum cold_answer answer = cold_budget_ask(tier->shard, &fetch->charge);
     if (answer == COLD_GRANTED)
         return;
@@ -372,7 +327,8 @@ static size_t fetch_measure(const struct tier *tier, const struct tier_fetch *fe
 
 static void fetch_complete(struct tier *tier, struct tier_fetch *fetch) {
     if (fetch->charge.bytes != 0)
-        cold_budget_note_ready(tier->shard, &fetch->charge, MAX_OF(fetch_measure(tier, fetch), 1));
+        cold_budget_note_ready(tier->shard, &fetch->charge,
+                               MAX_OF(fetch_measure(tier, fetch) + fetch->expanded_bytes, 1));
     tier->fetch.partial_count += fetch->is_partial;
     fetch->on_done(tier->shard, fetch->claim);
     key_locks_run_ready(tier->shard, &tier->shard->locks);
@@ -395,33 +351,23 @@ static void fetch_on_read(struct tier *tier, void *ctx) {
     fetch_ask(tier, fetch, bytes);
 }
 
-struct tier_fetch *tier_fetch_begin(struct shard *shard, struct key_claim *claim,
+struct tier_fetch *tier_fetch_begin(struct shard *shard, struct key_claim *claim, size_t expanded_bytes,
                                     void (*on_done)(struct shard *shard, struct key_claim *claim)) {
-    const struct request *r = claim->request;
-    struct tier_fetch probe = {.claim = claim, .on_done = on_done};
+    struct tier_fetch probe = {
+        .tier = shard->tier, .claim = claim, .expanded_bytes = expanded_bytes, .on_done = on_done};
     size_t bytes = fetch_visit(shard, &probe, fetch_count, 2 * cold_budget_command_bytes_max(shard));
     uint64_t begun = shard->tier->fetch.slice_ticks;
-    if (bytes == 0 && (begun == 0 || !turn_is_slice_over(shard, begun, shard->ticks)))
+    if (bytes + expanded_bytes == 0 && (begun == 0 || !turn_is_slice_over(shard, begun, shard->ticks)))
         return NULL;
     struct tier_fetch *fetch = mem_alloc_uncounted(sizeof *fetch);
     *fetch = probe;
     link_init_head(&fetch->values);
-    if (bytes == 0) {
+    if (bytes + expanded_bytes == 0) {
         link_push_back(&shard->tier->fetch.postponed, &fetch->in_postponed);
         return fetch;
     }
-    struct fanout *fanout = claim->is_answered || claim->group != NULL ? NULL : r->to.fanout;
-    fetch->charge = (struct cold_charge){
-        .shard_count = fanout != NULL ? fanout->part_count : MAX_OF(claim->lender_count, 1),
-        .group = fanout != NULL ? &fanout->claims : claim->group,
-        .is_split_part = fanout != NULL,
-        .may_be_refused = claim->group != NULL && claim->group->unfinished == NULL,
-        .keeps_values = request_may_write(r) || claim->lent != NULL,
-        .is_urgent = (r->flags & REQUEST_FROM_PRIMARY) != 0,
-        .reader = claim->can_wait_for_client && !claim->is_answered ? r->to.conn : NULL,
-        .position = r->to.position,
-        .waiter = &claim->waiter,
-        .on_granted = fetch_on_granted};
+    fetch->charge = key_claim_charge(claim);
+    fetch->charge.on_granted = fetch_on_granted;
     fetch_ask(shard->tier, fetch, bytes);
     return fetch;
 }

@@ -25,13 +25,14 @@ bool tier_fetch_refuses_writes(struct shard *shard, const struct request *reques
 /* True if no fetch has this stub's record, and any shard can read it from the device. */
 bool tier_fetch_is_left_out(const struct shard *shard, const struct entry *stub);
 
-/* Reads the cold values of a claim, once the budget allows. Returns NULL if there are none. Otherwise it gives the
- * fetch, and the shard's event loop calls on_done when all reads have ended, with or without success, and then
- * key_locks_run_ready. The claim is borrowed until then.
+/* Reads the cold values of a claim, once the budget allows. The charge includes `expanded_bytes`, for its compressed
+ * values. Returns NULL if there is nothing to charge. Otherwise it gives the fetch, and the shard's event loop calls
+ * on_done when all reads have ended, with or without success, and then key_locks_run_ready. The claim is borrowed until
+ * then.
  *
  * A whole pipeline may have queued up behind one read. So that it does not run all at once, a request without cold
  * values also gets a fetch when those before it have used up a slice (turn.h). That fetch is *postponed*. */
-struct tier_fetch *tier_fetch_begin(struct shard *shard, struct key_claim *claim,
+struct tier_fetch *tier_fetch_begin(struct shard *shard, struct key_claim *claim, size_t expanded_bytes,
                                     void (*on_done)(struct shard *shard, struct key_claim *claim));
 
 /* Makes the fetch independent of the request's connection. */

@@ -1,5 +1,7 @@
 """Values that expand to many times maxmemory do not take the server there."""
 
+import concurrent.futures
+
 import pytest
 
 from support.memory import growth_below
@@ -63,6 +65,30 @@ def test_a_pipeline_runs_at_the_pace_of_its_reader(new_server, shards):
         for read in range(COUNT):
             assert stat(client, "compression_hits") < read + COUNT / 3
             assert reader.read() == VALUE
+    assert (client("DBSIZE"), stat(client, "evicted_keys")) == (COUNT, 0)
+
+
+READS = {
+    "mget": lambda keys: [("MGET", *keys)],
+    "get": lambda keys: [("GET", keys[0])],
+    "multi": lambda keys: ["MULTI", *(("GET", key) for key in keys), "EXEC"],
+    "lent": lambda keys: ["MULTI", ("MGET", *keys), "EXEC"],
+    "script": lambda keys: [("EVAL", "return redis.call('MGET', unpack(KEYS))", len(keys), *keys)],
+}
+
+
+@pytest.mark.parametrize("way", [way if way in ("mget", "lent") else pytest.param(way, marks=pytest.mark.slow) for way in READS])
+def test_many_clients_take_turns_to_expand_large_values(new_server, way):
+    server, client, keys = start(new_server, 3, "allkeys-lru")
+    count = 1 if way == "get" else 4
+    requests = [READS[way](keys[at:at + count]) for at in range(0, COUNT, count)]
+    readers = [server.client() for _ in requests]
+    with growth_below(server, 48 * MIB), concurrent.futures.ThreadPoolExecutor(len(readers)) as pool:
+        for reader, commands in zip(readers, requests):
+            reader.send_raw(b"".join(encode(*command) if isinstance(command, tuple) else encode(command) for command in commands))
+        for reply in pool.map(lambda reader, commands: [reader.read() for _ in commands][-1], readers, requests):
+            reply = reply[-1] if way == "lent" else reply
+            assert reply == (VALUE if way == "get" else [VALUE] * count)
     assert (client("DBSIZE"), stat(client, "evicted_keys")) == (COUNT, 0)
 
 
