@@ -3,6 +3,7 @@
 
 #include "core/base/keyhash.h"
 #include "core/base/mem.h"
+#include "core/base/num.h"
 #include "core/command/command_id.h"
 #include "core/exec/cold_decode.h"
 #include "core/exec/databases.h"
@@ -337,16 +338,20 @@ static void cold_compress_in_db(const struct exec *x, int db, struct bytes name)
         &(struct evict_victim){.entry = key.entry, .hash = key.hash, .db = db});
 }
 
-/* MOVE and COPY may have put the value into any database. A key's lock covers its name in all of them. */
-static void cold_compress_name(const struct exec *x, struct bytes name) {
-    bool is_any_db = x->command->id == COMMAND_MOVE || x->command->id == COMMAND_COPY;
-    int first = is_any_db ? 0 : x->db, last = is_any_db ? x->engine->db_count - 1 : x->db;
-    for (int db = first; db <= last; db++) {
-        if (cold_uses_lent_set(x))
-            cold_compress_lent(x, lent_set_find(x->lent, db, name));
-        else
-            cold_compress_in_db(x, db, name);
-    }
+/* The database into which MOVE or COPY has put its value; else that of the command. */
+static int cold_target_db(const struct exec *x) {
+    int at = x->command->id == COMMAND_MOVE ? 2 : 0;
+    for (int i = 3; x->command->id == COMMAND_COPY && i + 1 < x->argc; i++)
+        at = bytes_equal_nocase(x->argv[i], BYTES_LIT("db")) ? i + 1 : at;
+    int64_t db;
+    return at != 0 && num_parse_range(x->argv[at], 0, x->engine->db_count - 1, &db) ? (int)db : x->db;
+}
+
+static void cold_compress_name(const struct exec *x, int db, struct bytes name) {
+    if (cold_uses_lent_set(x))
+        cold_compress_lent(x, lent_set_find(x->lent, db, name));
+    else
+        cold_compress_in_db(x, db, name);
 }
 
 /* The commands of a script have each come here, and the script itself may still be rolled back. */
@@ -361,6 +366,9 @@ ATTR_NOINLINE void cold__finish_command(const struct exec *x) {
     command_keys_init(&keys);
     int count = command_keys_find(x->command, x->argc, x->argv, &keys) ? keys.count : 0;
     for (int i = 0; i < count; i++)
-        cold_compress_name(x, x->argv[keys.index[i]]);
+        cold_compress_name(x, x->db, x->argv[keys.index[i]]);
+    int target_db = cold_target_db(x);
+    if (count != 0 && target_db != x->db) /* a key's lock covers its name in all databases */
+        cold_compress_name(x, target_db, x->argv[keys.index[count - 1]]);
     command_keys_deinit(&keys);
 }

@@ -47,6 +47,10 @@ static bool is_outdated(const struct compressor *c, const struct entry *e) {
     return c->cold.keyspace.is_enabled && cold_expanded_bytes(e) <= COMPRESSOR_DICTIONARY_BYTES_MAX;
 }
 
+static unsigned swap_count(const struct compressor *c) {
+    return atomic_load_explicit(&c->shard->server->dictionaries->swaps, memory_order_relaxed);
+}
+
 /* ---- a sweep ---- */
 
 static void sweep_visit(void *ctx, struct entry *e, uint64_t hash) {
@@ -113,6 +117,7 @@ static bool sweep_step(struct shard *shard, struct task *task, struct budget *bu
     if (is_stopping || c->sweep.db >= shard->engine.db_end) {
         c->sweep.is_running = false;
         c->sweep.has_unseen &= !c->sweep.is_review;
+        c->sweep.needs_review |= c->sweep.is_review && c->sweep.swaps != swap_count(c);
         c->sweep.ended_ms = shard->host.now_ms;
         c->sweep.rest_ms = c->sweep.scan_ns * SWEEP_REST_FACTOR / NS_PER_MS;
         DYNARRAY_DEINIT(&c->sweep.hashes);
@@ -161,6 +166,7 @@ void compression_sweep_tick(struct compressor *c) {
     c->sweep.is_review = needs_review(c);
     c->sweep.needs_review = false;
     c->sweep.version = atomic_load_explicit(&c->shard->server->dictionaries->version, memory_order_relaxed);
+    c->sweep.swaps = swap_count(c);
     c->sweep.is_running = true;
     c->sweep.db = 0;
     c->sweep.position = 0;

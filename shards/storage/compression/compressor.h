@@ -57,6 +57,7 @@ struct compressor {
         bool is_review, needs_review;
         bool has_unseen;  /* values that were there before compression was turned on have no mark yet */
         unsigned version; /* of the dictionaries, at the last review */
+        unsigned swaps;   /* dictionaries.swaps when the sweep began */
         int db;
         uint64_t position;
         struct DYNARRAY(uint64_t) hashes; /* of the keys before `position` that are still to do */

@@ -194,6 +194,7 @@ void dictionaries_flush(struct dictionaries *all, int first_db, int last_db) {
 }
 
 void dictionaries_swap(struct dictionaries *all, int a, int b) {
+    atomic_fetch_add_explicit(&all->swaps, 1, memory_order_relaxed);
     forget_kinds(all, a, a);
     forget_kinds(all, b, b);
     for (struct dictionary *d = all->slots; d < all->slots + METHOD_COUNT; d++) /* I2 */

@@ -58,6 +58,7 @@ struct dictionaries {
     _Alignas(CACHE_LINE_BYTES) _Atomic uint64_t kind_words[DICTIONARY_KINDS_MAX];
     atomic_uint special_count; /* kinds that are sampled or hopeless */
     atomic_uint version;       /* changes when values should be looked at again (compression_sweep.h) */
+    atomic_uint swaps;         /* counts SWAPDB, which can move a database past a running review */
     _Atomic uint64_t flushed;  /* bit m: the database of method m was flushed */
     atomic_uint count;         /* of dictionaries */
     atomic_size_t bytes;       /* of all dictionaries */

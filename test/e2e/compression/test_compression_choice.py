@@ -258,3 +258,14 @@ def test_the_saving_reaches_resident_memory(new_server):
     plain = status_bytes(server, "VmRSS") - empty
     set_idle_seconds(client, 0)
     wait_until(lambda: status_bytes(server, "VmRSS") - empty < 0.45 * plain)
+
+
+def test_a_database_that_is_swapped_behind_the_first_review_is_not_missed(new_server):
+    """The small values of database 1 only keep the review busy."""
+    client = new_server(shards=1, args=AT_ONCE | {"compression-enabled": "no"}).client()
+    value = b"x" * 1000
+    assert set(client.pipeline(("SET", "a", value), "SELECT 1", "DEBUG POPULATE 300000", "SELECT 2", ("SET", "b", value))) == {"OK"}
+    assert client("CONFIG", "SET", "compression-enabled", "yes") == "OK"
+    wait_until(lambda: stat(client, "compression_values"))
+    assert client("SWAPDB", 0, 2) == "OK"
+    wait_for_stat(client, "compression_values", 2)

@@ -134,3 +134,14 @@ def test_values_that_a_transaction_moves_to_another_database_are_compressed_agai
     server, client, keys = start(new_server, 3)
     with growth_below(server, 64 * MIB):
         assert client.pipeline("MULTI", *(("MOVE", key, 1) for key in keys), "EXEC")[-1] == [1] * COUNT
+
+
+def test_a_move_compresses_no_key_of_the_same_name_in_other_databases(new_server):
+    client = new_server(shards=1, args=AT_ONCE | {"maxmemory": "128mb"}).client()
+    keys = [f"k:{i}" for i in range(8)]
+    assert set(client.pipeline(*(("SET", key, VALUE) for key in keys))) == {"OK"}
+    wait_for_stat(client, "compression_values", 8)
+    assert client("CONFIG", "SET", "compression-min-idle-seconds", 3600) == "OK"
+    assert set(client.pipeline("SELECT 5", *(("SET", key, VALUE[:1000]) for key in keys), "SELECT 0")) == {"OK"}
+    assert client.pipeline("MULTI", *(("MOVE", key, 1) for key in keys), "EXEC")[-1] == [1] * 8
+    assert 4 <= stat(client, "compression_values") <= 8
