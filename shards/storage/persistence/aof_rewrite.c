@@ -311,11 +311,17 @@ static void run_on_snapshot_end(struct shard *shard, struct snapshot *snapshot) 
 
 /* ---- close, rotate ---- */
 
+/* Why a shard could not complete its segment, such as a full disk. */
+static enum err run_segment_fault(const struct aof_rewrite_run *run) {
+    enum err fault = gate_aof_fault(run->server);
+    return fault != ERR_OK ? fault : ERR_IO;
+}
+
 static void part_on_rotated(struct shard *shard, struct message *message) {
     const struct aof_rewrite_part *part = CONTAINER_OF(message, struct aof_rewrite_part, message);
     struct aof_rewrite_run *run = part->run;
     if (part->rotation.is_lost && !run->is_initial && run->fault == ERR_OK)
-        run->fault = ERR_IO;
+        run->fault = run_segment_fault(run);
     if (--run->waiting != 0)
         return;
     run->is_rotated = true;
@@ -418,7 +424,7 @@ static void part_on_segment_done(struct shard *shard, struct message *message) {
     struct aof_rewrite_part *part = CONTAINER_OF(message, struct aof_rewrite_part, message);
     struct aof_rewrite_run *run = part->run;
     if (part->rotation.is_lost && !run->is_initial)
-        run->fault = ERR_IO;
+        run->fault = run_segment_fault(run);
     if (--run->waiting != 0)
         return;
     if (run->is_initial) {

@@ -177,6 +177,19 @@ def test_a_full_disk_with_the_aof(new_server, disk, tmp_path):
     wait_for_info(client, "persistence", "aof_last_bgrewrite_status", "ok")
 
 
+def test_a_rewrite_does_not_blame_the_device_for_a_full_disk(new_server, disk):
+    """There is room for the new files, but not for the end of the old ones."""
+    server = new_server(shards=1, args={"dir": disk[0], "appendonly": "yes"})
+    client = server.client()
+    (disk[0] / "filler").write_bytes(bytes(2 << 20))
+    wait_until(lambda: shows(client("SET", "k", "v" * (3 << 20)), "writing to the AOF"))
+    with open(disk[0] / "filler", "r+b") as filler:
+        filler.truncate((2 << 20) - (256 << 10))
+    client("BGREWRITEAOF")
+    wait_for_info(client, "persistence", "aof_last_bgrewrite_status", "err")
+    assert "Input/output error" not in server.log()
+
+
 def test_a_full_disk_with_snapshots(new_server, disk):
     server = new_server(shards=4, args={"dir": disk[0], "save": [3600, 1]})
     client, filler = server.client(), disk[1]()
