@@ -36,8 +36,7 @@ static bool limit_parse(const struct bytes *args, size_t count, size_t *at, stru
     if (!has_policy)
         return limit_out->bytes == 0 ||
                config__reject(error_out, "the size must be followed by a policy, such as noeviction");
-    return config__set_enum(policy_row(), &limit_out->policy, args[(*at)++],
-                            error_out);
+    return config__set_enum(policy_row(), &limit_out->policy, args[(*at)++], error_out);
 }
 
 static bool limits_set(ATTR_UNUSED struct config *cfg, void *field, const struct bytes *args, size_t count,

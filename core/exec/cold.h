@@ -145,6 +145,7 @@ struct cold_compressor {
     bool must_compress;
     /* No value that the server has had compressed was larger in its plain form. It may lag by one iteration. */
     uint32_t largest_bytes;
+    size_t uncharged_bytes; /* what a request may expand without a charge to the budget; as recent as that */
 };
 
 /* A key in its table. The functions below require that `entry` is a stub, and update it if they replace the stub. */

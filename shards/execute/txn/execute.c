@@ -206,14 +206,15 @@ ATTR_LINK_INLINE bool execute_request(struct shard *shard, const struct request 
                                       uint64_t *lsn_out) {
     shard_assert_baton(shard);
     *lsn_out = 0;
-    if (keys_need_fetch(shard, r))
+    enum keys_need need = keys_find_need(shard, r);
+    if (need == KEYS_NEED_WAIT)
         return execute_beside_txns(shard, r, out, true, lsn_out);
     if (UNLIKELY((r->flags & (REQUEST_SHARES_CLOCK | REQUEST_ONE_KEY | REQUEST_MAY_BLOCK)) ||
                  !key_locks_is_empty(&shard->locks)))
         return execute_beside_txns(shard, r, out, false, lsn_out);
-    if (UNLIKELY(memory_limits_is_any_set(shard) && execute_has_waited(shard, r)) ||
-        UNLIKELY(slot_check_is_needed(shard, r)) ||
-        (UNLIKELY(shard->engine.may_have_stubs) && r->command->scope != SCOPE_KEY))
+    bool needs_checks = UNLIKELY(memory_limits_is_any_set(shard) && execute_has_waited(shard, r)) ||
+                        (UNLIKELY(shard->engine.may_have_stubs) && r->command->scope != SCOPE_KEY);
+    if ((needs_checks && need != KEYS_NEED_NOTHING) || UNLIKELY(slot_check_is_needed(shard, r)))
         return execute_within_limit(shard, r, out, lsn_out);
     return execute_call(shard, &(struct call){.request = r, .reply = out, .is_in_ram = true}, lsn_out);
 }

@@ -15,7 +15,6 @@
 #include "shards/request/waiting/cold_budget.h"
 #include "shards/runtime/server.h"
 #include "shards/runtime/shard.h"
-#include "shards/runtime/yield.h"
 #include "shards/storage/flash/tier_fetch.h"
 #include "shards/storage/flash/tier_wanted.h"
 
@@ -91,38 +90,45 @@ static bool keys_add_expanded(const struct entry *e, void *bytes) {
 }
 
 /* True if a request must be charged, when each of `shard_count` shards expands this much for it. */
-static bool keys_expand_much(const struct shard *shard, size_t bytes, unsigned shard_count) {
-    return bytes != 0 && (cold_budget_is_large(shard, bytes * shard_count) ||
-                          YIELD_RANDOM(0) % 4 == 1); /* simulations have no large data */
+static inline bool keys_expand_much(const struct shard *shard, size_t bytes, unsigned shard_count) {
+    return bytes * shard_count > shard->engine.compressor->uncharged_bytes;
 }
 
-ATTR_NOINLINE static bool keys_search_expanded(const struct shard *shard, const struct request *r) {
+/* Replies to a primary are dropped. A split read that has been searched need not be searched again when it runs. */
+ATTR_NOINLINE static enum keys_need keys_search_expanded(const struct shard *shard, const struct request *r) {
     size_t bytes = 0;
+    if (r->flags & REQUEST_FROM_PRIMARY)
+        return KEYS_NEED_NO_WAIT;
     (void)key_claim_search_request(shard, r, keys_add_expanded, &bytes);
-    return bytes != 0 && keys_expand_much(shard, bytes, r->to.fanout != NULL ? r->to.fanout->part_count : 1);
+    if (bytes != 0)
+        return keys_expand_much(shard, bytes, r->to.fanout != NULL ? r->to.fanout->part_count : 1)
+                   ? KEYS_NEED_WAIT
+                   : KEYS_NEED_NO_WAIT;
+    bool is_split_read = r->command->scope == SCOPE_SPLIT && (r->command->flags & CMD_READONLY);
+    return is_split_read && shard->tier == NULL ? KEYS_NEED_NOTHING : KEYS_NEED_NO_WAIT;
 }
 
-/* Most requests have too few keys to expand much, whatever their values. Replies to a primary are dropped. */
-static inline bool keys_need_charge(const struct shard *shard, const struct request *r) {
+/* Most requests have too few keys to expand much, whatever their values. */
+ATTR_HOT_INLINE bool keys_may_need_charge(const struct shard *shard, const struct request *r) {
     size_t largest = shard->engine.compressor->largest_bytes;
-    if (r->command->scope == SCOPE_KEY && r->hash != 0) {
+    if (LIKELY(r->command->scope == SCOPE_KEY && r->hash != 0)) {
         if (LIKELY(!keys_expand_much(shard, largest, 1)))
             return false;
         const struct keyspace *ks = engine_find_db(&shard->engine, r->db);
         const struct entry *e = ks != NULL ? keyspace_peek_next(ks, r->argv[1], r->hash) : NULL;
-        if (e == NULL || !keys_expand_much(shard, cold_expanded_bytes(e), 1))
-            return false;
+        return e != NULL && keys_expand_much(shard, cold_expanded_bytes(e), 1);
     }
     size_t key_count = r->multi != NULL ? r->multi->keys.count : (size_t)r->argc - 1;
     return keys_expand_much(shard, key_count * largest,
-                            r->to.fanout != NULL ? shard->server->shard_count : 1) &&
-           !(r->flags & REQUEST_FROM_PRIMARY) && keys_search_expanded(shard, r);
+                            r->to.fanout != NULL ? shard->server->shard_count : 1);
 }
 
 /* What a claim is charged for its compressed values. A borrower expands its values one by one, on its own shard. */
 static size_t keys_expanded_bytes(const struct shard *shard, const struct key_claim *claim) {
     size_t bytes = 0, largest = shard->engine.compressor->largest_bytes;
-    if (largest == 0 || (claim->request->flags & REQUEST_FROM_PRIMARY) ||
+    if (largest == 0 ||
+        (claim->lent != NULL && !keys_expand_much(shard, largest * claim->lent_count, claim->lender_count)) ||
+        (claim->request->flags & REQUEST_FROM_PRIMARY) ||
         (claim->group != NULL && claim->group->unfinished == NULL))
         return 0;
     key_claim_search(shard, claim, keys_add_expanded, &bytes);
@@ -133,12 +139,13 @@ static size_t keys_expanded_bytes(const struct shard *shard, const struct key_cl
 
 /* ---- requests and claims ---- */
 
-ATTR_LINK_INLINE bool keys_need_fetch(struct shard *shard, const struct request *r) {
+ATTR_LINK_INLINE enum keys_need keys_find_need(struct shard *shard, const struct request *r) {
     if (LIKELY(!shard->engine.may_have_stubs))
-        return false;
-    return (shard->tier != NULL && UNLIKELY(tier_fetch_is_needed(shard, r) ||
-                                            wait_queue_lacks_values(shard, r, WAIT_QUEUE_OF_WOKEN))) ||
-           UNLIKELY(keys_need_charge(shard, r));
+        return KEYS_NEED_NO_WAIT;
+    if (shard->tier != NULL &&
+        UNLIKELY(tier_fetch_is_needed(shard, r) || wait_queue_lacks_values(shard, r, WAIT_QUEUE_OF_WOKEN)))
+        return KEYS_NEED_WAIT;
+    return UNLIKELY(keys_may_need_charge(shard, r)) ? keys_search_expanded(shard, r) : KEYS_NEED_NO_WAIT;
 }
 
 ATTR_LINK_INLINE bool keys_would_block(const struct shard *shard, int db, struct bytes name) {

@@ -13,8 +13,14 @@
 
 struct exec;
 
-/* True if a request must come here for its values, even if none of its keys is locked. */
-bool keys_need_fetch(struct shard *shard, const struct request *request);
+enum keys_need {
+    KEYS_NEED_NO_WAIT, /* any cold values can be expanded when the request runs */
+    KEYS_NEED_WAIT,    /* the request must come here for its values, even if none of its keys is locked */
+    KEYS_NEED_NOTHING, /* it only reads, and all its values are known to be plain */
+};
+
+/* What a request needs for its cold values, if it is to run now. */
+enum keys_need keys_find_need(struct shard *shard, const struct request *request);
 
 /* True if a command of the running request would block the thread if it opened this key now. */
 bool keys_would_block(const struct shard *shard, int db, struct bytes name);

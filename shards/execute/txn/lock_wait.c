@@ -202,7 +202,7 @@ bool lock_wait_needs_shard_lock(struct shard *shard, const struct request *r, bo
                      !(r->flags & REQUEST_FROM_PRIMARY);
     return request_has_undeclared_keys(shard, r) &&
            (!may_retry || key_locks_has_shard_lock(&shard->locks) ||
-            (has_to_wait && shard->tier == NULL && !keys_need_fetch(shard, r)));
+            (has_to_wait && shard->tier == NULL && keys_find_need(shard, r) != KEYS_NEED_WAIT));
 }
 
 /* Puts the request into the queues of its keys, or into that of the shard lock if it may use undeclared keys. */

@@ -33,6 +33,12 @@ ATTR_NOINLINE bool key_claim_search_request(const struct shard *shard, const str
     if (r->multi != NULL || r->command->keyspec_count == 0 ||
         !cold_needs_values(r->command, r->argc, r->argv))
         return is_ended;
+    if (r->command->scope == SCOPE_SPLIT) { /* this saves most of the time for a part with one key */
+        for (int i = r->command->keys[0].first; i < r->argc && !is_ended; i += r->command->keys[0].step)
+            if ((e = key_claim_find_entry(shard, r, r->db, r->argv[i])) != NULL)
+                is_ended = visitor(e, ctx);
+        return is_ended;
+    }
     struct command_keys keys;
     command_keys_init(&keys);
     if (command_keys_find(r->command, r->argc, r->argv, &keys))

@@ -125,8 +125,10 @@ static int64_t cold_small_bytes(const struct shard *shard) {
     return MIN_OF(cold_limit_bytes(shard) / COLD_SMALL_DIVISOR, COLD_SMALL_BYTES_MAX);
 }
 
-ATTR_LINK_INLINE bool cold_budget_is_large(const struct shard *shard, size_t bytes) {
-    return UNLIKELY((int64_t)bytes > cold_small_bytes(shard)) && cold_limit_bytes(shard) != COLD_UNLIMITED;
+size_t cold_budget_small_bytes_max(const struct shard *shard) {
+    if (YIELD_RANDOM(0) % 4 == 1) /* simulations have no large data */
+        return 0;
+    return cold_limit_bytes(shard) != COLD_UNLIMITED ? (size_t)cold_small_bytes(shard) : SIZE_MAX;
 }
 
 static int64_t cold_share_bytes_min(const struct shard *shard) {

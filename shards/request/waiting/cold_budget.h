@@ -119,8 +119,8 @@ void cold_budget_settle(struct shard *shard);
 /* Clears `reader` and the `group` of a split request, because they may be freed before the charge is released. */
 void cold_budget_forget_reader(struct cold_charge *charge);
 
-/* True if cold values of this size, for a whole request, are more than a small charge. Never without maxmemory. */
-bool cold_budget_is_large(const struct shard *shard, size_t bytes);
+/* The largest small charge, for a whole request. SIZE_MAX without maxmemory. */
+size_t cold_budget_small_bytes_max(const struct shard *shard);
 
 /* The most that one command may expand: half of maxmemory, and at least 64 MiB. */
 size_t cold_budget_command_bytes_max(const struct shard *shard);

@@ -15,6 +15,7 @@
 #include "core/value/hash.h"
 #include "shards/request/gate/gate.h"
 #include "shards/request/waiting/busy.h"
+#include "shards/request/waiting/cold_budget.h"
 #include "shards/runtime/server.h"
 #include "shards/storage/compression/compression_copies.h"
 #include "shards/storage/compression/compression_sweep.h"
@@ -274,6 +275,7 @@ void compression__run(struct shard *shard) {
         return;
     c->cold.largest_bytes =
         atomic_load_explicit(&shard->server->dictionaries->largest_bytes, memory_order_relaxed);
+    c->cold.uncharged_bytes = cold_budget_small_bytes_max(shard);
     compression_copies_settle(c);
     if (c->noted.count != 0)
         compressor_report_noted(c);

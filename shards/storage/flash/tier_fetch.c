@@ -163,7 +163,8 @@ ATTR_LINK_INLINE bool tier_fetch_is_needed(struct shard *shard, const struct req
             ? !cold_needs_values(r->command, r->argc, r->argv)
             : LIKELY(cold_is_in_ram(&shard->engine, r->command, r->argv, r->db, r->hash)))
         return false;
-    return DATABASES_TOTAL(&shard->engine, stubs) != 0 && key_claim_search_request(shard, r, fetch_stop_at_first, NULL);
+    return DATABASES_TOTAL(&shard->engine, stubs) != 0 &&
+           key_claim_search_request(shard, r, fetch_stop_at_first, NULL);
 }
 
 bool tier_fetch_refuses_writes(struct shard *shard, const struct request *r) {

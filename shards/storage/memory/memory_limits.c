@@ -65,8 +65,7 @@ static struct eviction_shared *limits_get_shared(struct server *server, int db) 
         return shared;
     struct heap *outer = mem_use_heap(NULL);
     struct eviction_shared *fresh = mem_zalloc_aligned(sizeof *fresh, CACHE_LINE_BYTES);
-    fresh->shards =
-        mem_zalloc_aligned(server->shard_count * sizeof *fresh->shards, CACHE_LINE_BYTES);
+    fresh->shards = mem_zalloc_aligned(server->shard_count * sizeof *fresh->shards, CACHE_LINE_BYTES);
     YIELD_POINT();
     if (atomic_compare_exchange_strong(&server->limits->by_db[db], &shared, fresh))
         shared = fresh;
