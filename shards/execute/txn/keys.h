@@ -1,8 +1,9 @@
 /* keys.h: the one way in which a request that cannot run at once gets its keys.
  *
  * That takes two steps, and either may wait. First the request gets the locks (key_locks.h), which keep its place in
- * the serial order. Then the cold values among its keys are fetched from flash, all at the same time. Which values
- * these are is known only after the first step, because an older request may rename a key or swap two databases.
+ * the serial order. Then the cold values among its keys are fetched from flash, all at the same time, once the budget
+ * has room for them and for the compressed ones (cold_budget.h). Which values these are is known only after the first
+ * step, because an older request may rename a key or swap two databases.
  *
  * A waiting command (lock_wait.h), an owner that lends keys (txn_lend.h) and a global transaction (txn_global.h) all
  * come here. The caller holds the shard's baton. */
@@ -12,8 +13,14 @@
 
 struct exec;
 
-/* True if a request must come here for its values, even if none of its keys is locked. */
-bool keys_need_fetch(struct shard *shard, const struct request *request);
+enum keys_need {
+    KEYS_NEED_NO_WAIT, /* any cold values can be expanded when the request runs */
+    KEYS_NEED_WAIT,    /* the request must come here for its values, even if none of its keys is locked */
+    KEYS_NEED_NOTHING, /* it only reads, and all its values are known to be plain */
+};
+
+/* What a request needs for its cold values, if it is to run now. */
+enum keys_need keys_find_need(struct shard *shard, const struct request *request);
 
 /* True if a command of the running request would block the thread if it opened this key now. */
 bool keys_would_block(const struct shard *shard, int db, struct bytes name);

@@ -1,5 +1,7 @@
 """Values that expand to many times maxmemory do not take the server there."""
 
+import concurrent.futures
+
 import pytest
 
 from support.memory import growth_below
@@ -66,6 +68,30 @@ def test_a_pipeline_runs_at_the_pace_of_its_reader(new_server, shards):
     assert (client("DBSIZE"), stat(client, "evicted_keys")) == (COUNT, 0)
 
 
+READS = {
+    "mget": lambda keys: [("MGET", *keys)],
+    "get": lambda keys: [("GET", keys[0])],
+    "multi": lambda keys: ["MULTI", *(("GET", key) for key in keys), "EXEC"],
+    "lent": lambda keys: ["MULTI", ("MGET", *keys), "EXEC"],
+    "script": lambda keys: [("EVAL", "return redis.call('MGET', unpack(KEYS))", len(keys), *keys)],
+}
+
+
+@pytest.mark.parametrize("way", [way if way in ("mget", "lent") else pytest.param(way, marks=pytest.mark.slow) for way in READS])
+def test_many_clients_take_turns_to_expand_large_values(new_server, way):
+    server, client, keys = start(new_server, 3, "allkeys-lru")
+    count = 1 if way == "get" else 4
+    requests = [READS[way](keys[at:at + count]) for at in range(0, COUNT, count)]
+    readers = [server.client() for _ in requests]
+    with growth_below(server, 48 * MIB), concurrent.futures.ThreadPoolExecutor(len(readers)) as pool:
+        for reader, commands in zip(readers, requests):
+            reader.send_raw(b"".join(encode(*command) if isinstance(command, tuple) else encode(command) for command in commands))
+        for reply in pool.map(lambda reader, commands: [reader.read() for _ in commands][-1], readers, requests):
+            reply = reply[-1] if way == "lent" else reply
+            assert reply == (VALUE if way == "get" else [VALUE] * count)
+    assert (client("DBSIZE"), stat(client, "evicted_keys")) == (COUNT, 0)
+
+
 def test_a_script_borrows_compressed_values_without_stopping_the_shards(new_server):
     server = new_server(shards=3, args=AT_ONCE)
     client, keys = server.client(), [f"k:{i}" for i in range(20)]
@@ -108,3 +134,14 @@ def test_values_that_a_transaction_moves_to_another_database_are_compressed_agai
     server, client, keys = start(new_server, 3)
     with growth_below(server, 64 * MIB):
         assert client.pipeline("MULTI", *(("MOVE", key, 1) for key in keys), "EXEC")[-1] == [1] * COUNT
+
+
+def test_a_move_compresses_no_key_of_the_same_name_in_other_databases(new_server):
+    client = new_server(shards=1, args=AT_ONCE | {"maxmemory": "128mb"}).client()
+    keys = [f"k:{i}" for i in range(8)]
+    assert set(client.pipeline(*(("SET", key, VALUE) for key in keys))) == {"OK"}
+    wait_for_stat(client, "compression_values", 8)
+    assert client("CONFIG", "SET", "compression-min-idle-seconds", 3600) == "OK"
+    assert set(client.pipeline("SELECT 5", *(("SET", key, VALUE[:1000]) for key in keys), "SELECT 0")) == {"OK"}
+    assert client.pipeline("MULTI", *(("MOVE", key, 1) for key in keys), "EXEC")[-1] == [1] * 8
+    assert 4 <= stat(client, "compression_values") <= 8
