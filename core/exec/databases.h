@@ -2,7 +2,7 @@
  * counters. Both belong to the number, so they outlast a flush and do not follow SWAPDB.
  *
  * The databases form two groups, each with its own totals: the *limited* ones, which have a limit of their own, and the
- * *unlimited* ones, which share maxmemory and its policy. shards/storage/memory/db_limits.h enforces the limits.
+ * *unlimited* ones, which share maxmemory and its policy. shards/storage/memory/memory_limits.h enforces the limits.
  *
  * Thread: the one that runs the engine. */
 #pragma once
@@ -24,6 +24,7 @@ struct databases {
         flushed[DATABASE_EVICTIONS]; /* the engine's hits and misses at the last databases_flush_counters */
     uint64_t
         counted_dbs; /* keyspace_db_bit of each database whose counters have changed. The reader clears it. */
+    uint64_t taken_dbs; /* the bits that have been taken from the groups' changed_dbs. The reader clears it. */
     int64_t rules_ms; /* the time in the rules of the limited databases */
     int count;        /* of `of`. A database with a higher number has neither limit nor counters. */
     struct database of[];

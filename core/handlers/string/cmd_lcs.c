@@ -12,7 +12,7 @@
 #include "core/base/mem.h"
 #include "core/base/min_max.h"
 #include "core/config/sections/clients.h"
-#include "core/config/sections/memory.h"
+#include "core/exec/databases.h"
 #include "core/handlers/cmd_memory.h"
 #include "core/handlers/opts.h"
 
@@ -155,7 +155,7 @@ static bool make_table(struct exec *x, struct lcs *l) {
         return false;
     }
     /* A full server must still serve reads, so the table is refused only if it is larger than maxmemory itself. */
-    if (bytes > config_memory(x->engine->config)->maxmemory && !cmd_memory_fits_limit(x, bytes, 0)) {
+    if (bytes > databases_limit_bytes(x->engine, x->db) && !cmd_memory_fits_limit(x, bytes, 0)) {
         resp_error(x->out, BYTES_LIT("ERR Insufficient memory, transient memory for LCS exceeds maxmemory"));
         return false;
     }

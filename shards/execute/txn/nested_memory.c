@@ -5,7 +5,7 @@
  * single step is left out, because one small write can double a large table.
  *
  *   I1  Once a write has been refused, no write runs that may destroy the data that the refused one has read.
- *   I2  A request keeps its credit from its first measured write to its end, whatever other clients add meanwhile. */
+ *   I2  A request keeps its credit from its first measured write for as long as it stays under one limit, whatever other clients add meanwhile. */
 #include "shards/execute/txn/nested_memory.h"
 
 #include "core/base/keyhash.h"
@@ -116,8 +116,9 @@ static bool has_room(struct shard *shard, int db, struct nested_room room, uint6
            bytes + room.unseen_bytes <= memory_limits_room_bytes(shard, db, room.overdraft_bytes, 0);
 }
 
-struct nested_room nested_memory_room(const struct shard *shard) {
-    return shard->nested_memory != NULL ? shard->nested_memory->room : (struct nested_room){0};
+struct nested_room nested_memory_room(const struct shard *shard, int db) {
+    const struct nested_memory *memory = shard->nested_memory;
+    return memory != NULL && memory->room.limit == memory_limits_of(shard, db) ? memory->room : (struct nested_room){0};
 }
 
 /* The first test keeps a cache, which is always about full, from writing to a shared cache line. */
@@ -204,8 +205,9 @@ enum nested_memory_verdict nested_memory_admit(const struct exec *outer, const s
         memory->credit_bytes += credit_for(r->argc, r->argv);
     struct held_usage held = held_usage_update(shard);
     bool was_admitted = may_add && !is_in_script; /* the server was not full when this EXEC arrived */
-    if (!memory->growth.is_measured && !was_admitted &&
-        UNLIKELY(is_credit_suspended(memory_limits_of(shard, r->db)))) { /* I2 */
+    struct eviction *limit = memory_limits_of(shard, r->db);
+    bool is_first = !memory->growth.is_measured || limit != memory_limits_of(shard, memory->last_db);
+    if (is_first && !was_admitted && UNLIKELY(is_credit_suspended(limit))) { /* I2 */
         if (may_add || (is_in_script && names_adding_command(memory->unchecked_source)))
             return NESTED_MEMORY_FULL;
         memory->unchecked_source = BYTES_NONE;
@@ -219,12 +221,9 @@ enum nested_memory_verdict nested_memory_admit(const struct exec *outer, const s
         held = held_usage_update(shard);
         room = update_room(shard, r->db, held.used_bytes);
     }
-    uint64_t garbage = (uint64_t)held.garbage_bytes;
-    bool counts_garbage = eviction_is_of_server(memory_limits_of(shard, r->db));
+    uint64_t garbage = eviction_is_of_server(limit) ? (uint64_t)held.garbage_bytes : 0;
     if (r->command->scope != SCOPE_ALL) /* the shards that run such a command must agree */
-        memory->room =
-            (struct nested_room){room.overdraft_bytes + (counts_garbage ? garbage : 0),
-                                 room.bytes_min + (counts_garbage ? garbage : 0), room.unseen_bytes};
+        memory->room = (struct nested_room){limit, room.overdraft_bytes + garbage, room.bytes_min + garbage, room.unseen_bytes};
     return NESTED_MEMORY_RUN;
 }
 

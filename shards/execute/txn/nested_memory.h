@@ -27,12 +27,14 @@
 #include "core/exec/exec.h"
 #include "shards/runtime/request.h"
 
+struct eviction;
 struct shard;
 
 enum { NESTED_MEMORY_KEYS_MAX = 64 }; /* if refused commands name more keys, all writes are refused */
 
 /* What the running command of an EXEC or script may add, beyond the limit of a command that runs alone. */
 struct nested_room {
+    const struct eviction *limit; /* of the command's database; under any other, it has no extra room */
     uint64_t overdraft_bytes; /* is treated as if it were part of maxmemory */
     uint64_t bytes_min;       /* is allowed whatever other clients add */
     uint64_t unseen_bytes; /* what the request has added to a limited database, beyond what the total shows */
@@ -82,8 +84,8 @@ enum nested_memory_verdict {
 /* Decides whether a write may run. It may free deleted values to make room. */
 enum nested_memory_verdict nested_memory_admit(const struct exec *outer, const struct request *r);
 
-/* Returns the room of the command that nested_memory_admit has let run, and zeros for any other command. */
-struct nested_room nested_memory_room(const struct shard *shard);
+/* Returns the room in `db` of the command that nested_memory_admit has let run, and zeros for any other command. */
+struct nested_room nested_memory_room(const struct shard *shard, int db);
 
 /* Call after nested_memory_admit, once the write has run or has been refused, by the verdict or by its handler. */
 void nested_memory_record(const struct exec *outer, const struct request *r, bool is_refused);

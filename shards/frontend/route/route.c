@@ -673,12 +673,12 @@ static bool route_with_state(struct shard *shard, struct conn *conn, const struc
 }
 
 /* True if route_slow_path would simply forward this connection's simple commands, given route_has_capacity. */
-static bool route_allows_fast_path(struct shard *shard, const struct conn *conn) {
+static bool route_allows_fast_path(const struct shard *shard, const struct conn *conn) {
     return admission_allows_fast_path(shard, conn) && !shard_conn_of(conn)->can_receive_pushes &&
            !busy_is_any(shard->server) && shard->engine.ops.on_event == NULL &&
            atomic_load_explicit(&shard->server->stats->monitor_count, memory_order_relaxed) == 0 &&
            (eviction_is_of_server(memory_limits_of(shard, conn->db)) ||
-            memory_limits_allows_fast_path(shard));
+            memory_limits_allows_fast_path(memory_limits_of(shard, conn->db), conn));
 }
 
 /* The limits that must be checked per command: reply positions and memory. */

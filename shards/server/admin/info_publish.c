@@ -91,12 +91,12 @@ static void publish_figures(struct shard *shard) {
     mem_use_heap(outer);
 }
 
-/* The indexes of database 0 change without its keyspace. Call it before changed_dbs is cleared. */
+/* The indexes of database 0 change without its keyspace. Call it before taken_dbs is cleared. */
 static void publish_db_usage(struct shard *shard) {
     struct engine *engine = &shard->engine;
     struct info_shared *shared = shard->server->info;
     databases_flush_counters(engine);
-    uint64_t bits = engine->databases->unlimited.changed_dbs | engine->databases->counted_dbs |
+    uint64_t bits = engine->databases->taken_dbs | engine->databases->counted_dbs |
                     (engine->indexes.catalog != NULL ? keyspace_db_bit(0) : 0);
     if (bits == 0)
         return;
@@ -112,7 +112,7 @@ static void publish_dbs(struct shard *shard) {
     struct engine *engine = &shard->engine;
     struct info_shared *shared = shard->server->info;
     struct info_dbs *own = &shard->info->published.dbs;
-    for (uint64_t *bits = &engine->databases->unlimited.changed_dbs; *bits != 0; *bits &= *bits - 1) {
+    for (uint64_t *bits = &engine->databases->taken_dbs; *bits != 0; *bits &= *bits - 1) {
         for (int db = __builtin_ctzll(*bits); db < engine->db_end; db += KEYSPACE_DB_BITS) {
             const struct keyspace *ks = engine_find_db(engine, db);
             if (ks == NULL && info_dbs_find(own, db) == NULL)
@@ -158,8 +158,11 @@ void info_publish(struct shard *shard) {
     shard_assert_baton(shard);
     if (shard->index == 0)
         info_publish_node(shard);
+    struct databases *databases = shard->engine.databases;
     struct heap *outer = mem_use_heap(shard->engine.heap);
-    memory_limits_publish_change(shard); /* adds the limited databases to changed_dbs */
+    memory_limits_publish_change(shard);
+    databases->taken_dbs |= databases->unlimited.changed_dbs | databases->limited.changed_dbs;
+    databases->unlimited.changed_dbs = 0;
     mem_use_heap(NULL);                  /* I3 */
     publish_db_usage(shard);
     publish_dbs(shard);

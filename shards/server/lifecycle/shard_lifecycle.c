@@ -73,14 +73,14 @@ static bool shard_may_call(void *ctx, int db, int argc, const struct bytes *argv
 }
 
 static uint64_t shard_room_bytes(void *ctx, int db, uint64_t overdraft_bytes, uint64_t allocated_bytes) {
-    struct nested_room nested = nested_memory_room(ctx);
+    struct nested_room nested = nested_memory_room(ctx, db);
     uint64_t bytes =
         memory_limits_room_bytes(ctx, db, MAX_OF(overdraft_bytes, nested.overdraft_bytes), allocated_bytes);
     return MAX_OF(bytes - MIN_OF(bytes, nested.unseen_bytes), nested.bytes_min);
 }
 
 static bool shard_claim_bytes(void *ctx, int db, uint64_t bytes, uint64_t allocated_bytes) {
-    struct nested_room nested = nested_memory_room(ctx);
+    struct nested_room nested = nested_memory_room(ctx, db);
     if (nested.unseen_bytes != 0 && bytes > shard_room_bytes(ctx, db, 0, allocated_bytes))
         return false;
     return memory_limits_claim(ctx, db, bytes, allocated_bytes, nested.overdraft_bytes) ||

@@ -71,9 +71,13 @@ static void set_enabled(struct compressor *c, bool is_enabled) {
 }
 
 /* I3. The total is only peeked at, because a command may be running. */
-static bool is_overrun(const struct shard *shard) {
-    uint64_t limit = shard->eviction->limit_bytes;
-    return limit != 0 && eviction_peek_total_bytes(shard->eviction) > limit + limit / OVERRUN_DIVISOR;
+static bool is_overrun(const struct eviction *limit) {
+    return limit->limit_bytes != 0 && eviction_peek_total_bytes(limit) > limit->limit_bytes + limit->limit_bytes / OVERRUN_DIVISOR;
+}
+
+/* Looks at maxmemory, and at the limit of the key that the shard has opened last. */
+static bool has_overrun(const struct shard *shard) {
+    return is_overrun(shard->eviction) || is_overrun(memory_limits_of(shard, shard->engine.entered.db));
 }
 
 /* ---- calls from below ---- */
@@ -81,7 +85,7 @@ static bool is_overrun(const struct shard *shard) {
 /* I3. A transaction may expand any number of values within one iteration. */
 static struct entry *ops_take(struct cold_compressor *cold, const struct entry *stub, bool is_promotion) {
     struct compressor *c = compressor_of(cold);
-    if (is_promotion && !cold->keyspace.is_enabled && is_overrun(shard_runner(c->shard)))
+    if (is_promotion && !cold->keyspace.is_enabled && has_overrun(shard_runner(c->shard)))
         set_enabled(c, true);
     return compression_copies_take(cold, stub, is_promotion);
 }
@@ -280,7 +284,7 @@ void compression__run(struct shard *shard) {
     if (c->noted.count != 0)
         compressor_report_noted(c);
     if (!c->is_configured)
-        set_enabled(c, compressor_value_count(c) != 0 && is_overrun(shard)); /* I3 */
+        set_enabled(c, compressor_value_count(c) != 0 && has_overrun(shard)); /* I3 */
     if (!c->cold.keyspace.is_enabled)
         return;
     if (c->loading.count != 0) {

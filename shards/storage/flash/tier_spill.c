@@ -72,12 +72,14 @@ static enum spill_verdict spill_verdict(const struct tier *tier) {
     return tier->large.move == NULL && tier_write__has_room(tier, TIER_STREAM_NEW) ? SPILL_WRITE : SPILL_WAIT;
 }
 
-static size_t spill_movable_bytes(const struct engine *engine) {
-    return DATABASES_TOTAL(engine, classes[KEYSPACE_MOVABLE].bytes);
+static size_t spill_movable_bytes(const struct tier *tier, const struct engine *engine) {
+    size_t limited = engine->databases->limited.classes[KEYSPACE_MOVABLE].bytes;
+    bool takes_limited = limited != 0 && (tier__is_loading(tier) || memory_limits_may_take_ram(tier->shard));
+    return engine->databases->unlimited.classes[KEYSPACE_MOVABLE].bytes + (takes_limited ? limited : 0);
 }
 
 static bool spill_has_victims(const struct tier *tier, const struct engine *engine) {
-    return spill_movable_bytes(engine) >
+    return spill_movable_bytes(tier, engine) >
                MAX_OF(tier->spill.unreachable_bytes, tier_promoted__held_bytes(tier, engine)) && /* I2 */
            (tier->spill.refused_count < SPILL_REFUSED_MAX ||
             tier__live_bytes(tier) < tier->spill.refused_live_bytes);
@@ -156,7 +158,7 @@ static struct engine *spill_choose_engine(const struct tier *tier) {
     for (size_t i = 0; i < tier->engines.count; i++) {
         struct engine *engine = tier->engines.items[i];
         if (spill_has_victims(tier, engine) &&
-            (best == NULL || spill_movable_bytes(engine) > spill_movable_bytes(best)))
+            (best == NULL || spill_movable_bytes(tier, engine) > spill_movable_bytes(tier, best)))
             best = engine;
     }
     return spill_verdict(tier) <= SPILL_WAIT ? best : NULL;
@@ -415,7 +417,7 @@ static void spill_limit_search(struct tier *tier) {
     if (tier->spill.searched_ms < SPILL_PATIENCE_MS)
         return;
     const struct engine *engine = spill_choose_engine(tier);
-    tier->spill.unreachable_bytes = spill_movable_bytes(engine != NULL ? engine : &shard->engine);
+    tier->spill.unreachable_bytes = spill_movable_bytes(tier, engine != NULL ? engine : &shard->engine);
     tier->spill.searched_ms = 0;
     logger_log(&shard->server->logger, LOGLEVEL_WARNING,
                "Shard %u finds no value that can move to flash now. Until it does, maxmemory-policy applies",
@@ -429,7 +431,7 @@ void tier_spill__tick(struct tier *tier) {
     if (tier->spill.unreachable_bytes != 0 && !tier->is_paused && !spill_is_loading(tier)) { /* I2 */
         struct evict_pool pool = {0};
         tier->spill.unreachable_bytes =
-            MIN_OF(tier->spill.unreachable_bytes, spill_movable_bytes(&tier->shard->engine));
+            MIN_OF(tier->spill.unreachable_bytes, spill_movable_bytes(tier, &tier->shard->engine));
         if (ranking_pop_movable(tier->shard, &tier->shard->engine, &pool).entry != NULL)
             spill_note_found(tier);
         evict_pool_deinit(&pool);

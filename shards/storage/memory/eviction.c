@@ -23,8 +23,10 @@
  *       loses its last evictable key, and after used_bytes. So a thread that reads 0 also sees the memory that the last
  *       eviction has freed.
  *   I2  used_bytes is the sum of the shards' published_bytes, for maxmemory plus the server's base_bytes.
+ *   I3  reserved_bytes and excess_bytes of maxmemory are the sums of the databases' parts. A database's *excess* is what
+ *       it has far above its limit and is evicting, as after that was lowered. Other keys must not be evicted for it.
  *
- * The simulator verifies both counts in node_check. */
+ * The simulator verifies these counts in node_check. */
 #include "shards/storage/memory/eviction.h"
 
 #include "core/base/heap.h"
@@ -51,6 +53,7 @@ enum {
     EVICTION_GROWTH_DIVISOR = 4,      /* see eviction_has_grown_while_full */
     EVICTION_GROWTH_BYTES_MIN = 4 << 20,
     EVICTION_MARGIN_DIVISOR = 32,
+    EVICTION_DB_MARGIN_DIVISOR = 64, /* what a database takes beyond its limit is missing for the others */
     EVICTION_MARGIN_BYTES_MIN = 128 * 1024,
 };
 
@@ -119,9 +122,26 @@ uint64_t eviction_reserved_bytes(const struct server *server) {
     return at_least_zero(atomic_load_explicit(&server->eviction->reserved_bytes, memory_order_relaxed));
 }
 
+/* While nothing can be evicted, as in a load, the excess stays. */
+ATTR_NOINLINE static int64_t eviction_leaving_bytes(const struct shard *shard) {
+    int64_t bytes = atomic_load_explicit(&shard->server->eviction->excess_bytes, memory_order_relaxed);
+    return bytes > 0 && !eviction_is_ignored(shard) && eviction_is_allowed(shard->eviction) ? bytes : 0;
+}
+
+uint64_t eviction_lasting_bytes(const struct shard *shard) {
+    return at_least_zero((int64_t)eviction_published_bytes(shard->server) - eviction_leaving_bytes(shard));
+}
+
+/* What the total has in addition to used_bytes (I3). */
+static inline int64_t eviction_correction(const struct eviction *eviction) {
+    int64_t bytes = atomic_load_explicit(&eviction->shared->reserved_bytes, memory_order_relaxed);
+    if (UNLIKELY(atomic_load_explicit(&eviction->shared->excess_bytes, memory_order_relaxed) != 0))
+        bytes -= eviction_leaving_bytes(eviction->shard);
+    return bytes;
+}
+
 static inline int64_t eviction_load_total(const struct eviction *eviction) {
-    return atomic_load_explicit(&eviction->shared->used_bytes, memory_order_relaxed) +
-           atomic_load_explicit(&eviction->shared->reserved_bytes, memory_order_relaxed);
+    return atomic_load_explicit(&eviction->shared->used_bytes, memory_order_relaxed) + eviction_correction(eviction);
 }
 
 /* A global transaction allocates from the heap of the shard whose key it has opened last, so for maxmemory the
@@ -148,16 +168,43 @@ static bool eviction_has_target(const struct eviction *eviction) {
 
 /* ---- publishing ---- */
 
+static uint64_t eviction_margin_bytes(const struct eviction *eviction) {
+    uint64_t limit = eviction->limit_bytes;
+    uint64_t margin = eviction_is_of_server(eviction) ? limit / EVICTION_MARGIN_DIVISOR : limit / EVICTION_DB_MARGIN_DIVISOR;
+    return MAX_OF(margin, EVICTION_MARGIN_BYTES_MIN);
+}
+
+/* I3. A shard that is late may store an outdated part. The sum stays right, and the next publication replaces it. */
+static void eviction_set_part(_Atomic int64_t *part, _Atomic int64_t *sum, int64_t bytes) {
+    if (atomic_load_explicit(part, memory_order_relaxed) == bytes)
+        return;
+    YIELD_POINT();
+    int64_t before = atomic_exchange_explicit(part, bytes, memory_order_relaxed);
+    atomic_fetch_add_explicit(sum, bytes - before, memory_order_relaxed);
+}
+
+/* Brings a database's parts of the total of maxmemory up to date. */
+ATTR_NOINLINE static void eviction_publish_parts(const struct eviction *eviction) {
+    struct eviction_shared *own = eviction->shared, *server = eviction->shard->server->eviction;
+    int64_t used = atomic_load_explicit(&own->used_bytes, memory_order_relaxed);
+    int64_t unused = atomic_load_explicit(&own->reserved_limit, memory_order_relaxed) - MAX_OF(used, 0);
+    int64_t limit = atomic_load_explicit(&own->latest_limit, memory_order_relaxed);
+    bool shrinks = limit != 0 && used - limit > 2 * (int64_t)eviction_margin_bytes(eviction) && eviction_is_possible(eviction);
+    eviction_set_part(&own->reserved_part, &server->reserved_bytes, MAX_OF(unused, 0));
+    eviction_set_part(&own->excess_part, &server->excess_bytes, shrinks ? used - limit : 0);
+}
+
+void eviction_reserve(struct eviction *eviction, uint64_t bytes) {
+    atomic_store_explicit(&eviction->shared->reserved_limit, (int64_t)bytes, memory_order_relaxed);
+    eviction_publish_parts(eviction);
+}
+
 /* Records that this shard has added `change` to used_bytes, which was `before`. */
 static void eviction_note_published(struct eviction *eviction, int64_t before, int64_t change) {
     eviction->published_bytes += change; /* I2 */
-    eviction->seen_bytes =
-        before + change + atomic_load_explicit(&eviction->shared->reserved_bytes, memory_order_relaxed);
-    int64_t limit = (int64_t)eviction->limit_bytes;
-    int64_t freed = eviction->is_reserved ? MIN_OF(before, limit) - MIN_OF(before + change, limit) : 0;
-    if (UNLIKELY(freed != 0))
-        atomic_fetch_add_explicit(&eviction->shard->server->eviction->reserved_bytes, freed,
-                                  memory_order_relaxed);
+    eviction->seen_bytes = before + change + eviction_correction(eviction);
+    if (!eviction_is_of_server(eviction))
+        eviction_publish_parts(eviction);
 }
 
 static void eviction_publish_bytes(struct eviction *eviction) {
@@ -177,20 +224,25 @@ static void eviction_publish_bytes(struct eviction *eviction) {
     YIELD_POINT();
 }
 
-ATTR_NOINLINE void eviction_publish(struct eviction *eviction) {
-    eviction_publish_bytes(eviction);
-    eviction_model_update(eviction);
-    if (UNLIKELY(eviction->ranking != NULL))
-        ranking_publish(eviction);
-    eviction_victim_offer(eviction);
-    if (eviction_victim_exists(eviction) == eviction->is_evictable)
-        return;
+static void eviction_toggle_evictable(struct eviction *eviction) {
     dcheck(!eviction->is_evictable || eviction_is_possible(eviction)); /* I1 */
     eviction->is_evictable = !eviction->is_evictable;
     if (eviction->is_evictable)
         atomic_fetch_add_explicit(&eviction->shared->evictable_shards, 1, memory_order_release);
     else
         atomic_fetch_sub_explicit(&eviction->shared->evictable_shards, 1, memory_order_release);
+}
+
+ATTR_NOINLINE void eviction_publish(struct eviction *eviction) {
+    eviction_publish_bytes(eviction);
+    eviction_model_update(eviction);
+    if (UNLIKELY(eviction->ranking != NULL))
+        ranking_publish(eviction);
+    eviction_victim_offer(eviction);
+    if (eviction_victim_exists(eviction) != eviction->is_evictable)
+        eviction_toggle_evictable(eviction);
+    if (!eviction_is_of_server(eviction))
+        eviction_publish_parts(eviction);
 }
 
 static inline bool eviction_exceeds_slack(const struct eviction *eviction, int64_t change) {
@@ -216,14 +268,9 @@ uint64_t eviction_total_bytes(struct eviction *eviction) {
 
 /* If nothing can be evicted and memory is nearly full, every change is published, because all shards must agree on
  * whether to refuse writes. After a DEL, the next write must succeed on any shard. Limited databases can keep maxmemory
- * full for ever, and it refuses none of their writes. So beside them, only a change in the number of its own keys
- * counts. */
-static bool eviction_must_be_exact(struct eviction *eviction, uint64_t total) {
-    if (eviction_is_possible(eviction) || total + eviction->slack_bytes <= eviction->limit_bytes)
-        return false;
-    size_t before = eviction->exact_keys;
-    eviction->exact_keys = eviction_totals(eviction)->count;
-    return eviction->limited_bytes == 0 || eviction->exact_keys != before;
+ * full for ever, and it refuses none of their writes. So their changes do not count. */
+static bool eviction_must_be_exact(const struct eviction *eviction, uint64_t total) {
+    return !eviction_is_possible(eviction) && total + eviction->slack_bytes > eviction->limit_bytes && !eviction->is_unchanged;
 }
 
 ATTR_NOINLINE static void eviction_review_change(struct eviction *eviction) {
@@ -251,6 +298,8 @@ void eviction_deinit(struct eviction *eviction) {
 void eviction_configure(struct eviction *eviction, uint64_t limit) {
     uint64_t before = eviction->limit_bytes;
     eviction->limit_bytes = limit;
+    if (!eviction_is_of_server(eviction))
+        atomic_store_explicit(&eviction->shared->latest_limit, (int64_t)limit, memory_order_relaxed);
     size_t all_slack = limit != 0 ? limit / EVICTION_SLACK_DIVISOR : EVICTION_SLACK_BYTES_UNLIMITED;
     size_t slack = server_budget_share(eviction->shard->server, all_slack, EVICTION_SLACK_BYTES_MIN);
     eviction->slack_bytes = MIN_OF(slack, EVICTION_SLACK_BYTES_MAX);
@@ -288,7 +337,8 @@ uint64_t eviction_note_expire(struct eviction *eviction, uint64_t bytes) {
 
 bool eviction_has_grown_while_full(struct eviction *eviction) {
     uint64_t bytes = eviction->limit_bytes / EVICTION_GROWTH_DIVISOR;
-    return eviction_note_fullness(eviction) > MAX_OF(bytes, EVICTION_GROWTH_BYTES_MIN);
+    bytes = MAX_OF(bytes, EVICTION_GROWTH_BYTES_MIN);
+    return eviction_note_fullness(eviction) > (eviction->growth_bytes_max != 0 ? MIN_OF(bytes, eviction->growth_bytes_max) : bytes);
 }
 
 void eviction_tick(struct eviction *eviction) {
@@ -397,11 +447,6 @@ void eviction_release_claim(struct eviction *eviction) {
         eviction_publish_bytes(eviction);
 }
 
-static uint64_t eviction_margin_bytes(const struct eviction *eviction) {
-    uint64_t margin = eviction->limit_bytes / EVICTION_MARGIN_DIVISOR;
-    return MAX_OF(margin, EVICTION_MARGIN_BYTES_MIN);
-}
-
 /* Returns by how many bytes the total exceeds both the limit and inherited_bytes. */
 static uint64_t eviction_excess_bytes(struct eviction *eviction) {
     uint64_t total = eviction_total_bytes(eviction), accepted = eviction_accepted_bytes(eviction);
@@ -474,6 +519,7 @@ bool eviction_free_memory(struct eviction *eviction) {
     if (LIKELY(eviction_fits(eviction, 0)))
         return true;
     eviction_enforce(eviction);
+    eviction->is_unchanged &= eviction_totals(eviction)->changed_dbs == 0;
     eviction_publish_change(eviction);
     return !eviction_is_full(eviction);
 }

@@ -50,8 +50,8 @@ struct eviction {
     /* For maxmemory: the part of the total that belongs to limited databases, as of the last tick. Evicting cannot free
      * it. */
     uint64_t limited_bytes;
-    size_t exact_keys; /* for maxmemory: the keys that it covered when a change was last published at once */
-    bool is_reserved;  /* what the database leaves free counts in the reserved_bytes of maxmemory */
+    uint64_t growth_bytes_max; /* lowers the threshold of eviction_has_grown_while_full; 0: no */
+    bool is_unchanged; /* for maxmemory: since it was last reviewed, only limited databases have changed */
     bool is_new;       /* no tick has come since the database got its limit, so the total may be incomplete */
     uint64_t total_at_tick;   /* the published total at the last tick */
     bool has_evicted;         /* since the last tick */
@@ -76,10 +76,12 @@ struct eviction {
 /* What all shards share for one limit; any thread. */
 struct eviction_shared {
     _Alignas(CACHE_LINE_BYTES) _Atomic int64_t used_bytes; /* I2 of eviction.c */
-    /* For maxmemory: what it keeps free for limited databases, and adds to used_bytes to get the total. Only a hint. */
-    _Atomic int64_t reserved_bytes;
-    _Alignas(
-        CACHE_LINE_BYTES) struct eviction *shards; /* for a database: its state on each shard; constant */
+    /* For maxmemory: the total is used_bytes plus reserved_bytes, less excess_bytes (I3 of eviction.c). */
+    _Atomic int64_t reserved_bytes, excess_bytes;
+    /* For a database: its parts of these two, and the limits from which they follow; 0: none. All are hints. */
+    _Atomic int64_t reserved_part, excess_part;
+    _Atomic int64_t reserved_limit, latest_limit;
+    _Alignas(CACHE_LINE_BYTES) struct eviction *shards; /* for a database: its state on each shard; constant */
     _Alignas(CACHE_LINE_BYTES) atomic_uint evictable_shards; /* I1 of eviction.c */
     /* The lowest total seen since the limit was reached or changed; 0: not full. Only a hint. */
     atomic_uint_fast64_t full_bytes;
@@ -104,6 +106,9 @@ static inline bool eviction_is_of_server(const struct eviction *eviction) {
 
 /* Another shard's state for the same limit. Only its offer may be read, unless that shard is stopped. */
 const struct eviction *eviction_of_shard(const struct eviction *eviction, unsigned index);
+
+/* For a database: makes maxmemory keep its free memory up to `bytes`, from now on and for all shards. */
+void eviction_reserve(struct eviction *eviction, uint64_t bytes);
 
 /* The sums over this shard's keys that the limit may evict, compress or move. Borrowed until one of them changes. */
 const struct keyspace_totals *eviction_totals(struct eviction *eviction);
@@ -136,6 +141,9 @@ uint64_t eviction_published_bytes(const struct server *server);
 
 /* What maxmemory keeps free for the limited databases (memory_limits.h). Any thread. */
 uint64_t eviction_reserved_bytes(const struct server *server);
+
+/* eviction_published_bytes, less what limited databases have above their limits and are about to evict. */
+uint64_t eviction_lasting_bytes(const struct shard *shard);
 
 /* Returns the total. It is exact for this shard; each other shard's part may be off by its slack.
  * Publishes this shard's change if that exceeds the slack. */

@@ -7,8 +7,8 @@
  *       own part before it makes an offer, and no other reads more than that offer.
  *   I2  That state is never freed while the shards run, because a reclaim run may outlast its limit. A limit that has
  *       been removed counts no bytes and offers nothing.
- *   I3  reserved_bytes follows each publication of a limited database (eviction.c). Shards may disagree on the limits
- *       for a moment, so it is computed anew at each change of the configuration, and at each tick of shard 0. */
+ *   I3  The shards get a new configuration one after another. Meanwhile a database's total is incomplete, and some shards
+ *       have the old maxmemory. So a reservation falls with the first shard, but rises only after the last. */
 #include "shards/storage/memory/memory_limits.h"
 
 #include "core/base/mem.h"
@@ -23,6 +23,14 @@ enum {
     LIMITS_OVERRUN_DIVISOR = 8, /* of maxmemory */
     LIMITS_OVERRUN_BYTES_MIN = 4 << 20,
 };
+
+static bool limits_is_reserving(const struct shard *shard) {
+    return config_memory(shard->engine.config)->maxmemory != 0 && !evict_policy_is_allkeys(shard->engine.evict.policy);
+}
+
+static uint64_t limits_overrun_bytes(const struct shard *shard) {
+    return MAX_OF(config_memory(shard->engine.config)->maxmemory / LIMITS_OVERRUN_DIVISOR, (uint64_t)LIMITS_OVERRUN_BYTES_MIN);
+}
 
 /* ---- the life of the limits ---- */
 
@@ -91,25 +99,29 @@ static struct eviction *limits_open(struct shard *shard, int db) {
 
 /* I2 */
 static void limits_close(struct eviction *eviction) {
-    eviction->is_reserved = false;
+    eviction_reserve(eviction, 0);
     ranking_close(eviction);
     eviction_configure(eviction, 0);
     eviction_model_size_ghosts(eviction, false);
     memory_reclaim_continue(eviction); /* clients may be waiting for its next run */
 }
 
-/* Learns what the limited databases take from maxmemory. With `must_reserve`, it also sets reserved_bytes (I3). */
-static void limits_add_up(struct shard *shard, bool must_reserve) {
-    uint64_t used = 0, reserved = 0;
+/* Learns what the limited databases take from maxmemory. */
+static void limits_add_up(struct shard *shard) {
+    uint64_t taken = 0;
     MEMORY_LIMITS_FOR_EACH (eviction, shard) {
-        uint64_t bytes = eviction_is_of_server(eviction) ? 0 : eviction_peek_total_bytes(eviction);
-        used += bytes;
-        reserved += eviction->is_reserved ? eviction->limit_bytes - MIN_OF(bytes, eviction->limit_bytes) : 0;
+        if (eviction_is_of_server(eviction))
+            continue;
+        uint64_t bytes = eviction_peek_total_bytes(eviction);
+        taken += limits_is_reserving(shard) ? MAX_OF(bytes, eviction->limit_bytes) : bytes;
     }
-    shard->eviction->limited_bytes = used + reserved;
-    _Atomic int64_t *shared = &shard->server->eviction->reserved_bytes;
-    if (must_reserve && atomic_load_explicit(shared, memory_order_relaxed) != (int64_t)reserved)
-        atomic_store_explicit(shared, (int64_t)reserved, memory_order_relaxed);
+    shard->eviction->limited_bytes = taken;
+}
+
+void memory_limits_reserve(struct shard *shard) {
+    MEMORY_LIMITS_FOR_EACH (eviction, shard)
+        if (!eviction_is_of_server(eviction))
+            eviction_reserve(eviction, limits_is_reserving(shard) ? eviction->limit_bytes : 0);
 }
 
 static void limits_configure_dbs(struct shard *shard) {
@@ -133,14 +145,14 @@ static void limits_configure_dbs(struct shard *shard) {
         }
         if (eviction == shard->eviction)
             eviction = limits->by_db[db] = limits_open(shard, db);
-        eviction->is_reserved =
-            config_memory(engine->config)->maxmemory != 0 && !evict_policy_is_allkeys(engine->evict.policy);
+        if (!limits_is_reserving(shard) || atomic_load(&eviction->shared->reserved_limit) > (int64_t)bytes) /* I3 */
+            eviction_reserve(eviction, limits_is_reserving(shard) ? bytes : 0);
         DYNARRAY_PUSH(&limits->all, eviction);
         eviction_configure(eviction, bytes);
         limits->pending_dbs |= keyspace_db_bit(db);
     }
     uint64_t before = shard->eviction->limited_bytes;
-    limits_add_up(shard, true);
+    limits_add_up(shard);
     shard->eviction->is_new |= shard->eviction->limited_bytes > before; /* as if maxmemory had been lowered */
     limits->due_ms = DUE_NOW;
 }
@@ -151,16 +163,24 @@ void memory_limits_configure(struct shard *shard) {
     if (shard->limits->db_end != 0 || config_memory(config)->db_maxmemory.count != 0)
         limits_configure_dbs(shard);
     eviction_configure(shard->eviction, config_memory(config)->maxmemory);
+    /* What scripts may add to one full database must not cause an overrun for all. */
+    bool can_overrun = memory_limits_has_dbs(shard) && config_memory(config)->maxmemory != 0;
+    MEMORY_LIMITS_FOR_EACH (eviction, shard)
+        eviction->growth_bytes_max = can_overrun ? limits_overrun_bytes(shard) / 2 : 0;
+    if (!shard->limits->is_configured) /* at the start, all shards have the same configuration and no data */
+        memory_limits_reserve(shard);
+    shard->limits->is_configured = true;
 }
 
 /* ---- publishing and enforcing ---- */
 
-/* Takes the changes of the limited databases, and passes them on to the other reader of changed_dbs, which is INFO. */
+/* Takes the changes of all databases, and keeps them for INFO. Returns the limited ones that need attention. */
 static inline uint64_t limits_take_changes(struct shard *shard) {
     struct databases *databases = shard->engine.databases;
     uint64_t changed = databases->limited.changed_dbs;
-    databases->limited.changed_dbs = 0;
-    databases->unlimited.changed_dbs |= changed;
+    shard->eviction->is_unchanged &= databases->unlimited.changed_dbs == 0;
+    databases->taken_dbs |= changed | databases->unlimited.changed_dbs;
+    databases->limited.changed_dbs = databases->unlimited.changed_dbs = 0;
     return shard->limits->pending_dbs |= changed;
 }
 
@@ -182,12 +202,15 @@ ATTR_NOINLINE static void limits_publish_changed_dbs(struct shard *shard) {
     limits_visit(shard, dbs, limits_publish_db);
     if (dbs != 0)
         shard->limits->due_ms = DUE_NOW;
+    eviction_publish_change(shard->eviction);
+    shard->eviction->is_unchanged = memory_limits_has_dbs(shard);
 }
 
 ATTR_LINK_INLINE void memory_limits_publish_change(struct shard *shard) {
     if (UNLIKELY(shard->limits->db_end != 0))
         limits_publish_changed_dbs(shard);
-    eviction_publish_change(shard->eviction);
+    else
+        eviction_publish_change(shard->eviction);
 }
 
 void memory_limits_publish(struct shard *shard) {
@@ -204,7 +227,7 @@ static void limits_review(struct eviction *eviction) {
         eviction_enforce(eviction);
     bool is_hidden =
         eviction->is_evictable && atomic_load_explicit(&eviction->offer.score, memory_order_relaxed) == 0;
-    if (is_hidden || (eviction->reclaim.state != RECLAIM_IDLE && eviction->reclaim.state != RECLAIM_STUCK))
+    if ((is_hidden && eviction_is_allowed(eviction) && !eviction_is_ignored(eviction->shard)) || (eviction->reclaim.state != RECLAIM_IDLE && eviction->reclaim.state != RECLAIM_STUCK))
         eviction->shard->limits->pending_dbs |= keyspace_db_bit(eviction->db);
 }
 
@@ -225,7 +248,7 @@ ATTR_LINK_INLINE void memory_limits_run(struct shard *shard) {
 void memory_limits_tick(struct shard *shard) {
     struct memory_limits *limits = shard->limits;
     if (limits->db_end != 0)
-        limits_add_up(shard, shard->index == 0); /* I3 */
+        limits_add_up(shard);
     limits->due_ms = DUE_NEVER;
     MEMORY_LIMITS_FOR_EACH (eviction, shard) {
         eviction_tick(eviction);
@@ -254,14 +277,19 @@ bool memory_limits_has_full_db(struct shard *shard) {
     return false;
 }
 
+static bool limits_is_far_over(const struct shard *shard, uint64_t used_bytes) {
+    uint64_t allowed = limits_overrun_bytes(shard);
+    return used_bytes > allowed && used_bytes - allowed > shard->eviction->limit_bytes;
+}
+
 static bool limits_is_overrun(const struct shard *shard) {
-    const struct eviction *server = shard->eviction;
-    uint64_t excess =
-        MAX_OF(server->limit_bytes / LIMITS_OVERRUN_DIVISOR, (uint64_t)LIMITS_OVERRUN_BYTES_MIN);
-    uint64_t used = eviction_has_limit(server) && !eviction_is_possible(server)
-                        ? eviction_published_bytes(shard->server)
-                        : 0;
-    return used > excess && used - excess > server->limit_bytes;
+    return eviction_has_limit(shard->eviction) && !eviction_is_possible(shard->eviction) &&
+           limits_is_far_over(shard, eviction_published_bytes(shard->server)) &&
+           limits_is_far_over(shard, eviction_lasting_bytes(shard));
+}
+
+bool memory_limits_may_take_ram(const struct shard *shard) {
+    return !limits_is_reserving(shard) || limits_is_far_over(shard, eviction_published_bytes(shard->server));
 }
 
 /* For a write to a limited database: makes the other databases give back what it needs. Returns false in an overrun. */
@@ -312,8 +340,11 @@ bool memory_limits_must_wait(struct shard *shard, int db, struct conn *conn, con
            memory_reclaim_must_wait(shard->eviction, conn, command, may_grow);
 }
 
-bool memory_limits_allows_fast_path(struct shard *shard) {
+bool memory_limits_allows_fast_path(const struct eviction *eviction, const struct conn *conn) {
+    const struct shard *shard = eviction->shard;
     struct eviction *server = shard->eviction;
+    if (UNLIKELY(shard->host.arg_blobs != NULL || conn->input.query.len > eviction->limit_bytes))
+        return false; /* admission refuses a write that is larger than the limit */
     return memory_reclaim_allows_fast_path(server) ||
            (!eviction_is_possible(server) && !limits_is_overrun(shard));
 }

@@ -20,7 +20,7 @@
 
 /* shard->limits. Fields are private. */
 struct memory_limits {
-    bool is_any_set;
+    bool is_any_set, is_configured;
     int db_end;                             /* of `by_db`; 0 until a database has a limit */
     struct eviction **by_db;                /* shard->eviction for a database without a limit */
     struct DYNARRAY(struct eviction *) all; /* shard->eviction, and then those of the limited databases */
@@ -46,6 +46,9 @@ void memory_limits_deinit_server(struct server *server);
 /* Applies the shard's new configuration. */
 void memory_limits_configure(struct shard *shard);
 
+/* Call on one shard, once all have applied the new configuration. Only then is more memory reserved. */
+void memory_limits_reserve(struct shard *shard);
+
 /* Calls eviction_tick for each limit. The second function says when that is next due (features.def). */
 void memory_limits_tick(struct shard *shard);
 int64_t memory_limits_due_ms(struct shard *shard);
@@ -65,11 +68,20 @@ static inline bool memory_limits_is_any_set(const struct shard *shard) {
     return shard->limits->is_any_set;
 }
 
+/* True if some database has a limit of its own. */
+static inline bool memory_limits_has_dbs(const struct shard *shard) {
+    return shard->limits->all.count > 1;
+}
+
 /* True if some limit is set, and applies in the current role. */
 bool memory_limits_apply(const struct shard *shard);
 
 /* True if eviction_is_full for some limited database. It loops over them. */
 bool memory_limits_has_full_db(struct shard *shard);
+
+/* True if maxmemory may move the values of limited databases to a cold store. Their RAM is reserved like their free
+ * memory, unless the server is as far above maxmemory as in an overrun. */
+bool memory_limits_may_take_ram(const struct shard *shard);
 
 /* The limit that decides on the writes to a database: its own, or else maxmemory. Never NULL. */
 static inline struct eviction *memory_limits_of(const struct shard *shard, int db) {
@@ -94,6 +106,6 @@ bool memory_limits_claim(struct shard *shard, int db, uint64_t bytes, uint64_t a
 bool memory_limits_must_wait(struct shard *shard, int db, struct conn *conn, const struct command *command,
                              bool may_grow);
 
-/* True if maxmemory lets a series of simple commands begin in a limited database. Its own limit bounds what they add,
- * so only that must be checked for each (memory_reclaim_allows_fast_path). */
-bool memory_limits_allows_fast_path(struct shard *shard);
+/* True if the connection may begin a series of simple commands in a database with this limit of its own. That bounds what
+ * they add, so only that must be checked for each (memory_reclaim_allows_fast_path). */
+bool memory_limits_allows_fast_path(const struct eviction *eviction, const struct conn *conn);

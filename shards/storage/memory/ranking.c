@@ -22,8 +22,7 @@
  *   I5  Compressible values win their share only from new writes. While a shard owes bytes, as for promotions or after
  *       a load, it compresses within the share too.
  *   I6  A limit ranks only the entries that it may evict. But when maxmemory must keep its keys, and has none of its
- *       own values left to move, it takes those of the limited databases, with the lowest rank. A load does
- *       likewise. */
+ *       own values left to move, it takes those of the limited databases, with the lowest rank, unless their RAM is reserved. A load always may. */
 #include "shards/storage/memory/ranking.h"
 
 #include "core/base/mem.h"
@@ -34,6 +33,7 @@
 #include "shards/request/waiting/busy.h"
 #include "shards/runtime/server.h"
 #include "shards/storage/memory/eviction.h"
+#include "shards/storage/memory/memory_limits.h"
 
 #include <stdlib.h>
 
@@ -352,7 +352,7 @@ static struct ranking_choice peek_with_store(struct eviction *eviction, const st
     struct ranking_choice best = {.pool = &ranking->pools[KEYSPACE_MOVABLE], .step = RANKING_MOVE};
     if (state == RANKING_STORE_READY)
         best.victim = peek_value(eviction, engine, best.pool,
-                                 is_move_due ? SHORT_OF_VALUE_RAM : SHORT_OF_KEY_RAM, is_move_due);
+                                 is_move_due ? SHORT_OF_VALUE_RAM : SHORT_OF_KEY_RAM, is_move_due && memory_limits_may_take_ram(shard));
     best.victim.score += is_move_due ? RANKING_BEFORE_EVICTIONS : 0;
     if (is_move_due || keys == NULL)
         return best;

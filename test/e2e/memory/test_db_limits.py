@@ -142,6 +142,38 @@ def test_scripts_and_transactions_stop_at_the_limit_of_the_database_that_they_wr
     assert is_oom(other.pipeline("MULTI", ("SELECT", QUEUE), "SET a 1", "EXEC")[2]) and queue("EXISTS", "a") == 0
 
 
+def test_exec_is_judged_by_the_databases_of_its_commands(new_server):
+    _, other, cache, queue = start(new_server, policy="noeviction", maxmemory=2 * LIMIT)
+    assert other.pipeline("MULTI", ("SELECT", CACHE), "SET k v", "EXEC")[3] == ["OK", "OK"]
+    assert cache.pipeline("MULTI", ("SELECT", QUEUE), "SET late v") == ["OK", "QUEUED", "QUEUED"]
+    fill_queue(queue)
+    assert "OOM" in cache("EXEC")
+
+
+def test_nested_commands_get_no_credit_in_another_database(new_server):
+    _, other, _, queue = start(new_server, maxmemory=0)
+    fill_queue(queue)
+    assert other("SET", "small", "x") == "OK" and is_oom(other.pipeline("MULTI", ("MOVE", "small", QUEUE), "EXEC")[2][0])
+    script = f"#!lua flags=allow-oom\nredis.call('SET', 'a', 1) redis.call('SELECT', {QUEUE}) redis.call('SET', ARGV[1], ARGV[2])"
+    replies = [other("EVAL", script, 0, i, bytes(100_000)) for i in range(100)]
+    assert "OOM" in replies[-1] and used(other, QUEUE) < 2.2 * LIMIT
+
+
+def test_a_write_that_is_larger_than_the_limit_is_refused(new_server):
+    _, _, cache, queue = start(new_server)
+    assert write(cache, 1) == 0
+    for client in (cache, queue):
+        assert is_oom(client("SET", "large", bytes(LIMIT + 1))) and is_oom(client("RPUSH", "large", *[bytes(1000)] * 5000))
+    assert cache("DBSIZE") == KEYS_PER_MIB
+
+
+def test_a_full_database_serves_reads_that_need_memory(new_server):
+    _, _, _, queue = start(new_server, maxmemory=0)
+    assert queue("MSET", "a", "x" * 300, "b", "x" * 300) == "OK"
+    fill_queue(queue)
+    assert queue("LCS", "a", "b", "LEN") == 300
+
+
 def test_move_and_copy_are_checked_against_the_destination(new_server):
     _, other, cache, queue = start(new_server)
     fill_queue(queue)
@@ -194,6 +226,34 @@ def test_others_borrow_nothing_that_they_could_not_give_back(new_server, policy)
     assert write(queue, 3.5) == write(cache, 8) == 0
     wait_until(lambda: stat(other, "used_memory") <= 24 * MIB * 1.01)
     assert other("DEL", *(f"k{i}" for i in range(100))) == 100 and other("SET", "more", VALUE) == "OK"
+
+
+@pytest.mark.parametrize("policy", ["allkeys-lru", "volatile-lru", "noeviction"])
+def test_others_do_not_pay_for_what_a_lowered_limit_is_about_to_evict(new_server, policy):
+    _, other, cache, queue = start(new_server, limits=[CACHE, 20 * MIB, "allkeys-lru", QUEUE, MIB, "noeviction"], policy=policy, maxmemory=28 * MIB)
+    assert write(other, 2, "k", "EX", 1000) == write(cache, 20) == 0
+    change = ("CONFIG", "SET", "maxmemory", 12 * MIB, "db-maxmemory", f"{CACHE} 2mb allkeys-lru")
+    assert queue.pipeline(change, "SET job 1", "SELECT 0", "SET more 1") == ["OK"] * 4
+    wait_until_within(other, CACHE)
+    assert other("DBSIZE") == 2 * KEYS_PER_MIB + 1
+
+
+def test_a_new_limit_reserves_no_more_while_the_shards_learn_of_it(new_server):
+    _, other, cache, _ = start(new_server, 64, limits="", policy="volatile-lru")
+    assert write(other, 8, "k", "EX", 1000) == write(cache, 9) == 0
+    for _ in range(20):
+        for limit in ("10mb noeviction", "0"):
+            cache.send("CONFIG", "SET", "db-maxmemory", f"{CACHE} {limit}")
+            assert write(other, 0.2, "k", "EX", 1000) == 0 and cache.reply() == "OK"
+    assert dbstats(other)[0]["evicted_keys"] == 0
+
+
+def test_a_pop_makes_room_at_once_in_a_full_database_without_a_limit(new_server):
+    _, other, _, _ = start(new_server, 16, policy="noeviction", maxmemory=12 * MIB)
+    for i in range(20):
+        while not is_oom(other("RPUSH", "list", bytes(100))):
+            other.pipeline(*[("RPUSH", "list", bytes(100))] * 500)
+        assert other("LPOP", "list", 200) and other("SET", f"k{i}", "v") == "OK"
 
 
 def test_limits_that_add_up_to_maxmemory_can_be_filled(new_server):
@@ -259,6 +319,24 @@ def test_a_database_compresses_its_values_before_it_evicts_or_refuses(new_server
         assert used(server.client(), 0) > 1000 * 1000
         assert server.client()("SAVE") == "OK" and server.terminate() == 0
         server.start()
+
+
+def test_a_database_stays_near_its_limit_after_compression_is_turned_off(new_server):
+    _, _, _, queue = start(new_server, 2, limits=[QUEUE, 6 * MIB, "noeviction"], maxmemory=0, compression_enabled="yes", compression_min_idle_seconds=0)
+    keys = range(1500)
+    assert queue.pipeline(*(("HSET", key, "a", 1, "text", b"%d" % key * 4000) for key in keys)) == [2] * len(keys)
+    assert queue("CONFIG", "SET", "compression-enabled", "no") == "OK"
+    assert [queue("HDEL", key, "a") for key in keys] == [1] * len(keys) and used(queue, QUEUE) < 8 * MIB
+
+
+def test_reserved_ram_is_not_lent_through_flash(new_server, flash_dir):
+    server = new_server(shards=2, args={"maxmemory": 12 * MIB, "flash-size": "32mb", "db-maxmemory": [QUEUE, 8 * MIB, "noeviction"]} | flash_dir(), tier={})
+    other, queue = server.client(), client_of(server, QUEUE)
+    similar_values.write(queue, similar_values.noise(7000))
+    for at in range(0, 1 << 30, 1000):
+        if is_oom(other("MSET", *(word for i in range(at, at + 1000) for word in (f"{i:050}", 1)))):
+            break
+    assert used(other, 0) < 4 * MIB and stat(other, "flash_keys") == 0
 
 
 def test_values_on_flash_count_and_are_not_evicted_for_others(new_server, flash_dir):

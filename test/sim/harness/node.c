@@ -293,8 +293,12 @@ void node_check(const struct node *node) {
         tier_check(node->server);
     if (node->has_cold_values)
         compression_check(node->server);
-    MEMORY_LIMITS_FOR_EACH (limit, node->server->shards[0])
+    int64_t excess = 0;
+    MEMORY_LIMITS_FOR_EACH (limit, node->server->shards[0]) {
         node_check_eviction(limit);
+        excess += atomic_load(&limit->shared->excess_part);
+    }
+    must(excess == atomic_load(&node->server->eviction->excess_bytes));
     for (unsigned i = 0; i < node->server->shard_count; i++) {
         struct shard *shard = node->server->shards[i];
         must(shard->engine.config == node->server->snapshot);
