@@ -52,6 +52,7 @@ RUNS = {
     **{f"search_{part}": f"compare/search.py --only {part} {REDIS_ONLY}" for part in ("text", "knn", "groups")},
     "search_cluster": "compare/search.py --only cluster --server basalt --write",
     "miss_ratio": f"compare/miss_ratio.py {ALL} --requests 200000",
+    "pattern_deletion_cpu": f"compare/pattern_deletion.py {REDIS_ONLY}",
     "warm_restart": f"compare/warm_restart.py {REDIS_ONLY}",
     **{f"compression_{part}": f"compare/compression.py --only {part} {ALL}" for part in ("memory", "cpu")},
     **{f"compression_{part}": f"compare/compression.py --only {part} --server basalt --write" for part in ("capacity", "incompressible", "instructions", "neighbour")},

@@ -355,6 +355,17 @@ bool acl_may_use_prefix(const struct acl_user *user, const struct acl_call *give
     return is_allowed;
 }
 
+bool acl_may_write_key(const struct acl_user *user, const struct acl_call *given, struct bytes key) {
+    struct call call;
+    bool is_allowed = user->is_unlimited;
+    call_init(&call, given);
+    for (struct selector_iter it = selectors_of(user); it.at && !is_allowed; selectors_next(&it))
+        is_allowed = (it.at->has_all_keys || allows_key(it.at, key, ACL_WRITE)) &&
+                     check_selector(it.at, &call) == ACL_ALLOWED;
+    command_keys_deinit(&call.keys);
+    return is_allowed;
+}
+
 bool acl_may_subscribe(const struct acl_user *user, struct bytes channel, bool is_pattern) {
     for (struct selector_iter it = selectors_of(user); it.at; selectors_next(&it))
         if (allows_channel(it.at, channel, is_pattern))

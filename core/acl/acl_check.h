@@ -47,6 +47,10 @@ bool acl_pattern_covers_prefix(struct bytes pattern, struct bytes prefix) ATTR_M
 bool acl_may_use_prefix(const struct acl_user *user, const struct acl_call *call, struct bytes prefix,
                         bool is_write) ATTR_MUST_USE;
 
+/* True if one selector allows both this call and writing `key`, which the call does not name. */
+bool acl_may_write_key(const struct acl_user *user, const struct acl_call *call,
+                       struct bytes key) ATTR_MUST_USE;
+
 /* Returns the command whose work `command` does, or NULL. A user needs the permission for both. Otherwise a tenant with
  * +@search could lift the limits of all queries through FT.CONFIG, and one with -scan could list keys with BLESS
  * SCAN. */

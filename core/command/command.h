@@ -40,7 +40,7 @@ enum command_merge {
     MERGE_SUM,    /* integers are added up */
     MERGE_KEYS,   /* arrays with one element per key, reassembled in argument order */
     MERGE_CONCAT, /* arrays are concatenated */
-    MERGE_CURSOR, /* SCAN: the keys of consecutive shards, and the last cursor */
+    MERGE_CURSOR, /* SCAN, RM: the results of consecutive shards, and the last cursor */
     MERGE_RANDOM, /* RANDOMKEY: one reply is picked, weighted by each shard's key count */
 };
 

@@ -285,6 +285,19 @@ void cmd_delete(struct key_view *kv) {
     exec_event(kv, EVENT_GENERIC, "del");
 }
 
+/* A deletion is not a use of the key. Evictions reach the AOF and the replicas as deletions, so allkeys-auto would
+ * otherwise learn that the coldest keys get hits. */
+bool cmd_delete_named(struct exec *x, struct bytes key) {
+    struct key_view kv;
+    bool was_no_touch = x->is_no_touch;
+    x->is_no_touch = true;
+    bool exists = key_open_write_db(x, x->db, key, &kv);
+    x->is_no_touch = was_no_touch;
+    if (exists)
+        cmd_delete(&kv);
+    return exists;
+}
+
 /* ---- effects ---- */
 
 static bool has_aof(const struct key_view *kv) {

@@ -143,6 +143,9 @@ void cmd_set_expire(struct key_view *kv, int64_t expire_ms);
 /* Deletes an existing key, propagates DEL and publishes "del". */
 void cmd_delete(struct key_view *kv);
 
+/* Opens a key and calls cmd_delete, without reading its value. Returns false if it does not exist. */
+bool cmd_delete_named(struct exec *x, struct bytes key);
+
 /* ---- effects ---- */
 
 /* SET key value [PXAT ms]. */

@@ -1,4 +1,4 @@
-/* scan_args.c: parses the arguments of SCAN, HSCAN, SSCAN and ZSCAN.
+/* scan_args.c: parses the arguments of SCAN, RM, HSCAN, SSCAN and ZSCAN.
  *
  * Cursors are stateless, so any 64-bit number is valid. Redis reports the leftmost error, so an invalid COUNT takes
  * precedence over a later unknown option. */
@@ -56,12 +56,12 @@ bool scan_args_options(struct exec *x, int from, struct scan_args *args) {
     static const struct opt options[] = {
         {"match", SCAN_ARGS_MATCH, 0, true},        {"count", SCAN_ARGS_COUNT, 0, true},
         {"novalues", SCAN_ARGS_NOVALUES, 0, false}, {"noscores", SCAN_ARGS_NOSCORES, 0, false},
-        {"type", SCAN_ARGS_TYPE, 0, true}, /* last, because only SCAN has it */
+        {"type", SCAN_ARGS_TYPE, 0, true}, /* last, because only a scan of keys has it */
     };
     struct opts opts;
     int64_t count = 10;
     bool is_parsed =
-        opts_parse(x, from, options, COUNT_OF(options) - (x->command->id != COMMAND_SCAN), &opts);
+        opts_parse(x, from, options, COUNT_OF(options) - (x->command->merge != MERGE_CURSOR), &opts);
     args->pattern = BYTES_NONE;
     args->budget = exec_budget(x);
     args->has_no_values = (opts.seen & (SCAN_ARGS_NOVALUES | SCAN_ARGS_NOSCORES)) != 0;
@@ -91,11 +91,15 @@ bool scan_args_match(const struct scan_args *args, struct bytes text) {
     return args->pattern.ptr == NULL || glob_match_spending(args->pattern, text, GLOB_CASE, args->budget);
 }
 
-void scan_args_reply(struct exec *x, uint64_t cursor, size_t count) {
+void scan_args_reply_cursor(struct exec *x, uint64_t cursor) {
     char text[NUM_INT_TEXT_MAX];
     size_t len = num_from_uint(text, cursor);
     dcheck(len <= sizeof text); /* gcc 14 warns without it */
     resp_array(x->out, 2);
     resp_bulk(x->out, bytes_of(text, len));
+}
+
+void scan_args_reply(struct exec *x, uint64_t cursor, size_t count) {
+    scan_args_reply_cursor(x, cursor);
     resp_array(x->out, count);
 }

@@ -1,4 +1,4 @@
-/* scan_args.h: arguments and reply header of SCAN, HSCAN, SSCAN and ZSCAN.
+/* scan_args.h: arguments and reply header of SCAN, RM, HSCAN, SSCAN and ZSCAN.
  *
  * On invalid input, the parsing functions reply with an error and return false. */
 #pragma once
@@ -31,7 +31,10 @@ bool scan_args_match(const struct scan_args *args, struct bytes text);
 /* Normalizes a MATCH pattern: "*" becomes BYTES_NONE, which skips matching. */
 struct bytes scan_args_pattern(struct bytes pattern);
 
-/* Starts the reply with the next cursor and an array header. The caller then writes `count` elements. */
+/* Starts the reply with the next cursor. The caller then writes one element. */
+void scan_args_reply_cursor(struct exec *x, uint64_t cursor);
+
+/* Like scan_args_reply_cursor, followed by an array header. The caller then writes `count` elements. */
 void scan_args_reply(struct exec *x, uint64_t cursor, size_t count);
 
 /* For every command that matches a client's glob pattern against long texts. Returns false after replying with an

@@ -314,6 +314,13 @@ def block_compression():
     return "\n\n".join(["## Compression", method, *tables]) if tables else ""
 
 
+def block_pattern_deletion():
+    tables = joined_table("pattern_deletion", ("cpu",), {"Redis 8.8": "Redis 8.8", "basalt": "Basalt"})
+    method = ("One client deletes a tenth of 5 million keys, with `COUNT 1000`. Redis runs SCAN, and one UNLINK for each reply. It also runs with `COUNT 10000`, and its better result counts.\n"
+              "The figures are the CPU time of the whole server. `bench/compare/pattern_deletion.py --help` has the method.")  # fmt: skip
+    return "\n\n".join(["## Deleting by pattern", method, *tables]) if tables else ""
+
+
 def block_flash():
     tables = joined_table("flash", ("memory", "reads", "fill", "overwrites"), {"fio": "fio, 4 KiB", "memcached": "extstore", "basalt": "Basalt"})
     tables += joined_table("flash", ("restart", "misses", "instructions"), {"Reference": "Reference", "basalt": "Basalt"})

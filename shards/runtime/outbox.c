@@ -99,6 +99,12 @@ void outbox_add_part(struct shard *shard, unsigned to, const struct request *req
     outbox_note_part(&shard->outbox, to, request_may_write(request));
 }
 
+void outbox_add_later_part(struct shard *shard, unsigned to, const struct request *request) {
+    must(request->to.part != 0);
+    shard->outbox.sequence++;
+    outbox_add_part(shard, to, request);
+}
+
 /* A part is the last item of its batch throughout, so each key goes straight to its owner's arguments. */
 void outbox_add_split(struct shard *shard, const struct request *whole, struct outbox_split *split) {
     const struct placement *placement = &shard->server->placement;

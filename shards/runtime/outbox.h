@@ -51,6 +51,9 @@ void outbox_add(struct shard *shard, unsigned to, const struct request *request)
 /* Like outbox_add, for one part of a cross-shard transaction. Also calls outbox_order. */
 void outbox_add_part(struct shard *shard, unsigned to, const struct request *request);
 
+/* Like outbox_add_part, for a part that follows finished ones. It gets a place of its own in routing order. */
+void outbox_add_later_part(struct shard *shard, unsigned to, const struct request *request);
+
 /* The parts of a split command, in the order of their first keys. */
 struct outbox_split {
     uint16_t *key_part; /* the part of each key; the caller provides the array */

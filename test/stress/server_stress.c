@@ -58,6 +58,7 @@ static void client_admin_command(struct client *c) {
         "CONFIG SET visiting yes",
         "DBSIZE",
         "SCAN 0",
+        "RM 0 MATCH no-such-key",
         "RANDOMKEY",
         "FLUSHDB",
         "SWAPDB 1 2",

@@ -41,6 +41,7 @@
 #pragma weak cmd_ft_list
 #pragma weak cmd_ft_restoreifnx
 #pragma weak cmd_ft_synupdate
+#pragma weak cmd_rm
 #define COMMAND(id, name, handler, arity, flags, scope, ...)            HARNESS_##scope exec_handler handler;
 #define SUBCOMMAND(parent, id, name, handler, arity, flags, scope, ...) HARNESS_##scope exec_handler handler;
 #include "core/command/commands.def"

@@ -8,21 +8,13 @@
 #include "core/handlers/generic/cmd_dump.h"
 #include "core/handlers/opts.h"
 
-/* Deletes the keys argv[1..] and replies with the number deleted. A deletion is not a use of the key. Evictions reach
- * the AOF and the replicas as deletions, so allkeys-auto would otherwise learn that the coldest keys get hits. */
+/* Deletes the keys argv[1..] and replies with the number deleted. */
 static void delete_keys(struct exec *x) {
     int64_t count = 0;
-    bool was_no_touch = x->is_no_touch;
-    x->is_no_touch = true;
     for (int i = 1; i < x->argc; i++) {
-        struct key_view kv;
         cmd_prefetch_keys(x, cmd_arg_elements(x, 1, 1), (size_t)i - 1);
-        if (key_open_write(x, x->argv[i], &kv)) {
-            cmd_delete(&kv);
-            count++;
-        }
+        count += cmd_delete_named(x, x->argv[i]);
     }
-    x->is_no_touch = was_no_touch;
     resp_int(x->out, count);
 }
 

@@ -1,4 +1,4 @@
-/* cmd_scan.c: SCAN, BLESS SCAN, KEYS and RANDOMKEY.
+/* cmd_scan.c: SCAN, BLESS SCAN, KEYS, RANDOMKEY, and the scan of RM.
  *
  * Each shard scans its keys in ascending order of position (the upper bits of the key's hash), and an iteration visits
  * the shards in turn. Resizing a table does not change positions, so a key that exists throughout is returned exactly
@@ -8,7 +8,7 @@
  * are zero, so cursors are about as large as the number of buckets, and always below 2^30 * shard count.
  *
  * Expired keys are skipped. SCAN and RANDOMKEY delete them afterwards, because the scan callback must not modify the
- * table.
+ * table. For the same reason, RM alternates between scanning a few keys and deleting the matches.
  *
  * KEYS on a large database continues as an incremental task, interleaved with other commands. It then gives the same
  * guarantee as SCAN. */
@@ -21,10 +21,10 @@
 
 enum {
     SCAN_RANDOM_TRIES = 1000,
-    KEYS_STEP = 256,      /* keys scanned per step */
-    KEYS_FIRST_STEPS = 4, /* steps run inline before deferring the rest */
-    /* A match may read the whole pattern, so a step with a long one scans fewer keys. */
-    KEYS_STEP_PATTERN_BYTES = 256 * KEYS_STEP,
+    KEYS_STEP = 256,                      /* keys scanned per step */
+    KEYS_FIRST_STEPS = 4,                 /* steps run inline before deferring the rest */
+    STEP_PATTERN_BYTES = 256 * KEYS_STEP, /* see scan_step_keys */
+    DELETE_STEP = 64, /* keys that RM scans at a time; their entries are still cached when it deletes them */
     BLESS_SCAN_COUNT = 1024, /* the default */
     BLESS_SCAN_STEP = 64,    /* keys scanned at a time */
     BLESS_SCAN_SKIPS = 16,   /* this many keys without the mark use up as much of COUNT as one with it */
@@ -36,29 +36,49 @@ struct scan {
     struct bytes type;     /* ptr NULL: any */
     struct budget *budget; /* for matching */
     struct resp_out *out;
+    /* Scans `ks` from `position` until `visited` reaches about `count`, or earlier. Returns the next position. */
+    uint64_t (*advance)(struct scan *scan, const struct keyspace *ks, uint64_t position, size_t count);
     bool is_blessed_only;
     size_t skipped; /* keys that are not blessed */
-    size_t visited;
+    size_t visited; /* the part of COUNT that this shard has used */
     size_t found;
     struct buf *expired;    /* collects expired key names, length-prefixed; may be NULL */
     struct exec_part *part; /* records the keys that have a TTL; may be NULL */
 };
 
-static void scan_record_expired(struct buf *expired, struct bytes key) {
-    buf_put(expired, (const char *)&key.len, sizeof key.len);
-    buf_put_bytes(expired, key);
+/* Appends a key name to a list, for use after the scan. */
+static void scan_record_key(struct buf *names, struct bytes key) {
+    buf_put(names, (const char *)&key.len, sizeof key.len);
+    buf_put_bytes(names, key);
 }
 
-/* Deletes the keys collected by scan_record_expired and clears the buffer. */
+/* Returns the name at offset *at of such a list, and advances *at. */
+static struct bytes scan_next_key(const struct buf *names, size_t *at) {
+    size_t len;
+    memcpy(&len, names->ptr + *at, sizeof len);
+    *at += sizeof len + len;
+    return bytes_of(names->ptr + *at - len, len);
+}
+
+/* Deletes the expired keys of a list, and clears it. */
 static void scan_delete_expired(struct exec *x, struct buf *expired) {
-    for (size_t at = 0; at < expired->len;) {
-        size_t len;
-        memcpy(&len, expired->ptr + at, sizeof len);
-        at += sizeof len;
-        key_expire_if_due(x, bytes_of(expired->ptr + at, len));
-        at += len;
-    }
+    for (size_t at = 0; at < expired->len;)
+        key_expire_if_due(x, scan_next_key(expired, &at));
     expired->len = 0;
+}
+
+/* How many keys a step should scan. A match may read the whole pattern, so a step with a long one scans fewer. */
+static size_t scan_step_keys(struct bytes pattern, size_t count_max) {
+    return CLAMP(STEP_PATTERN_BYTES / (pattern.len + 1), 1, count_max);
+}
+
+/* True if the entry passes MATCH and TYPE, and clients may see its slot. It may have expired. */
+static inline bool scan_matches(const struct scan *scan, const struct entry *e) {
+    return (scan->pattern.ptr == NULL ||
+            glob_match_spending(scan->pattern, entry_key(e), GLOB_CASE, scan->budget)) &&
+           (scan->type.ptr == NULL ||
+            bytes_equal_nocase(scan->type, bytes_cstr(data_type_get(entry_type(e))->name))) &&
+           !hidden_slots_has_entry(scan->engine, e);
 }
 
 static void scan_visit(void *ctx, struct entry *e, uint64_t hash) {
@@ -69,17 +89,12 @@ static void scan_visit(void *ctx, struct entry *e, uint64_t hash) {
         return;
     }
     scan->visited++;
+    if (!scan_matches(scan, e))
+        return;
     struct bytes key = entry_key(e);
-    if (scan->pattern.ptr != NULL && !glob_match_spending(scan->pattern, key, GLOB_CASE, scan->budget))
-        return;
-    if (scan->type.ptr != NULL &&
-        !bytes_equal_nocase(scan->type, bytes_cstr(data_type_get(entry_type(e))->name)))
-        return;
-    if (hidden_slots_has_entry(scan->engine, e))
-        return;
     if (entry_is_expired(e, exec_local_ms(scan->engine))) {
         if (scan->expired != NULL)
-            scan_record_expired(scan->expired, key);
+            scan_record_key(scan->expired, key);
         return;
     }
     resp_bulk(scan->out, key);
@@ -98,7 +113,11 @@ unsigned cmd_scan_first_shard(struct bytes cursor, unsigned shard_count) {
     return scan_args_parse_cursor(cursor, &value) ? (unsigned)(value % shard_count) : 0;
 }
 
-/* Like keyspace_scan, but leaves out the parts of the table that have no blessed keys. */
+static uint64_t scan_all(struct scan *scan, const struct keyspace *ks, uint64_t position, size_t count) {
+    return keyspace_scan(ks, position, count, (struct keyspace_visitor){scan_visit, scan});
+}
+
+/* Like scan_all, but leaves out the parts of the table that have no blessed keys. */
 static uint64_t scan_blessed(struct scan *scan, const struct keyspace *ks, uint64_t position, size_t count) {
     do
         position = keyspace_scan(ks, keyspace_skip_unblessed(ks, position),
@@ -114,9 +133,7 @@ static uint64_t scan_shard(struct exec *x, struct scan *scan, uint64_t position,
     const struct engine *engine = scan->engine;
     struct keyspace *ks = engine_find_db(engine, x->db);
     if (ks != NULL) {
-        position = scan->is_blessed_only
-                       ? scan_blessed(scan, ks, position, count)
-                       : keyspace_scan(ks, position, count, (struct keyspace_visitor){scan_visit, scan});
+        position = scan->advance(scan, ks, position, count);
         if (position < KEYSPACE_POSITION_END)
             return scan_reverse(position) * engine->shard_count + engine->shard_index;
     }
@@ -137,6 +154,17 @@ static void scan_shards(struct exec *x, struct scan *scan, struct scan_args *arg
     } while (has_all_shards && args->count > 0);
 }
 
+/* Writes the reply up to its result (cmd_scan.h). */
+static void scan_begin_reply(struct exec *x, const struct scan_args *args) {
+    if (x->part == NULL) {
+        scan_args_reply_cursor(x, args->cursor);
+        return;
+    }
+    resp_array(x->out, 3);
+    resp_int(x->out, (int64_t)args->count);
+    resp_int(x->out, (int64_t)args->cursor);
+}
+
 static void scan_and_reply(struct exec *x, struct scan_args args, bool is_blessed_only) {
     struct buf keys;
     struct buf expired;
@@ -146,19 +174,14 @@ static void scan_and_reply(struct exec *x, struct scan_args args, bool is_blesse
     struct scan scan = {.pattern = args.pattern,
                         .type = args.type,
                         .budget = args.budget,
+                        .advance = is_blessed_only ? scan_blessed : scan_all,
                         .is_blessed_only = is_blessed_only,
                         .out = &keys_out,
                         .expired = &expired};
     scan_shards(x, &scan, &args);
     scan_delete_expired(x, &expired);
-    if (x->part != NULL) {
-        resp_array(x->out, 3);
-        resp_int(x->out, (int64_t)args.count);
-        resp_int(x->out, (int64_t)args.cursor);
-        resp_array(x->out, scan.found);
-    } else {
-        scan_args_reply(x, args.cursor, scan.found);
-    }
+    scan_begin_reply(x, &args);
+    resp_array(x->out, scan.found);
     resp_put_piece(x->out, &keys_out);
     buf_deinit(&keys);
     buf_deinit(&expired);
@@ -192,6 +215,61 @@ void cmd_bless_scan(struct exec *x) {
     scan_and_reply(x, args, true);
 }
 
+/* ---- RM ---- */
+
+struct deleting_scan {
+    struct scan scan;
+    struct exec *x;
+    const struct cmd_scan_deleter *deleter;
+    struct buf matches; /* of the current step */
+};
+
+static void deleting_visit(void *ctx, struct entry *e, ATTR_UNUSED uint64_t hash) {
+    struct deleting_scan *d = ctx;
+    if (scan_matches(&d->scan, e) && d->deleter->may_delete(d->deleter->ctx, entry_key(e)))
+        scan_record_key(&d->matches, entry_key(e));
+}
+
+/* scan.advance for RM, whose COUNT is used up by deletions only. Opening an expired key deletes it without counting. */
+static uint64_t scan_deleting(struct scan *scan, const struct keyspace *ks, uint64_t position, size_t count) {
+    struct deleting_scan *d = CONTAINER_OF(scan, struct deleting_scan, scan);
+    bool has_time;
+    do {
+        size_t step = scan_step_keys(scan->pattern, MIN_OF(count - scan->visited, DELETE_STEP));
+        position = keyspace_scan(ks, position, step, (struct keyspace_visitor){deleting_visit, d});
+        for (size_t at = 0; at < d->matches.len;) {
+            bool is_deleted = cmd_delete_named(d->x, scan_next_key(&d->matches, &at));
+            scan->visited += is_deleted;
+            scan->found += is_deleted;
+        }
+        d->matches.len = 0;
+        has_time = d->deleter->has_time(d->deleter->ctx);
+    } while (position < KEYSPACE_POSITION_END && scan->visited < count && has_time);
+    if (!has_time) /* so that the call does not go on to the next shard */
+        scan->visited = count;
+    return position;
+}
+
+void cmd_scan_delete(struct exec *x, const struct cmd_scan_deleter *deleter) {
+    struct scan_args args;
+    if (!scan_args_cursor(x, 1, &args.cursor) || !scan_args_options(x, 2, &args))
+        return;
+    struct deleting_scan d = {.scan = {.pattern = args.pattern,
+                                       .type = args.type,
+                                       .budget = BUDGET_UNLIMITED, /* a match cannot pause */
+                                       .advance = scan_deleting},
+                              .x = x,
+                              .deleter = deleter};
+    struct exec_part *part = x->part;
+    x->part =
+        NULL; /* the shards run one after the other, so they need not agree on which keys have expired */
+    scan_shards(x, &d.scan, &args);
+    x->part = part;
+    buf_deinit(&d.matches);
+    scan_begin_reply(x, &args);
+    resp_int(x->out, (int64_t)d.scan.found);
+}
+
 /* ---- KEYS ---- */
 
 struct keys_task {
@@ -214,7 +292,7 @@ static bool keys_step(struct engine *engine, struct exec_task *task, struct resp
                         .budget = BUDGET_UNLIMITED, /* a match cannot pause */
                         .part = &task->part,
                         .found = keys->found};
-    size_t count = CLAMP(KEYS_STEP_PATTERN_BYTES / (keys->pattern.len + 1), 1, KEYS_STEP);
+    size_t count = scan_step_keys(buf_bytes(&keys->pattern), KEYS_STEP);
     while (ks != NULL && keys->position < KEYSPACE_POSITION_END) {
         keys->position =
             keyspace_scan(ks, keys->position, count, (struct keyspace_visitor){scan_visit, &scan});
@@ -330,7 +408,7 @@ void cmd_randomkey(struct exec *x) {
             return;
         }
         if (!hidden_slots_has_entry(x->engine, e)) {
-            scan_record_expired(&expired, entry_key(e));
+            scan_record_key(&expired, entry_key(e));
             scan_delete_expired(x, &expired);
         }
     }

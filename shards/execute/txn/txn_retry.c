@@ -188,6 +188,8 @@ void txn_retry_after_blocked(struct shard *shard, const struct request *request,
 
 void txn_retry_write_step(struct shard *shard, struct deferred *deferred, struct exec_write_step write_step) {
     struct txn_retry *retry = mem_alloc_uncounted(sizeof *retry);
+    deferred->request.flags &= (uint16_t)~REQUEST_IS_TIMED;
+    deferred->request.flags |= REQUEST_IS_REPEATED;
     *retry = (struct txn_retry){.message.run = on_retry, .deferred = deferred, .write_step = write_step};
     shard_send(shard, shard->index, &retry->message);
 }

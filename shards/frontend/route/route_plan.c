@@ -19,6 +19,7 @@
 #include "shards/execute/txn/txn_publishing.h"
 #include "shards/execute/txn/txn_retry.h"
 #include "shards/frontend/route/plan.h"
+#include "shards/frontend/route/route_scan.h"
 #include "shards/frontend/route/route_write_steps.h"
 #include "shards/pubsub/publish_txn.h"
 #include "shards/pubsub/pubsub.h"
@@ -396,7 +397,9 @@ void route_retry_due(struct shard *shard) {
     while (UNLIKELY((retry = txn_retry_take_due(shard)) != NULL)) {
         const struct request *r = &retry->deferred->request;
         route_note_ordered(shard, r->to.conn);
-        if (r->flags & REQUEST_IS_REPEATED)
+        if (r->command->merge == MERGE_CURSOR)
+            route_scan_resume(shard, r);
+        else if (r->flags & REQUEST_IS_REPEATED)
             route_write_steps_send(shard, r, retry->write_step, retry->deferred->ticks);
         else
             start_again(shard, retry);

@@ -48,8 +48,6 @@ static bool repeat_step(struct shard *shard, struct fanout *f) {
         return false;
     }
     deferred->ticks = f->ticks;
-    deferred->request.flags &= (uint16_t)~REQUEST_IS_TIMED;
-    deferred->request.flags |= REQUEST_IS_REPEATED;
     txn_retry_write_step(shard, deferred, next);
     return true;
 }

@@ -8,8 +8,8 @@
  *   MGET a b c ----+                          +--> [1, 2, 3]
  *                  +--> MGET b ----> [2] -----+
  *
- * Owners may read txn_id, participants, repeat and write_step, which are constant, and call fanout_agree. All other
- * fields belong to the coordinator. */
+ * Owners may read txn_id, participants, repeat and write_step, which are constant while a part runs, and call
+ * fanout_agree. All other fields belong to the coordinator. */
 #pragma once
 
 #include "core/base/buf_ref.h"

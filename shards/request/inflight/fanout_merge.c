@@ -136,7 +136,7 @@ int64_t fanout_merge_count_left(const struct fanout_part *part) {
     return merge_number(bytes_of(part->text.ptr + 4, part->text.len - 4), &header);
 }
 
-/* SCAN: the reply has the cursor of the last part and the keys of all parts. */
+/* SCAN and RM: the reply has the cursor of the last part, and the keys of all parts or their number. */
 static void merge_cursor(struct fanout *f, int64_t now_ms, struct resp_out *out) {
     int64_t cursor = 0;
     for (unsigned i = 0; i < f->part_count; i++) {
@@ -149,7 +149,10 @@ static void merge_cursor(struct fanout *f, int64_t now_ms, struct resp_out *out)
     }
     resp_array(out, 2);
     resp_bulk_int(out, cursor);
-    merge_concat(f, now_ms, out);
+    if (f->parts[0].text.ptr[0] == ':')
+        merge_sum(f, now_ms, out);
+    else
+        merge_concat(f, now_ms, out);
 }
 
 bool fanout_merge_gaps(const struct fanout *f, struct resp_out *out) {

@@ -5,7 +5,7 @@
 
 bool port_request_is_local(const struct shard *shard, const struct command *command) {
     return command->scope == SCOPE_ALL &&
-           ((command->flags & CMD_READONLY) ||
+           ((command->flags & CMD_READONLY) || command->merge == MERGE_CURSOR ||
             (command_has(command, TRAIT_FLUSHES) && shard->engine.indexes.count == 0));
 }
 

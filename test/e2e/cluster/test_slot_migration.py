@@ -76,6 +76,16 @@ def test_writes_under_a_new_name_are_migrated(new_server, start_until):
     assert dest("GET", KEYS[0]) == b"2"
 
 
+def test_rm_reaches_the_destination_from_the_source_only(new_server, start_until):
+    source, dest = create_cluster(new_server, 2, args={"client-turn-us": 1_000_000})
+    gate = start_until(source, dest, "SNAPSHOT-EOF")
+    assert dest("RM", 0, "COUNT", 1000) == [b"0", 0]
+    assert source("RM", 0, "MATCH", "*7", "COUNT", 1000) == [b"0", 30]
+    gate.opened.set()
+    wait_for_state(dest, "completed")
+    assert sorted(dest("KEYS", "*")) == sorted(key.encode() for key in KEYS if not key.endswith("7"))
+
+
 def test_a_node_with_exchanged_names_neither_exports_nor_imports(new_server):
     source, dest = create_cluster(new_server, 2)
     assert source.server.terminate() == 0

@@ -31,6 +31,7 @@ static void cache_command(struct client *c) {
     case 4: client_command(c, "SELECT %u", n % 2); return;
     case 5: client_command(c, "%s", n < 5 ? "FLUSHDB" : n < 8 ? "SWAPDB 0 1" : "DBSIZE"); return;
     case 6: client_command(c, "STRLEN %s%u", any, n); return;
+    case 7: client_command(c, "RM 0 MATCH *%u COUNT %u", n % 10, 1 + n); return;
     default: client_command(c, "SETRANGE %s%u 8000 x", own, n); return;
     }
 }
