@@ -63,6 +63,14 @@ static void conn_init_addresses(struct conn *conn, int fd) {
     conn_address_text(&address, conn->addr, sizeof conn->addr);
 }
 
+void conn_find_ip_peer(int fd, char address_out[CONN_ADDR_MAX]) {
+    struct sockaddr_storage address = {0};
+    address_out[0] = '\0';
+    if (getpeername(fd, (struct sockaddr *)&address, &(socklen_t){sizeof address}) == 0 &&
+        address.ss_family != AF_UNIX)
+        conn_address_text(&address, address_out, CONN_ADDR_MAX);
+}
+
 void conn_check_gone(struct conn *conn) {
     if (conn->socket_state == CONN_SOCKET_GONE && conn->in_flight == 0 && !conn->is_reading)
         conn->host->on_gone(conn); /* I1 */

@@ -242,13 +242,20 @@ struct conn_taker {
     void *ctx;                                              /* the first argument of on_sender */
 };
 
+/* How a connection counts towards maxclients. */
+enum conn_admission {
+    CONN_ADMISSION_NORMAL,
+    CONN_ADMISSION_PRIORITY,   /* it comes from priority-subnets */
+    CONN_ADMISSION_OVER_LIMIT, /* it was accepted beyond the limit, so only another node can log in */
+};
+
 /* The details of a connection's login. conn_user.c maintains them, except that RESET sets has_logged_out. */
 struct conn_login {
     struct link link;    /* in conn_host.conns_by_user */
     bool is_provisional; /* the client is authenticated only while `default` needs no password */
     bool has_logged_out; /* RESET has ended a login, whose replies may be unsent */
     bool has_switched;   /* it has logged in as another user while it was subscribed */
-    bool is_over_limit;  /* accepted beyond maxclients, so only another node can log in; set by the host */
+    uint8_t admission;   /* enum conn_admission; set by the host */
 };
 
 /* The switches that a client sets for its own connection. */
@@ -356,6 +363,9 @@ struct conn {
 /* Creates a connection for an accepted socket and starts reading. Takes fd; on failure closes it and returns NULL.
  * The host must outlive the connection. */
 struct conn *conn_open(struct conn_host *host, int fd, uint64_t id);
+
+/* Writes what conn->addr would be for this socket, or an empty text unless it is connected to an IP address. */
+void conn_find_ip_peer(int fd, char address_out[CONN_ADDR_MAX]);
 
 /* Starts TLS. Call immediately after conn_open. */
 void conn_secure(struct conn *conn);

@@ -28,7 +28,7 @@ size_t conn_user_count(const struct conn_host *host, uint32_t user_id) {
 }
 
 static void conn_user_set(struct conn *conn, const struct acl_user *user, bool is_authenticated) {
-    is_authenticated &= !conn->login.is_over_limit || conn->is_internal;
+    is_authenticated &= conn->login.admission != CONN_ADMISSION_OVER_LIMIT || conn->is_internal;
     conn->login.has_switched =
         conn_is_subscribed(conn) && (conn->login.has_switched || user->id != conn->user->id);
     conn->user = user;

@@ -22,6 +22,7 @@ static const char *const hint_examples[CONFIG_COUNT] = {
     [CONFIG_commandlog_reply_larger_than] = "1mb",
     [CONFIG_notify_keyspace_events] = "Ex",
     [CONFIG_oom_score_adj_values] = "0 200 800",
+    [CONFIG_priority_subnets] = "\"10.0.0.0/8 ::1\"",
     [CONFIG_proc_title_template] = "\"{title} {listen-addr}\"",
     [CONFIG_repl_redis_modules] = "ReJSON vectorset",
     [CONFIG_replicaof] = "192.0.2.1 6379",

@@ -114,6 +114,7 @@ extern const struct config__special config__special_bind;
 extern const struct config__special config__special_repl_redis_modules;
 extern const struct config__special config__special_cluster_slot_stats_enabled;
 extern const struct config__special config__special_unixsocketperm;
+extern const struct config__special config__special_priority_subnets;
 extern const struct config__special config__special_oom_score_adj_values;
 extern const struct config__special config__special_shutdown_on_sigint;
 extern const struct config__special config__special_shutdown_on_sigterm;

@@ -145,6 +145,7 @@ class Row:
 
 
 SPECIAL_VALUES = {
+    "priority-subnets": "addresses and networks",
     "repl-compression": "no, yes, lz4, zstd, or a level from 0 to 22",
     "cluster-slot-stats-enabled": "yes, no, cpu, net, mem",
     "db-maxmemory": "database, size and policy",

@@ -15,5 +15,6 @@ struct shard_loads {
     _Atomic uint64_t work[SHARDS_MAX];                        /* recent work; see balance_policy.c */
     atomic_bool is_stuck[SHARDS_MAX]; /* see watchdog.h; such a shard gets no new connections */
     atomic_uint reserve_conns;        /* the connections of all shards that were accepted beyond maxclients */
+    atomic_uint priority_conns;       /* those from priority-subnets, including sockets on their way */
     unsigned first_candidate;         /* see accept.c; shard 0 only */
 };

@@ -196,15 +196,15 @@ def _argument(text, i):
 
 
 class Client:
-    """One connection. Calls time out rather than hang a test. `tls` is an SSLContext."""
+    """One connection. Calls time out rather than hang a test. `tls` is an SSLContext, and `source` the local IP address."""
 
-    def __init__(self, port=None, path=None, host="127.0.0.1", resp=2, timeout=WAIT_SECONDS_MAX, tls=None):
+    def __init__(self, port=None, path=None, host="127.0.0.1", resp=2, timeout=WAIT_SECONDS_MAX, tls=None, source=None):
         if path:
             self.sock = socket.socket(socket.AF_UNIX)
             self.sock.settimeout(timeout)
             self.sock.connect(path)
         else:
-            self.sock = socket.create_connection((host, port), timeout=timeout)
+            self.sock = socket.create_connection((host, port), timeout=timeout, source_address=source and (source, 0))
             self.sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         if tls:
             self.sock = tls.wrap_socket(self.sock, server_hostname="localhost")

@@ -31,6 +31,13 @@ struct config_lines {
     size_t count;
 };
 
+/* A list of IP networks (config_subnets.h). */
+struct config_subnets {
+    char *text; /* as it was given; NULL: empty */
+    struct ip_subnet *items;
+    size_t count;
+};
+
 /* A binary-safe string. */
 struct config_secret {
     char *ptr; /* NULL: empty */

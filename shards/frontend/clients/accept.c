@@ -13,17 +13,24 @@
  * The target needs two steps because another thread may run its messages while it sleeps (visit.c), and only the
  * shard's own thread may register a socket with its event loop.
  *
+ * As in Valkey, the clients from outside priority-subnets may together use only maxclients - maxclients-reserved
+ * connections. The test uses the peer's address alone, so that it precedes TLS and AUTH.
+ *
  * The nodes of a cluster call each other on the client port. So in a cluster, a connection beyond maxclients is opened
  * too, and is refused unless it begins by logging in as a node.
  *
  *   I1  server->conn_count counts every socket from accept_admit until its connection is freed, including sockets that
  *       are on their way to a shard. maxclients limits this count, apart from loads->reserve_conns.
  *   I2  loads->conns[i] also counts the sockets on their way to shard i, so a burst of new clients is spread evenly.
- *   I3  Only shard 0 admits sockets, so client IDs follow the order of arrival. */
+ *   I3  Only shard 0 admits sockets, so client IDs follow the order of arrival.
+ *   I4  loads->priority_conns counts the sockets and connections with CONN_ADMISSION_PRIORITY. It falls before
+ *       server->conn_count does, and is read after it, so an ordinary client never gets a reserved place. */
 #include "shards/frontend/clients/accept.h"
 
+#include "core/base/keyhash.h"
 #include "core/base/mem.h"
 #include "core/base/min_max.h"
+#include "core/config/config_subnets.h"
 #include "core/config/sections/network.h"
 #include "core/os/process.h"
 #include "net/conn_user.h"
@@ -54,7 +61,7 @@ struct accepted_socket {
     int fd;
     bool is_shard_port;
     bool is_tls;
-    bool is_over_limit;
+    enum conn_admission admission;
     uint64_t id; /* the client ID (I3) */
 };
 
@@ -82,7 +89,35 @@ static bool accept_is_protected(const struct shard *shard, const struct conn *co
            acl_users_default(shard->host.users)->is_nopass && !conn_is_local(conn);
 }
 
+static bool accept_is_in_subnets(const struct shard *shard, const struct conn *conn) {
+    return !conn->is_unix &&
+           config_subnets_has(&config_network(shard->engine.config)->priority_subnets, conn->addr);
+}
+
+/* Sets whether the connection has priority, by this shard's configuration (I4). */
+static void accept_classify(const struct shard *shard, struct conn *conn) {
+    bool has_priority = accept_is_in_subnets(shard, conn);
+    if (conn->login.admission == CONN_ADMISSION_NORMAL && has_priority) {
+        conn->login.admission = CONN_ADMISSION_PRIORITY;
+        atomic_fetch_add(&shard->server->loads->priority_conns, 1);
+    } else if (conn->login.admission == CONN_ADMISSION_PRIORITY && !has_priority) {
+        conn->login.admission = CONN_ADMISSION_NORMAL;
+        atomic_fetch_sub(&shard->server->loads->priority_conns, 1);
+    }
+}
+
+void accept_configure(struct shard *shard) {
+    const char *subnets = config_network(shard->engine.config)->priority_subnets.text;
+    uint64_t hash = subnets != NULL ? keyhash_hash(bytes_cstr(subnets), shard->engine.hash_seed) : 0;
+    if (hash == shard->accept->subnets_hash)
+        return;
+    shard->accept->subnets_hash = hash;
+    LINK_FOR_EACH (struct conn, conn, &shard->conns, all_link)
+        accept_classify(shard, conn);
+}
+
 void accept_add_conn(struct shard *shard, struct conn *conn) {
+    accept_classify(shard, conn); /* priority-subnets may have changed while it was on its way */
     link_push_back(&shard->conns, &conn->all_link);
     shard_conn_of(conn)->id_node.hash = conn->id;
     hashtable_add(&shard->conns_by_id, &shard_conn_of(conn)->id_node);
@@ -92,10 +127,13 @@ void accept_add_conn(struct shard *shard, struct conn *conn) {
         shard->host.on_memory_change(conn); /* count the client even if it never sends anything */
 }
 
-/* Stops counting a socket that was given to the shard (I1, I2). */
-static void accept_uncount(const struct shard *shard, bool is_over_limit) {
+/* Stops counting a socket that was given to the shard (I1, I2, I4). */
+static void accept_uncount(const struct shard *shard, enum conn_admission admission) {
     struct server *server = shard->server;
-    if (is_over_limit) /* first, so that accept_admit never sees a place that is not free */
+    if (admission == CONN_ADMISSION_PRIORITY)
+        atomic_fetch_sub(&server->loads->priority_conns, 1);
+    if (admission ==
+        CONN_ADMISSION_OVER_LIMIT) /* first, so that accept_admit never sees a place that is not free */
         atomic_fetch_sub(&server->loads->reserve_conns, 1);
     atomic_fetch_sub(&server->loads->conns[shard->index], 1);
     atomic_fetch_sub(&server->loads->conns_sum, 1);
@@ -106,12 +144,12 @@ static void accept_open(struct shard *shard, struct accepted_socket socket) {
     listener_tune(socket.fd, config_network(shard->engine.config)->tcp_keepalive);
     struct conn *conn = conn_open(&shard->host, socket.fd, socket.id);
     if (!conn) {
-        accept_uncount(shard, socket.is_over_limit);
+        accept_uncount(shard, socket.admission);
         return;
     }
     shard_conn_init(conn);
     conn->is_shard_port = socket.is_shard_port;
-    conn->login.is_over_limit = socket.is_over_limit;
+    conn->login.admission = (uint8_t)socket.admission;
     if (socket.is_tls)
         conn_secure(conn);
     if (accept_is_protected(shard, conn)) { /* a TLS client is told after its handshake */
@@ -119,7 +157,8 @@ static void accept_open(struct shard *shard, struct accepted_socket socket) {
         BUF_PUT_LIT(&conn->out, PROTECTED_MODE_ERROR);
         conn_close_after_reply(conn, CONN_CLOSED_BY_LIMIT);
     } else {
-        shard->engine.counters[COUNTER_total_connections_received] += !socket.is_over_limit;
+        shard->engine.counters[COUNTER_total_connections_received] +=
+            socket.admission != CONN_ADMISSION_OVER_LIMIT;
     }
     conn_user_begin(conn);
     accept_add_conn(shard, conn);
@@ -135,7 +174,7 @@ void accept_open_pending(struct shard *shard) {
     LINK_POP_EACH (struct pending_conn, pending_conn, &shard->accepted_sockets, link) {
         if (atomic_load_explicit(&shard->server->is_stopping, memory_order_relaxed)) {
             close(pending_conn->socket.fd);
-            accept_uncount(shard, pending_conn->socket.is_over_limit);
+            accept_uncount(shard, pending_conn->socket.admission);
         } else {
             accept_open(shard, pending_conn->socket);
         }
@@ -167,32 +206,70 @@ static struct shard *accept_choose(struct server *server) {
     return server->shards[accept_load(loads, 0) <= fewest ? 0 : best];
 }
 
+unsigned accept_reserved_count(const struct config *config) {
+    int64_t count = MIN_OF(config_network(config)->maxclients_reserved, config_network(config)->maxclients);
+    return config_network(config)->priority_subnets.count != 0 ? (unsigned)count : 0;
+}
+
+/* True if a further client fits beside `count` connections. An ordinary one leaves free what priority clients
+ * have not yet taken of their reserve (I4). */
+static bool accept_has_room(const struct server *server, const struct config *config, unsigned count,
+                            bool has_priority) {
+    int64_t unused = (int64_t)accept_reserved_count(config) - atomic_load(&server->loads->priority_conns);
+    return count + (has_priority ? 0 : MAX_OF(unused, 0)) <
+           config_network(config)->maxclients + atomic_load(&server->loads->reserve_conns);
+}
+
+bool accept_is_full(const struct server *server, const struct config *config) {
+    return !accept_has_room(server, config, atomic_load(&server->conn_count), false);
+}
+
+static bool accept_has_priority(const struct config *config, int fd) {
+    const struct config_subnets *subnets = &config_network(config)->priority_subnets;
+    char address[CONN_ADDR_MAX];
+    if (subnets->count == 0)
+        return false;
+    conn_find_ip_peer(fd, address);
+    return config_subnets_has(subnets, address);
+}
+
 /* Counts the socket towards maxclients (I1). If the limit is reached, closes the socket and returns false. */
 static bool accept_admit(struct server *server, struct accepted_socket *socket) {
-    const struct shard *shard = server->shards[0];
+    struct shard *shard = server->shards[0];
+    bool has_priority = accept_has_priority(server->config, socket->fd);
     unsigned count = atomic_fetch_add(&server->conn_count, 1);
-    socket->is_over_limit =
-        count >= config_network(server->config)->maxclients + atomic_load(&server->loads->reserve_conns);
-    if (!socket->is_over_limit)
+    if (accept_has_room(server, server->config, count, has_priority)) {
+        socket->admission = has_priority ? CONN_ADMISSION_PRIORITY : CONN_ADMISSION_NORMAL;
+        if (has_priority)
+            atomic_fetch_add(&server->loads->priority_conns, 1);
         return true;
+    }
+    socket->admission = CONN_ADMISSION_OVER_LIMIT;
     if (shard->slots != NULL && slots_view(shard)->node_count > 1 &&
         process_has_room_for_node(server->config, count)) {
         atomic_fetch_add(&server->loads->reserve_conns, 1);
         return true;
     }
     atomic_fetch_sub(&server->conn_count, 1);
+    shard->engine.counters[COUNTER_rejected_priority_connections] += has_priority;
     accept_refuse(server, socket->fd, socket->is_tls,
                   shard->slots != NULL ? "-" CLUSTER_MAXCLIENTS_ERROR "\r\n" : "-" MAXCLIENTS_ERROR "\r\n");
     return false;
 }
 
 bool accept_awaits_node(const struct conn *conn) {
-    return conn->login.is_over_limit && !conn->is_internal;
+    return conn->login.admission == CONN_ADMISSION_OVER_LIMIT && !conn->is_internal;
+}
+
+/* Counts a connection beyond the limit that has turned out to be no node. */
+static void accept_count_dismissed(struct shard *shard, const struct conn *conn) {
+    shard->engine.counters[COUNTER_rejected_connections]++;
+    shard->engine.counters[COUNTER_rejected_priority_connections] += accept_is_in_subnets(shard, conn);
 }
 
 void accept_dismiss(struct shard *shard, struct conn *conn, struct buf *error) {
     must(accept_awaits_node(conn));
-    shard->engine.counters[COUNTER_rejected_connections]++;
+    accept_count_dismissed(shard, conn);
     BUF_PUT_LIT(error, CLUSTER_MAXCLIENTS_ERROR);
     conn_close_after_reply(conn, CONN_CLOSED_BY_LIMIT);
 }
@@ -271,7 +348,7 @@ void accept_on_closed(struct conn *conn) {
     shard->conn_count--;
     if (accept_awaits_node(conn) &&
         conn->close_reason != CONN_CLOSED_BY_LIMIT) /* it has left before its error */
-        shard->engine.counters[COUNTER_rejected_connections]++;
-    accept_uncount(shard, conn->login.is_over_limit);
+        accept_count_dismissed(shard, conn);
+    accept_uncount(shard, conn->login.admission);
     conn_free(conn);
 }

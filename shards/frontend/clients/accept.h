@@ -4,9 +4,24 @@
 #include "net/conn.h"
 #include "net/listener.h"
 
+struct config;
 struct message;
 struct server;
 struct shard;
+
+/* Per shard. */
+struct accept_state {
+    uint64_t subnets_hash; /* of the priority-subnets by which the shard's connections are classified */
+};
+
+/* Classifies the shard's connections again, if priority-subnets has changed. The caller holds the baton. */
+void accept_configure(struct shard *shard);
+
+/* How many connections of maxclients are reserved: none without priority-subnets. Any thread. */
+unsigned accept_reserved_count(const struct config *config);
+
+/* True if a new client from outside priority-subnets would be refused. Any thread. */
+bool accept_is_full(const struct server *server, const struct config *config);
 
 /* io_listener.on_accept: takes `fd`. On shard 0. */
 void accept_on_connection(struct io_listener *listener, int fd);

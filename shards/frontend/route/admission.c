@@ -145,7 +145,7 @@ static const struct command *admission_check_command(struct shard *shard, struct
         return NULL;
     }
     if (UNLIKELY(conn->acl_user_id)) {
-        if (conn->login.is_over_limit && !admission_is_node_login(request))
+        if (conn->login.admission == CONN_ADMISSION_OVER_LIMIT && !admission_is_node_login(request))
             return NULL;
         enum acl_context context =
             shard_conn_of(conn)->is_queueing ? ACL_CONTEXT_QUEUED : ACL_CONTEXT_TOPLEVEL;

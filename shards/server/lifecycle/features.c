@@ -29,6 +29,7 @@
 #include "shards/execute/txn/txn_global.h"
 #include "shards/execute/txn/txn_retry.h"
 #include "shards/execute/txn/watch.h"
+#include "shards/frontend/clients/accept.h"
 #include "shards/frontend/clients/client_cron.h"
 #include "shards/frontend/clients/conn_balance.h"
 #include "shards/frontend/clients/conn_move.h"

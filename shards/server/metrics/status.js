@@ -360,10 +360,11 @@ function missingReplicas(view) {
     ...replicas.filter(({lag}) => lag >= SILENT_S).map(({ip, port, lag}) => `${ip}:${port} has not answered for ${duration(lag)}.`)].join(' ');
 }
 
-function refusedConnections({last: {clients, connections}, lines: {maxclients}}) {
+function refusedConnections({last: {clients, connections}, lines: {maxclients, maxclients_reserved: reserved, connected_priority_clients: priority}}) {
   const links = connections > clients ? ` and ${plural(connections - clients, 'replication link')}` : '';
-  const use = `${plural(clients, 'client')}${links} connected; maxclients is ${maxclients}.`;
-  return connections >= maxclients ? `The limit is reached: ${use}` :
+  const kept = reserved > 0 ? `, of which ${reserved} are reserved for priority-subnets` : '';
+  const use = `${plural(clients, 'client')}${links} connected; maxclients is ${maxclients}${kept}.`;
+  return connections + Math.max(reserved - priority, 0) >= maxclients ? `The limit is reached: ${use}` :
     `${use} Either that limit was reached for a moment, or protected mode refuses clients on other hosts, which it does until a password is set.`;
 }
 

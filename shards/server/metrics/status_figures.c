@@ -6,6 +6,7 @@
 #include "core/config/sections/network.h"
 #include "core/config/sections/replication.h"
 #include "core/config/sections/snapshots.h"
+#include "shards/frontend/clients/accept.h"
 #include "shards/request/gate/client_pause.h"
 #include "shards/request/gate/gate.h"
 #include "shards/runtime/server.h"

@@ -46,7 +46,7 @@ def test_directives_are_applied_ignored_or_refused(tmp_path):
 
 
 def test_a_file_with_all_that_is_not_refused_starts_and_can_be_rewritten(new_server, tmp_path):
-    values = directives_with("implemented", "accepted") | {"maxclients-reserved": "0", "json-auto-create-deep-paths": "no"}
+    values = directives_with("implemented", "accepted") | {"json-auto-create-deep-paths": "no"}
     values.pop("preload-file", None)
     (tmp_path / "a.conf").write_text("".join(f'{name} "{value}"\n' for name, value in values.items())
                                      + "loadmodule ./modules/redisjson/rejson.so\nrename-command TS.READ ''\n"
