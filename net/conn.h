@@ -29,6 +29,7 @@
 #include "core/ds/link_groups.h"
 #include "core/io/io.h"
 #include "core/resp/resp_parse.h"
+#include "net/conn_usage.h"
 #include "net/large_args.h"
 #include "net/out_queue.h"
 #include "net/reply_order.h"
@@ -343,6 +344,7 @@ struct conn {
     int db;                      /* the selected database */
     uint64_t id;                 /* CLIENT ID; constant */
     const struct acl_user *user; /* maintained by conn_user.h */
+    struct conn_usage *usage;    /* where its work is counted for that user; NULL without a socket */
     uint32_t acl_user_id;        /* user ID for ACL checks; 0: unrestricted */
     bool is_authenticated;
     bool is_internal;   /* the peer is another cluster node; no ACL applies */

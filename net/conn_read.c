@@ -430,6 +430,7 @@ void conn_read_data(struct io_stream *stream, struct bytes data) {
     conn->input.read_period = conn->host->period;
     conn->host->net_in_bytes += data.len;
     conn->activity.net_in_bytes += data.len;
+    conn_usage_add(conn->usage, CONN_USAGE_IN_BYTES, data.len);
     if (UNLIKELY(conn->is_reading)) {
         buf_put_bytes(&conn->input.deferred, data);
         if (conn->input.deferred.len > CONN_READ_AHEAD_MAX_BYTES)

@@ -36,6 +36,7 @@ static void conn_user_set(struct conn *conn, const struct acl_user *user, bool i
     conn->acl_user_id = is_authenticated && user->is_unlimited ? 0 : conn_user_get_id(conn);
     if (link_is_linked(&conn->login.link))
         conn_user_list(conn);
+    conn_usage_follow_user(conn);
 }
 
 uint32_t conn_user_get_id(const struct conn *conn) {

@@ -43,6 +43,7 @@ static void conn_count_send(struct conn *conn, size_t bytes) {
     conn->host->writes++;
     conn->host->net_out_bytes += bytes;
     conn->activity.net_out_bytes += bytes;
+    conn_usage_add(conn->usage, CONN_USAGE_OUT_BYTES, bytes);
 }
 
 /* Sends from the queue. Returns false if the socket is full and a send must be queued to learn when it has room. */

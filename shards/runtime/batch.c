@@ -96,6 +96,7 @@ ATTR_LINK_INLINE void batch_item_init(struct batch_item *item, const struct requ
         .argc = r->argc,
         .db = r->db,
         .user = r->user,
+        .charged_user = r->charged_user,
         .slot_check = r->slot_check,
         .flags = r->flags,
         .proto = r->proto,

@@ -39,6 +39,7 @@ struct batch_item {
     int32_t argc;
     int32_t db;
     uint32_t user;
+    uint32_t charged_user;
     uint16_t slot_check;
     uint16_t flags;
     uint8_t proto;
@@ -50,8 +51,8 @@ struct batch_item {
 enum { BATCH_REQUEST_BYTES = offsetof(struct request, proto) };
 #define BATCH_HAS_SAME(field) (offsetof(struct batch_item, field) == offsetof(struct request, field))
 _Static_assert(BATCH_HAS_SAME(to) && BATCH_HAS_SAME(hash) && BATCH_HAS_SAME(argc) && BATCH_HAS_SAME(db) &&
-                   BATCH_HAS_SAME(user) && BATCH_HAS_SAME(slot_check) && BATCH_HAS_SAME(flags) &&
-                   BATCH_HAS_SAME(proto),
+                   BATCH_HAS_SAME(user) && BATCH_HAS_SAME(charged_user) && BATCH_HAS_SAME(slot_check) &&
+                   BATCH_HAS_SAME(flags) && BATCH_HAS_SAME(proto),
                "an item begins like a request");
 #undef BATCH_HAS_SAME
 _Static_assert(sizeof(struct batch_item) == CACHE_LINE_BYTES, "an item is one cache line");

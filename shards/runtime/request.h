@@ -62,9 +62,10 @@ struct request {
     uint64_t hash; /* the hash of the first key; 0 when there is none */
     int argc;
     int db;
-    uint32_t user;       /* conn->acl_user_id, for nested commands (acl_enforce.h) */
-    uint16_t slot_check; /* in cluster mode: the slot and enum request_slot_mode; 0: never redirected */
-    uint16_t flags;      /* enum request_flag */
+    uint32_t user;         /* conn->acl_user_id, for nested commands (acl_enforce.h) */
+    uint32_t charged_user; /* whose CPU time it uses (user_stats.h), even if `user` is 0; 0: nobody's */
+    uint16_t slot_check;   /* in cluster mode: the slot and enum request_slot_mode; 0: never redirected */
+    uint16_t flags;        /* enum request_flag */
 
     uint8_t proto;     /* the RESP version of the reply: 2 or 3 */
     uint8_t tried_key; /* with REQUEST_ONE_KEY: the index of the key to try; in a batch always 0 */

@@ -42,7 +42,7 @@ GROWING = {
     "every shard must know of a new channel before it is confirmed": ("messages work", "subscribe psubscribe ssubscribe"),
     "each shard knows only its own clients": ("messages work", "client|kill client|unblock"),
     "reads a published figure of each shard": (
-        "work", "info info|all dbsize randomkey scan client|list acl|log slowlog|* commandlog|* latency|* pubsub|* memory|stats memory|doctor "
+        "work", "info info|all dbsize randomkey scan client|list acl|log acl|stats slowlog|* commandlog|* latency|* pubsub|* memory|stats memory|doctor "
                 "function|stats cluster|slot-stats job:metrics job:replicated-writes"),
     "each shard serializes its own keys": ("messages", "job:snapshot job:aof-rewrite job:loading"),
     "each shard has its own stream or region, with a buffer": ("messages memory", "job:full-sync job:spilling"),

@@ -75,7 +75,8 @@ static bool holds(const char *socket, const char *backend) {
     struct run run = {.embedded = {.socket = socket, .backend = backend, .more_config = lines},
                       .address = {htonl(127u << 24 | 1u << 23 | (uint32_t)getpid())}};
     struct stress_threads threads = {0};
-    snprintf(lines, sizeof lines, "metrics-port %d\nmetrics-bind %s\n", PORT, inet_ntoa(run.address));
+    snprintf(lines, sizeof lines, "metrics-port %d\nmetrics-bind %s\nmetrics-users 2\n", PORT,
+             inet_ntoa(run.address));
     embedded_start(&run.embedded, "3", "no");
     for (int i = 0; i < 4; i++)
         stress_start(&threads, i % 2 ? scrape : send_commands, &run);

@@ -50,6 +50,7 @@ static void client_admin_command(struct client *c) {
     static const char *const commands[] = {
         "INFO",
         "CLIENT LIST",
+        "ACL STATS",
         "CONFIG SET hz 50",
         "CONFIG SET hz 10",
         "SLOWLOG GET",

@@ -21,7 +21,7 @@ def start_all_kinds(new_server, directory):
     client_files = tls.identity("client")
     primary = start_with_metrics(new_server, {
         "appendonly": "yes", "maxmemory": "100mb", "db-maxmemory": [0, "50mb", "noeviction"], "enable-debug-command": "yes", "latency-monitor-threshold": 10,
-        "tls-client-cert-file": client_files.cert, "tls-client-key-file": client_files.key}, shards=4, tls=True)
+        "metrics-users": 5, "tls-client-cert-file": client_files.cert, "tls-client-key-file": client_files.key}, shards=4, tls=True)
     replica = start_with_metrics(new_server, {"replicaof": ["127.0.0.1", primary.port], "flash-dir": ".", "flash-size": "4mb",
                                               "compression-enabled": "yes"}, shards=2)
     nodes = [Node(new_server, {"metrics-port": free_port()}, shards=1) for _ in range(2)]

@@ -14,6 +14,7 @@
 #include "shards/execute/blocking/blocked_client.h"
 #include "shards/execute/blocking/blocking.h"
 #include "shards/pubsub/topics.h"
+#include "shards/request/stats/user_stats.h"
 #include "shards/runtime/server.h"
 #include "shards/storage/memory/output_limit.h"
 
@@ -330,5 +331,8 @@ void acl_enforce_install(struct shard *shard, const struct acl_change *change) {
         for (struct conn *conn; (conn = acl_enforce_find_stale(shard, change, i)) != NULL;)
             acl_enforce_rebind(shard, change, conn);
     shard->host.users = change->users;
+    for (size_t i = 0; i < change->changed_ids.count; i++)
+        if (acl_users_find_id(change->users, change->changed_ids.items[i]) == NULL)
+            user_stats_forget(shard, change->changed_ids.items[i]);
     output_limit_configure(shard);
 }

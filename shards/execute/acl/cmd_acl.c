@@ -413,6 +413,8 @@ void cmd_acl_help(struct exec *x) {
         "    Create a role or change its rules. The user rule role=<rolename> assigns it.",
         "SETUSER <username> <rule> [<rule> ...]",
         "    Create a user or change its rules.",
+        "STATS [<username>]",
+        "    Show the connections, commands, CPU time and traffic of each user, or of one.",
         "USERS",
         "    List the names of all users.",
         "WHOAMI",

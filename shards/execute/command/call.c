@@ -170,7 +170,11 @@ ATTR_HOT_INLINE enum call_result call_handler(struct shard *shard, const struct 
     /* I2: a call that ends later is counted then, by its next run, its timeout or deferred_reply. */
     if (LIKELY(result == CALL_DONE)) {
         bool is_in_script = call->outer != NULL && call->outer->command->group == GROUP_SCRIPTING;
-        stats_record_call(shard, r, &out, (struct stats_call){ticks, reply_at, is_in_script});
+        stats_record_call(shard, r, &out,
+                          (struct stats_call){ticks, reply_at, is_in_script, call->outer != NULL});
+    } else if (result != CALL_DEFERRED &&
+               call->outer == NULL) { /* a deferred call reports this time itself */
+        stats_record_time(shard, r, ticks);
     }
     if (UNLIKELY(r->flags & (REQUEST_TRACK | REQUEST_IS_PART))) {
         if ((r->flags & REQUEST_TRACK) && result != CALL_RETRY)

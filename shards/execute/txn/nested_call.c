@@ -194,7 +194,8 @@ static void nested_run_all(struct shard *shard, const struct call *whole) {
     resp_out_init(&out, whole->reply, r.proto);
     uint64_t begun = cycles_now();
     fanout_merge(&f, &out, &shard->engine.rng);
-    stats_record_merged(shard, whole->request, (struct stats_merged){f.ticks, cycles_now() - begun, NULL});
+    stats_record_merged(shard, whole->request,
+                        (struct stats_merged){f.ticks, cycles_now() - begun, NULL, true});
     if (whole->outer->command->group != GROUP_SCRIPTING)
         commandlog_measure_reply(shard, whole->request, whole->reply, out.begin);
     for (unsigned i = 0; i < count; i++)

@@ -35,6 +35,7 @@
 #include "core/os/process.h"
 #include "net/conn_user.h"
 #include "shards/request/slots/slots.h"
+#include "shards/request/stats/user_stats.h"
 #include "shards/runtime/background_io.h"
 #include "shards/runtime/server.h"
 #include "shards/runtime/shard_loads.h"
@@ -122,6 +123,7 @@ void accept_add_conn(struct shard *shard, struct conn *conn) {
     shard_conn_of(conn)->id_node.hash = conn->id;
     hashtable_add(&shard->conns_by_id, &shard_conn_of(conn)->id_node);
     conn_user_list(conn);
+    conn_usage_join(conn, &shard->user_stats->usage);
     shard->conn_count++;
     if (shard->host.on_memory_change != NULL)
         shard->host.on_memory_change(conn); /* count the client even if it never sends anything */
@@ -162,6 +164,7 @@ static void accept_open(struct shard *shard, struct accepted_socket socket) {
     }
     conn_user_begin(conn);
     accept_add_conn(shard, conn);
+    conn_usage_add(conn->usage, CONN_USAGE_CONNECTIONS, !conn_is_closing(conn));
 }
 
 static void accept_on_handoff(struct shard *shard, struct message *message) {
@@ -345,6 +348,7 @@ bool accept_post(struct server *server, int fd) {
 void accept_on_closed(struct conn *conn) {
     struct shard *shard = conn->host->ctx;
     conn_user_unlist(conn);
+    conn_usage_leave(conn);
     shard->conn_count--;
     if (accept_awaits_node(conn) &&
         conn->close_reason != CONN_CLOSED_BY_LIMIT) /* it has left before its error */

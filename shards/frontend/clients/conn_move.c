@@ -143,6 +143,7 @@ static void hand_over(struct shard *shard, struct conn *conn, unsigned to) {
     link_remove(&conn->all_link);
     hashtable_remove(&shard->conns_by_id, &shard_conn_of(conn)->id_node);
     conn_user_unlist(conn);
+    conn_usage_leave(conn);
     shard->conn_count--;
     shard->watch->watching_clients -= multi_watch_count(conn) != 0;
     conn_set_host(conn, NULL);

@@ -587,6 +587,7 @@ static bool route_waits_for_publisher(struct shard *shard, struct conn *conn, co
 /* Counts an accepted command and measures it for COMMANDLOG. */
 static void route_count(struct shard *shard, struct conn *conn, struct request *r) {
     conn->activity.commands++;
+    conn_usage_add(conn->usage, CONN_USAGE_COMMANDS, 1);
     if (LIKELY(conn->input.taken_bytes < shard->large_request_bytes && !conn->input.large_args))
         return;
     r->to = (struct reply_to){.conn = conn, .coordinator = (uint16_t)shard->index};
@@ -625,6 +626,7 @@ ATTR_NOINLINE static bool route_slow_path(struct shard *shard, struct conn *conn
     buf_init(&error);
     const struct command *command = parsed->command;
     struct request r = route_request_of(conn, parsed);
+    r.charged_user = conn->usage->user_id;
     r.flags |= REQUEST_IS_TIMED;
     enum gate_verdict verdict = route_admit(shard, conn, parsed, &r);
     if (UNLIKELY(verdict != GATE_RUN))
@@ -706,6 +708,7 @@ static inline bool route_slow_path_agrees(struct shard *shard, struct conn *conn
 ATTR_HOT_INLINE int route_simple(struct shard *shard, struct conn *conn, const struct conn_request *requests,
                                  int count, bool is_timed) {
     struct request r = route_request_of(conn, requests);
+    r.charged_user = conn->usage->user_id;
     r.flags |= is_timed ? REQUEST_IS_TIMED : 0;
     const struct conn_request *parsed = requests;
     do {
@@ -724,6 +727,7 @@ ATTR_HOT_INLINE int route_simple(struct shard *shard, struct conn *conn, const s
     } while (++parsed != requests + count && parsed->is_simple && LIKELY(!conn_is_closing(conn)) &&
              LIKELY(route_has_capacity(shard, conn)) &&
              (!is_timed || LIKELY(!cold_budget_may_suspend(shard, conn) && turn_may_continue(shard, conn))));
+    conn_usage_add(conn->usage, CONN_USAGE_COMMANDS, (uint64_t)(parsed - requests));
     return (int)(parsed - requests);
 }
 

@@ -34,6 +34,7 @@ struct fanout *fanout_new(struct shard *shard, const struct request *request, un
         .conn = request->to.conn,
         .position = request->to.position,
         .command = request->command,
+        .charged_user = request->charged_user,
         .proto = request->proto,
         .txn_id = shard_next_txn_id(shard),
         .claims.unfinished = &f->pending,
@@ -128,6 +129,7 @@ ATTR_LINK_INLINE void fanout_note_reply(struct fanout *f, struct fanout_part *pa
 /* Merges the replies, and records the command as a whole. */
 static void fanout_finish(struct shard *shard, struct fanout *f, struct resp_out *out) {
     struct request r = {.command = f->command,
+                        .charged_user = f->charged_user,
                         .to = {.conn = f->conn, .coordinator = (uint16_t)shard->index}};
     uint64_t begun = cycles_now();
     if (UNLIKELY(f->merge != NULL))
@@ -135,7 +137,8 @@ static void fanout_finish(struct shard *shard, struct fanout *f, struct resp_out
     else
         fanout_merge(f, out, &shard->engine.rng);
     if (LIKELY(!f->is_rejected))
-        stats_record_merged(shard, &r, (struct stats_merged){f->ticks, cycles_now() - begun, &f->args});
+        stats_record_merged(shard, &r,
+                            (struct stats_merged){f->ticks, cycles_now() - begun, &f->args, false});
     if (UNLIKELY(buf_size(out->buf) >= shard->large_output_bytes))
         commandlog_record(shard, COMMANDLOG_LARGE_REPLY, &r, buf_size(out->buf), &f->args);
 }

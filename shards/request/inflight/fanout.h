@@ -48,6 +48,7 @@ struct fanout {
     const struct command *command;
     uint64_t txn_id; /* identifies the transaction in the participants' AOFs */
     struct shard_set participants;
+    uint32_t charged_user; /* of the request */
     uint8_t proto;
     atomic_schar verdicts[FANOUT_QUESTIONS_MAX]; /* the answers of fanout_agree: 1 or -1; 0: not asked yet */
     struct claim_group claims;                   /* any shard uses it */

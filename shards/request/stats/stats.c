@@ -26,6 +26,7 @@
 #include "shards/request/stats/hotkeys.h"
 #include "shards/request/stats/latency.h"
 #include "shards/request/stats/slowlog_counters.h"
+#include "shards/request/stats/user_stats.h"
 #include "shards/request/waiting/cold_budget.h"
 #include "shards/runtime/server.h"
 #include "shards/runtime/traffic_counters.h"
@@ -73,6 +74,7 @@ static void stats_add_to_totals(const struct shard *shard) {
 }
 
 void stats_flush(struct shard *shard) {
+    user_stats_flush_unused(shard);
     if (shard->stats->deltas.first == NULL && !shard->stats->has_new_errors)
         return;
     stats_add_to_totals(shard);
@@ -265,6 +267,16 @@ ATTR_COLD static void stats_inspect(struct shard *shard, const struct request *r
                        reply_at < reply->len ? buf_span_size(buf_span_from(reply, reply_at)) : 0);
 }
 
+ATTR_HOT_INLINE void stats_add_time(struct shard *shard, const struct request *r, uint64_t ticks) {
+    if (UNLIKELY(r->charged_user != shard->stats->charged_user))
+        user_stats_switch(shard, r->charged_user);
+    shard->engine.counters[COUNTER_command_ticks] += ticks;
+}
+
+ATTR_NOINLINE void stats_record_time(struct shard *shard, const struct request *r, uint64_t ticks) {
+    stats_add_time(shard, r, ticks);
+}
+
 ATTR_HOT_INLINE void stats_count(struct shard *shard, const struct request *r, const struct resp_out *reply,
                                  uint64_t ticks) {
     shard_assert_baton(shard); /* I3 */
@@ -282,7 +294,6 @@ ATTR_HOT_INLINE void stats_count(struct shard *shard, const struct request *r, c
             error = stats_count_failed(shard, command, reply);
     }
     command->ticks += ticks;
-    shard->engine.counters[COUNTER_command_ticks] += ticks;
     if (UNLIKELY(shard->stats->undo != NULL)) {
         uint32_t failed = error != 0 ? 1 : stats_is_first_part(r) ? (uint32_t)reply->errors : 0;
         bool is_slow =
@@ -297,6 +308,8 @@ ATTR_HOT_INLINE void stats_count(struct shard *shard, const struct request *r, c
 ATTR_LINK_INLINE void stats_record_call(struct shard *shard, const struct request *r,
                                         const struct resp_out *reply, struct stats_call call) {
     stats_count(shard, r, reply, call.ticks);
+    if (!call.is_nested)
+        stats_add_time(shard, r, call.ticks);
     if (UNLIKELY(call.ticks >= shard->stats->inspect_ticks))
         stats_inspect(shard, r, call.is_in_script ? NULL : reply->buf, call.reply_at, call.ticks);
     if (!call.is_in_script)
@@ -307,7 +320,8 @@ void stats_record_merged(struct shard *shard, const struct request *r, struct st
     struct command_delta *command = stats_get_delta(shard->stats, r->command->id);
     uint64_t ticks = merged.part_ticks + merged.merge_ticks;
     command->ticks += merged.merge_ticks;
-    shard->engine.counters[COUNTER_command_ticks] += merged.merge_ticks;
+    if (!merged.is_nested)
+        stats_add_time(shard, r, merged.merge_ticks);
     stats_add_to_histogram(shard->stats, command, ticks);
     if (UNLIKELY(ticks >= shard->stats->slow_ticks))
         stats_record_slow(shard, r, merged.args, ticks);

@@ -45,6 +45,7 @@ struct stats_undo {
 struct stats {
     struct command_delta **commands; /* by command ID: its item of `deltas`, or NULL */
     bool is_timing;                  /* latency-tracking is on */
+    uint32_t charged_user;           /* the user who gets what COUNTER_command_ticks gains (user_stats.h) */
     uint64_t slow_ticks;             /* the lower of the slow log and latency monitor thresholds */
     uint64_t inspect_ticks;          /* duration from which a command is slow or tracked; 0 during HOTKEYS */
     struct stats_undo *undo;         /* if set, receives an entry per command */
@@ -89,6 +90,7 @@ struct stats_call {
     /* A script has called the command. Its reply is not the client's, and HOTKEYS charges the script's declared keys
      * instead. */
     bool is_in_script;
+    bool is_nested; /* the time is also part of that of a script or EXEC */
 };
 
 /* Records an executed command: its counters, and its entries in SLOWLOG, COMMANDLOG and HOTKEYS. For a part of a
@@ -100,10 +102,15 @@ struct stats_merged {
     uint64_t part_ticks; /* the sum over all parts */
     uint64_t merge_ticks;
     const struct commandlog_args *args; /* the arguments to log; NULL: those of the request */
+    bool is_nested;                     /* as in struct stats_call */
 };
 
 /* Passes a command that ran in parts to the histogram, the slow log and the latency monitor, once. */
 void stats_record_merged(struct shard *shard, const struct request *request, struct stats_merged merged);
+
+/* Charges time to the server and to the request's user, but not to the command: that of an attempt that is retried, or
+ * of a call that blocks. */
+void stats_record_time(struct shard *shard, const struct request *request, uint64_t ticks);
 
 /* The size of a command in RESP. */
 uint64_t stats_command_bytes(int argc, const struct bytes *argv);

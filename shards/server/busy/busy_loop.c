@@ -109,12 +109,14 @@ static bool serve_command(struct conn *conn, const struct conn_request *parsed) 
             .db = conn->db,
             .proto = conn->proto,
             .user = conn->acl_user_id,
+            .charged_user = conn->usage->user_id,
         };
         if (UNLIKELY(atomic_load_explicit(&shard->server->stats->monitor_count, memory_order_relaxed)))
             monitor_feed(shard, conn, command, parsed->argc, parsed->argv); /* sent when the script ends */
         busy_commands_run(shard, conn, &r);
     }
     conn->activity.commands++;
+    conn_usage_add(conn->usage, CONN_USAGE_COMMANDS, 1);
     return true;
 }
 

@@ -56,6 +56,7 @@
 #include "shards/request/stats/latency.h"
 #include "shards/request/stats/monitor.h"
 #include "shards/request/stats/stats.h"
+#include "shards/request/stats/user_stats.h"
 #include "shards/request/waiting/busy.h"
 #include "shards/request/waiting/cold_budget.h"
 #include "shards/request/waiting/conn_suspend.h"

@@ -10,6 +10,7 @@
 #include "net/tls_context.h"
 #include "shards/cluster/migration/migration.h"
 #include "shards/cluster/sentinel/sentinel_host.h"
+#include "shards/request/stats/user_stats.h"
 #include "shards/runtime/server.h"
 #include "shards/server/admin/info_publish.h"
 
@@ -22,6 +23,8 @@ void metrics_state_collect(struct shard *shard, const void *input ATTR_UNUSED, v
     if (atomic_load(&shard->server->is_stopping)) /* after a failed start, some of the state may not exist */
         return;
     info_publish(shard);
+    if (config_monitoring(shard->engine.config)->metrics_users != 0)
+        user_stats_flush(shard);
     state->commands = shard->info->published.figures.total_commands_processed;
     state->cpu_us = info_cpu_us(shard);
     state->cpu_wait_ns = shard->stats->cpu_wait_ns;
@@ -103,6 +106,9 @@ static void put_certs(const struct info *info, struct buf *lines) {
 }
 
 void metrics_state_put(const struct info *info, const struct scatter_gather *states, struct buf *lines) {
+    int user_count = config_monitoring(info->config)->metrics_users;
+    if (user_count != 0)
+        user_stats_put_lines(info->server->shards[0], (unsigned)user_count, lines);
     put_certs(info, lines);
     if (info->server->sentinel) {
         sentinel_put_groups(sentinel_host_state(info->server->sentinel), lines);

@@ -101,6 +101,15 @@ function readSlowest(view) {
     [name, flag(latency(longest), longest >= SLOW_S), latency(mean), count(calls)])};
 }
 
+// The line of all other users is left out while there are none.
+function readUsers(view) {
+  const users = view.records('user').filter(user => user.name !== '(others)' || user.total_connections_received > 0 || user.connected_clients > 0)
+    .sort((a, b) => b.total_cpu_usec_rate - a.total_cpu_usec_rate).slice(0, 6);
+  return users.length && {head: ['', 'clients', 'calls/s', 'CPU', 'B/s in', 'out'], rows: users.map(user => [
+    user.name, count(+user.connected_clients), rate(+user.total_commands_processed_rate), percent(user.total_cpu_usec_rate / 1e6),
+    rate(+user.total_net_input_bytes_rate), rate(+user.total_net_output_bytes_rate)])};
+}
+
 function readShards({shards}) {
   const bars = shards.map(([commands]) => commands), mean = bars.reduce((a, b) => a + b) / bars.length, most = Math.max(...bars);
   const busiest = bars.indexOf(most), isIdle = most < IDLE_RATE;
@@ -247,6 +256,7 @@ const CARDS = {
     headline: `${bytes(Math.round(last.received))}/s in, ${bytes(Math.round(last.sent))}/s out`,
     lines: [['from clients', BLUE, 'received'], ['to clients', ORANGE, 'sent']],
   })},
+  users: {title: 'Busiest users', read: readUsers},
   hits: {title: 'Hit ratio', format: percent, max: 1, read: view => view.total(s => s.hits + s.misses) && {
     headline: view.last.hits + view.last.misses ? `${percent(hitRatio(view.last))} of reads` : 'no reads now',
     lines: [['reads that found their key', BLUE, hitRatio]],

@@ -530,6 +530,21 @@ def test_compression_shows_its_saving_and_cost(page, new_server):
 
 
 @pytest.mark.long_tools
+def test_users_are_shown_only_if_the_operator_allows_it(page, new_server):
+    server = start_sampled(new_server)
+    admin = server.client()
+    admin("ACL", "SETUSER", "<b>shop", "on", "nopass", "~*", "+@all")
+    with load(server, ("AUTH", "<b>shop", "x"), *[("SET", "a", 1)] * 20):
+        page.open(server)
+        page.wait_for("#connections", "2 clients")
+        assert "shop" not in page.text("body")
+        admin("CONFIG", "SET", "metrics-users", 5)
+        page.wait_for("#users", r"out\s+<b>shop\s+1\s+[1-9][\d.]*k?\s+[\d.]+%\s+[1-9]")
+        assert "(others)" not in page.text("#users")
+        page.look("users")
+
+
+@pytest.mark.long_tools
 def test_errors_are_shown_by_code(page, new_server):
     server, _ = out_of_memory(new_server)
     with load(server, *[("SET", "a", 1)] * 5, ("LLEN", "key:1"), ("EVAL", "return {err = '<b>SECRET x'}", 0)):

@@ -58,7 +58,9 @@ static void on_gone(struct conn *conn) {
 }
 
 static void on_accept(ATTR_UNUSED struct io_listener *listener, int fd) {
+    static struct conn_usage usage;
     w.conn = conn_open(&w.host, fd, 1);
+    w.conn->usage = &usage;
 }
 
 static void step(void) {
