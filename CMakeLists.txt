@@ -82,7 +82,7 @@ stack_layers(shards/cluster  rpc migration gossip sentinel)
 stack_layers(shards/search   query definitions)
 stack_layers(shards/frontend clients route)
 list(APPEND below persist/tools)
-stack_layers(shards/server   process admin metrics busy lifecycle tools)
+stack_layers(shards/server   process prefixes admin metrics busy lifecycle tools)
 
 include(cmake/command_index.cmake)
 # The simulators replace this file at link time, which works only if it is an object of its own.

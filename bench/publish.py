@@ -53,6 +53,7 @@ RUNS = {
     "search_cluster": "compare/search.py --only cluster --server basalt --write",
     "miss_ratio": f"compare/miss_ratio.py {ALL} --requests 200000",
     "pattern_deletion_cpu": f"compare/pattern_deletion.py {REDIS_ONLY}",
+    "key_prefixes_cpu": f"compare/key_prefixes.py {REDIS_ONLY}",
     "warm_restart": f"compare/warm_restart.py {REDIS_ONLY}",
     **{f"compression_{part}": f"compare/compression.py --only {part} {ALL}" for part in ("memory", "cpu")},
     **{f"compression_{part}": f"compare/compression.py --only {part} --server basalt --write" for part in ("capacity", "incompressible", "instructions", "neighbour")},

@@ -139,6 +139,11 @@ static bool allows_databases(const struct acl_selector *selector, struct call *c
             if (bytes_is_word(call->argv[i], "db") && !allows_database_at(selector, call, i + 1))
                 return false;
         break;
+    case COMMAND_MEMORY_PREFIXES:
+        for (int i = 2; i < call->argc && !bytes_is_word(call->argv[i], "prefix"); i++)
+            if (bytes_is_word(call->argv[i], "alldbs"))
+                return allows_every_database(selector, call->db_count);
+        break;
     default: break;
     }
     return acl_selector_has_database(selector, call->db) || !uses_selected_database(call->command);

@@ -54,6 +54,9 @@ struct exec_query_ops {
      * then discards what has been written. */
     bool (*step_reply)(void *query, struct resp_out *out, struct budget *budget, struct buf *why);
     void (*free)(void *query); /* may be called at any point between steps */
+    /* In a cluster, the query covers all keys of this node and no others, even while the cluster is down. It then needs
+     * none of the three operations for exported bytes. */
+    bool is_local;
 };
 
 /* The whole handler of a query command. Borrows `ops` until the reply is written, which may be after this function

@@ -113,6 +113,22 @@ size_t key_usage_bytes(const struct key_view *kv) {
     return cold_usage_bytes(kv->x->engine, kv->entry);
 }
 
+struct key_size key_size_as_stored(const struct engine *engine, const struct entry *e) {
+    return (struct key_size){entry_bytes(e),
+                             engine->tier != NULL ? keyspace_tier_cold_bytes(&engine->tier->keyspace, e) : 0};
+}
+
+struct key_size key_size_in_isolation(const struct engine *engine, const struct entry *e) {
+    if (!entry_is_compressed(e))
+        return (struct key_size){.ram_bytes =
+                                     entry_is_stub(e) ? entry_bytes(e) : cold_usage_bytes(engine, e)};
+    struct entry *copy = cold_expand(engine, e);
+    struct key_size size = {.ram_bytes =
+                                copy != NULL ? cold_usage_bytes(engine, copy) : cold_expanded_bytes(e)};
+    entry_free(copy);
+    return size;
+}
+
 void key_report_expiry(struct key_view *kv, const struct entry *e) {
     effect_put_implicit_del(kv);
     if (UNLIKELY(cold_is_lost(e))) {

@@ -65,6 +65,19 @@ bool key_open_no_effects(struct exec *x, struct bytes key, struct key_view *kv_o
 /* What MEMORY USAGE reports for an open key that exists. */
 size_t key_usage_bytes(const struct key_view *kv);
 
+/* The space of a key and its value, for a walk over a table. Measuring changes no entry, and reads no device. */
+struct key_size {
+    size_t ram_bytes;
+    size_t device_bytes; /* of a value on flash */
+};
+
+/* What the entry takes now. O(1). */
+struct key_size key_size_as_stored(const struct engine *engine, const struct entry *e);
+
+/* A size that does not tell how well the value compresses: key_usage_bytes for a value in RAM, which may have to be
+ * expanded for that, and no device_bytes. */
+struct key_size key_size_in_isolation(const struct engine *engine, const struct entry *e);
+
 /* Like key_open_write, in database `db`, for a key that is only tested, replaced or deleted (MOVE, COPY). The entry may
  * be a stub. */
 bool key_open_write_db(struct exec *x, int db, struct bytes key, struct key_view *kv_out);

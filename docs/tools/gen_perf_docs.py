@@ -304,6 +304,12 @@ def joined_table(feature, parts, columns):
     return [report.table(["Measurement", *columns.values(), RATIO], lines)] if lines else []
 
 
+def block_key_prefixes():
+    tables = joined_table("key_prefixes", ("cpu",), {"Redis 8.8": "Redis 8.8", "basalt": "Basalt"})
+    method = "Basalt runs MEMORY PREFIXES, and Redis serves `redis-cli --memkeys`. `bench/compare/key_prefixes.py --help` has the method."
+    return "\n\n".join(["## Memory by key prefix", method, *tables]) if tables else ""
+
+
 def block_compression():
     columns = {"Redis 8.8": "Redis 8.8", "Valkey 9.1": "Valkey 9.1", "Reference": "Reference", "basalt": "Basalt"}
     tables = joined_table("compression", ("memory", "cpu"), columns)

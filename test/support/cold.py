@@ -18,6 +18,10 @@ EXEMPT_FROM_FLASH = {
     "measures the memory of values": (
         "test_cluster_slots.py::test_keys_and_statistics_of_a_slot",
         "test_hash_shared_names.py::test_names_are_shared",
+        "test_key_prefixes.py::test_a_few_large_keys",
+        "test_key_prefixes.py::test_many_reports",
+        "test_key_prefixes.py::test_only_a_user_without_hidden_keys",
+        "test_key_prefixes.py::test_the_figures_of_a_row",
         "test_hash_shared_names.py::test_invented_names_are_accounted_and_freed",
     ),
     "measures used_memory, which includes the buffers of reads": (
@@ -63,6 +67,8 @@ EXEMPT_FROM_COMPRESS = {
     "measures the memory of values": (
         "test_cluster_slots.py::test_keys_and_statistics_of_a_slot",
         "test_hash_shared_names.py::test_invented_names_are_accounted_and_freed",
+        "test_key_prefixes.py::test_many_reports",
+        "test_key_prefixes.py::test_the_figures_of_a_row",
         "test_replica_sync.py::test_a_full_sync_needs_memory_for_one_data_set",
         "test_search_catalog.py::test_results_evict_few_keys",
         "test_server_budgets.py::test_the_shards_share_their_file_threads_and_snapshot_buffers",

@@ -84,7 +84,7 @@ void cmd_search_subquery(struct exec *x) {
     const struct command *query = command_find_name(x->argv[SEARCH_SUBQUERY_ARGS]);
     if (shard->slots == NULL || x->conn == NULL || !x->conn->is_internal)
         resp_errorf(x->out, "ERR CLUSTER QUERY is only allowed for other nodes of a cluster");
-    else if (query == NULL || !command_has(query, TRAIT_FINDS_KEYS) ||
+    else if (query == NULL || query->parent != COMMAND_NONE || !command_has(query, TRAIT_FINDS_KEYS) ||
              !command_has(query, TRAIT_QUERIES_SHARDS) ||
              !command_arity_ok(query, x->argc - SEARCH_SUBQUERY_ARGS))
         resp_error(x->out, BYTES_LIT(SEARCH_ERROR_SUBQUERY));

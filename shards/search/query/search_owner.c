@@ -84,10 +84,10 @@ static bool check_memory(struct search_owner *owner, size_t bytes) {
 }
 
 /* Checks that this node can answer a query: it is not loading, and its cluster is up. */
-static bool check_node(const struct shard *shard, struct buf *why) {
+static bool check_node(const struct shard *shard, const struct search_input *input, struct buf *why) {
     if (gate_is_loading(shard->server))
         buf_put_bytes(why, reply_err_text(REPLY_ERR_LOADING));
-    else if (shard->slots != NULL && !slots_view(shard)->is_ok &&
+    else if (shard->slots != NULL && !search_input_is_local(input) && !slots_view(shard)->is_ok &&
              !config_cluster(shard->engine.config)->cluster_allow_reads_when_down)
         buf_put_bytes(why, reply_err_text(REPLY_ERR_CLUSTERDOWN));
     else
@@ -340,7 +340,7 @@ static enum step_result step(struct shard *shard, struct search_owner *owner) {
     const struct search_input *input = owner->input;
     if (atomic_load_explicit(&input->is_cancelled, memory_order_relaxed))
         return end_with(owner, SEARCH_OUTCOME_CANCELLED);
-    if (!check_node(shard, &owner->why) ||
+    if (!check_node(shard, input, &owner->why) ||
         !search_check_time(shard, input, owner->spent_ns, owner->timeout_ms, &owner->why))
         return end_with(owner, SEARCH_OUTCOME_FAILED);
     note_seen_writes(shard, owner);
@@ -410,7 +410,7 @@ bool search_owner_begin_pass(struct search_owner *owner) {
     if (owner->input->ops != NULL)
         return true;
     note_seen_writes(shard, owner); /* definitions are writes too */
-    if (check_node(shard, &owner->why))
+    if (check_node(shard, owner->input, &owner->why))
         find_index(shard, owner);
     if (owner->handle == NULL) {
         (void)end_with(owner, SEARCH_OUTCOME_FAILED);

@@ -25,7 +25,7 @@ struct search_input {
     struct search_limits limits;
     const struct search_subquery *subquery; /* NULL unless another node has asked this one */
     struct search_access access;
-    struct search_scope *scope; /* NULL outside cluster mode */
+    struct search_scope *scope; /* NULL outside cluster mode, and for a local query */
     /* Other nodes take part. A task then ends with its statistics, and the next phase begins with their sum. */
     bool is_partial;
     struct search_statistics *statistics; /* the sum over all shards, for the second pass or phase */
@@ -37,6 +37,10 @@ struct search_input {
     bool must_stop;
     atomic_bool is_cancelled; /* some shard will give no rows, so the others may stop */
 };
+
+static inline bool search_input_is_local(const struct search_input *input) {
+    return input->ops != NULL && input->ops->is_local;
+}
 
 /* How a pass has ended. The highest value of any shard decides what follows. */
 enum search_outcome {

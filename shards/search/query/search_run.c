@@ -294,7 +294,7 @@ static void run_divide_slots(struct shard *shard, struct search_run *run) {
 static enum run_next attempt_begin(struct shard *shard, struct search_run *run) {
     if (run->input.ops != NULL)
         run_parse(shard, run);
-    if (run->input.scope == NULL && shard->slots != NULL)
+    if (run->input.scope == NULL && shard->slots != NULL && !search_input_is_local(&run->input))
         run->input.scope = search_scope_new(run->asked != NULL ? &run->asked->subquery.assignment : NULL);
     if (run->input.scope != NULL && run->why.len == 0)
         run_divide_slots(shard, run);
@@ -565,9 +565,9 @@ static bool run_has_cursor(const struct search_run *run) {
 /* Takes one step of the reply to a data type's query. Returns true when the reply is complete or has failed. */
 static bool reply_step_keys(struct shard *shard, struct search_run *run) {
     run->deferred->client.takes_blobs = !run->is_in_handler; /* deferred_reply_now copies plain text */
+    size_t bytes = run->input.ops->is_local ? 0 : run->input.ops->imported_bytes(run->input.query);
     return !search_check_time(shard, &run->input, run->spent_ns, 0, &run->why) ||
-           !search_check_memory(shard, &run->counted_bytes, run->input.ops->imported_bytes(run->input.query),
-                                &run->why) ||
+           !search_check_memory(shard, &run->counted_bytes, bytes, &run->why) ||
            run->input.ops->step_reply(run->input.query, &run->deferred->out,
                                       BUDGET_FIXED(shard->engine.allowance), &run->why);
 }

@@ -218,6 +218,8 @@ void cmd_memory_help(struct exec *x) {
         "    Analyze memory usage and report problems.",
         "MALLOC-STATS",
         "    Show the allocator's own report.",
+        "PREFIXES [COUNT <count>] [IDLE <seconds>] [ALLDBS] [PREFIX <prefix> ...]",
+        "    Show the groups of keys that take the most memory. Without PREFIX, the server finds the groups.",
         "PURGE",
         "    Ask the allocator to give unused memory back to the system.",
         "STATS",

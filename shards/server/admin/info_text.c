@@ -27,6 +27,7 @@
 #include "shards/runtime/server.h"
 #include "shards/runtime/shard_loads.h"
 #include "shards/server/admin/info.h"
+#include "shards/server/prefixes/prefix_status.h"
 #include "shards/storage/flash/tier_health.h"
 #include "shards/storage/health/health.h"
 #include "shards/storage/memory/eviction.h"

@@ -73,6 +73,7 @@
 #include "shards/server/lifecycle/cron.h"
 #include "shards/server/lifecycle/server_lifecycle.h"
 #include "shards/server/metrics/metrics_http.h"
+#include "shards/server/prefixes/prefix_status.h"
 #include "shards/server/process/crash_report.h"
 #include "shards/server/process/shutdown.h"
 #include "shards/storage/compression/compression.h"

@@ -42,6 +42,12 @@ function element(tag, className, ...children) {
 const flag = (text, isBad) => isBad ? {bad: text} : text;
 const flagged = (tag, value) => element(tag, value.bad ? 'bad' : '', value.bad ?? value);
 
+function bar(share) {
+  const node = Object.assign(element('div', 'bar'), {title: percent(share)});
+  node.style.width = `${100 * (share || 0)}%`;
+  return node;
+}
+
 // ---- the data
 
 const NEAR_LIMIT = 0.9, DATABASE_ROWS = 8;
@@ -81,7 +87,7 @@ const hitRatio = ({hits, misses}) => hits + misses ? hits / (hits + misses) : un
 // ---- cards: `read` returns nothing to hide the card, or else a headline with
 //   lines  [label, colour, the name of a sample's member or a function of the sample]
 //   bars   one value per shard, with `mean`
-//   rows   the cells of a table
+//   rows   the cells of a table, with an optional `head`, and a `note` above it
 
 function readErrors(view) {
   const codes = view.top('codes', codeRate).slice(0, 5), [first] = Object.entries(view.last.codes ?? {}).sort((a, b) => b[1] - a[1]);
@@ -194,6 +200,21 @@ function readDatabases(view) {
 const fullDatabases = view => view.records('dbstat_db').filter(db => db.maxmemory > 0 && Number(db.used_memory) > db.maxmemory && !db.maxmemory_policy.startsWith('allkeys'))
   .slice(0, DATABASE_ROWS).map(db => `Database ${db.number} has ${bytes(Number(db.used_memory))} of ${bytes(Number(db.maxmemory))}, under ${db.maxmemory_policy}. `).join('');
 
+// The latest result of MEMORY PREFIXES. A bar shows each group's share of the memory.
+function readPrefixes({prefixes}) {
+  if (!prefixes) return;
+  const {latest, age, running} = prefixes, progress = running ? `A report is running: ${prefixes.percent}% done.` : '';
+  if (!latest) return {note: progress || 'Run MEMORY PREFIXES to see the largest groups of keys here.', rows: []};
+  const {total, rest, groups, db} = latest, hasFlash = total['flash-bytes'] > 0;
+  const row = (name, group) => [name, bar(group.bytes / total.bytes), bytes(group.bytes), ...hasFlash ? [bytes(group['flash-bytes'])] : [],
+    count(group.keys), percent(group['no-ttl-bytes'] / group.bytes), percent(group['idle-bytes'] / group.bytes)];
+  return {
+    note: `${db === undefined ? 'All databases' : `Database ${db}`}, ${duration(age)} ago: ${bytes(total.bytes)} in ${plural(total.keys, 'key')}. ${progress}`,
+    head: ['', '', 'RAM', ...hasFlash ? ['flash'] : [], 'keys', 'no TTL', `unused for ${duration(latest['idle-seconds'])}`],
+    rows: [...groups.map(group => row((group.db === db ? '' : `db ${group.db}: `) + group.pattern, group)), ...rest.keys ? [row('all other keys', rest)] : []],
+  };
+}
+
 // Whether a failover is possible: for a data node's own primary, or for each one that a sentinel monitors.
 function forecasts(view) {
   const {failover_possible: possible, failover_refusal: refusal} = view.lines;
@@ -276,6 +297,7 @@ const CARDS = {
   persistence: {title: 'Persistence', read: readPersistence},
   replication: {title: 'Replication', read: readReplication},
   cluster: {title: 'Cluster', read: readCluster},
+  prefixes: {title: 'Memory by key prefix', read: readPrefixes},
 };
 
 // ---- drawing
@@ -340,7 +362,8 @@ function drawChart(card, view, {headline, lines, bars, mean, colors}) {
   }));
 }
 
-function drawTable(card, {head, rows}) {
+function drawTable(card, {note, head, rows}) {
+  if (note) (card.note ??= card.section.appendChild(element('p', 'note'))).textContent = note;
   const table = card.table ??= card.section.appendChild(element('div', 'rows')).appendChild(element('table', ''));
   const row = (tag, cells) => element('tr', '', ...cells.map(cell => flagged(tag, cell)));
   table.replaceChildren(...head ? [row('th', head)] : [], ...rows.map(cells => row('td', cells)));

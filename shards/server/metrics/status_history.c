@@ -20,6 +20,7 @@
 #include "shards/runtime/server.h"
 #include "shards/server/metrics/metrics_probe.h"
 #include "shards/server/metrics/status_sample.h"
+#include "shards/server/prefixes/prefix_status.h"
 #include "shards/storage/health/health.h"
 #include "shards/storage/persistence/disk_stall.h"
 
@@ -246,6 +247,7 @@ void status_history_put(const struct status_history *history, int64_t after, int
                now_ms - history->started_ms);
     put_string(json, bytes_cstr(host));
     put_problems(history, now_ms, json);
+    prefix_status_put_json(history->server, json);
     BUF_PUT_LIT(json, ",\"shards\":[");
     for (unsigned s = 0; s < history->server->shard_count; s++)
         buf_printf(json, "%s[%.2f,%.4f]", s ? "," : "", history->shards[s].commands, history->shards[s].cpu);

@@ -18,12 +18,13 @@ bool status_history_wants_report(const struct status_history *history);
 void status_history_add_report(struct status_history *history, struct metrics_report *report,
                                int64_t asked_ms);
 
-/* Appends the body of /status.json, which has no keys, values or secrets. Times are ms since the start.
+/* Appends the body of /status.json, which has no values or secrets. Times are ms since the start.
  *
  *   started   identifies the process
  *   now, host
  *   problems  [{"id", "text"}], the gravest first: the reason of health_check, "shard-stuck", the REFUSAL rows
  *   stuck     {"shard number": seconds without an answer}
+ *   prefixes  only with metrics-key-names; see prefix_status_put_json. No other member has key names
  *   shards    [[commands per second, share of a CPU]], averaged over some seconds
  *   lines     {"name": "value"} for the LINE rows
  *   samples   those whose "t" is above `after`, oldest first. Each has "t", "wait" and "wait_max" (metrics_probe.h),

@@ -20,11 +20,15 @@
 #include "shards/storage/memory/eviction_victim.h"
 #include "shards/storage/memory/ranking.h"
 
+#include <math.h>
+
 enum {
     MODEL_FRACTION_BITS = 24, /* the shared clock is a fixed-point number of ticks */
     MODEL_EXPOSE_TICKS = 2,   /* between two samplings of a shard's keys */
     MODEL_RANK_TICKS = 16,    /* between two computations of a shard's scores */
     MODEL_RESTART_TICKS = 4,  /* the age of a replayed key; enough for its next access to count as a use */
+    MODEL_TICKS_PER_IDLE = 4,
+    MODEL_MARK_MS = 1000, /* the least time between two marks of a clock that advances by itself */
     MODEL_CAPACITY_BYTES_MIN = 256 * 1024,
 };
 
@@ -68,11 +72,32 @@ ATTR_NOINLINE static void model_rank(struct eviction *eviction, uint32_t clock) 
     eviction->pool.count = 0; /* the scores of the pooled victims are outdated */
 }
 
+/* Marks the shard's clock. To make room, it drops the mark that leaves the smallest gap for its age. */
+ATTR_NOINLINE static void model_add_mark(struct eviction *eviction) {
+    struct eviction_idle_clock *idle = &eviction->idle_clock;
+    struct eviction_idle_mark *marks = idle->marks;
+    unsigned dropped = idle->count;
+    double smallest = INFINITY;
+    for (unsigned i = 1; idle->count == EVICTION_IDLE_MARKS && i + 1 < idle->count; i++) {
+        double gap = (double)(marks[i - 1].at_ms - marks[i + 1].at_ms) /
+                     (double)(eviction->shard->host.now_ms - marks[i - 1].at_ms + MODEL_MARK_MS);
+        dropped = gap < smallest ? i : dropped;
+        smallest = MIN_OF(gap, smallest);
+    }
+    must(dropped < EVICTION_IDLE_MARKS);
+    idle->count += dropped == idle->count;
+    memmove(marks + 1, marks, dropped * sizeof *marks);
+    marks[0] = (struct eviction_idle_mark){eviction->shard->host.now_ms, eviction->rules->model_clock};
+}
+
 void eviction_model_update(struct eviction *eviction) {
     if (eviction->rules->policy != EVICT_ALLKEYS_AUTO || eviction->limit_bytes == 0 ||
         gate_is_loading(eviction->shard->server))
         return;
     uint32_t clock = eviction->rules->model_clock = model_advance_clock(eviction);
+    const struct eviction_idle_mark *mark = &eviction->idle_clock.marks[0];
+    if (clock != mark->clock && eviction->shard->host.now_ms - mark->at_ms >= MODEL_MARK_MS)
+        model_add_mark(eviction);
     if (clock - eviction->exposed_clock < MODEL_EXPOSE_TICKS)
         return;
     struct evict_source source = eviction_victim_source(eviction);
@@ -142,33 +167,37 @@ void eviction_model_note_evicted(struct eviction *eviction, const struct evict_v
 /* ---- idle keys ---- */
 
 void eviction_model_mark_time(struct eviction *eviction, int64_t idle_ms) {
-    struct eviction_idle_clock *clock = &eviction->idle_clock;
     struct evict_rules *rules = eviction->rules;
-    struct eviction_idle_mark *marks = clock->marks;
+    const struct eviction_idle_clock *idle = &eviction->idle_clock;
     if (rules->policy != EVICT_ALLKEYS_AUTO ||
-        (marks[0].at_ms != 0 &&
-         eviction->shard->host.now_ms - marks[0].at_ms < idle_ms / EVICTION_IDLE_MARKS))
+        (idle->count != 0 &&
+         eviction->shard->host.now_ms - idle->marks[0].at_ms < idle_ms / MODEL_TICKS_PER_IDLE))
         return;
     atomic_uint_fast64_t *shared = &eviction->shared->model_clock;
     uint64_t now = atomic_load_explicit(shared, memory_order_relaxed);
-    if ((uint32_t)(now >> MODEL_FRACTION_BITS) == (marks[0].at_ms != 0 ? marks[0].clock : rules->model_clock))
+    if ((uint32_t)(now >> MODEL_FRACTION_BITS) ==
+        (idle->count != 0 ? idle->marks[0].clock : rules->model_clock))
         (void)atomic_compare_exchange_strong(shared, &now, now + (1 << MODEL_FRACTION_BITS));
     rules->model_clock =
         (uint32_t)(atomic_load_explicit(shared, memory_order_relaxed) >> MODEL_FRACTION_BITS);
-    memmove(marks + 1, marks, sizeof clock->marks - sizeof *marks);
-    marks[0] = (struct eviction_idle_mark){eviction->shard->host.now_ms, rules->model_clock};
+    model_add_mark(eviction);
 }
 
 bool eviction_model_is_idle(const struct eviction *eviction, const struct entry *e, int64_t idle_ms) {
-    const struct eviction_idle_clock *clock = &eviction->idle_clock;
     const struct evict_rules *rules = eviction->rules;
     if (idle_ms == 0)
         return true;
     if (rules->policy != EVICT_ALLKEYS_AUTO)
         return evict_idle_ms_min(e, rules) >= idle_ms;
-    for (const struct eviction_idle_mark *mark = clock->marks; mark < clock->marks + COUNT_OF(clock->marks);
-         mark++)
-        if (mark->at_ms != 0 && eviction->shard->host.now_ms - mark->at_ms >= idle_ms)
-            return hit_model_age(entry_lru(e), rules->model_clock) > rules->model_clock - mark->clock;
-    return false;
+    const struct eviction_idle_clock *idle = &eviction->idle_clock;
+    unsigned newest = 0; /* of the marks that are old enough */
+    for (unsigned end = idle->count; newest < end;) {
+        unsigned middle = (newest + end) / 2;
+        if (eviction->shard->host.now_ms - idle->marks[middle].at_ms >= idle_ms)
+            end = middle;
+        else
+            newest = middle + 1;
+    }
+    return newest < idle->count &&
+           hit_model_age(entry_lru(e), rules->model_clock) > rules->model_clock - idle->marks[newest].clock;
 }

@@ -35,21 +35,23 @@ void eviction_model_note_evicted(struct eviction *eviction, const struct evict_v
 
 /* ---- idle keys ---- */
 
-enum { EVICTION_IDLE_MARKS = 4 };
+enum { EVICTION_IDLE_MARKS = 64 };
 
-/* Under allkeys-auto, a key has only the logical clock of its last use. This relates that clock to time. Fields are
- * private. */
+/* Under allkeys-auto, a key has only the logical clock of its last use. These marks relate a shard's clock to time: a
+ * key that was used after `at_ms` has at least `clock`. Older marks are further apart. Fields are private. */
 struct eviction_idle_clock {
+    unsigned count;
     struct eviction_idle_mark {
-        int64_t at_ms; /* monotonic; 0: none */
+        int64_t at_ms; /* monotonic */
         uint32_t clock;
-    } marks[EVICTION_IDLE_MARKS + 2]; /* the newest first */
+    } marks[EVICTION_IDLE_MARKS]; /* the newest first */
 };
 
-/* Call it about EVICTION_IDLE_MARKS times within `idle_ms`, and before keys are tested. It advances the logical clock
- * by a tick if nothing else has. */
+/* Advances the logical clock by a tick if nothing else has for a quarter of `idle_ms`. To find idle keys on a server
+ * without new keys, call it that often. */
 void eviction_model_mark_time(struct eviction *eviction, int64_t idle_ms);
 
 /* True if the key has not been used for `idle_ms`, under any policy. It errs towards false: by up to a minute under the
- * LFU policies, and by up to half of `idle_ms` under allkeys-auto. The LRM policies know only of writes. */
+ * LFU policies. Under allkeys-auto it errs by about half of `idle_ms`, and by the time for which the logical clock has
+ * stood still. The LRM policies know only of writes. */
 bool eviction_model_is_idle(const struct eviction *eviction, const struct entry *e, int64_t idle_ms);

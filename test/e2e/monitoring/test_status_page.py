@@ -515,7 +515,7 @@ def test_the_first_load_has_history_and_no_empty_cards(page, new_server):
         page.wait_for("#traffic", r"[1-9][\d.]* \w*B/s in")
         page.look("healthy")
     assert page.evaluate("[...document.querySelectorAll('section[hidden]')].map(card => card.id)") == [
-        "errors", "tiers", "flash", "compression", "evictions", "stops", "persistence", "replication", "cluster"]
+        "errors", "databases", "tiers", "flash", "compression", "evictions", "stops", "persistence", "replication", "cluster", "prefixes"]
     assert page.evaluate("[0, 59.6, 64, 3600, 90061].map(duration)") == ["0 s", "1 min", "1 min 4 s", "1 h", "1 d 1 h"]
     assert page.evaluate("[1023, 1024, 2 ** 30].map(bytes)") == ["1020 B", "1 KiB", "1 GiB"]
 
@@ -664,3 +664,28 @@ def test_a_shard_that_waits_for_a_cpu_stands_out(page, new_server):
         page.open(server)
         page.wait_for("#cpu .bad", r"waits for a CPU \d+% of the time")
         page.look("starved")
+
+
+@pytest.mark.long_tools
+def test_key_prefixes_are_drawn_only_while_that_is_allowed(page, new_server):
+    server = start_sampled(new_server)
+    client = server.client()
+    for prefix, count, size in ("user:profile", 3000, 1000), ("session", 2000, 500), (b'<img src=x onerror="alert(1)">\\\xff\n', 1000, 200):
+        assert client("DEBUG", "POPULATE", count, prefix, size) == "OK"
+    client.pipeline(("SET", "odd", 1), *(("EXPIRE", f"session:{n}", 1000) for n in range(2000)), "MEMORY PREFIXES")
+    page.open(server)
+    page.wait_for("#memory", "no limit")
+    assert page.text("#prefixes") == ""
+    assert client("CONFIG", "SET", "metrics-key-names", "yes") == "OK"
+    page.wait_for("#prefixes", "Run MEMORY PREFIXES")
+    client("MEMORY", "PREFIXES")
+    page.wait_for("#prefixes", r"Database 0, \d+ s ago: 4.\d+ MiB in 6k keys[\s\S]*unused for 1 h")
+    rows = page.evaluate("[...document.querySelectorAll('#prefixes tr:has(td)')].map(row => [...row.cells].map(cell => cell.textContent))")
+    assert [(row[0], *row[3:]) for row in rows] == [
+        ("user:profile:*", "3k", "100%", "0%"), ("session:*", "2k", "0%", "0%"),
+        (r'<img src=x onerror=\"alert(1)\">\\\\\xff\n:*', "1k", "100%", "0%"), ("all other keys", "1", "100%", "0%")]  # fmt: skip
+    widths = page.evaluate("[...document.querySelectorAll('#prefixes .bar')].map(bar => bar.getBoundingClientRect().width)")
+    assert widths[0] / widths[1] == pytest.approx(3, rel=0.2) and page.evaluate("document.images.length") == 0
+    page.look("prefixes")
+    assert client("CONFIG", "SET", "metrics-key-names", "no") == "OK"
+    wait_until(lambda: page.text("#prefixes") == "")

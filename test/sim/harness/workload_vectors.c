@@ -2,8 +2,9 @@
  * (docs/design/data-types.md).
  *
  * Each client owns one element of each set, and a search must find it exactly as the client has last left it. Meanwhile
- * transactions replace the first set by a copy, and KEYS must list the sets. The second also has elements that all
- * clients write for a while, which show whether a replica has got the writes in the order in which they ran. */
+ * transactions replace the first set by a copy, and KEYS and MEMORY PREFIXES must find the sets. The second also has
+ * elements that all clients write for a while, which show whether a replica has got the writes in the order in which
+ * they ran. */
 #include "test/sim/harness/harness.h"
 
 #include <stdio.h>
@@ -19,6 +20,7 @@ enum vectors_op {
     OP_SHARE,
     OP_SHARE_IN_EXEC,
     OP_KEYS,
+    OP_PREFIXES,
     OP_SEARCH
 };
 
@@ -75,6 +77,11 @@ static void vectors_change(struct client *c, const char *key, const char *other)
         client_command(c, "VADD %s VALUES 2 %u 5 %u M 4", key, fresh, fresh / 12 % 16);
         return;
     case OP_KEYS: client_command(c, "KEYS %s", key); return;
+    case OP_PREFIXES:
+        if (fresh % 2 == 0)
+            client_command(c, "MEMORY PREFIXES");
+        client_command(c, "MEMORY PREFIXES PREFIX %s", key);
+        return;
     case OP_SEARCH: client_command(c, "VSIM %s VALUES 2 1 0 COUNT 2 EF 2", key); return;
     }
 }
@@ -82,7 +89,7 @@ static void vectors_change(struct client *c, const char *key, const char *other)
 static void vectors_request(struct client *c) {
     static const enum vectors_op ops[] = {
         OP_ADD,   OP_ADD,   OP_ADD,           OP_ADD_IN_EXEC,   OP_SET_ATTRIBUTE, OP_REMOVE, OP_REPLACE,
-        OP_SHARE, OP_SHARE, OP_SHARE_IN_EXEC, OP_SHARE_IN_EXEC, OP_KEYS,          OP_SEARCH};
+        OP_SHARE, OP_SHARE, OP_SHARE_IN_EXEC, OP_SHARE_IN_EXEC, OP_KEYS,          OP_SEARCH, OP_PREFIXES};
     struct vectors_client *own = c->own;
     char key[HARNESS_KEY_MAX], other[HARNESS_KEY_MAX];
     own->op = ops[client_pick(c, COUNT_OF(ops))];
@@ -108,6 +115,15 @@ static void vectors_expect(struct client *c, unsigned nth, bool is_present) {
                      all.ptr);
 }
 
+/* The only group of the report, which is the set, must have exactly one key. */
+static void vectors_expect_counted(struct client *c, struct bytes report) {
+    enum { GROUPS_AT = 5, KEYS_AT = 5 };
+    if (report.ptr[0] != '*' ||
+        !bytes_equal(client_element(c, client_element(c, client_element(c, report, GROUPS_AT), 0), KEYS_AT),
+                     BYTES_LIT(":1\r\n")))
+        harness_fail(c->harness, "vectors: the set must be counted once: %.*s", (int)report.len, report.ptr);
+}
+
 static void vectors_forget(struct vectors_element *element) {
     *element = (struct vectors_element){.generation = element->generation + 1};
 }
@@ -118,6 +134,8 @@ static void vectors_check(struct client *c) {
     vectors_expect(c, 0, element->number != 0);
     if (own->op == OP_KEYS && element->number != 0)
         vectors_expect(c, 1, true);
+    if (own->op == OP_PREFIXES && element->number != 0)
+        vectors_expect_counted(c, client_reply(c, c->got - 2));
     if (client_reply(c, c->got - 2).ptr[0] == '-' && c->harness->is_disk_broken) {
         vectors_forget(element);
         return;
