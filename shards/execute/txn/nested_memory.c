@@ -5,7 +5,8 @@
  * single step is left out, because one small write can double a large table.
  *
  *   I1  Once a write has been refused, no write runs that may destroy the data that the refused one has read.
- *   I2  A request keeps its credit from its first measured write for as long as it stays under one limit, whatever other clients add meanwhile. */
+ *   I2  A request keeps its credit from its first measured write for as long as it stays under one limit, whatever
+ *       other clients add meanwhile. */
 #include "shards/execute/txn/nested_memory.h"
 
 #include "core/base/keyhash.h"

@@ -23,8 +23,9 @@
  *       loses its last evictable key, and after used_bytes. So a thread that reads 0 also sees the memory that the last
  *       eviction has freed.
  *   I2  used_bytes is the sum of the shards' published_bytes, for maxmemory plus the server's base_bytes.
- *   I3  reserved_bytes and excess_bytes of maxmemory are the sums of the databases' parts. A database's *excess* is what
- *       it has far above its limit and is evicting, as after that was lowered. Other keys must not be evicted for it.
+ *   I3  reserved_bytes and excess_bytes of maxmemory are the sums of the databases' parts. A database's *excess* is
+ *       what it has far above its limit and is evicting, as after that was lowered. Other keys must not be evicted for
+ *       it.
  *
  * The simulator verifies these counts in node_check. */
 #include "shards/storage/memory/eviction.h"

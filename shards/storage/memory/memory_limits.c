@@ -7,8 +7,8 @@
  *       own part before it makes an offer, and no other reads more than that offer.
  *   I2  That state is never freed while the shards run, because a reclaim run may outlast its limit. A limit that has
  *       been removed counts no bytes and offers nothing.
- *   I3  The shards get a new configuration one after another. Meanwhile a database's total is incomplete, and some shards
- *       have the old maxmemory. So a reservation falls with the first shard, but rises only after the last. */
+ *   I3  The shards get a new configuration one after another. Meanwhile a database's total is incomplete, and some
+ *       shards have the old maxmemory. So a reservation falls with the first shard, but rises only after the last. */
 #include "shards/storage/memory/memory_limits.h"
 
 #include "core/base/mem.h"

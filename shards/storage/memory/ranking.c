@@ -22,7 +22,8 @@
  *   I5  Compressible values win their share only from new writes. While a shard owes bytes, as for promotions or after
  *       a load, it compresses within the share too.
  *   I6  A limit ranks only the entries that it may evict. But when maxmemory must keep its keys, and has none of its
- *       own values left to move, it takes those of the limited databases, with the lowest rank, unless their RAM is reserved. A load always may. */
+ *       own values left to move, it takes those of the limited databases, with the lowest rank, unless their RAM is
+ *       reserved. A load always may. */
 #include "shards/storage/memory/ranking.h"
 
 #include "core/base/mem.h"

@@ -1,6 +1,7 @@
 """db-maxmemory: a database with its own limit behaves like a Redis 8.8 server of that size, beside other databases.
 No peer has the directive, so the expected values are those of docs/guides/TENANTS.md."""
 
+import itertools
 import random
 import subprocess
 
@@ -8,7 +9,7 @@ import pytest
 
 from support import similar_values
 from support.databases import KEYS_PER_MIB, MIB, VALUE, client_of, dbstats, is_oom, used, wait_until_within, write
-from support.resp import Error, info_dict
+from support.resp import Error, encode, info_dict
 from support.server import program_under_test
 from support.wait import wait_for_info, wait_until
 
@@ -239,21 +240,25 @@ def test_others_do_not_pay_for_what_a_lowered_limit_is_about_to_evict(new_server
 
 
 def test_a_new_limit_reserves_no_more_while_the_shards_learn_of_it(new_server):
-    _, other, cache, _ = start(new_server, 64, limits="", policy="volatile-lru")
-    assert write(other, 8, "k", "EX", 1000) == write(cache, 9) == 0
-    for _ in range(20):
-        for limit in ("10mb noeviction", "0"):
-            cache.send("CONFIG", "SET", "db-maxmemory", f"{CACHE} {limit}")
-            assert write(other, 0.2, "k", "EX", 1000) == 0 and cache.reply() == "OK"
-    assert dbstats(other)[0]["evicted_keys"] == 0
+    server, other, cache, _ = start(new_server, 64, limits="", policy="noeviction")
+    assert write(other, 10) == write(cache, 10) == 0
+    writers = [server.client() for _ in range(8)]
+    for limit in ["11mb noeviction", "0"] * 20:
+        for number, writer in enumerate(writers):
+            if number == 2:
+                cache.send("CONFIG", "SET", "db-maxmemory", f"{CACHE} {limit}")
+            writer.send_raw(b"".join(encode("SET", f"w{i}", 1) for i in range(100)))
+        assert {writer.reply() for writer in writers for _ in range(100)} == {cache.reply()} == {"OK"}
 
 
 def test_a_pop_makes_room_at_once_in_a_full_database_without_a_limit(new_server):
-    _, other, _, _ = start(new_server, 16, policy="noeviction", maxmemory=12 * MIB)
-    for i in range(20):
-        while not is_oom(other("RPUSH", "list", bytes(100))):
-            other.pipeline(*[("RPUSH", "list", bytes(100))] * 500)
-        assert other("LPOP", "list", 200) and other("SET", f"k{i}", "v") == "OK"
+    _, other, _, _ = start(new_server, limits=[QUEUE, "248mb", "noeviction"], policy="noeviction", maxmemory=256 * MIB)
+    assert other("RPUSH", "list", *[bytes(10000)] * 200) == 200
+    numbers = itertools.count()
+    for i in range(30):
+        while not is_oom(other("SET", next(numbers), VALUE)):
+            pass
+        assert other("LPOP", "list", 3) and other("SET", f"small{i}", "v") == "OK"
 
 
 def test_limits_that_add_up_to_maxmemory_can_be_filled(new_server):

@@ -17,6 +17,7 @@ import pytest
 from support.browser import Browser
 from support.cluster import Node, create_cluster
 from support.failpoints import failpoint_program
+from support.databases import client_of, write
 from support.metrics import get, start_with_metrics
 from support.placement import keys_of
 from support.resp import Closed, Error
@@ -481,10 +482,11 @@ def test_the_banner_gives_the_reason(page, new_server, problem):
     """The page is opened during the incident."""
     cause, words = INCIDENTS[problem]
     server, remedy = cause(new_server)
-    wait_until(lambda: problems(server)[:1] == [problem] and len(status(server)["samples"]) > 3)
+    first = "writes (wait|stuck)" if problem == "writes-wait" else problem.replace("-", " ")  # that wait becomes a stall
+    wait_until(lambda: problem in problems(server)[:2 if problem == "writes-wait" else 1] and len(status(server)["samples"]) > 3)
     page.open(server)
     page.wait_for("#banner", re.escape(words))
-    assert re.fullmatch(f"⚠ {problem.replace('-', ' ')} · .* · Basalt", page.evaluate("document.title"), re.IGNORECASE)
+    assert re.fullmatch(f"⚠ {first} · .* · Basalt", page.evaluate("document.title"), re.IGNORECASE)
     page.look(problem)
     if remedy:
         remedy()
@@ -527,6 +529,19 @@ def test_compression_shows_its_saving_and_cost(page, new_server):
     page.open(server)
     page.wait_for("#compression", r"Memory saved\s+1(020 KiB| MiB)")
     page.wait_for("#compression", r"Expanding\s+[\d.]+% of a CPU")
+
+
+@pytest.mark.long_tools
+def test_a_full_database_is_named(page, new_server):
+    server = start_with_metrics(new_server, {"db-maxmemory": [1, "1mb", "allkeys-lru", 2, "1mb", "noeviction"]})
+    cache, queue = client_of(server, 1), client_of(server, 2)
+    assert write(cache, 2) == 0 and write(queue, 2) and cache.pipeline("GET missing", "SET k v", "GET k")
+    page.open(server)
+    page.wait_for("#databases", r"db1\s+[\d.]+ [KM]iB of 1 MiB\s+2\d\d\s+50%\s+2\d\d\s+db2\s+1(\.\d+)? MiB of 1 MiB\s+2\d\d\s+0")
+    page.wait_for("#banner", r"reached its limit\nDatabase 2 has 1(\.\d+)? MiB of 1 MiB, under noeviction. Raise")
+    page.look("databases")
+    assert queue("FLUSHDB") == "OK"
+    page.wait_for("#state", "^ready$")
 
 
 @pytest.mark.long_tools
