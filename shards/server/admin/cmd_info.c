@@ -1,4 +1,5 @@
 /* cmd_info.c: INFO [section ...]. */
+#include "core/config/config_db_limits.h"
 #include "core/handlers/cmd.h"
 #include "shards/request/inflight/port_request.h"
 #include "shards/runtime/shard.h"
@@ -24,9 +25,19 @@ static void info_reply(struct info *info, const struct request *r, struct resp_o
     buf_deinit(&text);
 }
 
+/* Queues and caches check maxmemory_policy before they write, so it must be the one that applies to their keys. */
+static const char *info_policy_of_db(const struct config *config, int db) {
+    const struct config_db_limits *limits = &config_memory(config)->db_maxmemory;
+    for (size_t i = 0; i < limits->count && limits->items[i].db <= db; i++)
+        if (limits->items[i].db == db)
+            return config_policy_name(limits->items[i].policy);
+    return NULL;
+}
+
 void cmd_info(struct exec *x) {
     const struct shard *shard = x->host;
     struct info_query query = {.sections = info_sections_wanted(x->argc, x->argv),
+                               .db_policy = info_policy_of_db(shard->engine.config, x->db),
                                .may_reuse_process = x->argc == 1};
     if (port_request_is(shard->current))
         query.port = shard->server->shards[shard->current->to.coordinator];

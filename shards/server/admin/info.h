@@ -74,6 +74,7 @@ struct info {
     struct server_peak peak;
     bool is_shard_port; /* the client uses a shard port, so for INFO `sum` covers only that shard */
     int port;
+    const char *policy; /* the static name of the eviction policy that applies to the client */
     int64_t now_us;
     int64_t monotonic_ms;
     uint64_t used_bytes;
@@ -87,8 +88,10 @@ struct info {
 struct info_query {
     unsigned sections;        /* a bit for each enum info_section whose data is needed */
     const struct shard *port; /* the shard whose port the client uses, to read only its figures; or NULL */
-    bool may_reuse_process;   /* struct info_process may be 100 ms old, as the resident size is in Redis */
-    bool needs_estimate; /* info_request.h also waits for compression_estimate.h, outside a transaction */
+    const char
+        *db_policy; /* the static name of the policy of the client's database, if that has a limit; or NULL */
+    bool may_reuse_process; /* struct info_process may be 100 ms old, as the resident size is in Redis */
+    bool needs_estimate;    /* info_request.h also waits for compression_estimate.h, outside a transaction */
 };
 
 /* Copies what has been published, and adds the figures of the process. Free the copy with info_release. Commands use

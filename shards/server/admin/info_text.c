@@ -61,15 +61,6 @@ static const char *info_allocator(struct info *i) {
     return i->word;
 }
 
-static const char *info_config_word(struct info *i, unsigned id) {
-    struct buf text;
-    buf_init(&text);
-    config_print(i->config, id, &text);
-    snprintf(i->word, sizeof i->word, "%.*s", (int)text.len, text.ptr);
-    buf_deinit(&text);
-    return i->word;
-}
-
 static const char *info_supervisor(const struct info *i) {
     if (i->server->supervisor == SUPERVISED_SYSTEMD)
         return "systemd";

@@ -36,6 +36,15 @@ def fill_queue(queue):
 
 # ---- the directive
 
+@SHARDS
+def test_info_shows_a_client_the_policy_of_its_database(new_server, shards):
+    """Symfony's cache with tags refuses to write under an allkeys policy, and Sidekiq warns of any but noeviction."""
+    _, *clients = start(new_server, shards, policy="allkeys-lfu")
+    assert [info_dict(client("INFO", "memory"))["maxmemory_policy"] for client in clients] == ["allkeys-lfu", "allkeys-lru", "noeviction"]
+    replies = clients[0].pipeline("MULTI", ("SELECT", QUEUE), "INFO", "EXEC")
+    assert info_dict(replies[-1][-1])["maxmemory_policy"] == "noeviction"
+
+
 def test_config_set_changes_only_the_databases_that_it_names(new_server):
     _, client, _, _ = start(new_server, 2)
     for value, expected in [("3 1mb volatile-ttl", f"1 {LIMIT} allkeys-lru 2 {LIMIT} noeviction 3 {MIB} volatile-ttl"),
