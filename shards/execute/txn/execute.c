@@ -181,6 +181,11 @@ bool execute_check_maxmemory(struct shard *shard, const struct request *r, struc
     return false;
 }
 
+/* False if execute_check_maxmemory has nothing to do, as for every read. */
+static inline bool execute_needs_memory_check(const struct shard *shard, const struct request *r) {
+    return ((r->command->flags & CMD_DENYOOM) || r->multi != NULL) && execute_has_waited(shard, r);
+}
+
 ATTR_NOINLINE static bool execute_within_limit(struct shard *shard, const struct request *r, struct buf *out,
                                                uint64_t *lsn_out) {
     return (memory_limits_is_any_set(shard) && !execute_check_maxmemory(shard, r, out)) ||
@@ -212,7 +217,7 @@ ATTR_LINK_INLINE bool execute_request(struct shard *shard, const struct request 
     if (UNLIKELY((r->flags & (REQUEST_SHARES_CLOCK | REQUEST_ONE_KEY | REQUEST_MAY_BLOCK)) ||
                  !key_locks_is_empty(&shard->locks)))
         return execute_beside_txns(shard, r, out, false, lsn_out);
-    bool needs_checks = UNLIKELY(memory_limits_is_any_set(shard) && execute_has_waited(shard, r)) ||
+    bool needs_checks = UNLIKELY(memory_limits_is_any_set(shard) && execute_needs_memory_check(shard, r)) ||
                         (UNLIKELY(shard->engine.may_have_stubs) && r->command->scope != SCOPE_KEY);
     if ((needs_checks && need != KEYS_NEED_NOTHING) || UNLIKELY(slot_check_is_needed(shard, r)))
         return execute_within_limit(shard, r, out, lsn_out);
