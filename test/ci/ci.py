@@ -523,6 +523,11 @@ def stage_amplification(_tier, tally):
     search_with_generator("amplification", tally, "build/counting/basalt-server")
 
 
+def stage_recount(tier, tally):
+    """The memory counted for each database is what a flush frees, after generated commands for a fixed time"""
+    search_with_generator("recount", tally, servers("release", tier)["BASALT_SERVER"])
+
+
 def stage_tenant_costs(_tier, tally):
     """The counted work of a command does not grow with the databases, users and clients"""
     call(PYTHON, "test/generators/work_counter.py")
@@ -628,7 +633,7 @@ STAGES = {
     **by_name(stage_failpoints, stage_soak_sim, stage_soak_rdb, stage_soak_history, stage_soak_pipelines, stage_soak_shapes, stage_soak_operator),
     "encodings": pytest_stage("Values around every threshold of the encodings, to and from all peers",
                               "test/generators/test_formats.py", "-n0", BASALT_LONG="10"),
-    **by_name(stage_round_trip, stage_non_interference, stage_amplification, stage_tenant_costs, stage_shard_costs, stage_model),
+    **by_name(stage_round_trip, stage_non_interference, stage_amplification, stage_recount, stage_tenant_costs, stage_shard_costs, stage_model),
     **{f"bare-{target}": portability_stage(target) for target in portability.TARGETS},
 }
 IDLE_BUILDS = ("asan", "tsan", "fuzz")

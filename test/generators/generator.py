@@ -1,4 +1,4 @@
-"""The generator of commands that all three checks share.
+"""The generator of commands that all checks share.
 
 An episode concentrates on one command, its focus. It takes its keys and its first writes from a scene, and continues with steps
 that are built from the syntax or copied from examples, and then mutated. Each episode draws its own rates and a few extreme

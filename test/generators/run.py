@@ -3,6 +3,7 @@
     python3 test/generators/run.py round-trip --minutes 60
     python3 test/generators/run.py non-interference --server build/dev/basalt-server
     python3 test/generators/run.py amplification --server build/counting/basalt-server
+    python3 test/generators/run.py recount --minutes 60
     python3 test/generators/run.py round-trip --seed 4711 --episodes 1          # repeat a finding
 
 The search continues after a finding. The first of each kind is shrunk and printed with its seed; the exit status is then 1.
@@ -21,11 +22,12 @@ sys.path[:1] = [str(TEST), str(TEST / "compat")]
 from generators.amplification import Amplification  # noqa: E402
 from generators.examples import Knowledge  # noqa: E402
 from generators.non_interference import NonInterference  # noqa: E402
+from generators.recount import Recount  # noqa: E402
 from generators.round_trip import RoundTrip  # noqa: E402
 from generators.search import search  # noqa: E402
 from generators.session import Lab  # noqa: E402
 
-CHECKS = {"round-trip": RoundTrip, "non-interference": NonInterference, "amplification": Amplification}
+CHECKS = {"round-trip": RoundTrip, "non-interference": NonInterference, "amplification": Amplification, "recount": Recount}
 
 
 def parse_options():
@@ -50,6 +52,8 @@ def main():
         seeds = (seed for seed in range(options.seed, options.seed + options.episodes) if fnmatch.fnmatch(check.focus_of(seed).name, options.focus))
         for found, finding in enumerate(search(check, seeds, 60 * options.minutes), 1):
             print(f"\nFOUND after {time.monotonic() - started:.0f} s, {finding}\n", flush=True)
+    for line in check.summary:
+        print(line)
     for reason, unjudged in check.unjudged.items():
         print(f"{len(unjudged)} episodes were {reason}; seeds", *sorted(unjudged)[:10])
     print(f"{time.monotonic() - started:.0f} s: {found} findings, " + ", ".join(f"{count:,} {name}" for name, count in check.counts.items() if count))

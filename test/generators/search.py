@@ -66,6 +66,7 @@ class Check:
     def __init__(self, lab, knowledge):
         self.lab, self.knowledge, self.counts, self.reported = lab, knowledge, collections.Counter(), set()
         self.seed, self.unjudged = None, collections.defaultdict(set)  # the current seed; reason -> seeds
+        self.summary = []  # lines to print after the search
         self.focuses = [command for command in knowledge.commands.values() if self.is_focus(command)]
 
     def focus_of(self, seed):
@@ -90,6 +91,10 @@ class Check:
         steps = self.episode(generator)
         self.counts.update(steps=len(steps))
         return steps, self.attempt(self.judge, steps)
+
+    def finish(self):
+        """Yields the findings that only the end of a search can show."""
+        yield from ()
 
     def repeats(self, finding, steps):
         """Returns the finding of these steps if it is of the same kind."""
@@ -155,3 +160,4 @@ def search(check, seeds, seconds=float("inf")):
             shrink(check, finding)
             check.reported.add(finding.kind)
             yield finding
+    yield from check.finish()

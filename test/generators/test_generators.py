@@ -1,13 +1,14 @@
-"""Short runs of the three checks with fixed seeds, and tests of the generator itself. run.py searches with new seeds."""
+"""Short runs of the checks with fixed seeds, and tests of the generator itself. run.py searches with new seeds."""
 
 import pytest
 
-from generators import amplification, growth, transit
+from generators import amplification, growth, recount, transit
 from generators.amplification import Amplification
 from generators.examples import LEFT_OUT, Knowledge, is_left_out
 from generators.generator import Generator
 from generators.grammar import read_commands
 from generators.non_interference import NonInterference, read_exceptions
+from generators.recount import Recount
 from generators.round_trip import RoundTrip
 from generators.search import search, show_step
 from generators.session import Lab, Step, is_error, plain
@@ -105,6 +106,12 @@ def test_memory_amplification(lab, knowledge, tiered):
     assert_nothing_is_found(Amplification(lab, knowledge, patience=1, full_server_tries=1), range(tiered(30, 60)))
 
 
+def test_recount(lab, knowledge, tiered):
+    check = Recount(lab, knowledge, limit_mib=0.25, length=10)
+    assert_nothing_is_found(check, range(tiered(15, 100)))
+    assert check.counts["evicted_keys"] and check.counts["expired_keys"]
+
+
 def test_no_request_in_transit_makes_a_write_fail(lab, knowledge, tiered):
     """Redis 8.8.0 runs one request at a time, so only the buffers of the other clients count towards its maxmemory."""
     check, small = transit.Transit(lab), lab.start()
@@ -155,6 +162,15 @@ def test_non_interference_notices_a_command_that_is_not_excepted(lab, knowledge)
     check.exceptions = [(access, words) for access, words in check.exceptions if words != [b"DBSIZE"]]
     finding = next(findings_around(check, "dbsize"))
     assert finding.kind.startswith("the reply to dbsize") and len(finding.steps) <= 5, str(finding)
+
+
+def test_recount_notices_bytes_that_are_not_counted(lab, knowledge, monkeypatch):
+    real = recount.dbstats
+    monkeypatch.setattr(recount, "dbstats", lambda client: {db: {"used_memory": stats["used_memory"] * 97 // 100} for db, stats in real(client).items()})
+    monkeypatch.setattr(recount, "SHARD_COUNTS", (4,))
+    check = Recount(lab, knowledge)
+    check.aged_lab.servers[0].do("SELECT 1", "SETRANGE key 1000000 x")
+    assert [finding.kind for finding in check.finish()] == ["an aged database is counted wrongly"]
 
 
 def test_amplification_notices_memory_beyond_a_lowered_bound(lab, knowledge, monkeypatch):
