@@ -57,6 +57,7 @@ RUNS = {
     "warm_restart": f"compare/warm_restart.py {REDIS_ONLY}",
     **{f"compression_{part}": f"compare/compression.py --only {part} {ALL}" for part in ("memory", "cpu")},
     **{f"compression_{part}": f"compare/compression.py --only {part} --server basalt --write" for part in ("capacity", "incompressible", "instructions", "neighbour")},
+    **{f"database_limits_{part}": f"compare/database_limits.py --only {part} --write" for part in ("flood", "instructions")},
     **{f"flash_{part}": f"compare/flash.py --only {part} --write --rounds 9" for part in ("memory", "reads", "fill", "overwrites", "restart")},
     "flash_misses": "compare/flash.py --only misses --write --trace {traces}",
     "flash_instructions": "compare/flash.py --only instructions --write",

@@ -327,6 +327,14 @@ def block_pattern_deletion():
     return "\n\n".join(["## Deleting by pattern", method, *tables]) if tables else ""
 
 
+def block_database_limits():
+    tables = joined_table("database_limits", ("flood", "instructions"), {"Reference": "Reference", "basalt": "Basalt"})
+    method = ("Sidekiq, django-cacheops and Symfony Cache share a server of 288 MiB. Each has [a database with a limit](guides/TENANTS.md) of 64 MiB, and its own policy.\n"
+              "A fourth client floods the server with new keys, in a database without a limit or with one. Instructions are counted apart from that, in a database that is not full.\n"
+              "Here *Ratio* is Basalt's figure divided by the reference that the row names. `bench/compare/database_limits.py --help` has the method.")  # fmt: skip
+    return "\n\n".join(["## Limits of databases", method, *tables]) if tables else ""
+
+
 def block_flash():
     tables = joined_table("flash", ("memory", "reads", "fill", "overwrites"), {"fio": "fio, 4 KiB", "memcached": "extstore", "basalt": "Basalt"})
     tables += joined_table("flash", ("restart", "misses", "instructions"), {"Reference": "Reference", "basalt": "Basalt"})

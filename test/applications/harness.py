@@ -66,8 +66,9 @@ class StepFailed(AssertionError):
 
 
 @contextlib.contextmanager
-def running(application, port, *arguments):
+def running(application, port, *arguments, login="", db=0):
     """Starts the driver for the server on `port`, and yields step(name, count), which returns once that step has succeeded.
+    Its result is what the step has printed. `login` is USER:PASSWORD; it and `db` reach only the drivers that use REDIS_URL.
 
     The driver and its workers form a process group. It is killed when the block, the driver or this process ends."""
     driver = DRIVERS / application.driver
@@ -78,17 +79,19 @@ def running(application, port, *arguments):
           open(f"{directory}/output", "a", buffering=1, encoding="utf-8") as output):
 
         def step(name, count=0):
+            printed = ""
             try:
                 ours.sendall(f"{name} {count}\n".encode())
                 for line in replies:
                     if line == f"{name}: ok\n":
-                        return
+                        return printed
+                    printed += line
                     output.write(line)
             except (TimeoutError, ConnectionError) as error:
                 print(error, file=output)
             raise StepFailed(f"step {name} of {driver.name} failed:\n{Path(output.name).read_text(errors='replace')[-8000:]}")
 
-        env = os.environ | {"REDIS_URL": f"redis://127.0.0.1:{port}/0", "TMPDIR": directory, "NODE_PATH": str(NODE_MODULES),
+        env = os.environ | {"REDIS_URL": f"redis://{login and login + '@'}127.0.0.1:{port}/{db}", "TMPDIR": directory, "NODE_PATH": str(NODE_MODULES),
                             "PYTHONPATH": f"{DRIVERS}:{TESTS}"}
         with theirs:
             process = subprocess.Popen(command, cwd=directory, env=env, stdin=theirs, stdout=theirs, stderr=output, start_new_session=True)

@@ -1,5 +1,6 @@
 """django-cacheops, which caches Django's queries and invalidates them when a row is saved. The database is SQLite."""
 
+import itertools
 import os
 import random
 import sys
@@ -11,6 +12,7 @@ from django.db import connection, models, transaction
 from steps import expect, serve
 
 ARTICLES, SECTIONS = 40, 8
+PAGES, ZIPF_EXPONENT = 25_000, 0.9
 
 os.mkdir("news")  # the package of the Django app
 sys.path.append(os.getcwd())
@@ -36,7 +38,8 @@ articles = [Article.objects.create(section=number % SECTIONS) for number in rang
 cached = set()  # the (field, value) of each query that must be a hit
 hits = []
 cache_read.connect(lambda hit, **_: hits.append(hit), weak=False)
-choice = random.Random(1).choice
+choice, draw = random.Random(1).choice, random.Random(1).choices
+popularity = list(itertools.accumulate(rank**-ZIPF_EXPONENT for rank in range(1, PAGES + 1)))
 
 
 def query(field, value):
@@ -73,4 +76,20 @@ def work(count):
         change(choice(articles))
 
 
-serve(features=features, work=work)
+def text_of(page):
+    return f"{page:08}" * (1000 + page * 7919 % 8000)
+
+
+@cacheops.cached_as(Article, timeout=3600)
+def render(page):
+    return text_of(page)
+
+
+def browse(count):
+    for page in draw(range(PAGES), cum_weights=popularity, k=count):
+        expect(text_of(page), render(page))
+    print(hits.count(False))
+    hits.clear()
+
+
+serve(features=features, work=work, browse=browse)

@@ -45,6 +45,21 @@ def work(count)
   expect count.times.map { |number| number * 2 }, count.times.map { result.to_i }.sort
 end
 
+$postponed = []
+
+def postpone(count)
+  count.times do |number|
+    Double.perform_async(number)
+    $postponed << Double.perform_in(86_400, "attachment " * 1000)
+  end
+  results = (1..count).lazy.map { Sidekiq.redis { |redis| redis.brpop("results", timeout: 10) } }.take_while(&:itself)
+  puts (count.times.map { |number| number * 2 } - results.map { |_, value| value.to_i }.to_a).size
+end
+
+def audit(_)
+  puts ($postponed - Sidekiq::ScheduledSet.new.map(&:jid)).size
+end
+
 spawn("sidekiq", "--require", "#{__dir__}/sidekiq_jobs.rb", in: File::NULL, out: :err)
 $stdout.sync = true
 $stdin.each_line do |line|

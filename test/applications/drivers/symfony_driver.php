@@ -7,8 +7,17 @@ use Symfony\Component\Cache\Adapter\RedisTagAwareAdapter;
 
 const PRODUCTS = 200;
 const CATEGORIES = 40;
+const PAGES = 100000;
 
-$cache = new RedisTagAwareAdapter(RedisTagAwareAdapter::createConnection(getenv('REDIS_URL')), 'shop');
+// Symfony 5 drops the user's name from a URL.
+function connect(array $url): Redis
+{
+    $redis = RedisTagAwareAdapter::createConnection("redis://{$url['host']}:{$url['port']}");
+    expect(true, !isset($url['user']) || $redis->auth([$url['user'], $url['pass']]) && $redis->select((int) substr($url['path'], 1)));
+    return $redis;
+}
+
+$cache = new RedisTagAwareAdapter(connect(parse_url(getenv('REDIS_URL'))), 'shop');
 $cached = []; // what the cache must hold, by category and product
 
 function read(int $product): void
@@ -51,6 +60,27 @@ function work(int $count): void
         expect(true, $cache->invalidateTags(["category-$category"]));
         unset($cached[$category]);
     }
+}
+
+/** Each request reads ten pages. A uniform exponent gives Zipf's distribution. */
+function browse(int $count): void
+{
+    global $cache;
+    $misses = 0;
+    for ($n = 0; $n < $count; $n += 10) {
+        $keys = array_map(fn () => 'page-' . (int) (PAGES ** (mt_rand() / mt_getrandmax())), range(1, 10));
+        foreach ($cache->getItems(array_unique($keys)) as $key => $item) {
+            $text = str_pad($key, 2000 + crc32($key) % 16000, 'text ');
+            if ($item->isHit()) {
+                expect($text, $item->get());
+            } else {
+                $misses++;
+                $cache->saveDeferred($item->set($text)->expiresAfter(3600));
+            }
+        }
+        expect(true, $cache->commit());
+    }
+    echo "$misses\n";
 }
 
 mt_srand(1);
