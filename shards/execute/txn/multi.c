@@ -60,12 +60,16 @@ bool multi_should_queue(const struct conn *conn, const struct command *command) 
     return shard_conn_of(conn)->is_queueing && !command_has(command, TRAIT_NOT_QUEUED);
 }
 
+int multi_db_after(const struct shard *shard, const struct command *command, const struct bytes *argv,
+                   int db) {
+    int64_t selected;
+    bool selects =
+        command->id == COMMAND_SELECT && num_parse_range(argv[1], 0, shard->engine.db_count - 1, &selected);
+    return selects ? (int)selected : db;
+}
+
 void multi_queue(struct conn *conn, const struct command *command, int argc, const struct bytes *argv) {
-    const struct shard *shard = conn->host->ctx;
-    int64_t db;
-    if (command->id == COMMAND_SELECT && num_parse_int(argv[1], &db) && db >= 0 &&
-        db < shard->engine.db_count)
-        shard_conn_of(conn)->multi->db = (int)db;
+    shard_conn_of(conn)->multi->db = multi_db_after(conn->host->ctx, command, argv, multi_db(conn));
     if (shard_conn_of(conn)->multi->is_aborted) /* EXEC will abort anyway */
         return;
     multi_batch_add(shard_conn_of(conn)->multi->queue, command, argc, argv, conn->host->arg_blobs);

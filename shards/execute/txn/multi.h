@@ -21,6 +21,9 @@ void multi_queue(struct conn *conn, const struct command *command, int argc, con
 
 /* The database of the next command: that of the last queued SELECT, or the selected one. */
 int multi_db(const struct conn *conn);
+/* The database that is selected after a command that finds `db` selected: only a valid SELECT changes it. */
+int multi_db_after(const struct shard *shard, const struct command *command, const struct bytes *argv,
+                   int db);
 
 /* Record that a command was rejected, and ask whether one was. If MULTI is open, EXEC will then fail with EXECABORT. */
 void multi_mark_aborted(struct conn *conn);

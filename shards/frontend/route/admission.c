@@ -18,8 +18,8 @@
 #include "shards/replication/role/replication.h"
 #include "shards/request/gate/gate.h"
 #include "shards/request/inflight/multi_batch.h"
-#include "shards/runtime/injected_bugs.h"
 #include "shards/request/stats/stats.h"
+#include "shards/runtime/injected_bugs.h"
 #include "shards/runtime/server.h"
 #include "shards/search/definitions/definitions.h"
 #include "shards/storage/health/health.h"
@@ -248,13 +248,6 @@ bool admission_postpones_for_memory(struct shard *shard, struct conn *conn, cons
     return true;
 }
 
-/* The database that is selected after a command. */
-static int admission_db_after(const struct shard *shard, const struct command *command, const struct bytes *argv, int db) {
-    int64_t selected;
-    bool selects = command->id == COMMAND_SELECT && num_parse_range(argv[1], 0, shard->engine.db_count - 1, &selected);
-    return selects ? (int)selected : db;
-}
-
 /* Applies the memory limits to a request with these flags. With limits of databases, each command of an EXEC is judged
  * by its own. Unlike maxmemory, such a limit also refuses a single write that is larger than all of it. */
 static bool admission_memory(struct shard *shard, const struct conn *conn, const struct conn_request *request,
@@ -262,26 +255,28 @@ static bool admission_memory(struct shard *shard, const struct conn *conn, const
     if (LIKELY(!memory_limits_has_dbs(shard)) || !(flags & CMD_DENYOOM))
         return memory_limits_admit(shard, conn->db, flags, error);
     const struct multi_batch *queue = multi_executed(conn, request->command);
-    int db = queue != NULL ? conn->db : admission_db_after(shard, request->command, request->argv, multi_db(conn));
+    int db =
+        queue != NULL ? conn->db : multi_db_after(shard, request->command, request->argv, multi_db(conn));
     for (unsigned i = 0; queue != NULL && i < queue->count; i++) {
         const struct multi_batch_item *item = &queue->items[i];
-        db = admission_db_after(shard, item->command, item->argv, db);
+        db = multi_db_after(shard, item->command, item->argv, db);
         if (!memory_limits_admit(shard, db, scripting_command_flags(shard, item->command, item->argv), error))
             return false;
     }
     uint64_t own_limit = databases_own_limit(&shard->engine, db);
-    if (queue != NULL || own_limit == 0 || !(request->command->flags & CMD_DENYOOM) || !memory_limits_apply(shard) ||
-        stats_command_bytes(request->argc, request->argv) <= own_limit)
+    if (queue != NULL || own_limit == 0 || !(request->command->flags & CMD_DENYOOM) ||
+        !memory_limits_apply(shard) || stats_command_bytes(request->argc, request->argv) <= own_limit)
         return queue != NULL || memory_limits_admit(shard, db, flags, error);
     buf_put_bytes(error, reply_err_text(REPLY_ERR_OOM));
     return false;
 }
 
-static bool admission_allows_write(struct shard *shard, const struct conn *conn, const struct conn_request *request,
-                                   uint32_t flags, struct buf *error) {
+static bool admission_allows_write(struct shard *shard, const struct conn *conn,
+                                   const struct conn_request *request, uint32_t flags, struct buf *error) {
     /* Nothing can be evicted during CLIENT PAUSE. As in Redis, maxmemory is applied to a write when the pause has
      * ended. */
-    return (UNLIKELY(gate_stops_lazy_expiry(shard)) || admission_memory(shard, conn, request, flags, error)) &&
+    return (UNLIKELY(gate_stops_lazy_expiry(shard)) ||
+            admission_memory(shard, conn, request, flags, error)) &&
            !admission_gate_refuses(shard, CMD_WRITE | CMD_COPIES, flags, error);
 }
 
@@ -298,7 +293,8 @@ static bool admission_write(struct shard *shard, const struct conn *conn, const 
     if (admission_allows_write(shard, conn, request, CMD_WRITE | CMD_DENYOOM, error))
         return true;
     buf_deinit(error);
-    return admission_allows_write(shard, conn, request, admission_find_flags(shard, conn, request).of_any, error);
+    return admission_allows_write(shard, conn, request, admission_find_flags(shard, conn, request).of_any,
+                                  error);
 }
 
 /* Refuses reads too on a stale replica or a superseded primary, and looks up scripts only in those states. A script
