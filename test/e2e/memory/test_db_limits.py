@@ -264,6 +264,11 @@ def test_a_pop_makes_room_at_once_in_a_full_database_without_a_limit(new_server)
     _, other, _, _ = start(new_server, limits=[QUEUE, "248mb", "noeviction"], policy="noeviction", maxmemory=256 * MIB)
     assert other("RPUSH", "list", *[bytes(10000)] * 200) == 200
     numbers = itertools.count()
+    while not is_oom(other("SET", next(numbers), VALUE)):
+        pass
+    assert other("KEYS", "none") == []  # each shard runs, and publishes what it has allocated within its slack
+    while is_oom(other("SET", "first", "v")):
+        assert other("LPOP", "list")
     for i in range(30):
         while not is_oom(other("SET", next(numbers), VALUE)):
             pass
