@@ -24,7 +24,8 @@ struct databases {
         flushed[DATABASE_EVICTIONS]; /* the engine's hits and misses at the last databases_flush_counters */
     uint64_t
         counted_dbs; /* keyspace_db_bit of each database whose counters have changed. The reader clears it. */
-    uint64_t taken_dbs; /* the bits that have been taken from the groups' changed_dbs. The reader clears it. */
+    uint64_t
+        taken_dbs;    /* the bits that have been taken from the groups' changed_dbs. The reader clears it. */
     int64_t rules_ms; /* the time in the rules of the limited databases */
     int count;        /* of `of`. A database with a higher number has neither limit nor counters. */
     struct database of[];

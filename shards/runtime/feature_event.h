@@ -37,7 +37,7 @@ enum feature_event {
     /* Under the shard's baton: it has a new configuration in its engine. Also once before its event loop opens. */
     FEATURE_CONFIGURE_SHARD,
     FEATURE_CONFIGURE_SERVER, /* shard 0, after its CONFIGURE_SHARD */
-    FEATURE_CONFIGURED,       /* after CONFIG SET, on the shard that replies: all shards have had CONFIGURE_SHARD */
+    FEATURE_CONFIGURED, /* after CONFIG SET, on the shard that replies: all shards have had CONFIGURE_SHARD */
 
     FEATURE_RESET_STATS, /* CONFIG RESETSTAT, under the shard's baton. Shard 0 also resets what the server counts */
 

@@ -119,7 +119,8 @@ static bool has_room(struct shard *shard, int db, struct nested_room room, uint6
 
 struct nested_room nested_memory_room(const struct shard *shard, int db) {
     const struct nested_memory *memory = shard->nested_memory;
-    return memory != NULL && memory->room.limit == memory_limits_of(shard, db) ? memory->room : (struct nested_room){0};
+    return memory != NULL && memory->room.limit == memory_limits_of(shard, db) ? memory->room
+                                                                               : (struct nested_room){0};
 }
 
 /* The first test keeps a cache, which is always about full, from writing to a shared cache line. */
@@ -224,7 +225,8 @@ enum nested_memory_verdict nested_memory_admit(const struct exec *outer, const s
     }
     uint64_t garbage = eviction_is_of_server(limit) ? (uint64_t)held.garbage_bytes : 0;
     if (r->command->scope != SCOPE_ALL) /* the shards that run such a command must agree */
-        memory->room = (struct nested_room){limit, room.overdraft_bytes + garbage, room.bytes_min + garbage, room.unseen_bytes};
+        memory->room = (struct nested_room){limit, room.overdraft_bytes + garbage, room.bytes_min + garbage,
+                                            room.unseen_bytes};
     return NESTED_MEMORY_RUN;
 }
 

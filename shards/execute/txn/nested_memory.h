@@ -35,8 +35,8 @@ enum { NESTED_MEMORY_KEYS_MAX = 64 }; /* if refused commands name more keys, all
 /* What the running command of an EXEC or script may add, beyond the limit of a command that runs alone. */
 struct nested_room {
     const struct eviction *limit; /* of the command's database; under any other, it has no extra room */
-    uint64_t overdraft_bytes; /* is treated as if it were part of maxmemory */
-    uint64_t bytes_min;       /* is allowed whatever other clients add */
+    uint64_t overdraft_bytes;     /* is treated as if it were part of maxmemory */
+    uint64_t bytes_min;           /* is allowed whatever other clients add */
     uint64_t unseen_bytes; /* what the request has added to a limited database, beyond what the total shows */
 };
 

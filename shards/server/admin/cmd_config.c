@@ -64,7 +64,8 @@ static void config_swap_collect(struct shard *shard, const void *input, void *re
 static void config_swap_finish(struct shard *shard, struct scatter_gather *gather, struct resp_out *out) {
     const struct config_change *change = scatter_gather_input(gather);
     if (change)
-        shard->server->hooks->run_features(FEATURE_CONFIGURED, (struct feature_args){.server = shard->server, .shard = shard});
+        shard->server->hooks->run_features(FEATURE_CONFIGURED,
+                                           (struct feature_args){.server = shard->server, .shard = shard});
     if (!out)
         return;
     if (change && change->changes_admission)

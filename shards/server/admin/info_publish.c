@@ -163,7 +163,7 @@ void info_publish(struct shard *shard) {
     memory_limits_publish_change(shard);
     databases->taken_dbs |= databases->unlimited.changed_dbs | databases->limited.changed_dbs;
     databases->unlimited.changed_dbs = 0;
-    mem_use_heap(NULL);                  /* I3 */
+    mem_use_heap(NULL); /* I3 */
     publish_db_usage(shard);
     publish_dbs(shard);
     dcheck(publish_has_all_dbs(shard));

@@ -72,7 +72,8 @@ static void set_enabled(struct compressor *c, bool is_enabled) {
 
 /* I3. The total is only peeked at, because a command may be running. */
 static bool is_overrun(const struct eviction *limit) {
-    return limit->limit_bytes != 0 && eviction_peek_total_bytes(limit) > limit->limit_bytes + limit->limit_bytes / OVERRUN_DIVISOR;
+    return limit->limit_bytes != 0 &&
+           eviction_peek_total_bytes(limit) > limit->limit_bytes + limit->limit_bytes / OVERRUN_DIVISOR;
 }
 
 /* Looks at maxmemory, and at the limit of the key that the shard has opened last. */

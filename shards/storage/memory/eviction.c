@@ -142,7 +142,8 @@ static inline int64_t eviction_correction(const struct eviction *eviction) {
 }
 
 static inline int64_t eviction_load_total(const struct eviction *eviction) {
-    return atomic_load_explicit(&eviction->shared->used_bytes, memory_order_relaxed) + eviction_correction(eviction);
+    return atomic_load_explicit(&eviction->shared->used_bytes, memory_order_relaxed) +
+           eviction_correction(eviction);
 }
 
 /* A global transaction allocates from the heap of the shard whose key it has opened last, so for maxmemory the
@@ -171,7 +172,8 @@ static bool eviction_has_target(const struct eviction *eviction) {
 
 static uint64_t eviction_margin_bytes(const struct eviction *eviction) {
     uint64_t limit = eviction->limit_bytes;
-    uint64_t margin = eviction_is_of_server(eviction) ? limit / EVICTION_MARGIN_DIVISOR : limit / EVICTION_DB_MARGIN_DIVISOR;
+    uint64_t margin = eviction_is_of_server(eviction) ? limit / EVICTION_MARGIN_DIVISOR
+                                                      : limit / EVICTION_DB_MARGIN_DIVISOR;
     return MAX_OF(margin, EVICTION_MARGIN_BYTES_MIN);
 }
 
@@ -190,7 +192,8 @@ ATTR_NOINLINE static void eviction_publish_parts(const struct eviction *eviction
     int64_t used = atomic_load_explicit(&own->used_bytes, memory_order_relaxed);
     int64_t unused = atomic_load_explicit(&own->reserved_limit, memory_order_relaxed) - MAX_OF(used, 0);
     int64_t limit = atomic_load_explicit(&own->latest_limit, memory_order_relaxed);
-    bool shrinks = limit != 0 && used - limit > 2 * (int64_t)eviction_margin_bytes(eviction) && eviction_is_possible(eviction);
+    bool shrinks = limit != 0 && used - limit > 2 * (int64_t)eviction_margin_bytes(eviction) &&
+                   eviction_is_possible(eviction);
     eviction_set_part(&own->reserved_part, &server->reserved_bytes, MAX_OF(unused, 0));
     eviction_set_part(&own->excess_part, &server->excess_bytes, shrinks ? used - limit : 0);
 }
@@ -271,7 +274,8 @@ uint64_t eviction_total_bytes(struct eviction *eviction) {
  * whether to refuse writes. After a DEL, the next write must succeed on any shard. Limited databases can keep maxmemory
  * full for ever, and it refuses none of their writes. So their changes do not count. */
 static bool eviction_must_be_exact(const struct eviction *eviction, uint64_t total) {
-    return !eviction_is_possible(eviction) && total + eviction->slack_bytes > eviction->limit_bytes && !eviction->is_unchanged;
+    return !eviction_is_possible(eviction) && total + eviction->slack_bytes > eviction->limit_bytes &&
+           !eviction->is_unchanged;
 }
 
 ATTR_NOINLINE static void eviction_review_change(struct eviction *eviction) {
@@ -339,7 +343,8 @@ uint64_t eviction_note_expire(struct eviction *eviction, uint64_t bytes) {
 bool eviction_has_grown_while_full(struct eviction *eviction) {
     uint64_t bytes = eviction->limit_bytes / EVICTION_GROWTH_DIVISOR;
     bytes = MAX_OF(bytes, EVICTION_GROWTH_BYTES_MIN);
-    return eviction_note_fullness(eviction) > (eviction->growth_bytes_max != 0 ? MIN_OF(bytes, eviction->growth_bytes_max) : bytes);
+    return eviction_note_fullness(eviction) >
+           (eviction->growth_bytes_max != 0 ? MIN_OF(bytes, eviction->growth_bytes_max) : bytes);
 }
 
 void eviction_tick(struct eviction *eviction) {

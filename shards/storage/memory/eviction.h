@@ -81,7 +81,8 @@ struct eviction_shared {
     /* For a database: its parts of these two, and the limits from which they follow; 0: none. All are hints. */
     _Atomic int64_t reserved_part, excess_part;
     _Atomic int64_t reserved_limit, latest_limit;
-    _Alignas(CACHE_LINE_BYTES) struct eviction *shards; /* for a database: its state on each shard; constant */
+    _Alignas(
+        CACHE_LINE_BYTES) struct eviction *shards; /* for a database: its state on each shard; constant */
     _Alignas(CACHE_LINE_BYTES) atomic_uint evictable_shards; /* I1 of eviction.c */
     /* The lowest total seen since the limit was reached or changed; 0: not full. Only a hint. */
     atomic_uint_fast64_t full_bytes;

@@ -25,11 +25,13 @@ enum {
 };
 
 static bool limits_is_reserving(const struct shard *shard) {
-    return config_memory(shard->engine.config)->maxmemory != 0 && !evict_policy_is_allkeys(shard->engine.evict.policy);
+    return config_memory(shard->engine.config)->maxmemory != 0 &&
+           !evict_policy_is_allkeys(shard->engine.evict.policy);
 }
 
 static uint64_t limits_overrun_bytes(const struct shard *shard) {
-    return MAX_OF(config_memory(shard->engine.config)->maxmemory / LIMITS_OVERRUN_DIVISOR, (uint64_t)LIMITS_OVERRUN_BYTES_MIN);
+    return MAX_OF(config_memory(shard->engine.config)->maxmemory / LIMITS_OVERRUN_DIVISOR,
+                  (uint64_t)LIMITS_OVERRUN_BYTES_MIN);
 }
 
 /* ---- the life of the limits ---- */
@@ -145,7 +147,8 @@ static void limits_configure_dbs(struct shard *shard) {
         }
         if (eviction == shard->eviction)
             eviction = limits->by_db[db] = limits_open(shard, db);
-        if (!limits_is_reserving(shard) || atomic_load(&eviction->shared->reserved_limit) > (int64_t)bytes) /* I3 */
+        if (!limits_is_reserving(shard) ||
+            atomic_load(&eviction->shared->reserved_limit) > (int64_t)bytes) /* I3 */
             eviction_reserve(eviction, limits_is_reserving(shard) ? bytes : 0);
         DYNARRAY_PUSH(&limits->all, eviction);
         eviction_configure(eviction, bytes);
@@ -227,7 +230,8 @@ static void limits_review(struct eviction *eviction) {
         eviction_enforce(eviction);
     bool is_hidden =
         eviction->is_evictable && atomic_load_explicit(&eviction->offer.score, memory_order_relaxed) == 0;
-    if ((is_hidden && eviction_is_allowed(eviction) && !eviction_is_ignored(eviction->shard)) || (eviction->reclaim.state != RECLAIM_IDLE && eviction->reclaim.state != RECLAIM_STUCK))
+    if ((is_hidden && eviction_is_allowed(eviction) && !eviction_is_ignored(eviction->shard)) ||
+        (eviction->reclaim.state != RECLAIM_IDLE && eviction->reclaim.state != RECLAIM_STUCK))
         eviction->shard->limits->pending_dbs |= keyspace_db_bit(eviction->db);
 }
 

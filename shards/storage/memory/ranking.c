@@ -352,8 +352,9 @@ static struct ranking_choice peek_with_store(struct eviction *eviction, const st
     bool is_move_due = must_move(eviction, keys);
     struct ranking_choice best = {.pool = &ranking->pools[KEYSPACE_MOVABLE], .step = RANKING_MOVE};
     if (state == RANKING_STORE_READY)
-        best.victim = peek_value(eviction, engine, best.pool,
-                                 is_move_due ? SHORT_OF_VALUE_RAM : SHORT_OF_KEY_RAM, is_move_due && memory_limits_may_take_ram(shard));
+        best.victim =
+            peek_value(eviction, engine, best.pool, is_move_due ? SHORT_OF_VALUE_RAM : SHORT_OF_KEY_RAM,
+                       is_move_due && memory_limits_may_take_ram(shard));
     best.victim.score += is_move_due ? RANKING_BEFORE_EVICTIONS : 0;
     if (is_move_due || keys == NULL)
         return best;
