@@ -154,11 +154,14 @@ static void update_role(struct gossip *g) {
                                .is_replica = primary != NULL,
                                .is_paused = g->manual.replica != NULL,
                                .decisions = g->role.decisions};
-    if (primary)
+    if (primary) {
         role.primary = primary->address;
+        memcpy(role.primary_id, primary->id, sizeof role.primary_id);
+    }
     role.port = g->settings.replicates_with_tls ? role.primary.tls_port : role.primary.port;
     if (role.is_replica != g->role.is_replica || role.port != g->role.port ||
-        role.is_paused != g->role.is_paused || !gossip_address_equal(&role.primary, &g->role.primary)) {
+        role.is_paused != g->role.is_paused || strcmp(role.primary_id, g->role.primary_id) != 0 ||
+        !gossip_address_equal(&role.primary, &g->role.primary)) {
         g->role = role;
         g->version++;
     }

@@ -183,9 +183,10 @@ void gossip_export(const struct gossip *g, struct buf *text);
 struct gossip_role {
     uint64_t serial; /* increases with every change */
     bool is_replica;
-    bool is_paused;             /* a primary must hold writes and stop its stream, for a manual failover */
-    struct bus_address primary; /* of a replica's primary; the IP address may be unknown */
-    uint16_t port;              /* the port of `primary` that tls-replication selects */
+    bool is_paused;               /* a primary must hold writes and stop its stream, for a manual failover */
+    char primary_id[BUS_ID_SIZE]; /* of a replica's primary, or empty */
+    struct bus_address primary;   /* of a replica's primary; the IP address may be unknown */
+    uint16_t port;                /* the port of `primary` that tls-replication selects */
     struct acceptor_decisions decisions; /* may change under the same serial */
 };
 

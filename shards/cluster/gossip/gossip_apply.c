@@ -39,7 +39,7 @@ static void set_role(struct shard *shard, struct gossip_host *host) {
     if (role->serial == host->role_serial)
         return;
     host->was_link_up = false;
-    replication_set_role(shard, gossip_role_host(role), role->port, role->is_paused);
+    replication_set_role(shard, role->primary_id, gossip_role_host(role), role->port, role->is_paused);
     host->role_serial = role->serial;
 }
 

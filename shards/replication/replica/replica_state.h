@@ -133,8 +133,8 @@ struct replica {
         failures; /* consecutive links that ended with a fault that may repeat (docs/design/full-sync.md) */
     char error[REPL_ERROR_SIZE]; /* why the link is down; may be empty */
     int64_t connect_at_ms, last_input_ms, last_ack_ms;
-    bool has_synced_keys;      /* it has synced with `host` in this process, and is not known to be empty */
-    bool has_former_data;      /* `host` has answered REPL_MAKES_WAY_ERROR, and no link has been up since */
+    bool has_synced_keys; /* it has synced with its primary in this process, and is not known to be empty */
+    bool has_former_data; /* `host` has answered REPL_MAKES_WAY_ERROR, and no link has been up since */
     int64_t draining_since_ms; /* of REPLICA_INPUT_DRAINING */
     unsigned quiet_polls;      /* while draining: the iterations since the last input */
     int64_t down_since_ms;     /* 0: it has never been up */

@@ -148,9 +148,14 @@ static void publish_role(struct server *server) {
 
 void repl_role__set(struct shard *shard, const char *host, int port) {
     struct replica *replica = shard->server->repl.replica;
-    hold_writes(shard);
     replica->has_synced_keys &= port == replica->port && strcmp(host, replica->host) == 0;
     replica->has_former_data &= replica->has_synced_keys;
+    repl_role__set_address(shard, host, port);
+}
+
+void repl_role__set_address(struct shard *shard, const char *host, int port) {
+    struct replica *replica = shard->server->repl.replica;
+    hold_writes(shard);
     replica->source = (struct acceptor_address){0};
     snprintf(replica->host, sizeof replica->host, "%s", host);
     replica->port = port;

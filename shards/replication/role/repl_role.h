@@ -40,7 +40,8 @@ enum repl_handover {
 /* server->repl.role. The address of the wanted primary is in struct replica. Times are those of repl_now_ms. */
 struct repl_role {
     enum repl_role_state state;
-    bool is_paused;      /* see replication_set_role */
+    char primary_id[RUN_ID_CHARS + 1]; /* cluster mode: the node ID of the wanted primary, or empty */
+    bool is_paused;                    /* see replication_set_role */
     bool is_manual;      /* a REPLICAOF that no Basalt sentinel has sent has set the wanted role */
     bool has_own_id;     /* a promotion has begun, and no link has been opened since */
     struct drain drain;  /* before the demotion of a failover */
@@ -73,6 +74,10 @@ const struct replica_events *repl_role__link_events(void);
 
 /* Records the wanted primary, also in the configuration. An empty host means none. */
 void repl_role__set(struct shard *shard, const char *host, int port);
+
+/* Like repl_role__set, for the same primary at a new address. The replica still counts as having synced with it, so it
+ * protects its data if that primary has restarted empty. */
+void repl_role__set_address(struct shard *shard, const char *host, int port);
 
 /* Makes the link lead to this member, or with port 0 to the primary again. A primary is paused meanwhile. */
 void repl_role__set_source(struct shard *shard, const struct acceptor_address *source);

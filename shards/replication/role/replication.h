@@ -114,9 +114,9 @@ void replication_end_drain(struct server *server);
 /* Disconnects the replicas and runs the event loop until no work is outstanding. On shard 0's own thread. */
 void replication_stop(struct shard *shard);
 
-/* Cluster mode: starts following a primary, or none if `host` is empty and `port` is 0. With `is_paused` a primary
- * holds writes and stops its stream until the next call. */
-void replication_set_role(struct shard *shard, const char *host, int port, bool is_paused);
+/* Cluster mode: starts following a primary, or none if `host` is empty and `port` is 0. `id` is its node ID, or empty.
+ * With `is_paused` a primary holds writes and stops its stream until the next call. */
+void replication_set_role(struct shard *shard, const char *id, const char *host, int port, bool is_paused);
 
 struct resp_out;
 

@@ -8,14 +8,21 @@
 #include "shards/replication/role/replication.h"
 #include "shards/request/gate/gate.h"
 
-void replication_set_role(struct shard *shard, const char *host, int port, bool is_paused) {
+#include <stdio.h>
+
+void replication_set_role(struct shard *shard, const char *id, const char *host, int port, bool is_paused) {
     struct repl_role *role = shard->server->repl.role;
     struct replica *replica = shard->server->repl.replica;
+    bool is_same_node = id[0] != '\0' && strcmp(id, role->primary_id) == 0;
+    snprintf(role->primary_id, sizeof role->primary_id, "%s", id);
     if (strcmp(host, replica->host) == 0 && port == replica->port && is_paused == role->is_paused &&
         !replica_link_has_failed(replica))
         return;
     role->is_paused = is_paused;
-    repl_role__set(shard, host, port);
+    if (is_same_node)
+        repl_role__set_address(shard, host, port);
+    else
+        repl_role__set(shard, host, port);
 }
 
 struct replication_progress replication_progress(const struct shard *shard) {

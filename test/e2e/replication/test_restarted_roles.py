@@ -247,13 +247,15 @@ def test_an_operator_can_accept_the_empty_primary(site):
     wait_until(lambda: replica("GET", "a") is None and primary("SET", "b", 1) == "OK")
 
 
-def test_a_cache_primary_that_crashes_in_a_cluster_is_replaced(new_server, monkeypatch):
+@pytest.mark.parametrize("address", ["same", "new"])
+def test_a_cache_primary_that_crashes_in_a_cluster_is_replaced(new_server, monkeypatch, address):
     """It is back long before cluster-node-timeout. Redis 8.8.0 then empties the replica."""
     old, _, _, new = create_cluster(new_server, 3, 1, shards=1, args={"cluster-node-timeout": 600000})
     assert old.client.pipeline("SET b 1", "WAIT 1 0", "CLUSTER SAVECONFIG") == ["OK", 1, "OK"]
     old.server.kill()
-    wait_until(lambda: can_listen_on(old.port))
-    monkeypatch.setattr("support.server.free_port", lambda _: old.port)
+    if address == "same":
+        wait_until(lambda: can_listen_on(old.port))
+        monkeypatch.setattr("support.server.free_port", lambda _: old.port)
     old.start()
     wait_until(lambda: old.follows(new) and new("GET", "b") == b"1")
 
