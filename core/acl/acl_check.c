@@ -74,7 +74,9 @@ static void selectors_next(struct selector_iter *it) {
 
 const struct command *acl_find_underlying(const struct command *command) {
     switch (command->id) {
-    case COMMAND_BLESS_SCAN: return command_get(COMMAND_SCAN);
+    case COMMAND_BLESS_SCAN:
+    case COMMAND_MEMORY_PREFIXES: return command_get(COMMAND_SCAN);
+    case COMMAND_RM: return command_get(COMMAND_DEL);
     case COMMAND_CLUSTER_SKIPKEY: return command_get(COMMAND_RESTORE_ASKING);
     case COMMAND_FT_CONFIG_GET:
     case COMMAND_FT_CONFIG_HELP: return command_get(COMMAND_CONFIG_GET);

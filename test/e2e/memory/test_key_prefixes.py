@@ -202,8 +202,12 @@ def test_a_user_gets_only_its_databases(new_server):
     user("SELECT", 1)
     assert user("MEMORY", "PREFIXES", "COUNT", 5, "ALLDBS").code == "NOPERM"
     assert report(user, "PREFIX", "alldbs")["total"]["keys"] == 20
-    user = log_in(server, "db=1", "~*", "(+memory ~a:*)")
+    user = log_in(server, "db=1", "~*", "(+memory +scan ~a:*)")
     assert {row["pattern"] for row in report(user, "ALLDBS")["groups"]} == {b"a:*"}
+
+
+def test_a_user_that_may_not_scan_gets_no_names(new_server):
+    assert log_in(new_server(), "~*", "-scan")("MEMORY", "PREFIXES").endswith("which also needs 'scan'")
 
 
 def in_every_context(client, *options):

@@ -96,7 +96,7 @@ def test_rm_keeps_its_place_among_transactions(new_server):
 def test_only_keys_that_the_user_may_write_are_deleted(server):
     admin, user = server.client(), server.client()
     fill(admin, 50, "own:", "read:", "other:", "second:")
-    assert admin("ACL", "SETUSER", "u", "on", "nopass", "db=0", "+@all", "%W~own:*", "%R~read:*", "(+del ~other:*)", "(+rm db=0 ~second:*)") == "OK"
+    assert admin("ACL", "SETUSER", "u", "on", "nopass", "db=0", "+@all", "%W~own:*", "%R~read:*", "(+del ~other:*)", "(+rm +del db=0 ~second:*)") == "OK"
     user("AUTH", "u", "x")
     assert user("EVAL", LOOP, 0, "*1") == 10 and remove(user) == 90
     assert {key.split(b":")[0] for key in admin("KEYS", "*")} == {b"read", b"other"} and admin("DBSIZE") == 100
@@ -104,6 +104,8 @@ def test_only_keys_that_the_user_may_write_are_deleted(server):
     assert user("RM", 0) == "NOPERM No permissions to access database"
     admin("ACL", "SETUSER", "u", "alldbs", "-@dangerous")
     assert user("RM", 0).code == "NOPERM"
+    admin("ACL", "SETUSER", "u", "+@all", "-del")
+    assert user("RM", 0).endswith("'rm' command, which also needs 'del'")
 
 
 def test_deletions_reach_watchers_trackers_subscribers_and_indexes(server):
