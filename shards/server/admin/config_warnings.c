@@ -9,6 +9,7 @@
 #include "core/config/sections/flash.h"
 #include "core/config/sections/memory.h"
 #include "core/config/sections/monitoring.h"
+#include "core/config/sections/network.h"
 #include "core/config/sections/replication.h"
 #include "core/config/sections/snapshots.h"
 #include "core/os/cgroup.h"
@@ -94,6 +95,14 @@ static void check_client_memory(const struct setup *setup, struct buf *text) {
         BUF_PUT_LIT(
             text, "maxmemory-clients is not below maxmemory, so clients can take all the memory of the keys. "
                   "Set maxmemory-clients to about 5%.");
+}
+
+static void check_reserved_clients(const struct setup *setup, struct buf *text) {
+    const struct config *config = setup->config;
+    if (config_network(config)->maxclients_reserved >= config_network(config)->maxclients)
+        BUF_PUT_LIT(text, "maxclients-reserved is not below maxclients, so with priority-subnets no other "
+                          "client can connect. "
+                          "Lower maxclients-reserved.");
 }
 
 static void check_backlog(const struct setup *setup, struct buf *text) {
@@ -192,6 +201,7 @@ static const struct warning {
     {check_policy, {CONFIG_maxmemory, CONFIG_maxmemory_policy}},
     {check_db_limits, {CONFIG_maxmemory, CONFIG_db_maxmemory}},
     {check_client_memory, {CONFIG_maxmemory, CONFIG_maxmemory_clients}},
+    {check_reserved_clients, {CONFIG_maxclients, CONFIG_maxclients_reserved}},
     {check_backlog, {CONFIG_maxmemory, CONFIG_repl_backlog_size}},
     {check_fsync, {CONFIG_appendonly, CONFIG_appendfsync}},
     {check_min_replicas, {CONFIG_min_replicas_to_write, CONFIG_min_replicas_max_lag}},

@@ -62,6 +62,7 @@ def test_changes_apply_to_open_connections(new_server):
     server = new_server(shards=3, args={"maxclients": 5, "maxclients-reserved": 100, "enable-debug-command": "yes"})
     admin = server.client()
     wait_for_info(admin, "clients", "connected_clients", 1)
+    assert "maxclients-reserved is not below maxclients" in server.log_since_start()
     clients = [connect(server.port, OPERATOR)[0] for _ in range(3)]
     for subnets, count in [(OPERATOR, 3), ("127.0.0.1/32", 1), ("127.9.9.9/8, ::1", 4), ("::/0", 0), ("0.0.0.0/0", 4), ("127.0.0.4/30", 0), ("", 0), (OPERATOR, 3)]:
         assert admin("CONFIG", "SET", "priority-subnets", subnets) == "OK"
