@@ -680,7 +680,7 @@ static bool route_allows_fast_path(const struct shard *shard, const struct conn 
            !busy_is_any(shard->server) && shard->engine.ops.on_event == NULL &&
            atomic_load_explicit(&shard->server->stats->monitor_count, memory_order_relaxed) == 0 &&
            (eviction_is_of_server(memory_limits_of(shard, conn->db)) ||
-            memory_limits_allows_fast_path(memory_limits_of(shard, conn->db), conn));
+            memory_limits_allows_fast_path(memory_limits_of(shard, conn->db)));
 }
 
 /* The limits that must be checked per command: reply positions and memory. */

@@ -344,10 +344,13 @@ bool memory_limits_must_wait(struct shard *shard, int db, struct conn *conn, con
            memory_reclaim_must_wait(shard->eviction, conn, command, may_grow);
 }
 
-bool memory_limits_allows_fast_path(const struct eviction *eviction, const struct conn *conn) {
+bool memory_limits_allows_fast_path(const struct eviction *eviction) {
     const struct shard *shard = eviction->shard;
     struct eviction *server = shard->eviction;
-    if (UNLIKELY(shard->host.arg_blobs != NULL || conn->input.query.len > eviction->limit_bytes))
+    const struct conn_window *window = &shard->host.window;
+    dcheck(window->count != 0);
+    if (UNLIKELY(shard->host.arg_blobs != NULL ||
+                 window->requests[window->count - 1].end > eviction->limit_bytes))
         return false; /* admission refuses a write that is larger than the limit */
     return memory_reclaim_allows_fast_path(server) ||
            (!eviction_is_possible(server) && !limits_is_overrun(shard));

@@ -106,6 +106,6 @@ bool memory_limits_claim(struct shard *shard, int db, uint64_t bytes, uint64_t a
 bool memory_limits_must_wait(struct shard *shard, int db, struct conn *conn, const struct command *command,
                              bool may_grow);
 
-/* True if the connection may begin a series of simple commands in a database with this limit of its own. That bounds
- * what they add, so only that must be checked for each (memory_reclaim_allows_fast_path). */
-bool memory_limits_allows_fast_path(const struct eviction *eviction, const struct conn *conn);
+/* True if the simple commands of the current window (conn.h) may take the fast path in a database with this limit of
+ * its own. That bounds what they add, so only that must be checked for each (memory_reclaim_allows_fast_path). */
+bool memory_limits_allows_fast_path(const struct eviction *eviction);

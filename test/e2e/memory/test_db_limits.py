@@ -177,6 +177,11 @@ def test_a_write_that_is_larger_than_the_limit_is_refused(new_server):
     assert cache("DBSIZE") == KEYS_PER_MIB
 
 
+def test_a_write_that_arrives_in_one_read_can_be_larger_than_the_limit(new_server):
+    _, _, cache, _ = start(new_server, limits=[CACHE, 10000, "allkeys-lru"])
+    assert cache("PING") and is_oom(cache("SET", "large", bytes(11000)))
+
+
 def test_a_full_database_serves_reads_that_need_memory(new_server):
     _, _, _, queue = start(new_server, maxmemory=0)
     assert queue("MSET", "a", "x" * 300, "b", "x" * 300) == "OK"
