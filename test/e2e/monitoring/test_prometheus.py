@@ -230,7 +230,7 @@ def test_every_query_of_the_dashboard_returns_data(servers, tmp_path):
         assert active_alerts() <= {"BasaltSlowCommands", "BasaltGlobalStops", "BasaltDown", "BasaltDiskSlow", "BasaltFailoverImpossible"}
         without_replicas = {address(servers["node"]), address(servers["other_node"])}
         wait_until(lambda: {sample["metric"]["instance"] for sample in query('ALERTS{alertname="BasaltFailoverImpossible"}')} == without_replicas)
-        assert client("CONFIG", "SET", "maxmemory", 1) == "OK"
+        assert client("CONFIG", "SET", "db-maxmemory", "", "maxmemory", 1) == "OK"
         wait_until(lambda: client("SET", "k", "v").code == "OOM" and {"BasaltOutOfMemory", "BasaltMemoryNearLimit"} <= active_alerts(), seconds=120)
         servers["primary"].kill()
         wait_until(lambda: {"BasaltDown", "BasaltReplicationBroken"} <= active_alerts(), seconds=120)

@@ -517,7 +517,7 @@ def test_the_first_load_has_history_and_no_empty_cards(page, new_server):
         page.wait_for("#traffic", r"[1-9][\d.]* \w*B/s in")
         page.look("healthy")
     assert page.evaluate("[...document.querySelectorAll('section[hidden]')].map(card => card.id)") == [
-        "errors", "databases", "tiers", "flash", "compression", "evictions", "stops", "persistence", "replication", "cluster", "prefixes"]
+        "errors", "databases", "users", "tiers", "flash", "compression", "evictions", "stops", "persistence", "replication", "cluster", "prefixes"]
     assert page.evaluate("[0, 59.6, 64, 3600, 90061].map(duration)") == ["0 s", "1 min", "1 min 4 s", "1 h", "1 d 1 h"]
     assert page.evaluate("[1023, 1024, 2 ** 30].map(bytes)") == ["1020 B", "1 KiB", "1 GiB"]
 
@@ -608,7 +608,7 @@ def test_old_figures_are_dimmed_while_a_shard_is_stuck(page, new_server):
 def test_maxclients_is_not_blamed_when_it_is_not_reached(page, new_server):
     """Protected mode counts as a rejected connection too, as in Redis 8.8."""
     page.open(start_sampled(new_server))
-    detail = "DETAILS['refusing-connections']({last: {clients: 2, connections: %d}, lines: {maxclients: '100'}})"
+    detail = "DETAILS['refusing-connections']({last: {clients: 2, connections: %d}, lines: {maxclients: '100', maxclients_reserved: '0', connected_priority_clients: '0'}})"
     assert "protected mode" in page.evaluate(detail % 2) and "protected mode" not in page.evaluate(detail % 100)
 
 
