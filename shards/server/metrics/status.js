@@ -197,6 +197,7 @@ function readDatabases(view) {
     head: [all.length > rows.length ? `${rows.length} of ${all.length}` : '', 'memory', 'keys', 'hits', 'evicted'], rows};
 }
 
+const hasLimitedDatabase = ({lines}) => Object.keys(lines).some(key => key.startsWith('dbstat_db') && !lines[key].includes(',maxmemory=0,'));
 const fullDatabases = view => view.records('dbstat_db').filter(db => db.maxmemory > 0 && Number(db.used_memory) > db.maxmemory && !db.maxmemory_policy.startsWith('allkeys'))
   .slice(0, DATABASE_ROWS).map(db => `Database ${db.number} has ${bytes(Number(db.used_memory))} of ${bytes(Number(db.maxmemory))}, under ${db.maxmemory_policy}. `).join('');
 
@@ -289,7 +290,7 @@ const CARDS = {
   flash: {title: 'Flash', read: readFlash},
   compression: {title: 'Compression', read: readCompression},
   evictions: {title: 'Evictions', format: count, read: view => view.total(s => s.evictions) && {
-    headline: `${rate(view.last.evictions)} keys/s`, lines: [[view.lines.maxmemory_policy, BLUE, 'evictions']],
+    headline: `${rate(view.last.evictions)} keys/s`, lines: [[hasLimitedDatabase(view) ? 'all databases' : view.lines.maxmemory_policy, BLUE, 'evictions']],
   }},
   stops: {title: 'Global stops', format: percent, read: view => view.total(s => s.stops) && {
     headline: `${rate(view.last.stops)}/s, ${percent(view.last.stopped)} of the time`, lines: [['time with all shards stopped', BLUE, 'stopped']],
@@ -427,8 +428,8 @@ const DETAILS = {
   'stale': linkAdvice,
   'cluster-down': ({lines}) => (lines.cluster_slots_ok < SLOTS ? `${lines.cluster_slots_ok} of ${SLOTS} slots are served. ` : '') +
     'Commands get CLUSTERDOWN; see CLUSTER NODES.',
-  'out-of-memory': ({last, lines}) => `${bytes(last.used)} of ${bytes(last.maxmemory)} in use` +
-    `${Object.keys(lines).some(key => key.startsWith('dbstat_db') && !lines[key].includes(',maxmemory=0,')) ? ', db-maxmemory may reserve the rest' : ''}, and maxmemory-policy ${lines.maxmemory_policy} ` +
+  'out-of-memory': ({last, lines}) => `${hasLimitedDatabase({lines}) ? 'This concerns the databases without a limit of their own. ' : ''}` +
+    `${bytes(last.used)} of ${bytes(last.maxmemory)} in use${hasLimitedDatabase({lines}) ? ', db-maxmemory may reserve the rest' : ''}, and maxmemory-policy ${lines.maxmemory_policy} ` +
     `frees nothing. Raise ${lines.flash_status === 'full' ? 'flash-size or ' : ''}maxmemory, delete keys or change the policy.`,
   'database-full': view => `${fullDatabases(view)}Raise its db-maxmemory, or delete keys.`,
   'too-few-replicas': missingReplicas,

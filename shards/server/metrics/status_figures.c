@@ -23,6 +23,7 @@ void status_figures_read(struct shard *shard, const struct info *i, const struct
 #define FIGURE(name, is_counter, value)  figures_out->values[STATUS_FIGURE_##name] = (double)(value);
 #define REFUSAL(id, name, text, applies) figures_out->refusals[STATUS_REFUSAL_##id] = (applies);
 #include "shards/server/metrics/status.def"
+    figures_out->has_only_limited_keys = memory_limits_has_dbs(shard) && i->sum.figures.unlimited_keys == 0;
     for (unsigned s = 0; s < shard->server->shard_count; s++) {
         const struct metrics_state *state = scatter_gather_result(states, s);
         figures_out->shards[s].commands = (double)state->commands;

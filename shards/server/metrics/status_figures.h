@@ -23,7 +23,8 @@ enum status_refusal {
 struct status_figures {
     double values[STATUS_FIGURE_COUNT];
     bool refusals[STATUS_REFUSAL_COUNT];
-    double at_s; /* the mean of shards[].at_s */
+    bool has_only_limited_keys; /* some databases have limits, and the others are empty */
+    double at_s;                /* the mean of shards[].at_s */
     struct {
         double commands, cpu_s, cpu_wait_s; /* counters */
         double at_s; /* monotonic time at which the counters were read; a busy shard reads them late */

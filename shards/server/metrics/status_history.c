@@ -99,9 +99,13 @@ static void note_refusals(struct status_history *history, int64_t now_ms) {
     const struct status_figures *before = &history->base->figures, *now = &history->next->figures;
     bool applies[STATUS_REFUSAL_COUNT];
     memcpy(applies, now->refusals, sizeof applies);
-    applies[STATUS_REFUSAL_OOM] |=
-        now->values[STATUS_FIGURE_maxmemory] != 0 &&
-        status_sample_errors(history->next, "OOM") > status_sample_errors(history->base, "OOM");
+    bool has_oom = status_sample_errors(history->next, "OOM") > status_sample_errors(history->base, "OOM");
+    /* The error does not say which limit has caused it. */
+    if (now->has_only_limited_keys || now->refusals[STATUS_REFUSAL_DB_OOM] ||
+        before->refusals[STATUS_REFUSAL_DB_OOM])
+        applies[STATUS_REFUSAL_DB_OOM] |= has_oom;
+    else
+        applies[STATUS_REFUSAL_OOM] |= has_oom && now->values[STATUS_FIGURE_maxmemory] != 0;
     applies[STATUS_REFUSAL_MAXCLIENTS] |=
         now->values[STATUS_FIGURE_rejected] > before->values[STATUS_FIGURE_rejected];
     applies[STATUS_REFUSAL_WRITES_WAIT] &= before->refusals[STATUS_REFUSAL_WRITES_WAIT];

@@ -419,6 +419,14 @@ def test_samples_have_the_time_spent_waiting_for_a_cpu(new_server):
         wait_until(lambda: any(sample["cpu_wait"] > 0.1 for sample in complete_samples(server)))
 
 
+@pytest.mark.slow
+def test_the_errors_of_a_full_database_are_not_blamed_on_maxmemory(new_server):
+    server = start_with_metrics(new_server, {"maxmemory": "100mb", "db-maxmemory": [2, "1mb", "noeviction"]})
+    queue = client_of(server, 2)
+    wait_until(lambda: write(queue, 2) and any(sample["errors"] for sample in status(server)["samples"][-1:]))
+    assert problems(server) == ["database-full"]
+
+
 def test_every_problem_has_an_explanation_and_an_incident():
     rows = (ROOT / "shards/storage/health/health.def").read_text() + (ROOT / "shards/server/metrics/status.def").read_text()
     explained = re.findall(r"^  '([a-z-]+)': ", (ROOT / "shards/server/metrics/status.js").read_text(), re.MULTILINE)
