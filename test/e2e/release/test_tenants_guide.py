@@ -38,5 +38,5 @@ def test_the_guide_moves_three_applications_to_one_server(new_server, tmp_path):
 
     cache = server.client()
     assert cache.pipeline("AUTH cache cache-password", "SELECT 1", "FLUSHDB") == ["OK"] * 3
-    for command in ("SELECT 3", "FLUSHALL", "SWAPDB 1 3", "MOVE k 3", "CONFIG SET db-maxmemory 0", "BLESS SET k NO-EVICT"):
+    for command in ("SELECT 3", "FLUSHALL", "SWAPDB 1 3", "MOVE k 3", "CONFIG SET db-maxmemory 0", "BLESS SET k NO-EVICT", "CLIENT TRACKING ON BCAST"):
         assert isinstance(reply := cache.do(command), Error) and reply.code == "NOPERM", command
