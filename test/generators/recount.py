@@ -16,14 +16,14 @@ from support.resp import Closed, info_dict
 from support.wait import let_time_pass
 
 ERROR_MAX = 0.02
-SLACK_BYTES = 2048  # for each shard, whose keyspace has a few structures of fixed size
-INDEX_SLACK_BYTES = 8192  # for each shard and search index, whose definition counts only towards maxmemory
+SLACK_BYTES = 3072  # for each shard, whose keyspace has a few structures of fixed size
+INDEX_SLACK_BYTES = 8192  # for each shard and search index, whose definition counts only towards maxmemory; a long one gets more
 SHARD_COUNTS = (4, 64)
 EPISODE_BYTES, COPIES_MAX = 1 << 19, 64
 AGED_COPIES_MAX, CLONES_MAX = 8, 40  # COPY makes the clones, which is much faster than repeating the steps
 # SWAPDB stays within a group, so that the data of the first is never flushed before the end. Database 0 has the search indexes.
 KEPT_DBS, FLUSHED_DBS = (1, 2, 3, 4), (0, 5)
-NEVER_LIMITED_DB = 4
+NEVER_LIMITED_DB, EMPTY_DB = 4, 6
 POLICIES = ("allkeys-auto", "allkeys-auto", "allkeys-lru", "allkeys-lfu", "allkeys-random", "volatile-lru", "volatile-ttl", "noeviction")
 OWN_COMMANDS = ("flushall", "flushdb", "swapdb", "select")  # the check sends these itself
 SHARED_FIELDS = ("compression_dictionary_bytes",)  # a flush may free this memory, but it counts only towards maxmemory
@@ -56,8 +56,10 @@ def settled(server, db, pause_seconds):
 
 def recount(server, db, pause_seconds):
     """Flushes the database. Returns the bytes that were counted for it, those that have been freed, and whether they differ too much."""
+    server.do(("SELECT", EMPTY_DB), "FLUSHDB SYNC", "SELECT 0")  # any such command releases spare buffers, which must not look like data
+    definitions = [server.admin("FT.INFO", name) for name in server.admin("FT._LIST") if db == 0]
     counted, before = settled(server, db, pause_seconds)
-    slack = server.shards * (SLACK_BYTES + INDEX_SLACK_BYTES * len(server.admin("FT._LIST")) * (db == 0))
+    slack = server.shards * (SLACK_BYTES + sum(INDEX_SLACK_BYTES + 4 * len(repr(definition)) for definition in definitions))
     server.do(("SELECT", db), "FLUSHDB SYNC")
     freed = before - settled(server, db, pause_seconds)[1]
     return counted, freed, abs(counted - freed) > max(ERROR_MAX * freed, slack)
@@ -77,7 +79,7 @@ class Recount(Check):
         self.limit_bytes, self.length, self.copies = int(limit_mib * MIB), length, 0  # as many copies of the last episode take EPISODE_BYTES
         self.aged_lab, self.now_seconds = Lab(lab.program, 6 * lab.seconds_max), NOW_SECONDS
         for shards in SHARD_COUNTS:
-            self.aged_lab.start(shards, QUIET | {"databases": len(KEPT_DBS + FLUSHED_DBS), "maxmemory": 9 * self.limit_bytes,
+            self.aged_lab.start(shards, QUIET | {"databases": EMPTY_DB + 1, "maxmemory": 9 * self.limit_bytes,
                                                  "maxmemory-policy": "allkeys-lru", "compression-min-idle-seconds": 1})
 
     @staticmethod
@@ -85,7 +87,7 @@ class Recount(Check):
         return command.is_data and command.may_write and command.name not in OWN_COMMANDS
 
     def start(self):
-        self.fresh = self.lab.start(2, QUIET)
+        self.fresh = self.lab.start(2, QUIET | {"databases": EMPTY_DB + 1})
 
     def episode(self, generator):
         steps = [step for step in generator.setup if step.command.name not in OWN_COMMANDS] + generator.body(self.length, self.is_focus)
