@@ -31,6 +31,10 @@ static bool is_digit(char c) {
     return c >= '0' && c <= '9';
 }
 
+static bool is_letter(char c) {
+    return (c | 0x20) >= 'a' && (c | 0x20) <= 'z';
+}
+
 struct key_segment key_segment_at(struct bytes name, size_t at) {
     size_t word_at = at;
     while (word_at < name.len && separator_of(name.ptr[word_at]) != SEPARATOR_NONE)
@@ -49,7 +53,7 @@ static struct bytes word_of(const struct key_segment *segment) {
 /* The number of letters with which the word begins, if a digit follows them; otherwise 0. */
 static size_t stem_len(struct bytes word) {
     size_t len = 0;
-    while (len < word.len && (word.ptr[len] | 0x20) >= 'a' && (word.ptr[len] | 0x20) <= 'z')
+    while (len < word.len && is_letter(word.ptr[len]))
         len++;
     return len < word.len && is_digit(word.ptr[len]) ? len : 0;
 }
@@ -64,7 +68,7 @@ bool key_segment_text(const struct key_segment *segment, enum key_segment_form f
         break;
     case KEY_SEGMENT_STEM:
         len += stem_len(word_of(segment));
-        exists = len >= segment->lead_len + STEM_BYTES_MIN;
+        exists = len >= segment->lead_len + STEM_BYTES_MIN && len <= KEY_SEGMENT_STEM_BYTES_MAX;
         break;
     case KEY_SEGMENT_LEAD: exists = len > 1; break;
     case KEY_SEGMENT_ANY: len = MIN_OF(len, (size_t)1); break;
@@ -102,4 +106,29 @@ bool key_segment_is_identifier(const struct key_segment *segment) {
     }
     return is_binary || digit_count >= IDENTIFIER_DIGITS_MIN || word.len > WORD_BYTES_MAX ||
            (word.len != 0 && is_digit(word.ptr[0]));
+}
+
+bool key_segment_is_mixed(const struct key_segment *segment) {
+    struct bytes word = word_of(segment);
+    for (size_t i = 1; i < word.len; i++)
+        if (is_digit(word.ptr[i - 1]) && is_letter(word.ptr[i]))
+            return true;
+    return false;
+}
+
+bool key_segment_is_numbered(const struct key_segment *segment) {
+    return stem_len(word_of(segment)) >= STEM_BYTES_MIN && !key_segment_is_mixed(segment);
+}
+
+bool key_segment_is_fragment(const struct key_segment *segment) {
+    return segment->word_len < STEM_BYTES_MIN &&
+           key_segment_len(segment, KEY_SEGMENT_ANY) > key_segment_len(segment, KEY_SEGMENT_WORD);
+}
+
+bool key_segment_is_plain(const struct key_segment *segment) {
+    size_t end = find_separator(segment->rest, segment->lead_len, SEPARATOR_STRONG, ':');
+    for (size_t i = segment->lead_len; i < end; i++)
+        if (is_digit(segment->rest.ptr[i]))
+            return false;
+    return true;
 }

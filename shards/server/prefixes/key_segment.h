@@ -12,7 +12,10 @@
 #include "core/base/bytes.h"
 #include "core/base/min_max.h"
 
-enum { KEY_SEGMENT_NAME_BYTES = 128 }; /* later bytes of a key are in no word */
+enum {
+    KEY_SEGMENT_NAME_BYTES = 128,    /* later bytes of a key are in no word */
+    KEY_SEGMENT_STEM_BYTES_MAX = 63, /* of the text of a stem */
+};
 
 /* The most specific form comes first. */
 enum key_segment_form {
@@ -47,3 +50,16 @@ size_t key_segment_len(const struct key_segment *segment, enum key_segment_form 
 
 /* True if the word looks like a number, a hash or binary data. */
 bool key_segment_is_identifier(const struct key_segment *segment);
+
+/* True if a letter follows a digit in the word, as in most random identifiers. */
+bool key_segment_is_mixed(const struct key_segment *segment);
+
+/* True if the word is a stem and a number, such as `item7`. */
+bool key_segment_is_numbered(const struct key_segment *segment);
+
+/* True if the word is so short that random identifiers share it by chance, and a star would cover more: the `a` of
+ * `sess:a-Zm9v`. */
+bool key_segment_is_fragment(const struct key_segment *segment);
+
+/* True if there is no digit before the next strong separator: in `:mail-queue:7`, but not in `-face-4b1d`. */
+bool key_segment_is_plain(const struct key_segment *segment);

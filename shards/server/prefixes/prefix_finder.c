@@ -3,6 +3,7 @@
  * All sampled keys descend together. For each form of their next segment, the most specific first, the finder makes two
  * sweeps over the keys that have not moved yet. The first tallies the keys and bytes that want each edge. The second
  * moves a key along its edge if the tally justifies a node (deserves_node). Every key may take the last form, a star.
+ * A stem also takes keys that want a longer stem or none, so its node is added in the first sweep.
  *
  *   I1  The keys are in order of priority, the highest first. So the order of the nodes, and which of them a full tree
  *       lacks, does not depend on how the sample was collected. */
@@ -15,7 +16,7 @@ enum {
     SHARED_KEYS_MIN = 8, /* so many sampled keys make a word a convention */
     COMMON_DIVISOR = 8, /* an identifier, or a run of separators, needs this part of the keys of its parent */
     /* Fewer keys suffice for a word if they have the bytes of SHARED_KEYS_MIN average keys, within these parts of all
-     * bytes. */
+     * bytes. Among identifiers, they need the larger part. */
     HEAVY_DIVISOR_MAX = 256,
     HEAVY_DIVISOR_MIN = 32,
     FINDER_KEY_WORK = 60,
@@ -28,7 +29,8 @@ struct finder_key {
     struct sampled_key *sampled; /* owned */
     float tally_bytes;           /* of the keys that want this key's edge, if it was the first of them */
     uint16_t tally_count;
-    uint16_t first; /* the key that has the tally of this key's edge */
+    bool has_mixed_word; /* some key of the tally has: key_segment_is_mixed */
+    uint16_t first;      /* the key that has the tally of this key's edge */
     uint16_t node;
     uint8_t at;    /* in the name: where its next segment begins */
     uint8_t level; /* the level at which the key moves next; LEVEL_ENDED: never */
@@ -48,6 +50,8 @@ struct prefix_finder {
     unsigned next, count, moving_count; /* of `keys` */
 
     uint16_t node_keys[PREFIX_TREE_NODES_MAX]; /* the sampled keys that have reached each node */
+    uint16_t
+        rare_keys[PREFIX_TREE_NODES_MAX]; /* those whose next word is rare (rare_count), and not numbered */
     /* The edges of this sweep, with linear probing: 1 + the first key that wants each; 0: empty. */
     uint16_t tallies[2 * PREFIX_SAMPLE_KEYS];
     struct finder_key keys[]; /* I1 */
@@ -104,39 +108,111 @@ static bool wanted_edge(const struct prefix_finder *finder, const struct finder_
                               : key_segment_text(&segment, finder->form, &edge_out->text);
 }
 
-static void tally_key(struct prefix_finder *finder, struct finder_key *key) {
-    struct prefix_edge edge, other;
-    if (!wanted_edge(finder, key, &edge))
-        return;
-    size_t slot = prefix_tree_hash(finder->tree, &edge) % COUNT_OF(finder->tallies);
-    while (finder->tallies[slot] != 0 &&
-           !(wanted_edge(finder, &finder->keys[finder->tallies[slot] - 1], &other) &&
-             prefix_edge_is_same(&edge, &other)))
-        slot = (slot + 1) % COUNT_OF(finder->tallies);
-    if (finder->tallies[slot] == 0) {
-        finder->tallies[slot] = (uint16_t)(key - finder->keys + 1);
-        key->tally_count = 0;
-        key->tally_bytes = 0;
-    }
-    key->first = finder->tallies[slot] - 1;
-    finder->keys[key->first].tally_count++;
-    finder->keys[key->first].tally_bytes += (float)estimated_bytes(finder, key->sampled);
+/* True if the keys of a tally are 1/COMMON_DIVISOR of `count`, or more. */
+static bool is_common(const struct finder_key *first, unsigned count) {
+    return first->tally_count * (unsigned)COMMON_DIVISOR >= count;
+}
+
+static bool is_heavy(const struct prefix_finder *finder, const struct finder_key *first) {
+    double total = finder->total_bytes, usual = SHARED_KEYS_MIN * total / finder->total_keys;
+    return (double)first->tally_bytes >= CLAMP(usual, total / HEAVY_DIVISOR_MAX, total / HEAVY_DIVISOR_MIN);
+}
+
+/* The number of keys in a tally if they are too few and too small for a node; otherwise 0. */
+static unsigned rare_count(const struct prefix_finder *finder, const struct finder_key *first) {
+    return first->tally_count < SHARED_KEYS_MIN && !is_heavy(finder, first) ? first->tally_count : 0;
+}
+
+/* True if the words after a node differ from key to key. Then any one of them is probably an identifier too. */
+static bool has_identifiers(const struct prefix_finder *finder, unsigned node) {
+    unsigned rare = finder->rare_keys[node];
+    return rare >= SHARED_KEYS_MIN && rare * COMMON_DIVISOR >= finder->node_keys[node];
+}
+
+static bool deserves_word(const struct prefix_finder *finder, const struct finder_key *key,
+                          const struct key_segment *segment) {
+    const struct finder_key *first = &finder->keys[key->first];
+    bool is_shared = first->tally_count >= SHARED_KEYS_MIN;
+    bool is_among_identifiers = has_identifiers(finder, key->node);
+    if (key_segment_is_identifier(segment) || (is_among_identifiers && key_segment_is_fragment(segment)))
+        return is_shared && is_common(first, finder->node_keys[key->node]);
+    if (is_shared)
+        return true;
+    if (is_among_identifiers)
+        return (double)first->tally_bytes >= finder->total_bytes / HEAVY_DIVISOR_MIN &&
+               key_segment_is_plain(segment);
+    return is_heavy(finder, first) && !first->has_mixed_word && !key_segment_is_numbered(segment);
+}
+
+static bool deserves_stem(const struct prefix_finder *finder, const struct finder_key *key) {
+    const struct finder_key *first = &finder->keys[key->first];
+    bool is_shared = first->tally_count >= SHARED_KEYS_MIN;
+    if (first->has_mixed_word) /* the last letters may belong to the identifier, as in `ida7f` and `idb3c` */
+        return is_shared && is_common(first, finder->rare_keys[key->node]);
+    return is_shared || (is_heavy(finder, first) && !has_identifiers(finder, key->node));
 }
 
 static bool deserves_node(const struct prefix_finder *finder, const struct finder_key *key,
                           const struct key_segment *segment) {
     const struct finder_key *first = &finder->keys[key->first];
-    bool is_shared = first->tally_count >= SHARED_KEYS_MIN;
-    bool is_common = first->tally_count * COMMON_DIVISOR >= finder->node_keys[key->node];
-    if (finder->form == KEY_SEGMENT_ANY)
-        return true;
-    if (finder->form == KEY_SEGMENT_LEAD) /* in `token:/Zm9v`, the slash belongs to the identifier */
-        return is_common;
-    if (finder->level != 0 && finder->form == KEY_SEGMENT_WORD && key_segment_is_identifier(segment))
-        return is_shared && is_common;
-    double total = finder->total_bytes, usual = SHARED_KEYS_MIN * total / finder->total_keys;
-    return is_shared ||
-           (double)first->tally_bytes >= CLAMP(usual, total / HEAVY_DIVISOR_MAX, total / HEAVY_DIVISOR_MIN);
+    if (finder->level == 0)
+        return rare_count(finder, first) == 0;
+    switch (finder->form) {
+    case KEY_SEGMENT_WORD: return deserves_word(finder, key, segment);
+    case KEY_SEGMENT_STEM: return deserves_stem(finder, key);
+    case KEY_SEGMENT_LEAD: /* in `token:/Zm9v`, the slash belongs to the identifier */
+        return is_common(first, finder->node_keys[key->node]);
+    case KEY_SEGMENT_ANY: break;
+    }
+    return true;
+}
+
+/* Returns the key that has the tally of the edge. If there is none, `key` begins one. */
+static struct finder_key *find_tally(struct prefix_finder *finder, struct finder_key *key,
+                                     const struct prefix_edge *edge) {
+    struct prefix_edge other;
+    size_t slot = prefix_tree_hash(finder->tree, edge) % COUNT_OF(finder->tallies);
+    while (finder->tallies[slot] != 0 &&
+           !(wanted_edge(finder, &finder->keys[finder->tallies[slot] - 1], &other) &&
+             prefix_edge_is_same(edge, &other)))
+        slot = (slot + 1) % COUNT_OF(finder->tallies);
+    if (finder->tallies[slot] == 0) {
+        finder->tallies[slot] = (uint16_t)(key - finder->keys + 1);
+        key->tally_count = 0;
+        key->tally_bytes = 0;
+        key->has_mixed_word = false;
+    }
+    key->first = finder->tallies[slot] - 1;
+    return &finder->keys[key->first];
+}
+
+static void tally_key(struct prefix_finder *finder, struct finder_key *key) {
+    struct prefix_edge edge;
+    if (!wanted_edge(finder, key, &edge))
+        return;
+    struct key_segment segment = segment_of(key);
+    struct finder_key *first = find_tally(finder, key, &edge);
+    unsigned rare_before = rare_count(finder, first);
+    first->tally_count++;
+    first->tally_bytes += (float)estimated_bytes(finder, key->sampled);
+    first->has_mixed_word |= key_segment_is_mixed(&segment);
+    uint16_t *rare = &finder->rare_keys[key->node];
+    if (finder->level != 0 && finder->form == KEY_SEGMENT_WORD && !key_segment_is_numbered(&segment))
+        *rare = (uint16_t)(*rare - rare_before + rare_count(finder, first));
+    if (finder->form == KEY_SEGMENT_STEM && deserves_node(finder, key, &segment) &&
+        prefix_tree_find_stem(finder->tree, key->node, &segment) == PREFIX_TREE_ROOT)
+        (void)prefix_tree_put(finder->tree, &edge);
+}
+
+/* The node to which the key moves in this sweep, or PREFIX_TREE_ROOT. */
+static unsigned next_node(struct prefix_finder *finder, const struct finder_key *key,
+                          const struct key_segment *segment) {
+    if (finder->form == KEY_SEGMENT_STEM)
+        return prefix_tree_find_stem(finder->tree, key->node, segment);
+    struct prefix_edge edge;
+    return wanted_edge(finder, key, &edge) && deserves_node(finder, key, segment)
+               ? prefix_tree_put(finder->tree, &edge)
+               : PREFIX_TREE_ROOT;
 }
 
 static void end_key(struct prefix_finder *finder, struct finder_key *key, bool is_open) {
@@ -147,10 +223,7 @@ static void end_key(struct prefix_finder *finder, struct finder_key *key, bool i
 
 static void move_key(struct prefix_finder *finder, struct finder_key *key) {
     struct key_segment segment = segment_of(key);
-    struct prefix_edge edge;
-    unsigned node = wanted_edge(finder, key, &edge) && deserves_node(finder, key, &segment)
-                        ? prefix_tree_put(finder->tree, &edge)
-                        : PREFIX_TREE_ROOT;
+    unsigned node = next_node(finder, key, &segment);
     if (node == PREFIX_TREE_ROOT) {
         if (finder->form == KEY_SEGMENT_ANY) /* the tree is full, or the database is too small */
             end_key(finder, key, true);

@@ -1,4 +1,5 @@
-/* prefix_tree.c: an array of nodes, and one hash table of all edges. A lookup costs up to four probes per segment.
+/* prefix_tree.c: an array of nodes, and one hash table of all edges. A lookup costs a probe per form and length of
+ * stem.
  *
  * Two kinds of pattern would say nothing, and get no group. One has no word at all, such as `*:*`; its keys are in the
  * rest. The other only lengthens a star, as `sess-*-*` does; its keys belong to `sess-*`.
@@ -14,7 +15,8 @@
 enum { TREE_SLOTS = 2 * PREFIX_TREE_NODES_MAX }; /* I2 */
 
 struct tree_node {
-    uint32_t text_at; /* in prefix_tree.texts */
+    uint64_t stem_lens; /* a bit for each text_len that a child of the form KEY_SEGMENT_STEM has */
+    uint32_t text_at;   /* in prefix_tree.texts */
     uint16_t parent;
     uint8_t form, text_len;
     bool is_end;  /* see prefix_tree_mark_end */
@@ -89,6 +91,10 @@ unsigned prefix_tree_put(struct prefix_tree *tree, const struct prefix_edge *edg
                                                    .text_len = (uint8_t)edge->text.len,
                                                    .is_open = edge->form != KEY_SEGMENT_WORD});
     buf_put_bytes(&tree->texts, edge->text);
+    if (edge->form == KEY_SEGMENT_STEM) {
+        dcheck(edge->text.len <= KEY_SEGMENT_STEM_BYTES_MAX);
+        tree->nodes.items[edge->parent].stem_lens |= UINT64_C(1) << edge->text.len;
+    }
     return *slot;
 }
 
@@ -97,15 +103,32 @@ void prefix_tree_mark_end(struct prefix_tree *tree, unsigned node, bool is_open)
     tree->nodes.items[node].is_open |= is_open;
 }
 
+unsigned prefix_tree_find_stem(const struct prefix_tree *tree, unsigned parent,
+                               const struct key_segment *segment) {
+    for (uint64_t lens = tree->nodes.items[parent].stem_lens; lens != 0; lens &= lens - 1) {
+        size_t len = (size_t)__builtin_ctzll(lens);
+        if (len > segment->lead_len + segment->word_len)
+            break;
+        struct prefix_edge edge = {parent, KEY_SEGMENT_STEM, bytes_of(segment->rest.ptr, len)};
+        unsigned child = tree->slots[slot_of(tree, &edge)];
+        if (child != PREFIX_TREE_ROOT)
+            return child;
+    }
+    return PREFIX_TREE_ROOT;
+}
+
 /* The child by the most specific form of the segment from `first` on, or PREFIX_TREE_ROOT. */
 static unsigned find_child(const struct prefix_tree *tree, unsigned parent, const struct key_segment *segment,
                            enum key_segment_form first) {
     for (unsigned form = first; form < KEY_SEGMENT_FORM_COUNT; form++) {
         struct prefix_edge edge = {.parent = parent, .form = (enum key_segment_form)form};
-        if (!(tree->nodes.items[parent].child_forms >> form & 1) ||
-            !key_segment_text(segment, edge.form, &edge.text))
+        if (!(tree->nodes.items[parent].child_forms >> form & 1))
             continue;
-        unsigned child = tree->slots[slot_of(tree, &edge)];
+        unsigned child = PREFIX_TREE_ROOT;
+        if (form == KEY_SEGMENT_STEM)
+            child = prefix_tree_find_stem(tree, parent, segment);
+        else if (key_segment_text(segment, edge.form, &edge.text))
+            child = tree->slots[slot_of(tree, &edge)];
         if (child != PREFIX_TREE_ROOT && !tree->nodes.items[child].is_pruned)
             return child;
     }

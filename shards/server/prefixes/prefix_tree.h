@@ -43,6 +43,11 @@ static inline bool prefix_edge_is_same(const struct prefix_edge *a, const struct
  * if the tree is full. */
 unsigned prefix_tree_put(struct prefix_tree *tree, const struct prefix_edge *edge);
 
+/* The child by the shortest stem with which the segment begins, or PREFIX_TREE_ROOT. Letters may follow that stem,
+ * because an identifier may begin with some: `cache*` takes `cacheab1`. */
+unsigned prefix_tree_find_stem(const struct prefix_tree *tree, unsigned parent,
+                               const struct key_segment *segment);
+
 /* Makes a group of the keys that end at this node. With `is_open`, it also has those that find no child there. */
 void prefix_tree_mark_end(struct prefix_tree *tree, unsigned node, bool is_open);
 

@@ -128,6 +128,42 @@ def test_a_few_large_keys_are_found_among_many(new_server):
     assert column(found, "bytes")["board:global"] == client("MEMORY", "USAGE", "board:global")
 
 
+BASE36 = string.ascii_lowercase + string.digits
+
+# pattern: a key with a random identifier
+RANDOM_NAMES = {
+    ":1:django.contrib.sessions.cache*": lambda rng: ":1:django.contrib.sessions.cache" + "".join(rng.choices(BASE36, k=32)),
+    "PHPREDIS_SESSION:*": lambda rng: "PHPREDIS_SESSION:" + "".join(rng.choices(BASE36, k=26)),
+    "sess:*": lambda rng: b"sess:" + base64.urlsafe_b64encode(rng.randbytes(24)),
+    "laravel_cache_*": lambda rng: "laravel_cache_" + "".join(rng.choices(BASE36 + string.ascii_uppercase, k=40)),
+    "celery-task-meta-*": lambda rng: f"celery-task-meta-{random_uuid(rng)}",
+    "rq:job:*": lambda rng: f"rq:job:{random_uuid(rng)}",
+    "session:*": lambda rng: f"session:{rng.randbytes(16).hex()}",
+    "page*": lambda rng: f"page{rng.randbytes(4).hex()}",
+    "doc:*": lambda rng: f"doc:id{rng.randbytes(16).hex()}",
+    "user:*:cart": lambda rng: f"user:{letters(rng)}:cart",
+}
+
+
+@pytest.mark.parametrize("large_count", [0, 60], ids=["equal sizes", "mixed sizes"])
+def test_random_identifiers_make_no_groups(new_server, large_count):
+    client, rng, found = new_server(shards=2).client(), random.Random(4), {}
+    for pattern, key in RANDOM_NAMES.items():
+        client("FLUSHALL")
+        put(client, (key(rng) for _ in range(5000 - large_count)), "x" * 300)
+        put(client, (key(rng) for _ in range(large_count)), "x" * 80000)
+        found[pattern] = column(report(client))
+    assert found == {pattern: {pattern: 5000} for pattern in RANDOM_NAMES}
+
+
+def test_a_huge_key_among_identifiers_has_a_row_only_if_it_has_a_name(new_server):
+    client, rng = new_server(shards=2).client(), random.Random(5)
+    put(client, (RANDOM_NAMES[pattern](rng) for pattern in ("sess:*", "celery-task-meta-*") for _ in range(1000)))
+    put(client, (f"sess:a-{rng.randbytes(15).hex()}" for _ in range(10)))
+    put(client, ["sess:index", "queue:default", "log2024", "sess:yvAa7Qx", "sess:yvAa-7Qx", "celery-task-meta-0a1b2c3d-face-4b1d-beef-0a1b2c3d4e5f"], "x" * 50000)
+    assert column(report(client)) == {"sess:*": 1012, "celery-task-meta-*": 1001, "sess:index": 1, "queue:default": 1, "log*": 1}
+
+
 def test_the_figures_of_a_row(client):
     assert report(client)["groups"] == [] and report(client)["total"]["keys"] == 0
     client.pipeline(("SET", "a:1", "x" * 3000), ("SET", "a:2", "x" * 1000, "EX", 1000))
