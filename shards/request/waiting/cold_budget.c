@@ -29,8 +29,9 @@
  *   I7  Borrowers and tasks are open-ended, and park in a *pool* of their own. Once admitted, they never wait for that
  *       again. A borrower that has locks is refused above half of the budget, and then waits without any. A task may
  *       park for long, so if nothing is admitted to a pool for a while, one group is.
- *   I8  While the shard lock is wanted, all the shard's requests wait for those that wait here. So a large charge
- *       that has waited for a short while is then granted as a small one is.
+ *   I8  A charge that holds up other requests becomes *overdue*. It is then admitted, and granted as a small one is.
+ *       While the shard lock is wanted, that takes a short wait. If only its keys are wanted, its request must have
+ *       waited until a client stalled. Otherwise a queue of clients that do not read would cost one stall each.
  *   I9  The large charges of a primary's writes take no ticket. They share a second amount of the budget's size, so
  *       they wait only for each other. */
 #include "shards/request/waiting/cold_budget.h"
@@ -64,7 +65,8 @@ enum {
     COLD_STALL_MS = 3000,     /* I3 */
     COLD_SLOW_MS = 500,       /* I3: for which a client has had much output */
     COLD_SLOW_DIVISOR = 8,    /* of maxmemory */
-    COLD_TICKET_MS = 50,      /* I8 */
+    COLD_SHARD_WAIT_MS = 50,  /* I8 */
+    COLD_KEY_WAIT_MS = 500,   /* I8: the least wait, because a client may stall at any time */
     COLD_READ_AHEAD_MS = 100, /* I5 */
     COLD_REVIEW_NS = 500,     /* the pause between two reviews, for each client or charge that they visit */
 };
@@ -351,6 +353,8 @@ static void cold_client_review(struct shard *shard, struct cold_client *client) 
     bool is_stalled = idle_ms >= COLD_STALL_MS;
     if (is_stalled != RELAXED_LOAD(client->is_stalled)) {
         RELAXED_STORE(client->is_stalled, is_stalled);
+        if (is_stalled && client->charged_bytes + client->slow_bytes != 0)
+            RELAXED_STORE(shard->server->cold_budget->stalled_ms, shard->host.now_ms); /* I8 */
         conn_schedule_flush(conn); /* which applies maxmemory-clients */
     }
     bool expects_replies = !reply_order_is_idle(&conn->order) && conn->blocked_client == NULL;
@@ -388,6 +392,19 @@ static bool cold_is_behind_client(const struct shard *shard, const struct cold_c
            !key_locks_is_awaited(&shard->locks, charge->waiter);
 }
 
+/* I8. A transaction also has locks on other shards, whose queues cannot be seen from here. */
+static bool cold_is_overdue(const struct shard *shard, const struct cold_charge *charge) {
+    if (key_locks_has_shard_lock(&shard->locks) &&
+        io_now_ns(shard->io) - charge->since_ns >= COLD_SHARD_WAIT_MS * NS_PER_MS)
+        return true;
+    const struct lock_waiter *waiter = charge->waiter;
+    if (waiter == NULL || !waiter->is_running || shard->host.now_ms - waiter->entered_ms < COLD_KEY_WAIT_MS ||
+        RELAXED_LOAD(shard->server->cold_budget->stalled_ms) <= waiter->entered_ms)
+        return false;
+    bool is_transaction = charge->group != NULL && charge->reader == NULL;
+    return is_transaction || key_locks_is_awaited(&shard->locks, waiter);
+}
+
 /* A part that stops waiting finishes later, so this order of the loads cannot count it twice. */
 static bool cold_is_complete(const struct claim_group *group) {
     if (group->unfinished == NULL)
@@ -403,6 +420,8 @@ static bool cold_may_admit_whole(const struct shard *shard, const struct cold_ch
     struct cold_pool *pool = cold_pool_of(shard, charge->group);
     if (charge->may_be_refused) /* I7 */
         return others_bytes <= cold_limit_bytes(shard) / 2;
+    if (charge->waiter != NULL && cold_is_overdue(shard, charge))
+        return true;
     bool is_complete = cold_is_complete(charge->group);
     int64_t now_ns = io_now_ns(shard->io), last_ns = RELAXED_LOAD(pool->admitted_ns);
     if (is_complete && others_bytes <= cold_limit_bytes(shard)) {
@@ -475,25 +494,29 @@ static bool cold_try_take_urgent(const struct shard *shard, int64_t bytes) {
            atomic_compare_exchange_strong(urgent_bytes, &taken, taken + bytes);
 }
 
+/* Even a small charge may exceed the whole allowance, if maxmemory was lowered while it waited. */
+static bool cold_fits_allowance(const struct shard *shard, const struct cold_charge *charge) {
+    int64_t granted = shard->cold_budget->lanes[charge->lane].granted_bytes;
+    return granted == 0 || granted + (int64_t)charge->bytes <= cold_allowance_bytes(shard);
+}
+
+static bool cold_has_ticket(const struct cold_budget *budget, const struct cold_charge *charge) {
+    return budget->has_ticket && budget->lanes[COLD_LANE_LARGE].waiting.next == &charge->link;
+}
+
 /* True if the first waiting charge of a lane must now be granted. One above half of the budget needs that half. */
 static bool cold_has_room(struct shard *shard, const struct cold_charge *charge) {
     struct cold_budget *budget = shard->cold_budget;
     struct cold_budget_shared *shared = shard->server->cold_budget;
     int64_t limit = cold_limit_bytes(shard), bytes = (int64_t)charge->bytes;
-    int64_t granted = budget->lanes[charge->lane].granted_bytes;
     if (charge->lane == COLD_LANE_URGENT)
         return cold_try_take_urgent(shard, bytes);
-    /* Even a small charge may exceed the whole allowance, if maxmemory was lowered while it waited. */
-    bool fits_allowance = granted == 0 || granted + bytes <= cold_allowance_bytes(shard);
     if (charge->lane != COLD_LANE_LARGE)
-        return fits_allowance;
+        return cold_fits_allowance(shard, charge);
     if (!budget->has_ticket)
         budget->ticket = RELAXED_ADD(shared->asked_bytes, bytes);
     YIELD_POINT();
-    bool is_overdue = fits_allowance && key_locks_has_shard_lock(&shard->locks) &&
-                      io_now_ns(shard->io) - charge->since_ns >= COLD_TICKET_MS * NS_PER_MS; /* I8 */
     budget->has_ticket =
-        !is_overdue &&
         budget->ticket + MIN_OF(bytes, limit / 2) - RELAXED_LOAD(shared->returned_bytes) > limit;
     return !budget->has_ticket;
 }
@@ -602,7 +625,7 @@ void cold_budget_forget_reader(struct cold_charge *charge) {
 void cold_budget_release(struct shard *shard, struct cold_charge *charge, bool has_promoted) {
     struct cold_budget *budget = shard->cold_budget;
     int64_t bytes = (int64_t)charge->bytes;
-    if (budget->has_ticket && budget->lanes[COLD_LANE_LARGE].waiting.next == &charge->link) {
+    if (cold_has_ticket(budget, charge)) {
         budget->has_ticket = false;
         RELAXED_ADD(shard->server->cold_budget->returned_bytes, bytes);
     }
@@ -647,7 +670,18 @@ bool cold_budget_needs_owner(const struct shard *shard) {
     return cold_budget_has_work(shard) && !link_is_linked(&shard->cold_budget->poll.link);
 }
 
-/* Visits all charged clients and all held charges. The pause after it limits its part of the CPU time. */
+/* Grants a large charge out of turn (I8). */
+static void cold_grant_overdue(struct shard *shard, struct cold_charge *charge) {
+    if (cold_has_ticket(shard->cold_budget, charge))
+        shard->cold_budget->has_ticket = false;
+    else
+        RELAXED_ADD(shard->server->cold_budget->asked_bytes, (int64_t)charge->bytes);
+    link_remove(&charge->link);
+    cold_grant(shard, charge);
+}
+
+/* Visits all charged clients, all held charges and the large ones that wait. The pause after it limits its part of the
+ * CPU time. */
 static void cold_review(struct shard *shard, int64_t now_ns) {
     struct cold_budget *budget = shard->cold_budget;
     budget->next_review_ns = now_ns;
@@ -661,6 +695,11 @@ static void cold_review(struct shard *shard, int64_t now_ns) {
             continue;
         link_remove(&charge->link);
         (void)cold_enter_lane(shard, charge);
+    }
+    LINK_FOR_EACH_SAFE (struct cold_charge, charge, &budget->lanes[COLD_LANE_LARGE].waiting, link) {
+        budget->next_review_ns += COLD_REVIEW_NS;
+        if (cold_fits_allowance(shard, charge) && cold_is_overdue(shard, charge))
+            cold_grant_overdue(shard, charge);
     }
 }
 

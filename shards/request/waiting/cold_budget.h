@@ -42,7 +42,7 @@ struct cold_charge {
     /* If not NULL, the request's connection. The charge then also waits until that has read its earlier replies. */
     struct conn *reader;
     uint64_t position;                /* with `reader`: that of the request's reply */
-    const struct lock_waiter *waiter; /* with `reader`: holds the request's locks; borrowed */
+    const struct lock_waiter *waiter; /* holds the request's locks, or is NULL; borrowed */
     void (*on_granted)(struct shard *shard, struct cold_charge *charge);
 
     /* Private. */
@@ -67,6 +67,7 @@ struct cold_budget_shared {
     _Atomic int64_t returned_bytes;
     _Atomic int64_t slow_bytes;   /* the replies of slow clients, which nothing waits for */
     _Atomic int64_t urgent_bytes; /* granted in COLD_LANE_URGENT */
+    _Atomic int64_t stalled_ms;   /* monotonic: when a client with charged replies last became stalled */
     struct cold_pool {
         _Atomic int64_t parked_bytes; /* the sum over its struct claim_group */
         _Atomic int64_t admitted_ns;  /* when one of them was last admitted as a whole */

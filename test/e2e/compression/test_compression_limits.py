@@ -92,6 +92,20 @@ def test_many_clients_take_turns_to_expand_large_values(new_server, way):
     assert (client("DBSIZE"), stat(client, "evicted_keys")) == (COUNT, 0)
 
 
+@pytest.mark.parametrize("way, command", [("mget", "EXPIRE k:1 1000"), pytest.param("mget", "RM 0 MATCH none*", marks=pytest.mark.slow),
+                                          pytest.param("lent", "EXPIRE k:1 1000", marks=pytest.mark.slow)])
+def test_a_command_does_not_wait_for_each_client_that_never_reads(new_server, way, command):
+    """A reply counts as its client's memory once that has stalled. So this memory tells for how many stalls the command has waited."""
+    server, client, keys = start(new_server, 3)
+    readers = [server.client() for _ in range(16)]
+    for reader in readers:
+        commands = [("PING",), *READS[way](keys[:16])]
+        reader.send_raw(b"".join(encode(*each) if isinstance(each, tuple) else encode(each) for each in commands))
+        assert reader.sock.recv(7) == b"+PONG\r\n"
+    assert not isinstance(server.client(timeout=60)(*command.split()), Error)
+    assert stat(client, "mem_clients_normal") < 4 * 16 * MIB
+
+
 def test_a_script_borrows_compressed_values_without_stopping_the_shards(new_server):
     server = new_server(shards=3, args=AT_ONCE)
     client, keys = server.client(), [f"k:{i}" for i in range(20)]
