@@ -159,3 +159,11 @@ def test_a_move_compresses_no_key_of_the_same_name_in_other_databases(new_server
     assert set(client.pipeline("SELECT 5", *(("SET", key, VALUE[:1000]) for key in keys), "SELECT 0")) == {"OK"}
     assert client.pipeline("MULTI", *(("MOVE", key, 1) for key in keys), "EXEC")[-1] == [1] * 8
     assert 4 <= stat(client, "compression_values") <= 8
+
+
+def test_a_transaction_on_one_shard_can_turn_compression_on(new_server):
+    """The transaction is planned for a server on which no request waits for a key, which stops being true half-way."""
+    client = new_server(shards=1).client()
+    replies = client.pipeline("MULTI", "RPUSH list 1 2", "CONFIG SET compression-enabled yes", ("EVAL", "return redis.call('MSET', 'w1', 9, 'w2', 8)", 0),
+                              "SORT list BY w* GET w* STORE sorted", "LRANGE sorted 0 -1", "EXEC")
+    assert replies[-1] == [2, "OK", "OK", 2, [b"8", b"9"]]
