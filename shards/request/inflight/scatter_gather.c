@@ -15,6 +15,7 @@
 #include "shards/request/inflight/drain.h"
 #include "shards/request/inflight/inspect.h"
 #include "shards/request/inflight/report_queue.h"
+#include "shards/request/waiting/busy.h"
 #include "shards/runtime/barrier.h"
 #include "shards/runtime/injected_bugs.h"
 #include "shards/runtime/server.h"
@@ -123,6 +124,16 @@ static void scatter_gather_on_result(struct shard *shard, struct message *messag
         scatter_gather_finish(shard, g);
 }
 
+/* message.run_while_busy of a part, out and back. A report uses no keys, so one that began before a script counted as
+ * slow need not wait for its end. It overtakes neither another message nor its own client's script. */
+static bool scatter_gather_while_busy(struct shard *shard, struct message *message,
+                                      const struct message_busy *busy) {
+    const struct scatter_gather *g = CONTAINER_OF(message, struct scatter_gather_part, message)->gather;
+    return g->ops->is_report && !g->is_inline && g->deferred != NULL && busy->is_next &&
+           !busy_is_caller(shard->server, g->deferred->request.to.conn) &&
+           shard_run_while_busy(shard, message, busy);
+}
+
 static void scatter_gather_collect_once(struct shard *shard, struct scatter_gather_part *part) {
     struct scatter_gather *g = part->gather;
     if (part->is_collected || !g->ops->collect)
@@ -138,6 +149,7 @@ static void scatter_gather_collect(struct shard *shard, struct scatter_gather_pa
     struct scatter_gather *g = part->gather;
     scatter_gather_collect_once(shard, part);
     part->message.run = scatter_gather_on_result;
+    part->message.run_while_busy = scatter_gather_while_busy;
     shard_send(shard, g->origin, &part->message);
 }
 
@@ -242,8 +254,10 @@ static void scatter_gather_send(struct shard *shard, struct deferred *deferred,
     if (g->result_stride)
         g->results = mem_zalloc_aligned_uncounted(count * g->result_stride, CACHE_LINE_BYTES);
     for (unsigned i = 0; i < count; i++)
-        g->parts[i] =
-            (struct scatter_gather_part){.message.run = scatter_gather_arrive, .gather = g, .shard = i};
+        g->parts[i] = (struct scatter_gather_part){
+            .message = {.run = scatter_gather_arrive, .run_while_busy = scatter_gather_while_busy},
+            .gather = g,
+            .shard = i};
     if (UNLIKELY(is_inline)) {
         scatter_gather_collect_inline(shard, g);
         return;

@@ -13,6 +13,7 @@
 #include "shards/server/admin/info_request.h"
 
 #include "core/base/mem.h"
+#include "shards/execute/txn/lock_wait.h"
 #include "shards/replication/primary/repl_offset.h"
 #include "shards/request/commit/effect_log.h"
 #include "shards/request/inflight/deferred.h"
@@ -70,8 +71,25 @@ static void request_on_return(struct shard *shard, struct message *message) {
     mem_free(r);
 }
 
+/* Replies with `error` and frees the command. Any shard may do so. */
+static void request_refuse(struct shard *shard, struct info_request *r, struct bytes error) {
+    lock_wait_refuse(shard, &r->deferred->request, error);
+    deferred_free(r->deferred);
+    mem_free(r);
+}
+
+static bool request_on_return_while_busy(struct shard *shard, struct message *message,
+                                         const struct message_busy *busy) {
+    struct info_request *r = CONTAINER_OF(message, struct info_request, message);
+    if (!lock_wait_may_refuse(shard, &r->deferred->request))
+        return false;
+    request_refuse(shard, r, busy->error);
+    return true;
+}
+
 static void request_return(struct shard *shard, struct info_request *r) {
     r->message.run = request_on_return;
+    r->message.run_while_busy = request_on_return_while_busy;
     shard_send(shard, r->deferred->owner, &r->message);
 }
 
@@ -126,6 +144,37 @@ static void request_continue(struct shard *shard, struct info_request *r) {
 
 /* ---- shards that are awake ---- */
 
+/* A busy shard cannot publish, so the commands that wait for it get -BUSY. The ask is postponed if one must wait. */
+static bool ask_while_busy(struct shard *shard, struct message *message ATTR_UNUSED,
+                           const struct message_busy *busy) {
+    struct info_requests *all = shard->server->info_requests;
+    struct link refused;
+    bool is_needed = false;
+    link_init_head(&refused);
+    pthread_mutex_lock(&all->mutex);
+    LINK_FOR_EACH_SAFE (struct info_request, r, &all->waiting, link) {
+        if (!shard_set_has(&r->missing, shard->index))
+            continue;
+        if (lock_wait_may_refuse(shard, &r->deferred->request)) {
+            link_remove(&r->link);
+            link_push_back(&refused, &r->link);
+        } else {
+            is_needed = true;
+        }
+    }
+    if (!is_needed)
+        shard_set_remove(&all->asked, shard->index);
+    pthread_mutex_unlock(&all->mutex);
+    LINK_POP_EACH (struct info_request, r, &refused, link)
+        request_refuse(shard, r, busy->error);
+    return !is_needed;
+}
+
+static void ask_send(struct shard *shard, unsigned to, struct info_ask *ask) {
+    ask->message.run_while_busy = ask_while_busy;
+    shard_send(shard, to, &ask->message);
+}
+
 static void ask_finish(struct shard *shard, struct info_ask *ask) {
     struct info_requests *all = shard->server->info_requests;
     struct link served;
@@ -149,7 +198,7 @@ static void ask_finish(struct shard *shard, struct info_ask *ask) {
         shard_set_remove(&all->asked, shard->index);
     pthread_mutex_unlock(&all->mutex);
     if (has_later)
-        shard_send(shard, shard->index, &ask->message);
+        ask_send(shard, shard->index, ask);
     LINK_POP_EACH (struct info_request, r, &served, link)
         request_continue(shard, r);
 }
@@ -177,7 +226,7 @@ static void request_wait(struct shard *shard, struct info_request *r) {
     shard_set_add_all(&all->asked, &to_ask);
     pthread_mutex_unlock(&all->mutex);
     SHARD_SET_FOR_EACH (s, &to_ask)
-        shard_send(shard, s, &all->asks[s].message);
+        ask_send(shard, s, &all->asks[s]);
 }
 
 /* ---- the command ---- */

@@ -11,7 +11,7 @@ from support import stall
 from support.metrics import start_with_metrics
 from support.placement import client_on, keys_of, owner
 from support.resp import Closed, Error, Status, encode
-from support.wait import suspend, wait_until
+from support.wait import let_time_pass, suspend, wait_until
 
 BUSY = "BUSY Redis is busy running a script. You can only call SCRIPT KILL or SHUTDOWN NOSAVE."
 BUSY_FUNCTION = BUSY.replace("SCRIPT KILL", "FUNCTION KILL")
@@ -440,6 +440,31 @@ def test_early_commands_for_several_shards_get_busy_and_change_nothing(new_serve
     assert [others[-1].reply() for _ in range(4)][-1].code == "EXECABORT"
     assert killer("SCRIPT", "KILL") == "OK" and "killed" in runner.reply()
     wait_until(lambda: killer("DBSIZE") == 0)
+
+
+@pytest.mark.parametrize("line", ["INFO", "MEMORY STATS", "CLIENT LIST", "SLOWLOG LEN", "PUBSUB CHANNELS"])
+def test_a_report_in_the_first_milliseconds_of_a_script_does_not_wait_for_its_end(new_server, line):
+    """The report may also come before the script, or find it slow already, so there are several rounds."""
+    server = new_server(shards=4, args=THRESHOLD)
+    runner, other, killer = client_on(server, 1), client_on(server, 2), client_on(server, 3)
+    key = keys_of(1, 4)[0]
+    for _ in range(5):
+        runner.send("EVAL", FOREVER, 1, key)
+        let_time_pass(0.001, "the script has begun, but does not count as slow yet")
+        other.send(*line.split())
+        reply = other.reply()
+        assert reply == BUSY or not isinstance(reply, Error)
+        await_busy(killer, "GET", key)
+        assert killer("SCRIPT", "KILL") == "OK" and "killed" in runner.reply()
+
+
+def test_a_report_behind_its_own_clients_busy_script_waits(new_server):
+    server = new_server(shards=4, args=THRESHOLD)
+    runner, killer, key = client_on(server, 2), client_on(server, 3), keys_of(1, 4)[0]
+    runner.send_raw(encode("EVAL", FOREVER, 1, key) + encode("INFO", "errorstats"))
+    await_busy(killer, "GET", key)
+    assert killer("SCRIPT", "KILL") == "OK" and "killed" in runner.reply()
+    assert b"errorstat_ERR" in runner.reply()
 
 
 def test_an_early_kill_spares_a_script_that_ends_before_the_threshold(new_server):
