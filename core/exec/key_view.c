@@ -109,6 +109,12 @@ bool key_open_no_effects(struct exec *x, struct bytes key, struct key_view *kv) 
     return kv->entry != NULL && (!entry_is_stub(kv->entry) || key_load(kv, KEY_USE_LOOK));
 }
 
+size_t key_ram_bytes(struct exec *x, struct bytes key) {
+    struct key_view kv;
+    key_init(x, x->db, key, key_known_hash(x, key), &kv);
+    return kv.entry != NULL ? entry_bytes(kv.entry) : 0;
+}
+
 size_t key_usage_bytes(const struct key_view *kv) {
     return cold_usage_bytes(kv->x->engine, kv->entry);
 }

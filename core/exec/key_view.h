@@ -62,6 +62,9 @@ bool key_open_quiet(struct exec *x, struct bytes key, struct key_view *kv_out);
 /* Opens a key without any side effect; an expired key is hidden, not deleted (DEBUG, MEMORY USAGE). */
 bool key_open_no_effects(struct exec *x, struct bytes key, struct key_view *kv_out);
 
+/* The memory that replacing a key would free; 0 if it is missing. Has no side effect, and loads no cold value. */
+size_t key_ram_bytes(struct exec *x, struct bytes key);
+
 /* What MEMORY USAGE reports for an open key that exists. */
 size_t key_usage_bytes(const struct key_view *kv);
 

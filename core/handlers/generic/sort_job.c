@@ -357,6 +357,7 @@ struct stored_list {
     struct sort_elements_list list;
     const struct exec *x;
     uint64_t bytes;
+    uint64_t replaced_bytes;   /* of the value that it replaces */
     uint64_t next_check_bytes; /* the size at which it is next compared with maxmemory */
     bool is_too_large;
 };
@@ -367,7 +368,8 @@ static bool put_stored(void *ctx, bool exists, struct bytes text) {
     stored->bytes += text.len + 1;
     if (UNLIKELY(stored->bytes >= stored->next_check_bytes)) {
         stored->next_check_bytes = stored->bytes + stored->bytes / 4;
-        stored->is_too_large = !cmd_memory_fits_limit(stored->x, stored->bytes, allocated_bytes);
+        uint64_t added_bytes = stored->bytes - MIN_OF(stored->bytes, stored->replaced_bytes);
+        stored->is_too_large = !cmd_memory_fits_limit(stored->x, added_bytes, allocated_bytes);
     }
     if (!stored->is_too_large)
         sort_elements_list_add(&stored->list, exists, text);
@@ -409,7 +411,9 @@ static bool store(struct sort_job *job, struct exec *x, size_t count) {
             cmd_delete(&kv);
         return true;
     }
-    struct stored_list stored = {.x = x, .next_check_bytes = job->plan.get_count != 0 ? 0 : UINT64_MAX};
+    struct stored_list stored = {.x = x,
+                                 .replaced_bytes = key_ram_bytes(x, key),
+                                 .next_check_bytes = job->plan.get_count != 0 ? 0 : UINT64_MAX};
     sort_elements_list_begin(&stored.list, x);
     if (!emit_results(job, x, (struct result_sink){put_stored, &stored}) || exec_is_stopped(x))
         stored.list.has_failed = true;

@@ -165,6 +165,15 @@ def test_sort_may_store_a_list_that_takes_most_of_the_free_memory(new_server):
     assert client.do("SORT {a}list BY nosort GET {a}* STORE {a}new") == 8000
 
 
+def test_sort_counts_only_what_it_adds_to_the_list_that_it_replaces(new_server):
+    client = new_server(shards=1).client()
+    line = "SORT {a}list BY nosort GET {a}* STORE {a}new"
+    run(client, [("SET", "{a}value", "v" * 1000), ("RPUSH", "{a}list", *["value"] * 8000), line])
+    limit(client, "noeviction", 2 * MB)
+    assert client.do(line) == 8000
+    assert client.do(line + "2").code == "OOM"
+
+
 def test_sort_in_a_transaction_may_use_the_overdraft(new_server):
     """As in Redis 8.8.0."""
     client = new_server(shards=1).client()
