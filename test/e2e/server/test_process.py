@@ -42,8 +42,9 @@ def test_renamed_commands_accept_only_the_new_name(new_server, shards, tmp_path)
 @pytest.mark.parametrize("line, why", [
     ("rename-command nosuch x", "No such command in rename-command"),
     ("rename-command get set", "Target command name already exists"),
+    ("databases 2147483647", "between 1 and 1048576"),
 ])
-def test_invalid_rename_command_fails_startup(tmp_path, line, why):
+def test_an_invalid_directive_fails_startup(tmp_path, line, why):
     config = tmp_path / "server.conf"
     config.write_text(line + "\n")
     run = subprocess.run([program_under_test(), str(config), "--port", str(free_port()), "--dir", str(tmp_path)],
