@@ -479,7 +479,8 @@ static inline int64_t exec_now_ms(const struct exec *x) {
 }
 
 /* True if the engine has each key of the server, with its value, at any time. Otherwise requests may wait for keys, or
- * be retried with more of them. Turning compression on makes it false for good, because large values wait for memory. */
+ * be retried with more of them. Turning compression on makes it false for good, because large values wait for
+ * memory. */
 static inline bool engine_has_all_keys(const struct engine *engine) {
     return engine->shard_count == 1 && !engine->may_have_stubs;
 }
