@@ -83,7 +83,8 @@ def test_many_clients_take_turns_to_expand_large_values(new_server, way):
     count = 1 if way == "get" else 4
     requests = [READS[way](keys[at:at + count]) for at in range(0, COUNT, count)]
     readers = [server.client() for _ in requests]
-    with growth_below(server, 48 * MIB), concurrent.futures.ThreadPoolExecutor(len(readers)) as pool:
+    limit = (72 if way == "script" else 48) * MIB  # the Lua heaps keep their copies until they collect garbage
+    with growth_below(server, limit), concurrent.futures.ThreadPoolExecutor(len(readers)) as pool:
         for reader, commands in zip(readers, requests):
             reader.send_raw(b"".join(encode(*command) if isinstance(command, tuple) else encode(command) for command in commands))
         for reply in pool.map(lambda reader, commands: [reader.read() for _ in commands][-1], readers, requests):

@@ -36,7 +36,7 @@ def test_default_section_order(client):
 
 def test_all_and_everything_add_sections(client):
     everything = list(info(client, "everything"))
-    assert set(everything) == set(DEFAULT) | {"TLS", "Threads", "Commandstats", "Latencystats"}
+    assert set(everything) == set(DEFAULT) | {"TLS", "Threads", "Dbstats", "Commandstats", "Latencystats"}
     assert set(everything) - set(info(client, "ALL")) == set()
 
 

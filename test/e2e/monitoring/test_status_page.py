@@ -85,6 +85,13 @@ def out_of_memory(new_server):
     return server, lambda: client("CONFIG", "SET", "maxmemory", 0)
 
 
+def database_full(new_server):
+    server = start_sampled(new_server)
+    client = server.client()
+    assert client("DEBUG", "POPULATE", 3000, "key", 1000) == client("CONFIG", "SET", "db-maxmemory", "0 2mb noeviction") == "OK"
+    return server, lambda: client("CONFIG", "SET", "db-maxmemory", "")
+
+
 def aof_error(new_server):
     server = start_sampled(new_server, {"appendonly": "yes"}, program=failpoint_program())
     client = server.client()
@@ -264,6 +271,7 @@ def after(command, remedy):
 
 INCIDENTS = {  # the problem's id: its cause, and a part of the banner
     "out-of-memory": (out_of_memory, "of 2 MiB in use, and maxmemory-policy noeviction"),
+    "database-full": (database_full, "of 2 MiB, under noeviction. Raise its db-maxmemory"),
     "aof-error": (aof_error, "The AOF cannot be written\nWrites get MISCONF"),
     "snapshot-error": (snapshot_error, "A snapshot cannot be saved\nWrites get MISCONF"),
     "replica-aof-error": (replica_aof_error, "Replication waits until the AOF can be written\nThis replica serves old data"),

@@ -76,7 +76,9 @@ def test_allkeys_auto_keeps_what_it_knows_and_fits_into_less_memory(new_server, 
 
     def stop_and_count_hits():
         assert server.terminate() == 0 and "Rewriting the AOF" not in server.log()
-        return sum(struct.unpack_from("<224d", keys_file(server).read_bytes().split(b"basalt-hit-counts")[1], 2))
+        db, *counts = struct.unpack_from("<q224d", keys_file(server).read_bytes().split(b"basalt-hit-counts")[1], 2)
+        assert db == -1  # the model of maxmemory, not of one database
+        return sum(counts)
 
     uses = client.pipeline(*(("OBJECT", "FREQ", key) for key in hot))
     hits = stop_and_count_hits()
