@@ -79,7 +79,7 @@ static void set_limited_clocks(struct engine *e) {
 
 void databases_configure(struct engine *e) {
     const struct config_db_limits *limits = &config_memory(e->config)->db_maxmemory;
-    rules_configure(&e->evict, e->config, config_memory(e->config)->maxmemory_policy);
+    rules_configure(&e->evict, e->config, (int)config_memory(e->config)->maxmemory_policy);
     size_t next = 0;
     for (int db = 0; db < e->databases->count; db++)
         database_configure(

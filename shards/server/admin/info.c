@@ -114,8 +114,8 @@ void info_read(struct shard *shard, struct info_query query, struct info *info) 
         .config = config,
         .is_shard_port = query.port != NULL,
         .port = query.port ? shard_ports_port(config, query.port->index) : config_main_port(config),
-        .policy =
-            query.db_policy ? query.db_policy : config_policy_name(config_memory(config)->maxmemory_policy),
+        .policy = query.db_policy ? query.db_policy
+                                  : config_policy_name((int)config_memory(config)->maxmemory_policy),
         .now_us = io_fresh_wall_us(shard->io),
         .monotonic_ms = io_fresh_ns(shard->io) / NS_PER_MS,
     };

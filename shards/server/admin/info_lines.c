@@ -140,7 +140,7 @@ void info_put_dbstats(const struct info *info, struct buf *text) {
     const struct config_db_limits *limits = &config_memory(info->config)->db_maxmemory;
     const struct info_dbs *dbs = &info->sum.dbs;
     for (size_t number = 0, next = 0; number < dbs->usage.count || next < limits->count; number++) {
-        struct config_db_limit limit = {.policy = config_memory(info->config)->maxmemory_policy};
+        struct config_db_limit limit = {.policy = (int)config_memory(info->config)->maxmemory_policy};
         if (next < limits->count && (size_t)limits->items[next].db == number)
             limit = limits->items[next++];
         struct info_db_usage usage =
