@@ -124,7 +124,7 @@ static void scatter_gather_on_result(struct shard *shard, struct message *messag
         scatter_gather_finish(shard, g);
 }
 
-/* message.run_while_busy of a part, out and back. A report uses no keys, so one that began before a script counted as
+/* message.run_while_busy of a part, out and back. A report opens no keys, so one that began before a script counted as
  * slow need not wait for its end. It overtakes neither another message nor its own client's script. */
 static bool scatter_gather_while_busy(struct shard *shard, struct message *message,
                                       const struct message_busy *busy) {

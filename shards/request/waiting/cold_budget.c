@@ -29,9 +29,11 @@
  *   I7  Borrowers and tasks are open-ended, and park in a *pool* of their own. Once admitted, they never wait for that
  *       again. A borrower that has locks is refused above half of the budget, and then waits without any. A task may
  *       park for long, so if nothing is admitted to a pool for a while, one group is.
- *   I8  A charge that holds up other requests becomes *overdue*. It is then admitted, and granted as a small one is.
+ *   I8  A charge that holds up other requests becomes *overdue*. It is then granted as a small one is. Groups are
+ *       still admitted one at a time, but after the shorter pause; otherwise they would all park at once.
  *       While the shard lock is wanted, that takes a short wait. If only its keys are wanted, its request must have
  *       waited until a client stalled. Otherwise a queue of clients that do not read would cost one stall each.
+ *       Such charges are granted one at a time, so that clients that read can keep up.
  *   I9  The large charges of a primary's writes take no ticket. They share a second amount of the budget's size, so
  *       they wait only for each other. */
 #include "shards/request/waiting/cold_budget.h"
@@ -420,15 +422,14 @@ static bool cold_may_admit_whole(const struct shard *shard, const struct cold_ch
     struct cold_pool *pool = cold_pool_of(shard, charge->group);
     if (charge->may_be_refused) /* I7 */
         return others_bytes <= cold_limit_bytes(shard) / 2;
-    if (charge->waiter != NULL && cold_is_overdue(shard, charge))
-        return true;
     bool is_complete = cold_is_complete(charge->group);
     int64_t now_ns = io_now_ns(shard->io), last_ns = RELAXED_LOAD(pool->admitted_ns);
     if (is_complete && others_bytes <= cold_limit_bytes(shard)) {
         RELAXED_STORE(pool->admitted_ns, now_ns);
         return true;
     }
-    int64_t pause_ms = is_complete ? COLD_COMPLETE_PAUSE_MS : COLD_PARTIAL_PAUSE_MS;
+    bool is_pressing = is_complete || (charge->waiter != NULL && cold_is_overdue(shard, charge)); /* I8 */
+    int64_t pause_ms = is_pressing ? COLD_COMPLETE_PAUSE_MS : COLD_PARTIAL_PAUSE_MS;
     return now_ns - MAX_OF(last_ns, charge->since_ns) >= pause_ms * NS_PER_MS &&
            atomic_compare_exchange_strong(&pool->admitted_ns, &last_ns, now_ns);
 }
@@ -698,8 +699,12 @@ static void cold_review(struct shard *shard, int64_t now_ns) {
     }
     LINK_FOR_EACH_SAFE (struct cold_charge, charge, &budget->lanes[COLD_LANE_LARGE].waiting, link) {
         budget->next_review_ns += COLD_REVIEW_NS;
-        if (cold_fits_allowance(shard, charge) && cold_is_overdue(shard, charge))
-            cold_grant_overdue(shard, charge);
+        bool is_paced = !key_locks_has_shard_lock(&shard->locks) &&
+                        now_ns - budget->overdue_ns < COLD_SHARD_WAIT_MS * NS_PER_MS; /* I8 */
+        if (is_paced || !cold_fits_allowance(shard, charge) || !cold_is_overdue(shard, charge))
+            continue;
+        budget->overdue_ns = now_ns;
+        cold_grant_overdue(shard, charge);
     }
 }
 

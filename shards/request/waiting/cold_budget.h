@@ -88,7 +88,8 @@ struct cold_budget {
     struct link ready;    /* charges with a lease, in the order of its end */
     struct link clients;  /* the connections of this shard that have much output to send */
     int64_t next_review_ns;
-    struct task poll; /* a delayed task that only ends the shard's sleep */
+    int64_t overdue_ns; /* when a charge was last granted out of turn */
+    struct task poll;   /* a delayed task that only ends the shard's sleep */
 };
 
 void cold_budget_init(struct cold_budget *budget);

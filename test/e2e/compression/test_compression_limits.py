@@ -14,13 +14,13 @@ VALUE = b"0123456789abcdef" * (MIB // 16)
 APPEND_ALL = "for _, key in ipairs({}) do redis.call('APPEND', key, 'x') end return 1"
 
 
-def start(new_server, shards, policy="noeviction"):
-    """Returns a server of 16 MiB with COUNT compressed values of 1 MiB, a client, and the keys."""
+def start(new_server, shards, policy="noeviction", count=COUNT):
+    """Returns a server of 16 MiB with `count` compressed values of 1 MiB, a client, and the keys."""
     server = new_server(shards=shards, args=AT_ONCE | {"maxmemory": "16mb", "maxmemory-policy": policy})
-    client, keys = server.client(), [f"k:{i}" for i in range(COUNT)]
+    client, keys = server.client(), [f"k:{i}" for i in range(count)]
     for key in keys:
         assert client("SET", key, VALUE) == "OK"
-    wait_for_stat(client, "compression_values", COUNT)
+    wait_for_stat(client, "compression_values", count)
     assert client("CONFIG", "SET", "compression-min-idle-seconds", 3600) == "OK"
     return server, client, keys
 
@@ -91,6 +91,19 @@ def test_many_clients_take_turns_to_expand_large_values(new_server, way):
             reply = reply[-1] if way == "lent" else reply
             assert reply == (VALUE if way == "get" else [VALUE] * count)
     assert (client("DBSIZE"), stat(client, "evicted_keys")) == (COUNT, 0)
+
+
+@pytest.mark.slow
+def test_a_command_that_locks_the_shards_does_not_let_all_transactions_expand_at_once(new_server):
+    server, client, keys = start(new_server, 3, count=8 * 80)
+    readers = [server.client() for _ in range(80)]
+    with growth_below(server, 160 * MIB), concurrent.futures.ThreadPoolExecutor(len(readers)) as pool:
+        for number, reader in enumerate(readers):
+            own = keys[8 * number:8 * number + 8]
+            commands = [("MULTI",), *(("GETRANGE", key, 0, 1) for key in own), ("MGET", *own), ("EXEC",)]
+            reader.send_raw(b"".join(encode(*command) for command in commands))
+        replies = pool.map(lambda reader: [reader.read() for _ in range(11)][-1][-1] == [VALUE] * 8, readers)
+        assert next(replies) and client("DBSIZE") == len(keys) and all(replies)
 
 
 @pytest.mark.parametrize("way, command", [("mget", "EXPIRE k:1 1000"), pytest.param("mget", "RM 0 MATCH none*", marks=pytest.mark.slow),
