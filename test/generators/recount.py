@@ -78,8 +78,9 @@ class Recount(Check):
         super().__init__(lab, knowledge)
         self.limit_bytes, self.length, self.copies = int(limit_mib * MIB), length, 0  # as many copies of the last episode take EPISODE_BYTES
         self.aged_lab, self.now_seconds = Lab(lab.program, 6 * lab.seconds_max), NOW_SECONDS
+        limits = [part for db in KEPT_DBS + FLUSHED_DBS if db != NEVER_LIMITED_DB for part in (db, self.limit_bytes // 2, "allkeys-lru")]
         for shards in SHARD_COUNTS:
-            self.aged_lab.start(shards, QUIET | {"databases": EMPTY_DB + 1, "maxmemory": 9 * self.limit_bytes,
+            self.aged_lab.start(shards, QUIET | {"databases": EMPTY_DB + 1, "maxmemory": 9 * self.limit_bytes, "db-maxmemory": limits,
                                                  "maxmemory-policy": "allkeys-lru", "compression-min-idle-seconds": 1})
 
     @staticmethod
