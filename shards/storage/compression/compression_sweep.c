@@ -140,7 +140,7 @@ static bool needs_review(const struct compressor *c) {
 }
 
 static int64_t period_ms(const struct compressor *c) {
-    return MAX_OF(idle_ms(c) / EVICTION_IDLE_MARKS, SWEEP_PERIOD_MS_MIN);
+    return MAX_OF(idle_ms(c) / EVICTION_TICKS_PER_IDLE, SWEEP_PERIOD_MS_MIN);
 }
 
 /* A shard that sleeps learns of a new version of the dictionaries when shard 0 plans for it (cron.c, I3). */

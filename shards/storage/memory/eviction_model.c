@@ -27,8 +27,7 @@ enum {
     MODEL_EXPOSE_TICKS = 2,   /* between two samplings of a shard's keys */
     MODEL_RANK_TICKS = 16,    /* between two computations of a shard's scores */
     MODEL_RESTART_TICKS = 4,  /* the age of a replayed key; enough for its next access to count as a use */
-    MODEL_TICKS_PER_IDLE = 4,
-    MODEL_MARK_MS = 1000, /* the least time between two marks of a clock that advances by itself */
+    MODEL_MARK_MS = 1000,     /* the least time between two marks of a clock that advances by itself */
     MODEL_CAPACITY_BYTES_MIN = 256 * 1024,
 };
 
@@ -171,7 +170,7 @@ void eviction_model_mark_time(struct eviction *eviction, int64_t idle_ms) {
     const struct eviction_idle_clock *idle = &eviction->idle_clock;
     if (rules->policy != EVICT_ALLKEYS_AUTO ||
         (idle->count != 0 &&
-         eviction->shard->host.now_ms - idle->marks[0].at_ms < idle_ms / MODEL_TICKS_PER_IDLE))
+         eviction->shard->host.now_ms - idle->marks[0].at_ms < idle_ms / EVICTION_TICKS_PER_IDLE))
         return;
     atomic_uint_fast64_t *shared = &eviction->shared->model_clock;
     uint64_t now = atomic_load_explicit(shared, memory_order_relaxed);

@@ -47,8 +47,10 @@ struct eviction_idle_clock {
     } marks[EVICTION_IDLE_MARKS]; /* the newest first */
 };
 
-/* Advances the logical clock by a tick if nothing else has for a quarter of `idle_ms`. To find idle keys on a server
- * without new keys, call it that often. */
+enum { EVICTION_TICKS_PER_IDLE = 4 };
+
+/* Advances the logical clock by a tick if nothing else has for `idle_ms` / EVICTION_TICKS_PER_IDLE. To find idle keys
+ * on a server without new keys, call it that often. */
 void eviction_model_mark_time(struct eviction *eviction, int64_t idle_ms);
 
 /* True if the key has not been used for `idle_ms`, under any policy. It errs towards false: by up to a minute under the
