@@ -67,6 +67,7 @@ EXEMPT_FROM_COMPRESS = {
     "measures the memory of values": (
         "test_cluster_slots.py::test_keys_and_statistics_of_a_slot",
         "test_hash_shared_names.py::test_invented_names_are_accounted_and_freed",
+        "test_hash_shared_names.py::test_names_are_shared",
         "test_key_prefixes.py::test_many_reports",
         "test_key_prefixes.py::test_the_figures_of_a_row",
         "test_replica_sync.py::test_a_full_sync_needs_memory_for_one_data_set",
@@ -78,6 +79,8 @@ EXEMPT_FROM_COMPRESS = {
         "test_cache_restart.py::test_allkeys_auto_keeps_its_hot_keys",
         "test_client_tracking.py::test_eviction_invalidations_precede_the_reply",
         "test_masked_choices.py::test_random_eviction_does_not_favour_a_hash_tag",
+        "test_pipeline_state.py::test_a_write_gets_the_memory_that_its_pipeline_has_freed",
+        "test_pipeline_state.py::test_maxmemory_is_reached_in_the_middle_of_a_batch",
         "test_slot_migration.py::test_a_full_cache_makes_room_for_an_import",
         "test_slot_migration.py::test_the_writes_that_ran_before_a_limit_was_reached_are_migrated",
     ),
