@@ -75,6 +75,10 @@ EXEMPT_FROM_COMPRESS = {
         "test_server_budgets.py::test_the_shards_share_their_file_threads_and_snapshot_buffers",
         "test_snapshot_buffer.py::",
     ),
+    "needs values that stay large, in RAM or in the keys file": (
+        "test_generators.py::test_recount_notices_bytes_that_are_not_counted",
+        "test_power_loss.py::test_a_flash_tier_keeps_the_only_copy_on_a_full_file_system",
+    ),
     "expects eviction or OOM at maxmemory, which its values do not reach when they are compressed": (
         "test_cache_restart.py::test_allkeys_auto_keeps_its_hot_keys",
         "test_client_tracking.py::test_eviction_invalidations_precede_the_reply",

@@ -12,7 +12,7 @@ from contextlib import closing
 
 import pytest
 
-from support import flash
+from support import cold
 from support.cluster import create_cluster
 from support.fake_primary import FakePrimary
 from support.rdb_bytes import dump, length, listpack, module_body, module_fields, rdb_file, record, string
@@ -92,7 +92,7 @@ STREAM = b"".join(encode(*(write.split() if isinstance(write, str) else write)) 
 
 def assert_snapshot(client):
     assert [pairs(reply) for reply in client.pipeline(*(f"HGETALL h{i}" for i in range(120)))] == [HASH] * 120
-    if not flash.default_args:  # a value on flash has its own names
+    if not cold.modes:  # a cold value has its own names
         assert sum(size < len(NAMES[-1]) for size in client.pipeline(*(f"MEMORY USAGE h{i}" for i in range(120)))) > 100, "names are shared"
     assert client.pipeline(*(f"HSTRLEN large{i} n" for i in range(3))) == [MB // 2] * 3
     assert client.pipeline("EXISTS expired", "GET bits", "PEXPIRETIME bits", "CMS.QUERY counts a") == [0, b"A@\0", 1 << 42, [300]]
