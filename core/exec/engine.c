@@ -161,6 +161,11 @@ bool engine__reads_may_be_slow(const struct engine *e) {
     return e->compressor != NULL && e->compressor->largest_bytes > SLOW_VALUE_BYTES;
 }
 
+bool engine_call_may_be_slow(const struct engine *e, const struct command *command, int argc,
+                             const struct bytes *argv) {
+    return engine_reads_may_be_slow(e) && cold_needs_values(command, argc, argv);
+}
+
 /* Each shard replays a flush at its own time, when other shards may already have compressed later values. */
 void engine_flush_dbs(struct engine *e, int first, int last) {
     if (e->compressor != NULL && !e->is_replaying)

@@ -370,11 +370,15 @@ static inline struct keyspace *engine_find_db(const struct engine *e, int db) {
 /* Empties a database in O(1); engine_free_step frees the entries later. Calls on_db_replaced. */
 void engine_drop_db(struct engine *e, int db);
 
-/* True if TRAIT_CONSTANT_COST must be ignored, because even a GET may have to expand a large value. */
+/* True if even a GET may have to expand a large value. */
 bool engine__reads_may_be_slow(const struct engine *e);
 static inline bool engine_reads_may_be_slow(const struct engine *e) {
     return UNLIKELY(e->may_have_stubs) && engine__reads_may_be_slow(e);
 }
+
+/* True if TRAIT_CONSTANT_COST must be ignored for this call, because reads may be slow and it uses a value. */
+bool engine_call_may_be_slow(const struct engine *e, const struct command *command, int argc,
+                             const struct bytes *argv);
 
 /* Drops the databases first..last, and also what compression has learned from their values. */
 void engine_flush_dbs(struct engine *e, int first, int last);

@@ -304,7 +304,8 @@ void turn_note_request(struct shard *shard, struct batch *batch, const struct re
 
 void turn_note_split(struct shard *shard, const struct request *whole, const struct outbox_split *split) {
     bool is_constant = command_has(whole->command, TRAIT_CONSTANT_COST) &&
-                       shard->engine.ops.on_event == NULL && !engine_reads_may_be_slow(&shard->engine);
+                       shard->engine.ops.on_event == NULL &&
+                       !engine_call_may_be_slow(&shard->engine, whole->command, whole->argc, whole->argv);
     unsigned cheap_keys = is_constant ? CHEAP_PART_KEYS : 0;
     const struct turn_owner *owners = shard->turns.owners;
     struct batch *const *batches = shard->outbox.to;

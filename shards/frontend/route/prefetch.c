@@ -135,6 +135,15 @@ static void prefetch_restrict_for_sizes(const struct shard *shard, struct conn_w
     window->may_be_large = shard->large_request_bytes < CONN_LARGE_REQUEST_BYTES;
 }
 
+/* False if no command of the window can expand a large value, as in a pipeline of SETs. */
+ATTR_NOINLINE static bool prefetch_has_slow_call(const struct engine *engine,
+                                                 const struct conn_window *window) {
+    for (const struct conn_request *p = window->requests; p < window->requests + window->count; p++)
+        if (p->has_hash && engine_call_may_be_slow(engine, p->command, p->argc, p->argv))
+            return true;
+    return false;
+}
+
 /* Sets the request's owner, and in cluster mode its slot. */
 static void prefetch_place(const struct shard *shard, struct conn_request *p) {
     if (LIKELY(!shard->slots)) {
@@ -171,7 +180,8 @@ void prefetch_window(struct conn *conn, struct conn_window *window) {
         if (p < local_end)
             keyspace_plan_add(&plan, p->hash, prefetch_touches_much(kind, p));
     }
-    window->is_timed = (needs & PREFETCH_NEEDS_TIMING) || engine_reads_may_be_slow(&shard->engine);
+    window->is_timed = (needs & PREFETCH_NEEDS_TIMING) || (engine_reads_may_be_slow(&shard->engine) &&
+                                                           prefetch_has_slow_call(&shard->engine, window));
     const struct keyspace *ks = prefetch_fetch(shard, conn->db, &plan);
     if (ks == NULL)
         (void)prefetch_fetch(shard, shard->prefetch->db, &shard->prefetch->plan);
