@@ -138,9 +138,16 @@ static inline struct tier_shape mark(struct keyspace *ks, struct entry *e, struc
     return shape;
 }
 
+/* I2 */
+static inline bool is_counted(const struct keyspace *ks, const struct entry *e) {
+    return e != NULL && (ks->tier != NULL || e->packing != 0);
+}
+
 ATTR_NOINLINE void keyspace_tier__replace(struct keyspace *ks, const struct entry *old, struct entry *now) {
     ks->is_classified = true; /* I2 */
-    reclassify(ks, old, shape_of(old), now, mark(ks, now, shape_of(now)));
+    struct tier_shape was = shape_of(is_counted(ks, old) ? old : NULL), shape = mark(ks, now, shape_of(now));
+    if (was.bytes != 0 || is_counted(ks, now))
+        reclassify(ks, old, was, now, shape);
 }
 
 ATTR_NOINLINE void keyspace_tier__edit(struct keyspace *ks, const struct keyspace_edit *edit,

@@ -44,25 +44,33 @@ static enum value_format format_of(const struct entry *e) {
     return data_type_get(entry_type(e))->module != NULL ? FORMAT_MODULE : FORMAT_COLLECTION;
 }
 
+static inline bool is_letter(unsigned char c) {
+    return (unsigned char)((c | 0x20) - 'a') <= 'z' - 'a';
+}
+
+static inline bool is_digit(unsigned char c) {
+    return (unsigned char)(c - '0') <= 9;
+}
+
 /* The prefix is the first parts of the key that have only letters, and are not its end. Other parts are taken for
  * identifiers. So `:1:views.page.5d41` has the prefix (views, page). */
 static unsigned prefix_group(struct bytes key) {
-    uint32_t prefix = 0, part = 0;
-    bool is_word = true;
-    for (size_t i = 0, parts = 0; i < MIN_OF(key.len, PREFIX_BYTES_MAX) && parts < PREFIX_PARTS_MAX; i++) {
-        unsigned char c = (unsigned char)key.ptr[i];
-        if ((unsigned)(c | 0x20) - 'a' <= 'z' - 'a') {
-            part = part * 31 + c;
-        } else if ((unsigned)c - '0' <= 9) {
-            is_word = false;
-        } else {
-            if (is_word && part != 0) {
-                prefix = (prefix + part) * UINT32_C(0x9e3779b1);
-                parts++;
-            }
-            part = 0;
-            is_word = true;
+    const unsigned char *at = (const unsigned char *)key.ptr, *end = at + MIN_OF(key.len, PREFIX_BYTES_MAX);
+    uint32_t prefix = 0;
+    for (unsigned parts = 0; at != end && parts < PREFIX_PARTS_MAX;) {
+        uint32_t word = 0;
+        for (; at != end && is_letter(*at); at++)
+            word = word * 31 + *at;
+        const unsigned char *word_end = at;
+        while (at != end && (is_digit(*at) || is_letter(*at)))
+            at++;
+        if (at == end)
+            break;
+        if (at == word_end && word != 0) {
+            prefix = (prefix + word) * UINT32_C(0x9e3779b1);
+            parts++;
         }
+        at++; /* the separator */
     }
     return prefix >> (32 - PREFIX_GROUP_BITS);
 }
