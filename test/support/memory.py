@@ -20,5 +20,7 @@ def status_bytes(server, field):
 @contextlib.contextmanager
 def growth_below(server, limit):
     before = status_bytes(server, "VmRSS")
+    Path(f"/proc/{server.process.pid}/clear_refs").write_text("5")  # resets VmHWM
     yield
-    assert status_bytes(server, "VmHWM") - before < limit or has_sanitizer()
+    growth = status_bytes(server, "VmHWM") - before
+    assert growth < limit or has_sanitizer(), f"resident memory has grown by {growth:,} bytes, and may by {limit:,}"
