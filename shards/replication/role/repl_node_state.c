@@ -33,6 +33,7 @@
 #include "shards/replication/history/repl_history.h"
 #include "shards/replication/history/repl_wake.h"
 #include "shards/replication/replica/replica_state.h"
+#include "shards/replication/role/repl_role.h"
 #include "shards/runtime/background_io.h"
 #include "shards/storage/health/health.h"
 #include "shards/storage/persistence/aof_rewrite.h"

@@ -12,6 +12,7 @@
 
 #include <stdint.h>
 
+struct conn;
 struct rdb_file_info;
 struct server;
 struct shard;
