@@ -12,10 +12,11 @@ struct server;
 struct shard;
 
 enum feature_event {
-    /* Start-up, in this order. Of these, offline tools get only the two INIT events. */
+    /* Start-up, in this order. Of these, offline tools get only the three INIT events. */
     FEATURE_INIT_SERVER,    /* main: the fields of the runtime are set, and there are no shards */
     FEATURE_RESTORE_CONFIG, /* main: the last chance to change the configuration that the shards begin with */
     FEATURE_INIT_SHARD,     /* for each shard, before it has a thread: its engine is set up */
+    FEATURE_INIT_DONE,      /* main: all shards exist, and server->base_bytes is known */
     FEATURE_OPEN_FILES,     /* main: before the threads start. May fail; only the DEINIT events then follow */
     FEATURE_START_THREADS,  /* main: the event loops are open, and wait. May fail; FINISH then follows */
     FEATURE_SUPERVISE, /* main, beside the following events: its one call returns when all shards have closed */

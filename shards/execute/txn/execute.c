@@ -181,9 +181,10 @@ bool execute_check_maxmemory(struct shard *shard, const struct request *r, struc
     return false;
 }
 
-/* False if execute_check_maxmemory has nothing to do, as for every read. */
+/* False if execute_check_maxmemory has nothing to do, as for every read and while memory fits. */
 static inline bool execute_needs_memory_check(const struct shard *shard, const struct request *r) {
-    return ((r->command->flags & CMD_DENYOOM) || r->multi != NULL) && execute_has_waited(shard, r);
+    return ((r->command->flags & CMD_DENYOOM) || r->multi != NULL) && execute_has_waited(shard, r) &&
+           !eviction_fits(memory_limits_of(shard, r->db), 0);
 }
 
 ATTR_NOINLINE static bool execute_within_limit(struct shard *shard, const struct request *r, struct buf *out,

@@ -683,10 +683,15 @@ static bool route_allows_fast_path(const struct shard *shard, const struct conn 
             memory_limits_allows_fast_path(memory_limits_of(shard, conn->db)));
 }
 
-/* The limits that must be checked per command: reply positions and memory. */
-ATTR_HOT_INLINE bool route_has_capacity(struct shard *shard, const struct conn *conn) {
-    return reply_has_capacity(conn) && (!memory_limits_is_any_set(shard) ||
-                                        memory_reclaim_allows_fast_path(memory_limits_of(shard, conn->db)));
+/* The limits that must be checked per command: reply positions and memory. `next` is NULL for the first command of a
+ * run. Of the others, a read needs no memory, and a write that goes into a batch is checked by its owner. */
+ATTR_HOT_INLINE bool route_has_capacity(struct shard *shard, const struct conn *conn,
+                                        const struct conn_request *next) {
+    return reply_has_capacity(conn) &&
+           (!memory_limits_is_any_set(shard) ||
+            (next != NULL && (!(next->command->flags & CMD_WRITE) ||
+                              shard_conn_of(conn)->route.iteration == shard->iteration)) ||
+            memory_reclaim_allows_fast_path(memory_limits_of(shard, conn->db)));
 }
 
 /* For debug builds: true if the slow path would do what the fast path does (I4). In cluster mode the key's owner checks
@@ -700,7 +705,7 @@ static inline bool route_slow_path_agrees(struct shard *shard, struct conn *conn
                   !multi_should_queue(conn, command) && !route_is_ordered(conn, command) &&
                   !tracking_mode(conn);
     buf_deinit(&error);
-    return agrees || !route_allows_fast_path(shard, conn) || !route_has_capacity(shard, conn);
+    return agrees || !route_allows_fast_path(shard, conn) || !route_has_capacity(shard, conn, NULL);
 }
 
 /* Routes simple commands, at least the first, for as long as there is capacity and the turn lasts. Returns their
@@ -725,7 +730,7 @@ ATTR_HOT_INLINE int route_simple(struct shard *shard, struct conn *conn, const s
         if (!route_try_batch(shard, conn, parsed->owner, &r))
             route_execute(shard, conn, &r);
     } while (++parsed != requests + count && parsed->is_simple && LIKELY(!conn_is_closing(conn)) &&
-             LIKELY(route_has_capacity(shard, conn)) &&
+             LIKELY(route_has_capacity(shard, conn, parsed)) &&
              (!is_timed || LIKELY(!cold_budget_may_suspend(shard, conn) && turn_may_continue(shard, conn))));
     conn_usage_add(conn->usage, CONN_USAGE_COMMANDS, (uint64_t)(parsed - requests));
     return (int)(parsed - requests);
@@ -749,7 +754,8 @@ int route_commands(struct conn *conn, const struct conn_request *requests, int c
     if ((writer_hold_has(shard, conn->id) && writer_hold_suspend(shard, conn)) ||
         cold_budget_suspend(shard, conn))
         return 0;
-    if (requests->is_simple && route_allows_fast_path(shard, conn) && LIKELY(route_has_capacity(shard, conn)))
+    if (requests->is_simple && route_allows_fast_path(shard, conn) &&
+        LIKELY(route_has_capacity(shard, conn, NULL)))
         return shard->host.window.is_timed ? route_timed_fast_path(shard, conn, requests, count)
                                            : route_fast_path(shard, conn, requests, count);
     bool is_routed = UNLIKELY(shard_conn_of(conn)->is_asking || shard_conn_of(conn)->migrate_job)

@@ -114,7 +114,6 @@ struct server *server_new_empty(struct config *config, const char *executable, c
 /* Before the shards run: adds memory that the server has without any keys or clients. */
 static void server_add_base_bytes(struct server *server, int64_t bytes) {
     server->used_peak.bytes = server->base_bytes += (uint64_t)bytes;
-    atomic_fetch_add_explicit(&server->eviction->used_bytes, bytes, memory_order_relaxed);
 }
 
 struct server *server_new(struct config *config, const char *executable, char *why, size_t why_size) {
@@ -125,6 +124,8 @@ struct server *server_new(struct config *config, const char *executable, char *w
         server->shards[i] = shard_new(server, i);
         server_add_base_bytes(server, (int64_t)mem_usable(server->shards[i]));
     }
+    if (server)
+        features_run_main(FEATURE_INIT_DONE, server);
     return server;
 }
 
@@ -158,6 +159,7 @@ void server_add_shards(struct server *server) {
     server->ticks_per_us = cycles_per_us();
     for (unsigned i = 0; i < server->shard_count; i++)
         cpu_run_on(server->cpus.cpus[i].id, server_add_shard, &(struct shard_place){server, i});
+    features_run_main(FEATURE_INIT_DONE, server);
 }
 
 void server_free(struct server *server) {

@@ -58,7 +58,7 @@ enum {
     EVICTION_MARGIN_BYTES_MIN = 128 * 1024,
 };
 
-int64_t eviction_used_bytes(const struct eviction *eviction) {
+ATTR_LINK_INLINE int64_t eviction_used_bytes(const struct eviction *eviction) {
     const struct engine *engine = &eviction->shard->engine;
     if (eviction_is_of_server(eviction))
         return (engine->heap != NULL ? heap_counted_bytes(engine->heap) : 0) + eviction->extra_bytes;
@@ -253,7 +253,7 @@ static inline bool eviction_exceeds_slack(const struct eviction *eviction, int64
     return UNLIKELY((uint64_t)change + eviction->slack_bytes > 2 * eviction->slack_bytes);
 }
 
-uint64_t eviction_total_bytes(struct eviction *eviction) {
+ATTR_HOT_INLINE uint64_t eviction_read_total(struct eviction *eviction) {
     int64_t change = eviction_used_bytes(eviction) - eviction->published_bytes;
     if (eviction_exceeds_slack(eviction, change)) {
         eviction_publish(eviction);
@@ -270,6 +270,10 @@ uint64_t eviction_total_bytes(struct eviction *eviction) {
     return total;
 }
 
+uint64_t eviction_total_bytes(struct eviction *eviction) {
+    return eviction_read_total(eviction);
+}
+
 /* If nothing can be evicted and memory is nearly full, every change is published, because all shards must agree on
  * whether to refuse writes. After a DEL, the next write must succeed on any shard. Limited databases can keep maxmemory
  * full for ever, and it refuses none of their writes. So their changes do not count. */
@@ -280,7 +284,7 @@ static bool eviction_must_be_exact(const struct eviction *eviction, uint64_t tot
 
 ATTR_NOINLINE static void eviction_review_change(struct eviction *eviction) {
     eviction_measure(eviction);
-    uint64_t total = eviction_total_bytes(eviction);
+    uint64_t total = eviction_read_total(eviction);
     if (LIKELY(!eviction_has_target(eviction)))
         return;
     if (eviction_must_be_exact(eviction, total) || eviction_victim_is_offer_stale(eviction))
@@ -293,6 +297,11 @@ ATTR_LINK_INLINE void eviction_publish_change(struct eviction *eviction) {
     if (eviction->limit_bytes != 0 ||
         eviction_exceeds_slack(eviction, eviction_used_bytes(eviction) - eviction->published_bytes))
         eviction_review_change(eviction);
+}
+
+void eviction_add_base_bytes(struct server *server) {
+    atomic_fetch_add_explicit(&server->eviction->used_bytes, (int64_t)server->base_bytes,
+                              memory_order_relaxed); /* I2 */
 }
 
 void eviction_deinit(struct eviction *eviction) {
@@ -384,8 +393,10 @@ int64_t eviction_due_ms(struct eviction *eviction) {
 
 /* ---- enforcing ---- */
 
-bool eviction_fits(struct eviction *eviction, uint64_t bytes) {
-    return !eviction_has_target(eviction) || eviction_total_bytes(eviction) + bytes <= eviction->limit_bytes;
+ATTR_LINK_INLINE bool eviction_fits(struct eviction *eviction, uint64_t bytes) {
+    return eviction->limit_bytes == 0 ||
+           LIKELY(eviction_read_total(eviction) + bytes <= eviction->limit_bytes) ||
+           !eviction_has_target(eviction);
 }
 
 /* Returns the total from which the margins count: the limit, or inherited_bytes if that is higher. */
@@ -525,7 +536,7 @@ bool eviction_free_memory(struct eviction *eviction) {
     if (LIKELY(eviction_fits(eviction, 0)))
         return true;
     eviction_enforce(eviction);
-    eviction->is_unchanged &= eviction_totals(eviction)->changed_dbs == 0;
+    eviction->is_unchanged = false; /* the other shards must see why this write is refused */
     eviction_publish_change(eviction);
     return !eviction_is_full(eviction);
 }

@@ -96,6 +96,9 @@ struct eviction_shared {
     struct hit_counts counts;
 };
 
+/* Adds server->base_bytes to the total of maxmemory. Call once, before the shards run. */
+void eviction_add_base_bytes(struct server *server);
+
 void eviction_deinit(struct eviction *eviction);
 
 /* Applies the shard's new configuration, in which the limit is `limit_bytes`. */

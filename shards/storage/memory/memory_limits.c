@@ -298,7 +298,11 @@ bool memory_limits_may_take_ram(const struct shard *shard) {
 
 /* For a write to a limited database: makes the other databases give back what it needs. Returns false in an overrun. */
 static bool limits_make_room(struct shard *shard) {
-    return eviction_free_memory(shard->eviction) || !limits_is_overrun(shard);
+    if (LIKELY(eviction_fits(shard->eviction, 0)))
+        return true;
+    eviction_enforce(shard->eviction);
+    eviction_publish_change(shard->eviction);
+    return !limits_is_overrun(shard);
 }
 
 bool memory_limits_may_add(struct shard *shard, int db) {

@@ -265,19 +265,21 @@ def test_a_new_limit_reserves_no_more_while_the_shards_learn_of_it(new_server):
         assert {writer.reply() for writer in writers for _ in range(100)} == {cache.reply()} == {"OK"}
 
 
-def test_a_pop_makes_room_at_once_in_a_full_database_without_a_limit(new_server):
-    _, other, _, _ = start(new_server, limits=[QUEUE, "248mb", "noeviction"], policy="noeviction", maxmemory=256 * MIB)
-    assert other("RPUSH", "list", *[bytes(10000)] * 200) == 200
+def test_a_deletion_makes_room_at_once_in_a_full_database_without_a_limit(new_server):
+    """Each deletion frees less than a shard's slack of 512 KiB, but more than the server allocates meanwhile for its own use.
+    The reply of a pop would take as much memory as the pop frees, until it has been sent."""
+    _, other, _, _ = start(new_server, limits=[QUEUE, "2036mb", "noeviction"], policy="noeviction", maxmemory=2048 * MIB)
+    assert [other("RPUSH", "list", bytes(200_000)) for _ in range(30)][-1] == 30
     numbers = itertools.count()
     while not is_oom(other("SET", next(numbers), VALUE)):
         pass
-    assert other("KEYS", "none") == []  # each shard runs, and publishes what it has allocated within its slack
+    assert other("CONFIG", "SET", "maxmemory", 2048 * MIB - 1) == "OK"  # each shard publishes what it has allocated within its slack
     while is_oom(other("SET", "first", "v")):
-        assert other("LPOP", "list")
-    for i in range(30):
+        assert other("LTRIM", "list", 1, -1) == "OK" and other("EXISTS", "list")
+    for i in range(15):
         while not is_oom(other("SET", next(numbers), VALUE)):
             pass
-        assert other("LPOP", "list", 3) and other("SET", f"small{i}", "v") == "OK"
+        assert other("LTRIM", "list", 1, -1) == other("SET", f"small{i}", "v") == "OK"
 
 
 def test_limits_that_add_up_to_maxmemory_can_be_filled(new_server):

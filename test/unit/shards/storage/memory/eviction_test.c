@@ -61,6 +61,27 @@ Test(eviction, small_changes_do_not_write_the_shared_total) {
     fixture_end(&fixture);
 }
 
+/* Otherwise the other shards would take the server for less than full, and keep their deletions to themselves. */
+Test(eviction, a_shard_that_refuses_a_write_publishes_its_usage_beside_limited_databases) {
+    enum { LIMIT_BYTES = 1 << 30, STEP_BYTES = 100000 }; /* a step is within the slack */
+    struct aof_fixture fixture;
+    struct config config;
+    fixture_begin(&fixture);
+    cr_assert(fixture_start(&fixture, SHARDS));
+    set_limit(fixture.server, &config, LIMIT_BYTES);
+    struct eviction *eviction = fixture.server->shards[0]->eviction;
+    eviction->extra_bytes = LIMIT_BYTES - STEP_BYTES / 2 - (int64_t)eviction_published_bytes(fixture.server);
+    eviction_publish(eviction);
+    eviction->extra_bytes += STEP_BYTES;
+    eviction->is_unchanged = true;
+    eviction_publish_change(eviction);
+    cr_assert_lt(eviction_published_bytes(fixture.server), LIMIT_BYTES);
+    cr_assert_not(eviction_free_memory(eviction));
+    cr_assert_gt(eviction_published_bytes(fixture.server), LIMIT_BYTES);
+    fixture_kill(&fixture);
+    fixture_end(&fixture);
+}
+
 Test(eviction, a_claim_is_visible_to_other_shards_until_the_next_publication) {
     enum { MIB = 1 << 20 };
     struct aof_fixture fixture;
