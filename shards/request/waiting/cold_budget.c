@@ -29,8 +29,8 @@
  *   I7  Borrowers and tasks are open-ended, and park in a *pool* of their own. Once admitted, they never wait for that
  *       again. A borrower that has locks is refused above half of the budget, and then waits without any. A task may
  *       park for long, so if nothing is admitted to a pool for a while, one group is.
- *   I8  A charge that holds up other requests becomes *overdue*. It is then granted as a small one is. Groups are
- *       still admitted one at a time, but after the shorter pause; otherwise they would all park at once.
+ *   I8  A charge that holds up other requests becomes *overdue*. It is then granted as a small one is. Overdue groups
+ *       take turns only with each other, after the shorter pause; without it they would all park at once.
  *       While the shard lock is wanted, that takes a short wait. If only its keys are wanted, its request must have
  *       waited until a client stalled. Otherwise a queue of clients that do not read would cost one stall each.
  *       Such charges are granted one at a time, so that clients that read can keep up.
@@ -423,15 +423,17 @@ static bool cold_may_admit_whole(const struct shard *shard, const struct cold_ch
     if (charge->may_be_refused) /* I7 */
         return others_bytes <= cold_limit_bytes(shard) / 2;
     bool is_complete = cold_is_complete(charge->group);
-    int64_t now_ns = io_now_ns(shard->io), last_ns = RELAXED_LOAD(pool->admitted_ns);
+    int64_t now_ns = io_now_ns(shard->io);
     if (is_complete && others_bytes <= cold_limit_bytes(shard)) {
         RELAXED_STORE(pool->admitted_ns, now_ns);
         return true;
     }
-    bool is_pressing = is_complete || (charge->waiter != NULL && cold_is_overdue(shard, charge)); /* I8 */
-    int64_t pause_ms = is_pressing ? COLD_COMPLETE_PAUSE_MS : COLD_PARTIAL_PAUSE_MS;
+    bool is_overdue = charge->waiter != NULL && cold_is_overdue(shard, charge); /* I8 */
+    _Atomic int64_t *turn_ns = is_overdue ? &pool->overdue_ns : &pool->admitted_ns;
+    int64_t last_ns = RELAXED_LOAD(*turn_ns);
+    int64_t pause_ms = is_complete || is_overdue ? COLD_COMPLETE_PAUSE_MS : COLD_PARTIAL_PAUSE_MS;
     return now_ns - MAX_OF(last_ns, charge->since_ns) >= pause_ms * NS_PER_MS &&
-           atomic_compare_exchange_strong(&pool->admitted_ns, &last_ns, now_ns);
+           atomic_compare_exchange_strong(turn_ns, &last_ns, now_ns);
 }
 
 /* Parks all that the charge's group has asked for, and returns true, unless the group must wait (I6). */

@@ -71,6 +71,7 @@ struct cold_budget_shared {
     struct cold_pool {
         _Atomic int64_t parked_bytes; /* the sum over its struct claim_group */
         _Atomic int64_t admitted_ns;  /* when one of them was last admitted as a whole */
+        _Atomic int64_t overdue_ns;   /* when an overdue one was last admitted out of turn */
     } pools[2];                       /* the second is for open-ended groups */
 };
 

@@ -120,6 +120,23 @@ def test_a_command_does_not_wait_for_each_client_that_never_reads(new_server, wa
     assert stat(client, "mem_clients_normal") < 4 * 16 * MIB
 
 
+@pytest.mark.slow
+def test_a_command_does_not_wait_for_the_admission_of_requests_for_other_keys(new_server):
+    """One of them is admitted every 100 ms. As above, the memory of clients tells how many have stalled meanwhile."""
+    server, client, keys = start(new_server, 3, count=6 * 16)
+    pairs = [[f"{{a}}{i}", f"{{b}}{i}"] for i in range(200)]
+    assert client("CONFIG", "SET", "compression-min-idle-seconds", 0) == "OK"
+    assert all(client("MSET", a, VALUE[:MIB // 4], b, VALUE[:MIB // 4]) == "OK" for a, b in pairs)
+    wait_for_stat(client, "compression_values", len(keys) + 2 * len(pairs))
+    for own in [keys[at:at + 16] for at in range(0, len(keys), 16)] + pairs:
+        reader = server.client()
+        reader.send_raw(encode("PING") + encode("MGET", *own))
+        assert reader.sock.recv(7) == b"+PONG\r\n"
+    assert server.client(timeout=60)("EXPIRE", pairs[-1][0], 1000) == 1
+    assert stat(client, "mem_clients_normal") < 3 * 16 * MIB
+    server.kill()
+
+
 def test_a_script_borrows_compressed_values_without_stopping_the_shards(new_server):
     server = new_server(shards=3, args=AT_ONCE)
     client, keys = server.client(), [f"k:{i}" for i in range(20)]
