@@ -66,7 +66,8 @@ struct aof_writer {
     bool is_growing;
     int64_t write_begun_ns, sync_begun_ns;
     int64_t synced_ns; /* when the last fsync completed */
-    int64_t retry_ns;  /* no write is retried, and no space preallocated, before this time; 0: not set yet */
+    /* No write is retried, and no space preallocated, before this time. 0: not set yet; -1: see aof_writer_retry. */
+    int64_t retry_ns;
 };
 
 struct aof_writer_options {
@@ -120,6 +121,16 @@ void aof_writer_sync_now(struct aof_writer *w);
 
 /* Writes, retries and syncs as the policy demands. True when a background write began. */
 bool aof_writer_flush(struct aof_writer *w, enum aof_sync sync);
+
+/* Makes the next flush repeat a failed write, instead of waiting for the second to pass. */
+static inline void aof_writer_retry(struct aof_writer *w) {
+    w->retry_ns = -1;
+}
+
+/* True if the last operation has failed, and no retry that aof_writer_retry has asked for is still to end. */
+static inline bool aof_writer_has_failed(const struct aof_writer *w) {
+    return w->is_poisoned || (w->fault != ERR_OK && w->retry_ns != -1);
+}
 
 /* Starts an fsync of all written frames, regardless of the policy. */
 void aof_writer_sync(struct aof_writer *w);

@@ -66,6 +66,24 @@ def test_a_full_disk_refuses_writes_and_loses_none(new_server, data_dir, policy)
     assert fill(client, server.client()) > acked // 2, "the failed rewrite must release its disk space"
 
 
+@pytest.mark.parametrize("policy", ["everysec", "always"])
+@pytest.mark.parametrize("way", ["rewrite", "shutdown"])
+def test_freed_space_is_used_at_once(new_server, data_dir, policy, way):
+    """Redis 8.8 also rewrites at once, and repeats the failed write before it exits."""
+    (data_dir / "spare").write_bytes(bytes(7 << 20))
+    server = new_server(shards=2, data_dir=data_dir, args={"appendonly": "yes", "appendfsync": policy, "save": ""})
+    client, other = server.client(), server.client()
+    client.send("SET", "large", bytes(3 << 19))
+    wait_until(lambda: persistence_info(other)["aof_last_write_status"] == "err")
+    (data_dir / "spare").unlink()
+    if way == "rewrite":
+        assert "started" in other("BGREWRITEAOF")
+        wait_until(lambda: persistence_info(other)["aof_rewrite_in_progress"] == "0")
+        assert persistence_info(other)["aof_last_bgrewrite_status"] == "ok"
+    assert server.terminate() == 0
+    assert server.start().client()("STRLEN", "large") == 3 << 19
+
+
 def test_a_full_disk_keeps_a_source_and_its_remote_destination_together(new_server, data_dir):
     (source,), (dest,) = keys_of(0, 2), keys_of(1, 2)
     server = new_server(shards=2, data_dir=data_dir, args={"appendonly": "yes", "appendfsync": "always"})

@@ -334,7 +334,8 @@ static void wait_for_io(struct aof *aof) {
 
 static void wait_until_durable(struct aof *aof) {
     struct aof_writer *w = &aof->writer;
-    while (w->durable < w->appended && !w->is_poisoned && w->fault == ERR_OK) {
+    aof_writer_retry(w);
+    while (w->durable < w->appended && !aof_writer_has_failed(w)) {
         aof_writer_flush(w, AOF_SYNC_ALWAYS);
         if (!w->is_writing && w->durable < w->copied)
             aof_writer_sync(w);

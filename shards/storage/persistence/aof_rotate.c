@@ -22,6 +22,7 @@ static void begin_rotation(struct shard *shard, struct aof_rotation *rotation) {
     struct aof *aof = shard->aof;
     must(aof->rotation == NULL);
     aof__end_frame(aof);
+    aof_writer_retry(&aof->writer); /* the disk may have room again */
     aof->rotation = rotation;
     aof->applied_written = 0;
     aof->rotation_boundary = mem_zalloc(sizeof *aof->rotation_boundary);
@@ -52,12 +53,12 @@ static void report_rotation(struct aof *aof, bool is_lost) {
 }
 
 /* The old segment is complete when the boundary heads the queue and all frames are durable. A write error fails the
- * rotation instead of waiting for a retry, because the rewrite itself may be filling the disk. */
+ * rotation instead of waiting for further retries, because the rewrite itself may be filling the disk. */
 void aof__check_rotation(struct aof *aof) {
     struct aof_writer *w = &aof->writer;
     if (aof->is_rotation_reported || aof->queue.next != &aof->rotation_boundary->link)
         return;
-    if (w->fault != ERR_OK) {
+    if (aof_writer_has_failed(w)) {
         if (aof__is_idle(aof))
             report_rotation(aof, true);
         return;

@@ -8,6 +8,7 @@
 #include "shards/execute/command/effect_reservation.h"
 #include "shards/request/gate/gate.h"
 #include "shards/storage/persistence/aof_internal.h"
+#include "shards/storage/persistence/aof_rewrite.h"
 #include "shards/storage/persistence/aof_state.h"
 #include "shards/storage/persistence/snapshot_pipe.h"
 #include "test/unit/shards/aof_fixture.h"
@@ -232,6 +233,35 @@ Test(aof, is_full_while_too_much_waits_for_the_disk) {
     buf_deinit(&big);
     fixture_kill(&fixture);
     fixture_end(&fixture);
+}
+
+/* Returns a server whose last write found the disk full. The disk has room again, but no retry is due yet. */
+static void start_after_full_disk(struct aof_fixture *fixture, bool is_everysec) {
+    fixture_begin(fixture);
+    fixture->is_everysec = is_everysec;
+    cr_assert(fixture_start(fixture, 1));
+    io_sim_faults(fixture->sim, 0)->capacity_bytes = 1;
+    RUN(fixture, 0, "SETRANGE", "k", "0", "v");
+    fixture_iterate(fixture);
+    cr_assert_eq(gate_aof_fault(fixture->server), ERR_NOSPACE);
+    io_sim_faults(fixture->sim, 0)->capacity_bytes = 0;
+}
+
+/* As in Redis 8.8, whose rewrite does not depend on the old file. */
+Test(aof, a_rewrite_works_as_soon_as_the_disk_has_room) {
+    for (int is_everysec = 0; is_everysec < 2; is_everysec++) {
+        struct aof_fixture fixture;
+        start_after_full_disk(&fixture, is_everysec);
+        cr_assert(aof_rewrite_request(fixture.server->shards[0]));
+        fixture_iterate(&fixture);
+        cr_assert_eq(fixture.server->rewrite->count, 1);
+        cr_assert_eq(gate_aof_fault(fixture.server), ERR_OK);
+        fixture_kill(&fixture);
+        cr_assert(fixture_start(&fixture, 1));
+        cr_assert_value(&fixture, 0, "k", "v");
+        fixture_kill(&fixture);
+        fixture_end(&fixture);
+    }
 }
 
 static void ignore_end(ATTR_UNUSED struct shard *shard, ATTR_UNUSED struct snapshot *snapshot) {
