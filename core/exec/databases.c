@@ -17,6 +17,7 @@ void databases_init(struct engine *e) {
     link_init_head(&e->databases->unlimited.emptied);
     link_init_head(&e->databases->limited.emptied);
     e->evict.model = mem_zalloc(sizeof *e->evict.model);
+    hit_model_open(e->evict.model); /* as part of the empty shard, it takes no room from the keys */
     databases_configure(e);
 }
 

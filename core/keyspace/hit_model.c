@@ -30,9 +30,22 @@ enum {
     GHOST_SAMPLES = 32,
 };
 
+ATTR_NOINLINE void hit_model_open(struct hit_model *model) {
+    model->tables = mem_zalloc(sizeof *model->tables);
+    hit_model_rank(model, &model->tables->counts);
+}
+
+static inline struct hit_tables *tables_of(struct hit_model *model) {
+    if (UNLIKELY(model->tables == NULL))
+        hit_model_open(model);
+    return model->tables;
+}
+
 void hit_model_free(struct hit_model *model) {
-    if (model != NULL)
-        mem_free(model->ghosts);
+    if (model == NULL)
+        return;
+    mem_free(model->tables);
+    mem_free(model->ghosts);
     mem_free(model);
 }
 
@@ -63,19 +76,20 @@ static double range_begin(unsigned range) {
 
 uint32_t hit_model_touch(struct hit_model *model, uint32_t state, uint32_t clock) {
     uint32_t uses = hit_model_uses(state), age = hit_model_age(state, clock);
-    model->counts.hits[uses][range_of(age)]++;
+    tables_of(model)->counts.hits[uses][range_of(age)]++;
     if (age < BURST_TICKS)
         return state;
     uses += uses < HIT_MODEL_USES - 1;
     return uses << HIT_MODEL_CLOCK_BITS | hit_model_initial(clock);
 }
 
-uint32_t hit_model_score(const struct hit_model *model, uint32_t state, uint32_t clock) {
-    return model->scores[hit_model_uses(state)][range_of(hit_model_age(state, clock))];
+uint32_t hit_model_score(struct hit_model *model, uint32_t state, uint32_t clock) {
+    return tables_of(model)->scores[hit_model_uses(state)][range_of(hit_model_age(state, clock))];
 }
 
 void hit_model_expose(struct hit_model *model, uint32_t state, uint32_t clock, double exposure) {
-    model->counts.exposure[hit_model_uses(state)][range_of(hit_model_age(state, clock))] += exposure;
+    tables_of(model)->counts.exposure[hit_model_uses(state)][range_of(hit_model_age(state, clock))] +=
+        exposure;
 }
 
 /* ---- ghosts ---- */
@@ -136,14 +150,14 @@ void hit_model_size_ghosts(struct hit_model *model, size_t keys, size_t bytes) {
 void hit_model_merge(struct hit_model *model, struct hit_counts *total, uint32_t ticks) {
     const double tiny = 1e-30; /* keeps unused groups away from slow subnormal numbers */
     double kept = MEMORY_TICKS / ((double)MEMORY_TICKS + ticks);
+    struct hit_counts *own = &tables_of(model)->counts;
     for (unsigned uses = 0; uses < HIT_MODEL_USES; uses++) {
         for (unsigned at = 0; at < HIT_MODEL_AGES; at++) {
-            total->hits[uses][at] = total->hits[uses][at] * kept + model->counts.hits[uses][at] + tiny;
-            total->exposure[uses][at] =
-                total->exposure[uses][at] * kept + model->counts.exposure[uses][at] + tiny;
+            total->hits[uses][at] = total->hits[uses][at] * kept + own->hits[uses][at] + tiny;
+            total->exposure[uses][at] = total->exposure[uses][at] * kept + own->exposure[uses][at] + tiny;
         }
     }
-    memset(&model->counts, 0, sizeof model->counts);
+    memset(own, 0, sizeof *own);
 }
 
 /* What a key that enters an age range can expect there. */
@@ -184,6 +198,7 @@ static void estimate_rates(const struct hit_counts *total, unsigned uses, double
 }
 
 void hit_model_rank(struct hit_model *model, const struct hit_counts *total) {
+    struct hit_tables *tables = tables_of(model);
     for (unsigned uses = 0; uses < HIT_MODEL_USES; uses++) {
         struct outlook ranges[HIT_MODEL_AGES];
         double rates[HIT_MODEL_AGES];
@@ -194,7 +209,7 @@ void hit_model_rank(struct hit_model *model, const struct hit_counts *total) {
             ranges[at] = outlook_of(rate, width);
             double score = SCORE_PER_TICK *
                            best_wait(outlook_of(rate, width / 2), ranges + at + 1, HIT_MODEL_AGES - at - 1);
-            model->scores[uses][at] = score < UINT32_MAX ? (uint32_t)score : UINT32_MAX;
+            tables->scores[uses][at] = score < UINT32_MAX ? (uint32_t)score : UINT32_MAX;
         }
     }
 }

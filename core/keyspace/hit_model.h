@@ -11,7 +11,8 @@
  *   ghost     the state and a fingerprint of an evicted key; it reveals the hits that a larger cache would have had
  *   exposure  the number of keys in a group times the ticks that they spent there
  *
- * A zeroed model is valid and scores all keys equally. Thread: the owning shard. */
+ * A zeroed model is valid. Its tables are allocated at their first use, because a server has a model for each limit on
+ * each shard, and many of those never see a key. Thread: the owning shard. */
 #pragma once
 
 #include "core/base/rng.h"
@@ -30,16 +31,23 @@ struct hit_counts {
     double exposure[HIT_MODEL_USES][HIT_MODEL_AGES];
 };
 
-struct hit_model {
-    uint32_t *ghosts; /* direct-mapped by hash; 0: empty */
-    uint32_t ghost_count;
-    /* Size of new keys; the caller turns it into ticks of the clock and resets it. */
-    uint64_t created_bytes;
+struct hit_tables {
     struct hit_counts counts;                        /* since the last hit_model_merge */
     uint32_t scores[HIT_MODEL_USES][HIT_MODEL_AGES]; /* by uses and age range; see hit_model_score */
 };
 
-/* Frees a model from mem_zalloc, and its ghosts; NULL is allowed. */
+struct hit_model {
+    struct hit_tables *tables; /* NULL until the model is used */
+    uint32_t *ghosts;          /* direct-mapped by hash; 0: empty */
+    uint32_t ghost_count;
+    /* Size of new keys; the caller turns it into ticks of the clock and resets it. */
+    uint64_t created_bytes;
+};
+
+/* Allocates the tables, with the scores of a model that has counted nothing. It must have none yet. */
+void hit_model_open(struct hit_model *model);
+
+/* Frees a model from mem_zalloc, with its tables and ghosts; NULL is allowed. */
 void hit_model_free(struct hit_model *model);
 
 /* The state of a key without history. */
@@ -66,7 +74,7 @@ uint32_t hit_model_create(struct hit_model *model, uint64_t hash, uint32_t clock
 
 /* A key's score, which is proportional to its expected wait per hit. Scores of different models are comparable if
  * hit_model_rank was given the same counts. */
-uint32_t hit_model_score(const struct hit_model *model, uint32_t state, uint32_t clock);
+uint32_t hit_model_score(struct hit_model *model, uint32_t state, uint32_t clock);
 
 /* Adds the exposure that one sampled key stands for. */
 void hit_model_expose(struct hit_model *model, uint32_t state, uint32_t clock, double exposure);

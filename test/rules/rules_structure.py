@@ -184,6 +184,7 @@ UNCOUNTED_MEMORY = [
     (r"core/ds/cow\.c|core/exec/engine_snapshot\.c|persist/rdb/snapshot_writer\.c|shards/storage/persistence/snapshot_pipe\.c", "snapshots have their own budget"),
     (r"core/rdb/rdb_window\.c|persist/rdb/rdb_load\.c", "the file that is being loaded"),
     (r"shards/request/waiting/cold_budget\.c", "what any shard records about a connection that the budget paces"),
+    (r"shards/storage/memory/memory_limits\.c", "the state of a database's limit outlives the heaps, and is counted by hand"),
     (r"shards/storage/flash/tier_(read|write|decode|fetch|ahead|snapshot|spill)\.c", "records and cold values in transit, which have their own budget; the stubs that a snapshot keeps"),
     (r"shards/storage/compression/(compression_copies|compression_estimate|trial)\.c", "expanded values in transit, and samples of values"),
     (r"shards/storage/compression/(compress_zstd|dictionaries)\.c", "libzstd allocates most of a dictionary, which is counted as a whole"),

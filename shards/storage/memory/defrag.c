@@ -4,6 +4,7 @@
  * without it, a pass runs at full effort while fragmentation keeps the heaps above maxmemory, because a container is
  * sized by that limit. If writes outpace even that, maxmemory takes precedence over
  * active-defrag-cycle-max: the time slices stay as short as before, but there is almost no pause between them.
+ * The limits of databases can take the place of maxmemory in this (memory_limits_resident_bytes).
  * Compression leaves sparse slabs behind, and exists to save memory. So it too runs passes without activedefrag.
  *
  * Blocks that are not part of a key or an index cannot move. A pass that has moved almost nothing is *futile*, and
@@ -17,6 +18,7 @@
 #include "shards/request/gate/gate.h"
 #include "shards/runtime/server.h"
 #include "shards/storage/memory/defrag_counters.h"
+#include "shards/storage/memory/memory_limits.h"
 
 enum {
     DEFRAG_SLICE_STEPS_MAX = 1024,
@@ -45,7 +47,7 @@ static void defrag_publish(struct shard *shard) {
 static bool defrag_is_enabled(const struct shard *shard) {
     const struct config *config = shard->engine.config;
     return shard->engine.heap != NULL && config_memory(config)->active_defrag_cycle_max != 0 &&
-           (config_memory(config)->activedefrag || config_memory(config)->maxmemory != 0 ||
+           (config_memory(config)->activedefrag || memory_limits_is_any_set(shard) ||
             config_compression(config)->compression_enabled);
 }
 
@@ -56,13 +58,12 @@ static int defrag_wanted_percent(const struct shard *shard) {
     uint64_t bytes = atomic_load_explicit(&total->reclaimable, memory_order_relaxed);
     /* The data itself can be far above maxmemory, as on a replica. No pass helps against that. */
     uint64_t allocated = atomic_load_explicit(&total->allocated, memory_order_relaxed);
-    uint64_t room = MAX_OF(config_memory(config)->maxmemory, allocated);
+    uint64_t limit = memory_limits_resident_bytes(shard), room = MAX_OF(limit, allocated);
     uint64_t tolerated = room / DEFRAG_MAXMEMORY_DIVISOR;
     if (!config_memory(config)->activedefrag)
         tolerated = MAX_OF(tolerated, DEFRAG_UNASKED_BYTES_MIN);
-    bool is_over_limit = config_memory(config)->maxmemory != 0 && bytes > tolerated &&
-                         atomic_load_explicit(&total->resident, memory_order_relaxed) >
-                             config_memory(config)->maxmemory + tolerated;
+    bool is_over_limit = limit != 0 && bytes > tolerated &&
+                         atomic_load_explicit(&total->resident, memory_order_relaxed) > limit + tolerated;
     bool is_sparse = config_compression(config)->compression_enabled &&
                      bytes > MAX_OF(allocated / DEFRAG_COMPRESSED_DIVISOR, DEFRAG_UNASKED_BYTES_MIN);
     if (!is_over_limit && !is_sparse && !config_memory(config)->activedefrag)

@@ -31,6 +31,7 @@
 #include "shards/storage/memory/eviction.h"
 
 #include "core/base/heap.h"
+#include "core/base/mem.h"
 #include "core/base/min_max.h"
 #include "core/config/sections/replication.h"
 #include "core/exec/databases.h"
@@ -297,6 +298,7 @@ ATTR_LINK_INLINE void eviction_publish_change(struct eviction *eviction) {
 
 void eviction_deinit(struct eviction *eviction) {
     evict_pool_deinit(&eviction->pool);
+    mem_free(eviction->idle_clock.marks);
     ranking_close(eviction);
 }
 
@@ -308,7 +310,6 @@ void eviction_configure(struct eviction *eviction, uint64_t limit) {
     size_t all_slack = limit != 0 ? limit / EVICTION_SLACK_DIVISOR : EVICTION_SLACK_BYTES_UNLIMITED;
     size_t slack = server_budget_share(eviction->shard->server, all_slack, EVICTION_SLACK_BYTES_MIN);
     eviction->slack_bytes = MIN_OF(slack, EVICTION_SLACK_BYTES_MAX);
-    eviction_model_configure(eviction);
     eviction_publish(eviction);
     if (limit != before) {
         eviction->inherited_bytes = eviction_total_bytes(eviction);

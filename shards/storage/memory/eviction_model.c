@@ -12,6 +12,7 @@
  *       lock: a shard that finds it held keeps its counts, and tries again at a later tick of the clock. */
 #include "shards/storage/memory/eviction_model.h"
 
+#include "core/base/mem.h"
 #include "core/base/min_max.h"
 #include "core/base/time_units.h"
 #include "shards/request/gate/gate.h"
@@ -30,12 +31,6 @@ enum {
     MODEL_MARK_MS = 1000,     /* the least time between two marks of a clock that advances by itself */
     MODEL_CAPACITY_BYTES_MIN = 256 * 1024,
 };
-
-void eviction_model_configure(struct eviction *eviction) {
-    struct hit_model *model = eviction->rules->model;
-    if (eviction->rules->policy == EVICT_ALLKEYS_AUTO && hit_model_score(model, 0, 0) == 0)
-        hit_model_rank(model, &model->counts);
-}
 
 /* Adds this shard's created and evicted bytes to the shared clock, if they exceed its slack. Returns the clock. */
 static uint32_t model_advance_clock(struct eviction *eviction) {
@@ -74,6 +69,8 @@ ATTR_NOINLINE static void model_rank(struct eviction *eviction, uint32_t clock) 
 /* Marks the shard's clock. To make room, it drops the mark that leaves the smallest gap for its age. */
 ATTR_NOINLINE static void model_add_mark(struct eviction *eviction) {
     struct eviction_idle_clock *idle = &eviction->idle_clock;
+    if (idle->count == 0)
+        idle->marks = mem_alloc(EVICTION_IDLE_MARKS * sizeof *idle->marks);
     struct eviction_idle_mark *marks = idle->marks;
     unsigned dropped = idle->count;
     double smallest = INFINITY;
@@ -94,8 +91,9 @@ void eviction_model_update(struct eviction *eviction) {
         gate_is_loading(eviction->shard->server))
         return;
     uint32_t clock = eviction->rules->model_clock = model_advance_clock(eviction);
-    const struct eviction_idle_mark *mark = &eviction->idle_clock.marks[0];
-    if (clock != mark->clock && eviction->shard->host.now_ms - mark->at_ms >= MODEL_MARK_MS)
+    const struct eviction_idle_mark *mark = eviction->idle_clock.marks;
+    if (mark == NULL ? clock != 0
+                     : clock != mark->clock && eviction->shard->host.now_ms - mark->at_ms >= MODEL_MARK_MS)
         model_add_mark(eviction);
     if (clock - eviction->exposed_clock < MODEL_EXPOSE_TICKS)
         return;
@@ -110,7 +108,8 @@ void eviction_model_end_replay(struct eviction *eviction) {
     struct evict_rules *rules = eviction->rules;
     if (rules->policy != EVICT_ALLKEYS_AUTO)
         return;
-    rules->model->counts = (struct hit_counts){0};
+    if (rules->model->tables != NULL)
+        rules->model->tables->counts = (struct hit_counts){0};
     rules->model->created_bytes = 0;
     rules->model_clock += MODEL_RESTART_TICKS;
     if (eviction->shard->index == 0)
@@ -126,9 +125,16 @@ struct model_record {
 void eviction_model_save(struct eviction *eviction, struct buf *out) {
     if (eviction->rules->policy != EVICT_ALLKEYS_AUTO)
         return;
-    for (unsigned i = 0; i < eviction->shard->server->shard_count; i++)
-        hit_model_merge(eviction_of_shard(eviction, i)->rules->model, &eviction->shared->counts, 0);
-    buf_put(out, &(struct model_record){eviction->db, eviction->shared->counts}, sizeof(struct model_record));
+    bool is_used = false;
+    for (unsigned i = 0; i < eviction->shard->server->shard_count; i++) {
+        struct hit_model *model = eviction_of_shard(eviction, i)->rules->model;
+        is_used |= model->tables != NULL;
+        if (model->tables != NULL)
+            hit_model_merge(model, &eviction->shared->counts, 0);
+    }
+    if (is_used)
+        buf_put(out, &(struct model_record){eviction->db, eviction->shared->counts},
+                sizeof(struct model_record));
 }
 
 void eviction_model_restore(struct eviction *eviction, struct bytes records) {

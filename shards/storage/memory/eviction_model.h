@@ -8,9 +8,6 @@ struct entry;
 struct evict_victim;
 struct eviction;
 
-/* Gives the model its initial scores, if the policy needs them. */
-void eviction_model_configure(struct eviction *eviction);
-
 /* Advances the clock and, when due, samples keys and recomputes the scores. Does nothing under other policies, or
  * while data is being loaded. */
 void eviction_model_update(struct eviction *eviction);
@@ -20,7 +17,7 @@ void eviction_model_update(struct eviction *eviction);
 void eviction_model_end_replay(struct eviction *eviction);
 
 /* For a warm restart, while all shards are stopped: appends a record with what they have learned under this limit, if
- * its policy is allkeys-auto. The format is that of this build. */
+ * its policy is allkeys-auto and has been used. The format is that of this build. */
 void eviction_model_save(struct eviction *eviction, struct buf *out);
 
 /* Takes the limit's statistics from a series of such records, if it has one. Call on every shard, during the load. */
@@ -44,7 +41,7 @@ struct eviction_idle_clock {
     struct eviction_idle_mark {
         int64_t at_ms; /* monotonic */
         uint32_t clock;
-    } marks[EVICTION_IDLE_MARKS]; /* the newest first */
+    } *marks; /* EVICTION_IDLE_MARKS of them, the newest first; NULL while `count` is 0 */
 };
 
 enum { EVICTION_TICKS_PER_IDLE = 4 };

@@ -68,7 +68,7 @@ void memory_limits_deinit_server(struct server *server) {
         limits_free_shared(atomic_load(&server->limits->by_db[db]));
 }
 
-/* I1. The state outlives the shards' heaps, so it is allocated without one. */
+/* I1. The state outlives the shards' heaps, so it is allocated without one, and added to the count by hand. */
 static struct eviction_shared *limits_get_shared(struct server *server, int db) {
     struct eviction_shared *shared = atomic_load(&server->limits->by_db[db]);
     if (shared != NULL)
@@ -77,12 +77,13 @@ static struct eviction_shared *limits_get_shared(struct server *server, int db) 
     struct eviction_shared *fresh = mem_zalloc_aligned(sizeof *fresh, CACHE_LINE_BYTES);
     fresh->shards = mem_zalloc_aligned(server->shard_count * sizeof *fresh->shards, CACHE_LINE_BYTES);
     YIELD_POINT();
-    if (atomic_compare_exchange_strong(&server->limits->by_db[db], &shared, fresh))
-        shared = fresh;
-    else
+    bool is_first = atomic_compare_exchange_strong(&server->limits->by_db[db], &shared, fresh);
+    if (!is_first)
         limits_free_shared(fresh);
     mem_use_heap(outer);
-    return shared;
+    if (is_first)
+        (void)mem_adjust_count((int64_t)(mem_usable(fresh) + mem_usable(fresh->shards)));
+    return is_first ? fresh : shared;
 }
 
 static struct eviction *limits_open(struct shard *shard, int db) {
@@ -108,16 +109,26 @@ static void limits_close(struct eviction *eviction) {
     memory_reclaim_continue(eviction); /* clients may be waiting for its next run */
 }
 
-/* Learns what the limited databases take from maxmemory. */
+/* Learns what the limited databases take from maxmemory, and how far they let the server grow. */
 static void limits_add_up(struct shard *shard) {
-    uint64_t taken = 0;
+    uint64_t used = 0, allowed = 0;
     MEMORY_LIMITS_FOR_EACH (eviction, shard) {
         if (eviction_is_of_server(eviction))
             continue;
         uint64_t bytes = eviction_peek_total_bytes(eviction);
-        taken += limits_is_reserving(shard) ? MAX_OF(bytes, eviction->limit_bytes) : bytes;
+        used += bytes;
+        allowed += MAX_OF(bytes, eviction->limit_bytes);
     }
-    shard->eviction->limited_bytes = taken;
+    shard->eviction->limited_bytes = limits_is_reserving(shard) ? allowed : used;
+    uint64_t all = eviction_published_bytes(shard->server), rest = all - MIN_OF(used, all);
+    atomic_store_explicit(&shard->server->limits->ceiling_bytes, rest <= allowed ? allowed + rest : 0,
+                          memory_order_relaxed);
+}
+
+uint64_t memory_limits_resident_bytes(const struct shard *shard) {
+    uint64_t maxmemory = config_memory(shard->engine.config)->maxmemory;
+    uint64_t ceiling = atomic_load_explicit(&shard->server->limits->ceiling_bytes, memory_order_relaxed);
+    return ceiling != 0 && (maxmemory == 0 || ceiling < maxmemory) ? ceiling : maxmemory;
 }
 
 void memory_limits_reserve(struct shard *shard) {

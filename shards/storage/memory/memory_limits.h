@@ -31,6 +31,8 @@ struct memory_limits {
 /* server->limits. A database's entry is set when it first gets a limit, and stays until the server ends. Any thread. */
 struct memory_limits_shared {
     _Atomic(struct eviction_shared *) by_db[CONFIG_DB_LIMIT_END];
+    _Atomic uint64_t
+        ceiling_bytes; /* for memory_limits_resident_bytes, as of any shard's last tick; 0: none */
 };
 
 /* Loops over the shard's limits. The first is always maxmemory, even if that is 0. */
@@ -78,6 +80,11 @@ bool memory_limits_apply(const struct shard *shard);
 
 /* True if eviction_is_full for some limited database. It loops over them. */
 bool memory_limits_has_full_db(struct shard *shard);
+
+/* The size near which the heaps should stay, or 0. That is maxmemory, or the server's size with all limited databases
+ * full if that is less. The latter applies only while the rest of the server uses no more than their limits, so that a
+ * small limit does not set the pace for a large server. */
+uint64_t memory_limits_resident_bytes(const struct shard *shard);
 
 /* True if maxmemory may move the values of limited databases to a cold store. Their RAM is reserved like their free
  * memory, unless the server is as far above maxmemory as in an overrun. */

@@ -3,7 +3,7 @@
  * Releasing a page and faulting it in again costs more than copying it, so a heap keeps free pages for reuse. A page is
  * released after two periods of 500 ms without use, or when the heap keeps too many. Each shard may keep an equal part
  * of a budget for the process, plus a fraction of what it has allocated. That budget is 128 MiB, and shrinks to 1 MiB
- * as used_memory approaches maxmemory. The block cache, which shard 0 ages, may hold half as much again.
+ * as used_memory approaches its limit. The block cache, which shard 0 ages, may hold half as much again.
  *
  * Spare buffers are simply freed once per period, because allocating them again is cheap. Each tick also frees some of
  * the shared lists of field names that no hash uses any more (hash_names.h). */
@@ -18,6 +18,7 @@
 #include "shards/request/gate/gate.h"
 #include "shards/runtime/server.h"
 #include "shards/storage/memory/eviction.h"
+#include "shards/storage/memory/memory_limits.h"
 
 enum {
     NAME_LISTS_PER_TICK = 512,
@@ -43,7 +44,7 @@ enum {
 
 /* Returns the bytes of free pages that all heaps together may keep, apart from their fractions of what they use. */
 static uint64_t trim_process_budget(const struct shard *shard) {
-    uint64_t limit = config_memory(shard->engine.config)->maxmemory;
+    uint64_t limit = memory_limits_resident_bytes(shard);
     uint64_t used = eviction_published_bytes(shard->server);
     uint64_t bytes =
         RETAINED_PROCESS_BYTES_MIN + (used < limit ? (limit - used) / RETAINED_HEADROOM_DIVISOR : 0);

@@ -156,3 +156,34 @@ def test_the_default_shard_count_respects_maxmemory(new_server):
     assert re.search("The number of shards is 1: one for each (16 MiB of maxmemory|usable CPU)",
                      new_server(shards=0, args={"maxmemory": "31mb"}).log())
     assert "The number of shards is 2: as configured" in new_server(shards=2, args={"maxmemory": "31mb"}).log()
+
+
+@pytest.mark.parametrize("at_start", [True, False], ids=["file", "config set"])
+def test_small_databases_with_limits_take_little_and_all_of_it_counts(start, at_start):
+    count, empty = 200, start(64, 0, databases=200)
+    limits = " ".join(f"{db} 10mb allkeys-auto" for db in range(count))
+    before = used_bytes(empty.client()), status_bytes(empty, "VmRSS")
+    server = start(64, 0, databases=count, **{"db-maxmemory": limits.split()}) if at_start else empty
+    client = server.client()
+    assert client("CONFIG", "SET", "db-maxmemory", limits) == "OK"
+    client.pipeline(*(command for db in range(count) for command in (("SELECT", db), "SET k v", "GET k")))
+    wait_until(lambda: status_bytes(server, "VmRSS") - before[1] < 1.2 * (used_bytes(client) - before[0]) + 4 * MB)
+    assert used_bytes(client) - before[0] < count * 64 * 1600
+
+
+@pytest.mark.parametrize("megabytes", [0, 1024])
+def test_the_limit_of_a_database_starts_defragmentation(start, megabytes):
+    client = start(4, megabytes, **{"db-maxmemory": [0, "24mb", "allkeys-random"]}).client()
+    write_log_normal([client], 24, 1000, 0.1)
+    write_log_normal([client], 24, 30000, 0.5)
+    wait_until(lambda: int(info_dict(client("INFO", "memory"))["allocator_active"]) < 1.2 * 24 * MB)
+
+
+def test_a_small_limit_does_not_defragment_the_other_databases(start):
+    client = start(1, 0, **{"hz": 500, "db-maxmemory": [2, "1mb", "allkeys-lru"], "enable-debug-command": "yes"}).client()
+    client("DEBUG", "POPULATE", 30000, "k", 500)
+    client("DEL", *(f"k:{i}" for i in range(0, 30000, 2)))
+    for _ in range(3):
+        await_tick(client)
+    info = info_dict(client("INFO"))
+    assert int(info["allocator_frag_bytes"]) > 4 * MB and info["active_defrag_hits"] == "0"

@@ -1,6 +1,8 @@
 /* Tests the LRU/LFU bits and the accuracy of victim selection. */
 #include "core/keyspace/evict_pool.h"
 
+#include "core/base/mem.h"
+
 #include <criterion/criterion.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -239,6 +241,7 @@ Test(evict, auto_evicts_old_keys_first_unless_hits_come_late) {
     cr_assert_gt(hit_model_score(&model, 0, 600), hit_model_score(&model, 0, 50));
     learn(&model, 9000);
     cr_assert_lt(hit_model_score(&model, 0, 600), hit_model_score(&model, 0, 50));
+    mem_free(model.tables);
 }
 
 Test(evict, auto_continues_the_history_of_an_evicted_key_across_clock_wraparound) {
@@ -251,6 +254,7 @@ Test(evict, auto_continues_the_history_of_an_evicted_key_across_clock_wraparound
     cr_assert_eq(hit_model_uses(hit_model_create(&model, 0x12345678, clock + 100)), 2);
     hit_model_size_ghosts(&model, 0, 0);
     cr_assert_null(model.ghosts);
+    mem_free(model.tables);
 }
 
 /* The table splits and merges with blessed keys in it, and every search finds one of the few others. */
