@@ -83,7 +83,7 @@ def test_many_clients_take_turns_to_expand_large_values(new_server, way):
     count = 1 if way == "get" else 4
     requests = [READS[way](keys[at:at + count]) for at in range(0, COUNT, count)]
     readers = [server.client() for _ in requests]
-    limit = (72 if way == "script" else 48) * MIB  # the Lua heaps keep their copies until they collect garbage
+    limit = (100 if way == "script" else 48) * MIB  # each shard may be in a script, which has its values in several buffers and in Lua's garbage
     with growth_below(server, limit), concurrent.futures.ThreadPoolExecutor(len(readers)) as pool:
         for reader, commands in zip(readers, requests):
             reader.send_raw(b"".join(encode(*command) if isinstance(command, tuple) else encode(command) for command in commands))
@@ -95,9 +95,10 @@ def test_many_clients_take_turns_to_expand_large_values(new_server, way):
 
 @pytest.mark.slow
 def test_a_command_that_locks_the_shards_does_not_let_all_transactions_expand_at_once(new_server):
+    """All at once would take 640 MiB. One more is admitted every 100 ms, so the peak is higher if the readers get little CPU time."""
     server, client, keys = start(new_server, 3, count=8 * 80)
     readers = [server.client() for _ in range(80)]
-    with growth_below(server, 160 * MIB), concurrent.futures.ThreadPoolExecutor(len(readers)) as pool:
+    with growth_below(server, 320 * MIB), concurrent.futures.ThreadPoolExecutor(len(readers)) as pool:
         for number, reader in enumerate(readers):
             own = keys[8 * number:8 * number + 8]
             commands = [("MULTI",), *(("GETRANGE", key, 0, 1) for key in own), ("MGET", *own), ("EXEC",)]
