@@ -232,6 +232,7 @@ def write_values(client, profile):
     for part in ("strings", "lists", "sets", "hashes", "streams", "producers"):
         getattr(sample_data, f"fill_{part}")(run, profile)
     run("RPUSH", f"{profile}:list:large", *(f"element {i}" for i in range(1000)))
+    run("XADD", f"{profile}:stream:ambiguous", "1-1", "field", "x" * 16378)  # the two formats of listpacks differ at this length
     run("ARSET", f"{profile}:array", 0, *sample_data.NUMBERS, *sample_data.TEXTS, *sample_data.FRACTIONS)
     run("ARMSET", f"{profile}:array:sparse", 5, "a", 2**40, "b")
     run("ARRING", f"{profile}:array:ring", 3, *"abcde")
