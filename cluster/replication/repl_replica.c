@@ -46,7 +46,6 @@ bool repl_replica_continue(struct repl_replica *replica, const struct repl_backl
         return false;
     replica->state = REPL_STATE_ONLINE;
     replica->offset = first_byte - 1;
-    replica->missed_end = backlog->end;
     if (replica->peer.has_psync2)
         buf_printf(out, "+CONTINUE %s\r\n", id);
     else

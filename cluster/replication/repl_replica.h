@@ -48,7 +48,7 @@ struct repl_replica {
     int64_t blocked_ms;             /* since when its socket is full; -1: it is not */
     bool was_blocked;               /* during the piece that is being sent */
     bool is_current;                /* it has caught up, and its socket has not been full since */
-    int64_t missed_end;             /* where the backlog ended at its partial resync; otherwise 0 */
+    int64_t missed_end;             /* where its shard streams begin, or 0; the owner sets it */
     uint64_t resent_bytes;          /* of the pieces that began before missed_end */
     int64_t senders_due_ms;         /* when the credit of its shard streams ends; 0: they are not behind */
     uint64_t senders_drained_bytes; /* in total */

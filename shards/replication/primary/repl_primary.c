@@ -147,10 +147,6 @@ void repl_primary_attach(struct shard *shard, struct repl_session *session) {
     server_counters(shard->server)[COUNTER_sync_partial_err] += !is_partial && session->wanted_id[0] != '?';
     if (primary->drain_round == 0)
         primary->getack_end = -1;
-    if (is_partial && repl_sender__is_waiting(session)) {
-        primary->urgent_round = history->started_round + 1; /* in case of a drain */
-        repl_round_collect(shard);
-    }
     logger_log(&server->logger, LOGLEVEL_NOTICE, "Replica %s:%d asks for synchronization: %s",
                session->replica.peer.host, session->replica.peer.port,
                is_partial ? "partial resynchronization accepted" : "a full sync is needed");
@@ -229,6 +225,10 @@ static void serve(struct shard *shard, struct repl_session *session, bool is_sta
     if (fault != NULL) {
         repl_primary_drop(shard, session, fault);
         return;
+    }
+    if (repl_sender__can_start(shard, session)) {
+        shard->server->repl.primary->urgent_round = history->started_round + 1; /* in case of a drain */
+        repl_round_collect(shard);
     }
     if (session->is_sending) /* I2 */
         return;

@@ -429,7 +429,7 @@ static struct repl_round *new_round(struct shard *shard, void (*on_merged)(struc
     primary->next_round_ns =
         io_fresh_ns(shard->io) + interval.base_ns + server->shard_count * interval.per_shard_ns;
     REPL_EACH_SESSION(session, primary) {
-        if (session->replica.state == REPL_STATE_ONLINE)
+        if (repl_sender__can_start(shard, session))
             repl_round__add_senders(shard, round, session);
     }
     return round;

@@ -16,9 +16,9 @@
  *   the link's shard --PSYNC--> shard 0 --marker of round 7--> sender i on shard i --close--> shard 0 frees the set
  *
  * The senders now carry round 8 and all later ones. What the replica lacks before that comes first: missed writes as
- * standard stream on the link, and a snapshot on the link or in blocks (the initial transfer). A send never blocks.
- * What a full socket does not take stays in the sender, and writes are paused for a short time if that grows large
- * (repl_replica.h, "pacing").
+ * standard stream on the link, and a snapshot on the link or in blocks (the initial transfer). After a partial resync,
+ * the marker waits until the link has nearly caught up. A send never blocks. What a full socket does not take stays in
+ * the sender, and writes are paused for a short time if that grows large (repl_replica.h, "pacing").
  *
  * A sender's output is kept like a connection's. New frames go to the buffer `out`, which is reused if the socket takes
  * all of it. Otherwise it becomes a block of the queue `waiting`, so the output of a slow replica is never moved. Large
@@ -504,6 +504,12 @@ bool repl_sender__is_waiting(const struct repl_session *session) {
     return session->senders != NULL && session->senders->first_round == 0;
 }
 
+bool repl_sender__can_start(const struct shard *shard, struct repl_session *session) {
+    const struct repl_backlog *backlog = &shard->server->repl.history->backlog;
+    return repl_sender__is_waiting(session) && session->replica.state == REPL_STATE_ONLINE &&
+           repl_replica_lag_bytes(&session->replica, backlog, repl_now_ms(shard)) <= REPL_PIECE_BYTES;
+}
+
 bool repl_sender__carries(const struct repl_session *session, uint64_t number) {
     return session->senders != NULL && session->senders->first_round != 0 &&
            number > session->senders->first_round;
@@ -533,7 +539,7 @@ void repl_sender__announce(struct shard *shard, uint64_t number) {
         if (session->senders == NULL || session->senders->first_round != number || history->is_following ||
             !repl_replica_needs_stream(&session->replica))
             continue;
-        session->senders->first_offset = history->backlog.end;
+        session->senders->first_offset = session->replica.missed_end = history->backlog.end;
         struct repl_descriptor empty = {.extent = {0, REPL_DB_UNKNOWN, REPL_DB_UNKNOWN}};
         repl_replica_add_descriptor(&session->replica, history->backlog.end, &empty);
     }

@@ -32,6 +32,10 @@ void repl_sender__free(struct repl_senders *senders);
 /* True if the session has senders that no round has started yet (repl_round__add_senders). */
 bool repl_sender__is_waiting(const struct repl_session *session);
 
+/* True if they wait, and the replica has nearly caught up on its link. Before that, they would take the link's share of
+ * a slow network for records that the replica cannot apply yet, and its lag would grow. */
+bool repl_sender__can_start(const struct shard *shard, struct repl_session *session);
+
 /* True if the session's senders have all records of round `number`. */
 bool repl_sender__carries(const struct repl_session *session, uint64_t number);
 

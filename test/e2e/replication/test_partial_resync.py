@@ -1,9 +1,11 @@
 """A partial resync between Basalt servers: the link carries the missed writes, and the shard streams the later ones."""
 
+import threading
+
 import pytest
 
 from support.replication import info
-from support.stream_proxy import LINK
+from support.stream_proxy import HEARTBEAT, LINK
 from support.wait import wait_until
 from test_shard_streams import KEYS, assert_same, counts_of, follow, node, promote, proxied, syncs, write  # noqa: F401
 
@@ -38,6 +40,33 @@ def test_the_link_carries_the_gap_of_a_partial_resync(proxied, node, is_chained,
     primary.pipeline(*(("SET", key, b"v" * 9000) for key in KEYS))
     assert_same(primary, replica, last)
     assert all(9000 < sizes[stream] < 1_000_000 for stream in range(4))
+
+
+def test_later_writes_take_no_bandwidth_from_a_link_that_is_far_behind(proxied):
+    """Redis 8.8.0 sends them after the missed ones, so its lag shrinks whenever the network is faster than the writes.
+    Streams that ran ahead would make the lag grow towards client-output-buffer-limit."""
+    primary, proxy, replica = proxied
+    follow(replica, primary, proxy.port)
+    assert primary.pipeline("CONFIG SET repl-backlog-size 64mb", "ACL SETUSER default -psync") == ["OK"] * 2
+    proxy.cut(LINK)
+    wait_until(lambda: info(primary, "connected_slaves") == "0")
+    for _ in range(48):
+        primary("SET", "large", b"v" * 1_000_000)
+    may_pass, streamed = threading.Event(), set()
+    proxy.edits[LINK] = lambda data: data if len(data) < 1000 or may_pass.wait() else b""
+    for stream in range(4):
+        proxy.edits[stream] = lambda data, stream=stream: (data[:1] not in (b"+", HEARTBEAT) and streamed.add(stream)) or data
+    assert primary("ACL", "SETUSER", "default", "+psync") == "OK"
+    wait_until(lambda: syncs(primary) == (1, 1))
+    for key in KEYS:
+        info(primary, "master_repl_offset")  # ends a round
+        assert primary("INCR", key) == 1
+    may_pass.set()
+    assert_same(primary, replica)
+    assert streamed == set()
+    assert [primary("INCR", key) for key in KEYS] == [2] * 4
+    assert_same(primary, replica)
+    assert streamed == {0, 1, 2, 3} and syncs(primary) == (1, 1)
 
 
 def test_a_primary_that_dies_in_the_middle_of_the_gap_loses_no_unapplied_write(proxied, seed):

@@ -139,6 +139,7 @@ Test(repl_replica, writes_go_at_half_the_rate_of_a_link_that_carries_missed_writ
     while (backlog.end < 8 * REPL_PIECE_BYTES)
         repl_backlog_append(&backlog, bytes_of((char[4096]){0}, 4096));
     cr_assert(repl_replica_continue(&r, &backlog, "id", 1, &out));
+    r.missed_end = backlog.end;
     for (int i = 0; i < 7; i++) {
         int64_t now_ms = 5000 + i * (REPL_PIECE_BYTES / REPL_BYTES_PER_MS);
         out.len = 0;
