@@ -55,6 +55,10 @@ static inline bool config_ids_has(const struct config_ids *ids, unsigned id) {
     return (ids->words[id / 64] >> (id % 64)) & 1;
 }
 
+static inline void config_ids_add(struct config_ids *ids, unsigned id) {
+    ids->words[id / 64] |= (uint64_t)1 << (id % 64);
+}
+
 /* ---- lifecycle */
 
 /* Initializes `cfg` with the defaults. Free it with config_deinit. */
@@ -151,16 +155,30 @@ bool config_put(struct config *cfg, unsigned id, struct bytes value, struct buf 
 
 /* ---- CONFIG REWRITE */
 
+/* The lines that a rewrite brings up to date. All others stay as they are. */
+struct config_scope {
+    const struct config_ids *ids; /* NULL: all directives */
+    bool has_users;               /* the lines of cfg->acl_lines */
+    bool has_sentinel;            /* the lines of cfg->sentinel_lines */
+    bool has_defaults;            /* also write directives that have their default value */
+};
+
+#define CONFIG_SCOPE_SERVER ((struct config_scope){.has_users = true})
+
 /* Appends to `text_out` the file contents `old_text`, updated to the values in `cfg`. Comments and order are
  * preserved, existing directives are rewritten in place, other non-default ones are appended, and redundant lines
  * are removed. */
-void config_rewrite(const struct config *cfg, struct bytes old_text, struct buf *text_out);
+void config_rewrite(const struct config *cfg, struct config_scope scope, struct bytes old_text,
+                    struct buf *text_out);
 
-/* Like config_rewrite, but also writes directives that have their default value. */
-void config_rewrite_all(const struct config *cfg, struct bytes old_text, struct buf *text_out);
+/* A hash of each directive's lines, which shows whether someone has edited them. The `user` and `role` lines count as
+ * lines of `requirepass`, because `user default` overrides it. */
+struct config_digests {
+    uint32_t of[CONFIG_IDS_MAX];
+};
 
-/* Like config_rewrite, but only for what a sentinel can change: loglevel, acl_lines and sentinel_lines. */
-void config_rewrite_sentinel(const struct config *cfg, struct bytes old_text, struct buf *text_out);
+/* Hashes the file contents `text` and the external lines. */
+void config_digest_file(const struct config *cfg, struct bytes text, struct config_digests *digests_out);
 
 /* Gives the *external* lines, which the next start will load but no rewrite can change: those of the files that `text`
  * includes, as they are now, of the standard input and of the command line. Each has at least two words. Skips what it

@@ -3,9 +3,9 @@
  * Each line of the old file is tagged with the directive it sets (its owner). Each directive then generates its
  * lines: usually one, several for `save` and the output buffer limits. These replace the owner's old lines in order.
  * Extra new lines are appended unless they only state a default, and extra old lines are removed. Comments, include,
- * rename-command and unparsable lines stay where they are.
+ * rename-command, unparsable lines and those outside the scope stay where they are.
  *
- *   I1  Loading the result on top of the defaults reproduces the value of every directive in config.def, except
+ *   I1  Loading the result on top of the defaults reproduces the value of every directive in the scope, except
  *       those with CONFIG_ONE_START.
  *   I2  Rewriting is idempotent.
  *
@@ -13,6 +13,7 @@
 #include "core/config/config_internal.h"
 
 #include "core/base/dynarray.h"
+#include "core/base/keyhash.h"
 #include "core/base/mem.h"
 #include "core/config/config_db_limits.h"
 #include "core/config/config_id.h"
@@ -39,7 +40,7 @@ struct rewrite {
     struct DYNARRAY(struct line) lines;
     size_t includes_end; /* the number of lines up to and including the last `include` */
     bool has_signature;
-    bool is_all; /* also write default values */
+    struct config_scope scope;
 };
 
 static void add_line(struct rewrite *rewrite, struct line line) {
@@ -56,6 +57,20 @@ static unsigned sentinel_owner(struct bytes option, struct bytes name) {
     return OWNER_SENTINEL + hash % INT_MAX;
 }
 
+/* The owner of a line, other than a `sentinel` line, that begins with this word. */
+static unsigned find_owner(struct bytes word) {
+    if (bytes_is_word(word, "user") || bytes_is_word(word, "role"))
+        return OWNER_ACL;
+    unsigned id = config_find(word);
+    return id != CONFIG_COUNT ? id : OWNER_NONE;
+}
+
+static bool is_in_scope(const struct config_scope *scope, unsigned owner) {
+    if (owner < CONFIG_COUNT)
+        return scope->ids == NULL || config_ids_has(scope->ids, owner);
+    return owner == OWNER_ACL ? scope->has_users : owner != OWNER_NONE && scope->has_sentinel;
+}
+
 /* ---- parsing the old file */
 
 static void read_line(struct rewrite *rewrite, struct bytes text) {
@@ -64,20 +79,15 @@ static void read_line(struct rewrite *rewrite, struct bytes text) {
     if (text.len == 0 || text.ptr[0] == '#') {
         rewrite->has_signature = rewrite->has_signature || bytes_equal(text, bytes_cstr(SIGNATURE));
     } else if (config__tokens_split_quoted(text, &tokens)) {
-        if (tokens.count &&
-            (bytes_is_word(tokens.items[0], "user") || bytes_is_word(tokens.items[0], "role"))) {
-            line.owner = OWNER_ACL;
-            line.is_used = false;
-        } else if (tokens.count > 1 && bytes_is_word(tokens.items[0], "sentinel")) {
+        if (tokens.count > 1 && bytes_is_word(tokens.items[0], "sentinel"))
             line.owner = sentinel_owner(tokens.items[1], tokens.count > 3 ? tokens.items[2] : BYTES_NONE);
-        } else if (tokens.count && bytes_is_word(tokens.items[0], "include")) {
+        else if (tokens.count && bytes_is_word(tokens.items[0], "include"))
             rewrite->includes_end = rewrite->lines.count + 1;
-        } else if (tokens.count && config_find(tokens.items[0]) != CONFIG_COUNT) {
-            line.owner = config_find(tokens.items[0]);
-            line.is_used = false;
-        }
+        else if (tokens.count)
+            line.owner = find_owner(tokens.items[0]);
         config__tokens_deinit(&tokens);
     }
+    line.is_used = !is_in_scope(&rewrite->scope, line.owner);
     add_line(rewrite, line);
 }
 
@@ -103,7 +113,7 @@ static void put_line(struct rewrite *rewrite, unsigned owner, struct bytes text,
         *line = (struct line){copy, own, owner, true};
         return;
     }
-    if (!is_needed && !rewrite->is_all) {
+    if (!is_needed && !rewrite->scope.has_defaults) {
         mem_free(own);
         return;
     }
@@ -250,6 +260,14 @@ static void put_acl_lines(struct rewrite *rewrite, const struct config *cfg, str
         put_list(rewrite, OWNER_ACL, &cfg->acl_lines.items[i], text);
 }
 
+static void put_sentinel_lines(struct rewrite *rewrite, const struct config *cfg, struct buf *text) {
+    for (size_t i = 0; i < cfg->sentinel_lines.count; i++) {
+        const struct config_list *list = &cfg->sentinel_lines.items[i];
+        struct bytes name = list->count > 2 ? bytes_cstr(list->items[1]) : BYTES_NONE;
+        put_list(rewrite, sentinel_owner(bytes_cstr(list->items[0]), name), list, text);
+    }
+}
+
 /* ---- writing the new file */
 
 /* Writes the kept lines, collapsing each run of blank and removed lines into one blank line. */
@@ -272,13 +290,14 @@ static void free_lines(struct rewrite *rewrite) {
     DYNARRAY_DEINIT(&rewrite->lines);
 }
 
-static void rewrite_text(const struct config *cfg, struct bytes old_text, bool is_all, struct buf *text_out) {
-    struct rewrite rewrite = {.is_all = is_all};
-    struct buf text;
-    buf_init(&text);
+void config_rewrite(const struct config *cfg, struct config_scope scope, struct bytes old_text,
+                    struct buf *text_out) {
+    struct rewrite rewrite = {.scope = scope};
+    struct buf text = {0};
     read_lines(&rewrite, old_text);
-    for (unsigned i = 0; i < CONFIG_COUNT; i++) {
-        unsigned id = i;
+    for (unsigned id = 0; id < CONFIG_COUNT; id++) {
+        if (!is_in_scope(&scope, id))
+            continue;
         if (id == CONFIG_save)
             put_save(&rewrite, cfg, &text);
         else if (id == CONFIG_client_output_buffer_limit)
@@ -290,37 +309,36 @@ static void rewrite_text(const struct config *cfg, struct bytes old_text, bool i
         else
             put_row(&rewrite, cfg, id, &text);
     }
-    put_acl_lines(&rewrite, cfg, &text);
+    if (scope.has_users)
+        put_acl_lines(&rewrite, cfg, &text);
+    if (scope.has_sentinel)
+        put_sentinel_lines(&rewrite, cfg, &text);
     write_lines(&rewrite, text_out);
     free_lines(&rewrite);
     buf_deinit(&text);
 }
 
-void config_rewrite(const struct config *cfg, struct bytes old_text, struct buf *text_out) {
-    rewrite_text(cfg, old_text, false, text_out);
+/* ---- noticing edits */
+
+static void add_to_digest(struct config_digests *digests, unsigned owner, struct bytes text) {
+    unsigned id = owner == OWNER_ACL ? CONFIG_requirepass : owner;
+    if (id < CONFIG_COUNT)
+        digests->of[id] = (uint32_t)keyhash_hash(text, digests->of[id]);
 }
 
-void config_rewrite_all(const struct config *cfg, struct bytes old_text, struct buf *text_out) {
-    rewrite_text(cfg, old_text, true, text_out);
-}
-
-void config_rewrite_sentinel(const struct config *cfg, struct bytes old_text, struct buf *text_out) {
+void config_digest_file(const struct config *cfg, struct bytes text, struct config_digests *digests_out) {
     struct rewrite rewrite = {0};
-    struct buf text = {0};
-    read_lines(&rewrite, old_text);
-    for (size_t i = 0; i < rewrite.lines.count; i++) {
-        unsigned owner = rewrite.lines.items[i].owner;
-        rewrite.lines.items[i].is_used =
-            owner != CONFIG_loglevel && owner != OWNER_ACL && owner < OWNER_SENTINEL;
+    struct config_lines external;
+    *digests_out = (struct config_digests){{0}};
+    read_lines(&rewrite, text);
+    for (size_t i = 0; i < rewrite.lines.count; i++)
+        add_to_digest(digests_out, rewrite.lines.items[i].owner, rewrite.lines.items[i].text);
+    config_find_external(cfg, text, &external);
+    for (size_t i = 0; i < external.count; i++) {
+        const struct config_list *line = &external.items[i];
+        for (size_t word = 0; word < line->count; word++)
+            add_to_digest(digests_out, find_owner(bytes_cstr(line->items[0])), bytes_cstr(line->items[word]));
     }
-    put_row(&rewrite, cfg, CONFIG_loglevel, &text);
-    put_acl_lines(&rewrite, cfg, &text);
-    for (size_t i = 0; i < cfg->sentinel_lines.count; i++) {
-        const struct config_list *list = &cfg->sentinel_lines.items[i];
-        struct bytes name = list->count > 2 ? bytes_cstr(list->items[1]) : BYTES_NONE;
-        put_list(&rewrite, sentinel_owner(bytes_cstr(list->items[0]), name), list, &text);
-    }
-    write_lines(&rewrite, text_out);
+    config_lines_clear(&external);
     free_lines(&rewrite);
-    buf_deinit(&text);
 }

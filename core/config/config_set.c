@@ -105,7 +105,7 @@ static bool write_and_apply(struct config *cfg, const struct config_pair *pairs,
         bool is_same = has_value(cfg, id, buf_bytes(&settings[i].old_text));
         if (config_ids_has(changed_out, id) || (is_same && !(config__rows[id].flags & CONFIG_REAPPLIED)))
             continue;
-        changed_out->words[id / 64] |= (uint64_t)1 << (id % 64);
+        config_ids_add(changed_out, id);
         if (!apply || !apply->apply)
             continue;
         settings[i].is_applied = true;

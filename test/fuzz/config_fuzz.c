@@ -31,8 +31,8 @@ static void check_rewrite(const struct config *cfg, struct bytes text) {
     buf_init(&shown);
     buf_init(&shown_again);
     buf_init(&error);
-    config_rewrite(cfg, text, &once);
-    config_rewrite(cfg, buf_bytes(&once), &twice);
+    config_rewrite(cfg, CONFIG_SCOPE_SERVER, text, &once);
+    config_rewrite(cfg, CONFIG_SCOPE_SERVER, buf_bytes(&once), &twice);
     must(bytes_equal(buf_bytes(&once), buf_bytes(&twice)));
 
     struct config again, copy;
@@ -71,7 +71,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size) {
         check_rewrite(&cfg, text);
     } else {
         must(out.len != 0);
-        config_rewrite(&cfg, text, &out);
+        config_rewrite(&cfg, CONFIG_SCOPE_SERVER, text, &out);
     }
     config_deinit(&cfg);
     buf_deinit(&out);

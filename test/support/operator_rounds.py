@@ -364,10 +364,14 @@ class Round:
             assert not result.anomaly, f"the history was rejected:\n{result.anomaly}"
 
     def check_configs(self):
-        """The sentinels of Redis and of earlier versions do rewrite the files."""
+        """The sentinels of Redis and of earlier versions rewrite the whole files. Basalt's save only what CONFIG SET has changed."""
+        def settings(lines):
+            return [line for line in lines if line and not line.startswith(("#", "replica-priority"))]
+
         if self.group.setup.is_basalt and self.group.setup.program == self.program:
             for node in self.group.machines:
-                assert node.port != DATA or not node.check_config(), f"the configuration file of {node} has changed:\n{node.rewritten_config}"
+                if node.port == DATA and (text := node.check_config()):
+                    assert settings(text.splitlines()) == settings(node.lines), f"the configuration file of {node} has changed:\n{text}"
 
     # ---- the course of a round ----
 

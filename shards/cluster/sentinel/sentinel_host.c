@@ -122,7 +122,10 @@ static void render_file(struct sentinel_host *host, struct bytes old_text) {
                    (int)conflict.len, conflict.ptr);
     buf_deinit(&conflict);
     sentinel_export(host->sentinel, &config->sentinel_lines);
-    config_rewrite_sentinel(config, old_text, &text);
+    struct config_ids ids = {{0}};
+    config_ids_add(&ids, config_id_of("loglevel"));
+    config_rewrite(config, (struct config_scope){&ids, .has_users = true, .has_sentinel = true}, old_text,
+                   &text);
     config_lines_clear(&config->sentinel_lines);
     config_lines_clear(&config->acl_lines);
     buf_deinit(&host->file);

@@ -46,6 +46,7 @@ struct acl_shared {
     struct acl_catalog catalog; /* the commands of each ACL category */
     struct acl_users *users;    /* the latest table (acl_update.h) */
     pthread_mutex_t mutex;      /* held to replace `users`, and by another thread while it reads that table */
+    bool is_unsaved;            /* `users` has changed since the configuration file was read or written */
     atomic_uint_fast64_t next_log_id; /* the entry-id of the next new ACL LOG entry */
     atomic_uint_fast64_t log_order;   /* counts the logged denials, to order those of different shards */
 };

@@ -98,6 +98,7 @@ static const struct scatter_gather_ops acl_update_ops = {
 static struct acl_update *acl_update_new(struct server *server, struct acl_users *users) {
     struct acl_update *change = mem_zalloc_uncounted(sizeof *change);
     change->before = server->acl->users;
+    server->acl->is_unsaved = true;
     pthread_mutex_lock(&server->acl->mutex);
     change->step.users = server->acl->users = users;
     pthread_mutex_unlock(&server->acl->mutex);

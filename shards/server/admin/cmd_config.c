@@ -10,6 +10,7 @@
 #include "core/ds/glob.h"
 #include "core/handlers/cmd.h"
 #include "core/os/whole_file.h"
+#include "shards/execute/acl/acl_enforce.h"
 #include "shards/execute/acl/acl_update.h"
 #include "shards/replication/role/repl_sentinels.h"
 #include "shards/replication/role/replication.h"
@@ -20,6 +21,7 @@
 #include "shards/server/admin/cmd_debug_state.h"
 #include "shards/server/admin/config_warnings.h"
 #include "shards/server/admin/live_config.h"
+#include "shards/server/process/shutdown.h"
 
 #include <errno.h>
 #include <limits.h>
@@ -138,6 +140,8 @@ static void config_change_master(struct shard *shard, const struct conn *conn, c
     live_config_finish(server, is_set);
     if (is_set && !config_ids_is_empty(&changed)) {
         config_log_notes(server, &changed);
+        for (size_t i = 0; conn && i < COUNT_OF(changed.words); i++)
+            server->config_file->unsaved.words[i] |= changed.words[i];
         if (config_ids_has(&changed, config_id_of("dir")))
             config_resolve_dir(server->fs, server->config);
         int64_t counted_before = mem_counted_bytes();
@@ -260,17 +264,38 @@ void cmd_config_resetstat(struct exec *x) {
 
 /* ---- REWRITE ---- */
 
+void cmd_config_file_init(struct server *server) {
+    struct buf text = {0};
+    if (server->config->config_file && whole_file_read(server->fs, server->config->config_file, &text))
+        config_digest_file(server->config, buf_bytes(&text), &server->config_file->digests);
+    buf_deinit(&text);
+}
+
 /* Makes the new text of the file, or returns false with the reason in `error`. */
-static bool config_render(const struct shard *shard, bool is_all, struct bytes before, struct buf *after,
-                          struct buf *error) {
-    struct config *config = shard->server->config;
-    acl_update_put_config(shard->server, before, error);
-    (is_all ? config_rewrite_all : config_rewrite)(config, before, after);
-    config_lines_clear(&config->acl_lines);
+static bool config_render(struct server *server, struct config_scope scope, struct bytes before,
+                          struct buf *after, struct buf *error) {
+    if (scope.has_users)
+        acl_update_put_config(server, before, error);
+    config_rewrite(server->config, scope, before, after);
+    config_lines_clear(&server->config->acl_lines);
     return error->len == 0;
 }
 
-static void config_rewrite_file(struct exec *x, bool is_all) {
+/* An edit of a line outside the scope still waits for a restart, so that line keeps its old digest. */
+static void config_note_saved(struct server *server, struct config_scope scope, struct bytes text) {
+    struct config_digests now;
+    unsigned users = config_id_of("requirepass");
+    config_digest_file(server->config, text, &now);
+    for (unsigned id = 0; id < config_id_end; id++)
+        if (scope.ids == NULL || config_ids_has(scope.ids, id) || (id == users && scope.has_users))
+            server->config_file->digests.of[id] = now.of[id];
+    server->config_file->unsaved = (struct config_ids){{0}};
+    server->acl->is_unsaved = false;
+    if (scope.ids == NULL)
+        replication_note_configured_role(server);
+}
+
+static void config_rewrite_file(struct exec *x, struct config_scope scope) {
     const struct shard *shard = x->host;
     struct server *server = shard->server;
     const char *path = server->config->config_file;
@@ -281,12 +306,12 @@ static void config_rewrite_file(struct exec *x, bool is_all) {
     struct buf before = {0}, after = {0}, conflict = {0};
     bool is_read =
         whole_file_read(server->fs, path, &before) || errno == ENOENT; /* a missing file is created */
-    if (is_read && !config_render(shard, is_all, buf_bytes(&before), &after, &conflict)) {
+    if (is_read && !config_render(server, scope, buf_bytes(&before), &after, &conflict)) {
         logger_log(&server->logger, LOGLEVEL_WARNING, "CONFIG REWRITE failed: %.*s", (int)conflict.len,
                    conflict.ptr);
         resp_errorf(x->out, "ERR Rewriting config file: %.*s", (int)conflict.len, conflict.ptr);
     } else if (is_read && whole_file_replace(server->fs, path, buf_bytes(&after))) {
-        replication_note_configured_role(server);
+        config_note_saved(server, scope, buf_bytes(&after));
         logger_log(&server->logger, LOGLEVEL_NOTICE, "CONFIG REWRITE executed with success.");
         resp_ok(x->out);
     } else {
@@ -300,21 +325,49 @@ static void config_rewrite_file(struct exec *x, bool is_all) {
     buf_deinit(&conflict);
 }
 
-/* A Basalt sentinel needs only the role saved, and that goes to the node's state file. The configuration file may have
- * edits that wait for a restart, and that restart is what causes a handover. A node that cannot write to `dir` does as
- * Redis does. */
+/* The scope of what commands have changed, apart from what has been edited in the files. It refers to `ids_out`. */
+static struct config_scope config_find_unsaved(const struct server *server, struct config_ids *ids_out) {
+    const struct config_file_state *file = server->config_file;
+    struct config_scope scope = {ids_out,
+                                 .has_users = server->acl->is_unsaved && !acl_update_has_file(server)};
+    struct config_digests now;
+    struct buf text = {0};
+    *ids_out = (struct config_ids){{0}};
+    if ((!scope.has_users && config_ids_is_empty(&file->unsaved)) || !server->config->config_file ||
+        !whole_file_read(server->fs, server->config->config_file, &text)) {
+        buf_deinit(&text);
+        return (struct config_scope){.ids = ids_out};
+    }
+    config_digest_file(server->config, buf_bytes(&text), &now);
+    buf_deinit(&text);
+    for (unsigned id = 0; id < config_id_end; id++)
+        if (config_ids_has(&file->unsaved, id) && now.of[id] == file->digests.of[id])
+            config_ids_add(ids_out, id);
+    unsigned users = config_id_of("requirepass");
+    scope.has_users &= now.of[users] == file->digests.of[users];
+    return scope;
+}
+
+/* For a Basalt sentinel, the role goes to the node's state file, and only the changes by commands to the configuration
+ * file. That may have edits that wait for a restart, and that restart is what causes a handover. As in Redis, the node
+ * that is stopping saves no changes. A node that cannot write to `dir` does as Redis does. */
 void cmd_config_rewrite(struct exec *x) {
     struct server *server = ((struct shard *)x->host)->server;
     if (!repl_sentinels_is_caller(x->host) || io_fs_access(server->fs, ".", W_OK) != ERR_OK) {
-        config_rewrite_file(x, false);
+        config_rewrite_file(x, CONFIG_SCOPE_SERVER);
         return;
     }
     replication_keep_role(server);
-    resp_ok(x->out);
+    struct config_ids ids;
+    struct config_scope scope = config_find_unsaved(server, &ids);
+    if (server->shutdown->draining == NULL && (scope.has_users || !config_ids_is_empty(&ids)))
+        config_rewrite_file(x, scope);
+    else
+        resp_ok(x->out);
 }
 
 void cmd_config_rewrite_all(struct exec *x) {
-    config_rewrite_file(x, true);
+    config_rewrite_file(x, (struct config_scope){.has_users = true, .has_defaults = true});
 }
 
 void cmd_config_help(struct exec *x) {

@@ -1,9 +1,20 @@
-/* cmd_config.h: the parts of CONFIG SET that other features share. Thread: the one that runs shard 0. */
+/* cmd_config.h: the parts of CONFIG that other features share. Thread: the one that runs shard 0. */
 #pragma once
 
+#include "core/config/config.h"
 #include "core/exec/exec.h"
 
+struct server;
 struct shard;
+
+/* server->config_file: what has happened since the server last read or wrote its configuration file. */
+struct config_file_state {
+    struct config_ids unsaved;     /* the directives that clients have changed */
+    struct config_digests digests; /* of each directive's lines when the server last read or wrote them */
+};
+
+/* On the main thread, before the shards exist. */
+void cmd_config_file_init(struct server *server);
 
 /* Sets directives as CONFIG SET does, and replies once every shard has the new values. Borrows `words`, which are
  * `word_count` names and values in turn. The caller has checked that the directives may change now, and that none

@@ -66,6 +66,7 @@
 #include "shards/search/definitions/definitions.h"
 #include "shards/search/query/search_indexing.h"
 #include "shards/search/query/search_shared.h"
+#include "shards/server/admin/cmd_config.h"
 #include "shards/server/admin/info_publish.h"
 #include "shards/server/admin/info_request.h"
 #include "shards/server/busy/busy_loop.h"

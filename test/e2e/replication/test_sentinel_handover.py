@@ -413,6 +413,30 @@ def test_a_rolling_restart_applies_the_edits_of_every_file(site, tmp_path):
     assert [node.file.read_text() for node in nodes] == edited
 
 
+def test_a_failover_saves_the_changes_by_commands_and_keeps_the_edits(site, tmp_path):
+    """Redis 8.8.0 saves them too, except on the node that has stopped. There a restart causes no failover, so edits apply."""
+    (tmp_path / "more").write_text("timeout 100\n")
+    old, new, other = nodes = deploy(site, [], [], ["replica-priority 0", "user former on >leaked"],
+                                     common=["maxmemory 100mb", "maxclients 500", "hz 20", f"include {tmp_path}/more"])
+    for node in nodes:
+        assert node("CONFIG", "SET", "maxmemory", "200mb", "maxmemory-samples", 7, "maxclients", 600, "timeout", 200) == "OK"
+        assert node("ACL", "SETUSER", "app", "on", ">secret") == "OK"
+        node.file.write_text(node.file.read_text().replace("maxclients 500", "maxclients 700").replace("hz 20", "hz 30").replace("user former on >leaked", ""))
+    (tmp_path / "more").write_text("timeout 300\n")
+    assert site.sentinels[0]("SENTINEL", "DEBUG", *FAST) == "OK"
+    assert old.terminate() == 0
+    wait_until(lambda: all("maxmemory 200mb" in node.file.read_text() for node in (new, other)))
+    assert f"replicaof 127.0.0.1 {old.port}" in other.file.read_text()
+    site.sentinels[0].kill()
+    for process in new, other:
+        process.kill()
+    for node, maxmemory, samples, users in (old, 100, 5, []), (new, 200, 7, [b"app"]), (other, 200, 7, []):
+        node.start()
+        values = [int(node("CONFIG", "GET", name)[1]) for name in ("maxmemory", "maxmemory-samples", "maxclients", "hz", "timeout")]
+        assert values == [maxmemory << 20, samples, 700, 30, 300] and node("ACL", "USERS") == [*users, b"default"]
+    assert state(new)["role"] == "master"
+
+
 def test_a_stock_sentinel_rewrites_the_file_and_overrides_an_included_role(site, tmp_path):
     """As in Redis 8.8.0, its CONFIG REWRITE saves all settings."""
     old = site.add_data("shards 1", program=None)

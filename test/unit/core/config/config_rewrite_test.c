@@ -34,7 +34,7 @@ static void change(const char *name, const char *value) {
 
 static void expect_rewrite(const char *old, const char *expected) {
     out.len = 0;
-    config_rewrite(&cfg, bytes_cstr(old), &out);
+    config_rewrite(&cfg, CONFIG_SCOPE_SERVER, bytes_cstr(old), &out);
     cr_expect(bytes_equal(buf_bytes(&out), bytes_cstr(expected)), "%.*s", (int)out.len,
               out.ptr ? out.ptr : "");
 }
@@ -79,7 +79,7 @@ Test(config_rewrite, existing_lines_are_updated_and_new_ones_appended) {
 }
 
 Test(config_rewrite, rewrite_all_includes_defaults) {
-    config_rewrite_all(&cfg, BYTES_LIT("hz 10\n"), &out);
+    config_rewrite(&cfg, (struct config_scope){.has_defaults = true}, BYTES_LIT("hz 10\n"), &out);
     struct config read;
     config_init_defaults(&read);
     cr_assert(config_load_text(&read, buf_bytes(&out), &error), "%.*s", (int)error.len, error.ptr);
@@ -207,12 +207,12 @@ Test(config_rewrite, every_directive_round_trips_through_the_file) {
         changed++;
     }
     cr_expect_geq(changed, CONFIG_COUNT - 18);
-    config_rewrite(&cfg, BYTES_NONE, &out);
+    config_rewrite(&cfg, CONFIG_SCOPE_SERVER, BYTES_NONE, &out);
     cr_expect_null(memmem(out.ptr, out.len, "replicaof", strlen("replicaof")),
                    "a cluster node's role is in nodes.conf");
     config_cluster_mut(&cfg)->cluster_enabled = false;
     out.len = 0;
-    config_rewrite(&cfg, BYTES_NONE, &out);
+    config_rewrite(&cfg, CONFIG_SCOPE_SERVER, BYTES_NONE, &out);
     struct config read;
     config_init_defaults(&read);
     cr_assert(config_load_text(&read, buf_bytes(&out), &error), "%.*s", (int)error.len, error.ptr);
