@@ -7,7 +7,10 @@
  * A replica must know that its primary is superseded before it learns that the primary has failed, because it may ask
  * for votes at once. But packets on different bus links overtake each other, and a sibling repeats FAIL. So a node
  * announces a change of BUS_MARKS_ORDERED before it sends anything else, on the bus links that also carry its FAIL. The
- * PONGs that answer our PINGs take the other bus link, and may be older. */
+ * PONGs that answer our PINGs take the other bus link, and may be older.
+ *
+ * A dead primary never withdraws its mark. After a node timeout of silence, only a replica that has the former data and
+ * stands goes on announcing it. So the others wait only while there is a better candidate. */
 #include "cluster/gossip/forecast.h"
 
 #include "cluster/gossip/failover.h"
@@ -17,14 +20,21 @@
 
 enum { SILENT_MS = 5000 };
 
+static bool has_heard_superseded(const struct gossip *g) {
+    const struct gossip_node *primary = g->myself->primary;
+    return (primary->marks & BUS_MARK_SUPERSEDED) && g->now_ms - primary->input_ms <= g->settings.timeout_ms;
+}
+
 static unsigned find_own_marks(const struct gossip *g) {
     if (!g->myself->primary)
         return g->fitness.is_superseded ? BUS_MARK_SUPERSEDED : 0;
     bool is_willing = gossip_is_fit(g) && !g->fitness.is_stopping && !(g->myself->flags & NODE_NO_FAILOVER);
-    return (gossip_forecast_is_superseded(g, g->myself->primary) ? BUS_MARK_PRIMARY_SUPERSEDED : 0) |
+    bool abstains = gossip_failover_find_abstention(g) != NULL;
+    bool is_successor = (g->myself->primary->marks & BUS_MARK_SUPERSEDED) && g->has_former_data &&
+                        !abstains && !(g->myself->flags & NODE_NO_FAILOVER);
+    return (has_heard_superseded(g) || is_successor ? BUS_MARK_PRIMARY_SUPERSEDED : 0) |
            (is_willing ? BUS_MARK_WILLING : 0) | (g->settings.is_persistent ? 0 : BUS_MARK_VOLATILE) |
-           (gossip_failover_find_abstention(g) ? BUS_MARK_ABSTAINS : 0) |
-           (g->has_save_error ? BUS_MARK_SAVE_ERROR : 0) |
+           (abstains ? BUS_MARK_ABSTAINS : 0) | (g->has_save_error ? BUS_MARK_SAVE_ERROR : 0) |
            (g->is_link_up && !g->fitness.has_stopped ? BUS_MARK_RECEIVING : 0);
 }
 
@@ -79,7 +89,7 @@ bool gossip_forecast_has_superseded_primary(const struct gossip *g) {
             !gossip_forecast_is_silent(g, node))
             return true;
     }
-    return g->myself->primary->marks & BUS_MARK_SUPERSEDED;
+    return has_heard_superseded(g);
 }
 
 static const char *why_ineligible(const struct gossip *g, const struct gossip_node *node) {

@@ -7,7 +7,8 @@
 /* True for a primary that is connected, and says that it waits to be replaced. */
 bool gossip_forecast_is_superseded(const struct gossip *g, const struct gossip_node *node);
 
-/* True if this replica's primary has said that it waits to be replaced, to this node or to a sibling. */
+/* True if this replica's primary has said that it waits to be replaced, to this node or to a sibling. That lasts for
+ * a node timeout, and then for as long as a sibling with the former data stands. */
 bool gossip_forecast_has_superseded_primary(const struct gossip *g);
 
 /* Takes the marks of a packet from the known node of `link`. Call it before the packet is acted on. */

@@ -132,7 +132,6 @@ static void on_extensions(struct gossip *g, struct gossip_node *sender, struct b
 }
 
 static void on_peer_packet(struct gossip *g, struct gossip_node *sender, const struct bus_packet *p) {
-    sender->input_ms = g->now_ms;
     sender->offset = p->offset;
     gossip_raise_epoch(g, &g->current_epoch, p->current_epoch);
     if (bus_is_heartbeat(p->type)) {
@@ -160,6 +159,7 @@ static void on_packet(struct gossip *g, struct gossip_link *link, const struct b
     link->packet_count++;
     struct gossip_node *sender = identify_sender(g, link, p);
     if (sender) {
+        sender->input_ms = g->now_ms;
         gossip_forecast_take_marks(g, link, p);
         on_peer_packet(g, sender, p);
     }

@@ -2,6 +2,7 @@
 #include "cluster/gossip/forecast.h"
 
 #include "cluster/gossip/failover.h"
+#include "cluster/gossip/heartbeat.h"
 #include "cluster/gossip/link.h"
 #include "cluster/gossip/node.h"
 
@@ -133,6 +134,43 @@ Test(forecast, a_copy_stands_again_once_the_primary_has_accepted_its_data) {
     deliver(&s, EMPTY, COPIER);
     deliver(&s, KEEPER, COPIER);
     cr_assert(stands(s.g[COPIER]));
+    for (int a = 0; a < NODE_COUNT; a++)
+        gossip_free(s.g[a]);
+}
+
+/* The superseded primary dies without closing its bus links, and a node timeout passes on both replicas. */
+static void lose_primary(struct shard_nodes *s) {
+    deliver(s, EMPTY, KEEPER);
+    deliver(s, EMPTY, COPIER);
+    deliver(s, KEEPER, COPIER);
+    for (int a = KEEPER; a <= COPIER; a++) {
+        int64_t now_ms = s->g[a]->now_ms + s->g[a]->settings.timeout_ms + 1;
+        gossip_set_clock(s->g[a], now_ms, now_ms);
+        gossip_forecast_tick(s->g[a]);
+        gossip_heartbeat_broadcast(s->g[a]);
+    }
+    deliver(s, KEEPER, COPIER);
+    deliver(s, COPIER, KEEPER);
+}
+
+/* In Redis 8.8.0, any replica that has had its link recently stands. */
+Test(forecast, a_copy_stands_once_the_primary_and_the_sibling_with_the_data_are_gone) {
+    struct shard_nodes s;
+    resign(&s);
+    lose_primary(&s);
+    cr_assert(stands(s.g[KEEPER]) && !stands(s.g[COPIER]));
+    gossip_link_close(s.in[KEEPER][COPIER]);
+    cr_assert(stands(s.g[COPIER]));
+    for (int a = 0; a < NODE_COUNT; a++)
+        gossip_free(s.g[a]);
+}
+
+Test(forecast, all_replicas_stand_once_the_primary_is_gone_if_none_has_its_former_data) {
+    struct shard_nodes s;
+    resign(&s);
+    report(s.g[KEEPER], (struct gossip_progress){.offset = 10});
+    lose_primary(&s);
+    cr_assert(stands(s.g[KEEPER]) && stands(s.g[COPIER]));
     for (int a = 0; a < NODE_COUNT; a++)
         gossip_free(s.g[a]);
 }
