@@ -99,12 +99,22 @@ static void adopt_config(const struct sentinel_node *peer, const struct sentinel
     }
 }
 
+/* True if our primary works as one, and the node at `rival` does not, or is unknown. */
+static bool has_better_primary(struct sentinel_group *group, const struct sentinel_address *rival) {
+    const struct sentinel_node *ours = group->primary, *node = sentinel_group_find_data_node(group, rival);
+    return !ours->sdown_at && ours->report.received_at && ours->report.is_primary &&
+           (!node || node->sdown_at || (node->report.received_at && !node->report.is_primary));
+}
+
 /* A peer that retraces failovers (entry.c) can take the epoch of a real one, and name another primary. Neither side
- * would ever adopt the other's, so the leader of the real failover moves it to the next epoch. */
+ * would ever adopt the other's, so the leader of the real failover moves it to the next epoch. The leader may have
+ * stopped or restarted, so a voter does that too if the nodes show that it is right. */
 static void resolve_collision(struct sentinel_group *group, const struct sentinel_address *primary,
                               int64_t epoch) {
-    if (epoch <= 0 || epoch != group->led_epoch || epoch != group->vote.epoch || epoch == INT64_MAX ||
+    if (epoch <= 0 || epoch != group->vote.epoch || epoch == INT64_MAX ||
         group->failover.phase != FAILOVER_NONE || sentinel_address_equal(primary, &group->primary->address))
+        return;
+    if (epoch != group->led_epoch && !has_better_primary(group, primary))
         return;
     sentinel_election_observe_epoch(group, ++group->config_epoch);
     group->sentinel->is_dirty = true;

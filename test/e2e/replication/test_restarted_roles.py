@@ -108,16 +108,23 @@ def test_a_new_sentinel_retraces_several_failovers_of_running_nodes(site):
     assert sentinel.master()["config-epoch"] == "2"
 
 
-def test_a_real_failover_outranks_a_retraced_one_with_its_epoch(site):
+@pytest.mark.parametrize("has_restarted", [False, True])
+def test_a_real_failover_outranks_a_retraced_one_with_its_epoch(site, has_restarted):
+    """A new sentinel of Redis 8.8.0 has epoch 0, so it always learns of the failover. One that restarts forgets that it has led."""
     old, new = deploy(site, [], [])
     [sentinel] = site.sentinels
     old.kill()
     site.detect_quickly()
     site.wait_for_primary(new)
     wait_until(lambda: "+switch-master" in sentinel.log_since_start())
+    if has_restarted:
+        assert sentinel.terminate() == 0
+        assert sentinel.start()("SENTINEL", "SET", "m", "quorum", 3) == "OK"  # so that a stall starts no election
+        site.detect_quickly()
     hello = f"127.0.0.1,1,{'a' * 40},1,m,127.0.0.1,{old.port},1"
-    assert sentinel.master()["config-epoch"] == "1" and sentinel("PUBLISH", "__sentinel__:hello", hello) == 1
-    assert (sentinel.master()["config-epoch"], named_port(sentinel)) == ("2", new.port)
+    assert sentinel.master()["config-epoch"] == "1"
+    wait_until(lambda: sentinel("PUBLISH", "__sentinel__:hello", hello) == 1 and sentinel.master()["config-epoch"] == "2")
+    assert named_port(sentinel) == new.port
 
 
 def test_a_new_sentinel_stays_with_a_primary_that_imports_from_another_server(site):
