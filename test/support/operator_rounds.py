@@ -7,7 +7,7 @@ Each round deploys a new group (sync_failover.py). Its seed decides the plan, bu
 * an acknowledged write is lost, the history checker rejects a history, or the nodes end with different data;
 * no write is acknowledged within WRITABLE_SECONDS of the fault's end, or of its start if the fault lasts until then (Plan.seconds);
 * the procedure cannot be completed, the group does not become whole again, or a server exits;
-* a data node's configuration file has changed.
+* a data node's configuration file has changed, except by what CONFIG SET has set.
 
 An outage or a loss is *excused* only if fewer than a majority of the members still had their data. A member keeps its data through a
 clean stop with any persistence, through a kill with an AOF, and through a power cut under appendfsync always. One that has lost its data
