@@ -7,7 +7,7 @@ Each round deploys a new group (sync_failover.py). Its seed decides the plan, bu
 * an acknowledged write is lost, the history checker rejects a history, or the nodes end with different data;
 * no write is acknowledged within WRITABLE_SECONDS of the fault's end, or of its start if the fault lasts until then (Plan.seconds);
 * the procedure cannot be completed, the group does not become whole again, or a server exits;
-* a data node's configuration file has changed.
+* a data node's configuration file has changed, except by what CONFIG SET has set.
 
 An outage or a loss is *excused* only if fewer than a majority of the members still had their data. A member keeps its data through a
 clean stop with any persistence, through a kill with an AOF, and through a power cut under appendfsync always. One that has lost its data
@@ -364,10 +364,14 @@ class Round:
             assert not result.anomaly, f"the history was rejected:\n{result.anomaly}"
 
     def check_configs(self):
-        """The sentinels of Redis and of earlier versions do rewrite the files."""
+        """The sentinels of Redis and of earlier versions rewrite the whole files. Basalt's save only what CONFIG SET has changed."""
+        def settings(lines):
+            return [line for line in lines if line and not line.startswith(("#", "replica-priority"))]
+
         if self.group.setup.is_basalt and self.group.setup.program == self.program:
             for node in self.group.machines:
-                assert node.port != DATA or not node.check_config(), f"the configuration file of {node} has changed:\n{node.rewritten_config}"
+                if node.port == DATA and (text := node.check_config()):
+                    assert settings(text.splitlines()) == settings(node.lines), f"the configuration file of {node} has changed:\n{text}"
 
     # ---- the course of a round ----
 
