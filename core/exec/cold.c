@@ -34,6 +34,10 @@ ATTR_LINK_INLINE bool cold_needs_values(const struct command *command, int argc,
     return command->group != GROUP_PUBSUB;
 }
 
+ATTR_LINK_INLINE int cold_count_value_keys(const struct command *command, int key_count) {
+    return command->id == COMMAND_COPY && key_count > 1 ? 1 : key_count;
+}
+
 /* ---- the store of a stub ---- */
 
 static const struct reply_err *store_read(const struct engine *engine, const struct entry *stub,
@@ -259,11 +263,11 @@ void cold_read_together(const struct exec *x, const struct bytes *names, size_t 
         done += cold_read_group(x, names + done, count - done);
 }
 
-static void cold_read_declared(const struct exec *x, const struct command_keys *keys) {
-    struct bytes *names = mem_alloc((size_t)keys->count * sizeof *names);
-    for (int i = 0; i < keys->count; i++)
+static void cold_read_declared(const struct exec *x, const struct command_keys *keys, int count) {
+    struct bytes *names = mem_alloc((size_t)count * sizeof *names);
+    for (int i = 0; i < count; i++)
         names[i] = x->argv[keys->index[i]];
-    cold_read_together(x, names, (size_t)keys->count);
+    cold_read_together(x, names, (size_t)count);
     mem_free(names);
 }
 
@@ -300,13 +304,14 @@ ATTR_NOINLINE const struct reply_err *cold__prepare_command(const struct exec *x
     struct command_keys keys;
     command_keys_init(&keys);
     int count = command_keys_find(x->command, x->argc, x->argv, &keys) ? keys.count : 0;
+    count = cold_count_value_keys(x->command, count);
     for (int i = 0; i < count && x->engine->tier != NULL; i++) {
         const struct engine *owner = cold_find_owner(x, x->argv[keys.index[i]]);
         struct cold_tier *tier = (owner != NULL ? owner : x->engine)->tier;
         tier->ops->make_room(tier);
     }
     if (x->engines != NULL && count > 1 && x->engine->tier != NULL)
-        cold_read_declared(x, &keys);
+        cold_read_declared(x, &keys, count);
     for (int i = 0; i < count && error == NULL; i++)
         error = cold_prepare_name(x, x->argv[keys.index[i]]);
     command_keys_deinit(&keys);

@@ -11,7 +11,7 @@
  * functions here read them and block meanwhile. So the result of a command never depends on what was fetched. A
  * compressed value needs no fetch, only memory: it is expanded when its key is opened.
  *
- *   I1  The values of a command's declared keys are read before its handler runs. If that fails, nothing has changed.
+ *   I1  The declared values that a command needs are read before its handler runs. If that fails, nothing has changed.
  *       The exception is the compressed value of a command with one key, which no limit refuses.
  *   I2  A stub that is outside its table, and may return to it, is pinned (cold_pin.h).
  *   I3  An unreadable value that the policy may evict becomes a *lost* entry. That is an expired one, so its deletion
@@ -158,6 +158,10 @@ struct cold_key {
 
 /* False if this call can run on stubs. */
 bool cold_needs_values(const struct command *command, int argc, const struct bytes *argv);
+
+/* For a call that needs values: how many of its first `key_count` declared keys that concerns. All of these are in the
+ * call's database. COPY only replaces its destination, which may be in another. */
+int cold_count_value_keys(const struct command *command, int key_count);
 
 /* A quick test for the most frequent case: true if the command has only the key argv[1], and that is not on flash.
  * `hash` is the hash of that key; with 0, the result is false. */

@@ -42,7 +42,7 @@ ATTR_NOINLINE bool key_claim_search_request(const struct shard *shard, const str
     struct command_keys keys;
     command_keys_init(&keys);
     if (command_keys_find(r->command, r->argc, r->argv, &keys))
-        for (int i = 0; i < keys.count && !is_ended; i++)
+        for (int i = 0; i < cold_count_value_keys(r->command, keys.count) && !is_ended; i++)
             if ((e = key_claim_find_entry(shard, r, r->db, r->argv[keys.index[i]])) != NULL)
                 is_ended = visitor(e, ctx);
     command_keys_deinit(&keys);

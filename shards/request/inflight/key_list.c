@@ -52,7 +52,8 @@ void key_list_add_command(struct key_list *list, const struct server *server, co
             bool is_copy = command->id == COMMAND_COPY && k == 1;
             key_list_add(list, server, argv[keys.index[k]],
                          is_copy ? key_list_copy_db(server, argc, argv, db) : db);
-            list->items[list->count - 1].needs_value = cold_needs_values(command, argc, argv);
+            list->items[list->count - 1].needs_value =
+                k < cold_count_value_keys(command, keys.count) && cold_needs_values(command, argc, argv);
         }
     if (command->id == COMMAND_MOVE && keys.count == 1)
         key_list_add(list, server, argv[1], key_list_db(server, argv[2], db));

@@ -87,6 +87,19 @@ def test_a_declared_value_stays_in_ram_while_another_is_fetched(start):
     assert stat(client, "stalling_reads") == 0
 
 
+@pytest.mark.parametrize("shards", [1, 3])
+@pytest.mark.parametrize("way", ["alone", "transaction", "stopping", "script"])
+def test_copy_reads_only_its_source(start, shards, way):
+    """It needs neither its destination, nor the key of that name in the source's database. A script may fetch whatever it borrows."""
+    client = start(shards, count=24)
+    run = {"alone": lambda copy: client(*copy), "transaction": lambda copy: client.pipeline("MULTI", copy, "EXEC")[-1][0],
+           "stopping": lambda copy: stopping(client, copy)[0], "script": lambda copy: client("EVAL", "return redis.call(unpack(ARGV))", 0, *copy)}[way]
+    assert [run(("COPY", KEYS[i], KEYS[12 + i], "DB", i % 2, "REPLACE")) for i in range(12)] == [1] * 12
+    assert stat(client, "stalling_reads") == 0 and (way == "script" or stat(client, "reads") == 12)
+    for i in range(12):
+        assert client.pipeline(("SELECT", i % 2), ("HGET", KEYS[12 + i], "body"))[1] == body(i)
+
+
 def test_a_key_that_is_named_only_afterwards_is_counted(start):
     client = start()
     assert client("EVAL", "redis.call('DBSIZE') return redis.call('HGET', 'd:' .. 1, 'body')", 0) == body(1)
