@@ -134,7 +134,7 @@ def test_a_writer_that_outruns_the_indexing_cannot_keep_the_deletion_from_ending
 
 
 def test_writers_that_outrun_the_scan_cannot_keep_the_deletion_from_ending(new_server):
-    server = new_server(shards=1, args=ARGS)
+    server = new_server(shards=1, args=ARGS | {"busy-reply-threshold": 600_000})  # FT._LIST must wait for the last step, however slow
     fill(server.client())
     runner, admin, _ = begin_drop(server)
     add = "for i = 1, 2000 do redis.call('HSET', 'doc:' .. ARGV[1] .. ':' .. i, 't', 'a') end"
