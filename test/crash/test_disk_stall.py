@@ -6,6 +6,7 @@ The replies and status fields are those that Redis 8.8 uses for a failed write.
 import pytest
 from test_failpoints import persistence_info
 
+from support import flash
 from support.no_reply import has_no_reply, send_and_confirm
 from support.cluster import Node
 from support.failpoints import failpoint_program, hits
@@ -21,7 +22,7 @@ CASES = {
     "snapshot_rename": ("BGSAVE", *RDB),
 }
 REWRITE_AT_SHUTDOWN = {"appendonly": "yes", "maxmemory": "32mb", "maxmemory-policy": "allkeys-auto", "shutdown-timeout": 600,
-                       "enable-debug-command": "yes"}
+                       "enable-debug-command": "yes"} | flash.REWRITES_AT_SHUTDOWN
 
 
 def start_hanging(new_server, point, args, **layout):

@@ -6,6 +6,7 @@ import subprocess
 
 import pytest
 
+from support import flash
 from support.replication import info, start_replica, wait_for_replicas
 from support.server import REDIS, program_under_test
 from support.wait import wait_until
@@ -123,7 +124,7 @@ def test_a_promoted_replica_has_not_learned_from_evictions(new_server):
 
 def half_full(new_server, args):
     """A server with an AOF, and with one key that makes it full enough for a rewrite at shutdown."""
-    server = new_server(shards=2, args=AUTO | {"appendonly": "yes", "maxmemory": "32mb"} | args)
+    server = new_server(shards=2, args=AUTO | flash.REWRITES_AT_SHUTDOWN | {"appendonly": "yes", "maxmemory": "32mb"} | args)
     client = server.client()
     assert client("SETRANGE", "filler", 16 << 20, "x") == (16 << 20) + 1
     assert client("SETRANGE", "filler", 0, "x") == (16 << 20) + 1  # a write publishes its shard's memory at once
