@@ -24,6 +24,9 @@ EXEMPT_FROM_FLASH = {
         "test_key_prefixes.py::test_the_figures_of_a_row",
         "test_hash_shared_names.py::test_invented_names_are_accounted_and_freed",
     ),
+    "compares the memory of a database with the heap, but a database also counts its values on flash": (
+        "test_generators.py::test_recount",
+    ),
     "measures used_memory, which includes the buffers of reads": (
         "test_search_catalog.py::test_the_scan_waits_for_memory",
     ),
@@ -37,11 +40,25 @@ EXEMPT_FROM_FLASH = {
         "test_masked_choices.py::test_random_eviction_does_not_favour_a_hash_tag",
         "test_kill.py::test_a_dataset_at_maxmemory_is_fully_recovered",
         "test_slot_migration.py::test_a_full_cache_makes_room_for_an_import",
+        "test_newer_redis.py::test_a_replica_keeps_its_data_if_the_expanded_values_do_not_fit",
+        "test_newer_redis.py::test_bitmaps_stay_within_the_limits",
+        "test_newer_redis.py::test_names_that_cannot_be_shared_stay_within_maxmemory",
     ),
     "expects overwritten values to fill a snapshot's buffer, which keeps only their stubs": (
-        "test_full_sync.py::test_a_stuck_replica_never_holds_up_writes_and_the_next_sync_uses_a_file[SET",
+        "test_full_sync.py::test_a_stuck_replica_never_holds_up_writes_and_the_next_sync_uses_a_file",
         "test_full_sync.py::test_the_shards_share_one_limit_for_changed_keys",
         "test_snapshot_buffer.py::",
+    ),
+    "expects a snapshot to need no memory for a large value, but it must read a copy of a cold one": (
+        "test_snapshot_large_keys.py::test_a_write_does_not_save_a_large_value_first",
+    ),
+    "waits for shards that never wake, but with a tier each ticks once a second": (
+        "test_clock.py::test_the_keys_of_sleeping_shards_age_for_eviction",
+        "test_idle.py::test_idle_shards_sleep_until_something_is_due",
+    ),
+    "replays 3,600 writes to a value of up to 700 KB, which would move to flash and back for each": (
+        "test_work_limit.py::test_the_limit_refuses_a_client_but_not_a_replay[1-json",
+        "test_work_limit.py::test_the_limit_refuses_a_client_but_not_a_replay[4-json",
     ),
     "reads beside a busy script, when a request that would wait gets BUSY (in Redis, every request does)": (
         "test_busy_script.py::test_writes_concurrent_with_a_busy_script_survive_a_crash",
