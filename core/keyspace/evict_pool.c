@@ -70,7 +70,7 @@ static size_t eligible_in(const struct evict_source *source, int db) {
     return is_volatile ? ks->expiring : ks->count;
 }
 
-size_t evict_pool_eligible(const struct evict_source *source) {
+ATTR_LINK_INLINE size_t evict_pool_eligible(const struct evict_source *source) {
     if (source->rules->policy == EVICT_NOEVICTION)
         return 0;
     const struct keyspace_totals *totals = source->totals;

@@ -52,7 +52,7 @@ static bool victim_is_ranked(const struct eviction *eviction) {
     return UNLIKELY(eviction->ranking != NULL);
 }
 
-struct evict_source eviction_victim_source(struct eviction *eviction) {
+ATTR_LINK_INLINE struct evict_source eviction_victim_source(struct eviction *eviction) {
     struct shard *shard = eviction->shard;
     struct engine *engine = &shard->engine;
     bool is_of_server = eviction_is_of_server(eviction);
@@ -72,7 +72,7 @@ struct evict_source eviction_victim_source(struct eviction *eviction) {
 
 /* True if memory can be freed without a loss of data. Under noeviction, a flushed tracking table is left to its task,
  * because writes are admitted while this is true. Of all such memory, a database counts only that of its indexes. */
-static bool victim_has_lazy_free(const struct eviction *eviction) {
+static inline bool victim_has_lazy_free(const struct eviction *eviction) {
     if (!eviction_is_of_server(eviction))
         return eviction->db == 0 && eviction->shard->engine.indexes.has_garbage;
     return engine_has_garbage(&eviction->shard->engine) ||
@@ -84,23 +84,28 @@ static bool victim_has_queue(const void *ctx, uint64_t hash) {
     return key_locks_has_queue(&shard->locks, hash);
 }
 
-/* With a cold store, a key can stay locked for long, as by a move that waits for room or a read that waits for its
- * client. Under a volatile policy such keys must not keep writes admitted, because those may add nothing evictable. */
-static bool victim_has_only_locked_keys(struct eviction *eviction, const struct evict_source *source) {
-    if (ranking_store(eviction) == NULL || !evict_policy_is_volatile(source->rules->policy) ||
-        evict_pool_eligible(source) > eviction->shard->locks.keys.count)
-        return false;
-    struct evict_source unlocked = *source;
-    unlocked.is_locked = victim_has_queue;
-    return evict_pool_peek(&eviction->pool, &unlocked).entry == NULL;
+/* Like victim_has_key, where the count of eligible keys may mislead. The keys of slots that are being imported count as
+ * eligible but are never evicted. With a cold store, a key can stay locked for long, as by a move that waits for room
+ * or a read that waits for its client. Under a volatile policy such keys must not keep writes admitted, because those
+ * may add nothing evictable. */
+ATTR_NOINLINE static bool victim_search_key(struct eviction *eviction) {
+    struct evict_source source = eviction_victim_source(eviction);
+    if (source.skipped_slots == NULL || source.is_locked != NULL) {
+        size_t keys = evict_pool_eligible(&source);
+        if (keys == 0 || ranking_store(eviction) == NULL || !evict_policy_is_volatile(source.rules->policy) ||
+            keys > eviction->shard->locks.keys.count)
+            return keys != 0;
+        source.is_locked = victim_has_queue;
+    }
+    return evict_pool_peek(&eviction->pool, &source).entry != NULL;
 }
 
-/* True if the shard has a key that it may evict. The keys of slots that are being imported count as eligible but are
- * never evicted, so during an import only sampling shows whether there are other keys. */
-static bool victim_has_key(struct eviction *eviction, const struct evict_source *source) {
-    if (UNLIKELY(source->skipped_slots != NULL) && source->is_locked == NULL)
-        return evict_pool_peek(&eviction->pool, source).entry != NULL;
-    return evict_pool_eligible(source) != 0 && !victim_has_only_locked_keys(eviction, source);
+/* True if the shard has a key that it may evict. Every batch asks this, so it normally only reads a count. */
+static inline bool victim_has_key(struct eviction *eviction) {
+    struct evict_source source = eviction_victim_source(eviction);
+    if (UNLIKELY(source.skipped_slots != NULL || ranking_store(eviction) != NULL))
+        return victim_search_key(eviction);
+    return evict_pool_eligible(&source) != 0;
 }
 
 static bool victim_has_lent_keys(const struct eviction *eviction) {
@@ -110,16 +115,15 @@ static bool victim_has_lent_keys(const struct eviction *eviction) {
     return ks != NULL && keyspace_count_lent(ks).count != 0 && eviction->shard->eviction->lent_bytes != 0;
 }
 
-bool eviction_victim_exists(struct eviction *eviction) {
+ATTR_LINK_INLINE bool eviction_victim_exists(struct eviction *eviction) {
     if (eviction->limit_bytes == 0)
         return false;
-    struct evict_source source = eviction_victim_source(eviction);
     if (victim_has_lazy_free(eviction) || (victim_is_ranked(eviction) && ranking_can_keep_keys(eviction)))
         return true;
-    if (eviction_is_ignored(eviction->shard) && victim_is_ranked(eviction))
+    if (victim_is_ranked(eviction) && eviction_is_ignored(eviction->shard))
         return false;
-    return victim_has_key(eviction, &source) ||
-           (evict_policy_is_allkeys(source.rules->policy) && victim_has_lent_keys(eviction));
+    return victim_has_key(eviction) ||
+           (evict_policy_is_allkeys(eviction->rules->policy) && victim_has_lent_keys(eviction));
 }
 
 static inline struct ranking_choice victim_peek(struct eviction *eviction,
@@ -137,7 +141,7 @@ static uint64_t victim_best_score(struct eviction *eviction, const struct evict_
                                           : victim_peek(eviction, source).victim.score;
 }
 
-static bool victim_must_move(struct eviction *eviction) {
+ATTR_NOINLINE static bool victim_must_move(struct eviction *eviction) {
     struct evict_source source = eviction_victim_source(eviction);
     return ranking_must_keep_keys(eviction, eviction_is_ignored(eviction->shard) ? NULL : &source);
 }
@@ -173,7 +177,7 @@ void eviction_victim_offer(struct eviction *eviction) {
     atomic_store_explicit(&eviction->offer.score, score, memory_order_relaxed);
 }
 
-bool eviction_victim_is_offer_stale(struct eviction *eviction) {
+ATTR_LINK_INLINE bool eviction_victim_is_offer_stale(struct eviction *eviction) {
     uint64_t score = atomic_load_explicit(&eviction->offer.score, memory_order_relaxed);
     bool exists = eviction_victim_exists(eviction);
     return exists != eviction->is_evictable || exists != (score != 0) ||
