@@ -183,8 +183,9 @@ void hashtable_note_moved(struct hashtable *table, uintptr_t old_address, struct
 void hashtable_defrag(struct hashtable *table, struct mem_defrag *defrag) {
     if (table->first != NULL)
         table->first = mem_defrag(defrag, table->first);
-    if (table->later != NULL)
-        table->later = mem_defrag(defrag, table->later);
+    if (table->later == NULL)
+        return;
+    table->later = mem_defrag(defrag, table->later);
     for (unsigned i = 0; i < later_count(table); i++)
         table->later[i] = mem_defrag(defrag, table->later[i]);
 }

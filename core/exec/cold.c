@@ -42,9 +42,10 @@ ATTR_LINK_INLINE int cold_count_value_keys(const struct command *command, int ke
 
 static const struct reply_err *store_read(const struct engine *engine, const struct entry *stub,
                                           unsigned options, struct entry **copy_out) {
-    return entry_is_compressed(stub)
-               ? engine->compressor->ops->read(engine->compressor, stub, options, copy_out)
-               : engine->tier->ops->read(engine->tier, stub, options, copy_out);
+    if (entry_is_compressed(stub))
+        return engine->compressor->ops->read(engine->compressor, stub, options, copy_out);
+    dcheck(engine->tier != NULL);
+    return engine->tier->ops->read(engine->tier, stub, options, copy_out);
 }
 
 static struct entry *store_take(const struct engine *engine, const struct entry *stub, bool is_promotion,
@@ -99,6 +100,7 @@ bool cold_is_lost(const struct entry *e) {
 bool cold_try_evict(struct cold_key *key) {
     const struct engine *engine = key->engine;
     const struct evict_rules *rules = databases_rules(engine, keyspace_db(key->ks));
+    dcheck(engine->tier != NULL); /* only a value on flash can be unreadable */
     if (rules->policy == EVICT_NOEVICTION || !evict_is_eligible(key->entry, rules) || engine->is_replica ||
         engine->is_replaying || !engine->tier->ops->admit_loss(engine->tier))
         return false;

@@ -204,6 +204,7 @@ static enum err reader_find_annotation(struct segment_reader *r, uint64_t at, ui
         enum err e = reader_view(r, at, 1, &view);
         if (e != ERR_OK || view.len == 0)
             return e;
+        dcheck(view.ptr != NULL);
         view.len = (size_t)(r->window_at + r->window_len - at);
         const char *marker = memchr(view.ptr, '#', view.len);
         if (marker) {

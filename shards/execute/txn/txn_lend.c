@@ -198,6 +198,7 @@ static struct txn_lend *txn_new(const struct shard *shard, const struct key_list
     size_t key_bytes = keys->count * sizeof(uint64_t);
     if (UNLIKELY(keys->count == 0))
         shard_set_add(&owners, shard->index);
+    dcheck(keys->count == 0 || keys->items != NULL);
     for (const struct key_ref *key = keys->items; key != NULL && key < keys->items + keys->count; key++) {
         dcheck((unsigned)key->db < (unsigned)shard->engine.db_count);
         shard_set_add(&owners, key->owner);

@@ -108,6 +108,7 @@ static void merge(struct fanout *f, struct resp_out *out) {
 /* ---- splitting ---- */
 
 static void add_item(struct one_phase_part *part, unsigned position, bool is_copy) {
+    dcheck(part->txn != NULL); /* get_part has set it up */
     struct multi_batch *batch = &part->batch;
     const struct multi_batch_item *item = &part->txn->whole->items[position];
     if (batch->count == batch->cap) {

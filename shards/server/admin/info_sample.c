@@ -71,14 +71,15 @@ struct info_sample {
 uint64_t info_sample_stale_keys(struct engine *engine) {
     int db = expire_schedule_find_due(engine->expire_schedule, engine->now_ms);
     const struct keyspace *ks = db >= 0 ? engine_find_db(engine, db) : NULL;
-    if (ks == NULL || keyspace_expiring_count(ks) == 0)
+    uint64_t expiring = ks != NULL ? keyspace_expiring_count(ks) : 0;
+    if (expiring == 0)
         return 0;
-    uint64_t count = MIN_OF(keyspace_expiring_count(ks), INFO_STALE_SAMPLES), stale = 0;
+    uint64_t count = MIN_OF(expiring, INFO_STALE_SAMPLES), stale = 0;
     for (uint64_t i = 0; i < count; i++) {
         const struct entry *e = keyspace_random_expiring(ks, &engine->rng);
         stale += e != NULL && entry_is_expired(e, engine->now_ms);
     }
-    return stale * keyspace_expiring_count(ks) / count;
+    return stale * expiring / count;
 }
 
 void info_sample_figures(struct shard *shard, const struct info_dbs *dbs, uint64_t stale_keys,

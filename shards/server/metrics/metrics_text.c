@@ -75,10 +75,15 @@ static bool find_key(struct bytes pairs, struct bytes key, struct bytes *value_o
     return false;
 }
 
+static bool has_suffix(struct bytes name, const char *suffix) {
+    size_t len = strlen(suffix);
+    return name.len >= len && memcmp(name.ptr + name.len - len, suffix, len) == 0;
+}
+
 /* Returns the value of a label. `source` is a key of the line, the name of another line, # or @ (metrics.def). */
 static struct bytes label_value(struct bytes lines, const struct line *line, struct bytes source) {
     struct line other = {0};
-    if (source.ptr[source.len - 1] == '#')
+    if (has_suffix(source, "#"))
         return line->number;
     if (bytes_is_word(source, "@"))
         return line->name;
@@ -108,11 +113,6 @@ static const struct unit *find_unit(const char *name) {
     return NULL;
 }
 
-static bool has_suffix(struct bytes name, const char *suffix) {
-    size_t len = strlen(suffix);
-    return name.len >= len && memcmp(name.ptr + name.len - len, suffix, len) == 0;
-}
-
 static void put_header(struct buf *text, const char *name, enum kind kind, const char *help) {
     static const char *const types[] = {"gauge", "counter", "histogram", "summary", "untyped"};
     buf_printf(text, "# HELP %s %s\n# TYPE %s %s\n", name, help, name, types[kind]);
@@ -123,7 +123,7 @@ static void put_labels(struct buf *text, struct bytes lines, const struct line *
         struct bytes source = cut(&labels, ' '), label = cut(&source, '=');
         struct bytes value = label_value(lines, line, source);
         buf_printf(text, "%c%.*s=\"", opening, (int)label.len, label.ptr);
-        if (source.ptr[source.len - 1] == '#')
+        if (has_suffix(source, "#"))
             buf_put(text, source.ptr, source.len - 1);
         for (const char *c = value.ptr; c < value.ptr + value.len; c++)
             buf_put_char(text, *c >= ' ' && *c <= '~' && *c != '"' && *c != '\\' ? *c : '?');

@@ -61,7 +61,8 @@ size_t prefix_tree_bytes(const struct prefix_tree *tree) {
 /* ---- edges ---- */
 
 uint64_t prefix_tree_hash(const struct prefix_tree *tree, const struct prefix_edge *edge) {
-    return keyhash_hash(edge->text, tree->seed + edge->parent * KEY_SEGMENT_FORM_COUNT + edge->form);
+    return keyhash_hash(edge->text,
+                        tree->seed + (uint64_t)edge->parent * KEY_SEGMENT_FORM_COUNT + edge->form);
 }
 
 static struct prefix_edge edge_to(const struct prefix_tree *tree, unsigned node) {

@@ -319,7 +319,7 @@ void compression_estimate_await(struct shard *shard, uint64_t data_bytes,
         return;
     memset(s, 0, offsetof(struct survey, values));
     s->data_bytes = data_bytes;
-    s->credit_bytes = QUOTA_BYTES_MIN / 2;
+    s->credit_bytes = QUOTA_BYTES_MIN / 2.0;
     s->message.run = survey_on_arrival;
     shard_send(shard, 0, &s->message);
 }
