@@ -683,14 +683,14 @@ static bool route_allows_fast_path(const struct shard *shard, const struct conn 
             memory_limits_allows_fast_path(memory_limits_of(shard, conn->db)));
 }
 
-/* The limits that must be checked per command: reply positions and memory. `next` is NULL for the first command of a
- * run. Of the others, a read needs no memory, and a write that goes into a batch is checked by its owner. */
+/* The limits that must be checked per command: reply positions and memory. `previous` is NULL for the first command of
+ * a run. Memory is checked again only after a write that has run here. One in a batch is checked by its owner. */
 ATTR_HOT_INLINE bool route_has_capacity(struct shard *shard, const struct conn *conn,
-                                        const struct conn_request *next) {
+                                        const struct command *previous) {
     return reply_has_capacity(conn) &&
            (!memory_limits_is_any_set(shard) ||
-            (next != NULL && (!(next->command->flags & CMD_WRITE) ||
-                              shard_conn_of(conn)->route.iteration == shard->iteration)) ||
+            (previous != NULL &&
+             (!(previous->flags & CMD_WRITE) || shard_conn_of(conn)->route.iteration == shard->iteration)) ||
             memory_reclaim_allows_fast_path(memory_limits_of(shard, conn->db)));
 }
 
@@ -730,7 +730,7 @@ ATTR_HOT_INLINE int route_simple(struct shard *shard, struct conn *conn, const s
         if (!route_try_batch(shard, conn, parsed->owner, &r))
             route_execute(shard, conn, &r);
     } while (++parsed != requests + count && parsed->is_simple && LIKELY(!conn_is_closing(conn)) &&
-             LIKELY(route_has_capacity(shard, conn, parsed)) &&
+             LIKELY(route_has_capacity(shard, conn, r.command)) &&
              (!is_timed || LIKELY(!cold_budget_may_suspend(shard, conn) && turn_may_continue(shard, conn))));
     conn_usage_add(conn->usage, CONN_USAGE_COMMANDS, (uint64_t)(parsed - requests));
     return (int)(parsed - requests);

@@ -2,6 +2,7 @@
 
 import pytest
 
+from support.placement import keys_of, shard_of
 from support.resp import Error, encode, info_dict
 
 pytestmark = pytest.mark.parametrize("server", [(n, io) for n in (1, 4, 16) for io in ("io_uring", "epoll")],
@@ -90,6 +91,21 @@ def test_deleting_a_key_admits_the_next_write(server):
         assert client("EVAL", "return redis.call('SET', KEYS[1], string.rep('x', ARGV[1]))", 1, key, MB + MB // 4) == "OK"
         assert client("SET", "other", 1).code == "OOM"
         client("DEL", key)
+
+
+def test_a_deletion_admits_the_next_write_of_its_pipeline(server):
+    """The first write runs at once and exceeds the limit. The read sends the rest to the owners, which run in parallel."""
+    client = server.client()
+    own = shard_of(client)
+    (large,), (other,) = keys_of(own, server.shards), keys_of((own + 1) % server.shards, server.shards)
+    commands = ("SET", large, "v" * 8000), ("GET", other), ("DEL", large), ("SET", other, 1)
+    client.pipeline(*commands, *(("SET", f"filler{i}", "v" * 1000) for i in range(4)))
+    limit(client, "noeviction", MB // 4)
+    for i in range(1000):
+        if client("SET", i, "v" * 1000) != "OK":
+            break
+    assert client("DEL", *(f"filler{i}" for i in range(4))) == 4
+    assert not errors(client.pipeline(*commands)[-1] for _ in range(100))
 
 
 def test_a_multi_queue_counts_until_it_is_discarded(server):
