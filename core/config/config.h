@@ -174,8 +174,12 @@ void config_rewrite(const struct config *cfg, struct config_scope scope, struct 
 /* A hash of each directive's lines, which shows whether someone has edited them. The `user` and `role` lines count as
  * lines of `requirepass`, because `user default` overrides it. */
 struct config_digests {
-    uint32_t of[CONFIG_IDS_MAX];
+    uint32_t of[CONFIG_IDS_MAX]; /* by config_digest_index */
 };
+
+/* Directives share a digest if a start checks them against each other. Otherwise an edit of one and a saved change of
+ * another could make a file that does not load. */
+unsigned config_digest_index(unsigned id);
 
 /* Hashes the file contents `text` and the external lines. */
 void config_digest_file(const struct config *cfg, struct bytes text, struct config_digests *digests_out);

@@ -338,6 +338,8 @@ static bool read_whole(const char *path, struct buf *text_out, struct buf *error
 }
 
 static bool read_file(struct parser *parser, const char *path) {
+    if (parser->external != NULL && !io_fs_is_regular(io_system_fs(), path))
+        return true; /* a second read of a pipe would wait for ever */
     struct buf text;
     buf_init(&text);
     bool is_read = read_whole(path, &text, parser->error_out);

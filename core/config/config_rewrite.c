@@ -320,8 +320,14 @@ void config_rewrite(const struct config *cfg, struct config_scope scope, struct 
 
 /* ---- noticing edits */
 
+unsigned config_digest_index(unsigned id) {
+    if (id == CONFIG_aclfile)
+        return CONFIG_requirepass;
+    return id == CONFIG_db_maxmemory || id == CONFIG_databases ? CONFIG_maxmemory : id;
+}
+
 static void add_to_digest(struct config_digests *digests, unsigned owner, struct bytes text) {
-    unsigned id = owner == OWNER_ACL ? CONFIG_requirepass : owner;
+    unsigned id = owner == OWNER_ACL ? CONFIG_requirepass : config_digest_index(owner);
     if (id < CONFIG_COUNT)
         digests->of[id] = (uint32_t)keyhash_hash(text, digests->of[id]);
 }

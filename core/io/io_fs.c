@@ -446,6 +446,11 @@ bool io_fs_exists(struct io_fs *fs, const char *path) {
     return io_fs_stat(fs, path, &(struct stat){0}) == ERR_OK;
 }
 
+bool io_fs_is_regular(struct io_fs *fs, const char *path) {
+    struct stat status;
+    return io_fs_stat(fs, path, &status) == ERR_OK && S_ISREG(status.st_mode);
+}
+
 enum err io_fs_check_name(struct io_fs *fs, const char *path, int fd) {
     struct stat named, opened;
     enum err e = io_fs_stat(fs, path, &named);

@@ -75,6 +75,8 @@ enum err io_fs_lstat(struct io_fs *fs, const char *path, struct stat *status_out
 enum err io_fs_fstat(struct io_fs *fs, int fd, struct stat *status_out) ATTR_MUST_USE;
 /* True if the path is known to name a file or directory. */
 bool io_fs_exists(struct io_fs *fs, const char *path);
+/* True if it is known to name a regular file, and so no pipe or device. */
+bool io_fs_is_regular(struct io_fs *fs, const char *path);
 /* Checks that `path` names the open file `fd`. ERR_EXISTS if it names another file. */
 enum err io_fs_check_name(struct io_fs *fs, const char *path, int fd) ATTR_MUST_USE;
 

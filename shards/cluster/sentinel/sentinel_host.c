@@ -169,9 +169,7 @@ static void env_crash(void *ctx) {
 }
 
 static bool env_is_executable(ATTR_UNUSED void *ctx, const char *path) {
-    struct stat file;
-    return io_fs_stat(io_system_fs(), path, &file) == ERR_OK && S_ISREG(file.st_mode) &&
-           io_fs_access(io_system_fs(), path, X_OK) == ERR_OK;
+    return io_fs_is_regular(io_system_fs(), path) && io_fs_access(io_system_fs(), path, X_OK) == ERR_OK;
 }
 
 /* A script runs without a shell and in its own process group, so killing it also ends its children. */

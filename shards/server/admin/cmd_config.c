@@ -264,11 +264,19 @@ void cmd_config_resetstat(struct exec *x) {
 
 /* ---- REWRITE ---- */
 
-void cmd_config_file_init(struct server *server) {
+/* Returns false if there is no file that can be read again, as with a pipe. */
+static bool config_read_digests(const struct server *server, struct config_digests *digests_out) {
+    const char *path = server->config->config_file;
     struct buf text = {0};
-    if (server->config->config_file && whole_file_read(server->fs, server->config->config_file, &text))
-        config_digest_file(server->config, buf_bytes(&text), &server->config_file->digests);
+    bool is_read = path && io_fs_is_regular(server->fs, path) && whole_file_read(server->fs, path, &text);
+    if (is_read)
+        config_digest_file(server->config, buf_bytes(&text), digests_out);
     buf_deinit(&text);
+    return is_read;
+}
+
+void cmd_config_file_init(struct server *server) {
+    (void)config_read_digests(server, &server->config_file->digests);
 }
 
 /* Makes the new text of the file, or returns false with the reason in `error`. */
@@ -288,7 +296,7 @@ static void config_note_saved(struct server *server, struct config_scope scope, 
     config_digest_file(server->config, text, &now);
     for (unsigned id = 0; id < config_id_end; id++)
         if (scope.ids == NULL || config_ids_has(scope.ids, id) || (id == users && scope.has_users))
-            server->config_file->digests.of[id] = now.of[id];
+            server->config_file->digests.of[config_digest_index(id)] = now.of[config_digest_index(id)];
     server->config_file->unsaved = (struct config_ids){{0}};
     server->acl->is_unsaved = false;
     if (scope.ids == NULL)
@@ -331,18 +339,14 @@ static struct config_scope config_find_unsaved(const struct server *server, stru
     struct config_scope scope = {ids_out,
                                  .has_users = server->acl->is_unsaved && !acl_update_has_file(server)};
     struct config_digests now;
-    struct buf text = {0};
     *ids_out = (struct config_ids){{0}};
-    if ((!scope.has_users && config_ids_is_empty(&file->unsaved)) || !server->config->config_file ||
-        !whole_file_read(server->fs, server->config->config_file, &text)) {
-        buf_deinit(&text);
+    if ((!scope.has_users && config_ids_is_empty(&file->unsaved)) || !config_read_digests(server, &now))
         return (struct config_scope){.ids = ids_out};
-    }
-    config_digest_file(server->config, buf_bytes(&text), &now);
-    buf_deinit(&text);
-    for (unsigned id = 0; id < config_id_end; id++)
-        if (config_ids_has(&file->unsaved, id) && now.of[id] == file->digests.of[id])
+    for (unsigned id = 0; id < config_id_end; id++) {
+        unsigned at = config_digest_index(id);
+        if (config_ids_has(&file->unsaved, id) && now.of[at] == file->digests.of[at])
             config_ids_add(ids_out, id);
+    }
     unsigned users = config_id_of("requirepass");
     scope.has_users &= now.of[users] == file->digests.of[users];
     return scope;

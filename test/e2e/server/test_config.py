@@ -1,6 +1,9 @@
 """CONFIG and the effects of directives."""
 
 import contextlib
+import os
+import shlex
+import threading
 import time
 
 import pytest
@@ -86,6 +89,36 @@ def test_rewrite_fails_while_a_restart_would_undo_the_change_of_an_included_user
     assert including.file.read_text() == before
     (including.data_dir / "users").write_bytes(b"".join(line for line in client("ACL", "LIST") if line.startswith(b"user app")))
     assert client("CONFIG", "REWRITE") == "OK"
+
+
+@pytest.mark.parametrize("change, edit", [("ACL SETUSER app on", "aclfile users"),
+                                          ("CONFIG SET maxmemory 50mb", "db-maxmemory 1 80mb noeviction"),
+                                          ("CONFIG SET db-maxmemory '1 80mb noeviction'", "maxmemory 50mb"),
+                                          ("CONFIG SET db-maxmemory '9 80mb noeviction'", "databases 2")])
+def test_a_failover_saves_no_change_that_an_edit_of_the_file_excludes(change, edit):
+    """The server would not start with both. Redis 8.8.0 undoes the edit instead."""
+    with contextlib.ExitStack() as stack:
+        node = Node(["shards 1"])
+        stack.callback(node.stop)
+        (node.data_dir / "users").touch()
+        client = node.start().client()
+        assert client.pipeline(shlex.split(change), "CONFIG SET timeout 123", "CLIENT SETNAME sentinel-basalt-1") == ["OK"] * 3
+        node.file.write_text(f"{node.file.read_text()}{edit}\n")
+        assert client("CONFIG", "REWRITE") == "OK" and node.terminate() == 0
+        assert node.start()("CONFIG", "GET", "timeout")[1] == b"123" and edit in node.file.read_text()
+
+
+@pytest.mark.parametrize("is_included", [False, True])
+def test_a_named_pipe_is_read_only_once(new_server, tmp_path, is_included):
+    """As in Redis 8.8.0. Tools pass secrets that way."""
+    os.mkfifo(pipe := tmp_path / "pipe")
+    (outer := tmp_path / "outer").write_text(f"include {pipe}\n")
+    threading.Thread(target=pipe.write_text, args=["timeout 123\n"], daemon=True).start()
+    server = new_server(start=False, shards=1)
+    server.command = lambda plain=server.command: [plain()[0], str(outer if is_included else pipe), *plain()[1:]]
+    client = server.start().client()
+    assert client("CONFIG", "GET", "timeout")[1] == b"123"
+    assert client.pipeline("CONFIG SET hz 20", "CLIENT SETNAME sentinel-basalt-1", "CONFIG REWRITE") == ["OK"] * 3
 
 
 def test_rewrite_without_a_file_is_an_error(new_server):
