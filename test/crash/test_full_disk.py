@@ -84,6 +84,19 @@ def test_freed_space_is_used_at_once(new_server, data_dir, policy, way):
     assert server.start().client()("STRLEN", "large") == 3 << 19
 
 
+def test_a_shutdown_ends_while_a_reply_waits_for_space(new_server, data_dir):
+    """Redis 8.8.0 exits with status 1 as soon as the write fails."""
+    (data_dir / "spare").write_bytes(bytes(7 << 20))
+    server = new_server(shards=2, data_dir=data_dir, args={"appendonly": "yes", "appendfsync": "always", "save": ""})
+    client, other = server.client(), server.client()
+    assert client("SET", "small", 1) == "OK"
+    client.send("SET", "large", bytes(3 << 19))
+    wait_until(lambda: persistence_info(other)["aof_last_write_status"] == "err")
+    assert server.terminate() == 1
+    (data_dir / "spare").unlink()
+    assert server.start().client()("MGET", "small", "large") == [b"1", None]
+
+
 def test_a_full_disk_keeps_a_source_and_its_remote_destination_together(new_server, data_dir):
     (source,), (dest,) = keys_of(0, 2), keys_of(1, 2)
     server = new_server(shards=2, data_dir=data_dir, args={"appendonly": "yes", "appendfsync": "always"})

@@ -100,8 +100,11 @@ void aof_clear_errors(struct server *server) {
 static void handle_error(struct aof *aof, const char *what, enum err fault, bool is_lost) {
     struct server *server = aof->shard->server;
     const struct config *config = aof->shard->engine.config;
-    atomic_store(&aof->shard->aof_status->fault, (int)fault);
-    if (aof->sync == AOF_SYNC_ALWAYS && (is_lost || (fault != ERR_NOSPACE && fault != ERR_QUOTA))) {
+    bool is_repeated = atomic_exchange(&aof->shard->aof_status->fault, (int)fault) != ERR_OK;
+    /* Replies may wait for space, but not in a shutdown, which would wait for them for ever. */
+    bool may_wait = (fault == ERR_NOSPACE || fault == ERR_QUOTA) && !is_lost &&
+                    !(is_repeated && atomic_load(&server->is_stopping));
+    if (aof->sync == AOF_SYNC_ALWAYS && !may_wait) {
         logger_log(&server->logger, LOGLEVEL_WARNING,
                    "Shard %u: %s of the append-only file failed in %s/%s (%s). Exiting, because "
                    "appendfsync always cannot be honored. All acknowledged writes are on disk.",
