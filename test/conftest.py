@@ -5,6 +5,7 @@ test. A test that needs its own options, restarts or kills uses `new_server`. Bo
 if the server crashed or reported an internal error. docs/internals/TESTING.md lists the environment variables.
 """
 
+import contextlib
 import faulthandler
 import fcntl
 import gc
@@ -229,12 +230,11 @@ def new_server(request):
     In a module that places clients with client_on, load does not move them unless the test sets move-clients."""
     factory = ServerFactory(keeps_clients=hasattr(request.module, "client_on"))
     yield factory
-    try:
+    with contextlib.ExitStack() as stack:  # stops all servers, even if stopping one fails the test
+        for server in reversed(factory.made):
+            stack.callback(server.stop)
         for server in factory.made:
             server.check()
-    finally:
-        for server in factory.made:
-            server.stop()
 
 
 @pytest.fixture
