@@ -73,9 +73,11 @@ prefetch_classify(const struct shard *shard, struct conn_request *p, struct pref
         .is_simple = (c->scope == SCOPE_KEY || (c->scope == SCOPE_SPLIT && p->argc == 2)) &&
                      command_arity_ok(c, p->argc) && !(c->flags & (CMD_BLOCKING | CMD_ADMIN)) &&
                      !command_has(c, TRAIT_FOLLOWS_LINKS | TRAIT_WAITS_UNORDERED),
-        .needs = (uint8_t)((command_has(c, TRAIT_CONSTANT_COST) ? 0 : PREFETCH_NEEDS_TIMING) |
-                           (prefetch_element_at(c) != 0 ? PREFETCH_NEEDS_ELEMENTS : 0) |
-                           (repl_relay_may_need_8_12(c) ? PREFETCH_NEEDS_READERS : 0)),
+        .needs =
+            (uint8_t)((command_has(c, TRAIT_CONSTANT_COST) ? 0 : PREFETCH_NEEDS_TIMING) |
+                      (prefetch_element_at(c) != 0 ? PREFETCH_NEEDS_ELEMENTS : 0) |
+                      (command_has(c, TRAIT_IGNORES_VALUES) && p->argc <= 3 ? 0 : PREFETCH_NEEDS_VALUES) |
+                      (repl_relay_may_need_8_12(c) ? PREFETCH_NEEDS_READERS : 0)),
     };
     return kind;
 }
@@ -180,8 +182,9 @@ void prefetch_window(struct conn *conn, struct conn_window *window) {
         if (p < local_end)
             keyspace_plan_add(&plan, p->hash, prefetch_touches_much(kind, p));
     }
-    window->is_timed = (needs & PREFETCH_NEEDS_TIMING) || (engine_reads_may_be_slow(&shard->engine) &&
-                                                           prefetch_has_slow_call(&shard->engine, window));
+    window->is_timed = (needs & PREFETCH_NEEDS_TIMING) ||
+                       (engine_reads_may_be_slow(&shard->engine) && (needs & PREFETCH_NEEDS_VALUES) &&
+                        prefetch_has_slow_call(&shard->engine, window));
     const struct keyspace *ks = prefetch_fetch(shard, conn->db, &plan);
     if (ks == NULL)
         (void)prefetch_fetch(shard, shard->prefetch->db, &shard->prefetch->plan);

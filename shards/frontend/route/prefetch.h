@@ -16,6 +16,7 @@ enum prefetch_need {
     PREFETCH_NEEDS_TIMING = 1 << 0,   /* the command lacks TRAIT_CONSTANT_COST */
     PREFETCH_NEEDS_ELEMENTS = 1 << 1, /* the command looks up a field, member or index */
     PREFETCH_NEEDS_READERS = 1 << 2,  /* an older replica may be unable to apply the command */
+    PREFETCH_NEEDS_VALUES = 1 << 3,   /* the command, or one of its options, may read a value */
 };
 
 /* What is known of all requests with this name, in this spelling, and this argument count. argv[1] is their key. */
