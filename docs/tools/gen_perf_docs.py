@@ -331,6 +331,7 @@ def block_database_limits():
     tables = joined_table("database_limits", ("flood", "instructions"), {"Reference": "Reference", "basalt": "Basalt"})
     method = ("Sidekiq, django-cacheops and Symfony Cache share a server of 288 MiB. Each has [a database with a limit](guides/TENANTS.md) of 64 MiB, and its own policy.\n"
               "A fourth client floods the server with new keys, in a database without a limit or with one. Instructions are counted apart from that, in a database that is not full.\n"
+              "Under valgrind the server is dozens of times slower, so its periodic work weighs that much more. With 64 shards, that is most of the difference in instructions.\n"
               "Here *Ratio* is Basalt's figure divided by the reference that the row names. `bench/compare/database_limits.py --help` has the method.")  # fmt: skip
     return "\n\n".join(["## Limits of databases", method, *tables]) if tables else ""
 
