@@ -27,8 +27,9 @@ EXEMPT_FROM_FLASH = {
     "compares the memory of a database with the heap, but a database also counts its values on flash": (
         "test_generators.py::test_recount",
     ),
-    "measures used_memory, which includes the buffers of reads": (
+    "measures the server's memory, which includes the buffers of reads": (
         "test_search_catalog.py::test_the_scan_waits_for_memory",
+        "test_sync_per_shard.py::test_a_large_element_is_not_copied_for_each_replica",
     ),
     "expects eviction or OOM at maxmemory, where the tier makes room instead": (
         "test_quick_remedies.py::test_a_full_server_runs_scripts_once_it_has_room",
