@@ -18,6 +18,7 @@ from support.wait import let_time_pass
 ERROR_MAX = 0.02
 SLACK_BYTES = 3072  # for each shard, whose keyspace has a few structures of fixed size
 INDEX_SLACK_BYTES = 8192  # for each shard and search index, whose definition counts only towards maxmemory; a long one gets more
+RUNS_PER_FINDING = 3
 SHARD_COUNTS = (4, 64)
 EPISODE_BYTES, COPIES_MAX = 1 << 19, 64
 AGED_COPIES_MAX, CLONES_MAX = 8, 40  # COPY makes the clones, which is much faster than repeating the steps
@@ -101,6 +102,13 @@ class Recount(Check):
     # ---- one episode in an empty database ----
 
     def judge(self, steps):
+        """A wrong size shows in every run. A timer that frees a spare buffer during the flush shows only in some."""
+        for _ in range(RUNS_PER_FINDING):
+            if (finding := self.judge_once(steps)) is None:
+                break
+        return finding
+
+    def judge_once(self, steps):
         self.copies, copies = 0, 0
         self.fresh.empty()
         with self.lab.session(self.fresh) as session:
