@@ -26,6 +26,7 @@ FIXED_COUNTS = {
         "test_shard_streams.py::test_a_stream_needs_the_token_and_the_user_of_its_link",
         "test_shard_streams.py::test_bad_input_closes_the_link_and_is_repaired",
         "test_shard_streams.py::test_streams_that_are_exchanged_are_refused",
+        "test_partial_resync.py::test_later_writes_take_no_bandwidth_from_a_link_that_is_far_behind",
         "test_partial_resync.py::test_the_link_carries_the_gap_of_a_partial_resync",
         "test_sync_per_shard.py::test_a_damaged_block_is_reported_although_the_primary_then_closes_the_link",
         "test_sync_per_shard.py::test_blocks_that_do_not_fill_their_range_leave_the_old_data",
@@ -156,6 +157,7 @@ WEAKNESSES = {
     ),
     "each shard stream has its own socket buffers, into which the test's data fits": (
         "test_sync_per_shard.py::test_a_replica_that_dies_or_hangs_does_not_stop_the_one_that_shares_its_snapshot",
+        "test_sync_per_shard.py::test_a_stuck_replica_never_holds_up_writes_and_the_next_sync_uses_a_file",
     ),
     "each shard needs its own stack and descriptors": (
         "test_quick_remedies.py::test_a_higher_limit_of_open_files_admits_more_clients",
