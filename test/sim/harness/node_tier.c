@@ -20,8 +20,8 @@
 #include <stdlib.h>
 
 enum {
-    NODE_FLASH_MIB_MIN = 2, /* the data of a run fits after a restart with one shard */
-    NODE_MEMORY_BYTES = 420 << 10,
+    NODE_FLASH_MIB_MIN = 2,        /* the data of a run fits after a restart with one shard */
+    NODE_MEMORY_BYTES = 470 << 10, /* with one shard, buffers and requests in flight have taken 632 KiB */
     NODE_MEMORY_BYTES_PER_SHARD = 190 << 10, /* about what a busy shard needs besides its values */
     NODE_BACKLOG_BYTES = 16 << 10,
     NODE_RARE_FAULT_ONE_IN = 5000,
