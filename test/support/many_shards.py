@@ -136,8 +136,8 @@ WEAKNESSES = {
         "test_resident_memory.py::test_script_garbage_returns_to_the_operating_system",
     ),
     "each shard expands or loads at least one value at a time, and 64 of them exceed the test's maxmemory": (
-        "test_compression_limits.py::test_many_clients_take_turns_to_expand_large_values[script",
-        "test_compression_limits.py::test_writes_to_many_large_values_stay_bounded_and_complete[script",
+        "test_compression_limits.py::test_many_clients_take_turns_to_expand_large_values",
+        "test_compression_limits.py::test_writes_to_many_large_values_stay_bounded_and_complete",
         "test_compression_loads.py::test_a_file_of_more_than_maxmemory_is_loaded",
     ),
     "each shard learns the shared field names of hashes for itself": (
