@@ -530,16 +530,20 @@ def test_a_tag_whose_entries_are_being_read_is_invalidated_in_three_runs(new_ser
         while not done.is_set():
             reader("GET", keys[0])
 
-    with ThreadPoolExecutor(1) as pool, counting(client) as counted:
+    def rollbacks_of_one_call():
+        client("MSET", *[word for key in keys for word in (key, 1)])
+        with counting(client) as counted:
+            assert client("EVAL", script, 0) == len(keys)
+        return counted.rollbacks
+
+    with ThreadPoolExecutor(1) as pool:
         reading = pool.submit(read)
         try:
-            for _ in range(10):
-                client("MSET", *[word for key in keys for word in (key, 1)])
-                assert client("EVAL", script, 0) == len(keys)
+            rollbacks = [rollbacks_of_one_call() for _ in range(10)]
         finally:
             done.set()
         reading.result()
-    assert counted.rollbacks <= 30  # two per call, and one call may be unlucky
+    assert sum(count > 2 for count in rollbacks) < 5, rollbacks  # a call takes more if one of its loans has to wait for a lock
 
 
 @contextmanager
