@@ -64,6 +64,9 @@ FIXED_COUNTS = {
         "test_shard_ports.py::test_messages_reach_all_ports_and_keyspace_events_only_the_keys_port",
         "test_shard_ports.py::test_ports_describe_one_node_per_shard_and_the_main_port_stays_standalone",
         "test_shard_ports.py::test_whole_keyspace_reads_cover_the_ports_keys",
+        "test_rm.py::test_a_call_that_is_stopped_between_shards_reports_what_it_has_done",
+        "test_rm.py::test_a_shard_port_covers_its_own_keys",
+        "test_db_limits.py::test_a_deletion_makes_room_at_once_in_a_full_database_without_a_limit",
     ),
     "needs its keys or clients on certain shards": (
         "test_quick_remedies.py::test_writes_resume_when_a_script_is_killed_or_a_busy_shard_goes_on",
@@ -87,6 +90,7 @@ FIXED_COUNTS = {
         "test_settings.py::test_tenacity_limits_evictions_per_command",
         "test_shortcuts.py::test_an_exec_has_one_time_although_a_shard_is_late",
         "test_work_limit.py::test_pubsub_channels_limits_the_work_of_a_long_pattern",
+        "test_bad_device.py::test_a_hung_blocking_read_shows_in_health_and_allows_a_shutdown",
     ),
     "needs a long task on one shard, but its data is too little for that when it is spread": (
         "test_expiry_pace.py::test_expiry_takes_small_steps_while_a_subscriber_lags",
@@ -113,6 +117,10 @@ FIXED_COUNTS = {
         "test_search_running.py::test_a_long_query_holds_up_nothing",
         "test_startup.py::test_key_load_delay",
         "test_label_queries.py::test_the_copies_of_a_query_count_towards_its_memory_limit",
+        "test_settings.py::test_more_effort_lengthens_each_slice_of_expiry",
+        "test_flash_passes.py::test_a_new_index_reads_in_file_order",
+        "test_flash_stalls.py::test_debug_digest_is_counted",
+        "test_flash_stalls.py::test_a_query_in_a_transaction_reads_in_batches",
     ),
     "needs a flash file that is too small for 64 shards": (
         "test_quick_remedies.py::test_the_flash_tier_gets_more_room",
@@ -127,6 +135,9 @@ FIXED_COUNTS = {
         "test_warm_restart.py::test_failed_starts_keep_the_only_copy",
         "test_warm_restart.py::test_more_shards_collect_a_file_with_few_free_regions",
         "test_warm_restart.py::test_the_final_snapshot_is_still_written",
+        "test_flash_large_values.py::test_a_full_server_does_not_grow_while_its_only_evictable_key_is_locked",
+        "test_flash_large_values.py::test_a_value_that_the_file_cannot_hold_wears_nothing",
+        "test_flash_large_values.py::test_collections_move_the_pieces_of_a_value",
     ),
 }
 
@@ -134,6 +145,10 @@ FIXED_COUNTS = {
 WEAKNESSES = {
     "the fixed memory of the shards exceeds the test's bound": (
         "test_resident_memory.py::test_script_garbage_returns_to_the_operating_system",
+        "test_db_limits.py::test_move_and_copy_are_checked_against_the_destination",
+        "test_memory_account.py::test_indexes_are_defragmented",
+        "test_memory_per_shard.py::test_shifting_sizes_are_defragmented_with_the_configuration_of_redis",
+        "test_memory_per_shard.py::test_the_limit_of_a_database_starts_defragmentation",
     ),
     "each shard expands or loads at least one value at a time, and 64 of them exceed the test's maxmemory": (
         "test_compression_limits.py::test_many_clients_take_turns_to_expand_large_values",
@@ -145,6 +160,7 @@ WEAKNESSES = {
         "test_newer_redis.py::test_a_snapshot",
         "test_newer_redis.py::test_an_aof_and_what_it_is_converted_to",
         "test_hash_shared_names.py::test_invented_names_are_accounted_and_freed",
+        "test_hash_shared_names.py::test_eviction_frees_names_instead_of_further_keys",
         "test_hash_shared_names.py::test_names_are_shared_after_a_restart_and_a_full_sync",
         "test_hash_shared_names.py::test_names_are_shared_however_a_hash_is_written",
     ),
@@ -155,10 +171,12 @@ WEAKNESSES = {
         "test_memory_account.py::test_many_indexes_do_not_multiply_what_a_small_document_may_add",
         "test_memory_account.py::test_a_replica_leaves_out_the_document_that_its_primary_has_left_out",
         "test_memory_account.py::test_a_definition_that_does_not_fit_is_refused_on_all_shards",
+        "test_memory_account.py::test_indexing_waits_for_eviction",
         "test_search_catalog.py::test_no_more_definitions_are_accepted_than_a_restart_loads",
         "test_search_limits.py::test_comparing_long_words_counts_as_work",
         "test_search_limits.py::test_parsing_long_numbers_counts_as_work",
         "test_search_results.py::test_rows_and_memory_are_limited",
+        "test_flash_passes.py::test_a_search_reads_few_documents_besides_those_that_it_returns",
     ),
     "each shard stream has its own socket buffers, into which the test's data fits": (
         "test_sync_per_shard.py::test_a_replica_that_dies_or_hangs_does_not_stop_the_one_that_shares_its_snapshot",
@@ -189,6 +207,10 @@ WEAKNESSES = {
         "test_flash_limits.py::test_large_reads_in_a_pipeline_neither_fail_nor_block",
         "test_flash_limits.py::test_large_values_spill_from_among_many_indexed_documents",
         "test_flash_limits.py::test_writes_go_on_while_values_spill_down_to_a_lowered_limit",
+        "test_flash_limits.py::test_indexed_documents_spill_from_among_many_small_keys",
+        "test_flash_large_values.py::test_a_load_keeps_only_a_few_large_values_in_ram",
+        "test_flash_budget.py::test_a_queue_of_scripts_may_want_to_change_more_values_than_fit_into_ram",
+        "test_flash_budget.py::test_many_clients_with_one_large_reply_from_several_shards_wait_for_each_other",
         "test_flash_waiting.py::test_a_pipeline_behind_a_cold_read_runs_in_slices",
         "test_newer_redis.py::test_a_flash_tier_makes_room_only_for_bitmaps_that_can_move",
     ),
