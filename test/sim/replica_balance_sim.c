@@ -70,7 +70,7 @@ static bool balance_one(uint64_t seed) {
         write_round(&h, &clients[i % SHARDS], ++value);
     struct excess primary = take_excess(&h.node), replica = take_excess(&h.replica);
     /* A round takes two messages, and sending its descriptor a few more. Two from each shard would be 16.
-     * The excess depends on the schedule: typically 5 messages and 0.5 wake-ups, but 11 and 3 in one seed of thousands. */
+     * The excess is typically 5 messages and 0.5 wake-ups, but 11 and 3 in one schedule of thousands. */
     check_excess(&h, "messages on the primary", primary.messages, 13);
     check_excess(&h, "wake-ups on the primary", primary.wakes, 4);
     check_excess(&h, "messages on the replica", replica.messages, 0);
