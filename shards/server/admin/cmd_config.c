@@ -279,12 +279,19 @@ void cmd_config_file_init(struct server *server) {
     (void)config_read_digests(server, &server->config_file->digests);
 }
 
-/* Makes the new text of the file, or returns false with the reason in `error`. */
-static bool config_render(struct server *server, struct config_scope scope, struct bytes before,
+/* Makes the new text of the file, or returns false with the reason in `error`. If the scope is that of a failover,
+ * users that cannot be saved only drop out of it. */
+static bool config_render(struct server *server, struct config_scope *scope, struct bytes before,
                           struct buf *after, struct buf *error) {
-    if (scope.has_users)
+    if (scope->has_users)
         acl_update_put_config(server, before, error);
-    config_rewrite(server->config, scope, before, after);
+    if (error->len != 0 && scope->ids != NULL) {
+        logger_log(&server->logger, LOGLEVEL_WARNING, "CONFIG REWRITE saves no users or roles: %.*s",
+                   (int)error->len, error->ptr);
+        scope->has_users = false;
+        error->len = 0;
+    }
+    config_rewrite(server->config, *scope, before, after);
     config_lines_clear(&server->config->acl_lines);
     return error->len == 0;
 }
@@ -314,7 +321,7 @@ static void config_rewrite_file(struct exec *x, struct config_scope scope) {
     struct buf before = {0}, after = {0}, conflict = {0};
     bool is_read =
         whole_file_read(server->fs, path, &before) || errno == ENOENT; /* a missing file is created */
-    if (is_read && !config_render(server, scope, buf_bytes(&before), &after, &conflict)) {
+    if (is_read && !config_render(server, &scope, buf_bytes(&before), &after, &conflict)) {
         logger_log(&server->logger, LOGLEVEL_WARNING, "CONFIG REWRITE failed: %.*s", (int)conflict.len,
                    conflict.ptr);
         resp_errorf(x->out, "ERR Rewriting config file: %.*s", (int)conflict.len, conflict.ptr);

@@ -91,6 +91,16 @@ def test_rewrite_fails_while_a_restart_would_undo_the_change_of_an_included_user
     assert client("CONFIG", "REWRITE") == "OK"
 
 
+@pytest.mark.parametrize("change", ["ACL SETUSER app off", "ACL DELUSER app", "CONFIG SET requirepass new"])
+def test_a_failover_saves_the_directives_beside_the_change_of_an_included_user(including, change):
+    """Redis 8.8.0 saves them too, but declares the user again, and then refuses to start."""
+    client, users = including.start().client(), including("ACL", "LIST")
+    client.pipeline("ACL SETUSER new on", change, "CONFIG SET timeout 123", "CLIENT SETNAME sentinel-basalt-1")
+    assert client("CONFIG", "REWRITE") == "OK" and "differs from its declaration" in including.log()
+    assert including.terminate() == 0
+    assert including.start()("CONFIG", "GET", "timeout")[1] == b"123" and including("ACL", "LIST") == users
+
+
 @pytest.mark.parametrize("change, edit", [("ACL SETUSER app on", "aclfile users"),
                                           ("CONFIG SET maxmemory 50mb", "db-maxmemory 1 80mb noeviction"),
                                           ("CONFIG SET db-maxmemory '1 80mb noeviction'", "maxmemory 50mb"),
