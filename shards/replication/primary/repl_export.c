@@ -169,7 +169,7 @@ const char *repl_export_find_fault(const struct shard *shard, const struct repl_
     if (source->is_file && !repl_backlog_is_compatible(&history->backlog, source->offset, source->level))
         return "the primary's stream cannot be passed on";
     if (fault == ERR_LIMIT)
-        return "keys change faster than the snapshot is read (snapshot-buffer-limit)";
+        return snapshot_explain_limit(shard);
     if (limit_bytes(shard) != 0 && unread_bytes > 0 && (size_t)unread_bytes > limit_bytes(shard))
         return "unsent writes exceed client-output-buffer-limit for replicas";
     if (fault == ERR_CANCELED)

@@ -216,8 +216,7 @@ static void refuse(struct shard *shard, struct repl_sync *sync, struct repl_sess
     else if (sync->result == ERR_FLASH || sync->result == ERR_FLASH_EVICTED)
         reason = err_text(sync->result);
     else if (sync->is_streaming)
-        reason = "keys change faster than the snapshot is read, and memory for them has run out "
-                 "(snapshot-buffer-limit); the next attempt uses a file";
+        snprintf(text, sizeof text, "%s; the next attempt uses a file", snapshot_explain_limit(shard));
     else
         snprintf(text, sizeof text, "the snapshot could not be written to the primary's directory: %s",
                  err_explain(sync->result));

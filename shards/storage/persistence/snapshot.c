@@ -100,6 +100,14 @@ static size_t part_held_bytes(const struct snapshot_part *part) {
     return part_changed_bytes(part) + snapshot_writer_memory(w) - snapshot_writer_early_bytes(w);
 }
 
+const char *snapshot_explain_limit(const struct shard *shard) {
+    return shard->tier != NULL
+               ? "a value on flash needs more RAM than a snapshot may hold, or keys change faster than the "
+                 "snapshot is written; add memory or set a larger snapshot-buffer-limit"
+               : "keys change faster than the snapshot is written, and their old values fill the RAM that it "
+                 "may hold; add memory or set a larger snapshot-buffer-limit";
+}
+
 /* Pauses or resumes all writes, like a full AOF. */
 static void part_throttle(struct snapshot_part *part, bool is_throttling) {
     struct server *server = part->shard->server;
@@ -110,10 +118,9 @@ static void part_throttle(struct snapshot_part *part, bool is_throttling) {
     gate_cause_set(server, GATE_CAUSE_SNAPSHOT, is_throttling);
     if (is_throttling && !atomic_exchange(&part->snapshot->has_throttled, true))
         logger_log(&server->logger, LOGLEVEL_WARNING,
-                   "Writes wait for the snapshot: keys change faster than the disk takes their old values, "
-                   "which fill "
-                   "%lld MiB. Add memory, use a faster disk or set snapshot-buffer-limit.",
-                   (long long)shared_budget_bytes(&server->snapshot_budget->held) >> 20);
+                   "Writes wait for the snapshot, which holds %lld MiB: %s. A faster disk shortens the wait.",
+                   (long long)shared_budget_bytes(&server->snapshot_budget->held) >> 20,
+                   snapshot_explain_limit(part->shard));
 }
 
 static void part_check_memory(struct snapshot_part *part) {

@@ -116,3 +116,6 @@ void snapshot_begin(struct shard *shard, struct snapshot *snapshot);
 
 /* Aborts the snapshot with error `why`; on_end still runs. Any thread. */
 void snapshot_fail(struct snapshot *snapshot, enum err why);
+
+/* Why a snapshot may have reached the limit of its memory, and what to do. A constant text, for messages. */
+const char *snapshot_explain_limit(const struct shard *shard);

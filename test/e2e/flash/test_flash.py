@@ -12,7 +12,7 @@ from support.cluster import Node, create_cluster, meet, wait_for_agreement
 from support.failpoints import failpoint_program
 from support.resp import Error, info_dict
 from support.server import REDIS
-from support.slot_migration import stored_keys, wait_for_state
+from support.slot_migration import status, stored_keys, wait_for_state
 from support.wait import wait_for_info, wait_until
 
 MB = 1 << 20
@@ -214,6 +214,22 @@ def test_slots_migrate_with_their_cold_values(flash_dir, new_server):
     for batch in batches(range(KEYS)):
         assert target.client.pipeline(*(("GET", key) for key in batch)) == list(map(value_of, batch))
     assert stat(target, "flash_keys") > KEYS / 2 and stat(source, "flash_promotions") == 0
+
+
+def test_a_cold_value_above_the_memory_of_a_snapshot_is_named_as_a_cause(flash_dir, new_server):
+    """No key changes, so the messages must not blame only that."""
+    source, target = nodes = [Node(new_server, args=flash_dir() | ALL_COLD | {"flash-size": "64mb"}) for _ in range(2)]
+    source("CLUSTER", "ADDSLOTSRANGE", 0, 16383)
+    meet(nodes)
+    wait_for_agreement(nodes)
+    value = random.Random(0).randbytes(12 * MB)
+    assert source("CONFIG", "SET", "snapshot-buffer-limit", "1mb") == source("SET", "{b}", value) == "OK"
+    wait_until(lambda: stat(source, "flash_keys") == 1)
+    assert source("SAVE") == "OK" and "MiB: a value on flash needs more RAM" in source.server.log()
+    assert not isinstance(target("CLUSTER", "MIGRATION", "IMPORT", 0, 4000), Error)
+    wait_until(lambda: "a value on flash needs more RAM" in status(source).get("last_error", ""))
+    assert source("CONFIG", "SET", "snapshot-buffer-limit", "64mb") == "OK"
+    wait_until(lambda: target("GET", "{b}") == value)
 
 
 @pytest.mark.slow
