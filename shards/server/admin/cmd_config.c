@@ -318,6 +318,10 @@ static void config_rewrite_file(struct exec *x, struct config_scope scope) {
         resp_errorf(x->out, "ERR The server is running without a config file");
         return;
     }
+    if (io_fs_exists(server->fs, path) && !io_fs_is_regular(server->fs, path)) {
+        resp_errorf(x->out, "ERR Rewriting config file: it is not a regular file");
+        return;
+    }
     struct buf before = {0}, after = {0}, conflict = {0};
     bool is_read =
         whole_file_read(server->fs, path, &before) || errno == ENOENT; /* a missing file is created */

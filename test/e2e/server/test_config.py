@@ -128,7 +128,18 @@ def test_a_named_pipe_is_read_only_once(new_server, tmp_path, is_included):
     server.command = lambda plain=server.command: [plain()[0], str(outer if is_included else pipe), *plain()[1:]]
     client = server.start().client()
     assert client("CONFIG", "GET", "timeout")[1] == b"123"
-    assert client.pipeline("CONFIG SET hz 20", "CLIENT SETNAME sentinel-basalt-1", "CONFIG REWRITE") == ["OK"] * 3
+    if is_included:
+        assert client.pipeline("CONFIG SET hz 20", "CLIENT SETNAME sentinel-basalt-1", "CONFIG REWRITE") == ["OK"] * 3
+
+
+def test_rewrite_refuses_what_is_not_a_regular_file(new_server, tmp_path):
+    (path := tmp_path / "basalt.conf").write_text("timeout 123\n")
+    server = new_server(start=False)
+    server.command = lambda plain=server.command: [plain()[0], str(path), *plain()[1:]]
+    client = server.start().client()
+    path.unlink()
+    path.mkdir()
+    assert client("CONFIG", "REWRITE") == "ERR Rewriting config file: it is not a regular file"
 
 
 def test_rewrite_without_a_file_is_an_error(new_server):
