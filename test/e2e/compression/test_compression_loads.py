@@ -55,6 +55,19 @@ def test_a_load_compresses_the_values_of_a_kind_that_is_mostly_hopeless(new_serv
     assert (client("DBSIZE"), stat(client, "evicted_keys")) == (8040, 0)
 
 
+def test_kinds_that_a_load_brings_during_the_training_of_others_get_their_dictionaries(new_server):
+    """Only four kinds are sampled at a time, and no value is written after the load."""
+    server, kinds, count = new_server(shards=2), 7, 1800
+    client = server.client()
+    for db in range(kinds):
+        client("SELECT", db)
+        write(client, records(count))
+    assert client("SAVE") == "OK"
+    client = restart(server, args=AT_ONCE)
+    wait_for_stat(client, "compression_dictionaries", kinds)
+    wait_for_dictionary(client, kinds * count)
+
+
 def test_a_server_without_compression_loads_the_snapshot(new_server):
     server, client = start_compressed(new_server)
     assert client("SAVE") == "OK"
