@@ -122,7 +122,9 @@ class NonInterference(Check):
         rules = ["role=keys"] if len(visible) % 2 else rules
         return [role, plain("ACL", "SETUSER", "owner", *patterns(b"~", hidden), who="admin"), plain("ACL", "SETUSER", "user", *rules, who="admin"),
                 plain("HELLO", generator.pick((2, 3)), who="admin"),
-                *(step._replace(who=who(step)) for step in generator.setup), *(step._replace(who="user") for step in body),
+                *(step._replace(who=who(step)) for step in generator.setup),
+                *(plain("STRLEN", key, who="hidden") for key in hidden if is_writable),  # other digits can resize a HyperLogLog
+                *(step._replace(who="user") for step in body),
                 *(plain("DEBUG", "DIGEST-VALUE", key, who="user") for key in visible)]
 
     def play(self, server, steps, is_second):
@@ -134,7 +136,7 @@ class NonInterference(Check):
             if USERS[step.who] != name:
                 sent.append(plain("AUTH", name := USERS[step.who], "any"))
             positions.append(len(sent))
-            if is_second and name == "owner":
+            if is_second and name == "owner" and step.roles:
                 step = with_other_digits(step) if step.who == "hidden" else plain("PING")
             sent.append(step)
         with self.lab.session(server, login=("AUTH", "user", "any")) as session:
