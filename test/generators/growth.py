@@ -49,6 +49,7 @@ GROWING = {
     "each shard tries 64 values before it takes its data for incompressible": ("messages work", "job:compressed-snapshot"),
     "goes through the keys of every shard": ("messages", "job:eviction job:defragmentation"),
     "recovery needs each epoch marker in every segment": ("messages work", "job:aof-writes"),
+    "checks once a second that the segment of each shard still exists": ("work", "job:idle-aof"),
     "each shard compiles the scripts that it runs": ("messages work memory", "job:compiling"),
     "follows rules through any shards, to refuse a cycle": ("messages work", "ts.createrule"),
 }

@@ -15,6 +15,7 @@ from support.wait import let_time_pass, wait_until
 
 KEYS, VALUE_BYTES = 30_000, 1000
 AOF = {"appendonly": "yes", "auto-aof-rewrite-percentage": 0}
+CACHE = {"maxmemory": "1gb", "maxmemory-policy": "allkeys-lru"}
 UNCOMPRESSED = {"rdbcompression": "no"}  # or the work of compression would hide all other work
 
 
@@ -108,7 +109,8 @@ def scripts(meter):
 
 # name: (the job, a function from a new directory to the server's settings)
 JOBS = {
-    "idle": (idle, lambda _: AOF | {"maxmemory": "1gb", "maxmemory-policy": "allkeys-lru"}),
+    "idle": (idle, lambda _: CACHE),
+    "idle-aof": (idle, lambda _: AOF | CACHE),
     "aof-writes": (lone_writes, lambda _: AOF),
     "replicated-writes": (replicated_writes, lambda _: {}),
     "expiry": (expiry, lambda _: {}),
