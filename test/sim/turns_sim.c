@@ -29,6 +29,7 @@ struct streams {
     int64_t highest;                      /* of all replies */
     uint64_t commands[STREAMERS_MAX + 1]; /* by connection ID: how many it had routed at the last step */
     const struct shard *shards[STREAMERS_MAX + 1]; /* and where it was; NULL: not yet connected */
+    bool has_short_rest[STREAMERS_MAX + 1]; /* it has moved with fewer than CONN_WINDOW commands left */
 };
 
 static void streamer_request(struct client *c) {
@@ -66,13 +67,17 @@ struct observation {
 static void check_shard(struct harness *h, const struct shard *shard, struct streams *streams,
                         struct observation *seen) {
     const struct stream_kind *kind = streams->kind;
-    uint64_t routed = 0, in_flight = 0, oldest = 0;
+    uint64_t routed = 0, in_flight = 0, oldest = 0, short_pipelines = 0;
     for (const struct link *node = shard->conns.next; node != &shard->conns; node = node->next) {
         const struct conn *conn = CONTAINER_OF(node, const struct conn, all_link);
         must(conn->id < COUNT_OF(streams->commands));
         /* The commands of a connection that has just moved here may have been routed by its previous shard. */
         if (streams->shards[conn->id] == NULL || streams->shards[conn->id] == shard)
             routed += conn->activity.commands - streams->commands[conn->id];
+        else
+            streams->has_short_rest[conn->id] = PIPELINE_COMMANDS - conn->activity.commands < CONN_WINDOW;
+        /* I6: a piece of a stream can look like a short pipeline, and so can its rest on another shard. */
+        short_pipelines += !h->options.has_whole_transfers || streams->has_short_rest[conn->id];
         streams->shards[conn->id] = shard;
         streams->commands[conn->id] = conn->activity.commands;
         in_flight += reply_order_outstanding(&conn->order);
@@ -80,9 +85,8 @@ static void check_shard(struct harness *h, const struct shard *shard, struct str
             oldest = shard_conn_of(conn)->turn.ticket;
     }
     uint64_t iterations = shard->iteration - seen->iteration;
-    uint64_t bound = (SLICE_COMMANDS + 2 + 2 * shard->conn_count) * kind->unit;
-    if (!h->options.has_whole_transfers) /* I6: a piece of a stream can look like a short pipeline */
-        bound += CONN_WINDOW * shard->conn_count;
+    uint64_t bound =
+        (SLICE_COMMANDS + 2 + 2 * shard->conn_count) * kind->unit + CONN_WINDOW * short_pipelines;
     *seen = (struct observation){.iteration = shard->iteration,
                                  .routed = iterations == 0 ? seen->routed + routed : 0,
                                  .oldest_ticket = oldest,
