@@ -2,7 +2,7 @@
 
 A script returns a text that describes its results, or the error it raised. Scripts always end, stay small, and avoid
 what the language leaves undefined: the order of `pairs`, the length of a table with holes, the order of equal elements
-after a sort, and positions that do not fit in a C int.
+after a sort, positions that do not fit in a C int, and squares that lie halfway between two doubles.
 """
 
 import random
@@ -34,7 +34,7 @@ local zero, up, nothing = 0, 7, nil
 NUMBERS = ["zero", "(-zero)", "1", "2", "3", "-1", "-2", "-3", "7", "10", "16", "60", "-60", "100", "255", "256", "0.5", "-0.5",
            "1.5", "-2.5", "0.1", "0.01", "19.99", "12.5", "1e-7", "0x10", "1e2", ".25", "3.", "#KEYS", "#ARGV", "up"]
 LARGE = ["2^31", "2^32+5", "2^53", "2^53+2", "2^63", "-2^63", "2^64", "1e17", "1e100", "1e308", "123456789012345678",
-         "0xffffffffffffffffff", "math.huge", "-math.huge", "(zero/zero)", "1103515245*123456789", "1e14", "1e15", "5e-324"]
+         "0xffffffffffffffffff", "math.huge", "-math.huge", "(zero/zero)", "(1103515245*123456789)", "1e14", "1e15", "5e-324"]
 STRINGS = ["''", "'a'", "'abc'", "'Hello World'", "'10'", "'9'", "'-3'", "' 2 '", "'1e1'", "'0x1F'", "'1.5'", "'1 2'", "'-0'", "'1e'",
            "'0x'", "'a,b,,c'", "'k=v; x=y'", r"'\r\n\t'", r"'a\0b'", r"'\200\1'", r"'\x41\.'", "[[long]]", "[=[a]]b]=]", "ARGV[1]",
            "'(a(b)c)'", r"'\"\\'", "'on'", "'#'"]
