@@ -17,6 +17,8 @@ NUMBER = re.compile(rb"(?<![\w[])(?<!\d[eE][+-])\d+")  # not in a name, an index
 TIMES = re.compile(rb"(\+[\w ]*[Tt]ime\r\n)(?:,|\$\d+\r\n)[^\r]*")  # of FT.HYBRID and FT.PROFILE
 OTHER_DIGITS = bytes.maketrans(b"123456789", b"214365987")
 SIZES = ("error", "error_rate", "probability")  # the names of the doubles from which a sketch computes its size
+# Other digits can still change a size, as that of a HyperLogLog or of a range of scores. These commands show that.
+SIZE_COMMANDS = ("STRLEN", "LLEN", "SCARD", "ZCARD", "HLEN", "XLEN")
 # A reply that is random, or depends on the process, is unlikely to follow the hidden data so many times.
 CONFIRMATIONS = 8
 OPTION_ROUNDS = 5  # the number of options that are tried on each large read
@@ -123,7 +125,7 @@ class NonInterference(Check):
         return [role, plain("ACL", "SETUSER", "owner", *patterns(b"~", hidden), who="admin"), plain("ACL", "SETUSER", "user", *rules, who="admin"),
                 plain("HELLO", generator.pick((2, 3)), who="admin"),
                 *(step._replace(who=who(step)) for step in generator.setup),
-                *(plain("STRLEN", key, who="hidden") for key in hidden if is_writable),  # other digits can resize a HyperLogLog
+                *(plain(name, key, who="hidden") for key in hidden if is_writable for name in SIZE_COMMANDS),
                 *(step._replace(who="user") for step in body),
                 *(plain("DEBUG", "DIGEST-VALUE", key, who="user") for key in visible)]
 
