@@ -567,7 +567,8 @@ static void check_split_vote(struct world *w, unsigned primaries) {
     expect(w, other != one + 1 || (!one->g->myself->primary && !other->g->myself->primary), "two winners");
 }
 
-/* The voters refuse the first request, because they do not know yet that node 0 has failed. */
+/* The voters refuse the first request, because they do not know yet that node 0 has failed. Without retries, the next
+ * would follow after four node timeouts. A retry may split the vote with a spare replica, which costs two seconds. */
 static void check_refused_vote(struct world *w, unsigned primaries) {
     struct host *best = w->hosts + primaries;
     kill_host(w->hosts);
@@ -578,7 +579,7 @@ static void check_refused_vote(struct world *w, unsigned primaries) {
     run_for(w, 100);
     for (unsigned i = 1; i < primaries; i++)
         w->hosts[i].g->dropped_type = -1;
-    expect(w, settle(w, "a failover") * 1000 < 2 * TIMEOUT_MS, "a refused election to be repeated");
+    expect(w, settle(w, "a failover") * 1000 < 3 * TIMEOUT_MS, "a refused election to be repeated");
 }
 
 /* While node 0 is down, its shard may get a primary from another shard, and gives a slot away. */
