@@ -26,6 +26,7 @@ enum {
     TRAINING_DOUBLINGS_MAX = 3,           /* of the window, one for each futile training */
     TRAINING_WINDOWS_MAX = 64,            /* new data may have the old ratio, so a kind is then due anyway */
     TRAINING_PATIENCE_MS = 10 * MS_PER_S, /* after which an open sample makes way for another kind */
+    TRAINING_PATIENCE_PROBES = 16,        /* it also does after so many probes without a value of its kind */
     TRAINING_MEMORY_DIVISOR = 16,         /* dictionaries may take this part of maxmemory, */
     TRAINING_SAVING_DIVISOR = 6,          /* and this part of what compression saves */
 };
@@ -180,16 +181,22 @@ static void sample_close(struct shard *shard, struct training_sample *sample) {
     shard_send(shard, 0, &sample->message); /* I2 */
 }
 
-/* Returns a free sample, or NULL. If there is none, one that has been open for long ends. */
+/* Time alone is not enough, because a load can bring all values of a large kind within seconds. */
+static bool sample_is_overdue(const struct shard *shard, const struct training_sample *sample) {
+    return sample->state == SAMPLE_OPEN && (shard->host.now_ms - sample->opened_ms >= TRAINING_PATIENCE_MS ||
+                                            sample->other_probes >= TRAINING_PATIENCE_PROBES);
+}
+
+/* Returns a free sample, or NULL. If there is none, the oldest that is overdue ends. */
 static struct training_sample *find_free_sample(struct shard *shard) {
     struct training_sample *samples = shard->server->training->samples, *oldest = NULL;
     for (struct training_sample *sample = samples; sample < samples + TRAINING_SAMPLES_MAX; sample++) {
         if (sample->state == SAMPLE_FREE)
             return sample;
-        if (sample->state == SAMPLE_OPEN && (oldest == NULL || sample->opened_ms < oldest->opened_ms))
+        if (sample_is_overdue(shard, sample) && (oldest == NULL || sample->opened_ms < oldest->opened_ms))
             oldest = sample;
     }
-    if (oldest == NULL || shard->host.now_ms - oldest->opened_ms < TRAINING_PATIENCE_MS)
+    if (oldest == NULL)
         return NULL;
     if (oldest->trial.bytes >= TRIAL_BYTES_MIN) {
         sample_close(shard, oldest);
@@ -235,6 +242,7 @@ void training_add(struct shard *shard, uint64_t kind, struct bytes form, double 
     if (ratio != 0 && !training->is_stopped)
         kind_add_probe(shard, kind, ratio);
     for (struct training_sample *s = training->samples; s < training->samples + TRAINING_SAMPLES_MAX; s++) {
+        s->other_probes = s->kind == kind ? 0 : s->other_probes + (ratio != 0);
         if (s->state != SAMPLE_OPEN || s->kind != kind)
             continue;
         trial_add(&s->trial, form);

@@ -17,8 +17,9 @@ enum { TRAINING_SAMPLES_MAX = 4 };
  * and the results belong to the job instead. */
 struct training_sample {
     enum { SAMPLE_FREE, SAMPLE_OPEN, SAMPLE_CLOSED } state;
-    uint64_t kind;     /* 0: its database was flushed or swapped while the sample was closed */
-    int64_t opened_ms; /* monotonic */
+    uint64_t kind;         /* 0: its database was flushed or swapped while the sample was closed */
+    int64_t opened_ms;     /* monotonic */
+    unsigned other_probes; /* of other kinds, since its last value */
     struct trial trial;
     struct message message; /* takes a closed sample to shard 0 */
     struct background_io job;

@@ -68,6 +68,19 @@ def test_kinds_that_a_load_brings_during_the_training_of_others_get_their_dictio
     wait_for_dictionary(client, kinds * count)
 
 
+def test_small_kinds_do_not_keep_a_later_one_of_a_load_from_its_dictionary(new_server):
+    """The small kinds take all samples and fill none. The large one fits only with a dictionary."""
+    server, kinds, small, large = new_server(shards=1), 8, 500, 2 * OVERFULL
+    client = server.client()
+    for db, count in enumerate([small] * kinds + [large]):
+        client("SELECT", db)
+        write(client, records(count))
+    assert client("SAVE") == "OK"
+    client = restart(server, args=CACHE | {"maxmemory": 3 * LIMIT})
+    wait_until(lambda: stat(client, "used_memory") <= 3 * LIMIT)
+    assert stat(client, "evicted_keys") == 0
+
+
 def test_a_server_without_compression_loads_the_snapshot(new_server):
     server, client = start_compressed(new_server)
     assert client("SAVE") == "OK"
