@@ -118,6 +118,7 @@ FIXED_COUNTS = {
         "test_startup.py::test_key_load_delay",
         "test_label_queries.py::test_the_copies_of_a_query_count_towards_its_memory_limit",
         "test_settings.py::test_more_effort_lengthens_each_slice_of_expiry",
+        "test_memory_account.py::test_indexes_are_defragmented",
         "test_flash_passes.py::test_a_new_index_reads_in_file_order",
         "test_flash_stalls.py::test_debug_digest_is_counted",
         "test_flash_stalls.py::test_a_query_in_a_transaction_reads_in_batches",
@@ -146,7 +147,6 @@ WEAKNESSES = {
     "the fixed memory of the shards exceeds the test's bound": (
         "test_resident_memory.py::test_script_garbage_returns_to_the_operating_system",
         "test_db_limits.py::test_move_and_copy_are_checked_against_the_destination",
-        "test_memory_account.py::test_indexes_are_defragmented",
         "test_memory_per_shard.py::test_shifting_sizes_are_defragmented_with_the_configuration_of_redis",
         "test_memory_per_shard.py::test_the_limit_of_a_database_starts_defragmentation",
     ),
