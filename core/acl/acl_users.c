@@ -141,6 +141,7 @@ static void release(struct acl_users_node *node) {
 struct acl_users *acl_users_new(const struct acl_users *before) {
     struct acl_users *users = mem_zalloc(sizeof *users);
     users->last_id = before ? before->last_id : 0;
+    users->version = before ? before->version + 1 : 0;
     return users;
 }
 

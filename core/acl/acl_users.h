@@ -14,6 +14,7 @@ struct acl_users {
     struct acl_users_node *by_name[ACL_KIND_COUNT], *by_id, *memberships; /* private */
     size_t counts[ACL_KIND_COUNT];
     uint32_t last_id; /* highest id ever assigned */
+    uint64_t version; /* one more than that of the table from which it was made */
 };
 
 /* Gives an empty table that will not reuse any id assigned by `before` (may be NULL). */

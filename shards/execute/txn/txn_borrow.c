@@ -6,7 +6,7 @@
  *   I1  A borrower runs only on its coordinator's own thread, between two messages.
  *   I2  Before its place, nothing of a borrower can be seen: its keys are locked, and its effects, messages and
  *       statistics are held.
- *   I3  It runs under one set of rules (struct borrow_rules), and passes the gate when it takes its place. So it needs
+ *   I3  It runs under one set of rules (struct borrow_rules), and is admitted again when it takes its place. So it needs
  *       no drain to wait for it.
  *   I4  Its time is fixed from its first use of a key or of TIME. It fails if one of its keys has expired between that
  *       time and a later grant, or if TIME has told a previous user of one of its keys a later time.
@@ -46,10 +46,10 @@ enum {
     BORROW_LONG_RUN_US = 50000, /* an attempt that fails after running this long is not repeated */
 };
 
-/* What decides how a request's commands are checked, and what their effects look like. */
+/* What decides how a request's commands are checked, and what their effects look like. Versions are compared instead of
+ * addresses, because a later table can have the address of one that has been freed. */
 struct borrow_rules {
-    const struct config *config;
-    const struct acl_users *users;
+    uint64_t config_version, users_version;
     uint64_t view_sequence;
     uint64_t dropped_libraries;
     unsigned log_format;
@@ -101,6 +101,10 @@ void txn_borrow_init(struct txn_borrowers *all) {
     link_init_head(&all->ready);
 }
 
+void txn_borrow_configure(struct txn_borrowers *all) {
+    all->config_version++;
+}
+
 void txn_borrow_trim(struct txn_borrowers *all) {
     while (txn_borrow_has_spare_fibers(all))
         fiber_free(DYNARRAY_POP(&all->idle_fibers));
@@ -116,8 +120,8 @@ void txn_borrow_deinit(struct txn_borrowers *all) {
 /* ---- the context ---- */
 
 static struct borrow_rules borrow_rules_of(const struct shard *shard) {
-    return (struct borrow_rules){.config = shard->engine.config,
-                                 .users = shard->host.users,
+    return (struct borrow_rules){.config_version = shard->borrowers->config_version,
+                                 .users_version = shard->host.users->version,
                                  .view_sequence = shard->slots != NULL ? shard->slots->sequence : 0,
                                  .dropped_libraries = atomic_load(&shard->server->functions->drops),
                                  .log_format = effect_log_format(shard),
@@ -127,7 +131,7 @@ static struct borrow_rules borrow_rules_of(const struct shard *shard) {
 
 static bool borrow_has_same_rules(const struct txn_borrow *b) {
     const struct borrow_rules now = borrow_rules_of(b->shard), *then = &b->rules;
-    return now.config == then->config && now.users == then->users &&
+    return now.config_version == then->config_version && now.users_version == then->users_version &&
            now.view_sequence == then->view_sequence && now.dropped_libraries == then->dropped_libraries &&
            now.log_format == then->log_format && now.has_aof == then->has_aof &&
            now.is_replica == then->is_replica;
@@ -465,6 +469,13 @@ static void borrow_free(struct txn_lend_placed *placed) {
     mem_free(b);
 }
 
+/* I3. Its commands were checked for the user of its first admission, which skips all checks if it was unrestricted. */
+static bool borrow_admit_again(struct txn_borrow *b) {
+    struct request *r = &b->placed.request;
+    uint32_t checked_user = r->user;
+    return txn_retry_may_start(b->shard, r) && r->user == checked_user;
+}
+
 /* Continues after the entered borrower's handler has returned. */
 static void borrow_conclude(struct txn_borrow *b) {
     struct shard *shard = b->shard;
@@ -472,7 +483,7 @@ static void borrow_conclude(struct txn_borrow *b) {
     placed->loans->on_change = NULL;
     if (!undo_has_failed(&b->undo) && borrow_check_recalls(b) && !borrow_has_valid_time(b))
         undo_fail(&b->undo, UNDO_NEEDS_KEY);
-    if (!undo_has_failed(&b->undo) && !txn_retry_may_start(shard, &placed->request)) { /* I3 */
+    if (!undo_has_failed(&b->undo) && !borrow_admit_again(b)) {
         b->is_blameless = true;
         undo_fail(&b->undo, UNDO_NEEDS_KEY);
     }

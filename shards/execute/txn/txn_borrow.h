@@ -43,13 +43,17 @@ struct txn_borrowers {
     unsigned active_count; /* borrowers with a fiber */
     bool has_function;     /* one of those calls a function */
     uint64_t last_age;
-    int64_t told_us; /* the latest time that told_times.h needs from a request that does not borrow */
+    uint64_t config_version; /* counts the configurations that the shard has had */
+    int64_t told_us;         /* the latest time that told_times.h needs from a request that does not borrow */
     struct DYNARRAY(struct fiber *) idle_fibers;
     struct borrow_hints hints;
 };
 
 void txn_borrow_init(struct txn_borrowers *all);
 void txn_borrow_deinit(struct txn_borrowers *all);
+
+/* Call when the shard gets a new configuration. The borrowers that have begun under the old one are then retried. */
+void txn_borrow_configure(struct txn_borrowers *all);
 
 /* Frees the idle fibers, except for one. */
 void txn_borrow_trim(struct txn_borrowers *all);

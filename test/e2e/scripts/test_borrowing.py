@@ -452,6 +452,31 @@ def test_a_waiting_function_is_not_older_than_the_data_that_it_reads(suspended):
     assert s.runner.reply() == [2, b"new"]
 
 
+def test_a_call_that_waits_to_begin_obeys_the_rules_that_its_user_has_got_meanwhile(suspended):
+    """As in Redis 8.8, nothing is written after ACL SETUSER has forbidden it. A coordinator runs one function at a time."""
+    s, tenant, admin = suspended, client_on(suspended.server, 0), client_on(suspended.server, 0)
+    s.other.pipeline("ACL SETUSER app on nopass ~* &* +@all", ("FUNCTION", "LOAD", f"#!lua name=lib\nredis.register_function('f', function(_, ARGV) {REVEAL} {WRITES} end)"))
+    tenant("AUTH", "app", "any")
+    with s("FCALL", "f", 0, *hidden(s.held, s.late)):
+        tenant.send("FCALL", "f", 0, *hidden(s.free))
+        stall.settle(s.beside)
+        admin.send("ACL", "SETUSER", "app", "-@write")
+        stall.settle(s.beside)
+    assert admin.reply() == "OK" and "ACL failure in script" in str(tenant.reply())
+    assert s.runner.reply() == 2 and s.other("EXISTS", s.free) == 0
+
+
+def test_a_waiting_transaction_writes_nothing_after_its_client_is_killed(suspended):
+    s, admin = suspended, client_on(suspended.server, 0)
+    runner_id = s.runner.pipeline("CLIENT ID", ("WATCH", s.held), "MULTI", ("EVAL", WRITES, 0, s.late))[0]
+    with s.waiting("EXEC"):
+        admin.send("CLIENT", "KILL", "ID", runner_id)
+        stall.settle(s.beside)
+    assert admin.reply() == 1
+    stall.wait_until_idle(s.server)
+    assert s.other("EXISTS", s.late) == 0
+
+
 def test_a_script_does_not_see_a_key_that_has_expired_before_a_later_one(suspended):
     """Both keys expire at the same time, while the script waits for the second."""
     s = suspended

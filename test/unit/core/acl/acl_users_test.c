@@ -70,6 +70,7 @@ Test(acl_users, modifying_a_copy_leaves_the_original_unchanged) {
     cr_assert(acl_users_find(new, BYTES_LIT("anna"))->is_on);
     cr_assert_eq(acl_users_find(new, BYTES_LIT("anna"))->id, id);
     cr_assert_not_null(acl_users_find(old, BYTES_LIT("ben")));
+    cr_assert_gt(new->version, old->version);
     acl_users_free(old);
     cr_assert_eq(acl_users_find_id(new, id), acl_users_find(new, BYTES_LIT("anna")));
     put(new, "ben");
