@@ -6,8 +6,8 @@
  *   I1  A borrower runs only on its coordinator's own thread, between two messages.
  *   I2  Before its place, nothing of a borrower can be seen: its keys are locked, and its effects, messages and
  *       statistics are held.
- *   I3  It runs under one set of rules (struct borrow_rules), and is admitted again when it takes its place. So it needs
- *       no drain to wait for it.
+ *   I3  It runs under one set of rules (struct borrow_rules), and is admitted again when it takes its place. So it
+ *       needs no drain to wait for it.
  *   I4  Its time is fixed from its first use of a key or of TIME. It fails if one of its keys has expired between that
  *       time and a later grant, or if TIME has told a previous user of one of its keys a later time.
  *   I5  It runs only while it has a loan, or while no shard lock is pending on its coordinator. So a global
