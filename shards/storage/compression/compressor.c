@@ -256,7 +256,8 @@ static void replace(struct engine *engine, const struct evict_victim *victim, st
 int64_t compressor_compress(struct compressor *c, struct engine *engine, const struct evict_victim *victim) {
     struct keyspace *ks = engine->dbs[victim->db];
     dcheck(entry_is_compressible(victim->entry));
-    if (!c->cold.keyspace.is_enabled) {
+    /* A mark is reviewed when the entry's size changes, but a string can also grow into its spare room. */
+    if (!c->cold.keyspace.is_enabled || !compressor_suits(c, victim->entry, entry_bytes(victim->entry))) {
         keyspace_tier_unmark(ks, victim->entry);
         return BUDGET_BLOCK_WORK;
     }

@@ -124,7 +124,7 @@ def test_values_that_do_not_qualify_stay_plain(new_server):
     client = new_server(args=AT_ONCE).client()
     client.pipeline(("SET", "short", "x" * 60), ("SET", "long", "x" * 2 * MIB), ("RPUSH", "list", *["x" * 1000] * 100),
                     ("XADD", "stream", "*", "f", "x" * 1000), ("HSETEX", "hash", "EX", 1000, "FIELDS", 1, "f", "x" * 1000),
-                    ("SET", "qualifies", "x" * 1000))
+                    ("SETRANGE", "padded", 2 * MIB, "x"), ("SETBIT", "bitmap", 16 * MIB, 1), ("SET", "qualifies", "x" * 1000))
     wait_until(lambda: stat(client, "compression_values") and stat(client, "compression_candidate_bytes") == 0)
     assert stat(client, "compression_values") == 1
 
