@@ -17,8 +17,8 @@ UNSUBSCRIBED = (b"unsubscribe", b"punsubscribe", b"sunsubscribe")
 VARYING_FIELDS = (b"id", b"modules", b"redirect", b"tracking-redir-broken", b"age-seconds", b"client-info", b"entry-id",
                   b"count", b"timestamp-created", b"timestamp-last-updated")
 CLIENT_FIELDS = re.compile(rb" ((?:name|db|sub|psub|ssub|user|resp|lib-name)=\S*)")
-# The runner itself sends CLIENT LIST and EVAL_RO, and a replica REPLCONF.
-INFO_FIELDS = re.compile(r"db\d+|cmdstat_(?!client\|list|eval_ro|replconf).*|errorstat_.*|(blocked|tracking|pubsub)_clients"
+# The runner itself sends CLIENT LIST, CLIENT KILL and EVAL_RO, and a replica REPLCONF.
+INFO_FIELDS = re.compile(r"db\d+|cmdstat_(?!client\|(list|kill)|eval_ro|replconf).*|errorstat_.*|(blocked|tracking|pubsub)_clients"
                          r"|pubsub(shard)?_(channels|patterns)|total_error_replies")
 INFO_TIMES = re.compile(r",(avg_ttl|usec|usec_per_call|slowlog_\w+)=[\d.]+")
 
