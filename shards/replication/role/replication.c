@@ -30,7 +30,7 @@
 #include "shards/replication/role/repl_sentinels.h"
 #include "shards/request/gate/gate.h"
 #include "shards/storage/health/health.h"
-#include "shards/storage/memory/eviction.h"
+#include "shards/storage/memory/memory_limits.h"
 #include "shards/storage/recovery/loading.h"
 
 #include <inttypes.h>
@@ -420,5 +420,5 @@ void replication_describe_link(const struct server *server, struct buf *text) {
 
 void replication_count_backlog(struct shard *shard) {
     struct replication_info replication = replication_info(shard->server);
-    shard->eviction->extra_bytes = (int64_t)(replication.backlog_bytes - replication.lagging_bytes);
+    memory_limits_count_backlog(shard, (uint64_t)(replication.backlog_bytes - replication.lagging_bytes));
 }

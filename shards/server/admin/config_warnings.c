@@ -77,10 +77,11 @@ static void check_db_limits(const struct setup *setup, struct buf *text) {
     uint64_t maxmemory = config_memory(setup->config)->maxmemory, sum = 0;
     for (size_t i = 0; i < limits->count; i++)
         sum += limits->items[i].bytes;
-    if (maxmemory != 0 && sum > maxmemory - maxmemory / DB_LIMITS_SPARE_DIVISOR)
-        BUF_PUT_LIT(
-            text, "The limits of db-maxmemory leave almost nothing of maxmemory for connections, scripts and "
-                  "the other databases. Set maxmemory to a tenth more than their sum.");
+    uint64_t backlog_bytes = (uint64_t)config_replication(setup->config)->repl_backlog_size;
+    if (maxmemory != 0 && sum != 0 && sum + backlog_bytes > maxmemory - maxmemory / DB_LIMITS_SPARE_DIVISOR)
+        BUF_PUT_LIT(text, "The limits of db-maxmemory leave almost nothing of maxmemory for connections, "
+                          "scripts, replication and the other databases. Set maxmemory to a tenth more than "
+                          "their sum, plus repl-backlog-size.");
 }
 
 static void check_client_memory(const struct setup *setup, struct buf *text) {
@@ -193,24 +194,30 @@ static void check_flash_save(const struct setup *setup, struct buf *text) {
 
 static const struct warning {
     void (*check)(const struct setup *setup, struct buf *text);
-    /* The directives that the check reads; if there is only one, it is listed twice. */
-    unsigned reads[2];
+    unsigned reads[4]; /* the directives that the check reads, and then CONFIG_COUNT */
 } warnings[] = {
-    {check_maxmemory, {CONFIG_maxmemory, CONFIG_maxmemory}},
-    {check_shard_memory, {CONFIG_maxmemory, CONFIG_maxmemory}},
-    {check_policy, {CONFIG_maxmemory, CONFIG_maxmemory_policy}},
-    {check_db_limits, {CONFIG_maxmemory, CONFIG_db_maxmemory}},
-    {check_client_memory, {CONFIG_maxmemory, CONFIG_maxmemory_clients}},
-    {check_reserved_clients, {CONFIG_maxclients, CONFIG_maxclients_reserved}},
-    {check_backlog, {CONFIG_maxmemory, CONFIG_repl_backlog_size}},
-    {check_fsync, {CONFIG_appendonly, CONFIG_appendfsync}},
-    {check_min_replicas, {CONFIG_min_replicas_to_write, CONFIG_min_replicas_max_lag}},
-    {check_repl_timeout, {CONFIG_repl_timeout, CONFIG_repl_ping_replica_period}},
-    {check_primary_login, {CONFIG_masteruser, CONFIG_masterauth}},
-    {check_events, {CONFIG_notify_keyspace_events, CONFIG_notify_keyspace_events}},
-    {check_flash_memory, {CONFIG_maxmemory, CONFIG_flash_size}},
-    {check_flash_save, {CONFIG_save, CONFIG_flash_dir}},
+    {check_maxmemory, {CONFIG_maxmemory, CONFIG_COUNT}},
+    {check_shard_memory, {CONFIG_maxmemory, CONFIG_COUNT}},
+    {check_policy, {CONFIG_maxmemory, CONFIG_maxmemory_policy, CONFIG_COUNT}},
+    {check_db_limits, {CONFIG_maxmemory, CONFIG_db_maxmemory, CONFIG_repl_backlog_size, CONFIG_COUNT}},
+    {check_client_memory, {CONFIG_maxmemory, CONFIG_maxmemory_clients, CONFIG_COUNT}},
+    {check_reserved_clients, {CONFIG_maxclients, CONFIG_maxclients_reserved, CONFIG_COUNT}},
+    {check_backlog, {CONFIG_maxmemory, CONFIG_repl_backlog_size, CONFIG_COUNT}},
+    {check_fsync, {CONFIG_appendonly, CONFIG_appendfsync, CONFIG_COUNT}},
+    {check_min_replicas, {CONFIG_min_replicas_to_write, CONFIG_min_replicas_max_lag, CONFIG_COUNT}},
+    {check_repl_timeout, {CONFIG_repl_timeout, CONFIG_repl_ping_replica_period, CONFIG_COUNT}},
+    {check_primary_login, {CONFIG_masteruser, CONFIG_masterauth, CONFIG_COUNT}},
+    {check_events, {CONFIG_notify_keyspace_events, CONFIG_COUNT}},
+    {check_flash_memory, {CONFIG_maxmemory, CONFIG_flash_size, CONFIG_COUNT}},
+    {check_flash_save, {CONFIG_save, CONFIG_flash_dir, CONFIG_COUNT}},
 };
+
+static bool reads_any(const struct warning *warning, const struct config_ids *ids) {
+    for (const unsigned *id = warning->reads; *id != CONFIG_COUNT; id++)
+        if (config_ids_has(ids, *id))
+            return true;
+    return false;
+}
 
 void config_warnings_find(const struct config *config, unsigned shard_count, const struct config_ids *changed,
                           const struct cgroup_mounts *cgroups, config_warnings_report *report,
@@ -225,7 +232,7 @@ void config_warnings_find(const struct config *config, unsigned shard_count, con
     }
     for (const struct warning *w = warnings; w < warnings + COUNT_OF(warnings); w++) {
         struct buf text = {0};
-        if (changed == NULL || config_ids_has(changed, w->reads[0]) || config_ids_has(changed, w->reads[1]))
+        if (changed == NULL || reads_any(w, changed))
             w->check(&setup, &text);
         if (text.len != 0)
             report(ctx, buf_bytes(&text));

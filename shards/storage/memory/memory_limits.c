@@ -227,6 +227,12 @@ ATTR_LINK_INLINE void memory_limits_publish_change(struct shard *shard) {
         eviction_publish_change(shard->eviction);
 }
 
+void memory_limits_count_backlog(struct shard *shard, uint64_t bytes) {
+    dcheck(shard->index == 0);
+    shard->eviction->extra_bytes = (int64_t)bytes;
+    atomic_store_explicit(&shard->server->limits->backlog_bytes, bytes, memory_order_relaxed);
+}
+
 void memory_limits_publish(struct shard *shard) {
     (void)limits_take_changes(shard);
     MEMORY_LIMITS_FOR_EACH (eviction, shard)
@@ -292,8 +298,10 @@ bool memory_limits_has_full_db(struct shard *shard) {
     return false;
 }
 
+/* The backlog does not count, because it has a bound of its own, and refusing writes would never shrink it. */
 static bool limits_is_far_over(const struct shard *shard, uint64_t used_bytes) {
-    uint64_t allowed = limits_overrun_bytes(shard);
+    uint64_t allowed = limits_overrun_bytes(shard) +
+                       atomic_load_explicit(&shard->server->limits->backlog_bytes, memory_order_relaxed);
     return used_bytes > allowed && used_bytes - allowed > shard->eviction->limit_bytes;
 }
 

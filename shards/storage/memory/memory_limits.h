@@ -8,8 +8,8 @@
  *
  *   - The other databases may use what a limited one leaves free only if they can give it back, which takes an allkeys
  *     policy. Under any other maxmemory-policy, that memory is *reserved*: it counts towards maxmemory.
- *   - maxmemory refuses the writes to a limited database only in an *overrun*: the server uses an eighth more than
- *     maxmemory, and at least 4 MiB more, and has nothing to evict.
+ *   - maxmemory refuses the writes to a limited database only in an *overrun*: apart from the replication backlog, the
+ *     server uses an eighth more than maxmemory, and at least 4 MiB more, and has nothing to evict.
  *
  * The caller holds the shard's baton. */
 #pragma once
@@ -33,6 +33,7 @@ struct memory_limits_shared {
     _Atomic(struct eviction_shared *) by_db[CONFIG_DB_LIMIT_END];
     _Atomic uint64_t
         ceiling_bytes; /* for memory_limits_resident_bytes, as of any shard's last tick; 0: none */
+    _Atomic uint64_t backlog_bytes; /* as of the last memory_limits_count_backlog */
 };
 
 /* Loops over the shard's limits. The first is always maxmemory, even if that is 0. */
@@ -61,6 +62,9 @@ void memory_limits_run(struct shard *shard);
 /* Calls eviction_publish_change for maxmemory, and for the databases that have changed. Call after a batch, a visit and
  * an event loop iteration. */
 void memory_limits_publish_change(struct shard *shard);
+
+/* Sets what the replication backlog takes of maxmemory. On shard 0, at each tick. */
+void memory_limits_count_backlog(struct shard *shard, uint64_t bytes);
 
 /* Calls eviction_publish for each limit. */
 void memory_limits_publish(struct shard *shard);

@@ -298,6 +298,17 @@ def test_a_server_far_above_maxmemory_refuses_writes_to_a_limited_database(new_s
 
 # ---- replicas and restarts
 
+def test_a_large_backlog_does_not_make_limited_databases_refuse_writes(new_server):
+    """Redis 8.8 evicts for its backlog. Here nothing can be evicted for it, so the server exceeds maxmemory, and warns."""
+    primary, client, cache, queue = start(new_server, maxmemory=10 * MIB, repl_backlog_size=12 * MIB)
+    replica = new_server(shards=1, args={"replicaof": ["127.0.0.1", primary.port]}).client()
+    wait_for_info(replica, "replication", "master_link_status", "up")
+    assert write(cache, 16) == 0
+    wait_until(lambda: stat(client, "used_memory") > 15 * MIB)
+    assert write(cache, 8) == write(queue, 3) == 0
+    assert "plus repl-backlog-size" in primary.log_since_start()
+
+
 def test_a_replica_counts_but_follows_its_primary(new_server):
     primary, client, cache, queue = start(new_server)
     _, replica, _, replica_queue = start(new_server, 3, limits=[CACHE, MIB, "allkeys-lru", QUEUE, MIB, "noeviction"], replicaof=["127.0.0.1", primary.port])
