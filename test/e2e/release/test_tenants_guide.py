@@ -13,7 +13,7 @@ PAGE = "TENANTS.md"
 
 def test_the_guide_moves_three_applications_to_one_server(new_server, tmp_path):
     sessions, queue = (new_server(program=REDIS) for _ in range(2))
-    sessions.client().pipeline(*(("SET", f"session:{i} 'x", i, "EX", 3600) for i in range(250)))
+    sessions.client().pipeline(*(("SET", f"session:{i} 'x\n\0", i, "EX", 3600) for i in range(250)))
     queue.client().pipeline("RPUSH queue:default a b c", "ZADD retry 1 d", "XADD events 1-1 f v")
     server = new_server(start=False, shards=4, config_file=tmp_path / "basalt.conf")
     server.config_file.write_text(code_blocks(PAGE, "1. Configure the server", "conf")[0])
