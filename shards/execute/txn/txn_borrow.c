@@ -6,8 +6,8 @@
  *   I1  A borrower runs only on its coordinator's own thread, between two messages.
  *   I2  Before its place, nothing of a borrower can be seen: its keys are locked, and its effects, messages and
  *       statistics are held.
- *   I3  It runs under one set of rules (struct borrow_rules), and is admitted again when it takes its place. So it
- *       needs no drain to wait for it.
+ *   I3  It runs only under the rules that have admitted it (struct borrow_rules), and is admitted again when it takes
+ *       its place. So it needs no drain to wait for it.
  *   I4  Its time is fixed from its first use of a key or of TIME. It fails if one of its keys has expired between that
  *       time and a later grant, or if TIME has told a previous user of one of its keys a later time.
  *   I5  It runs only while it has a loan, or while no shard lock is pending on its coordinator. So a global
@@ -334,7 +334,7 @@ static bool borrow_prepare(struct txn_borrow *b) {
 
 static void borrow_main(void *ctx) {
     struct txn_borrow *b = ctx;
-    if (!borrow_prepare(b))
+    if (undo_has_failed(&b->undo) || !borrow_prepare(b))
         return;
     b->has_begun = true;
     struct call call = {.request = &b->placed.request,
@@ -469,7 +469,7 @@ static void borrow_free(struct txn_lend_placed *placed) {
     mem_free(b);
 }
 
-/* I3. Its commands were checked for the user of its first admission, which skips all checks if it was unrestricted. */
+/* I3. An EXEC is admitted even after CLIENT KILL, but without its user, for whom its commands have been checked. */
 static bool borrow_admit_again(struct txn_borrow *b) {
     struct request *r = &b->placed.request;
     uint32_t checked_user = r->user;
@@ -549,6 +549,7 @@ void txn_borrow_begin(struct shard *shard, const struct request *r, struct txn_b
     struct retry_needs none = {0}, *needs = options.needs != NULL ? options.needs : &none;
     b->shard = shard;
     b->options = options;
+    b->rules = borrow_rules_of(shard); /* I3 */
     b->calls_function = borrow_calls_function(r);
     b->known_keys = needs->keys;
     b->context.random = needs->random;
@@ -557,6 +558,7 @@ void txn_borrow_begin(struct shard *shard, const struct request *r, struct txn_b
     placed->request.argv = placed->argv =
         request_share_args(r->argc, r->argv, shard->host.arg_blobs, &placed->blobs);
     placed->loans = loan_set_new(shard, r, needs->age != 0 ? needs->age : borrow_next_age(shard));
+    placed->loans->view_sequence = b->rules.view_sequence;
     placed->loans->on_change = borrow_on_change;
     placed->loans->ctx = b;
     placed->finish = borrow_finish;
@@ -579,8 +581,6 @@ static void borrow_start(struct txn_borrow *b) {
     struct borrow_context *context = &b->context;
     b->is_started = true;
     b->fiber = all->idle_fibers.count != 0 ? DYNARRAY_POP(&all->idle_fibers) : fiber_new();
-    b->rules = borrow_rules_of(shard);
-    b->placed.loans->view_sequence = b->rules.view_sequence;
     resp_out_init(&b->out, &b->placed.reply, b->placed.request.proto);
     b->x = (struct exec){
         .engine = &shard->engine, .out = &b->out, .host = shard, .lent = &b->placed.loans->lent};

@@ -25,6 +25,7 @@ CHAIN = "local key, n = ARGV[1], 0 while key ~= 'end' do key, n = redis.call('ge
 SHAPES = {"writes": WRITES, "reads": READS, "chain": CHAIN}
 REVEAL = "for i, word in ipairs(ARGV) do ARGV[i] = word:sub(2) end "
 KEYS_MAX = 4096  # TXN_BORROW_KEYS_MAX
+ACTIVE_MAX = 32  # TXN_BORROW_ACTIVE_MAX
 CREDIT = 32  # BORROW_HINTS_CREDIT
 
 
@@ -464,6 +465,26 @@ def test_a_call_that_waits_to_begin_obeys_the_rules_that_its_user_has_got_meanwh
         stall.settle(s.beside)
     assert admin.reply() == "OK" and "ACL failure in script" in str(tenant.reply())
     assert s.runner.reply() == 2 and s.other("EXISTS", s.free) == 0
+
+
+def test_a_sort_that_waits_to_begin_reads_no_key_that_its_user_has_lost_meanwhile(suspended):
+    """As in Redis 8.8, a pattern needs access to all keys. The user is restricted both before and after the change."""
+    s, script = suspended, unique(REVEAL + WRITES)
+    tenant, admin, *runners = (client_on(s.server, 0) for _ in range(2 + ACTIVE_MAX))
+    own = keys_of(0, 4)[0]
+    sort = ("SORT", own, "BY", "nosort", "GET", "*")
+    s.other.pipeline("ACL SETUSER app on nopass ~* &* +@all -@admin", ("RPUSH", own, s.free), ("SET", s.free, "secret"))
+    assert tenant.pipeline("AUTH app any", sort) == ["OK", [b"secret"]]
+    s.runner("EVAL", script, 0, *hidden(s.late))
+    with stall.stalled(s.server, 3):
+        for runner in runners:
+            runner.send("EVAL", script, 0, *hidden(s.late))
+        stall.settle(s.beside)
+        tenant.send(*sort)
+        stall.settle(s.beside)
+        admin.send("ACL", "SETUSER", "app", "resetkeys", f"~{own}")
+        stall.settle(s.beside)
+    assert admin.reply() == "OK" and "GET option of SORT denied" in str(tenant.reply())
 
 
 def test_a_waiting_transaction_writes_nothing_after_its_client_is_killed(suspended):
