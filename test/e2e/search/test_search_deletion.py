@@ -5,6 +5,7 @@ import re
 import pytest
 
 from support.replication import DEBUG, info, wait_for_replicas
+from support.resp import encode
 from support.search_catalog import DOCUMENTS, FILL, PAUSE, index_info, pause_in_the_middle, run
 from support.server import NEWER_PEERS
 from support.wait import wait_for_info, wait_until
@@ -129,8 +130,16 @@ def test_a_writer_that_outruns_the_indexing_cannot_keep_the_deletion_from_ending
     run(writer, ("HSET", "long", "t", ",".join(map(str, range(1000)))))
     fill(writer)
     runner = begin_drop(server)[0]
-    copies = [("COPY", "long", f"doc:{i}:copy") for i in range(10000)]
-    assert writer.pipeline("CLIENT UNPAUSE", *copies, "FT._LIST")[-1] == [] and runner.reply() == "OK"
+    copies = 10000
+    batch = b"".join([*(encode("COPY", "long", f"doc:{i}:copy", "REPLACE") for i in range(copies)), encode("FT._LIST")])
+    writer.send_raw(encode("CLIENT", "UNPAUSE") + batch)
+    assert writer.reply() == "OK"
+
+    def has_ended():
+        writer.send_raw(batch)  # one batch ahead, so that the server never lacks writes
+        return [writer.reply() for _ in range(copies + 1)][-1] == []
+
+    assert any(has_ended() for _ in range(100)) and runner.reply() == "OK"
 
 
 def test_writers_that_outrun_the_scan_cannot_keep_the_deletion_from_ending(new_server):
