@@ -402,11 +402,6 @@ static void borrow_plan_retry(struct txn_borrow *b, struct retry_needs *needs) {
     const struct request *r = &b->placed.request;
     b->is_blameless |= borrow_is_refused(b);
     needs->reserves = b->reservation != NULL || borrow_is_refused(b);
-    bool is_contended = !b->is_blameless && r->retry_count != 0;
-    if (!borrow_is_refused(b) && (double)b->ticks > shard->server->ticks_per_us * BORROW_LONG_RUN_US)
-        needs->method = RETRY_STOP;
-    else if (borrow_may_lend(b) && is_contended)
-        needs->method = RETRY_LEND;
     if (loan_set_is_recalled(b->placed.loans) || b->placed.loans->returned > BORROW_RETURNS_MAX)
         borrow_hints_note_recall(shard, borrow_hints_find(&shard->borrowers->hints, b->options.hint_id));
     needs->is_blameless = b->is_blameless;
@@ -416,6 +411,11 @@ static void borrow_plan_retry(struct txn_borrow *b, struct retry_needs *needs) {
         if (!loan->is_ended || loan->is_used)
             txn_retry_put_key(&needs->keys,
                               &(struct key_ref){.name = loan->late.key.key, .db = loan->late.key.db});
+    bool is_contended = !b->is_blameless && r->retry_count != 0 && needs->keys.len != 0;
+    if (!borrow_is_refused(b) && (double)b->ticks > shard->server->ticks_per_us * BORROW_LONG_RUN_US)
+        needs->method = RETRY_STOP;
+    else if (borrow_may_lend(b) && is_contended)
+        needs->method = RETRY_LEND;
 }
 
 /* Commits or rolls back the entered borrower, and leaves it. Returns true if it has committed. */

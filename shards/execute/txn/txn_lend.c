@@ -241,6 +241,8 @@ ATTR_HOT_INLINE void txn_send(struct shard *shard, struct txn_lend *txn, const s
 
 /* Asks for the keys and subscribers of a new transaction. */
 ATTR_HOT_INLINE void txn_ask_owners(struct shard *shard, struct txn_lend *txn, const struct request *r) {
+    /* Without keys it would take the shard lock, and then wait behind itself for that shard's subscribers. */
+    dcheck(txn->set.key_count != 0);
     txn_send(shard, txn, r, txn_on_request);
     txn->request.argv = txn->argv = request_share_args(r->argc, r->argv, shard->host.arg_blobs, &txn->blobs);
     struct publish_txn_runner runner = {shard->index, false, txn_on_subscribers_locked, txn};

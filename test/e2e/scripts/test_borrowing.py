@@ -487,6 +487,20 @@ def test_a_sort_that_waits_to_begin_reads_no_key_that_its_user_has_lost_meanwhil
     assert admin.reply() == "OK" and "GET option of SORT denied" in str(tenant.reply())
 
 
+def test_a_script_without_keys_publishes_once_although_it_is_retried_twice(suspended):
+    """Its first attempt misses a subscriber, and its second a change of the configuration."""
+    s, admin = suspended, client_on(suspended.server, 0)
+    subscribers = [client_on(s.server, shard) for shard in (0, 3)]
+    for subscriber in subscribers:
+        subscriber("SUBSCRIBE", "news")
+    with s.waiting("EVAL", unique("return redis.call('publish', ARGV[1], 'hello')"), 0, "news"):
+        admin.send("CONFIG", "SET", "slowlog-max-len", 9)
+        stall.settle(s.beside)
+    assert s.runner.reply() == 2 and admin.reply() == "OK" and s.rollbacks() == 2
+    s.other("PUBLISH", "news", "end")
+    assert [subscriber.reply()[2] for subscriber in subscribers * 2] == [b"hello"] * 2 + [b"end"] * 2
+
+
 def test_a_waiting_transaction_writes_nothing_after_its_client_is_killed(suspended):
     s, admin = suspended, client_on(suspended.server, 0)
     runner_id = s.runner.pipeline("CLIENT ID", ("WATCH", s.held), "MULTI", ("EVAL", WRITES, 0, s.late))[0]
