@@ -557,11 +557,12 @@ static void set_upstream(struct host *h, int upstream) {
 }
 
 /* An operator sends REPLICAOF NO ONE to a replica. That alone must lose nothing. If the other replica is pointed at it
- * too, the writes so far are given up, but no later one. The faults begin at any stage of this. */
+ * too, the writes so far are given up, but no later one. The faults begin at any stage of this. The operator does not
+ * promote a node that REPLGROUP REMOVE has declared gone meanwhile, because the old primary no longer asks it. */
 static void detach_replica(struct world *w) {
     set_upstream(&w->hosts[2], NONE);
     run_for(w, pick(w, 4000));
-    if (pick(w, 2)) {
+    if (pick(w, 2) && acceptor_view(&w->sync->nodes[0].acceptor)->settled == SYNC_NODES) {
         set_upstream(&w->hosts[1], 2);
         memset(w->sync->nodes[0].sessions, 0, sizeof w->sync->nodes[0].sessions);
         w->sync->acked = 0;
