@@ -116,22 +116,32 @@ static void promote_by_hand(struct round *round) {
     save_roles(round->group);
 }
 
-static void order_sentinels(const char *verb, const struct group *group) {
+/* Returns true if all have obeyed. */
+static bool order_sentinels(const char *verb, const struct group *group) {
+    bool is_done = true;
     for (unsigned i = 0; i < deployment.sentinel_count; i++)
-        (void)order(deployment.sentinels[i]->machine, "SENTINEL %s %s", verb, group->name);
+        is_done &= order(deployment.sentinels[i]->machine, "SENTINEL %s %s", verb, group->name);
+    return is_done;
 }
 
-/* The sentinels of the visited group must forget the replica. Returns false if they have taken it back before. */
+/* The sentinels of the visited group must forget the replica. Returns false if one is down, or if they have taken
+ * the replica back before. */
 static bool bring_back(struct node *replica, const struct group *visited) {
     point_at_primary(replica);
     thread_sleep_ms(1500);
-    order_sentinels("RESET", visited);
+    if (!order_sentinels("RESET", visited))
+        return false;
     int64_t port = reply_number(ask(replica->machine, "INFO replication"), "master_port:");
     return replica == group_find_primary(replica->group) || port == replica->group->primary->machine->port;
 }
 
+static void save_priority(struct node *replica, const char *command) {
+    node_insist(replica, command);
+    node_insist(replica, "CONFIG REWRITE");
+}
+
 /* The own primary must go on accepting writes, and the replica must become its member again. Only a fault may cause a
- * failover. */
+ * failover. The visitor may not be promoted: an operator who took it back then would merge the groups, as in Redis. */
 static void visit_other_group(struct round *round) {
     struct node *replica = group_pick_replica(round->group);
     const struct node *primary = round->group->primary;
@@ -141,6 +151,7 @@ static void visit_other_group(struct round *round) {
         thread_sleep_ms(1000);
         (void)group_await_whole(round->other);
     }
+    save_priority(replica, "CONFIG SET replica-priority 0");
     round->group->visiting_port = replica->machine->port;
     (void)node_replicate(replica, round->other->primary);
     round_linger();
@@ -153,6 +164,7 @@ static void visit_other_group(struct round *round) {
             point_at_primary(node);
     }
     group_retire(round->other, replica);
+    save_priority(replica, "CONFIG SET replica-priority 100");
     int64_t since_ms = simulation_now_ms();
     POLL(is_done, PATIENCE_S, writers_have_written(since_ms));
     if (!is_done && !round_may_stay_down(round))
