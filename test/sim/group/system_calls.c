@@ -1,6 +1,8 @@
 /* system_calls.c: what a simulated process gets instead of threads, clocks, sockets and files. */
+#include "core/base/heap.h"
 #include "core/base/time_units.h"
 #include "core/io/io_system.h"
+#include "core/os/os_memory.h"
 #include "core/os/process.h"
 #include "core/os/whole_file.h"
 #include "net/listener.h"
@@ -17,6 +19,7 @@
 #include <sched.h>
 #include <semaphore.h>
 #include <sys/random.h>
+#include <sys/resource.h>
 #include <unistd.h>
 
 enum { SAVE_NS_MIN = 50 * NS_PER_US, SAVE_NS_MAX = 2 * NS_PER_MS, LOADING_SLICE_MS = 5 };
@@ -53,6 +56,21 @@ WRAP(ssize_t, getrandom, (void *to, size_t len, unsigned flags), (to, len, flags
     for (size_t i = 0; i < len; i++)
         ((unsigned char *)to)[i] = (unsigned char)rng_next(&simulation.rng);
     return (ssize_t)len;
+}
+
+/* The next three figures differ between runs of one seed. They would change the length of INFO, and with it the run. */
+WRAP(int, getrusage, (int who, struct rusage *usage), (who, usage)) {
+    *usage = (struct rusage){0};
+    return 0;
+}
+
+WRAP(uint64_t, os_memory_resident_bytes, (void), ()) {
+    return 0;
+}
+
+/* The sizes depend on the addresses that the kernel has chosen. */
+WRAP(struct heap_stats, heap_stats, (const struct heap *heap), (heap)) {
+    return (struct heap_stats){0};
 }
 
 /* Threads use no CPU time, so only this wait lets other nodes see a process that is loading. */
