@@ -3,6 +3,8 @@
 import re
 import subprocess
 
+import pytest
+
 from support.databases import dbstats
 from support.guides import code_blocks
 from support.resp import Error
@@ -28,6 +30,10 @@ def test_the_guide_moves_three_applications_to_one_server(new_server, tmp_path):
         assert not result.stderr
         return result.stdout
 
+    assert queue.client().do("ACL SETUSER default -migrate") == "OK"
+    with pytest.raises(subprocess.CalledProcessError):
+        run("2. Copy the data")
+    assert queue.client().do("ACL SETUSER default +migrate") == "OK"
     assert re.findall(r"db(\d):keys=(\d+),expires=(\d+)", run("2. Copy the data")) == [("2", "250", "250"), ("3", "3", "0")]
     assert run("3. Point the applications at it").split() == ["OK", "3"]
     usage = run("4. See who uses what")
