@@ -143,14 +143,14 @@ static void save_priority(struct node *replica, const char *command) {
 /* The own primary must go on accepting writes, and the replica must become its member again. Only a fault may cause a
  * failover. The visitor may not be promoted: an operator who took it back then would merge the groups, as in Redis. */
 static void visit_other_group(struct round *round) {
-    struct node *replica = group_pick_replica(round->group);
-    const struct node *primary = round->group->primary;
     bool is_done, has_faults = round->faults != NULL;
-    replica->is_amnesic = round->other->has_had_visitor = true;
     if (random_one_in(2) && group_fail_over(round->other, "")) { /* so that it has had more elections */
         thread_sleep_ms(1000);
         (void)group_await_whole(round->other);
     }
+    const struct node *primary = group_find_primary(round->group); /* a fault may have changed it meanwhile */
+    struct node *replica = group_pick_replica(round->group);
+    replica->is_amnesic = round->other->has_had_visitor = true;
     save_priority(replica, "CONFIG SET replica-priority 0");
     round->group->visiting_port = replica->machine->port;
     (void)node_replicate(replica, round->other->primary);
