@@ -156,8 +156,10 @@ static void visit_other_group(struct round *round) {
     (void)node_replicate(replica, round->other->primary);
     round_linger();
     POLL(is_done, PATIENCE_S, bring_back(replica, round->other));
-    round->group->visiting_port = 0;
     round_await_faults(round);
+    if (has_faults) /* a primary that was cut off has named the replica to its sentinels again */
+        POLL(is_done, PATIENCE_S, bring_back(replica, round->other));
+    round->group->visiting_port = 0;
     EACH_NODE(node) { /* they have also forgotten any node that a failover has left behind */
         if (node->group == round->other && deployment_has(TRAIT_SENTINEL) &&
             !node_follows(node, group_find_primary(round->other)))
