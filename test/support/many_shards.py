@@ -91,6 +91,9 @@ FIXED_COUNTS = {
         "test_shortcuts.py::test_an_exec_has_one_time_although_a_shard_is_late",
         "test_work_limit.py::test_pubsub_channels_limits_the_work_of_a_long_pattern",
         "test_bad_device.py::test_a_hung_blocking_read_shows_in_health_and_allows_a_shutdown",
+        "test_flash_ranking.py::test_a_sleeping_shard_moves_its_values_for_others_right_after_a_pause",
+        "test_stuck_command.py::test_new_clients_avoid_a_stuck_shard",
+        "test_vector_sets.py::test_long_commands_let_other_keys_run_and_stay_atomic",
     ),
     "needs a long task on one shard, but its data is too little for that when it is spread": (
         "test_expiry_pace.py::test_expiry_takes_small_steps_while_a_subscriber_lags",
@@ -154,6 +157,9 @@ WEAKNESSES = {
         "test_compression_limits.py::test_many_clients_take_turns_to_expand_large_values",
         "test_compression_limits.py::test_writes_to_many_large_values_stay_bounded_and_complete",
         "test_compression_loads.py::test_a_file_of_more_than_maxmemory_is_loaded",
+    ),
+    "each shard with subscribers gets its own copy of a script's messages, and these pile up while it has no CPU": (
+        "test_reply_limits.py::test_the_messages_of_one_script_end_at_a_subscribers_limit",
     ),
     "each shard learns the shared field names of hashes for itself": (
         "test_newer_redis.py::test_a_primary_and_the_aof_of_its_replica",
