@@ -32,6 +32,7 @@ enum {
     WORK_PER_EVICTION = 1000, /* in nanoseconds */
     LOAD_WORK = 1000000,      /* for each iteration of a load */
     LOAD_MARGIN_DIVISOR = 32, /* of maxmemory */
+    OFFER_KEYS = 16,          /* so few that a shard soon notices a training */
     OVERRUN_DIVISOR = 8,      /* of maxmemory (I3) */
 };
 
@@ -320,17 +321,53 @@ void compression_detach_engines(struct shard *shard) {
     shard->compressor->loading.count = 0;
 }
 
+bool compression_is_training(struct shard *shard) {
+    struct compressor *c = shard->compressor;
+    bool is_running = training_is_running(shard->server->training);
+    if (is_running && !link_is_linked(&c->poll.link))
+        task_add_delayed(shard, &c->poll, io_now_ns(shard->io) + NS_PER_MS);
+    return is_running;
+}
+
 bool compression_is_behind_load(struct shard *shard) {
     struct compressor *c = shard->compressor;
     uint64_t limit = shard->eviction->limit_bytes;
     if (limit == 0 || choose_loading_engine(c) == NULL ||
         eviction_total_bytes(shard->eviction) <= limit + limit / LOAD_MARGIN_DIVISOR)
         return false;
-    if (!training_is_running(shard->server->training))
+    if (!compression_is_training(shard))
         atomic_store_explicit(&shard->wants_owner, true, memory_order_relaxed);
-    else if (!link_is_linked(&c->poll.link))
-        task_add_delayed(shard, &c->poll, io_now_ns(shard->io) + NS_PER_MS);
     return true;
+}
+
+int compression_find_overfull_db(struct shard *shard, int first_db) {
+    int found = -1;
+    MEMORY_LIMITS_FOR_EACH (limit, shard)
+        if (!eviction_is_of_server(limit) && limit->db >= first_db && (found < 0 || limit->db < found) &&
+            !eviction_fits(limit, 0))
+            found = limit->db;
+    return shard->compressor->cold.keyspace.is_enabled ? found : -1;
+}
+
+struct offer {
+    struct compressor *c;
+    const struct keyspace *ks;
+    int db;
+};
+
+static void offer_visit(void *ctx, struct entry *e, ATTR_UNUSED uint64_t hash) {
+    const struct offer *offer = ctx;
+    if (entry_is_compressible(e))
+        (void)compressor_offer_if_untrained(offer->c, offer->ks, offer->db, e);
+}
+
+uint64_t compression_offer_values(struct shard *shard, int db, uint64_t position) {
+    struct offer offer = {shard->compressor, engine_find_db(&shard->engine, db), db};
+    if (offer.ks == NULL)
+        return KEYSPACE_POSITION_END;
+    position = keyspace_scan(offer.ks, position, OFFER_KEYS, (struct keyspace_visitor){offer_visit, &offer});
+    compressor_report_noted(offer.c);
+    return position;
 }
 
 void compression_note_warm_start(struct shard *shard) {

@@ -82,10 +82,8 @@ static bool compressor_admit(struct keyspace_compressor *observer, const struct 
            admit_by_kind(c, ks, db, e);
 }
 
-/* If the kind of a plain value has no dictionary, shows the value to the training as if it were new, and returns true.
- * A load can bring all values of a kind while the samples are in use for other kinds. */
-static bool offer_if_untrained(struct compressor *c, const struct keyspace *ks, int db,
-                               const struct entry *e) {
+bool compressor_offer_if_untrained(struct compressor *c, const struct keyspace *ks, int db,
+                                   const struct entry *e) {
     if (dictionaries_advise(dictionaries_of(c), value_kind_of(db, e)).method != 0)
         return false;
     (void)compressor_admit(&c->cold.keyspace, ks, db, e, entry_bytes(e));
@@ -262,7 +260,7 @@ int64_t compressor_compress(struct compressor *c, struct engine *engine, const s
         return BUDGET_BLOCK_WORK;
     }
     int64_t work = COMPRESS_WORK + (int64_t)entry_bytes(victim->entry) * COMPRESS_WORK_PER_BYTE;
-    (void)offer_if_untrained(c, ks, victim->db, victim->entry);
+    (void)compressor_offer_if_untrained(c, ks, victim->db, victim->entry);
     struct entry *stub = compressor_make_stub(c, victim->db, victim->entry);
     if (stub != NULL)
         replace(engine, victim, stub);
@@ -280,7 +278,7 @@ int64_t compressor_renew(struct compressor *c, struct engine *engine, const stru
     if (value == NULL)
         return work;
     if (c->cold.keyspace.is_enabled &&
-        (is_flushed || !offer_if_untrained(c, engine->dbs[victim->db], victim->db, value)))
+        (is_flushed || !compressor_offer_if_untrained(c, engine->dbs[victim->db], victim->db, value)))
         now = compressor_make_stub(c, victim->db, value);
     if (now == NULL && is_flushed) {
         now = value;

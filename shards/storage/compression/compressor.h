@@ -106,6 +106,11 @@ int64_t compressor_compress(struct compressor *c, struct engine *engine, const s
 /* Like compressor_compress, for a stub whose method may be outdated. */
 int64_t compressor_renew(struct compressor *c, struct engine *engine, const struct evict_victim *victim);
 
+/* If the kind of a plain value has no dictionary, shows the value to the training as if it were new, and returns true.
+ * A load can bring all values of a kind while the samples are in use for other kinds. */
+bool compressor_offer_if_untrained(struct compressor *c, const struct keyspace *ks, int db,
+                                   const struct entry *e);
+
 /* Passes the noted values on to training.h. No command may be running. */
 void compressor_report_noted(struct compressor *c);
 

@@ -187,6 +187,14 @@ static bool sample_is_overdue(const struct shard *shard, const struct training_s
                                             sample->other_probes >= TRAINING_PATIENCE_PROBES);
 }
 
+/* Trains with what an open sample has, or frees it if that is too little. */
+static void sample_end(struct shard *shard, struct training_sample *sample) {
+    if (sample->trial.bytes >= TRIAL_BYTES_MIN)
+        sample_close(shard, sample);
+    else
+        sample_free(shard->server->dictionaries, sample);
+}
+
 /* Returns a free sample, or NULL. If there is none, the oldest that is overdue ends. */
 static struct training_sample *find_free_sample(struct shard *shard) {
     struct training_sample *samples = shard->server->training->samples, *oldest = NULL;
@@ -198,12 +206,8 @@ static struct training_sample *find_free_sample(struct shard *shard) {
     }
     if (oldest == NULL)
         return NULL;
-    if (oldest->trial.bytes >= TRIAL_BYTES_MIN) {
-        sample_close(shard, oldest);
-        return NULL;
-    }
-    sample_free(shard->server->dictionaries, oldest);
-    return oldest;
+    sample_end(shard, oldest);
+    return oldest->state == SAMPLE_FREE ? oldest : NULL;
 }
 
 static void history_add_probe(struct kind_history *history, double ratio) {
@@ -249,6 +253,15 @@ void training_add(struct shard *shard, uint64_t kind, struct bytes form, double 
         if (trial_is_full(&s->trial))
             sample_close(shard, s);
     }
+    pthread_mutex_unlock(&shard->server->dictionaries->mutex);
+}
+
+void training_end_samples(struct shard *shard) {
+    struct training_sample *samples = shard->server->training->samples;
+    pthread_mutex_lock(&shard->server->dictionaries->mutex);
+    for (struct training_sample *sample = samples; sample < samples + TRAINING_SAMPLES_MAX; sample++)
+        if (sample->state == SAMPLE_OPEN)
+            sample_end(shard, sample);
     pthread_mutex_unlock(&shard->server->dictionaries->mutex);
 }
 

@@ -46,6 +46,9 @@ void training_deinit(struct training *training);
  * is only for the kind's sample. */
 void training_add(struct shard *shard, uint64_t kind, struct bytes form, double ratio);
 
+/* Trains with the open samples as they are, because no more values will come. Those that are too small are dropped. */
+void training_end_samples(struct shard *shard);
+
 /* True while a better dictionary may be about to arrive. Any thread. */
 static inline bool training_is_running(const struct training *training) {
     return atomic_load_explicit(&training->closed_count, memory_order_relaxed) != 0;

@@ -21,7 +21,9 @@
 #include "shards/runtime/server.h"
 #include "shards/runtime/traffic_counters.h"
 #include "shards/storage/compression/compression.h"
+#include "shards/storage/compression/training.h"
 #include "shards/storage/flash/tier.h"
+#include "shards/storage/memory/memory_limits.h"
 
 /* A time slice of loading lasts at least as long as the event loop iteration before it, up to SLICE_MAX_NS, so clients
  * cannot starve the load. */
@@ -121,6 +123,42 @@ void loading_wait_for_threads(struct shard *shard) {
     for (unsigned i = 0; i < server->shard_count; i++)
         if (i != shard->index)
             io_wake(server->shards[i]->io);
+}
+
+/* Shows the shard's values of a database to the training. It pauses for each training, after which a sample is free. */
+static void offer_values(struct shard *shard, int db) {
+    for (uint64_t position = 0; position != KEYSPACE_POSITION_END && !is_stopping(shard);) {
+        position = compression_offer_values(shard, db, position);
+        if (loading_is_due(shard))
+            serve_between_slices(shard);
+        SHARD_WAIT_UNTIL(shard, !compression_is_training(shard));
+    }
+}
+
+/* Only a few kinds of values can be sampled at a time. So all shards go through one database together, and repeat that
+ * for as long as it gives new dictionaries. */
+void loading_train_dictionaries(struct shard *shard) {
+    struct loading *loading = shard->server->loading;
+    const atomic_uint *version = &shard->server->dictionaries->version;
+    if (shard->index == 0) {
+        SHARD_WAIT_UNTIL(shard, !memory_limits_is_any_set(shard) || !compression_is_training(shard));
+        loading->training_db = compression_find_overfull_db(shard, 0);
+    }
+    for (;;) {
+        unsigned version_before = atomic_load(version);
+        loading_wait_for_threads(shard);
+        int db = loading->training_db;
+        if (db < 0)
+            return;
+        offer_values(shard, db);
+        loading_wait_for_threads(shard);
+        if (shard->index != 0)
+            continue;
+        training_end_samples(shard);
+        SHARD_WAIT_UNTIL(shard, !compression_is_training(shard));
+        int next_db = atomic_load(version) != version_before ? db : db + 1;
+        loading->training_db = is_stopping(shard) ? -1 : compression_find_overfull_db(shard, next_db);
+    }
 }
 
 void loading_log_index(struct server *server, const struct rdb_load_result *result) {

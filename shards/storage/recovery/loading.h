@@ -31,9 +31,10 @@ struct loading {
     atomic_uint arrived;          /* threads that wait in loading_wait_for_threads */
     atomic_uint cycle;            /* how often all threads have passed loading_wait_for_threads */
     atomic_uint turn;             /* 1 + the shard that may load a large value above maxmemory; 0: none */
-    uint64_t rdb_keys_loaded;     /* from the last RDB file */
-    uint64_t rdb_keys_expired;    /* in the last RDB file */
-    atomic_uint_fast64_t skipped; /* keys, libraries and commands that the last load has left out */
+    int training_db; /* of loading_train_dictionaries; shard 0 sets it between two waits for the threads */
+    uint64_t rdb_keys_loaded;              /* from the last RDB file */
+    uint64_t rdb_keys_expired;             /* in the last RDB file */
+    atomic_uint_fast64_t skipped;          /* keys, libraries and commands that the last load has left out */
     atomic_uint_fast64_t skipped_indexes;  /* search indexes left out since the server started */
     atomic_uint_fast64_t ambiguous_writes; /* since the server started */
     atomic_bool may_replay_8_12;           /* see loading_note_writer */
@@ -77,6 +78,10 @@ void loading_end_turn(const struct shard *shard);
 /* Serves clients until all shard threads have called it. What a thread wrote before its call is visible to all threads
  * after theirs. */
 void loading_wait_for_threads(struct shard *shard);
+
+/* Trains the dictionaries without which the loaded values would not fit. Otherwise keys would be evicted that fitted
+ * before the restart. All shard threads call it, after they have published their memory and before any may evict. */
+void loading_train_dictionaries(struct shard *shard);
 
 /* Logs whether the index of an RDB file that has been loaded was used. */
 void loading_log_index(struct server *server, const struct rdb_load_result *result);

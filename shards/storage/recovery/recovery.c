@@ -762,6 +762,8 @@ bool recovery_run(struct recovery *r, struct shard *shard) {
             /* Before any shard may evict, all say whether they have values to move. */
             memory_limits_publish(shard);
             recovery_wait_for_threads(r, shard);
+            if (r->is_serving)
+                loading_train_dictionaries(shard);
         }
         recovery_run_step_with_tier(r, shard);
         recovery_wait_for_threads(r, shard);

@@ -4,9 +4,10 @@ import pytest
 
 from support import slot_migration
 from support.cluster import create_cluster
+from support.databases import dbstats
 from support.replication import wait_for_replicas
 from support.resp import encode, info_dict
-from support.similar_values import (AT_ONCE, FULL, LIMIT, MIB, OVERFULL, TRAINED, has, noise, overfill, records,
+from support.similar_values import (AT_ONCE, FULL, LIMIT, MIB, ON, OVERFULL, TRAINED, has, noise, overfill, records,
                                     start_compressed, stat, wait_for_dictionary, wait_for_stat, wait_until_it_fits, write)
 from support.wait import wait_for_info, wait_until
 
@@ -79,6 +80,20 @@ def test_small_kinds_do_not_keep_a_later_one_of_a_load_from_its_dictionary(new_s
     client = restart(server, args=CACHE | {"maxmemory": 3 * LIMIT})
     wait_until(lambda: stat(client, "used_memory") <= 3 * LIMIT)
     assert stat(client, "evicted_keys") == 0
+
+
+@pytest.mark.parametrize("shards", [2, 16])
+def test_limited_databases_get_their_dictionaries_before_they_evict(new_server, shards):
+    """There are more databases than samples, and each fits only with a dictionary. Redis 8.8 has neither feature."""
+    server, dbs, count = new_server(shards=shards), range(7), 10000
+    client = server.client()
+    for db in dbs:
+        client("SELECT", db)
+        write(client, records(count))
+    assert client("SAVE") == "OK"
+    client = restart(server, args=ON | {"db-maxmemory": " ".join(f"{db} 3mb allkeys-lru" for db in dbs)})
+    wait_until(lambda: all(db["used_memory"] <= 3 * MIB for db in dbstats(client).values()))
+    assert [db["keys"] for db in dbstats(client).values()] == [count] * len(dbs)
 
 
 def test_a_server_without_compression_loads_the_snapshot(new_server):
