@@ -93,6 +93,7 @@ FIXED_COUNTS = {
         "test_bad_device.py::test_a_hung_blocking_read_shows_in_health_and_allows_a_shutdown",
         "test_flash_ranking.py::test_a_sleeping_shard_moves_its_values_for_others_right_after_a_pause",
         "test_stuck_command.py::test_new_clients_avoid_a_stuck_shard",
+        "test_shard_streams.py::test_a_broken_stream_ends_the_link_while_a_round_waits_for_another",
         "test_vector_sets.py::test_long_commands_let_other_keys_run_and_stay_atomic",
     ),
     "needs a long task on one shard, but its data is too little for that when it is spread": (
