@@ -8,10 +8,12 @@
 
 #include "core/base/time_units.h"
 #include "core/io/io_system.h"
+#include "shards/request/gate/gate.h"
 #include "shards/runtime/server.h"
 #include "shards/storage/compression/compressor.h"
 #include "shards/storage/compression/value_kind.h"
 #include "shards/storage/memory/eviction.h"
+#include "shards/storage/memory/memory_limits.h"
 
 #include <limits.h>
 #include <math.h>
@@ -134,11 +136,22 @@ static void job_done(struct shard *shard, struct background_io *job) {
     pthread_mutex_unlock(&all->mutex);
 }
 
+/* What compression must save after a load, so that the limited databases keep their keys. */
+static int64_t excess_of_load(const struct shard *shard) {
+    int64_t bytes = 0;
+    if (!gate_is_loading(shard->server))
+        return 0;
+    MEMORY_LIMITS_FOR_EACH (limit, shard)
+        if (!eviction_is_of_server(limit))
+            bytes += MAX_OF((int64_t)(eviction_peek_total_bytes(limit) - limit->limit_bytes), 0);
+    return bytes;
+}
+
 /* The allowance grows with the saving, so that the kinds that came first cannot keep later ones from a dictionary. */
 static bool has_room_for_dictionary(const struct shard *shard) {
     const struct server *server = shard->server;
     uint64_t maxmemory = shard->eviction->limit_bytes;
-    int64_t saved_bytes = 0;
+    int64_t saved_bytes = excess_of_load(shard);
     for (unsigned i = 0; i < server->shard_count; i++) {
         const struct compressor *c = server->shards[i]->compressor;
         saved_bytes += atomic_load(&c->plain_bytes) - atomic_load(&c->stored_bytes);

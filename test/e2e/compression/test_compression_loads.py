@@ -82,16 +82,19 @@ def test_small_kinds_do_not_keep_a_later_one_of_a_load_from_its_dictionary(new_s
     assert stat(client, "evicted_keys") == 0
 
 
-@pytest.mark.parametrize("shards", [2, 16])
-def test_limited_databases_get_their_dictionaries_before_they_evict(new_server, shards):
-    """There are more databases than samples, and each fits only with a dictionary. Redis 8.8 has neither feature."""
-    server, dbs, count = new_server(shards=shards), range(7), 10000
+@pytest.mark.parametrize(("shards", "maxmemory", "db_count", "count"), [(2, 0, 7, 10000), (16, 0, 7, 10000), (2, "90mb", 12, 7000)])
+def test_limited_databases_get_their_dictionaries_before_they_evict(new_server, shards, maxmemory, db_count, count):
+    """There are more databases than samples, and each fits only with a dictionary. Redis 8.8 has neither feature.
+
+    The plain values fit maxmemory, so nothing is saved yet, and its share for dictionaries is too small for all."""
+    server, dbs = new_server(shards=shards), range(db_count)
     client = server.client()
     for db in dbs:
         client("SELECT", db)
         write(client, records(count))
     assert client("SAVE") == "OK"
-    client = restart(server, args=ON | {"db-maxmemory": " ".join(f"{db} 3mb allkeys-lru" for db in dbs)})
+    limits = {"maxmemory": maxmemory, "db-maxmemory": " ".join(f"{db} 3mb allkeys-lru" for db in dbs)}
+    client = restart(server, args=ON | limits)
     wait_until(lambda: all(db["used_memory"] <= 3 * MIB for db in dbstats(client).values()))
     assert [db["keys"] for db in dbstats(client).values()] == [count] * len(dbs)
 
