@@ -353,19 +353,25 @@ struct offer {
     struct compressor *c;
     const struct keyspace *ks;
     int db;
+    struct DYNARRAY(struct evict_victim) stubs; /* to renew after the scan */
 };
 
-static void offer_visit(void *ctx, struct entry *e, ATTR_UNUSED uint64_t hash) {
-    const struct offer *offer = ctx;
+static void offer_visit(void *ctx, struct entry *e, uint64_t hash) {
+    struct offer *offer = ctx;
     if (entry_is_compressible(e))
         (void)compressor_offer_if_untrained(offer->c, offer->ks, offer->db, e);
+    else if (compressor_lacks_dictionary(offer->c, e) && !ranking_is_in_use(offer->c->shard, hash))
+        DYNARRAY_PUSH(&offer->stubs, (struct evict_victim){.entry = e, .hash = hash, .db = offer->db});
 }
 
 uint64_t compression_offer_values(struct shard *shard, int db, uint64_t position) {
-    struct offer offer = {shard->compressor, engine_find_db(&shard->engine, db), db};
+    struct offer offer = {.c = shard->compressor, .ks = engine_find_db(&shard->engine, db), .db = db};
     if (offer.ks == NULL)
         return KEYSPACE_POSITION_END;
     position = keyspace_scan(offer.ks, position, OFFER_KEYS, (struct keyspace_visitor){offer_visit, &offer});
+    for (size_t i = 0; i < offer.stubs.count; i++)
+        (void)compressor_renew(offer.c, &shard->engine, &offer.stubs.items[i]);
+    DYNARRAY_DEINIT(&offer.stubs);
     compressor_report_noted(offer.c);
     return position;
 }

@@ -44,8 +44,8 @@ bool compression_is_training(struct shard *shard);
 /* The first database from `first_db` on that exceeds its own limit. -1 if there is none, or compression is off. */
 int compression_find_overfull_db(struct shard *shard, int first_db);
 
-/* Shows a few plain values of a database to the training, if their kinds have no dictionary. `position` and the result
- * are those of keyspace_scan. */
+/* Shows a few values of a database to the training, if their kinds have no dictionary. If they have one by now, renews
+ * the stubs that lack it. `position` and the result are those of keyspace_scan. */
 uint64_t compression_offer_values(struct shard *shard, int db, uint64_t position);
 
 /* Call after the keys of a warm start are loaded. They may have compressed values although compression is off. */

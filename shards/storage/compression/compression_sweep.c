@@ -44,7 +44,7 @@ static bool is_outdated(const struct compressor *c, const struct entry *e) {
         return false;
     if (entry_method(e) != METHOD_PLAIN)
         return dictionaries_is_flushed(c->shard->server->dictionaries, entry_method(e));
-    return c->cold.keyspace.is_enabled && cold_expanded_bytes(e) <= COMPRESSOR_DICTIONARY_BYTES_MAX;
+    return compressor_lacks_dictionary(c, e);
 }
 
 static unsigned swap_count(const struct compressor *c) {

@@ -269,6 +269,11 @@ int64_t compressor_compress(struct compressor *c, struct engine *engine, const s
     return work;
 }
 
+bool compressor_lacks_dictionary(const struct compressor *c, const struct entry *e) {
+    return c->cold.keyspace.is_enabled && entry_is_compressed(e) && entry_method(e) == METHOD_PLAIN &&
+           cold_expanded_bytes(e) <= COMPRESSOR_DICTIONARY_BYTES_MAX;
+}
+
 /* A value that has outlived the flush of its dictionary's database gives that dictionary up even if it grows. */
 int64_t compressor_renew(struct compressor *c, struct engine *engine, const struct evict_victim *victim) {
     const struct entry *old = victim->entry;

@@ -103,6 +103,9 @@ struct entry *compressor_make_value(struct compressor *c, const struct entry *st
  * work, in nanoseconds. */
 int64_t compressor_compress(struct compressor *c, struct engine *engine, const struct evict_victim *victim);
 
+/* True for a stub in RAM that was compressed without a dictionary, but could have one. */
+bool compressor_lacks_dictionary(const struct compressor *c, const struct entry *e);
+
 /* Like compressor_compress, for a stub whose method may be outdated. */
 int64_t compressor_renew(struct compressor *c, struct engine *engine, const struct evict_victim *victim);
 

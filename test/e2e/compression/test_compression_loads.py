@@ -99,6 +99,22 @@ def test_limited_databases_get_their_dictionaries_before_they_evict(new_server, 
     assert [db["keys"] for db in dbstats(client).values()] == [count] * len(dbs)
 
 
+def test_limited_databases_renew_what_a_load_has_compressed_without_a_dictionary(new_server):
+    """The load exceeds maxmemory, and has more kinds than samples. Redis 8.8 has neither feature."""
+    server, dbs, prefixes, count = new_server(shards=2), range(8), ("user:", "sess:", "page:"), 4000
+    client = server.client()
+    for db in dbs:
+        client("SELECT", db)
+        for family, prefix in enumerate(prefixes):
+            write(client, records(count, family), prefix)
+    assert client("SAVE") == "OK"
+    limits = {"maxmemory": "56mb", "db-maxmemory": " ".join(f"{db} 4mb allkeys-lru" for db in dbs)}
+    client = restart(server, args=ON | limits)
+    wait_until(lambda: all(db["used_memory"] <= 4 * MIB for db in dbstats(client).values()))
+    assert [db["keys"] for db in dbstats(client).values()] == [count * len(prefixes)] * len(dbs)
+    assert has(client, records(count), prefixes[0])
+
+
 def test_a_server_without_compression_loads_the_snapshot(new_server):
     server, client = start_compressed(new_server)
     assert client("SAVE") == "OK"
