@@ -475,10 +475,6 @@ bool eviction_is_behind(struct eviction *eviction) {
     return eviction_excess_bytes(eviction) > eviction_margin_bytes(eviction);
 }
 
-bool eviction_is_far_behind(struct eviction *eviction) {
-    return eviction_excess_bytes(eviction) > 2 * eviction_margin_bytes(eviction);
-}
-
 bool eviction_is_possible(const struct eviction *eviction) {
     return atomic_load_explicit(&eviction->shared->evictable_shards, memory_order_acquire) != 0;
 }

@@ -187,9 +187,6 @@ void eviction_release_claim(struct eviction *eviction);
 /* True if the total is so far above the limit that writes must wait for eviction. */
 bool eviction_is_behind(struct eviction *eviction);
 
-/* True if it is twice as far, because of writes that had been admitted before. */
-bool eviction_is_far_behind(struct eviction *eviction);
-
 /* Implements engine_ops.note_expire. Other growth does not count, because one client's buffers could then keep the keys
  * of all others from getting a TTL. */
 uint64_t eviction_note_expire(struct eviction *eviction, uint64_t bytes);
