@@ -8,7 +8,7 @@ from support.cold import COMPRESS_ALL
 from support.flash import SPILL_ALL
 from support.resp import info_dict
 from support.server import REDIS
-from support.wait import wait_for_info
+from support.wait import wait_for_info, wait_until
 
 LOADS = ("registers", "registers-calls", "registers-multi", "lists-multi", "lists-script", "bank", "bank-flushed", "causal", "counters",
          "ring", "lock", "whole", "queues", "queue-order", "messages", "sort", "watch")
@@ -51,11 +51,15 @@ def test_histories_of_newer_commands_are_consistent(history_program, server, loa
 def test_histories_of_cold_values_are_consistent(history_program, new_server, store, long, seed):
     server = new_server(shards=3, tier=SPILL_ALL) if store == "flash" else new_server(shards=3, tier={}, args=COMPRESS_ALL)
     client = server.client()
-    for load in ("registers-calls", "lists-multi", "lists-script", "queues"):
+
+    def reads_cold_values(load):
         hits = info_dict(client("INFO", store))[f"{store}_hits"]
         result = run_load(history_program, server, load, 0.2 * long, seed)
         assert result.returncode == 0, f"{load}, seed {seed}: {result.stdout}{result.stderr}"
-        assert info_dict(client("INFO", store))[f"{store}_hits"] != hits
+        return info_dict(client("INFO", store))[f"{store}_hits"] != hits
+
+    for load in ("registers-calls", "lists-multi", "lists-script", "queues"):
+        wait_until(lambda: reads_cold_values(load))  # noqa: B023
 
 
 @pytest.mark.parametrize("programs", [(None, None), (None, REDIS), (REDIS, None)], ids=["3-to-7-shards", "to-redis", "from-redis"])

@@ -92,6 +92,7 @@ FIXED_COUNTS = {
         "test_work_limit.py::test_pubsub_channels_limits_the_work_of_a_long_pattern",
         "test_bad_device.py::test_a_hung_blocking_read_shows_in_health_and_allows_a_shutdown",
         "test_flash_ranking.py::test_a_sleeping_shard_moves_its_values_for_others_right_after_a_pause",
+        "test_busy_script.py::test_an_info_that_has_waited_for_another_shard_gets_busy",
         "test_stuck_command.py::test_new_clients_avoid_a_stuck_shard",
         "test_shard_streams.py::test_a_broken_stream_ends_the_link_while_a_round_waits_for_another",
         "test_vector_sets.py::test_long_commands_let_other_keys_run_and_stay_atomic",

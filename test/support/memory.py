@@ -13,6 +13,12 @@ def has_sanitizer():
     return re.search(rb"__[at]san_init", Path(program_under_test()).read_bytes()) is not None
 
 
+@functools.cache
+def counts_coverage():
+    """The counters of such a server are resident too, and it is many times slower."""
+    return b"__llvm_profile" in Path(program_under_test()).read_bytes()
+
+
 def status_bytes(server, field):
     return int(re.search(rf"{field}:\s*(\d+)", Path(f"/proc/{server.process.pid}/status").read_text())[1]) * 1024
 
@@ -23,4 +29,4 @@ def growth_below(server, limit):
     Path(f"/proc/{server.process.pid}/clear_refs").write_text("5")  # resets VmHWM
     yield
     growth = status_bytes(server, "VmHWM") - before
-    assert growth < limit or has_sanitizer(), f"resident memory has grown by {growth:,} bytes, and may by {limit:,}"
+    assert growth < limit or has_sanitizer() or counts_coverage(), f"resident memory has grown by {growth:,} bytes, and may by {limit:,}"

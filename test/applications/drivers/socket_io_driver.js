@@ -29,8 +29,9 @@ async function station(makeAdapter, room) {
 
 async function connectedPair(makeAdapter) {
   const [a, b] = await Promise.all([station(makeAdapter, "room a"), station(makeAdapter, "room b")]);
-  // Only when both servers have subscribed do they know of each other.
-  while ((await a.server.fetchSockets()).length < 2 || (await b.server.fetchSockets()).length < 2);
+  // Only when both servers have subscribed do they know of each other. A request that is sent earlier may time out.
+  const countSockets = ({ server }) => server.fetchSockets().then((sockets) => sockets.length, () => 0);
+  while ((await countSockets(a)) < 2 || (await countSockets(b)) < 2);
   return [a, b];
 }
 

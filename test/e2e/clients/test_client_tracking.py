@@ -299,6 +299,23 @@ def test_a_blocked_read_is_invalidated_although_the_table_has_evicted_its_key(ne
         pass
 
 
+def test_a_blocked_read_is_invalidated_after_an_eviction_from_the_table_has_overtaken_it(new_server):
+    """The client cannot know whether the table has also evicted the key of its read. Redis 8.8 evicts only between commands."""
+    server = new_server(shards=1, args={"tracking-table-max-keys": 1})
+    client, other = server.client(3), server.client(3)
+    assert client.pipeline("CLIENT TRACKING ON", "GET old") == other.pipeline("CLIENT TRACKING ON", "GET old") == ["OK", None]
+    client.send("XREAD", "BLOCK", 0, "STREAMS", "stream", 0)
+    wait_until(lambda: info_dict(other("INFO", "clients"))["blocked_clients"] == "1")
+    for i in range(300):
+        other("GET", i)
+    while client.read() != Push([b"invalidate", [b"old"]]):
+        pass
+    other("XADD", "stream", "1-1", "field", "value")
+    while isinstance(client.read(), Push):
+        pass
+    assert client.read() == Push([b"invalidate", [b"stream"]])
+
+
 def test_an_overlap_is_found_among_many_prefixes(new_server):
     """The error is that of Redis 8.8. Comparing all pairs would stall the shard for minutes."""
     client = new_server(shards=1).client()

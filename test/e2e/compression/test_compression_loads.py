@@ -207,3 +207,18 @@ def test_a_damaged_dictionary_is_an_error_and_never_a_wrong_value(new_server):
     wait_for_info(client, "persistence", "loading", 0)
     assert "a dictionary of its compressed values is damaged" in server.log_since_start()
     assert client("DBSIZE") == 0
+
+
+def test_the_keys_file_keeps_the_dictionary_of_a_value_that_has_left_a_flushed_database(new_server):
+    server, client = start_compressed(new_server, WARM)
+    client.send_raw(encode("MOVE", "k:7", 1) + encode("FLUSHDB") + encode("SHUTDOWN"))
+    assert [client.read(), client.read()] == [1, "OK"] and client.is_closed()
+    assert restart(server).pipeline("SELECT 1", "GET k:7") == ["OK", records(TRAINED)[7]]
+
+
+def test_a_redis_aof_of_more_than_maxmemory_is_imported(new_server):
+    """The import writes a new base, for which it expands the values again."""
+    server = new_server(shards=2, args=CACHE | {"appendonly": "yes"}, start=False)
+    (server.data_dir / "appendonly.aof").write_bytes(b"".join(encode("SET", f"k:{i}", value) for i, value in enumerate(records(OVERFULL))))
+    assert stat(server.start().client(), "compression_values") > 0
+    assert has(restart(server, args={"maxmemory": 0, "compression-enabled": "no"}), records(OVERFULL))

@@ -244,3 +244,14 @@ def test_a_busy_global_transaction_keeps_its_values_while_the_shards_do_other_wo
     changes = [("EXPIRE", f"d:{i}", 1000) for i in range(documents)] or [("ZINCRBY", key, 1, f"{0:0250}") for key in keys]
     replies = client.pipeline("MULTI", "KEYS a", *changes, ("ZINTERCARD", 80, *keys * 20), "EXEC")
     assert replies[-1][-1] == members
+
+
+def test_a_scan_that_waits_for_memory_continues_its_pass(start):
+    client = start().client()
+    load(client)
+    wait_for_device(client)
+    client("CONFIG", "SET", "maxmemory", int(info_dict(client("INFO", "memory"))["used_memory"]) + 4_000_000)  # for about half of the index
+    assert client.do(f"FT.CREATE i {SCHEMA} body TAG") == "OK"
+    wait_until(lambda: "paused by maxmemory" in str(client("FT.INFO", "i")))
+    client("CONFIG", "SET", "maxmemory", 0)
+    wait_until(lambda: count(client) == DOCUMENTS)

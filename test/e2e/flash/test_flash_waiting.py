@@ -10,6 +10,7 @@ from support.failpoints import failpoint_program
 from support.flash import SPILL_ALL
 from support.placement import client_on, owner
 from support.resp import info_dict
+from support.stall import settle
 from support.wait import wait_for_blocked, wait_for_info, wait_until
 
 
@@ -163,3 +164,16 @@ def test_a_pipeline_behind_a_cold_read_runs_in_slices(new_server):
     admin.pipeline("CONFIG RESETSTAT", "DEBUG FAILPOINT direct_read off")
     assert [streamer.reply() for _ in range(60)] == [[b"250"]] * 60
     assert int(info_dict(admin("INFO", "stats"))["eventloop_cycles"]) >= 30
+
+
+def test_a_read_that_waits_for_the_device_gets_busy_during_a_long_script(cold):
+    """Like any command that has not run yet. Its read ends later, without a client."""
+    admin, reader, caller = (client_on(cold, 0) for _ in range(3))
+    admin.pipeline("CONFIG SET busy-reply-threshold 10", "DEBUG FAILPOINT direct_read hang")
+    reader.send("GET", "{a}s")
+    settle(caller)
+    caller.send("EVAL", "while true do end", 1, "{a}other")
+    assert reader.read().code == "BUSY"
+    assert admin("SCRIPT", "KILL") == "OK" and "killed" in caller.read()
+    wait_until(lambda: admin("DEBUG", "FAILPOINT", "direct_read", "off") == "OK")
+    assert reader("GET", "{a}s") == b"v"

@@ -3,13 +3,14 @@
 import contextlib
 import os
 import shutil
+import socket
 
 import pytest
 from test_sentinel_handover import CHANNEL, STATE_FILE, ask, deploy, named_port, site, state  # noqa: F401
 
 from support.cluster import create_cluster
 from support.mounts import mounted
-from support.resp import Closed
+from support.resp import WAIT_SECONDS_MAX, Closed
 from support.sentinel import FAST
 from support.server import can_listen_on
 from support.wait import wait_until
@@ -161,6 +162,21 @@ def test_a_node_that_new_sentinels_cannot_find_introduces_itself_if_its_file_is_
     wait_for_replicas(old, generated.start())
     assert [replica["port"] for replica in sentinel.members("REPLICAS")] == [str(generated.port)]
     assert [ask(node, "GET", "a") for node in (generated, new)] == [b"1", b"2"]
+
+
+@pytest.mark.slow
+def test_an_introduction_is_repeated_after_its_connection_has_ended(site):
+    old, new, generated = deploy(site, [], [], ["replica-priority 0"])
+    assert old.terminate() == 0
+    wait_for_replicas(new, generated)
+    assert site.sentinels.pop().terminate() == generated.terminate() == 0
+    generated.file.touch()
+    generated.start()
+    with socket.create_server(("127.0.0.1", old.port)) as listener:
+        listener.settimeout(WAIT_SECONDS_MAX)
+        for _ in range(2):
+            with listener.accept()[0] as connection:
+                assert b"INTRODUCE" in connection.recv(1000)
 
 
 def test_only_a_replica_s_user_may_introduce_a_node_and_cannot_forge_a_hello(new_server):

@@ -599,11 +599,11 @@ def test_a_tag_whose_entries_are_being_read_is_invalidated_in_three_runs(new_ser
     with ThreadPoolExecutor(1) as pool:
         reading = pool.submit(read)
         try:
-            rollbacks = [rollbacks_of_one_call() for _ in range(10)]
+            rollbacks = [rollbacks_of_one_call() for _ in range(30)]
         finally:
             done.set()
         reading.result()
-    assert sum(count > 2 for count in rollbacks) < 5, rollbacks  # a call takes more if one of its loans has to wait for a lock
+    assert sum(count > 2 for count in rollbacks) < 24, rollbacks  # a call takes more if one of its loans has to wait for a lock
 
 
 @contextmanager

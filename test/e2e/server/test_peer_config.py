@@ -222,3 +222,9 @@ def test_maxmemory_scripts_evicts_only_older_scripts_of_eval(private):
         assert client("EVAL", f"return {number} --" + "x" * size, 0) == number
         assert info_dict(client.do("INFO memory"))["number_of_cached_scripts"] == str(cached)
     assert client("SCRIPT", "EXISTS", loaded) == [1]
+
+
+def test_unixsocketperm_sets_the_mode_of_the_socket(new_server):
+    """As in Redis 8.8, the umask does not apply."""
+    server = new_server(unix=True, args={"unixsocketperm": "727"})
+    assert os.stat(server.unix_path).st_mode & 0o777 == 0o727
