@@ -81,6 +81,8 @@ READS = {
 def test_many_clients_take_turns_to_expand_large_values(new_server, way):
     server, client, keys = start(new_server, 3, "allkeys-lru")
     count = 1 if way == "get" else 4
+    if way == "script":  # all three shards may be in a script at once, each with three copies of its values (LIMITATIONS.md)
+        assert client("CONFIG", "SET", "maxmemory", "48mb") == "OK"
     requests = [READS[way](keys[at:at + count]) for at in range(0, COUNT, count)]
     readers = [server.client() for _ in requests]
     limit = (100 if way == "script" else 48) * MIB  # each shard may be in a script, which has its values in several buffers and in Lua's garbage

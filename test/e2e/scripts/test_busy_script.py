@@ -510,13 +510,13 @@ def test_a_pipeline_that_was_waiting_for_a_reply_can_kill_a_script_on_its_shard(
 def test_an_info_that_has_waited_for_another_shard_gets_busy(new_server):
     """Its own shard has begun the script meanwhile. Redis 8.8 also refuses INFO during a script."""
     server = new_server(shards=2, args=THRESHOLD | stall.ARGS)
-    writer, asker, caller, admin = (client_on(server, 0) for _ in range(4))
+    writer, monitor, caller, admin = (client_on(server, 0) for _ in range(4))
     with stall.stalled(server, 1):
         writer.send("SET", *keys_of(1, 2), 1)
         stall.settle(admin)
-        asker.send("INFO")
+        monitor.send("INFO")
         stall.settle(admin)
         caller.send("EVAL", FOREVER, 1, *keys_of(0, 2))
         await_busy(admin, "PING")
-    assert asker.read() == BUSY
+    assert monitor.read() == BUSY
     assert admin("SCRIPT", "KILL") == "OK" and "killed" in caller.read()
