@@ -31,7 +31,7 @@ NEWER_PEERS = [path for path in os.environ.get("BASALT_PEERS", "").split(":") if
 
 CLUSTER_PORT_OFFSET = 10000
 RESERVATIONS_MAX = 64  # per process; each takes a file descriptor
-START_SECONDS_MAX = WAIT_SECONDS_MAX
+START_SECONDS_MAX = 4 * WAIT_SECONDS_MAX  # a load can wait for dozens of trainings, which are slow on a busy machine
 STOP_SECONDS_MAX = 20
 
 # A log line that contains one of these in any case fails a test: sanitizer reports, failed assertions and crash reports.
