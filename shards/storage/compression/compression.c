@@ -34,6 +34,7 @@ enum {
     LOAD_MARGIN_DIVISOR = 32, /* of maxmemory */
     OFFER_KEYS = 16,          /* so few that a shard soon notices a training */
     OVERRUN_DIVISOR = 8,      /* of maxmemory (I3) */
+    TRAINING_POLL_MS = 10,    /* a training takes about 80, and shards that look too often take its CPU */
 };
 
 /* ---- on and off ---- */
@@ -325,7 +326,7 @@ bool compression_is_training(struct shard *shard) {
     struct compressor *c = shard->compressor;
     bool is_running = training_is_running(shard->server->training);
     if (is_running && !link_is_linked(&c->poll.link))
-        task_add_delayed(shard, &c->poll, io_now_ns(shard->io) + NS_PER_MS);
+        task_add_delayed(shard, &c->poll, io_now_ns(shard->io) + TRAINING_POLL_MS * NS_PER_MS);
     return is_running;
 }
 

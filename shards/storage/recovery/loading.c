@@ -82,7 +82,12 @@ void loading_end_turn(const struct shard *shard) {
 }
 
 static bool must_wait_for_memory(struct shard *shard) {
-    if (compression_is_behind_load(shard) || tier_is_behind_load(shard))
+    if (compression_is_behind_load(shard)) {
+        /* Compression needs only CPU time, so this wait is no stall, however long it takes. */
+        gate_cause_note_progress(shard->server, GATE_CAUSE_FLASH_LOAD);
+        return true;
+    }
+    if (tier_is_behind_load(shard))
         return true;
     if (!tier_load_needs_turn(shard)) {
         loading_end_turn(shard);

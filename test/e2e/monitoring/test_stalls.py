@@ -8,9 +8,13 @@ import random
 import signal
 import socket
 
+import pytest
+
 from support.failpoints import failpoint_program
 from support.metrics import get, start_with_metrics
 from support.replication import info
+from support.similar_values import LIMIT, ON, OVERFULL, TRAINED, records, stat, write
+from support.stall import thread_stalled
 from support.wait import suspend, wait_for_info, wait_until
 
 NOISE = random.Random(0).randbytes(10_000)
@@ -98,3 +102,24 @@ def test_a_stall_is_named_until_it_ends_but_a_pause_or_a_slow_disk_is_not(new_se
     for server in paused, slow:
         assert "stalled" not in server.log() and get(server, "/readyz")[0] == 200
     next(slow_disk, None)
+
+
+@pytest.mark.slow
+def test_a_load_that_waits_for_a_dictionary_is_not_stalled(new_server):
+    """The training only needs CPU time. It waits for as long as two loads on a hung flash device take to stall."""
+    server, client = start(new_server, ON)
+    with thread_stalled(server, "basalt-train"):
+        write(client, records(OVERFULL))
+        assert client.pipeline("SAVE", "FLUSHDB SYNC", f"CONFIG SET maxmemory {LIMIT}") == ["OK"] * 3
+        write(client, records(TRAINED))  # its sample fills up
+        client.send("DEBUG", "RELOAD", "NOSAVE")
+        observer = server.client()
+        wait_until(lambda: stat(observer, "loading") == 1 and stat(observer, "used_memory") > LIMIT)
+        for _ in range(2):
+            hung = hung_load(new_server)
+            control = next(hung)
+            wait_until(lambda: "writes are stalled" in control.log())
+            next(hung, None)
+        assert (info(observer, "stall_reason"), stat(observer, "loading")) == ("none", 1)
+    assert client.read() == "OK" and client("DBSIZE") == OVERFULL
+    assert "stalled" not in server.log()
