@@ -55,7 +55,8 @@ TSAN_E2E_TESTS = [f"test/e2e/{name}.py" for name in (
     "search/test_search_definitions", "search/test_search_nodes", "search/test_search_nodes_limits", "shards/test_moving_clients",
     "search/test_search_skipping", "persistence/test_backup", "shards/test_shared_dictionaries",
     "server/test_name_lookups", "server/test_write_gate", "shards/test_tenants", "types/test_label_queries", "types/test_work_limit",
-    "memory/test_script_memory", "replication/test_replicated_blobs", "replication/test_unapplied_writes")]
+    "memory/test_script_memory", "replication/test_replicated_blobs", "replication/test_unapplied_writes",
+    "compression/test_compression_loads")]
 
 
 class StageFailed(Exception):
