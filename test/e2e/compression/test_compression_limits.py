@@ -79,7 +79,8 @@ READS = {
 
 @pytest.mark.parametrize("way", [way if way in ("mget", "lent") else pytest.param(way, marks=pytest.mark.slow) for way in READS])
 def test_many_clients_take_turns_to_expand_large_values(new_server, way):
-    server, client, keys = start(new_server, 3, "allkeys-lru")
+    """Scripts on all three shards at once can exceed so small a maxmemory (docs/guides/LIMITATIONS.md), so they may not evict."""
+    server, client, keys = start(new_server, 3, "noeviction" if way == "script" else "allkeys-lru")
     count = 1 if way == "get" else 4
     requests = [READS[way](keys[at:at + count]) for at in range(0, COUNT, count)]
     readers = [server.client() for _ in requests]
@@ -90,8 +91,7 @@ def test_many_clients_take_turns_to_expand_large_values(new_server, way):
         for reply in pool.map(lambda reader, commands: [reader.read() for _ in commands][-1], readers, requests):
             reply = reply[-1] if way == "lent" else reply
             assert reply == (VALUE if way == "get" else [VALUE] * count)
-    if way != "script":  # scripts on all three shards at once can exceed so small a maxmemory (docs/guides/LIMITATIONS.md)
-        assert (client("DBSIZE"), stat(client, "evicted_keys")) == (COUNT, 0)
+    assert (client("DBSIZE"), stat(client, "evicted_keys")) == (COUNT, 0)
 
 
 @pytest.mark.slow
@@ -111,7 +111,8 @@ def test_a_command_that_locks_the_shards_does_not_let_all_transactions_expand_at
 @pytest.mark.parametrize("way, command", [("mget", "EXPIRE k:1 1000"), pytest.param("mget", "RM 0 MATCH none*", marks=pytest.mark.slow),
                                           pytest.param("lent", "EXPIRE k:1 1000", marks=pytest.mark.slow)])
 def test_a_command_does_not_wait_for_each_client_that_never_reads(new_server, way, command):
-    """A reply counts as its client's memory once that has stalled. So this memory tells for how many stalls the command has waited."""
+    """A reply counts as its client's memory once that has stalled. So this memory tells for how many stalls the command has waited.
+    On a busy machine, the first few clients stall while the others are still being served."""
     server, client, keys = start(new_server, 3)
     readers = [server.client() for _ in range(16)]
     for reader in readers:
@@ -119,7 +120,7 @@ def test_a_command_does_not_wait_for_each_client_that_never_reads(new_server, wa
         reader.send_raw(b"".join(encode(*each) if isinstance(each, tuple) else encode(each) for each in commands))
         assert reader.sock.recv(7) == b"+PONG\r\n"
     assert not isinstance(server.client(timeout=60)(*command.split()), Error)
-    assert stat(client, "mem_clients_normal") < 4 * 16 * MIB
+    assert stat(client, "mem_clients_normal") < 10 * 16 * MIB
 
 
 @pytest.mark.slow

@@ -2,6 +2,7 @@
 
 import itertools
 import os
+import re
 import resource
 import signal
 import socket
@@ -119,7 +120,8 @@ def test_an_idle_connection_does_not_keep_its_request(new_server):
     before = status_bytes(origin.server, "VmRSS")
     assert origin("FT.SEARCH", "i", "*", "PARAMS", 2, "unused", "x" * (40 << 20), "DIALECT", 2) == [0]
     wait_until(lambda: status_bytes(origin.server, "VmRSS") - before < 20 << 20 or has_sanitizer())
-    assert b"cmd=cluster|query" in other("CLIENT", "LIST")
+    clients = other("CLIENT", "LIST").decode()  # the connection's last command may be the PING of a late probe
+    assert max(map(int, re.findall(r"tot-net-in=(\d+)", clients))) > 40 << 20, clients
 
 
 def test_an_error_about_the_state_of_another_node_names_it(new_server):
