@@ -208,6 +208,7 @@ if(BASALT_YIELD)
     foreach(run "cluster_sim;1;4144676997" # two failovers rename the shard of a node that is down
                 "cluster_sim;1;11231472" # a replica calls its demoted primary, and is then needed to vouch
                 "crash_sim;1;2239227438" # a write gets its lock while the AOF closes after a failed fsync
+                "sentinel_sim;1;3805044004" # both copies of a write are lost after min-replicas-to-ack was raised
                 "group_sim;1;8" # an older AOF is put back before a start that could be warm
                 "cluster_sim;1;15" # a replica that has been removed stands without a proof
                 "shards_sim;1;128" # flash writes fail while the shard lock prevents evictions

@@ -74,6 +74,7 @@ struct sync_group {
     struct sync_node nodes[SYNC_NODES];
     uint64_t serial;
     int write_count, acked;
+    unsigned acked_needed; /* `needed` when the write `acked` was acknowledged */
     bool may_lose_writes, has_lost_write;
     struct {
         int parent, offset;
@@ -301,10 +302,12 @@ static inline void sync_step_link(struct sync_group *g, struct sync_node *n) {
 }
 
 static inline void sync_acknowledge(struct sync_group *g, int write) {
-    if (g->may_lose_writes || sync_contains(g, write, g->acked))
+    if (g->may_lose_writes || sync_contains(g, write, g->acked)) {
         g->acked = write;
-    else
+        g->acked_needed = g->needed;
+    } else {
         g->has_lost_write |= !sync_contains(g, g->acked, write);
+    }
     g->may_lose_writes = false;
 }
 
@@ -377,9 +380,10 @@ static inline void sync_step_primary(struct sync_group *g, struct sync_node *n) 
         sync_write(g, n);
 }
 
-/* True if no election could have a proof, even with all nodes. */
+/* True if no election could have a proof, even with all nodes. A higher `needed` gives the writes that were
+ * acknowledged before no further copies, until one is acknowledged with it. */
 static inline bool sync_lacks_claims(const struct sync_group *g) {
-    unsigned claims = 0, needed = g->needed;
+    unsigned claims = 0, needed = g->acked != 0 ? MIN_OF(g->needed, g->acked_needed) : g->needed;
     for (const struct sync_node *n = g->nodes; n < g->nodes + SYNC_NODES; n++) {
         const struct acceptor_record *r = n->is_alive ? acceptor_claim(&n->acceptor) : &n->file.record;
         claims += r->term != 0 && n->data != ACCEPTOR_DATA_LOST;
