@@ -322,6 +322,9 @@ static void stop_begin(struct shard *shard, struct stop *stop) {
         server_stop(server); /* first, so that the caller is not resumed */
         if (stop->caller)    /* an empty reply completes the request; the client only sees the close */
             deferred_reply(shard, stop->caller);
+    } else if (atomic_load(&server->is_stopping)) { /* it is too late to start a save (rdb_save_end) */
+        if (stop->caller)
+            deferred_reply(shard, stop->caller);
     } else if (!rdb_save_and_stop(shard, stop->caller, (stop->options & CONFIG_SHUTDOWN_FORCE) != 0)) {
         stop_refuse(shard, stop);
     }

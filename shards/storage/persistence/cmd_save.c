@@ -7,9 +7,15 @@
 #include "shards/storage/persistence/aof_rewrite.h"
 #include "shards/storage/persistence/rdb_save.h"
 
-/* Replies with an error if the files hold the data set and memory does not. */
-static bool refuse_if_emptied(struct exec *x) {
-    bool is_emptied = ((struct shard *)x->host)->server->save->hold == RDB_SAVE_HOLD_EMPTIED;
+/* Replies with an error if the server is stopping, because nothing would wait for the snapshot then. It also does so if
+ * the files hold the data set and memory does not. */
+static bool refuse_snapshot(struct exec *x) {
+    const struct server *server = ((struct shard *)x->host)->server;
+    if (atomic_load(&server->is_stopping)) {
+        resp_errorf(x->out, "ERR The server is shutting down");
+        return true;
+    }
+    bool is_emptied = server->save->hold == RDB_SAVE_HOLD_EMPTIED;
     if (is_emptied)
         resp_errorf(x->out,
                     "ERR A failed full sync has emptied this replica, and saving would overwrite its old "
@@ -19,7 +25,7 @@ static bool refuse_if_emptied(struct exec *x) {
 
 void cmd_save(struct exec *x) {
     struct shard *shard = x->host;
-    if (refuse_if_emptied(x))
+    if (refuse_snapshot(x))
         return;
     if (!rdb_save_can_request(shard->server))
         resp_errorf(x->out, "ERR Background save already in progress");
@@ -51,7 +57,7 @@ void cmd_bgsave(struct exec *x) {
         bgsave_cancel(x);
     } else if (x->argc > 1 && !may_wait) {
         resp_err(x->out, REPLY_ERR_SYNTAX);
-    } else if (refuse_if_emptied(x)) {
+    } else if (refuse_snapshot(x)) {
         return;
     } else if (shard->server->rewrite->run == NULL && !rdb_save_can_request(shard->server)) {
         reply_in_progress(x, "Background saving started", "save");
@@ -75,7 +81,7 @@ void cmd_bgsave(struct exec *x) {
 void cmd_bgrewriteaof(struct exec *x) {
     struct shard *shard = x->host;
     struct server *server = shard->server;
-    if (refuse_if_emptied(x))
+    if (refuse_snapshot(x))
         return;
     bool is_later = server->rewrite->run == NULL && (!rdb_save_is_idle(server) || x->is_nested);
     if (is_later) {

@@ -118,5 +118,6 @@ bool rdb_save_can_abort_stop(const struct server *server);
 /* SHUTDOWN ABORT; requires rdb_save_can_abort_stop. False: there is nothing to abort. */
 bool rdb_save_abort_stop(struct shard *shard);
 
-/* Cancels the running save and waits for it to end. Call when shard 0's thread exits. */
+/* Cancels the running save and waits for it to end. Call when shard 0's thread exits. Clients are still served
+ * afterwards, so whoever requests a save must first check that the server is not stopping. */
 void rdb_save_end(struct shard *shard);
