@@ -14,9 +14,13 @@ struct compression_sums {
 };
 
 bool compression_check_is_idle(const struct server *server) {
-    for (unsigned i = 0; i < server->shard_count; i++)
-        if (server->shards[i]->compressor->loading.count != 0 || server->shards[i]->engine.dropped.count != 0)
+    for (unsigned i = 0; i < server->shard_count; i++) {
+        const struct shard *shard = server->shards[i];
+        /* A snapshot may own a flushed database, whose stubs still count. */
+        if (shard->compressor->loading.count != 0 || shard->engine.dropped.count != 0 ||
+            shard->engine.snapshot != NULL)
             return false;
+    }
     return !training_is_running(server->training) && cold_budget_is_idle(server);
 }
 

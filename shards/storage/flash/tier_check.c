@@ -21,11 +21,12 @@ static bool check_is_shard_idle(const struct tier *tier) {
     for (unsigned id = 0; id < TIER_STREAM_COUNT; id++)
         if (tier->write.streams[id].unwritten_bytes != 0)
             return false;
-    return tier->snapshot == NULL && tier->engines.count == 1 && tier->shard->engine.dropped.count == 0 &&
-           link_is_empty(&tier->fetch.decoded) && link_is_empty(&tier->read.in_flight) &&
-           !tier_read__has_work(tier) && tier->health.unreadable.count == 0 && tier->large.move == NULL &&
-           tier->decode.count == 0 && tier->ahead.records.count == 0 && link_is_empty(&tier->passes) &&
-           tier->spill.promoted.bytes == 0;
+    /* A snapshot of the engine may own a flushed database, whose stubs still count. */
+    return tier->snapshot == NULL && tier->shard->engine.snapshot == NULL && tier->engines.count == 1 &&
+           tier->shard->engine.dropped.count == 0 && link_is_empty(&tier->fetch.decoded) &&
+           link_is_empty(&tier->read.in_flight) && !tier_read__has_work(tier) &&
+           tier->health.unreadable.count == 0 && tier->large.move == NULL && tier->decode.count == 0 &&
+           tier->ahead.records.count == 0 && link_is_empty(&tier->passes) && tier->spill.promoted.bytes == 0;
 }
 
 bool tier_check_is_idle(const struct server *server) {

@@ -22,8 +22,8 @@
 enum {
     NODE_FLASH_MIB_MIN = 2,        /* the data of a run fits after a restart with one shard */
     NODE_MEMORY_BYTES = 470 << 10, /* with one shard, buffers and requests in flight have taken 632 KiB */
-    NODE_MEMORY_BYTES_PER_SHARD = 190 << 10,      /* about what a busy shard needs besides its values */
-    NODE_MEMORY_BYTES_PER_COMPRESSOR = 192 << 10, /* its buffers for a value and for that value's frame */
+    NODE_MEMORY_BYTES_PER_SHARD = 190 << 10, /* about what a busy shard needs besides its values */
+    NODE_COMPRESSOR_BYTES = 256 << 10,       /* on each shard: the buffers for a value and for its frame */
     NODE_BACKLOG_BYTES = 16 << 10,
     NODE_RARE_FAULT_ONE_IN = 5000,
 };
@@ -36,7 +36,7 @@ void node_tier_configure(struct config *config, const struct node_options *optio
     if (options->tier == NODE_TIER_SPILL_ALL)
         return;
     uint64_t shard_bytes =
-        NODE_MEMORY_BYTES_PER_SHARD + (options->has_compression ? NODE_MEMORY_BYTES_PER_COMPRESSOR : 0);
+        NODE_MEMORY_BYTES_PER_SHARD + (options->has_compression ? NODE_COMPRESSOR_BYTES : 0);
     config_memory_mut(config)->maxmemory = NODE_MEMORY_BYTES + shard_bytes * options->shards;
     must(config_put(config, config_id_of("maxmemory-policy"), BYTES_LIT("noeviction"), &error));
     config_replication_mut(config)->repl_backlog_size = NODE_BACKLOG_BYTES;
