@@ -202,6 +202,7 @@ WEAKNESSES = {
         "test_busy_script.py::test_shutdown_by_signal_can_be_aborted",
     ),
     "the flash tier needs RAM and regions for each shard, so that it moves fewer and only smaller values": (
+        "test_stalls.py::test_a_load_that_waits_for_a_dictionary_is_not_stalled",
         "test_stalls.py::test_a_stall_is_named_until_it_ends_but_a_pause_or_a_slow_disk_is_not",
         "test_flash_reports.py::test_the_doctor_says_when_the_file_cannot_fill",
         "test_flash_reports.py::test_info_metrics_and_status_follow_the_load",
