@@ -56,8 +56,10 @@ bool wait_queue_admit(struct shard *shard, const struct blocked_client *w, struc
     struct buf error;
     buf_init(&error);
     uint32_t flags = w->request.command->flags;
-    if (memory_limits_admit(shard, w->request.db, flags, &error) &&
-        !gate_refuses(shard, GATE_FOR_UNBLOCKED, flags, &error))
+    shard->eviction->is_unblocking = true;
+    bool has_room = memory_limits_admit(shard, w->request.db, flags, &error);
+    shard->eviction->is_unblocking = false;
+    if (has_room && !gate_refuses(shard, GATE_FOR_UNBLOCKED, flags, &error))
         return true;
     refuse(shard, w, &error, out);
     return false;

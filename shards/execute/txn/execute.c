@@ -187,21 +187,21 @@ static inline bool execute_needs_memory_check(const struct shard *shard, const s
            !eviction_fits(memory_limits_of(shard, r->db), 0);
 }
 
-ATTR_NOINLINE static bool execute_within_limit(struct shard *shard, const struct request *r, struct buf *out,
-                                               uint64_t *lsn_out) {
-    return (memory_limits_is_any_set(shard) && !execute_check_maxmemory(shard, r, out)) ||
-           execute_request_unlocked(shard, r, out, lsn_out);
-}
-
-/* The slow path of execute_request, for when some key is locked or cold, or the request may block or is part of a
- * transaction. */
-ATTR_NOINLINE static bool execute_beside_txns(struct shard *shard, const struct request *r, struct buf *out,
+/* The slow path of execute_request, for when some key is locked or cold, memory or the slot must be checked, or the
+ * request may block or is part of a transaction. Making room can move the request's own values out of RAM, because it
+ * holds no locks. So that comes before the decision to run it. */
+ATTR_NOINLINE static bool execute_with_checks(struct shard *shard, const struct request *r, struct buf *out,
                                               bool is_cold, uint64_t *lsn_out) {
     bool must_wait = is_cold || (!key_locks_is_empty(&shard->locks) && execute_must_wait(shard, r));
+    if (!must_wait && memory_limits_is_any_set(shard) && execute_needs_memory_check(shard, r)) {
+        if (!execute_check_maxmemory(shard, r, out))
+            return true;
+        must_wait = keys_find_need(shard, r) == KEYS_NEED_WAIT;
+    }
     if ((r->flags & REQUEST_SHARES_CLOCK) && !txn_one_phase_admit(shard, r, must_wait))
         return false;
     if (!must_wait)
-        return execute_within_limit(shard, r, out, lsn_out);
+        return execute_request_unlocked(shard, r, out, lsn_out);
     lock_wait_begin(shard, r);
     return false;
 }
@@ -214,13 +214,13 @@ ATTR_LINK_INLINE bool execute_request(struct shard *shard, const struct request 
     *lsn_out = 0;
     enum keys_need need = keys_find_need(shard, r);
     if (need == KEYS_NEED_WAIT)
-        return execute_beside_txns(shard, r, out, true, lsn_out);
+        return execute_with_checks(shard, r, out, true, lsn_out);
     if (UNLIKELY((r->flags & (REQUEST_SHARES_CLOCK | REQUEST_ONE_KEY | REQUEST_MAY_BLOCK)) ||
                  !key_locks_is_empty(&shard->locks)))
-        return execute_beside_txns(shard, r, out, false, lsn_out);
+        return execute_with_checks(shard, r, out, false, lsn_out);
     bool needs_checks = UNLIKELY(memory_limits_is_any_set(shard) && execute_needs_memory_check(shard, r)) ||
                         (UNLIKELY(shard->engine.may_have_stubs) && r->command->scope != SCOPE_KEY);
     if ((needs_checks && need != KEYS_NEED_NOTHING) || UNLIKELY(slot_check_is_needed(shard, r)))
-        return execute_within_limit(shard, r, out, lsn_out);
+        return execute_with_checks(shard, r, out, false, lsn_out);
     return execute_call(shard, &(struct call){.request = r, .reply = out, .is_in_ram = true}, lsn_out);
 }

@@ -495,6 +495,10 @@ bool eviction_has_headroom(struct eviction *eviction, uint64_t bytes) {
            (eviction_is_possible(eviction) && !eviction_is_behind(eviction));
 }
 
+bool eviction_must_keep_values(const struct eviction *eviction) {
+    return ranking_store(eviction) != NULL && (eviction->shard->current != NULL || eviction->is_unblocking);
+}
+
 /* True if the other shards could not make enough room even by evicting everything. */
 static bool eviction_must_be_local(const struct eviction *eviction) {
     return atomic_load_explicit(&eviction->shared->evictable_shards, memory_order_relaxed) ==
@@ -513,6 +517,7 @@ static void eviction_limit_growth(struct eviction *eviction) {
     uint64_t step = (uint64_t)growth->largest_step_bytes;
     while (used > growth->start_bytes + growth->largest_step_bytes &&
            eviction_excess_bytes(eviction) > 2 * margin + step &&
+           !(eviction_must_keep_values(eviction) && ranking_can_move(eviction)) &&
            eviction_victim_evict(eviction, 0,
                                  eviction_must_be_local(eviction) ? UINT64_MAX : margin + step) != 0)
         used = eviction_used_bytes(eviction);

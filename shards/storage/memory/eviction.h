@@ -54,6 +54,7 @@ struct eviction {
     bool is_unchanged; /* for maxmemory: since it was last reviewed, only limited databases have changed */
     bool is_new;       /* no tick has come since the database got its limit, so the total may be incomplete */
     uint64_t total_at_tick;   /* the published total at the last tick */
+    bool is_unblocking;       /* a blocked client is being admitted again; see eviction_must_keep_values */
     bool has_evicted;         /* since the last tick */
     uint64_t inherited_bytes; /* the lowest total since the limit changed or eviction was last impossible */
     bool is_evictable;        /* counted in shared->evictable_shards */
@@ -215,6 +216,10 @@ bool eviction_free_memory(struct eviction *eviction);
 
 /* Like eviction_free_memory, for a new command of a client. */
 bool eviction_admit(struct eviction *eviction);
+
+/* True if no value may move to the cold store now, because a request is running or a blocked one is about to. It has
+ * found its values in RAM, may hold no locks on them, and can no longer wait for them. */
+bool eviction_must_keep_values(const struct eviction *eviction);
 
 /* True if only the eviction of this shard's locked keys can keep the limit; see eviction_victim_evict_held. */
 bool eviction_needs_locked_keys(struct eviction *eviction);

@@ -207,7 +207,10 @@ static void reclaim_begin(struct eviction *eviction) {
     reclaim->started_ms = eviction->shard->host.now_ms;
     eviction_publish(eviction);
     reclaim_request_offers(eviction);
-    reclaim_advance(eviction, &reclaim->run);
+    if (eviction_must_keep_values(eviction))
+        shard_send(eviction->shard, eviction->shard->index, &reclaim->run.message);
+    else
+        reclaim_advance(eviction, &reclaim->run);
     int64_t used = eviction->published_bytes;
     eviction->growth = (struct eviction_growth){.start_bytes = used, .last_bytes = used};
 }

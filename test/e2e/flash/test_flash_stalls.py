@@ -173,3 +173,31 @@ def test_a_deletion_waits_for_more_documents_than_it_can_read_ahead(start):
     assert client.pipeline("FT.CREATE i PREFIX 1 d: FILTER @n<-9 SCHEMA n NUMERIC", "FT.DROPINDEX i DD") == ["OK", "OK"]
     assert sorted(client("KEYS", "d:*")) == sorted(key.encode() for key in KEYS[:10])
     assert stat(client, "stalling_reads") == stat(client, "blocking_reads") == 0
+
+
+@pytest.mark.parametrize("user", ["script", "woken move"])
+def test_making_room_for_a_running_request_does_not_spill_its_value(flash_dir, new_server, user):
+    server = new_server(args=flash_dir() | {"flash-size": "64mb", "maxmemory": "32mb", "hz": 100}, shards=1)
+    client, blocked = server.client(), server.client()
+
+    def spill(*commands):
+        client.pipeline(*commands, "CONFIG SET maxmemory 1")
+        wait_until(lambda: stat(client, "keys") == client("DBSIZE"))
+        assert client.do("CONFIG SET maxmemory 32mb") == "OK"
+    spill(("RPUSH", "list", body(0, 2000)))
+    spill(*(("SET", key, body(i, 5000)) for i, key in enumerate(KEYS)))  # pushes the list out of the write buffers
+    client("DEL", *KEYS)
+    # A value that a read has promoted returns to its record on the device, and not to a write buffer.
+    wait_until(lambda: client.do("LLEN list") == 1 and stat(client, "keys") == 0)
+    client("CONFIG", "SET", "maxmemory", int(info_dict(client("INFO", "memory"))["used_memory"]) + 500_000)
+    fill = "BF.RESERVE filter 0.001 400000"  # over 700 KB that cannot move
+    if user == "script":
+        script = "#!lua flags=no-writes\nreturn redis.call('LLEN', KEYS[1])"
+        assert client.pipeline("MULTI", fill, ("EVAL", script, 1, "list"), "EXEC")[-1] == ["OK", 1]
+    else:
+        blocked.send("BLMOVE", "source", "list", "LEFT", "LEFT", 0)
+        wait_until(lambda: info_dict(client("INFO", "clients"))["blocked_clients"] == "1")
+        assert client.pipeline("MULTI", "RPUSH source a", fill, "EXEC")[-1] == [1, "OK"]
+        assert blocked.read() == b"a"
+    wait_until(lambda: stat(client, "keys") == 1)
+    assert stat(client, "stalling_reads") == 0
