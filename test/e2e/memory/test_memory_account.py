@@ -293,6 +293,7 @@ def test_a_document_that_does_not_fit_into_its_indexes_is_left_out(new_server, p
 def test_many_indexes_do_not_multiply_what_a_small_document_may_add(new_server):
     client = new_server(shards=1, args={"enable-debug-command": "yes"}).client()
     run(client, [*[f"FT.CREATE i{i} PREFIX 1 app: SCHEMA f TAG" for i in range(300)], "DEBUG POPULATE 8000 k 1000"])
+    let_time_pass(1.1, "LRU's clock counts seconds, and the document must be evicted last")
     limit(client, "allkeys-lru", 0)
     run(client, [("HSET", "app:1", "f", ",".join(f"{i:x}" for i in range(80)))])
     assert len(indexes_with_documents(client, 300)) < 150 and client("DBSIZE") > 6000
