@@ -44,6 +44,11 @@ def send_gets(server, keys):
     return reader
 
 
+def wait_until_held_back(client):
+    """A pipeline waits in a read that it has begun, which is counted, or its connection is suspended between two commands."""
+    wait_until(lambda: stat(client, "flash_budget_waits") > 0 or b" flags=b " in client("CLIENT", "LIST"))
+
+
 def read_all_at_once(readers, expected):
     """Each reader must get these bytes. None stops reading for long, which would take its replies out of the budget."""
     with selectors.DefaultSelector() as selector:
@@ -71,7 +76,7 @@ def test_a_pipeline_is_read_from_flash_at_the_pace_of_its_client(start, shards, 
     client = fill(server, 800, value)
     with growth_below(server, 32 * MIB):
         reader = send_gets(server, range(800))
-        wait_until(lambda: stat(client, "flash_budget_waits") > 0)
+        wait_until_held_back(client)
         for _ in range(800):
             assert client("SET", "other", 1) == "OK"
             assert reader.read() == value
@@ -243,7 +248,7 @@ def test_a_client_that_leaves_returns_its_part_of_the_budget(start):
     server = start(16)
     client = fill(server, 600)
     reader = send_gets(server, range(600))
-    wait_until(lambda: stat(client, "flash_budget_waits") > 0)
+    wait_until_held_back(client)
     reader.close()
     assert_no_harm(client)
 
@@ -253,7 +258,7 @@ def test_the_idle_timeout_closes_a_client_that_never_reads(start):
     server = start(16)
     client = fill(server, 300)
     send_gets(server, range(300))
-    wait_until(lambda: stat(client, "flash_budget_waits") > 0)
+    wait_until_held_back(client)
     assert client("CONFIG", "SET", "timeout", 2) == "OK"
     wait_until(lambda: client("CLIENT", "LIST").count(b"\n") == 1)
 
@@ -262,7 +267,7 @@ def test_a_shutdown_does_not_wait_for_a_client_that_never_reads(start):
     server = start(16)
     client = fill(server, 600)
     send_gets(server, range(600))
-    wait_until(lambda: stat(client, "flash_budget_waits") > 0)
+    wait_until_held_back(client)
     assert server.terminate() == 0
 
 
