@@ -136,6 +136,13 @@ unsigned node_tier_full_percent(const struct node *node) {
     return (unsigned)(100 * live_bytes / tier_status_get(node->server->shards[0]).capacity_bytes);
 }
 
+uint64_t node_tier_movable_bytes(const struct node *node) {
+    uint64_t bytes = 0;
+    for (unsigned i = 0; i < node->server->shard_count; i++)
+        bytes += tier_status_get(node->server->shards[i]).movable_bytes;
+    return bytes;
+}
+
 void node_tier_report(const struct node *node, const char *end) {
     must(node_tier_count(node, COUNTER_flash_unexpected_reads) == 0);
     if (getenv("SIM_COUNTERS") != NULL && config_compression(&node->config)->compression_enabled)

@@ -22,6 +22,9 @@ uint64_t node_tier_count(const struct node *node, unsigned counter);
 /* How full the flash file is. */
 unsigned node_tier_full_percent(const struct node *node);
 
+/* The values in RAM that may move. If a write gets OOM without any, the node's other memory has filled the limit. */
+uint64_t node_tier_movable_bytes(const struct node *node);
+
 /* With SIM_COUNTERS in the environment, prints how a server has ended, and the counters of its cold values. */
 void node_tier_report(const struct node *node, const char *end);
 

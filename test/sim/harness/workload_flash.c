@@ -341,11 +341,13 @@ static void flash_check(struct client *c) {
             is_right = flash_try_apply(&own->model, op, evicted, reply);
         if (is_right)
             continue;
-        harness_fail(c->harness, "flash: %s on the values %u and %u, with the file %u%% full: %.*s",
-                     flash_kinds[op->kind].words[0],
-                     (unsigned)(own->model.versions[op->db][op->a] >> FLASH_TAIL_BITS),
-                     (unsigned)(own->model.versions[op->db][op->b] >> FLASH_TAIL_BITS),
-                     node_tier_full_percent(&c->harness->node), (int)MIN_OF(reply.len, 60), reply.ptr);
+        harness_fail(
+            c->harness,
+            "flash: %s on the values %u and %u, with the file %u%% full and %zu movable bytes: %.*s",
+            flash_kinds[op->kind].words[0], (unsigned)(own->model.versions[op->db][op->a] >> FLASH_TAIL_BITS),
+            (unsigned)(own->model.versions[op->db][op->b] >> FLASH_TAIL_BITS),
+            node_tier_full_percent(&c->harness->node), (size_t)node_tier_movable_bytes(&c->harness->node),
+            (int)MIN_OF(reply.len, 60), reply.ptr);
     }
     own->op_count = 0;
     if (c->ops_left == 0 && !f->has_faults && !c->harness->options.has_aof &&
