@@ -23,7 +23,7 @@ enum {
     NODE_FLASH_MIB_MIN = 2,        /* the data of a run fits after a restart with one shard */
     NODE_MEMORY_BYTES = 470 << 10, /* with one shard, buffers and requests in flight have taken 632 KiB */
     NODE_MEMORY_BYTES_PER_SHARD = 190 << 10, /* about what a busy shard needs besides its values */
-    NODE_COMPRESSOR_BYTES = 256 << 10,       /* on each shard: the buffers for a value and for its frame */
+    NODE_DICTIONARY_BYTES = 570 << 10,       /* a server may have one dictionary, however low its limit is */
     NODE_BACKLOG_BYTES = 16 << 10,
     NODE_RARE_FAULT_ONE_IN = 5000,
 };
@@ -35,9 +35,8 @@ void node_tier_configure(struct config *config, const struct node_options *optio
     config_flash_mut(config)->flash_spill_all = options->tier == NODE_TIER_SPILL_ALL;
     if (options->tier == NODE_TIER_SPILL_ALL)
         return;
-    uint64_t shard_bytes =
-        NODE_MEMORY_BYTES_PER_SHARD + (options->has_compression ? NODE_COMPRESSOR_BYTES : 0);
-    config_memory_mut(config)->maxmemory = NODE_MEMORY_BYTES + shard_bytes * options->shards;
+    config_memory_mut(config)->maxmemory = NODE_MEMORY_BYTES + NODE_MEMORY_BYTES_PER_SHARD * options->shards +
+                                           (options->has_compression ? NODE_DICTIONARY_BYTES : 0);
     must(config_put(config, config_id_of("maxmemory-policy"), BYTES_LIT("noeviction"), &error));
     config_replication_mut(config)->repl_backlog_size = NODE_BACKLOG_BYTES;
 }
