@@ -3,6 +3,7 @@
 
 #include "core/base/mem.h"
 #include "core/base/min_max.h"
+#include "core/io/io.h"
 
 enum { OUT_QUEUE_FIRST = 8 };
 
@@ -80,6 +81,25 @@ size_t out_queue_peek(const struct out_queue *queue, struct iovec *pieces, size_
     return bytes;
 }
 
+static size_t count_refs(const struct buf *block) {
+    return block->refs != NULL ? block->refs->count : 0;
+}
+
+/* Frees the sent text of the first block, once that is most of it. */
+static void drop_sent_text(struct out_queue *queue) {
+    struct buf *block = &queue->ring[queue->head];
+    struct buf_span unsent = buf_span_from(block, queue->sent.text);
+    if (!io_is_mostly_sent(block->len, unsent.text.len))
+        return;
+    struct buf copy = {0};
+    buf_reserve(&copy, unsent.text.len);
+    buf_put_span(&copy, unsent);
+    queue->sent.text = 0;
+    queue->sent.ref -= count_refs(block) - count_refs(&copy);
+    buf_deinit(block);
+    *block = copy;
+}
+
 void out_queue_consume(struct out_queue *queue, size_t bytes) {
     queue->bytes -= bytes;
     while (bytes != 0) {
@@ -95,6 +115,8 @@ void out_queue_consume(struct out_queue *queue, size_t bytes) {
             buf_deinit(&sent);
         }
     }
+    if (queue->count != 0)
+        drop_sent_text(queue);
 }
 
 size_t out_queue_charged_bytes(const struct out_queue *queue) {

@@ -37,7 +37,7 @@ struct buf out_queue_pop(struct out_queue *queue);
 /* Describes up to `bytes_max` unsent bytes in up to *count pieces. Updates *count and returns the bytes. */
 size_t out_queue_peek(const struct out_queue *queue, struct iovec *pieces, size_t *count, size_t bytes_max);
 
-/* Drops `bytes` from the front. */
+/* Drops `bytes` from the front. That may move the other bytes, so the pieces of out_queue_peek become invalid. */
 void out_queue_consume(struct out_queue *queue, size_t bytes);
 
 /* Unsent bytes that are references to blobs. */

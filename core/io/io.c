@@ -441,13 +441,26 @@ void io_file_block_end(struct io *io) {
 
 /* ---- shared by the backends ---- */
 
+/* Replaces `rest` by a copy of `unsent`, which may be a part of it. */
+static void io_copy_rest(struct io_stream *stream, struct bytes unsent) {
+    char *copy = mem_alloc_uncounted(unsent.len);
+    memcpy(copy, unsent.ptr, unsent.len);
+    mem_free(stream->rest);
+    stream->rest = copy;
+    stream->rest_bytes = stream->unsent_bytes = unsent.len;
+}
+
 void io__keep_rest(struct io_stream *stream, size_t sent) {
     dcheck(sent < stream->sending.len && !stream->rest);
-    size_t left = stream->sending.len - sent;
-    stream->rest = mem_alloc_uncounted(left);
-    memcpy(stream->rest, stream->sending.ptr + sent, left);
-    stream->rest_bytes = stream->unsent_bytes = left;
+    io_copy_rest(stream, bytes_of(stream->sending.ptr + sent, stream->sending.len - sent));
     stream->flags |= IO_STREAM_BUSY; /* I2 */
+}
+
+void io__advance_rest(struct io_stream *stream, size_t sent) {
+    dcheck(sent <= stream->unsent_bytes);
+    stream->unsent_bytes -= sent;
+    if (stream->unsent_bytes != 0 && io_is_mostly_sent(stream->rest_bytes, stream->unsent_bytes))
+        io_copy_rest(stream, io__rest(stream));
 }
 
 void io__drop_rest(struct io_stream *stream) {

@@ -302,6 +302,14 @@ bool io_stream_peer_name(const struct io_stream *stream, struct buf *name);
  * false if there is no such URI. Do not call it before on_secured. */
 bool io_stream_peer_uri(const struct io_stream *stream, unsigned n, struct buf *uri);
 
+/* True if the unsent end of a buffer of `bytes` should move to a buffer of its own. Memory limits count only unsent
+ * output, so a client that stops reading must not keep much more than that alive. Each move at least halves the buffer,
+ * so all moves together copy less than its first size. */
+static inline bool io_is_mostly_sent(size_t bytes, size_t unsent_bytes) {
+    enum { IO_SENT_KEEP_BYTES = 64 << 10 };
+    return bytes - unsent_bytes > unsent_bytes + IO_SENT_KEEP_BYTES;
+}
+
 /* The memory that the stream's buffered TLS data takes, not including unsent_bytes. As in Redis, OpenSSL's state for
  * the session is left out, because every connection needs that whatever its client does. The stream must use TLS. */
 size_t io_stream_tls_bytes(const struct io_stream *stream);

@@ -146,6 +146,9 @@ static inline struct bytes io__rest(const struct io_stream *stream) {
     return bytes_of(stream->rest + (stream->rest_bytes - stream->unsent_bytes), stream->unsent_bytes);
 }
 
+/* Drops `sent` bytes from the front of io__rest. That may move the others, so no send of them may be in flight. */
+void io__advance_rest(struct io_stream *stream, size_t sent);
+
 /* Frees the remainder of a short send, if there is one. The stream is not busy afterwards. */
 void io__drop_rest(struct io_stream *stream);
 

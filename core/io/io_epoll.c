@@ -155,7 +155,7 @@ static void send_rest(struct epoll *e, struct io_stream *stream) {
         fail_send(e, stream);
         return;
     }
-    stream->unsent_bytes -= (size_t)sent;
+    io__advance_rest(stream, (size_t)sent);
     if (stream->unsent_bytes > 0)
         return;
     io__drop_rest(stream);

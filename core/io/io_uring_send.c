@@ -76,7 +76,7 @@ void io_uring_send__resent(struct uring *u, const struct io_uring_cqe *cqe) {
     must(stream && (stream->flags & IO_STREAM_RESENDING));
     stream->flags &= ~(uint32_t)IO_STREAM_RESENDING; /* I2 */
     if (cqe->res > 0)
-        stream->unsent_bytes -= (size_t)cqe->res;
+        io__advance_rest(stream, (size_t)cqe->res);
     if (stream->flags & IO_STREAM_CLOSING) {
         io_uring_send__check_closed(u, stream);
     } else if (!is_short(cqe->res)) {

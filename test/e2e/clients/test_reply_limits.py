@@ -3,10 +3,12 @@
 Redis 8.8 closes a client whose reply passes client-output-buffer-limit, and still runs the rest of its transaction
 (networking.c, closeClientOnOutputBufferLimitReached; tests/unit/obuf-limits.tcl)."""
 
+import contextlib
+
 import pytest
 
 from support.memory import growth_below
-from support.resp import Closed, Error
+from support.resp import Client, Closed, Error, encode
 
 LIMITS = {"client-output-buffer-limit": "normal 1mb 0 0", "maxmemory-clients": "4mb"}
 GROWTH_BYTES_MAX = 40 << 20  # without the limits, each case takes more than twice this
@@ -152,3 +154,29 @@ def test_sort_does_not_copy_a_long_weight_or_pattern_for_each_element(limited, b
     with growth_below(limited, GROWTH_BYTES_MAX):
         assert client("SORT", "l", "BY", by, "ALPHA", "STORE", by[:-1] + "1") == 1000
     assert client("LRANGE", by[:-1] + "1", 499, 500) == [b"2", b"1"]
+
+
+def receive(client, count):
+    data = bytearray()
+    while len(data) < count:
+        data += client.sock.recv(count - len(data)) or pytest.fail("the server has closed the connection")
+    return data
+
+
+@pytest.mark.parametrize("backend", ["io_uring", "epoll"])
+@pytest.mark.parametrize("item_count, reader_count", [(4000, 40), (1000, 150)], ids=["queued", "short send"])
+def test_a_client_that_stops_reading_holds_only_the_end_of_its_reply(new_server, tmp_path, backend, item_count, reader_count):
+    """The limits count only unsent bytes. Redis 8.8 frees each block of a reply once it is sent (networking.c, _writevToClient).
+    A Unix socket takes at most about 250 kB, so the server still has the end of each reply."""
+    path = str(tmp_path / "socket")
+    server = new_server(shards=1, backend=backend, args={"unixsocket": path})
+    items = [b"%1000d" % i for i in range(item_count)]
+    assert server.client()("RPUSH", "list", *items) == item_count
+    reply, end_bytes = encode(*items), 300_000
+    with contextlib.ExitStack() as stack:
+        readers = [stack.enter_context(Client(path=path)) for _ in range(reader_count)]
+        with growth_below(server, reader_count * len(reply) // 2):
+            for reader in readers:
+                reader.send("LRANGE", "list", 0, -1)
+                assert receive(reader, len(reply) - end_bytes) == reply[:-end_bytes]
+        assert all(receive(reader, end_bytes) == reply[-end_bytes:] for reader in readers)

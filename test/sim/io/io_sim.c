@@ -234,7 +234,7 @@ static void poll_sends(struct sim_io *s, struct io_stream *stream) {
             sim_fail_send(s, stream);
             return;
         }
-        stream->unsent_bytes -= (size_t)sent;
+        io__advance_rest(stream, (size_t)sent);
         if (stream->unsent_bytes == 0) {
             io__drop_rest(stream);
             io_reaped__drained(&s->reaped, stream);

@@ -74,3 +74,36 @@ Test(out_queue, references_are_sent_in_place_and_released) {
     }
     blob_release(blob);
 }
+
+/* The steps end inside the text, inside a reference, and at both ends of one. */
+Test(out_queue, a_large_block_is_freed_as_it_is_sent) {
+    enum { TEXT_BYTES = 990, REF_BYTES = 10, REF_COUNT = 1000 };
+    static const size_t steps[] = {990, 995, 1000, 70000, 70990, 70995, 999999};
+    struct blob *blob = blob_new_copy(BYTES_LIT("0123456789"));
+    for (size_t s = 0; s < COUNT_OF(steps); s++) {
+        struct out_queue queue = {0};
+        struct buf block = {0}, expected = {0};
+        for (size_t i = 0; i < REF_COUNT; i++) {
+            buf_printf(&block, "%*zu", TEXT_BYTES, i);
+            buf_put_ref(&block, blob, bytes_of(blob->data, REF_BYTES));
+            buf_printf(&expected, "%*zu0123456789", TEXT_BYTES, i);
+        }
+        buf_put_char(&block, '\n');
+        buf_put_char(&expected, '\n');
+        out_queue_push(&queue, &block);
+        for (size_t at = 0; at < expected.len;) {
+            struct iovec pieces[2 * REF_COUNT + 1];
+            size_t count = COUNT_OF(pieces);
+            size_t bytes = out_queue_peek(&queue, pieces, &count, steps[s]);
+            for (size_t i = 0; i < count; at += pieces[i++].iov_len)
+                cr_assert_eq(memcmp(pieces[i].iov_base, expected.ptr + at, pieces[i].iov_len), 0);
+            out_queue_consume(&queue, bytes);
+            cr_assert_eq(queue.bytes, expected.len - at);
+            cr_assert_leq(out_queue_shared_bytes(&queue), queue.bytes / 100 + 2 * REF_BYTES);
+            cr_assert_leq(out_queue_charged_bytes(&queue), 2 * queue.bytes + 100000);
+        }
+        cr_assert_not(blob_is_shared(blob));
+        buf_deinit(&expected);
+    }
+    blob_release(blob);
+}
