@@ -100,6 +100,21 @@ static void drop_sent_text(struct out_queue *queue) {
     *block = copy;
 }
 
+/* Like drop_sent_text, for the reference that is being sent. A copy of a shared blob would only add memory. */
+static void drop_sent_data(struct out_queue *queue) {
+    struct buf_refs *refs = queue->ring[queue->head].refs;
+    struct buf_ref *ref = &refs->items[queue->sent.ref];
+    struct bytes unsent =
+        bytes_of(ref->data.ptr + queue->sent.ref_bytes, ref->data.len - queue->sent.ref_bytes);
+    if (!io_is_mostly_sent(ref->data.len, unsent.len) || blob_is_shared(ref->blob))
+        return;
+    struct blob *copy = blob_new_copy(unsent);
+    blob_release(ref->blob);
+    *ref = (struct buf_ref){ref->at, copy, bytes_of(copy->data, unsent.len)};
+    refs->bytes -= queue->sent.ref_bytes;
+    queue->sent.ref_bytes = 0;
+}
+
 void out_queue_consume(struct out_queue *queue, size_t bytes) {
     queue->bytes -= bytes;
     while (bytes != 0) {
@@ -117,6 +132,8 @@ void out_queue_consume(struct out_queue *queue, size_t bytes) {
     }
     if (queue->count != 0)
         drop_sent_text(queue);
+    if (queue->sent.ref_bytes != 0)
+        drop_sent_data(queue);
 }
 
 size_t out_queue_charged_bytes(const struct out_queue *queue) {

@@ -163,13 +163,14 @@ def receive(client, count):
     return data
 
 
-@pytest.mark.parametrize("backend", ["io_uring", "epoll"])
-@pytest.mark.parametrize("item_count, reader_count", [(4000, 40), (1000, 150)], ids=["queued", "short send"])
-def test_a_client_that_stops_reading_holds_only_the_end_of_its_reply(new_server, tmp_path, backend, item_count, reader_count):
+@pytest.mark.parametrize("shards, backend, item_count, reader_count",
+                         [(1, "io_uring", 4000, 40), (8, "io_uring", 4000, 60), (1, "io_uring", 1000, 150), (1, "epoll", 1000, 150)],
+                         ids=["queued", "from another shard", "short send", "short send with epoll"])
+def test_a_client_that_stops_reading_holds_only_the_end_of_its_reply(new_server, tmp_path, shards, backend, item_count, reader_count):
     """The limits count only unsent bytes. Redis 8.8 frees each block of a reply once it is sent (networking.c, _writevToClient).
     A Unix socket takes at most about 250 kB, so the server still has the end of each reply."""
     path = str(tmp_path / "socket")
-    server = new_server(shards=1, backend=backend, args={"unixsocket": path})
+    server = new_server(shards=shards, backend=backend, args={"unixsocket": path})
     items = [b"%1000d" % i for i in range(item_count)]
     assert server.client()("RPUSH", "list", *items) == item_count
     reply, end_bytes = encode(*items), 300_000

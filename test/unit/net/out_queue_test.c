@@ -107,3 +107,29 @@ Test(out_queue, a_large_block_is_freed_as_it_is_sent) {
     }
     blob_release(blob);
 }
+
+Test(out_queue, a_large_blob_is_freed_as_it_is_sent_unless_it_is_shared) {
+    struct buf expected = {0};
+    for (unsigned i = 0; i < 100000; i++)
+        buf_printf(&expected, "%10u", i);
+    for (int is_shared = 0; is_shared < 2; is_shared++) {
+        struct out_queue queue = {0};
+        struct buf block = {0};
+        buf_put_bytes(&block, buf_bytes(&expected));
+        buf_move_to_blob(&block, 0);
+        struct blob *shared = is_shared ? blob_retain(block.refs->items[0].blob) : NULL;
+        out_queue_push(&queue, &block);
+        for (size_t at = 0; at < expected.len;) {
+            struct iovec piece;
+            size_t count = 1, bytes = out_queue_peek(&queue, &piece, &count, 30000);
+            cr_assert_eq(memcmp(piece.iov_base, expected.ptr + at, bytes), 0);
+            cr_assert(!is_shared || at == expected.len - 1 || piece.iov_base == shared->data + at);
+            out_queue_consume(&queue, bytes);
+            at += bytes;
+            cr_assert_eq(queue.bytes, expected.len - at);
+            cr_assert(is_shared || out_queue_charged_bytes(&queue) <= 3 * queue.bytes + 100000);
+        }
+        blob_release(shared);
+    }
+    buf_deinit(&expected);
+}
