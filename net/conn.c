@@ -289,6 +289,7 @@ void conn_trim(struct conn *conn) {
     if (conn->out.len == 0)
         buf_deinit(&conn->out);
     buf_deinit(&conn->sending);
+    out_queue_trim(&conn->waiting);
     if (reply_order_is_idle(&conn->order))
         reply_order_trim(&conn->order);
 }

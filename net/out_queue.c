@@ -115,6 +115,13 @@ static void drop_sent_data(struct out_queue *queue) {
     queue->sent.ref_bytes = 0;
 }
 
+void out_queue_trim(struct out_queue *queue) {
+    if (queue->count != 0)
+        drop_sent_text(queue);
+    if (queue->sent.ref_bytes != 0)
+        drop_sent_data(queue);
+}
+
 void out_queue_consume(struct out_queue *queue, size_t bytes) {
     queue->bytes -= bytes;
     while (bytes != 0) {
@@ -130,10 +137,7 @@ void out_queue_consume(struct out_queue *queue, size_t bytes) {
             buf_deinit(&sent);
         }
     }
-    if (queue->count != 0)
-        drop_sent_text(queue);
-    if (queue->sent.ref_bytes != 0)
-        drop_sent_data(queue);
+    out_queue_trim(queue);
 }
 
 size_t out_queue_charged_bytes(const struct out_queue *queue) {

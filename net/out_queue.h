@@ -37,8 +37,12 @@ struct buf out_queue_pop(struct out_queue *queue);
 /* Describes up to `bytes_max` unsent bytes in up to *count pieces. Updates *count and returns the bytes. */
 size_t out_queue_peek(const struct out_queue *queue, struct iovec *pieces, size_t *count, size_t bytes_max);
 
-/* Drops `bytes` from the front. That may move the other bytes, so the pieces of out_queue_peek become invalid. */
+/* Drops `bytes` from the front, and calls out_queue_trim. */
 void out_queue_consume(struct out_queue *queue, size_t bytes);
+
+/* Frees the sent part of a block or blob that is mostly sent (io_is_mostly_sent). That moves the rest, so the pieces of
+ * out_queue_peek become invalid. A shared blob stays as it is, so call this again while the client does not read. */
+void out_queue_trim(struct out_queue *queue);
 
 /* Unsent bytes that are references to blobs. */
 size_t out_queue_shared_bytes(const struct out_queue *queue);

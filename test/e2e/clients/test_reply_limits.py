@@ -7,8 +7,9 @@ import contextlib
 
 import pytest
 
-from support.memory import growth_below
+from support.memory import growth_below, has_sanitizer, status_bytes
 from support.resp import Client, Closed, Error, encode
+from support.wait import wait_until
 
 LIMITS = {"client-output-buffer-limit": "normal 1mb 0 0", "maxmemory-clients": "4mb"}
 GROWTH_BYTES_MAX = 40 << 20  # without the limits, each case takes more than twice this
@@ -181,3 +182,18 @@ def test_a_client_that_stops_reading_holds_only_the_end_of_its_reply(new_server,
                 reader.send("LRANGE", "list", 0, -1)
                 assert receive(reader, len(reply) - end_bytes) == reply[:-end_bytes]
         assert all(receive(reader, end_bytes) == reply[-end_bytes:] for reader in readers)
+
+
+@pytest.mark.slow
+def test_the_end_of_an_unread_reply_does_not_keep_a_deleted_value_alive(new_server, tmp_path):
+    path, value, end_bytes = str(tmp_path / "socket"), bytes(range(256)) * (1 << 18), 300_000
+    server = new_server(shards=1, args={"unixsocket": path})
+    client = server.client()
+    assert client("SET", "key", value) == "OK"
+    with Client(path=path) as reader:
+        reader.send("GET", "key")
+        receive(reader, len(b"$%d\r\n" % len(value)) + len(value) - end_bytes)
+        before = status_bytes(server, "VmRSS")
+        assert client("DEL", "key") == 1
+        wait_until(lambda: status_bytes(server, "VmRSS") < before - len(value) // 2 or has_sanitizer())
+        assert receive(reader, end_bytes) == value[-end_bytes:]
