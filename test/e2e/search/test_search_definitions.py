@@ -183,6 +183,7 @@ def test_flushes_and_nodes_that_join(new_server):
     run(empty.client, "FLUSHALL", f"CLUSTER SETSLOT 1 IMPORTING {a.id}", f"CLUSTER SETSLOT 1 NODE {empty.id}")
     wait_for_agreement(nodes)
     wait_for_names(nodes, "idx")
+    assert b.client.do(CREATE) == "Index already exists"  # this waits until the new owner has its copy, which would cancel a flush
     assert [node("FLUSHALL") for node in nodes] + [b.client.do(CREATE)] == ["OK"] * 5
     run(a.client, "HSET doc:{b} t a")
     run(b.client, "FLUSHALL")
