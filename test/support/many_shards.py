@@ -69,6 +69,7 @@ FIXED_COUNTS = {
         "test_db_limits.py::test_a_deletion_makes_room_at_once_in_a_full_database_without_a_limit",
     ),
     "needs its keys or clients on certain shards": (
+        "test_flash_stalls.py::test_making_room_for_a_running_request_does_not_spill_its_value",
         "test_quick_remedies.py::test_writes_resume_when_a_script_is_killed_or_a_busy_shard_goes_on",
         "test_stream_heartbeats.py::test_a_replica_with_a_stalled_stream_lags_until_the_stream_moves",
         "test_server_budgets.py::test_writes_wait_at_one_limit_for_the_replication_logs",
