@@ -270,11 +270,18 @@ def test_an_operator_can_accept_the_empty_primary(site):
     wait_until(lambda: replica("GET", "a") is None and primary("SET", "b", 1) == "OK")
 
 
+def announced_offset(observer, node):
+    entries = [dict(zip(entry[::2], entry[1::2])) for shard in observer("CLUSTER", "SHARDS") for entry in shard[3]]
+    return next(entry[b"replication-offset"] for entry in entries if entry[b"id"] == node.id.encode())
+
+
 @pytest.mark.parametrize("address", ["same", "new"])
 def test_a_cache_primary_that_crashes_in_a_cluster_is_replaced(new_server, monkeypatch, address):
     """It is back long before cluster-node-timeout. Redis 8.8.0 then empties the replica."""
     old, _, _, new = create_cluster(new_server, 3, 1, shards=1, args={"cluster-node-timeout": 600000})
     assert old.client.pipeline("SET b 1", "WAIT 1 0", "CLUSTER SAVECONFIG") == ["OK", 1, "OK"]
+    if address == "new":  # a change of address within 100 ms of the first sync hides that sync from the replica's bus thread
+        wait_until(lambda: announced_offset(old, new) > 0)
     old.server.kill()
     if address == "same":
         wait_until(lambda: can_listen_on(old.port))
