@@ -267,8 +267,12 @@ def test_only_a_user_without_hidden_keys_gets_compressed_sizes(new_server):
     server, admin = start_compressed(new_server)
     user = log_in(server, "~k:*")
     plain = sum(user.pipeline(*(("MEMORY", "USAGE", f"k:{n}") for n in range(TRAINED))))
-    expanded = stat(admin, "compression_expanded")
-    assert report(admin)["total"]["bytes"] < 0.4 * plain and stat(admin, "compression_expanded") == expanded
+
+    def report_expands_nothing():  # a sweep may still be expanding values to compress them with their dictionary
+        expanded = stat(admin, "compression_expanded")
+        assert report(admin)["total"]["bytes"] < 0.4 * plain
+        return stat(admin, "compression_expanded") == expanded
+    wait_until(report_expands_nothing)
     assert report(user)["total"]["bytes"] == plain
     assert admin("CONFIG", "SET", "compression-enabled", "no") == "OK"
     write(admin, records(TRAINED))

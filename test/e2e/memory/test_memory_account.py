@@ -567,7 +567,10 @@ def test_a_key_that_fills_the_server_gets_its_ttl_after_others_have_used_up_the_
     client = new_server(shards=1, args={"hz": 1}).client()
     run(client, [("SET", "large", bytes(MB)), *OVERDRAWING["EXPIRE"][0]])
     limit(client, "noeviction", -1)
-    assert send(client, OVERDRAWING["EXPIRE"][1])[-1].code == "OOM"
+    expires = OVERDRAWING["EXPIRE"][1]
+    send(client, expires[:30000])
+    replies = (client(*command) for command in expires[30000:])  # a periodic check may just have made room for some more
+    assert next(reply for reply in replies if reply != 1).code == "OOM"
     overfill = ("EVAL", "while type(redis.pcall('RPUSH', 'list', string.rep('x', 1000))) == 'number' do end", 0)
     assert client.pipeline("DEL large", "SET lock 1", overfill, "EXPIRE lock 100") == [1, "OK", None, 1]
     assert info(client, "used_memory") > info(client, "maxmemory") + MB // 8
