@@ -32,6 +32,7 @@ EXEMPT_FROM_FLASH = {
         "test_sync_per_shard.py::test_a_large_element_is_not_copied_for_each_replica",
     ),
     "expects eviction or OOM at maxmemory, where the tier makes room instead": (
+        "test_replication.py::test_evicted_keys_are_deleted_on_the_replica",
         "test_quick_remedies.py::test_a_full_server_runs_scripts_once_it_has_room",
         "test_search_model.py::test_evicted_keys_leave_the_results",
         "test_blocking.py::test_maxmemory_is_rechecked_when_a_move_unblocks",
