@@ -158,7 +158,8 @@ def test_a_cold_read_holds_up_no_other_key(start):
 
 
 def test_a_command_cannot_pull_the_whole_file_into_ram(start):
-    """With one shard, no write runs before the gate can hold it back. Other shards could fill so small a limit before this one's thread has a CPU."""
+    """The server has one shard. With more, the writes that set up the test can get OOM on a busy machine if the device lags
+    (docs/guides/LIMITATIONS.md)."""
     client = start(ALL_COLD | {"maxmemory": "8mb", "flash-size": "128mb"}, shards=1).client()
     keys = [f"{{a}}{i}" for i in range(800)]
     assert {client("SETRANGE", key, 100_000, "x") for key in keys} == {100_001}
