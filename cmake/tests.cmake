@@ -215,13 +215,15 @@ if(BASALT_YIELD)
                 "shards_sim;1;266" # a write follows an EXEC that pauses writes, and has waited for compressed values
                 "shards_sim;1;500548" # a BGSAVE arrives after the shutdown has ended the saves
                 "shards_sim;1;500811" # making room for a routed write spills the value that it needs
+                "shards_sim;1;2876507769" # a shard closes a training sample while another one adds a value
                 "power_sim;1;1548701574") # a process crash keeps the second half of an unacknowledged pipeline
         string(REPLACE ";1;" "_" name "${run}")
         add_test(NAME sim/${name} COMMAND sim_${run})
         set_tests_properties(sim/${name} PROPERTIES LABELS sim TIMEOUT 600 ENVIRONMENT SIM_COMPRESS=no)
     endforeach()
     set_property(TEST sim/group_sim_8 APPEND PROPERTY ENVIRONMENT SIM_TIER=usual)
-    set_property(TEST sim/shards_sim_266 sim/shards_sim_500548 PROPERTY ENVIRONMENT SIM_COMPRESS=yes)
+    set_property(TEST sim/shards_sim_266 sim/shards_sim_500548 sim/shards_sim_2876507769
+                 PROPERTY ENVIRONMENT SIM_COMPRESS=yes)
     set_property(TEST sim/shards_sim_128 sim/shards_sim_500548 sim/shards_sim_500811 APPEND PROPERTY ENVIRONMENT SIM_TIER=flash)
 endif()
 

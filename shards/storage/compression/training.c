@@ -189,9 +189,25 @@ static void sample_close(struct shard *shard, struct training_sample *sample) {
     struct dictionaries *all = shard->server->dictionaries;
     set_sampled(all, dictionaries_find_kind(all, sample->kind, false), false);
     sample->state = SAMPLE_CLOSED;
-    sample->message = (struct message){.run = sample_on_closed};
+    sample->is_unsent = true;
     atomic_fetch_add_explicit(&shard->server->training->closed_count, 1, memory_order_relaxed);
-    shard_send(shard, 0, &sample->message); /* I2 */
+}
+
+/* Releases the mutex, and then sends the samples that this shard has closed. A send may have to wake shard 0, and other
+ * shards should not wait for that. */
+static void unlock_and_send(struct shard *shard) {
+    struct training_sample *samples = shard->server->training->samples, *closed[TRAINING_SAMPLES_MAX];
+    unsigned count = 0;
+    for (struct training_sample *sample = samples; sample < samples + TRAINING_SAMPLES_MAX; sample++) {
+        if (sample->is_unsent)
+            closed[count++] = sample;
+        sample->is_unsent = false;
+    }
+    pthread_mutex_unlock(&shard->server->dictionaries->mutex);
+    for (unsigned i = 0; i < count; i++) {
+        closed[i]->message = (struct message){.run = sample_on_closed};
+        shard_send(shard, 0, &closed[i]->message); /* I2 */
+    }
 }
 
 /* Time alone is not enough, because a load can bring all values of a large kind within seconds. */
@@ -266,7 +282,7 @@ void training_add(struct shard *shard, uint64_t kind, struct bytes form, double 
         if (trial_is_full(&s->trial))
             sample_close(shard, s);
     }
-    pthread_mutex_unlock(&shard->server->dictionaries->mutex);
+    unlock_and_send(shard);
 }
 
 void training_end_samples(struct shard *shard) {
@@ -275,7 +291,7 @@ void training_end_samples(struct shard *shard) {
     for (struct training_sample *sample = samples; sample < samples + TRAINING_SAMPLES_MAX; sample++)
         if (sample->state == SAMPLE_OPEN)
             sample_end(shard, sample);
-    pthread_mutex_unlock(&shard->server->dictionaries->mutex);
+    unlock_and_send(shard);
 }
 
 void training_discard(struct server *server, int first_db, int last_db) {

@@ -13,13 +13,14 @@
 
 enum { TRAINING_SAMPLES_MAX = 4 };
 
-/* The fields belong to training.c, and are guarded by the mutex of the dictionaries. During SAMPLE_CLOSED, the trial
- * and the results belong to the job instead. */
+/* The fields belong to training.c, and are guarded by the mutex of the dictionaries. During SAMPLE_CLOSED, the trial,
+ * the message and the results belong to the job instead. */
 struct training_sample {
     enum { SAMPLE_FREE, SAMPLE_OPEN, SAMPLE_CLOSED } state;
     uint64_t kind;         /* 0: its database was flushed or swapped while the sample was closed */
     int64_t opened_ms;     /* monotonic */
     unsigned other_probes; /* of other kinds, since its last value */
+    bool is_unsent;        /* closed by the shard that has the mutex, which sends it after the unlock */
     struct trial trial;
     struct message message; /* takes a closed sample to shard 0 */
     struct background_io job;
