@@ -141,12 +141,17 @@ def test_a_replica_holds_what_its_primary_does(new_server, way):
 
 @pytest.mark.parametrize("policy", ["allkeys-lru", pytest.param("noeviction", marks=pytest.mark.slow)])
 def test_a_slot_of_more_than_maxmemory_is_imported(new_server, policy):
+    """An import consists of writes, which do not wait for a training. On a busy machine, they would fill so small a limit
+    first. So the destination has had values of the same kind, whose keys have the same first three words."""
     source, dest = create_cluster(new_server, 2, args=FULL | {"maxmemory-policy": policy})
-    overfill(source, prefix="{b}")
+    own, imported = "shop:user:record:{a}", "shop:user:record:{b}"
+    overfill(dest, TRAINED, own)
+    assert dest("DEL", *(f"{own}{i}" for i in range(TRAINED))) == TRAINED
+    overfill(source, prefix=imported)
     task = slot_migration.start(dest)
     wait_until(lambda: (status := slot_migration.status(dest))["state"] == "completed" or status["last_error"])
     assert [slot_migration.status(dest)[field] for field in ("id", "last_error")] == [task, ""]
-    assert_complete_and_bounded(dest, "{b}", peak=2 * LIMIT)
+    assert_complete_and_bounded(dest, imported, peak=2 * LIMIT)
 
 
 def test_a_warm_restart_keeps_values_compressed(new_server):
