@@ -63,6 +63,8 @@ class Cost(NamedTuple):
 
 # (factor, slack): a cost with many shards may be the factor times that with few, plus the slack.
 COMMAND_BOUND = 1.1, Cost(messages=8, work=300, memory=4 << 10)
+# BACKUP CLEANUP waits for a background thread. If that is quick, it saves one iteration of the event loop, of 1,100 blocks.
+OWN_BOUNDS = {"backup|cleanup": (1.1, COMMAND_BOUND[1]._replace(work=1500))}
 JOB_BOUND = 1.5, Cost(messages=8, work=10_000, memory=8 << 20)
 
 
@@ -157,6 +159,7 @@ def compare_commands(lab, cases, args=None, repeats=1):
     for name, steps in cases.items():
         placed = list(map(tagged, steps))
         steps = placed if meters[FEW].command_cost(placed)[1] else steps  # a script, for example, may name its keys itself
-        found[name] = compare(name, lambda shards, steps=steps: meters[shards].command_cost(steps)[0], COMMAND_BOUND, COMMAND_TRIES)
+        bound = OWN_BOUNDS.get(name, COMMAND_BOUND)
+        found[name] = compare(name, lambda shards, steps=steps: meters[shards].command_cost(steps)[0], bound, COMMAND_TRIES)
     suspects = {name: cases[name] for name in cases if found[name]}
     return compare_commands(lab, suspects, args, repeats - 1) if suspects and repeats else sum(found.values(), [])
