@@ -49,10 +49,15 @@ bool deployment_has(unsigned traits) {
 
 /* ---- nodes ---- */
 
+/* SENTINEL MASTER would not do: it shows the old primary until a failover has reconfigured all replicas. */
+int64_t group_announced_port(const struct group *group) {
+    const struct machine *sentinel = deployment.sentinels[0]->machine;
+    return reply_number(ask(sentinel, "SENTINEL GET-MASTER-ADDR-BY-NAME %s", group->name), "\r\n$4\r\n");
+}
+
 /* Does what the start script of a container does. The last `replicaof` in the file counts. */
 static void generate_role(const struct node *node) {
-    const char *reply = ask(deployment.sentinels[0]->machine, "SENTINEL MASTER %s", node->group->name);
-    int64_t port = reply_number(reply, "port\r\n$4\r\n");
+    int64_t port = group_announced_port(node->group);
     struct buf text = {0};
     if (port > 0 && machine_read_file(node->machine, MACHINE_CONFIG_FILE, &text)) {
         if (port == node->machine->port)

@@ -151,6 +151,9 @@ void node_deploy_sentinel(struct node *node);
 
 bool node_follows(const struct node *node, const struct node *primary);
 
+/* The port of the primary that the first sentinel tells its clients. It is not positive if there is no answer. */
+int64_t group_announced_port(const struct group *group);
+
 /* Sends REPLICAOF or CLUSTER REPLICATE. Returns false if that fails. */
 bool node_replicate(const struct node *node, const struct node *primary);
 

@@ -366,6 +366,8 @@ static void replace_primary(struct round *round) {
     if (deployment_has(TRAIT_CLUSTER | TRAIT_FILES) && random_one_in(2))
         interrupt_promotion(round);
     if (group_find_primary(round->group) == old) {
+        old->is_amnesic = false; /* it returns after all, as after a crash */
+        old->has_lost_data |= !deployment_has(TRAIT_AOF);
         node_release(old);
         return;
     }
@@ -432,8 +434,17 @@ static void accept_after_crashes(struct round *round) {
 
 /* ---- restarts ---- */
 
-static void restart_node(struct node *node, bool keeps_files) {
+/* Like node_stop, for a node that stays down for a while. If it remains the primary of running sentinels, they may
+ * replace it just after its return. Without acks, that loses the writes that it has accepted by then, as in Redis. */
+static void stop_for_a_while(struct node *node) {
     node_stop(node);
+    if (deployment_has(TRAIT_SENTINEL) && !deployment_has(TRAIT_ACKS) && node->group != NULL &&
+        group_announced_port(node->group) == node->machine->port)
+        writers_expect_recent_loss();
+}
+
+static void restart_node(struct node *node, bool keeps_files) {
+    stop_for_a_while(node);
     if (!keeps_files) {
         node->is_amnesic = true;
         machine_delete_files(node->machine, "/");
@@ -521,7 +532,7 @@ static void restart_all(struct round *round) {
     node_stop(round->group->primary);
     EACH_NODE(node) {
         if (node->group == round->group)
-            node_stop(node);
+            stop_for_a_while(node);
     }
     round_linger();
     EACH_NODE(node) {
