@@ -50,6 +50,7 @@ def test_a_later_command_is_admitted_under_the_changed_rules(server, change, und
     client = server.client()
     writes = [f"SET {A} 1", f"SET {D} 1", f"MSET {B} 1 {C} 1"]
     for form in (lambda line: [line], lambda line: ["MULTI", line, "EXEC"]):
+        assert client("FLUSHALL", "SYNC") == "OK"  # a flash tier accepts writes while it has a value to move
         assert [reply.split()[0] for reply in client.pipeline(*form(change), *writes)[-3:]] == [code] * 3
         assert client.pipeline(*form(undo), *writes)[-3:] == ["OK"] * 3
 
