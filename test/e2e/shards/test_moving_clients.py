@@ -47,13 +47,14 @@ def moves(client):
 
 
 def load(clients):
-    """Sends large requests, which are enough load even for a server under a sanitizer."""
-    request = encode("SET", "k", "x" * 1000000)
+    """Sends large requests, which are enough load even for a server under a sanitizer. They store nothing, because
+    compressing each value and moving it to flash would leave too few requests on a busy machine."""
+    request = encode("SET", "absent", "x" * 1000000, "XX")
     for _ in range(20):
         for client in clients:
             client.send_raw(request)
         for client in clients:
-            assert client.reply() == "OK"
+            assert client.reply() is None
 
 
 def test_busy_clients_spread_unless_that_is_off(start):
