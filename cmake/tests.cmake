@@ -210,6 +210,7 @@ if(BASALT_YIELD)
                 "crash_sim;1;2239227438" # a write gets its lock while the AOF closes after a failed fsync
                 "sentinel_sim;1;3805044004" # both copies of a write are lost after min-replicas-to-ack was raised
                 "group_sim;1;8" # an older AOF is put back before a start that could be warm
+                "group_sim;1;4283357148" # the fourth node gets min-replicas-to-ack after the others have formed the group
                 "cluster_sim;1;15" # a replica that has been removed stands without a proof
                 "shards_sim;1;128" # flash writes fail while the shard lock prevents evictions
                 "shards_sim;1;266" # a write follows an EXEC that pauses writes, and has waited for compressed values

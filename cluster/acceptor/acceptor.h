@@ -103,6 +103,8 @@ struct acceptor {
         int64_t offset;  /* the peer's, at the handshake */
         bool is_trusted; /* the peer has every write of the claim */
         bool is_fetch;
+        bool has_setting; /* the call has said that this node has min-replicas-to-ack */
+        bool is_left_out; /* the peer's group is complete without this node */
     } link;
     struct acceptor_record offer; /* the claim to adopt once the data has reached `offer_end`; ID 0: none */
     int64_t offer_end;

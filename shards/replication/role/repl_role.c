@@ -477,7 +477,7 @@ static void run_link(struct shard *shard, bool may_connect) {
     replica_link_receive(shard);
     const char *objection = acceptor_may_keep_link(acceptor)
                                 ? NULL
-                                : "an election has begun, or this node has left the membership";
+                                : "an election has begun, or this node is leaving or joining its group";
     if (replica_link_maintain(shard, objection))
         replica_link_acknowledge(shard, repl_acceptor__ack_offset(shard));
     replica_link_settle(shard);

@@ -180,6 +180,21 @@ def set_acks(value, *nodes):
     assert all(node("CONFIG", "SET", "min-replicas-to-ack", value) == "OK" for node in nodes)
 
 
+@pytest.mark.parametrize("is_primary_first", [True, False])
+def test_a_connected_replica_joins_a_full_group_when_it_gets_the_setting(site, is_primary_first):
+    """The guide lets a replica with the setting join a group of any size, and CONFIG SET may reach the nodes in any order."""
+    primary, *replicas = (site.add_data(program=None) for _ in range(5))
+    site.add_sentinel(quorum=1)
+    site.wait_for_discovery()
+    assert write_to_all(primary, 4) == 1
+    if is_primary_first:
+        set_acks(1, primary)
+        wait_until(lambda: state(primary).get("member_replicas") == "2")
+    set_acks(1, *replicas, primary)
+    wait_until(lambda: state(primary).get("member_replicas") == "4")
+    assert write_to_all(primary, 4) == 2 and primary.info()["sync_full"] == "4"
+
+
 def test_the_last_node_is_promoted_once_the_setting_is_off(site):
     """As in Redis 8.8.0, although a member was away during the change."""
     old, new, away, _ = deploy(site, [], [], [])
