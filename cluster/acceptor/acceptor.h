@@ -103,8 +103,6 @@ struct acceptor {
         int64_t offset;  /* the peer's, at the handshake */
         bool is_trusted; /* the peer has every write of the claim */
         bool is_fetch;
-        bool has_setting; /* the call has said that this node has min-replicas-to-ack */
-        bool is_left_out; /* the peer's group is complete without this node */
     } link;
     struct acceptor_record offer; /* the claim to adopt once the data has reached `offer_end`; ID 0: none */
     int64_t offer_end;
@@ -243,6 +241,9 @@ void acceptor_hear(struct acceptor *w, const struct acceptor_record *announcemen
 
 bool acceptor_may_keep_link(const struct acceptor *w);
 bool acceptor_may_ack(const struct acceptor *w);
+
+/* True if the acknowledgements must say that this node has min-replicas-to-ack. That may have changed since its call. */
+bool acceptor_asks_to_join(const struct acceptor *w);
 
 /* ---- on the node that it connects to ---- */
 

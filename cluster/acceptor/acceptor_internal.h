@@ -33,11 +33,6 @@ static inline bool is_listed(const struct acceptor_record *record, uint64_t id) 
     return acceptor_record_find(record, id) >= 0;
 }
 
-/* True if the membership is large enough for this setting. Only a replica that has the setting itself then joins. */
-static inline bool is_complete(const struct acceptor_record *record, unsigned needed) {
-    return record->count >= 2 * needed + 1;
-}
-
 /* True for a primary that has a current term, which may be provisional. */
 static inline bool has_office(const struct acceptor *w) {
     return is_primary(w) && (w->is_current || w->provisional.term != 0);

@@ -185,7 +185,7 @@ static bool is_outdated(const struct acceptor *w, const struct acceptor_ticket *
 static int admit(struct acceptor *w, const struct acceptor_follower *follower) {
     const struct acceptor_record *r = office_of(w);
     struct acceptor_address address = acceptor_address_of(bytes_cstr(follower->host), follower->port);
-    bool is_wanted = follower->ticket->has_setting || !is_complete(r, w->facts.needed);
+    bool is_wanted = follower->ticket->has_setting || r->count < 2 * w->facts.needed + 1;
     if (r->needed == 0 || r->count == ACCEPTOR_MEMBERS_MAX)
         return -1;
     for (unsigned i = 0; i < r->count && !follower->ticket->was_member; i++) {

@@ -28,8 +28,7 @@ struct acceptor_record acceptor_call(struct acceptor *w) {
     w->link.promised = w->kept.record.promised;
     w->link.peer_id = w->offer.id = 0;
     w->link.is_fetch = w->source.port != 0;
-    w->link.has_setting = acceptor_record_needs_proof(&call);
-    w->link.is_trusted = w->link.is_left_out = w->is_current = w->owes_call = false;
+    w->link.is_trusted = w->is_current = w->owes_call = false;
     return call;
 }
 
@@ -86,8 +85,6 @@ static void follow_primary(struct acceptor *w, const struct acceptor_record *pri
     promise(w, primary->needed != 0 ? primary->term : primary->promised); /* I13 */
     w->link.promised = self->promised;
     w->link.is_trusted = !is_provisional(primary); /* I6 */
-    w->link.is_left_out =
-        primary->needed != 0 && !is_listed(primary, self->id) && is_complete(primary, primary->needed);
     w->is_current = false;
     w->offer.id = 0;
     if (!is_listed(primary, self->id)) {
@@ -190,6 +187,10 @@ bool acceptor_may_ack(const struct acceptor *w) {
            (!may_count || acceptor__is_saved(w)); /* I1, I2, I12 */
 }
 
+bool acceptor_asks_to_join(const struct acceptor *w) {
+    return w->facts.needed != 0 && !is_member(w);
+}
+
 /* The source's claim covers the writes that this node has acknowledged only as that election has found both nodes. */
 void acceptor_fetch(struct acceptor *w, uint64_t term, const struct acceptor_address *source) {
     const struct acceptor_record *self = &w->kept.record;
@@ -204,10 +205,6 @@ void acceptor_fetch(struct acceptor *w, uint64_t term, const struct acceptor_add
 void acceptor__update_link(struct acceptor *w) {
     const struct acceptor_facts *facts = &w->facts;
     bool is_whole = facts->is_link_up && facts->data == ACCEPTOR_DATA_INTACT;
-    if (is_whole && w->link.is_left_out && !w->link.has_setting && facts->needed != 0) {
-        w->link.id = 0; /* only another call tells the primary that this node has the setting now */
-        w->owes_call = true;
-    }
     if (w->source.port != 0 && w->link.is_fetch && (is_whole || facts->data == ACCEPTOR_DATA_SYNCING))
         w->fetch_until_ms = facts->now_ms + FENCE_MS;
     if (w->source.port != 0 && facts->now_ms >= w->fetch_until_ms)

@@ -2,6 +2,7 @@
 #include "cluster/replication/repl_handshake.h"
 
 #include "cluster/replication/repl_peer.h"
+#include "cluster/replication/repl_replica.h"
 #include "core/base/min_max.h"
 #include "core/base/num.h"
 #include "core/base/shard_set.h"
@@ -120,13 +121,16 @@ unsigned repl_handshake_put_stream(const struct repl_handshake *h, const struct 
     return 1U + has_auth;
 }
 
-void repl_handshake_put_ack(struct buf *out, int64_t applied, int64_t fsynced, bool is_relaying) {
-    struct resp_out ack = resp_command(out, (fsynced < 0 ? 3U : 5U) + (is_relaying ? 2U : 0U), "REPLCONF");
-    resp_pair(&ack, "ACK", NUM_TEXT(applied));
-    if (fsynced >= 0)
-        resp_pair(&ack, "FACK", NUM_TEXT(fsynced));
-    if (is_relaying)
-        resp_pair(&ack, "RELAY", BYTES_LIT("stock"));
+void repl_handshake_put_ack(struct buf *out, const struct repl_ack *ack) {
+    unsigned pairs = 1U + (ack->fsynced >= 0) + ack->asks_to_join + ack->is_relaying;
+    struct resp_out request = resp_command(out, 1 + 2 * pairs, "REPLCONF");
+    resp_pair(&request, "ACK", NUM_TEXT(ack->applied));
+    if (ack->fsynced >= 0)
+        resp_pair(&request, "FACK", NUM_TEXT(ack->fsynced));
+    if (ack->asks_to_join)
+        resp_pair(&request, "JOIN", BYTES_LIT("group"));
+    if (ack->is_relaying) /* version 0.2.0 looks for this pair only at the end */
+        resp_pair(&request, "RELAY", BYTES_LIT("stock"));
 }
 
 /* ---- replies ---- */

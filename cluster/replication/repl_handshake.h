@@ -131,8 +131,9 @@ void repl_handshake_end_streams(struct repl_handshake *h, bool is_used, struct b
 unsigned repl_handshake_put_stream(const struct repl_handshake *h, const struct config *config,
                                    unsigned index, struct buf *out);
 
-/* Appends REPLCONF ACK, with FACK unless `fsynced` is negative. Only Basalt may be told `is_relaying` (repl_ack). */
-void repl_handshake_put_ack(struct buf *out, int64_t applied, int64_t fsynced, bool is_relaying);
+/* Appends REPLCONF ACK, with FACK unless `fsynced` is negative. Only Basalt may be told the flags. */
+struct repl_ack;
+void repl_handshake_put_ack(struct buf *out, const struct repl_ack *ack);
 
 /* Appends AUTH with masteruser and masterauth. Returns false, and appends nothing, if there is no password. */
 bool repl_handshake_put_auth(const struct config *config, struct buf *out);

@@ -22,6 +22,8 @@ enum repl_state {
 struct repl_ack {
     int64_t applied;
     int64_t fsynced;
+    bool
+        asks_to_join; /* it is a Basalt replica that has min-replicas-to-ack, but is no member of its group */
     bool is_relaying; /* it is a Basalt replica that passes the stream on to a stock replica or tool */
 };
 

@@ -16,6 +16,7 @@
 
 #include "cluster/replication/repl_cut.h"
 #include "cluster/replication/repl_merge.h"
+#include "cluster/replication/repl_replica.h"
 #include "core/base/mem.h"
 #include "core/base/min_max.h"
 #include "core/base/time_units.h"
@@ -554,13 +555,16 @@ static bool is_stuck(const struct server *server) {
             (health_check(server).effects & HEALTH_STOPS_STREAM));
 }
 
-void replica_link_acknowledge(struct shard *shard, int64_t offset) {
+void replica_link_acknowledge(struct shard *shard, int64_t offset, bool asks_to_join) {
     struct replica *replica = shard->server->repl.replica;
     struct buf out = {0};
     enum repl_level oldest =
         repl_backlog_oldest_reader(&shard->server->repl.history->backlog, REPL_LEVEL_BASALT);
-    bool is_relaying = replica->handshake.is_basalt && oldest != REPL_LEVEL_BASALT;
-    repl_handshake_put_ack(&out, offset, replica->fsynced_offset, is_relaying);
+    struct repl_ack ack = {.applied = offset,
+                           .fsynced = replica->fsynced_offset,
+                           .asks_to_join = replica->handshake.is_basalt && asks_to_join,
+                           .is_relaying = replica->handshake.is_basalt && oldest != REPL_LEVEL_BASALT};
+    repl_handshake_put_ack(&out, &ack);
     send_data(replica, &out);
 }
 
@@ -580,8 +584,9 @@ static bool prepare_ack(struct shard *shard, int64_t now_ms) {
     replica->acked_offset = shard->server->repl.history->backlog.end;
     if (is_up)
         return true;
-    if (is_buffering(replica) && replica->handshake.total_bytes < 0)
-        repl_handshake_put_ack(&out, -1, -1, false); /* confirms nothing, but starts the stream */
+    if (is_buffering(replica) &&
+        replica->handshake.total_bytes < 0) /* confirms nothing, but starts the stream */
+        repl_handshake_put_ack(&out, &(struct repl_ack){.applied = -1, .fsynced = -1});
     else
         buf_put_char(&out, '\n');
     send_data(replica, &out);

@@ -26,8 +26,8 @@ void replica_link_receive(struct shard *shard);
  * must now call replica_link_acknowledge. */
 bool replica_link_maintain(struct shard *shard, const char *objection);
 
-/* Sends REPLCONF ACK. An `offset` of -1 confirms nothing. */
-void replica_link_acknowledge(struct shard *shard, int64_t offset);
+/* Sends REPLCONF ACK. An `offset` of -1 confirms nothing. `asks_to_join` is that of struct repl_ack. */
+void replica_link_acknowledge(struct shard *shard, int64_t offset, bool asks_to_join);
 
 /* Takes a closing link to state DOWN, once all its work has finished. */
 void replica_link_settle(struct shard *shard);

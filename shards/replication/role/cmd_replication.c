@@ -29,12 +29,16 @@ static struct repl_link *get_link(struct conn *conn) {
     return shard_conn_of(conn)->repl_link;
 }
 
-/* REPLCONF ACK offset [FACK offset] [RELAY stock]. An offset never falls. */
+/* REPLCONF ACK offset [FACK offset] [JOIN group] [RELAY stock]. An offset never falls. */
 static void note_ack(const struct exec *x, struct repl_link *link) {
     (void)num_parse_range(x->argv[2], link->ack.applied, INT64_MAX, &link->ack.applied);
-    if (x->argc >= 5 && bytes_is_word(x->argv[3], "fack"))
-        (void)num_parse_range(x->argv[4], link->ack.fsynced, INT64_MAX, &link->ack.fsynced);
-    link->ack.is_relaying = bytes_is_word(x->argv[x->argc - 2], "relay");
+    link->ack.asks_to_join = link->ack.is_relaying = false;
+    for (int i = 3; i < x->argc; i += 2) {
+        if (bytes_is_word(x->argv[i], "fack"))
+            (void)num_parse_range(x->argv[i + 1], link->ack.fsynced, INT64_MAX, &link->ack.fsynced);
+        link->ack.asks_to_join |= bytes_is_word(x->argv[i], "join");
+        link->ack.is_relaying |= bytes_is_word(x->argv[i], "relay");
+    }
     link->has_new_ack = true;
 }
 

@@ -272,6 +272,8 @@ static void see_followers(struct shard *shard, struct acceptor *w, bool may_act)
     struct server *server = shard->server;
     REPL_EACH_SESSION(session, server->repl.primary) {
         struct acceptor_follower follower = follower_of(server, session);
+        if (follower.reads_announcements) /* version 0.2 tells its setting only in the handshake */
+            follower.ticket->has_setting = session->replica.ack.asks_to_join;
         enum acceptor_duty duty = session->replica.is_tool ? ACCEPTOR_DUTY_NONE : acceptor_see(w, &follower);
         log_copy(shard, &server->repl.role->acceptor, &follower);
         if (may_act && duty == ACCEPTOR_DUTY_DISCONNECT && can_reconnect(server, &session->replica))

@@ -477,9 +477,11 @@ static void run_link(struct shard *shard, bool may_connect) {
     replica_link_receive(shard);
     const char *objection = acceptor_may_keep_link(acceptor)
                                 ? NULL
-                                : "an election has begun, or this node is leaving or joining its group";
-    if (replica_link_maintain(shard, objection))
-        replica_link_acknowledge(shard, repl_acceptor__ack_offset(shard));
+                                : "an election has begun, or this node has left the membership";
+    if (replica_link_maintain(shard, objection)) {
+        int64_t offset = repl_acceptor__ack_offset(shard); /* this updates the acceptor */
+        replica_link_acknowledge(shard, offset, acceptor_asks_to_join(acceptor));
+    }
     replica_link_settle(shard);
     if (acceptor_is_awaited(acceptor))
         shard->server->repl.replica->connect_at_ms = 0;

@@ -192,7 +192,17 @@ def test_a_connected_replica_joins_a_full_group_when_it_gets_the_setting(site, i
         wait_until(lambda: state(primary).get("member_replicas") == "2")
     set_acks(1, *replicas, primary)
     wait_until(lambda: state(primary).get("member_replicas") == "4")
-    assert write_to_all(primary, 4) == 2 and primary.info()["sync_full"] == "4"
+    assert write_to_all(primary, 4) == 2
+    assert [primary.info()[field] for field in ("sync_full", "sync_partial_ok")] == ["4", "0"]  # nobody has reconnected
+
+
+def test_a_connected_replica_that_has_lost_the_setting_does_not_enlarge_a_full_group(site):
+    primary, *replicas, _ = deploy(site, [], [], [], [], [])
+    set_acks(0, *replicas, primary)
+    wait_until(lambda: state(primary)["member_replicas"] == "0")
+    set_acks(1, primary)
+    wait_until(lambda: state(primary)["member_replicas"] == "2")
+    assert [write_to_all(primary, 4) for _ in range(3)] == [1, 2, 3] and len(members(primary)) == 3
 
 
 def test_the_last_node_is_promoted_once_the_setting_is_off(site):
