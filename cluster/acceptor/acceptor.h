@@ -242,7 +242,7 @@ void acceptor_hear(struct acceptor *w, const struct acceptor_record *announcemen
 bool acceptor_may_keep_link(const struct acceptor *w);
 bool acceptor_may_ack(const struct acceptor *w);
 
-/* True if the acknowledgements must say that this node has min-replicas-to-ack. That may have changed since its call. */
+/* True if the acknowledgements must say that this node has min-replicas-to-ack, which its call may not have said. */
 bool acceptor_asks_to_join(const struct acceptor *w);
 
 /* ---- on the node that it connects to ---- */
