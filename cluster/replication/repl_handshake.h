@@ -18,6 +18,7 @@
 #include <stdint.h>
 
 struct config;
+struct repl_ack;
 
 enum { REPL_ID_CHARS = 40, REPL_ERROR_SIZE = 320, REPL_TOKEN_SIZE = 80 };
 
@@ -132,7 +133,6 @@ unsigned repl_handshake_put_stream(const struct repl_handshake *h, const struct 
                                    unsigned index, struct buf *out);
 
 /* Appends REPLCONF ACK, with FACK unless `fsynced` is negative. Only Basalt may be told the flags. */
-struct repl_ack;
 void repl_handshake_put_ack(struct buf *out, const struct repl_ack *ack);
 
 /* Appends AUTH with masteruser and masterauth. Returns false, and appends nothing, if there is no password. */
