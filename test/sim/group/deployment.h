@@ -46,7 +46,7 @@ struct group {
 struct deployment {
     uint64_t seed;
     unsigned traits;
-    bool is_configuring; /* group_configure has run in this round */
+    bool is_configuring; /* the operator has sent CONFIG REWRITE in this round */
     struct node nodes[MACHINES_MAX];
     unsigned node_count;
     struct group groups[GROUPS_MAX];

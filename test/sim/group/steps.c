@@ -82,8 +82,8 @@ static void abort_exchange(struct round *round) {
 static void point_at_primary(struct node *node) {
     bool is_done;
     POLL(is_done, PATIENCE_S, node_replicate(node, group_find_primary(node->group)));
-    if (deployment_has(TRAIT_ACKS))
-        node_insist(node, "CONFIG REWRITE");
+    deployment.is_configuring = true;
+    node_insist(node, "CONFIG REWRITE");
 }
 
 /* Either the operator or a sentinel corrects the mistake. */

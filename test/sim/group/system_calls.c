@@ -242,7 +242,7 @@ static bool save_small_file(const char *path, struct bytes text, bool may_overwr
 }
 
 WRAP(bool, whole_file_replace, (struct io_fs *fs, const char *path, struct bytes text), (fs, path, text)) {
-    /* Without acks, only group_configure sends CONFIG REWRITE. */
+    /* Without acks, the steps say when they send CONFIG REWRITE. That of a sentinel must leave the file alone. */
     if (!deployment_has(TRAIT_ACKS) && !deployment.is_configuring && !calling_machine()->is_sentinel)
         deployment_fail("%d rewrites the operator's file", calling_machine()->port);
     return save_small_file(path, text, false);

@@ -5,6 +5,7 @@
  *   I3  Each epoch that a sentinel publishes names a node that has won a term, and no term serves two epochs.
  *       The exception is the epoch with which a restarted sentinel retraces the command FAILOVER.
  *   I4  A cluster replica becomes a primary only together with a new term, which it has promised.
+ *       The exception is a new group in which no primary has counted a replica yet. Its failovers are Redis's.
  *   I5  No sentinel sends SLAVEOF NO ONE. A loading node refuses that command, so I3 would rarely notice it.
  *
  * A term may last only milliseconds, so INFO could miss it. This file therefore wraps the server's functions. */
@@ -26,6 +27,7 @@ struct tenure {
 struct watched_node {
     int64_t off_until_ms; /* it has had min-replicas-to-ack 0 */
     size_t tenure;        /* 1 + the index of its latest; 0: it has last counted replicas without a term */
+    uint64_t group;       /* of its record; 0: none */
     unsigned unpublished_terms;       /* that it has won, and no epoch has used yet */
     struct DYNARRAY(uint64_t) epochs; /* that name it */
     struct DYNARRAY(uint64_t) promises;
@@ -68,6 +70,13 @@ static size_t note_tenure(const struct acceptor_record *record, int port) {
     }
     DYNARRAY_PUSH(&terms.tenures, ((struct tenure){record->group, record->term, port, MACHINE_NEVER}));
     return terms.tenures.count;
+}
+
+static bool is_new_group(uint64_t group) {
+    for (size_t i = 0; i < terms.tenures.count; i++)
+        if (terms.tenures.items[i].group == group)
+            return false;
+    return group != 0;
 }
 
 bool terms_has_waived_acks(int port, int64_t since_ms) {
@@ -131,6 +140,7 @@ WRAP(void, acceptor_update, (struct acceptor *w, const struct acceptor_facts *fa
     if (facts->needed == 0 || *until_ms == MACHINE_NEVER)
         *until_ms = facts->needed == 0 ? MACHINE_NEVER : simulation_now_ms();
     __real_acceptor_update(w, facts);
+    terms.nodes[calling_machine()->host].group = acceptor_view(w)->group;
 }
 
 WRAP(void, acceptor_lead, (struct acceptor *w, uint64_t term), (w, term)) {
@@ -151,7 +161,8 @@ WRAP(struct gossip_role, gossip_role, (const struct gossip *g), (g)) {
     struct gossip_role role = __real_gossip_role(g);
     bool has_term = role.decisions.lead != node->role.decisions.lead &&
                     has_number(node->promises.items, node->promises.count, role.decisions.lead);
-    if (g == node->gossip && node->role.is_replica && !role.is_replica && !has_term && !terms.is_force_allowed)
+    bool is_promoted = g == node->gossip && node->role.is_replica && !role.is_replica;
+    if (is_promoted && !has_term && !terms.is_force_allowed && !is_new_group(node->group))
         deployment_fail("%d takes an epoch without a term", calling_machine()->port);
     node->gossip = g;
     node->role = role;
