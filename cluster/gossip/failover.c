@@ -2,7 +2,8 @@
  *
  *   I1  A voter votes once per epoch, and last_vote_epoch is durable before the vote leaves (gossip.h). Two majorities
  *       intersect, so an epoch has at most one winner.
- *   I2  A vote is refused to a replica whose claim is outdated, so the winner takes no slots from a newer owner.
+ *   I2  A vote is refused to a replica whose claim is outdated, so the winner takes no slots from a newer owner,
+ *       and does not replace a primary whose slots it has never heard of.
  *   I3  Under min-replicas-to-ack, the epoch follows the term (docs/design/failover.md). Unless an operator forces it,
  *       a replica asks for an epoch only with a proof for a term, and takes both in one step.
  *
@@ -56,7 +57,7 @@ static const char *find_refusal(struct gossip *g, const struct gossip_node *cand
     if (!is_manual && primary->voted_ms != candidate->backed_ms &&
         g->now_ms - primary->voted_ms < VOTE_HOLD_MS)
         return "recently voted to replace its primary";
-    return gossip_ownership_refute(g, candidate, &p->claim) ? "its slots have a newer owner" : NULL; /* I2 */
+    return gossip_ownership_refute(g, candidate, &p->claim) ? "its slots are outdated" : NULL; /* I2 */
 }
 
 static void on_vote_request(struct gossip *g, struct gossip_node *candidate, const struct bus_packet *p) {

@@ -118,7 +118,11 @@ static void apply_claim(struct gossip *g, struct gossip_node *owner, const struc
 }
 
 void gossip_ownership_on_update(struct gossip *g, struct gossip_node *owner, const struct bus_claim *claim) {
-    if (owner && !(owner->flags & (NODE_MYSELF | NODE_HANDSHAKE)) && claim->epoch > owner->config_epoch)
+    if (!owner || (owner->flags & (NODE_MYSELF | NODE_HANDSHAKE)))
+        return;
+    /* Our primary may have slots under the epoch 0, of which only another node can tell us. */
+    bool is_first = owner == g->myself->primary && owner->input_ms == 0 && owner->config_epoch == 0;
+    if (claim->epoch > owner->config_epoch || is_first)
         apply_claim(g, owner, claim);
 }
 
@@ -130,9 +134,24 @@ static void send_update(struct gossip *g, const struct gossip_node *to, const st
     gossip_link_send(to->outbound, &packet);
 }
 
+/* True if a replica's claim shows that it has not heard of its primary's slots. It may know the primary only from the
+ * gossip of others, and would replace it without taking any slot. A primary with slots can have the epoch 0. */
+static bool misses_all_slots(const struct gossip *g, const struct gossip_node *primary,
+                             const struct bus_claim *claim) {
+    if (!slot_set_is_empty(&claim->slots) || (claim->epoch != 0 && claim->epoch >= primary->config_epoch))
+        return false;
+    struct slot_set slots = *gossip_node_slots(primary);
+    gossip_remove_slots(&slots, &g->disowned);
+    return !slot_set_is_empty(&slots);
+}
+
 bool gossip_ownership_refute(struct gossip *g, const struct gossip_node *sender,
                              const struct bus_claim *claim) {
     const struct gossip_node *claimant = gossip_primary_of(sender);
+    if (sender->primary && misses_all_slots(g, claimant, claim)) {
+        send_update(g, sender, claimant);
+        return true;
+    }
     struct slot_set slots = claim->slots;
     if (claimant->config_epoch <= claim->epoch)
         gossip_remove_slots(&slots, gossip_node_slots(claimant));

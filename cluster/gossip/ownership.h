@@ -10,7 +10,8 @@ void gossip_ownership_on_heartbeat(struct gossip *g, struct gossip_node *sender,
 /* Applies a claim that a third node relays, if it is newer than what we know. `owner` may be NULL. */
 void gossip_ownership_on_update(struct gossip *g, struct gossip_node *owner, const struct bus_claim *claim);
 
-/* If a claimed slot has an owner with a higher epoch, sends that owner's claim to `sender` and returns true. */
+/* If the claim is outdated, sends the newer one to `sender` and returns true. It is outdated if one of its slots has an
+ * owner with a higher epoch, or if a replica has not yet heard that its primary has slots. */
 bool gossip_ownership_refute(struct gossip *g, const struct gossip_node *sender,
                              const struct bus_claim *claim);
 

@@ -333,3 +333,31 @@ def test_under_min_replicas_to_ack_only_the_destination_ends_the_pause(new_serve
         wait_until(lambda: "stay paused" in source.server.log())
         assert has_no_reply(source.client, writer)
     assert writer.reply() == 2
+
+
+@pytest.mark.parametrize("args", [PATIENT, ACKED], ids=["asynchronous", "acknowledged"])
+@pytest.mark.parametrize("epoch", [0, 3])
+def test_a_replica_that_has_had_no_heartbeat_from_its_primary_takes_over_its_slots(new_server, args, epoch):
+    """As when the primary's disk hangs while the replica is added. Redis 8.8.0 does not fail over then. In a cluster that
+    is made by hand, one primary keeps the epoch 0."""
+    old, *voters = nodes = [Node(new_server, args) for _ in range(3)]
+    for node, config_epoch, slots in zip(nodes, (epoch, 1, 2), ((0, 9999), (10000, 10000), (10001, 16383))):
+        assert node("CLUSTER", "SET-CONFIG-EPOCH", config_epoch) == node("CLUSTER", "ADDSLOTSRANGE", *slots) == "OK"
+    meet(nodes)
+    wait_for_agreement(nodes)
+    assert old("DEBUG", "DROP-CLUSTER-PACKET-FILTER", -2) == "OK"
+    new = Node(new_server, args)
+    assert new("CLUSTER", "SET-CONFIG-EPOCH", 4) == "OK"
+    for voter in voters:
+        assert new("CLUSTER", "MEET", "127.0.0.1", voter.port, voter.bus_port) == "OK"
+    wait_until(lambda: old.id in new.nodes() and all(new.id in voter.nodes() for voter in voters))
+    replicate(new, old)
+    if args is ACKED:
+        await_members(old, new)
+    assert old.client.pipeline("SET {b} 1", "WAIT 1 0") == ["OK", 1]
+    old.server.kill()
+    for node in new, *voters:
+        assert node("CONFIG", "SET", "cluster-node-timeout", 1000, "cluster-replica-validity-factor", 0) == "OK"
+    wait_until(lambda: all(any(node.nodes()[new.id].slots) for node in (new, *voters)))
+    assert new("CONFIG", "SET", "min-replicas-to-ack", 0) == "OK"  # it has no replica
+    wait_until(lambda: new("GET", "{b}") == b"1")
