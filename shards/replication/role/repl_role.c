@@ -480,7 +480,8 @@ static void run_link(struct shard *shard, bool may_connect) {
                                 : "an election has begun, or this node has left the membership";
     if (replica_link_maintain(shard, objection)) {
         int64_t offset = repl_acceptor__ack_offset(shard); /* this updates the acceptor */
-        replica_link_acknowledge(shard, offset, acceptor_asks_to_join(acceptor));
+        /* A node that cannot acknowledge, as when it cannot save its record, could not vouch as a member. */
+        replica_link_acknowledge(shard, offset, offset >= 0 && acceptor_asks_to_join(acceptor));
     }
     replica_link_settle(shard);
     if (acceptor_is_awaited(acceptor))

@@ -9,7 +9,7 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 from test_group_restart import ALWAYS, await_failover, crash, lose_page_cache, wait_for_aofs, write_to_all
-from test_sync_election import STATE_FILE, ask, deploy, force_failover, increment, members, saved_record, site, state, wait_for_membership  # noqa: F401
+from test_sync_election import STATE_FILE, ask, block_state_file, deploy, force_failover, increment, members, saved_record, site, state, wait_for_membership  # noqa: F401
 
 from support.cluster import Node, create_cluster, meet, replicate
 from support.resp import Client
@@ -203,6 +203,23 @@ def test_a_connected_replica_that_has_lost_the_setting_does_not_enlarge_a_full_g
     set_acks(1, primary)
     wait_until(lambda: state(primary)["member_replicas"] == "2")
     assert [write_to_all(primary, 4) for _ in range(3)] == [1, 2, 3] and len(members(primary)) == 3
+
+
+def test_a_connected_replica_joins_a_full_group_only_once_it_can_save_its_state_file(site):
+    """As a member it could not vouch, so the group could not replace its primary."""
+    primary, *_ = deploy(site, [], [], [])
+    extra = site.add_data(program=None)
+    wait_until((extra.data_dir / STATE_FILE).exists)
+    extra.kill()
+    unblock = block_state_file(extra.data_dir)
+    extra.start()
+    wait_until(lambda: state(extra)["master_link_status"] == "up" and state(extra)["group_state_save_status"] == "err")
+    assert write_to_all(primary, 3) == 1
+    set_acks(1, extra)
+    let_time_pass(1.5, "the replica acknowledges once per second")
+    assert len(members(primary)) == 3
+    unblock()
+    wait_until(lambda: state(primary)["member_replicas"] == "3")
 
 
 def test_the_last_node_is_promoted_once_the_setting_is_off(site):
