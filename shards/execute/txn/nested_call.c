@@ -3,7 +3,7 @@
  * What is accessible depends on where the outer command runs:
  *
  *   - On a key owner: the outer command's keys, and any other unlocked key of that shard.
- *   - In a cross-shard transaction: the lent keys.
+ *   - In a cross-shard transaction: the lent keys, but not a cold value that none of its commands has declared.
  *   - In a borrower: any key, after a wait.
  *   - In a global transaction, or with a single shard: everything.
  *
@@ -43,8 +43,10 @@ static bool nested_can_pass_lock(const struct shard *shard, uint64_t hash) {
 
 static bool nested_can_access_key(const struct shard *shard, const struct exec *outer,
                                   const struct key_ref *key) {
-    if (outer->lent != NULL)
-        return lent_set_find(outer->lent, key->db, key->name) != NULL;
+    if (outer->lent != NULL) {
+        const struct lent_key *lent = lent_set_find(outer->lent, key->db, key->name);
+        return lent != NULL && !(key->needs_value && lent_key_lacks_value(lent));
+    }
     return key->owner == shard->index &&
            (LIKELY(key_locks_is_empty(&shard->locks)) ||
             nested_can_pass_lock(shard, keyhash_hash(key->name, shard->engine.hash_seed)));
