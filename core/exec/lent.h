@@ -52,11 +52,6 @@ struct lent_key {
     bool is_ready; /* the owner must serve blocked clients once the key is returned */
 };
 
-/* True if the key has been lent as a stub because no command was known to need its value. No handler may read it. */
-static inline bool lent_key_lacks_value(const struct lent_key *key) {
-    return !key->needs_value && !key->is_unread && key->entry != NULL && entry_is_stub(key->entry);
-}
-
 /* A key that has joined a set after its command has begun. */
 struct lent_late_key {
     struct hashtable_node node; /* has the key's hash */

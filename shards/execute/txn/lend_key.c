@@ -92,6 +92,10 @@ bool lend_key_lacks_room(const struct lent_key *key) {
            (key->is_unread && (key->entry == NULL || !entry_is_compressed(key->entry)));
 }
 
+bool lend_key_lacks_value(const struct lent_key *key) {
+    return !key->needs_value && !key->is_unread && key->entry != NULL && entry_is_stub(key->entry);
+}
+
 void lend_key_return(struct shard *shard, const struct request *r, struct lent_key *key,
                      bool may_be_changed) {
     struct engine *engine = &shard->engine;

@@ -19,6 +19,9 @@ size_t lend_key_take(struct shard *shard, const struct request *request, struct 
 /* True if the budget had no room for the value of a key that has just been lent, and getting it may have to wait. */
 bool lend_key_lacks_room(const struct lent_key *key);
 
+/* True if a cold key has been lent without its value, because no command was known to need that. */
+bool lend_key_lacks_value(const struct lent_key *key);
+
 /* Puts key->entry into the table, unless the key has been deleted. `may_be_changed`: the request may have written
  * it. */
 void lend_key_return(struct shard *shard, const struct request *request, struct lent_key *key,

@@ -17,6 +17,7 @@
 #include "shards/execute/command/call.h"
 #include "shards/execute/txn/himport.h"
 #include "shards/execute/txn/keys.h"
+#include "shards/execute/txn/lend_key.h"
 #include "shards/execute/txn/nested_memory.h"
 #include "shards/execute/txn/told_times.h"
 #include "shards/execute/txn/txn_borrow.h"
@@ -45,7 +46,7 @@ static bool nested_can_access_key(const struct shard *shard, const struct exec *
                                   const struct key_ref *key) {
     if (outer->lent != NULL) {
         const struct lent_key *lent = lent_set_find(outer->lent, key->db, key->name);
-        return lent != NULL && !(key->needs_value && lent_key_lacks_value(lent));
+        return lent != NULL && !(key->needs_value && lend_key_lacks_value(lent));
     }
     return key->owner == shard->index &&
            (LIKELY(key_locks_is_empty(&shard->locks)) ||
