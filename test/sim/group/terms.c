@@ -4,6 +4,7 @@
  *   I2  Once a write is acknowledged in a term, no write that begins later is acknowledged in an earlier one.
  *   I3  Each epoch that a sentinel publishes names a node that has won a term, and no term serves two epochs.
  *       The exception is the epoch with which a restarted sentinel retraces the command FAILOVER.
+ *       A new sentinel also retraces elections. Its epoch needs no term of its own, but must not exceed the winner's.
  *   I4  A cluster replica becomes a primary only together with a new term, which it has promised.
  *       The exception is a new group in which no primary has counted a replica yet. Its failovers are Redis's.
  *   I5  No sentinel sends SLAVEOF NO ONE. A loading node refuses that command, so I3 would rarely notice it.
@@ -13,6 +14,7 @@
 
 #include "cluster/acceptor/acceptor.h"
 #include "cluster/gossip/gossip.h"
+#include "cluster/sentinel/state.h"
 #include "test/sim/group/wrap.h"
 
 #include <stdio.h>
@@ -123,7 +125,27 @@ void terms_on_send(unsigned from_host, struct bytes data) {
     DYNARRAY_PUSH(&node->epochs, epoch);
 }
 
+/* I3. The sentinel of this group has just taken its epoch without an election. */
+static void note_retraced_epoch(const struct sentinel_group *group) {
+    struct watched_node *node = &terms.nodes[group->primary->address.port - MACHINE_FIRST_PORT];
+    uint64_t epoch = (uint64_t)group->config_epoch;
+    bool has_won = node->unpublished_terms != 0;
+    for (size_t i = 0; i < node->epochs.count; i++)
+        has_won |= node->epochs.items[i] > epoch;
+    if (has_won && !has_number(node->epochs.items, node->epochs.count, epoch))
+        DYNARRAY_PUSH(&node->epochs, epoch);
+}
+
 /* clang-format off */
+
+/* The hellos of a tick are sent after it. */
+WRAP(int, sentinel_tick, (struct sentinel *s), (s)) {
+    int delay_ms = __real_sentinel_tick(s);
+    for (size_t i = 0; i < s->group_count; i++)
+        if (s->groups[i]->retraced_epoch > 0 && s->groups[i]->retraced_epoch == s->groups[i]->config_epoch)
+            note_retraced_epoch(s->groups[i]);
+    return delay_ms;
+}
 
 WRAP(bool, acceptor_counts, (const struct acceptor *w, const struct acceptor_follower *follower), (w, follower)) {
     const struct machine *machine = calling_machine();
