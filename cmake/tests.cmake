@@ -207,6 +207,7 @@ if(BASALT_YIELD)
     # Seeds that have found rare faults.
     foreach(run "cluster_sim;1;4144676997" # two failovers rename the shard of a node that is down
                 "cluster_sim;1;11231472" # a replica calls its demoted primary, and is then needed to vouch
+                "cluster_sim;1;1183811166" # a candidate repeats its request to fetch just as the fetch ends
                 "crash_sim;1;2239227438" # a write gets its lock while the AOF closes after a failed fsync
                 "sentinel_sim;1;3805044004" # both copies of a write are lost after min-replicas-to-ack was raised
                 "group_sim;1;8" # an older AOF is put back before a start that could be warm

@@ -84,6 +84,25 @@ Test(acceptor_primary, a_fetch_needs_both_nodes_as_its_election_has_found_them) 
     }
 }
 
+/* The elector repeats its request at the moment when the fetch ends, so the host has not closed the link yet. */
+Test(acceptor_primary, a_repeated_fetch_ends_too) {
+    struct group g;
+    start(&g, 3, 1);
+    struct node *n = &g.nodes[1];
+    uint64_t term = acceptor_term_after(record_of(&g, 1).term, 1, &n->w.rng);
+    crash(&g, 1);
+    for (int i = 1; i <= 2; i++) {
+        cr_assert_null(acceptor_fence(&g.nodes[i].w, term));
+        update(&g.nodes[i]);
+    }
+    acceptor_fetch(&n->w, term, &(struct acceptor_address){"h", 3});
+    step_link(&g, n, &g.nodes[2]);
+    cr_assert(record_of(&g, 1).term != 0 && acceptor_source(&n->w)->port == 0 && n->facts.is_link_up);
+    acceptor_fetch(&n->w, term, &(struct acceptor_address){"h", 3});
+    run(&g, LONG_STEPS);
+    cr_assert(acceptor_source(&n->w)->port == 0 && counted(&g, 0) == 2);
+}
+
 Test(acceptor_primary, without_claims_it_waits_for_all_members_and_reports_the_risk) {
     struct group g;
     start(&g, 3, 1);
