@@ -214,6 +214,7 @@ if(BASALT_YIELD)
                 "group_sim;1;4283357148" # the fourth node gets min-replicas-to-ack after the others have formed the group
                 "group_sim;1;175957570" # the primary of a new cluster shard fails before its first term is confirmed
                 "group_sim;1;100000587" # a new replica stands before it has had a heartbeat from its primary
+                "group_sim;1;1183809031" # a replica moves to another shard while its sibling is down
                 "group_sim;1;1183809030" # a sentinel is told to monitor a primary that has just been replaced
                 "cluster_sim;1;15" # a replica that has been removed stands without a proof
                 "shards_sim;1;128" # flash writes fail while the shard lock prevents evictions

@@ -114,8 +114,9 @@ struct acceptor {
     /* A primary. */
     struct acceptor_record provisional; /* the term and membership until they are confirmed; term 0: none */
     struct acceptor_address address;
+    uint64_t shard_ids[ACCEPTOR_MEMBERS_MAX];
     uint64_t standing_term; /* with which it tries to elect itself */
-    unsigned shard_size;    /* see acceptor_decisions */
+    unsigned shard_size;    /* see acceptor_decisions, also for shard_ids */
     unsigned former_needed; /* an election may still rely on this `needed` (I11); 0: none can */
     bool has_crashed;       /* and has not been elected since */
     bool may_lack_writes;   /* it has elected itself without a proof */
@@ -207,6 +208,7 @@ struct acceptor_decisions {
     uint64_t fence;     /* the term to promise */
     uint64_t fetches;   /* counts the requests to fetch from `source`, for that term */
     uint64_t lead;      /* the term that it has won; it applies before the role changes */
+    uint64_t shard_ids[ACCEPTOR_MEMBERS_MAX]; /* that the shard's other nodes have announced; the rest is 0 */
     struct acceptor_address source;
     unsigned shard_size; /* the cluster's nodes in the shard; further members have been taken out */
 };

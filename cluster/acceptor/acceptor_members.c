@@ -63,6 +63,14 @@ static bool is_write_quorum(const struct acceptor *w, unsigned replicas) {
     return replicas + acceptor_record_is_settled(r, r->id) > w->facts.needed;
 }
 
+/* A member that has left the shard can still be connected, or seem so. It must not pass for one that is away. */
+static bool is_in_shard(const struct acceptor *w, uint64_t id) {
+    for (size_t i = 0; i < ACCEPTOR_MEMBERS_MAX; i++)
+        if (w->shard_ids[i] == id)
+            return true;
+    return id == w->kept.record.id;
+}
+
 /* True if the member is away, and another one has its address, or the cluster has no node that it could be. */
 static bool is_replaced(const struct acceptor *w, unsigned index) {
     const struct acceptor_record *r = acceptor_view(w);
@@ -72,9 +80,9 @@ static bool is_replaced(const struct acceptor *w, unsigned index) {
     for (unsigned i = 0; i < r->count; i++) {
         if (!is_away(w, i) && acceptor_address_equal(&r->addresses[i], &r->addresses[index]))
             return true;
-        present += !is_away(w, i);
+        present += !is_away(w, i) && is_in_shard(w, r->members[i]);
     }
-    return present == w->shard_size;
+    return present != 0 && present == w->shard_size;
 }
 
 /* The first step of a change: nothing here lets another replica count. The membership shrinks

@@ -224,9 +224,14 @@ struct gossip_role gossip_role(const struct gossip *g) {
     role.decisions.shard = keyhash_hash(bytes_cstr(g->myself->shard_id), 0) | 1;
     role.decisions.resets = g->reset_count;
     role.decisions.may_stand = !(g->myself->flags & NODE_NO_FAILOVER);
+    unsigned id_count = 0;
     GOSSIP_EACH_NODE(node, g) {
-        role.decisions.shard_size += gossip_node_shares_shard(node, g->myself) ||
-                                     gossip_primary_of(node) == gossip_primary_of(g->myself);
+        if (!gossip_node_shares_shard(node, g->myself) &&
+            gossip_primary_of(node) != gossip_primary_of(g->myself))
+            continue;
+        role.decisions.shard_size++;
+        if (node != g->myself && node->acceptor.id != 0 && id_count < ACCEPTOR_MEMBERS_MAX)
+            role.decisions.shard_ids[id_count++] = node->acceptor.id;
     }
     return role;
 }

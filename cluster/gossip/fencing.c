@@ -147,6 +147,20 @@ static bool is_requesting(const struct gossip *g) {
            ((me->primary->flags & NODE_FAIL) || g->manual.is_ready) && gossip_fencing_can_succeed(g, NULL);
 }
 
+/* The acceptor gets the IDs of the shard with each version, and needs them only to take out a surplus member. */
+static void pass_on_ids(struct gossip *g) {
+    unsigned count = 1;
+    if (!g->has_new_acceptor_id || gossip_is_replica(g->myself))
+        return;
+    GOSSIP_EACH_REPLICA(node, g->myself) {
+        count++;
+    }
+    if (g->myself->acceptor.count > count) {
+        g->has_new_acceptor_id = false;
+        g->version++;
+    }
+}
+
 /* A primary can fail after it has made this node a member, but before it has told the others of it on the bus. They
  * then need a record that they would not believe, so they get MEET. */
 void gossip_fencing_tick(struct gossip *g) {
@@ -159,6 +173,7 @@ void gossip_fencing_tick(struct gossip *g) {
             gossip_heartbeat_send(node->outbound, BUS_MEET);
         else if (is_asking && is_asked(g, node))
             gossip_heartbeat_send(node->outbound, BUS_PING);
+    pass_on_ids(g);
 }
 
 void gossip_fencing_put(const struct gossip *g, const struct gossip_node *to, struct buf *text) {
@@ -171,8 +186,11 @@ void gossip_fencing_put(const struct gossip *g, const struct gossip_node *to, st
 
 void gossip_fencing_receive(struct gossip *g, struct gossip_node *sender, struct bytes text) {
     const struct gossip_node *me = g->myself;
-    if (!acceptor_record_parse(text.len ? bytes_of(text.ptr + 1, text.len - 1) : text, &sender->acceptor) ||
-        gossip_primary_of(sender) != gossip_primary_of(me) || is_foreign(g, sender))
+    uint64_t known_id = sender->acceptor.id;
+    if (!acceptor_record_parse(text.len ? bytes_of(text.ptr + 1, text.len - 1) : text, &sender->acceptor))
+        return;
+    g->has_new_acceptor_id |= sender->acceptor.id != known_id;
+    if (gossip_primary_of(sender) != gossip_primary_of(me) || is_foreign(g, sender))
         return;
     bool is_manual = text.ptr[0] == MARK_MANUAL && (me->primary || g->manual.replica == sender);
     bool is_automatic = text.ptr[0] == MARK_AUTOMATIC &&

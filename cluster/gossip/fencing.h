@@ -22,7 +22,7 @@ bool gossip_fencing_is_done(const struct gossip *g);
 /* Starts or continues fencing for g->election. Returns gossip_fencing_is_done. */
 bool gossip_fencing_run(struct gossip *g);
 
-/* Once per tick: repeats a candidate's request. */
+/* Once per tick: repeats a candidate's request, and passes new IDs on to a primary's acceptor. */
 void gossip_fencing_tick(struct gossip *g);
 
 /* Write and read the text of BUS_EXT_ACCEPTOR. Nothing is written for a node that has no use for it. */

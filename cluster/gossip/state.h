@@ -206,6 +206,8 @@ struct gossip {
     bool is_failure_new; /* our primary was marked FAIL, and this node has not been a candidate since */
     bool has_suspects;   /* false: no node has NODE_PFAIL */
     unsigned size;       /* primaries with slots; they are the voters */
+    /* Another node has announced a new acceptor ID; see pass_on_ids in fencing.c. */
+    bool has_new_acceptor_id;
     /* After a restart or partition, a primary stays down until then, to learn whether it was replaced. */
     int64_t down_until_ms;
     unsigned reset_count;  /* see struct cluster_view */

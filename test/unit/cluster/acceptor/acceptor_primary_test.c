@@ -163,17 +163,40 @@ Test(acceptor_primary, a_replica_without_the_setting_joins_only_while_the_group_
     cr_assert(counted(&g, 0) == 2 && record_of(&g, 3).settled == 3);
 }
 
+/* The cluster has only these two replicas of node 0. The second may be NONE. */
+static void set_shard(struct group *g, int one, int other) {
+    struct acceptor_decisions decisions = {
+        .shard_size = other == NONE ? 2 : 3,
+        .shard_ids = {record_of(g, one).id, other == NONE ? 0 : record_of(g, other).id}};
+    acceptor_apply_decisions(&g->nodes[0].w, &(struct acceptor_decisions){0}, &decisions);
+}
+
 Test(acceptor_primary, a_cluster_takes_out_an_absent_member_once_it_has_no_node_that_it_could_be) {
     struct group g;
     start(&g, 4, 1);
     g.nodes[2].is_down = g.nodes[3].is_down = true;
-    acceptor_apply_decisions(&g.nodes[0].w, &(struct acceptor_decisions){0},
-                             &(struct acceptor_decisions){.shard_size = 3});
+    set_shard(&g, 1, 2);
     run(&g, SETTLE_STEPS);
     cr_assert_eq(record_of(&g, 0).count, 4);
     point(&g, 2, 0);
     run(&g, SETTLE_STEPS);
     cr_assert(record_of(&g, 0).count == 3 && counted(&g, 0) == 2);
+}
+
+Test(acceptor_primary, a_member_that_leaves_the_shard_does_not_pass_for_one_that_is_away) {
+    for (int connected_steps = 0; connected_steps <= SETTLE_STEPS; connected_steps += SETTLE_STEPS) {
+        struct group g;
+        start(&g, 3, 1);
+        g.nodes[1].is_down = true;
+        run(&g, SETTLE_STEPS);
+        set_shard(&g, 1, NONE);
+        run(&g, connected_steps);
+        g.nodes[2].is_down = true;
+        run(&g, SETTLE_STEPS);
+        point(&g, 1, 0);
+        run(&g, SETTLE_STEPS);
+        cr_assert(record_of(&g, 0).count == 2 && counted(&g, 0) == 1);
+    }
 }
 
 /* The primary dies after it has announced the new member to node 1 only. */
