@@ -151,7 +151,7 @@ static void visit_other_group(struct round *round) {
     const struct node *primary = group_find_primary(round->group); /* a fault may have changed it meanwhile */
     struct node *replica = group_pick_replica(round->group);
     replica->is_amnesic = round->other->has_had_visitor = true;
-    save_priority(replica, "CONFIG SET replica-priority 0");
+    save_priority(replica, "CONFIG SET replica-priority 0 cluster-replica-no-failover yes");
     round->group->visiting_port = replica->machine->port;
     (void)node_replicate(replica, round->other->primary);
     round_linger();
@@ -166,7 +166,7 @@ static void visit_other_group(struct round *round) {
             point_at_primary(node);
     }
     group_retire(round->other, replica);
-    save_priority(replica, "CONFIG SET replica-priority 100");
+    save_priority(replica, "CONFIG SET replica-priority 100 cluster-replica-no-failover no");
     int64_t since_ms = simulation_now_ms();
     POLL(is_done, PATIENCE_S, writers_have_written(since_ms));
     if (!is_done && !round_may_stay_down(round))
