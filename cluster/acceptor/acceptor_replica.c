@@ -197,8 +197,8 @@ void acceptor_fetch(struct acceptor *w, uint64_t term, const struct acceptor_add
     if (!is_member(w) || self->promised != term || self->term == term || term == w->void_term ||
         has_office(w))
         return;
-    if (w->source.port ==
-        0) /* the link of a finished fetch may be open, but has no offer that could end this one */
+    /* The link of a finished fetch may be open, but has no offer that could end this one. */
+    if (w->source.port == 0)
         w->link.id = 0;
     if (w->source.port == 0 || (!w->facts.is_link_up && w->facts.data != ACCEPTOR_DATA_SYNCING))
         w->source = *source;
