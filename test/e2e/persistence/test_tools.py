@@ -143,7 +143,7 @@ def test_a_repair_finds_segments_that_a_crash_has_left_under_their_temporary_nam
     client = server.client()
     assert client("SET", "in_base", 1) == client("CONFIG", "SET", "appendonly", "yes") == "OK"
     directory = server.data_dir / "appendonlydir"
-    wait_until(lambda: len(list(directory.glob("*.seg"))) == 2)
+    wait_until(lambda: len(list(directory.glob("*.seg"))) == server.shards)
     wait_for_info(client, "persistence", "aof_rewrite_in_progress", 0)  # until then, SIGTERM is refused, as in Redis
     for number in range(40):
         assert client("MSET", "left", number, "right", number, "other", number) == "OK"
