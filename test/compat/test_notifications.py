@@ -1,7 +1,8 @@
 """Runs all command scripts on Basalt and Redis and compares keyspace notifications and the dirty counter.
 
 Events are compared in order per key; a multi-key command may emit the events of different shards in any order. Not
-compared: the timing of expiry, and duplicate keymiss events from Redis.
+compared: the timing of expiry, duplicate keymiss events from Redis, and the keymiss with which RediSearch 8.8.0 precedes
+the deletion of a key that has an index's prefix.
 """
 
 from pathlib import Path
@@ -57,8 +58,14 @@ def comparable(events):
     return "; ".join(" ".join(event[1:]) for event in sorted(kept, key=lambda event: event[0]))
 
 
+def without_miss_of_deletion(events):
+    """Drops the two messages of a keymiss event that comes just before the key's del."""
+    names = [channel.split(":", 1)[1] for channel, _ in events if channel.startswith("__keyevent")]
+    return events[2:] if names == ["keymiss", "del"] else events
+
+
 def run_with_events(server, section, expected=None):
-    """Returns the events of each line, the total dirty count, and the output of the raw lines."""
+    """Returns the events of each line, the total dirty count, and the output of the raw lines. Only Basalt has `expected`."""
     with server.client() as client:
         client("FLUSHALL")
     collector = EventCollector(server)
@@ -71,7 +78,8 @@ def run_with_events(server, section, expected=None):
                 outputs.append(runner.step(line, expected[len(outputs)] if expected else None)[:2])
             else:
                 runner.step(line)
-            events.append(comparable(collector.received()))
+            received = collector.received()
+            events.append(comparable(without_miss_of_deletion(received) if expected is None else received))
         changes += collector.changes()
     finally:
         runner.close(section)
