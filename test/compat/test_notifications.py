@@ -60,8 +60,8 @@ def comparable(events):
 
 def without_miss_of_deletion(events):
     """Drops the two messages of a keymiss event that comes just before the key's del."""
-    names = [channel.split(":", 1)[1] for channel, _ in events if channel.startswith("__keyevent")]
-    return events[2:] if names == ["keymiss", "del"] else events
+    is_one_key = len(events) == 4 and events[0][0] == events[2][0]  # the channels in __keyspace
+    return events[2:] if is_one_key and (events[0][1], events[2][1]) == ("keymiss", "del") else events
 
 
 def run_with_events(server, section, expected=None):
