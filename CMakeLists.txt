@@ -1,6 +1,6 @@
 # A layer can include only the layers in its USES list; cmake/layers.cmake enforces this.
 # New source files are found automatically, and so are the directories of data types (cmake/types.cmake).
-cmake_minimum_required(VERSION 3.25)
+cmake_minimum_required(VERSION 4.4)
 file(READ core/config/version.h version_header)
 string(REGEX MATCH "[0-9]+\\.[0-9]+\\.[0-9]+" version "${version_header}")
 set_property(DIRECTORY APPEND PROPERTY CMAKE_CONFIGURE_DEPENDS core/config/version.h)

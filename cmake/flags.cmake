@@ -1,6 +1,12 @@
 # Compiler flags. Everything compiled here links `basalt_flags`; nothing is set globally except what a sanitizer or
 # link-time optimisation needs in every object.
-set(CMAKE_C_STANDARD 11)
+set(version_min_GNU 16)
+set(version_min_Clang 22)
+if(NOT CMAKE_C_COMPILER_VERSION VERSION_GREATER_EQUAL "${version_min_${CMAKE_C_COMPILER_ID}}")
+    message(FATAL_ERROR "Basalt needs GCC ${version_min_GNU} or Clang ${version_min_Clang}, but ${CMAKE_C_COMPILER} is version "
+                        "${CMAKE_C_COMPILER_VERSION}. Put a newer compiler first on PATH, and delete ${CMAKE_BINARY_DIR}.")
+endif()
+set(CMAKE_C_STANDARD 23)
 set(CMAKE_C_STANDARD_REQUIRED ON)
 set(CMAKE_C_EXTENSIONS OFF)
 set(CMAKE_EXPORT_COMPILE_COMMANDS ON)
@@ -34,6 +40,8 @@ target_compile_options(basalt_flags INTERFACE
     $<$<CONFIG:Debug>:-fno-omit-frame-pointer>
     # __FILE__ is the path from the repository root, whatever the checkout is called.
     -fmacro-prefix-map=${CMAKE_SOURCE_DIR}/=)
+# An initializer of a union clears all its bytes, as with clang. By default, GCC clears only the first or the named member.
+target_compile_options(basalt_flags INTERFACE $<$<C_COMPILER_ID:GNU>:-fzero-init-padding-bits=unions>)
 if(BASALT_WERROR)
     target_compile_options(basalt_flags INTERFACE -Werror)
 endif()
@@ -47,10 +55,7 @@ if(BASALT_LTO AND CMAKE_C_COMPILER_ID STREQUAL GNU AND CMAKE_SYSTEM_PROCESSOR ST
     target_compile_options(basalt_flags INTERFACE -mmemset-strategy=unrolled_loop:256:noalign,libcall:-1:noalign)
 endif()
 if(CMAKE_C_COMPILER_ID MATCHES Clang)
-    # GNU's `, ##__VA_ARGS__` and empty variadic parts are accepted by gcc's -Wpedantic in system macros only;
-    # clang also complains where the project calls such a macro.
-    target_compile_options(basalt_flags INTERFACE -Wno-gnu-zero-variadic-macro-arguments)
-    # Integer constants are enumerators here, and clang 19 warns wherever one meets a double.
+    # Integer constants are enumerators here, and clang warns wherever one meets a double.
     target_compile_options(basalt_flags INTERFACE -Wno-enum-float-conversion)
 endif()
 

@@ -18,11 +18,11 @@ libraries="libc6-dev liburing-dev libmimalloc-dev libck-dev libxxhash-dev liblua
            libssl-dev libsystemd-dev libmicrohttpd-dev libhwloc-dev libpcre2-dev libyajl-dev libstemmer-dev libutf8proc-dev"
 build="gcc $tools $libraries"
 packaging="dpkg-dev file patchelf"
-test="git clang clang-format-19 libclang-rt-dev llvm libcriterion-dev libfuse3-dev spin binutils
+test="git clang-22 clang-format-22 libclang-rt-22-dev llvm-22 libcriterion-dev libfuse3-dev spin binutils
       python3 python3-pytest python3-pytest-xdist redis-server redis-tools procps e2fsprogs iproute2 openssl util-linux-extra
       python3-yaml python3-redis python3-celery ruby-sidekiq"
 long="prometheus prometheus-redis-exporter chromium systemd buildah podman runc containernetworking-plugins
-      clang-tidy-19 debootstrap eatmydata systemd-container
+      clang-tidy-22 debootstrap eatmydata systemd-container
       python3-rq python3-django-cacheops python3-channels-redis nginx libnginx-mod-nchan rspamd php-common php-cli php-redis
       php-symfony-cache php-illuminate-queue php-illuminate-redis php-illuminate-bus php-illuminate-events"
 

@@ -405,7 +405,7 @@ def stage_tidy(tier, tally):
     commands = json.loads((ROOT / "build/clang/compile_commands.json").read_text())
     if not any(re.search(sources, command["file"]) for command in commands):  # run-clang-tidy would pass
         raise StageFailed(f"build/clang compiles no file in {ROOT}; is a symbolic link in the path?")
-    check(tally, "run-clang-tidy-19", "-quiet", "-j", JOBS, "-p", "build/clang", sources)
+    check(tally, "run-clang-tidy-22", "-quiet", "-j", JOBS, "-p", "build/clang", sources)
 
 
 def stage_hostile(tier, tally):

@@ -21,9 +21,9 @@ GENERATED = ("core/base/min_max.h", "core/config/config_section.def")
 def export(build):
     """Returns the counts in lcov's format. The simulators add the code that the server does not link."""
     merged = build / "coverage.profdata"
-    subprocess.run(["llvm-profdata", "merge", "-o", merged, *build.glob("profiles/*.profraw")], check=True)
+    subprocess.run(["llvm-profdata-22", "merge", "-o", merged, *build.glob("profiles/*.profraw")], check=True)
     simulators = [f"--object={path}" for path in sorted(build.glob("test/sim_*"))]
-    return subprocess.run(["llvm-cov", "export", "--format=lcov", "--skip-expansions", f"--instr-profile={merged}",
+    return subprocess.run(["llvm-cov-22", "export", "--format=lcov", "--skip-expansions", f"--instr-profile={merged}",
                            build / "basalt-server", *simulators], check=True, text=True, stdout=subprocess.PIPE).stdout
 
 

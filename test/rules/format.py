@@ -1,4 +1,4 @@
-"""Formats the C files that git tracks with clang-format 19; --check only lists the unformatted ones."""
+"""Formats the C files that git tracks with clang-format 22; --check only lists the unformatted ones."""
 
 import argparse
 import hashlib
@@ -20,9 +20,9 @@ def main():
     parser.add_argument("--check", action="store_true", help="fail if a file is not formatted; change nothing")
     arguments = parser.parse_args()
     # Versions format differently; Debian 12 and 13 both package this one.
-    tool = shutil.which("clang-format-19")
+    tool = shutil.which("clang-format-22")
     if not tool:
-        print("clang-format-19 is missing: run cmake/setup.sh test")
+        print("clang-format-22 is missing: run cmake/setup.sh test")
         return 1
     # Promela models and .def tables are formatted by hand.
     files = [path for path in tracked_files() if path.endswith((".c", ".h"))]

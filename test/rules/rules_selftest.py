@@ -397,7 +397,7 @@ def findings_of_object(text, allowed):
         source = Path(directory) / "a.c"
         source.write_text(text)
         compiled = Path(directory) / "a.o"
-        subprocess.run(["gcc", "-std=c11", "-O1", "-fPIC", "-c", "-o", str(compiled), str(source)], check=True)
+        subprocess.run(["gcc", "-std=c23", "-O1", "-fPIC", "-c", "-o", str(compiled), str(source)], check=True)
         return list(rules.check_objects([("core/ds", compiled)], rules.read_allowed(allowed)))
 
 
