@@ -23,7 +23,6 @@ include(cmake/flags.cmake)
 include(cmake/libs.cmake)
 include(cmake/layers.cmake)
 include(cmake/types.cmake)
-include(cmake/embed.cmake)
 
 # The layers that carry requests, replies and files. Their buffers do not count towards maxmemory (core/base/buf.h).
 set(traffic_layers "^(core/(base|io|resp|rdb|exec|handlers|script)|net|persist/.*|cluster|shards/.*)$")
@@ -109,8 +108,7 @@ layer_library(core_os lib_systemd)
 layer_library(core_os lib_hwloc)
 layer_library(shards_storage_compression lib_zstd)
 layer_library(shards_server_metrics lib_microhttpd)
-set(page ${CMAKE_SOURCE_DIR}/shards/server/metrics/status)
-embed_files(shards_server_metrics status_page.inc ${page}.html ${page}.css ${page}.js ${CHART_JS})
+target_compile_definitions(shards_server_metrics PRIVATE CHART_JS="${CHART_JS}")
 
 if(EXISTS ${CMAKE_SOURCE_DIR}/shards/server/main.c)
     add_executable(basalt-server shards/server/main.c)

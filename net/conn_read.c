@@ -27,11 +27,11 @@ enum {
     SHORT_READS = 16, /* how many receives stay short after each large argument */
 };
 
-_Static_assert((int)RESP_PARSE_FAST_ARGS_MAX <= (int)CONN_WINDOW_ARGC_MAX,
-               "a window has room for the next command");
+static_assert((int)RESP_PARSE_FAST_ARGS_MAX <= (int)CONN_WINDOW_ARGC_MAX,
+              "a window has room for the next command");
 
-_Static_assert(RESP_PARSE_FAST_ARGS_MAX *(RESP_PARSE_FAST_ARG_BYTES_MAX + 16) < CONN_LARGE_REQUEST_BYTES,
-               "only the general parser sees large requests");
+static_assert(RESP_PARSE_FAST_ARGS_MAX * (RESP_PARSE_FAST_ARG_BYTES_MAX + 16) < CONN_LARGE_REQUEST_BYTES,
+              "only the general parser sees large requests");
 
 static void conn_close_over_query_limit(struct conn *conn) {
     if (conn->close_asap)

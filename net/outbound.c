@@ -46,7 +46,7 @@ static void on_data(struct io_stream *stream, struct bytes data) {
         conn->set->ops->on_data(conn->ctx, data);
 }
 
-static void on_end(struct io_stream *stream, ATTR_UNUSED enum err why) {
+static void on_end(struct io_stream *stream, [[maybe_unused]] enum err why) {
     struct outbound *conn = of_stream(stream);
     tls_context_report(conn->tls, stream, conn->peer);
     if (!conn->is_closing)

@@ -42,7 +42,7 @@ struct reply_entry {
     struct reply_overflow *large; /* allocated on demand */
 };
 
-_Static_assert(sizeof(struct reply_entry) <= 64, "an entry is a cache line");
+static_assert(sizeof(struct reply_entry) <= 64, "an entry is a cache line");
 
 struct reply_order {
     uint64_t head; /* oldest outstanding entry */

@@ -77,7 +77,7 @@ static bool refuse(const char *directive, const char *value, struct buf *error_o
 }
 
 /* OpenSSL's passphrase callback. It replaces the default, which would ask on the terminal. */
-static int give_passphrase(char *to, int size, ATTR_UNUSED int is_writing, void *passphrase) {
+static int give_passphrase(char *to, int size, [[maybe_unused]] int is_writing, void *passphrase) {
     size_t len = passphrase ? strlen(passphrase) : 0;
     if (len == 0 || len > (size_t)size)
         return -1;
@@ -369,7 +369,8 @@ static void clear_settings(struct tls_settings *settings) {
 
 /* ---- the context ---- */
 
-static void *openssl_realloc(void *block, size_t bytes, ATTR_UNUSED const char *file, ATTR_UNUSED int line) {
+static void *openssl_realloc(void *block, size_t bytes, [[maybe_unused]] const char *file,
+                             [[maybe_unused]] int line) {
     if (bytes != 0)
         return mem_library_realloc(block, bytes);
     mem_library_free(block);
@@ -380,7 +381,7 @@ static void *openssl_alloc(size_t bytes, const char *file, int line) {
     return openssl_realloc(NULL, bytes, file, line);
 }
 
-static void openssl_free(void *block, ATTR_UNUSED const char *file, ATTR_UNUSED int line) {
+static void openssl_free(void *block, [[maybe_unused]] const char *file, [[maybe_unused]] int line) {
     mem_library_free(block);
 }
 

@@ -1,7 +1,6 @@
 /* options.h: the command-line options of basalt-load. */
 #pragma once
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

@@ -1,7 +1,6 @@
 /* reply.h: counts replies in a byte stream, and the errors and nils among them, without keeping any. */
 #pragma once
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

@@ -76,7 +76,7 @@ static void set_running(struct core *core) {
     machine.traced = machine.is_tracing ? core : NULL;
 }
 
-ATTR_NORETURN static void enter(struct core *core) {
+[[noreturn]] static void enter(struct core *core) {
     memcpy(scheduler.tls, core->tls, scheduler.tls_bytes);
     set_running(core);
     _longjmp(core->registers, 1);

@@ -5,7 +5,6 @@
 #pragma once
 
 #include <setjmp.h>
-#include <stdbool.h>
 #include <stdint.h>
 
 enum { MACHINE_CORES_MAX = 256, MACHINE_PREFETCHES = 64, MACHINE_TLS_BYTES = 256 };

@@ -44,7 +44,7 @@ enum injected injected_bugs_current(void) {
 static struct totals marks[2];
 static unsigned mark_count;
 
-ATTR_NORETURN static void fail(struct bytes why) {
+[[noreturn]] static void fail(struct bytes why) {
     fprintf(stderr, "basalt-model: %.*s\n", (int)why.len, why.ptr);
     exit(1);
 }

@@ -48,7 +48,7 @@ static const struct option options[] = {
     {"--json", OPTION_FLAG, AT(is_json), "print one JSON object"},
 };
 
-ATTR_NORETURN static void usage(void) {
+[[noreturn]] static void usage(void) {
     fputs("usage: basalt-model [OPTION...] [-- --DIRECTIVE VALUE...]\n", stderr);
     for (size_t i = 0; i < COUNT_OF(options); i++)
         fprintf(stderr, "  %-16s %-5s %s\n", options[i].name,

@@ -1,7 +1,6 @@
 /* settings.h: the command line of basalt-model. */
 #pragma once
 
-#include <stdbool.h>
 #include <stdint.h>
 
 struct settings {

@@ -45,8 +45,8 @@ struct buffer_registration {
     uint16_t flags;
     uint64_t reserved[3];
 };
-_Static_assert(sizeof(struct buffer_registration) == sizeof(struct io_uring_buf_reg), "kernel layout");
-_Static_assert((int)WHOLE_COUNT <= (int)RING_BUFFER_COUNT_MAX, "taken_bytes holds every buffer");
+static_assert(sizeof(struct buffer_registration) == sizeof(struct io_uring_buf_reg), "kernel layout");
+static_assert((int)WHOLE_COUNT <= (int)RING_BUFFER_COUNT_MAX, "taken_bytes holds every buffer");
 
 void ring_die(const char *what, int error) {
     fprintf(stderr, "%s: %s: %s\n", program_invocation_short_name, what, strerror(error));

@@ -18,8 +18,8 @@
 
 enum { VERSION = 1, ENTRY_BYTES = 104, EXTENSION_HEADER_BYTES = 8 };
 
-_Static_assert(sizeof(struct slot_set) == 2048 && __BYTE_ORDER__ == __ORDER_LITTLE_ENDIAN__,
-               "a slot set is copied to and from the wire");
+static_assert(sizeof(struct slot_set) == 2048 && __BYTE_ORDER__ == __ORDER_LITTLE_ENDIAN__,
+              "a slot set is copied to and from the wire");
 
 bool bus_is_id(struct bytes text) {
     unsigned valid = 0;

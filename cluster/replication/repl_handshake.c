@@ -168,7 +168,8 @@ static enum repl_event on_ping(struct repl_handshake *h, struct bytes line, stru
     return REPL_EVENT_MORE;
 }
 
-static enum repl_event on_auth(struct repl_handshake *h, struct bytes line, ATTR_UNUSED struct buf *out) {
+static enum repl_event on_auth(struct repl_handshake *h, struct bytes line,
+                               [[maybe_unused]] struct buf *out) {
     if (line.ptr[0] != '+')
         return fail(h, "authentication failed; check masteruser and masterauth", line);
     h->state = REPL_HANDSHAKE_OPTIONS;
@@ -222,7 +223,8 @@ static enum repl_event on_option(struct repl_handshake *h, struct bytes line, st
     return REPL_EVENT_STREAMS;
 }
 
-static enum repl_event on_psync(struct repl_handshake *h, struct bytes line, ATTR_UNUSED struct buf *out) {
+static enum repl_event on_psync(struct repl_handshake *h, struct bytes line,
+                                [[maybe_unused]] struct buf *out) {
     struct bytes rest = line;
     if (bytes_take_prefix(&rest, "+FULLRESYNC")) {
         h->state = REPL_HANDSHAKE_HEADER;
@@ -248,7 +250,8 @@ static enum repl_event on_block_range(struct repl_handshake *h, struct bytes lin
     return REPL_EVENT_MORE;
 }
 
-static enum repl_event on_header(struct repl_handshake *h, struct bytes line, ATTR_UNUSED struct buf *out) {
+static enum repl_event on_header(struct repl_handshake *h, struct bytes line,
+                                 [[maybe_unused]] struct buf *out) {
     struct bytes mark = line, size = line;
     if (h->has_blocks)
         return on_block_range(h, line);

@@ -80,7 +80,7 @@ struct logged_stream {
 };
 
 struct logged_segment {
-    _Alignas(CACHE_LINE_BYTES) uint64_t applied; /* the highest number that its shard has run */
+    alignas(CACHE_LINE_BYTES) uint64_t applied; /* the highest number that its shard has run */
     bool is_malformed;
     struct repl_received_ends round; /* of its last round frame */
 };

@@ -5,11 +5,11 @@
 #include "core/base/num.h"
 #include "core/resp/resp_write.h"
 
-_Static_assert(__BYTE_ORDER__ == __ORDER_LITTLE_ENDIAN__, "records are copied as they are");
+static_assert(__BYTE_ORDER__ == __ORDER_LITTLE_ENDIAN__, "records are copied as they are");
 
 enum { KIND_MASK = 7, PHASE_SHIFT = 3, PHASE_MASK = 3, LEVEL_SHIFT = 5 };
 
-_Static_assert(REPL_LEVEL_BASALT == UINT8_MAX >> LEVEL_SHIFT, "the tag holds exactly the levels of commands");
+static_assert(REPL_LEVEL_BASALT == UINT8_MAX >> LEVEL_SHIFT, "the tag holds exactly the levels of commands");
 
 struct header {
     uint8_t tag; /* kind, phase and level */

@@ -101,7 +101,7 @@ static bool has_decrement(int argc, const struct bytes *argv) {
     return false;
 }
 
-static bool has_cell_size(int argc, ATTR_UNUSED const struct bytes *argv) {
+static bool has_cell_size(int argc, [[maybe_unused]] const struct bytes *argv) {
     return argc > 4;
 }
 
@@ -122,7 +122,7 @@ static bool has_vector_compression(int argc, const struct bytes *argv) {
     return false;
 }
 
-static bool has_8_12_value(ATTR_UNUSED int argc, const struct bytes *argv) {
+static bool has_8_12_value([[maybe_unused]] int argc, const struct bytes *argv) {
     return rdb_dump_needs_8_12(argv[3]);
 }
 

@@ -299,7 +299,7 @@ static void put_search(const struct rewrite *r, const struct command *command) {
     mem_free(argv);
 }
 
-ATTR_UNUSED static bool is_as_in_redis_7(const struct rewrite *r, const struct command *command) {
+[[maybe_unused]] static bool is_as_in_redis_7(const struct rewrite *r, const struct command *command) {
     return command == NULL || (rewrites[command->id] == NULL && level_of(r, command) == REPL_LEVEL_REDIS_7);
 }
 

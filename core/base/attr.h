@@ -11,8 +11,6 @@
 
 #define ATTR_MUST_USE          __attribute__((warn_unused_result))
 #define ATTR_PRINTF(fmt, args) __attribute__((format(printf, fmt, args)))
-#define ATTR_NORETURN          __attribute__((noreturn))
-#define ATTR_UNUSED            __attribute__((unused))
 #define ATTR_USED              __attribute__((used))
 #define ATTR_PURE              __attribute__((pure))
 #define ATTR_COLD              __attribute__((cold, noinline))
@@ -73,7 +71,7 @@ static inline void prefetch_write_lines(const void *from, size_t len) {
 }
 
 /* Reports a broken invariant and aborts. */
-ATTR_NORETURN ATTR_COLD void attr_must_failed(const char *condition, const char *file, int line);
+[[noreturn]] ATTR_COLD void attr_must_failed(const char *condition, const char *file, int line);
 
 #define must(condition)                                                                                      \
     do {                                                                                                     \

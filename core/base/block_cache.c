@@ -20,7 +20,7 @@ struct cached_block {
 };
 
 struct block_bin {
-    _Alignas(CACHE_LINE_BYTES) struct ck_spinlock_fas lock;
+    alignas(CACHE_LINE_BYTES) struct ck_spinlock_fas lock;
     atomic_size_t block_bytes;
     struct cached_block *newest;
     size_t count;

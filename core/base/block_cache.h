@@ -7,7 +7,6 @@
  * Thread: any. Only a purge waits. Otherwise, a bin that another thread is using counts as empty, or as full. */
 #pragma once
 
-#include <stdbool.h>
 #include <stddef.h>
 
 /* Receiving this much takes far longer than writing the two shared cache lines. */

@@ -25,7 +25,6 @@
 #include "core/base/attr.h"
 #include "core/base/min_max.h"
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

@@ -4,7 +4,6 @@
 
 #include "core/base/attr.h"
 
-#include <stdbool.h>
 #include <stdint.h>
 #include <string.h>
 

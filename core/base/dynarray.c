@@ -3,9 +3,11 @@
 
 #include "core/base/mem.h"
 
+#include <stdckdint.h>
+
 static size_t bytes_of_items(size_t count, size_t item_bytes) {
     size_t bytes;
-    must(!__builtin_mul_overflow(count, item_bytes, &bytes));
+    must(!ckd_mul(&bytes, count, item_bytes));
     return bytes;
 }
 

@@ -38,7 +38,7 @@
 /* Appends one item. It is computed before the array grows, so the expression may read the array or push to it. */
 #define DYNARRAY_PUSH(array, ...)                                                                            \
     do {                                                                                                     \
-        __typeof__(*(array)->items) dynarray__item = __VA_ARGS__;                                            \
+        typeof(*(array)->items) dynarray__item = __VA_ARGS__;                                                \
         *DYNARRAY_EXTEND(array, 1) = dynarray__item;                                                         \
     } while (0)
 

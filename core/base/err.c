@@ -2,7 +2,6 @@
 #include "core/base/err.h"
 
 #include <errno.h>
-#include <stdbool.h>
 #include <string.h>
 
 static const struct {

@@ -49,11 +49,11 @@ struct fit_range {
 
 enum { FIT_EXTENT_BYTES_MAX = FIT_CHUNK_BYTES - offsetof(struct fit_chunk, first) };
 
-_Static_assert(sizeof(struct fit_extent) == FIT_HEAP_ALIGNMENT, "any remainder has room for a header");
-_Static_assert(sizeof(struct fit_chunk) % FIT_HEAP_ALIGNMENT == 0, "the first block is aligned");
-_Static_assert(SIZE_CLASS_BYTES_MAX << ((FIT_HEAP_BIN_COUNT - SIZE_CLASS_COUNT) >> SIZE_CLASS_STEP_BITS) ==
-                   FIT_CHUNK_BYTES,
-               "every gap has a bin");
+static_assert(sizeof(struct fit_extent) == FIT_HEAP_ALIGNMENT, "any remainder has room for a header");
+static_assert(sizeof(struct fit_chunk) % FIT_HEAP_ALIGNMENT == 0, "the first block is aligned");
+static_assert(SIZE_CLASS_BYTES_MAX << ((FIT_HEAP_BIN_COUNT - SIZE_CLASS_COUNT) >> SIZE_CLASS_STEP_BITS) ==
+                  FIT_CHUNK_BYTES,
+              "every gap has a bin");
 
 void fit_heap_init(struct fit_heap *heap, struct page_heap *pages) {
     *heap = (struct fit_heap){.pages = pages};

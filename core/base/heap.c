@@ -79,16 +79,16 @@ struct heap_class {
     uint8_t recycled_count_max; /* 0 while the class has no slab */
 };
 
-_Static_assert(sizeof(struct heap_class) == CACHE_LINE_BYTES, "an allocation touches one line of its class");
+static_assert(sizeof(struct heap_class) == CACHE_LINE_BYTES, "an allocation touches one line of its class");
 
 /* The classes of counted blocks come first, and then the same sizes for uncounted blocks. */
 enum { CLASS_COUNT = 2 * SLAB_CLASS_COUNT };
 
 struct heap {
     struct page_heap pages;
-    _Alignas(CACHE_LINE_BYTES) size_t counted_bytes; /* the count before heapless_freed_bytes is subtracted */
-    size_t other_bytes;                              /* I7 */
-    size_t surplus_bytes;                            /* the size of the surplus_blocks of all classes */
+    alignas(CACHE_LINE_BYTES) size_t counted_bytes; /* the count before heapless_freed_bytes is subtracted */
+    size_t other_bytes;                             /* I7 */
+    size_t surplus_bytes;                           /* the size of the surplus_blocks of all classes */
     bool has_slabs;
     unsigned window_count; /* allocations in this window of POPULAR_WINDOW */
     struct fit_heap fit;
@@ -97,13 +97,13 @@ struct heap {
     size_t retained_bytes_max;
     /* The idle pages of `pages` and of `fit` that heap_release_idle has yet to return. */
     size_t releasable_pages, releasable_fit_pages;
-    _Alignas(CACHE_LINE_BYTES) struct heap_class classes[CLASS_COUNT];
+    alignas(CACHE_LINE_BYTES) struct heap_class classes[CLASS_COUNT];
     /* A stack of this heap's blocks that other heaps' users have freed (I4). */
-    _Alignas(CACHE_LINE_BYTES) struct ck_stack remote_frees;
+    alignas(CACHE_LINE_BYTES) struct ck_stack remote_frees;
     /* The total size of this heap's counted blocks that threads without a heap have freed. Rarely written. */
-    _Alignas(CACHE_LINE_BYTES) atomic_size_t heapless_freed_bytes;
+    alignas(CACHE_LINE_BYTES) atomic_size_t heapless_freed_bytes;
     /* The heap's reference count: one reference until heap_delete, and one for each counted block from malloc. */
-    _Alignas(CACHE_LINE_BYTES) atomic_size_t references;
+    alignas(CACHE_LINE_BYTES) atomic_size_t references;
 };
 
 uint64_t heap_address_limit_bytes(void) {

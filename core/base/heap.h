@@ -14,7 +14,6 @@
 
 #include "core/base/attr.h"
 
-#include <stdbool.h>
 #include <stdint.h>
 
 struct block_cache;

@@ -12,8 +12,6 @@
 #include "core/base/mem.h"
 #include "core/base/min_max.h"
 
-#include <stdbool.h>
-
 enum { GROUP_BUCKETS = 8 }; /* this many buckets are tested for zero at once */
 
 static struct histogram *new_range(unsigned precision, unsigned first, unsigned end) {

@@ -7,8 +7,6 @@
 
 #include "core/base/attr.h"
 
-#include <stdbool.h>
-
 struct link {
     struct link *prev;
     struct link *next;

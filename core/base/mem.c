@@ -66,8 +66,8 @@ enum {
 
 /* mem_counter is the heap that counts this thread's blocks, or NULL. mem_heap is that heap if it also provides the
  * blocks, and NULL if they come from malloc. */
-static _Thread_local struct heap *mem_counter __attribute__((tls_model("initial-exec")));
-static _Thread_local struct heap *mem_heap __attribute__((tls_model("initial-exec")));
+static thread_local struct heap *mem_counter __attribute__((tls_model("initial-exec")));
+static thread_local struct heap *mem_heap __attribute__((tls_model("initial-exec")));
 
 struct heap *mem_use_heap(struct heap *heap) {
     struct heap *previous = mem_counter;
@@ -124,7 +124,7 @@ size_t mem_tight_size(size_t bytes) {
     return size_class_round(bytes);
 }
 
-static _Thread_local uint64_t mem_fail_countdown;
+static thread_local uint64_t mem_fail_countdown;
 
 void mem_fail_nth(uint64_t n) {
     mem_fail_countdown = n;
@@ -140,7 +140,7 @@ static bool mem_should_abort(void) {
     return false;
 }
 #else
-static _Thread_local uint64_t mem_abort_countdown;
+static thread_local uint64_t mem_abort_countdown;
 
 void mem_abort_nth(uint64_t n) {
     mem_abort_countdown = n;
@@ -151,7 +151,7 @@ static bool mem_should_abort(void) {
 }
 #endif
 
-ATTR_NORETURN ATTR_COLD static void mem_exhausted(size_t bytes) {
+[[noreturn]] ATTR_COLD static void mem_exhausted(size_t bytes) {
     uint64_t limit = heap_address_limit_bytes();
     if (limit == UINT64_MAX)
         fprintf(stderr, "basalt: out of memory allocating %zu bytes; lower maxmemory or add memory\n", bytes);

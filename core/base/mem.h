@@ -24,7 +24,6 @@
 #include "core/base/budget.h"
 #include "core/base/bytes.h"
 
-#include <stdbool.h>
 #include <stdint.h>
 
 struct heap;

@@ -17,6 +17,7 @@
 #include <endian.h>
 #include <errno.h>
 #include <math.h>
+#include <stdckdint.h>
 #include <stdio.h>
 #include <stdlib.h>
 
@@ -152,7 +153,7 @@ bool num_parse_memory(struct bytes text, uint64_t *bytes_out) {
     for (size_t i = 0; i < COUNT_OF(units); i++)
         if (bytes_is_word(suffix, units[i].suffix)) {
             uint64_t total;
-            if (__builtin_mul_overflow(count, units[i].unit, &total))
+            if (ckd_mul(&total, count, units[i].unit))
                 return false;
             *bytes_out = total;
             return true;

@@ -3,6 +3,8 @@
 
 #include "core/base/bytes.h"
 
+#include <stdckdint.h>
+
 enum {
     NUM_INT_TEXT_MAX = 21, /* buffer size for a 64-bit integer, including the sign */
 
@@ -77,7 +79,7 @@ size_t num_from_longdouble(char *text, long double value);
 /* Checked arithmetic: false on overflow, *out untouched. */
 static inline bool num_add(int64_t a, int64_t b, int64_t *out) {
     int64_t sum;
-    if (__builtin_add_overflow(a, b, &sum))
+    if (ckd_add(&sum, a, b))
         return false;
     *out = sum;
     return true;
@@ -85,7 +87,7 @@ static inline bool num_add(int64_t a, int64_t b, int64_t *out) {
 
 static inline bool num_mul(int64_t a, int64_t b, int64_t *out) {
     int64_t product;
-    if (__builtin_mul_overflow(a, b, &product))
+    if (ckd_mul(&product, a, b))
         return false;
     *out = product;
     return true;

@@ -10,7 +10,7 @@
 
 #include "core/base/buf.h"
 
-_Static_assert(__BYTE_ORDER__ == __ORDER_LITTLE_ENDIAN__, "numbers are copied in native byte order");
+static_assert(__BYTE_ORDER__ == __ORDER_LITTLE_ENDIAN__, "numbers are copied in native byte order");
 
 static inline void pack_put_u8(struct buf *out, uint8_t value) {
     buf_put(out, &value, sizeof value);

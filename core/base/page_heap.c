@@ -26,8 +26,8 @@ enum {
     BIN_PROBES_MAX = 8,
 };
 
-_Static_assert(sizeof(struct page_span) == CACHE_LINE_BYTES, "freeing a block touches one line of metadata");
-_Static_assert(PAGE_HEAP_REGION_PAGES * 8 <= SIZE_CLASS_BYTES_MAX, "every span length has a bin");
+static_assert(sizeof(struct page_span) == CACHE_LINE_BYTES, "freeing a block touches one line of metadata");
+static_assert(PAGE_HEAP_REGION_PAGES * 8 <= SIZE_CLASS_BYTES_MAX, "every span length has a bin");
 
 atomic_bool page_heap_is_region[PAGE_HEAP_REGIONS_MAX];
 

@@ -63,7 +63,7 @@ enum {
 enum page_span_state { PAGE_SPAN_DIRTY, PAGE_SPAN_CLEAN, PAGE_SPAN_USED };
 
 struct page_span {
-    _Alignas(CACHE_LINE_BYTES) struct link link; /* a free span is in its bin; heap.c lists a used one */
+    alignas(CACHE_LINE_BYTES) struct link link; /* a free span is in its bin; heap.c lists a used one */
     uint32_t page_count;
     uint16_t first_page;
     uint8_t state;
@@ -83,7 +83,7 @@ struct page_span {
 
 struct page_region {
     struct page_heap *owner; /* constant; the only field of this cache line, which other threads read */
-    _Alignas(CACHE_LINE_BYTES) struct link link;
+    alignas(CACHE_LINE_BYTES) struct link link;
     struct page_span *spares;                      /* descriptors that are free for reuse */
     uint32_t span_count;                           /* how many of `spans` have ever been used */
     uint16_t span_of_page[PAGE_HEAP_REGION_PAGES]; /* indexes into `spans`; see I2 in page_heap.c */

@@ -3,7 +3,6 @@
 
 #include "core/base/attr.h"
 
-#include <stdbool.h>
 #include <stdint.h>
 
 enum { SHARDS_MAX = 256, SHARD_SET_WORDS = SHARDS_MAX / 64 };
@@ -11,7 +10,7 @@ enum { SHARDS_MAX = 256, SHARD_SET_WORDS = SHARDS_MAX / 64 };
 /* A transaction ID is its coordinator's count of transactions, followed by this many bits of the coordinator's index.
  * It is stored in the AOF. */
 enum { TXN_ID_SHARD_BITS = 8 };
-_Static_assert(SHARDS_MAX <= 1 << TXN_ID_SHARD_BITS, "a shard's index fits in a transaction ID");
+static_assert(SHARDS_MAX <= 1 << TXN_ID_SHARD_BITS, "a shard's index fits in a transaction ID");
 
 struct shard_set {
     uint64_t words[SHARD_SET_WORDS];
@@ -44,7 +43,7 @@ static inline unsigned shard_set_count(const struct shard_set *set) {
 }
 
 static inline bool shard_set_is_empty(const struct shard_set *set) {
-    _Static_assert(SHARD_SET_WORDS == 4, "each word is tested");
+    static_assert(SHARD_SET_WORDS == 4, "each word is tested");
     return (set->words[0] | set->words[1] | set->words[2] | set->words[3]) == 0;
 }
 

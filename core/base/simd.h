@@ -8,7 +8,6 @@
  * allow. It touches no byte outside its arrays, and has the same result in every version. Thread: any. */
 #pragma once
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

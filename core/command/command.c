@@ -108,7 +108,7 @@ static const struct command table[COMMAND_COUNT] = {
 #undef SUBCOMMAND
 
 const uint16_t command_id_end = COMMAND_COUNT;
-_Static_assert((int)COMMAND_COUNT <= (int)COMMAND_IDS_MAX, "raise COMMAND_IDS_MAX");
+static_assert((int)COMMAND_COUNT <= (int)COMMAND_IDS_MAX, "raise COMMAND_IDS_MAX");
 
 const struct command *command_get(unsigned id) {
     must(id > COMMAND_NONE && id < COMMAND_COUNT);

@@ -40,7 +40,7 @@ enum command_category {
         CATEGORY_COUNT
 };
 
-_Static_assert(CATEGORY_COUNT <= 32, "there are more than 32 ACL categories: widen their uint32_t sets");
+static_assert(CATEGORY_COUNT <= 32, "there are more than 32 ACL categories: widen their uint32_t sets");
 
 /* The mask of one category: CATEGORY(READ). */
 #define CATEGORY(name) (1U << CATEGORY_##name)

@@ -1,8 +1,6 @@
 /* repl_level.h: the kinds of replicas, ordered by the commands that they can apply. */
 #pragma once
 
-#include <stdbool.h>
-
 /* Each level understands the commands that Basalt produces for the lower ones. */
 enum repl_level {
     REPL_LEVEL_REDIS_7,

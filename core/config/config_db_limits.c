@@ -39,8 +39,8 @@ static bool limit_parse(const struct bytes *args, size_t count, size_t *at, stru
     return config__set_enum(policy_row(), &limit_out->policy, args[(*at)++], error_out);
 }
 
-static bool limits_set(ATTR_UNUSED struct config *cfg, void *field, const struct bytes *args, size_t count,
-                       enum config__source source, struct buf *error_out) {
+static bool limits_set([[maybe_unused]] struct config *cfg, void *field, const struct bytes *args,
+                       size_t count, enum config__source source, struct buf *error_out) {
     struct config_db_limits *limits = field;
     struct config_db_limit *by_db = mem_zalloc(CONFIG_DB_LIMIT_END * sizeof *by_db), limit;
     count = count == 1 && args[0].len == 0 ? 0 : count;

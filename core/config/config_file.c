@@ -61,7 +61,7 @@ static bool add_sentinel_line(struct parser *parser, const struct config__tokens
 }
 
 static bool add_acl_line(struct parser *parser, const struct config__tokens *tokens,
-                         ATTR_UNUSED struct buf *why) {
+                         [[maybe_unused]] struct buf *why) {
     config_lines_add(&parser->cfg->acl_lines, tokens->items, tokens->count);
     return true;
 }
@@ -69,7 +69,7 @@ static bool add_acl_line(struct parser *parser, const struct config__tokens *tok
 /* Accepts a `loadmodule` line for a module that is built into Basalt, because the configuration files of Redis 8's
  * packages have such lines. A line with arguments is refused: the arguments are settings, which must not be ignored
  * silently. */
-static bool load_module(ATTR_UNUSED struct parser *parser, const struct config__tokens *tokens,
+static bool load_module([[maybe_unused]] struct parser *parser, const struct config__tokens *tokens,
                         struct buf *why) {
     static const char *const built_in[] = {
 #define MODULE(id, name, version, file) file,

@@ -178,7 +178,7 @@ static void put_save(struct rewrite *rewrite, const struct config *cfg, struct b
 static void put_output_limits(struct rewrite *rewrite, const struct config *cfg, struct buf *text) {
     static const char *const names[CONFIG_CLASS_COUNT] = {"normal", "replica", "pubsub"};
     bool is_needed = !config__is_default(cfg, CONFIG_client_output_buffer_limit);
-    for (size_t class = 0; class < CONFIG_CLASS_COUNT; class ++) {
+    for (size_t class = 0; class < CONFIG_CLASS_COUNT; class++) {
         const struct config_output_limit *limit = &config_clients(cfg)->client_output_buffer_limit.of[class];
         text->len = 0;
         buf_printf(text, "client-output-buffer-limit %s ", names[class]);

@@ -305,7 +305,7 @@ static size_t class_find(struct bytes name) {
         return CONFIG_CLASS_REPLICA;
     size_t class = 0;
     while (class < CONFIG_CLASS_COUNT && !bytes_is_word(name, class_names[class]))
-        class ++;
+        class++;
     return class;
 }
 
@@ -333,7 +333,7 @@ static bool output_limits_set(struct config *cfg, void *field, const struct byte
 
 static void output_limits_print(const void *field, struct buf *out) {
     const struct config_output_limits *limits = field;
-    for (size_t class = 0; class < CONFIG_CLASS_COUNT; class ++) {
+    for (size_t class = 0; class < CONFIG_CLASS_COUNT; class++) {
         const struct config_output_limit *limit = &limits->of[class];
         buf_printf(out, "%s%s %" PRIu64 " %" PRIu64 " %" PRId64, class ? " " : "", class_names[class],
                    limit->hard_bytes, limit->soft_bytes, limit->soft_seconds);
@@ -381,8 +381,8 @@ const struct config__special config__special_maxmemory_scripts = {memory_share_s
 
 /* ---- the size thresholds of COMMANDLOG: bytes with an optional unit, or -1 */
 
-static bool threshold_set(ATTR_UNUSED struct config *cfg, void *field, const struct bytes *args, size_t count,
-                          ATTR_UNUSED enum config__source source, struct buf *error_out) {
+static bool threshold_set([[maybe_unused]] struct config *cfg, void *field, const struct bytes *args,
+                          size_t count, [[maybe_unused]] enum config__source source, struct buf *error_out) {
     uint64_t bytes = 0;
     if (count != 1)
         return config__reject(error_out, "wrong number of arguments");
@@ -499,8 +499,9 @@ const struct config__special config__special_latency_tracking_info_percentiles =
 
 /* ---- repl-compression */
 
-static bool compression_set(ATTR_UNUSED struct config *cfg, void *field, const struct bytes *args,
-                            size_t count, ATTR_UNUSED enum config__source source, struct buf *error_out) {
+static bool compression_set([[maybe_unused]] struct config *cfg, void *field, const struct bytes *args,
+                            size_t count, [[maybe_unused]] enum config__source source,
+                            struct buf *error_out) {
     enum { LEVEL_MAX = 22 };
     static const struct config_repl_compression words[] = {
         {"no", false, false, 0}, {"yes", true, false, 0}, {"lz4", true, false, 0}, {"zstd", true, true, 0}};

@@ -25,8 +25,8 @@ static void subnets_deinit(void *field) {
     *subnets = (struct config_subnets){0};
 }
 
-static bool subnets_set(ATTR_UNUSED struct config *cfg, void *field, const struct bytes *args, size_t count,
-                        ATTR_UNUSED enum config__source source, struct buf *error_out) {
+static bool subnets_set([[maybe_unused]] struct config *cfg, void *field, const struct bytes *args,
+                        size_t count, [[maybe_unused]] enum config__source source, struct buf *error_out) {
     if (count != 1)
         return config__reject(error_out, "wrong number of arguments");
     struct bytes text = args[0];

@@ -1,8 +1,6 @@
 /* config_subnets.h: the value of priority-subnets, a list such as "10.0.0.0/8, 192.0.2.7 2001:db8::/32". Any thread. */
 #pragma once
 
-#include <stdbool.h>
-
 struct config_subnets;
 
 /* True if one of the networks contains a peer's address, which has the form "192.0.2.7:5000" or "[::1]:5000". Any other

@@ -94,7 +94,7 @@ const struct config__row config__rows[CONFIG_COUNT] = {
 #undef NUMBER_ROW
 
 const uint16_t config_id_end = CONFIG_COUNT;
-_Static_assert((int)CONFIG_COUNT <= (int)CONFIG_IDS_MAX, "raise CONFIG_IDS_MAX");
+static_assert((int)CONFIG_COUNT <= (int)CONFIG_IDS_MAX, "raise CONFIG_IDS_MAX");
 
 /* True if `name` equals `word`, which may be NULL, in any case. Comparing the first letter rules out most rows
  * quickly. */

@@ -12,7 +12,6 @@
 
 #include "core/base/attr.h"
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

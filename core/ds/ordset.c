@@ -40,7 +40,7 @@ struct ordset_node {
     uint16_t count;
     uint16_t cap;
     uint32_t keys_bytes; /* inner: where the children begin in data; leaf: 0 */
-    _Alignas(8) unsigned char data[];
+    alignas(8) unsigned char data[];
 };
 
 /* ---- nodes ---- */
@@ -649,7 +649,7 @@ size_t ordset_check(const struct ordset *set) {
 /* A cursor is a path: the index in the leaf, and above it the index at each inner level. */
 enum { CURSOR_LEAF_BITS = 8, CURSOR_INNER_BITS = 5 };
 
-_Static_assert(ORDSET_NODE_ITEMS <= 1 << CURSOR_INNER_BITS, "a child index fits");
+static_assert(ORDSET_NODE_ITEMS <= 1 << CURSOR_INNER_BITS, "a child index fits");
 
 struct defrag_walk {
     const struct ordset *set;

@@ -15,7 +15,6 @@
 #include "core/base/mem.h"
 #include "core/ds/cow.h"
 
-#include <stdbool.h>
 #include <stdint.h>
 
 enum {

@@ -41,8 +41,8 @@ enum {
     PACKED_RECORD_MAX = 2 + PACKED_INLINE_MAX + 8,
 };
 
-_Static_assert((int)PACKED_INLINE_MAX < (int)PACKED_HEAD_LONG,
-               "the length of a field inside a node fits its head");
+static_assert((int)PACKED_INLINE_MAX < (int)PACKED_HEAD_LONG,
+              "the length of a field inside a node fits its head");
 
 struct packed_node {
     uint16_t count;

@@ -23,8 +23,8 @@
  * search among a million touches three nodes, a leaf and one or two members. */
 #include "core/ds/rank_tree_internal.h"
 
-_Static_assert(sizeof(struct rank_leaf) == 512, "a leaf is a size class of the allocator");
-_Static_assert(sizeof(struct rank_node) <= 2048, "an inner node fits a size class");
+static_assert(sizeof(struct rank_leaf) == 512, "a leaf is a size class of the allocator");
+static_assert(sizeof(struct rank_node) <= 2048, "an inner node fits a size class");
 
 void rank_tree_init(struct rank_tree *t) {
     *t = (struct rank_tree){.depth = 0};

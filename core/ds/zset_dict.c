@@ -48,7 +48,7 @@ struct zset_dict_subtable {
     uint64_t words[];
 };
 
-_Static_assert(sizeof(struct zset_dict_subtable) == HEADER_BYTES, "the header is one word");
+static_assert(sizeof(struct zset_dict_subtable) == HEADER_BYTES, "the header is one word");
 
 static const uint16_t subtable_sizes[] = {64,  96,  128,  160,  192,  224,  256,  320,  384,  448,  512, 640,
                                           768, 896, 1024, 1280, 1536, 1792, 2048, 2560, 3072, 3584, 4096};

@@ -474,7 +474,7 @@ struct exec {
     int64_t block_retry_at_ms; /* with is_waiting, a copy of exec_block.retry_at_ms */
 };
 
-_Static_assert(sizeof(struct exec) <= 136, "each command clears it, and GCC clears a larger one more slowly");
+static_assert(sizeof(struct exec) <= 136, "each command clears it, and GCC clears a larger one more slowly");
 
 /* The Unix time in milliseconds, for a handler whose reply or effect depends on it. */
 static inline int64_t exec_now_ms(const struct exec *x) {

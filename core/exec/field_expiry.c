@@ -61,7 +61,7 @@ static void remove_in_steps(struct exec *x, struct entry *e, struct hash_visitor
     while (!is_done && exec_spend(x, FIELD_PURGE_STEP * FIELD_PURGE_WORK));
 }
 
-static void ignore_expired(ATTR_UNUSED void *ctx, ATTR_UNUSED const struct hash_item *item) {
+static void ignore_expired([[maybe_unused]] void *ctx, [[maybe_unused]] const struct hash_item *item) {
 }
 
 void field_expiry_purge_copy(struct exec *x, struct entry *copy) {

@@ -88,7 +88,7 @@ void hidden_slots_finish_trim(struct engine *engine, unsigned slot) {
 
 struct entry_array DYNARRAY(struct entry *);
 
-static void collect_entry(void *ctx, struct entry *e, ATTR_UNUSED uint64_t hash) {
+static void collect_entry(void *ctx, struct entry *e, [[maybe_unused]] uint64_t hash) {
     struct entry_array *found = ctx;
     DYNARRAY_PUSH(found, e);
 }

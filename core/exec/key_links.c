@@ -102,7 +102,7 @@ static void relink(struct key_view *kv, struct bytes old, const struct bytes *ne
     buf_put_char(&names, '=');
     struct bytes argv[] = {bytes_cstr(ops->effect_name), kv->key, RELINK, BYTES_NONE, BYTES_NONE};
     size_t stale;
-    bool has_stale = new != NULL &&find_link(kv->entry, *new, &stale) && stale != nth;
+    bool has_stale = new != NULL && find_link(kv->entry, *new, &stale) && stale != nth;
     buf_put_bytes(&names, new != NULL ? *new : BYTES_NONE);
     ops->replace(entry_object(kv->entry), nth, new);
     if (has_stale)

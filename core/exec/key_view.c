@@ -243,7 +243,7 @@ void key_edit(struct key_view *kv) {
 
 /* The hostile test build validates a small value after every change. That takes time in proportion to the size, so a
  * value n times as large is validated after one change in n. */
-static void key_verify(ATTR_UNUSED const struct key_view *kv, ATTR_UNUSED const struct entry *e) {
+static void key_verify([[maybe_unused]] const struct key_view *kv, [[maybe_unused]] const struct entry *e) {
 #if BASALT_HOSTILE
     enum { SMALL_BYTES = 4096 };
     struct rng rng; /* not the engine's, whose numbers decide replies */

@@ -54,7 +54,7 @@ static void pass_visit(struct pass_run *run, int db, struct entry *e) {
 }
 
 /* With a pass, takes the stubs that it has skipped. Without one, takes the values in RAM. */
-static void pass_on_entry(void *ctx, struct entry *e, ATTR_UNUSED uint64_t hash) {
+static void pass_on_entry(void *ctx, struct entry *e, [[maybe_unused]] uint64_t hash) {
     struct pass_run *run = ctx;
     bool is_wanted = run->pass != NULL ? entry_is_on_flash(e) && !value_pass_has_covered(run->pass, e)
                                        : !entry_is_on_flash(e);

@@ -8,6 +8,8 @@
 #include "core/config/sections/basalt.h"
 #include "core/handlers/cmd_memory.h"
 
+#include <stdckdint.h>
+
 enum { CHUNK_BYTES_MAX = 16 << 20 }; /* as in Redis */
 
 /* ---- reading ---- */
@@ -64,8 +66,7 @@ bool cmd_sketch_fits(struct cmd_sketch *c, uint64_t bytes) {
                              : config_basalt(c->kv.x->engine->config)->probabilistic_max_bytes;
     uint64_t added, total;
     c->refusal = REPLY_ERR_SKETCH_TOO_LARGE;
-    if (__builtin_add_overflow(c->added_bytes, bytes, &added) ||
-        __builtin_add_overflow(c->held_bytes, added, &total) || total > bytes_max)
+    if (ckd_add(&added, c->added_bytes, bytes) || ckd_add(&total, c->held_bytes, added) || total > bytes_max)
         return false;
     c->refusal = REPLY_ERR_OOM;
     return cmd_memory_fits_limit(c->kv.x, added, c->added_bytes);
@@ -74,7 +75,7 @@ bool cmd_sketch_fits(struct cmd_sketch *c, uint64_t bytes) {
 struct sketch_array cmd_sketch_alloc(struct cmd_sketch *c, uint64_t count, uint64_t width) {
     uint64_t len;
     c->refusal = REPLY_ERR_SKETCH_TOO_LARGE;
-    if (__builtin_mul_overflow(count, width, &len) || !cmd_sketch_fits(c, len) ||
+    if (ckd_mul(&len, count, width) || !cmd_sketch_fits(c, len) ||
         !cmd_memory_claim(c->kv.x, c->added_bytes + len, c->added_bytes))
         return (struct sketch_array){0};
     c->added_bytes += len;

@@ -8,6 +8,7 @@
 #include "core/ds/glob.h"
 
 #include <ctype.h>
+#include <stdckdint.h>
 
 enum {
     SCAN_ARGS_MATCH = OPT_OWN,
@@ -30,8 +31,7 @@ bool scan_args_parse_cursor(struct bytes text, uint64_t *cursor_out) {
     uint64_t value = 0;
     for (size_t at = has_sign ? 1 : 0; at < text.len && ok; at++) {
         unsigned digit = (unsigned char)text.ptr[at] - (unsigned)'0';
-        ok = digit <= 9 && !__builtin_mul_overflow(value, 10, &value) &&
-             !__builtin_add_overflow(value, digit, &value);
+        ok = digit <= 9 && !ckd_mul(&value, value, 10) && !ckd_add(&value, value, digit);
     }
     *cursor_out = has_sign && text.ptr[0] == '-' ? 0 - value : value;
     return ok;

@@ -43,7 +43,7 @@ static enum err real_close(struct io_fs *fs, int fd) {
     return close(fd) < 0 && errno != EINTR ? last_error() : ERR_OK;
 }
 
-static enum err real_stat(ATTR_UNUSED struct io_fs *fs, int fd, const char *path, int flags,
+static enum err real_stat([[maybe_unused]] struct io_fs *fs, int fd, const char *path, int flags,
                           struct stat *status_out) {
     *status_out = (struct stat){0};
     return fstatat(fd, path, status_out, flags) < 0 ? last_error() : ERR_OK;
@@ -126,7 +126,7 @@ static enum err real_lock(struct io_fs *fs, int fd) {
 /* Tries both sector sizes. A read alone proves nothing: for an unwritten block it never reaches the device. */
 static enum err probe_alignment(struct io_fs *fs, int fd, unsigned *bytes_out) {
     static const unsigned sizes[] = {512, 4096};
-    _Alignas(4096) char block[4096];
+    alignas(4096) char block[4096];
     for (size_t i = 0; i < COUNT_OF(sizes); i++) {
         char *at = block + sizeof block - sizes[i]; /* aligned no better than necessary */
         size_t got;
@@ -243,7 +243,7 @@ static enum err real_read_file(struct io_fs *fs, const char *path, struct buf *t
 
 /* A directory cannot have a write lock. So each process takes a read lock and then looks for another one's lock. Of
  * two processes that do this at once, at least one sees the other. */
-static enum err real_lock_byte(ATTR_UNUSED struct io_fs *fs, int dir_fd, uint64_t offset) {
+static enum err real_lock_byte([[maybe_unused]] struct io_fs *fs, int dir_fd, uint64_t offset) {
     struct flock lock = {.l_type = F_RDLCK, .l_whence = SEEK_SET, .l_start = (off_t)offset, .l_len = 1};
     if (fcntl(dir_fd, F_OFD_SETLK, &lock) != 0)
         return last_error();
@@ -253,11 +253,11 @@ static enum err real_lock_byte(ATTR_UNUSED struct io_fs *fs, int dir_fd, uint64_
     return lock.l_type == F_UNLCK ? ERR_OK : ERR_AGAIN;
 }
 
-static enum err real_chdir(ATTR_UNUSED struct io_fs *fs, int dir_fd, const char *path) {
+static enum err real_chdir([[maybe_unused]] struct io_fs *fs, int dir_fd, const char *path) {
     return (path != NULL ? chdir(path) : fchdir(dir_fd)) < 0 ? last_error() : ERR_OK;
 }
 
-static enum err real_realpath(ATTR_UNUSED struct io_fs *fs, const char *path, char *path_out) {
+static enum err real_realpath([[maybe_unused]] struct io_fs *fs, const char *path, char *path_out) {
     return realpath(path, path_out) == NULL ? last_error() : ERR_OK;
 }
 

@@ -11,7 +11,7 @@
 #include <signal.h>
 #include <sys/mman.h>
 
-static _Thread_local sigjmp_buf *volatile io_map_fault_target;
+static thread_local sigjmp_buf *volatile io_map_fault_target;
 
 void io_map_open(struct io_map *map, struct io_fs *fs, int fd, size_t bytes) {
     *map = (struct io_map){.fs = fs->whole, .fd = fd, .bytes = bytes}; /* a view may be freed first */

@@ -139,7 +139,7 @@ static void put_done(struct io_pool *pool, struct io_file_op *op) {
     end_pending(pool);
 }
 
-static void run_task(ATTR_UNUSED void *ctx, struct link *task) {
+static void run_task([[maybe_unused]] void *ctx, struct link *task) {
     struct io_file_op *op = CONTAINER_OF(task, struct io_file_op, link);
     struct io_pool *pool = op->pool;
     if (op->prepare) {

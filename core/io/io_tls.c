@@ -91,7 +91,8 @@ static int bio_write(BIO *bio, const char *data, size_t bytes, size_t *written_o
     return 1;
 }
 
-static long bio_control(ATTR_UNUSED BIO *bio, int command, ATTR_UNUSED long number, ATTR_UNUSED void *ptr) {
+static long bio_control([[maybe_unused]] BIO *bio, int command, [[maybe_unused]] long number,
+                        [[maybe_unused]] void *ptr) {
     return command == BIO_CTRL_FLUSH;
 }
 

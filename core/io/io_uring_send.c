@@ -125,7 +125,7 @@ void io_uring_send__cancel_missed(struct uring *u, struct io_stream *stream) {
 
 /* TSan sees neither a close by io_uring nor openat. Without this, it takes a file for the socket that had its number
  * before. */
-static void report_close_to_tsan(ATTR_UNUSED int fd) {
+static void report_close_to_tsan([[maybe_unused]] int fd) {
 #ifdef __sanitizer_syscall_pre_close
     __sanitizer_syscall_pre_close(fd);
 #endif

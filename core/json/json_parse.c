@@ -100,15 +100,15 @@ static int on_end(void *ctx) {
     return emit(ctx, JSON_TOKEN_END);
 }
 
-static void *allocate(ATTR_UNUSED void *ctx, size_t bytes) {
+static void *allocate([[maybe_unused]] void *ctx, size_t bytes) {
     return mem_alloc(bytes);
 }
 
-static void *reallocate(ATTR_UNUSED void *ctx, void *block, size_t bytes) {
+static void *reallocate([[maybe_unused]] void *ctx, void *block, size_t bytes) {
     return mem_realloc(block, bytes);
 }
 
-static void release(ATTR_UNUSED void *ctx, void *block) {
+static void release([[maybe_unused]] void *ctx, void *block) {
     mem_free(block);
 }
 

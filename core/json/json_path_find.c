@@ -170,11 +170,11 @@ static void run_query(struct sink *sink, const struct json_part *query, const st
     (void)visit(sink, query->first, &(struct trail){.value = query->is_absolute ? sink->run->root : current});
 }
 
-static bool want_one(ATTR_UNUSED struct sink *sink, ATTR_UNUSED struct trail *trail) {
+static bool want_one([[maybe_unused]] struct sink *sink, [[maybe_unused]] struct trail *trail) {
     return false;
 }
 
-static bool want_all(ATTR_UNUSED struct sink *sink, ATTR_UNUSED struct trail *trail) {
+static bool want_all([[maybe_unused]] struct sink *sink, [[maybe_unused]] struct trail *trail) {
     return true;
 }
 

@@ -64,8 +64,8 @@ size_t json_string_plain_len(struct bytes text) {
 
 /* The letter after the backslash, or 0 if the byte needs the long form. */
 static char short_escape(unsigned char byte) {
-    static const char letters[] = {
-        ['\b'] = 'b', ['\t'] = 't', ['\n'] = 'n', ['\f'] = 'f', ['\r'] = 'r', ['"'] = '"', ['\\'] = '\\'};
+    static const char letters[] = {['\b'] = 'b', ['\t'] = 't', ['\n'] = 'n', ['\f'] = 'f',
+                                   ['\r'] = 'r', ['"'] = '"',  ['\\'] = '\\'};
     return letters[byte];
 }
 

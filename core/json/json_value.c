@@ -13,7 +13,7 @@ enum {
     COMPARED_BYTES_PER_STEP = 32, /* comparing this many bytes counts as one step */
 };
 
-_Static_assert(sizeof(struct json_value) == 1, "pointers to values count bytes");
+static_assert(sizeof(struct json_value) == 1, "pointers to values count bytes");
 
 #define ROW(tag, ...) [JSON_TAG_##tag - JSON_TAG_NULL] = {__VA_ARGS__}
 const struct json_tag_info json_value_tags[JSON_TAG_END - JSON_TAG_NULL] = {

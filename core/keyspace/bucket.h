@@ -35,13 +35,13 @@ enum {
 };
 
 struct bucket {
-    _Alignas(CACHE_LINE_BYTES) uint8_t tags[BUCKET_SLOTS];
+    alignas(CACHE_LINE_BYTES) uint8_t tags[BUCKET_SLOTS];
     uint8_t control;
     uint8_t words[BUCKET_SLOTS * 6];
 };
 
-_Static_assert(sizeof(struct bucket) == CACHE_LINE_BYTES, "a bucket is one cache line");
-_Static_assert(__BYTE_ORDER__ == __ORDER_LITTLE_ENDIAN__, "words are read as little endian integers");
+static_assert(sizeof(struct bucket) == CACHE_LINE_BYTES, "a bucket is one cache line");
+static_assert(__BYTE_ORDER__ == __ORDER_LITTLE_ENDIAN__, "words are read as little endian integers");
 
 #define BUCKET_WORD_ENTRY    ((UINT64_C(1) << BUCKET_WORD_HIGH_SHIFT) - 1)
 #define BUCKET_WORD_EXPIRING (UINT64_C(1) << 47)

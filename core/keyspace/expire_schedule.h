@@ -4,7 +4,6 @@
  * the owning shard. */
 #pragma once
 
-#include <stdbool.h>
 #include <stdint.h>
 
 struct keyspace;

@@ -200,7 +200,7 @@ struct tier_samples {
 };
 
 /* A key of another class may have the same prefix. */
-static void samples_add(void *ctx, struct entry *e, ATTR_UNUSED uint64_t hash) {
+static void samples_add(void *ctx, struct entry *e, [[maybe_unused]] uint64_t hash) {
     struct tier_samples *samples = ctx;
     if (samples->count < samples->count_max && keyspace_tier_class(samples->tier, e) == samples->class)
         samples->entries[samples->count++] = e;

@@ -8,7 +8,7 @@
 
 enum { LENGTH_COUNTS_LISTED_MAX = 23, LENGTH_COUNTS_BINS = ENTRY_LENGTH_NO_BIN + 1 };
 
-_Static_assert(ENTRY_LENGTH_NO_BIN <= UINT8_MAX, "a bin fits a byte");
+static_assert(ENTRY_LENGTH_NO_BIN <= UINT8_MAX, "a bin fits a byte");
 
 struct length_counts {
     uint32_t *by_bin; /* LENGTH_COUNTS_BINS counters; NULL while the list is used */

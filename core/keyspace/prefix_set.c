@@ -14,7 +14,7 @@
 
 #include <wchar.h>
 
-_Static_assert(sizeof(wchar_t) == sizeof(uint32_t), "wmemchr searches the prefixes");
+static_assert(sizeof(wchar_t) == sizeof(uint32_t), "wmemchr searches the prefixes");
 
 enum {
     SET_SPLIT_ABOVE = 96, /* mean prefixes per chunk */

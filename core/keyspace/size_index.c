@@ -45,7 +45,7 @@ bool size_index_update(struct size_index *index, struct size_place was, struct s
 void size_index_relist(struct size_index *index, struct size_place was, struct size_place now,
                        uint64_t hash) {
     struct size_bin *from = bin_of(index, was), *to = bin_of(index, now);
-    ATTR_UNUSED bool is_removed =
+    [[maybe_unused]] bool is_removed =
         from == NULL || prefix_set_remove(&from->keys, prefix_set_prefix(hash), &index->bytes);
     dcheck(is_removed); /* I1 */
     dcheck(from == NULL || from->keys != NULL || from->bytes == 0);

@@ -5,7 +5,6 @@
 #pragma once
 
 #include <pthread.h>
-#include <stdbool.h>
 
 /* Under a limit below 16 GiB, selects the C library's allocator and smaller stacks for new threads. The allocator can
  * only be changed by executing the program again, so call this before it reads or writes anything. Main thread. */

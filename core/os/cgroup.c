@@ -10,7 +10,6 @@
 #include "core/os/kernel_file.h"
 
 #include <limits.h>
-#include <stdbool.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>

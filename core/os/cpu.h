@@ -3,7 +3,6 @@
 
 #include "core/os/topology.h"
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

@@ -6,8 +6,6 @@
  * Thread: a function stays on the thread that started it. */
 #pragma once
 
-#include <stdbool.h>
-
 struct fiber;
 
 /* Gives an idle fiber, or NULL if no stack can be mapped. The stack is as large as that of a shard's thread, and only

@@ -2,7 +2,6 @@
  * takes hundreds of microseconds. Any thread. */
 #pragma once
 
-#include <stdbool.h>
 #include <stdint.h>
 
 struct cgroup_mounts;

@@ -6,7 +6,6 @@
  * process made. All calls block. Thread: one at a time. */
 #pragma once
 
-#include <stdbool.h>
 #include <stdint.h>
 #include <sys/stat.h>
 

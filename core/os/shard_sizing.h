@@ -1,7 +1,6 @@
 /* shard_sizing.h: how many shards fit into the memory (docs/guides/SIZING.md). Any thread. */
 #pragma once
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

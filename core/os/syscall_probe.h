@@ -4,8 +4,6 @@
  * Under a filter each function forks: call them at start-up, before threads and signal handlers exist. */
 #pragma once
 
-#include <stdbool.h>
-
 /* server->syscalls: the results that are needed after start-up. */
 struct syscall_filter {
     bool kills_aio;

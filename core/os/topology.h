@@ -1,8 +1,6 @@
 /* topology.h: where CPUs lie in the machine: NUMA nodes, cores and hardware threads. */
 #pragma once
 
-#include <stdbool.h>
-
 struct topology_cpu {
     int id;        /* the kernel's number */
     unsigned node; /* NUMA node, counted from 0 */

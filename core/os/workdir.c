@@ -3,7 +3,6 @@
 #include "core/os/workdir.h"
 
 #include <limits.h>
-#include <stdbool.h>
 #include <stdio.h>
 #include <string.h>
 #include <sys/stat.h>

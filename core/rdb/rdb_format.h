@@ -19,8 +19,6 @@
  * rdb_type_in translates them. */
 #pragma once
 
-#include <stdbool.h>
-
 enum rdb_type {
     RDB_STRING = 0,
     RDB_LIST = 1,                 /* count, elements */

@@ -10,7 +10,7 @@
 #include "core/rdb/rdb_types.h"
 #include "core/value/str.h"
 
-_Static_assert((size_t)RDB_PIECE_BYTES >= ENTRY_INLINE_MAX, "a string that is copied in pieces is a blob");
+static_assert((size_t)RDB_PIECE_BYTES >= ENTRY_INLINE_MAX, "a string that is copied in pieces is a blob");
 
 static enum rdb_type str_type_of(const struct entry *e, enum rdb_target target) {
     (void)e;

@@ -121,7 +121,7 @@ void rdb_template_add(struct rdb_reader *r, struct rdb_template_table **table) {
     hashtable_add(&(*table)->by_id, &row->node);
 }
 
-static bool template_free_row(ATTR_UNUSED void *ctx, struct hashtable_node *node) {
+static bool template_free_row([[maybe_unused]] void *ctx, struct hashtable_node *node) {
     struct template_row *row = CONTAINER_OF(node, struct template_row, node);
     buf_deinit(&row->template.names);
     mem_free(row);

@@ -15,7 +15,7 @@
 
 enum { READ_BYTES = 128 << 10, CHUNK_BYTES = READ_BYTES + RDB_READER_REFILL_BYTES_MAX };
 
-_Static_assert((size_t)READ_BYTES >= RDB_READER_REFILL_BYTES_MAX, "one read completes any refill");
+static_assert((size_t)READ_BYTES >= RDB_READER_REFILL_BYTES_MAX, "one read completes any refill");
 
 static struct rdb_chunk *chunk_init(struct rdb_chunk *chunk, size_t cap) {
     if (chunk != NULL)

@@ -6,7 +6,7 @@
 
 enum { SHORT_LINE_BYTES = 4 /* "*3\r\n" */, BULK_BYTES_MIN = 6 /* "$0\r\n\r\n" */ };
 
-_Static_assert(__BYTE_ORDER__ == __ORDER_LITTLE_ENDIAN__, "a line is read as a little endian integer");
+static_assert(__BYTE_ORDER__ == __ORDER_LITTLE_ENDIAN__, "a line is read as a little endian integer");
 
 /* Returns the digit in a line such as "*3\r\n", given the same line with the digit 0 as `zero_line`. For a line that
  * differs from `zero_line` in any other way, the result is more than 9. */

@@ -10,7 +10,6 @@
 #include <lauxlib.h>
 #include <lua.h>
 
-#include <stdbool.h>
 #include <stdint.h>
 
 struct buf;

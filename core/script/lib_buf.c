@@ -3,10 +3,11 @@
 #include "core/script/lib_buf.h"
 
 #include <lauxlib.h>
+#include <stdckdint.h>
 
 void lib_buf_grow(struct lib_buf *b, size_t more) {
     size_t wanted;
-    if (__builtin_add_overflow(b->len, more, &wanted) || wanted > SIZE_MAX / 4)
+    if (ckd_add(&wanted, b->len, more) || wanted > SIZE_MAX / 4)
         luaL_error(b->L, "not enough memory");
     size_t cap = b->cap * 2;
     if (cap < wanted)

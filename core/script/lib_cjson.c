@@ -242,7 +242,7 @@ LUA_WRAP(strbuf_free, void, lib_cjson_free_buffer, void *);
 
 /* The buffer of the decoder that is running on this thread, or NULL. Only the decoder calls strbuf_new, once per text,
  * and it runs no Lua code before it has freed the buffer. */
-static _Thread_local void *cjson_decoder_buffer;
+static thread_local void *cjson_decoder_buffer;
 
 ATTR_USED void *lib_cjson_new_buffer(size_t bytes) {
     dcheck(cjson_decoder_buffer == NULL);
@@ -255,7 +255,7 @@ ATTR_USED void lib_cjson_free_buffer(void *buffer) {
     lib_cjson_free_buffer_real(buffer);
 }
 
-static void cjson_run_decoder(lua_State *L, ATTR_UNUSED void *ctx) {
+static void cjson_run_decoder(lua_State *L, [[maybe_unused]] void *ctx) {
     cjson_call_library(L);
 }
 

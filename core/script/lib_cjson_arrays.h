@@ -5,8 +5,6 @@
 
 #include <lua.h>
 
-#include <stdbool.h>
-
 /* True if the table at `index` is marked as an array. */
 bool lib_cjson_arrays_is_marked(lua_State *L, int index);
 

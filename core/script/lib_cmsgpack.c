@@ -18,7 +18,6 @@
 #include "core/script/lib_buf.h"
 
 #include <limits.h>
-#include <stdbool.h>
 
 enum {
     CMSGPACK_DEPTH_MAX = 16,

@@ -3,8 +3,6 @@
 
 #include <lua.h>
 
-#include <stdbool.h>
-
 /* Installs the 5.1 base, coroutine and table functions in the globals table on top of the stack, without popping it.
  * `pairs` returns the function `next` that the table has now. */
 void lua_compat51_open(lua_State *L);

@@ -54,10 +54,10 @@ int luaV_equalobj(lua_State *L, const struct lua_value *a, const struct lua_valu
 const struct lua_value *luaT_gettmbyobj(lua_State *L, const struct lua_value *value, enum lua_event event);
 /* Returns the status of an error or a yield without unwinding Lua's call frames; luaD_throw passes it on. */
 int luaD_rawrunprotected(lua_State *L, void (*function)(lua_State *L, void *ctx), void *ctx);
-_Noreturn void luaD_throw(lua_State *L, int status);
+[[noreturn]] void luaD_throw(lua_State *L, int status);
 int luaD_reallocstack(lua_State *L, int slots, int may_raise);
-_Noreturn void luaG_typeerror(lua_State *L, const struct lua_value *value, const char *operation);
-_Noreturn void luaG_ordererror(lua_State *L, const struct lua_value *a, const struct lua_value *b);
+[[noreturn]] void luaG_typeerror(lua_State *L, const struct lua_value *value, const char *operation);
+[[noreturn]] void luaG_ordererror(lua_State *L, const struct lua_value *a, const struct lua_value *b);
 
 /* Declares the wrapper `name` of a library function, and `name_real`, which is the function itself. The function must
  * also be listed in cmake/libs.cmake. */

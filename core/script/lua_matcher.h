@@ -7,7 +7,6 @@
 
 #include <lua.h>
 
-#include <stdbool.h>
 #include <stdint.h>
 
 enum { MATCHER_CAPTURES_MAX = 32, MATCHER_PROGRAM_MAX = 32 };

@@ -6,7 +6,6 @@
 #include "core/script/lua_internals.h"
 
 #include <lauxlib.h>
-#include <stdbool.h>
 #include <stdio.h>
 #include <string.h>
 

@@ -17,7 +17,6 @@
 
 #include <lauxlib.h>
 #include <math.h>
-#include <stdbool.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>

@@ -9,7 +9,6 @@
 
 #include <lauxlib.h>
 #include <math.h>
-#include <stdbool.h>
 #include <string.h>
 
 #define VALUE const struct lua_value *
@@ -105,8 +104,8 @@ ATTR_USED int lua_operators_order(lua_State *L, const struct lua_value *a, const
 
 /* Compares `a` with a numeric constant. The interpreter gets here only if `a` is not a number, an error in Lua 5.1. */
 ATTR_USED int lua_operators_order_with_constant(lua_State *L, const struct lua_value *a, int constant,
-                                                int is_swapped, ATTR_UNUSED int is_float,
-                                                ATTR_UNUSED enum lua_event event) {
+                                                int is_swapped, [[maybe_unused]] int is_float,
+                                                [[maybe_unused]] enum lua_event event) {
     struct lua_value b = {.as.number = constant, .tag = TAG_FLOAT};
     luaG_ordererror(L, is_swapped ? &b : a, is_swapped ? a : &b);
 }

@@ -43,7 +43,7 @@ struct lua_table_head {
     void *nodes;
 };
 
-_Static_assert(offsetof(struct lua_table_head, nodes) == 24, "as drawn above");
+static_assert(offsetof(struct lua_table_head, nodes) == 24, "as drawn above");
 
 bool lua_readonly_unwrap(lua_State *L, int index) {
     if (lua_type(L, index) != LUA_TTABLE || !lua_getmetatable(L, index))

@@ -7,8 +7,6 @@
 
 #include <lua.h>
 
-#include <stdbool.h>
-
 /* Replaces the table on top of the stack with its view, recursively. Each table has exactly one view. */
 void lua_readonly_wrap(lua_State *L);
 

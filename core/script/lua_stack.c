@@ -9,7 +9,6 @@
 #include "core/base/min_max.h"
 #include "core/script/lua_internals.h"
 
-#include <stdbool.h>
 #include <string.h>
 
 struct pin {

@@ -10,6 +10,7 @@
 #include "core/script/lua_numbers.h"
 
 #include <lauxlib.h>
+#include <stdckdint.h>
 #include <stdint.h>
 #include <stdio.h>
 #include <string.h>
@@ -170,7 +171,7 @@ static int string_rep(lua_State *L) {
     struct bytes piece = lib_check_bytes(L, 1);
     int count = (int)luaL_checkinteger(L, 2);
     lua_Integer product;
-    if (__builtin_mul_overflow(piece.len, MAX_OF(count, 0), &product))
+    if (ckd_mul(&product, piece.len, MAX_OF(count, 0)))
         return luaL_error(L, "resulting string too large");
     size_t total = (size_t)product;
     luaL_Buffer b;

@@ -537,7 +537,7 @@ static void parse_named_function(struct parser *p, int line) {
     parse_function(p, is_method, line);
 }
 
-static void parse_local(struct parser *p, ATTR_UNUSED int line) {
+static void parse_local(struct parser *p, [[maybe_unused]] int line) {
     size_t first = p->locals.count;
     if (skip(p, "function")) {
         parse_new_local(p);
@@ -554,12 +554,12 @@ static void parse_local(struct parser *p, ATTR_UNUSED int line) {
     locals_begin(p, first);
 }
 
-static void parse_return(struct parser *p, ATTR_UNUSED int line) {
+static void parse_return(struct parser *p, [[maybe_unused]] int line) {
     if (!is_at_block_end(p) && !is(p, ";"))
         parse_expressions(p);
 }
 
-static void parse_break(struct parser *p, ATTR_UNUSED int line) {
+static void parse_break(struct parser *p, [[maybe_unused]] int line) {
     if (p->function->loop_depth == 0)
         lua_source_fail_near(&p->source, "no loop to break");
 }

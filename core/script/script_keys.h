@@ -6,7 +6,6 @@
 
 #include "core/base/bytes.h"
 
-#include <stdbool.h>
 #include <stdint.h>
 
 struct command_names;

@@ -13,7 +13,7 @@ enum { DIGEST_NUMBER_OF_MODULES = 5 };
     extern const struct rdb_type_ops rdb_##prefix##_ops;
 #define MODULE_TYPE(id, prefix, name, ...)                                                                   \
     TYPE(id, prefix, name)                                                                                   \
-    _Static_assert(sizeof name == sizeof "123456789", "the name of a module type has nine characters");
+    static_assert(sizeof name == sizeof "123456789", "the name of a module type has nine characters");
 #include "core/types/types.def"
 
 static const struct data_type_module modules[MODULE_COUNT + 1] = {

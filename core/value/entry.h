@@ -54,8 +54,7 @@ enum { ENTRY_ALIGNMENT = 8 };
 enum { ENTRY_ALIGNMENT = 16 };
 #endif
 
-_Static_assert(VALUE_TYPE_COUNT <= 32,
-               "types.def has more than 32 types: widen the type field of entry.meta");
+static_assert(VALUE_TYPE_COUNT <= 32, "types.def has more than 32 types: widen the type field of entry.meta");
 
 #define ENTRY_NO_EXPIRE INT64_C(-1)
 
@@ -79,7 +78,7 @@ enum {
 
 /* In the `meta` of a string: modified in place, so OBJECT ENCODING reports raw. */
 #define ENTRY_META_RAW (UINT32_C(1) << 29)
-_Static_assert(ENTRY_META_RAW >> 29 != VALUE_ENCODING_TTL, "a raw string has no field TTLs");
+static_assert(ENTRY_META_RAW >> 29 != VALUE_ENCODING_TTL, "a raw string has no field TTLs");
 
 /* Use the accessors below. The layout is public only so that they can be inlined. */
 struct entry {
@@ -171,8 +170,8 @@ static inline void entry_set_blessed(struct entry *e, bool is_blessed) {
 
 /* True for an inline string or integer that has no expiry and is not blessed. */
 static inline bool entry_is_bare(const struct entry *e) {
-    _Static_assert((ENTRY_BIG & ENTRY_OBJECT) == 2 && (ENTRY_INT | ENTRY_INLINE) == 1,
-                   "bit 1 marks external payloads");
+    static_assert((ENTRY_BIG & ENTRY_OBJECT) == 2 && (ENTRY_INT | ENTRY_INLINE) == 1,
+                  "bit 1 marks external payloads");
     return (e->flags & (2 | ENTRY_STUB | ENTRY_FLAG_EXPIRES | ENTRY_FLAG_BLESSED)) == 0;
 }
 
@@ -325,7 +324,7 @@ static inline void entry_set_snapshot_bit(struct entry *e, uint8_t side) {
  * value aborts on a stub. The *location* of a value on flash is a number other than 0 that only the tier interprets. */
 
 static inline bool entry_is_stub(const struct entry *e) {
-    _Static_assert(ENTRY_STUB == 4 && ENTRY_COMPRESSED == 5, "no other payload has this bit");
+    static_assert(ENTRY_STUB == 4 && ENTRY_COMPRESSED == 5, "no other payload has this bit");
     return UNLIKELY((e->flags & ENTRY_STUB) != 0);
 }
 

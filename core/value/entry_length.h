@@ -17,13 +17,13 @@ enum {
     ENTRY_LENGTH_NO_BIN = ENTRY_LENGTH_TYPES * ENTRY_LENGTH_CLASSES,
 };
 
-_Static_assert(ENTRY_LENGTH_TYPES == 5, "the types with a histogram are the first rows of types.def");
+static_assert(ENTRY_LENGTH_TYPES == 5, "the types with a histogram are the first rows of types.def");
 
 static inline unsigned entry_length_class(uint64_t length) {
     return 63 ^ (unsigned)__builtin_clzll(2 * length + 1);
 }
 
-_Static_assert((int)ENTRY_LENGTH_NO_BIN < (int)ENTRY_VALUE_WIDE, "a bin fits val_len");
+static_assert((int)ENTRY_LENGTH_NO_BIN < (int)ENTRY_VALUE_WIDE, "a bin fits val_len");
 
 static inline bool entry_length__is_short_inline(const struct entry *e) {
     return (e->flags & (ENTRY_FLAG_PAYLOAD | ENTRY_FLAG_WIDE)) == ENTRY_INLINE;

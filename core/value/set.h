@@ -108,7 +108,7 @@ static inline bool set_has_ttls(struct set set) {
 }
 
 static inline bool set_is_table(struct set set) {
-    _Static_assert(SET_LISTPACK == 0 && SET_TABLE == 1, "one bit marks a table");
+    static_assert(SET_LISTPACK == 0 && SET_TABLE == 1, "one bit marks a table");
     return (set.encoding & SET_TABLE) != 0;
 }
 

@@ -62,7 +62,7 @@ struct entry *sketch_entry_new(struct bytes key, enum value_type type, void *obj
 
 /* ---- value_ops ---- */
 
-void sketch_free(void *object, ATTR_UNUSED uint8_t encoding) {
+void sketch_free(void *object, [[maybe_unused]] uint8_t encoding) {
     struct sketch *s = object;
     if (cow_abandon(&s->cow))
         return;
@@ -72,11 +72,11 @@ void sketch_free(void *object, ATTR_UNUSED uint8_t encoding) {
     mem_free(s);
 }
 
-size_t sketch_bytes(const void *object, ATTR_UNUSED uint8_t encoding) {
+size_t sketch_bytes(const void *object, [[maybe_unused]] uint8_t encoding) {
     return ((const struct sketch *)object)->bytes;
 }
 
-size_t sketch_free_effort(const void *object, ATTR_UNUSED uint8_t encoding) {
+size_t sketch_free_effort(const void *object, [[maybe_unused]] uint8_t encoding) {
     return 2 + (size_t)((const struct sketch *)object)->count;
 }
 
@@ -112,11 +112,11 @@ void *sketch_dup(const void *object, uint8_t encoding) {
     return s;
 }
 
-struct cow **sketch_cow(void *object, ATTR_UNUSED uint8_t encoding) {
+struct cow **sketch_cow(void *object, [[maybe_unused]] uint8_t encoding) {
     return &((struct sketch *)object)->cow;
 }
 
-bool sketch_defrag(void **object, ATTR_UNUSED uint8_t encoding, struct value_cursor *cursor,
+bool sketch_defrag(void **object, [[maybe_unused]] uint8_t encoding, struct value_cursor *cursor,
                    struct mem_defrag *defrag) {
     struct sketch *s = *object;
     if (cursor->at[0] == 0) {

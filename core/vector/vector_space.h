@@ -20,7 +20,7 @@ enum vector_kind {
 struct vector {
     float norm;  /* the original length; 1 if that was 0 */
     float range; /* VECTOR_INT8: the largest magnitude of a component; else 0 */
-    _Alignas(8) unsigned char data[];
+    alignas(8) unsigned char data[];
 };
 
 struct vector_space {

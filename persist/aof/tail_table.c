@@ -36,7 +36,7 @@ struct tail_record {
     uint64_t unused[2];
 };
 
-_Static_assert(sizeof(struct tail_record) == 64, "an entry is one cache line");
+static_assert(sizeof(struct tail_record) == 64, "an entry is one cache line");
 
 void tail_table_path(const struct manifest_location *location, const struct manifest_generation *g,
                      char *path_out) {

@@ -25,7 +25,7 @@ struct record_header {
     uint16_t key_bytes, method;
 };
 
-_Static_assert(sizeof(struct record_header) == TIER_RECORD_HEADER_BYTES, "the struct is the format");
+static_assert(sizeof(struct record_header) == TIER_RECORD_HEADER_BYTES, "the struct is the format");
 
 void tier_encoder_deinit(struct tier_encoder *encoder) {
     buf_deinit(&encoder->record);

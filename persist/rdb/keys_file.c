@@ -9,7 +9,7 @@ struct keys_trailer {
     uint64_t checksum;
 };
 
-_Static_assert(sizeof(struct keys_trailer) == 56, "the struct is the format");
+static_assert(sizeof(struct keys_trailer) == 56, "the struct is the format");
 
 static uint64_t keys_checksum(const struct io_fs *fs, int fd, const struct keys_file_note *note) {
     return keyhash_hash(bytes_of(note, sizeof *note), io_fs_identify(fs, fd));

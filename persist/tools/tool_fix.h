@@ -1,7 +1,6 @@
 /* tool_fix.h: --fix-aof and --cut-aof, which truncate an AOF offline and keep the original files. */
 #pragma once
 
-#include <stdbool.h>
 #include <stdint.h>
 #include <stdio.h>
 

@@ -82,7 +82,7 @@ static const struct notify_channel {
 static void notify_expand(struct buf *text, const char *template, const struct key_event *e,
                           struct bytes field) {
     char number[NUM_INT_TEXT_MAX];
-    for (; *template; template ++)
+    for (; *template; template++)
         switch (*template) {
         case 'K': buf_put_bytes(text, e->key); break;
         case 'L': buf_put(text, number, num_from_uint(number, e->key.len)); break;

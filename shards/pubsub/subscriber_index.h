@@ -24,7 +24,7 @@ struct subscriber_index {
     unsigned shard_count;
     unsigned row_bits;               /* shard_count, rounded up to a power of two */
     _Atomic uint64_t prefix_lengths; /* bit n: some pattern has had a prefix of n bytes */
-    _Alignas(CACHE_LINE_BYTES) _Atomic uint32_t topic_counts[TOPIC_KINDS]; /* for pubsub_count_topics */
+    alignas(CACHE_LINE_BYTES) _Atomic uint32_t topic_counts[TOPIC_KINDS]; /* for pubsub_count_topics */
 };
 
 /* Reserves 128 KiB of address space per shard, of which only the pages that get a topic become resident. */

@@ -13,7 +13,7 @@
 
 enum { TOPICS_FIRST_CAP = 4 };
 
-_Static_assert(TOPICS_PREFIX_BYTES_MAX < 64, "a 64-bit word has a bit for each length of a prefix");
+static_assert(TOPICS_PREFIX_BYTES_MAX < 64, "a 64-bit word has a bit for each length of a prefix");
 
 void topics_init(struct topics *topics, enum topic_kind kind) {
     *topics = (struct topics){.kind = kind};

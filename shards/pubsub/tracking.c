@@ -382,7 +382,7 @@ void tracking_free_step(struct tracking *tracking, struct budget *budget) {
     }
 }
 
-static bool tracking_run_free_task(struct shard *shard, ATTR_UNUSED struct task *task,
+static bool tracking_run_free_task(struct shard *shard, [[maybe_unused]] struct task *task,
                                    struct budget *budget) {
     tracking_free_step(shard->tracking, budget);
     return tracking_has_garbage(shard->tracking);

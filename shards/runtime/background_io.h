@@ -10,8 +10,6 @@
 #include "core/base/link.h"
 #include "shards/runtime/message.h"
 
-#include <stdbool.h>
-
 struct server;
 struct shard;
 

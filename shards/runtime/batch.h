@@ -50,12 +50,12 @@ struct batch_item {
 /* An item begins like a request, so that the owner copies these bytes as one block. */
 enum { BATCH_REQUEST_BYTES = offsetof(struct request, proto) };
 #define BATCH_HAS_SAME(field) (offsetof(struct batch_item, field) == offsetof(struct request, field))
-_Static_assert(BATCH_HAS_SAME(to) && BATCH_HAS_SAME(hash) && BATCH_HAS_SAME(argc) && BATCH_HAS_SAME(db) &&
-                   BATCH_HAS_SAME(user) && BATCH_HAS_SAME(charged_user) && BATCH_HAS_SAME(slot_check) &&
-                   BATCH_HAS_SAME(flags) && BATCH_HAS_SAME(proto),
-               "an item begins like a request");
+static_assert(BATCH_HAS_SAME(to) && BATCH_HAS_SAME(hash) && BATCH_HAS_SAME(argc) && BATCH_HAS_SAME(db) &&
+                  BATCH_HAS_SAME(user) && BATCH_HAS_SAME(charged_user) && BATCH_HAS_SAME(slot_check) &&
+                  BATCH_HAS_SAME(flags) && BATCH_HAS_SAME(proto),
+              "an item begins like a request");
 #undef BATCH_HAS_SAME
-_Static_assert(sizeof(struct batch_item) == CACHE_LINE_BYTES, "an item is one cache line");
+static_assert(sizeof(struct batch_item) == CACHE_LINE_BYTES, "an item is one cache line");
 
 /* The result of an item. It is separate from the item so that few cache lines travel back: fetching one from another
  * core takes as long as running a command. */
@@ -104,8 +104,8 @@ struct batch {
     struct DYNARRAY(struct batch_timing) timings;
 };
 
-_Static_assert(offsetof(struct batch, args) == MESSAGE_WRITTEN_BYTES, "the owner's fields come first");
-_Static_assert(sizeof(struct batch) <= MESSAGE_PREFETCH_BYTES, "message_prefetch covers a batch");
+static_assert(offsetof(struct batch, args) == MESSAGE_WRITTEN_BYTES, "the owner's fields come first");
+static_assert(sizeof(struct batch) <= MESSAGE_PREFETCH_BYTES, "message_prefetch covers a batch");
 
 /* Gives an empty batch of the sending shard `from`. */
 struct batch *batch_new(unsigned from);

@@ -29,7 +29,6 @@
 #include "shards/runtime/yield.h"
 
 #include <stdatomic.h>
-#include <stdbool.h>
 #include <stdint.h>
 
 /* Who holds the baton: the shard's own thread, or the thread of another shard. Taking the baton overwrites
@@ -37,7 +36,7 @@
 enum baton_role { BATON_OWNER, BATON_VISITOR, BATON_PUBLISHER };
 
 struct baton {
-    _Alignas(CACHE_LINE_BYTES) struct ck_spinlock_fas lock;
+    alignas(CACHE_LINE_BYTES) struct ck_spinlock_fas lock;
     atomic_int role;   /* enum baton_role of the last holder that may have changed the shard */
     struct heap *heap; /* the shard's heap, or NULL; constant while the shard runs */
     /* The thread that holds the baton, and the shard's own thread. They serve assertions and are set only in debug

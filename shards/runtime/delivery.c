@@ -66,8 +66,8 @@ ATTR_LINK_INLINE void delivery_reply(struct shard *from, unsigned to, struct mes
 }
 
 /* A message.run_while_busy that always postpones. Its address also marks a posted message (delivery_is_posted). */
-static bool postpone_posted(struct shard *shard ATTR_UNUSED, struct message *message ATTR_UNUSED,
-                            const struct message_busy *busy ATTR_UNUSED) {
+static bool postpone_posted([[maybe_unused]] struct shard *shard, [[maybe_unused]] struct message *message,
+                            [[maybe_unused]] const struct message_busy *busy) {
     return false;
 }
 

@@ -28,7 +28,6 @@
  * outbox_notify later visits or wakes the destinations. */
 #pragma once
 
-#include <stdbool.h>
 #include <stdint.h>
 
 struct message;

@@ -4,7 +4,6 @@
  * creates and runs the server; it has no shard. Where an event may fail, the feature that fails reports the reason. */
 #pragma once
 
-#include <stdbool.h>
 #include <stdint.h>
 
 struct buf;

@@ -42,18 +42,18 @@ union inbox_tails {
 };
 
 struct inbox {
-    _Alignas(CACHE_LINE_BYTES) struct ck_stack stack;
+    alignas(CACHE_LINE_BYTES) struct ck_stack stack;
     atomic_bool is_taking; /* the consumer has emptied the stack, and is reading the lanes */
-    _Alignas(CACHE_LINE_BYTES) unsigned word_count; /* the entries of `heads` and `tails` in use */
-    _Atomic uint64_t heads[INBOX_WORDS_MAX];        /* `tails` as of the last take */
-    _Alignas(CACHE_LINE_BYTES) union inbox_tails tails[INBOX_WORDS_MAX];
-    _Alignas(CACHE_LINE_BYTES) _Atomic(struct message *) slots[]; /* INBOX_LANE_SLOTS for each lane */
+    alignas(CACHE_LINE_BYTES) unsigned word_count; /* the entries of `heads` and `tails` in use */
+    _Atomic uint64_t heads[INBOX_WORDS_MAX];       /* `tails` as of the last take */
+    alignas(CACHE_LINE_BYTES) union inbox_tails tails[INBOX_WORDS_MAX];
+    alignas(CACHE_LINE_BYTES) _Atomic(struct message *) slots[]; /* INBOX_LANE_SLOTS for each lane */
 };
 
-_Static_assert(__BYTE_ORDER__ == __ORDER_LITTLE_ENDIAN__, "the first lane of a word is its lowest byte");
-_Static_assert(INBOX_SLOTS_MAX <= UINT16_MAX, "a slot's index fits in two bytes");
-_Static_assert(offsetof(struct message, next) == 0, "a message is linked through its first field");
-_Static_assert(sizeof(struct ck_stack_entry) == sizeof(struct message *), "and that field is a stack entry");
+static_assert(__BYTE_ORDER__ == __ORDER_LITTLE_ENDIAN__, "the first lane of a word is its lowest byte");
+static_assert(INBOX_SLOTS_MAX <= UINT16_MAX, "a slot's index fits in two bytes");
+static_assert(offsetof(struct message, next) == 0, "a message is linked through its first field");
+static_assert(sizeof(struct ck_stack_entry) == sizeof(struct message *), "and that field is a stack entry");
 
 struct inbox *inbox_new(unsigned lane_count) {
     must(lane_count <= SHARDS_MAX);

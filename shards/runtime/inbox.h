@@ -17,8 +17,6 @@
 
 #include "shards/runtime/message.h"
 
-#include <stdbool.h>
-
 enum { INBOX_LANE_SLOTS = 16 };
 
 struct inbox;

@@ -29,7 +29,6 @@
 #include "core/base/link.h"
 #include "core/ds/hashtable.h"
 
-#include <stdbool.h>
 #include <stdint.h>
 
 struct baton;

@@ -89,12 +89,12 @@ struct server {
 
     /* Any thread may access the following fields, unless their comment says otherwise. */
     struct stamp_clock stamp_clock;
-    _Alignas(CACHE_LINE_BYTES) atomic_uint_fast64_t next_conn_id;
+    alignas(CACHE_LINE_BYTES) atomic_uint_fast64_t next_conn_id;
     _Atomic uint64_t gather_gate; /* see scatter_gather_try_exclude */
     atomic_uint conn_count;       /* for maxclients */
-    _Alignas(CACHE_LINE_BYTES)
+    alignas(CACHE_LINE_BYTES)
         atomic_size_t client_bytes; /* memory of all clients; only with maxmemory-clients */
-    _Alignas(CACHE_LINE_BYTES) atomic_bool is_stopping;
+    alignas(CACHE_LINE_BYTES) atomic_bool is_stopping;
     atomic_bool is_replica; /* the role that clients see; engine.is_replica follows it */
     /* The replication link to the primary is up. Shard 0 writes this field and is_replica. */
     atomic_bool is_link_up;

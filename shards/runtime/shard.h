@@ -75,13 +75,13 @@ struct shard {
 
     /* Feature state, opaque here: only code that may include a feature's header can look inside. The pointers are
      * constant. */
-    _Alignas(CACHE_LINE_BYTES) struct {
+    alignas(CACHE_LINE_BYTES) struct {
 #define SHARD_POINTER(field, tag) struct tag *field;
 #include "shards/runtime/features.def"
     };
 
     /* Baton holder only. */
-    _Alignas(CACHE_LINE_BYTES) struct running_message running;
+    alignas(CACHE_LINE_BYTES) struct running_message running;
     struct message *taken; /* messages that the sequencer has given and that have not run yet */
     struct sequencer sequencer;
     uint64_t last_stamp; /* the number of the shard's latest multicast (stamp.h) */

@@ -20,13 +20,12 @@
 #include "core/base/attr.h"
 
 #include <stdatomic.h>
-#include <stdbool.h>
 
 /* The values of a stamp without a number. Numbers are higher. */
 enum { STAMP_OPEN, STAMP_READY };
 
 struct stamp_clock {
-    _Alignas(CACHE_LINE_BYTES) _Atomic uint64_t last; /* the highest number issued */
+    alignas(CACHE_LINE_BYTES) _Atomic uint64_t last; /* the highest number issued */
 };
 
 /* Who releases the reference that each part of a multicast has to its stamp. */
@@ -36,10 +35,10 @@ enum stamp_release {
 };
 
 struct stamp {
-    _Alignas(CACHE_LINE_BYTES) _Atomic uint64_t number;
+    alignas(CACHE_LINE_BYTES) _Atomic uint64_t number;
     enum stamp_release release;
-    _Alignas(CACHE_LINE_BYTES) atomic_uint refs; /* with STAMP_RELEASE_ON_RECEIPT */
-    unsigned sender_refs;                        /* with STAMP_RELEASE_ON_RETURN; under the sender's baton */
+    alignas(CACHE_LINE_BYTES) atomic_uint refs; /* with STAMP_RELEASE_ON_RECEIPT */
+    unsigned sender_refs;                       /* with STAMP_RELEASE_ON_RETURN; under the sender's baton */
 };
 
 static inline void stamp_clock_init(struct stamp_clock *clock) {

@@ -107,7 +107,7 @@ static void class_take_turn(struct shard *shard, struct task_class_queue *queue)
 
 /* ---- tasks ---- */
 
-static bool task_lazy_free(struct shard *shard, ATTR_UNUSED struct task *task, struct budget *budget) {
+static bool task_lazy_free(struct shard *shard, [[maybe_unused]] struct task *task, struct budget *budget) {
     return !engine_free_step(&shard->engine, budget);
 }
 

@@ -17,7 +17,6 @@
 #include "core/exec/exec.h"
 #include "shards/runtime/key_locks.h"
 
-#include <stdbool.h>
 #include <stdint.h>
 
 struct shard;

@@ -1,8 +1,6 @@
 /* visit.h: gets a possibly sleeping shard's inbox processed, by a visit (baton.h) or a wake-up. */
 #pragma once
 
-#include <stdbool.h>
-
 struct shard;
 
 /* Call after sending to `target` and then baton_fence, holding the baton of `shard`. If the target is asleep, processes

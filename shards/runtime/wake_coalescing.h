@@ -11,7 +11,6 @@
 
 #include "core/base/time_units.h"
 
-#include <stdbool.h>
 #include <stdint.h>
 
 enum {

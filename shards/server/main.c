@@ -81,7 +81,7 @@ static void main_probe_syscalls(struct server *server) {
 
 /* Leaves the keys to the end of the process, because freeing each would delay a restart by seconds. Debug builds free
  * them, to find leaks. */
-static void main_abandon_keys(ATTR_UNUSED struct server *server) {
+static void main_abandon_keys([[maybe_unused]] struct server *server) {
 #ifdef NDEBUG
     for (unsigned i = 0; i < server->shard_count; i++) {
         struct engine *engine = &server->shards[i]->engine;

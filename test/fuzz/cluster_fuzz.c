@@ -26,26 +26,27 @@ static struct gossip_node *take_node(const struct gossip *g, struct bytes *input
     return g->nodes[take_byte(input) % g->node_count];
 }
 
-static void *env_connect(ATTR_UNUSED void *ctx, struct gossip_link *link,
-                         ATTR_UNUSED const struct bus_address *to) {
+static void *env_connect([[maybe_unused]] void *ctx, struct gossip_link *link,
+                         [[maybe_unused]] const struct bus_address *to) {
     return link;
 }
 
-static size_t env_send(ATTR_UNUSED void *ctx, ATTR_UNUSED void *socket, struct bytes data) {
+static size_t env_send([[maybe_unused]] void *ctx, [[maybe_unused]] void *socket, struct bytes data) {
     struct bus_packet packet;
     for (size_t len; data.len != 0;)
         must(!bus_check_prefix(data.ptr, &len) && !bus_decode(take(&data, len), &packet));
     return 0;
 }
 
-static void env_close(ATTR_UNUSED void *ctx, ATTR_UNUSED void *socket) {
+static void env_close([[maybe_unused]] void *ctx, [[maybe_unused]] void *socket) {
 }
 
-static void env_deliver(ATTR_UNUSED void *ctx, const struct gossip_message *message) {
+static void env_deliver([[maybe_unused]] void *ctx, const struct gossip_message *message) {
     must(message->channel.ptr + message->channel.len == message->payload.ptr);
 }
 
-static void env_log(ATTR_UNUSED void *ctx, ATTR_UNUSED enum loglevel level, ATTR_UNUSED const char *text) {
+static void env_log([[maybe_unused]] void *ctx, [[maybe_unused]] enum loglevel level,
+                    [[maybe_unused]] const char *text) {
 }
 
 /* NULL: the file was rejected. */

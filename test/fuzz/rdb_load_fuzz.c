@@ -36,7 +36,7 @@ static void add_entry(void *ctx, struct entry *e, uint64_t hash) {
         hash ^ (uint64_t)entry_expire_ms(e) ^ entry_type(e) ^ (uint64_t)entry_is_blessed(e) << 8;
 }
 
-static bool is_stub_valid(ATTR_UNUSED const struct rdb_stub_check *check,
+static bool is_stub_valid([[maybe_unused]] const struct rdb_stub_check *check,
                           const struct entry_stub_fields *fields) {
     return fields->location != 0 || fields->packed.method != 0;
 }

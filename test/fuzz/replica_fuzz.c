@@ -34,7 +34,7 @@ static void step_handshake(struct rig *rig) {
     rig->stream.is_corrupt = event == REPL_EVENT_ERROR;
 }
 
-static bool may_skip(ATTR_UNUSED void *ctx, const char *failure) {
+static bool may_skip([[maybe_unused]] void *ctx, const char *failure) {
     return strstr(failure, "'FS") != NULL;
 }
 

@@ -60,7 +60,7 @@ static int split(struct bytes text, char separator, struct bytes *parts, int cou
 /* ---- definitions ---- */
 
 /* `original` is NULL if the record is untrusted. */
-static void on_refused(void *original, struct bytes name ATTR_UNUSED, struct bytes why) {
+static void on_refused(void *original, [[maybe_unused]] struct bytes name, struct bytes why) {
     must(original == NULL);
     must(why.len != 0);
 }
@@ -84,7 +84,7 @@ static void check_equal(void *original, const struct search_rdb_index *index) {
     arena_deinit(&arena);
 }
 
-static void check_definition(void *ctx ATTR_UNUSED, const struct search_rdb_index *index) {
+static void check_definition([[maybe_unused]] void *ctx, const struct search_rdb_index *index) {
     struct search_schema *copy = search_schema_copy(index->schema);
     check_equal(copy, index);
     struct buf record = {0};
@@ -263,7 +263,7 @@ static bool run_command(struct run *run, const struct search_part_options *optio
     return is_done;
 }
 
-static int64_t read_stopped_clock(const void *ctx ATTR_UNUSED) {
+static int64_t read_stopped_clock([[maybe_unused]] const void *ctx) {
     return 0;
 }
 

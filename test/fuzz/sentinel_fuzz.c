@@ -24,8 +24,8 @@ static int64_t env_now(void *ctx) {
     return ((struct rig *)ctx)->now;
 }
 
-static void *env_connect(void *ctx, struct sentinel_link *link, const char *ip, ATTR_UNUSED int port,
-                         ATTR_UNUSED const char *tls_host, char *local_ip_out) {
+static void *env_connect(void *ctx, struct sentinel_link *link, const char *ip, [[maybe_unused]] int port,
+                         [[maybe_unused]] const char *tls_host, char *local_ip_out) {
     struct rig *rig = ctx;
     snprintf(local_ip_out, SENTINEL_IP_SIZE, "%s", ip);
     for (int i = 0; i < SOCKETS; i++) {
@@ -37,33 +37,34 @@ static void *env_connect(void *ctx, struct sentinel_link *link, const char *ip, 
     return NULL;
 }
 
-static void env_send(ATTR_UNUSED void *ctx, ATTR_UNUSED void *socket, struct bytes data) {
+static void env_send([[maybe_unused]] void *ctx, [[maybe_unused]] void *socket, struct bytes data) {
     must(resp_reply_skip(data) == data.len);
 }
 
-static void env_close(ATTR_UNUSED void *ctx, void *socket) {
+static void env_close([[maybe_unused]] void *ctx, void *socket) {
     *(struct sentinel_link **)socket = NULL;
 }
 
-static void env_resolve(ATTR_UNUSED void *ctx, const char *host, ATTR_UNUSED bool may_block, char *ip_out) {
+static void env_resolve([[maybe_unused]] void *ctx, const char *host, [[maybe_unused]] bool may_block,
+                        char *ip_out) {
     if (host[0] & 1)
         snprintf(ip_out, SENTINEL_IP_SIZE, "::%d", host[1] & 3);
 }
 
-static bool env_save(ATTR_UNUSED void *ctx) {
+static bool env_save([[maybe_unused]] void *ctx) {
     return true;
 }
 
-static void env_event(ATTR_UNUSED void *ctx, ATTR_UNUSED enum loglevel level, ATTR_UNUSED const char *type,
-                      struct bytes text) {
+static void env_event([[maybe_unused]] void *ctx, [[maybe_unused]] enum loglevel level,
+                      [[maybe_unused]] const char *type, struct bytes text) {
     must(text.len > 0);
 }
 
-static void env_set_loglevel(ATTR_UNUSED void *ctx, enum loglevel level) {
+static void env_set_loglevel([[maybe_unused]] void *ctx, enum loglevel level) {
     must(level <= LOGLEVEL_NOTHING);
 }
 
-static void env_crash(ATTR_UNUSED void *ctx) {
+static void env_crash([[maybe_unused]] void *ctx) {
 }
 
 static const struct sentinel_env env = {.now_ms = env_now,

@@ -10,7 +10,7 @@
 
 enum { STREAMS_MAX = 4, ARGS_MAX = 16, ID = 7 };
 
-static void on_block(void *ctx, ATTR_UNUSED uint64_t offset, ATTR_UNUSED uint64_t block_end,
+static void on_block(void *ctx, [[maybe_unused]] uint64_t offset, [[maybe_unused]] uint64_t block_end,
                      struct buf data) {
     must(data.len != 0 && data.len <= REPL_BLOCK_BYTES_MAX);
     buf_put_bytes(ctx, buf_bytes(&data));

@@ -8,7 +8,6 @@
  * `step_max` is meaningful only with one shard. */
 #define _GNU_SOURCE
 #include <fcntl.h>
-#include <stdbool.h>
 #include <stdint.h>
 #include <stdlib.h>
 #include <sys/epoll.h>
@@ -23,8 +22,8 @@ struct work {
 };
 
 static volatile struct work *work;
-static _Thread_local uint64_t step;
-static _Thread_local bool has_polled;
+static thread_local uint64_t step;
+static thread_local bool has_polled;
 
 __attribute__((constructor)) static void map_file(void) {
     const char *path = getenv("WORK_COUNTER");

@@ -1,7 +1,6 @@
 /* selftest.h: the checker against histories whose verdict is known. */
 #pragma once
 
-#include <stdbool.h>
 #include <stdio.h>
 
 /* Prints each result to `out`; returns true if all pass. */

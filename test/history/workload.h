@@ -2,7 +2,6 @@
  * any anomaly in `why`. To add one, add a row to workload_table. */
 #pragma once
 
-#include <stdbool.h>
 #include <stdint.h>
 #include <stdio.h>
 

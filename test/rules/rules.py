@@ -122,7 +122,7 @@ def read_head(source, head, start, end):
     outside = re.sub(r"\([^()]*\)", "", re.sub(r"\([^()]*\)", "", re.sub(r"\([^()]*\)", "", head)))
     if "=" in outside or "(" not in head:
         return None
-    name = re.search(r"([A-Za-z_]\w*)\s*\((?!\s*\()", re.sub(r"\b(?:__attribute__|_Alignas|ATTR_\w+)\s*\(+[^)]*\)+", "", head))
+    name = re.search(r"([A-Za-z_]\w*)\s*\((?!\s*\()", re.sub(r"\b(?:__attribute__|alignas|ATTR_\w+)\s*\(+[^)]*\)+", "", head))
     if not name:
         return None
     first = source.line_of(start + len(head) - len(head.lstrip()))

@@ -5,7 +5,7 @@ import re
 OPERAND = r"[\w.>*\[\]()+ -]+?"
 # `a < b ? a : b` and its mirror images. Enumerators and macros need constant expressions, which MIN_OF is not.
 CONDITIONAL = re.compile(rf"(?:^|[=(,?:]|\breturn) *({OPERAND}) [<>]=? ({OPERAND})\s+\? (?:\1\s+: \2|\2\s+: \1) *[;,)}}]", re.MULTILINE)
-CONSTANT_CONTEXT = re.compile(r"\s*(?:#|enum\b|_Static_assert|[A-Z][A-Z0-9_]* =)")
+CONSTANT_CONTEXT = re.compile(r"\s*(?:#|enum\b|static_assert|[A-Z][A-Z0-9_]* =)")
 LIST_LOOP = re.compile(r"\bfor \((?:const )?struct link \*\w+(?: = [^;]*(?:\.|->)next\b[^;]*; \w+ != |; \(\w+ = link_pop_front)")
 ITEM_COUNT = re.compile(r"(?:\.|->)len / sizeof\b")
 BASICS = ("core/base/min_max.h", "core/base/link.h")

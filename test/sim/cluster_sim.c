@@ -155,19 +155,19 @@ static void *env_connect(void *ctx, struct gossip_link *link, const struct bus_a
     return conn->ends;
 }
 
-static size_t env_send(ATTR_UNUSED void *ctx, void *socket, struct bytes data) {
+static size_t env_send([[maybe_unused]] void *ctx, void *socket, struct bytes data) {
     queue(socket, SEGMENT_DATA, data);
     return 0;
 }
 
-static void env_close(ATTR_UNUSED void *ctx, void *socket) {
+static void env_close([[maybe_unused]] void *ctx, void *socket) {
     struct end *end = socket;
     end->link = NULL;
     queue(end, SEGMENT_CLOSE, BYTES_LIT(""));
     release(end->conn);
 }
 
-static void env_log(void *ctx, ATTR_UNUSED enum loglevel level, const char *text) {
+static void env_log(void *ctx, [[maybe_unused]] enum loglevel level, const char *text) {
     const struct host *h = ctx;
     if (h->world->is_verbose)
         printf("%7" PRId64 " node %u: %s\n", h->world->now_ms - START_MS, h->index + 1, text);

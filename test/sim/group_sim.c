@@ -246,7 +246,7 @@ static bool play_round(void) {
     return check_recovery(round_may_stay_down(&round));
 }
 
-static void *operate(ATTR_UNUSED void *ctx) {
+static void *operate([[maybe_unused]] void *ctx) {
     const struct layout *layout;
     const struct persistence *persistence;
     unsigned draws = 0, traits;

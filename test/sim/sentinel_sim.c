@@ -97,7 +97,7 @@ static int64_t env_now(void *ctx) {
 }
 
 static void *env_connect(void *ctx, struct sentinel_link *link, const char *ip, int port,
-                         ATTR_UNUSED const char *tls_host, char *local_ip_out) {
+                         [[maybe_unused]] const char *tls_host, char *local_ip_out) {
     struct world *w = ((struct host *)ctx)->world;
     struct host *to = &w->hosts[port - 1];
     int i = 0;
@@ -110,11 +110,11 @@ static void *env_connect(void *ctx, struct sentinel_link *link, const char *ip, 
     return &w->conns[i];
 }
 
-static void env_send(ATTR_UNUSED void *ctx, void *socket, struct bytes data) {
+static void env_send([[maybe_unused]] void *ctx, void *socket, struct bytes data) {
     buf_put_bytes(&((struct conn *)socket)->requests, data);
 }
 
-static void env_close(ATTR_UNUSED void *ctx, void *socket) {
+static void env_close([[maybe_unused]] void *ctx, void *socket) {
     ((struct conn *)socket)->link = NULL;
 }
 
@@ -127,7 +127,7 @@ static bool env_save(void *ctx) {
     return true;
 }
 
-static void env_event(void *ctx, ATTR_UNUSED enum loglevel level, const char *type, struct bytes text) {
+static void env_event(void *ctx, [[maybe_unused]] enum loglevel level, const char *type, struct bytes text) {
     struct host *h = ctx;
     struct world *w = h->world;
     const struct sentinel_group *group = h->sentinel->groups[0];

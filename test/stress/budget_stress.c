@@ -19,7 +19,7 @@ struct numbered_write {
     unsigned number, *done_count;
 };
 
-static void on_written(struct io_file_op *op, enum err result, ATTR_UNUSED size_t written) {
+static void on_written(struct io_file_op *op, enum err result, [[maybe_unused]] size_t written) {
     struct numbered_write *w = CONTAINER_OF(op, struct numbered_write, op);
     must(result == ERR_OK);
     must(w->number == (*w->done_count)++);

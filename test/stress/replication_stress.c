@@ -177,7 +177,7 @@ struct lookups {
 };
 
 /* A numeric name resolves to itself without a DNS server. */
-static void look_up_hosts(ATTR_UNUSED struct shard *shard, struct message *message) {
+static void look_up_hosts([[maybe_unused]] struct shard *shard, struct message *message) {
     enum { HOSTS = 200 }; /* more than may be pending at once */
     struct lookups *lookups = CONTAINER_OF(message, struct lookups, message);
     for (unsigned i = lookups->found; i < HOSTS; i++) {

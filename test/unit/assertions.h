@@ -5,9 +5,6 @@
  * holds. These expand to one test and one call on failure. Assertions that hold are therefore not counted. */
 #pragma once
 
-/* As with Criterion's macros, the message is optional, which strict C11 allows only in a system header. */
-#pragma GCC system_header
-
 #include <criterion/criterion.h>
 #include <stdarg.h>
 #include <stdio.h>

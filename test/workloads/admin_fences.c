@@ -80,8 +80,8 @@ static void on_strings(struct traffic_client *client, const struct traffic_call 
 }
 
 static void on_gauge(struct traffic_client *client, const struct traffic_call *call) {
-    static const char *const markers[GAUGE_COUNT] = {
-        [GAUGE_CHANGES] = "rdb_changes_since_last_save:", [GAUGE_OFFSET] = "master_repl_offset:"};
+    static const char *const markers[GAUGE_COUNT] = {[GAUGE_CHANGES] = "rdb_changes_since_last_save:",
+                                                     [GAUGE_OFFSET] = "master_repl_offset:"};
     struct fenced *fenced = client->round->shared;
     long value = traffic_number(client, call, markers[call->tag]), *seen = &fenced->seen[call->tag];
     if (*seen >= 0 && value > *seen)

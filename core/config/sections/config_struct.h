@@ -165,7 +165,7 @@ struct config_rename {
 #define CONFIG__EXPAND(prefix, section, suffix) CONFIG__JOIN(prefix, section, suffix)
 #define CONFIG__JOIN(prefix, section, suffix)   prefix##section##suffix
 
-#define CONFIG__BLOCK(section, bytes) _Alignas(8) unsigned char block_##section[bytes];
+#define CONFIG__BLOCK(section, bytes) alignas(8) unsigned char block_##section[bytes];
 
 struct config {
     /* The struct of each section and data type lies in a block with room to spare. A new directive therefore changes

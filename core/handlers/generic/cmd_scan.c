@@ -224,7 +224,7 @@ struct deleting_scan {
     struct buf matches; /* of the current step */
 };
 
-static void deleting_visit(void *ctx, struct entry *e, ATTR_UNUSED uint64_t hash) {
+static void deleting_visit(void *ctx, struct entry *e, [[maybe_unused]] uint64_t hash) {
     struct deleting_scan *d = ctx;
     if (scan_matches(&d->scan, e) && d->deleter->may_delete(d->deleter->ctx, entry_key(e)))
         scan_record_key(&d->matches, entry_key(e));
@@ -364,7 +364,7 @@ struct random_visit {
     const struct entry *found;
 };
 
-static void random_visit(void *ctx, struct entry *e, ATTR_UNUSED uint64_t hash) {
+static void random_visit(void *ctx, struct entry *e, [[maybe_unused]] uint64_t hash) {
     struct random_visit *visit = ctx;
     if (visit->found == NULL && is_visible(visit->engine, e))
         visit->found = e;

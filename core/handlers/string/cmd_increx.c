@@ -11,6 +11,7 @@
 
 #include <float.h>
 #include <math.h>
+#include <stdckdint.h>
 
 enum {
     INCREX_BYINT = OPT_OWN,
@@ -130,7 +131,7 @@ static enum outcome add_ints(struct exec *x, const struct increx *r, int64_t old
             return OUTCOME_REFUSED;
         sum = CLAMP(sum, r->low_int, r->high_int);
     }
-    if (__builtin_sub_overflow(sum, old, applied_out)) {
+    if (ckd_sub(applied_out, sum, old)) {
         reply_text(x, "applied increment would overflow");
         return OUTCOME_ERROR;
     }

@@ -16,6 +16,8 @@
 #include "core/handlers/cmd_memory.h"
 #include "core/handlers/opts.h"
 
+#include <stdckdint.h>
+
 enum {
     LCS_IDX = OPT_OWN,
     LCS_LEN = OPT_OWN << 1,
@@ -147,8 +149,7 @@ static bool make_table(struct exec *x, struct lcs *l) {
         resp_error(x->out, BYTES_LIT("ERR String too long for LCS"));
         return false;
     }
-    if (__builtin_mul_overflow(l->a.len + 1, l->b.len + 1, &cells) ||
-        __builtin_mul_overflow(cells, sizeof(*l->len), &bytes) ||
+    if (ckd_mul(&cells, l->a.len + 1, l->b.len + 1) || ckd_mul(&bytes, cells, sizeof(*l->len)) ||
         bytes > config_clients(x->engine->config)->proto_max_bulk_len) {
         resp_error(x->out, BYTES_LIT("ERR Insufficient memory, transient memory for LCS exceeds "
                                      "proto-max-bulk-len"));

@@ -78,7 +78,7 @@ void cmd_geoadd(struct exec *x) {
         return;
     }
     struct bytes *argv = mem_alloc((size_t)(at + 2 * point_count) * sizeof(*argv));
-    char(*texts)[NUM_INT_TEXT_MAX] = mem_alloc((size_t)(point_count + 1) * sizeof(*texts));
+    char (*texts)[NUM_INT_TEXT_MAX] = mem_alloc((size_t)(point_count + 1) * sizeof(*texts));
     if (build_zadd_argv(x, at, point_count, argv, texts)) {
         struct exec zadd = *x;
         zadd.command = command_get(COMMAND_ZADD); /* the effect takes its name from the command */

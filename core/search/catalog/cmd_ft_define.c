@@ -215,7 +215,7 @@ static void put_restored(void *ctx, const struct search_rdb_index *index) {
     buf_deinit(&why);
 }
 
-static bool restore(struct exec *x, ATTR_UNUSED struct search_define *how, struct buf *why) {
+static bool restore(struct exec *x, [[maybe_unused]] struct search_define *how, struct buf *why) {
     struct rdb_reader r;
     uint64_t version;
     if (!exec_is_replay(x))
@@ -309,7 +309,7 @@ void cmd_ft_alter(struct exec *x) {
     run(x, alter);
 }
 
-static bool refuse_synonyms(struct exec *x, ATTR_UNUSED struct search_define *how, struct buf *why) {
+static bool refuse_synonyms(struct exec *x, [[maybe_unused]] struct search_define *how, struct buf *why) {
     struct search_definition *definition = search_definitions_resolve(x->engine, x->argv[1]);
     bool is_synonym = bytes_is_word(x->argv[0], "ft.synupdate") || bytes_is_word(x->argv[0], "_ft.synupdate");
     search_fail_unsupported(why, "FT.SYNUPDATE");

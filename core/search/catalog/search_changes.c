@@ -151,11 +151,13 @@ struct search_change *search_changes__add(struct search_handle *handle, struct b
     return change;
 }
 
-static void note_other(ATTR_UNUSED void *ctx, struct search_handle *handle, struct bytes key, uint64_t hash) {
+static void note_other([[maybe_unused]] void *ctx, struct search_handle *handle, struct bytes key,
+                       uint64_t hash) {
     (void)search_changes__add(handle, key, hash);
 }
 
-static void note_write(ATTR_UNUSED void *ctx, struct search_handle *handle, struct bytes key, uint64_t hash) {
+static void note_write([[maybe_unused]] void *ctx, struct search_handle *handle, struct bytes key,
+                       uint64_t hash) {
     struct search_changes *changes = &handle->changes;
     size_t release_level = changes->release_level;
     struct search_change *change = search_changes__add(handle, key, hash);
@@ -443,7 +445,7 @@ void search_changes__evict_step(struct search_catalog *catalog, struct budget *b
     search_catalog__note_garbage(catalog);
 }
 
-static void note_evicted(ATTR_UNUSED void *ctx, struct search_handle *handle, struct bytes key,
+static void note_evicted([[maybe_unused]] void *ctx, struct search_handle *handle, struct bytes key,
                          uint64_t hash) {
     struct search_change *change = search_changes__add(handle, key, hash);
     link_remove(&change->in_awaited);

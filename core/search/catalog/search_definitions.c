@@ -174,7 +174,7 @@ static void store_revision(struct engine *engine, uint64_t revision) {
     engine->indexes.catalog->version++;
 }
 
-void search_definitions_propagate(void *x, ATTR_UNUSED const struct command *command, int argc,
+void search_definitions_propagate(void *x, [[maybe_unused]] const struct command *command, int argc,
                                   const struct bytes *argv) {
     struct engine *engine = ((struct exec *)x)->engine;
     store_revision(engine, search_definitions_state(engine).revision + 1);
@@ -197,7 +197,7 @@ void search_definitions_set_revision(struct exec *x, uint64_t revision) {
     store_revision(x->engine, revision);
 }
 
-static void propagate_uncounted(void *x, ATTR_UNUSED const struct command *command, int argc,
+static void propagate_uncounted(void *x, [[maybe_unused]] const struct command *command, int argc,
                                 const struct bytes *argv) {
     effect_put_global(x, argc, argv);
 }

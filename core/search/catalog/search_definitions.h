@@ -127,9 +127,9 @@ void search_definitions_propagate(void *x, const struct command *command, int ar
  * client can add, which Redis and older versions of Basalt ignore. */
 #define SEARCH_NOTE          "basalt-note:"
 #define SEARCH_NOTE_REVISION SEARCH_NOTE "revision:" /* followed by the new revision */
-#define SEARCH_NOTE_SCAN     SEARCH_NOTE "scan:" /* followed by an index that must scan despite SKIPINITIALSCAN */
-#define SEARCH_NOTE_FLUSH    SEARCH_NOTE "flush:" /* followed by search_definitions_flushed_at_ms */
-#define SEARCH_NOTE_RESET    SEARCH_NOTE "reset" /* drops what a flush has kept, and sets the revision to 0 */
+#define SEARCH_NOTE_SCAN SEARCH_NOTE "scan:" /* followed by an index that must scan despite SKIPINITIALSCAN */
+#define SEARCH_NOTE_FLUSH SEARCH_NOTE "flush:" /* followed by search_definitions_flushed_at_ms */
+#define SEARCH_NOTE_RESET SEARCH_NOTE "reset"  /* drops what a flush has kept, and sets the revision to 0 */
 
 /* Applies a replayed note, and propagates it. Does nothing if the text is not a valid note. */
 void search_definitions_apply_note(struct exec *x, struct bytes text);

@@ -277,8 +277,8 @@ struct marking {
     int64_t work;
 };
 
-static void note_if_marked(void *ctx, struct search_handle *handle, ATTR_UNUSED struct bytes key,
-                           ATTR_UNUSED uint64_t hash) {
+static void note_if_marked(void *ctx, struct search_handle *handle, [[maybe_unused]] struct bytes key,
+                           [[maybe_unused]] uint64_t hash) {
     struct marking *marking = ctx;
     marking->work += SEARCH_KEY_WORK;
     if (handle->written != NULL && handle->written->mark == marking->mark)

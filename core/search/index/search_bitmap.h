@@ -5,8 +5,6 @@
 
 #include "core/base/attr.h"
 
-#include <stdbool.h>
-
 enum { SEARCH_BITMAP_PAGE_WORDS = 64, SEARCH_BITMAP_PAGE_BITS = 64 * SEARCH_BITMAP_PAGE_WORDS };
 
 #define SEARCH_BITMAP_END UINT32_MAX

@@ -330,7 +330,7 @@ static bool draft_fields(struct search_index *index, struct budget *budget) {
 
 /* Turns the draft into a record. A new document gets its number here, before its vectors are stored, because a
  * vector search may ask for the key of any document that has a vector. */
-static bool make_record(struct search_index *index, ATTR_UNUSED struct budget *budget) {
+static bool make_record(struct search_index *index, [[maybe_unused]] struct budget *budget) {
     struct search_update *update = &index->update;
     if (update->has_document)
         update->record = finish_draft(index);
@@ -573,7 +573,7 @@ static void tell_watches(struct search_index *index, uint32_t number, bool is_ad
     }
 }
 
-static bool replace_record(struct search_index *index, ATTR_UNUSED struct budget *budget) {
+static bool replace_record(struct search_index *index, [[maybe_unused]] struct budget *budget) {
     const struct search_update *update = &index->update;
     search_summary_update(index);
     index->additions += update->old == NULL;

@@ -10,8 +10,8 @@
 
 enum { SEARCH_NEEDLE_BYTES_MAX = 10, SEARCH_NEEDLE_LANES = 16 };
 
-_Static_assert(offsetof(struct search_record, data) >= SEARCH_NEEDLE_LANES + SEARCH_NEEDLE_BYTES_MAX,
-               "reads stay in the record");
+static_assert(offsetof(struct search_record, data) >= SEARCH_NEEDLE_LANES + SEARCH_NEEDLE_BYTES_MAX,
+              "reads stay in the record");
 
 typedef int8_t search_lanes __attribute__((vector_size(SEARCH_NEEDLE_LANES)));
 

@@ -32,7 +32,7 @@ enum {
     FREE_BLOCK_WORK = 100,
 };
 
-_Static_assert((int)APPEND_BYTES_MAX <= (int)SEARCH_POSTINGS_READ_MAX, "a block can be read at once");
+static_assert((int)APPEND_BYTES_MAX <= (int)SEARCH_POSTINGS_READ_MAX, "a block can be read at once");
 
 struct search_block {
     uint64_t last_value;

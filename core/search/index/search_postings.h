@@ -9,7 +9,6 @@
 
 #include "core/base/budget.h"
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

@@ -25,8 +25,8 @@
 
 enum { EXPORT_PART_TERMS_MAX = 128 }; /* from each shard or node, in one step */
 enum { EXPORTED_TERM_BYTES = 16 };
-_Static_assert(sizeof(struct search_term_total) == EXPORTED_TERM_BYTES,
-               "an import copies the terms as they are");
+static_assert(sizeof(struct search_term_total) == EXPORTED_TERM_BYTES,
+              "an import copies the terms as they are");
 
 struct term_count {
     uint64_t id;

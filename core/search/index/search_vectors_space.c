@@ -130,7 +130,7 @@ enum { QUANTIZED_DIMENSION_MIN = 64, QUANTIZED_DIMENSION_MAX = 256 };
 /* Within this range of a vector's length, no product overflows, and underflows do not matter. */
 #define QUANTIZED_LENGTH_MIN 1e-12f
 #define QUANTIZED_LENGTH_MAX 1e12f
-#define ROUNDING_MARGIN      1e-4f /* far more than the relative rounding errors of a distance and of its bound */
+#define ROUNDING_MARGIN 1e-4f /* far more than the relative rounding errors of a distance and of its bound */
 
 /* For COSINE, it describes the vector scaled to length 1. */
 struct quantized_copy {

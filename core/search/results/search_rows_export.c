@@ -148,7 +148,7 @@ static bool import_group_keys(struct search_rows *rows, struct search_import *im
     size_t width = rows->plan.stages[rows->sink].layout.width;
     struct search_value values[SEARCH_SET_BATCH_MAX * SEARCH_BATCH_KEYS_MAX];
     const struct search_value *keys[SEARCH_SET_BATCH_MAX];
-    _Static_assert(COUNT_OF(values) >= SEARCH_GROUP_KEYS_MAX, "the keys of any single group fit");
+    static_assert(COUNT_OF(values) >= SEARCH_GROUP_KEYS_MAX, "the keys of any single group fit");
     unsigned count = pack_take_u8(&import->input.reader);
     if (!pack_require(&import->input.reader,
                       count != 0 && count <= import->rows_left && count <= search_rows__transfer_max(rows)) ||

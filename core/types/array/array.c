@@ -104,7 +104,7 @@ static size_t ops_free_effort(const void *object, uint8_t encoding) {
     return 1 + a->elements.pool.blocks;
 }
 
-_Static_assert((int)SPARSE_ARRAY_PREFETCH_STAGES == (int)VALUE_PREFETCH_STAGES, "the stages correspond");
+static_assert((int)SPARSE_ARRAY_PREFETCH_STAGES == (int)VALUE_PREFETCH_STAGES, "the stages correspond");
 
 static void ops_prefetch(const void *object, uint8_t encoding, struct value_search *search, unsigned stage) {
     (void)encoding;

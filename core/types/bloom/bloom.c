@@ -23,6 +23,7 @@
 #include "core/base/digest/murmur.h"
 
 #include <math.h>
+#include <stdckdint.h>
 
 /* ln 2 and its square, to the digits that reproduce the sizes in Redis's dumps. */
 #define LN2         0.693147180559945
@@ -66,7 +67,7 @@ bool bloom_plan(uint32_t options, uint64_t capacity, double error, struct bloom_
 bool bloom_plan_next(const struct bloom *b, struct bloom_filter *filter_out) {
     const struct bloom_filter *last = bloom_filter_get(b, b->sketch.count - 1);
     uint64_t capacity;
-    if (__builtin_mul_overflow(last->capacity, b->expansion, &capacity))
+    if (ckd_mul(&capacity, last->capacity, b->expansion))
         capacity = 0;
     return bloom_plan(b->options, capacity, last->error / 2, filter_out) && bloom_can_push(b, filter_out, 1);
 }
@@ -151,7 +152,7 @@ enum bloom_added bloom_add(struct bloom *b, struct bytes item) {
     return BLOOM_ADDED;
 }
 
-static void check(const void *object, ATTR_UNUSED uint8_t encoding) {
+static void check(const void *object, [[maybe_unused]] uint8_t encoding) {
     const struct bloom *b = object;
     sketch_check(&b->sketch, 0);
     must(bloom_options_are_valid(b->options));

@@ -62,8 +62,8 @@ static void load_filter(struct rdb_reader *r, struct bloom *b) {
     rdb_reader_fail(r);
 }
 
-static struct entry *load(struct rdb_reader *r, ATTR_UNUSED enum rdb_type type, const struct rdb_load *how,
-                          ATTR_UNUSED enum rdb_loaded *result_out) {
+static struct entry *load(struct rdb_reader *r, [[maybe_unused]] enum rdb_type type,
+                          const struct rdb_load *how, [[maybe_unused]] enum rdb_loaded *result_out) {
     uint64_t items = rdb_module_get_uint(r, UINT64_MAX);
     uint64_t count = rdb_module_get_uint(r, BLOOM_FILTERS_MAX);
     uint32_t options = (uint32_t)rdb_module_get_uint(r, UINT32_MAX);

@@ -20,6 +20,8 @@
 #include "core/base/min_max.h"
 #include "core/base/num.h"
 
+#include <stdckdint.h>
+
 struct cms *cms_new(struct sketch_array counters, uint32_t depth, unsigned cell_bytes, uint64_t total) {
     struct cms init = {
         .sketch = {.part_bytes = sizeof counters, .depth = depth}, .total = total, .cell_bytes = cell_bytes};
@@ -111,8 +113,7 @@ static inline int64_t weighted_sum(const struct cms_source *sources, size_t coun
     int64_t sum = 0, term;
     for (size_t i = 0; i < count; i++) {
         const struct cms *from = sources[i].sketch;
-        if (__builtin_mul_overflow(index == SIZE_MAX ? from->total : get_cell(from, index), sources[i].weight,
-                                   &term) ||
+        if (ckd_mul(&term, index == SIZE_MAX ? from->total : get_cell(from, index), sources[i].weight) ||
             !num_add(sum, term, &sum))
             return -1;
     }
@@ -151,7 +152,7 @@ size_t cms_merge_step(struct cms *s, const struct cms_source *sources, size_t co
     return merge_page(s, sources, count, at);
 }
 
-static void check(const void *object, ATTR_UNUSED uint8_t encoding) {
+static void check(const void *object, [[maybe_unused]] uint8_t encoding) {
     const struct cms *s = object;
     sketch_check(&s->sketch, 0);
     must(s->sketch.depth != 0);

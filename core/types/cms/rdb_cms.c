@@ -9,6 +9,8 @@
 #include "core/rdb/rdb_types.h"
 #include "core/types/cms/cms.h"
 
+#include <stdckdint.h>
+
 static bool needs_newest(const void *object) {
     const struct cms *s = object;
     return s->cell_bytes != CMS_CELL_BYTES_DEFAULT;
@@ -27,14 +29,14 @@ static bool save_step(struct rdb_saver *saver, struct rdb_writer *w, size_t byte
     return rdb_module_put_array(saver, w, sketch_view(sketch_array(&s->sketch, 0)), at, bytes_max);
 }
 
-static struct entry *load(struct rdb_reader *r, ATTR_UNUSED enum rdb_type type, const struct rdb_load *how,
-                          ATTR_UNUSED enum rdb_loaded *result_out) {
+static struct entry *load(struct rdb_reader *r, [[maybe_unused]] enum rdb_type type,
+                          const struct rdb_load *how, [[maybe_unused]] enum rdb_loaded *result_out) {
     uint64_t width = rdb_module_get_uint(r, UINT64_MAX);
     uint64_t depth = rdb_module_get_uint(r, UINT32_MAX);
     uint64_t total = rdb_module_get_uint(r, UINT64_MAX), len;
     uint64_t cell_bytes =
         how->module_version != 0 ? rdb_module_get_uint(r, UINT8_MAX) : CMS_CELL_BYTES_DEFAULT;
-    if (__builtin_mul_overflow(width, depth * cell_bytes, &len) || len == 0 || !cms_is_cell_size(cell_bytes))
+    if (ckd_mul(&len, width, depth * cell_bytes) || len == 0 || !cms_is_cell_size(cell_bytes))
         rdb_reader_fail(r);
     struct sketch_array counters = rdb_module_get_array(r, len);
     if (counters.data == NULL)

@@ -253,7 +253,7 @@ bool cuckoo_remove(struct cuckoo *c, uint64_t hash) {
     return false;
 }
 
-static void check(const void *object, ATTR_UNUSED uint8_t encoding) {
+static void check(const void *object, [[maybe_unused]] uint8_t encoding) {
     const struct cuckoo *c = object;
     sketch_check(&c->sketch, 0);
     for (size_t i = 0; i < c->sketch.count; i++) {

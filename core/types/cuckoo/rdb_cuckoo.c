@@ -31,8 +31,8 @@ static bool save_step(struct rdb_saver *saver, struct rdb_writer *w, size_t byte
            ++at->table == c->sketch.count;
 }
 
-static struct entry *load(struct rdb_reader *r, ATTR_UNUSED enum rdb_type type, const struct rdb_load *how,
-                          ATTR_UNUSED enum rdb_loaded *result_out) {
+static struct entry *load(struct rdb_reader *r, [[maybe_unused]] enum rdb_type type,
+                          const struct rdb_load *how, [[maybe_unused]] enum rdb_loaded *result_out) {
     uint64_t count = rdb_module_get_uint(r, CUCKOO_TABLES_MAX);
     uint64_t buckets = rdb_module_get_uint(r, UINT64_MAX);
     uint64_t items = rdb_module_get_uint(r, UINT64_MAX);

@@ -10,6 +10,7 @@
 #include "core/types/json/errors.def"
 
 #include <math.h>
+#include <stdckdint.h>
 
 enum arithmetic { ARITHMETIC_ADD, ARITHMETIC_MULTIPLY, ARITHMETIC_POWER };
 
@@ -359,8 +360,8 @@ static bool power(int128 base, int128 exponent, int128 *result_out) {
     if (exponent < 0 || exponent > UINT32_MAX)
         return false;
     for (; exponent != 0; exponent /= 2)
-        if ((exponent % 2 != 0 && __builtin_mul_overflow(*result_out, base, result_out)) ||
-            (exponent > 1 && __builtin_mul_overflow(base, base, &base)))
+        if ((exponent % 2 != 0 && ckd_mul(result_out, *result_out, base)) ||
+            (exponent > 1 && ckd_mul(&base, base, base)))
             return false;
     return true;
 }
@@ -371,8 +372,8 @@ static int128 wide_integer(const struct json_value *v) {
 
 /* Returns false unless the result fits into an int64_t or a uint64_t. */
 static bool compute_integer(enum arithmetic arithmetic, int128 a, int128 b, int128 *result_out) {
-    bool fits = arithmetic == ARITHMETIC_ADD        ? !__builtin_add_overflow(a, b, result_out)
-                : arithmetic == ARITHMETIC_MULTIPLY ? !__builtin_mul_overflow(a, b, result_out)
+    bool fits = arithmetic == ARITHMETIC_ADD        ? !ckd_add(result_out, a, b)
+                : arithmetic == ARITHMETIC_MULTIPLY ? !ckd_mul(result_out, a, b)
                                                     : power(a, b, result_out);
     return fits && *result_out >= INT64_MIN && *result_out <= UINT64_MAX;
 }
@@ -458,7 +459,7 @@ static bool compute_all(struct edit *e) {
 }
 
 static bool apply_number(struct edit *e, const struct json_place *place,
-                         ATTR_UNUSED const struct json_value *v) {
+                         [[maybe_unused]] const struct json_value *v) {
     json_change_put(&e->change, place, result_of(e, e->current));
     return true;
 }

@@ -62,7 +62,7 @@ static void run_reading(struct exec *x, const struct reading *how) {
     json_call_close(&call);
 }
 
-static void reply_length(ATTR_UNUSED const struct reading *how, struct json_call *call,
+static void reply_length([[maybe_unused]] const struct reading *how, struct json_call *call,
                          const struct json_value *v) {
     resp_int(call->x->out,
              (int64_t)(json_value_is_container(v) ? json_value_count(v) : json_value_string(v).len));
@@ -98,7 +98,7 @@ void cmd_json_objlen(struct exec *x) {
                                      .wrong_kind = REPLY_ERR_JSON_WANTS_OBJECT});
 }
 
-static void reply_names(ATTR_UNUSED const struct reading *how, struct json_call *call,
+static void reply_names([[maybe_unused]] const struct reading *how, struct json_call *call,
                         const struct json_value *v) {
     struct json_iter it;
     resp_array(call->x->out, json_value_count(v));
@@ -118,7 +118,7 @@ void cmd_json_objkeys(struct exec *x) {
                                      .wrong_kind = REPLY_ERR_JSON_NO_OBJECT});
 }
 
-static void reply_nested(ATTR_UNUSED const struct reading *how, struct json_call *call,
+static void reply_nested([[maybe_unused]] const struct reading *how, struct json_call *call,
                          const struct json_value *v) {
     (void)json_reply_value(call->x->out, v, JSON_AS_RESP, NULL, 0);
 }
@@ -132,7 +132,7 @@ void cmd_json_resp(struct exec *x) {
                                      .no_match = REPLY_ERR_JSON_NO_PATH});
 }
 
-static void reply_type(ATTR_UNUSED const struct reading *how, struct json_call *call,
+static void reply_type([[maybe_unused]] const struct reading *how, struct json_call *call,
                        const struct json_value *v) {
     static const char *const names[] = {"null", "boolean", "integer", "number", "string", "array", "object"};
     resp_bulk_cstr(call->x->out, names[json_value_kind(v)]);
@@ -188,7 +188,7 @@ void cmd_json_arrindex(struct exec *x) {
     json_build_deinit(&wanted);
 }
 
-static void reply_bytes(ATTR_UNUSED const struct reading *how, struct json_call *call,
+static void reply_bytes([[maybe_unused]] const struct reading *how, struct json_call *call,
                         const struct json_value *v) {
     bool is_root = v == json_doc_root(call->doc);
     size_t bytes = is_root ? json_doc_bytes(call->doc) : json_doc_value_bytes(v, SIZE_MAX);

@@ -58,8 +58,8 @@ static bool load_token(void *ctx, const struct json_token *token) {
     return json_build_add(&loader->build, token) && rdb_meter_spend(loader->meter, 0, 0);
 }
 
-static struct entry *json_load(struct rdb_reader *r, ATTR_UNUSED enum rdb_type type,
-                               const struct rdb_load *how, ATTR_UNUSED enum rdb_loaded *result_out) {
+static struct entry *json_load(struct rdb_reader *r, [[maybe_unused]] enum rdb_type type,
+                               const struct rdb_load *how, [[maybe_unused]] enum rdb_loaded *result_out) {
     struct rdb_string text;
     struct loader loader;
     struct entry *e = NULL;

@@ -331,7 +331,7 @@ static void put_xadd_of(struct stream_iter *it, struct bytes key, const struct r
     char id[STREAM_ID_TEXT_MAX];
     size_t argc = 3 + 2 * it->pair_count;
     struct bytes *argv = mem_alloc(argc * sizeof *argv);
-    char(*numbers)[NUM_INT_TEXT_MAX] = mem_alloc(argc * sizeof *numbers);
+    char (*numbers)[NUM_INT_TEXT_MAX] = mem_alloc(argc * sizeof *numbers);
     argv[0] = BYTES_LIT("XADD");
     argv[1] = key;
     argv[2] = bytes_of(id, stream_id_text(it->id, id));

@@ -27,7 +27,7 @@ enum position {
     AT_COUNT
 };
 
-_Static_assert((int)AT_COUNT <= (int)VALUE_CURSOR_POSITIONS, "each set has a position");
+static_assert((int)AT_COUNT <= (int)VALUE_CURSOR_POSITIONS, "each set has a position");
 
 struct walk {
     struct stream *stream;

@@ -28,8 +28,8 @@ static const struct ordset_type id_type = {sizeof(struct stream_id), sizeof(stru
 static const struct ordset_type delivery_type = {sizeof(struct stream_delivery), 2 * sizeof(uint64_t), NULL,
                                                  NULL};
 
-_Static_assert(offsetof(struct stream_group, name) == 0, "the name is the ordset key");
-_Static_assert(offsetof(struct stream_consumer, name) == 0, "the name is the ordset key");
+static_assert(offsetof(struct stream_group, name) == 0, "the name is the ordset key");
+static_assert(offsetof(struct stream_consumer, name) == 0, "the name is the ordset key");
 
 /* ---- groups ---- */
 

@@ -7,6 +7,7 @@
 #include "core/base/num.h"
 
 #include <ctype.h>
+#include <stdckdint.h>
 
 bool stream_id_increment(struct stream_id *id) {
     if (id->seq != UINT64_MAX) {
@@ -40,8 +41,7 @@ static bool parse_number(struct bytes text, uint64_t *value_out) {
     uint64_t value = 0;
     for (size_t i = 0; i < text.len; i++) {
         unsigned digit = (unsigned)(text.ptr[i] - '0');
-        if (digit > 9 || __builtin_mul_overflow(value, 10, &value) ||
-            __builtin_add_overflow(value, digit, &value))
+        if (digit > 9 || ckd_mul(&value, value, 10) || ckd_add(&value, value, digit))
             return false;
     }
     *value_out = value;

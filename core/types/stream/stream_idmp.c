@@ -22,8 +22,8 @@ enum { SWEEP_INTERVAL_MS = 1000 };
 
 #define IDMP_LATEST_MS (INT64_MAX / 2)
 
-_Static_assert(offsetof(struct stream_producer, name) == 0, "the name is the ordset key");
-_Static_assert(offsetof(struct stream_iid, name) == 0, "the name is the ordset key");
+static_assert(offsetof(struct stream_producer, name) == 0, "the name is the ordset key");
+static_assert(offsetof(struct stream_iid, name) == 0, "the name is the ordset key");
 
 struct stream_producer *stream_producer_at(const void *item) {
     struct stream_producer *p;
@@ -165,7 +165,7 @@ uint8_t stream_idmp_encoding(const struct stream *s) {
     return s->idmp != NULL && s->idmp->iids_count != 0 ? VALUE_ENCODING_TTL : STREAM_ENCODING;
 }
 
-int64_t stream_idmp_due_ms(const void *object, ATTR_UNUSED uint8_t encoding) {
+int64_t stream_idmp_due_ms(const void *object, [[maybe_unused]] uint8_t encoding) {
     const struct stream *s = object;
     return s->idmp != NULL ? s->idmp->due_ms : VALUE_NEVER_DUE;
 }

@@ -66,8 +66,8 @@ static void load_suggestion(struct rdb_reader *r, unsigned version, struct sugge
     rdb_string_deinit(&payload_field);
 }
 
-static struct entry *load(struct rdb_reader *r, ATTR_UNUSED enum rdb_type type, const struct rdb_load *how,
-                          ATTR_UNUSED enum rdb_loaded *result_out) {
+static struct entry *load(struct rdb_reader *r, [[maybe_unused]] enum rdb_type type,
+                          const struct rdb_load *how, [[maybe_unused]] enum rdb_loaded *result_out) {
     struct suggest *dictionary = suggest_new();
     for (uint64_t left = rdb_module_get_uint(r, UINT64_MAX); left != 0 && !rdb_reader_has_failed(r); left--)
         load_suggestion(r, how->module_version, dictionary);

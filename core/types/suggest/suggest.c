@@ -146,7 +146,7 @@ void suggest_remove(struct suggest *dictionary, struct suggestion *s) {
 
 /* ---- value_ops ---- */
 
-static bool ops_free_step(void *object, ATTR_UNUSED uint8_t encoding, struct budget *budget) {
+static bool ops_free_step(void *object, [[maybe_unused]] uint8_t encoding, struct budget *budget) {
     struct suggest *dictionary = object;
     if (cow_abandon(&dictionary->cow))
         return true;
@@ -164,11 +164,11 @@ static void ops_free(void *object, uint8_t encoding) {
     (void)ops_free_step(object, encoding, BUDGET_UNLIMITED);
 }
 
-static size_t ops_bytes(const void *object, ATTR_UNUSED uint8_t encoding) {
+static size_t ops_bytes(const void *object, [[maybe_unused]] uint8_t encoding) {
     return mem_usable(object) + ((const struct suggest *)object)->bytes;
 }
 
-static size_t ops_free_effort(const void *object, ATTR_UNUSED uint8_t encoding) {
+static size_t ops_free_effort(const void *object, [[maybe_unused]] uint8_t encoding) {
     return 1 + ((const struct suggest *)object)->ordered.count;
 }
 
@@ -179,7 +179,7 @@ static bool defrag_suggestion(void *defrag, void *item) {
     return true;
 }
 
-static bool ops_defrag(void **object, ATTR_UNUSED uint8_t encoding, struct value_cursor *cursor,
+static bool ops_defrag(void **object, [[maybe_unused]] uint8_t encoding, struct value_cursor *cursor,
                        struct mem_defrag *defrag) {
     struct suggest *dictionary = *object;
     if (cursor->at[0]++ == 0) {
@@ -190,7 +190,7 @@ static bool ops_defrag(void **object, ATTR_UNUSED uint8_t encoding, struct value
     return ordset_defrag(&dictionary->ordered, &cursor->at[1], defrag, defrag_suggestion, defrag);
 }
 
-static void *ops_dup(const void *object, ATTR_UNUSED uint8_t encoding) {
+static void *ops_dup(const void *object, [[maybe_unused]] uint8_t encoding) {
     const struct suggest *from = object;
     struct suggest *dictionary = suggest_new();
     struct ordset_iter iter;
@@ -205,11 +205,11 @@ static void *ops_dup(const void *object, ATTR_UNUSED uint8_t encoding) {
     return dictionary;
 }
 
-static struct cow **ops_cow(void *object, ATTR_UNUSED uint8_t encoding) {
+static struct cow **ops_cow(void *object, [[maybe_unused]] uint8_t encoding) {
     return &((struct suggest *)object)->cow;
 }
 
-static void ops_check(const void *object, ATTR_UNUSED uint8_t encoding) {
+static void ops_check(const void *object, [[maybe_unused]] uint8_t encoding) {
     const struct suggest *dictionary = object;
     size_t bytes = ordset_check(&dictionary->ordered);
     struct ordset_iter iter;

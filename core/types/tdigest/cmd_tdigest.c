@@ -247,7 +247,7 @@ static bool parse_quantile(struct exec *x, int i, double *arg_out) {
 }
 
 static void reply_quantile(struct resp_out *out, const struct tdigest_query *q, double quantile,
-                           ATTR_UNUSED bool is_reversed) {
+                           [[maybe_unused]] bool is_reversed) {
     double weight = (double)q->digest->weight;
     resp_double(out, weight == 0 ? NAN : tdigest_query_value(q, quantile * weight));
 }
@@ -262,7 +262,7 @@ static bool parse_cdf(struct exec *x, int i, double *arg_out) {
 }
 
 static void reply_cdf(struct resp_out *out, const struct tdigest_query *q, double value,
-                      ATTR_UNUSED bool is_reversed) {
+                      [[maybe_unused]] bool is_reversed) {
     double weight = (double)q->digest->weight;
     resp_double(out, weight == 0 ? NAN : tdigest_query_position(q, value) / weight);
 }

@@ -85,8 +85,8 @@ static void load_weights(struct rdb_reader *r, struct tdigest *t) {
         tdigest_sort(list, kept);
 }
 
-static struct entry *load(struct rdb_reader *r, ATTR_UNUSED enum rdb_type type, const struct rdb_load *how,
-                          ATTR_UNUSED enum rdb_loaded *result_out) {
+static struct entry *load(struct rdb_reader *r, [[maybe_unused]] enum rdb_type type,
+                          const struct rdb_load *how, [[maybe_unused]] enum rdb_loaded *result_out) {
     struct tdigest *t = tdigest_new((uint32_t)get_whole(r, 1, TDIGEST_COMPRESSION_MAX));
     t->min = rdb_module_get_double(r);
     t->max = rdb_module_get_double(r);

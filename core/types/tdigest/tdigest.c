@@ -152,7 +152,7 @@ void tdigest_add(struct tdigest *t, struct tdigest_centroid *added, size_t count
         compress(t);
 }
 
-static void check(const void *object, ATTR_UNUSED uint8_t encoding) {
+static void check(const void *object, [[maybe_unused]] uint8_t encoding) {
     const struct tdigest *t = object;
     const struct tdigest_centroid *list = tdigest_centroids(t);
     uint64_t weight = 0;

@@ -364,8 +364,9 @@ static void load_options(struct loader *l, struct bytes key) {
     }
 }
 
-static struct entry *timeseries_load(struct rdb_reader *r, ATTR_UNUSED enum rdb_type type,
-                                     const struct rdb_load *how, ATTR_UNUSED enum rdb_loaded *result_out) {
+static struct entry *timeseries_load(struct rdb_reader *r, [[maybe_unused]] enum rdb_type type,
+                                     const struct rdb_load *how,
+                                     [[maybe_unused]] enum rdb_loaded *result_out) {
     struct entry *e = ts_series_new(how->key, &(struct ts_options){0}, NULL);
     struct loader l = {.r = r, .version = how->module_version, .series = entry_object(e), .last_time = -1};
     load_options(&l, how->key);

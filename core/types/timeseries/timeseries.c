@@ -10,7 +10,7 @@ static bool free_blocks(struct ts_blocks *list, struct budget *budget) {
     return list->count == 0;
 }
 
-static bool ops_free_step(void *object, ATTR_UNUSED uint8_t encoding, struct budget *budget) {
+static bool ops_free_step(void *object, [[maybe_unused]] uint8_t encoding, struct budget *budget) {
     struct ts_series *series = object;
     if (cow_abandon(&series->cow))
         return true;
@@ -27,11 +27,11 @@ static void ops_free(void *object, uint8_t encoding) {
     (void)ops_free_step(object, encoding, BUDGET_UNLIMITED);
 }
 
-static size_t ops_bytes(const void *object, ATTR_UNUSED uint8_t encoding) {
+static size_t ops_bytes(const void *object, [[maybe_unused]] uint8_t encoding) {
     return ((const struct ts_series *)object)->bytes;
 }
 
-static size_t ops_free_effort(const void *object, ATTR_UNUSED uint8_t encoding) {
+static size_t ops_free_effort(const void *object, [[maybe_unused]] uint8_t encoding) {
     const struct ts_series *series = object;
     return 1 + series->chunks.count + series->links.count;
 }
@@ -45,7 +45,7 @@ static bool defrag_blocks(struct ts_blocks *list, uint64_t *at, struct mem_defra
     return *at >= list->count;
 }
 
-static bool ops_defrag(void **object, ATTR_UNUSED uint8_t encoding, struct value_cursor *cursor,
+static bool ops_defrag(void **object, [[maybe_unused]] uint8_t encoding, struct value_cursor *cursor,
                        struct mem_defrag *defrag) {
     struct ts_series *series = *object;
     if (cursor->at[0]++ == 0) {
@@ -70,7 +70,7 @@ static void dup_blocks(struct ts_blocks *list, size_t *bytes) {
         list->at[i] = dup_block(list->at[i], bytes);
 }
 
-static void *ops_dup(const void *object, ATTR_UNUSED uint8_t encoding) {
+static void *ops_dup(const void *object, [[maybe_unused]] uint8_t encoding) {
     size_t bytes = 0;
     struct ts_series *series = dup_block(object, &bytes);
     series->cow = NULL;
@@ -81,7 +81,7 @@ static void *ops_dup(const void *object, ATTR_UNUSED uint8_t encoding) {
     return series;
 }
 
-static struct cow **ops_cow(void *object, ATTR_UNUSED uint8_t encoding) {
+static struct cow **ops_cow(void *object, [[maybe_unused]] uint8_t encoding) {
     return &((struct ts_series *)object)->cow;
 }
 

@@ -33,7 +33,7 @@ struct destinations DYNARRAY(struct destination *);
 
 /* The state and the results of one shard. */
 struct part {
-    _Alignas(CACHE_LINE_BYTES) struct ts_filter_cursor cursor;
+    alignas(CACHE_LINE_BYTES) struct ts_filter_cursor cursor;
     struct ts_matches matches;
     struct destinations destinations;
     size_t bytes; /* of all that `matches` and `destinations` point to */

@@ -12,6 +12,8 @@
 #include "core/rdb/rdb_types.h"
 #include "core/types/topk/topk.h"
 
+#include <stdckdint.h>
+
 struct stored_leader {
     uint32_t fingerprint, len;
     uint64_t ignored; /* written as 0 and never read */
@@ -89,13 +91,13 @@ static void load_leader(struct rdb_reader *r, struct topk *t, uint32_t index, st
     rdb_string_deinit(&name);
 }
 
-static struct entry *load(struct rdb_reader *r, ATTR_UNUSED enum rdb_type type, const struct rdb_load *how,
-                          ATTR_UNUSED enum rdb_loaded *result_out) {
+static struct entry *load(struct rdb_reader *r, [[maybe_unused]] enum rdb_type type,
+                          const struct rdb_load *how, [[maybe_unused]] enum rdb_loaded *result_out) {
     uint64_t k = rdb_module_get_uint(r, UINT32_MAX);
     uint64_t width = rdb_module_get_uint(r, UINT32_MAX);
     uint64_t depth = rdb_module_get_uint(r, UINT32_MAX), len;
     double decay = rdb_module_get_double(r);
-    if (__builtin_mul_overflow(width * depth, sizeof(struct topk_cell), &len) || len == 0 || k == 0 ||
+    if (ckd_mul(&len, width * depth, sizeof(struct topk_cell)) || len == 0 || k == 0 ||
         !(decay > 0 && decay <= 1))
         rdb_reader_fail(r);
     struct sketch_array cells = rdb_module_get_array(r, len);

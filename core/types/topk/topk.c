@@ -251,7 +251,7 @@ static void *ops_dup(const void *object, uint8_t encoding) {
     return t;
 }
 
-static void ops_check(const void *object, ATTR_UNUSED uint8_t encoding) {
+static void ops_check(const void *object, [[maybe_unused]] uint8_t encoding) {
     const struct topk *t = object;
     size_t name_bytes = 0;
     for (uint32_t i = 0; i < t->k; i++)

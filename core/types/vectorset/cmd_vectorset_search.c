@@ -74,7 +74,7 @@ static bool search_advance(struct search_task *t, struct resp_out *out, struct b
     return true;
 }
 
-static bool search_step(ATTR_UNUSED struct engine *engine, struct exec_task *task, struct resp_out *out,
+static bool search_step([[maybe_unused]] struct engine *engine, struct exec_task *task, struct resp_out *out,
                         struct budget *budget) {
     struct search_task *t = CONTAINER_OF(task, struct search_task, task);
     int64_t counted_before = mem_counted_bytes();

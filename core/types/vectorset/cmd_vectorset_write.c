@@ -19,7 +19,7 @@ struct update_task {
     bool result;
 };
 
-static bool update_step(ATTR_UNUSED struct engine *engine, struct exec_task *task, struct resp_out *out,
+static bool update_step([[maybe_unused]] struct engine *engine, struct exec_task *task, struct resp_out *out,
                         struct budget *budget) {
     struct update_task *t = CONTAINER_OF(task, struct update_task, task);
     bool is_done = hnsw_update_step(&t->update, budget);

@@ -313,7 +313,7 @@ static uint64_t read_header(struct loader *loader) {
     return count;
 }
 
-static struct entry *vectorset_load(struct rdb_reader *r, ATTR_UNUSED enum rdb_type type,
+static struct entry *vectorset_load(struct rdb_reader *r, [[maybe_unused]] enum rdb_type type,
                                     const struct rdb_load *how, enum rdb_loaded *result_out) {
     struct loader loader = {.r = r, .seed = how->rules->zset.seed, .spare_edges = SPARE_EDGES_FIRST};
     uint64_t count = read_header(&loader);
@@ -330,7 +330,7 @@ static struct entry *vectorset_load(struct rdb_reader *r, ATTR_UNUSED enum rdb_t
     return entry_set_expire(entry_new_object(how->key, VALUE_VECTORSET, 0, loader.set), how->expire_ms);
 }
 
-static const char *find_excess(const void *object, ATTR_UNUSED const struct config *config) {
+static const char *find_excess(const void *object, [[maybe_unused]] const struct config *config) {
     const struct vectorset *set = object;
     uint64_t floats = (uint64_t)set->input_dimension * set->graph.space.dimension;
     return floats > VECTORSET_CLIENT_PROJECTION_MAX ? "the dimensions of REDUCE" : NULL;

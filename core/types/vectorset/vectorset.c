@@ -171,7 +171,7 @@ void vectorset_remove(struct vectorset *set, struct vectorset_element *element, 
 
 /* ---- value_ops ---- */
 
-static bool ops_free_step(void *object, ATTR_UNUSED uint8_t encoding, struct budget *budget) {
+static bool ops_free_step(void *object, [[maybe_unused]] uint8_t encoding, struct budget *budget) {
     struct vectorset *set = object;
     if (cow_abandon(&set->graph.cow))
         return true;
@@ -197,16 +197,16 @@ void vectorset_free(struct vectorset *set) {
     must(is_freed);
 }
 
-static void ops_free(void *object, ATTR_UNUSED uint8_t encoding) {
+static void ops_free(void *object, [[maybe_unused]] uint8_t encoding) {
     vectorset_free(object);
 }
 
-static size_t ops_bytes(const void *object, ATTR_UNUSED uint8_t encoding) {
+static size_t ops_bytes(const void *object, [[maybe_unused]] uint8_t encoding) {
     const struct vectorset *set = object;
     return mem_usable(set) + set->bytes + set->graph.bytes;
 }
 
-static size_t ops_free_effort(const void *object, ATTR_UNUSED uint8_t encoding) {
+static size_t ops_free_effort(const void *object, [[maybe_unused]] uint8_t encoding) {
     const struct vectorset *set = object;
     return 4 + (size_t)3 * set->graph.count + set->attribute_count;
 }
@@ -225,7 +225,7 @@ static bool defrag_element(void *ctx, void *item) {
     return true;
 }
 
-static bool ops_defrag(void **object, ATTR_UNUSED uint8_t encoding, struct value_cursor *cursor,
+static bool ops_defrag(void **object, [[maybe_unused]] uint8_t encoding, struct value_cursor *cursor,
                        struct mem_defrag *defrag) {
     struct vectorset *set = *object;
     if (cursor->at[0]++ == 0) {
@@ -239,7 +239,7 @@ static bool ops_defrag(void **object, ATTR_UNUSED uint8_t encoding, struct value
                          &(struct defrag_pass){set, defrag});
 }
 
-static void *ops_dup(const void *object, ATTR_UNUSED uint8_t encoding) {
+static void *ops_dup(const void *object, [[maybe_unused]] uint8_t encoding) {
     const struct vectorset *from = object;
     struct vectorset *set = vectorset_new(from->graph.space, from->graph.degree,
                                           from->projection ? flat_dup(from->projection) : NULL);
@@ -258,13 +258,13 @@ static void *ops_dup(const void *object, ATTR_UNUSED uint8_t encoding) {
     return set;
 }
 
-static struct cow **ops_cow(void *object, ATTR_UNUSED uint8_t encoding) {
+static struct cow **ops_cow(void *object, [[maybe_unused]] uint8_t encoding) {
     return &((struct vectorset *)object)->graph.cow;
 }
 
 /* Digests the count and the dimension together, and then each element's data, name and attribute together. The results
  * are combined by XOR, so the order of the elements does not matter. */
-static void ops_digest(const void *object, ATTR_UNUSED uint8_t encoding, struct digest *digest) {
+static void ops_digest(const void *object, [[maybe_unused]] uint8_t encoding, struct digest *digest) {
     const struct vectorset *set = object;
     struct digest sequence = {{0}};
     char text[NUM_INT_TEXT_MAX];

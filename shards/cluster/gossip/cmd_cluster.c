@@ -179,7 +179,7 @@ static void check_keys(struct shard *shard, const void *input, void *result) {
 }
 
 static void on_keys_checked(struct shard *shard, struct scatter_gather *gather,
-                            ATTR_UNUSED struct resp_out *unused) {
+                            [[maybe_unused]] struct resp_out *unused) {
     struct gossip_host *host = shard->server->gossip;
     struct deferred *deferred = scatter_gather_input(gather);
     const struct request *r = &deferred->request;

@@ -44,12 +44,12 @@ static void *env_connect(void *ctx, struct gossip_link *link, const struct bus_a
     return peer_connect(&host->sockets, &peer, NULL, link);
 }
 
-static size_t env_send(ATTR_UNUSED void *ctx, void *socket, struct bytes data) {
+static size_t env_send([[maybe_unused]] void *ctx, void *socket, struct bytes data) {
     outbound_write(socket, data);
     return outbound_unsent_bytes(socket);
 }
 
-static void env_close(ATTR_UNUSED void *ctx, void *socket) {
+static void env_close([[maybe_unused]] void *ctx, void *socket) {
     outbound_close(socket);
 }
 
@@ -223,7 +223,7 @@ static void run_loop(struct gossip_host *host) {
     }
 }
 
-void gossip_bus__main(void *ctx, ATTR_UNUSED struct link *task) {
+void gossip_bus__main(void *ctx, [[maybe_unused]] struct link *task) {
     static const struct outbound_ops ops = {.on_data = on_data, .on_end = on_end};
     struct gossip_host *host = ctx;
     char why[256] = "";

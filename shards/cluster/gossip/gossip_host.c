@@ -250,14 +250,14 @@ bool gossip_host_start(struct shard *shard) {
     return is_running;
 }
 
-static void list_used_slots(struct shard *shard, ATTR_UNUSED const void *input, void *result) {
+static void list_used_slots(struct shard *shard, [[maybe_unused]] const void *input, void *result) {
     for (unsigned slot = 0; slot < KEYHASH_SLOT_COUNT; slot++)
         if (keyspace_slot_count(engine_find_db(&shard->engine, 0), slot) != 0)
             slot_set_add(result, slot);
 }
 
 static void on_used_slots(struct shard *shard, struct scatter_gather *gather,
-                          ATTR_UNUSED struct resp_out *out) {
+                          [[maybe_unused]] struct resp_out *out) {
     struct gossip_host *host = shard->server->gossip;
     struct slot_set used = {0};
     for (unsigned i = 0; i < scatter_gather_count(gather); i++)

@@ -116,7 +116,7 @@ static const struct request *request_of(const struct exec *x) {
 
 /* SYNCSLOTS CONF stores the peer's options in its connection, which may belong to another shard. That shard does not
  * access the options meanwhile, because the connection's later commands wait for this reply. */
-static void on_conf(struct exec *x, ATTR_UNUSED struct slot_tasks *tasks) {
+static void on_conf(struct exec *x, [[maybe_unused]] struct slot_tasks *tasks) {
     struct shard_conn *state = shard_conn_of(request_of(x)->to.conn);
     if (state->slot_peer == NULL)
         state->slot_peer = mem_zalloc(sizeof *state->slot_peer);

@@ -5,7 +5,7 @@
 #include "core/handlers/cmd.h"
 #include "shards/cluster/migration/slot_internal.h"
 
-static bool command_step(struct engine *engine, ATTR_UNUSED struct exec_task *task, struct resp_out *out,
+static bool command_step(struct engine *engine, [[maybe_unused]] struct exec_task *task, struct resp_out *out,
                          struct budget *budget) {
     while (!hidden_slots_trim_step(engine))
         if (!budget_spend(budget, BUDGET_ALLOWANCE))

@@ -41,12 +41,12 @@ void key_pause_apply(struct shard *shard, struct key_pause *pause) {
     shard_observe_changes(shard, &local->is_observing, local->pauses.count != 0);
 }
 
-static void apply_pause(struct shard *shard, const void *input, ATTR_UNUSED void *result) {
+static void apply_pause(struct shard *shard, const void *input, [[maybe_unused]] void *result) {
     key_pause_apply(shard, (struct key_pause *)input); /* on_changed may change it */
 }
 
 static void on_pause_applied(struct shard *shard, struct scatter_gather *gather,
-                             ATTR_UNUSED struct resp_out *out) {
+                             [[maybe_unused]] struct resp_out *out) {
     struct key_pause *pause = scatter_gather_input(gather);
     pause->is_changing = false;
     migration__wake(shard);

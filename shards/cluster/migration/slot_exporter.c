@@ -120,7 +120,7 @@ static bool close_channel(struct shard *shard, struct export_channel *channel) {
 
 /* ---- the destination's requests ---- */
 
-static bool export_has_key(const struct key_pause *pause, struct bytes key, ATTR_UNUSED uint64_t hash) {
+static bool export_has_key(const struct key_pause *pause, struct bytes key, [[maybe_unused]] uint64_t hash) {
     return slot_set_has(&CONTAINER_OF(pause, const struct slot_exporter, pause)->task->slots,
                         keyhash_slot(key));
 }
@@ -174,7 +174,7 @@ static void set_state(struct shard *shard, struct slot_exporter *exporter, enum 
     exporter->state_ms = migration__now_ms(shard);
 }
 
-static void count_keys(struct shard *shard, const void *input, ATTR_UNUSED void *result) {
+static void count_keys(struct shard *shard, const void *input, [[maybe_unused]] void *result) {
     const struct slot_exporter *exporter = input;
     SLOT_SET_EACH(slot, &exporter->task->slots) {
         if (shard_of_slot(shard->server, slot) == shard->index) /* I3 */
@@ -182,7 +182,8 @@ static void count_keys(struct shard *shard, const void *input, ATTR_UNUSED void 
     }
 }
 
-static void on_counted(struct shard *shard, struct scatter_gather *gather, ATTR_UNUSED struct resp_out *out) {
+static void on_counted(struct shard *shard, struct scatter_gather *gather,
+                       [[maybe_unused]] struct resp_out *out) {
     struct slot_exporter *exporter = scatter_gather_input(gather);
     exporter->snapshot.pending--;
     migration__wake(shard);

@@ -94,7 +94,7 @@ static void note_count(const struct shard *shard, struct slot_importer *importer
         importer->expected_keys[shard_of_slot(shard->server, (unsigned)slot)] += keys;
 }
 
-static void presize(struct shard *shard, const void *input, ATTR_UNUSED void *result) {
+static void presize(struct shard *shard, const void *input, [[maybe_unused]] void *result) {
     const struct slot_importer *importer = input;
     uint64_t keys = importer->expected_keys[shard->index],
              limit_bytes = memory_limits_of(shard, 0)->limit_bytes;
@@ -105,7 +105,7 @@ static void presize(struct shard *shard, const void *input, ATTR_UNUSED void *re
 }
 
 static void on_presized(struct shard *shard, struct scatter_gather *gather,
-                        ATTR_UNUSED struct resp_out *out) {
+                        [[maybe_unused]] struct resp_out *out) {
     struct slot_importer *importer = scatter_gather_input(gather);
     importer->is_presizing = false;
     importer->has_presized = true;

@@ -19,7 +19,7 @@ enum { ASK_AGAIN_MS = 500, ANSWER_MS_MAX = 5000 };
 
 /* ---- every shard ---- */
 
-static bool view_pauses_key(const struct key_pause *pause, struct bytes key, ATTR_UNUSED uint64_t hash) {
+static bool view_pauses_key(const struct key_pause *pause, struct bytes key, [[maybe_unused]] uint64_t hash) {
     const struct shard *shard = CONTAINER_OF(pause, const struct slot_pause, keys)->shard;
     return slot_set_has(&slots_view(shard)->paused, keyhash_slot(key));
 }
@@ -35,7 +35,7 @@ void slot_pause__note_view(struct shard *shard) {
 
 /* ---- shard 0: asking the destination ---- */
 
-static void on_answer(ATTR_UNUSED struct shard *shard, struct node_call *call) {
+static void on_answer([[maybe_unused]] struct shard *shard, struct node_call *call) {
     CONTAINER_OF(call, struct slot_question, call)->is_open = false;
 }
 

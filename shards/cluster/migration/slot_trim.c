@@ -69,7 +69,7 @@ void migration_note_view(struct shard *shard) {
 /* ---- shard 0 ---- */
 
 static void on_trim_applied(struct shard *shard, struct scatter_gather *gather,
-                            ATTR_UNUSED struct resp_out *out) {
+                            [[maybe_unused]] struct resp_out *out) {
     struct slot_tasks *tasks = shard->migration->tasks;
     bool is_trimming = false;
     for (unsigned i = 0; i < scatter_gather_count(gather); i++)

@@ -335,15 +335,15 @@ void node_call_run(struct shard *shard) {
         task_add_delayed(shard, &calls->alarm, (begun_ms + 1) * NS_PER_MS);
 }
 
-static bool ring_alarm(struct shard *shard, ATTR_UNUSED struct task *task,
-                       ATTR_UNUSED struct budget *budget) {
+static bool ring_alarm(struct shard *shard, [[maybe_unused]] struct task *task,
+                       [[maybe_unused]] struct budget *budget) {
     wake(shard);
     return false;
 }
 
 /* ---- ticks ---- */
 
-static void on_probe_end(ATTR_UNUSED struct shard *shard, struct node_call *call) {
+static void on_probe_end([[maybe_unused]] struct shard *shard, struct node_call *call) {
     node_call_deinit(call);
 }
 

@@ -43,7 +43,7 @@
 
 enum { SIMULATED_CRASH_STATUS = 99, PROBE_PERIOD_MS = 1000 };
 
-_Static_assert(SENTINEL_IP_SIZE >= INET6_ADDRSTRLEN, "room for outbound_local_ip");
+static_assert(SENTINEL_IP_SIZE >= INET6_ADDRSTRLEN, "room for outbound_local_ip");
 
 struct sentinel_host {
     struct server *server;
@@ -61,7 +61,7 @@ struct sentinel_host {
 };
 
 /* Unlike the event loop's clock, CLOCK_BOOTTIME advances while the machine is suspended. */
-static int64_t env_now_ms(ATTR_UNUSED void *ctx) {
+static int64_t env_now_ms([[maybe_unused]] void *ctx) {
     return io_clock_ms(CLOCK_BOOTTIME);
 }
 
@@ -95,11 +95,11 @@ static void *env_connect(void *ctx, struct sentinel_link *link, const char *ip, 
     return conn;
 }
 
-static void env_send(ATTR_UNUSED void *ctx, void *socket, struct bytes data) {
+static void env_send([[maybe_unused]] void *ctx, void *socket, struct bytes data) {
     outbound_write(socket, data);
 }
 
-static void env_close(ATTR_UNUSED void *ctx, void *socket) {
+static void env_close([[maybe_unused]] void *ctx, void *socket) {
     outbound_close(socket);
 }
 
@@ -168,12 +168,12 @@ static void env_crash(void *ctx) {
     _exit(SIMULATED_CRASH_STATUS);
 }
 
-static bool env_is_executable(ATTR_UNUSED void *ctx, const char *path) {
+static bool env_is_executable([[maybe_unused]] void *ctx, const char *path) {
     return io_fs_is_regular(io_system_fs(), path) && io_fs_access(io_system_fs(), path, X_OK) == ERR_OK;
 }
 
 /* A script runs without a shell and in its own process group, so killing it also ends its children. */
-static int env_script_start(ATTR_UNUSED void *ctx, char *const *argv) {
+static int env_script_start([[maybe_unused]] void *ctx, char *const *argv) {
     posix_spawnattr_t attributes;
     sigset_t signals;
     pid_t pid;
@@ -192,7 +192,7 @@ static int env_script_start(ATTR_UNUSED void *ctx, char *const *argv) {
     return error ? -error : pid;
 }
 
-static bool env_script_poll(ATTR_UNUSED void *ctx, int pid, struct sentinel_script_exit *exit_out) {
+static bool env_script_poll([[maybe_unused]] void *ctx, int pid, struct sentinel_script_exit *exit_out) {
     int status = 0; /* stays 0 if the child was reaped automatically because SIGCHLD is ignored */
     pid_t reaped = waitpid(pid, &status, WNOHANG);
     exit_out->signal = WIFSIGNALED(status) ? WTERMSIG(status) : 0;
@@ -200,7 +200,7 @@ static bool env_script_poll(ATTR_UNUSED void *ctx, int pid, struct sentinel_scri
     return reaped != 0;
 }
 
-static void env_script_kill(ATTR_UNUSED void *ctx, int pid) {
+static void env_script_kill([[maybe_unused]] void *ctx, int pid) {
     kill(-pid, SIGKILL);
 }
 

@@ -5,7 +5,8 @@
 #include "shards/request/stats/user_stats.h"
 #include "shards/runtime/server.h"
 
-static void acl_stats_collect(struct shard *shard, ATTR_UNUSED const void *input, ATTR_UNUSED void *result) {
+static void acl_stats_collect(struct shard *shard, [[maybe_unused]] const void *input,
+                              [[maybe_unused]] void *result) {
     user_stats_flush(shard);
 }
 

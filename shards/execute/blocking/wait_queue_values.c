@@ -93,7 +93,7 @@ static void values_on_read(struct read_ahead_waiter *reader) {
 }
 
 /* Searches again after each wait, because a value may have moved on the device. That ends when `ahead` is full. */
-static bool values_step(struct shard *shard, struct task *task, ATTR_UNUSED struct budget *budget) {
+static bool values_step(struct shard *shard, struct task *task, [[maybe_unused]] struct budget *budget) {
     struct values_wait *wait = CONTAINER_OF(task, struct values_wait, task);
     if (!read_ahead_is_waiting(&wait->ahead))
         (void)values_search(shard, wait->request, wait->needs, &wait->ahead);

@@ -4,7 +4,6 @@
  * the shard's baton, and is running that work. */
 #pragma once
 
-#include <stdbool.h>
 #include <stdint.h>
 
 struct exec;

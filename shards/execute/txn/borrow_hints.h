@@ -11,7 +11,6 @@
 #include "shards/request/inflight/key_list.h"
 
 #include <stdatomic.h>
-#include <stdbool.h>
 #include <stdint.h>
 
 struct loan_set;

@@ -28,7 +28,7 @@ struct shard;
 struct escalations {
     /* A record is one word, so it is never torn: a fingerprint, and the low bits of the Unix time at which it
      * expires. */
-    _Alignas(CACHE_LINE_BYTES) atomic_uint_fast64_t records[ESCALATIONS_RECORDS];
+    alignas(CACHE_LINE_BYTES) atomic_uint_fast64_t records[ESCALATIONS_RECORDS];
     atomic_int_fast64_t logged_ms; /* Unix time of the last warning in the log */
 };
 

@@ -151,7 +151,8 @@ static bool lock_wait_may_take_place(struct shard *shard, const struct deferred 
            gate_request_check(shard, GATE_FOR_UNORDERED, &p->request, NULL) == GATE_RUN;
 }
 
-static bool lock_wait_take_turn(struct shard *shard, struct task *task, ATTR_UNUSED struct budget *budget) {
+static bool lock_wait_take_turn(struct shard *shard, struct task *task,
+                                [[maybe_unused]] struct budget *budget) {
     struct turn *turn = CONTAINER_OF(task, struct turn, task);
     struct deferred *p = turn->deferred;
     mem_free(turn);

@@ -98,13 +98,14 @@ static void txn_global_on_drained(struct shard *shard, struct drain *drain) {
 }
 
 static void txn_global_on_held(struct shard *shard, struct scatter_gather *gather,
-                               ATTR_UNUSED struct resp_out *out) {
+                               [[maybe_unused]] struct resp_out *out) {
     struct txn_global *txn = scatter_gather_input(gather);
     txn->drain.on_done = txn_global_on_drained;
     drain_start(shard, &txn->drain);
 }
 
-static void txn_global_hold(struct shard *shard, ATTR_UNUSED const void *input, ATTR_UNUSED void *result) {
+static void txn_global_hold(struct shard *shard, [[maybe_unused]] const void *input,
+                            [[maybe_unused]] void *result) {
     client_pause_hold(shard);
 }
 

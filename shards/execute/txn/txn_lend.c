@@ -49,9 +49,9 @@ enum { TXN_PREFETCH_KEYS = 16 };
 
 /* One owner's part of a transaction. Owners write their parts at the same time, so these share no cache line. */
 struct lend {
-    _Alignas(CACHE_LINE_BYTES) struct message message;
+    alignas(CACHE_LINE_BYTES) struct message message;
     /* The cache line that a batch prefetches has all the addresses for txn_prefetch_for_owner. */
-    _Alignas(CACHE_LINE_BYTES) struct callback arrival;
+    alignas(CACHE_LINE_BYTES) struct callback arrival;
     struct txn_lend *txn; /* owners may read only its constant fields */
     unsigned owner;
     unsigned key_count;

@@ -310,7 +310,7 @@ size_t client_filter_ids(const struct client_filter *filter, const int64_t **ids
 }
 
 bool client_filter_matches(const struct client_filter *filter, const struct conn *conn) {
-    _Static_assert(2 * COUNT_OF(kinds) <= 32, "a bit for each condition");
+    static_assert(2 * COUNT_OF(kinds) <= 32, "a bit for each condition");
     for (uint32_t left = filter->given; left != 0; left &= left - 1) {
         unsigned bit = (unsigned)__builtin_ctz(left);
         bool is_negated = bit % 2 == 1;

@@ -57,7 +57,7 @@ static void list_collect(struct shard *shard, const void *input, void *result) {
 }
 
 /* True if the shard has no connection, and none is on its way there. */
-static bool list_has_no_clients(const struct shard *shard, const void *input ATTR_UNUSED) {
+static bool list_has_no_clients(const struct shard *shard, [[maybe_unused]] const void *input) {
     return shard->conn_count == 0 && shard->primary_conn == NULL &&
            atomic_load(&shard->server->loads->conns[shard->index]) == 0;
 }

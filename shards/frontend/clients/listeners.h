@@ -6,7 +6,6 @@
 #include "net/listener.h"
 
 #include <pthread.h>
-#include <stdbool.h>
 
 struct buf;
 struct server;

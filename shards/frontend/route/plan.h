@@ -15,8 +15,6 @@
 
 #include "core/base/shard_set.h"
 
-#include <stdbool.h>
-
 /* Where a request runs, in order of increasing cost. */
 enum plan_method {
     PLAN_ONE_SHARD, /* on the owner of all its keys */

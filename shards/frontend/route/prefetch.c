@@ -15,7 +15,7 @@
 
 enum { PREFETCH_FETCH_MIN = 2 /* fewest keys worth prefetching */ };
 
-_Static_assert((int)CONN_WINDOW <= (int)KEYSPACE_PLAN_MAX, "a window is one plan");
+static_assert((int)CONN_WINDOW <= (int)KEYSPACE_PLAN_MAX, "a window is one plan");
 
 void prefetch_lookahead(const struct conn *conn, struct bytes data) {
     struct shard *shard = conn->host->ctx;

@@ -49,8 +49,8 @@ struct mark_array DYNARRAY(struct mark);
 
 /* Per shard. The arrays hold, oldest first, the rounds that have yet to reach a goal. */
 struct repl_commit {
-    _Alignas(CACHE_LINE_BYTES) atomic_uint_fast64_t awaited[GOAL_COUNT]; /* a round; 0: none (I1) */
-    _Alignas(CACHE_LINE_BYTES) struct mark_array cuts[GOAL_COUNT];
+    alignas(CACHE_LINE_BYTES) atomic_uint_fast64_t awaited[GOAL_COUNT]; /* a round; 0: none (I1) */
+    alignas(CACHE_LINE_BYTES) struct mark_array cuts[GOAL_COUNT];
     const struct repl_goals *goals; /* a copy of the pointer, away from what shard 0 writes */
     uint64_t sealed_cut;
     int64_t open_since_ns; /* of the first record after the last marker; 0: there is none */
@@ -60,8 +60,8 @@ struct repl_commit {
 /* Per server. Any thread reads `reached`; the rest belongs to shard 0. */
 struct repl_goals {
     /* For GOAL_SENT, UINT64_MAX while no replica reads the merged stream. */
-    _Alignas(CACHE_LINE_BYTES) atomic_uint_fast64_t reached[GOAL_COUNT];
-    _Alignas(CACHE_LINE_BYTES) struct mark_array ends[GOAL_COUNT]; /* I2 */
+    alignas(CACHE_LINE_BYTES) atomic_uint_fast64_t reached[GOAL_COUNT];
+    alignas(CACHE_LINE_BYTES) struct mark_array ends[GOAL_COUNT]; /* I2 */
     bool is_leading;
 };
 

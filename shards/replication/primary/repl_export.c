@@ -69,7 +69,7 @@ void repl_export__note_round(struct shard *shard) {
     }
 }
 
-static void on_export_snapshot_end(struct shard *shard, ATTR_UNUSED struct snapshot *snapshot) {
+static void on_export_snapshot_end(struct shard *shard, [[maybe_unused]] struct snapshot *snapshot) {
     shard->server->save->sync_snapshot = NULL;
     rdb_save_start_pending(shard);
     repl_wake(shard);

@@ -17,7 +17,7 @@ static void offset_on_merged(struct shard *shard) {
         repl_offset_await(shard, CONTAINER_OF(next, struct repl_offset_waiter, link));
 }
 
-static void offset_on_barrier(struct shard *shard, void *ctx ATTR_UNUSED) {
+static void offset_on_barrier(struct shard *shard, [[maybe_unused]] void *ctx) {
     offset_on_merged(shard);
 }
 

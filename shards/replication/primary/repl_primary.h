@@ -1,7 +1,6 @@
 /* repl_primary.h: the list of this server's replicas. Each has a *session* on shard 0, where all this runs. */
 #pragma once
 
-#include <stdbool.h>
 #include <stdint.h>
 
 struct repl_session;

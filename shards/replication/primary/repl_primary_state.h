@@ -125,7 +125,7 @@ struct repl_primary {
     int64_t getack_end;
 
     /* The last round that a shard has asked shard 0 for. Each other shard accesses it at most once per round. */
-    _Alignas(CACHE_LINE_BYTES) atomic_uint_fast64_t reported_round;
+    alignas(CACHE_LINE_BYTES) atomic_uint_fast64_t reported_round;
     atomic_uint_fast64_t
         sparse_round; /* the last round that may have skipped shards; set before its markers are sent */
 };

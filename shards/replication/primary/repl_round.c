@@ -369,7 +369,7 @@ static bool claim_report(struct repl_primary *primary, uint64_t round) {
 }
 
 void repl_round_assert_reported(const struct shard *shard) {
-    ATTR_UNUSED const struct repl_primary_shard *local = shard->as_primary;
+    [[maybe_unused]] const struct repl_primary_shard *local = shard->as_primary;
     dcheck(shard->index == 0 || !local->log.is_on || !atomic_load(&local->may_be_skipped) ||
            (local->log.batch == NULL && local->log.written_round <= local->sealed_round &&
             !sequencer_has_kept(&shard->sequencer))); /* I5 */
@@ -443,7 +443,7 @@ void repl_round__add_senders(struct shard *shard, struct repl_round *round, stru
     DYNARRAY_PUSH(&round->new_senders, session->senders);
 }
 
-static void on_snapshot_marker(struct shard *shard, ATTR_UNUSED struct snapshot *snapshot) {
+static void on_snapshot_marker(struct shard *shard, [[maybe_unused]] struct snapshot *snapshot) {
     seal_round(shard, shard->server->repl.primary->snapshot_round);
 }
 

@@ -1,7 +1,6 @@
 /* repl_round.h: collects the shards' logs in rounds, and adds them to the backlog. repl_round.c explains how. */
 #pragma once
 
-#include <stdbool.h>
 #include <stdint.h>
 
 struct repl_round;

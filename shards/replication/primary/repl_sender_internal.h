@@ -20,7 +20,7 @@ enum sender_phase {
 };
 
 struct repl_sender {
-    _Alignas(CACHE_LINE_BYTES) struct link link;
+    alignas(CACHE_LINE_BYTES) struct link link;
     struct message message; /* closes it */
     struct repl_senders *set;
     struct io_sender *socket; /* NULL: not connected yet, or broken */
@@ -47,7 +47,7 @@ struct repl_senders {
     int64_t first_offset; /* where that round has ended; -1: not known yet */
     enum sender_phase first_phase;
 
-    _Alignas(CACHE_LINE_BYTES) atomic_size_t unsent_bytes;
+    alignas(CACHE_LINE_BYTES) atomic_size_t unsent_bytes;
     atomic_uint_fast64_t drained_bytes; /* sent after they were part of those */
     _Atomic(const char *) fault;
     struct repl_sender senders[];

@@ -1,8 +1,6 @@
 /* repl_sync.h: the primary's side of a full sync. repl_sync.c explains it. Thread: shard 0's own. */
 #pragma once
 
-#include <stdbool.h>
-
 struct repl_session;
 struct server;
 struct shard;

@@ -1,7 +1,6 @@
 /* repl_wait.h: asks the replicas for acknowledgements, and brings those to the clients in WAIT and WAITAOF. */
 #pragma once
 
-#include <stdbool.h>
 #include <stdint.h>
 
 struct blocked_client;

@@ -256,13 +256,13 @@ void replica_apply_run(struct shard *shard) {
 }
 
 /* A locked key may be on loan, and is then not counted. */
-static void find_keys(struct shard *shard, ATTR_UNUSED const void *input, void *result) {
+static void find_keys(struct shard *shard, [[maybe_unused]] const void *input, void *result) {
     *(bool *)result = gate_is_loading(shard->server) || DATABASES_TOTAL(&shard->engine, count) != 0 ||
                       !key_locks_is_empty(&shard->locks);
 }
 
 static void on_keys_found(struct shard *shard, struct scatter_gather *gather,
-                          ATTR_UNUSED struct resp_out *out) {
+                          [[maybe_unused]] struct resp_out *out) {
     struct replica *replica = shard->server->repl.replica;
     bool may_have_keys =
         replica->state == REPLICA_LINK_UP || !replica_unapplied_is_empty(&replica->unapplied);

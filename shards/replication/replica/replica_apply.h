@@ -1,8 +1,6 @@
 /* replica_apply.h: applies the commands that arrive on the link. Thread: shard 0's own, unless noted. */
 #pragma once
 
-#include <stdbool.h>
-
 struct replica;
 struct shard;
 

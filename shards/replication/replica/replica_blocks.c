@@ -71,7 +71,7 @@ static void end_use(struct replica_block_queue *queue) {
         repl_wake_shard(queue->host, 0);
 }
 
-static void on_written(struct io_file_op *op, enum err result, ATTR_UNUSED size_t written) {
+static void on_written(struct io_file_op *op, enum err result, [[maybe_unused]] size_t written) {
     struct block *block = CONTAINER_OF(op, struct block, op);
     struct replica_block_queue *queue = block->queue;
     struct replica_blocks *blocks = queue->blocks;

@@ -80,7 +80,7 @@ struct part {
 
 /* One shard's share. */
 struct replica_task {
-    _Alignas(CACHE_LINE_BYTES) struct message message;
+    alignas(CACHE_LINE_BYTES) struct message message;
     struct replica_rounds *rounds;
     struct DYNARRAY(unsigned) parts; /* indexes into rounds->parts, ascending; empty: the shard is no host */
     size_t checked;                  /* how many of `parts` have been checked */

@@ -114,7 +114,7 @@ enum replica_check replica_route__check(struct shard *shard, struct buf_span rec
 static void keep_batch(void *ctx, struct batch *batch) {
     const struct pass *pass = ctx;
     DYNARRAY_PUSH(pass->batches, (struct replica_batch){pass->place, batch, batch->to});
-    ATTR_UNUSED const struct replica_batch *last = &pass->batches->items[pass->batches->count - 1];
+    [[maybe_unused]] const struct replica_batch *last = &pass->batches->items[pass->batches->count - 1];
     dcheck(pass->batches->count == 1 || last[-1].place.part != last->place.part ||
            replica_route__compare(last - 1, last) <= 0); /* I3 */
 }

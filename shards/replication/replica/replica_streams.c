@@ -79,7 +79,7 @@ static void update_pause(struct replica_stream *stream) {
 
 static void on_stream_data(void *ctx, struct bytes data) {
     struct replica_stream *stream = ctx;
-    ATTR_UNUSED uint64_t taken_bytes = stream->taken_bytes;
+    [[maybe_unused]] uint64_t taken_bytes = stream->taken_bytes;
     read_replies(stream, &data);
     if (stream->has_ended)
         return;

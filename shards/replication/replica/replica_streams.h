@@ -16,7 +16,7 @@ struct shard;
 
 /* Belongs to the holder of its host's baton. */
 struct replica_stream {
-    _Alignas(CACHE_LINE_BYTES) struct repl_frame_reader frames;
+    alignas(CACHE_LINE_BYTES) struct repl_frame_reader frames;
     struct replica_block_queue snapshot;
     size_t wanted_bytes; /* of records' text; it is not paused while it has fewer. Set by the user. */
     bool has_ended;      /* nothing more will arrive */
@@ -59,7 +59,7 @@ struct replica_streams {
     _Atomic(struct replica_stream *) failed; /* the first that has ended */
     atomic_uint_fast64_t blocks_max;
     atomic_bool has_filled, is_followed;
-    _Alignas(CACHE_LINE_BYTES) atomic_size_t blocks; /* that all streams have buffered */
+    alignas(CACHE_LINE_BYTES) atomic_size_t blocks; /* that all streams have buffered */
     atomic_int_fast64_t
         progress_ms; /* about when a stream has last received data that a round was waiting for */
 

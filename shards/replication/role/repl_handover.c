@@ -52,12 +52,12 @@ void repl_handover_decline(struct server *server) {
         repl_handover__end(server);
 }
 
-static void search_shard(struct shard *shard, ATTR_UNUSED const void *input, void *result) {
+static void search_shard(struct shard *shard, [[maybe_unused]] const void *input, void *result) {
     *(bool *)result = repl_sentinels__offer_handover(shard);
 }
 
 static void on_searched(struct shard *shard, struct scatter_gather *gather,
-                        ATTR_UNUSED struct resp_out *out) {
+                        [[maybe_unused]] struct resp_out *out) {
     struct repl_role *role = shard->server->repl.role;
     bool is_found = false;
     for (unsigned i = 0; i < scatter_gather_count(gather); i++)
@@ -77,7 +77,8 @@ static void search_sentinels(struct shard *shard) {
     scatter_gather_start_silent(shard, &ops, NULL);
 }
 
-static void announce_request(struct shard *shard, ATTR_UNUSED const void *input, ATTR_UNUSED void *result) {
+static void announce_request(struct shard *shard, [[maybe_unused]] const void *input,
+                             [[maybe_unused]] void *result) {
     (void)pubsub_deliver(shard, TOPIC_CHANNELS, BYTES_LIT(SENTINEL_HANDOVER_CHANNEL), BYTES_LIT("stopping"));
 }
 
@@ -95,7 +96,8 @@ static void request_handover(struct shard *shard) {
 }
 
 /* A client that has sent SHUTDOWN stays, because it takes the end of its connection for the end of the server. */
-static void close_clients(struct shard *shard, ATTR_UNUSED const void *input, ATTR_UNUSED void *result) {
+static void close_clients(struct shard *shard, [[maybe_unused]] const void *input,
+                          [[maybe_unused]] void *result) {
     LINK_FOR_EACH_SAFE (struct conn, conn, &shard->conns, all_link) {
         if (conn->client_class != CONFIG_CLASS_REPLICA && conn->close_reason == CONN_OPEN &&
             strcmp(conn->activity.last_command, "shutdown") != 0)
@@ -103,8 +105,8 @@ static void close_clients(struct shard *shard, ATTR_UNUSED const void *input, AT
     }
 }
 
-static void on_clients_closed(struct shard *shard, ATTR_UNUSED struct scatter_gather *gather,
-                              ATTR_UNUSED struct resp_out *out) {
+static void on_clients_closed(struct shard *shard, [[maybe_unused]] struct scatter_gather *gather,
+                              [[maybe_unused]] struct resp_out *out) {
     struct repl_role *role = shard->server->repl.role;
     if (role->handover == REPL_HANDOVER_CLOSING)
         role->handover = REPL_HANDOVER_DONE;

@@ -17,9 +17,9 @@
 /* Sentinels that know the node send a forecast within the first delay. */
 enum { INTRODUCTION_DELAY_MS = 3000, INTRODUCTION_PERIOD_MS = 1000 };
 
-static void ignore_replies(ATTR_UNUSED void *ctx, ATTR_UNUSED struct bytes data) {
+static void ignore_replies([[maybe_unused]] void *ctx, [[maybe_unused]] struct bytes data) {
 }
-static void ignore_end(ATTR_UNUSED void *ctx) {
+static void ignore_end([[maybe_unused]] void *ctx) {
 }
 
 void repl_introduction__begin(struct server *server, const struct config_list *replicaof) {
@@ -73,11 +73,11 @@ bool repl_introduction__tick(struct shard *shard) {
     return intro->to.port != 0 || !link_is_empty(&intro->sockets.all);
 }
 
-static void relay_address(struct shard *shard, const void *input, ATTR_UNUSED void *result) {
+static void relay_address(struct shard *shard, const void *input, [[maybe_unused]] void *result) {
     (void)pubsub_deliver(shard, TOPIC_CHANNELS, BYTES_LIT(SENTINEL_HELLO_CHANNEL), bytes_cstr(input));
 }
 
-static void on_relayed(ATTR_UNUSED struct shard *shard, ATTR_UNUSED struct scatter_gather *gather,
+static void on_relayed([[maybe_unused]] struct shard *shard, [[maybe_unused]] struct scatter_gather *gather,
                        struct resp_out *out) {
     resp_ok(out);
 }

@@ -448,7 +448,7 @@ static void create_file(struct background_io *job) {
                        : err_from_errno(errno);
 }
 
-static void on_created(ATTR_UNUSED struct shard *shard, struct background_io *job) {
+static void on_created([[maybe_unused]] struct shard *shard, struct background_io *job) {
     struct repl_node_state *file = CONTAINER_OF(job, struct repl_node_state, job);
     if (file->removal != ERR_OK)
         logger_log(
@@ -485,7 +485,7 @@ static void start_creation(struct repl_node_state *file) {
     background_io_submit(file->server->shards[0], &file->job);
 }
 
-static void on_slot_written(struct io_file_op *op, enum err result, ATTR_UNUSED size_t written) {
+static void on_slot_written(struct io_file_op *op, enum err result, [[maybe_unused]] size_t written) {
     end_write(CONTAINER_OF(op, struct repl_node_state, write), result);
 }
 

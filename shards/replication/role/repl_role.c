@@ -104,7 +104,8 @@ static bool awaits_redirect(const struct shard *shard, const struct conn *conn) 
            !shard->slots;
 }
 
-static void redirect_shard(struct shard *shard, ATTR_UNUSED const void *input, ATTR_UNUSED void *result) {
+static void redirect_shard(struct shard *shard, [[maybe_unused]] const void *input,
+                           [[maybe_unused]] void *result) {
     LINK_FOR_EACH_SAFE (struct conn, conn, &shard->conns, all_link) {
         if (awaits_redirect(shard, conn))
             (void)redirect_blocked(shard, conn);
@@ -199,7 +200,8 @@ static void end_change(struct shard *shard) {
 
 /* ---- demotion ---- */
 
-static void demote_shard(struct shard *shard, ATTR_UNUSED const void *input, ATTR_UNUSED void *result) {
+static void demote_shard(struct shard *shard, [[maybe_unused]] const void *input,
+                         [[maybe_unused]] void *result) {
     shard->engine.is_replica = true;
     LINK_FOR_EACH_SAFE (struct conn, conn, &shard->conns, all_link) {
         if (conn->blocked_client == NULL || redirect_blocked(shard, conn) || awaits_redirect(shard, conn))
@@ -226,12 +228,12 @@ static void on_last_writes_merged(struct shard *shard) {
     repl_round_start(shard, end_change);
 }
 
-static void on_demoted(struct shard *shard, ATTR_UNUSED struct scatter_gather *gather,
-                       ATTR_UNUSED struct resp_out *out) {
+static void on_demoted(struct shard *shard, [[maybe_unused]] struct scatter_gather *gather,
+                       [[maybe_unused]] struct resp_out *out) {
     repl_round_start(shard, on_last_writes_merged);
 }
 
-static void demote_shards(struct shard *shard, ATTR_UNUSED struct drain *drain) {
+static void demote_shards(struct shard *shard, [[maybe_unused]] struct drain *drain) {
     static const struct scatter_gather_ops ops = {
         .collect = demote_shard, .finish = on_demoted, .needs_thread = true};
     shard->server->repl.replica->down_since_ms = 0;
@@ -241,8 +243,8 @@ static void demote_shards(struct shard *shard, ATTR_UNUSED struct drain *drain) 
     scatter_gather_start_silent(shard, &ops, NULL);
 }
 
-static void on_writes_held(struct shard *shard, ATTR_UNUSED struct scatter_gather *gather,
-                           ATTR_UNUSED struct resp_out *out) {
+static void on_writes_held(struct shard *shard, [[maybe_unused]] struct scatter_gather *gather,
+                           [[maybe_unused]] struct resp_out *out) {
     shard->server->repl.role->drain.on_done = demote_shards;
     drain_start(shard, &shard->server->repl.role->drain);
 }
@@ -256,12 +258,13 @@ static void drain_then_demote(struct shard *shard) {
 
 /* ---- promotion ---- */
 
-static void promote_shard(struct shard *shard, ATTR_UNUSED const void *input, ATTR_UNUSED void *result) {
+static void promote_shard(struct shard *shard, [[maybe_unused]] const void *input,
+                          [[maybe_unused]] void *result) {
     shard->engine.is_replica = false;
 }
 
-static void on_promoted(struct shard *shard, ATTR_UNUSED struct scatter_gather *gather,
-                        ATTR_UNUSED struct resp_out *out) {
+static void on_promoted(struct shard *shard, [[maybe_unused]] struct scatter_gather *gather,
+                        [[maybe_unused]] struct resp_out *out) {
     end_change(shard);
 }
 

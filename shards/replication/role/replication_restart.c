@@ -87,7 +87,7 @@ void replication_put_position(struct shard *shard, struct snapshot *snapshot, st
 /* ---- the AOF (persist/aof/aof_repl_state.h) ---- */
 
 enum { SAVED_LEVELS_MAX = 9 };
-_Static_assert((int)REPL_LEVEL_COUNT <= SAVED_LEVELS_MAX, "the file has room for every level");
+static_assert((int)REPL_LEVEL_COUNT <= SAVED_LEVELS_MAX, "the file has room for every level");
 
 /* The start of the state. The bytes of the unapplied writes and of the backlog follow it. */
 struct saved_state {

@@ -49,18 +49,18 @@ enum { COMMIT_HASHES_MAX = 64 };
  * commit.c. */
 struct commit {
     /* Coordinators read these fields from their own threads (I4). */
-    _Alignas(CACHE_LINE_BYTES) atomic_uint_fast64_t committed[2];
+    alignas(CACHE_LINE_BYTES) atomic_uint_fast64_t committed[2];
     atomic_uint_fast64_t abandoned; /* up to this LSN, replies that wait for replicas become errors */
 
-    _Alignas(CACHE_LINE_BYTES) uint64_t lsn; /* for the next effect (I1) */
-    bool is_lsn_used;                        /* an effect has `lsn`, so the next cut advances it */
-    bool is_replicated;                      /* see commit_set_replicated */
-    bool is_quiet;                           /* see commit_set_quiet */
-    bool is_running;                         /* between commit_begin and commit_end */
-    bool is_part;                            /* the running command is part of a cross-shard write */
-    uint8_t effects;                         /* of the running command: enum commit_effect */
-    uint64_t newest[2];                      /* the highest LSN of any effect */
-    uint64_t floor[2];                       /* the last write with unknown keys (I3) */
+    alignas(CACHE_LINE_BYTES) uint64_t lsn; /* for the next effect (I1) */
+    bool is_lsn_used;                       /* an effect has `lsn`, so the next cut advances it */
+    bool is_replicated;                     /* see commit_set_replicated */
+    bool is_quiet;                          /* see commit_set_quiet */
+    bool is_running;                        /* between commit_begin and commit_end */
+    bool is_part;                           /* the running command is part of a cross-shard write */
+    uint8_t effects;                        /* of the running command: enum commit_effect */
+    uint64_t newest[2];                     /* the highest LSN of any effect */
+    uint64_t floor[2];                      /* the last write with unknown keys (I3) */
     struct last_writes last_writes;
     uint64_t stored_limit;                   /* see commit_stored_lsn */
     uint64_t limits[COMMIT_CONDITION_COUNT]; /* see commit_set_limit */

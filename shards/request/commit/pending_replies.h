@@ -14,7 +14,6 @@
 #include "core/base/bytes.h"
 #include "core/base/min_max.h"
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

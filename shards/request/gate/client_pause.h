@@ -11,7 +11,6 @@
  * The caller holds the shard's baton. */
 #pragma once
 
-#include <stdbool.h>
 #include <stdint.h>
 
 struct shard;

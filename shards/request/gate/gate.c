@@ -170,8 +170,8 @@ enum { FAULT_SHIFT = 24, FAULT_MAX = 0xff, BACKPRESSURE_SHIFT = 32, STREAM_SHIFT
      GATE_BIT(GATE_SNAPSHOT_STALL) | GATE_BIT(GATE_AOF_STALL) | GATE_BIT(GATE_PROMOTION) |                   \
      GATE_BIT(GATE_HANDOVER))
 
-_Static_assert((int)GATE_REASON_COUNT <= FAULT_SHIFT, "the flags end before the AOF's error");
-_Static_assert((int)ERR_COUNT <= FAULT_MAX, "the AOF's error fits in its field");
+static_assert((int)GATE_REASON_COUNT <= FAULT_SHIFT, "the flags end before the AOF's error");
+static_assert((int)ERR_COUNT <= FAULT_MAX, "the AOF's error fits in its field");
 
 static uint64_t load_word(const struct server *server) {
     return atomic_load(&server->gate->word);

@@ -12,7 +12,6 @@
 #include "core/base/bytes.h"
 #include "core/base/err.h"
 
-#include <stdbool.h>
 #include <stdint.h>
 
 struct buf;

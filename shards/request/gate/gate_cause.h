@@ -7,8 +7,6 @@
  * Unless stated otherwise, the functions run on any thread and never wait. */
 #pragma once
 
-#include <stdbool.h>
-
 struct server;
 
 enum { GATE_STALL_MS = 3000 }; /* replicas report their progress once a second */

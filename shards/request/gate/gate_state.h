@@ -25,9 +25,9 @@ struct gate_cause_state {
  *   bits 32 to 47   the counter of GATE_BACKPRESSURE
  *   bits 48 to 63   the counter of GATE_STREAM_PAUSED */
 struct gate_shared {
-    _Alignas(CACHE_LINE_BYTES) _Atomic uint64_t word;
+    alignas(CACHE_LINE_BYTES) _Atomic uint64_t word;
     atomic_uint reader_levels; /* see gate_set_reader_levels */
-    _Alignas(CACHE_LINE_BYTES) struct gate_cause_state causes[GATE_CAUSE_COUNT];
+    alignas(CACHE_LINE_BYTES) struct gate_cause_state causes[GATE_CAUSE_COUNT];
 };
 
 /* Per shard; belongs to the holder of its baton. */

@@ -13,11 +13,10 @@
 #include "core/base/attr.h"
 
 #include <stdatomic.h>
-#include <stdbool.h>
 #include <stdint.h>
 
 struct shared_budget {
-    _Alignas(CACHE_LINE_BYTES) atomic_int_fast64_t bytes;
+    alignas(CACHE_LINE_BYTES) atomic_int_fast64_t bytes;
 };
 
 struct shared_budget_loan {

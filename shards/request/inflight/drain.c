@@ -18,7 +18,7 @@ static void on_executed(struct shard *shard, void *drain) {
     barrier_broadcast(shard, &ops, drain);
 }
 
-static void start_replication_round(struct shard *shard, ATTR_UNUSED void *drain) {
+static void start_replication_round(struct shard *shard, [[maybe_unused]] void *drain) {
     if (shard->index == 0)
         shard->server->hooks->collect_replication(shard);
 }

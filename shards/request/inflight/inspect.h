@@ -7,8 +7,6 @@
 
 #include "core/base/attr.h"
 
-#include <stdbool.h>
-
 struct shard;
 
 /* Returns true if `target` is settled, and the caller may read it until inspect_end. Returns false if it is awake or

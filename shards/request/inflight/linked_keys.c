@@ -38,7 +38,7 @@ struct marks {
 };
 
 struct linked_keys {
-    _Alignas(CACHE_LINE_BYTES) _Atomic(struct marks *) marks[SHARDS_MAX];
+    alignas(CACHE_LINE_BYTES) _Atomic(struct marks *) marks[SHARDS_MAX];
     atomic_bool has_had_links;
     atomic_bool is_relied_on; /* I3 */
     atomic_uint script_count; /* scripts between linked_keys_begin_script and linked_keys_end_script */
@@ -126,8 +126,8 @@ bool linked_keys_note_entry(struct server *server, const struct entry *e) {
 
 /* ---- removing marks ---- */
 
-static void mark_entry(void *server, struct entry *e, ATTR_UNUSED uint64_t hash) {
-    ATTR_UNUSED bool was_marked = linked_keys_note_entry(server, e);
+static void mark_entry(void *server, struct entry *e, [[maybe_unused]] uint64_t hash) {
+    [[maybe_unused]] bool was_marked = linked_keys_note_entry(server, e);
     dcheck(was_marked); /* I1 */
 }
 

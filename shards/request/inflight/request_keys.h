@@ -3,7 +3,6 @@
 
 #include "core/command/command.h"
 
-#include <stdbool.h>
 #include <stdint.h>
 
 struct request;

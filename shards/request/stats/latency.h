@@ -1,7 +1,6 @@
 /* latency.h: a shard's latency monitor: records spikes per event type when latency-monitor-threshold is set. */
 #pragma once
 
-#include <stdbool.h>
 #include <stdint.h>
 
 struct shard;

@@ -75,7 +75,7 @@ struct stats_shared {
         opened_ms; /* monotonic time at which shard 0 opened its event loop; constant while shards serve */
     atomic_uint_fast64_t next_commandlog_ids[COMMANDLOG_KINDS];
     atomic_uint monitor_count; /* MONITOR clients on all shards */
-    _Alignas(CACHE_LINE_BYTES) struct command_totals totals;
+    alignas(CACHE_LINE_BYTES) struct command_totals totals;
 };
 
 void stats_init(struct shard *shard);

@@ -61,7 +61,7 @@ void user_stats_init_server(struct server *server) {
     pthread_mutex_init(&server->user_totals->mutex, NULL);
 }
 
-static bool user_total_free(ATTR_UNUSED void *ctx, struct hashtable_node *node) {
+static bool user_total_free([[maybe_unused]] void *ctx, struct hashtable_node *node) {
     mem_free(user_total_of(node));
     return true;
 }

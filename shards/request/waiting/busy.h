@@ -10,7 +10,6 @@
 #include "core/resp/reply_err.h"
 
 #include <stdatomic.h>
-#include <stdbool.h>
 #include <stdint.h>
 
 struct buf;

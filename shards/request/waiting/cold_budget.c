@@ -96,8 +96,8 @@ struct cold_client {
 #define RELAXED_STORE(field, value) atomic_store_explicit(&(field), value, memory_order_relaxed)
 #define RELAXED_ADD(field, bytes)   atomic_fetch_add_explicit(&(field), bytes, memory_order_relaxed)
 
-static bool cold_poll_step(ATTR_UNUSED struct shard *shard, ATTR_UNUSED struct task *task,
-                           ATTR_UNUSED struct budget *budget) {
+static bool cold_poll_step([[maybe_unused]] struct shard *shard, [[maybe_unused]] struct task *task,
+                           [[maybe_unused]] struct budget *budget) {
     return false;
 }
 

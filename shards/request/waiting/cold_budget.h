@@ -63,7 +63,7 @@ struct cold_charge {
 
 /* server->cold_budget. Fields are private; any thread. */
 struct cold_budget_shared {
-    _Alignas(CACHE_LINE_BYTES) _Atomic int64_t asked_bytes;
+    alignas(CACHE_LINE_BYTES) _Atomic int64_t asked_bytes;
     _Atomic int64_t returned_bytes;
     _Atomic int64_t slow_bytes;   /* the replies of slow clients, which nothing waits for */
     _Atomic int64_t urgent_bytes; /* granted in COLD_LANE_URGENT */

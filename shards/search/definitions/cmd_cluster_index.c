@@ -144,8 +144,8 @@ static void serve(struct exec *x, index_handler *handler) {
 
 /* ---- comparing and copying ---- */
 
-static bool serve_state(struct exec *x, ATTR_UNUSED const struct definitions_terms *terms,
-                        ATTR_UNUSED struct buf *why) {
+static bool serve_state(struct exec *x, [[maybe_unused]] const struct definitions_terms *terms,
+                        [[maybe_unused]] struct buf *why) {
     reply_report(x, 0, 0, BYTES_LIT(""));
     return true;
 }
@@ -154,8 +154,8 @@ void cmd_cluster_indexstate(struct exec *x) {
     serve(x, serve_state);
 }
 
-static bool serve_get(struct exec *x, ATTR_UNUSED const struct definitions_terms *terms,
-                      ATTR_UNUSED struct buf *why) {
+static bool serve_get(struct exec *x, [[maybe_unused]] const struct definitions_terms *terms,
+                      [[maybe_unused]] struct buf *why) {
     struct buf image = {0};
     search_persist_save(x->engine, &image);
     reply_report(x, 0, 0, buf_bytes(&image));
@@ -195,7 +195,8 @@ void cmd_cluster_indexput(struct exec *x) {
     serve(x, serve_put);
 }
 
-static bool serve_offer(struct exec *x, ATTR_UNUSED const struct definitions_terms *terms, struct buf *why) {
+static bool serve_offer(struct exec *x, [[maybe_unused]] const struct definitions_terms *terms,
+                        struct buf *why) {
     struct search_state own = search_definitions_state(x->engine);
     if (!x->is_from_primary)
         return search_fail(why, ERROR_INVALID);
@@ -280,7 +281,8 @@ void cmd_cluster_indexapply(struct exec *x) {
     serve(x, serve_apply);
 }
 
-static bool serve_info(struct exec *x, ATTR_UNUSED const struct definitions_terms *terms, struct buf *why) {
+static bool serve_info(struct exec *x, [[maybe_unused]] const struct definitions_terms *terms,
+                       struct buf *why) {
     struct buf figures = {0};
     bool has_hidden_keys = x->engine->hidden_slots != NULL;
     for (unsigned i = 0; x->engines != NULL && i < x->engine->shard_count; i++)

@@ -196,7 +196,8 @@ void definitions_expire(struct shard *shard, uint64_t index_id) {
 
 /* ---- syncs ---- */
 
-static void on_sync_end(struct shard *shard, ATTR_UNUSED struct definitions_job *job, struct bytes error) {
+static void on_sync_end(struct shard *shard, [[maybe_unused]] struct definitions_job *job,
+                        struct bytes error) {
     struct definitions *d = shard->definitions;
     const struct cluster_view *view = slots_view(shard);
     int64_t pause_ms_max = 0;

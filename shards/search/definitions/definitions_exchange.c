@@ -11,7 +11,7 @@ enum {
     RUNNING_CALLS_MAX = 8,      /* per shard, node and pool */
 };
 
-static void on_member_end(ATTR_UNUSED struct shard *shard, struct node_call *call) {
+static void on_member_end([[maybe_unused]] struct shard *shard, struct node_call *call) {
     struct definitions_member *m = CONTAINER_OF(call, struct definitions_member, call);
     struct definitions_exchange *exchange = m->exchange;
     struct definitions_report report = m->report;

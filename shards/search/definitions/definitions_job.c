@@ -75,7 +75,7 @@ static bool is_leader(const struct definitions_job *job, const struct definition
     return definitions_hash_id(&m->call.node) == job->exchange.leader;
 }
 
-static bool is_owner(ATTR_UNUSED const struct definitions_job *job, const struct definitions_member *m) {
+static bool is_owner([[maybe_unused]] const struct definitions_job *job, const struct definitions_member *m) {
     return m->call.node.has_slots;
 }
 
@@ -112,7 +112,8 @@ static bool is_active_primary(const struct definitions_member *m) {
     return m->takes_part && !(m->report.flags & DEFINITIONS_IS_REPLICA);
 }
 
-static bool is_moving(ATTR_UNUSED const struct definitions_job *job, const struct definitions_member *m) {
+static bool is_moving([[maybe_unused]] const struct definitions_job *job,
+                      const struct definitions_member *m) {
     return is_active_primary(m) && (m->report.flags & DEFINITIONS_IS_MOVING);
 }
 
@@ -177,7 +178,8 @@ static bool is_needed_member(const struct definitions_job *job, const struct def
     return is_owner(job, m) || is_myself(job, m);
 }
 
-static bool has_failed(ATTR_UNUSED const struct definitions_job *job, const struct definitions_member *m) {
+static bool has_failed([[maybe_unused]] const struct definitions_job *job,
+                       const struct definitions_member *m) {
     return m->is_asked && !m->has_replied;
 }
 
@@ -479,7 +481,7 @@ static void purge(struct definitions_job *job) {
     begin_step(job, PURGE);
 }
 
-static bool reports_changed_marks(ATTR_UNUSED const struct definitions_job *job,
+static bool reports_changed_marks([[maybe_unused]] const struct definitions_job *job,
                                   const struct definitions_member *m) {
     return m->takes_part && (m->report.flags & DEFINITIONS_CHANGES_MARKS);
 }
@@ -574,7 +576,7 @@ static void put_head(const struct definitions_job *job, size_t argument_count, s
     resp_bulk(out, bytes_cstr(job->step->word));
 }
 
-static void put_plain(const struct definitions_job *job, ATTR_UNUSED const struct definitions_member *m,
+static void put_plain(const struct definitions_job *job, [[maybe_unused]] const struct definitions_member *m,
                       struct resp_out *out) {
     put_head(job, 0, out);
 }
@@ -588,8 +590,8 @@ static void put_image(const struct definitions_job *job, const struct definition
 }
 
 /* An image without indexes is only its revision. The other primaries then copy it from the leader. */
-static void put_empty_image(const struct definitions_job *job, ATTR_UNUSED const struct definitions_member *m,
-                            struct resp_out *out) {
+static void put_empty_image(const struct definitions_job *job,
+                            [[maybe_unused]] const struct definitions_member *m, struct resp_out *out) {
     uint64_t revision = next_revision(job);
     struct buf image = {0};
     pack_put_u64(&image, revision);
@@ -599,8 +601,8 @@ static void put_empty_image(const struct definitions_job *job, ATTR_UNUSED const
     buf_deinit(&image);
 }
 
-static void put_command(const struct definitions_job *job, ATTR_UNUSED const struct definitions_member *m,
-                        struct resp_out *out) {
+static void put_command(const struct definitions_job *job,
+                        [[maybe_unused]] const struct definitions_member *m, struct resp_out *out) {
     put_head(job, 2 + (size_t)job->argc, out);
     definitions_put_terms(
         out, &(struct definitions_terms){job->newest, job->exchange.leader, job->revision, job->flags});
@@ -611,7 +613,7 @@ static void put_command(const struct definitions_job *job, ATTR_UNUSED const str
 }
 
 /* A query counts each document once while slots move. The step before has shown that the user may read them all. */
-static void put_count(const struct definitions_job *job, ATTR_UNUSED const struct definitions_member *m,
+static void put_count(const struct definitions_job *job, [[maybe_unused]] const struct definitions_member *m,
                       struct resp_out *out) {
     static const char *const options[] = {"*", "LIMIT", "0", "0", "TIMEOUT", "0"};
     const struct command_names *names = job->exchange.shard->engine.names;

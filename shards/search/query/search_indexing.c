@@ -166,7 +166,7 @@ static struct bytes user_name(void *ctx) {
 /* search_catalog_ops.agree: returns the same answer on all shards. A global transaction runs the command on one shard
  * after the other, beginning with shard 0, so that shard's proposal is the answer. */
 static bool agree(void *ctx, enum search_question question, bool proposal) {
-    _Static_assert((int)SEARCH_QUESTION_COUNT <= (int)FANOUT_QUESTIONS_MAX, "each has a verdict");
+    static_assert((int)SEARCH_QUESTION_COUNT <= (int)FANOUT_QUESTIONS_MAX, "each has a verdict");
     const struct shard *shard = ctx;
     struct fanout *fanout = shard->current->to.fanout;
     if (!shard_stops_all(shard))
@@ -203,7 +203,7 @@ struct slice_call {
     void *arg;
 };
 
-static bool run_slice_call(ATTR_UNUSED struct shard *shard, struct task *task, struct budget *budget) {
+static bool run_slice_call([[maybe_unused]] struct shard *shard, struct task *task, struct budget *budget) {
     const struct slice_call *call = CONTAINER_OF(task, struct slice_call, task);
     call->step(call->arg, budget);
     return false;
@@ -240,7 +240,7 @@ static bool has_scans(const struct shard *shard) {
            config_testing(shard->engine.config)->key_load_delay == 0;
 }
 
-static bool run_backlog(struct shard *shard, ATTR_UNUSED struct task *task, struct budget *budget) {
+static bool run_backlog(struct shard *shard, [[maybe_unused]] struct task *task, struct budget *budget) {
     if (has_backlog(shard) && memory_reclaim_allows_growth(memory_limits_of(shard, 0)))
         search_catalog_backlog_step(shard->engine.indexes.catalog, budget);
     return has_backlog(shard);
@@ -248,7 +248,7 @@ static bool run_backlog(struct shard *shard, ATTR_UNUSED struct task *task, stru
 
 /* task.step: the scans of different indexes take turns, with one allowance of the budget (budget.h) each. If one
  * waits for documents, the task ends, and the next iteration of the event loop queues it again. */
-static bool run_scans(struct shard *shard, ATTR_UNUSED struct task *task, struct budget *budget) {
+static bool run_scans(struct shard *shard, [[maybe_unused]] struct task *task, struct budget *budget) {
     while (has_scans(shard)) {
         if (!search_catalog_scan_step(shard->engine.indexes.catalog, BUDGET_FIXED(shard->engine.allowance)))
             return false;

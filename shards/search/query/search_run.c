@@ -59,7 +59,7 @@ enum {
 #define ERROR_CHANGING "TRYAGAIN The index or the user keeps changing during the query"
 
 struct run_owner {
-    _Alignas(CACHE_LINE_BYTES) struct search_owner owner;
+    alignas(CACHE_LINE_BYTES) struct search_owner owner;
     struct message message;
 };
 

@@ -197,7 +197,7 @@ struct listing {
 };
 
 /* An expired key is not listed, because clients are sent to the destination for it. */
-static void list_key(void *ctx, struct entry *e, ATTR_UNUSED uint64_t hash) {
+static void list_key(void *ctx, struct entry *e, [[maybe_unused]] uint64_t hash) {
     const struct listing *listing = ctx;
     budget_charge(listing->budget, KEY_WORK + (int64_t)entry_key(e).len);
     if (!entry_is_expired(e, listing->shard->engine.now_ms) &&

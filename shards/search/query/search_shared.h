@@ -34,7 +34,7 @@ struct search_cursor_array DYNARRAY(struct search_cursor);
 
 /* server->search. Fields are private. */
 struct search_shared {
-    _Alignas(CACHE_LINE_BYTES) atomic_size_t query_bytes;
+    alignas(CACHE_LINE_BYTES) atomic_size_t query_bytes;
     atomic_size_t cursor_bytes; /* changed under the mutex */
     pthread_mutex_t mutex;
     struct search_cursor_array cursors; /* the idle cursors, in no order */

@@ -97,7 +97,7 @@ static bool debug_digest_visit(void *ctx, int db, const struct entry *e, const s
     return true;
 }
 
-static void debug_digest_collect(struct shard *shard, ATTR_UNUSED const void *input, void *result) {
+static void debug_digest_collect(struct shard *shard, [[maybe_unused]] const void *input, void *result) {
     struct debug_digest_result *a = result;
     a->dbs = mem_zalloc((size_t)shard->engine.db_count * sizeof *a->dbs);
     struct debug_walk walk = {a->dbs, shard->engine.now_ms};
@@ -397,7 +397,7 @@ static void debug_change_repl_id(struct exec *x) {
     resp_ok(x->out);
 }
 
-ATTR_NORETURN static void debug_oom(struct exec *x) {
+[[noreturn]] static void debug_oom(struct exec *x) {
     (void)x;
     mem_free(mem_alloc(SIZE_MAX / 2));
     abort();
@@ -414,13 +414,13 @@ static void debug_log(struct exec *x) {
     resp_ok(x->out);
 }
 
-ATTR_NORETURN static void debug_segfault(struct exec *x) {
+[[noreturn]] static void debug_segfault(struct exec *x) {
     (void)x;
     raise(SIGSEGV);
     abort();
 }
 
-ATTR_NORETURN static void debug_panic(struct exec *x) {
+[[noreturn]] static void debug_panic(struct exec *x) {
     const struct shard *shard = x->host;
     logger_log(&shard->server->logger, LOGLEVEL_WARNING, "Crash requested by DEBUG PANIC");
     abort();

@@ -28,13 +28,13 @@ static struct hotkeys_session current_session(struct shard *shard) {
     return shard->stats->hotkeys ? shard->stats->hotkeys->session : (struct hotkeys_session){0};
 }
 
-static void install_session(struct shard *shard, const void *session, ATTR_UNUSED void *result) {
+static void install_session(struct shard *shard, const void *session, [[maybe_unused]] void *result) {
     hotkeys_install(shard, session);
     stats_configure(shard);
 }
 
-static void reply_installed(ATTR_UNUSED struct shard *shard, ATTR_UNUSED struct scatter_gather *gather,
-                            struct resp_out *out) {
+static void reply_installed([[maybe_unused]] struct shard *shard,
+                            [[maybe_unused]] struct scatter_gather *gather, struct resp_out *out) {
     resp_ok(out);
 }
 

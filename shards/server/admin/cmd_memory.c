@@ -55,7 +55,8 @@ static size_t memory_put_dbs(const struct info *info, struct resp_out *out) {
     return info->sum.dbs.sorted.count;
 }
 
-static void memory_stats_put(struct info *info, const struct request *r ATTR_UNUSED, struct resp_out *out) {
+static void memory_stats_put(struct info *info, [[maybe_unused]] const struct request *r,
+                             struct resp_out *out) {
     struct memory_sums sums = memory_sums(info);
     size_t mark = resp_defer(out);
     size_t count = 0;
@@ -162,7 +163,8 @@ static void memory_doctor_put_compression(const struct info *info, struct buf *t
             (saved_bytes + (1 << 19)) >> 20, 100.0 * (double)saved_bytes / (double)info->used_bytes);
 }
 
-static void memory_doctor_put(struct info *info, const struct request *r ATTR_UNUSED, struct resp_out *out) {
+static void memory_doctor_put(struct info *info, [[maybe_unused]] const struct request *r,
+                              struct resp_out *out) {
     struct memory_sums sums = memory_sums(info);
     struct buf text;
     buf_init(&text);

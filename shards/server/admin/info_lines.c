@@ -99,7 +99,7 @@ void info_put_errorstats(const struct info *info, struct buf *text) {
 void info_put_latencystats(const struct info *info, struct buf *text) {
     const struct config_percentiles *wanted =
         &config_monitoring(info->config)->latency_tracking_info_percentiles;
-    char(*labels)[32] = mem_alloc((wanted->count + 1) * sizeof *labels);
+    char (*labels)[32] = mem_alloc((wanted->count + 1) * sizeof *labels);
     for (size_t p = 0; p < wanted->count; p++)
         snprintf(labels[p], sizeof labels[p], "%sp%.10g", p ? "," : "", wanted->values[p]);
     for (unsigned c = COMMAND_NONE + 1; c < command_id_end; c++) {

@@ -145,7 +145,7 @@ static void request_continue(struct shard *shard, struct info_request *r) {
 /* ---- shards that are awake ---- */
 
 /* A busy shard cannot publish, so the commands that wait for it get -BUSY. The ask is postponed if one must wait. */
-static bool ask_while_busy(struct shard *shard, struct message *message ATTR_UNUSED,
+static bool ask_while_busy(struct shard *shard, [[maybe_unused]] struct message *message,
                            const struct message_busy *busy) {
     struct info_requests *all = shard->server->info_requests;
     struct link refused;

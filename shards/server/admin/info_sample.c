@@ -95,8 +95,8 @@ void info_sample_figures(struct shard *shard, const struct info_dbs *dbs, uint64
         s->stale_keys = stale_keys;
     for (size_t i = 0; i < engine->dropped.count; i++)
         s->flushed_keys += keyspace_unfreed_count(engine->dropped.items[i]);
-#define SHARD_COUNTER(name, combine)                         figures_out->name = engine->counters[COUNTER_##name];
-#define SHARD_SAMPLE(name, combine, sample)                  figures_out->name = (uint64_t)(sample);
+#define SHARD_COUNTER(name, combine)        figures_out->name = engine->counters[COUNTER_##name];
+#define SHARD_SAMPLE(name, combine, sample) figures_out->name = (uint64_t)(sample);
 #define SHARD_HISTOGRAM(section, name, count, total, sample) histograms_out->name = (sample);
 #include "shards/server/admin/stats.def"
 }

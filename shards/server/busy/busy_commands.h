@@ -3,8 +3,6 @@
  * Call these functions only on the own thread of the connection's shard. */
 #pragma once
 
-#include <stdbool.h>
-
 struct conn;
 struct request;
 struct shard;

@@ -121,7 +121,8 @@ static bool serve_command(struct conn *conn, const struct conn_request *parsed) 
 }
 
 /* conn_host.on_commands during a restricted iteration. */
-static int serve_commands(struct conn *conn, const struct conn_request *requests, int count ATTR_UNUSED) {
+static int serve_commands(struct conn *conn, const struct conn_request *requests,
+                          [[maybe_unused]] int count) {
     return serve_command(conn, requests) ? 1 : 0;
 }
 

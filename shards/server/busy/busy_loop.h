@@ -19,7 +19,6 @@
 #include "shards/runtime/message.h"
 
 #include <stdatomic.h>
-#include <stdbool.h>
 #include <stdint.h>
 
 struct conn;

@@ -60,7 +60,7 @@ bool cron__replan(struct shard *shard) {
 }
 
 /* The counter may have been reset since the plan. */
-void cron_assert_planned(ATTR_UNUSED const struct shard *shard) {
+void cron_assert_planned([[maybe_unused]] const struct shard *shard) {
     dcheck(!shard->cron->is_resting ||
            shard->engine.counters[COUNTER_messages] <= shard->cron->planned_messages); /* I1 */
 }

@@ -1,7 +1,6 @@
 /* event_loop.h: a shard's event loop (docs/internals/ARCHITECTURE.md). Only on the shard's own thread. */
 #pragma once
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

@@ -116,7 +116,7 @@ struct shard_block {
 /* All threads use this state, so no two features share a cache line. */
 struct server_block {
     struct server server;
-#define SERVER_STATE(field, tag) _Alignas(CACHE_LINE_BYTES) struct tag field;
+#define SERVER_STATE(field, tag) alignas(CACHE_LINE_BYTES) struct tag field;
 #include "shards/runtime/features.def"
 };
 

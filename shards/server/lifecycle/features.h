@@ -3,8 +3,6 @@
 
 #include "shards/runtime/feature_event.h"
 
-#include <stdbool.h>
-
 /* Give a zeroed shard or server in one allocation with the state of its features; mem_free releases all of it. */
 struct shard *features_alloc_shard(void);
 struct server *features_alloc_server(void);

@@ -4,7 +4,6 @@
 #include "core/base/shard_set.h"
 
 #include <stdatomic.h>
-#include <stdbool.h>
 #include <stddef.h>
 
 struct command_names;

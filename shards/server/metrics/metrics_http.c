@@ -74,8 +74,19 @@ struct metrics_http {
     int64_t asked_ms;   /* when the latest report was requested */
 };
 
-/* The arrays status_html, status_css, status_js and chart_min_js; see cmake/embed.cmake. */
-#include "status_page.inc"
+/* The files of the status page. CHART_JS is the path of the system's chart library (cmake/libs.cmake). */
+static const unsigned char status_html[] = {
+#embed "status.html"
+};
+static const unsigned char status_css[] = {
+#embed "status.css"
+};
+static const unsigned char status_js[] = {
+#embed "status.js"
+};
+static const unsigned char chart_min_js[] = {
+#embed CHART_JS
+};
 
 static const char plain_text[] = "text/plain; charset=utf-8";
 
@@ -163,9 +174,9 @@ static enum MHD_Result respond_with_status(struct metrics_http *http, struct MHD
 }
 
 static enum MHD_Result on_request(void *http, struct MHD_Connection *connection, const char *path,
-                                  const char *method, ATTR_UNUSED const char *version,
-                                  ATTR_UNUSED const char *body, ATTR_UNUSED size_t *body_bytes,
-                                  ATTR_UNUSED void **request_state) {
+                                  const char *method, [[maybe_unused]] const char *version,
+                                  [[maybe_unused]] const char *body, [[maybe_unused]] size_t *body_bytes,
+                                  [[maybe_unused]] void **request_state) {
     static const struct {
         const char *path, *type;
         const void *body;

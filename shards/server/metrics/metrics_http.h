@@ -1,8 +1,6 @@
 /* metrics_http.h: the read-only HTTP server on metrics-port: /metrics, /healthz, /readyz and the status page. */
 #pragma once
 
-#include <stdbool.h>
-
 struct metrics_http;
 struct server;
 struct shard;

@@ -30,7 +30,7 @@ struct metrics_probes {
     struct probe of_shard[];
 };
 
-static void run_probe(ATTR_UNUSED struct shard *shard, struct message *message) {
+static void run_probe([[maybe_unused]] struct shard *shard, struct message *message) {
     atomic_store(&CONTAINER_OF(message, struct probe, message)->ran_ns,
                  io_clock_ns(CLOCK_MONOTONIC)); /* I2 */
 }

@@ -76,7 +76,7 @@ static void fill_report(struct shard *shard, struct info *info, const struct sca
 }
 
 static void finish_report(struct shard *shard, struct scatter_gather *gather,
-                          ATTR_UNUSED struct resp_out *out) {
+                          [[maybe_unused]] struct resp_out *out) {
     struct metrics_source *source = scatter_gather_input(gather);
     struct metrics_report *report = mem_zalloc(sizeof *report);
     /* After a failed start, the cluster or sentinel state that INFO reads may not exist. */

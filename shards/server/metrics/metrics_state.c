@@ -18,7 +18,7 @@
 
 enum { EMPTY_DBS_MAX = 16 }; /* later databases have series only while they have keys */
 
-void metrics_state_collect(struct shard *shard, const void *input ATTR_UNUSED, void *result) {
+void metrics_state_collect(struct shard *shard, [[maybe_unused]] const void *input, void *result) {
     struct metrics_state *state = result;
     if (atomic_load(&shard->server->is_stopping)) /* after a failed start, some of the state may not exist */
         return;

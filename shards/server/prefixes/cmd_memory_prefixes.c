@@ -34,7 +34,7 @@ enum report_stage { STAGE_SAMPLE, STAGE_FIND, STAGE_COUNT };
 
 /* One shard's part of a report. */
 struct report_part {
-    _Alignas(CACHE_LINE_BYTES) const struct prefix_report *report;
+    alignas(CACHE_LINE_BYTES) const struct prefix_report *report;
     struct prefix_walk walk;
     struct prefix_candidates candidates;
     struct prefix_counts *counts; /* by group; NULL until a key is counted */
@@ -231,7 +231,7 @@ static void publish(const struct prefix_report *report) {
 }
 
 static bool report_step_reply(void *query, struct resp_out *out, struct budget *budget,
-                              ATTR_UNUSED struct buf *why) {
+                              [[maybe_unused]] struct buf *why) {
     struct prefix_report *report = query;
     while (report->summed_count < report->part_count) {
         const struct prefix_counts *counts = report->parts[report->summed_count++].counts;

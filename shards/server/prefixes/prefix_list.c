@@ -24,7 +24,7 @@ static unsigned list_longest(const struct prefix_list *list, unsigned group, str
     return group;
 }
 
-static unsigned list_find(const struct prefix_groups *groups, ATTR_UNUSED int db, struct bytes key) {
+static unsigned list_find(const struct prefix_groups *groups, [[maybe_unused]] int db, struct bytes key) {
     const struct prefix_list *list = CONTAINER_OF(groups, const struct prefix_list, groups);
     unsigned low = PREFIX_REST, end = groups->count;
     while (end - low > 1) {

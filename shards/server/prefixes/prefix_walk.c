@@ -27,7 +27,7 @@ struct walk_step {
     bool is_paused;
 };
 
-static void walk_visit(void *ctx, struct entry *e, ATTR_UNUSED uint64_t hash) {
+static void walk_visit(void *ctx, struct entry *e, [[maybe_unused]] uint64_t hash) {
     struct walk_step *step = ctx;
     const struct exec_query_shard *view = step->view;
     const struct engine *engine = view->x->engine;

@@ -81,14 +81,14 @@
 #include <unistd.h>
 
 /* Removes the pid file and the Unix socket, and ends the process without freeing anything. Any thread. */
-static _Noreturn void shutdown_exit(struct server *server, int status) {
+[[noreturn]] static void shutdown_exit(struct server *server, int status) {
     runtime_file_remove(&server->listeners->unix_file);
     if (server->pid_file)
         runtime_file_remove(&server->pid_file->file);
     _exit(status);
 }
 
-_Noreturn void shutdown_exit_now(struct server *server) {
+[[noreturn]] void shutdown_exit_now(struct server *server) {
     logger_log(&server->logger, LOGLEVEL_WARNING,
                "Aborting a script or command that cannot be killed: exiting immediately");
     if (server->aof->lock >= 0)
@@ -96,7 +96,7 @@ _Noreturn void shutdown_exit_now(struct server *server) {
     shutdown_exit(server, 0);
 }
 
-_Noreturn void shutdown_exit_stalled(struct server *server) {
+[[noreturn]] void shutdown_exit_stalled(struct server *server) {
     logger_log(
         &server->logger, LOGLEVEL_WARNING,
         "Exiting without waiting for the stalled file operation. The last writes may not have reached the "

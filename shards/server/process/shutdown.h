@@ -8,7 +8,6 @@
 
 #include <pthread.h>
 #include <stdatomic.h>
-#include <stdbool.h>
 
 struct command;
 struct deferred;
@@ -53,11 +52,11 @@ void shutdown_publish(struct server *server, const struct config *config);
 
 /* Exits at once, for a command that can neither finish nor be rolled back. Syncs what has been written to the AOF, but
  * writes nothing more, so the command's partial effects are not persisted. Any thread. */
-_Noreturn void shutdown_exit_now(struct server *server);
+[[noreturn]] void shutdown_exit_now(struct server *server);
 
 /* Exits at once with status 1, for a server that is stopping while a file operation is stalled (disk_stall.h). It syncs
  * nothing, because that could stall too. Any thread. */
-_Noreturn void shutdown_exit_stalled(struct server *server);
+[[noreturn]] void shutdown_exit_stalled(struct server *server);
 
 /* Saves what the next start continues from, and sets server->has_failed if data is lost. Ends the process if flash I/O
  * or a backup is stalled, since the server cannot be freed then. On the main thread, after the shards have ended. */

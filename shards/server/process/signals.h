@@ -1,8 +1,6 @@
 /* signals.h: graceful shutdown on SIGTERM and SIGINT. */
 #pragma once
 
-#include <stdbool.h>
-
 struct server;
 
 /* Makes a write beyond RLIMIT_FSIZE fail with EFBIG instead of killing the process. Call it before the first log

@@ -5,7 +5,6 @@
  * the command line of that program. */
 #pragma once
 
-#include <stdbool.h>
 #include <stdio.h>
 
 struct config;

@@ -158,7 +158,7 @@ static void check_credentials(struct config *config, const char *program, struct
         return;
     }
     server->logger.fd = -1;
-    ATTR_UNUSED bool has_users = acl_update_load(server, errors);
+    [[maybe_unused]] bool has_users = acl_update_load(server, errors);
     if (!tls_context_prepare(server->tls, config, errors))
         buf_put_char(errors, '\n');
     tls_context_finish(server->tls, false);
@@ -188,7 +188,7 @@ static void check_whole(struct config *config, const char *program, struct buf *
         sentinel_host_check(config, errors);
 }
 
-static void print_warning(ATTR_UNUSED const void *ctx, struct bytes text) {
+static void print_warning([[maybe_unused]] const void *ctx, struct bytes text) {
     printf("warning: %.*s\n", (int)text.len, text.ptr);
 }
 

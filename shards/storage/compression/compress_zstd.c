@@ -26,11 +26,11 @@ struct compress_dictionary {
     char content[];
 };
 
-static void *zstd_alloc(ATTR_UNUSED void *ctx, size_t bytes) {
+static void *zstd_alloc([[maybe_unused]] void *ctx, size_t bytes) {
     return mem_try_alloc_uncounted(bytes);
 }
 
-static void zstd_free(ATTR_UNUSED void *ctx, void *block) {
+static void zstd_free([[maybe_unused]] void *ctx, void *block) {
     mem_free(block);
 }
 

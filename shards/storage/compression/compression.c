@@ -157,8 +157,8 @@ static const struct cold_compressor_ops OPS = {
 
 /* ---- the life of a shard ---- */
 
-static bool poll_step(ATTR_UNUSED struct shard *shard, ATTR_UNUSED struct task *task,
-                      ATTR_UNUSED struct budget *budget) {
+static bool poll_step([[maybe_unused]] struct shard *shard, [[maybe_unused]] struct task *task,
+                      [[maybe_unused]] struct budget *budget) {
     return false;
 }
 

@@ -24,7 +24,7 @@ bool compression_check_is_idle(const struct server *server) {
     return !training_is_running(server->training) && cold_budget_is_idle(server);
 }
 
-static void sums_add_entry(void *ctx, struct entry *e, ATTR_UNUSED uint64_t hash) {
+static void sums_add_entry(void *ctx, struct entry *e, [[maybe_unused]] uint64_t hash) {
     struct compression_sums *sums = ctx;
     sums->uses[entry_method(e)]++;
     sums->marked_bytes += entry_is_compressible(e) ? entry_bytes(e) : 0;

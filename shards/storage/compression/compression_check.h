@@ -2,8 +2,6 @@
  * event loop, with no request in flight. */
 #pragma once
 
-#include <stdbool.h>
-
 struct server;
 
 /* True if no load or training is under way, and no flushed database holds stubs. */

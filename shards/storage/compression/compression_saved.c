@@ -10,13 +10,13 @@ struct saved_head {
     uint32_t method, db;
 };
 
-_Static_assert(sizeof(struct saved_head) == 16, "the struct is the format");
+static_assert(sizeof(struct saved_head) == 16, "the struct is the format");
 
 static uint64_t field_checksum(struct bytes field) {
     return keyhash_hash(bytes_of(field.ptr + sizeof(uint64_t), field.len - sizeof(uint64_t)), 0);
 }
 
-static void note_method(void *methods, struct entry *e, ATTR_UNUSED uint64_t hash) {
+static void note_method(void *methods, struct entry *e, [[maybe_unused]] uint64_t hash) {
     *(uint64_t *)methods |= UINT64_C(1) << entry_method(e);
 }
 

@@ -55,7 +55,7 @@ struct kind_history {
 /* server->dictionaries */
 struct dictionaries {
     /* Rarely written. A word is the kind, and its struct kind_advice. */
-    _Alignas(CACHE_LINE_BYTES) _Atomic uint64_t kind_words[DICTIONARY_KINDS_MAX];
+    alignas(CACHE_LINE_BYTES) _Atomic uint64_t kind_words[DICTIONARY_KINDS_MAX];
     atomic_uint special_count; /* kinds that are sampled or hopeless */
     atomic_uint version;       /* changes when values should be looked at again (compression_sweep.h) */
     atomic_uint swaps;         /* counts SWAPDB, which can move a database past a running review */
@@ -65,7 +65,7 @@ struct dictionaries {
     atomic_uint largest_bytes; /* see cold_compressor; any shard raises it, without the mutex */
     struct dictionary slots[METHOD_COUNT];
 
-    _Alignas(CACHE_LINE_BYTES) pthread_mutex_t mutex;
+    alignas(CACHE_LINE_BYTES) pthread_mutex_t mutex;
     unsigned holds[METHOD_COUNT];
     struct kind_history histories[DICTIONARY_KINDS_MAX];
 };

@@ -76,8 +76,8 @@ static void tier_on_stub(struct keyspace_tier *observer, uint64_t location, bool
 
 /* ---- opening and closing ---- */
 
-static bool tier_poll_step(ATTR_UNUSED struct shard *shard, ATTR_UNUSED struct task *task,
-                           ATTR_UNUSED struct budget *budget) {
+static bool tier_poll_step([[maybe_unused]] struct shard *shard, [[maybe_unused]] struct task *task,
+                           [[maybe_unused]] struct budget *budget) {
     return false;
 }
 

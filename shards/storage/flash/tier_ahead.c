@@ -84,7 +84,7 @@ static void ahead_on_read(struct tier *tier, void *charge) {
     tier->has_progress = true;
 }
 
-static void ahead_on_granted(ATTR_UNUSED struct shard *shard, struct cold_charge *charge) {
+static void ahead_on_granted([[maybe_unused]] struct shard *shard, struct cold_charge *charge) {
     struct tier_ahead_charge *c = CONTAINER_OF(charge, struct tier_ahead_charge, charge);
     tier_read__start(c->read, TIER_QUEUE_LARGE, ahead_on_read, c);
 }

@@ -45,7 +45,7 @@ static void check_add_record(struct check_sums *sums, uint64_t location, uint64_
     sums->piece_pins[region - tier->file->regions] += pins;
 }
 
-static void check_add_entry(void *ctx, struct entry *e, ATTR_UNUSED uint64_t hash) {
+static void check_add_entry(void *ctx, struct entry *e, [[maybe_unused]] uint64_t hash) {
     struct check_sums *sums = ctx;
     const struct tier *tier = sums->tier;
     if (keyspace_tier_class(&tier->cold.keyspace, e) == KEYSPACE_MOVABLE)

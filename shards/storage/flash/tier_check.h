@@ -2,8 +2,6 @@
  * loop, with no request in flight. */
 #pragma once
 
-#include <stdbool.h>
-
 struct server;
 
 /* True if the tier has no I/O, collection or snapshot under way, and no flushed database holds stubs. */

@@ -152,7 +152,7 @@ void tier_fetch__note_move(struct tier *tier, uint64_t from, uint64_t to) {
 
 /* ---- the cold keys of a request ---- */
 
-static bool fetch_stop_at_first(const struct entry *e, ATTR_UNUSED void *ctx) {
+static bool fetch_stop_at_first(const struct entry *e, [[maybe_unused]] void *ctx) {
     return entry_is_on_flash(e);
 }
 

@@ -65,11 +65,11 @@ static inline uint64_t tier_location_hash(uint64_t location) {
 }
 
 struct tier_region {
-    _Alignas(CACHE_LINE_BYTES) _Atomic uint64_t use; /* bits 0..31: live bytes; above them: pins */
-    _Atomic uint64_t holders[SHARD_SET_WORDS];       /* a set of shards (I3) */
-    _Atomic uint32_t generation;                     /* tier_file.generation when the region was taken */
-    _Atomic uint32_t end_bytes;                      /* where its last sealed block ends */
-    _Atomic uint32_t record_bytes;                   /* the records of those blocks, whether live or not */
+    alignas(CACHE_LINE_BYTES) _Atomic uint64_t use; /* bits 0..31: live bytes; above them: pins */
+    _Atomic uint64_t holders[SHARD_SET_WORDS];      /* a set of shards (I3) */
+    _Atomic uint32_t generation;                    /* tier_file.generation when the region was taken */
+    _Atomic uint32_t end_bytes;                     /* where its last sealed block ends */
+    _Atomic uint32_t record_bytes;                  /* the records of those blocks, whether live or not */
     _Atomic uint32_t collected_ms; /* when the last collection ended, on the monotonic clock; wraps around */
     _Atomic uint16_t workers; /* the open stream, its unwritten blocks, or a collection; each holds a pin */
     _Atomic uint16_t collections; /* those that have ended in this generation */
@@ -104,21 +104,21 @@ struct tier_file {
     pthread_mutex_t swap_mutex; /* for writing next_db */
 
     struct { /* tier_split.c */
-        _Alignas(CACHE_LINE_BYTES) pthread_mutex_t mutex;
+        alignas(CACHE_LINE_BYTES) pthread_mutex_t mutex;
         struct hashtable values; /* by location */
         uint32_t serial;         /* of the newest */
     } splits;
 
     /* These change only with a bad device (tier_health.c), and publish no other data. */
-    _Alignas(CACHE_LINE_BYTES) atomic_int faults[TIER_FAULT_COUNT];
+    alignas(CACHE_LINE_BYTES) atomic_int faults[TIER_FAULT_COUNT];
     _Atomic uint64_t losses_in_row;    /* calls of tier_health__admit_loss since a record was last read */
     atomic_bool has_failed_since_sync; /* a value was unreadable after the last full sync */
 
     /* These change about once per region. */
-    _Alignas(CACHE_LINE_BYTES) atomic_uint free_count; /* I2 */
-    atomic_uint next_free;                             /* where the search for a free region starts */
-    _Atomic uint32_t generation;                       /* regions taken so far */
-    atomic_uint collections;                           /* under way */
+    alignas(CACHE_LINE_BYTES) atomic_uint free_count; /* I2 */
+    atomic_uint next_free;                            /* where the search for a free region starts */
+    _Atomic uint32_t generation;                      /* regions taken so far */
+    atomic_uint collections;                          /* under way */
     /* Keys could not be evicted, so this many collections take the emptiest region and not the oldest. A hint. */
     atomic_uint greedy_turns;
     _Atomic int64_t next_collection_ns; /* no search for a region to collect before this time */
@@ -126,7 +126,7 @@ struct tier_file {
     _Atomic(struct tier_region *) spares[SHARDS_MAX]; /* see tier_file_put_spare; NULL: an empty slot */
 
     /* These change about once per block. They are hints, and publish no other data. */
-    _Alignas(CACHE_LINE_BYTES) _Atomic int64_t live_bytes; /* as the shards have published them */
+    alignas(CACHE_LINE_BYTES) _Atomic int64_t live_bytes; /* as the shards have published them */
     _Atomic int64_t credit_bytes;      /* what flash-write-limit still allows; may be negative */
     _Atomic uint64_t split_used_bytes; /* the sum of the sizes of split values, for each use of one */
 };

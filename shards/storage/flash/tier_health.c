@@ -119,7 +119,7 @@ ATTR_NOINLINE void tier_health__note_stub(struct tier *tier, uint64_t location, 
 
 static void unreadable_probe(struct tier *tier);
 
-static void unreadable_on_probe(struct tier *tier, ATTR_UNUSED void *ctx) {
+static void unreadable_on_probe(struct tier *tier, [[maybe_unused]] void *ctx) {
     struct unreadable *value = unreadable_find(tier, tier->health.probe->location);
     if (tier->health.probe->result != ERR_OK)
         tier->health.next_probe_ms = unreadable_now_ms(tier) + UNREADABLE_PROBE_PAUSE_MS;

@@ -48,8 +48,8 @@ struct restart_table {
     struct restart_region regions[];
 };
 
-_Static_assert(sizeof(struct restart_token) == 104 && sizeof(struct restart_region) == 12,
-               "the structs are the format");
+static_assert(sizeof(struct restart_token) == 104 && sizeof(struct restart_region) == 12,
+              "the structs are the format");
 
 struct tier_restart {
     struct server *server;
@@ -75,7 +75,7 @@ static uint64_t restart_header_checksum(const char *page) {
 
 /* Outputs a token of version 0 if the header has none. */
 static enum err restart_read_token(struct io_fs *fs, int fd, struct restart_token *token_out) {
-    _Alignas(TIER_PAGE_BYTES) char page[TIER_PAGE_BYTES] = {0};
+    alignas(TIER_PAGE_BYTES) char page[TIER_PAGE_BYTES] = {0};
     size_t got;
     enum err e = io_fs_read(fs, fd, page, sizeof page, 0, &got);
     memcpy(token_out, page, sizeof *token_out);
@@ -86,7 +86,7 @@ static enum err restart_read_token(struct io_fs *fs, int fd, struct restart_toke
 
 /* Replaces the header durably. NULL clears it. */
 static enum err restart_write_token(const struct tier_file *file, const struct restart_token *token) {
-    _Alignas(TIER_PAGE_BYTES) char page[TIER_PAGE_BYTES] = {0};
+    alignas(TIER_PAGE_BYTES) char page[TIER_PAGE_BYTES] = {0};
     if (token != NULL) {
         memcpy(page, token, sizeof *token);
         uint64_t checksum = restart_header_checksum(page);

@@ -33,7 +33,7 @@ struct kept_stub {
     struct cold_pin pin;
     int db;
     uint32_t skip_mark;
-    _Alignas(ENTRY_ALIGNMENT) unsigned char stub[];
+    alignas(ENTRY_ALIGNMENT) unsigned char stub[];
 };
 
 struct tier_snapshot {

@@ -6,9 +6,9 @@
 
 #include "core/base/mem.h"
 
-_Static_assert(sizeof(struct tier_split_head) == 32 && sizeof(struct tier_piece) == 16,
-               "the structs are the format");
-_Static_assert(offsetof(struct tier_split, node) == 0, "tier_file_close frees the nodes");
+static_assert(sizeof(struct tier_split_head) == 32 && sizeof(struct tier_piece) == 16,
+              "the structs are the format");
+static_assert(offsetof(struct tier_split, node) == 0, "tier_file_close frees the nodes");
 
 static struct tier_region *split_region(const struct tier_file *file, const struct tier_piece *piece) {
     return tier_file_region(file, tier_location_offset(piece->location));

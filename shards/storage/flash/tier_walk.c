@@ -15,7 +15,7 @@ void tier_walk__end(struct tier_walk *walk) {
     walk->chunk = NULL;
 }
 
-static void walk_on_chunk(struct tier *tier, ATTR_UNUSED void *ctx) {
+static void walk_on_chunk(struct tier *tier, [[maybe_unused]] void *ctx) {
     tier->has_progress = true;
 }
 

@@ -4,7 +4,6 @@
  * the shard lock has no lock of a single key, so the tier notes its keys. The caller holds the shard's baton. */
 #pragma once
 
-#include <stdbool.h>
 #include <stdint.h>
 
 struct request;

@@ -28,7 +28,6 @@
 #include "core/command/command.h"
 
 #include <stdatomic.h>
-#include <stdbool.h>
 #include <stdint.h>
 
 struct buf;

@@ -32,7 +32,7 @@ struct defrag {
 /* Per server; any thread. Invariant: each field is the sum of that field of every shard's `published`. A shard adds
  * its changes once per tick. They publish no other data. */
 struct defrag_shared {
-    _Alignas(CACHE_LINE_BYTES) atomic_size_t allocated;
+    alignas(CACHE_LINE_BYTES) atomic_size_t allocated;
     atomic_size_t resident;
     atomic_size_t reclaimable;
 };

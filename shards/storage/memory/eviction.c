@@ -43,6 +43,8 @@
 #include "shards/storage/memory/memory_reclaim.h"
 #include "shards/storage/memory/ranking.h"
 
+#include <stdckdint.h>
+
 /* More than any machine has. It keeps the total from overflowing under a huge maxmemory. */
 #define EVICTION_CLAIM_BYTES_MAX (UINT64_C(1) << 50)
 
@@ -418,7 +420,7 @@ uint64_t eviction_room_bytes(struct eviction *eviction, uint64_t overdraft_bytes
     if (eviction_is_possible(eviction))
         limit =
             (may_shrink ? eviction_accepted_bytes(eviction) : limit) + limit / EVICTION_ONE_COMMAND_DIVISOR;
-    if (__builtin_add_overflow(limit, overdraft_bytes, &limit))
+    if (ckd_add(&limit, limit, overdraft_bytes))
         return UINT64_MAX;
     return limit > total ? limit - total : 0;
 }

@@ -26,8 +26,8 @@ enum { EVICTION_SERVER = -1 }; /* in the place of a database number: the limit i
 /* What a shard could evict. Its baton holder writes, and any thread reads. Both fields are hints that may be stale or
  * disagree; the shard checks the actual score before it evicts. */
 struct eviction_offer {
-    _Alignas(CACHE_LINE_BYTES) atomic_uint_fast64_t score; /* the score of the shard's best victim; 0: none */
-    atomic_uint_fast64_t keys;                             /* the number of keys that the policy may evict */
+    alignas(CACHE_LINE_BYTES) atomic_uint_fast64_t score; /* the score of the shard's best victim; 0: none */
+    atomic_uint_fast64_t keys;                            /* the number of keys that the policy may evict */
 };
 
 /* A shard's state for one limit; apart from the offer, owned by the holder of its baton. */
@@ -76,23 +76,22 @@ struct eviction {
 
 /* What all shards share for one limit; any thread. */
 struct eviction_shared {
-    _Alignas(CACHE_LINE_BYTES) _Atomic int64_t used_bytes; /* I2 of eviction.c */
+    alignas(CACHE_LINE_BYTES) _Atomic int64_t used_bytes; /* I2 of eviction.c */
     /* For maxmemory: the total is used_bytes plus reserved_bytes, less excess_bytes (I3 of eviction.c). */
     _Atomic int64_t reserved_bytes, excess_bytes;
     /* For a database: its parts of these two, and the limits from which they follow; 0: none. All are hints. */
     _Atomic int64_t reserved_part, excess_part;
     _Atomic int64_t reserved_limit, latest_limit;
-    _Alignas(
-        CACHE_LINE_BYTES) struct eviction *shards; /* for a database: its state on each shard; constant */
-    _Alignas(CACHE_LINE_BYTES) atomic_uint evictable_shards; /* I1 of eviction.c */
+    alignas(CACHE_LINE_BYTES) struct eviction *shards; /* for a database: its state on each shard; constant */
+    alignas(CACHE_LINE_BYTES) atomic_uint evictable_shards; /* I1 of eviction.c */
     /* The lowest total seen since the limit was reached or changed; 0: not full. Only a hint. */
     atomic_uint_fast64_t full_bytes;
     atomic_uint_fast64_t expire_bytes; /* what first TTLs have asked for since full_bytes was set */
     atomic_uint offer_period; /* in which the sleeping shards were last asked for new offers. Only a hint. */
-    _Alignas(CACHE_LINE_BYTES) _Atomic int64_t class_bytes[KEYSPACE_COLD]; /* I4 of ranking.c */
+    alignas(CACHE_LINE_BYTES) _Atomic int64_t class_bytes[KEYSPACE_COLD]; /* I4 of ranking.c */
     /* The remaining fields are the shared statistics of allkeys-auto (eviction_model.c). */
-    _Alignas(CACHE_LINE_BYTES) atomic_uint_fast64_t model_clock;
-    _Alignas(CACHE_LINE_BYTES) struct ck_spinlock_fas merge_lock;
+    alignas(CACHE_LINE_BYTES) atomic_uint_fast64_t model_clock;
+    alignas(CACHE_LINE_BYTES) struct ck_spinlock_fas merge_lock;
     uint32_t merged_clock;
     struct hit_counts counts;
 };

@@ -22,7 +22,7 @@ enum memory_reclaim_state {
 
 /* A reclaim run. It belongs to the shard that it was last sent to. */
 struct memory_reclaim_run {
-    _Alignas(CACHE_LINE_BYTES) struct message message;
+    alignas(CACHE_LINE_BYTES) struct message message;
     struct eviction *origin; /* the state of the limit on the shard that has started the run */
     int64_t budget_keys;     /* the keys that the run may still evict */
     struct eviction_choice choice;

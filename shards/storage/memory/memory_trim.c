@@ -85,7 +85,7 @@ static void trim_buffers(struct shard *shard) {
 }
 
 /* task.step: releases idle pages in small pieces, because the kernel takes milliseconds to unmap those of one tick. */
-static bool release_pages(struct shard *shard, ATTR_UNUSED struct task *task, struct budget *budget) {
+static bool release_pages(struct shard *shard, [[maybe_unused]] struct task *task, struct budget *budget) {
     struct memory_trim *trim = shard->trim;
     do {
         trim->tick_bytes_left -= TRIM_PIECE_BYTES;

@@ -6,7 +6,6 @@
 
 #include "core/base/rng.h"
 
-#include <stdbool.h>
 #include <stddef.h>
 
 /* Zero it to begin. Fields are private. */

@@ -36,7 +36,7 @@ enum {
 };
 
 struct aof_journal_queue {
-    _Alignas(CACHE_LINE_BYTES) struct aof_journal *journal;
+    alignas(CACHE_LINE_BYTES) struct aof_journal *journal;
     unsigned shard;
     /* What awaits the next flush. Changed under `lock`. */
     pthread_mutex_t lock;
@@ -61,7 +61,7 @@ struct aof_journal {
     atomic_uint_fast64_t id;
     atomic_bool is_usable; /* set by aof_journal_enable, and cleared for good by an error */
 
-    _Alignas(CACHE_LINE_BYTES) pthread_mutex_t lock; /* guards the next two fields */
+    alignas(CACHE_LINE_BYTES) pthread_mutex_t lock; /* guards the next two fields */
     struct shard_set waiting;
     bool is_flushing;
 

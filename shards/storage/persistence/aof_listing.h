@@ -10,8 +10,6 @@
  * Thread: shard 0, except where noted. */
 #pragma once
 
-#include <stdbool.h>
-
 struct server;
 struct shard;
 

@@ -11,7 +11,6 @@
 
 #include "persist/aof/manifest.h"
 
-#include <stdbool.h>
 #include <stdint.h>
 
 struct aof_rewrite_run;

@@ -7,7 +7,6 @@
 #include "shards/storage/persistence/aof_journal.h"
 
 #include <stdatomic.h>
-#include <stdbool.h>
 #include <stdint.h>
 
 struct conn;

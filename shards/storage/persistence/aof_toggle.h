@@ -6,8 +6,6 @@
  * After a failed fsync the AOF is disabled and enabled again automatically. */
 #pragma once
 
-#include <stdbool.h>
-
 struct server;
 struct shard;
 

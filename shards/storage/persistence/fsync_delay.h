@@ -9,7 +9,6 @@
  * Does no I/O. All zeros is the initial state. Owner: the holder of the shard's baton. */
 #pragma once
 
-#include <stdbool.h>
 #include <stdint.h>
 
 enum { FSYNC_DELAY_BACKOFF = 32 };

@@ -10,7 +10,6 @@
 #include "core/base/link.h"
 
 #include <stdatomic.h>
-#include <stdbool.h>
 #include <stdint.h>
 
 struct exec;

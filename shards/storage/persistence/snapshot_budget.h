@@ -16,7 +16,6 @@
 #include "shards/request/gate/shared_budget.h"
 
 #include <stdatomic.h>
-#include <stdbool.h>
 #include <stdint.h>
 
 struct shard;

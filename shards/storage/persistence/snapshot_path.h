@@ -6,7 +6,6 @@
 #include "core/base/err.h"
 
 #include <limits.h>
-#include <stdbool.h>
 
 struct atomic_file;
 struct config;

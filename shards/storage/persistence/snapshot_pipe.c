@@ -46,7 +46,7 @@ static void on_arrived(struct shard *shard, struct message *message) {
 }
 
 static void send_block(struct shard *shard, struct snapshot *snapshot, struct io_file_op *op,
-                       ATTR_UNUSED uint64_t block_end) {
+                       [[maybe_unused]] uint64_t block_end) {
     struct pipe_block *block = mem_alloc_uncounted(sizeof *block);
     *block = (struct pipe_block){.message.run = on_arrived,
                                  .pipe = CONTAINER_OF(snapshot, struct snapshot_pipe, snapshot),

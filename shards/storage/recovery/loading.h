@@ -10,7 +10,6 @@
 #include "shards/runtime/server.h"
 
 #include <stdatomic.h>
-#include <stdbool.h>
 #include <stdint.h>
 
 struct rdb_load_result;
@@ -19,7 +18,7 @@ struct shard;
 
 /* The current time slice of one loading thread. Only that thread uses it. */
 struct loading_thread {
-    _Alignas(CACHE_LINE_BYTES) int64_t slice_end_ns;
+    alignas(CACHE_LINE_BYTES) int64_t slice_end_ns;
     int64_t earliest_end_ns; /* from this time on, a waiting message ends the slice early */
 };
 

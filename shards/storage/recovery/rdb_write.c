@@ -77,7 +77,7 @@ static uint64_t reserve_range(void *ctx, uint64_t bytes) {
 
 /* The disk works while the next blocks are filled, which shortens the final fsync. It stays one range behind, because
  * other threads may still be writing there. */
-static void write_block(void *ctx, struct io_file_op *op, ATTR_UNUSED uint64_t block_end) {
+static void write_block(void *ctx, struct io_file_op *op, [[maybe_unused]] uint64_t block_end) {
     struct engine_writer *w = ctx;
     uint64_t range = (op->offset + op->data.len) / WRITE_BACK_BYTES;
     if (range >= 2 && range != op->offset / WRITE_BACK_BYTES)
@@ -109,7 +109,7 @@ static void write_value(struct engine_writer *w, const struct entry *e) {
 }
 
 /* value_pass_visitor: the values that are not in RAM follow those of all databases. */
-static bool write_cold(void *ctx, int db, ATTR_UNUSED const struct entry *e, const struct entry *value) {
+static bool write_cold(void *ctx, int db, [[maybe_unused]] const struct entry *e, const struct entry *value) {
     struct engine_writer *w = ctx;
     w->db = db;
     if (value != NULL)
@@ -142,7 +142,7 @@ static void write_oldest(struct engine_writer *w, struct entry *next) {
 }
 
 /* The scan has prefetched only the entry's first cache line. */
-static void write_later(void *ctx, struct entry *e, ATTR_UNUSED uint64_t hash) {
+static void write_later(void *ctx, struct entry *e, [[maybe_unused]] uint64_t hash) {
     prefetch_lines(e, MIN_OF(entry_size(e), WRITE_PREFETCH_BYTES_MAX));
     write_oldest(ctx, e);
 }

@@ -14,7 +14,7 @@ struct temporary_engine {
 };
 
 static void temporary_on_changed(void *ctx, int db, struct bytes key, uint64_t hash,
-                                 ATTR_UNUSED bool is_implicit) {
+                                 [[maybe_unused]] bool is_implicit) {
     const struct temporary_engine *t = ctx;
     if (db == 0 && t->engine.indexes.count != 0)
         search_catalog_note_changed(t->engine.indexes.catalog, key, hash, SEARCH_CAUSE_OTHER);

@@ -91,7 +91,7 @@ void recovery__take_received(struct recovery *r) {
         buf_deinit(&found.unapplied);
         return;
     }
-    _Static_assert(sizeof found.id == sizeof loading->repl_id, "both hold a replication ID");
+    static_assert(sizeof found.id == sizeof loading->repl_id, "both hold a replication ID");
     memcpy(loading->repl_id, found.id, sizeof found.id);
     if (found.id[0] == '\0') /* no primary knows this ID, so a full sync follows */
         server_make_id(loading->repl_id);

@@ -138,7 +138,7 @@ enum err warm_delete(const struct server *server) {
     return e == ERR_NOTFOUND ? ERR_OK : e;
 }
 
-static void warm_run_close(void *ctx, ATTR_UNUSED struct link *task) {
+static void warm_run_close(void *ctx, [[maybe_unused]] struct link *task) {
     const struct server *server = ctx;
     io_fs_close(server->fs, server->warm->closing_fd);
 }

@@ -56,7 +56,7 @@ static bool validator_is_due(void *ctx) {
     return validator->deadline_ms != 0 && io_clock_ms(CLOCK_MONOTONIC) > validator->deadline_ms;
 }
 
-static bool validator_must_stop(void *ctx, ATTR_UNUSED struct script_run *run) {
+static bool validator_must_stop(void *ctx, [[maybe_unused]] struct script_run *run) {
     return validator_is_due(ctx);
 }
 

@@ -1,7 +1,6 @@
 /* first_trim.c: a library for LD_PRELOAD that aborts unless the first malloc_trim comes from the main thread. */
 #define _GNU_SOURCE
 #include <malloc.h>
-#include <stdbool.h>
 #include <stdlib.h>
 #include <unistd.h>
 

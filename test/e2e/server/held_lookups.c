@@ -11,7 +11,7 @@
 
 int getaddrinfo(const char *host, const char *service, const struct addrinfo *hints,
                 struct addrinfo **found) {
-    __typeof__(getaddrinfo) *real = dlsym(RTLD_NEXT, "getaddrinfo");
+    typeof(getaddrinfo) *real = dlsym(RTLD_NEXT, "getaddrinfo");
     if (host == NULL || strcmp(host, "held.test") != 0 || (hints->ai_flags & AI_NUMERICHOST))
         return real(host, service, hints, found);
     const char *path = getenv("HELD_LOOKUP");

@@ -28,7 +28,7 @@ def compile_with_rows(directory, source, categories, *options):
     rows = [f'MODULE_TYPE(T{i}, t{i}, "type-{i:04}", M, {category})\n' for i, category in enumerate(categories)]
     (directory / "types_for_tests.inc").write_text('MODULE(M, "m", 1, "m.so")\n' + "".join(rows))
     compiler = shutil.which("cc") or pytest.skip("no C compiler is installed")
-    command = [compiler, "-std=c11", "-D_GNU_SOURCE", f"-I{ROOT}", f"-I{directory}", "-x", "c", "-", *options]
+    command = [compiler, "-std=c23", "-D_GNU_SOURCE", f"-I{ROOT}", f"-I{directory}", "-x", "c", "-", *options]
     return subprocess.run(command, input=source, text=True, capture_output=True, check=False).stderr
 
 

@@ -14,7 +14,7 @@ enum { FIND_PRIMARY_S = 15, STOP_S = 40, JOIN_S = 20, JOINS_MAX = 8, DIGEST_SIZE
 
 struct deployment deployment;
 
-_Noreturn void deployment_fail(const char *format, ...) {
+[[noreturn]] void deployment_fail(const char *format, ...) {
     va_list args;
     va_start(args, format);
     printf("seed %llu, at %lld ms: ", (unsigned long long)deployment.seed, (long long)simulation_now_ms());

@@ -72,7 +72,7 @@ extern struct deployment deployment;
         if (each->is_deployed)
 
 /* Prints the seed and the story, and ends the run. */
-_Noreturn void deployment_fail(const char *format, ...) ATTR_PRINTF(1, 2);
+[[noreturn]] void deployment_fail(const char *format, ...) ATTR_PRINTF(1, 2);
 
 /* Adds to the story and the log. */
 void deployment_tell(const char *format, ...) ATTR_PRINTF(1, 2);

@@ -60,7 +60,7 @@ static void boot_all(int64_t ms) {
         thread_join(boots[i]);
 }
 
-static void crash_all(ATTR_UNUSED struct node *victim, int64_t ms) {
+static void crash_all([[maybe_unused]] struct node *victim, int64_t ms) {
     EACH_NODE(node) {
         node->has_lost_data |= !deployment_has(TRAIT_AOF);
         machine_kill(node->machine);
@@ -68,7 +68,7 @@ static void crash_all(ATTR_UNUSED struct node *victim, int64_t ms) {
     boot_all(ms);
 }
 
-static void cut_all_power(ATTR_UNUSED struct node *victim, int64_t ms) {
+static void cut_all_power([[maybe_unused]] struct node *victim, int64_t ms) {
     EACH_NODE(node) {
         node->has_lost_data |= !deployment_has(TRAIT_FSYNC_ALWAYS);
         machine_set_power(node->machine, false);
@@ -154,7 +154,7 @@ static void isolate(struct node *victim, int64_t ms) {
     partition(1U << (victim - deployment.nodes), ms);
 }
 
-static void split_network(ATTR_UNUSED struct node *victim, int64_t ms) {
+static void split_network([[maybe_unused]] struct node *victim, int64_t ms) {
     uint32_t side = random_below(1U << deployment.node_count);
     simulation_log("one side has the hosts of the bits %#x", side << 1);
     partition(side, ms);
@@ -170,13 +170,13 @@ static void cut_one_link(struct node *victim, int64_t ms) {
     machine_cut(victim->machine, other, false);
 }
 
-static void drop_links(struct node *victim, ATTR_UNUSED int64_t ms) {
+static void drop_links(struct node *victim, [[maybe_unused]] int64_t ms) {
     (void)order(victim->machine, "CLIENT KILL TYPE replica");
     (void)order(victim->machine, "CLIENT KILL TYPE master");
 }
 
 /* Another operator asks for a failover, and does not know of the step. */
-static void fail_over_meanwhile(struct node *victim, ATTR_UNUSED int64_t ms) {
+static void fail_over_meanwhile(struct node *victim, [[maybe_unused]] int64_t ms) {
     if (victim->group != NULL)
         (void)group_fail_over(victim->group, "");
 }

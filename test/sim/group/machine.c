@@ -218,7 +218,7 @@ void simulation_run(uint64_t seed, void *(*run)(void *ctx),
         scheduler_step();
 }
 
-_Noreturn void simulation_stop(void) {
+[[noreturn]] void simulation_stop(void) {
     scheduler.is_stopped = true;
     for (;;)
         thread_wait(MACHINE_NEVER);
@@ -288,7 +288,7 @@ static unsigned loop_poll(struct io *io, int64_t timeout_ns) {
     }
 }
 
-static enum err loop_open(ATTR_UNUSED const struct io_options *options, struct io **io_out) {
+static enum err loop_open([[maybe_unused]] const struct io_options *options, struct io **io_out) {
     must(io_open(&(struct io_options){.backend = io_sim_backend(simulation.sim)}, io_out) == ERR_OK);
     struct io *io = *loop_find(NULL) = *io_out;
     scheduler.sim_ops = io->ops;

@@ -64,7 +64,7 @@ extern struct simulation simulation;
 /* Runs `run` as the first thread, until it returns or simulation_stop is called. `on_send` is as in io_sim.h. */
 void simulation_run(uint64_t seed, void *(*run)(void *ctx),
                     void (*on_send)(unsigned from_host, unsigned to_host, struct bytes data));
-_Noreturn void simulation_stop(void);
+[[noreturn]] void simulation_stop(void);
 
 int64_t simulation_now_ns(void);
 int64_t simulation_now_ms(void);

@@ -16,7 +16,7 @@
 
 enum { IMPORTS_MAX = 8 };
 
-static void do_nothing(ATTR_UNUSED struct round *round) {
+static void do_nothing([[maybe_unused]] struct round *round) {
 }
 
 /* ---- roles ---- */
@@ -186,7 +186,7 @@ static void reset_sentinels(struct round *round) {
     }
 }
 
-static void replace_sentinel(ATTR_UNUSED struct round *round) {
+static void replace_sentinel([[maybe_unused]] struct round *round) {
     struct node *sentinel = deployment.sentinels[random_below(deployment.sentinel_count)];
     node_stop(sentinel);
     round_linger();
@@ -218,7 +218,7 @@ static void set_sentinel_options(struct round *round) {
     change_sentinels(verb, settings[random_below(COUNT_OF(settings))]);
 }
 
-static void configure_sentinels(ATTR_UNUSED struct round *round) {
+static void configure_sentinels([[maybe_unused]] struct round *round) {
     static const char *const settings[][2] = {
         {"sentinel-pass wrong", "sentinel-pass \"\""},
         {"announce-ip 127.0.0.1", "announce-ip \"\""},

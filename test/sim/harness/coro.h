@@ -1,8 +1,6 @@
 /* coro.h: stackful coroutines on a single thread. */
 #pragma once
 
-#include <stdbool.h>
-
 struct coro;
 
 /* Creates a coroutine; `body` starts at the first coro_resume. */

@@ -8,7 +8,6 @@
 #include "test/sim/io/io_sim.h"
 
 #include <pthread.h>
-#include <stdbool.h>
 
 enum { SCHED_TASKS_MAX = 16 };
 

@@ -2,7 +2,6 @@
  * seed. */
 #pragma once
 
-#include <stdbool.h>
 #include <stdint.h>
 
 struct seeds_options {

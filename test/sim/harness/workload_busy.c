@@ -45,7 +45,7 @@ static void busy_name_keys(const struct client *c, char keys[BUSY_KEYS][HARNESS_
     }
 }
 
-static void busy_begin(struct harness *h, ATTR_UNUSED void *shared) {
+static void busy_begin(struct harness *h, [[maybe_unused]] void *shared) {
     must(h->options.has_slow_scripts && h->client_count == 0);
     h->step_ns_max = BUSY_STEP_NS;
 }
@@ -150,7 +150,7 @@ static void busy_check_recovered(struct harness *h, struct busy_counter *counter
     *counter = (struct busy_counter){.known = value};
 }
 
-static void busy_check_recovery(struct harness *h, ATTR_UNUSED void *shared) {
+static void busy_check_recovery(struct harness *h, [[maybe_unused]] void *shared) {
     for (const struct client *c = h->clients; c < h->clients + h->client_count; c++) {
         struct busy_client *own = c->own;
         char keys[BUSY_KEYS][HARNESS_KEY_MAX];

@@ -295,7 +295,7 @@ static enum err check_open_flags(const struct sim_file *file, int flags) {
     return file->is_directory ? ERR_IS_DIRECTORY : ERR_OK;
 }
 
-static enum err sim_open(struct io_fs *fs, const char *path, int flags, ATTR_UNUSED mode_t mode,
+static enum err sim_open(struct io_fs *fs, const char *path, int flags, [[maybe_unused]] mode_t mode,
                          int *fd_out) {
     struct sim_disk *disk = disk_of(fs);
     struct sim_name name;
@@ -422,7 +422,7 @@ static enum err sim_read_file(struct io_fs *fs, const char *path, struct buf *te
     return e == ERR_OK && name.file->is_directory ? ERR_IS_DIRECTORY : e;
 }
 
-static enum err sim_access(struct io_fs *fs, const char *path, ATTR_UNUSED int mode) {
+static enum err sim_access(struct io_fs *fs, const char *path, [[maybe_unused]] int mode) {
     return find_name(fs, path, &(struct sim_name){0});
 }
 
@@ -472,7 +472,7 @@ static enum err sim_unlink(struct io_fs *fs, const char *path) {
     return ERR_OK;
 }
 
-static enum err sim_mkdir(struct io_fs *fs, const char *path, ATTR_UNUSED mode_t mode) {
+static enum err sim_mkdir(struct io_fs *fs, const char *path, [[maybe_unused]] mode_t mode) {
     struct sim_name name;
     enum err e = resolve_name(fs, path, &name);
     if (e != ERR_OK || name.file)

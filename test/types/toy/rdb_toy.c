@@ -34,8 +34,8 @@ static void read_unit(struct rdb_reader *r) {
     rdb_string_deinit(&unit);
 }
 
-static struct entry *toy_load(struct rdb_reader *r, ATTR_UNUSED enum rdb_type type,
-                              const struct rdb_load *how, ATTR_UNUSED enum rdb_loaded *result_out) {
+static struct entry *toy_load(struct rdb_reader *r, [[maybe_unused]] enum rdb_type type,
+                              const struct rdb_load *how, [[maybe_unused]] enum rdb_loaded *result_out) {
     uint64_t count = rdb_module_get_uint(r, TOY_COUNTERS_MAX);
     double total = how->module_version >= 2 ? rdb_module_get_double(r) : 0;
     if (count == 0 || !isfinite(total) || total < 0)

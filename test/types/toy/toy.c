@@ -16,7 +16,7 @@ struct entry *toy_new(struct bytes key, struct flat *counters, double total) {
     return entry_new_object(key, VALUE_TOY, 0, object_new(counters, total));
 }
 
-static void ops_free(void *object, ATTR_UNUSED uint8_t encoding) {
+static void ops_free(void *object, [[maybe_unused]] uint8_t encoding) {
     struct toy *toy = object;
     if (cow_abandon(&toy->cow))
         return;
@@ -24,33 +24,33 @@ static void ops_free(void *object, ATTR_UNUSED uint8_t encoding) {
     mem_free(toy);
 }
 
-static size_t ops_bytes(const void *object, ATTR_UNUSED uint8_t encoding) {
+static size_t ops_bytes(const void *object, [[maybe_unused]] uint8_t encoding) {
     const struct toy *toy = object;
     return mem_usable(toy) + mem_usable(toy->counters);
 }
 
-static size_t ops_free_effort(ATTR_UNUSED const void *object, ATTR_UNUSED uint8_t encoding) {
+static size_t ops_free_effort([[maybe_unused]] const void *object, [[maybe_unused]] uint8_t encoding) {
     return 2;
 }
 
-static bool ops_defrag(void **object, ATTR_UNUSED uint8_t encoding, ATTR_UNUSED struct value_cursor *cursor,
-                       struct mem_defrag *defrag) {
+static bool ops_defrag(void **object, [[maybe_unused]] uint8_t encoding,
+                       [[maybe_unused]] struct value_cursor *cursor, struct mem_defrag *defrag) {
     struct toy *toy = *object = mem_defrag(defrag, *object);
     toy->counters = mem_defrag(defrag, toy->counters);
     return true;
 }
 
-static void *ops_dup(const void *object, ATTR_UNUSED uint8_t encoding) {
+static void *ops_dup(const void *object, [[maybe_unused]] uint8_t encoding) {
     const struct toy *toy = object;
     return object_new(flat_dup(toy->counters), toy->total);
 }
 
-static struct cow **ops_cow(void *object, ATTR_UNUSED uint8_t encoding) {
+static struct cow **ops_cow(void *object, [[maybe_unused]] uint8_t encoding) {
     return &((struct toy *)object)->cow;
 }
 
 /* One sequence of one string. */
-static void ops_digest(const void *object, ATTR_UNUSED uint8_t encoding, struct digest *digest) {
+static void ops_digest(const void *object, [[maybe_unused]] uint8_t encoding, struct digest *digest) {
     struct digest sequence = {{0}};
     digest_mix(&sequence, flat_view(((const struct toy *)object)->counters));
     digest_xor(digest, bytes_of(sequence.of, sizeof sequence.of));

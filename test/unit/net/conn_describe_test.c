@@ -58,7 +58,7 @@ Test(conn_describe, flags_are_letters_in_redis_order_and_n_when_there_are_none) 
     cr_assert(line_has(&conn, " flags=PA "));
 }
 
-static struct conn_features all_features(ATTR_UNUSED const struct conn *conn) {
+static struct conn_features all_features([[maybe_unused]] const struct conn *conn) {
     return (struct conn_features){.is_in_multi = true,
                                   .is_tracking = true,
                                   .is_redirect_broken = true,

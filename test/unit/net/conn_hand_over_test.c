@@ -29,7 +29,7 @@ static void on_sender(void *ctx, struct io_sender *sender) {
 }
 
 /* L: a large reply. W: a reply that waits for answer(). H: the hand-over. */
-static int on_commands(struct conn *conn, const struct conn_request *request, int count ATTR_UNUSED) {
+static int on_commands(struct conn *conn, const struct conn_request *request, [[maybe_unused]] int count) {
     w.commands++;
     if (request->argv[0].ptr[0] == 'L') {
         memset(buf_room(&conn->out, LARGE_REPLY_BYTES), 'l', LARGE_REPLY_BYTES);
@@ -49,7 +49,7 @@ static void answer(void) {
     conn_release(w.conn, 1);
 }
 
-static void on_prefetch(ATTR_UNUSED struct conn *conn, ATTR_UNUSED struct conn_window *window) {
+static void on_prefetch([[maybe_unused]] struct conn *conn, [[maybe_unused]] struct conn_window *window) {
 }
 
 static void on_gone(struct conn *conn) {
@@ -57,7 +57,7 @@ static void on_gone(struct conn *conn) {
     w.conn = NULL;
 }
 
-static void on_accept(ATTR_UNUSED struct io_listener *listener, int fd) {
+static void on_accept([[maybe_unused]] struct io_listener *listener, int fd) {
     static struct conn_usage usage;
     w.conn = conn_open(&w.host, fd, 1);
     w.conn->usage = &usage;

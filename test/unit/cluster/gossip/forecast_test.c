@@ -17,15 +17,16 @@ struct shard_nodes {
     struct gossip_link *out[NODE_COUNT][NODE_COUNT], *in[NODE_COUNT][NODE_COUNT];
 };
 
-static void ignore_log(ATTR_UNUSED void *ctx, ATTR_UNUSED enum loglevel level, ATTR_UNUSED const char *text) {
+static void ignore_log([[maybe_unused]] void *ctx, [[maybe_unused]] enum loglevel level,
+                       [[maybe_unused]] const char *text) {
 }
 
-static void *pretend_connect(ATTR_UNUSED void *ctx, struct gossip_link *link,
-                             ATTR_UNUSED const struct bus_address *address) {
+static void *pretend_connect([[maybe_unused]] void *ctx, struct gossip_link *link,
+                             [[maybe_unused]] const struct bus_address *address) {
     return link;
 }
 
-static void pretend_close(ATTR_UNUSED void *ctx, ATTR_UNUSED void *socket) {
+static void pretend_close([[maybe_unused]] void *ctx, [[maybe_unused]] void *socket) {
 }
 
 static void carry(struct gossip_link *from, struct gossip_link *to) {

@@ -11,8 +11,8 @@
 #define WINNER      "bbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbb"
 #define SIBLING     "cccccccccccccccccccccccccccccccccccccccc"
 
-static void discard_log(ATTR_UNUSED void *ctx, ATTR_UNUSED enum loglevel level,
-                        ATTR_UNUSED const char *text) {
+static void discard_log([[maybe_unused]] void *ctx, [[maybe_unused]] enum loglevel level,
+                        [[maybe_unused]] const char *text) {
 }
 
 /* The old primary has `slots`, and has just imported slot 7. The winner claims the first `known_count` slots. */

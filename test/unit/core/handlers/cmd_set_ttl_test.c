@@ -99,11 +99,12 @@ STEPS_TEST(cmd_set_ttl, smove_takes_the_ttl_along,
     {"SMOVE s t b", ":1", "SADDEX t PXAT 1001000 MEMBERS 1 b | SREM s b", "srem del sexpire"})
 /* clang-format on */
 
-static bool kill_command(ATTR_UNUSED void *ctx, ATTR_UNUSED struct exec *x, ATTR_UNUSED bool may_stop) {
+static bool kill_command([[maybe_unused]] void *ctx, [[maybe_unused]] struct exec *x,
+                         [[maybe_unused]] bool may_stop) {
     return false;
 }
 
-static void ignore_check_out(ATTR_UNUSED void *ctx) {
+static void ignore_check_out([[maybe_unused]] void *ctx) {
 }
 
 /* A replica removes them from a copy. */

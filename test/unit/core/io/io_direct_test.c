@@ -16,7 +16,7 @@ static const struct io_options backends[] = {
     {.backend = IO_EPOLL}, {.backend = IO_EPOLL_NO_AIO},
 };
 
-static _Alignas(BLOCK) char blocks[BLOCKS][BLOCK];
+static alignas(BLOCK) char blocks[BLOCKS][BLOCK];
 static struct io_file_op ops[BLOCKS];
 static struct {
     struct io_sim *sim;

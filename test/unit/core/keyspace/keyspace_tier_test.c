@@ -12,7 +12,7 @@ static const char filler[2 * ENTRY_BYTES_MAX];
 static bool is_live[STEPS + 1]; /* by location */
 static size_t live_count;
 
-static void on_stub(ATTR_UNUSED struct keyspace_tier *observer, uint64_t location, bool has_entered) {
+static void on_stub([[maybe_unused]] struct keyspace_tier *observer, uint64_t location, bool has_entered) {
     cr_assert_neq(is_live[location], has_entered);
     is_live[location] = has_entered;
     live_count = has_entered ? live_count + 1 : live_count - 1;
@@ -43,7 +43,7 @@ Test(keyspace_tier, only_values_within_the_limits_are_movable) {
     cr_assert(!is_movable(1, ENTRY_BYTES_MAX));
 }
 
-static void add_entry(void *ctx, struct entry *e, ATTR_UNUSED uint64_t hash) {
+static void add_entry(void *ctx, struct entry *e, [[maybe_unused]] uint64_t hash) {
     struct keyspace_totals *sums = ctx;
     cr_assert(!entry_is_stub(e) || is_live[entry_location(e)]);
     sums->stubs += entry_is_stub(e);
@@ -137,20 +137,21 @@ struct compression_sums {
 
 static struct compression_sums told;
 
-static bool admit(ATTR_UNUSED struct keyspace_compressor *observer, ATTR_UNUSED const struct keyspace *ks,
-                  ATTR_UNUSED int db, const struct entry *e, size_t bytes) {
+static bool admit([[maybe_unused]] struct keyspace_compressor *observer,
+                  [[maybe_unused]] const struct keyspace *ks, [[maybe_unused]] int db, const struct entry *e,
+                  size_t bytes) {
     cr_assert_eq(bytes, entry_bytes(e));
     return bytes >= VALUE_BYTES_MIN;
 }
 
-static void count_use(ATTR_UNUSED struct keyspace_compressor *observer, unsigned method, int change) {
+static void count_use([[maybe_unused]] struct keyspace_compressor *observer, unsigned method, int change) {
     cr_assert(method != 0 && method < METHODS);
     told.uses[method] += change;
     cr_assert_geq(told.uses[method], 0);
 }
 
-static void count_value(ATTR_UNUSED struct keyspace_compressor *observer, struct entry_compressed_sizes sizes,
-                        int change) {
+static void count_value([[maybe_unused]] struct keyspace_compressor *observer,
+                        struct entry_compressed_sizes sizes, int change) {
     told.values += change;
     told.stored_bytes += change * (int64_t)sizes.stored_bytes;
 }
@@ -186,7 +187,7 @@ Test(keyspace_tier, a_mark_is_decided_by_a_review_or_a_new_size) {
     keyspace_free(ks);
 }
 
-static void add_compression(void *ctx, struct entry *e, ATTR_UNUSED uint64_t hash) {
+static void add_compression(void *ctx, struct entry *e, [[maybe_unused]] uint64_t hash) {
     struct compression_sums *sums = ctx;
     sums->uses[entry_method(e)] += entry_method(e) != 0;
     sums->values += entry_is_compressed(e);

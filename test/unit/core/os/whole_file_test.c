@@ -38,7 +38,8 @@ static enum err note_fsync(struct io_fs *fs, int fd) {
     return ERR_OK;
 }
 
-static enum err write_what_fits(ATTR_UNUSED struct io_fs *fs, int fd, struct bytes data, uint64_t offset) {
+static enum err write_what_fits([[maybe_unused]] struct io_fs *fs, int fd, struct bytes data,
+                                uint64_t offset) {
     size_t len = offset < disk.size_max ? MIN_OF(data.len, disk.size_max - offset) : 0;
     cr_assert_eq(io_fs_write(io_fs_real(), fd, bytes_of(data.ptr, len), offset), ERR_OK);
     return len < data.len ? ERR_NOSPACE : ERR_OK;

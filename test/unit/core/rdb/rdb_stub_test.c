@@ -7,7 +7,8 @@ enum { HEAD_BYTES = 5, METHOD_AT = HEAD_BYTES + 10, UNKNOWN_METHOD = 9 };
 
 static const struct entry_packed PACKED = {{"packed", 6}, 1000, 7};
 
-static bool is_known(ATTR_UNUSED const struct rdb_stub_check *check, const struct entry_stub_fields *fields) {
+static bool is_known([[maybe_unused]] const struct rdb_stub_check *check,
+                     const struct entry_stub_fields *fields) {
     return fields->packed.method != UNKNOWN_METHOD;
 }
 

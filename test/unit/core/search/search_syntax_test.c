@@ -103,13 +103,13 @@ static void say_schema(const struct search_schema *schema) {
         buf_printf(&said, "%s%.*s", i == 0 ? "" : " ", SEARCH_SHOWN(argv[i]));
 }
 
-static void say_found(void *ctx ATTR_UNUSED, const struct search_rdb_index *index) {
+static void say_found([[maybe_unused]] void *ctx, const struct search_rdb_index *index) {
     say_schema(index->schema);
     for (size_t i = 0; i < index->alias_count; i++)
         buf_printf(&said, " =%.*s", SEARCH_SHOWN(index->aliases[i]));
 }
 
-static void say_refused(void *ctx ATTR_UNUSED, struct bytes name, struct bytes why) {
+static void say_refused([[maybe_unused]] void *ctx, struct bytes name, struct bytes why) {
     buf_printf(&said, "; %.*s: %.*s", SEARCH_SHOWN(name), SEARCH_SHOWN(why));
 }
 
@@ -206,8 +206,8 @@ Test(search_schema, refuses_mistakes) {
 }
 
 Test(search_schema, is_shown_in_both_protocols) {
-    static const char *const tags[] = {
-        [2] = "+SEPARATOR\r\n$1\r\n\n\r\n+SORTABLE\r\n*18\r\n", [3] = "+flags\r\n*1\r\n+SORTABLE\r\n%10\r\n"};
+    static const char *const tags[] = {[2] = "+SEPARATOR\r\n$1\r\n\n\r\n+SORTABLE\r\n*18\r\n",
+                                       [3] = "+flags\r\n*1\r\n+SORTABLE\r\n%10\r\n"};
     struct search_schema *schema =
         define("i PREFIX 2 a: b: STOPWORDS 1 X SCHEMA g TAG SEPARATOR \n SORTABLE v VECTOR HNSW 6 " SPACE);
     cr_expect(search_schema_has_prefix_of(schema, BYTES_LIT("b:")));

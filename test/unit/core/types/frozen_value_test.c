@@ -129,7 +129,7 @@ static void expect_unchanged(struct run *r, const struct rdb_frozen *frozen, con
         entry_check(find(r));
 }
 
-static bool is_never_pinned(ATTR_UNUSED void *ctx, ATTR_UNUSED uint64_t hash) {
+static bool is_never_pinned([[maybe_unused]] void *ctx, [[maybe_unused]] uint64_t hash) {
     return false;
 }
 

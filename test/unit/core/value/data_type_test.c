@@ -9,21 +9,21 @@
 
 enum { OBJECT_BYTES = 1 << 20 };
 
-static void ops_free(void *object, ATTR_UNUSED uint8_t encoding) {
+static void ops_free(void *object, [[maybe_unused]] uint8_t encoding) {
     mem_free(object);
 }
 
-static size_t ops_size(ATTR_UNUSED const void *object, ATTR_UNUSED uint8_t encoding) {
+static size_t ops_size([[maybe_unused]] const void *object, [[maybe_unused]] uint8_t encoding) {
     return OBJECT_BYTES;
 }
 
-static bool ops_defrag(void **object, ATTR_UNUSED uint8_t encoding, ATTR_UNUSED struct value_cursor *cursor,
-                       struct mem_defrag *defrag) {
+static bool ops_defrag(void **object, [[maybe_unused]] uint8_t encoding,
+                       [[maybe_unused]] struct value_cursor *cursor, struct mem_defrag *defrag) {
     *object = mem_defrag(defrag, *object);
     return true;
 }
 
-const struct data_type *data_type_get(ATTR_UNUSED enum value_type type) {
+const struct data_type *data_type_get([[maybe_unused]] enum value_type type) {
     static const struct value_ops ops = {
         .free = ops_free, .bytes = ops_size, .free_effort = ops_size, .defrag = ops_defrag};
     static const struct data_type_module module = {"bare", 1};

@@ -216,7 +216,7 @@ Test(hnsw, a_node_that_chooses_fewer_links_is_still_found) {
     cr_expect(hnsw_free_step(&f.graph, SIZE_MAX));
 }
 
-static enum hnsw_verdict is_rare(ATTR_UNUSED void *ctx, const void *item, struct budget *budget) {
+static enum hnsw_verdict is_rare([[maybe_unused]] void *ctx, const void *item, struct budget *budget) {
     budget_charge(budget, STEP_WORK);
     return (uintptr_t)item % 20 == 0 ? HNSW_ACCEPTED : HNSW_REJECTED;
 }

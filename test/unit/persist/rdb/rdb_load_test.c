@@ -30,7 +30,7 @@ struct host {
     uint64_t contents; /* a hash of the engines' databases, keys and TTLs */
 };
 
-static _Thread_local unsigned this_thread;
+static thread_local unsigned this_thread;
 
 static enum err read_file(void *ctx, void *to, size_t len, uint64_t offset, size_t *read_out) {
     const struct host *host = ctx;
@@ -52,7 +52,7 @@ static enum rdb_arrival next_block(void *ctx, unsigned thread, uint64_t *offset_
     return turn % 2 == 0 ? RDB_NOT_ARRIVED : is_end ? RDB_ALL_ARRIVED : RDB_ARRIVED;
 }
 
-static enum err read_block(void *ctx, ATTR_UNUSED unsigned thread, void *to, size_t len, uint64_t offset,
+static enum err read_block(void *ctx, [[maybe_unused]] unsigned thread, void *to, size_t len, uint64_t offset,
                            size_t *read_out) {
     return read_file(ctx, to, len, offset, read_out);
 }

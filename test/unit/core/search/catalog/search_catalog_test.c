@@ -16,35 +16,35 @@ struct fixture {
     size_t index_count; /* as last passed to growth_bytes_max */
 };
 
-static void on_changed(void *ctx, ATTR_UNUSED int db, struct bytes key, uint64_t hash,
-                       ATTR_UNUSED bool is_implicit) {
+static void on_changed(void *ctx, [[maybe_unused]] int db, struct bytes key, uint64_t hash,
+                       [[maybe_unused]] bool is_implicit) {
     struct fixture *f = ctx;
     if (f->h.engine.indexes.count != 0)
         search_catalog_note_changed(f->h.engine.indexes.catalog, key, hash, f->cause);
 }
 
-static void on_defined(ATTR_UNUSED void *ctx) {
+static void on_defined([[maybe_unused]] void *ctx) {
 }
 
-static bool may_be_lent(ATTR_UNUSED void *ctx, ATTR_UNUSED uint64_t hash) {
+static bool may_be_lent([[maybe_unused]] void *ctx, [[maybe_unused]] uint64_t hash) {
     return false;
 }
 
-static bool may_scan(void *ctx, ATTR_UNUSED bool is_loaded) {
+static bool may_scan(void *ctx, [[maybe_unused]] bool is_loaded) {
     ((struct fixture *)ctx)->scan_batches++;
     return true;
 }
 
-static size_t growth_bytes_max(void *ctx, ATTR_UNUSED size_t document_bytes, size_t index_count) {
+static size_t growth_bytes_max(void *ctx, [[maybe_unused]] size_t document_bytes, size_t index_count) {
     ((struct fixture *)ctx)->index_count = index_count;
     return SIZE_MAX;
 }
 
-static void hold_writer(void *ctx, ATTR_UNUSED struct link *writers) {
+static void hold_writer(void *ctx, [[maybe_unused]] struct link *writers) {
     ((struct fixture *)ctx)->is_held = true;
 }
 
-static void release_writers(void *ctx, ATTR_UNUSED struct link *writers) {
+static void release_writers(void *ctx, [[maybe_unused]] struct link *writers) {
     ((struct fixture *)ctx)->is_held = false;
 }
 

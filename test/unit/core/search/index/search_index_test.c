@@ -437,7 +437,7 @@ static bool is_visible(void *slots, struct bytes key) {
     return id_of(key) != 7;
 }
 
-static bool accepts_any(void *ctx ATTR_UNUSED, struct bytes key ATTR_UNUSED) {
+static bool accepts_any([[maybe_unused]] void *ctx, [[maybe_unused]] struct bytes key) {
     return true;
 }
 

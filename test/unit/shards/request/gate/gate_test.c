@@ -95,7 +95,7 @@ Test(gate, every_cell_is_as_documented_for_every_set_of_flags) {
 
 /* ---- the state ---- */
 
-static bool is_any_key(ATTR_UNUSED const struct shard *owner, ATTR_UNUSED struct bytes key) {
+static bool is_any_key([[maybe_unused]] const struct shard *owner, [[maybe_unused]] struct bytes key) {
     return true;
 }
 

@@ -14,8 +14,8 @@ static struct io_sim *sim;
 static struct io_fs_ops ops;
 static char why[512];
 
-static enum err allocate_nothing(ATTR_UNUSED struct io_fs *fs, ATTR_UNUSED int fd,
-                                 ATTR_UNUSED uint64_t bytes) {
+static enum err allocate_nothing([[maybe_unused]] struct io_fs *fs, [[maybe_unused]] int fd,
+                                 [[maybe_unused]] uint64_t bytes) {
     return ERR_OK;
 }
 

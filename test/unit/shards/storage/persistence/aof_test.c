@@ -264,7 +264,7 @@ Test(aof, a_rewrite_works_as_soon_as_the_disk_has_room) {
     }
 }
 
-static void ignore_end(ATTR_UNUSED struct shard *shard, ATTR_UNUSED struct snapshot *snapshot) {
+static void ignore_end([[maybe_unused]] struct shard *shard, [[maybe_unused]] struct snapshot *snapshot) {
 }
 
 Test(snapshot_pipe, yields_one_valid_file_under_any_schedule) {
