@@ -222,7 +222,7 @@ void conn_hand_over(struct conn *conn, void (*on_sender)(void *ctx, struct io_se
 
 bool conn_try_close(struct conn *conn) {
     if (conn->close_reason != CONN_CLOSED_BY_HAND_OVER || conn_has_peer_left(conn)) {
-        conn_close(conn, (enum conn_close_reason)conn->close_reason);
+        conn_close(conn, conn->close_reason);
         return true;
     }
     struct io *io = conn_host_io(conn->host);

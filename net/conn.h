@@ -174,7 +174,7 @@ static inline struct io *conn_host_io(const struct conn_host *host) {
     return host->io;
 }
 
-enum conn_close_reason {
+enum conn_close_reason : uint8_t {
     CONN_OPEN,
     CONN_CLOSED_BY_PEER,
     CONN_CLOSED_BY_QUIT,
@@ -187,14 +187,14 @@ enum conn_close_reason {
 };
 
 /* Who has the connection's socket. */
-enum conn_socket_state {
+enum conn_socket_state : uint8_t {
     CONN_SOCKET_ATTACHED, /* the host's event loop has it; also the state of a connection that never had a socket */
     CONN_SOCKET_DETACHED, /* no event loop has it: the connection is between conn_detach and conn_attach */
     CONN_SOCKET_GONE,     /* it is closed or handed over */
 };
 
 /* CLIENT REPLY. The mode is SKIP_NEXT while CLIENT REPLY SKIP itself runs, and SKIP for the command that follows it. */
-enum conn_reply_mode { CONN_REPLY_ON, CONN_REPLY_OFF, CONN_REPLY_SKIP_NEXT, CONN_REPLY_SKIP };
+enum conn_reply_mode : uint8_t { CONN_REPLY_ON, CONN_REPLY_OFF, CONN_REPLY_SKIP_NEXT, CONN_REPLY_SKIP };
 
 enum {
     CONN_ADDR_MAX = 128,
@@ -244,7 +244,7 @@ struct conn_taker {
 };
 
 /* How a connection counts towards maxclients. */
-enum conn_admission {
+enum conn_admission : uint8_t {
     CONN_ADMISSION_NORMAL,
     CONN_ADMISSION_PRIORITY,   /* it comes from priority-subnets */
     CONN_ADMISSION_OVER_LIMIT, /* it was accepted beyond the limit, so only another node can log in */
@@ -252,11 +252,11 @@ enum conn_admission {
 
 /* The details of a connection's login. conn_user.c maintains them, except that RESET sets has_logged_out. */
 struct conn_login {
-    struct link link;    /* in conn_host.conns_by_user */
-    bool is_provisional; /* the client is authenticated only while `default` needs no password */
-    bool has_logged_out; /* RESET has ended a login, whose replies may be unsent */
-    bool has_switched;   /* it has logged in as another user while it was subscribed */
-    uint8_t admission;   /* enum conn_admission; set by the host */
+    struct link link;              /* in conn_host.conns_by_user */
+    bool is_provisional;           /* the client is authenticated only while `default` needs no password */
+    bool has_logged_out;           /* RESET has ended a login, whose replies may be unsent */
+    bool has_switched;             /* it has logged in as another user while it was subscribed */
+    enum conn_admission admission; /* set by the host */
 };
 
 /* The switches that a client sets for its own connection. */
@@ -309,8 +309,8 @@ struct conn {
     bool close_after_reply;   /* no more commands run; close once the output is sent */
     bool close_asap;          /* conn_close has been called; output is dropped */
     atomic_bool is_abandoned; /* the connection is closed, or its peer has left; any shard reads it */
-    uint8_t close_reason;     /* enum conn_close_reason */
-    uint8_t socket_state;     /* enum conn_socket_state */
+    enum conn_close_reason close_reason;
+    enum conn_socket_state socket_state;
     struct conn_taker taker;
 
     /* output */
@@ -339,8 +339,8 @@ struct conn {
     _Atomic uint8_t client_class;
 
     /* client state */
-    uint8_t proto;               /* the RESP version: 2 or 3 */
-    uint8_t reply_mode;          /* enum conn_reply_mode */
+    uint8_t proto; /* the RESP version: 2 or 3 */
+    enum conn_reply_mode reply_mode;
     int db;                      /* the selected database */
     uint64_t id;                 /* CLIENT ID; constant */
     const struct acl_user *user; /* maintained by conn_user.h */

@@ -302,7 +302,7 @@ static bool find_migrate(int argc, const struct bytes *argv, struct key_range *r
 static bool spec_find(const struct command_keyspec *spec, int argc, const struct bytes *argv,
                       struct key_range *range_out) {
     *range_out = (struct key_range){.first = spec->first, .step = spec->step};
-    switch ((enum command_keyfind)spec->find) {
+    switch (spec->find) {
     case KEYFIND_RANGE: return find_range(spec, argc, range_out);
     case KEYFIND_NUMKEYS: return find_numkeys(spec, argc, argv, range_out);
     case KEYFIND_OPTION: find_option(spec, argc, argv, range_out); return true;

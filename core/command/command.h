@@ -22,7 +22,7 @@
 
 /* Where and how a command runs. The owner of a key is the shard that stores it. The coordinator is the shard that has
  * the client's connection. */
-enum command_scope {
+enum command_scope : uint8_t {
     SCOPE_KEY,         /* single key: runs on the key's owner */
     SCOPE_SPLIT,       /* independent keys: each owner runs the handler on its keys; replies are merged */
     SCOPE_LEND,        /* interdependent keys: owners lend them to the coordinator, which runs the handler */
@@ -34,7 +34,7 @@ enum command_scope {
 };
 
 /* How the per-shard replies of a command are merged. */
-enum command_merge {
+enum command_merge : uint8_t {
     MERGE_NONE,
     MERGE_OK,     /* +OK, or the first error */
     MERGE_SUM,    /* integers are added up */
@@ -133,7 +133,7 @@ enum command_trait {
 };
 
 /* What a command of SCOPE_CONN does in a request that may be rolled back and run again (docs/design/scripts.md). */
-enum command_attempt {
+enum command_attempt : uint8_t {
     ATTEMPT_IRREVERSIBLE,       /* in EXEC, it may change something that is not restored */
     ATTEMPT_REPEATS,            /* changes nothing, or only the selected database */
     ATTEMPT_LOADS_SCRIPT,       /* the script stays loaded */
@@ -142,7 +142,7 @@ enum command_attempt {
 };
 
 /* Where the arguments begin that logs and MONITOR must hide. */
-enum command_secret {
+enum command_secret : uint8_t {
     SECRET_NONE,
     SECRET_ARGUMENTS,  /* after the command's name */
     SECRET_AFTER_AUTH, /* after the word AUTH */
@@ -153,7 +153,7 @@ enum command_secret {
 /* Some writes reveal something about the stored value, but only with a certain kind of argument, such as a JSONPath
  * with a filter. This enum names that kind. The command's row has KEY_ACCESS and KEY_VARIABLE_FLAGS, and a call without
  * such an argument needs only write permission. */
-enum command_query {
+enum command_query : uint8_t {
     QUERY_NONE,
     QUERY_PATH,   /* the argument after a key, if command_path_is_query */
     QUERY_IGNORE, /* the option IGNORE, whose thresholds are compared with the newest sample of a time series */
@@ -208,7 +208,7 @@ enum command_group {
 };
 
 /* How a key specification finds its keys. */
-enum command_keyfind {
+enum command_keyfind : uint8_t {
     KEYFIND_RANGE,   /* at `first`, first + step, ... up to `last` (negative: counted from the end) */
     KEYFIND_NUMKEYS, /* argv[numkeys] keys, at `first`, first + step, ... */
     KEYFIND_OPTION,  /* one key after the last `word`; of several such specs, the last match wins */
@@ -223,7 +223,7 @@ struct command_keyspec {
     int16_t step;
     int16_t numkeys;
     uint16_t flags; /* enum command_key_flag */
-    uint8_t find;   /* enum command_keyfind */
+    enum command_keyfind find;
     const char *word;
 };
 
@@ -247,18 +247,18 @@ struct command {
     int16_t arity;   /* argument count including the name; -n means at least n */
     uint16_t id;
     uint16_t parent; /* COMMAND_NONE for a top-level command */
-    uint8_t scope;   /* enum command_scope */
-    uint8_t merge;   /* enum command_merge */
-    uint8_t group;   /* enum command_group */
+    enum command_scope scope;
+    enum command_merge merge;
+    uint8_t group; /* enum command_group */
     uint8_t keyspec_count;
     uint8_t name_len;
     /* For prefetching: the argv index of the first member or index that the command looks up; 0 if there is none. */
     uint8_t element_at;
-    uint8_t secret; /* enum command_secret */
-    uint8_t query;  /* enum command_query */
+    enum command_secret secret;
+    enum command_query query;
     /* The oldest enum repl_level that can apply the command, if that is newer than the level of its data type. */
     uint8_t repl_level;
-    uint8_t attempt; /* enum command_attempt */
+    enum command_attempt attempt;
     /* ACL categories that replace those of the command's group, also for its subcommands; 0 keeps the group's. */
     uint32_t categories;
     struct command_keyspec keys[COMMAND_KEYSPECS_MAX];

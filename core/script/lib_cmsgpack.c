@@ -168,7 +168,7 @@ static int cmsgpack_pack(lua_State *L) {
 
 enum unpack_end { UNPACK_DONE, UNPACK_SHORT, UNPACK_BAD };
 
-enum unpack_kind {
+enum unpack_kind : uint8_t {
     KIND_BAD,
     KIND_NIL,
     KIND_FALSE,
@@ -184,7 +184,7 @@ enum unpack_kind {
 
 /* Kind and argument width of the type bytes 0xc0 to 0xdf. */
 static const struct {
-    unsigned char kind; /* enum unpack_kind */
+    enum unpack_kind kind;
     unsigned char width;
 } unpack_types[32] = {
     [0x00] = {KIND_NIL, 0},     [0x02] = {KIND_FALSE, 0}, [0x03] = {KIND_TRUE, 0}, [0x0a] = {KIND_FLOAT32, 4},
@@ -207,7 +207,7 @@ static enum unpack_end unpack_head(struct bytes *data, enum unpack_kind *kind_ou
         *kind_out = KIND_INT;
         number = (uint64_t)(signed char)type;
     } else if (type >= 0xc0) {
-        *kind_out = (enum unpack_kind)unpack_types[type - 0xc0].kind;
+        *kind_out = unpack_types[type - 0xc0].kind;
         width = unpack_types[type - 0xc0].width;
     } else if (type >= 0xa0) {
         *kind_out = KIND_STR;

@@ -29,7 +29,7 @@ enum {
     STRUCT_ALIGN = 8, /* of a lone "!" */
 };
 
-enum field_kind {
+enum field_kind : uint8_t {
     FIELD_NONE, /* a setting, or an unknown option */
     FIELD_SIGNED,
     FIELD_UNSIGNED,
@@ -40,7 +40,7 @@ enum field_kind {
 };
 
 static const struct {
-    uint8_t kind;  /* enum field_kind */
+    enum field_kind kind;
     uint8_t bytes; /* unless a number follows */
     bool takes_number;
 } struct_options[UINT8_MAX + 1] = {
@@ -86,8 +86,7 @@ static int take_number(struct walk *w, int otherwise) {
 
 /* The field of the option that was just taken off the format. */
 static inline struct field take_field(struct walk *w, uint8_t option) {
-    struct field field = {.kind = (enum field_kind)struct_options[option].kind,
-                          .bytes = struct_options[option].bytes};
+    struct field field = {.kind = struct_options[option].kind, .bytes = struct_options[option].bytes};
     if (struct_options[option].takes_number)
         field.bytes = (size_t)take_number(w, (int)field.bytes);
     if (field.kind == FIELD_CHARS)

@@ -20,7 +20,7 @@ enum { BATCH_KEEP_BYTES = 256 * 1024 };
 
 struct callback;
 
-enum batch_item_kind {
+enum batch_item_kind : uint8_t {
     BATCH_COMMAND,
     BATCH_EXEC,     /* EXEC with its commands in `multi`, so a transaction of any length travels like a GET */
     BATCH_CALLBACK, /* only `callback` and to.sequence are valid; it has no arguments and no reply */
@@ -43,7 +43,7 @@ struct batch_item {
     uint16_t slot_check;
     uint16_t flags;
     uint8_t proto;
-    uint8_t kind; /* enum batch_item_kind */
+    enum batch_item_kind kind;
     uint16_t command;
 };
 

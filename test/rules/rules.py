@@ -277,6 +277,18 @@ ALLOCATORS = ("malloc", "calloc", "realloc", "free", "strdup", "strndup", "aspri
 CALL = re.compile(r"(?<![\w.>])(" + "|".join(BANNED + ALLOCATORS) + r")\s*\(")
 
 
+BEFORE_C23 = {"_Static_assert": "static_assert", "_Alignas": "alignas", "_Alignof": "alignof", "_Thread_local": "thread_local",
+              "_Noreturn": "[[noreturn]]", "__typeof__": "typeof", "stdbool.h": "no header",
+              **{f"__builtin_{name}_overflow": f"ckd_{name} of <stdckdint.h>" for name in ("add", "sub", "mul")}}
+
+
+def rule_c23(tree):
+    """What C23 has is written as in C23."""
+    for source in tree:
+        for match in re.finditer(rf"\b({'|'.join(BEFORE_C23)})\b", source.code) if source.is_c else ():
+            yield source.path, source.line_of(match.start()), f"instead of {match[1]}, use {BEFORE_C23[match[1]]}"
+
+
 def rule_calls(tree):
     """Unsafe libc functions are banned, and layers allocate only through core/base/mem.h."""
     for source in tree:
@@ -384,7 +396,7 @@ def rule_dead_headers(tree):
 
 
 RULES = [rule_top_level,
-         rule_file_size, rule_function_size, rule_comment_width, rule_prefix, rule_includes, rule_atomics, rule_own_sync, rule_calls, rule_prefetch, rule_nested_loops,
+         rule_file_size, rule_function_size, rule_comment_width, rule_prefix, rule_includes, rule_atomics, rule_own_sync, rule_c23, rule_calls, rule_prefetch, rule_nested_loops,
          rule_markers, rule_sleeps, rule_paths, rule_opening, rule_typedefs, rule_dead_headers]
 RULES += rules_structure.RULES + rules_call_cycles.RULES + rules_commands.RULES + rules_docs.RULES + rules_gate.RULES
 RULES += [*rules_tier.RULES, *rules_readability.RULES, *rules_remedies.RULES, *rules_invariants.RULES, *rules_bench.RULES]

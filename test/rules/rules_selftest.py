@@ -86,6 +86,8 @@ CASES = [
     (rules.rule_includes, "core/value/a.c", "#include <liblzf/lzf.h>\n", 1),
     (rules.rule_includes, "core/handlers/cmd_a.c", "#include <lua.h>\n", 1),
     (rules.rule_includes, "core/exec/exec.c", "#include <stdatomic.h>\n", 1),
+    (rules.rule_c23, "core/ds/a.c", "#include <stdbool.h>\n_Alignas(8) int x;\n", 2),
+    (rules.rule_c23, "core/ds/a.c", "alignas(8) bool x;\n", 0),
     (rules.rule_includes, "core/exec/exec.c", "#include <pthread.h>\n", 1),
     (rules.rule_includes, "core/exec/exec.c", "#include <sys/socket.h>\n", 1),
     (rules_structure.rule_transit_memory, "shards/execute/txn/txn_a.c", "void *a(void) { return mem_zalloc(1); }\n", 1),

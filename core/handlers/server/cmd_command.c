@@ -147,7 +147,7 @@ static void reply_keyspec(struct exec *x, const struct command_keyspec *spec) {
     resp_bulk_cstr(x->out, "flags");
     reply_key_flags(x, spec->flags);
     reply_begin(x, spec);
-    switch ((enum command_keyfind)spec->find) {
+    switch (spec->find) {
     case KEYFIND_RANGE:
         reply_range(x, spec->last < 0 ? spec->last : spec->last - spec->first, spec->step, 0);
         break;

@@ -444,7 +444,7 @@ bool script_busy_show(struct server *server, struct resp_out *out) {
 void script_busy_add_shards(struct shard *shard, const struct request *r, struct shard_set *shards) {
     struct shard_set subscribed;
     struct key_list keys;
-    switch ((enum command_scope)r->command->scope) {
+    switch (r->command->scope) {
     case SCOPE_SUBSCRIBERS:
         (void)pubsub_find_shards(shard, r->command, r->argv[1], &subscribed);
         shard_set_add_all(shards, &subscribed);

@@ -132,7 +132,7 @@ enum exec_reach nested_reach_keys(void *ctx, struct exec *x, const struct bytes 
 
 /* True if the command may use any shard, and cannot say which keys it needs. */
 static bool nested_needs_all(const struct command *command) {
-    switch ((enum command_scope)command->scope) {
+    switch (command->scope) {
     case SCOPE_KEY:
     case SCOPE_SPLIT:
     case SCOPE_LEND: return command_has(command, TRAIT_FINDS_KEYS);

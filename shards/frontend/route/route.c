@@ -456,7 +456,7 @@ static void route_send(struct shard *shard, struct conn *conn, struct request *r
     if (UNLIKELY(r->command->flags & CMD_BLOCKING) && !(r->flags & REQUEST_FROM_PRIMARY) &&
         route_sets_wait_position(r))
         r->flags |= REQUEST_IS_AWAITED | (r->command->flags & CMD_WRITE ? REQUEST_MAY_BLOCK : 0);
-    switch ((enum command_scope)r->command->scope) {
+    switch (r->command->scope) {
     case SCOPE_KEY:
         if (UNLIKELY(command_has(r->command, TRAIT_FOLLOWS_LINKS)))
             route_linked(shard, conn, r, parsed);

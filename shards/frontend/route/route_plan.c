@@ -164,7 +164,7 @@ static void find_command_needs(struct shard *shard, struct planned *p) {
 static void add_scope(const struct shard *shard, struct plan_needs *needs,
                       const struct multi_batch_item *item) {
     struct shard_set subscribers;
-    switch ((enum command_scope)item->command->scope) {
+    switch (item->command->scope) {
     case SCOPE_KEY:
     case SCOPE_SPLIT:
     case SCOPE_LEND:

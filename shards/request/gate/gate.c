@@ -28,7 +28,7 @@
 
 /* ---- the table ---- */
 
-enum refusal {
+enum refusal : uint8_t {
     REFUSAL_LOADING,
     REFUSAL_READONLY,
     REFUSAL_MASTERDOWN,
@@ -44,8 +44,8 @@ enum refusal {
 struct cell {
     uint32_t only;   /* the cell concerns only work with one of these flags; 0: any work */
     uint32_t unless; /* the cell does not concern work with one of these flags */
-    uint8_t verdict; /* enum gate_verdict */
-    uint8_t refusal; /* enum refusal: the error, if the verdict is GATE_REFUSE */
+    enum gate_verdict verdict;
+    enum refusal refusal; /* the error, if the verdict is GATE_REFUSE */
 };
 
 enum {

@@ -70,7 +70,7 @@ enum gate_caller {
     GATE_CALLER_COUNT,
 };
 
-enum gate_verdict {
+enum gate_verdict : uint8_t {
     GATE_RUN,
     GATE_WAIT,   /* do nothing now, and ask again later */
     GATE_REFUSE, /* reply with the error */

@@ -180,7 +180,7 @@ void fanout_merge(struct fanout *f, struct resp_out *out, struct rng *rng) {
             return;
         }
     }
-    switch ((enum command_merge)f->command->merge) {
+    switch (f->command->merge) {
     case MERGE_OK: resp_raw(out, f->parts[0].text); return;
     case MERGE_SUM: merge_sum(f, now_ms, out); return;
     case MERGE_KEYS: merge_keys(f, now_ms, out); return;

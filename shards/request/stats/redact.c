@@ -29,7 +29,7 @@ static int sensitive_value(int argc, const struct bytes *argv) {
 }
 
 int redact_from(const struct command *command, int argc, const struct bytes *argv) {
-    switch ((enum command_secret)command->secret) {
+    switch (command->secret) {
     case SECRET_NONE: break;
     case SECRET_ARGUMENTS: return command->parent == COMMAND_NONE ? 1 : 2;
     case SECRET_AFTER_AUTH: return after_auth(argc, argv);
