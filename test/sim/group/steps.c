@@ -461,7 +461,16 @@ static bool await_link(struct node *node) {
     return is_up;
 }
 
-/* "Upgrading one node at a time" in UPGRADING.md. */
+/* A node that has lost its state file has a link before it has replaced the member that it was. */
+static void await_possible_failover(const struct node *node) {
+    bool is_possible;
+    POLL(is_possible, PATIENCE_S, reply_has(ask(node->machine, "INFO replication"), "failover_possible:1"));
+    if (!is_possible)
+        deployment_fail("%d has synced, but shows no possible failover", node->machine->port);
+}
+
+/* "Upgrading one node at a time" in UPGRADING.md. The operator waits for a possible failover only before a lost state
+ * file stops counting as a loss. In all other cases the group must also cope with one who waits only for the link. */
 static void restart_each(struct round *round, bool keeps_files) {
     struct node *primary = round->group->primary;
     EACH_NODE(node) {
@@ -470,8 +479,11 @@ static void restart_each(struct round *round, bool keeps_files) {
         restart_node(node, keeps_files);
         if (!await_link(node))
             return;
-        node->is_amnesic &= round->faults != NULL;
-        node->has_lost_data &= round->faults != NULL;
+        if (round->faults != NULL)
+            continue;
+        if (!keeps_files)
+            await_possible_failover(node);
+        node->is_amnesic = node->has_lost_data = false;
     }
     if (deployment_has(TRAIT_CLUSTER) && group_fail_over(round->group, ""))
         thread_sleep_ms(1000);
