@@ -5,6 +5,7 @@ import re
 import shutil
 import subprocess
 import sys
+import time
 from pathlib import Path
 
 import pytest
@@ -141,6 +142,25 @@ def test_basalt_data_nodes_fail_over_and_rejoin(site, program):
     for node in (other, old):
         node.kill()
         assert state(node.start())["master_port"] == str(best.port)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("program", [None, PEER], ids=["basalt", "stock"])
+def test_a_replica_that_no_sentinel_has_seen_follows_the_former_primary_until_it_is_repointed(site, program):
+    old, new, unseen = (site.add_data(program=program) for _ in range(3))
+    assert unseen.terminate() == 0
+    wait_until(lambda: int(old.info()["connected_slaves"]) == 1)
+    sentinel = site.add_sentinel(quorum=1, program=program)
+    wait_until(lambda: sentinel("SENTINEL", "FAILOVER", "m") == "OK")
+    site.wait_for_primary(new)
+    wait_until(lambda: int(state(new)["connected_slaves"]) == 1)
+    unseen.start()
+    wait_until(lambda: unseen.info()["master_link_status"] == "up")
+    synced_at = time.monotonic()
+    wait_until(lambda: int(sentinel.members("REPLICAS")[0]["info-refresh"]) < (time.monotonic() - synced_at) * 1000 - 500)
+    assert [replica["port"] for replica in sentinel.members("REPLICAS")] == [str(old.port)]
+    assert unseen("REPLICAOF", "127.0.0.1", new.port) == unseen("CONFIG", "REWRITE") == "OK"
+    site.wait_for_discovery()
 
 
 def test_a_rejected_password_counts_as_disconnected_and_is_retried(site):

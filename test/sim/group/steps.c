@@ -14,7 +14,7 @@
 
 #include <stdio.h>
 
-enum { IMPORTS_MAX = 8 };
+enum { IMPORTS_MAX = 8, DISCOVERY_S = 10 };
 
 static void do_nothing([[maybe_unused]] struct round *round) {
 }
@@ -186,13 +186,44 @@ static void reset_sentinels(struct round *round) {
     }
 }
 
-static void replace_sentinel([[maybe_unused]] struct round *round) {
+static bool is_monitored(const struct node *node) {
+    char address[32];
+    bool is_known = group_announced_port(node->group) == node->machine->port;
+    snprintf(address, sizeof address, "127.0.0.1:%d", node->machine->port);
+    for (unsigned i = 0; i < deployment.sentinel_count && !is_known; i++)
+        is_known = reply_has(ask(deployment.sentinels[i]->machine, "SENTINEL REPLICAS %s", node->group->name),
+                             address);
+    return is_known;
+}
+
+/* Without acks, a replica that no sentinel has seen before a failover goes on following the former primary, as in
+ * Redis. TROUBLESHOOTING.md has the remedy. */
+static void repoint_if_overlooked(struct node *replica) {
+    bool is_known;
+    POLL(is_known, DISCOVERY_S, is_monitored(replica));
+    if (is_known)
+        return;
+    const struct node *primary = group_find_primary(replica->group);
+    EACH_NODE(former) {
+        if (former->group == replica->group && node_follows(former, primary) && node_follows(replica, former))
+            point_at_primary(replica);
+    }
+}
+
+static void replace_sentinel(struct round *round) {
     struct node *sentinel = deployment.sentinels[random_below(deployment.sentinel_count)];
     node_stop(sentinel);
     round_linger();
     for (unsigned i = 0; i < deployment.group_count; i++)
         (void)group_find_primary(&deployment.groups[i]);
     node_deploy_sentinel(sentinel);
+    if (deployment_has(TRAIT_ACKS) || round->faults == NULL)
+        return;
+    round_await_faults(round);
+    EACH_NODE(node) {
+        if (node->group != NULL)
+            repoint_if_overlooked(node);
+    }
 }
 
 /* Sends SENTINEL `verb` with each of the two settings to all sentinels. The second has working values. */
