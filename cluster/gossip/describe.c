@@ -230,8 +230,14 @@ struct cluster_view *gossip_view(const struct gossip *g) {
         return view;
     view->paused = g->moves.paused;
     view->claimed = g->moves.claimed;
-    if (!slot_set_is_empty(&view->paused))
-        view->paused_for = (uint16_t)g->moves.destination->index;
+    if (!slot_set_is_empty(&view->paused)) {
+        const struct gossip_node *destination = g->moves.destination;
+        view->paused_for = (uint16_t)destination->index;
+        GOSSIP_EACH_NODE(node, g) {
+            view->has_rival |= node != destination && !gossip_is_replica(node) &&
+                               gossip_node_shares_shard(node, destination);
+        }
+    }
     view->can_ask = g->moves.can_ask;
     view->revision = g->moves.revision;
     SLOT_SET_EACH(slot, &g->open) {

@@ -42,6 +42,7 @@ struct cluster_view {
     struct slot_set paused, claimed;
     uint16_t paused_for;  /* the destination of the paused slots; CLUSTER_VIEW_NONE: there are none */
     bool can_ask;         /* see struct slot_change */
+    bool has_rival;       /* the destination's shard has another primary, such as one that it has replaced */
     uint64_t revision;    /* of the record */
     unsigned reset_count; /* of CLUSTER RESET since the server has started */
     unsigned node_count;

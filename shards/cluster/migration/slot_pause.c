@@ -8,7 +8,10 @@
  *                 :0   it has claimed them, or cannot tell yet; the source asks again
  *
  *   I1  An answer is used only for the pause that it was asked for. No question is open while a new attempt runs.
- *   I2  The timeout ends the pause only without min-replicas-to-ack, or if the destination cannot be asked. */
+ *   I2  The timeout ends the pause only without min-replicas-to-ack, or if the destination cannot be asked.
+ *
+ * Without that setting, a replaced primary can still claim the slots, or have a claim that nobody has heard of. So its
+ * successor is not asked until it has become a replica. */
 #include "cluster/migration/slot_import.h"
 #include "core/config/sections/cluster.h"
 #include "core/config/sections/replication.h"
@@ -104,11 +107,13 @@ void slot_pause__run(struct shard *shard, struct slot_tasks *tasks) {
         now_ms - question->paused_ms > config_cluster(config)->cluster_slot_migration_write_pause_timeout;
     bool is_expected = !is_late && tasks->exporter != NULL && slot_exporter__is_connected(tasks->exporter) &&
                        strcmp(dest, tasks->current->dest) == 0;
-    if (is_late && (!view->can_ask || config_replication(config)->min_replicas_to_ack == 0)) { /* I2 */
+    bool needs_acks = config_replication(config)->min_replicas_to_ack != 0;
+    bool is_answer_final = view->can_ask && (needs_acks || !view->has_rival);
+    if (is_late && (!view->can_ask || !needs_acks)) { /* I2 */
         resume_writes(
             shard, tasks,
             "the destination did not claim the slots within cluster-slot-migration-write-pause-timeout");
-    } else if (view->can_ask && !is_expected && is_renounced(shard, question)) {
+    } else if (is_answer_final && !is_expected && is_renounced(shard, question)) {
         resume_writes(shard, tasks, "the destination has renounced the slots");
     } else if (is_late && !question->is_logged) {
         question->is_logged = true;

@@ -11,7 +11,7 @@ from support.replication import NEWER_PEERS, info
 from support.resp import Error
 from support.server import REDIS
 from support.slot_migration import KEYS, start, start_until, status, stored_keys, wait_for_state  # noqa: F401
-from support.wait import suspend, wait_until
+from support.wait import let_time_pass, suspend, wait_until
 
 VALKEY = [peer for peer in NEWER_PEERS if peer.endswith("valkey-server")][:1]
 SLOT = 3300  # of {b}
@@ -280,6 +280,23 @@ def test_a_replaced_destination_takes_no_slot(new_server, start_until):
         assert (source("INCR", KEYS[0]), owns(dest)) == (2, False)
     wait_until(lambda: dest.follows(successor) and stored_keys(dest) == stored_keys(successor) == 0)
     assert source("DBSIZE") == len(KEYS)
+
+
+@pytest.mark.parametrize("claims", [True, False], ids=["claims", "steps-down"])
+def test_without_acks_the_source_waits_for_a_replaced_destination(new_server, start_until, claims):
+    """Redis 8.8.0 also keeps the pause, so a late claim loses no write before the timeout."""
+    source, dest, _, successor = create_cluster(new_server, 2, 2, args=PATIENT)
+    gate = start_until(source, dest, "STREAM-EOF")
+    with deaf(dest):
+        assert successor("CLUSTER", "FAILOVER", "TAKEOVER") == "OK"
+        wait_until(lambda: source.nodes()[successor.id].slots)
+        send_and_confirm(source.client, writer := source.server.client(), "INCR", KEYS[0])
+        let_time_pass(1, "the source would ask the successor twice")
+        assert has_no_reply(source.client, writer)
+        if claims:
+            gate.opened.set()
+            assert (writer.reply(), dest("GET", KEYS[0])) == (f"MOVED {SLOT} {dest.address}", b"1")
+    assert claims or writer.reply() == 2
 
 
 def test_a_silent_destination_does_not_hold_up_the_import_of_another_node(new_server, start_until):
