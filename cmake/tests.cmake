@@ -218,6 +218,7 @@ if(BASALT_YIELD)
                 "group_sim;1;1183809030" # a sentinel is told to monitor a primary that has just been replaced
                 "group_sim;1;144844258" # an upgrade without files reaches the primary before a replica is a member
                 "group_sim;1;144844388" # a new sentinel fails over before it has seen a replica that is down
+                "group_sim;1;731200581" # a destination is replaced while it saves its claim to a slot
                 "cluster_sim;1;15" # a replica that has been removed stands without a proof
                 "shards_sim;1;128" # flash writes fail while the shard lock prevents evictions
                 "shards_sim;1;266" # a write follows an EXEC that pauses writes, and has waited for compressed values

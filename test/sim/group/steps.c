@@ -618,11 +618,35 @@ static bool run_import(const struct node *target, unsigned slot) {
     return false;
 }
 
+/* Returns true if the group has the slot, and otherwise tries to import it. */
+static bool fetch_slot(struct group *group, unsigned slot) {
+    if (node_owns_slot(group_find_primary(group), slot))
+        return true;
+    (void)run_import(group->primary, slot);
+    return false;
+}
+
+/* "A handoff that does not end" in RESHARDING.md: a replaced destination has returned, and has only this slot. */
+static void take_slot_back(struct round *round) {
+    unsigned slot = writers_slot(round->tag);
+    bool is_done;
+    round_await_faults(round);
+    POLL(is_done, DISCOVERY_S, deployment_is_whole());
+    EACH_NODE(node) {
+        if (!is_done && node->group != NULL && node != node->group->primary && node_owns_slot(node, slot) &&
+            !node_owns_slot(node, 0) && !node_owns_slot(node, 8192))
+            POLL(is_done, PATIENCE_S,
+                 fetch_slot(node->group == round->group ? round->other : round->group, slot));
+    }
+}
+
 /* An import takes only milliseconds, so the slot moves back and forth until a fault begins. */
 static void import_slot(struct round *round) {
     for (unsigned i = 0; i < (round->faults != NULL ? IMPORTS_MAX : 1) && !round->has_had_fault; i++)
         if (!run_import((i % 2 == 0 ? round->other : round->group)->primary, writers_slot(round->tag)))
-            return;
+            break;
+    if (!deployment_has(TRAIT_ACKS) && round->faults != NULL)
+        take_slot_back(round);
 }
 
 static void import_and_cancel(struct round *round) {
@@ -681,14 +705,6 @@ static void open_and_close_slot(struct round *round) {
          order(group_find_primary(round->group)->machine, "CLUSTER SETSLOT %u STABLE", slot) &&
              order(group_find_primary(round->other)->machine, "CLUSTER SETSLOT %u STABLE", slot));
     (void)order(round->other->primary->machine, "TRIMSLOTS RANGES 1 %u %u", slot, slot);
-}
-
-/* Returns true if the group has the slot, and otherwise tries to import it. */
-static bool fetch_slot(struct group *group, unsigned slot) {
-    if (node_owns_slot(group_find_primary(group), slot))
-        return true;
-    (void)run_import(group->primary, slot);
-    return false;
 }
 
 /* "Grow" and "Shrink" in CLUSTER.md. The new nodes stay if the cluster is down. */
