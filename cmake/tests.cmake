@@ -219,6 +219,8 @@ if(BASALT_YIELD)
                 "group_sim;1;144844258" # an upgrade without files reaches the primary before a replica is a member
                 "group_sim;1;144844388" # a new sentinel fails over before it has seen a replica that is down
                 "group_sim;1;731200581" # a destination is replaced while it saves its claim to a slot
+                "group_sim;1;842300034" # the primary of a new cluster shard fails before it has named its group
+                "group_sim;1;900031" # the same, on machines that have served an earlier shard
                 "cluster_sim;1;15" # a replica that has been removed stands without a proof
                 "shards_sim;1;128" # flash writes fail while the shard lock prevents evictions
                 "shards_sim;1;266" # a write follows an EXEC that pauses writes, and has waited for compressed values
@@ -230,6 +232,8 @@ if(BASALT_YIELD)
         add_test(NAME sim/${name} COMMAND sim_${run})
         set_tests_properties(sim/${name} PROPERTIES LABELS sim TIMEOUT 600 ENVIRONMENT SIM_COMPRESS=no)
     endforeach()
+    set_property(TEST sim/group_sim_900031 APPEND PROPERTY ENVIRONMENT
+                 SIM_STEPS=grow-and-shrink,import-slot SIM_LAYOUTS=cluster,cluster-of-two)
     set_property(TEST sim/group_sim_8 APPEND PROPERTY ENVIRONMENT SIM_TIER=usual)
     set_property(TEST sim/shards_sim_266 sim/shards_sim_500548 sim/shards_sim_2876507769
                  PROPERTY ENVIRONMENT SIM_COMPRESS=yes)

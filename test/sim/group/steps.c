@@ -709,6 +709,7 @@ static void open_and_close_slot(struct round *round) {
 
 /* "Grow" and "Shrink" in CLUSTER.md. The new nodes stay if the cluster is down. */
 static void grow_and_shrink(struct round *round) {
+    terms_note_new_group(&deployment.groups[deployment.group_count]);
     struct group *added = group_add_to_cluster();
     unsigned slot = writers_slot(round->tag);
     bool is_done;

@@ -23,7 +23,8 @@
 struct tenure {
     uint64_t group, term;
     int port;
-    int64_t acknowledged_ms; /* when a client first had a reply; MACHINE_NEVER until then */
+    const struct group *deployed_in; /* NULL once the machines serve a new group */
+    int64_t acknowledged_ms;         /* when a client first had a reply; MACHINE_NEVER until then */
 };
 
 struct watched_node {
@@ -56,6 +57,12 @@ void terms_allow_force(bool is_allowed) {
     terms.is_force_allowed = is_allowed;
 }
 
+void terms_note_new_group(const struct group *group) {
+    for (size_t i = 0; i < terms.tenures.count; i++)
+        if (terms.tenures.items[i].deployed_in == group)
+            terms.tenures.items[i].deployed_in = NULL;
+}
+
 void terms_note_exchange(void) {
     terms.exchanges++;
 }
@@ -70,15 +77,20 @@ static size_t note_tenure(const struct acceptor_record *record, int port) {
             deployment_fail("%d and %d count replicas in the same term", tenure->port, port);
         return i;
     }
-    DYNARRAY_PUSH(&terms.tenures, ((struct tenure){record->group, record->term, port, MACHINE_NEVER}));
+    const struct group *group = deployment.nodes[port - MACHINE_FIRST_PORT - 1].group;
+    DYNARRAY_PUSH(&terms.tenures, ((struct tenure){record->group, record->term, port, group, MACHINE_NEVER}));
     return terms.tenures.count;
 }
 
-static bool is_new_group(uint64_t group) {
-    for (size_t i = 0; i < terms.tenures.count; i++)
-        if (terms.tenures.items[i].group == group)
+/* A node that has not heard its group's name yet is judged by the nodes that it was deployed with. */
+static bool is_in_new_group(unsigned host) {
+    uint64_t name = terms.nodes[host].group;
+    for (size_t i = 0; i < terms.tenures.count; i++) {
+        const struct tenure *tenure = &terms.tenures.items[i];
+        if (name != 0 ? tenure->group == name : tenure->deployed_in == deployment.nodes[host - 1].group)
             return false;
-    return group != 0;
+    }
+    return true;
 }
 
 bool terms_has_waived_acks(int port, int64_t since_ms) {
@@ -184,7 +196,7 @@ WRAP(struct gossip_role, gossip_role, (const struct gossip *g), (g)) {
     bool has_term = role.decisions.lead != node->role.decisions.lead &&
                     has_number(node->promises.items, node->promises.count, role.decisions.lead);
     bool is_promoted = g == node->gossip && node->role.is_replica && !role.is_replica;
-    if (is_promoted && !has_term && !terms.is_force_allowed && !is_new_group(node->group))
+    if (is_promoted && !has_term && !terms.is_force_allowed && !is_in_new_group(calling_machine()->host))
         deployment_fail("%d takes an epoch without a term", calling_machine()->port);
     node->gossip = g;
     node->role = role;

@@ -17,3 +17,6 @@ bool terms_has_waived_acks(int port, int64_t since_ms);
 
 /* Call it before sending FAILOVER to a primary. */
 void terms_note_exchange(void);
+
+/* The machines of this group are about to be deployed with empty disks, as a new group. */
+void terms_note_new_group(const struct group *group);
