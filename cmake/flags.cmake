@@ -44,6 +44,8 @@ target_compile_options(basalt_flags INTERFACE
     -fmacro-prefix-map=${CMAKE_SOURCE_DIR}/=)
 # An initializer of a union clears all its bytes, as with clang. By default, GCC clears only the first or the named member.
 target_compile_options(basalt_flags INTERFACE $<$<C_COMPILER_ID:GNU>:-fzero-init-padding-bits=unions>)
+# INFO reports the build ID, which not every build of GCC adds by itself.
+target_link_options(basalt_flags INTERFACE LINKER:--build-id)
 if(BASALT_WERROR)
     target_compile_options(basalt_flags INTERFACE -Werror)
 endif()
