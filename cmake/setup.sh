@@ -1,11 +1,12 @@
 #!/bin/sh
 # Installs what Basalt needs on Debian 12 or later, and only what is missing. Usage: cmake/setup.sh [build|client|package|test|long|aarch64]
-#   build    compiler, CMake and libraries: enough to build and run the server (the default)
+#   build    libraries and small tools: enough to build and run the server (the default)
 #   client   only redis-cli
 #   package  also what cmake/package.sh needs
 #   test     also what the tests need: clang, Criterion, spin, pytest, stock Redis to compare with, and client libraries
 #   long     only what the long tier adds to those: applications, and large tools such as Prometheus, Chromium and Kubernetes
-#   aarch64  the cross compiler and arm64 libraries. Some replace the native ones: use a chroot or a container.
+#   aarch64  on Debian testing, the cross compiler and arm64 libraries. Some replace the native ones: use a chroot or a container.
+# GCC 16, CMake 4.4 and, for the tests, Node.js 26 must be on PATH already: Debian 12 and 13 have older ones. See toolchain.sh.
 # Runs apt as root or through sudo. On other distributions, install the equivalent packages.
 # If a step fails, the script shows the tool's own output and stops.
 set -eu
@@ -13,12 +14,12 @@ cd "$(dirname "$0")/.."
 . cmake/step.sh
 
 # gcc needs make for parallel link-time optimisation.
-tools="make cmake ninja-build pkgconf libjs-chart.js"
+tools="binutils make ninja-build pkgconf libjs-chart.js"
 libraries="libc6-dev liburing-dev libmimalloc-dev libck-dev libxxhash-dev liblua5.4-dev lua-cjson-dev liblzf-dev liblz4-dev libzstd-dev
            libssl-dev libsystemd-dev libmicrohttpd-dev libhwloc-dev libpcre2-dev libyajl-dev libstemmer-dev libutf8proc-dev"
-build="gcc $tools $libraries"
+build="$tools $libraries"
 packaging="dpkg-dev file patchelf"
-test="git clang-22 clang-format-22 libclang-rt-22-dev llvm-22 libcriterion-dev libfuse3-dev spin binutils
+test="git clang-22 clang-format-22 libclang-rt-22-dev llvm-22 libcriterion-dev libfuse3-dev spin
       python3 python3-pytest python3-pytest-xdist redis-server redis-tools procps e2fsprogs iproute2 openssl util-linux-extra
       python3-yaml python3-redis python3-celery ruby-sidekiq"
 long="prometheus prometheus-redis-exporter chromium systemd buildah podman runc containernetworking-plugins
@@ -45,13 +46,35 @@ build) wanted=$build ;;
 client) wanted=redis-tools ;;
 package) wanted="$build $packaging" ;;
 long) wanted=$long ;;
-test)
-    wanted="$build $packaging $test"
-    command -v npm >/dev/null 2>&1 || wanted="$wanted nodejs npm"
-    ;;
+test) wanted="$build $packaging $test" ;;
 aarch64) wanted="gcc-aarch64-linux-gnu qemu-user $tools $(printf '%s:arm64 ' $libraries)" ;;
 *) echo "usage: $0 [build|client|package|test|long|aarch64]" >&2; exit 2 ;;
 esac
+
+# require NAME VERSION PROGRAM OPTION: the first number that the program prints must be at least VERSION.
+has_tools=true
+require() {
+    found=$("$3" "$4" 2>/dev/null | grep -o '[0-9][0-9.]*' | head -n 1)
+    printf '%s\n' "$2" "$found" | sort --check=quiet --version-sort && return 0
+    [ -z "$found" ] && found="PATH has no working $3" || found="$(command -v "$3") is version $found"
+    echo "setup: Basalt needs $1 $2 or later, but $found." >&2
+    has_tools=false
+}
+case $mode in
+build | package | test | aarch64)
+    require GCC 16 gcc -dumpfullversion
+    require CMake 4.4 cmake --version
+    [ "$mode" != test ] || require Node.js 26 node --version
+    ;;
+esac
+if ! $has_tools; then
+    cat >&2 <<'ADVICE'
+Install what is missing, put it first on PATH, and try again. docs/guides/INSTALLING.md lists the sources.
+If you have micromamba, run this in the root of the repository:
+    cmake/toolchain.sh build/toolchain && export PATH="$PWD/build/toolchain/bin:$PATH"
+ADVICE
+    exit 1
+fi
 
 if ! command -v apt-get >/dev/null 2>&1; then
     echo "setup: this is not Debian; install the equivalents of:" $wanted >&2

@@ -8,11 +8,12 @@ import pytest
 from support.server import ROOT
 
 SUCCEEDS = {"dpkg-query": "echo installed", "redis-server": "echo Redis server v=7.0.15", "id": "echo 0", "apt-get": "", "cmake": "",
-            "npm": "mkdir -p test/e2e/node/node_modules", "micromamba": ""}
+            "gcc": "", "node": "", "npm": "mkdir -p test/e2e/node/node_modules", "micromamba": ""}
+VERSIONS = {"gcc": "16.1.0", "cmake": "cmake version 4.4.0", "node": "v26.0.0"}
 FAILS = "echo the reason on stdout; echo the reason on stderr >&2; exit 3"
 
 
-def run_script(tmp_path, command, programs):
+def run_script(tmp_path, command, programs, **versions):
     """Runs a copy of the scripts, with stand-ins for the tools that they call."""
     for directory in ("cmake", "bin", "tmp", "test/ci", "test/e2e/node"):
         (tmp_path / directory).mkdir(parents=True)
@@ -21,6 +22,8 @@ def run_script(tmp_path, command, programs):
     (tmp_path / "test/ci/ci.py").write_text("print('the tests ran')")
     (tmp_path / "test/e2e/node/package-lock.json").touch()
     for name, text in programs.items():
+        if name in VERSIONS:
+            text = f"case $1 in -*version) echo {(VERSIONS | versions)[name]}; exit ;; esac\n{text}"
         (tmp_path / "bin" / name).write_text(f"#!/bin/sh\n{text}\n")
         (tmp_path / "bin" / name).chmod(0o755)
     return subprocess.run(command, cwd=tmp_path, env={"PATH": f"{tmp_path}/bin:/usr/bin:/bin", "TMPDIR": f"{tmp_path}/tmp"},
@@ -30,6 +33,23 @@ def run_script(tmp_path, command, programs):
 def test_the_tests_run_after_a_successful_setup(tmp_path):
     done = run_script(tmp_path, ["cmake/test.sh"], SUCCEEDS)
     assert (done.returncode, done.stdout) == (0, "the tests ran\n"), done.stderr
+
+
+@pytest.mark.parametrize("script, program, version, error", [
+    ("run.sh", "gcc", "15.3.0", "GCC 16 or later, but {}/bin/gcc is version 15.3.0."),
+    ("package.sh", "gcc", "", "GCC 16 or later, but PATH has no working gcc."),
+    ("test.sh", "cmake", "cmake version 4.3.4", "CMake 4.4 or later, but {}/bin/cmake is version 4.3.4."),
+    ("test.sh", "node", "v8.17.0", "Node.js 26 or later, but {}/bin/node is version 8.17.0."),
+], ids=["old gcc", "no gcc", "old cmake", "old node"])
+def test_an_old_tool_stops_the_setup_before_it_installs_anything(tmp_path, script, program, version, error):
+    done = run_script(tmp_path, [f"cmake/{script}"], SUCCEEDS | {"dpkg-query": "exit 1", "apt-get": FAILS}, **{program: version})
+    assert done.returncode == 1 and done.stderr.startswith(f"setup: Basalt needs {error.format(tmp_path)}\n")
+    assert "cmake/toolchain.sh" in done.stderr and "the reason" not in done.stderr
+
+
+def test_the_build_accepts_later_tools_and_needs_neither_node_nor_micromamba(tmp_path):
+    done = run_script(tmp_path, ["cmake/build.sh"], SUCCEEDS | {"micromamba": FAILS}, gcc="17.0.1", cmake="cmake version 4.10.0", node="")
+    assert done.returncode == 0, done.stderr
 
 
 @pytest.mark.parametrize("script, programs", [
