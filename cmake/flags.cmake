@@ -107,6 +107,12 @@ if(sanitize)
     # Instrumented code makes GCC warn about paths that cannot run. The other builds keep these warnings.
     add_compile_options("$<$<C_COMPILER_ID:GNU>:-Wno-array-bounds;-Wno-stringop-overread;-Wno-maybe-uninitialized>")
     add_link_options(-fsanitize=${sanitize})
+    if(CMAKE_C_COMPILER_ID STREQUAL GNU)
+        # The sanitizers' libraries must be this compiler's. The system may have none, or older ones with the same names.
+        execute_process(COMMAND ${CMAKE_C_COMPILER} -print-file-name=libasan.so OUTPUT_VARIABLE libasan OUTPUT_STRIP_TRAILING_WHITESPACE)
+        file(REAL_PATH ${libasan} libasan)
+        cmake_path(GET libasan PARENT_PATH CMAKE_BUILD_RPATH)
+    endif()
 endif()
 if(sanitize MATCHES address)
     # The sanitizers' tables hold half a million pointers. In a position-independent program each needs a relocation, which
