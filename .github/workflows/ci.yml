@@ -30,4 +30,8 @@ jobs:
         with:
           micromamba-binary-path: /usr/local/bin/micromamba
           init-shell: none
+      - name: Install GCC, CMake and Node.js
+        run: |
+          cmake/toolchain.sh /opt/toolchain
+          echo /opt/toolchain/bin >>"$GITHUB_PATH"
       - run: .ci/run

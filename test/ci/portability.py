@@ -2,13 +2,15 @@
 """Checks that the README's two commands and the release work on bare Debian systems, and that the server cross-compiles.
 
 Each system is a minimal root made by debootstrap, with a checkout of HEAD in /src (uncommitted changes are not tested).
-Commands run in private mount and PID namespaces, so no mount or process outlives them. Needs root, git and debootstrap;
+The roots that build also get the tools of cmake/toolchain.sh. Those that only install the result do not.
+Commands run in private mount and PID namespaces, so no mount or process outlives them. Needs root, git, debootstrap and micromamba;
 the package and guides targets also need systemd-nspawn (systemd-container).
 """
 
 import argparse
 import contextlib
 import fcntl
+import hashlib
 import os
 import shutil
 import subprocess
@@ -47,7 +49,8 @@ StandardOutput=append:/check.log
 BOOT_LOCK = "/run/basalt-portability.lock"  # two containers would share their cgroups, and remove each other's
 HOST_CERTIFICATES = Path("/etc/ssl/certs/ca-certificates.crt")
 HOST_APT_OPTIONS = ("Acquire::http", "Acquire::https", "Acquire::Check-Date", "Acquire::Check-Valid-Until")
-ENVIRONMENT = {"PATH": "/usr/sbin:/usr/bin:/sbin:/bin", "HOME": "/root", "LC_ALL": "C.UTF-8",
+TOOLCHAIN = "opt/toolchain"  # in a root
+ENVIRONMENT = {"PATH": f"/{TOOLCHAIN}/bin:/usr/sbin:/usr/bin:/sbin:/bin", "HOME": "/root", "LC_ALL": "C.UTF-8",
                "NODE_EXTRA_CA_CERTS": "/etc/host-certificates.crt",
                **{name: value for name, value in os.environ.items() if name.lower().endswith("_proxy")}}
 SERVER_ARGUMENTS = "--port 0 --unixsocket /basalt.sock --shards 2 --appendonly yes"
@@ -103,6 +106,20 @@ def prepare(root, suite):
     output("git", "init", "-q", root / "src")
     output("git", "-C", root / "src", "fetch", "-q", "--depth=1", ROOT, "HEAD")
     output("git", "-C", root / "src", "checkout", "-qf", "FETCH_HEAD")
+
+
+def add_toolchain(root):
+    """Links or copies the toolchain into the root. The host installs it once for each version of the script."""
+    script = ROOT / "cmake/toolchain.sh"
+    installed = ROOT / "build/roots" / f"toolchain-{hashlib.sha256(script.read_bytes()).hexdigest()[:8]}"
+    if not installed.exists():
+        partial = installed.with_suffix(".partial")
+        shutil.rmtree(partial, ignore_errors=True)
+        output(script, partial)
+        partial.rename(installed)
+    shutil.rmtree(root / TOOLCHAIN, ignore_errors=True)
+    can_link = installed.stat().st_dev == root.stat().st_dev
+    output("cp", "-al" if can_link else "-a", installed, root / TOOLCHAIN)
 
 
 @contextlib.contextmanager
@@ -215,6 +232,7 @@ def check_tarball(root, suite):
 
 # Naming the backend turns a fallback to epoll into a failure. QEMU does not emulate io_uring.
 RUN = "cmake/run.sh --io-backend io_uring"
+REFUSES_TO_BUILD = "timeout 20 cmake/run.sh 2>&1 | grep -q 'Basalt needs CMake .* or later'"
 NEON_TEST = ("aarch64-linux-gnu-gcc -O2 -ffp-contract=off -static -I. -o /tmp/simd test/stress/simd_stress.c core/base/simd/simd*.c "
              "core/base/rng.c core/base/attr.c && qemu-aarch64 /tmp/simd")
 CROSS_COMPILE = (f"cmake/setup.sh aarch64 && {NEON_TEST} && "
@@ -226,7 +244,7 @@ TARGETS = {
     "debian12": ("debian12", "bookworm", check_server, RUN),
     "debian13": ("debian13", "trixie", check_server, RUN),
     "testing": ("testing", "testing", check_server, RUN),
-    "aarch64": ("aarch64", "trixie", check_server, CROSS_COMPILE),
+    "aarch64": ("aarch64", "testing", check_server, CROSS_COMPILE),  # no release has a cross compiler of GCC 16
     "debian12-package": ("debian12", "bookworm", check_package, "bookworm"),
     "debian13-package": ("debian13", "trixie", check_package, "trixie"),
     "debian12-guides": ("debian12", "bookworm", check_guides, "bookworm"),
@@ -245,6 +263,9 @@ def run_target(target, roots, test_args):
     print(f"======== {target}", flush=True)
     try:
         prepare(roots / name, suite)
+        shutil.rmtree(roots / name / TOOLCHAIN, ignore_errors=True)
+        check_status(roots / name, REFUSES_TO_BUILD)
+        add_toolchain(roots / name)
         check(roots / name, command.format(test_args=test_args))
     except (TargetFailed, subprocess.SubprocessError, OSError, Closed) as failure:
         return f"FAILED: {failure}"
