@@ -4,8 +4,8 @@ const assert = require("node:assert/strict");
 const Redis = require("ioredis");
 const program = require("./program");
 
-async function main(port) {
-  const options = { port, host: "127.0.0.1", maxRetriesPerRequest: 1, retryStrategy: () => null };
+async function check(port, protocol) {
+  const options = { port, protocol, host: "127.0.0.1", maxRetriesPerRequest: 1, retryStrategy: () => null };
   const redis = new Redis({ ...options, connectionName: "ioredis-test" });
   await redis.flushall();
   assert.equal(await redis.set("k", "v"), "OK");
@@ -13,6 +13,7 @@ async function main(port) {
   assert.equal(await redis.get("missing"), null);
   assert.equal(await redis.set("k", "w", "EX", 100, "NX"), null);
   assert.equal(await redis.client("GETNAME"), "ioredis-test");
+  assert.match(await redis.client("INFO"), new RegExp(` resp=${protocol} `));
   assert.deepEqual(await redis.getBuffer("k"), Buffer.from("v"));
 
   await redis.mset({ a: 1, b: 2, c: 3 });
@@ -44,4 +45,6 @@ async function main(port) {
   await redis.quit();
 }
 
-program("ioredis", main);
+program("ioredis", async (port) => {
+  for (const protocol of [2, 3]) await check(port, protocol);
+});

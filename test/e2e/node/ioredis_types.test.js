@@ -4,8 +4,8 @@ const assert = require("node:assert/strict");
 const Redis = require("ioredis");
 const program = require("./program");
 
-async function main(port) {
-  const redis = new Redis({ port, host: "127.0.0.1", maxRetriesPerRequest: 1, retryStrategy: () => null });
+async function check(port, protocol) {
+  const redis = new Redis({ port, protocol, host: "127.0.0.1", maxRetriesPerRequest: 1, retryStrategy: () => null });
   await redis.flushall();
 
   assert.equal(await redis.rpush("l", "a", "b", "c"), 3);
@@ -44,4 +44,6 @@ async function main(port) {
   await redis.quit();
 }
 
-program("ioredis_types", main);
+program("ioredis_types", async (port) => {
+  for (const protocol of [2, 3]) await check(port, protocol);
+});

@@ -2,8 +2,6 @@
 // Connections may still be open.
 "use strict";
 
-globalThis.crypto ??= require("node:crypto").webcrypto; // LangChain needs this global, which Node 18 lacks
-
 module.exports = (name, main) =>
   main(Number(process.argv[2])).then(
     () => {
