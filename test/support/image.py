@@ -1,7 +1,8 @@
 """Builds the container image from its Dockerfile with buildah, without a registry.
 
 The base is this machine's Debian release from debootstrap, kept in build/roots, and the packages are made from the server under
-test. With BASALT_IMAGE_SUITE=trixie, the base is that release and the Dockerfile compiles the server itself.
+test. With BASALT_IMAGE_SUITE=trixie, the base is that release and the Dockerfile compiles the server itself. The official
+gcc image is then replaced by the base with the GCC of cmake/toolchain.sh, which needs micromamba.
 """
 
 import contextlib
@@ -48,13 +49,27 @@ class Engine:
         # As in Debian's slim images.
         (root / "etc/dpkg/dpkg.cfg.d/slim").write_text(
             "path-exclude /usr/share/man/*\npath-exclude /usr/share/doc/*\npath-include /usr/share/doc/*/copyright\n")
-        run("tar", "-C", root, "--exclude=./src", "-cf", self.directory / "base.tar", ".")
-        self("import", self.directory / "base.tar", "localhost/base")
+        shutil.rmtree(root / portability.TOOLCHAIN, ignore_errors=True)
+        self.import_root(root, "localhost/base")
+        return root
+
+    def import_builder(self, root):
+        """Only the compiler is added, so that the Dockerfile must install CMake."""
+        portability.add_toolchain(root)
+        shutil.rmtree(root / portability.TOOLCHAIN / "tools")
+        self.import_root(root, "localhost/builder", "--change", f"ENV PATH={portability.ENVIRONMENT['PATH']}")
+
+    def import_root(self, root, name, *options):
+        run("tar", "-C", root, "--exclude=./src", "-cf", self.directory / "root.tar", ".")
+        self("import", *options, self.directory / "root.tar", name)
 
     def build(self):
-        suite, options = os.environ.get("BASALT_IMAGE_SUITE"), []
-        self.import_base(suite or platform.freedesktop_os_release()["VERSION_CODENAME"])
-        if not suite:
+        suite = os.environ.get("BASALT_IMAGE_SUITE")
+        root = self.import_base(suite or platform.freedesktop_os_release()["VERSION_CODENAME"])
+        if suite:
+            self.import_builder(root)
+            options = ["--build-arg", "BUILDER=localhost/builder"]
+        else:
             packages = self.directory / "packages"
             run("cpack", "-B", packages, cwd=Path(program_under_test()).parent, umask=0o022)
             options = ["--build-context", f"packages={packages}"]

@@ -5,8 +5,16 @@
 # With `--build-context packages=DIRECTORY`, the .deb files there are installed and nothing is compiled. They must have been
 # built for the Debian release of BASE.
 ARG BASE=debian:13-slim
+# The same Debian release as BASE, with GCC 16 on PATH. CMake 4.4 comes from that release's backports.
+ARG BUILDER=gcc:16-trixie
 
-FROM $BASE AS build
+FROM $BUILDER AS build
+RUN . /etc/os-release && \
+    apt-get update && \
+    mirror=$(apt-get indextargets --format '$(REPO_URI)' 'Label: Debian' | head -n 1) && \
+    echo "deb $mirror $VERSION_CODENAME-backports main" >/etc/apt/sources.list.d/backports.list && \
+    apt-get update && \
+    DEBIAN_FRONTEND=noninteractive apt-get install -y --no-install-recommends cmake/$VERSION_CODENAME-backports
 COPY . /src
 RUN /src/cmake/package.sh
 
