@@ -118,8 +118,8 @@ if(EXISTS ${CMAKE_SOURCE_DIR}/shards/server/main.c)
     set_target_properties(basalt-server PROPERTIES RUNTIME_OUTPUT_DIRECTORY ${CMAKE_BINARY_DIR} ENABLE_EXPORTS ON)
     target_include_directories(basalt-server PRIVATE ${CMAKE_BINARY_DIR}/layers/shards_server_tools/include)
     target_link_libraries(basalt-server PRIVATE shards_server_tools basalt_flags)
-    # INFO shows the build ID. Debian's GCC passes both options by itself, but other builds of GCC do not.
-    target_link_options(basalt-server PRIVATE LINKER:--build-id $<$<BOOL:${CMAKE_POSITION_INDEPENDENT_CODE}>:-pie>)
+    # Debian's GCC passes -pie by itself, but that of the gcc image does not.
+    target_link_options(basalt-server PRIVATE $<$<BOOL:${CMAKE_POSITION_INDEPENDENT_CODE}>:-pie>)
     if(BASALT_INJECTED_SERVER)
         target_sources(basalt-server PRIVATE test/crash/injected_bug_option.c)
     endif()
