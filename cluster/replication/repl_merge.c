@@ -157,7 +157,7 @@ struct repl_extent repl_merge(struct repl_sink sink, const struct buf_span *reco
         heap_replace_top(&m, advance(top) ? top : m.heap[--m.heap_count]); /* I1 */
     }
     end_request(&m);
-    return m.extent;
+    return m.extent; /* NOLINT(clang-analyzer-core.StackAddressEscape): it has no pointer */
 }
 
 /* ---- a size that is fixed in advance ---- */

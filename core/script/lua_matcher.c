@@ -47,7 +47,7 @@ enum opcode {
 
 /* The ASCII characters of each class, as in the C locale. Other letters name no class. */
 static const uint64_t classes['z' - 'a' + 1][2] = {
-    ['a' - 'a'] = {0, LETTERS},
+    ['a' - 'a'] = {0, LETTERS}, /* NOLINT(misc-redundant-expression) */
     ['c' - 'a'] = {BITS(0, 31), BITS(127, 127)},
     ['d' - 'a'] = {BITS('0', '9'), 0},
     ['l' - 'a'] = {0, BITS('a', 'z')},

@@ -69,7 +69,7 @@ static void add(const struct site *site, const void *client, int db, struct byte
 
 Test(watch, an_expired_key_counts_as_changed) {
     struct site site;
-    int client;
+    int client = 0;
     struct bytes key = BYTES_LIT("k");
     begin(&site);
     put(&site, 0, key, START_MS + 10);
@@ -82,7 +82,7 @@ Test(watch, an_expired_key_counts_as_changed) {
 
 Test(watch, a_flush_changes_only_existing_keys) {
     struct site site;
-    int client;
+    int client = 0;
     begin(&site);
     put(&site, 0, BYTES_LIT("there"), ENTRY_NO_EXPIRE);
     add(&site, &client, 0, BYTES_LIT("there"));
