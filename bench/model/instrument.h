@@ -10,7 +10,7 @@
 #include <stddef.h>
 #include <string.h>
 
-void hooks_prefetch(const void *address, int is_for_write, ...);
+__attribute__((access(none, 1))) void hooks_prefetch(const void *address, int is_for_write, ...);
 void hooks_pause(void);
 unsigned long long hooks_ticks(void);
 void *hooks_memmove(void *to, const void *from, size_t len);

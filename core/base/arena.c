@@ -8,12 +8,7 @@
 #include "core/base/mem.h"
 #include "core/base/min_max.h"
 
-#ifdef __has_feature
-#if __has_feature(address_sanitizer)
-#define ARENA_CLANG_ASAN
-#endif
-#endif
-#if defined(__SANITIZE_ADDRESS__) || defined(ARENA_CLANG_ASAN)
+#ifdef __SANITIZE_ADDRESS__
 #include <sanitizer/asan_interface.h>
 enum { ARENA_GAP_BYTES = 1 };
 #else

@@ -23,19 +23,12 @@
 
 #if defined(__SANITIZE_ADDRESS__) || defined(__SANITIZE_THREAD__) || defined(BASALT_LIBC_MALLOC)
 #define MEM_LIBC 1
-#elif defined(__has_feature)
-#if __has_feature(address_sanitizer) || __has_feature(thread_sanitizer) || __has_feature(memory_sanitizer)
-#define MEM_LIBC 1
-#endif
-#endif
-#ifndef MEM_LIBC
+#else
 #define MEM_LIBC 0
 #endif
 
 #if !MEM_LIBC || defined(__SANITIZE_THREAD__)
 #define MEM_HEAPS 1
-#elif defined(__has_feature)
-#define MEM_HEAPS __has_feature(thread_sanitizer)
 #else
 #define MEM_HEAPS 0
 #endif
@@ -44,12 +37,7 @@
 #include <mimalloc.h>
 #endif
 
-#ifdef __has_feature
-#if __has_feature(address_sanitizer)
-#define MEM_CLANG_ASAN
-#endif
-#endif
-#if defined(__SANITIZE_ADDRESS__) || defined(MEM_CLANG_ASAN)
+#ifdef __SANITIZE_ADDRESS__
 #include <sanitizer/asan_interface.h>
 #else
 #define ASAN_POISON_MEMORY_REGION(from, len) (void)0

@@ -117,10 +117,8 @@ void io_uring_send__cancel_missed(struct uring *u, struct io_stream *stream) {
                               io_uring_ring__user_data(u, URING_CANCEL, stream->backend_slot));
 }
 
-#ifdef __has_feature
-#if __has_feature(thread_sanitizer) && __has_include(<sanitizer/linux_syscall_hooks.h>)
+#if defined(__SANITIZE_THREAD__) && __has_include(<sanitizer/linux_syscall_hooks.h>)
 #include <sanitizer/linux_syscall_hooks.h>
-#endif
 #endif
 
 /* TSan sees neither a close by io_uring nor openat. Without this, it takes a file for the socket that had its number

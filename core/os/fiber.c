@@ -20,20 +20,14 @@
 #include <sys/mman.h>
 #include <ucontext.h>
 
-#ifdef __has_feature
-#define FIBER_HAS(feature) __has_feature(feature)
-#else
-#define FIBER_HAS(feature) 0
-#endif
-
-#if defined(__SANITIZE_ADDRESS__) || FIBER_HAS(address_sanitizer)
+#ifdef __SANITIZE_ADDRESS__
 #include <sanitizer/asan_interface.h>
 #define FIBER_IF_ASAN(statement) statement
 #else
 #define FIBER_IF_ASAN(statement) (void)0
 #endif
 
-#if defined(__SANITIZE_THREAD__) || FIBER_HAS(thread_sanitizer)
+#ifdef __SANITIZE_THREAD__
 #include <sanitizer/tsan_interface.h>
 #define FIBER_IF_TSAN(statement) statement
 #else

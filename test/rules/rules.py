@@ -279,11 +279,12 @@ CALL = re.compile(r"(?<![\w.>])(" + "|".join(BANNED + ALLOCATORS) + r")\s*\(")
 
 BEFORE_C23 = {"_Static_assert": "static_assert", "_Alignas": "alignas", "_Alignof": "alignof", "_Thread_local": "thread_local",
               "_Noreturn": "[[noreturn]]", "__typeof__": "typeof", "stdbool.h": "no header",
+              "__has_feature": "__SANITIZE_ADDRESS__ or __SANITIZE_THREAD__, which the scaling model can undefine",
               **{f"__builtin_{name}_overflow": f"ckd_{name} of <stdckdint.h>" for name in ("add", "sub", "mul")}}
 
 
 def rule_c23(tree):
-    """What C23 has is written as in C23."""
+    """What C23 or both compilers have is written in that one way."""
     for source in tree:
         for match in re.finditer(rf"\b({'|'.join(BEFORE_C23)})\b", source.code) if source.is_c else ():
             yield source.path, source.line_of(match.start()), f"instead of {match[1]}, use {BEFORE_C23[match[1]]}"

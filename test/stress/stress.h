@@ -12,12 +12,7 @@
 
 #if defined(__SANITIZE_THREAD__)
 #define STRESS_IS_TSAN 1
-#elif defined(__has_feature)
-#if __has_feature(thread_sanitizer)
-#define STRESS_IS_TSAN 1
-#endif
-#endif
-#ifndef STRESS_IS_TSAN
+#else
 #define STRESS_IS_TSAN 0
 #endif
 
