@@ -10,7 +10,7 @@
 #include "test/workloads/traffic.h"
 
 enum {
-    SHARDS_STEPS_MAX = 6000000,
+    SHARDS_STEPS_MAX = 15000000, /* long pipelines with every value on flash have taken 7 million */
     SHARDS_SETTLE_STEPS = 200000,
     SHARDS_QUIET_STEPS = 2000,
     SHARDS_CLUSTER_ONE_IN = 10,
