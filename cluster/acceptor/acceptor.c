@@ -188,8 +188,9 @@ void acceptor_apply_decisions(struct acceptor *w, const struct acceptor_decision
     /* I5. Without its data, the node could not help the primary to exceed its promise from a failed election. */
     if (decisions->resets != done->resets && w->kept.record.promised != w->kept.record.term)
         acceptor__forget(w);
-    bool has_moved =
-        (w->kept.shard != decisions->shard && w->kept.shard != 0) || decisions->resets != done->resets;
+    bool is_same_shard =
+        w->kept.shard == 0 || w->kept.shard == decisions->shard || w->kept.shard == decisions->former_shard;
+    bool has_moved = !is_same_shard || decisions->resets != done->resets;
     if (has_moved && w->kept.record.group != 0) {
         acceptor__end_membership(w);
         w->link.id = 0;

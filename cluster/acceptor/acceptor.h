@@ -208,6 +208,8 @@ struct acceptor_decisions {
     uint64_t fence;     /* the term to promise */
     uint64_t fetches;   /* counts the requests to fetch from `source`, for that term */
     uint64_t lead;      /* the term that it has won; it applies before the role changes */
+    /* What `shard` was before the node learned its shard's real ID, or 0. That change is no move. */
+    uint64_t former_shard;
     uint64_t shard_ids[ACCEPTOR_MEMBERS_MAX]; /* that the shard's other nodes have announced; the rest is 0 */
     struct acceptor_address source;
     unsigned shard_size; /* the cluster's nodes in the shard; further members have been taken out */

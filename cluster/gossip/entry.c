@@ -221,7 +221,7 @@ uint64_t gossip_version(const struct gossip *g) {
 
 struct gossip_role gossip_role(const struct gossip *g) {
     struct gossip_role role = g->role;
-    role.decisions.shard = keyhash_hash(bytes_cstr(g->myself->shard_id), 0) | 1;
+    role.decisions.shard = gossip_node_hash_shard(g->myself);
     role.decisions.resets = g->reset_count;
     role.decisions.may_stand = !(g->myself->flags & NODE_NO_FAILOVER);
     unsigned id_count = 0;

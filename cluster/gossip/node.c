@@ -59,6 +59,7 @@ struct gossip_node *gossip_node_add(struct gossip *g, const char *id, unsigned f
     *node = (struct gossip_node){.flags = flags, .created_ms = g->now_ms, .index = g->node_count++};
     link_init_head(&node->replicas);
     gossip_random_id(g, node->shard_id);
+    node->is_shard_id_invented = !(flags & NODE_MYSELF);
     gossip_node_rename(g, node, id);
     g->nodes = mem_realloc(g->nodes, g->node_count * sizeof(struct gossip_node *));
     return g->nodes[node->index] = node;
@@ -170,6 +171,11 @@ void gossip_node_make_replica(struct gossip *g, struct gossip_node *node, struct
     link_push_back(&primary->replicas, &node->sibling);
     primary->flags |= NODE_WANTS_REPLICAS;
     memcpy(node->shard_id, primary->shard_id, BUS_ID_CHARS);
+    node->is_shard_id_invented = primary->is_shard_id_invented;
+}
+
+uint64_t gossip_node_hash_shard(const struct gossip_node *node) {
+    return keyhash_hash(bytes_cstr(node->shard_id), 0) | 1;
 }
 
 bool gossip_node_shares_shard(const struct gossip_node *a, const struct gossip_node *b) {

@@ -37,6 +37,9 @@ void gossip_node_make_primary(struct gossip *g, struct gossip_node *node);
 /* Makes the node a replica of `primary`, which is NULL if unknown, and unassigns the node's slots. */
 void gossip_node_make_replica(struct gossip *g, struct gossip_node *node, struct gossip_node *primary);
 
+/* The node's shard as the acceptor knows it; never 0. */
+uint64_t gossip_node_hash_shard(const struct gossip_node *node);
+
 /* Returns whether the two replicate the same data, or did before a failover. */
 bool gossip_node_shares_shard(const struct gossip_node *a, const struct gossip_node *b);
 

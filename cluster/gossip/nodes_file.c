@@ -140,6 +140,7 @@ static bool parse_attribute(struct gossip *g, struct gossip_node *node, struct b
         if (!bus_is_id(value))
             return false;
         memcpy(node->shard_id, value.ptr, value.len);
+        node->is_shard_id_invented = false;
     }
     return true;
 }

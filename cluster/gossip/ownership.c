@@ -16,7 +16,7 @@
 
 void gossip_ownership_leave_shard(struct gossip *g) {
     g->myself->acceptor = (struct acceptor_record){0};
-    g->role.decisions.fence = 0;
+    g->role.decisions.fence = g->role.decisions.former_shard = 0;
     g->version++;
 }
 

@@ -103,9 +103,13 @@ static void on_shard_id(struct gossip *g, struct gossip_node *sender, struct byt
     sender->may_be_successor = false;
     if (sender->primary || bytes_equal(id, bytes_cstr(sender->shard_id)))
         return;
+    if (sender == g->myself->primary)
+        g->role.decisions.former_shard = sender->is_shard_id_invented ? gossip_node_hash_shard(sender) : 0;
     memcpy(sender->shard_id, id.ptr, id.len);
+    sender->is_shard_id_invented = false;
     GOSSIP_EACH_REPLICA(node, sender) {
         memcpy(node->shard_id, id.ptr, id.len);
+        node->is_shard_id_invented = false;
     }
     g->version++;
 }

@@ -378,3 +378,18 @@ def test_a_replica_that_has_had_no_heartbeat_from_its_primary_takes_over_its_slo
     wait_until(lambda: all(any(node.nodes()[new.id].slots) for node in (new, *voters)))
     assert new("CONFIG", "SET", "min-replicas-to-ack", 0) == "OK"  # it has no replica
     wait_until(lambda: new("GET", "{b}") == b"1")
+
+
+def test_a_new_replica_stays_a_member_when_it_learns_the_id_of_its_shard(new_server):
+    """If it left and joined again, a failover at that moment would miss it, which a group with a dead member cannot afford."""
+    primary, other = create_cluster(new_server, 2, args=ACKED)
+    new = Node(new_server, ACKED)
+    with deaf(primary):
+        assert new("CLUSTER", "MEET", "127.0.0.1", other.port, other.bus_port) == "OK"
+        wait_until(lambda: primary.id in new.nodes())
+        replicate(new, primary)
+        await_members(primary, new)
+        assert new("CLUSTER", "MYSHARDID") != primary("CLUSTER", "MYSHARDID")
+    wait_until(lambda: new("CLUSTER", "MYSHARDID") == primary("CLUSTER", "MYSHARDID"))
+    fail_over(primary, new)
+    assert "Failover protection ends" not in new.server.log(1000)
