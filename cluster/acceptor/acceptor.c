@@ -198,7 +198,7 @@ void acceptor_apply_decisions(struct acceptor *w, const struct acceptor_decision
     w->has_changed |= w->kept.shard != decisions->shard && is_member(w);
     w->kept.shard = decisions->shard;
     w->shard_size = decisions->shard_size;
-    memcpy(w->shard_ids, decisions->shard_ids, sizeof w->shard_ids);
+    memcpy(w->member_ids, decisions->member_ids, sizeof w->member_ids);
     if (decisions->fence != done->fence)
         (void)acceptor_fence(w, decisions->fence);
     if (decisions->fetches != done->fetches)

@@ -114,9 +114,9 @@ struct acceptor {
     /* A primary. */
     struct acceptor_record provisional; /* the term and membership until they are confirmed; term 0: none */
     struct acceptor_address address;
-    uint64_t shard_ids[ACCEPTOR_MEMBERS_MAX];
+    uint64_t member_ids[ACCEPTOR_MEMBERS_MAX];
     uint64_t standing_term; /* with which it tries to elect itself */
-    unsigned shard_size;    /* see acceptor_decisions, also for shard_ids */
+    unsigned shard_size;    /* see acceptor_decisions, also for member_ids */
     unsigned former_needed; /* an election may still rely on this `needed` (I11); 0: none can */
     bool has_crashed;       /* and has not been elected since */
     bool may_lack_writes;   /* it has elected itself without a proof */
@@ -210,7 +210,7 @@ struct acceptor_decisions {
     uint64_t lead;      /* the term that it has won; it applies before the role changes */
     /* What `shard` was before the node learned its shard's real ID, or 0. That change is no move. */
     uint64_t former_shard;
-    uint64_t shard_ids[ACCEPTOR_MEMBERS_MAX]; /* that the shard's other nodes have announced; the rest is 0 */
+    uint64_t member_ids[ACCEPTOR_MEMBERS_MAX]; /* announced by the shard's other nodes; the rest is 0 */
     struct acceptor_address source;
     unsigned shard_size; /* the cluster's nodes in the shard; further members have been taken out */
 };

@@ -66,7 +66,7 @@ static bool is_write_quorum(const struct acceptor *w, unsigned replicas) {
 /* A member that has left the shard can still be connected, or seem so. It must not pass for one that is away. */
 static bool is_in_shard(const struct acceptor *w, uint64_t id) {
     for (size_t i = 0; i < ACCEPTOR_MEMBERS_MAX; i++)
-        if (w->shard_ids[i] == id)
+        if (w->member_ids[i] == id)
             return true;
     return id == w->kept.record.id;
 }

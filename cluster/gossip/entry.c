@@ -231,7 +231,7 @@ struct gossip_role gossip_role(const struct gossip *g) {
             continue;
         role.decisions.shard_size++;
         if (node != g->myself && node->acceptor.id != 0 && id_count < ACCEPTOR_MEMBERS_MAX)
-            role.decisions.shard_ids[id_count++] = node->acceptor.id;
+            role.decisions.member_ids[id_count++] = node->acceptor.id;
     }
     return role;
 }

@@ -147,7 +147,7 @@ static bool is_requesting(const struct gossip *g) {
            ((me->primary->flags & NODE_FAIL) || g->manual.is_ready) && gossip_fencing_can_succeed(g, NULL);
 }
 
-/* The acceptor gets the IDs of the shard with each version, and needs them only to take out a surplus member. */
+/* The acceptor gets the member IDs with each new version, and needs them only to take out a surplus member. */
 static void pass_on_ids(struct gossip *g) {
     unsigned count = 1;
     if (!g->has_new_acceptor_id || gossip_is_replica(g->myself))

@@ -69,7 +69,7 @@ struct gossip_node {
     char id[BUS_ID_SIZE], shard_id[BUS_ID_SIZE];
     struct bus_address address;
     bool has_extensions, is_valkey; /* from its last heartbeat */
-    bool is_shard_id_invented;      /* by this node, because the shard's primary has not announced it yet */
+    bool is_shard_id_invented;      /* shard_id is random: the shard's primary has not announced it yet */
     unsigned marks;                 /* enum bus_mark, as last announced; forecast.c sets them */
     struct buf hostname, nodename;
     unsigned index; /* in gossip.nodes */

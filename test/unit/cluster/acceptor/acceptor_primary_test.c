@@ -167,7 +167,7 @@ Test(acceptor_primary, a_replica_without_the_setting_joins_only_while_the_group_
 static void set_shard(struct group *g, int one, int other) {
     struct acceptor_decisions decisions = {
         .shard_size = other == NONE ? 2 : 3,
-        .shard_ids = {record_of(g, one).id, other == NONE ? 0 : record_of(g, other).id}};
+        .member_ids = {record_of(g, one).id, other == NONE ? 0 : record_of(g, other).id}};
     acceptor_apply_decisions(&g->nodes[0].w, &(struct acceptor_decisions){0}, &decisions);
 }
 
