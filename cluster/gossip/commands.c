@@ -103,7 +103,7 @@ static void run_reset(struct gossip *g, const struct gossip_request *r) {
     g->reset_count++;
     g->version++;
     g->bans.count = 0;
-    g->down_until_ms = 0;
+    g->down_until_ms = g->informed_ms = 0;
     g->manual = (struct gossip_manual_failover){0};
     if (is_hard) {
         g->current_epoch = g->last_vote_epoch = me->config_epoch = 0;

@@ -177,12 +177,27 @@ void gossip_health_tick(struct gossip *g) {
     gossip_link_close_anonymous(g, g->now_ms - 2 * handshake_ms);
 }
 
+/* True once this node would have heard of a successor. A voter names that only after its PONG, in an UPDATE on the bus
+ * link that it opens itself, and may not have heard of it yet. So a node that has been away waits as long after the
+ * answers of a majority as it stays down after a restart. */
+static bool is_informed(struct gossip *g) {
+    if (g->informed_ms == 0) {
+        unsigned answered = 0;
+        GOSSIP_EACH_NODE(node, g) {
+            answered += node->slot_count != 0 && (node == g->myself || (node->pong_ms != 0 && node->inbound));
+        }
+        if (answered < gossip_quorum(g))
+            return false;
+        g->informed_ms = g->now_ms + (g->down_until_ms != 0 ? RESTART_MS : 0);
+    }
+    return g->now_ms >= g->informed_ms;
+}
+
 void gossip_health_evaluate(struct gossip *g) {
-    unsigned covered = 0, reachable = 0, answered = 0;
+    unsigned covered = 0, reachable = 0;
     GOSSIP_EACH_NODE(node, g) {
         covered += node->flags & NODE_FAIL ? 0 : node->slot_count;
         reachable += node->slot_count != 0 && !(node->flags & NODE_FAILING);
-        answered += node->slot_count != 0 && (node == g->myself || node->pong_ms != 0);
     }
     bool has_majority = reachable >= gossip_quorum(g);
     if (!has_majority && g->size != 0)
@@ -197,7 +212,7 @@ void gossip_health_evaluate(struct gossip *g) {
         g->version++;
     }
     /* As in Redis, a restarted node is up until it finds the others failing. Only they know if it has been replaced. */
-    unsigned may_found = is_up && !gossip_is_replica(g->myself) && answered >= gossip_quorum(g);
+    unsigned may_found = is_informed(g) && is_up && !gossip_is_replica(g->myself);
     g->version += g->role.decisions.may_found != may_found;
     g->role.decisions.may_found = may_found;
     g->evaluated_version = g->version;

@@ -211,6 +211,7 @@ struct gossip {
     bool has_new_acceptor_id;
     /* After a restart or partition, a primary stays down until then, to learn whether it was replaced. */
     int64_t down_until_ms;
+    int64_t informed_ms;   /* from then on it would know of a successor; 0 until a majority has answered */
     unsigned reset_count;  /* see struct cluster_view */
     int64_t replicated_ms; /* when a replica's data was last known to be current */
     bool has_save_error;   /* see gossip_progress */

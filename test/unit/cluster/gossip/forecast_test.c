@@ -3,64 +3,11 @@
 
 #include "cluster/gossip/failover.h"
 #include "cluster/gossip/heartbeat.h"
-#include "cluster/gossip/link.h"
-#include "cluster/gossip/node.h"
+#include "test/unit/cluster/gossip/held_links.h"
 
 #include <criterion/criterion.h>
 
-enum { EMPTY, KEEPER, COPIER, VOTER, NODE_COUNT };
-
-/* out[a][b] is the bus link that a has opened to b, and in[a][b] is its end at b. Nothing is ever flushed, so a test
- * decides when the output of a link arrives. */
-struct shard_nodes {
-    struct gossip *g[NODE_COUNT];
-    struct gossip_link *out[NODE_COUNT][NODE_COUNT], *in[NODE_COUNT][NODE_COUNT];
-};
-
-static void ignore_log([[maybe_unused]] void *ctx, [[maybe_unused]] enum loglevel level,
-                       [[maybe_unused]] const char *text) {
-}
-
-static void *pretend_connect([[maybe_unused]] void *ctx, struct gossip_link *link,
-                             [[maybe_unused]] const struct bus_address *address) {
-    return link;
-}
-
-static void pretend_close([[maybe_unused]] void *ctx, [[maybe_unused]] void *socket) {
-}
-
-static void carry(struct gossip_link *from, struct gossip_link *to) {
-    gossip_link_receive(to, buf_bytes(&from->out));
-    buf_deinit(&from->out);
-}
-
-static void deliver(struct shard_nodes *s, int from, int to) {
-    carry(s->out[from][to], s->in[from][to]);
-}
-
-static void deliver_answers(struct shard_nodes *s, int from, int to) {
-    carry(s->in[to][from], s->out[to][from]);
-}
-
-static struct gossip *load_node(int index) {
-    static const struct gossip_env env = {
-        .log = ignore_log, .connect = pretend_connect, .close = pretend_close};
-    struct gossip *g = gossip_new(&(struct gossip_options){
-        .env = &env, .secret = "0123456789012345678901234567890123456789", .now_ms = 1});
-    struct buf file = {0};
-    for (int i = 0; i < NODE_COUNT; i++) {
-        buf_printf(&file, "%040d 127.0.0.1:%d@%d %s", i + 1, i + 1, i + 11, i == index ? "myself," : "");
-        if (i == KEEPER || i == COPIER)
-            buf_printf(&file, "slave %040d 0 0 0 connected\n", EMPTY + 1);
-        else
-            buf_printf(&file, "master - 0 0 %d connected %d\n", i + 1, i);
-    }
-    BUF_PUT_LIT(&file, "vars currentEpoch 5 lastVoteEpoch 0\n");
-    cr_assert(gossip_load(g, buf_bytes(&file), &(struct buf){0}));
-    buf_deinit(&file);
-    g->settings.timeout_ms = g->settings.ping_interval_ms = 600000;
-    return g;
-}
+enum { EMPTY = PRIMARY, KEEPER = FIRST_REPLICA, COPIER = SECOND_REPLICA };
 
 static void report(struct gossip *g, struct gossip_progress progress) {
     gossip_report(g, &progress); /* derives the role */
@@ -80,11 +27,8 @@ static void resign(struct shard_nodes *s) {
         gossip_tick(s->g[a], (struct gossip_fitness){0});
     for (int a = 0; a < NODE_COUNT; a++) {
         for (int b = 0; b < NODE_COUNT; b++) {
-            if (a == b)
-                continue;
-            s->out[a][b] = gossip_node_find(s->g[a], bytes_cstr(s->g[b]->myself->id))->outbound;
-            s->in[a][b] = gossip_link_accept(s->g[b], s, "127.0.0.1", "127.0.0.1");
-            deliver(s, a, b);
+            if (a != b)
+                accept_link(s, a, b);
         }
     }
     gossip_tick(s->g[EMPTY], (struct gossip_fitness){.is_failing = true, .is_superseded = true});
