@@ -7,7 +7,8 @@
 It takes two hours or more on two idle cores. It needs root, for network namespaces, memtier_benchmark with TLS, memcached, fio and valgrind on PATH,
 python3-matplotlib, python3-doc, and the packages of `cmake/setup.sh test` and `long`. FOLDER is that of bench/suite. BASALT_PEER_MODULES lists the files of Redis's modules.
 The earlier version of Basalt, which some benchmarks need, is built from the git history.
-A benchmark whose data in docs/perf is of this commit is skipped, so the same command continues an interrupted run."""
+A benchmark whose data in docs/perf is of this commit is skipped, so the same command continues an interrupted run, and repeats only
+the benchmarks that have failed. Commits that change only results or documents do not count."""
 
 import argparse
 import json
@@ -75,7 +76,7 @@ RUNS = {
 }
 
 
-def measured_commit(name):
+def saved_commit(name):
     return json.loads(host.read(report.DIRECTORY / f"{name}.json", "{}")).get("machine", {}).get("commit")
 
 
@@ -86,6 +87,18 @@ def build(pending):
         subprocess.run(["cmake", "--build", f"build/{preset}", "--target", *targets], cwd=host.ROOT, check=True)
 
 
+def run_all(commands):
+    """Runs each benchmark, also after one has failed, because nobody watches for hours. Returns the names of those that failed."""
+    failed = []
+    for done, (name, command) in enumerate(commands.items(), 1):
+        print(f"==== {time.strftime('%T')} {name} ({done} of {len(commands)})", flush=True)
+        script, *arguments = shlex.split(command)
+        if subprocess.run([sys.executable, host.ROOT / "bench" / script, *arguments], check=False).returncode != 0:
+            print(f"==== {name} has failed", flush=True)
+            failed.append(name)
+    return failed
+
+
 def main():
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--redis", required=True, type=launch.Program, help="the server of Redis 8.8")
@@ -94,7 +107,7 @@ def main():
     parser.add_argument("--trace", nargs="+", default=["zipf", "recency"], help="files or generators for the flash tier's miss ratios")
     parser.add_argument("--only", action="append", choices=RUNS, help="run only this benchmark; may be repeated")
     options = parser.parse_args()
-    commit = host.describe()["commit"]
+    commit = host.measured_commit()
     if not commit.isalnum():
         parser.error("commit your changes first: the results name the commit that they belong to")
     threads = len(os.sched_getaffinity(0))
@@ -102,19 +115,16 @@ def main():
              "threaded": f"Valkey 9.1, {threads} I/O threads={shlex.quote(options.valkey.path)} --io-threads {threads}",
              "one_shard": f"one shard={shlex.quote(launch.KNOWN['basalt'])} --shards 1",
              "redis_path": options.redis.path, "suite": options.suite, "state": host.ROOT / "build" / f"suite-{commit}.jsonl"}  # fmt: skip
-    pending = [name for name in options.only or RUNS if measured_commit(name) != commit]
+    pending = [name for name in options.only or RUNS if saved_commit(name) != commit]
     if "suite" in pending and not options.suite:
         parser.error("give --suite, or select other benchmarks with --only")
     build(pending)
     if any("{last_version}" in RUNS[name] for name in pending):
         words["last_version"] = earlier_server(EARLIER_VERSIONS[-1])
     quoted = {word: shlex.quote(str(value)) for word, value in words.items()} | {"traces": shlex.join(options.trace)}
-    for done, name in enumerate(pending, 1):
-        print(f"==== {time.strftime('%T')} {name} ({done} of {len(pending)})", flush=True)
-        script, *arguments = shlex.split(RUNS[name].format_map(quoted))
-        if subprocess.run([sys.executable, host.ROOT / "bench" / script, *arguments], check=False).returncode != 0:
-            raise SystemExit(f"{name} has failed: remove the cause, then run the same command to continue")
-    return subprocess.run([sys.executable, host.ROOT / "docs/tools/gen_perf_docs.py"], check=False).returncode
+    failed = run_all({name: RUNS[name].format_map(quoted) for name in pending})
+    status = subprocess.run([sys.executable, host.ROOT / "docs/tools/gen_perf_docs.py"], check=False).returncode
+    return f"{', '.join(failed)} failed: remove the cause, then run the same command to continue" if failed else status
 
 
 if __name__ == "__main__":

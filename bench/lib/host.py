@@ -7,6 +7,7 @@ import platform
 import subprocess
 
 ROOT = pathlib.Path(__file__).resolve().parents[2]
+MEASURED_PATHS = ":!docs", ":!README.md", ":!CHANGELOG.md", ":!findings"  # the others hold results or text, and change no result
 
 
 def read(path, default=""):
@@ -42,12 +43,15 @@ def is_virtual():
     return "hypervisor" in read("/proc/cpuinfo")
 
 
+def measured_commit():
+    """The last commit that can change a result. It stays the same when results are committed, so a run can continue afterwards."""
+    commit = output("git", "log", "-1", "--format=%h", "--abbrev=12", "--", *MEASURED_PATHS)
+    return commit + " with local changes" * bool(output("git", "status", "--porcelain", "--untracked-files=no", "--", *MEASURED_PATHS))
+
+
 def describe():
     """One dict of strings, in the order in which it is printed."""
     memory_kib = next((line.split()[1] for line in read("/proc/meminfo").splitlines() if line.startswith("MemTotal")), "0")
-    commit = output("git", "rev-parse", "--short=12", "HEAD")
-    if output("git", "status", "--porcelain", "--untracked-files=no", "--", ":!docs", ":!README.md"):  # they hold the results
-        commit += " with local changes"
     return {
         "CPU": cpu_model() + (" (virtual machine)" if is_virtual() else ""),
         "cores": str(os.cpu_count()),
@@ -56,6 +60,6 @@ def describe():
         "kernel": platform.release(),
         "governor": read("/sys/devices/system/cpu/cpu0/cpufreq/scaling_governor", "none"),
         "transparent huge pages": read("/sys/kernel/mm/transparent_hugepage/enabled", "unknown"),
-        "commit": commit,
+        "commit": measured_commit(),
         "date": datetime.date.today().isoformat(),
     }
