@@ -133,7 +133,8 @@ void gossip_tick(struct gossip *g, struct gossip_fitness fitness) {
     gossip_failover_make_way(g);
     gossip_fencing_tick(g);
     gossip_moves_tick(g);
-    if (!g->is_up || !(g->myself->primary || g->role.decisions.may_found))
+    /* These change with time and with answers, which raise no version. */
+    if (!g->is_up || g->informed_ms == 0 || !(g->myself->primary || g->role.decisions.may_found))
         evaluate_state(g);
     if (g->manual.replica && g->manual.has_offset)
         gossip_heartbeat_ping(g, g->manual.replica);

@@ -9,9 +9,8 @@
 
 enum { TICK_MS = 100, LONG_MS = 60000 };
 
-/* Ticks the primary for that long. Returns whether it could have founded a membership at any time. */
-static bool may_found_within(struct shard_nodes *s, int duration_ms) {
-    struct gossip *g = s->g[PRIMARY];
+/* Ticks a node for that long. Returns whether it could have founded a membership at any time. */
+static bool may_found_within(struct gossip *g, int duration_ms) {
     bool may_found = false;
     for (int ms = 0; ms < duration_ms; ms += TICK_MS) {
         gossip_set_clock(g, g->now_ms + TICK_MS, g->now_ms + TICK_MS);
@@ -30,7 +29,7 @@ static void return_before_voter(struct shard_nodes *s, bool is_replaced) {
     struct bytes replica_id = bytes_cstr(gossip_next_in_shard(s->g[PRIMARY], s->g[PRIMARY]->myself)->id);
     if (is_replaced)
         gossip_ownership_on_update(s->g[VOTER], gossip_node_find(s->g[VOTER], replica_id), &claim);
-    cr_assert_not(may_found_within(s, LONG_MS));
+    cr_assert_not(may_found_within(s->g[PRIMARY], LONG_MS));
     cr_assert(s->g[PRIMARY]->is_up);
     accept_link(s, PRIMARY, VOTER);
     deliver_answers(s, VOTER, PRIMARY);
@@ -49,13 +48,13 @@ static void free_nodes(struct shard_nodes *s) {
 Test(health, a_replaced_primary_founds_no_membership_before_the_update_that_follows_the_pong) {
     struct shard_nodes s;
     return_before_voter(&s, true);
-    cr_assert_not(may_found_within(&s, LONG_MS), "the voter has no bus link for its UPDATE");
+    cr_assert_not(may_found_within(s.g[PRIMARY], LONG_MS), "the voter has no bus link for its UPDATE");
     connect_voter(&s);
-    cr_assert_not(may_found_within(&s, 1000), "the voter has yet to get the outdated claim");
+    cr_assert_not(may_found_within(s.g[PRIMARY], 1000), "the voter has yet to get the outdated claim");
     deliver_answers(&s, PRIMARY, VOTER);
     deliver(&s, VOTER, PRIMARY);
     cr_assert(gossip_is_replica(s.g[PRIMARY]->myself));
-    cr_assert_not(may_found_within(&s, LONG_MS));
+    cr_assert_not(may_found_within(s.g[PRIMARY], LONG_MS));
     free_nodes(&s);
 }
 
@@ -63,6 +62,38 @@ Test(health, a_primary_that_nobody_has_replaced_may_found_a_membership_without_i
     struct shard_nodes s;
     return_before_voter(&s, false);
     connect_voter(&s);
-    cr_assert(may_found_within(&s, 2500));
+    cr_assert(may_found_within(s.g[PRIMARY], 2500));
     free_nodes(&s);
+}
+
+Test(health, a_replica_that_has_restarted_long_ago_may_found_a_membership_as_soon_as_it_is_promoted) {
+    struct shard_nodes s;
+    for (int node = 0; node < NODE_COUNT; node++) {
+        s.g[node] = load_node(node);
+        gossip_tick(s.g[node], (struct gossip_fitness){0});
+    }
+    struct gossip *g = s.g[FIRST_REPLICA];
+    for (int node = 0; node < NODE_COUNT; node++) {
+        if (node == FIRST_REPLICA)
+            continue;
+        accept_link(&s, FIRST_REPLICA, node);
+        deliver_answers(&s, node, FIRST_REPLICA);
+        accept_link(&s, node, FIRST_REPLICA);
+    }
+    cr_assert_not(may_found_within(g, LONG_MS));
+    const struct gossip_node *old = g->myself->primary;
+    gossip_node_make_primary(g, g->myself);
+    gossip_slots_assign(g, gossip_node_slots(old), g->myself);
+    cr_assert(may_found_within(g, TICK_MS));
+    for (int node = 0; node < NODE_COUNT; node++)
+        gossip_free(s.g[node]);
+}
+
+Test(health, a_new_primary_may_found_a_membership_at_once) {
+    static const struct gossip_env env = {.log = ignore_log};
+    struct gossip *g = gossip_new(&(struct gossip_options){
+        .env = &env, .secret = "0123456789012345678901234567890123456789", .now_ms = 1});
+    gossip_slot_assign(g, 0, g->myself);
+    cr_assert(may_found_within(g, TICK_MS));
+    gossip_free(g);
 }
