@@ -221,6 +221,7 @@ if(BASALT_YIELD)
                 "group_sim;1;731200581" # a destination is replaced while it saves its claim to a slot
                 "group_sim;1;842300034" # the primary of a new cluster shard fails before it has named its group
                 "group_sim;1;900031" # the same, on machines that have served an earlier shard
+                "group_sim;1;120623767" # a replica takes over after ACCEPT-DATA, before it has adopted the new membership
                 "cluster_sim;1;15" # a replica that has been removed stands without a proof
                 "shards_sim;1;128" # flash writes fail while the shard lock prevents evictions
                 "shards_sim;1;266" # a write follows an EXEC that pauses writes, and has waited for compressed values

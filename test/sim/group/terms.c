@@ -7,6 +7,7 @@
  *       A new sentinel also retraces elections. Its epoch needs no term of its own, but must not exceed the winner's.
  *   I4  A cluster replica becomes a primary only together with a new term, which it has promised.
  *       The exception is a new group in which no primary has counted a replica yet. Its failovers are Redis's.
+ *       REPLGROUP ACCEPT-DATA makes the group new for the nodes that follow its term.
  *   I5  No sentinel sends SLAVEOF NO ONE. A loading node refuses that command, so I3 would rarely notice it.
  *
  * A term may last only milliseconds, so INFO could miss it. This file therefore wraps the server's functions. */
@@ -28,9 +29,10 @@ struct tenure {
 };
 
 struct watched_node {
-    int64_t off_until_ms; /* it has had min-replicas-to-ack 0 */
-    size_t tenure;        /* 1 + the index of its latest; 0: it has last counted replicas without a term */
-    uint64_t group;       /* of its record; 0: none */
+    int64_t off_until_ms;   /* it has had min-replicas-to-ack 0 */
+    size_t tenure;          /* 1 + the index of its latest; 0: it has last counted replicas without a term */
+    uint64_t group;         /* of its record; 0: none */
+    uint64_t newcomer_term; /* acceptor_record_newcomer_term of its record */
     unsigned unpublished_terms;       /* that it has won, and no epoch has used yet */
     struct DYNARRAY(uint64_t) epochs; /* that name it */
     struct DYNARRAY(uint64_t) promises;
@@ -40,6 +42,7 @@ struct watched_node {
 
 static struct {
     struct DYNARRAY(struct tenure) tenures;
+    struct DYNARRAY(uint64_t) accepted_terms;    /* that REPLGROUP ACCEPT-DATA has begun */
     struct watched_node nodes[MACHINES_MAX + 1]; /* by host */
     bool is_force_allowed;
     unsigned exchanges;
@@ -84,9 +87,12 @@ static size_t note_tenure(const struct acceptor_record *record, int port) {
 
 /* A node that has not heard its group's name yet is judged by the nodes that it was deployed with. */
 static bool is_in_new_group(unsigned host) {
-    uint64_t name = terms.nodes[host].group;
+    uint64_t name = terms.nodes[host].group, followed = terms.nodes[host].newcomer_term;
+    bool is_accepted = has_number(terms.accepted_terms.items, terms.accepted_terms.count, followed);
     for (size_t i = 0; i < terms.tenures.count; i++) {
         const struct tenure *tenure = &terms.tenures.items[i];
+        if (is_accepted && tenure->term < followed)
+            continue;
         if (name != 0 ? tenure->group == name : tenure->deployed_in == deployment.nodes[host - 1].group)
             return false;
     }
@@ -175,6 +181,14 @@ WRAP(void, acceptor_update, (struct acceptor *w, const struct acceptor_facts *fa
         *until_ms = facts->needed == 0 ? MACHINE_NEVER : simulation_now_ms();
     __real_acceptor_update(w, facts);
     terms.nodes[calling_machine()->host].group = acceptor_view(w)->group;
+    terms.nodes[calling_machine()->host].newcomer_term = acceptor_record_newcomer_term(acceptor_view(w));
+}
+
+WRAP(const char *, acceptor_accept_data, (struct acceptor *w), (w)) {
+    const char *error = __real_acceptor_accept_data(w);
+    if (error == NULL && w->kept.record.group != 0)
+        DYNARRAY_PUSH(&terms.accepted_terms, acceptor_view(w)->term);
+    return error;
 }
 
 WRAP(void, acceptor_lead, (struct acceptor *w, uint64_t term), (w, term)) {
