@@ -209,11 +209,12 @@ def tally_ctest(report, tally):
     return skipped
 
 
-def ctest(build_dir, labels, tally, jobs=JOBS, env=None, names=".*"):
-    """Runs the tests that have one of the labels and one of the names. None of them may skip."""
+def ctest(build_dir, labels, tally, jobs=JOBS, env=None, names=".*", without=None):
+    """Runs the tests that have one of the labels and one of the names, and lack the label `without`. None of them may skip."""
     with tempfile.TemporaryDirectory() as directory:
         report, log = Path(directory) / "ctest.xml", Path(directory) / "log"
         status = call("ctest", "--test-dir", build_dir, "-L", f"^({labels})$", "-R", f"^({names})$", "-j", jobs, "--quiet",
+                      *(["-LE", f"^{without}$"] if without else []),
                       "--output-on-failure", "--no-tests=error", "--output-junit", str(report), "--output-log", str(log),
                       "--test-output-size-passed", "10000000", "--test-output-size-failed", "10000000",
                       env={"CRITERION_VERBOSITY_LEVEL": "1", **(env or {})}, check=False)  # otherwise Criterion hides skips
@@ -365,7 +366,7 @@ def stage_release(tier, _tally):
 def stage_asan(tier, tally):
     """ASan and UBSan: unit tests, simulators, the fuzz corpus, and the end-to-end tests marked smoke"""
     build("asan", tier)
-    every((ctest, "build/asan", "unit|sim|corpus", tally, JOBS, {"BASALT_LONG": tier.asan_share}),
+    every((lambda: ctest("build/asan", "unit|sim|corpus", tally, env={"BASALT_LONG": tier.asan_share}, without=tier.asan_omits),),
           (smoke_tests, "asan", tier, tier.asan_matrix, tally))
 
 
@@ -653,6 +654,7 @@ class Tier:
     asan_flags: str = "-fsanitize-undefined-trap-on-error"
     asan_seeds: int = 5  # per simulator
     asan_share: str = "0.1"  # like dev_share
+    asan_omits: str = "regression"  # a label of tests that the dev stage runs too: cmake/tests.cmake
     asan_unit_use_after_return: bool = False  # see cmake/tests.cmake
     asan_matrix: int = 1  # configurations per test, 0 for all: test/support/matrix.py
     e2e_matrix: int = 1
@@ -671,7 +673,7 @@ TIERS = {
     # The matrix stages replace e2e.
     "long": Tier(stages=tuple(name for name in STAGES if name != "e2e"), dev_target="all",
                  dev_labels="unit|sim|stress|long", dev_share="1", release_target="all", asan_flags="", asan_seeds=300,
-                 asan_share="1", asan_unit_use_after_return=True, asan_matrix=0, e2e_matrix=0,
+                 asan_share="1", asan_omits="", asan_unit_use_after_return=True, asan_matrix=0, e2e_matrix=0,
                  model_arguments=("long",), tsan_flags="", has_new_seed=True),
 }
 
