@@ -7,7 +7,7 @@ import platform
 import subprocess
 
 ROOT = pathlib.Path(__file__).resolve().parents[2]
-MEASURED_PATHS = ":!docs", ":!README.md", ":!CHANGELOG.md", ":!findings"  # the others hold results or text, and change no result
+MEASURED_PATHS = ":!docs", ":!README.md", ":!CHANGELOG.md", ":!findings"  # git pathspecs: all files except results and documents
 
 
 def read(path, default=""):

@@ -133,7 +133,7 @@ void gossip_tick(struct gossip *g, struct gossip_fitness fitness) {
     gossip_failover_make_way(g);
     gossip_fencing_tick(g);
     gossip_moves_tick(g);
-    /* These change with time and with answers, which raise no version. */
+    /* is_up and may_found also depend on the time and on PONGs, for which gossip_flush does not evaluate them. */
     if (!g->is_up || g->informed_ms == 0 || !(g->myself->primary || g->role.decisions.may_found))
         evaluate_state(g);
     if (g->manual.replica && g->manual.has_offset)

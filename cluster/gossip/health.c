@@ -177,9 +177,9 @@ void gossip_health_tick(struct gossip *g) {
     gossip_link_close_anonymous(g, g->now_ms - 2 * handshake_ms);
 }
 
-/* True once this node would have heard of a successor. A voter names that only after its PONG, in an UPDATE on the bus
- * link that it opens itself, and may not have heard of it yet. So a node that has been away waits as long after the
- * answers of a majority as it stays down after a restart. */
+/* True once this node should have heard whether a replica has replaced it. A voter reports that in an UPDATE on the bus
+ * link that the voter opens, which can arrive after its PONG. So a node that has restarted or lost the majority waits
+ * RESTART_MS after a majority of the voters has first answered. */
 static bool is_informed(struct gossip *g) {
     if (g->informed_ms == 0) {
         unsigned answered = 0;

@@ -1,4 +1,4 @@
-/* health_test.c: when a restarted primary may found a membership. As in Redis's cluster bus, a voter answers a
+/* health_test.c: when a restarted primary may found a membership. A voter answers a
  * replaced primary's PING on the bus link that brought it, and names the successor in an UPDATE on the other one. */
 #include "cluster/gossip/health.h"
 
