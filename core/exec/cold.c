@@ -140,7 +140,7 @@ struct entry *cold_take(const struct cold_key *key) {
 
 void cold_promote(struct cold_key *key) {
     struct entry *value = store_take(key->engine, key->entry, true, key->ks);
-    hash_share(value, key->engine->hash_names);
+    hash_share(value, databases_hash_names(key->engine, keyspace_db(key->ks)));
     keyspace_tier_exchange(key->ks, key->hash, key->entry, value);
     entry_free(key->entry);
     key->entry = value;

@@ -9,6 +9,7 @@
 #include "core/config/sections/memory.h"
 #include "core/exec/command_counters.h"
 #include "core/exec/engine_counters.h"
+#include "core/value/hash_names.h"
 
 void databases_init(struct engine *e) {
     int count = MIN_OF(e->db_count, CONFIG_DB_LIMIT_END);
@@ -110,8 +111,24 @@ uint64_t databases_limit_bytes(const struct engine *e, int db) {
 
 size_t databases_used_bytes(const struct engine *e, int db) {
     const struct keyspace *ks = engine_find_db(e, db);
-    return (db == 0 ? e->indexes.bytes : 0) +
-           (ks != NULL ? keyspace_bytes(ks) + keyspace_table_bytes(ks) + keyspace_absent_bytes(ks) : 0);
+    size_t index_bytes = db == 0 ? e->indexes.bytes : 0;
+    if (ks == NULL)
+        return index_bytes;
+    return index_bytes + keyspace_bytes(ks) + keyspace_table_bytes(ks) + keyspace_absent_bytes(ks) +
+           hash_names_store_db_bytes(e->hash_names, db);
+}
+
+struct hash_names_pool *databases_hash_names(const struct engine *e, int db) {
+    return hash_names_store_pool(e->hash_names, db);
+}
+
+bool databases_sweep_hash_names(struct engine *e, size_t count) {
+    static_assert(KEYSPACE_DB_BITS == 64, "the store's bits are those of keyspace_db_bit");
+    bool has_freed = hash_names_store_sweep(e->hash_names, count);
+    for (uint64_t bits = hash_names_store_take_changed_dbs(e->hash_names); bits != 0; bits &= bits - 1)
+        for (int db = __builtin_ctzll(bits); db < e->databases->count; db += KEYSPACE_DB_BITS)
+            databases_group(e, db)->changed_dbs |= keyspace_db_bit(db);
+    return has_freed;
 }
 
 /* ---- counters ---- */

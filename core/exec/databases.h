@@ -9,6 +9,8 @@
 
 #include "core/exec/exec.h"
 
+struct hash_names_pool;
+
 enum database_counter { DATABASE_HITS, DATABASE_MISSES, DATABASE_EVICTIONS, DATABASE_COUNTER_COUNT };
 
 struct database {
@@ -65,9 +67,16 @@ static inline struct keyspace_totals *databases_group(const struct engine *e, in
 #define DATABASES_TOTAL(engine, field)                                                                       \
     ((engine)->databases->unlimited.field + (engine)->databases->limited.field)
 
-/* The memory that counts towards a database's limit on this shard: its keys, values and table, wherever they are, and
- * in database 0 the search indexes. Deleted values do not count, even if they are not yet freed. O(1). */
+/* The memory that counts towards a database's limit on this shard: its keys, values and table, wherever they are, the
+ * field names that its hashes share, and in database 0 the search indexes. Deleted values do not count, even if they
+ * are not yet freed. O(1). */
 size_t databases_used_bytes(const struct engine *e, int db);
+
+/* The pool in which the hashes of a database share their field names. Unlike the limit, it follows SWAPDB. */
+struct hash_names_pool *databases_hash_names(const struct engine *e, int db);
+
+/* Does hash_names_store_sweep, and marks the databases whose pools have changed in size. Call it on every tick. */
+bool databases_sweep_hash_names(struct engine *e, size_t count);
 
 /* ---- counters ----
  *

@@ -30,7 +30,6 @@ void engine_init(struct engine *e, const struct config *config, uint64_t hash_se
     e->dbs = mem_zalloc((size_t)e->db_count * sizeof(struct keyspace *));
     e->expire_schedule = expire_schedule_new();
     e->hash_seed = hash_seed;
-    e->hash_names = hash_names_pool_new(hash_seed);
     e->config = config;
     e->shard_index = shard_index;
     e->shard_count = shard_count;
@@ -39,6 +38,7 @@ void engine_init(struct engine *e, const struct config *config, uint64_t hash_se
     buf_init(&e->effects);
     e->effects_db = -1;
     databases_init(e);
+    e->hash_names = hash_names_store_new(hash_seed, e->databases->count);
     rng_init(&e->rng, hash_seed ^ (0x9e3779b97f4a7c15u * (shard_index + 1)));
     e->allowance = BUDGET_ALLOWANCE;
     exec_init_work(&e->work);
@@ -73,7 +73,7 @@ void engine_deinit(struct engine *e) {
         keyspace_free(e->dropped.items[i]);
     DYNARRAY_DEINIT(&e->dropped);
     lazyfree_deinit(&e->lazyfree);
-    hash_names_pool_free(e->hash_names);
+    hash_names_store_free(e->hash_names);
     buf_deinit(&e->effects);
     buf_deinit(&e->skip_marks);
     databases_deinit(e);
@@ -175,7 +175,7 @@ void engine_flush_dbs(struct engine *e, int first, int last) {
 }
 
 void engine_replace_dbs(struct engine *e, struct engine *from) {
-    struct hash_names_pool *old_names = e->hash_names;
+    struct hash_names_store *old_names = e->hash_names;
     e->hash_names = from->hash_names;
     from->hash_names = old_names;
     for (int db = 0; db < e->db_count; db++) {
@@ -198,6 +198,7 @@ void engine_swap_dbs(struct engine *e, int a, int b) {
         e->compressor->ops->on_swap(e->compressor, a, b);
     reset_indexes(e, a);
     reset_indexes(e, b);
+    hash_names_store_swap(e->hash_names, a, b);
     struct keyspace *ks = e->dbs[a];
     engine_set_db(e, a, e->dbs[b]);
     engine_set_db(e, b, ks);

@@ -47,7 +47,7 @@ struct databases;
 struct engine;
 struct engine_snapshot;
 struct exec;
-struct hash_names_pool;
+struct hash_names_store;
 struct lent_set;
 struct exec_query_ops;
 struct function_store;
@@ -276,7 +276,7 @@ struct engine {
     struct heap *heap;                          /* the shard's heap, borrowed; may be NULL */
     struct lazyfree lazyfree;                   /* large values awaiting lazy free */
     struct engine_snapshot *snapshot;           /* the snapshot in progress, or NULL */
-    struct hash_names_pool *hash_names;         /* the field names that small hashes share */
+    struct hash_names_store *hash_names;        /* the field names that small hashes share */
     struct hidden_slots *hidden_slots;          /* hidden_slots.h; usually NULL */
     struct cold_tier *tier;                     /* the flash tier (cold.h), borrowed; NULL: none */
     struct cold_compressor *compressor;         /* cold.h; borrowed; NULL: none, as in unit tests */

@@ -310,7 +310,7 @@ void key_put_silently(struct key_view *kv, struct entry *e) {
 }
 
 enum key_overwrite key_put_as_new(struct key_view *kv, struct entry *e) {
-    hash_share(e, key_engine(kv)->hash_names);
+    hash_share(e, databases_hash_names(key_engine(kv), kv->db));
     enum key_overwrite overwrite = key_store(kv, e);
     exec_event(kv, EVENT_NEW, "new");
     return overwrite;

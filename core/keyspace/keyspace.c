@@ -505,7 +505,8 @@ size_t keyspace_bytes(const struct keyspace *ks) {
 size_t keyspace_table_bytes(const struct keyspace *ks) {
     return sizeof(*ks) + ks->directory.bytes + bucket_pool_spare_bytes(&ks->env.pool) +
            (ks->slot_index ? ks->slot_index->bytes + ks->slot_index->slots->bytes : 0) +
-           (ks->sizes ? ks->sizes->bytes : 0) + term_index_bytes(ks->terms);
+           (ks->sizes ? ks->sizes->bytes : 0) + term_index_bytes(ks->terms) +
+           length_counts_bytes(&ks->length_counts) + keyspace_prefetch__cache_bytes(ks);
 }
 
 size_t keyspace_absent_bytes(const struct keyspace *ks) {

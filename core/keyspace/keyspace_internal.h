@@ -65,6 +65,9 @@ static inline void keyspace__move_length(struct keyspace *ks, unsigned from, uns
 /* Frees the keyspace's prefetch cache, if it has one, and points `prefetched` to a constant empty one. */
 void keyspace_prefetch__drop_cache(struct keyspace *ks);
 
+/* The memory of the keyspace's own prefetch cache, or 0. */
+size_t keyspace_prefetch__cache_bytes(const struct keyspace *ks);
+
 /* True if a prefetch cache is worth its memory: the keyspace is not one of many tiny ones. */
 bool keyspace_prefetch__wants_cache(const struct keyspace *ks);
 

@@ -27,6 +27,10 @@ void keyspace_prefetch__drop_cache(struct keyspace *ks) {
     ks->prefetched = (struct prefetch_cache *)(uintptr_t)&no_cache;
 }
 
+size_t keyspace_prefetch__cache_bytes(const struct keyspace *ks) {
+    return ks->prefetched != &no_cache ? sizeof *ks->prefetched : 0;
+}
+
 bool keyspace_prefetch__wants_cache(const struct keyspace *ks) {
     return ks->bytes >= CACHED_BYTES_MIN || ks->count >= ks->totals->count / CACHED_SHARE;
 }
@@ -89,6 +93,7 @@ void keyspace_prefetch_batch(struct keyspace *ks, const struct keyspace_plan *pl
         if (!keyspace_prefetch__wants_cache(ks))
             return;
         ks->prefetched = mem_zalloc(sizeof *ks->prefetched);
+        keyspace__note_change(ks);
     }
     struct start starts[KEYSPACE_PLAN_MAX];
     struct prefetch_cache *f = ks->prefetched;

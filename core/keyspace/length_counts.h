@@ -35,6 +35,11 @@ static inline void length_counts_remove(struct length_counts *counts, unsigned b
         length_counts__remove_listed(counts, bin);
 }
 
+/* The memory that the struct owns. */
+static inline size_t length_counts_bytes(const struct length_counts *counts) {
+    return counts->by_bin != NULL ? LENGTH_COUNTS_BINS * sizeof *counts->by_bin : 0;
+}
+
 /* Returns to the list, after which the struct owns no memory. The entries must fit the list. */
 void length_counts_shrink(struct length_counts *counts);
 

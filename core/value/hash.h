@@ -39,10 +39,11 @@ struct hash_names_pool;
 
 /* The listpack size limits, the seed to use after conversion to a table, and where to find shared names. */
 struct hash_limits {
-    size_t fields_max;            /* hash-max-listpack-entries */
-    size_t string_bytes_max;      /* hash-max-listpack-value: bytes of a field or a value */
-    uint64_t seed;                /* secret; should differ between hashes */
-    struct hash_names_pool *pool; /* the running shard's pool; if NULL, new names are not shared */
+    size_t fields_max;       /* hash-max-listpack-entries */
+    size_t string_bytes_max; /* hash-max-listpack-value: bytes of a field or a value */
+    uint64_t seed;           /* secret; should differ between hashes */
+    struct hash_names_pool
+        *pool; /* the database's, on the running shard; if NULL, new names are not shared */
 };
 
 /* One field with its value. If either is stored as an integer, its view points into the item's own scratch space. */
@@ -70,8 +71,8 @@ struct entry *hash_new_entry(struct bytes key);
 /* Converts to a table in advance if `fields` exceeds limits->fields_max. */
 void hash_reserve(struct entry *e, const struct hash_limits *limits, size_t fields);
 
-/* Call for an entry of any type that arrives from another shard. If the entry is a hash with shared names, it switches
- * to the equal name list of `pool` where possible. The entry's size does not change. `pool` may be NULL. */
+/* Call for an entry of any type that arrives from another shard or database. A hash with shared names switches to
+ * the equal name list of `pool` where possible. The entry's size does not change. `pool` may be NULL. */
 void hash_adopt(struct entry *e, struct hash_names_pool *pool);
 
 /* Like hash_adopt, for an entry that is about to be stored. A listpack that was built without a pool may also become a
@@ -115,7 +116,7 @@ void hash_enable_ttls(struct entry *e);
  * hash_enable_ttls, which gives it a private copy of the names. */
 size_t hash_shared_name_bytes(const struct entry *e);
 
-/* Removes a field, and returns false if there is none. `pool` is the running shard's pool of names, or NULL. */
+/* Removes a field, and returns false if there is none. `pool` is as in struct hash_limits. */
 bool hash_remove(struct entry *e, struct hash_names_pool *pool, struct bytes field);
 
 struct hash_visitor {

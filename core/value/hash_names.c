@@ -1,6 +1,6 @@
-/* hash_names.c: a table of name lists by content, and a Bloom filter that decides which lists are worth creating.
+/* hash_names.c: tables of name lists by content, and a Bloom filter that decides which lists are worth creating.
  *
- *   I1  The pool holds one reference to each of its lists, and `bytes` is their memory.
+ *   I1  A pool holds one reference to each of its lists, and `bytes` is their memory. The store has the sum.
  *   I2  A new reference is always made from an existing one. If the pool holds the only reference, no other thread can
  *       make another, so the pool may free the list. Other threads never touch the pool, whichever hash they free.
  *   I3  After a list is created, only its reference count, `node.next`, `link` and the blob's stored flag are written.
@@ -24,12 +24,22 @@ enum {
 };
 
 struct hash_names_pool {
+    struct hash_names_store *store;
     size_t bytes;
-    uint64_t seed;
-    size_t filter_items;
-    struct link lists; /* in the order of the next sweep */
+    int db; /* the pool's index in store->pools */
     struct hashtable table;
+};
+
+struct hash_names_store {
+    size_t bytes;
+    size_t list_count;
+    uint64_t seed;
+    uint64_t changed_dbs;
+    size_t filter_items;
+    int db_count;
+    struct link lists; /* of all pools, in the order of the next sweep */
     uint64_t filter[FILTER_WORDS];
+    struct hash_names_pool *pools[]; /* db_count + 1; each is NULL until it is needed */
 };
 
 /* ---- lists ---- */
@@ -94,7 +104,17 @@ static struct hash_names *name_list_new(struct bytes text, size_t count, uint64_
     return names;
 }
 
-/* ---- the pool ---- */
+/* ---- the store ---- */
+
+/* Accounts for a list that enters its pool, with `sign` 1, or leaves it, with -1. */
+static void name_list_count(struct hash_names *names, int sign) {
+    struct hash_names_store *store = names->pool->store;
+    size_t change = (size_t)sign * name_list_bytes(names);
+    names->pool->bytes += change; /* I1 */
+    store->bytes += change;
+    store->list_count += (size_t)sign;
+    store->changed_dbs |= UINT64_C(1) << names->pool->db % 64;
+}
 
 /* Drops the pool's reference. */
 static void name_list_leave_pool(struct hash_names *names) {
@@ -102,65 +122,106 @@ static void name_list_leave_pool(struct hash_names *names) {
     hash_names_release(names);
 }
 
-struct hash_names_pool *hash_names_pool_new(uint64_t seed) {
-    struct hash_names_pool *pool = mem_zalloc(sizeof *pool);
-    pool->seed = seed;
-    link_init_head(&pool->lists);
-    return pool;
+struct hash_names_store *hash_names_store_new(uint64_t seed, int db_count) {
+    struct hash_names_store *store =
+        mem_zalloc(sizeof *store + ((size_t)db_count + 1) * sizeof(struct hash_names_pool *));
+    store->seed = seed;
+    store->db_count = db_count;
+    link_init_head(&store->lists);
+    return store;
 }
 
-void hash_names_pool_free(struct hash_names_pool *pool) {
-    if (pool == NULL)
+void hash_names_store_free(struct hash_names_store *store) {
+    if (store == NULL)
         return;
-    LINK_POP_EACH (struct hash_names, names, &pool->lists, link)
+    LINK_POP_EACH (struct hash_names, names, &store->lists, link)
         name_list_leave_pool(names);
-    hashtable_deinit(&pool->table);
-    mem_free(pool);
+    for (int db = 0; db <= store->db_count; db++) {
+        if (store->pools[db] != NULL)
+            hashtable_deinit(&store->pools[db]->table);
+        mem_free(store->pools[db]);
+    }
+    mem_free(store);
 }
 
-size_t hash_names_pool_bytes(const struct hash_names_pool *pool) {
-    return pool->bytes;
+struct hash_names_pool *hash_names_store_pool(struct hash_names_store *store, int db) {
+    db = MIN_OF(db, store->db_count);
+    if (UNLIKELY(store->pools[db] == NULL)) {
+        store->pools[db] = mem_alloc(sizeof(struct hash_names_pool));
+        *store->pools[db] = (struct hash_names_pool){.store = store, .db = db};
+    }
+    return store->pools[db];
 }
 
-bool hash_names_pool_sweep(struct hash_names_pool *pool, size_t count) {
-    size_t before = pool->table.count;
-    for (size_t left = MIN_OF(count, pool->table.count); left > 0; left--) {
-        struct hash_names *names = LINK_POP(struct hash_names, &pool->lists, link);
+void hash_names_store_swap(struct hash_names_store *store, int a, int b) {
+    a = MIN_OF(a, store->db_count);
+    b = MIN_OF(b, store->db_count);
+    struct hash_names_pool *of_a = store->pools[a];
+    store->pools[a] = store->pools[b];
+    store->pools[b] = of_a;
+    if (store->pools[a] != NULL)
+        store->pools[a]->db = a;
+    if (store->pools[b] != NULL)
+        store->pools[b]->db = b;
+}
+
+size_t hash_names_store_bytes(const struct hash_names_store *store) {
+    return store->bytes;
+}
+
+size_t hash_names_store_db_bytes(const struct hash_names_store *store, int db) {
+    const struct hash_names_pool *pool = store->pools[MIN_OF(db, store->db_count)];
+    return pool != NULL ? pool->bytes : 0;
+}
+
+uint64_t hash_names_store_take_changed_dbs(struct hash_names_store *store) {
+    uint64_t changed_dbs = store->changed_dbs;
+    store->changed_dbs = 0;
+    return changed_dbs;
+}
+
+bool hash_names_store_sweep(struct hash_names_store *store, size_t count) {
+    size_t before = store->list_count;
+    for (size_t left = MIN_OF(count, before); left > 0; left--) {
+        struct hash_names *names = LINK_POP(struct hash_names, &store->lists, link);
         if (blob_is_shared(blob_of(names))) {
-            link_push_back(&pool->lists, &names->link);
+            link_push_back(&store->lists, &names->link);
             continue;
         }
-        hashtable_remove(&pool->table, &names->node); /* I2 */
-        pool->bytes -= name_list_bytes(names);
+        hashtable_remove(&names->pool->table, &names->node); /* I2 */
+        name_list_count(names, -1);
         name_list_leave_pool(names);
     }
-    return pool->table.count != before;
+    return store->list_count != before;
 }
 
-void hash_names_pool_trim(struct hash_names_pool *pool, size_t small_bytes) {
-    if (UNLIKELY(pool->bytes > MIN_OF(small_bytes, IDLE_BYTES)))
-        hash_names_pool_sweep(pool, SWEEP_PER_LIST);
+void hash_names_store_trim(struct hash_names_store *store, size_t small_bytes) {
+    if (UNLIKELY(store->bytes > MIN_OF(small_bytes, IDLE_BYTES)))
+        hash_names_store_sweep(store, SWEEP_PER_LIST);
 }
 
 /* Adds an item to the filter, as six bits of one word. Returns true if it was there already. */
-static bool filter_add(struct hash_names_pool *pool, uint64_t hash) {
-    uint64_t *word = &pool->filter[(hash >> 40) % FILTER_WORDS];
+static bool filter_add(struct hash_names_store *store, uint64_t hash) {
+    uint64_t *word = &store->filter[(hash >> 40) % FILTER_WORDS];
     uint64_t bits = 0;
 #pragma GCC unroll 6
     for (unsigned i = 0; i < 6; i++)
         bits |= UINT64_C(1) << (hash >> 6 * i & 63);
     if ((*word & bits) == bits)
         return true;
-    if (UNLIKELY(++pool->filter_items > FILTER_ITEMS_MAX)) {
-        memset(pool->filter, 0, sizeof pool->filter);
-        pool->filter_items = 1;
+    if (UNLIKELY(++store->filter_items > FILTER_ITEMS_MAX)) {
+        memset(store->filter, 0, sizeof store->filter);
+        store->filter_items = 1;
     }
     *word |= bits;
     return false;
 }
 
+/* ---- a pool ---- */
+
 bool hash_names_pool_may_repeat(struct hash_names_pool *pool, size_t count, struct bytes last) {
-    return filter_add(pool, keyhash_hash(last, pool->seed + count * UINT64_C(0x9e3779b97f4a7c15)));
+    struct hash_names_store *store = pool->store;
+    return filter_add(store, keyhash_hash(last, store->seed + count * UINT64_C(0x9e3779b97f4a7c15)));
 }
 
 static struct hash_names *pool_find(const struct hash_names_pool *pool, struct bytes text, uint64_t hash) {
@@ -176,34 +237,36 @@ static struct hash_names *pool_find(const struct hash_names_pool *pool, struct b
 /* Creates a list and adds it to the pool. Returns NULL if there is no room. */
 static struct hash_names *pool_add(struct hash_names_pool *pool, struct bytes text, size_t count,
                                    uint64_t hash) {
-    hash_names_pool_trim(pool, IDLE_BYTES);
+    struct hash_names_store *store = pool->store;
+    hash_names_store_trim(store, IDLE_BYTES);
     /* The list, its tags and offsets, and the allocator's rounding take less than this. */
-    if (pool->bytes + 8 * HASH_NAMES_TEXT_BYTES_MAX > HASH_NAMES_POOL_BYTES_MAX)
+    if (store->bytes + 8 * HASH_NAMES_TEXT_BYTES_MAX > HASH_NAMES_STORE_BYTES_MAX)
         return NULL;
     struct hash_names *names = name_list_new(text, count, hash);
     if (names == NULL)
         return NULL;
     blob_set_stored(blob_of(names), true);
     hashtable_add(&pool->table, &names->node);
-    link_push_back(&pool->lists, &names->link);
-    pool->bytes += name_list_bytes(names); /* I1 */
+    link_push_back(&store->lists, &names->link);
+    names->pool = pool;
+    name_list_count(names, 1);
     return names;
 }
 
 /* True if another key than `key` recently had the names with this hash. One key that returns to the same names again
  * and again does not make them worth sharing. */
-static bool is_repeated(struct hash_names_pool *pool, uint64_t hash, struct bytes key) {
-    bool is_known = filter_add(pool, hash);
-    bool is_same_key = filter_add(pool, keyhash_hash(key, hash));
+static bool is_repeated(struct hash_names_store *store, uint64_t hash, struct bytes key) {
+    bool is_known = filter_add(store, hash);
+    bool is_same_key = filter_add(store, keyhash_hash(key, hash));
     return is_known && !is_same_key;
 }
 
 struct hash_names *hash_names_pool_intern(struct hash_names_pool *pool, struct bytes text, size_t count,
                                           struct bytes key) {
     dcheck(text.len <= HASH_NAMES_TEXT_BYTES_MAX);
-    uint64_t hash = keyhash_hash(text, pool->seed);
+    uint64_t hash = keyhash_hash(text, pool->store->seed);
     struct hash_names *names = pool_find(pool, text, hash);
-    if (UNLIKELY(names == NULL) && is_repeated(pool, hash, key))
+    if (UNLIKELY(names == NULL) && is_repeated(pool->store, hash, key))
         names = pool_add(pool, text, count, hash);
     return names != NULL && try_retain(names) ? names : NULL;
 }

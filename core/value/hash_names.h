@@ -1,11 +1,14 @@
-/* hash_names.h: lists of field names that small hashes share, and the pool in which a shard finds them
+/* hash_names.h: lists of field names that small hashes share, and the pools in which a shard finds them
  * (docs/design/memory.md).
  *
  * A million hashes with the fields `name`, `email` and `age` need to store these names only once. Each such hash holds
  * its values and a reference to a *name list* (hash_shared.c).
  *
+ * Each database has its own *pool* of lists on each shard, so that the lists count towards its memory limit. The pools
+ * of a shard form a *store*, which limits their total size and frees unused lists.
+ *
  * A list is immutable and reference-counted: any thread that holds a reference may read, retain and release it, also
- * after its pool is gone. Only the thread that is running a shard may use that shard's pool. */
+ * after its pool is gone. Only the thread that is running a shard may use that shard's store and pools. */
 #pragma once
 
 #include "core/base/blob.h"
@@ -16,19 +19,22 @@ enum {
     HASH_NAMES_COUNT_MIN = 2, /* a reference takes as much room as one name */
     HASH_NAMES_NAME_BYTES_MAX = 255,
     HASH_NAMES_TEXT_BYTES_MAX = 8192,
-    HASH_NAMES_POOL_BYTES_MAX = 2 << 20, /* a full pool admits no new list */
+    HASH_NAMES_STORE_BYTES_MAX = 2 << 20, /* a full store admits no new list */
+    HASH_NAMES_NO_DB = INT32_MAX,         /* the number of a pool that counts towards no database */
 };
+
+struct hash_names_pool;
+struct hash_names_store;
 
 /* A name list, which is the data of a blob. After starts[count] come one tag for each name (hash_names_tag), and then
  * the *text*: for each name, one byte with its length and then the name. */
 struct hash_names {
-    struct hashtable_node node; /* node.hash is the hash of the text; only the pool uses the rest */
-    struct link link;           /* in the pool's sweep order; only the pool uses it */
+    struct hashtable_node node;   /* node.hash is the hash of the text; only the pool uses the rest */
+    struct link link;             /* in the store's sweep order; only the store uses it */
+    struct hash_names_pool *pool; /* only the store uses it */
     uint16_t count;
     uint16_t starts[]; /* the offset of each name in the text, and the size of the text */
 };
-
-struct hash_names_pool;
 
 /* ---- lists ---- */
 
@@ -73,23 +79,36 @@ size_t hash_names_find(const struct hash_names *names, struct bytes name);
 void hash_names_retain(struct hash_names *names);
 void hash_names_release(struct hash_names *names);
 
-/* ---- the pool ---- */
+/* ---- the store ---- */
 
-/* Creates an empty pool. `seed` is secret, and must be the same for all pools that exchange lists. */
-struct hash_names_pool *hash_names_pool_new(uint64_t seed);
+/* Creates an empty store for the databases below `db_count`. All higher numbers share one more pool. `seed` is secret,
+ * and must be the same for all stores that exchange lists. */
+struct hash_names_store *hash_names_store_new(uint64_t seed, int db_count);
 
-/* NULL is allowed. Lists that are in use live on until their last release, and no pool accounts for them. */
-void hash_names_pool_free(struct hash_names_pool *pool);
+/* NULL is allowed. Lists that are in use live on until their last release, and no store accounts for them. */
+void hash_names_store_free(struct hash_names_store *store);
 
-/* The memory of the pool's lists, at most HASH_NAMES_POOL_BYTES_MAX. */
-size_t hash_names_pool_bytes(const struct hash_names_pool *pool);
+/* The pool of a database. It is valid as long as the store. */
+struct hash_names_pool *hash_names_store_pool(struct hash_names_store *store, int db);
+
+/* Exchanges the pools of two databases, for SWAPDB. */
+void hash_names_store_swap(struct hash_names_store *store, int a, int b);
+
+/* The memory of all lists, at most HASH_NAMES_STORE_BYTES_MAX, and of those in the pool of one database. */
+size_t hash_names_store_bytes(const struct hash_names_store *store);
+size_t hash_names_store_db_bytes(const struct hash_names_store *store, int db);
+
+/* Returns bit `db % 64` for each database whose pool has gained or lost a list since the last call. */
+uint64_t hash_names_store_take_changed_dbs(struct hash_names_store *store);
 
 /* Examines up to `count` lists, in rotation, and frees those that no hash uses. Returns true if it freed any. */
-bool hash_names_pool_sweep(struct hash_names_pool *pool, size_t count);
+bool hash_names_store_sweep(struct hash_names_store *store, size_t count);
 
-/* Sweeps a few lists, if the pool has more than `small_bytes` or 64 KiB. Call it after an operation that may have left
+/* Sweeps a few lists, if the store has more than `small_bytes` or 64 KiB. Call it after an operation that may have left
  * a list unused. */
-void hash_names_pool_trim(struct hash_names_pool *pool, size_t small_bytes);
+void hash_names_store_trim(struct hash_names_store *store, size_t small_bytes);
+
+/* ---- a pool ---- */
 
 /* Notes a hash of `count` fields whose last field is `last`, and returns whether such a hash was noted recently. This
  * test takes O(1). It spares most hashes with unique names the work of collecting the names for
@@ -102,5 +121,5 @@ struct hash_names *hash_names_pool_intern(struct hash_names_pool *pool, struct b
                                           struct bytes key);
 
 /* Takes a reference to a list of any pool, and gives a reference to an equal list. The result is this pool's own list,
- * or `names` itself if the pool has no room. */
+ * or `names` itself if the store has no room. */
 struct hash_names *hash_names_pool_adopt(struct hash_names_pool *pool, struct hash_names *names);

@@ -5,6 +5,7 @@
 #include "core/base/keyhash.h"
 #include "core/base/mem.h"
 #include "core/exec/cold_pin.h"
+#include "core/exec/databases.h"
 #include "core/value/hash.h"
 
 enum { MOVE_SCAN_KEYS = 256, MOVE_KEY_WORK = 100 };
@@ -105,7 +106,7 @@ void reshard_put(struct reshard *move, unsigned thread, struct budget *budget) {
         for (unsigned t = 0; t < move->threads; t++) {
             struct move_list *list = &move->lists[(size_t)t * move->to_count + k];
             for (size_t i = 0; i < list->count; i++) {
-                hash_adopt(list->items[i].entry, move->to[k]->hash_names);
+                hash_adopt(list->items[i].entry, databases_hash_names(move->to[k], list->items[i].db));
                 keyspace_put(engine_get_db(move->to[k], list->items[i].db), list->items[i].hash,
                              list->items[i].entry);
                 cold_unpin(move->to[k], list->items[i].pin);

@@ -38,7 +38,7 @@ bool rdb_insert_put(struct rdb_inserter *in, struct engine *engine, struct keysp
         pack_put_text(&engine->skip_marks, entry_key(e));
         pack_put_u32(&engine->skip_marks, access.skip_mark);
     }
-    hash_share(e, engine->hash_names);
+    hash_share(e, databases_hash_names(engine, keyspace_db(ks)));
     uint64_t hash = keyspace_hash(ks, entry_key(e));
     keyspace_prefetch(ks, hash);
     in->group[in->count++] = (struct rdb_pending_entry){e, hash, ks};

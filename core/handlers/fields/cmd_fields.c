@@ -6,6 +6,7 @@
 
 #include "core/base/mem.h"
 #include "core/config/sections/encodings.h"
+#include "core/exec/databases.h"
 
 enum { CMD_FIELDS_EFFECT_FIXED_ARGS = 2 /* name and key */ };
 
@@ -15,7 +16,7 @@ ATTR_LINK_INLINE struct hash_limits cmd_fields_hash_limits(const struct key_view
         .fields_max = (size_t)config_encodings(config)->hash_max_listpack_entries,
         .string_bytes_max = (size_t)config_encodings(config)->hash_max_listpack_value,
         .seed = kv->hash, /* differs per key, and is as unpredictable as the server's hash seed */
-        .pool = key_engine(kv)->hash_names,
+        .pool = databases_hash_names(key_engine(kv), kv->db),
     };
 }
 

@@ -3,10 +3,12 @@
  * RENAME, COPY and MOVE are propagated verbatim within one shard. Across shards they emit the destination's full
  * value and, where it is removed, a DEL of the source, so that each AOF segment replays independently. */
 #include "core/config/sections/cluster.h"
+#include "core/exec/databases.h"
 #include "core/exec/key_links.h"
 #include "core/handlers/cmd_memory.h"
 #include "core/handlers/generic/cmd_dump.h"
 #include "core/handlers/opts.h"
+#include "core/value/hash.h"
 
 /* Deletes the keys argv[1..] and replies with the number deleted. */
 static void delete_keys(struct exec *x) {
@@ -264,6 +266,7 @@ void cmd_move(struct exec *x) {
     if (key_delete(&to))
         effect_put_del(&to);
     struct entry *e = key_take(&from);
+    hash_adopt(e, databases_hash_names(key_engine(&to), db));
     key_put_silently(&to, e);
     if (overwrite == KEY_CREATED)
         exec_event(&to, EVENT_NEW, "new");

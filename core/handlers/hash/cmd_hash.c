@@ -3,6 +3,7 @@
  * Commands are propagated verbatim, except HINCRBYFLOAT, which propagates the resulting value and expire time. An
  * expired field is deleted with its own HDEL before an increment, so that replay also starts from zero. */
 #include "core/handlers/hash/cmd_hash.h"
+#include "core/exec/databases.h"
 
 #include <math.h>
 
@@ -274,7 +275,8 @@ void cmd_hlen(struct exec *x) {
 
 void cmd_hash_remove(struct key_view *kv, struct value_elements fields, struct field_event *removed) {
     if (fields.count == 1) {
-        if (hash_remove(kv->entry, key_engine(kv)->hash_names, fields.at[0]) && removed != NULL)
+        if (hash_remove(kv->entry, databases_hash_names(key_engine(kv), kv->db), fields.at[0]) &&
+            removed != NULL)
             field_event_add(removed, kv, fields.at[0]);
         return;
     }

@@ -5,6 +5,7 @@
  * value that fails the round trip is left as it was and reported as an error. */
 #include "core/base/dynarray.h"
 #include "core/config/sections/snapshots.h"
+#include "core/exec/databases.h"
 #include "core/handlers/cmd.h"
 #include "core/handlers/generic/cmd_dump.h"
 #include "core/rdb/rdb_dump.h"
@@ -38,7 +39,7 @@ static bool reload_key(struct exec *x, struct keyspace *ks, const struct reload_
     if (!fresh)
         return false;
     entry_copy_eviction_state(fresh, key->entry);
-    hash_share(fresh, x->engine->hash_names);
+    hash_share(fresh, databases_hash_names(x->engine, keyspace_db(ks)));
     keyspace_put(ks, key->hash, fresh);
     return true;
 }

@@ -2,6 +2,7 @@
 #include "shards/execute/txn/lend_key.h"
 
 #include "core/exec/cold.h"
+#include "core/exec/databases.h"
 #include "core/exec/key_view.h"
 #include "core/exec/read_ahead.h"
 #include "core/value/hash.h"
@@ -104,7 +105,7 @@ void lend_key_return(struct shard *shard, const struct request *r, struct lent_k
     if (key->entry && may_be_changed && r->to.coordinator != shard->index)
         key->entry = defrag_adopt(key->entry);
     if (key->entry && may_be_changed)
-        hash_adopt(key->entry, engine->hash_names);
+        hash_adopt(key->entry, databases_hash_names(engine, key->db));
     if (key->entry)
         keyspace_put(engine_get_db(engine, key->db), key->hash, key->entry);
     keyspace_end_loan(engine_find_db(engine, key->db), &key->loan);

@@ -14,6 +14,7 @@
 
 #include "core/base/keyhash.h"
 #include "core/value/hash.h"
+#include "core/value/hash_names.h"
 #include "shards/request/inflight/fanout.h"
 #include "shards/request/waiting/busy.h"
 #include "shards/request/waiting/cold_budget.h"
@@ -138,7 +139,9 @@ const struct reply_err *compression_copies_read(struct cold_compressor *cold, co
         struct entry *value = compressor_make_value(c, stub);
         if (value == NULL)
             return REPLY_ERR_OOM;
-        hash_share(value, compressor_of(cold)->shard->engine.hash_names); /* a borrower may keep it */
+        /* A borrower may keep the copy, which then switches to the names of its database. */
+        hash_share(value,
+                   hash_names_store_pool(compressor_of(cold)->shard->engine.hash_names, HASH_NAMES_NO_DB));
         copy = mem_alloc_uncounted(sizeof *copy);
         *copy = (struct copy){
             .node.hash = hash, .user = c->shard->current, .value = value, .bytes = entry_bytes(value)};

@@ -261,7 +261,7 @@ static void victim_remove(struct eviction *eviction, const struct evict_victim *
     lazyfree_put(&engine->lazyfree, taken);
     /* Free unused field names now, or more keys would be evicted for them. */
     size_t names_bytes = eviction->limit_bytes / VICTIM_NAMES_DIVISOR;
-    hash_names_pool_trim(engine->hash_names, server_budget_share(shard->server, names_bytes, 0));
+    hash_names_store_trim(engine->hash_names, server_budget_share(shard->server, names_bytes, 0));
 }
 
 static void victim_remove_at_end(struct eviction *eviction, const struct evict_victim *victim) {

@@ -14,7 +14,7 @@
 #include "core/base/min_max.h"
 #include "core/base/time_units.h"
 #include "core/config/sections/memory.h"
-#include "core/value/hash_names.h"
+#include "core/exec/databases.h"
 #include "shards/request/gate/gate.h"
 #include "shards/runtime/server.h"
 #include "shards/storage/memory/eviction.h"
@@ -132,7 +132,7 @@ void memory_trim_tick(struct shard *shard) {
     memory_trim_configure(shard);
     /* While data is loaded, another shard's thread may be filling this engine. */
     if (!gate_is_loading(shard->server))
-        shard->trim->has_freed_names = hash_names_pool_sweep(shard->engine.hash_names, NAME_LISTS_PER_TICK);
+        shard->trim->has_freed_names = databases_sweep_hash_names(&shard->engine, NAME_LISTS_PER_TICK);
     if (!heap)
         return;
     if (io_now_ns(shard->io) >= shard->trim->period_end_ns) {

@@ -210,6 +210,34 @@ def test_limits_and_counters_stay_with_the_number_in_swapdb(new_server):
     assert wait_until_within(other, CACHE)["evicted_keys"] > KEYS_PER_MIB
 
 
+def hashes_with_many_names(lists):
+    """Four hashes for each list of names, on one shard. The names are much larger than the values."""
+    return [("HSET", f"{{{n}}}{copy}", *(part for field in range(100) for part in (f"{n}:{field:050}", 1))) for n in range(lists) for copy in range(4)]
+
+
+@pytest.mark.parametrize("shards", [4, 64])
+def test_shared_field_names_count_for_the_database_of_their_hashes(new_server, shards):
+    _, plain, cache, queue = start(new_server, shards, maxmemory=0)
+    commands = hashes_with_many_names(200)
+    names_bytes = 200 * 100 * 52
+    cache.pipeline(*commands)
+    cache.pipeline(*(("DEL", key) for _, key, *_ in commands if not key.endswith("3")))  # the first of each have their own names
+    assert names_bytes < used(plain, CACHE) < 1.5 * names_bytes and used(plain, QUEUE) == 0
+    assert plain("SWAPDB", CACHE, QUEUE) == "OK"
+    assert used(plain, CACHE) == 0 and used(plain, QUEUE) > names_bytes
+    queue.pipeline(*(("SET", f"{{{n}}}stays", 1) for n in range(200)), *(("MOVE", f"{{{n}}}3", 0) for n in range(200)))
+    assert used(plain, 0) > names_bytes
+    wait_until(lambda: used(plain, QUEUE) < names_bytes / 4)
+
+
+def test_shared_field_names_do_not_take_a_database_beyond_its_limit(new_server):
+    _, plain, cache, _ = start(new_server, 64, maxmemory=0)
+    before = stat(plain, "used_memory_dataset")
+    for *first, last in zip(*[iter(hashes_with_many_names(2000))] * 4):
+        cache.pipeline(*first, last, ("DEL", *(key for _, key, *_ in first)))
+    wait_until(lambda: stat(plain, "used_memory_dataset") - before < 1.1 * LIMIT)
+
+
 def test_search_indexes_count_for_database_0(new_server):
     _, client, _, _ = start(new_server, limits=[0, LIMIT, "allkeys-lru"])
     assert client("FT.CREATE", "i", "SCHEMA", "text", "TEXT") == "OK"

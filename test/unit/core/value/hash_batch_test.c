@@ -10,7 +10,7 @@
 #include <criterion/criterion.h>
 #include <stdio.h>
 
-enum { ROWS_MAX = 400, TEXT_MAX = 300, HASHES = 6, ARGS_MAX = 1500 };
+enum { ROWS_MAX = 400, TEXT_MAX = 300, HASHES = 6, DBS = 2, ARGS_MAX = 1500 };
 
 struct text {
     size_t len;
@@ -34,7 +34,7 @@ struct model {
 struct world {
     struct rng rng;
     struct hash_limits limits;
-    struct hash_names_pool *pools[2];
+    struct hash_names_store *stores[2];
     size_t name_count;
     size_t shared_seen;
     struct model models[HASHES];
@@ -215,12 +215,14 @@ static void renew(struct world *w, struct model *m) {
 
 static void step(struct world *w) {
     struct model *m = &w->models[rng_below(&w->rng, HASHES)];
-    size_t pool = rng_below(&w->rng, 4) == 0;
+    size_t shard = rng_below(&w->rng, 4) == 0;
+    int db = rng_below(&w->rng, 4) == 0 ? (int)rng_below(&w->rng, DBS + 2) : 0;
+    struct hash_names_pool *pool = hash_names_store_pool(w->stores[shard], db);
     size_t name = rng_below(&w->rng, 2) ? w->name_count - 1 : rng_below(&w->rng, w->name_count);
     struct row row = {name_of(name), random_value(w), random_expire(w, m)};
     size_t i = model_find(m, view(&row.field));
     uint64_t die = rng_below(&w->rng, 16);
-    w->limits.pool = w->pools[pool];
+    w->limits.pool = pool;
     if (die <= MIXED) {
         run_batch(w, m, (enum action)die, false);
     } else if (die <= 8) {
@@ -229,19 +231,20 @@ static void step(struct world *w) {
         must(hash_put(m->entry, &w->limits, view(&row.field), view(&row.value), row.expire_ms) ==
              model_put(m, &w->limits, row));
     } else if (die <= 13) {
-        must(hash_remove(m->entry, w->pools[pool], view(&row.field)) == (i < m->count));
+        must(hash_remove(m->entry, pool, view(&row.field)) == (i < m->count));
         if (i < m->count)
             model_remove(m, i);
     } else if (die == 14) {
         struct entry *copy = entry_dup(m->entry, view(&row.field));
         entry_free(m->entry);
         m->entry = copy;
-        hash_share(copy, w->pools[pool]);
+        hash_share(copy, pool);
     } else if (rng_below(&w->rng, 10) != 0) {
-        hash_names_pool_sweep(w->pools[pool], 5);
+        hash_names_store_sweep(w->stores[shard], 5);
+        hash_names_store_swap(w->stores[shard], 0, db);
     } else {
-        hash_names_pool_free(w->pools[pool]);
-        w->pools[pool] = hash_names_pool_new(1);
+        hash_names_store_free(w->stores[shard]);
+        w->stores[shard] = hash_names_store_new(1, DBS);
     }
     expect_same(w, m);
 }
@@ -256,9 +259,10 @@ Test(hash_batch, batches_and_shared_names_match_single_changes) {
     rng_init(&w.rng, test_seed());
     for (size_t r = 0; r < COUNT_OF(runs); r++) {
         w.name_count = runs[r].names;
-        w.pools[0] = hash_names_pool_new(1);
-        w.pools[1] = hash_names_pool_new(1);
-        w.limits = (struct hash_limits){runs[r].fields_max, runs[r].string_bytes_max, 7, w.pools[0]};
+        w.stores[0] = hash_names_store_new(1, DBS);
+        w.stores[1] = hash_names_store_new(1, DBS);
+        w.limits = (struct hash_limits){runs[r].fields_max, runs[r].string_bytes_max, 7,
+                                        hash_names_store_pool(w.stores[0], 0)};
         for (size_t i = 0; i < HASHES; i++)
             renew(&w, &w.models[i]);
         for (size_t i = 0; i < test_rounds(runs[r].steps); i++)
@@ -267,10 +271,12 @@ Test(hash_batch, batches_and_shared_names_match_single_changes) {
             entry_free(w.models[i].entry);
             w.models[i].entry = NULL;
         }
-        for (size_t i = 0; i < COUNT_OF(w.pools); i++) {
-            hash_names_pool_sweep(w.pools[i], SIZE_MAX);
-            cr_assert_eq(hash_names_pool_bytes(w.pools[i]), 0);
-            hash_names_pool_free(w.pools[i]);
+        for (size_t i = 0; i < COUNT_OF(w.stores); i++) {
+            hash_names_store_sweep(w.stores[i], SIZE_MAX);
+            cr_assert_eq(hash_names_store_bytes(w.stores[i]), 0);
+            for (int db = 0; db <= DBS; db++)
+                cr_assert_eq(hash_names_store_db_bytes(w.stores[i], db), 0);
+            hash_names_store_free(w.stores[i]);
         }
     }
     cr_assert_gt(w.shared_seen, test_rounds(2000));
@@ -292,38 +298,41 @@ static struct entry *build(struct hash_names_pool *pool, size_t key, size_t name
 }
 
 Test(hash_batch, names_of_only_one_key_are_not_pooled) {
-    struct hash_names_pool *pool = hash_names_pool_new(1);
+    struct hash_names_store *store = hash_names_store_new(1, DBS);
+    struct hash_names_pool *pool = hash_names_store_pool(store, 0);
     for (size_t i = 0; i < 30; i++)
         entry_free(build(pool, i / 10, i / 10, 5, 1));
-    cr_assert_eq(hash_names_pool_bytes(pool), 0);
-    hash_names_pool_free(pool);
+    cr_assert_eq(hash_names_store_bytes(store), 0);
+    hash_names_store_free(store);
 }
 
-Test(hash_batch, invented_names_fill_the_pool_only_to_its_limit) {
+Test(hash_batch, invented_names_fill_the_store_only_to_its_limit) {
     enum { LISTS = 30000, KEYS = 3 };
     static struct entry *kept[LISTS];
-    struct hash_names_pool *pool = hash_names_pool_new(1);
+    struct hash_names_store *store = hash_names_store_new(1, DBS);
+    struct hash_names_pool *pool = hash_names_store_pool(store, 0);
     for (size_t i = 0; i < LISTS * KEYS; i++) {
         entry_free(kept[i / KEYS]);
         kept[i / KEYS] = build(pool, i, i / KEYS, 2, 1);
     }
-    cr_assert_gt(hash_names_pool_bytes(pool), HASH_NAMES_POOL_BYTES_MAX * 9 / 10);
-    cr_assert_leq(hash_names_pool_bytes(pool), HASH_NAMES_POOL_BYTES_MAX);
+    cr_assert_gt(hash_names_store_bytes(store), HASH_NAMES_STORE_BYTES_MAX * 9 / 10);
+    cr_assert_leq(hash_names_store_bytes(store), HASH_NAMES_STORE_BYTES_MAX);
     cr_assert_eq(entry_object_encoding(kept[LISTS - 1]), HASH_LISTPACK);
     for (size_t i = 0; i < LISTS; i++)
         entry_free(kept[i]);
     /* New lists sweep the unused ones out. */
     for (size_t i = 0; i < LISTS * KEYS; i++)
         entry_free(build(pool, i, LISTS + i / KEYS, 2, 1));
-    cr_assert_lt(hash_names_pool_bytes(pool), HASH_NAMES_POOL_BYTES_MAX / 16);
-    hash_names_pool_free(pool);
+    cr_assert_lt(hash_names_store_bytes(store), HASH_NAMES_STORE_BYTES_MAX / 16);
+    hash_names_store_free(store);
 }
 
 Test(hash_batch, too_many_names_or_values_stay_in_a_listpack) {
     static const size_t cases[][3] = {
         {500, 125, HASH_SHARED}, {530, 125, HASH_LISTPACK}, {3, 126, HASH_LISTPACK}};
     for (size_t c = 0; c <= COUNT_OF(cases); c++) {
-        struct hash_names_pool *pool = hash_names_pool_new(1);
+        struct hash_names_store *store = hash_names_store_new(1, DBS);
+        struct hash_names_pool *pool = hash_names_store_pool(store, 0);
         bool is_listed = c < COUNT_OF(cases);
         for (size_t key = 0; key < 6; key++) {
             struct entry *e =
@@ -333,6 +342,6 @@ Test(hash_batch, too_many_names_or_values_stay_in_a_listpack) {
             must(key < 5 || entry_object_encoding(e) == (is_listed ? cases[c][2] : HASH_LISTPACK));
             entry_free(e);
         }
-        hash_names_pool_free(pool);
+        hash_names_store_free(store);
     }
 }
