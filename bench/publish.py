@@ -7,8 +7,8 @@
 It takes two hours or more on two idle cores. It needs root, for network namespaces, memtier_benchmark with TLS, memcached, fio and valgrind on PATH,
 python3-matplotlib, python3-doc, and the packages of `cmake/setup.sh test` and `long`. FOLDER is that of bench/suite. BASALT_PEER_MODULES lists the files of Redis's modules.
 The earlier version of Basalt, which some benchmarks need, is built from the git history.
-A benchmark whose data in docs/perf is of this commit is skipped, so the same command continues an interrupted run, and repeats only
-the benchmarks that have failed. Commits that change only results or documents do not count."""
+Results name the last commit that has changed the server. A benchmark whose data in docs/perf is of that commit is skipped, so the same
+command continues an interrupted run, and repeats only the benchmarks that have failed. After changing a benchmark, repeat it with --only."""
 
 import argparse
 import json
@@ -105,7 +105,7 @@ def main():
     parser.add_argument("--valkey", required=True, type=launch.Program, help="the server of Valkey 9.1")
     parser.add_argument("--suite", type=pathlib.Path, help="the YAML files of Redis's benchmark suite")
     parser.add_argument("--trace", nargs="+", default=["zipf", "recency"], help="files or generators for the flash tier's miss ratios")
-    parser.add_argument("--only", action="append", choices=RUNS, help="run only this benchmark; may be repeated")
+    parser.add_argument("--only", action="append", choices=RUNS, help="run only this benchmark, even if it has current data; may be repeated")
     options = parser.parse_args()
     commit = host.measured_commit()
     if not commit.isalnum():
@@ -115,7 +115,7 @@ def main():
              "threaded": f"Valkey 9.1, {threads} I/O threads={shlex.quote(options.valkey.path)} --io-threads {threads}",
              "one_shard": f"one shard={shlex.quote(launch.KNOWN['basalt'])} --shards 1",
              "redis_path": options.redis.path, "suite": options.suite, "state": host.ROOT / "build" / f"suite-{commit}.jsonl"}  # fmt: skip
-    pending = [name for name in options.only or RUNS if saved_commit(name) != commit]
+    pending = options.only or [name for name in RUNS if saved_commit(name) != commit]
     if "suite" in pending and not options.suite:
         parser.error("give --suite, or select other benchmarks with --only")
     build(pending)

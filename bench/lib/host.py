@@ -7,7 +7,8 @@ import platform
 import subprocess
 
 ROOT = pathlib.Path(__file__).resolve().parents[2]
-MEASURED_PATHS = ":!docs", ":!README.md", ":!CHANGELOG.md", ":!findings"  # git pathspecs: all files except results and documents
+# Git pathspecs of the files from which the server is built.
+MEASURED_PATHS = "core", "shards", "net", "persist", "cluster", "cmake", "CMakeLists.txt", "CMakePresets.json", ":!*.md"
 
 
 def read(path, default=""):
@@ -44,7 +45,7 @@ def is_virtual():
 
 
 def measured_commit():
-    """The last commit that can change a result. It stays the same when results are committed, so a run can continue afterwards."""
+    """The last commit that changes the server. It stays the same when results or a repaired benchmark are committed, so a run can continue."""
     commit = output("git", "log", "-1", "--format=%h", "--abbrev=12", "--", *MEASURED_PATHS)
     return commit + " with local changes" * bool(output("git", "status", "--porcelain", "--untracked-files=no", "--", *MEASURED_PATHS))
 

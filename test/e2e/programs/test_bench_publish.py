@@ -29,11 +29,12 @@ def commit(root):
     return host.output("git", "rev-parse", "--short=12", "HEAD")
 
 
-def test_results_keep_their_commit_until_the_code_changes(root):
+def test_results_keep_their_commit_until_the_server_changes(root):
     write(root / "core/server.c", "1")
     first = commit(root)
     write(root / "docs/perf/memtier.json", "{}")
-    write(root / "README.md", "figures")
+    for path in "README.md", "core/README.md", "bench/compare/memtier.py", "test/conftest.py":
+        write(root / path, "changed")
     assert commit(root) != first == host.measured_commit()
     write(root / "core/server.c", "2")
     assert host.measured_commit() == f"{first} with local changes"
