@@ -118,6 +118,8 @@ def main():
     pending = options.only or [name for name in RUNS if saved_commit(name) != commit]
     if "suite" in pending and not options.suite:
         parser.error("give --suite, or select other benchmarks with --only")
+    if "suite" in pending and saved_commit("suite") == commit:  # its saved rounds are those that are already published
+        words["state"].unlink(missing_ok=True)
     build(pending)
     if any("{last_version}" in RUNS[name] for name in pending):
         words["last_version"] = earlier_server(EARLIER_VERSIONS[-1])

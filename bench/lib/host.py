@@ -47,7 +47,7 @@ def is_virtual():
 def measured_commit():
     """The last commit that changes the server. It stays the same when results or a repaired benchmark are committed, so a run can continue."""
     commit = output("git", "log", "-1", "--format=%h", "--abbrev=12", "--", *MEASURED_PATHS)
-    return commit + " with local changes" * bool(output("git", "status", "--porcelain", "--untracked-files=no", "--", *MEASURED_PATHS))
+    return commit + " with local changes" * bool(output("git", "status", "--porcelain", "--untracked-files=no", "--", *MEASURED_PATHS, "bench"))
 
 
 def describe():

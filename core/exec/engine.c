@@ -149,6 +149,7 @@ void engine_drop_db(struct engine *e, int db) {
     struct keyspace *ks = take_db(e, db);
     if (ks != NULL)
         engine_discard(e, ks);
+    hash_names_store_drop(e->hash_names, db);
     reset_indexes(e, db);
     notify_db_replaced(e, db);
 }
@@ -175,9 +176,6 @@ void engine_flush_dbs(struct engine *e, int first, int last) {
 }
 
 void engine_replace_dbs(struct engine *e, struct engine *from) {
-    struct hash_names_store *old_names = e->hash_names;
-    e->hash_names = from->hash_names;
-    from->hash_names = old_names;
     for (int db = 0; db < e->db_count; db++) {
         engine_drop_db(e, db);
         if (from->dbs[db] == NULL)
@@ -187,6 +185,9 @@ void engine_replace_dbs(struct engine *e, struct engine *from) {
         engine_set_db(from, db, NULL);
         notify_db_replaced(e, db);
     }
+    struct hash_names_store *old_names = e->hash_names;
+    e->hash_names = from->hash_names;
+    from->hash_names = old_names;
 }
 
 void engine_swap_dbs(struct engine *e, int a, int b) {

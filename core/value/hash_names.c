@@ -1,10 +1,12 @@
 /* hash_names.c: tables of name lists by content, and a Bloom filter that decides which lists are worth creating.
  *
- *   I1  A pool holds one reference to each of its lists, and `bytes` is their memory. The store has the sum.
- *   I2  A new reference is always made from an existing one. If the pool holds the only reference, no other thread can
- *       make another, so the pool may free the list. Other threads never touch the pool, whichever hash they free.
- *   I3  After a list is created, only its reference count, `node.next`, `link` and the blob's stored flag are written.
- *       Only the pool reads the last three.
+ *   I1  A list's `refs` is REF_OF_HASH for each hash that uses it, plus REF_OF_POOL while it is in its pool's table.
+ *       Whoever takes it to 0 frees the list. The store's `bytes` is the memory of the lists in all tables.
+ *   I2  Only the store's thread gives a list its first hash. So if it finds a list unused, it may free the list.
+ *   I3  A pool's `held_bytes` is the memory of its lists that hashes use, plus 1 while the store needs the pool. Whoever
+ *       takes it to 0 frees the pool. Other threads use no other field of the pool, except the constant `store`.
+ *   I4  After a list is created, only `refs`, `node.next`, `link` and the blob's stored flag are written. Only the store
+ *       reads the last three.
  *
  * Unused lists stay until a sweep, because the next hash that is built field by field needs the same prefixes. Above
  * IDLE_BYTES each new list and each eviction also sweep, so unused ones cannot pile up faster than they are freed. */
@@ -20,13 +22,14 @@ enum {
     FILTER_ITEMS_MAX = 2048,
     IDLE_BYTES = 64 << 10,
     SWEEP_PER_LIST = 4,
-    REFS_MAX = INT32_MAX,
+    REF_OF_POOL = 1,
+    REF_OF_HASH = 2,
 };
 
 struct hash_names_pool {
     struct hash_names_store *store;
-    size_t bytes;
-    int db; /* the pool's index in store->pools */
+    atomic_size_t held_bytes; /* I3 */
+    int db;                   /* store->pools[db] is this pool, unless the pool has been dropped */
     struct hashtable table;
 };
 
@@ -48,11 +51,6 @@ static struct blob *blob_of(struct hash_names *names) {
     return (struct blob *)(void *)((char *)names - offsetof(struct blob, data));
 }
 
-/* The memory of a list, including its bucket in the pool's table. */
-static size_t name_list_bytes(struct hash_names *names) {
-    return mem_usable(blob_of(names)) + sizeof(void *);
-}
-
 size_t hash_names_find(const struct hash_names *names, struct bytes name) {
     const unsigned char *tags = hash_names_tags(names);
     const unsigned char *end = tags + names->count;
@@ -63,22 +61,25 @@ size_t hash_names_find(const struct hash_names *names, struct bytes name) {
     return names->count;
 }
 
-void hash_names_retain(struct hash_names *names) {
-    must(blob_ref_count(blob_of(names)) < UINT32_MAX);
-    blob_retain(blob_of(names));
+static void pool_release(struct hash_names_pool *pool, size_t bytes) {
+    if (atomic_fetch_sub_explicit(&pool->held_bytes, bytes, memory_order_acq_rel) == bytes) /* I3 */
+        mem_free(pool);
 }
 
-/* Adds a reference unless the list has REFS_MAX already. The pool hands out only half of the possible references, and
- * leaves the rest for copies of hashes. */
-static bool try_retain(struct hash_names *names) {
-    if (UNLIKELY(blob_ref_count(blob_of(names)) >= REFS_MAX))
-        return false;
-    blob_retain(blob_of(names));
-    return true;
+void hash_names_retain(struct hash_names *names) {
+    if (atomic_fetch_add_explicit(&names->refs, REF_OF_HASH, memory_order_relaxed) < REF_OF_HASH) /* I2 */
+        atomic_fetch_add_explicit(&names->pool->held_bytes, names->bytes, memory_order_relaxed);
 }
 
 void hash_names_release(struct hash_names *names) {
-    blob_release(blob_of(names));
+    /* The store's thread may free the list as soon as it is unused, so read these first. */
+    struct hash_names_pool *pool = names->pool;
+    size_t bytes = names->bytes;
+    uint64_t refs = atomic_fetch_sub_explicit(&names->refs, REF_OF_HASH, memory_order_acq_rel) - REF_OF_HASH;
+    if (refs < REF_OF_HASH)
+        pool_release(pool, bytes);
+    if (refs == 0) /* I1 */
+        blob_release(blob_of(names));
 }
 
 /* Returns NULL when out of memory. The list is allocated outside the shard's heap: defragmentation cannot move a list,
@@ -91,7 +92,10 @@ static struct hash_names *name_list_new(struct bytes text, size_t count, uint64_
     if (blob == NULL)
         return NULL;
     struct hash_names *names = (void *)blob->data;
-    *names = (struct hash_names){.node.hash = hash, .count = (uint16_t)count};
+    *names = (struct hash_names){.node.hash = hash,
+                                 .refs = REF_OF_POOL,
+                                 .bytes = (uint32_t)(mem_usable(blob) + sizeof(void *)),
+                                 .count = (uint16_t)count};
     unsigned char *tags = (unsigned char *)(names->starts + count + 1);
     memcpy(tags + count, text.ptr, text.len);
     names->starts[0] = 0;
@@ -109,17 +113,28 @@ static struct hash_names *name_list_new(struct bytes text, size_t count, uint64_
 /* Accounts for a list that enters its pool, with `sign` 1, or leaves it, with -1. */
 static void name_list_count(struct hash_names *names, int sign) {
     struct hash_names_store *store = names->pool->store;
-    size_t change = (size_t)sign * name_list_bytes(names);
-    names->pool->bytes += change; /* I1 */
-    store->bytes += change;
+    blob_set_stored(blob_of(names), sign > 0);
+    store->bytes += (size_t)sign * names->bytes; /* I1 */
     store->list_count += (size_t)sign;
     store->changed_dbs |= UINT64_C(1) << names->pool->db % 64;
 }
 
-/* Drops the pool's reference. */
+/* The store needs a dropped pool until the last list has left its table. */
+static void pool_release_if_unneeded(struct hash_names_pool *pool) {
+    if (pool->table.count != 0 || pool->store->pools[pool->db] == pool)
+        return;
+    hashtable_deinit(&pool->table);
+    pool_release(pool, 1); /* I3 */
+}
+
+/* Removes a list, which is no longer on store->lists, from its pool. */
 static void name_list_leave_pool(struct hash_names *names) {
-    blob_set_stored(blob_of(names), false);
-    hash_names_release(names);
+    struct hash_names_pool *pool = names->pool;
+    hashtable_remove(&pool->table, &names->node);
+    name_list_count(names, -1);
+    if (atomic_fetch_sub_explicit(&names->refs, REF_OF_POOL, memory_order_acq_rel) == REF_OF_POOL) /* I1 */
+        blob_release(blob_of(names));
+    pool_release_if_unneeded(pool);
 }
 
 struct hash_names_store *hash_names_store_new(uint64_t seed, int db_count) {
@@ -136,21 +151,33 @@ void hash_names_store_free(struct hash_names_store *store) {
         return;
     LINK_POP_EACH (struct hash_names, names, &store->lists, link)
         name_list_leave_pool(names);
-    for (int db = 0; db <= store->db_count; db++) {
-        if (store->pools[db] != NULL)
-            hashtable_deinit(&store->pools[db]->table);
-        mem_free(store->pools[db]);
-    }
+    for (int db = 0; db <= store->db_count; db++)
+        hash_names_store_drop(store, db);
     mem_free(store);
+}
+
+/* A pool can outlive the shard's heap, as a list can. */
+ATTR_NOINLINE static struct hash_names_pool *pool_new(struct hash_names_store *store, int db) {
+    struct heap *heap = mem_use_heap(NULL);
+    struct hash_names_pool *pool = mem_alloc_uncounted(sizeof *pool);
+    mem_use_heap(heap);
+    *pool = (struct hash_names_pool){.store = store, .held_bytes = 1, .db = db};
+    return pool;
 }
 
 struct hash_names_pool *hash_names_store_pool(struct hash_names_store *store, int db) {
     db = MIN_OF(db, store->db_count);
-    if (UNLIKELY(store->pools[db] == NULL)) {
-        store->pools[db] = mem_alloc(sizeof(struct hash_names_pool));
-        *store->pools[db] = (struct hash_names_pool){.store = store, .db = db};
-    }
+    if (UNLIKELY(store->pools[db] == NULL))
+        store->pools[db] = pool_new(store, db);
     return store->pools[db];
+}
+
+void hash_names_store_drop(struct hash_names_store *store, int db) {
+    db = MIN_OF(db, store->db_count);
+    struct hash_names_pool *pool = store->pools[db];
+    store->pools[db] = NULL;
+    if (pool != NULL)
+        pool_release_if_unneeded(pool);
 }
 
 void hash_names_store_swap(struct hash_names_store *store, int a, int b) {
@@ -171,7 +198,7 @@ size_t hash_names_store_bytes(const struct hash_names_store *store) {
 
 size_t hash_names_store_db_bytes(const struct hash_names_store *store, int db) {
     const struct hash_names_pool *pool = store->pools[MIN_OF(db, store->db_count)];
-    return pool != NULL ? pool->bytes : 0;
+    return pool != NULL ? atomic_load_explicit(&pool->held_bytes, memory_order_relaxed) - 1 : 0; /* I3 */
 }
 
 uint64_t hash_names_store_take_changed_dbs(struct hash_names_store *store) {
@@ -184,13 +211,10 @@ bool hash_names_store_sweep(struct hash_names_store *store, size_t count) {
     size_t before = store->list_count;
     for (size_t left = MIN_OF(count, before); left > 0; left--) {
         struct hash_names *names = LINK_POP(struct hash_names, &store->lists, link);
-        if (blob_is_shared(blob_of(names))) {
+        if (atomic_load_explicit(&names->refs, memory_order_relaxed) == REF_OF_POOL) /* I2 */
+            name_list_leave_pool(names);
+        else
             link_push_back(&store->lists, &names->link);
-            continue;
-        }
-        hashtable_remove(&names->pool->table, &names->node); /* I2 */
-        name_list_count(names, -1);
-        name_list_leave_pool(names);
     }
     return store->list_count != before;
 }
@@ -234,18 +258,17 @@ static struct hash_names *pool_find(const struct hash_names_pool *pool, struct b
     return NULL;
 }
 
-/* Creates a list and adds it to the pool. Returns NULL if there is no room. */
+/* Creates a list and adds it to the pool. Returns NULL if the store would exceed `bytes_max`. */
 static struct hash_names *pool_add(struct hash_names_pool *pool, struct bytes text, size_t count,
-                                   uint64_t hash) {
+                                   uint64_t hash, size_t bytes_max) {
     struct hash_names_store *store = pool->store;
     hash_names_store_trim(store, IDLE_BYTES);
     /* The list, its tags and offsets, and the allocator's rounding take less than this. */
-    if (store->bytes + 8 * HASH_NAMES_TEXT_BYTES_MAX > HASH_NAMES_STORE_BYTES_MAX)
+    if (store->bytes + 8 * HASH_NAMES_TEXT_BYTES_MAX > bytes_max)
         return NULL;
     struct hash_names *names = name_list_new(text, count, hash);
     if (names == NULL)
         return NULL;
-    blob_set_stored(blob_of(names), true);
     hashtable_add(&pool->table, &names->node);
     link_push_back(&store->lists, &names->link);
     names->pool = pool;
@@ -267,16 +290,22 @@ struct hash_names *hash_names_pool_intern(struct hash_names_pool *pool, struct b
     uint64_t hash = keyhash_hash(text, pool->store->seed);
     struct hash_names *names = pool_find(pool, text, hash);
     if (UNLIKELY(names == NULL) && is_repeated(pool->store, hash, key))
-        names = pool_add(pool, text, count, hash);
-    return names != NULL && try_retain(names) ? names : NULL;
+        names = pool_add(pool, text, count, hash, HASH_NAMES_STORE_BYTES_MAX);
+    if (names != NULL)
+        hash_names_retain(names);
+    return names;
 }
 
 struct hash_names *hash_names_pool_adopt(struct hash_names_pool *pool, struct hash_names *names) {
-    struct hash_names *own = pool_find(pool, hash_names_text(names), names->node.hash);
-    if (own == NULL)
-        own = pool_add(pool, hash_names_text(names), names->count, names->node.hash);
-    if (own == NULL || own == names || !try_retain(own))
+    if (names->pool == pool)
         return names;
+    struct hash_names *own = pool_find(pool, hash_names_text(names), names->node.hash);
+    size_t bytes_max = (names->pool->store == pool->store ? 2 : 1) * HASH_NAMES_STORE_BYTES_MAX;
+    if (own == NULL)
+        own = pool_add(pool, hash_names_text(names), names->count, names->node.hash, bytes_max);
+    if (own == NULL)
+        return names;
+    hash_names_retain(own);
     hash_names_release(names);
     return own;
 }

@@ -4,8 +4,8 @@
  * A million hashes with the fields `name`, `email` and `age` need to store these names only once. Each such hash holds
  * its values and a reference to a *name list* (hash_shared.c).
  *
- * Each database has its own *pool* of lists on each shard, so that the lists count towards its memory limit. The pools
- * of a shard form a *store*, which limits their total size and frees unused lists.
+ * Each database has its own *pool* of lists on each shard. A list counts towards the database's memory limit while a
+ * hash uses it. The pools of a shard form a *store*, which limits their total size and frees unused lists.
  *
  * A list is immutable and reference-counted: any thread that holds a reference may read, retain and release it, also
  * after its pool is gone. Only the thread that is running a shard may use that shard's store and pools. */
@@ -15,11 +15,13 @@
 #include "core/base/link.h"
 #include "core/ds/hashtable.h"
 
+#include <stdatomic.h>
+
 enum {
     HASH_NAMES_COUNT_MIN = 2, /* a reference takes as much room as one name */
     HASH_NAMES_NAME_BYTES_MAX = 255,
     HASH_NAMES_TEXT_BYTES_MAX = 8192,
-    HASH_NAMES_STORE_BYTES_MAX = 2 << 20, /* a full store admits no new list */
+    HASH_NAMES_STORE_BYTES_MAX = 2 << 20, /* a full store admits no new names; see hash_names_pool_adopt */
     HASH_NAMES_NO_DB = INT32_MAX,         /* the number of a pool that counts towards no database */
 };
 
@@ -31,7 +33,9 @@ struct hash_names_store;
 struct hash_names {
     struct hashtable_node node;   /* node.hash is the hash of the text; only the pool uses the rest */
     struct link link;             /* in the store's sweep order; only the store uses it */
-    struct hash_names_pool *pool; /* only the store uses it */
+    struct hash_names_pool *pool; /* valid while a hash uses the list */
+    atomic_uint_least64_t refs;   /* see hash_names.c */
+    uint32_t bytes;               /* the memory of the list, including its bucket in the pool's table */
     uint16_t count;
     uint16_t starts[]; /* the offset of each name in the text, and the size of the text */
 };
@@ -88,14 +92,19 @@ struct hash_names_store *hash_names_store_new(uint64_t seed, int db_count);
 /* NULL is allowed. Lists that are in use live on until their last release, and no store accounts for them. */
 void hash_names_store_free(struct hash_names_store *store);
 
-/* The pool of a database. It is valid as long as the store. */
+/* The pool of a database. It is valid until hash_names_store_drop for that database. */
 struct hash_names_pool *hash_names_store_pool(struct hash_names_store *store, int db);
+
+/* Gives a database a new pool, for FLUSHDB. The old lists no longer count for it, even before its hashes are freed. */
+void hash_names_store_drop(struct hash_names_store *store, int db);
 
 /* Exchanges the pools of two databases, for SWAPDB. */
 void hash_names_store_swap(struct hash_names_store *store, int a, int b);
 
-/* The memory of all lists, at most HASH_NAMES_STORE_BYTES_MAX, and of those in the pool of one database. */
+/* The memory of all lists, used or not. */
 size_t hash_names_store_bytes(const struct hash_names_store *store);
+
+/* The memory of those lists in the pool of a database that hashes use. */
 size_t hash_names_store_db_bytes(const struct hash_names_store *store, int db);
 
 /* Returns bit `db % 64` for each database whose pool has gained or lost a list since the last call. */
@@ -121,5 +130,6 @@ struct hash_names *hash_names_pool_intern(struct hash_names_pool *pool, struct b
                                           struct bytes key);
 
 /* Takes a reference to a list of any pool, and gives a reference to an equal list. The result is this pool's own list,
- * or `names` itself if the store has no room. */
+ * or `names` itself if the store has no room. For a list of another pool of the same store, there is room up to twice
+ * HASH_NAMES_STORE_BYTES_MAX, so that all hashes of a full store can move to another database. */
 struct hash_names *hash_names_pool_adopt(struct hash_names_pool *pool, struct hash_names *names);

@@ -197,7 +197,7 @@ def has_prefix(name, prefixes):
     return name == "main" or any(name == prefix or name.startswith(prefix + "_") for prefix in prefixes)
 
 
-ATOMIC_USERS = r"shards/.*|core/io/.*|core/base/((blob|block_cache|heap|page_heap)\.[ch]|mem\.c|sync\.h)|core/ds/cow\.c|net/conn\.h|core/log/logger\.[ch]"
+ATOMIC_USERS = r"shards/.*|core/io/.*|core/base/((blob|block_cache|heap|page_heap)\.[ch]|mem\.c|sync\.h)|core/ds/cow\.c|core/value/hash_names\.[ch]|net/conn\.h|core/log/logger\.[ch]"
 
 # header pattern -> where it may be included, within the layers
 INCLUDERS = [
@@ -243,7 +243,7 @@ def rule_includes(tree):
 
 
 def rule_atomics(tree):
-    """Atomics belong to shards, core/io, blobs, cow.c, struct conn, the log level and core/base/mem.c."""
+    """Atomics belong to shards, core/io, blobs, cow.c, name lists, struct conn, the log level and core/base/mem.c."""
     where = re.compile(ATOMIC_USERS)
     for source in tree:
         if source.is_c and source.in_layer and not where.fullmatch(source.path):

@@ -162,9 +162,25 @@ static void client_search_command(struct client *c) {
     }
 }
 
+/* Lists of field names gain and lose their last hash on any thread. */
+static void client_shared_hash_command(struct client *c) {
+    unsigned a = client_pick(c, 12), b = client_pick(c, 12), n = client_pick(c, 3);
+    switch (client_pick(c, 6)) {
+    case 0: client_command(c, "RENAME sh%u sh%u", a, b); return;
+    case 1: client_command(c, "EVAL \"return redis.call('DEL', unpack(KEYS))\" 2 sh%u sh%u", a, b); return;
+    case 2:
+        client_command(
+            c, "EVAL \"return redis.call('HSET', KEYS[2], 'a', 1, 'b', 1, ARGV[1], 1)\" 2 sh%u sh%u f%u", a,
+            b, n);
+        return;
+    default: client_command(c, "HSET sh%u a 1 b 1 f%u 1", a, n);
+    }
+}
+
 static void client_random_command(struct client *c) {
     unsigned a = client_pick(c, 30), b = client_pick(c, 30), n = client_pick(c, 100000);
-    switch (client_pick(c, 16)) {
+    switch (client_pick(c, 17)) {
+    case 16: client_shared_hash_command(c); return;
     case 15: client_search_command(c); return;
     case 13: client_series_command(c); return;
     case 0: client_command(c, "GET k%u", a); return;

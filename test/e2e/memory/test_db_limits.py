@@ -210,32 +210,61 @@ def test_limits_and_counters_stay_with_the_number_in_swapdb(new_server):
     assert wait_until_within(other, CACHE)["evicted_keys"] > KEYS_PER_MIB
 
 
-def hashes_with_many_names(lists):
-    """Four hashes for each list of names, on one shard. The names are much larger than the values."""
-    return [("HSET", f"{{{n}}}{copy}", *(part for field in range(100) for part in (f"{n}:{field:050}", 1))) for n in range(lists) for copy in range(4)]
+NAME_LIST_BYTES = 100 * 52
+
+
+def add_hashes_with_own_name_lists(client, count):
+    """Adds the hashes {0}, {1}, ... Each is the only user of a shared list of names, which is much larger than its values."""
+    for n in range(count):
+        pairs = [part for field in range(100) for part in (f"{n}:{field:050}", 1)]
+        others = [f"{{{n}}}{copy}" for copy in "abc"]  # names are shared once they have been repeated
+        client.pipeline(*(("HSET", key, *pairs) for key in (*others, f"{{{n}}}")), ("DEL", *others))
 
 
 @pytest.mark.parametrize("shards", [4, 64])
 def test_shared_field_names_count_for_the_database_of_their_hashes(new_server, shards):
     _, plain, cache, queue = start(new_server, shards, maxmemory=0)
-    commands = hashes_with_many_names(200)
-    names_bytes = 200 * 100 * 52
-    cache.pipeline(*commands)
-    cache.pipeline(*(("DEL", key) for _, key, *_ in commands if not key.endswith("3")))  # the first of each have their own names
+    add_hashes_with_own_name_lists(cache, 200)
+    names_bytes = 200 * NAME_LIST_BYTES
     assert names_bytes < used(plain, CACHE) < 1.5 * names_bytes and used(plain, QUEUE) == 0
     assert plain("SWAPDB", CACHE, QUEUE) == "OK"
     assert used(plain, CACHE) == 0 and used(plain, QUEUE) > names_bytes
-    queue.pipeline(*(("SET", f"{{{n}}}stays", 1) for n in range(200)), *(("MOVE", f"{{{n}}}3", 0) for n in range(200)))
-    assert used(plain, 0) > names_bytes
-    wait_until(lambda: used(plain, QUEUE) < names_bytes / 4)
+    queue.pipeline(*(("MOVE", f"{{{n}}}", 0) for n in range(200)))
+    assert used(plain, 0) > names_bytes and used(plain, QUEUE) < names_bytes / 4
 
 
 def test_shared_field_names_do_not_take_a_database_beyond_its_limit(new_server):
     _, plain, cache, _ = start(new_server, 64, maxmemory=0)
     before = stat(plain, "used_memory_dataset")
-    for *first, last in zip(*[iter(hashes_with_many_names(2000))] * 4):
-        cache.pipeline(*first, last, ("DEL", *(key for _, key, *_ in first)))
+    add_hashes_with_own_name_lists(cache, 2000)
     wait_until(lambda: stat(plain, "used_memory_dataset") - before < 1.1 * LIMIT)
+
+
+@pytest.mark.parametrize("removal", [["FLUSHDB ASYNC"], [("DEL", *(f"{{{n}}}" for n in range(400)))], [("MOVE", f"{{{n}}}", 0) for n in range(400)]],
+                         ids=["FLUSHDB", "DEL", "MOVE"])
+def test_the_names_of_removed_hashes_stop_counting_at_once(new_server, removal):
+    """The 400 lists are more than one shard shares."""
+    _, plain, _, queue = start(new_server, 1, hz=1)
+    add_hashes_with_own_name_lists(queue, 400)
+    assert plain("CONFIG", "SET", "db-maxmemory", f"{QUEUE} 1mb noeviction") == "OK"
+    wait_until(lambda: is_oom(queue("SET", "k", 1)))
+    queue.pipeline(*removal)
+    assert write(queue, 0.5) == 0
+
+
+def test_eviction_stops_when_the_names_of_evicted_hashes_have_made_room(new_server):
+    """The lists of the neighbour make the search for unused ones slow."""
+    _, plain, cache, _ = start(new_server, 1)
+    plain.pipeline(*(("HSET", f"{n}:{copy}", f"a{n}", 1, f"b{n}", 1) for n in range(3000) for copy in range(3)))
+    add_hashes_with_own_name_lists(cache, 200)
+    assert plain("CONFIG", "SET", "db-maxmemory", f"{CACHE} {used(plain, CACHE) // 2} allkeys-lru") == "OK"
+    assert wait_until_within(plain, CACHE)["keys"] > 80
+
+
+def test_hashes_that_grow_field_by_field_are_not_charged_for_their_earlier_names(new_server):
+    _, _, _, queue = start(new_server, 16, limits=[QUEUE, MIB, "noeviction"])
+    replies = queue.pipeline(*(("HSET", f"user:{n}", f"profile_attribute_{field:03}", field) for n in range(200) for field in range(100)))
+    assert not any(map(is_oom, replies))
 
 
 def test_search_indexes_count_for_database_0(new_server):

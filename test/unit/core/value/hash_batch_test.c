@@ -242,6 +242,8 @@ static void step(struct world *w) {
     } else if (rng_below(&w->rng, 10) != 0) {
         hash_names_store_sweep(w->stores[shard], 5);
         hash_names_store_swap(w->stores[shard], 0, db);
+    } else if (db != 0) {
+        hash_names_store_drop(w->stores[shard], db);
     } else {
         hash_names_store_free(w->stores[shard]);
         w->stores[shard] = hash_names_store_new(1, DBS);
@@ -272,10 +274,10 @@ Test(hash_batch, batches_and_shared_names_match_single_changes) {
             w.models[i].entry = NULL;
         }
         for (size_t i = 0; i < COUNT_OF(w.stores); i++) {
-            hash_names_store_sweep(w.stores[i], SIZE_MAX);
-            cr_assert_eq(hash_names_store_bytes(w.stores[i]), 0);
             for (int db = 0; db <= DBS; db++)
                 cr_assert_eq(hash_names_store_db_bytes(w.stores[i], db), 0);
+            hash_names_store_sweep(w.stores[i], SIZE_MAX);
+            cr_assert_eq(hash_names_store_bytes(w.stores[i]), 0);
             hash_names_store_free(w.stores[i]);
         }
     }
