@@ -3,10 +3,10 @@
  *   I1  A list's `refs` is REF_OF_HASH for each hash that uses it, plus REF_OF_POOL while it is in its pool's table.
  *       Whoever takes it to 0 frees the list. The store's `bytes` is the memory of the lists in all tables.
  *   I2  Only the store's thread gives a list its first hash. So if it finds a list unused, it may free the list.
- *   I3  A pool's `held_bytes` is the memory of its lists that hashes use, plus 1 while the store needs the pool. Whoever
- *       takes it to 0 frees the pool. Other threads use no other field of the pool, except the constant `store`.
- *   I4  After a list is created, only `refs`, `node.next`, `link` and the blob's stored flag are written. Only the store
- *       reads the last three.
+ *   I3  A pool's `held_bytes` is the memory of its lists that hashes use, plus 1 while the store needs the pool.
+ *       Whoever takes it to 0 frees the pool. Other threads use no other field of the pool but the constant `store`.
+ *   I4  After a list is created, only `refs`, `node.next`, `link` and the blob's stored flag are written. Only the
+ *       store reads the last three.
  *
  * Unused lists stay until a sweep, because the next hash that is built field by field needs the same prefixes. Above
  * IDLE_BYTES each new list and each eviction also sweep, so unused ones cannot pile up faster than they are freed. */
@@ -159,7 +159,7 @@ void hash_names_store_free(struct hash_names_store *store) {
 /* A pool can outlive the shard's heap, as a list can. */
 ATTR_NOINLINE static struct hash_names_pool *pool_new(struct hash_names_store *store, int db) {
     struct heap *heap = mem_use_heap(NULL);
-    struct hash_names_pool *pool = mem_alloc_uncounted(sizeof *pool);
+    struct hash_names_pool *pool = mem_alloc(sizeof *pool);
     mem_use_heap(heap);
     *pool = (struct hash_names_pool){.store = store, .held_bytes = 1, .db = db};
     return pool;
