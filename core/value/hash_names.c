@@ -1,10 +1,10 @@
 /* hash_names.c: tables of name lists by content, and a Bloom filter that decides which lists are worth creating.
  *
  *   I1  A list's `refs` is REF_OF_HASH for each hash that uses it, plus REF_OF_POOL while it is in its pool's table.
- *       Whoever takes it to 0 frees the list. The store's `bytes` is the memory of the lists in all tables.
+ *       Whoever takes it to 0 frees the list. `bytes` is the memory of the lists in a pool's table, or in all tables.
  *   I2  Only the store's thread gives a list its first hash. So if it finds a list unused, it may free the list.
  *   I3  A pool's `held_bytes` is the memory of its lists that hashes use, plus 1 while the store needs the pool.
- *       Whoever takes it to 0 frees the pool. Other threads use no other field of the pool but the constant `store`.
+ *       Whoever takes it to 0 frees the pool. Other threads use no other field of the pool.
  *   I4  After a list is created, only `refs`, `node.next`, `link` and the blob's stored flag are written. Only the
  *       store reads the last three.
  *
@@ -28,6 +28,7 @@ enum {
 
 struct hash_names_pool {
     struct hash_names_store *store;
+    size_t bytes;
     atomic_size_t held_bytes; /* I3 */
     int db;                   /* store->pools[db] is this pool, unless the pool has been dropped */
     struct hashtable table;
@@ -114,7 +115,8 @@ static struct hash_names *name_list_new(struct bytes text, size_t count, uint64_
 static void name_list_count(struct hash_names *names, int sign) {
     struct hash_names_store *store = names->pool->store;
     blob_set_stored(blob_of(names), sign > 0);
-    store->bytes += (size_t)sign * names->bytes; /* I1 */
+    names->pool->bytes += (size_t)sign * names->bytes; /* I1 */
+    store->bytes += (size_t)sign * names->bytes;
     store->list_count += (size_t)sign;
     store->changed_dbs |= UINT64_C(1) << names->pool->db % 64;
 }
@@ -258,13 +260,13 @@ static struct hash_names *pool_find(const struct hash_names_pool *pool, struct b
     return NULL;
 }
 
-/* Creates a list and adds it to the pool. Returns NULL if the store would exceed `bytes_max`. */
+/* Creates a list and adds it to the pool. Returns NULL if there is no room. */
 static struct hash_names *pool_add(struct hash_names_pool *pool, struct bytes text, size_t count,
-                                   uint64_t hash, size_t bytes_max) {
+                                   uint64_t hash) {
     struct hash_names_store *store = pool->store;
     hash_names_store_trim(store, IDLE_BYTES);
     /* The list, its tags and offsets, and the allocator's rounding take less than this. */
-    if (store->bytes + 8 * HASH_NAMES_TEXT_BYTES_MAX > bytes_max)
+    if (pool->bytes + 8 * HASH_NAMES_TEXT_BYTES_MAX > HASH_NAMES_POOL_BYTES_MAX)
         return NULL;
     struct hash_names *names = name_list_new(text, count, hash);
     if (names == NULL)
@@ -290,7 +292,7 @@ struct hash_names *hash_names_pool_intern(struct hash_names_pool *pool, struct b
     uint64_t hash = keyhash_hash(text, pool->store->seed);
     struct hash_names *names = pool_find(pool, text, hash);
     if (UNLIKELY(names == NULL) && is_repeated(pool->store, hash, key))
-        names = pool_add(pool, text, count, hash, HASH_NAMES_STORE_BYTES_MAX);
+        names = pool_add(pool, text, count, hash);
     if (names != NULL)
         hash_names_retain(names);
     return names;
@@ -300,9 +302,8 @@ struct hash_names *hash_names_pool_adopt(struct hash_names_pool *pool, struct ha
     if (names->pool == pool)
         return names;
     struct hash_names *own = pool_find(pool, hash_names_text(names), names->node.hash);
-    size_t bytes_max = (names->pool->store == pool->store ? 2 : 1) * HASH_NAMES_STORE_BYTES_MAX;
     if (own == NULL)
-        own = pool_add(pool, hash_names_text(names), names->count, names->node.hash, bytes_max);
+        own = pool_add(pool, hash_names_text(names), names->count, names->node.hash);
     if (own == NULL)
         return names;
     hash_names_retain(own);

@@ -5,7 +5,7 @@
  * its values and a reference to a *name list* (hash_shared.c).
  *
  * Each database has its own *pool* of lists on each shard. A list counts towards the database's memory limit while a
- * hash uses it. The pools of a shard form a *store*, which limits their total size and frees unused lists.
+ * hash uses it. The pools of a shard form a *store*, which frees their unused lists.
  *
  * A list is immutable and reference-counted: any thread that holds a reference may read, retain and release it, also
  * after its pool is gone. Only the thread that is running a shard may use that shard's store and pools. */
@@ -21,8 +21,8 @@ enum {
     HASH_NAMES_COUNT_MIN = 2, /* a reference takes as much room as one name */
     HASH_NAMES_NAME_BYTES_MAX = 255,
     HASH_NAMES_TEXT_BYTES_MAX = 8192,
-    HASH_NAMES_STORE_BYTES_MAX = 2 << 20, /* a full store admits no new names; see hash_names_pool_adopt */
-    HASH_NAMES_NO_DB = INT32_MAX,         /* the number of a pool that counts towards no database */
+    HASH_NAMES_POOL_BYTES_MAX = 2 << 20, /* a full pool admits no new list */
+    HASH_NAMES_NO_DB = INT32_MAX,        /* the number of a pool that counts towards no database */
 };
 
 struct hash_names_pool;
@@ -130,6 +130,5 @@ struct hash_names *hash_names_pool_intern(struct hash_names_pool *pool, struct b
                                           struct bytes key);
 
 /* Takes a reference to a list of any pool, and gives a reference to an equal list. The result is this pool's own list,
- * or `names` itself if the store has no room. For a list of another pool of the same store, there is room up to twice
- * HASH_NAMES_STORE_BYTES_MAX, so that all hashes of a full store can move to another database. */
+ * or `names` itself if the pool has no room. */
 struct hash_names *hash_names_pool_adopt(struct hash_names_pool *pool, struct hash_names *names);

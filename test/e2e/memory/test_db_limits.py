@@ -243,7 +243,7 @@ def test_shared_field_names_do_not_take_a_database_beyond_its_limit(new_server):
 @pytest.mark.parametrize("removal", [["FLUSHDB ASYNC"], [("DEL", *(f"{{{n}}}" for n in range(400)))], [("MOVE", f"{{{n}}}", 0) for n in range(400)]],
                          ids=["FLUSHDB", "DEL", "MOVE"])
 def test_the_names_of_removed_hashes_stop_counting_at_once(new_server, removal):
-    """The 400 lists are more than one shard shares."""
+    """The 400 lists are more than a database shares on one shard."""
     _, plain, _, queue = start(new_server, 1, hz=1)
     add_hashes_with_own_name_lists(queue, 400)
     assert plain("CONFIG", "SET", "db-maxmemory", f"{QUEUE} 1mb noeviction") == "OK"
@@ -259,6 +259,14 @@ def test_eviction_stops_when_the_names_of_evicted_hashes_have_made_room(new_serv
     add_hashes_with_own_name_lists(cache, 200)
     assert plain("CONFIG", "SET", "db-maxmemory", f"{CACHE} {used(plain, CACHE) // 2} allkeys-lru") == "OK"
     assert wait_until_within(plain, CACHE)["keys"] > 80
+
+
+def test_the_names_of_a_neighbour_do_not_stop_a_database_from_sharing_its_own(new_server):
+    _, plain, cache, queue = start(new_server, 1)
+    add_hashes_with_own_name_lists(cache, 400)
+    pairs = [part for field in range(100) for part in (f"{field:050}", 1)]
+    queue.pipeline(*(("HSET", n, *pairs) for n in range(100)))
+    assert used(plain, QUEUE) < 20 * NAME_LIST_BYTES
 
 
 def test_hashes_that_grow_field_by_field_are_not_charged_for_their_earlier_names(new_server):

@@ -308,7 +308,7 @@ Test(hash_batch, names_of_only_one_key_are_not_pooled) {
     hash_names_store_free(store);
 }
 
-Test(hash_batch, invented_names_fill_the_store_only_to_its_limit) {
+Test(hash_batch, invented_names_fill_the_pool_only_to_its_limit) {
     enum { LISTS = 30000, KEYS = 3 };
     static struct entry *kept[LISTS];
     struct hash_names_store *store = hash_names_store_new(1, DBS);
@@ -317,15 +317,15 @@ Test(hash_batch, invented_names_fill_the_store_only_to_its_limit) {
         entry_free(kept[i / KEYS]);
         kept[i / KEYS] = build(pool, i, i / KEYS, 2, 1);
     }
-    cr_assert_gt(hash_names_store_bytes(store), HASH_NAMES_STORE_BYTES_MAX * 9 / 10);
-    cr_assert_leq(hash_names_store_bytes(store), HASH_NAMES_STORE_BYTES_MAX);
+    cr_assert_gt(hash_names_store_bytes(store), HASH_NAMES_POOL_BYTES_MAX * 9 / 10);
+    cr_assert_leq(hash_names_store_bytes(store), HASH_NAMES_POOL_BYTES_MAX);
     cr_assert_eq(entry_object_encoding(kept[LISTS - 1]), HASH_LISTPACK);
     for (size_t i = 0; i < LISTS; i++)
         entry_free(kept[i]);
     /* New lists sweep the unused ones out. */
     for (size_t i = 0; i < LISTS * KEYS; i++)
         entry_free(build(pool, i, LISTS + i / KEYS, 2, 1));
-    cr_assert_lt(hash_names_store_bytes(store), HASH_NAMES_STORE_BYTES_MAX / 16);
+    cr_assert_lt(hash_names_store_bytes(store), HASH_NAMES_POOL_BYTES_MAX / 16);
     hash_names_store_free(store);
 }
 
