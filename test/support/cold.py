@@ -104,6 +104,7 @@ EXEMPT_FROM_COMPRESS = {
     "expects eviction or OOM at maxmemory, which its values do not reach when they are compressed": (
         "test_cache_restart.py::test_allkeys_auto_keeps_its_hot_keys",
         "test_client_tracking.py::test_eviction_invalidations_precede_the_reply",
+        "test_hash_shared_names.py::test_eviction_keeps_the_limit_with_invented_names",
         "test_masked_choices.py::test_random_eviction_does_not_favour_a_hash_tag",
         "test_pipeline_state.py::test_a_write_gets_the_memory_that_its_pipeline_has_freed",
         "test_pipeline_state.py::test_maxmemory_is_reached_in_the_middle_of_a_batch",
