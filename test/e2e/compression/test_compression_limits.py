@@ -94,17 +94,26 @@ def test_many_clients_take_turns_to_expand_large_values(new_server, way):
     assert (client("DBSIZE"), stat(client, "evicted_keys")) == (COUNT, 0)
 
 
+def receives(client, expected):
+    """Returns whether these bytes arrive. Neither parsing nor keeping them lets many threads read as fast as the server sends."""
+    at = 0
+    while at < len(expected) and (part := client.sock.recv(min(MIB, len(expected) - at))) and expected.startswith(part, at):
+        at += len(part)
+    return at == len(expected)
+
+
 @pytest.mark.slow
 def test_a_command_that_locks_the_shards_does_not_let_all_transactions_expand_at_once(new_server):
     """All at once would take 640 MiB. One more is admitted every 100 ms, so the peak is higher if the readers get little CPU time."""
     server, client, keys = start(new_server, 3, count=8 * 80)
     readers = [server.client() for _ in range(80)]
-    with growth_below(server, 320 * MIB), concurrent.futures.ThreadPoolExecutor(len(readers)) as pool:
+    expected = b"+OK\r\n" + b"+QUEUED\r\n" * 9 + b"*9\r\n" + b"$2\r\n01\r\n" * 8 + encode(*[VALUE] * 8)
+    with growth_below(server, 256 * MIB), concurrent.futures.ThreadPoolExecutor(len(readers)) as pool:
         for number, reader in enumerate(readers):
             own = keys[8 * number:8 * number + 8]
             commands = [("MULTI",), *(("GETRANGE", key, 0, 1) for key in own), ("MGET", *own), ("EXEC",)]
             reader.send_raw(b"".join(encode(*command) for command in commands))
-        replies = pool.map(lambda reader: [reader.read() for _ in range(11)][-1][-1] == [VALUE] * 8, readers)
+        replies = pool.map(lambda reader: receives(reader, expected), readers)
         assert next(replies) and client("DBSIZE") == len(keys) and all(replies)
 
 
