@@ -221,6 +221,7 @@ if(BASALT_YIELD)
                 "group_sim;1;731200581" # a destination is replaced while it saves its claim to a slot
                 "group_sim;1;842300034" # the primary of a new cluster shard fails before it has named its group
                 "group_sim;1;900031" # the same, on machines that have served an earlier shard
+                "group_sim;1;1219018844" # a requested failover ends while a replica is chosen to miss the setting
                 "group_sim;1;120623767" # a replica takes over after ACCEPT-DATA, before it has adopted the new membership
                 "cluster_sim;1;15" # a replica that has been removed stands without a proof
                 "shards_sim;1;128" # flash writes fail while the shard lock prevents evictions

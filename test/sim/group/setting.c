@@ -78,7 +78,8 @@ void setting_missed_by_replica(struct round *round) {
     group_configure(group, "min-replicas-to-ack 1");
     POLL(is_done, PATIENCE_S,
          reply_number(ask(group->primary->machine, "INFO replication"), "member_replicas:") > 0);
-    if (!is_done)
+    /* A failover that a fault has asked for can end after that fault, and so replace the primary during this step. */
+    if (!is_done && reply_has(ask(group->primary->machine, "ROLE"), "master"))
         deployment_fail("%d founds no membership", group->primary->machine->port);
     round_linger();
     writers_pause();
