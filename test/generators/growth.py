@@ -50,6 +50,7 @@ GROWING = {
     "goes through the keys of every shard": ("messages", "job:eviction job:defragmentation"),
     "recovery needs each epoch marker in every segment": ("messages work", "job:aof-writes"),
     "checks once a second that the segment of each shard still exists": ("work", "job:idle-aof"),
+    "while the server is over its limit, each shard checks once a millisecond whether writes may go on": ("work", "job:spilling"),
     "each shard compiles the scripts that it runs": ("messages work memory", "job:compiling"),
     "follows rules through any shards, to refuse a cycle": ("messages work", "ts.createrule"),
 }
