@@ -186,6 +186,14 @@ esac
 [ "$mode" != aarch64 ] || $root dpkg --add-architecture arm64
 $root true # sudo asks for its password here, before any progress is printed
 step "reading the package lists" $root apt-get update -q
+case "$missing" in
+*clang*-22*)
+    if ! apt-cache show clang-22 >/dev/null 2>&1; then
+        echo "setup: apt does not offer clang-22. On Debian 12, add the security updates (bookworm-security) to apt's sources." >&2
+        exit 1
+    fi
+    ;;
+esac
 step "installing$missing" $root env DEBIAN_FRONTEND=noninteractive apt-get install -y -q --no-install-recommends $missing
 trap - EXIT
 end_installation

@@ -78,11 +78,11 @@ def output(*command):
     return subprocess.run(command, check=True, text=True, stdout=subprocess.PIPE).stdout
 
 
-def mirror():
-    """BASALT_MIRROR, or else the Debian mirror that the host's apt uses."""
-    found = os.environ.get("BASALT_MIRROR") or output("apt-get", "indextargets", "--format", "$(REPO_URI)", "Label: Debian")
+def mirror(label="Debian", variable="BASALT_MIRROR"):
+    """The environment variable, or else the mirror with this label that the host's apt uses."""
+    found = os.environ.get(variable) or output("apt-get", "indextargets", "--format", "$(REPO_URI)", f"Label: {label}")
     if not found.split():
-        raise TargetFailed("apt knows no Debian mirror: run apt-get update or set BASALT_MIRROR")
+        raise TargetFailed(f"apt knows no {label} mirror: run apt-get update or set {variable}")
     return found.split()[0]
 
 
@@ -99,6 +99,8 @@ def prepare(root, suite):
         partial.rename(root)
     (root / "etc/dpkg/dpkg.cfg.d/unsafe-io").write_text("force-unsafe-io\n")
     (root / "etc/apt/apt.conf.d/99host").write_text(output("apt-config", "dump", "--no-empty", *HOST_APT_OPTIONS))
+    # Debian's installer and images enable the security updates, but debootstrap does not. Debian 12 has clang-22 only there.
+    (root / "etc/apt/sources.list.d/security.list").write_text(f"deb {mirror('Debian-Security', 'BASALT_SECURITY_MIRROR')} {suite}-security main\n")
     for name in ("hosts", "resolv.conf"):
         shutil.copyfile(f"/etc/{name}", root / "etc" / name)
     if HOST_CERTIFICATES.exists():
@@ -273,7 +275,7 @@ def run_target(target, roots, test_args):
 
 
 def main():
-    parser = argparse.ArgumentParser(description=__doc__, epilog="BASALT_MIRROR overrides the host's Debian mirror.")
+    parser = argparse.ArgumentParser(description=__doc__, epilog="BASALT_MIRROR and BASALT_SECURITY_MIRROR override the host's Debian mirrors.")
     parser.add_argument("targets", nargs="*", default=list(TARGETS), help=f"default: {' '.join(TARGETS)}")
     parser.add_argument("--roots", help="keep the roots in this directory and reuse them, with their packages and builds")
     parser.add_argument("--test-args", default="", help="arguments for cmake/test.sh")
