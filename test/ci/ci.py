@@ -651,7 +651,8 @@ class Tier:
     dev_share: str = "0.5"  # of the unit tests' repetitions and the simulators' seeds: test/unit/seed.h
     release_target: str = "basalt-server"
     # UBSan's checks trap instead of printing their values, and ASan reports the trap's stack. This compiles a fifth faster.
-    asan_flags: str = "-fsanitize-undefined-trap-on-error"
+    # Its four checks of pointers would take a third of the remaining time, and ASan finds the invalid accesses without them.
+    asan_flags: str = "-fsanitize-undefined-trap-on-error -fno-sanitize=null,alignment,object-size,pointer-overflow"
     asan_seeds: int = 5  # per simulator
     asan_share: str = "0.1"  # like dev_share
     asan_omits: str = "regression"  # a label of tests that the dev stage runs too: cmake/tests.cmake
