@@ -119,13 +119,12 @@ struct hash_names_pool *databases_hash_names(const struct engine *e, int db) {
     return hash_names_store_pool(e->hash_names, db);
 }
 
-bool databases_sweep_hash_names(struct engine *e, size_t count) {
+void databases_review_hash_names(struct engine *e) {
     static_assert(KEYSPACE_DB_BITS == 64, "the store's bits are those of keyspace_db_bit");
-    bool has_freed = hash_names_store_sweep(e->hash_names, count);
+    hash_names_store_review(e->hash_names);
     for (uint64_t bits = hash_names_store_take_changed_dbs(e->hash_names); bits != 0; bits &= bits - 1)
         for (int db = __builtin_ctzll(bits); db < e->databases->count; db += KEYSPACE_DB_BITS)
             databases_group(e, db)->changed_dbs |= keyspace_db_bit(db);
-    return has_freed;
 }
 
 /* ---- counters ---- */

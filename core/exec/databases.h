@@ -75,8 +75,8 @@ size_t databases_used_bytes(const struct engine *e, int db);
 /* The pool in which the hashes of a database share their field names. Unlike the limit, it follows SWAPDB. */
 struct hash_names_pool *databases_hash_names(const struct engine *e, int db);
 
-/* Does hash_names_store_sweep, and marks the databases whose pools have changed in size. Call it on every tick. */
-bool databases_sweep_hash_names(struct engine *e, size_t count);
+/* Does hash_names_store_review, and marks the databases whose pools have changed in size. Call it on every tick. */
+void databases_review_hash_names(struct engine *e);
 
 /* ---- counters ----
  *

@@ -229,6 +229,7 @@ bool engine_free_step(struct engine *e, struct budget *budget) {
         e->indexes.ops->free_step(e->indexes.catalog, budget);
     while (e->dropped.count != 0 && budget_has_left(budget))
         free_dropped_step(e, budget);
+    hash_names_store_free_step(e->hash_names, budget); /* last, because the values above use the names */
     return !engine_has_garbage(e);
 }
 

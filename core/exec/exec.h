@@ -38,6 +38,7 @@
 #include "core/keyspace/evict.h"
 #include "core/resp/reply_err.h"
 #include "core/resp/resp_write.h"
+#include "core/value/hash_names.h"
 #include "core/value/lazyfree.h"
 
 struct cold_compressor;
@@ -47,7 +48,6 @@ struct databases;
 struct engine;
 struct engine_snapshot;
 struct exec;
-struct hash_names_store;
 struct lent_set;
 struct exec_query_ops;
 struct function_store;
@@ -409,7 +409,8 @@ void engine_swap_dbs(struct engine *e, int a, int b);
 
 /* True if lazy free work is pending. */
 static inline bool engine_has_garbage(const struct engine *e) {
-    return e->dropped.count != 0 || e->lazyfree.queued.count != 0 || e->indexes.has_garbage;
+    return e->dropped.count != 0 || e->lazyfree.queued.count != 0 || e->indexes.has_garbage ||
+           hash_names_store_has_garbage(e->hash_names);
 }
 
 /* Does lazy free work until the budget ends. Returns true when none is left. */

@@ -7,9 +7,11 @@
  *       Whoever takes it to 0 frees the pool. Other threads use no other field of the pool.
  *   I4  After a list is created, only `refs`, `node.next`, `link` and the blob's stored flag are written. Only the
  *       store reads the last three.
+ *   I5  A pool with lists is on the store's `swept` if its `sweep_left` is not 0, and otherwise on `kept`.
  *
- * Unused lists stay until a sweep, because the next hash that is built field by field needs the same prefixes. Above
- * IDLE_BYTES each new list and each eviction also sweep, so unused ones cannot pile up faster than they are freed. */
+ * Unused lists stay for a while, because the next hash that is built field by field needs the same prefixes. A *sweep*
+ * examines all lists of a pool, so it begins only when a good part of them is unused. Above IDLE_BYTES each new list
+ * also examines a few others, so a long script cannot fill its pool with unused ones. */
 #include "core/value/hash_names.h"
 
 #include "core/base/keyhash.h"
@@ -21,7 +23,8 @@ enum {
     /* A fuller filter is cleared; at this load, about one in 10,000 new items is a false positive. */
     FILTER_ITEMS_MAX = 2048,
     IDLE_BYTES = 64 << 10,
-    SWEEP_PER_LIST = 4,
+    EXAMINED_PER_NEW_LIST = 4,
+    UNUSED_DIVISOR = 8, /* a sweep begins when this fraction of a pool's memory is unused */
     REF_OF_POOL = 1,
     REF_OF_HASH = 2,
 };
@@ -31,17 +34,19 @@ struct hash_names_pool {
     size_t bytes;
     atomic_size_t held_bytes; /* I3 */
     int db;                   /* store->pools[db] is this pool, unless the pool has been dropped */
+    size_t sweep_left;        /* the lists that its sweep has yet to examine */
+    struct link link;         /* I5 */
+    struct link lists;        /* in the order in which they are examined */
     struct hashtable table;
 };
 
 struct hash_names_store {
     size_t bytes;
-    size_t list_count;
     uint64_t seed;
     uint64_t changed_dbs;
     size_t filter_items;
     int db_count;
-    struct link lists; /* of all pools, in the order of the next sweep */
+    struct link kept, swept; /* I5 */
     uint64_t filter[FILTER_WORDS];
     struct hash_names_pool *pools[]; /* db_count + 1; each is NULL until it is needed */
 };
@@ -111,14 +116,29 @@ static struct hash_names *name_list_new(struct bytes text, size_t count, uint64_
 
 /* ---- the store ---- */
 
+static void pool_note_change(const struct hash_names_pool *pool) {
+    pool->store->changed_dbs |= UINT64_C(1) << pool->db % 64;
+}
+
+static size_t pool_used_bytes(const struct hash_names_pool *pool) {
+    return atomic_load_explicit(&pool->held_bytes, memory_order_relaxed) - 1; /* I3 */
+}
+
+/* Puts a pool where I5 says. */
+static void pool_set_sweep_left(struct hash_names_pool *pool, size_t count) {
+    pool->sweep_left = count;
+    link_remove(&pool->link);
+    if (pool->table.count != 0)
+        link_push_back(count != 0 ? &pool->store->swept : &pool->store->kept, &pool->link);
+}
+
 /* Accounts for a list that enters its pool, with `sign` 1, or leaves it, with -1. */
 static void name_list_count(struct hash_names *names, int sign) {
     struct hash_names_store *store = names->pool->store;
     blob_set_stored(blob_of(names), sign > 0);
     names->pool->bytes += (size_t)sign * names->bytes; /* I1 */
     store->bytes += (size_t)sign * names->bytes;
-    store->list_count += (size_t)sign;
-    store->changed_dbs |= UINT64_C(1) << names->pool->db % 64;
+    pool_note_change(names->pool);
 }
 
 /* The store needs a dropped pool until the last list has left its table. */
@@ -129,14 +149,32 @@ static void pool_release_if_unneeded(struct hash_names_pool *pool) {
     pool_release(pool, 1); /* I3 */
 }
 
-/* Removes a list, which is no longer on store->lists, from its pool. */
+/* Removes a list, which is no longer on pool->lists, from its pool. That may free a dropped pool. */
 static void name_list_leave_pool(struct hash_names *names) {
     struct hash_names_pool *pool = names->pool;
     hashtable_remove(&pool->table, &names->node);
     name_list_count(names, -1);
     if (atomic_fetch_sub_explicit(&names->refs, REF_OF_POOL, memory_order_acq_rel) == REF_OF_POOL) /* I1 */
         blob_release(blob_of(names));
+    if (pool->table.count == 0)
+        pool_set_sweep_left(pool, 0);
     pool_release_if_unneeded(pool);
+}
+
+/* Frees the pool's next list if no hash uses it. That may free a dropped pool. */
+static void pool_examine_next(struct hash_names_pool *pool) {
+    struct hash_names *names = LINK_POP(struct hash_names, &pool->lists, link);
+    if (atomic_load_explicit(&names->refs, memory_order_relaxed) == REF_OF_POOL) /* I2 */
+        name_list_leave_pool(names);
+    else
+        link_push_back(&pool->lists, &names->link);
+}
+
+/* Begins a sweep if that would free more than `small_bytes`, and is worth its time. */
+static void pool_review(struct hash_names_pool *pool, size_t small_bytes) {
+    if (pool->sweep_left == 0 &&
+        pool->bytes > pool_used_bytes(pool) + MAX_OF(small_bytes, pool->bytes / UNUSED_DIVISOR))
+        pool_set_sweep_left(pool, pool->table.count);
 }
 
 struct hash_names_store *hash_names_store_new(uint64_t seed, int db_count) {
@@ -144,15 +182,18 @@ struct hash_names_store *hash_names_store_new(uint64_t seed, int db_count) {
         mem_zalloc(sizeof *store + ((size_t)db_count + 1) * sizeof(struct hash_names_pool *));
     store->seed = seed;
     store->db_count = db_count;
-    link_init_head(&store->lists);
+    link_init_head(&store->kept);
+    link_init_head(&store->swept);
     return store;
 }
 
 void hash_names_store_free(struct hash_names_store *store) {
     if (store == NULL)
         return;
-    LINK_POP_EACH (struct hash_names, names, &store->lists, link)
-        name_list_leave_pool(names);
+    link_move_all(&store->kept, &store->swept);
+    for (struct hash_names_pool *pool;
+         (pool = LINK_FIRST(struct hash_names_pool, &store->kept, link)) != NULL;)
+        name_list_leave_pool(LINK_POP(struct hash_names, &pool->lists, link));
     for (int db = 0; db <= store->db_count; db++)
         hash_names_store_drop(store, db);
     mem_free(store);
@@ -164,6 +205,7 @@ ATTR_NOINLINE static struct hash_names_pool *pool_new(struct hash_names_store *s
     struct hash_names_pool *pool = mem_alloc(sizeof *pool);
     mem_use_heap(heap);
     *pool = (struct hash_names_pool){.store = store, .held_bytes = 1, .db = db};
+    link_init_head(&pool->lists);
     return pool;
 }
 
@@ -178,13 +220,20 @@ void hash_names_store_drop(struct hash_names_store *store, int db) {
     db = MIN_OF(db, store->db_count);
     struct hash_names_pool *pool = store->pools[db];
     store->pools[db] = NULL;
-    if (pool != NULL)
-        pool_release_if_unneeded(pool);
+    if (pool == NULL)
+        return;
+    pool_note_change(pool);
+    pool_set_sweep_left(pool, pool->table.count);
+    pool_release_if_unneeded(pool);
 }
 
 void hash_names_store_swap(struct hash_names_store *store, int a, int b) {
     a = MIN_OF(a, store->db_count);
     b = MIN_OF(b, store->db_count);
+    if (a != b && MAX_OF(a, b) == store->db_count) { /* the other high databases still need their pool */
+        hash_names_store_drop(store, MIN_OF(a, b));
+        return;
+    }
     struct hash_names_pool *of_a = store->pools[a];
     store->pools[a] = store->pools[b];
     store->pools[b] = of_a;
@@ -200,7 +249,7 @@ size_t hash_names_store_bytes(const struct hash_names_store *store) {
 
 size_t hash_names_store_db_bytes(const struct hash_names_store *store, int db) {
     const struct hash_names_pool *pool = store->pools[MIN_OF(db, store->db_count)];
-    return pool != NULL ? atomic_load_explicit(&pool->held_bytes, memory_order_relaxed) - 1 : 0; /* I3 */
+    return pool != NULL ? pool_used_bytes(pool) : 0;
 }
 
 uint64_t hash_names_store_take_changed_dbs(struct hash_names_store *store) {
@@ -209,21 +258,29 @@ uint64_t hash_names_store_take_changed_dbs(struct hash_names_store *store) {
     return changed_dbs;
 }
 
-bool hash_names_store_sweep(struct hash_names_store *store, size_t count) {
-    size_t before = store->list_count;
-    for (size_t left = MIN_OF(count, before); left > 0; left--) {
-        struct hash_names *names = LINK_POP(struct hash_names, &store->lists, link);
-        if (atomic_load_explicit(&names->refs, memory_order_relaxed) == REF_OF_POOL) /* I2 */
-            name_list_leave_pool(names);
-        else
-            link_push_back(&store->lists, &names->link);
-    }
-    return store->list_count != before;
+void hash_names_store_review(struct hash_names_store *store) {
+    LINK_FOR_EACH_SAFE (struct hash_names_pool, pool, &store->kept, link)
+        pool_review(pool, 0);
 }
 
-void hash_names_store_trim(struct hash_names_store *store, size_t small_bytes) {
-    if (UNLIKELY(store->bytes > MIN_OF(small_bytes, IDLE_BYTES)))
-        hash_names_store_sweep(store, SWEEP_PER_LIST);
+void hash_names_store_review_db(struct hash_names_store *store, int db, size_t small_bytes) {
+    struct hash_names_pool *pool = store->pools[MIN_OF(db, store->db_count)];
+    if (pool != NULL)
+        pool_review(pool, MIN_OF(small_bytes, IDLE_BYTES));
+}
+
+ATTR_LINK_INLINE bool hash_names_store_has_garbage(const struct hash_names_store *store) {
+    return !link_is_empty(&store->swept);
+}
+
+void hash_names_store_free_step(struct hash_names_store *store, struct budget *budget) {
+    while (hash_names_store_has_garbage(store) && budget_has_left(budget)) {
+        struct hash_names_pool *pool = LINK_FIRST(struct hash_names_pool, &store->swept, link);
+        if (--pool->sweep_left == 0)
+            pool_set_sweep_left(pool, 0);
+        pool_examine_next(pool);
+        budget_charge(budget, BUDGET_BLOCK_WORK);
+    }
 }
 
 /* Adds an item to the filter, as six bits of one word. Returns true if it was there already. */
@@ -260,19 +317,21 @@ static struct hash_names *pool_find(const struct hash_names_pool *pool, struct b
     return NULL;
 }
 
-/* Creates a list and adds it to the pool. Returns NULL if there is no room. */
+/* Creates a list and adds it to the pool. Returns NULL if the pool could exceed `bytes_max`, or when out of memory. */
 static struct hash_names *pool_add(struct hash_names_pool *pool, struct bytes text, size_t count,
-                                   uint64_t hash) {
-    struct hash_names_store *store = pool->store;
-    hash_names_store_trim(store, IDLE_BYTES);
+                                   uint64_t hash, size_t bytes_max) {
+    for (unsigned i = 0; i < EXAMINED_PER_NEW_LIST && pool->bytes > IDLE_BYTES; i++)
+        pool_examine_next(pool);
     /* The list, its tags and offsets, and the allocator's rounding take less than this. */
-    if (pool->bytes + 8 * HASH_NAMES_TEXT_BYTES_MAX > HASH_NAMES_POOL_BYTES_MAX)
+    if (pool->bytes + 8 * HASH_NAMES_TEXT_BYTES_MAX > bytes_max)
         return NULL;
     struct hash_names *names = name_list_new(text, count, hash);
     if (names == NULL)
         return NULL;
     hashtable_add(&pool->table, &names->node);
-    link_push_back(&store->lists, &names->link);
+    link_push_back(&pool->lists, &names->link);
+    if (pool->table.count == 1)
+        pool_set_sweep_left(pool, 0);
     names->pool = pool;
     name_list_count(names, 1);
     return names;
@@ -292,7 +351,7 @@ struct hash_names *hash_names_pool_intern(struct hash_names_pool *pool, struct b
     uint64_t hash = keyhash_hash(text, pool->store->seed);
     struct hash_names *names = pool_find(pool, text, hash);
     if (UNLIKELY(names == NULL) && is_repeated(pool->store, hash, key))
-        names = pool_add(pool, text, count, hash);
+        names = pool_add(pool, text, count, hash, HASH_NAMES_POOL_BYTES_MAX);
     if (names != NULL)
         hash_names_retain(names);
     return names;
@@ -303,7 +362,7 @@ struct hash_names *hash_names_pool_adopt(struct hash_names_pool *pool, struct ha
         return names;
     struct hash_names *own = pool_find(pool, hash_names_text(names), names->node.hash);
     if (own == NULL)
-        own = pool_add(pool, hash_names_text(names), names->count, names->node.hash);
+        own = pool_add(pool, hash_names_text(names), names->count, names->node.hash, SIZE_MAX);
     if (own == NULL)
         return names;
     hash_names_retain(own);

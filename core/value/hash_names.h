@@ -12,6 +12,7 @@
 #pragma once
 
 #include "core/base/blob.h"
+#include "core/base/budget.h"
 #include "core/base/link.h"
 #include "core/ds/hashtable.h"
 
@@ -21,7 +22,7 @@ enum {
     HASH_NAMES_COUNT_MIN = 2, /* a reference takes as much room as one name */
     HASH_NAMES_NAME_BYTES_MAX = 255,
     HASH_NAMES_TEXT_BYTES_MAX = 8192,
-    HASH_NAMES_POOL_BYTES_MAX = 2 << 20, /* a full pool admits no new list */
+    HASH_NAMES_POOL_BYTES_MAX = 2 << 20, /* a full pool admits only lists from other pools */
     HASH_NAMES_NO_DB = INT32_MAX,        /* the number of a pool that counts towards no database */
 };
 
@@ -32,7 +33,7 @@ struct hash_names_store;
  * the *text*: for each name, one byte with its length and then the name. */
 struct hash_names {
     struct hashtable_node node;   /* node.hash is the hash of the text; only the pool uses the rest */
-    struct link link;             /* in the store's sweep order; only the store uses it */
+    struct link link;             /* in the pool's sweep order; only the store uses it */
     struct hash_names_pool *pool; /* valid while a hash uses the list */
     atomic_uint_least64_t refs;   /* see hash_names.c */
     uint32_t bytes;               /* the memory of the list, including its bucket in the pool's table */
@@ -95,10 +96,11 @@ void hash_names_store_free(struct hash_names_store *store);
 /* The pool of a database. It is valid until hash_names_store_drop for that database. */
 struct hash_names_pool *hash_names_store_pool(struct hash_names_store *store, int db);
 
-/* Gives a database a new pool, for FLUSHDB. The old lists no longer count for it, even before its hashes are freed. */
+/* Gives a database a new pool, for FLUSHDB. The old lists no longer count for it, even before its hashes are freed.
+ * They become garbage, so free those hashes before hash_names_store_free_step. */
 void hash_names_store_drop(struct hash_names_store *store, int db);
 
-/* Exchanges the pools of two databases, for SWAPDB. */
+/* Exchanges the pools of two databases, for SWAPDB. If only one has a pool of its own, that is dropped instead. */
 void hash_names_store_swap(struct hash_names_store *store, int a, int b);
 
 /* The memory of all lists, used or not. */
@@ -110,12 +112,16 @@ size_t hash_names_store_db_bytes(const struct hash_names_store *store, int db);
 /* Returns bit `db % 64` for each database whose pool has gained or lost a list since the last call. */
 uint64_t hash_names_store_take_changed_dbs(struct hash_names_store *store);
 
-/* Examines up to `count` lists, in rotation, and frees those that no hash uses. Returns true if it freed any. */
-bool hash_names_store_sweep(struct hash_names_store *store, size_t count);
+/* Makes garbage of a pool's unused lists, if they are over an eighth of its memory. The first function does so for
+ * each pool that has lists. The second takes O(1), and leaves up to `small_bytes` or 64 KiB, whichever is less. */
+void hash_names_store_review(struct hash_names_store *store);
+void hash_names_store_review_db(struct hash_names_store *store, int db, size_t small_bytes);
 
-/* Sweeps a few lists, if the store has more than `small_bytes` or 64 KiB. Call it after an operation that may have left
- * a list unused. */
-void hash_names_store_trim(struct hash_names_store *store, size_t small_bytes);
+/* True if hash_names_store_free_step has work. */
+bool hash_names_store_has_garbage(const struct hash_names_store *store);
+
+/* Frees garbage until none is left or the budget ends. A list that is in use by then stays. */
+void hash_names_store_free_step(struct hash_names_store *store, struct budget *budget);
 
 /* ---- a pool ---- */
 
@@ -130,5 +136,5 @@ struct hash_names *hash_names_pool_intern(struct hash_names_pool *pool, struct b
                                           struct bytes key);
 
 /* Takes a reference to a list of any pool, and gives a reference to an equal list. The result is this pool's own list,
- * or `names` itself if the pool has no room. */
+ * even if the pool is full. Only when out of memory is it `names` itself. */
 struct hash_names *hash_names_pool_adopt(struct hash_names_pool *pool, struct hash_names *names);

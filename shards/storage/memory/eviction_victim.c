@@ -259,9 +259,10 @@ static void victim_remove(struct eviction *eviction, const struct evict_victim *
     if (engine->indexes.count != 0 && victim->db == 0)
         engine->indexes.ops->on_evicted(engine->indexes.catalog, entry_key(taken), victim->hash);
     lazyfree_put(&engine->lazyfree, taken);
-    /* Free unused field names now, or more keys would be evicted for them. */
+    /* Unused field names must become garbage now, or more keys would be evicted for them. */
     size_t names_bytes = eviction->limit_bytes / VICTIM_NAMES_DIVISOR;
-    hash_names_store_trim(engine->hash_names, server_budget_share(shard->server, names_bytes, 0));
+    hash_names_store_review_db(engine->hash_names, victim->db,
+                               server_budget_share(shard->server, names_bytes, 0));
 }
 
 static void victim_remove_at_end(struct eviction *eviction, const struct evict_victim *victim) {

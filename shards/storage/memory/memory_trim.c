@@ -5,8 +5,8 @@
  * of a budget for the process, plus a fraction of what it has allocated. That budget is 128 MiB, and shrinks to 1 MiB
  * as used_memory approaches its limit. The block cache, which shard 0 ages, may hold half as much again.
  *
- * Spare buffers are simply freed once per period, because allocating them again is cheap. Each tick also frees some of
- * the shared lists of field names that no hash uses any more (hash_names.h). */
+ * Spare buffers are simply freed once per period, because allocating them again is cheap. Each tick also looks for
+ * shared lists of field names that no hash uses any more (hash_names.h). */
 #include "shards/storage/memory/memory_trim.h"
 
 #include "core/base/block_cache.h"
@@ -21,7 +21,6 @@
 #include "shards/storage/memory/memory_limits.h"
 
 enum {
-    NAME_LISTS_PER_TICK = 512,
     TRIM_PERIOD_NS = 500 * NS_PER_MS,
     TRIM_BYTES_PER_TICK = 16 << 20,
     TRIM_PIECE_BYTES = 256 << 10, /* released between two checks of the budget */
@@ -132,7 +131,7 @@ void memory_trim_tick(struct shard *shard) {
     memory_trim_configure(shard);
     /* While data is loaded, another shard's thread may be filling this engine. */
     if (!gate_is_loading(shard->server))
-        shard->trim->has_freed_names = databases_sweep_hash_names(&shard->engine, NAME_LISTS_PER_TICK);
+        databases_review_hash_names(&shard->engine);
     if (!heap)
         return;
     if (io_now_ns(shard->io) >= shard->trim->period_end_ns) {
@@ -151,7 +150,7 @@ void memory_trim_tick(struct shard *shard) {
 
 int64_t memory_trim_due_ms(const struct shard *shard) {
     struct heap *heap = shard->engine.heap;
-    if (shard->trim->has_freed_names || (heap != NULL && heap_release_idle(heap, 0)))
+    if (heap != NULL && heap_release_idle(heap, 0))
         return DUE_NOW;
     return due_soon_if(heap != NULL && heap_needs_aging(heap));
 }

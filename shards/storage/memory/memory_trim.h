@@ -14,7 +14,6 @@ struct memory_trim {
     int64_t period_end_ns;        /* io_now_ns clock */
     uint64_t period_net_in_bytes; /* bytes received before this period */
     uint64_t trimmed_net_in_bytes; /* bytes received before the last io_trim */
-    bool has_freed_names;          /* the last tick found unused lists of field names */
     struct task task;              /* releases idle pages; linked while it is queued */
     size_t tick_bytes_left;        /* the bytes that `task` may still release before the next tick */
 };

@@ -208,3 +208,60 @@ def test_eviction_frees_names_instead_of_further_keys(new_server, shards):
     client("CONFIG", "SET", "maxmemory", limit)
     wait_until(lambda: used() <= limit)
     assert client("DBSIZE") >= 150
+
+
+# Writes ARGV[2] lists of 100 names, of 6 kB each, so 350 fill a pool. With an ARGV[1] of `a`, the keys {a1}3, {a2}3 and so on use them.
+WIDE_HASHES = """for i = 1, tonumber(ARGV[2]) do
+    local pairs, key = {}, '{' .. ARGV[1] .. i .. '}'
+    for f = 1, 100 do pairs[2 * f - 1], pairs[2 * f] = string.rep('n', 44) .. ARGV[1] .. i .. ':' .. f, 'v' end
+    for copy = 1, 3 do redis.call('HSET', key .. copy, unpack(pairs)) end
+    redis.call('DEL', key .. 1, key .. 2)
+end"""
+
+
+def db_bytes(client, db):
+    return int(info_dict(client("INFO", "dbstats")).get(f"dbstat_db{db}", "used_memory=0").partition("used_memory=")[2].partition(",")[0])
+
+
+@pytest.mark.parametrize("policy", ["noeviction", "allkeys-lru"])
+def test_the_names_of_flushed_hashes_make_room_for_new_keys(new_server, policy):
+    """As in Redis 8.8, where the names are freed with their hashes. Four pools take 8 MB."""
+    client = new_server(shards=1, args={"maxmemory": "20mb", "maxmemory-policy": policy, "hz": 1}).client()
+    script = "for i = 1, 18000 do for copy = 1, 3 do redis.call('HSET', i .. ':' .. copy, ARGV[1] .. i, 1, 'b', 1) end " \
+             "redis.call('DEL', i .. ':1', i .. ':2') end"
+    run(client, (command for db in range(4) for command in (("SELECT", db), ("EVAL", script, 0, db))))
+    assert dataset_bytes(client) > 8e6
+    client("FLUSHALL", "SYNC")
+    run(client, (("SET", i, "x" * 10_000) for i in range(1700)))
+    assert client("DBSIZE") == 1700
+
+
+def test_the_names_of_deleted_hashes_are_freed(new_server):
+    client = new_server(shards=1).client()
+    run(client, [("EVAL", WIDE_HASHES, 0, "kept", 300), ("SELECT", 1)])
+    before = dataset_bytes(client)
+    run(client, [("EVAL", WIDE_HASHES, 0, "deleted", 300), *(("DEL", f"{{deleted{i}}}3") for i in range(1, 301))])
+    wait_until(lambda: dataset_bytes(client) <= before + 10_000)
+
+
+def test_names_move_into_a_database_whose_pool_is_full(new_server):
+    client = new_server(shards=1, args={"db-maxmemory": "1 100mb noeviction"}).client()
+    run(client, [("EVAL", WIDE_HASHES, 0, "own", 400), ("SELECT", 1), ("EVAL", WIDE_HASHES, 0, "moved", 300)])
+    total = db_bytes(client, 0) + db_bytes(client, 1)
+    run(client, (("MOVE", f"{{moved{i}}}3", 0) for i in range(1, 301)))
+    wait_until(lambda: db_bytes(client, 1) < 50_000 and db_bytes(client, 0) > total - 100_000)
+
+
+def test_names_are_counted_after_a_restart_with_fewer_shards(new_server):
+    server = new_server(shards=4, args={"appendonly": "yes"})
+    run(server.client(), [("EVAL", WIDE_HASHES, 0, "h", 1000)])
+    before = dataset_bytes(server.client())
+    server.terminate()
+    assert dataset_bytes(server.start(shards=1).client()) > 0.9 * before
+
+
+def test_swapdb_does_not_charge_a_database_for_the_names_of_the_highest_ones(new_server):
+    """The databases from 1024 on have one pool together."""
+    client = new_server(shards=1, args={"databases": 2000, "db-maxmemory": "1 1mb noeviction"}).client()
+    run(client, [("SELECT", 1500), ("EVAL", WIDE_HASHES, 0, "h", 300), ("SWAPDB", 1, 1600), ("SELECT", 1), ("SET", "key", "value")])
+    assert db_bytes(client, 1) < 50_000

@@ -240,7 +240,8 @@ static void step(struct world *w) {
         m->entry = copy;
         hash_share(copy, pool);
     } else if (rng_below(&w->rng, 10) != 0) {
-        hash_names_store_sweep(w->stores[shard], 5);
+        hash_names_store_review(w->stores[shard]);
+        hash_names_store_free_step(w->stores[shard], BUDGET_FIXED(5 * BUDGET_BLOCK_WORK));
         hash_names_store_swap(w->stores[shard], 0, db);
     } else if (db != 0) {
         hash_names_store_drop(w->stores[shard], db);
@@ -276,7 +277,9 @@ Test(hash_batch, batches_and_shared_names_match_single_changes) {
         for (size_t i = 0; i < COUNT_OF(w.stores); i++) {
             for (int db = 0; db <= DBS; db++)
                 cr_assert_eq(hash_names_store_db_bytes(w.stores[i], db), 0);
-            hash_names_store_sweep(w.stores[i], SIZE_MAX);
+            hash_names_store_free_step(w.stores[i], BUDGET_UNLIMITED); /* ends the sweeps that have begun */
+            hash_names_store_review(w.stores[i]);
+            hash_names_store_free_step(w.stores[i], BUDGET_UNLIMITED);
             cr_assert_eq(hash_names_store_bytes(w.stores[i]), 0);
             hash_names_store_free(w.stores[i]);
         }
