@@ -10,7 +10,7 @@
  *   I5  A pool with lists is on the store's `swept` if its `sweep_left` is not 0, and otherwise on `kept`.
  *
  * Unused lists stay for a while, because the next hash that is built field by field needs the same prefixes. A *sweep*
- * examines all lists of a pool, so it begins only when a good part of them is unused. Above IDLE_BYTES each new list
+ * examines all lists of a pool, so it begins only when enough is unused to pay for that. Above IDLE_BYTES each new list
  * also examines a few others, so a long script cannot fill its pool with unused ones. */
 #include "core/value/hash_names.h"
 
@@ -24,7 +24,7 @@ enum {
     FILTER_ITEMS_MAX = 2048,
     IDLE_BYTES = 64 << 10,
     EXAMINED_PER_NEW_LIST = 4,
-    UNUSED_DIVISOR = 8, /* a sweep begins when this fraction of a pool's memory is unused */
+    UNUSED_DIVISOR = 32, /* a sweep begins when this fraction of a pool's memory is unused */
     REF_OF_POOL = 1,
     REF_OF_HASH = 2,
 };

@@ -112,7 +112,7 @@ size_t hash_names_store_db_bytes(const struct hash_names_store *store, int db);
 /* Returns bit `db % 64` for each database whose pool has gained or lost a list since the last call. */
 uint64_t hash_names_store_take_changed_dbs(struct hash_names_store *store);
 
-/* Makes garbage of a pool's unused lists, if they are over an eighth of its memory. The first function does so for
+/* Makes garbage of a pool's unused lists, if they are over 1/32 of its memory. The first function does so for
  * each pool that has lists. The second takes O(1), and leaves up to `small_bytes` or 64 KiB, whichever is less. */
 void hash_names_store_review(struct hash_names_store *store);
 void hash_names_store_review_db(struct hash_names_store *store, int db, size_t small_bytes);

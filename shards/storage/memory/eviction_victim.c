@@ -71,11 +71,12 @@ ATTR_LINK_INLINE struct evict_source eviction_victim_source(struct eviction *evi
 }
 
 /* True if memory can be freed without a loss of data. Under noeviction, a flushed tracking table is left to its task,
- * because writes are admitted while this is true. Of all such memory, a database counts only that of its indexes. */
+ * because writes are admitted while this is true. Unused field names never count, because they arise all the time.
+ * Of all such memory, a database counts only that of its indexes. */
 static inline bool victim_has_lazy_free(const struct eviction *eviction) {
     if (!eviction_is_of_server(eviction))
         return eviction->db == 0 && eviction->shard->engine.indexes.has_garbage;
-    return engine_has_garbage(&eviction->shard->engine) ||
+    return engine_has_deleted_data(&eviction->shard->engine) ||
            (tracking_has_garbage(eviction->shard->tracking) && eviction->rules->policy != EVICT_NOEVICTION);
 }
 
@@ -288,7 +289,8 @@ bool eviction_victim_try_evict(struct shard *shard, const struct evict_victim *v
 
 unsigned eviction_victim_evict(struct eviction *eviction, uint64_t score_min, uint64_t bytes_max) {
     struct shard *shard = eviction->shard;
-    if (victim_has_lazy_free(eviction)) {
+    if (victim_has_lazy_free(eviction) ||
+        (eviction_is_of_server(eviction) && engine_has_garbage(&shard->engine))) {
         if (eviction_is_of_server(eviction) && tracking_has_garbage(shard->tracking))
             tracking_free_step(shard->tracking, BUDGET_FIXED(VICTIM_LAZY_FREE_WORK));
         else

@@ -238,10 +238,22 @@ def test_the_names_of_flushed_hashes_make_room_for_new_keys(new_server, policy):
 
 def test_the_names_of_deleted_hashes_are_freed(new_server):
     client = new_server(shards=1).client()
-    run(client, [("EVAL", WIDE_HASHES, 0, "kept", 300), ("SELECT", 1)])
+    run(client, [("EVAL", WIDE_HASHES, 0, "h", 300)])
     before = dataset_bytes(client)
-    run(client, [("EVAL", WIDE_HASHES, 0, "deleted", 300), *(("DEL", f"{{deleted{i}}}3") for i in range(1, 301))])
-    wait_until(lambda: dataset_bytes(client) <= before + 10_000)
+    run(client, (("DEL", f"{{h{i}}}3") for i in range(1, 21)))
+    wait_until(lambda: dataset_bytes(client) <= before - 20 * 5000)
+
+
+def test_unused_names_admit_no_writes_to_a_full_server(new_server):
+    """Evictions in database 1 keep leaving names unused. Database 0 has the server's policy, which is noeviction."""
+    client = new_server(shards=4, args={"maxmemory": "100mb", "db-maxmemory": "1 1mb allkeys-lru"}).client()
+    run(client, (("SET", i, "x" * 10_000) for i in range(500)))
+    assert client("CONFIG", "SET", "maxmemory", "3mb") == "OK"
+    for turn in range(100):
+        hashes = [("HSET", f"{{{turn}:{i // 3}}}{i}", *(text for f in range(20) for text in (f"{turn}:{i // 3}:{f:040}", 1))) for i in range(60)]
+        replies = client.pipeline(("SELECT", 1), *hashes, ("SELECT", 0), *(("SET", f"new{i}", 1) for i in range(50)))
+        assert "OK" not in replies[-50:]
+    assert int(info_dict(client("INFO", "stats"))["evicted_keys"]) > 0
 
 
 def test_names_move_into_a_database_whose_pool_is_full(new_server):
