@@ -14,12 +14,12 @@ VALUE = b"0123456789abcdef" * (MIB // 16)
 APPEND_ALL = "for _, key in ipairs({}) do redis.call('APPEND', key, 'x') end return 1"
 
 
-def start(new_server, shards, policy="noeviction", count=COUNT):
-    """Returns a server of 16 MiB with `count` compressed values of 1 MiB, a client, and the keys."""
+def start(new_server, shards, policy="noeviction", count=COUNT, value=VALUE):
+    """Returns a server of 16 MiB with `count` compressed values, by default of 1 MiB, a client, and the keys."""
     server = new_server(shards=shards, args=AT_ONCE | {"maxmemory": "16mb", "maxmemory-policy": policy})
     client, keys = server.client(), [f"k:{i}" for i in range(count)]
     for key in keys:
-        assert client("SET", key, VALUE) == "OK"
+        assert client("SET", key, value) == "OK"
     wait_for_stat(client, "compression_values", count)
     assert client("CONFIG", "SET", "compression-min-idle-seconds", 3600) == "OK"
     return server, client, keys
@@ -104,11 +104,12 @@ def receives(client, expected):
 
 @pytest.mark.slow
 def test_a_command_that_locks_the_shards_does_not_let_all_transactions_expand_at_once(new_server):
-    """All at once would take 640 MiB. One more is admitted every 100 ms, so the peak is higher if the readers get little CPU time."""
-    server, client, keys = start(new_server, 3, count=8 * 80)
-    readers = [server.client() for _ in range(80)]
-    expected = b"+OK\r\n" + b"+QUEUED\r\n" * 9 + b"*9\r\n" + b"$2\r\n01\r\n" * 8 + encode(*[VALUE] * 8)
-    with growth_below(server, 256 * MIB), concurrent.futures.ThreadPoolExecutor(len(readers)) as pool:
+    """All at once would take 240 MiB. One more is admitted every 100 ms, so each is small enough to end by then even on a busy machine."""
+    value = VALUE[:MIB // 8]
+    server, client, keys = start(new_server, 3, count=8 * 240, value=value)
+    readers = [server.client() for _ in range(240)]
+    expected = b"+OK\r\n" + b"+QUEUED\r\n" * 9 + b"*9\r\n" + b"$2\r\n01\r\n" * 8 + encode(*[value] * 8)
+    with growth_below(server, 64 * MIB), concurrent.futures.ThreadPoolExecutor(len(readers)) as pool:
         for number, reader in enumerate(readers):
             own = keys[8 * number:8 * number + 8]
             commands = [("MULTI",), *(("GETRANGE", key, 0, 1) for key in own), ("MGET", *own), ("EXEC",)]
