@@ -589,7 +589,14 @@ def test_slots_that_move_during_a_deletion_keep_no_key_without_the_index(new_ser
     runner = source.server.client()
     run(source.client, (*FILL, DOCUMENTS), "FT.CREATE idx PREFIX 1 doc: SCHEMA t TAG", PAUSE)
     runner.send("FT.DROPINDEX", "idx", "DD")
-    left = pause_in_the_middle(source.client)
+
+    def repeat_if_refused():
+        """The command gives up if each of its tries, for two seconds, has met the pause."""
+        if not runner.is_silent(0.001):
+            assert runner.reply().code == "TRYAGAIN"
+            runner.send("FT.DROPINDEX", "idx", "DD")
+
+    left = pause_in_the_middle(source.client, repeat_if_refused)
     move(source, dest, (0, last_slot))
     wait_for_agreement([source, dest])
     run(source.client, "CLIENT UNPAUSE")
