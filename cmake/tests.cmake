@@ -31,7 +31,7 @@ if(BASALT_SANITIZE)
     set_tests_properties(sanitizer-logs-empty PROPERTIES FIXTURES_CLEANUP sanitizer_logs LABELS fixture)
 endif()
 
-# gcc 12's TSan cannot place its shadow memory when the kernel randomises addresses widely.
+# Some versions of TSan cannot place their shadow memory when the kernel randomises addresses widely.
 set(launcher "")
 if(BASALT_SANITIZE MATCHES thread)
     find_program(SETARCH setarch)

@@ -42,11 +42,6 @@ static inline struct blob *blob_retain(struct blob *blob) {
 /* Drops a reference; the last one frees the blob. NULL is allowed. */
 void blob_release(struct blob *blob);
 
-/* The number of references, which other holders may change at any time. */
-static inline unsigned blob_ref_count(const struct blob *blob) {
-    return atomic_load_explicit(&blob->refs, memory_order_relaxed);
-}
-
 /* False if the caller holds the only reference and may therefore write. */
 static inline bool blob_is_shared(const struct blob *blob) {
     return atomic_load_explicit(&blob->refs, memory_order_acquire) != 1;

@@ -29,7 +29,7 @@ static void open_rig(struct rig *r) {
 
 static void close_rig(struct rig *r) {
     repl_log_deinit(&r->log);
-    cr_assert_eq(blob_ref_count(r->blob), 1);
+    cr_assert_eq(atomic_load(&r->blob->refs), 1);
     blob_list_deinit(&r->blobs);
 }
 
@@ -59,10 +59,10 @@ Test(repl_values, the_log_shares_an_argument_until_it_is_rolled_back) {
     put_echo(&r, r.value);
     size_t savepoint = repl_log_savepoint(&r.log);
     put_echo(&r, r.value);
-    cr_assert_eq(blob_ref_count(r.blob), 3);
+    cr_assert_eq(atomic_load(&r.blob->refs), 3);
     cr_assert(r.log.bytes > 2 * LARGE && savepoint < 100);
     repl_log_rollback(&r.log, savepoint);
-    cr_assert_eq(blob_ref_count(r.blob), 2);
+    cr_assert_eq(atomic_load(&r.blob->refs), 2);
     close_rig(&r);
 }
 
