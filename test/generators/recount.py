@@ -18,7 +18,7 @@ from support.wait import let_time_pass
 ERROR_MAX = 0.02
 SLACK_BYTES = 3072  # for each shard, whose keyspace has a few structures of fixed size
 INDEX_SLACK_BYTES = 8192  # for each shard and search index, whose definition counts only towards maxmemory; a long one gets more
-RUNS_PER_FINDING = 3
+RUN_PAUSES_SECONDS = (0.002, 0.002, 0.25)  # one for each run that a finding needs; the last is longer than a tick
 SHARD_COUNTS = (4, 64)
 EPISODE_BYTES, COPIES_MAX = 1 << 19, 64
 AGED_COPIES_MAX, CLONES_MAX = 8, 40  # COPY makes the clones, which is much faster than repeating the steps
@@ -102,13 +102,14 @@ class Recount(Check):
     # ---- one episode in an empty database ----
 
     def judge(self, steps):
-        """A wrong size shows in every run. A timer that frees a spare buffer during the flush shows only in some."""
-        for _ in range(RUNS_PER_FINDING):
-            if (finding := self.judge_once(steps)) is None:
+        """A wrong size shows in every run. A timer that frees a spare buffer during the flush shows only in some.
+        The field names of deleted hashes are garbage that counts for no database. A tick frees them, and so does the flush."""
+        for pause_seconds in RUN_PAUSES_SECONDS:
+            if (finding := self.judge_once(steps, pause_seconds)) is None:
                 break
         return finding
 
-    def judge_once(self, steps):
+    def judge_once(self, steps, pause_seconds):
         self.copies, copies = 0, 0
         self.fresh.empty()
         with self.lab.session(self.fresh) as session:
@@ -116,7 +117,7 @@ class Recount(Check):
                 more = min(3 * copies or 1, COPIES_MAX - copies)
                 session.run([step for copy in range(copies, copies + more) for step in copy_of(steps, b":%d" % copy)])
                 copies += more
-        counted, freed, is_wrong = recount(self.fresh, 0, 0.002)
+        counted, freed, is_wrong = recount(self.fresh, 0, pause_seconds)
         self.copies = max(1, copies * EPISODE_BYTES // max(freed, 1))
         if not is_wrong:
             return None
