@@ -407,9 +407,10 @@ static inline uint32_t engine_skip_mark(const struct engine *engine, const struc
 /* Exchanges two databases. Calls on_db_replaced for both. */
 void engine_swap_dbs(struct engine *e, int a, int b);
 
-/* True if deleted values or indexes have yet to be freed. */
+/* True if deleted values or indexes, or the field names of a flushed database, have yet to be freed. */
 static inline bool engine_has_deleted_data(const struct engine *e) {
-    return e->dropped.count != 0 || e->lazyfree.queued.count != 0 || e->indexes.has_garbage;
+    return e->dropped.count != 0 || e->lazyfree.queued.count != 0 || e->indexes.has_garbage ||
+           hash_names_store_has_dropped_garbage(e->hash_names);
 }
 
 /* True if lazy free work is pending. */

@@ -8,6 +8,7 @@
  *   I4  After a list is created, only `refs`, `node.next`, `link` and the blob's stored flag are written. Only the
  *       store reads the last three.
  *   I5  A pool with lists is on the store's `swept` if its `sweep_left` is not 0, and otherwise on `kept`.
+ *       On `swept`, the dropped pools come first.
  *
  * Unused lists stay for a while, because the next hash that is built field by field needs the same prefixes. A *sweep*
  * examines all lists of a pool, so it begins only when enough is unused to pay for that. Above IDLE_BYTES each new list
@@ -124,11 +125,17 @@ static size_t pool_used_bytes(const struct hash_names_pool *pool) {
     return atomic_load_explicit(&pool->held_bytes, memory_order_relaxed) - 1; /* I3 */
 }
 
+static bool pool_is_dropped(const struct hash_names_pool *pool) {
+    return pool->store->pools[pool->db] != pool;
+}
+
 /* Puts a pool where I5 says. */
 static void pool_set_sweep_left(struct hash_names_pool *pool, size_t count) {
     pool->sweep_left = count;
     link_remove(&pool->link);
-    if (pool->table.count != 0)
+    if (count != 0 && pool_is_dropped(pool))
+        link_push_front(&pool->store->swept, &pool->link);
+    else if (pool->table.count != 0)
         link_push_back(count != 0 ? &pool->store->swept : &pool->store->kept, &pool->link);
 }
 
@@ -143,7 +150,7 @@ static void name_list_count(struct hash_names *names, int sign) {
 
 /* The store needs a dropped pool until the last list has left its table. */
 static void pool_release_if_unneeded(struct hash_names_pool *pool) {
-    if (pool->table.count != 0 || pool->store->pools[pool->db] == pool)
+    if (pool->table.count != 0 || !pool_is_dropped(pool))
         return;
     hashtable_deinit(&pool->table);
     pool_release(pool, 1); /* I3 */
@@ -271,6 +278,11 @@ void hash_names_store_review_db(struct hash_names_store *store, int db, size_t s
 
 ATTR_LINK_INLINE bool hash_names_store_has_garbage(const struct hash_names_store *store) {
     return !link_is_empty(&store->swept);
+}
+
+ATTR_LINK_INLINE bool hash_names_store_has_dropped_garbage(const struct hash_names_store *store) {
+    return UNLIKELY(hash_names_store_has_garbage(store)) &&
+           pool_is_dropped(LINK_FIRST(struct hash_names_pool, &store->swept, link)); /* I5 */
 }
 
 void hash_names_store_free_step(struct hash_names_store *store, struct budget *budget) {

@@ -117,8 +117,9 @@ uint64_t hash_names_store_take_changed_dbs(struct hash_names_store *store);
 void hash_names_store_review(struct hash_names_store *store);
 void hash_names_store_review_db(struct hash_names_store *store, int db, size_t small_bytes);
 
-/* True if hash_names_store_free_step has work. */
+/* True if hash_names_store_free_step has any work, or work on a dropped pool. */
 bool hash_names_store_has_garbage(const struct hash_names_store *store);
+bool hash_names_store_has_dropped_garbage(const struct hash_names_store *store);
 
 /* Frees garbage until none is left or the budget ends. A list that is in use by then stays. */
 void hash_names_store_free_step(struct hash_names_store *store, struct budget *budget);

@@ -71,7 +71,7 @@ ATTR_LINK_INLINE struct evict_source eviction_victim_source(struct eviction *evi
 }
 
 /* True if memory can be freed without a loss of data. Under noeviction, a flushed tracking table is left to its task,
- * because writes are admitted while this is true. Unused field names never count, because they arise all the time.
+ * because writes are admitted while this is true. Field names count only after a flush: others arise all the time.
  * Of all such memory, a database counts only that of its indexes. */
 static inline bool victim_has_lazy_free(const struct eviction *eviction) {
     if (!eviction_is_of_server(eviction))

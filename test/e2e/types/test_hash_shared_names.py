@@ -231,9 +231,8 @@ def test_the_names_of_flushed_hashes_make_room_for_new_keys(new_server, policy):
              "redis.call('DEL', i .. ':1', i .. ':2') end"
     run(client, (command for db in range(4) for command in (("SELECT", db), ("EVAL", script, 0, db))))
     assert dataset_bytes(client) > 8e6
-    client("FLUSHALL", "SYNC")
-    run(client, (("SET", i, "x" * 10_000) for i in range(1700)))
-    assert client("DBSIZE") == 1700
+    run(client, [("FLUSHALL", "SYNC"), *(("SETRANGE", i, 170_000, "x") for i in range(90))])  # faster than the background can free
+    assert client("DBSIZE") == 90
 
 
 def test_the_names_of_deleted_hashes_are_freed(new_server):
