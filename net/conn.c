@@ -77,8 +77,7 @@ void conn_check_gone(struct conn *conn) {
 }
 
 bool conn_is_finished(const struct conn *conn) {
-    bool is_input_done =
-        conn->is_postponed ? conn_has_peer_left(conn) : conn->is_input_ended && !conn->is_blocked;
+    bool is_input_done = conn->is_postponed ? conn->is_abandoned : conn->is_input_ended && !conn->is_blocked;
     return is_input_done && !conn->is_reading && reply_order_is_idle(&conn->order);
 }
 

@@ -469,7 +469,8 @@ static inline bool conn_is_closing(const struct conn *conn) {
     return conn->close_asap || conn->close_after_reply;
 }
 
-/* True after FIN, a reset or a failed send. Received commands still run, but none may block. */
+/* True after FIN, a reset or a failed send. Received commands still run, but none may block. It reads the
+ * socket's state, so a visitor must use is_abandoned instead. */
 static inline bool conn_has_peer_left(const struct conn *conn) {
     return conn->is_input_ended || io_stream_is_broken(&conn->stream);
 }
@@ -512,9 +513,10 @@ void conn_recount(struct conn *conn);
 /* Like conn_recount, including growth of the output. The periodic walk over the clients calls it. */
 void conn_recount_all(struct conn *conn);
 
-/* Output not yet taken by the socket, for client-output-buffer-limit. */
+/* Output not yet taken by the socket, for client-output-buffer-limit. A visitor may call it, but the sleeping
+ * owner's poll can change the result at any time. */
 static inline size_t conn_output_bytes(const struct conn *conn) {
-    return conn_queued_bytes(conn) + conn->stream.unsent_bytes;
+    return conn_queued_bytes(conn) + atomic_load_explicit(&conn->stream.unsent_bytes, memory_order_relaxed);
 }
 
 /* True when no reply is outstanding, queued or partly sent. */

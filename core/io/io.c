@@ -149,12 +149,14 @@ static unsigned reap_others(struct io *io) {
 static inline int64_t begin_poll(struct io *io, int64_t timeout_ns) {
     if (reap_others(io))
         timeout_ns = 0;
+    atomic_store_explicit(&io->is_polling, true, memory_order_relaxed);
     return io->direct ? io_direct_begin_poll(io->direct, timeout_ns) : timeout_ns;
 }
 
 /* Accepts the pending wake-up, and then counts the events that the backend does not. The exchange makes all that the
  * callers of io_wake have written visible to this thread. */
 static unsigned end_poll(struct io *io) {
+    atomic_store_explicit(&io->is_polling, false, memory_order_relaxed);
     if (atomic_load_explicit(&io->is_wake_pending, memory_order_relaxed))
         (void)atomic_exchange(&io->is_wake_pending, false);
     unsigned events = reap_others(io);
@@ -240,7 +242,7 @@ void io_stream_set_low_water(struct io *io, const struct io_stream *stream, int 
 }
 
 void io_stream_pause(struct io *io, struct io_stream *stream) {
-    dcheck(stream->backend == io); /* I1 */
+    dcheck(stream->backend == io && io_stream_is_accessible(stream)); /* I1 */
     if (stream->flags & (IO_STREAM_PAUSED | IO_STREAM_CLOSING))
         return;
     stream->flags |= IO_STREAM_PAUSED;
@@ -248,7 +250,7 @@ void io_stream_pause(struct io *io, struct io_stream *stream) {
 }
 
 void io_stream_resume(struct io *io, struct io_stream *stream) {
-    dcheck(stream->backend == io);
+    dcheck(stream->backend == io && io_stream_is_accessible(stream));
     if (!(stream->flags & IO_STREAM_PAUSED) || (stream->flags & IO_STREAM_CLOSING))
         return;
     stream->flags &= ~(uint32_t)IO_STREAM_PAUSED;
@@ -267,7 +269,13 @@ void io_stream_plan_receive(struct io_stream *stream, char *to, size_t bytes) {
     stream->recv_bytes = (uint32_t)MIN_OF(bytes, IO_TRANSFER_BYTES_MAX);
 }
 
+bool io_stream_is_accessible(const struct io_stream *stream) {
+    return stream->backend == NULL ||
+           !atomic_load_explicit(&stream->backend->is_polling, memory_order_relaxed);
+}
+
 static bool stream_is_free(const struct io_stream *stream) {
+    dcheck(io_stream_is_accessible(stream));
     return !(stream->flags & (IO_STREAM_BUSY | IO_STREAM_BROKEN | IO_STREAM_CLOSING | IO_STREAM_HANDSHAKING));
 }
 
@@ -280,10 +288,12 @@ bool io_stream_has_sent(const struct io_stream *stream) {
 }
 
 bool io_stream_is_borrowing(const struct io_stream *stream) {
+    dcheck(io_stream_is_accessible(stream));
     return stream->sent_iteration == stream->backend->iteration;
 }
 
 bool io_stream_is_broken(const struct io_stream *stream) {
+    dcheck(io_stream_is_accessible(stream));
     return (stream->flags & IO_STREAM_BROKEN) != 0;
 }
 
@@ -371,7 +381,7 @@ void io_stream_close_detached(struct io_stream *stream) {
 }
 
 void io_stream_close(struct io *io, struct io_stream *stream) {
-    dcheck(stream->backend == io);
+    dcheck(stream->backend == io && io_stream_is_accessible(stream));
     if (stream->flags & IO_STREAM_CLOSING)
         return;
     if (stream->tls)

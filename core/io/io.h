@@ -179,10 +179,10 @@ struct io_stream {
     int fd;
     uint32_t backend_slot;
     uint32_t flags;
-    size_t unsent_bytes;     /* bytes of a short send that the backend still holds; readable by the owner */
-    uint64_t sent_iteration; /* iteration of the last io_stream_send */
-    struct bytes sending;    /* the data of the last io_stream_send */
-    char *rest;              /* remainder of a short send; its last unsent_bytes are pending */
+    _Atomic size_t unsent_bytes; /* what the backend still holds of a short send; any thread may read it */
+    uint64_t sent_iteration;     /* iteration of the last io_stream_send */
+    struct bytes sending;        /* the data of the last io_stream_send */
+    char *rest;                  /* remainder of a short send; its last unsent_bytes are pending */
     size_t rest_bytes;
     char *recv_to;        /* see io_stream_plan_receive */
     uint32_t recv_bytes;  /* the limit of the planned receive; 0 if none is planned */
@@ -231,6 +231,10 @@ void io_stream_reset_on_close(struct io *io, const struct io_stream *stream);
 /* Sets SO_RCVLOWAT: input waits in the kernel until `bytes` bytes have arrived or the input has ended. The default is
  * 1. This is a hint, which only a real TCP socket follows. */
 void io_stream_set_low_water(struct io *io, const struct io_stream *stream, int bytes);
+
+/* False while io_poll is running for the stream. For dcheck, to find a thread that uses the stream on behalf of its
+ * sleeping owner. Any thread. */
+bool io_stream_is_accessible(const struct io_stream *stream);
 
 /* True if io_stream_send is allowed: the stream is usable, has no send in flight and has not sent in this iteration. */
 bool io_stream_can_send(const struct io_stream *stream);

@@ -74,6 +74,7 @@ struct io {
     _Atomic int64_t blocked_since_ns; /* see io_file_block_begin; 0: not blocked. Publishes no other data */
     _Atomic int64_t direct_busy_ns;   /* io_file_busy_ns of IO_QUEUE_DIRECT. Publishes no other data */
     _Atomic bool is_wake_pending;     /* io_wake was called, and no poll has returned since */
+    _Atomic bool is_polling;          /* see io_stream_is_accessible. Publishes no other data */
 };
 
 /* Bits of io_stream.flags. The first group has the same meaning in all backends. */

@@ -27,8 +27,7 @@ static uint64_t lower_to_limit(uint64_t bytes, uint64_t limit_bytes) {
 void notify_pace_note_delivered(struct shard *shard, const struct conn *subscriber, const char *event) {
     const struct config_output_limit *limit =
         &config_clients(shard->engine.config)->client_output_buffer_limit.of[CONFIG_CLASS_PUBSUB];
-    /* conn_output_bytes is not used, because during a visit the socket belongs to another thread. */
-    size_t bytes = subscriber->waiting.bytes + buf_size(&subscriber->out) + subscriber->order.stored_bytes;
+    size_t bytes = conn_queued_bytes(subscriber);
     if (bytes >= lower_to_limit(lower_to_limit(LAG_BYTES, limit->hard_bytes), limit->soft_bytes) &&
         (strcmp(event, "expired") == 0 || strcmp(event, "hexpired") == 0 || strcmp(event, "sexpired") == 0))
         shard->pubsub->pace.lag_seen_ms = shard->host.now_ms;

@@ -123,7 +123,7 @@ ATTR_COLD static void shard_limit_pushes(const struct shard *shard, struct conn 
 }
 
 bool shard_push(const struct shard *shard, struct conn *conn, struct buf_span message) {
-    size_t unsent_bytes = conn->waiting.bytes + buf_size(&conn->out) + conn->order.stored_bytes;
+    size_t unsent_bytes = conn_queued_bytes(conn);
     if (UNLIKELY(unsent_bytes > shard->host.output_check_bytes))
         shard_limit_pushes(shard, conn, unsent_bytes);
     struct push_cause cause = shard_get_cause(shard);

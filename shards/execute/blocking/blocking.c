@@ -179,7 +179,7 @@ static void begin(struct shard *shard, struct blocked_client *w) {
     struct buf error = {0};
     if (!conn->is_reading && !is_still_admitted(shard, &w->request, &error))
         blocking_refuse(shard, w, buf_bytes(&error), true);
-    else if (conn->close_asap || (conn_has_peer_left(conn) && !conn->is_reading))
+    else if (conn->close_asap || (conn->is_abandoned && !conn->is_reading))
         blocking_conn_closing(conn);
     buf_deinit(&error);
 }
