@@ -229,6 +229,7 @@ if(BASALT_YIELD)
                 "shards_sim;1;500548" # a BGSAVE arrives after the shutdown has ended the saves
                 "shards_sim;1;500811" # making room for a routed write spills the value that it needs
                 "shards_sim;1;2876507769" # a shard closes a training sample while another one adds a value
+                "power_sim;1;485407428" # a power cut leaves the files of a process crash at an earlier instant
                 "power_sim;1;1548701574") # a process crash keeps the second half of an unacknowledged pipeline
         string(REPLACE ";1;" "_" name "${run}")
         add_test(NAME sim/${name} COMMAND sim_${run})

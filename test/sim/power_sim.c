@@ -7,6 +7,7 @@
  *   counter    With always, no increment that was acknowledged or read is lost.
  *   causal     A pipeline sets a, then b. With everysec, b is not ahead of a, unless the pipeline was
  *              unacknowledged and the segments were complete, as after a process crash (docs/design/aof.md).
+ *              A power cut can leave the complete segments of an earlier instant, when one pipeline was under way.
  *   ring       A token moved by RENAME is never duplicated, and with always never lost.
  *
  * Other clients make random writes with TTLs, and some runs keep changing appendfsync. If the server was idle for
@@ -82,8 +83,9 @@ struct power_run {
     struct rng rng;
     struct io_sim *sim;
     bool is_always;
-    bool is_mixed;     /* appendfsync keeps changing: check only the common guarantees */
-    bool was_complete; /* the last recovery found all that had been written */
+    bool is_mixed;      /* appendfsync keeps changing: check only the common guarantees */
+    bool was_complete;  /* the last recovery found all that had been written */
+    bool had_power_cut; /* in the last crash */
     struct config *config;
     struct server *server;
     struct listener *listener;
@@ -167,6 +169,7 @@ static void power_step_shard(struct power_run *run, const struct io *io) {
 }
 
 static void power_crash(struct power_run *run, bool is_power_cut) {
+    run->had_power_cut = is_power_cut;
     if (is_power_cut)
         io_sim_power_cut(run->sim, 0);
     io_sim_unlock_files(run->sim, 0);
@@ -380,7 +383,7 @@ static void power_check(struct power_run *run) {
     snprintf(a, sizeof a, "c%s", run->keys[0]);
     snprintf(b, sizeof b, "c%s", run->keys[1]);
     int64_t cause = power_value(run, a), effect = power_value(run, b);
-    if (run->was_complete && effect > f->causal_answered)
+    if (run->was_complete && (effect > f->causal_answered || (run->had_power_cut && effect == cause + 1)))
         f->causal_loose = effect;
     if (!run->is_always && !run->is_mixed && cause < effect && effect > f->causal_loose)
         power_fail(run, "an effect without its cause", cause, effect);
