@@ -4,6 +4,10 @@ The tests in the two tables keep their own counts. Each is named as `file.py::fu
 
 # Tests that are built for a certain number of shards.
 FIXED_COUNTS = {
+    "fills the pool of field names of one shard": (
+        "test_db_limits.py::test_the_names_of_a_neighbour_do_not_stop_a_database_from_sharing_its_own",
+        "test_hash_shared_names.py::test_the_names_of_flushed_hashes_make_room_for_new_keys",
+    ),
     "expects a certain number of shards, streams, ports or AOF segments": (
         "test_cluster_clients.py::test_libraries_on_shard_ports",
         "test_cluster_slots.py::test_an_aof_is_replayed_with_the_placement_that_wrote_it",
