@@ -394,7 +394,7 @@ def block_machine():
     machine = data("memtier")["machine"]
     runs = [data(path.stem)["machine"] for path in report.DIRECTORY.glob("*.json") if path.stem != "applications"]  # it names its own
     commits = sorted({run["commit"][:8] for run in runs})
-    source = f"one run of commit {commits[0]}" if len(commits) == 1 else "runs of several commits, named in the data"
+    source = f"commit {commits[0]}" if len(commits) == 1 else "runs of several commits, named in the data"
     has_one_cpu = all(run["CPU"] == machine["CPU"] for run in runs)
     cpu = f"an {machine['CPU']}" if has_one_cpu else "the machines named there"
     return f"Unless a table names its own run, the figures are from {source}, on {machine['cores']} cores of {cpu}, over loopback."
