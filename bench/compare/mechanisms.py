@@ -88,6 +88,16 @@ def worst_get(_, directives):
     return lambda: noisy_neighbour.measure("basalt", program(directives), 1, streams, True)[noisy_neighbour.WAIT]
 
 
+def resident_after_sets(stack, directives):
+    server = start(stack, directives)
+
+    def run():
+        load.run(server, commands=[(SET, 1)], cpus=[1], keys=10000, data_bytes=1024, connections=50, pipeline=16, seconds=0.25, warmup=0.05)
+        return server.rss_bytes() / 1e6
+
+    return run
+
+
 def hash_bytes(stack, directives):
     server, count = start(stack, directives), 20000
     send(server, (("HSET", f"user:{n}", *(word for field in ("name", "email", "country", "created", "visits") for word in (field, f"value{n}")))
@@ -113,7 +123,7 @@ MECHANISMS = {
     "listpack_finder": ("CPU µs per SMISMEMBER of 100 members", timed(f"SMISMEMBER s {' '.join(FIELDS)}", setup=[("SADD", "s", *FIELDS)])),
     "entry_recycling": ("CPU µs per SET of 10 to 500 B, 1 million keys, 50 x 16", timed(SET, keys=1000000, data_bytes="10-500")),
     "block_cache": ("CPU µs per SET of 1 MiB, 16 shards, 10 x 1", timed(SET, keys=200, data_bytes=1 << 20, shards=16, connections=10, pipeline=1)),
-    "buffer_rewind": ("CPU µs per SET of 1 KiB, 50 x 16", timed(SET, keys=10000, data_bytes=1024)),
+    "buffer_rewind": ("resident MB, SET of 1 KiB on 10,000 keys, 50 x 16", resident_after_sets),
     "early_send": ("CPU µs per GET of 4 KiB, 50 x 16", timed(GET, keys=10000, data_bytes=4096)),
     "shared_field_names": ("B per hash of 5 fields", hash_bytes),
     "quantized_vectors": ("CPU µs per KNN among 20,000 vectors of 128 dimensions", nearest_vectors),
