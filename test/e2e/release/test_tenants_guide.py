@@ -34,6 +34,10 @@ def test_the_guide_moves_three_applications_to_one_server(new_server, tmp_path):
     with pytest.raises(subprocess.CalledProcessError):
         run("2. Copy the data")
     assert queue.client().do("ACL SETUSER default +migrate") == "OK"
+    assert admin("CONFIG", "SET", "db-maxmemory", "3 1 noeviction") == "OK"
+    with pytest.raises(subprocess.CalledProcessError) as full:
+        run("2. Copy the data")
+    assert "OOM" in full.value.stderr and admin("CONFIG", "SET", "db-maxmemory", "3 500mb noeviction") == "OK"
     assert re.findall(r"db(\d):keys=(\d+),expires=(\d+)", run("2. Copy the data")) == [("2", "250", "250"), ("3", "3", "0")]
     assert run("3. Point the applications at it").split() == ["OK", "3"]
     usage = run("4. See who uses what")
@@ -44,5 +48,6 @@ def test_the_guide_moves_three_applications_to_one_server(new_server, tmp_path):
 
     cache = server.client()
     assert cache.pipeline("AUTH cache cache-password", "SELECT 1", "FLUSHDB") == ["OK"] * 3
-    for command in ("SELECT 3", "FLUSHALL", "SWAPDB 1 3", "MOVE k 3", "CONFIG SET db-maxmemory 0", "BLESS SET k NO-EVICT", "CLIENT TRACKING ON BCAST"):
+    for command in ("SELECT 3", "FLUSHALL", "SWAPDB 1 3", "MOVE k 3", "CONFIG SET db-maxmemory 0", "BLESS SET k NO-EVICT", "CLIENT TRACKING ON BCAST",
+                    "SCRIPT FLUSH", "FUNCTION FLUSH"):
         assert isinstance(reply := cache.do(command), Error) and reply.code == "NOPERM", command
