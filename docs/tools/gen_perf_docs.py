@@ -317,7 +317,7 @@ def block_compression():
     method = ("Basalt has `compression-enabled yes`; the peers have no such feature. The values are real: Debian's package index as JSON of 870 B, six of its fields as short JSON of 235 B,\n"
               "and Python's documentation as HTML of 2,000 B. Each set has 100 MB, and keys have 16 B and a TTL. Memory is measured once all values have been idle.\n"
               "While it is off, a hot SET takes up to 0.6 % more instructions than in a build without it (9e49b476), and a GET no more. That is from three separate runs.\n"
-              "The CPU ratios for random values have varied from 1.03 to 1.13 between runs.\n"
+              "The CPU ratios for random values have varied from 1.03 to 1.17 between runs.\n"
               "Here *Ratio* is Basalt's figure divided by that of the better peer, or of the reference that the row names. `bench/compare/compression.py --help` has the method.")  # fmt: skip
     return "\n\n".join(["## Compression", method, *tables]) if tables else ""
 
