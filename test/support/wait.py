@@ -49,6 +49,14 @@ def is_stopped(thread):
     return "(iou-" in name or fields.split()[0] in "TtZX"
 
 
+def threads_of(process):
+    """The directories in /proc of a process's threads. There are none once it has been reaped, which another thread may do at any time."""
+    try:
+        return list(Path(f"/proc/{process.pid}/task").iterdir())
+    except (FileNotFoundError, ProcessLookupError):
+        return []
+
+
 def suspend(process):
     """Sends SIGSTOP and waits until every thread has stopped. SIGCONT resumes the process.
 
@@ -56,5 +64,5 @@ def suspend(process):
     Polls without sleeping, so that a simulated power cut can still interrupt an fsync in progress."""
     process.send_signal(signal.SIGSTOP)
     deadline = time.monotonic() + WAIT_SECONDS_MAX
-    while process.poll() is None and not all(map(is_stopped, Path(f"/proc/{process.pid}/task").iterdir())):
+    while process.poll() is None and not all(map(is_stopped, threads_of(process))):
         assert time.monotonic() < deadline, "a thread still runs after SIGSTOP"
