@@ -17,7 +17,7 @@ from support.mounts import mounted
 from support.resp import Closed, Error
 from support.sentinel import FAST
 from support.server import ServerDied, free_port
-from support.wait import wait_until
+from support.wait import wait_for_info, wait_until
 
 ALWAYS = ["appendonly yes", "appendfsync always"]
 KEYS = [f"key{i}" for i in range(8)]
@@ -612,6 +612,8 @@ def test_the_state_file_follows_config_set_dir(site, tmp_path):
     primary, replica, _ = deploy(site, [], [*ALWAYS, "enable-protected-configs yes"])
     assert increment(primary) == 1 and replica("CONFIG", "SET", "dir", str(tmp_path)) == "OK"
     wait_until((tmp_path / "appendonlydir/appendonly.aof.manifest").exists)
+    with replica.client() as client:  # the manifest appears before it is durable, and only then does the new AOF back a claim
+        wait_for_info(client, "persistence", "aof_rewrite_in_progress", 0)
     wait_until((tmp_path / STATE_FILE).exists)
     assert increment(primary) == 2
     crash(primary, replica)
