@@ -118,10 +118,16 @@ def block_mechanisms():
     return report.table(table["header"], [[f"`{name}`", *cells] for name, *cells in table["rows"]])
 
 
-def saved_table(name):
-    """A table as its benchmark has printed it, and the commit that it is from."""
+def saved_table(name, last_cell=str):
+    """A table as its benchmark has printed it, and the commit that it is from. `last_cell` formats the last column."""
     saved = data(name)
-    return f"This table is from commit {saved['machine']['commit'][:8]}.\n\n" + report.table(saved["header"], saved["rows"])
+    header = [SERVERS.get(column, column) for column in saved["header"]]
+    rows = [[*cells, last_cell(last)] for *cells, last in saved["rows"]]
+    return f"This table is from commit {saved['machine']['commit'][:8]}.\n\n" + report.table(header, rows)
+
+
+def block_large_machine():
+    return saved_table("large_machine", lambda ratio: ratio and ratio_cell(float(ratio)))
 
 
 def block_many_shards():
@@ -188,15 +194,21 @@ def block_reasons():
         f"* **Less memory for small values.** On one core, a key with a 32-byte value takes {memory[ONE_SHARD]:.0f} bytes. "
         f"Redis takes {memory[SERVERS['redis']]:.0f}, and Valkey {memory[SERVERS['valkey']]:.0f}.",
         "* **Failover that keeps acknowledged writes.** With the optional [synchronous replication](docs/guides/HIGH_AVAILABILITY.md#losing-no-acknowledged-write), "
-        f"it lost {lost} writes in [{faults} kills, pauses and partitions](docs/PERF.md#failover)."])
+        f"it lost {lost} writes in [{faults} kills, pauses, partitions and restarts](docs/PERF.md#failover)."])
+
+
+def list_losses(ratios):
+    return ", ".join(f"`{name}` ({ratio_cell(ratio)})" for name, ratio in ratios.items() if ratio > 1) or "none"
 
 
 def block_suite():
     suite = data("suite")
-    losses = [f"`{name}` ({ratio_cell(ratio)})" for name, ratio in suite["ratios"].items() if ratio > 1]
+    against_one = {name: float(match[1]) for name, reason in suite["not_compared"].items()
+                   if (match := re.search(r"ratio without that peer: ([\d.]+)", reason))}  # fmt: skip
     rows = [[title, count, f"{float(mean):.2f}", above] for title, count, mean, above in suite["rows"]]
-    summary = f"{len(suite['not_compared'])} more could not be compared; the data gives each reason."
-    return f"{report.table(suite['header'], rows)}\n\n{summary}" + f" Above 1.0: {', '.join(losses)}." * bool(losses)
+    return (f"{report.table(suite['header'], rows)}\n\nAbove 1.0: {list_losses(suite['ratios'])}.\n\n"
+            f"{len(suite['not_compared'])} more workloads could not be compared with both peers; the data gives each reason. "
+            f"{len(against_one)} of them ran on one peer. Above 1.0 against that peer: {list_losses(against_one)}.")  # fmt: skip
 
 
 def block_defaults():
@@ -401,7 +413,7 @@ def block_machine():
 
 
 BLOCKS = {name.removeprefix("block_"): function for name, function in list(globals().items()) if name.startswith("block_")}
-BLOCKS |= {name: functools.partial(saved_table, name) for name in ("large_machine", "instructions_hop", "undeclared_keys", "model_scaling", "model_queues")}
+BLOCKS |= {name: functools.partial(saved_table, name) for name in ("instructions_hop", "undeclared_keys", "model_scaling", "model_queues")}
 
 
 def main():
