@@ -98,8 +98,9 @@ class Session:
             if not readable and not writable:
                 self.watch()
             if time.monotonic() > deadline:
-                self.server.admin.send("PING")
-                raise Abandoned("no reply, nor to another client" if self.server.admin.is_silent(2) else "no reply, but other clients are served")
+                with self.server.client() as other:  # not `admin`, which would take the PONG for the reply to its next command
+                    other.send("PING")
+                    raise Abandoned("no reply, nor to another client" if other.is_silent(2) else "no reply, but other clients are served")
             try:
                 if writable:
                     unsent = unsent[sock.send(unsent):]
