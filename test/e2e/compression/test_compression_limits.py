@@ -77,29 +77,29 @@ READS = {
 }
 
 
-@pytest.mark.parametrize("way", [way if way in ("mget", "lent") else pytest.param(way, marks=pytest.mark.slow) for way in READS])
-def test_many_clients_take_turns_to_expand_large_values(new_server, way):
-    """Scripts on all three shards at once can exceed so small a maxmemory (docs/guides/LIMITATIONS.md), so they may not evict."""
-    server, client, keys = start(new_server, 3, "noeviction" if way == "script" else "allkeys-lru")
-    count = 1 if way == "get" else 4
-    requests = [READS[way](keys[at:at + count]) for at in range(0, COUNT, count)]
-    readers = [server.client() for _ in requests]
-    limit = (100 if way == "script" else 48) * MIB  # each shard may be in a script, which has its values in several buffers and in Lua's garbage
-    with growth_below(server, limit), concurrent.futures.ThreadPoolExecutor(len(readers)) as pool:
-        for reader, commands in zip(readers, requests):
-            reader.send_raw(b"".join(encode(*command) if isinstance(command, tuple) else encode(command) for command in commands))
-        for reply in pool.map(lambda reader, commands: [reader.read() for _ in commands][-1], readers, requests):
-            reply = reply[-1] if way == "lent" else reply
-            assert reply == (VALUE if way == "get" else [VALUE] * count)
-    assert (client("DBSIZE"), stat(client, "evicted_keys")) == (COUNT, 0)
-
-
 def receives(client, expected):
     """Returns whether these bytes arrive. Neither parsing nor keeping them lets many threads read as fast as the server sends."""
     at = 0
     while at < len(expected) and (part := client.sock.recv(min(MIB, len(expected) - at))) and expected.startswith(part, at):
         at += len(part)
     return at == len(expected)
+
+
+@pytest.mark.parametrize("way", [way if way in ("mget", "lent") else pytest.param(way, marks=pytest.mark.slow) for way in READS])
+def test_many_clients_take_turns_to_expand_large_values(new_server, way):
+    """Scripts on all three shards at once can exceed so small a maxmemory (docs/guides/LIMITATIONS.md), so they may not evict.
+    One more request is admitted every 100 ms. A script copies its values several times, so it reads only one, and ends by then even on a busy machine."""
+    server, client, keys = start(new_server, 3, "noeviction" if way == "script" else "allkeys-lru")
+    count = 1 if way in ("get", "script") else 4
+    requests = [READS[way](keys[at:at + count]) for at in range(0, COUNT, count)]
+    readers = [server.client() for _ in requests]
+    before_array = {"multi": b"+OK\r\n" + b"+QUEUED\r\n" * count, "lent": b"+OK\r\n+QUEUED\r\n*1\r\n"}.get(way, b"")
+    expected = b"$%d\r\n%s\r\n" % (MIB, VALUE) if way == "get" else before_array + encode(*[VALUE] * count)
+    with growth_below(server, 48 * MIB), concurrent.futures.ThreadPoolExecutor(len(readers)) as pool:
+        for reader, commands in zip(readers, requests):
+            reader.send_raw(b"".join(encode(*command) if isinstance(command, tuple) else encode(command) for command in commands))
+        assert all(pool.map(lambda reader: receives(reader, expected), readers))
+    assert (client("DBSIZE"), stat(client, "evicted_keys")) == (COUNT, 0)
 
 
 @pytest.mark.slow

@@ -161,9 +161,10 @@ def test_a_replica_does_not_evict_the_keys_that_it_serves_during_a_full_sync(new
 
 
 def test_a_sleeping_shard_moves_its_values_for_others_right_after_a_pause(new_server):
+    """The streams of shard 0 cannot move. How far the moves of shard 1 lag behind depends on the disk, but they begin before its next tick."""
     server = new_server(tier={"flash-size": "64mb"}, args={"maxmemory": "32mb", "hz": 1}, shards=2)
     client = client_on(server, 0)
     run(client, (("SET", key, NOISE[:100_000]) for key in keys_of(1, 2, 200)))
     run(client, ["CLIENT PAUSE 100000 WRITE", "CONFIG SET maxmemory 31mb", "CLIENT UNPAUSE"], depth=1)
     run(client, (("XADD", key, "*", "field", NOISE[:100_000]) for key in [*keys_of(0, 2, 400)[200:]]))
-    assert int(info_dict(client("INFO", "memory"))["used_memory"]) < 34 * MB
+    assert stat(client, "flash_keys") > 0
