@@ -88,7 +88,7 @@ def receives(client, expected):
 @pytest.mark.parametrize("way", [way if way in ("mget", "lent") else pytest.param(way, marks=pytest.mark.slow) for way in READS])
 def test_many_clients_take_turns_to_expand_large_values(new_server, way):
     """Scripts on all three shards at once can exceed so small a maxmemory (docs/guides/LIMITATIONS.md), so they may not evict.
-    One more request is admitted every 100 ms. A script copies its values several times, so it reads only one, and ends by then even on a busy machine."""
+    The server admits another request if one runs for 100 ms. Each script reads only one value, so that it ends sooner even on a busy machine."""
     server, client, keys = start(new_server, 3, "noeviction" if way == "script" else "allkeys-lru")
     count = 1 if way in ("get", "script") else 4
     requests = [READS[way](keys[at:at + count]) for at in range(0, COUNT, count)]

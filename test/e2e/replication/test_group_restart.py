@@ -612,7 +612,7 @@ def test_the_state_file_follows_config_set_dir(site, tmp_path):
     primary, replica, _ = deploy(site, [], [*ALWAYS, "enable-protected-configs yes"])
     assert increment(primary) == 1 and replica("CONFIG", "SET", "dir", str(tmp_path)) == "OK"
     wait_until((tmp_path / "appendonlydir/appendonly.aof.manifest").exists)
-    with replica.client() as client:  # the manifest appears before it is durable, and only then does the new AOF back a claim
+    with replica.client() as client:  # the manifest appears before the rewrite ends; after a crash in between, the replica has no term
         wait_for_info(client, "persistence", "aof_rewrite_in_progress", 0)
     wait_until((tmp_path / STATE_FILE).exists)
     assert increment(primary) == 2

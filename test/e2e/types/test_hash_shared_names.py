@@ -267,7 +267,7 @@ def test_names_are_counted_after_a_restart_with_fewer_shards(new_server):
     server = new_server(shards=4, args={"appendonly": "yes"})
     run(server.client(), [("EVAL", WIDE_HASHES, 0, "h", 1000)])
     server.terminate()
-    assert dataset_bytes(server.start(shards=1).client()) > 1000 * 100 * 50  # the text of the names, which is more than a pool holds
+    assert dataset_bytes(server.start(shards=1).client()) > 1000 * 100 * 50  # 1,000 lists of 100 names of about 50 bytes; a full pool has only 2 MiB
 
 
 def test_swapdb_does_not_charge_a_database_for_the_names_of_the_highest_ones(new_server):
