@@ -451,6 +451,26 @@ void io_file_block_end(struct io *io) {
 
 /* ---- shared by the backends ---- */
 
+ssize_t io__send_what_fits(const struct io_stream *stream, struct bytes data) {
+    size_t sent = 0;
+    while (sent < data.len) {
+        size_t left = data.len - sent;
+        size_t chunk = MIN_OF(left, IO_TRANSFER_BYTES_MAX);
+        stream->backend->syscalls++;
+        ssize_t n = send(stream->fd, data.ptr + sent, chunk, MSG_DONTWAIT | MSG_NOSIGNAL);
+        if (n < 0 && errno == EINTR)
+            continue;
+        if (n < 0 && errno != EAGAIN)
+            return -errno;
+        if (n < 0)
+            break;
+        sent += (size_t)n;
+        if ((size_t)n < chunk)
+            break;
+    }
+    return (ssize_t)sent;
+}
+
 /* Replaces `rest` by a copy of `unsent`, which may be a part of it. */
 static void io_copy_rest(struct io_stream *stream, struct bytes unsent) {
     char *copy = mem_alloc_uncounted(unsent.len);

@@ -81,6 +81,7 @@ struct io_options {
     unsigned recv_buf_count; /* provided buffers, rounded up to a power of two */
     unsigned recv_buf_bytes; /* size of each buffer */
     bool recv_buf_whole;     /* one receive per buffer, as on kernels before 6.12 */
+    bool forces_workers;     /* every request goes to a worker thread of the kernel */
 
     char *why; /* receives a one-line reason for a failure or fallback, else ""; may be NULL */
     size_t why_size;
@@ -179,6 +180,7 @@ struct io_stream {
     int fd;
     uint32_t backend_slot;
     uint32_t flags;
+    uint8_t idle_resends;        /* io_uring: resends in a row that found the socket full */
     _Atomic size_t unsent_bytes; /* what the backend still holds of a short send; any thread may read it */
     uint64_t sent_iteration;     /* iteration of the last io_stream_send */
     struct bytes sending;        /* the data of the last io_stream_send */

@@ -93,6 +93,9 @@ enum {
     IO_STREAM_RECV_ARMED = 1 << 8,
     IO_STREAM_RECV_CANCEL = 1 << 9, /* cancellation was requested */
     IO_STREAM_RESENDING = 1 << 10,
+    IO_STREAM_RECV_BOUNDED = 1 << 11, /* the armed request is a poll of io_uring_bounded.c */
+    IO_STREAM_RECV_IN_ARENA = 1 << 12,
+    IO_STREAM_RECV_IN_BLOCK = 1 << 13,
 
     /* epoll: what the descriptor is registered for. */
     IO_STREAM_WATCH_IN = 1 << 16,
@@ -135,6 +138,9 @@ bool io__process_cpus(cpu_set_t *cpus_out);
 /* Like io_stream_send and io_stream_send_now, but below TLS: `data` goes on the wire as it is. */
 void io__queue_send(struct io_stream *stream, struct bytes data);
 size_t io__send_now(struct io_stream *stream, struct bytes data);
+
+/* Sends on a kernel socket until it is full. Returns the bytes sent, or -errno. */
+ssize_t io__send_what_fits(const struct io_stream *stream, struct bytes data);
 
 /* Like io_stream_detach, but the stream keeps only its socket. The caller takes over any TLS state. */
 bool io__detach(struct io *io, struct io_stream *stream);

@@ -112,30 +112,9 @@ static void fail_send(struct epoll *e, struct io_stream *stream) {
         fail_stream(e, stream, errno);
 }
 
-/* Sends without blocking. Returns the bytes sent, or -errno. */
-static ssize_t send_now(struct epoll *e, const struct io_stream *stream, struct bytes data) {
-    size_t sent = 0;
-    while (sent < data.len) {
-        size_t left = data.len - sent;
-        size_t chunk = MIN_OF(left, IO_TRANSFER_BYTES_MAX);
-        e->base.syscalls++;
-        ssize_t n = send(stream->fd, data.ptr + sent, chunk, MSG_DONTWAIT | MSG_NOSIGNAL);
-        if (n < 0 && errno == EINTR)
-            continue;
-        if (n < 0 && errno != EAGAIN)
-            return -errno;
-        if (n < 0)
-            break;
-        sent += (size_t)n;
-        if ((size_t)n < chunk)
-            break;
-    }
-    return (ssize_t)sent;
-}
-
 static void send_prepared(struct epoll *e) {
     LINK_POP_EACH (struct io_stream, stream, &e->sends, link) {
-        ssize_t sent = send_now(e, stream, stream->sending);
+        ssize_t sent = io__send_what_fits(stream, stream->sending);
         bool is_closing = (stream->flags & IO_STREAM_CLOSING) != 0;
         if (is_closing)
             link_push_back(&e->closes, &stream->link); /* I1 */
@@ -150,7 +129,7 @@ static void send_prepared(struct epoll *e) {
 }
 
 static void send_rest(struct epoll *e, struct io_stream *stream) {
-    ssize_t sent = send_now(e, stream, io__rest(stream));
+    ssize_t sent = io__send_what_fits(stream, io__rest(stream));
     if (sent < 0) {
         fail_send(e, stream);
         return;

@@ -1,6 +1,7 @@
 /* io_uring.c: the io_uring backend's vtable, polling and dispatch.
  *
- * io_poll normally enters the kernel once, to submit, wait and run deferred task work. Reaping only records the
+ * io_poll enters the kernel once, to submit, wait and run deferred task work. If it has sends, it enters without
+ * sleeping, to see their results, and a second time only if no event has arrived meanwhile. Reaping only records the
  * window of completions [khead, reaped); received data is already in its buffers. io_dispatch handles that window.
  * Requests made by handlers are submitted by the next poll, or earlier if the queue fills; their completions wait
  * for the next iteration.
@@ -64,8 +65,13 @@ static unsigned uring_poll_many(struct io *io, int64_t timeout_ns, unsigned coun
     io->iteration++;
     io_uring_accept__retry(u, &timeout_ns);
     bool may_sleep = timeout_ns != 0 && !has_reaped(u) && u->scanned == *u->ring->cq.khead;
-    if (may_sleep || io_uring_ring__is_due(u))
-        io_uring_ring__enter(u, may_sleep ? count : 0, timeout_ns);
+    bool has_sends = u->sends != 0;
+    while (u->sends != 0) /* I2 */
+        io_uring_ring__await(u);
+    if (may_sleep && !has_reaped(u) && u->scanned - *u->ring->cq.khead < count)
+        io_uring_ring__enter(u, count, timeout_ns);
+    else if (!has_sends && io_uring_ring__is_due(u))
+        io_uring_ring__enter(u, 0, 0);
     io__update_clock(io);
     return reap(u);
 }
@@ -83,6 +89,7 @@ static void handle_missed_cancel(struct uring *u, const struct io_uring_cqe *cqe
 static void handle(struct uring *u, const struct io_uring_cqe *cqe) {
     switch ((enum uring_kind)(cqe->user_data >> 56)) {
     case URING_RECV: io_uring_recv__complete(u, cqe); return;
+    case URING_READABLE: io_uring_bounded__complete(u, cqe); return;
     case URING_SEND: io_uring_send__complete(u, cqe); return;
     case URING_RESEND: io_uring_send__resent(u, cqe); return;
     case URING_ACCEPT: io_uring_accept__complete(u, cqe); return;
@@ -92,7 +99,7 @@ static void handle(struct uring *u, const struct io_uring_cqe *cqe) {
         return;
     case URING_CANCEL: handle_missed_cancel(u, cqe); return;
     case URING_DIRECT: /* handled when it was scanned */
-    case URING_CLOSE: return;
+    case URING_IGNORED: return;
     }
     attr_must_failed("completion of a known kind", __FILE__, __LINE__);
 }
@@ -181,6 +188,7 @@ static void uring_direct_start(struct io *io, struct io_file_op **ops, unsigned 
 /* ---- opening and closing ---- */
 
 static void uring_free(struct uring *u) {
+    io_uring_bounded__deinit(u);
     io_uring_recv__deinit(u);
     io_uring_ring__deinit(u);
     if (u->wake_fd >= 0)
@@ -191,14 +199,12 @@ static void uring_free(struct uring *u) {
 static void uring_close(struct io *io) {
     struct uring *u = uring_of(io);
     must(link_is_empty(&u->listeners) && link_is_empty(&u->closed));
-    /* Submit the pending close requests. */
-    if (io_uring_ring__is_due(u))
-        io_uring_ring__enter(u, 0, 0);
     uring_free(u);
 }
 
 static void uring_trim(struct io *io) {
     io_uring_recv__trim(uring_of(io));
+    io_uring_bounded__trim(uring_of(io));
 }
 
 static const struct io_ops uring_ops = {
@@ -235,7 +241,10 @@ enum err io_uring__open(const struct io_options *options, struct io **io_out) {
         mem_free(u);
         return e;
     }
-    e = io_uring_recv__init(u, options);
+    size_t bytes_max = options->recv_memory_bytes != 0 ? options->recv_memory_bytes : SIZE_MAX;
+    e = io_uring_bounded__init(u, options, bytes_max / 4);
+    if (e == ERR_OK)
+        e = io_uring_recv__init(u, options, bytes_max - u->arena_bytes);
     if (e == ERR_OK) {
         u->wake_fd = eventfd(0, EFD_CLOEXEC | EFD_NONBLOCK);
         if (u->wake_fd < 0) {

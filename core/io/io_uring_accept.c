@@ -3,7 +3,8 @@
  * An error such as EMFILE ends the request and leaves the connection in the listen queue. An immediate retry would
  * fail again, so io_uring_accept__retry re-arms it after a back-off.
  *   I1  A uring_listener is on uring.listeners from start to stop; retry_count counts those with retry_at_ns set.
- *   I2  Stopping frees the listener's slot; a connection in a later completion is closed. */
+ *   I2  Stopping waits for the request's end, and frees the listener's slot. A connection in a completion that
+ *       is dispatched later is closed. */
 #include <liburing.h>
 
 #include "core/base/mem.h"
@@ -17,6 +18,7 @@ struct uring_listener {
     struct link link;
     struct io_listener *listener;
     uint32_t slot;
+    bool is_armed;       /* the request's last completion has not been scanned */
     int64_t retry_at_ns; /* 0: not waiting */
 };
 
@@ -25,6 +27,7 @@ static void arm(struct uring *u, struct uring_listener *l) {
                                                   io_uring_ring__user_data(u, URING_ACCEPT, l->slot));
     sqe->ioprio = IORING_ACCEPT_MULTISHOT;
     sqe->accept_flags = SOCK_CLOEXEC;
+    l->is_armed = true;
 }
 
 enum err io_uring_accept__start(struct uring *u, struct io_listener *listener) {
@@ -39,16 +42,24 @@ enum err io_uring_accept__start(struct uring *u, struct io_listener *listener) {
 
 void io_uring_accept__stop(struct uring *u, struct io_listener *listener) {
     struct uring_listener *l = listener->backend;
-    /* Submit now: the caller may close the socket and bind its address again. */
-    io_uring_ring__cancel(u, io_uring_ring__user_data(u, URING_ACCEPT, l->slot),
-                          (uint64_t)URING_CANCEL << 56 | l->slot);
-    io_uring_ring__enter(u, 0, 0);
+    /* The request holds the socket, which the caller may close in order to bind its address again. A cancellation
+     * either ends the request, or misses it and says so. */
+    while (l->is_armed) {
+        io_uring_ring__cancel(u, io_uring_ring__user_data(u, URING_ACCEPT, l->slot),
+                              (uint64_t)URING_IGNORED << 56);
+        io_uring_ring__await(u);
+    }
     if (l->retry_at_ns != 0)
         u->retry_count--;
     io_uring_ring__free_slot(u, l->slot); /* I2 */
     link_remove(&l->link);
     mem_free(l);
     listener->backend = NULL;
+}
+
+void io_uring_accept__scan(struct uring *u, const struct io_uring_cqe *cqe) {
+    struct uring_listener *l = io_uring_ring__object(u, cqe->user_data);
+    l->is_armed = (cqe->flags & IORING_CQE_F_MORE) != 0; /* I2: the listener still exists */
 }
 
 static void fail_accept(struct uring *u, struct uring_listener *l, int error) {

@@ -10,23 +10,31 @@
  *   I2  A buffer is in the ring, being filled by the kernel, or held for its final completion.
  *   I3  RECV_ARMED is set from the request until a completion without F_MORE.
  *   I4  A buffer is not recycled while a handler reads it, even if a nested dispatch handles its final completion.
- *   I5  In incremental mode the kernel keeps its write position in the ring entry and accesses it only during
- *       io_uring_enter (deferred task work). Once all data is consumed, the owner can therefore rewind it, so
- *       receives reuse a few cached pages instead of cycling through all buffers.
+ *   I5  In incremental mode the kernel keeps its write position in the ring entry, and touches the entry and the
+ *       buffers only during io_uring_enter. Once all data is consumed, the owner can therefore rewind it, so receives
+ *       reuse a few cached pages instead of cycling through all buffers.
+ *   I6  Only multishot receives select these buffers.
  *
- * A planned receive (io_stream_plan_receive) is a single-shot request; the multishot one is cancelled first.
- * A stream with a backlog (io_stream_expect_backlog) also uses single-shot requests, because a multishot one would take
- * megabytes in one poll, and leave no buffer for the other streams.
+ * I1 and I5 rest on I6. A completion does not say where its data is, so the offsets are sums of the lengths received.
+ * But a receive that runs in a kernel worker consumes the length that it asked for, at any time (io_ring_buffer_select
+ * in Linux's io_uring/kbuf.c), and one stream would get the bytes of another. Kernels that have incremental buffers
+ * never let a worker receive for a multishot request on a socket (io_wq_submit_work). Older ones may, which does no
+ * harm to whole buffers.
+ *
+ * A multishot receive has no limit, and may take megabytes in one poll. So a stream with a planned receive or a backlog
+ * uses io_uring_bounded.c instead, once the multishot request has ended.
  *
  * A request ends on -ENOBUFS or completion queue overflow. It is re-armed when its last completion is handled, and
  * submitted after the recycled buffers are published. */
 #include <liburing.h>
 
 #include "core/base/mem.h"
+#include "core/base/min_max.h"
 #include "core/base/optimization.h"
 #include "core/io/io_uring_ring.h"
 
 #include <errno.h>
+#include <poll.h>
 #include <sys/mman.h>
 
 /* Missing from older kernel headers. */
@@ -38,15 +46,10 @@
 #define INCREMENTAL_BYTES_MIN (32U << 10)
 #define WHOLE_COUNT           256
 #define WHOLE_BYTES           (64U << 10)
-
-#define BACKLOG_RECV_BYTES (256U << 10)
-/* A stream's backlog ends with a receive of fewer bytes than this that empties the socket. A longer receive may have
- * emptied the socket only by outrunning the sender. */
-#define BACKLOG_END_BYTES (16U << 10)
+#define WHOLE_BYTES_MIN       (4U << 10)
 
 #define BUF_COUNT_MIN 4
-#define BUF_COUNT_MAX (1U << 15)
-#define BUF_ALIGNMENT 4096
+#define BUF_COUNT_MAX WHOLE_COUNT
 #define BUF_GROUP     0
 
 /* ---- the buffers ---- */
@@ -88,15 +91,16 @@ void io_uring_recv__publish(struct uring *u) {
     u->buf_unpublished = 0;
 }
 
-/* The kernel writes to the buffers only during io_uring_enter (I5). */
+/* Only in incremental mode is it certain that the kernel is not writing to the buffers (I5). */
 void io_uring_recv__trim(struct uring *u) {
-    if (is_all_read(u) && !io_uring_cq_has_overflow(u->ring))
+    if (u->buf_incremental && is_all_read(u) && !io_uring_cq_has_overflow(u->ring))
         mem_discard(u->buf_memory, (size_t)u->buf_count * u->buf_bytes);
 }
 
-/* Registers a ring of `count` entries; leaves nothing behind if the kernel refuses. */
+/* The ring must start at a boundary of the system's pages, which may have 64 KiB. It has room for any `buf_count`. */
+static const size_t BUF_RING_BYTES = BUF_COUNT_MAX * sizeof(struct io_uring_buf);
+
 static bool register_ring(struct uring *u, unsigned count, unsigned flags) {
-    u->bufs = mem_zalloc_aligned(count * sizeof(struct io_uring_buf), BUF_ALIGNMENT);
     struct io_uring_buf_reg reg = {
         .ring_addr = (uint64_t)(uintptr_t)u->bufs,
         .ring_entries = count,
@@ -107,13 +111,10 @@ static bool register_ring(struct uring *u, unsigned count, unsigned flags) {
         .pad = (uint16_t)flags,
 #endif
     };
-    if (io_uring_register_buf_ring(u->ring, &reg, 0) == 0) {
-        u->buf_count = count;
-        return true;
-    }
-    mem_free(u->bufs);
-    u->bufs = NULL;
-    return false;
+    if (io_uring_register_buf_ring(u->ring, &reg, 0) != 0)
+        return false;
+    u->buf_count = count;
+    return true;
 }
 
 static unsigned power_of_two(unsigned count) {
@@ -123,39 +124,34 @@ static unsigned power_of_two(unsigned count) {
     return p;
 }
 
-/* The number of buffers: `count`, or fewer if the memory limit would make them shorter than `bytes_min`. */
-static unsigned fit_buffer_count(const struct io_options *options, unsigned count, size_t bytes_min) {
+/* The number of buffers: `count`, or fewer if `bytes_max` for all would make them shorter than `bytes_min`. */
+static unsigned fit_buffer_count(const struct io_options *options, size_t bytes_max, unsigned count,
+                                 size_t bytes_min) {
     if (options->recv_buf_count != 0)
         return power_of_two(options->recv_buf_count);
-    while (options->recv_memory_bytes != 0 && count > BUF_COUNT_MIN &&
-           count * bytes_min > options->recv_memory_bytes)
+    while (count > BUF_COUNT_MIN && count * bytes_min > bytes_max)
         count /= 2;
     return count;
 }
 
-enum err io_uring_recv__init(struct uring *u, const struct io_options *options) {
-    u->buf_incremental =
-        !options->recv_buf_whole &&
-        register_ring(u, fit_buffer_count(options, INCREMENTAL_COUNT, INCREMENTAL_BYTES_MIN), PBUF_RING_INC);
-    if (!u->buf_incremental && !register_ring(u, fit_buffer_count(options, WHOLE_COUNT, BUF_ALIGNMENT), 0)) {
+enum err io_uring_recv__init(struct uring *u, const struct io_options *options, size_t bytes_max) {
+    u->bufs = io_uring_ring__map(options, BUF_RING_BYTES);
+    if (!u->bufs)
+        return ERR_NOMEM;
+    unsigned incremental_count =
+        fit_buffer_count(options, bytes_max, INCREMENTAL_COUNT, INCREMENTAL_BYTES_MIN);
+    unsigned whole_count = fit_buffer_count(options, bytes_max, WHOLE_COUNT, WHOLE_BYTES_MIN);
+    u->buf_incremental = !options->recv_buf_whole && register_ring(u, incremental_count, PBUF_RING_INC);
+    if (!u->buf_incremental && !register_ring(u, whole_count, 0)) {
         io__set_why(options, "this kernel's io_uring has no rings of provided buffers");
         return ERR_UNSUPPORTED;
     }
-    u->buf_bytes = options->recv_buf_bytes ? options->recv_buf_bytes
-                                           : (u->buf_incremental ? INCREMENTAL_BYTES : WHOLE_BYTES);
-    while (options->recv_memory_bytes != 0 && u->buf_bytes > BUF_ALIGNMENT &&
-           (size_t)u->buf_count * u->buf_bytes > options->recv_memory_bytes)
-        u->buf_bytes /= 2;
-    size_t bytes = (size_t)u->buf_count * u->buf_bytes;
-    void *memory = mmap(NULL, bytes, PROT_READ | PROT_WRITE, MAP_PRIVATE | MAP_ANONYMOUS, -1, 0);
-    if (memory == MAP_FAILED) {
-        io__set_why(options, "no memory for the receive buffers; raise ulimit -v or lower 'shards'");
-        (void)io_uring_unregister_buf_ring(u->ring, BUF_GROUP);
-        mem_free(u->bufs);
-        u->bufs = NULL;
+    unsigned wanted_bytes = options->recv_buf_bytes ? options->recv_buf_bytes
+                                                    : (u->buf_incremental ? INCREMENTAL_BYTES : WHOLE_BYTES);
+    u->buf_bytes = (unsigned)MIN_OF(wanted_bytes, bytes_max / u->buf_count);
+    u->buf_memory = io_uring_ring__map(options, (size_t)u->buf_count * u->buf_bytes);
+    if (!u->buf_memory)
         return ERR_NOMEM;
-    }
-    u->buf_memory = memory;
     u->buf_offset = mem_zalloc(u->buf_count * sizeof *u->buf_offset);
     for (unsigned i = 0; i < u->buf_count; i++)
         recycle_buffer(u, i);
@@ -164,12 +160,13 @@ enum err io_uring_recv__init(struct uring *u, const struct io_options *options) 
 }
 
 void io_uring_recv__deinit(struct uring *u) {
-    if (!u->bufs)
-        return;
-    (void)io_uring_unregister_buf_ring(u->ring, BUF_GROUP);
-    munmap(u->buf_memory, (size_t)u->buf_count * u->buf_bytes);
+    if (u->buf_count != 0)
+        (void)io_uring_unregister_buf_ring(u->ring, BUF_GROUP);
+    if (u->buf_memory)
+        munmap(u->buf_memory, (size_t)u->buf_count * u->buf_bytes);
+    if (u->bufs)
+        munmap(u->bufs, BUF_RING_BYTES);
     mem_free(u->buf_offset);
-    mem_free(u->bufs);
 }
 
 /* ---- requests ---- */
@@ -179,17 +176,16 @@ void io_uring_recv__arm(struct uring *u, struct io_stream *stream) {
     if (stream->flags & skip_flags)
         return;
     stream->flags |= IO_STREAM_RECV_ARMED; /* I3 */
-    uint64_t id = io_uring_ring__user_data(u, URING_RECV, stream->backend_slot);
-    struct io_uring_sqe *sqe = io_uring_ring__sqe(u, IORING_OP_RECV, stream->fd, id);
-    sqe->len = stream->recv_bytes;
-    if (stream->recv_bytes != 0 && stream->recv_to != NULL) {
-        sqe->addr = (uint64_t)(uintptr_t)stream->recv_to;
+    if (stream->recv_bytes != 0 || (stream->flags & IO_STREAM_HAS_BACKLOG)) {
+        stream->flags |= IO_STREAM_RECV_BOUNDED;
+        io_uring_ring__poll(u, stream->fd, POLLIN,
+                            io_uring_ring__user_data(u, URING_READABLE, stream->backend_slot));
         return;
     }
-    if (sqe->len == 0 && (stream->flags & IO_STREAM_HAS_BACKLOG))
-        sqe->len = BACKLOG_RECV_BYTES;
-    sqe->ioprio = sqe->len == 0 ? IORING_RECV_MULTISHOT : IORING_RECVSEND_POLL_FIRST;
-    sqe->flags = IOSQE_BUFFER_SELECT;
+    uint64_t id = io_uring_ring__user_data(u, URING_RECV, stream->backend_slot);
+    struct io_uring_sqe *sqe = io_uring_ring__sqe(u, IORING_OP_RECV, stream->fd, id);
+    sqe->ioprio = IORING_RECV_MULTISHOT; /* I6 */
+    sqe->flags |= IOSQE_BUFFER_SELECT;
     sqe->buf_group = BUF_GROUP;
 }
 
@@ -197,19 +193,19 @@ void io_uring_recv__cancel(struct uring *u, struct io_stream *stream) {
     if ((stream->flags & (IO_STREAM_RECV_ARMED | IO_STREAM_RECV_CANCEL)) != IO_STREAM_RECV_ARMED)
         return;
     stream->flags |= IO_STREAM_RECV_CANCEL;
-    io_uring_ring__cancel(u, io_uring_ring__user_data(u, URING_RECV, stream->backend_slot),
+    enum uring_kind kind = stream->flags & IO_STREAM_RECV_BOUNDED ? URING_READABLE : URING_RECV;
+    io_uring_ring__cancel(u, io_uring_ring__user_data(u, kind, stream->backend_slot),
                           io_uring_ring__user_data(u, URING_CANCEL, stream->backend_slot));
 }
 
 /* ---- completions ---- */
 
-static void deliver_received(struct io_stream *stream, int result, struct bytes data) {
+void io_uring_recv__deliver(struct io_stream *stream, int result, const char *data) {
     if (stream->flags & (IO_STREAM_ENDED | IO_STREAM_CLOSING))
         return;
     if (result > 0) {
         stream->recv_bytes = 0;
-        stream->ops->on_data(stream,
-                             LIKELY(data.ptr != NULL) ? data : bytes_of(stream->recv_to, (size_t)result));
+        stream->ops->on_data(stream, bytes_of(data, (size_t)result));
         return;
     }
     switch (-result) {
@@ -231,7 +227,7 @@ static void deliver_received(struct io_stream *stream, int result, struct bytes 
 /* Calls the stream's handler with data in a provided buffer. Recycles the buffer once the kernel has finished with it
  * and no handler is reading it. */
 static void deliver_view(struct uring *u, struct io_stream *stream, const struct io_uring_cqe *cqe,
-                         struct bytes data) {
+                         const char *data) {
     unsigned outer = u->buf_viewed;
     unsigned index = cqe->flags >> IORING_CQE_BUFFER_SHIFT;
     bool has_buffer = (cqe->flags & IORING_CQE_F_BUFFER) != 0;
@@ -239,7 +235,7 @@ static void deliver_view(struct uring *u, struct io_stream *stream, const struct
     u->buf_filled += is_last;
     if (outer == 0 && has_buffer)
         u->buf_viewed = index + 1;
-    deliver_received(stream, cqe->res, data);
+    io_uring_recv__deliver(stream, cqe->res, data);
     u->buf_viewed = outer;
     if (outer == 0) {
         is_last |= u->buf_viewed_is_done;
@@ -275,29 +271,8 @@ void io_uring_recv__lookahead(struct uring *u, unsigned head, unsigned count) {
     }
 }
 
-void io_uring_recv__complete(struct uring *u, const struct io_uring_cqe *cqe) {
-    bool has_buffer = (cqe->flags & IORING_CQE_F_BUFFER) != 0;
-    unsigned index = cqe->flags >> IORING_CQE_BUFFER_SHIFT;
-    struct bytes data = BYTES_NONE;
-    if (has_buffer && cqe->res > 0) {
-        dcheck(index < u->buf_count);
-        data =
-            bytes_of(u->buf_memory + (size_t)index * u->buf_bytes + u->buf_offset[index], (size_t)cqe->res);
-        u->buf_offset[index] += (uint32_t)cqe->res; /* I1 */
-        dcheck(u->buf_offset[index] <= u->buf_bytes);
-    }
-
+void io_uring_recv__continue(struct uring *u, const struct io_uring_cqe *cqe) {
     struct io_stream *stream = io_uring_ring__object(u, cqe->user_data);
-    dcheck(stream);
-    if (!(cqe->flags & IORING_CQE_F_MORE)) {
-        stream->flags &= ~(uint32_t)(IO_STREAM_RECV_ARMED | IO_STREAM_RECV_CANCEL); /* I3 */
-        if (cqe->res > 0 && (unsigned)cqe->res < BACKLOG_END_BYTES &&
-            !(cqe->flags & IORING_CQE_F_SOCK_NONEMPTY))
-            stream->flags &= ~(uint32_t)IO_STREAM_HAS_BACKLOG;
-    }
-    deliver_view(u, stream, cqe, data);
-
-    stream = io_uring_ring__object(u, cqe->user_data);
     if (!stream) /* closed by a nested dispatch */
         return;
     if (stream->flags & IO_STREAM_CLOSING)
@@ -306,4 +281,23 @@ void io_uring_recv__complete(struct uring *u, const struct io_uring_cqe *cqe) {
         io_uring_recv__arm(u, stream);
     else if (UNLIKELY(stream->recv_bytes != 0))
         io_uring_recv__cancel(u, stream);
+}
+
+void io_uring_recv__complete(struct uring *u, const struct io_uring_cqe *cqe) {
+    unsigned index = cqe->flags >> IORING_CQE_BUFFER_SHIFT;
+    const char *data = NULL;
+    if (cqe->res > 0) {
+        dcheck(cqe->flags & IORING_CQE_F_BUFFER);
+        dcheck(index < u->buf_count);
+        data = u->buf_memory + (size_t)index * u->buf_bytes + u->buf_offset[index];
+        u->buf_offset[index] += (uint32_t)cqe->res; /* I1 */
+        dcheck(u->buf_offset[index] <= u->buf_bytes);
+    }
+
+    struct io_stream *stream = io_uring_ring__object(u, cqe->user_data);
+    dcheck(stream);
+    if (!(cqe->flags & IORING_CQE_F_MORE))
+        stream->flags &= ~(uint32_t)(IO_STREAM_RECV_ARMED | IO_STREAM_RECV_CANCEL); /* I3 */
+    deliver_view(u, stream, cqe, data);
+    io_uring_recv__continue(u, cqe);
 }

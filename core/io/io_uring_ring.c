@@ -9,7 +9,7 @@
  * ring is drained into `spill` until the overflow clears.
  *   I1  The submission index array, if any, is the identity mapping; liburing initializes it.
  *   I2  Freeing a slot changes its generation (modulo 2^24), which invalidates older user_data.
- *   I3  scanned - khead <= entries, and io_uring_send__scan has seen every send completion before `scanned` once. */
+ *   I3  scanned - khead <= entries, and `scan` has seen every completion before `scanned` once. */
 #include <liburing.h>
 
 #include "core/base/mem.h"
@@ -19,6 +19,7 @@
 
 #include <errno.h>
 #include <stdio.h>
+#include <sys/mman.h>
 #include <sys/resource.h>
 #include <unistd.h>
 
@@ -26,8 +27,7 @@
 #define SQ_ENTRIES_MIN 256
 #define CQ_PER_SQ      8
 
-/* Kernel workers per ring. The kernel uses one only for a socket request that it has stopped polling, and for
- * a direct operation that would block. */
+/* Kernel workers per ring, for each of files and sockets. Only a direct operation can keep one for long. */
 #define WORKERS_MAX 2
 
 /* ---- setup and teardown ---- */
@@ -98,6 +98,7 @@ enum err io_uring_ring__init(struct uring *u, const struct io_options *options) 
     }
     u->ring = ring;
     u->slot_free = UINT32_MAX;
+    u->sqe_flags = options->forces_workers ? IOSQE_ASYNC : 0;
     u->scanned = u->reaped = *ring->cq.khead;
     if (io_uring_register_ring_fd(ring) == 1)
         u->enter_flags = IORING_ENTER_REGISTERED_RING;
@@ -129,6 +130,14 @@ void io_uring_ring__deinit(struct uring *u) {
     mem_free(u->spill);
 }
 
+void *io_uring_ring__map(const struct io_options *options, size_t bytes) {
+    void *memory = mmap(NULL, bytes, PROT_READ | PROT_WRITE, MAP_PRIVATE | MAP_ANONYMOUS, -1, 0);
+    if (memory != MAP_FAILED)
+        return memory;
+    io__set_why(options, "no memory for the receive buffers; raise ulimit -v or lower 'shards'");
+    return NULL;
+}
+
 /* ---- entering the kernel ---- */
 
 bool io_uring_ring__is_due(const struct uring *u) {
@@ -137,15 +146,33 @@ bool io_uring_ring__is_due(const struct uring *u) {
            (IO_URING_READ_ONCE(*sq->kflags) & (IORING_SQ_CQ_OVERFLOW | IORING_SQ_TASKRUN)) != 0;
 }
 
-/* Scans new completions for short sends and direct operations. Handling a send may re-enter this function, so
- * advance `scanned` first. */
+/* Keeps the completion that was scanned last from being an event. Usually it is the first in the queue, and leaves. */
+static void drop_sent(struct uring *u, struct io_uring_cqe *cqe) {
+    unsigned *head = u->ring->cq.khead;
+    if (*head + 1 != u->scanned) {
+        cqe->user_data = (uint64_t)URING_IGNORED << 56;
+        return;
+    }
+    u->reaped = u->scanned;
+    io_uring_smp_store_release(head, u->scanned);
+}
+
+/* Does what new completions need before io_poll returns. Handling a short send may re-enter this function, so advance
+ * `scanned` first. */
 static void scan(struct uring *u) {
     const struct io_uring_cq *cq = &u->ring->cq;
     while (u->scanned != io_uring_smp_load_acquire(cq->ktail)) {
-        const struct io_uring_cqe *cqe = &cq->cqes[u->scanned++ & cq->ring_mask];
-        if (UNLIKELY(cqe->user_data >> 56 == URING_SEND))
-            io_uring_send__scan(u, cqe);
-        else if (cqe->user_data >> 56 == URING_DIRECT)
+        struct io_uring_cqe *cqe = &cq->cqes[u->scanned++ & cq->ring_mask];
+        uint64_t kind = cqe->user_data >> 56;
+        if (LIKELY(kind == URING_RECV))
+            continue;
+        if (kind == URING_SEND && io_uring_send__scan(u, cqe))
+            drop_sent(u, cqe);
+        else if (kind == URING_READABLE)
+            io_uring_bounded__scan(u, cqe);
+        else if (kind == URING_ACCEPT)
+            io_uring_accept__scan(u, cqe);
+        else if (kind == URING_DIRECT)
             io_direct_complete(u->base.direct, (void *)(uintptr_t)(cqe->user_data & UINT64_MAX >> 8),
                                cqe->res);
     }
@@ -192,6 +219,10 @@ void io_uring_ring__enter(struct uring *u, unsigned wait_count, int64_t timeout_
     scan(u);
 }
 
+void io_uring_ring__await(struct uring *u) {
+    io_uring_ring__enter(u, u->scanned - *u->ring->cq.khead + 1, -1);
+}
+
 /* ---- submission entries ---- */
 
 struct io_uring_sqe *io_uring_ring__sqe(struct uring *u, int opcode, int fd, uint64_t user_data) {
@@ -201,15 +232,20 @@ struct io_uring_sqe *io_uring_ring__sqe(struct uring *u, int opcode, int fd, uin
     struct io_uring_sqe *sqe = &sq->sqes[sq->sqe_tail++ & sq->ring_mask];
     memset(sqe, 0, sizeof *sqe);
     sqe->opcode = (uint8_t)opcode;
+    sqe->flags = u->sqe_flags;
     sqe->fd = fd;
     sqe->user_data = user_data;
     return sqe;
 }
 
+void io_uring_ring__poll(struct uring *u, int fd, unsigned events, uint64_t user_data) {
+    io_uring_ring__sqe(u, IORING_OP_POLL_ADD, fd, user_data)->poll32_events = events;
+}
+
 void io_uring_ring__cancel(struct uring *u, uint64_t target, uint64_t user_data) {
     struct io_uring_sqe *sqe = io_uring_ring__sqe(u, IORING_OP_ASYNC_CANCEL, -1, user_data);
     sqe->addr = target;
-    sqe->flags = IOSQE_CQE_SKIP_SUCCESS;
+    sqe->flags |= IOSQE_CQE_SKIP_SUCCESS;
 }
 
 /* ---- slots ---- */

@@ -171,7 +171,7 @@ COUNTED_CALL = re.compile(r"\b(mem_(?:try_)?(?:z|re)?alloc(?:_aligned|_tight)?)\
 UNCOUNTED_MEMORY = [
     (r"core/base/(mem|buf|buf_ref|blob|dynarray)\.[ch]", "the mechanism, and the buffers that all traffic uses"),
     (r"shards/execute/blocking/blocked_client\.c", "the arguments of a command count while it is blocked"),
-    (r"core/io/io(_reaped)?\.c", "data in transit"),
+    (r"core/io/io(_reaped|_uring_bounded)?\.c", "data in transit"),
     (r"net/(conn|conn_memory|out_queue|reply_order)\.c", "a client's buffers count only while it holds them"),
     (TRANSIT_CODE, "requests and replies in transit"),
     (r"shards/(request/commit/commit|storage/persistence/aof|pubsub/(notify|tracking)|request/stats/monitor|execute/txn/(multi|watch))\.c",

@@ -12,8 +12,12 @@
 enum { BLOCK = 4096, BLOCKS = 200 /* more than the kernel gets at once */ };
 
 static const struct io_options backends[] = {
-    {.backend = IO_SIM},   {.backend = IO_URING},        {.backend = IO_URING, .ring_entries = 4},
-    {.backend = IO_EPOLL}, {.backend = IO_EPOLL_NO_AIO},
+    {.backend = IO_SIM},
+    {.backend = IO_URING},
+    {.backend = IO_URING, .ring_entries = 4},
+    {.backend = IO_URING, .forces_workers = true},
+    {.backend = IO_EPOLL},
+    {.backend = IO_EPOLL_NO_AIO},
 };
 
 static alignas(BLOCK) char blocks[BLOCKS][BLOCK];

@@ -68,6 +68,13 @@ static const struct io_options fixture_backends[] = {
      .recv_buf_count = 8,
      .recv_buf_bytes = 4096,
      .recv_buf_whole = true},
+    {.backend = IO_URING, .forces_workers = true},
+    {.backend = IO_URING,
+     .ring_entries = 4,
+     .recv_buf_count = 4,
+     .recv_buf_bytes = 4096,
+     .recv_memory_bytes = 64 << 10,
+     .forces_workers = true},
     {.backend = IO_EPOLL},
     {.backend = IO_SIM},
 };

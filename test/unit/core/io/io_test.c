@@ -267,11 +267,15 @@ Test(io, io_uring_reports_lookahead_for_a_batch_of_receives) {
         for (unsigned i = 0; i < PEERS; i++)
             peers[i] = peer_connect(fixture);
         fixture_await_conns(fixture, PEERS);
+        for (unsigned i = 0; i < PEERS; i++) { /* ends the backlog with which a stream starts */
+            write_all(peers[i], "x");
+            FIXTURE_UNTIL(fixture, fixture->conns[i]->received == 1);
+        }
         fixture_steps(fixture, 2);
         for (unsigned i = 0; i < PEERS; i++)
             write_all(peers[i], i % 2 ? "short" : "somewhat longer");
         for (unsigned i = 0; i < PEERS; i++) {
-            size_t len = i % 2 ? 5 : 15;
+            size_t len = i % 2 ? 6 : 16;
             FIXTURE_UNTIL(fixture, fixture->conns[i]->received == len);
         }
         if (fixture_i == 0)
@@ -293,9 +297,9 @@ Test(io, consumed_receive_buffer_space_is_reused) {
     for (size_t i = 1; i <= 1000; i++) {
         peer_write(p, BYTES_LIT("one message"));
         FIXTURE_UNTIL(fixture, c->received == i * strlen("one message"));
-        if (i == 1)
+        if (i <= 2) /* a new stream's first receive is a bounded one, which has other memory */
             first = c->last_view;
-        if (i == 2 && c->last_view - first >= 4096)
+        if (i == 3 && c->last_view - first >= 4096)
             break;
         cr_assert_eq(c->last_view, first);
     }
@@ -534,11 +538,12 @@ static void *wake_later(void *arg) {
     return NULL;
 }
 
-static const struct io_backend *const real_backends[] = {IO_URING, IO_EPOLL};
+static const struct io_options real_backends[] = {
+    {.backend = IO_URING}, {.backend = IO_URING, .forces_workers = true}, {.backend = IO_EPOLL}};
 
 Test(io, a_wake_from_another_thread_ends_the_sleep) {
     for (unsigned i = 0; i < COUNT_OF(real_backends); i++) {
-        struct io_options options = {.backend = real_backends[i]};
+        struct io_options options = real_backends[i];
         struct io *io;
         cr_assert_eq(io_open(&options, &io), ERR_OK);
         /* The first wake-up precedes any poll. Each one ends an indefinite sleep. */
@@ -578,7 +583,7 @@ Test(io, wakes_between_two_polls_reach_the_backend_once) {
 
 Test(io, poll_honors_its_timeout_with_few_spurious_wakeups) {
     for (unsigned i = 0; i < COUNT_OF(real_backends); i++) {
-        struct io_options options = {.backend = real_backends[i]};
+        struct io_options options = real_backends[i];
         struct io *io;
         cr_assert_eq(io_open(&options, &io), ERR_OK);
         io_poll(io, 0);
