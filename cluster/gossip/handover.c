@@ -4,7 +4,12 @@
  *        -> ASKING     heartbeats to that replica carry BUS_MARK_TAKE_OVER, until it starts the manual failover
  *
  * Either state becomes DECLINED as soon as the failover cannot succeed, so that nodes which are stopped together do
- * not wait for each other. */
+ * not wait for each other.
+ *
+ * The successor is a healthy Basalt replica without cluster-replica-no-failover, which has persistence or a flash
+ * tier if the primary has either. A majority of the primaries must be reachable. A successor or majority that hangs
+ * delays the exit by cluster-manual-failover-timeout. With SHUTDOWN FAILOVER, a primary that could not hand over
+ * announces its own failure as it exits, so that a replica is elected without the node timeout. */
 #include "cluster/gossip/handover.h"
 
 #include "cluster/gossip/fencing.h"

@@ -1,6 +1,24 @@
 /* cmd_memory.c: compares sizes with maxmemory, and tries large allocations in advance.
  *
- * A trial allocation does not touch its pages, so it takes little time compared with the work that follows. */
+ * A trial allocation does not touch its pages, so it takes little time compared with the work that follows.
+ *
+ * A command that would create a large value may take the free memory and, if keys can be evicted, a quarter of
+ * maxmemory. Deleted values that are not yet freed count as evictable under every policy. RESTORE and the commands
+ * that store a result check the value only once it is built, so they briefly use its memory, but evict nothing if it
+ * is refused.
+ *
+ * Once the overdraft is used up, these commands get the OOM error:
+ *
+ *   - XREADGROUP, XCLAIM and XAUTOCLAIM for a new consumer, except for a group's first one and one more for every 64
+ *     entries of the stream; XCLAIM and XNACK with FORCE. XREADGROUP with CLAIM returns only new messages, or fails,
+ *     if it has yet to build its index. Pending messages can still be read, and so can new ones with NOACK;
+ *   - SMOVE that creates a set or needs a larger encoding, MOVE, and RENAME to a longer name that the replaced key
+ *     does not make up for (but see CMD_MEMORY_SHORT_NAME_BYTES);
+ *   - the first TTL of a field or member, and under noeviction that of a key. Changing a TTL still works;
+ *   - JSON arithmetic that lengthens a number, and TS.DEL that would make a chunk grow.
+ *
+ * VSETATTR, TS.CREATERULE, a stream's first XCFGSET and JSON arithmetic on several numbers get no overdraft,
+ * although Redis accepts them on a full server. */
 #include "core/handlers/cmd_memory.h"
 
 #include "core/base/mem.h"

@@ -1,5 +1,10 @@
 /* hash_names.c: tables of name lists by content, and a Bloom filter that decides which lists are worth creating.
  *
+ * While a pool's lists take 2 MiB, hashes with other names keep their own. A load decides anew which names are
+ * shared: the first hashes with each list keep their own names, and one that has lost fields to HDEL no longer
+ * shares with those that have them. Shared names count towards maxmemory, but not towards a key's MEMORY USAGE. Once
+ * compression has been on, MEMORY USAGE counts each hash as if it had its own names.
+ *
  *   I1  A list's `refs` is REF_OF_HASH for each hash that uses it, plus REF_OF_POOL while it is in its pool's table.
  *       Whoever takes it to 0 frees the list. `bytes` is the memory of the lists in a pool's table, or in all tables.
  *   I2  Only the store's thread gives a list its first hash. So if it finds a list unused, it may free the list.

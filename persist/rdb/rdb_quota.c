@@ -1,4 +1,8 @@
-/* rdb_quota.c: all threads of a load share the counters. Only expanded values take their mutex. */
+/* rdb_quota.c: all threads of a load share the counters. Only expanded values take their mutex.
+ *
+ * Each expanded value must fit into proto-max-bulk-len, and all together into maxmemory, or else half of the
+ * machine's memory. Those that can move to a flash tier may also fill flash-size. For --check-rdb, each only has to
+ * fit alone. */
 #include "persist/rdb/rdb_quota.h"
 
 #include "core/base/min_max.h"

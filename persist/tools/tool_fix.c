@@ -13,7 +13,10 @@
  * marker before which every write is known to be old enough, and keeps the originals as NAME.whole.
  *   I1  No segment is modified in place. The prefix to keep is copied to a new file (core/io/atomic_file.h), and the
  *       original is kept under an unused name. But the original first gets the frames that only the commit journal has.
- *   I2  The manifest is replaced last. Until then, running the tool again finds the same cut. */
+ *   I2  The manifest is replaced last. Until then, running the tool again finds the same cut.
+ *
+ * Replaced files keep their owner and mode, also under sudo. A cut drops a replica's unapplied writes. So does a
+ * repair, unless it finds only what a crash of the process leaves. */
 #include "persist/tools/tool_fix.h"
 #include "core/base/mem.h"
 #include "core/base/min_max.h"

@@ -1,7 +1,11 @@
 /* notify_pace.c: sends the probe around, and decides whether a subscriber lags.
  *
  * A subscriber is examined only when it gets an event, so there is no list to maintain. Slowed expiry keeps producing
- * events, and so finds out when the subscriber has caught up or left. */
+ * events, and so finds out when the subscriber has caught up or left.
+ *
+ * A subscriber lags once 1 MB of its output is unsent, or a quarter of its client-output-buffer-limit if that is
+ * less. Only active expiry waits for it: not the events that commands cause, evictions, or the invalidations of
+ * client tracking. */
 #include "shards/pubsub/notify_pace.h"
 
 #include "core/base/min_max.h"

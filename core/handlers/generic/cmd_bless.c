@@ -1,7 +1,14 @@
 /* cmd_bless.c: BLESS SET, CLEAR, GET and HELP. BLESS SCAN is in cmd_scan.c.
  *
  * The mark is a flag of the entry, so these commands need no value from flash (docs/design/eviction.md). Source: the
- * documentation of Redis 8.12. */
+ * documentation of Redis 8.12.
+ *
+ * The mark stays through any write to its key, including SET, a STORE and RESTORE REPLACE, and ends with the key.
+ * With RENAME, COPY and MOVE, the destination gets the source's mark and loses its own; COPY adds one only if the
+ * user may run BLESS SET there. A DUMP payload has no mark, so MIGRATE sets it after the key has arrived. If the
+ * target lacks or forbids BLESS, the key moves without it. If a full target evicts the key first, or answers with
+ * OOM or MISCONF, MIGRATE fails and the source keeps the key. An atomic slot migration keeps the mark, and evicts no
+ * key that it moves. */
 #include "core/handlers/cmd.h"
 
 static void change_mark(struct exec *x, bool is_blessed) {

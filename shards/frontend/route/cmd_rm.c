@@ -2,7 +2,12 @@
  *
  * The scan is that of SCAN (cmd_scan.h), and route_scan.c takes it from shard to shard. This file adds what only a
  * shard knows: the permissions of the client and the time. A call gets one slice (turn.h), by the clock, because the
- * cost of a key depends on the pattern, the user's rules, the indexes and the subscribers. */
+ * cost of a key depends on the pattern, the user's rules, the indexes and the subscribers.
+ *
+ * A call also ends after about COUNT deletions, 10 by default, and may delete nothing. Each deletion has the effects
+ * of DEL, and reaches the AOF and the replicas as DEL, so Redis can follow. No value is read from flash. A key is
+ * skipped unless one selector of the user allows RM, DEL and that key. In MULTI or a script, a call has the same
+ * limits and stops all shards. */
 #include "core/handlers/cmd.h"
 #include "core/handlers/generic/cmd_scan.h"
 #include "shards/execute/acl/acl_enforce.h"

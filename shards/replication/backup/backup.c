@@ -7,6 +7,11 @@
  * takes time. Each file operation is a *step* on a thread of its own. Writes never wait for it: the backlog keeps
  * what has not been written, and the backup fails when that exceeds the output limit of a replica.
  *
+ * A backup continues through AOF rewrites, changes of appendonly and failovers. On a replica, it fails at a full
+ * sync or at a command that could not be applied. Its directory must be empty at START. After a crash, the next
+ * START or CLEANUP deletes the incomplete files. A restart keeps a sealed backup, but the state is idle again:
+ * CLEANUP still deletes it, unless a file or dbfilename has changed, and backup-sealed-ttl does not.
+ *
  *   I1  At most one step runs, and `files` belongs to it meanwhile.
  *   I2  The files are deleted only after the snapshot has ended, because the shards write to the base.
  *   I3  A job is created only after the previous one has been freed.

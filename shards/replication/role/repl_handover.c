@@ -14,6 +14,13 @@
  * The request is DECLINED when the last sentinel has left the channel, or the cluster bus gives up. The shutdown then
  * goes on, as it does after shutdown-timeout.
  *
+ * Sentinels decline if too few are reachable, or if no replica can be promoted; one that is stopping too, or that
+ * lacks the primary's persistence, cannot. SHUTDOWN SAVE without persistence skips the handover, because that
+ * snapshot may be the group's only one. NOSAVE and FORCE do not skip it. SHUTDOWN ABORT is refused while the request
+ * stands, and a shutdown that fails later leaves the server a replica. A former primary that loses its `dir`
+ * restarts with the role of its configuration, and accepts writes until it is demoted, unless it has
+ * min-replicas-to-ack.
+ *
  *   I1  Writes stay paused in every state but NONE, so the successor has every write.
  *   I2  The former primary does not connect to its successor. A full sync could replace the data that it must save.
  *   I3  Active expiry waits too. A node that had more of the stream than the successor would need a full sync. */

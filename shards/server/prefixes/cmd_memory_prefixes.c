@@ -8,6 +8,18 @@
  *   count    the shards walk their keys again, and add each to its group
  *   reply    the coordinator adds up the shards' counts
  *
+ * The groups come from the first 128 bytes of each name, and one with less than 0.2 % of the memory may end in the
+ * rest. The counts are exact. As in DBSIZE, an expired key counts until it is removed. A compressed value counts at
+ * that size; the hash table, shared field names and search indexes do not count. For a user who may not read all
+ * keys, flash-bytes is null.
+ *
+ * The idle share is a lower bound. Under LFU a key becomes idle up to a minute late, and under LRM only writes are
+ * uses. Under allkeys-auto it becomes idle only once about 1 % of maxmemory has been written since its last use, and
+ * up to half of IDLE late. A replica knows only its own reads. A report itself uses no key.
+ *
+ * A report usually takes under 1 MiB, which counts as the memory of a query, so it can fail with SEARCH_OOM. In
+ * MULTI or a script it is atomic, and stops all shards until it ends or is killed.
+ *
  *   I1  During a pass, a shard writes only its own element of `parts`. In the stage that finds the groups, shard 0 also
  *       has `finder` and `groups`. All else changes only between passes. */
 #include "core/base/mem.h"

@@ -1,5 +1,11 @@
 /* compression.c: connects the compressor to the engine, the ranking and the loaders.
  *
+ * Compression works under every policy, and without maxmemory. It leaves alone streams, the types of modules and the
+ * values of keys over 8 KiB. A second read makes a value plain if about 3 % of the compressed values, or fewer, were
+ * read in between. Turning compression off expands nothing by itself: a value becomes plain at its next write, or at
+ * its next read if memory is free. Only a warm restart keeps values compressed as they are. Any other load
+ * compresses them again, with new dictionaries.
+ *
  *   I1  A write that no reclaim run can hold back, such as one from a primary, is followed by the compression of at
  *       least as many bytes, once memory is far above its limit. So memory stays bounded without a wait.
  *   I2  No reclaim run may start during a load, and none would see the engines that are being filled. So each shard

@@ -4,6 +4,9 @@
  * scanned from its start, which is a random order without repeats. A value then has the *weight* of the keys that it
  * stands for. One dictionary serves all values, so the estimate is a little low for data of several kinds.
  *
+ * A result is kept for 10 seconds, and MEMORY DOCTOR in MULTI or a script can only repeat it. It assumes that no
+ * value is hot. It is too high for many small databases, each of which needs a dictionary.
+ *
  *   I1  A survey is in one message, task or job at a time, and belongs to whoever runs that.
  *   I2  No quota is below QUOTA_BYTES_MIN. Tables that would get less take turns, and have more weight. So the work is
  *       the same for any number of keys and shards. */

@@ -3,6 +3,11 @@
  * Each shard publishes the usage of its largest client. A shard can close only its own connections, so if another shard
  * has a larger client, it asks that shard to evict.
  *
+ * A single request, blocked command or reply above the limit closes its client too. A reply is not built further,
+ * but a write runs to its end, and so do the later writes of its transaction. Strings that a reply shares with their
+ * keys count only once the key has changed, and the replies that a script reads do not count. If the MONITOR lines
+ * of one script exceed the limit, all MONITOR clients are closed, even with NO-EVICT.
+ *
  *   I1  server->client_bytes plus all shards' unpublished_bytes is the sum of shard_conn.eviction_bytes over all
  *       connections. Together the shards leave at most 1/CLIENT_EVICTION_SLACK_DIVISOR of the limit unpublished.
  *   I2  largest_bytes is an upper bound on the usage of each evictable connection of the shard. A scan makes it exact

@@ -8,6 +8,9 @@
  * The clock advances with the mean of the bytes created and the bytes evicted. Created bytes alone would miss
  * collections, which grow after their creation. Evicted bytes alone would stop the clock while the cache fills.
  *
+ * Snapshots, AOF rewrites and full syncs keep each key's uses and age, but only a warm restart keeps these
+ * statistics. After a crash, keys have the uses of the last AOF rewrite, and newer keys count as unused.
+ *
  *   I1  Only the thread that holds merge_lock accesses the shared counts and merged_clock. Nobody waits for that
  *       lock: a shard that finds it held keeps its counts, and tries again at a later tick of the clock. */
 #include "shards/storage/memory/eviction_model.h"

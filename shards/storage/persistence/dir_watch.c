@@ -4,7 +4,16 @@
  * are created again.
  *   I1  A result is used only if the AOF was loadable before and after the check. Background operations complete in
  *       order, so no initial rewrite can have both begun and ended in between.
- *   I2  Only shard 0 changes the working directory, and only to what `dir` is at that moment. */
+ *   I2  Only shard 0 changes the working directory, and only to what `dir` is at that moment.
+ *
+ * A directory that is created again or mounted over is entered, unless another user has created it in a
+ * world-writable place. One that is only renamed stays in use, and one that is deleted makes saves fail. A symbolic
+ * link is resolved once, when `dir` is set. Files in the way are kept: those of an AOF in a subdirectory
+ * replaced-TIME, and up to 16 snapshots as DBFILENAME.replaced-TIME.
+ *
+ * If the new AOF cannot be written, writes get MISCONF, and the rewrite is repeated every five seconds. A shutdown
+ * then needs NOSAVE or FORCE, unless `dir` itself is gone and there are no save points. Servers on two hosts that
+ * write one AOF replace each other's files; after the second such exchange, one of them refuses writes. */
 #include "shards/storage/persistence/dir_watch.h"
 
 #include "core/base/mem.h"

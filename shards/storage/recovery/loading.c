@@ -9,7 +9,12 @@
  *
  * With a flash tier, the data need not fit into RAM, and neither does one large value for each thread. A value cannot
  * move before it is complete. So above maxmemory, a thread goes on with a large one only while it has the *turn*, and
- * keeps that until the value has moved. A thread gives up the turn before it waits for input or for another thread. */
+ * keeps that until the value has moved. A thread gives up the turn before it waits for input or for another thread.
+ *
+ * A stream or an AOF does not show its writer's settings, nor always its version: not after a partial resync, in a
+ * slot migration, or without a snapshot. A write is *ambiguous* if Redis 8.12 could have given it another result. It
+ * is applied as in Redis 8.8 and counted, and the first 16 keys and few later ones are logged. In a chain of
+ * replicas, only the first Basalt node does that. */
 #include "shards/storage/recovery/loading.h"
 
 #include "core/base/min_max.h"

@@ -2,7 +2,14 @@
  *   I1  No file is modified until all files of its generation have been validated.
  *   I2  After truncation everything kept is durable, including pages that a failed fsync left marked clean.
  *   I3  No segment is truncated until the dropped bytes of all are durable in other files. Only bytes that no segment
- *       shows to have been durable may be dropped without that, so that a full disk does not prevent a restart. */
+ *       shows to have been durable may be dropped without that, so that a full disk does not prevent a restart.
+ *
+ * With aof-load-truncated, three findings do not stop a start: an incomplete last write; a segment that lacks
+ * fsynced writes, as in an early copy; and damage to the *last writes* after a crash or in a copy, which is taken
+ * for a power loss. The last writes are those that the AOF does not record as fsynced: about two seconds' worth, or
+ * under appendfsync no all since the last start or rewrite. A commit journal that is missing, truncated or of
+ * another run stops the start. In a copy, an earlier version of the right one only causes a warning, because files
+ * are copied at different times. */
 #include "core/base/mem.h"
 #include "core/base/min_max.h"
 #include "core/base/num.h"

@@ -2,6 +2,12 @@
  *
  * It is an import (recovery_redis.c) of files in another place. Without appendonly, it ends before the base is written.
  *
+ * The record is not needed without save points and the AOF, so a read-only directory then only causes a warning, and
+ * the next start is not refused. `aof:` takes a manifest or a single AOF file of Redis, but no AOF of Basalt. The
+ * base or the writes of a backup are refused on their own, since each has only part of the data; a base without a
+ * manifest beside it loads with a warning. The start is also refused while basalt.keys has the only copy of the
+ * previous data.
+ *
  *   I1  The preloaded files are only read.
  *   I2  The old AOF stays valid until the new manifest replaces it, and is then kept in a subdirectory.
  *   I3  The data continues no replication stream, and proves nothing in an election.

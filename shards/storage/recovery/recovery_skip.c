@@ -8,7 +8,13 @@
  *       start fails.
  *   I3  The position in the replication stream is not restored (recovery_finish), so a full sync follows, whether this
  *       server is the primary or a replica.
- *   I4  The files are written anew, so that a later start needs no option. Until then each start skips these items. */
+ *   I4  The files are written anew, so that a later start needs no option. Until then each start skips these items.
+ *
+ * The other commands for a skipped key, and the rest of its transaction, are applied. A key that a skipped value
+ * would overwrite, as by RENAME, is deleted. The copies are named NAME.unloadable, or NAME.unloadable.1 and so on if
+ * a different one exists, and are never deleted; with their old names they load on another server. An imported Redis
+ * AOF needs none, because the import keeps its files. A value whose end cannot be found cannot be skipped: one of an
+ * unknown RDB type, or an invalid one above 2 MiB in a compressed file. */
 #include "core/config/sections/snapshots.h"
 #include "persist/aof/aof_dropped.h"
 #include "persist/aof/tail_table.h"
