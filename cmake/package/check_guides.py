@@ -159,8 +159,8 @@ def check_stop_that_cannot_save():
 
 
 def backup_steps():
-    return [code_blocks("BACKUP.md", "Backing up a snapshot")[0], code_blocks("RESTORE.md", "Restoring a snapshot")[0],
-            code_blocks("BACKUP.md", "Backing up the AOF")[0], code_blocks("RESTORE.md", "Restoring the AOF")[0]]
+    return [code_blocks("PERSISTENCE.md", "Backing up a snapshot")[0], code_blocks("PERSISTENCE.md", "Restoring a snapshot")[0],
+            code_blocks("PERSISTENCE.md", "Backing up the AOF")[0], code_blocks("PERSISTENCE.md", "Restoring the AOF")[0]]
 
 
 def check_backups():
@@ -194,7 +194,7 @@ def check_undone_flushall():
     for value in "flushall", "flushed":  # the first is only a value
         fill(client, value)
     run("redis-cli FLUSHALL")
-    run(*code_blocks("RESTORE.md", "Undoing a FLUSHALL"))
+    run(*code_blocks("PERSISTENCE.md", "Undoing a FLUSHALL"))
     assert holds(client, "flushed")
 
 

@@ -1,4 +1,4 @@
-/* shard_sizing.h: how many shards fit into the memory (docs/guides/SIZING.md). Any thread. */
+/* shard_sizing.h: how many shards fit into the memory (docs/guides/CACHE.md). Any thread. */
 #pragma once
 
 #include <stddef.h>

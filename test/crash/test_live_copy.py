@@ -369,7 +369,7 @@ def test_a_flushall_is_undone_by_deleting_it(new_server, shard_count, edited):
     client = server.client()
     assert set(client.pipeline(*(("SET", f"key{i}", "flushall") for i in range(200)))) == {"OK"}
     assert client("FLUSHALL") == "OK" and server.terminate() == 0
-    script = re.search(r"sed -i '(.*)'", *code_blocks("RESTORE.md", "Undoing a FLUSHALL"))[1]
+    script = re.search(r"sed -i '(.*)'", *code_blocks("PERSISTENCE.md", "Undoing a FLUSHALL"))[1]
     subprocess.run(["sed", "-i", script, *sorted(server.data_dir.glob("appendonlydir/*.seg"))[:edited]], check=True)
     assert "No errors found" in tool("--fix-aof", server.data_dir / "appendonlydir")
     assert server.start().client()("DBSIZE") == 200

@@ -20,7 +20,7 @@ PIPELINE_BYTES, PIPELINE_REQUESTS = MIB, 500
 READER_KEYS_MAX = 4000  # their requests fit into a socket's buffer
 SLOW_BYTES_PER_SECOND = 60 * MIB
 FULL_FILE_SHARE_MIN = 0.4
-RESIDENT_EXTRA_MB = 16 + 30  # the program, and shifting sizes; see docs/guides/MEMORY.md
+RESIDENT_EXTRA_MB = 16 + 30  # the program, and shifting sizes; see docs/guides/CACHE.md
 PEAKS = {"cold keys": "flash_keys", "compressed values": "compression_values", "dictionaries": "compression_dictionaries"}
 REPORTED_FIELDS = ("used_memory", "used_memory_rss", "mem_clients_normal", "evicted_keys", "evicted_clients", "health_status",
                    "flash_status", "flash_keys", "flash_live_bytes", "flash_capacity_bytes", "flash_movable_bytes",

@@ -159,7 +159,7 @@ def repoint_replica(r):
     r.visitor = None
 
 
-# ---- restarts: RESTARTING.md and UPGRADING.md ----
+# ---- restarts: "Restarting" and "Upgrading" in PERSISTENCE.md ----
 
 def demote(r, node):
     """In a cluster, replaces the node if it is the primary. An attempt ends after five seconds.
@@ -225,7 +225,7 @@ def upgrade_all_at_once(r):
         start(r, node)
 
 
-# ---- "Restoring a group" in RESTORE.md ----
+# ---- "Restoring a group" in PERSISTENCE.md ----
 
 def allow_failovers(r, is_allowed):
     for node in r.nodes if r.is_cluster else r.group.electors:

@@ -1,4 +1,4 @@
-# docs/guides/CONTAINERS.md explains these values.
+# "The Helm chart" in docs/guides/INSTALLING.md is the guide. To remove a default, set it to null.
 
 # standalone: one server. sentinel: a primary, replicas and sentinels.
 architecture: standalone
@@ -28,7 +28,7 @@ persistence:
   storageClass: ""  # the cluster's default
 
 server:
-  # The limits, or else the requests, decide the number of shards and the default of `maxmemory`.
+  # The limits, or else the requests, decide the number of shards (rounded up) and the default of `maxmemory`.
   # Kubernetes requests the whole limit of a resource that has no request.
   resources:
     requests: {cpu: 500m}

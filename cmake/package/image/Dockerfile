@@ -1,4 +1,4 @@
-# From the repository root, with docker (BuildKit), podman or buildah; see docs/guides/CONTAINERS.md:
+# From the repository root, with docker (BuildKit), podman or buildah; see docs/guides/INSTALLING.md:
 #
 #     docker build -f cmake/package/image/Dockerfile -t basalt .
 #

@@ -280,7 +280,7 @@ def test_both_kinds_of_migration_keep_the_mark(new_server, start_until):
 
 @pytest.mark.parametrize("policy, error", [("volatile-ttl", "evicted or expired a blessed key"), ("noeviction", "OOM")])
 def test_migrate_keeps_a_blessed_key_that_a_full_target_has_not_marked(new_server, policy, error):
-    """Basalt's own rule (MEMORY.md). The RESTORE commands fill the target before the first BLESS arrives."""
+    """Basalt's own rule (cmd_bless.c). The RESTORE commands fill the target before the first BLESS arrives."""
     source, target = new_server().client(), (server := new_server()).client()
     keys = [f"k{i:03}" for i in range(900)]
     marked = keys[::3]

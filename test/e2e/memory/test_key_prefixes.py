@@ -1,4 +1,4 @@
-"""MEMORY PREFIXES (docs/guides/MEMORY.md#what-takes-the-memory). Redis has no counterpart."""
+"""MEMORY PREFIXES (docs/guides/CACHE.md#what-takes-the-memory). Redis has no counterpart."""
 
 import base64
 import json

@@ -1,5 +1,5 @@
 """used_memory comes from the allocator, and no command takes a full server further over its limit (docs/design/memory.md).
-Expected values: docs/guides/MEMORY.md, and Redis 8.8.0 where a test says so."""
+Expected values: docs/reference/LIMITS.md, and Redis 8.8.0 where a test says so."""
 
 import json
 import random

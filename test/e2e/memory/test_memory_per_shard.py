@@ -37,7 +37,7 @@ def await_tick(client):
 
 
 def documented_bytes(shards, megabytes):
-    """The rule of docs/guides/MEMORY.md and shard_sizing.c."""
+    """The rule of docs/guides/CACHE.md and shard_sizing.c."""
     return (1.1 * megabytes + 16 + shards / 2) * MB
 
 

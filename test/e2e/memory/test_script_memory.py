@@ -1,5 +1,5 @@
 """What one script or transaction may take: script-memory-limit, and maxmemory for its writes (docs/design/memory.md).
-Expected values: docs/guides/MEMORY.md, and Redis 8.8.0 where a test says so."""
+Expected values: docs/reference/LIMITS.md, and Redis 8.8.0 where a test says so."""
 
 import pytest
 

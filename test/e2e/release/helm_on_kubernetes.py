@@ -171,7 +171,7 @@ class TestStandalone:
     def test_a_volume_grows_as_the_guide_says(self, release):
         """Only the claims grow here, because nothing resizes a local volume."""
         container = release.container_id("server-0")
-        release.shell(*code_blocks("CONTAINERS.md", "Changing the volumes"))
+        release.shell(*code_blocks("INSTALLING.md", "Changing the volumes"))
         path = f"/apis/apps/v1/namespaces/{release.namespace}/statefulsets/cache-basalt-server"
         release.eventually(lambda: release.node.request("GET", path)["status"].get("readyReplicas") == 1)
         claims = [release.get("persistentvolumeclaims/data-cache-basalt-server-0"), *release.node.request("GET", path)["spec"]["volumeClaimTemplates"]]

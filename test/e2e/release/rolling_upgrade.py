@@ -1,4 +1,4 @@
-"""Upgrades running deployments from earlier versions, as in "Upgrading one node at a time" of UPGRADING.md. No acknowledged write may be lost.
+"""Upgrades running deployments from earlier versions, as in "Upgrading one node at a time" of PERSISTENCE.md. No acknowledged write may be lost.
 
 This is the stage `upgrade` of the long tier. It builds the earlier servers from the repository's history into build/earlier, and keeps them.
 """

@@ -39,7 +39,7 @@ def test_the_cache_evicts_at_its_limit_and_restarts_warm(cache):
     client = cache.client()
     assert client("CONFIG", "SET", "maxmemory", "16mb") == "OK"
     assert {client("SET", i, bytes(100_000)) for i in range(300)} == {"OK"}
-    assert int(re.search(r"evicted_keys:(\d+)", run(cache, code_blocks("SIZING.md", "Checking the size of a cache")[0]))[1]) > 0
+    assert int(re.search(r"evicted_keys:(\d+)", run(cache, code_blocks("CACHE.md", "Sizing")[1]))[1]) > 0
     assert cache.terminate() == 0
     assert cache.start().client()("DBSIZE") > 0
     cache.kill()
@@ -47,13 +47,13 @@ def test_the_cache_evicts_at_its_limit_and_restarts_warm(cache):
 
 
 def test_the_sample_has_the_size_that_the_guide_gives(cache):
-    measured = int(re.search(r"(\d+) bytes per key", run(cache, code_blocks("SIZING.md", "Memory")[0]))[1])
-    stated = int(re.search(r"about (\d+) bytes per key", (GUIDES / "SIZING.md").read_text())[1])
+    measured = int(re.search(r"(\d+) bytes per key", run(cache, code_blocks("CACHE.md", "Sizing")[0]))[1])
+    stated = int(re.search(r"about (\d+) bytes per key", (GUIDES / "CACHE.md").read_text())[1])
     assert measured == pytest.approx(stated, rel=0.1)
 
 
 def test_a_planned_restart_keeps_the_keys_once(cache):
-    before = code_blocks("RESTARTING.md", "Warm restarts")[0].removesuffix("sudo systemctl restart basalt-server\n")
+    before = code_blocks("PERSISTENCE.md", "Warm restarts")[0].removesuffix("sudo systemctl restart basalt-server\n")
     cache.kill()
     cache.config_file.write_text(cache.config_file.read_text().replace("warm-restart yes", ""))
     cache.start()

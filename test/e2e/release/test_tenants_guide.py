@@ -1,5 +1,6 @@
 """The steps of docs/guides/TENANTS.md, from three stock Redis servers to one Basalt."""
 
+import random
 import re
 import subprocess
 
@@ -51,3 +52,17 @@ def test_the_guide_moves_three_applications_to_one_server(new_server, tmp_path):
     for command in ("SELECT 3", "FLUSHALL", "SWAPDB 1 3", "MOVE k 3", "CONFIG SET db-maxmemory 0", "BLESS SET k NO-EVICT", "CLIENT TRACKING ON BCAST",
                     "SCRIPT FLUSH", "FUNCTION FLUSH"):
         assert isinstance(reply := cache.do(command), Error) and reply.code == "NOPERM", command
+
+
+def test_a_cache_without_a_limit_uses_flash_and_spares_the_others(new_server, tmp_path):
+    lines = code_blocks(PAGE, "1. Configure the server", "conf")[0].replace("db-maxmemory 1 2gb allkeys-lru\n", "")
+    lines += code_blocks(PAGE, "With flash, compression and the AOF", "conf")[0].replace("/mnt/ssd/basalt", str(tmp_path))
+    for size, smaller in ("4gb", "16mb"), ("1gb", "4mb"), ("500mb", "2mb"), ("20gb", "64mb"):
+        lines = lines.replace(size, smaller)
+    server = new_server(start=False, shards=2, config_file=tmp_path / "basalt.conf")
+    server.config_file.write_text(lines)
+    client = server.start().client()
+    assert client.pipeline("AUTH admin-password", "SELECT 2", "SET session x EX 3600", "SELECT 1") == ["OK"] * 4
+    values = random.Random(1)
+    assert {client("SET", i, values.randbytes(50_000)) for i in range(500)} == {"OK"}
+    assert client.pipeline("DBSIZE", "SELECT 2", "GET session") == [500, "OK", b"x"]

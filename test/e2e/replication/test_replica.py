@@ -677,7 +677,7 @@ def test_promotion_inside_exec_with_commands_in_flight(node, fake, shards):
 def test_the_commands_of_the_migration_guide(node, peer):
     old, new = node(peer), node()
     old.do("SET a 0")
-    blocks = code_blocks("LIVE_MIGRATION.md")
+    blocks = code_blocks("MIGRATION.md", "Without downtime")
     for block, (primary, replica) in zip(blocks, [(old, new), (new, old), (old, new)], strict=True):
         script = re.sub("6379|6380", lambda port: str((old if port[0] == "6379" else new).server.port), block)
         subprocess.run(["sh", "-ec", script], check=True, timeout=30)

@@ -136,7 +136,7 @@ def test_a_snapshot_without_indexes_outweighs_an_older_one(new_server):
 
 @pytest.mark.parametrize("order", ["together", "in turn"])
 def test_restoring_the_backups_of_a_cluster_brings_a_dropped_index_back(new_server, order):
-    """The two procedures of "Restoring a cluster" in RESTORE.md. A replica and a primary without slots keep running."""
+    """Together and in turn, as in "Restoring a group" of PERSISTENCE.md. A replica and a primary without slots keep running."""
     nodes = a, b, replica = create_cluster(new_server, 2, 1, args={"save": "", "cluster-replica-no-failover": "yes"})
     nodes.append(join(new_server, nodes))
     fill([a, b])

@@ -1,4 +1,4 @@
-/* restore.c: "Restoring a group" in RESTORE.md, with four sources of the earlier data.
+/* restore.c: "Restoring a group" in PERSISTENCE.md, with four sources of the earlier data.
  *
  * The writers pause while the backup is taken, so that its contents are known. Afterwards the group must have every
  * write from before the backup, and none from between the backup and the restore. */

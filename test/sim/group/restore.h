@@ -3,10 +3,10 @@
 
 #include "test/sim/group/round.h"
 
-/* BACKUP.md and RESTORE.md. */
+/* "Backing up" and "Restoring" in PERSISTENCE.md. */
 void restore_snapshot(struct round *round);
 void restore_aof(struct round *round);
 
-/* "Going back to an earlier time" and "Undoing a FLUSHALL" in RESTORE.md. */
+/* "Going back to an earlier time" and "Undoing a FLUSHALL" in PERSISTENCE.md. */
 void restore_earlier_time(struct round *round);
 void restore_before_flushall(struct round *round);

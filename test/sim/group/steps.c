@@ -500,7 +500,7 @@ static void await_possible_failover(const struct node *node) {
         deployment_fail("%d has synced, but shows no possible failover", node->machine->port);
 }
 
-/* "Upgrading one node at a time" in UPGRADING.md. The operator waits for a possible failover only before a lost state
+/* "Upgrading one node at a time" in PERSISTENCE.md. The operator awaits a possible failover only before a lost state
  * file stops counting as a loss. In all other cases the group must also cope with one who waits only for the link. */
 static void restart_each(struct round *round, bool keeps_files) {
     struct node *primary = round->group->primary;
@@ -555,7 +555,7 @@ static void abort_shutdown(struct round *round) {
         restart_node(primary, true);
 }
 
-/* "Changing the number of shards" in SIZING.md. */
+/* A change of `shards`, as in "Sizing" of CACHE.md. */
 static void change_shard_count(struct round *round) {
     struct node *node = random_one_in(2) ? round->group->primary : group_pick_replica(round->group);
     struct buf text = {0};

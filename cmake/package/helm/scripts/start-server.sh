@@ -51,7 +51,7 @@ obstacle_as_primary() {
     elif [ -n "$roles" ] || echo "$flags" | grep -qx slave; then
         may_resume || echo "this was the primary, and the sentinels have not promoted a replica yet"
     elif $is_persistent && ! has_data && echo "$flags" | grep -q slave; then
-        echo "this was the primary, but its volume is empty; see \"A pod that waits\" in CONTAINERS.md"
+        echo "this was the primary, but its volume is empty; see \"A pod that waits\" in INSTALLING.md"
     fi
 }
 

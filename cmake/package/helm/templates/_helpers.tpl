@@ -74,7 +74,7 @@ app.kubernetes.io/managed-by: {{ (first .).Release.Service }}
 {{- end -}}
 {{- end -}}
 {{- if $changed -}}
-{{- fail (printf "%s cannot change while the StatefulSet %s exists. Nothing was changed. See \"Changing the volumes\" in docs/guides/CONTAINERS.md." $changed $name) -}}
+{{- fail (printf "%s cannot change while the StatefulSet %s exists. Nothing was changed. See \"Changing the volumes\" in docs/guides/INSTALLING.md." $changed $name) -}}
 {{- end -}}
 {{- end -}}
 {{- end }}
