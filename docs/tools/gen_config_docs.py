@@ -9,6 +9,7 @@ import argparse
 import ast
 import re
 import sys
+import textwrap
 from pathlib import Path
 
 ROOT = Path(__file__).resolve().parents[2]
@@ -22,39 +23,48 @@ PREAMBLE = """\
 
 *Generated from core/config/sections/ by docs/tools/gen_config_docs.py; edit the tables, not this page.*
 
-This page lists every directive. For a file to start from, see [Running a cache](../guides/CACHE.md) or the package's [basalt.conf](../../cmake/package/basalt.conf).
+This page lists every directive. For a file to start from, see [Running a cache](../guides/CACHE.md) or the package's
+[basalt.conf](../../cmake/package/basalt.conf).
 
-| To set a directive | Write |
+|To set a directive|Write|
 |---|---|
-| in the configuration file, which has the format of redis.conf | `maxmemory 4gb` |
-| on the command line, where it overrides the file | `basalt-server basalt.conf --maxmemory 4gb` |
-| while the server runs | `CONFIG SET maxmemory 4gb`, and then `CONFIG REWRITE` to write it to the file |
+|in the configuration file, which has the format of redis.conf|`maxmemory 4gb`|
+|on the command line, where it overrides the file|`basalt-server basalt.conf --maxmemory 4gb`|
+|while the server runs|`CONFIG SET maxmemory 4gb`, and then `CONFIG REWRITE` to write it to the file|
 
-* The file has one directive per line. Quote a value that contains spaces. A comment begins with `#`, and must have a line of its own.
-* A size is a whole number with an optional unit. `kb`, `mb` and `gb` are powers of 1024, and `k`, `m` and `g` are powers of 1000.
-  `4GiB` and `1.5gb` are not valid.
-
-The column **Set** says when a directive can be set:
-
-* *any time*: also with CONFIG SET.
-* *start*: only in the file or on the command line.
-* *protected*: with CONFIG SET only if `enable-protected-configs` allows it.
-
-The column **Effect** says whether Basalt uses it:
-
-* *yes*: it does.
-* *none*: it is accepted, so that the files of Redis and Valkey load, but it is ignored. The server logs that at start-up and on CONFIG SET.
-* *refused*: the feature is not supported, so any value but the default is an error.
+* The file has one directive per line. Quote a value that contains spaces. A comment begins with `#`, and must have a
+  line of its own.
+* A size is a whole number with an optional unit. `kb`, `mb` and `gb` are powers of 1024, and `k`, `m` and `g` are
+  powers of 1000. `4GiB` and `1.5gb` are not valid.
+* CONFIG SET changes every directive, unless its row says otherwise. *Start only* means in the file or on the command
+  line. *Protected* means that `enable-protected-configs` must allow the change.
+* Where **Values** is empty, a directive takes `yes` or `no` if its default is one of those, and otherwise any text.
+* Some directives of Redis and Valkey are [refused](#refused) or [ignored](#ignored).
 
 A file may also have these lines:
 
-| Line | Meaning |
+|Line|Meaning|
 |---|---|
-| `include PATH` | Reads another file. A pattern may match several files, or none. CONFIG REWRITE leaves their users and roles there, and fails if those differ from the server's. |
-| `rename-command FROM TO` | Renames a command. An empty TO (`""`) removes the command. |
-| `user NAME RULE...` | Defines an ACL user. |
-| `role NAME RULE...` | Defines an [ACL role](../SECURITY.md#roles). |
-| `loadmodule PATH` | Does nothing for a module whose types are built in, and is refused for any other. |
+|`include PATH`|Reads another file. A pattern may match several files, or none. CONFIG REWRITE leaves their users and roles there, and fails if those differ from the server's.|
+|`rename-command FROM TO`|Renames a command. An empty TO (`""`) removes the command.|
+|`user NAME RULE...`|Defines an ACL user.|
+|`role NAME RULE...`|Defines an [ACL role](../SECURITY.md#roles).|
+|`loadmodule PATH`|Does nothing for a module whose types are built in, and is refused for any other.|
+"""
+
+REFUSED = """
+## Refused
+
+These turn on a feature that Basalt lacks, so any value but the default is an error.
+"""
+
+IGNORED = """
+## Ignored
+
+These are accepted, so that the files of Redis and Valkey load, but they have no effect. The server logs that at
+start-up and on CONFIG SET. For each one in your file, `basalt-server --check-config FILE` says what it means and what
+Basalt does instead. For example, `shards` replaces `io-threads`, and `cpu-list` replaces `server_cpulist`.
+
 """
 
 
@@ -97,7 +107,7 @@ class Row:
         self.flags = set(re.findall(r"CONFIG_\w+", arguments[-2]))
         middle = arguments[3:-2]
         if kind == "BOOL":
-            self.values, self.default = "yes, no", "yes" if middle[0] == "true" else "no"
+            self.values, self.default = "", "yes" if middle[0] == "true" else "no"
         elif kind in ("INT", "INT64", "MEMORY"):
             self.values, self.default = self.range(kind, middle[0], middle[1]), self.number(kind, middle[2])
         elif kind == "DOUBLE":
@@ -106,25 +116,26 @@ class Row:
         elif kind == "ENUM":
             self.values, self.default = ", ".join(words[middle[0]]), word_of[middle[1]]
         elif kind == "STRING":
-            self.values, self.default = "text", unquote(middle[0])
+            self.values, self.default = "", unquote(middle[0])
         else:
             self.values, self.default = "see below", unquote(middle[1])
 
     @staticmethod
     def number(kind, text):
-        value = int(text)
+        base, _, shift = re.sub(r"U?INT64_C\((\d+)\)", r"\1", text).partition(" << ")
+        value = int(base) << int(shift or 0)
         for unit, size in (("gb", 1 << 30), ("mb", 1 << 20), ("kb", 1 << 10)):
             if kind == "MEMORY" and value and value % size == 0:
                 return f"{value // size}{unit}"
-        return text
+        return str(value)
 
     @classmethod
     def range(cls, kind, low, high):
         if high in ("INT_MAX", "INT32_MAX", "INT64_MAX", "UINT64_MAX", "UINT_MAX"):
             bound = "any number" if low == "INT_MIN" else f"{cls.number(kind, low)} or more"
         else:
-            bound = f"{low} to {high}"
-        return f"a size, {bound}" if kind == "MEMORY" else bound
+            bound = f"{cls.number(kind, low)} to {cls.number(kind, high)}"
+        return f"a size, {bound}".removesuffix(", 0 or more") if kind == "MEMORY" else bound
 
     @property
     def grade(self):
@@ -135,13 +146,16 @@ class Row:
     @property
     def when(self):
         if "CONFIG_IMMUTABLE" in self.flags:
-            return "start"
-        return "protected" if "CONFIG_PROTECTED" in self.flags else "any time"
+            return " *Start only.*"
+        return " *Protected.*" if "CONFIG_PROTECTED" in self.flags else ""
+
+    @property
+    def names(self):
+        return f"`{self.name}`" + (f" (`{self.alias}`)" if self.alias else "")
 
     def line(self):
-        name = f"`{self.name}`" + (f" (`{self.alias}`)" if self.alias else "")
         default = f"`{self.default}`" if self.default else "empty"
-        return f"| {name} | {self.values} | {default} | {self.when} | {self.grade} | {self.help} |"
+        return f"|{self.names}|{default}|{self.values}|{self.help}{self.when}|\n"
 
 
 SPECIAL_VALUES = {
@@ -164,8 +178,8 @@ SPECIAL_VALUES = {
     "commandlog-reply-larger-than": "bytes, or -1",
     "save": "seconds, changes; repeated",
     "latency-tracking-info-percentiles": "numbers, 0 to 100",
-    "requirepass": "text",
-    "masterauth": "text",
+    "requirepass": "",
+    "masterauth": "",
     "notify-keyspace-events": "letters of Ag$lshzxeKEtmdnocaSTIV",
 }
 
@@ -194,13 +208,19 @@ def read_groups():
     return groups
 
 
+def table(rows):
+    return "\n|Directive|Default|Values|Meaning|\n|---|---|---|---|\n" + "".join(row.line() for row in rows)
+
+
 def page(groups):
-    parts = [PREAMBLE]
+    parts, refused, ignored = [PREAMBLE], [], []
     for title, rows in groups:
-        parts.append(f"\n## {title}\n\n| Directive | Values | Default | Set | Effect | Meaning |\n"
-                     "|---|---|---|---|---|---|\n")
-        parts.extend(row.line() + "\n" for row in rows)
-    return "".join(parts)
+        if used := [row for row in rows if row.grade == "yes"]:
+            parts.append(f"\n## {title}\n{table(used)}")
+        refused += [row for row in rows if row.grade == "refused"]
+        if names := ", ".join(row.names for row in rows if row.grade == "none"):
+            ignored.append(textwrap.fill(f"* **{title}:** {names}.", 120, subsequent_indent="  ", break_on_hyphens=False) + "\n")
+    return "".join([*parts, REFUSED, table(refused), IGNORED, *ignored])
 
 
 def fields_in_use():

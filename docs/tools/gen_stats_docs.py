@@ -16,19 +16,19 @@ PAGE = ROOT / "docs/reference/STATS.md"
 PREAMBLE = """\
 # The fields of INFO
 
-*Generated from shards/server/admin/stats.def and the tables that it includes, by docs/tools/gen_stats_docs.py; edit those, not this page.*
+*Generated from shards/server/admin/stats.def by docs/tools/gen_stats_docs.py; edit the tables, not this page.*
 
-`INFO` prints the sections marked *default*. `INFO all` adds those marked *all*, and `INFO everything` prints every section.
-You can also name sections: `INFO memory keyspace`. Numbers are summed over the shards, which are sampled at slightly
-different times.
+`INFO` prints the sections marked *default*. `INFO all` adds those marked *all*, and `INFO everything` prints every
+section. You can also name sections: `INFO memory keyspace`. Numbers are summed over the shards, which are sampled at
+slightly different times.
 
-A *gauge* is a current value. A *counter* accumulates since startup or the last `CONFIG RESETSTAT`. *Lines* stands for several fields, or for a field that is not always there.
-
-A *tick* is one run of the periodic work, of which there are `hz` (10) per second. A *global stop* serves
+A *gauge* is a current value. A *counter* accumulates since startup or the last `CONFIG RESETSTAT`. *Lines* stands for
+several fields, or for a field that is not always there. A *tick* is one run of the periodic work, of which there are
+`hz` per second. A *global stop* serves
 [commands that stop shards](../guides/COMPATIBILITY.md#commands-that-stop-shards).
 
-Some fields describe Redis features that Basalt lacks. They exist because tools expect them, and show the value that Redis
-reports when the feature is unused.
+Some fields describe Redis features that Basalt lacks. They exist because tools expect them, and show the value that
+Redis reports when the feature is unused.
 """
 
 # For each macro that makes a field: the field's kind and unit, either as a word or as the position of an argument.
@@ -76,9 +76,9 @@ def page():
         if not rows[section]:
             text += "No fields.\n"
             continue
-        text += "| Field | Kind | Unit | Meaning |\n|---|---|---|---|\n"
+        text += "|Field|Kind|Unit|Meaning|\n|---|---|---|---|\n"
         for name, kind, unit, help_text in rows[section]:
-            text += f"| `{name}` | {kind} | {unit} | {help_text} |\n"
+            text += f"|`{name}`|{kind}|{unit}|{help_text}|\n"
     return text
 
 
