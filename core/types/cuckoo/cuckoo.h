@@ -35,10 +35,12 @@ static inline uint64_t cuckoo_buckets(const struct cuckoo *c, size_t index) {
     return (slots & -slots) >> __builtin_ctz(c->shape.bucket_size);
 }
 
+enum { CUCKOO_CLIENT_TABLES_MIN = 1024 };
+
 /* The most tables that a client may give a filter. This bounds the work for each item. As in Redis, cf-max-expansions
  * itself is checked only at the start of a command, so one command may exceed it. */
 static inline uint64_t cuckoo_client_tables_max(int64_t max_expansions) {
-    return (uint64_t)MAX_OF(max_expansions, 1024);
+    return (uint64_t)MAX_OF(max_expansions, CUCKOO_CLIENT_TABLES_MIN);
 }
 
 /* Validates an untrusted shape and number of buckets of the first table. */

@@ -22,6 +22,7 @@
 enum {
     LIMITS_OVERRUN_DIVISOR = 8, /* of maxmemory */
     LIMITS_OVERRUN_BYTES_MIN = 4 << 20,
+    LIMITS_GROWTH_DIVISOR = 2, /* of the overrun */
 };
 
 static bool limits_is_reserving(const struct shard *shard) {
@@ -180,7 +181,7 @@ void memory_limits_configure(struct shard *shard) {
     /* What scripts may add to one full database must not cause an overrun for all. */
     bool can_overrun = memory_limits_has_dbs(shard) && config_memory(config)->maxmemory != 0;
     MEMORY_LIMITS_FOR_EACH (eviction, shard)
-        eviction->growth_bytes_max = can_overrun ? limits_overrun_bytes(shard) / 2 : 0;
+        eviction->growth_bytes_max = can_overrun ? limits_overrun_bytes(shard) / LIMITS_GROWTH_DIVISOR : 0;
     if (!shard->limits->is_configured) /* at the start, all shards have the same configuration and no data */
         memory_limits_reserve(shard);
     shard->limits->is_configured = true;

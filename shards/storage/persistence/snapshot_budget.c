@@ -26,6 +26,8 @@ enum {
     SCAN_BYTES_MAX = 2 << 20, /* one scan gains nothing from more */
     SAMPLE_PERIOD_NS = 250 * NS_PER_MS,
     UNKNOWN_ROOM_BYTES = 512 << 20, /* without /proc */
+    ROOM_DIVISOR = 2,               /* the server may grow by this fraction of the free memory */
+    ABOVE_MAXMEMORY_DIVISOR = 2,
     ABOVE_MAXMEMORY_BYTES_MIN = 256 << 20,
 };
 
@@ -45,7 +47,7 @@ void snapshot_budget_begin(struct shard *shard) {
     struct snapshot_budget *budget = shard->server->snapshot_budget;
     budget->resident_bytes = (int64_t)os_memory_resident_bytes();
     budget->used_bytes = (int64_t)eviction_published_bytes(shard->server);
-    store(&budget->grown_bytes_max, UNKNOWN_ROOM_BYTES / 2);
+    store(&budget->grown_bytes_max, UNKNOWN_ROOM_BYTES / ROOM_DIVISOR);
     store(&budget->next_sample_ns, 0);
 }
 
@@ -92,14 +94,14 @@ static void sample_if_due(struct shard *shard, struct snapshot_budget *budget, i
     bool is_known = resident_bytes != 0 && budget->resident_bytes != 0;
     int64_t room = (int64_t)free_bytes + (is_known ? resident_bytes - budget->resident_bytes : 0);
     int64_t at_last_quarter = grown_bytes + (int64_t)free_bytes - room / 4;
-    store(&budget->grown_bytes_max, MIN_OF(at_last_quarter, room / 2));
+    store(&budget->grown_bytes_max, MIN_OF(at_last_quarter, room / ROOM_DIVISOR));
 }
 
 /* True unless data and snapshot together are too far above maxmemory. It reads the usage of all shards instead of the
  * shares, which miss the shards whose scan has ended. When those grow, the others evict keys, which the snapshot
  * keeps. */
 static bool is_within_maxmemory(const struct server *server, int64_t held_bytes, int64_t maxmemory) {
-    int64_t margin = MAX_OF(maxmemory / 2, ABOVE_MAXMEMORY_BYTES_MIN);
+    int64_t margin = MAX_OF(maxmemory / ABOVE_MAXMEMORY_DIVISOR, ABOVE_MAXMEMORY_BYTES_MIN);
     int64_t at_start = server->snapshot_budget->used_bytes;
     int64_t used = (int64_t)eviction_published_bytes(server);
     return maxmemory == 0 || used + held_bytes - margin <= MAX_OF(at_start, maxmemory);
