@@ -1,6 +1,6 @@
-"""What Redis 8.10, Redis 8.12 and Valkey 9.2 have added, for docs/reference/SUPPORT.md. test/e2e/server/test_peer_additions.py checks the page.
+"""What Redis 8.10, Redis 8.12 and Valkey 9.2 have added, for gen_peer_docs.py. test/e2e/server/test_peer_additions.py checks the statuses.
 
-Sources: their release notes, command documentation and tables of directives, and those of Redis's bundled modules. No such server was run.
+Sources: their release notes, command documentation and tables of directives, and those of Redis's bundled modules.
 """
 
 # The command table decides their status.

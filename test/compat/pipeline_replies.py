@@ -1,7 +1,7 @@
 """Reduces what a connection received during a pipeline to what must equal Redis's.
 
 Replies cannot be matched with commands, because CLIENT REPLY drops some and SUBSCRIBE has several. They are recognised by their
-content instead. Apart from IDs, times and unspecified orders, only differences listed in docs/guides/COMPATIBILITY.md are removed.
+content instead. Apart from IDs, times and unspecified orders, only documented differences are removed.
 """
 
 import itertools

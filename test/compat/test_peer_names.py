@@ -1,4 +1,4 @@
-"""Checks or records the names of the peers' commands and directives, from which docs/reference/SUPPORT.md is generated."""
+"""Checks or records the names of the peers' commands and directives, which docs/tools/gen_peer_docs.py reads."""
 
 import pytest
 

@@ -1,6 +1,6 @@
 /* vectorset_filter.h: the FILTER expressions of VSIM, which test the top-level members of a JSON attribute.
  *
- * The syntax and its meaning are in docs/guides/VECTOR_SETS.md. Source: the replies of Redis 8.8.0. Not thread-safe. */
+ * The syntax and its meaning are in vectorset_filter.c. Source: the replies of Redis 8.8.0. Not thread-safe. */
 #pragma once
 
 #include "core/vector/hnsw_search.h"

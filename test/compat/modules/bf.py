@@ -1,4 +1,4 @@
-"""The documented differences of the probabilistic types (docs/guides/PROBABILISTIC.md)."""
+"""The documented differences of the probabilistic types (core/handlers/cmd_sketch.c)."""
 
 ARITY, FLAGS, KEY_SPECS = 0, 1, 7
 UNDOCUMENTED = ("bf.debug", "cf.compact", "cf.debug")  # Redis gives them no arity and no syntax

@@ -1,4 +1,4 @@
-"""JSON: random documents and paths, and the differences that docs/guides/JSON.md lists."""
+"""JSON: random documents and paths, and the differences that core/types/json/cmd_json.c lists."""
 
 import json
 import re

@@ -1,4 +1,4 @@
-"""Removes the differences that docs/guides/TIME_SERIES.md lists."""
+"""Removes the differences that core/types/timeseries lists."""
 
 from support.resp import Map
 

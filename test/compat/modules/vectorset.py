@@ -1,4 +1,4 @@
-"""Removes the differences that docs/guides/VECTOR_SETS.md lists, and makes random vectors and filters."""
+"""Removes the differences that core/types/vectorset/cmd_vectorset.c lists, and makes random vectors and filters."""
 
 import struct
 

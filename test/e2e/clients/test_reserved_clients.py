@@ -1,4 +1,4 @@
-"""maxclients-reserved and priority-subnets (docs/guides/LIMITS.md#connections-for-operators)."""
+"""maxclients-reserved and priority-subnets (docs/reference/LIMITS.md#clients)."""
 
 import socket
 import ssl

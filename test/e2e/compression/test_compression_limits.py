@@ -87,7 +87,7 @@ def receives(client, expected):
 
 @pytest.mark.parametrize("way", [way if way in ("mget", "lent") else pytest.param(way, marks=pytest.mark.slow) for way in READS])
 def test_many_clients_take_turns_to_expand_large_values(new_server, way):
-    """Scripts on all three shards at once can exceed so small a maxmemory (docs/guides/LIMITATIONS.md), so they may not evict.
+    """Scripts on all three shards at once can exceed so small a maxmemory (docs/guides/COMPATIBILITY.md), so they may not evict.
     The server admits another request if one runs for 100 ms. Each script reads only one value, so that it ends sooner even on a busy machine."""
     server, client, keys = start(new_server, 3, "noeviction" if way == "script" else "allkeys-lru")
     count = 1 if way in ("get", "script") else 4

@@ -159,7 +159,7 @@ def test_a_cold_read_holds_up_no_other_key(start):
 
 def test_a_command_cannot_pull_the_whole_file_into_ram(start):
     """The server has one shard. With more, the writes that set up the test can get OOM on a busy machine if the device lags
-    (docs/guides/LIMITATIONS.md)."""
+    (docs/guides/COMPATIBILITY.md)."""
     client = start(ALL_COLD | {"maxmemory": "8mb", "flash-size": "128mb"}, shards=1).client()
     keys = [f"{{a}}{i}" for i in range(800)]
     assert {client("SETRANGE", key, 100_000, "x") for key in keys} == {100_001}

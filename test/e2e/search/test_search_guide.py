@@ -1,4 +1,4 @@
-"""The examples of docs/guides/SEARCH.md give the replies that it shows."""
+"""The examples of docs/guides/DATA_TYPES.md give the replies that it shows."""
 
 import json
 import re
@@ -10,7 +10,7 @@ TIME = re.compile(r'(?<="execution_time",")[\d.]+')
 
 
 def test_the_examples(new_server):
-    examples = re.findall(r"```console\n(.*?)```", (ROOT / "docs/guides/SEARCH.md").read_text(), re.DOTALL)
+    examples = re.findall(r"```console\n(.*?)```", (ROOT / "docs/guides/DATA_TYPES.md").read_text(), re.DOTALL)
     assert len(examples) >= 3
     client = new_server(shards=4, args={"search-timeout": 0}).client()
     lines = "".join(examples).splitlines()

@@ -1,4 +1,4 @@
-"""Indexing slows the client that has caused it, and no other. The correct values follow from docs/guides/SEARCH.md."""
+"""Indexing slows the client that has caused it, and no other. The correct values follow from docs/guides/DATA_TYPES.md."""
 
 import signal
 

@@ -68,7 +68,7 @@ LARGE_PLANS = {
 
 @pytest.mark.parametrize("plan", LARGE_PLANS)
 def test_the_parsed_command_counts_as_memory_of_the_query(new_server, plan):
-    """Each shard has a copy of it, and all queries together may take four times the limit (docs/guides/LIMITS.md)."""
+    """Each shard has a copy of it, and all queries together may take four times the limit (docs/reference/LIMITS.md)."""
     server = new_server(shards=16, args={"search-timeout": 0, "search-max-query-memory": "8mb"})
     client = server.client()
     run(client, ["FT.CREATE i ON JSON SCHEMA $.t TAG", ("JSON.SET", "a", "$", json.dumps({"t": "aaax", "n": [0] * 50000}))])

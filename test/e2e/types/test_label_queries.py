@@ -1,4 +1,4 @@
-"""Label queries of time series run in slices, and leave out what the user may not read (docs/guides/TIME_SERIES.md)."""
+"""Label queries of time series run in slices, and leave out what the user may not read (docs/guides/DATA_TYPES.md)."""
 
 import pytest
 
