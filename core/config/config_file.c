@@ -85,7 +85,9 @@ static bool load_module([[maybe_unused]] struct parser *parser, const struct con
             return tokens->count == 2 ||
                    config__reject(why, "this module is built in; replace its arguments with its directives");
     }
-    return config__reject(why, "this server cannot load modules");
+    return config__reject(
+        why,
+        "this server cannot load modules; remove the line, and keep data that needs the module on Redis");
 }
 
 static bool read_match(void *parser, const char *path) {

@@ -308,7 +308,8 @@ enum rdb_item rdb_file_next(struct rdb_file_reader *f) {
     if (f->version == 0 && !file_read_magic(f))
         return file_refuse(f, 0, "not an RDB file: wrong signature");
     if (f->is_strict && !rdb_format_is_known_version(f->version))
-        return file_refuse(f, 0, "the RDB version is too new for rdb-version-check strict");
+        return file_refuse(f, 0,
+                           "the RDB version is too new for rdb-version-check strict; set it to relaxed");
     if (!file_skip_value(f))
         return RDB_ITEM_BAD;
     file_free_strings(f);

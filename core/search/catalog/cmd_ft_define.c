@@ -128,7 +128,8 @@ static bool check_maxmemory(const struct exec *x, int64_t bytes, struct buf *why
     bool fits = bytes <= 0 || cmd_memory_fits_limit(x, (uint64_t)bytes * x->engine->shard_count, 0);
     return exec_is_replay(x) || ops->search == NULL ||
            ops->search->agree(ops->ctx, SEARCH_FITS_MAXMEMORY, fits) || /* I1 */
-           search_fail(why, "OOM The definition of the index does not fit into maxmemory");
+           search_fail(why, "OOM The definition of the index does not fit into maxmemory; use fewer fields "
+                            "or shorter JSON paths, or raise maxmemory");
 }
 
 /* Takes a schema, which may be NULL, and gives it back if there is room for it. Otherwise frees it, and fails with

@@ -24,7 +24,9 @@ void protocol_abuse_report(struct conn *conn, enum conn_error what, const char *
     case CONN_ERROR_QUERY_LIMIT:
         shard->engine.counters[COUNTER_query_limit_closes]++;
         logger_log(&shard->server->logger, LOGLEVEL_WARNING,
-                   "Closing client that reached max query buffer length: %.*s", (int)line.len, line.ptr);
+                   "Closing client that reached max query buffer length: %.*s. If it cannot send smaller "
+                   "commands and transactions, raise client-query-buffer-limit.",
+                   (int)line.len, line.ptr);
         break;
     }
     buf_deinit(&line);

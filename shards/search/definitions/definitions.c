@@ -206,7 +206,9 @@ static void on_sync_end(struct shard *shard, [[maybe_unused]] struct definitions
     bool is_lasting = bytes_starts_with(error, BYTES_LIT("ERR"));
     if (is_lasting && !d->has_warned)
         logger_log(&shard->server->logger, LOGLEVEL_WARNING,
-                   "The search indexes cannot be copied between primaries: %.*s", (int)error.len, error.ptr);
+                   "The search indexes cannot be copied between primaries: %.*s. Run the same version on all "
+                   "nodes, or drop the index in question",
+                   (int)error.len, error.ptr);
     d->has_warned = error.len != 0 && (d->has_warned || is_lasting);
     d->is_syncing = false;
     d->sync_at_ms = loop_ms(shard) + d->sync_pause_ms;

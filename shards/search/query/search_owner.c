@@ -287,10 +287,13 @@ static enum step_result step_index(struct shard *shard, struct search_owner *own
     bool will_advance = state == SEARCH_CATALOG_SCANNING || (!input->is_nested && is_freeing_memory(shard));
     if (state == SEARCH_CATALOG_BEHIND || (will_advance && age_ns(shard, input) < input->wait_ns))
         return !input->is_nested && search_catalog_is_waiting(owner->handle) ? STEP_WAITING : STEP_INDEXED;
-    buf_printf(&owner->why, "%s (%d%% done)",
-               state == SEARCH_CATALOG_SCANNING ? "LOADING The existing keys are being indexed"
-                                                : "OOM Indexing of the existing keys is paused by maxmemory",
-               (int)(100 * search_catalog_progress(owner->handle)));
+    buf_printf(
+        &owner->why,
+        state == SEARCH_CATALOG_SCANNING
+            ? "LOADING The existing keys are being indexed (%d%% done); wait, or raise search-indexing-wait"
+            : "OOM Indexing of the existing keys is paused by maxmemory (%d%% done); raise it, or delete "
+              "keys",
+        (int)(100 * search_catalog_progress(owner->handle)));
     return end_with(owner, SEARCH_OUTCOME_FAILED);
 }
 

@@ -699,7 +699,7 @@ void shutdown_finish(struct server *server) {
         server->has_failed = true;
     if (!is_drained) {
         logger_log(&server->logger, LOGLEVEL_WARNING,
-                   "Exiting without waiting for the stalled flash device.");
+                   "Exiting without waiting for the stalled flash device. Check it before the next start.");
         shutdown_exit(server, 1);
     }
     if (backup_is_abandoned(server))

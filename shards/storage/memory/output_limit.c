@@ -70,7 +70,9 @@ void output_limit_check(struct conn *conn) {
     buf_init(&line);
     conn_describe_for_log(conn, shard->engine.config, &line);
     logger_log(&shard->server->logger, LOGLEVEL_WARNING,
-               "Client %.*s closed for overcoming of output buffer limits.", (int)line.len, line.ptr);
+               "Client %.*s closed for overcoming of output buffer limits. If it cannot read faster or ask "
+               "for less, raise client-output-buffer-limit for its class.",
+               (int)line.len, line.ptr);
     buf_deinit(&line);
     shard->engine.counters[COUNTER_output_limit_closes]++;
     conn_close(conn, CONN_CLOSED_BY_LIMIT);

@@ -130,7 +130,8 @@ void aof_rewrite_init(struct aof_rewrite *rewrite) {
 
 static void run_log_failure(const struct aof_rewrite_run *run) {
     logger_log(&run->server->logger, LOGLEVEL_WARNING,
-               "The append-only file could not be rewritten: %s (in %s)",
+               "The append-only file could not be rewritten: %s (in %s). A rewrite needs room for a second "
+               "copy. Correct the error, then run BGREWRITEAOF",
                run->why[0] ? run->why : err_explain(run->fault), run->path);
 }
 

@@ -46,9 +46,11 @@ void recovery_report_unused_aof(struct server *server) {
     bool has_own = parts.has_own || single.has_own;
     const char *other = parts.other[0] != '\0' ? parts.other : single.other;
     if (!config_aof(config)->appendonly && has_own)
-        logger_log(&server->logger, LOGLEVEL_WARNING,
-                   "The AOF in %s is not loaded. To use it, restart with appendonly yes",
-                   parts.has_own ? config_aof(config)->appenddirname : config_aof(config)->appendfilename);
+        logger_log(
+            &server->logger, LOGLEVEL_WARNING,
+            "The AOF in %s is not loaded. To use it, restart with appendonly yes. CONFIG SET appendonly yes "
+            "would replace it. If you have turned it off on purpose, it is outdated: move it away",
+            parts.has_own ? config_aof(config)->appenddirname : config_aof(config)->appendfilename);
     else if (config_aof(config)->appendonly && !has_own && other[0] != '\0')
         logger_log(&server->logger, LOGLEVEL_WARNING,
                    "The AOF in %s is not loaded. To use it, restart with appendfilename %s",

@@ -120,8 +120,10 @@ Test(config_file, an_error_is_reported_with_its_line) {
     expect_error("rdma-port 1", 1, "rdma-port 1",
                  "'rdma-port' is not supported by this server; leave it at its default");
     expect_error("rename-command a", 1, "rename-command a", wrong);
-    expect_error("loadmodule /x.so", 1, "loadmodule /x.so", "this server cannot load modules");
-    expect_error("loadmodule /kvset.so", 1, "loadmodule /kvset.so", "this server cannot load modules");
+    const char *no_modules =
+        "this server cannot load modules; remove the line, and keep data that needs the module on Redis";
+    expect_error("loadmodule /x.so", 1, "loadmodule /x.so", no_modules);
+    expect_error("loadmodule /kvset.so", 1, "loadmodule /kvset.so", no_modules);
     expect_error("sentinel x", 1, "sentinel x", "sentinel directive while not in sentinel mode");
     expect_error("include", 1, "include", wrong);
     expect_error("user", 1, "user", wrong);
