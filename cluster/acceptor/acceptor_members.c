@@ -5,7 +5,11 @@
  *
  * A replica joins if it has min-replicas-to-ack itself, or if the group has fewer than 2 * needed + 1 members, so that
  * one that is only attached does not enlarge a complete group. A member leaves only if an operator removes it, another
- * node takes its address, or a cluster takes it out of the shard. */
+ * node takes its address, or a cluster takes it out of the shard.
+ *
+ * While min-replicas-to-ack is being turned on, writes wait for replicas at once, but elections protect them only
+ * once those are members. A replica that is away meanwhile is no member, and can be promoted if all members are
+ * down. When they return they replace it, and its writes are lost, unless a second such replica follows it. */
 #include "cluster/acceptor/acceptor_internal.h"
 #include "core/base/num.h"
 

@@ -1,4 +1,7 @@
-/* repl_compressed.c: buffers a compressed stream, which may expand thousands of times, and decodes it on demand. */
+/* repl_compressed.c: buffers a compressed stream, which may expand thousands of times, and decodes it on demand.
+ *
+ * A frame has its checksum at its end, so damaged commands may have been applied by the time the damage shows. That
+ * counts as a failed command, and a full sync follows. */
 #include "cluster/replication/repl_compressed.h"
 
 #include "core/base/budget.h"

@@ -1,5 +1,10 @@
 /* repl_names.c: applies repl-command-names.
  *
+ * A replica that cannot read FLUSHALL or FLUSHDB gets a full sync in its place. After any other such command it is
+ * refused, so that clients cannot cause one full sync after another. That ends when the primary's setting, role or
+ * own link changes, or once the stream has had no such command for one to two times repl-timeout. A slot migration
+ * to Redis fails at such a command, and needs SET, RESTORE and FUNCTION under their original names.
+ *
  *   I1  Basalt writes no original name for another command. A server with exchanged names has no primary.
  *   I2  A replica applies a new name of a Basalt primary only if their digests are equal. So each new name in its own
  *       backlog means what its own lines say, also over a chain and after a promotion. */

@@ -4,7 +4,11 @@
  * pipeline on another shard. So the sender limits what it has in flight, as TCP does, by what it has measured.
  *
  * The queue is one list per owner, so that passing over a full owner takes one step. Tickets give the order across the
- * lists. A connection that has only run out of time is on the list of its own shard. */
+ * lists. A connection that has only run out of time is on the list of its own shard.
+ *
+ * Others can therefore wait longer than a slice. If an estimate is far too low, or commands have waited for a
+ * transaction's key, up to 1,024 of them run in a row. With io_uring, the first part of a large burst is copied in
+ * one step. A replica applies its primary's rounds in batches of about four slices, and never splits a round. */
 #include "shards/runtime/turn.h"
 
 #include "core/base/mem.h"

@@ -2,7 +2,11 @@
  * saw is in force on all shards (I3 of gossip_internal.h).
  *
  * Queries run on the client's shard. Changes run on shard 0, after each shard has reported whether it has keys that
- * forbid the change. */
+ * forbid the change.
+ *
+ * A SETSLOT NODE that gives away a slot which is not MIGRATING pauses all shards until nodes.conf is saved. That
+ * form, and a SETSLOT inside MULTI, reply without waiting for the replicas. After UNCONFIRMED, a change may still
+ * take effect, unless a later SETSLOT replaces it. */
 #include "core/base/mem.h"
 #include "core/command/command_id.h"
 #include "core/config/sections/replication.h"

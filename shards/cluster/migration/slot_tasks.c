@@ -1,7 +1,11 @@
 /* slot_tasks.c: the life cycle of the one task that a node runs at a time.
  *
  * Both sides learn of success from the cluster view. As in Redis, the destination repeats a failed attempt under the
- * same ID until the task is canceled, and tasks do not survive a restart. */
+ * same ID until the task is canceled, and tasks do not survive a restart.
+ *
+ * FLUSHALL cancels the task on its node. A source gives a task up after repl-timeout without progress, or after
+ * cluster-node-timeout if another node waits to import from it. Between nodes that have only just met, the first
+ * attempt can fail with WRONGPASS, until a heartbeat has spread the internal secret. */
 #include "core/base/mem.h"
 #include "core/config/sections/cluster.h"
 #include "shards/cluster/migration/slot_internal.h"

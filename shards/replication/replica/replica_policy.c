@@ -1,4 +1,9 @@
-/* replica_policy.c: the decisions that the commands on the link and those on the shard streams share. */
+/* replica_policy.c: the decisions that the commands on the link and those on the shard streams share.
+ *
+ * A replica that is writable or evicts always logs and skips run-time errors, such as a RENAME of an evicted key.
+ * Even under propagation-error-behavior ignore, a SELECT of a missing database ends the link. Under
+ * load-error-behavior skip, the rest of a transaction is applied, and a key that the primary overwrites with a
+ * skipped value is deleted. That setting does not cover the commands of a module that is not built in. */
 #include "shards/replication/replica/replica_policy.h"
 
 #include "core/config/config_db_limits.h"

@@ -1,5 +1,8 @@
 /* replica_streams.c: the sockets of shard streams on a replica.
  *
+ * If a stream is refused, reaches another server or is not accepted within 3 seconds, the link uses the standard
+ * stream until it reconnects. A stream that breaks, or is silent for repl-timeout, leads to a partial resync.
+ *
  *   I1  socket callbacks only buffer, because they also run inside a busy script.
  *   I2  from its `open` message until its `stop` message returns, a stream belongs to its host, which may also read the
  *       constant fields of the set and use its atomics.

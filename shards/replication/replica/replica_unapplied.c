@@ -1,4 +1,10 @@
-/* replica_unapplied.c: keeps and shortens a replica's unapplied writes. replica_unapplied.h explains them. */
+/* replica_unapplied.c: keeps and shortens a replica's unapplied writes. replica_unapplied.h explains them.
+ *
+ * A completed full sync discards them, and a flush on a writable replica those of its databases. A clean stop saves
+ * them with the AOF or the final snapshot, and a crash keeps them only with the AOF. The exports leave them out. A
+ * start ignores them if the AOF may lack earlier writes: in a copy of live files, after --cut-aof, or after a
+ * repair. After a partial resync on shard streams, what is read ahead counts only once the missed writes are
+ * applied. min-replicas-to-ack does not depend on any of this, because none of them has been acknowledged. */
 #include "shards/replication/replica/replica_unapplied.h"
 
 #include "cluster/replication/repl_stream.h"

@@ -1,4 +1,14 @@
-/* port_request.c: recognises the copies of a command that a client has sent to all shard ports. */
+/* port_request.c: recognises the copies of a command that a client has sent to all shard ports.
+ *
+ * On a shard port, commands differ from those on the main port as follows:
+ *
+ *   - Keys in one slot of another shard get MOVED. Keys in several slots, and MULTI, run as usual.
+ *   - DBSIZE, KEYS, SCAN, RM, RANDOMKEY, the flushes, keyspace events, CLIENT LIST, PUBSUB and the counters of INFO
+ *     cover only the port's shard. A flush still drops all search indexes, and with replicas or tracking it reports
+ *     each key.
+ *   - FUNCTION LOAD, DELETE and RESTORE, BGSAVE and BGREWRITEAOF apply to the server. The first does the work, and
+ *     the same command then succeeds once on each other port, unless the library has changed in between.
+ *   - CLUSTER only describes the topology, and counts or lists a slot's keys by reading all keys of the shard. */
 #include "shards/request/inflight/port_request.h"
 
 #include "shards/runtime/server.h"

@@ -6,6 +6,11 @@
  * A shard keeps a record only for a user that has a connection there, or has run a command there since its last tick.
  * So the memory does not grow with users times shards.
  *
+ * A new connection belongs to `default` if that user needs no password, and otherwise to nobody. After AUTH, HELLO
+ * or RESET, that command and the input that has already arrived still count for the earlier user. Refused commands,
+ * the replication stream and the calls of other cluster nodes count for nobody, and a script is one command. Time is
+ * read from the clock, so it includes preemption. A user keeps its figures for as long as its name exists.
+ *
  *   I1  A user's totals are the sum of all flushed changes. Those from before the latest CONFIG RESETSTAT are left out,
  *       except for CONN_USAGE_CONNECTED.
  *   I2  A shard adds no total for a user that its table has deleted, and removes the total when it gets that table. So

@@ -1,6 +1,12 @@
 /* dictionaries.c: the slots, and a small hash table of kinds whose readers take no lock.
  *
- * A kind may be in any of KIND_PLACES consecutive places. A lookup reads them all, so a removal needs no marker. */
+ * A kind may be in any of KIND_PLACES consecutive places. A lookup reads them all, so a removal needs no marker.
+ *
+ * A dictionary keeps pieces of values that have been deleted. It stays until the last value that uses it is gone, or
+ * its database is flushed on the main port; a replayed flush, or a full sync that keeps the old data until its end,
+ * does not count. One that no value has come to use is freed after an hour. No command returns a dictionary, and of
+ * the files only the keys file has them. MEMORY USAGE gives a value's plain size, so it shows nothing of other
+ * values. */
 #include "shards/storage/compression/dictionaries.h"
 
 #include "core/base/time_units.h"

@@ -4,6 +4,12 @@
  * the damage is over. So each shard keeps a set of locations. One leaves the set when its key is deleted, overwritten
  * or evicted, or when a *probe* can read it again. Probes exist because an unhealthy server may get no requests.
  *
+ * A value is *unreadable* if three reads fail or have a wrong checksum. Its key is evicted if the policy allows that
+ * and it is not blessed. Otherwise a command gets IOERR, while the rest of its transaction runs. A search query gets
+ * IOERR in either case, and an index leaves the document out until it is written again. Whatever
+ * propagation-error-behavior and load-error-behavior say, a replica gets a full sync, and a replay of the AOF ends
+ * the start.
+ *
  *   I1  A location in the set is pinned. The set has at most UNREADABLE_MAX members; further values are only logged.
  *   I2  Nothing is added during a load, because another thread frees the engines of a failed one.
  *   I3  Each of file->faults is the sum of the shards' health.published.

@@ -1,5 +1,17 @@
 /* tier_read.c: queues, submits, verifies and repeats reads.
  *
+ * A thread itself waits for a read only if nobody could know or hold the key in advance. `flash_unexpected_reads`
+ * counts such *blocking* reads outside these cases:
+ *
+ *   - A script or SORT has stopped all shards, and then names a cold key.
+ *   - A query in MULTI or a script needs cold documents, or FT.DROPINDEX DD meets some that its index has not read.
+ *   - A transaction or script has more cold values than a quarter of maxmemory, and than 32 MiB. It then moves those
+ *     that it has changed back as it goes, unless its declared keys are on several shards.
+ *   - DEBUG DIGEST reads all values, or a load replays a command on a cold key or writes a new AOF.
+ *
+ * Up to 32 of them are read together, which needs Linux AIO. A blocking read cannot be given up: if it hangs, so
+ * does its shard.
+ *
  *   I1  A read is done at most once. One that a stall has ended may still be in flight, and its result is then ignored.
  *   I2  The limit counts only the bytes in flight. A finished read may wait for another shard's part of a transaction,
  *       and must not keep that shard's older requests from reading. */

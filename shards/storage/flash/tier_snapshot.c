@@ -1,5 +1,9 @@
 /* tier_snapshot.c: the pass over the regions, and the reads of kept stubs.
  *
+ * A large cold value is in RAM while it is saved, and counts towards the snapshot's memory like one that has
+ * changed. If it exceeds that limit, writes wait until it is saved, a diskless sync starts again with a file, and a
+ * slot migration fails until snapshot-buffer-limit is raised.
+ *
  *   I1  A value is saved before it spills, so every stub that the snapshot needs is older than the snapshot, and so is
  *       its region.
  *   I2  Each such stub is pending in its table, or kept, or saved.

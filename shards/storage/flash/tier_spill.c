@@ -1,5 +1,7 @@
 /* tier_spill.c: the flash file as the cold store of the ranking (shards/storage/memory/ranking.h).
  *
+ * A replica spills to keep to maxmemory even with replica-ignore-maxmemory.
+ *
  *   I1  While a shard must spill, and can or will be able to once the disk has caught up, no shard evicts. If memory
  *       then grows beyond the margin of eviction.c, the gate holds back all writes, including those from a primary.
  *   I2  The keys of the movable values may stay locked. If writes or a load have waited SPILL_PATIENCE_MS for searches

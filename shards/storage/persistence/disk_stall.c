@@ -1,7 +1,11 @@
 /* disk_stall.c: samples how long each worker or shard has been in its current file operation.
  *
  * The workers record the time themselves, so a shard that is late to collect a completion does not look like a slow
- * disk. A stall must be seen by two samples in a row: after SIGSTOP or a paused VM every operation looks old once. */
+ * disk. A stall must be seen by two samples in a row: after SIGSTOP or a paused VM every operation looks old once.
+ *
+ * A shard that is blocked in a write to the AOF serves nobody until the call returns. Its stall is still found,
+ * because the main thread takes the samples. Replies that wait for a stalled AOF become MISCONF, except under
+ * appendfsync always. The disk of a backup counts only while the backup's snapshot is written. */
 #include "shards/storage/persistence/disk_stall.h"
 
 #include "core/base/min_max.h"

@@ -1,5 +1,12 @@
 /* warm.c: finds the keys file, and chooses between a warm start, a cold one and none.
  *
+ * With a flash tier, a start cannot be warm if flash-size is smaller, there are too few databases or far more shards
+ * than before and than 64, or dir, appendonly, cluster-enabled, a file name or the node's ID has changed. Nor can it
+ * if the shutdown came while a full sync had emptied the server, the device could not be written, or the AOF lacked
+ * writes. If values were unreadable and a snapshot or the AOF has all data, the start is cold, which repairs them.
+ * Files are told apart by inode, size and modification time, so a snapshot that was put back while the server still
+ * ran goes unnoticed. Deleting an outdated snapshot is harmless.
+ *
  *   I1  Every start makes the keys file invalid, durably, before it serves, whatever warm-restart says. So a valid file
  *       always has the last state that a client could see.
  *   I2  The keys file never hides a snapshot or an AOF that has changed since the shutdown.
