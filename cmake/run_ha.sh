@@ -1,5 +1,5 @@
 #!/bin/bash
-# Starts a primary, two replicas and three sentinels on loopback, until Ctrl-C (docs/guides/HIGH_AVAILABILITY.md).
+# Starts a primary, two replicas and three sentinels on loopback, until Ctrl-C (docs/guides/REPLICATION.md).
 # Usage: cmake/run_ha.sh [DIRECTORY [three data ports, three sentinel ports]]
 # A second run on the same directory keeps the data and the roles. BASALT_SERVER names a binary to use instead of building one.
 set -eu

@@ -1,7 +1,7 @@
 /* io_worker.h: one thread that runs blocking tasks in submission order.
  *
  * Required workers exist from start-up, so a thread limit reached later cannot stop persistence
- * (docs/guides/HOSTS.md). The queue is intrusive: its length is bounded by the tasks that callers own. */
+ * (docs/guides/OPERATING.md). The queue is intrusive: its length is bounded by the tasks that callers own. */
 #pragma once
 
 #include "core/base/link.h"

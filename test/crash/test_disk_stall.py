@@ -1,4 +1,4 @@
-"""A file operation that hangs shows in the log and INFO, and writes get MISCONF until it returns (docs/guides/HOSTS.md).
+"""A file operation that hangs shows in the log and INFO, and writes get MISCONF until it returns (docs/guides/OPERATING.md).
 
 The replies and status fields are those that Redis 8.8 uses for a failed write.
 """

@@ -2,7 +2,7 @@
 cluster (support/fault_matrix.py; all cells need network namespaces, and some need root).
 
 As with Redis 8.8, a primary that cannot serve is replaced, a replica that has stopped is passed over, and voters with full or
-deleted disks still elect. docs/guides/HIGH_AVAILABILITY.md lists the differences. The cells mostly wait, so several run at once.
+deleted disks still elect. docs/guides/COMPATIBILITY.md lists the differences. The cells mostly wait, so several run at once.
 """
 
 import dataclasses

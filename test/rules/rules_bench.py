@@ -10,11 +10,10 @@ MECHANISM_RESULTS = "docs/perf/mechanisms.json"
 GAIN_MIN = 1.03
 # Scripts that only a person runs, each with the reason.
 RUN_BY_HAND = {
-    "bench/compare/faults.py": "times the faults of docs/guides/HIGH_AVAILABILITY.md on any server; the tests check only the outcomes",
+    "bench/compare/faults.py": "times the faults of docs/guides/REPLICATION.md on any server; the tests check only the outcomes",
     "bench/loading/progress.py": "measures how long INFO waits during a load, which is too noisy for a test",
     "bench/memory/soak.py": "runs for half an hour to show whether resident memory stays near maxmemory",
     "bench/scaling/scaling.py": "needs a machine with many cores",
-    "bench/status_screenshot.py": "takes the picture in the guides, which changes only with the status page",
 }
 
 
@@ -71,7 +70,7 @@ def rule_mechanisms(tree):
 
 def rule_own_directives(tree):
     """A guide says when to use each directive that Redis does not have. Hidden directives are for tests."""
-    words = {word for source in tree if source.path.startswith("docs/guides/") for word in re.findall(r"[a-z][a-z0-9-]*", source.text)}
+    words = {word for source in tree if source.path.startswith(("docs/guides/", "docs/SECURITY.md")) for word in re.findall(r"[a-z][a-z0-9-]*", source.text)}
     for source in tree:
         for match in re.finditer(r'^ROW_\w+\(\w+, "([\w-]+)".*\bCONFIG_OWN\b.*', source.text if source.suffix == ".def" else "", re.MULTILINE):
             if match[1] not in words and "CONFIG_HIDDEN" not in match[0]:

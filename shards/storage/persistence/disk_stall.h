@@ -1,7 +1,7 @@
 /* disk_stall.h: detects file operations that neither complete nor fail.
  *
  * An operation that has run for disk-stall-timeout counts as a persistence error until it returns: it is logged, INFO
- * shows it, and the gate refuses writes with MISCONF (docs/guides/HOSTS.md).
+ * shows it, and the gate refuses writes with MISCONF (docs/guides/OPERATING.md).
  *
  * Invariant: each field has one writer and publishes no other data. */
 #pragma once

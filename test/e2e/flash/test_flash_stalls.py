@@ -1,4 +1,4 @@
-"""When a shard's thread waits for the flash device (docs/guides/FLASH.md, "Blocking reads"). Redis has no counterpart."""
+"""When a shard's thread waits for the flash device (shards/storage/flash/tier_read.c). Redis has no counterpart."""
 
 import hashlib
 

@@ -11,7 +11,7 @@ import urllib.parse
 import pytest
 import yaml
 
-from support.guides import GUIDES
+from support.guides import GUIDES, code_blocks
 from support.metrics import fetch, metrics_text, scrape
 from support.monitored import exercise, families, start_all_kinds
 from support.server import ROOT, free_port
@@ -125,6 +125,7 @@ def servers(new_server, tmp_path):
 def test_alerts_and_dashboard_use_only_series_and_labels_that_exist(servers):
     real = families(map(metrics_text, servers.values()))
     expressions = [rule["expr"] for rule in RULES.values()] + [target["expr"] for _, target in QUERIES]
+    expressions += [rule["expr"] for rule in yaml.safe_load(*code_blocks("OPERATING.md", "Alerts", "yaml"))["groups"][0]["rules"]]
     inputs = [series for cases in CASES.values() for case in sum(cases, []) for series in case]
     for name, selector in re.findall(r"\b((?:redis|basalt)_\w+)(\{.*?\})?", " ".join(expressions + inputs)):
         assert set(re.findall(r'(\w+)[=!~]+"', selector)) <= real[name.removesuffix("_bucket")][1] | {"job", "instance"}, name
@@ -137,23 +138,16 @@ def test_each_runbook_is_a_section_of_the_guide():
     assert {rule["annotations"]["runbook"] for rule in RULES.values()} <= sections
 
 
-def test_the_guide_quotes_the_rules():
-    """A condition quotes parts of the rule's expression. A part that has a comparison must be a whole operand of `and` or `or`."""
-    rows = re.findall(r"^\| `(Basalt\w+)` \| (\w+) \| (.*?) \| (\w+) \|", (GUIDES / "MONITORING.md").read_text(), re.MULTILINE)
-    assert [row[0] for row in rows] == list(RULES)
-    for alert, severity, condition, duration in rows:
-        rule, quotes = RULES[alert], re.findall(r"`(.*?)`", condition)
-        assert (severity, duration) == (rule["labels"]["severity"], rule.get("for", "0m")), alert
-        assert quotes, alert
-        for quote in quotes:
-            ending = r"($| or | and )" if re.search(r" (==|<|>) ", quote) else ""
-            assert re.search(re.escape(quote) + ending, rule["expr"]), alert
+def test_the_guides_name_only_alerts_that_exist():
+    named = {alert for page in GUIDES.glob("*.md") for alert in re.findall(r"`(Basalt[A-Z]\w+)`", page.read_text())}
+    assert named and named <= set(RULES)
 
 
 def test_the_guide_has_each_reason_of_readyz():
-    reasons = re.findall(r'^HEALTH\(\w+, "(.*?)", .*"(.*)"\)', (ROOT / "shards/storage/health/health.def").read_text(), re.MULTILINE)
-    table = (GUIDES / "MONITORING.md").read_text().split("| `/readyz` says |")[1].split("\n\n")[0]
-    assert [(status, text) for text, status in re.findall(r"^\| (.*?) \| `(.*?)` \|", table, re.MULTILINE)] == reasons
+    statuses = re.findall(r'^HEALTH\(\w+, "(.*?)"', (ROOT / "shards/storage/health/health.def").read_text(), re.MULTILINE)
+    table = (GUIDES / "OPERATING.md").read_text().split("| `health_status` |")[1].split("\n\n")[0]
+    first_column = "".join(re.findall(r"^\| (.*?) \|", table, re.MULTILINE))
+    assert sorted(re.findall(r"`(.*?)`", first_column)) == sorted(statuses)
 
 
 def test_panels_fill_the_grid_without_overlapping():

@@ -1,4 +1,4 @@
-"""ACL STATS and the metrics of users (docs/guides/MONITORING.md#usage-by-user). Redis has no counterpart."""
+"""ACL STATS and the metrics of users (docs/guides/OPERATING.md#usage-by-user). Redis has no counterpart."""
 
 import re
 

@@ -1,4 +1,4 @@
-"""Provokes symptoms of docs/guides/TROUBLESHOOTING.md, applies its remedies, and sees them work. test/rules/remedies.txt has the list."""
+"""Provokes symptoms, applies the remedies that their messages or docs/guides/TROUBLESHOOTING.md give, and sees them work."""
 
 import contextlib
 import os
@@ -15,7 +15,7 @@ from support.compression import compressed_file, with_wrong_last_byte
 from support.fake_primary import FakePrimary
 from support.placement import client_on, one_key_per_shard
 from support.replication import RawReplica, info
-from support.resp import Client, Error
+from support.resp import Client, Error, info_dict
 from support.sentinel import Deployment
 from support.server import free_port, tool
 from support.slot_migration import Gate
@@ -32,7 +32,7 @@ def run(client, *commands):
 
 
 def cure(client, command, words, *remedy):
-    """The command fails with the guide's message, and works after the remedy."""
+    """The command fails with these words, and works after the remedy."""
     reply, = client.pipeline(command)
     assert isinstance(reply, Error) and shows(reply, words), str(reply)[:200]
     return run(client, *remedy, command)[-1]
@@ -139,7 +139,7 @@ def test_a_command_runs_with_a_higher_limit_of_work(new_server):
     run(client, "TDIGEST.CREATE s COMPRESSION 1000", ("TDIGEST.ADD", "s", *range(1000)), "JSON.SET j $ [[[]]]")
     indexes = "[" + ",".join("0" * 100) + "]"
     for words, command in [("too much work", ("TDIGEST.MERGE", "k", 200, *"s" * 200)),
-                           ("too many steps", ("JSON.ARRAPPEND", "j", "$" + indexes * 2, '"%s"' % ("x" * 200)))]:
+                           ("too many steps…raise command-work-limit", ("JSON.ARRAPPEND", "j", "$" + indexes * 2, '"%s"' % ("x" * 200)))]:
         configure(client, "command-work-limit", 1)
         cure(client, command, words, "CONFIG SET command-work-limit 1000")
     assert shows(client("KEYS", "*" + "?" * 257 + "*"), "too complex") and client("KEYS", "*" + "?" * 256 + "*") == []
@@ -253,6 +253,30 @@ def test_the_flash_tier_gets_more_room(new_server, flash_dir):
     wait_until(lambda: not reads_from_flash())
 
 
+def test_the_causes_of_misses_are_told_apart(new_server):
+    client, value = new_server(args={"db-maxmemory": [1, "1mb", "allkeys-lru"]}).client(), random.Random(0).randbytes(10000)
+
+    def counters():
+        fields = info_dict(client("INFO", "dbstats", "stats"))
+        database = dict(pair.split("=") for pair in fields["dbstat_db1"].split(","))
+        return int(database["keyspace_misses"]), int(database["evicted_keys"]), int(fields["expired_keys"])
+
+    def growth(*ttl, prefix="key"):
+        """Writes 200 keys, and reads those with `prefix`. Returns the new misses, evictions and expiries."""
+        run(client, "SELECT 1", "FLUSHDB", "CONFIG RESETSTAT")
+        assert all(client("SET", f"key{i}", value, *ttl) == "OK" for i in range(200))
+        wait_until(lambda: ttl != ("PX", 1) or client("DBSIZE") == 0)
+        run(client, *(("GET", f"{prefix}{i}") for i in range(200)))
+        return counters()
+
+    misses, evictions, expiries = growth()
+    assert 0 < misses <= evictions and expiries == 0
+    configure(client, "db-maxmemory", "1 16mb allkeys-lru")
+    assert growth("PX", 1) == (200, 0, 200)
+    assert growth("EX", 3600) == (0, 0, 0)
+    assert growth(prefix="never written") == (200, 0, 0)
+
+
 def test_scan_stays_out_of_the_slow_log(new_server):
     client = new_server(args={"enable-debug-command": "yes", "slowlog-log-slower-than": 500}).client()
     run(client, "DEBUG POPULATE 50000")
@@ -270,13 +294,13 @@ COUNT = "FT.SEARCH i * LIMIT 0 0"
 def test_a_query_gets_more_time_and_memory(new_server):
     client = new_server(args={"search-indexing-wait": 0, "search-timeout": 0}).client()
     run(client, DOCUMENTS)
-    wait_until(lambda: shows(client.pipeline("FT.DROPINDEX i", INDEX, COUNT)[2], "being indexed"))
+    wait_until(lambda: shows(client.pipeline("FT.DROPINDEX i", INDEX, COUNT)[2], "being indexed…raise search-indexing-wait"))
     assert run(client, "CONFIG SET search-indexing-wait 60000", "FT.DROPINDEX i", INDEX, COUNT)[3] == [3000]
 
     run(client, "FT.DROPINDEX i")
     wait_until(lambda: int(info(client, "search_used_memory_indexes")) == 0)
     run(client, ("CONFIG", "SET", "maxmemory", int(info(client, "used_memory")) + 100000), INDEX)
-    cure(client, COUNT, "paused by maxmemory", "CONFIG SET maxmemory 0")
+    cure(client, COUNT, "paused by maxmemory…raise it", "CONFIG SET maxmemory 0")
 
     query = "FT.AGGREGATE i * LOAD 1 @pad SORTBY 2 @pad DESC MAX 3000"
     configure(client, "search-timeout", 1)
@@ -315,7 +339,7 @@ def test_a_cluster_shares_its_indexes_but_not_its_cursors(new_server):
     try:
         configure(new, "cluster-announce-port", gate.port)
         meet([old, new])
-        logs(old.server, "cannot be copied")
+        logs(old.server, "cannot be copied…Run the same version")
         assert "'newer'" in old.server.log()
         wait_until(lambda: old("FT.DROPINDEX", "newer") == "OK")
         wait_until(lambda: new.client.do(COUNT) == [2])
@@ -364,7 +388,7 @@ def test_a_replica_loads_the_file_of_a_newer_primary(new_server):
 
     with contextlib.closing(FakePrimary()) as fake:
         for words, refused, remedy, accepted in [
-                ("too new", lambda _: newer, "CONFIG SET rdb-version-check relaxed", None),
+                ("too new…set it to relaxed", lambda _: newer, "CONFIG SET rdb-version-check relaxed", None),
                 ("this version does not support", lambda _: valkey_file(string_key(b"k"), b"\x3c\1n\0"), "PING", lambda _: FILE),
                 ("cannot be decompressed", compressed_if_accepted, "CONFIG SET repl-compression no", None)]:
             offer(refused)

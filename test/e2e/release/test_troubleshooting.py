@@ -1,6 +1,6 @@
-"""Provokes the messages of docs/guides/TROUBLESHOOTING.md and applies its remedies.
+"""Provokes symptoms, and applies the remedies that their messages or docs/guides/TROUBLESHOOTING.md give.
 
-test/rules/remedies.txt names the tests of each entry. The others are in test_quick_remedies.py, or with their features."""
+test/rules/remedies.txt names the tests of each entry of that guide. The others are in test_quick_remedies.py, or with their features."""
 
 import contextlib
 import re
@@ -16,10 +16,9 @@ from support.mounts import mounted
 from support.placement import keys_of
 from support.resp import Closed, info_dict
 from support.sentinel import Deployment
-from support.server import ROOT, free_port, tool
+from support.server import free_port, tool
 from support.wait import suspend, wait_for_info, wait_until
 
-QUOTES = set(re.findall(r'"([^"\n]+)"', (ROOT / "docs/guides/TROUBLESHOOTING.md").read_text()))
 MEGABYTE = "x" * (1 << 20)
 
 
@@ -30,9 +29,8 @@ def only_long(long):
 
 
 def shows(text, words):
-    """Whether `text` has the guide's one quotation that contains `words`."""
-    quote, = (quote for quote in QUOTES if words in quote)
-    return re.search(".*".join(map(re.escape, quote.split("…"))), str(text))
+    """Whether a line of `text` has these words. An ellipsis stands for anything, as in the guide."""
+    return re.search(".*".join(map(re.escape, words.split("…"))), str(text))
 
 
 def logs(server, words):
@@ -61,8 +59,8 @@ def damage(path):
 
 def test_wrong_settings_stop_the_start(new_server, tmp_path):
     other, server = new_server(args={"appendonly": "yes"}), new_server(start=False)
-    for words, args in {"Bad directive": {"maxmemmory": 1}, "load modules": {"loadmodule": "a.so"}, "Failed listening": {"port": other.port},
-                        "open the log": {"logfile": tmp_path / "logs/log"}, "another server": {"dir": other.data_dir, "appendonly": "yes"},
+    for words, args in {"Bad directive": {"maxmemmory": 1}, "load modules; remove the line": {"loadmodule": "a.so"}, "Failed listening": {"port": other.port},
+                        "open the log": {"logfile": tmp_path / "logs/log"}, "another server is using these files; stop it": {"dir": other.data_dir, "appendonly": "yes"},
                         "configure TLS": {"tls-port": free_port(), "tls-cert-file": "absent", "tls-key-file": "absent"}}.items():
         fails_to_start(server, words, **args)
     (tmp_path / "wrong.conf").write_text("maxmemmory 1\nport 7000\nappendonlyy yes\n")
@@ -84,7 +82,7 @@ def test_damaged_files_stop_the_start(new_server):
     assert server.wait_for_exit() == 0 and logs(server, "User requested")
 
     server.args["appendonly"] = "no"
-    fails_to_start(server, "more databases", databases=9)
+    fails_to_start(server, "more databases…Raise the 'databases' directive", databases=9)
     assert b"db9:keys=20," in server.start(args={"databases": 10}).client()("INFO", "keyspace")
     server.kill()
     damage(snapshot)
@@ -110,8 +108,8 @@ def test_a_script_or_a_pause_blocks_clients(new_server):
 
 
 @pytest.mark.parametrize("words, directive, low, high", [
-    ("output buffer limits", "client-output-buffer-limit", "normal 1mb 0 0", "normal 64mb 0 0"),
-    ("query buffer length", "client-query-buffer-limit", "1mb", "64mb"),
+    ("output buffer limits…raise client-output-buffer-limit", "client-output-buffer-limit", "normal 1mb 0 0", "normal 64mb 0 0"),
+    ("query buffer length…raise client-query-buffer-limit", "client-query-buffer-limit", "1mb", "64mb"),
     ("Evicting client", "maxmemory-clients", "1mb", "64mb")])
 def test_a_limit_closes_a_connection(new_server, words, directive, low, high):
     def echo():
@@ -171,7 +169,7 @@ def test_a_full_disk_with_the_aof(new_server, disk, tmp_path):
     wait_for_info(client, "persistence", "aof_rewrite_in_progress", 0)
     disk[1]()
     client("BGREWRITEAOF")
-    logs(server, "could not be rewritten")
+    logs(server, "could not be rewritten…run BGREWRITEAOF")
     filler.unlink()
     client("BGREWRITEAOF")
     wait_for_info(client, "persistence", "aof_last_bgrewrite_status", "ok")

@@ -100,7 +100,7 @@ def test_the_setting_may_return_before_the_replicas(site, change):
 
 @pytest.mark.parametrize("stop", ["kill", "terminate"])
 def test_a_restart_does_not_turn_off_a_setting_that_was_never_saved(site, stop):
-    """The primary returns empty, and is replaced. Source: HIGH_AVAILABILITY.md."""
+    """The primary returns empty, and is replaced. Source: REPLICATION.md."""
     old, new, _, _ = deploy(site, ["shutdown-on-sigterm now"], [], ["replica-priority 0"])
     assert increment(old) == 1
     wait_until(lambda: new("GET", "a") == b"1")
@@ -113,7 +113,7 @@ def test_a_restart_does_not_turn_off_a_setting_that_was_never_saved(site, stop):
 
 
 def test_crashed_replicas_keep_the_setting_too(site):
-    """They must vouch for a successor. Source: HIGH_AVAILABILITY.md."""
+    """They must vouch for a successor. Source: REPLICATION.md."""
     durable = ["appendonly yes", "appendfsync always"]
     *nodes, _ = deploy(site, durable, durable, durable)
     assert increment(nodes[0]) == 1

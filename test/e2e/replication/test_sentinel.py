@@ -1,4 +1,4 @@
-"""Basalt as a sentinel for stock and Basalt data nodes. The reference is Redis 8.8.0; docs/guides/SENTINEL.md lists the differences."""
+"""Basalt as a sentinel for stock and Basalt data nodes. The reference is Redis 8.8.0; docs/guides/COMPATIBILITY.md lists the differences."""
 
 import os
 import re
@@ -207,7 +207,7 @@ def test_kills_pauses_and_partitions_converge(long):
 def test_the_commands_of_the_high_availability_guide(tmp_path):
     unused = list({str(free_port()) for _ in range(20)})
     ports = dict(zip("6379 6380 6381 26379 26380 26381".split(), unused))
-    blocks = code_blocks("HIGH_AVAILABILITY.md")
+    blocks = code_blocks("REPLICATION.md")
     commands = re.sub(r"\d{4,5}", lambda port: ports[port[0]], "".join(blocks))
     with subprocess.Popen([ROOT / "cmake/run_ha.sh", "data/ha", *ports.values()], cwd=tmp_path, stdout=subprocess.PIPE,
                           env=os.environ | {"BASALT_SERVER": program_under_test()}) as group:

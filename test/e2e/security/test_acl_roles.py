@@ -152,8 +152,8 @@ def test_a_sentinel_saves_its_roles():
 
 @pytest.mark.parametrize("rule", ["+@all", "role=worker", "(+@all)"])
 def test_the_lockout_of_the_guide_stops_a_connected_user(private, rule):
-    """Source: LONG_COMMANDS.md. In Redis 8.8.0 too, `off` leaves connections logged in, and `-@all` does not affect selectors."""
-    guide = (Path(__file__).parents[3] / "docs/guides/LONG_COMMANDS.md").read_text()
+    """Source: OPERATING.md. In Redis 8.8.0 too, `off` leaves connections logged in, and `-@all` does not affect selectors."""
+    guide = (Path(__file__).parents[3] / "docs/guides/OPERATING.md").read_text()
     admin = private.client()
     run(admin, "ACL SETROLE worker +@all", f"ACL SETUSER USER on nopass {rule}")
     client = login(private, "USER")

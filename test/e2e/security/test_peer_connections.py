@@ -1,4 +1,4 @@
-"""The settings of each kind of connection to another server. The TLS directives are those of docs/guides/TLS.md."""
+"""The settings of each kind of connection to another server. The TLS directives are those of docs/SECURITY.md."""
 
 import socket
 

@@ -1,4 +1,4 @@
-"""A name server that does not answer. Redis 8.8.0 blocks altogether; the expected behaviour is from HOSTS.md."""
+"""A name server that does not answer. Redis 8.8.0 blocks altogether; the expected behaviour is from OPERATING.md."""
 
 from pathlib import Path
 

@@ -1,4 +1,4 @@
-"""System call filters, resource limits and CPU quotas (docs/guides/HOSTS.md).
+"""System call filters, resource limits and CPU quotas (docs/guides/OPERATING.md).
 
 Redis 8.8.0 runs under the filter of Debian's redis-server.service, and at the thread limit it keeps writing its AOF
 and saves on SIGTERM.

@@ -1,4 +1,4 @@
-"""Shard ports: each shard of a standalone server appears as a cluster node (docs/guides/SHARD_PORTS.md)."""
+"""Shard ports: each shard of a standalone server appears as a cluster node (docs/guides/CLUSTER.md#shard-ports)."""
 
 import re
 

@@ -1,4 +1,4 @@
-/* deployment.h: the nodes of a run, set up as HIGH_AVAILABILITY.md says, and what an operator can see of them.
+/* deployment.h: the nodes of a run, set up as REPLICATION.md says, and what an operator can see of them.
  *
  * A *group* is a primary and its replicas, mostly with min-replicas-to-ack 1. Everything here goes through commands,
  * files and signals, so it does not depend on the server's structures. */

@@ -1,4 +1,4 @@
-/* setting.h: the steps that change min-replicas-to-ack ("Changing the setting" in HIGH_AVAILABILITY.md). */
+/* setting.h: the steps that change min-replicas-to-ack ("Changing the setting" in REPLICATION.md). */
 #pragma once
 
 #include "test/sim/group/round.h"
