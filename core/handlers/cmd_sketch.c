@@ -1,7 +1,18 @@
 /* cmd_sketch.c: opens, allocates and propagates for the probabilistic types.
  *
  * A short command such as BF.RESERVE can ask for gigabytes, so every array is checked against the limits before it is
- * allocated. */
+ * allocated.
+ *
+ * The types publish no keyspace events of their own. The system provides a value's pages only as they are used, and
+ * COPY and CMS.MERGE leave unused pages unused. Unlike in Redis 8.8:
+ *
+ *   - Key specifications have access flags. CMS.INCRBY, TOPK.ADD and TOPK.INCRBY both read and write. A MERGE lists its
+ *     sources, and reports a bad numkeys before a bad key.
+ *   - A write that fails does not abort WATCH, and replacing a value of another module type publishes type_changed.
+ *   - CF.COMPACT is a write, and it, CF.DEBUG and BF.DEBUG have an arity. A key is never taken for an option.
+ *   - LOADCHUNK refuses a header that no filter has, and an iterator is an exact offset. Every chunk is replicated.
+ *   - The size in the INFO commands is the one that Redis would report; MEMORY USAGE has the memory used.
+ *   - A cf-initial-size below two buckets is accepted, and CONFIG GET prints bf-error-rate in its shortest form. */
 #include "core/handlers/cmd_sketch.h"
 
 #include "core/base/min_max.h"

@@ -7,7 +7,12 @@
  * json_matches.steps only when a match needs its place, and all matches below a value share that value's copy.
  *
  * The functions that walk return false to stop: the sink needs no more values, or the work limit (steps_left) is
- * reached. */
+ * reached.
+ *
+ * Where RedisJSON departs from the RFC, this follows the RFC: an index before the start matches nothing, two absent
+ * values are equal, < of booleans is false, and <= of equal arrays or objects is true. Only for a command from its
+ * primary does a replica follow Redis. Regular expressions have Perl's syntax without back references and lookaround,
+ * and an invalid one matches nothing. */
 #include "core/base/mem.h"
 #include "core/base/min_max.h"
 #include "core/ds/regex.h"

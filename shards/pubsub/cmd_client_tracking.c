@@ -1,7 +1,14 @@
 /* cmd_client_tracking.c: CLIENT TRACKING, CACHING, GETREDIR and TRACKINGINFO.
  *
  * Two options need a scatter-gather: REDIRECT to find the target connection, and BCAST to make all shards report
- * changes. The command takes effect when all shards have answered, and the connection's later commands wait for it. */
+ * changes. The command takes effect when all shards have answered, and the connection's later commands wait for it.
+ *
+ * Invalidations differ from Redis's in these orders:
+ *
+ *   - That of the client's own synchronous FLUSHALL follows the reply. With REDIRECT, its null is in the receiver's
+ *     protocol. A client that is blocked in XREAD may get that of a flush again after its reply.
+ *   - After a write in the same MULTI, HELLO or CLIENT TRACKING may or may not apply to the write's invalidation.
+ *   - A BCAST invalidation that the client's own pipeline causes may come between the replies to that pipeline. */
 #include "core/base/mem.h"
 #include "core/base/min_max.h"
 #include "core/handlers/cmd.h"

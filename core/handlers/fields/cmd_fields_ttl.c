@@ -4,7 +4,10 @@
  * the past deletes the fields and propagates HDEL.
  *
  * An expired field that has not been removed yet counts as missing and gets no new TTL.
- * (Redis revives that of a hash.) */
+ * (Redis revives that of a hash.)
+ *
+ * Unlike in Redis, SEXPIRE and SPERSIST delete an expired member that they find, SRANDMEMBER never returns one, even on
+ * a replica, and the DEBUG DIGEST of a set with TTLs is Basalt's own. */
 #include "core/handlers/fields/cmd_fields_ttl.h"
 
 #include "core/exec/command_counters.h"

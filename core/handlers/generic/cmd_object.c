@@ -1,6 +1,10 @@
 /* cmd_object.c: key introspection: OBJECT, MEMORY USAGE and the per-key DEBUG subcommands.
  *
- * None of them updates LRU/LFU data. */
+ * None of them updates LRU/LFU data.
+ *
+ * Redis may name a larger encoding than needed after SDIFFSTORE, RESTORE of a set, a float increment, or edits of lists
+ * and field TTLs. A list that is compressed in RAM may follow a lowered list-max-listpack-size before its next
+ * write. */
 #include "core/base/mem.h"
 #include "core/base/time_units.h"
 #include "core/config/sections/snapshots.h"

@@ -1,5 +1,7 @@
 /* cmd_sort.c: the SORT and SORT_RO handlers. They ask for the keys that patterns name before they reply or store
- * (exec_reach). */
+ * (exec_reach).
+ *
+ * A SORT that starts again for that can count its key twice in keyspace_hits. */
 #include "core/handlers/generic/sort_job.h"
 
 static void sort(struct exec *x) {

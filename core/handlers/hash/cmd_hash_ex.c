@@ -1,7 +1,10 @@
 /* cmd_hash_ex.c: HGETEX, HSETEX and HGETDEL.
  *
  * HSETEX is propagated as HSET if the fields get no TTL, otherwise as HSETEX with PXAT or KEEPTTL. An expire time in
- * the past deletes the fields, as if they had been set and had expired immediately. */
+ * the past deletes the fields, as if they had been set and had expired immediately.
+ *
+ * If a command finds the last field expired, the events are hexpired and del, where Redis has no hexpired. HSETEX with
+ * FNX or KEEPTTL then starts a new key, as on a replica, where Redis keeps the key's TTL. */
 #include "core/exec/command_counters.h"
 #include "core/handlers/fields/cmd_fields_ttl.h"
 #include "core/handlers/hash/cmd_hash.h"

@@ -5,7 +5,10 @@
  *
  *   HIMPORT SET key fieldset field value [field value ...]
  *
- * It replaces an existing hash and its TTL. */
+ * It replaces an existing hash and its TTL.
+ *
+ * The hash is an ordinary one. Its fields begin in the sorted order of Redis's templates only while it is a listpack. A
+ * script has its own fieldsets, which end with it. */
 #include "core/handlers/hash/cmd_hash.h"
 
 void cmd_himport_set(struct exec *x) {

@@ -1,7 +1,9 @@
 /* cmd_list_edit.c: LSET, LINSERT, LREM and LPOS.
  *
  * All but LSET scan the list. The search value is compared in the stored encoding, so integer elements need no
- * conversion to strings. */
+ * conversion to strings.
+ *
+ * An index of LSET beyond 32 bits is an error, where Redis can wrap it around. */
 #include "core/base/min_max.h"
 #include "core/handlers/list/cmd_list.h"
 #include "core/handlers/opts.h"

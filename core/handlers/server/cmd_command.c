@@ -1,7 +1,10 @@
 /* cmd_command.c: COMMAND and its subcommands.
  *
  * Clients use the replies to find key arguments, and redis-cli uses them for completion and hints. Routing-only rows
- * (CMD_INTERNAL) are hidden. */
+ * (CMD_INTERNAL) are hidden.
+ *
+ * COMMAND GETKEYS of a malformed MSET or XREAD, or with both STORE and STOREDIST, gives an error or the keys that the
+ * command uses, where Redis lists others. */
 #include "core/command/command_category.h"
 #include "core/command/command_docs.h"
 #include "core/command/command_id.h"

@@ -4,7 +4,10 @@
  * changes nothing and the string grows only once. The second runs the operations in order, each under the most
  * recent OVERFLOW mode.
  *
- * Sums are computed in 128 bits, where they cannot overflow, and then reduced to the field's range. */
+ * Sums are computed in 128 bits, where they cannot overflow, and then reduced to the field's range.
+ *
+ * Unlike in Redis, a SET under OVERFLOW SAT that is over 2^63 below a signed field's range gives the minimum, and a key
+ * that is created although all writes fail under OVERFLOW FAIL is propagated. */
 #include "core/base/min_max.h"
 #include "core/ds/bitops.h"
 #include "core/handlers/string/cmd_bit.h"

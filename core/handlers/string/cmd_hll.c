@@ -4,7 +4,9 @@
  * before the key changes.
  *
  * Single-key PFCOUNT caches its estimate in the value. That modifies the string, so the PFCOUNT is propagated.
- * PFMERGE across shards is propagated as the resulting string. */
+ * PFMERGE across shards is propagated as the resulting string.
+ *
+ * A corrupt value gets INVALIDOBJ, also where Redis does not notice it. */
 #include "core/base/mem.h"
 #include "core/base/min_max.h"
 #include "core/config/sections/encodings.h"

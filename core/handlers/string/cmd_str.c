@@ -7,7 +7,9 @@
  *     SET k v XX GET EX 60   SET k v PXAT <time>
  *     SET k v KEEPTTL        SET k v KEEPTTL
  *
- * An expire time in the past deletes the key instead. */
+ * An expire time in the past deletes the key instead.
+ *
+ * SET with GET and a digest of the wrong length replies only with the error, where Redis sends two replies. */
 #include "core/base/keyhash.h"
 #include "core/exec/command_counters.h"
 #include "core/handlers/cmd_memory.h"

@@ -2,7 +2,9 @@
  *
  * A member's score is the geohash of its position, so the members in one geohash cell have a contiguous range of
  * scores. A search covers its shape with a few cells (geohash_cover), reads those ranges, and keeps the members that
- * really lie inside the shape. It then sorts them by distance, applies COUNT, and replies or stores. */
+ * really lie inside the shape. It then sorts them by distance, applies COUNT, and replies or stores.
+ *
+ * As in Valkey, the edges of a polygon never cross the antimeridian. */
 #include "core/handlers/zset/cmd_geo.h"
 
 #include "core/base/dynarray.h"

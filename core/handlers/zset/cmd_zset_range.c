@@ -1,7 +1,9 @@
 /* cmd_zset_range.c: ZRANGE, its legacy variants, and ZRANGESTORE.
  *
  * Each variant is parsed into one struct zrange. The range and LIMIT are then reduced to a first rank and a count.
- * All but ZRANGESTORE also take the option XX of Valkey 9.2. */
+ * All but ZRANGESTORE also take the option XX of Valkey 9.2.
+ *
+ * ZRANGESTORE keeps a score of -0, which Redis may turn into 0 in a large sorted set. */
 #include "core/handlers/zset/cmd_zset.h"
 
 #include "core/base/min_max.h"

@@ -2,7 +2,13 @@
  *
  * FT.INFO runs with all shards stopped (TRAIT_FINDS_KEYS), and adds up their figures. Some clients read the reply by
  * position, so its first fields are those of RediSearch 2.2, in their order. Structures that Basalt lacks have size
- * 0. */
+ * 0.
+ *
+ * It does not wait for indexing, but num_docs already includes what has been written; after loading it gets LOADING
+ * with the percentage. Unlike in Redis, num_terms counts a word once for each shard, no count includes deleted
+ * documents, total_indexing_time is 0, dialect_stats and the field statistics are absent, and a line break in a name is
+ * not escaped. The cursors of a dropped index count until the next tick frees them. While moved keys are on two nodes,
+ * num_docs counts them once, but the sizes and failures twice. Cursors and number_of_uses are the asked node's. */
 #include "core/search/catalog/cmd_ft_info.h"
 
 #include "core/base/mem.h"

@@ -16,6 +16,9 @@
  * A query needs a moment without any unread change. While one waits, writers are therefore held whatever the backlog
  * is, and edits such as EXPIRE count as writes.
  *
+ * DEL, UNLINK and expiry never wait, and on a replica the primary's stream waits as a whole. Reading a deleted key is
+ * no miss here, where Redis counts it in keyspace_misses and sends a keymiss event.
+ *
  *   I1  A change is either in the table and in one queue, or it is `reading`.
  *   I2  A handle that is not retired is in the list `changed` if it has an update in progress or a change that may
  *       be read. Otherwise it is in `stalled` if it has changes of lent keys, or waits for documents. */

@@ -9,7 +9,11 @@
  *
  * A key that is written meanwhile is deleted too, if possible before the index has spent time on it. If writers still
  * add keys faster than they are deleted, the steps become longer. If that does not help either, the last one
- * deletes all that is left. The command must end, because the expiry of other indexes waits for it. */
+ * deletes all that is left. The command must end, because the expiry of other indexes waits for it.
+ *
+ * A key that could not be indexed, for example because of an invalid number, stays. A SWAPDB of database 0 ends the
+ * deletion with an error and drops the index; the keys that it swaps in or out are kept. KEEPDOCS also keeps the keys
+ * of a TEMPORARY index, which Redis deletes, even as a replica of Basalt. */
 #include "core/search/catalog/search_catalog_internal.h"
 
 #include "core/base/min_max.h"

@@ -8,6 +8,17 @@
  * Indexes that are loaded together share one set, which has the *rank* of the oldest index that skips each key.
  * Otherwise a restart would need memory for keys times indexes, where the running server has needed none.
  *
+ * Any change counts as a write, even EXPIRE, BLESS, RENAME, MOVE or the expiry of a field. A name takes about 50 bytes.
+ * Skipped keys stay out through restarts, replication and resharding, where Redis indexes them whenever it loads or
+ * moves them. These cases are inexact:
+ *
+ *   - A node that returns with old data, in which an equal index of the same name had the keys, indexes them.
+ *   - A primary that returns with data from before FT.CREATE also skips the keys written there before it caught up.
+ *   - A key that SWAPDB brings in is treated as its name says. If it was created in another database it is skipped,
+ *     unless the index had been loaded from a snapshot before that.
+ *
+ * So the expiry of a TEMPORARY index with the option keeps all keys, with a warning, after a load and in cluster mode.
+ *
  *   I1  A handle has a set exactly if its schema has the option. A written name leaves the set when the index reads
  *       the key and finds no value, so it stays while SWAPDB has moved the key away.
  *   I2  Which keys are covered follows from the effects alone, so that a replica and a replay of the AOF agree with the

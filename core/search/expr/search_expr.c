@@ -13,6 +13,8 @@
  * An evaluation cannot pause, so it must be short. The parser limits the number of nodes, and every operation on
  * strings and arrays draws on a fixed number of bytes.
  *
+ * Unlike in Redis, NaN equals nothing, arrays compare by all their items, and stray characters are a syntax error.
+ *
  *   I1  A CHAIN has at least two operands. Each operand after the first has an operator.
  *   I2  A call has a number of arguments that its function accepts.
  *   I3  One evaluation processes at most SEARCH_EXPR_BYTES_MAX bytes, or else fails. */

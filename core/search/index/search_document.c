@@ -4,7 +4,9 @@
  * JSON field has several values if its path has several matches, or one match that is an array. Nulls are skipped.
  *
  * The steps of all paths together are limited in proportion to the size of the document. Each indexed byte counts as
- * a step too, because a path can match the same value many times. */
+ * a step too, because a path can match the same value many times.
+ *
+ * Unlike in Redis, a coordinate of NaN is an invalid value, and a JSON array of tags may hold booleans. */
 #include "core/search/index/search_document.h"
 
 #include "core/base/min_max.h"

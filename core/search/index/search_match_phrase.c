@@ -6,7 +6,10 @@
  * A phrase matches if one position can be chosen for each child so that at most `slop` other positions lie between
  * the first and the last. In "green roasted tea", the words "green" and "tea" have the positions 1 and 3, which
  * needs a slop of 1. The occurrences are in ascending order, so one pass is enough. For each occurrence it keeps the
- * choice that ends there and starts latest, which is the shortest. */
+ * choice that ends there and starts latest, which is the shortest.
+ *
+ * Unlike in Redis, each word of a phrase needs its own position, so "dog dog" does not match one dog, and @f:"a b"
+ * needs the phrase itself in that field. SLOP and INORDER work on any JSON path. */
 #include "core/base/min_max.h"
 #include "core/search/index/search_match_internal.h"
 

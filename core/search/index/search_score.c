@@ -7,7 +7,11 @@
  * The ID of a term is a hash without a secret, because all nodes must agree on it. A client could therefore flood a
  * hash table of IDs, so they are kept in order instead. Exported statistics consist of u64 fields (core/base/pack.h):
  *
- *   documents, length, and for each term by ascending ID: the ID, its documents */
+ *   documents, length, and for each term by ascending ID: the ID, its documents
+ *
+ * Unlike in Redis, scores never count deleted or overwritten documents, and BM25STD is 0 and not NaN if no document has
+ * a word. All matching terms of a union count for scores, SLOP and yielded distances. $weight applies to all forms of a
+ * word. TFIDF and BM25 measure the distance of words in the order of the query. */
 #include "core/search/index/search_score.h"
 
 #include "core/base/mem.h"

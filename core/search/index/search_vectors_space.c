@@ -6,7 +6,11 @@
  *
  * A search of the graph mostly waits for memory. So a FLOAT32 vector of an HNSW field has a *quantized copy*, with one
  * byte for each component, and the length of the rounding error. Two quantized copies give a lower bound of the
- * distance, which rules out about three in four of the vectors that a search meets. */
+ * distance, which rules out about three in four of the vectors that a search meets.
+ *
+ * Distances may differ from Redis's in the last digits. A zero vector is at cosine distance 1, and one that is not
+ * finite is infinitely far. With COSINE and FLOAT32, lengths outside 1e-19 to 1e19 lose precision or count as zero. A
+ * VECTOR_RANGE with many matches compares all vectors of an HNSW field, and is then exact whatever EPSILON is. */
 #include "core/search/index/search_vectors_space.h"
 
 #include "core/base/mem.h"

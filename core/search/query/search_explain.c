@@ -11,7 +11,10 @@
  *         bike(expanded)        the stem as a word
  *       }
  *     }
- */
+ *
+ * The tree often differs from Redis's: nested intersections are merged, @f:{a|b} is a union of two clauses, and a
+ * clause that cannot match is <empty>. The size of a vector is checked, as in a query. As with Redis 8.8, RedisInsight
+ * cannot draw a star, prefixes, patterns, -inf, vectors or an empty query. */
 #include "core/search/query/search_explain.h"
 
 #include "core/search/query/search_parser.h"

@@ -29,6 +29,10 @@
  *   a|b @t:x   (a|b) @t:x   a|(b @t:x)
  *   a|b|c @t:x (a|b|c) @t:x (a|b|c) @t:x
  *
+ * Unlike in Redis, attributes apply only to their group, so the slop of `(a b)=>{$slop:0} c` does not cover c. A list
+ * of tags must end with }. Dialect 1 accepts a star in parentheses and a stop word in a tag of several words, and
+ * refuses a surplus }. A radius such as 1e1000 is accepted, and counts as infinite.
+ *
  *   I1  After the first error, every token is TOKEN_END. So all loops end without testing for errors.
  *   I2  A query that was parsed without an error has a root, and at most SEARCH_QUERY_DEPTH_MAX levels. So the code
  *       that evaluates it may use recursion. */

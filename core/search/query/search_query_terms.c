@@ -1,7 +1,15 @@
 /* search_query_terms.c: words, phrases, tags and their patterns.
  *
  * For each term, the parser first substitutes a parameter, then removes escapes, and then converts to lower case. So
- * the value of a parameter may hold escapes too. A suffix (*ing), an infix (*oas*) and w'...' become glob patterns. */
+ * the value of a parameter may hold escapes too. A suffix (*ing), an infix (*oas*) and w'...' become glob patterns.
+ *
+ * As in Redis, ? in a pattern is one character of a word but one byte of a tag, and a fuzzy word sometimes forgives one
+ * more mistake at its end: %form% finds "fomr". Unlike in Redis:
+ *
+ *   - A $ separates the words of a phrase, as it does in a document.
+ *   - A pattern or fuzzy word never stands for a stem, and stems do not match in NOSTEM fields.
+ *   - A tag of several words keeps its case in a CASESENSITIVE field. In w'...', a backslash makes a star literal.
+ *   - An infix works on a field without WITHSUFFIXTRIE although another field has it. */
 #include "core/search/query/search_parser.h"
 
 enum { EDITS_MAX = 3 };

@@ -8,7 +8,12 @@
  *     summary                       green tea with warm...
  *
  * The context is measured in bytes, WORD_BYTES for each word, and is then shortened to whole words. Applications show
- * these texts, so the cuts are those of RediSearch 8.0.2, which may drop even the first and last word of the text. */
+ * these texts, so the cuts are those of RediSearch 8.0.2, which may drop even the first and last word of the text.
+ *
+ * As in Redis, a matched word is marked wherever it occurs, also outside its phrase or field, and an index with NOHL or
+ * NOOFFSETS refuses both options. Unlike in Redis, a pattern marks all words that it matches, a field that the schema
+ * renames is also marked without RETURN, a name in RETURN that the schema lacks is returned unchanged, and FIELDS does
+ * not move its fields to the front. */
 #include "core/search/results/search_excerpt.h"
 
 #include "core/base/dynarray.h"

@@ -5,7 +5,16 @@
  *   [COMBINE RRF n options | COMBINE LINEAR n options]
  *
  * Each n counts the arguments that follow it. Options are pairs of a name and a value, and one table describes them.
- * Those that tune the vector search become the attributes that `=>[KNN ...]` has in a query. */
+ * Those that tune the vector search become the attributes that `=>[KNN ...]` has in a query.
+ *
+ * Both queries use dialect 2, or a higher search-default-dialect, and cannot have vector clauses. Tags add nothing to
+ * the text score. The FILTER of VSIM restricts only the vector search, which is by default for the 10 nearest; POLICY
+ * ADHOC makes it exact. For a distance d, the vector score is 1 / (1 + d) with L2, 1 - d / 2 with COSINE, and (1 + d) /
+ * 2 with IP. LINEAR is ALPHA (0.3) times the text score plus BETA (0.7) times the vector score.
+ *
+ * Without LIMIT there are ten rows, or all with NOSORT. With LOAD, a row has @__key and @__score only if they are
+ * named. A row lacks the score of a search that did not find it. Unlike in Redis, documents with equal scores are
+ * ranked by key, CONSTANT must not be negative, and @__score can be renamed by LOAD, or used without being loaded. */
 #include "core/search/results/search_hybrid.h"
 
 #include <float.h>

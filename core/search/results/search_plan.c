@@ -12,6 +12,16 @@
  * From dialect 3 on, the stages see the first item that a JSON path matches, but the reply shows all matches. Such a
  * property has two columns. A GROUP stage passes the second one on through an extra reducer.
  *
+ * If that first item is an array, the stages see its first element, and an empty one is absent. A SORTABLE field with a
+ * single value is shown without brackets. APPLY @f AS g shows only the first value. Unlike in Redis:
+ *
+ *   - Groups and TOLIST are ordered by value, and a NUMERIC field always sorts as a number.
+ *   - APPLY and FILTER load the fields of the schema by themselves, and after LOAD * a field with an AS name has its
+ *     value. With `a AS b` in the schema or in LOAD, the property b is always a, even if a hash has a field b.
+ *   - The SCORE_FIELD is left out of a document's content, but is shown if the query names it.
+ *   - A cluster replies as one server does: WITHSORTKEYS without SORTBY gives null keys, and a SORTABLE text that has
+ *     not been loaded is in lower case.
+ *
  *   I1  Every order ends with the columns that identify a row: its key, or its group's properties. So there are no
  *       ties, and results do not depend on the shard count. */
 #include "core/search/results/search_plan.h"

@@ -4,7 +4,14 @@
  *    Coordinator: {Total Coordinator time, Number of shards, Result processors profile: the steps from the merge on}}
  *
  * `Shards` has one item, the sum over all shards, because RedisInsight shows only the first. For FT.HYBRID that item
- * is {SEARCH: ..., VSIM: ...}. A clause's children come last in its map, so the clauses are written in a flat loop. */
+ * is {SEARCH: ..., VSIM: ...}. A clause's children come last in its map, so the clauses are written in a flat loop.
+ *
+ * The steps are Basalt's own. Index is matching and scoring. Projector, Filter, Grouper and Sorter are APPLY, FILTER,
+ * GROUPBY, and SORTBY or LIMIT; the first of them includes reading the fields that they need. Loader reads the other
+ * fields, and Merger joins the shards' rows. The coordinator's time is the elapsed time, with any wait for indexing. A
+ * clause shows no time if it was not needed, or was tested as a part of an enclosing one. If the user may read only
+ * some keys, Warning says so, and the clauses show only their number. Profiling reads the clock for each match. LIMITED
+ * has no effect. */
 #include "core/search/results/search_profile.h"
 
 #include "core/base/time_units.h"

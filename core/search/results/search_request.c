@@ -1,5 +1,9 @@
 /* search_request.c: parses the arguments of the query commands with one table of keywords. An argument that
- * is not in the table is offered to search_query_options_add. */
+ * is not in the table is offered to search_query_options_add.
+ *
+ * BATCH_SIZE, SHARD_K_RATIO, WITHCOUNT and WITHOUTCOUNT have no effect, and Redis's internal options, such as
+ * WITHRAWIDS, are unknown. search-max-search-results limits the offset and the count separately, where Redis also cuts
+ * off the rows beyond their sum. Of several mistakes in a command, another one may be reported than in Redis. */
 #include "core/search/results/search_request.h"
 
 #include "core/base/min_max.h"

@@ -10,6 +10,9 @@
  *
  * The arguments are copied into the schema's arena first, and the schema points into those copies.
  *
+ * INITIAL_CAP, BLOCK_SIZE, COMPRESSION SQ8, TRAINING_THRESHOLD, INDEXALL and WITHSUFFIXTRIE are accepted and ignored.
+ * Unlike in Redis, a 33rd TEXT field needs no MAXTEXTFIELDS.
+ *
  *   I1  A schema under construction can be freed at any point.
  *   I2  A complete schema has at least one prefix and one field. Without PREFIX, the prefix is the empty string.
  *   I3  The arguments that describe a complete schema can always be parsed again. */

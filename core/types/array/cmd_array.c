@@ -1,6 +1,10 @@
 /* cmd_array.c: the commands that read an array by index, and the shared helpers.
  *
- * The order of checks, which decides the error for a command with several faults, is that of Redis 8.8. */
+ * The order of checks, which decides the error for a command with several faults, is that of Redis 8.8.
+ *
+ * A range includes both ends, and is read backwards if it starts at the greater index. Indexes from 2^63 on are
+ * returned as big numbers. Unlike in Redis, a negative index such as -02 is an error, ARINFO describes the tree and not
+ * slices, AROP reads all decimals as long doubles, and DUMP writes them as strings. */
 #include "core/types/array/cmd_array.h"
 
 #include "core/base/min_max.h"

@@ -2,7 +2,11 @@
  *
  * EXACT and MATCH take time in proportion to the element. RE may backtrack, and GLOB may read a long pattern for each
  * element. So those two share a limit on their steps, which grows with the bytes searched. A search that reaches it
- * gets an error. */
+ * gets an error.
+ *
+ * RE matches bytes, and a dot matches a line feed. Unlike in Redis, (?n) is ignored, and over 64 nested groups or large
+ * counted repetitions of groups are errors. $ does not match before a zero byte, \xHH follows NOCASE, and an optional
+ * anchor is optional. */
 #include "core/ds/glob.h"
 #include "core/ds/regex.h"
 #include "core/handlers/scan_args.h"

@@ -1,4 +1,8 @@
-/* cmd_cms.c: the commands of count-min sketches. All writes are deterministic. */
+/* cmd_cms.c: the commands of count-min sketches. All writes are deterministic.
+ *
+ * An item whose counters would leave their range gets an error, and changes nothing. But the default cell size of 4
+ * keeps the behaviour of Redis 8.8: a counter that overflows stays at its maximum, and CMS.INFO has no cell_size. The
+ * sketches of a CMS.MERGE must have the same cell size. */
 #include "core/handlers/cmd_memory.h"
 #include "core/handlers/cmd_sketch.h"
 #include "core/types/cms/cms.h"

@@ -13,6 +13,15 @@
  * to a fixed allowance plus an amount in proportion to the document. The steps are also spent from the command's budget
  * (exec_spend), so a killed command fails as if it had no steps left.
  *
+ * Unlike in RedisJSON 8.8:
+ *
+ *   - Errors for invalid JSON and paths have other words. An invalid path among several is an error, not left out.
+ *   - Doubles are parsed and printed exactly, also in an array whose numbers would all fit a narrower type. One in a
+ *     thousand has a digit more than needed. FPHA stores the shortest decimal that identifies the rounded number.
+ *   - Several paths of GET, and members under FORMAT EXPAND, keep their order. FORMAT BSON and DEBUG DEFRAG_INFO are
+ *     errors, and DEBUG MEMORY counts Basalt's own form.
+ *   - A write that fails or changes nothing does not abort WATCH. Each key is checked for reading or for writing.
+ *
  *   I1  A write checks everything that can fail before its first change, so an error leaves the document unchanged.
  *   I2  A replayed command has no limit on steps. It has passed the limits of the server that first ran it.
  *   I3  A path that can have several matches is one that command_path_is_query recognizes. ACL checks rely on that. */

@@ -1,4 +1,11 @@
-/* cmd_json_set.c: JSON.SET, JSON.MERGE, JSON.MSET, JSON.DEL and JSON.CLEAR, which replace or remove whole values. */
+/* cmd_json_set.c: JSON.SET, JSON.MERGE, JSON.MSET, JSON.DEL and JSON.CLEAR, which replace or remove whole values.
+ *
+ * MSET resolves all paths before its first change. MERGE gives a new key or member the patch as it is. DEL also removes
+ * the key if its root is then empty. Unlike in RedisJSON 8.8:
+ *
+ *   - MERGE and CLEAR work on an element of an array of only numbers, and are propagated as SET.
+ *   - Matches that are repeated, or inside each other, are cleared or removed once.
+ *   - A value that would nest too deeply is an error. Of two values for one new member in MSET, the last stays. */
 #include "core/base/min_max.h"
 #include "core/types/json/cmd_json.h"
 

@@ -1,7 +1,10 @@
 /* cmd_stream_add.c: XADD, XTRIM, XDEL, XDELEX, XLEN and XSETID.
  *
  * XADD is propagated with the ID it assigned. Approximate and ACKED trimming depend on the node layout, which may
- * differ on a replica. So they are propagated as an exact trim that deletes the same entries. */
+ * differ on a replica. So they are propagated as an exact trim that deletes the same entries.
+ *
+ * Unlike in Redis, XSETID to an ID below that of a deleted entry removes that entry from its node. So a later
+ * approximate trim may stop at another entry, but never past its threshold. */
 #include "core/base/mem.h"
 #include "core/types/stream/cmd_stream.h"
 #include "core/types/stream/config.h"

@@ -1,5 +1,9 @@
 /* cmd_suggest.c: the commands of suggestion dictionaries. Writes are deterministic and are propagated verbatim. As in
- * RediSearch, they publish no events of their own. */
+ * RediSearch, they publish no events of their own.
+ *
+ * FT.SUGGET ignores case, and FT.SUGADD and FT.SUGDEL do not. A string ends at a NUL. Unlike Redis, Basalt keeps
+ * characters above U+FFFF and invalid UTF-8, and saves a suggestion whose score INCR has brought to 0. A sum that is
+ * not a number becomes 0. */
 #include "core/handlers/cmd.h"
 #include "core/types/suggest/suggest_query.h"
 

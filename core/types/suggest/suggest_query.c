@@ -5,6 +5,10 @@
  * the prefix that matter there are "tiam", "tieam" and "tam". "tidy" begins with none of them, and the walk seeks to
  * the least that follows it, "tieam". If none follows, it seeks past all that begin with "ti".
  *
+ * A rank is the score divided by the square root of 1 + the difference in length, and by 7.4 for a typo. The suggestion
+ * that equals the prefix in lower case has the score 2^31. Redis also gives that to one of the same length whose first
+ * half is equal, may miss the exact match under MAX, and may order equal ranks differently.
+ *
  *   I1  Every seek moves forward, and passes no match.
  *   I2  Apart from the exact matches, which are ranked first, no rank exceeds suggest_band_score_max. */
 #include "core/types/suggest/suggest_query.h"

@@ -1,4 +1,7 @@
-/* cmd_tdigest.c: the commands of t-digests. All writes are deterministic. */
+/* cmd_tdigest.c: the commands of t-digests. All writes are deterministic.
+ *
+ * Unlike in Redis, a digest is compressed at each write, so TDIGEST.INFO shows nothing unmerged and a replica equals
+ * its primary. The estimates of a single observation are that observation, and ranks are exact for the centroids. */
 #include "core/base/min_max.h"
 #include "core/handlers/cmd_sketch.h"
 #include "core/types/tdigest/tdigest_query.h"

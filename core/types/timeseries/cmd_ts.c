@@ -1,4 +1,14 @@
-/* cmd_ts.c: shared parsing and replies, and TS.GET and TS.INFO. */
+/* cmd_ts.c: shared parsing and replies, and TS.GET and TS.INFO.
+ *
+ * Unlike in RedisTimeSeries 8.8:
+ *
+ *   - Writes need write permission for their key, and reads read permission. A key is never taken for an option.
+ *   - A refused write publishes no event and does not abort WATCH. TS.INCRBY refuses a negative time.
+ *   - No sample is lost from a series that gets both late samples and TS.DEL.
+ *   - memoryUsage and the chunks differ, and an UNCOMPRESSED series is compressed in memory.
+ *   - In RESP2, about one value in a thousand has more digits than it needs.
+ *   - CONFIG GET prints ts-compaction-policy as it was set. The series that it creates show ts-duplicate-policy as
+ *     their own. */
 #include "core/types/timeseries/cmd_ts.h"
 
 #include "core/types/timeseries/config.h"

@@ -2,7 +2,15 @@
  *
  * These commands name no key, and may read any number of series on all shards. They therefore run in steps, between
  * other commands, as described in core/exec/exec_query.h. This file parses them. The shards then find and copy the
- * series (ts_lookup.h), and the connection's shard writes the reply (cmd_ts_report.h). */
+ * series (ts_lookup.h), and the connection's shard writes the reply (cmd_ts_report.h).
+ *
+ * A series that matches throughout a query, with the same labels, appears exactly once; one that is renamed may appear
+ * under both names or neither. A long range is read in parts, in which an unchanged sample appears exactly once.
+ * search-timeout does not apply. In a cluster, the asked node receives the copies of all matching series, even with
+ * GROUPBY. While the cluster is down, a query needs cluster-allow-reads-when-down and an owner for every slot.
+ *
+ * Unlike in Redis, a value in a filter may contain =, TS.QUERYINDEX lists only the selected database, and a query stays
+ * correct after a key is overwritten or moved to another database. */
 #include "core/types/timeseries/cmd_ts.h"
 
 #include "core/command/command_id.h"

@@ -1,6 +1,10 @@
 /* cmd_ts_rule.c: TS.CREATERULE and TS.DELETERULE.
  *
- * Both keys' AOF segments get the command, and replay applies it, unchecked, to whichever key the segment has. */
+ * Both keys' AOF segments get the command, and replay applies it, unchecked, to whichever key the segment has.
+ *
+ * While MIGRATE has moved only one key of a rule, a write that needs both gets TRYAGAIN, and so do TS.INFO and reads
+ * with LATEST. Outside cluster mode, MIGRATE leaves rules out. On a replica, TS.INFO and reads with LATEST are never
+ * pipelined, and a MULTI with them stops all shards. */
 #include "core/types/timeseries/cmd_ts.h"
 
 #include "core/handlers/cmd_memory.h"

@@ -10,7 +10,12 @@
  *
  * A bucket in which the aggregator uses no sample has no sample in the destination.
  *
- * In this file a *number* is a sample whose value is not NaN. */
+ * In this file a *number* is a sample whose value is not NaN.
+ *
+ * Unlike in Redis, LATEST adds the open bucket only if it has a value and is newer than the destination's samples. A
+ * bucket that is written late can be the destination's lastTimestamp, and one that is older than its retention is
+ * dropped. If the source had samples before the rule, a change to its newest bucket opens that bucket. A rule publishes
+ * no keymiss. */
 #include "core/types/timeseries/ts_rule.h"
 
 #include "core/base/min_max.h"

@@ -1,5 +1,9 @@
 /* cmd_topk.c: the commands of top-k values. Their random numbers are part of the value, so writes are propagated
- * verbatim. */
+ * verbatim.
+ *
+ * Unlike in Redis, a replica therefore equals its primary. After a bad increment, TOPK.INCRBY also replies with an
+ * error for each later item. An expelled item with a zero byte is returned whole, and the empty item survives a
+ * load. */
 #include "core/base/min_max.h"
 #include "core/handlers/cmd_sketch.h"
 #include "core/types/topk/topk.h"

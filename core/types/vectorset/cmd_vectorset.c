@@ -1,4 +1,14 @@
-/* cmd_vectorset.c: the arguments that vector set commands share, and the reads other than VSIM. */
+/* cmd_vectorset.c: the arguments that vector set commands share, and the reads other than VSIM.
+ *
+ * The commands publish no keyspace events. Unlike in Redis 8.8:
+ *
+ *   - The graph is built differently, so VLINKS, max-level and the order of equal scores differ. Scores may differ from
+ *     the seventh digit on.
+ *   - A vector whose length is not a finite float is refused, unless it comes from a primary or a file.
+ *   - SETATTR "" gives a new element no attribute. If REDUCE keeps the dimension, VSIM projects its query too.
+ *   - Reads need only read permission, and the commands are in @read or @write, and @fast or @slow.
+ *   - Errors and COMMAND spell the commands in lower case. vset-uid is a hash of the key's name, and hnsw-max-node-uid
+ *     restarts from the size after a reload. */
 #include "core/types/vectorset/cmd_vectorset.h"
 
 #include "core/base/digest/crc64.h"

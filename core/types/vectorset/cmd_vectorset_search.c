@@ -2,7 +2,12 @@
  *
  * The search and the writing of its reply are one task (struct exec_task), which runs in steps. Unless NOTHREAD is
  * given, other commands may use the key between the steps. The task then checks vectorset.version: it can continue
- * after additions, but not after any other change. */
+ * after additions, but not after any other change.
+ *
+ * VADD, VREM and VSETATTR wait for the search, unless other commands need the key too; all others go first. The search
+ * ignores added elements, but starts again once the set has grown by an eighth. A shutdown or the end of its connection
+ * cancels it, except with NOTHREAD. It is exact if the set has at most EF elements. With BIN, a score is the share of
+ * components with equal signs. EPSILON e keeps the scores of at least 1 - e. */
 #include "core/base/min_max.h"
 #include "core/types/vectorset/cmd_vectorset.h"
 #include "core/types/vectorset/vectorset_filter.h"

@@ -4,7 +4,12 @@
  * keeps the key locked and replies at its end. A node's level is a hash of its name, so the same commands build the
  * same graph on a replica and from the AOF.
  *
- * As in Redis 8.8.0, a write with valid arguments counts as a change for WATCH even if it changes nothing. */
+ * As in Redis 8.8.0, a write with valid arguments counts as a change for WATCH even if it changes nothing.
+ *
+ * The task cannot be cancelled, and with an M in the thousands, detaching an element is one long step. An update keeps
+ * the attribute, and CAS changes nothing. While a task has a key locked, what waits for it can delay other clients of
+ * the shard: FLUSHALL, SWAPDB, a snapshot, a script with undeclared keys, a label query, CLIENT PAUSE and a change of
+ * users or of the cluster delay all. With an AOF or replicas, another write to the key delays those that write. */
 #include "core/base/digest/crc64.h"
 #include "core/handlers/cmd_memory.h"
 #include "core/types/vectorset/cmd_vectorset.h"

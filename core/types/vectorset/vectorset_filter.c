@@ -4,7 +4,15 @@
  *
  * An attribute is parsed only until it has given all members that the expression names. Their texts and list items are
  * appended to those of the expression's literals, so a text or list is an offset and a length, wherever it comes
- * from. */
+ * from.
+ *
+ * The operators, from the highest precedence, are: not; **; * / %; + -; the comparisons and `in`; and; or. A name may
+ * contain a minus sign, and a backslash stays in its literal. 0, null and the empty text are false, and JSON's true is
+ * 1. `in` finds an item of a list, or a part of a text. == and != compare two texts byte by byte; otherwise a text
+ * counts as the number that it spells, or as 0. A member that contains an object never matches.
+ *
+ * Unlike in Redis, \u escapes in attributes are decoded, and an attribute must be valid UTF-8 and strict JSON as far as
+ * it is parsed. `not not x` and `(x == null)` are accepted, and `1 1 +` is not. */
 #include "core/types/vectorset/vectorset_filter.h"
 
 #include "core/base/buf.h"

@@ -1,4 +1,6 @@
-/* cmd_slot_trim.c: the commands that delete the keys of whole slots. They run on every shard. */
+/* cmd_slot_trim.c: the commands that delete the keys of whole slots. They run on every shard.
+ *
+ * Unlike in Redis, CLUSTER INFO has no key counts for a running trim, and no count of canceled trims. */
 #include "core/base/mem.h"
 #include "core/config/sections/cluster.h"
 #include "core/exec/hidden_slots.h"

@@ -1,4 +1,9 @@
-/* cmd_sentinel.c: the handlers of SENTINEL, and of ROLE and PUBLISH in Sentinel mode. */
+/* cmd_sentinel.c: the handlers of SENTINEL, and of ROLE and PUBLISH in Sentinel mode.
+ *
+ * Unlike in Redis, QUIT is accepted. Names cannot contain spaces, commas or control characters, nor passwords a NUL.
+ * Saving changes only the sentinel, user and loglevel lines of the file. DNS lookups run in the background, except at
+ * the start and in SENTINEL MONITOR. One message raises the epoch by at most 2^32, so that a false one cannot use up
+ * the epochs. */
 #include "core/handlers/cmd.h"
 #include "shards/cluster/sentinel/sentinel_host.h"
 

@@ -1,4 +1,7 @@
-/* cmd_acl_log.c: ACL LOG. Every shard copies its log, and acl_log_reply merges the copies. */
+/* cmd_acl_log.c: ACL LOG. Every shard copies its log, and acl_log_reply merges the copies.
+ *
+ * A repeated denial may join an older entry than the ten latest. An EXEC that the server has retried, or a denial that
+ * redis.pcall catches in a script that runs again, may count twice. */
 #include "core/base/mem.h"
 #include "core/base/min_max.h"
 #include "core/config/sections/security.h"

@@ -18,6 +18,10 @@
  * A script or command in a global transaction holds the batons of all shards. It periodically
  * yields to them (txn_global_yield), so that they can receive SCRIPT KILL. They access no keys meanwhile.
  *
+ * A write to several shards that arrived in a script's first milliseconds waits for its end. A report such as CLIENT
+ * LIST that arrived then gets its normal reply, or waits behind such a write or a script with keys on several shards.
+ * While a script is busy, SHUTDOWN ABORT works only on a connection of shard 0.
+ *
  *   I1  Only the running work changes the word from or to 0, and server->busy_shards counts the nonzero words.
  *   I2  The first write and the kill both compare-and-swap the whole word, including the run number. So a script is
  *       never killed after it has written, and a kill never hits the next script. */

@@ -1,7 +1,15 @@
 /* cmd_multi.c: MULTI, EXEC, DISCARD, WATCH, UNWATCH.
  *
  * MULTI, DISCARD and UNWATCH run on the connection's shard, and WATCH on the owners of its keys. EXEC runs its
- * commands atomically wherever all their keys are accessible (route_plan.c). */
+ * commands atomically wherever all their keys are accessible (route_plan.c).
+ *
+ * Unlike in Redis:
+ *
+ *   - A transaction that closes its own connection gets the complete reply to EXEC.
+ *   - SUBSCRIBE inside MULTI is not confirmed under CLIENT REPLY OFF, and a failed AUTH or HELLO replies WRONGPASS.
+ *   - A subscriber that an ACL change closes stops counting at once, not when EXEC has ended.
+ *   - A blocked client that the transaction wakes is served before EXEC replies, even if it has run CLIENT PAUSE.
+ *   - An expired key or field that a transaction on several shards reads is hidden, and deleted later. */
 #include "core/base/keyhash.h"
 #include "core/base/min_max.h"
 #include "core/exec/key_view.h"

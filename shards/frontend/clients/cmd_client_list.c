@@ -1,7 +1,11 @@
 /* cmd_client_list.c: CLIENT LIST and CLIENT HELP.
  *
  * Each shard with connections describes them, on its own thread because that reads socket state. The lines are then
- * sorted by client id, which is the order of arrival. */
+ * sorted by client id, which is the order of arrival.
+ *
+ * Unlike in Redis, the flag d never appears, and qbuf counts only unparsed input. While EXEC runs, its transaction
+ * shows as closed. `watch`, like watching_clients in INFO, keeps counting after a watched key has changed. A replica's
+ * omem leaves out the backlog, and tot-mem includes encrypted data that waits, but not the state of a TLS session. */
 #include "core/base/dynarray.h"
 #include "core/base/mem.h"
 #include "core/handlers/cmd.h"

@@ -1,4 +1,7 @@
-/* cmd_replication.c: REPLCONF, SYNC, PSYNC and ROLE. */
+/* cmd_replication.c: REPLCONF, SYNC, PSYNC and ROLE.
+ *
+ * Unlike in Redis, REPLCONF ACK and GETACK from an ordinary client get an error, and REPLICAOF is allowed while a
+ * loading replica serves its old data, and cancels the load. */
 #include "cluster/replication/repl_names.h"
 #include "core/base/mem.h"
 #include "core/base/min_max.h"

@@ -1,4 +1,7 @@
-/* cmd_slot_stats.c: CLUSTER SLOT-STATS. Every shard reports its non-zero rows; shard 0 sums and sorts them. */
+/* cmd_slot_stats.c: CLUSTER SLOT-STATS. Every shard reports its non-zero rows; shard 0 sums and sorts them.
+ *
+ * The replies to MULTI and to queued commands are not counted, nor is traffic to replicas that lag by more than
+ * min-replicas-max-lag. */
 #include "core/base/dynarray.h"
 #include "core/base/mem.h"
 #include "core/base/min_max.h"

@@ -1,7 +1,10 @@
 /* search_access.c: the key patterns of a query.
  *
  * Only key patterns travel between nodes, and no password. They are usually the same on all nodes, and one copy is then
- * enough. */
+ * enough.
+ *
+ * While a user is changed node by node, another node may deny a key that the initiator allows, which gives NOPERM. For
+ * a label query, that error reveals that a denied series matches the filter. */
 #include "shards/search/query/search_access.h"
 
 #include "core/ds/glob.h"

@@ -8,7 +8,11 @@
  * Shard 0 of a primary decides that a TEMPORARY index has expired, because every query runs there too. It sends
  * FT.DROPINDEX through an internal connection, so that the drop is ordered, logged and replicated like a client's. If
  * the gate closes between two write steps of the drop (route_write_steps.h), it ends, and a later tick sends it
- * again. In a cluster with several primaries, shards/search/definitions drops the index instead. */
+ * again. In a cluster with several primaries, shards/search/definitions drops the index instead.
+ *
+ * Only queries on the primary keep such an index alive. With thousands of indexes one may expire some seconds late
+ * (CHECKS_MAX), and an expiry waits until the keys of earlier ones have been deleted. While writes wait for eviction,
+ * indexing waits too, unless a query inside a transaction or script needs it. */
 #include "shards/search/query/search_indexing.h"
 
 #include "core/base/mem.h"

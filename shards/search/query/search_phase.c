@@ -7,6 +7,17 @@
  * A primary that stops hands its slots over, and may exit before this node has heard of that. So if a call fails, the
  * current owner of its slots is asked, for about one second.
  *
+ * The initiator's timeout, dialect, scorer, shortest prefix and row limits apply everywhere, and memory limits on both
+ * nodes. A replica passes queries on to the primaries, unless its own is the only one. A slot that cannot be asked
+ * fails the query even under `cluster-require-full-coverage no`. Nodes that have only just met do not yet share the
+ * internal secret, which gives TRYAGAIN with WRONGPASS. A node that does not even answer PING is given up after
+ * SILENCE_MS_MIN or the query's timeout, whichever is longer, and at the latest after cluster-node-timeout.
+ *
+ * A shard runs at most maxclients / (4 x shards x nodes) queries on another node at once, and one user half of those.
+ * The connections use TLS with tls-cluster or tls-replication. They appear in CLIENT LIST as the user `default`, and
+ * their commands count in cmdstat_cluster. Some may exceed maxclients, so in a cluster a client beyond that limit gets
+ * its error only at its first command, or after a second or two.
+ *
  *   I1  No slot is in two calls at once (search_message_parse_response), which also limits their number.
  *   I2  A call skips all keys that were listed on the way to it.
  *   I3  `bytes` covers the requests, the replies and the results.

@@ -9,6 +9,9 @@
  * A lists its keys before it counts. Otherwise a client could delete a counted key and write it anew on B, where it
  * would count again. No key is missing from the list, because clients cannot add keys to a migrating slot.
  *
+ * A query misses the keys that GET would not find, such as those that `redis-cli --cluster fix` has yet to move. Long
+ * queries can slow MIGRATE to half its speed, and one that needs more than two seconds on its source gets TRYAGAIN.
+ *
  *   I1  Each assigned slot is either in `ranges` or has been in `redirects` once.
  *   I2  All shards begin an attempt under the view that has divided the slots.
  *   I3  An attempt is valid only if no key has left a shard while it ran there. Such a key may or may not have been

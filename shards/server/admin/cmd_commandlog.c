@@ -1,7 +1,10 @@
 /* cmd_commandlog.c: SLOWLOG and COMMANDLOG across all shards. SLOWLOG is COMMANDLOG for the type `slow`.
  *
  * Every shard keeps up to the maximum number of entries for its own connections. Replies merge them by id and apply
- * the same limit to the result. */
+ * the same limit to the result.
+ *
+ * The calls inside scripts are not measured. For a large reply that was merged from several shards, an entry has only
+ * the command's name. */
 #include "core/base/mem.h"
 #include "core/base/min_max.h"
 #include "core/command/command_id.h"

@@ -1,7 +1,10 @@
 /* cmd_debug.c: the DEBUG subcommands that concern the whole server. Those for single keys are in core/handlers.
  *
  * The table debug_subcommands dispatches the subcommands that have no row of their own in commands.def. As in Redis, an
- * unknown subcommand and a wrong argument count give the same error. */
+ * unknown subcommand and a wrong argument count give the same error.
+ *
+ * RELOAD NOSAVE is refused while the AOF is on. During LOADAOF, other clients get LOADING. LISTPACK prints to
+ * stderr. */
 #include "core/base/keyhash.h"
 #include "core/base/mem.h"
 #include "core/base/min_max.h"

@@ -1,7 +1,9 @@
 /* cmd_ft_config.c: FT.CONFIG, the older interface to the directives of search. Source: RediSearch 8.8.0.
  *
  * It has no state. Each *option* is a directive under another name: DEFAULT_DIALECT is search-default-dialect. A few
- * values are spelled differently too. The caller also needs the permission for CONFIG (core/acl/acl_check.c). */
+ * values are spelled differently too. The caller also needs the permission for CONFIG (core/acl/acl_check.c).
+ *
+ * It concerns one node, and scripts cannot call it. Options without a directive, such as GC_POLICY, are unknown. */
 #include "core/config/config.h"
 #include "core/handlers/cmd.h"
 #include "shards/runtime/server.h"

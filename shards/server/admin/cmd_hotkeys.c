@@ -2,7 +2,10 @@
  *
  * A *session* lasts from HOTKEYS START to HOTKEYS RESET. Each shard has a copy of the session's options, and tracks its
  * own heaviest keys (shards/request/stats/hotkeys.h). START, STOP and RESET send a new version of the session to all
- * shards. GET merges their heaviest keys. */
+ * shards. GET merges their heaviest keys.
+ *
+ * Each shard's part of a command such as MGET counts as a command of its own. Inside MULTI, each command counts with
+ * its own reply. */
 #include "core/base/mem.h"
 #include "core/handlers/cmd.h"
 #include "shards/request/inflight/scatter_gather.h"

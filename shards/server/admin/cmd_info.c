@@ -1,4 +1,8 @@
-/* cmd_info.c: INFO [section ...]. */
+/* cmd_info.c: INFO [section ...].
+ *
+ * Unlike in Redis, the cow fields report the memory that a snapshot holds, and removing an expired key never counts in
+ * rdb_changes_since_last_save. slave_expires_tracked_keys is absent, because a writable replica expires its clients'
+ * keys without a list of them. CONFIG RESETSTAT also resets the acl_access_denied counters. */
 #include "core/config/config_db_limits.h"
 #include "core/handlers/cmd.h"
 #include "shards/request/inflight/port_request.h"

@@ -1,5 +1,8 @@
 /* cmd_save.c: SAVE, BGSAVE and BGREWRITEAOF. SAVE replies when the save ends, BGSAVE when it starts. A save and a
- * rewrite never run together. */
+ * rewrite never run together.
+ *
+ * SAVE waits for a running rewrite. FLUSHALL with save points saves before it replies, as in Redis, but replies first
+ * inside MULTI or a script, and during a rewrite or SAVE. */
 #include "core/handlers/cmd.h"
 #include "shards/request/inflight/deferred.h"
 #include "shards/request/inflight/port_request.h"
