@@ -72,9 +72,9 @@ struct blocked_client_ack_ops {
 enum blocked_client_mode {
     BLOCKED_CLIENT_SINGLE_SHARD, /* the owner of all its keys runs it */
     /* Any of its keys, on several shards, can serve it: the owner of the ready key runs it on that key only
-     * (BLPOP, XREAD). */
+     * (BLPOP). */
     BLOCKED_CLIENT_PER_KEY,
-    BLOCKED_CLIENT_TXN, /* the coordinator runs it on lent keys (BLMOVE or XREADGROUP across shards) */
+    BLOCKED_CLIENT_TXN, /* the coordinator runs it on lent keys (BLMOVE or XREAD across shards) */
 };
 
 /* Why a client is unblocked without being served. */
@@ -129,7 +129,7 @@ struct blocked_client {
     uint8_t value_type;  /* enum value_type of the keys that can serve it */
     bool is_null_array;  /* the reply at the timeout is a null array instead of a null string */
     bool needs_all_keys; /* a retry needs all keys, and also follows the deletion of one (XREADGROUP) */
-    bool is_any_key;     /* any one of the command's keys can serve it alone: BLPOP, but not BLMOVE */
+    bool is_any_key; /* any one of the command's keys can serve it alone: BLPOP, but not BLMOVE or XREAD */
     const struct blocked_client_ack_ops *ack_ops; /* WAIT and WAITAOF (no keys or parts); else NULL */
     unsigned part_count;
     struct blocked_client_part *parts;

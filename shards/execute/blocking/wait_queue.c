@@ -274,7 +274,9 @@ bool wait_queue_block(void *ctx, struct exec *x, const struct exec_block *how) {
     x->needs_retry = (r->flags & REQUEST_ONE_KEY) != 0;
     if (x->is_block_retry || x->needs_retry)
         return true;
-    bool is_any_key = !how->needs_all_keys && how->key_count == count_keys(x);
+    /* A pop takes from one key, but a read replies with all that are ready. */
+    bool uses_one_key = how->key_count == 1 || (x->command->flags & CMD_WRITE);
+    bool is_any_key = uses_one_key && !how->needs_all_keys && how->key_count == count_keys(x);
     if (x->lent) {
         must(shard->wait_queue->newly_blocked == NULL);
         shard->wait_queue->newly_blocked = new_over_lent(x, r, how, is_any_key);

@@ -47,6 +47,22 @@ def test_a_reader_of_several_streams_is_served_by_any(server, client):
         assert list(ids(reader.reply())) == [key.encode()]
 
 
+ADD_TO_ALL = "for _, key in ipairs({}) do redis.call('XADD', key, '1-1', 'a', '1') end"
+
+
+@pytest.mark.parametrize("way", ["transaction", "declared", "undeclared", "swap"])
+@pytest.mark.parametrize("keys", [KEYS, [f"{{tag}}{key}" for key in KEYS]], ids=["apart", "together"])
+def test_a_woken_reader_gets_all_its_ready_streams(server, client, keys, way):
+    """A reader that keeps `$` for a stream until it gets an entry would never see the others."""
+    reader = start_blocked(server, "XREAD", "BLOCK", "0", "STREAMS", *keys, *["$"] * len(keys))
+    adds = [f"XADD {key} 1-1 a 1" for key in keys]
+    client.pipeline(*{"transaction": ["MULTI", *adds, "EXEC"],
+                      "declared": [f'EVAL "{ADD_TO_ALL.format("KEYS")}" {len(keys)} {" ".join(keys)}'],
+                      "undeclared": [f'EVAL "{ADD_TO_ALL.format("ARGV")}" 0 {" ".join(keys)}'],
+                      "swap": ["SELECT 1", *adds, "SWAPDB 0 1"]}[way])
+    assert ids(reader.reply()) == {key.encode(): [b"1-1"] for key in keys}
+
+
 def test_entries_below_the_id_do_not_unblock(server, client):
     reader = start_blocked(server, "XREAD", "BLOCK", "0", "STREAMS", "s", "5-0")
     client("XADD", "s", "4-0", "a", "1")
