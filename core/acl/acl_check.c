@@ -362,6 +362,13 @@ bool acl_may_use_prefix(const struct acl_user *user, const struct acl_call *give
     return is_allowed;
 }
 
+bool acl_may_read_key(const struct acl_user *user, int db, struct bytes key) {
+    for (struct selector_iter it = selectors_of(user); it.at; selectors_next(&it))
+        if (acl_selector_has_database(it.at, db) && (it.at->has_all_keys || allows_key(it.at, key, ACL_READ)))
+            return true;
+    return false;
+}
+
 bool acl_may_write_key(const struct acl_user *user, const struct acl_call *given, struct bytes key) {
     struct call call;
     bool is_allowed = user->is_unlimited;

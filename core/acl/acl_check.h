@@ -51,6 +51,9 @@ bool acl_may_use_prefix(const struct acl_user *user, const struct acl_call *call
 bool acl_may_write_key(const struct acl_user *user, const struct acl_call *call,
                        struct bytes key) ATTR_MUST_USE;
 
+/* True if one selector has both the database and a pattern that allows reading `key`, whatever its commands. */
+bool acl_may_read_key(const struct acl_user *user, int db, struct bytes key) ATTR_MUST_USE;
+
 /* Returns the command whose work `command` does, or NULL. A user needs the permission for both. Otherwise a tenant with
  * +@search could lift the limits of all queries through FT.CONFIG, and one with -scan could list keys with BLESS
  * SCAN. */

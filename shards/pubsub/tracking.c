@@ -246,7 +246,8 @@ static void tracking_invalidate_key(struct shard *shard, struct tracked_key *key
 
 /* An implicit change, such as an expiry, has no writer for BCAST NOLOOP. Without BCAST, Redis 8.8 counts it as a write
  * of the client that has triggered it. */
-static void tracking_apply_change(struct shard *shard, struct bytes key, uint64_t hash, bool is_implicit) {
+static void tracking_apply_change(struct shard *shard, int db, struct bytes key, uint64_t hash,
+                                  bool is_implicit) {
     struct tracking *t = shard->tracking;
     struct push_cause cause = shard_get_cause(shard);
     struct tracked_key *known = t->table.keys.count ? tracking_table_take(&t->table, key, hash) : NULL;
@@ -255,7 +256,7 @@ static void tracking_apply_change(struct shard *shard, struct bytes key, uint64_
         tracking_invalidate_key(shard, known, cause);
     }
     if (t->is_broadcasting)
-        t->is_broadcasting = tracking_broadcast(shard, key, hash, is_implicit ? 0 : cause.conn_id);
+        t->is_broadcasting = tracking_broadcast(shard, db, key, hash, is_implicit ? 0 : cause.conn_id);
     if (UNLIKELY(!tracking_is_on(t)))
         shard_observe_changes(shard, &t->is_observing, false); /* I1 */
 }
@@ -278,6 +279,8 @@ uint8_t tracking_flag(struct conn *conn, const struct command *command) {
     uint8_t mode = tracking_mode(conn);
     bool has_caching_flag = (mode & TRACKING_CACHING) != 0;
     bool is_exec = command->id == COMMAND_EXEC;
+    if ((mode & TRACKING_BROADCAST) && (command->flags & CMD_NO_AUTH)) /* it may change the user */
+        tracking_flush(conn->host->ctx);
     if (has_caching_flag && command->parent != COMMAND_CLIENT && command->id != COMMAND_MULTI && !is_exec)
         tracking_end_caching(conn);
     bool may_read = tracking_is_read(command) || is_exec || command->group == GROUP_SCRIPTING;
@@ -327,6 +330,7 @@ struct tracking_use {
     uint64_t reader;
     uint64_t hash;
     size_t name_len;
+    int db; /* of a change */
     bool is_read;
     bool is_implicit; /* see engine_ops.on_changed */
 };
@@ -335,7 +339,7 @@ static void tracking_apply_use(struct shard *shard, const struct tracking_use *u
     if (use->is_read)
         tracking_apply_read(shard, use->reader, bytes_of(name, use->name_len), use->hash);
     else
-        tracking_apply_change(shard, bytes_of(name, use->name_len), use->hash, use->is_implicit);
+        tracking_apply_change(shard, use->db, bytes_of(name, use->name_len), use->hash, use->is_implicit);
 }
 
 void tracking_end_attempt(struct shard *shard, bool is_kept) {
@@ -364,11 +368,11 @@ static void tracking_note_use(struct shard *shard, struct tracking_use use, cons
 }
 
 void tracking_note_key(struct shard *shard, uint64_t reader, struct bytes key, uint64_t hash) {
-    tracking_note_use(shard, (struct tracking_use){reader, hash, key.len, true, false}, key.ptr);
+    tracking_note_use(shard, (struct tracking_use){reader, hash, key.len, 0, true, false}, key.ptr);
 }
 
-void tracking_note_changed(struct shard *shard, struct bytes key, uint64_t hash, bool is_implicit) {
-    tracking_note_use(shard, (struct tracking_use){0, hash, key.len, false, is_implicit}, key.ptr);
+void tracking_note_changed(struct shard *shard, int db, struct bytes key, uint64_t hash, bool is_implicit) {
+    tracking_note_use(shard, (struct tracking_use){0, hash, key.len, db, false, is_implicit}, key.ptr);
 }
 
 /* ---- forgetting all keys ---- */

@@ -113,7 +113,7 @@ static inline bool tracking_is_on(const struct tracking *tracking) {
 }
 
 /* Sends invalidations for a created, modified or deleted key. */
-void tracking_note_changed(struct shard *shard, struct bytes key, uint64_t hash, bool is_implicit);
+void tracking_note_changed(struct shard *shard, int db, struct bytes key, uint64_t hash, bool is_implicit);
 
 /* Starts reporting this shard's key changes to BCAST clients. */
 void tracking_begin_broadcast(struct shard *shard);
@@ -156,7 +156,7 @@ void tracking_stop(struct conn *conn);
 /* ---- broadcasts (tracking_broadcast.c) ---- */
 
 /* Sends a changed key to all shards with BCAST clients. Returns false if there are none. */
-bool tracking_broadcast(struct shard *shard, struct bytes key, uint64_t hash, uint64_t writer);
+bool tracking_broadcast(struct shard *shard, int db, struct bytes key, uint64_t hash, uint64_t writer);
 
-/* Sends the collected BCAST invalidations. Called once per event loop iteration. */
+/* Sends the collected BCAST invalidations. Called in each event loop iteration, and before permissions change. */
 void tracking_flush(struct shard *shard);

@@ -2,7 +2,12 @@
  *
  * A changed key is sent at once to the shards with such clients. They collect and deduplicate keys until the end of
  * the iteration. Prefixes are stored as topics (topics.h), so clients with the same prefix share one encoded
- * message. */
+ * message.
+ *
+ * A client is told only of keys that its user may read, by the key patterns and the databases. The keys that have been
+ * collected are sent before a connection's permissions change, or it would keep a stale copy of a key that it could
+ * read until then. */
+#include "core/acl/acl_check.h"
 #include "core/base/mem.h"
 #include "core/base/min_max.h"
 #include "shards/pubsub/pubsub.h"
@@ -17,6 +22,7 @@ struct changed_key {
     struct message message;
     struct hashtable_node node;
     uint64_t writer; /* ID of the last writer */
+    int db;
     uint32_t name_len;
     char name[];
 };
@@ -31,7 +37,7 @@ static void broadcast_arrive(struct shard *shard, struct message *message) {
     struct hashtable *changed = &shard->tracking->changed;
     for (struct hashtable_node *n = hashtable_find(changed, key->node.hash); n; n = hashtable_find_next(n)) {
         struct changed_key *known = CONTAINER_OF(n, struct changed_key, node);
-        if (!bytes_equal(changed_name(known), changed_name(key)))
+        if (known->db != key->db || !bytes_equal(changed_name(known), changed_name(key)))
             continue;
         known->writer = key->writer;
         mem_free(key);
@@ -41,7 +47,7 @@ static void broadcast_arrive(struct shard *shard, struct message *message) {
     atomic_store_explicit(&shard->wants_owner, true, memory_order_release); /* a visitor does not flush */
 }
 
-bool tracking_broadcast(struct shard *shard, struct bytes name, uint64_t hash, uint64_t writer) {
+bool tracking_broadcast(struct shard *shard, int db, struct bytes name, uint64_t hash, uint64_t writer) {
     struct shard_set shards;
     if (subscriber_index_find(shard->server->subscribers, TOPIC_PREFIXES, BYTES_NONE, &shards) == 0)
         return false;
@@ -50,6 +56,7 @@ bool tracking_broadcast(struct shard *shard, struct bytes name, uint64_t hash, u
         *key = (struct changed_key){.message.run = broadcast_arrive,
                                     .node.hash = hash,
                                     .writer = writer,
+                                    .db = db,
                                     .name_len = (uint32_t)name.len};
         if (name.len)
             memcpy(key->name, name.ptr, name.len);
@@ -78,41 +85,57 @@ static bool has_prefix(const struct changed_key *key, struct bytes prefix) {
     return bytes_starts_with(bytes_of(key->name, key->name_len), prefix);
 }
 
-/* Encodes the keys at the start of the list that have this prefix, omitting those last written by client `except` (0:
- * none). Returns false if there are no such keys. */
-static bool broadcast_text(const struct changed_list *list, struct bytes prefix, uint64_t except,
-                           struct buf *text) {
+/* What decides the keys that a client is told of, apart from its prefixes. */
+struct broadcast_filter {
+    const struct acl_user *user; /* NULL: it may read all keys */
+    uint64_t except;             /* omits the keys that this client has written last; 0: none */
+};
+
+static struct broadcast_filter broadcast_filter_of(const struct conn *conn) {
+    return (struct broadcast_filter){.user = conn->user && !conn->user->is_unlimited ? conn->user : NULL,
+                                     .except = tracking_mode(conn) & TRACKING_NOLOOP ? conn->id : 0};
+}
+
+static bool broadcast_passes(struct broadcast_filter filter, const struct changed_key *key) {
+    if (filter.except != 0 && key->writer == filter.except)
+        return false;
+    return filter.user == NULL || acl_may_read_key(filter.user, key->db, changed_name(key));
+}
+
+/* Encodes the names at the start of the list that have this prefix and pass the filter, each once. Returns false if
+ * there are none. */
+static bool broadcast_text(const struct changed_list *list, struct bytes prefix,
+                           struct broadcast_filter filter, struct buf *text) {
     struct resp_out out;
     size_t count = 0;
+    const struct changed_key *last = NULL;
     text->len = 0;
     resp_out_init(&out, text, 3);
     for (size_t i = 0; i < list->count && has_prefix(list->keys[i], prefix); i++) {
-        if (except && list->keys[i]->writer == except)
+        const struct changed_key *key = list->keys[i];
+        if (!broadcast_passes(filter, key) || (last && bytes_equal(changed_name(last), changed_name(key))))
             continue;
-        resp_bulk(&out, changed_name(list->keys[i]));
+        resp_bulk(&out, changed_name(key));
+        last = key;
         count++;
     }
     resp_defer_array(&out, 0, count);
     return count != 0;
 }
 
-/* Sends one invalidation to each client of the prefix. Clients share the encoded text, except that one with NOLOOP
- * needs its own. */
+/* Sends one invalidation to each client of the prefix. Consecutive clients with the same filter share its text. */
 static void broadcast_prefix(struct shard *shard, const struct changed_list *list, const struct topic *prefix,
                              struct buf *text) {
-    bool is_for_all = false;
+    struct broadcast_filter encoded = {};
+    bool has_keys = false;
     for (uint32_t i = 0; i < prefix->count; i++) {
         struct conn *conn = prefix->subscribers[i].conn;
-        bool is_own = (tracking_mode(conn) & TRACKING_NOLOOP) != 0;
-        if ((is_own || !is_for_all) &&
-            !broadcast_text(list, topic_name(prefix), is_own ? conn->id : 0, text)) {
-            if (!is_own)
-                return;
-            is_for_all = false; /* the shared text has been overwritten */
-            continue;
-        }
-        is_for_all = !is_own;
-        tracking_send_invalidation(shard, conn, buf_bytes(text));
+        struct broadcast_filter filter = broadcast_filter_of(conn);
+        if (i == 0 || filter.user != encoded.user || filter.except != encoded.except)
+            has_keys = broadcast_text(list, topic_name(prefix), filter, text);
+        encoded = filter;
+        if (has_keys)
+            tracking_send_invalidation(shard, conn, buf_bytes(text));
     }
 }
 

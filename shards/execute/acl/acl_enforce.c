@@ -14,6 +14,7 @@
 #include "shards/execute/blocking/blocked_client.h"
 #include "shards/execute/blocking/blocking.h"
 #include "shards/pubsub/topics.h"
+#include "shards/pubsub/tracking.h"
 #include "shards/request/stats/user_stats.h"
 #include "shards/runtime/server.h"
 #include "shards/storage/memory/output_limit.h"
@@ -311,6 +312,7 @@ bool acl_enforce_affects_conns(const struct shard *shard, const struct acl_chang
  * channel. */
 static void acl_enforce_rebind(struct shard *shard, const struct acl_change *change, struct conn *conn) {
     const struct acl_user *before = conn->user;
+    tracking_flush(shard); /* under the old permissions */
     if (conn_user_rebind(conn, change->users) &&
         acl_enforce_allows_subscriptions(conn, before, change->users)) {
         acl_enforce_recheck_blocked(shard, conn);

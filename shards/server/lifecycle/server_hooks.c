@@ -53,7 +53,7 @@ static void shard_on_changed(void *ctx, int db, struct bytes key, uint64_t hash,
     if (shard->watch->keys.count != 0)
         watch_note_changed(shard, db, key, hash);
     if (tracking_is_on(shard->tracking))
-        tracking_note_changed(shard, key, hash, is_implicit);
+        tracking_note_changed(shard, db, key, hash, is_implicit);
     migration_note_changed(shard, db, key, hash);
     search_indexing_note_changed(shard, db, key, hash);
 }

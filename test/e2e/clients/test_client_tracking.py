@@ -339,3 +339,42 @@ def test_noloop_does_not_hide_an_expiry_from_a_broadcast(new_server, write, use)
     let_time_pass(0.003, "the TTL runs out")
     cache.client.send(*use.split())
     assert [b"invalidate", [b"a"]] in [cache.client.read(), cache.client.read()]
+
+
+def names_until(client, last):
+    """The names in the invalidations up to that of the key `last`."""
+    names = []
+    while last not in names:
+        if isinstance(push := client.read(), Push):
+            names += push[1]
+    return sorted(names)
+
+
+@pytest.mark.parametrize("rules, told", [
+    ("~app:*", [b"app:0", b"app:1"]),
+    ("%R~app:0 %W~app:1", [b"app:0"]),
+    ("~app:0 (%R~session:*)", [b"app:0", b"session:0"]),
+    ("~* db=0", [b"app:0", b"session:0"]),
+    ("~app:* db=0 (~other:* db=1)", [b"app:0", b"other:1"]),
+])
+@pytest.mark.parametrize("shards", [1, 4])
+def test_a_broadcast_names_only_keys_that_the_user_may_read(new_server, shards, rules, told):
+    server = new_server(shards=shards)
+    admin = server.client()
+    assert admin.do(f"ACL SETUSER app on >password +@all ~last {rules}") == "OK"
+    before, confined, after = (Cache(server, "BCAST").client for _ in range(3))
+    assert confined("AUTH", "app", "password") == "OK"
+    admin.pipeline("MULTI", "MSET app:0 v session:0 v", "SELECT 1", "MSET app:1 v other:1 v", "SELECT 0", "EXEC")
+    admin.pipeline("SELECT 1", "MGET app:1 other:1", "SELECT 0", "MGET app:0 session:0")  # every owner has seen the change
+    admin("SET", "last", "v")
+    assert names_until(confined, b"last") == sorted([*told, b"last"])
+    assert names_until(before, b"last") == names_until(after, b"last") == [b"app:0", b"app:1", b"last", b"other:1", b"session:0"]
+
+
+@pytest.mark.parametrize("change", ["AUTH other password", "ACL SETUSER app resetkeys"])
+def test_a_broadcast_is_not_lost_when_the_permission_ends(new_server, change):
+    server = new_server(shards=1)
+    client = Cache(server, "BCAST").client
+    client.pipeline("ACL SETUSER app on >password +@all ~*", "ACL SETUSER other on >password +@all", "AUTH app password")
+    client.send_raw(f"SET cached v\r\n{change}\r\n".encode())
+    assert names_until(client, b"cached") == [b"cached"]
