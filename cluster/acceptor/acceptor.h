@@ -21,7 +21,8 @@ struct acceptor_facts {
     bool is_among_members; /* that supervisor may also watch a member of some group */
     uint64_t upstream;     /* identifies a replica's primary; 0 on a primary */
     bool is_link_up;
-    bool has_started_empty; /* as a primary, a short while ago */
+    bool
+        may_have_lost_group; /* it has just started as an empty primary, at the address of a member's primary */
     enum acceptor_data data;
     uint64_t history; /* changes when a full sync replaces the data */
     int64_t offset;

@@ -198,7 +198,7 @@ void acceptor__update_primary(struct acceptor *w) {
  * lost its file, or a supervisor may have promoted it although it had missed the first membership. */
 bool acceptor_is_superseded(const struct acceptor *w) {
     return is_primary(w) &&
-           (w->kept.record.group != 0 || w->facts.needed != 0 || w->facts.has_started_empty ||
+           (w->kept.record.group != 0 || w->facts.needed != 0 || w->facts.may_have_lost_group ||
             w->facts.is_among_members) &&
            (w->facts.now_ms < w->superseded_until_ms || (is_member(w) && !has_office(w) && w->has_crashed));
 }

@@ -82,6 +82,8 @@ void repl_handshake_init(struct repl_handshake *h, const struct repl_handshake_o
         put_option(h, "capa", REPL_STREAMS_CAPABILITY);
     if (options->keeps_data)
         put_option(h, "capa", REPL_KEEPS_DATA_CAPABILITY);
+    if (options->has_moved)
+        put_option(h, "capa", REPL_MOVED_CAPABILITY);
     if (options->acceptor) /* last, for `check` */
         put_option(h, options->is_fetch ? "source" : "acceptor", options->acceptor);
     h->is_fetch = options->is_fetch;

@@ -66,7 +66,7 @@ struct repl_handshake_options {
     enum repl_streams_use streams; /* to ask for */
     bool is_failover;              /* ask the peer to become the primary */
     uint32_t names_digest;         /* from repl_names_digest */
-    bool keeps_data;               /* see struct repl_peer */
+    bool keeps_data, has_moved;    /* see struct repl_peer */
     const char *acceptor;          /* this node's record, for REPLCONF ACCEPTOR */
     bool is_fetch;                 /* send it with REPLCONF SOURCE instead */
     /* Optional; kept. Gets the reply to the last option. Returns NULL, or why PSYNC must not be sent. */

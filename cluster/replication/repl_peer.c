@@ -45,6 +45,7 @@ static const char *set_capability(struct repl_peer *peer, struct bytes value) {
     peer->has_eof |= bytes_is_word(value, "eof");
     peer->reads_announcements |= bytes_is_word(value, REPL_ANNOUNCEMENTS_CAPABILITY);
     peer->keeps_data |= bytes_is_word(value, REPL_KEEPS_DATA_CAPABILITY);
+    peer->has_moved |= bytes_is_word(value, REPL_MOVED_CAPABILITY);
     return NULL;
 }
 

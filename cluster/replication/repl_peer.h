@@ -13,6 +13,7 @@ enum { REPL_PEER_HOST_MAX = 256 };
 
 #define REPL_ANNOUNCEMENTS_CAPABILITY "announcements"
 #define REPL_KEEPS_DATA_CAPABILITY    "keeps-data"
+#define REPL_MOVED_CAPABILITY "moved"
 
 /* Initially all zero. */
 struct repl_peer {
@@ -33,6 +34,7 @@ struct repl_peer {
     } filter;                 /* other than NONE: wants no keys */
     bool reads_announcements; /* it takes changes of the membership from the stream */
     bool keeps_data;          /* it has this server's earlier data, and a failover could promote it */
+    bool has_moved;           /* it is a member of a group whose primary had another address */
     bool is_fetching;         /* it is a candidate, to which this server has answered as a source */
     struct acceptor_ticket ticket;
 };

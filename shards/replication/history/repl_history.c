@@ -6,11 +6,14 @@
 
 #include <strings.h>
 
+enum { SIGNATURE_AT = RUN_ID_CHARS - REPL_SIGNATURE_CHARS };
+
 void repl_history_init(struct server *server) {
     struct repl_history *history = server->repl.history =
         mem_zalloc_aligned(sizeof *history, CACHE_LINE_BYTES);
     history->previous_id_end = -1;
     server_make_id(history->id);
+    memcpy(history->signature, history->id + SIGNATURE_AT, REPL_SIGNATURE_CHARS);
 }
 
 void repl_history_deinit(struct server *server) {
@@ -27,6 +30,17 @@ void repl_history_adopt(struct repl_history *history, const char *id, int64_t of
     history->previous_id_end = -1;
     history->versions = (struct repl_versions){0};
     memcpy(history->id, id, RUN_ID_CHARS);
+}
+
+void repl_history_make_id(struct repl_history *history) {
+    server_make_id(history->id);
+    memcpy(history->id + SIGNATURE_AT, history->signature,
+           REPL_SIGNATURE_CHARS); /* I4: it stays recognisable */
+}
+
+bool repl_history_has_made(const struct repl_history *history, const char *id) {
+    return strlen(id) == RUN_ID_CHARS &&
+           strncasecmp(id + SIGNATURE_AT, history->signature, REPL_SIGNATURE_CHARS) == 0;
 }
 
 void repl_history_retire_id(struct repl_history *history) {

@@ -18,6 +18,7 @@
  *   I1  The backlog has one source at a time: the shards' logs or, while `is_following`, the link to the primary.
  *   I2  While `is_active`, the data is that of `backlog.end`, plus the writes that are on their way to the backlog.
  *   I3  The ID changes whenever the logs are turned on, so no two servers ever write under one ID.
+ *   I4  All IDs that one process makes end in its `signature`, so it recognises them however many have followed.
  *
  * Thread: the holder of shard 0's baton. */
 #pragma once
@@ -34,16 +35,19 @@ enum repl_offset_hold {
     REPL_OFFSET_HELD,     /* the snapshot is starting */
 };
 
+enum { REPL_SIGNATURE_CHARS = 16 };
+
 /* server->repl.history */
 struct repl_history {
     char id[RUN_ID_CHARS + 1];
     char previous_id[RUN_ID_CHARS + 1];
-    int64_t previous_id_end; /* the last PSYNC offset for which previous_id is valid; -1: none */
-    bool is_active;          /* there is a backlog, and it describes the data */
-    bool is_following;       /* the backlog is filled by this server's own primary, and the logs are off */
-    bool is_stopped;         /* the server is shutting down, so it starts no more links or syncs */
-    uint64_t adoptions;      /* counts repl_history_adopt, after which the data continues no earlier state */
-    uint64_t apply_errors;   /* commands of a primary that have failed here; CONFIG RESETSTAT keeps it */
+    char signature[REPL_SIGNATURE_CHARS]; /* random and constant (I4) */
+    int64_t previous_id_end;              /* the last PSYNC offset for which previous_id is valid; -1: none */
+    bool is_active;                       /* there is a backlog, and it describes the data */
+    bool is_following;     /* the backlog is filled by this server's own primary, and the logs are off */
+    bool is_stopped;       /* the server is shutting down, so it starts no more links or syncs */
+    uint64_t adoptions;    /* counts repl_history_adopt, after which the data continues no earlier state */
+    uint64_t apply_errors; /* commands of a primary that have failed here; CONFIG RESETSTAT keeps it */
     enum repl_offset_hold offset_hold;
     struct repl_backlog backlog; /* backlog.end is this server's offset */
     struct repl_versions versions;
@@ -66,6 +70,12 @@ void repl_history_deinit(struct server *server);
 
 /* Declares that the data is that of this point in a stream, and starts an empty backlog there. */
 void repl_history_adopt(struct repl_history *history, const char *id, int64_t offset, int db);
+
+/* Replaces the current ID with a new, random one. */
+void repl_history_make_id(struct repl_history *history);
+
+/* True if this process has made the ID. Data under such an ID is no older than the start. */
+bool repl_history_has_made(const struct repl_history *history, const char *id);
 
 /* Makes the current ID the previous one. The caller sets the next ID, and disconnects the replicas so that they learn
  * it. */

@@ -69,7 +69,7 @@ void repl_primary__activate(struct shard *shard) {
     struct repl_history *history = shard->server->repl.history;
     history->is_active = true;
     history->previous_id_end = -1;
-    server_make_id(history->id); /* I3 */
+    repl_history_make_id(history); /* I3 */
     repl_round_start(shard, NULL);
     history->first_round = history->started_round;
 }

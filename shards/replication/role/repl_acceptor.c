@@ -24,6 +24,7 @@
 #include "shards/storage/recovery/loading.h"
 
 #include <inttypes.h>
+#include <strings.h>
 
 enum { REGROUP_MS = 1000, LOG_PERIOD_MS = 60000 };
 
@@ -44,7 +45,8 @@ static struct acceptor_facts gather_facts(const struct shard *shard) {
     const struct replica *replica = server->repl.replica;
     uint64_t upstream = keyhash_hash(bytes_cstr(replica->host), (uint64_t)replica->port) | 1;
     const struct repl_sentinels *sentinels = &server->repl.role->sentinels;
-    bool may_found = server->repl.role->acceptor.decisions.may_found;
+    const struct repl_acceptor *host = &server->repl.role->acceptor;
+    bool may_found = host->decisions.may_found;
     return (struct acceptor_facts){
         .now_ms = repl_now_ms(shard),
         .needed = (unsigned)config_replication(server->config)->min_replicas_to_ack,
@@ -52,7 +54,7 @@ static struct acceptor_facts gather_facts(const struct shard *shard) {
         .is_among_members = may_found || repl_now_ms(shard) < atomic_load(&sentinels->members_until_ms),
         .upstream = atomic_load(&server->is_replica) ? upstream : 0,
         .is_link_up = replica->state == REPLICA_LINK_UP,
-        .has_started_empty = repl_now_ms(shard) < server->repl.role->acceptor.empty_until_ms,
+        .may_have_lost_group = host->has_former_member && repl_now_ms(shard) < host->empty_until_ms,
         .data = classify_data(server),
         .history = server->repl.history->adoptions,
         .offset = server->repl.history->backlog.end,
@@ -141,14 +143,24 @@ static bool keeps_data(const struct server *server) {
     bool may_stand = server->gossip != NULL ? server->repl.role->acceptor.decisions.may_stand
                                             : config_replication(server->config)->replica_priority != 0 &&
                                                   repl_sentinels__are_watching(server);
-    return may_stand && replica->has_synced_keys && replica->data == REPLICA_DATA_INTACT;
+    if (!may_stand || !replica->has_synced_keys || replica->data != REPLICA_DATA_INTACT)
+        return false;
+    /* The primary dates the data by its ID, which must therefore be the primary's. */
+    return !repl_history_has_made(server->repl.history, server->repl.history->id);
+}
+
+/* True if data under this ID is from before the start, and is not what the start has loaded. A replica that has copied
+ * this process has an ID that it has made, also if the history no longer knows that ID. */
+static bool is_lost_history(const struct repl_history *history, const char *id) {
+    return id[0] != '?' && !repl_history_has_made(history, id) && strcasecmp(id, history->previous_id) != 0;
 }
 
 bool repl_acceptor__makes_way(struct shard *shard, const struct repl_session *session) {
     struct repl_acceptor *host = &shard->server->repl.role->acceptor;
     if (repl_now_ms(shard) >= host->empty_until_ms || !session->replica.peer.keeps_data ||
-        acceptor_claim(&host->state)->count != 0 || session->wanted_id[0] == '?' ||
-        repl_history_is_known(shard->server->repl.history, session->wanted_id, 0))
+        acceptor_claim(&host->state)->count != 0)
+        return false;
+    if (!is_lost_history(shard->server->repl.history, session->wanted_id))
         return false;
     host->is_making_way = true;
     repl_acceptor__report_superseded(shard);
@@ -363,13 +375,16 @@ static const char *check_answer(void *ctx, struct bytes reply) {
 
 void repl_acceptor__call(struct shard *shard, struct repl_handshake_options *options) {
     struct buf *text = &shard->server->repl.role->acceptor.call;
-    struct acceptor_record record = acceptor_call(update_acceptor(shard));
+    struct acceptor *w = update_acceptor(shard);
+    struct acceptor_record record = acceptor_call(w);
     text->len = 0;
     acceptor_record_put(&record, text);
     buf_put_char(text, '\0');
     options->acceptor = text->ptr;
     options->is_fetch = shard->server->repl.replica->source.port != 0;
     options->keeps_data = keeps_data(shard->server);
+    /* In a cluster, a primary may return at another address, and a move to another shard ends the membership. */
+    options->has_moved = record.count != 0 && !acceptor_has_same_upstream(w) && shard->server->gossip == NULL;
     options->check = check_answer;
     options->ctx = shard;
 }

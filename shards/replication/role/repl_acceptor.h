@@ -10,7 +10,7 @@ struct repl_session;
 struct server;
 struct shard;
 
-/* Starts as all zeros. Commands clear `empty_until_ms`; other files only read `state`. */
+/* Starts as all zeros. Commands clear `empty_until_ms` and set `has_former_member`; other files only read `state`. */
 struct repl_acceptor {
     struct acceptor state;
     bool is_started;
@@ -29,7 +29,8 @@ struct repl_acceptor {
     int64_t
         empty_until_ms; /* for a primary that has started without keys: the end of its first repl-timeout */
     bool is_making_way; /* until then */
-    struct buf call;    /* the text in the handshake */
+    bool has_former_member; /* a member of some group has called, and has last followed this address */
+    struct buf call;        /* the text in the handshake */
 };
 
 /* ---- for the cluster bus ---- */

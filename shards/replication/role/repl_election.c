@@ -26,6 +26,7 @@ struct election_command {
     enum verb verb;
     uint64_t conn_id, term;
     struct acceptor_record call;
+    bool has_moved; /* see struct repl_peer */
     struct acceptor_address source;
     char denial[DENIAL_SIZE]; /* the error reply if the sender lacks a permission; otherwise empty */
     char sender[CONN_ADDR_MAX], local_host[CONN_ADDR_MAX];
@@ -104,6 +105,9 @@ static void log_doubt(struct shard *shard, const struct election_command *comman
 static void collect_command(struct shard *shard, const void *input, void *result) {
     const struct election_command *command = input;
     struct outcome *outcome = result;
+    bool is_member_call =
+        command->verb == VERB_ACCEPTOR && command->denial[0] == '\0' && command->call.count != 0;
+    shard->server->repl.role->acceptor.has_former_member |= is_member_call && !command->has_moved;
     struct acceptor *w = repl_acceptor__refresh(shard);
     if (command->denial[0] != '\0')
         outcome->error = outcome->doubt = command->denial;
@@ -173,6 +177,7 @@ bool repl_election__command(struct exec *x) {
         snprintf(command.denial, sizeof command.denial,
                  "NOPERM REPLCONF %s also needs the permission to run %s", verbs[command.verb],
                  command.verb <= VERB_SOURCE ? "PSYNC" : "REPLICAOF");
+    command.has_moved = shard_conn_of(x->conn)->repl_link->peer.has_moved;
     snprintf(command.sender, sizeof command.sender, "%s", x->conn->addr);
     if (x->conn->laddr[0] != '/') /* not a UNIX socket */
         repl_peer_copy_host(x->conn->laddr, command.local_host, sizeof command.local_host);

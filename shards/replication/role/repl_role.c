@@ -186,7 +186,7 @@ void repl_role__renew_id(struct shard *shard) {
     struct repl_history *history = shard->server->repl.history;
     repl_history_retire_id(history);
     repl_primary_drop_all(shard, "the replication ID has changed");
-    server_make_id(history->id);
+    repl_history_make_id(history);
 }
 
 static void begin_change(struct shard *shard) {

@@ -266,7 +266,7 @@ bool replication_admit_promotion(const struct server *server, struct resp_out *o
 }
 
 void replication_change_id(struct server *server) {
-    server_make_id(server->repl.history->id);
+    repl_history_make_id(server->repl.history);
 }
 
 struct replication_info replication_info(const struct server *server) {
