@@ -22,10 +22,10 @@ struct hash_limits cmd_fields_set_limits(const struct key_view *kv);
 
 /* For set_iter and set_is_live: the earliest expiry of a member that the command sees.
  *
- * Unlike field_expiry_is_past, this uses the clock for a command from the primary. Redis 8.12 propagates SDIFFSTORE and
- * the like without first deleting the members that they have skipped. Basalt propagates their results. */
+ * A command from the AOF or the primary sees every stored member, as on a replica of Redis 8.12: each expiry that it
+ * depends on has arrived before it, as an SREM. */
 static inline int64_t cmd_fields_live_from_ms(const struct exec *x) {
-    return x->engine->is_replaying ? 0 : exec_local_ms(x->engine) + 1;
+    return exec_is_replay(x) ? 0 : exec_local_ms(x->engine) + 1;
 }
 
 /* Call for each set that a command reads to compute another value. If members may expire, the command is not

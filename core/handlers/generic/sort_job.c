@@ -63,8 +63,7 @@ static bool read_lookup(struct exec *x, const struct sort_lookup *lookup, char s
     }
     if (entry_type(kv.entry) != VALUE_HASH || !hash_find(kv.entry, lookup->field, &item))
         return false;
-    if (item.expire_ms != HASH_NO_EXPIRE && item.expire_ms <= exec_local_ms(x->engine) &&
-        !exec_is_replay(x)) {
+    if (field_expiry_is_past(x, item.expire_ms)) {
         x->has_hidden_key = true;
         return false;
     }

@@ -1,10 +1,10 @@
 /* cmd_set_ttl.c: SADDEX, and what SADD and SMOVE need to add to a set with member TTLs.
  *
- * As in Redis 8.12, an expired member is replaced in place, without an event or an SREM. Redis propagates such an SADD
- * as it is, so a replayed command must also use the clock to tell which members it replaces.
+ * A client's command replaces an expired member in place, without an event or an SREM. A replayed SADD finds no member
+ * expired, and so leaves the TTL of each stored one. Redis 8.12 sends an SREM for the expired ones first.
  *
- *   I1  Basalt's own effects do not depend on that. They list only the members that changed, and are an SADD only if
- *       none of them was stored before. Otherwise they are an SADDEX with PXAT or without any option. */
+ *   I1  Basalt's own effects need no SREM. They list only the members that changed, and are an SADD only if none of
+ *       them was stored before. Otherwise they are an SADDEX with PXAT or without any option. */
 #include "core/base/mem.h"
 #include "core/handlers/fields/cmd_fields_ttl.h"
 #include "core/handlers/set/cmd_set.h"
@@ -64,7 +64,7 @@ struct cmd_set_changes cmd_set_put(struct key_view *kv, struct value_elements me
     struct cmd_fields_batch batch;
     struct hash_item item;
     bool keeps_ttls = expire_ms == HASH_KEEP_EXPIRE;
-    int64_t live_from_ms = exec_local_ms(kv->x->engine) + 1;
+    int64_t live_from_ms = cmd_fields_live_from_ms(kv->x);
     expire_ms = keeps_ttls ? HASH_NO_EXPIRE : expire_ms;
     prepare_set(kv, members, expire_ms != HASH_NO_EXPIRE, &rules);
     cmd_fields_batch_begin(&batch, kv, CMD_FIELDS_WRITE, members);

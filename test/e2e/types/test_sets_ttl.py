@@ -1,7 +1,7 @@
 """TTLs of set members, across shards, files and servers.
 
 The behaviour is that of Redis 8.12's t_set.c and its page on sets. RDB types 34 and 35 are built as that file and RedisShake's reader
-describe them. Nothing here was compared with a running Redis 8.12."""
+describe them."""
 
 import contextlib
 import random
@@ -14,7 +14,7 @@ from support.cluster import create_cluster
 from support.fake_primary import FakePrimary
 from support.rdb_bytes import dump, length, listpack, rdb_file, record, string
 from support.replication import DEBUG, info, start_replica, wait_for_replicas
-from support.resp import Error
+from support.resp import Error, encode
 from support.sample_data import read_set
 from support.wait import wait_for_info, wait_until
 
@@ -154,18 +154,46 @@ def test_damaged_payloads_change_nothing(client):
         assert read_set(client, "s") == {b"a": FAR, b"b": NONE}
 
 
-def test_a_replica_of_redis_replaces_and_skips_expired_members_but_deletes_none(new_server):
-    """Redis sends no SREM before a command that has replaced or skipped an expired member."""
+def test_a_replica_of_redis_hides_expired_members_from_clients_but_deletes_none(new_server):
     with contextlib.closing(FakePrimary()) as primary:
         replica = new_server(args={"replicaof": ["127.0.0.1", primary.port]}).client()
         primary.accept()
-        primary.send_rdb(rdb_file(VERSION, record(b"s", large([(name, PAST) for name in b"a b c d e".split()])),
-                                  record(b"t", small(b"e", FAR, b"a", 0))))
-        primary.apply("SADD s a", f"SADDEX s MNX PXAT {FAR} MEMBERS 1 b", "SPERSIST s MEMBERS 1 c", f"SPEXPIREAT s {FAR} XX MEMBERS 1 d",
-                      f"SADDEX s PXAT {PAST} MEMBERS 1 f", "SDIFFSTORE u t s")
-        assert read_set(replica, "s") == {b"a": NONE, b"b": FAR, b"c": NONE, b"d": FAR} and read_set(replica, "u") == {b"e": FAR}
+        primary.send_rdb(rdb_file(VERSION, record(b"s", large([(name, PAST) for name in b"a b c d e".split()]))))
+        primary.apply("SREM s a", "SADD s a", f"SADDEX s PXAT {FAR} MEMBERS 1 b", "SPERSIST s MEMBERS 1 c", f"SPEXPIREAT s {FAR} XX MEMBERS 1 d",
+                      f"SADDEX s PXAT {PAST} MEMBERS 1 f")
+        assert read_set(replica, "s") == {b"a": NONE, b"b": FAR, b"c": NONE, b"d": FAR}
         assert replica.pipeline("SISMEMBER s e", "SCARD s", "REPLICAOF NO ONE") == [0, 6, "OK"]
         wait_until(lambda: replica("SCARD", "s") == 4)
+
+
+@pytest.mark.parametrize("source", ["primary", "aof"])
+@pytest.mark.parametrize("filler", [0, 200], ids=["small", "large"])
+def test_a_replayed_command_sees_all_that_its_primary_has_not_deleted(new_server, tmp_path, source, filler):
+    """By the replica's clock, the member a, the field f and the keys gone and w_a have expired. On the primary they had not.
+    Source: a replica of Redis 8.12.2. It refuses the commands of sorted sets for such a set, so Basalt's rule applies to those."""
+    others = [f"m{i}" for i in range(filler)]
+    writes = [("SADD", "s", "a", "b", *others), f"SPEXPIREAT s {PAST} MEMBERS 1 a", "SADD t a c", "SADD gone a", f"PEXPIREAT gone {PAST}",
+              "HSET h_a f field", f"HPEXPIREAT h_a {PAST} FIELDS 1 f", f"SET w_a key PXAT {PAST}",
+              "SDIFFSTORE diff t s", "SINTERSTORE inter s t", "SUNIONSTORE union s t", "SINTERSTORE of_key gone t",
+              "SORT s ALPHA LIMIT 0 2 STORE sorted", "SORT s ALPHA LIMIT 0 1 GET h_*->f GET w_* STORE looked_up",
+              "ZINTERSTORE zinter 2 t s", "ZDIFFSTORE zdiff 2 t s", "ZUNIONSTORE zunion 1 s",
+              "COPY s added", "SADD added a z", "COPY s kept", "SADDEX kept KEEPTTL MEMBERS 2 a z",
+              "COPY s from", "SMOVE from moved a",
+              *(f"SPERSIST {key} MEMBERS 1 a" for key in ("inter", "union", "moved"))]
+    expected = {"SMEMBERS diff": [b"c"], "SMEMBERS inter": [b"a"], "SCARD union": 3 + filler, "SMEMBERS of_key": [b"a"],
+                "LRANGE sorted 0 -1": [b"a", b"b"], "LRANGE looked_up 0 -1": [b"field", b"key"],
+                "ZRANGE zinter 0 -1": [b"a"], "ZRANGE zdiff 0 -1": [b"c"], "ZCARD zunion": 2 + filler,
+                "SMISMEMBER added a z": [0, 1], "SMISMEMBER kept a z": [0, 1], "SMEMBERS moved": [b"a"]}
+    if source == "aof":
+        (tmp_path / "appendonly.aof").write_bytes(b"".join(encode(*(w.split() if isinstance(w, str) else w)) for w in writes))
+        client = new_server(shards=4, data_dir=tmp_path, args={"appendonly": "yes"}).client()
+    else:
+        with contextlib.closing(FakePrimary()) as primary:
+            client = new_server(shards=4, args={"replicaof": ["127.0.0.1", primary.port]}).client()
+            primary.accept()
+            primary.send_rdb()
+            primary.apply(*writes)
+    assert {read: client.do(read) for read in expected} == expected
 
 
 def test_redis_7_gets_a_set_whose_ttls_are_gone_and_prevents_new_ones(new_server):
