@@ -25,9 +25,8 @@ static void put_option(struct repl_handshake *h, const char *name, const char *v
 
 /* Tells a Basalt primary what this version has added. */
 static void put_version_capabilities(struct repl_handshake *h) {
-    struct resp_out out = resp_command(&h->options, 7, "REPLCONF");
+    struct resp_out out = resp_command(&h->options, 5, "REPLCONF");
     resp_pair(&out, "capa", BYTES_LIT(REPL_LEVEL_CAPABILITY));
-    resp_pair(&out, "capa", BYTES_LIT(REPL_LISTPACKS_CAPABILITY));
     resp_pair(&out, "capa", BYTES_LIT(REPL_ANNOUNCEMENTS_CAPABILITY));
     h->option_replies++;
 }

@@ -39,9 +39,7 @@ static const char *set_capability(struct repl_peer *peer, struct bytes value) {
     if (bytes_is_word(value, REPL_LEVEL_CAPABILITY)) {
         peer->level = REPL_LEVEL_BASALT;
         peer->is_identified = true;
-        peer->has_current_listpacks = false; /* the version that Basalt sends is Valkey's */
     }
-    peer->has_current_listpacks |= bytes_is_word(value, REPL_LISTPACKS_CAPABILITY);
     peer->has_eof |= bytes_is_word(value, "eof");
     peer->reads_announcements |= bytes_is_word(value, REPL_ANNOUNCEMENTS_CAPABILITY);
     peer->keeps_data |= bytes_is_word(value, REPL_KEEPS_DATA_CAPABILITY);
@@ -55,7 +53,7 @@ static const char *set_version(struct repl_peer *peer, struct bytes value) {
         return "ERR REPLCONF version must have the form major.minor.patch";
     if (major >= VALKEY_FIELD_TTL_MAJOR && peer->level < REPL_LEVEL_VALKEY_9)
         peer->level = REPL_LEVEL_VALKEY_9;
-    peer->has_current_listpacks = major > 9 || (major == 9 && !bytes_take_prefix(&value, "0"));
+    peer->needs_short_listpacks = major == 9 && bytes_is_word(bytes_take_field(&value, '.'), "1");
     peer->is_identified = true;
     return NULL;
 }

@@ -13,7 +13,7 @@ enum { REPL_PEER_HOST_MAX = 256 };
 
 #define REPL_ANNOUNCEMENTS_CAPABILITY "announcements"
 #define REPL_KEEPS_DATA_CAPABILITY    "keeps-data"
-#define REPL_MOVED_CAPABILITY "moved"
+#define REPL_MOVED_CAPABILITY         "moved"
 
 /* Initially all zero. */
 struct repl_peer {
@@ -22,7 +22,7 @@ struct repl_peer {
     enum repl_level level;
     bool is_identified;         /* Valkey 8 or later, or Basalt */
     bool has_same_names;        /* set by the host: `capa names-DIGEST` has this server's repl_names_digest */
-    bool has_current_listpacks; /* set only if is_identified (core/rdb/rdb_listpack.h) */
+    bool needs_short_listpacks; /* Valkey 9.1 (core/rdb/rdb_listpack.h) */
     bool has_psync2;            /* expects the replication ID after +CONTINUE */
     bool is_rdb_only;           /* wants a snapshot and no stream */
     bool has_eof;               /* accepts an RDB file of unknown length */

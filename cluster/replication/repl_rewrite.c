@@ -216,7 +216,7 @@ static void put_value(const struct rewrite *r) {
         return;
     }
     struct buf dump = {0};
-    rdb_dump(e, RDB_TARGET_REPLICA | RDB_TARGET_LEGACY, true, &dump);
+    rdb_dump(e, RDB_TARGET_REPLICA, true, &dump);
     enum repl_level level = is_ambiguous ? REPL_LEVEL_BASALT : level_of_payload(r, buf_bytes(&dump));
     struct bytes argv[] = {BYTES_LIT("RESTORE"), r->effect->key,      expire_ms,
                            buf_bytes(&dump),     BYTES_LIT("ABSTTL"), BYTES_LIT("REPLACE")};

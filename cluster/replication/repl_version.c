@@ -57,17 +57,20 @@ bool repl_version_choose(const struct repl_versions *versions, const struct conf
     return climb(versions, replica, wanted_byte);
 }
 
+/* core/rdb/rdb_listpack.h lists who loads which format. The setting decides only if the replica's version does not. */
 static enum rdb_target listpack_target(enum listpack_format setting, const struct repl_replica *replica) {
     const struct repl_peer *peer = &replica->peer;
-    bool is_current = peer->is_identified ? peer->has_current_listpacks : peer->level >= REPL_LEVEL_REDIS_8;
-    /* `legacy` is set to write files for an older server, and must not affect a replica that is known to be newer. */
-    if (setting == LISTPACK_FORMAT_LEGACY && (replica->is_tool || !is_current))
-        return RDB_TARGET_LEGACY;
-    if (setting == LISTPACK_FORMAT_CURRENT || is_current)
+    if (peer->is_identified && !replica->is_tool)
+        return peer->needs_short_listpacks ? RDB_TARGET_SHORT : RDB_TARGET_PORTABLE;
+    if (peer->level == REPL_LEVEL_REDIS_8_12)
         return RDB_TARGET_PORTABLE;
-    /* Redis 8 has either format. The data then needs a file that proves the version. */
+    if (peer->level == REPL_LEVEL_REDIS_8) /* the file has RDB version 14, so Redis 8.12 loads it too */
+        return RDB_TARGET_REDIS_8_8;
+    if (setting != LISTPACK_FORMAT_AUTO)
+        return setting == LISTPACK_FORMAT_CURRENT ? RDB_TARGET_SHORT : RDB_TARGET_PORTABLE;
+    /* Any Redis 8 may be behind an assumed level. The data then needs a file that proves the version. */
     return peer->level == REPL_LEVEL_REDIS_8_0 && replica->is_level_assumed ? RDB_TARGET_REDIS_8_8
-                                                                            : RDB_TARGET_LEGACY;
+                                                                            : RDB_TARGET_PORTABLE;
 }
 
 enum rdb_target repl_version_rdb_target(const struct config *config, const struct repl_replica *replica) {

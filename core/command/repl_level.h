@@ -17,9 +17,6 @@ enum repl_level {
 /* The capability by which a replica or the destination of a slot migration gets REPL_LEVEL_BASALT. */
 #define REPL_LEVEL_CAPABILITY "basalt-0.2"
 
-/* Follows REPL_LEVEL_CAPABILITY if the replica loads both formats of listpacks. */
-#define REPL_LISTPACKS_CAPABILITY "current-listpacks"
-
 static inline bool repl_level_is_basalt(enum repl_level level) {
     return level == REPL_LEVEL_BASALT;
 }

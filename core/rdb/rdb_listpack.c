@@ -6,8 +6,8 @@
 
 #include "core/base/buf.h"
 
-#define LEGACY_BACKLEN_START  BYTES_LIT("\x00\xff")
-#define CURRENT_BACKLEN_START BYTES_LIT("\x7f")
+#define LEGACY_BACKLEN_START BYTES_LIT("\x00\xff")
+#define SHORT_BACKLEN_START  BYTES_LIT("\x7f")
 
 /* Copies `block` to the empty buffer `out`, with `to` for `from` at the start of each ambiguous string's backlen. The
  * block is untrusted, but has at least a header. Damage is copied as it is. */
@@ -44,7 +44,7 @@ static unsigned char *copy_either_format(struct bytes block) {
     if (LIKELY(lp != NULL) || block.len < LISTPACK_AMBIGUOUS_MIN || block.len > LISTPACK_BYTES_MAX)
         return lp;
     struct buf legacy = {0};
-    replace_backlens(block, CURRENT_BACKLEN_START, LEGACY_BACKLEN_START, &legacy);
+    replace_backlens(block, SHORT_BACKLEN_START, LEGACY_BACKLEN_START, &legacy);
     lp = copy_if_valid(buf_bytes(&legacy));
     buf_deinit(&legacy);
     return lp;
@@ -64,13 +64,13 @@ unsigned char *rdb_listpack_read(struct rdb_reader *r) {
     return rdb_listpack_read_as(r, copy_either_format);
 }
 
-void rdb_listpack_write_current(struct rdb_writer *w, const unsigned char *lp) {
+void rdb_listpack_write_short(struct rdb_writer *w, const unsigned char *lp) {
     struct bytes block = bytes_of(lp, listpack_bytes(lp));
-    struct buf current = {0};
+    struct buf shortened = {0};
     if (listpack_has_ambiguous(lp)) {
-        replace_backlens(block, LEGACY_BACKLEN_START, CURRENT_BACKLEN_START, &current);
-        block = buf_bytes(&current);
+        replace_backlens(block, LEGACY_BACKLEN_START, SHORT_BACKLEN_START, &shortened);
+        block = buf_bytes(&shortened);
     }
     rdb_writer_string(w, block);
-    buf_deinit(&current);
+    buf_deinit(&shortened);
 }

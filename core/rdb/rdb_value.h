@@ -35,9 +35,10 @@ enum rdb_target {
     RDB_TARGET_VALKEY = 1 << 2,  /* like REPLICA, with Valkey 9's encoding of field TTLs; not for rdb_dump */
 
     /* These matter only for a value that has no form for all readers (rdb_type_ops.is_ambiguous). Without them, it gets
-     * the current format of listpacks, in the newest RDB version that Redis and Valkey share. */
-    RDB_TARGET_LEGACY = 1 << 3,    /* the legacy format */
-    RDB_TARGET_REDIS_8_8 = 1 << 4, /* the current format, in an RDB version that no older Redis loads */
+     * the legacy format of listpacks (rdb_listpack.h). */
+    RDB_TARGET_SHORT = 1 << 3, /* the short format, in the newest RDB version that Redis and Valkey share */
+    RDB_TARGET_REDIS_8_8 =
+        1 << 4, /* the short format, in the RDB version under which Redis 8.8 to 8.12 all load it */
 };
 
 struct rdb_hash_cursor {

@@ -140,7 +140,7 @@ def copy_every_way(stack, source, program, values):
         wanted = source.read(values)
         # These two follow docs/guides/MIGRATION.md#going-back. Replication needs neither.
         in_files = [value for value in values if not (reader.is_valkey and "hpexpireat" in value.needs())]
-        for_files = {"rdb-stream-format": "legacy" if reader.version < ((9, 1) if reader.is_valkey else (8, 8)) else "auto"}
+        for_files = {"rdb-stream-format": "current" if reader.version[:2] == ((9, 1) if reader.is_valkey else (8, 8)) else "auto"}
 
         source.configure(for_files)
         reader.restore_from(source, in_files)

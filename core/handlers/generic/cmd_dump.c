@@ -20,8 +20,8 @@
 enum { DUMP_COPIES = 3 }; /* the payload, the reply, and room for their buffers to grow */
 
 enum rdb_target cmd_dump_target(const struct config *config) {
-    return config_snapshots(config)->rdb_stream_format == LISTPACK_FORMAT_LEGACY ? RDB_TARGET_LEGACY
-                                                                                 : RDB_TARGET_PORTABLE;
+    return config_snapshots(config)->rdb_stream_format == LISTPACK_FORMAT_CURRENT ? RDB_TARGET_SHORT
+                                                                                  : RDB_TARGET_PORTABLE;
 }
 
 /* DUMP key. As in Redis, the payload does not name the value's linked keys (core/exec/key_links.h). */

@@ -74,8 +74,8 @@ static void write_id(struct rdb_writer *w, struct stream_id id) {
     rdb_writer_length(w, id.seq);
 }
 
-static bool needs_current_format(const struct stream *s, enum rdb_target target) {
-    return !(target & (RDB_TARGET_BASALT | RDB_TARGET_LEGACY)) && stream_may_be_ambiguous(s);
+static bool wants_short_format(enum rdb_target target) {
+    return target & (RDB_TARGET_SHORT | RDB_TARGET_REDIS_8_8);
 }
 
 static void write_node(struct rdb_writer *w, const struct stream_node *node, const struct rdb_saver *saver) {
@@ -83,10 +83,10 @@ static void write_node(struct rdb_writer *w, const struct stream_node *node, con
     unsigned char raw[ID_BYTES];
     id_raw(node->first, raw);
     rdb_writer_string(w, bytes_of(raw, sizeof raw));
-    if (saver->target & (RDB_TARGET_BASALT | RDB_TARGET_LEGACY))
-        rdb_writer_string(w, bytes_of(lp, listpack_bytes(lp)));
+    if (wants_short_format(saver->target))
+        rdb_listpack_write_short(w, lp);
     else
-        rdb_listpack_write_current(w, lp);
+        rdb_writer_string(w, bytes_of(lp, listpack_bytes(lp)));
 }
 
 static void write_counts(struct rdb_writer *w, const struct stream *s) {
@@ -285,12 +285,12 @@ static bool has_released(const struct stream *s) {
 /* The oldest lossless encoding. Portable output drops consumer active times rather than use a newer one. */
 static enum rdb_type stream_type_of(const struct entry *e, enum rdb_target target) {
     const struct stream *s = stream_of(e);
-    bool is_current = needs_current_format(s, target);
-    if (has_released(s) || (is_current && (s->idmp != NULL || (target & RDB_TARGET_REDIS_8_8))))
+    bool is_short = wants_short_format(target) && stream_may_be_ambiguous(s);
+    if (has_released(s) || (is_short && (s->idmp != NULL || (target & RDB_TARGET_REDIS_8_8))))
         return RDB_STREAM_LISTPACKS_5;
     if (s->idmp != NULL || target == RDB_TARGET_BASALT)
         return RDB_STREAM_LISTPACKS_4;
-    return is_current ? RDB_STREAM_LISTPACKS_3 : RDB_STREAM_LISTPACKS_2;
+    return is_short ? RDB_STREAM_LISTPACKS_3 : RDB_STREAM_LISTPACKS_2;
 }
 
 /* ---- saving as commands ---- */

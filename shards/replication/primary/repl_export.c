@@ -98,10 +98,10 @@ struct repl_export *repl_export_open(struct shard *shard, const struct slot_set 
     source->on_begin = on_begin;
     source->ctx = ctx;
     snapshot->fd = -1;
-    snapshot->target =
-        RDB_TARGET_REPLICA |
-        (repl_level_is_basalt(level) ? RDB_TARGET_LEGACY
-                                     : RDB_TARGET_REDIS_8_8 | cmd_dump_target(shard->server->config));
+    bool may_need_short =
+        level == REPL_LEVEL_REDIS_8 &&
+        config_snapshots(shard->server->config)->rdb_stream_format != LISTPACK_FORMAT_LEGACY;
+    snapshot->target = RDB_TARGET_REPLICA | (may_need_short ? RDB_TARGET_REDIS_8_8 : RDB_TARGET_PORTABLE);
     snapshot->slots = slots;
     snapshot->is_uncompressed = true;
     snapshot->on_begin = on_begin != NULL ? on_snapshot_begin : NULL;

@@ -417,8 +417,8 @@ static bool can_join(const struct repl_session *session, const struct repl_sessi
     const struct repl_replica *a = &session->replica, *b = &first->replica;
     return a->state == REPL_STATE_WAITING && a->peer.level == b->peer.level &&
            a->peer.has_eof == b->peer.has_eof && a->is_tool == b->is_tool &&
-           a->peer.has_current_listpacks == b->peer.has_current_listpacks &&
-           a->is_level_assumed == b->is_level_assumed &&
+           a->peer.needs_short_listpacks == b->peer.needs_short_listpacks &&
+           a->peer.is_identified == b->peer.is_identified && a->is_level_assumed == b->is_level_assumed &&
            repl_sender__is_waiting(session) == repl_sender__is_waiting(first);
 }
 
