@@ -5,10 +5,11 @@
 #include "core/base/min_max.h"
 #include "core/config/sections/network.h"
 #include "core/io/io_system.h"
+#include "net/outbound.h"
 
-#include <arpa/inet.h>
 #include <errno.h>
 #include <grp.h>
+#include <netdb.h>
 #include <netinet/in.h>
 #include <netinet/tcp.h>
 #include <stdio.h>
@@ -21,6 +22,8 @@
 enum { LISTENER_TRIES_MAX = 100, LISTENER_RETRY_NS = 5000000 };
 
 enum { LISTENER_GROUP_BYTES = 64 << 10 }; /* for a group's entry, with the names of its members */
+
+#define LISTENER_UNRESOLVED "is not an IP address, and cannot be resolved as a hostname"
 
 static enum err listener_fail(int e, int fd, const char *what, const char *where, int port, char *why,
                               size_t why_size) {
@@ -38,30 +41,6 @@ static void listener_set(int fd, int level, int name, int value) {
     (void)setsockopt(fd, level, name, &value, sizeof value);
 }
 
-static bool listener_address(const char *text, int port, struct sockaddr_storage *address, socklen_t *len) {
-    memset(address, 0, sizeof *address);
-    struct sockaddr_in *in = (struct sockaddr_in *)(void *)address;
-    struct sockaddr_in6 *in6 = (struct sockaddr_in6 *)(void *)address;
-    text += text[0] == '-';
-    if (strcmp(text, "localhost") == 0)
-        text = "127.0.0.1";
-    const char *v4 = strcmp(text, "*") == 0 ? "0.0.0.0" : text;
-    const char *v6 = strcmp(text, "::*") == 0 ? "::" : text;
-    if (inet_pton(AF_INET, v4, &in->sin_addr) == 1) {
-        in->sin_family = AF_INET;
-        in->sin_port = htons((uint16_t)port);
-        *len = sizeof *in;
-        return true;
-    }
-    if (inet_pton(AF_INET6, v6, &in6->sin6_addr) == 1) {
-        in6->sin6_family = AF_INET6;
-        in6->sin6_port = htons((uint16_t)port);
-        *len = sizeof *in6;
-        return true;
-    }
-    return false;
-}
-
 /* Sets the options that decide whether bind succeeds. */
 static int listener_tcp_socket(int family) {
     int fd = socket(family, SOCK_STREAM | SOCK_CLOEXEC | SOCK_NONBLOCK, 0);
@@ -72,25 +51,65 @@ static int listener_tcp_socket(int family) {
     return fd;
 }
 
-/* Binds without listening, so that no client can connect. Returns 0 or the errno; -1 for a wrong address. */
-static int listener_probe(const char *address, int port) {
-    struct sockaddr_storage where;
-    socklen_t len;
-    if (!listener_address(address, port, &where, &len))
-        return -1;
-    int fd = listener_tcp_socket(where.ss_family);
-    int error = fd < 0 || bind(fd, (struct sockaddr *)&where, len) != 0 ? errno : 0;
+/* Binds without listening, so that no client can connect. Returns 0 or the errno. */
+static int listener_try(const struct sockaddr *where, socklen_t len) {
+    int fd = listener_tcp_socket(where->sa_family);
+    int error = fd < 0 || bind(fd, where, len) != 0 ? errno : 0;
     if (fd >= 0)
         close(fd);
     return error;
 }
 
+static bool listener_is_missing(int error) {
+    return error == EADDRNOTAVAIL || error == EAFNOSUPPORT;
+}
+
+/* Of the addresses of a name, takes the first that this host has. As in Redis, IPv4 is preferred. */
+static const struct addrinfo *listener_choose(const struct addrinfo *found) {
+    const struct addrinfo *best = NULL;
+    for (const struct addrinfo *a = found; a != NULL; a = a->ai_next) {
+        bool is_better = best == NULL || (a->ai_family == AF_INET && best->ai_family != AF_INET);
+        if (is_better && !listener_is_missing(listener_try(a->ai_addr, a->ai_addrlen)))
+            best = a;
+    }
+    return best != NULL ? best : found;
+}
+
+/* False if the text is no IP address and cannot be resolved. Blocks while it looks up a hostname. */
+static bool listener_address(const char *text, int port, struct sockaddr_storage *address, socklen_t *len) {
+    text += text[0] == '-';
+    const char *host = strcmp(text, "*") == 0           ? "0.0.0.0"
+                       : strcmp(text, "::*") == 0       ? "::"
+                       : strcmp(text, "localhost") == 0 ? "127.0.0.1"
+                                                        : text;
+    struct addrinfo hints = {.ai_flags = AI_NUMERICSERV, .ai_socktype = SOCK_STREAM}, *found;
+    if (!outbound_is_hostname(host)) /* a mistyped address is not worth a lookup */
+        hints.ai_flags |= AI_NUMERICHOST;
+    char service[sizeof "-2147483648"];
+    snprintf(service, sizeof service, "%d", port);
+    if (getaddrinfo(host, service, &hints, &found) != 0)
+        return false;
+    const struct addrinfo *chosen = found->ai_next != NULL ? listener_choose(found) : found;
+    memcpy(address, chosen->ai_addr, chosen->ai_addrlen);
+    *len = chosen->ai_addrlen;
+    freeaddrinfo(found);
+    return true;
+}
+
+/* Returns the result of listener_try; -1 for an address that cannot be resolved. */
+static int listener_probe(const char *address, int port) {
+    struct sockaddr_storage where;
+    socklen_t len;
+    return listener_address(address, port, &where, &len) ? listener_try((struct sockaddr *)&where, len) : -1;
+}
+
 const char *listener_check_address(const char *address) {
+    if (address[0] == '-')
+        return NULL;
     int error = listener_probe(address, 0);
     if (error < 0)
-        return "is not an IP address";
-    bool is_missing = error == EADDRNOTAVAIL || error == EAFNOSUPPORT;
-    return is_missing && address[0] != '-' ? "is not an address of this host" : NULL;
+        return LISTENER_UNRESOLVED;
+    return listener_is_missing(error) ? "is not an address of this host" : NULL;
 }
 
 bool listener_is_port_in_use(const char *address, int port) {
@@ -128,8 +147,8 @@ enum err listener_open_tcp(struct listener *listener, const char *address, int p
     bool is_valid = listener_address(address, port, &where, &len);
     address += address[0] == '-';
     if (!is_valid) {
-        snprintf(why, why_size, "'%s' is not an IP address", address);
-        return ERR_INVALID;
+        snprintf(why, why_size, "'%s' " LISTENER_UNRESOLVED, address);
+        return ERR_NO_ADDRESS;
     }
     int fd = listener_tcp_socket(where.ss_family);
     if (fd < 0)

@@ -16,7 +16,8 @@ struct listener {
     void *ctx;   /* for the accept handler */
 };
 
-/* Listens on an IP address, "*", "::*" or "localhost"; other names are not resolved. On failure writes the reason to
+/* Listens on an IP address, which may name an IPv6 zone, on "*" or "::*", or on one address of a hostname, whose lookup
+ * blocks. On failure writes the reason to
  * `why`. ERR_NO_ADDRESS means that the address is unavailable; as in Redis, the caller skips it if it has a leading
  * '-'. */
 enum err listener_open_tcp(struct listener *listener, const char *address, int port, int backlog, char *why,

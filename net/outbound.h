@@ -23,18 +23,31 @@ struct outbound_set {
     struct link all; /* all connections, also closing ones; must be empty before the io is closed */
 };
 
+enum { OUTBOUND_ADDRESSES_MAX = 16 };
+
+/* The IP addresses of a hostname, in the order in which they are tried. */
+struct outbound_addresses {
+    unsigned count;
+    char ips[OUTBOUND_ADDRESSES_MAX][INET6_ADDRSTRLEN];
+};
+
 /* Where and how to connect. */
 struct outbound_target {
-    char host[256];
+    char host[256];                      /* a hostname, which TLS announces (SNI), or an IP address */
+    struct outbound_addresses addresses; /* of `host`; none: it must be an IP address itself */
     int port;
     char source_ip[64];      /* local address to bind, which may name an IPv6 zone; empty: any */
     struct tls_context *tls; /* NULL: plain text */
-    const char *tls_host;    /* the name or address that the peer's certificate must have; NULL: any */
+    bool verifies_host;      /* the peer's certificate must be for `host` */
     bool resets_on_close;    /* see io_stream_reset_on_close */
 };
 
-/* Starts connecting without blocking, and gives the connection. NULL on failure, or if the host is not an IP address.
- * Only peer_connect calls it. */
+/* False for an IP address, and for an empty text. */
+bool outbound_is_hostname(const char *host);
+
+/* Starts connecting without blocking, and gives the connection. If an address is unreachable, refuses, or is silent for
+ * some seconds, the connection goes on to the next one, with all that was written. Only the failure of the last one is
+ * reported: by NULL if it is known at once, and otherwise by on_end. Only peer_connect calls it. */
 struct outbound *outbound_open(struct outbound_set *set, const struct outbound_target *to, void *ctx);
 
 /* Takes an accepted socket of a protocol between equals, writes the peer's IP address (INET6_ADDRSTRLEN) and gives the
@@ -45,8 +58,9 @@ void outbound_set_ctx(struct outbound *conn, void *ctx);
 /* The number of written bytes that wait for room in the socket. */
 size_t outbound_unsent_bytes(const struct outbound *conn);
 
-/* Writes the local IP address, in at most INET6_ADDRSTRLEN bytes. */
+/* Write the IP address of either end, in at most INET6_ADDRSTRLEN bytes. Both may change until data has arrived. */
 void outbound_local_ip(const struct outbound *conn, char *ip_out);
+void outbound_peer_ip(const struct outbound *conn, char *ip_out);
 
 /* Copies data into the write buffer, also while connecting. The caller limits how much is outstanding. */
 void outbound_write(struct outbound *conn, struct bytes data);

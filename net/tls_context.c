@@ -487,11 +487,24 @@ static SSL *new_connection(struct tls_context *context, enum tls_role role, unsi
     return ssl;
 }
 
+/* `name` may be NULL. RFC 6066 wants it without the final dot of an absolute name. */
+static bool announce_name(SSL *ssl, const char *name) {
+    if (name == NULL)
+        return true;
+    char relative[TLSEXT_MAXLEN_host_name + 1];
+    size_t len = strlen(name);
+    len -= len > 1 && name[len - 1] == '.';
+    snprintf(relative, sizeof relative, "%.*s", (int)len, name);
+    return SSL_set_tlsext_host_name(ssl, relative) == 1;
+}
+
 void tls_context_secure(struct tls_context *context, struct io *io, struct io_stream *stream,
-                        enum tls_role role, const char *host) {
+                        enum tls_role role, const struct tls_names *names) {
+    struct tls_names peer = names != NULL ? *names : (struct tls_names){0};
     unsigned steps_max;
     SSL *ssl = new_connection(context, role, &steps_max);
-    if (ssl && role != TLS_ROLE_ACCEPT_CLIENT && !require_name(context, ssl, host)) {
+    if (ssl && role != TLS_ROLE_ACCEPT_CLIENT &&
+        !(require_name(context, ssl, peer.required) && announce_name(ssl, peer.announced))) {
         SSL_free(ssl);
         ssl = NULL; /* the stream fails */
     }

@@ -53,11 +53,17 @@ void tls_context_tick(struct tls_context *context, const struct config *config, 
 struct tls_cert tls_context_cert(struct tls_context *context, const struct config *config,
                                  enum tls_cert_kind kind);
 
+/* The names of the server to which a connection leads. Either may be NULL. */
+struct tls_names {
+    const char *announced; /* a DNS name, for Server Name Indication */
+    const char *required;  /* a DNS name or an IP address */
+};
+
 /* Starts TLS on a stream that was just started (io_stream_secure). On the stream's thread. Unless the peer is a
  * client, its certificate must have a name from tls-expected-peer-name. If that directive is not set, it must be
- * for `host`, a DNS name or an IP address; NULL accepts any name. */
+ * for the required name, if there is one. `names` is NULL for an accepted connection. */
 void tls_context_secure(struct tls_context *context, struct io *io, struct io_stream *stream,
-                        enum tls_role role, const char *host);
+                        enum tls_role role, const struct tls_names *names);
 
 /* Like tls_context_secure, for a client's socket that has no event loop (io_tls_direct_begin). */
 bool tls_context_secure_direct(struct tls_context *context, struct io_stream *stream) ATTR_MUST_USE;

@@ -105,9 +105,10 @@ bool sentinel_link_open(struct sentinel_link *link, struct sentinel_node *node) 
     link->ping_sent_at = 0;
     if (!link->unanswered_at)
         link->unanswered_at = s->now;
-    if (node->address.ip[0])
-        link->socket = s->env->connect(s->ctx, link, node->address.ip, node->address.port,
-                                       s->tls_verify_hostnames ? node->address.host : NULL, link->local_ip);
+    const struct sentinel_address *address = &node->address;
+    struct sentinel_target to = {address->host, address->ip, address->port, s->tls_verify_hostnames};
+    if (address->ip[0])
+        link->socket = s->env->connect(s->ctx, link, &to, link->local_ip);
     if (!link->socket)
         return false;
     authenticate(link, node);

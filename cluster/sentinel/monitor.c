@@ -23,8 +23,16 @@ static bool may_load(const struct sentinel_node *node) {
     return node->role != SENTINEL_PRIMARY || node->report.acceptor.id != ACCEPTOR_STARTING;
 }
 
+/* Of a hostname's addresses, clients and replicas must be told the one that works. */
+static void note_ends(struct sentinel_node *node) {
+    const struct sentinel *s = node->link->sentinel;
+    if (s->env->get_ends != NULL)
+        s->env->get_ends(s->ctx, node->link->socket, node->address.ip, node->link->local_ip);
+}
+
 static void on_ping_reply(struct sentinel_node *node, struct bytes reply) {
     struct sentinel_link *link = node->link;
+    note_ends(node);
     bool is_pong = bytes_take_prefix(&reply, "+PONG");
     bool was_ok = link->ping_reply_at == link->ping_ok_at;
     link->ping_reply_at = link->sentinel->now;

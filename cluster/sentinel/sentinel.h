@@ -32,21 +32,30 @@ struct sentinel_script_exit {
     int code;   /* exit status, if signal is 0 */
 };
 
+struct sentinel_target {
+    const char *host; /* a hostname, or an IP address */
+    const char *ip;   /* by which the node is known */
+    int port;
+    bool verifies_host; /* with TLS, the peer's certificate must be for `host` */
+};
+
 struct sentinel_env {
     /* Returns a monotonic time that is not negative. The clock keeps running while the process is stopped. */
     int64_t (*now_ms)(void *ctx);
 
     /* Starts a TCP connection, writes its local address (SENTINEL_IP_SIZE) and gives a handle; NULL on failure. Until
      * `close`, the host reports input with sentinel_link_receive and failure with sentinel_link_close.
-     * With TLS, the peer's certificate must be for `tls_host`, unless that is NULL. */
-    void *(*connect)(void *ctx, struct sentinel_link *link, const char *ip, int port, const char *tls_host,
+     * If `ip` fails, the connection may go on to another address of `to->host`. */
+    void *(*connect)(void *ctx, struct sentinel_link *link, const struct sentinel_target *to,
                      char *local_ip_out);
+    /* Writes the addresses (SENTINEL_IP_SIZE) of a connection that has had input. NULL if they never change. */
+    void (*get_ends)(void *ctx, void *socket, char *peer_ip_out, char *local_ip_out);
     /* Copies the data. Allowed before the connection is established. */
     void (*send)(void *ctx, void *socket, struct bytes data);
     /* Closes the socket, and takes the handle. May be called from inside sentinel_link_receive. */
     void (*close)(void *ctx, void *socket);
-    /* Writes the address of a hostname (SENTINEL_IP_SIZE). If it is not known, or not yet, leaves ip_out unchanged. */
-    void (*resolve)(void *ctx, const char *host, bool may_block, char *ip_out);
+    /* Writes an address of a hostname to `ip` (SENTINEL_IP_SIZE), unless that is one already or none is known yet. */
+    void (*resolve)(void *ctx, const char *host, bool may_block, char *ip);
 
     /* Stores the result of sentinel_export atomically. True only once it is durable. */
     bool (*save)(void *ctx);

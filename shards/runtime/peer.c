@@ -46,9 +46,12 @@ struct outbound *peer_connect(struct outbound_set *set, struct peer *peer, struc
     struct outbound *conn = outbound_open(set, &peer->target, ctx);
     if (conn != NULL || resolver == NULL)
         return conn;
-    char ip[INET6_ADDRSTRLEN] = "";
-    resolver_find_cached(resolver, peer->target.host, ip);
-    memcpy(peer->target.host, ip, sizeof ip);
+    resolver_find_cached(resolver, peer->target.host, &peer->target.addresses);
     bool must_wait = peer_kinds[peer->kind].needs_fresh_address && resolver->pending != 0;
     return must_wait ? NULL : outbound_open(set, &peer->target, ctx);
+}
+
+void peer_pin(struct peer *peer, const struct outbound *conn) {
+    peer->target.addresses.count = 1;
+    outbound_peer_ip(conn, peer->target.addresses.ips[0]);
 }

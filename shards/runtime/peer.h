@@ -26,8 +26,12 @@ struct peer peer_of_node(const struct shard *shard, enum peer_kind kind,
 
 /* Starts connecting without blocking, on the thread of set->io, and gives the connection. NULL on failure.
  *
- * If `resolver` is NULL, the host must be an IP address, and `peer` is only read. Otherwise a hostname in `peer` is
- * replaced by its address, or by "" if none is known. While resolver->pending is not 0, a failure is not final: the
- * caller may try again with the name. */
+ * If `resolver` is NULL, the host must be an IP address or come with its addresses, and `peer` is only read. Otherwise
+ * the known addresses of a hostname are added to `peer`. While it is being looked up, a failure is not final: the
+ * caller may try again. */
 struct outbound *peer_connect(struct outbound_set *set, struct peer *peer, struct resolver *resolver,
                               void *ctx);
+
+/* Makes further connections to `peer` lead to the address from which `conn` has received data. A hostname may stand for
+ * several servers. */
+void peer_pin(struct peer *peer, const struct outbound *conn);

@@ -24,10 +24,10 @@ static int64_t env_now(void *ctx) {
     return ((struct rig *)ctx)->now;
 }
 
-static void *env_connect(void *ctx, struct sentinel_link *link, const char *ip, [[maybe_unused]] int port,
-                         [[maybe_unused]] const char *tls_host, char *local_ip_out) {
+static void *env_connect(void *ctx, struct sentinel_link *link, const struct sentinel_target *to,
+                         char *local_ip_out) {
     struct rig *rig = ctx;
-    snprintf(local_ip_out, SENTINEL_IP_SIZE, "%s", ip);
+    snprintf(local_ip_out, SENTINEL_IP_SIZE, "%s", to->ip);
     for (int i = 0; i < SOCKETS; i++) {
         if (!rig->sockets[i]) {
             rig->sockets[i] = link;

@@ -96,17 +96,17 @@ static int64_t env_now(void *ctx) {
     return ((struct host *)ctx)->world->now;
 }
 
-static void *env_connect(void *ctx, struct sentinel_link *link, const char *ip, int port,
-                         [[maybe_unused]] const char *tls_host, char *local_ip_out) {
+static void *env_connect(void *ctx, struct sentinel_link *link, const struct sentinel_target *target,
+                         char *local_ip_out) {
     struct world *w = ((struct host *)ctx)->world;
-    struct host *to = &w->hosts[port - 1];
+    struct host *to = &w->hosts[target->port - 1];
     int i = 0;
     while (i < w->conn_count && w->conns[i].from)
         i++;
     must(i < CONNS_MAX);
     w->conn_count += i == w->conn_count;
     w->conns[i] = (struct conn){.from = ctx, .to = to, .link = link, .is_reset = !to->is_alive};
-    snprintf(local_ip_out, SENTINEL_IP_SIZE, "%s", ip);
+    snprintf(local_ip_out, SENTINEL_IP_SIZE, "%s", target->ip);
     return &w->conns[i];
 }
 

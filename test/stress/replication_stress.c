@@ -181,9 +181,11 @@ static void look_up_hosts([[maybe_unused]] struct shard *shard, struct message *
     enum { HOSTS = 200 }; /* more than may be pending at once */
     struct lookups *lookups = CONTAINER_OF(message, struct lookups, message);
     for (unsigned i = lookups->found; i < HOSTS; i++) {
-        char host[INET6_ADDRSTRLEN], ip[INET6_ADDRSTRLEN] = "";
+        char host[INET6_ADDRSTRLEN];
+        struct outbound_addresses addresses = {0};
+        const char *ip = addresses.ips[0];
         snprintf(host, sizeof host, "127.0.0.%u", i);
-        resolver_find_cached(&lookups->resolver, host, ip);
+        resolver_find_cached(&lookups->resolver, host, &addresses);
         lookups->found += ip[0] != '\0' && i == lookups->found;
         lookups->wrong += ip[0] != '\0' && strcmp(ip, host) != 0;
     }

@@ -101,7 +101,7 @@ static void resolve_names(struct gossip_host *host) {
     struct gossip_name *names = host->names.items;
     size_t kept = 0;
     for (size_t i = 0; i < host->names.count; i++) {
-        resolver_find_cached(&host->resolver, names[i].host, names[i].ip);
+        resolver_find_cached(&host->resolver, names[i].host, &names[i].addresses);
         if (gossip_host__now_ms(host) - names[i].wanted_ms < NAME_KEEP_MS)
             names[kept++] = names[i];
     }

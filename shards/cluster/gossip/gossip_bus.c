@@ -20,26 +20,26 @@ enum { KEEPALIVE_S = 30 };
 
 /* ---- gossip_env ---- */
 
-/* Returns the last known address of a hostname, which may be empty, and asks shard 0 to refresh it. */
-static const char *find_ip(struct gossip_host *host, const char *name) {
+/* Returns the last known addresses of a hostname, if any, and asks shard 0 to refresh them. */
+static struct outbound_addresses find_addresses(struct gossip_host *host, const char *name) {
     struct gossip_name *names = host->names.items, added = {.wanted_ms = gossip_host__now_ms(host)};
-    if (strchr(name, ':') || name[strspn(name, "0123456789.")] == '\0')
-        return name;
     for (size_t i = 0; i < host->names.count; i++) {
         if (strcmp(names[i].host, name) == 0) {
             names[i].wanted_ms = added.wanted_ms;
-            return names[i].ip;
+            return names[i].addresses;
         }
     }
     memcpy(added.host, name, strlen(name));
     DYNARRAY_PUSH(&host->names, added);
-    return "";
+    return added.addresses;
 }
 
 static void *env_connect(void *ctx, struct gossip_link *link, const struct bus_address *to) {
     struct gossip_host *host = ctx;
     struct peer peer = host->any_node;
-    snprintf(peer.target.host, sizeof peer.target.host, "%s", find_ip(host, to->ip));
+    snprintf(peer.target.host, sizeof peer.target.host, "%s", to->ip);
+    if (outbound_is_hostname(to->ip))
+        peer.target.addresses = find_addresses(host, to->ip);
     peer.target.port = to->bus_port;
     return peer_connect(&host->sockets, &peer, NULL, link);
 }

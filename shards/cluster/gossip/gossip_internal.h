@@ -54,7 +54,8 @@ struct gossip_record {
 
 /* A node's cluster-announce-ip that is a hostname. The bus thread asks, and shard 0 resolves. */
 struct gossip_name {
-    char host[BUS_IP_SIZE], ip[BUS_IP_SIZE];
+    char host[BUS_IP_SIZE];
+    struct outbound_addresses addresses;
     int64_t wanted_ms; /* when the bus thread last asked for the address */
 };
 

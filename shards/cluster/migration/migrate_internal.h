@@ -73,7 +73,7 @@ struct migrate_queue {
     int64_t free_until_ns; /* before this time, they ignore it */
     struct peer_pool pool;
     struct outbound_set sockets;
-    struct resolver resolver;
+    struct resolver resolver; /* also for the sources of slot migrations */
 };
 
 /* ---- cmd_migrate.c: the client's shard ---- */

@@ -14,6 +14,7 @@
 #include "core/base/time_units.h"
 #include "core/config/sections/memory.h"
 #include "core/config/sections/replication.h"
+#include "shards/cluster/migration/migrate_internal.h"
 #include "shards/cluster/migration/slot_internal.h"
 #include "shards/request/gate/gate.h"
 #include "shards/request/inflight/reply.h"
@@ -68,10 +69,14 @@ static void on_source_end(void *ctx) {
     socket->channel->is_closed = true;
 }
 
-static void run_socket(struct slot_importer *importer, struct import_socket *socket, size_t buffer_bytes) {
+static void run_socket(struct shard *shard, struct slot_importer *importer, struct import_socket *socket,
+                       size_t buffer_bytes) {
+    struct resolver *resolver = &shard->migration->queue->resolver;
     struct slot_import_channel *channel = socket->channel;
     if (socket->outbound == NULL && channel->output.len != 0) {
-        socket->outbound = peer_connect(&importer->set, &importer->source, NULL, socket);
+        socket->outbound = peer_connect(&importer->set, &importer->source, resolver, socket);
+        if (socket->outbound == NULL && resolver_is_pending(resolver, importer->source.target.host))
+            return;
         channel->is_closed = socket->outbound == NULL;
     }
     if (socket->outbound != NULL && !channel->is_closed) {
@@ -281,8 +286,8 @@ bool slot_importer__run(struct shard *shard, struct slot_importer *importer) {
         slot_import_poll(import, shard->engine.config, migration__now_ms(shard));
     if (slot_task_has_ended(import->task))
         return try_end_import(shard, importer, is_idle);
-    run_socket(importer, &importer->sockets[SLOT_IMPORT_MAIN], STREAM_BUFFER_BYTES);
-    run_socket(importer, &importer->sockets[SLOT_IMPORT_SNAPSHOT], SNAPSHOT_BUFFER_BYTES);
+    run_socket(shard, importer, &importer->sockets[SLOT_IMPORT_MAIN], STREAM_BUFFER_BYTES);
+    run_socket(shard, importer, &importer->sockets[SLOT_IMPORT_SNAPSHOT], SNAPSHOT_BUFFER_BYTES);
     outbound_flush(&importer->set);
     if (routable_input(shard, importer) != NULL && !eviction_is_behind(memory_limits_of(shard, 0)))
         migration__wake(shard);

@@ -63,7 +63,8 @@ struct node_calls {
     struct link peers;
     bool has_turns; /* a waiting call may be able to start */
     struct outbound_set sockets;
-    struct task alarm; /* wakes the shard for a delayed call */
+    struct resolver resolver; /* a node's cluster-announce-ip may be a hostname */
+    struct task alarm;        /* wakes the shard for a delayed call */
 };
 
 static int64_t now_ms(const struct shard *shard) {
@@ -222,6 +223,7 @@ static struct node_peer *open_peer(struct shard *shard, const struct node_call *
                                      .kind = PEER_NODE_CALL,
                                      .ops = &ops,
                                      .sockets = &shard->node_calls->sockets,
+                                     .resolver = &shard->node_calls->resolver,
                                      .counts_as_clients = true}; /* I4 */
     link_init_head(&peer->conns.idle);
     link_init_head(&peer->busy);
@@ -265,6 +267,12 @@ static void send_call(struct shard *shard, struct node_peer *peer, struct node_c
     bool has_room = can_get_socket(shard, peer, call);
     if (has_room && !atomic_load(&shard->server->is_stopping))
         call->socket = open_socket(shard, peer);
+    if (call->socket == NULL && has_room &&
+        resolver_is_pending(&shard->node_calls->resolver, call->node.ip)) {
+        call->send_at_ms = now_ms(shard) + 1;
+        link_push_back(&shard->node_calls->unsent, &call->link);
+        return;
+    }
     if (call->socket == NULL) {
         end_call(shard, call, has_room ? NODE_CALL_UNREACHABLE : NODE_CALL_REFUSED);
         return;
@@ -421,10 +429,13 @@ void node_call_init_shard(struct shard *shard) {
     link_init_head(&calls->ended);
     link_init_head(&calls->peers);
     link_init_head(&calls->sockets.all);
+    resolver_init(&calls->resolver, shard);
     calls->alarm.step = ring_alarm;
 }
 
 void node_call_deinit_shard(struct shard *shard) {
+    if (shard->node_calls != NULL)
+        resolver_deinit(&shard->node_calls->resolver);
     mem_free(shard->node_calls);
 }
 
@@ -434,5 +445,5 @@ void node_call_stop(struct shard *shard) {
         return;
     node_call_tick(shard);
     SHARD_WAIT_UNTIL(shard, link_is_empty(&calls->unsent) && link_is_empty(&calls->ended) &&
-                                link_is_empty(&calls->sockets.all));
+                                link_is_empty(&calls->sockets.all) && calls->resolver.pending == 0);
 }

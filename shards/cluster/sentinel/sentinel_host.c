@@ -84,15 +84,34 @@ static void on_link_end(void *link) {
 
 static const struct outbound_ops link_ops = {.on_data = on_link_data, .on_end = on_link_end};
 
-static void *env_connect(void *ctx, struct sentinel_link *link, const char *ip, int port,
-                         const char *tls_host, char *local_ip_out) {
+/* The address by which the node is known comes first. The other addresses of its hostname follow in their order. */
+static struct outbound_addresses list_addresses(struct sentinel_host *host,
+                                                const struct sentinel_target *to) {
+    struct outbound_addresses found = {0}, list = {.count = 1};
+    snprintf(list.ips[0], sizeof list.ips[0], "%s", to->ip);
+    if (outbound_is_hostname(to->host))
+        resolver_find_cached(&host->resolver, to->host, &found);
+    for (unsigned i = 0; i < found.count && list.count < OUTBOUND_ADDRESSES_MAX; i++)
+        if (strcmp(found.ips[i], to->ip) != 0)
+            memcpy(list.ips[list.count++], found.ips[i], sizeof found.ips[i]);
+    return list;
+}
+
+static void *env_connect(void *ctx, struct sentinel_link *link, const struct sentinel_target *to,
+                         char *local_ip_out) {
     struct sentinel_host *host = ctx;
-    struct peer peer = peer_at(host->server->shards[0], PEER_SENTINEL_LINK, ip, port);
-    peer.target.tls_host = tls_host;
+    struct peer peer = peer_at(host->server->shards[0], PEER_SENTINEL_LINK, to->host, to->port);
+    peer.target.addresses = list_addresses(host, to);
+    peer.target.verifies_host = to->verifies_host;
     struct outbound *conn = peer_connect(&host->links, &peer, NULL, link);
     if (conn)
         outbound_local_ip(conn, local_ip_out);
     return conn;
+}
+
+static void env_get_ends([[maybe_unused]] void *ctx, void *socket, char *peer_ip_out, char *local_ip_out) {
+    outbound_peer_ip(socket, peer_ip_out);
+    outbound_local_ip(socket, local_ip_out);
 }
 
 static void env_send([[maybe_unused]] void *ctx, void *socket, struct bytes data) {
@@ -103,12 +122,27 @@ static void env_close([[maybe_unused]] void *ctx, void *socket) {
     outbound_close(socket);
 }
 
-static void env_resolve(void *ctx, const char *name, bool may_block, char *ip_out) {
+/* Sentinels recognise a node by its address, so it keeps one for as long as its name has it. A new one is IPv4 if
+ * possible: a node with a dual-stack name such as localhost often listens only there, and may be down now. */
+static const char *choose_address(const struct outbound_addresses *found, const char *current) {
+    for (unsigned i = 0; i < found->count; i++)
+        if (strcmp(found->ips[i], current) == 0)
+            return found->ips[i];
+    for (unsigned i = 0; i < found->count; i++)
+        if (strchr(found->ips[i], ':') == NULL)
+            return found->ips[i];
+    return found->ips[0];
+}
+
+static void env_resolve(void *ctx, const char *name, bool may_block, char *ip) {
     struct sentinel_host *host = ctx;
+    struct outbound_addresses found = {0};
     if (may_block || host == NULL) /* sentinel_host_check has no host */
-        resolver_find_blocking(name, ip_out);
+        resolver_find_blocking(name, &found);
     else
-        resolver_find_cached(&host->resolver, name, ip_out);
+        resolver_find_cached(&host->resolver, name, &found);
+    if (found.count != 0)
+        memcpy(ip, choose_address(&found, ip), INET6_ADDRSTRLEN);
 }
 
 /* Writes the current state into the text `old_text` of the configuration file, and stores the result in host->file.
@@ -207,6 +241,7 @@ static void env_script_kill([[maybe_unused]] void *ctx, int pid) {
 static const struct sentinel_env env = {
     .now_ms = env_now_ms,
     .connect = env_connect,
+    .get_ends = env_get_ends,
     .send = env_send,
     .close = env_close,
     .resolve = env_resolve,

@@ -220,8 +220,9 @@ bool replica_link_connect(struct shard *shard) {
     replica->socket = peer_connect(&replica->sockets, &replica->primary, &replica->resolver, shard);
     if (replica->socket == NULL && replica->resolver.pending == 0) {
         replica->connect_at_ms = repl_now_ms(shard) + RETRY_MS;
-        replica_link__report(shard, replica->primary.target.host[0] ? "cannot connect"
-                                                                    : "cannot resolve the hostname");
+        replica_link__report(shard, replica->primary.target.addresses.count != 0
+                                        ? "cannot connect"
+                                        : "cannot resolve the hostname");
     }
     return replica->socket != NULL;
 }
@@ -466,6 +467,7 @@ static void handle_event(struct shard *shard, enum repl_event event) {
     const struct repl_handshake *h = &replica->handshake;
     switch (event) {
     case REPL_EVENT_STREAMS:
+        peer_pin(&replica->primary, replica->socket);
         replica->streams = replica_streams__open(shard, h, &replica->primary);
         replica->state_since_ms = repl_now_ms(shard);
         break;

@@ -122,7 +122,7 @@ struct replica {
     struct outbound_set sockets;
     struct outbound *socket; /* NULL unless the state is HANDSHAKE, SYNC or UP */
     struct resolver resolver;
-    struct peer primary; /* as this link has reached it, by IP address */
+    struct peer primary; /* as this link has reached it */
     struct repl_handshake handshake;
     struct repl_compressed compressed; /* the input before `stream` */
     struct repl_stream stream;

@@ -38,7 +38,7 @@ def test_check_config_lists_everything_at_once(tmp_path):
 @pytest.mark.parametrize("options, error", [
     ("--logfile /missing/log", "logfile: cannot write"),
     ("--bind 127.0.0.1 999.1.1.1", "bind: '999.1.1.1'"),
-    ("--metrics-port 9121 --metrics-bind nonsense", "metrics-bind: 'nonsense'"),
+    ("--metrics-port 9121 --metrics-bind non..sense", "metrics-bind: 'non..sense'"),
     ("--bind 192.0.2.1", "bind: '192.0.2.1' is not an address of this host"),
     ("--metrics-port 9121 --metrics-bind 192.0.2.1", "metrics-bind: '192.0.2.1'"),
     ("--unixsocket " + "s" * 108, "too long"),
