@@ -132,7 +132,7 @@ def read_head(source, head, start, end):
 # ---- rules over the source text: each yields (path, line, message)
 
 
-TOP_LEVEL = ("core", "shards", "net", "persist", "cluster", "bench", "test", "cmake", "docs", "findings", "CMakeLists.txt",
+TOP_LEVEL = ("core", "shards", "net", "persist", "cluster", "bench", "test", "cmake", "docs", "CMakeLists.txt",
              "CMakePresets.json", "README.md", "CHANGELOG.md", "LICENSE")
 
 

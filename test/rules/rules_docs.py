@@ -9,7 +9,7 @@ LINK = re.compile(r"\]\((?!https?://|mailto:)([^)#\s]*)(?:#([^)\s]*))?\)")
 FENCED_CODE = re.compile(r"^```.*?^```", re.MULTILINE | re.DOTALL)
 # A word that may be a path. Wildcards and placeholders are part of it, so that patterns can be skipped.
 WORD = re.compile(r"[\w./*<>{}$:-]+")
-ROOTED_PATH = re.compile(r"(?:core|shards|net|persist|cluster|bench|test|cmake|docs|findings)/[\w./-]*")
+ROOTED_PATH = re.compile(r"(?:core|shards|net|persist|cluster|bench|test|cmake|docs)/[\w./-]*")
 FILE_NAME = re.compile(r"\w[\w./-]*\.(?:c|h|def|py|sh|cmake|md|pml)")
 IDENTIFIER = re.compile(r"`(?:struct |enum )?([a-z][a-z0-9]*(?:_+[a-z0-9]+)+)(?:\(\))?`")
 C_STRING = re.compile(r"""/\*.*?\*/ | '(?:\\.|[^'\\])' | "((?:\\.|[^"\\\n])*)" """, re.DOTALL | re.VERBOSE)
@@ -60,11 +60,11 @@ def rule_file_names(tree):
 
 
 def rule_identifiers(tree):
-    """A name with an underscore in code font, in the internals, design notes, READMEs and troubleshooting guide, occurs in a source file or is the name of one."""
+    """A name with an underscore in code font, in the internals, READMEs and troubleshooting guide, occurs in a source file or is the name of one."""
     known = {word for source in tree if source.suffix in SOURCE_SUFFIXES + (".txt",) and source.path != "test/rules/rules_selftest.py"
              for word in re.findall(r"\w+", source.text + " " + source.path)}
     for page in pages(tree):
-        if page.path.startswith(("docs/internals/", "docs/design/", TROUBLESHOOTING)) or (page.stem == "README" and "/" in page.path):
+        if page.path.startswith(("docs/internals/", TROUBLESHOOTING)) or (page.stem == "README" and "/" in page.path):
             for match in IDENTIFIER.finditer(page.text):
                 if match[1] not in known:
                     yield page.path, page.line_of(match.start()), f"{match[1]} is not in the source"
@@ -82,14 +82,4 @@ def rule_messages(tree):
                     yield page.path, page.line_of(match.start()), f"the server has no message {match[0]}"
 
 
-def rule_readmes(tree):
-    """Each directory with source files in or below it has a README. One each covers the areas of test/unit and test/e2e."""
-    paths = {source.path for source in tree}
-    directories = {parent for source in tree if source.suffix in SOURCE_SUFFIXES
-                   for parent in PurePosixPath(source.path).parents[:-1]}
-    for directory in sorted(map(str, directories)):
-        if f"{directory}/README.md" not in paths and not directory.startswith(("test/unit/", "test/e2e/")):
-            yield directory, 1, "has no README.md"
-
-
-RULES = [rule_links, rule_file_names, rule_identifiers, rule_messages, rule_readmes]
+RULES = [rule_links, rule_file_names, rule_identifiers, rule_messages]

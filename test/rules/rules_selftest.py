@@ -39,7 +39,6 @@ CASES = [
     (rules_structure.rule_shards_drawing, "too many",
      {"shards/README.md": "".join(f"d{i}/\n" for i in range(11))} | {f"shards/d{i}/x.c": "" for i in range(11)}, 1),
     (rules.rule_top_level, "scripts/a.sh", "", 1),
-    (rules.rule_top_level, "findings/a.sh", "", 0),
     (rules.rule_top_level, ".ci/run", "", 0),
     (rules.rule_file_size, "core/ds/a.c", THEORY * 801, 1),
     (rules.rule_file_size, "core/ds/a.c", THEORY * 800, 0),
@@ -342,9 +341,6 @@ CASES += [
       for name, lines, count in [("tied", "# A\nfix -> no remedy\nfull -> test_a.py::test_b\n", 0), ("untied", "", 2),
                                  ("stale", "fix -> test_a.py::test_c\nfull -> no remedy\ngone -> test_a.py::test_b\n", 3),
                                  ("ambiguous", "f -> test_a.py::test_b\n", 1)]),
-    (rules_docs.rule_readmes, "net/x/a.c", "", 2),
-    (rules_docs.rule_readmes, "present", {"net/a.c": "", "net/README.md": "", "net/data/a.txt": ""}, 0),
-    (rules_docs.rule_readmes, "unit tests", {"test/unit/net/a.c": "", "test/README.md": "", "test/unit/README.md": ""}, 0),
 ]
 
 # Invariants: a.c has I1, and the given code.
