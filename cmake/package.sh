@@ -1,6 +1,6 @@
 #!/bin/sh
 # Builds the release in build/release: the Debian packages basalt and basalt-redis-compat, the tarball, and SHA256SUMS.
-# docs/RELEASING.md lists the environment variables. Arguments are those of cpack.
+# Arguments are those of cpack.
 set -eu
 cd "$(dirname "$0")/.."
 

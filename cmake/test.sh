@@ -19,7 +19,7 @@ Installs missing packages, builds, and runs tests.
   area NAME   the tests with NAME in their path, on the debug build, for example: cmake/test.sh area lists
   --list      lists the stages
 
-docs/internals/TESTING.md describes the tests.
+docs/CONTRIBUTING.md describes the tests.
 USAGE
     exit 0
     ;;

@@ -1,5 +1,4 @@
-/* large_args.h: receives the large arguments of one command into blobs, which can become stored values
- * (docs/design/memory.md).
+/* large_args.h: receives the large arguments of one command into blobs, which can become stored values.
  *
  * In the query buffer an empty argument stands for each of them, so the command can be parsed again if it has to wait.
  * A blob is at most LARGE_ARGS_GROWTH times as large as the bytes received for it, so a length header reserves

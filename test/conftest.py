@@ -2,7 +2,7 @@
 
 `server` is shared: one process per shard count and backend, flushed and reset to its default configuration before each
 test. A test that needs its own options, restarts or kills uses `new_server`. Both fail the test and print the server log
-if the server crashed or reported an internal error. docs/internals/TESTING.md lists the environment variables.
+if the server crashed or reported an internal error.
 """
 
 import contextlib

@@ -1,4 +1,4 @@
-/* costs.h: what each step costs on a modelled core, in picoseconds. README.md says where the figures come from. */
+/* costs.h: what each step costs on a modelled core, in picoseconds. */
 #pragma once
 
 #include <stdint.h>

@@ -1,4 +1,4 @@
-/* main.c: basalt-model runs the real shards on modelled cores and reports their throughput (README.md). */
+/* main.c: basalt-model runs the real shards on modelled cores and reports their throughput. */
 #include "bench/model/cache.h"
 #include "bench/model/clients.h"
 #include "bench/model/costs.h"

@@ -1,5 +1,5 @@
 #!/usr/bin/python3
-"""Runs basalt-model (README.md). Every figure that it prints for the model is modelled, not timed.
+"""Runs basalt-model (main.c). Every figure that it prints for the model is modelled, not timed.
 
     bench/model/model.py table [--only REGEX] [--shards N ...] [--seeds N] [--write NAME]
     bench/model/model.py compare --baseline PROGRAM [--only REGEX] [--shards N ...] [--seeds N] [--write NAME]
@@ -46,12 +46,12 @@ WORKLOADS = {  # SET of random keys; 8 connections per shard, pipeline 16 and 75
     "64 connections, a stock replica": ("--connections 64 --replica --operations 2000000", POINTS),
     "64 connections, a Basalt replica": ("--connections 64 --basalt-replica --operations 4000000", POINTS),
 }
-# Balancing connections (docs/design/connections.md). Each client opens four and uses the first, so a quarter of the shards get all the work.
+# Balancing connections. Each client opens four and uses the first, so a quarter of the shards get all the work.
 # A run is far shorter than a real survey, so fast ticks and short periods let the moves finish during the warm-up.
 POOLS = "--command 'GET __key__' --idle 3 --pipeline 1 --keys 10000 --operations 100000 --balance-ms 2 -- --hz 500"
 for moves in ("yes", "no"):
     WORKLOADS[f"move-clients {moves}, one busy connection in four"] = (f"{POOLS} --move-clients {moves}", [8, 16])
-SMALL_BATCHES = {  # for `compare` and `scaling` (docs/design/messages.md)
+SMALL_BATCHES = {  # for `compare` and `scaling`
     "GET": "--command 'GET __key__'",
     "SET": "",
     "GET, Zipf": "--command 'GET __key__' --zipf",
@@ -67,7 +67,7 @@ QUEUES = {
     "SET": "",
     "SET beside 1 queue": "--queues 1",
 }
-# The last two are the best that predicting the keys, and sending each call to one shard, could reach (docs/design/scripts.md).
+# The last two are the best that predicting the keys, and sending each call to one shard, could reach.
 QUEUE_VARIANTS = {"Basalt": "", "Keys declared": "--declared", "Each queue on one shard": "-- --key-placement-prefixes q*:"}
 CALIBRATION_CONNECTIONS = 50
 

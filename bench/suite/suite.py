@@ -5,7 +5,7 @@
     bench/suite/suite.py FOLDER --only 'zset|stream' --state /tmp/zset.jsonl
 
 FOLDER holds the suite's YAML files. The ratio is the last server's CPU time per command divided by the best of the others.
-Each round is appended to the state file, and the same command continues an interrupted run. See README.md for the method."""
+Each round is appended to the state file, and the same command continues an interrupted run."""
 
 import contextlib
 import hashlib

@@ -1,7 +1,7 @@
 /* acceptor.c: a node's identity, promise and claim, and the rules that the other files of the state machine follow.
  *
  * This is Raft's election and membership protocol with the quorums of Flexible Paxos: a write needs the primary and
- * `needed` members, and an election all but `needed`. docs/design/failover.md explains where it differs from Raft.
+ * `needed` members, and an election all but `needed`.
  * elector.c shows why a proof suffices if these hold:
  *
  *   I1  a node acknowledges, or as a primary counts, only in the term that it has promised. Others see a promise only

@@ -1,4 +1,4 @@
-/* acceptor_record.h: what a data node states about its data (docs/design/failover.md). Pure functions.
+/* acceptor_record.h: what a data node states about its data. Pure functions.
  *
  * A *group* is a primary and its replicas. It gets a random name with its first term. A *term* is one primary's time
  * in office. Its high half counts elections and its low half is random, so that no two electors choose the same. Terms

@@ -1,4 +1,4 @@
-/* elector.h: who may replace a primary (docs/design/failover.md). Pure functions.
+/* elector.h: who may replace a primary. Pure functions.
  *
  * An *elector* is a sentinel, a cluster replica, or a primary that has no current term. It describes the nodes of the
  * group as it last saw them. All rules that use this description are here, so that all electors follow the same. */

@@ -4,7 +4,7 @@
  *       intersect, so an epoch has at most one winner.
  *   I2  A vote is refused to a replica whose claim is outdated, so the winner takes no slots from a newer owner,
  *       and does not replace a primary whose slots it has never heard of.
- *   I3  Under min-replicas-to-ack, the epoch follows the term (docs/design/failover.md). Unless an operator forces it,
+ *   I3  Under min-replicas-to-ack, the epoch follows the term. Unless an operator forces it,
  *       a replica asks for an epoch only with a proof for a term, and takes both in one step.
  *
  * A replica waits 0.5 to 1 s before it asks, and another second for each sibling with more data. The first election

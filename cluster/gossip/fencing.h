@@ -1,4 +1,4 @@
-/* fencing.h: the step before a replica asks for votes under min-replicas-to-ack (docs/design/failover.md). fencing.c
+/* fencing.h: the step before a replica asks for votes under min-replicas-to-ack. fencing.c
  * explains the terms. */
 #pragma once
 

@@ -1,4 +1,4 @@
-/* forecast.h: whether this node's shard could fail over now (docs/design/failover.md). */
+/* forecast.h: whether this node's shard could fail over now. */
 #pragma once
 
 #include "cluster/acceptor/elector.h"

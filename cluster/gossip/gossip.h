@@ -61,7 +61,7 @@ void gossip_free(struct gossip *g);
 /* Closes all bus links at once, as gossip_free does. */
 void gossip_disconnect(struct gossip *g);
 
-/* Makes this primary hand its slots to a replica that has reached `offset` (docs/design/failover.md); -1 withdraws the
+/* Makes this primary hand its slots to a replica that has reached `offset`; -1 withdraws the
  * request. Writes must be paused. Repeat the call until the role changes. Returns false once the handover has been
  * given up. */
 bool gossip_handover_request(struct gossip *g, int64_t offset);
@@ -110,7 +110,7 @@ struct gossip_progress {
 
 void gossip_report(struct gossip *g, const struct gossip_progress *progress);
 
-/* Why this node cannot serve (docs/design/failover.md). It is *unfit* if one of the first three fields is set, and else
+/* Why this node cannot serve. It is *unfit* if one of the first three fields is set, and else
  * *fit*. */
 struct gossip_fitness {
     bool is_failing;  /* the node refuses writes */

@@ -1,4 +1,4 @@
-/* handover.c: chooses a successor, and asks it for an ordinary manual failover (docs/design/failover.md).
+/* handover.c: chooses a successor, and asks it for an ordinary manual failover.
  *
  *   NONE -> CHOOSING   pings the replicas until one answers with the last write, so a frozen one is not chosen
  *        -> ASKING     heartbeats to that replica carry BUS_MARK_TAKE_OVER, until it starts the manual failover

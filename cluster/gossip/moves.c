@@ -1,4 +1,4 @@
-/* moves.c: a change of slot ownership is a replicated write (docs/design/cluster.md).
+/* moves.c: a change of slot ownership is a replicated write.
  *
  * The problem. While a slot moves, its two shards must agree on which of them has each key, although either primary may
  * crash, stall or be replaced at any step. Heartbeats cannot ensure that: they carry only the owners, and an epoch that

@@ -84,7 +84,7 @@ static void convert_key(struct rdb_window *w, enum rdb_type type, int64_t expire
         copy_string(&copy, out);
         resp_bulk(out, BYTES_LIT("NO-EVICT"));
     }
-    if (marks.skip_mark != 0) { /* last, because any other write ends the skipping (docs/design/loading.md) */
+    if (marks.skip_mark != 0) { /* last, because any other write ends the skipping */
         BUF_PUT_LIT(out->buf, "*4\r\n$9\r\nPEXPIREAT\r\n");
         copy_string(&key, out);
         resp_bulk_int(out, marks.skip_mark);

@@ -1,6 +1,6 @@
-/* repl_cut.h: finds what a replica can keep of shard streams that end at different points (docs/design/replication.md).
+/* repl_cut.h: finds what a replica can keep of shard streams that end at different points.
  *
- * The rule is that of AOF recovery (persist/aof/aof_cut.h), which the commit groups of docs/design/aof.md rely on: a
+ * The rule is that of AOF recovery (persist/aof/aof_cut.h), which the commit groups rely on: a
  * multicast with cross-shard writes is kept only if all its writers have it, and nothing is kept after one that is
  * dropped. Thread: any. */
 #pragma once

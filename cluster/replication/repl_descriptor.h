@@ -1,5 +1,4 @@
-/* repl_descriptor.h: the command that stands for a round on the link to a replica with shard streams
- * (docs/design/replication.md).
+/* repl_descriptor.h: the command that stands for a round on the link to a replica with shard streams.
  *
  *   REPLCONF ROUND bytes db-before db-after [stream record-bytes ...]
  *

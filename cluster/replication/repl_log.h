@@ -1,4 +1,4 @@
-/* repl_log.h: one shard's replicated effects, in the order in which requests arrived (docs/design/replication.md).
+/* repl_log.h: one shard's replicated effects, in the order in which requests arrived.
  *
  * Markers divide the log into log batches. Commands normally append to the last one. A request that runs later than it
  * arrived reserves a chunk, a reservation, and what follows waits in further chunks until that is closed. So does a

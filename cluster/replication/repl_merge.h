@@ -1,5 +1,4 @@
-/* repl_merge.h: turns the records that all shards have logged in one round into the standard stream
- * (docs/design/replication.md).
+/* repl_merge.h: turns the records that all shards have logged in one round into the standard stream.
  *
  * The result depends only on the arguments, so any server can produce it, at any time. Thread: any. */
 #pragma once

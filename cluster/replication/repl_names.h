@@ -1,4 +1,4 @@
-/* repl_names.h: rename-command in the replication stream (docs/design/full-sync.md). Thread: the engine's.
+/* repl_names.h: rename-command in the replication stream. Thread: the engine's.
  *
  * A Redis or Valkey replica knows a command by one name only, skips any other, and still acknowledges it. Between
  * Basalt nodes, an original name always means the original command. A *new name* counts only if both nodes have the

@@ -1,4 +1,4 @@
-/* repl_received.h: the frames in which a replica's AOF keeps what it has received (docs/design/replication.md).
+/* repl_received.h: the frames in which a replica's AOF keeps what it has received.
  *
  * An *input frame* is of type SEGMENT_RECEIVED; docs/internals/FORMATS.md has the layout. There are three kinds:
  *

@@ -5,7 +5,7 @@
  * little-endian.
  *
  * An argument of at least BLOB_SHARE_MIN_BYTES is a *large value*. It is not part of the records' text: their buffer
- * has a reference to its blob at that place (buf_ref.h, docs/design/replication.md). All lengths and offsets of records
+ * has a reference to its blob at that place (buf_ref.h). All lengths and offsets of records
  * count only the text, so code that needs no arguments can ignore the references. For example, the body of a SET of 64
  * KiB is:
  *
@@ -29,7 +29,7 @@ enum repl_phase {
     REPL_PHASE_AFTER, /* blocked clients are served */
 };
 
-/* A point in the serial order of docs/design/messages.md. */
+/* A point in the serial order (delivery.h). */
 struct repl_position {
     uint64_t number; /* of the multicast, or of the last one before this point */
     int64_t time_ns; /* hybrid clock; orders the requests between two multicasts */

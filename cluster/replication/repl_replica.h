@@ -112,7 +112,7 @@ bool repl_replica_can_follow(const struct repl_replica *replica, const struct re
 const char *repl_replica_find_fault(const struct repl_replica *replica, const struct repl_backlog *backlog,
                                     int64_t now_ms, int64_t timeout_ms);
 
-/* ---- pacing (docs/design/replication.md) ----
+/* ---- pacing ----
  *
  * The shards can write faster than a replica reads, and one round can exceed its output limit. Such bytes are owed to a
  * replica that keeps up: they do not count against its limit, and beyond REPL_OWED_BYTES the next round waits.

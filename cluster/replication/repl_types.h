@@ -1,4 +1,4 @@
-/* repl_types.h: which replicas have a data type (docs/design/data-types.md). Thread: any.
+/* repl_types.h: which replicas have a data type. Thread: any.
  *
  * A type of Redis itself has its level in core/types/types.def. A replica does not announce its modules, so a module
  * type needs Basalt, unless repl-redis-modules names its module: then Redis 8 will do. */

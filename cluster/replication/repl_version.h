@@ -1,4 +1,4 @@
-/* repl_version.h: chooses the level of a replica that does not announce its version (docs/design/full-sync.md).
+/* repl_version.h: chooses the level of a replica that does not announce its version.
  *
  * Only the version of an RDB file is checked by every replica. So a replica is taken for the oldest server with its
  * handshake, and for a newer one once it has loaded a file that the older one rejects:

@@ -1,10 +1,10 @@
-/* failover.c: runs a failover as a sequence of phases, with one step function per phase (README.md has the sequence).
+/* failover.c: runs a failover as a sequence of phases, with one step function per phase.
  * Steps read only the current INFO reports and votes, so a lost reply delays a failover but cannot leave it stuck.
  *
  * The commit point is the INFO reply in which the chosen replica reports that it is a primary. Before it, a timeout
  * aborts the failover. After it, the new configuration is advertised and a timeout completes the failover.
  *
- *   I1  Under min-replicas-to-ack, the epoch follows the term (docs/design/failover.md). Unless an operator forces it,
+ *   I1  Under min-replicas-to-ack, the epoch follows the term. Unless an operator forces it,
  *       a replica is chosen only by the elector for the failover's term, and is advertised only once it reports that
  *       term. */
 #include "cluster/sentinel/failover.h"

@@ -1,4 +1,4 @@
-/* fencing.h: the sentinel's part in elections under min-replicas-to-ack (docs/design/failover.md). fencing.c explains
+/* fencing.h: the sentinel's part in elections under min-replicas-to-ack. fencing.c explains
  * the terms. */
 #pragma once
 

@@ -1,4 +1,4 @@
-/* forecast.h: whether a group could fail over now (docs/design/failover.md). The answer is computed from the latest
+/* forecast.h: whether a group could fail over now. The answer is computed from the latest
  * reports whenever it is asked for. Each function that returns false appends the reason, without ',' or '='. */
 #pragma once
 

@@ -1,5 +1,4 @@
-/* handover.c: replaces a primary that is about to stop, without waiting for down-after-milliseconds
- * (docs/design/failover.md).
+/* handover.c: replaces a primary that is about to stop, without waiting for down-after-milliseconds.
  *
  * The primary pauses writes, shows the end of its stream in INFO, and publishes a message on
  * SENTINEL_HANDOVER_CHANNEL. Its request takes the place of ODOWN. The rest is an ordinary failover, with an election.

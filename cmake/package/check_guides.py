@@ -97,7 +97,7 @@ def check_installation():
 
 
 def check_restarts():
-    """After a signal, and after the exit status 1 (docs/design/packaging.md)."""
+    """After a signal, and after the exit status 1."""
     for count, exits in (1, "no"), (2, "yes"):
         run(f"redis-cli -e CONFIG SET use-exit-on-panic {exits}; sudo systemctl kill --kill-who=main -s ABRT basalt-server")
         wait_until(lambda: unit_property("basalt-server", "NRestarts") == str(count) and state("basalt-server")[1] == "active")

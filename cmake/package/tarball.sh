@@ -1,7 +1,7 @@
 #!/bin/sh
 # Usage: tarball.sh BUILD-DIRECTORY NEW-DIRECTORY
 # Fills the new directory with the content of the tarball: the installed files and every library that the server loads,
-# except glibc's. It runs from any path, on any system whose glibc is at least that of this one (docs/design/packaging.md).
+# except glibc's. It runs from any path, on any system whose glibc is at least that of this one.
 set -eu
 build=$1
 tree=$2

@@ -1,5 +1,5 @@
 /* blob.h: a reference-counted block of bytes, so that a long string is stored, sent and passed between shards without
- * copying (docs/design/memory.md).
+ * copying.
  *
  * Invariant: the data is written only by the holder of the only reference, and a new reference is made only from an
  * existing one. Releasing synchronizes with blob_is_shared, so a writer never overlaps an earlier reader.

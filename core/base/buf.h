@@ -4,8 +4,7 @@
  * memory. Not thread-safe. Buffers with replies to clients may also reference blobs; see buf_ref.h.
  *
  * The layer that first gives a buffer memory decides whether that counts towards maxmemory. It does, except in the
- * layers that carry requests, replies and files, which CMakeLists.txt lists in `traffic_layers`
- * (docs/design/memory.md). */
+ * layers that carry requests, replies and files, which CMakeLists.txt lists in `traffic_layers`. */
 #pragma once
 
 #include "core/base/bytes.h"

@@ -1,5 +1,4 @@
-/* buf_ref.h: references to blobs between the bytes of a struct buf, so that replies do not copy long strings
- * (docs/design/memory.md).
+/* buf_ref.h: references to blobs between the bytes of a struct buf, so that replies do not copy long strings.
  *
  * The buffer's own bytes are its *text*. `len` and all offsets count only the text. For example, the reply to a GET of
  * 100,000 bytes has 11 bytes of text and one reference, at offset 9:

@@ -1,9 +1,9 @@
 /* heap.h: the memory of one shard: blocks of fine size classes (page_heap.h), in regions from mimalloc.
  *
- * Unlike a mimalloc heap, this heap is not tied to a thread, and it can tell which blocks defragmentation should move
- * (docs/design/memory.md). Most code reaches it through mem.h, after mem_use_heap.
+ * Unlike a mimalloc heap, this heap is not tied to a thread, and it can tell which blocks defragmentation should move.
+ * Most code reaches it through mem.h, after mem_use_heap.
  *
- * A heap also keeps its shard's part of used_memory, called its count (docs/design/memory.md). A counted block is added
+ * A heap also keeps its shard's part of used_memory, called its count. A counted block is added
  * to the count of the heap that allocates it, and subtracted from the count of the heap that is current when it is
  * freed. For example, if shard 0 allocates 112 bytes and shard 1 frees them, the counts are 112 and -112. One count can
  * therefore be negative, but the sum over a server's heaps is the size of its counted blocks.

@@ -111,7 +111,7 @@ uint16_t keyhash_slot(struct bytes key) {
 
 /* XXH3 uses another algorithm for input that is longer than this. That algorithm resists collisions only if its secret
  * words are unrelated, but XXH3 derives them by adding the seed to public constants. hash_long_key therefore generates
- * the words itself (docs/design/access-control.md). */
+ * the words itself. */
 enum { SEEDED_BYTES_MAX = 240 };
 
 ATTR_NOINLINE static uint64_t hash_long_key(struct bytes key, uint64_t seed) {

@@ -15,7 +15,7 @@
  *
  * Every block that a shard allocates is counted: it is part of used_memory and is compared with maxmemory, until any
  * thread frees it. A feature therefore does not add up its own sizes for maxmemory. The exceptions are under "counting"
- * below (docs/design/memory.md). heap.c and page_heap.c list the invariants.
+ * below. heap.c and page_heap.c list the invariants.
  *
  * Thread: any; a block may be freed by a thread other than the one that allocated it. */
 #pragma once

@@ -3,8 +3,8 @@
  * A key has a cluster slot (keyhash.h), and each slot belongs to one shard. For example, the key "foo" has slot 12182.
  * With 8 shards, that slot belongs to shard 5 under PLACEMENT_RANGES and to shard 6 under PLACEMENT_STRIPED.
  *
- * The map never changes while a server runs. Each AOF generation records the map with which it was written
- * (docs/design/cluster.md). All functions are pure. */
+ * The map never changes while a server runs. Each AOF generation records the map with which it was written.
+ * All functions are pure. */
 #pragma once
 
 #include "core/base/keyhash.h"
@@ -23,7 +23,7 @@ struct placement {
     /* slot * step, modulo 2^32, is the slot's position among the shards as a fraction. This expresses both kinds
      * without a branch or a division (Lemire, Kaser and Kurz, "Faster Remainder by Direct Computation", 2019). */
     uint32_t step;
-    /* The patterns of key-placement-prefixes, separated by spaces (docs/design/scripts.md); usually empty. They apply
+    /* The patterns of key-placement-prefixes, separated by spaces; usually empty. They apply
      * to keys without a hash tag. The first pattern that matches a prefix of the key makes that prefix act as the key's
      * tag. A `*` matches up to the first occurrence of the next character. For example, `bull:*:` places "bull:mail:42"
      * by "bull:mail:". */

@@ -1,5 +1,4 @@
-/* simd.h: the choice of CPU instructions at run time, and the loops over long arrays that depend on it
- * (docs/design/command-path.md).
+/* simd.h: the choice of CPU instructions at run time, and the loops over long arrays that depend on it.
  *
  * The build targets the architecture's baseline. A function that needs more is marked SIMD_TARGET(feature), and is
  * called only if SIMD_HAS(feature), which reads a word that the C runtime has set before main.

@@ -1,5 +1,5 @@
-/* sync.h: Concurrency Kit's (libck's) spin lock and lock-free stack, with the memory order that their users need
- * (docs/design/shared-structures.md). Any thread may call these functions, and none of them waits for another thread.
+/* sync.h: Concurrency Kit's (libck's) spin lock and lock-free stack, with the memory order that their users need.
+ * Any thread may call these functions, and none of them waits for another thread.
  *
  *   I1  A lock has at most one holder. All that a holder has done happens before the next successful sync_try_lock.
  *   I2  Each pushed node is taken once. All that its producer has done before the push happens before that take ends.

@@ -112,12 +112,11 @@ enum command_trait {
     TRAIT_MOVES_LINKS = 1 << 18, /* with TRAIT_FOLLOWS_LINKS: gives argv[1]'s linked keys to argv[2] */
     /* Has no key arguments, but reads the keys that the indexes of all shards name. */
     TRAIT_FINDS_KEYS = 1 << 19,
-    /* May wait for a long command on its key, or be one. It may then start again, as if it had just arrived
-     * (docs/design/data-types.md). */
+    /* May wait for a long command on its key, or be one. It may then start again, as if it had just arrived. */
     TRAIT_WAITS_UNORDERED = 1 << 20,
     TRAIT_SETS_DIRECTIVES = 1 << 21, /* has pairs of a directive and its value from argv[2] on */
     /* Is fast for each key whatever the data, so the router need not time it on a few keys to share a shard fairly
-     * among connections (docs/design/long-work.md). */
+     * among connections. */
     TRAIT_CONSTANT_COST = 1 << 22,
     TRAIT_STOPS_SERVER = 1 << 23,    /* has the options of SHUTDOWN */
     TRAIT_LOGS_IN = 1 << 24,         /* the arguments are an optional user name and a password */
@@ -132,7 +131,7 @@ enum command_trait {
         1 << 30, /* SCOPE_NODE, but only reads what every shard can, so it runs on the coordinator */
 };
 
-/* What a command of SCOPE_CONN does in a request that may be rolled back and run again (docs/design/scripts.md). */
+/* What a command of SCOPE_CONN does in a request that may be rolled back and run again. */
 enum command_attempt : uint8_t {
     ATTEMPT_IRREVERSIBLE,       /* in EXEC, it may change something that is not restored */
     ATTEMPT_REPEATS,            /* changes nothing, or only the selected database */

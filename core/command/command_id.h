@@ -1,7 +1,7 @@
 /* command_id.h: a name for the ID of each command, such as COMMAND_GET or COMMAND_CONFIG_SET.
  *
- * Every new command changes this enum, so only source files that name a command include it, and no header does
- * (docs/design/tables-and-build.md). Prefer a flag or trait of the command's row to a comparison of IDs. To visit all
+ * Every new command changes this enum, so only source files that name a command include it, and no header does.
+ * Prefer a flag or trait of the command's row to a comparison of IDs. To visit all
  * commands, count up to command_id_end (command.h). */
 #pragma once
 

@@ -1,7 +1,7 @@
 /* config_id.h: a name for the ID of each directive, such as CONFIG_maxmemory.
  *
  * Every new directive changes this enum, so only source files that name a directive's ID include it, and no header
- * does (docs/design/tables-and-build.md). To read a directive, include the header of its section instead. For a single
+ * does. To read a directive, include the header of its section instead. For a single
  * use outside a table or a switch, call config_id_of. */
 #pragma once
 

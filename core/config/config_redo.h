@@ -1,4 +1,4 @@
-/* config_redo.h: lets a text file that must be overwritten in place survive a crash (docs/design/loading.md).
+/* config_redo.h: lets a text file that must be overwritten in place survive a crash.
  *
  * Before the text is overwritten, a record with the new text is appended to the file and made durable. Afterwards the
  * record is cut off. After a crash, a complete record provides the new text, and a partial one means that the old text

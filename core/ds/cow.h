@@ -1,5 +1,4 @@
-/* cow.h: copy-on-write for the blocks of one data structure, so that a snapshot can read it as it was
- * (docs/design/snapshots.md).
+/* cow.h: copy-on-write for the blocks of one data structure, so that a snapshot can read it as it was.
  *
  * Basalt does not fork for a snapshot. A large value is written in many steps, and commands change it between the
  * steps. The snapshot therefore *freezes* the value: from then on, each block is copied before its first change.

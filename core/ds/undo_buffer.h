@@ -1,5 +1,4 @@
-/* undo_buffer.h: records the changes to the blocks of one data structure, so that they can be undone in place
- * (docs/design/scripts.md).
+/* undo_buffer.h: records the changes to the blocks of one data structure, so that they can be undone in place.
  *
  * A script may have to be rolled back, and copying a large value before it runs would take too long. With an undo
  * buffer, a block is copied only before its first change, and a block that the structure drops is freed only at the

@@ -1,5 +1,4 @@
-/* cold.h: how commands reach *cold* values, which are compressed or on flash (docs/design/flash.md and
- * compression.md).
+/* cold.h: how commands reach *cold* values, which are compressed or on flash.
  *
  * The table holds a stub for such a value (core/value/entry.h). The stub is enough for TTL, EXISTS, DEL or a plain SET.
  * For any other command, key_view.h replaces it, so no handler needs to know where the value is:

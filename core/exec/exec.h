@@ -394,7 +394,7 @@ void engine_discard(struct engine *e, struct keyspace *ks);
 void engine_replace_dbs(struct engine *e, struct engine *from);
 
 /* Returns the *skip mark* that a key takes into a file or to another node, from 1 to INT32_MAX. It names the indexes
- * that leave the key out because of SKIPINITIALSCAN (docs/design/loading.md). Returns 0 if there are none. For the
+ * that leave the key out because of SKIPINITIALSCAN. Returns 0 if there are none. For the
  * running snapshot, the pinned indexes count instead of the current ones. */
 static inline uint32_t engine_skip_mark(const struct engine *engine, const struct entry *e,
                                         bool is_for_snapshot) {

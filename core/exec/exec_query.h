@@ -1,5 +1,4 @@
-/* exec_query.h: a read of keys on all shards that runs in slices, while other commands go on
- * (docs/design/data-types.md).
+/* exec_query.h: a read of keys on all shards that runs in slices, while other commands go on.
  *
  * For a handler whose row has SCOPE_CONN, TRAIT_FINDS_KEYS and TRAIT_QUERIES_SHARDS. The work has two parts:
  *

@@ -1,6 +1,6 @@
 /* field_kind.h: the words in which the TTLs of hash fields and of set members differ.
  *
- * One mechanism expires both (docs/design/data-types.md). Its code calls a member of a set a field, too. */
+ * One mechanism expires both. Its code calls a member of a set a field, too. */
 #pragma once
 
 #include "core/exec/exec.h"

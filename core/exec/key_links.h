@@ -1,4 +1,4 @@
-/* key_links.h: linked keys, whose values name each other (docs/design/data-types.md).
+/* key_links.h: linked keys, whose values name each other.
  *
  * After `TS.CREATERULE raw hourly ...`, the value of `raw` names `hourly` and that of `hourly` names `raw`. TS.ADD on
  * `raw` may then change `hourly`, although the command does not name that key and another shard may own it. In this

@@ -17,7 +17,7 @@
  *
  *   I1  A handler validates its arguments before it changes anything, so a rejected command has no effect or event.
  *       Only a failed allocation may stop a command halfway, and the part that was done is then propagated.
- *   I2  An effect depends neither on the clock nor on chance. README.md has the rules for effects.
+ *   I2  An effect depends neither on the clock nor on chance.
  *   I3  A list, set, hash or sorted set that becomes empty is deleted by the same command.
  *
  * Each effect adds one to the dirty counter, which drives the save points. Where Redis counts a change per element,

@@ -59,7 +59,7 @@ extern const struct io_backend io_backend_auto, io_backend_uring, io_backend_epo
 #define IO_EPOLL        (&io_backend_epoll)
 #define IO_EPOLL_NO_AIO (&io_backend_epoll_no_aio) /* where a system call filter forbids Linux AIO */
 
-/* The threads that run the file operations of several ios. Their number is bounded (docs/design/budgets.md). */
+/* The threads that run the file operations of several ios. Their number is bounded. */
 struct io_threads;
 
 /* Gives a reference to threads for `io_count` ios. NULL: a thread cannot be created, and errno says why. */

@@ -1,4 +1,4 @@
-/* io_tls.c: TLS between a stream's owner and the backend (docs/design/connections.md).
+/* io_tls.c: TLS between a stream's owner and the backend.
  *
  * io_stream_secure puts this file's handlers in place of the owner's. OpenSSL never sees the socket: its BIO reads
  * from the bytes that the backend has received and appends to `out`. It is never told of the end of the input either,

@@ -1,4 +1,4 @@
-/* json_value.h: reads the stored form of JSON values (docs/design/data-types.md).
+/* json_value.h: reads the stored form of JSON values.
  *
  * A value is a tag and an unaligned payload in the machine's byte order:
  *

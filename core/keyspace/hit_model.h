@@ -1,4 +1,4 @@
-/* hit_model.h: the statistics behind maxmemory-policy allkeys-auto (docs/design/eviction.md).
+/* hit_model.h: the statistics behind maxmemory-policy allkeys-auto.
  *
  * Keys are grouped by their number of uses and by their age. The model measures how often the keys of each group are
  * hit, and scores a key by the expected wait per hit. The idea is from Beckmann, Chen and Cidon, "LHD: Improving Cache

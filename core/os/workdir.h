@@ -2,7 +2,7 @@
  *
  * The two differ after the directory is deleted, renamed or mounted over. If `dir` names a directory, the server writes
  * its files there, because the next start will look there. The exception is a directory that an untrusted user may have
- * created in its place (docs/design/loading.md). All calls block. Any thread. */
+ * created in its place. All calls block. Any thread. */
 #pragma once
 
 #include "core/io/io_fs.h"

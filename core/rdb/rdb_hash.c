@@ -13,7 +13,7 @@
  * that normal expiry emits their events and effects.
  *
  * The four types with templates (rdb_template.h) are only loaded. They become ordinary hashes, which share their names
- * when they are stored (docs/design/memory.md).
+ * when they are stored.
  *
  * A set with member TTLs has the two forms of Redis 7.4 without the values (rdb_set.c).
  *

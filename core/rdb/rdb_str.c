@@ -4,8 +4,7 @@
  * uncompressed, a piece at a time: LZF takes about 2 ms for a mebibyte, which is more than one step of a shard's
  * background work may take.
  *
- * A compressed bitmap of Redis 8.12 (RDB_BITMAP) is loaded as the string with the same bits
- * (docs/design/loading.md). */
+ * A compressed bitmap of Redis 8.12 (RDB_BITMAP) is loaded as the string with the same bits. */
 #include "core/rdb/rdb_roaring.h"
 #include "core/rdb/rdb_types.h"
 #include "core/value/str.h"

@@ -60,8 +60,7 @@ struct rdb_type_ops {
                           enum rdb_loaded *result_out);
 
     /* Optional. Returns the name of a limit of the type's commands that a loaded object exceeds, or NULL. `load`
-     * accepts whatever Redis may have saved, but a client may not RESTORE a value beyond these limits
-     * (docs/design/data-types.md). */
+     * accepts whatever Redis may have saved, but a client may not RESTORE a value beyond these limits. */
     const char *(*find_excess)(const void *object, const struct config *config);
 
     /* Skips a body as rdb_skip does, for a form whose `layout` is NULL. */

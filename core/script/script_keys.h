@@ -1,4 +1,4 @@
-/* script_keys.h: proves that a script uses only its declared keys (docs/design/scripts.md).
+/* script_keys.h: proves that a script uses only its declared keys.
  *
  * A script that may use an undeclared key of another shard needs an undo log and delays later commands until it ends.
  * Scripts with a proof skip both, so a proof must never be wrong. Thread: any. */

@@ -1,4 +1,4 @@
-/* hash_batch.h: many lookups and changes in one hash, at the cost of one pass over it (docs/design/command-path.md).
+/* hash_batch.h: many lookups and changes in one hash, at the cost of one pass over it.
  *
  *     struct hash_batch batch;
  *     hash_batch_begin(&batch, e, &limits, (struct value_elements){fields, count, 1});

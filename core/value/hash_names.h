@@ -1,5 +1,4 @@
-/* hash_names.h: lists of field names that small hashes share, and the pools in which a shard finds them
- * (docs/design/memory.md).
+/* hash_names.h: lists of field names that small hashes share, and the pools in which a shard finds them.
  *
  * A million hashes with the fields `name`, `email` and `age` need to store these names only once. Each such hash holds
  * its values and a reference to a *name list* (hash_shared.c).

@@ -1,4 +1,4 @@
-/* hash_shared.c: small hashes that refer to a shared list of names and store only their values (docs/design/memory.md).
+/* hash_shared.c: small hashes that refer to a shared list of names and store only their values.
  *
  *   offset  bytes  field
  *        0      8  bits 17..63: half the address of a struct hash_names; bit 16: it has gaps;

@@ -3,8 +3,8 @@
  * There are three encodings, with Redis's thresholds: an intset while all members are integers, a listpack while they
  * are few and short, otherwise a packed table. Only set_compact converts back.
  *
- * The first member TTL turns the object into that of a hash with field TTLs and empty values
- * (docs/design/data-types.md), and that is never reversed. Such a set is read and shrunk here. Members and TTLs are put
+ * The first member TTL turns the object into that of a hash with field TTLs and empty values,
+ * and that is never reversed. Such a set is read and shrunk here. Members and TTLs are put
  * into its entry through hash.h.
  *
  * struct set is a handle: the object and its encoding. Get one with set_of and, after modifying it, store it with

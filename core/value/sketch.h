@@ -1,5 +1,4 @@
-/* sketch.h: the storage of the probabilistic types, such as Bloom filters: a few numbers and a list of arrays
- * (docs/design/data-types.md).
+/* sketch.h: the storage of the probabilistic types, such as Bloom filters: a few numbers and a list of arrays.
  *
  * A type's object begins with a struct sketch. Each array belongs to a *part*: a struct that the type defines, and that
  * begins with the struct sketch_array. For example, a scalable Bloom filter has one part for each sub-filter.

@@ -1,5 +1,4 @@
-/* hnsw.h: a hierarchical navigable small world graph (Malkov and Yashunin, 2016), for finding near vectors
- * (docs/design/data-types.md).
+/* hnsw.h: a hierarchical navigable small world graph (Malkov and Yashunin, 2016), for finding near vectors.
  *
  * A node has a vector, an *item* that belongs to the graph's owner, and a list of edges on each level from 0 up to its
  * own. Edges are reciprocal: each is stored at both of its ends. Nodes are numbered from 0 without gaps, so removing

@@ -12,7 +12,7 @@
  *   3. of these, only the frames before the first part or beginning of a transaction whose parts are not all kept.
  *
  * After a crash the cut drops no durable write. In a copy of the live files it drops none that was acknowledged before
- * the copy began (docs/design/aof.md).
+ * the copy began.
  * Owner: one thread. */
 #pragma once
 

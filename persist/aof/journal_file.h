@@ -1,5 +1,5 @@
 /* journal_file.h: the file of the commit journal, which holds copies of the latest writes to all segments of a
- * generation (docs/design/aof.md). After a power loss, recovery completes the segments from it.
+ * generation. After a power loss, recovery completes the segments from it.
  *
  * The file is a header and a sequence of *blocks*, one per fsync. A block holds *records*: bytes of one segment, with
  * their offset there. The layout is in docs/internals/FORMATS.md.

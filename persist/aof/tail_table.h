@@ -1,5 +1,5 @@
 /* tail_table.h: records where every segment of an AOF generation ends, so that recovery can tell a process crash (the
- * segments are complete) from a loss of the page cache (docs/design/aof.md) and from a copy (docs/design/aof.md). The
+ * segments are complete) from a loss of the page cache and from a copy. The
  * layout is in docs/internals/FORMATS.md.
  *
  * Frames are numbered within their segment. Each entry has one writer, its segment's; calls block. */
@@ -64,7 +64,7 @@ enum err tail_table_allow_truncation(const struct manifest_location *location,
 enum err tail_table_mark_copy(const struct manifest_location *location,
                               const struct manifest_generation *g) ATTR_MUST_USE;
 
-/* Records durably that a replica's link frames (docs/design/replication.md) are stale before frame `seq` of segment 0,
+/* Records durably that a replica's link frames are stale before frame `seq` of segment 0,
  * and in all earlier generations. Call it before a truncation hides that the input frames do not match the data.
  * Creates the table if needed. */
 enum err tail_table_store_input_frames_start(const struct manifest_location *location,

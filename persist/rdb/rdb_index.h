@@ -1,4 +1,4 @@
-/* rdb_index.h: the list of an RDB file's blocks, with which several threads can read it (docs/design/snapshots.md).
+/* rdb_index.h: the list of an RDB file's blocks, with which several threads can read it.
  *
  * A block starts with SELECTDB and holds only whole keys. Two AUX fields follow the last one:
  *

@@ -1,4 +1,4 @@
-/* rdb_quota.h: limits the memory that one load gives to expanded values (struct rdb_expansion, docs/design/loading.md).
+/* rdb_quota.h: limits the memory that one load gives to expanded values (struct rdb_expansion).
  *
  * Other values are loaded whatever maxmemory is, because the server that saved them had room for them. But 40 bytes of
  * compressed bitmap can stand for a string of 512 MiB. Thread: any. */

@@ -1,5 +1,4 @@
-/* publish_txn.h: PUBLISH from a script or EXEC on one shard, the *runner*, to subscribers on others
- * (docs/design/transactions.md).
+/* publish_txn.h: PUBLISH from a script or EXEC on one shard, the *runner*, to subscribers on others.
  *
  * Each shard with subscribers takes part in the transaction by locking KEY_LOCKS_SUBSCRIBERS, which later messages
  * and changes of subscriptions wait for. Its keys stay available.

@@ -3,8 +3,7 @@
  * One object makes the round trip. The sender (coordinator) writes requests and arguments into it, the key owner
  * runs them in order and appends the replies, and the sender delivers them and reuses the batch. Arguments are
  * copied: nearly all are short, so one sequential copy is cheaper than keeping the read buffer alive while another
- * core fetches scattered cache lines from it (docs/design/messages.md). Long arguments and replies travel as blobs
- * (docs/design/memory.md).
+ * core fetches scattered cache lines from it. Long arguments and replies travel as blobs.
  *
  * A request that must wait for a lent key leaves the batch and replies separately (deferred.h), so a batch always
  * returns at once. */

@@ -34,8 +34,7 @@ enum { INBOX_BACKOFF_MIN = 32, INBOX_BACKOFF_MAX = 2048 };
 enum { INBOX_WORD_LANES = sizeof(uint64_t), INBOX_WORDS_MAX = SHARDS_MAX / INBOX_WORD_LANES };
 enum { INBOX_SLOTS_MAX = SHARDS_MAX * INBOX_LANE_SLOTS };
 
-/* The tails of eight lanes. C does not define atomic accesses of mixed sizes, but x86-64 and aarch64 do
- * (docs/design/messages.md). */
+/* The tails of eight lanes. C does not define atomic accesses of mixed sizes, but x86-64 and aarch64 do. */
 union inbox_tails {
     _Atomic uint8_t of[INBOX_WORD_LANES];
     _Atomic uint64_t all;

@@ -14,7 +14,7 @@
  * sender therefore first marks the stamp as ready, and any thread that finds it ready numbers it. Nobody waits for a
  * sender.
  *
- * Any thread may call these functions. All accesses are sequentially consistent (docs/design/messages.md). */
+ * Any thread may call these functions. All accesses are sequentially consistent. */
 #pragma once
 
 #include "core/base/attr.h"

@@ -1,4 +1,4 @@
-/* turn.h: connections take turns, so that a long pipeline cannot stall the other clients (docs/design/long-work.md).
+/* turn.h: connections take turns, so that a long pipeline cannot stall the other clients.
  *
  * Suppose one client pipelines 10,000 LRANGEs of 100 microseconds each. If the shard ran all input as it arrives,
  * another client's GET would wait a second. Instead, the first client's *turn* ends after a few of them, and the rest

@@ -6,7 +6,7 @@
  * that time, from at most half of the active clients. If waits time out too often, it backs off for a second, so
  * that a few fast clients do not wait for slow ones.
  *
- * Does no I/O. Zero-initialize the state. Only on the shard's own thread. Measurements: docs/design/visiting.md. */
+ * Does no I/O. Zero-initialize the state. Only on the shard's own thread. */
 #pragma once
 
 #include "core/base/time_units.h"

@@ -1,6 +1,6 @@
 """Runs unmodified applications against a server, for test_applications.py and bench/compare/application_costs.py.
 
-An application is a row of APPLICATIONS and a driver. drivers/README.md describes what a driver does.
+An application is a row of APPLICATIONS and a driver.
 """
 
 import contextlib

@@ -31,7 +31,7 @@ def start_server(request, new_server):
 @pytest.mark.parametrize("name", [pytest.param(name, marks=() if row.is_in_ci else pytest.mark.long_tools) for name, row in APPLICATIONS.items()])
 def test_application(start_server, name, tiered):
     """No command of an application stops all shards. A script that is rolled back after 50 ms does, which a busy machine can
-    cause in any one run (docs/design/scripts.md#when-borrowing-fails)."""
+    cause in any one run."""
     def stops_shards():
         application, server = installed(name), start_server()
         with running(application, server.port) as step:

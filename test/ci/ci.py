@@ -1,4 +1,4 @@
-"""Runs one tier of the test suite, stage by stage, and reports durations and test counts (docs/internals/TESTING.md).
+"""Runs one tier of the test suite, stage by stage, and reports durations and test counts (docs/CONTRIBUTING.md).
 
     cmake/test.sh [quick|ci|long] [STAGE...]
     cmake/test.sh area NAME...

@@ -1,4 +1,4 @@
-"""What a module of Redis adds to the differential tests in Python: modules/NAME.py, which README.md describes."""
+"""What a module of Redis adds to the differential tests in Python: modules/NAME.py."""
 
 import functools
 import importlib

@@ -52,7 +52,7 @@ def main():
     options = parse_options()
     program = find_peer("Redis server v=8.8.")
     if not program:
-        print("skipped: Redis 8.8 is not installed; see BASALT_PEERS in docs/internals/TESTING.md")
+        print("skipped: Redis 8.8 is not installed; see BASALT_PEERS in test/conftest.py")
         return SKIPPED
     configurations = [c for c in CONFIGURATIONS if not options.configuration or str(c) in options.configuration]
     random.Random(options.seed).shuffle(configurations)

@@ -1,4 +1,4 @@
-"""Runs command scripts and compares the replies of two servers. README.md describes the script format."""
+"""Runs command scripts and compares the replies of two servers."""
 
 import re
 import time

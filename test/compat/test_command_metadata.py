@@ -8,7 +8,7 @@ from support.resp import Map
 
 DOC_FIELDS = ("since", "group", "doc_flags", "deprecated_since")
 ARGUMENT_FIELDS = ("name", "type", "display_text", "token", "key_spec_index", "flags")
-FLAG_CATEGORIES = {"@read", "@write", "@fast", "@slow"}  # only some commands of Redis's modules have them (docs/design/data-types.md)
+FLAG_CATEGORIES = {"@read", "@write", "@fast", "@slow"}  # only some commands of Redis's modules have them
 # Commands to which Valkey 9.1 or Redis 8.10 add arguments. Their keywords must include those of Redis 8.8.
 EXTENDED = ("bgsave", "bitcount", "client|kill", "client|list", "geosearch", "geosearchstore", "hsetex", "shutdown", "xread",
             "xreadgroup", "zscan")

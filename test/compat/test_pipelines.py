@@ -1,4 +1,4 @@
-"""Random pipelines that mix data commands with connection state and administration, compared with Redis: see README.md.
+"""Random pipelines that mix data commands with connection state and administration, compared with Redis.
 
 The seeds are fixed, so that Redis's results can be recorded. pipeline_long_run.py draws new ones.
 """

@@ -1,4 +1,4 @@
-"""The commit journal of `appendfsync always` (docs/design/aof.md): shared fsyncs, recovery from the journal, refusals without it, and the tools."""
+"""The commit journal of `appendfsync always`: shared fsyncs, recovery from the journal, refusals without it, and the tools."""
 
 import os
 import re

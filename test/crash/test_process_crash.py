@@ -1,5 +1,5 @@
 """A process crash loses no acknowledged write under appendfsync everysec or no, as in Redis 8.8 (observed with kill -9
-under load). A loss of the page cache leaves an exact prefix. See docs/design/aof.md."""
+under load). A loss of the page cache leaves an exact prefix."""
 
 import os
 import random

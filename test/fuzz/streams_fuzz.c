@@ -1,4 +1,4 @@
-/* streams_fuzz.c: arbitrary bytes on shard streams and in their descriptors (docs/design/replication.md).
+/* streams_fuzz.c: arbitrary bytes on shard streams and in their descriptors.
  *
  * The input is used as frames, which must not depend on how they are split and are refused with a changed bit; as
  * a descriptor, whose values must be in range; and as the records of several streams, separated by "||". What the cut

@@ -1,4 +1,4 @@
-"""Compares what a command or a background job costs with few shards and with many. README.md describes the method."""
+"""Compares what a command or a background job costs with few shards and with many."""
 
 import binascii
 import contextlib

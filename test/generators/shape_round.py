@@ -1,4 +1,4 @@
-"""Runs one shape on a server with a flash tier or compression, beside an oracle that has everything in RAM. README.md states what is asserted."""
+"""Runs one shape on a server with a flash tier or compression, beside an oracle that has everything in RAM."""
 
 import collections
 import concurrent.futures

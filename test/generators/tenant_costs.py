@@ -1,4 +1,4 @@
-"""The work of a command does not grow with the tenants (docs/design/long-work.md).
+"""The work of a command does not grow with the tenants.
 
 These tests need the build of work_counter.py, so pytest runs them only if this file is named. Redis 8.8 takes about the same CPU time
 with one tenant and with thousands; bench/compare/tenants.py has the timed comparison.

@@ -1,4 +1,4 @@
-/* election.pml: elections under min-replicas-to-ack 1 among three data nodes (cluster/acceptor, docs/design/failover.md).
+/* election.pml: elections under min-replicas-to-ack 1 among three data nodes (cluster/acceptor).
  *
  *   F  fence     a node promises a later term. A primary thereby leaves office, and vouches like any other member.
  *   P  prove     a candidate wins a term if a quorum of its membership has promised it and has no later claim

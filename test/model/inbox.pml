@@ -53,12 +53,12 @@
  * Place in the replication stream (KEYS; repl_record_order):
  *   K1  A shard's position is the highest number of the messages it has run, and of the clock as read before T1.
  *   K2  The key of a multicast's command is twice its number. That of any other is twice the position, plus one.
- * Keys never fall along a shard's order, a pipeline or real time. What orders equal keys is not modelled (docs/design/replication.md).
+ * Keys never fall along a shard's order, a pipeline or real time. What orders equal keys is not modelled.
  *
  * With -DLANES, parts travel in lanes, and taking the inbox is several steps: the single messages, and then the parts of
  * one sender after the other. Without it, all take the stack. lanes.pml models the inbox itself.
  *
- * Spin is sequentially consistent, so it does not verify the fences; docs/design/messages.md justifies them.
+ * Spin is sequentially consistent, so it does not verify the fences; stamp.c and inbox.c justify them.
  *
  * Owners sleep only with -DSLEEPS. Without it the search covers more pipelines, and loses no order of execution: a
  * visit is a receive, which an owner that is awake may do at any time. Every macro tested with #ifdef that is not

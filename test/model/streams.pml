@@ -1,4 +1,4 @@
-/* Exhaustive model of what a promoted replica keeps of shard streams that end at any points (docs/design/replication.md).
+/* Exhaustive model of what a promoted replica keeps of shard streams that end at any points.
  *
  * Three shards log the same few requests in the serial order. -DM0 to -DM4 give the shards of each, one bit per shard;
  * a request with several is a multicast with cross-shard writes. Any request may reserve its place and be filled later.

@@ -1,4 +1,4 @@
-"""Checks the repository against the rules of docs/internals/STYLE.md.
+"""Checks the repository against the rules of docs/CONTRIBUTING.md.
 
     test/rules/rules.py                       source rules; needs no build
     test/rules/rules.py --objects build/dev   symbol rules for compiled objects

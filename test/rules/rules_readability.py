@@ -91,7 +91,7 @@ def rule_standard_terms(tree):
                         yield source.path, source.line_of(match.start()), f'"{match[0]}": write "{replacement}"'
 
 
-# Words with one meaning (docs/internals/GLOSSARY.md), and the paths of the code that implements it.
+# Words with one meaning (docs/internals/ARCHITECTURE.md), and the paths of the code that implements it.
 RESERVED_WORDS = {
     "barrier": "shards/runtime/barrier.",
     "journal": ("persist/aof/", "shards/storage/persistence/"),

@@ -97,7 +97,7 @@ def table_reach(tree):
 
 
 def rule_table_reach(tree):
-    """A new command, directive or counter recompiles at most 60 source files, tests included (docs/design/tables-and-build.md)."""
+    """A new command, directive or counter recompiles at most 60 source files, tests included."""
     for table, count in table_reach(tree).items():
         if count > TABLE_REACH_MAX:
             yield table, 1, (f"{count} source files depend on this table; the limit is {TABLE_REACH_MAX}: "
@@ -154,7 +154,7 @@ FREQUENT_CODE = ("net/", "shards/execute/acl/", "shards/execute/blocking/", "sha
 
 
 def rule_tenant_loops(tree):
-    """Code that runs all the time has no loop over all databases or all connections (docs/design/long-work.md)."""
+    """Code that runs all the time has no loop over all databases or all connections."""
     for source in tree:
         if source.is_c and source.path.startswith(FREQUENT_CODE):
             for match in TENANT_LOOP.finditer(source.code):

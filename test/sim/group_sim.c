@@ -1,4 +1,4 @@
-/* group_sim.c: the whole life of replicated groups, with real server processes (docs/design/testing.md).
+/* group_sim.c: the whole life of replicated groups, with real server processes.
  *
  * A run deploys groups under Sentinel or as a cluster, and plays a few rounds while clients write. Each round runs an
  * operator's step (group/steps.c), overlapped with faults (group/faults.c). When these have ended:
@@ -15,7 +15,7 @@
  *
  * All the while, group/terms.c checks who acknowledges writes, and whom the epochs name.
  *
- * See seeds.h for usage, and README.md for the environment variables. */
+ * See seeds.h for usage. */
 #include "test/sim/group/moment.h"
 #include "test/sim/group/round.h"
 #include "test/sim/group/terms.h"

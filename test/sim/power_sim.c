@@ -6,7 +6,7 @@
  *              lost.
  *   counter    With always, no increment that was acknowledged or read is lost.
  *   causal     A pipeline sets a, then b. With everysec, b is not ahead of a, unless the pipeline was
- *              unacknowledged and the segments were complete, as after a process crash (docs/design/aof.md).
+ *              unacknowledged and the segments were complete, as after a process crash.
  *              A power cut can leave the complete segments of an earlier instant, when one pipeline was under way.
  *   ring       A token moved by RENAME is never duplicated, and with always never lost.
  *

@@ -1,4 +1,4 @@
-/* replica_sim.c: a primary with one or two replicas on shard streams (docs/design/replication.md), under the ledger
+/* replica_sim.c: a primary with one or two replicas on shard streams, under the ledger
  * workload.
  *
  * Single streams stall or break at random points, and the primary is killed at a random step. Then the replica with the

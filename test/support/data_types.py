@@ -1,4 +1,4 @@
-"""The rows of core/types/types.def, and the samples of test/types/samples, whose README has their format."""
+"""The rows of core/types/types.def, and the samples of test/types/samples."""
 
 import itertools
 import random

@@ -98,8 +98,7 @@ void cmd_expireat(struct exec *x) {
 }
 
 /* PEXPIREAT key unix-milliseconds [NX | XX | GT | LT]
- * A time in January 1970 with GT never changes a key. In the AOF and the stream, it is a skip mark
- * (docs/design/loading.md). */
+ * A time in January 1970 with GT never changes a key. In the AOF and the stream, it is a skip mark. */
 void cmd_pexpireat(struct exec *x) {
     uint64_t mark;
     if (UNLIKELY(x->engine->indexes.skipping_count != 0) && exec_is_replay(x) && x->argc == 4 &&

@@ -374,7 +374,7 @@ void cmd_bitop(struct exec *x) {
     mem_free(sources);
 }
 
-/* ---- what Redis 8.12 propagates for its compressed bitmaps, which are strings here (docs/design/loading.md) ---- */
+/* ---- what Redis 8.12 propagates for its compressed bitmaps, which are strings here ---- */
 
 static bool bit_require_replay(struct exec *x) {
     if (!exec_is_replay(x))

@@ -1,4 +1,4 @@
-/* cmd_ft_define.h: runs the commands that change definitions in the steps that a cluster needs (docs/design/search.md).
+/* cmd_ft_define.h: runs the commands that change definitions in the steps that a cluster needs.
  *
  * Thread: the one that runs the engine. */
 #pragma once

@@ -1,4 +1,4 @@
-/* cmd_ft_info.h: FT.INFO in two halves, so that a cluster can add up the figures of its nodes (docs/design/search.md).
+/* cmd_ft_info.h: FT.INFO in two halves, so that a cluster can add up the figures of its nodes.
  *
  * Thread: the one that runs the engine. */
 #pragma once

@@ -3,7 +3,7 @@
  * All engines of a server have the same definitions at each point of the serial order. Indexes cover database 0.
  * They lag behind its keys, so a query calls search_catalog_catch_up before each of its steps.
  *
- * A key is *lent* while a transaction on another shard has its entry (docs/internals/GLOSSARY.md). A lent key is
+ * A key is *lent* while a transaction on another shard has its entry. A lent key is
  * missing from its table, and must not be mistaken for a deleted one. Thread: the one that runs the engine. */
 #pragma once
 
@@ -89,7 +89,7 @@ enum search_question {
     SEARCH_QUESTION_COUNT,
 };
 
-/* Whether other primaries have the same definitions (docs/design/search.md). */
+/* Whether other primaries have the same definitions. */
 enum search_sharing {
     SEARCH_UNSHARED,
     SEARCH_SHARED,

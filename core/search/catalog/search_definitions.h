@@ -38,7 +38,7 @@ struct search_alias {
     bool is_kept; /* scratch space of search_persist_adopt */
 };
 
-/* Summarizes all definitions and aliases, so that the nodes of a cluster can compare them (docs/design/search.md). It
+/* Summarizes all definitions and aliases, so that the nodes of a cluster can compare them. It
  * is equal on all shards, and all zero on a server that has never had an index. */
 struct search_state {
     uint64_t revision; /* grows by 1 with each propagated change, also in a replay, unless it is set */

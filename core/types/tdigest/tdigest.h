@@ -1,5 +1,5 @@
 /* tdigest.h: a t-digest (Dunning and Ertl, 2019): a distribution as a sorted list of centroids, which are smallest near
- * its ends. Reading never changes it (docs/design/data-types.md). Thread: the value's owner. */
+ * its ends. Reading never changes it. Thread: the value's owner. */
 #pragma once
 
 #include "core/value/sketch.h"

@@ -1,4 +1,4 @@
-/* migration.h: moves keys and slots to other servers (docs/design/cluster.md). This is the interface for the layers
+/* migration.h: moves keys and slots to other servers. This is the interface for the layers
  * above.
  *
  * There are two mechanisms. Both must move data while all other keys stay available, and lose no write:

@@ -1,4 +1,4 @@
-/* node_call.h: sends one command to a node of the cluster, and receives its reply (docs/design/search.md).
+/* node_call.h: sends one command to a node of the cluster, and receives its reply.
  *
  * A *call* goes to the node's client port, on an internal connection: one that has authenticated with the cluster's
  * secret, as those of a slot migration do. It uses TLS if tls-cluster or tls-replication is on. Each shard has its own

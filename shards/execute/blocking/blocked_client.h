@@ -34,7 +34,7 @@
  * the list. If the timeout finds DONE, the element is on its way to the client. If it finds a claim, it tries again a
  * millisecond later, because the claimer may fail to serve the client.
  *
- * If one transaction pushes to both lists, either owner may win. Redis would serve `q1` (docs/design/blocking.md).
+ * If one transaction pushes to both lists, either owner may win. Redis would serve `q1`.
  *
  * The shard that found the keys empty allocates the blocked client. The coordinator frees it once all parts have been
  * returned. Wait queue entries belong to the key's owner; the other fields are grouped by who may access them. */

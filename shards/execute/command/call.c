@@ -57,7 +57,7 @@ static void inherit(struct exec *x, const struct exec *outer) {
 }
 
 /* True if the handler must not delete the expired keys that it meets. That is so during CLIENT PAUSE, and whenever the
- * DEL could not take its proper place in the logs, as while a write waits for a key (docs/design/aof.md). */
+ * DEL could not take its proper place in the logs, as while a write waits for a key. */
 ATTR_HOT_INLINE bool call_pauses_expiry(const struct shard *shard, const struct call *call) {
     if (call->keys.engines != NULL) /* a read has no reservation for its effects */
         return !request_may_write(call->request) || gate_stops_lazy_expiry(shard);

@@ -1,5 +1,4 @@
-/* script_wait.h: commands that wait for a running script until it ends or becomes busy, as all do in Redis
- * (docs/design/long-work.md).
+/* script_wait.h: commands that wait for a running script until it ends or becomes busy, as all do in Redis.
  *
  * SCRIPT KILL, FUNCTION KILL and FUNCTION STATS wait for any script, so that they see it once it is busy. A command for
  * several shards waits for a *slow* script on one of them, because it cannot get -BUSY after its first part has run.

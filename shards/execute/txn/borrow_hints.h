@@ -1,4 +1,4 @@
-/* borrow_hints.h: what a coordinator has learned about the scripts that borrow keys (docs/design/scripts.md).
+/* borrow_hints.h: what a coordinator has learned about the scripts that borrow keys.
  *
  * A hint belongs to a *subject* (escalations.h). Calls whose first key has a hash tag have hints of their own, because
  * one script often serves both kinds of key. A wrong or lost hint costs only time. The caller holds the shard's

@@ -1,5 +1,4 @@
-/* escalations.h: remembers for a short time which requests needed all shards
- * (docs/design/scripts.md).
+/* escalations.h: remembers for a short time which requests needed all shards.
  *
  * A script that always calls DBSIZE would fail its first attempt and be rolled back on every call. A retry with all
  * shards is an *escalation*, and this table lets the next calls start that way.

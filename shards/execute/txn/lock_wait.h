@@ -4,7 +4,7 @@
  * their locks.
  *
  * A waiting write reserves its place in the AOF and the replication log on arrival (effect_reservation.h). That delays
- * the replies to all later writes of the shard (docs/design/aof.md), which is too costly behind a long command. So a
+ * the replies to all later writes of the shard, which is too costly behind a long command. So a
  * write with TRAIT_WAITS_UNORDERED waits *unordered*: it takes its place only when it gets its lock, as if it arrived
  * then. That is possible because its connection routes nothing more until it has run. If it cannot take a place then,
  * it is retried (txn_retry.h). A blocking command waits for a borrowed key in the same way. The workers of a job queue

@@ -1,4 +1,4 @@
-/* nested_memory.h: applies maxmemory to the writes inside one EXEC or script (docs/design/memory.md).
+/* nested_memory.h: applies maxmemory to the writes inside one EXEC or script.
  *
  * Admission judges a request only before it starts. What it will add is not known then: a script can loop, and the size
  * of a copy depends on the commands before it. So each write is checked again, against the *room* of the request:

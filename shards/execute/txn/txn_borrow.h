@@ -1,5 +1,4 @@
-/* txn_borrow.h: runs a request that finds out its keys as it goes, and borrows each when it first needs it
- * (docs/design/scripts.md).
+/* txn_borrow.h: runs a request that finds out its keys as it goes, and borrows each when it first needs it.
  *
  *   EVAL "local id = redis.call('INCR', KEYS[1]) return redis.call('SET', 'job:' .. id, ARGV[1])" 1 ids text
  *

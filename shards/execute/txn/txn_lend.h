@@ -19,7 +19,7 @@
  * be held (the AOF or replication is on), or the client can receive pushes, the reply waits until the last owner has
  * reported that all keys are back.
  *
- * A transaction with k owners takes 3k + 1 messages, or one more if its reply waits (docs/design/messages.md). */
+ * A transaction with k owners takes 3k + 1 messages, or one more if its reply waits. */
 #pragma once
 
 #include "shards/execute/command/call.h"

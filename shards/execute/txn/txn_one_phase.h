@@ -1,4 +1,4 @@
-/* txn_one_phase.h: an EXEC over several shards, sent as a fan-out like MSET (docs/design/transactions.md).
+/* txn_one_phase.h: an EXEC over several shards, sent as a fan-out like MSET.
  *
  * For example, `MULTI; INCR a; INCR b; GET a; EXEC` becomes `INCR a; GET a` on the owner of `a` and `INCR b` on the
  * owner of `b`. The coordinator puts the three replies back into the client's order.

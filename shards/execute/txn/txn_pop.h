@@ -1,4 +1,4 @@
-/* txn_pop.h: a blocking pop whose keys have several owners, without lending them (docs/design/blocking.md).
+/* txn_pop.h: a blocking pop whose keys have several owners, without lending them.
  *
  * A worker that calls `BLPOP high low 0` takes from the first key that exists. While it has a backlog it needs only
  * that key, and lending both keys on every call would be wasted. So the pop is tried on the owner of the first key that

@@ -1,4 +1,4 @@
-/* conn_balance.h: spreads busy connections over the shards (docs/design/connections.md). It measures a shard and its
+/* conn_balance.h: spreads busy connections over the shards. It measures a shard and its
  * connections, asks balance_policy.h, and passes the answer to conn_move.h. It adds nothing to the path of a command.
  *
  * Call these functions on the shard's own thread. */

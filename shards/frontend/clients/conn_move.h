@@ -1,4 +1,4 @@
-/* conn_move.h: moves a connection to another shard (docs/design/connections.md). conn_balance.h decides which. The
+/* conn_move.h: moves a connection to another shard. conn_balance.h decides which. The
  * client notices nothing, except for a short delay and `io-thread` in CLIENT LIST.
  *
  * Call these functions on the shard's own thread, unless their comment says otherwise. */

@@ -1,4 +1,4 @@
-/* cmd_rm.c: RM, which deletes the keys that match a pattern (docs/design/long-work.md).
+/* cmd_rm.c: RM, which deletes the keys that match a pattern.
  *
  * The scan is that of SCAN (cmd_scan.h), and route_scan.c takes it from shard to shard. This file adds what only a
  * shard knows: the permissions of the client and the time. A call gets one slice (turn.h), by the clock, because the

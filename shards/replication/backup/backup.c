@@ -1,4 +1,4 @@
-/* backup.c: takes a backup as a replica takes a full sync, but into files (docs/design/snapshots.md).
+/* backup.c: takes a backup as a replica takes a full sync, but into files.
  *
  * The export stream gives a snapshot, and the writes of all shards after it in one order. The seal cuts that stream at
  * the end of a round, which is a state that the whole server has had. The AOF plays no part.

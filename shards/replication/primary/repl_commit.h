@@ -1,4 +1,4 @@
-/* repl_commit.h: the two conditions of the commit rule that follow the rounds (commit.h, docs/design/replication.md).
+/* repl_commit.h: the two conditions of the commit rule that follow the rounds (commit.h).
  *
  *   COMMIT_REPLICAS   min-replicas-to-ack replicas have acknowledged the round that holds the write
  *   COMMIT_MERGED     the shard's oldest record that replicas of the merged stream lack is only a few milliseconds old

@@ -1,4 +1,4 @@
-/* repl_round.c: turns the logs of all shards into one replication stream, in rounds (docs/design/replication.md).
+/* repl_round.c: turns the logs of all shards into one replication stream, in rounds.
  *
  * The problem. Redis's protocol has one stream with one offset, but here the shards write in parallel. A shared counter
  * for each write would not scale. So each shard logs its effects by itself, and writes get their offsets afterwards.

@@ -30,7 +30,7 @@
  *   I3  `unsent_bytes` is the sum of all `reported_bytes`. It changes only while a socket is full or records are held.
  *   I4  A sender that has a socket counts towards maxclients.
  *   I5  A snapshot's blocks precede the sender's records, so a replica that has no room for records still gets the
- *       whole snapshot (docs/design/full-sync.md). Until they are sent, the sender's output has nothing else.
+ *       whole snapshot. Until they are sent, the sender's output has nothing else.
  *   I6  The pieces of a block follow each other, so a replica can decode a stream as it arrives. */
 #include "shards/replication/primary/repl_sender.h"
 

@@ -1,4 +1,4 @@
-/* repl_sender.h: the primary's side of shard streams (docs/design/replication.md). A *stream sender* sends one shard's
+/* repl_sender.h: the primary's side of shard streams. A *stream sender* sends one shard's
  * log to one replica.
  *
  * A replica's senders are collected on the shard of its link, travel to shard 0 with PSYNC, and reach their shards at

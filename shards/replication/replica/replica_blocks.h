@@ -1,4 +1,4 @@
-/* replica_blocks.h: the blocks of a snapshot that arrive on shard streams, in pieces (docs/design/full-sync.md).
+/* replica_blocks.h: the blocks of a snapshot that arrive on shard streams, in pieces.
  *
  * Each host writes the blocks of its streams through its own snapshot I/O thread. Shard 0 lends them the file.
  * Without a file, each host keeps its pieces until it decodes them. */

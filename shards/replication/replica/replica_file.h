@@ -1,4 +1,4 @@
-/* replica_file.h: the file in which a replica receives a full sync (docs/design/full-sync.md).
+/* replica_file.h: the file in which a replica receives a full sync.
  *
  *   init -> open -> append ... -> (the caller verifies it) -> seal -> (the caller loads it) -> close
  *

@@ -1,4 +1,4 @@
-/* replica_load.c: a replica's full sync (docs/design/full-sync.md).
+/* replica_load.c: a replica's full sync.
  *
  *   receive -> check -> seal -> drain -> flush -> load -> swap -> close
  *

@@ -1,4 +1,4 @@
-/* replica_log.h: keeps what a replica has received in its AOF, before it is applied (docs/design/replication.md).
+/* replica_log.h: keeps what a replica has received in its AOF, before it is applied.
  *
  * cluster/replication/repl_received.h describes the input frames, and reads them after a crash. All functions require
  * shard->aof, unless noted. Thread: the holder of the shard's baton, between commands. */

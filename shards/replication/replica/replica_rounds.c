@@ -1,5 +1,4 @@
-/* replica_rounds.c: applies the rounds that arrive on shard streams, on all shards at once
- * (docs/design/replication.md).
+/* replica_rounds.c: applies the rounds that arrive on shard streams, on all shards at once.
  *
  * The problem. One thread cannot apply what many have written. But the streams arrive independently, and the replica
  * may have another number of shards than its primary. If each shard applied records as they came, a reader could see

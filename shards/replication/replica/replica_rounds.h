@@ -1,5 +1,4 @@
-/* replica_rounds.h: applies consecutive rounds from shard streams, on all shards at once and atomically
- * (docs/design/replication.md).
+/* replica_rounds.h: applies consecutive rounds from shard streams, on all shards at once and atomically.
  *
  *   check   each host waits for its records and validates them
  *   route   it takes them and builds batches (replica_route.h)

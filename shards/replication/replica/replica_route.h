@@ -1,7 +1,7 @@
 /* replica_route.h: turns records of a shard stream into batches for the owners of their keys, without sending them.
  *
  * The commands go through the ordinary router, as the pipeline of a client without a socket. The batches of all shards
- * later run as one multicast, in the order of their places (docs/design/replication.md). Only on the shard's own
+ * later run as one multicast, in the order of their places. Only on the shard's own
  * thread, unless noted. */
 #pragma once
 

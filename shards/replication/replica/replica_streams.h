@@ -1,4 +1,4 @@
-/* replica_streams.h: the replica's connections for the shard streams of one link (docs/design/replication.md).
+/* replica_streams.h: the replica's connections for the shard streams of one link.
  *
  * Shard 0 creates the set and lends stream i to shard i modulo the shard count, its *host*. The host connects, receives
  * and verifies frames. The records stay in the stream until replica_rounds.h takes them. */

@@ -1,5 +1,4 @@
-/* replica_unapplied.h: the writes that a replica has received but may not apply, until it is promoted
- * (docs/design/replication.md).
+/* replica_unapplied.h: the writes that a replica has received but may not apply, until it is promoted.
  *
  * A primary replies to a write as soon as the write is on its shard stream. The descriptor of its round follows later.
  * If the primary dies in between, the replica has writes that clients were told about, and that lie beyond its offset:

@@ -1,4 +1,4 @@
-/* cmd_replgroup.c: REPLGROUP, an operator's commands for a group under min-replicas-to-ack (docs/design/failover.md).
+/* cmd_replgroup.c: REPLGROUP, an operator's commands for a group under min-replicas-to-ack.
  * On shard 0. */
 #include "core/handlers/cmd.h"
 #include "shards/replication/history/repl_history.h"

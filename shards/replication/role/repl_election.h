@@ -1,4 +1,4 @@
-/* repl_election.h: the commands that replicas and sentinels send to this node's acceptor (docs/design/failover.md).
+/* repl_election.h: the commands that replicas and sentinels send to this node's acceptor.
  *
  *   REPLCONF ACCEPTOR record   in a replica's handshake; the reply is "+primary record" or "+replica record"
  *   REPLCONF SOURCE record     instead, from a candidate that fetches; the reply is "+source offset record"

@@ -1,5 +1,5 @@
-/* repl_handover.h: a primary that is about to stop has its sentinels or its cluster replace it first
- * (docs/design/failover.md). Thread: the holder of shard 0's baton. */
+/* repl_handover.h: a primary that is about to stop has its sentinels or its cluster replace it first.
+ * Thread: the holder of shard 0's baton. */
 #pragma once
 
 #include "shards/replication/role/repl_role.h"

@@ -1,4 +1,4 @@
-/* commit.h: decides which replies must wait, and releases them (docs/design/aof.md, docs/design/replication.md).
+/* commit.h: decides which replies must wait, and releases them.
  * commit.c opens with an example.
  *
  * While the shard has an AOF or is replicated, each effect (the command that is logged for a change) gets a log

@@ -5,8 +5,8 @@
  * `SET`, but shard 1 has not stored its part. A crash now would lose the SET too, so its reply must wait for shard 1.
  *
  * A *commit group* is the set of cross-shard transactions that one coordinator sends in one multicast. It commits when
- * every participant has stored its parts and the previous group of every participant has committed
- * (docs/design/aof.md). A shard may acknowledge only the frames before its first uncommitted group. An LSN (log
+ * every participant has stored its parts and the previous group of every participant has committed.
+ * A shard may acknowledge only the frames before its first uncommitted group. An LSN (log
  * sequence number) identifies a frame; see commit.h.
  *
  * A group is shared by its participants and frees itself. A commit_queue belongs to one shard. All operations are

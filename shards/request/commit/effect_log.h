@@ -28,7 +28,7 @@ static inline unsigned effect_log_format(const struct shard *shard) {
 
 /* ---- begin and end ---- */
 
-/* The next requests follow multicast `number`, and were not sent before `time_ns` (docs/design/replication.md). */
+/* The next requests follow multicast `number`, and were not sent before `time_ns`. */
 static inline void effect_log_advance(struct shard *shard, uint64_t number, int64_t time_ns) {
     repl_log_observe(shard->repl_log, number, time_ns);
 }

@@ -1,4 +1,4 @@
-/* pending_replies.h: replies that wait until the effects they depend on are committed (commit.h, docs/design/aof.md).
+/* pending_replies.h: replies that wait until the effects they depend on are committed (commit.h).
  *
  * The +OK of a SET must not leave before the SET is in the AOF, and neither must the reply to a GET that has seen it.
  * So a reply from shard S carries an LSN (log sequence number) of S, or 0 if it depends on nothing. The coordinator

@@ -1,4 +1,4 @@
-/* shared_budget.h: memory that belongs to the server, and that shards borrow (docs/design/budgets.md).
+/* shared_budget.h: memory that belongs to the server, and that shards borrow.
  *
  * A shard reports what it holds, and learns whether all shards together hold too much. So one shard may use the whole
  * budget, and the sum does not grow with the number of shards. A *loan* is a multiple of a step, rounded down: a shard

@@ -7,7 +7,7 @@
  * caller holds the shard's baton.
  *
  * A command whose handler defers its reply is counted in the statistics by deferred_reply. Its execution time runs from
- * the start of the handler until then, except while its clock is paused (docs/design/monitoring.md). */
+ * the start of the handler until then, except while its clock is paused. */
 #pragma once
 
 #include "core/base/buf.h"

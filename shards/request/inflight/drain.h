@@ -3,7 +3,7 @@
  * A coordinator checks a command (it *admits* it) some time before the key's owner runs it. So when `ACL SETUSER bob
  * -set` has been installed on all shards, a SET of bob's that was admitted a moment earlier may still be in an inbox.
  * It must not run after the +OK. A change of what may be admitted, such as ACL SETUSER or CLIENT PAUSE, therefore
- * *drains* before it replies (docs/design/command-order.md).
+ * *drains* before it replies.
  *
  * After a drain, each command that was admitted earlier has run on all its shards, or is back with its coordinator as a
  * blocked client or a retry, where it is checked again. The effects of the commands that have run count in the

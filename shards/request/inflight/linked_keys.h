@@ -1,5 +1,4 @@
-/* linked_keys.h: tells a coordinator whether a command may use keys that are linked to its own
- * (docs/design/data-types.md).
+/* linked_keys.h: tells a coordinator whether a command may use keys that are linked to its own.
  *
  * After `TS.CREATERULE src dst ...`, the keys `src` and `dst` are *linked keys*: `TS.ADD src` may also write `dst`,
  * which it does not name and which another shard may own. Such a command may have to be retried on both shards, and its

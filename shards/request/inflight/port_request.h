@@ -1,4 +1,4 @@
-/* port_request.h: how a request from a shard port differs from others (docs/design/connections.md).
+/* port_request.h: how a request from a shard port differs from others.
  *
  * With `shard-ports yes`, each shard has a port of its own and presents itself as a node of a cluster. Cluster clients
  * send some commands to every node and combine the replies, so they would count each key of DBSIZE once per shard. Such

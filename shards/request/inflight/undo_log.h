@@ -1,4 +1,4 @@
-/* undo_log.h: rolls back a script, or an EXEC with scripts, so that it can be started again (docs/design/scripts.md).
+/* undo_log.h: rolls back a script, or an EXEC with scripts, so that it can be started again.
  *
  * A run with an undo log is an *attempt*. It fails if it needs a key that it cannot get, or if a key that it has
  * borrowed is recalled (txn_borrow.h). It may already have written by then. The undo log restores the keys, and the

@@ -1,4 +1,4 @@
-/* shard_ports.h: presents the shards of a standalone server as the nodes of a cluster (docs/design/connections.md). The
+/* shard_ports.h: presents the shards of a standalone server as the nodes of a cluster. The
  * caller holds the shard's baton. */
 #pragma once
 

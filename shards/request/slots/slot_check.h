@@ -1,4 +1,4 @@
-/* slot_check.h: checks that this node serves the slot of a command (docs/design/cluster.md). Read this file first.
+/* slot_check.h: checks that this node serves the slot of a command. Read this file first.
  *
  * In cluster mode a client that sends `GET foo` to the wrong node must get `MOVED 12182 host:port`. While the slot is
  * being migrated key by key, the answer even depends on whether `foo` still exists here; if not, it is ASK. The rules

@@ -1,4 +1,4 @@
-/* user_stats.h: what each ACL user has used, for ACL STATS and the metrics (docs/design/monitoring.md).
+/* user_stats.h: what each ACL user has used, for ACL STATS and the metrics.
  *
  * Each shard counts changes in its own records (net/conn_usage.h), and *flushes* them into the server's totals. Unless
  * noted, the caller holds the baton of `shard`. No memory of this module counts towards maxmemory. */

@@ -1,5 +1,4 @@
-/* cold_budget.h: the server's one budget for the memory of cold values, from their read until the reply is sent
- * (docs/design/flash.md#the-budget).
+/* cold_budget.h: the server's one budget for the memory of cold values, from their read until the reply is sent.
  *
  * A *cold* value is one that must be expanded in RAM before a command can use it. The code that does so asks for a
  * *charge* first, and waits until that is granted. The budget slows requests down, and makes none fail.

@@ -1,4 +1,4 @@
-/* writer_hold.h: back-pressure on one client, for work that its writes have left on a shard (docs/design/long-work.md).
+/* writer_hold.h: back-pressure on one client, for work that its writes have left on a shard.
  *
  * A write to an indexed key is answered at once, and indexed later. When such work piles up, the key's owner *holds*
  * the connection that has caused it: its next commands stay in its input until the owner releases it. Commands that

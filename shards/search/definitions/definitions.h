@@ -1,4 +1,4 @@
-/* definitions.h: the definitions of search indexes in a cluster (docs/design/search.md).
+/* definitions.h: the definitions of search indexes in a cluster.
  *
  * Thread: the shard's own. */
 #pragma once

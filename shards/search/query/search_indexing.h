@@ -39,8 +39,7 @@ bool search_indexing_was_slotless(const struct shard *shard, int64_t since_ms);
 void search_indexing_note_view(struct shard *shard);
 
 /* True if this node keeps its indexes only for the other primaries: it has been flushed, and has stayed empty or
- * cluster-node-timeout has not passed since. They are dropped if that holds for all primaries with slots
- * (docs/design/search.md). */
+ * cluster-node-timeout has not passed since. They are dropped if that holds for all primaries with slots. */
 bool search_indexing_is_flushed(const struct shard *shard);
 
 /* Logs that a TEMPORARY index has expired without its keys, for the reason `why`. */

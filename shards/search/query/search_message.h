@@ -1,4 +1,4 @@
-/* search_message.h: what the nodes of a cluster send each other for a query (docs/design/search.md).
+/* search_message.h: what the nodes of a cluster send each other for a query.
  *
  * The initiator sends `CLUSTER QUERY subquery command argument...`. The reply is an error, or a response in a bulk
  * string. The fields are packed (core/base/pack.h) in the order in which they are declared here, and a subquery begins

@@ -1,4 +1,4 @@
-/* search_phase.h: the initiator of a query asks the other nodes, and follows their redirects (docs/design/search.md).
+/* search_phase.h: the initiator of a query asks the other nodes, and follows their redirects.
  *
  * A *phase* ends when every redirect has been answered, or within a tick of a failure. It belongs to the query's
  * coordinator, whose baton the caller holds. It goes on while the initiator's own shards run their passes. */

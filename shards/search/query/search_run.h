@@ -1,4 +1,4 @@
-/* search_run.h: runs a query on all shards, merges their rows and replies (docs/design/search.md).
+/* search_run.h: runs a query on all shards, merges their rows and replies.
  *
  * For the handlers of SCOPE_CONN commands with TRAIT_FINDS_KEYS. The reply is deferred unless the work ends in its
  * first slice and needs no other shard. Inside EXEC or a script, which then holds all shards, it never is. */
@@ -11,8 +11,7 @@
 /* Runs FT.SEARCH, FT.AGGREGATE or FT.TAGVALS on the index that argv[1] names. */
 void search_run_query(struct exec *x, enum search_command command);
 
-/* engine_ops.run_query: runs a query that a data type defines, such as a label query of time series
- * (docs/design/data-types.md). */
+/* engine_ops.run_query: runs a query that a data type defines, such as a label query of time series. */
 void search_run_keys(struct exec *x, const struct exec_query_ops *ops);
 
 /* Takes the cursor, replies with its next rows, and puts it back if any are left. */

@@ -1,4 +1,4 @@
-/* search_scope.h: in cluster mode, the keys of this node that a query counts (docs/design/search.md).
+/* search_scope.h: in cluster mode, the keys of this node that a query counts.
  *
  * The coordinator divides the assigned slots into those that this node serves, and those that it redirects to other
  * nodes. During a pass all shards read the scope, and nothing changes it. The caller holds the shard's baton. */

@@ -1,4 +1,4 @@
-/* info_publish.h: the statistics that the shards have published, and their sum (docs/design/monitoring.md).
+/* info_publish.h: the statistics that the shards have published, and their sum.
  *
  * A shard counts in plain variables. To *publish* is to add their changes to the server's sum, which any shard may
  * read. That happens only at a tick or for a reader, so commands pay nothing for it. The caller holds the baton of

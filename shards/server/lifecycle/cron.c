@@ -1,4 +1,4 @@
-/* cron.c: decides when a shard ticks (docs/design/ticks.md). The work is in the rows of shards/runtime/features.def.
+/* cron.c: decides when a shard ticks. The work is in the rows of shards/runtime/features.def.
  *
  * Waking a thread costs far more than a tick without work. So a shard with little work *rests*: it ticks only if a row
  * says that it is due. The rows compute that from their state, so code that creates such work need not announce it.

@@ -11,7 +11,7 @@ void start_check_persistence(const struct config *config, struct buf *errors);
 /* Appends one line per port that is configured twice or does not exist. */
 void start_check_ports(const struct config *config, unsigned shard_count, struct buf *errors);
 
-/* Blocks until no other process has one of the TCP ports, for at most ten seconds in all (docs/design/packaging.md). */
+/* Blocks until no other process has one of the TCP ports, for at most ten seconds in all. */
 void start_check_wait_for_ports(const struct config *config, unsigned shard_count,
                                 const struct logger *logger);
 

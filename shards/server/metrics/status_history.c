@@ -1,5 +1,4 @@
-/* status_history.c: keeps a ring of 600 samples, one per second, each stored as its JSON text
- * (docs/design/monitoring.md).
+/* status_history.c: keeps a ring of 600 samples, one per second, each stored as its JSON text.
  *
  * The shards are probed every 100 ms (metrics_probe.h), and every tenth time a sample is added. The sample holds the
  * waits of those probes, and the rates between two reports. A report is requested at the ninth time, so that it is

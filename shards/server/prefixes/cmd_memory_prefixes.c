@@ -1,4 +1,4 @@
-/* cmd_memory_prefixes.c: MEMORY PREFIXES, as a query on all shards (exec_query.h, docs/design/key-prefixes.md).
+/* cmd_memory_prefixes.c: MEMORY PREFIXES, as a query on all shards (exec_query.h).
  *
  * A report has these stages. With the operator's prefixes, it begins at the third.
  *

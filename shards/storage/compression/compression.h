@@ -1,4 +1,4 @@
-/* compression.h: the place of compression in the life of a server and in its event loop (docs/design/compression.md).
+/* compression.h: the place of compression in the life of a server and in its event loop.
  *
  * Unless they say otherwise, these functions are for the holder of the shard's baton. */
 #pragma once

@@ -1,5 +1,4 @@
-/* tier.h: the flash tier's place in the life of a server and in its event loop (docs/design/flash.md). README.md
- * explains the design.
+/* tier.h: the flash tier's place in the life of a server and in its event loop. tier.c has the path of a value.
  *
  * shard->tier is NULL without flash-dir, and these functions then do nothing. Unless they say otherwise, they run on
  * the shard's own thread. */

@@ -1,4 +1,4 @@
-/* health.h: the one definition of "able to serve" (docs/design/gate-and-health.md).
+/* health.h: the one definition of "able to serve".
  *
  * Sentinels, cluster nodes and load balancers each probe the server in their own way. If the answers disagreed, a
  * primary with a full disk could refuse every write and yet never be replaced. So every such answer derives from

@@ -1,4 +1,4 @@
-/* defrag.h: active defragmentation (docs/design/memory.md).
+/* defrag.h: active defragmentation.
  *
  * The fragmentation of the whole process decides when it runs. Each shard then makes passes over its own keys, in time
  * slices on its own thread. */

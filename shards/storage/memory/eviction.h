@@ -1,4 +1,4 @@
-/* eviction.h: enforces one memory limit across all shards (docs/design/eviction.md). eviction.c has an example with
+/* eviction.h: enforces one memory limit across all shards. eviction.c has an example with
  * numbers.
  *
  * The *limit* is maxmemory, or that of one database. memory_limits.h has a shard's struct eviction for each, and says

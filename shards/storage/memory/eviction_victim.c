@@ -34,7 +34,7 @@ enum {
 
 /* True if the key with this hash must not be evicted now. The DEL of an eviction must reach the AOF in execution order.
  * Inside a request that has waited for locks, the DEL goes to the place in the AOF that the request reserved on
- * arrival. That place is in order only if no later request has run since (docs/design/aof.md). */
+ * arrival. That place is in order only if no later request has run since. */
 static bool victim_is_locked(const void *ctx, uint64_t hash) {
     const struct shard *shard = ctx;
     bool is_reserved = shard_aof_reservation(shard) != NULL;

@@ -1,4 +1,4 @@
-/* memory_limits.h: all memory limits of a shard, and how they work together (docs/design/database-limits.md).
+/* memory_limits.h: all memory limits of a shard, and how they work together.
  *
  *   limit           counts                                 evicts and compresses      refuses
  *   db-maxmemory    the data of one *limited* database     that database's keys       writes to that database

@@ -1,5 +1,5 @@
 /* ranking.h: decides what stays plain, what is compressed, what moves to a *cold store* such as the flash tier, and
- * what is evicted (docs/design/eviction.md).
+ * what is evicted.
  *
  * Each entry has a next *step*: its value is compressed if it can be, or else moves to the store if it can, and
  * otherwise its key is evicted. The *rank* of an entry is what that step frees for each hit that it loses or slows

@@ -1,4 +1,4 @@
-/* aof_commit.c: the AOF as a condition of the commit rule (commit.h, docs/design/aof.md).
+/* aof_commit.c: the AOF as a condition of the commit rule (commit.h).
  *
  * The writer counts frames, but replies wait for LSNs. This file translates: if frames 7 and 8 end at the LSNs 21 and
  * 25, and frame 7 has been written, the limit of COMMIT_AOF becomes 21.

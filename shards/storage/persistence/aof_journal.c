@@ -30,8 +30,8 @@
 
 enum {
     JOURNAL_QUEUE_BYTES_MAX = 64 * 1024, /* larger writes are not copied: they have an fsync of their own */
-    JOURNAL_GROWTH_STEPS = 32, /* the file is filled with zeros, in this many steps (docs/design/aof.md) */
-    JOURNAL_KEEP_BYTES = 512 * 1024, /* of each buffer between flushes */
+    JOURNAL_GROWTH_STEPS = 32,           /* the file is filled with zeros, in this many steps */
+    JOURNAL_KEEP_BYTES = 512 * 1024,     /* of each buffer between flushes */
     JOURNAL_DELAY_CHECKS = 8, /* how often a delayed flush counts the commands, per duration of an fsync */
 };
 

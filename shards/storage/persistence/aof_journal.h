@@ -1,4 +1,4 @@
-/* aof_journal.h: the commit journal, through which one fsync commits the writes of many shards (docs/design/aof.md).
+/* aof_journal.h: the commit journal, through which one fsync commits the writes of many shards.
  *
  * A shard writes frames to its segment without an fsync, and adds a copy to its *queue* of the journal. A background
  * *flush* writes the contents of all queues to one file, fsyncs that, and wakes the shards.

@@ -1,4 +1,4 @@
-/* aof_listing.h: keeps the manifest and the tail table up to date about the commit journal (docs/design/aof.md).
+/* aof_listing.h: keeps the manifest and the tail table up to date about the commit journal.
  *
  * The manifest lists the journal whenever the segments may depend on it, so that no version loads them without it. A
  * start or a rewrite under appendfsync always lists it at once. This module does the rest:

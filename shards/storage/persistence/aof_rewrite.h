@@ -17,7 +17,7 @@ struct aof_rewrite_run;
 struct server;
 struct shard;
 
-/* Detects a server on another host that writes the same AOF, which the lock does not reach (docs/design/loading.md). */
+/* Detects a server on another host that writes the same AOF, which the lock does not reach. */
 struct aof_rewrite_rivalry {
     uint64_t own_number; /* of the last generation that a rewrite has created; 0: none */
     unsigned count;      /* consecutive rewrites that have found a later generation */

@@ -6,8 +6,8 @@
  *   I1  LSNs (in pending replies and commit groups) continue across a rotation. Only the seq numbers in the file
  *       restart at 1 (aof_writer.h).
  *   I2  On a replica, the first frame of a new segment names the last command of the primary that the old one has. The
- *       base has that command's effects, but the input frames may still list it as unconfirmed
- *       (docs/design/replication.md). */
+ *       base has that command's effects, but the input frames may still list it as unconfirmed.
+ *       */
 #include "core/base/mem.h"
 #include "core/base/min_max.h"
 #include "shards/request/gate/gate.h"

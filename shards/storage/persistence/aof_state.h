@@ -12,7 +12,7 @@
 struct conn;
 struct shard;
 
-/* What the AOF needs to know of a replica's link to its primary (docs/design/replication.md). The replica sets the
+/* What the AOF needs to know of a replica's link to its primary. The replica sets the
  * fields. */
 struct aof_follower {
     /* The commands of this connection have the number `first_number` plus their reply position, and frames record the

@@ -1,4 +1,4 @@
-/* dir_watch.h: notices when `dir` or the AOF's files are no longer what their paths name (docs/design/loading.md).
+/* dir_watch.h: notices when `dir` or the AOF's files are no longer what their paths name.
  *
  * A check runs as background I/O, so a hung disk blocks no shard. It makes the process enter the directory that `dir`
  * names now, and has an orphaned AOF written again (aof_rewrite_note_orphaned).

@@ -8,7 +8,7 @@
  * The shards do not stop together: each passes the barrier at its own time. The file is still consistent, because the
  * same requests precede the barrier on every shard, so it has all of a cross-shard MSET or nothing.
  *
- * A large value is frozen instead and saved in slices, while commands keep changing it (docs/design/snapshots.md). The
+ * A large value is frozen instead and saved in slices, while commands keep changing it. The
  * parts that they change are kept until then.
  *
  * Memory: the blocks of the scans, plus what changes faster than the disk accepts it. While that exceeds the budget

@@ -1,5 +1,4 @@
-/* snapshot_budget.h: how much memory a snapshot may hold for keys that change before they are written
- * (docs/design/snapshots.md).
+/* snapshot_budget.h: how much memory a snapshot may hold for keys that change before they are written.
  *
  * With snapshot-buffer-limit, that is a fixed amount. Otherwise the server, with its data and the snapshot together,
  * may grow by half of the memory that was free at the start, less what other processes have taken since. With

@@ -40,5 +40,5 @@ bool snapshot_path_is_foreign(const struct snapshot_path *p);
 
 /* Call on the background thread before p->path is replaced by the complete file `fd`, or deleted. In a directory that
  * was mounted over `dir` or put in its place, a snapshot that this server did not write may be the only copy of other
- * data. It is kept as NAME.replaced-TIME (docs/design/loading.md). */
+ * data. It is kept as NAME.replaced-TIME. */
 enum err snapshot_path_keep_foreign(const struct snapshot_path *p, int fd) ATTR_MUST_USE;

@@ -2,7 +2,7 @@
  *
  * The listeners open before recovery, so a client gets -LOADING instead of a refused connection, and commands with
  * the LOADING flag, such as INFO, work. Loading threads run an event loop iteration after each slice of time and while
- * they wait for each other (docs/design/loading.md). These iterations touch no keys, because admission rejects such
+ * they wait for each other. These iterations touch no keys, because admission rejects such
  * commands. */
 #pragma once
 
@@ -41,10 +41,9 @@ struct loading {
     char repl_id[RUN_ID_CHARS + 1]; /* empty: none */
     bool has_repl_offset;
     int64_t repl_offset, repl_db;
-    struct buf
-        repl_unapplied; /* a replica's unapplied writes (docs/design/replication.md); freed when the load ends */
-    struct bytes repl_state; /* from replication_save_state; valid during FEATURE_RESUME */
-    /* What the start has found, for the node's state file (docs/design/failover.md). Shard 0. */
+    struct buf repl_unapplied; /* a replica's unapplied writes; freed when the load ends */
+    struct bytes repl_state;   /* from replication_save_state; valid during FEATURE_RESUME */
+    /* What the start has found, for the node's state file. Shard 0. */
     bool is_doubtful; /* the files are copies of those that a server has written, or writes were left out */
     uint64_t key_count, aof_command_count;
     int64_t aof_written_at_ms; /* Unix time of the last change of a segment before the start; 0: unknown */

@@ -1,5 +1,4 @@
-/* recovery_received.c: finds the writes that a replica had received and not applied in the AOF
- * (docs/design/replication.md). */
+/* recovery_received.c: finds the writes that a replica had received and not applied in the AOF. */
 #include "cluster/replication/repl_received.h"
 #include "persist/aof/tail_table.h"
 #include "shards/runtime/server.h"

@@ -1,4 +1,4 @@
-// What the drivers in JavaScript share. README.md has the protocol.
+// What the drivers in JavaScript share. ../harness.py has the protocol.
 "use strict";
 const { createInterface } = require("node:readline");
 

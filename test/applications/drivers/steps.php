@@ -1,5 +1,5 @@
 <?php
-// What the drivers in PHP share. README.md has the protocol.
+// What the drivers in PHP share. ../harness.py has the protocol.
 
 define('PORT', (int) $argv[1]);
 

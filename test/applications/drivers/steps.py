@@ -1,4 +1,4 @@
-"""What the drivers in Python share. README.md has the protocol."""
+"""What the drivers in Python share. ../harness.py has the protocol."""
 
 import socket
 import subprocess

@@ -1,4 +1,4 @@
-"""A client that streams commands does not keep the others waiting (docs/design/long-work.md).
+"""A client that streams commands does not keep the others waiting.
 
 Redis 8.8.0 reads 16 kB from a client and then serves the others: beside a stream of SINTERCARD and INCR, it runs at most
 754 pairs before a GET. The tests count commands too. The server is suspended while all clients send, so the order

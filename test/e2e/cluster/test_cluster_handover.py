@@ -1,4 +1,4 @@
-"""A primary that is stopped hands its slots to a replica first (docs/design/failover.md). Redis 8.8 only waits for its replicas.
+"""A primary that is stopped hands its slots to a replica first. Redis 8.8 only waits for its replicas.
 
 Every timer is far longer than a test may wait, so no failover or exit is caused by a timeout.
 """

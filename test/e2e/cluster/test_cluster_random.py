@@ -97,7 +97,7 @@ def move_atomically(nodes, rng):
         dest("CLUSTER", "MIGRATION", "CANCEL", "ALL")
     wait_until(lambda: pairs(dest("CLUSTER", "MIGRATION", "STATUS", "ID", task)[0])[b"state"] in (b"completed", b"canceled"))
     wait_until(lambda: b"migration_active_tasks:1" not in source("CLUSTER", "INFO"))
-    if source.server.program in NEWER_PEERS:  # findings/redis-failed-migration-blocks-setslot.sh
+    if source.server.program in NEWER_PEERS:  # Redis 8.8 refuses SETSLOT until the source has canceled its failed task too
         source("CLUSTER", "MIGRATION", "CANCEL", "ALL")
 
 

@@ -1,4 +1,4 @@
-"""What stays in RAM, what moves, what is evicted and what is written (docs/design/eviction.md).
+"""What stays in RAM, what moves, what is evicted and what is written.
 
 The reference for each case is Redis 8.8 with as much RAM as RAM and flash together."""
 

@@ -67,7 +67,7 @@ def test_old_keys_of_one_tag_and_database_make_room_everywhere(server):
 
 @pytest.mark.parametrize("db, prefix", [(0, "{tenant}"), (3, "new")])
 def test_random_eviction_gives_every_key_a_similar_chance(server, db, prefix):
-    """One keyspace keeps 1 - 1/e = 0.63 of the new keys, and four shards 0.71 (docs/design/eviction.md). Evicting only on the tag's shard
+    """One keyspace keeps 1 - 1/e = 0.63 of the new keys, and four shards 0.71. Evicting only on the tag's shard
     would keep 0.25, and only on the others all."""
     client = full_cache(server, "allkeys-random")
     client("SELECT", db)

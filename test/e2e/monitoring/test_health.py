@@ -1,4 +1,4 @@
-"""Every health signal follows the ability to serve (docs/design/gate-and-health.md, docs/design/failover.md). test/crash/test_fault_matrix.py has the failovers on real disks."""
+"""Every health signal follows the ability to serve. test/crash/test_fault_matrix.py has the failovers on real disks."""
 
 import os
 import re

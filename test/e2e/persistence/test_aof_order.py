@@ -1,4 +1,4 @@
-"""A request that waits for key locks has its AOF position reserved on arrival. Replay must still give the same data (docs/design/aof.md)."""
+"""A request that waits for key locks has its AOF position reserved on arrival. Replay must still give the same data."""
 
 import pytest
 

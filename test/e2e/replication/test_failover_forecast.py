@@ -1,4 +1,4 @@
-"""Every node says beforehand whether a failover would succeed (docs/design/failover.md). Redis and Valkey have no such answer."""
+"""Every node says beforehand whether a failover would succeed. Redis and Valkey have no such answer."""
 
 import signal
 

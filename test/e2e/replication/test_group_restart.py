@@ -1,4 +1,4 @@
-"""Under min-replicas-to-ack, what a group does when its nodes restart from their files (docs/design/failover.md)."""
+"""Under min-replicas-to-ack, what a group does when its nodes restart from their files."""
 
 import concurrent.futures
 import contextlib

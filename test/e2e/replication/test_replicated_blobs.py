@@ -1,4 +1,4 @@
-"""Large values, which the log, the shard streams and the backlog share with their keys (docs/design/replication.md)."""
+"""Large values, which the log, the shard streams and the backlog share with their keys."""
 
 import random
 import signal

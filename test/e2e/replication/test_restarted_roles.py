@@ -1,4 +1,4 @@
-"""Without min-replicas-to-ack, which role a restarted node has under Basalt's sentinels or in a cluster (docs/design/failover.md)."""
+"""Without min-replicas-to-ack, which role a restarted node has under Basalt's sentinels or in a cluster."""
 
 import contextlib
 import os

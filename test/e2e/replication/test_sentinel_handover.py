@@ -1,4 +1,4 @@
-"""A primary that is stopped has Basalt's sentinels replace it first (docs/design/failover.md). Redis and Valkey only wait for their replicas.
+"""A primary that is stopped has Basalt's sentinels replace it first. Redis and Valkey only wait for their replicas.
 
 Every timer is far longer than a test may wait. A failover or an exit that a test sees is therefore caused by the handover.
 The tests of what follows a handover that was cut short lower the timers afterwards.

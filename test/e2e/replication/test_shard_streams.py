@@ -1,4 +1,4 @@
-"""Shard streams between Basalt servers (docs/design/replication.md). What survives a crash is what survives with Redis 8.8 on both sides."""
+"""Shard streams between Basalt servers. What survives a crash is what survives with Redis 8.8 on both sides."""
 
 import contextlib
 import itertools

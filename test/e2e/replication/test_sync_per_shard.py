@@ -1,4 +1,4 @@
-"""The full sync between Basalt servers, in which each shard sends its blocks on its own stream (docs/design/full-sync.md)."""
+"""The full sync between Basalt servers, in which each shard sends its blocks on its own stream."""
 
 import contextlib
 import re

@@ -1,4 +1,4 @@
-"""Writes that a replica has received but not applied: on the standard stream, and across a crash (docs/design/replication.md)."""
+"""Writes that a replica has received but not applied: on the standard stream, and across a crash."""
 
 import contextlib
 import itertools

@@ -1,4 +1,4 @@
-"""A script with undeclared keys borrows them one by one, stops no shard, and normally runs once (docs/design/scripts.md).
+"""A script with undeclared keys borrows them one by one, stops no shard, and normally runs once.
 Replies and data are those of Redis 8.8."""
 
 import hashlib

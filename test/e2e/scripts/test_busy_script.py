@@ -294,7 +294,7 @@ def test_writes_concurrent_with_a_busy_script_survive_a_crash(new_server, fsync,
     """Includes a write that directly precedes the script on its shard.
 
     The runner first collects its replies from the other shards. Another shard's thread may run the script, and if that
-    shard still has commands of the runner queued, it cannot take epoch markers and all writes get BUSY (docs/design/long-work.md)."""
+    shard still has commands of the runner queued, it cannot take epoch markers and all writes get BUSY."""
     text += "while ARGV[1] == 'forever' do end"
     server = new_server(shards=3, args={**THRESHOLD, "appendonly": "yes", "appendfsync": fsync})
     keys = [f"k{i}" for i in range(30)]

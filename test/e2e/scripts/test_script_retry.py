@@ -83,7 +83,7 @@ def test_changes_to_a_large_value_are_applied_once(new_server, kind, seed, long)
         declared = [key, key + ":2", "lent"] if i % 2 else [key]
         arguments = [word for command in commands for word in (len(command), *with_key(command, key))]
         assert client("EVAL", f"{RUN} -- {i}", len(declared), *declared, *arguments, escalates) is None
-        # A script that has waited for flash holds only its declared keys, so another key can cause a retry too (docs/design/flash.md).
+        # A script that has waited for flash holds only its declared keys, so another key can cause a retry too.
         if not (flash.default_args and key + ":2" in set(arguments) - set(declared)):
             assert rollback_count(client) - rollbacks >= escalates and (escalates or i % 2 or rollback_count(client) == rollbacks)
         assert describe(client, key) == describe(client, key + "plain"), commands

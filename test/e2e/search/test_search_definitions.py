@@ -1,4 +1,4 @@
-"""Definitions and FT.INFO in a cluster (docs/design/search.md). The reference is a standalone server. RediSearch 8.8, by its source, sends a change
+"""Definitions and FT.INFO in a cluster. The reference is a standalone server. RediSearch 8.8, by its source, sends a change
 to the primaries that it reaches, and repairs nothing."""
 
 import random

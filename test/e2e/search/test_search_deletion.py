@@ -1,4 +1,4 @@
-"""FT.DROPINDEX DD and the expiry of a TEMPORARY index delete keys in steps, and drop the index last (docs/design/long-work.md)."""
+"""FT.DROPINDEX DD and the expiry of a TEMPORARY index delete keys in steps, and drop the index last."""
 
 import re
 

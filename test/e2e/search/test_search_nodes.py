@@ -1,4 +1,4 @@
-"""Queries of indexes and labels across a cluster (docs/design/search.md). The reference is a standalone server with the same keys.
+"""Queries of indexes and labels across a cluster. The reference is a standalone server with the same keys.
 
 By their sources, RediSearch 8.8 scores with each node's own statistics, and RedisTimeSeries 8.8 fails while slots move."""
 

@@ -1,4 +1,4 @@
-"""What queries across a cluster may take from other clients and from the operator (docs/design/search.md)."""
+"""What queries across a cluster may take from other clients and from the operator."""
 
 import itertools
 import os

@@ -1,4 +1,4 @@
-"""The keys that SKIPINITIALSCAN has left out stay out in files, on replicas and on other nodes (docs/design/loading.md).
+"""The keys that SKIPINITIALSCAN has left out stay out in files, on replicas and on other nodes.
 
 RediSearch 8.0.2 indexes them when it loads a snapshot or restores a key, and DD then deletes them."""
 

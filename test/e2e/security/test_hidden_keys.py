@@ -1,4 +1,4 @@
-"""The values of keys that a user may not read decide none of its replies (SECURITY.md, docs/design/access-control.md)."""
+"""The values of keys that a user may not read decide none of its replies (SECURITY.md)."""
 
 import random
 import struct

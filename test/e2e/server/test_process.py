@@ -208,7 +208,7 @@ def test_systemd_is_notified_of_startup_and_shutdown(new_server, mode, is_notifi
 @pytest.mark.parametrize("directive, args", [("cluster-port", {"cluster-enabled": "yes"}), ("metrics-port", {}), ("port", {}),
                                              ("shard-port-base", {"shard-ports": "yes"})])
 def test_under_systemd_a_start_waits_for_its_ports(new_server, monkeypatch, directive, args):
-    """The unit does not repeat such a start (docs/design/packaging.md). Redis 8.8 exits at once, and Debian's unit tries five times."""
+    """The unit does not repeat such a start. Redis 8.8 exits at once, and Debian's unit tries five times."""
     monkeypatch.setenv("NOTIFY_SOCKET", "@basalt-test-nobody-listens")
     port = free_port(shard_ports=many_shards.count(1))
     with socket.create_server(("127.0.0.1", port)):

@@ -1,4 +1,4 @@
-"""Each way of running a command (docs/internals/FLOW.md) against everything that observes commands.
+"""Each way of running a command (shards/execute/command/call.c) against everything that observes commands.
 
 A client cannot tell the ways apart: Redis 8.8 has only one. The client is on shard 0 of four."""
 

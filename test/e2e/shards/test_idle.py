@@ -1,4 +1,4 @@
-"""Shards without work do none (docs/design/ticks.md), and a lone write is replicated without them."""
+"""Shards without work do none, and a lone write is replicated without them."""
 
 import pytest
 

@@ -1,4 +1,4 @@
-"""Everyday commands involve only the shards that they need: messages per operation at 64 shards (docs/design/messages.md).
+"""Everyday commands involve only the shards that they need: messages per operation at 64 shards.
 
 Run with -s to see the counts."""
 

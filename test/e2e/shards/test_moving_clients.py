@@ -1,4 +1,4 @@
-"""Busy connections move to shards with less load (docs/design/connections.md), and behave as before.
+"""Busy connections move to shards with less load, and behave as before.
 
 balance_policy_test.c tests when they must not move."""
 

@@ -1,4 +1,4 @@
-"""What is indexed by user, database or prefix, so that a command's cost does not grow with the tenants (docs/design/long-work.md)."""
+"""What is indexed by user, database or prefix, so that a command's cost does not grow with the tenants."""
 
 import pytest
 

@@ -1,4 +1,4 @@
-"""Time series across shards. test/compat has their replies; these tests check what Redis has no need to (docs/design/data-types.md)."""
+"""Time series across shards. test/compat has their replies; these tests check what Redis has no need to."""
 
 import random
 import struct

@@ -296,7 +296,7 @@ def test_a_rule_that_waits_for_a_search_keeps_later_commands_in_order(new_server
 
 
 def test_a_script_that_waits_for_a_drain_gets_the_permissions_set_meanwhile(new_server):
-    """After a write to a series, a script that stops all shards holds the clients first (docs/design/data-types.md)."""
+    """After a write to a series, a script that stops all shards holds the clients first."""
     server = new_server(shards=2)  # ACL SETUSER waits for the search, which is on shard 0
     admin, user = server.client(), server.client()
     script = ("EVAL", "redis.call('dbsize') return redis.pcall('get', 'secret')", 0)

@@ -1,4 +1,4 @@
-/* terms.h: checks that only the term decides who may write, and that the epochs follow it (docs/design/failover.md). */
+/* terms.h: checks that only the term decides who may write, and that the epochs follow it. */
 #pragma once
 
 #include "test/sim/group/deployment.h"

@@ -170,7 +170,7 @@ bool harness_step_server(struct harness *harness);
 bool harness_is_done(const struct harness *harness);
 
 /* Must the data be an exact prefix, unacknowledged pipelined commands included? True after a power cut under everysec,
- * unless it left the files of a process crash (docs/design/aof.md). */
+ * unless it left the files of a process crash. */
 bool harness_keeps_prefix(const struct harness *harness);
 
 /* May the last crash have lost something that was acknowledged or read? */

@@ -1,7 +1,7 @@
 /* replaced_dir.c: an operator moves a directory of the running server away, and puts a new one in its place.
  *
  * The server must write a new AOF where the next start will look for it, and must keep a snapshot that came with the
- * new directory (docs/design/loading.md). The workloads check the new AOF's contents after the next crash. */
+ * new directory. The workloads check the new AOF's contents after the next crash. */
 #include "core/base/time_units.h"
 #include "core/io/atomic_file.h"
 #include "shards/storage/persistence/aof_rewrite.h"

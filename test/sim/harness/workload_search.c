@@ -1,10 +1,8 @@
-/* workload_search.c: queries that run in slices on all shards while their documents and indexes change
- * (docs/design/search.md).
+/* workload_search.c: queries that run in slices on all shards while their documents and indexes change.
  *
  * Each client owns one document with a word of its own, and a query must find it exactly as the client left it.
  * Meanwhile the others borrow that document, replace the index by FT.ALTER, and drop a second index in use. Each
- * also fills a private index and drops it with its keys, which takes several write steps
- * (docs/design/long-work.md). */
+ * also fills a private index and drops it with its keys, which takes several write steps. */
 #include "test/sim/harness/harness.h"
 
 #include <stdio.h>

@@ -1,5 +1,5 @@
 /* workload_series.c: clients add samples to time series while transactions and scripts give those a compaction rule,
- * whose destination is usually on another shard (docs/design/data-types.md).
+ * whose destination is usually on another shard.
  *
  * A rule is made atomically with an empty source. So a destination that exists equals the compaction of its source:
  * for every reader, on a replica and after a crash. Each sample is 1, and the total that has been read never falls,

@@ -1,5 +1,4 @@
-/* workload_vectors.c: searches and changes of vector sets, which continue in slices with their key locked
- * (docs/design/data-types.md).
+/* workload_vectors.c: searches and changes of vector sets, which continue in slices with their key locked.
  *
  * Each client owns one element of each set, and a search must find it exactly as the client has last left it. Meanwhile
  * transactions replace the first set by a copy, and KEYS and MEMORY PREFIXES must find the sets. The second also has

@@ -379,7 +379,7 @@ static void sim_wake(struct io *io) {
 }
 
 /* Each reading advances the clock by a nanosecond, so that two readings differ, as on a real machine. The order of the
- * replication stream depends on that (docs/design/replication.md). */
+ * replication stream depends on that. */
 static int64_t sim_fresh_ns(const struct io *io) {
     return sim_io_of(io)->sim->now_ns++;
 }

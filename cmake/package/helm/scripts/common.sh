@@ -1,4 +1,4 @@
-# Sourced by the other scripts, which docs/design/packaging.md explains. The chart sets these variables in settings.sh:
+# Sourced by the other scripts. The chart sets these variables in settings.sh:
 #
 #   role, domain                  server or sentinel; what follows the pod's name in its host name
 #   has_password, is_persistent   true or false

@@ -1,4 +1,4 @@
-/* repl_values_test.c: large values in the log, in frames and in the merged stream (docs/design/replication.md). */
+/* repl_values_test.c: large values in the log, in frames and in the merged stream. */
 #include "cluster/replication/repl_backlog.h"
 #include "cluster/replication/repl_frames.h"
 #include "cluster/replication/repl_log.h"

@@ -1,4 +1,4 @@
-/* Defragmentation and memory accounting of each row of core/types/types.def, with its sample (test/types/README.md). */
+/* Defragmentation and memory accounting of each row of core/types/types.def, with its sample (test/types/samples). */
 #include "test/unit/core/handlers/cmd_harness.h"
 
 #include "core/base/heap.h"

@@ -1,5 +1,4 @@
-/* The allocations of a multi-key command, on all shards together, do not grow with its owners
- * (docs/design/messages.md). */
+/* The allocations of a multi-key command, on all shards together, do not grow with its owners. */
 #include "shards/frontend/route/route.h"
 
 #include "shards/request/inflight/multi_batch.h"
